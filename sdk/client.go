@@ -17,6 +17,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 )
 
@@ -26,8 +27,11 @@ type Options struct {
 	TLS *tls.Config
 	// HTTPClient replaces the package's own two: one speaks HTTP/2 only (cleartext for
 	// http addresses), with windows made for streaming; the other HTTP/1.1, for reads that
-	// end at the tail.
+	// end at the tail and for the links of producers. With it, or with Connect, a producer's
+	// sessions are Connect calls, which cost more processor time.
 	HTTPClient connect.HTTPClient
+	// DialContext makes the connections of the package's own clients; nil means TCP.
+	DialContext func(ctx context.Context, network, address string) (net.Conn, error)
 	// MinBackoff and MaxBackoff bound the pause between two tries; it grows and is
 	// drawn at random from the first try on. Default 50 ms and 5 s.
 	MinBackoff, MaxBackoff time.Duration
@@ -73,6 +77,9 @@ func (o Options) withDefaults() Options {
 			*d.v = d.what
 		}
 	}
+	if o.DialContext == nil {
+		o.DialContext = (&net.Dialer{Timeout: o.ConnectTimeout}).DialContext
+	}
 	o.MaxBackoff = max(o.MaxBackoff, o.MinBackoff)
 	return o
 }
@@ -85,6 +92,8 @@ type Client struct {
 	http    connect.HTTPClient
 	scans   connect.HTTPClient // of reads that end at the tail
 	store   *http.Client       // of the object store, which gets nothing that is meant for servers
+	links   *http.Transport    // nil: producers make none
+	buffers batch.Pool
 
 	directs   chan struct{} // holds one for each read that goes past the server
 	storeAway atomic.Int64  // until then, in ns since 1970, it is not asked
@@ -103,6 +112,7 @@ type Client struct {
 // endpoint is one server's services.
 type endpoint struct {
 	base    string // its URL
+	trunk   *trunk // may be nil
 	streams varvev1connect.StreamServiceClient
 	scans   varvev1connect.StreamServiceClient // for reads that end at the tail
 	catalog varvev1connect.CatalogServiceClient
@@ -128,6 +138,11 @@ func Dial(servers string, options ...Options) (*Client, error) {
 	}
 	if c.http, c.scans = o.HTTPClient, o.HTTPClient; c.http == nil {
 		c.http, c.scans = newHTTPClient(c.options), newScanClient(c.options)
+	}
+	if o.HTTPClient == nil && len(o.Connect) == 0 {
+		c.links = newTransport(c.options)
+		c.links.Protocols.SetHTTP1(true)
+		c.links.DisableKeepAlives = true
 	}
 	c.store = newScanClient(c.options)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -172,14 +187,17 @@ func newScanClient(o Options) *http.Client {
 	return &http.Client{Transport: t}
 }
 
+// idleConnection is how long a connection that nobody uses is kept.
+const idleConnection = 90 * time.Second
+
 // newTransport makes what both have in common; it speaks no protocol yet.
 func newTransport(o Options) *http.Transport {
 	return &http.Transport{
 		Protocols:       new(http.Protocols),
 		TLSClientConfig: o.TLS.Clone(),
 		Proxy:           http.ProxyFromEnvironment,
-		DialContext:     (&net.Dialer{Timeout: o.ConnectTimeout}).DialContext,
-		IdleConnTimeout: 90 * time.Second,
+		DialContext:     o.DialContext,
+		IdleConnTimeout: idleConnection,
 	}
 }
 
@@ -225,11 +243,14 @@ func (c *Client) at(base string) *endpoint {
 		}, c.options.Connect...)
 		e = &endpoint{
 			base:    base,
-			streams: varvev1connect.NewStreamServiceClient(poster{c.http}, base, o...),
+			streams: varvev1connect.NewStreamServiceClient(c.http, base, o...),
 			scans:   varvev1connect.NewStreamServiceClient(c.scans, base, o...),
 			catalog: varvev1connect.NewCatalogServiceClient(c.http, base, o...),
 			cluster: varvev1connect.NewClusterServiceClient(c.http, base, o...),
 			groups:  varvev1connect.NewGroupServiceClient(c.http, base, o...),
+		}
+		if c.links != nil {
+			e.trunk = &trunk{client: c, url: base + link.AppendPath}
 		}
 		c.endpoints[base] = e
 	}

@@ -72,6 +72,7 @@ func TestC3_ExactlyOnceThroughFaults(t *testing.T) {
 			f := newFake(t)
 			f.make("ns/s", 1)
 			c := dial(t, f, quick())
+			f.unlinked.Store(seed%2 == 1)
 			f.fault = storm(seed, breakBefore, breakAfter, notLeader, throttled, unsure)
 			p := c.Producer("ns/s", ProducerOptions{BatchBytes: 1 << 10, Linger: time.Microsecond, MaxInFlight: int(1 + seed*31/11)})
 			at, errs := appendAll(within(t), t, p, 3000)
@@ -81,6 +82,9 @@ func TestC3_ExactlyOnceThroughFaults(t *testing.T) {
 			once(t, f.values("ns/s", 0), at)
 			if f.faults.Load() == 0 {
 				t.Fatal("no fault hit")
+			}
+			if (f.links.Load() == 0) != f.unlinked.Load() {
+				t.Fatalf("%d links were made", f.links.Load())
 			}
 		})
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 )
@@ -42,6 +43,8 @@ type fake struct {
 	window   uint32                       // max_in_flight; 0: 32
 
 	sessions, reads, calls, faults atomic.Int64
+	links                          atomic.Int64
+	unlinked                       atomic.Bool // makes none: sessions are Connect calls
 	mostInFlight                   atomic.Int64
 	sentBytes                      atomic.Int64
 
@@ -50,6 +53,7 @@ type fake struct {
 	last    uint64 // incarnation
 	changed chan struct{}
 	server  *http.Server
+	cut     func() // its links
 	serving sync.WaitGroup
 }
 
@@ -129,9 +133,11 @@ func (f *fake) start() {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	protocols.SetUnencryptedHTTP2(true)
-	s := &http.Server{Handler: mux, Protocols: protocols}
+	mux.HandleFunc(link.AppendPath, f.link)
+	ctx, cut := context.WithCancel(context.Background())
+	s := &http.Server{Handler: mux, Protocols: protocols, BaseContext: func(net.Listener) context.Context { return ctx }}
 	f.mu.Lock()
-	f.server = s
+	f.server, f.cut = s, cut
 	f.mu.Unlock()
 	f.serving.Go(func() { _ = s.Serve(listener) })
 }
@@ -139,9 +145,10 @@ func (f *fake) start() {
 // kill ends the server as a crash would: connections break, the logs stay.
 func (f *fake) kill() {
 	f.mu.Lock()
-	s := f.server
+	s, cut := f.server, f.cut
 	f.mu.Unlock()
 	_ = s.Close()
+	cut()
 	f.serving.Wait()
 }
 
@@ -367,6 +374,10 @@ func (f *fake) take(name string, incarnation *uint64, shard uint32, data []byte,
 }
 
 func (f *fake) AppendSession(ctx context.Context, stream *connect.BidiStream[varvev1.AppendSessionRequest, varvev1.AppendSessionResponse]) error {
+	return f.session(ctx, stream)
+}
+
+func (f *fake) session(ctx context.Context, stream fakeSession) error {
 	f.sessions.Add(1)
 	first, err := stream.Receive()
 	if err != nil {
@@ -694,14 +705,12 @@ func quick() Options {
 
 func dial(t testing.TB, f *fake, o Options) *Client {
 	t.Helper()
+	if f.network != nil {
+		o.DialContext = f.network.Dial
+	}
 	c, err := Dial(f.addr, o)
 	if err != nil {
 		t.Fatal(err)
-	}
-	if f.network != nil {
-		for _, h := range []connect.HTTPClient{c.http, c.scans} {
-			h.(*http.Client).Transport.(*http.Transport).DialContext = f.network.Dial
-		}
 	}
 	t.Cleanup(func() { _ = c.Close() })
 	return c

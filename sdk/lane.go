@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -59,8 +60,8 @@ type lane struct {
 	finished uint64 // records, in the same order
 	flushTo  uint64 // records up to this one don't wait for more
 	waiters  []waiter
-	room     int      // bytes to make ready for the next batch
-	spare    [][]byte // of batches that were answered, for the next ones; none at rest
+	room     int // bytes to make ready for the next batch
+	usual    int // and records
 }
 
 type waiter struct {
@@ -76,10 +77,13 @@ type chunk struct {
 	count   int
 	cost    int64 // credit
 	dones   []func(Position, error)
-	since   time.Time   // when its first record was accepted
-	doubt   bool        // an earlier session may have stored it
-	left    atomic.Bool // nobody reads data
+	since   time.Time    // when its first record was accepted
+	doubt   bool         // an earlier session may have stored it
+	lent    atomic.Int32 // links that may still read data
 }
+
+// Returned is link.Lender's.
+func (c *chunk) Returned() { c.lent.Add(-1) }
 
 func newLane(p *Producer, shard uint32, opened *varvev1.AppendSessionOpened) *lane {
 	return &lane{
@@ -110,12 +114,8 @@ func (l *lane) add(r *batch.Record, cost int64, done func(Position, error)) erro
 		l.signal()
 	}
 	if l.forming == nil {
-		l.forming = &chunk{since: time.Now()}
-		if last := len(l.spare) - 1; last >= 0 {
-			l.forming.builder.Use(l.spare[last])
-			l.spare[last], l.spare = nil, l.spare[:last]
-		}
-		l.forming.builder.Grow(l.room)
+		l.forming = &chunk{since: time.Now(), dones: make([]func(Position, error), 0, l.usual)}
+		l.forming.builder.Use(l.p.client.buffers.Get(max(l.room, int(cost)-perRecord)))
 		l.signal()
 	}
 	if err := l.forming.builder.Add(r); err != nil {
@@ -142,6 +142,7 @@ func (l *lane) add(r *batch.Record, cost int64, done func(Position, error)) erro
 // push queues the batch that is forming; the next one probably needs as much room.
 // mu is held.
 func (l *lane) push(room int) {
+	l.usual = l.forming.count
 	l.queue, l.forming, l.room = append(l.queue, l.forming), nil, room
 }
 
@@ -179,10 +180,14 @@ func (l *lane) flushed(ctx context.Context) error {
 
 // next returns the batch to send now, if any, and otherwise how long the one that
 // is forming still waits (0: nothing is forming).
-func (l *lane) next(limit int) (*chunk, time.Duration) {
+func (l *lane) next(limit int, window int64) (*chunk, time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.sent >= limit {
+	flying := int64(0)
+	for _, c := range l.queue[:l.sent] {
+		flying += int64(len(c.data))
+	}
+	if l.sent >= limit || window > 0 && flying >= window {
 		return nil, 0
 	}
 	if l.sent == len(l.queue) {
@@ -269,6 +274,9 @@ func (l *lane) rename(newID bool) {
 		if c.data == nil {
 			break // the rest isn't sealed either
 		}
+		if c.lent.Load() > 0 {
+			c.data = slices.Clone(c.data)
+		}
 		batch.SetProducer(c.data, l.triple())
 		c.first = l.sequence
 		l.sequence = batch.NextSequence(l.sequence, c.count)
@@ -280,8 +288,11 @@ func (l *lane) pop() *chunk {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c := l.queue[0]
-	l.queue[0] = nil
-	l.queue = l.queue[1:]
+	if l.queue[0] = nil; len(l.queue) == 1 {
+		l.queue = l.queue[:0] // keeps its room
+	} else {
+		l.queue = l.queue[1:]
+	}
 	l.sent--
 	return c
 }
@@ -299,15 +310,12 @@ func (l *lane) finish(c *chunk, at Position, err error) {
 			at.Offset++
 		}
 	}
+	if c.lent.Load() == 0 {
+		l.p.client.buffers.Put(c.data)
+	}
 	l.p.credit.Release(c.cost)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	switch {
-	case len(l.queue) == 0 && l.forming == nil:
-		l.spare = nil
-	case len(l.spare) < maxInFlight && c.left.Load() && cap(c.data) >= l.p.o.BatchBytes/2:
-		l.spare = append(l.spare, c.data)
-	}
 	l.finished += uint64(c.count)
 	keep := l.waiters[:0]
 	for _, w := range l.waiters {

@@ -124,7 +124,7 @@ func (l *lane) pump(ctx context.Context, s *session, route *route) *Error {
 			continue
 		default:
 		}
-		c, waits := l.next(limit)
+		c, waits := l.next(limit, s.window)
 		if c != nil {
 			if e := l.send(ctx, s, c, route); e != nil {
 				return e

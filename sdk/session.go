@@ -6,19 +6,17 @@ import (
 	"io"
 	"time"
 
-	"connectrpc.com/connect"
-
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
-type appendStream = connect.BidiStreamForClientSimple[varvev1.AppendSessionRequest, varvev1.AppendSessionResponse]
-
-// session is one open AppendSession. One goroutine sends; another receives and
-// hands answers over.
+// session is one open AppendSession, over a link (trunk.go) or as a Connect call. One
+// goroutine sends; another hands answers over.
 type session struct {
-	stream  *appendStream
-	outbox  *outbox
-	cancel  func()
+	// send sends a batch, whose bytes are lent until it is told. After an error the answers
+	// end, too.
+	send    func(*chunk) error
+	cancel  func() // makes the answers end
+	window  int64  // bytes in flight at which no further batch is sent; 0: any
 	opened  *varvev1.AppendSessionOpened
 	answers chan *varvev1.AppendSessionResponse // closed when the session ended
 	err     error                               // why it ended; valid once answers is closed
@@ -26,35 +24,29 @@ type session struct {
 
 // dial opens a session. The session lives until ctx ends or close is called.
 func (p *Producer) dial(ctx context.Context, e *endpoint, shard uint32, incarnation uint64) (*session, *Error) {
-	outbox, ctx := newOutbox(ctx)
 	ctx, cancel := context.WithCancel(ctx)
-	stream, err := e.streams.AppendSession(ctx)
+	timeout := time.AfterFunc(p.client.options.ConnectTimeout, cancel)
+	defer timeout.Stop()
+	s := &session{cancel: cancel, answers: make(chan *varvev1.AppendSessionResponse, maxInFlight+1)}
+	open := &varvev1.AppendSessionOpen{Stream: p.stream, Incarnation: optional(incarnation), Shard: shard, FenceToken: p.o.FenceToken, Ack: p.o.Ack}
+	err := errNoLink
+	if p.o.Ack != AckArchive { // whose answers take too long for a link's window
+		err = e.trunk.open(ctx, s, open)
+	}
+	if errors.Is(err, errNoLink) {
+		err = s.call(ctx, e, open)
+	}
 	if err != nil {
 		cancel()
 		return nil, p.undialed(err)
 	}
-	s := &session{stream: stream, outbox: outbox, answers: make(chan *varvev1.AppendSessionResponse, 2*maxInFlight)}
-	// The HTTP/2 transport does not look at the context while it waits for more of the
-	// request, so closing that is part of cancelling.
-	closed := make(chan struct{})
-	context.AfterFunc(ctx, func() {
-		defer close(closed)
-		_ = stream.CloseRequest()
-	})
-	s.cancel = func() { cancel(); <-closed; outbox.close() }
-	timeout := time.AfterFunc(p.client.options.ConnectTimeout, cancel)
-	s.opened, err = p.handshake(stream, &varvev1.AppendSessionOpen{
-		Stream: p.stream, Incarnation: optional(incarnation), Shard: shard, FenceToken: p.o.FenceToken, Ack: p.o.Ack,
-	})
-	if !timeout.Stop() && err == nil {
+	if err = s.handshake(p.op()); err == nil && !timeout.Stop() {
 		err = context.DeadlineExceeded
 	}
 	if err != nil {
-		s.cancel()
-		_ = stream.CloseResponse()
+		s.close()
 		return nil, p.undialed(err)
 	}
-	go s.receive()
 	return s, nil
 }
 
@@ -68,70 +60,80 @@ func (p *Producer) undialed(err error) *Error {
 	return e
 }
 
-func (p *Producer) handshake(stream *appendStream, open *varvev1.AppendSessionOpen) (*varvev1.AppendSessionOpened, error) {
+// call begins the session as a Connect call.
+func (s *session) call(ctx context.Context, e *endpoint, open *varvev1.AppendSessionOpen) error {
+	stream, err := e.streams.AppendSession(ctx)
+	if err != nil {
+		return err
+	}
+	// The HTTP/2 transport does not look at the context while it waits for more of the
+	// request, so closing that is part of cancelling.
+	closed := make(chan struct{})
+	context.AfterFunc(ctx, func() {
+		defer close(closed)
+		_ = stream.CloseRequest()
+	})
+	hangUp := func() {
+		s.cancel()
+		<-closed
+		_ = stream.CloseResponse()
+	}
 	// A failed Send says only that the stream is over; Receive says why.
 	if err := stream.Send(&varvev1.AppendSessionRequest{Open: open}); err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
+		hangUp()
+		return err
 	}
-	first, err := stream.Receive()
-	if err != nil {
-		if errors.Is(err, io.EOF) {
-			err = errors.New("the server ended the session before it was open")
+	s.send = func(c *chunk) error { return stream.Send(&varvev1.AppendSessionRequest{Batch: c.data}) }
+	go func() {
+		defer close(s.answers)
+		defer hangUp()
+		for s.err == nil {
+			var m *varvev1.AppendSessionResponse
+			if m, s.err = stream.Receive(); s.err == nil {
+				s.err = s.deliver(m)
+			}
 		}
-		return nil, err
-	}
-	opened := first.GetOpened()
-	if opened == nil {
-		if d := first.GetError(); d != nil {
-			return nil, ofDetail(p.op(), d, nil)
-		}
-		return nil, errors.New("the server's first answer does not open the session")
-	}
-	return opened, nil
+	}()
+	return nil
 }
 
-// receive never blocks on the channel: it has room for more answers than there can
-// be batches in flight.
-func (s *session) receive() {
-	defer close(s.answers)
-	for {
-		m, err := s.stream.Receive()
-		if err != nil {
-			s.err = err
-			return
-		}
-		select {
-		case s.answers <- m:
-		default:
-			s.err = errors.New("the server answered more than it was asked")
-			return
-		}
+// handshake takes the first answer.
+func (s *session) handshake(op string) error {
+	first, ok := <-s.answers
+	switch s.opened = first.GetOpened(); {
+	case !ok:
+		return s.end(op)
+	case first.GetError() != nil:
+		return ofDetail(op, first.GetError(), nil)
+	case s.opened == nil:
+		return errors.New("the server's first answer does not open the session")
 	}
+	return nil
 }
 
-// send sends a batch, whose bytes must not change before its answer has come or the
-// session is closed.
-func (s *session) send(c *chunk) error {
-	c.left.Store(false)
-	if s.outbox.plain {
-		return s.stream.Send(&varvev1.AppendSessionRequest{Batch: c.data})
+// deliver never blocks: there is room for more answers than there can be batches in flight.
+func (s *session) deliver(m *varvev1.AppendSessionResponse) error {
+	select {
+	case s.answers <- m:
+		return nil
+	default:
+		return errors.New("the server answered more than it was asked")
 	}
-	s.outbox.queue <- c
-	return s.stream.Send(&varvev1.AppendSessionRequest{})
 }
 
 // end says why the session ended. Call it once answers is closed.
 func (s *session) end(op string) *Error {
-	if s.err == nil || errors.Is(s.err, io.EOF) {
+	if errors.Is(s.err, io.EOF) {
 		return &Error{Op: op, Retryable: true, Err: errors.New("the server ended the session")}
 	}
-	return errorOf(op, s.err)
+	e := errorOf(op, s.err)
+	e.Op = op
+	return e
 }
 
-// close ends the session and waits for its receiver.
+// close ends the session and waits for its answers to end.
 func (s *session) close() {
 	s.cancel()
 	for range s.answers {
 	}
-	_ = s.stream.CloseResponse()
 }

@@ -25,17 +25,18 @@ var rooms = []room{
 	{path: "tiering/bucket", may: []string{"meta"}, tests: []string{"infra/minio", "infra/store", "infra/versity"}},
 	{path: "sdk/proto"},
 	{path: "sdk/batch"},
+	{path: "sdk/link"},
 
 	{path: "wal", may: []string{"meta", "meta/entry", "wal/frame", "wal/vfs/..."}, tests: []string{"sdk/batch"}},
 	{path: "meta/catalog", may: []string{"meta", "meta/entry"}, tests: []string{"meta/memkv", "meta/etcdkv"}},
 	{path: "tiering/segment", may: []string{"meta", "meta/entry", "sdk/batch"}},
-	{path: "sdk", may: []string{"sdk/proto/...", "sdk/batch"}, tests: []string{"services/servicetest"}},
+	{path: "sdk", may: []string{"sdk/proto/...", "sdk/batch", "sdk/link"}, tests: []string{"services/servicetest"}},
 
 	{path: "meta/etcdkv", may: []string{"meta", "meta/catalog/..."}, tests: []string{"infra/disk"}},
 	{path: "meta/memkv", may: []string{"meta", "meta/catalog/..."}},
 	{path: "tiering", may: []string{"meta", "meta/entry", "sdk/batch", "tiering/bucket", "tiering/segment"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
 	{path: "tiering/witness", may: []string{"tiering/bucket"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
-	{path: "services/internal/peer", may: []string{"meta", "meta/entry", "sdk/proto/...", "services/internal/run"}},
+	{path: "services/internal/peer", may: []string{"meta", "meta/entry", "sdk/link", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/run", may: []string{"meta"}},
 
 	{path: "services/internal/replica", may: []string{"meta", "meta/entry", "sdk/batch"}},
@@ -43,7 +44,7 @@ var rooms = []room{
 	{path: "services/internal/broker", may: lower, tests: slices.Concat(fakes, []string{"services/internal/control"})},
 	{path: "services/internal/control", may: lower, tests: fakes},
 
-	{path: "services/internal/edge", may: slices.Concat(lower, []string{"services/internal/broker/...", "services/internal/control/...", "sdk/proto/..."}), tests: slices.Concat(fakes, []string{"sdk"})},
+	{path: "services/internal/edge", may: slices.Concat(lower, []string{"services/internal/broker/...", "services/internal/control/...", "sdk/link", "sdk/proto/..."}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
 
 	{path: "services/internal/cli", may: []string{"..."}},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
@@ -21,7 +22,13 @@ type Append struct {
 	// Patience bounds a wait for leadership or for room in the log; it is asked only
 	// when there is one. Nil: the caller's context alone does.
 	Patience func(context.Context) (context.Context, context.CancelFunc)
+	// NoWait makes [ErrWouldWait] of any such wait.
+	NoWait bool
 }
+
+// ErrWouldWait says that an append was not made, and its batch not touched, because it
+// can't be taken at once.
+var ErrWouldWait = errors.New("the append would have to wait")
 
 // Result says where a batch is.
 type Result struct {
@@ -57,19 +64,14 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 	if len(a.Batch) > entry.MaxPayload {
 		return meta.Invalidf("batch has %d bytes: at most %d", len(a.Batch), entry.MaxPayload)
 	}
-	s, err := b.shard(ctx, id)
-	if err != nil {
-		return err
-	}
-	release, err := s.admit(ctx, int64(len(a.Batch))+entry.HeaderSize, a.Patience)
-	if err != nil {
-		return err
-	}
-	if b.network != nil && s.shared() {
-		if release, err = s.alsoElsewhere(ctx, int64(len(a.Batch)), a.Patience, release); err != nil {
+	s, release := b.admitNow(id, int64(len(a.Batch)))
+	if s == nil {
+		var err error
+		if s, release, err = b.admit(ctx, id, a); err != nil {
 			return err
 		}
 	}
+	size := len(a.Batch)
 	s.propose(&replica.Propose{
 		Kind: replica.ProposeBatch, Bytes: a.Batch,
 		ExpectedOffset: a.ExpectedOffset, FenceToken: a.FenceToken, Level: a.Level,
@@ -80,7 +82,7 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 			done(Result{}, &Failure{Err: b.named(r.Err), Unknown: r.Applied != replica.AppliedNo})
 			return
 		}
-		b.events.appended(len(a.Batch), int64(r.Next-r.First), r.Duplicate)
+		b.events.appended(size, int64(r.Next-r.First), r.Duplicate)
 		done(Result{
 			First: r.First, Next: r.Next, Time: r.Time, Tail: r.Tail, Lineage: s.row.Lineage,
 			Duplicate: r.Duplicate, OffsetUnknown: r.OffsetUnknown, Settled: r.Settled,
@@ -89,40 +91,60 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 	return nil
 }
 
-// admit waits for leadership and for room in the log.
-func (s *shard) admit(ctx context.Context, bytes int64, patience func(context.Context) (context.Context, context.CancelFunc)) (release func(), err error) {
-	if s.serving.Load() {
-		if release := s.b.log.TryReserve(bytes); release != nil {
-			return release, nil
-		}
+// admitNow takes room for a batch, here and with the other copies, if the shard is led here
+// and nothing has to be waited for. Else the shard is nil.
+func (b *Broker) admitNow(id meta.ShardID, bytes int64) (s *shard, release func()) {
+	b.mu.RLock()
+	s = b.find(id)
+	b.mu.RUnlock()
+	if s == nil || !s.serving.Load() || b.closing.Load() {
+		return nil, nil
 	}
-	if patience != nil {
-		patient, cancel := patience(ctx)
+	own := b.log.TryReserve(bytes + entry.HeaderSize)
+	if own == nil {
+		return nil, nil
+	}
+	release, wait := s.share(bytes, own)
+	if wait != nil {
+		own()
+		return nil, nil
+	}
+	return s, release
+}
+
+// admit is admitNow that waits for leadership and for room.
+func (b *Broker) admit(ctx context.Context, id meta.ShardID, a Append) (s *shard, release func(), err error) {
+	if a.NoWait {
+		return nil, nil, ErrWouldWait
+	}
+	if s, err = b.shard(ctx, id); err != nil {
+		return nil, nil, err
+	}
+	if a.Patience != nil {
+		patient, cancel := a.Patience(ctx)
 		defer cancel()
 		ctx = patient
 	}
 	if err := s.lead(ctx); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	if release, err = s.b.log.Reserve(ctx, bytes); err != nil {
-		return nil, fmt.Errorf("stream %s: %w", s.id.Stream, err)
-	}
-	return release, nil
-}
-
-// alsoElsewhere is admit for the logs of the shard's other copies.
-func (s *shard) alsoElsewhere(ctx context.Context, bytes int64, patience func(context.Context) (context.Context, context.CancelFunc), own func()) (release func(), err error) {
-	if patience != nil {
-		patient, cancel := patience(ctx)
-		defer cancel()
-		ctx = patient
-	}
-	there, err := s.share(ctx, bytes)
+	bytes := int64(len(a.Batch))
+	own, err := b.log.Reserve(ctx, bytes+entry.HeaderSize)
 	if err != nil {
-		own()
-		return nil, err
+		return nil, nil, fmt.Errorf("stream %s: %w", id.Stream, err)
 	}
-	return func() { own(); there() }, nil
+	for {
+		release, wait := s.share(bytes, own)
+		if wait == nil {
+			return s, release, nil
+		}
+		select {
+		case <-wait:
+		case <-ctx.Done():
+			own()
+			return nil, nil, &meta.Throttled{RetryAfter: time.Second, Why: "the logs of the shard's other copies are full"}
+		}
+	}
 }
 
 // command proposes something small and waits for its answer. Cancelling ctx ends

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"context"
 	"encoding/binary"
 	"sync"
 	"sync/atomic"
@@ -118,30 +117,23 @@ func (c *credit) spares(id meta.BrokerID, others []meta.BrokerID) bool {
 	return open > (len(others)+1)/2
 }
 
-// share waits until a quorum of the shard's copies has room for a batch. The error is a
-// [meta.Throttled].
-func (s *shard) share(ctx context.Context, bytes int64) (release func(), err error) {
+// share books room for a batch with a quorum of the shard's copies, or returns what to wait
+// for. Release gives that back, and calls own.
+func (s *shard) share(bytes int64, own func()) (release func(), wait <-chan struct{}) {
 	s.mu.Lock()
 	var others []meta.BrokerID
-	if s.others != nil {
+	if s.others != nil && s.row.Members > 1 {
 		others = s.others.brokers
 	}
 	s.mu.Unlock()
-	if len(others) == 0 {
-		return func() {}, nil
+	if len(others) == 0 || s.b.network == nil {
+		return own, nil
 	}
 	c := &s.b.credit
-	for {
-		wait := c.try(bytes, s.b.flight(), others)
-		if wait == nil {
-			return func() { c.giveBack(bytes) }, nil
-		}
-		select {
-		case <-wait:
-		case <-ctx.Done():
-			return nil, &meta.Throttled{RetryAfter: time.Second, Why: "the logs of the shard's other copies are full"}
-		}
+	if wait := c.try(bytes, s.b.flight(), others); wait != nil {
+		return nil, wait
 	}
+	return func() { own(); c.giveBack(bytes) }, nil
 }
 
 // flight is how many bytes of batches this broker may have on their way to others.

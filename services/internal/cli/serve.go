@@ -56,7 +56,7 @@ type node struct {
 	peers   *peer.Node
 	calls   atomic.Int64 // of clients, under way
 	edge    *edge.Server
-	https   []*http.Server
+	https   []*edge.HTTPServer
 	stopped bool // the broker was closed
 
 	restores bool // this is no server, but a restore

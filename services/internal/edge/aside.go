@@ -28,6 +28,8 @@ func (a *aside) begun() {
 
 const (
 	headSize = 5
+	// asideFrom is the size of a message from which that pays.
+	asideFrom = 16 << 10
 	// batchField is the number of AppendSessionRequest.batch.
 	batchField = 2
 )
@@ -64,7 +66,7 @@ func (a *aside) begin(b *body) error {
 		return err
 	}
 	a.head = head
-	if b.left < 1<<minSize {
+	if b.left < asideFrom {
 		return nil
 	}
 	lead := a.front[headSize:][:1+protowire.SizeVarint(uint64(b.left))]
@@ -81,7 +83,7 @@ func (a *aside) begin(b *body) error {
 	if m < 0 || size < uint64(len(first)) || size-uint64(len(first)) > uint64(b.left) || !b.claim(int64(size)) {
 		return nil
 	}
-	batch := append(batches.take(int(size)), first...)
+	batch := append(b.s.batches.Get(int(size))[:0], first...)
 	if _, err := io.ReadFull(reader(b.read), batch[len(first):size]); err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ type cluster struct {
 // front is a node's edge while it runs.
 type front struct {
 	edge   *edge.Server
-	server *http.Server
+	server *edge.HTTPServer
 	served chan struct{}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -64,6 +65,7 @@ type Server struct {
 	broker  *broker.Broker
 	leaders *http.Client // for calls that go on to them
 	codec   batch.Codec
+	batches batch.Pool // memory of those that sessions had
 	health  *grpchealth.StaticChecker
 	drain   context.Context // ends when the server begins to stop
 	begin   context.CancelFunc
@@ -149,6 +151,7 @@ func (s *Server) Handler() http.Handler {
 	})
 	mux.Handle("GET /metrics", s.Metrics())
 	mux.HandleFunc("GET "+segments, s.segment)
+	mux.HandleFunc("GET "+link.AppendPath, (&streams{Server: s}).link)
 	return s.guard(mux)
 }
 
@@ -176,28 +179,3 @@ func (s *Server) Drain() {
 
 // errStopping ends sessions when the server stops.
 var errStopping = meta.Errorf(meta.ErrUnavailable, "the server is stopping: connect again, it or another one will answer")
-
-// HTTP is an HTTP server for the handler: HTTP/1.1 and HTTP/2 without TLS, tuned
-// so that one stalled session can't block the others of its connection.
-func HTTP(h http.Handler, logger *slog.Logger) *http.Server {
-	protocols := new(http.Protocols)
-	protocols.SetHTTP1(true)
-	protocols.SetUnencryptedHTTP2(true)
-	return &http.Server{
-		Handler:           h,
-		Protocols:         protocols,
-		ReadHeaderTimeout: 10 * time.Second,
-		IdleTimeout:       2 * time.Minute,
-		MaxHeaderBytes:    64 << 10,
-		ErrorLog:          slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
-		HTTP2: &http.HTTP2Config{
-			MaxConcurrentStreams:          1000,
-			MaxReadFrameSize:              512 << 10,
-			MaxReceiveBufferPerStream:     4 << 20,
-			MaxReceiveBufferPerConnection: 16 << 20,
-			SendPingTimeout:               15 * time.Second,
-			PingTimeout:                   15 * time.Second,
-			WriteByteTimeout:              time.Minute,
-		},
-	}
-}

@@ -7,47 +7,17 @@ import (
 	"sync"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/replica"
 )
 
 type appendStream = connect.BidiStream[varvev1.AppendSessionRequest, varvev1.AppendSessionResponse]
 
-// slot is one request of a session that waits for its answer. A session has as many
-// as requests may wait, and uses them again.
-type slot struct {
-	ready  chan *varvev1.AppendSessionResponse // has room for the one answer
-	done   func(broker.Result, error)          // gives it
-	answer *varvev1.AppendSessionResponse      // a result, written anew each time
-	batch  []byte                              // that waits for its result
-}
-
-func (w *writer) newSlot() *slot {
-	result := &varvev1.AppendResponse{AppendTime: &timestamppb.Timestamp{}}
-	at := result.AppendTime
-	sl := &slot{
-		ready:  make(chan *varvev1.AppendSessionResponse, 1),
-		answer: &varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Result{Result: result}},
-	}
-	sl.done = func(r broker.Result, err error) {
-		if err != nil {
-			sl.batch = nil
-			sl.fail(w.t.explain(err))
-			return
-		}
-		if r.Settled {
-			batches.give(sl.batch)
-		}
-		sl.batch = nil
-		result.AppendTime = at
-		fillResponse(result, w.id, r)
-		sl.ready <- sl.answer
-	}
-	return sl
+// turn is a slot, and where its answer is waited for.
+type turn struct {
+	*slot
+	ready chan *varvev1.AppendSessionResponse // has room for the one answer
 }
 
 // AppendSession takes batches in order and answers each in order. One goroutine
@@ -66,16 +36,23 @@ func (s *streams) AppendSession(ctx context.Context, stream *appendStream) error
 	if err != nil {
 		return err
 	}
-	w, err := s.openWriter(ctx, stream, first)
+	if first.GetOpen() == nil || len(first.GetBatch()) > 0 || first.ExpectedOffset != nil {
+		return meta.Invalidf("a session's first request holds only \"open\"")
+	}
+	writer, opened, err := s.openWriter(ctx, stream.RequestHeader(), first.GetOpen())
+	if err == nil {
+		err = stream.Send(opened)
+	}
 	if err != nil {
 		return err
 	}
 	callOf(ctx).body.aside.begun()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	w.slots, w.free = make(chan *slot, MaxInFlight), make(chan *slot, MaxInFlight)
+	w := &session{writer, make(chan turn, MaxInFlight), make(chan turn, MaxInFlight)}
 	for range MaxInFlight {
-		w.free <- w.newSlot()
+		ready := make(chan *varvev1.AppendSessionResponse, 1)
+		w.free <- turn{w.newSlot(func(a *varvev1.AppendSessionResponse) { ready <- a }), ready}
 	}
 	var sender sync.WaitGroup
 	sender.Go(func() {
@@ -97,47 +74,17 @@ func (s *streams) AppendSession(ctx context.Context, stream *appendStream) error
 	return nil
 }
 
-// writer is the state of one appending session.
-type writer struct {
-	s     *streams
-	t     target
-	id    meta.ShardID
-	ask   broker.Append // what holds for every batch
-	slots chan *slot    // of requests without an answer, in order
-	free  chan *slot
-}
-
-func (s *streams) openWriter(ctx context.Context, stream *appendStream, first *varvev1.AppendSessionRequest) (*writer, error) {
-	open := first.GetOpen()
-	if open == nil || len(first.GetBatch()) > 0 || first.ExpectedOffset != nil {
-		return nil, meta.Invalidf("a session's first request holds only \"open\"")
-	}
-	level, err := ack(open.GetAck())
-	if err != nil {
-		return nil, err
-	}
-	t, err := s.find(ctx, stream.RequestHeader(), VerbAppend, open.GetStream(), open.Incarnation)
-	if err != nil {
-		return nil, err
-	}
-	id, err := t.shard(open.GetShard())
-	if err != nil {
-		return nil, err
-	}
-	lineage, err := s.broker.Lead(ctx, id)
-	if err != nil {
-		return nil, t.explain(err)
-	}
-	w := &writer{s: s, t: t, id: id, ask: broker.Append{Level: level, FenceToken: open.FenceToken, Patience: s.throttle}}
-	return w, stream.Send(&varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Opened{Opened: &varvev1.AppendSessionOpened{
-		Incarnation: uint64(t.Incarnation), Lineage: uint64(lineage), Shards: t.Shards, MaxInFlight: MaxInFlight,
-	}}})
+// session is an appending session that is a Connect call.
+type session struct {
+	*writer
+	slots chan turn // of requests without an answer, in order
+	free  chan turn
 }
 
 // receive hands on one batch after the other until the client has sent all it has.
-func (w *writer) receive(ctx context.Context, stream *appendStream) error {
+func (w *session) receive(ctx context.Context, stream *appendStream) error {
 	for {
-		var sl *slot
+		var sl turn
 		select {
 		case sl = <-w.free:
 		case <-ctx.Done():
@@ -159,59 +106,14 @@ func (w *writer) receive(ctx context.Context, stream *appendStream) error {
 			return meta.Invalidf("the session is open already: \"open\" stands in the first request only")
 		}
 		w.slots <- sl // never full: it has room for all there are
-		w.hand(ctx, r, sl)
+		w.hand(ctx, r.GetBatch(), offset(r.ExpectedOffset), sl.slot, true)
 	}
-}
-
-// hand gives one batch to the broker; the slot is filled now or later.
-func (w *writer) hand(ctx context.Context, r *varvev1.AppendSessionRequest, sl *slot) {
-	a, done := w.ask, sl.done
-	a.ExpectedOffset = offset(r.ExpectedOffset)
-	var err error
-	if a.Batch, err = w.s.checked(r.GetBatch(), w.t); err != nil {
-		sl.fail(err)
-		return
-	}
-	hinted := a.Level == replica.None // answered at once, unless it was refused
-	var refused chan error
-	if hinted {
-		refused = make(chan error, 1)
-		done = refusal(refused)
-	} else {
-		sl.batch = a.Batch
-	}
-	if err := w.s.broker.Append(ctx, w.id, a, done); err != nil {
-		sl.batch = nil
-		sl.fail(w.t.explain(err))
-		return
-	}
-	if !hinted {
-		return
-	}
-	select {
-	case err := <-refused:
-		if err != nil {
-			sl.fail(w.t.explain(err))
-			return
-		}
-	default:
-	}
-	sl.ready <- &varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Result{Result: hint(w.id)}}
-}
-
-func refusal(refused chan<- error) func(broker.Result, error) {
-	return func(_ broker.Result, err error) { refused <- err }
-}
-
-func (sl *slot) fail(err error) {
-	d, _ := detail(err)
-	sl.ready <- &varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Error{Error: d}}
 }
 
 // send answers the slots in order. What is still unanswered when the client is
 // gone has an unknown outcome, as the contract says. Answers that are ready together, as
 // one sync makes them, leave together.
-func (w *writer) send(ctx context.Context, stream *appendStream) error {
+func (w *session) send(ctx context.Context, stream *appendStream) error {
 	out := callOf(ctx).replies
 	out.held = true
 	for {
@@ -238,7 +140,7 @@ func (w *writer) send(ctx context.Context, stream *appendStream) error {
 }
 
 // next waits for a slot, and lets the answers so far leave if it must.
-func next(slots <-chan *slot, out *replies) (*slot, bool) {
+func next(slots <-chan turn, out *replies) (turn, bool) {
 	select {
 	case sl, ok := <-slots:
 		return sl, ok

@@ -38,7 +38,7 @@ type world struct {
 	*servicetest.Node
 	t      testing.TB
 	edge   *edge.Server
-	server *http.Server
+	server *edge.HTTPServer
 	url    string
 	dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	http1  *http.Client

@@ -3,8 +3,8 @@ package peer
 import (
 	"context"
 	"errors"
-	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -13,6 +13,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/run"
@@ -24,27 +25,29 @@ type Options struct {
 	Handler Handler
 	Group   *run.Group // owns the node's goroutines
 	Logger  *slog.Logger
-	Client  connect.HTTPClient // for tests; nil: one that speaks HTTP/2 and notices a dead connection within seconds
+	Dial    func(ctx context.Context, network, address string) (net.Conn, error) // nil: the network's
 }
 
-// Node is a [Transport] over Connect. Of two brokers the one with the lower name
-// opens the connection, with a stream for each lane.
+// Node is a [Transport] over the network. Of two brokers the one with the lower name
+// opens a stream for each lane: a link, or a Connect call where that can't be had.
 //
 //	unknown --Know--> trying --hello both ways--> exchanging --broken--> trying, after a while
 type Node struct {
 	varvev1connect.UnimplementedPeerServiceHandler
-	o Options
+	o     Options
+	links *http.Transport
+	calls *http.Client
 
 	ctx    context.Context // ends with the group, or with Close
 	cancel context.CancelFunc
 
 	mu     sync.Mutex
-	links  map[meta.BrokerID]*link
+	routes map[meta.BrokerID]*route
 	starts map[meta.StorageID]started
 }
 
-// link is what leads to one broker.
-type link struct {
+// route is what leads to one broker.
+type route struct {
 	address string
 	lanes   [lanes]*lane
 	forget  context.CancelFunc // ends the dialling
@@ -55,10 +58,8 @@ func New(o Options) *Node {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
-	if o.Client == nil {
-		o.Client = newClient()
-	}
-	n := &Node{o: o, links: map[meta.BrokerID]*link{}, starts: map[meta.StorageID]started{}}
+	n := &Node{o: o, routes: map[meta.BrokerID]*route{}, starts: map[meta.StorageID]started{}}
+	n.links, n.calls = &http.Transport{DialContext: o.Dial, DisableKeepAlives: true}, newClient(o)
 	n.ctx, n.cancel = context.WithCancel(o.Group.Context())
 	return n
 }
@@ -66,11 +67,12 @@ func New(o Options) *Node {
 // Close ends all connections, as a broker does that stops.
 func (n *Node) Close() { n.cancel() }
 
-func newClient() *http.Client {
+// newClient makes one that speaks HTTP/2 and notices a dead connection within seconds.
+func newClient(o Options) *http.Client {
 	protocols := new(http.Protocols)
 	protocols.SetUnencryptedHTTP2(true)
 	return &http.Client{Transport: &http.Transport{
-		Protocols: protocols,
+		Protocols: protocols, DialContext: o.Dial,
 		HTTP2: &http.HTTP2Config{
 			MaxReadFrameSize: 512 << 10, MaxReceiveBufferPerStream: 4 << 20, MaxReceiveBufferPerConnection: 16 << 20,
 			SendPingTimeout: time.Second, PingTimeout: 2 * time.Second,
@@ -80,62 +82,41 @@ func newClient() *http.Client {
 
 // Service is what the broker's port must serve for the others.
 func (n *Node) Service() (path string, h http.Handler) {
-	path, next := varvev1connect.NewPeerServiceHandler(n, connect.WithCompression("gzip", nil, nil), connect.WithReadMaxBytes(maxFrame))
+	path, next := varvev1connect.NewPeerServiceHandler(n, connect.WithCompression("gzip", nil, nil), connect.WithReadMaxBytes(link.MaxFrame))
 	return path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == linkPath {
+			n.linked(w, r)
+			return
+		}
 		reads := &reads{control: http.NewResponseController(w)}
 		defer reads.over()
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), readsKey{}, reads)))
 	})
 }
 
-// reads ends the reading of a request, which looks at no context.
-type reads struct {
-	mu      sync.Mutex
-	control *http.ResponseController // nil once the request is over: it must not be touched then
-}
-
-type readsKey struct{}
-
-func (r *reads) end() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.control != nil {
-		_ = r.control.SetReadDeadline(time.Unix(1, 0))
-	}
-}
-
-func (r *reads) over() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.control = nil
-}
-
-// maxFrame is above the largest entry and what goes with it.
-const maxFrame = 8 << 20
-
 // Know says which other brokers there are, and at which address ("host:port"). The
 // connection to one that is not named any more ends.
 func (n *Node) Know(brokers map[meta.BrokerID]string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for id, l := range n.links {
+	for id, l := range n.routes {
 		if address, ok := brokers[id]; !ok || address != l.address {
 			l.forget()
 			for _, lane := range l.lanes {
 				lane.close() // also of a stream that the other broker opened: it opens another
 			}
-			delete(n.links, id)
+			delete(n.routes, id)
 		}
 	}
 	for id, address := range brokers {
-		if id != n.o.Self.Member.Broker && n.links[id] == nil {
-			n.links[id] = n.newLink(id, address)
+		if id != n.o.Self.Member.Broker && n.routes[id] == nil {
+			n.routes[id] = n.newRoute(id, address)
 		}
 	}
 }
 
-func (n *Node) newLink(id meta.BrokerID, address string) *link {
-	l := &link{address: address, forget: func() {}}
+func (n *Node) newRoute(id meta.BrokerID, address string) *route {
+	l := &route{address: address, forget: func() {}}
 	for i := range l.lanes {
 		l.lanes[i] = newLane()
 	}
@@ -156,7 +137,7 @@ func (n *Node) newLink(id meta.BrokerID, address string) *link {
 // Send is [Transport.Send]. To a broker that nobody told of it sends nothing.
 func (n *Node) Send(to meta.BrokerID, m Message) {
 	n.mu.Lock()
-	l := n.links[to]
+	l := n.routes[to]
 	n.mu.Unlock()
 	if l == nil {
 		return
@@ -171,19 +152,18 @@ func (n *Node) Send(to meta.BrokerID, m Message) {
 // Reaches reports whether there is a connection to a broker, or was one a moment ago.
 func (n *Node) Reaches(id meta.BrokerID) bool {
 	n.mu.Lock()
-	l := n.links[id]
+	l := n.routes[id]
 	n.mu.Unlock()
 	return l != nil && l.lanes[control].served()
 }
 
 // dial keeps a lane open, until ctx ends.
-func (n *Node) dial(ctx context.Context, id meta.BrokerID, l *link, lane int) {
-	client := varvev1connect.NewPeerServiceClient(n.o.Client, "http://"+l.address, connect.WithAcceptCompression("gzip", nil, nil))
+func (n *Node) dial(ctx context.Context, id meta.BrokerID, l *route, lane int) {
 	waits := backoff.NewExponentialBackOff()
 	waits.InitialInterval, waits.MaxInterval = 20*time.Millisecond, time.Second
 	lost, told := time.Now(), ""
 	for ctx.Err() == nil {
-		met, err := n.call(ctx, client, id, l, lane)
+		met, err := n.visit(ctx, id, l, lane)
 		if ctx.Err() != nil {
 			return
 		}
@@ -205,77 +185,69 @@ func (n *Node) dial(ctx context.Context, id meta.BrokerID, l *link, lane int) {
 // tellAfter is how long a broker may be away before that is worth a line.
 const tellAfter = 3 * time.Second
 
-func (n *Node) call(ctx context.Context, client varvev1connect.PeerServiceClient, id meta.BrokerID, l *link, lane int) (met bool, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	both, err := client.Exchange(ctx)
+// open makes a stream to an address.
+func (n *Node) open(ctx context.Context, address string) (stream, error) {
+	s, err := n.link(ctx, address)
+	if err == nil || link.Unreachable(err) {
+		return s, err
+	}
+	return n.call(ctx, address)
+}
+
+// visit opens a lane and serves it until it breaks.
+func (n *Node) visit(ctx context.Context, id meta.BrokerID, l *route, lane int) (met bool, err error) {
+	s, err := n.open(ctx, l.address)
 	if err != nil {
 		return false, err
 	}
-	defer both.CloseResponse()
-	s := stream{
-		send: func(h *varvev1.PeerHello, list []*varvev1.PeerMessage) error {
-			return both.Send(&varvev1.ExchangeRequest{Hello: h, Messages: list})
-		},
-		receive: func() (*varvev1.PeerHello, []*varvev1.PeerMessage, error) {
-			m, err := both.Receive()
-			return m.GetHello(), m.GetMessages(), err
-		},
-		stop: func() { _ = both.CloseRequest(); cancel() },
-	}
-	late := time.AfterFunc(helloTimeout, s.stop)
-	defer late.Stop()
-	if err := s.send(n.o.Self.hello(lane), nil); err != nil && !errors.Is(err, io.EOF) {
-		return false, err
-	}
-	hello, _, err := s.receive()
-	if err != nil {
-		return false, err
-	}
-	from, err := n.meet(hello)
+	defer s.stop()
+	from, _, err := n.hear(ctx, s, n.o.Self.hello(lane))
 	if err == nil && from.Member.Broker != id {
 		err = meta.Invalidf("broker %s answers where %s should be", from.Member.Broker, id)
 	}
 	if err != nil {
 		return false, err
 	}
-	late.Stop()
+	return true, n.exchange(ctx, l.lanes[lane], from, s)
+}
+
+// answer serves a lane that another broker opened.
+func (n *Node) answer(ctx context.Context, s stream) (met bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(n.ctx, cancel)()
+	from, lane, err := n.hear(ctx, s, nil)
+	if err != nil {
+		return false, err
+	}
+	n.mu.Lock()
+	l := n.routes[from.Member.Broker]
+	n.mu.Unlock()
+	if l == nil {
+		return false, errors.New("broker " + string(from.Member.Broker) + " is not registered, as far as this one knows")
+	}
+	if err := s.greet(n.o.Self.hello(lane)); err != nil {
+		return false, err
+	}
 	return true, n.exchange(ctx, l.lanes[lane], from, s)
 }
 
 // helloTimeout is how long the other side may take to say who it is.
 const helloTimeout = 5 * time.Second
 
-// Exchange is the service's: another broker opened a lane.
-func (n *Node) Exchange(ctx context.Context, both *connect.BidiStream[varvev1.ExchangeRequest, varvev1.ExchangeResponse]) error {
-	first, err := both.Receive()
-	if err != nil {
-		return err
-	}
-	from, err := n.meet(first.GetHello())
-	if err != nil {
-		return connect.NewError(connect.CodeFailedPrecondition, err)
-	}
-	n.mu.Lock()
-	l := n.links[from.Member.Broker]
-	n.mu.Unlock()
-	if l == nil {
-		return connect.NewError(connect.CodeUnavailable, errors.New("broker "+string(from.Member.Broker)+" is not registered, as far as this one knows"))
-	}
-	ctx, cancel := context.WithCancel(ctx)
+// hear learns who is at the other end, after saying first, unless that is nil.
+func (n *Node) hear(ctx context.Context, s stream, first *varvev1.PeerHello) (from Identity, lane int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
-	defer context.AfterFunc(n.ctx, cancel)()
-	if err := both.Send(&varvev1.ExchangeResponse{Hello: n.o.Self.hello(int(first.GetHello().GetLane()))}); err != nil {
-		return err
+	defer context.AfterFunc(ctx, s.stop)()
+	if first != nil {
+		if err := s.greet(first); err != nil {
+			return from, 0, err
+		}
 	}
-	return n.exchange(ctx, l.lanes[first.GetHello().GetLane()], from, stream{
-		send: func(_ *varvev1.PeerHello, list []*varvev1.PeerMessage) error {
-			return both.Send(&varvev1.ExchangeResponse{Messages: list})
-		},
-		receive: func() (*varvev1.PeerHello, []*varvev1.PeerMessage, error) {
-			m, err := both.Receive()
-			return m.GetHello(), m.GetMessages(), err
-		},
-		stop: ctx.Value(readsKey{}).(*reads).end,
-	})
+	hello, err := s.greeting()
+	if err == nil {
+		from, err = n.meet(hello)
+	}
+	return from, int(hello.GetLane()), err
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"path"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -60,12 +61,11 @@ type end struct {
 
 func start(t *testing.T, self Identity, own, other *loopback.Network) *end {
 	e := &end{group: run.NewGroup(t.Context()), own: own}
-	client := newClient()
-	client.Transport.(*http.Transport).DialContext = other.Dial
-	e.Node = New(Options{Self: self, Handler: e, Group: e.group, Client: client})
+	e.Node = New(Options{Self: self, Handler: e, Group: e.group, Dial: other.Dial})
 	mux := http.NewServeMux()
 	mux.Handle(e.Service())
 	protocols := new(http.Protocols)
+	protocols.SetHTTP1(path.Base(t.Name()) == "link")
 	protocols.SetUnencryptedHTTP2(true)
 	e.server = &http.Server{Handler: mux, Protocols: protocols}
 	listener := own.Listen()
@@ -79,7 +79,14 @@ func (e *end) stop(t *testing.T) {
 	if err := e.group.Wait(); err != nil {
 		t.Error(err)
 	}
-	e.o.Client.(*http.Client).CloseIdleConnections()
+	e.calls.CloseIdleConnections()
+}
+
+// bothWays runs a test over links, and with ports that speak HTTP/2 alone.
+func bothWays(t *testing.T, f func(*testing.T)) {
+	for _, way := range []string{"link", "call"} {
+		t.Run(way, func(t *testing.T) { synctest.Test(t, f) })
+	}
 }
 
 func pair(t *testing.T) (a, b *end) {
@@ -99,7 +106,7 @@ func settle() {
 }
 
 func TestBrokersMeetAndTalk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bothWays(t, func(t *testing.T) {
 		a, b := pair(t)
 		defer b.stop(t)
 		defer a.stop(t)
@@ -131,7 +138,7 @@ func TestBrokersMeetAndTalk(t *testing.T) {
 }
 
 func TestEntriesComeAsTheyAre(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bothWays(t, func(t *testing.T) {
 		a, b := pair(t)
 		defer b.stop(t)
 		defer a.stop(t)
@@ -150,7 +157,7 @@ func TestEntriesComeAsTheyAre(t *testing.T) {
 // Rows: D10, B164. A broker that comes back is met anew, under its new boot, and what was
 // meant for the one before is gone; an older start is sent away.
 func TestARestartIsMetAnew(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bothWays(t, func(t *testing.T) {
 		a, b := pair(t)
 		defer b.stop(t)
 		a.stop(t)
@@ -180,7 +187,7 @@ func TestARestartIsMetAnew(t *testing.T) {
 // A broker's registration lapses and comes back, while its connection stays whole all the
 // time. Both still hear each other.
 func TestABrokerThatIsForgottenForAMoment(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bothWays(t, func(t *testing.T) {
 		a, b := pair(t)
 		defer b.stop(t)
 		defer a.stop(t)
@@ -204,7 +211,7 @@ func TestABrokerThatIsForgottenForAMoment(t *testing.T) {
 }
 
 func TestStrangeBrokersAreSentAway(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bothWays(t, func(t *testing.T) {
 		na, nb := &loopback.Network{}, &loopback.Network{}
 		foreign := identity("a", 1)
 		foreign.Cluster = meta.ClusterID{2}

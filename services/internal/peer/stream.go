@@ -5,15 +5,20 @@ import (
 	"sync"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/meta/entry"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
 // stream is one end of an exchange, the same for whoever opened it and whoever took it.
-type stream struct {
-	send    func(*varvev1.PeerHello, []*varvev1.PeerMessage) error
-	receive func() (*varvev1.PeerHello, []*varvev1.PeerMessage, error)
-	stop    func() // makes receive return
+type stream interface {
+	greet(*varvev1.PeerHello) error
+	greeting() (*varvev1.PeerHello, error)
+	send([]Message) error
+	// receive waits for messages and hands them over, with their memory.
+	receive(each func(body, entries []byte) error) error
+	// stop makes greeting and receive return.
+	stop()
 }
 
 // exchange carries a lane's messages both ways until either side ends or another
@@ -40,48 +45,34 @@ func (n *Node) exchange(ctx context.Context, l *lane, from Identity, s stream) e
 					return
 				}
 			}
-			if s.send(nil, encode(list)) != nil {
+			if s.send(list) != nil {
 				return // the reader learns why
 			}
 		}
 	})
+	deliver := func(body, encoded []byte) error {
+		entries, err := decode(encoded)
+		if err == nil {
+			n.o.Handler.Receive(from, Message{Body: body, Entries: entries})
+		}
+		return err
+	}
 	for {
-		_, list, err := s.receive()
-		if err != nil {
+		if err := s.receive(deliver); err != nil {
+			s.stop() // the writer may be waiting for the other side
 			return err
 		}
-		for _, m := range list {
-			entries, err := decode(m.GetEntries())
-			if err != nil {
-				return err
-			}
-			n.o.Handler.Receive(from, Message{Body: m.GetBody(), Entries: entries})
-		}
 	}
-}
-
-func encode(list []Message) []*varvev1.PeerMessage {
-	out := make([]*varvev1.PeerMessage, len(list))
-	for i := range list {
-		m := &list[i]
-		out[i] = &varvev1.PeerMessage{Body: m.Body}
-		if len(m.Entries) == 0 {
-			continue
-		}
-		b := make([]byte, 0, m.size())
-		for j := range m.Entries {
-			b = m.Entries[j].Append(b)
-		}
-		out[i].Entries = b
-	}
-	return out
 }
 
 // decode verifies entries. Their payloads alias b.
 func decode(b []byte) ([]entry.Entry, error) {
 	var list []entry.Entry
 	for len(b) > 0 {
-		e, size, err := entry.Decode(b)
+		e, size, err := entry.View(b)
+		if err == nil { // the sum stays with the entry, so the log need not take it again
+			e, _, err = entry.DecodeSummed(b, crc.Sum(e.Payload))
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -1,0 +1,43 @@
+package batch
+
+import (
+	"math/bits"
+	"sync"
+)
+
+// Pool holds large buffers for the batches and blocks to come, so that steady traffic
+// leaves the collector nothing to do. What nobody uses is gone after two collections. The
+// zero value is ready; safe for concurrent use.
+type Pool struct {
+	classes [(mostPooled-leastPooled)*steps + 1]sync.Pool // of *[]byte
+}
+
+const (
+	leastPooled, mostPooled = 13, 23 // 8 KiB to 8 MiB: less costs the collector little
+	steps                   = 8      // sizes from one power of two to the next: at most an eighth is unused
+)
+
+// class is the one of the largest size that is not above n, which is within the range.
+func class(n int) int {
+	power := bits.Len(uint(n)) - 1
+	return (power-leastPooled)*steps + n*steps>>power - steps
+}
+
+// Get returns n bytes of any content.
+func (p *Pool) Get(n int) []byte {
+	if n <= 1<<leastPooled || n > 1<<mostPooled {
+		return make([]byte, n)
+	}
+	c := class(n-1) + 1
+	if b, ok := p.classes[c].Get().(*[]byte); ok {
+		return (*b)[:n]
+	}
+	return make([]byte, n, (steps+c%steps)<<(leastPooled+c/steps)/steps)
+}
+
+// Put takes a buffer, wherever it came from, that nobody uses any more up to its capacity.
+func (p *Pool) Put(b []byte) {
+	if n := cap(b); n > 1<<leastPooled && n <= 1<<mostPooled {
+		p.classes[class(n)].Put(new(b))
+	}
+}

@@ -1,0 +1,124 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/varve-io/varve/sdk/link"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+)
+
+// called is a [stream] over PeerService.Exchange, at either end.
+type called struct {
+	write func(*varvev1.PeerHello, []*varvev1.PeerMessage) error
+	read  func() (envelope, error)
+	end   func()
+}
+
+// envelope is a request or a response of that call.
+type envelope interface {
+	GetHello() *varvev1.PeerHello
+	GetMessages() []*varvev1.PeerMessage
+}
+
+func (c called) greet(h *varvev1.PeerHello) error {
+	if err := c.write(h, nil); !errors.Is(err, io.EOF) { // then reading says why
+		return err
+	}
+	return nil
+}
+
+func (c called) greeting() (*varvev1.PeerHello, error) {
+	m, err := c.read()
+	return m.GetHello(), err
+}
+
+func (c called) send(list []Message) error {
+	out := make([]*varvev1.PeerMessage, len(list))
+	for i := range list {
+		m := &list[i]
+		b := make([]byte, 0, m.size()-len(m.Body))
+		for j := range m.Entries {
+			b = m.Entries[j].Append(b)
+		}
+		out[i] = &varvev1.PeerMessage{Body: m.Body, Entries: b}
+	}
+	return c.write(nil, out)
+}
+
+func (c called) receive(each func(body, entries []byte) error) error {
+	got, err := c.read()
+	if err != nil {
+		return err
+	}
+	for _, m := range got.GetMessages() {
+		if err := each(m.GetBody(), m.GetEntries()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c called) stop() { c.end() }
+
+// call opens a stream as a Connect call.
+func (n *Node) call(ctx context.Context, address string) (stream, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	client := varvev1connect.NewPeerServiceClient(n.calls, "http://"+address, connect.WithAcceptCompression("gzip", nil, nil), connect.WithReadMaxBytes(link.MaxFrame))
+	both, err := client.Exchange(ctx)
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	return called{
+		write: func(h *varvev1.PeerHello, list []*varvev1.PeerMessage) error {
+			return both.Send(&varvev1.ExchangeRequest{Hello: h, Messages: list})
+		},
+		read: func() (envelope, error) { return both.Receive() },
+		end:  func() { _ = both.CloseRequest(); cancel() },
+	}, nil
+}
+
+// Exchange is the service's: another broker opened a lane.
+func (n *Node) Exchange(ctx context.Context, both *connect.BidiStream[varvev1.ExchangeRequest, varvev1.ExchangeResponse]) error {
+	met, err := n.answer(ctx, called{
+		write: func(h *varvev1.PeerHello, list []*varvev1.PeerMessage) error {
+			return both.Send(&varvev1.ExchangeResponse{Hello: h, Messages: list})
+		},
+		read: func() (envelope, error) { return both.Receive() },
+		end:  ctx.Value(readsKey{}).(*reads).end,
+	})
+	if !met {
+		return connect.NewError(connect.CodeFailedPrecondition, err)
+	}
+	return err
+}
+
+// reads ends the reading of a request, which looks at no context.
+type reads struct {
+	mu      sync.Mutex
+	control *http.ResponseController // nil once the request is over: it must not be touched then
+}
+
+type readsKey struct{}
+
+func (r *reads) end() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.control != nil {
+		_ = r.control.SetReadDeadline(time.Unix(1, 0))
+	}
+}
+
+func (r *reads) over() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.control = nil
+}

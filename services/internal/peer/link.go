@@ -1,0 +1,120 @@
+package peer
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/link"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+// linkPath is where a lane is opened as a link. Its frames, all on channel 0:
+//
+//	Open    a PeerHello, first from either side
+//	Batch   a message:  length of body 4, little-endian | body | entries, as the log has them
+//	End     in place of the second hello: why not, as text
+const linkPath = "/varve.v1.PeerService/link"
+
+// silence is after how long without a byte a connection counts as dead.
+const silence = 3 * time.Second
+
+// linked is a [stream] over a link. Entries are written from where they lie, and stay where
+// they are read to.
+type linked struct {
+	conn  *link.Conn
+	heads []byte   // lengths and headers of the message that is being sent
+	parts [][]byte // of that message
+}
+
+func (l *linked) greet(h *varvev1.PeerHello) error {
+	b, err := proto.Marshal(h)
+	if err != nil {
+		return err
+	}
+	l.conn.Add(0, link.Open, nil, b)
+	return l.conn.Flush()
+}
+
+func (l *linked) greeting() (*varvev1.PeerHello, error) {
+	h, err := l.conn.Next()
+	if err != nil {
+		return nil, err
+	}
+	if h.Kind != link.Open && h.Kind != link.End || h.Length > link.MaxOpen {
+		return nil, meta.Invalidf("a broker's first message must say who it is")
+	}
+	b, err := l.conn.Payload()
+	if err != nil {
+		return nil, err
+	}
+	if h.Kind == link.End {
+		return nil, errors.New(string(b))
+	}
+	hello := new(varvev1.PeerHello)
+	return hello, proto.Unmarshal(b, hello)
+}
+
+func (l *linked) send(list []Message) error {
+	for i := range list {
+		m := &list[i]
+		l.heads = binary.LittleEndian.AppendUint32(l.heads[:0], uint32(len(m.Body)))
+		l.parts = append(l.parts[:0], l.heads, m.Body)
+		for j := range m.Entries {
+			l.heads, _ = m.Entries[j].AppendHeader(l.heads)
+			l.parts = append(l.parts, l.heads[len(l.heads)-entry.HeaderSize:], m.Entries[j].Payload)
+		}
+		l.conn.Add(0, link.Batch, nil, l.parts...) // copies the heads: they are short
+		clear(l.parts)
+	}
+	return l.conn.Flush()
+}
+
+func (l *linked) receive(each func(body, entries []byte) error) error {
+	h, err := l.conn.Next()
+	if err != nil {
+		return err
+	}
+	b := make([]byte, h.Length)
+	if _, err := io.ReadFull(l.conn, b); err != nil {
+		return err
+	}
+	if h.Kind != link.Batch || len(b) < 4 || binary.LittleEndian.Uint32(b) > uint32(len(b)-4) {
+		return meta.Invalidf("a frame of kind %d and %d bytes is no message", h.Kind, len(b))
+	}
+	end := 4 + int(binary.LittleEndian.Uint32(b))
+	return each(b[4:end:end], b[end:])
+}
+
+func (l *linked) stop() { l.conn.Close() }
+
+// link opens a stream as a link.
+func (n *Node) link(ctx context.Context, address string) (stream, error) {
+	ctx, cancel := context.WithTimeout(ctx, silence)
+	defer cancel()
+	conn, err := link.Dial(ctx, n.links, "http://"+address+linkPath, silence)
+	if err != nil {
+		return nil, err
+	}
+	return &linked{conn: conn}, nil
+}
+
+// linked serves a lane that another broker opened as a link.
+func (n *Node) linked(w http.ResponseWriter, r *http.Request) {
+	conn, err := link.Accept(w, r, 0)
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+	if met, err := n.answer(conn.Context(), &linked{conn: conn}); !met {
+		conn.Add(0, link.End, nil, []byte(err.Error()))
+		_ = conn.Flush() // it hangs up either way
+	}
+}
