@@ -239,6 +239,7 @@ func (c *Client) at(base string) *endpoint {
 		// the CPU of all the rest.
 		o := append([]connect.ClientOption{
 			connect.WithAcceptCompression("gzip", nil, nil),
+			connect.WithCodec(pageCodec{&c.buffers}),
 			connect.WithReadMaxBytes(maxMessage),
 		}, c.options.Connect...)
 		e = &endpoint{

@@ -95,7 +95,6 @@ func (r *reader) fetch(ctx context.Context, e *endpoint) (done bool, err error) 
 	defer func() { <-r.client.directs }()
 	defer running.Wait()
 	defer cancel()
-	shelf := &shelf{reuse: r.o.reuse && r.after == nil} // else records go on to others
 	hauls, free, found := make(chan *haul, waiting-1), make(chan struct{}, lanes), r.direct.found
 	r.direct.found = nil
 	running.Go(func() {
@@ -109,17 +108,18 @@ func (r *reader) fetch(ctx context.Context, e *endpoint) (done bool, err error) 
 				}
 				free <- struct{}{}
 				running.Go(func() {
-					h.run(ctx, shelf)
+					h.run(ctx, &r.client.buffers)
 					<-free
 				})
 			}
 		}
 	})
 	for h := range hauls {
-		if done, err = r.take(h, shelf); done || err != nil {
-			return done, err
+		done, err := r.take(h)
+		if done {
+			return true, err
 		}
-		if h.err != nil {
+		if err != nil {
 			if h.store && ctx.Err() == nil {
 				r.client.storeAway.Store(time.Now().Add(storeRest).UnixNano())
 			}
@@ -131,52 +131,36 @@ func (r *reader) fetch(ctx context.Context, e *endpoint) (done bool, err error) 
 	return false, nil
 }
 
-// take hands on the records of a range.
-func (r *reader) take(h *haul, shelf *shelf) (done bool, err error) {
-	for k := range h.blocks {
-		for i := range k.batches {
-			b := &k.batches[i]
+// take hands on the records of a range. An error without done is the range's.
+//
+// A block is checked here, not where it arrives: that brings it into the cache of the core that
+// goes through its records, each of which would be a wait for memory otherwise.
+func (r *reader) take(h *haul) (done bool, err error) {
+	for _, p := range h.parts {
+		block, ok := <-h.blocks
+		if !ok {
+			return false, h.err
+		}
+		batches, sum, err := batch.Unpack(block)
+		if err != nil {
+			return false, err
+		}
+		if sum != p.GetCrc32C() {
+			return false, fmt.Errorf("a block sums to %08x, not to %08x", sum, p.GetCrc32C())
+		}
+		for i := range batches {
+			b := &batches[i]
 			if uint64(b.BaseOffset) > r.next {
-				h.err = fmt.Errorf("offset %d is followed by a batch at %d", r.next, b.BaseOffset)
-				return false, nil
+				return false, fmt.Errorf("offset %d is followed by a batch at %d", r.next, b.BaseOffset)
 			}
-			if done, err = r.records(&b.Info, time.UnixMicro(b.AppendTime).UTC(), b.Data); done || err != nil {
-				return done, err
+			if done, err := r.records(&b.Info, time.UnixMicro(b.AppendTime).UTC(), b.Data); done {
+				return true, err
 			}
 		}
-		shelf.put(k.data)
+		r.spent(block)
 		r.heard = time.Now()
 	}
 	return false, nil
-}
-
-// shelf keeps the memory of blocks for others, the last one that was used on top.
-type shelf struct {
-	reuse bool
-
-	mu   sync.Mutex
-	free [][]byte
-}
-
-func (s *shelf) get(n int) []byte {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if last := len(s.free) - 1; last >= 0 {
-		b := s.free[last]
-		s.free = s.free[:last]
-		if cap(b) >= n {
-			return b[:n]
-		}
-	}
-	return make([]byte, n)
-}
-
-func (s *shelf) put(b []byte) {
-	if s.reuse {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.free = append(s.free, b)
-	}
 }
 
 // haul is one range of a segment on its way.
@@ -188,13 +172,8 @@ type haul struct {
 	parts  []*varvev1.SegmentBlock
 	silent time.Duration // is given up after so long without a block
 
-	blocks chan block // has room for all; closed at the end
-	err    error      // valid once blocks is closed
-}
-
-type block struct {
-	data    []byte
-	batches []batch.Stored // in data
+	blocks chan []byte // has room for all; closed at the end
+	err    error       // valid once blocks is closed
 }
 
 // hauls cuts what was found into ranges.
@@ -212,14 +191,14 @@ func (c *Client) hauls(e *endpoint, found *varvev1.LocateSegmentsResponse) (list
 				at += uint64(parts[n].GetLength())
 			}
 			h.parts, parts = parts[:n], parts[n:]
-			h.blocks = make(chan block, n)
+			h.blocks = make(chan []byte, n)
 			list = append(list, h)
 		}
 	}
 	return list
 }
 
-func (h *haul) run(ctx context.Context, shelf *shelf) {
+func (h *haul) run(ctx context.Context, buffers *batch.Pool) {
 	defer close(h.blocks)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -234,12 +213,12 @@ func (h *haul) run(ctx context.Context, shelf *shelf) {
 	}
 	h.err = h.get(ctx, length, func(body io.Reader) error {
 		for _, p := range h.parts {
-			k := block{data: shelf.get(int(p.GetLength()))}
-			if err := k.read(body, p.GetCrc32C()); err != nil {
+			block := buffers.Get(int(p.GetLength()))
+			if _, err := io.ReadFull(body, block); err != nil {
 				return err
 			}
 			watch.Reset(h.silent)
-			h.blocks <- k
+			h.blocks <- block
 		}
 		return nil
 	})
@@ -260,17 +239,4 @@ func (h *haul) get(ctx context.Context, length uint64, read func(io.Reader) erro
 		return errors.New(answer.Status)
 	}
 	return read(answer.Body)
-}
-
-// read fills and checks the block.
-func (k *block) read(body io.Reader, want uint32) error {
-	if _, err := io.ReadFull(body, k.data); err != nil {
-		return err
-	}
-	list, sum, err := batch.Unpack(k.data)
-	if err == nil && sum != want {
-		err = fmt.Errorf("a block sums to %08x, not to %08x", sum, want)
-	}
-	k.batches = list
-	return err
 }

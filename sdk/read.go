@@ -236,8 +236,8 @@ func stopped(err error) error {
 }
 
 // one yields a record; errStop when the caller has enough.
-func (m *merge) one(r Record) error {
-	if !m.yield(r, nil) {
+func (m *merge) one(r *Record) error {
+	if !m.yield(*r, nil) {
 		return errStop
 	}
 	if m.o.counted {
@@ -250,7 +250,7 @@ func (m *merge) one(r Record) error {
 
 func (m *merge) batch(records []Record) error {
 	for i := range records {
-		if err := m.one(records[i]); err != nil {
+		if err := m.one(&records[i]); err != nil {
 			return err
 		}
 	}
@@ -267,11 +267,11 @@ func (m *merge) all(shards uint32, first *reader) error {
 		r := &reader{client: m.client, o: m.o, shard: i}
 		var records []Record
 		usual := 0 // records in a batch
-		r.each = func(rec Record) error {
+		r.each = func(rec *Record) error {
 			if records == nil {
 				records = make([]Record, 0, usual)
 			}
-			records = append(records, rec)
+			records = append(records, *rec)
 			return nil
 		}
 		r.after = func() error {

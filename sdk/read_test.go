@@ -575,7 +575,7 @@ func TestWrongPagesAreErrors(t *testing.T) {
 		"other incarnate": {func(p *varvev1.ReadResponse) { p.Incarnation = 2 }, ErrStreamDeleted},
 		"other lineage":   {func(p *varvev1.ReadResponse) { p.Lineage = 2 }, ErrStreamDeleted},
 	} {
-		r := &reader{client: c, o: &reading{stream: "ns/s"}, resolved: true, incarnation: 1, lineage: 1, next: 5, each: func(Record) error { return nil }}
+		r := &reader{client: c, o: &reading{stream: "ns/s"}, resolved: true, incarnation: 1, lineage: 1, next: 5, each: func(*Record) error { return nil }}
 		p := good()
 		c2.change(p)
 		if _, err := r.page(p); !errors.Is(err, c2.want) || c2.want == nil && r.next != 6 {

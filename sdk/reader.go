@@ -28,7 +28,7 @@ type reader struct {
 	o      *reading
 	shard  uint32
 	opened func(*varvev1.ReadResponse) error // on the first page, if not nil
-	each   func(Record) error
+	each   func(*Record) error
 	after  func() error // each batch, if not nil
 
 	resolved    bool // by a first page
@@ -38,6 +38,7 @@ type reader struct {
 	count       uint64 // records so far
 	bytes       uint64 // of batches so far
 	waits       time.Time
+	record      Record // that each gets
 	direct      direct
 	heard       time.Time // when the server last answered
 }
@@ -194,10 +195,18 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 		if done, err := r.batch(b); done || err != nil {
 			return done, err
 		}
+		r.spent(b.GetData())
 	}
 	// Batches that were asked for may have no record for us; commands take no offset.
 	r.next = max(r.next, p.GetNextOffset())
 	return false, nil
+}
+
+// spent takes memory whose records have been handed on.
+func (r *reader) spent(b []byte) {
+	if r.o.reuse && r.after == nil { // else they may be kept, or are on their way to the caller
+		r.client.buffers.Put(b)
+	}
 }
 
 // firstOf is where a first page begins: within or at its first batch, and not below
@@ -237,20 +246,24 @@ func (r *reader) records(info *batch.Info, at time.Time, data []byte) (done bool
 	if end <= r.next {
 		return false, nil // all of it came before
 	}
-	for rec, err := range r.client.codec.Records(data) {
-		if err != nil {
-			return true, &Error{Op: r.op(), Applied: AppliedNo, Err: fmt.Errorf("batch at offset %d: %w: %w", base, ErrCorrupt, err)}
-		}
+	out, made := &r.record, info.FirstTime
+	*out = Record{Time: time.UnixMilli(made), Shard: r.shard, AppendTime: at, Incarnation: r.incarnation, Lineage: r.lineage}
+	if bad := r.client.codec.Each(data, func(rec *batch.Record) bool {
 		if uint64(rec.Offset) < r.next {
-			continue
+			return true
 		}
+		if rec.Time != made {
+			out.Time, made = time.UnixMilli(rec.Time), rec.Time
+		}
+		out.Key, out.Value, out.Headers, out.Offset = rec.Key, rec.Value, rec.Headers, uint64(rec.Offset)
 		r.count++
-		if err := r.each(Record{
-			Key: rec.Key, Value: rec.Value, Headers: rec.Headers, Time: time.UnixMilli(rec.Time),
-			Shard: r.shard, Offset: uint64(rec.Offset), AppendTime: at, Incarnation: r.incarnation, Lineage: r.lineage,
-		}); err != nil {
-			return true, err
-		}
+		err = r.each(out)
+		return err == nil
+	}); bad != nil {
+		err = &Error{Op: r.op(), Applied: AppliedNo, Err: fmt.Errorf("batch at offset %d: %w: %w", base, ErrCorrupt, bad)}
+	}
+	if err != nil {
+		return true, err
 	}
 	r.next, r.bytes = end, r.bytes+uint64(len(data))
 	if r.after != nil {

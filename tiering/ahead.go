@@ -159,7 +159,7 @@ func (s *Store) ahead(by *scan, ref *meta.SegmentRef, blocks []segment.Block, as
 	}
 	r := *ref
 	s.cache.prefetch(by, parts, asked, func(from, to int, give func(int, piece)) {
-		s.blocks(r.Key, blocks[from:to], func(i int, b []byte) { give(from+i, piece{bytes: b}) })
+		s.blocks(r.Key, blocks[from:to], func(i int, b []byte) { give(from+i, newBlock(b)) })
 	}, func(i int) (piece, error) { return s.loadBlock(&r, &blocks[i]) })
 }
 
@@ -189,7 +189,7 @@ func (s *Store) run(key string, blocks []segment.Block, give func(i int, b []byt
 		lengths[i] = int64(blocks[i].Len)
 	}
 	_ = s.permitted(s.ctx, func(ctx context.Context) error { // who reads there will hear why
-		return s.bucket.Parts(ctx, key, blocks[0].At, lengths, func(i int, b []byte) {
+		return s.bucket.Parts(ctx, key, blocks[0].At, lengths, s.cache.buffers.Get, func(i int, b []byte) {
 			s.count.getBytes.Add(uint64(len(b)))
 			if blocks[i].Verify(b) == nil {
 				give(i, b)

@@ -5,8 +5,10 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/tiering/diskcache"
 )
 
@@ -21,7 +23,25 @@ type cacheKey struct {
 // Read-only.
 type piece struct {
 	bytes []byte
-	index any // *segment.Index or *indexObject; nil for a block
+	index any           // *segment.Index or *indexObject; nil for a block
+	users *atomic.Int32 // of a block: the cache, and each who got it and has not released it
+}
+
+func newBlock(b []byte) piece { return piece{bytes: b, users: new(atomic.Int32)} }
+
+// use adds users. The caller is one, or the piece is nobody's yet.
+func (p piece) use(n int32) {
+	if p.users != nil {
+		p.users.Add(n)
+	}
+}
+
+// release ends one use of a piece; after the last its memory serves another download. Nobody
+// has to: what is not released is the collector's.
+func (c *cache) release(p piece) {
+	if p.users != nil && p.users.Add(-1) == 0 {
+		c.buffers.Put(p.bytes)
+	}
 }
 
 func (p piece) size() int64 {
@@ -42,10 +62,11 @@ func blockCost(bytes int) int64 { return int64(bytes) + 128 }
 // holds one keeps it whatever is evicted. So a cache smaller than one block only
 // costs more requests: it never stops a reader.
 type cache struct {
-	limit int64
-	disk  *diskcache.Cache // may be nil
-	count *counters
-	wg    sync.WaitGroup // downloads
+	limit   int64
+	disk    *diskcache.Cache // may be nil
+	count   *counters
+	wg      sync.WaitGroup // downloads
+	buffers batch.Pool
 
 	mu      sync.Mutex
 	closed  bool
@@ -64,10 +85,11 @@ type item struct {
 }
 
 type flight struct {
-	done  chan struct{} // closed when piece and err are set
-	piece piece
-	err   error
-	share share
+	done    chan struct{} // closed when piece and err are set
+	piece   piece
+	err     error
+	waiters int32
+	share   share
 }
 
 func newCache(limit int64, disk *diskcache.Cache, count *counters) *cache {
@@ -102,18 +124,20 @@ func (c *cache) start(key cacheKey, load func() (piece, error)) (piece, *flight,
 		c.settle(&it.share)
 		c.order.MoveToFront(e)
 		c.count.hits.Add(1)
+		it.piece.use(1)
 		return it.piece, nil, nil
 	}
 	if f, ok := c.flights[key]; ok {
 		c.settle(&f.share)
 		c.count.hits.Add(1)
+		f.waiters++
 		return piece{}, f, nil
 	}
 	if c.closed {
 		return piece{}, nil, meta.Errorf(meta.ErrUnavailable, "the store is closed")
 	}
 	c.count.misses.Add(1)
-	f := &flight{done: make(chan struct{})}
+	f := &flight{done: make(chan struct{}), waiters: 1}
 	c.flights[key] = f
 	c.wg.Go(func() { c.run(key, f, load) })
 	return piece{}, f, nil
@@ -128,12 +152,14 @@ func (c *cache) run(key cacheKey, f *flight, load func() (piece, error)) {
 func (c *cache) land(key cacheKey, f *flight, p piece, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	p.use(f.waiters + 1)
 	f.piece, f.err = p, err
 	delete(c.flights, key)
 	close(f.done)
 	size := p.size()
 	if err != nil || size > c.limit {
 		c.settle(&f.share)
+		c.release(p)
 		return
 	}
 	c.items[key] = c.order.PushFront(&item{key: key, piece: p, size: size, share: f.share})
@@ -149,6 +175,7 @@ func (c *cache) drop(e *list.Element) {
 	c.lose(&it.share)
 	delete(c.items, it.key)
 	c.used -= it.size
+	c.release(it.piece)
 }
 
 // aside runs something that only uses the cache, and that close waits for.

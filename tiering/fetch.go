@@ -125,7 +125,7 @@ func (s *Store) index(ctx context.Context, ref *meta.SegmentRef) (*segment.Index
 			}
 			return isThat(x, &r)
 		})
-		return piece{b, x}, s.name(err, &r, r.IndexAt, r.IndexLen, r.FirstOffset, r.NextOffset)
+		return piece{bytes: b, index: x}, s.name(err, &r, r.IndexAt, r.IndexLen, r.FirstOffset, r.NextOffset)
 	})
 	if err != nil {
 		return nil, err
@@ -167,14 +167,13 @@ func (s *Store) name(err error, ref *meta.SegmentRef, at, n int64, first, next m
 
 func (s *Store) loadBlock(ref *meta.SegmentRef, k *segment.Block) (piece, error) {
 	b, err := s.fetch(ref.Key, k.At, int64(k.Len), k.Verify)
-	return piece{bytes: b}, s.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
+	return newBlock(b), s.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
 }
 
 // block returns the verified bytes of one block, and whether they had to be waited for.
-func (s *Store) block(ctx context.Context, ref *meta.SegmentRef, k *segment.Block) (data []byte, waited bool, err error) {
+func (s *Store) block(ctx context.Context, ref *meta.SegmentRef, k *segment.Block) (p piece, waited bool, err error) {
 	r, b := *ref, *k
-	p, waited, err := s.cache.get(ctx, s.cacheKey(r.Key, b.At), func() (piece, error) { return s.loadBlock(&r, &b) })
-	return p.bytes, waited, err
+	return s.cache.get(ctx, s.cacheKey(r.Key, b.At), func() (piece, error) { return s.loadBlock(&r, &b) })
 }
 
 // list returns an index object.
@@ -189,7 +188,7 @@ func (s *Store) list(ctx context.Context, ref *IndexRef) (*indexObject, error) {
 			x, err = decodeIndexObject(b)
 			return err
 		})
-		return piece{b, x}, s.name(err, &meta.SegmentRef{Key: r.Key}, 0, r.Size, r.FirstOffset, r.NextOffset)
+		return piece{bytes: b, index: x}, s.name(err, &meta.SegmentRef{Key: r.Key}, 0, r.Size, r.FirstOffset, r.NextOffset)
 	})
 	if err != nil {
 		return nil, err

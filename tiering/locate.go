@@ -94,8 +94,8 @@ func swept(err error) error {
 	return meta.Errorf(meta.ErrNotFound, "%w: ask anew where the records lie", err)
 }
 
-// Blocks yields the bytes of a span, a block at a time, checked, shared and read-only. It
-// ends after the first error.
+// Blocks yields the bytes of a span, a block at a time, checked, shared and read-only, each
+// valid until the next is asked for. It ends after the first error.
 func (s *Store) Blocks(ctx context.Context, span Span) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		by := new(scan)
@@ -104,10 +104,11 @@ func (s *Store) Blocks(ctx context.Context, span Span) iter.Seq2[[]byte, error] 
 			if s.opt.ReadAhead > 0 {
 				s.ahead(by, span.Segment, span.Blocks[i:min(i+1+s.opt.ReadAhead, len(span.Blocks))], true)
 			}
-			data, _, err := s.block(ctx, span.Segment, &span.Blocks[i])
-			if !yield(data, swept(err)) || err != nil {
+			p, _, err := s.block(ctx, span.Segment, &span.Blocks[i])
+			if !yield(p.bytes, swept(err)) || err != nil {
 				return
 			}
+			s.cache.release(p)
 		}
 	}
 }

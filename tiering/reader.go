@@ -24,10 +24,11 @@ type Reader struct {
 
 	held struct { // the block that was read last, and the index of its segment
 		key   cacheKey
-		data  []byte
+		block piece
 		ref   string
 		index *segment.Index
 	}
+	lent   []piece     // the blocks of the last page
 	next   meta.Offset // where the last page ended: a read from there is a scan; 0 before the first
 	scan   *scan
 	onward string // the segment behind which the next one is on its way
@@ -47,11 +48,20 @@ func (s *Store) NewReader(m *Manifest, refetch func(context.Context) (*Manifest,
 
 // Close gives up the reader's pin. Pages handed out stay valid.
 func (r *Reader) Close() {
-	r.keep(cacheKey{}, nil)
+	r.keep(cacheKey{}, piece{})
 	r.s.cache.end(r.scan)
 	r.s.mu.Lock()
 	delete(r.s.readers, r)
 	r.s.mu.Unlock()
+}
+
+// Release says that the last page is not used any more, so that its memory may serve another.
+// A page that is not released stays valid for ever.
+func (r *Reader) Release() {
+	for _, p := range r.lent {
+		r.s.cache.release(p)
+	}
+	r.lent = nil
 }
 
 // Manifest is what the reader reads by.
@@ -82,6 +92,7 @@ type Page struct {
 // the download goes on: the same read again finds it.
 func (r *Reader) Read(ctx context.Context, from meta.Offset, maxBytes int) (Page, error) {
 	p := Page{From: from, Next: from}
+	r.lent = nil
 	size := 0
 	gone := "" // the object last found missing
 	for size < maxBytes || len(p.Entries) == 0 {
@@ -205,27 +216,34 @@ func (r *Reader) index(ctx context.Context, ref *meta.SegmentRef) (*segment.Inde
 
 func (r *Reader) block(ctx context.Context, ref *meta.SegmentRef, k *segment.Block) ([]byte, error) {
 	key := r.s.cacheKey(ref.Key, k.At)
-	if r.held.data != nil && r.held.key == key {
-		return r.held.data, nil
+	p := r.held.block
+	if p.bytes != nil && r.held.key == key {
+		p.use(1)
+	} else {
+		var waited bool
+		var err error
+		if p, waited, err = r.s.block(ctx, ref, k); waited {
+			r.scan.grow(r.s.opt.ReadAhead)
+		}
+		if err != nil {
+			return nil, err
+		}
+		r.keep(key, p)
 	}
-	data, waited, err := r.s.block(ctx, ref, k)
-	if waited {
-		r.scan.grow(r.s.opt.ReadAhead)
-	}
-	if err == nil {
-		r.keep(key, data)
-	}
-	return data, err
+	r.lent = append(r.lent, p)
+	return p.bytes, nil
 }
 
 // keep holds a block for the next page, in place of the one before.
-func (r *Reader) keep(key cacheKey, data []byte) {
-	n := int64(len(data))
-	if r.s.held.Add(n-int64(len(r.held.data))) > r.s.mostHeld() {
+func (r *Reader) keep(key cacheKey, p piece) {
+	n := int64(len(p.bytes))
+	if r.s.held.Add(n-int64(len(r.held.block.bytes))) > r.s.mostHeld() {
 		r.s.held.Add(-n)
-		key, data = cacheKey{}, nil
+		key, p = cacheKey{}, piece{}
 	}
-	r.held.key, r.held.data = key, data
+	p.use(1)
+	r.s.cache.release(r.held.block)
+	r.held.key, r.held.block = key, p
 }
 
 // mostHeld is how many bytes readers keep, all together.
@@ -272,6 +290,7 @@ func (r *Reader) refresh(ctx context.Context, had *Manifest, lost *missingError,
 //
 // Archived records come before those in the log only, so ask here first.
 func (r *Reader) FindTime(ctx context.Context, t meta.Micros) (at meta.Offset, found bool, err error) {
+	r.lent = nil
 	gone := ""
 	for {
 		m := r.m.Load()

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"errors"
 	"math/rand/v2"
 	"sync/atomic"
@@ -18,7 +19,7 @@ func TestReadOnAgainstRead(t *testing.T) {
 	e := newExplorer(t, smallOptions)
 	rng := rand.New(rand.NewPCG(7, 7))
 	n := e.bind(1)
-	c, again := Cursor{}, Cursor{Reuse: true}
+	c, again := Cursor{}, Cursor{Room: func(n int) []byte { return bytes.Repeat([]byte{0xa5}, n) }}
 	at := meta.LSN(1)
 	for round := range 60 {
 		var recs []Record

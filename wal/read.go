@@ -86,25 +86,18 @@ func (sp span) walkIn(b []byte, visit func(at Position, h entry.Header, encoded 
 // doesn't walk the same frames again for each entry. The zero value knows nothing.
 // Not safe for concurrent use.
 type Cursor struct {
-	// Reuse makes entries valid until the next call only: their bytes lie in memory
-	// that is used again.
-	Reuse bool
+	// Room, unless nil, gives the n bytes of memory that entries are read into.
+	Room func(n int) []byte
 
-	lsn   meta.LSN // the last entry that was returned
-	at    Position // and the place of its frame then
-	arena []byte
+	lsn meta.LSN // the last entry that was returned
+	at  Position // and the place of its frame then
 }
 
-// room gives n bytes; with Reuse, of those that the call before gave out.
 func (c *Cursor) room(n int) []byte {
-	if !c.Reuse {
+	if c.Room == nil {
 		return make([]byte, n)
 	}
-	if len(c.arena)+n > cap(c.arena) {
-		c.arena = make([]byte, 0, max(n, 2*cap(c.arena))) // the old one goes with its entries
-	}
-	c.arena = c.arena[:len(c.arena)+n]
-	return c.arena[len(c.arena)-n:]
+	return c.Room(n)
 }
 
 // narrow cuts off what lies before the cursor. An entry that was moved since, or is
@@ -137,13 +130,15 @@ func (l *Log) ReadOn(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]entry
 	spans := l.pin(s, s.find(from), int64(most)+maxExtent)
 	l.mu.Unlock()
 	defer unpin(spans)
-	c.arena = c.arena[:0]
 	if len(spans) > 0 && c.lsn < from {
 		c.narrow(&spans[0].extent)
 	}
 	var entries []entry.Entry
 	bytes := 0
 	for _, sp := range spans {
+		if e := sp.extent; len(entries) > 0 && e.Next == e.First+1 && bytes+int(e.Bytes)-frame.HeaderSize > most {
+			break // it would be read only to be found too large
+		}
 		err := sp.walkIn(c.room(int(sp.extent.Bytes)), func(at Position, _ entry.Header, encoded []byte) bool {
 			e, size, err := entry.View(encoded)
 			if err != nil || e.LSN < from {

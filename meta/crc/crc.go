@@ -47,9 +47,7 @@ var powers = func() (list [32]uint32) {
 // multiply returns the remainder of a product.
 func multiply(a, b uint32) (product uint32) {
 	for ; a != 0; a <<= 1 {
-		if a&one != 0 {
-			product ^= b
-		}
+		product ^= b & -(a >> 31) // no branch: it could not be foreseen
 		b = b>>1 ^ crc32.Castagnoli&-(b&1)
 	}
 	return product

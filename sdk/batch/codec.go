@@ -38,17 +38,24 @@ func (c *Codec) Encode(records []Record, compression Compression, p Producer) ([
 // their own. The checksum is not verified: see [Check].
 func (c *Codec) Records(b []byte) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		info, err := Parse(b)
-		if err == nil {
-			var raw []byte
-			if raw, err = c.unpack(nil, b[HeaderSize:], info.Compression); err == nil {
-				err = scan(raw, &info, true, func(r *Record) bool { return yield(*r, nil) })
-			}
-		}
-		if err != nil {
+		if err := c.Each(b, func(r *Record) bool { return yield(*r, nil) }); err != nil {
 			yield(Record{}, err)
 		}
 	}
+}
+
+// Each is [Codec.Records] without a copy of each: it calls each until that says false, with
+// one Record that is filled anew.
+func (c *Codec) Each(b []byte, each func(*Record) bool) error {
+	info, err := Parse(b)
+	if err != nil {
+		return err
+	}
+	raw, err := c.unpack(nil, b[HeaderSize:], info.Compression)
+	if err != nil {
+		return err
+	}
+	return scan(raw, &info, true, each)
 }
 
 // Validate is [Check] that also goes through the records, decompressing them, so
@@ -96,7 +103,10 @@ func scan(raw []byte, info *Info, keep bool, each func(*Record) bool) error {
 	s := scanner{buf: raw}
 	latest := info.FirstTime
 	for i := range info.Count {
-		if s.record(&r, info, i, keep); s.bad != "" {
+		if !s.plain(&r, info, i) {
+			s.record(&r, info, i, keep)
+		}
+		if s.bad != "" {
 			return invalidf(nil, "record %d of %d: %s", i, info.Count, s.bad)
 		}
 		latest = max(latest, r.Time)

@@ -41,3 +41,30 @@ func (p *Pool) Put(b []byte) {
 		p.classes[class(n)].Put(new(b))
 	}
 }
+
+// A Loan is buffers of a pool that go back together. Not safe for concurrent use.
+type Loan struct {
+	Pool  *Pool
+	taken [][]byte
+}
+
+// Get is [Pool.Get].
+func (l *Loan) Get(n int) []byte {
+	b := l.Pool.Get(n)
+	l.taken = append(l.taken, b)
+	return b
+}
+
+// Return gives back what was taken: nobody uses it any more.
+func (l *Loan) Return() {
+	for _, b := range l.taken {
+		l.Pool.Put(b)
+	}
+	l.Forgive()
+}
+
+// Forgive leaves what was taken to whoever has it.
+func (l *Loan) Forgive() {
+	clear(l.taken)
+	l.taken = l.taken[:0]
+}

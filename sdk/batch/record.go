@@ -126,6 +126,44 @@ func (s *scanner) bytes() []byte {
 	return b
 }
 
+// short returns the number of up to three bytes at b[at:], still zigzagged, and where it ends;
+// that is beyond b for anything else.
+func short(b []byte, at uint) (v, end uint) {
+	for shift := uint(0); at < uint(len(b)) && shift < 21; shift += 7 {
+		c := uint(b[at])
+		v, at = v|c&0x7f<<shift, at+1
+		if c < 0x80 {
+			if c == 0 && shift > 0 {
+				break
+			}
+			return v, at
+		}
+	}
+	return 0, math.MaxInt32
+}
+
+// plain is [scanner.record] for the usual one: a value, no headers, short numbers, nothing
+// wrong. Of any other it takes nothing, and reports false.
+func (s *scanner) plain(r *Record, info *Info, index int) bool {
+	b := s.buf
+	size, from := short(b, 0)
+	delta, at := short(b, from+1)
+	place, at := short(b, at)
+	key, keyAt := short(b, at)
+	value, valueAt := short(b, keyAt+key>>1)
+	last, t := valueAt+value>>1, info.FirstTime+int64(delta>>1)
+	if last >= uint(len(b)) || last+1 != from+size>>1 || b[from]|b[last] != 0 || (size|delta|value)&1 != 0 || key&1 != 0 && key != 1 ||
+		place != 2*uint(index) || t < info.FirstTime || t > info.MaxTime || index == 0 && delta != 0 {
+		return false
+	}
+	r.Key, r.Value, r.Headers, r.Time, r.Offset = nil, b[valueAt:last:last], nil, t, info.BaseOffset+int64(index)
+	if end := keyAt + key>>1; key != 1 {
+		r.Key = b[keyAt:end:end]
+	}
+	s.buf = b[last+1:]
+	return true
+}
+
 // record takes the next record: that of the given place in the batch. With keep
 // off, header names are not copied out and r.Headers stays empty. Slices alias buf.
 func (s *scanner) record(r *Record, info *Info, index int, keep bool) {

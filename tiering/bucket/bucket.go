@@ -31,8 +31,8 @@ type Bucket interface {
 
 	// Parts is Get for neighbouring ranges, of the given lengths from offset on, in
 	// one request. It hands on each as soon as it is there, once, in order, in a
-	// buffer that belongs to the callee. What was handed on before an error is good.
-	Parts(ctx context.Context, key string, offset int64, lengths []int64, each func(i int, p []byte)) error
+	// buffer of its length that room gave. What was handed on before an error is good.
+	Parts(ctx context.Context, key string, offset int64, lengths []int64, room func(n int) []byte, each func(i int, p []byte)) error
 
 	// Load returns a whole object of at most limit bytes, checked against the
 	// checksum the store keeps with it, where there is one (Info.Checked).
@@ -105,3 +105,6 @@ func Sum(lengths []int64) (total int64) {
 	}
 	return total
 }
+
+// Fresh is the room of [Bucket.Parts] for who has no memory to use again.
+func Fresh(n int) []byte { return make([]byte, n) }

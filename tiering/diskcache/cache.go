@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -129,13 +130,13 @@ func (c *Cache) touch(path string, info os.FileInfo) {
 }
 
 // Asked tells of a piece that somebody asked for. It is written, some time soon, if it is
-// worth it. The cache keeps data for that long and never changes it.
+// worth it. Data stays the caller's.
 func (c *Cache) Asked(k Key, data []byte) {
 	if c == nil || !c.asked.again(k, int64(len(data))) {
 		return
 	}
 	select {
-	case c.puts <- put{k, data}:
+	case c.puts <- put{k, slices.Clone(data)}:
 	default:
 	}
 }

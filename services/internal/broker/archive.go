@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -270,13 +271,16 @@ func (s *shard) appendMark(ctx context.Context, p *entry.MarkPayload, epoch meta
 
 // entries walks a committed range of the log. An entry is valid until the next.
 func (s *shard) entries(ctx context.Context, from, to meta.LSN) iter.Seq2[entry.Entry, error] {
-	const page = 1 << 20
+	const page = 256 << 10 // stays in the processor's cache until it is used
 	return func(yield func(entry.Entry, error) bool) {
 		s.mu.Lock()
 		number := s.number
 		s.mu.Unlock()
-		cursor := wal.Cursor{Reuse: true}
+		memory := batch.Loan{Pool: &s.b.buffers}
+		defer memory.Return()
+		cursor := wal.Cursor{Room: memory.Get}
 		for from < to {
+			memory.Return()
 			list, err := s.b.log.ReadOn(number, from, page, &cursor)
 			if err == nil && len(list) == 0 {
 				err = meta.Errorf(meta.ErrCorrupt, "shard %s: the log ends at LSN %d, below the sealed range's end %d", s.id, from, to)

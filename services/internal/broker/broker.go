@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal"
@@ -30,7 +31,8 @@ type Broker struct {
 	pasts    recent[meta.ShardID, *glance] // of shards that are not led here
 	cores    *replica.Prepared             // what the cores of all shards have in common
 	busy     busy
-	writes   sync.Pool // of *queued
+	writes   sync.Pool  // of *queued
+	buffers  batch.Pool // that the log is read into
 
 	closing   atomic.Bool
 	drained   context.Context // ends when closing is set, for readers that wait

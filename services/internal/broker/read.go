@@ -19,6 +19,7 @@ type led struct {
 	next   meta.LSN    // where it goes on in the log, if it is asked for at; 0: not known
 	at     meta.Offset // the offset after the last batch that was read
 	cursor wal.Cursor
+	page   batch.Loan // what the last one was read into
 }
 
 // lead opens a shard for reading where it is led. Only the leader knows what is committed.
@@ -27,7 +28,9 @@ func (b *Broker) lead(ctx context.Context, id meta.ShardID) (*led, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &led{s: s}, s.lead(ctx)
+	r := &led{s: s, page: batch.Loan{Pool: &b.buffers}}
+	r.cursor.Room = r.page.Get
+	return r, s.lead(ctx)
 }
 
 func (r *led) close() {
@@ -51,6 +54,7 @@ func (s *shard) ends() Ends {
 // read is [Reader.Read].
 func (r *led) read(ctx context.Context, from meta.Offset, most int) (Page, error) {
 	s := r.s
+	r.page.Forgive()
 	for range 3 { // an entry may leave the log between being found and being read
 		s.mu.Lock()
 		s.asked = true

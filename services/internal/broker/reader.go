@@ -110,6 +110,19 @@ func (r *Reader) Read(ctx context.Context, from meta.Offset, most int) (Page, er
 	return r.led.Load().read(ctx, from, most)
 }
 
+// Release says that the pages so far are not used any more, so that their memory may serve
+// others. Without it they stay valid for ever.
+func (r *Reader) Release() {
+	l := r.led.Load()
+	if l == nil {
+		r.past.cold.Release()
+		return
+	}
+	if l.page.Return(); l.cold != nil {
+		l.cold.Release()
+	}
+}
+
 // FindTime returns the first offset whose append time is not before t: the tail
 // when there is none. It is never below the start.
 func (r *Reader) FindTime(ctx context.Context, t meta.Micros) (meta.Offset, error) {

@@ -70,6 +70,7 @@ func (g *reading) session(ctx context.Context, beat time.Duration, send func(*va
 			if err := send(&varvev1.ReadSessionResponse{Page: page}); err != nil {
 				return err
 			}
+			g.reader.Release()
 			g.size = min(max(2*g.size, 2*pageBytes), scanBytes)
 		} else {
 			g.size = 0

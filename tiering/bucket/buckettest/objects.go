@@ -80,6 +80,9 @@ func (s *suite) ranges(ctx context.Context, b bucket.Bucket) error {
 	return nil
 }
 
+// used is memory that something else lay in.
+func used(n int) []byte { return bytes.Repeat([]byte{0xa5}, n+1)[:n] }
+
 // parts reads neighbouring ranges at once.
 func (s *suite) parts(ctx context.Context, b bucket.Bucket) error {
 	p := random(8, 100_000)
@@ -97,7 +100,7 @@ func (s *suite) parts(ctx context.Context, b bucket.Bucket) error {
 	} {
 		at, calls := c.offset, 0
 		var wrong error
-		err := b.Parts(ctx, "p/x.seg", c.offset, c.lengths, func(i int, got []byte) {
+		err := b.Parts(ctx, "p/x.seg", c.offset, c.lengths, used, func(i int, got []byte) {
 			if i != calls || int64(len(got)) != c.lengths[i] || !bytes.Equal(got, p[at:at+c.lengths[i]]) {
 				wrong = fmt.Errorf("parts %v from %d: call %d was for part %d, with %d bytes that are not its own", c.lengths, c.offset, calls, i, len(got))
 				return
@@ -118,7 +121,7 @@ func (s *suite) parts(ctx context.Context, b bucket.Bucket) error {
 			return fmt.Errorf("parts %v from %d: only %d came", c.lengths, c.offset, calls)
 		}
 	}
-	return want(b.Parts(ctx, "p/y.seg", 0, []int64{1}, func(int, []byte) {}), bucket.ErrNotExist, "parts of a missing object")
+	return want(b.Parts(ctx, "p/y.seg", 0, []int64{1}, used, func(int, []byte) {}), bucket.ErrNotExist, "parts of a missing object")
 }
 
 func (s *suite) missing(ctx context.Context, b bucket.Bucket) error {

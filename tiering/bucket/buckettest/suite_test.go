@@ -38,9 +38,9 @@ func (w *wrong) Get(ctx context.Context, key string, offset, length int64) ([]by
 	return w.get(p, err)
 }
 
-func (w *wrong) Parts(ctx context.Context, key string, offset int64, lengths []int64, each func(int, []byte)) error {
+func (w *wrong) Parts(ctx context.Context, key string, offset int64, lengths []int64, room func(int) []byte, each func(int, []byte)) error {
 	if w.parts == nil {
-		return w.Bucket.Parts(ctx, key, offset, lengths, each)
+		return w.Bucket.Parts(ctx, key, offset, lengths, room, each)
 	}
 	return w.parts(ctx, key, offset, lengths, each)
 }
@@ -103,7 +103,7 @@ func TestSuiteFindsBrokenPromises(t *testing.T) {
 		},
 		"Parts": func(in bucket.Bucket) *wrong {
 			return &wrong{parts: func(ctx context.Context, key string, offset int64, lengths []int64, each func(int, []byte)) error {
-				return in.Parts(ctx, key, offset, lengths, func(i int, p []byte) {
+				return in.Parts(ctx, key, offset, lengths, bucket.Fresh, func(i int, p []byte) {
 					if i == 0 { // the others are forgotten
 						each(i, p)
 					}

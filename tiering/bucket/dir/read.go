@@ -12,12 +12,12 @@ import (
 
 // Get returns exactly the bytes asked for.
 func (b *Bucket) Get(ctx context.Context, key string, offset, length int64) (p []byte, err error) {
-	err = b.Parts(ctx, key, offset, []int64{length}, func(_ int, got []byte) { p = got })
+	err = b.Parts(ctx, key, offset, []int64{length}, bucket.Fresh, func(_ int, got []byte) { p = got })
 	return p, err
 }
 
 // Parts hands on neighbouring ranges.
-func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []int64, each func(int, []byte)) error {
+func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []int64, room func(int) []byte, each func(int, []byte)) error {
 	if err := b.check(ctx, "get", key); err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []
 		}
 	}
 	for i, n := range lengths {
-		p := make([]byte, n)
+		p := room(int(n))
 		if n > 0 {
 			if err := b.readAt(f, key, p, offset); err != nil {
 				return err

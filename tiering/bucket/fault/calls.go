@@ -74,13 +74,13 @@ func (b *Bucket) Get(ctx context.Context, key string, offset, length int64) ([]b
 }
 
 // Parts passes on to the bucket below, as one call, with the faults scripted for Get.
-func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []int64, each func(int, []byte)) error {
+func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []int64, room func(int) []byte, each func(int, []byte)) error {
 	c := Call{Op: Get, Key: key, Offset: offset, Length: bucket.Sum(lengths)}
 	r := b.begin(c)
 	if err := b.before(ctx, r, c); err != nil {
 		return err
 	}
-	return b.after(r, c, b.inner.Parts(ctx, key, offset, lengths, func(i int, p []byte) { each(i, r.spoil(p)) }))
+	return b.after(r, c, b.inner.Parts(ctx, key, offset, lengths, room, func(i int, p []byte) { each(i, r.spoil(p)) }))
 }
 
 // Load passes on to the bucket below, with the faults scripted for it.

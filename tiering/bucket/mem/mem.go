@@ -112,13 +112,13 @@ func (b *Bucket) Get(ctx context.Context, key string, offset, length int64) ([]b
 }
 
 // Parts hands on copies of neighbouring ranges.
-func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []int64, each func(int, []byte)) error {
+func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []int64, room func(int) []byte, each func(int, []byte)) error {
 	p, err := b.Get(ctx, key, offset, bucket.Sum(lengths))
 	if err != nil {
 		return err
 	}
 	for i, n := range lengths {
-		each(i, slices.Clone(p[:n]))
+		each(i, append(room(int(n))[:0], p[:n]...))
 		p = p[n:]
 	}
 	return nil

@@ -18,13 +18,13 @@ import (
 
 // Get returns exactly the bytes asked for, by one ranged request an attempt.
 func (b *Bucket) Get(ctx context.Context, key string, offset, length int64) (p []byte, err error) {
-	err = b.Parts(ctx, key, offset, []int64{length}, func(_ int, got []byte) { p = got })
+	err = b.Parts(ctx, key, offset, []int64{length}, bucket.Fresh, func(_ int, got []byte) { p = got })
 	return p, err
 }
 
 // Parts hands on neighbouring ranges, by one request an attempt: what came before an
 // answer broke off is not asked for again.
-func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []int64, each func(int, []byte)) error {
+func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []int64, room func(int) []byte, each func(int, []byte)) error {
 	if err := b.check("get", key); err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []
 	next := 0
 	read := func(body io.Reader) error {
 		for next < len(lengths) {
-			p := make([]byte, lengths[next])
+			p := room(int(lengths[next]))
 			if err := fill(body, p); err != nil {
 				return err
 			}
