@@ -2,15 +2,9 @@ package sdk
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"strings"
 	"sync"
 	"time"
-
-	"connectrpc.com/connect"
 
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -19,7 +13,7 @@ import (
 // A long read of what is archived goes past the server's records: it says where they lie,
 // and they are fetched from there, as they are stored.
 //
-//	session --(1 MiB behind it, and more ahead)--> locate --> ranges --> 4 GETs at once --> blocks, checked
+//	session --(a page behind it, and more ahead)--> locate --> ranges --> 4 GETs at once --> blocks, checked
 //	   ^                                             ^                                         |
 //	   |                                             +--(all of them are taken)----------------+--> records, in order
 //	   +--(nothing more is archived, or anything fails)
@@ -27,13 +21,13 @@ import (
 // Nothing of this can fail a read: a session goes on behind the last record.
 
 const (
-	directAfter = 1 << 20  // bytes of a read before it is asked where the rest lies
-	directMost  = 1 << 30  // between two such questions, after failures
-	rangeBytes  = 8 << 20  // about what one GET brings
-	largest     = 32 << 20 // block that is taken
-	lanes       = 4        // GETs at once
-	waiting     = 5        // ranges that are there or on their way, so that no lane rests while another is waited for
-	mostDirect  = 8        // reads of a client that do this at once: each holds up to 40 MiB
+	directAfter = 128 << 10             // bytes of a read before it is asked where the rest lies
+	directMost  = 1 << 30               // between two such questions, after failures
+	rangeBytes  = 16 << 20              // about what one GET brings
+	largest     = 32 << 20              // block that is taken
+	lanes       = 4                     // ranges that are there or on their way
+	mostDirect  = 6                     // reads of a client that do this at once: each holds up to 80 MiB
+	grace       = 80 * time.Millisecond // that a range waits for the reader: enough for one that takes 600 MB a second
 	storeRest   = time.Minute
 )
 
@@ -95,7 +89,7 @@ func (r *reader) fetch(ctx context.Context, e *endpoint) (done bool, err error) 
 	defer func() { <-r.client.directs }()
 	defer running.Wait()
 	defer cancel()
-	hauls, free, found := make(chan *haul, waiting-1), make(chan struct{}, lanes), r.direct.found
+	hauls, found := make(chan *haul, lanes-1), r.direct.found
 	r.direct.found = nil
 	running.Go(func() {
 		defer close(hauls)
@@ -106,11 +100,7 @@ func (r *reader) fetch(ctx context.Context, e *endpoint) (done bool, err error) 
 				case <-ctx.Done():
 					return
 				}
-				free <- struct{}{}
-				running.Go(func() {
-					h.run(ctx, &r.client.buffers)
-					<-free
-				})
+				running.Go(func() { h.run(ctx) })
 			}
 		}
 	})
@@ -136,10 +126,10 @@ func (r *reader) fetch(ctx context.Context, e *endpoint) (done bool, err error) 
 // A block is checked here, not where it arrives: that brings it into the cache of the core that
 // goes through its records, each of which would be a wait for memory otherwise.
 func (r *reader) take(h *haul) (done bool, err error) {
-	for _, p := range h.parts {
-		block, ok := <-h.blocks
-		if !ok {
-			return false, h.err
+	for i, p := range h.parts {
+		block, err := h.block(i)
+		if err != nil {
+			return false, err
 		}
 		batches, sum, err := batch.Unpack(block)
 		if err != nil {
@@ -161,82 +151,4 @@ func (r *reader) take(h *haul) (done bool, err error) {
 		r.heard = time.Now()
 	}
 	return false, nil
-}
-
-// haul is one range of a segment on its way.
-type haul struct {
-	http   connect.HTTPClient
-	url    string
-	store  bool // it comes from the object store
-	first  uint64
-	parts  []*varvev1.SegmentBlock
-	silent time.Duration // is given up after so long without a block
-
-	blocks chan []byte // has room for all; closed at the end
-	err    error       // valid once blocks is closed
-}
-
-// hauls cuts what was found into ranges.
-func (c *Client) hauls(e *endpoint, found *varvev1.LocateSegmentsResponse) (list []*haul) {
-	for _, span := range found.GetSpans() {
-		at := span.GetFirstByte()
-		for parts := span.GetBlocks(); len(parts) > 0; {
-			h := &haul{http: c.store, url: span.GetUrl(), store: true, first: at, silent: max(3*c.options.Heartbeat, c.options.ConnectTimeout)}
-			if strings.HasPrefix(h.url, "/") {
-				h.http, h.url, h.store = c.scans, e.base+h.url, false
-			}
-			n := 0
-			for size := uint64(0); n < len(parts) && (n == 0 || size+uint64(parts[n].GetLength()) <= rangeBytes); n++ {
-				size += uint64(parts[n].GetLength())
-				at += uint64(parts[n].GetLength())
-			}
-			h.parts, parts = parts[:n], parts[n:]
-			h.blocks = make(chan []byte, n)
-			list = append(list, h)
-		}
-	}
-	return list
-}
-
-func (h *haul) run(ctx context.Context, buffers *batch.Pool) {
-	defer close(h.blocks)
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	watch := time.AfterFunc(h.silent, cancel)
-	defer watch.Stop()
-	length := uint64(0)
-	for _, p := range h.parts {
-		if length += uint64(p.GetLength()); p.GetLength() > largest {
-			h.err = fmt.Errorf("a block of %d bytes", p.GetLength())
-			return
-		}
-	}
-	h.err = h.get(ctx, length, func(body io.Reader) error {
-		for _, p := range h.parts {
-			block := buffers.Get(int(p.GetLength()))
-			if _, err := io.ReadFull(body, block); err != nil {
-				return err
-			}
-			watch.Reset(h.silent)
-			h.blocks <- block
-		}
-		return nil
-	})
-}
-
-func (h *haul) get(ctx context.Context, length uint64, read func(io.Reader) error) error {
-	q, err := http.NewRequestWithContext(ctx, http.MethodGet, h.url, nil)
-	if err != nil {
-		return err
-	}
-	q.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", h.first, h.first+length-1))
-	answer, err := h.http.Do(q)
-	if err != nil {
-		return err
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusPartialContent {
-		return errors.New(answer.Status)
-	}
-	return read(answer.Body)
 }

@@ -56,6 +56,15 @@ func (c *cache) take(by *scan, bytes int64) (share, bool) {
 	return share{by, bytes}, true
 }
 
+// fits reports whether a scan can have shares for all the parts. mu is held.
+func (c *cache) fits(by *scan, parts []part) bool {
+	bytes := int64(0)
+	for _, p := range parts {
+		bytes += p.size
+	}
+	return by.ahead+2*bytes <= c.limit/2-c.ahead
+}
+
 // settle gives a share back, if there is one. mu is held.
 func (c *cache) settle(k *share) {
 	if k.by != nil && !k.by.over {
@@ -104,6 +113,9 @@ func (c *cache) prefetch(by *scan, parts []part, asked bool, several func(from, 
 		return
 	}
 	for from < len(parts) && !c.closed {
+		if from > 0 && by.ahead > 0 && !c.fits(by, parts[from:min(from+requestBlocks, len(parts))]) {
+			return // until the scan has made room for a whole request
+		}
 		var flights []*flight
 		to := from
 		for ; to < len(parts) && to-from < requestBlocks && c.missing(parts[to].key); to++ {
@@ -143,6 +155,13 @@ func (c *cache) bring(parts []part, from int, flights []*flight, several func(fr
 	}
 }
 
+// has reports whether something is there or on its way.
+func (c *cache) has(key cacheKey) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.missing(key)
+}
+
 // missing reports whether something is neither there nor on its way. mu is held.
 func (c *cache) missing(key cacheKey) bool {
 	_, have := c.items[key]
@@ -159,36 +178,37 @@ func (s *Store) ahead(by *scan, ref *meta.SegmentRef, blocks []segment.Block, as
 	}
 	r := *ref
 	s.cache.prefetch(by, parts, asked, func(from, to int, give func(int, piece)) {
-		s.blocks(r.Key, blocks[from:to], func(i int, b []byte) { give(from+i, newBlock(b)) })
+		s.blocks(s.ctx, r.Key, blocks[from:to], func(i int, b []byte) { give(from+i, newBlock(b)) })
 	}, func(i int) (piece, error) { return s.loadBlock(&r, &blocks[i]) })
 }
 
-// blocks gives what the disk has of neighbouring blocks, and gets the others by one request
+// blocks gives neighbouring blocks in order: what the disk has, and the others by one request
 // for each run of them. What doesn't come, or doesn't verify, is not given.
-func (s *Store) blocks(key string, blocks []segment.Block, give func(i int, b []byte)) {
+func (s *Store) blocks(ctx context.Context, key string, blocks []segment.Block, give func(i int, b []byte)) {
 	from := 0
 	for i := range len(blocks) + 1 {
+		var kept []byte
 		if i < len(blocks) {
-			b := s.kept(key, blocks[i].At, int64(blocks[i].Len), blocks[i].Verify)
-			if b == nil {
+			if kept = s.kept(key, blocks[i].At, int64(blocks[i].Len), blocks[i].Verify); kept == nil {
 				continue
 			}
-			give(i, b)
 		}
 		if from < i {
-			s.run(key, blocks[from:i], func(j int, b []byte) { give(from+j, b) })
+			s.run(ctx, key, blocks[from:i], func(j int, b []byte) { give(from+j, b) })
 		}
-		from = i + 1
+		if from = i + 1; kept != nil {
+			give(i, kept)
+		}
 	}
 }
 
 // run gets neighbouring blocks by one request.
-func (s *Store) run(key string, blocks []segment.Block, give func(i int, b []byte)) {
+func (s *Store) run(ctx context.Context, key string, blocks []segment.Block, give func(i int, b []byte)) {
 	lengths := make([]int64, len(blocks))
 	for i := range blocks {
 		lengths[i] = int64(blocks[i].Len)
 	}
-	_ = s.permitted(s.ctx, func(ctx context.Context) error { // who reads there will hear why
+	_ = s.permitted(ctx, func(ctx context.Context) error { // who reads there will hear why
 		return s.bucket.Parts(ctx, key, blocks[0].At, lengths, s.cache.buffers.Get, func(i int, b []byte) {
 			s.count.getBytes.Add(uint64(len(b)))
 			if blocks[i].Verify(b) == nil {

@@ -100,7 +100,7 @@ func (s *Store) Blocks(ctx context.Context, span Span) iter.Seq2[[]byte, error] 
 	return func(yield func([]byte, error) bool) {
 		by := new(scan)
 		defer s.cache.end(by)
-		for i := range span.Blocks {
+		for i, more := s.through(ctx, span, yield); more && i < len(span.Blocks); i++ {
 			if s.opt.ReadAhead > 0 {
 				s.ahead(by, span.Segment, span.Blocks[i:min(i+1+s.opt.ReadAhead, len(span.Blocks))], true)
 			}

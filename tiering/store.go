@@ -121,6 +121,7 @@ type Store struct {
 	count   counters
 	held    atomic.Int64 // bytes of the blocks that readers keep
 	pace    pace
+	passage passage
 
 	mu      sync.Mutex // guards what follows; never held over a request
 	claim   claimState

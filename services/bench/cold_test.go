@@ -72,13 +72,13 @@ func coldScan(b *testing.B, served bool, args []string, o ...sdk.ReadOption) {
 	}
 }
 
-// fetchAll gets all segments by ranges of 8 MiB, four at once.
+// fetchAll gets all segments by ranges of 16 MiB, four at once.
 func fetchAll(b *testing.B, store *minio.Server, bucket string) (int64, time.Duration) {
 	c, err := store.Client()
 	if err != nil {
 		b.Fatal(err)
 	}
-	const length = 8 << 20
+	const length = 16 << 20
 	var bytes atomic.Int64
 	var ranges errgroup.Group
 	ranges.SetLimit(4)

@@ -1,0 +1,170 @@
+package sdk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/varve-io/varve/sdk/batch"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+// haul is one range of a segment on its way.
+//
+//	GET --> answered --(the reader comes soon)--> it reads block after block from the connection
+//	            +------(it does not)------------> blocks are read ahead, into memory
+//
+// The first way is for a store and a reader that are both quick: the kernel's buffers are most of
+// the read-ahead that it takes, and one block's memory, which stays in the processor's cache,
+// serves the whole scan. That costs a quarter less.
+type haul struct {
+	http    connect.HTTPClient
+	url     string
+	store   bool // it comes from the object store
+	first   uint64
+	parts   []*varvev1.SegmentBlock
+	buffers *batch.Pool
+	silent  time.Duration // is given up after so long without a block
+
+	handed chan struct{} // passes body to the reader
+	blocks chan []byte   // read ahead; has room for all; closed at the end
+	err    error         // valid once blocks is closed
+
+	body  io.Reader
+	watch *time.Timer
+	stop  context.CancelFunc
+	taken bool // body is the reader's
+}
+
+// hauls cuts what was found into ranges, those of a span of about the same size.
+func (c *Client) hauls(e *endpoint, found *varvev1.LocateSegmentsResponse) (list []*haul) {
+	for _, span := range found.GetSpans() {
+		at, parts := span.GetFirstByte(), span.GetBlocks()
+		for len(parts) > 0 {
+			h := &haul{http: c.store, url: span.GetUrl(), store: true, first: at, buffers: &c.buffers, silent: max(3*c.options.Heartbeat, c.options.ConnectTimeout)}
+			if strings.HasPrefix(h.url, "/") {
+				h.http, h.url, h.store = c.scans, e.base+h.url, false
+			}
+			n := max(1, len(parts)/int(max(1, (length(parts)+rangeBytes*3/4)/rangeBytes)))
+			h.parts, parts = parts[:n], parts[n:]
+			h.handed, h.blocks = make(chan struct{}), make(chan []byte, n)
+			at += length(h.parts)
+			list = append(list, h)
+		}
+	}
+	return list
+}
+
+func length(parts []*varvev1.SegmentBlock) (bytes uint64) {
+	for _, p := range parts {
+		bytes += uint64(p.GetLength())
+	}
+	return bytes
+}
+
+// run asks for the range, and reads it ahead until the reader takes over.
+func (h *haul) run(ctx context.Context) {
+	defer close(h.blocks)
+	ctx, h.stop = context.WithCancel(ctx)
+	defer h.stop()
+	h.watch = time.AfterFunc(h.silent, h.stop)
+	body, err := h.get(ctx)
+	h.watch.Stop()
+	if h.body, h.err = body, err; err != nil {
+		return
+	}
+	defer body.Close()
+	for i := range h.parts {
+		if h.hand(ctx, i) {
+			<-ctx.Done()
+			return
+		}
+		var block []byte
+		if block, h.err = h.read(i); h.err != nil {
+			return
+		}
+		h.blocks <- block
+	}
+}
+
+// hand offers the reader the connection before the i-th block, and reports whether it was
+// taken. Once it waits for that: when what is read ahead, with what the kernel's buffers hold,
+// has kept the store at work. Through a server there are twice as many of those.
+func (h *haul) hand(ctx context.Context, i int) bool {
+	enough := 0
+	if h.store {
+		enough = len(h.parts) / 4
+	}
+	select {
+	case h.handed <- struct{}{}:
+		return true
+	default:
+		if i != enough {
+			return false
+		}
+	}
+	select {
+	case h.handed <- struct{}{}:
+		return true
+	case <-ctx.Done():
+	case <-time.After(grace):
+	}
+	return false
+}
+
+func (h *haul) get(ctx context.Context) (io.ReadCloser, error) {
+	q, err := http.NewRequestWithContext(ctx, http.MethodGet, h.url, nil)
+	if err != nil {
+		return nil, err
+	}
+	q.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", h.first, h.first+length(h.parts)-1))
+	answer, err := h.http.Do(q)
+	if err != nil {
+		return nil, err
+	}
+	if answer.StatusCode != http.StatusPartialContent {
+		return nil, errors.Join(errors.New(answer.Status), answer.Body.Close())
+	}
+	return answer.Body, nil
+}
+
+// read takes the next block, which is the i-th, off the connection.
+func (h *haul) read(i int) ([]byte, error) {
+	size := h.parts[i].GetLength()
+	if size > largest {
+		return nil, fmt.Errorf("a block of %d bytes", size)
+	}
+	h.watch.Reset(h.silent)
+	defer h.watch.Stop()
+	block := h.buffers.Get(int(size))
+	_, err := io.ReadFull(h.body, block)
+	return block, err
+}
+
+// block gives the reader the next block, which is the i-th, unchecked.
+func (h *haul) block(i int) ([]byte, error) {
+	if !h.taken {
+		select {
+		case <-h.handed:
+			h.taken = true
+		case block, ok := <-h.blocks:
+			if !ok {
+				return nil, h.err
+			}
+			return block, nil
+		}
+	}
+	if len(h.blocks) > 0 { // from before it was taken
+		return <-h.blocks, nil
+	}
+	if i == len(h.parts)-1 {
+		defer h.stop()
+	}
+	return h.read(i)
+}
