@@ -91,9 +91,11 @@ func (c *checker) settle() {
 
 // sorted lists the logs, the incarnations of a stream in order.
 func (c *checker) sorted() []Log {
-	return slices.SortedFunc(maps.Keys(c.logs), func(a, b Log) int {
-		return cmp.Or(strings.Compare(a.Stream, b.Stream), cmp.Compare(a.Incarnation, b.Incarnation), cmp.Compare(a.Shard, b.Shard))
-	})
+	return slices.SortedFunc(maps.Keys(c.logs), compareLogs)
+}
+
+func compareLogs(a, b Log) int {
+	return cmp.Or(strings.Compare(a.Stream, b.Stream), cmp.Compare(a.Incarnation, b.Incarnation), cmp.Compare(a.Shard, b.Shard))
 }
 
 // places judges each record where it is, and finds those that are nowhere.

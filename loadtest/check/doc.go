@@ -27,6 +27,9 @@
 // between two moments of quiet at once. What it has to search is bounded by what was
 // observed, not by the length of the log nor by the number of unknown outcomes.
 //
+// [History.WriteS2] exports a log's history for a checker that others wrote. That one
+// also judges fence tokens; here a fence counts only as an observation of the tail.
+//
 // Memory is a small multiple of the history. Nothing here is safe for concurrent use:
 // each client has a History of its own, and [History.Add] brings them together.
 package check

@@ -45,6 +45,18 @@ type Append struct {
 	// for that, Next is the next offset, as the answer says.
 	Expected *uint64
 	Next     uint64
+
+	Token string // the fence token that it carried; "" for none
+}
+
+// Fence is one attempt to set a log's fence token. It takes no offset.
+type Fence struct {
+	Client           int
+	Log              Log
+	Token            string
+	Outcome          Outcome
+	Called, Returned time.Duration
+	Next             uint64 // the next offset when it took effect, when Acked
 }
 
 // Tail is one answer of CheckTail.
@@ -72,6 +84,7 @@ type Record struct {
 // History is what clients saw.
 type History struct {
 	Appends []Append
+	Fences  []Fence
 	Tails   []Tail
 	Reads   []Read
 }
@@ -79,6 +92,7 @@ type History struct {
 // Add takes over another client's history.
 func (h *History) Add(other History) {
 	h.Appends = append(h.Appends, other.Appends...)
+	h.Fences = append(h.Fences, other.Fences...)
 	h.Tails = append(h.Tails, other.Tails...)
 	h.Reads = append(h.Reads, other.Reads...)
 }

@@ -89,6 +89,11 @@ func (c *checker) looks(log Log) (steps []step) {
 			steps = append(steps, step{span: span{t.Called, t.Returned}, looks: true, state: t.Next})
 		}
 	}
+	for _, f := range c.h.Fences {
+		if f.Log == log && f.Outcome == Acked {
+			steps = append(steps, step{span: span{f.Called, f.Returned}, looks: true, state: f.Next})
+		}
+	}
 	for i := range c.h.Appends {
 		if a := &c.h.Appends[i]; a.Outcome == Refused && a.Expected != nil && a.Log == log {
 			steps = append(steps, step{span: span{a.Called, a.Returned}, looks: true, state: a.Next, expected: a.Expected})
