@@ -49,6 +49,7 @@ type node struct {
 	now     func() time.Time
 	address string
 	gate    *gate // the bucket
+	signer  bucket.Presigner
 	store   *tiering.Store
 	group   *run.Group
 	broker  *broker.Broker
@@ -174,7 +175,7 @@ func (n *node) open(ctx context.Context) error {
 	close(n.opened)
 	o := edge.Options{Broker: n.broker, Catalog: n.catalog, Keepers: n.kv, Logger: n.logger, Registry: n.registry, Now: n.now}
 	if n.cfg.DirectReads {
-		o.Presigner, _ = n.gate.Bucket.(bucket.Presigner) // a directory has none: clients fetch from the server
+		o.Presigner = n.signer // a directory has none: clients fetch from the server
 	}
 	n.edge = edge.New(o)
 	return nil
@@ -314,7 +315,8 @@ func (n *node) openStores(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	n.gate = &gate{Bucket: b}
+	n.gate = &gate{Bucket: meter(b, n.registry)}
+	n.signer, _ = b.(bucket.Presigner)
 	return nil
 }
 
