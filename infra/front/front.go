@@ -2,6 +2,7 @@ package front
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httputil"
@@ -20,8 +21,15 @@ type Front struct {
 	server         *http.Server
 	ended          chan struct{}
 
-	mu  sync.Mutex
-	log []Request
+	mu      sync.Mutex
+	log     []Request
+	trouble Trouble
+}
+
+// Trouble is what a front does to requests. The zero value is none.
+type Trouble struct {
+	Delay   time.Duration // before each is passed on
+	Failing float64       // the share, 0 to 1, that is answered with 503 instead
 }
 
 // Request is one that was asked. Its verb is the HTTP method, or what that stands for: COPY;
@@ -57,7 +65,9 @@ func New(target, bucket, prefix string) (*Front, error) {
 	}
 	f.server = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		f.note(r)
-		forward.ServeHTTP(w, r)
+		if f.passes(w, r) {
+			forward.ServeHTTP(w, r)
+		}
 	})}
 	go func() {
 		defer close(f.ended)
@@ -71,6 +81,30 @@ func (f *Front) Close() error {
 	err := f.server.Close()
 	<-f.ended
 	return err
+}
+
+// Disturb sets what happens to requests from now on.
+func (f *Front) Disturb(t Trouble) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.trouble = t
+}
+
+// passes lets a request suffer, and reports whether it goes on to the store.
+func (f *Front) passes(w http.ResponseWriter, r *http.Request) bool {
+	f.mu.Lock()
+	t := f.trouble
+	f.mu.Unlock()
+	select {
+	case <-time.After(t.Delay):
+	case <-r.Context().Done():
+	}
+	if rand.Float64() >= t.Failing {
+		return true
+	}
+	w.WriteHeader(http.StatusServiceUnavailable)
+	fmt.Fprint(w, "<Error><Code>SlowDown</Code><Message>This failure was asked for.</Message></Error>")
+	return false
 }
 
 func (f *Front) note(r *http.Request) {

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/infra/disk"
 	"github.com/varve-io/varve/loadtest/check"
 	"github.com/varve-io/varve/loadtest/cluster"
+	"github.com/varve-io/varve/loadtest/fault"
 )
 
 // Stage is what a scenario happens on.
@@ -57,10 +58,11 @@ var scenarios = []Scenario{
 // rest lets the load run.
 func (s *Stage) rest(ctx context.Context) error { return cluster.Sleep(ctx, s.beat) }
 
-// moment is a random part of a beat, so that nothing always hits the same step.
-func (s *Stage) moment(ctx context.Context) error {
-	return cluster.Sleep(ctx, time.Duration(s.random.Int64N(int64(s.beat))))
-}
+// while is a random part of a beat, so that nothing always hits the same step.
+func (s *Stage) while() time.Duration { return time.Duration(s.random.Int64N(int64(s.beat))) }
+
+// moment waits for a while.
+func (s *Stage) moment(ctx context.Context) error { return cluster.Sleep(ctx, s.while()) }
 
 // eachBroker disturbs one broker after the other, in a random order, and waits after
 // each until all are well.
@@ -83,17 +85,12 @@ func eachBroker(disturb func(*Stage, context.Context, *cluster.Broker) error) fu
 
 // kill is SIGKILL, and a new start a little later.
 func (s *Stage) kill(ctx context.Context, b *cluster.Broker) error {
-	b.Kill()
-	err := s.moment(ctx)
-	b.Start()
-	return err
+	return fault.Kill(b).For(ctx, s.while())
 }
 
 // pause is SIGSTOP, for longer than any lease is likely to last.
 func (s *Stage) pause(ctx context.Context, b *cluster.Broker) error {
-	b.Pause()
-	defer b.Resume()
-	return cluster.Sleep(ctx, 3*s.beat)
+	return fault.Pause(b).For(ctx, 3*s.beat)
 }
 
 // partition cuts each pair, one way and then the other.
@@ -103,9 +100,7 @@ func (s *Stage) partition(ctx context.Context) error {
 			if from == to {
 				continue
 			}
-			s.Network.Cut(from, to)
-			err := cluster.Sleep(ctx, 3*s.beat)
-			s.Network.Heal()
+			err := fault.Partition(s.Network, fault.Link{From: from, To: to}).For(ctx, 3*s.beat)
 			if err = errors.Join(err, s.rest(ctx)); err != nil {
 				return err
 			}
@@ -116,10 +111,7 @@ func (s *Stage) partition(ctx context.Context) error {
 
 // power is a power cut of one machine.
 func (s *Stage) power(ctx context.Context, b *cluster.Broker) error {
-	b.Kill()
-	err := b.Cut(s.left(), s.random.Uint64())
-	b.Start()
-	return err
+	return fault.PowerLoss(s.left(), s.random.Uint64(), b).For(ctx, 0)
 }
 
 func (s *Stage) left() disk.Left {
@@ -132,7 +124,7 @@ func (s *Stage) blackout(ctx context.Context) error {
 		if err := s.moment(ctx); err != nil {
 			return err
 		}
-		if err := s.lights(s.left()); err != nil {
+		if err := s.lights(ctx, s.left()); err != nil {
 			return err
 		}
 		if err := errors.Join(s.Serving(ctx), s.rest(ctx)); err != nil {
@@ -143,31 +135,19 @@ func (s *Stage) blackout(ctx context.Context) error {
 }
 
 // lights puts out all machines at one moment, and on again.
-func (s *Stage) lights(left disk.Left) error {
-	if err := s.Blackout(left, s.random.Uint64); err != nil {
-		return err
-	}
-	for _, b := range s.Brokers {
-		b.Start()
-	}
-	return nil
+func (s *Stage) lights(ctx context.Context, left disk.Left) error {
+	return fault.PowerLoss(left, s.random.Uint64(), s.Brokers...).For(ctx, 0)
 }
 
 // full is a disk without room.
 func (s *Stage) full(ctx context.Context, b *cluster.Broker) error {
-	if err := b.Disk.Fill(); err != nil {
-		return err
-	}
-	return errors.Join(s.rest(ctx), b.Disk.Heal())
+	return fault.DiskFull(b).For(ctx, s.beat)
 }
 
 // fsync fails for a while. What it did not write stays readable, so a broker that came
 // back may believe it: until the power cut.
 func (s *Stage) fsync(ctx context.Context, b *cluster.Broker) error {
-	if err := b.Disk.Fail(disk.Sync); err != nil {
-		return err
-	}
-	if err := errors.Join(s.rest(ctx), b.Disk.Heal(), b.Serving(ctx), s.moment(ctx)); err != nil {
+	if err := errors.Join(fault.FsyncFails(b).For(ctx, s.beat), b.Serving(ctx), s.moment(ctx)); err != nil {
 		return err
 	}
 	return s.power(ctx, b)
@@ -175,16 +155,14 @@ func (s *Stage) fsync(ctx context.Context, b *cluster.Broker) error {
 
 // outage is an object store that is away.
 func (s *Stage) outage(ctx context.Context) error {
-	s.store.Kill()
-	err := cluster.Sleep(ctx, 3*s.beat)
-	return errors.Join(err, s.store.Restart(ctx), s.rest(ctx))
+	return errors.Join(fault.StoreGone(s.store).For(ctx, 3*s.beat), s.rest(ctx))
 }
 
 // clock jumps under a running broker, ahead and back.
 func (s *Stage) clock(ctx context.Context, b *cluster.Broker) error {
 	const year = 365 * 24 * time.Hour
 	for _, ahead := range []time.Duration{time.Hour, -time.Hour, year, -year, 0} {
-		if err := errors.Join(b.Jump(ahead), s.rest(ctx)); err != nil {
+		if err := fault.ClockJump(ahead, b).For(ctx, s.beat); err != nil {
 			return err
 		}
 	}

@@ -46,7 +46,7 @@ func (s *Stage) allStrangers(ctx context.Context) (h check.History, givenUp int,
 	if err := errors.Join(write(0, 300), cluster.Sleep(ctx, 1500*time.Millisecond), write(300, 50)); err != nil {
 		return h, 0, err
 	}
-	if err := s.lights(disk.Nothing); err != nil {
+	if err := s.lights(ctx, disk.Nothing); err != nil {
 		return h, 0, err
 	}
 	if err := s.Serving(ctx); err != nil {

@@ -20,15 +20,16 @@ import (
 //	                  |   ^
 //	       ends by itself, or does not come up
 type Broker struct {
-	Disk    *disk.Disk
+	Disk    *disk.Disk     // nil on a real one
 	Options server.Options // how it is run
 
 	boots int    // power cuts of its machine
-	clock string // file that says how far its clock is ahead
+	clock string // file that says how far its clock is ahead; empty with a real clock
 
 	end     func(how error) error // ends its life; nil while it is down
 	pid     atomic.Int64          // of its process; 0 while there is none
 	serving atomic.Bool
+	misused atomic.Pointer[server.ExitedError] // it refused its command line
 }
 
 var errStop, errKill = errors.New("stop"), errors.New("kill")
@@ -36,9 +37,16 @@ var errStop, errKill = errors.New("stop"), errors.New("kill")
 // restart is how long the service manager waits before it starts a broker again.
 const restart = 200 * time.Millisecond
 
+// usageError is the exit code after which another start will not help.
+const usageError = 2
+
+// PID is the id of the broker's process; 0 while there is none.
+func (b *Broker) PID() int { return int(b.pid.Load()) }
+
 // Start begins the broker's life. See [Broker.Serving].
 func (b *Broker) Start() {
 	ctx, cancel := context.WithCancelCause(context.Background())
+	b.misused.Store(nil)
 	o := b.Options
 	o.Started = func(pid int) { b.pid.Store(int64(pid)) }
 	o.Env = append([]string{fmt.Sprintf("VARVE_TEST_BOOT_ID=boot-%d", b.boots), "VARVE_TEST_CLOCK=" + b.clock}, o.Env...)
@@ -66,6 +74,8 @@ func (b *Broker) live(ctx context.Context, o server.Options) error {
 			} else {
 				p.Kill()
 			}
+		} else if exit, ok := errors.AsType[*server.ExitedError](err); ok && exit.Code == usageError {
+			b.misused.Store(exit)
 		} // else its log says why
 		b.pid.Store(0)
 		if errors.Is(context.Cause(ctx), errStop) {
@@ -115,6 +125,9 @@ func (b *Broker) Jump(ahead time.Duration) error {
 // Serving waits until the broker answers.
 func (b *Broker) Serving(ctx context.Context) error {
 	for !b.serving.Load() {
+		if exit := b.misused.Load(); exit != nil {
+			return exit
+		}
 		if err := Sleep(ctx, 20*time.Millisecond); err != nil {
 			return fmt.Errorf("%s does not come up, see %s: %w", b.Options.Address, b.Options.Log, err)
 		}
@@ -130,7 +143,7 @@ func (b *Broker) Pause() { b.signal(syscall.SIGSTOP) }
 func (b *Broker) Resume() { b.signal(syscall.SIGCONT) }
 
 func (b *Broker) signal(s syscall.Signal) {
-	if pid := int(b.pid.Load()); pid > 0 {
+	if pid := b.PID(); pid > 0 {
 		_ = syscall.Kill(pid, s) // it may have ended just now
 	}
 }

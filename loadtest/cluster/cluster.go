@@ -42,6 +42,13 @@ type Setting struct {
 	Fsync   string   // of the brokers: commit or periodic
 	Objects string   // the bucket's URL
 	Env     []string // credentials for it
+
+	// Defaults leaves brokers their own settings, in place of Fsync and of sizes so small that
+	// everything happens within seconds.
+	Defaults bool
+	Flags    []string // further ones for each broker
+	// Each of these takes away what lets a kind of fault happen, and what that costs.
+	RealDisks, RealNetwork, RealClocks bool
 }
 
 // Cluster is brokers, their disks, and the network between them.
@@ -62,7 +69,7 @@ func New(ctx context.Context, s Setting) (*Cluster, error) {
 	c.Network = NewNetwork(func(from net.Conn) int {
 		pids := make([]int, len(c.Brokers))
 		for i, b := range c.Brokers {
-			pids[i] = int(b.pid.Load())
+			pids[i] = b.PID()
 		}
 		return ownerOf(from, pids)
 	})
@@ -81,9 +88,14 @@ func (c *Cluster) lay(ctx context.Context) error {
 		return err
 	}
 	for i, b := range c.Brokers {
-		b.clock = c.path("%s.clock", Name(i))
+		if !c.setting.RealClocks {
+			b.clock = c.path("%s.clock", Name(i))
+		}
 		b.Options = server.Options{
-			Binary: c.setting.Varve, Address: places[i].listen, Args: c.args(i, places), Log: c.path("%s.log", Name(i)), Env: c.setting.Env,
+			Binary: c.setting.Varve, Address: places[i].listen, Args: append(c.args(i, places), c.setting.Flags...), Log: c.path("%s.log", Name(i)), Env: c.setting.Env,
+		}
+		if c.setting.RealDisks {
+			continue
 		}
 		if b.Disk, err = disk.Mount(ctx, c.setting.Forget, c.path("%s", Name(i)), 4<<30); err != nil {
 			return err
@@ -103,6 +115,9 @@ func (c *Cluster) Start(ctx context.Context) error {
 // Name is a broker's, by its number from 0.
 func Name(broker int) string { return fmt.Sprintf("broker-%d", broker+1) }
 
+// Data is a broker's data directory.
+func (c *Cluster) Data(broker int) string { return c.path("%s/data", Name(broker)) }
+
 func (c *Cluster) path(format string, args ...any) string {
 	return filepath.Join(c.setting.Dir, fmt.Sprintf(format, args...))
 }
@@ -121,7 +136,7 @@ func (c *Cluster) places() ([]place, error) {
 		p.member, errs[1] = loopback.Hold()
 		p.catalog, errs[4] = loopback.Hold()
 		p.public, p.peers = p.listen, p.member
-		if len(all) > 1 {
+		if len(all) > 1 && !c.setting.RealNetwork {
 			p.public, errs[2] = c.Network.Front(i, p.listen)
 			p.peers, errs[3] = c.Network.Front(i, p.member)
 		}
@@ -137,9 +152,12 @@ func (c *Cluster) places() ([]place, error) {
 // args is the command line of a broker.
 func (c *Cluster) args(i int, places []place) []string {
 	args := []string{
-		"server", "--broker", Name(i), "--data", c.path("%s/data", Name(i)), "--runtime-dir", c.path("%s.run", Name(i)),
-		"--listen", places[i].listen, "--objects", c.setting.Objects, "--fsync", c.setting.Fsync, "--fsync-interval", "1s",
-		"--wal-budget", "64MiB", "--segment-size", "1MiB", "--segment-age", "1s", "--sweep-interval", "2s", "--sweep-grace", "5s",
+		"server", "--broker", Name(i), "--data", c.Data(i), "--runtime-dir", c.path("%s.run", Name(i)),
+		"--listen", places[i].listen, "--objects", c.setting.Objects,
+	}
+	if !c.setting.Defaults {
+		args = append(args, "--fsync", c.setting.Fsync, "--fsync-interval", "1s",
+			"--wal-budget", "64MiB", "--segment-size", "1MiB", "--segment-age", "1s", "--sweep-interval", "2s", "--sweep-grace", "5s")
 	}
 	if len(places) == 1 {
 		return args
@@ -165,15 +183,15 @@ func (c *Cluster) Serving(ctx context.Context) error {
 	return nil
 }
 
-// Blackout cuts the power of all machines at one moment. Their brokers stay down.
-func (c *Cluster) Blackout(left disk.Left, seed func() uint64) error {
-	for _, b := range c.Brokers {
+// Blackout cuts the power of machines at one moment. Their brokers stay down.
+func Blackout(brokers []*Broker, left disk.Left, seed func() uint64) error {
+	for _, b := range brokers {
 		b.Pause()
 	}
-	for _, b := range c.Brokers {
+	for _, b := range brokers {
 		b.Kill()
 	}
-	for _, b := range c.Brokers {
+	for _, b := range brokers {
 		if err := b.Cut(left, seed()); err != nil {
 			return err
 		}

@@ -120,7 +120,7 @@ func (p *Play) first(ctx context.Context) error {
 		return err
 	}
 	leg := p.load.run(false)
-	err = errors.Join(p.rest(ctx), p.load.meet(ctx), p.rest(ctx), c.Blackout(disk.Nothing, p.random.Uint64))
+	err = errors.Join(p.rest(ctx), p.load.meet(ctx), p.rest(ctx), cluster.Blackout(c.Brokers, disk.Nothing, p.random.Uint64))
 	err = errors.Join(err, p.load.client.Close()) // nobody will answer
 	p.load.past.Add(leg.end())
 	return errors.Join(err, c.Close())
@@ -210,7 +210,7 @@ func (p *Play) third(ctx context.Context) error {
 // fourth is what the second one was when its snapshot was taken, but for what was deleted
 // since.
 func (p *Play) fourth(ctx context.Context) error {
-	err := p.sides[len(p.sides)-1].Blackout(disk.Nothing, p.random.Uint64)
+	err := cluster.Blackout(p.sides[len(p.sides)-1].Brokers, disk.Nothing, p.random.Uint64)
 	if err = errors.Join(err, p.load.client.Close()); err != nil {
 		return err
 	}
