@@ -1,0 +1,3 @@
+// Package varve is the load runner's driver for Varve. It uses the SDK as an application
+// would, with its defaults, and the brokers' /metrics for what they count themselves.
+package varve
