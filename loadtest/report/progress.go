@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,7 +18,8 @@ import (
 type Progress struct {
 	name  string
 	total int64
-	spell func(int64) string
+	spell func(done int64) string
+	every time.Duration
 	out   io.Writer
 
 	bars *mpb.Progress // nil in a pipe
@@ -32,16 +34,18 @@ const every = 10 * time.Second
 
 // NewProgress starts telling on out of work of total bytes, at least 1.
 func NewProgress(out io.Writer, name string, total int64) *Progress {
-	return start(out, name, total, decor.CountersKibiByte("% .1f / % .1f"), func(n int64) string { return humanize.IBytes(uint64(n)) })
+	return start(out, name, total, decor.CountersKibiByte("% .1f / % .1f"), func(n int64) string {
+		return humanize.IBytes(uint64(n)) + " of " + humanize.IBytes(uint64(total))
+	})
 }
 
 // NewCount starts telling on out of work of total things, at least 1.
 func NewCount(out io.Writer, name string, total int64) *Progress {
-	return start(out, name, total, decor.CountersNoUnit("%d / %d"), func(n int64) string { return fmt.Sprint(n) })
+	return start(out, name, total, decor.CountersNoUnit("%d / %d"), func(n int64) string { return fmt.Sprintf("%d of %d", n, total) })
 }
 
 func start(out io.Writer, name string, total int64, counters decor.Decorator, spell func(int64) string) *Progress {
-	p := &Progress{name: name, total: total, spell: spell, out: out, said: time.Now()}
+	p := &Progress{name: name, total: total, spell: spell, every: every, out: out, said: time.Now()}
 	if f, ok := out.(*os.File); ok && isatty.IsTerminal(f.Fd()) {
 		p.bars = mpb.New(mpb.WithOutput(out), mpb.WithWidth(50))
 		p.bar = p.bars.AddBar(total,
@@ -59,9 +63,10 @@ func (p *Progress) At(done int64) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if time.Since(p.said) >= every {
+	if time.Since(p.said) >= p.every {
 		p.said = time.Now()
-		fmt.Fprintf(p.out, "  %s: %s of %s, %d %%\n", p.name, p.spell(done), p.spell(p.total), 100*done/max(p.total, 1))
+		how := fmt.Sprintf("%s, %d %%", p.spell(done), 100*done/max(p.total, 1))
+		fmt.Fprintf(p.out, "  %s: %s\n", p.name, strings.TrimPrefix(how, ", "))
 	}
 }
 

@@ -57,7 +57,7 @@ func Root(in io.Reader, out, errs io.Writer) *cobra.Command {
 		return usage("%s: %w; see %s --help", cmd.CommandPath(), err, cmd.CommandPath())
 	})
 	root.AddCommand(
-		devCommand(), serverCommand(), restoreCommand(), fsckCommand(),
+		devCommand(), serverCommand(), restoreCommand(), fsckCommand(), benchCommand(),
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), trimCommand(), fenceCommand(),
 		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), featureCommand(), snapshotCommand(), walCommand(), segmentCommand(),
 	)
