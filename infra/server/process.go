@@ -16,7 +16,7 @@ import (
 
 // Options says what to run.
 type Options struct {
-	Binary   string   // of varve
+	Binary   string   // of varve, or of another server if Serves is set
 	Args     []string // "server", "--config", ...
 	Env      []string // added to this process's environment
 	Address  string   // HOST:PORT that it will serve on
@@ -24,6 +24,8 @@ type Options struct {
 	Detached bool     // it outlives this process
 	Ready    time.Duration
 	Started  func(pid int) // unless nil, called once there is a process, before it serves
+	// Serves tells whether the server answers at Address; nil asks varve's health service.
+	Serves func(ctx context.Context, address string) bool
 }
 
 // Process is a running, or ended, varve.
@@ -41,14 +43,17 @@ func Start(ctx context.Context, o Options) (*Process, error) {
 	if o.Ready == 0 {
 		o.Ready = time.Minute
 	}
+	if o.Serves == nil {
+		o.Serves = healthy
+	}
 	log, err := os.OpenFile(o.Log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("open varve's log: %w", err)
+		return nil, fmt.Errorf("open the server's log: %w", err)
 	}
 	defer log.Close()
 	before, err := log.Seek(0, io.SeekEnd)
 	if err != nil {
-		return nil, fmt.Errorf("open varve's log: %w", err)
+		return nil, fmt.Errorf("open the server's log: %w", err)
 	}
 	p := &Process{options: o, command: exec.Command(o.Binary, o.Args...), done: make(chan struct{})}
 	p.command.Env = append(os.Environ(), o.Env...)
@@ -78,14 +83,14 @@ func Start(ctx context.Context, o Options) (*Process, error) {
 // ready asks for the health service's word until it says SERVING.
 func (p *Process) ready(ctx context.Context, logStart int64) error {
 	for {
-		if healthy(ctx, p.options.Address) {
+		if p.options.Serves(ctx, p.options.Address) {
 			return nil
 		}
 		select {
 		case <-p.done:
 			return &ExitedError{Code: p.command.ProcessState.ExitCode(), Signal: signalOf(p.command.ProcessState), Output: lastWords(p.options.Log, logStart)}
 		case <-ctx.Done():
-			return fmt.Errorf("varve does not serve on %s: %w; its last words: %s", p.options.Address, ctx.Err(), lastWords(p.options.Log, logStart))
+			return fmt.Errorf("the process does not serve on %s: %w; its last words: %s", p.options.Address, ctx.Err(), lastWords(p.options.Log, logStart))
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
@@ -116,7 +121,7 @@ type ExitedError struct {
 }
 
 func (e *ExitedError) Error() string {
-	return fmt.Sprintf("varve ended with code %d before it served: %s", e.Code, e.Output)
+	return fmt.Sprintf("the process ended with code %d before it served: %s", e.Code, e.Output)
 }
 
 func signalOf(s *os.ProcessState) syscall.Signal {

@@ -3,11 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
 	"strings"
 	"time"
 
+	"github.com/varve-io/varve/infra/apt"
 	"github.com/varve-io/varve/infra/minio"
 	"github.com/varve-io/varve/infra/store"
 	"github.com/varve-io/varve/infra/versity"
@@ -47,20 +47,8 @@ func compiler(ctx context.Context) error {
 		return fmt.Errorf("go env CC: %w", err)
 	}
 	cc, _, _ := strings.Cut(strings.TrimSpace(string(out)), " ")
-	if _, err := exec.LookPath(cc); err == nil {
-		return nil
-	}
-	if _, err := exec.LookPath("apt-get"); err != nil || os.Getuid() != 0 {
-		return fmt.Errorf("the race detector needs a C compiler (%s): install one, for example with `apt-get install gcc libc6-dev`", cc)
-	}
-	fmt.Println("installing gcc for the race detector")
-	for _, args := range [][]string{{"update", "-q"}, {"install", "-q", "-y", "--no-install-recommends", "gcc", "libc6-dev"}} {
-		// A machine that has just started may be busy with its own updates.
-		command := exec.CommandContext(ctx, "apt-get", append(args, "-o", "DPkg::Lock::Timeout=600", "-o", "Acquire::Retries=3")...)
-		command.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive")
-		if out, err := command.CombinedOutput(); err != nil {
-			return fmt.Errorf("apt-get %s: %w\n%s", args[0], err, out)
-		}
+	if _, err := apt.Ensure(ctx, cc, "gcc", "libc6-dev"); err != nil {
+		return fmt.Errorf("the race detector needs a C compiler: %w", err)
 	}
 	return nil
 }
