@@ -1,5 +1,5 @@
 # Needs Go, make and git; the rest is built or installed by the targets themselves.
-.PHONY: run test check demo stack stack-down chaos disaster explore sim invariants bench soak clean
+.PHONY: run test check demo stack stack-down chaos disaster explore sim invariants bench race race-all soak clean
 
 run:        # the service on this machine, with a short tour
 	@go build -o bin/tour ./loadtest/tour && exec bin/tour
@@ -36,6 +36,12 @@ invariants: # what must always hold, and which tests prove it
 
 bench:      # what a change to the hot paths is judged by, one line a row
 	@go run ./infra/bench
+
+race:       # Varve against NATS JetStream, one line a row; flags go into ARGS
+	@go -C loadtest/peers build -o ../../bin/race ./race && exec bin/race $(ARGS)
+
+race-all:   # and against Redis and RabbitMQ, in every workload
+	@go -C loadtest/peers build -o ../../bin/race ./race && exec bin/race -all $(ARGS)
 
 soak:       # the long forms: fuzzing, and every test many times
 	go run ./infra/soak

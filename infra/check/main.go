@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/varve-io/varve/infra/gotest"
 )
 
 // A step returns what is wrong, or "".
@@ -17,8 +19,8 @@ var steps = []struct {
 	check        func() string
 }{
 	{"format", "run gofmt -w on them", func() string { return output("gofmt", "-l", ".") }},
-	{"vet", "", func() string { return failure("go", "vet", "./...") }},
-	{"modules", "run go mod tidy", func() string { return failure("go", "mod", "tidy", "-diff") }},
+	{"vet", "", func() string { return inModules("vet", "./...") }},
+	{"modules", "run go mod tidy there", func() string { return inModules("mod", "tidy", "-diff") }},
 	{"protobuf", "run sdk/proto/generate.sh and commit what it changes", generated},
 	{"house rules", "", func() string { return failure("go", "test", "-count=1", "./infra/lint") }},
 }
@@ -56,6 +58,16 @@ func failure(name string, args ...string) string {
 		return fmt.Sprintf("%s%s: %v", out, name, err)
 	}
 	return ""
+}
+
+// inModules is the failure of a go command in each module.
+func inModules(args ...string) (wrong string) {
+	for _, dir := range gotest.Modules() {
+		if out := failure("go", append([]string{"-C", dir}, args...)...); out != "" {
+			wrong += fmt.Sprintf("in %s:\n%s\n", dir, out)
+		}
+	}
+	return wrong
 }
 
 // generated lints the protobuf files and generates their code again: nothing

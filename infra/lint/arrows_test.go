@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/varve-io/varve/infra/gotest"
 )
 
 // pkg is what `go list -json` says of a package.
@@ -21,10 +23,18 @@ type pkg struct {
 
 func (p pkg) relative() string { return strings.TrimPrefix(p.ImportPath, module+"/") }
 
-func packages(t *testing.T) []pkg {
+func packages(t *testing.T) (all []pkg) {
+	t.Helper()
+	for _, dir := range gotest.Modules() {
+		all = append(all, packagesOf(t, dir)...)
+	}
+	return all
+}
+
+func packagesOf(t *testing.T, dir string) []pkg {
 	t.Helper()
 	var stderr bytes.Buffer
-	command := exec.Command("go", "list", "-e", "-json=ImportPath,Dir,Name,GoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports", "./...")
+	command := exec.Command("go", "-C", dir, "list", "-e", "-json=ImportPath,Dir,Name,GoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports", "./...")
 	command.Dir, command.Stderr = root(t), &stderr
 	out, err := command.Output()
 	if err != nil {

@@ -35,6 +35,7 @@ func main() {
 		run(append([]string{"test", "-count=1", "-timeout=10h", "-v"}, args...)...)
 	}
 	run("test", "-race", "-shuffle=on", fmt.Sprintf("-count=%d", *count), "-timeout=2h", "./...")
+	run("-C", "loadtest/peers", "test", "-count=1", "-timeout=2h", "-v", "./race", "-whole")
 	if failed {
 		os.Exit(1)
 	}

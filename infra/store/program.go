@@ -1,6 +1,7 @@
 package store
 
-// Program is an S3 server that `go install` builds.
+// Program is an S3 server that `go install` builds. [Install] needs only the first three
+// fields, and takes any other program too.
 type Program struct {
 	Name    string // of its binary
 	Package string // that the binary is built from

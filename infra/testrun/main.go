@@ -44,28 +44,38 @@ func test(ctx context.Context, args, patterns []string) (bool, error) {
 	if err := prepare(ctx); err != nil {
 		return false, err
 	}
+	modules := []string{"."}
 	if len(patterns) == 0 {
-		patterns = []string{"./..."}
+		modules, patterns = gotest.Modules(), []string{"./..."}
 	}
-	out, err := exec.CommandContext(ctx, "go", append([]string{"list", "-e"}, patterns...)...).Output()
-	if err != nil {
-		return false, fmt.Errorf("go list: %w", err)
-	}
-	plain, race := split(strings.Fields(string(out)))
 	var report gotest.Report
-	for _, group := range []struct {
-		args, packages []string
-	}{{[]string{"-race"}, race}, {nil, plain}} {
-		if len(group.packages) == 0 {
-			continue
-		}
-		if err := gotest.Run(ctx, ".", &report, print(&report), slices.Concat(args, group.args, group.packages)...); err != nil {
+	for _, dir := range modules {
+		if err := testModule(ctx, dir, &report, args, patterns); err != nil {
 			return false, err
 		}
 	}
 	passed, failed, skipped := report.Count(gotest.Passed), report.Count(gotest.Failed), report.Count(gotest.Skipped)
 	fmt.Printf("\nskips: %d\n%d passed, %d failed, %d skipped\n", skipped, passed, failed, skipped)
 	return passed > 0 && failed == 0 && skipped == 0, nil
+}
+
+func testModule(ctx context.Context, dir string, report *gotest.Report, args, patterns []string) error {
+	out, err := exec.CommandContext(ctx, "go", append([]string{"-C", dir, "list", "-e"}, patterns...)...).Output()
+	if err != nil {
+		return fmt.Errorf("go list: %w", err)
+	}
+	plain, race := split(strings.Fields(string(out)))
+	for _, group := range []struct {
+		args, packages []string
+	}{{[]string{"-race"}, race}, {nil, plain}} {
+		if len(group.packages) == 0 {
+			continue
+		}
+		if err := gotest.Run(ctx, dir, report, print(report), slices.Concat(args, group.args, group.packages)...); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // split parts packages by whether they run under the race detector.

@@ -1,0 +1,73 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/varve-io/varve/loadtest/cluster"
+	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/loadtest/local"
+	"github.com/varve-io/varve/loadtest/peers"
+	"github.com/varve-io/varve/loadtest/peers/nats"
+	"github.com/varve-io/varve/loadtest/peers/rabbitmq"
+	"github.com/varve-io/varve/loadtest/peers/redis"
+	"github.com/varve-io/varve/loadtest/workload"
+)
+
+// entrant is a system with its settings.
+type entrant struct {
+	system     string
+	fsync      bool            // before each acknowledgement; else the system's default
+	publishing nats.Publishing // of NATS
+	ownTool    bool            // `nats bench` makes the load, in place of our runner
+}
+
+var (
+	varve           = entrant{system: "varve", fsync: true}
+	natsAlways      = entrant{system: "nats", fsync: true, publishing: nats.Async}
+	natsDefault     = entrant{system: "nats", publishing: nats.Async}
+	redisAlways     = entrant{system: "redis", fsync: true}
+	redisDefault    = entrant{system: "redis"}
+	rabbitmqDefault = entrant{system: "rabbitmq"}
+)
+
+// rivals are the peers on so many nodes: with Varve's durability where they have it, and
+// with their default.
+func rivals(nodes int) []entrant {
+	if nodes == 1 {
+		return []entrant{natsAlways, natsDefault, redisAlways, redisDefault, rabbitmqDefault}
+	}
+	return []entrant{natsAlways, natsDefault, redisDefault, rabbitmqDefault}
+}
+
+func (e entrant) String() string {
+	name := e.system + "-default"
+	if e == varve {
+		return e.system
+	} else if e.fsync {
+		name = e.system + "-always"
+	}
+	if e.system == "nats" && e.publishing != nats.Async {
+		name += "-" + string(e.publishing)
+	}
+	if e.ownTool {
+		name += "-bench"
+	}
+	return name
+}
+
+// start starts an entrant's servers for a workload.
+func (r *race) start(ctx context.Context, e entrant, w workload.Workload) (driver.System, error) {
+	o := peers.Options{Dir: r.path("servers"), Nodes: w.Cluster.Nodes, Fsync: e.fsync}
+	switch e.system {
+	case "varve":
+		return local.Start(ctx, local.Options{Programs: cluster.Programs{Varve: r.varve}, Dir: o.Dir}, w)
+	case "nats":
+		return nats.Start(ctx, o, e.publishing)
+	case "redis":
+		return redis.Start(ctx, o)
+	case "rabbitmq":
+		return rabbitmq.Start(ctx, o)
+	}
+	return nil, fmt.Errorf("there is no system %q", e.system)
+}

@@ -1,0 +1,92 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"regexp"
+	"syscall"
+	"time"
+)
+
+// options are the flags.
+type options struct {
+	all, alone, list bool
+	only             regexp.Regexp
+	rounds           int
+	duration         time.Duration
+	scale, rate      float64
+	varve, store     string
+	dir              string
+}
+
+func parse(args []string) (o options, err error) {
+	f := flag.NewFlagSet("race", flag.ExitOnError)
+	f.BoolVar(&o.all, "all", false, "every peer in every workload, not only the rows that have a reach")
+	f.TextVar(&o.only, "only", regexp.MustCompile(""), "only the rows whose names match this `regexp`")
+	f.BoolVar(&o.list, "list", false, "print the names of the rows, and run nothing")
+	f.BoolVar(&o.alone, "alone", false, "run Varve's side only, and print its own figures")
+	f.IntVar(&o.rounds, "rounds", 3, "runs of each system, of which the median counts")
+	f.DurationVar(&o.duration, "duration", 10*time.Second, "measured in each run, after a warm-up of a fifth of it")
+	f.Float64Var(&o.scale, "scale", 1, "part of the 10,000 streams and of the 1 GiB that is used")
+	f.Float64Var(&o.rate, "rate", 0, "records a second in the paced rows (default half of the slower system's highest)")
+	f.StringVar(&o.varve, "varve", "", "a varve `binary` (default built from the tree)")
+	f.StringVar(&o.store, "store", "dir", "Varve's object store: dir or minio")
+	f.StringVar(&o.dir, "dir", ".stack/race", "for reports, and for the servers' data while they run")
+	_ = f.Parse(args) // it exits on an error
+	if f.NArg() > 0 || o.rounds < 1 || o.duration <= 0 || o.scale <= 0 || o.rate < 0 {
+		return o, errors.New("there are only flags, and their numbers must be positive; see -help")
+	}
+	return o, nil
+}
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	if err := run(ctx, os.Args[1:], os.Stdout, os.Stderr); err != nil {
+		fmt.Fprintln(os.Stderr, "race:", err)
+		os.Exit(1)
+	}
+}
+
+var errShort = errors.New("a row is short")
+
+func run(ctx context.Context, args []string, out, progress io.Writer) error {
+	o, err := parse(args)
+	if err != nil {
+		return err
+	}
+	rows, traced := chosen(o), o.only.MatchString(traceRow)
+	if len(rows) == 0 && !traced {
+		return fmt.Errorf("no row matches %q; -list prints their names", &o.only)
+	}
+	if o.list {
+		for _, row := range rows {
+			fmt.Fprintln(out, row.name())
+		}
+		if traced {
+			fmt.Fprintln(out, traceRow)
+		}
+		return nil
+	}
+	r := &race{options: o, progress: progress, results: results{}}
+	if err := r.prepare(ctx); err != nil {
+		return err
+	}
+	r.runHeats(ctx, plan(rows, o), r.measure)
+	table := r.table(rows)
+	if traced {
+		r.trace(ctx, table)
+	}
+	if err := r.print(out, table); err != nil {
+		return err
+	}
+	if !table.OK() {
+		return errShort
+	}
+	return nil
+}

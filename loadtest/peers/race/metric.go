@@ -1,0 +1,70 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+)
+
+// metric names one figure of a run.
+type metric string
+
+const (
+	appendRate metric = "rate"      // records a second
+	readRate   metric = "read"      // records a second, of all readers together
+	ackP50     metric = "p50"       // seconds
+	ackP99     metric = "p99"       // seconds
+	ackP999    metric = "p99.9"     // seconds
+	readP99    metric = "e2e-p99"   // seconds, end to end
+	readP999   metric = "e2e-p99.9" // seconds, end to end
+	downtime   metric = "time"      // seconds
+	memory     metric = "memory"    // resident bytes, of all processes together
+	diskBytes  metric = "disk"      // bytes a record, of all copies together
+)
+
+func (m metric) moreIsBetter() bool { return m == appendRate || m == readRate }
+
+func (m metric) spell(v float64) string {
+	switch m {
+	case appendRate, readRate:
+		return humanize.SIWithDigits(v, 2, "/s")
+	case memory:
+		return fmt.Sprintf("%.1f MiB", v/(1<<20))
+	case diskBytes:
+		return fmt.Sprintf("%.0f B", v)
+	}
+	return time.Duration(v * float64(time.Second)).Round(time.Microsecond).String()
+}
+
+// figures are what one run has measured.
+type figures map[metric]float64
+
+func (f figures) String() string {
+	var parts []string
+	for _, m := range slices.Sorted(maps.Keys(f)) {
+		if f[m] != 0 {
+			parts = append(parts, string(m)+" "+m.spell(f[m]))
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// sample is one metric's values over the rounds, at least one.
+type sample []float64
+
+func (s sample) median() float64 {
+	sorted := slices.Sorted(slices.Values(s))
+	return (sorted[(len(s)-1)/2] + sorted[len(s)/2]) / 2
+}
+
+// spell gives the median and, as the spread, half of the range relative to it.
+func (s sample) spell(m metric) string {
+	if len(s) == 1 {
+		return m.spell(s[0])
+	}
+	return fmt.Sprintf("%s ±%.0f%%", m.spell(s.median()), 50*(slices.Max(s)-slices.Min(s))/s.median())
+}

@@ -1,0 +1,108 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/loadtest/cluster"
+	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/loadtest/fsynctrace"
+	"github.com/varve-io/varve/loadtest/report"
+	"github.com/varve-io/varve/loadtest/runner"
+)
+
+// race is one invocation: its flags, its directory, and what it has measured.
+type race struct {
+	options
+	progress io.Writer
+	results  results
+
+	home     string   // its own directory, under the flag's
+	settings []string // a line for each entrant that has started
+}
+
+func (r *race) prepare(ctx context.Context) (err error) {
+	if r.home, err = filepath.Abs(filepath.Join(r.dir, time.Now().Format("20060102-150405.000"))); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(r.home, 0o700); err != nil {
+		return err
+	}
+	fmt.Fprintln(r.progress, "the first race on a machine installs the peers, which takes some minutes")
+	if r.varve == "" {
+		r.varve, err = server.Build(ctx, r.dir)
+	}
+	return err
+}
+
+func (r *race) path(name string) string { return filepath.Join(r.home, name) }
+
+// say adds a line to the progress of the current run.
+func (r *race) say(format string, args ...any) { fmt.Fprintf(r.progress, "    "+format+"\n", args...) }
+
+// noteSettings keeps how an entrant was run, for the report.
+func (r *race) noteSettings(e entry, d driver.Description) {
+	var settings []string
+	for _, key := range slices.Sorted(maps.Keys(d.Settings)) {
+		settings = append(settings, key+": "+d.Settings[key])
+	}
+	name := fmt.Sprintf("%d-node/%s: ", e.nodes, e.entrant)
+	if !slices.ContainsFunc(r.settings, func(line string) bool { return strings.HasPrefix(line, name) }) {
+		r.settings = append(r.settings, fmt.Sprintf("%s%s %s; %s", name, d.Name, d.Version, strings.Join(settings, "; ")))
+	}
+}
+
+// save writes the reports of one run.
+func (r *race) save(e entry, round int, result *runner.Result) (err error) {
+	for ending, write := range map[string]func(io.Writer, *runner.Result) error{"txt": report.Text, "json": report.JSON, "html": report.HTML} {
+		var b bytes.Buffer
+		err = errors.Join(err, write(&b, result), os.WriteFile(r.path(fmt.Sprintf("%s.%d.%s", e, round+1, ending)), b.Bytes(), 0o600))
+	}
+	return err
+}
+
+// trace adds the row of the untimed run under strace. The trace stays if the row is short.
+func (r *race) trace(ctx context.Context, t *report.Table) {
+	fmt.Fprintln(r.progress, traceRow)
+	var result fsynctrace.Result
+	dir, err := cluster.Emptied(r.path(traceRow))
+	if err == nil {
+		result, err = fsynctrace.Run(ctx, r.varve, "commit", dir)
+	}
+	if err == nil && result.OK() {
+		err = os.RemoveAll(dir)
+	}
+	if err != nil {
+		r.say("FAILED: %v", err)
+		t.Add(traceRow, false, "not run", "0")
+		return
+	}
+	t.Add(traceRow, result.OK(), result.String(), "0")
+}
+
+// print writes the table to out and, with settings and failures, to the directory.
+func (r *race) print(out io.Writer, t *report.Table) error {
+	var failures []string
+	for e, result := range r.results {
+		if result.err != nil {
+			failures = append(failures, fmt.Sprintf("%s FAILED: %v", e, result.err))
+		}
+	}
+	slices.Sort(failures)
+	var b bytes.Buffer
+	fmt.Fprintf(&b, "%s\n\nrounds: %d of %v, scale %g; ratio of medians (ours ±half the range : theirs)\n\n",
+		strings.Join(slices.Concat(r.settings, failures), "\n"), r.rounds, r.duration, r.scale)
+	fmt.Fprintf(r.progress, "\nreports are in %s\n\n%s", r.home, &b)
+	t.Print(io.MultiWriter(&b, out))
+	return os.WriteFile(r.path("race.txt"), b.Bytes(), 0o600)
+}

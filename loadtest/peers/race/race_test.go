@@ -1,0 +1,127 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+)
+
+var whole = flag.Bool("whole", false, "try every row of `make race-all`, not a few")
+
+// TestShortRace asks only that each row gets a figure: which one depends on the machine.
+func TestShortRace(t *testing.T) {
+	t.Chdir("../../..")
+	only := `^(paced/p99|restart/time|idle/memory|catch-up/.*)/1-node/nats-default$`
+	if *whole {
+		only = ""
+	}
+	args := []string{"-all", "-only", only, "-rounds=1", "-duration=500ms", "-scale=0.002", "-dir", t.TempDir()}
+	var names, table strings.Builder
+	if err := run(t.Context(), append(args, "-list"), &names, t.Output()); err != nil {
+		t.Fatal(err)
+	}
+	if err := run(t.Context(), args, &table, t.Output()); err != nil && !errors.Is(err, errShort) {
+		t.Fatal(err)
+	}
+	t.Log("\n" + table.String())
+	want := len(strings.Fields(strings.ReplaceAll(names.String(), traceRow, "")))
+	if got := strings.Count(table.String(), " x ("); got != want {
+		t.Errorf("%d of %d rows have a ratio", got, want)
+	}
+}
+
+// pretend runs a race in which measure stands for the servers, and returns its table with
+// single spaces.
+func pretend(ctx context.Context, t *testing.T, measure func(r *race, e entry, round int) (figures, error), args ...string) string {
+	t.Helper()
+	o, err := parse(args)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, rows := &race{options: o, progress: io.Discard, results: results{}}, chosen(o)
+	r.runHeats(ctx, plan(rows, o), func(_ context.Context, e entry, round int) (figures, error) { return measure(r, e, round) })
+	var table strings.Builder
+	r.table(rows).Print(&table)
+	return strings.Join(strings.Fields(table.String()), " ")
+}
+
+func TestVerdicts(t *testing.T) {
+	const rate, latency = "streams/rate/1-node/nats-always", "sync/p50/3-node/nats-always"
+	type side struct {
+		values []float64
+		then   error // of the round after them
+	}
+	steady := func(v float64) side { return side{values: []float64{v, v, v}} }
+	lost, stopped := side{[]float64{100, 100}, errors.New("WRONG")}, side{then: &stoppedError{streams: 7}}
+	for _, c := range []struct {
+		row          string
+		ours, theirs side
+		want         string
+	}{
+		{rate, side{values: []float64{100, 150, 90}}, steady(10), "10.00 x (100 /s ±30% : 10 /s ±0%) >= 10 x ok"},
+		{rate, side{values: []float64{99, 900, 99}}, steady(10), ">= 10 x short"},
+		{latency, steady(1), steady(2), "0.50 x (1s ±0% : 2s ±0%) <= 0.5 x ok"},
+		{latency, steady(2), steady(3), "<= 0.5 x short"},
+		{latency, steady(0), steady(3), "not run (no figure of varve) <= 0.5 x short"},
+		{rate, lost, steady(1), "not run (no figure of varve) >= 10 x short"},
+		{rate, steady(1), lost, "not run (no figure of nats-always) >= 10 x short"},
+		{rate, steady(1), stopped, "1 /s ±0% : stopped at 7 >= 10 x ok"},
+		{rate, stopped, stopped, "varve stopped at 7 >= 10 x short"},
+	} {
+		got := pretend(t.Context(), t, func(_ *race, e entry, round int) (figures, error) {
+			s := c.theirs
+			if e.entrant == varve {
+				s = c.ours
+			}
+			if round == len(s.values) {
+				return nil, s.then
+			}
+			return figures{appendRate: s.values[round], ackP50: s.values[round]}, nil
+		}, "-only", c.row)
+		if !strings.HasSuffix(got, c.want) {
+			t.Errorf("got  %s\nwant %s", got, c.want)
+		}
+	}
+}
+
+func TestRowsShareRunsThatTakeTurns(t *testing.T) {
+	var order []string
+	pretend(t.Context(), t, func(_ *race, e entry, _ int) (figures, error) {
+		order = append(order, e.entrant.String())
+		return nil, nil
+	}, "-rounds=2", "-only=^append-1KiB/.*/1-node/nats-(always|default)$")
+	if want := strings.Fields("varve nats-always nats-default nats-always nats-default varve"); !slices.Equal(order, want) {
+		t.Errorf("ran %v, want %v", order, want)
+	}
+}
+
+func TestBothArePacedByTheSlower(t *testing.T) {
+	highest := map[entrant]float64{varve: 100, natsAlways: 10, natsDefault: 1000}
+	var rates []float64
+	pretend(t.Context(), t, func(r *race, e entry, _ int) (figures, error) {
+		rate, err := r.pace(e.heat)
+		rates = append(rates, e.trial.workload(r.options, e.nodes, rate).Loads[0].Rate)
+		return figures{appendRate: highest[e.entrant]}, err
+	}, "-all", "-rounds=1", "-only=^paced/.*/3-node/nats")
+	if want := []float64{0, 0, 0, 5, 5, 50, 50}; !slices.Equal(rates, want) {
+		t.Errorf("rates %v, want %v", rates, want)
+	}
+}
+
+func TestAnInterruptedRaceIsShort(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	got := pretend(ctx, t, func(_ *race, _ entry, round int) (figures, error) {
+		if round == 2 {
+			cancel()
+		}
+		return figures{appendRate: 1}, nil
+	})
+	if strings.Count(got, " short") != len(natsRows()) {
+		t.Errorf("not every row is short: %s", got)
+	}
+}

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/varve-io/varve/loadtest/peers/nats"
+)
+
+// row is the ratio of Varve's figure to a rival's. If the rival is NATS under its own tool,
+// NATS under our driver stands in Varve's place.
+type row struct {
+	trial  trial
+	metric metric
+	nodes  int
+	rival  entrant // varve itself for its own figure
+	reach  float64 // the least or the most that the ratio may be; 0 for none
+}
+
+// traceRow is the name of the one row that compares nothing.
+const traceRow = "acks-before-fsync"
+
+// natsRows are the rows of `make race`.
+func natsRows() []row {
+	rows := []row{
+		{append1KiB, appendRate, 1, natsAlways, 30},
+		{append1KiB, appendRate, 1, natsDefault, 3},
+		{append1KiB, appendRate, 3, natsAlways, 4},
+		{append1KiB, appendRate, 3, natsDefault, 3},
+		{synchronous, ackP50, 3, natsAlways, 0.5},
+		{synchronous, ackP99, 3, natsAlways, 0.8},
+		{paced, ackP99, 3, natsAlways, 0.3},
+		{manyStreams, appendRate, 1, natsAlways, 10},
+		{catchUp, readRate, 1, natsDefault, 2},
+		{fanOut100, readRate, 1, natsDefault, 1.3},
+		{idle, memory, 1, natsDefault, 2},
+		{append1KiB, memory, 1, natsDefault, 1},
+	}
+	throughput := slices.Clone(rows[:4])
+	for _, p := range []nats.Publishing{nats.Atomic, nats.Fast} {
+		for _, r := range throughput {
+			r.rival.publishing, r.reach = p, 0
+			rows = append(rows, r)
+		}
+	}
+	for _, r := range throughput {
+		r.rival.ownTool, r.reach = true, 0.8
+		rows = append(rows, r)
+	}
+	return rows
+}
+
+// furtherRows are every workload against every peer.
+func furtherRows() (rows []row) {
+	for _, t := range []struct {
+		trial   trial
+		metrics []metric
+	}{
+		{append100B, []metric{appendRate}},
+		{append1KiB, []metric{appendRate, memory}},
+		{append64KiB, []metric{appendRate}},
+		{synchronous, []metric{ackP50, ackP99}},
+		{paced, []metric{ackP50, ackP99, ackP999}},
+		{tailed, []metric{readP99, readP999}},
+		{fanOut10, []metric{readRate}},
+		{fanOut100, []metric{readRate}},
+		{catchUp, []metric{readRate, diskBytes}},
+		{manyStreams, []metric{appendRate}},
+		{restart, []metric{downtime}},
+		{idle, []metric{memory}},
+	} {
+		for _, m := range t.metrics {
+			for _, nodes := range []int{1, 3} {
+				for _, rival := range rivals(nodes) {
+					rows = append(rows, row{t.trial, m, nodes, rival, 0})
+				}
+			}
+		}
+	}
+	return rows
+}
+
+// chosen are the rows that the flags ask for, each name once.
+func chosen(o options) (rows []row) {
+	all := natsRows()
+	if o.all {
+		all = append(all, furtherRows()...)
+	}
+	for _, r := range all {
+		matches := o.only.MatchString(r.name())
+		if o.alone {
+			r.rival, r.reach = varve, 0
+			matches = matches || o.only.MatchString(r.name())
+		}
+		if matches && !slices.ContainsFunc(rows, func(other row) bool { return other.name() == r.name() }) {
+			rows = append(rows, r)
+		}
+	}
+	return rows
+}
+
+func (r row) name() string {
+	if r.rival.ownTool {
+		return fmt.Sprintf("driver/%s/%d-node/%s", r.metric, r.nodes, r.rival)
+	}
+	return fmt.Sprintf("%s/%s/%d-node/%s", r.trial, r.metric, r.nodes, r.rival)
+}
+
+// entries are the two sides of the row.
+func (r row) entries() (ours, theirs entry) {
+	h := heat{trial: r.trial, nodes: r.nodes}
+	if r.trial.isPaced() {
+		h.pacer = r.rival
+	}
+	ours, theirs = entry{h, varve}, entry{h, r.rival}
+	if r.rival.ownTool {
+		ours.entrant = r.rival
+		ours.ownTool = false
+	}
+	return ours, theirs
+}

@@ -1,0 +1,77 @@
+package main
+
+import (
+	"time"
+
+	"github.com/varve-io/varve/loadtest/workload"
+)
+
+// trial names a workload. It is the same for every entrant.
+type trial string
+
+const (
+	append100B  trial = "append-100B"
+	append1KiB  trial = "append-1KiB"
+	append64KiB trial = "append-64KiB"
+	synchronous trial = "sync"
+	paced       trial = "paced"
+	tailed      trial = "tailed" // paced, with a reader
+	fanOut10    trial = "fan-out-10"
+	fanOut100   trial = "fan-out-100"
+	catchUp     trial = "catch-up"
+	restart     trial = "restart"
+	manyStreams trial = "streams"
+	idle        trial = "idle"
+)
+
+const (
+	producers = 4
+	// window is the records that a producer has in flight: the default of NATS's library.
+	window = 4000
+	// deliveries is how many records all readers of a fan-out get together, for each second
+	// of the duration. The run lasts until they have them.
+	deliveries = 300_000
+)
+
+// isPaced reports whether the trial runs at half of the rate that append1KiB has shown.
+func (t trial) isPaced() bool { return t == paced || t == tailed }
+
+// workload is the trial on so many nodes; rate, in records a second, is for the paced ones.
+func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
+	w := workload.Workload{
+		Name: string(t), Warmup: o.duration / 5, Duration: o.duration, Timeout: 2 * time.Minute,
+		Cluster: workload.Cluster{Nodes: nodes, Store: o.store},
+	}
+	load := workload.Load{Streams: 1, Producers: producers, InFlight: window, Size: workload.Fixed(1 << 10)}
+	fanOut := func(readers int) {
+		w.Warmup, w.Duration = 0, 0
+		load.Producers, load.InFlight, load.Consumers = 1, 256, readers
+		load.Records = max(1, uint64(deliveries*o.duration.Seconds())/uint64(readers))
+	}
+	switch t {
+	case append100B:
+		load.Size = workload.Fixed(100)
+	case append64KiB:
+		load.Size, load.InFlight = workload.Fixed(64<<10), window/64
+	case synchronous:
+		load.Producers, load.InFlight = 1, 1
+	case paced:
+		load.Rate = rate
+	case tailed:
+		load.Rate, load.Consumers = rate, 1
+	case fanOut10:
+		fanOut(10)
+	case fanOut100:
+		fanOut(100)
+	case catchUp:
+		w.Warmup, w.Duration = 0, 0
+		load.Producers, load.Scanners, load.Preload = 0, 1, workload.Bytes(o.scale*(1<<30))
+	case restart:
+		w.Warmup, w.Duration = 0, 0
+		load.Records = max(producers, uint64(o.scale*(1<<18)))
+	case manyStreams:
+		load.Streams, load.Producers, load.InFlight = max(1, int(o.scale*10_000)), 1, 1
+	}
+	w.Loads = []workload.Load{load}
+	return w
+}
