@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -96,12 +97,14 @@ func needsAQuorum(t *testing.T, system driver.System, nodes int) {
 			others = slices.Delete(others, alone, alone+1)
 		}
 		resume := pause(t, others)
-		producer.Send(ctx, uint64(alone), []driver.Record{{Value: []byte("record")}})
+		var sending sync.WaitGroup // Send may wait for the server
+		sending.Go(func() { producer.Send(ctx, uint64(alone), []driver.Record{{Value: []byte("record")}}) })
 		time.Sleep(100 * time.Millisecond)
 		if len(answers) > 0 {
 			t.Errorf("an answer while %v were stopped", others)
 		}
 		resume()
+		sending.Wait()
 		select {
 		case a := <-answers:
 			must(t, a.Err)

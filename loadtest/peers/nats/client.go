@@ -18,6 +18,9 @@ import (
 // patience bounds a request. The library's 5 s would count a busy server as a failed one.
 const patience = time.Minute
 
+// readAhead is the bytes that a reader asks for at once. The library's 500 messages are slower.
+const readAhead = 4 << 20
+
 // client has a connection to each node.
 type client struct {
 	publishing Publishing
@@ -125,7 +128,7 @@ func (c *client) Read(ctx context.Context, s driver.Stream, follow bool, each fu
 		if err != nil || !follow && meta.Sequence.Stream >= last {
 			read.End(err)
 		}
-	})
+	}, jetstream.PullMaxBytes(readAhead))
 	if err != nil {
 		return err
 	}

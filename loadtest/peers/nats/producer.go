@@ -2,7 +2,6 @@ package nats
 
 import (
 	"context"
-	"fmt"
 	"sync"
 
 	"github.com/nats-io/nats.go"
@@ -30,7 +29,7 @@ func (c *client) Producer(ctx context.Context, s driver.Stream, o driver.Produce
 	case Atomic:
 		return peers.NewBatcher(o, batchSize, to.atomic), nil
 	case Fast:
-		return peers.NewBatcher(o, o.InFlight, to.fast), nil
+		return newFastProducer(to, o), nil
 	default:
 		return &asyncProducer{peers.NewAnswers(o), to, &c.pending}, nil
 	}
@@ -56,24 +55,6 @@ func (s subject) atomic(ctx context.Context, values [][]byte, offsets []uint64) 
 		offsets[i] = ack.Sequence - uint64(len(offsets)-1-i)
 	}
 	return nil
-}
-
-// fast tells no offsets: messages of other producers may lie between its own.
-func (s subject) fast(ctx context.Context, values [][]byte, _ []uint64) error {
-	batch, err := jetstreamext.NewFastPublisher(s.js, jetstreamext.FastPublishFlowControl{Flow: batchSize})
-	if err != nil {
-		return err
-	}
-	for _, value := range values[:len(values)-1] {
-		if _, err := batch.Add(s.name, value); err != nil {
-			return err
-		}
-	}
-	ack, err := batch.Commit(ctx, s.name, values[len(values)-1])
-	if err == nil && ack.BatchSize != uint64(len(values)) {
-		return fmt.Errorf("a fast batch of %d messages ended after %d", len(values), ack.BatchSize)
-	}
-	return err
 }
 
 type asyncProducer struct {

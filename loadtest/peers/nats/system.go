@@ -61,7 +61,7 @@ func (s *System) start(ctx context.Context) error {
 	}
 	s.Description = driver.Description{Name: "NATS JetStream", Version: serverVersion, Settings: map[string]string{
 		"sync_interval": sync, "storage": "file", "replicas": fmt.Sprint(s.Nodes), "publishing": string(s.publishing),
-		"reading": "ordered consumer", "client": "nats.go " + nats.Version,
+		"reading": fmt.Sprintf("ordered consumer, %d bytes ahead", readAhead), "client": "nats.go " + nats.Version,
 	}}
 	for i, address := range clients {
 		name := nodeName(i)

@@ -15,11 +15,12 @@ var whole = flag.Bool("whole", false, "try every row of `make race-all`, not a f
 // TestShortRace asks only that each row gets a figure: which one depends on the machine.
 func TestShortRace(t *testing.T) {
 	t.Chdir("../../..")
-	only := `^(paced/p99|restart/time|idle/memory|catch-up/.*)/1-node/nats-default$`
+	// These end after a count of records. In a short timed run a busy machine may answer none.
+	only, duration := `^(fan-out-10/read|restart/time|idle/memory|catch-up/.*)/1-node/nats-default$`, "100ms"
 	if *whole {
-		only = ""
+		only, duration = "", "2s"
 	}
-	args := []string{"-all", "-only", only, "-rounds=1", "-duration=500ms", "-scale=0.002", "-dir", t.TempDir()}
+	args := []string{"-all", "-only", only, "-rounds=1", "-duration", duration, "-scale=0.002", "-dir", t.TempDir()}
 	var names, table strings.Builder
 	if err := run(t.Context(), append(args, "-list"), &names, t.Output()); err != nil {
 		t.Fatal(err)

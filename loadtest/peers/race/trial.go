@@ -26,8 +26,9 @@ const (
 
 const (
 	producers = 4
-	// window is the records that a producer has in flight: the default of NATS's library.
-	window = 4000
+	// window is the records that a producer has in flight. It suits NATS: with 4,000, the
+	// most that its library allows by default, three nodes are about a tenth slower.
+	window = 1000
 	// deliveries is how many records all readers of a fan-out get together, for each second
 	// of the duration. The run lasts until they have them.
 	deliveries = 300_000
@@ -52,7 +53,7 @@ func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 	case append100B:
 		load.Size = workload.Fixed(100)
 	case append64KiB:
-		load.Size, load.InFlight = workload.Fixed(64<<10), window/64
+		load.Size, load.InFlight = workload.Fixed(64<<10), 32
 	case synchronous:
 		load.Producers, load.InFlight = 1, 1
 	case paced:
