@@ -3,6 +3,7 @@ package tiering
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/segment"
@@ -208,13 +209,14 @@ func (s *Store) run(ctx context.Context, key string, blocks []segment.Block, giv
 	for i := range blocks {
 		lengths[i] = int64(blocks[i].Len)
 	}
+	began := time.Now()
 	_ = s.permitted(ctx, func(ctx context.Context) error { // who reads there will hear why
 		return s.bucket.Parts(ctx, key, blocks[0].At, lengths, s.cache.buffers.Get, func(i int, b []byte) {
 			s.count.getBytes.Add(uint64(len(b)))
 			if blocks[i].Verify(b) == nil {
 				give(i, b)
 			}
-			s.pace.rest(len(b))
+			s.pace.rest(began, len(b))
 		})
 	})
 }

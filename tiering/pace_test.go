@@ -6,53 +6,87 @@ import (
 	"time"
 )
 
-// Scans go as fast as they can while nobody appends; then they keep to a rate that falls when
-// rests end late, to half of what they had alone and no further, and rises again.
-func TestScansMakeWayForAppends(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const block, blocks = 1 << 20, 200
-		s := &Store{pace: pace{rate: firstRate}}
-		p := &s.pace
-		// run fetches blocks that take 5 ms each and returns bytes a second.
-		run := func() float64 {
-			start := time.Now()
-			for range blocks {
-				time.Sleep(5 * time.Millisecond)
-				p.rest(block)
+const pacedBlock = 1 << 20
+
+// scanAt fetches blocks that take 5 ms each and returns bytes a second.
+func scanAt(p *pace, blocks int) float64 {
+	start := time.Now()
+	for range blocks {
+		time.Sleep(5 * time.Millisecond)
+		p.rest(start, pacedBlock)
+	}
+	return float64(pacedBlock*blocks) / time.Since(start).Seconds()
+}
+
+// committing has commits come at an interval, while f runs.
+func committing(p *pace, every time.Duration, f func()) {
+	done := make(chan struct{})
+	defer close(done)
+	p.commit()
+	go func() {
+		for {
+			select {
+			case <-time.After(every):
+				p.commit()
+			case <-done:
+				return
 			}
-			return block * blocks / time.Since(start).Seconds()
 		}
-		alone := run()
-		if want := float64(block * 200); alone != want {
-			t.Fatalf("%.0f bytes a second while nobody appends, want %.0f", alone, want)
+	}()
+	f()
+}
+
+// Scans go as fast as they can while nobody appends; then they keep to a rate that falls when
+// rests end late, to half of what they had alone and no further, and rises again. So it is
+// whether commits are many or few.
+func TestScansMakeWayForAppends(t *testing.T) {
+	for _, every := range []time.Duration{time.Millisecond, 200 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPace()
+			alone := scanAt(p, 200)
+			if want := float64(pacedBlock * 200); alone != want {
+				t.Fatalf("%.0f bytes a second while nobody appends, want %.0f", alone, want)
+			}
+			committing(p, every, func() {
+				for range 500 {
+					p.adjust(2 * late)
+				}
+				if got := scanAt(p, 200); got < 0.5*alone || got > 0.65*alone {
+					t.Errorf("a commit every %v: %.0f bytes a second, %.0f alone", every, got, alone)
+				}
+				scanAt(p, 1000) // there is CPU enough
+				if got := scanAt(p, 200); got < 0.9*alone {
+					t.Errorf("a commit every %v: %.0f bytes a second though nothing was late, %.0f alone", every, got, alone)
+				}
+			})
+			time.Sleep(time.Second)
+			if got := scanAt(p, 200); got != alone {
+				t.Errorf("%.0f bytes a second after the appends, %.0f before", got, alone)
+			}
+		})
+	}
+}
+
+// A block that is due still waits for commits, and the oldest request gets the turn.
+func TestScansGoOnBetweenCommits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, went := newPace(), make(chan int, 3)
+		p.commit()
+		for _, age := range []int{1, 3, 2} {
+			go func() {
+				p.rest(time.Now().Add(-time.Duration(age)), 0)
+				went <- age
+			}()
 		}
-		for range 500 {
-			p.adjust(time.Millisecond)
-		}
-		s.Appending()
-		p.due = time.Now()
-		if wait := p.turn(10*block, time.Now()); wait < 95*time.Millisecond || wait > 105*time.Millisecond {
-			t.Errorf("10 blocks wait %v, at half of the rate of one in 5 ms", wait)
-		}
-		time.Sleep(time.Second)
-		s.Appending()
-		if got := run(); got < 0.45*alone || got > 0.98*alone {
-			t.Errorf("%.0f bytes a second beside appends, %.0f alone", got, alone)
-		}
-		for range 500 { // there is CPU enough
-			p.adjust(0)
-		}
-		s.Appending()
-		start := time.Now()
-		for range 10 {
-			p.rest(block)
-		}
-		if took := time.Since(start); took > 5*time.Millisecond {
-			t.Errorf("10 blocks rested %v though nothing was late", took)
-		}
-		time.Sleep(time.Second)
-		if got := run(); got != alone {
-			t.Errorf("%.0f bytes a second after the appends, %.0f before", got, alone)
+		for want := 3; want > 0; want-- {
+			if synctest.Wait(); len(went) > 0 {
+				t.Fatal("a request went on after one commit")
+			}
+			p.commit()
+			if synctest.Wait(); len(went) != 1 || <-went != want {
+				t.Fatalf("the request of age %d did not go on alone", want)
+			}
+			p.commit()
 		}
 	})
 }

@@ -120,7 +120,7 @@ type Store struct {
 	cache   *cache
 	count   counters
 	held    atomic.Int64 // bytes of the blocks that readers keep
-	pace    pace
+	pace    *pace
 	passage passage
 
 	mu      sync.Mutex // guards what follows; never held over a request
@@ -147,13 +147,13 @@ func New(o Options) (*Store, error) {
 		seen:    make(map[string]time.Time),
 	}
 	disk := diskcache.Open(diskcache.Options{Dir: o.DiskDir, Limit: o.DiskBytes, Free: o.DiskFree, Now: o.Now})
-	s.pace.rate = firstRate
+	s.pace = newPace()
 	s.cache = newCache(o.CacheBytes, disk, &s.count)
 	return s, nil
 }
 
-// Appending tells that clients append, so that scans hold back for a while.
-func (s *Store) Appending() { s.pace.appended.Store(time.Now().UnixNano()) }
+// Appending tells of a commit of what clients append, so that scans hold back for a while.
+func (s *Store) Appending() { s.pace.commit() }
 
 // MakeRoom has the disk's cache give up files until that many bytes are free on its disk, or
 // it holds nothing.

@@ -8,6 +8,7 @@ import (
 	"path"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal/frame"
@@ -88,7 +89,7 @@ type folder struct {
 
 // create makes a free file, written with zeroes and synced, and syncs its name.
 // What a failure left behind is removed.
-func (d *folder) create(number uint64) (*logFile, error) {
+func (d *folder) create(number uint64, rest func(took time.Duration)) (*logFile, error) {
 	name := fileName(number)
 	full := path.Join(d.dir, name)
 	need := uint64(d.size + d.spare.Load())
@@ -104,10 +105,7 @@ func (d *folder) create(number uint64) (*logFile, error) {
 	if err != nil {
 		return nil, fmt.Errorf("creating log file %s: %w", full, exhausted(err))
 	}
-	if err = writeZeroes(f, 0, d.size); err == nil {
-		err = f.Sync()
-	}
-	if err == nil {
+	if err = fill(f, d.size, rest); err == nil {
 		err = d.syncNames()
 	}
 	if err != nil {
@@ -133,10 +131,28 @@ func (d *folder) refresh(f *logFile) error {
 	if n, err := f.f.Allocated(); err == nil && n >= f.size {
 		return erase(f)
 	}
-	if err := writeZeroes(f.f, 0, f.size); err != nil {
-		return err
+	return fill(f.f, f.size, nil)
+}
+
+// fillStep is how much of a new file is written between two syncs. A commit waits behind
+// all that the disk was given before: a whole file at once held appends up for 60 to 180 ms.
+const fillStep = 512 << 10
+
+// fill writes a whole file with zeroes, durably. Rest, unless nil, is called between two steps.
+func fill(f vfs.File, size int64, rest func(took time.Duration)) error {
+	for at := int64(0); at < size; at += fillStep {
+		began := time.Now()
+		if err := writeZeroes(f, at, min(at+fillStep, size)); err != nil {
+			return err
+		}
+		if err := f.Sync(); err != nil {
+			return err
+		}
+		if rest != nil && at+fillStep < size {
+			rest(time.Since(began))
+		}
 	}
-	return f.f.Sync()
+	return nil
 }
 
 // prepare gives a free file its next life: a new salt and its place in the log,
@@ -182,9 +198,13 @@ func (d *folder) random() (uint64, error) {
 	}
 }
 
+// zeroStep is how many zeroes one write has. Linux keeps them as one piece of its cache, and goes
+// through all of that for each later write into it, however small.
+const zeroStep = 64 << 10
+
 func writeZeroes(f vfs.File, from, to int64) error {
 	for from < to {
-		n := min(int64(len(zeroes)), to-from)
+		n := min(zeroStep, to-from)
 		if _, err := f.WriteAt(zeroes[:n], from); err != nil {
 			return err
 		}

@@ -177,7 +177,7 @@ func (l *Log) stock() error {
 func (l *Log) begin() error {
 	if len(l.space.free) == 0 {
 		l.space.made++
-		f, err := l.folder.create(l.space.made)
+		f, err := l.folder.create(l.space.made, nil)
 		if err != nil {
 			return err
 		}

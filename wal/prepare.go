@@ -1,5 +1,7 @@
 package wal
 
+import "time"
+
 // preparer makes log files before they are needed, so that the writer never
 // waits for zeroes to be written: it keeps one file ready to follow the current
 // one, makes more when reservations ask for them or little is left, and removes
@@ -81,7 +83,7 @@ func (l *Log) prepareNext(f *logFile, first Position) {
 }
 
 func (l *Log) makeFile(number uint64) {
-	f, err := l.folder.create(number)
+	f, err := l.folder.create(number, l.rest)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.space.making = 0
@@ -91,4 +93,19 @@ func (l *Log) makeFile(number uint64) {
 		l.space.free = append(l.space.free, f)
 	}
 	l.broadcast()
+}
+
+// rest leaves the disk to commits for most of the time while a file is made that nobody needs
+// soon: until half of the room that it was begun with is used.
+func (l *Log) rest(took time.Duration) {
+	l.mu.Lock()
+	s := &l.space
+	early := !s.wanted && s.asking == 0 && s.next != nil && l.unpromised() > s.fresh(s.slack)/2
+	l.mu.Unlock()
+	if early {
+		select {
+		case <-time.After(min(8*took, 20*time.Millisecond)):
+		case <-l.quit:
+		}
+	}
 }

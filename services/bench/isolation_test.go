@@ -26,7 +26,7 @@ const (
 	coldBucket = "bench"
 	coldKey    = "benchmark"
 	coldStream = "bench/cold"
-	callers    = 32 // appends under way at most
+	callers    = 32
 )
 
 // past is a server whose stream coldStream lies in a real MinIO, and which has just started.
@@ -113,7 +113,7 @@ func scanAll(ctx context.Context, address string, t *throttle) error {
 	}
 	defer c.Close()
 	read := 0
-	for r, err := range c.Read(ctx, coldStream, sdk.FromStart()) {
+	for r, err := range c.Read(ctx, coldStream, sdk.FromStart(), sdk.Reuse()) {
 		if err != nil {
 			return err
 		}
@@ -203,43 +203,57 @@ func newHot(b *testing.B, c *sdk.Client) hot {
 	for i := range h {
 		h[i] = c.Producer(fmt.Sprint("bench/hot-", i))
 	}
-	h.run(b, callers, 0) // opens streams and sessions
+	h.run(b, callers) // opens streams and sessions
 	return h
 }
 
-// run makes n appends at a rate (0: each once the one before is answered), and returns how long
-// each took since it was due.
-func (h hot) run(b *testing.B, n int, rate float64) []time.Duration {
-	took := make([]time.Duration, n)
+// run makes n appends, each caller's next once the one before is answered.
+func (h hot) run(b *testing.B, n int) {
 	var wg sync.WaitGroup
-	start := time.Now()
-	for i, p := range h {
+	for _, p := range h {
 		wg.Go(func() {
 			value := make([]byte, 1<<10)
-			for at := i; at < n; at += len(h) {
-				due := time.Now()
-				if rate > 0 {
-					due = start.Add(time.Duration(float64(at) / rate * float64(time.Second)))
-					time.Sleep(time.Until(due))
-				}
+			for range n / len(h) {
 				if _, err := p.Append(b.Context(), sdk.Record{Value: value}); err != nil {
 					b.Error(err)
 					return
 				}
-				took[at] = time.Since(due)
 			}
 		})
 	}
 	wg.Wait()
+}
+
+// paced makes n appends at a rate, whatever becomes of those before (an open system: Schroeder et
+// al., NSDI 2006), and returns how long each took since it was due.
+func (h hot) paced(b *testing.B, n int, rate float64) []time.Duration {
+	took, value := make([]time.Duration, n), make([]byte, 1<<10)
+	var answered sync.WaitGroup
+	answered.Add(n)
+	start := time.Now()
+	for i := range took {
+		due := start.Add(time.Duration(float64(i) / rate * float64(time.Second)))
+		time.Sleep(time.Until(due))
+		if err := h[i%len(h)].AppendAsync(b.Context(), sdk.Record{Value: value}, func(_ sdk.Position, err error) {
+			if took[i] = time.Since(due); err != nil {
+				b.Error(err)
+			}
+			answered.Done()
+		}); err != nil {
+			b.Fatal(err)
+		}
+	}
+	answered.Wait()
 	return took
 }
 
-// top is the most appends a second that the callers get through.
+// top is how many appends a second the callers keep up.
 func (h hot) top(b *testing.B) (most float64) {
-	for range 8 {
+	const n = 1000 * callers
+	for range 3 {
 		start := time.Now()
-		h.run(b, 2000, 0)
-		most = max(most, 2000/time.Since(start).Seconds())
+		h.run(b, n)
+		most = max(most, n/time.Since(start).Seconds())
 	}
 	return most
 }
@@ -248,14 +262,12 @@ func (h hot) top(b *testing.B) (most float64) {
 // quarter of their top rate. Their 99th percentile meanwhile, against that beside a client
 // of another make that gets the same objects as fast; the same against nothing else to do;
 // and the scan's speed, against its own without appends. All four are measured in turn.
-//
-// For 50,000 samples and more, run it with -benchtime 5x.
 func BenchmarkColdIsolation(b *testing.B) {
-	const rounds, turn, unlimited = 10, 700 * time.Millisecond, 1 << 40
+	const rounds, samples, turn, unlimited = 7, 50_000, time.Second, 1 << 40
 	p := startPast(b, 512<<20, "--cache-disk", "0")
 	h := newHot(b, p.client(b))
 	rate := h.top(b) / 4
-	late := func() time.Duration { return percentile(h.run(b, int(rate*turn.Seconds()), rate), 99) }
+	late := func() time.Duration { return percentile(h.paced(b, samples, rate), 99) }
 	scan, get := startReader(b, "scan "+p.address), startReader(b, "get "+strings.TrimPrefix(p.store.Endpoint(), "http://"))
 	var other, idle, share []float64
 	for b.Loop() {

@@ -47,9 +47,9 @@ func (m *metered) Get(ctx context.Context, key string, offset, length int64) ([]
 	return p, err
 }
 
-func (m *metered) Parts(ctx context.Context, key string, offset int64, lengths []int64, each func(int, []byte)) error {
+func (m *metered) Parts(ctx context.Context, key string, offset int64, lengths []int64, room func(int) []byte, each func(int, []byte)) error {
 	m.get.Inc()
-	return m.Bucket.Parts(ctx, key, offset, lengths, func(i int, p []byte) {
+	return m.Bucket.Parts(ctx, key, offset, lengths, room, func(i int, p []byte) {
 		m.read.Add(float64(len(p)))
 		each(i, p)
 	})
