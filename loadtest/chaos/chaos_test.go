@@ -1,8 +1,6 @@
 package main
 
 import (
-	"context"
-	"fmt"
 	"os"
 	"testing"
 	"time"
@@ -14,23 +12,7 @@ import (
 // programs are built once for all tests.
 var programs cluster.Programs
 
-func TestMain(m *testing.M) { os.Exit(prepared(m)) }
-
-func prepared(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "varve-chaos-")
-	if err == nil {
-		defer os.RemoveAll(dir)
-		err = os.Chdir("../..")
-	}
-	if err == nil {
-		err = programs.Build(context.Background(), dir)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	return m.Run()
-}
+func TestMain(m *testing.M) { os.Exit(programs.Test("../..", m.Run)) }
 
 // beat is short here: a second or two a scenario.
 const beat = 300 * time.Millisecond

@@ -34,6 +34,24 @@ func (p *Programs) Build(ctx context.Context, dir string) (err error) {
 	return err
 }
 
+// Test is a TestMain: it goes to the module's root, builds the programs once, runs the tests,
+// and returns the exit code.
+func (p *Programs) Test(root string, run func() int) int {
+	dir, err := os.MkdirTemp("", "varve-programs-")
+	if err == nil {
+		defer os.RemoveAll(dir)
+		err = os.Chdir(root)
+	}
+	if err == nil {
+		err = p.Build(context.Background(), dir)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return run()
+}
+
 // Setting is what a cluster is made of.
 type Setting struct {
 	Programs

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// clock tells the time since the run began.
+// clock tells the time since the run began. It never says 0, which stands for "not measured".
 type clock struct{ began time.Time }
 
-func (c clock) now() time.Duration { return time.Since(c.began) }
+func (c clock) now() time.Duration { return time.Since(c.began) + 1 }
 
 // never is a time that no run reaches.
 const never = time.Duration(math.MaxInt64)
