@@ -34,6 +34,9 @@ func main() {
 	for _, args := range inFull {
 		run(append([]string{"test", "-count=1", "-timeout=10h", "-v"}, args...)...)
 	}
+	for _, workload := range []string{"mixed", "many-streams", "cold-scan", "faults"} {
+		run("run", "./loadtest", workload)
+	}
 	run("test", "-race", "-shuffle=on", fmt.Sprintf("-count=%d", *count), "-timeout=2h", "./...")
 	run("-C", "loadtest/peers", "test", "-count=1", "-timeout=2h", "-v", "./race", "-whole")
 	if failed {

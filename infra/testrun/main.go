@@ -16,7 +16,7 @@ import (
 
 // raced are the folders whose tests run under the race detector. The replica core is not
 // among them: it has no goroutines, and its simulator and explorer take ten times as long.
-var raced = []string{"wal", "sdk", "services/internal/broker", "services/internal/edge"}
+var raced = []string{"wal", "sdk", "services/internal/broker", "services/internal/edge", "loadtest/runner"}
 
 const module = "github.com/varve-io/varve"
 

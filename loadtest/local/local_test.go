@@ -51,7 +51,7 @@ func verified(t *testing.T, s *System, w workload.Workload, o runner.Options) *r
 	return r
 }
 
-// A real SIGSTOP of 15 s, with two records in flight of 34,000. A slower machine can only
+// A real SIGSTOP of 15 s, with two records in flight of 8,500. A slower machine can only
 // make the latency longer.
 func TestCoordinatedOmission(t *testing.T) {
 	s, w := started(t, "stall")
@@ -85,13 +85,11 @@ faults:
 func TestARealLossDoesNotPass(t *testing.T) {
 	s, w := started(t, `
 duration: 1s
-timeout: 3s
 cluster: {flags: {wal-budget: 64MiB, fsync: periodic, fsync-interval: 10s}}
 loads: [{producers: 1, rate: 400, preload: 100KiB}]
 faults: [{kind: power-loss, at: 500ms, for: 100ms}]`)
 	r, err := runner.Run(t.Context(), s, w, runner.Options{Keep: true})
-	t.Log(r.Verdict.String())
-	if v := r.Verdict; v.OK() || v.Verified >= v.Acked || len(r.Faults) != 1 {
+	if v := r.Verdict; v.OK() || v.Lost == 0 || len(r.Faults) != 1 {
 		t.Errorf("%+v: %v", v, err)
 	}
 }

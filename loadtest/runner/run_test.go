@@ -8,14 +8,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"go.uber.org/goleak"
-
+	"github.com/varve-io/varve/infra/leak"
 	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/workload"
 	"github.com/varve-io/varve/sdk/batch"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { leak.Main(m) }
 
 func parse(t testing.TB, file string) workload.Workload {
 	t.Helper()

@@ -61,6 +61,7 @@ func (w *Watch) Stop(ctx context.Context) (target []Process, own Process) {
 	for _, t := range w.tracks {
 		target = append(target, t.Process)
 	}
+	w.own.Disk = nil // the kernel adds to it the traffic of every child that has ended
 	return target, w.own.Process
 }
 

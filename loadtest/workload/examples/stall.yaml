@@ -4,7 +4,7 @@ loads:
   - name: steady
     producers: 1
     consumers: 1
-    rate: 2000
+    rate: 500
     in_flight: 2 # timed from the send, only two records would be slow
 faults:
   - {kind: pause, at: 1s, for: 15s}
