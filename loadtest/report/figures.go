@@ -98,7 +98,7 @@ func faults(r *runner.Result) grid {
 func watched(r *runner.Result) []usage.Process { return append(slices.Clip(r.Processes), r.Runner) }
 
 func processes(r *runner.Result) grid {
-	g := grid{Head: []string{"process", "cores", "peak memory", "on disk", "disk read", "written", "fsyncs", "store requests", "read", "written"}}
+	g := grid{Head: []string{"process", "cores", "peak memory", "on disk", "disk read", "disk written", "fsyncs", "store requests", "store read", "store written"}}
 	if r.Seconds == 0 {
 		return g
 	}

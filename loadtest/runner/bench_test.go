@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
+	"testing/synctest"
 
 	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/verify"
@@ -81,11 +82,11 @@ func TestNothingIsAllocatedForARecord(t *testing.T) {
 	cost := func(records int) (objects, bytes int) {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		runNull(t, records, 1<<10, 0)
+		synctest.Test(t, func(t *testing.T) { runNull(t, records, 1<<10, 0) }) // no time passes, so nothing is sampled
 		runtime.ReadMemStats(&after)
 		return int(after.Mallocs - before.Mallocs), int(after.TotalAlloc - before.TotalAlloc)
 	}
-	const more = 1_000_000
+	const more = 300_000
 	objects, bytes := cost(1000)
 	if o, b := cost(1000 + more); o-objects > more/100 || b-bytes > more {
 		t.Errorf("%d more records took %d more objects of %d bytes", more, o-objects, b-bytes)

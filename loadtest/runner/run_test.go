@@ -62,6 +62,16 @@ func TestFiguresAreExact(t *testing.T) {
 	})
 }
 
+func TestARecordThatWaitsHidesNoLaterOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := once(0, func(storing) driver.Answer { return driver.Answer{Err: errSilence} })
+		r, _ := Run(t.Context(), f, parse(t, "{duration: 1s, timeout: 1s, loads: [{producers: 1, in_flight: 8}]}"), Options{})
+		if n := r.Loads[0].Appended.Records; n != 7 {
+			t.Errorf("%d records count as appended, want 7", n)
+		}
+	})
+}
+
 func TestWarmupIsVerifiedAndNotMeasured(t *testing.T) {
 	r := mustRun(t, &fake{}, "{warmup: 100ms, duration: 200ms, loads: [{producers: 3, rate: 10000}]}")
 	if n := r.Loads[0].Ack.Count; n != 2000 || r.Verdict.Verified != 3000 {

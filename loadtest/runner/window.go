@@ -103,8 +103,14 @@ func (w *window) answer(sequence uint64, a driver.Answer) {
 		if l.Rate == 0 {
 			first.answered = w.now()
 		}
+		l.account(w.burst(int(s.first))) // now: a stalled shard is not to hide what the others take
 		w.settle(first)
 	}
+}
+
+func (w *window) burst(first int) ([]slot, []driver.Answer) {
+	end := first + int(w.slots[first].count)
+	return w.slots[first:end], w.answers[first:end]
 }
 
 func (w *window) settle(completed *slot) {
@@ -118,10 +124,8 @@ func (w *window) settle(completed *slot) {
 			break
 		}
 		w.slots[from].complete = false
-		to := from + int(w.slots[from].count)
-		burst, answers := w.slots[from:to], w.answers[from:to]
+		burst, answers := w.burst(from)
 		w.ledger.Settle(answers)
-		w.stream.load.account(burst, answers)
 		w.stream.history.appended(w.producer, sequence, burst, answers)
 		w.settled.Add(uint64(len(burst)))
 	}
