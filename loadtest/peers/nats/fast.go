@@ -54,7 +54,7 @@ func (p *fastProducer) Send(ctx context.Context, _ uint64, records []driver.Reco
 func (p *fastProducer) add(ctx context.Context, value []byte) error {
 	err := ctx.Err()
 	if err == nil && p.batch == nil {
-		p.batch, err = jetstreamext.NewFastPublisher(p.to.js, jetstreamext.FastPublishFlowControl{Flow: batchSize, MaxOutstandingAcks: 1})
+		p.batch, err = jetstreamext.NewFastPublisher(p.to.js, jetstreamext.FastPublishFlowControl{Flow: batchSize})
 	}
 	if err != nil {
 		return err

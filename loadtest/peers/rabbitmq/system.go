@@ -94,6 +94,7 @@ func (s *System) environment(node int, distribution string) []string {
 
 func (s *System) config(node int) string {
 	lines := []string{"listeners.tcp = none", "stream.listeners.tcp.1 = " + s.addresses[node], "stream.advertised_host = 127.0.0.1"}
+	lines = append(lines, "vm_memory_high_watermark.relative = "+s.watermark())
 	if node > 0 {
 		lines = append(lines, "cluster_formation.peer_discovery_backend = classic_config")
 		for i := range s.Nodes {
@@ -102,6 +103,9 @@ func (s *System) config(node int) string {
 	}
 	return strings.Join(lines, "\n") + "\n"
 }
+
+// watermark shares out among the nodes the part of the machine's memory that one takes by default.
+func (s *System) watermark() string { return fmt.Sprintf("%.2f", 0.4/float64(s.Nodes)) }
 
 var versionLine = regexp.MustCompile(`Starting RabbitMQ (\S+) on Erlang (\S+)`)
 
@@ -116,7 +120,8 @@ func (s *System) describe() error {
 	}
 	s.Description = driver.Description{Name: "RabbitMQ Streams", Version: versions[1], Settings: map[string]string{
 		"erlang": versions[2], "replicas": fmt.Sprint(s.Nodes), "fsync": "never", "client": "rabbitmq-stream-go-client",
-		"publishing": fmt.Sprintf("dynamic batches of up to %d without sub-entries", batchSize),
+		"vm_memory_high_watermark": s.watermark(),
+		"publishing":               fmt.Sprintf("dynamic batches of up to %d without sub-entries", batchSize),
 	}}
 	return nil
 }

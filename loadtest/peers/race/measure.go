@@ -3,19 +3,18 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"runtime/debug"
 	"syscall"
 	"time"
-
-	"github.com/cenkalti/backoff/v5"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/peers/nats"
 	"github.com/varve-io/varve/loadtest/runner"
 	"github.com/varve-io/varve/loadtest/workload"
 )
+
+// runLimit bounds what a run does besides its timed part: creating streams, restarts, reading back.
+const runLimit = 10 * time.Minute
 
 // measure runs an entry once, on servers of its own.
 func (r *race) measure(ctx context.Context, e entry, round int) (_ figures, err error) {
@@ -52,7 +51,9 @@ func (r *race) measure(ctx context.Context, e entry, round int) (_ figures, err 
 // load runs a workload. It gives figures only if every acknowledged record was verified.
 func (r *race) load(ctx context.Context, e entry, round int, system driver.System, w workload.Workload) (figures, error) {
 	var down time.Duration
-	o := runner.Options{Keep: true} // the streams go with the servers
+	ctx, cancel := context.WithTimeout(ctx, runLimit+w.Warmup+w.Duration)
+	defer cancel()
+	o := runner.Options{Keep: true, Progress: r.heartbeat()} // the streams go with the servers
 	if e.trial == restart {
 		o.BeforeVerify = func(ctx context.Context, streams []driver.Stream) (err error) {
 			down, err = crash(ctx, system, e.nodes, streams[0])
@@ -95,51 +96,4 @@ func figuresOf(result *runner.Result) figures {
 		f[diskBytes] += float64(p.DataBytes) / float64(result.Verdict.Acked)
 	}
 	return f
-}
-
-// crash kills all nodes, and times from their start until a new client has read a record.
-func crash(ctx context.Context, system driver.System, nodes int, s driver.Stream) (time.Duration, error) {
-	var kills, starts errgroup.Group
-	for node := range nodes {
-		kills.Go(func() error { return system.Kill(node) })
-	}
-	if err := kills.Wait(); err != nil {
-		return 0, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
-	defer cancel()
-	began := time.Now()
-	for node := range nodes {
-		starts.Go(func() error { return system.Restart(ctx, node) })
-	}
-	if err := starts.Wait(); err != nil {
-		return 0, err
-	}
-	at, err := backoff.Retry(ctx, func() (time.Time, error) { return firstRecord(ctx, system, s) },
-		backoff.WithBackOff(backoff.NewConstantBackOff(20*time.Millisecond)))
-	if err != nil {
-		return 0, fmt.Errorf("read %s after the restart: %w", s.Name, err)
-	}
-	return at.Sub(began), nil
-}
-
-// firstRecord returns when a new client got a stream's first record.
-func firstRecord(ctx context.Context, system driver.System, s driver.Stream) (at time.Time, err error) {
-	client, err := system.Connect(ctx)
-	if err != nil {
-		return at, err
-	}
-	defer client.Close()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	err = client.Read(ctx, s, true, func(driver.Position, []byte) {
-		if at.IsZero() {
-			at = time.Now()
-			cancel()
-		}
-	})
-	if at.IsZero() {
-		return at, errors.Join(errors.New("no record came"), err)
-	}
-	return at, nil
 }

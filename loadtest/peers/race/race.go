@@ -50,6 +50,17 @@ func (r *race) path(name string) string { return filepath.Join(r.home, name) }
 // say adds a line to the progress of the current run.
 func (r *race) say(format string, args ...any) { fmt.Fprintf(r.progress, "    "+format+"\n", args...) }
 
+// heartbeat tells now and then where a long run stands.
+func (r *race) heartbeat() func(runner.Status) {
+	said := time.Now()
+	return func(s runner.Status) {
+		if time.Since(said) >= 30*time.Second {
+			said = time.Now()
+			r.say("%s (%d)", s.Phase, s.Done)
+		}
+	}
+}
+
 // noteSettings keeps how an entrant was run, for the report.
 func (r *race) noteSettings(e entry, d driver.Description) {
 	var settings []string

@@ -71,6 +71,7 @@ func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 		w.Warmup, w.Duration = 0, 0
 		load.Records = max(producers, uint64(o.scale*(1<<18)))
 	case manyStreams:
+		w.Warmup += time.Duration(o.scale * float64(8*time.Second)) // the first record of each stream is slow
 		load.Streams, load.Producers, load.InFlight = max(1, int(o.scale*10_000)), 1, 1
 	}
 	w.Loads = []workload.Load{load}
