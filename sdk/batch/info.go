@@ -187,6 +187,9 @@ func Check(b []byte) (Info, error) {
 	return i, nil
 }
 
+// SumFrom is the length, in bytes, from which [Sum] is faster than going through a batch.
+const SumFrom = 32 << 10
+
 // Sum is the CRC-32C of a whole batch that passed [Check], made from the sum that it
 // carries: most of its bytes are not gone through again.
 func Sum(b []byte) uint32 {

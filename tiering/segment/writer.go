@@ -28,16 +28,16 @@ func (o Options) validate() error {
 	return nil
 }
 
-// Writer writes a segment in one pass. It holds one block, 60 bytes for each
-// block before it, and nothing else.
+// Writer writes a segment in one pass. It holds 64 KiB of small entries, 60 bytes for each
+// block, and nothing else.
 type Writer struct {
 	out  io.Writer
 	opt  Options
 	ix   Index
 	size int64  // bytes written
 	crc  uint32 // of those
-	buf  []byte // the open block
-	cur  Block
+	buf  []byte // the end of the open block, not written yet
+	cur  Block  // the open one; its CRC is that of what is written
 	last meta.LSN
 	err  error
 }
@@ -69,7 +69,10 @@ func NewWriter(out io.Writer, id Identity, vector meta.Vector, o Options) (*Writ
 	return w, w.err
 }
 
-func (w *Writer) write(b []byte) {
+func (w *Writer) write(b []byte) { w.writeSummed(b, crc.Sum(b)) }
+
+// writeSummed writes bytes whose checksum is known: those of block and object are made of it.
+func (w *Writer) writeSummed(b []byte, sum uint32) {
 	if w.err != nil || len(b) == 0 {
 		return
 	}
@@ -78,12 +81,12 @@ func (w *Writer) write(b []byte) {
 		err = io.ErrShortWrite
 	}
 	w.size += int64(n)
-	w.crc = crc.Update(w.crc, b[:n])
+	w.crc, w.cur.CRC = crc.Join(w.crc, sum, n), crc.Join(w.cur.CRC, sum, n)
 	w.err = err
 }
 
 // Add takes the next entry of the range, in log order. Commands are checked for
-// order and left out. The payload is copied. An entry that does not continue the
+// order and left out. The payload is not kept. An entry that does not continue the
 // log (LSN, offset or append time going back, another lineage, a batch whose
 // header does not fit its entry) is a [meta.ErrCorrupt], and the writer is dead.
 func (w *Writer) Add(e entry.Entry) error {
@@ -102,19 +105,17 @@ func (w *Writer) Add(e entry.Entry) error {
 		w.err = err
 		return err
 	}
-	if len(w.buf) > 0 && len(w.buf)+e.Size() > w.opt.BlockSize {
+	if w.cur.Len > 0 && int(w.cur.Len)+e.Size() > w.opt.BlockSize {
 		w.flush()
 	}
-	if w.buf == nil {
-		w.buf = make([]byte, 0, max(w.opt.BlockSize, e.Size()))
-	}
-	if len(w.buf) == 0 {
+	if w.cur.Len == 0 {
 		w.cur = Block{At: w.size, FirstLSN: e.LSN, FirstOffset: e.Offset, FirstTime: e.Time}
 	}
 	if w.ix.FirstEpoch == 0 {
 		w.ix.FirstOffset, w.ix.FirstTime, w.ix.FirstEpoch = e.Offset, e.Time, e.Epoch
 	}
-	w.buf = e.Append(w.buf)
+	w.put(&e)
+	w.cur.Len += uint32(e.Size())
 	w.cur.Entries++
 	w.cur.LastLSN, w.cur.NextOffset, w.cur.LastTime = e.LSN, next, e.Time
 	w.ix.NextOffset, w.ix.LastTime, w.ix.LastEpoch = next, e.Time, e.Epoch
@@ -138,12 +139,34 @@ func (w *Writer) check(e *entry.Entry) error {
 	return nil
 }
 
-func (w *Writer) flush() {
-	w.cur.Len = uint32(len(w.buf))
-	w.cur.CRC = crc.Sum(w.buf)
+// spillFrom is how many bytes are worth a write of their own.
+const spillFrom = 64 << 10
+
+// put adds an entry to the open block. A large payload is not copied, and summed at most once.
+func (w *Writer) put(e *entry.Entry) {
+	if len(e.Payload) < spillFrom {
+		if w.buf = e.Append(w.buf); len(w.buf) >= spillFrom {
+			w.spill()
+		}
+		return
+	}
+	if e.PayloadSum == 0 {
+		e.PayloadSum = crc.Sum(e.Payload)
+	}
+	w.buf, _ = e.AppendHeader(w.buf)
+	w.spill()
+	w.writeSummed(e.Payload, e.PayloadSum)
+}
+
+func (w *Writer) spill() {
 	w.write(w.buf)
-	w.ix.Blocks = append(w.ix.Blocks, w.cur)
 	w.buf = w.buf[:0]
+}
+
+// flush ends the open block.
+func (w *Writer) flush() {
+	w.spill()
+	w.ix.Blocks, w.cur = append(w.ix.Blocks, w.cur), Block{}
 }
 
 // Finish writes what is left, the state, the index and the footer, and returns

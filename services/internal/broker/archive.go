@@ -296,6 +296,9 @@ func (s *shard) entries(ctx context.Context, from, to meta.LSN) iter.Seq2[entry.
 				if e.LSN >= to {
 					return
 				}
+				if e.Kind == entry.Batch && len(e.Payload) >= batch.SumFrom {
+					e.PayloadSum = batch.Sum(e.Payload) // it was checked when it came, and its frame just now
+				}
 				if !yield(e, nil) {
 					return
 				}

@@ -33,6 +33,7 @@ type Broker struct {
 	busy     busy
 	writes   sync.Pool  // of *queued
 	buffers  batch.Pool // that the log is read into
+	unkicked int        // bytes synced since the last kick; of the log's writer
 
 	closing   atomic.Bool
 	drained   context.Context // ends when closing is set, for readers that wait
@@ -134,7 +135,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 
 	found := &replay{shards: map[wal.ShardNumber]*recovered{}}
 	lo := opts.Log
-	lo.Replay, lo.Events = found, b.events.log(b.onPressure, opts.Store.Appending)
+	lo.Replay, lo.Events = found, b.events.log(b.onPressure, b.onSynced)
 	log, err := wal.Open(ctx, lo)
 	if err != nil {
 		return nil, err
@@ -143,7 +144,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 	id := log.Identity()
 	b.self = meta.Member{Broker: opts.Log.Broker, Storage: id.Storage}
 	b.descends, b.boot = id.DescendsFrom, id.Boot
-	b.cores = replica.Config{Self: b.self, Boot: b.boot, Twins: opts.Twins.Cores}.Prepare()
+	b.cores = replica.Config{Self: b.self, Boot: b.boot, Limits: replica.Limits{Flow: flow}, Twins: opts.Twins.Cores}.Prepare()
 	if !id.Kept && !id.Predecessor.IsZero() {
 		opts.Logger.Warn("this data directory has a new storage id: it may have lost its tail", "storage", id.Storage.String(), "before", id.Predecessor.String(), "why", id.Why)
 	}

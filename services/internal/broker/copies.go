@@ -49,10 +49,11 @@ type sent struct {
 }
 
 const (
-	letterBytes = 1 << 20 // of entries that one message carries, but for a single larger one
-	recentBytes = 8 << 20 // of durable entries that are kept for slow copies; more come from the log
-	shortGap    = 100 * time.Millisecond
-	longGap     = 5 * time.Second
+	letterBytes             = 1 << 20 // of entries that one message carries, but for a single larger one
+	recentBytes             = 8 << 20 // of durable entries that are kept for slow copies; more come from the log
+	flow        meta.Micros = 10_000  // replica.Limits.Flow
+	shortGap                = 100 * time.Millisecond
+	longGap                 = 5 * time.Second
 )
 
 // company makes room for the shard's copies elsewhere. s.mu is held.

@@ -35,6 +35,7 @@ func (b *Broker) upkeep(ctx context.Context) error {
 	for {
 		select {
 		case <-tick.C:
+			b.rest()
 		case <-b.wakeUp:
 		case <-ctx.Done():
 			return nil
@@ -46,7 +47,6 @@ func (b *Broker) upkeep(ctx context.Context) error {
 			b.pressure.Load() && time.Since(last) >= checkpointQuiet || // also when nothing could be written: it copies small tails out of the way
 			written > checkpointLeast && time.Since(last) >= b.quiet(written)
 		b.forgetBuried()
-		b.rest()
 		b.retire()
 		b.steady.look(b.opts.Now(), b.moment())
 		b.expire()
@@ -104,6 +104,19 @@ func (b *Broker) capture(yield func(wal.ShardNumber, []byte) bool) {
 		if !s.encode(yield) {
 			return
 		}
+	}
+}
+
+// kickBytes is after how many bytes in the log it is looked at what can leave it. A fast log
+// that waited for the next second would grow by files that have to be made first.
+const kickBytes = 16 << 20
+
+// onSynced is called by the log's writer after each sync.
+func (b *Broker) onSynced(bytes int) {
+	b.opts.Store.Appending()
+	if b.unkicked += bytes; b.unkicked >= kickBytes {
+		b.unkicked = 0
+		b.kick()
 	}
 }
 

@@ -76,7 +76,7 @@ where each shard goes on.`,
 				r.from, cfg.Objects = cfg.Objects, into
 			}
 			r.errs = cmd.ErrOrStderr()
-			run.FloorHeap()
+			run.PaceCollector()
 			return r.run(cmd.Context(), &cfg, logger, cmd.OutOrStdout())
 		},
 	}

@@ -98,7 +98,7 @@ func start(cmd *cobra.Command, cfg *run.Config, ready func(string)) error {
 	if len(cfg.Catalog.Members)+len(cfg.Catalog.Endpoints) > 0 {
 		logger = logger.With("broker", cfg.Broker)
 	}
-	run.FloorHeap()
+	run.PaceCollector()
 	unix.Umask(0o077) // whatever a part makes below the data directory is private to the user
 	return serve(cmd.Context(), cfg, logger, ready)
 }

@@ -69,7 +69,7 @@ func (r *Replica) AppendTo(b []byte, name Namer) []byte {
 func (r *Replica) ahead(seq uint64) uint64 { return max(seq, r.synced) - r.synced }
 
 func (r *Replica) appendTenure(n *numbers) {
-	n.add(uint64(r.epoch), r.ahead(r.promiseSeq), r.ahead(r.absolved), r.row.Revision, r.round, uint64(r.openLSN))
+	n.add(uint64(r.epoch), r.ahead(r.promiseSeq), r.ahead(r.absolved), r.row.Revision, r.round, uint64(r.openLSN), uint64(bit(r.flowing)))
 	if r.role == Copying {
 		n.member(r.peers[r.best].member)
 		n.add(uint64(r.goal), uint64(r.fetched), uint64(bit(r.baseless)))

@@ -373,3 +373,23 @@ func TestE21_OnlyWhatWasWrittenIsDurable(t *testing.T) {
 		must(n.r.Status().Role == Promising && n.r.durable == 3, "%+v, durable to LSN %d", n.r.Status(), n.r.durable)
 	})
 }
+
+// While batches flow, none waits behind a commit mark; the last mark comes with a tick.
+// Rows: E15
+func TestE15_MarksGoWithTheFlow(t *testing.T) {
+	w, ns := three(t, Twins{})
+	ns[0].r.cfg.Limits.Flow = 1 << 40
+	for i := range meta.LSN(3) {
+		id := ns[0].append(plain("x"))
+		w.run()
+		ns[0].good(id)
+		if c := ns[1].r.d.Commit(); c != i+1 || !ns[0].r.Unfinished() {
+			t.Fatalf("after LSN %d a follower knows of %d, or no tick is asked for", i+2, c)
+		}
+	}
+	w.tick()
+	w.run()
+	if c := ns[1].r.d.Commit(); c != 4 || ns[0].r.Unfinished() {
+		t.Fatalf("after a tick a follower knows of %d, or more are asked for", c)
+	}
+}

@@ -6,10 +6,6 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 )
 
-// joinFrom is the length, in bytes, from which a batch's sum for the log is made of the one
-// that it carries: for less, going through the bytes again is as fast.
-const joinFrom = 32 << 10
-
 // appendEntry puts an entry at the end of the log and returns its header. The
 // append time never goes back within a shard.
 func (r *Replica) appendEntry(kind entry.Kind, payload []byte, now meta.Micros, sync bool) entry.Header {
@@ -23,10 +19,11 @@ func (r *Replica) appendEntry(kind entry.Kind, payload []byte, now meta.Micros, 
 	}, Payload: payload}
 	if kind == entry.Batch {
 		stampBatch(payload, e.Offset, e.Epoch)
-		if len(payload) >= joinFrom {
+		if len(payload) >= batch.SumFrom {
 			e.PayloadSum = batch.Sum(payload)
 		}
 	}
+	r.flowing = kind == entry.Batch && e.Time-t.time < r.cfg.Limits.Flow
 	from := len(r.out.records)
 	r.recordMark()
 	r.record(Record{Kind: KindEntry, Entry: e})
@@ -179,7 +176,7 @@ func (r *Replica) drive(p *peer) {
 		r.reconcile(p)
 	case p.match < r.d.tail.lsn:
 		r.ship(p)
-	case p.commit < min(r.d.state.lsn, p.match) && p.adopted:
+	case p.commit < min(r.d.state.lsn, p.match) && p.adopted && !r.flowing:
 		r.ask(p, Message{Kind: MsgCommitMark, Commit: r.d.state.lsn})
 		if r.cfg.Twins.MarkOnce {
 			p.commit = r.d.state.lsn
@@ -230,6 +227,7 @@ func (r *Replica) tick() {
 	if !r.standing {
 		return
 	}
+	r.flowing = false
 	if r.role == Copying {
 		if r.fetched++; r.fetched >= r.cfg.Limits.Resend {
 			if r.baseless {

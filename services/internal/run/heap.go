@@ -1,36 +1,53 @@
 package run
 
 import (
-	"math"
 	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"time"
 )
 
-// heapFloor is what the heap may grow to before the collector runs. A server's live heap
-// is small beside the bytes that pass through it, so that Go's rule (collect when it has
-// doubled) would have it collect hundreds of times a second.
-const heapFloor = 256 << 20
+// A server's live heap is small beside the bytes that may pass through it, so that Go's rule
+// (collect when it has doubled) could have it collect hundreds of times a second. So the
+// heap may grow by what is allocated in collectEvery, up to mostHeadroom.
+const (
+	collectEvery = 250 * time.Millisecond
+	mostHeadroom = 256 << 20
+)
 
-// FloorHeap makes the collector wait for a heap of 256 MiB, and from 128 MiB of live
-// objects on keeps to Go's own rule. GOGC in the environment wins. Call it once.
-func FloorHeap() {
+// PaceCollector gives the heap more room while the collector runs often, and takes it back
+// when it does not. It never gets less than by Go's own rule. GOGC in the environment wins.
+// Call it once.
+func PaceCollector() {
 	if os.Getenv("GOGC") == "" {
-		adjust(nil)
+		runtime.SetFinalizer(&cycle{began: time.Now()}, (*cycle).end)
 	}
 }
 
-// adjust sets the percentage for the next collection. It runs after each: the collector
-// finds its argument unreachable and calls it as a finalizer.
-func adjust(*[16]byte) {
-	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-	metrics.Read(live)
-	debug.SetGCPercent(percent(live[0].Value.Uint64()))
-	runtime.SetFinalizer(new([16]byte), adjust)
+// cycle is the time from one collection to the next, which finds it unreachable and calls
+// its finalizer.
+type cycle struct {
+	began    time.Time
+	headroom uint64 // bytes
 }
 
-// percent is how much the heap may grow beyond its live objects.
-func percent(live uint64) int {
-	return int(min(max(heapFloor*100/max(live, 1), 200)-100, math.MaxInt32))
+func (c *cycle) end() {
+	sizes := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"}}
+	metrics.Read(sizes)
+	var live uint64
+	for _, s := range sizes {
+		live += s.Value.Uint64()
+	}
+	live = max(live, 4<<20) // the least that Go takes its percentage of
+	next := &cycle{time.Now(), headroom(live, c.headroom, time.Since(c.began))}
+	debug.SetGCPercent(int(100 * next.headroom / live))
+	runtime.SetFinalizer(next, (*cycle).end)
+}
+
+// headroom is how many bytes the heap may grow by, after those before lasted for some time.
+// They double at most, so that one burst costs little.
+func headroom(live, before uint64, lasted time.Duration) uint64 {
+	wanted := float64(before) * float64(collectEvery) / float64(max(lasted, collectEvery/2))
+	return max(live, min(uint64(wanted), mostHeadroom))
 }

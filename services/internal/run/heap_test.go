@@ -1,11 +1,26 @@
 package run
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
-func TestTheHeapHasAFloor(t *testing.T) {
-	for live, want := range map[uint64]int{0: 1<<31 - 1, 1 << 20: 25500, 64 << 20: 300, 128 << 20: 100, 1 << 30: 100, 1 << 40: 100} {
-		if got := percent(live); got != want {
-			t.Errorf("%d MiB live: may grow by %d %%, want %d", live>>20, got, want)
+func TestHeadroomFollowsAllocation(t *testing.T) {
+	for _, c := range []struct {
+		live, before uint64 // MiB
+		lasted       time.Duration
+		want         uint64
+	}{
+		{8, 0, 0, 8},
+		{8, 8, 0, 16},
+		{8, 64, collectEvery, 64},
+		{8, 64, 2 * collectEvery, 32},
+		{8, 256, time.Minute, 8},
+		{8, 200, time.Millisecond, 256},
+		{1024, 1024, time.Millisecond, 1024},
+	} {
+		if got := headroom(c.live<<20, c.before<<20, c.lasted) >> 20; got != c.want {
+			t.Errorf("%+v: %d MiB", c, got)
 		}
 	}
 }

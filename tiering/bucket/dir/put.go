@@ -64,7 +64,12 @@ func (b *Bucket) write(ctx context.Context, upload, key string, body bucket.Body
 	return bucket.Info{Key: key, Size: size, CRC32C: crc, Checked: checked}, nil
 }
 
-const copyBuffer = 256 << 10
+const (
+	copyBuffer = 256 << 10
+	// behindStep is how much the disk is given at once. It may be the log's disk too, and a commit
+	// waits behind all that is queued there: for a whole segment, a fifth of a second.
+	behindStep = 2 << 20
+)
 
 // copy tells the body's errors, which are the caller's own, from the file's.
 func (b *Bucket) copy(ctx context.Context, f *os.File, key string, r io.Reader) (size int64, sum uint32, err error) {
@@ -77,7 +82,11 @@ func (b *Bucket) copy(ctx context.Context, f *os.File, key string, r io.Reader) 
 		if n > 0 {
 			sum = crc.Update(sum, buf[:n])
 			size += int64(n)
-			if _, err := f.Write(buf[:n]); err != nil {
+			_, err := f.Write(buf[:n])
+			if rest := size % behindStep; err == nil && rest < int64(n) {
+				err = writeBehind(f, size-rest, behindStep)
+			}
+			if err != nil {
 				return 0, 0, b.fail("put", key, err)
 			}
 		}

@@ -71,7 +71,8 @@ func (h *host) later(delay int64, do func()) {
 
 func (h *host) open(shard meta.ShardID, d *replica.Durable) *held {
 	c := &held{shard: shard, truth: h.w.truthOf(shard.Incarnation)}
-	c.cfg = replica.Config{Self: h.self(), Boot: h.boot, Expiry: expiry, Twins: h.w.twins}.Prepare()
+	limits := replica.Limits{Flow: meta.Micros(h.boot%2) << 40} // every other boot holds its commit marks back
+	c.cfg = replica.Config{Self: h.self(), Boot: h.boot, Expiry: expiry, Limits: limits, Twins: h.w.twins}.Prepare()
 	c.r = c.cfg.New(shard, d)
 	c.status = c.r.Status()
 	return c
