@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"time"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -102,34 +103,31 @@ func (l *lane) pump(ctx context.Context, s *session, route *route) *Error {
 	if n := s.opened.GetMaxInFlight(); n > 0 {
 		limit = min(limit, int(n))
 	}
-	idle := time.NewTimer(l.p.o.IdleTimeout)
+	// Timers only wake the lane: one that a select waits for is armed anew each time.
+	idle, linger := time.AfterFunc(l.p.o.IdleTimeout, l.signal), time.AfterFunc(time.Hour, l.signal)
 	defer idle.Stop()
-	linger := time.NewTimer(time.Hour)
 	defer linger.Stop()
 	// The delivery timeout cancels the session, as Send may be what waits.
-	overdue := time.AfterFunc(time.Hour, s.cancel)
+	overdue := time.AfterFunc(math.MaxInt64, s.cancel)
 	defer overdue.Stop()
-	for {
-		if since, ok := l.oldest(); ok && l.p.o.DeliveryTimeout > 0 {
-			overdue.Reset(l.p.o.DeliveryTimeout - time.Since(since))
-		} else {
-			overdue.Stop()
-		}
+	var answered time.Time
+	take := func(a *varvev1.AppendSessionResponse, ok bool) *Error {
+		answered = time.Now()
+		idle.Reset(l.p.o.IdleTimeout)
+		return l.answer(ctx, s, a, ok, route)
+	}
+	var e *Error
+	for e == nil {
+		l.watch(overdue)
 		select {
 		case a, ok := <-s.answers:
-			if e := l.answer(ctx, s, a, ok, route); e != nil {
-				return e
-			}
-			idle.Reset(l.p.o.IdleTimeout)
+			e = take(a, ok)
 			continue
 		default:
 		}
 		c, waits := l.next(limit, s.window)
 		if c != nil {
-			if e := l.send(ctx, s, c, route); e != nil {
-				return e
-			}
-			idle.Reset(l.p.o.IdleTimeout)
+			e = l.send(ctx, s, c, route)
 			continue
 		}
 		if waits > 0 {
@@ -137,20 +135,25 @@ func (l *lane) pump(ctx context.Context, s *session, route *route) *Error {
 		}
 		select {
 		case a, ok := <-s.answers:
-			if e := l.answer(ctx, s, a, ok, route); e != nil {
-				return e
-			}
-		case <-linger.C:
+			e = take(a, ok)
 		case <-l.wake:
-			if l.isRetired() && l.empty() {
-				return nil
-			}
-		case <-idle.C:
-			if l.empty() {
+			if l.empty() && (l.isRetired() || time.Since(answered) >= l.p.o.IdleTimeout) {
 				return nil
 			}
 		}
-		idle.Reset(l.p.o.IdleTimeout)
+	}
+	return e
+}
+
+// watch sets a timer to the delivery timeout of the first record without an answer.
+func (l *lane) watch(overdue *time.Timer) {
+	if l.p.o.DeliveryTimeout == 0 {
+		return
+	}
+	if since, ok := l.oldest(); ok {
+		overdue.Reset(l.p.o.DeliveryTimeout - time.Since(since))
+	} else {
+		overdue.Stop()
 	}
 }
 

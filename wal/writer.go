@@ -336,6 +336,9 @@ func (w *writer) acknowledge(up *laidOut) error {
 		defer l.mu.Unlock()
 		return l.err
 	}
+	if step := Position(l.space.size / 16); l.space.at/step != w.at/step {
+		l.kick() // the next file is begun long before an append would wait for it
+	}
 	l.end, l.synced, l.space.at = up.end, w.synced, w.at
 	for i := range w.ops[:up.ops] {
 		o := &w.ops[i]

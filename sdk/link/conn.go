@@ -37,12 +37,18 @@ type Conn struct {
 		list, rest net.Buffers
 		spoke      bool // since the last beat
 		shut       bool
+
+		// For writeNow:
+		unblocked func([]byte) int
+		wrote     time.Time
+		crowded   bool // by several frames
 	}
 }
 
 // newConn makes a link of a connection, whose bytes are read from in.
 func newConn(ctx context.Context, conn net.Conn, in io.Reader, silence, patience time.Duration) *Conn {
 	c := &Conn{conn: conn, silence: silence, patience: patience, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1), ended: make(chan struct{})}
+	c.out.unblocked = unblocked(conn)
 	c.in = bufio.NewReaderSize(listening{c, in}, 32<<10)
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	closed := make(chan struct{})
@@ -159,6 +165,9 @@ func (c *Conn) Add(channel uint64, kind Kind, lender Lender, parts ...[]byte) {
 // until the connection's goroutine gets to it. Callers bound what they post.
 func (c *Conn) Post(channel uint64, kind Kind, lender Lender, parts ...[]byte) {
 	c.Add(channel, kind, lender, parts...)
+	if c.writeNow() {
+		return
+	}
 	select {
 	case c.wake <- struct{}{}:
 	default:
@@ -190,6 +199,7 @@ func (c *Conn) Flush() error {
 	o.list = o.buffers(o.list[:0])
 	o.rest, o.spoke = o.list, true
 	_, err := o.rest.WriteTo(c.conn)
+	o.wrote, o.crowded = time.Now(), o.count > 1
 	if clear(o.list); err != nil {
 		return c.Break(err)
 	}

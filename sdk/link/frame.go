@@ -59,7 +59,8 @@ type frames struct {
 	own     []byte
 	lent    []lent
 	lenders []Lender
-	size    int
+	size    int // bytes
+	count   int
 }
 
 type lent struct {
@@ -73,6 +74,7 @@ func (f *frames) add(channel uint64, kind Kind, parts [][]byte) (keeps bool) {
 	for _, p := range parts {
 		h.Length += len(p)
 	}
+	f.count++
 	f.own, f.size = h.append(f.own), f.size+headerSize+h.Length
 	for _, p := range parts {
 		if len(p) < LendFrom {

@@ -53,6 +53,8 @@ func (c called) send(list []Message) error {
 	return c.write(nil, out)
 }
 
+func (called) post(Message) bool { return false }
+
 func (c called) receive(each func(body, entries []byte) error) error {
 	got, err := c.read()
 	if err != nil {

@@ -24,6 +24,8 @@ type lane struct {
 	queue []Message
 	bytes int
 	end   context.CancelFunc // of the stream that serves the lane; nil: none does
+	post  func(Message) bool // of that stream
+	taken bool               // it is sending messages, which none may overtake
 	turn  uint64             // counts those streams
 	over  bool               // nobody sends here any more
 	idle  time.Time          // since when none does
@@ -46,6 +48,9 @@ func (l *lane) add(m Message) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.bytes > 0 && l.bytes+size > laneBytes {
+		return
+	}
+	if l.end != nil && len(l.queue) == 0 && !l.taken && l.post(m) {
 		return
 	}
 	l.queue, l.bytes = append(l.queue, m), l.bytes+size
@@ -71,6 +76,7 @@ func (l *lane) take() []Message {
 		bytes += l.queue[n].size()
 		n++
 	}
+	l.taken = n > 0
 	taken := l.queue[:n:n]
 	l.queue, l.bytes = l.queue[n:], l.bytes-bytes
 	if len(l.queue) == 0 {
@@ -83,7 +89,7 @@ func (l *lane) take() []Message {
 
 // serve makes a stream the one that serves the lane; the one before ends. What waits
 // was meant for whoever was there then: it goes.
-func (l *lane) serve(end context.CancelFunc) (turn uint64) {
+func (l *lane) serve(end context.CancelFunc, post func(Message) bool) (turn uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.end != nil {
@@ -93,7 +99,7 @@ func (l *lane) serve(end context.CancelFunc) (turn uint64) {
 		end()
 	}
 	l.queue, l.bytes = nil, 0
-	l.end = end
+	l.end, l.post = end, post
 	l.turn++
 	return l.turn
 }

@@ -29,9 +29,26 @@ const silence = 3 * time.Second
 // linked is a [stream] over a link. Entries are written from where they lie, and stay where
 // they are read to.
 type linked struct {
-	conn  *link.Conn
-	heads []byte   // lengths and headers of the message that is being sent
-	parts [][]byte // of that message
+	conn         *link.Conn
+	sent, posted encoder
+}
+
+// encoder keeps the room that messages are taken apart in.
+type encoder struct {
+	heads []byte // length and headers
+	parts [][]byte
+}
+
+// frame hands a message's parts to a connection, which copies the heads: they are short.
+func (e *encoder) frame(m *Message, add func(uint64, link.Kind, link.Lender, ...[]byte)) {
+	e.heads = binary.LittleEndian.AppendUint32(e.heads[:0], uint32(len(m.Body)))
+	e.parts = append(e.parts[:0], e.heads, m.Body)
+	for i := range m.Entries {
+		e.heads, _ = m.Entries[i].AppendHeader(e.heads)
+		e.parts = append(e.parts, e.heads[len(e.heads)-entry.HeaderSize:], m.Entries[i].Payload)
+	}
+	add(0, link.Batch, nil, e.parts...)
+	clear(e.parts)
 }
 
 func (l *linked) greet(h *varvev1.PeerHello) error {
@@ -64,17 +81,17 @@ func (l *linked) greeting() (*varvev1.PeerHello, error) {
 
 func (l *linked) send(list []Message) error {
 	for i := range list {
-		m := &list[i]
-		l.heads = binary.LittleEndian.AppendUint32(l.heads[:0], uint32(len(m.Body)))
-		l.parts = append(l.parts[:0], l.heads, m.Body)
-		for j := range m.Entries {
-			l.heads, _ = m.Entries[j].AppendHeader(l.heads)
-			l.parts = append(l.parts, l.heads[len(l.heads)-entry.HeaderSize:], m.Entries[j].Payload)
-		}
-		l.conn.Add(0, link.Batch, nil, l.parts...) // copies the heads: they are short
-		clear(l.parts)
+		l.sent.frame(&list[i], l.conn.Add)
 	}
 	return l.conn.Flush()
+}
+
+func (l *linked) post(m Message) bool {
+	if m.size()+l.conn.Queued() >= link.LendFrom {
+		return false
+	}
+	l.posted.frame(&m, l.conn.Post)
+	return true
 }
 
 func (l *linked) receive(each func(body, entries []byte) error) error {

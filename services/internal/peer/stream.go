@@ -15,6 +15,8 @@ type stream interface {
 	greet(*varvev1.PeerHello) error
 	greeting() (*varvev1.PeerHello, error)
 	send([]Message) error
+	// post sends a message if that takes no wait, and reports whether it did.
+	post(Message) bool
 	// receive waits for messages and hands them over, with their memory.
 	receive(each func(body, entries []byte) error) error
 	// stop makes greeting and receive return.
@@ -26,7 +28,7 @@ type stream interface {
 func (n *Node) exchange(ctx context.Context, l *lane, from Identity, s stream) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	turn := l.serve(cancel)
+	turn := l.serve(cancel, s.post)
 	defer l.leave(turn)
 	defer context.AfterFunc(ctx, s.stop)()
 	n.o.Handler.Connected(from)
