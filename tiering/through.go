@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 )
 
 // passage lets long ranges go from the bucket to a client without being cached. A scan that
@@ -50,6 +51,9 @@ func (p *passage) leave() {
 // through yields the blocks of a long span that nobody else wants, as they come, and returns
 // how many. It ends early, without a word, at whatever goes wrong: the way through the cache
 // tries again and says why. Slow clients can hold a quarter of the downloads so.
+//
+// The request is given up once it has waited for the client for a sixth of its time. Were it to
+// time out, the bucket would count as failing, and everybody's reads would be held back.
 func (s *Store) through(ctx context.Context, span Span, yield func([]byte, error) bool) (n int, more bool) {
 	key, blocks := span.Segment.Key, span.Blocks
 	if len(blocks) <= requestBlocks || s.cache.has(s.cacheKey(key, blocks[len(blocks)/2].At)) || !s.passage.enter(span, s.opt.Downloads/4, s.opt.CacheBytes) {
@@ -60,6 +64,7 @@ func (s *Store) through(ctx context.Context, span Span, yield func([]byte, error
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
 	more = true
+	patience := s.opt.GetTimeout / 6
 	s.blocks(ctx, key, blocks, func(i int, b []byte) {
 		defer s.cache.buffers.Put(b)
 		if i != n || !more {
@@ -67,7 +72,12 @@ func (s *Store) through(ctx context.Context, span Span, yield func([]byte, error
 			return
 		}
 		s.cache.disk.Asked(s.cacheKey(key, blocks[i].At).file(), b)
-		n, more = n+1, yield(b, nil)
+		began := time.Now()
+		defer time.AfterFunc(patience, cancel).Stop()
+		if n, more = n+1, yield(b, nil); !more {
+			cancel()
+		}
+		patience -= time.Since(began)
 	})
 	return n, more
 }
