@@ -54,6 +54,8 @@ func (t *trunk) open(ctx context.Context, s *session, open *varvev1.AppendSessio
 		return errors.New("the connection to the server broke")
 	case len(t.sessions) >= link.MaxSessions:
 		return errNoLink
+	case t.conn.Lag() > t.client.options.ConnectTimeout/10:
+		return errNoLink // behind the others' batches it might never open in time
 	}
 	t.last++
 	conn, channel := t.conn, t.last

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -22,6 +23,8 @@ type Conn struct {
 	cancel   context.CancelCauseFunc
 	wake     chan struct{} // holds one token: something was posted
 	ended    chan struct{} // closed by the goroutine
+	made     time.Time
+	writing  atomic.Int64 // when the write under way began, in ns since made, plus 1; 0: there is none
 
 	// Of the reader:
 	in   *bufio.Reader
@@ -42,7 +45,7 @@ type Conn struct {
 
 // newConn makes a link of a connection, whose bytes are read from in.
 func newConn(ctx context.Context, conn net.Conn, in io.Reader, silence, patience time.Duration) *Conn {
-	c := &Conn{conn: conn, silence: silence, patience: patience, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1), ended: make(chan struct{})}
+	c := &Conn{conn: conn, made: time.Now(), silence: silence, patience: patience, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1), ended: make(chan struct{})}
 	c.in = bufio.NewReaderSize(listening{c, in}, 32<<10)
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	closed := make(chan struct{})
@@ -172,6 +175,15 @@ func (c *Conn) Queued() int {
 	return c.queue.size
 }
 
+// Lag is how long the write under way has taken so far; 0 when there is none.
+func (c *Conn) Lag() time.Duration {
+	began := c.writing.Load()
+	if began == 0 {
+		return 0
+	}
+	return time.Since(c.made) - time.Duration(began-1)
+}
+
 // Flush returns once all frames so far are written, or the connection is broken.
 func (c *Conn) Flush() error {
 	o := &c.out
@@ -189,7 +201,9 @@ func (c *Conn) Flush() error {
 	}
 	o.list = o.buffers(o.list[:0])
 	o.rest, o.spoke = o.list, true
+	c.writing.Store(int64(time.Since(c.made)) + 1)
 	_, err := o.rest.WriteTo(c.conn)
+	c.writing.Store(0)
 	if clear(o.list); err != nil {
 		return c.Break(err)
 	}

@@ -39,7 +39,8 @@ func Dial(ctx context.Context, t *http.Transport, url string, silence time.Durat
 	if err != nil {
 		return nil, err
 	}
-	if answer.StatusCode != http.StatusSwitchingProtocols || answer.Header.Get("Upgrade") != protocol {
+	// The transport hands the connection over for a 101 with both headers, as a body that can be written.
+	if _, switched := answer.Body.(io.Writer); !switched || answer.Header.Get("Upgrade") != protocol {
 		_ = answer.Body.Close()
 		return nil, fmt.Errorf("%w: %s answers %s", ErrRefused, url, answer.Status)
 	}
