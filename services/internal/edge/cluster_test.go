@@ -56,24 +56,32 @@ func startCluster(t *testing.T, each ...func(int, *servicetest.Options)) *cluste
 	return c
 }
 
+// connect finds a node by its name.
+func (c *cluster) connect(ctx context.Context, network, address string) (net.Conn, error) {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
+	return c.ports[host].Dial(ctx, network, address)
+}
+
 // http is a client that finds nodes by their names.
 func (c *cluster) http() *http.Client {
 	p := new(http.Protocols)
 	p.SetUnencryptedHTTP2(true)
-	client := &http.Client{Transport: &http.Transport{Protocols: p, DisableCompression: true, DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-		host, _, err := net.SplitHostPort(address)
-		if err != nil {
-			return nil, err
-		}
-		return c.ports[host].Dial(ctx, network, address)
-	}}}
+	client := &http.Client{Transport: &http.Transport{Protocols: p, DisableCompression: true, DialContext: c.connect}}
 	c.t.Cleanup(client.CloseIdleConnections)
 	return client
 }
 
 func (c *cluster) dial(servers string) *sdk.Client {
 	c.t.Helper()
-	client, err := sdk.Dial(servers, sdk.Options{HTTPClient: c.http()})
+	return c.dialWith(servers, sdk.Options{DialContext: c.connect})
+}
+
+func (c *cluster) dialWith(servers string, o sdk.Options) *sdk.Client {
+	c.t.Helper()
+	client, err := sdk.Dial(servers, o)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -152,7 +160,8 @@ func TestC7_PlannedRestartsUnderLoad(t *testing.T) {
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		for i := range 3 { // producers
+		unlinked := c.dialWith("a,b,c", sdk.Options{HTTPClient: c.http()})
+		for i, client := range []*sdk.Client{client, client, unlinked} { // producers
 			clients.Go(func() {
 				p := client.Producer(fmt.Sprint("logs/", i))
 				for ; !over.Load(); written[i].Add(1) {

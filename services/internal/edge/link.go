@@ -103,7 +103,7 @@ func (t *trunk) receive() error {
 		if err == nil {
 			err = c.take(data)
 		}
-		if err != nil {
+		if err != nil && c.ctx.Err() == nil { // else the link broke, which ends all its sessions
 			c.stop(err)
 		}
 	}
