@@ -1,0 +1,46 @@
+package batch
+
+import "testing"
+
+// Around each border of two classes: what is put serves only sizes that it has room for, and
+// what is made goes back to the class that it was made for.
+func TestPoolClasses(t *testing.T) {
+	memory := make([]byte, 2<<mostPooled)
+	for power := 1 << (leastPooled - 1); power <= 1<<mostPooled; power *= 2 {
+		for border := power; border < 2*power && border <= 1<<mostPooled; border += power / steps {
+			var p Pool
+			for _, n := range []int{border, border + 1} {
+				p.Put(memory[: 0 : n-1])
+				b := p.Get(n)
+				if len(b) != n || cap(b) > n+n/steps {
+					t.Fatalf("asked for %d bytes: got %d of %d", n, len(b), cap(b))
+				}
+				if n > 1<<leastPooled && n <= 1<<mostPooled && class(cap(b)) != class(n-1)+1 {
+					t.Fatalf("%d bytes for %d would go back to another class", cap(b), n)
+				}
+			}
+		}
+	}
+}
+
+func TestLoanGivesBackOnceAndNothingForgiven(t *testing.T) {
+	l, again := Loan{Pool: new(Pool)}, 0
+	get := func() *byte { return &l.Get(10_000)[0] }
+	for range 100 { // a pool may drop anything
+		kept := get()
+		l.Forgive()
+		returned := get()
+		l.Return()
+		l.Return()
+		a, b := get(), get()
+		if a == kept || b == kept || a == b {
+			t.Fatal("a buffer has two users")
+		}
+		if a == returned {
+			again++
+		}
+	}
+	if again == 0 {
+		t.Error("no buffer was used again")
+	}
+}

@@ -1,0 +1,46 @@
+package wal
+
+import (
+	"errors"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/wal/vfs"
+)
+
+// growing is a file that is written from front to back, and knows how far.
+type growing struct {
+	vfs.File
+	written, synced int64
+	room            int64 // a sync of more fails
+}
+
+func (f *growing) WriteAt(p []byte, at int64) (int, error) {
+	if at != f.written || len(p) > zeroStep || at+int64(len(p))-f.synced > fillStep {
+		return 0, errors.New("a gap, or too much at once")
+	}
+	f.written += int64(len(p))
+	return len(p), nil
+}
+
+func (f *growing) Sync() error {
+	if f.written > f.room {
+		return syscall.ENOSPC
+	}
+	f.synced = f.written
+	return nil
+}
+
+func TestFillGoesInSyncedSteps(t *testing.T) {
+	for size, want := range map[int64]int{1: 0, fillStep: 0, fillStep + 1: 1, 3*fillStep - 1: 2} {
+		f, rests := &growing{room: size}, 0
+		if err := fill(f, size, func(time.Duration) { rests++ }); err != nil || f.synced != size || rests != want {
+			t.Errorf("%d of %d bytes are durable after %d rests: %v", f.synced, size, rests, err)
+		}
+	}
+	f := &growing{room: fillStep}
+	if err := fill(f, 4*fillStep, nil); !errors.Is(err, syscall.ENOSPC) || f.written != 2*fillStep {
+		t.Errorf("on a full disk, after %d bytes: %v", f.written, err)
+	}
+}
