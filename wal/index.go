@@ -22,6 +22,7 @@ type shard struct {
 	start   meta.LSN // first local entry
 	end     meta.LSN // after the last local entry
 	extents []Extent // by LSN, without overlap
+	live    int64    // their bytes
 
 	forgotten bool     // a Forget is queued
 	known     bool     // its bind record is applied, or the checkpoint names it
@@ -110,6 +111,7 @@ func (x *index) apply(s *shard, p placed) (bool, error) {
 
 // insert puts a frame's entry before extent i, or joins it to the one before.
 func (x *index) insert(s *shard, i int, p placed) {
+	s.live += int64(p.size)
 	if f := x.file(p.position); f != nil {
 		f.live += int64(p.size)
 	}
@@ -155,28 +157,30 @@ func (x *index) relocate(s *shard, p placed) bool {
 	e.Next = lsn
 	// The old run becomes up to two, before and after the entry; both keep its
 	// bytes, as a reader walks over what it doesn't want.
-	x.release(&s.extents[i])
+	x.release(s, &s.extents[i])
 	s.extents = slices.Delete(s.extents, i, i+1)
 	if e.First < e.Next {
 		s.extents = slices.Insert(s.extents, i, e)
-		x.hold(&s.extents[i])
+		x.hold(s, &s.extents[i])
 		i++
 	}
 	if after.First < after.Next {
 		s.extents = slices.Insert(s.extents, i, after)
-		x.hold(&s.extents[i])
+		x.hold(s, &s.extents[i])
 	}
 	x.insert(s, i, p)
 	return true
 }
 
-func (x *index) hold(e *Extent) {
+func (x *index) hold(s *shard, e *Extent) {
+	s.live += int64(e.Bytes)
 	if f := x.file(e.Position); f != nil {
 		f.live += int64(e.Bytes)
 	}
 }
 
-func (x *index) release(e *Extent) {
+func (x *index) release(s *shard, e *Extent) {
+	s.live -= int64(e.Bytes)
 	if f := x.file(e.Position); f != nil {
 		f.live -= int64(e.Bytes)
 	}
@@ -190,7 +194,7 @@ func (x *index) truncate(s *shard, keep meta.LSN) {
 		i++
 	}
 	for j := i; j < len(s.extents); j++ {
-		x.release(&s.extents[j])
+		x.release(s, &s.extents[j])
 	}
 	s.extents = shrink(s.extents[:i])
 	s.end = keep + 1
@@ -205,7 +209,7 @@ func (x *index) drop(s *shard, below meta.LSN) {
 	}
 	i := s.find(below)
 	for j := range i {
-		x.release(&s.extents[j])
+		x.release(s, &s.extents[j])
 	}
 	s.extents = shrink(slices.Delete(s.extents, 0, i))
 	if len(s.extents) > 0 {
@@ -216,7 +220,7 @@ func (x *index) drop(s *shard, below meta.LSN) {
 
 func (x *index) clear(s *shard) {
 	for i := range s.extents {
-		x.release(&s.extents[i])
+		x.release(s, &s.extents[i])
 	}
 	s.extents = nil
 }
@@ -230,16 +234,4 @@ func shrink(e []Extent) []Extent {
 		return slices.Clone(e)
 	}
 	return e
-}
-
-// live is the sum of a shard's extents and the position of the oldest.
-func (s *shard) live() (bytes int64, oldest Position) {
-	for i := range s.extents {
-		e := &s.extents[i]
-		bytes += int64(e.Bytes)
-		if i == 0 || e.Position < oldest {
-			oldest = e.Position
-		}
-	}
-	return bytes, oldest
 }

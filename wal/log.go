@@ -75,8 +75,7 @@ func (s *state) watch() <-chan struct{} {
 type Tail struct {
 	Shard ShardNumber
 	ID    meta.ShardID
-	Bytes int64    // of its live frames
-	Start Position // of its oldest live frame
+	Bytes int64 // of its live frames
 }
 
 // Status is a moment's figures.
@@ -152,8 +151,8 @@ func (l *Log) Tails() []Tail {
 	l.mu.Lock()
 	tails := make([]Tail, 0, len(l.index.byNumber))
 	for _, s := range l.index.byNumber {
-		if bytes, start := s.live(); bytes > 0 {
-			tails = append(tails, Tail{Shard: s.number, ID: s.id, Bytes: bytes, Start: start})
+		if s.live > 0 {
+			tails = append(tails, Tail{Shard: s.number, ID: s.id, Bytes: s.live})
 		}
 	}
 	l.mu.Unlock()
@@ -171,8 +170,7 @@ func (l *Log) Tail(n ShardNumber) Tail {
 	if s == nil {
 		return Tail{}
 	}
-	bytes, start := s.live()
-	return Tail{Shard: n, ID: s.id, Bytes: bytes, Start: start}
+	return Tail{Shard: n, ID: s.id, Bytes: s.live}
 }
 
 // Status returns figures for metrics. It costs a walk over the files.

@@ -152,7 +152,7 @@ func (r *recovery) verify() error {
 		switch {
 		case err == nil:
 			for i := range s.extents {
-				r.index.hold(&s.extents[i])
+				r.index.hold(s, &s.extents[i])
 				r.named[r.index.file(s.extents[i].Position)] = true
 			}
 		case errors.Is(err, meta.ErrCorrupt):

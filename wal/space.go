@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"container/list"
 	"context"
 	"errors"
 	"slices"
@@ -39,12 +40,9 @@ type space struct {
 	wanted    bool       // a reservation asks for another file
 	attempts  uint64     // how often the preparer tried to make a wanted file
 	full      error      // why the last attempt failed
-	waiting   []*waiter  // in order of arrival
+	waiting   list.List  // of producers, in order of arrival: a chan struct{} each, closed once it is the first
 	asking    int        // how many wait for room, commands too
 }
-
-// waiter is a producer's place in the line; its address is its name.
-type waiter struct{ _ byte }
 
 // A write that finds nothing queued that takes room starts a batch, and pays for what the batch
 // takes beyond its frames: header and padding of its group, of another one if a
@@ -174,7 +172,7 @@ func (l *Log) reserve(ctx context.Context, bytes int64, command bool) (func(), e
 // Called with the mutex.
 func (l *Log) reserveNow(bytes int64, command bool) (release func(), err error) {
 	l.space.slack = max(l.space.slack, slackFor(bytes+frameAllowance))
-	if !command && len(l.space.waiting) > 0 {
+	if !command && l.space.waiting.Len() > 0 {
 		return nil, nil
 	}
 	if err := l.usable(); err != nil {
@@ -190,22 +188,21 @@ func (l *Log) reserveNow(bytes int64, command bool) (release func(), err error) 
 // queueForRoom waits, producers in the order of their arrival. Called with the
 // mutex, which it lets go of while it waits.
 func (l *Log) queueForRoom(ctx context.Context, cost int64, command bool) (func(), error) {
-	w := &waiter{}
 	l.space.asking++
 	defer func() { l.space.asking-- }()
 	if !command {
-		l.space.waiting = append(l.space.waiting, w)
-		defer l.leave(w)
+		place := l.space.waiting.PushBack(make(chan struct{}))
+		defer l.leave(place)
+		if !l.moveUp(ctx, place) {
+			return nil, throttled(ctx)
+		}
 	}
 	told := false
 	for asked := uint64(0); ; {
 		if err := l.usable(); err != nil {
 			return nil, err
 		}
-		granted, more := false, false
-		if command || l.space.waiting[0] == w {
-			granted, more = l.grant(cost, command)
-		}
+		granted, more := l.grant(cost, command)
 		if granted {
 			return l.promise(cost), nil
 		}
@@ -281,18 +278,30 @@ func (l *Log) promise(cost int64) (release func()) {
 	}
 }
 
-// leave takes a waiter out of the line and lets the next one look. Called with
+// moveUp waits until a producer is the first in line, or ctx ends. Only that one looks at
+// each change: were all woken, ten thousand would take minutes to get through. Called with
+// the mutex, which it lets go of while it waits.
+func (l *Log) moveUp(ctx context.Context, place *list.Element) bool {
+	if place == l.space.waiting.Front() {
+		return true
+	}
+	l.mu.Unlock()
+	defer l.mu.Lock()
+	select {
+	case <-place.Value.(chan struct{}):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// leave takes a producer out of the line and lets the next one look. Called with
 // the mutex.
-func (l *Log) leave(w *waiter) {
-	for i, o := range l.space.waiting {
-		if o == w {
-			l.space.waiting = append(l.space.waiting[:i], l.space.waiting[i+1:]...)
-			break
-		}
+func (l *Log) leave(place *list.Element) {
+	if next := place.Next(); next != nil && place == l.space.waiting.Front() {
+		close(next.Value.(chan struct{}))
 	}
-	if len(l.space.waiting) > 0 {
-		l.broadcast()
-	}
+	l.space.waiting.Remove(place)
 }
 
 // used is the bytes of the files that hold something. Called with the mutex.

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -233,6 +234,9 @@ func (c *Conn) Shutdown() {
 	}
 }
 
+// gather is how many bytes make a write worth its cost.
+const gather = 64 << 10
+
 // write sends what is posted, and heartbeats, until the connection ends.
 func (c *Conn) write() {
 	beat := time.NewTicker(c.silence / 6)
@@ -240,6 +244,9 @@ func (c *Conn) write() {
 	for over := false; !over; {
 		select {
 		case <-c.wake:
+			if c.Queued() < gather {
+				runtime.Gosched() // others that are ready to run may have frames, too
+			}
 		case <-beat.C:
 			c.beat()
 		case <-c.ctx.Done():

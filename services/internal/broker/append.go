@@ -64,19 +64,21 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 	if len(a.Batch) > entry.MaxPayload {
 		return meta.Invalidf("batch has %d bytes: at most %d", len(a.Batch), entry.MaxPayload)
 	}
-	s, release := b.admitNow(id, int64(len(a.Batch)))
+	size := len(a.Batch)
+	s, room := b.admitNow(id, int64(size))
 	if s == nil {
 		var err error
-		if s, release, err = b.admit(ctx, id, a); err != nil {
+		if s, room, err = b.admit(ctx, id, a); err != nil {
 			return err
 		}
 	}
-	size := len(a.Batch)
+	defer room.release() // by then the log counts the write itself
+	credit := room.credit
 	s.propose(&replica.Propose{
 		Kind: replica.ProposeBatch, Bytes: a.Batch,
 		ExpectedOffset: a.ExpectedOffset, FenceToken: a.FenceToken, Level: a.Level,
 	}, func(r replica.Answer) {
-		release()
+		b.credit.giveBack(credit)
 		if r.Err != nil {
 			b.events.refused(r.Err)
 			done(Result{}, &Failure{Err: b.named(r.Err), Unknown: r.Applied != replica.AppliedNo})
@@ -91,34 +93,40 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 	return nil
 }
 
+// room is what a batch was admitted with.
+type room struct {
+	release func() // of this broker's log
+	credit  int64  // bytes booked with the other copies
+}
+
 // admitNow takes room for a batch, here and with the other copies, if the shard is led here
 // and nothing has to be waited for. Else the shard is nil.
-func (b *Broker) admitNow(id meta.ShardID, bytes int64) (s *shard, release func()) {
+func (b *Broker) admitNow(id meta.ShardID, bytes int64) (s *shard, _ room) {
 	b.mu.RLock()
 	s = b.find(id)
 	b.mu.RUnlock()
 	if s == nil || !s.serving.Load() || b.closing.Load() {
-		return nil, nil
+		return nil, room{}
 	}
 	own := b.log.TryReserve(bytes + entry.HeaderSize)
 	if own == nil {
-		return nil, nil
+		return nil, room{}
 	}
-	release, wait := s.share(bytes, own)
+	credit, wait := s.share(bytes)
 	if wait != nil {
 		own()
-		return nil, nil
+		return nil, room{}
 	}
-	return s, release
+	return s, room{own, credit}
 }
 
 // admit is admitNow that waits for leadership and for room.
-func (b *Broker) admit(ctx context.Context, id meta.ShardID, a Append) (s *shard, release func(), err error) {
+func (b *Broker) admit(ctx context.Context, id meta.ShardID, a Append) (s *shard, _ room, err error) {
 	if a.NoWait {
-		return nil, nil, ErrWouldWait
+		return nil, room{}, ErrWouldWait
 	}
 	if s, err = b.shard(ctx, id); err != nil {
-		return nil, nil, err
+		return nil, room{}, err
 	}
 	if a.Patience != nil {
 		patient, cancel := a.Patience(ctx)
@@ -126,23 +134,23 @@ func (b *Broker) admit(ctx context.Context, id meta.ShardID, a Append) (s *shard
 		ctx = patient
 	}
 	if err := s.lead(ctx); err != nil {
-		return nil, nil, err
+		return nil, room{}, err
 	}
 	bytes := int64(len(a.Batch))
 	own, err := b.log.Reserve(ctx, bytes+entry.HeaderSize)
 	if err != nil {
-		return nil, nil, fmt.Errorf("stream %s: %w", id.Stream, err)
+		return nil, room{}, fmt.Errorf("stream %s: %w", id.Stream, err)
 	}
 	for {
-		release, wait := s.share(bytes, own)
+		credit, wait := s.share(bytes)
 		if wait == nil {
-			return s, release, nil
+			return s, room{own, credit}, nil
 		}
 		select {
 		case <-wait:
 		case <-ctx.Done():
 			own()
-			return nil, nil, &meta.Throttled{RetryAfter: time.Second, Why: "the logs of the shard's other copies are full"}
+			return nil, room{}, &meta.Throttled{RetryAfter: time.Second, Why: "the logs of the shard's other copies are full"}
 		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"iter"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
@@ -17,8 +19,14 @@ import (
 	"github.com/varve-io/varve/wal"
 )
 
-// archivers is how many shards are archived at once.
-const archivers = 2
+// Two shards with large tails are archived at once, which is a matter of bandwidth, or up to 32
+// with small ones, which is a matter of round trips.
+const (
+	archivers            = 2
+	smallTail, largeTail = 1 << 20, 16 << 20 // bytes that a tail counts for, at least and at most
+	// mostPressed is how many tails a round seals early, where thousands fill the log together.
+	mostPressed = 512
+)
 
 const (
 	scheduleEvery  = time.Second
@@ -34,7 +42,7 @@ const (
 // bucket lacks: else an idle stream would never be archived, and would keep room
 // from all others.
 func (b *Broker) schedule(ctx context.Context) error {
-	defer close(b.jobs)
+	working := semaphore.NewWeighted(archivers * largeTail)
 	tick := time.NewTicker(scheduleEvery)
 	defer tick.Stop()
 	for {
@@ -49,32 +57,39 @@ func (b *Broker) schedule(ctx context.Context) error {
 		b.pressure.Store(pressed)
 		pressed = pressed || b.credit.anyFull() // what is led here fills their logs
 		sent, renewed := 0, 0
+		excess := st.Live - st.Budget/4 // what copying forward can't deal with
 		for _, s := range b.candidates(pressed) {
 			if renewed < mostRenewed && s.stale() {
 				renewed++
 				_, _ = s.renew(ctx) // what was known before holds on
 			}
-			if !s.due(pressed && sent < archivers) {
+			tail, due := s.due(pressed && (sent < archivers || sent < mostPressed && excess > 0))
+			if excess -= tail; !due {
 				continue
 			}
-			select {
-			case b.jobs <- s:
-				sent++
-			case <-ctx.Done():
+			weight := min(max(tail, smallTail), largeTail)
+			if working.Acquire(ctx, weight) != nil {
 				return nil
 			}
+			sent++
+			b.opts.Group.Go("archiver", func(ctx context.Context) error {
+				defer working.Release(weight)
+				b.archiver(ctx, s)
+				return nil
+			})
 		}
 	}
 }
 
-// due reports whether the shard should be archived now, and books it if so.
-func (s *shard) due(pressed bool) bool {
+// due reports whether the shard should be archived now, and books it if so; and the bytes
+// that it has in the log.
+func (s *shard) due(pressed bool) (tail int64, due bool) {
 	now := s.b.moment()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st := s.core().Status()
+	st, tail := s.core().Status(), s.b.log.Tail(s.number).Bytes
 	if s.tier.busy || s.gone != nil || !st.Serving && (!owes(&st.View) && !s.tier.retire || s.followed()) || st.Role >= replica.Stopped || now < s.tier.tryAfter {
-		return false
+		return tail, false
 	}
 	cfg := s.config()
 	// While all that is new is still on its way to the disk there is nothing to seal.
@@ -82,12 +97,12 @@ func (s *shard) due(pressed bool) bool {
 	open := s.tier.dirty != 0 && (sealable || !st.Serving)
 	switch {
 	case st.Marks > 0, s.tier.retire && s.tier.merging == nil, s.tier.expire, s.tier.merging.ready():
-	case open && (pressed || s.tier.wanted != 0 && s.tier.wanted <= st.Commit || s.b.log.Tail(s.number).Bytes >= cfg.SegmentBytes || s.tier.dirty.age(now) >= cfg.SegmentAge):
+	case open && (pressed || s.tier.wanted != 0 && s.tier.wanted <= st.Commit || tail >= cfg.SegmentBytes || s.tier.dirty.age(now) >= cfg.SegmentAge):
 	default:
-		return false
+		return tail, false
 	}
 	s.tier.busy = true
-	return true
+	return tail, true
 }
 
 // followed reports whether this copy follows somebody who runs. s.mu is held.
@@ -95,30 +110,27 @@ func (s *shard) followed() bool {
 	return s.awake != nil && s.row.Members > 1 && s.awake.Status().Leader.Broker != s.b.self.Broker
 }
 
-// archiver works shards off until the schedule ends.
-func (b *Broker) archiver(ctx context.Context) error {
-	for s := range b.jobs {
-		done := b.engage(s)
-		err := s.archiveWhileHeld(ctx)
-		done()
-		s.mu.Lock()
-		s.tier.busy = false
-		s.freshen()
-		if s.gone != nil {
-			b.purgeSoon() // it waits until nothing more comes of this shard
-		}
-		if err != nil && s.gone == nil && ctx.Err() == nil {
-			s.tier.failures++
-			pause := min(archiveBackoff<<min(s.tier.failures-1, 10), archivePause)
-			s.tier.tryAfter = b.moment() + moment(pause)
-			b.events.archiveFailed(s.id, err, pause)
-		} else {
-			s.tier.failures = 0
-		}
-		s.mu.Unlock()
-		b.kick()
+// archiver works off a shard that was due.
+func (b *Broker) archiver(ctx context.Context, s *shard) {
+	done := b.engage(s)
+	err := s.archiveWhileHeld(ctx)
+	done()
+	s.mu.Lock()
+	s.tier.busy = false
+	s.freshen()
+	if s.gone != nil {
+		b.purgeSoon() // it waits until nothing more comes of this shard
 	}
-	return nil
+	if err != nil && s.gone == nil && ctx.Err() == nil {
+		s.tier.failures++
+		pause := min(archiveBackoff<<min(s.tier.failures-1, 10), archivePause)
+		s.tier.tryAfter = b.moment() + moment(pause)
+		b.events.archiveFailed(s.id, err, pause)
+	} else {
+		s.tier.failures = 0
+	}
+	s.mu.Unlock()
+	b.kick()
 }
 
 // engage notes that something of a shard may come into the bucket, until done is called.

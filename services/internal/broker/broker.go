@@ -31,9 +31,9 @@ type Broker struct {
 	pasts    recent[meta.ShardID, *glance] // of shards that are not led here
 	cores    *replica.Prepared             // what the cores of all shards have in common
 	busy     busy
-	writes   sync.Pool  // of *queued
-	buffers  batch.Pool // that the log is read into
-	unkicked int        // bytes synced since the last kick; of the log's writer
+	writes   sync.Pool    // of *queued
+	buffers  batch.Pool   // that the log is read into
+	bulk     atomic.Int64 // bytes of large entries so far
 
 	closing   atomic.Bool
 	drained   context.Context // ends when closing is set, for readers that wait
@@ -44,7 +44,6 @@ type Broker struct {
 	sealUp    chan struct{} // of the archive scheduler
 	purgeUp   chan struct{} // of the purger
 	fewUp     chan struct{} // a shard that is led here may have too few members
-	jobs      chan *shard   // for the archivers
 	merges    chan *shard   // for the merger
 	reads     chan job      // messages whose entries must be read from the log
 	near      neighbours
@@ -124,7 +123,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 	}
 	b := &Broker{
 		opts: opts, began: time.Now(), wakeUp: make(chan struct{}, 1), sealUp: make(chan struct{}, 1), purgeUp: make(chan struct{}, 1), fewUp: make(chan struct{}, 1),
-		jobs: make(chan *shard), held: map[meta.StreamName]*holding{},
+		held:   map[meta.StreamName]*holding{},
 		merges: make(chan *shard, mostMerging), active: map[*shard]int{}, learning: map[meta.ShardID]*replica.Message{}, reads: make(chan job, 256), entered: make(chan struct{}), broken: make(chan error, 1),
 	}
 	b.routes.most, b.pasts.most = mostRoutes, mostPasts
@@ -135,7 +134,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 
 	found := &replay{shards: map[wal.ShardNumber]*recovered{}}
 	lo := opts.Log
-	lo.Replay, lo.Events = found, b.events.log(b.onPressure, b.onSynced)
+	lo.Replay, lo.Events = found, b.events.log(b.onPressure, opts.Store.Appending)
 	log, err := wal.Open(ctx, lo)
 	if err != nil {
 		return nil, err
@@ -178,9 +177,6 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	}
 	b.opts.Group.Go("upkeep", b.upkeep)
 	b.opts.Group.Go("archive", b.schedule)
-	for range archivers {
-		b.opts.Group.Go("archiver", b.archiver)
-	}
 	b.opts.Group.Go("merger", b.merger)
 	b.opts.Group.Go("purge", b.purge)
 	b.opts.Group.Go("watch", func(ctx context.Context) error { return b.watch(ctx, view) })

@@ -231,6 +231,7 @@ func (b *Broker) lookAround(ctx context.Context) error {
 			continue
 		}
 		seen = at
+		poke(b.fewUp) // only here: it has every shard looked at
 	}
 	return nil
 }
@@ -252,7 +253,6 @@ func (b *Broker) meet(ctx context.Context) error {
 		}
 	}
 	b.network.Know(where)
-	poke(b.fewUp)
 	return nil
 }
 

@@ -68,6 +68,9 @@ func (c *credit) wake() {
 }
 
 func (c *credit) giveBack(bytes int64) {
+	if bytes == 0 {
+		return
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.under -= bytes
@@ -118,8 +121,8 @@ func (c *credit) spares(id meta.BrokerID, others []meta.BrokerID) bool {
 }
 
 // share books room for a batch with a quorum of the shard's copies, or returns what to wait
-// for. Release gives that back, and calls own.
-func (s *shard) share(bytes int64, own func()) (release func(), wait <-chan struct{}) {
+// for. What is booked is given back with the answer.
+func (s *shard) share(bytes int64) (booked int64, wait <-chan struct{}) {
 	s.mu.Lock()
 	var others []meta.BrokerID
 	if s.others != nil && s.row.Members > 1 {
@@ -127,13 +130,13 @@ func (s *shard) share(bytes int64, own func()) (release func(), wait <-chan stru
 	}
 	s.mu.Unlock()
 	if len(others) == 0 || s.b.network == nil {
-		return own, nil
+		return 0, nil
 	}
 	c := &s.b.credit
 	if wait := c.try(bytes, s.b.flight(), others); wait != nil {
-		return nil, wait
+		return 0, wait
 	}
-	return func() { own(); c.giveBack(bytes) }, nil
+	return bytes, nil
 }
 
 // flight is how many bytes of batches this broker may have on their way to others.

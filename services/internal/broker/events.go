@@ -141,10 +141,10 @@ func (e *events) archiveFailed(id meta.ShardID, err error, pause time.Duration) 
 }
 
 // log is what the write-ahead log tells.
-func (e *events) log(pressure func(used, budget int64), synced func(bytes int)) wal.Events {
+func (e *events) log(pressure func(used, budget int64), appending func()) wal.Events {
 	return wal.Events{
 		Synced: func(bytes int, took time.Duration) {
-			synced(bytes)
+			appending()
 			e.syncs.Inc()
 			e.syncBytes.Add(float64(bytes))
 			e.syncSeconds.Observe(took.Seconds())

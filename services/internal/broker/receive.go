@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -166,8 +167,14 @@ func (b *Broker) learn(m *replica.Message) {
 
 // outlive drops what is held of earlier incarnations: others knew of this one first.
 func (b *Broker) outlive(ctx context.Context, id meta.ShardID) {
-	for _, s := range b.all() {
-		if s.id.Stream == id.Stream && s.id.Incarnation < id.Incarnation {
+	var named []*shard
+	b.mu.RLock()
+	if h := b.held[id.Stream]; h != nil {
+		named = slices.Clone(h.shards)
+	}
+	b.mu.RUnlock()
+	for _, s := range named {
+		if s.id.Incarnation < id.Incarnation {
 			b.buryIfDeleted(ctx, s)
 		}
 	}

@@ -208,6 +208,7 @@ func (s *shard) write(w *replica.Write) error {
 	q := s.b.writes.Get().(*queued)
 	q.shard, q.seq, q.Shard, q.Sync = s, w.Seq, s.number, w.Sync
 	for _, r := range w.Records {
+		s.b.wrote(int64(len(r.Entry.Payload)))
 		q.Records = append(q.Records, wal.Record{Kind: walKinds[r.Kind], Entry: r.Entry, LSN: r.LSN, Data: r.Data})
 	}
 	err := s.b.log.Append(&q.Write)

@@ -30,6 +30,7 @@ func (b *Broker) upkeep(ctx context.Context) error {
 		last     = time.Now()
 		at       = b.log.Status().End
 		drops    uint64
+		took     time.Duration // the last checkpoint, which states every shard
 		reported = time.Now()
 	)
 	for {
@@ -43,7 +44,7 @@ func (b *Broker) upkeep(ctx context.Context) error {
 		st, now := b.log.Status(), b.drops.Load()
 		written := int64(st.End - at)
 		due := written >= max(st.Budget/8, 1<<20) ||
-			now != drops && st.Used > st.Budget/4 ||
+			now != drops && st.Used > st.Budget/4 && time.Since(last) >= 4*took ||
 			b.pressure.Load() && time.Since(last) >= checkpointQuiet || // also when nothing could be written: it copies small tails out of the way
 			written > checkpointLeast && time.Since(last) >= b.quiet(written)
 		b.forgetBuried()
@@ -53,13 +54,14 @@ func (b *Broker) upkeep(ctx context.Context) error {
 		b.routes.age(time.Now())
 		b.pasts.age(time.Now())
 		if due {
+			began := time.Now()
 			if err := b.log.Checkpoint(ctx, b.capture); err != nil {
 				if errors.Is(err, meta.ErrPoisoned) || ctx.Err() != nil {
 					return nil // guard ends the broker
 				}
 				b.opts.Logger.Warn("checkpoint failed; trying again", "error", err)
 			} else {
-				at, drops, last = b.log.Status().End, now, time.Now()
+				at, drops, last, took = b.log.Status().End, now, time.Now(), time.Since(began)
 			}
 		}
 		if time.Since(reported) >= reportEvery {
@@ -107,15 +109,14 @@ func (b *Broker) capture(yield func(wal.ShardNumber, []byte) bool) {
 	}
 }
 
-// kickBytes is after how many bytes in the log it is looked at what can leave it. A fast log
-// that waited for the next second would grow by files that have to be made first.
-const kickBytes = 16 << 20
+// After kickBytes of large entries it is looked at what can leave the log. A fast one that waited
+// for the next second would grow by files that have to be made first. Small entries make no
+// log fast, and may be those of thousands of shards, each of which would be looked at.
+const kickBytes, largeEntry = 16 << 20, 16 << 10
 
-// onSynced is called by the log's writer after each sync.
-func (b *Broker) onSynced(bytes int) {
-	b.opts.Store.Appending()
-	if b.unkicked += bytes; b.unkicked >= kickBytes {
-		b.unkicked = 0
+// wrote counts an entry of that many bytes.
+func (b *Broker) wrote(bytes int64) {
+	if bytes >= largeEntry && b.bulk.Add(bytes)%kickBytes < bytes {
 		b.kick()
 	}
 }

@@ -44,7 +44,7 @@ func (b *Bucket) write(ctx context.Context, upload, key string, body bucket.Body
 		return bucket.Info{}, b.fail("put", key, err)
 	}
 	defer f.Close()
-	size, crc, err := b.copy(ctx, f, key, body.Reader())
+	size, crc, err := b.copy(ctx, f, key, body)
 	if err != nil {
 		return bucket.Info{}, err
 	}
@@ -72,8 +72,8 @@ const (
 )
 
 // copy tells the body's errors, which are the caller's own, from the file's.
-func (b *Bucket) copy(ctx context.Context, f *os.File, key string, r io.Reader) (size int64, sum uint32, err error) {
-	buf := make([]byte, copyBuffer)
+func (b *Bucket) copy(ctx context.Context, f *os.File, key string, body bucket.Body) (size int64, sum uint32, err error) {
+	r, buf := body.Reader(), make([]byte, min(uint64(body.Size()), copyBuffer-1)+1) // a stream's size is -1
 	for {
 		if err := ctx.Err(); err != nil {
 			return 0, 0, b.fail("put", key, err)
