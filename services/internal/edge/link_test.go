@@ -119,9 +119,13 @@ func (l *linked) cut() {
 func TestLinkKeepsTheOrder(t *testing.T) {
 	overLink(t, settings{}, func(t *testing.T, w *world, l *linked) {
 		var want []string
+		var own batch.Codec // its channels belong to this bubble
 		for round := range 8 {
 			for i := range edge.MaxInFlight {
-				b := encode(t, []batch.Compression{batch.Zstd, batch.None, batch.None}[(round+i)%3], batch.Record{Value: []byte(numbered(round, i))})
+				b, err := own.Encode([]batch.Record{{Value: []byte(numbered(round, i))}}, []batch.Compression{batch.Zstd, batch.None, batch.None}[(round+i)%3], batch.NoProducer())
+				if err != nil {
+					t.Fatal(err)
+				}
 				if i%7 == 3 {
 					b = b[:i]
 				}
