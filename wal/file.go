@@ -89,7 +89,7 @@ type folder struct {
 
 // create makes a free file, written with zeroes and synced, and syncs its name.
 // What a failure left behind is removed.
-func (d *folder) create(number uint64, rest func(took time.Duration)) (*logFile, error) {
+func (d *folder) create(number uint64, rest func(took time.Duration) bool) (*logFile, error) {
 	name := fileName(number)
 	full := path.Join(d.dir, name)
 	need := uint64(d.size + d.spare.Load())
@@ -134,22 +134,24 @@ func (d *folder) refresh(f *logFile) error {
 	return fill(f.f, f.size, nil)
 }
 
-// fillStep is how much of a new file is written between two syncs. A commit waits behind
-// all that the disk was given before: a whole file at once held appends up for 60 to 180 ms.
-const fillStep = 512 << 10
+// fillStep is how much of a new file is written between two syncs, and hurriedStep how much when
+// the file is needed soon. A commit waits behind all that the disk was given before: a whole
+// file at once held appends up for 60 to 180 ms.
+const fillStep, hurriedStep = 512 << 10, 4 << 20
 
-// fill writes a whole file with zeroes, durably. Rest, unless nil, is called between two steps.
-func fill(f vfs.File, size int64, rest func(took time.Duration)) error {
-	for at := int64(0); at < size; at += fillStep {
-		began := time.Now()
-		if err := writeZeroes(f, at, min(at+fillStep, size)); err != nil {
+// fill writes a whole file with zeroes, durably. Between two steps rest is called, and reports
+// whether there is time; nil: there is none.
+func fill(f vfs.File, size int64, rest func(took time.Duration) bool) error {
+	for at, step := int64(0), int64(fillStep); at < size; {
+		began, end := time.Now(), min(at+step, size)
+		if err := writeZeroes(f, at, end); err != nil {
 			return err
 		}
 		if err := f.Sync(); err != nil {
 			return err
 		}
-		if rest != nil && at+fillStep < size {
-			rest(time.Since(began))
+		if at, step = end, hurriedStep; at < size && rest != nil && rest(time.Since(began)) {
+			step = fillStep
 		}
 	}
 	return nil

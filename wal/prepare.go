@@ -96,8 +96,8 @@ func (l *Log) makeFile(number uint64) {
 }
 
 // rest leaves the disk to commits for most of the time while a file is made that nobody needs
-// soon: until half of the room that it was begun with is used.
-func (l *Log) rest(took time.Duration) {
+// soon: until half of the room that it was begun with is used. It reports whether that is so.
+func (l *Log) rest(took time.Duration) bool {
 	l.mu.Lock()
 	s := &l.space
 	early := !s.wanted && s.asking == 0 && s.next != nil && l.unpromised() > s.fresh(s.slack)/2
@@ -108,4 +108,5 @@ func (l *Log) rest(took time.Duration) {
 		case <-l.quit:
 		}
 	}
+	return early
 }

@@ -96,7 +96,7 @@ func (c *channel) take(data []byte) error {
 	if info, _ := batch.Parse(data); direct && info.Compression == batch.None && c.w.hand(c.ctx, data, nil, p.slot, false) {
 		return nil
 	}
-	if err := c.t.backlog.Acquire(c.ctx, int64(len(data))+waitCost); err != nil {
+	if err := c.t.hold(c.ctx, data); err != nil {
 		return err
 	}
 	c.mu.Lock()
@@ -148,7 +148,7 @@ func (c *channel) catchUp() {
 		if c.ctx.Err() == nil {
 			c.w.hand(c.ctx, next.data, nil, next.slot, true)
 		}
-		c.t.backlog.Release(int64(len(next.data)) + waitCost)
+		c.t.release(next.data)
 		c.mu.Lock()
 		c.backlog = slices.Delete(c.backlog, 0, 1)
 	}

@@ -153,6 +153,25 @@ func (t *trunk) batch(size int) ([]byte, error) {
 	return data, err
 }
 
+// hold waits for room for a batch in the backlog: of this link, and of all.
+func (t *trunk) hold(ctx context.Context, data []byte) error {
+	cost := int64(len(data)) + waitCost
+	if err := t.backlog.Acquire(ctx, cost); err != nil {
+		return err
+	}
+	if err := t.s.backlogs.Acquire(ctx, cost); err != nil {
+		t.backlog.Release(cost)
+		return err
+	}
+	return nil
+}
+
+// release gives back what hold took.
+func (t *trunk) release(data []byte) {
+	t.s.backlogs.Release(int64(len(data)) + waitCost)
+	t.backlog.Release(int64(len(data)) + waitCost)
+}
+
 // forget takes a session off the list.
 func (t *trunk) forget(c *channel) {
 	t.mu.Lock()

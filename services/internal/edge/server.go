@@ -14,6 +14,7 @@ import (
 	"connectrpc.com/grpcreflect"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -53,7 +54,7 @@ type Options struct {
 	Throttle   time.Duration        // longest wait for room in the log when the caller has no deadline; default 30 s
 	Write      time.Duration        // longest time a client may take to accept an answer, or a page; default 60 s
 	Upload     time.Duration        // longest time a request may take to arrive; default 60 s
-	Arriving   int64                // bytes that all requests may hold while they arrive; default 256 MiB
+	Arriving   int64                // bytes that all requests may hold while they arrive, and all links while batches wait; default 256 MiB
 	Now        func() time.Time
 	Presigner  bucket.Presigner // of the bucket, if clients may fetch archived records from it; nil: from this server alone
 	Leaders    *http.Client     // for calls that go on to other brokers; default one that speaks HTTP/2
@@ -72,8 +73,9 @@ type Server struct {
 	calls   *prometheus.HistogramVec
 	failed  *prometheus.CounterVec
 
-	arriving gauge // bytes of requests that are arriving
-	claimed  gauge // bytes that memory was taken for before they came
+	arriving gauge               // bytes of requests that are arriving
+	backlogs *semaphore.Weighted // bytes of batches that wait in links
+	claimed  gauge               // bytes that memory was taken for before they came
 }
 
 // New makes a server.
@@ -102,7 +104,7 @@ func New(o Options) *Server {
 	if o.Leaders == nil {
 		o.Leaders = newLeaders((&net.Dialer{Timeout: silence}).DialContext)
 	}
-	s := &Server{opts: o, broker: o.Broker, leaders: o.Leaders}
+	s := &Server{opts: o, broker: o.Broker, leaders: o.Leaders, backlogs: semaphore.NewWeighted(max(o.Arriving, backlogBytes))}
 	s.drain, s.begin = context.WithCancel(context.Background())
 	s.calls = prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "varve_rpc_seconds", Help: "Time of one unary call, or of one session.", Buckets: prometheus.ExponentialBuckets(100e-6, 4, 10),
