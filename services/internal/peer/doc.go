@@ -1,10 +1,12 @@
-// Package peer carries messages between brokers: one connection a pair, over which
+// Package peer carries messages between brokers: two lanes a pair, over which
 // everything goes that their copies of shards have to say to each other.
 //
 //	broker a                                             broker b
 //	Send(b, message) -> lane control --+            +--> Handler.Receive
-//	                    lane bulk -----+- one HTTP/2 +
-//	Handler.Receive <------------------+ connection  +-- Send(a, message)
+//	                    lane bulk -----+- a link     +
+//	Handler.Receive <------------------+  for each   +-- Send(a, message)
+//
+// Where a link (package sdk/link) is refused, a lane is the Connect call Exchange.
 //
 // A connection begins with a handshake in which both say who they are; what is
 // heard on it belongs to that storage id and that boot. Messages without entries
