@@ -144,10 +144,14 @@ func (l *Log) Room() (left, all int64) {
 	return max(0, left), s.fresh(s.slack) * max(0, l.opts.Budget/s.size-2)
 }
 
+// MaxReserve is the most bytes that one reservation may ask for. Each is taken for a single
+// frame: as much as the largest so far is not counted on at the end of every file.
+func (l *Log) MaxReserve() int64 { return l.largest() - frameAllowance }
+
 // TryReserve is [Log.Reserve] that never waits: nil when it would, or has an error to
 // tell.
 func (l *Log) TryReserve(bytes int64) (release func()) {
-	if bytes < 0 || bytes+frameAllowance > l.largest() {
+	if bytes < 0 || bytes > l.MaxReserve() {
 		return nil
 	}
 	l.mu.Lock()
@@ -157,8 +161,8 @@ func (l *Log) TryReserve(bytes int64) (release func()) {
 }
 
 func (l *Log) reserve(ctx context.Context, bytes int64, command bool) (func(), error) {
-	if bytes < 0 || bytes+frameAllowance > l.largest() {
-		return nil, meta.Invalidf("an append of %d bytes is too large for a log of %d bytes in files of %d: at most %d", bytes, l.opts.Budget, l.folder.size, l.largest()-frameAllowance)
+	if bytes < 0 || bytes > l.MaxReserve() {
+		return nil, meta.Invalidf("an append of %d bytes is too large for a log of %d bytes in files of %d: at most %d", bytes, l.opts.Budget, l.folder.size, l.MaxReserve())
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -89,11 +89,16 @@ func (b *Broker) holder(m *replica.Message) (s *shard, known bool) {
 // roomTimeout is how long a message waits for room in the log.
 const roomTimeout = 5 * time.Second
 
-// receive gives the core a message, if the log has room for what may come of it.
+// receive gives the core a message, if the log has room for what may come of it. A log
+// of small files takes only the first entries of a long one: the rest is sent again.
 func (s *shard) receive(m *replica.Message) {
-	need := int64(2048)
+	need, most := int64(2048), s.b.log.MaxReserve()/4
 	for i := range m.Entries {
 		size := m.Entries[i].Size()
+		if i > 0 && need+int64(size) > most {
+			m.Entries = m.Entries[:i]
+			break
+		}
 		s.b.events.copied.Add(float64(size))
 		need += int64(size) + 64
 	}

@@ -1,0 +1,48 @@
+package broker_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/tiering/bucket/fault"
+)
+
+// What a follower missed comes in one message, which is larger than a file of its log.
+func TestAFollowerWithSmallFilesCatchesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trio(t, servicetest.Options{FileSize: 256 << 10})
+		id := c.Nodes[0].Create("logs/app")
+		c.Append(id, "first")
+		time.Sleep(time.Second)
+		_, behind, other := roles(t, c, id)
+		cut(c, behind, true)
+		for range 40 {
+			c.Append(id, strings.Repeat("x", 8<<10))
+		}
+		cut(c, behind, false)
+		cut(c, other, true)
+		if err := soon(c, id, "needs the one that was behind"); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+func TestSmallTailsAreArchivedSideBySide(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := servicetest.Start(t, servicetest.Options{Budget: 8 << 20, FileSize: 256 << 10})
+		hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: ".seg"})
+		defer hold.Release()
+		n.Faults.ResetCounts()
+		for i := 0; n.Faults.Count(fault.Put) == 0; i++ { // until the first round under pressure
+			n.Append(n.Create(fmt.Sprint("logs/", i)), strings.Repeat("x", 24<<10))
+			synctest.Wait()
+		}
+		if got := n.Faults.Count(fault.Put); got < 8 || got > 32 {
+			t.Errorf("%d uploads are under way, want 8 to 32: %+v", got, n.Broker.Log().Status())
+		}
+	})
+}
