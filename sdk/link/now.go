@@ -24,7 +24,7 @@ func (c *Conn) writeNow() bool {
 	}
 	q.Lock()
 	defer q.Unlock()
-	if q.count != 1 || len(q.lent) > 0 {
+	if q.count != 1 || len(q.lent) > 0 || c.ctx.Err() != nil { // a write that failed may have ended inside a frame
 		return false
 	}
 	q.own = slices.Delete(q.own, 0, o.unblocked(q.own))

@@ -68,9 +68,14 @@ func poke(c chan<- struct{}) {
 const frameBytes = 1 << 20
 
 // take takes the next messages, as many as fit a frame and at least one if there is any.
-func (l *lane) take() []Message {
+// A stream whose turn is over gets none.
+func (l *lane) take(turn uint64) []Message {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if turn != l.turn {
+		poke(l.wake) // it may have taken the token of the one that serves now
+		return nil
+	}
 	n, bytes := 0, 0
 	for n < len(l.queue) && (n == 0 || bytes+l.queue[n].size() <= frameBytes) {
 		bytes += l.queue[n].size()

@@ -237,7 +237,7 @@ func TestALaneIsBounded(t *testing.T) {
 		t.Errorf("%d bytes wait", l.bytes)
 	}
 	n := 0
-	for list := l.take(); len(list) > 0; list = l.take() {
+	for list := l.take(l.turn); len(list) > 0; list = l.take(l.turn) {
 		n += len(list)
 	}
 	if n < 30 || l.bytes != 0 {

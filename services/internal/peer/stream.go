@@ -38,7 +38,7 @@ func (n *Node) exchange(ctx context.Context, l *lane, from Identity, s stream) e
 	writer.Go(func() {
 		defer cancel()
 		for {
-			list := l.take()
+			list := l.take(turn)
 			if len(list) == 0 {
 				select {
 				case <-l.wake:
