@@ -223,6 +223,22 @@ func (w *walk) all() error {
 			}
 		}
 	}
+	return w.counted()
+}
+
+// counted checks each shard's running count of bytes against its extents.
+func (w *walk) counted() error {
+	w.log.mu.Lock()
+	defer w.log.mu.Unlock()
+	for n, s := range w.log.index.byNumber {
+		var sum int64
+		for _, e := range s.extents {
+			sum += int64(e.Bytes)
+		}
+		if s.live != sum {
+			return fmt.Errorf("shard %d counts %d live bytes, its extents have %d", n, s.live, sum)
+		}
+	}
 	return nil
 }
 

@@ -180,6 +180,40 @@ func TestLinkIsNotReadBeyondItsBacklog(t *testing.T) {
 	})
 }
 
+// Each of two links would have room for what it is sent; the server has not for both.
+func TestLinksShareOneBoundOfBacklogs(t *testing.T) {
+	s := settings{node: servicetest.Options{Budget: 8 << 20}, edge: edge.Options{Throttle: time.Hour, Write: time.Hour, Arriving: 32 << 20}}
+	overLink(t, s, func(t *testing.T, w *world, first *linked) {
+		const sessions = 3
+		links, written := []*linked{first, w.link()}, make(chan error, 2)
+		hold := w.Faults.Hold(fault.Fault{Op: fault.Put})
+		b := one(t, strings.Repeat("x", 256<<10)).GetBatch()
+		for _, l := range links {
+			for c := range uint64(sessions) {
+				l.open(2+c, 0)
+			}
+			for i := range uint64(sessions * edge.MaxInFlight) {
+				l.Add(2+i%sessions, link.Batch, nil, b)
+			}
+			go func() { written <- l.Flush() }()
+			time.Sleep(time.Second)
+		}
+		if len(written) != 1 {
+			t.Errorf("the server took all of %d links, want 1", len(written))
+		}
+		hold.Release()
+		for _, l := range links {
+			for range sessions * edge.MaxInFlight {
+				_, err := l.Next()
+				b, _ := l.Payload()
+				if m := new(varvev1.AppendSessionResponse); err != nil || proto.Unmarshal(b, m) != nil || m.GetResult() == nil {
+					t.Fatalf("%v, %v", m, err)
+				}
+			}
+		}
+	})
+}
+
 // warden denies the stream "secret", and never decides about "slow".
 type warden struct{}
 

@@ -1,0 +1,89 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/varve-io/varve/wal/vfs"
+)
+
+// watched is a context that counts how often somebody begins to wait with it.
+type watched struct {
+	context.Context
+	waits *atomic.Int64
+}
+
+func (c watched) Done() <-chan struct{} {
+	c.waits.Add(1)
+	return c.Context.Done()
+}
+
+// Room for one goes down a line in which every third gives up, the first and the last too.
+func TestOnlyTheFirstInLineIsWoken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const producers, size = 100, 3000
+		r := open(t, testOptions(vfs.NewMem(1)))
+		r.must(r.makeFiles())
+		synctest.Wait()
+		var release func()
+		for more := r.log.TryReserve(size); more != nil; more = r.log.TryReserve(size) {
+			release = more
+		}
+		var waits atomic.Int64
+		var cancel, granted [producers]func()
+		for i := range producers {
+			var ctx context.Context
+			ctx, cancel[i] = context.WithCancel(t.Context())
+			go func() {
+				var err error
+				if granted[i], err = r.log.Reserve(watched{ctx, &waits}, size); errors.Is(err, context.Canceled) != (i%3 == 0) {
+					t.Errorf("producer %d: %v", i, err)
+				}
+			}()
+			synctest.Wait()
+		}
+		for i := 0; i < producers; i += 3 {
+			cancel[i]()
+		}
+		synctest.Wait()
+		for i := range producers {
+			if i%3 == 0 {
+				continue
+			}
+			release()
+			synctest.Wait()
+			if release = granted[i]; release == nil {
+				t.Fatalf("producer %d was passed over", i)
+			}
+		}
+		if release(); r.log.TryReserve(size) == nil {
+			t.Error("somebody is left in the line")
+		}
+		if n := waits.Load(); n > 3*producers {
+			t.Errorf("%d producers went to sleep %d times", producers, n)
+		}
+	})
+}
+
+func TestFilesAreMadeBeforeASteadyAppenderWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(vfs.NewMem(1))
+		o.FileSize, o.Budget = fillStep, 16*fillStep
+		r := open(t, o)
+		synctest.Wait() // the preparer rests, and no file ends that would wake it
+		n := r.bind(1)
+		for r.log.Status().Used < o.Budget/2 {
+			synctest.Wait()
+			r.log.mu.Lock()
+			left := r.log.unpromised()
+			r.log.mu.Unlock()
+			if left < o.FileSize/2 {
+				t.Fatalf("%d bytes are left and no file is being made: %+v", left, r.log.Status())
+			}
+			r.add(n, 1, 8000)
+		}
+	})
+}
