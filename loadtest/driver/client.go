@@ -91,3 +91,15 @@ type Answer struct {
 type Tailer interface {
 	Tail(ctx context.Context, s Stream, shard uint32) (next uint64, err error)
 }
+
+// Fencer is a [Tailer] with conditional appends and fence tokens, for streams of one shard.
+// Its methods wait for the answer.
+type Fencer interface {
+	Tailer
+	// AppendIf stores a value only at the expected offset and, unless token is empty, only
+	// under that token. If the offset was wrong, At has the right one; after any other
+	// failure, [NoOffset].
+	AppendIf(ctx context.Context, s Stream, value []byte, expected uint64, token string) Answer
+	// Fence sets the token. At has the next offset.
+	Fence(ctx context.Context, s Stream, token string) Answer
+}

@@ -81,6 +81,20 @@ faults:
 	}
 }
 
+func TestAHistoryHoldsFencesAndConditionalAppends(t *testing.T) {
+	s, w := started(t, "{duration: 4s, history: true, loads: [{producers: 1, rate: 10}]}")
+	h := verified(t, s, w, runner.Options{}).History
+	var lines strings.Builder
+	if err := h.WriteS2(&lines, h.Logs()[0]); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{`"set_fencing_token":"client-0"`, `"match_seq_num":0`, "ReadSuccess"} {
+		if !strings.Contains(lines.String(), want) {
+			t.Errorf("no %s in\n%s", want, &lines)
+		}
+	}
+}
+
 // The twin: brokers that acknowledge before they sync do lose records with the power.
 func TestARealLossDoesNotPass(t *testing.T) {
 	s, w := started(t, `

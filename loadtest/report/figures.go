@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -116,6 +117,12 @@ func processes(r *runner.Result) grid {
 		if c := p.Counted; c != nil {
 			row[6], row[7], row[8], row[9] = count(c.Fsyncs), count(c.StoreRequests), humanize.IBytes(c.StoreRead), humanize.IBytes(c.StoreWritten)
 		}
+		if p.Fsyncs != nil {
+			row[6] = count(*p.Fsyncs)
+		} else if p.Counted != nil || p.NoFsyncs != "" {
+			row[6] += " *"
+			g.Note = "* a figure is the server's own, of its log only; the kernel did not count: " + cmp.Or(p.NoFsyncs, "the runner did not start the process")
+		}
 		g.add(row...)
 	}
 	return g
@@ -137,7 +144,7 @@ func verification(r *runner.Result) grid {
 	g.add("whole run", count(v.Acked), count(v.Verified), count(v.Refused), unknown,
 		zero(v.Lost), zero(v.Repeated), zero(v.Reordered), zero(v.Resurrected), zero(v.Invented), zero(v.Corrupt))
 	if h := r.History; h != nil {
-		g.Note = fmt.Sprintf("linearizability of %s appends and %s tail checks: %s anomalies", count(len(h.Appends)), count(len(h.Tails)), zero(v.Anomalies))
+		g.Note = fmt.Sprintf("linearizability of %s appends, %s fences and %s tail checks: %s anomalies", count(len(h.Appends)), count(len(h.Fences)), count(len(h.Tails)), zero(v.Anomalies))
 	}
 	return g
 }

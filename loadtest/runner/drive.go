@@ -21,6 +21,7 @@ func (r *run) drive(ctx context.Context) error {
 	defer prober.stop()
 	if r.History {
 		prober.Go(func() { r.probe(prober.ctx, r.clients.next().(driver.Tailer)) })
+		r.contend(prober)
 	}
 	if r.Duration == 0 {
 		defer r.measure(ctx)()

@@ -24,6 +24,8 @@ func (h *history) log(shard uint32) check.Log {
 	return check.Log{Stream: h.stream.Name, Incarnation: 1, Shard: shard}
 }
 
+var outcomes = [...]check.Outcome{driver.Unknown: check.Unknown, driver.Refused: check.Refused, driver.Acked: check.Acked}
+
 func recordName(producer uint32, sequence uint64) string {
 	return fmt.Sprintf("%d-%d", producer, sequence)
 }
@@ -32,7 +34,6 @@ func (h *history) appended(producer int, first uint64, burst []slot, answers []d
 	if h == nil {
 		return
 	}
-	outcomes := [...]check.Outcome{driver.Unknown: check.Unknown, driver.Refused: check.Refused, driver.Acked: check.Acked}
 	id := h.stream.First + uint32(producer)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -113,14 +114,20 @@ func (r *run) probe(ctx context.Context, of driver.Tailer) {
 // checkHistory judges the histories of all streams, and returns them as one.
 func (r *run) checkHistory() *check.History {
 	var all check.History
-	for _, s := range r.streams {
-		report := check.Check(&s.history.all)
+	judge := func(h check.History) {
+		report := check.Check(&h)
 		v := verify.Verdict{Examples: report.Examples}
 		for _, n := range report.Count {
 			v.Anomalies += uint64(n)
 		}
 		r.found(v)
-		all.Add(s.history.all)
+		all.Add(h)
+	}
+	for _, s := range r.streams {
+		judge(s.history.all)
+	}
+	if r.contest != nil {
+		judge(r.contest.history())
 	}
 	return &all
 }

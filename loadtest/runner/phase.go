@@ -21,9 +21,10 @@ type Status struct {
 	Appended, Read uint64
 }
 
-var errStalled = errors.New("no progress")
+// ErrStalled says that a system made no progress for the workload's timeout.
+var ErrStalled = errors.New("no progress")
 
-// phase does some work, tells of its progress, and cancels it with errStalled when done has
+// phase does some work, tells of its progress, and cancels it with ErrStalled when done has
 // not moved for the workload's timeout.
 func (r *run) phase(ctx context.Context, name string, total uint64, done func() uint64, work func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -52,7 +53,7 @@ func (r *run) phase(ctx context.Context, name string, total uint64, done func() 
 		if now := done(); now != last {
 			last, moved = now, r.now()
 		} else if r.now()-moved > r.Timeout {
-			cancel(fmt.Errorf("%w for %s, the workload's timeout", errStalled, r.Timeout))
+			cancel(fmt.Errorf("%w for %s, the workload's timeout", ErrStalled, r.Timeout))
 		}
 	}
 }

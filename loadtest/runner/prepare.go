@@ -10,7 +10,7 @@ import (
 
 func (r *run) createStreams(ctx context.Context) error {
 	return r.phase(ctx, "creating streams", uint64(len(r.streams)), r.moved, func(ctx context.Context) error {
-		return r.eachStream(ctx, func(ctx context.Context, s *stream) (err error) {
+		err := r.eachStream(ctx, func(ctx context.Context, s *stream) (err error) {
 			if s.tried = true; s == s.load.streams[0] {
 				err = r.predecessor(ctx, s)
 			}
@@ -24,6 +24,10 @@ func (r *run) createStreams(ctx context.Context) error {
 			r.steps.Add(1)
 			return nil
 		})
+		if err != nil {
+			return err
+		}
+		return r.openContest(ctx)
 	})
 }
 

@@ -57,6 +57,7 @@ type run struct {
 	loads   []*load
 	streams []*stream // of all loads
 	clients *pool
+	contest *contest // nil if there is none
 
 	steps atomic.Uint64 // progress of the phase, where no load counts it
 
@@ -114,7 +115,7 @@ func (r *run) play(ctx context.Context) (err error) {
 	}
 	// What stalls may have lost something, and the read-back tells what.
 	stalled := r.drive(ctx)
-	if stalled != nil && !errors.Is(stalled, errStalled) {
+	if stalled != nil && !errors.Is(stalled, ErrStalled) {
 		return stalled
 	}
 	r.closeProducers()

@@ -91,7 +91,7 @@ func TestAStallShowsInEveryRecordThatItHeldUp(t *testing.T) {
 func TestTheWindowBoundsWhatIsSentAndTheRestIsMissed(t *testing.T) {
 	f := &fake{append: func(uint64, storing) driver.Answer { return driver.Answer{Err: errSilence} }}
 	r, err := Run(t.Context(), f, parse(t, "{duration: 100ms, timeout: 2s, loads: [{producers: 1, rate: 1000, in_flight: 7}]}"), Options{})
-	if !errors.Is(err, errStalled) || r.Verdict.Unknown != 7 || r.Loads[0].Missed != 93 {
+	if !errors.Is(err, ErrStalled) || r.Verdict.Unknown != 7 || r.Loads[0].Missed != 93 {
 		t.Errorf("%d unknown and %d missed, want 7 and 93: %v", r.Verdict.Unknown, r.Loads[0].Missed, err)
 	}
 }

@@ -33,6 +33,9 @@ func (r *run) verify(ctx context.Context, consumers *crew) error {
 	defer clients.close()
 	err = r.phase(ctx, "verifying", acked, r.moved, func(ctx context.Context) error {
 		err := r.eachStream(ctx, func(ctx context.Context, s *stream) error { return r.readBack(ctx, clients.next(), s) })
+		if err == nil && r.contest != nil {
+			err = r.contest.readBack(ctx, clients.next())
+		}
 		if err == nil && unknown > 0 {
 			err = r.awaitConsumers(ctx)
 		}
@@ -97,7 +100,7 @@ func (r *run) deleteStreams(interrupted context.Context) {
 	if err == nil {
 		defer clients.close()
 		err = r.phase(ctx, "deleting streams", uint64(len(r.streams)), r.moved, func(ctx context.Context) error {
-			return r.eachStream(ctx, func(ctx context.Context, s *stream) error {
+			err := r.eachStream(ctx, func(ctx context.Context, s *stream) error {
 				if !s.tried {
 					return nil
 				}
@@ -107,6 +110,10 @@ func (r *run) deleteStreams(interrupted context.Context) {
 				r.steps.Add(1)
 				return nil
 			})
+			if err == nil && r.contest != nil {
+				err = clients.next().Delete(ctx, r.contest.Stream)
+			}
+			return err
 		})
 	}
 	if err != nil {

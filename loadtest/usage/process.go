@@ -7,6 +7,10 @@ type Process struct {
 	MeanMemory uint64  `json:"mean_memory_bytes"` // resident; 0 if it was never seen running
 	PeakMemory uint64  `json:"peak_memory_bytes"` // the largest sample
 
+	// Fsyncs is the kernel's count. If it would not count, NoFsyncs says why.
+	Fsyncs   *uint64 `json:"fsyncs,omitempty"`
+	NoFsyncs string  `json:"fsyncs_not_counted,omitempty"`
+
 	Disk    *Disk    `json:"disk,omitempty"`
 	Counted *Counted `json:"counted,omitempty"`
 	// DataBytes is what its directory takes on the disk in the end.
@@ -23,7 +27,7 @@ type Disk struct {
 
 // Counted is what a server counted itself.
 type Counted struct {
-	Fsyncs        uint64 `json:"fsyncs"`
+	Fsyncs        uint64 `json:"fsyncs"` // of its log only
 	StoreRequests uint64 `json:"store_requests"`
 	StoreRead     uint64 `json:"store_read_bytes"`
 	StoreWritten  uint64 `json:"store_written_bytes"`

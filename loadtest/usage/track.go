@@ -21,6 +21,7 @@ type track struct {
 	Process
 	last     *state
 	counters *driver.Counters
+	fsyncs   fsyncs
 
 	alive, memory uint64 // the number of samples that found it running, and their sum
 

@@ -2,10 +2,12 @@ package usage
 
 import (
 	"os"
+	"runtime"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/loadtest/driver"
 )
@@ -33,5 +35,44 @@ func TestResident(t *testing.T) {
 	}
 	if _, err := Resident(0); err == nil {
 		t.Error("no process has memory")
+	}
+}
+
+// Where the kernel does not permit counting, there must be a reason and no figure.
+func TestFsyncsOfOldAndNewThreadsAreCounted(t *testing.T) {
+	const threads = 40
+	dir := t.TempDir()
+	file, err := os.CreateTemp(dir, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	var f fsyncs
+	var g errgroup.Group
+	for range threads {
+		f.follow(driver.Process{PID: os.Getpid(), Dir: dir})
+		g.Go(func() error {
+			runtime.LockOSThread() // the thread ends with the goroutine
+			return file.Sync()
+		})
+	}
+	if err := g.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	switch n, why := f.stop(); {
+	case (n == nil) == (why == ""):
+		t.Errorf("count %v, and reason %q", n, why)
+	case n == nil:
+		t.Log("not counted:", why)
+	case *n != threads:
+		t.Errorf("counted %d of %d", *n, threads)
+	}
+}
+
+func TestFsyncsThatCannotBeCountedAreNotZero(t *testing.T) {
+	var f fsyncs
+	f.follow(driver.Process{PID: os.Getpid(), Dir: "/proc"})
+	if n, why := f.stop(); n != nil || why == "" {
+		t.Errorf("count %v, and reason %q", n, why)
 	}
 }

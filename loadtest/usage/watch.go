@@ -54,6 +54,9 @@ func (w *Watch) Stop(ctx context.Context) (target []Process, own Process) {
 	w.cancel()
 	w.loops.Wait()
 	w.look()
+	for _, t := range w.tracks {
+		t.Fsyncs, t.NoFsyncs = t.fsyncs.stop()
+	}
 	w.ask(ctx)
 	for _, p := range w.processes() {
 		w.track(p.Name).DataBytes = DirBytes(p.Dir)
@@ -90,7 +93,9 @@ func (w *Watch) look() {
 	at := time.Since(w.began)
 	w.own.observe(at, inspect(os.Getpid()))
 	for _, p := range processes {
-		w.track(p.Name).observe(at, inspect(p.PID))
+		t := w.track(p.Name)
+		t.fsyncs.follow(p)
+		t.observe(at, inspect(p.PID))
 	}
 }
 

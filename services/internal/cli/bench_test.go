@@ -25,7 +25,7 @@ func TestBench(t *testing.T) {
 	if r.Loads[0].Ack.Count != 100 || !r.Verdict.OK() || len(r.Processes) != 1 || r.Processes[0].PeakMemory == 0 {
 		t.Errorf("%+v", r)
 	}
-	for pattern, want := range map[string]string{"report.txt": "\nverified: ", "report.json": `"ok":true`, "report.html": "<svg", "*.0.jsonl": "AppendSuccess"} {
+	for pattern, want := range map[string]string{"report.txt": "\nverified: ", "report.json": `"ok":true`, "report.html": "<svg", "*-steady-1.0.jsonl": "AppendSuccess"} {
 		paths, _ := filepath.Glob(filepath.Join(dir, pattern))
 		if text, err := os.ReadFile(strings.Join(paths, " ")); !strings.Contains(string(text), want) {
 			t.Errorf("%s has no %q: %v", pattern, want, err)
@@ -38,7 +38,7 @@ func TestBench(t *testing.T) {
 	if code := p.end(); code != 1 {
 		t.Errorf("an interrupted run ends with %d: %s", code, p.err.String())
 	}
-	if left := good(t, s.address, "", "stream", "list", "bench"); strings.Contains(left, "steady") {
+	if left := good(t, s.address, "", "stream", "list", "bench"); strings.Contains(left, "steady") || strings.Contains(left, "contest") {
 		t.Errorf("streams are left:\n%s", left)
 	}
 
