@@ -84,6 +84,14 @@ func (c *client) Create(ctx context.Context, s driver.Stream) error {
 	return err
 }
 
+// IsLimit reports whether err is a server's answer that it takes no more streams. A failure
+// of its store is not: that is how a full disk or too few file descriptors show.
+func IsLimit(err error) bool {
+	const insufficientResources, maximumStreams = 10023, 10027
+	answer, ok := errors.AsType[*jetstream.APIError](err)
+	return ok && (answer.ErrorCode == insufficientResources || answer.ErrorCode == maximumStreams)
+}
+
 func (c *client) Delete(ctx context.Context, s driver.Stream) error {
 	return c.first().DeleteStream(ctx, s.Name)
 }

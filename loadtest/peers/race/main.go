@@ -48,6 +48,8 @@ func parse(args []string) (o options, err error) {
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
+	// A reader of our output that goes away must not end us while servers run.
+	signal.Ignore(syscall.SIGPIPE)
 	log.SetOutput(io.Discard) // RabbitMQ's library logs an error even when a connection is closed in order
 	if err := run(ctx, os.Args[1:], os.Stdout, os.Stderr); err != nil {
 		fmt.Fprintln(os.Stderr, "race:", err)

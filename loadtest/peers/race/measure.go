@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/peers/nats"
 	"github.com/varve-io/varve/loadtest/runner"
+	"github.com/varve-io/varve/loadtest/usage"
 	"github.com/varve-io/varve/loadtest/workload"
 )
 
@@ -71,17 +72,30 @@ func (r *race) load(ctx context.Context, e entry, round int, system driver.Syste
 		r.say("warning: %s", warning)
 	}
 	switch created := result.Loads[0].Streams; {
-	case err != nil && 0 < created && created < w.Loads[0].Streams:
+	case err != nil && 0 < created && created < w.Loads[0].Streams && atItsLimit(err, system.Processes()[:e.nodes]):
 		return nil, &stoppedError{created, err}
 	case err != nil:
 		return nil, err
 	case !result.Verdict.OK():
 		return nil, errors.New(result.Verdict.String())
+	case e.entrant == varve && result.Verdict.Refused+result.Verdict.Unknown+result.Loads[0].Missed > 0:
+		return nil, errors.New("not every record was acknowledged, and figures without those would flatter Varve")
 	}
 	r.say("%d acknowledged, %d verified, %d unknown", result.Verdict.Acked, result.Verdict.Verified, result.Verdict.Unknown)
 	f := figuresOf(result)
 	f[downtime] = down.Seconds()
 	return f, nil
+}
+
+// atItsLimit reports whether servers that still run have refused a stream or let the time
+// pass. Any other failure may be the driver's or the machine's, and is no result.
+func atItsLimit(err error, nodes []driver.Process) bool {
+	for _, p := range nodes {
+		if _, gone := usage.Resident(p.PID); gone != nil {
+			return false
+		}
+	}
+	return nats.IsLimit(err) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, runner.ErrStalled)
 }
 
 func figuresOf(result *runner.Result) figures {

@@ -4,10 +4,18 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/varve-io/varve/loadtest/driver"
+	"github.com/varve-io/varve/loadtest/runner"
 )
 
 var whole = flag.Bool("whole", false, "try every row of `make race-all`, not a few")
@@ -71,6 +79,7 @@ func TestVerdicts(t *testing.T) {
 		{rate, lost, steady(1), "not run (no figure of varve) >= 10 x short"},
 		{rate, steady(1), lost, "not run (no figure of nats-always) >= 10 x short"},
 		{rate, steady(1), stopped, "1 /s ±0% : stopped at 7 >= 10 x ok"},
+		{rate, steady(1), side{[]float64{5}, stopped.then}, "not run (no figure of nats-always) >= 10 x short"},
 		{rate, stopped, stopped, "varve stopped at 7 >= 10 x short"},
 	} {
 		got := pretend(t.Context(), t, func(_ *race, e entry, round int) (figures, error) {
@@ -85,6 +94,18 @@ func TestVerdicts(t *testing.T) {
 		}, "-only", c.row)
 		if !strings.HasSuffix(got, c.want) {
 			t.Errorf("got  %s\nwant %s", got, c.want)
+		}
+	}
+}
+
+func TestOnlyItsOwnLimitStopsARival(t *testing.T) {
+	for cause, want := range map[error]bool{
+		context.DeadlineExceeded: true, runner.ErrStalled: true, &jetstream.APIError{ErrorCode: 10027}: true,
+		context.Canceled: false, syscall.EMFILE: false, io.EOF: false, &jetstream.APIError{ErrorCode: 10049}: false,
+	} {
+		err := fmt.Errorf("creating streams: %w", cause)
+		if alive, dead := atItsLimit(err, []driver.Process{{PID: os.Getpid()}}), atItsLimit(err, []driver.Process{{}}); alive != want || dead {
+			t.Errorf("%v: %t of a server that runs, %t of one that is gone", err, alive, dead)
 		}
 	}
 }

@@ -66,7 +66,7 @@ func (r *race) judge(row row) (figure string, ok bool) {
 		return fmt.Sprintf("%s stopped at %d", us.entrant, stopped.streams), false
 	case ourErr != nil:
 		return fmt.Sprintf("not run (no figure of %s)", us.entrant), false
-	case stopped != nil:
+	case stopped != nil && len(r.results[them].rounds) == 0: // else it has shown that it can
 		return fmt.Sprintf("%s : stopped at %d", ours.spell(row.metric), stopped.streams), true
 	case theirErr != nil:
 		return fmt.Sprintf("not run (no figure of %s)", them.entrant), false
