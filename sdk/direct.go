@@ -23,10 +23,11 @@ import (
 const (
 	directAfter = 128 << 10             // bytes of a read before it is asked where the rest lies
 	directMost  = 1 << 30               // between two such questions, after failures
-	rangeBytes  = 16 << 20              // about what one GET brings
+	storeRange  = 8 << 20               // what one GET brings from the object store
+	serverRange = 16 << 20              // and, about, from a server
 	largest     = 32 << 20              // block that is taken
 	lanes       = 4                     // ranges that are there or on their way
-	mostDirect  = 6                     // reads of a client that do this at once: each holds up to 80 MiB
+	mostDirect  = 4                     // reads of a client that do this at once: each holds up to 96 MiB
 	grace       = 80 * time.Millisecond // that a range waits for the reader: enough for one that takes 600 MB a second
 	storeRest   = time.Minute
 )
@@ -36,6 +37,7 @@ type direct struct {
 	after uint64 // bytes of the read before it is asked again
 	pause uint64 // bytes to the next question, after a failure
 	found *varvev1.LocateSegmentsResponse
+	begun []byte // a block whose rest is in the next range
 }
 
 // far reports whether a page leaves enough to read for the question where it lies.
@@ -90,7 +92,7 @@ func (r *reader) fetch(ctx context.Context, e *endpoint) (done bool, err error) 
 	defer running.Wait()
 	defer cancel()
 	hauls, found := make(chan *haul, lanes-1), r.direct.found
-	r.direct.found = nil
+	r.direct.found, r.direct.begun = nil, nil
 	running.Go(func() {
 		defer close(hauls)
 		for ; found != nil; found = r.ask(ctx, e, found.GetNextOffset()) {
@@ -131,12 +133,21 @@ func (r *reader) take(h *haul) (done bool, err error) {
 		if err != nil {
 			return false, err
 		}
+		if begun := r.direct.begun; begun != nil {
+			begun = append(begun, block...)
+			h.buffers.Put(block)
+			block, r.direct.begun = begun, nil
+		}
+		if len(block) < int(p.of.GetLength()) {
+			r.direct.begun = block
+			continue
+		}
 		batches, sum, err := batch.Unpack(block)
 		if err != nil {
 			return false, err
 		}
-		if sum != p.GetCrc32C() {
-			return false, fmt.Errorf("a block sums to %08x, not to %08x", sum, p.GetCrc32C())
+		if sum != p.of.GetCrc32C() {
+			return false, fmt.Errorf("a block sums to %08x, not to %08x", sum, p.of.GetCrc32C())
 		}
 		for i := range batches {
 			b := &batches[i]

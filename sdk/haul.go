@@ -28,7 +28,7 @@ type haul struct {
 	url     string
 	store   bool // it comes from the object store
 	first   uint64
-	parts   []*varvev1.SegmentBlock
+	parts   []part
 	buffers *batch.Pool
 	silent  time.Duration // is given up after so long without a block
 
@@ -42,30 +42,66 @@ type haul struct {
 	taken bool // body is the reader's
 }
 
-// hauls cuts what was found into ranges, those of a span of about the same size.
+// part is a block, or as much of it as lies in a range.
+type part struct {
+	of    *varvev1.SegmentBlock
+	bytes uint64
+}
+
+func length(parts []part) (bytes uint64) {
+	for _, p := range parts {
+		bytes += p.bytes
+	}
+	return bytes
+}
+
+// hauls cuts what was found into ranges.
 func (c *Client) hauls(e *endpoint, found *varvev1.LocateSegmentsResponse) (list []*haul) {
 	for _, span := range found.GetSpans() {
-		at, parts := span.GetFirstByte(), span.GetBlocks()
-		for len(parts) > 0 {
-			h := &haul{http: c.store, url: span.GetUrl(), store: true, first: at, buffers: &c.buffers, silent: max(3*c.options.Heartbeat, c.options.ConnectTimeout)}
-			if strings.HasPrefix(h.url, "/") {
-				h.http, h.url, h.store = c.scans, e.base+h.url, false
-			}
-			n := max(1, len(parts)/int(max(1, (length(parts)+rangeBytes*3/4)/rangeBytes)))
-			h.parts, parts = parts[:n], parts[n:]
-			h.handed, h.blocks = make(chan struct{}), make(chan []byte, n)
-			at += length(h.parts)
-			list = append(list, h)
+		like := haul{http: c.store, url: span.GetUrl(), store: true, first: span.GetFirstByte(), buffers: &c.buffers, silent: max(3*c.options.Heartbeat, c.options.ConnectTimeout)}
+		ranges := aligned
+		if strings.HasPrefix(like.url, "/") {
+			like.http, like.url, like.store, ranges = c.scans, e.base+like.url, false, wholeBlocks
+		}
+		for _, parts := range ranges(span) {
+			h := like
+			h.parts, h.handed, h.blocks = parts, make(chan struct{}), make(chan []byte, len(parts))
+			list = append(list, &h)
+			like.first += length(parts)
 		}
 	}
 	return list
 }
 
-func length(parts []*varvev1.SegmentBlock) (bytes uint64) {
-	for _, p := range parts {
-		bytes += uint64(p.GetLength())
+// aligned cuts a span at the multiples of storeRange in its object. A store reads and checks
+// whole pieces of its own, and so twice each one that a range ends in.
+func aligned(span *varvev1.SegmentSpan) (ranges [][]part) {
+	at := span.GetFirstByte()
+	for _, k := range span.GetBlocks() {
+		for left := uint64(k.GetLength()); left > 0; {
+			if len(ranges) == 0 || at%storeRange == 0 {
+				ranges = append(ranges, nil)
+			}
+			n, last := min(left, storeRange-at%storeRange), &ranges[len(ranges)-1]
+			*last, at, left = append(*last, part{k, n}), at+n, left-n
+		}
 	}
-	return bytes
+	return ranges
+}
+
+// wholeBlocks cuts a span between its blocks, as servers want it, into ranges of about the
+// same size.
+func wholeBlocks(span *varvev1.SegmentSpan) (ranges [][]part) {
+	var parts []part
+	for _, k := range span.GetBlocks() {
+		parts = append(parts, part{k, uint64(k.GetLength())})
+	}
+	for len(parts) > 0 {
+		count := max(1, (length(parts)+serverRange/2)/serverRange)
+		n := max(1, len(parts)/int(count))
+		ranges, parts = append(ranges, parts[:n]), parts[n:]
+	}
+	return ranges
 }
 
 // run asks for the range, and reads it ahead until the reader takes over.
@@ -134,20 +170,20 @@ func (h *haul) get(ctx context.Context) (io.ReadCloser, error) {
 	return answer.Body, nil
 }
 
-// read takes the next block, which is the i-th, off the connection.
+// read takes the next part, which is the i-th, off the connection.
 func (h *haul) read(i int) ([]byte, error) {
-	size := h.parts[i].GetLength()
+	size := h.parts[i].of.GetLength()
 	if size > largest {
 		return nil, fmt.Errorf("a block of %d bytes", size)
 	}
 	h.watch.Reset(h.silent)
 	defer h.watch.Stop()
-	block := h.buffers.Get(int(size))
+	block := h.buffers.Get(int(size))[:h.parts[i].bytes]
 	_, err := io.ReadFull(h.body, block)
 	return block, err
 }
 
-// block gives the reader the next block, which is the i-th, unchecked.
+// block gives the reader the next part, which is the i-th, unchecked.
 func (h *haul) block(i int) ([]byte, error) {
 	if !h.taken {
 		select {

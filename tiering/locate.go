@@ -28,10 +28,12 @@ func (s *Span) Length() (n int64) {
 const mostSpans = 8
 
 // Locate returns where the records from an offset on lie, for those who fetch them
-// themselves: about most bytes, at least a block. None and no error: nothing archived lies
+// themselves: whole segments until there are most bytes, but no more than three times that.
+// None and no error: nothing archived lies
 // there.
 func (s *Store) Locate(ctx context.Context, m *Manifest, from meta.Offset, most int64) (spans []Span, err error) {
 	var failed error
+	over := 2 * most // so that a segment of the usual size is not cut: its rest would be a request of its own
 	err = s.from(ctx, m, aboveOffset(from), func(ref *meta.SegmentRef) bool {
 		var x *segment.Index
 		if x, failed = s.index(ctx, ref); failed != nil {
@@ -39,7 +41,7 @@ func (s *Store) Locate(ctx context.Context, m *Manifest, from meta.Offset, most 
 		}
 		first := x.ByOffset(from)
 		last := first
-		for ; last < len(x.Blocks) && most > 0; last++ {
+		for ; last < len(x.Blocks) && most > -over; last++ {
 			most -= int64(x.Blocks[last].Len)
 			from = x.Blocks[last].NextOffset
 		}

@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/meta/entry"
 )
 
@@ -62,7 +63,7 @@ func (h Header) Size() int { return HeaderSize + h.Length }
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Sum is the CRC32C of a body.
-func Sum(body []byte) uint32 { return crc32.Checksum(body, castagnoli) }
+func Sum(body []byte) uint32 { return crc.Sum(body) }
 
 // mix adds the n low bytes of a number to a checksum. crc32.Update wants a slice,
 // and one of these few bytes would be an allocation a frame.

@@ -17,8 +17,8 @@ import (
 
 const (
 	// locatedBytes is about how many stored bytes one answer of LocateSegments covers: most
-	// need the index of one segment or two, and clients ask on while they fetch.
-	locatedBytes = 64 << 20
+	// need the index of one segment alone, and clients ask on while they fetch.
+	locatedBytes = 32 << 20
 	// urlValid is how long a URL of the object store lets whoever has it read an object.
 	urlValid = 5 * time.Minute
 	// segments is under which path this server has segments: by their keys in the bucket.
