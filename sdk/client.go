@@ -182,7 +182,7 @@ func newHTTPClient(o Options) *http.Client {
 func newScanClient(o Options) *http.Client {
 	t := newTransport(o)
 	t.Protocols.SetHTTP1(true)
-	t.ReadBufferSize = 64 << 10
+	t.ReadBufferSize = 16 << 10
 	t.MaxIdleConnsPerHost = 2 * lanes
 	return &http.Client{Transport: t}
 }

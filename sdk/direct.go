@@ -21,14 +21,14 @@ import (
 // Nothing of this can fail a read: a session goes on behind the last record.
 
 const (
-	directAfter = 128 << 10             // bytes of a read before it is asked where the rest lies
-	directMost  = 1 << 30               // between two such questions, after failures
-	storeRange  = 8 << 20               // what one GET brings from the object store
-	serverRange = 16 << 20              // and, about, from a server
-	largest     = 32 << 20              // block that is taken
-	lanes       = 4                     // ranges that are there or on their way
-	mostDirect  = 4                     // reads of a client that do this at once: each holds up to 96 MiB
-	grace       = 80 * time.Millisecond // that a range waits for the reader: enough for one that takes 600 MB a second
+	directAfter = 128 << 10              // bytes of a read before it is asked where the rest lies
+	directMost  = 1 << 30                // between two such questions, after failures
+	storeRange  = 8 << 20                // what one GET brings from the object store
+	serverRange = 16 << 20               // and, about, from a server
+	largest     = 32 << 20               // block that is taken
+	lanes       = 4                      // ranges that are there or on their way
+	mostDirect  = 4                      // reads of a client that do this at once: each holds up to 96 MiB
+	grace       = 120 * time.Millisecond // that a range waits for the reader: enough for one that takes 400 MB a second
 	storeRest   = time.Minute
 )
 
@@ -129,15 +129,11 @@ func (r *reader) fetch(ctx context.Context, e *endpoint) (done bool, err error) 
 // goes through its records, each of which would be a wait for memory otherwise.
 func (r *reader) take(h *haul) (done bool, err error) {
 	for i, p := range h.parts {
-		block, err := h.block(i)
+		block, err := h.block(i, r.direct.begun)
 		if err != nil {
 			return false, err
 		}
-		if begun := r.direct.begun; begun != nil {
-			begun = append(begun, block...)
-			h.buffers.Put(block)
-			block, r.direct.begun = begun, nil
-		}
+		r.direct.begun = nil
 		if len(block) < int(p.of.GetLength()) {
 			r.direct.begun = block
 			continue

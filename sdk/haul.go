@@ -20,7 +20,7 @@ import (
 //	GET --> answered --(the reader comes soon)--> it reads block after block from the connection
 //	            +------(it does not)------------> blocks are read ahead, into memory
 //
-// The first way is for a store and a reader that are both quick: the kernel's buffers are most of
+// The first way is for a store and a reader that are both quick: the kernel's buffers are all
 // the read-ahead that it takes, and one block's memory, which stays in the processor's cache,
 // serves the whole scan. That costs a quarter less.
 type haul struct {
@@ -122,36 +122,30 @@ func (h *haul) run(ctx context.Context) {
 			return
 		}
 		var block []byte
-		if block, h.err = h.read(i); h.err != nil {
+		if block, h.err = h.read(i, nil); h.err != nil {
 			return
 		}
 		h.blocks <- block
 	}
 }
 
-// hand offers the reader the connection before the i-th block, and reports whether it was
-// taken. Once it waits for that: when what is read ahead, with what the kernel's buffers hold,
-// has kept the store at work. Through a server there are twice as many of those.
+// hand offers the reader the connection before the i-th part, and reports whether it was
+// taken. Before the first it waits for that a while.
 func (h *haul) hand(ctx context.Context, i int) bool {
-	enough := 0
-	if h.store {
-		enough = len(h.parts) / 4
-	}
-	select {
-	case h.handed <- struct{}{}:
-		return true
-	default:
-		if i != enough {
-			return false
+	if i == 0 {
+		select {
+		case h.handed <- struct{}{}:
+			return true
+		case <-ctx.Done():
+		case <-time.After(grace):
 		}
 	}
 	select {
 	case h.handed <- struct{}{}:
 		return true
-	case <-ctx.Done():
-	case <-time.After(grace):
+	default:
+		return false
 	}
-	return false
 }
 
 func (h *haul) get(ctx context.Context) (io.ReadCloser, error) {
@@ -170,37 +164,40 @@ func (h *haul) get(ctx context.Context) (io.ReadCloser, error) {
 	return answer.Body, nil
 }
 
-// read takes the next part, which is the i-th, off the connection.
-func (h *haul) read(i int) ([]byte, error) {
-	size := h.parts[i].of.GetLength()
-	if size > largest {
+// read takes the next part, which is the i-th, off the connection, and appends it to what there is
+// of its block.
+func (h *haul) read(i int, block []byte) ([]byte, error) {
+	p, from := h.parts[i], len(block)
+	if size := p.of.GetLength(); size > largest {
 		return nil, fmt.Errorf("a block of %d bytes", size)
+	} else if block == nil {
+		block = h.buffers.Get(int(size))
 	}
 	h.watch.Reset(h.silent)
 	defer h.watch.Stop()
-	block := h.buffers.Get(int(size))[:h.parts[i].bytes]
-	_, err := io.ReadFull(h.body, block)
+	block = block[:from+int(p.bytes)]
+	_, err := io.ReadFull(h.body, block[from:])
 	return block, err
 }
 
-// block gives the reader the next part, which is the i-th, unchecked.
-func (h *haul) block(i int) ([]byte, error) {
-	if !h.taken {
+// block is read for the reader, whether or not the part was read ahead.
+func (h *haul) block(i int, begun []byte) ([]byte, error) {
+	for !h.taken || len(h.blocks) > 0 {
 		select {
 		case <-h.handed:
 			h.taken = true
-		case block, ok := <-h.blocks:
-			if !ok {
+		case ahead, ok := <-h.blocks:
+			switch {
+			case !ok:
 				return nil, h.err
+			case begun == nil:
+				return ahead, nil
 			}
-			return block, nil
+			return append(begun, ahead...), nil
 		}
-	}
-	if len(h.blocks) > 0 { // from before it was taken
-		return <-h.blocks, nil
 	}
 	if i == len(h.parts)-1 {
 		defer h.stop()
 	}
-	return h.read(i)
+	return h.read(i, begun)
 }

@@ -44,8 +44,7 @@ func TestHaulIsHandedOverAtAnyBlock(t *testing.T) {
 		for comes := time.Duration(0); comes <= (hauled+1)*time.Second; comes += time.Second / 2 {
 			for sent := range hauled + 1 {
 				for _, pause := range []time.Duration{0, time.Second, time.Hour} {
-					taken[takeHaul(t, true, sent, comes, pause)]++
-					taken[takeHaul(t, false, sent, comes, pause)]++
+					taken[takeHaul(t, sent, comes, pause)]++
 				}
 			}
 		}
@@ -55,8 +54,8 @@ func TestHaulIsHandedOverAtAnyBlock(t *testing.T) {
 	})
 }
 
-func takeHaul(t *testing.T, store bool, sent int, comes, pause time.Duration) (taken bool) {
-	h := &haul{http: trickle(sent), store: store, buffers: new(batch.Pool), silent: time.Minute, handed: make(chan struct{}), blocks: make(chan []byte, hauled)}
+func takeHaul(t *testing.T, sent int, comes, pause time.Duration) (taken bool) {
+	h := &haul{http: trickle(sent), buffers: new(batch.Pool), silent: time.Minute, handed: make(chan struct{}), blocks: make(chan []byte, hauled)}
 	for i := range hauled {
 		n := len(hauledBlock(i))
 		h.parts = append(h.parts, part{&varvev1.SegmentBlock{Length: uint32(n)}, uint64(n)})
@@ -64,7 +63,7 @@ func takeHaul(t *testing.T, store bool, sent int, comes, pause time.Duration) (t
 	go h.run(context.Background())
 	time.Sleep(comes)
 	for i := range min(sent+1, hauled) {
-		b, err := h.block(i)
+		b, err := h.block(i, nil)
 		if (err != nil) != (i == sent) || err == nil && !bytes.Equal(b, hauledBlock(i)) {
 			t.Fatalf("a reader that comes after %v and pauses %v, block %d of %d: %.4x, %v", comes, pause, i, sent, b, err)
 		}
@@ -103,7 +102,11 @@ func TestBlocksThatLieInTwoRanges(t *testing.T) {
 			return nil
 		}}
 		for i, h := range r.client.hauls(nil, &varvev1.LocateSegmentsResponse{Spans: []*varvev1.SegmentSpan{span}}) {
-			go h.run(t.Context())
+			if i%2 == 0 {
+				go h.run(t.Context())
+			} else {
+				h.run(t.Context()) // all of it is read ahead
+			}
 			if _, err := r.take(h); err != nil || i > 0 && h.first%storeRange != 0 || length(h.parts) > storeRange {
 				t.Fatalf("the range of %d bytes at %d: %v", length(h.parts), h.first, err)
 			}

@@ -26,7 +26,7 @@ func BenchmarkColdPresigned(b *testing.B) { coldScan(b, false, 8<<20, []string{"
 // whose cache holds none of its beginning, against a client of another make that only gets
 // the same bytes, as many ranges at once as the SDK does, and as long as the store is asked for.
 func coldScan(b *testing.B, served bool, length int64, args []string, o ...sdk.ReadOption) {
-	const size, total, name = 1 << 10, 512 << 20, "bench"
+	const size, total, name = 1 << 10, 2 << 30, "bench" // long enough for its beginning and its end to count little
 	store, err := minio.Start(b.Context(), minio.Options{Dir: b.TempDir(), AccessKey: "benchmark", SecretKey: "benchmark"})
 	if err != nil {
 		b.Fatal(err)
