@@ -137,7 +137,7 @@ func (d *folder) refresh(f *logFile) error {
 // fillStep is how much of a new file is written between two syncs, and hurriedStep how much when
 // the file is needed soon. A commit waits behind all that the disk was given before: a whole
 // file at once held appends up for 60 to 180 ms.
-const fillStep, hurriedStep = 512 << 10, 4 << 20
+const fillStep, hurriedStep = 128 << 10, 4 << 20
 
 // fill writes a whole file with zeroes, durably. Between two steps rest is called, and reports
 // whether there is time; nil: there is none.

@@ -56,7 +56,7 @@ func (r *race) heartbeat() func(runner.Status) {
 	return func(s runner.Status) {
 		if time.Since(said) >= 30*time.Second {
 			said = time.Now()
-			r.say("%s (%d)", s.Phase, s.Done)
+			r.say("%s", s.Phase)
 		}
 	}
 }
