@@ -94,6 +94,7 @@ type Client struct {
 	store   *http.Client       // of the object store, which gets nothing that is meant for servers
 	links   *http.Transport    // nil: producers make none
 	buffers batch.Pool
+	chunks  sync.Pool // of *chunk
 
 	directs   chan struct{} // holds one for each read that goes past the server
 	storeAway atomic.Int64  // until then, in ns since 1970, it is not asked

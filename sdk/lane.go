@@ -43,7 +43,11 @@ type lane struct {
 	shard uint32
 	wake  chan struct{} // has room for one
 
-	// Of run only:
+	// hands is held by run, except while it waits in an open session: see lane_short.go.
+	hands    sync.Mutex
+	open     *session    // that it waits in, if that is on a link
+	timeout  *time.Timer // ends the session at the delivery timeout
+	answered time.Time   // when it last heard something
 	id       int64
 	epoch    int16
 	sequence int32 // of the next batch to seal
@@ -82,6 +86,26 @@ type chunk struct {
 	lent    atomic.Int32 // links that may still read data
 }
 
+// newChunk begins a batch of about so many records.
+func (c *Client) newChunk(records int) *chunk {
+	k, ok := c.chunks.Get().(*chunk)
+	if !ok {
+		k = new(chunk)
+	}
+	k.since, k.dones = time.Now(), slices.Grow(k.dones, records)
+	return k
+}
+
+// recycle takes the memory of a batch that is finished, unless a link may still read it.
+func (c *Client) recycle(k *chunk) {
+	if k.lent.Load() == 0 {
+		c.buffers.Put(k.data)
+		clear(k.dones)
+		*k = chunk{dones: k.dones[:0]}
+		c.chunks.Put(k)
+	}
+}
+
 // Returned is link.Lender's.
 func (c *chunk) Returned() { c.lent.Add(-1) }
 
@@ -101,10 +125,20 @@ func (l *lane) signal() {
 
 // add accepts a record.
 func (l *lane) add(r *batch.Record, cost int64, done func(Position, error)) error {
+	lone, err := l.accept(r, cost, done)
+	if lone && !l.sendNow() {
+		l.signal()
+	}
+	return err
+}
+
+// accept puts a record into a batch. Lone says that nothing else is under way, that the batch before
+// had one record too, and that the lane was not woken.
+func (l *lane) accept(r *batch.Record, cost int64, done func(Position, error)) (lone bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.retired {
-		return errRetired
+		return false, errRetired
 	}
 	if f := l.forming; f != nil && f.builder.SizeWith(r) > l.p.o.BatchBytes {
 		if l.p.o.Compression == NoCompression {
@@ -114,21 +148,23 @@ func (l *lane) add(r *batch.Record, cost int64, done func(Position, error)) erro
 		l.signal()
 	}
 	if l.forming == nil {
-		l.forming = &chunk{since: time.Now(), dones: make([]func(Position, error), 0, l.usual)}
+		l.forming = l.p.client.newChunk(l.usual)
 		l.forming.builder.Use(l.p.client.buffers.Get(max(l.room, int(cost)-perRecord)))
-		l.signal()
+		if lone = len(l.queue) == 0 && l.usual == 1; !lone {
+			l.signal()
+		}
 	}
 	if err := l.forming.builder.Add(r); err != nil {
 		if l.forming.count == 0 {
 			l.forming = nil
-			return &Error{Op: l.p.op(), Applied: AppliedNo, Err: err}
+			return false, &Error{Op: l.p.op(), Applied: AppliedNo, Err: err}
 		}
 		l.push(0)
 		l.forming = &chunk{since: time.Now()}
 		l.signal()
 		if err = l.forming.builder.Add(r); err != nil {
 			l.forming = nil
-			return &Error{Op: l.p.op(), Applied: AppliedNo, Err: err}
+			return false, &Error{Op: l.p.op(), Applied: AppliedNo, Err: err}
 		}
 	}
 	f := l.forming
@@ -136,7 +172,7 @@ func (l *lane) add(r *batch.Record, cost int64, done func(Position, error)) erro
 	f.cost += cost
 	f.dones = append(f.dones, done)
 	l.accepted++
-	return nil
+	return lone, nil
 }
 
 // push queues the batch that is forming; the next one probably needs as much room.
@@ -310,9 +346,7 @@ func (l *lane) finish(c *chunk, at Position, err error) {
 			at.Offset++
 		}
 	}
-	if c.lent.Load() == 0 {
-		l.p.client.buffers.Put(c.data)
-	}
+	defer l.p.client.recycle(c)
 	l.p.credit.Release(c.cost)
 	l.mu.Lock()
 	defer l.mu.Unlock()

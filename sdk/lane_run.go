@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 // run is the lane's goroutine. It ends with ctx, or when the lane is retired and
 // empty, and then leaves no record without its answer.
 func (l *lane) run(ctx context.Context) {
+	l.hands.Lock() // for good, once it has ended
 	defer l.stop(ctx)
 	route := l.p.client.newRoute()
 	for l.waiting(ctx) {
@@ -108,20 +110,15 @@ func (l *lane) pump(ctx context.Context, s *session, route *route) *Error {
 	defer idle.Stop()
 	defer linger.Stop()
 	// The delivery timeout cancels the session, as Send may be what waits.
-	overdue := time.AfterFunc(math.MaxInt64, s.cancel)
-	defer overdue.Stop()
-	var answered time.Time
-	take := func(a *varvev1.AppendSessionResponse, ok bool) *Error {
-		answered = time.Now()
-		idle.Reset(l.p.o.IdleTimeout)
-		return l.answer(ctx, s, a, ok, route)
-	}
+	l.timeout = time.AfterFunc(math.MaxInt64, s.cancel)
+	defer l.timeout.Stop()
+	s.lane.Store(l)
 	var e *Error
 	for e == nil {
-		l.watch(overdue)
+		l.watch()
 		select {
 		case a, ok := <-s.answers:
-			e = take(a, ok)
+			e = l.answer(ctx, s, a, ok, route)
 			continue
 		default:
 		}
@@ -133,27 +130,28 @@ func (l *lane) pump(ctx context.Context, s *session, route *route) *Error {
 		if waits > 0 {
 			linger.Reset(waits)
 		}
-		select {
-		case a, ok := <-s.answers:
-			e = take(a, ok)
-		case <-l.wake:
-			if l.empty() && (l.isRetired() || time.Since(answered) >= l.p.o.IdleTimeout) {
-				return nil
-			}
+		if a, ok, woken := l.await(s); !woken {
+			e = l.answer(ctx, s, a, ok, route)
+			continue
 		}
+		left := l.p.o.IdleTimeout - time.Since(l.answered)
+		if l.empty() && (l.isRetired() || left <= 0) {
+			return nil
+		}
+		idle.Reset(cmp.Or(max(left, 0), l.p.o.IdleTimeout))
 	}
 	return e
 }
 
-// watch sets a timer to the delivery timeout of the first record without an answer.
-func (l *lane) watch(overdue *time.Timer) {
+// watch sets the timer to the delivery timeout of the first record without an answer.
+func (l *lane) watch() {
 	if l.p.o.DeliveryTimeout == 0 {
 		return
 	}
 	if since, ok := l.oldest(); ok {
-		overdue.Reset(l.p.o.DeliveryTimeout - time.Since(since))
+		l.timeout.Reset(l.p.o.DeliveryTimeout - time.Since(since))
 	} else {
-		overdue.Stop()
+		l.timeout.Stop()
 	}
 }
 
@@ -193,6 +191,7 @@ func (l *lane) answer(ctx context.Context, s *session, a *varvev1.AppendSessionR
 	if !ok {
 		return l.ended(ctx, s)
 	}
+	l.answered = time.Now()
 	head := l.head()
 	if head == nil {
 		return &Error{Op: l.p.op(), Retryable: true, Err: errors.New("the server answered a batch that was not sent")}
@@ -205,15 +204,22 @@ func (l *lane) answer(ctx context.Context, s *session, a *varvev1.AppendSessionR
 		}
 		return e
 	}
-	r := a.GetResult()
-	hint := l.p.o.Ack == AckNone || r.GetOffsetUnknown()
-	if r == nil || !hint && r.GetNextOffset()-r.GetFirstOffset() != uint64(head.count) {
+	if !l.stored(head, a.GetResult()) {
 		return &Error{Op: l.p.op(), Retryable: true, Err: fmt.Errorf("the server's answer does not fit a batch of %d records: %v", head.count, a)}
 	}
 	route.worked()
-	l.last = nil
-	l.finish(l.pop(), positionOf(r, hint), nil)
+	l.last, s.proven = nil, true
 	return nil
+}
+
+// stored finishes the first batch in flight, if that is what a result is of.
+func (l *lane) stored(head *chunk, r *varvev1.AppendResponse) bool {
+	hint := l.p.o.Ack == AckNone || r.GetOffsetUnknown()
+	if r == nil || !hint && r.GetNextOffset()-r.GetFirstOffset() != uint64(head.count) {
+		return false
+	}
+	l.finish(l.pop(), positionOf(r, hint), nil)
+	return true
 }
 
 func positionOf(r *varvev1.AppendResponse, unknown bool) Position {

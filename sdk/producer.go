@@ -170,8 +170,8 @@ func (p *Producer) Append(ctx context.Context, r Record) (Position, error) {
 // The record's bytes are copied. It waits while [ProducerOptions.MaxBuffered] is
 // reached; when ctx ends meanwhile, nothing is accepted and done is not called.
 //
-// Calls of done come from the producer's goroutines, for each shard in order; they
-// must neither block nor append. With a nil done, a failure is reported by the next
+// Calls of done come from the client's goroutines, for each shard in order; they must neither
+// block, which would hold up its other producers too, nor append. With a nil done, a failure is reported by the next
 // Flush or Close.
 func (p *Producer) AppendAsync(ctx context.Context, r Record, done func(Position, error)) error {
 	if p.bad != nil {

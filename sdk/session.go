@@ -4,17 +4,24 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync/atomic"
 	"time"
 
+	"connectrpc.com/connect"
+
+	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
 // session is one open AppendSession, over a link (trunk.go) or as a Connect call. One
 // goroutine sends; another hands answers over.
 type session struct {
-	// send sends a batch, whose bytes are lent until it is told. After an error the answers
-	// end, too.
-	send    func(*chunk) error
+	conn    *link.Conn // nil for a call
+	channel uint64
+	lane    atomic.Pointer[lane] // that uses it; nil before, and once a link's session has ended
+	proven  bool                 // a batch was stored through it; the lane's
+	stream  *connect.BidiStreamForClientSimple[varvev1.AppendSessionRequest, varvev1.AppendSessionResponse]
+
 	cancel  func() // makes the answers end
 	window  int64  // bytes in flight at which no further batch is sent; 0: any
 	opened  *varvev1.AppendSessionOpened
@@ -83,7 +90,7 @@ func (s *session) call(ctx context.Context, e *endpoint, open *varvev1.AppendSes
 		hangUp()
 		return err
 	}
-	s.send = func(c *chunk) error { return stream.Send(&varvev1.AppendSessionRequest{Batch: c.data}) }
+	s.stream = stream
 	go func() {
 		defer close(s.answers)
 		defer hangUp()
@@ -94,6 +101,17 @@ func (s *session) call(ctx context.Context, e *endpoint, open *varvev1.AppendSes
 			}
 		}
 	}()
+	return nil
+}
+
+// send sends a batch, whose bytes are lent until it is told. After an error the answers end,
+// too. On a link it neither waits nor fails.
+func (s *session) send(c *chunk) error {
+	if s.conn == nil {
+		return s.stream.Send(&varvev1.AppendSessionRequest{Batch: c.data})
+	}
+	c.lent.Add(1)
+	s.conn.Post(s.channel, link.Batch, c, c.data)
 	return nil
 }
 

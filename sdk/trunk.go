@@ -61,12 +61,7 @@ func (t *trunk) open(ctx context.Context, s *session, open *varvev1.AppendSessio
 	conn, channel := t.conn, t.last
 	t.sessions[channel] = s
 	t.unused.Stop()
-	s.window = link.SessionWindow
-	s.send = func(c *chunk) error {
-		c.lent.Add(1)
-		conn.Post(channel, link.Batch, c, c.data)
-		return nil
-	}
+	s.conn, s.channel, s.window = conn, channel, link.SessionWindow
 	conn.Post(channel, link.Open, nil, request)
 	context.AfterFunc(ctx, func() {
 		t.mu.Lock()
@@ -86,6 +81,7 @@ func (t *trunk) end(channel uint64, why error) {
 		t.unused.Reset(idleConnection)
 	}
 	t.conn.Post(channel, link.End, nil)
+	s.lane.Store(nil)
 	s.err = why
 	close(s.answers)
 }
@@ -129,8 +125,8 @@ func (t *trunk) run() {
 	defer conn.Close()
 	defer context.AfterFunc(t.client.ctx, conn.Close)()
 	var err error
-	for err == nil {
-		err = t.receive(conn)
+	for memory := new(reply); err == nil; {
+		err = t.receive(conn, memory)
 	}
 	err = fmt.Errorf("the connection to the server broke: %w", conn.Break(err))
 	t.mu.Lock()
@@ -165,7 +161,7 @@ func (t *trunk) dial() *link.Conn {
 }
 
 // receive hands one frame to its session.
-func (t *trunk) receive(conn *link.Conn) error {
+func (t *trunk) receive(conn *link.Conn, memory *reply) error {
 	h, err := conn.Next()
 	if err != nil {
 		return err
@@ -174,24 +170,41 @@ func (t *trunk) receive(conn *link.Conn) error {
 	if err != nil {
 		return err
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	switch s := t.sessions[h.Channel]; {
-	case s == nil:
-		return nil
-	case h.Kind == link.Answer:
-		answer := new(varvev1.AppendSessionResponse)
-		if err := proto.Unmarshal(payload, answer); err != nil {
-			return err
-		}
-		return s.deliver(answer)
-	case h.Kind == link.End:
+	switch h.Kind {
+	case link.Answer:
+		return t.answer(h.Channel, payload, memory)
+	case link.End:
 		why := new(varvev1.ErrorDetail)
 		if err := proto.Unmarshal(payload, why); err != nil {
 			return err
 		}
+		t.mu.Lock()
+		defer t.mu.Unlock()
 		t.end(h.Channel, ofDetail("", why, nil))
 		return nil
 	}
 	return fmt.Errorf("the server sent a frame of kind %d", h.Kind)
+}
+
+// answer gives a session its answer, unless it has ended.
+func (t *trunk) answer(channel uint64, encoded []byte, memory *reply) error {
+	t.mu.Lock()
+	s := t.sessions[channel]
+	t.mu.Unlock()
+	if s == nil {
+		return nil
+	}
+	if l := s.lane.Load(); l != nil && l.finishNow(s, encoded, memory) {
+		return nil
+	}
+	a := new(varvev1.AppendSessionResponse)
+	if err := proto.Unmarshal(encoded, a); err != nil {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.sessions[channel] != s {
+		return nil
+	}
+	return s.deliver(a)
 }

@@ -14,6 +14,7 @@ type Codec struct {
 	zstdWriter func() (*zstd.Encoder, error)
 	zstdReader func() (*zstd.Decoder, error)
 	once       sync.Once
+	records    sync.Pool // of *Record
 	buffers    sync.Pool // of *[]byte, for Validate
 }
 
@@ -55,7 +56,7 @@ func (c *Codec) Each(b []byte, each func(*Record) bool) error {
 	if err != nil {
 		return err
 	}
-	return scan(raw, &info, true, each)
+	return c.scan(raw, &info, true, each)
 }
 
 // Validate is [Check] that also goes through the records, decompressing them, so
@@ -82,7 +83,7 @@ func (c *Codec) Validate(b []byte, maxValue int) (Info, error) {
 		*buffer = raw
 	}
 	var large error
-	err = scan(raw, &info, false, func(r *Record) bool {
+	err = c.scan(raw, &info, false, func(r *Record) bool {
 		if len(r.Value) > maxValue {
 			large = invalidf(ErrTooLarge, "record %d has a value of %d bytes: at most %d", r.Offset-info.BaseOffset, len(r.Value), maxValue)
 		}
@@ -98,13 +99,17 @@ func (c *Codec) Validate(b []byte, maxValue int) (Info, error) {
 }
 
 // scan calls each with every record until it says false. The record is reused.
-func scan(raw []byte, info *Info, keep bool, each func(*Record) bool) error {
-	var r Record
+func (c *Codec) scan(raw []byte, info *Info, keep bool, each func(*Record) bool) error {
+	r, ok := c.records.Get().(*Record)
+	if !ok {
+		r = new(Record)
+	}
+	defer c.records.Put(r)
 	s := scanner{buf: raw}
 	latest := info.FirstTime
 	for i := range info.Count {
-		if !s.plain(&r, info, i) {
-			s.record(&r, info, i, keep)
+		if !s.plain(r, info, i) {
+			s.record(r, info, i, keep)
 		}
 		if s.bad != "" {
 			return invalidf(nil, "record %d of %d: %s", i, info.Count, s.bad)
@@ -118,7 +123,7 @@ func scan(raw []byte, info *Info, keep bool, each func(*Record) bool) error {
 				return invalidf(nil, "latest time is %d, but its header says %d", latest, info.MaxTime)
 			}
 		}
-		if !each(&r) {
+		if !each(r) {
 			return nil
 		}
 	}

@@ -3,18 +3,20 @@ package batch
 import (
 	"math/bits"
 	"sync"
+	"sync/atomic"
+	"unsafe"
 )
 
-// Pool holds large buffers for the batches and blocks to come, so that steady traffic
+// Pool holds buffers for the batches and blocks to come, so that steady traffic
 // leaves the collector nothing to do. What nobody uses is gone after two collections. The
 // zero value is ready; safe for concurrent use.
 type Pool struct {
-	classes [(mostPooled-leastPooled)*steps + 1]sync.Pool // of *[]byte
+	classes [(mostPooled-leastPooled)*steps + 1]sync.Pool // of *byte, the first of a buffer: a slice would have to be allocated
 }
 
 const (
-	leastPooled, mostPooled = 13, 23 // 8 KiB to 8 MiB: less costs the collector little
-	steps                   = 8      // sizes from one power of two to the next: at most an eighth is unused
+	leastPooled, mostPooled = 8, 23 // 256 B to 8 MiB: less costs the collector little
+	steps                   = 8     // sizes from one power of two to the next: at most an eighth is unused
 )
 
 // class is the one of the largest size that is not above n, which is within the range.
@@ -29,16 +31,17 @@ func (p *Pool) Get(n int) []byte {
 		return make([]byte, n)
 	}
 	c := class(n-1) + 1
-	if b, ok := p.classes[c].Get().(*[]byte); ok {
-		return (*b)[:n]
+	size := (steps + c%steps) << (leastPooled + c/steps) / steps
+	if first, ok := p.classes[c].Get().(*byte); ok {
+		return unsafe.Slice(first, size)[:n]
 	}
-	return make([]byte, n, (steps+c%steps)<<(leastPooled+c/steps)/steps)
+	return make([]byte, n, size)
 }
 
 // Put takes a buffer, wherever it came from, that nobody uses any more up to its capacity.
 func (p *Pool) Put(b []byte) {
 	if n := cap(b); n > 1<<leastPooled && n <= 1<<mostPooled {
-		p.classes[class(n)].Put(new(b))
+		p.classes[class(n)].Put(unsafe.SliceData(b))
 	}
 }
 
@@ -67,4 +70,31 @@ func (l *Loan) Return() {
 func (l *Loan) Forgive() {
 	clear(l.taken)
 	l.taken = l.taken[:0]
+}
+
+// Shared is a buffer with several users, which goes back to its pool when the last one releases
+// it. One who never does leaves it to the collector. A nil Shared stands for memory of no pool.
+// Safe for concurrent use.
+type Shared struct {
+	pool  *Pool
+	bytes []byte
+	users atomic.Int32
+}
+
+// Share makes the caller the first user of a buffer that [Pool.Put] could take after that.
+func (p *Pool) Share(b []byte) *Shared { return (&Shared{pool: p, bytes: b}).Hold() }
+
+// Hold is called by a user to add another, and returns s.
+func (s *Shared) Hold() *Shared {
+	if s != nil {
+		s.users.Add(1)
+	}
+	return s
+}
+
+// Release is called at most once for each user.
+func (s *Shared) Release() {
+	if s != nil && s.users.Add(-1) == 0 {
+		s.pool.Put(s.bytes)
+	}
 }
