@@ -48,6 +48,10 @@ func (l *Log) copyForward(ctx context.Context) error {
 	return nil
 }
 
+// tinyTails is how many live bytes are copied out of a file however young it is. More is
+// probably the beginning of a busy shard's next segment, and gone in a moment.
+const tinyTails = 256 << 10
+
 // candidate is one extent to be copied forward.
 type candidate struct {
 	span
@@ -58,14 +62,17 @@ type candidate struct {
 func (l *Log) candidates() []candidate {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	share := int64(4)
+	share, young := int64(4), l.opts.Budget/4
 	if l.used() >= l.opts.Budget/2 {
-		share = 2
+		share, young = 2, 0
 	}
 	left := l.space.keptForCopy(l.space.slack)
 	chosen := map[*logFile]bool{}
 	for _, f := range l.index.files {
 		if f == l.space.current || f.live == 0 || f.live > f.size/share || f.live > left {
+			continue
+		}
+		if f.live > tinyTails && l.end < f.end()+Position(young) {
 			continue
 		}
 		chosen[f] = true

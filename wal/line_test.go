@@ -87,3 +87,25 @@ func TestFilesAreMadeBeforeASteadyAppenderWaits(t *testing.T) {
 		}
 	})
 }
+
+// The first in line has not been woken yet. A newcomer takes none of its room, but all other.
+func TestNobodyJoinsTheLineWhileThereIsRoomForAll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 3000
+		r := open(t, testOptions(vfs.NewMem(1)))
+		r.must(r.makeFiles())
+		synctest.Wait()
+		for r.log.TryReserve(size) != nil {
+		}
+		go func() { _, _ = r.log.Reserve(t.Context(), size) }()
+		synctest.Wait()
+		for places, want := range []bool{false, true} {
+			r.log.mu.Lock()
+			r.log.space.reserved -= alone(size + frameAllowance)
+			r.log.mu.Unlock()
+			if got := r.log.TryReserve(size) != nil; got != want {
+				t.Errorf("one waits and there is room for %d: the newcomer got some: %v", places+1, got)
+			}
+		}
+	})
+}

@@ -137,13 +137,17 @@ func (l *Log) Bounds(n ShardNumber) (start, end meta.LSN) {
 }
 
 // Drop says that no entry below an LSN is needed any more. After a restart it is
-// said again by whoever replays the log.
-func (l *Log) Drop(n ShardNumber, below meta.LSN) {
+// said again by whoever replays the log. It returns the first local LSN, which is lower while
+// entries below the given one are still queued; 0 for a shard that isn't known.
+func (l *Log) Drop(n ShardNumber, below meta.LSN) (start meta.LSN) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if s := l.index.byNumber[n]; s != nil {
-		l.index.drop(s, below)
+	s := l.index.byNumber[n]
+	if s == nil {
+		return 0
 	}
+	l.index.drop(s, below)
+	return s.start
 }
 
 // Tails lists what shards keep in the log, biggest first.

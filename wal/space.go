@@ -41,6 +41,7 @@ type space struct {
 	attempts  uint64     // how often the preparer tried to make a wanted file
 	full      error      // why the last attempt failed
 	waiting   list.List  // of producers, in order of arrival: a chan struct{} each, closed once it is the first
+	awaited   int64      // the room that they wait for
 	asking    int        // how many wait for room, commands too
 }
 
@@ -172,18 +173,19 @@ func (l *Log) reserve(ctx context.Context, bytes int64, command bool) (func(), e
 	return l.queueForRoom(ctx, alone(bytes+frameAllowance), command)
 }
 
-// reserveNow takes room if there is some and nobody waits for it; nil otherwise.
-// Called with the mutex.
+// reserveNow takes room if there is some that nobody waits for; nil otherwise. Were a producer
+// to join the line whenever there is one, a busy log would never get rid of it (a convoy: Blasgen
+// et al., 1979). Called with the mutex.
 func (l *Log) reserveNow(bytes int64, command bool) (release func(), err error) {
 	l.space.slack = max(l.space.slack, slackFor(bytes+frameAllowance))
-	if !command && l.space.waiting.Len() > 0 {
-		return nil, nil
-	}
 	if err := l.usable(); err != nil {
 		return nil, err
 	}
-	cost := alone(bytes + frameAllowance)
-	if granted, _ := l.grant(cost, command); !granted {
+	cost, others := alone(bytes+frameAllowance), l.space.awaited
+	if command {
+		others = 0
+	}
+	if granted, _ := l.grant(cost+others, command); !granted {
 		return nil, nil
 	}
 	return l.promise(cost), nil
@@ -196,7 +198,8 @@ func (l *Log) queueForRoom(ctx context.Context, cost int64, command bool) (func(
 	defer func() { l.space.asking-- }()
 	if !command {
 		place := l.space.waiting.PushBack(make(chan struct{}))
-		defer l.leave(place)
+		l.space.awaited += cost
+		defer l.leave(place, cost)
 		if !l.moveUp(ctx, place) {
 			return nil, throttled(ctx)
 		}
@@ -301,7 +304,8 @@ func (l *Log) moveUp(ctx context.Context, place *list.Element) bool {
 
 // leave takes a producer out of the line and lets the next one look. Called with
 // the mutex.
-func (l *Log) leave(place *list.Element) {
+func (l *Log) leave(place *list.Element, cost int64) {
+	l.space.awaited -= cost
 	if next := place.Next(); next != nil && place == l.space.waiting.Front() {
 		close(next.Value.(chan struct{}))
 	}
