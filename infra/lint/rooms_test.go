@@ -36,7 +36,7 @@ var rooms = []room{
 	{path: "meta/memkv", may: []string{"meta", "meta/catalog/..."}},
 	{path: "tiering", may: []string{"meta", "meta/entry", "sdk/batch", "tiering/bucket", "tiering/segment"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
 	{path: "tiering/witness", may: []string{"tiering/bucket"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
-	{path: "services/internal/peer", may: []string{"meta", "meta/entry", "sdk/link", "sdk/proto/...", "services/internal/run"}},
+	{path: "services/internal/peer", may: []string{"meta", "meta/entry", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/run", may: []string{"meta"}},
 
 	{path: "services/internal/replica", may: []string{"meta", "meta/entry", "sdk/batch"}},

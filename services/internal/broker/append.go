@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -24,6 +25,31 @@ type Append struct {
 	Patience func(context.Context) (context.Context, context.CancelFunc)
 	// NoWait makes [ErrWouldWait] of any such wait.
 	NoWait bool
+	// Pool, unless nil, may be given the memory of Batch, up to its capacity, once nothing needs it.
+	Pool *batch.Pool
+	// Via, unless nil, spares looking the shard up.
+	Via *Shortcut
+}
+
+// Shortcut remembers where appends to one shard go. The zero value is ready; not safe for
+// concurrent use.
+type Shortcut struct{ to *shard }
+
+// serving returns a shard that is led here, else nil.
+func (b *Broker) serving(id meta.ShardID, via *Shortcut) *shard {
+	if via != nil && via.to != nil && via.to.serving.Load() {
+		return via.to
+	}
+	b.mu.RLock()
+	s := b.find(id)
+	b.mu.RUnlock()
+	if s == nil || !s.serving.Load() {
+		return nil
+	}
+	if via != nil {
+		via.to = s
+	}
+	return s
 }
 
 // ErrWouldWait says that an append was not made, and its batch not touched, because it
@@ -38,7 +64,6 @@ type Result struct {
 	Lineage       meta.Lineage
 	Duplicate     bool // stored before; the figures are the first answer's
 	OffsetUnknown bool // stored before, so long ago that the offsets are forgotten
-	Settled       bool // the broker has no more use for the memory of the batch
 }
 
 // mayApply reports whether what ended in an error may have been applied, or may yet be.
@@ -65,7 +90,7 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 		return meta.Invalidf("batch has %d bytes: at most %d", len(a.Batch), entry.MaxPayload)
 	}
 	size := len(a.Batch)
-	s, room := b.admitNow(id, int64(size))
+	s, room := b.admitNow(id, a.Via, int64(size))
 	if s == nil {
 		var err error
 		if s, room, err = b.admit(ctx, id, a); err != nil {
@@ -73,21 +98,24 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 		}
 	}
 	defer room.release() // by then the log counts the write itself
-	credit := room.credit
+	credit, pool, data := room.credit, a.Pool, a.Batch
 	s.propose(&replica.Propose{
 		Kind: replica.ProposeBatch, Bytes: a.Batch,
 		ExpectedOffset: a.ExpectedOffset, FenceToken: a.FenceToken, Level: a.Level,
-	}, func(r replica.Answer) {
+	}, pool, func(r replica.Answer) {
 		b.credit.giveBack(credit)
 		if r.Err != nil {
 			b.events.refused(r.Err)
 			done(Result{}, &Failure{Err: b.named(r.Err), Unknown: r.Applied != replica.AppliedNo})
 			return
 		}
+		if r.Settled && s.others == nil && pool != nil { // else it may be among the recent entries
+			pool.Put(data)
+		}
 		b.events.appended(size, int64(r.Next-r.First), r.Duplicate)
 		done(Result{
 			First: r.First, Next: r.Next, Time: r.Time, Tail: r.Tail, Lineage: s.row.Lineage,
-			Duplicate: r.Duplicate, OffsetUnknown: r.OffsetUnknown, Settled: r.Settled,
+			Duplicate: r.Duplicate, OffsetUnknown: r.OffsetUnknown,
 		}, nil)
 	})
 	return nil
@@ -101,11 +129,8 @@ type room struct {
 
 // admitNow takes room for a batch, here and with the other copies, if the shard is led here
 // and nothing has to be waited for. Else the shard is nil.
-func (b *Broker) admitNow(id meta.ShardID, bytes int64) (s *shard, _ room) {
-	b.mu.RLock()
-	s = b.find(id)
-	b.mu.RUnlock()
-	if s == nil || !s.serving.Load() || b.closing.Load() {
+func (b *Broker) admitNow(id meta.ShardID, via *Shortcut, bytes int64) (s *shard, _ room) {
+	if s = b.serving(id, via); s == nil || b.closing.Load() {
 		return nil, room{}
 	}
 	own := b.log.TryReserve(bytes + entry.HeaderSize)
@@ -185,7 +210,7 @@ func (s *shard) commandAnd(ctx context.Context, p *replica.Propose, bytes int64,
 	}
 	answered := make(chan replica.Answer, 1)
 	var lineage meta.Lineage
-	s.propose(p, func(a replica.Answer) {
+	s.propose(p, nil, func(a replica.Answer) {
 		release()
 		lineage = s.row.Lineage
 		look()

@@ -32,6 +32,7 @@ type Broker struct {
 	cores    *replica.Prepared             // what the cores of all shards have in common
 	busy     busy
 	writes   sync.Pool    // of *queued
+	scratch  sync.Pool    // of *replica.Scratch
 	buffers  batch.Pool   // that the log is read into
 	bulk     atomic.Int64 // bytes of large entries so far
 
@@ -128,6 +129,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 	}
 	b.routes.most, b.pasts.most = mostRoutes, mostPasts
 	b.kept = kept{snaps: map[meta.SnapshotID]*tiering.Snapshot{}, purges: map[catalog.Purge]bool{}, shards: map[meta.ShardID]bool{}}
+	b.scratch.New = func() any { return new(replica.Scratch) }
 	b.writes.New = newQueued
 	b.drained, b.drain = context.WithCancel(context.Background())
 	b.events = newEvents(opts.Logger, opts.Metrics)
@@ -323,7 +325,6 @@ func (b *Broker) all() []*shard {
 
 // droppable is up to where the log may drop a shard's entries.
 func (b *Broker) droppable(s *shard, c replica.Committed) meta.LSN {
-	b.drops.Add(1)
 	if b.opts.Twins.DropAtMark {
 		return s.durable.View().ArchivedEnd
 	}

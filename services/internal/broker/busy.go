@@ -104,6 +104,10 @@ func (s *shard) rest() {
 		s.awake, s.asleep, s.stream = nil, &a, nil
 	}
 	s.wait.rest()
+	if o := s.others; o != nil {
+		s.shed(0)
+		o.recent = append([]sent(nil), o.recent...)
+	}
 }
 
 // mostLooked is how many shards that only grow older are looked at in a round.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/wal"
@@ -20,6 +21,7 @@ type others struct {
 	held   []letter
 	recent []sent        // the log's newest entries: they leave before they are durable here
 	synced chan struct{} // closed when more of them are; nil while nobody waits
+	memory *batch.Shared // of the entries that the step under way may write
 	bytes  int           // of recent
 	due    moment        // of the next tick
 	gap    time.Duration
@@ -45,7 +47,8 @@ type letter struct {
 // sent is an entry of a write.
 type sent struct {
 	entry.Entry
-	seq uint64
+	seq    uint64
+	memory *batch.Shared // is held while the entry is recent, so also while the log has it in its queue
 }
 
 const (
@@ -77,6 +80,18 @@ func (s *shard) heedMembers(members []meta.Member) {
 	}
 }
 
+// stepWith is step for an input whose entries lie in a pooled buffer, which it releases. s.mu is held.
+func (s *shard) stepWith(in replica.Input, memory *batch.Shared) {
+	if o := s.others; o != nil && memory != nil {
+		o.memory = memory
+		defer func() {
+			o.memory = nil
+			memory.Release()
+		}()
+	}
+	s.step(in)
+}
+
 // post takes a message of the core's. s.mu is held.
 func (s *shard) post(m *replica.Message) {
 	if s.b.network == nil {
@@ -105,8 +120,8 @@ func (s *shard) dispatch(l letter) {
 	if l.spare && s.b.credit.spares(l.to, s.others.brokers) {
 		return // the core will ask again
 	}
-	if list := s.others.run(l.first, l.last); len(list) > 0 {
-		s.b.network.Send(l.to, peer.Message{Body: l.body, Entries: list})
+	if list, memory := s.others.run(l.first, l.last); len(list) > 0 {
+		s.b.network.Send(l.to, peer.Message{Body: l.body, Entries: list, Memory: memory})
 		return
 	}
 	select {
@@ -115,20 +130,19 @@ func (s *shard) dispatch(l letter) {
 	}
 }
 
-// run returns entries from first on, as far as they are recent. They are the caller's.
-func (o *others) run(first, last meta.LSN) []entry.Entry {
+// run returns entries from first on, as far as they are recent. Their memory is held for the caller.
+func (o *others) run(first, last meta.LSN) (list []entry.Entry, memory []*batch.Shared) {
 	if len(o.recent) == 0 || first < o.recent[0].LSN {
-		return nil
+		return nil, nil
 	}
-	var list []entry.Entry
 	bytes := 0
 	for _, e := range o.recent[min(uint64(first-o.recent[0].LSN), uint64(len(o.recent))):] {
 		if bytes += e.Size(); e.LSN > last || len(list) > 0 && bytes > letterBytes {
 			break
 		}
-		list = append(list, e.Entry)
+		list, memory = append(list, e.Entry), append(memory, e.memory.Hold())
 	}
-	return list
+	return list, memory
 }
 
 // keep notes what a write does to the log's end. s.mu is held.
@@ -137,7 +151,7 @@ func (s *shard) keep(w *replica.Write) {
 	for i := range w.Records {
 		switch r := &w.Records[i]; r.Kind {
 		case replica.KindEntry:
-			o.recent, o.bytes = append(o.recent, sent{r.Entry, w.Seq}), o.bytes+r.Entry.Size()
+			o.recent, o.bytes = append(o.recent, sent{r.Entry, w.Seq, o.memory.Hold()}), o.bytes+r.Entry.Size()
 		case replica.KindTruncate, replica.KindBase:
 			o.recent = slices.DeleteFunc(o.recent, func(e sent) bool { return e.LSN > r.LSN || r.Kind == replica.KindBase })
 			o.bytes = 0
@@ -157,20 +171,27 @@ func (s *shard) settled() {
 		o.held = o.held[1:]
 		s.dispatch(l)
 	}
-	n := 0
-	for _, e := range o.recent {
-		if e.seq > s.synced || o.bytes <= recentBytes && e.LSN > s.seen.LSN {
-			break
-		}
-		o.bytes -= e.Size()
-		n++
-	}
-	clear(o.recent[:n]) // the batches in them
-	o.recent = o.recent[n:]
+	s.shed(recentBytes)
 	if o.synced != nil {
 		close(o.synced)
 		o.synced = nil
 	}
+}
+
+// shed lets go of the durable entries that are committed, or more than so many bytes. s.mu is held.
+func (s *shard) shed(most int) {
+	o := s.others
+	n := 0
+	for _, e := range o.recent {
+		if e.seq > s.synced || o.bytes <= most && e.LSN > s.seen.LSN {
+			break
+		}
+		o.bytes -= e.Size()
+		e.memory.Release()
+		n++
+	}
+	clear(o.recent[:n]) // the batches in them
+	o.recent = o.recent[n:]
 }
 
 // onDisk waits until this copy's log holds an entry that is committed: the others may
@@ -207,6 +228,7 @@ func (s *shard) unwritten(from meta.Offset, committed meta.LSN) []entry.Entry {
 	var list []entry.Entry
 	for _, e := range s.others.recent {
 		if e.LSN <= committed && e.Kind == entry.Batch && (len(list) > 0 || e.Offset <= from && after(e.Entry) > from) {
+			e.memory.Hold() // for good: a reader may keep it
 			list = append(list, e.Entry)
 		}
 	}
@@ -240,14 +262,19 @@ func (b *Broker) deliver(ctx context.Context) error {
 	for {
 		select {
 		case j := <-b.reads:
-			list, err := b.log.Read(j.number, j.first, letterBytes)
+			var memory []*batch.Shared
+			list, err := b.log.ReadOn(j.number, j.first, letterBytes, &wal.Cursor{Room: func(n int) []byte {
+				room := b.buffers.Get(n)
+				memory = append(memory, b.buffers.Share(room))
+				return room
+			}})
 			if err != nil || len(list) == 0 {
 				continue // they left the log meanwhile: the core will ask again, or send its base
 			}
 			for len(list) > 0 && list[len(list)-1].LSN > j.last {
 				list = list[:len(list)-1]
 			}
-			b.network.Send(j.to, peer.Message{Body: j.body, Entries: list})
+			b.network.Send(j.to, peer.Message{Body: j.body, Entries: list, Memory: memory})
 		case <-ctx.Done():
 			return nil
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/replica"
 )
@@ -55,11 +56,19 @@ func (b *Broker) Receive(from peer.Identity, in peer.Message) {
 	m.Entries = in.Entries
 	s, known := b.holder(m)
 	if s != nil {
-		s.receive(m)
+		s.receive(m, reusable(m, in.Memory))
 	}
 	if !known && (m.Kind == replica.MsgFence || m.Kind == replica.MsgStaleRoute) {
 		b.learn(m)
 	}
+}
+
+// reusable is the buffer of a message of which the core keeps no byte, else nil.
+func reusable(m *replica.Message, memory []*batch.Shared) *batch.Shared {
+	if m.Kind != replica.MsgAppend || len(memory) != 1 || slices.ContainsFunc(m.Entries, func(e entry.Entry) bool { return e.Kind != entry.Batch }) {
+		return nil
+	}
+	return memory[0]
 }
 
 // holder finds whose message it is: the shard's, or, so that the sender hears what is held
@@ -91,7 +100,7 @@ const roomTimeout = 5 * time.Second
 
 // receive gives the core a message, if the log has room for what may come of it. A log
 // of small files takes only the first entries of a long one: the rest is sent again.
-func (s *shard) receive(m *replica.Message) {
+func (s *shard) receive(m *replica.Message, memory *batch.Shared) {
 	need, most := int64(2048), s.b.log.MaxReserve()/4
 	for i := range m.Entries {
 		size := m.Entries[i].Size()
@@ -113,7 +122,7 @@ func (s *shard) receive(m *replica.Message) {
 			defer cancel()
 			if release, err := reserve(ctx, need); err == nil {
 				defer release()
-				s.take(m)
+				s.take(m, memory)
 			}
 			return nil // else it comes again; until there is room, this copy is behind
 		})
@@ -122,11 +131,11 @@ func (s *shard) receive(m *replica.Message) {
 	if len(m.Entries) > 0 {
 		s.b.tellRoom(false) // before the answer, on which the leader takes more
 	}
-	s.take(m)
+	s.take(m, memory)
 	release()
 }
 
-func (s *shard) take(m *replica.Message) {
+func (s *shard) take(m *replica.Message, memory *batch.Shared) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.gone != nil {
@@ -134,7 +143,7 @@ func (s *shard) take(m *replica.Message) {
 	}
 	o := s.company()
 	o.gap, o.dismissed = shortGap, false
-	s.step(m)
+	s.stepWith(m, memory)
 }
 
 // learn reads the row of a shard that a leader names, and then goes on with its message.
@@ -164,7 +173,7 @@ func (b *Broker) learn(m *replica.Message) {
 			return nil // it will ask again
 		}
 		if s != nil {
-			s.receive(newest)
+			s.receive(newest, nil)
 		}
 		return nil
 	})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal"
@@ -35,6 +36,7 @@ type shard struct {
 	next     uint64           // proposal id
 	wait     proposals
 	seen     replica.Committed                   // what readers may see
+	start    meta.LSN                            // of what the log holds, as of the last drop
 	moved    chan struct{}                       // closed when seen moves or the shard goes; nil while nobody waits
 	readers  int32                               // that wait for it to move
 	gone     error                               // why the shard is no more; nil while it is
@@ -145,7 +147,9 @@ func owes(v *replica.View) bool {
 func (s *shard) step(in replica.Input) {
 	s.awake, s.asleep = s.core(), nil
 	s.used()
-	ready := s.awake.Step(in)
+	scratch := s.b.scratch.Get().(*replica.Scratch)
+	defer s.b.scratch.Put(scratch)
+	ready := s.awake.StepIn(scratch, in)
 	var failed error
 	for i := range ready.Writes {
 		if failed = s.write(&ready.Writes[i]); failed != nil {
@@ -278,8 +282,9 @@ func (s *shard) committed(c replica.Committed) {
 	if w := s.tier.wanted; before < w && w <= c.LSN {
 		poke(s.b.sealUp)
 	}
-	if c.Droppable > 0 && s.number != 0 {
-		s.b.log.Drop(s.number, s.b.droppable(s, c))
+	if below := s.b.droppable(s, c); below > 1 && below != s.start && s.number != 0 {
+		s.start = s.b.log.Drop(s.number, below)
+		s.b.drops.Add(1)
 	}
 }
 
@@ -301,8 +306,9 @@ func (s *shard) changes() <-chan struct{} {
 }
 
 // propose gives the core a proposal; done is called once with its answer, under
-// the shard's lock, and must not block or call back.
-func (s *shard) propose(p *replica.Propose, done func(replica.Answer)) {
+// the shard's lock, and must not block or call back. Bytes that are kept for other copies go to the
+// pool in the end, unless that is nil.
+func (s *shard) propose(p *replica.Propose, pool *batch.Pool, done func(replica.Answer)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.gone != nil {
@@ -314,7 +320,11 @@ func (s *shard) propose(p *replica.Propose, done func(replica.Answer)) {
 	s.wait.add(p.ID, done)
 	p.Producers = int(s.config().ProducersMax)
 	before := s.durable.Last()
-	s.step(p)
+	var memory *batch.Shared
+	if s.others != nil && pool != nil {
+		memory = pool.Share(p.Bytes)
+	}
+	s.stepWith(p, memory)
 	switch p.Kind {
 	case replica.CheckTail:
 		s.asked = true

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/broker"
 )
 
 // channel is one appending session of a [trunk]. It has a goroutine only while it waits:
@@ -30,20 +31,20 @@ type channel struct {
 	ctx    context.Context // ends when it is closed
 	cancel context.CancelFunc
 
-	mu      sync.Mutex // taken under a shard's lock: the broker is not called under it
-	w       *writer    // nil while it is being opened
-	pending []*place   // without an answer that has left, in order
-	free    []*place
-	backlog []waitingBatch // its first one is with the goroutine
-	stopped error
-	closed  bool
-	encoded []byte // the last answer
+	mu             sync.Mutex     // taken under a shard's lock: the broker is not called under it
+	w              *writer        // nil while it is being opened
+	pending        int            // places without an answer that has left
+	oldest, newest *place         // of those, in a ring whose other places are free
+	backlog        []waitingBatch // its first one is with the goroutine
+	stopped        error
+	closed         bool
 }
 
-// place is a slot, and the answer that it got before those ahead of it.
+// place is a slot, which may be filled before those ahead of it.
 type place struct {
-	*slot
-	got *varvev1.AppendSessionResponse
+	slot
+	filled bool
+	next   *place
 }
 
 type waitingBatch struct {
@@ -83,7 +84,7 @@ func (c *channel) open(request *varvev1.AppendSessionOpen) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.w = w
-	c.post(link.Answer, opened)
+	c.post(link.Answer, opened, new(reply))
 }
 
 // take hands a batch to the broker, or to the backlog. Only the link's reader calls it.
@@ -93,7 +94,7 @@ func (c *channel) take(data []byte) error {
 		return err
 	}
 	// Unpacking takes long enough to be worth another core.
-	if info, _ := batch.Parse(data); direct && info.Compression == batch.None && c.w.hand(c.ctx, data, nil, p.slot, false) {
+	if info, _ := batch.Parse(data); direct && info.Compression == batch.None && c.w.hand(c.ctx, data, nil, &p.slot, false) {
 		return nil
 	}
 	if err := c.t.hold(c.ctx, data); err != nil {
@@ -111,30 +112,33 @@ func (c *channel) take(data []byte) error {
 func (c *channel) place() (p *place, direct bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch last := len(c.free) - 1; {
+	switch {
 	case c.stopped != nil:
 		return nil, false, c.stopped
 	case c.w == nil:
 		return nil, false, meta.Invalidf("a batch came before the session was open: wait for the first answer")
-	case len(c.pending) == MaxInFlight:
+	case c.pending == MaxInFlight:
 		return nil, false, meta.Invalidf("more than %d batches are without an answer", MaxInFlight)
-	case last >= 0:
-		p, c.free = c.free[last], c.free[:last]
-	default:
+	case c.newest == nil:
 		p = c.newPlace()
+		c.oldest, c.newest, p.next = p, p, p
+	case c.pending > 0 && c.newest.next == c.oldest: // none is free
+		p = c.newPlace()
+		c.newest.next, p.next = p, c.oldest
 	}
-	c.pending = append(c.pending, p)
-	return p, len(c.backlog) == 0, nil
+	c.newest = c.newest.next
+	c.pending++
+	return c.newest, len(c.backlog) == 0, nil
 }
 
 func (c *channel) newPlace() *place {
 	p := new(place)
-	p.slot = c.w.newSlot(func(answer *varvev1.AppendSessionResponse) {
+	p.fill = func(r broker.Result, err error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		p.got = answer
+		p.result, p.err, p.filled = r, err, true
 		c.answer()
-	})
+	}
 	return p
 }
 
@@ -146,7 +150,7 @@ func (c *channel) catchUp() {
 		next := c.backlog[0]
 		c.mu.Unlock()
 		if c.ctx.Err() == nil {
-			c.w.hand(c.ctx, next.data, nil, next.slot, true)
+			c.w.hand(c.ctx, next.data, nil, &next.slot, true)
 		}
 		c.t.release(next.data)
 		c.mu.Lock()
@@ -157,33 +161,34 @@ func (c *channel) catchUp() {
 
 // answer posts the answers whose turn it is, and behind the last one the end. c.mu is held.
 func (c *channel) answer() {
-	for len(c.pending) > 0 && c.pending[0].got != nil {
-		p := c.pending[0]
-		c.post(link.Answer, p.got)
-		p.got = nil
-		c.pending, c.free = slices.Delete(c.pending, 0, 1), append(c.free, p)
+	memory := c.t.replies.Get().(*reply)
+	defer c.t.replies.Put(memory)
+	for p := c.oldest; c.pending > 0 && p.filled; p = c.oldest {
+		c.post(link.Answer, c.w.answer(&p.slot, memory), memory)
+		p.filled, c.oldest = false, p.next
+		c.pending--
 	}
-	if c.stopped != nil && len(c.pending) == 0 {
+	if c.stopped != nil && c.pending == 0 {
 		d, _ := detail(c.stopped)
-		c.post(link.End, d)
+		c.post(link.End, d, memory)
 		c.finish(c.stopped)
 	}
 }
 
 // post sends a message. c.mu is held.
-func (c *channel) post(kind link.Kind, m proto.Message) {
+func (c *channel) post(kind link.Kind, m proto.Message, memory *reply) {
 	if c.closed {
 		return
 	}
-	b, err := proto.MarshalOptions{}.MarshalAppend(c.encoded[:0], m)
+	b, err := proto.MarshalOptions{}.MarshalAppend(memory.encoded[:0], m)
 	if err != nil {
 		_ = c.t.conn.Break(err) // or the next answer would be taken for this one
 		return
 	}
 	if len(b) < link.LendFrom {
-		c.encoded = b
+		memory.encoded = b
 	} else {
-		c.encoded = nil
+		memory.encoded = nil
 	}
 	c.t.conn.Post(c.number, kind, nil, b)
 }

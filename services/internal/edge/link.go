@@ -38,6 +38,7 @@ type trunk struct {
 	conn    *link.Conn
 	header  http.Header // of the request: who the client is
 	backlog *semaphore.Weighted
+	replies sync.Pool // of *reply
 	workers sync.WaitGroup
 	late    *time.Timer // cuts a frame that does not arrive
 
@@ -54,6 +55,7 @@ func (s *streams) link(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	t := &trunk{s: s, conn: conn, header: r.Header, backlog: semaphore.NewWeighted(backlogBytes), channels: map[uint64]*channel{}}
+	t.replies.New = func() any { return new(reply) }
 	t.late = time.AfterFunc(s.opts.Upload, conn.Close)
 	t.late.Stop()
 	t.workers.Go(t.drain)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/broker"
 )
 
 type appendStream = connect.BidiStream[varvev1.AppendSessionRequest, varvev1.AppendSessionResponse]
@@ -17,7 +18,7 @@ type appendStream = connect.BidiStream[varvev1.AppendSessionRequest, varvev1.App
 // turn is a slot, and where its answer is waited for.
 type turn struct {
 	*slot
-	ready chan *varvev1.AppendSessionResponse // has room for the one answer
+	ready chan struct{} // has room for one
 }
 
 // AppendSession takes batches in order and answers each in order. One goroutine
@@ -51,8 +52,12 @@ func (s *streams) AppendSession(ctx context.Context, stream *appendStream) error
 	defer cancel(nil)
 	w := &session{writer, make(chan turn, MaxInFlight), make(chan turn, MaxInFlight)}
 	for range MaxInFlight {
-		ready := make(chan *varvev1.AppendSessionResponse, 1)
-		w.free <- turn{w.newSlot(func(a *varvev1.AppendSessionResponse) { ready <- a }), ready}
+		t := turn{new(slot), make(chan struct{}, 1)}
+		t.fill = func(r broker.Result, err error) {
+			t.result, t.err = r, err
+			t.ready <- struct{}{}
+		}
+		w.free <- t
 	}
 	var sender sync.WaitGroup
 	sender.Go(func() {
@@ -114,25 +119,24 @@ func (w *session) receive(ctx context.Context, stream *appendStream) error {
 // gone has an unknown outcome, as the contract says. Answers that are ready together, as
 // one sync makes them, leave together.
 func (w *session) send(ctx context.Context, stream *appendStream) error {
-	out := callOf(ctx).replies
+	out, memory := callOf(ctx).replies, new(reply)
 	out.held = true
 	for {
 		sl, ok := next(w.slots, out)
 		if !ok {
 			return nil
 		}
-		var answer *varvev1.AppendSessionResponse
 		select {
-		case answer = <-sl.ready:
+		case <-sl.ready:
 		default:
 			out.release()
 			select {
-			case answer = <-sl.ready:
+			case <-sl.ready:
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			}
 		}
-		if err := stream.Send(answer); err != nil {
+		if err := stream.Send(w.answer(sl.slot, memory)); err != nil {
 			return err
 		}
 		w.free <- sl

@@ -162,7 +162,7 @@ func (s *streams) appendTo(ctx context.Context, t target, r *varvev1.AppendReque
 	case r.Batch != nil && len(r.GetRecords()) > 0:
 		return nil, meta.Invalidf("both batch and records are set: send one of them")
 	case r.Batch != nil:
-		a.Batch, err = s.checked(r.GetBatch(), t)
+		a.Batch, err = s.checked(r.GetBatch(), &t)
 	default:
 		a.Batch, err = s.encode(r.GetRecords(), t)
 	}
@@ -225,7 +225,7 @@ func fillResponse(out *varvev1.AppendResponse, id meta.ShardID, r broker.Result)
 }
 
 // checked verifies an encoded batch as far as every later reader relies on it.
-func (s *Server) checked(b []byte, t target) ([]byte, error) {
+func (s *Server) checked(b []byte, t *target) ([]byte, error) {
 	if _, err := s.codec.Validate(b, int(t.Effective.MaxRecordBytes)); err != nil {
 		return nil, err
 	}
@@ -252,7 +252,7 @@ func (s *Server) encode(records []*varvev1.Record, t target) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.checked(b, t)
+	return s.checked(b, &t)
 }
 
 // choose finds the shard of an append: the one that was named, or the one that the

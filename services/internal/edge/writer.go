@@ -16,9 +16,10 @@ import (
 // writer is what an appending session is to the broker, however its batches come.
 type writer struct {
 	s   *streams
-	t   target
+	via broker.Shortcut
 	id  meta.ShardID
 	ask broker.Append // what holds for every batch
+	t   target
 }
 
 // openWriter opens a session, and returns its first answer.
@@ -39,7 +40,7 @@ func (s *streams) openWriter(ctx context.Context, header http.Header, open *varv
 	if err != nil {
 		return nil, nil, t.explain(err)
 	}
-	w := &writer{s: s, t: t, id: id, ask: broker.Append{Level: level, FenceToken: open.FenceToken, Patience: s.throttle}}
+	w := &writer{s: s, t: t, id: id, ask: broker.Append{Level: level, FenceToken: open.FenceToken, Patience: s.throttle, Pool: &s.batches}}
 	return w, &varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Opened{Opened: &varvev1.AppendSessionOpened{
 		Incarnation: uint64(t.Incarnation), Lineage: uint64(lineage), Shards: t.Shards, MaxInFlight: MaxInFlight,
 	}}}, nil
@@ -48,55 +49,54 @@ func (s *streams) openWriter(ctx context.Context, header http.Header, open *varv
 // slot is one batch of a session that waits for its answer. Once that has left, it serves
 // another.
 type slot struct {
-	give  func(*varvev1.AppendSessionResponse) // is called once for each; must not block
-	done  func(broker.Result, error)           // has it called
-	batch []byte
+	fill   func(broker.Result, error) // is called once for each; does not block
+	result broker.Result
+	err    error
 }
 
-func (w *writer) newSlot(give func(*varvev1.AppendSessionResponse)) *slot {
-	result, at := &varvev1.AppendResponse{}, &timestamppb.Timestamp{}
-	answer := &varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Result{Result: result}}
-	sl := &slot{give: give}
-	sl.done = func(r broker.Result, err error) {
-		if err != nil {
-			sl.fail(w.t.explain(err))
-			return
-		}
-		if r.Settled {
-			w.s.batches.Put(sl.batch)
-		}
-		sl.batch, result.AppendTime = nil, at
-		fillResponse(result, w.id, r)
-		give(answer)
+// reply is the memory of one answer after the other.
+type reply struct {
+	message varvev1.AppendSessionResponse
+	answer  varvev1.AppendSessionResponse_Result
+	result  varvev1.AppendResponse
+	at      timestamppb.Timestamp
+	encoded []byte
+}
+
+// answer is what the client is told of a slot that was filled.
+func (w *writer) answer(sl *slot, in *reply) *varvev1.AppendSessionResponse {
+	in.message.Answer = &in.answer
+	switch {
+	case sl.err != nil:
+		d, _ := detail(w.t.explain(sl.err))
+		in.message.Answer = &varvev1.AppendSessionResponse_Error{Error: d}
+	case w.ask.Level == replica.None:
+		in.answer.Result = hint(w.id)
+	default:
+		in.answer.Result, in.result.AppendTime = &in.result, &in.at
+		fillResponse(&in.result, w.id, sl.result)
 	}
-	return sl
-}
-
-func (sl *slot) fail(err error) {
-	sl.batch = nil
-	d, _ := detail(err)
-	sl.give(&varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Error{Error: d}})
+	return &in.message
 }
 
 // hand gives one batch to the broker; the slot is filled now or later. Where it would have
 // to wait and may not, it does nothing and reports false.
 func (w *writer) hand(ctx context.Context, data []byte, expected *meta.Offset, sl *slot, wait bool) bool {
 	a := w.ask
-	a.ExpectedOffset, a.NoWait = expected, !wait
+	a.ExpectedOffset, a.NoWait, a.Via = expected, !wait, &w.via
 	var err error
-	switch a.Batch, err = w.s.checked(data, w.t); {
+	switch a.Batch, err = w.s.checked(data, &w.t); {
 	case err != nil:
 	case a.Level == replica.None:
 		err = w.hint(ctx, a, sl)
 	default:
-		sl.batch = a.Batch
-		err = w.s.broker.Append(ctx, w.id, a, sl.done)
+		err = w.s.broker.Append(ctx, w.id, a, sl.fill)
 	}
 	if errors.Is(err, broker.ErrWouldWait) {
 		return false
 	}
 	if err != nil {
-		sl.fail(w.t.explain(err))
+		sl.fill(broker.Result{}, err)
 	}
 	return true
 }
@@ -110,7 +110,7 @@ func (w *writer) hint(ctx context.Context, a broker.Append, sl *slot) error {
 	default:
 	}
 	if err == nil {
-		sl.give(&varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Result{Result: hint(w.id)}})
+		sl.fill(broker.Result{}, nil)
 	}
 	return err
 }

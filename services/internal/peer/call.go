@@ -55,13 +55,13 @@ func (c called) send(list []Message) error {
 
 func (called) post(Message) bool { return false }
 
-func (c called) receive(each func(body, entries []byte) error) error {
+func (c called) receive(each func(m Message, entries []byte) error) error {
 	got, err := c.read()
 	if err != nil {
 		return err
 	}
 	for _, m := range got.GetMessages() {
-		if err := each(m.GetBody(), m.GetEntries()); err != nil {
+		if err := each(Message{Body: m.GetBody()}, m.GetEntries()); err != nil {
 			return err
 		}
 	}

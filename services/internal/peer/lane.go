@@ -51,6 +51,7 @@ func (l *lane) add(m Message) {
 		return
 	}
 	if l.end != nil && len(l.queue) == 0 && !l.taken && l.post(m) {
+		m.release()
 		return
 	}
 	l.queue, l.bytes = append(l.queue, m), l.bytes+size

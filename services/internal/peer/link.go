@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
@@ -30,6 +31,7 @@ const silence = 3 * time.Second
 // they are read to.
 type linked struct {
 	conn         *link.Conn
+	buffers      *batch.Pool
 	sent, posted encoder
 }
 
@@ -94,12 +96,12 @@ func (l *linked) post(m Message) bool {
 	return true
 }
 
-func (l *linked) receive(each func(body, entries []byte) error) error {
+func (l *linked) receive(each func(m Message, entries []byte) error) error {
 	h, err := l.conn.Next()
 	if err != nil {
 		return err
 	}
-	b := make([]byte, h.Length)
+	b := l.buffers.Get(h.Length)
 	if _, err := io.ReadFull(l.conn, b); err != nil {
 		return err
 	}
@@ -107,7 +109,11 @@ func (l *linked) receive(each func(body, entries []byte) error) error {
 		return meta.Invalidf("a frame of kind %d and %d bytes is no message", h.Kind, len(b))
 	}
 	end := 4 + int(binary.LittleEndian.Uint32(b))
-	return each(b[4:end:end], b[end:])
+	m := Message{Body: b[4:end:end]}
+	if end < len(b) {
+		m.Memory = []*batch.Shared{l.buffers.Share(b)}
+	}
+	return each(m, b[end:])
 }
 
 func (l *linked) stop() { l.conn.Close() }
@@ -120,7 +126,7 @@ func (n *Node) link(ctx context.Context, address string) (stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &linked{conn: conn}, nil
+	return &linked{conn: conn, buffers: &n.buffers}, nil
 }
 
 // linked serves a lane that another broker opened as a link.
@@ -130,7 +136,7 @@ func (n *Node) linked(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer conn.Close()
-	if met, err := n.answer(conn.Context(), &linked{conn: conn}); !met {
+	if met, err := n.answer(conn.Context(), &linked{conn: conn, buffers: &n.buffers}); !met {
 		conn.Add(0, link.End, nil, []byte(err.Error()))
 		_ = conn.Flush() // it hangs up either way
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
@@ -34,9 +35,10 @@ type Options struct {
 //	unknown --Know--> trying --hello both ways--> exchanging --broken--> trying, after a while
 type Node struct {
 	varvev1connect.UnimplementedPeerServiceHandler
-	o     Options
-	links *http.Transport
-	calls *http.Client
+	o       Options
+	links   *http.Transport
+	calls   *http.Client
+	buffers batch.Pool // that messages are read into
 
 	ctx    context.Context // ends with the group, or with Close
 	cancel context.CancelFunc

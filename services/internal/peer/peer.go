@@ -3,6 +3,7 @@ package peer
 import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
 )
 
 // Identity is what a broker says of itself when a connection opens.
@@ -20,6 +21,16 @@ type Message struct {
 	// Entries go as the log has them. Their payloads are shared with whoever gave or
 	// gets them, and never changed.
 	Entries []entry.Entry
+	// Memory is pooled buffers that the message is a user of. They are released once it is
+	// written, or by whoever receives it.
+	Memory []*batch.Shared
+}
+
+// release says that nothing of the message is needed any more.
+func (m *Message) release() {
+	for _, s := range m.Memory {
+		s.Release()
+	}
 }
 
 // size is about what a message takes, in bytes.

@@ -15,10 +15,10 @@ type stream interface {
 	greet(*varvev1.PeerHello) error
 	greeting() (*varvev1.PeerHello, error)
 	send([]Message) error
-	// post sends a message if that takes no wait, and reports whether it did.
+	// post sends a message if that takes no wait and keeps none of its bytes, and reports whether it did.
 	post(Message) bool
-	// receive waits for messages and hands them over, with their memory.
-	receive(each func(body, entries []byte) error) error
+	// receive waits for messages and hands them over, with their memory, the entries not decoded yet.
+	receive(each func(m Message, entries []byte) error) error
 	// stop makes greeting and receive return.
 	stop()
 }
@@ -50,12 +50,14 @@ func (n *Node) exchange(ctx context.Context, l *lane, from Identity, s stream) e
 			if s.send(list) != nil {
 				return // the reader learns why
 			}
+			for i := range list {
+				list[i].release()
+			}
 		}
 	})
-	deliver := func(body, encoded []byte) error {
-		entries, err := decode(encoded)
-		if err == nil {
-			n.o.Handler.Receive(from, Message{Body: body, Entries: entries})
+	deliver := func(m Message, encoded []byte) (err error) {
+		if m.Entries, err = decode(encoded); err == nil {
+			n.o.Handler.Receive(from, m)
 		}
 		return err
 	}

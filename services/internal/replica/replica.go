@@ -36,7 +36,7 @@ type Replica struct {
 
 	seen Committed // what readers were told
 	view [3]uint64 // what Changed compares
-	out  *ready    // nil at rest
+	out  *Scratch  // nil at rest
 }
 
 type unsynced struct {
@@ -51,8 +51,8 @@ type following struct {
 	whole  meta.LSN // the leader's end when it measured this copy; 0: it did not yet
 }
 
-// ready holds the buffers of a [Ready] between steps.
-type ready struct {
+// Scratch holds the buffers of a [Ready] between steps. The zero value is ready.
+type Scratch struct {
 	Ready
 	records   []Record
 	committed Committed
@@ -106,6 +106,14 @@ func (r *Replica) Step(in Input) Ready {
 	return r.finish()
 }
 
+// StepIn is [Replica.Step] with buffers of the driver's, which the result is valid in until
+// they are used again. Thousands of replicas that share a few find them in the processor's cache.
+func (r *Replica) StepIn(s *Scratch, in Input) Ready {
+	r.out = s
+	defer func() { r.out = nil }()
+	return r.Step(in)
+}
+
 // Rest gives back the buffers that are empty now and whatever a standing leader
 // has no use for. The driver calls it when a shard falls idle; it changes nothing
 // else, and the next Step makes new ones.
@@ -128,7 +136,7 @@ func (r *Replica) Rest() {
 
 func (r *Replica) begin() {
 	if r.out == nil {
-		r.out = new(ready)
+		r.out = new(Scratch)
 	}
 	if r.queues == nil {
 		r.queues = &queues{covered: r.d.state.confirmedOff}
