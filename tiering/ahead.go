@@ -3,9 +3,9 @@ package tiering
 import (
 	"context"
 	"sync/atomic"
-	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -209,14 +209,14 @@ func (s *Store) run(ctx context.Context, key string, blocks []segment.Block, giv
 	for i := range blocks {
 		lengths[i] = int64(blocks[i].Len)
 	}
-	began := time.Now()
+	rest := s.pace.request(len(blocks), bucket.Sum(lengths))
 	_ = s.permitted(ctx, func(ctx context.Context) error { // who reads there will hear why
 		return s.bucket.Parts(ctx, key, blocks[0].At, lengths, s.cache.buffers.Get, func(i int, b []byte) {
 			s.count.getBytes.Add(uint64(len(b)))
 			if blocks[i].Verify(b) == nil {
 				give(i, b)
 			}
-			s.pace.rest(began, len(b))
+			rest(len(b))
 		})
 	})
 }

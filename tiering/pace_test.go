@@ -90,3 +90,21 @@ func TestScansGoOnBetweenCommits(t *testing.T) {
 		}
 	})
 }
+
+func TestLongRequestsBeginOneAfterTheOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const long = 3 * requestBlocks
+		p, start := newPace(), time.Now()
+		committing(p, time.Millisecond, func() {
+			p.request(long, long*pacedBlock)
+			first := time.Now()
+			if p.request(requestBlocks, requestBlocks*pacedBlock); time.Since(first) > 0 {
+				t.Error("a short request, for whose first block somebody may wait, was held back")
+			}
+			p.request(long, long*pacedBlock)
+			if took, want := time.Since(start), time.Second*long/3*pacedBlock/firstRate; took < want {
+				t.Errorf("the second request began after %v, want %v", took, want)
+			}
+		})
+	})
+}

@@ -263,8 +263,11 @@ func (h hot) top(b *testing.B) (most float64) {
 // of another make that gets the same objects as fast; the same against nothing else to do;
 // and the scan's speed, against its own without appends. All four are measured in turn.
 func BenchmarkColdIsolation(b *testing.B) {
-	const rounds, samples, turn, unlimited = 7, 50_000, time.Second, 1 << 40
-	p := startPast(b, 512<<20, "--cache-disk", "0")
+	const rounds, samples, turn, unlimited = 11, 50_000, time.Second, 1 << 40
+	// A scan lasts about as long as the samples take. What is appended stays in the log: its upload
+	// would decide whichever turn it fell into.
+	p := startPast(b, 2<<30, "--cache-disk", "0", "--wal-budget", "8GiB", "--segment-age", "1h")
+	syscall.Sync()
 	h := newHot(b, p.client(b))
 	rate := h.top(b) / 4
 	late := func() time.Duration { return percentile(h.paced(b, samples, rate), 99) }

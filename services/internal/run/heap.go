@@ -14,7 +14,7 @@ import (
 // allocated, that rule would double buffers and caches, which a collection does not look into.
 const (
 	leastHeadroom = 2 << 20
-	collectEvery  = 250 * time.Millisecond
+	collectEvery  = 500 * time.Millisecond
 	mostHeadroom  = 256 << 20
 )
 
