@@ -24,6 +24,7 @@ type entrant struct {
 
 var (
 	varve           = entrant{system: "varve", fsync: true}
+	bareDisk        = entrant{system: "bare-disk"} // no system: see diskRate
 	natsAlways      = entrant{system: "nats", fsync: true, publishing: nats.Async}
 	natsDefault     = entrant{system: "nats", publishing: nats.Async}
 	redisAlways     = entrant{system: "redis", fsync: true}
@@ -42,7 +43,7 @@ func rivals(nodes int) []entrant {
 
 func (e entrant) String() string {
 	name := e.system + "-default"
-	if e == varve {
+	if e == varve || e == bareDisk {
 		return e.system
 	} else if e.fsync {
 		name = e.system + "-always"

@@ -27,6 +27,9 @@ func (r *race) measure(ctx context.Context, e entry, round int) (_ figures, err 
 	debug.FreeOSMemory()
 	syscall.Sync()
 	w := e.trial.workload(r.options, e.nodes, rate)
+	if e.entrant == bareDisk {
+		return r.diskRate(ctx, w)
+	}
 	system, err := r.start(ctx, e.entrant, w)
 	if err != nil {
 		return nil, err

@@ -28,7 +28,7 @@ type race struct {
 	results  results
 
 	home     string   // its own directory, under the flag's
-	settings []string // a line for each entrant that has started
+	settings []string // a line for each way in which an entrant was started
 }
 
 func (r *race) prepare(ctx context.Context) (err error) {
@@ -67,9 +67,9 @@ func (r *race) noteSettings(e entry, d driver.Description) {
 	for _, key := range slices.Sorted(maps.Keys(d.Settings)) {
 		settings = append(settings, key+": "+d.Settings[key])
 	}
-	name := fmt.Sprintf("%d-node/%s: ", e.nodes, e.entrant)
-	if !slices.ContainsFunc(r.settings, func(line string) bool { return strings.HasPrefix(line, name) }) {
-		r.settings = append(r.settings, fmt.Sprintf("%s%s %s; %s", name, d.Name, d.Version, strings.Join(settings, "; ")))
+	line := fmt.Sprintf("%d-node/%s: %s %s; %s", e.nodes, e.entrant, d.Name, d.Version, strings.Join(settings, "; "))
+	if !slices.ContainsFunc(r.settings, func(known string) bool { return strings.HasPrefix(known, line+" (") }) {
+		r.settings = append(r.settings, fmt.Sprintf("%s (first in %s)", line, e.trial))
 	}
 }
 

@@ -35,6 +35,10 @@ func natsRows() []row {
 		{fanOut100, readRate, 1, natsDefault, 1.3},
 		{idle, memory, 1, natsDefault, 2},
 		{append1KiB, memory, 1, natsDefault, 1},
+		{append1KiB, memory, 3, natsDefault, 1},
+		{manyStreams, memory, 1, natsAlways, 1},
+		{append1KiB, appendRate, 1, bareDisk, 0},
+		{append1KiB, appendRate, 3, bareDisk, 0},
 	}
 	throughput := slices.Clone(rows[:4])
 	for _, p := range []nats.Publishing{nats.Atomic, nats.Fast} {

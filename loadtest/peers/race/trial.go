@@ -74,7 +74,7 @@ func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 		w.Warmup += time.Duration(o.scale * float64(8*time.Second)) // the first record of each stream is slow
 		// As with the peers, all of it may stay on the disk. With less, this measures how fast ten thousand
 		// small objects are made.
-		w.Cluster.Flags = map[string]string{"wal-budget": "4GiB"}
+		w.Cluster.Flags = map[string]string{"wal-budget": "8GiB"}
 		load.Streams, load.Producers, load.InFlight = max(1, int(o.scale*10_000)), 1, 1
 	}
 	w.Loads = []workload.Load{load}
