@@ -111,6 +111,11 @@ func (s *shard) receive(m *replica.Message, memory *batch.Shared) {
 		s.b.events.copied.Add(float64(size))
 		need += int64(size) + 64
 	}
+	if len(m.Entries) == 1 && need > most {
+		// No more than the leader asked of its log, or ours might never grant it. What little
+		// is written beside the entry fits what the log adds to each reservation.
+		need = int64(m.Entries[0].Size())
+	}
 	release := s.b.log.TryReserve(need)
 	if release == nil {
 		reserve := s.b.log.Reserve

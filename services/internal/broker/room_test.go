@@ -31,6 +31,19 @@ func TestAFollowerWithSmallFilesCatchesUp(t *testing.T) {
 	})
 }
 
+func TestFollowersTakeABatchNearTheLimitOfTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trio(t, servicetest.Options{Budget: 8 << 20, FileSize: 256 << 10})
+		id := c.Nodes[0].Create("logs/app")
+		c.Append(id, "first")
+		value := strings.Repeat("x", int(c.Leader(id).Broker.Log().MaxReserve())-1024)
+		if err := soon(c, id, value); err != nil {
+			t.Fatal(err)
+		}
+		c.Append(id, "last")
+	})
+}
+
 func TestSmallTailsAreArchivedSideBySide(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := servicetest.Start(t, servicetest.Options{Budget: 8 << 20, FileSize: 256 << 10})
