@@ -44,3 +44,21 @@ func TestLoanGivesBackOnceAndNothingForgiven(t *testing.T) {
 		t.Error("no buffer was used again")
 	}
 }
+
+func TestSharedGoesBackWithItsLastUser(t *testing.T) {
+	(*Shared)(nil).Hold().Release()
+	p, again := new(Pool), 0
+	for range 100 { // a pool may drop anything
+		b := p.Get(300)
+		s := p.Share(b)
+		if s.Hold().Release(); &p.Get(300)[0] == &b[0] {
+			t.Fatal("a buffer went back while it had a user")
+		}
+		if s.Release(); &p.Get(300)[0] == &b[0] {
+			again++
+		}
+	}
+	if again == 0 {
+		t.Error("no buffer was used again")
+	}
+}
