@@ -1,0 +1,160 @@
+package broker_test
+
+import (
+	"bytes"
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+	"weak"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/wal/vfs"
+)
+
+// pooled appends batches of one size that lie in a pool's memory, and spoils what comes back.
+type pooled struct {
+	c    *servicetest.Cluster
+	id   meta.ShardID
+	pool batch.Pool
+	sent [][]byte // copies
+	back int      // buffers that came back
+}
+
+func newPooled(c *servicetest.Cluster) *pooled {
+	p := &pooled{c: c, id: c.Nodes[0].Create("logs/app")}
+	c.Read(p.id, 0)
+	time.Sleep(time.Second) // all of them follow
+	return p
+}
+
+// add appends some batches, and does not wait for their answers.
+func (p *pooled) add() {
+	n := p.c.Leader(p.id)
+	for range 20 {
+		b := servicetest.Batch(batch.NoProducer(), fmt.Sprintf("%1000d", len(p.sent)))
+		p.sent = append(p.sent, b)
+		a := broker.Append{Batch: append(p.pool.Get(len(b))[:0], b...), Pool: &p.pool}
+		if err := n.Broker.Append(n.Context(), p.id, a, func(broker.Result, error) {}); err != nil {
+			p.c.T.Fatal(err)
+		}
+		synctest.Wait()
+	}
+	p.spoil()
+}
+
+// spoil has all brokers let go of what they can, and overwrites the values in it.
+func (p *pooled) spoil() {
+	for _, n := range p.c.Nodes {
+		n.Broker.Rest()
+	}
+	for range p.sent {
+		if b := p.pool.Get(len(p.sent[0])); slices.Max(b) > 0 {
+			clear(b[batch.HeaderSize:])
+			p.back++
+		}
+	}
+}
+
+// check compares each broker's log with what was sent.
+func (p *pooled) check() {
+	p.c.T.Helper()
+	time.Sleep(time.Second)
+	for _, n := range p.c.Nodes {
+		list, err := n.Broker.Log().Read(n.Broker.Number(p.id), 1, 1<<20)
+		list = slices.DeleteFunc(list, func(e entry.Entry) bool { return e.Kind != entry.Batch })
+		if !slices.EqualFunc(list, p.sent, func(e entry.Entry, b []byte) bool {
+			return bytes.Equal(e.Payload[batch.HeaderSize:], b[batch.HeaderSize:])
+		}) {
+			p.c.T.Fatalf("the %d batches of broker %s are not the %d that were sent: %v", len(list), n.ID, len(p.sent), err)
+		}
+	}
+}
+
+func TestPooledBatchesLastUntilASlowFollowerHasThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trio(t, servicetest.Options{})
+		p := newPooled(c)
+		for _, replaced := range []bool{false, true} {
+			leader, slow, other := roles(t, c, p.id)
+			release := c.Peers.Hold(leader.ID, slow.ID)
+			if p.add(); replaced {
+				c.Lead(other, p.id)
+				p.add()
+			}
+			release()
+			p.check()
+			if p.spoil(); p.back == 0 {
+				t.Fatal("no buffer came back")
+			}
+		}
+	})
+}
+
+// The others commit what is still in the queue of one log: the leader's, or a follower's.
+func TestPooledBatchesLastUntilASlowDiskHasThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var disks []*vfs.Fault
+		p := newPooled(trio(t, servicetest.Options{}, func(i int, o *servicetest.Options) {
+			disks = append(disks, vfs.NewFault(o.FS))
+			o.FS = disks[i]
+		}))
+		for _, disk := range disks {
+			release := disk.HoldSync(nil)
+			p.add()
+			release()
+			p.check()
+		}
+	})
+}
+
+func TestPooledBatchesLastWhileOneCopyBecomesThree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trio(t, servicetest.Options{Copies: 1}, func(_ int, o *servicetest.Options) { o.Mover = nil })
+		p := newPooled(c)
+		leader, one, two := roles(t, c, p.id)
+		members := []meta.BrokerID{leader.ID}
+		for _, joins := range []*servicetest.Node{one, two} {
+			p.add()
+			members = append(members, joins.ID)
+			release, joined := c.Peers.Hold(leader.ID, joins.ID), make(chan error, 1)
+			go func() {
+				_, err := leader.Broker.Hold(t.Context(), p.id, members)
+				joined <- err
+			}()
+			p.add()
+			release()
+			if err := <-joined; err != nil {
+				t.Fatal(err)
+			}
+		}
+		p.add()
+		p.check()
+	})
+}
+
+func TestAnIdleReplicatedShardKeepsNoBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trio(t, servicetest.Options{})
+		id := c.Nodes[0].Create("logs/app")
+		c.Append(id, "first")
+		b := servicetest.Batch(batch.NoProducer(), strings.Repeat("x", 1000))
+		kept := weak.Make(&b[0]) // by any copy: they share the memory of messages
+		if _, err := c.Leader(id).Send(t.Context(), id, broker.Append{Batch: b}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Second)
+		runtime.GC()
+		runtime.GC() // empties the pools
+		if kept.Value() != nil {
+			t.Error("the last batch is still in memory")
+		}
+	})
+}
