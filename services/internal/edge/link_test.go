@@ -146,6 +146,26 @@ func TestLinkKeepsTheOrder(t *testing.T) {
 	})
 }
 
+// Each round begins at another place of the channel's ring, and most need more than it has.
+func TestLinkKeepsTheOrderWhileMoreAndMoreIsInFlight(t *testing.T) {
+	overLink(t, settings{}, func(t *testing.T, w *world, l *linked) {
+		l.open(2, varvev1.Ack_ACK_ARCHIVE)
+		at := 0
+		for _, n := range []int{2, 1, 3, 2, 7, 3, edge.MaxInFlight} {
+			hold := w.Faults.Hold(fault.Fault{Op: fault.Put})
+			for range n {
+				l.send(2, "x")
+			}
+			synctest.Wait()
+			hold.Release()
+			for range n {
+				l.stored(2, at)
+				at++
+			}
+		}
+	})
+}
+
 func numbered(round, i int) string { return strings.Repeat(fmt.Sprint(round, i, ","), 100+round*500) }
 
 // A full log holds no more of a link than its backlog, and loses nothing of it.
