@@ -45,7 +45,7 @@ func (p *pooled) add() {
 		if err := n.Broker.Append(n.Context(), p.id, a, func(broker.Result, error) {}); err != nil {
 			p.c.T.Fatal(err)
 		}
-		synctest.Wait()
+		time.Sleep(20 * time.Millisecond) // each leaves in a message of its own
 	}
 	p.spoil()
 }
@@ -55,8 +55,13 @@ func (p *pooled) spoil() {
 	for _, n := range p.c.Nodes {
 		n.Broker.Rest()
 	}
+	seen := map[*byte]bool{}
 	for range p.sent {
-		if b := p.pool.Get(len(p.sent[0])); slices.Max(b) > 0 {
+		b := p.pool.Get(len(p.sent[0]))
+		if seen[&b[0]] {
+			p.c.T.Error("a buffer came back twice")
+		}
+		if seen[&b[0]] = true; slices.Max(b) > 0 {
 			clear(b[batch.HeaderSize:])
 			p.back++
 		}
@@ -115,7 +120,7 @@ func TestPooledBatchesLastUntilASlowDiskHasThem(t *testing.T) {
 	})
 }
 
-func TestPooledBatchesLastWhileOneCopyBecomesThree(t *testing.T) {
+func TestPooledBatchesLastWhileOneCopyBecomesThreeAndOneAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := trio(t, servicetest.Options{Copies: 1}, func(_ int, o *servicetest.Options) { o.Mover = nil })
 		p := newPooled(c)
@@ -135,6 +140,15 @@ func TestPooledBatchesLastWhileOneCopyBecomesThree(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		p.add()
+		p.check()
+		for n := 2; n > 0; n-- {
+			if _, err := leader.Broker.Hold(t.Context(), p.id, members[:n]); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(5 * time.Second) // its core sleeps, and wakes as one that was always alone
+		p.c = c.Without(one, two)
 		p.add()
 		p.check()
 	})

@@ -153,14 +153,18 @@ func TestLinkKeepsTheOrderWhileMoreAndMoreIsInFlight(t *testing.T) {
 		at := 0
 		for _, n := range []int{2, 1, 3, 2, 7, 3, edge.MaxInFlight} {
 			hold := w.Faults.Hold(fault.Fault{Op: fault.Put})
-			for range n {
+			for range n - 1 {
 				l.send(2, "x")
 			}
+			l.Post(2, link.Batch, nil, []byte("is refused before the others are stored"))
 			synctest.Wait()
 			hold.Release()
-			for range n {
+			for range n - 1 {
 				l.stored(2, at)
 				at++
+			}
+			if m := l.answer(2); m.GetError() == nil {
+				t.Fatal(m)
 			}
 		}
 	})
