@@ -96,7 +96,9 @@ func TestPooledBatchesLastUntilASlowFollowerHasThem(t *testing.T) {
 			}
 			release()
 			p.check()
-			if p.spoil(); p.back == 0 {
+		}
+		for round := 0; p.back == 0; round++ { // a pool may drop anything
+			if p.add(); round == 50 {
 				t.Fatal("no buffer came back")
 			}
 		}
