@@ -146,6 +146,30 @@ func TestLinkKeepsTheOrder(t *testing.T) {
 	})
 }
 
+// Each round begins at another place of the channel's ring, and most need more than it has.
+func TestLinkKeepsTheOrderWhileMoreAndMoreIsInFlight(t *testing.T) {
+	overLink(t, settings{}, func(t *testing.T, w *world, l *linked) {
+		l.open(2, varvev1.Ack_ACK_ARCHIVE)
+		at := 0
+		for _, n := range []int{2, 1, 3, 2, 7, 3, edge.MaxInFlight} {
+			hold := w.Faults.Hold(fault.Fault{Op: fault.Put})
+			for range n - 1 {
+				l.send(2, "x")
+			}
+			l.Post(2, link.Batch, nil, []byte("is refused before the others are stored"))
+			synctest.Wait()
+			hold.Release()
+			for range n - 1 {
+				l.stored(2, at)
+				at++
+			}
+			if m := l.answer(2); m.GetError() == nil {
+				t.Fatal(m)
+			}
+		}
+	})
+}
+
 func numbered(round, i int) string { return strings.Repeat(fmt.Sprint(round, i, ","), 100+round*500) }
 
 // A full log holds no more of a link than its backlog, and loses nothing of it.
