@@ -39,7 +39,7 @@ type Broker struct {
 	closing   atomic.Bool
 	drained   context.Context // ends when closing is set, for readers that wait
 	drain     context.CancelFunc
-	drops     atomic.Uint64 // calls of wal.Drop, to know when a checkpoint pays
+	drops     atomic.Uint64 // how often the log let go of entries, to know when a checkpoint pays
 	begun     atomic.Uint64 // counts copies that may have
 	wakeUp    chan struct{} // of upkeep
 	sealUp    chan struct{} // of the archive scheduler

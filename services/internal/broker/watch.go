@@ -195,6 +195,7 @@ func (s *shard) forget() bool {
 		return false
 	}
 	s.number = 0
+	s.b.drops.Add(1)
 	return true
 }
 
