@@ -184,7 +184,7 @@ func newScanClient(o Options) *http.Client {
 	t := newTransport(o)
 	t.Protocols.SetHTTP1(true)
 	t.ReadBufferSize = 16 << 10
-	t.MaxIdleConnsPerHost = 2 * lanes
+	t.MaxIdleConnsPerHost = 2 * ahead / storeRange
 	return &http.Client{Transport: t}
 }
 

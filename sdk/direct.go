@@ -13,7 +13,7 @@ import (
 // A long read of what is archived goes past the server's records: it says where they lie,
 // and they are fetched from there, as they are stored.
 //
-//	session --(a page behind it, and more ahead)--> locate --> ranges --> 4 GETs at once --> blocks, checked
+//	session --(a page behind it, and more ahead)--> locate --> ranges --> GETs at once   --> blocks, checked
 //	   ^                                             ^                                         |
 //	   |                                             +--(all of them are taken)----------------+--> records, in order
 //	   +--(nothing more is archived, or anything fails)
@@ -26,7 +26,7 @@ const (
 	storeRange  = 8 << 20                // what one GET brings from the object store
 	serverRange = 16 << 20               // and, about, from a server
 	largest     = 32 << 20               // block that is taken
-	lanes       = 4                      // ranges that are there or on their way
+	ahead       = 64 << 20               // bytes of the ranges that are there or on their way: 8 of the store, 4 of a server
 	mostDirect  = 4                      // reads of a client that do this at once: each holds up to 96 MiB
 	grace       = 120 * time.Millisecond // that a range waits for the reader: enough for one that takes 400 MB a second
 	storeRest   = time.Minute
@@ -91,7 +91,11 @@ func (r *reader) fetch(ctx context.Context, e *endpoint) (done bool, err error) 
 	defer func() { <-r.client.directs }()
 	defer running.Wait()
 	defer cancel()
-	hauls, found := make(chan *haul, lanes-1), r.direct.found
+	found, lanes := r.direct.found, ahead/storeRange
+	if served(found.GetSpans()[0]) {
+		lanes = ahead / serverRange
+	}
+	hauls := make(chan *haul, lanes-1)
 	r.direct.found, r.direct.begun = nil, nil
 	running.Go(func() {
 		defer close(hauls)

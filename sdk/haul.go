@@ -55,12 +55,15 @@ func length(parts []part) (bytes uint64) {
 	return bytes
 }
 
+// served reports whether a span comes from the server that named it.
+func served(span *varvev1.SegmentSpan) bool { return strings.HasPrefix(span.GetUrl(), "/") }
+
 // hauls cuts what was found into ranges.
 func (c *Client) hauls(e *endpoint, found *varvev1.LocateSegmentsResponse) (list []*haul) {
 	for _, span := range found.GetSpans() {
 		like := haul{http: c.store, url: span.GetUrl(), store: true, first: span.GetFirstByte(), buffers: &c.buffers, silent: max(3*c.options.Heartbeat, c.options.ConnectTimeout)}
 		ranges := aligned
-		if strings.HasPrefix(like.url, "/") {
+		if served(span) {
 			like.http, like.url, like.store, ranges = c.scans, e.base+like.url, false, wholeBlocks
 		}
 		for _, parts := range ranges(span) {

@@ -14,18 +14,18 @@ import (
 )
 
 // cold-scan: the server sends what it reads from the bucket.
-func BenchmarkColdScan(b *testing.B) { coldScan(b, true, 8<<20, nil, sdk.Relayed()) }
+func BenchmarkColdScan(b *testing.B) { coldScan(b, true, 4, 8<<20, nil, sdk.Relayed()) }
 
 // cold-plain: the client takes the blocks from the server as they are stored.
-func BenchmarkColdPlain(b *testing.B) { coldScan(b, true, 16<<20, nil) }
+func BenchmarkColdPlain(b *testing.B) { coldScan(b, true, 4, 16<<20, nil) }
 
 // cold-presigned: the client takes them from the bucket.
-func BenchmarkColdPresigned(b *testing.B) { coldScan(b, false, 8<<20, []string{"--direct-reads"}) }
+func BenchmarkColdPresigned(b *testing.B) { coldScan(b, false, 8, 8<<20, []string{"--direct-reads"}) }
 
 // coldScan reads a stream that lies in a real MinIO, whole, through the SDK from a server
 // whose cache holds none of its beginning, against a client of another make that only gets
 // the same bytes, as many ranges at once as the SDK does, and as long as the store is asked for.
-func coldScan(b *testing.B, served bool, length int64, args []string, o ...sdk.ReadOption) {
+func coldScan(b *testing.B, served bool, atOnce int, length int64, args []string, o ...sdk.ReadOption) {
 	const size, total, name = 1 << 10, 2 << 30, "bench" // long enough for its beginning and its end to count little
 	store, err := minio.Start(b.Context(), minio.Options{Dir: b.TempDir(), AccessKey: "benchmark", SecretKey: "benchmark"})
 	if err != nil {
@@ -63,7 +63,7 @@ func coldScan(b *testing.B, served bool, length int64, args []string, o ...sdk.R
 			}
 			return total / took.Seconds()
 		}, func() float64 {
-			bytes, took := fetchAll(b, store, name, length)
+			bytes, took := fetchAll(b, store, name, atOnce, length)
 			if bytes < total {
 				b.Fatalf("the bucket holds %d bytes of segments, of %d", bytes, total)
 			}
@@ -72,15 +72,15 @@ func coldScan(b *testing.B, served bool, length int64, args []string, o ...sdk.R
 	}
 }
 
-// fetchAll gets all segments by ranges of a length, four at once.
-func fetchAll(b *testing.B, store *minio.Server, bucket string, length int64) (int64, time.Duration) {
+// fetchAll gets all segments by ranges of a length, so many at once.
+func fetchAll(b *testing.B, store *minio.Server, bucket string, atOnce int, length int64) (int64, time.Duration) {
 	c, err := store.Client()
 	if err != nil {
 		b.Fatal(err)
 	}
 	var bytes atomic.Int64
 	var ranges errgroup.Group
-	ranges.SetLimit(4)
+	ranges.SetLimit(atOnce)
 	start := time.Now()
 	for o := range c.ListObjects(b.Context(), bucket, miniogo.ListObjectsOptions{Prefix: "streams/", Recursive: true}) {
 		for at := int64(0); at < o.Size; at += length {
