@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -58,26 +59,31 @@ type candidate struct {
 	shard *shard
 }
 
-// candidates chooses the extents to copy, oldest file first, and pins their files.
-func (l *Log) candidates() []candidate {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	share, young := int64(4), l.opts.Budget/4
+// sparse chooses the files to copy out of, the emptiest first. Called with the mutex.
+func (l *Log) sparse() map[*logFile]bool {
+	s := &l.space
+	share, young := int64(4), Position(l.opts.Budget/4)
 	if l.used() >= l.opts.Budget/2 {
 		share, young = 2, 0
 	}
-	left := l.space.keptForCopy(l.space.slack)
+	// Only what there is room for, with a header more for each entry: half a copy frees nothing.
+	left := min(s.keptForCopy(s.slack), (s.physical(s.slack)-s.queued-s.reserved-batchOverhead)/8*7)
 	chosen := map[*logFile]bool{}
-	for _, f := range l.index.files {
-		if f == l.space.current || f.live == 0 || f.live > f.size/share || f.live > left {
-			continue
-		}
-		if f.live > tinyTails && l.end < f.end()+Position(young) {
+	for _, f := range slices.SortedStableFunc(slices.Values(l.index.files), func(a, b *logFile) int { return cmp.Compare(a.live, b.live) }) {
+		if f == s.current || f.live == 0 || f.live > min(f.size/share, left) || f.live > tinyTails && l.end < f.end()+young {
 			continue
 		}
 		chosen[f] = true
 		left -= f.live
 	}
+	return chosen
+}
+
+// candidates returns the extents to copy, oldest first, and pins their files.
+func (l *Log) candidates() []candidate {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	chosen := l.sparse()
 	if len(chosen) == 0 {
 		return nil
 	}

@@ -83,6 +83,7 @@ type Status struct {
 	Files, FreeFiles int
 	Bytes, Budget    int64 // bytes of all log files on disk, and their bound
 	Used             int64 // bytes of the files that hold something
+	Dead             int64 // bytes of those that wait for nothing but a checkpoint
 	Live             int64 // bytes of live frames
 	Shards           int
 	End, Synced      Position
@@ -185,7 +186,9 @@ func (l *Log) Status() Status {
 		Shards: len(l.index.byNumber), End: l.end, Synced: l.synced, Reserved: l.space.reserved, Queued: l.space.queued}
 	st.Bytes, st.Used = l.space.bytes(l.index)
 	for _, f := range l.index.files {
-		st.Live += f.live
+		if st.Live += f.live; f.live == 0 && f != l.space.current {
+			st.Dead += f.size
+		}
 	}
 	return st
 }

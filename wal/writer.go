@@ -413,12 +413,14 @@ func (w *writer) roll() error {
 // spent says that the largest append would be refused now, while there is a next
 // file: a checkpoint then begins with that, so that the current one can be recycled.
 // Otherwise a log of few files, of which nothing is needed any more, would wait for
-// a write that it has no room to promise.
+// a write that it has no room to promise. A file that is too full to be copied forward is not
+// left: its rest, which may be the room for commands, would be lost until they have freed it.
 func (l *Log) spent() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := &l.space
-	return l.unpromised() < s.slack+2*frame.Block && s.next != nil && s.at > s.current.first()+frame.Block
+	return l.unpromised() < s.slack+2*frame.Block && s.next != nil && s.at > s.current.first()+frame.Block &&
+		s.current.live+s.queued <= s.size/2
 }
 
 // following waits for the next file to be prepared.
