@@ -69,3 +69,23 @@ func TestAFullLogKeepsRoomToEmptyItself(t *testing.T) {
 		})
 	}
 }
+
+// The last file but one is the room for commands, of which large ones have used more than half.
+func TestACheckpointStaysInAFileThatItCouldNotFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 8000
+		o := testOptions(vfs.NewMem(1))
+		o.FileSize, o.Budget = 256<<10, 8*256<<10
+		r := open(t, o)
+		r.must(r.makeFiles())
+		for n := r.bind(1); int64(r.log.Status().End) < o.Budget-o.FileSize*4/3; {
+			r.add(n, 1, size)
+		}
+		for range 3 {
+			synctest.Wait()
+			r.must(r.checkpoint())
+		}
+		_, err := r.log.ReserveCommand(soon(t), 100)
+		r.must(err)
+	})
+}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/runner"
+	"github.com/varve-io/varve/loadtest/usage"
 )
 
 var whole = flag.Bool("whole", false, "try every row of `make race-all`, not a few")
@@ -40,6 +41,20 @@ func TestShortRace(t *testing.T) {
 	want := len(strings.Fields(strings.ReplaceAll(names.String(), traceRow, "")))
 	if got := strings.Count(table.String(), " x ("); got != want {
 		t.Errorf("%d of %d rows have a ratio", got, want)
+	}
+}
+
+func TestTheBareDiskWritesEveryCopyAndLeavesNothing(t *testing.T) {
+	home, steps := t.TempDir(), 0
+	err := writeCopies(home, 3, func() bool {
+		steps++
+		if got := usage.DirBytes(home) / diskStep; got != uint64(4*steps) {
+			t.Errorf("%d copies after %d steps", got, steps)
+		}
+		return steps < 2
+	})
+	if left := usage.DirBytes(home); err != nil || steps != 2 || left > 0 {
+		t.Errorf("%d steps, %d bytes left: %v", steps, left, err)
 	}
 }
 
