@@ -70,7 +70,7 @@ func (l *Log) sparse() map[*logFile]bool {
 	left := min(s.keptForCopy(s.slack), (s.physical(s.slack)-s.queued-s.reserved-batchOverhead)/8*7)
 	chosen := map[*logFile]bool{}
 	for _, f := range slices.SortedStableFunc(slices.Values(l.index.files), func(a, b *logFile) int { return cmp.Compare(a.live, b.live) }) {
-		if f == s.current || f.live == 0 || f.live > min(f.size/share, left) || f.live > tinyTails && l.end < f.end()+young {
+		if f == s.current || f.live == 0 || f.live > min(f.size/share, left) || f.live > tinyTails && s.at < f.end()+young {
 			continue
 		}
 		chosen[f] = true

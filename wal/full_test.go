@@ -70,22 +70,27 @@ func TestAFullLogKeepsRoomToEmptyItself(t *testing.T) {
 	}
 }
 
-// The last file but one is the room for commands, of which large ones have used more than half.
-func TestACheckpointStaysInAFileThatItCouldNotFree(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const size = 8000
-		o := testOptions(vfs.NewMem(1))
-		o.FileSize, o.Budget = 256<<10, 8*256<<10
-		r := open(t, o)
-		r.must(r.makeFiles())
-		for n := r.bind(1); int64(r.log.Status().End) < o.Budget-o.FileSize*4/3; {
-			r.add(n, 1, size)
-		}
-		for range 3 {
-			synctest.Wait()
-			r.must(r.checkpoint())
-		}
-		_, err := r.log.ReserveCommand(soon(t), 100)
-		r.must(err)
-	})
+// The last file but one is the room for commands. However much of it they have used, a checkpoint
+// leaves it only to free it.
+func TestACheckpointLeavesCommandsTheirRoom(t *testing.T) {
+	for _, eighths := range []int64{3, 6} {
+		synctest.Test(t, func(t *testing.T) {
+			o := testOptions(vfs.NewMem(1))
+			o.FileSize, o.Budget = 4*tinyTails, minFiles*4*tinyTails
+			r := open(t, o)
+			r.must(r.makeFiles())
+			for n := r.bind(1); int64(r.log.Status().End) < o.Budget-2*o.FileSize+o.FileSize/8*eighths; {
+				r.add(n, 1, 32_000)
+			}
+			for range 3 {
+				synctest.Wait()
+				r.must(r.checkpoint())
+				release, err := r.log.ReserveCommand(soon(t), 100)
+				if err != nil {
+					t.Fatalf("%d/8 used: %v", eighths, err)
+				}
+				release()
+			}
+		})
+	}
 }
