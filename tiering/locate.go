@@ -96,18 +96,23 @@ func swept(err error) error {
 	return meta.Errorf(meta.ErrNotFound, "%w: ask anew where the records lie", err)
 }
 
-// Blocks yields the bytes of a span, a block at a time, checked, shared and read-only, each
-// valid until the next is asked for. It ends after the first error.
+// Blocks yields the bytes of a span, at most a block at a time, shared and read-only, and valid
+// until the next are asked for. A block's last bytes come only if all of it verifies. It ends after the first error.
 func (s *Store) Blocks(ctx context.Context, span Span) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		by := new(scan)
 		defer s.cache.end(by)
-		for i, more := s.through(ctx, span, yield); more && i < len(span.Blocks); i++ {
+		sent, more := s.through(ctx, span, yield)
+		for i := sent.blocks; more && i < len(span.Blocks); i++ {
 			if s.opt.ReadAhead > 0 {
 				s.ahead(by, span.Segment, span.Blocks[i:min(i+1+s.opt.ReadAhead, len(span.Blocks))], true)
 			}
 			p, _, err := s.block(ctx, span.Segment, &span.Blocks[i])
-			if !yield(p.bytes, swept(err)) || err != nil {
+			var rest []byte
+			if err == nil {
+				rest, err = sent.rest(p.bytes)
+			}
+			if !yield(rest, swept(err)) || err != nil {
 				return
 			}
 			s.cache.release(p)

@@ -1,6 +1,7 @@
 package tiering
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -204,4 +205,49 @@ func TestASlowClientMakesNoRequestTimeOut(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Blocks of three steps. A request that breaks off inside one is gone on from; one whose beginning
+// was sent damaged is never completed.
+func TestLargeBlocksPassInSteps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, func(o *Options) {
+			o.Now, o.BlockSize, o.CacheBytes, o.Bucket = nil, 5*streamStep/2, -1, breaking{o.Bucket}
+		})
+		w.append(20_000)
+		w.archive()
+		spans, err := w.s.Locate(t.Context(), w.manifest, 0, 1<<30)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all := spans[0]
+		fetch := func() (got []byte, _ error) {
+			for b, err := range w.s.Blocks(t.Context(), all) {
+				if got = append(got, b...); err != nil {
+					return got, err
+				}
+			}
+			return got, nil
+		}
+		want, _ := w.b.Get(t.Context(), all.Segment.Key, all.Blocks[0].At, all.Length())
+		if got, err := fetch(); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("%d bytes that are not the %d of the span: %v", len(got), len(want), err)
+		}
+		w.b.Inject(fault.Fault{Op: fault.Get, Corrupt: true})
+		if got, err := fetch(); len(got) != 2*streamStep || !errors.Is(err, meta.ErrUnavailable) {
+			t.Errorf("%d bytes of a damaged block: %v", len(got), err)
+		}
+	})
+}
+
+func TestARangeThatPassesAgainIsKeptOnDisk(t *testing.T) {
+	scanned(t, onDisk(t.TempDir()), func(t *testing.T, w *world, all Span) {
+		for i, want := range []int{1, 1, 0} {
+			w.b.ResetCounts()
+			if w.takeAll(Span{all.Segment, all.Blocks[:20]}, time.Millisecond); int(w.b.Count(fault.Get)) != want {
+				t.Errorf("scan %d made %d requests, want %d", i+1, w.b.Count(fault.Get), want)
+			}
+			time.Sleep(time.Minute)
+		}
+	})
 }

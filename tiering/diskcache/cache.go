@@ -141,6 +141,22 @@ func (c *Cache) Asked(k Key, data []byte) {
 	}
 }
 
+// Knows reports whether a piece is there, or would be kept if it were asked for now.
+func (c *Cache) Knows(k Key) bool {
+	if c == nil {
+		return false
+	}
+	_, err := os.Stat(k.path(c.opt.Dir))
+	return err == nil || c.asked.has(k)
+}
+
+// Passed is [Cache.Asked] for a piece of n bytes that nobody has whole.
+func (c *Cache) Passed(k Key, n int64) {
+	if c != nil {
+		c.asked.again(k, n)
+	}
+}
+
 // Forget removes all pieces of a folder.
 func (c *Cache) Forget(folder string) {
 	c.call(func() {

@@ -44,3 +44,15 @@ func (h *history) again(k Key, bytes int64) bool {
 	h.young[key] = since
 	return again
 }
+
+// has is what again would say, and notes nothing.
+func (h *history) has(k Key) bool {
+	key := maphash.Comparable(h.seed, k)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	since, known := h.young[key]
+	if !known {
+		since, known = h.old[key]
+	}
+	return known && h.now().UnixNano()-since >= int64(apart)
+}

@@ -24,7 +24,7 @@ func (b *Broker) Locate(ctx context.Context, id meta.ShardID, from meta.Offset, 
 }
 
 // Blocks returns a range of a segment's bytes, which must be whole blocks that can be read:
-// of the object's size, block by block, as [tiering.Store.Blocks] yields them.
+// of the object's size, piece by piece, as [tiering.Store.Blocks] yields them.
 func (b *Broker) Blocks(ctx context.Context, key tiering.SegmentKey, at, length int64) (size int64, blocks iter.Seq2[[]byte, error], err error) {
 	m, ends, err := b.archive(ctx, key.Shard)
 	if err != nil {
