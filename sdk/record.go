@@ -19,8 +19,6 @@ type Record struct {
 	AppendTime  time.Time // when the shard's leader took it; never goes back in a shard
 	Incarnation uint64    // of the stream
 	Lineage     uint64    // of the shard
-
-	_ [8]byte // to a multiple of 16: a copy whose last two moves overlap stalls the next one
 }
 
 // Header is a header of a record; names may repeat.

@@ -138,14 +138,14 @@ func (p *pace) sleep(until time.Time, sooner <-chan struct{}) {
 }
 
 // adjust changes the rate after a sleep that took so much longer than it was meant to. It
-// stays as it is where one in a hundred is late.
+// stays as it is where one in five hundred is late.
 func (p *pace) adjust(by time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if by > late {
 		p.rate = max(p.rate*0.9, p.alone.rate*theirs, leastRate)
 	} else {
-		p.rate = min(p.rate*1.001, mostRate)
+		p.rate = min(p.rate*1.0002, mostRate)
 	}
 }
 

@@ -54,7 +54,7 @@ func TestScansMakeWayForAppends(t *testing.T) {
 				if got := scanAt(p, 200); got < 0.5*alone || got > 0.65*alone {
 					t.Errorf("a commit every %v: %.0f bytes a second, %.0f alone", every, got, alone)
 				}
-				scanAt(p, 1000) // there is CPU enough
+				scanAt(p, 5000) // there is CPU enough
 				if got := scanAt(p, 200); got < 0.9*alone {
 					t.Errorf("a commit every %v: %.0f bytes a second though nothing was late, %.0f alone", every, got, alone)
 				}

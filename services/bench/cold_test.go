@@ -3,6 +3,7 @@ package bench
 import (
 	"io"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -43,6 +44,7 @@ func coldScan(b *testing.B, served bool, atOnce int, length int64, args []string
 	if _, err := last.Append(b.Context(), sdk.Record{Value: make([]byte, size)}); err != nil {
 		b.Fatal(err)
 	}
+	syscall.Sync() // or the first turns would share the machine with that
 	c := p.client(b)
 	for b.Loop() {
 		report(b, func() float64 {

@@ -28,6 +28,7 @@ func HTTP(h http.Handler, logger *slog.Logger) *HTTPServer {
 	s.Server = &http.Server{
 		Handler:           s.count(h),
 		BaseContext:       func(net.Listener) context.Context { return ctx },
+		ConnContext:       unpaced,
 		Protocols:         protocols,
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       2 * time.Minute,
