@@ -46,7 +46,7 @@ const (
 	late      = 1500 * time.Microsecond // an idle Go program's timers take up to a millisecond too long
 	between   = 2                       // commits, from one block to the next
 	yielding  = 5 * time.Millisecond    // how long a block waits for those
-	slack     = 100 * time.Millisecond  // how far scans may fall behind by that, and catch up
+	slack     = 200 * time.Millisecond  // how far scans may fall behind by that, and catch up
 	theirs    = 0.53                    // of their rate alone: half, and what they lose by falling behind
 	firstRate = 256 << 20
 	leastRate = 32 << 20 // takes too little to be in anybody's way
@@ -65,15 +65,15 @@ func (p *pace) commit() {
 }
 
 // request is called before so many blocks and bytes are asked for, and what it returns after each
-// block. A long request waits for a turn of its own and pays a third at once: the store sends as
+// block. A long request waits for a turn of its own and pays half at once: the store sends as
 // much as the sockets hold, which is megabytes, however slowly it is read.
 func (p *pace) request(blocks int, bytes int64) (rest func(n int)) {
 	began := time.Now()
 	if blocks <= requestBlocks {
 		return func(n int) { p.rest(began, n) }
 	}
-	p.rest(began, int(bytes/3))
-	return func(n int) { p.rest(began, n-n/3) }
+	p.rest(began, int(bytes/2))
+	return func(n int) { p.rest(began, n/2) }
 }
 
 // rest is called by a request that has fetched n bytes ahead, before it fetches more.

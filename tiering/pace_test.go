@@ -51,7 +51,7 @@ func TestScansMakeWayForAppends(t *testing.T) {
 				for range 500 {
 					p.adjust(2 * late)
 				}
-				if got := scanAt(p, 200); got < 0.5*alone || got > 0.65*alone {
+				if got := scanAt(p, 400); got < 0.5*alone || got > 0.65*alone {
 					t.Errorf("a commit every %v: %.0f bytes a second, %.0f alone", every, got, alone)
 				}
 				scanAt(p, 5000) // there is CPU enough
@@ -102,7 +102,7 @@ func TestLongRequestsBeginOneAfterTheOther(t *testing.T) {
 				t.Error("a short request, for whose first block somebody may wait, was held back")
 			}
 			p.request(long, long*pacedBlock)
-			if took, want := time.Since(start), time.Second*long/3*pacedBlock/firstRate; took < want {
+			if took, want := time.Since(start), time.Second*long/2*pacedBlock/firstRate; took < want {
 				t.Errorf("the second request began after %v, want %v", took, want)
 			}
 		})
