@@ -335,3 +335,42 @@ func TestC7_ALeaderThatDoesNotListen(t *testing.T) {
 		}
 	})
 }
+
+// Rows: N12. Who names a stream that exists is not told of the deleted one that a broker remembers.
+func TestN12_ALateBrokerLooksAtTheNameAgain(t *testing.T) {
+	const name = "logs/app"
+	for call, ask := range map[string]func(context.Context, *sdk.Client) error{
+		"tail": func(ctx context.Context, c *sdk.Client) error {
+			_, err := c.CheckTail(ctx, sdk.Shard{Stream: name})
+			return err
+		},
+		"read": func(ctx context.Context, c *sdk.Client) (err error) {
+			for _, err = range c.Read(ctx, name, sdk.FromStart()) {
+			}
+			return err
+		},
+		"producer": func(ctx context.Context, c *sdk.Client) error {
+			_, err := c.Producer(name).Append(ctx, sdk.Record{})
+			return err
+		},
+	} {
+		t.Run(call, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := startCluster(t, func(i int, o *servicetest.Options) {
+					if i == 2 {
+						o.KV = slowKV{o.KV, 3 * time.Second}
+					}
+				})
+				late, old := c.Nodes[2], c.Nodes[0].Create(name)
+				if _, err := late.Broker.Stream(late.Context(), old.Stream, 0); err != nil {
+					t.Fatal(err)
+				}
+				c.Nodes[0].Delete(old)
+				c.Nodes[0].Create(name)
+				if err := ask(late.Context(), c.dial(string(late.ID))); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
+}

@@ -30,6 +30,14 @@ type reading struct {
 
 // open checks a request and finds where it starts.
 func (s *streams) open(ctx context.Context, header http.Header, r *varvev1.ReadRequest) (*reading, error) {
+	g, err := s.openOnce(ctx, header, r)
+	if s.outdated(r.Incarnation, err) && r.GetOffset() == 0 { // any other may be the deleted one's
+		return s.openOnce(ctx, header, r)
+	}
+	return g, err
+}
+
+func (s *streams) openOnce(ctx context.Context, header http.Header, r *varvev1.ReadRequest) (*reading, error) {
 	g := &reading{s: s.Server, follow: r.GetFollow(), clamp: r.GetClamp()}
 	var err error
 	if g.sel, err = parseSelection(r); err != nil {

@@ -286,7 +286,26 @@ func (s *streams) choose(t target, r *varvev1.AppendRequest) (meta.ShardID, erro
 	return t.shard(chosen)
 }
 
+// outdated reports whether a request that names no incarnation met a deleted one, which this
+// broker then forgets: another may have the name by now. What changes nothing is tried once more.
+func (s *Server) outdated(incarnation *uint64, err error) bool {
+	gone, ok := errors.AsType[*deletedError](err)
+	if !ok || incarnation != nil {
+		return false
+	}
+	s.broker.Forget(gone.stream)
+	return true
+}
+
 func (s *streams) CheckTail(ctx context.Context, r *varvev1.CheckTailRequest) (*varvev1.CheckTailResponse, error) {
+	out, err := s.checkTail(ctx, r)
+	if s.outdated(r.Incarnation, err) {
+		return s.checkTail(ctx, r)
+	}
+	return out, err
+}
+
+func (s *streams) checkTail(ctx context.Context, r *varvev1.CheckTailRequest) (*varvev1.CheckTailResponse, error) {
 	t, id, err := s.locate(ctx, VerbRead, r.GetStream(), r.Incarnation, r.GetShard())
 	if err != nil {
 		return nil, err

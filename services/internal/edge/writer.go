@@ -24,6 +24,14 @@ type writer struct {
 
 // openWriter opens a session, and returns its first answer.
 func (s *streams) openWriter(ctx context.Context, header http.Header, open *varvev1.AppendSessionOpen) (*writer, *varvev1.AppendSessionResponse, error) {
+	w, opened, err := s.openWriterOnce(ctx, header, open)
+	if s.outdated(open.Incarnation, err) {
+		return s.openWriterOnce(ctx, header, open)
+	}
+	return w, opened, err
+}
+
+func (s *streams) openWriterOnce(ctx context.Context, header http.Header, open *varvev1.AppendSessionOpen) (*writer, *varvev1.AppendSessionResponse, error) {
 	level, err := ack(open.GetAck())
 	if err != nil {
 		return nil, nil, err
