@@ -141,7 +141,7 @@ func (c *Cache) Asked(k Key, data []byte) {
 	}
 }
 
-// Knows reports whether a piece is there, or would be kept if it were asked for now.
+// Knows reports whether a piece is there, or would be kept at the next request.
 func (c *Cache) Knows(k Key) bool {
 	if c == nil {
 		return false
