@@ -28,10 +28,11 @@ import (
 var streams = flag.Int("streams", 2000, "streams of TestIdleStreamsCostNothing; 1,000,000 in the long form")
 
 // footprint is what a server takes that nobody uses. Files are all that it has open but
-// those of etcd's log, which keeps its last few open whatever they hold.
+// those of etcd's log, which keeps its last few open whatever they hold, and those of its own,
+// which are kept for use again: how many depends on how fast it was written, not on to what.
 type footprint struct {
-	resident, routines int
-	files              []string
+	resident, routines, logFiles int
+	files                        []string
 }
 
 func (s *server) footprint() (f footprint) {
@@ -43,7 +44,9 @@ func (s *server) footprint() (f footprint) {
 		s.t.Fatal(err)
 	}
 	for _, file := range files {
-		if name, _ := os.Readlink(proc + "fd/" + file.Name()); !strings.HasSuffix(name, ".wal") {
+		if name, _ := os.Readlink(proc + "fd/" + file.Name()); strings.HasSuffix(name, ".log") {
+			f.logFiles++
+		} else if !strings.HasSuffix(name, ".wal") {
 			f.files = append(f.files, name)
 		}
 	}
@@ -153,6 +156,9 @@ func TestIdleStreamsCostNothing(t *testing.T) {
 	t.Logf("start after %s; %d MiB resident, %d without streams", start, is.resident>>20, base.resident>>20)
 	if is.routines > base.routines+2 || len(is.files) > len(base.files)+2 { // a connection more or less
 		t.Errorf("%+v with %d streams, %+v without", is, *streams, base)
+	}
+	if is.logFiles > 10 { // the current one, the next, and half of the budget's 16
+		t.Errorf("%d log files while no stream has a tail", is.logFiles)
 	}
 	if per := (is.resident - base.resident) / *streams; *streams >= 1e6 && is.resident > 2<<30 {
 		t.Errorf("%d bytes a stream, %d in all", per, is.resident)
