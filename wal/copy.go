@@ -138,3 +138,10 @@ func (l *Log) relocate(batch []copied, size int64) (bool, error) {
 	l.signal()
 	return true, nil
 }
+
+// move is an entry to be copied forward.
+type move struct {
+	from   Position
+	header entry.Header
+	entry  []byte // encoded
+}
