@@ -158,11 +158,13 @@ func TestT1_ARealServersBucketUnderAudit(t *testing.T) {
 			r.run(lines("logs/gone", 0, (i+1)*each), "append", "logs/gone", "--ack", "archive")
 		}
 	}
+	kept := 0
 	for _, s := range streams {
 		first := 0
 		if s == "logs/a" {
 			first = each + each/2
 		}
+		kept += len(lines(s, first, rounds*each))
 		if got := r.run("", "read", s, "--from", "start"); got != lines(s, first, rounds*each) {
 			t.Errorf("%s: %d bytes read, want %d", s, len(got), len(lines(s, first, rounds*each)))
 		}
@@ -183,13 +185,15 @@ func TestT1_ARealServersBucketUnderAudit(t *testing.T) {
 		before = a.faults
 		return len(a.faults)+len(a.loose) == 0
 	})
-	incarnations := make(map[string]bool)
-	for key := range last {
+	// Bytes, not objects: how many of those there are hangs on what was merged.
+	incarnations, missing := make(map[string]bool), kept
+	for key, object := range last {
 		if k, err := ParseSegmentKey(key); err == nil {
 			incarnations[fmt.Sprint(k.Shard)] = true
+			missing -= len(object)
 		}
 	}
-	if len(incarnations) != len(streams) || len(last) < 3*(2+rounds/2) {
-		t.Fatalf("%v, %d objects", incarnations, len(last))
+	if len(incarnations) != len(streams) || missing > 0 {
+		t.Fatalf("%v, %d bytes too few", incarnations, missing)
 	}
 }
