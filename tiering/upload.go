@@ -109,23 +109,13 @@ func (s *Store) newID() (uuid.UUID, error) {
 // attempt uploads one object. When it may have left one although it failed, the key is
 // given up.
 //
-// A first pass over the range tells size and checksum; so the object goes up in one
-// request, and nothing of it is held. They are in ref for the next attempts, which cost
-// nothing while the store is away.
+// The first whole pass over the range tells size and checksum. They are in ref for the next
+// attempts, which cost nothing while the store is away.
 func (s *Store) attempt(ctx context.Context, key string, sealed *Sealed, ref *meta.SegmentRef) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.opt.UploadTimeout)
 	defer cancel()
-	if ref.Size == 0 {
-		if *ref, err = s.write(ctx, io.Discard, sealed); err != nil {
-			*ref = meta.SegmentRef{}
-			return err
-		}
-	}
-	w := &writing{write: func(to io.Writer) error {
-		_, err := s.write(ctx, to, sealed)
-		return err
-	}}
-	info, err := s.bucket.Put(ctx, key, bucket.Again(ref.Size, w.open), bucket.PutOptions{CRC32C: &ref.CRC})
+	w := &writing{ref: ref, write: func(to io.Writer) (meta.SegmentRef, error) { return s.write(ctx, to, sealed) }}
+	info, err := s.bucket.Put(ctx, key, bucket.Made(w), bucket.PutOptions{})
 	var src *sourceError
 	if read := w.close(); errors.As(read, &src) {
 		err = errors.Join(read, err)
@@ -147,19 +137,35 @@ func (s *Store) attempt(ctx context.Context, key string, sealed *Sealed, ref *me
 	return nil
 }
 
-// writing makes a segment's bytes as often as its upload asks for them, one at a time.
+// writing is the [bucket.Maker] of a segment.
 type writing struct {
-	write func(io.Writer) error
+	write func(io.Writer) (meta.SegmentRef, error)
+	ref   *meta.SegmentRef // of the first whole pass; zero before
 	r     *io.PipeReader
 	ended chan error
 }
 
-func (w *writing) open() io.Reader {
+func (w *writing) Make(to io.Writer) (uint32, error) {
+	ref, err := w.write(to)
+	if err == nil && w.ref.Size == 0 {
+		*w.ref = ref
+	}
+	return w.ref.CRC, err
+}
+
+func (w *writing) Measure() (size int64, crc uint32, err error) {
+	if w.ref.Size == 0 {
+		_, err = w.Make(io.Discard)
+	}
+	return w.ref.Size, w.ref.CRC, err
+}
+
+func (w *writing) Open() io.Reader {
 	_ = w.close() // that request failed, and says why
 	r, to := io.Pipe()
 	ended := make(chan error, 1)
 	go func() {
-		err := w.write(to)
+		_, err := w.Make(to)
 		to.CloseWithError(err)
 		ended <- err
 	}()

@@ -103,7 +103,7 @@ func TestT6_AnHourWithoutTheBucket(t *testing.T) {
 // While the bucket is away the log is not read again and again for it.
 func TestT6_AttemptsCostNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, func(o *Options) { o.RetryMax = 0; o.Now = nil })
+		w := newWorld(t, func(o *Options) { o.RetryMax = 0; o.Now = nil; o.Bucket = measuring{o.Bucket} })
 		w.append(9)
 		sealed := w.sealed()
 		walks, entries := 0, sealed.Entries
@@ -164,7 +164,6 @@ func TestT6_UploadMemoryIsBounded(t *testing.T) {
 	sealed.Identity.NextLSN = n + 1
 	var given, most int64
 	sealed.Entries = func(context.Context) iter.Seq2[entry.Entry, error] {
-		given, most = 0, 0 // the first pass holds nothing: it only counts
 		return func(yield func(entry.Entry, error) bool) {
 			for i := range meta.LSN(n) {
 				e := entry.Entry{Header: entry.Header{Kind: entry.Batch, Level: 1, Lineage: w.lin, Epoch: 1, LSN: i + 1, Offset: meta.Offset(i), Time: 1}, Payload: kafka(meta.Offset(i), 1, 4000, 1)}
@@ -282,5 +281,36 @@ func TestOnADirectory(t *testing.T) {
 	}
 	if m, err := w.refetch(t.Context()); err != nil || m.ID() != w.manifest.ID() {
 		t.Fatal(err)
+	}
+}
+
+// measuring asks for size and checksum before each request, as S3 must.
+type measuring struct{ bucket.Bucket }
+
+func (m measuring) Put(ctx context.Context, key string, body bucket.Body, o bucket.PutOptions) (bucket.Info, error) {
+	if maker := body.Maker(); maker != nil {
+		if _, _, err := maker.Measure(); err != nil {
+			return bucket.Info{}, err
+		}
+	}
+	return m.Bucket.Put(ctx, key, body, o)
+}
+
+func TestADirectoryTakesASegmentInOnePass(t *testing.T) {
+	w := newWorld(t)
+	w.append(9)
+	b, err := dir.Open(t.Context(), "dir://"+t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.Close()
+	sealed, passes := w.sealed(), 0
+	entries := sealed.Entries
+	sealed.Entries = func(ctx context.Context) iter.Seq2[entry.Entry, error] {
+		passes++
+		return entries(ctx)
+	}
+	if _, err := w.open(func(o *Options) { o.Bucket = b }).UploadSegment(t.Context(), sealed); err != nil || passes != 1 {
+		t.Errorf("after %d passes: %v", passes, err)
 	}
 }

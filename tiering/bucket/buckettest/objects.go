@@ -27,6 +27,7 @@ func (s *suite) roundTrip(ctx context.Context, b bucket.Bucket) error {
 				return bucket.Again(size, func() io.Reader { return iotest.HalfReader(bytes.NewReader(p)) })
 			},
 			"stream": func() bucket.Body { return bucket.Stream(iotest.HalfReader(bytes.NewReader(p))) },
+			"made":   func() bucket.Body { return bucket.Made(Maker{Bytes: p, CRC: crc}) },
 			"eof":    func() bucket.Body { return bucket.Stream(iotest.DataErrReader(bytes.NewReader(p))) },
 		} {
 			for name, opts := range map[string]bucket.PutOptions{"plain": {}, "full": {IfAbsent: true, CRC32C: &crc}} {
@@ -220,6 +221,7 @@ func (s *suite) badChecksum(ctx context.Context, b bucket.Bucket) error {
 		for form, body := range map[string]func() bucket.Body{
 			"bytes":  func() bucket.Body { return bucket.Bytes(p) },
 			"again":  func() bucket.Body { return bucket.Again(size, func() io.Reader { return bytes.NewReader(p) }) },
+			"made":   func() bucket.Body { return bucket.Made(Maker{Bytes: p, CRC: wrong ^ 1}) },
 			"stream": func() bucket.Body { return bucket.Stream(bytes.NewReader(p)) },
 		} {
 			for _, key := range []string{"sum/new-" + form, "sum/old"} {
@@ -244,6 +246,10 @@ func (s *suite) badBody(ctx context.Context, b bucket.Bucket) error {
 		r := io.MultiReader(bytes.NewReader(random(1, good)), iotest.ErrReader(errBody))
 		_, err := b.Put(ctx, "bad/stream", bucket.Stream(r), bucket.PutOptions{})
 		if err := want(err, errBody, "a stream that fails after %d bytes", good); err != nil {
+			return err
+		}
+		_, err = b.Put(ctx, "bad/stream", bucket.Made(Maker{Bytes: random(1, good), Err: errBody}), bucket.PutOptions{})
+		if err := want(err, errBody, "a maker that fails after %d bytes", good); err != nil {
 			return err
 		}
 		if err := absent(ctx, b, "bad/stream"); err != nil {

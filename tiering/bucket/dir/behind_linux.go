@@ -23,3 +23,8 @@ func writeBehind(f *os.File, size, n int64) error {
 	}
 	return err
 }
+
+// uncache advises the system that a file will not be read soon.
+func uncache(f *os.File) {
+	_ = control(f, func(fd int) error { return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) }) // it is only advice
+}

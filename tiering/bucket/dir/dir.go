@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -25,6 +26,8 @@ type Bucket struct {
 	self    os.FileInfo // the root when it was opened
 	session string      // folder of this process's uploads
 	lock    *os.File    // held as long as the session is in use
+	cached  cached
+	buffers sync.Pool // of *bufio.Writer
 	uploads atomic.Uint64
 }
 
@@ -50,7 +53,7 @@ func OpenPath(ctx context.Context, path string) (*Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the directory %q: %w", path, err)
 	}
-	b := &Bucket{loc: bucket.Location{Scheme: "dir", Path: abs}}
+	b := &Bucket{buffers: sync.Pool{New: newBuffer}, loc: bucket.Location{Scheme: "dir", Path: abs}}
 	if err := b.open(ctx); err != nil {
 		return nil, err
 	}

@@ -25,5 +25,6 @@
 //
 // A Bucket is safe for concurrent use, and several processes may share a root on a
 // file system with working flock and link. It starts no goroutine. A put holds
-// 256 KiB of memory, whatever the object's size.
+// 256 KiB of memory, whatever the object's size; of the large objects that were put, Linux
+// is told to cache only the newest 512 MiB.
 package dir

@@ -3,14 +3,11 @@ package dir
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path"
 	"strconv"
 
-	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
@@ -31,6 +28,7 @@ func (b *Bucket) Put(ctx context.Context, key string, body bucket.Body, opts buc
 	if err := b.syncUp(path.Dir(key)); err != nil {
 		return bucket.Info{}, b.failf("put", key, bucket.ErrUnknown, "the object has its name, but that may not be durable: %w", err)
 	}
+	b.displace(info)
 	return info, nil
 }
 
@@ -62,41 +60,6 @@ func (b *Bucket) write(ctx context.Context, upload, key string, body bucket.Body
 		return bucket.Info{}, b.fail("put", key, err)
 	}
 	return bucket.Info{Key: key, Size: size, CRC32C: crc, Checked: checked}, nil
-}
-
-const (
-	copyBuffer = 256 << 10
-	// behindStep is how much the disk is given at once. It may be the log's disk too, and a commit
-	// waits behind all that is queued there: for a whole segment, a fifth of a second.
-	behindStep = 2 << 20
-)
-
-// copy tells the body's errors, which are the caller's own, from the file's.
-func (b *Bucket) copy(ctx context.Context, f *os.File, key string, body bucket.Body) (size int64, sum uint32, err error) {
-	r, buf := body.Reader(), make([]byte, min(uint64(body.Size()), copyBuffer-1)+1) // a stream's size is -1
-	for {
-		if err := ctx.Err(); err != nil {
-			return 0, 0, b.fail("put", key, err)
-		}
-		n, readErr := r.Read(buf)
-		if n > 0 {
-			sum = crc.Update(sum, buf[:n])
-			size += int64(n)
-			_, err := f.Write(buf[:n])
-			if rest := size % behindStep; err == nil && rest < int64(n) {
-				err = writeBehind(f, size-rest, behindStep)
-			}
-			if err != nil {
-				return 0, 0, b.fail("put", key, err)
-			}
-		}
-		if readErr == io.EOF {
-			return size, sum, nil
-		}
-		if readErr != nil {
-			return 0, 0, fmt.Errorf("read the body of %q: %w", key, readErr)
-		}
-	}
 }
 
 // publish gives an upload its key. The folder is made first; a delete elsewhere may

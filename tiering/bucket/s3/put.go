@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -66,6 +67,13 @@ func bodyFailed(err error) *verdict {
 }
 
 func (p *put) run(ctx context.Context, body bucket.Body) (bucket.Info, error) {
+	if m := body.Maker(); m != nil { // so it goes up in one request, and nothing of it is held
+		size, crc, err := m.Measure()
+		if err != nil {
+			return bucket.Info{}, bodyFailed(err)
+		}
+		body, p.opts.CRC32C = bucket.Again(size, m.Open), cmp.Or(p.opts.CRC32C, &crc)
+	}
 	size := body.Size()
 	switch {
 	case size < 0:
