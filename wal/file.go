@@ -89,7 +89,7 @@ type folder struct {
 
 // create makes a free file, written with zeroes and synced, and syncs its name.
 // What a failure left behind is removed.
-func (d *folder) create(number uint64, rest func(took time.Duration) bool) (*logFile, error) {
+func (d *folder) create(number uint64, pace pacer) (*logFile, error) {
 	name := fileName(number)
 	full := path.Join(d.dir, name)
 	need := uint64(d.size + d.spare.Load())
@@ -105,7 +105,7 @@ func (d *folder) create(number uint64, rest func(took time.Duration) bool) (*log
 	if err != nil {
 		return nil, fmt.Errorf("creating log file %s: %w", full, exhausted(err))
 	}
-	if err = fill(f, d.size, rest); err == nil {
+	if err = fill(f, d.size, pace); err == nil {
 		err = d.syncNames()
 	}
 	if err != nil {
@@ -134,14 +134,17 @@ func (d *folder) refresh(f *logFile) error {
 	return fill(f.f, f.size, nil)
 }
 
-// fillStep is how much of a new file is written between two syncs, and hurriedStep how much when
-// the file is needed soon. A commit waits behind all that the disk was given before: a whole
+// fillStep is how much of a new file is written between two syncs, and hurriedStep the most, when
+// the file is behind. A commit waits behind all that the disk was given before: a whole
 // file at once held appends up for 60 to 180 ms.
 const fillStep, hurriedStep = 128 << 10, 4 << 20
 
-// fill writes a whole file with zeroes, durably. Between two steps rest is called, and reports
-// whether there is time; nil: there is none.
-func fill(f vfs.File, size int64, rest func(took time.Duration) bool) error {
+// A pacer is called between two steps of a fill, with the bytes so far and how long the last step
+// took. It may wait, and returns by how many bytes the file is behind.
+type pacer func(filled int64, took time.Duration) (behind int64)
+
+// fill writes a whole file with zeroes, durably; without a pacer, in a hurry.
+func fill(f vfs.File, size int64, pace pacer) error {
 	for at, step := int64(0), int64(fillStep); at < size; {
 		began, end := time.Now(), min(at+step, size)
 		if err := writeZeroes(f, at, end); err != nil {
@@ -150,8 +153,8 @@ func fill(f vfs.File, size int64, rest func(took time.Duration) bool) error {
 		if err := f.Sync(); err != nil {
 			return err
 		}
-		if at, step = end, hurriedStep; at < size && rest != nil && rest(time.Since(began)) {
-			step = fillStep
+		if at, step = end, hurriedStep; at < size && pace != nil {
+			step = min(max(pace(at, time.Since(began))/fillStep, 1)*fillStep, hurriedStep)
 		}
 	}
 	return nil

@@ -35,12 +35,12 @@ func (f *growing) Sync() error {
 func TestFillGoesInSyncedSteps(t *testing.T) {
 	for size, want := range map[int64]int{1: 0, fillStep: 0, fillStep + 1: 1, 3*fillStep - 1: 2} {
 		f, rests := &growing{room: size}, 0
-		if err := fill(f, size, func(time.Duration) bool { rests++; return true }); err != nil || f.synced != size || rests != want {
+		if err := fill(f, size, func(int64, time.Duration) int64 { rests++; return -1 }); err != nil || f.synced != size || rests != want {
 			t.Errorf("%d of %d bytes are durable after %d rests: %v", f.synced, size, rests, err)
 		}
 	}
 	f := &growing{room: fillStep}
-	if err := fill(f, 4*fillStep, func(time.Duration) bool { return true }); !errors.Is(err, syscall.ENOSPC) || f.written != 2*fillStep {
+	if err := fill(f, 4*fillStep, func(int64, time.Duration) int64 { return fillStep + 1 }); !errors.Is(err, syscall.ENOSPC) || f.written != 2*fillStep {
 		t.Errorf("on a full disk, after %d bytes: %v", f.written, err)
 	}
 }

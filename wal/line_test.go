@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/varve-io/varve/wal/vfs"
 )
@@ -105,6 +106,26 @@ func TestNobodyJoinsTheLineWhileThereIsRoomForAll(t *testing.T) {
 			r.log.mu.Unlock()
 			if got := r.log.TryReserve(size) != nil; got != want {
 				t.Errorf("one waits and there is room for %d: the newcomer got some: %v", places+1, got)
+			}
+		}
+	})
+}
+
+// A file that is a little late takes a little more of the disk, not all at once.
+func TestAFileIsAsFarBehindAsRoomWasUsed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := open(t, testOptions(vfs.NewMem(1)))
+		r.must(r.makeFiles())
+		synctest.Wait()
+		l, s := r.log, &r.log.space
+		l.mu.Lock()
+		room := s.fresh(s.slack)
+		s.reserved += l.unpromised() - room/4
+		l.mu.Unlock()
+		for _, want := range []int64{-1000, 1000, room} {
+			began := time.Now()
+			if got := l.pace(room-want, time.Millisecond); got < want-4 || got > want+4 || (time.Since(began) > 0) != (want < 0) {
+				t.Errorf("%d bytes behind after a rest of %v: want %d", got, time.Since(began), want)
 			}
 		}
 	})

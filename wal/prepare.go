@@ -83,7 +83,7 @@ func (l *Log) prepareNext(f *logFile, first Position) {
 }
 
 func (l *Log) makeFile(number uint64) {
-	f, err := l.folder.create(number, l.rest)
+	f, err := l.folder.create(number, l.pace)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.space.making = 0
@@ -95,18 +95,24 @@ func (l *Log) makeFile(number uint64) {
 	l.broadcast()
 }
 
-// rest leaves the disk to commits for most of the time while a file is made that nobody needs
-// soon: until half of the room that it was begun with is used. It reports whether that is so.
-func (l *Log) rest(took time.Duration) bool {
+// pace is the [pacer] that has a file ready when three quarters of the room that it was begun
+// with are used. While it is ahead of that, the disk is left to commits for most of the time.
+func (l *Log) pace(filled int64, took time.Duration) (behind int64) {
 	l.mu.Lock()
 	s := &l.space
-	early := !s.wanted && s.asking == 0 && s.next != nil && l.unpromised() > s.fresh(s.slack)/2
+	behind = (s.fresh(s.slack)-l.unpromised())*4/3 - filled
+	if s.wanted || s.asking > 0 || s.next == nil && len(s.free) == 0 {
+		behind = s.size
+	}
+	if s.next == nil { // the preparer is needed for that, before the current file ends
+		behind = max(behind, s.current.offset(s.at)*4/3-filled)
+	}
 	l.mu.Unlock()
-	if early {
+	if behind <= 0 {
 		select {
 		case <-time.After(min(8*took, 20*time.Millisecond)):
 		case <-l.quit:
 		}
 	}
-	return early
+	return behind
 }
