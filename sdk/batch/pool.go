@@ -26,17 +26,33 @@ func class(n int) int {
 }
 
 // Get returns n bytes of any content.
-func (p *Pool) Get(n int) []byte {
+func (p *Pool) Get(n int) []byte { return p.get(n, 0) }
+
+// Borrow is [Pool.Get] for memory that comes back soon. For 16 to 256 KiB, a busy producer's batches,
+// a buffer of up to twice the size serves before a new one is made: else each class would keep as
+// many as it ever needed at once.
+func (p *Pool) Borrow(n int) []byte {
+	if n > 16<<10 && n <= 256<<10 {
+		return p.get(n, steps-1)
+	}
+	return p.get(n, 0)
+}
+
+// get looks into the class for n bytes, and so many above it.
+func (p *Pool) get(n, above int) []byte {
 	if n <= 1<<leastPooled || n > 1<<mostPooled {
 		return make([]byte, n)
 	}
 	c := class(n-1) + 1
-	size := (steps + c%steps) << (leastPooled + c/steps) / steps
-	if first, ok := p.classes[c].Get().(*byte); ok {
-		return unsafe.Slice(first, size)[:n]
+	for larger := c; larger <= c+above; larger++ {
+		if first, ok := p.classes[larger].Get().(*byte); ok {
+			return unsafe.Slice(first, classSize(larger))[:n]
+		}
 	}
-	return make([]byte, n, size)
+	return make([]byte, n, classSize(c))
 }
+
+func classSize(c int) int { return (steps + c%steps) << (leastPooled + c/steps) / steps }
 
 // Put takes a buffer, wherever it came from, that nobody uses any more up to its capacity.
 func (p *Pool) Put(b []byte) {
@@ -51,9 +67,9 @@ type Loan struct {
 	taken [][]byte
 }
 
-// Get is [Pool.Get].
+// Get is [Pool.Borrow].
 func (l *Loan) Get(n int) []byte {
-	b := l.Pool.Get(n)
+	b := l.Pool.Borrow(n)
 	l.taken = append(l.taken, b)
 	return b
 }

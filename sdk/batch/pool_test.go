@@ -62,3 +62,20 @@ func TestSharedGoesBackWithItsLastUser(t *testing.T) {
 		t.Error("no buffer was used again")
 	}
 }
+
+func TestBorrowTakesLessThanTwiceTheSize(t *testing.T) {
+	again := 0
+	for range 100 { // a pool may drop anything
+		var p Pool
+		p.Put(make([]byte, 64<<10))
+		if cap(p.Borrow(32<<10)) == 64<<10 || cap(p.Get(33<<10)) == 64<<10 {
+			t.Fatal("a buffer served what is too small for it")
+		}
+		if b := p.Borrow(33 << 10); len(b) == 33<<10 && cap(b) == 64<<10 {
+			again++
+		}
+	}
+	if again == 0 {
+		t.Error("no larger buffer served")
+	}
+}

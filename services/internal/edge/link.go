@@ -150,7 +150,7 @@ func (t *trunk) batch(size int) ([]byte, error) {
 			return io.ReadAll(b)
 		}
 	}
-	data := t.s.batches.Get(size)
+	data := t.s.batches.Borrow(size)
 	_, err := io.ReadFull(t.conn, data)
 	return data, err
 }

@@ -101,7 +101,7 @@ func (l *linked) receive(each func(m Message, entries []byte) error) error {
 	if err != nil {
 		return err
 	}
-	b := l.buffers.Get(h.Length)
+	b := l.buffers.Borrow(h.Length)
 	if _, err := io.ReadFull(l.conn, b); err != nil {
 		return err
 	}
