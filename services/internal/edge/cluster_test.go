@@ -349,6 +349,28 @@ func TestN12_ALateBrokerLooksAtTheNameAgain(t *testing.T) {
 			}
 			return err
 		},
+		"positions": func(ctx context.Context, c *sdk.Client) error {
+			_, err := c.Positions(ctx, sdk.Shard{Stream: name}, "g")
+			return err
+		},
+		"second trim": func(ctx context.Context, c *sdk.Client) (err error) {
+			for range 2 {
+				_, err = c.Trim(ctx, sdk.Shard{Stream: name}, 0)
+			}
+			return err
+		},
+		"second fence": func(ctx context.Context, c *sdk.Client) (err error) {
+			for range 2 {
+				_, err = c.Fence(ctx, sdk.Shard{Stream: name}, "mine", false)
+			}
+			return err
+		},
+		"second commit": func(ctx context.Context, c *sdk.Client) (err error) {
+			for range 2 {
+				err = c.ForgetPosition(ctx, sdk.Shard{Stream: name}, "g")
+			}
+			return err
+		},
 		"producer": func(ctx context.Context, c *sdk.Client) error {
 			_, err := c.Producer(name).Append(ctx, sdk.Record{})
 			return err

@@ -79,7 +79,7 @@ func (g *groups) commit(ctx context.Context, t target, shard uint32, c broker.Co
 		err = &rewoundError{asked: c.Lineage, lineage: p.Lineage}
 	}
 	if err != nil {
-		return nil, t.explain(err)
+		return nil, g.explainCommand(t, err)
 	}
 	return &varvev1.CommitPositionsResponse{Positions: groupPositions(id, p)}, nil
 }
@@ -87,6 +87,9 @@ func (g *groups) commit(ctx context.Context, t target, shard uint32, c broker.Co
 // ListPositions tells how far groups have read a shard.
 func (g *groups) ListPositions(ctx context.Context, r *varvev1.ListPositionsRequest) (*varvev1.ListPositionsResponse, error) {
 	out, err := g.list(ctx, r)
+	if g.outdated(r.Incarnation, err) {
+		out, err = g.list(ctx, r)
+	}
 	return goOn(ctx, g.Server, varvev1connect.NewGroupServiceClient, out, err, func(ctx context.Context, leader varvev1connect.GroupServiceClient) (*varvev1.ListPositionsResponse, error) {
 		return leader.ListPositions(ctx, r)
 	})

@@ -297,6 +297,15 @@ func (s *Server) outdated(incarnation *uint64, err error) bool {
 	return true
 }
 
+// explainCommand says why a command failed. One that met a deleted stream may have been meant for it, so
+// it is not tried on the next of that name; but the caller's next request finds that.
+func (s *Server) explainCommand(t target, err error) error {
+	if errors.Is(err, meta.ErrDeleted) {
+		s.broker.Forget(t.Name)
+	}
+	return t.explain(err)
+}
+
 func (s *streams) CheckTail(ctx context.Context, r *varvev1.CheckTailRequest) (*varvev1.CheckTailResponse, error) {
 	out, err := s.checkTail(ctx, r)
 	if s.outdated(r.Incarnation, err) {
@@ -335,7 +344,7 @@ func (s *streams) Trim(ctx context.Context, r *varvev1.TrimRequest) (*varvev1.Tr
 	}
 	e, err := s.broker.Trim(ctx, id, before)
 	if err != nil {
-		return nil, t.explain(err)
+		return nil, s.explainCommand(t, err)
 	}
 	return &varvev1.TrimResponse{StartOffset: uint64(e.Start), Tail: uint64(e.Tail), Incarnation: uint64(id.Incarnation), Lineage: uint64(e.Lineage)}, nil
 }
@@ -347,7 +356,7 @@ func (s *streams) Fence(ctx context.Context, r *varvev1.FenceRequest) (*varvev1.
 	}
 	e, err := s.broker.Fence(ctx, id, r.GetToken(), r.GetStrict())
 	if err != nil {
-		return nil, t.explain(err)
+		return nil, s.explainCommand(t, err)
 	}
 	return &varvev1.FenceResponse{Tail: uint64(e.Tail), Incarnation: uint64(id.Incarnation), Lineage: uint64(e.Lineage)}, nil
 }
