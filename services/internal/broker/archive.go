@@ -221,9 +221,10 @@ func (s *shard) archiveOnce(ctx context.Context) error {
 		return err
 	}
 	s.mu.Lock()
+	wanted := s.tier.wanted != 0
 	s.sealed(seal.End)
 	s.mu.Unlock()
-	err = s.mark(ctx, seal, row, vector, stream.StreamRow)
+	err = s.mark(ctx, seal, row, vector, stream.StreamRow, wanted)
 	if err == nil {
 		err = s.settle(ctx)
 	}
@@ -250,8 +251,8 @@ func (s *shard) sealed(end meta.LSN) {
 	}
 }
 
-// mark uploads a sealed range and appends its archive mark.
-func (s *shard) mark(ctx context.Context, seal replica.Seal, row placing, vector meta.Vector, stream catalog.StreamRow) error {
+// mark uploads a sealed range and appends its archive mark. Wanted says that somebody waits for that.
+func (s *shard) mark(ctx context.Context, seal replica.Seal, row placing, vector meta.Vector, stream catalog.StreamRow, wanted bool) error {
 	p := entry.MarkPayload{
 		Start: seal.Start, End: seal.End, Parent: seal.Parent, StartOffset: seal.StartOffset,
 		Level: seal.Level, Row: catalog.EncodeStream(stream), State: seal.State,
@@ -260,7 +261,9 @@ func (s *shard) mark(ctx context.Context, seal replica.Seal, row placing, vector
 		ref, err := s.b.opts.Store.UploadSegment(ctx, tiering.Sealed{
 			Identity: segment.Identity{Shard: s.id, Lineage: row.Lineage, Epoch: row.Epoch, FirstLSN: seal.Start, NextLSN: seal.End, Level: seal.Level},
 			Vector:   vector, State: seal.State,
-			Entries: func(ctx context.Context) iter.Seq2[entry.Entry, error] { return s.entries(ctx, seal.Start, seal.End) },
+			Entries: func(ctx context.Context) iter.Seq2[entry.Entry, error] {
+				return leisurely(s.entries(ctx, seal.Start, seal.End), s.b.logged.Load, func() bool { return wanted || s.hurried() })
+			},
 		})
 		if err != nil {
 			return err

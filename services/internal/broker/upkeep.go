@@ -117,6 +117,7 @@ const kickBytes, largeEntry = 16 << 20, 16 << 10
 
 // wrote counts an entry of that many bytes.
 func (b *Broker) wrote(bytes int64) {
+	b.logged.Add(bytes)
 	if bytes >= largeEntry && b.bulk.Add(bytes)%kickBytes < bytes {
 		b.kick()
 	}
