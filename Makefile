@@ -1,6 +1,10 @@
 # Needs Go, make and git; the rest is built or installed by the targets themselves.
 .PHONY: run test check demo stack stack-down chaos disaster explore sim invariants bench race race-all soak clean
 
+# The binary is static. So is all else, so that nothing is compiled twice; only the race detector needs C.
+export CGO_ENABLED = 0
+soak: export CGO_ENABLED = 1
+
 run:        # the service on this machine, with a short tour
 	@go build -o bin/tour ./loadtest/tour && exec bin/tour
 

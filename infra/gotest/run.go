@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 )
 
 // Run runs `go test -json args...` in dir, adds what it says to report, and
@@ -17,6 +18,9 @@ import (
 func Run(ctx context.Context, dir string, report *Report, done func(Package), args ...string) error {
 	command := exec.CommandContext(ctx, "go", append([]string{"test", "-json"}, args...)...)
 	command.Dir, command.Stderr = dir, os.Stderr
+	if slices.Contains(args, "-race") {
+		command.Env = append(command.Environ(), "CGO_ENABLED=1")
+	}
 	out, err := command.StdoutPipe()
 	if err != nil {
 		return err
