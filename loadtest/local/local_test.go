@@ -137,7 +137,7 @@ loads:
 		return s.Restart(ctx, 0)
 	}})
 	p := r.Processes[0]
-	if c := p.Counted; p.CPUSeconds == 0 || p.PeakMemory == 0 || p.DataBytes == 0 || c == nil || c.Fsyncs < 10 || c.StoreRequests == 0 || c.StoreWritten < 20<<20 {
+	if c := p.Counted; p.CPUSeconds == 0 || p.PeakAnonymous == 0 || p.PeakMemory <= p.PeakAnonymous || p.DataBytes == 0 || c == nil || c.Fsyncs < 10 || c.StoreRequests == 0 || c.StoreWritten < 20<<20 {
 		t.Errorf("%+v, %+v", p, c)
 	}
 }

@@ -33,6 +33,7 @@ func (r *run) openProducer(ctx context.Context, s *stream, i int, ack string, in
 
 // run sends by a schedule and waits for the answers, or until ctx ends.
 func (p *producer) run(ctx context.Context, s schedule) {
+	defer context.AfterFunc(ctx, p.interrupt)()
 	var t timer
 	defer t.close()
 	if s.precise {
@@ -43,7 +44,7 @@ func (p *producer) run(ctx context.Context, s schedule) {
 	most := min(max(p.size/8, 1), burstRecords)
 	last := time.Duration(0)
 	for p.stamp.Sequence < s.count {
-		room, now, next := p.room(ctx, 1), p.now(), p.stamp.Sequence
+		room, now, next := p.room(1), p.now(), p.stamp.Sequence
 		if room == 0 || now >= s.stop {
 			break
 		}
@@ -55,7 +56,7 @@ func (p *producer) run(ctx context.Context, s schedule) {
 			now = p.now()
 		}
 		if wake := max(s.due(p.stamp.Sequence), last+s.rest); wake-now > 2*near {
-			_ = p.sleepUntil(ctx, wake-near) // room looks at ctx
+			_ = p.sleepUntil(ctx, wake-near) // room tells of its end
 		} else {
 			t.sleep(wake - now)
 		}
@@ -63,13 +64,15 @@ func (p *producer) run(ctx context.Context, s schedule) {
 	if s.every > 0 {
 		p.stream.load.missed.Add(max(s.dueBy(p.now()), p.stamp.Sequence) - p.stamp.Sequence)
 	}
-	p.room(ctx, p.size)
+	p.room(p.size)
 }
 
 // send makes a burst of at most n records, and sends it.
 func (p *producer) send(ctx context.Context, s *schedule, n int, now time.Duration) {
 	first := p.stamp.Sequence
-	records := p.source.next(min(n, p.beforeWrap(first)))
+	memory := p.source.load.bursts.Get().(*burstMemory)
+	defer p.source.load.bursts.Put(memory)
+	records := p.source.next(memory, min(n, p.beforeWrap(first)))
 	burst := p.open(first, len(records), now)
 	for i, r := range records {
 		if p.stamp.Due = now; s.every > 0 {

@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"context"
 	"errors"
 	"math/bits"
 	"sync"
@@ -31,9 +30,10 @@ type window struct {
 	answers []driver.Answer // by slot
 	mask    uint64          // from a sequence to its slot
 
-	settling sync.Mutex
-	settled  atomic.Uint64
-	freed    chan struct{} // has room for one
+	settling    sync.Mutex
+	settled     atomic.Uint64
+	freed       sync.Cond // of settling; a select would be a sixth of the work of ten thousand producers
+	interrupted bool      // guarded by settling
 }
 
 // slot is a record in flight.
@@ -53,24 +53,32 @@ type slot struct {
 
 func newWindow(c clock, s *stream, producer, size int) *window {
 	ring := uint64(1) << bits.Len(uint(size-1))
-	return &window{
+	w := &window{
 		clock: c, stream: s, producer: producer, ledger: &s.Ledgers[producer], size: uint64(size),
-		slots: make([]slot, ring), answers: make([]driver.Answer, ring), mask: ring - 1, freed: make(chan struct{}, 1),
+		slots: make([]slot, ring), answers: make([]driver.Answer, ring), mask: ring - 1,
 	}
+	w.freed.L = &w.settling
+	return w
 }
 
-// room waits until at least n more records may be sent, and returns how many; 0 if ctx ends.
-func (w *window) room(ctx context.Context, n uint64) uint64 {
-	for ctx.Err() == nil {
+// room waits until at least n more records may be sent, and returns how many; 0 once interrupted.
+func (w *window) room(n uint64) uint64 {
+	w.settling.Lock()
+	defer w.settling.Unlock()
+	for !w.interrupted {
 		if room := w.settled.Load() + w.size - w.ledger.Sent(); room >= n {
 			return room
 		}
-		select {
-		case <-w.freed:
-		case <-ctx.Done():
-		}
+		w.freed.Wait()
 	}
 	return 0
+}
+
+func (w *window) interrupt() {
+	w.settling.Lock()
+	defer w.settling.Unlock()
+	w.interrupted = true
+	w.freed.Signal()
 }
 
 // beforeWrap is the longest burst that can begin with a sequence.
@@ -129,10 +137,7 @@ func (w *window) settle(completed *slot) {
 		w.stream.history.appended(w.producer, sequence, burst, answers)
 		w.settled.Add(uint64(len(burst)))
 	}
-	select {
-	case w.freed <- struct{}{}:
-	default:
-	}
+	w.freed.Signal()
 }
 
 var errNoAnswer = errors.New("no answer came")

@@ -20,6 +20,9 @@ func inspect(pid int) state {
 		return state{}
 	}
 	s := state{life: int64(pid), cpu: stat.CPUTime(), memory: uint64(stat.ResidentMemory())}
+	if status, err := p.NewStatus(); err == nil {
+		s.anonymous = status.RssAnon
+	}
 	if io, err := p.IO(); err == nil {
 		s.disk = &Disk{Read: io.ReadBytes, Written: io.WriteBytes}
 	}

@@ -6,6 +6,8 @@ type Process struct {
 	CPUSeconds float64 `json:"cpu_seconds"`
 	MeanMemory uint64  `json:"mean_memory_bytes"` // resident; 0 if it was never seen running
 	PeakMemory uint64  `json:"peak_memory_bytes"` // the largest sample
+	// PeakAnonymous is the same without pages of files, such as the program, which the kernel can take back.
+	PeakAnonymous uint64 `json:"peak_anonymous_bytes,omitempty"`
 
 	// Fsyncs is the kernel's count. If it would not count, NoFsyncs says why.
 	Fsyncs   *uint64 `json:"fsyncs,omitempty"`

@@ -13,6 +13,8 @@ type state struct {
 	cpu    float64
 	memory uint64
 	disk   *Disk // nil if it cannot be seen
+
+	anonymous uint64 // of memory; 0 if it cannot be seen
 }
 
 // track adds up the samples of a process. The first is what the others count from; after a
@@ -53,6 +55,7 @@ func (t *track) advance(now *state) {
 	t.CPUSeconds += now.cpu - was.cpu
 	t.alive, t.memory = t.alive+1, t.memory+now.memory
 	t.MeanMemory, t.PeakMemory = t.memory/t.alive, max(t.PeakMemory, now.memory)
+	t.PeakAnonymous = max(t.PeakAnonymous, now.anonymous)
 	if now.disk != nil && was.disk != nil {
 		t.Disk = cmp.Or(t.Disk, &Disk{})
 		t.Disk.Read += now.disk.Read - was.disk.Read

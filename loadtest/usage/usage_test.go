@@ -14,7 +14,7 @@ import (
 
 func TestAProcessIsFollowedThroughARestart(t *testing.T) {
 	var got track
-	for second, s := range []state{{1, 10, 100, &Disk{Written: 50}}, {1, 12, 300, &Disk{Written: 70}}, {}, {2, 1, 200, &Disk{Written: 5}}} {
+	for second, s := range []state{{1, 10, 100, &Disk{Written: 50}, 0}, {1, 12, 300, &Disk{Written: 70}, 0}, {}, {2, 1, 200, &Disk{Written: 5}, 0}} {
 		got.observe(time.Duration(second)*time.Second, s)
 	}
 	for _, c := range []driver.Counters{{Fsyncs: 5}, {Fsyncs: 8}, {Started: time.Unix(1, 0), Fsyncs: 20}} {

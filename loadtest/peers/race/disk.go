@@ -69,6 +69,7 @@ func writeCopies(home string, logs int, more func() bool) error {
 			}
 			at %= diskLog
 		}
+		uncache(files[0])
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 
+	"github.com/varve-io/varve/infra/server"
 	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/usage"
@@ -44,10 +45,11 @@ func (r *race) settled(ctx context.Context, processes ...driver.Process) (sum fl
 }
 
 func (r *race) bareEtcd(ctx context.Context) (_ float64, err error) {
-	binary, data := filepath.Join(filepath.Dir(r.home), "bareetcd"), r.path("etcd")
-	if out, err := exec.CommandContext(ctx, "go", "build", "-o", binary, "./infra/bareetcd").CombinedOutput(); err != nil {
-		return 0, fmt.Errorf("go build: %w\n%s", err, out)
+	binary, err := server.BuildStatic(ctx, "./infra/bareetcd", filepath.Dir(r.home))
+	if err != nil {
+		return 0, err
 	}
+	data := r.path("etcd")
 	etcd := exec.CommandContext(ctx, binary, data)
 	etcd.Stderr = os.Stderr
 	in, noIn := etcd.StdinPipe()

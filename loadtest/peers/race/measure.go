@@ -110,6 +110,7 @@ func figuresOf(result *runner.Result) figures {
 	}
 	for _, p := range result.Processes {
 		f[memory] += float64(p.PeakMemory)
+		f[anonymous] += float64(p.PeakAnonymous)
 		f[diskBytes] += float64(p.DataBytes) / float64(result.Verdict.Acked)
 	}
 	return f

@@ -23,6 +23,7 @@ const (
 	readP999   metric = "e2e-p99.9" // seconds, end to end
 	downtime   metric = "time"      // seconds
 	memory     metric = "memory"    // resident bytes, of all processes together
+	anonymous  metric = "anonymous" // the same, without pages of files
 	diskBytes  metric = "disk"      // bytes a record, of all copies together
 )
 
@@ -32,7 +33,7 @@ func (m metric) spell(v float64) string {
 	switch m {
 	case appendRate, readRate:
 		return humanize.SIWithDigits(v, 2, "/s")
-	case memory:
+	case memory, anonymous:
 		return fmt.Sprintf("%.1f MiB", v/(1<<20))
 	case diskBytes:
 		return fmt.Sprintf("%.0f B", v)

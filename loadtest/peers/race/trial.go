@@ -21,6 +21,7 @@ const (
 	catchUp     trial = "catch-up"
 	restart     trial = "restart"
 	manyStreams trial = "streams"
+	manyAsync   trial = "streams-async"
 	idle        trial = "idle"
 )
 
@@ -70,12 +71,15 @@ func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 	case restart:
 		w.Warmup, w.Duration = 0, 0
 		load.Records = max(producers, uint64(o.scale*(1<<18)))
-	case manyStreams:
+	case manyStreams, manyAsync:
 		w.Warmup += time.Duration(o.scale * float64(8*time.Second)) // the first record of each stream is slow
 		// As with the peers, all of it may stay on the disk. With less, this measures how fast ten thousand
 		// small objects are made.
-		w.Cluster.Flags = map[string]string{"wal-budget": "8GiB"}
+		w.Cluster.Flags = map[string]string{"wal-budget": "16GiB"}
 		load.Streams, load.Producers, load.InFlight = max(1, int(o.scale*10_000)), 1, 1
+		if t == manyAsync {
+			load.InFlight = 4 // with more, a peer takes all of the warm-up for the first ones
+		}
 	}
 	w.Loads = []workload.Load{load}
 	return w
