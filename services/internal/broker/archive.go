@@ -68,7 +68,9 @@ func (b *Broker) schedule(ctx context.Context) error {
 				continue
 			}
 			weight := min(max(tail, smallTail), largeTail)
-			if working.Acquire(ctx, weight) != nil {
+			b.crowded.Store(true)
+			err := working.Acquire(ctx, weight)
+			if b.crowded.Store(false); err != nil {
 				return nil
 			}
 			sent++

@@ -33,6 +33,7 @@ type Broker struct {
 	busy     busy
 	writes   sync.Pool    // of *queued
 	scratch  sync.Pool    // of *replica.Scratch
+	crowded  atomic.Bool  // a shard that is due waits for an archiver
 	logged   atomic.Int64 // bytes of all entries
 	buffers  batch.Pool   // that the log is read into
 	bulk     atomic.Int64 // bytes of large entries so far

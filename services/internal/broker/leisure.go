@@ -10,7 +10,7 @@ import (
 const (
 	leisureStep = 256 << 10 // bytes of an upload between two rests
 	leisureRest = 2 * time.Millisecond
-	leisureLead = 3 // how many times faster than the log grows an upload goes, at least
+	leisureLead = 3 // how many times faster than the log grows each pass of an upload goes, at least
 )
 
 // leisurely spreads an upload out while clients append. All at once it takes a core, and perhaps
@@ -34,12 +34,12 @@ func leisurely(entries iter.Seq2[entry.Entry, error], logged func() int64, hurry
 	}
 }
 
-// hurried reports whether somebody waits for the shard's next upload, or a log for room.
+// hurried reports whether somebody waits for the shard's next upload, another shard for its archiver, or a log for room.
 func (s *shard) hurried() bool {
-	if s.b.pressure.Load() || s.b.credit.anyFull() {
+	if s.b.crowded.Load() || s.b.pressure.Load() || s.b.credit.anyFull() {
 		return true
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.tier.wanted != 0
+	return s.tier.wanted != 0 || s.tier.retire
 }

@@ -35,3 +35,12 @@ func TestAnUploadRestsOnlyWhileItIsFarAheadOfAppends(t *testing.T) {
 		})
 	}
 }
+
+func TestNoUploadRestsWhileAnotherWaitsForItsArchiver(t *testing.T) {
+	s := &shard{b: new(Broker)}
+	for _, crowded := range []bool{false, true} {
+		if s.b.crowded.Store(crowded); s.hurried() != crowded {
+			t.Errorf("another waits: %v; hurried: %v", crowded, !crowded)
+		}
+	}
+}
