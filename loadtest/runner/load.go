@@ -14,7 +14,6 @@ import (
 type load struct {
 	workload.Load
 	filling []byte
-	bursts  sync.Pool // of *burstMemory
 	streams []*stream
 
 	appended counter
@@ -46,10 +45,7 @@ type stream struct {
 }
 
 func newLoad(l workload.Load, seed uint64) *load {
-	return &load{
-		Load: l, filling: newFilling(&l, seed), bursts: sync.Pool{New: func() any { return new(burstMemory) }},
-		ack: newHistogram(), endToEnd: newHistogram(), sendLag: newHistogram(), recent: newHistogram(),
-	}
+	return &load{Load: l, filling: newFilling(&l, seed), ack: newHistogram(), endToEnd: newHistogram(), sendLag: newHistogram(), recent: newHistogram()}
 }
 
 // account takes in a burst that has all its answers.

@@ -70,9 +70,7 @@ func (p *producer) run(ctx context.Context, s schedule) {
 // send makes a burst of at most n records, and sends it.
 func (p *producer) send(ctx context.Context, s *schedule, n int, now time.Duration) {
 	first := p.stamp.Sequence
-	memory := p.source.load.bursts.Get().(*burstMemory)
-	defer p.source.load.bursts.Put(memory)
-	records := p.source.next(memory, min(n, p.beforeWrap(first)))
+	records := p.source.next(min(n, p.beforeWrap(first)))
 	burst := p.open(first, len(records), now)
 	for i, r := range records {
 		if p.stamp.Due = now; s.every > 0 {

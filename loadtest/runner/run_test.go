@@ -134,7 +134,7 @@ func TestOnlyTextCompresses(t *testing.T) {
 		s := newSource(newLoad(workload.Load{Size: workload.Fixed(1024), Payload: payload}, 1), 1, 0)
 		records := make([]batch.Record, 256)
 		for i := range records {
-			records[i].Value = slices.Clone(s.next(new(burstMemory), 1)[0].Value)
+			records[i].Value = slices.Clone(s.next(1)[0].Value)
 		}
 		packed, err := new(batch.Codec).Encode(records, batch.Zstd, batch.NoProducer())
 		if ratio := 256 * 1024 / float64(len(packed)); err != nil || ratio < want[0] || ratio > want[1] {

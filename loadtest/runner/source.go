@@ -35,14 +35,10 @@ func newFilling(l *workload.Load, seed uint64) []byte {
 
 // source makes the records of one producer.
 type source struct {
-	load   *load
-	random *rand.Rand
-	zipf   *rand.Zipf // nil: keys are uniform
-	at     int        // in the filling
-}
-
-// burstMemory is what a burst is made in. Producers share it: of thousands none would find its own in a cache.
-type burstMemory struct {
+	load    *load
+	random  *rand.Rand
+	zipf    *rand.Zipf // nil: keys are uniform
+	at      int        // in the filling
 	buffer  []byte
 	records []driver.Record
 }
@@ -57,30 +53,30 @@ func newSource(l *load, seed uint64, producer uint32) source {
 }
 
 // next makes a burst of at least one and at most n records, not yet stamped. They are valid
-// until m is used again.
-func (s *source) next(m *burstMemory, n int) []driver.Record {
+// until the next call.
+func (s *source) next(n int) []driver.Record {
 	l := s.load
-	m.buffer, m.records = m.buffer[:0], m.records[:0]
-	for len(m.records) < n && len(m.buffer) < burstBytes {
+	s.buffer, s.records = s.buffer[:0], s.records[:0]
+	for len(s.records) < n && len(s.buffer) < burstBytes {
 		size := l.Size.Draw(s.random)
 		if s.at+size > len(l.filling) {
 			s.at = 0
 		}
-		m.buffer = append(m.buffer, l.filling[s.at:s.at+size]...)
+		s.buffer = append(s.buffer, l.filling[s.at:s.at+size]...)
 		s.at += size
-		r := driver.Record{Value: m.last(size)}
+		r := driver.Record{Value: s.last(size)}
 		if l.Keys.Count > 0 {
-			m.buffer = binary.BigEndian.AppendUint64(m.buffer, s.key())
-			r.Key = m.last(8)
+			s.buffer = binary.BigEndian.AppendUint64(s.buffer, s.key())
+			r.Key = s.last(8)
 		}
-		m.records = append(m.records, r)
+		s.records = append(s.records, r)
 	}
-	return m.records
+	return s.records
 }
 
-func (m *burstMemory) last(n int) []byte {
-	end := len(m.buffer)
-	return m.buffer[end-n : end : end]
+func (s *source) last(n int) []byte {
+	end := len(s.buffer)
+	return s.buffer[end-n : end : end]
 }
 
 func (s *source) key() uint64 {
