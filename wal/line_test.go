@@ -22,17 +22,26 @@ func (c watched) Done() <-chan struct{} {
 	return c.Context.Done()
 }
 
+// promiseAll reserves until the budget allows no more, and returns the last release. Nothing is given
+// back meanwhile: the preparer might remove a file then, and make it again for who waits.
+func (r *rig) promiseAll(size int64) (release func()) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Hour) // of synctest's clock
+	defer cancel()
+	for {
+		more, err := r.log.Reserve(ctx, size)
+		if err != nil {
+			return release
+		}
+		release = more
+	}
+}
+
 // Room for one goes down a line in which every third gives up, the first and the last too.
 func TestOnlyTheFirstInLineIsWoken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const producers, size = 100, 3000
 		r := open(t, testOptions(vfs.NewMem(1)))
-		r.must(r.makeFiles())
-		synctest.Wait()
-		var release func()
-		for more := r.log.TryReserve(size); more != nil; more = r.log.TryReserve(size) {
-			release = more
-		}
+		release := r.promiseAll(size)
 		var waits atomic.Int64
 		var cancel, granted [producers]func()
 		for i := range producers {
@@ -94,10 +103,7 @@ func TestNobodyJoinsTheLineWhileThereIsRoomForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 3000
 		r := open(t, testOptions(vfs.NewMem(1)))
-		r.must(r.makeFiles())
-		synctest.Wait()
-		for r.log.TryReserve(size) != nil {
-		}
+		r.promiseAll(size)
 		go func() { _, _ = r.log.Reserve(t.Context(), size) }()
 		synctest.Wait()
 		for places, want := range []bool{false, true} {
