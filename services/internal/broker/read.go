@@ -157,6 +157,9 @@ func (r *led) since(ctx context.Context, t meta.Micros) (meta.Offset, error) {
 		if cold || err != nil && !left {
 			return o, err
 		}
+		if _, gone := r.ends(); gone != nil { // and the log has forgotten it meanwhile
+			return 0, gone
+		}
 		// What left the log after the bucket was asked was looked for in neither.
 		moved := r.border() != border
 		if !moved && !left {
