@@ -25,6 +25,7 @@ func dripping(t *testing.T, o ProducerOptions, test func(*testing.T, *drip)) {
 		f := fakeOn(t, &loopback.Network{})
 		f.make("ns/s", 1)
 		k := &drip{fake: f, p: dial(t, f, quick()).Producer("ns/s", o)}
+		k.meet()
 		if k.add(3); k.short == 0 {
 			t.Fatal("the short way is not taken")
 		}
@@ -67,10 +68,12 @@ func (k *drip) add(n int) {
 	}
 }
 
-// meet has the next batches meet faults.
+// meet has the next batches meet faults. All are answered only once the sender has let go of the
+// lane: an answer that comes sooner goes the long way.
 func (k *drip) meet(faults ...fault) {
 	k.set(func() {
 		k.fault = func(batch.Info) (next fault) {
+			time.Sleep(time.Microsecond)
 			if len(faults) > 0 {
 				next, faults = faults[0], faults[1:]
 			}

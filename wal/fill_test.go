@@ -44,3 +44,20 @@ func TestFillGoesInSyncedSteps(t *testing.T) {
 		t.Errorf("on a full disk, after %d bytes: %v", f.written, err)
 	}
 }
+
+func TestFillMakesUpForWhatItIsBehind(t *testing.T) {
+	for behind, want := range map[int64]int64{3*fillStep + 1: 3 * fillStep, 2 * hurriedStep: hurriedStep} {
+		f, err := vfs.NewMem(1).Create("file")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var ends []int64
+		err = fill(f, 2*hurriedStep, func(filled int64, _ time.Duration) int64 {
+			ends = append(ends, filled)
+			return behind
+		})
+		if err != nil || len(ends) < 2 || ends[1]-ends[0] != want {
+			t.Errorf("%d bytes behind, steps ended at %v: %v", behind, ends, err)
+		}
+	}
+}

@@ -101,7 +101,7 @@ func (l *Log) pace(filled int64, took time.Duration) (behind int64) {
 	l.mu.Lock()
 	s := &l.space
 	behind = (s.fresh(s.slack)-l.unpromised())*4/3 - filled
-	if s.wanted || s.asking > 0 || s.next == nil && len(s.free) == 0 {
+	if s.wanted || s.asking > 0 {
 		behind = s.size
 	}
 	if s.next == nil { // the preparer is needed for that, before the current file ends

@@ -28,6 +28,10 @@ func start(t *testing.T, s cluster.Setting) *Cluster {
 		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
+		for i := 0; t.Failed() && i < len(c.Brokers); i++ { // the logs go with the directory
+			said, err := os.ReadFile(c.Brokers[i].Options.Log)
+			t.Logf("the end of %s's log (%v):\n%s", cluster.Name(i), err, said[max(0, len(said)-16<<10):])
+		}
 	})
 	return c
 }

@@ -61,7 +61,12 @@ func (r *run) start(producers, scanners *crew) time.Duration {
 	for _, l := range r.loads {
 		for n, s := range l.streams {
 			for i, p := range s.producers {
-				producers.Go(func() { p.run(producers.ctx, r.schedule(l, i*l.Streams+n, now)) })
+				producers.Go(func() {
+					// A context of its own, or thousands would queue for the lock of one channel.
+					ctx, cancel := context.WithCancel(producers.ctx)
+					defer cancel()
+					p.run(ctx, r.schedule(l, i*l.Streams+n, now))
+				})
 			}
 			for i := range s.scanners {
 				scanners.Go(func() { r.scan(scanners.ctx, s, i) })

@@ -3,7 +3,6 @@ package dir
 import (
 	"bytes"
 	"errors"
-	"io"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -18,7 +17,7 @@ func TestObjectsOfSeveralSteps(t *testing.T) {
 	_, _ = rand.NewChaCha8([32]byte{}).Read(want)
 	for key, body := range map[string]bucket.Body{
 		"writes-end-at-steps": bucket.Bytes(want),
-		"writes-cross-steps":  bucket.Stream(io.MultiReader(bytes.NewReader(want[:7]), bytes.NewReader(want[7:]))),
+		"writes-cross-steps":  bucket.Made(buckettest.Maker{Bytes: want, CRC: crc.Sum(want)}),
 	} {
 		if info, err := b.Put(t.Context(), key, body, bucket.PutOptions{}); err != nil || info.CRC32C != crc.Sum(want) {
 			t.Fatalf("%s: %+v, %v", key, info, err)
