@@ -187,7 +187,7 @@ func (s *Store) ahead(by *scan, ref *meta.SegmentRef, blocks []segment.Block, as
 // for each run of them. What doesn't come, or doesn't verify, is not given.
 func (s *Store) blocks(ctx context.Context, key string, blocks []segment.Block, give func(i int, b []byte)) {
 	from := 0
-	for i := range len(blocks) + 1 {
+	for i := 0; i <= len(blocks) && ctx.Err() == nil; i++ {
 		var kept []byte
 		if i < len(blocks) {
 			if kept = s.kept(key, blocks[i].At, int64(blocks[i].Len), blocks[i].Verify); kept == nil {

@@ -47,7 +47,7 @@ func (l *Log) Checkpoint(ctx context.Context, capture func(yield func(ShardNumbe
 	if err := l.ready(); err != nil {
 		return err
 	}
-	if l.spent() {
+	if l.spent() && !l.anchored() {
 		if err := l.enqueue(&Write{turn: true}); err != nil {
 			return err
 		}

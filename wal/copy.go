@@ -12,19 +12,15 @@ import (
 // copyForward moves what little is alive in old files to the end of the log, so
 // that a tiny tail neither pins a file nor has to become a tiny object. A file is
 // worth it when at most a quarter of it is alive, or half of it once half of the
-// budget is in use. No more is copied than is kept back for it.
+// budget is in use or the disk is full. No more is copied than is kept back for it.
 //
 // A copy is a relocation: it says which entry, from where, to where, and counts
 // only if the index still maps the entry to that place when the relocation is
 // applied, now and in a replay. So whatever was queued in between (a truncation, a
 // drop, another copy) wins.
 func (l *Log) copyForward(ctx context.Context) error {
-	found := l.candidates()
-	defer func() {
-		for _, c := range found {
-			c.file.pins.Add(-1)
-		}
-	}()
+	found, done := l.candidates(l.sparse)
+	defer done()
 	var batch []copied
 	var size int64
 	for i, c := range found {
@@ -63,11 +59,10 @@ type candidate struct {
 func (l *Log) sparse() map[*logFile]bool {
 	s := &l.space
 	share, young := int64(4), Position(l.opts.Budget/4)
-	if l.used() >= l.opts.Budget/2 {
+	if l.used() >= l.opts.Budget/2 || s.full != nil {
 		share, young = 2, 0
 	}
-	// Only what there is room for, with a header more for each entry: half a copy frees nothing.
-	left := min(s.keptForCopy(s.slack), (s.physical(s.slack)-s.queued-s.reserved-batchOverhead)/8*7)
+	left := min(s.keptForCopy(s.admitted), copyable(s.physical(s.admitted)-s.queued-s.reserved))
 	chosen := map[*logFile]bool{}
 	for _, f := range slices.SortedStableFunc(slices.Values(l.index.files), func(a, b *logFile) int { return cmp.Compare(a.live, b.live) }) {
 		if f == s.current || f.live == 0 || f.live > min(f.size/share, left) || f.live > tinyTails && s.at < f.end()+young {
@@ -79,15 +74,19 @@ func (l *Log) sparse() map[*logFile]bool {
 	return chosen
 }
 
-// candidates returns the extents to copy, oldest first, and pins their files.
-func (l *Log) candidates() []candidate {
+// copyable is how many live bytes fit into that much room, with a header more for each entry:
+// half a copy frees nothing.
+func copyable(room int64) int64 { return (room - batchOverhead) / 8 * 7 }
+
+// candidates returns the extents of the files that are chosen with the mutex held, oldest
+// first. Those files are pinned until done is called.
+func (l *Log) candidates(choose func() map[*logFile]bool) (found []candidate, done func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	chosen := l.sparse()
+	chosen := choose()
 	if len(chosen) == 0 {
-		return nil
+		return nil, func() {}
 	}
-	var found []candidate
 	for _, s := range l.index.byNumber {
 		for _, e := range s.extents {
 			if f := l.index.file(e.Position); chosen[f] {
@@ -97,7 +96,11 @@ func (l *Log) candidates() []candidate {
 		}
 	}
 	slices.SortFunc(found, func(a, b candidate) int { return int(int64(a.extent.Position) - int64(b.extent.Position)) })
-	return found
+	return found, func() {
+		for _, c := range found {
+			c.file.pins.Add(-1)
+		}
+	}
 }
 
 // read reads an extent's entries.
@@ -123,7 +126,7 @@ func (l *Log) relocate(batch []copied, size int64) (bool, error) {
 	if err := l.usable(); err != nil {
 		return false, err
 	}
-	if l.space.physical(l.space.slack)-l.space.queued-l.space.reserved < joining(size)+batchOverhead {
+	if l.space.physical(l.space.admitted)-l.space.queued-l.space.reserved < joining(size)+batchOverhead {
 		return false, nil
 	}
 	for _, c := range batch {

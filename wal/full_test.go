@@ -1,10 +1,14 @@
 package wal
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"path"
 	"testing"
 	"testing/synctest"
 
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/wal/frame"
 	"github.com/varve-io/varve/wal/vfs"
 )
 
@@ -73,24 +77,57 @@ func TestAFullLogKeepsRoomToEmptyItself(t *testing.T) {
 // The last file but one is the room for commands. However much of it they have used, a checkpoint
 // leaves it only to free it.
 func TestACheckpointLeavesCommandsTheirRoom(t *testing.T) {
-	for _, eighths := range []int64{3, 6} {
-		synctest.Test(t, func(t *testing.T) {
-			o := testOptions(vfs.NewMem(1))
-			o.FileSize, o.Budget = 4*tinyTails, minFiles*4*tinyTails
-			r := open(t, o)
-			r.must(r.makeFiles())
-			for n := r.bind(1); int64(r.log.Status().End) < o.Budget-2*o.FileSize+o.FileSize/8*eighths; {
-				r.add(n, 1, 32_000)
+	const size = 4 * tinyTails
+	for _, c := range []struct {
+		name          string
+		budget, batch int64 // in files, of which the disk holds minFiles; the first one's bytes
+		then          func(*rig)
+	}{
+		{"at the budget", minFiles, 1, func(*rig) {}},
+		{"on a disk that is full far below the budget", 4 * minFiles, 1, func(*rig) {}},
+		{"after a large batch", minFiles, size / 16 * 9, func(*rig) {}},
+		{"after a large batch was refused", minFiles, 1, func(r *rig) {
+			if r.log.TryReserve(r.log.MaxReserve()) != nil {
+				r.t.Fatal("the log is not full")
 			}
-			for range 3 {
-				synctest.Wait()
-				r.must(r.checkpoint())
-				release, err := r.log.ReserveCommand(soon(t), 100)
-				if err != nil {
-					t.Fatalf("%d/8 used: %v", eighths, err)
-				}
-				release()
+		}},
+		{"with an entry that can't be copied", minFiles, 1, func(r *rig) {
+			flip(r.t, r.opts.FS, path.Join("wal", r.log.space.current.name), 2*frame.Block)
+		}},
+	} {
+		for _, used := range []int64{size / 32 * 11, size / 32 * 12, size / 32 * 24} {
+			if used+c.batch > size {
+				continue // commands never had that room
 			}
-		})
+			t.Run(fmt.Sprint(c.name, "/", used), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					disk := vfs.NewMem(1)
+					o := testOptions(disk)
+					o.FileSize, o.Budget = size, c.budget*size
+					r := open(t, o)
+					synctest.Wait()
+					disk.SetCapacity(1 << 30)
+					free, err := disk.Free(testDir)
+					r.must(err)
+					disk.SetCapacity(1<<30 - int64(free) - r.log.Status().Bytes + minFiles*size + size/2)
+					if err := r.makeFiles(); c.budget > minFiles {
+						isKind(t, err, meta.ErrExhausted)
+					}
+					n := r.bind(1)
+					for r.add(n, 1, int(c.batch)); int64(r.log.Status().End) < (minFiles-2)*size+used; {
+						r.add(n, 1, 32_000)
+					}
+					synctest.Wait()
+					c.then(r)
+					for range 3 {
+						r.must(r.checkpoint())
+						release, err := r.log.ReserveCommand(soon(t), 100)
+						r.must(err)
+						release()
+						synctest.Wait()
+					}
+				})
+			})
+		}
 	}
 }

@@ -117,11 +117,11 @@ func (l *Log) Append(w *Write) error {
 		return err
 	}
 	w.cost = l.queue.charge(frames)
-	slack := max(l.space.slack, slackFor(largest))
+	slack := max(l.space.admitted, slackFor(largest))
 	if l.space.physical(slack)-l.space.queued < w.cost {
 		return l.exhaustedf(w.cost)
 	}
-	l.space.slack = slack
+	l.space.admitted, l.space.slack = slack, max(l.space.slack, slack)
 	l.space.queued += w.cost
 	s.next, s.forgotten = next, forgotten
 	w.shard = s

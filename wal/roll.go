@@ -42,7 +42,23 @@ func (l *Log) spent() bool {
 	defer l.mu.Unlock()
 	s := &l.space
 	return l.unpromised() < s.slack+2*frame.Block && s.next != nil && s.at > s.current.first()+frame.Block &&
-		s.current.live+s.queued <= s.size/2
+		s.current.live+s.queued <= min(s.size/2, copyable(s.fresh(s.admitted)))
+}
+
+// anchored says that the current file holds damage, which can't be copied forward, while
+// the next one is the last. To leave it would take the room for commands and free none.
+func (l *Log) anchored() bool {
+	found, done := l.candidates(func() map[*logFile]bool {
+		return map[*logFile]bool{l.space.current: len(l.space.free) == 0}
+	})
+	defer done()
+	for _, c := range found {
+		if _, _, err := c.read(); err != nil {
+			_ = l.damaged(c.shard.number, err) // as a copy would have told
+			return true
+		}
+	}
+	return false
 }
 
 // following waits for the next file to be prepared.

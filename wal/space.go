@@ -31,7 +31,8 @@ type space struct {
 	next      *logFile   // prepared to follow current; nil while the preparer works on it
 	free      []*logFile // hold nothing; oldest first
 	stale     []*logFile // hold nothing and have a size of before: to be removed
-	slack     int64      // cost of the largest frame so far
+	slack     int64      // cost of the largest frame that room was asked for: what producers reckon with
+	admitted  int64      // and of the largest that got it: who is refused must not take the room of commands and copies
 	reserved  int64      // promised
 	queued    int64      // taken by writes that are not applied yet
 	preparing *logFile   // on its way to be next
@@ -170,36 +171,33 @@ func (l *Log) reserve(ctx context.Context, bytes int64, command bool) (func(), e
 	if release, err := l.reserveNow(bytes, command); release != nil || err != nil {
 		return release, err
 	}
-	return l.queueForRoom(ctx, alone(bytes+frameAllowance), command)
+	return l.queueForRoom(ctx, bytes+frameAllowance, command)
 }
 
 // reserveNow takes room if there is some that nobody waits for; nil otherwise. Were a producer
 // to join the line whenever there is one, a busy log would never get rid of it (a convoy: Blasgen
 // et al., 1979). Called with the mutex.
 func (l *Log) reserveNow(bytes int64, command bool) (release func(), err error) {
-	l.space.slack = max(l.space.slack, slackFor(bytes+frameAllowance))
+	size := bytes + frameAllowance
+	l.space.slack = max(l.space.slack, slackFor(size))
 	if err := l.usable(); err != nil {
 		return nil, err
 	}
-	cost, others := alone(bytes+frameAllowance), l.space.awaited
-	if command {
-		others = 0
-	}
-	if granted, _ := l.grant(cost+others, command); !granted {
+	if granted, _ := l.grant(size, l.space.awaited, command); !granted {
 		return nil, nil
 	}
-	return l.promise(cost), nil
+	return l.promise(size), nil
 }
 
 // queueForRoom waits, producers in the order of their arrival. Called with the
 // mutex, which it lets go of while it waits.
-func (l *Log) queueForRoom(ctx context.Context, cost int64, command bool) (func(), error) {
+func (l *Log) queueForRoom(ctx context.Context, size int64, command bool) (func(), error) {
 	l.space.asking++
 	defer func() { l.space.asking-- }()
 	if !command {
 		place := l.space.waiting.PushBack(make(chan struct{}))
-		l.space.awaited += cost
-		defer l.leave(place, cost)
+		l.space.awaited += alone(size)
+		defer l.leave(place, alone(size))
 		if !l.moveUp(ctx, place) {
 			return nil, throttled(ctx)
 		}
@@ -209,9 +207,9 @@ func (l *Log) queueForRoom(ctx context.Context, cost int64, command bool) (func(
 		if err := l.usable(); err != nil {
 			return nil, err
 		}
-		granted, more := l.grant(cost, command)
+		granted, more := l.grant(size, 0, command)
 		if granted {
-			return l.promise(cost), nil
+			return l.promise(size), nil
 		}
 		if more {
 			// Made before it is promised, so that a full disk is met here.
@@ -255,23 +253,28 @@ func (l *Log) largest() int64 {
 	return min(frame.MaxSize, (files*each-alone(frame.Block))*1024/((files+1)*1024+1))
 }
 
-// grant says whether there is that much room for a producer or a command, and
-// whether another file would help. Called with the mutex.
-func (l *Log) grant(cost int64, command bool) (granted, more bool) {
+// grant says whether there is room for a command's frame of that size, or for a producer's beside
+// what others wait for, and whether another file would help. Called with the mutex.
+func (l *Log) grant(size, others int64, command bool) (granted, more bool) {
 	s := &l.space
-	kept := s.keptForCopy(s.slack)
-	if !command {
-		kept += s.keptForCommands(s.slack)
+	var room int64
+	if command {
+		slack := max(s.admitted, slackFor(size))
+		room = s.physical(slack) - s.queued - s.reserved - s.keptForCopy(slack)
+	} else {
+		room = l.unpromised() - others
 	}
-	if s.physical(s.slack)-s.queued-s.reserved-kept >= cost {
+	if room >= alone(size) {
 		return true, false
 	}
 	all, _ := s.bytes(l.index)
 	return false, all+s.size <= l.opts.Budget
 }
 
-// promise takes room. Called with the mutex.
-func (l *Log) promise(cost int64) (release func()) {
+// promise takes room for a frame of that size. Called with the mutex.
+func (l *Log) promise(size int64) (release func()) {
+	cost := alone(size)
+	l.space.admitted = max(l.space.admitted, slackFor(size))
 	l.space.reserved += cost
 	released := false
 	return func() {
@@ -336,5 +339,5 @@ func exhausted(err error) error {
 // exhaustedf is for a write that came without a reservation and finds no room.
 func (l *Log) exhaustedf(cost int64) error {
 	return meta.Errorf(meta.ErrExhausted, "the log has no room for %d bytes: %d bytes in files, %d promised, %d queued; reserve room first", cost,
-		l.space.physical(l.space.slack), l.space.reserved, l.space.queued)
+		l.space.physical(l.space.admitted), l.space.reserved, l.space.queued)
 }

@@ -1,6 +1,7 @@
 package dir
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -237,5 +238,19 @@ func BenchmarkPut(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+func TestPartsEndWithTheirContext(t *testing.T) {
+	b := open(t, t.TempDir())
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	if _, err := b.Put(ctx, "a", bucket.Bytes([]byte("abc")), bucket.PutOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	given := 0
+	err := b.Parts(ctx, "a", 0, []int64{1, 1, 1}, bucket.Fresh, func(int, []byte) { given++; cancel() })
+	if given != 1 || !errors.Is(err, context.Canceled) {
+		t.Fatalf("%d parts, %v", given, err)
 	}
 }

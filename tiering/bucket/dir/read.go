@@ -38,6 +38,9 @@ func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []
 		}
 	}
 	for i, n := range lengths {
+		if err := ctx.Err(); err != nil {
+			return b.fail("get", key, err)
+		}
 		p := room(int(n))
 		if n > 0 {
 			if err := b.readAt(f, key, p, offset); err != nil {
