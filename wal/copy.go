@@ -12,7 +12,7 @@ import (
 // copyForward moves what little is alive in old files to the end of the log, so
 // that a tiny tail neither pins a file nor has to become a tiny object. A file is
 // worth it when at most a quarter of it is alive, or half of it once half of the
-// budget is in use or the disk is full. No more is copied than is kept back for it.
+// limit is in use. No more is copied than is kept back for it.
 //
 // A copy is a relocation: it says which entry, from where, to where, and counts
 // only if the index still maps the entry to that place when the relocation is
@@ -59,7 +59,7 @@ type candidate struct {
 func (l *Log) sparse() map[*logFile]bool {
 	s := &l.space
 	share, young := int64(4), Position(l.opts.Budget/4)
-	if l.used() >= l.opts.Budget/2 || s.full != nil {
+	if l.used() >= l.limit()/2 {
 		share, young = 2, 0
 	}
 	left := min(s.keptForCopy(s.admitted), copyable(s.physical(s.admitted)-s.queued-s.reserved))

@@ -82,6 +82,7 @@ type Tail struct {
 type Status struct {
 	Files, FreeFiles int
 	Bytes, Budget    int64 // bytes of all log files on disk, and their bound
+	Limit            int64 // the budget, or less while the disk takes no more files
 	Used             int64 // bytes of the files that hold something
 	Dead             int64 // bytes of those that wait for nothing but a checkpoint
 	Live             int64 // bytes of live frames
@@ -182,7 +183,7 @@ func (l *Log) Tail(n ShardNumber) Tail {
 func (l *Log) Status() Status {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	st := Status{Files: l.space.files(l.index), FreeFiles: len(l.space.free), Budget: l.opts.Budget,
+	st := Status{Files: l.space.files(l.index), FreeFiles: len(l.space.free), Budget: l.opts.Budget, Limit: l.limit(),
 		Shards: len(l.index.byNumber), End: l.end, Synced: l.synced, Reserved: l.space.reserved, Queued: l.space.queued}
 	st.Bytes, st.Used = l.space.bytes(l.index)
 	for _, f := range l.index.files {

@@ -86,7 +86,7 @@ type Twins struct {
 // from the log's goroutines and must not block or call back.
 type Events struct {
 	Synced   func(bytes int, took time.Duration)         // one group commit reached the disk
-	Pressure func(used, budget int64)                    // the files in use passed half of the budget, and each further file
+	Pressure func(used, limit int64)                     // the files in use passed half of [Status.Limit], and each further file
 	Damaged  func(shard ShardNumber, err error)          // a read met bytes that do not verify
 	Cut      func(file string, at Position, bytes int64) // Open cut a torn tail
 	Failed   func(err error)                             // the log is poisoned

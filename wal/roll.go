@@ -90,10 +90,10 @@ func (l *Log) rolled(next *logFile, at Position) {
 	l.mu.Lock()
 	l.space.current, l.space.next, l.space.at = next, nil, at
 	l.index.files = append(l.index.files, next)
-	used := l.used()
+	used, limit := l.used(), l.limit()
 	l.mu.Unlock()
 	l.kick()
-	if f := l.opts.Events.Pressure; f != nil && used >= l.opts.Budget/2 {
-		f(used, l.opts.Budget)
+	if f := l.opts.Events.Pressure; f != nil && used >= limit/2 {
+		f(used, limit)
 	}
 }

@@ -222,11 +222,11 @@ func (l *Log) queueForRoom(ctx context.Context, size int64, command bool) (func(
 			l.space.wanted = true
 			l.kick()
 		}
-		changed, used := l.watch(), l.used()
+		changed, used, limit := l.watch(), l.used(), l.limit()
 		l.mu.Unlock()
-		if !more && !told && l.opts.Events.Pressure != nil {
+		if (!more || limit < l.opts.Budget) && !told && l.opts.Events.Pressure != nil {
 			told = true
-			l.opts.Events.Pressure(used, l.opts.Budget)
+			l.opts.Events.Pressure(used, limit)
 		}
 		select {
 		case <-changed:
@@ -319,6 +319,15 @@ func (l *Log) leave(place *list.Element, cost int64) {
 func (l *Log) used() int64 {
 	_, used := l.space.bytes(l.index)
 	return used
+}
+
+// limit is the budget, or what the files take if the disk had no room for another. Called with the mutex.
+func (l *Log) limit() int64 {
+	if l.space.full == nil {
+		return l.opts.Budget
+	}
+	all, _ := l.space.bytes(l.index)
+	return min(all, l.opts.Budget)
 }
 
 func throttled(ctx context.Context) error {

@@ -53,11 +53,11 @@ func (b *Broker) schedule(ctx context.Context) error {
 			return nil
 		}
 		st := b.log.Status()
-		pressed := b.pressure.Load() && st.Used > st.Budget/2
+		pressed := b.pressure.Load() && st.Used > st.Limit/2
 		b.pressure.Store(pressed)
 		pressed = pressed || b.credit.anyFull() // what is led here fills their logs
 		sent, renewed := 0, 0
-		excess := st.Live - st.Budget/4 // what copying forward can't deal with
+		excess := st.Live - st.Limit/4 // what copying forward can't deal with
 		for _, s := range b.candidates(pressed) {
 			if renewed < mostRenewed && s.stale() {
 				renewed++

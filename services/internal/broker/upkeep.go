@@ -43,8 +43,8 @@ func (b *Broker) upkeep(ctx context.Context) error {
 		}
 		st, now := b.log.Status(), b.drops.Load()
 		written := int64(st.End - at)
-		frees := (now != drops || st.Dead > 0) && st.Used > st.Budget/8 || written > checkpointLeast && st.Used > st.Budget/2 // by recycling, or by copying forward
-		due := written >= max(st.Budget/8, 1<<20) ||
+		frees := (now != drops || st.Dead > 0) && st.Used > st.Limit/8 || written > checkpointLeast && st.Used > st.Limit/2 // by recycling, or by copying forward
+		due := written >= max(st.Limit/8, 1<<20) ||
 			frees && time.Since(last) >= 4*took ||
 			b.pressure.Load() && time.Since(last) >= checkpointQuiet || // also when nothing could be written: it copies small tails out of the way
 			written > checkpointLeast && time.Since(last) >= b.quiet(written)
@@ -124,7 +124,7 @@ func (b *Broker) wrote(bytes int64) {
 }
 
 // onPressure is called by the log when it fills up.
-func (b *Broker) onPressure(used, budget int64) {
+func (b *Broker) onPressure(_, _ int64) {
 	b.pressure.Store(true)
 	b.kick()
 }
