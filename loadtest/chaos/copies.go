@@ -167,9 +167,9 @@ func (s *Stage) whole(ctx context.Context) error {
 			return err
 		}
 		for _, shard := range shards {
-			for !counts(ctx, c, shard) {
+			for why := uncounted(ctx, c, shard); why != nil; why = uncounted(ctx, c, shard) {
 				if err := cluster.Sleep(ctx, 100*time.Millisecond); err != nil {
-					return errors.Join(fmt.Errorf("%s is still no member of %s: %w", cluster.Name(i), shard, err), c.Close())
+					return errors.Join(fmt.Errorf("%s is still no member of %s: %w", cluster.Name(i), shard, why), c.Close())
 				}
 			}
 		}
@@ -180,11 +180,14 @@ func (s *Stage) whole(ctx context.Context) error {
 	return nil
 }
 
-// counts reports whether the broker that is asked holds a member's copy.
-func counts(ctx context.Context, c *sdk.Client, shard sdk.Shard) bool {
+// uncounted is nil if the broker that is asked holds a member's copy, and else what it says.
+func uncounted(ctx context.Context, c *sdk.Client, shard sdk.Shard) error {
 	d, err := c.DescribeShard(ctx, shard)
 	own := d.GetCopy()
-	return err == nil && own != nil && !own.GetStranger() && slices.ContainsFunc(d.GetMembers(), func(m *varvev1.ShardMember) bool {
+	if err != nil || own != nil && !own.GetStranger() && slices.ContainsFunc(d.GetMembers(), func(m *varvev1.ShardMember) bool {
 		return m.GetStorage() == own.GetMember().GetStorage()
-	})
+	}) {
+		return err
+	}
+	return fmt.Errorf("it says %v", d)
 }

@@ -111,7 +111,7 @@ func (t *term) move(ctx context.Context, r *roll, row catalog.ShardRow) (outcome
 	for range 2 * catalog.MaxMembers {
 		leader := r.known[row.Leader.Broker]
 		if leader.missing || leader.row.Storage != row.Leader.Storage {
-			if _, _, ok := r.successor(row); ok {
+			if _, _, ok := r.successor(row); ok || r.held(row.Leader.Broker) {
 				return again, nil // it is about to get another leader, who can be asked
 			}
 			return blocked, nil

@@ -170,3 +170,49 @@ func TestAMoveThatFailsIsTriedAgain(t *testing.T) {
 		wellPlaced(t, w.rows(), nodes, 3, 3)
 	})
 }
+
+// Moves that failed for long are tried again as soon as a broker comes.
+func TestAnArrivalEndsTheWaitAfterFailures(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, m := withMover(t, control.Options{})
+		nodes := w.startAll(brokers("x", "y", "z"))
+		w.serve(3, 3)
+		nodes[2].control(w.cat)
+		time.Sleep(5 * time.Second)
+		m.refuse.Store(true)
+		nodes[0].stop()
+		nodes[1].stop()
+		nodes[1].row.Storage[0]++
+		nodes[1] = w.start(nodes[1].row)
+		time.Sleep(130 * time.Second)
+		nodes[0] = w.start(nodes[0].row)
+		m.refuse.Store(false)
+		time.Sleep(5 * time.Second)
+		wellPlaced(t, w.rows(), nodes, 3, 3)
+	})
+}
+
+// Two brokers go at once, and one is back as another copy while the other, a leader, is still waited
+// for. Nobody else has to come for it to be a member again.
+func TestAStrangerIsTakenInOnceALostLeaderIsGivenUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _ := withMover(t, control.Options{Patience: 10 * time.Second})
+		nodes := w.startAll(brokers("x", "y", "z"))
+		w.serve(12, 3)
+		nodes[2].control(w.cat)
+		time.Sleep(5 * time.Second)
+		nodes[1].stop()
+		time.Sleep(time.Second)
+		nodes[0].stop()
+		time.Sleep(lease + time.Second)
+		back := nodes[1].row
+		back.Storage[0]++
+		w.start(back)
+		time.Sleep(time.Minute)
+		for _, row := range w.rows() {
+			if m, _ := row.Member(back.ID); m.Storage != back.Storage {
+				t.Errorf("%s has the members %v", row.ID, row.Members)
+			}
+		}
+	})
+}

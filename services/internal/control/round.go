@@ -130,8 +130,8 @@ func (r *round) call(ctx context.Context) error {
 		}
 		r.arrivals++
 		for _, other := range r.plans {
-			if other.blocked {
-				other.at, other.blocked = now, false
+			if other.blocked || other.retry > 0 {
+				other.at, other.blocked, other.retry = now, false, 0
 			}
 		}
 	}

@@ -97,9 +97,13 @@ func (r *Replica) onAppend(m *Message) {
 }
 
 // acknowledge says how far this copy's log goes once everything written so far is
-// durable. A vector says that the append did not fit.
+// durable. A vector says that the append did not fit, or that a stranger waits to be
+// measured: in every answer, since any may be lost.
 func (r *Replica) acknowledge(to *Message, v meta.Vector) {
 	r.follow()
+	if r.d.stranger && r.whole == 0 {
+		v = r.vector()
+	}
 	r.reply(to, Message{
 		Kind: MsgAppendAnswer, Vector: v, Last: r.d.tail.lsn, Commit: r.d.state.lsn,
 		Adopted: r.d.tail.epoch == r.d.promise,

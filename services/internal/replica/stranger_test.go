@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/varve-io/varve/meta"
@@ -392,4 +393,33 @@ func TestE28_AStrangerThatIsGivenABase(t *testing.T) {
 		w.tick()
 	}
 	ns[0].good(id)
+}
+
+// A stranger that took a base must be measured again. It is, though the answer that says so is
+// lost and the shard never falls idle.
+// Rows: D5, E28
+func TestStrangerIsMeasuredThoughAnAnswerIsLost(t *testing.T) {
+	w, ns := far(t, Twins{})
+	l, f := ns[0], ns[2]
+	f.estranged = true
+	f.crash(0)
+	w.grant(0)
+	w.settle()
+	l.change(0, 1, 2)
+	for w.bases == 0 {
+		must(w.turn(), "no base was sent")
+	}
+	f.sync(-1)
+	must(slices.ContainsFunc(w.take(MsgAppendAnswer, 0), func(m Message) bool { return m.Vector != nil }), "no answer to the base")
+	_, o := w.land()
+	l.step(o)
+	w.tell()
+	for range 600 {
+		l.append(plain("x"))
+		w.run()
+		l.step(Tick{Now: w.now})
+	}
+	if s := f.r.Status(); s.Stranger {
+		t.Fatalf("a stranger at LSN %d of %d", s.Last, l.r.d.Last())
+	}
 }
