@@ -126,7 +126,13 @@ func (l *Log) relocate(batch []copied, size int64) (bool, error) {
 	if err := l.usable(); err != nil {
 		return false, err
 	}
-	if l.space.physical(l.space.admitted)-l.space.queued-l.space.reserved < joining(size)+batchOverhead {
+	slack := l.space.admitted // which knows nothing of entries from before the start
+	for _, c := range batch {
+		for i := range c.moves {
+			slack = max(slack, slackFor(int64(frame.HeaderSize+frame.RelocationHeader+len(c.moves[i].entry))))
+		}
+	}
+	if l.space.physical(slack)-l.space.queued-l.space.reserved < joining(size)+batchOverhead {
 		return false, nil
 	}
 	for _, c := range batch {

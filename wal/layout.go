@@ -76,7 +76,7 @@ func (w *writer) bind(s *shard, firstBody int) error {
 	var scratch [bindAllowance]byte
 	body := appendBind(scratch[:0], s.id)
 	need := frame.HeaderSize + len(body)
-	if both := need + frame.HeaderSize + firstBody; int64(both) <= w.l.largest() {
+	if both := need + frame.HeaderSize + firstBody; int64(both) <= w.l.largest(w.l.opts.Budget) {
 		need = both
 	}
 	if err := w.room(need); err != nil {

@@ -2,20 +2,31 @@ package wal
 
 import "time"
 
+// fullRetry is how often a disk that was full is asked for a file again, though nobody needs one.
+const fullRetry = 5 * time.Second
+
 // preparer makes log files before they are needed, so that the writer never
 // waits for zeroes to be written: it keeps one file ready to follow the current
 // one, makes more when reservations ask for them or little is left, and removes
 // what is too much, promised to nobody and asked for by nobody. One goroutine.
 func (l *Log) preparer() {
+	var again <-chan time.Time
 	for {
 		l.mu.Lock()
-		step := l.chore()
+		step, full := l.chore(), l.space.full != nil
 		l.mu.Unlock()
 		if step != nil {
 			step()
 			continue
 		}
+		if full && again == nil {
+			again = time.After(fullRetry)
+		}
 		select {
+		case <-again:
+			l.mu.Lock()
+			again, l.space.wanted = nil, l.space.wanted || l.space.full != nil
+			l.mu.Unlock()
 		case <-l.prepares:
 		case <-l.quit:
 			return

@@ -142,13 +142,16 @@ func (l *Log) Room() (left, all int64) {
 	defer l.mu.Unlock()
 	s := &l.space
 	made, _ := s.bytes(l.index)
-	left = l.unpromised() + s.fresh(s.slack)*max(0, (l.opts.Budget-made)/s.size)
-	return max(0, left), s.fresh(s.slack) * max(0, l.opts.Budget/s.size-2)
+	left = l.unpromised() + s.fresh(s.slack)*max(0, (l.limit()-made)/s.size)
+	if files := l.limit()/s.size - 2; files > 1 { // a single one is given back only once it is used up
+		all = s.fresh(s.slack) * files
+	}
+	return max(0, left), all
 }
 
 // MaxReserve is the most bytes that one reservation may ask for. Each is taken for a single
 // frame: as much as the largest so far is not counted on at the end of every file.
-func (l *Log) MaxReserve() int64 { return l.largest() - frameAllowance }
+func (l *Log) MaxReserve() int64 { return l.largest(l.opts.Budget) - frameAllowance }
 
 // TryReserve is [Log.Reserve] that never waits: nil when it would, or has an error to
 // tell.
@@ -179,7 +182,6 @@ func (l *Log) reserve(ctx context.Context, bytes int64, command bool) (func(), e
 // et al., 1979). Called with the mutex.
 func (l *Log) reserveNow(bytes int64, command bool) (release func(), err error) {
 	size := bytes + frameAllowance
-	l.space.slack = max(l.space.slack, slackFor(size))
 	if err := l.usable(); err != nil {
 		return nil, err
 	}
@@ -214,6 +216,9 @@ func (l *Log) queueForRoom(ctx context.Context, size int64, command bool) (func(
 		if more {
 			// Made before it is promised, so that a full disk is met here.
 			if asked != 0 && l.space.attempts >= asked && l.space.full != nil {
+				if size > l.largest(l.limit()) { // it will never fit, and must not keep others out
+					l.space.slack = l.space.admitted
+				}
 				return nil, l.space.full
 			}
 			if asked == 0 {
@@ -245,10 +250,10 @@ const frameAllowance = 1024
 // slackFor is the most that a file can lose at its end to a frame of that size.
 func slackFor(bytes int64) int64 { return bytes + frame.GroupSize + frame.Block }
 
-// largest is the largest frame that gets room in a log that holds nothing: what is
+// largest is the largest frame that gets room in a log of so many bytes that holds nothing: what is
 // then certain of all files but the two kept back must take it.
-func (l *Log) largest() int64 {
-	files, each := l.opts.Budget/l.folder.size-2, l.folder.size-2*frame.Block-slackFor(0)
+func (l *Log) largest(bytes int64) int64 {
+	files, each := max(0, bytes/l.folder.size-2), l.folder.size-2*frame.Block-slackFor(0)
 	// Solved for the frame: files*(each-frame) >= alone(frame).
 	return min(frame.MaxSize, (files*each-alone(frame.Block))*1024/((files+1)*1024+1))
 }
@@ -257,6 +262,7 @@ func (l *Log) largest() int64 {
 // what others wait for, and whether another file would help. Called with the mutex.
 func (l *Log) grant(size, others int64, command bool) (granted, more bool) {
 	s := &l.space
+	s.slack = max(s.slack, slackFor(size))
 	var room int64
 	if command {
 		slack := max(s.admitted, slackFor(size))

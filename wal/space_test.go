@@ -456,7 +456,7 @@ func TestTheLargestAppendGetsRoom(t *testing.T) {
 			opts := testOptions(vfs.NewMem(1))
 			opts.FileSize, opts.Budget = 1<<20, files<<20
 			r := open(t, opts)
-			largest := r.log.largest() - frameAllowance
+			largest := r.log.largest(r.opts.Budget) - frameAllowance
 			if largest < opts.FileSize*3/4 {
 				t.Errorf("only %d bytes may be appended at once to a log of %d files", largest, files)
 			}

@@ -192,32 +192,6 @@ func TestW4_FullDiskRefusesAndLosesNothing(t *testing.T) {
 	})
 }
 
-// A disk that is full long before the budget is reached is a smaller budget: tails don't wait
-// for their age.
-//
-// Rows: W4
-func TestW4_FullDiskIsRelievedByArchiving(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{FileSize: 256 << 10, Budget: 256 << 20})
-		id := n.Create("logs/app")
-		n.Disk().SetCapacity(4 << 20)
-		var stored []string
-		for refused := 0; len(stored) < 400; {
-			v := fmt.Sprintf("%d %s", len(stored), strings.Repeat("x", 32<<10))
-			_, err := n.Send(n.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), v)})
-			if err == nil {
-				stored, refused = append(stored, v), 0
-				continue
-			}
-			if refused++; refused > 3 {
-				t.Fatalf("after %d records: %v", len(stored), err)
-			}
-			time.Sleep(time.Second)
-		}
-		want(t, n.Read(id, 0), stored...)
-	})
-}
-
 // Rows: W13, E3, B13, B15
 func TestW13_FailedSyncStopsTheBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

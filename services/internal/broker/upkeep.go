@@ -61,6 +61,7 @@ func (b *Broker) upkeep(ctx context.Context) error {
 					return nil // guard ends the broker
 				}
 				b.opts.Logger.Warn("checkpoint failed; trying again", "error", err)
+				pause(ctx, upkeepEvery) // or it is tried for every append that is refused
 			} else {
 				at, drops, last, took = b.log.Status().End, now, time.Now(), time.Since(began)
 			}
