@@ -1,88 +1,87 @@
 package broker_test
 
 import (
-	"errors"
 	"fmt"
-	"strings"
+	"path/filepath"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/meta/etcdkv"
 	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/tiering/bucket/dir"
+	"github.com/varve-io/varve/wal/vfs"
 )
 
-// A disk that is full long before the budget is reached is a smaller budget.
-
-const diskFile = 256 << 10
-
-func largeBudget() servicetest.Options {
-	return servicetest.Options{FileSize: diskFile, Budget: 1024 * diskFile}
-}
-
-// insist appends a hundred records, each of which may be refused for a few seconds, and reads them back.
-func insist(t *testing.T, n *servicetest.Node, id meta.ShardID, stored ...string) {
-	t.Helper()
-	for refused := 0; len(stored) < 100; time.Sleep(20 * time.Millisecond) {
-		v := fmt.Sprintf("%d %s", len(stored), strings.Repeat("x", 48<<10))
-		_, err := n.Send(n.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), v)})
-		if err == nil {
-			stored, refused = append(stored, v), 0
-			continue
+// The same life on what a server uses: etcd, files and a directory as the bucket.
+//
+// Rows: N1, C2, C3
+func TestOnRealDisks(t *testing.T) {
+	home := t.TempDir()
+	n := servicetest.New(t, servicetest.Options{World: servicetest.World{FS: vfs.OS(), Dir: filepath.Join(home, "data"), Run: filepath.Join(home, "run")}})
+	open := func() (closed func()) {
+		t.Helper()
+		kv, err := etcdkv.Open(n.Context(), etcdkv.Options{Dir: filepath.Join(home, "catalog"), SegmentBytes: 1 << 20})
+		if err != nil {
+			t.Fatal(err)
 		}
-		if refused++; refused > 3 || !errors.Is(err, meta.ErrExhausted) {
-			t.Fatalf("after %d records: %v; %+v", len(stored), err, n.Broker.Log().Status())
+		objects, err := dir.OpenPath(n.Context(), filepath.Join(home, "objects"))
+		if err != nil {
+			t.Fatal(err)
 		}
-		time.Sleep(time.Second)
+		n.KV, n.Bucket = kv, objects
+		n.Rewire()
+		if err := n.Open(); err != nil {
+			t.Fatal(err)
+		}
+		return func() {
+			if err := kv.Close(); err != nil {
+				t.Error(err)
+			}
+			if err := objects.Close(); err != nil {
+				t.Error(err)
+			}
+		}
 	}
-	want(t, n.Read(id, 0), stored...)
-}
-
-// Rows: W4
-func TestW4_FullDiskIsRelievedByArchiving(t *testing.T) {
-	for _, files := range []int64{3, 4, 5, 12} {
-		t.Run(fmt.Sprint(files, " files"), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				n := servicetest.Start(t, largeBudget())
-				n.Disk().SetCapacity(files*diskFile + 200<<10)
-				insist(t, n, n.Create("logs/app"))
-				n.Disk().SetCapacity(0)
-				time.Sleep(time.Minute)
-				if st := n.Broker.Log().Status(); st.Limit != st.Budget {
-					t.Fatalf("the disk has room again: %+v", st)
-				}
-			})
-		})
+	closed := open()
+	old := n.Create("logs/app")
+	n.Archive(old, "old")
+	n.Delete(old)
+	id := n.Create("logs/app")
+	p := producer(3)
+	var first []byte
+	var all []string
+	for i := range 20 {
+		b := p.next(fmt.Sprint(i))
+		if i == 0 {
+			first = b
+		}
+		mustSend(t, n, id, b)
+		all = append(all, fmt.Sprint(i))
 	}
-}
-
-// Rows: W4
-func TestW4_FollowersWithFullDisks(t *testing.T) {
-	for _, files := range []int64{4, 5, 12} {
-		t.Run(fmt.Sprint(files, " files"), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := trio(t, largeBudget())
-				id := c.Nodes[0].Create("logs/app")
-				c.Append(id, "first")
-				leader, a, b := roles(t, c, id)
-				a.Disk().SetCapacity(files*diskFile + 200<<10)
-				b.Disk().SetCapacity(files*diskFile + 200<<10)
-				insist(t, leader, id, "first")
-			})
-		})
+	n.Archive(id, "archived")
+	all = append(all, "archived")
+	for _, clean := range []bool{false, true, true} {
+		if clean {
+			if err := n.Stop(); err != nil {
+				t.Fatal(err)
+			}
+		} else {
+			n.Kill()
+		}
+		closed()
+		closed = open()
+		want(t, n.Read(id, 0), all...)
+		if r := mustSend(t, n, id, first); !r.Duplicate || r.First != 0 {
+			t.Fatalf("retry: %+v", r)
+		}
+		if r := n.Append(id, "more"); r.First != meta.Offset(len(all)) {
+			t.Fatalf("append: %+v, want offset %d", r, len(all))
+		}
+		all = append(all, "more")
 	}
-}
-
-// Rows: W4
-func TestW4_BatchTooLargeForTheDiskKeepsNoOtherOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, largeBudget())
-		id := n.Create("logs/app")
-		n.Disk().SetCapacity(8 * diskFile)
-		_, err := n.Send(n.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), strings.Repeat("x", 238<<10))})
-		isErr(t, err, meta.ErrExhausted)
-		insist(t, n, id)
+	n.Eventually("the purge of the old one", func() bool {
+		return len(n.Keys("streams/"+old.Stream.Escaped()+"/"+meta.Hex(old.Incarnation))) == 0
 	})
+	n.Kill()
+	closed()
 }

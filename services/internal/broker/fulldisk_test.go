@@ -1,0 +1,88 @@
+package broker_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/servicetest"
+)
+
+// A disk that is full long before the budget is reached is a smaller budget.
+
+const diskFile = 256 << 10
+
+func largeBudget() servicetest.Options {
+	return servicetest.Options{FileSize: diskFile, Budget: 1024 * diskFile}
+}
+
+// insist appends a hundred records, each of which may be refused for a few seconds, and reads them back.
+func insist(t *testing.T, n *servicetest.Node, id meta.ShardID, stored ...string) {
+	t.Helper()
+	for refused := 0; len(stored) < 100; time.Sleep(20 * time.Millisecond) {
+		v := fmt.Sprintf("%d %s", len(stored), strings.Repeat("x", 48<<10))
+		_, err := n.Send(n.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), v)})
+		if err == nil {
+			stored, refused = append(stored, v), 0
+			continue
+		}
+		if refused++; refused > 3 || !errors.Is(err, meta.ErrExhausted) {
+			t.Fatalf("after %d records: %v; %+v", len(stored), err, n.Broker.Log().Status())
+		}
+		time.Sleep(time.Second)
+	}
+	want(t, n.Read(id, 0), stored...)
+}
+
+// Rows: W4
+func TestW4_FullDiskIsRelievedByArchiving(t *testing.T) {
+	for _, files := range []int64{3, 4, 5, 12} {
+		t.Run(fmt.Sprint(files, " files"), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := servicetest.Start(t, largeBudget())
+				n.Disk().SetCapacity(files*diskFile + 200<<10)
+				insist(t, n, n.Create("logs/app"))
+				n.Disk().SetCapacity(0)
+				time.Sleep(time.Minute)
+				if st := n.Broker.Log().Status(); st.Limit != st.Budget {
+					t.Fatalf("the disk has room again: %+v", st)
+				}
+			})
+		})
+	}
+}
+
+// Rows: W4
+func TestW4_FollowersWithFullDisks(t *testing.T) {
+	for _, files := range []int64{4, 5, 12} {
+		t.Run(fmt.Sprint(files, " files"), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := trio(t, largeBudget())
+				id := c.Nodes[0].Create("logs/app")
+				c.Append(id, "first")
+				leader, a, b := roles(t, c, id)
+				a.Disk().SetCapacity(files*diskFile + 200<<10)
+				b.Disk().SetCapacity(files*diskFile + 200<<10)
+				insist(t, leader, id, "first")
+			})
+		})
+	}
+}
+
+// Rows: W4
+func TestW4_BatchTooLargeForTheDiskKeepsNoOtherOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := servicetest.Start(t, largeBudget())
+		id := n.Create("logs/app")
+		n.Disk().SetCapacity(8 * diskFile)
+		_, err := n.Send(n.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), strings.Repeat("x", 238<<10))})
+		isErr(t, err, meta.ErrExhausted)
+		insist(t, n, id)
+	})
+}
