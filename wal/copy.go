@@ -76,7 +76,7 @@ func (l *Log) sparse() map[*logFile]bool {
 
 // copyable is how many live bytes fit into that much room, with a header more for each entry:
 // half a copy frees nothing.
-func copyable(room int64) int64 { return (room - batchOverhead) / 8 * 7 }
+func copyable(room int64) int64 { return max(0, room-batchOverhead) / 8 * 7 }
 
 // candidates returns the extents of the files that are chosen with the mutex held, oldest
 // first. Those files are pinned until done is called.
@@ -126,13 +126,7 @@ func (l *Log) relocate(batch []copied, size int64) (bool, error) {
 	if err := l.usable(); err != nil {
 		return false, err
 	}
-	slack := l.space.admitted // which knows nothing of entries from before the start
-	for _, c := range batch {
-		for i := range c.moves {
-			slack = max(slack, slackFor(int64(frame.HeaderSize+frame.RelocationHeader+len(c.moves[i].entry))))
-		}
-	}
-	if l.space.physical(slack)-l.space.queued-l.space.reserved < joining(size)+batchOverhead {
+	if l.space.physical(l.space.admitted)-l.space.queued-l.space.reserved < joining(size)+batchOverhead {
 		return false, nil
 	}
 	for _, c := range batch {

@@ -131,3 +131,21 @@ func TestACheckpointLeavesCommandsTheirRoom(t *testing.T) {
 		}
 	}
 }
+
+func TestTheLargestAppendGetsRoomAgainAndAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(vfs.NewMem(1))
+		o.FileSize, o.Budget = 256<<10, 20*256<<10
+		r := open(t, o)
+		for n := r.bind(1); int64(r.log.Status().End) < 2*o.Budget; {
+			release, err := r.log.Reserve(soon(t), r.log.MaxReserve())
+			r.must(err)
+			r.add(n, 1, int(r.log.MaxReserve()))
+			release()
+			_, end := r.log.Bounds(n)
+			r.log.Drop(n, end)
+			synctest.Wait()
+			r.must(r.checkpoint())
+		}
+	})
+}

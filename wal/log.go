@@ -82,7 +82,8 @@ type Tail struct {
 type Status struct {
 	Files, FreeFiles int
 	Bytes, Budget    int64 // bytes of all log files on disk, and their bound
-	Limit            int64 // the budget, or less while the disk takes no more files
+	Limit            int64 // the budget, as far as the disk has room for it
+	Pressed          bool  // room is short: tails should leave before their time
 	Used             int64 // bytes of the files that hold something
 	Dead             int64 // bytes of those that wait for nothing but a checkpoint
 	Live             int64 // bytes of live frames
@@ -183,7 +184,7 @@ func (l *Log) Tail(n ShardNumber) Tail {
 func (l *Log) Status() Status {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	st := Status{Files: l.space.files(l.index), FreeFiles: len(l.space.free), Budget: l.opts.Budget, Limit: l.limit(),
+	st := Status{Files: l.space.files(l.index), FreeFiles: len(l.space.free), Budget: l.opts.Budget, Limit: l.limit(), Pressed: l.pressed(),
 		Shards: len(l.index.byNumber), End: l.end, Synced: l.synced, Reserved: l.space.reserved, Queued: l.space.queued}
 	st.Bytes, st.Used = l.space.bytes(l.index)
 	for _, f := range l.index.files {

@@ -2,31 +2,20 @@ package wal
 
 import "time"
 
-// fullRetry is how often a disk that was full is asked for a file again, though nobody needs one.
-const fullRetry = 5 * time.Second
-
 // preparer makes log files before they are needed, so that the writer never
 // waits for zeroes to be written: it keeps one file ready to follow the current
 // one, makes more when reservations ask for them or little is left, and removes
 // what is too much, promised to nobody and asked for by nobody. One goroutine.
 func (l *Log) preparer() {
-	var again <-chan time.Time
 	for {
 		l.mu.Lock()
-		step, full := l.chore(), l.space.full != nil
+		step := l.chore()
 		l.mu.Unlock()
 		if step != nil {
 			step()
 			continue
 		}
-		if full && again == nil {
-			again = time.After(fullRetry)
-		}
 		select {
-		case <-again:
-			l.mu.Lock()
-			again, l.space.wanted = nil, l.space.wanted || l.space.full != nil
-			l.mu.Unlock()
 		case <-l.prepares:
 		case <-l.quit:
 			return
@@ -95,13 +84,20 @@ func (l *Log) prepareNext(f *logFile, first Position) {
 
 func (l *Log) makeFile(number uint64) {
 	f, err := l.folder.create(number, l.pace)
+	var free int64
+	if err != nil {
+		free, _ = l.folder.free() // none, if it won't say
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.space.making = 0
 	l.space.attempts++
-	l.space.full = err
+	l.space.full, l.space.leftFree = err, free
 	if err == nil {
 		l.space.free = append(l.space.free, f)
+	}
+	if all, _ := l.space.bytes(l.index); err != nil || all > l.limit() {
+		l.space.lacking = max(0, l.opts.Budget-all)
 	}
 	l.broadcast()
 }

@@ -41,6 +41,8 @@ type space struct {
 	wanted    bool       // a reservation asks for another file
 	attempts  uint64     // how often the preparer tried to make a wanted file
 	full      error      // why the last attempt failed
+	leftFree  int64      // bytes that the disk said it had then
+	lacking   int64      // bytes of the budget that the disk has no room for
 	waiting   list.List  // of producers, in order of arrival: a chan struct{} each, closed once it is the first
 	awaited   int64      // the room that they wait for
 	asking    int        // how many wait for room, commands too
@@ -136,8 +138,8 @@ func (l *Log) ReserveCommand(ctx context.Context, bytes int64) (release func(), 
 }
 
 // Room is how many bytes could still be promised to producers, and how many a log that
-// holds nothing could promise.
-func (l *Log) Room() (left, all int64) {
+// holds nothing could promise; and [Status.Limit].
+func (l *Log) Room() (left, all, limit int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := &l.space
@@ -146,7 +148,7 @@ func (l *Log) Room() (left, all int64) {
 	if files := l.limit()/s.size - 2; files > 1 { // a single one is given back only once it is used up
 		all = s.fresh(s.slack) * files
 	}
-	return max(0, left), all
+	return max(0, left), all, l.limit()
 }
 
 // MaxReserve is the most bytes that one reservation may ask for. Each is taken for a single
@@ -216,9 +218,6 @@ func (l *Log) queueForRoom(ctx context.Context, size int64, command bool) (func(
 		if more {
 			// Made before it is promised, so that a full disk is met here.
 			if asked != 0 && l.space.attempts >= asked && l.space.full != nil {
-				if size > l.largest(l.limit()) { // it will never fit, and must not keep others out
-					l.space.slack = l.space.admitted
-				}
 				return nil, l.space.full
 			}
 			if asked == 0 {
@@ -262,6 +261,9 @@ func (l *Log) largest(bytes int64) int64 {
 // what others wait for, and whether another file would help. Called with the mutex.
 func (l *Log) grant(size, others int64, command bool) (granted, more bool) {
 	s := &l.space
+	if s.full != nil && s.slack > slackFor(l.largest(l.limit())) {
+		s.slack = s.admitted // what this disk can never take keeps nothing else out
+	}
 	s.slack = max(s.slack, slackFor(size))
 	var room int64
 	if command {
@@ -325,15 +327,6 @@ func (l *Log) leave(place *list.Element, cost int64) {
 func (l *Log) used() int64 {
 	_, used := l.space.bytes(l.index)
 	return used
-}
-
-// limit is the budget, or what the files take if the disk had no room for another. Called with the mutex.
-func (l *Log) limit() int64 {
-	if l.space.full == nil {
-		return l.opts.Budget
-	}
-	all, _ := l.space.bytes(l.index)
-	return min(all, l.opts.Budget)
 }
 
 func throttled(ctx context.Context) error {

@@ -53,11 +53,9 @@ func (b *Broker) schedule(ctx context.Context) error {
 			return nil
 		}
 		st := b.log.Status()
-		told := b.pressure.Load()
-		pressed := told && st.Used > st.Limit/2
+		pressed := b.pressure.Load() && st.Pressed
 		b.pressure.Store(pressed)
-		pressed = pressed || told && st.Limit < st.Budget // on a full disk, half of the files may be those kept back
-		pressed = pressed || b.credit.anyFull()           // what is led here fills their logs
+		pressed = pressed || b.credit.anyFull() // what is led here fills their logs
 		sent, renewed := 0, 0
 		excess := st.Live - st.Limit/4 // what copying forward can't deal with
 		for _, s := range b.candidates(pressed) {

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"encoding/binary"
 	"sync"
 	"sync/atomic"
@@ -18,14 +19,17 @@ import (
 //	          can take of everybody's batches under way; and nothing is sent there that a
 //	          quorum can do without: it would be used up by what others have room for
 type credit struct {
-	told atomic.Bool // what the others were told of this broker's log
+	// What the others were told of this broker's log:
+	told      atomic.Bool
+	toldLimit atomic.Int64
 
 	reaches func(meta.BrokerID) bool // set before there is anybody to send to
 
 	mu    sync.Mutex
 	full  map[meta.BrokerID]bool
-	under int64         // bytes of batches on their way to other copies
-	moved chan struct{} // closed when something changed; nil while nobody waits
+	limit map[meta.BrokerID]int64 // bytes; less than its registration says where its disk is small
+	under int64                   // bytes of batches on their way to other copies
+	moved chan struct{}           // closed when something changed; nil while nobody waits
 }
 
 const (
@@ -46,6 +50,16 @@ func (c *credit) set(id meta.BrokerID, full bool) bool {
 	c.full[id] = full
 	c.wake()
 	return true
+}
+
+// bound notes another broker's limit.
+func (c *credit) bound(id meta.BrokerID, limit int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.limit == nil {
+		c.limit = map[meta.BrokerID]int64{}
+	}
+	c.limit[id] = limit
 }
 
 func (c *credit) anyFull() bool {
@@ -141,46 +155,51 @@ func (s *shard) share(bytes int64) (booked int64, wait <-chan struct{}) {
 
 // flight is how many bytes of batches this broker may have on their way to others.
 func (b *Broker) flight() int64 {
-	least := b.opts.Log.Budget
-	for _, row := range b.near.all() {
-		if row.Capacity > 0 && (least == 0 || row.Capacity < least) {
-			least = row.Capacity
+	least, near := b.opts.Log.Budget, b.near.all()
+	b.credit.mu.Lock()
+	defer b.credit.mu.Unlock()
+	for _, row := range near {
+		if limit := cmp.Or(b.credit.limit[row.ID], row.Capacity); limit > 0 && (least == 0 || limit < least) {
+			least = limit
 		}
 	}
-	return least / fullShare / int64(max(leaders, len(b.near.all())))
+	return least / fullShare / int64(max(leaders, len(near)))
 }
 
 // tellRoom tells the others when this broker's log fills up, and when it has room again;
 // or again what they were told.
 func (b *Broker) tellRoom(again bool) {
-	if full := b.full(); b.credit.told.Swap(full) != full || again {
+	full, limit := b.full()
+	if other := b.credit.toldLimit.Swap(limit) != limit; b.credit.told.Swap(full) != full || other || again {
 		for _, row := range b.near.all() {
-			b.tell(row.ID, full)
+			b.tell(row.ID, full, limit)
 		}
 	}
 }
 
-func (b *Broker) full() bool {
-	left, all := b.log.Room()
-	return left < all/fullShare
+func (b *Broker) full() (full bool, limit int64) {
+	left, all, limit := b.log.Room()
+	return left < all/fullShare, limit
 }
 
 const (
 	tellEvery  = 5 * time.Second
-	noticeSize = 9 // a byte that says whether the log is full, and what the clock says. Every message between copies is longer
+	noticeSize = 17 // u8 the log is full | u64 the clock | u64 the log's limit. Every message between copies is longer
 )
 
 // tell sends a notice.
-func (b *Broker) tell(to meta.BrokerID, full bool) {
+func (b *Broker) tell(to meta.BrokerID, full bool, limit int64) {
 	if to != b.self.Broker {
 		notice := []byte{map[bool]byte{true: 1}[full]}
-		b.network.Send(to, peer.Message{Body: binary.LittleEndian.AppendUint64(notice, uint64(meta.MicrosOf(b.opts.Now())))})
+		notice = binary.LittleEndian.AppendUint64(notice, uint64(meta.MicrosOf(b.opts.Now())))
+		b.network.Send(to, peer.Message{Body: binary.LittleEndian.AppendUint64(notice, uint64(limit))})
 	}
 }
 
 // heed takes a notice.
 func (b *Broker) heed(from meta.BrokerID, notice []byte) {
 	b.clocks.heard(from, meta.Micros(binary.LittleEndian.Uint64(notice[1:])), b.moment())
+	b.credit.bound(from, int64(binary.LittleEndian.Uint64(notice[9:])))
 	if b.credit.set(from, notice[0] != 0) {
 		b.hurry.Store(true) // it may have been left behind
 		b.kick()

@@ -1,9 +1,11 @@
 package broker_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -48,6 +50,13 @@ func TestW4_FullDiskIsRelievedByArchiving(t *testing.T) {
 				n := servicetest.Start(t, largeBudget())
 				n.Disk().SetCapacity(files*diskFile + 200<<10)
 				insist(t, n, n.Create("logs/app"))
+				synctest.Wait()
+				before := n.Broker.Log().Status().Bytes
+				n.Disk().SetCapacity((files+2)*diskFile + 200<<10)
+				time.Sleep(time.Minute)
+				if st := n.Broker.Log().Status(); st.Bytes > before {
+					t.Fatalf("an idle log took the little that was freed, which a bucket may need: %+v", st)
+				}
 				n.Disk().SetCapacity(0)
 				time.Sleep(time.Minute)
 				if st := n.Broker.Log().Status(); st.Limit != st.Budget {
@@ -70,6 +79,17 @@ func TestW4_FollowersWithFullDisks(t *testing.T) {
 				a.Disk().SetCapacity(files*diskFile + 200<<10)
 				b.Disk().SetCapacity(files*diskFile + 200<<10)
 				insist(t, leader, id, "first")
+				var burst sync.WaitGroup
+				for range 100 {
+					burst.Go(func() {
+						ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+						defer cancel()
+						if _, err := leader.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), strings.Repeat("x", 48<<10))}); err != nil {
+							t.Error(err)
+						}
+					})
+				}
+				burst.Wait()
 			})
 		})
 	}
@@ -83,6 +103,9 @@ func TestW4_BatchTooLargeForTheDiskKeepsNoOtherOut(t *testing.T) {
 		n.Disk().SetCapacity(8 * diskFile)
 		_, err := n.Send(n.Context(), id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), strings.Repeat("x", 238<<10))})
 		isErr(t, err, meta.ErrExhausted)
+		if n.Broker.Log().TryReserve(238<<10) != nil { // and nobody stays to hear why
+			t.Fatal("there is room")
+		}
 		insist(t, n, id)
 	})
 }

@@ -19,7 +19,8 @@ import (
 func (b *Broker) Connected(from peer.Identity) {
 	<-b.entered
 	b.credit.set(from.Member.Broker, false) // it will say if not
-	b.tell(from.Member.Broker, b.full())
+	full, limit := b.full()
+	b.tell(from.Member.Broker, full, limit)
 	for _, s := range b.all() {
 		s.mu.Lock()
 		if s.gone == nil && s.awake != nil && s.others != nil {

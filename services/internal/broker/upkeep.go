@@ -37,13 +37,14 @@ func (b *Broker) upkeep(ctx context.Context) error {
 		select {
 		case <-tick.C:
 			b.rest()
+			b.log.Gauge()
 		case <-b.wakeUp:
 		case <-ctx.Done():
 			return nil
 		}
 		st, now := b.log.Status(), b.drops.Load()
 		written := int64(st.End - at)
-		frees := (now != drops || st.Dead > 0) && st.Used > st.Limit/8 || written > checkpointLeast && st.Used > st.Limit/2 // by recycling, or by copying forward
+		frees := (now != drops || st.Dead > 0) && st.Used > st.Limit/8 || written > checkpointLeast && st.Pressed // by recycling, or by copying forward
 		due := written >= max(st.Limit/8, 1<<20) ||
 			frees && time.Since(last) >= 4*took ||
 			b.pressure.Load() && time.Since(last) >= checkpointQuiet || // also when nothing could be written: it copies small tails out of the way
