@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,8 +16,8 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
-// Level is the highest format level this code writes; it reads every level up
-// to it.
+// Level is the format level of a cluster without features, and of the rows that no
+// feature has changed. [Most] is the highest level that a program knows.
 const Level uint16 = 1
 
 // Options configure a catalog. The zero value is useful.
@@ -64,15 +65,22 @@ type Catalog struct {
 	level *atomic.Uint32 // format level transactions are written for; shared with Fenced copies
 	fence []Compare      // added to every transaction; ErrDeposed when they fail
 	given []Compare      // added to every transaction; an ordinary conflict when they fail
+
+	enabled *sync.Map // names of the features seen finalized; shared with Fenced copies
 }
 
 // Open returns the catalog of a store that [Initialize] has prepared. Errors:
 // meta.ErrNotFound when it was not, meta.ErrFormatLevel when it is written by a
 // higher level than this process knows.
 func Open(ctx context.Context, kv KV, opt Options) (*Catalog, error) {
-	c := &Catalog{kv: kv, opt: opt.withDefaults(), level: new(atomic.Uint32)}
+	c := &Catalog{kv: kv, opt: opt.withDefaults(), level: new(atomic.Uint32), enabled: new(sync.Map)}
 	if err := c.ReloadLevel(ctx); err != nil {
 		return nil, err
+	}
+	if len(opt.Features) > 0 {
+		if err := c.loadFeatures(ctx); err != nil {
+			return nil, err
+		}
 	}
 	return c, nil
 }

@@ -15,10 +15,11 @@ const (
 	AreaStreams                    // streams of every namespace
 	AreaNamespaces                 // namespaces and their settings
 	AreaController                 // the election
+	areaFeatures                   // finalized features
 )
 
 func (a Area) prefix() string {
-	return [...]string{"", dirBrokers, dirShards, dirStreams, dirNamespaces, keyController}[a]
+	return [...]string{"", dirBrokers, dirShards, dirStreams, dirNamespaces, keyController, dirFeatures}[a]
 }
 
 // Revision is the catalog's revision now. Read it before the rows that [Catalog.Changed]

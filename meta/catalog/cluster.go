@@ -2,6 +2,8 @@ package catalog
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 )
@@ -10,9 +12,16 @@ import (
 // already there it changes nothing and returns what is stored; it is up to the
 // caller to compare ids. A store that holds other keys but no cluster is refused.
 func Initialize(ctx context.Context, kv KV, want Cluster) (Cluster, error) {
+	return InitializeWithFeatures(ctx, kv, want, nil)
+}
+
+// InitializeWithFeatures is [Initialize] for a cluster that starts with features finalized, given
+// by name with their format levels. It raises want.Level to the highest of them.
+func InitializeWithFeatures(ctx context.Context, kv KV, want Cluster, features map[string]uint16) (Cluster, error) {
 	if want.ID.IsZero() || want.Level == 0 {
 		return Cluster{}, meta.Invalidf("a cluster needs an id and a format level of at least 1")
 	}
+	want.Level = max(want.Level, Most(features))
 	t := Transaction{
 		If: []Compare{{Kind: CompareEmpty, Key: ""}},
 		Then: []Op{
@@ -21,6 +30,9 @@ func Initialize(ctx context.Context, kv KV, want Cluster) (Cluster, error) {
 			{Key: keyRegistrations, Value: encodeNumber(0)},
 			{Key: keySnapshots, Value: encodeNumber(0)},
 		},
+	}
+	for _, name := range slices.Sorted(maps.Keys(features)) {
+		t.Then = append(t.Then, Op{Key: featureKey(name), Value: encodeNumber(uint64(want.Level))})
 	}
 	if want.Restoring {
 		t.Then = append(t.Then, Op{Key: keyRestoring, Value: encodeNumber(1)})

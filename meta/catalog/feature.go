@@ -87,7 +87,10 @@ func (c *Catalog) FinalizeFeature(ctx context.Context, name string) error {
 		}
 		return none, err
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	return c.loadFeatures(ctx)
 }
 
 // ready says why a feature can't be finalized with these brokers registered, or nil.

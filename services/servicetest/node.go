@@ -51,6 +51,9 @@ type Options struct {
 	Names    catalog.Twins          // the catalog's
 	Tiering  func(*tiering.Options) // last changes to the store's options
 
+	// NoFeatures starts a new cluster with no feature finalized, like one that was just upgraded.
+	NoFeatures bool
+
 	// Peers connects the node with others that share its KV and Bucket; nil: it is alone.
 	Peers   *peer.Memory
 	Zone    string
@@ -146,11 +149,15 @@ func (n *Node) Rewire() { n.Faults = fault.New(n.Bucket) }
 func (n *Node) Open() (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
 	defer cancel()
-	cluster, err := catalog.Initialize(ctx, n.KV, catalog.Cluster{ID: ClusterID, Level: catalog.Level, Generation: 1})
+	features := catalog.KnownFeatures()
+	if n.NoFeatures {
+		features = nil
+	}
+	cluster, err := catalog.InitializeWithFeatures(ctx, n.KV, catalog.Cluster{ID: ClusterID, Level: catalog.Level, Generation: 1}, features)
 	if err != nil {
 		return err
 	}
-	if n.Catalog, err = catalog.Open(ctx, n.KV, catalog.Options{Now: n.Now, Twins: n.Names}); err != nil {
+	if n.Catalog, err = catalog.Open(ctx, n.KV, catalog.Options{Now: n.Now, Twins: n.Names, Features: catalog.KnownFeatures()}); err != nil {
 		return err
 	}
 	to := tiering.Options{

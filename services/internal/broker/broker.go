@@ -179,6 +179,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 			return err
 		}
 	}
+	b.opts.Group.Go("features", b.followFeatures)
 	b.opts.Group.Go("upkeep", b.upkeep)
 	b.opts.Group.Go("archive", b.schedule)
 	b.opts.Group.Go("merger", b.merger)

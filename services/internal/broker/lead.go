@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 )
@@ -430,7 +431,7 @@ func (b *Broker) away(row catalog.ShardRow) (why []string) {
 func (s *shard) assignment(ctx context.Context, row catalog.ShardRow) (*replica.Assignment, error) {
 	a := &replica.Assignment{
 		Revision: uint64(row.Revision), Shard: s.id, Lineage: row.Lineage, Epoch: row.Epoch,
-		Leader: row.Leader, Boot: row.Boot, Members: row.Members, Level: s.b.opts.Catalog.Level(),
+		Leader: row.Leader, Boot: row.Boot, Members: row.Members, Level: min(s.b.opts.Catalog.Level(), entry.Level), // no feature changes the entry format
 		// Not the row's revision: a row that was read before its copy was forgotten may
 		// still begin another.
 		Instance: uint64(s.b.boot) + s.b.begun.Add(1),

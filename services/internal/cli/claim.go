@@ -112,7 +112,7 @@ func (n *node) join(ctx context.Context, kv catalog.KV) error {
 
 // features are what this program implements beyond the first release's.
 func (n *node) features() map[string]uint16 {
-	features := map[string]uint16{}
+	features := catalog.KnownFeatures()
 	for name, level := range n.cfg.Test.Features {
 		features[name] = uint16(level)
 	}
@@ -146,7 +146,7 @@ func (n *node) found(ctx context.Context, kv catalog.KV) error {
 	if want.Generation, err = store.NextGeneration(ctx, false); err != nil {
 		return errors.Join(fmt.Errorf("a new cluster must first claim its bucket %s: %w", n.gate.Location(), err), store.Close())
 	}
-	is, err := catalog.Initialize(ctx, kv, want)
+	is, err := catalog.InitializeWithFeatures(ctx, kv, want, catalog.KnownFeatures())
 	if err != nil || is.ID != want.ID {
 		return errors.Join(err, store.Close())
 	}

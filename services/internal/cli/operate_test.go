@@ -137,11 +137,11 @@ func TestMembersOfTheCatalogComeAndGo(t *testing.T) {
 // Rows: U1, U2. A feature is finalized once all brokers have it; one of an older release is
 // refused from then on, and says why.
 func TestU1_AnOlderBrokerIsRefusedAfterAFinalize(t *testing.T) {
-	c := startCluster(t, 1, "--test-features", "merge=1,pack=2")
+	c := startCluster(t, 1, "--test-features", "merge=1,pack=3")
 	endpoint := c.args[0][len(c.args[0])-3]
 	c.begin("--catalog-endpoints", endpoint)
 	c.await(1)
-	has(t, good(t, c.all, "", "feature", "list"), "merge  not finalized: b1 can't do it yet")
+	has(t, good(t, c.all, "", "feature", "list"), "not finalized: b1 can't do it yet")
 	refuses(t, c.all, "merge is missing on b1", "feature", "finalize", "merge")
 	refuses(t, c.all, "no broker implements a feature \"mrege\"", "feature", "finalize", "mrege")
 	c.servers[1].stop()
@@ -160,7 +160,7 @@ func TestU1_AnOlderBrokerIsRefusedAfterAFinalize(t *testing.T) {
 	good(t, c.servers[0].address, "a line\n", "append", "logs/app")
 
 	good(t, c.all, "", "feature", "finalize", "pack")
-	refused("the catalog is written by format level 2, this program knows levels up to 1")
+	refused("the catalog is written by format level 3, this program knows levels up to 2")
 }
 
 // Rows: D13. Two of three copies are lost, and with them a record that only they had: the
