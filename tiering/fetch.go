@@ -87,7 +87,7 @@ func (s *Store) fetch(key string, at, n int64, check func([]byte) error) ([]byte
 	var err error
 	for range 2 {
 		var b []byte
-		if b, err = retry(ctx, s, s.opt.FetchFor, op, passing, notify); err == nil {
+		if b, err = retry(ctx, s, s.opt.FetchFor, op, untilRefused(), notify); err == nil {
 			if int64(len(b)) != n {
 				err = meta.Errorf(meta.ErrCorrupt, "got %d of %d bytes", len(b), n)
 			} else if err = check(b); err == nil {
@@ -95,7 +95,7 @@ func (s *Store) fetch(key string, at, n int64, check func([]byte) error) ([]byte
 			}
 		}
 		if !errors.Is(err, meta.ErrCorrupt) {
-			return nil, err
+			return nil, unreadable(err)
 		}
 	}
 	return nil, err

@@ -32,6 +32,7 @@ type Bucket interface {
 	// Parts is Get for neighbouring ranges, of the given lengths from offset on, in
 	// one request. It hands on each as soon as it is there, once, in order, in a
 	// buffer of its length that room gave. What was handed on before an error is good.
+	// Nothing more is handed on once ctx has ended.
 	Parts(ctx context.Context, key string, offset int64, lengths []int64, room func(n int) []byte, each func(i int, p []byte)) error
 
 	// Load returns a whole object of at most limit bytes, checked against the
@@ -45,7 +46,10 @@ type Bucket interface {
 	Head(ctx context.Context, key string) (Info, error)
 
 	// List yields the objects whose keys begin with prefix (any string, not only
-	// whole folders) and are greater than after, in byte order, page by page.
+	// whole folders), page by page. The keys of one folder come in byte order and
+	// all keys below a folder come together, but folders have no fixed order.
+	// After, unless it is empty, resumes a listing behind a key that it yielded;
+	// that key need not exist any more.
 	// Only Key and Size of an Info are set. A pair with an error is the last.
 	// Objects put or deleted meanwhile may or may not be seen.
 	List(ctx context.Context, prefix, after string) iter.Seq2[Info, error]
@@ -83,6 +87,10 @@ type PutOptions struct {
 	// know it. The put fails with ErrCorrupt when the bytes do not match. It
 	// spares a pass over a body made by [At].
 	CRC32C *uint32
+	// Parallel asks for a large body to be sent in parts over several connections. That
+	// is faster where one connection is the limit, and costs a request for each part.
+	// A store may ignore it.
+	Parallel bool
 }
 
 // Info describes an object.

@@ -21,8 +21,9 @@
 //   - Get returns exactly the bytes that were asked for. A body that ends early
 //     is asked for again and is then an error; it never passes for the end of an
 //     object.
-//   - List yields every key once, in byte order, or ends with an error. Nothing
-//     may be decided from a listing that ended with one.
+//   - List yields every key once, or ends with an error. Nothing may be decided
+//     from a listing that ended with one. Only the keys of one folder are in byte
+//     order: S3 lists `log-2/x` before `log/x`, and SeaweedFS lists it after.
 //   - Delete of a missing key succeeds. What could not be deleted is named.
 //
 // # Keys

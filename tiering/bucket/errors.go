@@ -19,10 +19,17 @@ var (
 	ErrInvalid     = meta.Errorf(meta.ErrInvalid, "invalid")
 	ErrTooLarge    = meta.Errorf(meta.ErrExhausted, "the object is larger than the caller takes")
 
+	// ErrRefused says that repeating the request will not help until an operator changes
+	// something: the bucket is missing, the region is wrong, the store's certificate is
+	// not trusted. It is an ErrUnavailable because that change needs no restart.
+	ErrRefused = meta.Errorf(ErrUnavailable, "the object store refuses the request")
+	// ErrArchived says that the object is in a storage class that cannot be read
+	// until the object is restored.
+	ErrArchived = meta.Errorf(ErrRefused, "the object is in an archived storage class")
 	// ErrDenied says that the store refused the credentials or that they lack a
 	// permission. It is not retried within a call; a later call may succeed once
 	// the permission is given, without a restart.
-	ErrDenied = meta.Errorf(ErrUnavailable, "access denied")
+	ErrDenied = meta.Errorf(ErrRefused, "access denied")
 	// ErrClock says that the store refuses requests because this machine's clock
 	// is too far from its own.
 	ErrClock = meta.Errorf(ErrUnavailable, "the clocks of this machine and the object store differ too much")

@@ -99,6 +99,8 @@ func (c *class) admit(ctx context.Context) *verdict {
 	if healed == nil {
 		return nil
 	}
+	// Another call's failure explains the wait, but its kind says nothing about this call.
+	last = errors.New(last.Error())
 	turn := c.limiter.Reserve()
 	wait := turn.Delay()
 	if wait == 0 {

@@ -160,7 +160,7 @@ func (b *Bucket) Head(ctx context.Context, key string) (bucket.Info, error) {
 	err := b.reads.do(ctx, "HeadObject", b.timeout(0), func(ctx context.Context) error {
 		out, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: b.name(), Key: b.key(key), ChecksumMode: types.ChecksumModeEnabled})
 		if err != nil {
-			if v := classify(err); v.kind != bucket.ErrNotExist && v.kind != bucket.ErrDenied {
+			if v := classify(err); v.kind != bucket.ErrNotExist && !errors.Is(v.kind, bucket.ErrRefused) {
 				return v
 			}
 			return b.reason(ctx, key)

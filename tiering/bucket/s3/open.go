@@ -48,6 +48,9 @@ func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
 	if loc.Scheme != "s3" {
 		return nil, invalid("%s is not a bucket on S3; write s3://bucket/prefix", loc)
 	}
+	if err := checkGeneralPurpose(loc); err != nil {
+		return nil, err
+	}
 	opts = opts.withDefaults()
 	if err := opts.validate(); err != nil {
 		return nil, err

@@ -51,6 +51,9 @@ const (
 	adviceDenied = "check the credentials and the policy: s3:GetObject, PutObject, DeleteObject, ListBucket, AbortMultipartUpload, ListBucketMultipartUploads"
 	adviceClock  = "set this machine's clock by NTP"
 	adviceStore  = "look at the store and the network to it"
+
+	adviceEndpoint = "the store does not take this request; check that it speaks S3 and the endpoint, region and path-style of the URL"
+	adviceArchived = "restore the object to a storage class that can be read at once, and exclude this prefix from lifecycle rules that archive objects"
 )
 
 // classify turns an error of the client into a verdict.
@@ -60,6 +63,9 @@ func classify(err error) *verdict {
 	}
 	if api, ok := errors.AsType[smithy.APIError](err); ok {
 		return answered(err, api.ErrorCode())
+	}
+	if advice := tlsAdvice(err); advice != "" {
+		return &verdict{kind: bucket.ErrRefused, err: err, advice: advice, sick: true}
 	}
 	if resp, ok := errors.AsType[*smithyhttp.ResponseError](err); ok {
 		// An answer came, and could not be read to its end.
@@ -113,7 +119,12 @@ func answered(err error, code string) *verdict {
 	is := func(codes ...string) bool { return slices.Contains(codes, code) }
 	switch {
 	case is("NoSuchBucket"):
-		v.advice, v.sick = adviceBucket, true
+		v.kind, v.advice, v.sick = bucket.ErrRefused, adviceBucket, true
+	case is("InvalidObjectState"):
+		v.kind, v.advice = bucket.ErrArchived, adviceArchived
+	case is("PermanentRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException", "InvalidRegion", "InvalidRegionName"),
+		st == http.StatusMovedPermanently:
+		v.kind, v.advice, v.sick = bucket.ErrRefused, regionAdvice(err), true
 	case is("NoSuchUpload"):
 		v.kind = errNoUpload
 	case is("NoSuchKey", "NotFound"), st == http.StatusNotFound && code == "":
@@ -138,14 +149,16 @@ func answered(err error, code string) *verdict {
 		v.kind = bucket.ErrTooLarge
 	case is("XMinioParentIsObject", "XMinioObjectExistsAsDirectory"):
 		v.kind, v.advice = bucket.ErrInvalid, "no key may be the folder of another"
-	case is("SlowDown", "TooManyRequests", "ThrottlingException"), st == http.StatusTooManyRequests:
+	case is("SlowDown", "TooManyRequests", "ThrottlingException", "KMS.ThrottlingException"), st == http.StatusTooManyRequests:
 		v.retry, v.sick, v.advice = true, true, "the store asks to slow down"
 	case is("IncompleteBody", "RequestTimeout"), st == http.StatusRequestTimeout:
 		v.retry, v.sick, v.advice = true, true, adviceStore
 	case st >= 500 && st != http.StatusNotImplemented, is("InternalError", "ServiceUnavailable"):
 		v.retry, v.sent, v.sick, v.advice = true, true, true, adviceStore
+	case st >= 300:
+		v.kind, v.sick, v.advice = bucket.ErrRefused, true, adviceEndpoint
 	default:
-		v.sick, v.advice = true, "the store does not take this request; check that it speaks S3 and the endpoint, region and path-style of the URL"
+		v.sick, v.advice = true, adviceEndpoint
 	}
 	return v
 }
