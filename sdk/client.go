@@ -119,6 +119,7 @@ type endpoint struct {
 	catalog varvev1connect.CatalogServiceClient
 	cluster varvev1connect.ClusterServiceClient
 	groups  varvev1connect.GroupServiceClient
+	health  varvev1connect.HealthServiceClient
 }
 
 // Dial makes a client for a server, or several with commas between: "host:port",
@@ -250,6 +251,7 @@ func (c *Client) at(base string) *endpoint {
 			catalog: varvev1connect.NewCatalogServiceClient(c.http, base, o...),
 			cluster: varvev1connect.NewClusterServiceClient(c.http, base, o...),
 			groups:  varvev1connect.NewGroupServiceClient(c.http, base, o...),
+			health:  varvev1connect.NewHealthServiceClient(c.http, base, o...),
 		}
 		if c.links != nil {
 			e.trunk = &trunk{client: c, url: base + link.AppendPath}

@@ -44,7 +44,9 @@ var rooms = []room{
 	{path: "services/internal/broker", may: lower, tests: slices.Concat(fakes, []string{"services/internal/control"})},
 	{path: "services/internal/control", may: lower, tests: fakes},
 
-	{path: "services/internal/edge", may: slices.Concat(lower, []string{"services/internal/broker/...", "services/internal/control/...", "sdk/link", "sdk/proto/..."}), tests: slices.Concat(fakes, []string{"sdk"})},
+	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},
+
+	{path: "services/internal/edge", may: slices.Concat(lower, []string{"services/internal/health", "services/internal/broker/...", "services/internal/control/...", "sdk/link", "sdk/proto/..."}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
 
 	{path: "services/internal/cli", may: []string{"..."}},

@@ -169,6 +169,9 @@ func (e *events) collect(b *Broker) {
 	gauge := func(name, help string, f func() float64) {
 		e.metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "varve_" + name, Help: help}, f))
 	}
+	counter := func(name, help string, f func() float64) {
+		e.metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "varve_" + name, Help: help}, f))
+	}
 	gauge("shards", "Shards held by this broker.", func() float64 {
 		b.mu.RLock()
 		defer b.mu.RUnlock()
@@ -178,15 +181,15 @@ func (e *events) collect(b *Broker) {
 	gauge("wal_files_bytes", "Bytes that the log's files take.", func() float64 { return float64(b.log.Status().Bytes) })
 	gauge("wal_used_bytes", "Bytes of log files that hold something.", func() float64 { return float64(b.log.Status().Used) })
 	gauge("wal_live_bytes", "Bytes of entries that are still needed: the archive's lag.", func() float64 { return float64(b.log.Status().Live) })
-	gauge("store_gets_total", "Ranged reads that the bucket answered.", func() float64 { return float64(b.opts.Store.Stats().Gets) })
-	gauge("store_get_bytes_total", "Bytes that the bucket answered.", func() float64 { return float64(b.opts.Store.Stats().GetBytes) })
-	gauge("store_upload_bytes_total", "Bytes of segments uploaded.", func() float64 { return float64(b.opts.Store.Stats().UploadBytes) })
+	counter("store_gets_total", "Ranged reads that the bucket answered.", func() float64 { return float64(b.opts.Store.Stats().Gets) })
+	counter("store_get_bytes_total", "Bytes that the bucket answered.", func() float64 { return float64(b.opts.Store.Stats().GetBytes) })
+	counter("store_upload_bytes_total", "Bytes of segments uploaded.", func() float64 { return float64(b.opts.Store.Stats().UploadBytes) })
 	gauge("store_cache_bytes", "Bytes of blocks in memory.", func() float64 { return float64(b.opts.Store.Stats().CacheBytes) })
-	gauge("store_cache_hits_total", "Blocks and indexes that were in memory, or on their way, when they were asked for.", func() float64 { return float64(b.opts.Store.Stats().CacheHits) })
-	gauge("store_cache_misses_total", "Blocks and indexes that were not.", func() float64 { return float64(b.opts.Store.Stats().CacheMisses) })
+	counter("store_cache_hits_total", "Blocks and indexes that were in memory, or on their way, when they were asked for.", func() float64 { return float64(b.opts.Store.Stats().CacheHits) })
+	counter("store_cache_misses_total", "Blocks and indexes that were not.", func() float64 { return float64(b.opts.Store.Stats().CacheMisses) })
 	gauge("store_disk_cache_bytes", "Bytes of blocks on the disk.", func() float64 { return float64(b.opts.Store.Stats().Disk.Bytes) })
-	gauge("store_disk_cache_hits_total", "Blocks and indexes that came from the disk.", func() float64 { return float64(b.opts.Store.Stats().Disk.Hits) })
-	gauge("store_disk_cache_misses_total", "Blocks and indexes that had to come from the bucket.", func() float64 { return float64(b.opts.Store.Stats().Disk.Misses) })
-	gauge("store_disk_cache_damaged_total", "Blocks and indexes on the disk that did not verify, and were removed.", func() float64 { return float64(b.opts.Store.Stats().Disk.Damaged) })
-	gauge("store_deleted_total", "Objects deleted as garbage.", func() float64 { return float64(b.opts.Store.Stats().Deleted) })
+	counter("store_disk_cache_hits_total", "Blocks and indexes that came from the disk.", func() float64 { return float64(b.opts.Store.Stats().Disk.Hits) })
+	counter("store_disk_cache_misses_total", "Blocks and indexes that had to come from the bucket.", func() float64 { return float64(b.opts.Store.Stats().Disk.Misses) })
+	counter("store_disk_cache_damaged_total", "Blocks and indexes on the disk that did not verify, and were removed.", func() float64 { return float64(b.opts.Store.Stats().Disk.Damaged) })
+	counter("store_deleted_total", "Objects deleted as garbage.", func() float64 { return float64(b.opts.Store.Stats().Deleted) })
 }

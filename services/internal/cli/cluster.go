@@ -1,15 +1,12 @@
 package cli
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -41,87 +38,6 @@ go of it: should it still run, its readers may need it.`,
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "yes, it is gone")
 	return cmd
-}
-
-// state is all that `varve cluster status` shows.
-type state struct {
-	cluster *sdk.ClusterStatus
-	brokers []*sdk.Broker
-	catalog *sdk.CatalogMembers
-	waiting *sdk.WaitingShards
-}
-
-func clusterStatus(r *remote) *cobra.Command {
-	return &cobra.Command{
-		Use: "status", Short: "Show who is there, who is missing, and which shards wait for whom", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return r.call(cmd, func(c *sdk.Client) (err error) {
-				var s state
-				if s.catalog, err = c.CatalogMembers(cmd.Context()); err != nil {
-					return err
-				}
-				if s.catalog.GetStopped() { // nobody knows the rest then
-					return fmt.Errorf("the catalog has stopped, as too few of its members are well: %s; start them again", strings.Join(troubles(s.catalog), ", "))
-				}
-				if s.cluster, err = c.ClusterStatus(cmd.Context()); err != nil {
-					return err
-				}
-				if s.brokers, err = c.Brokers(cmd.Context()); err != nil {
-					return err
-				}
-				if s.waiting, err = c.WaitingShards(cmd.Context()); err != nil {
-					return err
-				}
-				if r.json {
-					return s.printJSON(cmd.OutOrStdout())
-				}
-				return r.print(cmd, nil, s.print)
-			})
-		},
-	}
-}
-
-// printJSON writes the answers as one object.
-func (s *state) printJSON(w io.Writer) error {
-	out := map[string]json.RawMessage{}
-	list := &varvev1.ListBrokersResponse{Brokers: s.brokers}
-	for name, m := range map[string]proto.Message{"cluster": s.cluster, "brokers": list, "catalog": s.catalog, "waiting": s.waiting} {
-		b, err := protojson.Marshal(m)
-		if err != nil {
-			return err
-		}
-		out[name] = b
-	}
-	return printJSON(w, out)
-}
-
-func (s *state) print(w io.Writer) {
-	c := s.cluster
-	fmt.Fprintf(w, "cluster\t%s, generation %d, format level %d\n", c.GetCluster(), c.GetGeneration(), c.GetFormatLevel())
-	if features := c.GetFeatures(); len(features) > 0 {
-		fmt.Fprintf(w, "features\t%s\n", strings.Join(features, ", "))
-	}
-	fmt.Fprintf(w, "catalog\t%s\n", describeKeepers(s.catalog))
-	for _, trouble := range troubles(s.catalog) {
-		fmt.Fprintf(w, "\t%s\n", trouble)
-	}
-	for _, b := range s.brokers {
-		fmt.Fprintf(w, "broker\t%s\n", describeBroker(b))
-	}
-	for _, shard := range s.waiting.GetShards() {
-		what := "has no quorum"
-		if shard.GetQuorum() {
-			what = "is about to get another leader"
-		}
-		fmt.Fprintf(w, "shard\t%s %d %s\n", shard.GetStream(), shard.GetShard(), what)
-		describeMissing(w, shard.GetMissing())
-	}
-	switch {
-	case s.waiting.GetMore():
-		fmt.Fprintf(w, "shards\tmore than these %d wait\n", len(s.waiting.GetShards()))
-	case len(s.waiting.GetShards()) == 0:
-		fmt.Fprintln(w, "shards\tnone waits")
-	}
 }
 
 func describeMissing(w io.Writer, missing []*varvev1.MissingCopy) {

@@ -98,7 +98,7 @@ func TestMembersOfTheCatalogComeAndGo(t *testing.T) {
 	c.peers = append(c.peers, fourth)
 	c.begin(append(c.member(), "--catalog-join")...)
 	c.await(3)
-	has(t, good(t, c.all, "", "cluster", "status"), "4 members, of which 1 may be lost", "b3 at "+c.servers[3].address, "none waits")
+	has(t, good(t, c.all, "", "cluster", "status"), "4 members, of which 1 may be lost", "b3 at "+c.servers[3].address, "0 offline")
 	add("four members")
 
 	has(t, good(t, c.all, "", "cluster", "drain", "b0"), "b0 is empty")
@@ -121,7 +121,7 @@ func TestMembersOfTheCatalogComeAndGo(t *testing.T) {
 	good(t, c.all, "", "cluster", "member", "add", c.peers[1])
 	c.restart(1)
 	add("replaced")
-	has(t, c.until("3 members, of which 1 may be lost", "cluster", "status"), "none waits")
+	has(t, c.until("3 members, of which 1 may be lost", "cluster", "status"), "0 offline")
 
 	good(t, c.all, "", "cluster", "member", "remove", "b3", "--running")
 	if code := c.servers[3].end(); code != 1 {
@@ -188,8 +188,8 @@ func TestD13_ALostQuorumIsAbandoned(t *testing.T) {
 	c.kill(2)
 	c.restart(3)
 
-	status := c.until("logs/app 0 has no quorum", "cluster", "status")
-	has(t, status, "missing: b1 storage ", "missing: b2 storage ", "b1 is gone: its lease has ended")
+	status := c.until("logs/app 0 is offline", "cluster", "status")
+	has(t, status, "replica on b1 (storage ", "replica on b2 (storage ", "b1 is gone: its lease has ended")
 	has(t, members(), "missing: b1", "varve shard abandon --help")
 	waits := begin(t, c.all, nil, "append", "logs/app")
 	if _, err := io.WriteString(waits.in, "after\n"); err != nil {
@@ -200,7 +200,7 @@ func TestD13_ALostQuorumIsAbandoned(t *testing.T) {
 	refuses(t, c.all, "no shard waits for b0", "shard", "abandon", "--broker", "b0")
 	lost := []string{"shard", "abandon", "--broker", "b1", "--broker", "b2"}
 	has(t, good(t, c.all, "", lost...), "shard logs/app 0 would go on from the furthest copy", "kept: offsets below 1 ", "given up: offsets from 1 on", "say --yes")
-	has(t, c.until("no quorum", "cluster", "status"), "logs/app 0")
+	has(t, c.until("is offline", "cluster", "status"), "logs/app 0")
 	out := good(t, c.all, "", append(lost, "--yes", "--json")...)
 	var did struct {
 		Stream, NextOffset string
@@ -216,7 +216,7 @@ func TestD13_ALostQuorumIsAbandoned(t *testing.T) {
 	if got := good(t, c.all, "", "read", "logs/app", "--from", "start"); got != "kept\nafter\n" {
 		t.Errorf("%q", got)
 	}
-	c.until("none waits", "cluster", "status")
+	c.until("0 offline", "cluster", "status")
 }
 
 // Rows: D13. All machines lose power at once in periodic mode: every copy is a stranger, and
@@ -235,7 +235,7 @@ func TestD13_AfterAPowerCutAllWait(t *testing.T) {
 	for i := range c.servers {
 		c.await(i)
 	}
-	has(t, c.until("logs/app 0 has no quorum", "cluster", "status"), "b0 storage", "b1 storage", "b2 storage", "another copy")
+	has(t, c.until("logs/app 0 is offline", "cluster", "status"), "b0 (storage", "b1 (storage", "b2 (storage", "another data directory")
 	refuses(t, c.all, "bring it back", "shard", "abandon", "logs/app", "--yes")
 	has(t, good(t, c.all, "", "shard", "abandon", "logs/app", "--broker", "b0", "--broker", "b1", "--broker", "b2", "--yes"), "goes on from the furthest copy", "kept: offsets below 2 ")
 	if got := good(t, c.all, "", "read", "logs/app", "--from", "start"); got != "a\nb\n" {
@@ -262,7 +262,7 @@ func TestOneOfThreeIsLeft(t *testing.T) {
 	c.restart(0)
 	here := c.servers[0].address
 	c.all = here
-	has(t, c.until("logs/app 0 has no quorum", "cluster", "status"), "on b0 alone", "missing: b1", "missing: b2")
+	has(t, c.until("logs/app 0 is offline", "cluster", "status"), "on b0 alone", "replica on b1", "replica on b2")
 	has(t, good(t, here, "", "shard", "abandon", "--broker", "b1", "--broker", "b2", "--yes"), "kept: offsets below 2 ")
 	good(t, here, "c\n", "append", "logs/app")
 	if got := good(t, here, "", "read", "logs/app", "--from", "start"); got != "a\nb\nc\n" {
@@ -297,9 +297,9 @@ func TestD13_ARottenCopyIsSeen(t *testing.T) {
 		}
 	}
 	s = dev(t, "--data", data)
-	has(t, good(t, s.address, "", "cluster", "status"), "logs/app 0 has no quorum", "it may have lost entries")
+	has(t, good(t, s.address, "", "cluster", "status"), "logs/app 0 is offline", "it may have lost entries")
 	good(t, s.address, "", "shard", "abandon", "--broker", "broker-1", "--yes")
-	has(t, good(t, s.address, "", "cluster", "status"), "none waits")
+	has(t, good(t, s.address, "", "cluster", "status"), "0 offline")
 	good(t, s.address, "new\n", "append", "logs/app")
 	if got := good(t, s.address, "", "read", "logs/other"); got != "well\n" {
 		t.Errorf("%q", got)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/sys/unix"
 
 	"github.com/varve-io/varve/meta"
@@ -57,6 +58,7 @@ type node struct {
 	peers   *peer.Node
 	calls   atomic.Int64 // of clients, under way
 	edge    *edge.Server
+	startup *edge.Startup // nil in a restore
 	https   []*edge.HTTPServer
 	stopped bool // the broker was closed
 
@@ -85,10 +87,12 @@ func (n *node) run(ctx context.Context, ready func(address string)) (err error) 
 		}
 		err = errors.Join(err, n.close())
 	}()
+	n.group = run.NewGroup(context.WithoutCancel(ctx))
+	n.accept(listeners)
 	if err := n.open(ctx); err != nil {
 		return cmp.Or(context.Cause(ctx), err) // a signal during the start is no failure
 	}
-	n.serve(listeners)
+	n.serve()
 	logger.Info("serving", "address", listeners[0].Addr().String(), "data", cfg.Data, "objects", n.gate.Location())
 	ready(listeners[0].Addr().String())
 	select {
@@ -138,7 +142,6 @@ func (n *node) open(ctx context.Context) error {
 	if err := os.MkdirAll(n.cfg.Data, 0o700); err != nil {
 		return fmt.Errorf("data directory: %w", err)
 	}
-	n.group = run.NewGroup(context.WithoutCancel(ctx))
 	n.now, n.opened = n.clock(), make(chan struct{})
 	if err := n.openCatalog(ctx); err != nil {
 		return err
@@ -151,6 +154,7 @@ func (n *node) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	n.startup.Step("recovering the write-ahead log and registering the broker")
 	n.broker, err = broker.Open(ctx, broker.Options{
 		Group: n.group, Catalog: n.catalog, Store: n.store,
 		Log: wal.Options{
@@ -174,10 +178,12 @@ func (n *node) open(ctx context.Context) error {
 	}
 	close(n.opened)
 	o := edge.Options{Broker: n.broker, Catalog: n.catalog, Keepers: n.kv, Logger: n.logger, Registry: n.registry, Now: n.now}
+	o.CatalogMember, o.BucketError = n.catalogMember, n.bucketError
 	if n.cfg.DirectReads {
 		o.Presigner = n.signer // a directory has none: clients fetch from the server
 	}
 	n.edge = edge.New(o)
+	n.exportHealth()
 	return nil
 }
 
@@ -293,11 +299,13 @@ func (n *node) openCatalog(ctx context.Context) error {
 	if err := n.openStores(ctx); err != nil {
 		return err
 	}
+	n.startup.Step("reading the catalog and checking the bucket")
 	return n.join(ctx, n.kv)
 }
 
 // openStores starts etcd, or finds it, and opens the bucket.
 func (n *node) openStores(ctx context.Context) (err error) {
+	n.startup.Step("waiting for the catalog, which needs more than half of its members")
 	if c := &n.cfg.Catalog; len(c.Endpoints) > 0 {
 		n.kv, err = etcdkv.Connect(ctx, etcdkv.ConnectOptions{Endpoints: c.Endpoints, Timeout: time.Minute})
 	} else {
@@ -386,9 +394,28 @@ func (n *node) storeEvents() tiering.Events {
 	}
 }
 
-// serve answers on the listeners: requests on the first, metrics and profiles on
-// the second.
-func (n *node) serve(listeners []net.Listener) {
+// accept begins to answer on the listeners, before the rest of the server is open: requests
+// on the first, and health checks, metrics and profiles on the second.
+func (n *node) accept(listeners []net.Listener) {
+	metrics := promhttp.HandlerFor(n.registry, promhttp.HandlerOpts{})
+	n.startup = edge.NewStartup(metrics)
+	n.start(listeners[0], n.startup)
+	if len(listeners) > 1 {
+		mux := http.NewServeMux()
+		mux.Handle("GET /metrics", metrics)
+		mux.Handle("GET /healthz", n.startup)
+		mux.Handle("GET /readyz", n.startup)
+		mux.HandleFunc("/debug/pprof/", pprof.Index)
+		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
+		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
+		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+		n.start(listeners[1], mux)
+	}
+}
+
+// serve ends the start: requests of clients and peers are answered from now on.
+func (n *node) serve() {
 	mux := http.NewServeMux()
 	mux.Handle(n.peers.Service())
 	clients := n.edge.Handler()
@@ -397,17 +424,7 @@ func (n *node) serve(listeners []net.Listener) {
 		defer n.calls.Add(-1)
 		clients.ServeHTTP(w, r)
 	})
-	n.start(listeners[0], mux)
-	if len(listeners) > 1 {
-		mux := http.NewServeMux()
-		mux.Handle("GET /metrics", n.edge.Metrics())
-		mux.HandleFunc("/debug/pprof/", pprof.Index)
-		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-		n.start(listeners[1], mux)
-	}
+	n.startup.Finish(mux)
 }
 
 func (n *node) start(l net.Listener, h http.Handler) {

@@ -22,6 +22,7 @@ import (
 	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/health"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
@@ -58,6 +59,9 @@ type Options struct {
 	Now        func() time.Time
 	Presigner  bucket.Presigner // of the bucket, if clients may fetch archived records from it; nil: from this server alone
 	Leaders    *http.Client     // for calls that go on to other brokers; default one that speaks HTTP/2
+
+	CatalogMember func() (health.CatalogMember, bool) // see health.Options
+	BucketError   func() error                        // see health.Options.Bucket
 }
 
 // Server answers varve.v1. Make it with [New].
@@ -68,6 +72,7 @@ type Server struct {
 	codec   batch.Codec
 	batches batch.Pool // memory of those that sessions had
 	health  *grpchealth.StaticChecker
+	monitor *health.Monitor
 	drain   context.Context // ends when the server begins to stop
 	begin   context.CancelFunc
 	calls   *prometheus.HistogramVec
@@ -115,12 +120,14 @@ func New(o Options) *Server {
 	if o.Registry != nil {
 		o.Registry.MustRegister(s.calls, s.failed)
 	}
+	s.monitor = health.New(health.Options{Broker: o.Broker, Catalog: o.Catalog, Ask: s.askHealth, CatalogMember: o.CatalogMember, Bucket: o.BucketError})
 	s.health = grpchealth.NewStaticChecker(services...)
 	return s
 }
 
 var services = []string{
 	varvev1connect.StreamServiceName, varvev1connect.CatalogServiceName, varvev1connect.ClusterServiceName, varvev1connect.GroupServiceName,
+	varvev1connect.HealthServiceName,
 }
 
 // Handler serves everything on one port.
@@ -140,6 +147,7 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewGroupServiceHandler(&groups{Server: s}, options...))
 	mount(varvev1connect.NewCatalogServiceHandler(&catalogs{Server: s}, options...))
 	mount(varvev1connect.NewClusterServiceHandler(&clusters{Server: s}, options...))
+	mount(varvev1connect.NewHealthServiceHandler(&healthService{s}, options...))
 	mount(grpchealth.NewHandler(s.health, options...))
 	reflector := grpcreflect.NewStaticReflector(services...)
 	mount(grpcreflect.NewHandlerV1(reflector, options...))
@@ -151,6 +159,7 @@ func (s *Server) Handler() http.Handler {
 		}
 		_, _ = w.Write([]byte("ok\n"))
 	})
+	mux.HandleFunc("GET /readyz", s.readyz)
 	mux.Handle("GET /metrics", s.Metrics())
 	mux.HandleFunc("GET "+segments, s.segment)
 	mux.HandleFunc("GET "+link.AppendPath, (&streams{Server: s}).link)

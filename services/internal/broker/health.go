@@ -1,0 +1,50 @@
+package broker
+
+import (
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+// Condition is the state of a broker as a whole. It is cheap to get.
+type Condition struct {
+	Stopping bool // the broker takes no new requests
+	CutOff   bool // the broker could not renew its lease in the catalog for as long as the lease lasts
+	LogFull  bool // the write-ahead log is so full that producers are slowed down
+	Replicas int  // how many replicas a shard should have if there are enough brokers
+}
+
+// Condition returns the state of the broker as a whole.
+func (b *Broker) Condition() Condition {
+	c := Condition{Stopping: b.closing.Load(), CutOff: b.cutOff.Load(), Replicas: 1}
+	c.LogFull, _ = b.full()
+	if b.opts.Cluster != nil {
+		c.Replicas = b.opts.Cluster.Copies
+	}
+	return c
+}
+
+// Followers calls visit for each replicated shard that this broker leads or is being
+// elected for. No lock is held during the call.
+func (b *Broker) Followers(visit func(meta.ShardID, []replica.Follower)) {
+	for _, s := range b.all() {
+		var followers []replica.Follower
+		s.mu.Lock()
+		if s.gone == nil && s.awake != nil {
+			followers = s.awake.Followers()
+		}
+		s.mu.Unlock()
+		if len(followers) > 0 {
+			visit(s.id, followers)
+		}
+	}
+}
+
+// NotServing counts the shards that this broker holds and does not serve as their leader.
+func (b *Broker) NotServing() (n int) {
+	for _, s := range b.all() {
+		if !s.serving.Load() {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,177 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/varve-io/varve/sdk"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+// state is all that `varve cluster status` shows.
+type state struct {
+	cluster *sdk.ClusterStatus
+	brokers []*sdk.Broker
+	catalog *sdk.CatalogMembers
+	waiting *sdk.WaitingShards
+	health  *sdk.ClusterHealth // nil if the broker is of the first release
+}
+
+func clusterStatus(r *remote) *cobra.Command {
+	var check bool
+	cmd := &cobra.Command{
+		Use: "status", Short: "Show the brokers, the catalog and the health of the shards", Args: cobra.NoArgs,
+		Long: `Show the brokers, the catalog and the health of the shards.
+
+An offline shard has no quorum or no working leader, and takes no appends. An
+under-replicated shard works, but has fewer working replicas than it should. An unarchivable
+shard cannot be uploaded to the bucket, or has lost objects there. Hibernating shards have
+no replicas and are not counted.`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return r.call(cmd, func(c *sdk.Client) error {
+				s, err := getState(cmd.Context(), c)
+				if err != nil {
+					return err
+				}
+				if r.json {
+					err = s.printJSON(cmd.OutOrStdout())
+				} else {
+					err = r.print(cmd, nil, s.print)
+				}
+				if err != nil || !check {
+					return err
+				}
+				return s.check()
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&check, "check", false, "exit with code 1 if a shard, a broker or a member of the catalog has a problem")
+	return cmd
+}
+
+func getState(ctx context.Context, c *sdk.Client) (s state, err error) {
+	if s.catalog, err = c.CatalogMembers(ctx); err != nil {
+		return s, err
+	}
+	if s.catalog.GetStopped() { // the other calls need the catalog
+		return s, fmt.Errorf("the catalog has stopped, as too few of its members are well: %s; start them again", strings.Join(troubles(s.catalog), ", "))
+	}
+	if s.cluster, err = c.ClusterStatus(ctx); err != nil {
+		return s, err
+	}
+	if s.brokers, err = c.Brokers(ctx); err != nil {
+		return s, err
+	}
+	if s.waiting, err = c.WaitingShards(ctx); err != nil {
+		return s, err
+	}
+	if s.health, err = c.ClusterHealth(ctx); connect.CodeOf(err) == connect.CodeUnimplemented {
+		err = nil
+	}
+	return s, err
+}
+
+// check returns an error that sums up what is wrong, or nil.
+func (s *state) check() error {
+	h := s.health
+	if h == nil {
+		return errors.New("--check needs a newer broker: name an upgraded one with --server")
+	}
+	wrong := append(troubles(s.catalog), h.GetProblems()...)
+	if h.GetOfflineShards()+h.GetUnderReplicatedShards()+h.GetUnarchivableShards() > 0 {
+		wrong = append([]string{"shards: " + countShards(h)}, wrong...)
+	}
+	if len(wrong) > 0 {
+		return fmt.Errorf("the cluster is unhealthy: %s", strings.Join(wrong, "; "))
+	}
+	return nil
+}
+
+// printJSON writes the answers as one object.
+func (s *state) printJSON(w io.Writer) error {
+	parts := map[string]proto.Message{"cluster": s.cluster, "brokers": &varvev1.ListBrokersResponse{Brokers: s.brokers}, "catalog": s.catalog, "waiting": s.waiting}
+	if s.health != nil {
+		parts["health"] = s.health
+	}
+	out := map[string]json.RawMessage{}
+	for name, m := range parts {
+		b, err := protojson.MarshalOptions{EmitDefaultValues: name == "health"}.Marshal(m)
+		if err != nil {
+			return err
+		}
+		out[name] = b
+	}
+	return printJSON(w, out)
+}
+
+func (s *state) print(w io.Writer) {
+	line := func(label, format string, args ...any) {
+		_, _ = fmt.Fprintf(w, "%s\t%s\n", label, fmt.Sprintf(format, args...)) // the caller's flush reports a failure
+	}
+	c := s.cluster
+	line("cluster", "%s, generation %d, format level %d", c.GetCluster(), c.GetGeneration(), c.GetFormatLevel())
+	if features := c.GetFeatures(); len(features) > 0 {
+		line("features", "%s", strings.Join(features, ", "))
+	}
+	line("catalog", "%s", describeKeepers(s.catalog))
+	for _, trouble := range troubles(s.catalog) {
+		line("", "%s", trouble)
+	}
+	for _, b := range s.brokers {
+		line("broker", "%s", describeBroker(b))
+	}
+	h := s.health
+	if h == nil {
+		for _, shard := range s.waiting.GetShards() {
+			line("shard", "%s %d has no leader", shard.GetStream(), shard.GetShard())
+			describeMissing(w, shard.GetMissing())
+		}
+		line("shards", "%d without a leader; an upgraded broker reports more", len(s.waiting.GetShards()))
+		return
+	}
+	for _, problem := range h.GetProblems() {
+		line("problem", "%s", problem)
+	}
+	for _, shard := range h.GetShards() {
+		line("shard", "%s %d is %s", shard.GetShard().GetStream(), shard.GetShard().GetShard(), describeHealth(shard))
+		for _, reason := range shard.GetReasons() {
+			line("", "%s", reason)
+		}
+	}
+	if h.GetMore() {
+		line("shard", "only the first %d unhealthy shards are listed", len(h.GetShards()))
+	}
+	if lag := h.GetArchiveLag().AsDuration().Round(time.Second); lag > 0 {
+		line("archive", "the oldest unarchived record is %v old", lag)
+	}
+	line("shards", "%s", countShards(h))
+}
+
+func countShards(h *sdk.ClusterHealth) string {
+	return fmt.Sprintf("%d healthy, %d under-replicated, %d offline, %d unarchivable",
+		h.GetHealthyShards(), h.GetUnderReplicatedShards(), h.GetOfflineShards(), h.GetUnarchivableShards())
+}
+
+func describeHealth(s *varvev1.UnhealthyShard) string {
+	var states []string
+	if s.GetOffline() {
+		states = append(states, "offline")
+	}
+	if s.GetUnderReplicated() {
+		states = append(states, "under-replicated")
+	}
+	if s.GetUnarchivable() {
+		states = append(states, "unarchivable")
+	}
+	return strings.Join(states, " and ")
+}

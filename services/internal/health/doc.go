@@ -1,0 +1,13 @@
+// Package health finds out what is wrong with a broker and with its cluster, for
+// `varve cluster status`, /readyz and the metrics.
+//
+// Each broker makes a [Report] of what only it can know: its untrusted replicas, the
+// followers of the shards that it leads, and failures to archive. [Monitor.Cluster]
+// combines the reports of all brokers with the shards' rows in the catalog.
+//
+// Silence is never taken for health: a broker that does not answer counts as down. The
+// package only reads, and nothing in the service acts on its results.
+//
+// The only lock guards the result that the metrics last saw. It is never held during a call
+// to another package.
+package health

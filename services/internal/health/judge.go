@@ -1,0 +1,87 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+)
+
+// Shard is the verdict on one shard.
+type Shard struct {
+	ID              meta.ShardID
+	Offline         bool // it has no quorum, or its leader does not answer
+	UnderReplicated bool // it is not offline, but has fewer working replicas than it should
+	Unarchivable    bool
+	Reasons         []string
+}
+
+// evidence is all that is known about the brokers. Judging a shard by it needs no I/O.
+type evidence struct {
+	brokers  map[meta.BrokerID]witness // the registered ones
+	replicas int                       // how many replicas each shard should have
+}
+
+// witness is a registered broker, with its report or the error of asking for it.
+type witness struct {
+	storage meta.StorageID
+	report  Report
+	err     error
+}
+
+// judge returns the verdict on the shard of a catalog row.
+func (e *evidence) judge(row catalog.ShardRow) Shard {
+	s := Shard{ID: row.ID}
+	led := e.brokers[row.Leader.Broker].report.Shards[row.ID]
+	working := 0
+	for _, m := range row.Members {
+		why := e.fault(row.ID, m, led)
+		if why == "" {
+			working++
+			why = reason(led.Lagging, m)
+		}
+		if why != "" {
+			s.Reasons = append(s.Reasons, fmt.Sprintf("replica on %s (storage %s): %s", m.Broker, m.Storage, why))
+		}
+	}
+	if len(row.Members) < e.replicas {
+		s.Reasons = append(s.Reasons, fmt.Sprintf("it has %d of %d replicas", len(row.Members), e.replicas))
+	}
+	// A leader that is no longer registered is replaced by the first request, so it leaves
+	// the shard available. A registered leader that does not answer still gets the requests.
+	s.Offline = working <= len(row.Members)/2 || e.brokers[row.Leader.Broker].err != nil
+	s.UnderReplicated = !s.Offline && len(s.Reasons) > 0
+	if led.ArchiveError != "" {
+		s.Unarchivable = true
+		s.Reasons = append(s.Reasons, led.ArchiveError)
+	}
+	return s
+}
+
+// fault says why a member does not count toward a quorum, or returns "" if it does.
+func (e *evidence) fault(id meta.ShardID, m meta.Member, led ShardReport) string {
+	w, registered := e.brokers[m.Broker]
+	switch {
+	case !registered:
+		return "the broker is down"
+	case w.storage != m.Storage:
+		return fmt.Sprintf("the broker now has another data directory (storage %s)", w.storage)
+	case w.err != nil:
+		return "the broker does not answer"
+	}
+	if why := reason(w.report.Shards[id].Faulty, m); why != "" {
+		return why
+	}
+	if why := reason(led.Faulty, m); why != "" {
+		return "the leader reports: " + why
+	}
+	return ""
+}
+
+func reason(faults []Fault, m meta.Member) string {
+	if i := slices.IndexFunc(faults, func(f Fault) bool { return f.Member == m }); i >= 0 {
+		return faults[i].Reason
+	}
+	return ""
+}

@@ -1,0 +1,132 @@
+package health
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+const (
+	// scrapeWait is how long a scrape waits for a new count of the shards before it uses the last one.
+	scrapeWait = 500 * time.Millisecond
+	// countTimeout bounds one count of the shards.
+	countTimeout = 2 * time.Minute
+	// restFactor times the duration of a count passes before the next one begins, up to
+	// maxRest. That keeps the cost of counting small in a cluster with very many shards.
+	restFactor = 4
+	maxRest    = time.Minute
+)
+
+// Metrics is a Prometheus collector for a [Monitor]. Shards are counted only when the
+// metrics are scraped, and only while [Metrics.Run] runs.
+type Metrics struct {
+	monitor *Monitor
+	scrapes chan chan struct{} // each asks for a count, and is closed when the count is done
+
+	mu   sync.Mutex
+	last *Cluster // nil before the first count and after a failed one
+}
+
+// NewMetrics returns the collector for a monitor.
+func NewMetrics(m *Monitor) *Metrics {
+	return &Metrics{monitor: m, scrapes: make(chan chan struct{})}
+}
+
+// Run counts the shards for scrapes until ctx ends.
+func (m *Metrics) Run(ctx context.Context) error {
+	var next time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case done := <-m.scrapes:
+			if began := time.Now(); !began.Before(next) {
+				m.count(ctx)
+				next = time.Now().Add(min(restFactor*time.Since(began), maxRest))
+			}
+			close(done)
+		}
+	}
+}
+
+func (m *Metrics) count(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	c, err := m.monitor.Cluster(ctx, 0)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.last = &c; err != nil {
+		m.last = nil
+	}
+}
+
+// cluster asks for a new count and returns the newest one.
+func (m *Metrics) cluster() *Cluster {
+	timeout := time.After(scrapeWait)
+	done := make(chan struct{})
+	select {
+	case m.scrapes <- done:
+		select {
+		case <-done:
+		case <-timeout:
+		}
+	case <-timeout:
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.last
+}
+
+// Describe implements prometheus.Collector. It describes nothing, because the set of
+// metrics depends on the state of the broker.
+func (m *Metrics) Describe(chan<- *prometheus.Desc) {}
+
+// Collect implements prometheus.Collector.
+func (m *Metrics) Collect(out chan<- prometheus.Metric) {
+	gauge := func(name, help string, value float64) {
+		out <- prometheus.MustNewConstMetric(prometheus.NewDesc("varve_"+name, help, nil, nil), prometheus.GaugeValue, value)
+	}
+	b := m.monitor.opts.Broker
+	reasons, _ := m.monitor.Readiness()
+	gauge("ready", "1 if /readyz reports that the broker is ready.", number(len(reasons) == 0))
+
+	var lag time.Duration
+	unarchivable := 0
+	for _, a := range b.ArchiveStates() {
+		if lag = max(lag, a.Lag); a.Err != nil {
+			unarchivable++
+		}
+	}
+	gauge("archive_lag_seconds", "Age of the oldest unarchived record in the shards that this broker leads.", lag.Seconds())
+
+	// Without the catalog there is no view of the cluster, and the last count would hide the outage.
+	var c *Cluster
+	if b.Condition().CutOff {
+		c = &Cluster{Offline: b.NotServing(), Unarchivable: unarchivable}
+	} else {
+		c = m.cluster()
+	}
+	if c != nil {
+		gauge("shards_offline", "Shards of the cluster that have no quorum or no working leader.", float64(c.Offline))
+		gauge("shards_under_replicated", "Shards of the cluster that have fewer working replicas than they should.", float64(c.UnderReplicated))
+		gauge("shards_unarchivable", "Shards of the cluster that cannot be archived or have lost objects.", float64(c.Unarchivable))
+	}
+
+	member, embedded := m.monitor.opts.CatalogMember()
+	gauge("catalog_has_leader", "1 if the catalog has a leader that this broker can reach.", number(member.HasLeader || !embedded && !b.Condition().CutOff))
+	if embedded {
+		gauge("catalog_is_leader", "1 if this broker's member leads the catalog.", number(member.IsLeader))
+		gauge("catalog_size_bytes", "Size of the catalog's data file on this broker.", float64(member.Bytes))
+		gauge("catalog_used_bytes", "Bytes of the catalog's data file that are in use.", float64(member.UsedBytes))
+		gauge("catalog_quota_bytes", "Bytes in use at which the catalog refuses new streams.", float64(member.Quota))
+	}
+}
+
+func number(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,160 @@
+package health
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/broker"
+)
+
+// askTimeout is how long another broker may take to send its report.
+const askTimeout = 2 * time.Second
+
+// Options configure a [Monitor]. Broker, Catalog and Ask are required.
+type Options struct {
+	Broker  *broker.Broker
+	Catalog *catalog.Catalog
+	// Ask gets the report of another broker.
+	Ask func(ctx context.Context, of catalog.BrokerRow) (Report, error)
+	// CatalogMember describes the catalog member in this process, if there is one.
+	CatalogMember func() (CatalogMember, bool)
+	// Bucket returns an error while the broker must not write to the bucket.
+	Bucket func() error
+}
+
+// CatalogMember describes the catalog member in this process.
+type CatalogMember struct {
+	HasLeader, IsLeader     bool
+	Bytes, UsedBytes, Quota int64
+}
+
+// Monitor answers questions about health. It is safe for concurrent use.
+type Monitor struct{ opts Options }
+
+// New returns a monitor.
+func New(o Options) *Monitor {
+	if o.CatalogMember == nil {
+		o.CatalogMember = func() (CatalogMember, bool) { return CatalogMember{}, false }
+	}
+	if o.Bucket == nil {
+		o.Bucket = func() error { return nil }
+	}
+	return &Monitor{o}
+}
+
+// Cluster is the health of the whole cluster. Hibernating shards are not counted.
+type Cluster struct {
+	Healthy, Offline, UnderReplicated, Unarchivable int
+
+	Shards     []Shard // with a problem, the most severe first
+	More       bool    // more shards have a problem than Shards names
+	Problems   []string
+	ArchiveLag time.Duration
+}
+
+// Cluster judges every shard that has replicas, and names at most limit unhealthy ones.
+func (m *Monitor) Cluster(ctx context.Context, limit int) (Cluster, error) {
+	var c Cluster
+	registered, err := m.opts.Catalog.Brokers(ctx)
+	if err != nil {
+		return c, err
+	}
+	holders, err := m.opts.Catalog.Holders(ctx)
+	if err != nil {
+		return c, err
+	}
+	e := evidence{brokers: m.gather(ctx, registered)}
+	usable := 0 // brokers that shards should have replicas on
+	for _, b := range registered {
+		w := e.brokers[b.ID]
+		if w.err != nil {
+			c.Problems = append(c.Problems, fmt.Sprintf("broker %s is registered but does not answer: %v", b.ID, w.err))
+		}
+		for _, p := range w.report.Problems {
+			c.Problems = append(c.Problems, fmt.Sprintf("broker %s: %s", b.ID, p))
+		}
+		c.ArchiveLag = max(c.ArchiveLag, w.report.ArchiveLag)
+		if !b.Draining {
+			usable++
+		}
+	}
+	for _, id := range holders {
+		if _, ok := e.brokers[id]; !ok {
+			usable++
+			c.Problems = append(c.Problems, fmt.Sprintf("broker %s is down and still holds replicas", id))
+		}
+	}
+	e.replicas = min(m.opts.Broker.Condition().Replicas, usable)
+
+	var bySeverity [3][]Shard
+	for _, holder := range holders {
+		for row, err := range m.opts.Catalog.EachHeld(ctx, holder) {
+			if err != nil {
+				return Cluster{}, err
+			}
+			if slices.MinFunc(row.Members, meta.Member.Compare).Broker != holder {
+				continue // each shard is judged once, under its first member
+			}
+			s := e.judge(row)
+			if severity, unhealthy := c.count(s); unhealthy && len(bySeverity[severity]) <= limit {
+				bySeverity[severity] = append(bySeverity[severity], s)
+			}
+		}
+	}
+	c.Shards = slices.Concat(bySeverity[:]...)
+	if c.More = len(c.Shards) > limit; c.More {
+		c.Shards = c.Shards[:limit]
+	}
+	return c, nil
+}
+
+// count adds a shard to the totals and ranks its problem; 0 is the most severe.
+func (c *Cluster) count(s Shard) (severity int, unhealthy bool) {
+	if s.UnderReplicated {
+		c.UnderReplicated++
+		severity = 2
+	}
+	if s.Unarchivable {
+		c.Unarchivable++
+		severity = 1
+	}
+	if s.Offline {
+		c.Offline++
+		severity = 0
+	}
+	if unhealthy = s.Offline || s.UnderReplicated || s.Unarchivable; !unhealthy {
+		c.Healthy++
+	}
+	return severity, unhealthy
+}
+
+// gather asks all registered brokers for their reports at the same time.
+func (m *Monitor) gather(ctx context.Context, registered []catalog.BrokerRow) map[meta.BrokerID]witness {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	self, _ := m.opts.Broker.Identity()
+	answers := make([]witness, len(registered))
+	var asking sync.WaitGroup
+	for i, b := range registered {
+		asking.Go(func() {
+			w := witness{storage: b.Storage}
+			if b.ID == self.Broker {
+				w.report = m.Report()
+			} else if w.report, w.err = m.opts.Ask(ctx, b); w.err == nil && w.report.Member.Broker != b.ID {
+				w.report, w.err = Report{}, fmt.Errorf("broker %s answers at its address", w.report.Member.Broker)
+			}
+			answers[i] = w
+		})
+	}
+	asking.Wait()
+	all := make(map[meta.BrokerID]witness, len(registered))
+	for i, b := range registered {
+		all[b.ID] = answers[i]
+	}
+	return all
+}

@@ -1,0 +1,113 @@
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+// maxLag is how many committed entries a follower may lack before its shard counts as
+// under-replicated. A follower that keeps up lacks only the entries that are in flight.
+const maxLag = 4096
+
+// Report is what one broker knows about its own health.
+type Report struct {
+	Member     meta.Member
+	Shards     map[meta.ShardID]ShardReport // only shards with a problem
+	Problems   []string                     // of the broker as a whole
+	ArchiveLag time.Duration
+}
+
+// ShardReport is what one broker knows about a problem of one shard.
+type ShardReport struct {
+	Faulty       []Fault // replicas that do not count toward a quorum
+	Lagging      []Fault // replicas that work but are far behind
+	ArchiveError string
+}
+
+// Fault says what is wrong with one replica.
+type Fault struct {
+	Member meta.Member
+	Reason string
+}
+
+// Report returns this broker's report. It visits every shard that the broker holds.
+func (m *Monitor) Report() Report {
+	b := m.opts.Broker
+	r := Report{Shards: map[meta.ShardID]ShardReport{}, Problems: m.problems()}
+	r.Member, _ = b.Identity()
+	for id, why := range b.Ailing() {
+		r.Shards[id] = ShardReport{Faulty: []Fault{{r.Member, why.Error()}}}
+	}
+	b.Followers(func(id meta.ShardID, followers []replica.Follower) {
+		s := r.Shards[id]
+		for _, f := range followers {
+			if f.Fault != "" {
+				s.Faulty = append(s.Faulty, Fault{f.Member, f.Fault})
+			} else if f.Behind > maxLag {
+				s.Lagging = append(s.Lagging, Fault{f.Member, fmt.Sprintf("it is %d entries behind the leader", f.Behind)})
+			}
+		}
+		if len(s.Faulty)+len(s.Lagging) > 0 {
+			r.Shards[id] = s
+		}
+	})
+	for _, a := range b.ArchiveStates() {
+		r.ArchiveLag = max(r.ArchiveLag, a.Lag)
+		if a.Err != nil {
+			s := r.Shards[a.Shard]
+			s.ArchiveError = a.Err.Error()
+			r.Shards[a.Shard] = s
+		}
+	}
+	return r
+}
+
+// problems lists what is wrong with the broker as a whole while it still serves.
+func (m *Monitor) problems() []string {
+	var list []string
+	if m.opts.Broker.Condition().LogFull {
+		list = append(list, "the write-ahead log is almost full, so producers are slowed down: check the bucket and the disk, or raise --wal-budget")
+	}
+	if err := m.opts.Broker.ExpirySuspended(); err != nil {
+		list = append(list, err.Error())
+	}
+	if err := m.opts.Bucket(); err != nil {
+		list = append(list, err.Error())
+	}
+	if c, ok := m.opts.CatalogMember(); ok && c.UsedBytes >= c.Quota/10*9 {
+		list = append(list, fmt.Sprintf("the catalog uses %d%% of its quota, and refuses new streams at 100%%: delete streams that are not needed", c.UsedBytes*100/c.Quota))
+	}
+	return list
+}
+
+// Readiness says whether the broker should get requests. It is not ready if there are
+// reasons. Warnings are problems that other brokers are likely to share, or that affect
+// only some streams, so sending clients elsewhere would not help.
+func (m *Monitor) Readiness() (reasons, warnings []string) {
+	c := m.opts.Broker.Condition()
+	if c.Stopping {
+		reasons = append(reasons, "the broker is stopping")
+	}
+	if member, ok := m.opts.CatalogMember(); ok && !member.HasLeader {
+		reasons = append(reasons, "the catalog has no leader: more than half of its members must run and reach each other")
+	} else if c.CutOff {
+		reasons = append(reasons, "the broker cannot reach the catalog to renew its registration")
+	}
+	if err := m.opts.Broker.Err(); err != nil {
+		reasons = append(reasons, "the write-ahead log failed: "+err.Error())
+	}
+	warnings = m.problems()
+	failing := 0
+	for _, a := range m.opts.Broker.ArchiveStates() {
+		if a.Err != nil {
+			failing++
+		}
+	}
+	if failing > 0 {
+		warnings = append(warnings, fmt.Sprintf("unarchivable shards on this broker: %d; `varve cluster status` names them", failing))
+	}
+	return reasons, warnings
+}
