@@ -30,6 +30,8 @@ type Front struct {
 type Trouble struct {
 	Delay   time.Duration // before each is passed on
 	Failing float64       // the share, 0 to 1, that is answered with 503 instead
+	Refuse  string        // uploads of segments whose key contains it are answered with 400
+	Omit    string        // listings leave out the keys that contain it
 }
 
 // Request is one that was asked. Its verb is the HTTP method, or what that stands for: COPY;
@@ -60,8 +62,9 @@ func New(target, bucket, prefix string) (*Front, error) {
 			r.SetURL(to)
 			r.Out.Host = r.In.Host // it is signed
 		},
-		Transport:    &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true},
-		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
+		Transport:      &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true},
+		ModifyResponse: f.omit,
+		ErrorHandler:   func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 	}
 	f.server = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		f.note(r)
@@ -98,6 +101,10 @@ func (f *Front) passes(w http.ResponseWriter, r *http.Request) bool {
 	select {
 	case <-time.After(t.Delay):
 	case <-r.Context().Done():
+	}
+	if t.Refuse != "" && r.Method == http.MethodPut && strings.Contains(r.URL.Path, t.Refuse) && strings.HasSuffix(r.URL.Path, ".seg") {
+		http.Error(w, "<Error><Code>InvalidRequest</Code><Message>This refusal was asked for.</Message></Error>", http.StatusBadRequest)
+		return false
 	}
 	if rand.Float64() >= t.Failing {
 		return true

@@ -57,7 +57,7 @@ var rooms = []room{
 	{path: "loadtest", may: []string{"sdk/...", "loadtest/local"}},
 	{path: "loadtest/demo", may: []string{"sdk/...", "infra/loopback", "infra/minio", "infra/server", "loadtest/report"}},
 	{path: "loadtest/cluster", may: []string{"sdk/...", "infra/disk", "infra/loopback", "infra/server", "loadtest/check"}},
-	{path: "loadtest/chaos", may: []string{"sdk/...", "infra/disk", "infra/minio", "loadtest/check", "loadtest/cluster", "loadtest/fault"}},
+	{path: "loadtest/chaos", may: []string{"sdk/...", "infra/disk", "infra/front", "infra/minio", "loadtest/check", "loadtest/cluster", "loadtest/fault"}},
 	{path: "loadtest/fault", may: []string{"infra/disk", "infra/front", "infra/store", "loadtest/cluster"}},
 	{path: "loadtest/local", may: []string{"infra/disk", "infra/front", "infra/minio", "infra/server", "loadtest/cluster", "loadtest/driver/...", "loadtest/fault", "loadtest/workload"}, tests: []string{"loadtest/runner"}},
 	{path: "loadtest/disaster", may: []string{"sdk/...", "infra/disk", "infra/front", "infra/minio", "infra/store", "infra/versity", "loadtest/check", "loadtest/cluster"}},

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"path/filepath"
 
+	"github.com/varve-io/varve/infra/front"
 	"github.com/varve-io/varve/infra/minio"
 	"github.com/varve-io/varve/loadtest/cluster"
 )
@@ -12,19 +13,27 @@ import (
 // Cluster is brokers and the object store behind them.
 type Cluster struct {
 	*cluster.Cluster
-	store *minio.Server
+	store   *minio.Server
+	front   *front.Front // between the brokers and the store
+	objects string       // the URL of the bucket, past the proxy
 }
 
 // NewCluster brings everything up.
 func NewCluster(ctx context.Context, s cluster.Setting) (*Cluster, error) {
-	const bucket = "varve"
+	const bucket, prefix = "varve", "chaos"
 	store, err := minio.Start(ctx, minio.Options{Dir: filepath.Join(s.Dir, "minio")})
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{store: store}
-	s.Objects, s.Env = store.URL(bucket, "chaos"), store.Env()
+	c := &Cluster{store: store, objects: store.URL(bucket, prefix)}
+	s.Env = store.Env()
 	if err = store.MakeBucket(ctx, bucket); err == nil {
+		c.front, err = front.New(store.Endpoint(), bucket, prefix)
+	}
+	if err == nil {
+		s.Objects, err = c.front.Before(c.objects)
+	}
+	if err == nil {
 		c.Cluster, err = cluster.New(ctx, s)
 	}
 	if err == nil {
@@ -40,6 +49,9 @@ func NewCluster(ctx context.Context, s cluster.Setting) (*Cluster, error) {
 func (c *Cluster) Close() (err error) {
 	if c.Cluster != nil {
 		err = c.Cluster.Close()
+	}
+	if c.front != nil {
+		err = errors.Join(err, c.front.Close())
 	}
 	c.store.Kill()
 	return err

@@ -10,6 +10,12 @@
 //	blackout   of all at once, twice             recreate   the stream is deleted and made again
 //	full       no room on each disk
 //
+//	corrupt      a bit is flipped in a running leader's log: the replica is rebuilt from the others
+//	uploads      the store refuses the segments of three streams: only those are throttled
+//	listings     listings omit manifests, then segments, while brokers are killed: nothing is deleted
+//	start-clock  brokers start with a clock 30 days ahead: no fresh record expires
+//	old-broker   a broker of the lost cluster boots beside the restored one: it is kept out
+//
 //	N6   a broker sleeps through a delete and a recreate: nothing of the old stream comes back
 //	W11  all brokers are restarted: a batch that is sent again gets its first answer
 //

@@ -20,7 +20,7 @@ func (l *Load) Finish(ctx context.Context) (h check.History, err error) {
 	defer cancel()
 	_, err = l.retrier.Again(ctx)
 	c := l.client()
-	for _, stream := range []string{l.bulk, l.strict.Stream} {
+	for _, stream := range append([]string{l.bulk, l.strict.Stream}, l.probes...) {
 		reads, failed := cluster.ReadAll(ctx, c, stream)
 		h.Reads = append(h.Reads, reads...)
 		err = errors.Join(err, failed)

@@ -26,6 +26,7 @@ type Load struct {
 	seed    uint64
 	bulk    string // the producers' stream, which may be deleted and recreated
 	strict  check.Log
+	probes  []string // streams that the scenario writes itself
 	begin   time.Time
 
 	admin   *sdk.Client
