@@ -101,6 +101,8 @@ func (r *Replica) Step(in Input) Ready {
 		r.outcome(in)
 	case Resign:
 		r.stepDown(in.Reason)
+	case Discard:
+		r.discard(in)
 	}
 	r.progress()
 	return r.finish()
