@@ -21,7 +21,7 @@ import (
 // name the data file's root: etcd syncs each file before it begins the next, and the rest
 // of the data before a root that leads there.
 func writeAgain(dir string) error {
-	logs, err := filepath.Glob(filepath.Join(dir, "member", "wal", "*.wal"))
+	logs, err := logFiles(filepath.Join(dir, "member", "wal"))
 	if err != nil || len(logs) == 0 {
 		return err
 	}

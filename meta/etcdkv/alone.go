@@ -22,7 +22,7 @@ func GoAlone(ctx context.Context, dir string) error {
 	opt := Options{Dir: dir}.withDefaults()
 	db, err := check(dir, opt.Prefix)
 	if err == nil {
-		err = mayGoAlone(dir, db.peers)
+		err = mayGoAlone(ctx, dir, db.peers)
 	}
 	if err == nil {
 		err = keepAll(dir)
@@ -39,12 +39,15 @@ func GoAlone(ctx context.Context, dir string) error {
 }
 
 // mayGoAlone looks for the members at the URLs that a member's files name.
-func mayGoAlone(dir string, peers []string) error {
+func mayGoAlone(ctx context.Context, dir string, peers []string) error {
 	if len(peers) == 0 {
 		return meta.Invalidf("%s holds no catalog that could go on", dir)
 	}
-	all, err := ask(&Network{}, peers)
-	if err == nil && len(all) > 0 {
+	answers, err := survey(ctx, &Network{}, peers)
+	if err == nil {
+		err = ctx.Err() // the survey was cut short
+	}
+	if err == nil && len(runningOnly(answers)) > 0 {
 		err = meta.Invalidf("a member of the catalog in %s answers at one of %s: start this one, too; or, if they are too few to go on, stop them all first", dir, strings.Join(peers, ", "))
 	}
 	return err

@@ -43,6 +43,7 @@ func check(dir, prefix string) (db dataState, err error) {
 	case err != nil:
 		return db, damaged(dir, fmt.Errorf("data file member/snap/db: %w", err))
 	}
+	_, db.joining = savedVote(dir)
 	err = checkLog(filepath.Join(dir, "member", "wal"), db)
 	if errors.Is(err, ErrRemoved) {
 		return db, noMember(dir)
@@ -61,6 +62,8 @@ type dataState struct {
 	members map[types.ID]bool
 	removed map[types.ID]bool
 	peers   []string // URLs of the members
+	voters  int      // members that are not learners
+	joining bool     // the member was stopped in its first start, and may not be listed yet
 
 	prefix  string
 	rev     int64 // of the key seen last
@@ -80,8 +83,10 @@ func checkData(path, prefix string) (dataState, error) {
 		return d, err
 	}
 	defer f.Close() // lets the lock go too
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		return d, meta.Errorf(meta.ErrUnavailable, "the catalog's data file %s is in use by another process", path)
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
+		return d, meta.Errorf(meta.ErrUnavailable, "the catalog's data file %s is in use by another process: stop that process, or use another data directory", path)
+	} else if err != nil {
+		return d, fmt.Errorf("locking it: %w", err)
 	}
 	info, err := f.Stat()
 	if err != nil || info.Size() == 0 {
@@ -111,6 +116,9 @@ func (d *dataState) visit(bucket string, k, v []byte) error {
 			return fmt.Errorf("member %q is damaged", k)
 		}
 		d.members[id], d.peers = true, append(d.peers, m.PeerURLs...)
+		if !m.IsLearner {
+			d.voters++
+		}
 	case "members_removed":
 		if id, err := types.IDFromString(string(k)); err == nil {
 			d.removed[id] = true
@@ -184,16 +192,33 @@ func (d *dataState) visitKey(k, v []byte) error {
 	return nil
 }
 
+// logFiles returns the paths of the log files in a directory, which need not exist.
+func logFiles(dir string) (paths []string, err error) {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	}
+	for _, e := range entries {
+		if strings.HasSuffix(e.Name(), ".wal") {
+			paths = append(paths, filepath.Join(dir, e.Name()))
+		}
+	}
+	return paths, err
+}
+
+// hasLog reports whether the member in dir has been started before.
+func hasLog(dir string) bool { return wal.Exist(filepath.Join(dir, "member", "wal")) }
+
 // checkLog reads the log through, checksums and all, and holds it against the
 // data file: what was applied there must still be in the log.
 func checkLog(dir string, db dataState) error {
-	names, err := filepath.Glob(filepath.Join(dir, "*.wal"))
+	names, err := logFiles(dir)
 	if err != nil {
 		return err
 	}
 	if len(names) == 0 {
 		if db.there {
-			return errors.New("it is gone, while the data file holds a catalog")
+			return errors.New("it is gone (is its volume mounted?), while the data file holds a catalog")
 		}
 		return nil
 	}
@@ -222,7 +247,7 @@ func checkLog(dir string, db dataState) error {
 	if db.removed[types.ID(m.GetNodeID())] {
 		return ErrRemoved
 	}
-	if len(db.members) > 0 && !db.members[types.ID(m.GetNodeID())] {
+	if len(db.members) > 0 && !db.joining && !db.members[types.ID(m.GetNodeID())] {
 		return fmt.Errorf("it belongs to member %x, which the data file does not list", m.GetNodeID())
 	}
 	return agree(start, state, entries, db)
@@ -242,7 +267,7 @@ func agree(start *walpb.Snapshot, state *raftpb.HardState, entries []*raftpb.Ent
 	switch {
 	case state.GetCommit() > last:
 		return fmt.Errorf("entries up to %d were committed, it ends at %d", state.GetCommit(), last)
-	case db.index > last && len(db.members) <= 1: // with others, an entry may be applied before it is on this disk
+	case db.index > last && len(db.members) <= 1 && !db.joining: // with others, an entry may be applied before it is on this disk
 		return fmt.Errorf("the data file holds entries up to %d, it ends at %d", db.index, last)
 	case db.index < start.GetIndex():
 		return fmt.Errorf("it starts after entry %d, the data file ends at %d", start.GetIndex(), db.index)

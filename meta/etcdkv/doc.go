@@ -18,6 +18,10 @@
 // files are gone must not come back as itself, since it may have voted: it is removed and
 // added anew. When most are gone for good, one goes on alone ([GoAlone]).
 //
+// Every new catalog has an etcd cluster id of its own: its first members agree on a random
+// token before they start etcd (see ballot.go). A member of an earlier catalog at the same
+// URLs is therefore rejected by the others, and stops with meta.ErrForeign.
+//
 // # Values
 //
 // A stored value is a checksum and the value:

@@ -35,6 +35,14 @@ func (f *failure) failed() bool {
 	}
 }
 
+// error returns the failure, or nil if there was none.
+func (f *failure) error() error {
+	if f.failed() {
+		return f.err
+	}
+	return nil
+}
+
 // OnWrite runs instead of the panic or the exit that follows such a message. It
 // ends the goroutine, running its deferred functions, and nothing else.
 func (f *failure) OnWrite(ce *zapcore.CheckedEntry, fields []zapcore.Field) {

@@ -217,7 +217,7 @@ func named(k catalog.Keeper) string { return cmp.Or(k.Name, k.Peer) }
 
 func checkURL(text string) error {
 	u, err := url.Parse(text)
-	if err != nil || u.Host == "" || u.Port() == "" || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || u.Host == "" || u.Port() == "" || u.Path != "" || u.Scheme != "http" && u.Scheme != "https" {
 		return fmt.Errorf("%q: want http://HOST:PORT or https://HOST:PORT", text)
 	}
 	return nil

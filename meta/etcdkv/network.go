@@ -3,9 +3,12 @@ package etcdkv
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +16,6 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
-	"go.etcd.io/etcd/server/v3/etcdserver"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
@@ -34,13 +36,22 @@ type Network struct {
 
 func (n Network) validate(name string) error {
 	for what, u := range map[string]string{"clients": n.ListenClients, "peers": n.ListenPeers} {
-		p, err := url.Parse(u)
-		if err != nil || p.Host == "" || p.Scheme != "http" && p.Scheme != "https" {
+		if checkURL(u) != nil {
 			return meta.Invalidf("catalog: the URL to listen on for %s is %q: want http://HOST:PORT or https://HOST:PORT", what, u)
 		}
-		if p.Scheme == "https" && (n.Certificate == "" || n.Key == "" || n.CA == "") {
+		if strings.HasPrefix(u, "https:") && (n.Certificate == "" || n.Key == "" || n.CA == "") {
 			return meta.Invalidf("catalog: %s wants certificate, key and CA", u)
 		}
+	}
+	seen := map[string]bool{}
+	for member, u := range n.Members {
+		if err := checkURL(u); err != nil {
+			return meta.Invalidf("catalog: the URL of member %s is %w", member, err)
+		}
+		if seen[u] {
+			return meta.Invalidf("catalog: two members have the URL %s", u)
+		}
+		seen[u] = true
 	}
 	if n.Members[name] == "" {
 		return meta.Invalidf("catalog: member %q does not stand in the list of members", name)
@@ -48,24 +59,52 @@ func (n Network) validate(name string) error {
 	return nil
 }
 
-// network starts etcd with its network front.
-func network(opt Options, log *zap.Logger) (*etcdserver.EtcdServer, func(), error) {
-	n := opt.Network
-	clients, err := url.Parse(n.ListenClients)
+// network starts etcd with its network front. A member without files tries until ctx ends,
+// because the member list may change between begin and etcd's own request for it.
+func network(ctx context.Context, opt Options, log *zap.Logger) (running, error) {
+	clients, err := bindable(ctx, opt.Network.ListenClients, "--catalog-listen")
 	if err != nil {
-		return nil, nil, err
+		return running{}, err
 	}
-	peers, err := url.Parse(n.ListenPeers)
+	peers, err := bindable(ctx, opt.Network.ListenPeers, "--catalog-peer-listen")
 	if err != nil {
-		return nil, nil, err
+		return running{}, err
+	}
+	if hasLog(opt.Dir) { // its files say who the members are
+		return startEtcd(opt, log, beginning{members: opt.Network.Members}, clients, peers)
+	}
+	for wait := newWaiting(opt); ; {
+		how, err := begin(ctx, opt, peers)
+		if err != nil {
+			return running{}, err
+		}
+		m, err := startEtcd(opt, log, how, clients, peers)
+		switch {
+		case err == nil && how.join != 0 && m.server.Cluster().ID() != how.join:
+			m.abort()
+			if err := os.RemoveAll(filepath.Join(opt.Dir, "member")); err != nil {
+				return running{}, err
+			}
+			err = errors.New("a member of another catalog answered")
+		case err == nil, hasLog(opt.Dir), environment(opt.Dir, err) != nil:
+			return m, err
+		}
+		if err := wait.pause(ctx, 5*opt.Tick, err.Error()); err != nil {
+			return running{}, err
+		}
+	}
+}
+
+// startEtcd starts etcd on the given addresses.
+func startEtcd(opt Options, log *zap.Logger, how beginning, clients, peers url.URL) (running, error) {
+	n := opt.Network
+	advertised, err := url.Parse(n.ListenClients)
+	if err != nil {
+		return running{}, err
 	}
 	mine, err := url.Parse(n.Members[opt.Name])
 	if err != nil {
-		return nil, nil, err
-	}
-	how, err := begin(opt)
-	if err != nil {
-		return nil, nil, err
+		return running{}, err
 	}
 	var members []string
 	for name, u := range how.members {
@@ -76,10 +115,10 @@ func network(opt Options, log *zap.Logger) (*etcdserver.EtcdServer, func(), erro
 	c := embed.NewConfig()
 	shorten(c, opt)
 	c.Name, c.Dir = opt.Name, opt.Dir
-	c.ListenClientUrls, c.AdvertiseClientUrls = []url.URL{*clients}, []url.URL{told(*clients, *mine)}
-	c.ListenPeerUrls, c.AdvertisePeerUrls = []url.URL{*peers}, []url.URL{*mine}
-	c.InitialCluster, c.InitialClusterToken = strings.Join(members, ","), "varve"
-	if how.join {
+	c.ListenClientUrls, c.AdvertiseClientUrls = []url.URL{clients}, []url.URL{told(*advertised, *mine)}
+	c.ListenPeerUrls, c.AdvertisePeerUrls = []url.URL{peers}, []url.URL{*mine}
+	c.InitialCluster, c.InitialClusterToken = strings.Join(members, ","), how.token
+	if how.join != 0 {
 		c.ClusterState = embed.ClusterStateFlagExisting
 	}
 	c.ClientTLSInfo, c.PeerTLSInfo = info, info
@@ -93,9 +132,9 @@ func network(opt Options, log *zap.Logger) (*etcdserver.EtcdServer, func(), erro
 	c.ZapLoggerBuilder = embed.NewZapLoggerBuilder(log)
 	e, err := embed.StartEtcd(c)
 	if err != nil {
-		return nil, nil, err
+		return running{}, err
 	}
-	return e.Server, e.Close, nil
+	return running{e.Server, e.Close}, nil
 }
 
 // told is the URL that clients are told: one that listens on all addresses is reached where
@@ -131,14 +170,30 @@ func Connect(ctx context.Context, opt ConnectOptions) (*Store, error) {
 	}
 	s := newStore(Options{Prefix: opt.Prefix}.withDefaults(), client, &failure{done: make(chan struct{})})
 	s.tls, s.told = opt.TLS, opt.Endpoints
-	ctx, cancel := context.WithTimeout(ctx, opt.Timeout)
+	first, cancel := context.WithTimeout(ctx, opt.Timeout)
 	defer cancel()
-	if _, _, _, err := s.Get(ctx, "cluster"); err != nil {
+	if _, _, _, err := s.Get(first, "cluster"); err != nil {
 		s.Close()
-		return nil, meta.Errorf(meta.ErrUnavailable, "catalog at %q does not answer: %w", opt.Endpoints, err)
+		return nil, meta.Errorf(meta.ErrUnavailable, "catalog at %q does not answer: %w%s; start its members, or set --catalog-endpoints to their --catalog-listen URLs",
+			opt.Endpoints, err, dialErrors(ctx, opt.Endpoints))
 	}
 	s.wg.Go(s.follow)
 	return s, nil
+}
+
+// dialErrors says why endpoints cannot be reached; etcd's client reports only a timeout.
+func dialErrors(ctx context.Context, endpoints []string) (text string) {
+	for _, e := range endpoints {
+		if u, err := url.Parse(e); err == nil && u.Host != "" {
+			e = u.Host
+		}
+		if c, err := (&net.Dialer{Timeout: lookTimeout}).DialContext(ctx, "tcp", e); err != nil {
+			text += "; " + err.Error()
+		} else {
+			_ = c.Close() // nothing was sent
+		}
+	}
+	return text
 }
 
 // follow looks now and then who the members are, as those that were named may all be

@@ -2,15 +2,15 @@ package etcdkv
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"errors"
-	"fmt"
-	"io/fs"
-	"net"
 	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/types"
@@ -50,14 +50,23 @@ type Store struct {
 
 // Open starts the member in opt.Dir and waits until it serves. Errors:
 // meta.ErrCorrupt when its files are damaged, meta.ErrUnavailable when another
-// process uses them or it does not get ready in time.
+// process uses them or it does not get ready in time, meta.ErrForeign when most of the
+// configured members belong to another catalog. Ending ctx stops the start.
 func Open(ctx context.Context, opt Options) (*Store, error) {
 	opt = opt.withDefaults()
 	if err := opt.validate(); err != nil {
 		return nil, err
 	}
-	if _, err := check(opt.Dir, opt.Prefix); err != nil {
+	if err := os.MkdirAll(opt.Dir, 0o700); err != nil {
+		return nil, refusal(opt.Dir, err, true)
+	}
+	db, err := check(opt.Dir, opt.Prefix)
+	if err != nil {
 		return nil, err
+	}
+	if opt.Network == nil && !opt.alone && db.voters > 1 {
+		return nil, meta.Invalidf("the catalog in %s has %d members (%s): start this broker with --catalog-peers and --catalog-listen, as before",
+			opt.Dir, len(db.members), strings.Join(db.peers, ", "))
 	}
 	if !opt.NoSync {
 		if err := writeAgain(opt.Dir); errors.Is(err, meta.ErrUnavailable) {
@@ -72,7 +81,7 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 	ctx, cancel := context.WithTimeout(ctx, opt.StartTimeout)
 	defer cancel()
 	f := &failure{done: make(chan struct{})}
-	m, err := start(ctx, opt, f)
+	m, err := start(ctx, opt, f, !hasLog(opt.Dir))
 	if err != nil {
 		return nil, err
 	}
@@ -81,6 +90,9 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 	if opt.Network != nil {
 		if s.tls, err = opt.Network.clientTLS(); err == nil {
 			err = s.seat(ctx)
+		}
+		if _, unfinished := savedVote(opt.Dir); err == nil && unfinished {
+			err = os.Remove(filepath.Join(opt.Dir, firstStartFile))
 		}
 		if err != nil {
 			return nil, errors.Join(err, s.Close())
@@ -94,92 +106,6 @@ func newStore(opt Options, client *clientv3.Client, f *failure) *Store {
 	s := &Store{opt: opt, client: client, failed: f, stop: func() {}, full: make(chan struct{}, 1)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	return s
-}
-
-// running is a server and how to stop it.
-type running struct {
-	server *etcdserver.EtcdServer
-	stop   func()
-}
-
-// start makes the server on a goroutine of its own, as etcd's fatal messages end
-// the goroutine they come from.
-func start(ctx context.Context, opt Options, f *failure) (running, error) {
-	var m running
-	err := meta.Errorf(meta.ErrCorrupt, "etcd gave up")
-	made := make(chan struct{})
-	go func() {
-		defer close(made)
-		defer func() {
-			if p := recover(); p != nil {
-				if err, _ = p.(error); err == nil {
-					err = meta.Errorf(meta.ErrCorrupt, "etcd gave up: %v", p)
-				}
-			}
-		}()
-		if opt.Network != nil {
-			if m.server, m.stop, err = network(opt, logger(opt, f)); err != nil {
-				return
-			}
-			if err = syncNames(opt.Dir, opt.syncDir); err != nil {
-				m.stop()
-			}
-			return
-		}
-		if m.server, err = etcdserver.NewServer(serverConfig(opt, logger(opt, f))); err != nil {
-			return
-		}
-		// Before the data file holds anything that a log without a name would lack.
-		if err = syncNames(opt.Dir, opt.syncDir); err != nil {
-			m.server.Cleanup()
-			return
-		}
-		m.stop = m.server.HardStop
-		m.server.Start()
-	}()
-	// failed gives back what a member holds that was removed; others are past that.
-	failed := func() (running, error) {
-		if errors.Is(f.err, ErrRemoved) {
-			if <-made; m.stop != nil {
-				m.stop()
-			}
-		}
-		return running{}, damaged(opt.Dir, f.err)
-	}
-	select {
-	case <-made:
-	case <-f.done: // a helper goroutine of etcd's ended; what waits for it never will
-		return failed()
-	case <-ctx.Done():
-		return running{}, meta.Errorf(meta.ErrUnavailable, "catalog in %s: not started in time: %w", opt.Dir, ctx.Err())
-	}
-	if f.failed() {
-		return failed()
-	}
-	var busy *net.OpError
-	if errors.Is(err, meta.ErrInvalid) {
-		return running{}, err
-	}
-	if errors.As(err, &busy) || errors.Is(err, meta.ErrUnavailable) {
-		return running{}, meta.Errorf(meta.ErrUnavailable, "catalog in %s: %w", opt.Dir, err)
-	}
-	if err != nil {
-		return running{}, damaged(opt.Dir, err)
-	}
-	select {
-	case <-m.server.ReadyNotify():
-		return m, nil
-	case <-m.server.StopNotify():
-		if f.failed() {
-			return failed()
-		}
-		return running{}, damaged(opt.Dir, fmt.Errorf("etcd stopped during its start"))
-	case <-f.done:
-		return failed()
-	case <-ctx.Done():
-		m.stop()
-		return running{}, meta.Errorf(meta.ErrUnavailable, "catalog in %s: not ready in time: %w", opt.Dir, ctx.Err())
-	}
 }
 
 // progress is how often an idle watch hears of the revision. One that is lower than
@@ -203,7 +129,7 @@ func serverConfig(opt Options, log *zap.Logger) config.ServerConfig {
 		ClientURLs:                  nowhere,
 		PeerURLs:                    nowhere,
 		InitialPeerURLsMap:          types.URLsMap{opt.Name: nowhere},
-		InitialClusterToken:         "varve",
+		InitialClusterToken:         rand.Text(), // unique, in case the catalog gets more members later
 		NewCluster:                  true,
 		ForceNewCluster:             opt.alone,
 		SnapshotCount:               d.SnapshotCount,
@@ -240,37 +166,12 @@ func serverConfig(opt Options, log *zap.Logger) config.ServerConfig {
 	}
 }
 
-// damaged says why etcd's files can't be used. A disk that is full or out of reach
-// does not damage them, and nobody should be told to put them away for that.
-func damaged(dir string, why error) error {
-	if errors.Is(why, ErrRemoved) {
-		return why
-	}
-	for _, full := range []error{syscall.ENOSPC, syscall.EDQUOT} {
-		if errors.Is(why, full) {
-			return meta.Errorf(meta.ErrExhausted, "the catalog in %s can't be opened, as its disk is full: free some space there, and start again; its files are not damaged (%w)", dir, why)
-		}
-	}
-	for _, away := range []error{syscall.EIO, syscall.EROFS, fs.ErrPermission, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM} {
-		if errors.Is(why, away) {
-			return meta.Errorf(meta.ErrUnavailable, "the catalog in %s can't be opened: %w; see to that and start again, nothing says that its files are damaged", dir, why)
-		}
-	}
-	return meta.Errorf(meta.ErrCorrupt, "the catalog's files in %s are damaged: %w; "+
-		"nothing was changed. Put back a backup of that directory", dir, why)
-}
-
 // Failed is closed when etcd met something it cannot go on from, such as a
 // failing disk. Err then says what; the process should exit.
 func (s *Store) Failed() <-chan struct{} { return s.failed.done }
 
 // Err is the reason behind Failed, or nil.
-func (s *Store) Err() error {
-	if s.failed.failed() {
-		return s.failed.err
-	}
-	return nil
-}
+func (s *Store) Err() error { return s.failed.error() }
 
 // Close stops the member and waits for it. Calls under way fail.
 func (s *Store) Close() error {
