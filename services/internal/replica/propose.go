@@ -77,7 +77,7 @@ func (r *Replica) proposeBatch(p *Propose) {
 				return
 			}
 		}
-		if v = r.d.judge(&h); v.duplicate || v.err != nil {
+		if v = r.d.judge(&h); v.duplicate || v.err != nil && !r.closed() {
 			r.judged(p, &h, &v)
 			return
 		}
@@ -262,7 +262,14 @@ func (r *Replica) proposeConfirm(p *Propose) {
 
 // checkTail answers with the committed end, once that is at least what it was when
 // the request arrived and a round confirmed this leader.
+//
+// A leader that has closed its epoch refuses. The shard may have hibernated and woken on
+// other brokers since, which fences none of these members, so their confirmations prove nothing.
 func (r *Replica) checkTail(p *Propose) {
+	if r.closed() {
+		r.refuse(p.ID, meta.Errorf(meta.ErrUnavailable, "shard %s: %w", r.shard, errClosed))
+		return
+	}
 	at := max(r.d.state.lsn, r.openLSN)
 	if w := r.confirming.all(); len(w) > 0 {
 		at = max(at, w[len(w)-1].lsn)
