@@ -17,6 +17,18 @@ func (d *Durable) baseMark() meta.LSN {
 	if m := d.state.confirmed; m >= d.start {
 		return m
 	}
+	// The log begins at a leader's base, and no later confirmation is known to be committed.
+	// The mark that carried that base is in the log.
+	for _, m := range d.state.marks {
+		if m.End == d.start {
+			return m.LSN
+		}
+	}
+	for _, it := range d.over.items() {
+		if it.kind == entry.Mark && it.cmd.end == d.start && it.cmd.from < it.cmd.end {
+			return it.lsn
+		}
+	}
 	return 0
 }
 

@@ -142,8 +142,8 @@ func (r *Replica) reached(in seat, of func(*peer) uint64) uint64 {
 	return 0
 }
 
-// patience is how many times an unanswered message is sent again before the copy
-// that leaves counts as out of reach.
+// patience is how many times an unanswered message is sent again before a replica that
+// leaves, or that has the best log, counts as unreachable.
 const patience = 4
 
 // fresh is what a copy holds that answered since it was asked last, and that is not

@@ -81,6 +81,14 @@ func (r *Replica) connected(in Connected) {
 func (r *Replica) forget(p *peer) {
 	if r.role == Copying && p == &r.peers[r.best] {
 		r.role = Fencing
+		for i := range r.peers {
+			if own := &r.peers[i]; own.self { // copying may have truncated or extended this log
+				own.vector, own.first, own.last = r.vector(), r.d.first(), r.d.tail.lsn
+			}
+		}
+	}
+	if r.named == p.member {
+		r.named = meta.Member{}
 	}
 	*p = peer{member: p.member, seat: p.seat, seated: p.seated}
 }
@@ -245,7 +253,11 @@ func (r *Replica) tick() {
 			continue
 		}
 		p.age = 0
-		if p.asked != 0 || !p.fenced || r.role == Copying || p.stranger || r.change != nil {
+		chosen := p.member == r.named || r.role == Copying && i == r.best
+		if chosen && p.missed >= patience {
+			r.forget(p) // the others may be a majority without it
+		}
+		if p.asked != 0 || !p.fenced || r.role == Copying || chosen || p.stranger || r.change != nil {
 			r.probe(p)
 		}
 		if p.fenced {

@@ -96,6 +96,17 @@ func (r *Replica) CountsOn(b meta.BrokerID) bool {
 	return slices.ContainsFunc(r.peers, func(p peer) bool { return p.member.Broker == b })
 }
 
+// CommitsWithout reports whether this leader can commit without the replicas of the brokers
+// for which skip is true: the rest include a majority that counts and that answers.
+func (r *Replica) CommitsWithout(skip func(meta.BrokerID) bool) bool {
+	return r.role == Leading && r.agreed(func(p *peer) uint64 {
+		if !p.self && (p.missed > 1 || skip(p.member.Broker)) {
+			return 0
+		}
+		return r.held(p)
+	}) > 0
+}
+
 // waiting names the copies that a candidate or leader waits for, and why each does
 // not count: those of the row, and while a change is open those that it wants.
 func (r *Replica) waiting() []string {

@@ -33,6 +33,7 @@ type op struct {
 	once     bool    // sent once: not applied is for good
 	refused  bool    // for good
 	acked    bool
+	encoded  []byte
 
 	lsn  meta.LSN // when it is committed
 	at   meta.Offset
@@ -68,7 +69,7 @@ func (c *client) act() {
 	if i := w.cat.row.incarnation; i != 0 && (c.truth == nil || c.truth.shard.Incarnation < i) {
 		c.truth, c.seq, c.open, c.token = w.truthOf(i), 0, nil, ""
 	}
-	var leaders []*host
+	leaders := make([]*host, 0, 8)
 	for _, h := range w.hosts {
 		if h.copy != nil && h.copy.truth == c.truth && h.copy.status.Role == replica.Leading && !h.full {
 			leaders = append(leaders, h)
@@ -88,7 +89,9 @@ func (c *client) send(h *host) {
 	switch n := w.rnd.IntN(20); {
 	case c.stop && len(c.open) == 0:
 		return
-	case c.stop, len(c.open) > 0 && n < 8, len(c.open) == 5: // again
+	case c.stop: // in order, since any other batch is refused for its sequence gap
+		o = c.open[0]
+	case len(c.open) > 0 && n < 8, len(c.open) == 5: // again
 		o = c.open[w.rnd.IntN(len(c.open))]
 	case n < 14:
 		o = c.make(batch.Producer{ID: c.id, Sequence: c.seq}, 1+w.rnd.IntN(2))
@@ -124,7 +127,7 @@ func (c *client) send(h *host) {
 		p.Kind = replica.CheckTail
 	}
 	if o != nil {
-		p.Bytes, p.ExpectedOffset, p.FenceToken = o.encode(), o.expected, o.token
+		p.Bytes, p.ExpectedOffset, p.FenceToken = slices.Clone(o.encoded), o.expected, o.token // the replica writes into the batch
 	}
 	if q := w.ask(h, p, o); p.Kind == replica.ProposeFence {
 		q.client = c
@@ -134,11 +137,12 @@ func (c *client) send(h *host) {
 func (c *client) make(p batch.Producer, count int) *op {
 	c.value++
 	o := &op{name: fmt.Sprintf("%d/%d/%d", c.truth.shard.Incarnation, c.id, c.value), producer: p, count: count}
-	c.truth.ops[string(o.encode()[batch.HeaderSize:])] = o
+	o.encoded = o.encode()
+	c.truth.ops[string(o.encoded[batch.HeaderSize:])] = o
 	return o
 }
 
-// encode makes the batch anew: the replica writes into what it is given.
+// encode makes the batch.
 func (o *op) encode() []byte {
 	var codec batch.Codec
 	records := make([]batch.Record, o.count)

@@ -30,7 +30,7 @@ func (c *controller) act() {
 // choose says who should lead next, if the one of now does not.
 func (c *controller) choose() (registration, bool) {
 	w, r := c.w, &c.read
-	var able []registration
+	able := make([]registration, 0, 8)
 	for _, b := range w.cat.brokers {
 		if b.host.up && b.host.boot == b.boot && (r.members == nil || slices.Contains(r.members, b.member)) {
 			able = append(able, b)
@@ -49,6 +49,8 @@ func (c *controller) choose() (registration, bool) {
 	}
 	h := able[i].host
 	switch st := h.copy; {
+	case w.healed && (st == nil || !st.r.Status().Closed):
+		return replacement(able[i], able)
 	case st == nil || !st.status.Serving || st.stuck():
 		if c.waiting++; c.waiting < 6 {
 			return next, !w.healed && w.one(10)
@@ -65,6 +67,21 @@ func (c *controller) choose() (registration, bool) {
 		c.waiting = 0
 		return next, !w.healed && w.one(15)
 	}
+}
+
+// replacement chooses the next leader only in the cases in which a broker does: the leader
+// cannot use its epoch, or it names a better replica. Once faults have stopped, electing
+// others at random would hide a leader that never makes progress.
+func replacement(leader registration, able []registration) (registration, bool) {
+	c := leader.host.copy
+	if c == nil {
+		return leader, false
+	}
+	st := c.r.Status()
+	if i := slices.IndexFunc(able, func(b registration) bool { return b.member == st.Best }); i >= 0 {
+		return able[i], true
+	}
+	return leader, st.NeedsEpoch && st.Epoch == c.truth.w.cat.row.epoch
 }
 
 // stuck reports whether a leader does not get on, as far as one look tells.

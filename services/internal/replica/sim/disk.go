@@ -23,6 +23,10 @@ type disk struct {
 	placed         int
 	of             meta.Incarnation // the checkpoint's copy
 	rotten         int              // entries of items before can't be read
+
+	// The log records what it has dropped apart from the replica's state, and may do so later.
+	dropped   meta.LSN // the checkpoint's replica has no entries below
+	droppedAt int      // as of this many items
 }
 
 type item struct {
@@ -116,6 +120,9 @@ func (h *host) flush() {
 	if c := h.copy; c != nil && h.w.one(4) && d.synced == len(d.items) {
 		d.checkpoint, d.placed, d.of = c.r.Durable().Encode(), len(d.items), c.shard.Incarnation
 	}
+	if c := h.copy; c != nil && c.shard.Incarnation == d.of && d.synced == len(d.items) {
+		d.dropped, d.droppedAt = c.r.Durable().View().Droppable, len(d.items)
+	}
 	h.later(h.w.between(20*ms, 60*ms), h.flush)
 }
 
@@ -148,8 +155,9 @@ func (h *host) replay(estrange bool) *held {
 		}
 		s.Estrange()
 	}
+	s.CommitDropped(log.floor)
 	c := h.open(shardOf(newest), s)
-	c.base, c.log = log.base, log.log
+	c.base, c.log, c.floor = log.base, log.log, log.floor
 	c.truth.commit(h, c)
 	c.truth.vouch(h, c, c.last())
 	return c
@@ -166,19 +174,28 @@ func (h *host) fold(i meta.Incarnation) (log held, s *replica.Durable) {
 		}
 		from = d.placed
 	}
+	if d.of == i {
+		log.floor = d.dropped
+	}
 	for n := range d.items {
 		if d.items[n].incarnation != i {
 			continue
 		}
 		if d.items[n].drop {
-			if log = (held{}); n >= from {
+			log.base, log.log = 0, nil
+			if n >= from {
 				s = replica.NewDurable()
+			}
+			if n >= d.droppedAt {
+				log.floor = 0
 			}
 		}
 		for j := range d.items[n].records {
 			r := &d.items[n].records[j]
-			if n >= d.rotten {
-				log.note(r)
+			if floor := log.floor; n >= d.rotten {
+				if log.note(r); n < d.droppedAt {
+					log.floor = floor
+				}
 			}
 			if n < from {
 				continue
@@ -199,6 +216,6 @@ func (c *held) note(r *replica.Record) {
 	case replica.KindTruncate:
 		c.log = slices.Clone(c.log[:r.LSN-c.base])
 	case replica.KindBase:
-		c.base, c.log, c.seen = r.LSN, nil, r.LSN
+		c.base, c.log, c.seen, c.floor = r.LSN, nil, r.LSN, 0
 	}
 }

@@ -28,7 +28,12 @@
 //     what anybody had been told before it asked
 //   - only what is committed is archived, and a mark carries the fold to its end
 //
-// Then the faults stop, and everybody must agree and every producer be answered.
+// Then the faults stop, and each of these must happen within a bounded time:
+//
+//   - while some hosts stay down, a healthy majority of the members commits new batches
+//   - with all hosts up, every member holds the leader's log and every producer is answered
+//
+// From then on an epoch is granted only where a broker would grant one.
 //
 // No run lets so many hosts lose their disks that no majority of whole members is
 // left: what a quorum acknowledged survives any single fault, not every one.

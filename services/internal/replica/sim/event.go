@@ -6,6 +6,9 @@ type event struct {
 	at int64
 	n  uint64
 	do func()
+
+	host *host // if not nil, the event is dropped unless this host still runs the process
+	life int   // with this number
 }
 
 func (e *event) before(o *event) bool { return e.at < o.at || e.at == o.at && e.n < o.n }
@@ -16,17 +19,15 @@ type events struct {
 	n    uint64
 }
 
-func (q *events) add(at int64, do func()) {
+func (q *events) add(e event) {
 	q.n++
-	q.heap = append(q.heap, event{at, q.n, do})
-	for i := len(q.heap) - 1; i > 0; {
-		up := (i - 1) / 2
-		if !q.heap[i].before(&q.heap[up]) {
-			break
-		}
-		q.heap[i], q.heap[up] = q.heap[up], q.heap[i]
-		i = up
+	e.n = q.n
+	q.heap = append(q.heap, e)
+	i := len(q.heap) - 1
+	for ; i > 0 && e.before(&q.heap[(i-1)/2]); i = (i - 1) / 2 {
+		q.heap[i] = q.heap[(i-1)/2]
 	}
+	q.heap[i] = e
 }
 
 // next takes the next event that is not later than end.
@@ -34,23 +35,19 @@ func (q *events) next(end int64) (event, bool) {
 	if len(q.heap) == 0 || q.heap[0].at > end {
 		return event{}, false
 	}
-	first, last := q.heap[0], len(q.heap)-1
-	q.heap[0] = q.heap[last]
-	q.heap[last] = event{}
-	q.heap = q.heap[:last]
-	for i := 0; ; {
-		c := 2*i + 1
-		if c >= last {
-			break
-		}
+	last := len(q.heap) - 1
+	first, moved := q.heap[0], q.heap[last]
+	i := 0
+	for c := 1; c < last; c = 2*i + 1 {
 		if c+1 < last && q.heap[c+1].before(&q.heap[c]) {
 			c++
 		}
-		if !q.heap[c].before(&q.heap[i]) {
+		if !q.heap[c].before(&moved) {
 			break
 		}
-		q.heap[i], q.heap[c] = q.heap[c], q.heap[i]
-		i = c
+		q.heap[i], i = q.heap[c], c
 	}
+	q.heap[i] = moved
+	q.heap = q.heap[:last]
 	return first, true
 }

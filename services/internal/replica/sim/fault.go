@@ -135,6 +135,7 @@ func (h *host) rot() {
 	s.Break()
 	d.synced, d.cached = len(d.items), len(d.items)
 	d.checkpoint, d.placed, d.of, d.rotten = s.Encode(), len(d.items), i, len(d.items)
+	d.dropped = 0
 }
 
 // expendable reports whether this host may lose what it acknowledged: the others

@@ -42,6 +42,7 @@ type held struct {
 	cfg    *replica.Prepared
 	base   meta.LSN
 	log    []entry.Entry // from base+1
+	floor  meta.LSN      // entries below were dropped from the log before the last start
 	out    []*replica.Message
 	told   uint64 // the newest write that was reported durable
 	sure   meta.LSN
@@ -61,12 +62,7 @@ func (h *host) clock() meta.Micros { return meta.Micros(begin + h.w.now + h.skew
 
 // later runs something in this process, if it still lives then.
 func (h *host) later(delay int64, do func()) {
-	life := h.life
-	h.w.after(delay, func() {
-		if h.life == life {
-			do()
-		}
-	})
+	h.w.queue.add(event{at: h.w.now + delay, do: do, host: h, life: h.life})
 }
 
 func (h *host) open(shard meta.ShardID, d *replica.Durable) *held {

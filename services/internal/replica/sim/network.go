@@ -1,7 +1,8 @@
 package sim
 
 import (
-	"github.com/varve-io/varve/meta/entry"
+	"slices"
+
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -90,13 +91,13 @@ func (c *held) attach(w *world, m *replica.Message) bool {
 	if !m.Kind.Carries() {
 		return true
 	}
-	if m.First < max(c.base+1, c.r.Durable().View().Droppable) || m.First > c.last() {
+	if m.First < max(c.base+1, c.floor, c.r.Durable().View().Droppable) || m.First > c.last() {
 		return false
 	}
 	all := c.log[m.First-c.base-1 : min(m.Last, c.last())-c.base]
 	if w.one(3) {
 		all = all[:1+w.rnd.IntN(len(all))]
 	}
-	m.Entries = append([]entry.Entry(nil), all...)
+	m.Entries = slices.Clip(all) // a log is copied when it is truncated, so these never change
 	return true
 }

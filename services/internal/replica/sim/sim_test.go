@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"reflect"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,6 +20,14 @@ var (
 	without   = flag.String("twin", "", "the field of replica.Twins that TestSimReplay sets")
 	logTo     = flag.String("log", "", "where TestSimReplay writes all that happened in the run of the first seed")
 )
+
+// A run keeps a few megabytes alive, so by default the collector would run all the time.
+func TestMain(m *testing.M) {
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(1000)
+	}
+	os.Exit(m.Run())
+}
 
 // Random lives of a cluster. A failing seed says how to see what happened in it.
 // Rows: C1, C2, C3, C4, C8, N1, N3, N4, N10, D5, D6, D10, E3, E14, E17, E22, E23, E24, E26, E27, E28, E31, E33, T2, T3, T6, T12, T13, T14, W12

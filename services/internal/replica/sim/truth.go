@@ -2,7 +2,6 @@ package sim
 
 import (
 	"bytes"
-	"fmt"
 	"hash/crc32"
 	"slices"
 
@@ -250,44 +249,4 @@ func (t *truth) cut(h *host, c *held, last meta.LSN) {
 			t.w.violation("%s cuts its log after LSN %d, and with it LSN %d, which is committed", h.broker, last, l)
 		}
 	}
-}
-
-// converged checks that after all is healed everybody agrees, and that nobody waits.
-func (w *world) converged() {
-	r := w.cat.row
-	i := slices.IndexFunc(w.hosts, func(h *host) bool {
-		return h.up && h.copy != nil && h.copy.shard == r.shard() && h.copy.status.Serving && h.copy.status.Epoch == r.epoch
-	})
-	if i < 0 {
-		w.violation("nobody serves %s after all is healed: %s", r.shard(), w.state())
-	}
-	leader := w.hosts[i].copy
-	t := leader.truth
-	if int(leader.last()) != len(t.log) {
-		w.violation("%d entries are committed, the leader has %d", len(t.log), leader.last())
-	}
-	for _, m := range r.members {
-		h := w.host(m.Broker)
-		c := h.copy
-		if h.self() != m || c == nil || c.last() != leader.last() || c.r.Durable().Commit() != leader.last() || c.r.Durable().Stranger() {
-			w.violation("%s is not like the leader %s: %s", h.broker, r.leader, w.state())
-		}
-	}
-	for _, c := range w.clients {
-		if len(c.open) > 0 {
-			w.violation("%s was never acknowledged: %s", c.open[0].name, w.state())
-		}
-	}
-}
-
-// state describes everybody, for a violation.
-func (w *world) state() string {
-	var b bytes.Buffer
-	for _, h := range w.hosts {
-		if h.copy != nil {
-			st := h.copy.r.Status()
-			b.WriteString("\n" + string(h.broker) + ": " + describe(&st))
-		}
-	}
-	return b.String() + fmt.Sprintf("\nmembers: %v", w.cat.row.members)
 }

@@ -146,27 +146,6 @@ func (w *world) build() {
 	w.after(w.between(50*ms, 200*ms), w.mishap)
 }
 
-// heal stops all faults, gives everybody time, and checks that all agrees.
-func (w *world) heal() {
-	w.healed, w.away = true, false
-	w.note("healed")
-	w.net.heal()
-	for _, h := range w.hosts {
-		h.full, h.skew = false, 0
-		if !h.up && !h.starting {
-			h.start()
-		}
-	}
-	m := &mover{w: w, pause: 40 * ms}
-	m.often()
-	w.until(chaos + 2*second)
-	for _, c := range w.clients {
-		c.stop = true
-	}
-	w.until(chaos + 3*second)
-	w.converged()
-}
-
 func (w *world) until(end int64) {
 	for {
 		e, ok := w.queue.next(end)
@@ -176,11 +155,13 @@ func (w *world) until(end int64) {
 		}
 		w.now = e.at
 		w.report.Steps++
-		e.do()
+		if e.host == nil || e.host.life == e.life {
+			e.do()
+		}
 	}
 }
 
-func (w *world) after(delay int64, do func()) { w.queue.add(w.now+delay, do) }
+func (w *world) after(delay int64, do func()) { w.queue.add(event{at: w.now + delay, do: do}) }
 
 // between is a random duration.
 func (w *world) between(least, most int64) int64 { return least + w.rnd.Int64N(most-least+1) }
