@@ -182,6 +182,10 @@ func (s *Stage) whole(ctx context.Context) error {
 
 // uncounted is nil if the broker that is asked holds a member's copy, and else what it says.
 func uncounted(ctx context.Context, c *sdk.Client, shard sdk.Shard) error {
+	// The call has its own deadline. If the caller's ended it, a shard that never became whole
+	// would be reported as a call that hangs.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	defer cancel()
 	d, err := c.DescribeShard(ctx, shard)
 	own := d.GetCopy()
 	if err != nil || own != nil && !own.GetStranger() && slices.ContainsFunc(d.GetMembers(), func(m *varvev1.ShardMember) bool {

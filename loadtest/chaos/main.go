@@ -24,22 +24,25 @@ func main() {
 	dir := flag.String("dir", ".stack/chaos", "where logs are kept while it runs, and after a failure")
 	varve := flag.String("varve", "", "the binary to run (default: built from this tree)")
 	fsync := flag.String("fsync", "commit", "of the brokers: commit or periodic")
+	times := flag.Int("times", 1, "how often to run the scenarios, each time on a new cluster and with the next seed")
 	flag.Parse()
 	chosen, err := choose(*only, *brokers)
-	if err != nil || flag.NArg() > 0 || *brokers < 1 {
+	if err != nil || flag.NArg() > 0 || *brokers < 1 || *times < 1 {
 		fmt.Fprintln(os.Stderr, "chaos:", err)
 		flag.Usage()
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	fmt.Printf("seed %d, %d brokers\n", *seed, *brokers)
-	ok, err := run(ctx, cluster.Setting{Programs: cluster.Programs{Varve: *varve}, Dir: *dir, Brokers: *brokers, Fsync: *fsync}, chosen, *seed, *beat)
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "chaos:", err)
-	}
-	if err != nil || !ok {
-		os.Exit(1)
+	for i := range *times {
+		fmt.Printf("run %d of %d: seed %d, %d brokers\n", i+1, *times, *seed+uint64(i), *brokers)
+		ok, err := run(ctx, cluster.Setting{Programs: cluster.Programs{Varve: *varve}, Dir: *dir, Brokers: *brokers, Fsync: *fsync}, chosen, *seed+uint64(i), *beat)
+		if err != nil {
+			fmt.Fprintln(os.Stderr, "chaos:", err)
+		}
+		if err != nil || !ok {
+			os.Exit(1)
+		}
 	}
 }
 

@@ -229,6 +229,8 @@ func (b *Broker) adopt(found *replay) {
 			// never saw the shard, and the row says whether that counts.
 			d.Estrange()
 		}
+		start, _ := b.log.Bounds(n)
+		r.state.CommitDropped(start)
 		s := newShard(b, r.id, n, r.state)
 		if r.broken != nil {
 			s.alarm = r.broken

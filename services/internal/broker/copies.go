@@ -117,7 +117,7 @@ func (s *shard) dispatch(l letter) {
 		s.b.network.Send(l.to, peer.Message{Body: l.body})
 		return
 	}
-	if l.spare && s.b.credit.spares(l.to, s.others.brokers) {
+	if l.spare && s.spares(l.to) {
 		return // the core will ask again
 	}
 	if list, memory := s.others.run(l.first, l.last); len(list) > 0 {
@@ -128,6 +128,13 @@ func (s *shard) dispatch(l letter) {
 	case s.b.reads <- job{s, s.number, l}:
 	default: // the core will ask again
 	}
+}
+
+// spares reports whether a follower whose log is full can be left behind. The brokers that
+// have free space are not enough for that: their replicas of this shard must count. s.mu is held.
+func (s *shard) spares(id meta.BrokerID) bool {
+	full := func(id meta.BrokerID) bool { return s.b.credit.spares(id, s.others.brokers) }
+	return full(id) && s.core().CommitsWithout(full)
 }
 
 // run returns entries from first on, as far as they are recent. Their memory is held for the caller.
