@@ -182,17 +182,14 @@ func (b *Broker) full() (full bool, limit int64) {
 	return left < all/fullShare, limit
 }
 
-const (
-	tellEvery  = 5 * time.Second
-	noticeSize = 17 // u8 the log is full | u64 the clock | u64 the log's limit. Every message between copies is longer
-)
+const tellEvery = 5 * time.Second
 
-// tell sends a notice.
+// tell sends a notice: u8 the log is full | u64 the clock | u64 the log's limit.
 func (b *Broker) tell(to meta.BrokerID, full bool, limit int64) {
 	if to != b.self.Broker {
 		notice := []byte{map[bool]byte{true: 1}[full]}
 		notice = binary.LittleEndian.AppendUint64(notice, uint64(meta.MicrosOf(b.opts.Now())))
-		b.network.Send(to, peer.Message{Body: binary.LittleEndian.AppendUint64(notice, uint64(limit))})
+		b.network.Send(to, peer.Message{Kind: peer.KindNotice, Body: binary.LittleEndian.AppendUint64(notice, uint64(limit))})
 	}
 }
 

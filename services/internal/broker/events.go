@@ -19,6 +19,8 @@ type events struct {
 	logger  *slog.Logger
 	metrics prometheus.Registerer
 
+	peerDrops *peerDrops
+
 	appendBatches, appendRecords, appendBytes, duplicates prometheus.Counter
 	refusals                                              *prometheus.CounterVec
 	readBytes, readRecords                                *prometheus.CounterVec
@@ -44,7 +46,7 @@ func newEvents(logger *slog.Logger, metrics prometheus.Registerer) *events {
 		return c
 	}
 	e := &events{
-		logger: logger, metrics: metrics,
+		logger: logger, metrics: metrics, peerDrops: newPeerDrops(logger, metrics),
 		appendBatches:   count("append_batches_total", "Batches stored."),
 		appendRecords:   count("append_records_total", "Records stored."),
 		appendBytes:     count("append_bytes_total", "Bytes of batches stored, as encoded by the clients."),

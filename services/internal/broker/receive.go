@@ -34,13 +34,13 @@ func (b *Broker) Connected(from peer.Identity) {
 // that this broker has not heard of, has the shard's row read.
 func (b *Broker) Receive(from peer.Identity, in peer.Message) {
 	<-b.entered
-	if len(in.Body) == noticeSize {
-		b.heed(from.Member.Broker, in.Body)
+	m, reason, err := decodePeerMessage(from, in)
+	if err != nil {
+		b.events.peerDrops.add(from.Member.Broker, reason, err)
 		return
 	}
-	m, err := replica.DecodeMessage(in.Body)
-	if err != nil || m.From != from.Member || m.Boot != from.Boot {
-		b.opts.Logger.Warn("a broker sent what can't be understood", "broker", from.Member.Broker, "error", err)
+	if in.Kind == peer.KindNotice {
+		b.heed(from.Member.Broker, in.Body)
 		return
 	}
 	switch m.Kind {

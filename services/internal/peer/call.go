@@ -48,7 +48,7 @@ func (c called) send(list []Message) error {
 		for j := range m.Entries {
 			b = m.Entries[j].Append(b)
 		}
-		out[i] = &varvev1.PeerMessage{Body: m.Body, Entries: b}
+		out[i] = &varvev1.PeerMessage{Body: m.Body, Entries: b, Tag: m.tag()}
 	}
 	return c.write(nil, out)
 }
@@ -61,7 +61,11 @@ func (c called) receive(each func(m Message, entries []byte) error) error {
 		return err
 	}
 	for _, m := range got.GetMessages() {
-		if err := each(Message{Body: m.GetBody()}, m.GetEntries()); err != nil {
+		message, err := tagged(m.GetTag(), m.GetBody())
+		if err == nil {
+			err = each(message, m.GetEntries())
+		}
+		if err != nil {
 			return err
 		}
 	}

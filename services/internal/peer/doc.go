@@ -13,4 +13,8 @@
 // have a lane of their own, so that a fence never waits behind bulk. A lane keeps
 // the order of messages. Any message may be lost, since a connection may break or a
 // lane be full: whoever sends it sends it again.
+//
+// The handshake also chooses a [Protocol], the highest version that both brokers speak, and
+// refuses the connection with a reason if there is none. Each message has a [Kind] and a version.
+// With a broker of the first release, which sends neither, they are inferred.
 package peer

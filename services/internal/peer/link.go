@@ -17,11 +17,14 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
-// linkPath is where a lane is opened as a link. Its frames, all on channel 0:
+// linkPath is where a lane is opened as a link. Its frames:
 //
 //	Open    a PeerHello, first from either side
 //	Batch   a message:  length of body 4, little-endian | body | entries, as the log has them
 //	End     in place of the second hello: why not, as text
+//
+// The channel field of a Batch frame holds the message's kind and version, as PeerMessage.tag
+// does. It is 0 in the other frames.
 const linkPath = "/varve.v1.PeerService/link"
 
 // silence is after how long without a byte a connection counts as dead.
@@ -49,7 +52,7 @@ func (e *encoder) frame(m *Message, add func(uint64, link.Kind, link.Lender, ...
 		e.heads, _ = m.Entries[i].AppendHeader(e.heads)
 		e.parts = append(e.parts, e.heads[len(e.heads)-entry.HeaderSize:], m.Entries[i].Payload)
 	}
-	add(0, link.Batch, nil, e.parts...)
+	add(m.tag(), link.Batch, nil, e.parts...)
 	clear(e.parts)
 }
 
@@ -109,7 +112,10 @@ func (l *linked) receive(each func(m Message, entries []byte) error) error {
 		return meta.Invalidf("a frame of kind %d and %d bytes is no message", h.Kind, len(b))
 	}
 	end := 4 + int(binary.LittleEndian.Uint32(b))
-	m := Message{Body: b[4:end:end]}
+	m, err := tagged(h.Channel, b[4:end:end])
+	if err != nil {
+		return err
+	}
 	if end < len(b) {
 		m.Memory = []*batch.Shared{l.buffers.Share(b)}
 	}

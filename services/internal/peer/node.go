@@ -203,7 +203,7 @@ func (n *Node) visit(ctx context.Context, id meta.BrokerID, l *route, lane int) 
 		return false, err
 	}
 	defer s.stop()
-	from, _, err := n.hear(ctx, s, n.o.Self.hello(lane))
+	from, _, err := n.hear(ctx, s, n.hello(lane))
 	if err == nil && from.Member.Broker != id {
 		err = meta.Invalidf("broker %s answers where %s should be", from.Member.Broker, id)
 	}
@@ -228,7 +228,7 @@ func (n *Node) answer(ctx context.Context, s stream) (met bool, err error) {
 	if l == nil {
 		return false, errors.New("broker " + string(from.Member.Broker) + " is not registered, as far as this one knows")
 	}
-	if err := s.greet(n.o.Self.hello(lane)); err != nil {
+	if err := s.greet(n.hello(lane)); err != nil {
 		return false, err
 	}
 	return true, n.exchange(ctx, l.lanes[lane], from, s)

@@ -13,11 +13,17 @@ type Identity struct {
 	Boot    meta.BootNonce // of its process
 	Start   uint64         // the directory's start count
 	Level   uint16         // the highest format level that it reads
+
+	protocol Protocol // of the connection on which it said so
 }
 
 // Message is what one broker sends another.
 type Message struct {
-	Body []byte // opaque here
+	Kind Kind
+	// Version is that of the body's layout for this kind, counted from 0. The transport delivers
+	// every kind and version; the handler counts and logs those that it does not know.
+	Version uint8
+	Body    []byte // opaque here
 	// Entries go as the log has them. Their payloads are shared with whoever gave or
 	// gets them, and never changed.
 	Entries []entry.Entry

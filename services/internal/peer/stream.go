@@ -26,6 +26,9 @@ type stream interface {
 // exchange carries a lane's messages both ways until either side ends or another
 // stream takes the lane over.
 func (n *Node) exchange(ctx context.Context, l *lane, from Identity, s stream) error {
+	if from.protocol == Unversioned {
+		s = &unversioned{stream: s, logger: n.o.Logger.With("broker", from.Member.Broker), dropped: map[[2]uint8]bool{}}
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	turn := l.serve(cancel, s.post)
@@ -86,10 +89,12 @@ func decode(b []byte) ([]entry.Entry, error) {
 	return list, nil
 }
 
-func (i *Identity) hello(lane int) *varvev1.PeerHello {
+func (n *Node) hello(lane int) *varvev1.PeerHello {
+	i, speaks := &n.o.Self, n.speaks()
 	return &varvev1.PeerHello{
 		Cluster: i.Cluster[:], Broker: string(i.Member.Broker), Storage: i.Member.Storage[:],
 		Boot: uint64(i.Boot), Start: i.Start, Level: uint32(i.Level), Lane: uint32(lane),
+		OldestProtocol: uint32(speaks.oldest), NewestProtocol: uint32(speaks.newest),
 	}
 }
 
@@ -109,6 +114,10 @@ func (n *Node) meet(h *varvev1.PeerHello) (Identity, error) {
 	copy(id.Member.Storage[:], h.GetStorage())
 	if id.Cluster != n.o.Self.Cluster {
 		return id, meta.Errorf(meta.ErrForeign, "broker %s belongs to cluster %s, this one to %s", id.Member.Broker, id.Cluster, n.o.Self.Cluster)
+	}
+	var err error
+	if id.protocol, err = n.agree(h); err != nil {
+		return id, err
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()

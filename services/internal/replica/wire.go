@@ -9,6 +9,9 @@ import (
 
 const messageVersion = 1
 
+// Known reports whether this build knows the kind.
+func (k MessageKind) Known() bool { return int(k) < len(messageNames) && messageNames[k] != "" }
+
 // AppendTo encodes the message at the end of b, without its Entries, which travel
 // beside it, and without After. See the drawing in the package's documentation.
 func (m *Message) AppendTo(b []byte) []byte {

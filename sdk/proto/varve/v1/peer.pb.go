@@ -37,9 +37,13 @@ type PeerHello struct {
 	// The highest format level that it reads.
 	Level uint32 `protobuf:"varint,6,opt,name=level,proto3" json:"level,omitempty"`
 	// The lane: 0 for control, 1 for bulk.
-	Lane          uint32 `protobuf:"varint,7,opt,name=lane,proto3" json:"lane,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Lane uint32 `protobuf:"varint,7,opt,name=lane,proto3" json:"lane,omitempty"`
+	// The lowest version of the peer protocol that it accepts; 0 means 1.
+	OldestProtocol uint32 `protobuf:"varint,8,opt,name=oldest_protocol,json=oldestProtocol,proto3" json:"oldest_protocol,omitempty"`
+	// The highest version that it speaks; 0 means 1. The highest common one is used.
+	NewestProtocol uint32 `protobuf:"varint,9,opt,name=newest_protocol,json=newestProtocol,proto3" json:"newest_protocol,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PeerHello) Reset() {
@@ -121,13 +125,29 @@ func (x *PeerHello) GetLane() uint32 {
 	return 0
 }
 
+func (x *PeerHello) GetOldestProtocol() uint32 {
+	if x != nil {
+		return x.OldestProtocol
+	}
+	return 0
+}
+
+func (x *PeerHello) GetNewestProtocol() uint32 {
+	if x != nil {
+		return x.NewestProtocol
+	}
+	return 0
+}
+
 // What copies of a shard say to each other.
 type PeerMessage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The message without its entries.
 	Body []byte `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"`
 	// Encoded entries, one behind the other, as the log has them.
-	Entries       []byte `protobuf:"bytes,2,opt,name=entries,proto3" json:"entries,omitempty"`
+	Entries []byte `protobuf:"bytes,2,opt,name=entries,proto3" json:"entries,omitempty"`
+	// The message's kind in bits 0 to 7 and its version in bits 8 to 15; 0 in protocol version 1.
+	Tag           uint64 `protobuf:"varint,3,opt,name=tag,proto3" json:"tag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -174,6 +194,13 @@ func (x *PeerMessage) GetEntries() []byte {
 		return x.Entries
 	}
 	return nil
+}
+
+func (x *PeerMessage) GetTag() uint64 {
+	if x != nil {
+		return x.Tag
+	}
+	return 0
 }
 
 // From the broker that opened the connection.
@@ -290,7 +317,7 @@ var File_varve_v1_peer_proto protoreflect.FileDescriptor
 
 const file_varve_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x13varve/v1/peer.proto\x12\bvarve.v1\"\xab\x01\n" +
+	"\x13varve/v1/peer.proto\x12\bvarve.v1\"\xfd\x01\n" +
 	"\tPeerHello\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x16\n" +
 	"\x06broker\x18\x02 \x01(\tR\x06broker\x12\x18\n" +
@@ -298,10 +325,13 @@ const file_varve_v1_peer_proto_rawDesc = "" +
 	"\x04boot\x18\x04 \x01(\x06R\x04boot\x12\x14\n" +
 	"\x05start\x18\x05 \x01(\x04R\x05start\x12\x14\n" +
 	"\x05level\x18\x06 \x01(\rR\x05level\x12\x12\n" +
-	"\x04lane\x18\a \x01(\rR\x04lane\";\n" +
+	"\x04lane\x18\a \x01(\rR\x04lane\x12'\n" +
+	"\x0foldest_protocol\x18\b \x01(\rR\x0eoldestProtocol\x12'\n" +
+	"\x0fnewest_protocol\x18\t \x01(\rR\x0enewestProtocol\"M\n" +
 	"\vPeerMessage\x12\x12\n" +
 	"\x04body\x18\x01 \x01(\fR\x04body\x12\x18\n" +
-	"\aentries\x18\x02 \x01(\fR\aentries\"o\n" +
+	"\aentries\x18\x02 \x01(\fR\aentries\x12\x10\n" +
+	"\x03tag\x18\x03 \x01(\x04R\x03tag\"o\n" +
 	"\x0fExchangeRequest\x12)\n" +
 	"\x05hello\x18\x01 \x01(\v2\x13.varve.v1.PeerHelloR\x05hello\x121\n" +
 	"\bmessages\x18\x02 \x03(\v2\x15.varve.v1.PeerMessageR\bmessages\"p\n" +
