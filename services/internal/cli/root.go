@@ -34,7 +34,7 @@ func Root(in io.Reader, out, errs io.Writer) *cobra.Command {
 	root := &cobra.Command{
 		Use:           "varve",
 		Short:         "Durable streams: a replicated hot tail, a past in object storage",
-		Version:       Version,
+		Version:       thisBuild().String(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cobra.ArbitraryArgs,
@@ -60,6 +60,7 @@ func Root(in io.Reader, out, errs io.Writer) *cobra.Command {
 		devCommand(), serverCommand(), restoreCommand(), fsckCommand(), benchCommand(),
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), trimCommand(), fenceCommand(),
 		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), featureCommand(), snapshotCommand(), walCommand(), segmentCommand(),
+		versionCommand(),
 	)
 	strict(root)
 	return root

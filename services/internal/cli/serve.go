@@ -167,7 +167,7 @@ func (n *node) open(ctx context.Context) error {
 			Zone: n.cfg.Zone, Copies: n.cfg.Copies, Connect: n.connect, Place: control.Place, Successor: control.Successor, Survey: survey, Capture: capture, Duty: n.control,
 		},
 		Defaults:   catalog.StreamConfig{SegmentBytes: int64(n.cfg.SegmentSize), SegmentAge: n.cfg.SegmentAge},
-		Version:    Version,
+		Version:    thisBuild().String(),
 		AutoCreate: n.cfg.AutoCreate,
 		Purge:      n.cfg.SweepInterval,
 		Hibernate:  n.cfg.HibernateAfter,
