@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -134,4 +135,51 @@ func (c *Catalog) lacksFeature(ctx context.Context, row BrokerRow) error {
 		}
 	}
 	return nil
+}
+
+// AbsentBrokers lists, by id, the brokers that have started in this cluster at some time and
+// are not registered now. Their releases are not known, so a finalization may lock them out.
+func (c *Catalog) AbsentBrokers(ctx context.Context) ([]meta.BrokerID, error) {
+	started, _, err := readAll(ctx, c.kv, dirCopies)
+	if err != nil {
+		return nil, err
+	}
+	registered, err := c.Brokers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var absent []meta.BrokerID
+	for _, kv := range started {
+		row, err := decodeCopy(kv)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.ContainsFunc(registered, func(b BrokerRow) bool { return b.ID == row.Broker }) {
+			absent = append(absent, row.Broker)
+		}
+	}
+	slices.Sort(absent)
+	return slices.Compact(absent), nil
+}
+
+// RestoreFeatures completes a restore whose snapshot, if there was one, is older than the
+// cluster's format level. Only finalized features raise the level, so if the catalog has none of
+// its level, RestoreFeatures finalizes those of the given features that the level covers. It never
+// raises the level: a bucket that the first release wrote stays readable to that release.
+func (c *Catalog) RestoreFeatures(ctx context.Context, features map[string]uint16) error {
+	finalized, err := c.Features(ctx)
+	if err != nil || slices.ContainsFunc(finalized, func(name string) bool { return c.opt.Features[name] == c.Level() }) {
+		return err
+	}
+	var ops []Op
+	for _, name := range slices.Sorted(maps.Keys(features)) {
+		if features[name] <= c.Level() {
+			ops = append(ops, Op{Key: featureKey(name), Value: encodeNumber(uint64(c.Level()))})
+		}
+	}
+	if len(ops) == 0 {
+		return nil
+	}
+	_, err = change(ctx, c, "restore the features", func() (Result, error) { return c.commit(ctx, Transaction{Then: ops}) })
+	return err
 }

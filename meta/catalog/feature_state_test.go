@@ -3,6 +3,7 @@ package catalog_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -81,4 +82,34 @@ func TestAFinalizationIsLearnedWithoutARestart(t *testing.T) {
 			t.Errorf("the follower has enabled = %v at level %d, want true at level 2", follower.Enabled(name), follower.Level())
 		}
 	})
+}
+
+func TestARestoreKeepsTheLevelOfItsBucket(t *testing.T) {
+	known := map[string]uint16{"a": 2, "b": 2, "c": 3}
+	for _, c := range []struct {
+		name           string
+		level          uint16
+		snapshot, want []string
+	}{
+		{"bucket of the first release", 1, nil, nil},
+		{"new cluster without a snapshot", 2, nil, []string{"a", "b"}},
+		{"snapshot with one feature", 2, []string{"a"}, []string{"a"}},
+		{"snapshot older than the level", 3, []string{"a"}, []string{"a", "b", "c"}},
+	} {
+		ctx, kv, row := t.Context(), memkv.New(memkv.Options{}), clusterRow
+		row.Level = c.level
+		if _, err := catalog.Initialize(ctx, kv, row); err != nil {
+			t.Fatal(err)
+		}
+		cat, err := catalog.Open(ctx, kv, catalog.Options{Features: known})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(cat.Import(ctx, catalog.Export{Features: c.snapshot}), cat.RestoreFeatures(ctx, known), cat.ReloadLevel(ctx)); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := cat.Features(ctx); err != nil || !slices.Equal(got, c.want) || cat.Level() != c.level {
+			t.Errorf("%s: features %v at level %d (error %v), want %v at level %d", c.name, got, cat.Level(), err, c.want, c.level)
+		}
+	}
 }

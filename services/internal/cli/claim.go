@@ -146,6 +146,11 @@ func (n *node) found(ctx context.Context, kv catalog.KV) error {
 	if want.Generation, err = store.NextGeneration(ctx, false); err != nil {
 		return errors.Join(fmt.Errorf("a new cluster must first claim its bucket %s: %w", n.gate.Location(), err), store.Close())
 	}
+	if len(n.cfg.Catalog.Members) > 1 {
+		// If a member of the first release is running, it creates the cluster meanwhile, without
+		// features. Otherwise it would be refused, and the catalog might lose its majority.
+		pause(ctx, time.Second)
+	}
 	is, err := catalog.InitializeWithFeatures(ctx, kv, want, catalog.KnownFeatures())
 	if err != nil || is.ID != want.ID {
 		return errors.Join(err, store.Close())

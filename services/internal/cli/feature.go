@@ -16,7 +16,7 @@ func featureCommand() *cobra.Command {
 		Use: "feature", Short: "List what later releases brought, and begin to use it",
 		Long: `What changes the stored bytes comes as a feature. After an upgrade nothing of that is
 used, so that the release before can still be started. Once all brokers have the new one,
-finalize the feature.`,
+run "varve feature finalize --all". A new cluster starts with all features finalized.`,
 		RunE: needVerb,
 	}
 	r.bindCall(cmd)
@@ -53,23 +53,8 @@ func describeFeature(f *sdk.Feature) string {
 		return "finalized"
 	case len(f.GetLacking()) > 0:
 		return "not finalized: " + strings.Join(f.GetLacking(), ", ") + " can't do it yet"
+	case len(f.GetAbsent()) > 0:
+		return "not finalized: all running brokers can do it; down: " + strings.Join(f.GetAbsent(), ", ")
 	}
 	return "not finalized: all brokers can do it"
-}
-
-func featureFinalize(r *remote) *cobra.Command {
-	return &cobra.Command{
-		Use: "finalize NAME", Short: "Begin to use a feature, for good: brokers without it are refused from then on",
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return r.call(cmd, func(c *sdk.Client) error {
-				if err := c.FinalizeFeature(cmd.Context(), args[0]); err != nil {
-					return err
-				}
-				return r.print(cmd, &sdk.Feature{Name: args[0], Finalized: true}, func(w io.Writer) {
-					fmt.Fprintf(w, "finalized %s: releases without it can't be started in this cluster any more\n", args[0])
-				})
-			})
-		},
-	}
 }

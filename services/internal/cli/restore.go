@@ -152,6 +152,9 @@ func (r *restoring) run(ctx context.Context, cfg *run.Config, logger *slog.Logge
 	if err := n.catalog.PurgeAgain(ctx, found.past.Deleted); err != nil {
 		return err
 	}
+	if err := n.catalog.RestoreFeatures(ctx, catalog.KnownFeatures()); err != nil {
+		return err
+	}
 	if err := n.catalog.Restored(ctx); err != nil {
 		return err
 	}

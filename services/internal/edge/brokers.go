@@ -134,6 +134,10 @@ func (s *clusters) ListFeatures(ctx context.Context, _ *varvev1.ListFeaturesRequ
 	if err != nil {
 		return nil, err
 	}
+	absent, err := s.opts.Catalog.AbsentBrokers(ctx)
+	if err != nil {
+		return nil, err
+	}
 	names := slices.Clone(final)
 	for _, b := range brokers {
 		names = append(names, b.Features...)
@@ -142,6 +146,9 @@ func (s *clusters) ListFeatures(ctx context.Context, _ *varvev1.ListFeaturesRequ
 	out := &varvev1.ListFeaturesResponse{}
 	for _, name := range slices.Compact(names) {
 		f := &varvev1.Feature{Name: name, Finalized: slices.Contains(final, name)}
+		if !f.Finalized {
+			f.Absent = texts(absent)
+		}
 		for _, b := range brokers {
 			if !slices.Contains(b.Features, name) {
 				f.Lacking = append(f.Lacking, string(b.ID))

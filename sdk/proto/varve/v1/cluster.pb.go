@@ -2362,7 +2362,10 @@ type Feature struct {
 	// Whether it binds every broker.
 	Finalized bool `protobuf:"varint,2,opt,name=finalized,proto3" json:"finalized,omitempty"`
 	// Ids of the registered brokers that lack it.
-	Lacking       []string `protobuf:"bytes,3,rep,name=lacking,proto3" json:"lacking,omitempty"`
+	Lacking []string `protobuf:"bytes,3,rep,name=lacking,proto3" json:"lacking,omitempty"`
+	// Until it is finalized: ids of the brokers that have run in this cluster and are not
+	// registered now. Whether they have it is not known.
+	Absent        []string `protobuf:"bytes,4,rep,name=absent,proto3" json:"absent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2414,6 +2417,13 @@ func (x *Feature) GetFinalized() bool {
 func (x *Feature) GetLacking() []string {
 	if x != nil {
 		return x.Lacking
+	}
+	return nil
+}
+
+func (x *Feature) GetAbsent() []string {
+	if x != nil {
+		return x.Absent
 	}
 	return nil
 }
@@ -3334,11 +3344,12 @@ const file_varve_v1_cluster_proto_rawDesc = "" +
 	"\x06broker\x18\x01 \x01(\v2\x10.varve.v1.BrokerR\x06broker\"\x15\n" +
 	"\x13ListFeaturesRequest\"E\n" +
 	"\x14ListFeaturesResponse\x12-\n" +
-	"\bfeatures\x18\x01 \x03(\v2\x11.varve.v1.FeatureR\bfeatures\"U\n" +
+	"\bfeatures\x18\x01 \x03(\v2\x11.varve.v1.FeatureR\bfeatures\"m\n" +
 	"\aFeature\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tfinalized\x18\x02 \x01(\bR\tfinalized\x12\x18\n" +
-	"\alacking\x18\x03 \x03(\tR\alacking\"2\n" +
+	"\alacking\x18\x03 \x03(\tR\alacking\x12\x16\n" +
+	"\x06absent\x18\x04 \x03(\tR\x06absent\"2\n" +
 	"\x16FinalizeFeatureRequest\x12\x18\n" +
 	"\afeature\x18\x01 \x01(\tR\afeature\"\x19\n" +
 	"\x17FinalizeFeatureResponse\"\\\n" +

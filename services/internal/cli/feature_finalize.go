@@ -1,0 +1,124 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/varve-io/varve/sdk"
+)
+
+func featureFinalize(r *remote) *cobra.Command {
+	var all, force bool
+	cmd := &cobra.Command{
+		Use: "finalize --all | NAME", Short: "Begin to use features, for good: brokers without them are refused from then on",
+		Long: `Begin to use all features, or one. This cannot be undone: a release that lacks a finalized
+feature no longer starts in this cluster.
+
+Every running broker must have the feature. The release of a broker that is down is not known,
+so --all is refused while a broker is down that holds shards or is a member of the catalog.`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return r.call(cmd, func(c *sdk.Client) error {
+				if all == (len(args) == 1) {
+					return usage("%[1]s: give either --all or the name of a feature; see %[1]s --help", cmd.CommandPath())
+				}
+				features, err := c.Features(cmd.Context())
+				if err != nil {
+					return err
+				}
+				names := args
+				if all {
+					if names, err = finalizable(cmd.Context(), c, features, force); err != nil {
+						return err
+					}
+				}
+				return finalize(cmd, r, c, names, features)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&all, "all", false, "finalize every feature that the brokers have")
+	cmd.Flags().BoolVar(&force, "force", false, "with --all: finalize although brokers are down; they can return only with a release that has the features")
+	return cmd
+}
+
+// finalizable returns the names of all features, or says which brokers are in the way.
+func finalizable(ctx context.Context, c *sdk.Client, features []*sdk.Feature, force bool) (names []string, err error) {
+	if len(features) == 0 {
+		return nil, errors.New("no broker has a feature to finalize: upgrade the brokers first")
+	}
+	var absent []string
+	for _, f := range features {
+		if lacking := f.GetLacking(); len(lacking) > 0 {
+			return nil, fmt.Errorf("nothing was finalized: feature %s is missing on %s; upgrade every broker first", f.GetName(), strings.Join(lacking, ", "))
+		}
+		names, absent = append(names, f.GetName()), append(absent, f.GetAbsent()...)
+	}
+	if force || len(absent) == 0 {
+		return names, nil
+	}
+	needed, err := neededBrokers(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	if down := distinct(slices.DeleteFunc(absent, func(id string) bool { return !slices.Contains(needed, id) })); len(down) > 0 {
+		return nil, fmt.Errorf("nothing was finalized: these brokers are down, and could not return if they have an older release: %s; "+
+			"start them with the new release and try again, or add --force to finalize without them", strings.Join(down, ", "))
+	}
+	return names, nil
+}
+
+// neededBrokers lists the members of the catalog, and the brokers that are down and hold shards.
+func neededBrokers(ctx context.Context, c *sdk.Client) ([]string, error) {
+	status, err := c.ClusterStatus(ctx)
+	if err != nil {
+		return nil, err
+	}
+	members, err := c.CatalogMembers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	needed := status.GetMissing()
+	for _, m := range members.GetMembers() {
+		needed = append(needed, m.GetName())
+	}
+	return needed, nil
+}
+
+// finalize finalizes the named features, and warns of the brokers that were down. Repeating it
+// after a failure finalizes the rest.
+func finalize(cmd *cobra.Command, r *remote, c *sdk.Client, names []string, before []*sdk.Feature) (err error) {
+	var absent []string
+	defer func() {
+		if len(absent) > 0 {
+			_, warnErr := fmt.Fprintf(cmd.ErrOrStderr(), "varve: these brokers are down, and can return only with a release that has the finalized features: %s\n", strings.Join(distinct(absent), ", "))
+			err = errors.Join(err, warnErr)
+		}
+	}()
+	for _, name := range names {
+		if err := c.FinalizeFeature(cmd.Context(), name); err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(before, func(f *sdk.Feature) bool { return f.GetName() == name }); i >= 0 {
+			absent = append(absent, before[i].GetAbsent()...)
+		}
+		err := r.print(cmd, &sdk.Feature{Name: name, Finalized: true}, func(w io.Writer) {
+			_, _ = fmt.Fprintf(w, "finalized %s: releases without it can't be started in this cluster any more\n", name)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// distinct sorts names and removes duplicates.
+func distinct(names []string) []string {
+	slices.Sort(names)
+	return slices.Compact(names)
+}
