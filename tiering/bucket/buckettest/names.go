@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sort"
 	"strings"
 
 	"github.com/varve-io/varve/tiering/bucket"
@@ -57,7 +56,7 @@ func (s *suite) hostileNames(ctx context.Context, b bucket.Bucket) error {
 			return err
 		}
 	}
-	sort.Strings(keys)
+	slices.SortFunc(keys, s.compare)
 	got, err := list(ctx, b, "", "")
 	if err != nil {
 		return err
@@ -95,18 +94,21 @@ func (s *suite) folders(ctx context.Context, b bucket.Bucket) error {
 	return same("folders", keys, []string{"f/a", "f/b/c/d"})
 }
 
-// listOrder: byte order of whole keys, from any prefix and after any key.
+// listOrder: the store's order, from any prefix and after any key.
 func (s *suite) listOrder(ctx context.Context, b bucket.Bucket) error {
 	keys := []string{"a!", "a-b", "a.b", "a/b/c", "a/b-/d", "a/b.seg", "a/bb", "a0", "a~b", "aa/x", "ab", "b/1", "b/10", "b/2", "A/z", "c/d/e/f", "zz"}
 	if err := putAll(ctx, b, keys); err != nil {
 		return err
 	}
-	sort.Strings(keys)
+	slices.SortFunc(keys, s.compare)
 	for _, prefix := range []string{"", "a", "a/", "a/b", "a/b/", "a/b/c", "a/b/c/", "b/1", "c/d/e/", "x", "c/d/x/y", "zz"} {
 		for _, after := range []string{"", "A", "a", "a-b", "a/", "a/b", "a/b/", "a/b/c", "a/b0", "a~", "b", "b/1", "b/10/x", "zz", "zzz", "~"} {
+			if !s.resumesAt(keys, after) {
+				continue
+			}
 			var wanted []string
 			for _, k := range keys {
-				if strings.HasPrefix(k, prefix) && k > after {
+				if strings.HasPrefix(k, prefix) && s.compare(k, after) > 0 {
 					wanted = append(wanted, k)
 				}
 			}

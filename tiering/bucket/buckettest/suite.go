@@ -22,6 +22,9 @@ type Options struct {
 	FoldersUnchecked bool
 	// ChecksumsOptional says that the store may keep no checksums.
 	ChecksumsOptional bool
+	// FolderOrder says that the store lists folder by folder, not in the byte order
+	// of whole keys.
+	FolderOrder bool
 }
 
 // Check is one promise.
@@ -52,6 +55,7 @@ func Checks(opts Options) []Check {
 		{"RoundTrip", s.roundTrip},
 		{"Ranges", s.ranges},
 		{"Parts", s.parts},
+		{"PartsStop", s.partsStop},
 		{"Missing", s.missing},
 		{"IfAbsent", s.ifAbsent},
 		{"OneWinner", s.oneWinner},
@@ -64,6 +68,7 @@ func Checks(opts Options) []Check {
 		{"Folders", s.folders},
 		{"ListOrder", s.listOrder},
 		{"ListPages", s.listPages},
+		{"ListResumes", s.listResumes},
 		{"ListStops", s.listStops},
 		{"Delete", s.delete},
 		{"DeleteMany", s.deleteMany},

@@ -18,7 +18,8 @@ import (
 
 // Bucket is an in-memory [bucket.Bucket]. Make it with [New].
 type Bucket struct {
-	name string
+	name     string
+	byFolder bool // see NewFolderOrdered
 
 	mu      sync.Mutex
 	objects map[string]object
@@ -118,6 +119,9 @@ func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []
 		return err
 	}
 	for i, n := range lengths {
+		if err := b.check(ctx, "get", key); err != nil {
+			return err
+		}
 		each(i, append(room(int(n))[:0], p[:n]...))
 		p = p[n:]
 	}
@@ -186,6 +190,9 @@ func (b *Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[bucke
 func (b *Bucket) listPage(prefix, after string) []bucket.Info {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.byFolder {
+		return b.folderPage(prefix, after)
+	}
 	i := sort.Search(len(b.keys), func(i int) bool { return b.keys[i] >= prefix && b.keys[i] > after })
 	var out []bucket.Info
 	for ; i < len(b.keys) && len(out) < page && strings.HasPrefix(b.keys[i], prefix); i++ {

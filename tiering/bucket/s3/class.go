@@ -12,10 +12,13 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
+// firstWait is the longest that the first attempt of a call waits for its turn.
+const firstWait = 100 * time.Millisecond
+
 // class is one kind of calls with a retry budget of its own, so that none of them
 // starves another.
 //
-//	well --failure--> failing: requests pass at the limiter's rate
+//	well --failure--> failing: retries pass at the limiter's rate
 //	failing --any answer that shows the store at work--> well: all who wait pass
 type class struct {
 	name    string
@@ -40,7 +43,7 @@ func newClass(name string, budget Budget, opts Options, renew func()) *class {
 func (c *class) do(ctx context.Context, request string, timeout time.Duration, attempt func(context.Context) error) error {
 	var last *verdict
 	_, err := backoff.Retry(ctx, func() (struct{}, error) {
-		if err := c.admit(ctx); err != nil {
+		if err := c.admit(ctx, last == nil); err != nil {
 			if last == nil {
 				last = err
 			}
@@ -88,8 +91,9 @@ func (c *class) pace() backoff.BackOff {
 }
 
 // admit waits for a turn while the class fails. Nothing is sent for a context that has
-// ended.
-func (c *class) admit(ctx context.Context) *verdict {
+// ended. A call's first attempt waits only briefly, because the failures may concern other
+// objects.
+func (c *class) admit(ctx context.Context, first bool) *verdict {
 	if ctx.Err() != nil {
 		return &verdict{kind: bucket.ErrUnavailable, err: context.Cause(ctx), own: true, advice: "the caller gave up; nothing was sent"}
 	}
@@ -106,7 +110,10 @@ func (c *class) admit(ctx context.Context) *verdict {
 	if wait == 0 {
 		return nil
 	}
-	if wait > c.budget.For {
+	if first && wait > firstWait {
+		turn.Cancel()
+		wait = firstWait
+	} else if wait > c.budget.For {
 		turn.Cancel()
 		return &verdict{kind: bucket.ErrUnavailable, err: last, advice: "too many calls wait for the store; try again later"}
 	}

@@ -1,5 +1,5 @@
 // Package s3 is a bucket on S3 and on what speaks its protocol (MinIO, Versity's gateway,
-// Ceph, R2, ...; the first two run its tests), and the only importer of the S3 client.
+// SeaweedFS, Ceph, ...; the first three run its tests), and the only importer of the S3 client.
 //
 // # One call, several requests
 //
@@ -11,8 +11,8 @@
 //
 // The client's own retries are off: they share one quota, so that failing uploads
 // would starve reads, and they take the 412 that answers a repeated conditional
-// put for a lost race. While a class fails, all its requests, first tries too, pass
-// at a low rate; the first success lets everyone through. A call retries for as
+// put for a lost race. While a class fails, its retries pass at a low rate and its
+// first tries are delayed a little; the first success lets everyone through. A call retries for as
 // long as its class allows or its context lasts, and then says why.
 //
 // # Outcomes
@@ -30,13 +30,20 @@
 // the metadata, for stores that drop checksums. Answers are checked for length
 // always, and against the checksum for whole objects.
 //
+// # Optional features
+//
+// A request that the store rejects as unsupported is sent again without its optional
+// features, and the bucket remembers which ones the store lacks. Content-MD5 then
+// replaces the CRC32C header, and a HEAD before the write replaces If-None-Match.
+//
 // # Size and memory
 //
 // Up to Options.PutLimit (128 MiB) an object is one request, above it an upload in
 // parts. Random-access bodies are sent from where they are, and those that can be made
 // again as they are made. Streams are buffered
 // in parts of Options.PartSize (8 MiB); all puts of a bucket share Options.Buffers of them
-// (8), so that memory is bounded whatever is uploaded. An upload in parts that fails is aborted
+// (16), so that memory is bounded whatever is uploaded. Eight parts of an upload are sent at
+// once, and PutOptions.Parallel asks for parts below the limit too. An upload in parts that fails is aborted
 // on a deadline of its own, also when the call's context has ended.
 //
 // # Credentials

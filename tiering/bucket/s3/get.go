@@ -10,7 +10,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -35,6 +34,9 @@ func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []
 	next := 0
 	read := func(body io.Reader) error {
 		for next < len(lengths) {
+			if ctx.Err() != nil {
+				return &verdict{kind: bucket.ErrUnavailable, err: context.Cause(ctx), own: true}
+			}
 			p := room(int(lengths[next]))
 			if err := fill(body, p); err != nil {
 				return err
@@ -118,7 +120,11 @@ func (b *Bucket) Load(ctx context.Context, key string, limit int64) ([]byte, buc
 	var info bucket.Info
 	mismatches := 0
 	err := b.reads.do(ctx, "GetObject", b.timeout(max(0, limit)), func(ctx context.Context) error {
-		out, err := b.client.GetObject(ctx, &s3.GetObjectInput{Bucket: b.name(), Key: b.key(key), ChecksumMode: types.ChecksumModeEnabled})
+		var out *s3.GetObjectOutput
+		err := b.dialect.negotiate(checksumMode, func(use features) (err error) {
+			out, err = b.client.GetObject(ctx, &s3.GetObjectInput{Bucket: b.name(), Key: b.key(key), ChecksumMode: use.mode()})
+			return err
+		})
 		if err != nil {
 			return err
 		}
@@ -158,7 +164,11 @@ func (b *Bucket) Head(ctx context.Context, key string) (bucket.Info, error) {
 	}
 	var info bucket.Info
 	err := b.reads.do(ctx, "HeadObject", b.timeout(0), func(ctx context.Context) error {
-		out, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: b.name(), Key: b.key(key), ChecksumMode: types.ChecksumModeEnabled})
+		var out *s3.HeadObjectOutput
+		err := b.dialect.negotiate(checksumMode, func(use features) (err error) {
+			out, err = b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: b.name(), Key: b.key(key), ChecksumMode: use.mode()})
+			return err
+		})
 		if err != nil {
 			if v := classify(err); v.kind != bucket.ErrNotExist && !errors.Is(v.kind, bucket.ErrRefused) {
 				return v

@@ -24,8 +24,13 @@ func (b *Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[bucke
 			return
 		}
 		l := &listing{b: b, prefix: b.prefix + prefix}
-		if after != "" {
+		// A starting key outside the prefix is not sent: SeaweedFS would ignore the prefix.
+		switch {
+		case after != "" && strings.HasPrefix(after, prefix):
 			l.after = b.prefix + after
+			l.order.next(l.after)
+		case after > prefix:
+			return
 		}
 		for !l.ended {
 			page, err := l.page(ctx)
@@ -45,7 +50,8 @@ func (b *Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[bucke
 type listing struct {
 	b      *Bucket
 	prefix string // full
-	after  string // full: the last key seen, or where to start; "" for none
+	after  string // full: where to start; "" for the beginning
+	order  order
 	token  *string
 	empty  int // pages without a key, in a row
 	ended  bool
@@ -64,6 +70,9 @@ func (l *listing) page(ctx context.Context) ([]bucket.Info, error) {
 	err := b.lists.do(ctx, "ListObjectsV2", b.timeout(0), func(ctx context.Context) (err error) {
 		out, err = b.client.ListObjectsV2(ctx, in)
 		if err != nil {
+			if classify(err).kind == bucket.ErrNotExist { // A listing names no object.
+				return &verdict{kind: bucket.ErrRefused, err: err, advice: adviceEndpoint, sick: true}
+			}
 			return err
 		}
 		// An empty body would read as an empty bucket.
@@ -88,10 +97,9 @@ func (l *listing) take(out *s3.ListObjectsV2Output) ([]bucket.Info, error) {
 				return nil, l.broken()
 			}
 		}
-		if full <= l.after && l.after != "" || !strings.HasPrefix(full, l.prefix) || o.Size == nil {
+		if !strings.HasPrefix(full, l.prefix) || o.Size == nil || !l.order.next(full) {
 			return nil, l.broken()
 		}
-		l.after = full
 		// A folder's own marker, which consoles make, has no name below the prefix.
 		if key, ok := l.b.relative(full); ok && key != "" {
 			infos = append(infos, bucket.Info{Key: key, Size: *o.Size})

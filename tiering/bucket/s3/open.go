@@ -28,6 +28,8 @@ type Bucket struct {
 	http   *awshttp.BuildableClient
 	prefix string // "" or with a slash at its end
 
+	dialect dialect
+
 	reads, writes, lists, deletes *class
 	buffers                       chan []byte // part buffers; nil ones are not allocated yet
 }
@@ -105,6 +107,7 @@ func (b *Bucket) connect(ctx context.Context) error {
 		}
 		// AWS_ENDPOINT_URL may name an endpoint as well; other stores want the path.
 		o.UsePathStyle = b.loc.PathStyle || b.loc.Endpoint == "" && o.BaseEndpoint != nil
+		o.APIOptions = append(o.APIOptions, portable)
 		o.Retryer = aws.NopRetryer{}
 		o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
 		o.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired

@@ -15,7 +15,7 @@ type Options struct {
 
 	PutLimit int64 // largest object put in one request, in bytes; default 128 MiB
 	PartSize int64 // bytes of a part of larger ones, at least 5 MiB; default 8 MiB
-	Buffers  int   // part buffers for streams, shared by all puts; default 8
+	Buffers  int   // part buffers for streams, shared by all puts; default 16
 
 	// RequestTimeout bounds one request of no size; each byte adds to it at
 	// MinRate. Defaults 15 s and 256 KiB/s.
@@ -63,7 +63,7 @@ const (
 func (o Options) withDefaults() Options {
 	def(&o.PutLimit, 128<<20) // a segment of the usual size, with what it may have over
 	def(&o.PartSize, 8<<20)
-	def(&o.Buffers, 8)
+	def(&o.Buffers, 16)
 	def(&o.RequestTimeout, 15*time.Second)
 	def(&o.MinRate, 256<<10)
 	def(&o.MaxBackoff, 5*time.Second)

@@ -19,7 +19,6 @@ type piece struct {
 type parter interface {
 	next(ctx context.Context) (piece, error) // io.EOF after the last
 	sum() uint32                             // CRC32C of all pieces so far
-	close()                                  // gives back what next did not take
 }
 
 // sections cuts a random-access body, and buffers nothing.
@@ -49,7 +48,6 @@ func (s *sections) next(ctx context.Context) (piece, error) {
 }
 
 func (s *sections) sum() uint32 { return s.crc }
-func (s *sections) close()      {}
 
 // summing keeps a running checksum of what is read through it.
 type summing struct {
@@ -63,28 +61,71 @@ func (s *summing) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// streamed cuts a stream into pieces that lie in the bucket's part buffers.
+// streamed cuts a stream into pieces that lie in the bucket's part buffers. It keeps the
+// buffers that it has taken until it is closed, so an upload that has one makes progress
+// even if stalled uploads hold all the others.
 type streamed struct {
 	b     *Bucket
 	r     io.Reader
 	ended bool // the last piece was given
 	crc   uint32
+	held  [][]byte    // taken from the bucket
+	idle  chan []byte // those of them that hold no piece
+}
+
+func newStreamed(b *Bucket) *streamed { return &streamed{b: b, idle: make(chan []byte, inFlight)} }
+
+// reserve takes a buffer from the bucket if one is free.
+func (s *streamed) reserve() bool {
+	select {
+	case buf := <-s.b.buffers:
+		s.idle <- s.hold(buf)
+		return true
+	default:
+		return false
+	}
+}
+
+func (s *streamed) hold(buf []byte) []byte {
+	if buf == nil {
+		buf = make([]byte, s.b.opts.PartSize)
+	}
+	s.held = append(s.held, buf)
+	return buf
+}
+
+// buffer waits for a buffer, and prefers one that is held already.
+func (s *streamed) buffer(ctx context.Context) ([]byte, error) {
+	shared := s.b.buffers
+	if len(s.idle) > 0 || len(s.held) == inFlight {
+		shared = nil
+	}
+	select {
+	case buf := <-s.idle:
+		return buf, nil
+	case buf := <-shared:
+		return s.hold(buf), nil
+	case <-ctx.Done():
+		return nil, &verdict{kind: bucket.ErrUnavailable, err: context.Cause(ctx), advice: "all part buffers are in use", own: true}
+	}
+}
+
+// close returns the buffers to the bucket. No piece may be in use.
+func (s *streamed) close() {
+	for _, buf := range s.held {
+		s.b.buffers <- buf
+	}
 }
 
 func (s *streamed) next(ctx context.Context) (piece, error) {
 	if s.ended {
 		return piece{}, io.EOF
 	}
-	var buf []byte
-	select {
-	case buf = <-s.b.buffers:
-	case <-ctx.Done():
-		return piece{}, &verdict{kind: bucket.ErrUnavailable, err: context.Cause(ctx), advice: "all part buffers are in use", own: true}
+	buf, err := s.buffer(ctx)
+	if err != nil {
+		return piece{}, err
 	}
-	if buf == nil {
-		buf = make([]byte, s.b.opts.PartSize)
-	}
-	done := func() { s.b.buffers <- buf }
+	done := func() { s.idle <- buf }
 	n, err := io.ReadFull(s.r, buf)
 	switch err {
 	case nil:
@@ -103,7 +144,6 @@ func (s *streamed) next(ctx context.Context) (piece, error) {
 }
 
 func (s *streamed) sum() uint32 { return s.crc }
-func (s *streamed) close()      {}
 
 // pushedBack gives one piece ahead of the others.
 type pushedBack struct {
@@ -117,11 +157,4 @@ func (p *pushedBack) next(ctx context.Context) (piece, error) {
 		return *first, nil
 	}
 	return p.parter.next(ctx)
-}
-
-func (p *pushedBack) close() {
-	if p.first != nil {
-		p.first.done()
-	}
-	p.parter.close()
 }

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
@@ -14,12 +15,15 @@ import (
 )
 
 // inFlight is how many parts of one upload are under way at once.
-const inFlight = 2
+const inFlight = 8
+
+var errMultipartCRC = errors.New("the store does not support CRC32C in multipart uploads")
 
 // stream stores a body of unknown size: in one request if it ends within the first
 // part.
-func (p *put) stream(ctx context.Context, r io.Reader) (bucket.Info, error) {
-	src := &streamed{b: p.b, r: r}
+func (p *put) stream(ctx context.Context, src *streamed, body bucket.Body) (bucket.Info, error) {
+	defer src.close()
+	src.r = body.Reader()
 	first, err := src.next(ctx)
 	if err == io.EOF {
 		first, err = piece{body: bucket.Bytes(nil), done: func() {}}, nil
@@ -30,7 +34,6 @@ func (p *put) stream(ctx context.Context, r io.Reader) (bucket.Info, error) {
 	if !src.ended {
 		return p.parts(ctx, &pushedBack{parter: src, first: &first})
 	}
-	defer first.done()
 	if want := p.opts.CRC32C; want != nil && *want != first.crc {
 		return bucket.Info{}, mismatch(first.crc, *want)
 	}
@@ -50,7 +53,6 @@ func (p *put) partSize(size int64) int64 {
 func (p *put) parts(ctx context.Context, src parter) (bucket.Info, error) {
 	up := &upload{put: p}
 	if err := up.create(ctx); err != nil {
-		src.close()
 		return bucket.Info{}, err
 	}
 	err := up.send(ctx, src)
@@ -64,6 +66,11 @@ func (p *put) parts(ctx context.Context, src parter) (bucket.Info, error) {
 	}
 	if err != nil {
 		up.abort(ctx)
+		if up.checked && unsupported(err) {
+			// The store accepted CRC32C when the upload began and rejected it later.
+			p.b.dialect.drop(multipartCRC)
+			err = &verdict{kind: bucket.ErrUnavailable, err: fmt.Errorf("%w: %w", errMultipartCRC, err), advice: "put the object again; its parts will carry an MD5"}
+		}
 		return bucket.Info{}, err
 	}
 	return bucket.Info{Key: p.key, Size: up.size, CRC32C: up.crc, Checked: up.checked}, nil
@@ -83,18 +90,18 @@ type upload struct {
 }
 
 func (u *upload) create(ctx context.Context) error {
-	u.checked = true
 	return u.b.writes.do(ctx, "CreateMultipartUpload", u.b.timeout(0), func(ctx context.Context) error {
-		in := &s3.CreateMultipartUploadInput{Bucket: u.b.name(), Key: u.b.key(u.key), Metadata: map[string]string{metaNonce: u.nonce}}
-		if u.checked {
-			in.ChecksumAlgorithm, in.ChecksumType = types.ChecksumAlgorithmCrc32c, types.ChecksumTypeFullObject
-		}
-		out, err := u.b.client.CreateMultipartUpload(ctx, in)
-		if err != nil {
-			if u.checked && unsupported(err) {
-				u.checked = false // an older store; the parts are checked still
-				return &verdict{kind: bucket.ErrUnavailable, err: err, retry: true, own: true}
+		var out *s3.CreateMultipartUploadOutput
+		err := u.b.dialect.negotiate(multipartCRC, func(use features) (err error) {
+			in := &s3.CreateMultipartUploadInput{Bucket: u.b.name(), Key: u.b.key(u.key), Metadata: u.metadata(u.opts.CRC32C)}
+			// Without a checksum of the whole object, each part is still checked.
+			if u.checked = use.has(multipartCRC) && u.b.dialect.usable(requestCRC) != 0; u.checked {
+				in.ChecksumAlgorithm, in.ChecksumType = types.ChecksumAlgorithmCrc32c, types.ChecksumTypeFullObject
 			}
+			out, err = u.b.client.CreateMultipartUpload(ctx, in)
+			return err
+		})
+		if err != nil {
 			v := *classify(err)
 			v.sent = false // an upload begun stores nothing
 			return &v
@@ -145,18 +152,9 @@ func (u *upload) part(ctx context.Context, part *types.CompletedPart, p piece) e
 	size := p.body.Size()
 	var digests refusals
 	return u.b.writes.do(ctx, "UploadPart", u.b.timeout(size), func(ctx context.Context) error {
-		source := newSource(p.body, p.crc)
-		out, err := u.b.client.UploadPart(ctx, &s3.UploadPartInput{Bucket: u.b.name(), Key: u.b.key(u.key), UploadId: u.id,
-			PartNumber: part.PartNumber, Body: source, ContentLength: aws.Int64(size), ChecksumCRC32C: part.ChecksumCRC32C}, unsigned)
+		err := u.uploadPart(ctx, part, p)
 		if err == nil {
-			if out.ETag == nil {
-				return broken(false, "the answer to a part has no ETag")
-			}
-			part.ETag = out.ETag
 			return nil
-		}
-		if source.err != nil {
-			return source.err
 		}
 		v := *classify(digests.limit(err))
 		if v.sent = false; v.kind == errNoUpload {
@@ -164,6 +162,29 @@ func (u *upload) part(ctx context.Context, part *types.CompletedPart, p piece) e
 		}
 		return &v
 	})
+}
+
+// uploadPart sends a part once. All parts of an upload carry the same kind of checksum.
+func (u *upload) uploadPart(ctx context.Context, part *types.CompletedPart, p piece) (err error) {
+	in := &s3.UploadPartInput{Bucket: u.b.name(), Key: u.b.key(u.key), UploadId: u.id, PartNumber: part.PartNumber, ContentLength: aws.Int64(p.body.Size())}
+	var use features
+	if u.checked {
+		use = requestCRC
+	}
+	if in.ChecksumCRC32C, in.ContentMD5, err = digest(ctx, p.body, p.crc, use); err != nil {
+		return err
+	}
+	source := newSource(p.body, p.crc)
+	in.Body = source
+	out, err := u.b.client.UploadPart(ctx, in, unsigned)
+	switch {
+	case err != nil:
+		return source.blame(err)
+	case out.ETag == nil:
+		return broken(false, "the answer to a part has no ETag")
+	}
+	part.ETag = out.ETag
+	return nil
 }
 
 // complete makes the object of the parts. An upload that is gone after an attempt of
@@ -180,11 +201,14 @@ func (u *upload) complete(ctx context.Context) error {
 	if u.checked {
 		in.ChecksumCRC32C, in.ChecksumType = encodeCRC(u.crc), types.ChecksumTypeFullObject
 	}
-	if u.opts.IfAbsent {
-		in.IfNoneMatch = aws.String("*")
-	}
 	return u.b.writes.do(ctx, "CompleteMultipartUpload", u.b.timeout(u.size), func(ctx context.Context) error {
-		out, err := u.b.client.CompleteMultipartUpload(ctx, in)
+		var out *s3.CompleteMultipartUploadOutput
+		err := u.b.dialect.negotiate(u.wants(0), func(use features) (err error) {
+			if in.IfNoneMatch, err = u.condition(ctx, use); err == nil {
+				out, err = u.b.client.CompleteMultipartUpload(ctx, in)
+			}
+			return err
+		})
 		if err == nil && (out.ETag == nil || *out.ETag == "") {
 			err = broken(true, "the answer to the completion of an upload is empty")
 		}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -31,6 +32,9 @@ func (b *Bucket) Put(ctx context.Context, key string, body bucket.Body, opts buc
 	}
 	p := &put{b: b, key: key, opts: opts, nonce: rand.Text()}
 	info, err := p.run(ctx, body)
+	if errors.Is(err, errMultipartCRC) && (body.Size() >= 0 || body.Maker() != nil) { // It can be read again.
+		info, err = p.run(ctx, body)
+	}
 	if err == nil {
 		return info, nil
 	}
@@ -75,19 +79,21 @@ func (p *put) run(ctx context.Context, body bucket.Body) (bucket.Info, error) {
 		body, p.opts.CRC32C = bucket.Again(size, m.Open), cmp.Or(p.opts.CRC32C, &crc)
 	}
 	size := body.Size()
+	parallel := p.opts.Parallel && size > p.b.opts.PartSize
 	switch {
 	case size < 0:
-		return p.stream(ctx, body.Reader())
-	case size > p.b.opts.PutLimit && body.Random():
+		return p.stream(ctx, newStreamed(p.b), body)
+	case (size > p.b.opts.PutLimit || parallel) && body.Random():
 		return p.parts(ctx, &sections{body: body, part: p.partSize(size)})
 	}
 	crc, err := p.checksum(ctx, body)
 	if err != nil {
 		return bucket.Info{}, err
 	}
-	if size > p.b.opts.PutLimit {
+	// A body that fits into one request does not wait for part buffers.
+	if src := newStreamed(p.b); size > p.b.opts.PutLimit || parallel && src.reserve() {
 		p.opts.CRC32C = &crc
-		return p.stream(ctx, body.Reader())
+		return p.stream(ctx, src, body)
 	}
 	return p.one(ctx, body, crc)
 }
@@ -131,18 +137,9 @@ func (p *put) one(ctx context.Context, body bucket.Body, crc uint32) (bucket.Inf
 	b, size := p.b, body.Size()
 	var digests refusals
 	err := b.writes.do(ctx, "PutObject", b.timeout(size), func(ctx context.Context) error {
-		source := newSource(body, crc)
-		in := &s3.PutObjectInput{Bucket: b.name(), Key: b.key(p.key), Body: source, ContentLength: aws.Int64(size),
-			ChecksumCRC32C: encodeCRC(crc), Metadata: map[string]string{metaNonce: p.nonce, metaCRC: fmt.Sprintf("%08x", crc)}}
-		if p.opts.IfAbsent {
-			in.IfNoneMatch = aws.String("*")
-		}
-		_, err := b.client.PutObject(ctx, in, unsigned)
+		err := b.dialect.negotiate(p.wants(requestCRC), func(use features) error { return p.putObject(ctx, body, crc, use) })
 		if err == nil {
 			return nil
-		}
-		if source.err != nil {
-			return source.err
 		}
 		return p.judge(ctx, digests.limit(err))
 	})
@@ -150,6 +147,34 @@ func (p *put) one(ctx context.Context, body bucket.Body, crc uint32) (bucket.Inf
 		return bucket.Info{}, err
 	}
 	return bucket.Info{Key: p.key, Size: size, CRC32C: crc, Checked: true}, nil
+}
+
+// putObject sends the whole body once.
+func (p *put) putObject(ctx context.Context, body bucket.Body, crc uint32, use features) (err error) {
+	in := &s3.PutObjectInput{Bucket: p.b.name(), Key: p.b.key(p.key), ContentLength: aws.Int64(body.Size()), Metadata: p.metadata(&crc)}
+	if in.IfNoneMatch, err = p.condition(ctx, use); err != nil {
+		return err
+	}
+	if in.ChecksumCRC32C, in.ContentMD5, err = digest(ctx, body, crc, use); err != nil {
+		return err
+	}
+	source := newSource(body, crc)
+	in.Body = source
+	out, err := p.b.client.PutObject(ctx, in, unsigned)
+	if err != nil {
+		return source.blame(err)
+	}
+	p.b.dialect.confirmed(out.ChecksumCRC32C)
+	return nil
+}
+
+// metadata returns the object's metadata. The checksum is nil where it is not known yet.
+func (p *put) metadata(crc *uint32) map[string]string {
+	m := map[string]string{metaNonce: p.nonce}
+	if crc != nil {
+		m[metaCRC] = fmt.Sprintf("%08x", *crc)
+	}
+	return m
 }
 
 // judge takes the failure of a request that would store the object. A refused
@@ -223,10 +248,13 @@ func storedCRC(stored *string, kind types.ChecksumType, metadata map[string]stri
 // request is never complete, so that no store takes it.
 type source struct {
 	body bucket.Body
-	r    io.Reader
 	want uint32 // CRC32C of all
-	err  *verdict
 
+	// The HTTP client may go on reading after an early response, while the next request
+	// is made from the same body.
+	mu   sync.Mutex
+	r    io.Reader
+	err  *verdict
 	at   int64 // where the client is
 	read int64 // bytes that r gave
 	crc  uint32
@@ -236,7 +264,24 @@ func newSource(body bucket.Body, crc uint32) *source {
 	return &source{body: body, r: body.Reader(), want: crc}
 }
 
+// blame returns the body's own error if it had one, and otherwise the request's. The body
+// is not read afterwards.
+func (s *source) blame(err error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.err != nil {
+		return s.err
+	}
+	s.err = bodyFailed(io.ErrClosedPipe)
+	return err
+}
+
 func (s *source) Read(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.err != nil {
+		return 0, s.err
+	}
 	if s.at != s.read {
 		return 0, io.EOF // it went to the end, for the size
 	}
@@ -258,6 +303,8 @@ func (s *source) Read(p []byte) (int, error) {
 
 // Seek serves the client, which finds the size that way and goes back to the start.
 func (s *source) Seek(offset int64, whence int) (int64, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	switch whence {
 	case io.SeekCurrent:
 		offset += s.at

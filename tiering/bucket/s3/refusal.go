@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -32,6 +33,15 @@ func regionAdvice(err error) string {
 		}
 	}
 	return "the region is wrong: set the bucket's region in the bucket URL (region=NAME)"
+}
+
+// noCredentials is the verdict on a request that was not sent for lack of credentials.
+func noCredentials(err error) *verdict {
+	if errors.Is(err, context.Canceled) {
+		return &verdict{kind: bucket.ErrUnavailable, err: err, own: true}
+	}
+	return &verdict{kind: bucket.ErrDenied, err: err, sick: true, renew: true,
+		advice: "give credentials by AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or a profile"}
 }
 
 // tlsAdvice returns what to do about a TLS handshake that will fail again, and "" for

@@ -82,7 +82,7 @@ func classify(err error) *verdict {
 	case dialFailed(err):
 		v.sent = false
 	case strings.Contains(err.Error(), "get identity"), strings.Contains(err.Error(), "retrieve credentials"):
-		v.kind, v.advice, v.sent, v.retry, v.renew = bucket.ErrDenied, "give credentials by AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or a profile", false, false, true
+		return noCredentials(err)
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &send), isNet(err):
 		// Sent, at least in part.
 	default:
@@ -174,7 +174,8 @@ func unsupported(err error) bool {
 	}
 	st := status(err)
 	return st == http.StatusNotImplemented || st == http.StatusMethodNotAllowed || st == http.StatusBadRequest &&
-		slices.Contains([]string{"MissingContentMD5", "InvalidRequest", "InvalidArgument", "NotImplemented", "MalformedXML", "UnsupportedArgument"}, api.ErrorCode())
+		slices.Contains([]string{"MissingContentMD5", "InvalidRequest", "InvalidArgument", "NotImplemented", "MalformedXML", "UnsupportedArgument",
+			"UnsupportedHeader", "InvalidHeader", "BadRequest"}, api.ErrorCode())
 }
 
 // fail makes the error that a caller sees.

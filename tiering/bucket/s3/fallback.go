@@ -1,0 +1,83 @@
+package s3
+
+import (
+	"context"
+	"crypto/md5"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"github.com/varve-io/varve/tiering/bucket"
+)
+
+// digest returns the one header by which the store checks a body: its CRC32C or, where
+// that cannot be used, its MD5. The pass that computes the MD5 also verifies the CRC32C,
+// so both describe the same bytes.
+func digest(ctx context.Context, body bucket.Body, crc uint32, use features) (crc32c, contentMD5 *string, err error) {
+	if use.has(requestCRC) {
+		return encodeCRC(crc), nil, nil
+	}
+	hash := md5.New()
+	got, n, err := sum(ctx, io.TeeReader(body.Reader(), hash))
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case n < body.Size():
+		return nil, nil, short(n, body.Size())
+	case got != crc:
+		return nil, nil, mismatch(got, crc)
+	}
+	return nil, aws.String(base64.StdEncoding.EncodeToString(hash.Sum(nil))), nil
+}
+
+// confirmed takes the CRC32C from the response to a write. A store that does not return
+// it has probably ignored it, so later writes carry an MD5 instead.
+func (d *dialect) confirmed(crc32c *string) {
+	if crc32c == nil {
+		d.drop(requestCRC)
+	}
+}
+
+// wants returns the features that the request that creates the object would use.
+func (p *put) wants(f features) features {
+	if p.opts.IfAbsent {
+		f |= conditionalPut
+	}
+	return f
+}
+
+// condition returns the If-None-Match header of the request that creates the object. On a
+// store without conditional writes it looks for the object instead. That protects an
+// existing object, but does not decide between concurrent writers.
+func (p *put) condition(ctx context.Context, use features) (*string, error) {
+	if !p.opts.IfAbsent {
+		return nil, nil
+	}
+	if use.has(conditionalPut) {
+		return aws.String("*"), nil
+	}
+	_, err := p.b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: p.b.name(), Key: p.b.key(p.key)})
+	if err == nil {
+		return nil, &verdict{kind: bucket.ErrExists}
+	}
+	v := *classify(err)
+	if errors.Is(v.kind, bucket.ErrNotExist) {
+		return nil, nil
+	}
+	// A HEAD stores nothing, and its failure says nothing about the features of the write.
+	v.sent, v.err = false, fmt.Errorf("look for an existing object: %v", err)
+	return nil, &v
+}
+
+// mode returns the checksum mode of a read.
+func (f features) mode() types.ChecksumMode {
+	if f.has(checksumMode) {
+		return types.ChecksumModeEnabled
+	}
+	return ""
+}
