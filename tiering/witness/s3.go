@@ -1,47 +1,39 @@
 package witness
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"iter"
-	"net/http"
-	"net/url"
-	"os"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/bucket/s3"
 )
 
 type store struct {
+	server         *s3.Bucket // the server's client, which carries the requests
 	client         *minio.Client
 	bucket, prefix string
 }
 
 func openS3(l bucket.Location) (*store, error) {
-	endpoint := cmp.Or(l.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
-	u, err := url.Parse(endpoint)
+	server, err := s3.Open(context.Background(), l.String(), s3.Options{})
 	if err != nil {
-		return nil, fmt.Errorf("endpoint %q: %w", endpoint, err)
+		return nil, err
 	}
-	style := minio.BucketLookupDNS
-	if l.PathStyle {
-		style = minio.BucketLookupPath
-	}
-	c, err := minio.New(u.Host, &minio.Options{
-		Secure: u.Scheme == "https", Region: cmp.Or(l.Region, os.Getenv("AWS_REGION")), BucketLookup: style,
-		Creds: credentials.NewChainCredentials([]credentials.Provider{
-			&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, &credentials.IAM{Client: http.DefaultClient},
-		}),
+	// The transport addresses, signs and retries each request, so the host and the region
+	// named here are never used.
+	c, err := minio.New("unused.invalid", &minio.Options{
+		Transport: server.Transport(), Region: "unused", BucketLookup: minio.BucketLookupPath, MaxRetries: 1,
 	})
 	if err != nil {
 		return nil, err
 	}
-	s := &store{client: c, bucket: l.Bucket}
+	s := &store{server: server, client: c, bucket: l.Bucket}
 	if l.Prefix != "" {
 		s.prefix = l.Prefix + "/"
 	}
@@ -50,51 +42,39 @@ func openS3(l bucket.Location) (*store, error) {
 
 func (s *store) List(ctx context.Context, prefix string) iter.Seq2[bucket.Info, error] {
 	return func(yield func(bucket.Info, error) bool) {
-		ctx, cancel := context.WithCancel(ctx) // ends the client's goroutine when nobody listens any more
-		defer cancel()
-		for o := range s.client.ListObjects(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true}) {
+		for o := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true}) {
 			if o.Err != nil {
-				yield(bucket.Info{}, fmt.Errorf("list %s%s in %s: %w", s.prefix, prefix, s.bucket, o.Err))
+				yield(bucket.Info{}, s.explain("list", prefix, o.Err))
 				return
 			}
 			if !yield(bucket.Info{Key: strings.TrimPrefix(o.Key, s.prefix), Size: o.Size}, nil) {
 				return
 			}
 		}
+		if err := ctx.Err(); err != nil { // The client ends a cancelled listing without an error.
+			yield(bucket.Info{}, s.explain("list", prefix, err))
+		}
 	}
 }
 
 func (s *store) Read(ctx context.Context, key string, to io.Writer) error {
-	o, err := s.client.GetObject(ctx, s.bucket, s.prefix+key, minio.GetObjectOptions{})
+	body, _, _, err := minio.Core{Client: s.client}.GetObject(ctx, s.bucket, s.prefix+key, minio.GetObjectOptions{})
+	if err == nil {
+		_, err = io.Copy(to, body)
+		err = errors.Join(err, body.Close())
+	}
 	if err != nil {
-		return err
+		return s.explain("get", key, err)
 	}
-	defer o.Close()
-	_, err = io.Copy(to, o)
-	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
-		return missing(key)
-	}
-	return err
+	return nil
 }
 
-func (s *store) Remove(ctx context.Context, keys []string) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	names := make(chan minio.ObjectInfo)
-	go func() {
-		defer close(names)
-		for _, key := range keys {
-			select {
-			case names <- minio.ObjectInfo{Key: s.prefix + key}:
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	for e := range s.client.RemoveObjects(ctx, s.bucket, names, minio.RemoveObjectsOptions{}) {
-		if e.Err != nil {
-			return fmt.Errorf("remove %s: %w", e.ObjectName, e.Err)
-		}
+func (s *store) Remove(ctx context.Context, keys []string) error { return s.server.Delete(ctx, keys) }
+
+// explain returns the transport's error, which has advice, without the client's wrapping.
+func (s *store) explain(op, key string, err error) error {
+	if e, ok := errors.AsType[*bucket.Error](err); ok {
+		return e
 	}
-	return ctx.Err()
+	return fmt.Errorf("%s %q in bucket %s: %w", op, key, s.server.Location(), err)
 }

@@ -11,7 +11,7 @@ import (
 
 // Reader is a [tiering.Source] that can also remove.
 type Reader interface {
-	// List yields the objects whose keys begin with prefix, in the order of their keys;
+	// List yields the objects whose keys begin with prefix, ordered as [bucket.Bucket] does;
 	// only Key and Size are set. A pair with an error is the last.
 	List(ctx context.Context, prefix string) iter.Seq2[bucket.Info, error]
 	// Read copies a whole object. One that is not there is a [bucket.ErrNotExist].
@@ -20,8 +20,8 @@ type Reader interface {
 	Remove(ctx context.Context, keys []string) error
 }
 
-// Open finds a bucket by its URL, as the server's --objects names it. Credentials come
-// from AWS's environment variables, the shared credentials file, or the machine's role.
+// Open finds a bucket by its URL, as the server's --objects names it. What the URL
+// leaves out is found exactly as the server finds it.
 func Open(rawURL string) (Reader, error) {
 	l, err := bucket.ParseLocation(rawURL)
 	if err != nil {
