@@ -3,7 +3,6 @@ package tiering
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -20,7 +19,7 @@ import (
 // Source reads a prefix for [Fsck]: by a client of its own, so that what is wrong with
 // the Store's can't hide itself.
 type Source interface {
-	// List yields the objects whose keys begin with prefix, in the order of their keys;
+	// List yields the objects whose keys begin with prefix, ordered as [bucket.Bucket] does;
 	// only Key and Size count. A pair with an error is the last.
 	List(ctx context.Context, prefix string) iter.Seq2[bucket.Info, error]
 	// Read copies a whole object. One that is not there is a [bucket.ErrNotExist].
@@ -73,6 +72,9 @@ type FsckOptions struct {
 	Seen  func(shards int) // unless nil, called as shards are done, by several goroutines
 	// Pins says which manifests a part of a snapshot names. Nil: snapshots keep nothing.
 	Pins func(part []byte) ([]Pin, error)
+	// Snapshots are the ids ("2-15") of the snapshots that the catalog has. If the
+	// listing omits one of them, nothing is called garbage.
+	Snapshots []string
 }
 
 // Fsck holds every object of a prefix against what manifests and tombstones say. It
@@ -82,15 +84,17 @@ func Fsck(ctx context.Context, src Source, o FsckOptions) (*FsckReport, error) {
 	if o.Shards <= 0 {
 		o.Shards = 8
 	}
-	f := &fsck{src: src, o: o, dead: map[meta.StreamName]meta.Incarnation{}, pins: map[meta.ShardID][]ManifestID{}}
-	if err := errors.Join(f.claims(ctx), f.tombstones(ctx), f.snapshots(ctx)); err != nil {
-		return nil, err
+	f := &fsck{src: src, o: o, dead: map[meta.StreamName]meta.Incarnation{}, pins: map[meta.ShardID][]ManifestID{}, listed: map[meta.SnapshotID]bool{}}
+	for _, check := range []func(context.Context) error{f.claims, f.tombstones, f.snapshots} {
+		if err := check(ctx); err != nil {
+			return nil, err
+		}
 	}
 	looking, each := errgroup.WithContext(ctx)
 	looking.SetLimit(o.Shards)
 	for h, err := range f.homes(each) {
 		if err != nil {
-			return nil, errors.Join(err, looking.Wait())
+			return nil, cmp.Or(looking.Wait(), err) // A failed shard cancels the listing.
 		}
 		looking.Go(func() error {
 			if o.Seen != nil {
@@ -100,6 +104,9 @@ func Fsck(ctx context.Context, src Source, o FsckOptions) (*FsckReport, error) {
 		})
 	}
 	if err := looking.Wait(); err != nil {
+		return nil, err
+	}
+	if err := f.confirmGarbage(ctx); err != nil {
 		return nil, err
 	}
 	r := &f.report
@@ -114,6 +121,7 @@ type fsck struct {
 	o      FsckOptions
 	dead   map[meta.StreamName]meta.Incarnation
 	pins   map[meta.ShardID][]ManifestID // that snapshots keep
+	listed map[meta.SnapshotID]bool      // snapshots of which any object was listed
 	unsure bool                          // whether those are all
 
 	mu     sync.Mutex // guards report
@@ -198,36 +206,52 @@ type home struct {
 	manifests, segments []bucket.Info
 }
 
-// homes walks both folders that shards have, side by side.
+// homes lists both folders that shards have, side by side, and pairs them by shard. It
+// assumes no order of folders. A shard that only one listing has yielded so far is kept
+// until the other one yields it or ends.
 func (f *fsck) homes(ctx context.Context) iter.Seq2[home, error] {
+	type side struct {
+		next     func() (folder, error, bool)
+		unpaired map[meta.ShardID][]bucket.Info
+		ended    bool
+	}
 	return func(yield func(home, error) bool) {
-		nextA, stopA := iter.Pull2(f.folders(ctx, manifestFolder))
-		defer stopA()
-		nextB, stopB := iter.Pull2(f.folders(ctx, streamFolder))
-		defer stopB()
-		a, errA, moreA := nextA()
-		b, errB, moreB := nextB()
-		for moreA || moreB {
-			if err := errors.Join(errA, errB); err != nil {
+		var sides [2]side // manifests, segments
+		for i, top := range []string{manifestFolder, streamFolder} {
+			next, stop := iter.Pull2(f.folders(ctx, top))
+			defer stop()
+			sides[i] = side{next: next, unpaired: map[meta.ShardID][]bucket.Info{}}
+		}
+		pair := func(id meta.ShardID) bool {
+			h := home{id, sides[0].unpaired[id], sides[1].unpaired[id]}
+			delete(sides[0].unpaired, id)
+			delete(sides[1].unpaired, id)
+			return yield(h, nil)
+		}
+		for !sides[0].ended || !sides[1].ended {
+			// The listing with fewer unpaired shards is the one that is behind.
+			s, other := &sides[0], &sides[1]
+			if s.ended || !other.ended && len(other.unpaired) < len(s.unpaired) {
+				s, other = other, s
+			}
+			found, err, more := s.next()
+			if err != nil {
 				yield(home{}, err)
 				return
 			}
-			var h home
-			takeA, takeB := moreA && (!moreB || a.id.Key() <= b.id.Key()), moreB && (!moreA || b.id.Key() <= a.id.Key())
-			if takeA {
-				h.id, h.manifests = a.id, a.files
+			if s.ended = !more; s.ended {
+				continue
 			}
-			if takeB {
-				h.id, h.segments = b.id, b.files
-			}
-			if !yield(h, nil) {
+			s.unpaired[found.id] = found.files
+			if other.unpaired[found.id] != nil && !pair(found.id) {
 				return
 			}
-			if takeA {
-				a, errA, moreA = nextA()
-			}
-			if takeB {
-				b, errB, moreB = nextB()
+		}
+		for _, s := range sides {
+			for id := range s.unpaired {
+				if !pair(id) {
+					return
+				}
 			}
 		}
 	}

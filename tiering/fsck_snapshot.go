@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/varve-io/varve/meta"
@@ -21,11 +23,12 @@ func (f *fsck) snapshots(ctx context.Context) error {
 			return err
 		}
 		folder, file, _ := strings.Cut(strings.TrimPrefix(info.Key, snapshotFolder), "/")
-		if _, err := meta.ParseSnapshotKey(folder); err != nil || file != descriptorFile && !strings.HasSuffix(file, partSuffix) {
+		id, err := meta.ParseSnapshotKey(folder)
+		if err != nil || file != descriptorFile && !strings.HasSuffix(file, partSuffix) {
 			f.find(Finding{Fault: FaultUnknown, Key: info.Key, Detail: "no snapshot has such an object", Bytes: info.Size})
 			continue
 		}
-		sizes[info.Key] = info.Size
+		sizes[info.Key], f.listed[id] = info.Size, true
 		if file == descriptorFile {
 			descriptors = append(descriptors, info.Key)
 		}
@@ -63,9 +66,33 @@ func (f *fsck) snapshots(ctx context.Context) error {
 		}
 	}
 	f.unsure = f.unsure || len(sizes) > 0
+	listed := slices.Collect(maps.Keys(f.listed))
+	for _, want := range f.o.Snapshots {
+		f.unsure = f.unsure || !slices.ContainsFunc(listed, func(id meta.SnapshotID) bool { return id.Is(want) })
+	}
 	for key, size := range sizes {
 		f.report.Loose = append(f.report.Loose, key)
 		f.report.LooseSize += size
+	}
+	return nil
+}
+
+// confirmGarbage lists the snapshots again before objects are reported as garbage. If the
+// first listing did not show one, it may keep any of them, and none is reported.
+func (f *fsck) confirmGarbage(ctx context.Context) error {
+	garbage := func(x Finding) bool { return x.Fault == FaultDeleted }
+	if !slices.ContainsFunc(f.report.Findings, garbage) {
+		return nil
+	}
+	for info, err := range f.src.List(ctx, snapshotFolder) {
+		if err != nil {
+			return err
+		}
+		folder, _, _ := strings.Cut(strings.TrimPrefix(info.Key, snapshotFolder), "/")
+		if id, err := meta.ParseSnapshotKey(folder); err == nil && !f.listed[id] {
+			f.report.Findings = slices.DeleteFunc(f.report.Findings, garbage)
+			break
+		}
 	}
 	return nil
 }

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/bucket"
 )
 
 // Past is what a prefix tells of a cluster that is gone: all that another one needs to
@@ -71,12 +74,13 @@ func (s *Store) Past(ctx context.Context, o PastOptions) (*Past, error) {
 		}
 		p.Floor = max(p.Floor, t.Through+1)
 		p.Deleted = append(p.Deleted, t)
-		if n := len(p.Tombstones); n > 0 && p.Tombstones[n-1].Stream == t.Stream {
-			p.Tombstones[n-1] = t
-		} else {
+		dead[t.Stream] = max(dead[t.Stream], t.Through)
+	}
+	slices.SortStableFunc(p.Deleted, func(a, b meta.Tombstone) int { return compareFolders(a.Stream, b.Stream) })
+	for i, t := range p.Deleted {
+		if i+1 == len(p.Deleted) || p.Deleted[i+1].Stream != t.Stream {
 			p.Tombstones = append(p.Tombstones, t)
 		}
-		dead[t.Stream] = max(dead[t.Stream], t.Through)
 	}
 	newest, err := p.newest(s.Manifests(ctx), func(id meta.ShardID) bool { return id.Incarnation <= dead[id.Stream] }, o)
 	if err != nil {
@@ -97,6 +101,9 @@ func (s *Store) Past(ctx context.Context, o PastOptions) (*Past, error) {
 // readAll reads the manifests that count. Those of an earlier look are the same still: no
 // key is written twice with different content.
 func (s *Store) readAll(ctx context.Context, p *Past, newest []ManifestInfo, o PastOptions) error {
+	// A refusal is likely to meet every manifest, so the first one ends the reading.
+	ctx, refused := context.WithCancelCause(ctx)
+	defer refused(nil)
 	known := map[string]*PastShard{}
 	if o.Known != nil {
 		for i := range o.Known.Shards {
@@ -112,6 +119,9 @@ func (s *Store) readAll(ctx context.Context, p *Past, newest []ManifestInfo, o P
 			return
 		}
 		m, err := s.LoadManifest(ctx, info.Shard, info.ID)
+		if errors.Is(err, bucket.ErrRefused) {
+			refused(fmt.Errorf("stream %s: %w", info.Shard.Stream, err))
+		}
 		if err != nil {
 			failed[i] = fmt.Errorf("stream %s: %w", info.Shard.Stream, err)
 			return
@@ -127,17 +137,20 @@ func (s *Store) readAll(ctx context.Context, p *Past, newest []ManifestInfo, o P
 	var next atomic.Int64
 	for range min(s.opt.Downloads, len(newest)) {
 		reading.Go(func() {
-			for i := next.Add(1); i <= int64(len(newest)); i = next.Add(1) {
+			for i := next.Add(1); i <= int64(len(newest)) && ctx.Err() == nil; i = next.Add(1) {
 				read(int(i - 1))
 			}
 		})
 	}
 	reading.Wait()
+	if err := context.Cause(ctx); err != nil {
+		return meta.Errorf(meta.ErrUnavailable, "read manifests: %w", err)
+	}
 	return errors.Join(failed...)
 }
 
 // newest picks one manifest a shard from a listing in which those of a shard stand
-// together, oldest first, and a name's creations one after the other.
+// together, oldest first. The result is in the byte order of keys, whatever the listing's.
 func (p *Past) newest(all iter.Seq2[ManifestInfo, error], dead func(meta.ShardID) bool, o PastOptions) ([]ManifestInfo, error) {
 	var list []ManifestInfo
 	var last meta.ShardID
@@ -161,14 +174,34 @@ func (p *Past) newest(all iter.Seq2[ManifestInfo, error], dead func(meta.ShardID
 		case same:
 			list[len(list)-1] = info
 		default:
-			for n := len(list); n > 0 && list[n-1].Shard.Stream == id.Stream && list[n-1].Shard.Incarnation < id.Incarnation; n = len(list) {
-				p.Stale = append(p.Stale, list[n-1].Shard)
-				list = list[:n-1]
-			}
 			list = append(list, info)
 		}
 	}
-	return list, nil
+	slices.SortFunc(p.Beyond, compareShardFolders)
+	slices.SortFunc(list, func(a, b ManifestInfo) int { return compareShardFolders(a.Shard, b.Shard) })
+	live := list[:0]
+	for _, info := range list {
+		id := info.Shard
+		for n := len(live); n > 0 && live[n-1].Shard.Stream == id.Stream && live[n-1].Shard.Incarnation < id.Incarnation; n = len(live) {
+			p.Stale = append(p.Stale, live[n-1].Shard)
+			live = live[:n-1]
+		}
+		live = append(live, info)
+	}
+	return live, nil
+}
+
+// compareFolders orders streams by the bytes of their keys.
+func compareFolders(a, b meta.StreamName) int {
+	return strings.Compare(a.Escaped()+"/", b.Escaped()+"/")
+}
+
+// compareShardFolders orders shards by the bytes of their keys.
+func compareShardFolders(a, b meta.ShardID) int {
+	if a.Stream == b.Stream {
+		return a.Compare(b)
+	}
+	return compareFolders(a.Stream, b.Stream)
 }
 
 // within reports whether a cut knows a shard.

@@ -23,12 +23,13 @@ func fsckCommand() *cobra.Command {
 	var json, repair bool
 	cmd := &cobra.Command{
 		Use: "fsck", Short: "Hold every object of a bucket against what its manifests say",
-		Long: `Hold every object of a bucket against what its manifests say, with a client that
-shares nothing with the server's. It may run while brokers do. Exit code 1 means that
-something is wrong; each thing is named.
+		Long: `Hold every object of a bucket against what its manifests say, with another S3 client than
+the server's. Endpoint, region, credentials and CA are found as the server finds them.
+It may run while brokers do. Exit code 1 means that something is wrong; each thing is named.
 
 With --repair it removes what is garbage for sure, the objects of deleted streams, and
-nothing else.`,
+nothing else. Give --server with it while the cluster runs: the catalog then says which
+snapshots keep such objects. Without it, fsck relies on two listings of the bucket.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := load(cmd, ""); err != nil {
@@ -38,11 +39,9 @@ nothing else.`,
 				return usage("--from is missing: name the bucket, s3://BUCKET[/PREFIX][?endpoint=URL] or dir:///PATH")
 			}
 			if server != "" {
-				known, err := creations(cmd, server)
-				if err != nil {
+				if err := askCatalog(cmd, server, &o); err != nil {
 					return err
 				}
-				o.Known = func(n meta.StreamName) meta.Incarnation { return known[n.String()] }
 			}
 			src, err := witness.Open(from)
 			if err != nil {
@@ -93,26 +92,33 @@ func pins(part []byte) (list []tiering.Pin, err error) {
 	return list, err
 }
 
-// creations lists which creation of each name a server's catalog has.
-func creations(cmd *cobra.Command, server string) (known map[string]meta.Incarnation, err error) {
+// askCatalog adds to the options which incarnations and snapshots a server's catalog has.
+func askCatalog(cmd *cobra.Command, server string, o *tiering.FsckOptions) (err error) {
 	c, err := sdk.Dial(server)
 	if err != nil {
-		return nil, &run.UsageError{Err: err}
+		return &run.UsageError{Err: err}
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	known = map[string]meta.Incarnation{}
+	known := map[string]meta.Incarnation{}
 	for ns, err := range c.Namespaces(cmd.Context(), "") {
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for s, err := range c.Streams(cmd.Context(), ns.GetName(), "") {
 			if err != nil {
-				return nil, err
+				return err
 			}
 			known[s.GetName()] = meta.Incarnation(s.GetIncarnation())
 		}
 	}
-	return known, nil
+	o.Known = func(n meta.StreamName) meta.Incarnation { return known[n.String()] }
+	snapshots, err := c.Snapshots(cmd.Context(), "")
+	for _, s := range snapshots {
+		if state := s.GetState(); state == "taking" || state == "kept" {
+			o.Snapshots = append(o.Snapshots, s.GetId())
+		}
+	}
+	return err
 }
 
 func printFsck(out io.Writer, r *tiering.FsckReport) error {
