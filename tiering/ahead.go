@@ -24,8 +24,11 @@ type scan struct {
 	lost   atomic.Bool // a block was evicted unread
 
 	// Of the cache, under its mutex:
-	ahead int64 // bytes of its shares
-	over  bool
+	ahead     int64 // bytes of its shares
+	over      bool
+	downloads map[*downloadJob]struct{} // that it started and that are not done
+	ctx       context.Context           // of the work that aside runs for it; nil before the first
+	cancel    context.CancelFunc
 }
 
 // grow is for a reader that had to wait.
@@ -83,13 +86,22 @@ func (c *cache) lose(k *share) {
 	c.settle(k)
 }
 
-// end ends a scan and takes all its shares back. What was fetched stays cached for others.
+// end ends a scan and takes all its shares back. What was fetched stays cached for others,
+// and what is on its way is cancelled unless a reader asks for it soon.
 func (c *cache) end(s *scan) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !s.over {
 		c.ahead -= s.ahead
 		s.ahead, s.over = 0, true
+	}
+	for d := range s.downloads {
+		d.by = nil
+		c.leave(d)
+	}
+	s.downloads = nil
+	if s.cancel != nil {
+		s.cancel()
 	}
 }
 
@@ -103,7 +115,7 @@ type part struct {
 // The scan asks for the first of them now, if asked says so, and for the others soon.
 // Several loads the parts [from, to) and gives each as soon as it has it; what it doesn't
 // give is loaded alone.
-func (c *cache) prefetch(by *scan, parts []part, asked bool, several func(from, to int, give func(i int, p piece)), alone func(i int) (piece, error)) {
+func (c *cache) prefetch(by *scan, parts []part, asked bool, several func(ctx context.Context, from, to int, give func(i int, p piece)), alone func(ctx context.Context, i int) (piece, error)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	from := 0
@@ -132,7 +144,9 @@ func (c *cache) prefetch(by *scan, parts []part, asked bool, several func(from, 
 		if len(flights) == 0 || to == 1 && asked {
 			return // what is asked for alone is loaded by who asks
 		}
+		d := c.newDownload(len(flights)+1, by)
 		for i, f := range flights {
+			f.download = d
 			c.flights[parts[from+i].key] = f
 		}
 		first := from
@@ -144,16 +158,22 @@ func (c *cache) prefetch(by *scan, parts []part, asked bool, several func(from, 
 }
 
 // bring sees to it that the flights of parts, from one on, land.
-func (c *cache) bring(parts []part, from int, flights []*flight, several func(from, to int, give func(i int, p piece)), alone func(i int) (piece, error)) {
-	several(from, from+len(flights), func(i int, p piece) {
+func (c *cache) bring(parts []part, from int, flights []*flight, several func(ctx context.Context, from, to int, give func(i int, p piece)), alone func(ctx context.Context, i int) (piece, error)) {
+	d := flights[0].download
+	several(d.ctx, from, from+len(flights), func(i int, p piece) {
 		c.land(parts[i].key, flights[i-from], p, nil)
 		flights[i-from] = nil
 	})
 	for i, f := range flights {
 		if f != nil {
-			c.wg.Go(func() { c.run(parts[from+i].key, f, func() (piece, error) { return alone(from + i) }) })
+			c.wg.Go(func() {
+				c.run(parts[from+i].key, f, func(ctx context.Context) (piece, error) { return alone(ctx, from+i) })
+			})
 		}
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	d.done()
 }
 
 // has reports whether something is there or on its way.
@@ -166,8 +186,8 @@ func (c *cache) has(key cacheKey) bool {
 // missing reports whether something is neither there nor on its way. mu is held.
 func (c *cache) missing(key cacheKey) bool {
 	_, have := c.items[key]
-	_, coming := c.flights[key]
-	return !have && !coming
+	f, coming := c.flights[key]
+	return !have && (!coming || f.download.abandoned())
 }
 
 // ahead starts the downloads of blocks that a scan asks for next; of the first of them it
@@ -178,9 +198,9 @@ func (s *Store) ahead(by *scan, ref *meta.SegmentRef, blocks []segment.Block, as
 		parts[i] = part{s.cacheKey(ref.Key, blocks[i].At), blockCost(int(blocks[i].Len))}
 	}
 	r := *ref
-	s.cache.prefetch(by, parts, asked, func(from, to int, give func(int, piece)) {
-		s.blocks(s.ctx, r.Key, blocks[from:to], func(i int, b []byte) { give(from+i, newBlock(b)) })
-	}, func(i int) (piece, error) { return s.loadBlock(&r, &blocks[i]) })
+	s.cache.prefetch(by, parts, asked, func(ctx context.Context, from, to int, give func(int, piece)) {
+		s.blocks(ctx, r.Key, blocks[from:to], func(i int, b []byte) { give(from+i, newBlock(b)) })
+	}, func(ctx context.Context, i int) (piece, error) { return s.loadBlock(ctx, &r, &blocks[i]) })
 }
 
 // blocks gives neighbouring blocks in order: what the disk has, and the others by one request
@@ -197,7 +217,7 @@ func (s *Store) blocks(ctx context.Context, key string, blocks []segment.Block, 
 		if from < i {
 			s.run(ctx, key, blocks[from:i], func(j int, b []byte) { give(from+j, b) })
 		}
-		if from = i + 1; kept != nil {
+		if from = i + 1; kept != nil && ctx.Err() == nil {
 			give(i, kept)
 		}
 	}
@@ -210,26 +230,25 @@ func (s *Store) run(ctx context.Context, key string, blocks []segment.Block, giv
 		lengths[i] = int64(blocks[i].Len)
 	}
 	rest := s.pace.request(len(blocks), bucket.Sum(lengths))
-	_ = s.permitted(ctx, func(ctx context.Context) error { // who reads there will hear why
-		return s.bucket.Parts(ctx, key, blocks[0].At, lengths, s.cache.buffers.Get, func(i int, b []byte) {
-			s.count.getBytes.Add(uint64(len(b)))
-			if blocks[i].Verify(b) == nil {
-				give(i, b)
-			}
+	_ = s.parts(ctx, key, blocks[0].At, lengths, s.cache.buffers.Get, func(i int, b []byte) { // who reads there will hear why
+		if blocks[i].Verify(b) == nil {
+			give(i, b)
+		}
+		if ctx.Err() == nil {
 			rest(len(b))
-		})
+		}
 	})
 }
 
 // onward has the beginning of the next segment fetched, for a scan that comes to the
 // end of one.
 func (s *Store) onward(by *scan, window int, m *Manifest, end meta.Offset) {
-	s.cache.aside(func() {
-		ref, err := s.find(s.ctx, m, aboveOffset(end))
+	s.cache.aside(by, func(ctx context.Context) {
+		ref, err := s.find(ctx, m, aboveOffset(end))
 		if err != nil || ref == nil {
 			return // who reads there will hear why
 		}
-		if x, err := s.index(s.ctx, ref); err == nil {
+		if x, err := s.index(ctx, ref); err == nil {
 			s.ahead(by, ref, x.Blocks[:min(window, len(x.Blocks))], false)
 		}
 	})

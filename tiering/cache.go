@@ -62,6 +62,8 @@ func blockCost(bytes int) int64 { return int64(bytes) + 128 }
 // holds one keeps it whatever is evicted. So a cache smaller than one block only
 // costs more requests: it never stops a reader.
 type cache struct {
+	ctx     context.Context // of all downloads; ends with close
+	cancel  context.CancelFunc
 	limit   int64
 	disk    *diskcache.Cache // may be nil
 	count   *counters
@@ -85,21 +87,23 @@ type item struct {
 }
 
 type flight struct {
-	done    chan struct{} // closed when piece and err are set
-	piece   piece
-	err     error
-	waiters int32
-	share   share
+	done     chan struct{} // closed when piece and err are set
+	piece    piece
+	err      error
+	download *downloadJob
+	waiters  int32
+	share    share
 }
 
 func newCache(limit int64, disk *diskcache.Cache, count *counters) *cache {
-	return &cache{limit: limit, disk: disk, count: count, items: make(map[cacheKey]*list.Element), flights: make(map[cacheKey]*flight)}
+	ctx, cancel := context.WithCancel(context.Background())
+	return &cache{ctx: ctx, cancel: cancel, limit: limit, disk: disk, count: count, items: make(map[cacheKey]*list.Element), flights: make(map[cacheKey]*flight)}
 }
 
 // get returns a piece, loading it if need be, and whether that had to be waited for. The
-// load runs on its own: when ctx ends the wait ends, and the download goes on for whoever
-// asks next.
-func (c *cache) get(ctx context.Context, key cacheKey, load func() (piece, error)) (p piece, waited bool, err error) {
+// load runs on its own: when ctx ends the wait ends, and the download goes on while others
+// wait for it, or else for linger.
+func (c *cache) get(ctx context.Context, key cacheKey, load func(context.Context) (piece, error)) (p piece, waited bool, err error) {
 	p, f, err := c.start(key, load)
 	if f != nil {
 		select {
@@ -108,6 +112,7 @@ func (c *cache) get(ctx context.Context, key cacheKey, load func() (piece, error
 		case <-ctx.Done():
 			err = meta.Errorf(meta.ErrUnavailable, "wait for %s: %w", key.object, context.Cause(ctx))
 		}
+		c.stopWaiting(f, err == nil)
 	}
 	if err == nil {
 		c.disk.Asked(key.file(), p.bytes)
@@ -115,8 +120,23 @@ func (c *cache) get(ctx context.Context, key cacheKey, load func() (piece, error
 	return p, f != nil, err
 }
 
+// stopWaiting removes a waiter from a flight. Taken says that the waiter uses the piece.
+func (c *cache) stopWaiting(f *flight, taken bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.leave(f.download)
+	select {
+	case <-f.done:
+		if !taken {
+			c.release(f.piece)
+		}
+	default:
+		f.waiters--
+	}
+}
+
 // start returns the cached piece, or the download that will bring it.
-func (c *cache) start(key cacheKey, load func() (piece, error)) (piece, *flight, error) {
+func (c *cache) start(key cacheKey, load func(context.Context) (piece, error)) (piece, *flight, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e, ok := c.items[key]; ok {
@@ -127,24 +147,26 @@ func (c *cache) start(key cacheKey, load func() (piece, error)) (piece, *flight,
 		it.piece.use(1)
 		return it.piece, nil, nil
 	}
-	if f, ok := c.flights[key]; ok {
+	if f, ok := c.flights[key]; ok && !f.download.abandoned() {
 		c.settle(&f.share)
 		c.count.hits.Add(1)
 		f.waiters++
+		f.download.join()
 		return piece{}, f, nil
 	}
 	if c.closed {
 		return piece{}, nil, meta.Errorf(meta.ErrUnavailable, "the store is closed")
 	}
 	c.count.misses.Add(1)
-	f := &flight{done: make(chan struct{}), waiters: 1}
+	f := &flight{done: make(chan struct{}), waiters: 1, download: c.newDownload(1, nil)}
+	f.download.join()
 	c.flights[key] = f
 	c.wg.Go(func() { c.run(key, f, load) })
 	return piece{}, f, nil
 }
 
-func (c *cache) run(key cacheKey, f *flight, load func() (piece, error)) {
-	p, err := load()
+func (c *cache) run(key cacheKey, f *flight, load func(context.Context) (piece, error)) {
+	p, err := load(f.download.ctx)
 	c.land(key, f, p, err)
 }
 
@@ -154,10 +176,14 @@ func (c *cache) land(key cacheKey, f *flight, p piece, err error) {
 	defer c.mu.Unlock()
 	p.use(f.waiters + 1)
 	f.piece, f.err = p, err
-	delete(c.flights, key)
+	current := c.flights[key] == f // An abandoned flight may have been replaced.
+	if current {
+		delete(c.flights, key)
+	}
 	close(f.done)
+	f.download.done()
 	size := p.size()
-	if err != nil || size > c.limit {
+	if err != nil || size > c.limit || !current {
 		c.settle(&f.share)
 		c.release(p)
 		return
@@ -178,13 +204,19 @@ func (c *cache) drop(e *list.Element) {
 	c.release(it.piece)
 }
 
-// aside runs something that only uses the cache, and that close waits for.
-func (c *cache) aside(f func()) {
+// aside runs something that only uses the cache, and that close waits for. Its context
+// ends with the scan.
+func (c *cache) aside(by *scan, f func(context.Context)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.closed {
-		c.wg.Go(f)
+	if c.closed || by.over {
+		return
 	}
+	if by.ctx == nil {
+		by.ctx, by.cancel = context.WithCancel(c.ctx)
+	}
+	ctx := by.ctx
+	c.wg.Go(func() { f(ctx) })
 }
 
 // forget drops all that is cached of the objects in a folder, the home of an incarnation.
@@ -216,11 +248,12 @@ func (c *cache) usage() (bytes, flights int64) {
 	return c.used, int64(len(c.flights))
 }
 
-// close refuses new downloads and waits for the running ones.
+// close refuses new downloads, cancels the running ones and waits for them.
 func (c *cache) close() {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
+	c.cancel()
 	c.wg.Wait()
 	c.disk.Close()
 }

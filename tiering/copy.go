@@ -94,6 +94,6 @@ func (s *Store) copyObject(ctx context.Context, there *Store, key string, size i
 		}
 		return struct{}{}, err
 	}
-	_, err := retry(ctx, there, there.opt.FetchFor, op, passing, nil)
+	_, err := retry(ctx, there, there.opt.FetchFor, op, untilRefused(), nil)
 	return err
 }

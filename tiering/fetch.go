@@ -69,14 +69,17 @@ func (s *Store) kept(key string, at, n int64, check func([]byte) error) []byte {
 
 // fetch gets a range, from the disk's cache or the bucket, and hands it to check; when that
 // fails the range is downloaded once more. It holds a permit only while a request runs.
-func (s *Store) fetch(key string, at, n int64, check func([]byte) error) ([]byte, error) {
+func (s *Store) fetch(ctx context.Context, key string, at, n int64, check func([]byte) error) ([]byte, error) {
+	if ctx.Err() != nil {
+		return nil, meta.Errorf(meta.ErrUnavailable, "download of %s: %w", key, context.Cause(ctx))
+	}
 	if b := s.kept(key, at, n, check); b != nil {
 		return b, nil
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, s.opt.FetchFor)
+	ctx, cancel := context.WithTimeout(ctx, s.opt.FetchFor)
 	defer cancel()
 	op := func() (b []byte, err error) {
-		err = s.permitted(ctx, func(ctx context.Context) (err error) {
+		err = s.permitted(ctx, key, func(ctx context.Context, _ *slot) (err error) {
 			b, err = s.bucket.Get(ctx, key, at, n)
 			s.count.getBytes.Add(uint64(len(b)))
 			return err
@@ -101,25 +104,12 @@ func (s *Store) fetch(key string, at, n int64, check func([]byte) error) ([]byte
 	return nil, err
 }
 
-// permitted makes one request for a part of an object, as one of so many at a time.
-func (s *Store) permitted(ctx context.Context, request func(context.Context) error) error {
-	release, err := s.permit(ctx)
-	if err != nil {
-		return err
-	}
-	defer release()
-	ctx, cancel := context.WithTimeout(ctx, s.opt.GetTimeout)
-	defer cancel()
-	defer s.count.gets.Add(1)
-	return request(ctx)
-}
-
 // index returns a segment's index, of the exact range that the reference names.
 func (s *Store) index(ctx context.Context, ref *meta.SegmentRef) (*segment.Index, error) {
 	r := *ref
-	p, _, err := s.cache.get(ctx, s.cacheKey(r.Key, r.IndexAt), func() (piece, error) {
+	p, _, err := s.cache.get(ctx, s.cacheKey(r.Key, r.IndexAt), func(ctx context.Context) (piece, error) {
 		var x *segment.Index
-		b, err := s.fetch(r.Key, r.IndexAt, r.IndexLen, func(b []byte) (err error) {
+		b, err := s.fetch(ctx, r.Key, r.IndexAt, r.IndexLen, func(b []byte) (err error) {
 			if x, err = segment.ParseTail(b, r.Size); err != nil {
 				return notCorrupt(err)
 			}
@@ -165,23 +155,23 @@ func (s *Store) name(err error, ref *meta.SegmentRef, at, n int64, first, next m
 	return s.damaged(&DamagedError{Key: ref.Key, At: at, Len: n, First: first, Next: next, Err: err})
 }
 
-func (s *Store) loadBlock(ref *meta.SegmentRef, k *segment.Block) (piece, error) {
-	b, err := s.fetch(ref.Key, k.At, int64(k.Len), k.Verify)
+func (s *Store) loadBlock(ctx context.Context, ref *meta.SegmentRef, k *segment.Block) (piece, error) {
+	b, err := s.fetch(ctx, ref.Key, k.At, int64(k.Len), k.Verify)
 	return newBlock(b), s.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
 }
 
 // block returns the verified bytes of one block, and whether they had to be waited for.
 func (s *Store) block(ctx context.Context, ref *meta.SegmentRef, k *segment.Block) (p piece, waited bool, err error) {
 	r, b := *ref, *k
-	return s.cache.get(ctx, s.cacheKey(r.Key, b.At), func() (piece, error) { return s.loadBlock(&r, &b) })
+	return s.cache.get(ctx, s.cacheKey(r.Key, b.At), func(ctx context.Context) (piece, error) { return s.loadBlock(ctx, &r, &b) })
 }
 
 // list returns an index object.
 func (s *Store) list(ctx context.Context, ref *IndexRef) (*indexObject, error) {
 	r := *ref
-	p, _, err := s.cache.get(ctx, cacheKey{r.Key, 0}, func() (piece, error) {
+	p, _, err := s.cache.get(ctx, cacheKey{r.Key, 0}, func(ctx context.Context) (piece, error) {
 		var x *indexObject
-		b, err := s.fetch(r.Key, 0, r.Size, func(b []byte) (err error) {
+		b, err := s.fetch(ctx, r.Key, 0, r.Size, func(b []byte) (err error) {
 			if got := crc.Sum(b); got != r.CRC {
 				return meta.Errorf(meta.ErrCorrupt, "segment list sums to %08x: the manifest says %08x", got, r.CRC)
 			}

@@ -67,7 +67,7 @@ func (s *Store) Merge(ctx context.Context, m *Manifest, epoch meta.Epoch, inputs
 	if err != nil {
 		return meta.SegmentRef{}, err
 	}
-	state, err := s.state(last, x)
+	state, err := s.state(ctx, last, x)
 	if err != nil {
 		return meta.SegmentRef{}, err
 	}

@@ -47,7 +47,8 @@ func retry[T any](ctx context.Context, s *Store, limit time.Duration, op func() 
 }
 
 // putSmall stores an immutable object of which anyone may be the writer, and is
-// content when the same bytes lie there already. It tries until ctx ends.
+// content when the same bytes lie there already. It tries until ctx ends or the store
+// keeps refusing.
 func (s *Store) putSmall(ctx context.Context, key string, data []byte) error {
 	sum := crc.Sum(data)
 	op := func() (struct{}, error) {
@@ -59,7 +60,7 @@ func (s *Store) putSmall(ctx context.Context, key string, data []byte) error {
 		}
 		return struct{}{}, err
 	}
-	_, err := retry(ctx, s, 0, op, passing, func(err error, wait time.Duration) {
+	_, err := retry(ctx, s, 0, op, untilRefused(), func(err error, wait time.Duration) {
 		if f := s.opt.Events.UploadRetry; f != nil {
 			f(key, err, wait)
 		}
@@ -77,34 +78,6 @@ func (s *Store) same(ctx context.Context, key string, data []byte) error {
 		return meta.Errorf(meta.ErrConflict, "object %s in %s is there with other content: %d bytes, want %d; somebody else writes to this prefix", key, s.bucket.Location(), len(got), len(data))
 	}
 	return nil
-}
-
-// load reads a whole small object. Errors name it.
-func (s *Store) load(ctx context.Context, key string) ([]byte, error) {
-	op := func() ([]byte, error) {
-		release, err := s.permit(ctx)
-		if err != nil {
-			return nil, err
-		}
-		defer release()
-		rctx, cancel := context.WithTimeout(ctx, s.opt.GetTimeout)
-		defer cancel()
-		b, _, err := s.bucket.Load(rctx, key, maxDocument)
-		s.count.gets.Add(1)
-		s.count.getBytes.Add(uint64(len(b)))
-		return b, err
-	}
-	return retry(ctx, s, s.opt.FetchFor, op, passing, func(error, time.Duration) { s.count.getRetries.Add(1) })
-}
-
-// permit waits for one of the requests that may run at once.
-func (s *Store) permit(ctx context.Context) (release func(), err error) {
-	select {
-	case s.permits <- struct{}{}:
-		return func() { <-s.permits }, nil
-	case <-ctx.Done():
-		return nil, meta.Errorf(meta.ErrUnavailable, "wait for a download slot: %w", context.Cause(ctx))
-	}
 }
 
 // PutManifest stores a step's index objects, then its manifest. Anyone may, any
@@ -182,7 +155,7 @@ type ManifestInfo struct {
 	Size  int64
 }
 
-// Manifests lists all manifests of the prefix in the order of their keys, by one
+// Manifests lists all manifests of the prefix by one
 // flat listing: those of a shard stand together, oldest lineage and mark first.
 // Keys that are no manifest's are left out. A pair with an error is the last.
 func (s *Store) Manifests(ctx context.Context) iter.Seq2[ManifestInfo, error] {

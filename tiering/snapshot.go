@@ -143,6 +143,7 @@ func (s *Store) SnapshotIDs(ctx context.Context) ([]meta.SnapshotID, error) {
 			ids = append(ids, id)
 		}
 	}
+	slices.SortFunc(ids, meta.SnapshotID.Compare) // Folders are listed in no fixed order.
 	return ids, nil
 }
 
@@ -169,8 +170,8 @@ func (s *Store) Snapshots(ctx context.Context) ([]*Snapshot, error) {
 // Part reads one part, verified.
 func (s *Store) Part(ctx context.Context, snap *Snapshot, i int) ([]byte, error) {
 	p, key := snap.Parts[i], partKey(snap.ID, i)
-	got, _, err := s.cache.get(ctx, cacheKey{key, 0}, func() (piece, error) {
-		b, err := s.fetch(key, 0, p.Size, func(b []byte) error {
+	got, _, err := s.cache.get(ctx, cacheKey{key, 0}, func(ctx context.Context) (piece, error) {
+		b, err := s.fetch(ctx, key, 0, p.Size, func(b []byte) error {
 			if got := partSum(b); got != p.CRC {
 				return meta.Errorf(meta.ErrCorrupt, "part of a snapshot sums to %08x: its descriptor says %08x", got, p.CRC)
 			}

@@ -117,6 +117,7 @@ type Store struct {
 	ctx     context.Context // of downloads; ends with Close
 	cancel  context.CancelFunc
 	permits chan struct{}
+	slow    *slowSlots
 	cache   *cache
 	count   counters
 	held    atomic.Int64 // bytes of the blocks that readers keep
@@ -147,7 +148,7 @@ func New(o Options) (*Store, error) {
 		seen:    make(map[string]time.Time),
 	}
 	disk := diskcache.Open(diskcache.Options{Dir: o.DiskDir, Limit: o.DiskBytes, Free: o.DiskFree, Now: o.Now})
-	s.pace = newPace()
+	s.pace, s.slow = newPace(), newSlowSlots(o.Downloads)
 	s.cache = newCache(o.CacheBytes, disk, &s.count)
 	return s, nil
 }

@@ -145,12 +145,9 @@ func (s *Store) stream(ctx context.Context, span Span, send func([]byte)) {
 	rest := s.pace.request(len(span.Blocks), span.Length())
 	memory := s.cache.buffers.Get(streamStep)
 	defer s.cache.buffers.Put(memory)
-	_ = s.permitted(ctx, func(ctx context.Context) error { // who goes on from there will hear why
-		return s.bucket.Parts(ctx, span.Segment.Key, span.Blocks[0].At, lengths, func(n int) []byte { return memory[:n] }, func(i int, b []byte) {
-			s.count.getBytes.Add(uint64(len(b)))
-			if send(b); ends[i] > 0 {
-				rest(ends[i])
-			}
-		})
+	_ = s.parts(ctx, span.Segment.Key, span.Blocks[0].At, lengths, func(n int) []byte { return memory[:n] }, func(i int, b []byte) { // who goes on from there will hear why
+		if send(b); ends[i] > 0 && ctx.Err() == nil {
+			rest(ends[i])
+		}
 	})
 }

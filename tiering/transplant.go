@@ -73,7 +73,7 @@ func (s *Store) replant(ctx context.Context, ref *meta.SegmentRef, o Transplant)
 	if err != nil {
 		return meta.SegmentRef{}, err
 	}
-	state, err := s.state(ref, x)
+	state, err := s.state(ctx, ref, x)
 	if err != nil {
 		return meta.SegmentRef{}, err
 	}
@@ -85,8 +85,8 @@ func (s *Store) replant(ctx context.Context, ref *meta.SegmentRef, o Transplant)
 }
 
 // state reads the folded state at a segment's end.
-func (s *Store) state(ref *meta.SegmentRef, x *segment.Index) ([]byte, error) {
-	b, err := s.fetch(ref.Key, x.StateAt, int64(x.StateLen), func(b []byte) error {
+func (s *Store) state(ctx context.Context, ref *meta.SegmentRef, x *segment.Index) ([]byte, error) {
+	b, err := s.fetch(ctx, ref.Key, x.StateAt, int64(x.StateLen), func(b []byte) error {
 		if got := crc.Sum(b); got != x.StateCRC {
 			return meta.Errorf(meta.ErrCorrupt, "its state sums to %08x: the index says %08x", got, x.StateCRC)
 		}
@@ -99,7 +99,7 @@ func (s *Store) state(ref *meta.SegmentRef, x *segment.Index) ([]byte, error) {
 func (s *Store) stored(ctx context.Context, ref *meta.SegmentRef, x *segment.Index) iter.Seq2[entry.Entry, error] {
 	return func(yield func(entry.Entry, error) bool) {
 		for i := range x.Blocks {
-			p, err := s.loadBlock(ref, &x.Blocks[i])
+			p, err := s.loadBlock(ctx, ref, &x.Blocks[i])
 			if err == nil {
 				err = ctx.Err()
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/tiering"
 )
 
 // rule says how a domain error looks on the wire. Applied is NO unless the error
@@ -44,6 +45,7 @@ var rules = []rule{
 	{meta.ErrFormatLevel, connect.CodeFailedPrecondition, varvev1.Reason_REASON_UNAVAILABLE, true},
 	{meta.ErrInvalid, connect.CodeInvalidArgument, varvev1.Reason_REASON_INVALID_ARGUMENT, false},
 	{batch.ErrInvalid, connect.CodeInvalidArgument, varvev1.Reason_REASON_INVALID_ARGUMENT, false},
+	{tiering.ErrUnreadable, connect.CodeFailedPrecondition, varvev1.Reason_REASON_UNAVAILABLE, false},
 	{meta.ErrUnknown, connect.CodeUnavailable, varvev1.Reason_REASON_UNAVAILABLE, true},
 	{meta.ErrUnavailable, connect.CodeUnavailable, varvev1.Reason_REASON_UNAVAILABLE, true},
 	{context.DeadlineExceeded, connect.CodeDeadlineExceeded, varvev1.Reason_REASON_UNAVAILABLE, true},
