@@ -30,7 +30,11 @@ func retry[T any](ctx context.Context, s *Store, limit time.Duration, op func() 
 	v, err := backoff.Retry(ctx, func() (T, error) {
 		v, err := op()
 		last = err
-		if err != nil && (ctx.Err() != nil || !again(err)) {
+		progress := progressOf(ctx)
+		if err == nil && progress != nil {
+			progress.Add(1)
+		}
+		if err != nil && (ctx.Err() != nil || progress != nil || !again(err)) {
 			err = backoff.Permanent(err)
 		}
 		return v, err

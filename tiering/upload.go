@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -25,6 +26,8 @@ type Sealed struct {
 	// not; each attempt starts anew. Entries are not kept after the next is asked
 	// for. An error ends the walk and the upload.
 	Entries func(ctx context.Context) iter.Seq2[entry.Entry, error]
+	// Parallel is passed on as [bucket.PutOptions.Parallel].
+	Parallel bool
 }
 
 // upload is one attempt in flight, so that a deleted stream can end it.
@@ -50,7 +53,7 @@ func (e *sourceError) Unwrap() error { return e.err }
 // an error of the entries ([meta.ErrCorrupt], or the walk's own), on a range
 // without a batch ([meta.ErrInvalid]), and when the incarnation is swept
 // meanwhile ([meta.ErrDeleted]). A reference that no mark will name must be
-// handed to [Store.GiveUp].
+// handed to [Store.GiveUp]. Under a [Supervised] context it tries once.
 func (s *Store) UploadSegment(ctx context.Context, sealed Sealed) (meta.SegmentRef, error) {
 	uctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -114,8 +117,10 @@ func (s *Store) newID() (uuid.UUID, error) {
 func (s *Store) attempt(ctx context.Context, key string, sealed *Sealed, ref *meta.SegmentRef) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.opt.UploadTimeout)
 	defer cancel()
-	w := &writing{ref: ref, write: func(to io.Writer) (meta.SegmentRef, error) { return s.write(ctx, to, sealed) }}
-	info, err := s.bucket.Put(ctx, key, bucket.Made(w), bucket.PutOptions{})
+	watched := *sealed
+	watched.Entries = reportingProgress(sealed.Entries)
+	w := &writing{ref: ref, write: func(to io.Writer) (meta.SegmentRef, error) { return s.write(ctx, to, &watched) }}
+	info, err := s.bucket.Put(ctx, key, bucket.Made(w), bucket.PutOptions{Parallel: sealed.Parallel})
 	var src *sourceError
 	if read := w.close(); errors.As(read, &src) {
 		err = errors.Join(read, err)
@@ -135,6 +140,26 @@ func (s *Store) attempt(ctx context.Context, key string, sealed *Sealed, ref *me
 	}
 	ref.Key = key
 	return nil
+}
+
+// reportingProgress counts each entry as progress of a [Supervised] upload. Only two passes
+// count, one to measure the object and one to send it. Later passes repeat a failed request.
+func reportingProgress(entries func(context.Context) iter.Seq2[entry.Entry, error]) func(context.Context) iter.Seq2[entry.Entry, error] {
+	var passes atomic.Int32
+	return func(ctx context.Context) iter.Seq2[entry.Entry, error] {
+		progress := progressOf(ctx)
+		if progress == nil || passes.Add(1) > 2 {
+			return entries(ctx)
+		}
+		return func(yield func(entry.Entry, error) bool) {
+			for e, err := range entries(ctx) {
+				progress.Add(1)
+				if !yield(e, err) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // writing is the [bucket.Maker] of a segment.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
@@ -133,6 +132,9 @@ func (b *Broker) admitNow(id meta.ShardID, via *Shortcut, bytes int64) (s *shard
 	if s = b.serving(id, via); s == nil || b.closing.Load() {
 		return nil, room{}
 	}
+	if held, _ := b.gate.holds(s); held != nil {
+		return nil, room{}
+	}
 	own := b.log.TryReserve(bytes + entry.HeaderSize)
 	if own == nil {
 		return nil, room{}
@@ -161,23 +163,16 @@ func (b *Broker) admit(ctx context.Context, id meta.ShardID, a Append) (s *shard
 	if err := s.lead(ctx); err != nil {
 		return nil, room{}, err
 	}
-	bytes := int64(len(a.Batch))
-	own, err := b.log.Reserve(ctx, bytes+entry.HeaderSize)
+	if limit := s.throttleLimit(&a); limit > 0 {
+		limited, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		ctx = limited
+	}
+	r, err := s.awaitRoom(ctx, int64(len(a.Batch)))
 	if err != nil {
 		return nil, room{}, fmt.Errorf("stream %s: %w", id.Stream, err)
 	}
-	for {
-		credit, wait := s.share(bytes)
-		if wait == nil {
-			return s, room{own, credit}, nil
-		}
-		select {
-		case <-wait:
-		case <-ctx.Done():
-			own()
-			return nil, room{}, &meta.Throttled{RetryAfter: time.Second, Why: "the logs of the shard's other copies are full"}
-		}
-	}
+	return s, r, nil
 }
 
 // command proposes something small and waits for its answer. Cancelling ctx ends

@@ -6,134 +6,14 @@ import (
 	"iter"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
-	"github.com/varve-io/varve/tiering/segment"
 	"github.com/varve-io/varve/wal"
 )
-
-// Two shards with large tails are archived at once, which is a matter of bandwidth, or up to 32
-// with small ones, which is a matter of round trips.
-const (
-	archivers            = 2
-	smallTail, largeTail = 1 << 20, 16 << 20 // bytes that a tail counts for, at least and at most
-	// mostPressed is how many tails a round seals early, where thousands fill the log together.
-	mostPressed = 512
-)
-
-const (
-	scheduleEvery  = time.Second
-	archiveBackoff = time.Second      // after a shard's first failure; doubles
-	archivePause   = 30 * time.Second // at most
-)
-
-// schedule decides which shards are archived next: those whose tail is big or old
-// enough or wanted, those with a mark that waits for its manifest, and, when the
-// log runs out of room, the biggest tails.
-//
-// A shard that nobody used since the start is led for it, if it holds what the
-// bucket lacks: else an idle stream would never be archived, and would keep room
-// from all others.
-func (b *Broker) schedule(ctx context.Context) error {
-	working := semaphore.NewWeighted(archivers * largeTail)
-	tick := time.NewTicker(scheduleEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-b.sealUp:
-		case <-ctx.Done():
-			return nil
-		}
-		st := b.log.Status()
-		pressed := b.pressure.Load() && st.Pressed
-		b.pressure.Store(pressed)
-		pressed = pressed || b.credit.anyFull() // what is led here fills their logs
-		sent, renewed := 0, 0
-		excess := st.Live - st.Limit/4 // what copying forward can't deal with
-		for _, s := range b.candidates(pressed) {
-			if renewed < mostRenewed && s.stale() {
-				renewed++
-				_, _ = s.renew(ctx) // what was known before holds on
-			}
-			tail, due := s.due(pressed && (sent < archivers || sent < mostPressed && excess > 0))
-			if excess -= tail; !due {
-				continue
-			}
-			weight := min(max(tail, smallTail), largeTail)
-			b.crowded.Store(true)
-			err := working.Acquire(ctx, weight)
-			if b.crowded.Store(false); err != nil {
-				return nil
-			}
-			sent++
-			b.opts.Group.Go("archiver", func(ctx context.Context) error {
-				defer working.Release(weight)
-				b.archiver(ctx, s)
-				return nil
-			})
-		}
-	}
-}
-
-// due reports whether the shard should be archived now, and books it if so; and the bytes
-// that it has in the log.
-func (s *shard) due(pressed bool) (tail int64, due bool) {
-	now := s.b.moment()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	st, tail := s.core().Status(), s.b.log.Tail(s.number).Bytes
-	if s.tier.busy || s.gone != nil || !st.Serving && (!owes(&st.View) && !s.tier.retire || s.followed()) || st.Role >= replica.Stopped || now < s.tier.tryAfter {
-		return tail, false
-	}
-	cfg := s.config()
-	// While all that is new is still on its way to the disk there is nothing to seal.
-	sealable := st.Commit >= st.ArchivedEnd && (st.Committed > st.Archived || st.Last == st.Commit)
-	open := s.tier.dirty != 0 && (sealable || !st.Serving)
-	switch {
-	case st.Marks > 0, s.tier.retire && s.tier.merging == nil, s.tier.expire, s.tier.merging.ready():
-	case open && (pressed || s.tier.wanted != 0 && s.tier.wanted <= st.Commit || tail >= cfg.SegmentBytes || s.tier.dirty.age(now) >= cfg.SegmentAge):
-	default:
-		return tail, false
-	}
-	s.tier.busy = true
-	return tail, true
-}
-
-// followed reports whether this copy follows somebody who runs. s.mu is held.
-func (s *shard) followed() bool {
-	return s.awake != nil && s.row.Members > 1 && s.awake.Status().Leader.Broker != s.b.self.Broker
-}
-
-// archiver works off a shard that was due.
-func (b *Broker) archiver(ctx context.Context, s *shard) {
-	done := b.engage(s)
-	err := s.archiveWhileHeld(ctx)
-	done()
-	s.mu.Lock()
-	s.tier.busy = false
-	s.freshen()
-	if s.gone != nil {
-		b.purgeSoon() // it waits until nothing more comes of this shard
-	}
-	if err != nil && s.gone == nil && ctx.Err() == nil {
-		s.tier.failures++
-		pause := min(archiveBackoff<<min(s.tier.failures-1, 10), archivePause)
-		s.tier.tryAfter = b.moment() + moment(pause)
-		b.events.archiveFailed(s.id, err, pause)
-	} else {
-		s.tier.failures = 0
-	}
-	s.mu.Unlock()
-	b.kick()
-}
 
 // engage notes that something of a shard may come into the bucket, until done is called.
 func (b *Broker) engage(s *shard) (done func()) {
@@ -188,13 +68,12 @@ func (s *shard) archive(ctx context.Context) error {
 	if err := s.replace(ctx); err != nil {
 		return err
 	}
-	if err := s.retain(ctx); err != nil {
-		return err
-	}
+	s.applyRetention(ctx)
 	s.mergeSoon()
 	return s.hibernate(ctx)
 }
 
+// archiveOnce archives what is committed now, and more while the shard has a backlog.
 func (s *shard) archiveOnce(ctx context.Context) error {
 	if err := s.settle(ctx); err != nil {
 		return err
@@ -206,39 +85,16 @@ func (s *shard) archiveOnce(ctx context.Context) error {
 		return err
 	}
 	s.mu.Lock()
-	seal, ok := s.core().Seal()
-	row, vector := s.row, s.durable.Vector()
+	p := &pipeline{s: s, row: s.row, task: s.tier.round.task}
 	if err != nil && s.stream != nil {
 		stream, err = *s.stream, nil
 	}
 	s.mu.Unlock()
-	if !ok || err != nil {
-		return err
-	}
-	if err := s.onDisk(ctx, seal.End-1); err != nil {
-		return err
-	}
-	seal, err = s.shorten(ctx, seal, stream.Effective.SegmentBytes)
 	if err != nil {
 		return err
 	}
-	s.mu.Lock()
-	wanted := s.tier.wanted != 0
-	s.sealed(seal.End)
-	s.mu.Unlock()
-	err = s.mark(ctx, seal, row, vector, stream.StreamRow, wanted)
-	if err == nil {
-		err = s.settle(ctx)
-	}
-	if err != nil {
-		s.mu.Lock()
-		if s.tier.dirty == 0 {
-			s.soil()
-		}
-		s.want(seal.End - 1) // what was sealed is still due
-		s.mu.Unlock()
-	}
-	return err
+	p.stream, p.segmentBytes = stream.StreamRow, s.b.gate.segmentBytes(stream.Effective.SegmentBytes)
+	return p.run(ctx)
 }
 
 // sealed takes what lies below an LSN off what is to be archived; the rest is as
@@ -251,28 +107,6 @@ func (s *shard) sealed(end meta.LSN) {
 	if s.durable.Last() >= end {
 		s.soil()
 	}
-}
-
-// mark uploads a sealed range and appends its archive mark. Wanted says that somebody waits for that.
-func (s *shard) mark(ctx context.Context, seal replica.Seal, row placing, vector meta.Vector, stream catalog.StreamRow, wanted bool) error {
-	p := entry.MarkPayload{
-		Start: seal.Start, End: seal.End, Parent: seal.Parent, StartOffset: seal.StartOffset,
-		Level: seal.Level, Row: catalog.EncodeStream(stream), State: seal.State,
-	}
-	if seal.NextOffset > max(seal.FirstOffset, seal.StartOffset) {
-		ref, err := s.b.opts.Store.UploadSegment(ctx, tiering.Sealed{
-			Identity: segment.Identity{Shard: s.id, Lineage: row.Lineage, Epoch: row.Epoch, FirstLSN: seal.Start, NextLSN: seal.End, Level: seal.Level},
-			Vector:   vector, State: seal.State,
-			Entries: func(ctx context.Context) iter.Seq2[entry.Entry, error] {
-				return leisurely(s.entries(ctx, seal.Start, seal.End), s.b.logged.Load, func() bool { return wanted || s.hurried() })
-			},
-		})
-		if err != nil {
-			return err
-		}
-		p.Segment = &ref
-	}
-	return s.appendMark(ctx, &p, row.Epoch)
 }
 
 // appendMark has the log take an archive mark, in the epoch in which its object was made: in a later one

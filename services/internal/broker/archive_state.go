@@ -1,12 +1,15 @@
 package broker
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
 )
 
 // ArchiveState describes a shard that has unarchived records or a problem with its archive.
@@ -42,13 +45,43 @@ func (s *shard) archiveState() ArchiveState {
 	if s.gone != nil || s.followed() {
 		return st
 	}
-	if s.tier.dirty != 0 {
-		st.Lag = s.tier.dirty.age(s.b.moment())
+	if v := s.durable.View(); !owes(&v) {
+		return st
 	}
-	if s.tier.failures > 0 {
-		st.Err = fmt.Errorf("archiving failed %d times in a row: see the broker's log", s.tier.failures)
+	oldest := s.tier.dirty
+	if r := s.tier.round; r != nil {
+		oldest = cmp.Or(r.oldest, oldest)
+		if r.err != nil {
+			st.Err = fmt.Errorf("cannot be archived: %w; its records stay in the log, and archiving resumes by itself once the cause is removed", r.err)
+		}
+	}
+	if oldest != 0 {
+		st.Lag = oldest.age(s.b.moment())
 	}
 	return st
+}
+
+// oldestUnarchived reads from the log when the oldest unarchived record was appended, which
+// may have been before this broker started. It returns 0 if that is not known.
+func (s *shard) oldestUnarchived(ctx context.Context) moment {
+	s.mu.Lock()
+	v := s.durable.View()
+	s.mu.Unlock()
+	for e, err := range s.entries(ctx, v.Droppable, v.Commit+1) {
+		if err == nil && e.Kind == entry.Batch {
+			return s.b.momentOf(e.Time)
+		}
+	}
+	return 0
+}
+
+// momentOf converts an append time to a moment that is not in the future, or 0 for no time.
+func (b *Broker) momentOf(t meta.Micros) moment {
+	if t == 0 {
+		return 0
+	}
+	age := b.opts.Now().Sub(time.UnixMicro(int64(t)))
+	return cmp.Or(b.moment()-moment(max(age, 0)), 1)
 }
 
 // ExpirySuspended returns the reason why this broker expires no records by age, or nil

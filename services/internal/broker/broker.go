@@ -53,6 +53,8 @@ type Broker struct {
 	draining  atomic.Bool // it was told to, in this start
 	cutOff    atomic.Bool // the catalog was not reached for as long as a lease lasts
 	credit    credit
+	uploads   uploadPool
+	gate      appendGate
 	hurry     atomic.Bool // what is sent again after a while is sent again now
 	clocks    clocks
 	steady    steady        // whether this machine's clock is believed where records would go by it
@@ -181,7 +183,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	}
 	b.opts.Group.Go("features", b.followFeatures)
 	b.opts.Group.Go("upkeep", b.upkeep)
-	b.opts.Group.Go("archive", b.schedule)
+	b.startArchiving()
 	b.opts.Group.Go("merger", b.merger)
 	b.opts.Group.Go("purge", b.purge)
 	b.opts.Group.Go("watch", func(ctx context.Context) error { return b.watch(ctx, view) })

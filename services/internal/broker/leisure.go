@@ -36,7 +36,7 @@ func leisurely(entries iter.Seq2[entry.Entry, error], logged func() int64, hurry
 
 // hurried reports whether somebody waits for the shard's next upload, another shard for its archiver, or a log for room.
 func (s *shard) hurried() bool {
-	if s.b.crowded.Load() || s.b.pressure.Load() || s.b.credit.anyFull() {
+	if s.b.crowded.Load() || s.b.pressure.Load() || s.b.gate.usage() > logLow || s.b.credit.anyFull() {
 		return true
 	}
 	s.mu.Lock()

@@ -66,17 +66,7 @@ func (b *Broker) merger(ctx context.Context) error {
 	for {
 		select {
 		case s := <-b.merges:
-			done := b.engage(s)
-			err := s.merge(ctx)
-			done()
-			s.mu.Lock()
-			gone := s.gone
-			s.mu.Unlock()
-			if gone != nil {
-				b.purgeSoon() // it waits until nothing more comes of this shard
-			} else if err != nil && ctx.Err() == nil {
-				b.opts.Logger.Warn("small segments were not merged; they stay as they are until the next archive", "shard", s.id.String(), "error", err)
-			}
+			b.runMerge(ctx, s)
 		case <-ctx.Done():
 			return nil
 		}

@@ -32,6 +32,8 @@ type Options struct {
 	Logger     *slog.Logger          // default slog.Default
 	Metrics    prometheus.Registerer // nil: none
 	Twins      Twins
+
+	UploadConcurrency int // large segments that are uploaded at once; default 8
 }
 
 // Twins switch single rules off, for tests that show that the rule is needed.
@@ -62,6 +64,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Purge <= 0 {
 		o.Purge = time.Minute
+	}
+	if o.UploadConcurrency <= 0 {
+		o.UploadConcurrency = 8
 	}
 	o.Defaults = o.Defaults.Over(serverDefaults)
 	return o

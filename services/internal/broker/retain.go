@@ -85,6 +85,16 @@ func (s *shard) expireLocked() {
 	}
 }
 
+// applyRetention runs retain. A failure is counted and retried later. It does not fail the
+// round, because new records can be archived whether or not old ones expire.
+func (s *shard) applyRetention(ctx context.Context) {
+	if err := s.retain(ctx); err != nil && ctx.Err() == nil && s.serving.Load() {
+		s.b.events.archiveFailures.Inc()
+		s.b.opts.Logger.Warn("retention was not applied; trying again", "shard", s.id.String(), "error", err, "again in", maxRetryDelay)
+		s.lookAgain(s.b.moment() + moment(maxRetryDelay))
+	}
+}
+
 // retain trims what the stream does not keep, and notes when to look again.
 func (s *shard) retain(ctx context.Context) error {
 	s.mu.Lock()

@@ -63,8 +63,7 @@ type tier struct {
 	retire   bool              // nobody used it for long: the archiver is to put it to sleep
 	expire   bool              // retention may let records go by now
 	expires  moment            // when it will; 0: never
-	tryAfter moment            // after a failure
-	failures int               // in a row
+	round    *roundState       // nil unless a round is booked or the last one failed
 	manifest *tiering.Manifest // the newest written one, when it is known
 	cancel   func()            // ends the archiving under way; nil when there is none
 	merging  *merging          // nil when nothing is merged

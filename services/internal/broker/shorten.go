@@ -10,36 +10,23 @@ import (
 // A tail may be many times that: what came in while the bucket was away. One
 // object of it would take too long to upload in one go, and would let the log drop
 // nothing before all of it is up. The state at the earlier end is folded anew, from
-// the one that the mark before carries.
-func (s *shard) shorten(ctx context.Context, seal replica.Seal, most int64) (replica.Seal, error) {
-	s.mu.Lock()
-	tail, expiry := s.b.log.Tail(s.number).Bytes, s.core().Expiry()
-	s.mu.Unlock()
+// that of the range before, or without one from the one that the last mark carries.
+// Tail is the size of the range in the log; the size of the result is returned too.
+func (s *shard) shorten(ctx context.Context, seal replica.Seal, before []byte, tail, most int64) (replica.Seal, int64, error) {
 	if tail <= most+most/2 { // two segments of very different size help nobody
-		return seal, nil
+		return seal, tail, nil
 	}
-	parent, err := s.parent(ctx, replica.MarkRef{LSN: seal.End, Parent: seal.Parent})
+	fold, err := s.refold(ctx, seal, before)
 	if err != nil {
-		return seal, err
-	}
-	var before []byte
-	if parent != nil {
-		before = parent.State
-	}
-	fold, err := replica.NewRefold(before, expiry)
-	if err != nil {
-		return seal, err
-	}
-	if parent != nil && parent.ArchivedEnd != seal.Start {
-		fold.Rebase(seal.Start-1, seal.Parent) // the first mark after a base
+		return seal, 0, err
 	}
 	size := int64(0)
 	for e, err := range s.entries(ctx, seal.Start, seal.End) {
 		if err != nil {
-			return seal, err
+			return seal, 0, err
 		}
 		if err := fold.Apply(&e); err != nil {
-			return seal, err
+			return seal, 0, err
 		}
 		if size += int64(e.Size()); size >= most {
 			seal.End = e.LSN + 1
@@ -48,5 +35,27 @@ func (s *shard) shorten(ctx context.Context, seal replica.Seal, most int64) (rep
 	}
 	st := fold.State()
 	seal.NextOffset, seal.StartOffset, seal.State = st.NextOffset(), st.StartOffset(), st.Encode()
-	return seal, nil
+	return seal, size, nil
+}
+
+// refold returns the fold of the log up to the start of a sealed range.
+func (s *shard) refold(ctx context.Context, seal replica.Seal, before []byte) (*replica.Refold, error) {
+	s.mu.Lock()
+	expiry := s.core().Expiry()
+	s.mu.Unlock()
+	if before != nil {
+		return replica.NewRefold(before, expiry)
+	}
+	parent, err := s.parent(ctx, replica.MarkRef{LSN: seal.End, Parent: seal.Parent})
+	if err != nil {
+		return nil, err
+	}
+	if parent == nil {
+		return replica.NewRefold(nil, expiry)
+	}
+	fold, err := replica.NewRefold(parent.State, expiry)
+	if err == nil && parent.ArchivedEnd != seal.Start {
+		fold.Rebase(seal.Start-1, seal.Parent) // the first mark after a base
+	}
+	return fold, err
 }

@@ -172,6 +172,8 @@ func (n *node) open(ctx context.Context) error {
 		Purge:      n.cfg.SweepInterval,
 		Hibernate:  n.cfg.HibernateAfter,
 		Logger:     n.logger, Metrics: n.registry, Now: n.now,
+
+		UploadConcurrency: n.cfg.UploadConcurrency,
 	})
 	if err != nil {
 		return err

@@ -46,6 +46,8 @@ type Config struct {
 	SweepInterval time.Duration // between two looks for garbage in the bucket
 	SweepGrace    time.Duration // how long running reads keep a retired object
 
+	UploadConcurrency int // large segments that are uploaded at once
+
 	HibernateAfter time.Duration // a shard that nobody used for so long lies in the bucket alone; 0: never
 	SnapshotEvery  time.Duration // between two snapshots that are taken by themselves; 0: none are
 	SnapshotKeep   int           // how many of those are kept
@@ -109,6 +111,7 @@ func (c *Config) Bind(flags *pflag.FlagSet) {
 	BytesVar(flags, &c.WALFileSize, "wal-file-size", 0, "size of one log file (default: from the budget)")
 	BytesVar(flags, &c.SegmentSize, "segment-size", 64<<20, "a segment is sealed at this size")
 	flags.DurationVar(&c.SegmentAge, "segment-age", 10*time.Minute, "or when its oldest record is this old")
+	flags.IntVar(&c.UploadConcurrency, "upload-concurrency", 8, "how many large segments, of one shard or of several, are uploaded at once")
 	BytesVar(flags, &c.CacheMemory, "cache-memory", 128<<20, "blocks of sealed segments kept in memory")
 	BytesVar(flags, &c.CacheDisk, "cache-disk", 1<<30, "blocks that clients ask for again kept under --data, unless the bucket is a directory too; 0: none")
 	flags.BoolVar(&c.DirectReads, "direct-reads", false, "give clients that may read a stream URLs of its objects in the bucket; for 5 minutes each opens its object to whoever has it")
@@ -163,6 +166,9 @@ func (c *Config) validate() error {
 		if d.value <= 0 {
 			return fmt.Errorf("--%s is %v: it must be above 0", d.flag, d.value)
 		}
+	}
+	if c.UploadConcurrency < 1 || c.UploadConcurrency > 64 {
+		return fmt.Errorf("--upload-concurrency is %d: it must be 1 to 64", c.UploadConcurrency)
 	}
 	if c.SweepGrace < 0 {
 		return fmt.Errorf("--sweep-grace is %v: it must not be negative", c.SweepGrace)
