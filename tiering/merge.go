@@ -59,39 +59,24 @@ func apart(a, b *meta.SegmentRef) bool {
 }
 
 // Merge writes neighbouring segments of a manifest as one, under a new key of the leader's
-// epoch, and returns its reference. It holds one block of theirs and one of its own. Only a
+// epoch, and returns its reference. It holds the small ones whole, and one block of the others. Only a
 // mark puts it in their place; see [Store.UploadSegment] for all else.
 func (s *Store) Merge(ctx context.Context, m *Manifest, epoch meta.Epoch, inputs []meta.SegmentRef) (meta.SegmentRef, error) {
-	last := &inputs[len(inputs)-1]
-	x, err := s.index(ctx, last)
-	if err != nil {
-		return meta.SegmentRef{}, err
+	opened := make([]mergeInput, len(inputs))
+	for i := range inputs {
+		var err error
+		if opened[i], err = s.openInput(ctx, m.Shard, &inputs[i]); err != nil {
+			return meta.SegmentRef{}, err
+		}
 	}
-	state, err := s.state(ctx, last, x)
+	last, x := &inputs[len(inputs)-1], opened[len(inputs)-1].index
+	state, err := s.inputState(ctx, &opened[len(inputs)-1])
 	if err != nil {
 		return meta.SegmentRef{}, err
 	}
 	return s.UploadSegment(ctx, Sealed{
 		Identity: segment.Identity{Shard: m.Shard, Level: m.Level, Lineage: m.Lineage, Epoch: epoch, FirstLSN: inputs[0].FirstLSN, NextLSN: last.NextLSN},
 		Vector:   x.Vector, State: state,
-		Entries: func(ctx context.Context) iter.Seq2[entry.Entry, error] { return s.contents(ctx, inputs) },
+		Entries: func(ctx context.Context) iter.Seq2[entry.Entry, error] { return s.inputEntries(ctx, opened) },
 	})
-}
-
-// contents walks the entries of segments, in order.
-func (s *Store) contents(ctx context.Context, refs []meta.SegmentRef) iter.Seq2[entry.Entry, error] {
-	return func(yield func(entry.Entry, error) bool) {
-		for i := range refs {
-			x, err := s.index(ctx, &refs[i])
-			if err != nil {
-				yield(entry.Entry{}, err)
-				return
-			}
-			for e, err := range s.stored(ctx, &refs[i], x) {
-				if !yield(e, err) || err != nil {
-					return
-				}
-			}
-		}
-	}
 }

@@ -2,6 +2,8 @@ package tiering
 
 import (
 	"context"
+	"errors"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 )
@@ -12,78 +14,133 @@ type Pin struct {
 	ID    ManifestID
 }
 
-// pins are the manifests that must stay, read.
-type pins struct {
-	s     *Store
-	kept  []*Manifest
-	lists map[string]bool // index objects that they name; nil: not read yet
+// Protection tells which garbage must stay because a snapshot or a running reader needs
+// it. It reads a pinned manifest only when that manifest could name the object in
+// question. It is not safe for concurrent use.
+type Protection struct {
+	s       *Store
+	pins    []Pin
+	loaded  map[Pin]*Manifest
+	indexes map[*Manifest]map[string]bool
+	readers map[meta.ShardID][]*Manifest
 }
 
-// pinned reads what snapshots keep. One that is missing or damaged is an error: nobody
-// could say what it names.
-func (s *Store) pinned(ctx context.Context, list []Pin) (*pins, error) {
-	p := &pins{s: s}
-	for _, pin := range list {
-		m, err := s.LoadManifest(ctx, pin.Shard, pin.ID)
-		if err != nil {
-			return nil, meta.Errorf(meta.ErrCorrupt, "a snapshot needs manifest %s, so nothing of its shard is removed: %w", ManifestKey(pin.Shard, pin.ID), err)
-		}
-		p.kept = append(p.kept, m)
+// Protection returns the protection by the given pins and by this store's readers. The
+// pins must have been read after the objects in question were known to be garbage.
+func (s *Store) Protection(pins []Pin) *Protection {
+	return &Protection{
+		s: s, pins: pins, loaded: map[Pin]*Manifest{},
+		indexes: map[*Manifest]map[string]bool{}, readers: map[meta.ShardID][]*Manifest{},
 	}
-	return p, nil
 }
 
-// manifest reports whether a manifest itself is kept.
-func (p *pins) manifest(shard meta.ShardID, id ManifestID) bool {
-	for _, m := range p.kept {
-		if m.Shard == shard && m.ID() == id {
-			return true
-		}
+// Pinned reports whether a snapshot keeps the object. A pinned manifest that is missing
+// or damaged is a [meta.ErrCorrupt], because it may name the object.
+func (p *Protection) Pinned(ctx context.Context, key string) (bool, error) {
+	if len(p.pins) == 0 {
+		return false, nil
 	}
-	return false
-}
-
-// segment reports whether a kept manifest names a segment.
-func (p *pins) segment(ctx context.Context, shard meta.ShardID, key string, base meta.LSN) (bool, error) {
-	for _, m := range p.kept {
-		if m.Shard != shard {
+	o, ok := parseObjectKey(key)
+	if !ok {
+		return false, nil
+	}
+	if o.kind == GarbageManifest {
+		return slices.Contains(p.pins, Pin{o.shard, o.since}), nil
+	}
+	for _, pin := range slices.Backward(p.pins) { // The newest snapshot is the likeliest to name it.
+		if pin.Shard != o.shard || older(pin.ID, o.since) {
 			continue
 		}
-		if yes, err := p.s.names(ctx, m, key, base); yes || err != nil {
-			return yes, err
+		named, err := p.pinNames(ctx, pin, o)
+		if missingOrCorrupt(err) {
+			err = meta.Errorf(meta.ErrCorrupt, "a snapshot needs manifest %s, so no segment that it may name is deleted; put it back or delete the snapshot: %w", ManifestKey(pin.Shard, pin.ID), err)
+		}
+		if named || err != nil {
+			return named, err
 		}
 	}
 	return false, nil
 }
 
-// list reports whether a kept manifest names an index object.
-func (p *pins) list(ctx context.Context, key string) (bool, error) {
-	if p.lists == nil {
-		lists := map[string]bool{}
-		for _, m := range p.kept {
-			if err := p.s.listNames(ctx, m.Older, lists); err != nil {
-				return false, err
-			}
+func (p *Protection) pinNames(ctx context.Context, pin Pin, o objectKey) (bool, error) {
+	if p.loaded[pin] == nil {
+		m, err := p.s.LoadManifest(ctx, pin.Shard, pin.ID)
+		if err != nil {
+			return false, err
 		}
-		p.lists = lists
+		p.loaded[pin] = m
 	}
-	return p.lists[key], nil
+	return p.names(ctx, p.loaded[pin], o)
 }
 
-// key reports whether any object is kept, by what its key says it is.
-func (p *pins) key(ctx context.Context, key string) (bool, error) {
-	if len(p.kept) == 0 {
+// Read reports whether a running reader of this store may still read the object.
+func (p *Protection) Read(ctx context.Context, key string) (bool, error) {
+	o, ok := parseObjectKey(key)
+	if !ok || o.kind == GarbageManifest {
 		return false, nil
 	}
+	manifests, known := p.readers[o.shard]
+	if !known {
+		manifests = p.s.reading(o.shard)
+		p.readers[o.shard] = manifests
+	}
+	for _, m := range manifests {
+		named, err := p.names(ctx, m, o)
+		if named || missing(err) { // Without its index object, the reader's manifest may name anything.
+			return true, nil
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+func (p *Protection) names(ctx context.Context, m *Manifest, o objectKey) (bool, error) {
+	if o.kind == GarbageSegment {
+		return p.s.names(ctx, m, o.key, o.since.Mark)
+	}
+	if p.indexes[m] == nil {
+		keys := map[string]bool{}
+		if err := p.s.listNames(ctx, m.Older, keys); err != nil {
+			return false, err
+		}
+		p.indexes[m] = keys
+	}
+	return p.indexes[m][o.key], nil
+}
+
+// reading returns the manifests that running readers of a shard use.
+func (s *Store) reading(shard meta.ShardID) []*Manifest {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var out []*Manifest
+	for r := range s.readers {
+		if m := r.m.Load(); m != nil && m.Shard == shard && !slices.Contains(out, m) {
+			out = append(out, m)
+		}
+	}
+	return out
+}
+
+// objectKey is a parsed key of a segment, an index object or a manifest.
+type objectKey struct {
+	key   string
+	kind  GarbageKind
+	shard meta.ShardID
+	since ManifestID // no older manifest names the object; for a segment, Mark is its first LSN
+}
+
+func parseObjectKey(key string) (objectKey, bool) {
 	if k, err := ParseSegmentKey(key); err == nil {
-		return p.segment(ctx, k.Shard, key, k.Base)
+		return objectKey{key, GarbageSegment, k.Shard, ManifestID{k.Lineage, k.Base}}, true
 	}
 	f, err := parseManifestKey(key)
-	switch {
-	case err != nil:
-		return false, nil
-	case f.Depth >= 0:
-		return p.list(ctx, key)
+	if f.Depth >= 0 {
+		return objectKey{key, GarbageIndex, f.Shard, f.ID}, err == nil
 	}
-	return p.manifest(f.Shard, f.ID), nil
+	return objectKey{key, GarbageManifest, f.Shard, f.ID}, err == nil
 }
+
+// missingOrCorrupt reports whether an error says that an object is missing or damaged.
+func missingOrCorrupt(err error) bool { return missing(err) || errors.Is(err, meta.ErrCorrupt) }

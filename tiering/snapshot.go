@@ -204,7 +204,7 @@ func (s *Store) HideSnapshot(ctx context.Context, id meta.SnapshotID) error {
 // themselves. A pair with an error is the last.
 func (s *Store) LooseParts(ctx context.Context, id meta.SnapshotID) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		for info, err := range s.bucket.List(ctx, snapshotFolder+id.Key()+"/", "") {
+		for info, err := range s.snapshotObjects(ctx, id) {
 			var b []byte
 			if err == nil && strings.HasSuffix(info.Key, partSuffix) {
 				b, err = s.load(ctx, info.Key)
@@ -219,7 +219,7 @@ func (s *Store) LooseParts(ctx context.Context, id meta.SnapshotID) iter.Seq2[[]
 // RemoveSnapshot removes what is left of a snapshot.
 func (s *Store) RemoveSnapshot(ctx context.Context, id meta.SnapshotID) error {
 	var keys []string
-	for info, err := range s.bucket.List(ctx, snapshotFolder+id.Key()+"/", "") {
+	for info, err := range s.snapshotObjects(ctx, id) {
 		if err != nil {
 			return err
 		}

@@ -123,13 +123,15 @@ type Store struct {
 	held    atomic.Int64 // bytes of the blocks that readers keep
 	pace    *pace
 	passage passage
+	deletes deleter
+	small   smallSegments
 
 	mu      sync.Mutex // guards what follows; never held over a request
 	claim   claimState
 	readers map[*Reader]struct{}
 	uploads map[*upload]struct{}
 	givenUp map[string]struct{}  // keys of uploads that no mark will ever name
-	seen    map[string]time.Time // when a sweep first found a retired object; zero once it is deleted
+	seen    map[string]time.Time // when a sweep first found an object that is waiting for its grace
 }
 
 // New makes a store. It sends no request.
@@ -149,9 +151,14 @@ func New(o Options) (*Store, error) {
 	}
 	disk := diskcache.Open(diskcache.Options{Dir: o.DiskDir, Limit: o.DiskBytes, Free: o.DiskFree, Now: o.Now})
 	s.pace, s.slow = newPace(), newSlowSlots(o.Downloads)
+	s.deletes.checking, s.deletes.limit = make(chan struct{}, 1), deleteBatch
+	s.small.budget = o.CacheBytes / smallShare
 	s.cache = newCache(o.CacheBytes, disk, &s.count)
 	return s, nil
 }
+
+// Grace returns how long retired objects are kept for reads on other brokers.
+func (s *Store) Grace() time.Duration { return max(s.opt.Grace, 0) }
 
 // Appending tells of a commit of what clients append, so that scans hold back for a while.
 func (s *Store) Appending() { s.pace.commit() }

@@ -119,7 +119,7 @@ func (s *Store) attempt(ctx context.Context, key string, sealed *Sealed, ref *me
 	defer cancel()
 	watched := *sealed
 	watched.Entries = reportingProgress(sealed.Entries)
-	w := &writing{ref: ref, write: func(to io.Writer) (meta.SegmentRef, error) { return s.write(ctx, to, &watched) }}
+	w := &writing{ref: ref, write: func(to io.Writer) (meta.SegmentRef, error) { return s.writeAndKeep(ctx, to, &watched) }}
 	info, err := s.bucket.Put(ctx, key, bucket.Made(w), bucket.PutOptions{Parallel: sealed.Parallel})
 	var src *sourceError
 	if read := w.close(); errors.As(read, &src) {
