@@ -1,7 +1,9 @@
 package catalog
 
 import (
+	"bytes"
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/varve-io/varve/meta"
@@ -37,26 +39,120 @@ func (c *Catalog) Purges(ctx context.Context, after Purge, limit int) ([]Purge, 
 	}
 	var rows []Purge
 	for _, kv := range items {
-		rest := strings.TrimPrefix(kv.Key, dirPurges)
-		at := strings.LastIndexByte(rest, '/')
-		if at < 0 {
-			return nil, meta.Errorf(meta.ErrCorrupt, "catalog key %q: want purges/NAMESPACE/NAME/INCARNATION", kv.Key)
-		}
-		p := Purge{}
-		if p.Stream, err = meta.UnescapeStreamName(rest[:at]); err != nil {
-			return nil, corrupt(kv, err)
-		}
-		if p.Incarnation, err = meta.ParseHex[meta.Incarnation](rest[at+1:]); err != nil {
-			return nil, corrupt(kv, err)
-		}
-		whole, err := decodeNumber(kv)
+		row, err := decodePurge(dirPurges, kv)
 		if err != nil {
 			return nil, err
 		}
-		p.Whole = whole == purgeWhole
-		rows = append(rows, p)
+		rows = append(rows, row.Purge)
 	}
 	return rows, nil
+}
+
+// PurgeRow is a purge as it is stored.
+type PurgeRow struct {
+	Purge
+	Created  Revision // orders purges by age
+	Revision Revision // of the last write
+}
+
+func decodePurge(dir string, kv KeyValue) (row PurgeRow, err error) {
+	row.Created, row.Revision = kv.Created, kv.Mod
+	rest := strings.TrimPrefix(kv.Key, dir)
+	at := strings.LastIndexByte(rest, '/')
+	if at < 0 {
+		return row, meta.Errorf(meta.ErrCorrupt, "catalog key %q: want %sNAMESPACE/NAME/INCARNATION", kv.Key, dir)
+	}
+	if row.Stream, err = meta.UnescapeStreamName(rest[:at]); err != nil {
+		return row, corrupt(kv, err)
+	}
+	if row.Incarnation, err = meta.ParseHex[meta.Incarnation](rest[at+1:]); err != nil {
+		return row, corrupt(kv, err)
+	}
+	whole, err := decodeNumber(kv)
+	row.Whole = whole == purgeWhole
+	return row, err
+}
+
+// OpenPurges returns every purge that is not finished, and the revision of that list.
+func (c *Catalog) OpenPurges(ctx context.Context) ([]PurgeRow, Revision, error) {
+	return c.purgeRows(ctx, dirPurges)
+}
+
+func (c *Catalog) purgeRows(ctx context.Context, dir string) ([]PurgeRow, Revision, error) {
+	items, at, err := readAll(ctx, c.kv, dir)
+	rows := make([]PurgeRow, len(items))
+	for i := 0; i < len(items) && err == nil; i++ {
+		rows[i], err = decodePurge(dir, items[i])
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	return rows, at, nil
+}
+
+// WatchPurges calls opened whenever a purge is opened or changed after a revision. It
+// returns when ctx ends or the watch breaks; changes may have been missed then.
+func (c *Catalog) WatchPurges(ctx context.Context, after Revision, opened func()) {
+	w := c.kv.Watch(ctx, dirPurges, after+1)
+	defer w.Close()
+	for {
+		select {
+		case changes, ok := <-w.C():
+			if !ok {
+				return
+			}
+			if slices.ContainsFunc(changes.Events, func(e Event) bool { return !e.Deleted }) {
+				opened()
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// dirPurgeChecks holds purge-checks/NS/NAME/INCARNATION, with the value of the purge.
+// Releases that do not know this directory ignore it.
+const dirPurgeChecks = "purge-checks/"
+
+func purgeCheckKey(p Purge) string {
+	return dirPurgeChecks + p.Stream.Escaped() + "/" + meta.Hex(p.Incarnation)
+}
+
+// FinishPurge closes a purge and leaves a check in its place: a reminder to list the
+// incarnation's objects again later. It does nothing if the purge was changed or finished
+// since it was read.
+func (c *Catalog) FinishPurge(ctx context.Context, row PurgeRow) error {
+	return c.movePurge(ctx, row, purgeKey(row.Stream, row.Incarnation), purgeCheckKey(row.Purge))
+}
+
+// PurgeChecks returns the finished purges that are still to be checked.
+func (c *Catalog) PurgeChecks(ctx context.Context) ([]PurgeRow, error) {
+	rows, _, err := c.purgeRows(ctx, dirPurgeChecks)
+	return rows, err
+}
+
+// ReopenPurge turns a check back into an open purge, unless it was changed since it was read.
+func (c *Catalog) ReopenPurge(ctx context.Context, check PurgeRow) error {
+	return c.movePurge(ctx, check, purgeCheckKey(check.Purge), purgeKey(check.Stream, check.Incarnation))
+}
+
+// EndPurgeCheck removes a check, unless it was changed since it was read.
+func (c *Catalog) EndPurgeCheck(ctx context.Context, check PurgeRow) error {
+	return c.movePurge(ctx, check, purgeCheckKey(check.Purge), "")
+}
+
+// movePurge deletes the key from, if it is as the row was read, and writes the key to, if one is given.
+func (c *Catalog) movePurge(ctx context.Context, row PurgeRow, from, to string) error {
+	value := encodeNumber(uint64(Level))
+	if row.Whole {
+		value = encodeNumber(purgeWhole)
+	}
+	t := Transaction{If: []Compare{{Kind: CompareMod, Key: from, Revision: row.Revision}}, Then: []Op{{Key: from, Delete: true}}}
+	if to != "" {
+		t.Then = append(t.Then, Op{Key: to, Value: value})
+	}
+	_, err := c.commit(ctx, t)
+	return err
 }
 
 // purgeWhole stands in a purge's key in the place of the format level.
@@ -65,7 +161,12 @@ const purgeWhole = 0
 // PurgeWhole has what snapshots keep of a name's deleted streams removed, too.
 func (c *Catalog) PurgeWhole(ctx context.Context, n meta.StreamName) error {
 	_, err := change(ctx, c, "purge all of "+n.String(), func() (struct{}, error) {
-		items, _, err := readAll(ctx, c.kv, dirPurges+n.Escaped()+"/")
+		items, at, err := readAll(ctx, c.kv, dirPurges+n.Escaped()+"/")
+		if err != nil {
+			return struct{}{}, err
+		}
+		checks, _, err := readOnce(ctx, c.kv, dirPurgeChecks+n.Escaped()+"/", at)
+		items = append(items, slices.DeleteFunc(checks, func(kv KeyValue) bool { return bytes.Equal(kv.Value, encodeNumber(purgeWhole)) })...)
 		var t Transaction
 		for _, kv := range items {
 			t.If = append(t.If, unchanged(kv.Key, kv.Mod, kv.Value)...)

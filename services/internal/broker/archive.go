@@ -207,12 +207,12 @@ func (s *shard) settleOne(ctx context.Context, ref replica.MarkRef) error {
 		s.tier.manifest = step.Manifest
 	}
 	s.mu.Unlock()
+	s.superseded(ctx, row, parent, step.Manifest)
 	confirm := entry.ConfirmPayload{Mark: ref.LSN}.Encode()
 	if _, _, err := s.command(ctx, &replica.Propose{Kind: replica.ProposeConfirm, LSN: ref.LSN}, int64(len(confirm))); err != nil {
 		return err
 	}
 	s.b.events.archived(s.id, &p)
-	s.sweepLater()
 	return nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/gc"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal"
@@ -72,6 +73,7 @@ type Broker struct {
 
 	learning map[meta.ShardID]*replica.Message // their rows are being read; the message goes on then
 
+	gc    *gc.Collector
 	kept  kept
 	fills sync.Map // meta.ShardID -> *copying: streams that are being undeleted, by their first shard
 }
@@ -132,7 +134,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 		merges: make(chan *shard, mostMerging), active: map[*shard]int{}, learning: map[meta.ShardID]*replica.Message{}, reads: make(chan job, 256), entered: make(chan struct{}), broken: make(chan error, 1),
 	}
 	b.routes.most, b.pasts.most = mostRoutes, mostPasts
-	b.kept = kept{snaps: map[meta.SnapshotID]*tiering.Snapshot{}, purges: map[catalog.Purge]bool{}, shards: map[meta.ShardID]bool{}}
+	b.kept = kept{snaps: map[meta.SnapshotID]*tiering.Snapshot{}}
 	b.scratch.New = func() any { return new(replica.Scratch) }
 	b.writes.New = newQueued
 	b.drained, b.drain = context.WithCancel(context.Background())
@@ -149,6 +151,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 	id := log.Identity()
 	b.self = meta.Member{Broker: opts.Log.Broker, Storage: id.Storage}
 	b.descends, b.boot = id.DescendsFrom, id.Boot
+	b.gc = b.newCollector()
 	b.cores = replica.Config{Self: b.self, Boot: b.boot, Limits: replica.Limits{Flow: flow}, Twins: opts.Twins.Cores}.Prepare()
 	if !id.Kept && !id.Predecessor.IsZero() {
 		opts.Logger.Warn("this data directory has a new storage id: it may have lost its tail", "storage", id.Storage.String(), "before", id.Predecessor.String(), "why", id.Why)
@@ -185,7 +188,8 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	b.opts.Group.Go("upkeep", b.upkeep)
 	b.startArchiving()
 	b.opts.Group.Go("merger", b.merger)
-	b.opts.Group.Go("purge", b.purge)
+	b.opts.Group.Go("housekeeping", b.housekeep)
+	b.startCollector(assigned)
 	b.opts.Group.Go("watch", func(ctx context.Context) error { return b.watch(ctx, view) })
 	b.opts.Group.Go("storage", b.guard)
 	return nil

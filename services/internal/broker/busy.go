@@ -16,7 +16,6 @@ type busy struct {
 	dirty []*shard // have something that may have to be archived; looked at in turn
 	turn  int      // where in dirty the schedule goes on; only it removes from dirty
 
-	sweeps []*shard // their objects are to be looked at
 	buried []*shard // their local data could not be dropped yet
 
 	waiting  []*shard  // for copies elsewhere: time passes for them
@@ -27,7 +26,7 @@ type busy struct {
 
 // mention says in which lists a shard stands.
 type mention struct {
-	used, fresh, dirty, sweep, left bool
+	used, fresh, dirty, left bool
 
 	again bool // stepped since the last look at it
 }

@@ -55,7 +55,7 @@ func (b *Broker) captureOne(ctx context.Context, id meta.ShardID) (catalog.Shard
 	committed, late := s.flush(ctx)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), renewTimeout) // what is there already is worth having
 	defer cancel()
-	m, err := s.manifest(ctx)
+	m, err := s.confirmedManifest(ctx, s.placement())
 	if err = errors.Join(late, err); m == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()

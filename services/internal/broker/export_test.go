@@ -69,7 +69,7 @@ func (b *Broker) Sweep(ctx context.Context, id meta.ShardID) error {
 	if err != nil {
 		return err
 	}
-	return s.sweep(ctx)
+	return b.gc.Collect(ctx, s.id)
 }
 
 // Number is a shard's in the log: another one each time that it begins to be held; 0 for

@@ -56,7 +56,7 @@ func (b *Broker) retire() {
 		s.mu.Lock()
 		if s.gone == nil {
 			l.watch(s, now)
-			// What is merged retires objects, which only a shard that is awake removes.
+			// A merge that is under way needs a mark, which a hibernating shard cannot append.
 			merging := s.tier.merging != nil && s.serving.Load()
 			if !s.asked && s.readers == 0 && !s.followed() && !merging {
 				s.tier.retire = true
@@ -150,6 +150,9 @@ func (s *shard) fall(ctx context.Context) (catalog.ShardRow, error) {
 	base := catalog.Base{Through: st.Last, Lineage: m.Lineage, Mark: m.Mark, Next: st.Next}
 	expiry, err := s.nextExpiry(ctx, m, st.StartOffset)
 	if err != nil {
+		return row, err
+	}
+	if err := s.b.gc.Hibernating(ctx, s.id); err != nil {
 		return row, err
 	}
 	next, err := cat.Hibernate(ctx, row, s.b.self, s.b.boot, base, st.Last, expiry)

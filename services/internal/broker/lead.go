@@ -189,9 +189,6 @@ func (s *shard) opened(ctx context.Context, a *attempt, row catalog.ShardRow) (s
 			s.mu.Lock()
 			s.alarm = nil // it was about an epoch that is over
 			s.mu.Unlock()
-			if row.Epoch > 1 {
-				s.sweepLater() // an upload may have been interrupted by the last stop
-			}
 			if s.lacks() {
 				poke(s.b.fewUp)
 			}

@@ -16,11 +16,11 @@ import (
 //	a new manifest ends in small segments
 //	  -> merger: their records, in one object, which takes a while
 //	  -> archiver, between two archives: a mark that names it and what it is made of
-//	  -> manifest without those -> swept, once no reader needs them
+//	  -> manifest without those -> deleted, once no reader needs them
 //
 // The object is made of what does not change, so that archives may come in between. The mark
 // applies only as the next one, and is not made where its inputs are no longer listed. A stop
-// anywhere leaves an object that no mark names, which the next epoch's sweep removes.
+// anywhere leaves an object that no mark names, which the next epoch's scan finds.
 
 const (
 	mostMerging  = 64               // shards that wait for the merger; others are met after their next archive

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -10,42 +11,28 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/gc"
 	"github.com/varve-io/varve/tiering"
-	"github.com/varve-io/varve/tiering/bucket"
 )
 
 // kept is what this broker knows of the snapshots that keep objects.
 type kept struct {
 	mu     sync.Mutex
 	snaps  map[meta.SnapshotID]*tiering.Snapshot // their descriptors
-	purges map[catalog.Purge]bool                // of which a snapshot keeps something
-	shards map[meta.ShardID]bool                 // likewise; their garbage is looked at again once one goes
 	taking atomic.Int32                          // calls that take a snapshot here, or are about to
 }
 
-// errTaking holds removals up: what a snapshot will keep is not known yet, or no more.
-var errTaking = meta.Errorf(meta.ErrUnavailable, "a snapshot is being taken, and nothing is removed from the bucket meanwhile")
-
-// pinned lists the manifests of one creation of a stream that snapshots keep.
-func (b *Broker) pinned(ctx context.Context, n meta.StreamName, i meta.Incarnation) ([]tiering.Pin, error) {
-	rows, err := b.opts.Catalog.Snapshots(ctx)
-	if err != nil {
-		return nil, err
-	}
+// pinned lists the manifests of one incarnation that the given snapshots keep. A snapshot
+// that cannot be read is an error, because it may keep anything.
+func (b *Broker) pinned(ctx context.Context, rows []catalog.SnapshotRow, n meta.StreamName, i meta.Incarnation) ([]tiering.Pin, error) {
 	var pins []tiering.Pin
 	for _, row := range rows {
-		switch row.State {
-		case catalog.SnapshotTaking:
-			return nil, errTaking
-		case catalog.SnapshotGone:
-			continue
-		}
 		s, err := b.captured(ctx, row.ID, n)
-		if row.State == catalog.SnapshotLeaving && errors.Is(err, bucket.ErrNotExist) {
-			return nil, errTaking // it is hidden, and will be gone in a moment
+		if err != nil && !b.stillKept(ctx, row.ID) {
+			return nil, gc.ErrWait // The snapshot is being deleted.
 		}
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("snapshot %s: %w", row.ID, err)
 		}
 		for _, shard := range s.Shards {
 			if pin := (tiering.Pin{Shard: shard.ID, ID: manifestID(shard.Base)}); shard.ID.Incarnation == i && !shard.Base.IsZero() && !slices.Contains(pins, pin) {
@@ -54,6 +41,12 @@ func (b *Broker) pinned(ctx context.Context, n meta.StreamName, i meta.Incarnati
 		}
 	}
 	return pins, nil
+}
+
+// stillKept is false only if the catalog says that a snapshot has been deleted.
+func (b *Broker) stillKept(ctx context.Context, id meta.SnapshotID) bool {
+	rows, err := b.opts.Catalog.Snapshots(ctx)
+	return err != nil || slices.ContainsFunc(rows, func(r catalog.SnapshotRow) bool { return r.ID == id && r.State == catalog.SnapshotKept })
 }
 
 // captured is a stream as a snapshot has it; zero when it hasn't.
@@ -76,8 +69,7 @@ func (b *Broker) captured(ctx context.Context, id meta.SnapshotID, n meta.Stream
 	return found, err
 }
 
-// tendSnapshots finishes what is to go, and takes up again what only a snapshot kept that
-// is gone.
+// tendSnapshots removes the snapshots that were deleted or never finished.
 func (b *Broker) tendSnapshots(ctx context.Context) error {
 	rows, err := b.opts.Catalog.Snapshots(ctx)
 	if err != nil {
@@ -103,35 +95,10 @@ func (b *Broker) tendSnapshots(ctx context.Context) error {
 			failed = errors.Join(failed, b.endSnapshot(ctx, row))
 		}
 	}
-	for _, id := range b.kept.release(stay) {
-		b.mu.RLock()
-		s := b.find(id)
-		b.mu.RUnlock()
-		if s != nil {
-			s.sweepLater()
-		}
-	}
+	b.kept.mu.Lock()
+	defer b.kept.mu.Unlock()
+	maps.DeleteFunc(b.kept.snaps, func(id meta.SnapshotID, _ *tiering.Snapshot) bool { return !stay[id] })
 	return failed
-}
-
-// release forgets the snapshots that don't stay, and returns the shards of which one of
-// them may have kept something.
-func (k *kept) release(stay map[meta.SnapshotID]bool) (again []meta.ShardID) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	went := false
-	for id := range k.snaps {
-		if !stay[id] {
-			delete(k.snaps, id)
-			went = true
-		}
-	}
-	if went {
-		again = slices.Collect(maps.Keys(k.shards))
-		clear(k.shards)
-		clear(k.purges)
-	}
-	return again
 }
 
 // taken reports whether a snapshot's taker is still at it.
@@ -172,27 +139,13 @@ func (b *Broker) endSnapshot(ctx context.Context, row catalog.SnapshotRow) error
 		b.purgeSoon()
 		return err
 	}
-	// Who leads a shard looks after what it retired since. Nobody leads those that sleep.
-	wait := false
 	for part, err := range b.opts.Store.LooseParts(ctx, row.ID) {
+		if err == nil {
+			err = b.unpin(ctx, row.ID, part)
+		}
 		if err != nil {
 			return err
 		}
-		e, err := catalog.DecodeExport(part)
-		if err != nil { // what it named is looked at when its shards wake
-			b.opts.Logger.Warn("a part of a snapshot that is to go is damaged", "snapshot", row.ID.String(), "error", err)
-			continue
-		}
-		for _, was := range e.Shards {
-			done, err := b.sweepAsleep(ctx, was)
-			if err != nil {
-				return err
-			}
-			wait = wait || !done
-		}
-	}
-	if wait {
-		return nil
 	}
 	if err := b.opts.Store.RemoveSnapshot(ctx, row.ID); err != nil {
 		return err
@@ -200,45 +153,29 @@ func (b *Broker) endSnapshot(ctx context.Context, row catalog.SnapshotRow) error
 	return b.opts.Catalog.WriteSnapshot(ctx, row, nil)
 }
 
-// sweepAsleep removes what a sleeping shard had when a snapshot was taken and has no more.
-// done is false while something is to be looked at again.
-func (b *Broker) sweepAsleep(ctx context.Context, was catalog.ShardRow) (done bool, err error) {
-	if was.Base.IsZero() {
-		return true, nil
-	}
-	row, err := b.opts.Catalog.Shard(ctx, was.ID)
-	if errors.Is(err, meta.ErrNotFound) {
-		return true, nil
-	}
-	if err != nil || row.State != catalog.ShardHibernating || row.Base == was.Base || row.Base.Lineage != row.Lineage {
-		return err == nil, err
-	}
-	m, err := b.opts.Store.LoadManifest(ctx, row.ID, manifestID(row.Base))
+// unpin has the shards in one part of a deleted snapshot scanned for the objects that only
+// the snapshot kept.
+func (b *Broker) unpin(ctx context.Context, id meta.SnapshotID, part []byte) error {
+	e, err := catalog.DecodeExport(part)
 	if err != nil {
-		return false, err
+		b.opts.Logger.Warn("a part of a deleted snapshot is damaged, so every shard is checked for garbage", "snapshot", id.String(), "error", err)
+		return b.opts.Catalog.RestartAudit(ctx)
 	}
-	req := tiering.SweepRequest{Shard: row.ID, Lineage: row.Lineage, Authority: func(ctx context.Context) (tiering.Authority, error) {
-		now, err := b.opts.Catalog.Shard(ctx, row.ID)
-		if err == nil && now.Revision != row.Revision {
-			err = meta.Errorf(meta.ErrConflict, "shard %s was woken meanwhile", row.ID)
+	var changed []meta.ShardID
+	for _, was := range e.Shards {
+		if was.Base.IsZero() {
+			continue
 		}
-		if err != nil {
-			return tiering.Authority{}, err
+		now, err := b.opts.Catalog.Shard(ctx, was.ID)
+		switch {
+		case errors.Is(err, meta.ErrNotFound): // Its purge is still open.
+		case err != nil:
+			return err
+		case now.State != catalog.ShardHibernating || manifestID(now.Base) != manifestID(was.Base):
+			changed = append(changed, was.ID)
 		}
-		pins, err := b.pinned(ctx, row.ID.Stream, row.ID.Incarnation)
-		return tiering.Authority{Through: row.Epoch, Manifest: m, Pins: pins}, err
-	}}
-	for done = true; ; {
-		r, err := b.opts.Store.Sweep(ctx, req)
-		if errors.Is(err, meta.ErrConflict) {
-			return true, nil // its leader sees to it
-		}
-		done = done && r.Waiting+r.Pinned+r.Failed == 0
-		if err != nil || r.After == "" {
-			return done, err
-		}
-		req.After = r.After
 	}
+	return b.opts.Catalog.NoteGarbage(ctx, changed)
 }
 
 // Missing lists the shards whose newest records a snapshot may lack.

@@ -180,7 +180,7 @@ func (s *shard) step(in replica.Input) {
 		if st.Serving && !s.serving.Load() && s.tier.dirty == 0 && owes(&st.View) {
 			s.soil() // what the leader before left to be archived
 		}
-		s.serving.Store(st.Serving)
+		s.noteServing(&st)
 		s.b.events.role(s.id, st)
 		if s.attempt != nil {
 			s.attempt.changed()

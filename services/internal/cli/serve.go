@@ -391,7 +391,7 @@ func (n *node) storeEvents() tiering.Events {
 			n.logger.Warn("the bucket holds a key that belongs to nothing known; it is left alone", "object", key)
 		},
 		DeleteFailed: func(key string, err error) {
-			n.logger.Warn("an object could not be deleted; trying again", "object", key, "error", err)
+			n.logger.Debug("an object could not be deleted; trying again", "object", key, "error", err)
 		},
 	}
 }

@@ -1,0 +1,202 @@
+package gc
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/tiering"
+)
+
+// Host is the broker, as far as garbage collection needs it.
+type Host interface {
+	// Shard returns the broker's replica of a shard, or nil if it has none.
+	Shard(id meta.ShardID) Shard
+	// Pins returns the manifests of an incarnation that the given snapshots keep.
+	Pins(ctx context.Context, snapshots []catalog.SnapshotRow, stream meta.StreamName, inc meta.Incarnation) ([]tiering.Pin, error)
+	// Stop ends the replicas of a deleted incarnation, and reports whether their uploads have ended too.
+	Stop(t meta.Tombstone) (stopped bool)
+	// Alarm reports a fault that needs an operator.
+	Alarm(id meta.ShardID, err error)
+}
+
+// Shard is a replica on this broker.
+type Shard interface {
+	// Serving reports whether the replica leads and its epoch's opening entry is committed.
+	Serving() bool
+	// Lead makes the replica the leader.
+	Lead(ctx context.Context) error
+	// Manifest returns the newest manifest that the committed log knows to be in the bucket,
+	// or nil if there is none. It finds it by name: a missing one is a bucket.ErrNotExist.
+	Manifest(ctx context.Context, row catalog.ShardRow) (*tiering.Manifest, error)
+	// Authority returns what the log says about the shard's objects, without pins. It returns
+	// [ErrWait] unless the replica serves the row's epoch and that epoch is not closed.
+	Authority(ctx context.Context, row catalog.ShardRow) (tiering.Authority, error)
+}
+
+// ErrWait says that work cannot be done yet for an ordinary reason. It is tried again and
+// does not count as a failure.
+var ErrWait = meta.Errorf(meta.ErrUnavailable, "garbage collection has to wait")
+
+// Options configure a [Collector]. All fields but Metrics are required.
+type Options struct {
+	Host     Host
+	Catalog  *catalog.Catalog
+	Store    *tiering.Store
+	Broker   meta.BrokerID
+	Boot     meta.BootNonce
+	Interval time.Duration    // between two rounds
+	Now      func() time.Time // the wall clock; it only schedules audits
+	Logger   *slog.Logger
+	Metrics  prometheus.Registerer
+}
+
+const (
+	// parallel is how many shards are scanned, or checked before a delete, at once.
+	parallel = 16
+	// stepTimeout bounds a step that makes only a few requests.
+	stepTimeout = 15 * time.Second
+)
+
+// Collector is the garbage collection of one broker. It is safe for concurrent use.
+type Collector struct {
+	opts   Options
+	queue  *queue
+	purger *purger
+	report *reporter
+
+	scanUp   chan struct{} // a scan may be due
+	deleteUp chan struct{} // a scan has ended
+	deleting chan struct{} // held during a pass of deletes
+
+	givenUp map[string]bool // the given-up uploads that the last round saw
+}
+
+// New returns a collector. It does nothing until [Collector.Run] is called.
+func New(opts Options) *Collector {
+	c := &Collector{
+		opts: opts, queue: newQueue(opts.Store.Grace()),
+		scanUp: make(chan struct{}, 1), deleteUp: make(chan struct{}, 1), deleting: make(chan struct{}, 1),
+	}
+	c.report = newReporter(opts)
+	c.purger = newPurger(opts, c.report)
+	c.registerGauges()
+	return c
+}
+
+// Run collects garbage until ctx ends. Work that fails is tried again, so it returns nil.
+func (c *Collector) Run(ctx context.Context) error {
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	loops.Go(func() { c.purger.run(ctx) })
+	loops.Go(func() { c.purger.runChecks(ctx) })
+	loops.Go(func() { c.runScans(ctx) })
+	// A new cluster finishes its first audit here, while it has no shard to list.
+	c.report.failed(ctx, opAudit, c.beginFirstAudit(ctx))
+	tick := time.NewTicker(c.opts.Interval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			c.noticeGivenUp()
+			c.report.failed(ctx, opNotes, c.readNotes(ctx))
+			poke(c.scanUp)
+		case <-c.deleteUp:
+		case <-ctx.Done():
+			return nil
+		}
+		c.report.failed(ctx, opDelete, c.deleteDue(ctx))
+		c.clearNotes(ctx)
+	}
+}
+
+// Collect scans one shard now and deletes all garbage that is due.
+func (c *Collector) Collect(ctx context.Context, id meta.ShardID) error {
+	c.Scan(id)
+	if err := c.scan(ctx, c.queue.scanOf(id)); err != nil {
+		return err
+	}
+	return c.deleteDue(ctx)
+}
+
+// Scan has a shard's objects listed in the next round.
+func (c *Collector) Scan(id meta.ShardID) { c.queue.requestScan(id, time.Now(), false) }
+
+// EpochOpened says that this broker has begun to serve an epoch. Unless it is the first one
+// since the shard was created or hibernated, the previous leader may have left garbage.
+func (c *Collector) EpochOpened(id meta.ShardID, t Term, first bool) {
+	c.queue.opened(id, t, !first, time.Now())
+}
+
+// ManifestWritten queues what a manifest retires. Parent is nil for a shard's first manifest.
+func (c *Collector) ManifestWritten(ctx context.Context, t Term, parent, next *tiering.Manifest) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	found, err := c.opts.Store.Retired(ctx, parent, next)
+	if err != nil {
+		c.Scan(next.Shard) // The parent stays in the bucket until that scan has read it.
+		return
+	}
+	c.queue.add(next.Shard, t, found, time.Now())
+}
+
+// Hibernating must succeed before a shard's row says that it hibernates. If garbage of the
+// shard is outstanding, it writes the note that outlives this process.
+func (c *Collector) Hibernating(ctx context.Context, id meta.ShardID) error {
+	known, outstanding := c.queue.outstanding(id)
+	if !outstanding {
+		return nil
+	}
+	at, err := c.opts.Catalog.HoldGarbage(ctx, id, c.opts.Boot, known)
+	c.queue.holdNote(id, at)
+	return err
+}
+
+// Wake makes the collector look at the open purges now.
+func (c *Collector) Wake() { poke(c.purger.wake) }
+
+func poke(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// forEach calls f for the elements of a list, up to limit at once, until ctx ends.
+func forEach[T any](ctx context.Context, limit int, list []T, f func(T)) {
+	var group errgroup.Group
+	group.SetLimit(limit)
+	for _, x := range list {
+		if ctx.Err() != nil {
+			break
+		}
+		group.Go(func() error {
+			f(x)
+			return nil
+		})
+	}
+	_ = group.Wait() // No task returns an error.
+}
+
+// snapshots returns the snapshots that keep objects, or [ErrWait] while one is being taken,
+// because it is not known yet what that one will keep.
+func snapshots(ctx context.Context, cat *catalog.Catalog) ([]catalog.SnapshotRow, error) {
+	rows, err := cat.Snapshots(ctx)
+	var keeping []catalog.SnapshotRow
+	for _, row := range rows {
+		switch row.State {
+		case catalog.SnapshotTaking:
+			return nil, ErrWait
+		case catalog.SnapshotGone:
+		default:
+			keeping = append(keeping, row)
+		}
+	}
+	return keeping, err
+}
