@@ -97,16 +97,9 @@ func (s *Store) Claims(ctx context.Context) ([]Claim, error) {
 		if err != nil {
 			return nil, meta.Errorf(meta.ErrForeign, "%s below %s is no claim of this format; give varve a prefix of its own", key, s.bucket.Location())
 		}
-		b, err := s.load(ctx, key)
+		c, err := s.loadClaim(ctx, gen, id)
 		if err != nil {
 			return nil, err
-		}
-		c, err := decodeClaim(b)
-		if err == nil && (c.Generation != gen || c.Cluster != id) {
-			err = meta.Errorf(meta.ErrCorrupt, "it says generation %d of cluster %s", c.Generation, c.Cluster)
-		}
-		if err != nil {
-			return nil, s.damaged(&DamagedError{Key: key, Len: int64(len(b)), Err: err})
 		}
 		out = append(out, c)
 	}
@@ -167,7 +160,7 @@ func (s *Store) make(ctx context.Context, c Claim) (Claimed, error) {
 	putErr := s.putSmall(ctx, claimKey(c.Generation, c.Cluster), b)
 	// Whatever the put said, the listing tells. Each of two claimants puts before
 	// it lists, so at least one of them sees both; the other one's next check does.
-	claims, err := s.Claims(ctx)
+	claims, err := s.claimsWith(ctx, c.Generation)
 	if err != nil {
 		return Claimed{}, errors.Join(err, putErr)
 	}
@@ -226,7 +219,7 @@ func (s *Store) CheckClaim(ctx context.Context) error {
 		return meta.Errorf(meta.ErrForeign, "bucket %s is not claimed by this store", s.bucket.Location())
 	}
 	begun := s.opt.Now()
-	claims, err := s.Claims(ctx)
+	claims, err := s.claimsWith(ctx, held.Generation)
 	if err != nil {
 		return err
 	}

@@ -23,6 +23,10 @@ type Session struct {
 // a meta.ErrStranger, a broker that cannot read the cluster's format level or
 // lacks a finalized feature a meta.ErrFormatLevel.
 func (c *Catalog) Register(ctx context.Context, row BrokerRow, ttl time.Duration) (*Session, error) {
+	return c.register(ctx, row, ttl, false)
+}
+
+func (c *Catalog) register(ctx context.Context, row BrokerRow, ttl time.Duration, exclusive bool) (*Session, error) {
 	if err := row.ID.Validate(); err != nil {
 		return nil, err
 	}
@@ -34,17 +38,19 @@ func (c *Catalog) Register(ctx context.Context, row BrokerRow, ttl time.Duration
 		return nil, err
 	}
 	row, err = change(ctx, c, "register broker "+string(row.ID), func() (BrokerRow, error) {
-		return c.registerOnce(ctx, row, lease)
+		return c.registerOnce(ctx, row, lease, exclusive)
 	})
 	if err != nil {
 		// Best effort: what is left ends with its time.
-		_ = c.kv.Revoke(context.WithoutCancel(ctx), lease)
+		revoking, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		_ = c.kv.Revoke(revoking, lease)
 		return nil, err
 	}
 	return &Session{c: c, Row: row, Lease: lease}, nil
 }
 
-func (c *Catalog) registerOnce(ctx context.Context, row BrokerRow, lease LeaseID) (BrokerRow, error) {
+func (c *Catalog) registerOnce(ctx context.Context, row BrokerRow, lease LeaseID, exclusive bool) (BrokerRow, error) {
 	if row.Level < c.Level() {
 		return row, meta.Errorf(meta.ErrFormatLevel, "broker %s knows format levels up to %d, the cluster writes by %d: upgrade it", row.ID, row.Level, c.Level())
 	}
@@ -68,6 +74,9 @@ func (c *Catalog) registerOnce(ctx context.Context, row BrokerRow, lease LeaseID
 		}
 		if old.Storage == row.Storage && old.Start > row.Start {
 			return row, meta.Errorf(meta.ErrStranger, "broker %s: start %d of its directory registered already, this is start %d", row.ID, old.Start, row.Start)
+		}
+		if exclusive && old.Storage != row.Storage {
+			return row, nameInUse(old)
 		}
 		if kv.Lease == lease {
 			row.Revision = kv.Mod

@@ -106,7 +106,7 @@ func (b *Broker) enter(ctx context.Context) error {
 	}, b)
 	b.credit.reaches = b.network.Reaches
 	close(b.entered)
-	s, err := b.opts.Catalog.Register(ctx, b.brokerRow(), leaseTime)
+	s, err := b.registerName(ctx)
 	if err == nil {
 		err = b.meet(ctx)
 	}
@@ -127,9 +127,9 @@ func (b *Broker) enlist(ctx context.Context, s *catalog.Session) error {
 	for ctx.Err() == nil {
 		var err error
 		if s == nil {
-			s, err = b.opts.Catalog.Register(ctx, b.brokerRow(), leaseTime)
+			s, err = b.registerName(ctx)
 		}
-		if errors.Is(err, meta.ErrStranger) || errors.Is(err, meta.ErrFormatLevel) {
+		if errors.Is(err, meta.ErrStranger) || errors.Is(err, meta.ErrFormatLevel) || errors.Is(err, meta.ErrForeign) || errors.Is(err, catalog.ErrNameInUse) {
 			return err
 		}
 		if err != nil {

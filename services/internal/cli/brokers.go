@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -27,6 +29,8 @@ type local struct {
 	host string
 	port int // of the first broker; the others follow
 	size int
+
+	objects string // URL of the bucket
 }
 
 // again is how long a broker that ended stays away.
@@ -38,10 +42,11 @@ func newLocal(cmd *cobra.Command, cfg *run.Config, size int) (*local, error) {
 		return nil, &run.UsageError{Err: fmt.Errorf("--listen: %w", err)}
 	}
 	first, err := strconv.Atoi(port)
-	if err != nil || first == 0 || size > 9 {
+	if err != nil || first == 0 || size < 1 || size > 9 {
 		return nil, &run.UsageError{Err: fmt.Errorf("--brokers takes up to 9, and a --listen with a number as its port")}
 	}
-	return &local{cmd, cfg, host, first, size}, nil
+	objects, err := cfg.ObjectsOrDefault()
+	return &local{cmd, cfg, host, first, size, objects}, err
 }
 
 func (l *local) name(i int) string { return "broker-" + strconv.Itoa(i+1) }
@@ -57,7 +62,10 @@ func (l *local) run(ctx context.Context, ready func()) error {
 	if err != nil {
 		return err
 	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
 	var all sync.WaitGroup
+	var served atomic.Bool
 	for i := range l.size {
 		all.Go(func() {
 			for ctx.Err() == nil {
@@ -66,6 +74,9 @@ func (l *local) run(ctx context.Context, ready func()) error {
 				one.Cancel = func() error { return one.Process.Signal(syscall.SIGTERM) }
 				one.WaitDelay = l.cfg.ShutdownTimeout + 5*time.Second
 				err := one.Run()
+				if ctx.Err() == nil && !served.Load() && one.ProcessState.ExitCode() > 0 {
+					fail(fmt.Errorf("%s did not start (%w): its error is above", l.name(i), err))
+				}
 				if ctx.Err() == nil {
 					fmt.Fprintf(l.cmd.ErrOrStderr(), "%s ended (%v); it comes back in %v\n", l.name(i), err, again)
 					sleep(ctx, again)
@@ -79,18 +90,24 @@ func (l *local) run(ctx context.Context, ready func()) error {
 		}
 	}
 	if ctx.Err() == nil {
+		served.Store(true)
 		ready()
 	}
 	all.Wait()
 	return context.Cause(ctx)
 }
 
+// answers reports whether the server at an address has started.
 func answers(ctx context.Context, address string) bool {
-	c, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", address)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/healthz", nil)
 	if err != nil {
 		return false
 	}
-	return c.Close() == nil
+	response, err := (&http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}).Do(request)
+	if err != nil {
+		return false
+	}
+	return response.Body.Close() == nil && response.StatusCode == http.StatusOK
 }
 
 func sleep(ctx context.Context, d time.Duration) {
@@ -114,8 +131,7 @@ func (l *local) arguments(i int) []string {
 	}
 	own["catalog-peers"] = strings.Join(members, ",")
 	if l.cfg.Objects == "" {
-		path, _ := filepath.Abs(filepath.Join(l.cfg.Data, "objects"))
-		own["objects"] = "dir://" + path
+		own["objects"] = l.objects
 	}
 	args := []string{"server"}
 	l.cmd.Flags().Visit(func(f *pflag.Flag) {

@@ -24,5 +24,8 @@ func (n *node) bucketError() error {
 	if n.gate.open.Load() {
 		return nil
 	}
+	if cause := n.claimError.Load(); cause != nil {
+		return fmt.Errorf("nothing is archived to or deleted from the bucket %s: %w", n.gate.Location(), *cause)
+	}
 	return fmt.Errorf("the bucket %s is unreachable or does not hold this cluster's claim, so nothing is archived or deleted: the broker's log has the cause", n.gate.Location())
 }

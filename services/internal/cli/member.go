@@ -50,7 +50,7 @@ func (r *remote) printMembers(cmd *cobra.Command, all []*sdk.CatalogMember) erro
 
 func memberAdd(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use: "add BROKER=URL", Short: "Add a member, whose broker is started then",
+		Use: "add [BROKER=]URL", Short: "Add a member, whose broker is started then",
 		Long: `Add a member to those that hold the catalog: the name of its broker, and the URL at
 which the others will reach it. Then start that broker as the command says; the member
 counts once it has copied the catalog. To replace one that lost its directory, remove
@@ -58,9 +58,12 @@ that first.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name, peer, named := strings.Cut(args[0], "=")
-			if !named {
+			if !named && strings.Contains(name, "://") { // as start-up errors print it
+				name, peer = "BROKER", name
+			} else if !named {
 				return usage("%q: want the broker's name and the member's URL, b4=http://10.0.0.4:4500", args[0])
 			}
+			peer = strings.TrimSuffix(peer, "/")
 			return r.call(cmd, func(c *sdk.Client) error {
 				all, err := c.AddCatalogMember(cmd.Context(), peer)
 				if err != nil {

@@ -5,10 +5,8 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
-	"os"
 	"slices"
 	"time"
 
@@ -30,8 +28,9 @@ type restoring struct {
 	json     bool
 	errs     io.Writer
 
-	from   string         // bucket that the objects are copied from; "": they stay where they are
-	source *tiering.Store // on that
+	from   string         // URL of the old cluster's bucket
+	copies bool           // its objects are copied to another bucket
+	source *tiering.Store // on from, if they are
 	ahead  *tiering.Past  // what was read while it waited
 }
 
@@ -72,8 +71,14 @@ where each shard goes on.`,
 				return err
 			}
 			unix.Umask(0o077)
-			if into != "" && !r.dryRun {
-				r.from, cfg.Objects = cfg.Objects, into
+			if r.from, err = cfg.ObjectsOrDefault(); err != nil {
+				return err
+			}
+			if r.copies = into != "" && !r.dryRun; r.copies {
+				cfg.Objects = into
+				if err := cfg.Validate(); err != nil {
+					return err
+				}
 			}
 			r.errs = cmd.ErrOrStderr()
 			run.PaceCollector()
@@ -97,21 +102,29 @@ where each shard goes on.`,
 func (r *restoring) run(ctx context.Context, cfg *run.Config, logger *slog.Logger, out io.Writer) (err error) {
 	n := &node{cfg: cfg, logger: logger, registry: run.Registry(), group: run.NewGroup(context.WithoutCancel(ctx)), restores: true}
 	defer func() { err = errors.Join(err, n.close()) }()
-	if n.now = n.clock(); r.dryRun {
-		return r.look(ctx, n, out)
-	}
-	if err := os.MkdirAll(cfg.Data, 0o700); err != nil {
-		return fmt.Errorf("data directory: %w", err)
-	}
-	if err := n.openStores(ctx); err != nil {
+	n.now = n.clock()
+	source, done, err := r.openSource(ctx, n, r.from)
+	if err != nil {
 		return err
 	}
-	if r.from != "" {
-		done, err := r.openSource(ctx, n)
-		if err != nil {
-			return err
-		}
-		defer done()
+	defer done()
+	if r.dryRun {
+		return r.look(ctx, source, out)
+	}
+	if r.copies {
+		r.source = source
+	}
+	if hasLog(cfg.Data) {
+		return meta.Errorf(meta.ErrExists, "data directory %s already holds a broker's log, which a new cluster cannot use: restore into an empty data directory", cfg.Data)
+	}
+	if err := prepareData(cfg); err != nil {
+		return err
+	}
+	if err := n.openKV(ctx); err != nil {
+		return err
+	}
+	if err := n.openGate(ctx); err != nil {
+		return err
 	}
 	cluster, err := r.begin(ctx, n)
 	if err != nil {
@@ -124,7 +137,10 @@ func (r *restoring) run(ctx context.Context, cfg *run.Config, logger *slog.Logge
 	if claimed.Generation != cluster.Generation {
 		return meta.Errorf(meta.ErrForeign, "another cluster claimed %s while this restore rested: begin again with an empty data directory", n.gate.Location())
 	}
-	n.gate.open.Store(true)
+	n.gate.admit()
+	if err := n.catalog.NoteClaimed(ctx, n.gate.Location()); err != nil {
+		return err
+	}
 	if claimed.Wait > 0 {
 		logger.Info("the bucket is claimed; waiting until no delete of its owner before can be under way", "wait", claimed.Wait)
 		if r.await(ctx, n.store, claimed); ctx.Err() != nil {
@@ -245,16 +261,8 @@ func (r *restoring) level(ctx context.Context, from *tiering.Store, known map[st
 }
 
 // look prints what a restore would find.
-func (r *restoring) look(ctx context.Context, n *node, out io.Writer) error {
-	b, err := openBucket(ctx, n.cfg)
-	if err != nil {
-		return err
-	}
-	n.gate = &gate{Bucket: b}
-	if n.store, err = n.newStore(nobody()); err != nil {
-		return err
-	}
-	found, err := r.find(ctx, n.store, 1)
+func (r *restoring) look(ctx context.Context, source *tiering.Store, out io.Writer) error {
+	found, err := r.find(ctx, source, 1)
 	if err == nil {
 		err = found.rows(ctx, r, func(catalog.Export) error { return nil })
 	}
@@ -295,7 +303,7 @@ func (r *restoring) find(ctx context.Context, s *tiering.Store, generation uint3
 	if r.snapshot != "" {
 		i := slices.IndexFunc(f.snaps, func(x *tiering.Snapshot) bool { return x.ID.Is(r.snapshot) })
 		if i < 0 {
-			return nil, meta.Errorf(meta.ErrNotFound, "there is no snapshot %s in the bucket: %s", r.snapshot, names(f.snaps))
+			return nil, errNoSnapshot(r.snapshot, f.snaps)
 		}
 		f.snap = f.snaps[i]
 		if o.Cut, err = f.cut(ctx); err != nil {

@@ -16,21 +16,6 @@ func nobody() (id meta.ClusterID) {
 	return id
 }
 
-// openSource opens the bucket that is to be copied.
-func (r *restoring) openSource(ctx context.Context, n *node) (done func(), err error) {
-	cfg := *n.cfg
-	cfg.Objects = r.from
-	b, err := openBucket(ctx, &cfg)
-	if err != nil {
-		return nil, err
-	}
-	r.source, err = tiering.New(tiering.Options{Bucket: b, Cluster: nobody(), Now: n.now})
-	return func() {
-		_ = r.source.Close() // nothing was written there
-		_ = b.Close()
-	}, err
-}
-
 // copy copies what is to be restored, and says what of the old bucket is not.
 func (r *restoring) copy(ctx context.Context, to *tiering.Store, out io.Writer) error {
 	found, err := r.find(ctx, r.source, 1)

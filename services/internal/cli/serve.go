@@ -62,6 +62,8 @@ type node struct {
 	https   []*edge.HTTPServer
 	stopped bool // the broker was closed
 
+	claimError atomic.Pointer[error] // why the gate was last found or left closed
+
 	restores bool // this is no server, but a restore
 }
 
@@ -80,13 +82,15 @@ func (n *node) run(ctx context.Context, ready func(address string)) (err error) 
 	if err != nil {
 		return err
 	}
-	n.address = listeners[0].Addr().String()
 	defer func() {
 		for _, l := range listeners {
 			_ = l.Close()
 		}
 		err = errors.Join(err, n.close())
 	}()
+	if n.address, err = cfg.Advertised(listeners[0].Addr().String()); err != nil {
+		return err
+	}
 	n.group = run.NewGroup(context.WithoutCancel(ctx))
 	n.accept(listeners)
 	if err := n.open(ctx); err != nil {
@@ -123,7 +127,7 @@ func (n *node) listen() ([]net.Listener, error) {
 			for _, open := range list {
 				_ = open.Close()
 			}
-			return nil, fmt.Errorf("listening on %s: %w; a server may be running already, or say another address", address, err)
+			return nil, fmt.Errorf("listening on %s: %w; %s", address, err, listenAdvice(err))
 		}
 		list = append(list, l)
 		// A name may mean more than it says.
@@ -137,10 +141,17 @@ func (n *node) listen() ([]net.Listener, error) {
 	return list, nil
 }
 
+func listenAdvice(err error) string {
+	if errors.Is(err, unix.EADDRINUSE) {
+		return "stop the process that uses the port, or choose another port"
+	}
+	return "listen on an address of this machine and a port that this user may use; --advertise sets the address that others are told"
+}
+
 // open brings up catalog, bucket, log and edge.
 func (n *node) open(ctx context.Context) error {
-	if err := os.MkdirAll(n.cfg.Data, 0o700); err != nil {
-		return fmt.Errorf("data directory: %w", err)
+	if err := prepareData(n.cfg); err != nil {
+		return err
 	}
 	n.now, n.opened = n.clock(), make(chan struct{})
 	if err := n.openCatalog(ctx); err != nil {
@@ -154,6 +165,12 @@ func (n *node) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if !hasLog(n.cfg.Data) {
+		n.startup.Step("checking that no running broker has this name")
+		if err := broker.AwaitName(ctx, n.catalog, meta.BrokerID(n.cfg.Broker)); err != nil {
+			return err
+		}
+	}
 	n.startup.Step("recovering the write-ahead log and registering the broker")
 	n.broker, err = broker.Open(ctx, broker.Options{
 		Group: n.group, Catalog: n.catalog, Store: n.store,
@@ -162,7 +179,7 @@ func (n *node) open(ctx context.Context) error {
 			Mode: mode, Interval: n.cfg.FsyncInterval, Budget: int64(n.cfg.WALBudget), FileSize: int64(n.cfg.WALFileSize),
 			BootID: cmp.Or(n.cfg.Test.BootID, wal.BootID()), WitnessDir: runtimeDir(n.cfg), MakeRoom: n.store.MakeRoom,
 		},
-		Addresses: []string{cmp.Or(n.cfg.Advertise, n.address)},
+		Addresses: []string{n.address},
 		Cluster: &broker.Cluster{
 			Zone: n.cfg.Zone, Copies: n.cfg.Copies, Connect: n.connect, Place: control.Place, Successor: control.Successor, Survey: survey, Capture: capture, Duty: n.control,
 		},
@@ -176,7 +193,7 @@ func (n *node) open(ctx context.Context) error {
 		UploadConcurrency: n.cfg.UploadConcurrency,
 	})
 	if err != nil {
-		return err
+		return withAdvice(err)
 	}
 	close(n.opened)
 	o := edge.Options{Broker: n.broker, Catalog: n.catalog, Keepers: n.kv, Logger: n.logger, Registry: n.registry, Now: n.now}
@@ -298,29 +315,35 @@ func runtimeDir(cfg *run.Config) string {
 
 // openCatalog starts etcd, opens the bucket and joins the two.
 func (n *node) openCatalog(ctx context.Context) error {
-	if err := n.openStores(ctx); err != nil {
+	if err := n.openKV(ctx); err != nil {
 		return err
 	}
 	n.startup.Step("reading the catalog and checking the bucket")
+	if err := n.checkDirectory(ctx, n.kv); err != nil {
+		return err
+	}
+	if err := n.openGate(ctx); err != nil {
+		return err
+	}
 	return n.join(ctx, n.kv)
 }
 
-// openStores starts etcd, or finds it, and opens the bucket.
-func (n *node) openStores(ctx context.Context) (err error) {
+// openKV starts the broker's member of the catalog, or connects to the members.
+func (n *node) openKV(ctx context.Context) (err error) {
 	n.startup.Step("waiting for the catalog, which needs more than half of its members")
 	if c := &n.cfg.Catalog; len(c.Endpoints) > 0 {
 		n.kv, err = etcdkv.Connect(ctx, etcdkv.ConnectOptions{Endpoints: c.Endpoints, Timeout: time.Minute})
 	} else {
-		// A start of etcd can't be cut short without leaving half of it running; it has
-		// its own bound.
-		n.kv, err = etcdkv.Open(context.WithoutCancel(ctx), etcdkv.Options{
+		n.kv, err = etcdkv.Open(ctx, etcdkv.Options{
 			Dir: filepath.Join(n.cfg.Data, "catalog"), SegmentBytes: 2 << 20, Log: n.logger.With("part", "etcd"),
 			Name: n.member(), Network: n.network(), ShortLog: n.restores,
 		})
 	}
-	if err != nil {
-		return err
-	}
+	return err
+}
+
+// openGate opens the bucket behind a closed gate.
+func (n *node) openGate(ctx context.Context) error {
 	b, err := openBucket(ctx, n.cfg)
 	if err != nil {
 		return err
@@ -366,6 +389,23 @@ func openBucket(ctx context.Context, cfg *run.Config) (bucket.Bucket, error) {
 	}
 }
 
+// bucketLocation parses the URL of the configured bucket.
+func bucketLocation(cfg *run.Config) (bucket.Location, error) {
+	address, err := cfg.ObjectsOrDefault()
+	if err != nil {
+		return bucket.Location{}, err
+	}
+	return bucket.ParseLocation(address)
+}
+
+// readBucket is openBucket for a command that only reads. It creates no directory.
+func readBucket(ctx context.Context, cfg *run.Config) (bucket.Bucket, error) {
+	if at, err := bucketLocation(cfg); err == nil && at.Scheme == "dir" {
+		return dir.OpenReadOnly(at.Path)
+	}
+	return openBucket(ctx, cfg)
+}
+
 func (n *node) storeEvents() tiering.Events {
 	if n.alarms == nil {
 		n.alarms = prometheus.NewCounter(prometheus.CounterOpts{
@@ -384,6 +424,7 @@ func (n *node) storeEvents() tiering.Events {
 		},
 		ClaimLost: func(err error) {
 			n.alarms.Inc()
+			n.claimError.Store(&err)
 			n.gate.open.Store(false)
 			n.logger.Error("alarm: this cluster no longer owns the bucket's prefix; nothing is archived or deleted any more", "error", err)
 		},
@@ -401,7 +442,7 @@ func (n *node) storeEvents() tiering.Events {
 func (n *node) accept(listeners []net.Listener) {
 	metrics := promhttp.HandlerFor(n.registry, promhttp.HandlerOpts{})
 	n.startup = edge.NewStartup(metrics)
-	n.start(listeners[0], n.startup)
+	n.start(listeners[0], n.startup, edge.NewConnLimit(n.clientLimit(), n.registry))
 	if len(listeners) > 1 {
 		mux := http.NewServeMux()
 		mux.Handle("GET /metrics", metrics)
@@ -412,7 +453,7 @@ func (n *node) accept(listeners []net.Listener) {
 		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-		n.start(listeners[1], mux)
+		n.start(listeners[1], mux, edge.NewConnLimit(func() int { return adminConns }, nil))
 	}
 }
 
@@ -429,8 +470,9 @@ func (n *node) serve() {
 	n.startup.Finish(mux)
 }
 
-func (n *node) start(l net.Listener, h http.Handler) {
+func (n *node) start(l net.Listener, h http.Handler, limit *edge.ConnLimit) {
 	server := edge.HTTP(h, n.logger)
+	l = limit.Apply(server, l)
 	n.https = append(n.https, server)
 	n.group.Go("http "+l.Addr().String(), func(context.Context) error {
 		if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {

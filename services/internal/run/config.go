@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/url"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -33,6 +34,8 @@ type Config struct {
 	// Objects is the bucket's URL, s3://BUCKET[/PREFIX][?endpoint=URL&region=NAME] or dir:///PATH; empty means
 	// the directory objects under Data. Credentials come from the AWS chain (AWS_ACCESS_KEY_ID, a profile, ...).
 	Objects string
+	// AdoptBucket is the code with which an operator accepts a bucket that lacks the cluster's claim.
+	AdoptBucket string
 
 	Fsync         string        // commit or periodic
 	FsyncInterval time.Duration // of periodic
@@ -86,7 +89,7 @@ func (c *Config) Bind(flags *pflag.FlagSet) {
 	flags.StringVar(&c.Data, "data", "varve-data", "data directory")
 	flags.StringVar(&c.Runtime, "runtime-dir", "", "directory on another disk that a reboot empties (default: $XDG_RUNTIME_DIR or /run)")
 	flags.StringVar(&c.Zone, "zone", "", "what fails together with this broker; copies of a shard are spread over zones")
-	flags.StringVar(&c.Advertise, "advertise", "", "address that clients and other brokers are told (default: --listen)")
+	flags.StringVar(&c.Advertise, "advertise", "", "address that clients and other brokers are told (default: --listen; for a wildcard address, the host by which the catalog reaches this broker)")
 	flags.IntVar(&c.Copies, "replicas", 3, "copies of a shard, where there are as many brokers")
 	flags.StringToStringVar(&c.Reach, "reach", nil, "addresses of other brokers from here, BROKER=HOST:PORT,..., where they are not what those advertise")
 	flags.StringVar(&c.Test.BootID, "test-boot-id", "", "")
@@ -105,6 +108,7 @@ func (c *Config) Bind(flags *pflag.FlagSet) {
 	flags.StringVar(&c.Admin, "admin-listen", "", "address for metrics and profiles (default: metrics on --listen)")
 	flags.BoolVar(&c.Insecure, "insecure", false, "allow an address beyond loopback without TLS and tokens")
 	flags.StringVar(&c.Objects, "objects", "", "bucket: s3://BUCKET[/PREFIX][?endpoint=URL&region=NAME] or dir:///PATH (default: the directory objects under --data)")
+	flags.StringVar(&c.AdoptBucket, "adopt-bucket", "", "use a bucket that lacks this cluster's claim; the value is the one-time code in the start-up error")
 	flags.StringVar(&c.Fsync, "fsync", "commit", "commit: on disk before acknowledged; periodic: flushed every --fsync-interval")
 	flags.DurationVar(&c.FsyncInterval, "fsync-interval", 250*time.Millisecond, "of --fsync periodic")
 	BytesVar(flags, &c.WALBudget, "wal-budget", 1<<30, "most bytes the write-ahead log may take on disk")
@@ -153,6 +157,9 @@ func (c *Config) validate() error {
 	if err := c.Catalog.validate(c); err != nil {
 		return err
 	}
+	if err := checkAdvertise(c.Advertise); err != nil {
+		return err
+	}
 	if c.Fsync != "commit" && c.Fsync != "periodic" {
 		return fmt.Errorf("--fsync is %q: it is commit or periodic", c.Fsync)
 	}
@@ -188,7 +195,7 @@ func (c *Config) validate() error {
 	if c.WALBudget < minWALBudget {
 		return fmt.Errorf("--wal-budget is %v: it must be at least %v", c.WALBudget, minWALBudget)
 	}
-	if u, err := url.Parse(c.Objects); err != nil {
+	if u, err := url.Parse(BucketURL(c.Objects)); err != nil {
 		return fmt.Errorf("--objects: %w", err)
 	} else if c.Objects != "" && u.Scheme != "dir" && u.Scheme != "s3" {
 		return fmt.Errorf("--objects is %q: it begins with s3:// or dir://", c.Objects)
@@ -211,6 +218,10 @@ func (c *Catalog) validate(of *Config) error {
 	if len(c.Members) > 0 && c.Listen == "" {
 		return fmt.Errorf("--catalog-listen is missing: a member of several needs it, besides --catalog-peers")
 	}
+	if err := c.checkMembers(); err != nil {
+		return err
+	}
+	c.Peer, c.Listen = strings.TrimSuffix(c.Peer, "/"), strings.TrimSuffix(c.Listen, "/")
 	own, listed := c.Members[of.Broker]
 	if len(c.Members) > 0 && !listed {
 		return fmt.Errorf("--catalog-peers doesn't name %s, this broker (see --broker)", of.Broker)
@@ -219,9 +230,9 @@ func (c *Catalog) validate(of *Config) error {
 		if address.value == "" {
 			continue
 		}
-		u, err := url.Parse(address.value)
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" {
-			return fmt.Errorf("--%s: %q is no http:// or https:// URL", address.flag, address.value)
+		u, err := catalogURL(address.flag, address.value)
+		if err != nil {
+			return err
 		}
 		if address.flag == "catalog-peers" && c.Peer != "" {
 			continue // where others see it; it listens elsewhere
@@ -252,7 +263,7 @@ func checkAddress(address string, insecure bool) error {
 // empty.
 func (c *Config) ObjectsOrDefault() (string, error) {
 	if c.Objects != "" {
-		return c.Objects, nil
+		return BucketURL(c.Objects), nil
 	}
 	path, err := filepath.Abs(filepath.Join(c.Data, "objects"))
 	return (&url.URL{Scheme: "dir", Path: path}).String(), err

@@ -1,0 +1,79 @@
+package catalog
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// These keys exist only in catalogs whose first broker knew them. The first release ignores them.
+const (
+	keyClaimant = "bucket/claimant" // the one broker that may write the cluster's first claim
+	keyClaimed  = "bucket/claimed"  // the URL at which the claim was first seen
+)
+
+// BucketState is what the catalog knows about the cluster's claim on its bucket.
+type BucketState struct {
+	// Claimed says that the claim has been written. A bucket without it is the wrong one.
+	Claimed bool
+	// Location is the URL at which the claim was first seen, if that is known.
+	Location string
+	// Registrations counts the registrations of brokers so far.
+	Registrations uint64
+}
+
+// BucketState reads whether the cluster has claimed its bucket. A cluster in which a broker
+// has registered, or which has a namespace, has claimed it.
+func (c *Catalog) BucketState(ctx context.Context) (state BucketState, err error) {
+	if state.Registrations, _, _, err = c.counter(ctx, keyRegistrations); err != nil {
+		return state, err
+	}
+	kv, found, _, err := c.kv.Get(ctx, keyClaimed)
+	if err != nil {
+		return state, err
+	}
+	state.Location, state.Claimed = string(kv.Value), found || state.Registrations > 0
+	if !state.Claimed {
+		var page Page
+		page, err = c.kv.Range(ctx, RangeRequest{Prefix: dirNamespaces, Limit: 1})
+		state.Claimed = len(page.Items) > 0
+	}
+	return state, err
+}
+
+// ReserveClaim returns the broker that may write the cluster's first claim: the first one
+// that asked. If every broker wrote it, brokers that were given different buckets would each
+// find the claim in their own.
+func (c *Catalog) ReserveClaim(ctx context.Context, asking meta.BrokerID) (meta.BrokerID, error) {
+	claimant, err := c.putOnce(ctx, keyClaimant, string(asking))
+	return meta.BrokerID(claimant), err
+}
+
+// ReleaseClaim ends a broker's reservation. The broker must be sure that it wrote no claim.
+func (c *Catalog) ReleaseClaim(ctx context.Context, claimant meta.BrokerID) error {
+	_, err := c.commit(ctx, Transaction{
+		If:   []Compare{{Kind: CompareValue, Key: keyClaimant, Value: []byte(claimant)}},
+		Then: []Op{{Key: keyClaimant, Delete: true}},
+	})
+	return err
+}
+
+// NoteClaimed records that the cluster's claim is in the bucket at the given URL.
+func (c *Catalog) NoteClaimed(ctx context.Context, location string) error {
+	_, err := c.putOnce(ctx, keyClaimed, location)
+	return err
+}
+
+// putOnce writes a key unless it exists, and returns its value.
+func (c *Catalog) putOnce(ctx context.Context, key, value string) (string, error) {
+	return change(ctx, c, "write "+key, func() (string, error) {
+		r, err := c.commit(ctx, Transaction{If: unchanged(key, 0, nil), Then: []Op{{Key: key, Value: []byte(value)}}})
+		if err != nil || r.Applied {
+			return value, err
+		}
+		if kv, found := r.Found[key]; found {
+			return string(kv.Value), nil
+		}
+		return "", errRaced
+	})
+}

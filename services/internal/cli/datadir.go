@@ -1,0 +1,91 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/run"
+)
+
+// prepareData creates the data directory and checks the folders in it that may be volumes or
+// symbolic links. It names a wrong set-up before a part of the server takes it for lost files.
+func prepareData(cfg *run.Config) error {
+	folders := []string{".", "wal", "checkpoints"}
+	if len(cfg.Catalog.Endpoints) == 0 {
+		folders = append(folders, "catalog", "catalog/member", "catalog/member/wal", "catalog/member/snap")
+	}
+	if cfg.Objects == "" {
+		folders = append(folders, "objects")
+	}
+	for _, name := range folders {
+		if err := checkFolder(filepath.Join(cfg.Data, name)); err != nil {
+			return err
+		}
+	}
+	if err := os.MkdirAll(cfg.Data, 0o700); err != nil {
+		return fmt.Errorf("cannot create the data directory: %w; create %s for this user, or set --data to another directory", err, cfg.Data)
+	}
+	if !cfg.Clustered() && hasLog(cfg.Data) && missing(filepath.Join(cfg.Data, "catalog", "member")) {
+		return errNoCatalog(cfg.Data)
+	}
+	return nil
+}
+
+// checkFolder returns an error if path exists and is not a folder that this user can write to.
+func checkFolder(path string) error {
+	info, err := os.Stat(path)
+	if target, linkErr := os.Readlink(path); linkErr == nil && errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s is a symbolic link to %s, which does not exist: mount that volume, or create the directory", path, target)
+	}
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err == nil && !info.IsDir():
+		return fmt.Errorf("%s is not a directory: move that file away, or set --data to another directory", path)
+	case err == nil:
+		err = unix.Access(path, unix.R_OK|unix.W_OK|unix.X_OK)
+	}
+	if err != nil {
+		return withAdvice(fmt.Errorf("cannot use directory %s: %w", path, err))
+	}
+	return nil
+}
+
+// withAdvice adds the next step to an error whose cause is a setting of the operating system.
+func withAdvice(err error) error {
+	var advice string
+	switch {
+	case errors.Is(err, unix.EROFS):
+		advice = "mount the volume read-write"
+	case errors.Is(err, fs.ErrPermission):
+		advice = fmt.Sprintf("give user %d ownership of the data directory and of all files in it", os.Geteuid())
+	case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT):
+		advice = "free some space on the volume"
+	case errors.Is(err, unix.EMFILE):
+		advice = "raise the limit on open files (ulimit -n)"
+	default:
+		return err
+	}
+	return fmt.Errorf("%w; %s, then start again", err, advice)
+}
+
+// hasLog reports whether a broker has run in the data directory.
+func hasLog(data string) bool {
+	return !missing(filepath.Join(data, "superblock.a")) || !missing(filepath.Join(data, "superblock.b"))
+}
+
+func missing(path string) bool {
+	_, err := os.Stat(path)
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+func errNoCatalog(data string) error {
+	return meta.Errorf(meta.ErrForeign, "data directory %s holds the log of an existing cluster, but the catalog is empty: mount or put back %s, or give the broker the --catalog-peers or --catalog-endpoints of its cluster. "+
+		"If the catalog is lost, run `varve restore` with an empty data directory", data, filepath.Join(data, "catalog"))
+}

@@ -1,0 +1,227 @@
+package edge
+
+import (
+	"container/list"
+	"context"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+)
+
+// shedAfter is how long a connection must have been without a request before it may be closed
+// for another. It covers the first request on its way and the last response being flushed.
+const shedAfter = 500 * time.Millisecond
+
+// ConnLimit bounds the connections of a server, so that clients cannot use up the file
+// descriptors that the log, the catalog, the bucket and other brokers need.
+//
+// Above the limit the connection that has been idle longest is closed. A connection with a
+// request or a session under way is never closed. When all are busy, a few spare connections
+// are still accepted: they serve health checks and other brokers, and tell clients to retry.
+// A connection does not count while another broker replicates over it.
+//
+// Connections are not wrapped, because links write to the socket directly.
+type ConnLimit struct {
+	limit         func() int
+	shed, refused prometheus.Counter
+
+	mu    sync.Mutex
+	all   map[net.Conn]*trackedConn
+	idle  list.List // of *trackedConn, longest idle first
+	busy  int       // connections with a request of a client
+	peers int       // connections with a request of another broker
+}
+
+// trackedConn is one connection. Its fields are guarded by the ConnLimit's mutex.
+type trackedConn struct {
+	conn     net.Conn
+	requests [requestKinds]int // under way
+	idle     *list.Element
+	since    time.Time // of being idle
+	hijacked bool
+	gone     bool
+}
+
+type requestKind int
+
+const (
+	clientRequest requestKind = iota
+	peerRequest
+	probeRequest
+	requestKinds
+)
+
+func kindOf(path string) requestKind {
+	switch {
+	case strings.HasPrefix(path, "/"+varvev1connect.PeerServiceName+"/"):
+		return peerRequest
+	case path == "/healthz", path == "/readyz", path == "/metrics":
+		return probeRequest
+	}
+	return clientRequest
+}
+
+// NewConnLimit returns a limit of limit() connections. It registers its metrics unless
+// registry is nil.
+func NewConnLimit(limit func() int, registry prometheus.Registerer) *ConnLimit {
+	c := &ConnLimit{
+		limit: limit, all: map[net.Conn]*trackedConn{},
+		shed:    prometheus.NewCounter(prometheus.CounterOpts{Name: "varve_client_connections_shed_total", Help: "Idle client connections that were closed at the connection limit."}),
+		refused: prometheus.NewCounter(prometheus.CounterOpts{Name: "varve_client_connections_refused_total", Help: "Requests that were refused because all allowed client connections were busy."}),
+	}
+	if registry != nil {
+		registry.MustRegister(c.shed, c.refused,
+			prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "varve_client_connections", Help: "Open client connections."}, func() float64 {
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				return float64(len(c.all) - c.peers)
+			}),
+			prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "varve_client_connections_limit", Help: "Client connections that the limit on open files allows."}, func() float64 {
+				return float64(limit())
+			}))
+	}
+	return c
+}
+
+// SpareConns returns how many connections a ConnLimit accepts above its limit.
+func SpareConns(limit int) int { return min(max(limit/32, 4), 256) }
+
+type trackedKey struct{}
+
+// Apply makes a server that has not begun to serve keep the limit. It returns the listener to serve.
+func (c *ConnLimit) Apply(s *HTTPServer, l net.Listener) net.Listener {
+	connContext, next := s.ConnContext, s.Handler
+	s.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
+		return context.WithValue(connContext(ctx, conn), trackedKey{}, c.add(conn))
+	}
+	s.ConnState = c.changed
+	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		t, kind := r.Context().Value(trackedKey{}).(*trackedConn), kindOf(r.URL.Path)
+		if !c.begin(t, kind) {
+			c.refused.Inc()
+			w.Header().Set("Connection", "close")
+			err := meta.Errorf(meta.ErrUnavailable, "the broker has reached its limit of %d client connections: try again, or raise its limit on open files", c.limit())
+			_ = connect.NewErrorWriter(codecs()...).Write(w, r, wire(err)) // the client has gone
+			return
+		}
+		defer c.end(t, kind)
+		next.ServeHTTP(w, r)
+	})
+	ctx, cancel := context.WithCancel(context.Background())
+	return &limitedListener{Listener: l, conns: c, closed: ctx.Done(), cancel: cancel}
+}
+
+func (c *ConnLimit) add(conn net.Conn) *trackedConn {
+	c.shedTo(c.limit() - 1)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t := &trackedConn{conn: conn, since: time.Now()}
+	c.all[conn], t.idle = t, c.idle.PushBack(t)
+	return t
+}
+
+// shedTo closes idle connections until at most n are left, and reports whether it got there.
+func (c *ConnLimit) shedTo(n int) bool {
+	for {
+		c.mu.Lock()
+		reached, oldest := len(c.all)-c.peers <= n, c.idle.Front()
+		if reached || oldest == nil || time.Since(oldest.Value.(*trackedConn).since) < shedAfter {
+			c.mu.Unlock()
+			return reached
+		}
+		t := oldest.Value.(*trackedConn)
+		c.update(t, func() { t.gone = true })
+		c.mu.Unlock()
+		c.shed.Inc()
+		_ = t.conn.Close() // the server's goroutine for it ends with a read error
+	}
+}
+
+// begin counts a request, or reports that it must be refused.
+func (c *ConnLimit) begin(t *trackedConn, kind requestKind) bool {
+	limit := c.limit()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if t.gone || kind == clientRequest && t.requests[kind] == 0 && c.busy >= limit {
+		return false
+	}
+	c.update(t, func() { t.requests[kind]++ })
+	return true
+}
+
+func (c *ConnLimit) end(t *trackedConn, kind requestKind) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.update(t, func() {
+		t.requests[kind]--
+		t.gone = t.gone || t.hijacked // a link ends with its request
+	})
+}
+
+func (c *ConnLimit) changed(conn net.Conn, state http.ConnState) {
+	if state != http.StateClosed && state != http.StateHijacked {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if t := c.all[conn]; t != nil {
+		c.update(t, func() { t.hijacked, t.gone = state == http.StateHijacked, state == http.StateClosed })
+	}
+}
+
+// update applies a change to a connection and keeps the counts and the idle list in step.
+// c.mu is held.
+func (c *ConnLimit) update(t *trackedConn, change func()) {
+	if t.gone {
+		return
+	}
+	c.busy -= min(t.requests[clientRequest], 1)
+	c.peers -= min(t.requests[peerRequest], 1)
+	if t.idle != nil {
+		c.idle.Remove(t.idle)
+		t.idle = nil
+	}
+	if change(); t.gone {
+		delete(c.all, t.conn)
+		return
+	}
+	c.busy += min(t.requests[clientRequest], 1)
+	c.peers += min(t.requests[peerRequest], 1)
+	if t.requests == [requestKinds]int{} {
+		t.idle, t.since = c.idle.PushBack(t), time.Now()
+	}
+}
+
+// limitedListener leaves connections in the kernel's backlog while the spare ones are in use.
+type limitedListener struct {
+	net.Listener
+	conns  *ConnLimit
+	closed <-chan struct{}
+	cancel context.CancelFunc
+}
+
+func (l *limitedListener) Accept() (net.Conn, error) {
+	for {
+		if limit := l.conns.limit(); l.conns.shedTo(limit + SpareConns(limit) - 1) {
+			return l.Listener.Accept()
+		}
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-l.closed:
+			return nil, net.ErrClosed
+		}
+	}
+}
+
+func (l *limitedListener) Close() error {
+	l.cancel()
+	return l.Listener.Close()
+}
