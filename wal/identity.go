@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"path"
+	"slices"
 	"sync/atomic"
 
 	"github.com/varve-io/varve/meta"
@@ -181,6 +182,8 @@ func checkEmpty(fsys vfs.FS, dir string) error {
 			if err != nil {
 				return err
 			}
+			// A volume of its own has entries that the file system or the administrator made.
+			inside = slices.DeleteFunc(inside, func(name string) bool { return name == "lost+found" || name[0] == '.' })
 			if len(inside) == 0 {
 				continue
 			}

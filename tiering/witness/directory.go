@@ -27,6 +27,8 @@ func (d directory) List(ctx context.Context, prefix string) iter.Seq2[bucket.Inf
 				return nil // removed meanwhile
 			case err != nil:
 				return err
+			case e.IsDir() && e.Name() == "lost+found":
+				return fs.SkipDir // it belongs to the file system
 			case e.IsDir() && (key == ".varve" || key != "." && !strings.HasPrefix(key+"/", prefix) && !strings.HasPrefix(prefix, key+"/")):
 				return fs.SkipDir
 			case e.IsDir() || !strings.HasPrefix(key, prefix):

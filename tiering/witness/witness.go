@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"path/filepath"
 
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -28,7 +29,11 @@ func Open(rawURL string) (Reader, error) {
 		return nil, err
 	}
 	if l.Scheme == "dir" {
-		return directory(l.Path), nil
+		root, err := filepath.EvalSymlinks(l.Path) // a walk does not follow a link at its root
+		if err != nil {
+			return nil, fmt.Errorf("bucket %s: %w; check the path, and that its volume is mounted", l, err)
+		}
+		return directory(root), nil
 	}
 	return openS3(l)
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"path"
+	"syscall"
 )
 
 // TempSuffix ends the name of a file that [WriteFile] has not finished. A crash
@@ -96,8 +97,8 @@ func MkdirAllSync(fsys FS, dir string) error {
 			return nil
 		}
 		// A parent that we may enter but not read (such as / in a sandbox) held its
-		// names before we came; so does everything above it.
-		if err := fsys.SyncDir(parent); errors.Is(err, fs.ErrPermission) {
+		// names before we came; so does everything above it, and a read-only file system.
+		if err := fsys.SyncDir(parent); errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EINVAL) {
 			return nil
 		} else if err != nil {
 			return fmt.Errorf("syncing directory %s: %w", parent, err)

@@ -172,6 +172,11 @@ func (n *node) checkDirectory(ctx context.Context, kv catalog.KV) error {
 	if at.Path, err = filepath.Abs(at.Path); err != nil {
 		return err
 	}
+	for _, folder := range []string{"claims", "streams", "snapshots", "tombstones"} {
+		if _, err := os.Readlink(filepath.Join(at.Path, folder)); err == nil {
+			return fmt.Errorf("%s is a symbolic link, and links inside a bucket are not followed: mount the volume there, or link the bucket's directory as a whole", filepath.Join(at.Path, folder))
+		}
+	}
 	// The catalog is read first: another broker may be writing the first claim.
 	_, cluster, state, err := n.readCatalog(ctx, kv)
 	if err != nil || cluster.Restoring || !state.Claimed {

@@ -43,7 +43,7 @@ snapshots keep such objects. Without it, fsck relies on two listings of the buck
 					return err
 				}
 			}
-			src, err := witness.Open(from)
+			src, err := witness.Open(run.BucketURL(from))
 			if err != nil {
 				return &run.UsageError{Err: err}
 			}

@@ -127,7 +127,7 @@ func inspectSegment(cmd *cobra.Command, cfg *run.Config, name string) (*segment.
 		}
 		return segment.Inspect(f, info.Size())
 	}
-	b, err := openBucket(cmd.Context(), cfg)
+	b, err := readBucket(cmd.Context(), cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -56,6 +56,9 @@ func (w *walk) folder(folder string) bool {
 	if isMissing(err) {
 		return true // never there, or its last object was deleted meanwhile
 	}
+	if errors.Is(err, fs.ErrPermission) && strings.HasSuffix("/"+name, "/lost+found") {
+		return true // it belongs to the file system
+	}
 	if err != nil {
 		w.yield(bucket.Info{}, w.b.fail("list", w.prefix, err))
 		return false

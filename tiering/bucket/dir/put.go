@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"strconv"
+	"syscall"
 
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -22,7 +23,10 @@ func (b *Bucket) Put(ctx context.Context, key string, body bucket.Body, opts buc
 	if err != nil {
 		return bucket.Info{}, err
 	}
-	if err := b.publish(upload, key, opts.IfAbsent); err != nil {
+	if err = b.publish(upload, key, opts.IfAbsent); errors.Is(err, syscall.EXDEV) {
+		err = b.publishAcross(ctx, upload, info, opts.IfAbsent)
+	}
+	if err != nil {
 		return bucket.Info{}, err
 	}
 	if err := b.syncUp(path.Dir(key)); err != nil {
