@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -103,17 +104,17 @@ func (h gcHost) Pins(ctx context.Context, snapshots []catalog.SnapshotRow, n met
 	return h.b.pinned(ctx, snapshots, n, i)
 }
 
-// Stop implements [gc.Host].
-func (h gcHost) Stop(t meta.Tombstone) bool {
-	h.b.bury(t)
+// MayUpload implements [gc.Host].
+func (h gcHost) MayUpload(n meta.StreamName, i meta.Incarnation) bool {
 	h.b.mu.RLock()
 	defer h.b.mu.RUnlock()
 	for s := range h.b.active {
-		if s.id.Stream == t.Stream && s.id.Incarnation == t.Through {
-			return false
+		if s.id.Stream == n && s.id.Incarnation == i {
+			return true
 		}
 	}
-	return true
+	held := h.b.held[n]
+	return held != nil && slices.ContainsFunc(held.shards, func(s *shard) bool { return s.id.Incarnation == i && s.serving.Load() })
 }
 
 // Alarm implements [gc.Host].

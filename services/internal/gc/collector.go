@@ -20,8 +20,8 @@ type Host interface {
 	Shard(id meta.ShardID) Shard
 	// Pins returns the manifests of an incarnation that the given snapshots keep.
 	Pins(ctx context.Context, snapshots []catalog.SnapshotRow, stream meta.StreamName, inc meta.Incarnation) ([]tiering.Pin, error)
-	// Stop ends the replicas of a deleted incarnation, and reports whether their uploads have ended too.
-	Stop(t meta.Tombstone) (stopped bool)
+	// MayUpload reports whether the broker still leads a shard of an incarnation, or is uploading for one.
+	MayUpload(stream meta.StreamName, inc meta.Incarnation) bool
 	// Alarm reports a fault that needs an operator.
 	Alarm(id meta.ShardID, err error)
 }

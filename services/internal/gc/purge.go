@@ -144,7 +144,7 @@ func (p *purger) take(ctx context.Context, s step) stepResult {
 // purge deletes an incarnation's objects and closes the purge. If snapshots keep some objects,
 // the purge stays open, and it returns the snapshots that exist.
 func (p *purger) purge(ctx context.Context, row catalog.PurgeRow) (keptBy []catalog.SnapshotRow, err error) {
-	if !p.opts.Host.Stop(idOf(row).tombstone()) {
+	if p.opts.Host.MayUpload(row.Stream, row.Incarnation) {
 		return nil, ErrWait
 	}
 	total, keptBy, err := p.sweep(ctx, row)
