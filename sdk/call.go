@@ -2,10 +2,13 @@ package sdk
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http/httptrace"
 	"sync/atomic"
 	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
@@ -24,38 +27,71 @@ func call[Req, Res any](ctx context.Context, c *Client, op string, s safety, req
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(c.ctx, func() { cancel(ErrClosed) })()
-	route := c.newRoute()
+	route, began := c.newRoute(), time.Now()
 	applied := AppliedNo // of the tries so far
-	for {
-		if ctx.Err() != nil {
-			return nil, &Error{Op: op, Applied: applied, Err: context.Cause(ctx)}
-		}
-		try, sent := c.watched(ctx)
-		res, err := do(route.server(), try, request)
-		if err == nil {
+	for ctx.Err() == nil {
+		route.seeded = forOneBroker(request, time.Since(began) >= c.options.ConnectTimeout)
+		res, e := try(ctx, route, op, s, request, do)
+		if e == nil {
 			return res, nil
-		}
-		e := errorOf(op, err)
-		if !sent() {
-			e.Applied = AppliedNo
 		}
 		again := e.Retryable && (s == always || e.Applied == AppliedNo)
 		if applied == AppliedUnknown {
 			e.Applied = AppliedUnknown // an earlier try may have been
 		}
 		applied = e.Applied
-		if ctx.Err() != nil {
+		switch {
+		case ctx.Err() != nil:
 			route.leave(e)
-			return nil, &Error{Op: op, Detail: e.Detail, Applied: applied, Err: fmt.Errorf("%w; last try: %w", context.Cause(ctx), err)}
-		}
-		if !again {
+		case again:
+			_ = route.failed(ctx, e) // the loop looks at ctx
+		default:
 			route.leave(e)
 			return nil, e
 		}
-		if cause := route.failed(ctx, e); cause != nil {
-			return nil, &Error{Op: op, Detail: e.Detail, Applied: applied, Err: fmt.Errorf("%w; last try: %w", cause, err)}
-		}
 	}
+	return nil, route.expired(op, applied, context.Cause(ctx))
+}
+
+// try makes a call once.
+func try[Req, Res any](ctx context.Context, r *route, op string, s safety, request *Req, do func(*endpoint, context.Context, *Req) (*Res, error)) (*Res, *Error) {
+	server, patience := r.server(ctx), r.client.options.Ping
+	if s == always {
+		patience = r.patience(ctx)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer server.watch(patience, cancel)()
+	ctx, sent := r.client.watched(ctx)
+	res, err := do(server, ctx, request)
+	if err == nil {
+		return res, nil
+	}
+	e := errorOf(op, err)
+	switch {
+	case e.Detail != nil:
+	case errors.Is(context.Cause(ctx), errSilent):
+		e = &Error{Op: op, Retryable: true, Err: errSilent}
+	case ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded):
+		e.Retryable = true // the connect timeout, not the caller's deadline
+	}
+	if !sent() {
+		e.Applied = AppliedNo
+	}
+	return nil, e
+}
+
+// forOneBroker reports whether the answer to a request depends on which broker is asked, so
+// that no other may stand in for those that the caller named. Most of a description is the
+// same everywhere, so one that is overdue is taken from any broker.
+func forOneBroker(request any, overdue bool) bool {
+	switch request.(type) {
+	case *varvev1.AbandonShardRequest, *varvev1.CaptureShardsRequest:
+		return true
+	case *varvev1.DescribeShardRequest:
+		return !overdue
+	}
+	return false
 }
 
 // watched tells whether a request got as far as a connection: without one, nothing of
@@ -89,11 +125,24 @@ func (c *Client) CheckTail(ctx context.Context, s Shard) (Tail, error) {
 	if err != nil {
 		return Tail{}, err
 	}
-	t := Tail{Start: r.GetStartOffset(), Next: r.GetTail(), Incarnation: r.GetIncarnation(), Lineage: r.GetLineage(), Shards: max(1, r.GetShards())}
+	t := tailOf(r)
+	t.Shards = max(1, t.Shards)
+	return t, nil
+}
+
+func tailOf(r interface {
+	GetStartOffset() uint64
+	GetTail() uint64
+	GetLastAppendTime() *timestamppb.Timestamp
+	GetIncarnation() uint64
+	GetLineage() uint64
+	GetShards() uint32
+}) Tail {
+	t := Tail{Start: r.GetStartOffset(), Next: r.GetTail(), Incarnation: r.GetIncarnation(), Lineage: r.GetLineage(), Shards: r.GetShards()}
 	if at := r.GetLastAppendTime(); at != nil {
 		t.LastAppend = at.AsTime()
 	}
-	return t, nil
+	return t
 }
 
 // Trim drops a shard's records below an offset and returns what the shard holds
@@ -112,7 +161,7 @@ func (c *Client) Trim(ctx context.Context, s Shard, before uint64) (Tail, error)
 	if err != nil {
 		return Tail{}, err
 	}
-	return Tail{Start: r.GetStartOffset(), Next: r.GetTail(), Incarnation: r.GetIncarnation(), Lineage: r.GetLineage()}, nil
+	return tailOf(r), nil
 }
 
 // Fence sets a shard's fence token, at most 128 bytes; an empty one takes the fence

@@ -167,6 +167,11 @@ func AppliedOf(err error) Applied {
 func errorOf(op string, err error) *Error {
 	var own *Error
 	if errors.As(err, &own) {
+		if own.Op == "" { // it comes from below the call, and may be shared
+			named := *own
+			named.Op = op
+			return &named
+		}
 		return own
 	}
 	e := &Error{Op: op, Err: err}

@@ -61,10 +61,10 @@ func served(span *varvev1.SegmentSpan) bool { return strings.HasPrefix(span.GetU
 // hauls cuts what was found into ranges.
 func (c *Client) hauls(e *endpoint, found *varvev1.LocateSegmentsResponse) (list []*haul) {
 	for _, span := range found.GetSpans() {
-		like := haul{http: c.store, url: span.GetUrl(), store: true, first: span.GetFirstByte(), buffers: &c.buffers, silent: max(3*c.options.Heartbeat, c.options.ConnectTimeout)}
+		like := haul{http: c.http.store, url: span.GetUrl(), store: true, first: span.GetFirstByte(), buffers: &c.buffers, silent: max(3*c.options.Heartbeat, c.options.ConnectTimeout)}
 		ranges := aligned
 		if served(span) {
-			like.http, like.url, like.store, ranges = c.scans, e.base+like.url, false, wholeBlocks
+			like.http, like.url, like.store, ranges = e.plain, e.base+like.url, false, wholeBlocks
 		}
 		for _, parts := range ranges(span) {
 			h := like

@@ -53,7 +53,8 @@ type lane struct {
 	sequence int32 // of the next batch to seal
 	shards   uint32
 	known    uint64 // incarnation that the last session was bound to; 0: whichever has the name
-	last     *Error // newest failure since the last success
+
+	trouble atomic.Pointer[Error] // why it retries; nil since the last success
 
 	mu       sync.Mutex
 	retired  bool
@@ -123,9 +124,9 @@ func (l *lane) signal() {
 	}
 }
 
-// add accepts a record.
-func (l *lane) add(r *batch.Record, cost int64, done func(Position, error)) error {
-	lone, err := l.accept(r, cost, done)
+// add accepts a record. Since, unless zero, is when it began to wait for the lane.
+func (l *lane) add(r *batch.Record, cost int64, since time.Time, done func(Position, error)) error {
+	lone, err := l.accept(r, cost, since, done)
 	if lone && !l.sendNow() {
 		l.signal()
 	}
@@ -134,7 +135,7 @@ func (l *lane) add(r *batch.Record, cost int64, done func(Position, error)) erro
 
 // accept puts a record into a batch. Lone says that nothing else is under way, that the batch before
 // had one record too, and that the lane was not woken.
-func (l *lane) accept(r *batch.Record, cost int64, done func(Position, error)) (lone bool, err error) {
+func (l *lane) accept(r *batch.Record, cost int64, since time.Time, done func(Position, error)) (lone bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.retired {
@@ -168,6 +169,9 @@ func (l *lane) accept(r *batch.Record, cost int64, done func(Position, error)) (
 		}
 	}
 	f := l.forming
+	if !since.IsZero() && since.Before(f.since) {
+		f.since = since
+	}
 	f.count++
 	f.cost += cost
 	f.dones = append(f.dones, done)

@@ -72,7 +72,7 @@ func (l *lane) attempt(ctx context.Context, route *route) *Error {
 	if incarnation == 0 {
 		incarnation = l.known
 	}
-	s, e := l.p.dial(ctx, route.server(), l.shard, incarnation)
+	s, e := l.p.dial(ctx, route, l.deadline(), l.shard, incarnation)
 	if e != nil {
 		return e
 	}
@@ -90,9 +90,17 @@ func (l *lane) attempt(ctx context.Context, route *route) *Error {
 	return e
 }
 
+// deadline is when the first record without an answer is overdue; zero: never.
+func (l *lane) deadline() time.Time {
+	if since, ok := l.oldest(); ok && l.p.o.DeliveryTimeout > 0 {
+		return since.Add(l.p.o.DeliveryTimeout)
+	}
+	return time.Time{}
+}
+
 // overdue is the delivery timeout's error once the first record has waited so long.
 func (l *lane) overdue() *Error {
-	if since, ok := l.oldest(); ok && l.p.o.DeliveryTimeout > 0 && time.Since(since) >= l.p.o.DeliveryTimeout {
+	if at := l.deadline(); !at.IsZero() && !time.Now().Before(at) {
 		return &Error{Op: l.p.op(), Applied: AppliedNo, Err: ErrDeliveryTimeout}
 	}
 	return nil
@@ -208,7 +216,8 @@ func (l *lane) answer(ctx context.Context, s *session, a *varvev1.AppendSessionR
 		return &Error{Op: l.p.op(), Retryable: true, Err: fmt.Errorf("the server's answer does not fit a batch of %d records: %v", head.count, a)}
 	}
 	route.worked()
-	l.last, s.proven = nil, true
+	l.trouble.Store(nil)
+	s.proven = true
 	return nil
 }
 
@@ -271,9 +280,10 @@ func (l *lane) first() (c *chunk, doubt bool) {
 // or give up what is queued.
 func (l *lane) judge(ctx context.Context, route *route, e *Error) {
 	if o := l.overdue(); o != nil {
-		if last := l.lastOf(e); last != nil {
-			o.Err = fmt.Errorf("%w; last try: %w", ErrDeliveryTimeout, last)
+		if !errors.Is(e, ErrDeliveryTimeout) {
+			route.leave(e)
 		}
+		o.Err = route.expired(o.Op, AppliedNo, ErrDeliveryTimeout).Err
 		l.failAll(o)
 		l.rename(false)
 		return
@@ -291,10 +301,12 @@ func (l *lane) judge(ctx context.Context, route *route, e *Error) {
 		l.known = 0
 		l.rename(true)
 	case e.Retryable && !e.numbering() && !e.Is(ErrStreamDeleted):
-		l.last = e
-		if since, ok := l.oldest(); ok && l.p.o.DeliveryTimeout > 0 {
+		if last := l.trouble.Load(); last == nil || weight(e) >= weight(last) {
+			l.trouble.Store(e)
+		}
+		if at := l.deadline(); !at.IsZero() {
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithDeadline(ctx, since.Add(l.p.o.DeliveryTimeout))
+			ctx, cancel = context.WithDeadline(ctx, at)
 			defer cancel()
 		}
 		_ = route.failed(ctx, e) // run looks at its own context
@@ -308,20 +320,10 @@ func (l *lane) judge(ctx context.Context, route *route, e *Error) {
 	}
 }
 
-// lastOf is the newest failure that says more than that time is up.
-func (l *lane) lastOf(e *Error) *Error {
-	if l.last != nil && e.Detail == nil {
-		return l.last
-	}
-	if errors.Is(e, ErrDeliveryTimeout) {
-		return nil
-	}
-	return e
-}
-
 // failAll gives up all that is queued: the first batch fails with e, the others with
 // [ErrAborted]. Each error says whether its batch may be stored.
 func (l *lane) failAll(e *Error) {
+	defer l.trouble.Store(nil)
 	l.mu.Lock()
 	all := l.queue
 	if l.forming != nil {

@@ -26,7 +26,11 @@ func (c pageCodec) Marshal(m any) ([]byte, error) { return c.MarshalAppend(nil, 
 // MarshalAppend encodes a message to the end of b; connect looks for it.
 func (pageCodec) MarshalAppend(b []byte, m any) ([]byte, error) {
 	if p, ok := m.(proto.Message); ok {
-		return proto.MarshalOptions{}.MarshalAppend(b, p)
+		b, err := proto.MarshalOptions{}.MarshalAppend(b, p)
+		if err != nil { // text that is not UTF-8, which no retry mends
+			return nil, invalidf("", "names, tokens and header names must be UTF-8: %v", err)
+		}
+		return b, nil
 	}
 	return nil, fmt.Errorf("%T is no protobuf message", m)
 }

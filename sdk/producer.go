@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -79,6 +80,19 @@ func (o ProducerOptions) withDefaults() ProducerOptions {
 		o.NotIdempotent = true
 	}
 	return o
+}
+
+// maxWait is how long the server may hold a batch that it cannot take before it says why. A
+// batch that is sent only once waits for as long as the server allows.
+func (o ProducerOptions) maxWait() *durationpb.Duration {
+	if o.NotIdempotent {
+		return nil
+	}
+	most := 5 * time.Second
+	if o.DeliveryTimeout > 0 {
+		most = min(most, max(o.DeliveryTimeout/3, time.Millisecond))
+	}
+	return durationpb.New(most)
 }
 
 func (o ProducerOptions) validate() error {
@@ -162,7 +176,7 @@ func (p *Producer) Append(ctx context.Context, r Record) (Position, error) {
 	case a := <-answers:
 		return a.at, a.err
 	case <-ctx.Done():
-		return Position{}, &Error{Op: p.op(), Err: fmt.Errorf("stopped waiting for the answer: %w", context.Cause(ctx))}
+		return Position{}, &Error{Op: p.op(), Err: fmt.Errorf("stopped waiting for the answer: %w", p.explain(context.Cause(ctx)))}
 	}
 }
 
@@ -183,12 +197,13 @@ func (p *Producer) AppendAsync(ctx context.Context, r Record, done func(Position
 		return invalidf(p.op(), "record has %d bytes: a batch holds at most %d", cost-perRecord, batch.MaxBatch)
 	}
 	if err := p.credit.Acquire(ctx, cost); err != nil {
-		return &Error{Op: p.op(), Applied: AppliedNo, Err: fmt.Errorf("no room for more records: %w", context.Cause(ctx))}
+		return &Error{Op: p.op(), Applied: AppliedNo, Err: fmt.Errorf("no room for more records: %w", p.explain(context.Cause(ctx)))}
 	}
+	var since time.Time
 	for {
-		lanes, err := p.open(ctx)
+		lanes, err := p.open(ctx, &since)
 		if err == nil {
-			if err = p.choose(lanes, &r).add(&e, cost, done); err == nil {
+			if err = p.choose(lanes, &r).add(&e, cost, since, done); err == nil {
 				return nil
 			}
 		}
@@ -197,6 +212,18 @@ func (p *Producer) AppendAsync(ctx context.Context, r Record, done func(Position
 			return err
 		}
 	}
+}
+
+// explain adds to the end of a wait why records are not being delivered, if a shard retries.
+func (p *Producer) explain(cause error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, l := range p.lanes {
+		if e := l.trouble.Load(); e != nil {
+			return fmt.Errorf("%w; last try: %w", cause, e)
+		}
+	}
+	return cause
 }
 
 func batchSize(r *batch.Record) int {
@@ -222,8 +249,9 @@ func (p *Producer) choose(lanes []*lane, r *Record) *lane {
 }
 
 // open returns the lanes, and asks for the number of shards first if need be. One
-// caller asks, the others wait for it.
-func (p *Producer) open(ctx context.Context) ([]*lane, error) {
+// caller asks, the others wait for it. That counts towards the delivery timeout: since is
+// set to when it began, unless it is set already.
+func (p *Producer) open(ctx context.Context, since *time.Time) ([]*lane, error) {
 	for {
 		p.mu.Lock()
 		if p.closed {
@@ -240,8 +268,11 @@ func (p *Producer) open(ctx context.Context) ([]*lane, error) {
 			p.opening = make(chan struct{})
 		}
 		p.mu.Unlock()
+		if since.IsZero() {
+			*since = time.Now()
+		}
 		if wait == nil {
-			opened, err := p.ask(ctx)
+			opened, err := p.ask(ctx, *since)
 			p.mu.Lock()
 			close(p.opening)
 			p.opening = nil
@@ -279,33 +310,31 @@ func (p *Producer) makeLanes(opened *varvev1.AppendSessionOpened) {
 }
 
 // ask opens a session for nothing but to learn the number of shards.
-func (p *Producer) ask(ctx context.Context) (*varvev1.AppendSessionOpened, error) {
+func (p *Producer) ask(ctx context.Context, since time.Time) (*varvev1.AppendSessionOpened, error) {
 	if p.o.DeliveryTimeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, p.o.DeliveryTimeout, ErrDeliveryTimeout)
+		ctx, cancel = context.WithDeadlineCause(ctx, since.Add(p.o.DeliveryTimeout), ErrDeliveryTimeout)
 		defer cancel()
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(p.ctx, func() { cancel(ErrClosed) })()
 	r := p.client.newRoute()
-	for {
-		s, err := p.dial(ctx, r.server(), 0, p.o.Incarnation)
-		if err == nil {
+	for ctx.Err() == nil {
+		s, err := p.dial(ctx, r, time.Time{}, 0, p.o.Incarnation)
+		switch {
+		case err == nil:
 			s.close()
 			return s.opened, nil
-		}
-		err.Applied = AppliedNo // no record was sent
-		if ctx.Err() != nil {
-			return nil, &Error{Op: p.op(), Applied: AppliedNo, Err: fmt.Errorf("%w; last try: %w", context.Cause(ctx), err)}
-		}
-		if !err.Retryable {
+		case ctx.Err() != nil:
+			r.leave(err)
+		case err.Retryable:
+			_ = r.failed(ctx, err) // the loop looks at ctx
+		default:
 			return nil, err
 		}
-		if cause := r.failed(ctx, err); cause != nil {
-			return nil, &Error{Op: p.op(), Applied: AppliedNo, Err: fmt.Errorf("%w; last try: %w", cause, err)}
-		}
 	}
+	return nil, r.expired(p.op(), AppliedNo, context.Cause(ctx)) // no record was sent
 }
 
 // forget makes the next append ask for the number of shards again.
@@ -348,7 +377,7 @@ func (p *Producer) Flush(ctx context.Context) error {
 	}
 	for _, l := range lanes {
 		if err := l.flushed(ctx); err != nil {
-			return &Error{Op: p.op(), Err: fmt.Errorf("flush: %w", err)}
+			return &Error{Op: p.op(), Err: fmt.Errorf("flush: %w", p.explain(err))}
 		}
 	}
 	p.mu.Lock()

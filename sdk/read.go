@@ -23,6 +23,8 @@ type reading struct {
 	start       func(*varvev1.ReadRequest)
 	offset      bool    // start is an offset
 	last        *uint64 // start is so many before the tail
+	relative    bool    // start is the tail, or depends on it
+	clock       *readClock
 	count       uint64
 	counted     bool
 	bytes       uint64
@@ -43,10 +45,12 @@ func FromStart() ReadOption {
 	}
 }
 
-// FromTail reads what is appended from now on. This is the default.
+// FromTail reads what is appended from now on. This is the default. A shard that cannot be
+// opened at once begins, when it can, where its tail was at the start of the read.
 func FromTail() ReadOption {
 	return func(r *reading) {
 		r.from(func(q *varvev1.ReadRequest) { q.Start = &varvev1.ReadRequest_FromTail{FromTail: true} })
+		r.relative = true
 	}
 }
 
@@ -78,7 +82,7 @@ func FromTime(t time.Time) ReadOption {
 func FromLast(n uint64) ReadOption {
 	return func(r *reading) {
 		r.from(func(q *varvev1.ReadRequest) { q.Start = &varvev1.ReadRequest_BeforeTail{BeforeTail: n} })
-		r.last = &n
+		r.last, r.relative = &n, true
 	}
 }
 
@@ -110,7 +114,8 @@ func GiveUpAfter(d time.Duration) ReadOption {
 	}
 }
 
-// Wait stays at the tail for so long after the last record before it stops.
+// Wait stays at the tail for so long after the last record, of any shard, before it stops.
+// A reconnect does not start the wait again.
 func Wait(d time.Duration) ReadOption {
 	return func(r *reading) {
 		if r.wait = d; d < 0 {
@@ -152,10 +157,11 @@ func (r *reading) from(start func(*varvev1.ReadRequest)) {
 // bytes are shared with the others of their batch.
 func (c *Client) Read(ctx context.Context, stream string, options ...ReadOption) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		o := reading{stream: stream}
+		o := reading{stream: stream, clock: &readClock{began: time.Now()}}
 		for _, option := range options {
 			option(&o)
 		}
+		o.relative = o.relative || o.start == nil
 		if o.bad != nil {
 			yield(Record{}, o.bad)
 			return
@@ -263,6 +269,14 @@ func (m *merge) all(shards uint32, first *reader) error {
 	type end struct{ err error }
 	batches, ends := make(chan []Record), make(chan end, shards)
 	running := 0
+	// A caller may take its first record to mean that every shard is being followed.
+	opened, unopened := make(chan struct{}, shards), shards-1
+	together := time.NewTimer(openTogether - time.Since(m.o.clock.began))
+	defer together.Stop()
+	var taken chan []Record // batches, once records may be delivered
+	if !m.o.relative || !m.o.follow && m.o.wait == 0 {
+		taken = batches
+	}
 	for i := range shards {
 		r := &reader{client: m.client, o: m.o, shard: i}
 		var records []Record
@@ -284,6 +298,10 @@ func (m *merge) all(shards uint32, first *reader) error {
 				return errStop
 			}
 		}
+		r.opened = func(*varvev1.ReadResponse) error {
+			opened <- struct{}{}
+			return nil
+		}
 		if i == 0 {
 			r.resolved, r.next, r.incarnation, r.lineage = true, first.next, first.incarnation, first.lineage
 		}
@@ -297,7 +315,13 @@ func (m *merge) all(shards uint32, first *reader) error {
 	var failed error
 	for running > 0 {
 		select {
-		case records := <-batches:
+		case <-opened:
+			if unopened--; unopened == 0 {
+				taken = batches
+			}
+		case <-together.C:
+			taken = batches
+		case records := <-taken:
 			if failed == nil {
 				if failed = m.batch(records); failed != nil {
 					cancel(failed)

@@ -37,7 +37,7 @@ type reader struct {
 	lineage     uint64
 	count       uint64 // records so far
 	bytes       uint64 // of batches so far
-	waits       time.Time
+	late        bool   // it opened late, and has yet to find where the tail was before
 	record      Record // that each gets
 	direct      direct
 	heard       time.Time // when the server last answered
@@ -54,8 +54,9 @@ func (r *reader) run(ctx context.Context) error {
 	r.heard = time.Now()
 	for {
 		done, err := r.session(ctx, route)
-		if !done && err == nil {
-			done, err = r.fetch(ctx, route.server())
+		if !done && err == nil && r.direct.found != nil {
+			done, err = r.fetch(ctx, route.at)
+			r.heard = time.Now()
 		}
 		if !done && err == nil {
 			continue
@@ -63,18 +64,44 @@ func (r *reader) run(ctx context.Context) error {
 		if done || errors.Is(err, errStop) {
 			return err
 		}
-		if ctx.Err() != nil {
-			return &Error{Op: r.op(), Applied: AppliedNo, Err: context.Cause(ctx)}
-		}
 		e := errorOf(r.op(), err)
 		e.Applied = AppliedNo // reading changes nothing
-		if !e.Retryable || r.o.giveUp > 0 && time.Since(r.heard) >= r.o.giveUp {
+		if ctx.Err() != nil {
+			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				route.leave(e)
+			}
+			return route.expired(r.op(), AppliedNo, context.Cause(ctx))
+		}
+		if !e.Retryable {
 			return e
 		}
-		if cause := route.failed(ctx, e); cause != nil {
-			return &Error{Op: r.op(), Applied: AppliedNo, Err: cause}
+		if err := r.retry(ctx, route, e); err != nil {
+			return err
 		}
 	}
+}
+
+// retry waits for the next try, or returns why there is none.
+func (r *reader) retry(ctx context.Context, route *route, e *Error) error {
+	pause := ctx
+	if r.o.giveUp > 0 {
+		if time.Since(r.heard) >= r.o.giveUp {
+			route.leave(e)
+			last := *route.reason
+			return &last
+		}
+		var cancel context.CancelFunc
+		pause, cancel = context.WithDeadline(ctx, r.heard.Add(r.o.giveUp))
+		defer cancel()
+	}
+	_ = route.failed(pause, e) // a last try follows a pause that was cut short
+	if ctx.Err() != nil {
+		return route.expired(r.op(), AppliedNo, context.Cause(ctx))
+	}
+	if !r.resolved && route.pauses > 0 {
+		r.o.clock.retried.Store(true)
+	}
+	return nil
 }
 
 func (r *reader) request() *varvev1.ReadSessionRequest {
@@ -104,27 +131,41 @@ func (r *reader) request() *varvev1.ReadSessionRequest {
 		q.Until = timestamppb.New(r.o.until)
 	}
 	if r.o.wait > 0 {
-		q.Wait = durationpb.New(r.o.wait)
+		q.Wait = durationpb.New(r.waitLeft())
 	}
-	return &varvev1.ReadSessionRequest{Read: q, Heartbeat: durationpb.New(r.client.options.Heartbeat)}
+	return &varvev1.ReadSessionRequest{Read: q, Heartbeat: durationpb.New(r.heartbeat())}
 }
 
-var errSilent = errors.New("no sign of life from the server: the connection is taken for broken")
+var errNoFirstPage = errors.New("the server ended the session before its first page")
 
 // session reads one session. done says that reading is over, well or not; neither that nor
-// an error, that what comes next is fetched from where it lies.
+// an error, that another session follows, after what was located has been fetched.
 func (r *reader) session(ctx context.Context, route *route) (done bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// The watch runs only while we wait for the server, not while the caller is slow.
-	silence := max(3*r.client.options.Heartbeat, r.client.options.ConnectTimeout)
+	silence := r.silence(true)
 	watch := time.AfterFunc(silence, func() { cancel(errSilent) })
 	defer watch.Stop()
-	service := route.server().scans
-	if r.o.follow {
-		service = route.server().streams
+	opening, stop := context.WithTimeout(ctx, silence)
+	server := route.server(opening)
+	opened := server.watch(route.patience(opening), cancel)
+	stop()
+	defer opened()
+	if r.late {
+		err := r.rewind(ctx, server)
+		if err != nil && !r.resolved {
+			return false, r.why(ctx, err)
+		}
+		r.heard = time.Now()
+		return err != nil, err
 	}
-	stream, err := service.ReadSession(ctx, r.request())
+	service := server.scans
+	if r.o.follow {
+		service = server.follows
+	}
+	request, began := r.request(), time.Now()
+	stream, err := service.ReadSession(ctx, request)
 	if err != nil {
 		return false, r.why(ctx, err)
 	}
@@ -133,23 +174,23 @@ func (r *reader) session(ctx context.Context, route *route) (done bool, err erro
 		_ = stream.Close()
 	}()
 	for first := true; ; first = false {
-		watch.Reset(silence)
 		ok := stream.Receive()
 		watch.Stop()
+		opened()
 		if !ok {
 			break
 		}
-		silence = 3 * r.client.options.Heartbeat
 		route.worked()
+		if done, err := r.page(stream.Msg().GetPage()); done || err != nil || r.late {
+			return done, err
+		}
 		if !first || len(stream.Msg().GetPage().GetBatches()) > 0 { // each try may begin with a page that only says where the shard stands
 			r.heard = time.Now()
 		}
-		if done, err := r.page(stream.Msg().GetPage()); done || err != nil {
-			return done, err
-		}
-		if r.far(stream.Msg().GetPage()) && r.locate(ctx, route.server()) {
+		if r.far(stream.Msg().GetPage()) && r.locate(ctx, server) {
 			return false, nil
 		}
+		watch.Reset(r.silence(false))
 	}
 	switch err = stream.Err(); {
 	case err != nil:
@@ -157,9 +198,10 @@ func (r *reader) session(ctx context.Context, route *route) (done bool, err erro
 	case r.o.follow && r.o.until.IsZero(): // limits of count and size end it above
 		return false, &Error{Op: r.op(), Retryable: true, Err: errors.New("the server ended the session")}
 	case !r.resolved:
-		return false, &Error{Op: r.op(), Retryable: true, Err: errors.New("the server ended the session before its first page")}
+		return false, &Error{Op: r.op(), Retryable: true, Err: errNoFirstPage}
 	}
-	return true, nil
+	r.heard = time.Now()
+	return !r.waitsOn(request.GetRead().GetWait().AsDuration(), time.Since(began)), nil
 }
 
 // why prefers our own reason for a cancelled session.
@@ -180,11 +222,12 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 		return false, nil
 	}
 	if !r.resolved {
-		r.incarnation, r.lineage, r.next, r.resolved = p.GetIncarnation(), p.GetLineage(), r.firstOf(p), true
-		if r.opened != nil {
-			if err := r.opened(p); err != nil {
-				return true, err
-			}
+		if r.openedLate(p) {
+			r.late, r.incarnation = true, p.GetIncarnation()
+			return false, nil
+		}
+		if err := r.bind(p, r.firstOf(p)); err != nil {
+			return true, err
 		}
 	}
 	if p.GetIncarnation() != r.incarnation || p.GetLineage() != r.lineage {
@@ -200,6 +243,16 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 	// Batches that were asked for may have no record for us; commands take no offset.
 	r.next = max(r.next, p.GetNextOffset())
 	return false, nil
+}
+
+// bind ties the reader to a page's incarnation and lineage, and to an offset.
+func (r *reader) bind(p *varvev1.ReadResponse, next uint64) error {
+	r.incarnation, r.lineage, r.next, r.resolved = p.GetIncarnation(), p.GetLineage(), next, true
+	r.o.clock.touch()
+	if r.opened != nil {
+		return r.opened(p)
+	}
+	return nil
 }
 
 // spent takes memory whose records have been handed on.
@@ -270,6 +323,9 @@ func (r *reader) records(info *batch.Info, at time.Time, data []byte) (done bool
 		if err := r.after(); err != nil {
 			return true, err
 		}
+	}
+	if r.o.wait > 0 {
+		r.o.clock.touch()
 	}
 	if r.o.counted && r.count >= r.o.count || r.o.bytes > 0 && r.bytes >= r.o.bytes {
 		return true, nil

@@ -29,13 +29,23 @@ type session struct {
 	err     error                               // why it ended; valid once answers is closed
 }
 
-// dial opens a session. The session lives until ctx ends or close is called.
-func (p *Producer) dial(ctx context.Context, e *endpoint, shard uint32, incarnation uint64) (*session, *Error) {
-	ctx, cancel := context.WithCancel(ctx)
-	timeout := time.AfterFunc(p.client.options.ConnectTimeout, cancel)
+// dial opens a session at a route's next server, by the deadline unless that is zero. The
+// session lives until ctx ends or close is called.
+func (p *Producer) dial(ctx context.Context, route *route, deadline time.Time, shard uint32, incarnation uint64) (*session, *Error) {
+	ctx, fail := context.WithCancelCause(ctx)
+	cancel := func() { fail(nil) }
+	if limit := time.Now().Add(p.client.options.ConnectTimeout); deadline.IsZero() || limit.Before(deadline) {
+		deadline = limit
+	}
+	opening, opened := context.WithDeadline(ctx, deadline)
+	defer opened()
+	timeout := time.AfterFunc(time.Until(deadline), cancel)
 	defer timeout.Stop()
+	e := route.server(opening)
+	stop := e.watch(route.patience(opening), fail)
+	defer stop()
 	s := &session{cancel: cancel, answers: make(chan *varvev1.AppendSessionResponse, maxInFlight+1)}
-	open := &varvev1.AppendSessionOpen{Stream: p.stream, Incarnation: optional(incarnation), Shard: shard, FenceToken: p.o.FenceToken, Ack: p.o.Ack}
+	open := &varvev1.AppendSessionOpen{Stream: p.stream, Incarnation: optional(incarnation), Shard: shard, FenceToken: p.o.FenceToken, Ack: p.o.Ack, MaxWait: p.o.maxWait()}
 	err := errNoLink
 	if p.o.Ack != AckArchive { // whose answers take too long for a link's window
 		err = e.trunk.open(ctx, s, open)
@@ -45,23 +55,30 @@ func (p *Producer) dial(ctx context.Context, e *endpoint, shard uint32, incarnat
 	}
 	if err != nil {
 		cancel()
-		return nil, p.undialed(err)
+		return nil, p.undialed(ctx, err)
 	}
-	if err = s.handshake(p.op()); err == nil && !timeout.Stop() {
+	err = s.handshake(p.op())
+	if stop(); err == nil && (!timeout.Stop() || ctx.Err() != nil) {
 		err = context.DeadlineExceeded
 	}
 	if err != nil {
 		s.close()
-		return nil, p.undialed(err)
+		return nil, p.undialed(ctx, err)
 	}
 	return s, nil
 }
 
+var errNotOpened = errors.New("the server did not open the session in time")
+
 // undialed makes an error of what kept a session from opening.
-func (p *Producer) undialed(err error) *Error {
+func (p *Producer) undialed(ctx context.Context, err error) *Error {
 	e := errorOf(p.op(), err)
-	if e.Detail == nil && (errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)) {
-		e = &Error{Op: p.op(), Retryable: true, Err: errors.New("the server did not open the session in time")}
+	switch {
+	case e.Detail != nil:
+	case errors.Is(context.Cause(ctx), errSilent):
+		e = &Error{Op: p.op(), Retryable: true, Err: errSilent}
+	case errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded):
+		e = &Error{Op: p.op(), Retryable: true, Err: errNotOpened}
 	}
 	e.Applied = AppliedNo // no record was sent
 	return e
@@ -69,7 +86,7 @@ func (p *Producer) undialed(err error) *Error {
 
 // call begins the session as a Connect call.
 func (s *session) call(ctx context.Context, e *endpoint, open *varvev1.AppendSessionOpen) error {
-	stream, err := e.streams.AppendSession(ctx)
+	stream, err := e.appends.AppendSession(ctx)
 	if err != nil {
 		return err
 	}

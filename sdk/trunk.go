@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"sync"
 	"time"
 
@@ -18,8 +19,9 @@ import (
 //	none --(a session opens)--> dialling --> linked --(broken, or unused for long)--> none
 //	                               +--> refused: sessions are Connect calls for a minute
 type trunk struct {
-	client *Client
-	url    string
+	client    *Client
+	transport http.RoundTripper
+	url       string
 
 	mu       sync.Mutex
 	dialling *dialling // nil: nobody is
@@ -143,7 +145,7 @@ func (t *trunk) dial() *link.Conn {
 	o := &t.client.options
 	ctx, cancel := context.WithTimeout(t.client.ctx, o.ConnectTimeout)
 	defer cancel()
-	conn, err := link.Dial(ctx, t.client.links, t.url, 2*o.Ping)
+	conn, err := link.DialWith(ctx, t.transport, t.url, 2*o.Ping)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
@@ -151,6 +153,7 @@ func (t *trunk) dial() *link.Conn {
 		t.conn, t.sessions, t.unused = conn, map[uint64]*session{}, time.AfterFunc(idleConnection, conn.Close)
 	case errors.Is(err, link.ErrRefused):
 		t.refused, err = time.Now().Add(time.Minute), errNoLink
+	case errors.As(err, new(*Error)): // undelivered, as a call would be
 	case !link.Unreachable(err):
 		err = errNoLink
 	}

@@ -27,6 +27,11 @@ var ErrRefused = errors.New("the connection was not upgraded")
 // alone. Either side hangs up after so long a silence, which is kept between 100 ms and
 // 5 min. Errors are [ErrRefused], or the transport's.
 func Dial(ctx context.Context, t *http.Transport, url string, silence time.Duration) (*Conn, error) {
+	return DialWith(ctx, t, url, silence)
+}
+
+// DialWith is [Dial] for a round tripper that wraps such a transport.
+func DialWith(ctx context.Context, t http.RoundTripper, url string, silence time.Duration) (*Conn, error) {
 	silence = min(max(silence, leastSilence), mostSilence)
 	var conn net.Conn
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { conn = got.Conn }})
@@ -64,7 +69,10 @@ func Accept(w http.ResponseWriter, r *http.Request, patience time.Duration) (*Co
 		return nil, err
 	}
 	_ = conn.SetWriteDeadline(time.Now().Add(silence)) // the write tells
-	_, err = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+protocol+"\r\n\r\n")
+	head := bytes.NewBufferString("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + protocol + "\r\n")
+	_ = w.Header().Write(head) // a buffer takes everything
+	head.WriteString("\r\n")
+	_, err = head.WriteTo(conn)
 	if err = errors.Join(err, conn.SetWriteDeadline(time.Time{})); err != nil {
 		_ = conn.Close()
 		return nil, err

@@ -150,7 +150,8 @@ type Record struct {
 	// Headers, in order; names may repeat.
 	Headers []*Header `protobuf:"bytes,3,rep,name=headers,proto3" json:"headers,omitempty"`
 	// When the record was made, to the millisecond. Absent in an append: the
-	// server's clock.
+	// server's clock. A stored time outside the years 1 to 9999 is answered as the nearest
+	// time within them; FORMAT_BATCHES has the exact number.
 	CreateTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Only in answers: the record's offset in its shard.
 	Offset *uint64 `protobuf:"varint,5,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
@@ -235,7 +236,8 @@ func (x *Record) GetAppendTime() *timestamppb.Timestamp {
 // A header of a record.
 type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name, UTF-8.
+	// Name, UTF-8. Where a stored name is not, each run of invalid bytes is answered as
+	// U+FFFD; FORMAT_BATCHES has the exact bytes.
 	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// Value. Absent is null.
 	Value         []byte `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"`

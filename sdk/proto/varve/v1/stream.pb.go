@@ -142,11 +142,13 @@ type AppendResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Offset of the first record. Not set with ACK_NONE and when offset_unknown.
 	FirstOffset uint64 `protobuf:"varint,1,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
-	// Offset after the last record.
+	// Offset after the last record. Set whenever first_offset is.
 	NextOffset uint64 `protobuf:"varint,2,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
-	// When the leader took them. For a duplicate, when it first took them.
+	// When the leader took them. For a duplicate, when it first took them. Set whenever
+	// first_offset is.
 	AppendTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=append_time,json=appendTime,proto3" json:"append_time,omitempty"`
-	// Next offset of the shard, at the time of the answer.
+	// Next offset of the shard, as far as committed at the time of the answer. With ACK_NONE
+	// and ACK_LEADER it may not cover these records yet.
 	Tail uint64 `protobuf:"varint,4,opt,name=tail,proto3" json:"tail,omitempty"`
 	// The stream's incarnation.
 	Incarnation uint64 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
@@ -331,7 +333,10 @@ type AppendSessionOpen struct {
 	// Append only if this is the shard's fence token.
 	FenceToken *string `protobuf:"bytes,4,opt,name=fence_token,json=fenceToken,proto3,oneof" json:"fence_token,omitempty"`
 	// What to wait for.
-	Ack           Ack `protobuf:"varint,5,opt,name=ack,proto3,enum=varve.v1.Ack" json:"ack,omitempty"`
+	Ack Ack `protobuf:"varint,5,opt,name=ack,proto3,enum=varve.v1.Ack" json:"ack,omitempty"`
+	// How long a batch may wait for a leader or for free space in the log before it is
+	// refused with the reason. Absent, or above the server's own limit: that limit.
+	MaxWait       *durationpb.Duration `protobuf:"bytes,6,opt,name=max_wait,json=maxWait,proto3" json:"max_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +404,13 @@ func (x *AppendSessionOpen) GetAck() Ack {
 		return x.Ack
 	}
 	return Ack_ACK_UNSPECIFIED
+}
+
+func (x *AppendSessionOpen) GetMaxWait() *durationpb.Duration {
+	if x != nil {
+		return x.MaxWait
+	}
+	return nil
 }
 
 // One answer in a session.
@@ -1621,9 +1633,13 @@ type TrimResponse struct {
 	// The stream's incarnation.
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The shard's lineage.
-	Lineage       uint64 `protobuf:"varint,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Lineage uint64 `protobuf:"varint,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	// Number of shards of the stream.
+	Shards uint32 `protobuf:"varint,5,opt,name=shards,proto3" json:"shards,omitempty"`
+	// As in CheckTailResponse.
+	LastAppendTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=last_append_time,json=lastAppendTime,proto3" json:"last_append_time,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *TrimResponse) Reset() {
@@ -1682,6 +1698,20 @@ func (x *TrimResponse) GetLineage() uint64 {
 		return x.Lineage
 	}
 	return 0
+}
+
+func (x *TrimResponse) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
+}
+
+func (x *TrimResponse) GetLastAppendTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastAppendTime
+	}
+	return nil
 }
 
 // Sets a shard's fence token.
@@ -1866,14 +1896,15 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x04open\x18\x01 \x01(\v2\x1b.varve.v1.AppendSessionOpenR\x04open\x12\x14\n" +
 	"\x05batch\x18\x02 \x01(\fR\x05batch\x12,\n" +
 	"\x0fexpected_offset\x18\x03 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01B\x12\n" +
-	"\x10_expected_offset\"\xcf\x01\n" +
+	"\x10_expected_offset\"\x85\x02\n" +
 	"\x11AppendSessionOpen\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05shard\x18\x03 \x01(\rR\x05shard\x12$\n" +
 	"\vfence_token\x18\x04 \x01(\tH\x01R\n" +
 	"fenceToken\x88\x01\x01\x12\x1f\n" +
-	"\x03ack\x18\x05 \x01(\x0e2\r.varve.v1.AckR\x03ackB\x0e\n" +
+	"\x03ack\x18\x05 \x01(\x0e2\r.varve.v1.AckR\x03ack\x124\n" +
+	"\bmax_wait\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\amaxWaitB\x0e\n" +
 	"\f_incarnationB\x0e\n" +
 	"\f_fence_token\"\xbd\x01\n" +
 	"\x15AppendSessionResponse\x127\n" +
@@ -1980,12 +2011,14 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05shard\x18\x03 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06before\x18\x04 \x01(\x04R\x06beforeB\x0e\n" +
-	"\f_incarnation\"\x81\x01\n" +
+	"\f_incarnation\"\xdf\x01\n" +
 	"\fTrimResponse\x12!\n" +
 	"\fstart_offset\x18\x01 \x01(\x04R\vstartOffset\x12\x12\n" +
 	"\x04tail\x18\x02 \x01(\x04R\x04tail\x12 \n" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x18\n" +
-	"\alineage\x18\x04 \x01(\x04R\alineage\"\xa1\x01\n" +
+	"\alineage\x18\x04 \x01(\x04R\alineage\x12\x16\n" +
+	"\x06shards\x18\x05 \x01(\rR\x06shards\x12D\n" +
+	"\x10last_append_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x0elastAppendTime\"\xa1\x01\n" +
 	"\fFenceRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
@@ -2044,8 +2077,8 @@ var file_varve_v1_stream_proto_goTypes = []any{
 	(*Record)(nil),                 // 20: varve.v1.Record
 	(Ack)(0),                       // 21: varve.v1.Ack
 	(*timestamppb.Timestamp)(nil),  // 22: google.protobuf.Timestamp
-	(*ErrorDetail)(nil),            // 23: varve.v1.ErrorDetail
-	(*durationpb.Duration)(nil),    // 24: google.protobuf.Duration
+	(*durationpb.Duration)(nil),    // 23: google.protobuf.Duration
+	(*ErrorDetail)(nil),            // 24: varve.v1.ErrorDetail
 	(Format)(0),                    // 25: varve.v1.Format
 	(*StoredBatch)(nil),            // 26: varve.v1.StoredBatch
 }
@@ -2055,43 +2088,45 @@ var file_varve_v1_stream_proto_depIdxs = []int32{
 	22, // 2: varve.v1.AppendResponse.append_time:type_name -> google.protobuf.Timestamp
 	3,  // 3: varve.v1.AppendSessionRequest.open:type_name -> varve.v1.AppendSessionOpen
 	21, // 4: varve.v1.AppendSessionOpen.ack:type_name -> varve.v1.Ack
-	5,  // 5: varve.v1.AppendSessionResponse.opened:type_name -> varve.v1.AppendSessionOpened
-	1,  // 6: varve.v1.AppendSessionResponse.result:type_name -> varve.v1.AppendResponse
-	23, // 7: varve.v1.AppendSessionResponse.error:type_name -> varve.v1.ErrorDetail
-	22, // 8: varve.v1.ReadRequest.time:type_name -> google.protobuf.Timestamp
-	22, // 9: varve.v1.ReadRequest.until:type_name -> google.protobuf.Timestamp
-	24, // 10: varve.v1.ReadRequest.wait:type_name -> google.protobuf.Duration
-	25, // 11: varve.v1.ReadRequest.format:type_name -> varve.v1.Format
-	26, // 12: varve.v1.ReadResponse.batches:type_name -> varve.v1.StoredBatch
-	20, // 13: varve.v1.ReadResponse.records:type_name -> varve.v1.Record
-	6,  // 14: varve.v1.ReadSessionRequest.read:type_name -> varve.v1.ReadRequest
-	24, // 15: varve.v1.ReadSessionRequest.heartbeat:type_name -> google.protobuf.Duration
-	7,  // 16: varve.v1.ReadSessionResponse.page:type_name -> varve.v1.ReadResponse
-	12, // 17: varve.v1.LocateSegmentsResponse.spans:type_name -> varve.v1.SegmentSpan
-	24, // 18: varve.v1.LocateSegmentsResponse.valid_for:type_name -> google.protobuf.Duration
-	13, // 19: varve.v1.SegmentSpan.blocks:type_name -> varve.v1.SegmentBlock
-	22, // 20: varve.v1.CheckTailResponse.last_append_time:type_name -> google.protobuf.Timestamp
-	0,  // 21: varve.v1.StreamService.Append:input_type -> varve.v1.AppendRequest
-	2,  // 22: varve.v1.StreamService.AppendSession:input_type -> varve.v1.AppendSessionRequest
-	6,  // 23: varve.v1.StreamService.Read:input_type -> varve.v1.ReadRequest
-	8,  // 24: varve.v1.StreamService.ReadSession:input_type -> varve.v1.ReadSessionRequest
-	10, // 25: varve.v1.StreamService.LocateSegments:input_type -> varve.v1.LocateSegmentsRequest
-	14, // 26: varve.v1.StreamService.CheckTail:input_type -> varve.v1.CheckTailRequest
-	16, // 27: varve.v1.StreamService.Trim:input_type -> varve.v1.TrimRequest
-	18, // 28: varve.v1.StreamService.Fence:input_type -> varve.v1.FenceRequest
-	1,  // 29: varve.v1.StreamService.Append:output_type -> varve.v1.AppendResponse
-	4,  // 30: varve.v1.StreamService.AppendSession:output_type -> varve.v1.AppendSessionResponse
-	7,  // 31: varve.v1.StreamService.Read:output_type -> varve.v1.ReadResponse
-	9,  // 32: varve.v1.StreamService.ReadSession:output_type -> varve.v1.ReadSessionResponse
-	11, // 33: varve.v1.StreamService.LocateSegments:output_type -> varve.v1.LocateSegmentsResponse
-	15, // 34: varve.v1.StreamService.CheckTail:output_type -> varve.v1.CheckTailResponse
-	17, // 35: varve.v1.StreamService.Trim:output_type -> varve.v1.TrimResponse
-	19, // 36: varve.v1.StreamService.Fence:output_type -> varve.v1.FenceResponse
-	29, // [29:37] is the sub-list for method output_type
-	21, // [21:29] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	23, // 5: varve.v1.AppendSessionOpen.max_wait:type_name -> google.protobuf.Duration
+	5,  // 6: varve.v1.AppendSessionResponse.opened:type_name -> varve.v1.AppendSessionOpened
+	1,  // 7: varve.v1.AppendSessionResponse.result:type_name -> varve.v1.AppendResponse
+	24, // 8: varve.v1.AppendSessionResponse.error:type_name -> varve.v1.ErrorDetail
+	22, // 9: varve.v1.ReadRequest.time:type_name -> google.protobuf.Timestamp
+	22, // 10: varve.v1.ReadRequest.until:type_name -> google.protobuf.Timestamp
+	23, // 11: varve.v1.ReadRequest.wait:type_name -> google.protobuf.Duration
+	25, // 12: varve.v1.ReadRequest.format:type_name -> varve.v1.Format
+	26, // 13: varve.v1.ReadResponse.batches:type_name -> varve.v1.StoredBatch
+	20, // 14: varve.v1.ReadResponse.records:type_name -> varve.v1.Record
+	6,  // 15: varve.v1.ReadSessionRequest.read:type_name -> varve.v1.ReadRequest
+	23, // 16: varve.v1.ReadSessionRequest.heartbeat:type_name -> google.protobuf.Duration
+	7,  // 17: varve.v1.ReadSessionResponse.page:type_name -> varve.v1.ReadResponse
+	12, // 18: varve.v1.LocateSegmentsResponse.spans:type_name -> varve.v1.SegmentSpan
+	23, // 19: varve.v1.LocateSegmentsResponse.valid_for:type_name -> google.protobuf.Duration
+	13, // 20: varve.v1.SegmentSpan.blocks:type_name -> varve.v1.SegmentBlock
+	22, // 21: varve.v1.CheckTailResponse.last_append_time:type_name -> google.protobuf.Timestamp
+	22, // 22: varve.v1.TrimResponse.last_append_time:type_name -> google.protobuf.Timestamp
+	0,  // 23: varve.v1.StreamService.Append:input_type -> varve.v1.AppendRequest
+	2,  // 24: varve.v1.StreamService.AppendSession:input_type -> varve.v1.AppendSessionRequest
+	6,  // 25: varve.v1.StreamService.Read:input_type -> varve.v1.ReadRequest
+	8,  // 26: varve.v1.StreamService.ReadSession:input_type -> varve.v1.ReadSessionRequest
+	10, // 27: varve.v1.StreamService.LocateSegments:input_type -> varve.v1.LocateSegmentsRequest
+	14, // 28: varve.v1.StreamService.CheckTail:input_type -> varve.v1.CheckTailRequest
+	16, // 29: varve.v1.StreamService.Trim:input_type -> varve.v1.TrimRequest
+	18, // 30: varve.v1.StreamService.Fence:input_type -> varve.v1.FenceRequest
+	1,  // 31: varve.v1.StreamService.Append:output_type -> varve.v1.AppendResponse
+	4,  // 32: varve.v1.StreamService.AppendSession:output_type -> varve.v1.AppendSessionResponse
+	7,  // 33: varve.v1.StreamService.Read:output_type -> varve.v1.ReadResponse
+	9,  // 34: varve.v1.StreamService.ReadSession:output_type -> varve.v1.ReadSessionResponse
+	11, // 35: varve.v1.StreamService.LocateSegments:output_type -> varve.v1.LocateSegmentsResponse
+	15, // 36: varve.v1.StreamService.CheckTail:output_type -> varve.v1.CheckTailResponse
+	17, // 37: varve.v1.StreamService.Trim:output_type -> varve.v1.TrimResponse
+	19, // 38: varve.v1.StreamService.Fence:output_type -> varve.v1.FenceResponse
+	31, // [31:39] is the sub-list for method output_type
+	23, // [23:31] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_stream_proto_init() }
