@@ -1,6 +1,7 @@
 package servicetest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,6 +54,8 @@ type Options struct {
 
 	// NoFeatures starts a new cluster with no feature finalized, like one that was just upgraded.
 	NoFeatures bool
+
+	Advertise string // address that it registers; default its id
 
 	// Peers connects the node with others that share its KV and Bucket; nil: it is alone.
 	Peers   *peer.Memory
@@ -175,7 +178,7 @@ func (n *Node) Open() (err error) {
 	}
 	n.group = run.NewGroup(context.Background())
 	b, err := broker.Open(ctx, broker.Options{
-		Cluster: n.cluster(), Addresses: []string{string(n.ID)}, Group: n.group, Catalog: n.Catalog, Store: n.Store,
+		Cluster: n.cluster(), Addresses: []string{cmp.Or(n.Advertise, string(n.ID))}, Group: n.group, Catalog: n.Catalog, Store: n.Store,
 		Log: wal.Options{
 			FS: n.FS, Dir: n.Dir, Cluster: cluster.ID, Broker: n.ID, Mode: n.Mode, Budget: n.Budget,
 			FileSize: n.FileSize, BootID: n.BootID, WitnessDir: n.Run,

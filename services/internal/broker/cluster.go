@@ -49,6 +49,8 @@ const (
 type neighbours struct {
 	mu   sync.Mutex
 	rows []catalog.BrokerRow
+
+	changed chan struct{} // see Broker.Registered
 }
 
 func (n *neighbours) all() []catalog.BrokerRow {
@@ -61,6 +63,7 @@ func (n *neighbours) set(rows []catalog.BrokerRow) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.rows = rows
+	n.announce()
 }
 
 // find returns a broker's registration.

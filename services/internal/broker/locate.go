@@ -57,8 +57,11 @@ func (b *Broker) archive(ctx context.Context, id meta.ShardID) (*tiering.Manifes
 		return m, ends, err
 	}
 	g, err := b.glance(ctx, id)
-	if err != nil || g.manifest == nil {
+	if err != nil {
 		return nil, Ends{}, err
+	}
+	if g.manifest == nil {
+		return nil, Ends{Lineage: g.row.Lineage}, nil
 	}
 	return g.manifest, Ends{Start: g.manifest.StartOffset, Lineage: g.row.Lineage}, nil
 }

@@ -147,5 +147,10 @@ func (r *Reader) Wait(ctx context.Context, above meta.Offset) error {
 			return err
 		}
 	}
-	return r.led.Load().wait(ctx, above)
+	// A replica that has stopped leading may be cut off, and would never see the next record.
+	l := r.led.Load()
+	if err := l.s.lead(ctx); err != nil && ctx.Err() == nil {
+		return err
+	}
+	return l.wait(ctx, above)
 }

@@ -22,6 +22,9 @@ import (
 // any stream takes.
 const maxLine = 5 << 20
 
+// maxJSONLine bounds a record in JSON, where one byte takes up to six characters.
+const maxJSONLine = 6 * maxLine
+
 type appendFlags struct {
 	remote
 	key, format, compression, ack, token string
@@ -220,7 +223,9 @@ func (f *appendFlags) once(cmd *cobra.Command, c *sdk.Client, stream string, nex
 		list = append(list, r)
 	}
 	expected := uint64(f.expected)
-	at, err := c.Append(cmd.Context(), stream, list, sdk.AppendOptions{
+	ctx, cancel := (&remote{wait: f.timeout}).bounded(cmd.Context())
+	defer cancel()
+	at, err := c.Append(ctx, stream, list, sdk.AppendOptions{
 		ExpectedOffset: &expected, FenceToken: o.FenceToken, Ack: o.Ack, Compression: o.Compression, Idempotent: true,
 	})
 	if err != nil {
@@ -237,7 +242,7 @@ func (f *appendFlags) once(cmd *cobra.Command, c *sdk.Client, stream string, nex
 func reading(in io.Reader, format string, template sdk.Record) func() (sdk.Record, error) {
 	switch format {
 	case "lines":
-		next := lines(in)
+		next := lines(in, maxLine)
 		return func() (sdk.Record, error) {
 			r := template
 			var err error
@@ -245,7 +250,7 @@ func reading(in io.Reader, format string, template sdk.Record) func() (sdk.Recor
 			return r, err
 		}
 	case "json":
-		next := lines(in)
+		next := lines(in, maxJSONLine)
 		number := 0
 		return func() (sdk.Record, error) {
 			number++
@@ -279,7 +284,7 @@ func reading(in io.Reader, format string, template sdk.Record) func() (sdk.Recor
 }
 
 // lines gives one line after the other, without its end.
-func lines(in io.Reader) func() ([]byte, error) {
+func lines(in io.Reader, most int) func() ([]byte, error) {
 	buf := bufio.NewReaderSize(in, 256<<10)
 	var long []byte
 	number := 0
@@ -295,8 +300,8 @@ func lines(in io.Reader) func() ([]byte, error) {
 				long = append(long, part[:len(part)-1]...)
 				return long, nil
 			case errors.Is(err, bufio.ErrBufferFull):
-				if long = append(long, part...); len(long) > maxLine {
-					return nil, fmt.Errorf("line %d of the input is longer than any record may be (%d bytes)", number, maxLine)
+				if long = append(long, part...); len(long) > most {
+					return nil, fmt.Errorf("line %d of the input is longer than any record may be (%d bytes)", number, most)
 				}
 			case errors.Is(err, io.EOF):
 				if long = append(long, part...); len(long) == 0 {

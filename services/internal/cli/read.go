@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
@@ -146,9 +147,9 @@ var printers = map[string]printer{
 		return err
 	},
 	"json": func(w *bufio.Writer, r *sdk.Record) error {
-		out := &varvev1.Record{Key: r.Key, Value: r.Value, Offset: proto.Uint64(r.Offset), AppendTime: timestamppb.New(r.AppendTime), CreateTime: timestamppb.New(r.Time)}
+		out := &varvev1.Record{Key: r.Key, Value: r.Value, Offset: proto.Uint64(r.Offset), AppendTime: timestamppb.New(r.AppendTime), CreateTime: timestamppb.New(batch.PortableTime(r.Time.UnixMilli()))}
 		for _, h := range r.Headers {
-			out.Headers = append(out.Headers, &varvev1.Header{Key: h.Key, Value: h.Value})
+			out.Headers = append(out.Headers, &varvev1.Header{Key: batch.PortableName(h.Key), Value: h.Value})
 		}
 		b, err := protojson.Marshal(out)
 		if err != nil {

@@ -201,6 +201,7 @@ func (n *node) open(ctx context.Context) error {
 	if n.cfg.DirectReads {
 		o.Presigner = n.signer // a directory has none: clients fetch from the server
 	}
+	o.Reach = n.cfg.Reach
 	n.edge = edge.New(o)
 	n.exportHealth()
 	return nil

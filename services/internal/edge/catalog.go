@@ -205,7 +205,7 @@ func (s *catalogs) GetStream(ctx context.Context, r *varvev1.GetStreamRequest) (
 	}
 	row, err := s.opts.Catalog.Stream(ctx, n)
 	if err != nil {
-		return nil, err
+		return nil, named(n, 0).explain(err)
 	}
 	st, err := s.whole(ctx, row)
 	if err != nil {
@@ -251,7 +251,7 @@ func (s *catalogs) UpdateStream(ctx context.Context, r *varvev1.UpdateStreamRequ
 	}
 	row, err := s.opts.Catalog.Stream(ctx, n)
 	if err != nil {
-		return nil, err
+		return nil, named(n, want).explain(err)
 	}
 	if want != 0 && want != row.Incarnation {
 		return nil, &deletedError{stream: n, asked: want, current: row.Incarnation,
@@ -290,11 +290,11 @@ func (s *catalogs) DeleteStream(ctx context.Context, r *varvev1.DeleteStreamRequ
 			return nil, err
 		}
 		if err != nil { // it was deleted before
-			return &varvev1.DeleteStreamResponse{Safe: true}, nil
+			return &varvev1.DeleteStreamResponse{Incarnation: uint64(want), Safe: true}, nil
 		}
 	}
 	if err != nil {
-		return nil, target{Stream: broker.Stream{StreamRow: catalog.StreamRow{Name: n, Incarnation: want}}}.explain(err)
+		return nil, named(n, want).explain(err)
 	}
 	return &varvev1.DeleteStreamResponse{Incarnation: uint64(gone.Stream.Incarnation), Safe: safe}, nil
 }

@@ -78,7 +78,7 @@ func (c *channel) open(request *varvev1.AppendSessionOpen) {
 	}
 	w, opened, err := c.t.s.openWriter(c.ctx, c.t.header, request)
 	if err != nil {
-		c.stop(err)
+		c.stop(c.t.s.complete(c.ctx, err))
 		return
 	}
 	c.mu.Lock()

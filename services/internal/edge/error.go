@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -54,7 +55,7 @@ var rules = []rule{
 
 // detail turns an error into what a program reads of it.
 func detail(err error) (*varvev1.ErrorDetail, connect.Code) {
-	d := &varvev1.ErrorDetail{Message: err.Error(), Applied: varvev1.Applied_APPLIED_NO}
+	d := &varvev1.ErrorDetail{Message: strings.ToValidUTF8(err.Error(), "\uFFFD"), Applied: varvev1.Applied_APPLIED_NO}
 	code, ok := figures(err, d)
 	var already *connect.Error
 	if !ok && errors.As(err, &already) {
@@ -88,6 +89,7 @@ func figures(err error, d *varvev1.ErrorDetail) (connect.Code, bool) {
 		offset    *meta.OffsetOutOfRange
 		condition *meta.ConditionFailed
 		gap       *meta.SequenceGap
+		fenced    *meta.ProducerFenced
 		quorum    *meta.NoQuorum
 		throttled *meta.Throttled
 		rewound   *rewoundError
@@ -119,6 +121,11 @@ func figures(err error, d *varvev1.ErrorDetail) (connect.Code, bool) {
 		}
 		d.Figures = &varvev1.ErrorDetail_SequenceGap{SequenceGap: &varvev1.SequenceGap{
 			ProducerId: gap.Producer, Epoch: int32(gap.ProducerEpoch), Got: gap.Got, Want: gap.Want}}
+		return connect.CodeFailedPrecondition, true
+	case errors.As(err, &fenced):
+		d.Reason = varvev1.Reason_REASON_PRODUCER_FENCED
+		d.Figures = &varvev1.ErrorDetail_ProducerFenced{ProducerFenced: &varvev1.ProducerFenced{
+			ProducerId: fenced.Producer, Epoch: int32(fenced.Epoch), Current: int32(fenced.Current)}}
 		return connect.CodeFailedPrecondition, true
 	case errors.As(err, &quorum):
 		d.Reason, d.Retryable = varvev1.Reason_REASON_NO_QUORUM, true

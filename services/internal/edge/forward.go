@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 )
@@ -87,14 +89,30 @@ func goOn[C, T any](ctx context.Context, s *Server, dial func(connect.HTTPClient
 		sent.RequestHeader().Set("Authorization", token)
 	}
 	told := err
-	there, err := call(onward, dial(s.leaders, "http://"+other.Address, connect.WithAcceptCompression("gzip", nil, nil)))
-	if dial := (*net.OpError)(nil); errors.As(err, &dial) && dial.Op == "dial" {
+	sent.RequestHeader().Set(link.ClusterHeader, s.broker.ClusterName())
+	address := cmp.Or(s.address(other.Leader), other.Address)
+	there, err := call(onward, dial(sameCluster{s.leaders}, "http://"+address, connect.WithAcceptCompression("gzip", nil, nil)))
+	if dial := (*net.OpError)(nil); errors.As(err, &dial) && dial.Op == "dial" || errors.Is(err, errOtherCluster) {
 		return out, told // it never left: the leader is being restarted, and the client may try again
 	}
 	if failed := (*connect.Error)(nil); errors.As(err, &failed) && len(failed.Details()) == 0 {
 		return nil, &unanswered{err} // it broke on the way: who knows how far it came
 	}
 	return there, err
+}
+
+var errOtherCluster = errors.New("the leader's address leads to another cluster")
+
+// sameCluster turns the refusal by a broker of another cluster into errOtherCluster.
+type sameCluster struct{ *http.Client }
+
+// Do is connect.HTTPClient's.
+func (c sameCluster) Do(r *http.Request) (*http.Response, error) {
+	answer, err := c.Client.Do(r)
+	if err == nil && answer.Header.Get(link.UndeliveredHeader) != "" {
+		return nil, errors.Join(errOtherCluster, answer.Body.Close())
+	}
+	return answer, err
 }
 
 // silence is how long a leader may be unheard of, by ping or by dial, before a call that

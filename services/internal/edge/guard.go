@@ -92,8 +92,10 @@ func (c *call) endWrites() {
 
 // end lets go of the request. A timer that fires at this moment finds it gone.
 func (c *call) end() {
-	c.body.late.Stop()
-	c.body.release()
+	if c.body != nil { // a relayed request has none
+		c.body.late.Stop()
+		c.body.release()
+	}
 	if c.cut != nil {
 		c.cut.Stop()
 	}
@@ -145,7 +147,11 @@ func procedures() map[string]shape {
 func (s *Server) guard(next http.Handler) http.Handler {
 	calls := procedures()
 	answer := connect.NewErrorWriter(codecs()...)
+	router := newRouter(s, calls)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if router.served(w, r) {
+			return
+		}
 		sh, ours := calls[r.URL.Path]
 		if ours {
 			if status, why := misdirected(r, sh); status != 0 {

@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -218,11 +219,33 @@ func (s *streams) Read(ctx context.Context, r *varvev1.ReadRequest) (*varvev1.Re
 	if done || g.wait == 0 || len(out.GetBatches())+len(out.GetRecords()) > 0 {
 		return out, nil
 	}
+	began := time.Now()
 	waitCtx, cancel := context.WithTimeout(ctx, g.wait)
 	defer cancel()
-	if err := g.reader.Wait(waitCtx, g.sel.from); err != nil {
-		return nil, g.t.explain(err)
+	for waitCtx.Err() == nil && s.drain.Err() == nil {
+		step, stop := context.WithTimeout(waitCtx, heartbeatDefault) // each wait checks who leads
+		err := g.reader.Wait(step, g.sel.from)
+		woken := step.Err() == nil
+		stop()
+		if err != nil {
+			resume(r, out, g.wait-time.Since(began))
+			return nil, g.t.explain(err)
+		}
+		if woken {
+			break
+		}
 	}
 	out, _, err = g.page(ctx)
 	return out, g.t.explain(err)
+}
+
+// resume changes a request that has waited here, so that the leader to which it is forwarded
+// neither starts the wait again nor takes its own, later tail for the start.
+func resume(r *varvev1.ReadRequest, at *varvev1.ReadResponse, left time.Duration) {
+	r.Wait = durationpb.New(max(left, 0))
+	if at.Tail == nil {
+		return // only the archive was read, from a start that does not depend on the tail
+	}
+	r.Start = &varvev1.ReadRequest_Offset{Offset: at.GetNextOffset()}
+	r.Incarnation, r.Lineage = proto.Uint64(at.GetIncarnation()), proto.Uint64(at.GetLineage())
 }

@@ -120,18 +120,10 @@ func (s *Server) unpack(sel *selection, e *entry.Entry, end meta.Offset, room *i
 func wireRecord(r *batch.Record, at meta.Offset, appended *timestamppb.Timestamp) *varvev1.Record {
 	w := &varvev1.Record{
 		Key: r.Key, Value: r.Value, Offset: proto.Uint64(uint64(at)), AppendTime: appended,
-		CreateTime: &timestamppb.Timestamp{Seconds: floorDiv(r.Time, 1000), Nanos: int32(r.Time-floorDiv(r.Time, 1000)*1000) * 1e6},
+		CreateTime: timestamppb.New(batch.PortableTime(r.Time)),
 	}
 	for _, h := range r.Headers {
-		w.Headers = append(w.Headers, &varvev1.Header{Key: h.Key, Value: h.Value})
+		w.Headers = append(w.Headers, &varvev1.Header{Key: batch.PortableName(h.Key), Value: h.Value})
 	}
 	return w
-}
-
-func floorDiv(a, b int64) int64 {
-	q := a / b
-	if a%b < 0 {
-		q--
-	}
-	return q
 }

@@ -60,6 +60,8 @@ type Options struct {
 	Presigner  bucket.Presigner // of the bucket, if clients may fetch archived records from it; nil: from this server alone
 	Leaders    *http.Client     // for calls that go on to other brokers; default one that speaks HTTP/2
 
+	Reach map[string]string // by broker id: addresses to use instead of the advertised ones
+
 	CatalogMember func() (health.CatalogMember, bool) // see health.Options
 	BucketError   func() error                        // see health.Options.Bucket
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/broker"
@@ -24,6 +25,11 @@ type streams struct{ *Server }
 type target struct {
 	broker.Stream
 	addressed bool // the caller named the incarnation
+}
+
+// named is the target of a request for a stream that was not found.
+func named(n meta.StreamName, incarnation meta.Incarnation) target {
+	return target{Stream: broker.Stream{StreamRow: catalog.StreamRow{Name: n, Incarnation: incarnation}}}
 }
 
 // explain adds to the end of a stream which one it was.
@@ -83,7 +89,7 @@ func (s *Server) resolve(ctx context.Context, verb Verb, n meta.StreamName, want
 		}
 		err = gone
 	}
-	return target{st, want != 0}, err
+	return target{st, want != 0}, named(n, want).explain(err)
 }
 
 // shard picks a shard that the caller named.
@@ -187,7 +193,7 @@ func (s *streams) appendTo(ctx context.Context, t target, r *varvev1.AppendReque
 			}
 		default:
 		}
-		return hint(id), nil
+		return hint(id, s.broker.KnownEnds(id)), nil
 	}
 	select {
 	case o := <-answered:
@@ -201,8 +207,8 @@ func (s *streams) appendTo(ctx context.Context, t target, r *varvev1.AppendReque
 }
 
 // hint is the answer at level none: no offset is known yet.
-func hint(id meta.ShardID) *varvev1.AppendResponse {
-	return &varvev1.AppendResponse{Incarnation: uint64(id.Incarnation), Shard: id.Shard}
+func hint(id meta.ShardID, e broker.Ends) *varvev1.AppendResponse {
+	return &varvev1.AppendResponse{Tail: uint64(e.Tail), Incarnation: uint64(id.Incarnation), Lineage: uint64(e.Lineage), Shard: id.Shard}
 }
 
 func appendResponse(id meta.ShardID, r broker.Result) *varvev1.AppendResponse {
@@ -323,14 +329,18 @@ func (s *streams) checkTail(ctx context.Context, r *varvev1.CheckTailRequest) (*
 	if err != nil {
 		return nil, t.explain(err)
 	}
-	out := &varvev1.CheckTailResponse{
+	return &varvev1.CheckTailResponse{
 		StartOffset: uint64(e.Start), Tail: uint64(e.Tail), Incarnation: uint64(id.Incarnation), Lineage: uint64(e.Lineage),
-		Shard: id.Shard, Shards: t.Shards,
+		Shard: id.Shard, Shards: t.Shards, LastAppendTime: lastAppend(e),
+	}, nil
+}
+
+// lastAppend is a shard's newest time; nil while no record was ever appended.
+func lastAppend(e broker.Ends) *timestamppb.Timestamp {
+	if e.LastTime == 0 || e.Tail == 0 {
+		return nil
 	}
-	if e.LastTime > 0 && e.Tail > 0 {
-		out.LastAppendTime = stamp(e.LastTime)
-	}
-	return out, nil
+	return stamp(e.LastTime)
 }
 
 func (s *streams) Trim(ctx context.Context, r *varvev1.TrimRequest) (*varvev1.TrimResponse, error) {
@@ -346,7 +356,10 @@ func (s *streams) Trim(ctx context.Context, r *varvev1.TrimRequest) (*varvev1.Tr
 	if err != nil {
 		return nil, s.explainCommand(t, err)
 	}
-	return &varvev1.TrimResponse{StartOffset: uint64(e.Start), Tail: uint64(e.Tail), Incarnation: uint64(id.Incarnation), Lineage: uint64(e.Lineage)}, nil
+	return &varvev1.TrimResponse{
+		StartOffset: uint64(e.Start), Tail: uint64(e.Tail), Incarnation: uint64(id.Incarnation), Lineage: uint64(e.Lineage),
+		Shards: t.Shards, LastAppendTime: lastAppend(e),
+	}, nil
 }
 
 func (s *streams) Fence(ctx context.Context, r *varvev1.FenceRequest) (*varvev1.FenceResponse, error) {

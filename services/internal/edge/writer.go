@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/varve-io/varve/meta"
@@ -36,6 +37,10 @@ func (s *streams) openWriterOnce(ctx context.Context, header http.Header, open *
 	if err != nil {
 		return nil, nil, err
 	}
+	patience, err := s.patience(open.GetMaxWait())
+	if err != nil {
+		return nil, nil, err
+	}
 	t, err := s.find(ctx, header, VerbAppend, open.GetStream(), open.Incarnation)
 	if err != nil {
 		return nil, nil, err
@@ -48,10 +53,22 @@ func (s *streams) openWriterOnce(ctx context.Context, header http.Header, open *
 	if err != nil {
 		return nil, nil, t.explain(err)
 	}
-	w := &writer{s: s, t: t, id: id, ask: broker.Append{Level: level, FenceToken: open.FenceToken, Patience: s.throttle, Pool: &s.batches}}
+	w := &writer{s: s, t: t, id: id, ask: broker.Append{Level: level, FenceToken: open.FenceToken, Patience: patience, Pool: &s.batches}}
 	return w, &varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Opened{Opened: &varvev1.AppendSessionOpened{
 		Incarnation: uint64(t.Incarnation), Lineage: uint64(lineage), Shards: t.Shards, MaxInFlight: MaxInFlight,
 	}}}, nil
+}
+
+// patience bounds the wait of a session's batches by what the session asked for.
+func (s *Server) patience(most *durationpb.Duration) (func(context.Context) (context.Context, context.CancelFunc), error) {
+	switch d := most.AsDuration(); {
+	case most == nil || d >= s.opts.Throttle:
+		return s.throttle, nil
+	case most.CheckValid() != nil || d <= 0:
+		return nil, meta.Invalidf("max_wait is %v: want more than 0, or leave it out", d)
+	default:
+		return func(ctx context.Context) (context.Context, context.CancelFunc) { return context.WithTimeout(ctx, d) }, nil
+	}
 }
 
 // slot is one batch of a session that waits for its answer. Once that has left, it serves
@@ -79,7 +96,7 @@ func (w *writer) answer(sl *slot, in *reply) *varvev1.AppendSessionResponse {
 		d, _ := detail(w.t.explain(sl.err))
 		in.message.Answer = &varvev1.AppendSessionResponse_Error{Error: d}
 	case w.ask.Level == replica.None:
-		in.answer.Result = hint(w.id)
+		in.answer.Result = hint(w.id, broker.Ends{Tail: sl.result.Tail, Lineage: sl.result.Lineage})
 	default:
 		in.answer.Result, in.result.AppendTime = &in.result, &in.at
 		fillResponse(&in.result, w.id, sl.result)
@@ -118,7 +135,8 @@ func (w *writer) hint(ctx context.Context, a broker.Append, sl *slot) error {
 	default:
 	}
 	if err == nil {
-		sl.fill(broker.Result{}, nil)
+		e := w.s.broker.KnownEnds(w.id)
+		sl.fill(broker.Result{Tail: e.Tail, Lineage: e.Lineage}, nil)
 	}
 	return err
 }

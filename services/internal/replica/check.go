@@ -82,7 +82,7 @@ func (d *Durable) behind(b *batchHeader, c *client, at meta.LSN, next int32) ver
 func (b *batchHeader) against(epoch int16, next int32) verdict {
 	switch {
 	case b.epoch < epoch:
-		return verdict{known: true, err: meta.Errorf(meta.ErrProducerFence, "producer %d epoch %d: epoch %d took its place; stop, or begin a new session", b.producer, b.epoch, epoch)}
+		return verdict{known: true, err: &meta.ProducerFenced{Producer: b.producer, Epoch: b.epoch, Current: epoch}}
 	case b.epoch > epoch:
 		next = 0
 	}

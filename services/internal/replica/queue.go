@@ -144,6 +144,9 @@ func (r *Replica) releaseConfirmed(at meta.LSN) {
 
 func (r *Replica) deliver(a Answer) {
 	a.Start, a.Tail, a.Settled = r.d.state.start, r.d.state.next, !r.shared
+	if a.Time == 0 && a.Err == nil && !a.Duplicate { // it appended no entry: the shard's newest time
+		a.Time = r.d.state.time
+	}
 	r.out.Answers = append(r.out.Answers, a)
 }
 

@@ -1,0 +1,165 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"strings"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/link"
+	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+)
+
+const (
+	// relayWindow is how many bytes a relayed read session may hold here while its client
+	// does not read.
+	relayWindow = 512 << 10
+	// relayConnectionWindow exceeds the windows of all streams that a broker allows on one
+	// connection, so that stalled sessions never hold up another.
+	relayConnectionWindow = 1 << 30
+	// relayed is the procedure label of relayed requests in the metrics.
+	relayed = "relay"
+)
+
+// router decides where a request is served: here, by another broker, or not at all, because
+// it is meant for another cluster. A relayed request is passed on as it arrives; the broker
+// that serves it checks access and limits.
+type router struct {
+	s         *Server
+	directory directory
+	calls     map[string]shape
+
+	single  *http.Transport // HTTP/1.1: links, scans and segments, each on its own connection
+	shared  *http.Transport // HTTP/2: read sessions and unary calls
+	appends *http.Transport // HTTP/2, one connection per session: a throttled one holds up no other
+}
+
+func newRouter(s *Server, calls map[string]shape) *router {
+	dial := (&net.Dialer{Timeout: silence}).DialContext
+	if t, ok := s.leaders.Transport.(*http.Transport); ok && t.DialContext != nil {
+		dial = t.DialContext
+	}
+	transport := func(http2 bool) *http.Transport {
+		t := &http.Transport{
+			Protocols: new(http.Protocols), DialContext: dial, IdleConnTimeout: time.Minute, DisableCompression: true,
+			HTTP2: &http.HTTP2Config{
+				SendPingTimeout: silence, PingTimeout: silence,
+				MaxReceiveBufferPerStream: relayWindow, MaxReceiveBufferPerConnection: relayConnectionWindow,
+			},
+		}
+		t.Protocols.SetHTTP1(!http2)
+		t.Protocols.SetUnencryptedHTTP2(http2)
+		return t
+	}
+	rt := &router{s: s, calls: calls, single: transport(false), shared: transport(true), appends: transport(true)}
+	rt.directory.broker, rt.directory.cluster = s.broker, s.broker.ClusterName()
+	rt.single.DisableKeepAlives, rt.appends.DisableKeepAlives = true, true
+	context.AfterFunc(s.drain, rt.shared.CloseIdleConnections)
+	return rt
+}
+
+// served answers a request and returns true, unless it is for this broker's handlers.
+func (rt *router) served(w http.ResponseWriter, r *http.Request) bool {
+	rt.directory.describe(w, r)
+	self, _ := rt.s.broker.Identity()
+	want, to := r.Header.Get(link.ClusterHeader), meta.BrokerID(r.Header.Get(link.RelayHeader))
+	switch {
+	case want != "" && want != rt.directory.cluster:
+		undelivered(w, http.StatusMisdirectedRequest, "the address leads to broker %s of cluster %s, not to cluster %.80s", self.Broker, rt.directory.cluster, want)
+	case to != "" && to != self.Broker:
+		rt.relay(w, r, to)
+	case r.URL.Path == link.BrokersPath && r.Method == http.MethodGet:
+		rt.directory.await(w, r, rt.s.drain.Done())
+	default:
+		return false
+	}
+	return true
+}
+
+func undelivered(w http.ResponseWriter, status int, format string, args ...any) {
+	w.Header().Set(link.UndeliveredHeader, "1")
+	http.Error(w, fmt.Sprintf(format, args...), status)
+}
+
+// relay passes a request on to a broker of this cluster, and its response back.
+func (rt *router) relay(w http.ResponseWriter, r *http.Request, to meta.BrokerID) {
+	path, address := r.URL.Path, rt.s.address(to)
+	_, rpc := rt.calls[path]
+	switch {
+	case !rpc && path != link.AppendPath && path != link.BrokersPath && !strings.HasPrefix(path, segments):
+		undelivered(w, http.StatusNotFound, "%.100q is not relayed: only requests of the client API are", path)
+		return
+	case rt.s.drain.Err() != nil:
+		undelivered(w, http.StatusServiceUnavailable, "%v", errStopping)
+		return
+	case address == "":
+		undelivered(w, http.StatusServiceUnavailable, "broker %.100q is not registered", to)
+		return
+	}
+	transport := rt.shared
+	switch {
+	case r.ProtoMajor < 2:
+		transport = rt.single
+		_ = http.NewResponseController(w).EnableFullDuplex() // the response may begin before the request's end is read
+	case path == varvev1connect.StreamServiceAppendSessionProcedure:
+		transport = rt.appends
+	}
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	if path == link.AppendPath || path == varvev1connect.StreamServiceAppendSessionProcedure || path == varvev1connect.StreamServiceReadSessionProcedure {
+		defer context.AfterFunc(rt.s.drain, cancel)() // a session does not end by itself
+	}
+	var failure error
+	defer func(start time.Time) { (&watcher{rt.s}).done(relayed, start, wire(failure)) }(time.Now())
+	proxy := httputil.ReverseProxy{
+		Transport: transport, FlushInterval: -1,
+		ErrorLog: slog.NewLogLogger(rt.s.opts.Logger.Handler(), slog.LevelDebug),
+		Rewrite: func(p *httputil.ProxyRequest) {
+			p.Out.URL.Scheme, p.Out.URL.Host, p.Out.Host = "http", address, ""
+			p.Out.Header.Del(link.RelayHeader) // never a second hop
+			p.Out.Header.Del(link.VersionHeader)
+			p.Out.Header.Set(link.ClusterHeader, rt.directory.cluster)
+		},
+		ModifyResponse: func(answer *http.Response) error {
+			answer.Header.Del(link.ClusterHeader) // this broker has set its own
+			answer.Header.Del(link.BrokerHeader)
+			return nil
+		},
+		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
+			failure = meta.Errorf(meta.ErrUnavailable, "broker %s at %s does not answer the broker that relays for this client: %v", to, address, err)
+			if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" || r.Method == http.MethodGet {
+				undelivered(w, http.StatusBadGateway, "%v", failure)
+				return
+			}
+			http.Error(w, failure.Error(), http.StatusBadGateway) // the outcome is unknown
+		},
+	}
+	c := &call{s: rt.s, control: http.NewResponseController(w)}
+	defer c.end()
+	proxy.ServeHTTP(timedWriter{w, c}, r.WithContext(ctx))
+}
+
+// timedWriter cuts a client that does not accept a write within the write timeout.
+type timedWriter struct {
+	http.ResponseWriter
+	c *call
+}
+
+func (w timedWriter) Write(p []byte) (int, error) {
+	w.c.answer()
+	defer w.c.cut.Stop()
+	n, err := w.ResponseWriter.Write(p)
+	if err == nil {
+		err = http.NewResponseController(w.ResponseWriter).Flush()
+	}
+	return n, err
+}
+
+// Unwrap is for http.ResponseController.
+func (w timedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
