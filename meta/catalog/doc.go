@@ -14,6 +14,7 @@
 //	purges/NS/NAME/INCARNATION       a deleted incarnation that the bucket may still hold something of
 //	shards/NS/NAME/INCARNATION/SHARD the assignment, see ShardRow
 //	by-broker/ID/NS/NAME/INC/SHARD   the same row again, one copy for each member's broker
+//	cuts/NS/NAME/INCARNATION/SHARD   how far a shard shares its records with earlier lineages, see Cut
 //	brokers/ID (lease)               a running broker's registration
 //	copies/STORAGE-ID                start count, boot nonce, synced position
 //	features/NAME                    finalized at level

@@ -125,11 +125,11 @@ func (c *Catalog) membersFromRegistrations(ctx context.Context, row ShardRow) (S
 }
 
 // writeShard replaces a row that was read by its successor.
-func (c *Catalog) writeShard(ctx context.Context, row, next ShardRow, unguarded bool) (ShardRow, error) {
+func (c *Catalog) writeShard(ctx context.Context, row, next ShardRow, unguarded bool, also ...Op) (ShardRow, error) {
 	if err := next.validate(); err != nil {
 		return ShardRow{}, err
 	}
-	t := Transaction{Then: rewrite(&row, &next, false)}
+	t := Transaction{Then: append(rewrite(&row, &next, false), also...)}
 	if !unguarded {
 		t.If = unchanged(shardKey(row.ID), row.Revision, encodeShard(row))
 	}
@@ -173,7 +173,14 @@ func (c *Catalog) Hibernate(ctx context.Context, row ShardRow, by meta.Member, b
 	next.State, next.Base, next.End, next.NextExpiry = ShardHibernating, base, end, expiry
 	next.Committed = max(row.Committed, end)
 	next.Leader, next.Boot, next.Members = meta.Member{}, 0, nil
-	return c.writeShard(ctx, row, next, false)
+	if !row.inherits() {
+		return c.writeShard(ctx, row, next, false)
+	}
+	cuts, err := c.Cuts(ctx, row) // the base that proves one of them is replaced now
+	if err != nil {
+		return ShardRow{}, err
+	}
+	return c.writeShard(ctx, row, next, false, putCuts(next, cuts))
 }
 
 // Abandonment is an operator's word that a shard goes on from what one copy, or
@@ -189,6 +196,9 @@ type Abandonment struct {
 	// catalog has nothing to find that out with: whoever calls must have asked.
 	CanServe bool
 	Why      string // what CanServe rests on, for the error
+	// Shared is the offset below which the next lineage is proven to have the same records as
+	// the row's. See [Catalog.Cuts].
+	Shared meta.Offset
 }
 
 // Abandoned is the row that re-forms a shard: next lineage, next epoch, one
@@ -220,7 +230,11 @@ func (c *Catalog) Abandon(ctx context.Context, row ShardRow, a Abandonment) (Sha
 	if err != nil {
 		return ShardRow{}, err
 	}
-	return c.writeShard(ctx, row, next, false)
+	cuts, err := c.cutAt(ctx, row, a.Shared)
+	if err != nil {
+		return ShardRow{}, err
+	}
+	return c.writeShard(ctx, row, next, false, putCuts(next, cuts))
 }
 
 // Filled ends [ShardFilling]: the shard sleeps, and goes on from a base. Errors as in Grant.

@@ -143,7 +143,7 @@ func rewrite(from, to *ShardRow, keepIndex bool) []Op {
 			ops = append(ops, Op{Key: byBrokerKey(m.Broker, to.ID), Value: value})
 		}
 	} else {
-		ops = append(ops, Op{Key: shardKey(from.ID), Delete: true})
+		ops = append(ops, Op{Key: shardKey(from.ID), Delete: true}, Op{Key: cutsKey(from.ID), Delete: true})
 	}
 	if from == nil || keepIndex {
 		return ops

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -23,8 +25,13 @@ type Description struct {
 	Archive *tiering.Manifest // nil: nothing is archived
 }
 
-// Describe looks at a shard and changes nothing.
+// Describe looks at a shard and changes nothing. If only the object store fails, or takes
+// longer than a few seconds, the rest of the description is returned with the error.
 func (b *Broker) Describe(ctx context.Context, id meta.ShardID) (Description, error) {
+	return b.describe(ctx, id, describeTimeout)
+}
+
+func (b *Broker) describe(ctx context.Context, id meta.ShardID, storeTimeout time.Duration) (Description, error) {
 	row, err := b.opts.Catalog.Shard(ctx, id)
 	if err != nil {
 		return Description{}, err
@@ -42,9 +49,17 @@ func (b *Broker) Describe(ctx context.Context, id meta.ShardID) (Description, er
 			d.Copy.Waiting = away
 		}
 	}
-	d.Archive, err = b.newest(ctx, row)
-	return d, err
+	looking, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	if d.Archive, err = b.newest(looking, row); err != nil {
+		return d, fmt.Errorf("shard %s: reading its manifest from the object store: %w", id, err)
+	}
+	return d, nil
 }
+
+// describeTimeout bounds the wait for the object store in [Broker.Describe]. It is shorter
+// than the time that a broker waits for another's description.
+const describeTimeout = 3 * time.Second
 
 func (b *Broker) newest(ctx context.Context, row catalog.ShardRow) (*tiering.Manifest, error) {
 	return b.opts.Store.Newest(ctx, row.ID, row.Lineage, manifestID(row.Base))
@@ -92,25 +107,37 @@ func (b *Broker) copies(ctx context.Context, d Description) []Copy {
 	if b.opts.Cluster == nil {
 		return list
 	}
-	for _, row := range b.near.all() {
+	near := b.near.all()
+	found := make([]*Copy, len(near))
+	var all sync.WaitGroup // together, so that brokers that hang cost one timeout between them
+	for i, row := range near {
 		if row.ID == b.self.Broker {
 			continue
 		}
-		c, err := b.opts.Cluster.Survey(ctx, row, d.Row.ID)
-		if err != nil {
-			b.opts.Logger.Warn("a broker does not say what it holds of a shard", "broker", row.ID, "shard", d.Row.ID.String(), "error", err)
-		} else if c != nil {
+		all.Go(func() {
+			c, err := b.opts.Cluster.Survey(ctx, row, d.Row.ID)
+			if err != nil {
+				b.opts.Logger.Warn("a broker does not say what it holds of a shard", "broker", row.ID, "shard", d.Row.ID.String(), "error", err)
+				return
+			}
+			found[i] = c
+		})
+	}
+	all.Wait()
+	for _, c := range found {
+		if c != nil {
 			list = append(list, *c)
 		}
 	}
 	return list
 }
 
-// furthest is the copy that an abandoned shard should go on from: this broker's, unless
-// another one's reaches further.
-func (b *Broker) furthest(row catalog.ShardRow, list []Copy) (best Copy) {
+// furthest is the replica that an abandoned shard should go on from. Of those that reach
+// equally far it is the leader's, which may still be appending, and otherwise the first in
+// the list, which begins with this broker's.
+func furthest(row catalog.ShardRow, list []Copy) (best Copy) {
 	for _, c := range list {
-		if c.Lineage == row.Lineage && (replica.Better(c.Epoch, c.Last, best.Epoch, best.Last) || best.Member != b.self && c.Member == b.self && c.Epoch == best.Epoch && c.Last == best.Last) {
+		if c.Lineage == row.Lineage && (replica.Better(c.Epoch, c.Last, best.Epoch, best.Last) || c.Member == row.Leader && c.Epoch == best.Epoch && c.Last == best.Last) {
 			best = c
 		}
 	}
@@ -124,7 +151,7 @@ func (b *Broker) furthest(row catalog.ShardRow, list []Copy) (best Copy) {
 // another broker has the furthest copy the error is a [meta.NotLeader] that names it:
 // that one must be asked.
 func (b *Broker) Abandon(ctx context.Context, id meta.ShardID, lost []meta.StorageID, dryRun bool) (Abandoned, error) {
-	d, err := b.Describe(ctx, id)
+	d, err := b.describe(ctx, id, leadTimeout)
 	if err != nil {
 		return Abandoned{}, err
 	}
@@ -132,19 +159,20 @@ func (b *Broker) Abandon(ctx context.Context, id meta.ShardID, lost []meta.Stora
 	if err := b.mayAbandon(d, copies, lost); err != nil {
 		return Abandoned{}, err
 	}
-	if best := b.furthest(d.Row, copies); best.Last > 0 && best.Member != b.self {
+	if best := furthest(d.Row, copies); best.Last > 0 && best.Member != b.self {
 		return Abandoned{}, b.named(&meta.NotLeader{Leader: best.Member.Broker})
 	}
 	a := Abandoned{Old: d.Row.Lineage, Committed: d.Row.Committed, GivenUp: d.Row.Members}
 	var base catalog.Base
-	switch a.Source, base = goOnFrom(d.Copy, d.Archive); a.Source {
+	held := b.survivor(id, d.Archive)
+	switch a.Source, base = goOnFrom(held, d.Archive); a.Source {
 	case FromCopy:
-		a.KeptLSN, a.Next = d.Copy.Last, d.Copy.Next
+		a.KeptLSN, a.Next = held.Last, held.Next
 		a.GivenUp = slices.DeleteFunc(slices.Clone(a.GivenUp), func(m meta.Member) bool { return m == b.self })
 	case FromBucket:
 		a.KeptLSN, a.Next = base.Through, d.Archive.NextOffset
 	}
-	next := catalog.Abandonment{Survivor: b.self, Boot: b.boot, Base: base}
+	next := catalog.Abandonment{Survivor: b.self, Boot: b.boot, Base: base, Shared: sharedEnd(d.Row, b.self, held, base)}
 	row, err := catalog.Abandoned(d.Row, next)
 	if err != nil {
 		return Abandoned{}, err
@@ -163,6 +191,14 @@ func (b *Broker) Abandon(ctx context.Context, id meta.ShardID, lost []meta.Stora
 	if err != nil {
 		return a, err
 	}
+	s.mu.Lock()
+	if s.gone == nil && s.durable.Lineage() < row.Lineage { // it may still lead the old lineage, without a quorum
+		s.step(replica.Resign{Reason: meta.Errorf(meta.ErrUnavailable, "shard %s goes on in a new lineage: try again", id)})
+		if s.others != nil {
+			s.others.led = nil
+		}
+	}
+	s.mu.Unlock()
 	err = s.lead(ctx)
 	if Waits(err) { // an attempt that was under way went by the old row
 		err = s.lead(ctx)
@@ -195,9 +231,6 @@ func (b *Broker) mayAbandon(d Description, copies []Copy, lost []meta.StorageID)
 	if d.Row.State != catalog.ShardServed {
 		return meta.Invalidf("shard %s is %s: it waits for nobody, there is nothing to abandon", d.Row.ID, d.Row.State)
 	}
-	if d.Held && d.Copy.Serving {
-		return meta.Invalidf("shard %s is being served by this broker: there is nothing to abandon", d.Row.ID)
-	}
 	there := 0
 	whole := func(m meta.Member) bool {
 		// A member that never held anything of the shard counts as empty.
@@ -209,6 +242,9 @@ func (b *Broker) mayAbandon(d Description, copies []Copy, lost []meta.StorageID)
 		}
 	}
 	if there > len(d.Row.Members)/2 {
+		if d.Copy.Serving {
+			return meta.Invalidf("shard %s is being served by this broker: there is nothing to abandon", d.Row.ID)
+		}
 		return meta.Invalidf("shard %s: %d of its %d members are there and whole, enough to elect a leader; an append or a read makes one lead", d.Row.ID, there, len(d.Row.Members))
 	}
 	var missing []string

@@ -26,11 +26,27 @@ type Positions struct {
 // Commit sets a group's position in a shard and returns where the group is then: a
 // position that was there already, or lies further on, stays. An offset beyond the tail
 // is a [meta.OffsetOutOfRange], another position than expected a [meta.ConditionFailed].
-// Where there is an answer, the lineage is known also with an error.
+// An offset of an earlier lineage is taken if it lies at or below the cut; if it is refused
+// for its lineage, the current one is returned with the error.
 func (b *Broker) Commit(ctx context.Context, id meta.ShardID, c Commit) (Positions, error) {
-	return b.positions(ctx, id, c.Group, &replica.Propose{
+	p, err := b.positions(ctx, id, c.Group, &replica.Propose{
 		Kind: replica.ProposePosition, Group: c.Group, Start: c.Offset, Forget: c.Forget, Rewind: c.Rewind, ExpectedOffset: c.Expected, Lineage: c.Lineage,
 	}, int64(64+len(c.Group)))
+	if err == nil || c.Lineage == 0 || c.Lineage >= p.Lineage {
+		return p, err
+	}
+	valid, failed := b.Continues(ctx, id, c.Lineage, p.Lineage, c.Offset)
+	if failed != nil {
+		return Positions{}, failed
+	}
+	if !valid {
+		return p, err
+	}
+	c.Lineage = p.Lineage
+	if p, err = b.Commit(ctx, id, c); err != nil && p.Lineage == c.Lineage {
+		p.Lineage = 0 // the lineage is not the reason
+	}
+	return p, err
 }
 
 // Positions tells how far a group, or for "" each, has read a shard; linearizable.

@@ -36,6 +36,18 @@ func (b *Broker) Hold(ctx context.Context, id meta.ShardID, brokers []meta.Broke
 		}
 		members = append(members, m)
 	}
+	// The core changes one member at a time, and several may run under new storage ids.
+	for i, old := range row.Members {
+		j := slices.IndexFunc(members, func(m meta.Member) bool { return m.Broker == old.Broker })
+		if j < 0 || members[j] == old {
+			continue
+		}
+		row.Members = slices.Clone(row.Members)
+		row.Members[i] = members[j]
+		if err := b.Move(ctx, id, row.Members); err != nil {
+			return nil, err
+		}
+	}
 	if sameMembers(row.Members, members) {
 		return members, nil
 	}

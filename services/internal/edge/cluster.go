@@ -17,7 +17,9 @@ func (s *clusters) DescribeShard(ctx context.Context, r *varvev1.DescribeShardRe
 		return nil, err
 	}
 	d, err := s.broker.Describe(ctx, id)
-	if err != nil {
+	if err != nil && d.Held { // only the object store failed; the replica's state is needed most then
+		d.Copy.Waiting = append(d.Copy.Waiting, "the object store, so the archive is not shown: "+err.Error())
+	} else if err != nil {
 		return nil, t.explain(err)
 	}
 	out := &varvev1.DescribeShardResponse{

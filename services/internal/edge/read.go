@@ -115,7 +115,9 @@ func (g *reading) begin(ctx context.Context, r *varvev1.ReadRequest) error {
 			}
 		}
 		if other() {
-			return &rewoundError{asked: meta.Lineage(r.GetLineage()), lineage: ends.Lineage}
+			if err := g.continues(ctx, meta.Lineage(r.GetLineage()), ends.Lineage, meta.Offset(start.Offset)); err != nil {
+				return err
+			}
 		}
 		if g.sel.from, err = offsetIn(start.Offset); err != nil && !g.clamp {
 			return err

@@ -52,7 +52,7 @@ func (r *Replica) settle() bool {
 	switch {
 	case a.Reform != nil && d.lineage == a.Reform.From && d.lineage < a.Lineage && !d.broken && d.epochAt(a.Reform.LSN) == a.Reform.Epoch:
 		return r.reform(a.Reform)
-	case a.Base != nil && d.lineage != 0 && d.lineage < a.Lineage && d.tail.lsn > a.Base.LSN && r.alone():
+	case a.Base != nil && d.lineage != 0 && d.lineage < a.Lineage && d.tail.lsn > a.Base.LSN && r.alone() && !d.Contradicts(a.Base):
 		r.stop(fmt.Errorf("the row's base at LSN %d would drop what this copy, its only member, has up to LSN %d: re-form the shard from the copy instead", a.Base.LSN, d.tail.lsn))
 		return false
 	case a.Base != nil && (d.lineage < a.Lineage || d.lineage == a.Lineage && d.below(a.Base)):
@@ -78,6 +78,12 @@ func (d *Durable) below(b *Base) bool {
 	if d.start > b.LSN || d.tail.lsn <= b.LSN {
 		return d.start <= b.LSN
 	}
+	return d.Contradicts(b)
+}
+
+// Contradicts reports whether this log has another entry at a base's LSN than the base has.
+// A base is committed, so this log's entries from there on never were.
+func (d *Durable) Contradicts(b *Base) bool {
 	s, err := b.state(d.state.expiry)
 	at := d.epochAt(b.LSN)
 	return err == nil && at != 0 && at != s.epoch

@@ -156,9 +156,10 @@ func (r *Replica) fresh(p *peer) uint64 {
 }
 
 // leaving reports whether a newcomer's broker may still forget its copy, since it was a
-// member not long ago.
+// member not long ago. A broker that the row names, under whatever storage id, forgets nothing.
 func (r *Replica) leaving(p *peer) bool {
-	return p.seat == inNext && !p.learner && !r.cfg.Twins.CountLeaving
+	named := func(m meta.Member) bool { return m.Broker == p.member.Broker }
+	return p.seat == inNext && !p.learner && !slices.ContainsFunc(r.row.Members, named) && !r.cfg.Twins.CountLeaving
 }
 
 // Learner reports whether, by the row of the very epoch that this copy promised, its
