@@ -62,6 +62,7 @@ type Options struct {
 	Zone    string
 	Copies  int // of a shard; default 3
 	Mover   control.Mover
+	Probe   control.Probe // default: every port answers
 	Survey  func(context.Context, catalog.BrokerRow, meta.ShardID) (*broker.Copy, error)
 	Capture func(context.Context, catalog.BrokerRow, []meta.ShardID) ([]broker.Captured, error)
 }
@@ -99,6 +100,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Purge == 0 {
 		o.Purge = time.Hour
+	}
+	if o.Probe == nil {
+		o.Probe = func(context.Context, catalog.BrokerRow) error { return nil }
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -199,10 +203,11 @@ func (n *Node) cluster() *broker.Cluster {
 	if n.Peers == nil {
 		return nil
 	}
+	prober := control.NewProber(n.ID, n.Probe, n.Logger)
 	return &broker.Cluster{
-		Survey: n.Survey, Capture: n.Capture, Zone: n.Zone, Copies: n.Copies, Place: control.Place, Successor: control.Successor,
+		Survey: n.Survey, Capture: n.Capture, Zone: n.Zone, Copies: n.Copies, Place: prober.Place, Successor: prober.Successor, Prober: prober,
 		Duty: func(ctx context.Context, s *catalog.Session) error {
-			return control.New(control.Options{Catalog: n.Catalog, Session: s, Logger: n.Logger, Copies: n.Copies, Mover: n.Mover}).Run(ctx)
+			return control.New(control.Options{Catalog: n.Catalog, Session: s, Logger: n.Logger, Copies: n.Copies, Mover: n.Mover, Prober: prober}).Run(ctx)
 		},
 		Connect: func(self peer.Identity, h peer.Handler) broker.Network {
 			return network{n.Peers.Join(self, h, n.group)}

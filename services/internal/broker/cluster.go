@@ -29,6 +29,8 @@ type Cluster struct {
 	Survey func(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*Copy, error)
 	// Capture asks another broker for shards that it leads, see [Broker.Capture].
 	Capture func(ctx context.Context, of catalog.BrokerRow, ids []meta.ShardID) ([]Captured, error)
+	// Prober finds brokers whose port hangs; nil: none does.
+	Prober Prober
 	// Duty runs while the broker is registered, on its lease.
 	Duty func(ctx context.Context, s *catalog.Session) error
 }
@@ -121,6 +123,7 @@ func (b *Broker) enter(ctx context.Context) error {
 	b.opts.Group.Go("copies", b.deliver)
 	b.opts.Group.Go("clock", b.clock)
 	b.opts.Group.Go("members", b.widen)
+	b.opts.Group.Go("reach", b.watchReach)
 	return nil
 }
 

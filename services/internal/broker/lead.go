@@ -212,6 +212,9 @@ func (s *shard) opened(ctx context.Context, a *attempt, row catalog.ShardRow) (s
 		select {
 		case <-a.notify:
 		case <-quorum.C:
+			if err := s.b.yieldIsolated(ctx, row); elsewhere(err) {
+				return false, err
+			}
 			return false, &meta.NoQuorum{Shard: s.id, Waiting: st.Waiting} // it goes on waiting; who asks again may find it served
 		case <-ctx.Done():
 			return false, &meta.NoQuorum{Shard: s.id, Waiting: append(st.Waiting, "its log: the epoch's opening is not on disk yet")}
@@ -298,14 +301,19 @@ func (b *Broker) place(row catalog.ShardRow) (t transition, leader catalog.Broke
 		return form, find(members[0].Broker), members
 	case t == keep:
 		return keep, own, nil
-	case row.Leader.Broker != own.ID && b.near.runs(row.Leader, row.Boot) && b.network.Reaches(row.Leader.Broker):
-		return follow, find(row.Leader.Broker), nil
 	}
-	// A leader that is registered and can't be reached is passed over: should it be this
-	// broker that is cut off, the others don't promise it anything.
+	// A registered leader that cannot be reached, or whose port hangs, is passed over. A broker
+	// that is itself cut off from the members must not do that: it would depose a working leader.
+	runs := row.Leader.Broker != own.ID && b.near.runs(row.Leader, row.Boot)
+	if runs && (b.network.Reaches(row.Leader.Broker) && !b.Unresponsive(row.Leader.Broker) || !b.reachesMajority(row)) {
+		return follow, catalog.BrokerRow{}, nil
+	}
 	near = slices.DeleteFunc(slices.Clone(near), func(r catalog.BrokerRow) bool { return r.ID != own.ID && !b.network.Reaches(r.ID) })
 	if next, ok := b.opts.Cluster.Successor(row, near, ""); ok {
 		return grant, next, nil
+	}
+	if runs && t == noQuorum {
+		return follow, catalog.BrokerRow{}, nil
 	}
 	return t, own, nil
 }
@@ -391,11 +399,9 @@ func (s *shard) succeed(ctx context.Context, row catalog.ShardRow) (catalog.Shar
 	if err != nil {
 		return row, err
 	}
-	s.mu.Lock()
-	st := s.core().Status()
-	s.mu.Unlock()
-	_, base := goOnFrom(st, archive)
-	return s.b.opts.Catalog.Abandon(ctx, row, catalog.Abandonment{Survivor: s.b.self, Boot: s.b.boot, Base: base})
+	held := s.b.survivor(s.id, archive)
+	_, base := goOnFrom(held, archive)
+	return s.b.opts.Catalog.Abandon(ctx, row, catalog.Abandonment{Survivor: s.b.self, Boot: s.b.boot, Base: base, Shared: sharedEnd(row, s.b.self, held, base)})
 }
 
 // noQuorum names the copies that the shard waits for.
@@ -442,7 +448,13 @@ func (s *shard) assignment(ctx context.Context, row catalog.ShardRow) (*replica.
 	case begins && len(row.Members) == 1 && row.Members[0] == s.b.self && st.Last > 0 && st.Last >= row.Base.Through:
 		// The survivor goes on from all that it has. Other copies begin anew: they may
 		// have what was given up.
-		a.Reform = &replica.Reform{From: st.Lineage, Epoch: vector.EpochAt(st.Last), LSN: st.Last}
+		base, err := s.contradictingBase(ctx, row, &st)
+		if err != nil {
+			return nil, err
+		}
+		if a.Base = base; base == nil {
+			a.Reform = &replica.Reform{From: st.Lineage, Epoch: vector.EpochAt(st.Last), LSN: st.Last}
+		}
 	case !row.Base.IsZero() && (begins || st.Last <= row.Base.Through):
 		base, err := s.b.base(ctx, row)
 		if err != nil {

@@ -56,6 +56,7 @@ type node struct {
 	broker  *broker.Broker
 	opened  chan struct{} // closed once broker is set
 	peers   *peer.Node
+	prober  *control.Prober
 	calls   atomic.Int64 // of clients, under way
 	edge    *edge.Server
 	startup *edge.Startup // nil in a restore
@@ -172,6 +173,7 @@ func (n *node) open(ctx context.Context) error {
 		}
 	}
 	n.startup.Step("recovering the write-ahead log and registering the broker")
+	n.prober = control.NewProber(meta.BrokerID(n.cfg.Broker), newProbe(n.cfg.Reach), n.logger)
 	n.broker, err = broker.Open(ctx, broker.Options{
 		Group: n.group, Catalog: n.catalog, Store: n.store,
 		Log: wal.Options{
@@ -181,7 +183,7 @@ func (n *node) open(ctx context.Context) error {
 		},
 		Addresses: []string{n.address},
 		Cluster: &broker.Cluster{
-			Zone: n.cfg.Zone, Copies: n.cfg.Copies, Connect: n.connect, Place: control.Place, Successor: control.Successor, Survey: survey, Capture: capture, Duty: n.control,
+			Zone: n.cfg.Zone, Copies: n.cfg.Copies, Connect: n.connect, Place: n.prober.Place, Successor: n.prober.Successor, Prober: n.prober, Survey: survey, Capture: capture, Duty: n.control,
 		},
 		Defaults:   catalog.StreamConfig{SegmentBytes: int64(n.cfg.SegmentSize), SegmentAge: n.cfg.SegmentAge},
 		Version:    thisBuild().String(),
@@ -215,7 +217,7 @@ func (n *node) control(ctx context.Context, s *catalog.Session) error {
 		return nil
 	}
 	o := control.Options{
-		Catalog: n.catalog, Session: s, Logger: n.logger, Copies: n.cfg.Copies, Mover: mover{}, DrainAfter: n.cfg.Test.DrainAfter, Now: n.now,
+		Catalog: n.catalog, Session: s, Logger: n.logger, Copies: n.cfg.Copies, Mover: mover{}, Prober: n.prober, DrainAfter: n.cfg.Test.DrainAfter, Now: n.now,
 	}
 	if n.cfg.SnapshotEvery > 0 {
 		o.Schedule = &control.Schedule{Every: n.cfg.SnapshotEvery, Keep: n.cfg.SnapshotKeep, Take: n.snapshot, Drop: n.broker.DropSnapshot}

@@ -34,7 +34,11 @@ type balance struct {
 	last *meta.ShardID         // of its shards, the last that was looked at
 }
 
-func (t *term) balance() *balance { return &balance{term: t, roll: newRoll(t.Patience, nil)} }
+func (t *term) balance() *balance {
+	b := &balance{term: t, roll: newRoll(t.Patience, nil)}
+	b.roll.prober = t.Prober
+	return b
+}
 
 func (b *balance) run(ctx context.Context) error { return b.follow(ctx, "balance", b.step) }
 
@@ -69,7 +73,7 @@ func (b *balance) step(ctx context.Context) (time.Duration, error) {
 func (b *balance) count(ctx context.Context) error {
 	b.led, b.over, b.last = make(map[meta.BrokerID]int), nil, nil
 	for _, at := range b.roll.here {
-		if at.Draining {
+		if at.Draining || b.Prober.Unresponsive(at.ID) {
 			continue
 		}
 		leads, _, err := b.cat.Load(ctx, at.ID)
@@ -130,7 +134,7 @@ func (b *balance) lot(ctx context.Context) error {
 // heir is the member that leads the fewest shards, if it has less than its share.
 func (b *balance) heir(row catalog.ShardRow, from meta.BrokerID, share int) (to catalog.BrokerRow, ok bool) {
 	for _, at := range b.roll.here {
-		fit := row.Leader.Broker == from && at.ID != from && !at.Draining && slices.Contains(row.Members, member(at))
+		fit := row.Leader.Broker == from && at.ID != from && !at.Draining && !b.Prober.Unresponsive(at.ID) && slices.Contains(row.Members, member(at))
 		if fit && b.led[at.ID] < share && (!ok || b.led[at.ID] < b.led[to.ID]) {
 			to, ok = at, true
 		}

@@ -27,6 +27,8 @@ type Options struct {
 	Logger  *slog.Logger // nil: no log
 	// Mover changes members; nil: they stay as they are.
 	Mover Mover
+	// Prober finds brokers whose port hangs; nil: none does. The broker runs it.
+	Prober *Prober
 
 	// Copies is how many members a shard should have; 0 means 3.
 	Copies int

@@ -21,6 +21,7 @@
 //	gone                              goes to other members    moves after ReplaceAfter
 //	back under another storage id     goes to other members    it joins anew, at once
 //	draining                          goes to other members    moves after DrainAfter
+//	unresponsive, see [Prober]        goes to other members    stays
 //
 // # Rules that hold
 //

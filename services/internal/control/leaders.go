@@ -9,12 +9,14 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 )
 
-// leaders gives another leader to the shards of a broker that is lost, drains, or
-// came back as another copy.
+// leaders gives another leader to the shards of a broker that is lost, drains, does not
+// answer, or came back as another copy.
 func (t *term) leaders() *round {
 	return &round{
 		term: t, name: "shards get other leaders", workers: 32,
-		due: func(is standing) (at time.Time, ok bool) { return is.since, is.missing || is.row.Draining },
+		due: func(is standing) (at time.Time, ok bool) {
+			return is.since, is.missing || is.row.Draining || is.unresponsive
+		},
 		see: func(ctx context.Context, r *roll, broker meta.BrokerID, row catalog.ShardRow) (outcome, error) {
 			if row.Leader.Broker != broker {
 				return settled, nil

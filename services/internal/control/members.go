@@ -97,7 +97,7 @@ func (t *term) joining(r *roll, id meta.ShardID, members []meta.Member, out meta
 		case b.Draining:
 		case b.ID == out.Broker && b.Storage != out.Storage:
 			return member(b), true
-		default:
+		case !r.known[b.ID].unresponsive:
 			free = append(free, b)
 		}
 	}
@@ -129,6 +129,8 @@ func (t *term) move(ctx context.Context, r *roll, row catalog.ShardRow) (outcome
 			return blocked, nil
 		case slices.Equal(members, row.Members):
 			return done, nil
+		case leader.unresponsive:
+			return again, nil // the call would hold up a worker until it times out
 		}
 		next, err := t.ask(ctx, leader.row, row, members)
 		switch {

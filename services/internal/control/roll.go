@@ -12,6 +12,7 @@ import (
 // not. It knows only what it was told; the time comes with every call.
 type roll struct {
 	patience time.Duration // see Options
+	prober   *Prober
 
 	now   time.Time           // of the last call
 	here  []catalog.BrokerRow // registered then
@@ -24,6 +25,8 @@ type standing struct {
 	row     catalog.BrokerRow // its last registration; zero when none was ever seen
 	missing bool
 	since   time.Time // when it went missing, came, or began or ceased to drain
+
+	unresponsive bool // it is registered, and its port does not answer
 }
 
 // newRoll expects the brokers that hold something.
@@ -43,9 +46,11 @@ func (r *roll) call(now time.Time, here []catalog.BrokerRow) (changed []meta.Bro
 	for _, b := range here {
 		present[b.ID] = true
 		was := r.known[b.ID]
-		is := standing{row: b, since: was.since}
+		is := standing{row: b, since: was.since, unresponsive: r.prober.Unresponsive(b.ID)}
 		if was.missing || was.row.Storage != b.Storage || was.row.Draining != b.Draining {
 			is.since = now
+			changed = append(changed, b.ID)
+		} else if was.unresponsive != is.unresponsive {
 			changed = append(changed, b.ID)
 		}
 		r.known[b.ID] = is
@@ -83,16 +88,17 @@ func (r *roll) held(id meta.BrokerID) bool { return r.known[id].missing && r.now
 func (r *roll) successor(row catalog.ShardRow) (to catalog.BrokerRow, needed, ok bool) {
 	leader := row.Leader.Broker
 	s := r.known[leader]
+	holds := !s.missing && s.row.Storage == row.Leader.Storage
 	switch {
 	case row.State != catalog.ShardServed:
 		return to, false, false
 	case r.held(leader):
 		return to, true, false
-	case !s.missing && s.row.Storage == row.Leader.Storage && !s.row.Draining:
+	case holds && !s.row.Draining && !s.unresponsive:
 		return to, false, false
 	}
-	to, ok = Successor(row, r.here, leader)
-	if !ok && !s.row.Draining {
+	to, ok = r.prober.Successor(row, r.here, leader)
+	if !ok && !s.row.Draining && !holds {
 		to, ok = Successor(row, undrained(r.here), leader) // better than nobody
 		to = r.known[to.ID].row
 	}

@@ -68,6 +68,7 @@ func (r *round) step(ctx context.Context) (time.Duration, error) {
 			return 0, err
 		}
 		r.roll, r.plans = newRoll(r.Patience, holders), make(map[meta.BrokerID]*plan)
+		r.roll.prober = r.Prober
 	}
 	if err := r.call(ctx); err != nil {
 		return 0, err

@@ -18,12 +18,12 @@ type term struct {
 // long is a wait that ends when registrations change.
 const long = time.Hour
 
-// follow calls step, then again when registrations have changed or the time that it
-// returned is over, until ctx ends (nil) or the election does.
+// follow calls step, then again when registrations or the prober's verdict have changed or
+// the time that it returned is over, until ctx ends (nil) or the election does.
 func (t *term) follow(ctx context.Context, name string, step func(context.Context) (time.Duration, error)) error {
 	at, err := t.cat.Revision(ctx)
 	for failed := false; ; {
-		wait := time.Duration(0)
+		wait, verdict := time.Duration(0), t.Prober.current()
 		if err == nil {
 			wait, err = step(ctx)
 		}
@@ -42,15 +42,17 @@ func (t *term) follow(ctx context.Context, name string, step func(context.Contex
 		}
 		failed = false
 		if wait > 0 {
-			at, err = t.registered(ctx, at, wait)
+			at, err = t.registered(ctx, verdict, at, wait)
 		}
 	}
 }
 
-// registered waits for registrations to change after a revision, at most so long.
-func (t *term) registered(ctx context.Context, at catalog.Revision, most time.Duration) (catalog.Revision, error) {
+// registered waits for registrations to change after a revision, at most so long, and
+// only until verdict ends.
+func (t *term) registered(ctx, verdict context.Context, at catalog.Revision, most time.Duration) (catalog.Revision, error) {
 	wait, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
+	defer context.AfterFunc(verdict, cancel)()
 	next, err := t.cat.Changed(wait, catalog.AreaBrokers, at)
 	if wait.Err() != nil {
 		return next, ctx.Err()
