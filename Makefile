@@ -1,9 +1,12 @@
 # Needs Go, make and git; the rest is built or installed by the targets themselves.
-.PHONY: run test check demo stack stack-down chaos disaster explore sim invariants bench race race-all soak clean
+.PHONY: build run test test-upgrade check demo stack stack-down chaos disaster explore sim invariants bench race race-all soak clean
 
 # The binary is static. So is all else, so that nothing is compiled twice; only the race detector needs C.
 export CGO_ENABLED = 0
 soak: export CGO_ENABLED = 1
+
+build:      # bin/varve, which shows its commit whatever GOFLAGS says
+	go build -o bin/varve -ldflags="-X github.com/varve-io/varve/services/internal/cli.commit=$$(git --git-dir=.git describe --always --dirty --abbrev=40 --exclude='*' 2>/dev/null)" ./services/varve
 
 run:        # the service on this machine, with a short tour
 	@go build -o bin/tour ./loadtest/tour && exec bin/tour
@@ -11,7 +14,10 @@ run:        # the service on this machine, with a short tour
 test:       # every test, against a real MinIO
 	go run ./infra/testrun
 
-check:      # format, vet, generated code, modules, the rules of the house
+test-upgrade: # the last release against this tree: stored data, a rolling upgrade, clients, APIs
+	go run ./loadtest/upgrade
+
+check:      # format, vet, linters, generated code, modules, the rules of the house
 	go run ./infra/check
 
 demo:       # the demonstration on real input

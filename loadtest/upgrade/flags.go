@@ -1,0 +1,53 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+func checkFlags(ctx context.Context, b builds, _ string) error {
+	old, head := surface{}, surface{}
+	for binary, s := range map[string]surface{b.old: old, b.head: head} {
+		if err := walkHelp(ctx, binary, "", func(command, help string) { addFlags(s, command, help) }); err != nil {
+			return err
+		}
+	}
+	if _, ok := old["varve stream create --shards"]; !ok {
+		return fmt.Errorf("the release's help was not understood: it yields %d commands and flags", len(old))
+	}
+	return old.keptBy(head)
+}
+
+// walkHelp visits a command and all its subcommands, each with its help text.
+func walkHelp(ctx context.Context, binary, command string, visit func(command, help string)) error {
+	help, err := output(ctx, binary, append(strings.Fields(command), "--help")...)
+	if err != nil {
+		return err
+	}
+	visit(command, help)
+	_, list, _ := strings.Cut(help, "\nAvailable Commands:\n")
+	list, _, _ = strings.Cut(list, "\n\n")
+	for line := range strings.Lines(list) {
+		if err := walkHelp(ctx, binary, strings.TrimSpace(command+" "+strings.Fields(line)[0]), visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addFlags adds a command, and the shorthand, value and default of each flag in its help text.
+func addFlags(s surface, command, help string) {
+	name := strings.TrimSpace("varve " + command)
+	s[name] = "a command"
+	_, flags, _ := strings.Cut(help, "\nFlags:\n")
+	pattern := regexp.MustCompile(`(?m)^ +(?:(-\w), )?(--[\w-]+)(?: (\S+))?  +.*?(?:\(default ([^()]*)\))?$`)
+	for _, m := range pattern.FindAllStringSubmatch(flags, -1) {
+		shorthand, flag, value, byDefault := m[1], m[2], m[3], m[4]
+		s[name+" "+flag] = fmt.Sprintf("(value %q, default %q)", value, byDefault)
+		if shorthand != "" {
+			s[name+" "+shorthand] = "short for " + flag
+		}
+	}
+}

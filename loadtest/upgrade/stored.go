@@ -1,0 +1,229 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"time"
+
+	"github.com/varve-io/varve/loadtest/check"
+	"github.com/varve-io/varve/loadtest/cluster"
+)
+
+// fixture is a cluster that the release wrote and that was killed, with what its commands showed.
+type fixture struct {
+	single
+	shown    map[string]string // output by command line
+	producer *cluster.Retrier
+}
+
+// views are the commands whose output must survive both an upgrade and a restore.
+func views() []string {
+	return []string{
+		"namespace describe app --json",
+		"stream list app --json",
+		"read app/sleeping --json",
+		"read app/plain --json",
+		"read app/sharded --shard 0 --json",
+		"read app/sharded --shard 1 --json",
+		"read app/trimmed --json",
+		"read app/fenced --json",
+		"read app/recreated --json",
+		"read app/produced --json",
+		"group describe app/plain readers --json",
+		"group describe app/sleeping readers --json",
+		"snapshot list --json",
+	}
+}
+
+// writeFixture has the release write every kind of state. A snapshot then archives it.
+// The records of unarchived are appended last, and stay in the log.
+func writeFixture(ctx context.Context, b builds, dir string, unarchived ...string) (*fixture, error) {
+	s, err := newSingle(dir)
+	if err != nil {
+		return nil, err
+	}
+	f := &fixture{single: s, shown: map[string]string{}}
+	hibernate := func(c cli) error {
+		err := c.all(ctx,
+			"namespace create app --retention-age 1000h",
+			"stream create app/sleeping", "s0 s1 s2 | append app/sleeping", "read app/sleeping --group readers --limit 2")
+		if err == nil {
+			err = f.note(ctx, c, "read app/sleeping --json", "group describe app/sleeping readers --json")
+		}
+		if err != nil {
+			return err
+		}
+		return eventually(ctx, func() error { return f.asleep(ctx, c) })
+	}
+	if err := f.serve(ctx, b.old, stopped, hibernate, "--hibernate-after", "1s"); err != nil {
+		return nil, err
+	}
+	return f, f.serve(ctx, b.old, killed, func(c cli) error {
+		err := c.all(ctx,
+			"stream create app/plain --max-record-bytes 4KiB",
+			"p0 p1 | append app/plain --ack archive --key k --header h=v", "p2 p3 | append app/plain --compression zstd",
+			"read app/plain --group readers --limit 3",
+			"stream create app/sharded --shards 2",
+			"a | append app/sharded --key a", "b | append app/sharded --key b", "c | append app/sharded --key c", "d | append app/sharded --key d",
+			"stream create app/trimmed", "t0 t1 t2 t3 | append app/trimmed --ack archive", "trim app/trimmed 2",
+			"stream create app/fenced", "fence app/fenced owner --strict", "f0 | append app/fenced --fence-token owner",
+			"stream create app/recreated", "old | append app/recreated --ack archive", "stream delete app/recreated --yes",
+			"stream create app/recreated", "new | append app/recreated",
+			"stream create app/deleted", "d0 d1 | append app/deleted",
+			"stream create app/produced")
+		if err == nil {
+			err = f.produce(ctx)
+		}
+		if err == nil {
+			err = c.all(ctx, append([]string{"snapshot create", "stream delete app/deleted --yes"}, unarchived...)...)
+		}
+		if err == nil {
+			err = f.note(ctx, c, views()...)
+		}
+		return errors.Join(err, f.asleep(ctx, c))
+	})
+}
+
+// note records the output of the commands that are not recorded yet.
+func (f *fixture) note(ctx context.Context, c cli, lines ...string) error {
+	for _, line := range lines {
+		if _, ok := f.shown[line]; ok {
+			continue
+		}
+		r := c.run(ctx, line)
+		if err := r.failure(); err != nil {
+			return err
+		}
+		if r.out == "" {
+			return fmt.Errorf("%s printed nothing to compare", r.command)
+		}
+		f.shown[line] = r.out
+	}
+	return nil
+}
+
+func (f *fixture) asleep(ctx context.Context, c cli) error {
+	return c.prints(ctx, "shard describe app/sleeping --json", `"state":"hibernating"`)
+}
+
+// produce appends as an idempotent producer, whose batches are sent again later.
+func (f *fixture) produce(ctx context.Context) (err error) {
+	c, err := cluster.Dial(f.address)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	s, err := c.GetStream(ctx, "app/produced")
+	if err != nil {
+		return err
+	}
+	log := check.Log{Stream: s.GetName(), Incarnation: s.GetIncarnation()}
+	f.producer = cluster.NewRetrier(f.address, 0, log, &cluster.Notes{Begin: time.Now()}, rand.New(rand.NewPCG(1, 1)))
+	return eventually(ctx, func() error {
+		running, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+		defer cancel()
+		f.producer.Run(running)
+		return f.resend(ctx)
+	})
+}
+
+// resend sends the producer's last batches again. They must be recognized as duplicates.
+func (f *fixture) resend(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, cluster.Patience)
+	defer cancel()
+	n, err := f.producer.Again(ctx)
+	if err == nil && n == 0 {
+		return errors.New("the producer has appended nothing")
+	}
+	return err
+}
+
+// verify checks that a server shows the fixture's state. The ignored JSON fields may differ.
+func (f *fixture) verify(ctx context.Context, c cli, ignored ...string) error {
+	errs := []error{
+		f.resend(ctx),
+		c.run(ctx, "x | append app/fenced").refusal("fence"),
+		c.run(ctx, "x | append app/fenced --fence-token intruder").refusal("fence"),
+		c.run(ctx, "read app/deleted").refusal("app/deleted"),
+		c.prints(ctx, "cluster status --json", `"formatLevel":1,"controller"`),
+	}
+	for _, line := range views() {
+		r := c.run(ctx, line)
+		if err := r.failure(); err != nil {
+			errs = append(errs, err)
+		} else if err := sameValues(f.shown[line], r.out, ignored); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", r.command, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// roundTrip runs this tree and then the release on the fixture. Both must show all of it, and
+// the release must also read what this tree wrote.
+func (f *fixture) roundTrip(ctx context.Context, b builds, ignored ...string) error {
+	for i, end := range []ending{killed, stopped} {
+		name := fmt.Sprint("later", i)
+		err := f.serve(ctx, b.head, end, func(c cli) error {
+			if err := f.verify(ctx, c, ignored...); err != nil {
+				return err
+			}
+			return c.all(ctx,
+				"namespace create "+name,
+				"stream undelete app/deleted --snapshot 1-1 --as "+name+"/kept",
+				"d2 | append "+name+"/kept --ack archive", "d3 | append "+name+"/kept", "trim "+name+"/kept 1",
+				"read "+name+"/kept --group readers --limit 1",
+				"stream create "+name+"/purged", "x | append "+name+"/purged --ack archive", "stream delete "+name+"/purged --purge --yes")
+		})
+		if err != nil {
+			return fmt.Errorf("after the upgrade: %w", err)
+		}
+		err = f.serve(ctx, b.old, stopped, func(c cli) error {
+			return errors.Join(f.verify(ctx, c, ignored...),
+				c.prints(ctx, "read "+name+"/kept", "d1\nd2\nd3\n"),
+				c.prints(ctx, "group describe "+name+"/kept readers --json", `"offset":2`),
+				c.run(ctx, "read "+name+"/purged").refusal(name+"/purged"))
+		})
+		if err != nil {
+			return fmt.Errorf("after the rollback: %w", err)
+		}
+	}
+	return nil
+}
+
+// fsck checks the bucket with both binaries.
+func (f *fixture) fsck(ctx context.Context, b builds) error {
+	var errs []error
+	for _, binary := range []string{b.old, b.head} {
+		errs = append(errs, cli{binary: binary}.run(ctx, "fsck --from", f.objects()).failure())
+	}
+	return errors.Join(errs...)
+}
+
+func checkOpen(ctx context.Context, b builds, dir string) error {
+	f, err := writeFixture(ctx, b, dir, "p4 p5 | append app/plain", "f1 | append app/fenced --fence-token owner", "read app/plain --group readers --limit 2")
+	if err != nil {
+		return fmt.Errorf("writing with the release: %w", err)
+	}
+	if err := f.roundTrip(ctx, b); err != nil {
+		return err
+	}
+	return f.fsck(ctx, b)
+}
+
+func checkRestore(ctx context.Context, b builds, dir string) error {
+	f, err := writeFixture(ctx, b, dir)
+	if err != nil {
+		return fmt.Errorf("writing with the release: %w", err)
+	}
+	f.data = filepath.Join(dir, "restored")
+	if err := f.fsck(ctx, b); err != nil {
+		return err
+	}
+	if err := (cli{binary: b.head}).run(ctx, "restore --from", f.objects(), "--data", f.data).failure(); err != nil {
+		return err
+	}
+	return f.roundTrip(ctx, b, "revision")
+}
