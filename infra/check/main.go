@@ -20,6 +20,7 @@ var steps = []struct {
 }{
 	{"format", "run gofmt -w on them", func() string { return output("gofmt", "-l", ".") }},
 	{"vet", "", func() string { return inModules("vet", "./...") }},
+	{"lint", "", lint},
 	{"modules", "run go mod tidy there", func() string { return inModules("mod", "tidy", "-diff") }},
 	{"protobuf", "run sdk/proto/generate.sh and commit what it changes", generated},
 	{"house rules", "", func() string { return failure("go", "test", "-count=1", "./infra/lint") }},
