@@ -130,10 +130,10 @@ func knownTokens(answers []answer, saved string) []string {
 func admit(opt Options, lists []answer, tokens []string, final bool) (*beginning, error) {
 	n := opt.Network
 	own := n.Members[opt.Name]
-	started := map[types.ID]bool{}
+	started, name, witness := map[types.ID]bool{}, "", ""
 	for _, a := range lists {
 		if m := a.memberAt(own); m != nil && len(m.ClientURLs) > 0 {
-			started[m.ID] = true
+			started[m.ID], name, witness = true, m.Name, a.url
 		}
 	}
 	admitted := false
@@ -170,7 +170,7 @@ func admit(opt Options, lists []answer, tokens []string, final bool) (*beginning
 		return nil, meta.Invalidf("catalog member %s has lost its files: %s is empty, and the member at %s remembers it. If its volume is not mounted, mount it. "+
 			"If the files are gone, run `varve cluster member remove %s` and `varve cluster member add %s`, then start it again. "+
 			"If this is to be a new or restored cluster, stop the brokers of the old one first",
-			opt.Name, opt.Dir, lists[0].url, own, own)
+			opt.Name, opt.Dir, witness, name, own)
 	}
 	var members []string
 	for _, m := range lists[0].members {
