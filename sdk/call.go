@@ -55,9 +55,13 @@ func call[Req, Res any](ctx context.Context, c *Client, op string, s safety, req
 
 // try makes a call once.
 func try[Req, Res any](ctx context.Context, r *route, op string, s safety, request *Req, do func(*endpoint, context.Context, *Req) (*Res, error)) (*Res, *Error) {
-	server, patience := r.server(ctx), r.client.options.Ping
-	if s == always {
-		patience = r.patience(ctx)
+	server, patience := r.server(ctx), r.patience(ctx)
+	if s == certain {
+		// Once it is sent, no other server can take it over.
+		if r.client.directory.several() && server.hangs(ctx, patience) {
+			return nil, &Error{Op: op, Retryable: true, Applied: AppliedNo, Err: errSilent}
+		}
+		patience = r.client.options.Ping
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -73,7 +77,7 @@ func try[Req, Res any](ctx context.Context, r *route, op string, s safety, reque
 	case errors.Is(context.Cause(ctx), errSilent):
 		e = &Error{Op: op, Retryable: true, Err: errSilent}
 	case ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded):
-		e.Retryable = true // the connect timeout, not the caller's deadline
+		e = &Error{Op: op, Retryable: true, Err: errors.New(err.Error())} // the connect timeout, not the caller's deadline
 	}
 	if !sent() {
 		e.Applied = AppliedNo
@@ -108,7 +112,7 @@ func (c *Client) watched(ctx context.Context) (context.Context, func() bool) {
 // Tail is where a shard begins and ends.
 type Tail struct {
 	Start, Next uint64    // the first offset that can be read; the next one to be written
-	LastAppend  time.Time // append time of the last batch; zero when there was none
+	LastAppend  time.Time // append time of the last batch or command; zero while there was no record
 	Incarnation uint64
 	Lineage     uint64
 	Shards      uint32 // of the stream

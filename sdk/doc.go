@@ -16,6 +16,7 @@
 //     sent again only where that cannot store anything twice.
 //   - [Client.Read] goes on by itself at the right record after restarts and broken
 //     connections, and ends with an error when its stream is deleted or recreated.
+//   - One reachable broker is enough, and the client follows brokers to new addresses.
 //   - Errors are an [Error]: a reason (errors.Is), whether a retry may help, and
 //     whether the request was applied: no, or unknown. See [AppliedOf].
 //   - Memory is bounded: by [ProducerOptions.MaxBuffered] for each producer, by a

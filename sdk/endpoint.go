@@ -30,6 +30,7 @@ type endpoint struct {
 	target
 	client  *Client
 	relays  atomic.Bool        // the server's last response named its cluster, so it can relay
+	heard   atomic.Int64       // when it last responded, in ns since 1970
 	plain   connect.HTTPClient // for requests that are no calls
 	trunk   *trunk             // may be nil
 	streams varvev1connect.StreamServiceClient
@@ -97,6 +98,7 @@ func (t routed) Do(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	e.heard.Store(time.Now().UnixNano())
 	e.relays.Store(answer.Header.Get(link.ClusterHeader) != "")
 	d.learn(e.base, answer.Header)
 	if answer.Header.Get(link.UndeliveredHeader) == "" {
@@ -177,18 +179,35 @@ func (p *probe) finished() bool {
 // silent reports whether the endpoint has neither answered nor refused.
 func (p *probe) silent() bool { return !p.finished() || p.timedOut }
 
-// reaches reports whether a broker answers the probe within [probeWait] of its start.
-func (p *probe) reaches(ctx context.Context, broker string) bool {
-	if !p.finished() {
-		limit := time.NewTimer(probeWait - time.Since(p.began))
-		defer limit.Stop()
-		select {
-		case <-p.done:
-		case <-limit.C:
-		case <-ctx.Done():
-		}
+// wait waits for the result, at most until so long after the probe began.
+func (p *probe) wait(ctx context.Context, most time.Duration) {
+	if p.finished() {
+		return
 	}
+	limit := time.NewTimer(most - time.Since(p.began))
+	defer limit.Stop()
+	select {
+	case <-p.done:
+	case <-limit.C:
+	case <-ctx.Done():
+	}
+}
+
+// reaches reports whether a broker answers the probe within [probeWait].
+func (p *probe) reaches(ctx context.Context, broker string) bool {
+	p.wait(ctx, probeWait)
 	return p.finished() && p.broker != "" && p.broker == broker
+}
+
+// hangs reports whether a server that has not responded lately leaves a probe unanswered for
+// an interval.
+func (e *endpoint) hangs(ctx context.Context, interval time.Duration) bool {
+	if time.Since(time.Unix(0, e.heard.Load())) < e.client.options.Ping {
+		return false
+	}
+	p := e.probe()
+	p.wait(ctx, interval)
+	return p.silent()
 }
 
 var errSilent = errors.New("no sign of life from the server: the connection is taken for broken")

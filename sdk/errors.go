@@ -122,8 +122,9 @@ type Error struct {
 
 func (e *Error) Error() string {
 	text := "no reason given"
+	_, expired := e.Err.(*expiry) // its text includes the detail's
 	switch {
-	case e.Detail.GetMessage() != "":
+	case e.Detail.GetMessage() != "" && !expired:
 		text = e.Detail.GetMessage()
 	case e.Err != nil:
 		text = e.Err.Error()
@@ -131,8 +132,26 @@ func (e *Error) Error() string {
 	if e.Applied == AppliedUnknown {
 		text += " (it may have been applied)"
 	}
+	if e.Op == "" {
+		return text
+	}
 	return e.Op + ": " + text
 }
+
+// expiry is what ended a series of tries, such as a deadline, and why they had failed.
+type expiry struct {
+	cause error
+	last  Error
+}
+
+func expiredAfter(cause error, last *Error) error {
+	e := &expiry{cause, *last}
+	e.last.Op, e.last.Applied = "", AppliedNo // the error around it tells both
+	return e
+}
+
+func (e *expiry) Error() string   { return e.cause.Error() + "; last try: " + e.last.Error() }
+func (e *expiry) Unwrap() []error { return []error{e.cause, &e.last} }
 
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }

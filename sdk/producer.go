@@ -220,7 +220,7 @@ func (p *Producer) explain(cause error) error {
 	defer p.mu.Unlock()
 	for _, l := range p.lanes {
 		if e := l.trouble.Load(); e != nil {
-			return fmt.Errorf("%w; last try: %w", cause, e)
+			return expiredAfter(cause, e)
 		}
 	}
 	return cause

@@ -3,7 +3,6 @@ package sdk
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"connectrpc.com/connect"
@@ -162,9 +161,7 @@ func (r *route) expired(op string, applied Applied, cause error) *Error {
 	if r.reason == nil || errors.Is(r.reason, cause) {
 		return &Error{Op: op, Applied: applied, Err: cause}
 	}
-	last := *r.reason
-	last.Applied = AppliedNo // the outer error tells the outcome, once
-	return &Error{Op: op, Detail: last.Detail, Applied: applied, Err: fmt.Errorf("%w; last try: %w", cause, &last)}
+	return &Error{Op: op, Detail: r.reason.Detail, Applied: applied, Err: expiredAfter(cause, r.reason)}
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

@@ -77,6 +77,10 @@ func (r *Reader) Ends() (Ends, error) {
 	return r.past.ends(), nil
 }
 
+// Asleep reports whether the shard was hibernating when its archive was last looked at, so
+// that the archive held all of it.
+func (r *Reader) Asleep() bool { return r.led.Load() == nil && r.past.glance.Load().asleep }
+
 // Confirmed is Ends for who asks beyond the tail, or by another lineage: neither a leader
 // that was deposed and does not know it, nor an old look at the bucket, has the last word.
 func (r *Reader) Confirmed(ctx context.Context) (Ends, error) {

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -290,7 +291,8 @@ func (s *catalogs) DeleteStream(ctx context.Context, r *varvev1.DeleteStreamRequ
 			return nil, err
 		}
 		if err != nil { // it was deleted before
-			return &varvev1.DeleteStreamResponse{Incarnation: uint64(want), Safe: true}, nil
+			stone, err := s.opts.Catalog.Tombstone(ctx, n)
+			return &varvev1.DeleteStreamResponse{Incarnation: uint64(cmp.Or(want, stone.Through)), Safe: true}, err
 		}
 	}
 	if err != nil {

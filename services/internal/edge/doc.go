@@ -8,7 +8,8 @@
 //
 // # A request's way
 //
-//	bytes -> guard: protocol, encoding, timeout header (guard.go)
+//	bytes -> router: refused if for another cluster, relayed if for another broker (relay.go)
+//	      -> guard: protocol, encoding, timeout header (guard.go)
 //	      -> body: sizes, envelopes, a budget for all, time to arrive (body.go)
 //	      -> codec: what does not decode is marked, not lost (codec.go)
 //	      -> watcher: measures, and gives every error its detail (watch.go)

@@ -175,7 +175,7 @@ func checkFields(t *testing.T, server string) {
 	all.but("brokers.draining", "brokers.controller", "brokers.version")(clusters.ListBrokers(ctx, &varvev1.ListBrokersRequest{CountShards: true}))
 	old := got.GetStream().GetIncarnation()
 	all.but()(catalogs.DeleteStream(ctx, &varvev1.DeleteStreamRequest{Stream: name}))
-	all.but()(catalogs.DeleteStream(ctx, &varvev1.DeleteStreamRequest{Stream: name, Incarnation: &old, Whole: true}))
+	all.but()(catalogs.DeleteStream(ctx, &varvev1.DeleteStreamRequest{Stream: name, Whole: true}))
 	all.refusal("stream_deleted.current")(catalogs.UpdateStream(ctx, &varvev1.UpdateStreamRequest{Stream: name, Incarnation: &old}))
 	c.Nodes[0].Create(name)
 	all.refusal()(catalogs.DeleteStream(ctx, &varvev1.DeleteStreamRequest{Stream: name, Incarnation: &old}))
@@ -215,6 +215,25 @@ func checkSessionFields(all fieldChecker, streams varvev1connect.StreamServiceCl
 		}
 		_, _ = s.CloseRequest(), s.CloseResponse()
 	}
+}
+
+// A broker that reads the archive for a shard that it does not lead knows only where that ends.
+func TestOffsetOutOfRangeNamesTheTailBeyondTheArchive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		id := c.ledBy(c.Nodes[1], "logs/app")
+		streams := varvev1connect.NewStreamServiceClient(c.http(), "http://a")
+		if _, err := streams.Trim(t.Context(), &varvev1.TrimRequest{Stream: "logs/app", Before: 1}); err != nil {
+			t.Fatal(err)
+		}
+		c.Archive(id, "archived")
+		time.Sleep(10 * time.Second)
+		tail := c.Append(id, "recent").Next
+		_, err := streams.Read(t.Context(), &varvev1.ReadRequest{Stream: "logs/app", Start: &varvev1.ReadRequest_Offset{}})
+		if got := refused(t, err, varvev1.Reason_REASON_OFFSET_OUT_OF_RANGE).GetOffsetOutOfRange(); got.GetEnd() != uint64(tail) {
+			t.Errorf("figures = %v, want the end %d", got, tail)
+		}
+	})
 }
 
 // A batch can hold what protobuf and JSON cannot. Every way of reading delivers its records.

@@ -146,11 +146,26 @@ func (g *reading) begin(ctx context.Context, r *varvev1.ReadRequest) error {
 	}
 	if g.sel.from < ends.Start || g.sel.from > ends.Tail {
 		if !g.clamp {
-			return &meta.OffsetOutOfRange{Asked: g.sel.from, Start: ends.Start, End: ends.Tail}
+			return g.outOfRange(ctx, ends)
 		}
 		g.sel.from = min(max(g.sel.from, ends.Start), ends.Tail)
 	}
 	return nil
+}
+
+// outOfRange is the error for a start outside the shard. Where only the archive's end is known,
+// the leader tells the real one, if there is a leader.
+func (g *reading) outOfRange(ctx context.Context, ends broker.Ends) error {
+	if ends.Open && !g.reader.Asleep() {
+		confirmed, err := g.reader.Confirmed(ctx)
+		if other, ok := errors.AsType[*meta.NotLeader](err); ok && other.Address != "" {
+			return err
+		}
+		if err == nil {
+			ends = confirmed
+		}
+	}
+	return &meta.OffsetOutOfRange{Asked: g.sel.from, Start: ends.Start, End: ends.Tail}
 }
 
 // ceiling is the first microsecond that is not before t: append times are whole ones.

@@ -190,6 +190,10 @@ func TestAClientPassesASeedThatHangs(t *testing.T) {
 				_, err := c.GetStream(ctx, "logs/app")
 				return err
 			},
+			"call that is sent once": func(ctx context.Context, c *sdk.Client) error {
+				_, err := c.Append(ctx, "logs/app", []sdk.Record{{}})
+				return err
+			},
 			"producer": func(ctx context.Context, c *sdk.Client) error {
 				_, err := c.Producer("logs/app").Append(ctx, sdk.Record{})
 				return err
