@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -80,19 +79,6 @@ func (o ProducerOptions) withDefaults() ProducerOptions {
 		o.NotIdempotent = true
 	}
 	return o
-}
-
-// maxWait is how long the server may hold a batch that it cannot take before it says why. A
-// batch that is sent only once waits for as long as the server allows.
-func (o ProducerOptions) maxWait() *durationpb.Duration {
-	if o.NotIdempotent {
-		return nil
-	}
-	most := 5 * time.Second
-	if o.DeliveryTimeout > 0 {
-		most = min(most, max(o.DeliveryTimeout/3, time.Millisecond))
-	}
-	return durationpb.New(most)
 }
 
 func (o ProducerOptions) validate() error {

@@ -45,7 +45,7 @@ func (p *Producer) dial(ctx context.Context, route *route, deadline time.Time, s
 	stop := e.watch(route.patience(opening), fail)
 	defer stop()
 	s := &session{cancel: cancel, answers: make(chan *varvev1.AppendSessionResponse, maxInFlight+1)}
-	open := &varvev1.AppendSessionOpen{Stream: p.stream, Incarnation: optional(incarnation), Shard: shard, FenceToken: p.o.FenceToken, Ack: p.o.Ack, MaxWait: p.o.maxWait()}
+	open := &varvev1.AppendSessionOpen{Stream: p.stream, Incarnation: optional(incarnation), Shard: shard, FenceToken: p.o.FenceToken, Ack: p.o.Ack}
 	err := errNoLink
 	if p.o.Ack != AckArchive { // whose answers take too long for a link's window
 		err = e.trunk.open(ctx, s, open)

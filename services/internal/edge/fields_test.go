@@ -249,7 +249,11 @@ func TestEveryReadDeliversWhatAnAppendAccepts(t *testing.T) {
 			{Key: make([]byte, 7<<20)}, // larger than any request, once decompressed
 		}
 		for _, r := range records {
-			if _, err := w.streams.Append(w.Context(), &varvev1.AppendRequest{Stream: "logs/app", Batch: encode(t, batch.Zstd, r)}); err != nil {
+			data, err := new(batch.Codec).Encode([]batch.Record{r}, batch.Zstd, batch.NoProducer()) // the shared codec is not of this bubble
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := w.streams.Append(w.Context(), &varvev1.AppendRequest{Stream: "logs/app", Batch: data}); err != nil {
 				t.Fatal(err)
 			}
 		}

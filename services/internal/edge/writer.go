@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/http"
 
-	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/varve-io/varve/meta"
@@ -37,10 +36,6 @@ func (s *streams) openWriterOnce(ctx context.Context, header http.Header, open *
 	if err != nil {
 		return nil, nil, err
 	}
-	patience, err := s.patience(open.GetMaxWait())
-	if err != nil {
-		return nil, nil, err
-	}
 	t, err := s.find(ctx, header, VerbAppend, open.GetStream(), open.Incarnation)
 	if err != nil {
 		return nil, nil, err
@@ -53,22 +48,10 @@ func (s *streams) openWriterOnce(ctx context.Context, header http.Header, open *
 	if err != nil {
 		return nil, nil, t.explain(err)
 	}
-	w := &writer{s: s, t: t, id: id, ask: broker.Append{Level: level, FenceToken: open.FenceToken, Patience: patience, Pool: &s.batches}}
+	w := &writer{s: s, t: t, id: id, ask: broker.Append{Level: level, FenceToken: open.FenceToken, Patience: s.throttle, Pool: &s.batches}}
 	return w, &varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Opened{Opened: &varvev1.AppendSessionOpened{
 		Incarnation: uint64(t.Incarnation), Lineage: uint64(lineage), Shards: t.Shards, MaxInFlight: MaxInFlight,
 	}}}, nil
-}
-
-// patience bounds the wait of a session's batches by what the session asked for.
-func (s *Server) patience(most *durationpb.Duration) (func(context.Context) (context.Context, context.CancelFunc), error) {
-	switch d := most.AsDuration(); {
-	case most == nil || d >= s.opts.Throttle:
-		return s.throttle, nil
-	case most.CheckValid() != nil || d <= 0:
-		return nil, meta.Invalidf("max_wait is %v: want more than 0, or leave it out", d)
-	default:
-		return func(ctx context.Context) (context.Context, context.CancelFunc) { return context.WithTimeout(ctx, d) }, nil
-	}
 }
 
 // slot is one batch of a session that waits for its answer. Once that has left, it serves
