@@ -54,6 +54,7 @@ func checkRolling(ctx context.Context, b builds, dir string) (err error) {
 		{"upgrade broker-1", replace(0, b.head, stopped)},
 		{"broker-1 compares its clock with the release's", guard(0)},
 		{"upgrade broker-3 after a crash", replace(2, b.head, killed)},
+		{"restart broker-2, so that it forgets the others' clocks", replace(1, b.old, stopped)},
 		{"broker-2 compares its clock with this tree's", guard(1)},
 		{"an early finalization is refused", r.finalizeTooEarly},
 		{"upgrade broker-2", replace(1, b.head, stopped)},

@@ -27,7 +27,7 @@ type stream interface {
 // stream takes the lane over.
 func (n *Node) exchange(ctx context.Context, l *lane, from Identity, s stream) error {
 	if from.protocol == Unversioned {
-		s = &unversioned{stream: s, logger: n.o.Logger.With("broker", from.Member.Broker), dropped: map[[2]uint8]bool{}}
+		s = &unversioned{stream: s, logger: n.o.Logger.With("peer", from.Member.Broker), dropped: map[[2]uint8]bool{}}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
