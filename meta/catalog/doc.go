@@ -22,6 +22,7 @@
 //	snapshots/GENERATION-NUMBER-TOKEN  a snapshot and how far it is; its content lies in the bucket
 //	tokens/ID                        a client's token: its hash, scopes, expiry
 //	controller (lease)               the election
+//	clock                            the time that a broker with a verified clock reported last
 //	restoring                        the catalog is being filled from a bucket
 //	inherited                        the lineage below which nobody writes any more, on an operator's word
 //

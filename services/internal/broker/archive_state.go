@@ -3,7 +3,6 @@ package broker
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -84,11 +83,3 @@ func (b *Broker) momentOf(t meta.Micros) moment {
 	return cmp.Or(b.moment()-moment(max(age, 0)), 1)
 }
 
-// ExpirySuspended returns the reason why this broker expires no records by age, or nil
-// if it does.
-func (b *Broker) ExpirySuspended() error {
-	if b.steady.now() {
-		return nil
-	}
-	return errors.New("expiry by age is suspended because the clock jumped")
-}

@@ -58,7 +58,7 @@ type Broker struct {
 	gate      appendGate
 	hurry     atomic.Bool // what is sent again after a while is sent again now
 	clocks    clocks
-	steady    steady        // whether this machine's clock is believed where records would go by it
+	wallClock clockGuard    // whether records may expire by this machine's clock
 	strayed   bool          // of its own clock; the goroutine "clock" alone looks at it
 	network   Network       // nil: there are no other brokers
 	entered   chan struct{} // closed once network is set
@@ -179,6 +179,9 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	found.shards = nil // the log keeps its options, and they name the replay
 	b.reportUnknown(ctx, assigned, false)
 	b.events.collect(b)
+	if err := b.startClock(ctx); err != nil {
+		return err
+	}
 	if b.opts.Cluster != nil {
 		if err := b.enter(ctx); err != nil {
 			return err

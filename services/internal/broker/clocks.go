@@ -12,9 +12,8 @@ import (
 // when this broker's moment was 0. The map is replaced, never changed.
 //
 // Append times never go back, so one batch that is dated next year dates all that follow.
-// A leader whose clock is far off its members' therefore lets the shard's time stand still:
-// it neither dates records by that clock nor forgets producers by it. Two brokers alone
-// can't tell whose clock is wrong; each believes its own.
+// A leader whose clock is far off its members' therefore dates records by their median,
+// and expires nothing. Two brokers alone can't tell whose clock is wrong by comparing them.
 type clocks struct {
 	atomic.Pointer[map[meta.BrokerID]int64]
 }
@@ -60,30 +59,41 @@ func (c *clocks) off(says meta.Micros, now moment, others []meta.BrokerID) time.
 	return time.Duration(middle) * time.Microsecond
 }
 
-// now is what the shard's records are dated by; 0 while this broker's clock is not to be
-// believed. s.mu is held.
-func (s *shard) now() meta.Micros {
-	now := meta.MicrosOf(s.b.opts.Now())
-	if s.others != nil && s.b.clocks.off(now, s.b.moment(), s.others.brokers).Abs() > mostOff {
-		return 0
+// outlier returns how far a clock is ahead of the median, or 0 if that is within mostOff.
+func (c *clocks) outlier(now clockReading, others []meta.BrokerID) time.Duration {
+	if off := c.off(now.wall, now.at, others); off.Abs() > mostOff {
+		return off
 	}
-	return now
+	return 0
 }
 
-// judgeClock tells people when this machine's clock is off all others', and when it is right again.
-func (b *Broker) judgeClock() {
-	var others []meta.BrokerID
+// agrees reports whether a clock is close to the median and to at least one other broker's.
+func (c *clocks) agrees(now clockReading, others []meta.BrokerID) bool {
+	known := c.Load()
+	return known != nil && c.outlier(now, others) == 0 && slices.ContainsFunc(others, func(id meta.BrokerID) bool {
+		zero, ok := (*known)[id]
+		return ok && now.jumpSince(clockReading{wall: meta.Micros(zero)}).Abs() <= mostOff
+	})
+}
+
+// otherBrokers lists the registered brokers without this one.
+func (b *Broker) otherBrokers() (others []meta.BrokerID) {
 	for _, row := range b.near.all() {
 		if row.ID != b.self.Broker {
 			others = append(others, row.ID)
 		}
 	}
-	off := b.clocks.off(meta.MicrosOf(b.opts.Now()), b.moment(), others)
+	return others
+}
+
+// judgeClock tells people when this machine's clock is off all others', and when it is right again.
+func (b *Broker) judgeClock() {
+	off := b.clocks.off(meta.MicrosOf(b.opts.Now()), b.moment(), b.otherBrokers())
 	wrong := off.Abs() > mostOff
 	switch {
 	case wrong == b.strayed:
 	case wrong:
-		b.opts.Logger.Warn("this machine's clock is off the other brokers': what it leads is not dated by it until it is right", "ahead", off)
+		b.opts.Logger.Warn("this machine's clock is off the other brokers': correct it; until then it expires no records by age", "ahead", off)
 	default:
 		b.opts.Logger.Info("this machine's clock is right again")
 	}

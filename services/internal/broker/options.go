@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
@@ -34,6 +35,8 @@ type Options struct {
 	Twins      Twins
 
 	UploadConcurrency int // large segments that are uploaded at once; default 8
+	// StoreTime asks the object store for its time; nil where it has no clock of its own.
+	StoreTime func(context.Context) (time.Time, error)
 }
 
 // Twins switch single rules off, for tests that show that the rule is needed.

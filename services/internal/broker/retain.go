@@ -4,7 +4,6 @@ import (
 	"container/heap"
 	"context"
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -52,8 +51,16 @@ func retention(c catalog.StreamConfig) tiering.Retention {
 }
 
 // expire has the archivers look at shards whose oldest records are old enough.
-func (b *Broker) expire() {
-	l, now := &b.busy, b.moment()
+func (b *Broker) expire() { b.expireUntil(b.moment()) }
+
+// expireAll has every shard that waits for its retention looked at now.
+func (b *Broker) expireAll() {
+	b.expireUntil(b.moment() + moment(lookEvery))
+	b.purgeSoon() // It wakes hibernating shards.
+}
+
+func (b *Broker) expireUntil(now moment) {
+	l := &b.busy
 	for {
 		l.mu.Lock()
 		if len(l.expiries) == 0 || l.expiries[0].at > now {
@@ -99,7 +106,7 @@ func (s *shard) applyRetention(ctx context.Context) {
 func (s *shard) retain(ctx context.Context) error {
 	s.mu.Lock()
 	s.tier.expire = false
-	keep, start, date := retention(s.config()), s.seen.Start, s.now()
+	keep, start := retention(s.config()), s.seen.Start
 	s.mu.Unlock()
 	if keep == (tiering.Retention{}) {
 		return nil
@@ -108,13 +115,17 @@ func (s *shard) retain(ctx context.Context) error {
 	if err != nil || m == nil {
 		return err
 	}
-	if date == 0 || !s.b.steady.now() {
+	date, suspended := s.b.verifiedTime()
+	if suspended != nil && keep.Age > 0 {
 		keep.Age = 0
-		s.lookAgain(s.b.moment() + moment(steadyFor))
+		s.lookAgain(s.b.moment() + moment(lookEvery)) // or sooner, by expireAll
 	}
 	to, err := s.b.opts.Store.Retained(ctx, m, keep, date)
 	if err != nil {
 		return err
+	}
+	if keep.Age > 0 {
+		to = max(to, s.expiredByObservation(m, keep.Age, date))
 	}
 	if to > start {
 		if _, _, err := s.command(ctx, &replica.Propose{Kind: replica.ProposeTrim, Start: to}, 64); err != nil {
@@ -123,7 +134,8 @@ func (s *shard) retain(ctx context.Context) error {
 	}
 	next, err := s.nextExpiry(ctx, m, max(to, start))
 	if err == nil && next > 0 && keep.Age > 0 {
-		s.lookAgain(s.b.moment() + moment(max(time.Duration(next-date)*time.Microsecond, time.Second)))
+		wait := min(next-date, meta.Micros(keep.Age.Microseconds())+1)
+		s.lookAgain(s.b.moment() + moment(max(time.Duration(wait)*time.Microsecond, time.Second)))
 	}
 	return err
 }
@@ -169,10 +181,11 @@ const mostWoken = 100
 // wakeExpired wakes shards with records that go by now. Whoever is first does it; the
 // others find them led.
 func (b *Broker) wakeExpired(ctx context.Context) error {
-	if !b.steady.now() {
+	now, suspended := b.verifiedTime()
+	if suspended != nil {
 		return nil
 	}
-	due, err := b.opts.Catalog.Expired(ctx, meta.MicrosOf(b.opts.Now()), mostWoken)
+	due, err := b.opts.Catalog.Expired(ctx, now, mostWoken)
 	for _, id := range due {
 		if _, err := b.Lead(ctx, id); err != nil && !elsewhere(err) && !errors.Is(err, meta.ErrNotFound) && ctx.Err() == nil {
 			b.opts.Logger.Warn("a sleeping shard was not woken for its retention; trying again", "shard", id.String(), "error", err)
@@ -198,27 +211,25 @@ func (b *Broker) Apply(ctx context.Context, st Stream) {
 	}
 }
 
-// steady says whether the wall clock went with the time that passed. One that jumped
-// dates records wrongly, and by it all of a stream might seem too old: nothing goes by age
-// until it has been steady again for a while.
-type steady struct {
-	off    int64 // wall time less moment, in microseconds, as last seen; 0: never
-	since  moment
-	jumped atomic.Bool
+// futureStamps notes that archived records carry append times that lie in the future, because
+// they or records before them were appended under a wrong clock. They expire by the time at
+// which that was noticed, since they cannot be younger.
+type futureStamps struct {
+	below  meta.Offset
+	seenAt meta.Micros
 }
 
-const steadyFor = time.Hour
-
-// look is called every second or so, by one goroutine.
-func (c *steady) look(wall time.Time, now moment) {
-	off := wall.UnixMicro() - time.Duration(now).Microseconds()
-	if d := time.Duration(off-c.off) * time.Microsecond; c.off != 0 && d.Abs() > mostOff {
-		c.since = now
-		c.jumped.Store(true)
-	} else if c.jumped.Load() && c.since.age(now) >= steadyFor {
-		c.jumped.Store(false)
+// expiredByObservation returns the offset below which records are older than age whatever
+// their append times say, or 0.
+func (s *shard) expiredByObservation(m *tiering.Manifest, age time.Duration, now meta.Micros) (below meta.Offset) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f := s.tier.future; f != nil && f.seenAt+meta.Micros(age.Microseconds()) < now {
+		below, s.tier.future = f.below, nil
 	}
-	c.off = off
+	n := len(m.Segments)
+	if s.tier.future == nil && n > 0 && m.NextOffset > below && m.Segments[n-1].LastTime > now+meta.Micros(clockTolerance.Microseconds()) {
+		s.tier.future = &futureStamps{below: m.NextOffset, seenAt: now}
+	}
+	return below
 }
-
-func (c *steady) now() bool { return !c.jumped.Load() }

@@ -63,6 +63,7 @@ type tier struct {
 	retire   bool              // nobody used it for long: the archiver is to put it to sleep
 	expire   bool              // retention may let records go by now
 	expires  moment            // when it will; 0: never
+	future   *futureStamps     // nil unless archived records are dated in the future
 	round    *roundState       // nil unless a round is booked or the last one failed
 	manifest *tiering.Manifest // the newest written one, when it is known
 	cancel   func()            // ends the archiving under way; nil when there is none
@@ -315,7 +316,7 @@ func (s *shard) propose(p *replica.Propose, pool *batch.Pool, done func(replica.
 		return
 	}
 	s.next++
-	p.ID, p.Now = s.next, s.now()
+	p.ID, p.Now = s.next, s.stamp(p.Kind)
 	s.wait.add(p.ID, done)
 	p.Producers = int(s.config().ProducersMax)
 	before := s.durable.Last()

@@ -51,7 +51,6 @@ func (b *Broker) upkeep(ctx context.Context) error {
 			written > checkpointLeast && time.Since(last) >= b.quiet(written)
 		b.forgetBuried()
 		b.retire()
-		b.steady.look(b.opts.Now(), b.moment())
 		b.expire()
 		b.routes.age(time.Now())
 		b.pasts.age(time.Now())

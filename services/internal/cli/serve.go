@@ -65,6 +65,8 @@ type node struct {
 
 	claimError atomic.Pointer[error] // why the gate was last found or left closed
 
+	storeTime func(context.Context) (time.Time, error) // nil where the bucket has no clock
+
 	restores bool // this is no server, but a restore
 }
 
@@ -192,7 +194,7 @@ func (n *node) open(ctx context.Context) error {
 		Hibernate:  n.cfg.HibernateAfter,
 		Logger:     n.logger, Metrics: n.registry, Now: n.now,
 
-		UploadConcurrency: n.cfg.UploadConcurrency,
+		UploadConcurrency: n.cfg.UploadConcurrency, StoreTime: n.storeTime,
 	})
 	if err != nil {
 		return withAdvice(err)
@@ -227,6 +229,10 @@ func (n *node) control(ctx context.Context, s *catalog.Session) error {
 
 // snapshot begins a snapshot that is due.
 func (n *node) snapshot(ctx context.Context) error {
+	// A jump of the clock makes a snapshot look due, and that would push out the oldest one early.
+	if since, doubted := n.broker.ClockDoubtedFor(); doubted && since < n.cfg.SnapshotEvery {
+		return nil
+	}
 	_, err := n.broker.TakeSnapshot(ctx, true)
 	return err
 }
@@ -353,6 +359,9 @@ func (n *node) openGate(ctx context.Context) error {
 	}
 	n.gate = &gate{Bucket: meter(b, n.registry)}
 	n.signer, _ = b.(bucket.Presigner)
+	if c, ok := b.(bucket.Clock); ok {
+		n.storeTime = c.Time
+	}
 	return nil
 }
 
