@@ -90,7 +90,7 @@ func try[Req, Res any](ctx context.Context, r *route, op string, s safety, reque
 // same everywhere, so one that is overdue is taken from any broker.
 func forOneBroker(request any, overdue bool) bool {
 	switch request.(type) {
-	case *varvev1.AbandonShardRequest, *varvev1.CaptureShardsRequest:
+	case *varvev1.AbandonShardRequest, *varvev1.CaptureShardsRequest, *varvev1.ConfirmClockRequest:
 		return true
 	case *varvev1.DescribeShardRequest:
 		return !overdue

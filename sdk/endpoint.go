@@ -42,6 +42,8 @@ type endpoint struct {
 	groups  varvev1connect.GroupServiceClient
 	health  varvev1connect.HealthServiceClient
 
+	recovery varvev1connect.RecoveryServiceClient
+
 	mu     sync.Mutex
 	probed *probe // the newest one
 }
@@ -71,6 +73,7 @@ func (c *Client) at(to target) *endpoint {
 	e.cluster = varvev1connect.NewClusterServiceClient(calls, to.base, o...)
 	e.groups = varvev1connect.NewGroupServiceClient(calls, to.base, o...)
 	e.health = varvev1connect.NewHealthServiceClient(calls, to.base, o...)
+	e.recovery = varvev1connect.NewRecoveryServiceClient(calls, to.base, o...)
 	if c.http.links != nil {
 		e.trunk = &trunk{client: c, transport: routed{e, c.http.links.RoundTrip}, url: to.base + link.AppendPath}
 	}

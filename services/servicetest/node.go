@@ -52,6 +52,9 @@ type Options struct {
 	Names    catalog.Twins          // the catalog's
 	Tiering  func(*tiering.Options) // last changes to the store's options
 
+	// StoreTime is the object store's clock; nil: it has none, like a directory.
+	StoreTime func(context.Context) (time.Time, error)
+
 	// NoFeatures starts a new cluster with no feature finalized, like one that was just upgraded.
 	NoFeatures bool
 
@@ -188,6 +191,7 @@ func (n *Node) Open() (err error) {
 			FileSize: n.FileSize, BootID: n.BootID, WitnessDir: n.Run,
 		},
 		Defaults: n.Defaults, AutoCreate: !n.Strict, Purge: n.Purge, Hibernate: n.Sleep, Now: n.Now, Logger: n.Logger, Twins: n.Twins,
+		StoreTime: n.StoreTime,
 	})
 	if err != nil {
 		n.group.Stop()

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -62,19 +63,27 @@ func (s *shard) archive(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	if err := s.archiveOnce(ctx); err != nil {
+	if err := s.archiveOnce(ctx); errors.Is(err, bucket.ErrNotExist) {
+		return cmp.Or(s.confirmLoss(ctx, 0), err)
+	} else if err != nil {
 		return err
 	}
 	if err := s.replace(ctx); err != nil {
 		return err
 	}
 	s.applyRetention(ctx)
-	s.mergeSoon()
+	s.checkOldest(ctx)
+	if _, lost := s.b.losses.get(s.id); !lost {
+		s.mergeSoon()
+	}
 	return s.hibernate(ctx)
 }
 
 // archiveOnce archives what is committed now, and more while the shard has a backlog.
 func (s *shard) archiveOnce(ctx context.Context) error {
+	if err := s.restoreMarked(ctx); err != nil {
+		return err
+	}
 	if err := s.settle(ctx); err != nil {
 		return err
 	}
@@ -237,11 +246,19 @@ func (s *shard) readMark(ctx context.Context, at meta.LSN) (head entry.Header, p
 // built from marks of the same LSN, and the own one may be of this very mark, put
 // before a stop: a mark never continues itself.
 func (s *shard) parent(ctx context.Context, ref replica.MarkRef) (*tiering.Manifest, error) {
+	s.mu.Lock()
+	known := s.tier.manifest
+	s.mu.Unlock()
+	return s.loadParent(ctx, ref, known)
+}
+
+// loadParent is parent with a cached manifest, or nil, that saves a request if it is the one.
+func (s *shard) loadParent(ctx context.Context, ref replica.MarkRef, known *tiering.Manifest) (*tiering.Manifest, error) {
 	if ref.Parent == 0 {
 		return nil, nil
 	}
 	s.mu.Lock()
-	known, lineage, base := s.tier.manifest, s.row.Lineage, s.row.Base
+	lineage, base := s.row.Lineage, s.row.Base
 	s.mu.Unlock()
 	based := !base.IsZero() && base.Lineage < lineage
 	if ref.Parent < ref.LSN || !based {

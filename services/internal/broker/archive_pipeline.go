@@ -52,9 +52,9 @@ func (p *pipeline) run(ctx context.Context) error {
 	}
 	for began := time.Now(); len(p.flight) > 0; {
 		p.s.mu.Lock()
-		grown := p.s.changes()
+		grown, paused := p.s.changes(), p.s.tier.paused
 		p.s.mu.Unlock()
-		if time.Since(began) < maxPipelineTime {
+		if !paused && time.Since(began) < maxPipelineTime {
 			p.widen(ctx)
 		}
 		head := p.flight[0]

@@ -48,6 +48,7 @@ func (b *Broker) startArchiving() {
 	b.uploads.start(b.opts.Group, b.opts.UploadConcurrency, &b.crowded)
 	b.gate.start(b)
 	b.opts.Group.Go("archive", b.schedule)
+	b.opts.Group.Go("lost objects", b.recheckLosses)
 }
 
 // schedule decides which shards are archived next: those whose tail is big or old
@@ -125,7 +126,7 @@ func (s *shard) book(early bool, minEarly int64) (tail int64, due, failing bool)
 		}
 		return tail, false, failing
 	}
-	if s.gone != nil || !st.Serving && (!owes(&st.View) && !s.tier.retire || s.followed()) || st.Role >= replica.Stopped {
+	if s.gone != nil || s.tier.paused || !st.Serving && (!owes(&st.View) && !s.tier.retire || s.followed()) || st.Role >= replica.Stopped {
 		return tail, false, failing
 	}
 	if r != nil && now < r.retryAt && !s.b.gate.recoveredSince(r.failedAt) {

@@ -22,18 +22,26 @@ type ArchiveState struct {
 }
 
 // ArchiveStates lists, in order, the shards led by this broker that have unarchived records
-// or a problem with their archive. Its cost is proportional to the number of active shards.
+// or a problem with their archive, and every shard that it has found to have lost objects.
+// Its cost is proportional to the number of active shards.
 func (b *Broker) ArchiveStates() []ArchiveState {
 	b.busy.mu.Lock()
 	shards := slices.Clone(b.busy.dirty)
 	b.busy.mu.Unlock()
 	slices.SortFunc(shards, func(x, y *shard) int { return x.id.Compare(y.id) })
+	lost := b.losses.errors()
 	var states []ArchiveState
 	for _, s := range slices.Compact(shards) {
-		if st := s.archiveState(); st.Lag > 0 || st.Err != nil {
+		st := s.archiveState()
+		st.Err = cmp.Or(lost[s.id], st.Err)
+		if delete(lost, s.id); st.Lag > 0 || st.Err != nil {
 			states = append(states, st)
 		}
 	}
+	for id, err := range lost {
+		states = append(states, ArchiveState{Shard: id, Err: err})
+	}
+	slices.SortFunc(states, func(x, y ArchiveState) int { return x.Shard.Compare(y.Shard) })
 	return states
 }
 
@@ -82,4 +90,3 @@ func (b *Broker) momentOf(t meta.Micros) moment {
 	age := b.opts.Now().Sub(time.UnixMicro(int64(t)))
 	return cmp.Or(b.moment()-moment(max(age, 0)), 1)
 }
-

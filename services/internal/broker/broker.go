@@ -56,6 +56,7 @@ type Broker struct {
 	credit    credit
 	uploads   uploadPool
 	gate      appendGate
+	losses    losses
 	hurry     atomic.Bool // what is sent again after a while is sent again now
 	clocks    clocks
 	wallClock clockGuard    // whether records may expire by this machine's clock

@@ -69,15 +69,22 @@ func (r *led) openCold(ctx context.Context) (*tiering.Reader, error) {
 // coldRead reads from the bucket. No entries and no error: nothing archived lies
 // there; the log has it.
 func (r *led) coldRead(ctx context.Context, from meta.Offset, most int) ([]entry.Entry, error) {
+	var p tiering.Page
 	cold, err := r.openCold(ctx)
-	if err != nil || cold == nil {
-		return nil, err
+	if err == nil && cold != nil {
+		p, err = cold.Read(ctx, from, most)
 	}
-	p, err := cold.Read(ctx, from, most)
-	if err != nil {
-		return nil, err
+	if suggestsLoss(err) || err == nil && len(p.Entries) == 0 && r.s.isArchived(from) {
+		return nil, withLoss(err, r.s.confirmLoss(ctx, from))
 	}
-	return p.Entries, nil
+	return p.Entries, err
+}
+
+// isArchived reports whether the log says that the record at an offset is archived.
+func (s *shard) isArchived(offset meta.Offset) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return offset < s.durable.View().Archived
 }
 
 // base is what a copy begins with that has nothing from which the shard's log goes on: the
@@ -91,8 +98,12 @@ func (b *Broker) base(ctx context.Context, row catalog.ShardRow) (*replica.Base,
 		return nil, err
 	}
 	later, looked := b.newest(ctx, row)
-	if looked != nil || later == nil || later.Lineage != row.Lineage {
-		return nil, errors.Join(err, looked)
+	if looked != nil && !errors.Is(looked, bucket.ErrNotExist) {
+		return nil, looked
+	}
+	// A manifest that is older than the base would hand out its offsets a second time.
+	if later == nil || later.Lineage != row.Lineage || precedes(later.ID(), manifestID(row.Base)) {
+		return nil, withLoss(err, b.confirmLoss(ctx, row.ID, suspicion{}))
 	}
 	return &replica.Base{Lineage: row.Lineage, LSN: later.ArchivedEnd - 1, State: later.State}, nil // the log has its mark
 }

@@ -118,7 +118,10 @@ func (h gcHost) MayUpload(n meta.StreamName, i meta.Incarnation) bool {
 }
 
 // Alarm implements [gc.Host].
-func (h gcHost) Alarm(id meta.ShardID, err error) { h.b.events.alarm(id, err) }
+func (h gcHost) Alarm(id meta.ShardID, err error) {
+	h.b.events.alarm(id, err)
+	h.b.trackLoss(id)
+}
 
 // gcShard is a replica as the collector sees it.
 type gcShard struct{ s *shard }

@@ -151,7 +151,7 @@ func (p *past) read(ctx context.Context, from meta.Offset, most int) (page Page,
 	page = Page{Entries: cold.Entries, Next: cold.Next, Ends: p.ends(), Cold: true}
 	switch {
 	case err != nil:
-		return page, false, err
+		return page, false, p.b.explainRead(ctx, p.id, from, err)
 	case len(cold.Entries) > 0:
 		p.b.events.read(cold.Entries, true)
 		return page, false, nil

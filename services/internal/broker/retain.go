@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"container/heap"
 	"context"
 	"errors"
@@ -96,6 +97,9 @@ func (s *shard) expireLocked() {
 // round, because new records can be archived whether or not old ones expire.
 func (s *shard) applyRetention(ctx context.Context) {
 	if err := s.retain(ctx); err != nil && ctx.Err() == nil && s.serving.Load() {
+		if suggestsLoss(err) {
+			err = cmp.Or(s.confirmLoss(ctx, 0), err)
+		}
 		s.b.events.archiveFailures.Inc()
 		s.b.opts.Logger.Warn("retention was not applied; trying again", "shard", s.id.String(), "error", err, "again in", maxRetryDelay)
 		s.lookAgain(s.b.moment() + moment(maxRetryDelay))

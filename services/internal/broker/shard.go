@@ -60,9 +60,11 @@ type tier struct {
 	dirty    moment            // since when something may have to be archived; zero: nothing
 	wanted   meta.LSN          // somebody waits until this is archived: an append at level archive, or a trim that frees objects; 0: nobody
 	busy     bool              // an archiver works on it
+	paused   bool              // a repair keeps archive rounds from starting
 	retire   bool              // nobody used it for long: the archiver is to put it to sleep
 	expire   bool              // retention may let records go by now
 	expires  moment            // when it will; 0: never
+	checked  moment            // when the oldest segment was last found in the bucket; 0: never
 	future   *futureStamps     // nil unless archived records are dated in the future
 	round    *roundState       // nil unless a round is booked or the last one failed
 	manifest *tiering.Manifest // the newest written one, when it is known

@@ -42,6 +42,7 @@ func (s *shard) shorten(ctx context.Context, seal replica.Seal, before []byte, t
 func (s *shard) refold(ctx context.Context, seal replica.Seal, before []byte) (*replica.Refold, error) {
 	s.mu.Lock()
 	expiry := s.core().Expiry()
+	afterBase := s.durable.View().Start == seal.Start && s.row.Base.Through+1 == seal.Start && s.row.Base.Mark == seal.Parent
 	s.mu.Unlock()
 	if before != nil {
 		return replica.NewRefold(before, expiry)
@@ -54,7 +55,7 @@ func (s *shard) refold(ctx context.Context, seal replica.Seal, before []byte) (*
 		return replica.NewRefold(nil, expiry)
 	}
 	fold, err := replica.NewRefold(parent.State, expiry)
-	if err == nil && parent.ArchivedEnd != seal.Start {
+	if err == nil && (afterBase || parent.ArchivedEnd != seal.Start) {
 		fold.Rebase(seal.Start-1, seal.Parent) // the first mark after a base
 	}
 	return fold, err

@@ -59,7 +59,7 @@ func Root(in io.Reader, out, errs io.Writer) *cobra.Command {
 	root.AddCommand(
 		devCommand(), serverCommand(), restoreCommand(), fsckCommand(), benchCommand(),
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), trimCommand(), fenceCommand(),
-		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), featureCommand(), snapshotCommand(), walCommand(), segmentCommand(),
+		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(), walCommand(), segmentCommand(),
 		versionCommand(),
 	)
 	strict(root)

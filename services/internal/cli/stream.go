@@ -19,7 +19,7 @@ func streamCommand() *cobra.Command {
 	r := &remote{}
 	cmd := &cobra.Command{Use: "stream", Short: "Create, list, describe, update and delete streams", RunE: needVerb}
 	r.bindCall(cmd)
-	cmd.AddCommand(streamCreate(r), streamList(r), streamDescribe(r), streamUpdate(r), streamDelete(r), streamUndelete(r))
+	cmd.AddCommand(streamCreate(r), streamList(r), streamDescribe(r), streamUpdate(r), streamDelete(r), streamUndelete(r), streamRepair(r))
 	return cmd
 }
 

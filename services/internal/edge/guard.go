@@ -125,7 +125,7 @@ func procedures() map[string]shape {
 	out := map[string]shape{}
 	for _, f := range []protoreflect.FileDescriptor{
 		varvev1.File_varve_v1_stream_proto, varvev1.File_varve_v1_catalog_proto, varvev1.File_varve_v1_cluster_proto, varvev1.File_varve_v1_group_proto,
-		varvev1.File_varve_v1_health_proto,
+		varvev1.File_varve_v1_health_proto, varvev1.File_varve_v1_recovery_proto,
 	} {
 		for i := range f.Services().Len() {
 			s := f.Services().Get(i)

@@ -129,7 +129,7 @@ func New(o Options) *Server {
 
 var services = []string{
 	varvev1connect.StreamServiceName, varvev1connect.CatalogServiceName, varvev1connect.ClusterServiceName, varvev1connect.GroupServiceName,
-	varvev1connect.HealthServiceName,
+	varvev1connect.HealthServiceName, varvev1connect.RecoveryServiceName,
 }
 
 // Handler serves everything on one port.
@@ -150,6 +150,7 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewCatalogServiceHandler(&catalogs{Server: s}, options...))
 	mount(varvev1connect.NewClusterServiceHandler(&clusters{Server: s}, options...))
 	mount(varvev1connect.NewHealthServiceHandler(&healthService{s}, options...))
+	mount(varvev1connect.NewRecoveryServiceHandler(&recoveryService{s}, options...))
 	mount(grpchealth.NewHandler(s.health, options...))
 	reflector := grpcreflect.NewStaticReflector(services...)
 	mount(grpcreflect.NewHandlerV1(reflector, options...))

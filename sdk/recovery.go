@@ -1,0 +1,34 @@
+package sdk
+
+import (
+	"context"
+
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+type (
+	// Repaired says what the repair of a shard has done, or would do.
+	Repaired = varvev1.RepairShardResponse
+	// ConfirmedClock names the broker whose clock was confirmed, and the time that it showed.
+	ConfirmedClock = varvev1.ConfirmClockResponse
+)
+
+// RepairShard lets a shard go on after objects were removed from its bucket. It gives up the
+// oldest records as far as their objects are proven to be missing, and rebuilds a missing
+// manifest. Offsets never change. With dryRun it only reports what it would do.
+func (c *Client) RepairShard(ctx context.Context, s Shard, dryRun bool) (*Repaired, error) {
+	return call(ctx, c, "repair "+s.String(), always,
+		&varvev1.RepairShardRequest{Stream: s.Stream, Incarnation: optional(s.Incarnation), Shard: s.Number, Apply: !dryRun},
+		func(e *endpoint, ctx context.Context, r *varvev1.RepairShardRequest) (*Repaired, error) {
+			return e.recovery.RepairShard(ctx, r)
+		})
+}
+
+// ConfirmClock declares the clock of the broker that answers to be right. Expiry by age
+// resumes there, and on every broker whose clock agrees with it.
+func (c *Client) ConfirmClock(ctx context.Context) (*ConfirmedClock, error) {
+	return call(ctx, c, "confirm the clock", always, &varvev1.ConfirmClockRequest{},
+		func(e *endpoint, ctx context.Context, r *varvev1.ConfirmClockRequest) (*ConfirmedClock, error) {
+			return e.recovery.ConfirmClock(ctx, r)
+		})
+}

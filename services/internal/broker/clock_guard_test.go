@@ -1,0 +1,194 @@
+package broker_test
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/servicetest"
+)
+
+const month = 30 * 24 * time.Hour
+
+// skewedClock is the test's clock plus an offset.
+type skewedClock struct{ ahead atomic.Int64 }
+
+func (c *skewedClock) now() time.Time      { return time.Now().Add(time.Duration(c.ahead.Load())) }
+func (c *skewedClock) set(d time.Duration) { c.ahead.Store(int64(d)) }
+
+func trueStoreTime(context.Context) (time.Time, error) { return time.Now(), nil }
+
+// restartAll stops every broker, calls between, and starts them again.
+func restartAll(c *servicetest.Cluster, between func()) {
+	for _, n := range c.Nodes {
+		n.FS = stops["clean stop"](n)
+	}
+	between()
+	for _, n := range c.Nodes {
+		n.Restart(nil)
+	}
+}
+
+func firstOffset(c *servicetest.Cluster, id meta.ShardID) meta.Offset {
+	return startOf(c.T.(*testing.T), c.Leader(id), id)
+}
+
+func TestWrongClockAtStartExpiresNothing(t *testing.T) {
+	for name, tc := range map[string]struct {
+		brokers int
+		o       servicetest.Options
+	}{
+		"one broker":          {brokers: 1},
+		"a store with a time": {brokers: 1, o: servicetest.Options{StoreTime: trueStoreTime}},
+		"hibernating":         {brokers: 1, o: servicetest.Options{Sleep: 10 * time.Second}},
+		"all brokers wrong":   {brokers: 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				clock, j := &skewedClock{}, &journal{}
+				tc.o.Now, tc.o.Purge, tc.o.Logger = clock.now, 10*time.Second, j.logger()
+				c := servicetest.StartCluster(t, tc.brokers, tc.o)
+				id := c.Nodes[0].CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 7 * 24 * time.Hour})
+				c.Archive(id, "0")
+				time.Sleep(time.Minute)
+				for _, v := range []string{"1", "2"} { // The second start must not trust what the first one did.
+					restartAll(c, func() { clock.set(month) })
+					time.Sleep(30 * time.Second)
+					c.Archive(id, v)
+					time.Sleep(time.Minute)
+					for _, n := range c.Nodes {
+						if err := n.Broker.ExpirySuspended(); err == nil || n.Broker.MetricSum("varve_expiry_suspended") != 1 || !j.has("varve clock confirm") {
+							t.Errorf("broker %s: suspended = %v, want it in the state, the metric and the log", n.ID, err)
+						}
+					}
+				}
+				want(t, c.Read(id, 0), "0", "1", "2")
+			})
+		})
+	}
+}
+
+func TestExpiryResumesAfterALongStop(t *testing.T) {
+	for name, tc := range map[string]struct {
+		brokers int
+		store   func(context.Context) (time.Time, error)
+		resume  func(*servicetest.Cluster)
+	}{
+		"the store agrees": {brokers: 1, store: trueStoreTime},
+		"the hold ends":    {brokers: 1, resume: func(*servicetest.Cluster) { time.Sleep(time.Hour) }},
+		"an operator confirms one broker": {brokers: 3, resume: func(c *servicetest.Cluster) {
+			if _, err := c.Nodes[0].Broker.ConfirmClock(c.T.Context()); err != nil {
+				c.T.Fatal(err)
+			}
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := servicetest.StartCluster(t, tc.brokers, servicetest.Options{StoreTime: tc.store})
+				id := c.Nodes[0].CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 10 * time.Minute})
+				c.Archive(id, "old")
+				restartAll(c, func() { time.Sleep(20 * time.Minute) })
+				time.Sleep(10 * time.Second)
+				if r := c.Append(id, "new"); time.Since(time.UnixMicro(int64(r.Time))).Abs() > time.Minute {
+					t.Errorf("append time = %v, want the present", time.UnixMicro(int64(r.Time)))
+				}
+				if tc.resume != nil {
+					time.Sleep(time.Minute)
+					if got := firstOffset(c, id); got != 0 {
+						t.Fatalf("first offset while expiry is suspended = %d, want 0", got)
+					}
+					tc.resume(c)
+				}
+				time.Sleep(20 * time.Second)
+				if got := firstOffset(c, id); got == 0 {
+					t.Error("the old record has not expired")
+				}
+				for _, n := range c.Nodes {
+					if err := n.Broker.ExpirySuspended(); err != nil {
+						t.Errorf("broker %s: %v", n.ID, err)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestRunningBrokersVerifyOneThatWasStopped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trio(t, servicetest.Options{})
+		c.Archive(c.Nodes[0].Create("logs/app"), "0")
+		n := c.Nodes[2]
+		disk := stops["clean stop"](n)
+		time.Sleep(5 * time.Minute)
+		n.Restart(disk)
+		if err := n.Broker.ExpirySuspended(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestTheStoreRefutesAClockBeyondTheHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := &skewedClock{}
+		n := servicetest.Start(t, servicetest.Options{Now: clock.now, StoreTime: trueStoreTime})
+		id := n.Create("logs/app")
+		clock.set(20 * time.Minute)
+		time.Sleep(70 * time.Minute)
+		if err := n.Broker.ExpirySuspended(); err == nil || !strings.Contains(err.Error(), "object store") {
+			t.Errorf("suspended = %v, want the store's clock as the reason", err)
+		}
+		if r := n.Append(id, "0"); time.Since(time.UnixMicro(int64(r.Time))).Abs() > time.Second {
+			t.Errorf("append time = %v, want the store's time %v", time.UnixMicro(int64(r.Time)), time.Now())
+		}
+	})
+}
+
+func TestRecordsAppendedUnderASlowClockDoNotExpireEarly(t *testing.T) {
+	for name, wrong := range map[string][]bool{"one broker": {true}, "the leader": {true, false, false}, "both followers": {false, true, true}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				clocks := make([]skewedClock, len(wrong))
+				c := servicetest.StartCluster(t, len(wrong), servicetest.Options{}, func(i int, o *servicetest.Options) { o.Now = clocks[i].now })
+				id := c.Nodes[0].CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 7 * 24 * time.Hour})
+				time.Sleep(15 * time.Second)
+				for i := range clocks {
+					if wrong[i] {
+						clocks[i].set(-month)
+					}
+				}
+				time.Sleep(15 * time.Second)
+				c.Read(id, 0)
+				c.Lead(c.Nodes[0], id)
+				if r := c.Archive(id, "0"); time.Since(time.UnixMicro(int64(r.Time))).Abs() > time.Minute {
+					t.Errorf("append time = %v, want about %v", time.UnixMicro(int64(r.Time)), time.Now())
+				}
+			})
+		})
+	}
+}
+
+func TestRecordsDatedInTheFutureStillExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := &skewedClock{}
+		n := servicetest.Start(t, servicetest.Options{Now: clock.now})
+		id := n.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 10 * time.Minute})
+		clock.set(120 * month)
+		n.Archive(id, "future")
+		clock.set(0)
+		time.Sleep(10 * time.Second)
+		n.Archive(id, "dated like the one before")
+		time.Sleep(9 * time.Minute)
+		if got := startOf(t, n, id); got != 0 {
+			t.Errorf("first offset within the retention = %d, want 0", got)
+		}
+		time.Sleep(12 * time.Minute)
+		if got := startOf(t, n, id); got != 2 {
+			t.Errorf("first offset after twice the retention = %d, want 2", got)
+		}
+	})
+}

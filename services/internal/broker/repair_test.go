@@ -1,0 +1,290 @@
+package broker_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/bucket/fault"
+)
+
+const repairSleep = 2 * time.Minute
+
+// fourSegments archives the records "0" to "3", one to a segment, and returns the segments' keys.
+func fourSegments(c *servicetest.Cluster, id meta.ShardID) []string {
+	for i := range 4 {
+		c.Archive(id, fmt.Sprint(i))
+	}
+	return c.Nodes[0].Keys("streams/")
+}
+
+func removeObjects(n *servicetest.Node, keys ...string) {
+	n.T.Helper()
+	if err := n.Bucket.Delete(n.Context(), keys); err != nil {
+		n.T.Fatal(err)
+	}
+}
+
+func repairShard(c *servicetest.Cluster, id meta.ShardID, apply bool) (r broker.Repaired) {
+	c.T.Helper()
+	if err := c.Do(c.Nodes[0].Context(), func(b *broker.Broker) (err error) {
+		r, err = b.Repair(c.Nodes[0].Context(), id, apply)
+		return err
+	}); err != nil {
+		c.T.Fatalf("repair (apply: %v): %v", apply, err)
+	}
+	return r
+}
+
+// reportedLoss returns what any broker's archive state says about lost objects of a shard.
+func reportedLoss(c *servicetest.Cluster, id meta.ShardID) error {
+	for _, n := range c.Nodes {
+		if err := archiveStateOf(n.Broker, id).Err; err != nil && strings.Contains(err.Error(), "varve stream repair "+id.Stream.String()) {
+			return err
+		}
+	}
+	return nil
+}
+
+func TestRepairGivesUpOnlyWhatIsMissing(t *testing.T) {
+	losses := []struct {
+		name      string
+		segments  []int
+		manifests int // how many are removed, from the newest on
+		start     meta.Offset
+		gaps      []tiering.OffsetRange
+	}{
+		{name: "everything", segments: []int{0, 1, 2, 3}, manifests: 99, start: 4},
+		{name: "old segments", segments: []int{0, 1}, start: 2},
+		{name: "all manifests", manifests: 99},
+		{name: "the newest manifest", manifests: 1},
+		{name: "manifests and old segments", segments: []int{0}, manifests: 99, start: 1},
+		{name: "manifests and a segment in the middle", segments: []int{0, 2}, manifests: 99, start: 1, gaps: []tiering.OffsetRange{{First: 2, Next: 3}}},
+	}
+	for _, loss := range losses {
+		for _, situation := range []string{"restarted", "hibernating", "three restarted", "three hibernating"} {
+			t.Run(loss.name+"/"+situation, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					o, asleep := servicetest.Options{}, strings.HasSuffix(situation, "hibernating")
+					if asleep {
+						o.Sleep = repairSleep / 4
+					}
+					var c *servicetest.Cluster
+					if strings.HasPrefix(situation, "three") {
+						c = trio(t, o)
+					} else {
+						c = servicetest.StartCluster(t, 1, o)
+					}
+					n := c.Nodes[0]
+					id := n.Create("logs/app")
+					segments := fourSegments(c, id)
+					commit(c, id, "readers", 3)
+					if asleep {
+						time.Sleep(repairSleep)
+					}
+					for _, n := range c.Nodes {
+						n.Restart(stops["clean stop"](n)) // No manifest is cached any more.
+					}
+					if row := state(t, n, id); asleep != (row.State == catalog.ShardHibernating) {
+						t.Fatalf("the shard is %s", row.State)
+					}
+					manifests := n.Keys("manifests/")
+					removeObjects(n, manifests[max(len(manifests)-loss.manifests, 0):]...)
+					for _, i := range loss.segments {
+						removeObjects(n, segments[i])
+					}
+
+					before := n.Keys("")
+					dry := repairShard(c, id, false)
+					if after := n.Keys(""); dry.Applied || !slices.Equal(before, after) || asleep != (state(t, n, id).State == catalog.ShardHibernating) {
+						t.Errorf("a dry run changed something: %+v, objects %q, before %q", dry, after, before)
+					}
+					done := repairShard(c, id, true)
+					expected := broker.Repaired{
+						GivenUp: tiering.OffsetRange{Next: loss.start}, Gaps: loss.gaps, Start: loss.start, Next: 4, Applied: true,
+						ManifestRebuilt: loss.manifests > 0, StateLost: loss.manifests > 0 && asleep,
+					}
+					dry.Applied = true
+					for _, got := range []broker.Repaired{dry, done} {
+						if len(got.Gaps) == 0 {
+							got.Gaps = nil
+						}
+						if !reflect.DeepEqual(got, expected) {
+							t.Errorf("repair = %+v, want %+v", got, expected)
+						}
+					}
+
+					if r := c.Archive(id, "4"); r.First != 4 {
+						t.Errorf("the next record got offset %d, want 4", r.First)
+					}
+					from := loss.start
+					if len(loss.gaps) > 0 {
+						got, err := c.Leader(id).TryRead(t.Context(), id, from)
+						if damaged, ok := errors.AsType[*tiering.DamagedError](err); !slices.Equal(got, []string{"1"}) || !ok || damaged.Next != 3 {
+							t.Errorf("read up to the gap = %q, %v; want record 1 and an error that names offset 3", got, err)
+						}
+						from = loss.gaps[0].Next
+					}
+					want(t, c.Read(id, from), []string{"0", "1", "2", "3", "4"}[from:]...)
+					if got := reached(c, id, "readers"); !done.StateLost && got != 3 {
+						t.Errorf("the group's position = %d, want 3", got)
+					}
+					if again := repairShard(c, id, true); again.Applied {
+						t.Errorf("a second repair = %+v, want no change", again)
+					}
+					time.Sleep(5 * time.Second)
+					if err := reportedLoss(c, id); (err != nil) != (len(loss.gaps) > 0) {
+						t.Errorf("reported loss after the repair = %v, with gaps %v", err, loss.gaps)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestLostObjectsRaiseAnAlarmUntilTheyAreBack(t *testing.T) {
+	for name, tc := range map[string]struct {
+		prefix string
+		sleep  time.Duration
+		touch  func(*servicetest.Node, meta.ShardID)
+	}{
+		"an append needs the manifest": {prefix: "manifests/", touch: func(n *servicetest.Node, id meta.ShardID) {
+			_ = appendWithin(n, id, replica.Archive, time.Second, "4")
+		}},
+		"an append wakes the shard": {prefix: "manifests/", sleep: repairSleep / 4, touch: func(n *servicetest.Node, id meta.ShardID) {
+			if err := appendWithin(n, id, replica.Quorum, time.Second, "4"); errors.Is(err, meta.ErrNotFound) || !strings.Contains(fmt.Sprint(err), "stream repair") {
+				n.T.Errorf("append = %v, want advice to repair and no claim that the stream does not exist", err)
+			}
+		}},
+		"archiving checks the oldest segment": {prefix: "streams/", touch: func(n *servicetest.Node, id meta.ShardID) { n.Archive(id, "4") }},
+		"a read needs a segment": {prefix: "streams/", touch: func(n *servicetest.Node, id meta.ShardID) {
+			_, _ = n.TryRead(n.Context(), id, 0)
+		}},
+		"a read of a hibernating shard": {prefix: "streams/", sleep: repairSleep / 4, touch: func(n *servicetest.Node, id meta.ShardID) {
+			_, _ = n.TryRead(n.Context(), id, 0)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := servicetest.StartCluster(t, 1, servicetest.Options{Sleep: tc.sleep})
+				n := c.Nodes[0]
+				id := n.Create("logs/app")
+				fourSegments(c, id)
+				time.Sleep(4 * tc.sleep)
+				n.Restart(stops["clean stop"](n))
+				synctest.Wait()
+				backup, keys := copyBucket(t, n.Bucket), n.Keys(tc.prefix)
+				removeObjects(n, keys...)
+				tc.touch(n, id)
+				time.Sleep(time.Second)
+				if reportedLoss(c, id) == nil || n.Broker.MetricSum("varve_alarms_total") == 0 {
+					t.Fatalf("state %+v and %v alarms, want a loss and an alarm", archiveStateOf(n.Broker, id), n.Broker.MetricSum("varve_alarms_total"))
+				}
+				for _, key := range keys {
+					data, _, err := backup.Load(t.Context(), key, 1<<20)
+					if err == nil {
+						_, err = n.Bucket.Put(t.Context(), key, bucket.Bytes(data), bucket.PutOptions{})
+					}
+					if err != nil {
+						t.Fatal(err)
+					}
+				}
+				time.Sleep(10 * time.Second)
+				if st := archiveStateOf(n.Broker, id); st.Err != nil {
+					t.Errorf("state after the objects were put back = %+v, want no error", st)
+				}
+			})
+		})
+	}
+}
+
+func TestRepairNeedsProof(t *testing.T) {
+	for name, tc := range map[string]struct {
+		fault  fault.Fault
+		remove string
+	}{
+		"outage":                  {fault: fault.Fault{Before: bucket.ErrUnavailable}},
+		"manifests are forbidden": {fault: fault.Fault{Key: "manifests/", Before: bucket.ErrDenied}},
+		"segments are forbidden":  {fault: fault.Fault{Op: fault.Head, Key: "streams/", Before: bucket.ErrDenied}, remove: "streams/"},
+		"the claim is gone too":   {fault: fault.Fault{Op: fault.Tidy}, remove: "claims/"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := servicetest.StartCluster(t, 1, servicetest.Options{})
+				n := c.Nodes[0]
+				id := n.Create("logs/app")
+				segments := fourSegments(c, id)
+				if tc.remove != "" {
+					removeObjects(n, append(segments, n.Keys(tc.remove)...)...)
+				}
+				tc.fault.Times = -1
+				n.Faults.Inject(tc.fault)
+				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+				defer cancel()
+				if r, err := n.Broker.Repair(ctx, id, true); err == nil || startOf(t, n, id) != 0 {
+					t.Errorf("repair = %+v, %v, and the first offset is %d; want an error and nothing given up", r, err, startOf(t, n, id))
+				}
+			})
+		})
+	}
+}
+
+// A shard that is stuck for days has marked segments that the same rule removes. Its log
+// still has their records.
+func TestRepairKeepsRecordsThatAreStillInTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := servicetest.StartCluster(t, 1, servicetest.Options{})
+		n := c.Nodes[0]
+		id := n.Create("logs/app")
+		fourSegments(c, id)
+		n.Restart(stops["clean stop"](n))
+		removeObjects(n, n.Keys("manifests/")...)
+		if err := appendWithin(n, id, replica.Archive, time.Minute, "4"); err == nil {
+			t.Fatal("a record was archived without the manifest before it")
+		}
+		removeObjects(n, n.Keys("streams/")...)
+		if r := repairShard(c, id, true); r.GivenUp != (tiering.OffsetRange{Next: 4}) {
+			t.Errorf("repair = %+v, want offsets 0 to 3 given up", r)
+		}
+		if _, err := n.Broker.Abandon(n.Context(), id, lost(n, id), false); err != nil {
+			t.Fatal(err)
+		}
+		want(t, n.Read(id, 4), "4")
+	})
+}
+
+// Waking from the manifest before the lost one would hand out the last offsets again.
+func TestShardDoesNotWakeFromAnOlderManifest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := servicetest.StartCluster(t, 1, servicetest.Options{Sleep: repairSleep / 4})
+		n := c.Nodes[0]
+		id := n.Create("logs/app")
+		n.Archive(id, "0")
+		first := n.Keys("manifests/")
+		n.Faults.Inject(fault.Fault{Op: fault.Delete, Times: -1, Before: bucket.ErrDenied})
+		n.Archive(id, "1")
+		time.Sleep(repairSleep)
+		removeObjects(n, n.Keys("manifests/")[len(first):]...)
+		if err := appendWithin(n, id, replica.Quorum, time.Second, "2"); err == nil {
+			t.Fatalf("an append succeeded, and the next offset is %d", tail(n, id))
+		}
+		if r := repairShard(c, id, true); r.GivenUp != (tiering.OffsetRange{}) || !r.ManifestRebuilt {
+			t.Errorf("repair = %+v, want a rebuilt manifest and nothing given up", r)
+		}
+		n.Archive(id, "2")
+		want(t, n.Read(id, 0), "0", "1", "2")
+	})
+}

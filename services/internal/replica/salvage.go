@@ -1,0 +1,47 @@
+package replica
+
+import (
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// EncodeState returns the shard's state at the commit mark.
+func (d *Durable) EncodeState() []byte { return d.state.Encode() }
+
+// SalvageState makes a state for a base whose manifest is lost. The base ends at lsn with the
+// offset next, is named by mark, and has no record that was appended after lastTime.
+//
+// From is an earlier or later state of the same shard, or nil. Its fence token, start offset
+// and group positions are kept. Its producers are kept only if it knows every batch of the base.
+// The result never names a higher epoch than the lost state did, so a replica that installs it
+// cannot win an election against one that has entries after the real base.
+func SalvageState(from *State, lsn, mark meta.LSN, next meta.Offset, lastTime meta.Micros) *State {
+	s := newState(uint64(defaultExpiry.Microseconds()))
+	if from != nil {
+		s = from.clone()
+	}
+	if s.lsn > lsn || s.time < lastTime {
+		s.time = lastTime
+	}
+	if s.next < next {
+		s.table.clients = nil
+	}
+	s.table.clients = slices.DeleteFunc(s.table.clients, func(c *client) bool {
+		c.batches = slices.DeleteFunc(c.batches, func(b stored) bool { return b.offset >= next })
+		return len(c.batches) == 0
+	})
+	for i := range s.table.positions {
+		p := &s.table.positions[i]
+		p.Offset, p.Time = min(p.Offset, next), min(p.Time, s.time)
+	}
+	s.table.placed = min(s.table.placed, lsn)
+	s.vector = slices.DeleteFunc(s.vector, func(p meta.EpochStart) bool { return p.LSN > lsn })
+	if len(s.vector) == 0 {
+		s.vector = meta.Vector{{Epoch: 1, LSN: 1}}
+	}
+	s.epoch, s.closed = s.vector[len(s.vector)-1].Epoch, 0
+	s.next, s.start = next, min(s.start, next)
+	s.rebase(lsn, mark)
+	return &s
+}

@@ -1,0 +1,178 @@
+package tiering
+
+import (
+	"context"
+	"errors"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// auditRequests is how many requests an audit sends at once.
+const auditRequests = 16
+
+// OffsetRange is the offsets from First up to, but not including, Next.
+type OffsetRange struct{ First, Next meta.Offset }
+
+// Audit says which of a shard's archived records the bucket still has.
+type Audit struct {
+	// Segments cover the archived offsets without a gap. A run of offsets for which no segment
+	// is known any more has a placeholder, whose key names no object.
+	Segments []meta.SegmentRef
+	// Relisted is true if the manifest or an index object is missing, so that segments had
+	// to be found by a listing.
+	Relisted bool
+
+	missing map[string]bool
+}
+
+// Lost returns the runs of offsets, from start on, whose segments are missing.
+func (a *Audit) Lost(start meta.Offset) (lost []OffsetRange) {
+	for i := range a.Segments {
+		ref := &a.Segments[i]
+		switch n := len(lost); {
+		case !a.missing[ref.Key] || ref.NextOffset <= start:
+		case n > 0 && lost[n-1].Next >= ref.FirstOffset:
+			lost[n-1].Next = ref.NextOffset
+		default:
+			lost = append(lost, OffsetRange{max(ref.FirstOffset, start), ref.NextOffset})
+		}
+	}
+	return lost
+}
+
+// LastIntact returns the newest segment that the bucket has, or nil.
+func (a *Audit) LastIntact() *meta.SegmentRef {
+	for i := len(a.Segments) - 1; i >= 0; i-- {
+		if !a.missing[a.Segments[i].Key] {
+			return &a.Segments[i]
+		}
+	}
+	return nil
+}
+
+// AuditManifest checks every object that a manifest names. An object counts as missing only
+// if the store answers "not found" to a request for its key; any other failure is an error.
+// Base is the range of the shard's row that limits what earlier lineages may contribute.
+func (s *Store) AuditManifest(ctx context.Context, m *Manifest, base Inheritance) (*Audit, error) {
+	a, err := s.newAuditor(ctx, m, base)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.indexes(ctx, m.Older); err != nil {
+		return nil, err
+	}
+	a.add(m.Segments)
+	return a.finish(ctx)
+}
+
+// AuditSegments is [Store.AuditManifest] for a manifest that is lost. Outline has that
+// manifest's fields but for its lists, which are rebuilt from the segments in the bucket.
+func (s *Store) AuditSegments(ctx context.Context, outline *Manifest, base Inheritance) (*Audit, error) {
+	a, err := s.newAuditor(ctx, outline, base)
+	if err != nil {
+		return nil, err
+	}
+	whole := IndexRef{FirstLSN: 1, NextLSN: outline.ArchivedEnd, FirstOffset: outline.StartOffset, NextOffset: outline.NextOffset}
+	if err := a.relist(ctx, &whole); err != nil {
+		return nil, err
+	}
+	return a.finish(ctx)
+}
+
+type auditor struct {
+	Audit
+	s      *Store
+	m      *Manifest
+	base   Inheritance
+	listed map[string]int64 // the sizes of the shard's segments, by key
+}
+
+func (s *Store) newAuditor(ctx context.Context, m *Manifest, base Inheritance) (*auditor, error) {
+	a := &auditor{Audit: Audit{missing: map[string]bool{}}, s: s, m: m, base: base, listed: map[string]int64{}}
+	for info, err := range s.bucket.List(ctx, segmentPrefix(m.Shard), "") {
+		if err != nil {
+			return nil, err
+		}
+		a.listed[info.Key] = info.Size
+	}
+	return a, nil
+}
+
+func (a *auditor) add(refs []meta.SegmentRef) {
+	for i := range refs {
+		if a.m.live(refs[i].NextOffset) {
+			a.Segments = append(a.Segments, refs[i])
+		}
+	}
+}
+
+func (a *auditor) indexes(ctx context.Context, refs []IndexRef) error {
+	for i := range refs {
+		ref := &refs[i]
+		if !a.m.live(ref.NextOffset) {
+			continue
+		}
+		// The cache may hold an index object that the bucket has lost.
+		_, err := a.s.bucket.Head(ctx, ref.Key)
+		if missing(err) {
+			err = a.relist(ctx, ref)
+		} else if err == nil {
+			var x *indexObject
+			if x, err = a.s.list(ctx, ref); err == nil {
+				err = a.indexes(ctx, x.Indexes)
+				a.add(x.Segments)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finish asks for each segment that the listing did not show, because an omission proves nothing.
+func (a *auditor) finish(ctx context.Context) (*Audit, error) {
+	gone := make([]bool, len(a.Segments))
+	requests, ctx := errgroup.WithContext(ctx)
+	requests.SetLimit(auditRequests)
+	for i := range a.Segments {
+		key := a.Segments[i].Key
+		if _, ok := a.listed[key]; ok || a.missing[key] {
+			continue
+		}
+		requests.Go(func() error {
+			_, err := a.s.bucket.Head(ctx, key)
+			if gone[i] = missing(err); gone[i] {
+				return nil
+			}
+			return err
+		})
+	}
+	if err := requests.Wait(); err != nil {
+		return nil, err
+	}
+	for i := range gone {
+		if gone[i] {
+			a.missing[a.Segments[i].Key] = true
+		}
+	}
+	return &a.Audit, nil
+}
+
+// MissingAt returns the key of the object that holds, or lists, the first record of a manifest
+// at or after an offset, if the store reports that object as not found. Otherwise it returns "".
+func (s *Store) MissingAt(ctx context.Context, m *Manifest, offset meta.Offset) (key string, err error) {
+	ref, err := s.find(ctx, m, aboveOffset(max(offset, m.StartOffset)))
+	if index, ok := errors.AsType[*missingError](err); ok {
+		return index.key, nil
+	}
+	if err != nil || ref == nil {
+		return "", err
+	}
+	if _, err = s.bucket.Head(ctx, ref.Key); missing(err) {
+		return ref.Key, nil
+	}
+	return "", err
+}

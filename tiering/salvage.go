@@ -1,0 +1,251 @@
+package tiering
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"iter"
+	"math/rand/v2"
+	"slices"
+	"sort"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/crc"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/segment"
+)
+
+// Inheritance is what a shard's row says about the history that it continues: segments of
+// lineages up to Lineage belong to it as far as the offset Next. An earlier lineage may have
+// gone on with other records after the cut. The zero value sets no limit.
+type Inheritance struct {
+	Lineage meta.Lineage
+	Next    meta.Offset
+}
+
+// relist finds the segments for the range of a lost list, and adds placeholders for the rest.
+// Every segment of a lineage holds committed entries only, so it does not matter whether the
+// lost list named that very object.
+func (a *auditor) relist(ctx context.Context, lost *IndexRef) error {
+	a.Relisted = true
+	found, err := a.describeAll(ctx, lost)
+	if err != nil {
+		return err
+	}
+	at, lsn, last := max(lost.FirstOffset, a.m.StartOffset), lost.FirstLSN, lost.FirstTime
+	fill := func(next meta.Offset, nextLSN meta.LSN, time meta.Micros) {
+		if next <= at {
+			return
+		}
+		key := SegmentKey{Shard: a.m.Shard, Lineage: a.m.Lineage, Epoch: a.m.Epoch, Base: lsn}.String()
+		a.missing[key] = true
+		a.Segments = append(a.Segments, meta.SegmentRef{
+			Key: key, Size: 1, IndexLen: 1, FirstLSN: lsn, NextLSN: nextLSN, FirstOffset: at, NextOffset: next,
+			FirstTime: time, LastTime: time, FirstEpoch: a.m.Epoch, LastEpoch: a.m.Epoch,
+		})
+	}
+	for _, ref := range bestCover(found, at) {
+		fill(ref.FirstOffset, ref.FirstLSN, ref.FirstTime)
+		a.Segments = append(a.Segments, ref)
+		at, lsn, last = ref.NextOffset, ref.NextLSN, ref.LastTime
+	}
+	fill(lost.NextOffset, lost.NextLSN, max(last, lost.LastTime))
+	return nil
+}
+
+// describeAll reads the footers of the listed segments that may belong to a lost list.
+func (a *auditor) describeAll(ctx context.Context, lost *IndexRef) ([]meta.SegmentRef, error) {
+	var keys []SegmentKey
+	begins := map[meta.Lineage]meta.LSN{} // the first LSN that each lineage is known to have written
+	for key := range a.listed {
+		k, err := ParseSegmentKey(key)
+		if err != nil || k.Lineage > a.m.Lineage {
+			continue
+		}
+		begins[k.Lineage] = min(cmp.Or(begins[k.Lineage], k.Base), k.Base)
+		if k.Base >= lost.FirstLSN && k.Base < lost.NextLSN && !a.s.wasGivenUp(key) {
+			keys = append(keys, k)
+		}
+	}
+	refs := make([]meta.SegmentRef, len(keys))
+	requests, ctx := errgroup.WithContext(ctx)
+	requests.SetLimit(auditRequests)
+	for i, k := range keys {
+		requests.Go(func() (err error) {
+			if refs[i], err = a.s.describe(ctx, k.String()); missing(err) {
+				return nil
+			}
+			return err
+		})
+	}
+	if err := requests.Wait(); err != nil {
+		return nil, err
+	}
+	var found []meta.SegmentRef
+	for i, ref := range refs {
+		belongs := a.m.live(ref.NextOffset) && ref.NextLSN <= lost.NextLSN && ref.NextOffset <= lost.NextOffset
+		if own := keys[i].Lineage; own <= a.base.Lineage && a.base.Lineage < a.m.Lineage {
+			belongs = belongs && ref.NextOffset <= a.base.Next
+		}
+		for later, begin := range begins {
+			belongs = belongs && (later <= keys[i].Lineage || ref.NextLSN <= begin)
+		}
+		if belongs {
+			found = append(found, ref)
+		}
+	}
+	return found, nil
+}
+
+// describe makes the reference to a segment from the object alone.
+func (s *Store) describe(ctx context.Context, key string) (meta.SegmentRef, error) {
+	info, err := s.bucket.Head(ctx, key)
+	if err != nil {
+		return meta.SegmentRef{}, err
+	}
+	object := &objectReader{ctx, s, key, info.Size}
+	x, err := segment.ReadIndex(object, info.Size)
+	if err != nil {
+		return meta.SegmentRef{}, fmt.Errorf("reading the index of %s: %w", key, err)
+	}
+	at := x.StateAt + int64(x.StateLen)
+	ref := meta.SegmentRef{
+		Key: key, Size: info.Size, CRC: info.CRC32C, IndexAt: at, IndexLen: info.Size - at,
+		FirstLSN: x.FirstLSN, NextLSN: x.NextLSN, FirstOffset: x.FirstOffset, NextOffset: x.NextOffset,
+		FirstTime: x.FirstTime, LastTime: x.LastTime, FirstEpoch: x.FirstEpoch, LastEpoch: x.LastEpoch,
+	}
+	if err := isThat(x, &ref); err != nil {
+		return meta.SegmentRef{}, fmt.Errorf("object %s: %w", key, err)
+	}
+	if !info.Checked {
+		ref.CRC = 0
+		block := make([]byte, min(info.Size, 4<<20))
+		for at := int64(0); at < info.Size; at += int64(len(block)) {
+			block = block[:min(int64(len(block)), info.Size-at)]
+			if _, err := object.ReadAt(block, at); err != nil {
+				return meta.SegmentRef{}, err
+			}
+			ref.CRC = crc.Update(ref.CRC, block)
+		}
+	}
+	return ref, nil
+}
+
+// bestCover chooses segments that do not overlap and hold the most records from start on, in
+// the fewest objects. That prefers a merged segment to its inputs.
+func bestCover(refs []meta.SegmentRef, start meta.Offset) []meta.SegmentRef {
+	slices.SortFunc(refs, func(x, y meta.SegmentRef) int {
+		return cmp.Or(cmp.Compare(x.NextOffset, y.NextOffset), cmp.Compare(y.Key, x.Key))
+	})
+	type cover struct {
+		records meta.Offset
+		objects int
+		last    int // the index of its last segment, plus 1
+		rest    int // the cover that this segment extends
+	}
+	best := make([]cover, len(refs)+1) // best[i] uses only refs[:i]
+	for i, ref := range refs {
+		rest := sort.Search(i, func(j int) bool { return refs[j].NextOffset > ref.FirstOffset })
+		with := cover{best[rest].records + ref.NextOffset - max(ref.FirstOffset, start), best[rest].objects + 1, i + 1, rest}
+		if best[i+1] = best[i]; with.records > best[i].records || with.records == best[i].records && with.objects < best[i].objects {
+			best[i+1] = with
+		}
+	}
+	var chosen []meta.SegmentRef
+	for c := best[len(refs)]; c.last > 0; c = best[c.rest] {
+		chosen = append(chosen, refs[c.last-1])
+	}
+	slices.Reverse(chosen)
+	return chosen
+}
+
+// SegmentState returns the shard state in a segment's footer.
+func (s *Store) SegmentState(ctx context.Context, ref *meta.SegmentRef) ([]byte, error) {
+	object := &objectReader{ctx, s, ref.Key, ref.Size}
+	x, err := segment.ReadIndex(object, ref.Size)
+	if err != nil {
+		return nil, fmt.Errorf("reading the index of %s: %w", ref.Key, err)
+	}
+	return segment.ReadState(object, x)
+}
+
+// RebuildManifest writes a manifest again under its key, with the segments of an audit if
+// those were found by a listing. This is the one case in which a key gets new content, so the
+// caller must have another manifest written after it, which supersedes every cached one.
+func (s *Store) RebuildManifest(ctx context.Context, old *Manifest, a *Audit) (*Manifest, error) {
+	m := *old
+	step := &Step{Manifest: &m}
+	if a.Relisted {
+		m.Older = nil
+		m.Segments = slices.DeleteFunc(slices.Clone(a.Segments), func(r meta.SegmentRef) bool { return !m.live(r.NextOffset) })
+	}
+	for len(m.Segments) > width {
+		if len(m.Older) == width-1 {
+			return nil, meta.Errorf(meta.ErrExhausted, "shard %s has too many segments to rebuild its manifest: put the missing objects back", m.Shard)
+		}
+		x := &indexObject{Shard: m.Shard, Segments: m.Segments[:width]}
+		if err := s.nameIndex(ctx, x, m.Lineage); err != nil {
+			return nil, err
+		}
+		ref, err := step.add(x)
+		if err != nil {
+			return nil, err
+		}
+		m.Older, m.Segments = append(m.Older, ref), m.Segments[width:]
+	}
+	data, err := m.Encode()
+	if err != nil {
+		return nil, err
+	}
+	if err := s.PutManifest(ctx, step); err != nil { // only the index objects
+		return nil, err
+	}
+	if _, err := s.bucket.Put(ctx, m.Key(), bucket.Bytes(data), bucket.PutOptions{}); err != nil {
+		return nil, err
+	}
+	return &m, nil
+}
+
+// nameIndex gives a rebuilt index object an unused name. Index objects are named after a mark,
+// and no future mark has an LSN inside the range that is archived already.
+func (s *Store) nameIndex(ctx context.Context, x *indexObject, lineage meta.Lineage) error {
+	first, next := x.Segments[0].FirstLSN, x.Segments[len(x.Segments)-1].NextLSN
+	for range 16 {
+		x.ID = ManifestID{Lineage: lineage, Mark: first + rand.N(next-first)}
+		if _, err := s.bucket.Head(ctx, indexKey(x.Shard, x.ID, 0)); missing(err) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	return meta.Errorf(meta.ErrUnavailable, "shard %s: found no unused name for an index object; try again", x.Shard)
+}
+
+// RestoreSegment uploads the segment of an archive mark again, if the store reports it as not
+// found. Entries walks the mark's range of the log. It reports whether it has uploaded.
+func (s *Store) RestoreSegment(ctx context.Context, mark *entry.MarkPayload, vector meta.Vector, entries func(context.Context) iter.Seq2[entry.Entry, error]) (bool, error) {
+	ref := mark.Segment
+	if _, err := s.bucket.Head(ctx, ref.Key); !missing(err) {
+		return false, err
+	}
+	k, err := ParseSegmentKey(ref.Key)
+	if err != nil {
+		return false, err
+	}
+	sealed := &Sealed{
+		Identity: segment.Identity{Shard: k.Shard, Lineage: k.Lineage, Epoch: k.Epoch, FirstLSN: ref.FirstLSN, NextLSN: ref.NextLSN, Level: mark.Level},
+		Vector:   vector, State: mark.State, Entries: entries,
+	}
+	made, err := s.write(ctx, io.Discard, sealed)
+	if err != nil {
+		return false, err
+	}
+	if made.Size != ref.Size || made.CRC != ref.CRC {
+		return false, meta.Errorf(meta.ErrCorrupt, "object %s is missing and cannot be made again from the log: checksum %08x, want %08x; put the object back", ref.Key, made.CRC, ref.CRC)
+	}
+	return true, s.attempt(ctx, ref.Key, sealed, &made)
+}
