@@ -142,14 +142,17 @@ func figures(err error, d *varvev1.ErrorDetail) (connect.Code, bool) {
 		return connect.CodeNotFound, true
 	case errors.As(err, &rewound):
 		d.Reason = varvev1.Reason_REASON_REWOUND
-		d.Figures = &varvev1.ErrorDetail_Rewound{Rewound: &varvev1.Rewound{Asked: uint64(rewound.asked), Lineage: uint64(rewound.lineage)}}
+		d.Figures = &varvev1.ErrorDetail_Rewound{Rewound: &varvev1.Rewound{Asked: uint64(rewound.asked), Lineage: uint64(rewound.lineage), Offset: rewound.cut}}
 		return connect.CodeFailedPrecondition, true
 	}
 	return 0, false
 }
 
 // rewoundError says that a position belongs to a history that was cut.
-type rewoundError struct{ asked, lineage meta.Lineage }
+type rewoundError struct {
+	asked, lineage meta.Lineage
+	cut            *uint64 // positions up to this offset are still valid; nil: not known
+}
 
 func (e *rewoundError) Error() string {
 	return fmt.Sprintf("the position belongs to lineage %s of the shard, which has gone on to %s since: what followed a cut may stand under the same offsets; start from an offset or time you trust, without a lineage",

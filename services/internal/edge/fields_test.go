@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
@@ -232,6 +233,38 @@ func TestOffsetOutOfRangeNamesTheTailBeyondTheArchive(t *testing.T) {
 		_, err := streams.Read(t.Context(), &varvev1.ReadRequest{Stream: "logs/app", Start: &varvev1.ReadRequest_Offset{}})
 		if got := refused(t, err, varvev1.Reason_REASON_OFFSET_OUT_OF_RANGE).GetOffsetOutOfRange(); got.GetEnd() != uint64(tail) {
 			t.Errorf("figures = %v, want the end %d", got, tail)
+		}
+	})
+}
+
+func TestRewoundNamesTheCut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		survivor := c.Nodes[0]
+		id := c.ledBy(survivor, "logs/app")
+		before := c.Append(id, "kept")
+		var lost []meta.StorageID
+		for _, n := range c.Nodes[1:] {
+			self, _ := n.Broker.Identity()
+			lost = append(lost, self.Storage)
+			c.hangUp(n)
+			n.Kill()
+		}
+		time.Sleep(time.Minute)
+		if _, err := survivor.Broker.Abandon(t.Context(), id, lost, false); err != nil {
+			t.Fatal(err)
+		}
+		at := sdk.Position{Offset: uint64(c.Append(id, "new").Next), Incarnation: uint64(id.Incarnation), Lineage: uint64(before.Lineage)}
+		client := c.dial("a")
+		_, commit := client.CommitPosition(survivor.Context(), "logs/app", "g", at)
+		var read error
+		for _, err := range client.Read(survivor.Context(), "logs/app", sdk.FromPosition(at)) {
+			read = err
+		}
+		for _, err := range []error{commit, read} {
+			if got := detailOf(t, err).GetRewound(); got.GetOffset() != uint64(before.Next) {
+				t.Errorf("figures = %v, want the cut at offset %d", got, before.Next)
+			}
 		}
 	})
 }

@@ -76,7 +76,7 @@ func (g *groups) commit(ctx context.Context, t target, shard uint32, c broker.Co
 	id := t.Shard(shard)
 	p, err := g.broker.Commit(ctx, id, c)
 	if err != nil && c.Lineage != 0 && p.Lineage != 0 && p.Lineage != c.Lineage {
-		err = &rewoundError{asked: c.Lineage, lineage: p.Lineage}
+		err = g.withCut(ctx, id, &rewoundError{asked: c.Lineage, lineage: p.Lineage})
 	}
 	if err != nil {
 		return nil, g.explainCommand(t, err)

@@ -69,7 +69,7 @@ func (s *streams) openOnce(ctx context.Context, header http.Header, r *varvev1.R
 	}
 	if err := g.begin(ctx, r); err != nil {
 		g.reader.Close()
-		return nil, g.t.explain(err)
+		return nil, g.t.explain(s.withCut(ctx, g.id, err))
 	}
 	return g, nil
 }
