@@ -103,7 +103,7 @@ func (s *suite) listOrder(ctx context.Context, b bucket.Bucket) error {
 	slices.SortFunc(keys, s.compare)
 	for _, prefix := range []string{"", "a", "a/", "a/b", "a/b/", "a/b/c", "a/b/c/", "b/1", "c/d/e/", "x", "c/d/x/y", "zz"} {
 		for _, after := range []string{"", "A", "a", "a-b", "a/", "a/b", "a/b/", "a/b/c", "a/b0", "a~", "b", "b/1", "b/10/x", "zz", "zzz", "~"} {
-			if !s.resumesAt(keys, after) {
+			if !s.resumesAt(keys, prefix, after) {
 				continue
 			}
 			var wanted []string

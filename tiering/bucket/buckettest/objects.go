@@ -130,6 +130,9 @@ func (s *suite) missing(ctx context.Context, b bucket.Bucket) error {
 		return err
 	}
 	for _, key := range []string{"none", "here", "here/b", "here/a/b", "there/a"} {
+		if key == "here" && s.opts.FolderOrder {
+			continue // A store with real folders may answer a read of one. No key names a folder.
+		}
 		if err := absent(ctx, b, key); err != nil {
 			return err
 		}

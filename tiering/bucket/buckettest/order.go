@@ -18,10 +18,13 @@ func (s *suite) compare(a, b string) int {
 	return strings.Compare(a, b)
 }
 
-// resumesAt reports whether a listing that starts behind after has a defined result. A
-// store that lists folder by folder may skip the folder that after names.
-func (s *suite) resumesAt(keys []string, after string) bool {
-	return !s.opts.FolderOrder || !slices.ContainsFunc(keys, func(k string) bool { return strings.HasPrefix(k, after+"/") })
+// resumesAt reports whether a listing that starts behind after has a defined result. In
+// folder order it has none if after names a folder or lies outside the prefix.
+func (s *suite) resumesAt(keys []string, prefix, after string) bool {
+	if !s.opts.FolderOrder || after == "" {
+		return true
+	}
+	return strings.HasPrefix(after, prefix) && !slices.ContainsFunc(keys, func(k string) bool { return strings.HasPrefix(k, after+"/") })
 }
 
 // listResumes checks that a listing that is resumed after each key yields every key once,

@@ -35,6 +35,7 @@
 // A request that the store rejects as unsupported is sent again without its optional
 // features, and the bucket remembers which ones the store lacks. Content-MD5 then
 // replaces the CRC32C header, and a HEAD before the write replaces If-None-Match.
+// Content-MD5 is also sent until a response has shown that the store checks CRC32C.
 //
 // # Size and memory
 //

@@ -15,12 +15,14 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
-// digest returns the one header by which the store checks a body: its CRC32C or, where
-// that cannot be used, its MD5. The pass that computes the MD5 also verifies the CRC32C,
-// so both describe the same bytes.
-func digest(ctx context.Context, body bucket.Body, crc uint32, use features) (crc32c, contentMD5 *string, err error) {
+// digest returns the headers by which the store checks a body. Some stores accept a CRC32C
+// without checking it, so an MD5 is sent too until the store has confirmed one. The pass
+// that computes the MD5 also verifies the CRC32C, so both describe the same bytes.
+func (d *dialect) digest(ctx context.Context, body bucket.Body, crc uint32, use features) (crc32c, contentMD5 *string, err error) {
 	if use.has(requestCRC) {
-		return encodeCRC(crc), nil, nil
+		if crc32c = encodeCRC(crc); d.checksCRC.Load() {
+			return crc32c, nil, nil
+		}
 	}
 	hash := md5.New()
 	got, n, err := sum(ctx, io.TeeReader(body.Reader(), hash))
@@ -32,14 +34,13 @@ func digest(ctx context.Context, body bucket.Body, crc uint32, use features) (cr
 	case got != crc:
 		return nil, nil, mismatch(got, crc)
 	}
-	return nil, aws.String(base64.StdEncoding.EncodeToString(hash.Sum(nil))), nil
+	return crc32c, aws.String(base64.StdEncoding.EncodeToString(hash.Sum(nil))), nil
 }
 
-// confirmed takes the CRC32C from the response to a write. A store that does not return
-// it has probably ignored it, so later writes carry an MD5 instead.
+// confirmed takes the CRC32C from the response to a write. A store that checks it returns it.
 func (d *dialect) confirmed(crc32c *string) {
-	if crc32c == nil {
-		d.drop(requestCRC)
+	if crc32c != nil {
+		d.checksCRC.Store(true)
 	}
 }
 

@@ -23,7 +23,10 @@ const (
 func (f features) has(one features) bool { return f&one != 0 }
 
 // dialect remembers which features a store lacks. It is safe for concurrent use.
-type dialect struct{ lacks atomic.Uint32 }
+type dialect struct {
+	lacks     atomic.Uint32
+	checksCRC atomic.Bool // the store has confirmed a CRC32C
+}
 
 func (d *dialect) drop(f features) { d.lacks.Or(uint32(f)) }
 

@@ -23,7 +23,7 @@ func (b *Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[bucke
 			yield(bucket.Info{}, &bucket.Error{Op: "list", Bucket: b.Location(), Key: prefix, Kind: bucket.ErrInvalid, Err: err})
 			return
 		}
-		l := &listing{b: b, prefix: b.prefix + prefix}
+		l := &listing{b: b, prefix: b.prefix + prefix, wanted: b.prefix + prefix}
 		// A starting key outside the prefix is not sent: SeaweedFS would ignore the prefix.
 		switch {
 		case after != "" && strings.HasPrefix(after, prefix):
@@ -49,8 +49,9 @@ func (b *Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[bucke
 
 type listing struct {
 	b      *Bucket
-	prefix string // full
-	after  string // full: where to start; "" for the beginning
+	prefix string // full, as it is sent
+	wanted string // full, as the caller gave it; see widen
+	after  string // full: the last key seen, or where to start; "" for none
 	order  order
 	token  *string
 	empty  int // pages without a key, in a row
@@ -61,6 +62,7 @@ var errListing = errors.New("the store's listing repeats itself or goes backward
 
 func (l *listing) page(ctx context.Context) ([]bucket.Info, error) {
 	b := l.b
+	l.widen()
 	// Encoded, so that a stranger's key that XML can't hold doesn't spoil the listing.
 	in := &s3.ListObjectsV2Input{Bucket: b.name(), Prefix: aws.String(l.prefix), ContinuationToken: l.token, EncodingType: types.EncodingTypeUrl}
 	if l.token == nil && l.after != "" {
@@ -87,6 +89,16 @@ func (l *listing) page(ctx context.Context) ([]bucket.Info, error) {
 	return l.take(out)
 }
 
+// widen lists the whole folder instead of a partial name in it, once the listing has to
+// resume inside a subfolder. SeaweedFS would end such a listing with that subfolder, and
+// silently omit the other names that match.
+func (l *listing) widen() {
+	folder := l.prefix[:strings.LastIndexByte(l.prefix, '/')+1]
+	if folder != l.prefix && strings.Contains(strings.TrimPrefix(l.after, folder), "/") {
+		l.prefix, l.token = folder, nil
+	}
+}
+
 func (l *listing) take(out *s3.ListObjectsV2Output) ([]bucket.Info, error) {
 	infos := make([]bucket.Info, 0, len(out.Contents))
 	for _, o := range out.Contents {
@@ -100,8 +112,9 @@ func (l *listing) take(out *s3.ListObjectsV2Output) ([]bucket.Info, error) {
 		if !strings.HasPrefix(full, l.prefix) || o.Size == nil || !l.order.next(full) {
 			return nil, l.broken()
 		}
+		l.after = full
 		// A folder's own marker, which consoles make, has no name below the prefix.
-		if key, ok := l.b.relative(full); ok && key != "" {
+		if key, ok := l.b.relative(full); ok && key != "" && strings.HasPrefix(full, l.wanted) {
 			infos = append(infos, bucket.Info{Key: key, Size: *o.Size})
 		}
 	}

@@ -155,7 +155,7 @@ func (p *put) putObject(ctx context.Context, body bucket.Body, crc uint32, use f
 	if in.IfNoneMatch, err = p.condition(ctx, use); err != nil {
 		return err
 	}
-	if in.ChecksumCRC32C, in.ContentMD5, err = digest(ctx, body, crc, use); err != nil {
+	if in.ChecksumCRC32C, in.ContentMD5, err = p.b.dialect.digest(ctx, body, crc, use); err != nil {
 		return err
 	}
 	source := newSource(body, crc)
