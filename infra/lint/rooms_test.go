@@ -35,7 +35,7 @@ var rooms = []room{
 	{path: "meta/etcdkv", may: []string{"meta", "meta/catalog/..."}, tests: []string{"infra/disk"}},
 	{path: "meta/memkv", may: []string{"meta", "meta/catalog/..."}},
 	{path: "tiering", may: []string{"meta", "meta/entry", "sdk/batch", "tiering/bucket", "tiering/segment"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
-	{path: "tiering/witness", may: []string{"tiering/bucket"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
+	{path: "tiering/witness", may: []string{"tiering/bucket", "tiering/bucket/s3"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
 	{path: "services/internal/peer", may: []string{"meta", "meta/entry", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/run", may: []string{"meta"}},
 
@@ -71,6 +71,7 @@ var rooms = []room{
 	{path: "infra/store", may: []string{"infra/loopback"}, tests: []string{"infra/minio", "infra/versity"}},
 	{path: "infra/front", may: []string{"infra/loopback"}},
 	{path: "infra/minio", may: []string{"infra/store"}},
+	{path: "infra/seaweedfs", tests: []string{"infra/server", "infra/store", "tiering/bucket/..."}},
 	{path: "infra/versity", may: []string{"infra/store"}},
 	{path: "infra/disk", may: []string{"wal/vfs"}},
 	{path: "infra/bareetcd", may: []string{"meta/etcdkv"}},

@@ -1,0 +1,83 @@
+//go:build seaweedfs
+
+package seaweedfs
+
+import (
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/store"
+)
+
+const (
+	version    = "4.18"
+	bucketName = "varve"
+)
+
+// install returns the path of the server's binary.
+func install(t *testing.T) string {
+	if path := os.Getenv("WEED"); path != "" {
+		return path
+	}
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := filepath.Join(cache, "varve", "seaweedfs-"+version)
+	path := filepath.Join(dir, "bin", "weed")
+	if _, err := os.Stat(path); err == nil {
+		return path
+	}
+	if _, err := exec.LookPath("micromamba"); err != nil {
+		t.Fatalf("SeaweedFS %s is not installed: put micromamba in PATH, or set WEED to the path of a weed binary", version)
+	}
+	out, err := exec.CommandContext(t.Context(), "micromamba", "create", "-y", "-p", dir, "-c", "conda-forge", "seaweedfs="+version).CombinedOutput()
+	if err != nil {
+		t.Fatalf("install SeaweedFS %s with micromamba: %v\n%s", version, err, out)
+	}
+	return path
+}
+
+// start runs a server with one bucket until the test ends.
+func start(t *testing.T) *store.Server {
+	args := []string{"-logtostderr", "server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-master.peers=none",
+		"-master.volumeSizeLimitMB=256", "-volume.max=64", "-filer", "-s3", "-s3.port.iceberg=0"}
+	var ports []string
+	for _, flag := range []string{"master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc"} {
+		address, err := loopback.Hold()
+		if err != nil {
+			t.Fatal(err)
+		}
+		args, ports = append(args, "-"+flag+"="+port(address)), append(ports, port(address))
+	}
+	t.Cleanup(func() { // The server names a socket after each port, and leaves them when it is killed.
+		for _, port := range ports {
+			sockets, _ := filepath.Glob("/tmp/seaweedfs-*-" + port + ".sock")
+			for _, socket := range sockets {
+				_ = os.Remove(socket)
+			}
+		}
+	})
+	program := store.Program{Name: "SeaweedFS", Health: "/healthz", Command: func(address, dir, accessKey, secretKey string) ([]string, []string) {
+		ports = append(ports, port(address))
+		return append(args, "-dir="+dir, "-s3.port="+port(address)), []string{"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=" + secretKey}
+	}}
+	s, err := store.Start(t.Context(), program, store.Options{Dir: t.TempDir(), Binary: install(t)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(s.Kill)
+	if err := s.MakeBucket(t.Context(), bucketName); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func port(address string) string {
+	_, port, _ := net.SplitHostPort(address)
+	return port
+}
