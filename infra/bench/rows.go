@@ -42,6 +42,7 @@ var rows = []row{
 	{name: "restore", pkg: "services/bench", benchmark: "Restore", reach: 1.5, most: true},
 	{name: "archive-requests", pkg: "services/bench", benchmark: "ArchiveRequests", reach: 40, most: true},
 	{name: "archive-bytes", pkg: "services/bench", benchmark: "ArchiveBytes", reach: 1.01, most: true},
+	{name: "archive-throttled", pkg: "services/bench", benchmark: "ArchiveThrottled", reach: 0.7},
 	{name: "fresh-copy", pkg: "services/bench", benchmark: "FreshCopy", reach: 1.1, most: true},
 }
 

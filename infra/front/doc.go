@@ -1,5 +1,5 @@
 // Package front stands before an object store and keeps a log of what was asked of it, for
-// those who judge a server by its requests. On demand it delays them, or fails them.
+// those who judge a server by its requests. On demand it delays, throttles or fails them.
 //
 //	server --> Front --> object store
 //	             |

@@ -29,6 +29,7 @@ type Front struct {
 // Trouble is what a front does to requests. The zero value is none.
 type Trouble struct {
 	Delay   time.Duration // before each is passed on
+	Rate    int64         // bytes a second in each direction of each connection; 0 is no limit
 	Failing float64       // the share, 0 to 1, that is answered with 503 instead
 	Refuse  string        // uploads of segments whose key contains it are answered with 400
 	Omit    string        // listings leave out the keys that contain it
@@ -69,7 +70,7 @@ func New(target, bucket, prefix string) (*Front, error) {
 	f.server = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		f.note(r)
 		if f.passes(w, r) {
-			forward.ServeHTTP(w, r)
+			forward.ServeHTTP(f.limit(w, r), r)
 		}
 	})}
 	go func() {
