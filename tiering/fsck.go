@@ -271,6 +271,9 @@ func (f *fsck) folders(ctx context.Context, top string) iter.Seq2[folder, error]
 				yield(folder{}, err)
 				return
 			}
+			if info.Key == ProbeKey {
+				continue
+			}
 			id, _, err := parseShardFolder(info.Key, top)
 			if err != nil {
 				f.find(Finding{Fault: FaultUnknown, Key: info.Key, Detail: "it lies in no shard's folder", Bytes: info.Size})

@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
 )
 
 // What the bucket has of a shard is read by whichever broker is asked: it needs no leader,
@@ -49,7 +50,7 @@ func (b *Broker) History(ctx context.Context, id meta.ShardID, from meta.Offset)
 	defer cancel()
 	g, err := b.glance(looking, id)
 	switch {
-	case errors.Is(err, meta.ErrNotFound):
+	case errors.Is(err, meta.ErrNotFound), errors.Is(err, tiering.ErrUnreadable):
 		return nil, err
 	case err != nil, g.manifest == nil, from >= g.manifest.NextOffset && !g.asleep:
 		return b.Reader(ctx, id)
@@ -82,6 +83,9 @@ func (b *Broker) glance(ctx context.Context, id meta.ShardID) (*glance, error) {
 	switch {
 	case g.asleep:
 		g.manifest, err = b.opts.Store.LoadManifest(ctx, id, manifestID(row.Base))
+		if errors.Is(err, bucket.ErrRefused) { // Waking the shard would need the same manifest.
+			err = meta.Errorf(tiering.ErrUnreadable, "%w", err)
+		}
 	case row.State == catalog.ShardServed && !b.alone(row):
 		g.manifest, err = b.newest(ctx, row)
 	}

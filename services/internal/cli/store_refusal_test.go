@@ -1,0 +1,102 @@
+package cli_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/minio"
+)
+
+// storeRefusal makes a store answer some requests with an error.
+type storeRefusal struct {
+	method, path string // "" matches all; path is a part of the request's
+	status       int
+	code         string
+}
+
+// refusingStore starts MinIO behind a proxy, and returns the proxy's endpoint and its rule.
+func refusingStore(t *testing.T) (endpoint string, rule *atomic.Pointer[storeRefusal]) {
+	m, err := minio.Start(t.Context(), minio.Options{Dir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(m.Kill)
+	if err := m.MakeBucket(t.Context(), "varve"); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("AWS_ACCESS_KEY_ID", m.AccessKey())
+	t.Setenv("AWS_SECRET_ACCESS_KEY", m.SecretKey())
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	target, err := url.Parse(m.Endpoint())
+	if err != nil {
+		t.Fatal(err)
+	}
+	forward := httputil.NewSingleHostReverseProxy(target)
+	rule = new(atomic.Pointer[storeRefusal])
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		x := rule.Load()
+		if x == nil || !strings.HasPrefix(r.Method, x.method) || !strings.Contains(r.URL.Path, x.path) {
+			forward.ServeHTTP(w, r)
+			return
+		}
+		_, _ = io.Copy(io.Discard, r.Body)
+		w.WriteHeader(x.status)
+		_, _ = fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", x.code)
+	}))
+	t.Cleanup(proxy.Close)
+	return proxy.URL, rule
+}
+
+func TestStoreRefusalsEndCommandsWithAdvice(t *testing.T) {
+	endpoint, rule := refusingStore(t)
+	objects, dir := "s3://varve/p?endpoint="+endpoint, t.TempDir()
+	listen, err := loopback.Hold()
+	if err != nil {
+		t.Fatal(err)
+	}
+	serve := []string{"server", "--listen", listen, "--data", filepath.Join(dir, "data"), "--objects", objects, "--auto-create", "--wal-budget", "64MiB"}
+	restore := []string{"restore", "--from", objects, "--data", filepath.Join(dir, "restored")}
+	fsck, read := []string{"fsck", "--from", objects}, []string{"read", "logs/app", "--from", "start"}
+	fails := func(refusal storeRefusal, advice string, args []string) {
+		t.Helper()
+		rule.Store(&refusal)
+		defer rule.Store(nil)
+		if r := varve(t, listen, "", args...); r.code == 0 || !strings.Contains(r.err, advice) {
+			t.Errorf("varve %s with %+v: exit code %d and %q, want a failure with the advice %q", args[0], refusal, r.code, r.err, advice)
+		}
+	}
+
+	fails(storeRefusal{"", "", 404, "NoSuchBucket"}, "make the bucket", serve)
+	fails(storeRefusal{"", "", 301, "PermanentRedirect"}, "region", serve)
+	fails(storeRefusal{"PUT", "", 403, "AccessDenied"}, "check the credentials", serve)
+
+	// The same directory starts once the store accepts the request.
+	s := &server{process: begin(t, "", nil, serve...)}
+	s.says("msg=serving ")
+	good(t, listen, "one\n", "append", "logs/app", "--ack", "archive")
+	s.stop()
+
+	archived := storeRefusal{"GET", "/streams/", 403, "InvalidObjectState"}
+	fails(archived, "restore the object", fsck)
+	fails(storeRefusal{"", "", 403, "AccessDenied"}, "check the credentials", fsck)
+	fails(storeRefusal{"GET", "/manifests/", 403, "InvalidObjectState"}, "restore the object", restore)
+	good(t, "", "", restore...)
+
+	// A restored stream is in the bucket alone.
+	serve[4] = restore[4]
+	begin(t, "", nil, serve...).says("msg=serving ")
+	fails(storeRefusal{"GET", "/manifests/", 403, "InvalidObjectState"}, "restore the object", read)
+	fails(archived, "restore the object", read)
+	if got := good(t, listen, "", read...); got != "one\n" {
+		t.Errorf("read after the object was restored = %q, want one record", got)
+	}
+}
