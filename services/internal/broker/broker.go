@@ -185,6 +185,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	}
 	if b.opts.Cluster != nil {
 		if err := b.enter(ctx); err != nil {
+			view.Close()
 			return err
 		}
 	}

@@ -349,7 +349,11 @@ func (s *shard) grant(ctx context.Context) (catalog.ShardRow, error) {
 			s.mu.Lock()
 			s.row = placed(row)
 			s.mu.Unlock()
-			return row, &meta.NotLeader{Leader: row.Leader.Broker}
+			other := s.b.named(&meta.NotLeader{Leader: row.Leader.Broker})
+			if !s.b.network.Reaches(row.Leader.Broker) {
+				other = meta.Errorf(meta.ErrUnavailable, "shard %s: %w, and broker %s cannot reach it", s.id, other, s.b.self.Broker)
+			}
+			return row, other
 		case grant:
 			next, err = cat.Grant(ctx, row, leader, boot, nil)
 		case form:

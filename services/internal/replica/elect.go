@@ -122,7 +122,7 @@ func (r *Replica) fencing() {
 	switch own := r.d; {
 	case mark > b.last:
 		r.stop(fmt.Errorf("a member knows entries up to LSN %d to be committed, but the best log of a majority, %s, ends at %d", mark, b.member, b.last))
-	case own.tail.lsn == b.last && own.tail.epoch == b.vector.EpochAt(b.last):
+	case !own.broken && own.tail.lsn == b.last && own.tail.epoch == b.vector.EpochAt(b.last):
 		r.open()
 	default:
 		r.copyFrom(best)

@@ -103,3 +103,19 @@ func TestBaseIsPassedOnAfterARestart(t *testing.T) {
 	wantServing(t, ns[1])
 	w.same(1, 2)
 }
+
+// A candidate with a corrupt log cannot open an epoch, not even after empty logs. It names
+// a member that can.
+func TestCorruptCandidateNamesAnotherMember(t *testing.T) {
+	w := newWorld(t, 3, Twins{})
+	w.grant(0)
+	w.run(0)
+	candidate := w.nodes[0]
+	candidate.rotten = true
+	candidate.crash(0)
+	w.grant(0)
+	settleAmong(w)
+	if st := candidate.r.Status(); st.Best == (meta.Member{}) {
+		t.Errorf("the candidate is %s and waits for %q, want it to name another member", st.Role, st.Waiting)
+	}
+}

@@ -122,11 +122,17 @@ func (h *host) lose() {
 	h.disk, h.rotate = disk{storage: h.w.storage()}, false
 }
 
-// rot makes the log of the copy unreadable: the next start finds it broken.
+// rot makes the replica's log unreadable. The running process finds that out, or the next start.
 func (h *host) rot() {
 	d, i := &h.disk, h.copy.shard.Incarnation
-	h.crash(true)
 	h.w.report.Lost++
+	if h.boot%4 < 2 && h.copy.r.Durable().Lineage() != 0 {
+		h.w.note("%s discards its log", h.broker)
+		h.w.copies++
+		h.step(replica.Discard{Instance: h.w.copies})
+		return
+	}
+	h.crash(true)
 	h.w.note("%s: its log rots", h.broker)
 	_, s := h.fold(i)
 	if s.Lineage() == 0 {
