@@ -33,6 +33,7 @@ type reader struct {
 
 	resolved    bool // by a first page
 	next        uint64
+	resumed     bool // the next page is the first of a session that named next and lineage
 	incarnation uint64
 	lineage     uint64
 	count       uint64 // records so far
@@ -116,6 +117,7 @@ func (r *reader) request() *varvev1.ReadSessionRequest {
 	case r.resolved:
 		// Clamping again would skip, or repeat, in silence.
 		q.Start, q.Lineage, q.Clamp = &varvev1.ReadRequest_Offset{Offset: r.next}, &r.lineage, false
+		r.resumed = true
 	case r.o.start != nil:
 		r.o.start(q)
 	}
@@ -229,6 +231,9 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 		if err := r.bind(p, r.firstOf(p)); err != nil {
 			return true, err
 		}
+	}
+	if err := r.followLineage(p); err != nil {
+		return false, err
 	}
 	if p.GetIncarnation() != r.incarnation || p.GetLineage() != r.lineage {
 		return true, &Error{Op: r.op(), Applied: AppliedNo, Err: fmt.Errorf("%w: pages of incarnation %d lineage %d came instead of %d and %d",
