@@ -97,7 +97,8 @@
 // Checks run in this order, at the end of the log: duplicate, fence token, expected
 // offset. An answer leaves once all that it was computed from is committed, in an
 // epoch whose opening entry is; a refusal and a CheckTail of several members also
-// after a round of confirmations that began after they came. Refusals that depend
+// after a round of confirmations that began after they came. Neither is given after the
+// epoch's close, since the shard may have woken elsewhere. Refusals that depend
 // on nothing in the log (a malformed batch, no leader) leave at once. When a tenure
 // ends, everything that waits is answered: unknown for what stands in the log.
 //

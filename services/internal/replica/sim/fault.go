@@ -128,6 +128,7 @@ func (h *host) rot() {
 	h.w.report.Lost++
 	if h.boot%4 < 2 && h.copy.r.Durable().Lineage() != 0 {
 		h.w.note("%s discards its log", h.broker)
+		h.copy.truth.vouch(h, h.copy, h.copy.last()) // writes under way are still acknowledged
 		h.w.copies++
 		h.step(replica.Discard{Instance: h.w.copies})
 		return

@@ -17,6 +17,7 @@ import (
 var (
 	firstSeed = flag.Uint64("first-seed", 1, "the first seed that the simulator runs")
 	seeds     = flag.Uint64("seeds", 300, "how many seeds the simulator runs")
+	keepGoing = flag.Bool("keep-going", false, "run the remaining seeds after one has failed")
 	without   = flag.String("twin", "", "the field of replica.Twins that TestSimReplay sets")
 	logTo     = flag.String("log", "", "where TestSimReplay writes all that happened in the run of the first seed")
 )
@@ -43,7 +44,7 @@ func TestSim(t *testing.T) {
 		if err != nil {
 			t.Errorf("seed %d: %v\nto see the run: go test ./services/internal/replica/sim -count=1 -run=TestSimReplay -first-seed=%d -log=$PWD/run.txt", seed, err, seed)
 		}
-		return err != nil
+		return err != nil && !*keepGoing
 	})
 	t.Logf("seeds %d to %d: %+v", *firstSeed, *firstSeed+uint64(sum.Runs)-1, sum)
 	if n := sum.Runs; n >= 100 && (sum.Commits < 200*n || sum.Acked < 200*n || sum.Epochs < 5*n || sum.Crashes < 5*n || sum.Moved < n || sum.Slept < n/10) {
