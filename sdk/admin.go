@@ -94,6 +94,9 @@ type Deleted struct {
 	// Safe is false when the stream is deleted, but not yet safe against a restore:
 	// the bucket was out of reach, and the server goes on trying.
 	Safe bool
+	// OldVersionsKept is true after [Client.PurgeStream] if the bucket is known to keep
+	// deleted objects as old versions, which still hold the records.
+	OldVersionsKept bool
 }
 
 // DeleteStream deletes a stream with all its records. It is repeated after an
@@ -123,7 +126,7 @@ func (c *Client) deleteStream(ctx context.Context, stream string, incarnation ui
 	if incarnation != 0 && errors.As(err, &failed) && failed.Applied == AppliedUnknown && (failed.Is(ErrStreamDeleted) || failed.Is(ErrNotFound)) {
 		return Deleted{Incarnation: incarnation}, nil // an earlier try of this call did it
 	}
-	return Deleted{Incarnation: r.GetIncarnation(), Safe: r.GetSafe()}, err
+	return Deleted{Incarnation: r.GetIncarnation(), Safe: r.GetSafe(), OldVersionsKept: r.GetOldVersionsKept()}, err
 }
 
 // CreateNamespace makes a namespace. requestID is as in [CreateOptions].

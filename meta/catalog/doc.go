@@ -12,6 +12,9 @@
 //	streams/NS/NAME                  incarnation, shards, configuration, created, request id
 //	tombstones/NS/NAME               deleted through incarnation N; never removed, only goes up
 //	purges/NS/NAME/INCARNATION       a deleted incarnation that the bucket may still hold something of
+//	purge-checks/NS/NAME/INCARNATION a finished purge whose objects are to be listed again
+//	garbage/NS/NAME/INC/SHARD        a shard that may have garbage which no new leader would look for
+//	garbage-audit                    progress of the pass that has every shard listed
 //	shards/NS/NAME/INCARNATION/SHARD the assignment, see ShardRow
 //	by-broker/ID/NS/NAME/INC/SHARD   the same row again, one copy for each member's broker
 //	cuts/NS/NAME/INCARNATION/SHARD   how far a shard shares its records with earlier lineages, see Cut

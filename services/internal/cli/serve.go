@@ -206,6 +206,7 @@ func (n *node) open(ctx context.Context) error {
 		o.Presigner = n.signer // a directory has none: clients fetch from the server
 	}
 	o.Reach = n.cfg.Reach
+	o.Versioned, _ = n.signer.(bucket.Versioned)
 	n.edge = edge.New(o)
 	n.exportHealth()
 	return nil

@@ -191,11 +191,21 @@ func streamUpdate(r *remote) *cobra.Command {
 	return cmd
 }
 
+const oldVersionsWarning = "warning: the bucket keeps old versions of deleted objects, and these still hold the stream's records; " +
+	"remove them with a lifecycle rule that expires noncurrent versions, or by hand"
+
 func streamDelete(r *remote) *cobra.Command {
 	var yes, whole bool
 	var incarnation uint64
 	cmd := &cobra.Command{
 		Use: "delete NAMESPACE/STREAM", Short: "Delete a stream and all its records", Args: cobra.ExactArgs(1),
+		Long: `Delete a stream and all its records.
+
+Its objects are deleted from the bucket in the background, except those that snapshots keep.
+With --purge those are deleted too. The records are erased from the brokers' disks within a
+minute on every running broker, and within a minute of its start on one that was down.
+A bucket with versioning keeps deleted objects as old versions; --purge warns of that if the
+server is permitted to read the bucket's versioning state.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !yes {
 				return usage("deleting %s removes all its records, but for what snapshots keep: say --yes if that is what you want", args[0])
@@ -209,7 +219,10 @@ func streamDelete(r *remote) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return r.print(cmd, &varvev1.DeleteStreamResponse{Incarnation: d.Incarnation, Safe: d.Safe}, func(w io.Writer) {
+				if d.OldVersionsKept {
+					_, _ = fmt.Fprintln(cmd.ErrOrStderr(), oldVersionsWarning)
+				}
+				return r.print(cmd, &varvev1.DeleteStreamResponse{Incarnation: d.Incarnation, Safe: d.Safe, OldVersionsKept: d.OldVersionsKept}, func(w io.Writer) {
 					fmt.Fprintf(w, "deleted %s, incarnation %d\n", args[0], d.Incarnation)
 					if !d.Safe {
 						fmt.Fprintln(w, "not yet safe against a restore: the bucket is out of reach, the server goes on trying")

@@ -292,13 +292,13 @@ func (s *catalogs) DeleteStream(ctx context.Context, r *varvev1.DeleteStreamRequ
 		}
 		if err != nil { // it was deleted before
 			stone, err := s.opts.Catalog.Tombstone(ctx, n)
-			return &varvev1.DeleteStreamResponse{Incarnation: uint64(cmp.Or(want, stone.Through)), Safe: true}, err
+			return &varvev1.DeleteStreamResponse{Incarnation: uint64(cmp.Or(want, stone.Through)), Safe: true, OldVersionsKept: s.keepsOldVersions(ctx)}, err
 		}
 	}
 	if err != nil {
 		return nil, named(n, want).explain(err)
 	}
-	return &varvev1.DeleteStreamResponse{Incarnation: uint64(gone.Stream.Incarnation), Safe: safe}, nil
+	return &varvev1.DeleteStreamResponse{Incarnation: uint64(gone.Stream.Incarnation), Safe: safe, OldVersionsKept: r.GetWhole() && s.keepsOldVersions(ctx)}, nil
 }
 
 // namespaceConfig lays what a request sets over what is there.

@@ -58,6 +58,7 @@ type Options struct {
 	Arriving   int64                // bytes that all requests may hold while they arrive, and all links while batches wait; default 256 MiB
 	Now        func() time.Time
 	Presigner  bucket.Presigner // of the bucket, if clients may fetch archived records from it; nil: from this server alone
+	Versioned  bucket.Versioned // the bucket, if its store can keep old versions of objects
 	Leaders    *http.Client     // for calls that go on to other brokers; default one that speaks HTTP/2
 
 	Reach map[string]string // by broker id: addresses to use instead of the advertised ones

@@ -1417,9 +1417,13 @@ type DeleteStreamResponse struct {
 	// Whether its tombstone is in the bucket. If not, the stream is deleted, but not
 	// yet safe against a restore: the bucket was out of reach, and the server goes
 	// on trying.
-	Safe          bool `protobuf:"varint,2,opt,name=safe,proto3" json:"safe,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Safe bool `protobuf:"varint,2,opt,name=safe,proto3" json:"safe,omitempty"`
+	// Set when `whole` was asked for and the bucket has, or once had, versioning: it keeps
+	// deleted objects as old versions until they are removed there. False also when the
+	// server is not permitted to read the bucket's versioning state.
+	OldVersionsKept bool `protobuf:"varint,3,opt,name=old_versions_kept,json=oldVersionsKept,proto3" json:"old_versions_kept,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *DeleteStreamResponse) Reset() {
@@ -1462,6 +1466,13 @@ func (x *DeleteStreamResponse) GetIncarnation() uint64 {
 func (x *DeleteStreamResponse) GetSafe() bool {
 	if x != nil {
 		return x.Safe
+	}
+	return false
+}
+
+func (x *DeleteStreamResponse) GetOldVersionsKept() bool {
+	if x != nil {
+		return x.OldVersionsKept
 	}
 	return false
 }
@@ -1573,10 +1584,11 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05whole\x18\x03 \x01(\bR\x05wholeB\x0e\n" +
-	"\f_incarnation\"L\n" +
+	"\f_incarnation\"x\n" +
 	"\x14DeleteStreamResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x12\n" +
-	"\x04safe\x18\x02 \x01(\bR\x04safe2\xbb\x06\n" +
+	"\x04safe\x18\x02 \x01(\bR\x04safe\x12*\n" +
+	"\x11old_versions_kept\x18\x03 \x01(\bR\x0foldVersionsKept2\xbb\x06\n" +
 	"\x0eCatalogService\x12V\n" +
 	"\x0fCreateNamespace\x12 .varve.v1.CreateNamespaceRequest\x1a!.varve.v1.CreateNamespaceResponse\x12M\n" +
 	"\fGetNamespace\x12\x1d.varve.v1.GetNamespaceRequest\x1a\x1e.varve.v1.GetNamespaceResponse\x12S\n" +
