@@ -194,7 +194,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	b.startArchiving()
 	b.opts.Group.Go("merger", b.merger)
 	b.opts.Group.Go("housekeeping", b.housekeep)
-	b.startCollector(assigned)
+	b.opts.Group.Go("garbage collection", b.gc.Run)
 	b.opts.Group.Go("watch", func(ctx context.Context) error { return b.watch(ctx, view) })
 	b.opts.Group.Go("storage", b.guard)
 	return nil

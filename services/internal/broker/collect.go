@@ -22,17 +22,6 @@ func (b *Broker) newCollector() *gc.Collector {
 	})
 }
 
-// startCollector starts garbage collection. A shard whose only replica is here gets no new
-// epoch until it is used, so the garbage that the last process had queued is looked for now.
-func (b *Broker) startCollector(assigned []catalog.ShardRow) {
-	for _, row := range assigned {
-		if len(row.Members) == 1 {
-			b.gc.Scan(row.ID)
-		}
-	}
-	b.opts.Group.Go("garbage collection", b.gc.Run)
-}
-
 // noteServing records whether the replica serves, and tells the collector of a new epoch. s.mu is held.
 func (s *shard) noteServing(st *replica.Status) {
 	if was := s.serving.Swap(st.Serving); was || !st.Serving {
@@ -99,6 +88,18 @@ func (h gcHost) Shard(id meta.ShardID) gc.Shard {
 	return nil
 }
 
+// Dormant implements [gc.Host].
+func (h gcHost) Dormant() (ids []meta.ShardID) {
+	for _, s := range h.b.all() {
+		s.mu.Lock()
+		if s.durable.LastMark() != 0 && s.awake == nil && s.asleep == nil {
+			ids = append(ids, s.id)
+		}
+		s.mu.Unlock()
+	}
+	return ids
+}
+
 // Pins implements [gc.Host].
 func (h gcHost) Pins(ctx context.Context, snapshots []catalog.SnapshotRow, n meta.StreamName, i meta.Incarnation) ([]tiering.Pin, error) {
 	return h.b.pinned(ctx, snapshots, n, i)
@@ -132,9 +133,11 @@ func (g gcShard) Serving() bool { return g.s.serving.Load() }
 // Lead implements [gc.Shard].
 func (g gcShard) Lead(ctx context.Context) error { return g.s.lead(ctx) }
 
-// Manifest implements [gc.Shard].
-func (g gcShard) Manifest(ctx context.Context, row catalog.ShardRow) (*tiering.Manifest, error) {
-	return g.s.confirmedManifest(ctx, placed(row))
+// LastMark implements [gc.Shard].
+func (g gcShard) LastMark() meta.LSN {
+	g.s.mu.Lock()
+	defer g.s.mu.Unlock()
+	return g.s.durable.LastMark()
 }
 
 // Authority implements [gc.Shard]. It reads the marks before the manifest, so a mark that is

@@ -18,6 +18,8 @@ import (
 type Host interface {
 	// Shard returns the broker's replica of a shard, or nil if it has none.
 	Shard(id meta.ShardID) Shard
+	// Dormant returns the replicas that have archived something and have not been used since the start.
+	Dormant() []meta.ShardID
 	// Pins returns the manifests of an incarnation that the given snapshots keep.
 	Pins(ctx context.Context, snapshots []catalog.SnapshotRow, stream meta.StreamName, inc meta.Incarnation) ([]tiering.Pin, error)
 	// MayUpload reports whether the broker still leads a shard of an incarnation, or is uploading for one.
@@ -32,10 +34,10 @@ type Shard interface {
 	Serving() bool
 	// Lead makes the replica the leader.
 	Lead(ctx context.Context) error
-	// Manifest returns the newest manifest that the committed log knows to be in the bucket,
-	// or nil if there is none. It finds it by name: a missing one is a bucket.ErrNotExist.
-	Manifest(ctx context.Context, row catalog.ShardRow) (*tiering.Manifest, error)
-	// Authority returns what the log says about the shard's objects, without pins. It returns
+	// LastMark returns the newest archive mark in the log, committed or not, or 0.
+	LastMark() meta.LSN
+	// Authority returns what the log says about the shard's objects, without pins. It finds
+	// the manifest by name, and a missing one is a bucket.ErrNotExist. It returns
 	// [ErrWait] unless the replica serves the row's epoch and that epoch is not closed.
 	Authority(ctx context.Context, row catalog.ShardRow) (tiering.Authority, error)
 }
@@ -101,9 +103,15 @@ func (c *Collector) Run(ctx context.Context) error {
 	c.report.failed(ctx, opAudit, c.beginFirstAudit(ctx))
 	tick := time.NewTicker(c.opts.Interval)
 	defer tick.Stop()
-	for {
+	for first := true; ; {
 		select {
 		case <-tick.C:
+			if first { // What the last process had queued for these shards is lost.
+				for _, id := range c.opts.Host.Dormant() {
+					c.Scan(id)
+				}
+				first = false
+			}
 			c.noticeGivenUp()
 			c.report.failed(ctx, opNotes, c.readNotes(ctx))
 			poke(c.scanUp)
@@ -119,7 +127,11 @@ func (c *Collector) Run(ctx context.Context) error {
 // Collect scans one shard now and deletes all garbage that is due.
 func (c *Collector) Collect(ctx context.Context, id meta.ShardID) error {
 	c.Scan(id)
-	if err := c.scan(ctx, c.queue.scanOf(id)); err != nil {
+	keep, err := readHolds(ctx, c.opts.Catalog)
+	if err == nil {
+		err = c.scan(ctx, c.queue.scanOf(id), keep)
+	}
+	if err != nil {
 		return err
 	}
 	return c.deleteDue(ctx)
@@ -131,7 +143,7 @@ func (c *Collector) Scan(id meta.ShardID) { c.queue.requestScan(id, time.Now(), 
 // EpochOpened says that this broker has begun to serve an epoch. Unless it is the first one
 // since the shard was created or hibernated, the previous leader may have left garbage.
 func (c *Collector) EpochOpened(id meta.ShardID, t Term, first bool) {
-	c.queue.opened(id, t, !first, time.Now())
+	c.queue.opened(id, t, !first)
 }
 
 // ManifestWritten queues what a manifest retires. Parent is nil for a shard's first manifest.
@@ -182,6 +194,21 @@ func forEach[T any](ctx context.Context, limit int, list []T, f func(T)) {
 		})
 	}
 	_ = group.Wait() // No task returns an error.
+}
+
+// holds is what the catalog says about garbage that has to stay.
+type holds struct {
+	snapshots []catalog.SnapshotRow
+	inherited meta.Lineage // objects of this lineage and later ones stay, except a shard's own
+}
+
+func readHolds(ctx context.Context, cat *catalog.Catalog) (h holds, err error) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	if h.snapshots, err = snapshots(ctx, cat); err == nil {
+		h.inherited, err = cat.Inherited(ctx)
+	}
+	return h, err
 }
 
 // snapshots returns the snapshots that keep objects, or [ErrWait] while one is being taken,

@@ -50,20 +50,14 @@ func (c *Collector) deleteDue(ctx context.Context) error {
 // deletePass checks batches and deletes what passes the checks: first segments and index
 // objects, and then the manifests that named them. It returns the first failure.
 func (c *Collector) deletePass(ctx context.Context, batches []*batch) (deleted int, err error) {
-	reading, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
-	keeping, err := snapshots(reading, c.opts.Catalog)
-	if err != nil {
-		return 0, err
-	}
-	inherited, err := c.opts.Catalog.Inherited(reading)
+	keep, err := readHolds(ctx, c.opts.Catalog)
 	if err != nil {
 		return 0, err
 	}
 	var failure firstError
 	forEach(ctx, parallel, batches, func(b *batch) {
 		var err error
-		if b.items, err = c.check(ctx, b, keeping, inherited); err != nil {
+		if b.items, err = c.check(ctx, b, keep); err != nil {
 			failure.set(fmt.Errorf("shard %s: %w", b.shard, err))
 		}
 	})
@@ -79,7 +73,7 @@ func (c *Collector) deletePass(ctx context.Context, batches []*batch) (deleted i
 
 // check returns the objects of a batch that may be deleted now. It removes those from the
 // queue that this broker is never going to delete.
-func (c *Collector) check(ctx context.Context, b *batch, keeping []catalog.SnapshotRow, inherited meta.Lineage) ([]item, error) {
+func (c *Collector) check(ctx context.Context, b *batch, keep holds) ([]item, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	// While the newest manifest is missing, the older ones and their segments are all that a
@@ -96,7 +90,7 @@ func (c *Collector) check(ctx context.Context, b *batch, keeping []catalog.Snaps
 	case err != nil, absent != nil:
 		return nil, c.alarmIfDamaged(b.shard, cmp.Or(err, absent))
 	}
-	pins, err := c.opts.Host.Pins(ctx, keeping, b.shard.Stream, b.shard.Incarnation)
+	pins, err := c.opts.Host.Pins(ctx, keep.snapshots, b.shard.Stream, b.shard.Incarnation)
 	if err != nil {
 		return nil, c.alarmIfDamaged(b.shard, err)
 	}
@@ -105,7 +99,7 @@ func (c *Collector) check(ctx context.Context, b *batch, keeping []catalog.Snaps
 	for _, it := range b.items {
 		blocked := b.manifests.Blocks(it.Garbage)
 		// A hibernating shard writes no manifest that would unblock an object.
-		never := !it.Deletable(b.term.Lineage, inherited) || blocked && row.State == catalog.ShardHibernating
+		never := !it.Deletable(b.term.Lineage, keep.inherited) || blocked && row.State == catalog.ShardHibernating
 		if !never {
 			if never, err = protection.Pinned(ctx, it.Key); err != nil {
 				return nil, c.alarmIfDamaged(b.shard, err)

@@ -169,7 +169,11 @@ func (p *purger) sweep(ctx context.Context, row catalog.PurgeRow) (total tiering
 		req.Pins = func(ctx context.Context) ([]tiering.Pin, error) {
 			ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 			defer cancel()
-			pins, keeping, err := pinsOf(ctx, p.opts, row.Stream, row.Incarnation)
+			keeping, err := snapshots(ctx, p.opts.Catalog)
+			if err != nil {
+				return nil, err
+			}
+			pins, err := p.opts.Host.Pins(ctx, keeping, row.Stream, row.Incarnation)
 			if len(pins) > 0 && len(consulted) == 0 {
 				consulted = keeping // Later snapshots do not contain a deleted stream.
 			}

@@ -29,7 +29,8 @@ type queue struct {
 
 	mu     sync.Mutex
 	shards map[meta.ShardID]*work
-	seq    uint64 // numbers items and scan requests, so that a late result cannot undo a newer one
+	epochs []meta.ShardID // shards whose new epoch needs a scan; cheaper than a work for each
+	seq    uint64         // numbers items and scan requests, so that a late result cannot undo a newer one
 }
 
 // work is what is outstanding for one shard.
@@ -104,15 +105,23 @@ func (w *work) scanWanted() bool { return w.scan.seq != 0 }
 func (w *work) idle() bool { return len(w.items) == 0 && !w.scanWanted() }
 
 // opened notes a new epoch of this broker.
-func (q *queue) opened(id meta.ShardID, t Term, scan bool, now time.Time) {
+func (q *queue) opened(id meta.ShardID, t Term, scan bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if scan {
-		q.wantScan(id, now, false)
+		q.epochs = append(q.epochs, id)
 	}
 	if w := q.shards[id]; w != nil {
 		w.enter(t)
 	}
+}
+
+// admitEpochs turns the new epochs into scan requests. q.mu is held.
+func (q *queue) admitEpochs() {
+	for _, id := range q.epochs {
+		q.wantScan(id, time.Time{}, false)
+	}
+	q.epochs = nil
 }
 
 // add queues garbage that was proven in a term. An object that is queued already keeps its due time.
@@ -234,6 +243,7 @@ func (q *queue) scanOf(id meta.ShardID) scanRequest {
 func (q *queue) dueScans(now time.Time) []scanRequest {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.admitEpochs()
 	var due []scanRequest
 	for _, w := range q.shards {
 		if w.scanWanted() && !w.scan.due.After(now) {
@@ -294,6 +304,7 @@ func (q *queue) firstAlarm(id meta.ShardID) bool {
 func (q *queue) outstanding(id meta.ShardID) (note catalog.Revision, busy bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.admitEpochs()
 	w := q.shards[id]
 	if w == nil {
 		return 0, false
@@ -350,5 +361,5 @@ func (q *queue) size() (objects, scans int) {
 			scans++
 		}
 	}
-	return objects, scans
+	return objects, scans + len(q.epochs)
 }

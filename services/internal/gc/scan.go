@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -11,8 +12,13 @@ import (
 	"github.com/varve-io/varve/tiering"
 )
 
-// pageTimeout bounds the scan of one page of a shard's objects.
-const pageTimeout = 5 * time.Minute
+const (
+	// pageTimeout bounds the scan of one page of a shard's objects.
+	pageTimeout = 5 * time.Minute
+	// scanGroup is how many scans share one read of the snapshots. A scan uses them only to leave
+	// pinned objects out of the queue; they are read again before anything is deleted.
+	scanGroup = 256
+)
 
 // role is what this broker may do about a shard's garbage.
 type role uint8
@@ -47,21 +53,25 @@ func (c *Collector) runScans(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		due := c.queue.dueScans(time.Now())
-		forEach(ctx, parallel, due, func(r scanRequest) {
-			if err := c.scan(ctx, r); err != nil {
-				c.queue.scanFailed(r, time.Now(), c.opts.Interval)
-				c.report.failed(ctx, opScan, fmt.Errorf("shard %s: %w", r.shard, err))
+		for some := range slices.Chunk(c.queue.dueScans(time.Now()), scanGroup) {
+			keep, err := readHolds(ctx, c.opts.Catalog)
+			if err != nil {
+				c.report.failed(ctx, opScan, err)
+				break
 			}
-		})
-		if len(due) > 0 {
+			forEach(ctx, parallel, some, func(r scanRequest) {
+				if err := c.scan(ctx, r, keep); err != nil {
+					c.queue.scanFailed(r, time.Now(), c.opts.Interval)
+					c.report.failed(ctx, opScan, fmt.Errorf("shard %s: %w", r.shard, err))
+				}
+			})
 			poke(c.deleteUp)
 		}
 	}
 }
 
 // scan queues a shard's garbage, if that is this broker's task.
-func (c *Collector) scan(ctx context.Context, r scanRequest) error {
+func (c *Collector) scan(ctx context.Context, r scanRequest, keep holds) error {
 	reading, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	row, err := c.opts.Catalog.Shard(reading, r.shard)
@@ -76,11 +86,11 @@ func (c *Collector) scan(ctx context.Context, r scanRequest) error {
 	outcome := noteAnswered
 	switch roleFor(row, c.opts.Broker, shard != nil, shard != nil && shard.Serving()) {
 	case roleLeader:
-		err = c.list(ctx, row, c.enqueue(row), func(ctx context.Context) (tiering.Authority, error) { return shard.Authority(ctx, row) })
+		err = c.list(ctx, row, keep, c.enqueue(row), func(ctx context.Context) (tiering.Authority, error) { return shard.Authority(ctx, row) })
 	case roleHibernating:
-		outcome, err = noteHeld, c.scanHibernating(ctx, row)
+		outcome, err = noteHeld, c.scanHibernating(ctx, row, keep)
 	case roleDormant:
-		err = c.probe(ctx, row, shard)
+		err = c.probe(ctx, row, keep, shard)
 	case roleNone:
 		if outcome = noteDeclined; r.unnoted {
 			err = c.opts.Catalog.NoteGarbage(reading, []meta.ShardID{r.shard})
@@ -108,11 +118,11 @@ func (c *Collector) confirmDamage(ctx context.Context, row catalog.ShardRow, dam
 
 // scanHibernating scans by the manifest that the row names. The row's epoch is closed, and
 // everything that it committed is in that manifest.
-func (c *Collector) scanHibernating(ctx context.Context, row catalog.ShardRow) error {
+func (c *Collector) scanHibernating(ctx context.Context, row catalog.ShardRow, keep holds) error {
 	if !hasOwnObjects(row) {
 		return nil
 	}
-	return c.list(ctx, row, c.enqueue(row), func(ctx context.Context) (tiering.Authority, error) {
+	return c.list(ctx, row, keep, c.enqueue(row), func(ctx context.Context) (tiering.Authority, error) {
 		m, err := c.opts.Store.LoadManifest(ctx, row.ID, tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark})
 		return tiering.Authority{Through: row.Epoch, Manifest: m}, err
 	})
@@ -125,18 +135,17 @@ func hasOwnObjects(row catalog.ShardRow) bool {
 
 // probe looks for anything that resembles garbage without opening an epoch. A replica that does
 // not lead can prove nothing, so it queues nothing: it leads the shard, and that epoch scans.
-func (c *Collector) probe(ctx context.Context, row catalog.ShardRow, shard Shard) error {
-	loading, cancel := context.WithTimeout(ctx, pageTimeout)
-	defer cancel()
-	m, err := shard.Manifest(loading, row)
-	if err != nil || m == nil { // Without a manifest, the records are in the log, and archiving them opens an epoch.
-		return err
+func (c *Collector) probe(ctx context.Context, row catalog.ShardRow, keep holds, shard Shard) error {
+	mark := shard.LastMark()
+	if mark == 0 { // The records are all in the log, and archiving them opens an epoch.
+		return nil
 	}
 	suspect := false
-	err = c.list(ctx, row, func(found tiering.Findings) { suspect = suspect || len(found.Garbage) > 0 }, func(context.Context) (tiering.Authority, error) {
-		return tiering.Authority{Through: row.Epoch, Manifest: m}, nil
+	err := c.list(ctx, row, keep, func(found tiering.Findings) { suspect = suspect || len(found.Garbage) > 0 }, func(ctx context.Context) (tiering.Authority, error) {
+		m, err := c.opts.Store.LoadManifest(ctx, row.ID, tiering.ManifestID{Lineage: row.Lineage, Mark: mark})
+		return tiering.Authority{Through: row.Epoch, Manifest: m}, err
 	})
-	if err != nil || !suspect {
+	if !suspect && !damaged(err) { // Only a leader knows whether a missing manifest was ever written.
 		return err
 	}
 	leading, cancel := context.WithTimeout(ctx, stepTimeout)
@@ -149,20 +158,17 @@ func (c *Collector) enqueue(row catalog.ShardRow) func(tiering.Findings) {
 }
 
 // list hands on the garbage of each page of a shard's objects.
-func (c *Collector) list(ctx context.Context, row catalog.ShardRow, each func(tiering.Findings), authority func(context.Context) (tiering.Authority, error)) error {
-	req := tiering.SweepRequest{Shard: row.ID, Lineage: row.Lineage, Authority: func(ctx context.Context) (tiering.Authority, error) {
+func (c *Collector) list(ctx context.Context, row catalog.ShardRow, keep holds, each func(tiering.Findings), authority func(context.Context) (tiering.Authority, error)) error {
+	req := tiering.SweepRequest{Shard: row.ID, Lineage: row.Lineage, Nobodys: keep.inherited, Authority: func(ctx context.Context) (tiering.Authority, error) {
 		a, err := authority(ctx)
 		if err == nil {
-			a.Pins, _, err = pinsOf(ctx, c.opts, row.ID.Stream, row.ID.Incarnation)
+			a.Pins, err = c.opts.Host.Pins(ctx, keep.snapshots, row.ID.Stream, row.ID.Incarnation)
 		}
 		return a, err
 	}}
-	page := func() (err error) {
+	page := func() error {
 		ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 		defer cancel()
-		if req.Nobodys, err = c.opts.Catalog.Inherited(ctx); err != nil {
-			return err
-		}
 		found, result, err := c.opts.Store.FindGarbage(ctx, req)
 		if err == nil {
 			each(found)
@@ -176,16 +182,6 @@ func (c *Collector) list(ctx context.Context, row catalog.ShardRow, each func(ti
 			return err
 		}
 	}
-}
-
-// pinsOf reads the snapshots and returns what they keep of an incarnation.
-func pinsOf(ctx context.Context, o Options, stream meta.StreamName, inc meta.Incarnation) ([]tiering.Pin, []catalog.SnapshotRow, error) {
-	keeping, err := snapshots(ctx, o.Catalog)
-	if err != nil {
-		return nil, nil, err
-	}
-	pins, err := o.Host.Pins(ctx, keeping, stream, inc)
-	return pins, keeping, err
 }
 
 // noticeGivenUp requests a scan of each shard with a newly given-up upload. The scan waits

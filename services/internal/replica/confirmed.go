@@ -12,3 +12,6 @@ func (d *Durable) ConfirmedManifest() (mark meta.LSN, next meta.Offset) {
 	}
 	return d.state.mark, d.state.confirmedOff
 }
+
+// LastMark returns the newest archive mark in the log, committed or not, or 0 if there is none.
+func (d *Durable) LastMark() meta.LSN { return d.tail.mark }

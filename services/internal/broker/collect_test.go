@@ -1,0 +1,433 @@
+package broker_test
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/bucket/fault"
+	"github.com/varve-io/varve/tiering/bucket/mem"
+)
+
+const (
+	gcGrace = 10 * time.Minute
+	gcAlarm = "garbage collection of this shard is suspended"
+)
+
+// collecting returns options with the server's default interval and grace.
+func collecting() servicetest.Options {
+	return servicetest.Options{Purge: time.Minute, Tiering: func(o *tiering.Options) { o.Grace = gcGrace }}
+}
+
+// omittingBucket leaves keys out of its listings.
+type omittingBucket struct {
+	bucket.Bucket
+	omit atomic.Pointer[func(key string) bool]
+}
+
+func (b *omittingBucket) hide(part string) {
+	omit := func(key string) bool { return part != "" && strings.Contains(key, part) }
+	b.omit.Store(&omit)
+}
+
+func (b *omittingBucket) List(ctx context.Context, prefix, after string) iter.Seq2[bucket.Info, error] {
+	return func(yield func(bucket.Info, error) bool) {
+		for info, err := range b.Bucket.List(ctx, prefix, after) {
+			if omit := b.omit.Load(); err == nil && omit != nil && (*omit)(info.Key) {
+				continue
+			}
+			if !yield(info, err) {
+				return
+			}
+		}
+	}
+}
+
+func wantKeys(t *testing.T, n *servicetest.Node, prefix string, want int) {
+	t.Helper()
+	if got := n.Keys(prefix); len(got) != want {
+		t.Errorf("%d objects below %q, want %d: %q", len(got), prefix, want, got)
+	}
+}
+
+// moveAway removes objects from the bucket, and returns a function that puts them back.
+func moveAway(t *testing.T, n *servicetest.Node, keys ...string) (putBack func()) {
+	t.Helper()
+	saved := map[string][]byte{}
+	for _, key := range keys {
+		data, _, err := n.Bucket.Load(t.Context(), key, 1<<20)
+		if err != nil {
+			t.Fatal(err)
+		}
+		saved[key] = data
+	}
+	if err := n.Bucket.Delete(t.Context(), keys); err != nil {
+		t.Fatal(err)
+	}
+	return func() {
+		for key, data := range saved {
+			if _, err := n.Bucket.Put(t.Context(), key, bucket.Bytes(data), bucket.PutOptions{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+// threeSegments archives the records a, b and c, each as a segment.
+func threeSegments(n *servicetest.Node) meta.ShardID {
+	id := n.Create("logs/app")
+	for _, v := range []string{"a", "b", "c"} {
+		n.Archive(id, v)
+	}
+	return id
+}
+
+func trimTo(t *testing.T, n *servicetest.Node, id meta.ShardID, to meta.Offset) {
+	t.Helper()
+	if _, err := n.Broker.Trim(t.Context(), id, to); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(5 * time.Second) // until its manifest is written
+}
+
+func wantNoNotes(t *testing.T, n *servicetest.Node) {
+	t.Helper()
+	if notes, err := n.Catalog.GarbageNotes(t.Context()); err != nil || len(notes) > 0 {
+		t.Errorf("notes in the catalog = %+v, %v, want none", notes, err)
+	}
+}
+
+// Rows: T7
+func TestT7_MissingManifestDeletesNothing(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		keep   int // oldest manifests that stay
+		isUsed bool
+	}{{"all, shard in use", 0, true}, {"all, shard unused", 0, false}, {"newest, shard in use", 1, true}} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				j, o := &journal{}, collecting()
+				o.Logger = j.logger()
+				n := servicetest.Start(t, o)
+				id := threeSegments(n)
+				time.Sleep(2 * time.Minute)
+				n.Kill()
+				putBack := moveAway(t, n, n.Keys("manifests/")[c.keep:]...)
+				n.Restart(nil)
+				if c.isUsed {
+					startOf(t, n, id)
+				}
+				time.Sleep(3 * gcGrace)
+				wantKeys(t, n, "streams/", 3)
+				if got := strings.Count(j.end(1000), gcAlarm); got != 1 {
+					t.Errorf("%d alarms, want 1:\n%s", got, j.end(10))
+				}
+				putBack() // as the alarm advises
+				want(t, n.Read(id, 0), "a", "b", "c")
+				trimTo(t, n, id, 2)
+				time.Sleep(3 * gcGrace)
+				wantKeys(t, n, "streams/", 1)
+			})
+		})
+	}
+}
+
+// Rows: T7, T4
+func TestT7_ListingThatOmitsKeysDeletesNothing(t *testing.T) {
+	for _, hidden := range []string{"manifests/", "snapshots/", "newest manifest"} {
+		t.Run(hidden, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				j, b, o := &journal{}, &omittingBucket{Bucket: mem.New("test")}, collecting()
+				o.Bucket, o.Logger = b, j.logger()
+				n := servicetest.Start(t, o)
+				id := threeSegments(n)
+				if hidden == "newest manifest" {
+					hidden = newest(n, id).Key()
+				}
+				b.hide(hidden)
+				n.Kill()
+				n.Restart(nil)
+				startOf(t, n, id)
+				time.Sleep(3 * gcGrace)
+				wantKeys(t, n, "streams/", 3)
+
+				// A snapshot finds the manifest by name too, and keeps what a trim retires.
+				n.Kill()
+				n.Restart(nil)
+				s := take(t, n)
+				trimTo(t, n, id, 3)
+				time.Sleep(3 * gcGrace)
+				b.hide("")
+				again, err := undelete(t, n, s, "logs/app", "logs/again", false)
+				if err != nil {
+					t.Fatal(err)
+				}
+				want(t, n.Read(again, 0), "a", "b", "c")
+				if j.has(gcAlarm) {
+					t.Errorf("an alarm for a manifest that is in the bucket:\n%s", j.end(10))
+				}
+			})
+		})
+	}
+}
+
+// Rows: T7. While the manifest that retired them is missing, older manifests and their segments are all that a restore has.
+func TestT7_RetiredSegmentsStayWhileTheirManifestIsMissing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j, o := &journal{}, collecting()
+		o.Logger = j.logger()
+		n := servicetest.Start(t, o)
+		id := threeSegments(n)
+		trimTo(t, n, id, 2)
+		putBack := moveAway(t, n, newest(n, id).Key())
+		time.Sleep(2 * gcGrace)
+		wantKeys(t, n, "streams/", 3)
+		if !j.has(gcAlarm) {
+			t.Error("no alarm")
+		}
+		putBack()
+		time.Sleep(2 * time.Minute)
+		wantKeys(t, n, "streams/", 1)
+	})
+}
+
+// Rows: T4
+func TestT4_CollectionKeepsUpWithAFastShard(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := servicetest.Options{Purge: time.Second, Tiering: func(o *tiering.Options) { o.Grace = 20 * time.Second }}
+		n := servicetest.Start(t, o)
+		synctest.Wait() // The first audit ends while there is no shard.
+		id := n.CreateWith("logs/app", catalog.StreamConfig{RetentionRecords: 4})
+		var lists atomic.Int64
+		n.Faults.Watch(func(c fault.Call) {
+			if c.Op == fault.List && strings.Contains(c.Key, "logs/app") {
+				lists.Add(1)
+			}
+		})
+		for i := range 120 {
+			n.Archive(id, fmt.Sprint(i))
+		}
+		time.Sleep(15 * time.Second)
+		wantKeys(t, n, "streams/", 120) // The grace is not over.
+		time.Sleep(10 * time.Second)
+		wantKeys(t, n, "streams/", 4)
+		wantKeys(t, n, "manifests/", 2)
+		if lists.Load() > 0 {
+			t.Errorf("the shard was listed %d times, want 0", lists.Load())
+		}
+	})
+}
+
+// Rows: T4, T14. Retired objects are queued in memory. However the queue is lost, they are deleted, and not before their grace.
+func TestT4_QueuedGarbageSurvives(t *testing.T) {
+	type world struct {
+		t  *testing.T
+		c  *servicetest.Cluster
+		id meta.ShardID
+	}
+	hibernate := func(w world) {
+		time.Sleep(3 * time.Minute)
+		if row := state(w.t, w.c.Nodes[0], w.id); row.State != catalog.ShardHibernating {
+			w.t.Fatalf("the shard is %s, want it hibernating", row.State)
+		}
+	}
+	restart := func(n *servicetest.Node) {
+		n.Kill()
+		n.Restart(nil)
+	}
+	for _, c := range []struct {
+		name    string
+		brokers int
+		sleep   time.Duration
+		lose    func(w world, leader *servicetest.Node)
+	}{
+		{"restart, never used again", 1, 0, func(_ world, n *servicetest.Node) { restart(n) }},
+		{"restart, then hibernation", 1, 20 * time.Second, func(w world, n *servicetest.Node) { restart(n); hibernate(w) }},
+		{"hibernation", 1, time.Minute, func(w world, _ *servicetest.Node) { hibernate(w) }},
+		{"hibernation, then restart", 1, time.Minute, func(w world, n *servicetest.Node) { hibernate(w); restart(n) }},
+		{"hibernation, restart, wake", 1, time.Minute, func(w world, n *servicetest.Node) { hibernate(w); restart(n); startOf(w.t, n, w.id) }},
+		{"handover", 3, 0, func(w world, n *servicetest.Node) { w.c.Lead(w.c.Without(n).Nodes[0], w.id) }},
+		{"leader dies", 3, 0, func(_ world, n *servicetest.Node) { n.Kill() }},
+		{"hibernation, then its last leader dies", 3, time.Minute, func(w world, n *servicetest.Node) { hibernate(w); n.Kill() }},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o := collecting()
+				o.Sleep = c.sleep
+				w := world{t: t, c: servicetest.StartCluster(t, c.brokers, o)}
+				time.Sleep(2 * time.Second)
+				n := w.c.Nodes[0]
+				w.id = n.Create("logs/app")
+				for _, v := range []string{"a", "b", "c"} {
+					w.c.Archive(w.id, v)
+				}
+				leader := w.c.Leader(w.id)
+				trimTo(t, leader, w.id, 2)
+				retired := time.Now()
+				c.lose(w, leader)
+				time.Sleep(time.Until(retired.Add(gcGrace - time.Minute)))
+				wantKeys(t, n, "streams/", 3)
+				time.Sleep(gcGrace)
+				wantKeys(t, n, "streams/", 1)
+				wantKeys(t, n, "manifests/", 2)
+				wantNoNotes(t, n)
+				want(t, w.c.Read(w.id, 2), "c")
+			})
+		})
+	}
+}
+
+// Rows: T14. A shard that an older release left hibernating with garbage has no note. The first audit finds it, without waking it.
+func TestT14_AuditFindsGarbageWithoutANote(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := collecting()
+		o.Sleep = time.Minute
+		n := servicetest.Start(t, o)
+		id := threeSegments(n)
+		trimTo(t, n, id, 2)
+		time.Sleep(3 * time.Minute)
+		n.Kill()
+		before := state(t, n, id)
+		notes, err := n.Catalog.GarbageNotes(t.Context())
+		if err != nil || len(notes) != 1 {
+			t.Fatalf("notes = %+v, %v, want one", notes, err)
+		}
+		if err := n.Catalog.ClearGarbage(t.Context(), id, notes[0].Revision); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.Catalog.RestartAudit(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		n.Restart(nil)
+		time.Sleep(2 * gcGrace)
+		wantKeys(t, n, "streams/", 1)
+		wantNoNotes(t, n)
+		if after := state(t, n, id); after.Revision != before.Revision {
+			t.Errorf("the row changed from %+v to %+v", before, after)
+		}
+	})
+}
+
+// Rows: T7
+func TestT7_FailedUploadIsCollectedWithinItsEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := servicetest.Start(t, collecting())
+		id := n.Create("logs/app")
+		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/", Times: 2, After: bucket.ErrUnknown})
+		n.Archive(id, "a")
+		wantKeys(t, n, "streams/", 3)
+		time.Sleep(2 * gcGrace)
+		wantKeys(t, n, "streams/", 1)
+		want(t, n.Read(id, 0), "a")
+	})
+}
+
+// A slow stream gets one record a round. The counts include merges, deletes and checks of the claim.
+func TestSlowStreamsCostFewRequests(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		config catalog.StreamConfig
+		rounds int
+	}{
+		{"keeping everything", catalog.StreamConfig{}, 10},
+		{"with retention", catalog.StreamConfig{RetentionRecords: 3}, 6},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const streams = 40
+				n := servicetest.Start(t, collecting())
+				synctest.Wait()
+				var ids []meta.ShardID
+				for i := range streams {
+					ids = append(ids, n.CreateWith(fmt.Sprint("logs/", i), c.config))
+				}
+				n.Faults.ResetCounts()
+				for range c.rounds {
+					for _, id := range ids {
+						n.Append(id, "record")
+					}
+					time.Sleep(10*time.Minute + 5*time.Second)
+				}
+				time.Sleep(2 * gcGrace)
+				per := func(ops ...fault.Op) (sum float64) {
+					for _, op := range ops {
+						sum += float64(n.Faults.Count(op)) / float64(streams*c.rounds)
+					}
+					return sum
+				}
+				lists, gets := per(fault.List), per(fault.Get, fault.Load, fault.Head)
+				t.Logf("per stream and round: %.2f PUT, %.2f LIST, %.2f GET and HEAD, %.2f DELETE", per(fault.Put), lists, gets, per(fault.Delete))
+				if lists > 0.2 || gets > 1 {
+					t.Errorf("%.2f LIST and %.2f GET per stream and round, want at most 0.2 and 1", lists, gets)
+				}
+				examine(t, n)
+			})
+		})
+	}
+}
+
+// Rows: T14. Neither hibernating nor waking ends an epoch uncleanly, so neither lists the shard's segments.
+func TestT14_HibernationNeedsNoScan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := collecting()
+		o.Sleep = time.Minute
+		c := trio(t, o)
+		var scans atomic.Int64
+		for _, n := range c.Nodes {
+			n.Faults.Watch(func(c fault.Call) {
+				if c.Op == fault.List && strings.HasPrefix(c.Key, "streams/") {
+					scans.Add(1)
+				}
+			})
+		}
+		n := c.Nodes[0]
+		id := n.Create("logs/app")
+		for range 3 {
+			c.Append(id, "record")
+			time.Sleep(5 * time.Minute)
+			if row := state(t, n, id); row.State != catalog.ShardHibernating {
+				t.Fatalf("the shard is %s, want it hibernating", row.State)
+			}
+		}
+		if scans.Load() > 0 {
+			t.Errorf("%d listings of segments, want 0", scans.Load())
+		}
+		wantKeys(t, n, "manifests/", 2)
+		wantNoNotes(t, n)
+	})
+}
+
+// Rows: T4
+func TestT4_RefusedDeleteHoldsUpNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j, o := &journal{}, collecting()
+		o.Logger = j.logger()
+		n := servicetest.Start(t, o)
+		id := threeSegments(n)
+		refused := n.Keys("streams/")[:1]
+		allow := n.Faults.Inject(fault.Fault{Op: fault.Delete, Times: -1, Refuse: refused})
+		trimTo(t, n, id, 3)
+		n.Archive(id, "d")
+		time.Sleep(gcGrace + 5*time.Minute)
+		if left := n.Keys("streams/"); len(left) != 2 || !slices.Contains(left, refused[0]) {
+			t.Errorf("segments = %q, want the refused one and the live one", left)
+		}
+		if got := strings.Count(j.end(1000), "garbage collection failed"); got != 1 {
+			t.Errorf("%d warnings, want 1", got)
+		}
+		allow()
+		time.Sleep(2 * time.Minute)
+		examine(t, n)
+	})
+}
