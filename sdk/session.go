@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -46,6 +47,9 @@ func (p *Producer) dial(ctx context.Context, route *route, deadline time.Time, s
 	defer stop()
 	s := &session{cancel: cancel, answers: make(chan *varvev1.AppendSessionResponse, maxInFlight+1)}
 	open := &varvev1.AppendSessionOpen{Stream: p.stream, Incarnation: optional(incarnation), Shard: shard, FenceToken: p.o.FenceToken, Ack: p.o.Ack}
+	if t := p.o.DeliveryTimeout; t > 0 { // A throttled producer hears the reason before it gives up.
+		open.MaxWait = durationpb.New(t - t/4)
+	}
 	err := errNoLink
 	if p.o.Ack != AckArchive { // whose answers take too long for a link's window
 		err = e.trunk.open(ctx, s, open)

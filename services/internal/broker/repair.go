@@ -58,7 +58,9 @@ func (in *inspection) report(start, next meta.Offset) Repaired {
 // leads the shard, the error is a [meta.NotLeader].
 func (b *Broker) Repair(ctx context.Context, id meta.ShardID, apply bool) (Repaired, error) {
 	// In the wrong bucket, or in a directory that is not mounted, everything looks missing.
-	if err := b.opts.Store.CheckClaim(ctx); err != nil {
+	if err := b.opts.Store.CheckClaim(ctx); errors.Is(err, meta.ErrForeign) {
+		return Repaired{}, meta.Invalidf("nothing can be proven to be missing: %v; if the claim was removed too, restart a broker and follow its advice about --adopt-bucket", err)
+	} else if err != nil {
 		return Repaired{}, fmt.Errorf("nothing can be proven to be missing: %w", err)
 	}
 	row, err := b.opts.Catalog.Shard(ctx, id)

@@ -9,8 +9,8 @@ import (
 // shorten ends a sealed range after about as many bytes as a segment should hold.
 // A tail may be many times that: what came in while the bucket was away. One
 // object of it would take too long to upload in one go, and would let the log drop
-// nothing before all of it is up. The state at the earlier end is folded anew, from
-// that of the range before, or without one from the one that the last mark carries.
+// nothing before all of it is up. The state at the earlier end is folded again from
+// before, the state of the previous range in flight, or if that is nil from the last manifest's.
 // Tail is the size of the range in the log; the size of the result is returned too.
 func (s *shard) shorten(ctx context.Context, seal replica.Seal, before []byte, tail, most int64) (replica.Seal, int64, error) {
 	if tail <= most+most/2 { // two segments of very different size help nobody

@@ -49,6 +49,9 @@ func (s *streams) openWriterOnce(ctx context.Context, header http.Header, open *
 		return nil, nil, t.explain(err)
 	}
 	w := &writer{s: s, t: t, id: id, ask: broker.Append{Level: level, FenceToken: open.FenceToken, Patience: s.throttle, Pool: &s.batches}}
+	if wait := open.GetMaxWait().AsDuration(); wait > 0 && wait < s.opts.Throttle {
+		w.ask.Patience = func(ctx context.Context) (context.Context, context.CancelFunc) { return context.WithTimeout(ctx, wait) }
+	}
 	return w, &varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Opened{Opened: &varvev1.AppendSessionOpened{
 		Incarnation: uint64(t.Incarnation), Lineage: uint64(lineage), Shards: t.Shards, MaxInFlight: MaxInFlight,
 	}}}, nil

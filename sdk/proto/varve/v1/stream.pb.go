@@ -333,7 +333,10 @@ type AppendSessionOpen struct {
 	// Append only if this is the shard's fence token.
 	FenceToken *string `protobuf:"bytes,4,opt,name=fence_token,json=fenceToken,proto3,oneof" json:"fence_token,omitempty"`
 	// What to wait for.
-	Ack           Ack `protobuf:"varint,5,opt,name=ack,proto3,enum=varve.v1.Ack" json:"ack,omitempty"`
+	Ack Ack `protobuf:"varint,5,opt,name=ack,proto3,enum=varve.v1.Ack" json:"ack,omitempty"`
+	// How long a batch may wait for space in the logs before it is refused with the reason.
+	// The server's own limit of 30 s applies if this is unset or longer.
+	MaxWait       *durationpb.Duration `protobuf:"bytes,6,opt,name=max_wait,json=maxWait,proto3" json:"max_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -401,6 +404,13 @@ func (x *AppendSessionOpen) GetAck() Ack {
 		return x.Ack
 	}
 	return Ack_ACK_UNSPECIFIED
+}
+
+func (x *AppendSessionOpen) GetMaxWait() *durationpb.Duration {
+	if x != nil {
+		return x.MaxWait
+	}
+	return nil
 }
 
 // One answer in a session.
@@ -1886,14 +1896,15 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x04open\x18\x01 \x01(\v2\x1b.varve.v1.AppendSessionOpenR\x04open\x12\x14\n" +
 	"\x05batch\x18\x02 \x01(\fR\x05batch\x12,\n" +
 	"\x0fexpected_offset\x18\x03 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01B\x12\n" +
-	"\x10_expected_offset\"\xcf\x01\n" +
+	"\x10_expected_offset\"\x85\x02\n" +
 	"\x11AppendSessionOpen\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05shard\x18\x03 \x01(\rR\x05shard\x12$\n" +
 	"\vfence_token\x18\x04 \x01(\tH\x01R\n" +
 	"fenceToken\x88\x01\x01\x12\x1f\n" +
-	"\x03ack\x18\x05 \x01(\x0e2\r.varve.v1.AckR\x03ackB\x0e\n" +
+	"\x03ack\x18\x05 \x01(\x0e2\r.varve.v1.AckR\x03ack\x124\n" +
+	"\bmax_wait\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\amaxWaitB\x0e\n" +
 	"\f_incarnationB\x0e\n" +
 	"\f_fence_token\"\xbd\x01\n" +
 	"\x15AppendSessionResponse\x127\n" +
@@ -2066,8 +2077,8 @@ var file_varve_v1_stream_proto_goTypes = []any{
 	(*Record)(nil),                 // 20: varve.v1.Record
 	(Ack)(0),                       // 21: varve.v1.Ack
 	(*timestamppb.Timestamp)(nil),  // 22: google.protobuf.Timestamp
-	(*ErrorDetail)(nil),            // 23: varve.v1.ErrorDetail
-	(*durationpb.Duration)(nil),    // 24: google.protobuf.Duration
+	(*durationpb.Duration)(nil),    // 23: google.protobuf.Duration
+	(*ErrorDetail)(nil),            // 24: varve.v1.ErrorDetail
 	(Format)(0),                    // 25: varve.v1.Format
 	(*StoredBatch)(nil),            // 26: varve.v1.StoredBatch
 }
@@ -2077,44 +2088,45 @@ var file_varve_v1_stream_proto_depIdxs = []int32{
 	22, // 2: varve.v1.AppendResponse.append_time:type_name -> google.protobuf.Timestamp
 	3,  // 3: varve.v1.AppendSessionRequest.open:type_name -> varve.v1.AppendSessionOpen
 	21, // 4: varve.v1.AppendSessionOpen.ack:type_name -> varve.v1.Ack
-	5,  // 5: varve.v1.AppendSessionResponse.opened:type_name -> varve.v1.AppendSessionOpened
-	1,  // 6: varve.v1.AppendSessionResponse.result:type_name -> varve.v1.AppendResponse
-	23, // 7: varve.v1.AppendSessionResponse.error:type_name -> varve.v1.ErrorDetail
-	22, // 8: varve.v1.ReadRequest.time:type_name -> google.protobuf.Timestamp
-	22, // 9: varve.v1.ReadRequest.until:type_name -> google.protobuf.Timestamp
-	24, // 10: varve.v1.ReadRequest.wait:type_name -> google.protobuf.Duration
-	25, // 11: varve.v1.ReadRequest.format:type_name -> varve.v1.Format
-	26, // 12: varve.v1.ReadResponse.batches:type_name -> varve.v1.StoredBatch
-	20, // 13: varve.v1.ReadResponse.records:type_name -> varve.v1.Record
-	6,  // 14: varve.v1.ReadSessionRequest.read:type_name -> varve.v1.ReadRequest
-	24, // 15: varve.v1.ReadSessionRequest.heartbeat:type_name -> google.protobuf.Duration
-	7,  // 16: varve.v1.ReadSessionResponse.page:type_name -> varve.v1.ReadResponse
-	12, // 17: varve.v1.LocateSegmentsResponse.spans:type_name -> varve.v1.SegmentSpan
-	24, // 18: varve.v1.LocateSegmentsResponse.valid_for:type_name -> google.protobuf.Duration
-	13, // 19: varve.v1.SegmentSpan.blocks:type_name -> varve.v1.SegmentBlock
-	22, // 20: varve.v1.CheckTailResponse.last_append_time:type_name -> google.protobuf.Timestamp
-	22, // 21: varve.v1.TrimResponse.last_append_time:type_name -> google.protobuf.Timestamp
-	0,  // 22: varve.v1.StreamService.Append:input_type -> varve.v1.AppendRequest
-	2,  // 23: varve.v1.StreamService.AppendSession:input_type -> varve.v1.AppendSessionRequest
-	6,  // 24: varve.v1.StreamService.Read:input_type -> varve.v1.ReadRequest
-	8,  // 25: varve.v1.StreamService.ReadSession:input_type -> varve.v1.ReadSessionRequest
-	10, // 26: varve.v1.StreamService.LocateSegments:input_type -> varve.v1.LocateSegmentsRequest
-	14, // 27: varve.v1.StreamService.CheckTail:input_type -> varve.v1.CheckTailRequest
-	16, // 28: varve.v1.StreamService.Trim:input_type -> varve.v1.TrimRequest
-	18, // 29: varve.v1.StreamService.Fence:input_type -> varve.v1.FenceRequest
-	1,  // 30: varve.v1.StreamService.Append:output_type -> varve.v1.AppendResponse
-	4,  // 31: varve.v1.StreamService.AppendSession:output_type -> varve.v1.AppendSessionResponse
-	7,  // 32: varve.v1.StreamService.Read:output_type -> varve.v1.ReadResponse
-	9,  // 33: varve.v1.StreamService.ReadSession:output_type -> varve.v1.ReadSessionResponse
-	11, // 34: varve.v1.StreamService.LocateSegments:output_type -> varve.v1.LocateSegmentsResponse
-	15, // 35: varve.v1.StreamService.CheckTail:output_type -> varve.v1.CheckTailResponse
-	17, // 36: varve.v1.StreamService.Trim:output_type -> varve.v1.TrimResponse
-	19, // 37: varve.v1.StreamService.Fence:output_type -> varve.v1.FenceResponse
-	30, // [30:38] is the sub-list for method output_type
-	22, // [22:30] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	23, // 5: varve.v1.AppendSessionOpen.max_wait:type_name -> google.protobuf.Duration
+	5,  // 6: varve.v1.AppendSessionResponse.opened:type_name -> varve.v1.AppendSessionOpened
+	1,  // 7: varve.v1.AppendSessionResponse.result:type_name -> varve.v1.AppendResponse
+	24, // 8: varve.v1.AppendSessionResponse.error:type_name -> varve.v1.ErrorDetail
+	22, // 9: varve.v1.ReadRequest.time:type_name -> google.protobuf.Timestamp
+	22, // 10: varve.v1.ReadRequest.until:type_name -> google.protobuf.Timestamp
+	23, // 11: varve.v1.ReadRequest.wait:type_name -> google.protobuf.Duration
+	25, // 12: varve.v1.ReadRequest.format:type_name -> varve.v1.Format
+	26, // 13: varve.v1.ReadResponse.batches:type_name -> varve.v1.StoredBatch
+	20, // 14: varve.v1.ReadResponse.records:type_name -> varve.v1.Record
+	6,  // 15: varve.v1.ReadSessionRequest.read:type_name -> varve.v1.ReadRequest
+	23, // 16: varve.v1.ReadSessionRequest.heartbeat:type_name -> google.protobuf.Duration
+	7,  // 17: varve.v1.ReadSessionResponse.page:type_name -> varve.v1.ReadResponse
+	12, // 18: varve.v1.LocateSegmentsResponse.spans:type_name -> varve.v1.SegmentSpan
+	23, // 19: varve.v1.LocateSegmentsResponse.valid_for:type_name -> google.protobuf.Duration
+	13, // 20: varve.v1.SegmentSpan.blocks:type_name -> varve.v1.SegmentBlock
+	22, // 21: varve.v1.CheckTailResponse.last_append_time:type_name -> google.protobuf.Timestamp
+	22, // 22: varve.v1.TrimResponse.last_append_time:type_name -> google.protobuf.Timestamp
+	0,  // 23: varve.v1.StreamService.Append:input_type -> varve.v1.AppendRequest
+	2,  // 24: varve.v1.StreamService.AppendSession:input_type -> varve.v1.AppendSessionRequest
+	6,  // 25: varve.v1.StreamService.Read:input_type -> varve.v1.ReadRequest
+	8,  // 26: varve.v1.StreamService.ReadSession:input_type -> varve.v1.ReadSessionRequest
+	10, // 27: varve.v1.StreamService.LocateSegments:input_type -> varve.v1.LocateSegmentsRequest
+	14, // 28: varve.v1.StreamService.CheckTail:input_type -> varve.v1.CheckTailRequest
+	16, // 29: varve.v1.StreamService.Trim:input_type -> varve.v1.TrimRequest
+	18, // 30: varve.v1.StreamService.Fence:input_type -> varve.v1.FenceRequest
+	1,  // 31: varve.v1.StreamService.Append:output_type -> varve.v1.AppendResponse
+	4,  // 32: varve.v1.StreamService.AppendSession:output_type -> varve.v1.AppendSessionResponse
+	7,  // 33: varve.v1.StreamService.Read:output_type -> varve.v1.ReadResponse
+	9,  // 34: varve.v1.StreamService.ReadSession:output_type -> varve.v1.ReadSessionResponse
+	11, // 35: varve.v1.StreamService.LocateSegments:output_type -> varve.v1.LocateSegmentsResponse
+	15, // 36: varve.v1.StreamService.CheckTail:output_type -> varve.v1.CheckTailResponse
+	17, // 37: varve.v1.StreamService.Trim:output_type -> varve.v1.TrimResponse
+	19, // 38: varve.v1.StreamService.Fence:output_type -> varve.v1.FenceResponse
+	31, // [31:39] is the sub-list for method output_type
+	23, // [23:31] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_stream_proto_init() }
