@@ -44,7 +44,7 @@ func check(dir, prefix string) (db dataState, err error) {
 		return db, damaged(dir, fmt.Errorf("data file member/snap/db: %w", err))
 	}
 	_, db.joining = savedVote(dir)
-	err = checkLog(filepath.Join(dir, "member", "wal"), db)
+	err = checkLog(filepath.Join(dir, "member", "wal"), &db)
 	if errors.Is(err, ErrRemoved) {
 		return db, noMember(dir)
 	}
@@ -64,6 +64,8 @@ type dataState struct {
 	peers   []string // URLs of the members
 	voters  int      // members that are not learners
 	joining bool     // the member was stopped in its first start, and may not be listed yet
+	locked  bool     // the data file exists, and no other process had it open
+	unused  bool     // the files were created, but the member never voted or took an entry from a leader
 
 	prefix  string
 	rev     int64 // of the key seen last
@@ -88,6 +90,7 @@ func checkData(path, prefix string) (dataState, error) {
 	} else if err != nil {
 		return d, fmt.Errorf("locking it: %w", err)
 	}
+	d.locked = true
 	info, err := f.Stat()
 	if err != nil || info.Size() == 0 {
 		return d, err // size 0: made and never written; etcd starts it anew
@@ -211,7 +214,7 @@ func hasLog(dir string) bool { return wal.Exist(filepath.Join(dir, "member", "wa
 
 // checkLog reads the log through, checksums and all, and holds it against the
 // data file: what was applied there must still be in the log.
-func checkLog(dir string, db dataState) error {
+func checkLog(dir string, db *dataState) error {
 	names, err := logFiles(dir)
 	if err != nil {
 		return err
@@ -250,7 +253,8 @@ func checkLog(dir string, db dataState) error {
 	if len(db.members) > 0 && !db.joining && !db.members[types.ID(m.GetNodeID())] {
 		return fmt.Errorf("it belongs to member %x, which the data file does not list", m.GetNodeID())
 	}
-	return agree(start, state, entries, db)
+	db.unused = db.locked && !db.there && start.GetIndex() == 0 && state.GetTerm() <= 1 && state.GetVote() == 0 && state.GetCommit() == 0
+	return agree(start, state, entries, *db)
 }
 
 func agree(start *walpb.Snapshot, state *raftpb.HardState, entries []*raftpb.Entry, db dataState) error {

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/url"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/types"
+	"go.etcd.io/etcd/server/v3/etcdserver"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 	"go.uber.org/zap"
 
@@ -165,5 +167,29 @@ func TestOnlyCorruptionIsCalledCorruption(t *testing.T) {
 		if err := refusal("dir", test.why, test.fresh); errors.Is(err, meta.ErrCorrupt) != test.corrupt || strings.Contains(err.Error(), "damaged") != test.corrupt {
 			t.Errorf("%v: got %v, want corruption = %v", test.why, err, test.corrupt)
 		}
+	}
+}
+
+// A full disk or a crash can end a first start after etcd has created its log and before it
+// has written the first entry.
+func TestStartAfterAFailedFirstStart(t *testing.T) {
+	opt := Options{Dir: t.TempDir(), NoSync: true, SegmentBytes: 256 << 10, Tick: 10 * time.Millisecond}.withDefaults()
+	server, err := etcdserver.NewServer(serverConfig(opt, zap.NewNop()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	server.Cleanup()
+	// The abandoned server keeps its log locked, so the next start uses a copy.
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(opt.Dir)); err != nil {
+		t.Fatal(err)
+	}
+	opt.Dir = dir
+	s, err := Open(t.Context(), opt)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Close(); err != nil {
+		t.Error(err)
 	}
 }

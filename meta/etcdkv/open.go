@@ -64,6 +64,11 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	if db.unused { // left by a first start that failed; with them etcd would not know its members
+		if err := discardUnused(opt.Dir); err != nil {
+			return nil, refusal(opt.Dir, err, true)
+		}
+	}
 	if opt.Network == nil && !opt.alone && db.voters > 1 {
 		return nil, meta.Invalidf("the catalog in %s has %d members (%s): start this broker with --catalog-peers and --catalog-listen, as before",
 			opt.Dir, len(db.members), strings.Join(db.peers, ", "))

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/types"
@@ -43,6 +45,16 @@ func start(ctx context.Context, opt Options, f *failure, fresh bool) (running, e
 		err = f.err
 	}
 	return running{}, refusal(opt.Dir, err, fresh)
+}
+
+// discardUnused removes the log of a member that has stored nothing. etcd then starts as it
+// does the first time.
+func discardUnused(dir string) error {
+	logs, err := logFiles(filepath.Join(dir, "member", "wal"))
+	for _, log := range logs {
+		err = errors.Join(err, os.Remove(log))
+	}
+	return err
 }
 
 // abandonAfter is how long a cancelled start waits for etcd's set-up, which takes no context.

@@ -209,7 +209,7 @@ func (b *Broker) register(ctx context.Context) error {
 		return fmt.Errorf("registering the data directory: %w", err)
 	}
 	if verdict == catalog.Stranger {
-		return meta.Errorf(meta.ErrStranger, "data directory %s (storage %s): %s; put back the newest state of that directory, or move it away to go on with an empty one and what the bucket holds",
+		return meta.Errorf(meta.ErrStranger, "data directory %s (storage %s): %s; put back the newest state of that directory, or move everything in it but catalog and objects aside, to go on from the other replicas and the bucket",
 			b.opts.Log.Dir, id.Storage, why)
 	}
 	return nil

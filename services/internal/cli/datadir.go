@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -73,6 +75,23 @@ func withAdvice(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w; %s, then start again", err, advice)
+}
+
+// explainLog adds the likely cause to an error of opening the log. A folder without any file
+// is more often a volume that is not mounted than corruption.
+func explainLog(data string, err error) error {
+	if !errors.Is(err, meta.ErrCorrupt) {
+		return withAdvice(err)
+	}
+	for _, name := range []string{"wal", "checkpoints"} {
+		folder := filepath.Join(data, name)
+		entries, readErr := os.ReadDir(folder)
+		used := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" })
+		if readErr == nil && !used && (name == "wal" || strings.Contains(err.Error(), folder)) {
+			return fmt.Errorf("%s is empty: if its volume is not mounted, mount it and start again. Otherwise: %w", folder, err)
+		}
+	}
+	return err
 }
 
 // hasLog reports whether a broker has run in the data directory.

@@ -4,19 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
-	"net/http"
-	"net/http/pprof"
-	"net/url"
 	"os"
 	"path/filepath"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/sys/unix"
 
 	"github.com/varve-io/varve/meta"
@@ -31,8 +25,6 @@ import (
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
-	"github.com/varve-io/varve/tiering/bucket/dir"
-	"github.com/varve-io/varve/tiering/bucket/s3"
 	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs"
 )
@@ -94,6 +86,9 @@ func (n *node) run(ctx context.Context, ready func(address string)) (err error) 
 	if n.address, err = cfg.Advertised(listeners[0].Addr().String()); err != nil {
 		return err
 	}
+	if cfg.UnreachableByPeers(n.address) {
+		logger.Warn("this broker tells other machines a loopback address: set --listen or --advertise", "address", n.address)
+	}
 	n.group = run.NewGroup(context.WithoutCancel(ctx))
 	n.accept(listeners)
 	if err := n.open(ctx); err != nil {
@@ -116,39 +111,6 @@ func (n *node) run(ctx context.Context, ready func(address string)) (err error) 
 		}
 		return meta.Errorf(meta.ErrPoisoned, "the catalog's storage in %s failed: %w", filepath.Join(cfg.Data, "catalog"), n.kv.Err())
 	}
-}
-
-// listen takes the addresses.
-func (n *node) listen() ([]net.Listener, error) {
-	var list []net.Listener
-	for _, address := range []string{n.cfg.Listen, n.cfg.Admin} {
-		if address == "" {
-			continue
-		}
-		l, err := net.Listen("tcp", address)
-		if err != nil {
-			for _, open := range list {
-				_ = open.Close()
-			}
-			return nil, fmt.Errorf("listening on %s: %w; %s", address, err, listenAdvice(err))
-		}
-		list = append(list, l)
-		// A name may mean more than it says.
-		if a, ok := l.Addr().(*net.TCPAddr); ok && !n.cfg.Insecure && !a.IP.IsLoopback() {
-			for _, open := range list {
-				_ = open.Close()
-			}
-			return nil, &run.UsageError{Err: fmt.Errorf("%s means %s, which is reachable from other machines, and anyone there could read and write; say --insecure if that is what you want", address, a)}
-		}
-	}
-	return list, nil
-}
-
-func listenAdvice(err error) string {
-	if errors.Is(err, unix.EADDRINUSE) {
-		return "stop the process that uses the port, or choose another port"
-	}
-	return "listen on an address of this machine and a port that this user may use; --advertise sets the address that others are told"
 }
 
 // open brings up catalog, bucket, log and edge.
@@ -197,7 +159,7 @@ func (n *node) open(ctx context.Context) error {
 		UploadConcurrency: n.cfg.UploadConcurrency, StoreTime: n.storeTime,
 	})
 	if err != nil {
-		return withAdvice(err)
+		return explainLog(n.cfg.Data, err)
 	}
 	close(n.opened)
 	o := edge.Options{Broker: n.broker, Catalog: n.catalog, Keepers: n.kv, Logger: n.logger, Registry: n.registry, Now: n.now}
@@ -352,20 +314,6 @@ func (n *node) openKV(ctx context.Context) (err error) {
 	return err
 }
 
-// openGate opens the bucket behind a closed gate.
-func (n *node) openGate(ctx context.Context) error {
-	b, err := openBucket(ctx, n.cfg)
-	if err != nil {
-		return err
-	}
-	n.gate = &gate{Bucket: meter(b, n.registry)}
-	n.signer, _ = b.(bucket.Presigner)
-	if c, ok := b.(bucket.Clock); ok {
-		n.storeTime = c.Time
-	}
-	return nil
-}
-
 // member is the broker's name within etcd; a lone member has none of its own, so that a
 // directory of before may become one of several.
 func (n *node) member() string {
@@ -383,124 +331,12 @@ func (n *node) network() *etcdkv.Network {
 	return &etcdkv.Network{ListenClients: c.Listen, ListenPeers: cmp.Or(c.Peer, c.Members[n.cfg.Broker]), Members: c.Members, Join: c.Join}
 }
 
-func openBucket(ctx context.Context, cfg *run.Config) (bucket.Bucket, error) {
-	address, err := cfg.ObjectsOrDefault()
-	if err != nil {
-		return nil, err
-	}
-	u, err := url.Parse(address)
-	if err != nil {
-		return nil, &run.UsageError{Err: fmt.Errorf("--objects %q: %w", address, err)}
-	}
-	switch u.Scheme {
-	case "dir":
-		return dir.Open(ctx, address)
-	case "s3":
-		return s3.Open(ctx, address, s3.Options{})
-	default:
-		return nil, &run.UsageError{Err: fmt.Errorf("--objects %q: the scheme is dir or s3", address)}
-	}
-}
-
-// bucketLocation parses the URL of the configured bucket.
-func bucketLocation(cfg *run.Config) (bucket.Location, error) {
-	address, err := cfg.ObjectsOrDefault()
-	if err != nil {
-		return bucket.Location{}, err
-	}
-	return bucket.ParseLocation(address)
-}
-
-// readBucket is openBucket for a command that only reads. It creates no directory.
-func readBucket(ctx context.Context, cfg *run.Config) (bucket.Bucket, error) {
-	if at, err := bucketLocation(cfg); err == nil && at.Scheme == "dir" {
-		return dir.OpenReadOnly(at.Path)
-	}
-	return openBucket(ctx, cfg)
-}
-
-func (n *node) storeEvents() tiering.Events {
-	if n.alarms == nil {
-		n.alarms = prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "varve_store_alarms_total", Help: "Objects found damaged or missing, and claims on the bucket's prefix found missing or lost.",
-		})
-		n.registry.MustRegister(n.alarms)
-	}
-	return tiering.Events{
-		UploadRetry: func(key string, err error, wait time.Duration) {
-			n.logger.Warn("an upload failed; trying again", "object", key, "error", err, "in", wait)
-		},
-		UploadGivenUp: func(key string, err error) { n.logger.Warn("an upload was given up", "object", key, "error", err) },
-		Damaged: func(key string, err error) {
-			n.alarms.Inc()
-			n.logger.Error("alarm: an object of the bucket is damaged or missing", "object", key, "error", err)
-		},
-		ClaimLost: func(err error) {
-			n.alarms.Inc()
-			n.claimError.Store(&err)
-			n.gate.open.Store(false)
-			n.logger.Error("alarm: this cluster no longer owns the bucket's prefix; nothing is archived or deleted any more", "error", err)
-		},
-		UnknownKey: func(key string) {
-			n.logger.Warn("the bucket holds a key that belongs to nothing known; it is left alone", "object", key)
-		},
-		DeleteFailed: func(key string, err error) {
-			n.logger.Debug("an object could not be deleted; trying again", "object", key, "error", err)
-		},
-	}
-}
-
-// accept begins to answer on the listeners, before the rest of the server is open: requests
-// on the first, and health checks, metrics and profiles on the second.
-func (n *node) accept(listeners []net.Listener) {
-	metrics := promhttp.HandlerFor(n.registry, promhttp.HandlerOpts{})
-	n.startup = edge.NewStartup(metrics)
-	n.start(listeners[0], n.startup, edge.NewConnLimit(n.clientLimit(), n.registry))
-	if len(listeners) > 1 {
-		mux := http.NewServeMux()
-		mux.Handle("GET /metrics", metrics)
-		mux.Handle("GET /healthz", n.startup)
-		mux.Handle("GET /readyz", n.startup)
-		mux.HandleFunc("/debug/pprof/", pprof.Index)
-		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-		n.start(listeners[1], mux, edge.NewConnLimit(func() int { return adminConns }, nil))
-	}
-}
-
-// serve ends the start: requests of clients and peers are answered from now on.
-func (n *node) serve() {
-	mux := http.NewServeMux()
-	mux.Handle(n.peers.Service())
-	clients := n.edge.Handler()
-	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		n.calls.Add(1)
-		defer n.calls.Add(-1)
-		clients.ServeHTTP(w, r)
-	})
-	n.startup.Finish(mux)
-}
-
-func (n *node) start(l net.Listener, h http.Handler, limit *edge.ConnLimit) {
-	server := edge.HTTP(h, n.logger)
-	l = limit.Apply(server, l)
-	n.https = append(n.https, server)
-	n.group.Go("http "+l.Addr().String(), func(context.Context) error {
-		if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			return err
-		}
-		return nil
-	})
-}
-
 // drain stops in order: no new work, what is under way is answered, the parts end.
 // Clients may take half of the time; the rest is for the log.
 func (n *node) drain() error {
 	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.ShutdownTimeout)
 	defer cancel()
-	handing, stop := context.WithTimeout(ctx, handOver)
+	handing, stop := context.WithTimeout(ctx, min(handOver, n.cfg.ShutdownTimeout/4))
 	n.broker.HandOver(handing)
 	stop()
 	n.hangUp(n.cfg.ShutdownTimeout / 2)

@@ -85,6 +85,11 @@ func TestStartAdvice(t *testing.T) {
 		startFails(t, 1, advice, args...)
 		noErrors(t, os.Remove(at(folder)), os.Rename(at("volume"), at(folder))) // the mount point is still empty
 	}
+	for _, folder := range []string{"data/wal", "data/checkpoints"} {
+		noErrors(t, os.Rename(at(folder), at("volume")), os.Mkdir(at(folder), 0o700))
+		has(t, varve(t, "", "", args...).err, at(folder)+" is empty: if its volume is not mounted")
+		noErrors(t, os.Remove(at(folder)), os.Rename(at("volume"), at(folder)))
+	}
 	for _, folder := range []string{"data", "data/wal", "data/catalog/member/wal"} {
 		noErrors(t, os.Rename(at(folder), at("volume")), os.Symlink(at("unmounted"), at(folder)))
 		startFails(t, 1, "mount that volume", args...)

@@ -40,6 +40,16 @@ func (c *Config) Advertised(bound string) (string, error) {
 	return "", &UsageError{fmt.Errorf("--listen %s is not an address that other brokers can dial, and there is no route to the catalog to derive one from: set --advertise HOST:%s", c.Listen, port)}
 }
 
+// UnreachableByPeers reports whether an advertised address is a loopback address although the
+// catalog has members at the IP addresses of other machines.
+func (c *Config) UnreachableByPeers(advertised string) bool {
+	host, _, _ := net.SplitHostPort(advertised)
+	return loopback(host) && slices.ContainsFunc(slices.AppendSeq(slices.Clone(c.Catalog.Endpoints), maps.Values(c.Catalog.Members)), func(member string) bool {
+		u, err := url.Parse(member)
+		return err == nil && net.ParseIP(u.Hostname()).IsGlobalUnicast()
+	})
+}
+
 // wildcard reports whether a host stands for all addresses of a machine.
 func wildcard(host string) bool {
 	ip := net.ParseIP(host)

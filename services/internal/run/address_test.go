@@ -78,3 +78,12 @@ func TestBucketURL(t *testing.T) {
 		}
 	}
 }
+
+func TestUnreachableByPeers(t *testing.T) {
+	for member, want := range map[string]bool{"10.0.0.1": true, "127.0.0.2": false, "localhost": false} {
+		cfg := run.Config{Catalog: run.Catalog{Endpoints: []string{"http://" + member + ":1"}}}
+		if got := cfg.UnreachableByPeers("127.0.0.1:4400"); got != want || cfg.UnreachableByPeers("10.0.0.2:4400") {
+			t.Errorf("a loopback address beside a member at %s: got %v, want %v", member, got, want)
+		}
+	}
+}
