@@ -1,5 +1,5 @@
 # Needs Go, make and git; the rest is built or installed by the targets themselves.
-.PHONY: build run test test-upgrade check demo stack stack-down chaos disaster explore sim invariants bench race race-all soak clean
+.PHONY: build run test test-upgrade test-seaweedfs check demo stack stack-down chaos disaster explore sim invariants bench race race-all soak clean
 
 # The binary is static. So is all else, so that nothing is compiled twice; only the race detector needs C.
 export CGO_ENABLED = 0
@@ -16,6 +16,9 @@ test:       # every test, against a real MinIO
 
 test-upgrade: # the last release against this tree: stored data, a rolling upgrade, clients, APIs
 	go run ./loadtest/upgrade
+
+test-seaweedfs: # the store suite and a restore on SeaweedFS; needs micromamba, or WEED=PATH
+	go test -tags=seaweedfs -count=1 -timeout=20m ./infra/seaweedfs
 
 check:      # format, vet, linters, generated code, modules, the rules of the house
 	go run ./infra/check
