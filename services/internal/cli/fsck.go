@@ -1,10 +1,12 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"text/tabwriter"
+	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
@@ -92,6 +94,9 @@ func pins(part []byte) (list []tiering.Pin, err error) {
 	return list, err
 }
 
+// catalogWait is how long fsck waits for the first response of a server.
+const catalogWait = 30 * time.Second
+
 // askCatalog adds to the options which incarnations and snapshots a server's catalog has.
 func askCatalog(cmd *cobra.Command, server string, o *tiering.FsckOptions) (err error) {
 	c, err := sdk.Dial(server)
@@ -99,6 +104,17 @@ func askCatalog(cmd *cobra.Command, server string, o *tiering.FsckOptions) (err 
 		return &run.UsageError{Err: err}
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+	ctx, cancel := context.WithTimeout(cmd.Context(), catalogWait)
+	defer cancel()
+	snapshots, err := c.Snapshots(ctx, "")
+	if err != nil {
+		return fmt.Errorf("ask the server at %s: %w; start it, or leave out --server and VARVE_SERVER", server, err)
+	}
+	for _, s := range snapshots {
+		if state := s.GetState(); state == "taking" || state == "kept" {
+			o.Snapshots = append(o.Snapshots, s.GetId())
+		}
+	}
 	known := map[string]meta.Incarnation{}
 	for ns, err := range c.Namespaces(cmd.Context(), "") {
 		if err != nil {
@@ -112,13 +128,7 @@ func askCatalog(cmd *cobra.Command, server string, o *tiering.FsckOptions) (err 
 		}
 	}
 	o.Known = func(n meta.StreamName) meta.Incarnation { return known[n.String()] }
-	snapshots, err := c.Snapshots(cmd.Context(), "")
-	for _, s := range snapshots {
-		if state := s.GetState(); state == "taking" || state == "kept" {
-			o.Snapshots = append(o.Snapshots, s.GetId())
-		}
-	}
-	return err
+	return nil
 }
 
 func printFsck(out io.Writer, r *tiering.FsckReport) error {

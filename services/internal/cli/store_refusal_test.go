@@ -65,12 +65,12 @@ func TestStoreRefusalsEndCommandsWithAdvice(t *testing.T) {
 	}
 	serve := []string{"server", "--listen", listen, "--data", filepath.Join(dir, "data"), "--objects", objects, "--auto-create", "--wal-budget", "64MiB"}
 	restore := []string{"restore", "--from", objects, "--data", filepath.Join(dir, "restored")}
-	fsck, read := []string{"fsck", "--from", objects}, []string{"read", "logs/app", "--from", "start"}
+	fsck, read := []string{"fsck", "--from", objects}, []string{"read", "logs/app", "--server", listen, "--from", "start"}
 	fails := func(refusal storeRefusal, advice string, args []string) {
 		t.Helper()
 		rule.Store(&refusal)
 		defer rule.Store(nil)
-		if r := varve(t, listen, "", args...); r.code == 0 || !strings.Contains(r.err, advice) {
+		if r := varve(t, "", "", args...); r.code == 0 || !strings.Contains(r.err, advice) {
 			t.Errorf("varve %s with %+v: exit code %d and %q, want a failure with the advice %q", args[0], refusal, r.code, r.err, advice)
 		}
 	}
