@@ -59,8 +59,7 @@ func (c *checkpoints) load(ref checkpointRef, visit func(*checkpointSection) err
 	}
 	name := path.Join(c.dir, ref.Name)
 	damaged := func(format string, args ...any) error {
-		return meta.Errorf(meta.ErrCorrupt, "checkpoint %s, which the superblock names, %w: nothing was changed; "+
-			"restore it, or move the data directory away to come back as a new copy that peers repair", name, fmt.Errorf(format, args...))
+		return meta.Errorf(meta.ErrCorrupt, "checkpoint %s, which the superblock names, %w: %s", name, fmt.Errorf(format, args...), advice)
 	}
 	f, err := c.fs.OpenRead(name)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -38,12 +38,24 @@ func (c *section) capture(s *shard) {
 // fails withholds the rest; the next Checkpoint begins anew. One runs at a time,
 // others wait.
 func (l *Log) Checkpoint(ctx context.Context, capture func(yield func(ShardNumber, []byte) bool)) error {
+	_, err := l.takeCheckpoint(ctx, capture)
+	return err
+}
+
+// takeCheckpoint is [Log.Checkpoint] that also returns what it stored.
+func (l *Log) takeCheckpoint(ctx context.Context, capture func(yield func(ShardNumber, []byte) bool)) (*capturing, error) {
 	select {
 	case l.checkpoint <- struct{}{}:
 		defer func() { <-l.checkpoint }()
 	case <-ctx.Done():
-		return ctx.Err()
+		return nil, ctx.Err()
 	}
+	c := &capturing{l: l}
+	return c, l.writeCheckpoint(ctx, c, capture)
+}
+
+// writeCheckpoint is called with the token of the one checkpoint that runs.
+func (l *Log) writeCheckpoint(ctx context.Context, c *capturing, capture func(yield func(ShardNumber, []byte) bool)) error {
 	if err := l.ready(); err != nil {
 		return err
 	}
@@ -58,7 +70,6 @@ func (l *Log) Checkpoint(ctx context.Context, capture func(yield func(ShardNumbe
 	if err := l.copyForward(ctx); err != nil {
 		return err
 	}
-	c := &capturing{l: l}
 	begin := &Write{mark: &c.mark}
 	if err := l.enqueue(begin); err != nil {
 		return err
@@ -84,7 +95,7 @@ func (l *Log) Checkpoint(ctx context.Context, capture func(yield func(ShardNumbe
 	l.recycle(c)
 	l.ballast.renew(l.identity.super.current.Checkpoint.Size)
 	// A leftover costs room and nothing else; the next checkpoint tries again.
-	_ = l.checkpoints.prune(l.identity.super.current.Checkpoint)
+	c.unpruned = l.checkpoints.prune(l.identity.super.current.Checkpoint)
 	return nil
 }
 
@@ -106,6 +117,7 @@ type capturing struct {
 	mark     mark
 	sections []*section
 	err      error
+	unpruned error // why older checkpoint files are still there
 }
 
 func (c *capturing) yield(n ShardNumber, blob []byte) bool {

@@ -19,7 +19,7 @@ import (
 // applied, now and in a replay. So whatever was queued in between (a truncation, a
 // drop, another copy) wins.
 func (l *Log) copyForward(ctx context.Context) error {
-	found, done := l.candidates(l.sparse)
+	found, done := l.movable()
 	defer done()
 	var batch []copied
 	var size int64
@@ -45,6 +45,33 @@ func (l *Log) copyForward(ctx context.Context) error {
 	return nil
 }
 
+// movable returns the extents to copy. A file with an unreadable extent cannot be freed.
+// While room is short, such files are found first and left out, so that they do not use up
+// the room for copies that do free a file.
+func (l *Log) movable() (found []candidate, done func()) {
+	skip := map[*logFile]bool{}
+	for {
+		short, before := false, len(skip)
+		found, done = l.candidates(func() map[*logFile]bool {
+			short = l.unpromised() < l.space.fresh(l.space.slack) && !l.mayGrow() || l.space.full != nil
+			return l.sparse(skip)
+		})
+		for _, c := range found {
+			if !short || skip[c.file] {
+				continue
+			}
+			if _, _, err := c.read(); err != nil {
+				_ = l.damaged(c.shard.number, err) // as a copy would have told
+				skip[c.file] = true
+			}
+		}
+		if len(skip) == before {
+			return found, done
+		}
+		done()
+	}
+}
+
 // tinyTails is how many live bytes are copied out of a file however young it is. More is
 // probably the beginning of a busy shard's next segment, and gone in a moment.
 const tinyTails = 256 << 10
@@ -56,7 +83,7 @@ type candidate struct {
 }
 
 // sparse chooses the files to copy out of, the emptiest first. Called with the mutex.
-func (l *Log) sparse() map[*logFile]bool {
+func (l *Log) sparse(skip map[*logFile]bool) map[*logFile]bool {
 	s := &l.space
 	share, young := int64(4), Position(l.opts.Budget/4)
 	if l.used() >= l.limit()/2 {
@@ -65,7 +92,7 @@ func (l *Log) sparse() map[*logFile]bool {
 	left := min(s.keptForCopy(s.admitted), copyable(s.physical(s.admitted)-s.queued-s.reserved))
 	chosen := map[*logFile]bool{}
 	for _, f := range slices.SortedStableFunc(slices.Values(l.index.files), func(a, b *logFile) int { return cmp.Compare(a.live, b.live) }) {
-		if f == s.current || f.live == 0 || f.live > min(f.size/share, left) || f.live > tinyTails && s.at < f.end()+young {
+		if f == s.current || skip[f] || f.live == 0 || f.live > min(f.size/share, left) || f.live > tinyTails && s.at < f.end()+young {
 			continue
 		}
 		chosen[f] = true

@@ -34,6 +34,10 @@
 //	yes: rot. Refuse, and say where.   no: a torn tail. Cut it: zero the rest of
 //	                                   the file and sync, then never look at it again.
 //
+// For a [DamageReplayer], corruption in an entry or a group header does not refuse the
+// start: the first is reported for its shard, and the second affects no record. [Salvage]
+// cuts a log with other corruption, at the price of the storage id.
+//
 // What lies between the proven position and the end is rewritten and synced first,
 // since after a failed sync the page cache shows what the disk doesn't have.
 //

@@ -7,6 +7,7 @@ import (
 	"io"
 	"path"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,6 +32,11 @@ type logFile struct {
 	size   int64
 	live   int64 // bytes of extents in it
 	pins   atomic.Int32
+
+	// writing is held while a group is written or dead bytes are erased. It is taken
+	// before the log's mutex.
+	writing sync.Mutex
+	written Position // end of the last group that was written to the file; guarded by writing
 }
 
 func (f *logFile) first() Position { return Position(f.header.First) }

@@ -191,8 +191,7 @@ func checkEmpty(fsys vfs.FS, dir string) error {
 		default:
 			continue
 		}
-		return meta.Errorf(meta.ErrCorrupt, "data directory %s holds %s but no superblock: nothing was changed; "+
-			"restore superblock.a and .b, or move the directory away to come back as a new copy that peers repair", dir, name)
+		return meta.Errorf(meta.ErrCorrupt, "data directory %s holds %s but no superblock: %s", dir, name, advice)
 	}
 	return nil
 }

@@ -77,6 +77,9 @@ type inspector struct {
 	yield func(Fact) bool
 	done  bool
 	super *superblocks
+
+	replay  Position // of the checkpoint; only its extents are needed of what lies before
+	extents []Extent // of the checkpoint, sorted and disjoint
 }
 
 func (in *inspector) fact(f Fact) bool {
@@ -134,8 +137,12 @@ func (in *inspector) checkpoint() error {
 	c := &checkpoints{fs: in.fs, dir: path.Join(in.dir, checkpointDir)}
 	_, err := c.load(ref, func(s *checkpointSection) error {
 		in.fact(Fact{Kind: FactShard, File: file, Shard: s.Number, Text: fmt.Sprintf("%s, entries %d to %d in %d extents, as of position %d, state of %d bytes", s.ID, s.Start, s.End, len(s.Extents), s.Position, len(s.Blob))})
+		in.extents = append(in.extents, s.Extents...)
 		return nil
 	})
+	if err == nil {
+		in.replay, in.extents = ref.Replay, disjoint(in.extents)
+	}
 	return in.damage(file, err)
 }
 
@@ -187,6 +194,7 @@ func (in *inspector) file(f *logFile) error {
 	w := &window{file: f}
 	defer w.close()
 	end := f.first() + frame.Block // of the last group
+	listed := map[Position]bool{}
 	for p := end; p < f.end() && !in.done; {
 		b, err := w.bytes(p, frame.GroupSize)
 		if err != nil {
@@ -197,7 +205,7 @@ func (in *inspector) file(f *logFile) error {
 			p += frame.Block
 			continue
 		}
-		if gap := Position(frame.Align(uint64(end))); p > gap {
+		if gap := Position(frame.Align(uint64(end))); p > gap && p > in.replay {
 			in.fact(Fact{Kind: FactDamage, File: name, Position: gap, Offset: f.offset(gap), Bytes: int64(p - gap), Text: "no group verifies here, but one behind it does"})
 		}
 		text := fmt.Sprintf("follows %d, vouches for %d", g.Previous, g.Synced)
@@ -205,19 +213,33 @@ func (in *inspector) file(f *logFile) error {
 			text += ", the last of its file"
 		}
 		in.fact(Fact{Kind: FactGroup, File: name, Position: p, Offset: f.offset(p), Bytes: frame.GroupSize, Text: text})
-		if end, err = in.frames(w, name, p+frame.GroupSize); err != nil {
+		if end, err = in.frames(w, name, p+frame.GroupSize, f.end(), listed); err != nil {
 			return err
 		}
 		p = Position(frame.Align(uint64(end)))
+	}
+	// An erasure leaves the live frames before the replay position without their groups.
+	for _, e := range in.extents {
+		if !f.holds(e.Position) {
+			continue
+		}
+		p, err := in.frames(w, name, e.Position, e.End(), listed)
+		if err != nil {
+			return err
+		}
+		if p < e.End() && !listed[p] && !in.done {
+			in.fact(Fact{Kind: FactDamage, File: name, Position: p, Offset: f.offset(p), Bytes: int64(e.End() - p), Text: "the checkpoint names entries here, but there is no frame"})
+		}
 	}
 	in.fact(Fact{Kind: FactEnd, File: name, Position: end, Offset: f.offset(end), Bytes: int64(f.end() - end), Text: "no group verifies from here on"})
 	return nil
 }
 
-// frames gives the frames of a group and returns where they end.
-func (in *inspector) frames(w *window, name string, p Position) (Position, error) {
+// frames gives the frames from a position on that were not listed yet, at most up to a
+// limit, and returns where they end.
+func (in *inspector) frames(w *window, name string, p, limit Position, listed map[Position]bool) (Position, error) {
 	f := w.file
-	for !in.done {
+	for !in.done && p < limit {
 		b, err := w.bytes(p, frame.HeaderSize)
 		if err != nil {
 			return p, nil // the file ends
@@ -233,14 +255,20 @@ func (in *inspector) frames(w *window, name string, p Position) (Position, error
 		if err == nil {
 			_, body, err = frame.Decode(b, f.header.Salt, uint64(p))
 		}
+		again := listed[p]
+		listed[p] = true
 		if err != nil {
 			if !errors.Is(err, meta.ErrCorrupt) {
 				return p, err
 			}
-			in.fact(Fact{Kind: FactDamage, File: name, Position: p, Offset: f.offset(p), Shard: ShardNumber(h.Shard), Bytes: int64(h.Size()), Err: err})
+			if !again {
+				in.fact(Fact{Kind: FactDamage, File: name, Position: p, Offset: f.offset(p), Shard: ShardNumber(h.Shard), Bytes: int64(h.Size()), Err: err})
+			}
 			return p, nil
 		}
-		in.fact(Fact{Kind: FactFrame, File: name, Position: p, Offset: f.offset(p), Bytes: int64(h.Size()), Shard: ShardNumber(h.Shard), Text: describe(h, body, p)})
+		if !again {
+			in.fact(Fact{Kind: FactFrame, File: name, Position: p, Offset: f.offset(p), Bytes: int64(h.Size()), Shard: ShardNumber(h.Shard), Text: describe(h, body, p)})
+		}
 		p += Position(h.Size())
 	}
 	return p, nil

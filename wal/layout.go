@@ -76,7 +76,7 @@ func (w *writer) bind(s *shard, firstBody int) error {
 	var scratch [bindAllowance]byte
 	body := appendBind(scratch[:0], s.id)
 	need := frame.HeaderSize + len(body)
-	if both := need + frame.HeaderSize + firstBody; int64(both) <= w.l.largest(w.l.opts.Budget) {
+	if both := need + frame.HeaderSize + firstBody; int64(both) <= w.l.largest(w.l.budget) {
 		need = both
 	}
 	if err := w.room(need); err != nil {
@@ -176,7 +176,10 @@ func (w *writer) finishGroup(next uint64) error {
 	w.building = false
 	frame.PutGroup(w.own, w.file.header.Salt, frame.Group{Position: uint64(w.start), Previous: uint64(w.end), Synced: uint64(w.synced), Next: next})
 	size := w.size
+	w.file.writing.Lock()
 	err := w.file.f.WriteAll(w.buffers(), w.file.offset(w.start))
+	w.file.written = w.start + Position(w.size)
+	w.file.writing.Unlock()
 	w.giveBack()
 	if err != nil {
 		return fmt.Errorf("writing a group to log file %s at position %d: %w", w.file.name, w.start, err)

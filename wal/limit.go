@@ -17,7 +17,7 @@ func (l *Log) Gauge() {
 		return
 	}
 	all, _ := s.bytes(l.index)
-	s.lacking = max(0, l.opts.Budget-all-free)
+	s.lacking = max(0, l.budget-all-free)
 	if free >= s.leftFree+ampleFiles*s.size {
 		s.full = nil
 	}
@@ -30,7 +30,7 @@ func (d *folder) free() (int64, error) {
 }
 
 // limit is the budget, as far as the disk has room for it. Called with the mutex.
-func (l *Log) limit() int64 { return l.opts.Budget - l.space.lacking }
+func (l *Log) limit() int64 { return l.budget - l.space.lacking }
 
 // pressed is [Status.Pressed]. On a full disk, half of the files may be those that are kept back.
 // Called with the mutex.

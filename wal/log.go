@@ -22,6 +22,7 @@ var ErrClosed = errors.New("log is closed")
 // Log is one broker's shared log. All methods are safe for concurrent use.
 type Log struct {
 	opts     Options
+	budget   int64 // what the files' lengths may add up to; see usableBudget
 	folder   folder
 	identity *identity
 	lock     io.Closer

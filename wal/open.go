@@ -40,7 +40,7 @@ func Open(ctx context.Context, opts Options) (*Log, error) {
 		return nil, fmt.Errorf("locking data directory %s: %w", opts.Dir, err)
 	}
 	l := &Log{
-		opts: opts, lock: lock,
+		opts: opts, budget: usableBudget(opts.Budget, opts.FileSize), lock: lock,
 		wake: make(chan struct{}, 1), assist: make(chan struct{}, 1), prepares: make(chan struct{}, 1), quit: make(chan struct{}),
 		failed: make(chan struct{}), checkpoint: make(chan struct{}, 1),
 	}
@@ -83,8 +83,7 @@ func (l *Log) open() error {
 	if l.checkpoints, err = openCheckpoints(o.FS, o.Dir); err != nil {
 		return err
 	}
-	r := &recovery{opts: o, folder: &l.folder, id: l.identity, index: l.index,
-		named: map[*logFile]bool{}, after: map[ShardNumber]Position{}, unknown: map[ShardNumber]Position{}}
+	r := newRecovery(o, &l.folder, l.identity, l.index)
 	err = r.run(l.checkpoints)
 	l.space.free = append(r.files, r.blank...) // to be closed, should this fail
 	if err != nil {
@@ -108,7 +107,7 @@ func (l *Log) open() error {
 // references stays until another one is named, though the replay has moved or
 // dropped it since: the next start reads it again.
 func (l *Log) adopt(r *recovery) error {
-	l.space.size, l.space.most, l.space.made = l.folder.size, int(l.opts.Budget/l.folder.size), r.made
+	l.space.size, l.space.most, l.space.made = l.folder.size, int(l.budget/l.folder.size), r.made
 	current := r.scan.file
 	var used, free []*logFile
 	for _, f := range r.files {
@@ -146,21 +145,20 @@ func (l *Log) adopt(r *recovery) error {
 	if err := l.resume(&r.scan); err != nil {
 		return err
 	}
-	return l.stock()
+	if err := l.stock(); err != nil {
+		return err
+	}
+	return l.leaveOversized()
 }
 
 // stock makes the files that are kept back for commands and copies, so that they
 // have room from the start. A full disk leaves them for later.
 func (l *Log) stock() error {
-	for len(l.space.free) < 2 && l.space.full == nil {
-		if all, _ := l.space.bytes(l.index); all+l.folder.size > l.opts.Budget {
-			break
-		}
+	for len(l.space.free) < 2 && l.space.full == nil && l.mayGrow() {
 		l.space.made++
-		l.makeFile(l.space.made)
-	}
-	if err := l.space.full; err != nil && !errors.Is(err, meta.ErrExhausted) {
-		return err
+		if err := l.makeFile(l.space.made); err != nil && !errors.Is(err, meta.ErrExhausted) {
+			return err
+		}
 	}
 	if len(l.space.free) == 0 {
 		return nil
@@ -212,7 +210,7 @@ func (l *Log) resume(s *scan) error {
 	}
 	w.file, w.end, w.at = s.file, end, Position(frame.Align(uint64(s.stop())))
 	w.synced, w.content, w.vouched = end, s.content, min(s.synced, end)
-	w.lastSync = time.Now()
+	w.lastSync, w.file.written = time.Now(), w.at
 	l.space.current, l.space.at = s.file, w.at
 	l.end, l.synced = end, end
 	if w.content <= w.vouched || w.at+frame.Block > w.file.limit() {

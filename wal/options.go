@@ -87,9 +87,11 @@ type Twins struct {
 type Events struct {
 	Synced   func(bytes int, took time.Duration)         // one group commit reached the disk
 	Pressure func(used, limit int64)                     // the files in use passed half of [Status.Limit], and each further file
-	Damaged  func(shard ShardNumber, err error)          // a read met bytes that do not verify
+	Damaged  func(shard ShardNumber, err error)          // a read met bytes that do not verify; shard 0 means that no record is affected
 	Cut      func(file string, at Position, bytes int64) // Open cut a torn tail
 	Failed   func(err error)                             // the log is poisoned
+	// Postponed reports a failed attempt to make a log file at the limit of open files.
+	Postponed func(err error)
 }
 
 func (o Options) withDefaults() Options {

@@ -13,13 +13,25 @@ func (l *Log) preparer() {
 		l.mu.Unlock()
 		if step != nil {
 			step()
-			continue
+			if !l.stopped() {
+				continue
+			}
 		}
 		select {
 		case <-l.prepares:
 		case <-l.quit:
 			return
 		}
+	}
+}
+
+// stopped reports whether the log's goroutines were told to end.
+func (l *Log) stopped() bool {
+	select {
+	case <-l.quit:
+		return true
+	default:
+		return false
 	}
 }
 
@@ -39,13 +51,13 @@ func (l *Log) chore() func() {
 		s.preparing = f
 		first := s.current.end()
 		return func() { l.prepareNext(f, first) }
-	case all+s.size <= l.opts.Budget && (s.wanted || s.full == nil && l.low()):
+	case (s.wanted || s.full == nil && l.low()) && l.mayGrow():
 		s.wanted = false
 		s.making = 1
 		s.made++
 		number := s.made
-		return func() { l.makeFile(number) }
-	case len(s.free) > 0 && (s.asking == 0 && len(s.free) > max(minFiles, s.most/2) || all > l.opts.Budget) && l.unpromised() >= 2*s.fresh(s.slack):
+		return func() { l.grow(number) }
+	case len(s.free) > 0 && (s.asking == 0 && len(s.free) > max(minFiles, s.most/2) || all > l.budget && l.regularFiles() > workingFiles) && l.unpromised() >= 2*s.fresh(s.slack):
 		f := s.free[len(s.free)-1]
 		s.free = s.free[:len(s.free)-1]
 		return func() { _ = l.folder.remove(f) } // what stays is found at the next start
@@ -82,7 +94,7 @@ func (l *Log) prepareNext(f *logFile, first Position) {
 	}
 }
 
-func (l *Log) makeFile(number uint64) {
+func (l *Log) makeFile(number uint64) error {
 	f, err := l.folder.create(number, l.pace)
 	var free int64
 	if err != nil {
@@ -90,16 +102,20 @@ func (l *Log) makeFile(number uint64) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	defer l.broadcast()
 	l.space.making = 0
+	if outOfDescriptors(err) {
+		return err
+	}
 	l.space.attempts++
 	l.space.full, l.space.leftFree = err, free
 	if err == nil {
 		l.space.free = append(l.space.free, f)
 	}
 	if all, _ := l.space.bytes(l.index); err != nil || all > l.limit() {
-		l.space.lacking = max(0, l.opts.Budget-all)
+		l.space.lacking = max(0, l.budget-all)
 	}
-	l.broadcast()
+	return err
 }
 
 // pace is the [pacer] that has a file ready when three quarters of the room that it was begun

@@ -99,8 +99,8 @@ func (l *Log) Append(w *Write) error {
 	if err != nil {
 		return err
 	}
-	if largest > l.largest(l.opts.Budget) {
-		return meta.Invalidf("shard %d: a frame of %d bytes is too large for a log of %d bytes in files of %d: at most %d", w.Shard, largest, l.opts.Budget, l.folder.size, l.largest(l.opts.Budget))
+	if largest > l.largest(l.budget) {
+		return meta.Invalidf("shard %d: a frame of %d bytes is too large for a log of %d bytes in files of %d: at most %d", w.Shard, largest, l.opts.Budget, l.folder.size, l.largest(l.budget))
 	}
 	w.section, w.moves, w.sibling = nil, nil, nil
 	l.mu.Lock()

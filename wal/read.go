@@ -1,6 +1,8 @@
 package wal
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"sort"
 
@@ -12,7 +14,7 @@ import (
 // span is an extent with its file, pinned so that it is not recycled meanwhile.
 type span struct {
 	extent Extent
-	file   *logFile
+	file   *logFile // nil if the file was lost
 }
 
 // pin takes hold of a shard's extents from place i on, until about most bytes.
@@ -22,10 +24,9 @@ func (l *Log) pin(s *shard, i int, most int64) []span {
 	for bytes := int64(0); i < len(s.extents) && (len(spans) == 0 || bytes < most); i++ {
 		e := s.extents[i]
 		f := l.index.file(e.Position)
-		if f == nil {
-			break
+		if f != nil {
+			f.pins.Add(1)
 		}
-		f.pins.Add(1)
 		spans = append(spans, span{e, f})
 		bytes += int64(e.Bytes)
 	}
@@ -34,13 +35,15 @@ func (l *Log) pin(s *shard, i int, most int64) []span {
 
 func unpin(spans []span) {
 	for _, sp := range spans {
-		sp.file.pins.Add(-1)
+		if sp.file != nil {
+			sp.file.pins.Add(-1)
+		}
 	}
 }
 
 // walk reads an extent and calls visit with each live entry's encoded bytes and
-// the position of its frame, in order of LSN, until visit returns false. Every
-// frame up to the last one wanted is verified.
+// the position of its frame, in order of LSN, until visit returns false. The error
+// is a [*Damage]. A corrupt frame that holds no live entry is passed over.
 func (sp span) walk(visit func(at Position, h entry.Header, encoded []byte) bool) error {
 	return sp.walkIn(make([]byte, sp.extent.Bytes), visit)
 }
@@ -48,18 +51,30 @@ func (sp span) walk(visit func(at Position, h entry.Header, encoded []byte) bool
 // walkIn is walk with a buffer of the extent's size.
 func (sp span) walkIn(b []byte, visit func(at Position, h entry.Header, encoded []byte) bool) error {
 	e := sp.extent
+	if sp.file == nil || e.End() > sp.file.limit() {
+		return &Damage{e.First, e.Next, meta.Errorf(meta.ErrCorrupt, "no log file holds positions %d to %d, with entries %d to %d", e.Position, e.End(), e.First, e.Next-1)}
+	}
 	if err := sp.file.readAt(b, e.Position); err != nil {
-		return err
+		return &Damage{e.First, e.Next, err}
 	}
 	want := e.First
+	var corrupt error // the first bad frame since the last entry before want
+	missing := func(next meta.LSN) error {
+		if corrupt == nil {
+			corrupt = meta.Errorf(meta.ErrCorrupt, "log file %s: entry %d is missing from the frames at position %d to %d", sp.file.name, want, e.Position, e.End())
+		}
+		return &Damage{want, min(next, e.Next), corrupt}
+	}
 	for at := 0; want < e.Next; {
 		if at >= len(b) {
-			return meta.Errorf(meta.ErrCorrupt, "log file %s: entry %d is missing from the frames at position %d to %d", sp.file.name, want, e.Position, e.End())
+			return missing(e.Next)
 		}
 		position := e.Position + Position(at)
 		h, body, err := frame.Decode(b[at:], sp.file.header.Salt, uint64(position))
 		if err != nil {
-			return fmt.Errorf("log file %s, position %d: %w", sp.file.name, position, err)
+			corrupt = cmp.Or(corrupt, fmt.Errorf("log file %s, position %d: %w", sp.file.name, position, err))
+			at = sp.resync(b, at+1)
+			continue
 		}
 		at += h.Size()
 		if h.Kind == frame.Relocation && len(body) >= frame.RelocationHeader {
@@ -69,9 +84,12 @@ func (sp span) walkIn(b []byte, visit func(at Position, h entry.Header, encoded 
 		}
 		head, _, err := entry.Peek(body)
 		if err != nil {
-			return fmt.Errorf("log file %s, position %d: %w", sp.file.name, position, err)
+			return &Damage{want, want + 1, fmt.Errorf("log file %s, position %d: %w", sp.file.name, position, err)}
 		}
-		if head.LSN != want {
+		if head.LSN > want {
+			return missing(head.LSN)
+		}
+		if corrupt = nil; head.LSN < want {
 			continue
 		}
 		want++
@@ -120,6 +138,24 @@ func (l *Log) Read(n ShardNumber, from meta.LSN, most int) ([]entry.Entry, error
 
 // ReadOn is [Log.Read] for a reader that goes on where its last call ended.
 func (l *Log) ReadOn(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]entry.Entry, error) {
+	entries, err := l.readOn(n, from, most, c)
+	if err != nil && !errors.Is(err, ErrNotLocal) {
+		err = l.damaged(n, err)
+	}
+	return entries, err
+}
+
+// readOn is [Log.ReadOn] without the event. Corruption is believed only when a second
+// attempt meets it too: the entries may have been dropped and erased during the first.
+func (l *Log) readOn(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]entry.Entry, error) {
+	entries, err := l.readOnce(n, from, most, c)
+	if errors.Is(err, meta.ErrCorrupt) {
+		return l.readOnce(n, from, most, c)
+	}
+	return entries, err
+}
+
+func (l *Log) readOnce(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]entry.Entry, error) {
 	l.mu.Lock()
 	s := l.index.byNumber[n]
 	if s == nil || from < s.start || from > s.end {
@@ -130,8 +166,11 @@ func (l *Log) ReadOn(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]entry
 	spans := l.pin(s, s.find(from), int64(most)+maxExtent)
 	l.mu.Unlock()
 	defer unpin(spans)
-	if len(spans) > 0 && c.lsn < from {
-		c.narrow(&spans[0].extent)
+	if len(spans) > 0 {
+		if c.lsn < from {
+			c.narrow(&spans[0].extent)
+		}
+		spans[0].extent.First = max(spans[0].extent.First, from)
 	}
 	var entries []entry.Entry
 	bytes := 0
@@ -141,8 +180,8 @@ func (l *Log) ReadOn(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]entry
 		}
 		err := sp.walkIn(c.room(int(sp.extent.Bytes)), func(at Position, _ entry.Header, encoded []byte) bool {
 			e, size, err := entry.View(encoded)
-			if err != nil || e.LSN < from {
-				return err == nil // a frame that verifies holds an entry that does
+			if err != nil {
+				return false // a frame that verifies holds an entry that does
 			}
 			if len(entries) > 0 && bytes+size > most {
 				bytes = most
@@ -156,7 +195,7 @@ func (l *Log) ReadOn(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]entry
 			if len(entries) > 0 {
 				return entries, nil // the next call meets it at its own place
 			}
-			return nil, l.damaged(n, err)
+			return nil, err
 		}
 		if bytes >= most && len(entries) > 0 {
 			break
@@ -177,23 +216,46 @@ func (l *Log) damaged(n ShardNumber, err error) error {
 // does. Of the last batch only the caller knows where its offsets end: any offset
 // from its first on finds it.
 func (l *Log) FindOffset(n ShardNumber, o meta.Offset) (lsn meta.LSN, found bool, err error) {
+	return l.search(n, func() (meta.LSN, bool, error) { return l.findOffset(n, o) })
+}
+
+// search runs a lookup, and once more if it meets corruption, for the reason of [Log.readOn].
+func (l *Log) search(n ShardNumber, find func() (meta.LSN, bool, error)) (meta.LSN, bool, error) {
+	lsn, found, err := find()
+	if errors.Is(err, meta.ErrCorrupt) {
+		lsn, found, err = find()
+	}
+	if err != nil {
+		return 0, false, l.damaged(n, err)
+	}
+	return lsn, found, nil
+}
+
+func (l *Log) findOffset(n ShardNumber, o meta.Offset) (lsn meta.LSN, found bool, err error) {
 	for back := 0; ; back++ {
 		sp, ok := l.near(n, func(e Extent) bool { return e.Offset <= o }, -1-back)
 		if !ok {
 			return 0, false, nil
 		}
 		seen := false
-		err := sp.walk(func(_ Position, h entry.Header, _ []byte) bool {
-			if h.Offset > o {
-				return false
+		var hidden error // damage that may hold the offset
+		for sp.extent.First < sp.extent.Next {
+			var d *Damage
+			if !errors.As(sp.walk(func(_ Position, h entry.Header, _ []byte) bool {
+				if h.Offset > o {
+					return false
+				}
+				// An entry that starts at or below the offset ends the batch before it.
+				seen, lsn, found, hidden = true, h.LSN, h.Kind == entry.Batch, nil
+				return true
+			}), &d) {
+				break
 			}
-			// An entry that starts at or below the offset ends the batch before it.
-			seen, lsn, found = true, h.LSN, h.Kind == entry.Batch
-			return true
-		})
+			hidden, sp.extent.First = d, d.Next
+		}
 		unpin([]span{sp})
-		if err != nil {
-			return 0, false, l.damaged(n, err)
+		if hidden != nil {
+			return 0, false, hidden
 		}
 		if seen {
 			return lsn, found, nil
@@ -204,6 +266,10 @@ func (l *Log) FindOffset(n ShardNumber, o meta.Offset) (lsn meta.LSN, found bool
 // FindTime returns the first batch entry whose append time is not before t; false
 // when no local one is.
 func (l *Log) FindTime(n ShardNumber, t meta.Micros) (lsn meta.LSN, found bool, err error) {
+	return l.search(n, func() (meta.LSN, bool, error) { return l.findTime(n, t) })
+}
+
+func (l *Log) findTime(n ShardNumber, t meta.Micros) (lsn meta.LSN, found bool, err error) {
 	for on := 0; !found; on++ {
 		sp, ok := l.near(n, func(e Extent) bool { return e.Time < t }, on-1)
 		if !ok {
@@ -218,7 +284,7 @@ func (l *Log) FindTime(n ShardNumber, t meta.Micros) (lsn meta.LSN, found bool, 
 		})
 		unpin([]span{sp})
 		if err != nil {
-			return 0, false, l.damaged(n, err)
+			return 0, false, err
 		}
 	}
 	return lsn, true, nil

@@ -35,8 +35,21 @@ type recovery struct {
 	scan    scan
 }
 
+func newRecovery(o *Options, f *folder, id *identity, x *index) *recovery {
+	return &recovery{opts: o, folder: f, id: id, index: x,
+		named: map[*logFile]bool{}, after: map[ShardNumber]Position{}, unknown: map[ShardNumber]Position{}}
+}
+
 // run recovers. It changes nothing on disk before it knows that it won't refuse.
 func (r *recovery) run(checkpoints *checkpoints) error {
+	if err := r.examine(checkpoints); err != nil || r.scan.file == nil {
+		return err
+	}
+	return r.settle()
+}
+
+// examine replays the log without writing. The scan of a new directory has no file.
+func (r *recovery) examine(checkpoints *checkpoints) error {
 	if err := r.list(); err != nil {
 		return err
 	}
@@ -58,10 +71,7 @@ func (r *recovery) run(checkpoints *checkpoints) error {
 	if err := r.scan.run(r.replay); err != nil {
 		return err
 	}
-	if err := r.judge(); err != nil {
-		return err
-	}
-	return r.settle()
+	return r.judge()
 }
 
 // list opens every log file and reads its header.
@@ -139,7 +149,8 @@ func (r *recovery) section(c *checkpointSection) error {
 }
 
 // verify reads every extent. A frame that doesn't verify makes its shard a
-// stranger and nothing else: its log goes on, empty, at the section's end.
+// stranger and nothing else: its log goes on, empty, at the section's end. For a
+// [DamageReplayer] the shard keeps its entries.
 func (r *recovery) verify() error {
 	numbers := make([]ShardNumber, 0, len(r.index.byNumber))
 	for n := range r.index.byNumber {
@@ -149,6 +160,10 @@ func (r *recovery) verify() error {
 	for _, n := range numbers {
 		s := r.index.byNumber[n]
 		err := r.readable(s)
+		var d *Damage
+		if replayer, ok := r.opts.Replay.(DamageReplayer); ok && errors.As(err, &d) {
+			err = replayer.Unreadable(n, d)
+		}
 		switch {
 		case err == nil:
 			for i := range s.extents {
@@ -174,11 +189,7 @@ func (r *recovery) readable(s *shard) error {
 			return meta.Errorf(meta.ErrCorrupt, "extents go from entry %d to %d", want, e.First)
 		}
 		want = e.Next
-		f := r.index.file(e.Position)
-		if f == nil || e.End() > f.limit() {
-			return meta.Errorf(meta.ErrCorrupt, "no log file holds positions %d to %d, with entries %d to %d", e.Position, e.End(), e.First, e.Next-1)
-		}
-		if err := (span{e, f}).walk(func(Position, entry.Header, []byte) bool { return true }); err != nil {
+		if err := (span{e, r.index.file(e.Position)}).walk(func(Position, entry.Header, []byte) bool { return true }); err != nil {
 			return err
 		}
 	}
@@ -249,6 +260,14 @@ func (r *recovery) judge() error {
 	if r.id.Tail == tailProven {
 		vouched = max(vouched, r.id.End)
 	}
+	if replayer, ok := r.opts.Replay.(DamageReplayer); ok && vouched > s.end {
+		if err := r.bridge(replayer, vouched); err != nil {
+			return err
+		}
+		if _, err := s.vouched(); err != nil { // counts what lies behind the new end
+			return err
+		}
+	}
 	if vouched > s.end {
 		if s.why == nil {
 			s.why = meta.Errorf(meta.ErrCorrupt, "the log ends here")
@@ -276,7 +295,7 @@ func (r *recovery) name(n ShardNumber) string {
 // is written after the first log file, so a directory that has it has run.
 func (r *recovery) virgin() error {
 	if !r.id.was.IsZero() {
-		return meta.Errorf(meta.ErrCorrupt, "data directory %s has been in use, but %s holds no log file with a header that verifies (is it another disk that is not mounted?): %s", r.opts.Dir, r.folder.dir, advice)
+		return meta.Errorf(meta.ErrCorrupt, "data directory %s has been in use, but %s holds no log file with a header that verifies (is it another disk that is not mounted?): %s", r.opts.Dir, r.folder.dir, noFilesAdvice)
 	}
 	w := &window{}
 	defer w.close()

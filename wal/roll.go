@@ -80,7 +80,11 @@ func (l *Log) following() (*logFile, error) {
 		changed := l.watch()
 		l.mu.Unlock()
 		l.kick()
-		<-changed
+		select {
+		case <-changed:
+		case <-l.quit: // the preparer has ended
+			return nil, errKilled
+		}
 		l.mu.Lock()
 	}
 }

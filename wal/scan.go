@@ -17,14 +17,15 @@ type scan struct {
 	visit func(h frame.Header, body []byte, at Position) error
 	group func(file *logFile, g frame.Group) // each group header that verifies; may be nil
 
-	file    *logFile // where the log ends
-	end     Position // after the last group's last frame that verifies
-	at      Position // where the next group may start
-	groups  int
-	content Position // after the last frame
-	synced  Position // the largest that any header vouches for
-	why     error    // why the log ends here
-	behind  int64    // bytes behind the end, in whole blocks, that are not zero
+	file     *logFile // where the log ends
+	end      Position // after the last group's last frame that verifies
+	at       Position // where the next group may start
+	groups   int
+	content  Position // after the last frame
+	synced   Position // the largest that any header vouches for
+	dangling bool     // the group at s.at names a file that is missing
+	why      error    // why the log ends here
+	behind   int64    // bytes behind the end, in whole blocks, that are not zero
 }
 
 // run scans from a position, which is where a group starts or will start. An error
@@ -42,9 +43,21 @@ func (s *scan) run(from Position) error {
 	if s.at == s.file.first() {
 		s.at += frame.Block
 	}
+	return s.chain(false)
+}
+
+// chain goes on with the frames at s.end, if the scan is within a group, and then with
+// the groups from s.at on.
+func (s *scan) chain(inGroup bool) error {
 	w := &window{file: s.file}
 	defer w.close()
-	for {
+	for s.why = nil; ; {
+		if inGroup {
+			if err := s.frames(w); err != nil {
+				return err
+			}
+			s.at = Position(frame.Align(uint64(s.end)))
+		}
 		g, err := s.header(w)
 		if errors.Is(err, meta.ErrFormatLevel) || err != nil && !errors.Is(err, meta.ErrCorrupt) {
 			return err
@@ -63,17 +76,13 @@ func (s *scan) run(from Position) error {
 		if s.group != nil {
 			s.group(s.file, g)
 		}
-		if g.Next != 0 {
+		if inGroup = g.Next == 0; !inGroup {
 			if err := s.follow(g.Next); err != nil {
+				s.dangling = true
 				return err
 			}
 			w.open(s.file)
-			continue
 		}
-		if err := s.frames(w); err != nil {
-			return err
-		}
-		s.at = Position(frame.Align(uint64(s.end)))
 	}
 }
 
@@ -136,6 +145,7 @@ func (s *scan) frames(w *window) error {
 // looks like one counts.
 func (s *scan) vouched() (Position, error) {
 	best := s.synced
+	s.behind = 0
 	w := &window{}
 	defer w.close()
 	for _, f := range s.files {
@@ -181,7 +191,10 @@ func (s *scan) left(b []byte) {
 // group in a file that holds none yet.
 func (s *scan) stop() Position { return max(s.end, s.file.first()+frame.Block) }
 
-const advice = "nothing was changed; look at it with `varve wal inspect`, put the directory back as it was, or move all but its catalog and objects away, to come back as a stranger that goes on from other copies and the bucket"
+const advice = "nothing was changed; `varve wal inspect DIRECTORY` shows the corruption, and `varve wal salvage DIRECTORY` says what can be kept"
+
+// noFilesAdvice is for a directory that has lost all log files.
+const noFilesAdvice = "if the wal folder is on another disk, mount it; if it is lost, move everything but catalog and objects out of the data directory and start again"
 
 // rotted is the refusal to start over a durable frame that doesn't verify.
 func (s *scan) rotted(vouched Position, shard string) error {

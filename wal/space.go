@@ -153,7 +153,7 @@ func (l *Log) Room() (left, all, limit int64) {
 
 // MaxReserve is the most bytes that one reservation may ask for. Each is taken for a single
 // frame: as much as the largest so far is not counted on at the end of every file.
-func (l *Log) MaxReserve() int64 { return l.largest(l.opts.Budget) - frameAllowance }
+func (l *Log) MaxReserve() int64 { return l.largest(l.budget) - frameAllowance }
 
 // TryReserve is [Log.Reserve] that never waits: nil when it would, or has an error to
 // tell.
@@ -228,7 +228,7 @@ func (l *Log) queueForRoom(ctx context.Context, size int64, command bool) (func(
 		}
 		changed, used, limit := l.watch(), l.used(), l.limit()
 		l.mu.Unlock()
-		if (!more || limit < l.opts.Budget) && !told && l.opts.Events.Pressure != nil {
+		if (!more || limit < l.budget) && !told && l.opts.Events.Pressure != nil {
 			told = true
 			l.opts.Events.Pressure(used, limit)
 		}
@@ -275,8 +275,7 @@ func (l *Log) grant(size, others int64, command bool) (granted, more bool) {
 	if room >= alone(size) {
 		return true, false
 	}
-	all, _ := s.bytes(l.index)
-	return false, all+s.size <= l.opts.Budget
+	return false, l.mayGrow()
 }
 
 // promise takes room for a frame of that size. Called with the mutex.

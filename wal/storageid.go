@@ -76,7 +76,7 @@ func readStorageID(fsys vfs.FS, dir string) (meta.StorageID, error) {
 	}
 	id, err := decodeStorageID(b)
 	if err != nil {
-		return id, fmt.Errorf("file %s %w; restore it, or remove it to come back as a new copy that peers repair", name, err)
+		return id, fmt.Errorf("file %s %w: %s", name, err, advice)
 	}
 	return id, nil
 }

@@ -94,8 +94,7 @@ func (u *unreadable) Error() string {
 	if u.Version != 0 {
 		return fmt.Sprintf("superblock slot %s has version %d: this build reads %d; start the build that wrote it", u.Slot, u.Version, superblockVersion)
 	}
-	return fmt.Sprintf("superblock slot %s is unreadable (%s) and may be the newest: "+
-		"nothing was changed; restore it, or move the data directory away to come back as a new copy that peers repair", u.Slot, u.Why)
+	return fmt.Sprintf("superblock slot %s is unreadable (%s) and may be the newest: %s", u.Slot, u.Why, advice)
 }
 
 func (u *unreadable) Unwrap() error {
