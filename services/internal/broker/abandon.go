@@ -43,6 +43,7 @@ func (b *Broker) describe(ctx context.Context, id meta.ShardID, storeTimeout tim
 	if s != nil {
 		s.mu.Lock()
 		d.Held, d.Copy, d.Alarm = true, s.core().Status(), s.alarm
+		s.describeCorruption(&d.Copy)
 		s.mu.Unlock()
 		// Nobody may be trying to lead just now, who would know what it waits for.
 		if away := b.away(row); len(d.Copy.Waiting) == 0 && 2*len(away) >= len(row.Members) {
@@ -180,6 +181,9 @@ func (b *Broker) Abandon(ctx context.Context, id meta.ShardID, lost []meta.Stora
 	a.New = row.Lineage
 	if dryRun {
 		return a, nil
+	}
+	if a.Source != FromCopy {
+		b.discardCorrupt(id)
 	}
 	if row, err = b.opts.Catalog.Abandon(ctx, d.Row, next); err != nil {
 		return Abandoned{}, err

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/varve-io/varve/meta"
@@ -30,6 +31,9 @@ func (s *shard) ails() error {
 		if st := s.awake.Status(); st.Role >= replica.Stopped {
 			return errors.New("it stopped: " + strings.Join(st.Waiting, ", "))
 		}
+	}
+	if s.corruption != nil {
+		return fmt.Errorf("it may have lost entries: %w", s.corruptionError())
 	}
 	if s.durable.Stranger() {
 		return errors.New("it may have lost entries")

@@ -74,6 +74,9 @@ type Broker struct {
 
 	learning map[meta.ShardID]*replica.Message // their rows are being read; the message goes on then
 
+	repairs repairs
+	erasure erasure
+
 	gc    *gc.Collector
 	kept  kept
 	fills sync.Map // meta.ShardID -> *copying: streams that are being undeleted, by their first shard
@@ -141,10 +144,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 	b.drained, b.drain = context.WithCancel(context.Background())
 	b.events = newEvents(opts.Logger, opts.Metrics)
 
-	found := &replay{shards: map[wal.ShardNumber]*recovered{}}
-	lo := opts.Log
-	lo.Replay, lo.Events = found, b.events.log(b.onPressure, opts.Store.Appending)
-	log, err := wal.Open(ctx, lo)
+	log, found, err := b.openLog(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -177,6 +177,10 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 		return err
 	}
 	b.adopt(found)
+	if err := b.adoptCorruption(ctx, found, assigned); err != nil {
+		view.Close()
+		return err
+	}
 	found.shards = nil // the log keeps its options, and they name the replay
 	b.reportUnknown(ctx, assigned, false)
 	b.events.collect(b)
@@ -197,6 +201,9 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	b.opts.Group.Go("garbage collection", b.gc.Run)
 	b.opts.Group.Go("watch", func(ctx context.Context) error { return b.watch(ctx, view) })
 	b.opts.Group.Go("storage", b.guard)
+	b.opts.Group.Go("erase log", b.eraseLog)
+	b.opts.Group.Go("erase cache", b.eraseCache)
+	b.startRepairs()
 	return nil
 }
 

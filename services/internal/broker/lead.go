@@ -342,6 +342,9 @@ func (s *shard) grant(ctx context.Context) (catalog.ShardRow, error) {
 		if move == keep && s.needsEpoch(row) {
 			move = grant
 		}
+		if move == succeed && s.holdsSurplus() {
+			move = noQuorum // only an operator gives up the entries after a corrupt one
+		}
 		switch move {
 		case keep:
 			return row, nil

@@ -42,7 +42,9 @@ func (b *Broker) survivor(id meta.ShardID, archive *tiering.Manifest) replica.St
 	if archive != nil && s.durable.Contradicts(&replica.Base{LSN: archive.ArchivedEnd - 1, State: archive.State}) {
 		return replica.Status{}
 	}
-	return s.core().Status()
+	st := s.core().Status()
+	s.describeCorruption(&st)
+	return st
 }
 
 // contradictingBase returns the row's base if the replica's log contradicts it, and else nil.

@@ -20,6 +20,8 @@ type led struct {
 	at     meta.Offset // the offset after the last batch that was read
 	cursor wal.Cursor
 	page   batch.Loan // what the last one was read into
+
+	instance uint64 // of the replica when it was opened
 }
 
 // lead opens a shard for reading where it is led. Only the leader knows what is committed.
@@ -30,7 +32,19 @@ func (b *Broker) lead(ctx context.Context, id meta.ShardID) (*led, error) {
 	}
 	r := &led{s: s, page: batch.Loan{Pool: &b.buffers}}
 	r.cursor.Room = r.page.Get
-	return r, s.lead(ctx)
+	err = s.lead(ctx)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r.instance = s.durable.Instance()
+	return r, err
+}
+
+// gone says why the replica cannot be read any more, or nil. s.mu is held.
+func (r *led) gone() error {
+	if s := r.s; s.gone == nil && s.durable.Instance() != r.instance {
+		return meta.Errorf(meta.ErrUnavailable, "shard %s: its replica on broker %s is being rebuilt: try again", s.id, s.b.self.Broker)
+	}
+	return r.s.gone
 }
 
 func (r *led) close() {
@@ -43,7 +57,7 @@ func (r *led) close() {
 func (r *led) ends() (Ends, error) {
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
-	return r.s.ends(), r.s.gone
+	return r.s.ends(), r.gone()
 }
 
 // ends is what readers may see. s.mu is held.
@@ -58,7 +72,7 @@ func (r *led) read(ctx context.Context, from meta.Offset, most int) (Page, error
 	for range 3 { // an entry may leave the log between being found and being read
 		s.mu.Lock()
 		s.asked = true
-		gone, seen, ends, number := s.gone, s.seen, s.ends(), s.number
+		gone, seen, ends, number := r.gone(), s.seen, s.ends(), s.number
 		s.mu.Unlock()
 		p := Page{Next: from, Ends: ends}
 		switch {
@@ -71,7 +85,9 @@ func (r *led) read(ctx context.Context, from meta.Offset, most int) (Page, error
 		}
 		entries, local, err := r.local(number, seen, from, most)
 		if err != nil {
-			return p, err
+			if entries, local, err = r.beforeDamage(number, seen, from, err); err != nil {
+				return p, err
+			}
 		}
 		if !local {
 			entries = s.unwritten(from, seen.LSN)
@@ -125,6 +141,25 @@ func (r *led) local(number wal.ShardNumber, seen replica.Committed, from meta.Of
 	last := entries[len(entries)-1]
 	r.next, r.at = last.LSN+1, after(last)
 	return entries, true, nil
+}
+
+// beforeDamage is [led.local] for an offset whose lookup failed. The log cannot tell
+// whether an offset lies in unreadable entries or just before them.
+func (r *led) beforeDamage(number wal.ShardNumber, seen replica.Committed, from meta.Offset, cause error) (entries []entry.Entry, local bool, err error) {
+	var d *wal.Damage
+	if !errors.As(cause, &d) {
+		return nil, false, cause
+	}
+	if entries, err := r.batches(number, d.First-1, seen, from, 1); err == nil && len(entries) > 0 {
+		return entries, true, nil
+	}
+	r.s.mu.Lock()
+	v := r.s.durable.View()
+	r.s.mu.Unlock()
+	if from < v.Archived && v.Marks == 0 {
+		return nil, false, nil // the bucket has it
+	}
+	return nil, false, r.s.readFailed(number, cause)
 }
 
 // batches reads committed batches from an LSN on, those that end above an offset.
@@ -183,7 +218,7 @@ func (r *led) border() meta.LSN {
 func (r *led) findTime(ctx context.Context, t meta.Micros) (at meta.Offset, cold bool, err error) {
 	s := r.s
 	s.mu.Lock()
-	gone, seen, number, end := s.gone, s.seen, s.number, s.durable.View().ArchivedEnd
+	gone, seen, number, end := r.gone(), s.seen, s.number, s.durable.View().ArchivedEnd
 	s.mu.Unlock()
 	if gone != nil {
 		return 0, false, gone
@@ -208,7 +243,7 @@ func (r *led) findTime(ctx context.Context, t meta.Micros) (at meta.Offset, cold
 	}
 	lsn, found, err := s.b.log.FindTime(number, t)
 	if err != nil {
-		return 0, false, err
+		return 0, false, s.readFailed(number, err)
 	}
 	if !found || lsn > seen.LSN {
 		return s.unwrittenSince(t, seen), false, nil
@@ -227,9 +262,9 @@ func (r *led) findTime(ctx context.Context, t meta.Micros) (at meta.Offset, cold
 func (r *led) wait(ctx context.Context, above meta.Offset) error {
 	for {
 		r.s.mu.Lock()
-		if r.s.gone != nil || r.s.seen.Offset > above || r.s.seen.Start > above {
-			defer r.s.mu.Unlock()
-			return r.s.gone
+		if gone := r.gone(); gone != nil || r.s.seen.Offset > above || r.s.seen.Start > above {
+			r.s.mu.Unlock()
+			return gone
 		}
 		moved := r.s.changes()
 		r.s.readers++

@@ -13,6 +13,11 @@ type recovered struct {
 	id     meta.ShardID
 	state  *replica.Durable
 	broken error // its entries can't be read
+
+	corrupt bool // some entries are unreadable
+	// cut says that the state ends before an unreadable entry, which could not be folded.
+	// Later entries are passed over, but later promises count.
+	cut bool
 }
 
 // replay folds the log into the shards' durable states, by the same Apply that
@@ -57,6 +62,12 @@ func (r *replay) Record(n wal.ShardNumber, rec wal.Record) error {
 	default:
 		return meta.Errorf(meta.ErrCorrupt, "log: shard %s: a record of unknown kind %d", s.id, rec.Kind)
 	}
+	if s.cut && rec.Kind != wal.State {
+		if rec.Kind == wal.Entry || rec.Kind == wal.Truncate && rec.LSN > s.state.Last() {
+			return nil
+		}
+		s.cut = false // the record removes the unreadable entry
+	}
 	if err := s.state.Apply(&out); err != nil {
 		return fmt.Errorf("log: shard %s: %w", s.id, err)
 	}
@@ -70,5 +81,17 @@ func (r *replay) Broken(n wal.ShardNumber, why error) error {
 	}
 	s.broken = why
 	s.state.Break()
+	return nil
+}
+
+// Unreadable is wal.DamageReplayer's.
+func (r *replay) Unreadable(n wal.ShardNumber, _ *wal.Damage) error {
+	r.shards[n].corrupt = true
+	return nil
+}
+
+// Skipped is wal.DamageReplayer's.
+func (r *replay) Skipped(n wal.ShardNumber, _ *wal.Damage) error {
+	r.shards[n].corrupt, r.shards[n].cut = true, true
 	return nil
 }

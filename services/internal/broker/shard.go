@@ -46,11 +46,14 @@ type shard struct {
 	stream   *Stream                             // all that was read; nil at rest
 	alarm    error                               // the last alarm
 
+	corruption *corruption // nil unless entries in the log are unreadable
+
 	attempt *attempt // an acquisition of leadership under way
 	others  *others  // what is kept for copies elsewhere; nil: there are none
 	synced  uint64   // the core's newest write that is durable
 	mention mention  // in the broker's lists of shards with something to do
 	asked   bool     // a client used it since it was looked at last
+	surplus bool     // the log holds entries beyond the state's end; see beforeRecord
 	held    moment   // since when
 	tier    tier     // archiving and cold reads
 }
@@ -215,6 +218,7 @@ func (s *shard) write(w *replica.Write) error {
 	q.shard, q.seq, q.Shard, q.Sync = s, w.Seq, s.number, w.Sync
 	for _, r := range w.Records {
 		s.b.wrote(int64(len(r.Entry.Payload)))
+		q.Records = append(q.Records, s.beforeRecord(&r)...)
 		q.Records = append(q.Records, wal.Record{Kind: walKinds[r.Kind], Entry: r.Entry, LSN: r.LSN, Data: r.Data})
 	}
 	err := s.b.log.Append(&q.Write)
@@ -315,6 +319,10 @@ func (s *shard) propose(p *replica.Propose, pool *batch.Pool, done func(replica.
 	defer s.mu.Unlock()
 	if s.gone != nil {
 		done(replica.Answer{Err: s.gone})
+		return
+	}
+	if err := s.refuseCorrupt(p.Kind); err != nil {
+		done(replica.Answer{Err: err})
 		return
 	}
 	s.next++

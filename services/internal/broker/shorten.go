@@ -13,7 +13,11 @@ import (
 // before, the state of the previous range in flight, or if that is nil from the last manifest's.
 // Tail is the size of the range in the log; the size of the result is returned too.
 func (s *shard) shorten(ctx context.Context, seal replica.Seal, before []byte, tail, most int64) (replica.Seal, int64, error) {
-	if tail <= most+most/2 { // two segments of very different size help nobody
+	end, err := s.readableEnd(seal)
+	if err != nil {
+		return seal, 0, err
+	}
+	if end == seal.End && tail <= most+most/2 { // two segments of very different size help nobody
 		return seal, tail, nil
 	}
 	fold, err := s.refold(ctx, seal, before)
@@ -21,6 +25,7 @@ func (s *shard) shorten(ctx context.Context, seal replica.Seal, before []byte, t
 		return seal, 0, err
 	}
 	size := int64(0)
+	seal.End = end
 	for e, err := range s.entries(ctx, seal.Start, seal.End) {
 		if err != nil {
 			return seal, 0, err

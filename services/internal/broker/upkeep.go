@@ -45,7 +45,8 @@ func (b *Broker) upkeep(ctx context.Context) error {
 		st, now := b.log.Status(), b.drops.Load()
 		written := int64(st.End - at)
 		frees := (now != drops || st.Dead > 0) && st.Used > st.Limit/8 || written > checkpointLeast && st.Pressed // by recycling, or by copying forward
-		due := written >= max(st.Limit/8, 1<<20) ||
+		wanted := b.repairs.checkpoint.Swap(false)
+		due := wanted || written >= max(st.Limit/8, 1<<20) ||
 			frees && time.Since(last) >= 4*took ||
 			b.pressure.Load() && time.Since(last) >= checkpointQuiet || // also when nothing could be written: it copies small tails out of the way
 			written > checkpointLeast && time.Since(last) >= b.quiet(written)
@@ -60,6 +61,7 @@ func (b *Broker) upkeep(ctx context.Context) error {
 				if errors.Is(err, meta.ErrPoisoned) || ctx.Err() != nil {
 					return nil // guard ends the broker
 				}
+				b.repairs.checkpoint.CompareAndSwap(false, wanted)
 				b.opts.Logger.Warn("checkpoint failed; trying again", "error", err)
 				pause(ctx, upkeepEvery) // or it is tried for every append that is refused
 			} else {

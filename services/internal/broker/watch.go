@@ -196,6 +196,7 @@ func (s *shard) forget() bool {
 	}
 	s.number = 0
 	s.b.drops.Add(1)
+	s.b.erasure.wanted.Add(1)
 	return true
 }
 

@@ -51,8 +51,8 @@ func walCommand() *cobra.Command {
 	}
 	inspect.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	inspect.Flags().BoolVar(&summary, "summary", false, "leave single frames out")
-	cmd := &cobra.Command{Use: "wal", Short: "Look into a write-ahead log", RunE: needVerb}
-	cmd.AddCommand(inspect)
+	cmd := &cobra.Command{Use: "wal", Short: "Look into a write-ahead log, or salvage one", RunE: needVerb}
+	cmd.AddCommand(inspect, walSalvage())
 	return cmd
 }
 

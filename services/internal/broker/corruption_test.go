@@ -1,0 +1,385 @@
+package broker_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/wal"
+	"github.com/varve-io/varve/wal/vfs"
+)
+
+// numbered appends the records "record-0." to "record-9.", each as an entry of its own.
+func numbered(appendOne func(meta.ShardID, ...string) broker.Result, id meta.ShardID) (values []string) {
+	for i := range 10 {
+		values = append(values, fmt.Sprintf("record-%d.", i))
+		appendOne(id, values[i])
+	}
+	time.Sleep(time.Second) // the last group is vouched for
+	return values
+}
+
+// flipFact flips a bit in the last but two of the frames or groups of a node's log, or in
+// its checkpoint.
+func flipFact(t *testing.T, n *servicetest.Node, kind wal.FactKind, at int64) {
+	t.Helper()
+	var all []wal.Fact
+	err := wal.Inspect(n.FS, n.Dir, func(f wal.Fact) bool {
+		if f.Kind == kind {
+			all = append(all, f)
+		}
+		return true
+	})
+	if err != nil || len(all) == 0 {
+		t.Fatalf("found %d of %s: %v", len(all), kind, err)
+	}
+	fact := all[max(0, len(all)-3)]
+	f, err := n.FS.Open(path.Join(n.Dir, fact.File))
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := make([]byte, 1)
+	_, err = f.ReadAt(b, fact.Offset+at)
+	b[0] ^= 2
+	_, written := f.WriteAt(b, fact.Offset+at)
+	if err := errors.Join(err, written, f.Sync(), f.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// wantRebuilt checks that every replica is healthy, and that each one can lead and serve
+// all records.
+func wantRebuilt(t *testing.T, c *servicetest.Cluster, id meta.ShardID, values []string) {
+	t.Helper()
+	time.Sleep(2 * time.Minute)
+	for _, n := range c.Nodes {
+		d, err := n.Broker.Describe(t.Context(), id)
+		if ailing := n.Broker.Ailing(); err != nil || len(ailing) > 0 || !slices.Contains(d.Row.Members, d.Self) {
+			t.Fatalf("broker %s is not a healthy member: %v, %v, %+v", n.ID, err, ailing, d)
+		}
+		if damage, err := n.Broker.Log().Verify(t.Context(), n.Broker.Number(id)); damage != nil || err != nil {
+			t.Fatalf("the log of broker %s is still corrupt: %v, %v", n.ID, damage, err)
+		}
+	}
+	for _, n := range c.Nodes {
+		c.Lead(n, id)
+		values = append(values, "led by "+string(n.ID))
+		n.Append(id, values[len(values)-1])
+		want(t, n.Read(id, 0), values...)
+	}
+}
+
+// readLocally makes a broker read its log of a shard, as a copy forward does.
+func readLocally(n *servicetest.Node, id meta.ShardID) {
+	for lsn := meta.LSN(1); lsn < 20; lsn++ {
+		_, _ = n.Broker.Log().Read(n.Broker.Number(id), lsn, 1) // the broker hears of errors
+	}
+}
+
+func TestCorruptLeaderResigns(t *testing.T) {
+	for name, meet := range map[string]func(*testing.T, *servicetest.Cluster, meta.ShardID, *servicetest.Node) []string{
+		"archiving": func(_ *testing.T, c *servicetest.Cluster, id meta.ShardID, _ *servicetest.Node) []string {
+			c.Archive(id, "archived")
+			return []string{"archived"}
+		},
+		"a client's read": func(t *testing.T, c *servicetest.Cluster, id meta.ShardID, _ *servicetest.Node) []string {
+			if got := c.Read(id, 0); len(got) != 10 {
+				t.Fatalf("read %q, want 10 records", got)
+			}
+			return nil
+		},
+		"catching up a follower": func(_ *testing.T, c *servicetest.Cluster, _ meta.ShardID, follower *servicetest.Node) []string {
+			follower.Kill()
+			time.Sleep(10 * time.Second)
+			follower.Restart(vfs.NewMem(9))
+			return nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := trio(t, servicetest.Options{})
+				id := c.Nodes[0].Create("logs/app")
+				values := numbered(c.Append, id)
+				time.Sleep(5 * time.Second) // the entries leave the leader's memory
+				leader, follower, _ := roles(t, c, id)
+				rot(t, leader.FS, "record-5.")
+				wantRebuilt(t, c, id, append(values, meet(t, c, id, follower)...))
+			})
+		})
+	}
+}
+
+// A follower whose leader does not archive copies the leader's log again.
+func TestCorruptFollowerIsCopiedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j := &journal{}
+		c := trio(t, servicetest.Options{Logger: j.logger()}, func(_ int, o *servicetest.Options) {
+			o.Capture = func(context.Context, catalog.BrokerRow, []meta.ShardID) ([]broker.Captured, error) {
+				return nil, meta.Errorf(meta.ErrUnavailable, "uploads are refused")
+			}
+		})
+		id := c.Nodes[0].Create("logs/app")
+		values := numbered(c.Append, id)
+		_, follower, other := roles(t, c, id)
+		rot(t, follower.FS, "record-5.")
+		other.Kill()
+		readLocally(follower, id)
+		time.Sleep(time.Minute)
+		if j.has("discarded a corrupt replica") || len(follower.Broker.Ailing()) != 1 {
+			t.Fatalf("with one other replica running, the corrupt one must be kept and reported:\n%s", j.end(10))
+		}
+		other.Restart(nil)
+		wantRebuilt(t, c, id, values)
+		if !j.has("discarded a corrupt replica") {
+			t.Fatalf("the replica was not discarded:\n%s", j.end(10))
+		}
+		follower.Kill()
+		follower.Restart(nil)
+		if ailing := follower.Broker.Ailing(); len(ailing) > 0 {
+			t.Fatalf("after a restart: %v", ailing)
+		}
+	})
+}
+
+func TestCorruptionFoundAtStartIsRepaired(t *testing.T) {
+	hurts := map[string]func(*testing.T, *servicetest.Node){
+		"entry":        func(t *testing.T, n *servicetest.Node) { rot(t, n.FS, "record-5.") },
+		"frame header": func(t *testing.T, n *servicetest.Node) { flipFact(t, n, wal.FactFrame, 8) },
+		"group header": func(t *testing.T, n *servicetest.Node) { flipFact(t, n, wal.FactGroup, 16) },
+		"checkpoint":   func(t *testing.T, n *servicetest.Node) { flipFact(t, n, wal.FactCheckpoint, 30) },
+	}
+	for name, hurt := range hurts {
+		for _, how := range []string{"killed leader", "killed follower", "stopped follower"} {
+			t.Run(name+" of a "+how, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := trio(t, servicetest.Options{})
+					id := c.Nodes[0].Create("logs/app")
+					c.Append(id, "first")
+					leader, n, _ := roles(t, c, id)
+					if how == "killed leader" {
+						n = leader
+					}
+					if err := n.Broker.Checkpoint(t.Context()); err != nil {
+						t.Fatal(err)
+					}
+					values := append([]string{"first"}, numbered(c.Append, id)...)
+					if how == "stopped follower" {
+						if err := n.Stop(); err != nil {
+							t.Fatal(err)
+						}
+					}
+					n.Kill()
+					hurt(t, n)
+					n.Restart(nil)
+					wantRebuilt(t, c, id, values)
+				})
+			})
+		}
+	}
+}
+
+// A replica that lost entries in the replay stays untrusted over another kill, while it is
+// only partly refilled or has written a checkpoint.
+func TestCutReplicaStaysUntrusted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trio(t, servicetest.Options{})
+		id := c.Nodes[0].Create("logs/app")
+		c.Append(id, "first")
+		leader, follower, behind := roles(t, c, id)
+		behind.Kill()
+		values := append([]string{"first"}, numbered(c.Append, id)...)
+		leader.Kill()
+		follower.Kill()
+		rot(t, follower.FS, "record-5.")
+		behind.Restart(nil)
+		for range 2 {
+			follower.Restart(nil)
+			if soon(c, id, "too early") == nil {
+				t.Fatal("a leader was elected without the acknowledged records")
+			}
+			follower.Kill()
+		}
+		follower.Restart(nil)
+		leader.Restart(nil)
+		wantRebuilt(t, c, id, values)
+	})
+}
+
+// Each replica has another entry corrupt: together they still hold every record.
+func TestCorruptionOnEveryReplicaLosesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trio(t, servicetest.Options{})
+		id := c.Nodes[0].Create("logs/app")
+		values := numbered(c.Append, id)
+		leader, one, two := roles(t, c, id)
+		for i, n := range []*servicetest.Node{leader, one, two} {
+			rot(t, n.FS, values[2+3*i])
+			readLocally(n, id)
+		}
+		wantRebuilt(t, c, id, values)
+	})
+}
+
+// followAdvice abandons a shard as an error message says.
+func followAdvice(t *testing.T, err error, n *servicetest.Node, id meta.ShardID) meta.StorageID {
+	t.Helper()
+	self, _ := n.Broker.Identity()
+	if advice := fmt.Sprintf("varve shard abandon %s --shard 0 --lost %s", id.Stream, self.Storage); err == nil || !strings.Contains(err.Error(), advice) {
+		t.Fatalf("error = %v, want the advice %q", err, advice)
+	}
+	return self.Storage
+}
+
+func TestSameCorruptionOnEveryReplicaWaitsForAnOperator(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j := &journal{}
+		c := trio(t, servicetest.Options{Logger: j.logger()})
+		id, other := c.Nodes[0].Create("logs/app"), c.Nodes[0].Create("logs/other")
+		values := numbered(c.Append, id)
+		for _, n := range c.Nodes {
+			rot(t, n.FS, "record-5.")
+		}
+		readLocally(c.Leader(id), id)
+		time.Sleep(2 * time.Minute)
+		before, _ := c.Nodes[0].Broker.Describe(t.Context(), id)
+		time.Sleep(2 * time.Minute)
+		if after, _ := c.Nodes[0].Broker.Describe(t.Context(), id); after.Row.Epoch != before.Row.Epoch || j.has("discarded a corrupt replica") {
+			t.Fatalf("epoch %d, then %d; want one leader and no replica discarded:\n%s", before.Row.Epoch, after.Row.Epoch, j.end(10))
+		}
+		c.Archive(other, "unharmed")
+		want(t, c.Read(id, 6), values[6:]...)
+		var lost []meta.StorageID
+		for _, n := range c.Nodes {
+			lost = append(lost, followAdvice(t, n.Broker.Ailing()[id], n, id))
+		}
+		if err := c.Do(t.Context(), func(b *broker.Broker) error {
+			_, err := b.Abandon(t.Context(), id, lost, false)
+			return err
+		}); err != nil {
+			t.Fatal(err)
+		}
+		wantRebuilt(t, c, id, values[:5])
+	})
+}
+
+// The only replica keeps everything until an operator abandons it, and then loses only the
+// records from the corrupt one on.
+func TestOnlyReplicaIsKept(t *testing.T) {
+	for _, how := range []string{"running", "killed", "killed with a new storage id"} {
+		t.Run(how, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := servicetest.Start(t, servicetest.Options{})
+				id, other := n.Create("logs/app"), n.Create("logs/other")
+				values := numbered(n.Append, id)
+				n.Append(other, "unharmed")
+				first, _ := n.Broker.Identity()
+				if how != "running" {
+					n.Kill()
+				}
+				rot(t, n.FS, "record-5.")
+				if how == "killed with a new storage id" {
+					if err := n.FS.Remove(n.Dir + "/run-state"); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if how != "running" {
+					n.Restart(nil)
+				}
+				for range 2 { // the same after a checkpoint, an erasure and a restart
+					got, err := n.TryRead(t.Context(), id, 0)
+					if how == "running" {
+						want(t, got, values[:5]...)
+						isErr(t, err, meta.ErrCorrupt)
+						if followAdvice(t, err, n, id); !strings.Contains(err.Error(), "from offset 6 on") {
+							t.Fatalf("error = %v, want the offset at which reads go on", err)
+						}
+						want(t, n.Read(id, 6), values[6:]...)
+					}
+					time.Sleep(time.Minute)
+					if _, err := send(n, id, servicetest.Batch(batch.NoProducer(), "refused")); !broker.Waits(err) {
+						t.Fatalf("append: %v, want a shard without a quorum", err)
+					}
+					followAdvice(t, n.Broker.Ailing()[id], n, id)
+					want(t, n.Read(other, 0), "unharmed")
+					if len(filesHolding(t, n, "record-9.")) == 0 {
+						t.Fatal("the records after the corrupt one were destroyed")
+					}
+					n.Kill()
+					n.Restart(nil)
+				}
+				if done, err := n.Broker.Abandon(t.Context(), id, []meta.StorageID{first.Storage}, false); err != nil || done.Next != 5 {
+					t.Fatalf("abandon = %+v, %v, want 5 records kept", done, err)
+				}
+				n.Append(id, "new")
+				n.Kill()
+				n.Restart(nil)
+				n.Archive(id, "archived")
+				want(t, n.Read(id, 0), append(values[:5:5], "new", "archived")...)
+				if ailing := n.Broker.Ailing(); len(ailing) > 0 {
+					t.Fatalf("after the abandon: %v", ailing)
+				}
+			})
+		})
+	}
+}
+
+// Corruption that may have destroyed any record is salvaged automatically only while the
+// other replicas are healthy.
+func TestIrreplaceableLogIsLeftAsFound(t *testing.T) {
+	for _, size := range []int{1, 3} {
+		t.Run(fmt.Sprint(size, " brokers"), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := servicetest.StartCluster(t, size, servicetest.Options{})
+				time.Sleep(2 * time.Second)
+				id := c.Nodes[0].Create("logs/app")
+				values := numbered(c.Append, id)
+				hurt := c.Nodes[:min(size, 2)]
+				for _, n := range hurt {
+					n.Kill()
+					flipFact(t, n, wal.FactFrame, 8)
+				}
+				for _, n := range c.Without(hurt...).Nodes { // a leader that keeps running would refill them
+					n.Kill()
+					n.Restart(nil)
+				}
+				for _, n := range hurt {
+					err := n.Open()
+					if isErr(t, err, meta.ErrCorrupt); !strings.Contains(err.Error(), "varve wal salvage") || len(filesHolding(t, n, "record-9.")) == 0 {
+						t.Fatalf("error = %v, want the advice to salvage and the log unchanged", err)
+					}
+				}
+				var lost []meta.StorageID
+				row, err := c.Nodes[0].Catalog.Shard(t.Context(), id)
+				for _, n := range hurt {
+					if _, failed := wal.Salvage(n.FS, n.Dir, false); failed != nil || err != nil {
+						t.Fatal(failed, err)
+					}
+					n.Restart(nil)
+					member, _ := row.Member(n.ID)
+					lost = append(lost, member.Storage)
+				}
+				if size == 1 {
+					values = values[:7]
+				} else if err := c.Do(t.Context(), func(b *broker.Broker) error {
+					_, err := b.Abandon(t.Context(), id, lost, false)
+					return err
+				}); err != nil {
+					t.Fatal(err)
+				}
+				c.Append(id, "new")
+				want(t, c.Read(id, 0), append(values, "new")...)
+			})
+		})
+	}
+}

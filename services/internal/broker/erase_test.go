@@ -1,0 +1,121 @@
+package broker_test
+
+import (
+	"bytes"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/wal/vfs"
+)
+
+// filesHolding lists the files of a node's data directory that contain a text.
+func filesHolding(t *testing.T, n *servicetest.Node, text string) (found []string) {
+	t.Helper()
+	for dirs := []string{n.Dir}; len(dirs) > 0; dirs = dirs[1:] {
+		names, err := n.FS.List(dirs[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range names {
+			name = path.Join(dirs[0], name)
+			if info, err := n.FS.Stat(name); err == nil && info.IsDir() {
+				dirs = append(dirs, name)
+			} else if b, err := vfs.ReadFile(n.FS, name, 64<<20); err == nil && bytes.Contains(b, []byte(text)) {
+				found = append(found, name)
+			}
+		}
+	}
+	return found
+}
+
+func TestDeletedRecordsAreErasedFromEveryLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trio(t, servicetest.Options{})
+		id, other := c.Nodes[0].Create("logs/app"), c.Nodes[0].Create("logs/other")
+		var kept []string
+		for i := range 12 { // through several files, some of which are recycled
+			appendOne := c.Append
+			if i == 8 {
+				appendOne = c.Archive
+			}
+			appendOne(id, strings.Repeat("secret.", 40_000))
+			kept = append(kept, "kept")
+			c.Append(other, "kept")
+		}
+		time.Sleep(time.Minute)
+		idle, down, killed := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+		for _, n := range c.Nodes {
+			if len(filesHolding(t, n, "secret.")) < 2 {
+				t.Fatalf("broker %s does not hold the records in several files", n.ID)
+			}
+		}
+		down.Kill()
+		idle.Delete(id)
+		time.Sleep(100 * time.Millisecond)
+		if err := killed.Broker.Checkpoint(t.Context()); err != nil { // its log no longer tells of the delete
+			t.Fatal(err)
+		}
+		killed.Kill()
+		killed.Restart(nil)
+		down.Restart(nil)
+		time.Sleep(time.Minute)
+		for _, n := range c.Nodes {
+			if found := filesHolding(t, n, "secret."); len(found) > 0 {
+				t.Errorf("broker %s still holds the records in %v", n.ID, found)
+			}
+		}
+		for _, n := range c.Nodes {
+			n.Kill()
+			n.Restart(nil)
+			c.Lead(n, other)
+			want(t, n.Read(other, 0), kept...)
+		}
+	})
+}
+
+// A broker without a replica, which does not purge the stream either, has cached it.
+func TestDeletedRecordsAreErasedFromEveryCache(t *testing.T) {
+	cache := t.TempDir()
+	cached := func(text string) (found bool) {
+		_ = filepath.WalkDir(cache, func(name string, _ fs.DirEntry, _ error) error {
+			b, _ := os.ReadFile(name) // directories and removed files hold nothing
+			found = found || bytes.Contains(b, []byte(text))
+			return nil
+		})
+		return found
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c := servicetest.StartCluster(t, 1, servicetest.Options{})
+		writer := c.Nodes[0]
+		id, other := writer.Create("logs/app"), writer.Create("logs/other")
+		writer.Archive(id, "secret.")
+		writer.Archive(other, "kept.")
+		reader := servicetest.Start(t, servicetest.Options{
+			World: servicetest.World{KV: writer.KV, Bucket: writer.Bucket}, ID: "z", Peers: c.Peers, Copies: 1,
+			Tiering: func(o *tiering.Options) {
+				o.DiskDir, o.DiskBytes, o.DiskFree = cache, 64<<20, func() (uint64, error) { return 1 << 30, nil }
+			},
+		})
+		for range 2 {
+			_, _ = reader.TryRead(t.Context(), id, 0) // ends with the name of the leader
+			_, _ = reader.TryRead(t.Context(), other, 0)
+			time.Sleep(30 * time.Second)
+		}
+		if !cached("secret.") {
+			t.Fatal("the reader has not cached the records")
+		}
+		writer.Delete(id)
+		time.Sleep(time.Minute)
+		if cached("secret.") || !cached("kept.") {
+			t.Fatalf("deleted stream cached: %v, other stream cached: %v; want only the other", cached("secret."), cached("kept."))
+		}
+	})
+}
