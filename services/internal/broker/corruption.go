@@ -201,6 +201,9 @@ func (s *shard) beforeRecord(r *replica.Record) (first []wal.Record) {
 // healed notes that the unreadable entries are gone. s.mu is held.
 func (s *shard) healed() {
 	s.corruption, s.alarm = nil, nil
+	if r := s.tier.round; r != nil {
+		r.err, r.retryAt, r.oldest = nil, 0, 0 // archiving need not wait out its backoff
+	}
 	s.b.opts.Logger.Info("the corrupt entries have left the log", "shard", s.id.String())
 	s.b.checkpointSoon()
 	s.b.erasure.wanted.Add(1)

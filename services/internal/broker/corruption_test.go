@@ -189,8 +189,7 @@ func TestCorruptionFoundAtStartIsRepaired(t *testing.T) {
 	}
 }
 
-// A replica that lost entries in the replay stays untrusted over another kill, while it is
-// only partly refilled or has written a checkpoint.
+// A replica that lost entries in the replay stays untrusted, also after another kill.
 func TestCutReplicaStaysUntrusted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := trio(t, servicetest.Options{})
