@@ -44,6 +44,7 @@ var rows = []row{
 	{name: "archive-bytes", pkg: "services/bench", benchmark: "ArchiveBytes", reach: 1.01, most: true},
 	{name: "archive-throttled", pkg: "services/bench", benchmark: "ArchiveThrottled", reach: 0.7},
 	{name: "fresh-copy", pkg: "services/bench", benchmark: "FreshCopy", reach: 1.1, most: true},
+	{name: "purge", pkg: "services/bench", benchmark: "Purge", reach: 50},
 }
 
 func (r row) ok(figure float64) bool {

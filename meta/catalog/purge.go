@@ -166,20 +166,26 @@ func (c *Catalog) PurgeWhole(ctx context.Context, n meta.StreamName) error {
 			return struct{}{}, err
 		}
 		checks, _, err := readOnce(ctx, c.kv, dirPurgeChecks+n.Escaped()+"/", at)
-		items = append(items, slices.DeleteFunc(checks, func(kv KeyValue) bool { return bytes.Equal(kv.Value, encodeNumber(purgeWhole)) })...)
-		var t Transaction
-		for _, kv := range items {
-			t.If = append(t.If, unchanged(kv.Key, kv.Mod, kv.Value)...)
-			t.Then = append(t.Then, Op{Key: kv.Key, Value: encodeNumber(purgeWhole)})
-		}
-		if err != nil || len(items) == 0 {
+		if err != nil {
 			return struct{}{}, err
 		}
-		r, err := c.commit(ctx, t)
-		if err == nil && !r.Applied {
-			err = errRaced
+		whole := encodeNumber(purgeWhole)
+		items = slices.DeleteFunc(append(items, checks...), func(kv KeyValue) bool { return bytes.Equal(kv.Value, whole) })
+		for some := range slices.Chunk(items, MaxOps/4) {
+			var t Transaction
+			for _, kv := range some {
+				t.If = append(t.If, unchanged(kv.Key, kv.Mod, kv.Value)...)
+				t.Then = append(t.Then, Op{Key: kv.Key, Value: whole})
+			}
+			r, err := c.commit(ctx, t)
+			if err == nil && !r.Applied {
+				err = errRaced
+			}
+			if err != nil {
+				return struct{}{}, err
+			}
 		}
-		return struct{}{}, err
+		return struct{}{}, nil
 	})
 	return err
 }
