@@ -278,7 +278,7 @@ func TestStalledFollowersHoldUpNothing(t *testing.T) {
 		s.shards = slices.Repeat(s.shards, 64)
 		f.make("ns/s", 1)
 		c := dial(t, f, Options{})
-		for range 4 {
+		for range 3 { // as many shards as fit one connection to the fake
 			next, stop := iter.Pull2(c.Read(t.Context(), "ns/big", FromStart(), Follow(), Relayed()))
 			defer stop()
 			if _, err, _ := next(); err != nil {
@@ -286,7 +286,7 @@ func TestStalledFollowersHoldUpNothing(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		f.fill("ns/big", 0, 1, 1) // now all 256 readers wait for their callers
+		f.fill("ns/big", 0, 1, 1) // now all readers wait for their callers
 		synctest.Wait()
 		f.set(func() { f.store(s, 0, data, nil, nil) })
 		synctest.Wait()
