@@ -1,12 +1,17 @@
 package sdk
 
 import (
-	"errors"
-
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
-var errLineageChanged = errors.New("the shard has gone on in another lineage")
+var errLineageChanged error = lineageChanged{}
+
+// lineageChanged says that a session's pages changed their lineage. For a read that gives up
+// at that moment it is an [ErrStreamDeleted], like any other page of the wrong history.
+type lineageChanged struct{}
+
+func (lineageChanged) Error() string        { return "the shard has gone on in another lineage" }
+func (lineageChanged) Is(target error) bool { return target == ErrStreamDeleted }
 
 // followLineage moves the reader to a page's later lineage if the server has checked the
 // reader's position against it, which it does when a session opens. If the lineage changes
@@ -18,7 +23,7 @@ func (r *reader) followLineage(p *varvev1.ReadResponse) error {
 		return nil
 	}
 	if !checked {
-		return &Error{Op: r.op(), Retryable: true, Err: errLineageChanged}
+		return &Error{Op: r.op(), Retryable: true, Applied: AppliedNo, Err: errLineageChanged}
 	}
 	r.lineage = p.GetLineage()
 	return nil
