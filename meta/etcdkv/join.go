@@ -168,16 +168,16 @@ func admit(opt Options, lists []answer, tokens []string, final bool) (*beginning
 	}
 	if len(started) > 0 {
 		return nil, meta.Invalidf("catalog member %s has lost its files: %s is empty, and the member at %s remembers it. If its volume is not mounted, mount it. "+
-			"If the files are gone, run `varve cluster member remove %s` and `varve cluster member add %s`, then start it again. "+
+			"If the files are gone, run `varve cluster member remove %s` and `varve cluster member add %s --broker %s`, then start it again. "+
 			"If this is to be a new or restored cluster, stop the brokers of the old one first",
-			opt.Name, opt.Dir, witness, name, own)
+			opt.Name, opt.Dir, witness, name, own, opt.Name)
 	}
 	var members []string
 	for _, m := range lists[0].members {
 		members = append(members, cmp.Or(m.Name, "?")+"="+strings.Join(m.PeerURLs, ","))
 	}
-	return nil, meta.Invalidf("the catalog is already running with the members %s, and %s at %s is none of them: run `varve cluster member add %s` and start it again, or start it with --catalog-endpoints in place of --catalog-peers",
-		strings.Join(members, ", "), opt.Name, own, own)
+	return nil, meta.Invalidf("the catalog is already running with the members %s, and %s at %s is none of them: run `varve cluster member add %s --broker %s` and start it again, or start it with --catalog-endpoints in place of --catalog-peers",
+		strings.Join(members, ", "), opt.Name, own, own, opt.Name)
 }
 
 // derivedIDs returns the ids that the configured cluster and this member would have if the

@@ -49,8 +49,9 @@ func (r *remote) printMembers(cmd *cobra.Command, all []*sdk.CatalogMember) erro
 }
 
 func memberAdd(r *remote) *cobra.Command {
-	return &cobra.Command{
-		Use: "add [BROKER=]URL", Short: "Add a member, whose broker is started then",
+	var broker string
+	cmd := &cobra.Command{
+		Use: "add BROKER=URL", Short: "Add a member, whose broker is started then",
 		Long: `Add a member to those that hold the catalog: the name of its broker, and the URL at
 which the others will reach it. Then start that broker as the command says; the member
 counts once it has copied the catalog. To replace one that lost its directory, remove
@@ -58,8 +59,8 @@ that first.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name, peer, named := strings.Cut(args[0], "=")
-			if !named && strings.Contains(name, "://") { // as start-up errors print it
-				name, peer = "BROKER", name
+			if !named && broker != "" { // as start-up errors print it
+				name, peer = broker, name
 			} else if !named {
 				return usage("%q: want the broker's name and the member's URL, b4=http://10.0.0.4:4500", args[0])
 			}
@@ -85,6 +86,8 @@ that first.`,
 			})
 		},
 	}
+	cmd.Flags().StringVar(&broker, "broker", "", "name of the member's broker, if the argument is only a URL")
+	return cmd
 }
 
 func memberRemove(r *remote) *cobra.Command {
