@@ -288,3 +288,74 @@ func TestShardDoesNotWakeFromAnOlderManifest(t *testing.T) {
 		want(t, n.Read(id, 0), "0", "1", "2")
 	})
 }
+
+func TestRepairOfARestoredShard(t *testing.T) {
+	for name, woken := range map[string]bool{"never used": false, "appended to": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				old := servicetest.StartCluster(t, 1, servicetest.Options{})
+				id := old.Nodes[0].Create("logs/app")
+				segments := fourSegments(old, id)
+				old.Nodes[0].Kill()
+				n := servicetest.Start(t, servicetest.Options{World: restored(t, old.Nodes[0].Bucket, 2, false)})
+				values := []string{"1", "2", "3"}
+				if woken {
+					n.Append(id, "4")
+					values = append(values, "4")
+				}
+				removeObjects(n, append(n.Keys("manifests/"), segments[0])...)
+				if r := repairShard(alone(n), id, true); r.GivenUp != (tiering.OffsetRange{Next: 1}) || r.StateLost == woken {
+					t.Errorf("repair = %+v, want offset 0 given up, and the state lost only if no replica had it", r)
+				}
+				n.Archive(id, "last")
+				if _, err := n.Broker.Abandon(n.Context(), id, lost(n, id), false); err != nil {
+					t.Fatal(err)
+				}
+				want(t, n.Read(id, 1), append(values, "last")...)
+			})
+		})
+	}
+}
+
+// An append has made three brokers members of the shard, and none of them can load its base.
+// After the repair every one of them can lead it.
+func TestRepairAfterAFailedWake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trio(t, servicetest.Options{Sleep: repairSleep / 4})
+		id := c.Nodes[0].Create("logs/app")
+		fourSegments(c, id)
+		time.Sleep(repairSleep)
+		removeObjects(c.Nodes[0], append(c.Nodes[0].Keys("manifests/"), c.Nodes[0].Keys("streams/")...)...)
+		for _, n := range c.Nodes {
+			if err := appendWithin(n, id, replica.Quorum, time.Second, "refused"); err == nil {
+				t.Fatal("an append succeeded without the shard's state")
+			}
+		}
+		if r := repairShard(c, id, false); r.GivenUp.Next != 4 || r.Applied {
+			t.Errorf("dry run = %+v, want 4 records to be given up", r)
+		}
+		repairShard(c, id, true)
+		for i, n := range c.Nodes {
+			c.Lead(n, id)
+			if r := c.Archive(id, fmt.Sprint(4+i)); r.First != meta.Offset(4+i) {
+				t.Errorf("append led by %s got offset %d, want %d", n.ID, r.First, 4+i)
+			}
+		}
+		want(t, c.Read(id, 4), "4", "5", "6")
+	})
+}
+
+func TestRepairWhileTheLeaderRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trio(t, servicetest.Options{})
+		id := c.Nodes[0].Create("logs/app")
+		segments := fourSegments(c, id)
+		c.Append(id, "4")
+		removeObjects(c.Nodes[0], append(c.Nodes[0].Keys("manifests/"), segments[:3]...)...)
+		if r := repairShard(c, id, true); r.GivenUp != (tiering.OffsetRange{Next: 3}) || r.Next != 5 || r.StateLost {
+			t.Errorf("repair = %+v, want offsets 0 to 2 given up and the next offset 5", r)
+		}
+		want(t, c.Read(id, 3), "3", "4")
+		examine(t, c.Nodes[0])
+	})
+}
