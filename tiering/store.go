@@ -130,7 +130,8 @@ type Store struct {
 	claim   claimState
 	readers map[*Reader]struct{}
 	uploads map[*upload]struct{}
-	givenUp map[string]struct{}  // keys of uploads that no mark will ever name
+	givenUp map[string]struct{} // keys of uploads that no mark will ever name
+	proofs  map[meta.Tombstone]*tombstoneProof
 	seen    map[string]time.Time // when a sweep first found an object that is waiting for its grace
 }
 
@@ -147,6 +148,7 @@ func New(o Options) (*Store, error) {
 		readers: make(map[*Reader]struct{}),
 		uploads: make(map[*upload]struct{}),
 		givenUp: make(map[string]struct{}),
+		proofs:  make(map[meta.Tombstone]*tombstoneProof),
 		seen:    make(map[string]time.Time),
 	}
 	disk := diskcache.Open(diskcache.Options{Dir: o.DiskDir, Limit: o.DiskBytes, Free: o.DiskFree, Now: o.Now})

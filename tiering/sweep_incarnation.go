@@ -67,23 +67,6 @@ func (s *Store) SweepIncarnation(ctx context.Context, req IncarnationRequest) (S
 	return p.out, nil
 }
 
-// requireTombstone returns an error unless a verified tombstone object covers the incarnation.
-func (s *Store) requireTombstone(ctx context.Context, stream meta.StreamName, inc meta.Incarnation) error {
-	b, err := s.load(ctx, tombstoneKey(stream, inc))
-	covered := false
-	if missing(err) {
-		covered, err = s.tombstoned(ctx, stream, inc) // by the tombstone of a later incarnation
-	} else if err == nil {
-		var got meta.Tombstone
-		got, err = decodeTombstone(b)
-		covered = got == meta.Tombstone{Stream: stream, Through: inc}
-	}
-	if err == nil && !covered {
-		err = meta.Errorf(meta.ErrConflict, "no tombstone object of %s covers incarnation %s: put it first", stream, meta.Hex(inc))
-	}
-	return err
-}
-
 // purge is one call of [Store.SweepIncarnation].
 type purge struct {
 	s    *Store

@@ -119,3 +119,19 @@ func TestN5_SnapshotPartsAreFoundByName(t *testing.T) {
 		examine(t, n)
 	})
 }
+
+func TestPurgeCostsFewRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := servicetest.Start(t, collecting())
+		id := threeSegments(n)
+		synctest.Wait()
+		n.Faults.ResetCounts()
+		n.Delete(id)
+		time.Sleep(time.Second)
+		wantPurges(t, n, 0)
+		// One or two for the tombstone, two listings, the manifest, two deletes, and two to check the claim.
+		if got := n.Faults.Count(fault.Any); got > 9 {
+			t.Errorf("%d requests, want at most 9", got)
+		}
+	})
+}

@@ -137,7 +137,7 @@ func (b *Broker) Delete(ctx context.Context, n meta.StreamName, incarnation meta
 	b.bury(gone.Tombstone)
 	putCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tombstoneTimeout)
 	defer cancel()
-	if err := b.opts.Store.PutTombstone(putCtx, meta.Tombstone{Stream: n, Through: gone.Stream.Incarnation}); err != nil {
+	if err := b.opts.Store.SecureTombstone(putCtx, meta.Tombstone{Stream: n, Through: gone.Stream.Incarnation}, true); err != nil {
 		b.opts.Logger.Warn("stream is deleted, but not yet safe against a restore: its tombstone could not be written to the bucket; trying on",
 			"stream", n.String(), "incarnation", gone.Stream.Incarnation, "error", err)
 	} else {

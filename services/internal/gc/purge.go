@@ -131,7 +131,7 @@ func (p *purger) take(ctx context.Context, s step) stepResult {
 	if s.state == needsTombstone {
 		writing, cancel := context.WithTimeout(ctx, stepTimeout)
 		defer cancel()
-		op, r.err = opTombstone, p.opts.Store.EnsureTombstone(writing, idOf(s.row).tombstone())
+		op, r.err = opTombstone, p.opts.Store.SecureTombstone(writing, idOf(s.row).tombstone(), false)
 	} else {
 		r.keptBy, r.err = p.purge(ctx, s.row)
 	}
