@@ -212,6 +212,10 @@ func TestSalvageLeavesHealthyAndUnmountedDirectories(t *testing.T) {
 			t.Fatalf("identity %+v, salvage of a directory in use: %v", r.log.Identity(), err)
 		}
 		r.log.Kill()
+		r.must(disk.Remove(path.Join(testDir, facts(t, disk, FactCheckpoint)[0].File)))
+		if plan, err := Salvage(disk, testDir, true); err != nil || !plan.Unmounted {
+			t.Fatalf("plan for an empty folder of checkpoints = %+v, %v, want it taken for unmounted", plan, err)
+		}
 		for _, f := range facts(t, disk, FactFile) {
 			r.must(disk.Remove(path.Join(testDir, f.File)))
 		}
@@ -259,5 +263,31 @@ func TestReadErrorIsDamage(t *testing.T) {
 	disk.Fail(vfs.Rule{Kind: vfs.OpRead, Count: -1})
 	if d, err := r.log.Verify(t.Context(), n); err != nil || d == nil || !errors.Is(d, syscall.EIO) {
 		t.Fatalf("Verify = %+v, %v, want damage by EIO", d, err)
+	}
+}
+
+// logVolume is a disk whose wal folder is a mount of its own.
+type logVolume struct {
+	vfs.FS
+	mount string
+}
+
+func (v logVolume) Mount(name string) (string, error) {
+	if path.Base(name) == walDir {
+		return v.mount, nil
+	}
+	return v.FS.Mount(name)
+}
+
+func TestRemountedLogVolumeLosesTheStorageID(t *testing.T) {
+	for _, after := range []string{"first", "second"} {
+		disk := vfs.NewMem(1)
+		o := testOptions(logVolume{disk, "first"})
+		o.Mode = Periodic
+		open(t, o).log.Kill()
+		o.FS = logVolume{disk, after}
+		if id := open(t, o).log.Identity(); id.Kept != (after == "first") {
+			t.Errorf("mount %q after the kill: storage id kept = %v (%s)", after, id.Kept, id.Why)
+		}
 	}
 }

@@ -188,6 +188,13 @@ func (w *witness) content(id meta.StorageID) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("asking for the mount of %s: %w", w.dataDir, err)
 	}
+	// The log files may be on a volume of their own, whose remount loses their pages too.
+	switch own, err := w.fs.Mount(path.Join(w.dataDir, walDir)); {
+	case err == nil && own != mount:
+		mount += "+" + own
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return "", fmt.Errorf("asking for the mount of %s: %w", path.Join(w.dataDir, walDir), err)
+	}
 	return string(sealText(fmt.Sprintf("varve-witness 1 %s %s %s ", id, w.boot, mount))), nil
 }
 

@@ -18,6 +18,9 @@ import (
 type Salvaged struct {
 	Cause  error  // the corruption that fails Open; nil when there is none
 	Action string // what is kept and what is given up, as a sentence
+	// Unmounted says that the folder of the checkpoints is empty, as it is when its disk is
+	// not mounted. Only an operator can tell whether the checkpoint is lost.
+	Unmounted bool
 }
 
 // Salvage makes a data directory usable that Open refuses as corrupt. It keeps the longest
@@ -91,6 +94,10 @@ func (s *salvage) plan() error {
 	switch {
 	case s.reset:
 		s.Action = "The whole log is given up. Records that are in the bucket or on other brokers are not affected."
+		if names, _ := s.fs.List(path.Join(s.dir, checkpointDir)); len(names) == 0 && s.super != nil && s.super.current.Checkpoint.Name != "" {
+			s.Unmounted = true
+			s.Action += " The folder checkpoints is empty: if it is on another disk, mount that disk instead."
+		}
 	case s.cut != 0:
 		s.Action = fmt.Sprintf("The log is kept up to position %d (log file %s). Everything written after it is given up, for all streams.", s.cut, s.found.scan.file.name)
 	case s.Cause != nil:

@@ -36,6 +36,8 @@ func (b *Broker) openLog(ctx context.Context) (*wal.Log, *replay, error) {
 	}
 	if plan, err := wal.Salvage(o.FS, o.Dir, true); err != nil || plan.Cause == nil {
 		return nil, nil, cause
+	} else if plan.Unmounted {
+		return nil, nil, fmt.Errorf("%w (it is not rebuilt automatically: the folder checkpoints is empty; if it is on another disk, mount that disk)", cause)
 	}
 	if err := b.awaitReplacements(ctx); err != nil {
 		return nil, nil, fmt.Errorf("%w (it is not rebuilt automatically: %v)", cause, err)
