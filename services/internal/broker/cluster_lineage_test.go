@@ -179,6 +179,25 @@ func TestAbandonPrefersTheArchiveToAReplicaThatContradictsIt(t *testing.T) {
 	})
 }
 
+// The first record is corrupt and nothing is archived, so the next lineage uses every offset again.
+func TestNoCursorIsValidInADiscardedCorruptLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := servicetest.Start(t, servicetest.Options{})
+		id := n.Create("logs/app")
+		numbered(n.Append, id)
+		rot(t, n.FS, "record-0.")
+		readLocally(n, id)
+		time.Sleep(time.Minute)
+		self, _ := n.Broker.Identity()
+		a, err := n.Broker.Abandon(t.Context(), id, []meta.StorageID{self.Storage}, false)
+		if err != nil || a.Source != broker.FromNothing {
+			t.Fatalf("abandon = %+v, %v; want nothing kept", a, err)
+		}
+		n.Append(id, "new 1", "new 2")
+		wantCut(t, n, id, a.Old, 0)
+	})
+}
+
 func TestDescribeDoesNotWaitForAStoreThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := servicetest.Start(t, servicetest.Options{})

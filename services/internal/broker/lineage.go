@@ -72,8 +72,8 @@ func (s *shard) contradictingBase(ctx context.Context, row catalog.ShardRow, st 
 // only the part that the replica knows to be committed is proven.
 func sharedEnd(row catalog.ShardRow, self meta.Member, held replica.Status, base catalog.Base) meta.Offset {
 	switch {
-	case held.Lineage != row.Lineage || held.Last < base.Through:
-		return base.Next
+	case held.Lineage != row.Lineage || held.Last == 0 || held.Last < base.Through:
+		return base.Next // the replica is not kept, or is not of this lineage
 	case held.LastEpoch == row.Epoch,
 		held.LastEpoch+1 == row.Epoch && row.Leader == self, // granted to this replica, and never opened
 		len(row.Members) == 1 && row.Members[0].Broker == self.Broker:
