@@ -97,6 +97,9 @@ func (t routed) Do(r *http.Request) (*http.Response, error) {
 	if e.relay != "" {
 		r.Header.Set(link.RelayHeader, e.relay)
 	}
+	if strings.HasSuffix(r.URL.Path, varvev1connect.StreamServiceReadSessionProcedure) {
+		r.Header.Set(link.LineageHeader, "1")
+	}
 	answer, err := t.send(r)
 	if err != nil {
 		return nil, err

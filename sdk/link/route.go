@@ -22,6 +22,10 @@ const (
 	// [ClusterHeader] or because the broker of [RelayHeader] was not reached. The body is the
 	// reason, as text.
 	UndeliveredHeader = "Varve-Undelivered"
+	// LineageHeader, with any value, says that the client of a read session accepts pages of a
+	// later lineage than it names. A session that asks for batches and sets a heartbeat needs it
+	// to go on below a cut.
+	LineageHeader = "Varve-Follows-Lineage"
 
 	// BrokersPath answers a GET with these headers and no body. If the request's
 	// [VersionHeader] is current, it first waits up to 10 s for the list to change.

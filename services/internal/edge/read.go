@@ -27,6 +27,8 @@ type reading struct {
 	clamp  bool  // take the nearest end when the position is cut off
 	size   int64 // of the next page, if above pageBytes
 	fresh  bool  // nothing has been read yet, and the start was not an offset of the client's
+
+	lineage meta.Lineage // of every page; 0: any
 }
 
 // open checks a request and finds where it starts.
@@ -119,6 +121,9 @@ func (g *reading) begin(ctx context.Context, r *varvev1.ReadRequest) error {
 				return err
 			}
 		}
+		if r.Lineage != nil {
+			g.lineage = ends.Lineage
+		}
 		if g.sel.from, err = offsetIn(start.Offset); err != nil && !g.clamp {
 			return err
 		}
@@ -179,7 +184,7 @@ func (g *reading) blank() (*varvev1.ReadResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	return g.figures(ends), nil
+	return g.figures(ends), g.sameLineage(ends)
 }
 
 func (g *reading) figures(e broker.Ends) *varvev1.ReadResponse {
@@ -209,6 +214,9 @@ func (g *reading) page(ctx context.Context) (out *varvev1.ReadResponse, done boo
 	if errors.As(err, &outside) && g.sel.from < outside.Start && (g.clamp || g.fresh) {
 		g.sel.from = outside.Start // trimmed since the position was found
 		p, err = g.reader.Read(ctx, g.sel.from, int(most))
+	}
+	if err == nil {
+		err = g.sameLineage(p.Ends)
 	}
 	if err != nil {
 		return nil, false, err

@@ -32,6 +32,9 @@ func (s *streams) ReadSession(ctx context.Context, r *varvev1.ReadSessionRequest
 		return err
 	}
 	defer g.reader.Close()
+	if err := g.acceptsLineage(info.RequestHeader(), r); err != nil {
+		return s.withCut(ctx, g.id, err)
+	}
 	return g.t.explain(g.session(ctx, beat, out.Send))
 }
 
@@ -47,6 +50,7 @@ func (g *reading) session(ctx context.Context, beat time.Duration, send func(*va
 	if err != nil {
 		return err
 	}
+	g.lineage = meta.Lineage(first.GetLineage())
 	if err := send(&varvev1.ReadSessionResponse{Page: first}); err != nil {
 		return err
 	}
