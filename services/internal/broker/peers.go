@@ -67,7 +67,7 @@ func (d *peerDrops) add(from meta.BrokerID, reason string, err error) {
 		return
 	}
 	d.logged[key] = time.Now()
-	d.logger.Warn("dropped a message from another broker; compare their versions with `varve cluster status`", "peer", from, "reason", reason, "error", err)
+	d.logger.Warn("dropped a message from another broker that can't be understood; compare their versions with `varve cluster status`", "peer", from, "reason", reason, "error", err)
 }
 
 // decodePeerMessage checks a message from another broker and returns the replica's message in it,
