@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -125,6 +126,11 @@ func (rt *router) relay(w http.ResponseWriter, r *http.Request, to meta.BrokerID
 			p.Out.Header.Del(link.RelayHeader) // never a second hop
 			p.Out.Header.Del(link.VersionHeader)
 			p.Out.Header.Set(link.ClusterHeader, rt.directory.cluster)
+			if p.In.ProtoMajor >= 2 && p.Out.Body != nil {
+				// The transport ends a stream by closing this body, which the proxy's wrapper
+				// ignores. The end of a session would wait for the client's next message.
+				p.Out.Body = p.In.Body
+			}
 		},
 		ModifyResponse: func(answer *http.Response) error {
 			answer.Header.Del(link.ClusterHeader) // this broker has set its own
@@ -142,13 +148,14 @@ func (rt *router) relay(w http.ResponseWriter, r *http.Request, to meta.BrokerID
 	}
 	c := &call{s: rt.s, control: http.NewResponseController(w)}
 	defer c.end()
-	proxy.ServeHTTP(timedWriter{w, c}, r.WithContext(ctx))
+	proxy.ServeHTTP(timedWriter{w, c, ctx}, r.WithContext(ctx))
 }
 
 // timedWriter cuts a client that does not accept a write within the write timeout.
 type timedWriter struct {
 	http.ResponseWriter
-	c *call
+	c   *call
+	ctx context.Context // of the relayed request
 }
 
 func (w timedWriter) Write(p []byte) (int, error) {
@@ -163,3 +170,35 @@ func (w timedWriter) Write(p []byte) (int, error) {
 
 // Unwrap is for http.ResponseController.
 func (w timedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// Hijack is http.Hijacker's. The connection is closed when the relayed request ends: the proxy
+// closes only the other broker's, and would go on waiting for a suspended client.
+func (w timedWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	conn, buffered, err := http.NewResponseController(w.ResponseWriter).Hijack()
+	if err != nil {
+		return nil, nil, err
+	}
+	context.AfterFunc(w.ctx, func() { _ = conn.Close() })
+	return relayedLink{conn, w.c.s.opts.Write}, buffered, nil
+}
+
+// relayedLink is the client's connection of a relayed link, with the time limits of a direct one.
+type relayedLink struct {
+	net.Conn
+	write time.Duration
+}
+
+func (l relayedLink) Write(p []byte) (int, error) {
+	_ = l.SetWriteDeadline(time.Now().Add(l.write)) // the write tells
+	return l.Conn.Write(p)
+}
+
+// CloseWrite passes on that the other broker has hung up, and gives the client a moment to do
+// the same. An error makes the proxy close the connection.
+func (l relayedLink) CloseWrite() error {
+	half, ok := l.Conn.(interface{ CloseWrite() error })
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	return errors.Join(half.CloseWrite(), l.SetReadDeadline(time.Now().Add(farewell)))
+}
