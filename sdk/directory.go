@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -26,7 +27,7 @@ const (
 	pollLimit = 15 * time.Second
 	// pollPause lies between two such requests.
 	pollPause = 50 * time.Millisecond
-	// replacedAfter is how long a cluster must be silent before the one that answers at all
+	// replacedAfter is how long a cluster must be silent before one that answers at the
 	// seeds takes its place.
 	replacedAfter = pollLimit
 )
@@ -93,14 +94,26 @@ func (d *directory) learn(base string, h http.Header) {
 func secure(base string) bool { return strings.HasPrefix(base, "https:") }
 
 // replaced notes that another cluster answers at a seed, and reports whether the client is to
-// go on with that one: it answers at all seeds, and the former is not found elsewhere. d.mu is held.
+// go on with that one: the former is not found elsewhere, and the other one answers at all
+// seeds or may have been restored from it. d.mu is held.
 func (d *directory) replaced(seed, cluster string) bool {
 	d.foreign[seed] = cluster
+	silent := time.Since(d.heard) >= replacedAfter
 	if slices.ContainsFunc(d.seeds, func(s string) bool { return d.foreign[s] != cluster }) {
-		return false
+		return silent && laterGeneration(cluster, d.cluster)
 	}
 	elsewhere := slices.ContainsFunc(slices.Collect(maps.Values(d.brokers)), func(base string) bool { return !slices.Contains(d.seeds, base) })
-	return len(d.brokers) < 2 || !elsewhere || time.Since(d.heard) >= replacedAfter
+	return len(d.brokers) < 2 || !elsewhere || silent
+}
+
+// laterGeneration reports whether a cluster has a higher generation than another, as it has when
+// it was restored from that one. Names have the form ID.GENERATION; a restore changes both.
+func laterGeneration(cluster, former string) bool {
+	_, generation, _ := strings.Cut(cluster, ".")
+	_, formerGeneration, _ := strings.Cut(former, ".")
+	n, err := strconv.ParseUint(generation, 10, 32)
+	m, formerErr := strconv.ParseUint(formerGeneration, 10, 32)
+	return err == nil && formerErr == nil && n > m
 }
 
 // merge takes in a list of brokers. One that is not in it may be restarting, and is kept.

@@ -7,8 +7,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 )
 
-// ClusterName identifies the cluster to clients. It includes the generation, because a
-// restored cluster has the id of the one that it was restored from.
+// ClusterName identifies the cluster to clients. It includes the generation, by which
+// clients tell that a cluster may have been restored from theirs.
 func (b *Broker) ClusterName() string {
 	return fmt.Sprintf("%s.%d", b.opts.Log.Cluster, b.opts.Store.Generation())
 }
