@@ -25,7 +25,8 @@ type Options struct {
 	// addresses), with windows made for streaming; others HTTP/1.1, for reads that end at
 	// the tail and for the links of producers. With it, or with Connect, a producer's
 	// sessions are Connect calls, which cost more processor time. Its HTTP/2 connection
-	// window must exceed the stream windows of all shards that are followed together.
+	// window must exceed the stream windows of all shards that are followed together,
+	// and it must allow several requests at once: one for the list of brokers stays open.
 	HTTPClient connect.HTTPClient
 	// DialContext makes the connections of the package's own clients; nil means TCP.
 	DialContext func(ctx context.Context, network, address string) (net.Conn, error)

@@ -79,7 +79,7 @@ func (r *reader) silence(opening bool) time.Duration {
 // read began.
 func (r *reader) openedLate(p *varvev1.ReadResponse) bool {
 	clamped := r.o.offset && r.o.clamp && r.firstOf(p) < r.request().GetRead().GetOffset()
-	return (r.o.relative || clamped) && (r.o.clock.retried.Load() || time.Since(r.o.clock.began) > promptOpen)
+	return (r.o.relative || clamped) && (r.o.clock.retried.Load() || time.Since(r.o.clock.began) >= promptOpen)
 }
 
 // rewind binds a reader that opened late to where the shard's tail was when the read began.
