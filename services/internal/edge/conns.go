@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 )
 
@@ -104,6 +105,10 @@ func (c *ConnLimit) Apply(s *HTTPServer, l net.Listener) net.Listener {
 	}
 	s.ConnState = c.changed
 	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == link.BrokersPath { // idle clients wait here, so the connection stays idle
+			next.ServeHTTP(w, r)
+			return
+		}
 		t, kind := r.Context().Value(trackedKey{}).(*trackedConn), kindOf(r.URL.Path)
 		if !c.begin(t, kind) {
 			c.refused.Inc()
