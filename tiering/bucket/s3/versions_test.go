@@ -22,7 +22,7 @@ func TestKeepsOldVersions(t *testing.T) {
 		{"never enabled", http.StatusOK, state(""), false, nil},
 		{"enabled", http.StatusOK, state("<Status>Enabled</Status>"), true, nil},
 		{"suspended", http.StatusOK, state("<Status>Suspended</Status>"), true, nil},
-		{"not implemented", http.StatusNotImplemented, "<Error><Code>NotImplemented</Code></Error>", false, nil},
+		{"unsupported", http.StatusNotImplemented, "<Error><Code>NotImplemented</Code></Error>", false, nil},
 		{"not permitted", http.StatusForbidden, "<Error><Code>AccessDenied</Code></Error>", false, bucket.ErrDenied},
 	} {
 		t.Run(c.name, func(t *testing.T) {
