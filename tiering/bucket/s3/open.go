@@ -25,8 +25,8 @@ type Bucket struct {
 	client *s3.Client
 	signer *s3.PresignClient
 	creds  *aws.CredentialsCache
-	http   *awshttp.BuildableClient
-	prefix string // "" or with a slash at its end
+	pool   *http.Transport // holds the client's connections
+	prefix string          // "" or with a slash at its end
 
 	dialect dialect
 
@@ -78,14 +78,14 @@ func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
 
 func (b *Bucket) connect(ctx context.Context) error {
 	// A plain http.Client would make LoadDefaultConfig fail where AWS_CA_BUNDLE is set.
-	b.http = awshttp.NewBuildableClient().
+	buildable := awshttp.NewBuildableClient().
 		WithDialerOptions(func(d *net.Dialer) { d.Timeout = 5 * time.Second }).
 		WithTransportOptions(func(t *http.Transport) {
 			t.MaxIdleConnsPerHost = 64
 			t.DisableCompression = true
 		})
 	load := func(ctx context.Context) (aws.Config, error) {
-		return config.LoadDefaultConfig(ctx, config.WithHTTPClient(b.http))
+		return config.LoadDefaultConfig(ctx, config.WithHTTPClient(buildable))
 	}
 	cfg, err := load(ctx)
 	if err != nil {
@@ -100,6 +100,7 @@ func (b *Bucket) connect(ctx context.Context) error {
 		region = "us-east-1"
 	}
 	b.client = s3.NewFromConfig(cfg, func(o *s3.Options) {
+		o.HTTPClient = b.ownConnections(o.HTTPClient)
 		o.Credentials = b.creds
 		o.Region = region
 		if b.loc.Endpoint != "" {
@@ -115,6 +116,19 @@ func (b *Bucket) connect(ctx context.Context) error {
 	})
 	b.signer = s3.NewPresignClient(b.client)
 	return nil
+}
+
+// ownConnections returns the configured client with a transport that Close can reach. The
+// AWS client hands out only copies of its own.
+func (b *Bucket) ownConnections(client s3.HTTPClient) s3.HTTPClient {
+	if buildable, ok := client.(*awshttp.BuildableClient); ok {
+		if frozen, ok := buildable.Freeze().(*http.Client); ok {
+			b.pool = buildable.GetTransport()
+			frozen.Transport = b.pool
+			return frozen
+		}
+	}
+	return client
 }
 
 // provider looks credentials up anew each time the cache asks.
@@ -147,7 +161,9 @@ func (b *Bucket) Location() string { return b.loc.String() }
 
 // Close closes idle connections.
 func (b *Bucket) Close() error {
-	b.http.GetTransport().CloseIdleConnections()
+	if b.pool != nil {
+		b.pool.CloseIdleConnections()
+	}
 	return nil
 }
 
