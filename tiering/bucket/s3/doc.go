@@ -43,7 +43,8 @@
 // parts. Random-access bodies are sent from where they are, and those that can be made
 // again as they are made. Streams are buffered
 // in parts of Options.PartSize (8 MiB); all puts of a bucket share Options.Buffers of them
-// (16), so that memory is bounded whatever is uploaded. Eight parts of an upload are sent at
+// (16), so that memory is bounded whatever is uploaded. A body of known size above the limit
+// that finds none free allocates one part for itself. Eight parts of an upload are sent at
 // once, and PutOptions.Parallel asks for parts below the limit too. An upload in parts that fails is aborted
 // on a deadline of its own, also when the call's context has ended.
 //

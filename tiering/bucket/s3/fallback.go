@@ -15,14 +15,25 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
+// checksums keeps the MD5 of a body, so that a retry does not read the body to compute it again.
+type checksums struct {
+	body bucket.Body
+	crc  uint32
+	md5  *string // nil until it is needed
+}
+
 // digest returns the headers by which the store checks a body. Some stores accept a CRC32C
 // without checking it, so an MD5 is sent too until the store has confirmed one. The pass
 // that computes the MD5 also verifies the CRC32C, so both describe the same bytes.
-func (d *dialect) digest(ctx context.Context, body bucket.Body, crc uint32, use features) (crc32c, contentMD5 *string, err error) {
+func (d *dialect) digest(ctx context.Context, sums *checksums, use features) (crc32c, contentMD5 *string, err error) {
+	body, crc := sums.body, sums.crc
 	if use.has(requestCRC) {
 		if crc32c = encodeCRC(crc); d.checksCRC.Load() {
 			return crc32c, nil, nil
 		}
+	}
+	if sums.md5 != nil {
+		return crc32c, sums.md5, nil
 	}
 	hash := md5.New()
 	got, n, err := sum(ctx, io.TeeReader(body.Reader(), hash))
@@ -34,7 +45,8 @@ func (d *dialect) digest(ctx context.Context, body bucket.Body, crc uint32, use 
 	case got != crc:
 		return nil, nil, mismatch(got, crc)
 	}
-	return crc32c, aws.String(base64.StdEncoding.EncodeToString(hash.Sum(nil))), nil
+	sums.md5 = aws.String(base64.StdEncoding.EncodeToString(hash.Sum(nil)))
+	return crc32c, sums.md5, nil
 }
 
 // confirmed takes the CRC32C from the response to a write. A store that checks it returns it.

@@ -2,10 +2,12 @@ package s3
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -14,7 +16,7 @@ func TestPartsAreSentInParallel(t *testing.T) {
 	const buffers = 4
 	p := newProxy(t)
 	opts := testOptions()
-	opts.PutLimit, opts.Buffers = 128<<20, buffers
+	opts.PutLimit, opts.Buffers = 2*minPart, buffers
 	b := p.openWith(t, opts)
 	data := payload((buffers+1)*minPart + 1)
 	body := func(n int) bucket.Body {
@@ -44,16 +46,21 @@ func TestPartsAreSentInParallel(t *testing.T) {
 		}
 	}
 
-	// The held upload has every buffer, and another one does not wait for them.
-	if _, err := b.Put(t.Context(), "other", body(minPart+1), bucket.PutOptions{Parallel: true}); err != nil {
-		t.Error(err)
+	// The held upload has every buffer. Others do not wait for them, below or above PutLimit.
+	others := map[string]int{"small": minPart + 1, "large": 2*minPart + 1}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for key, size := range others {
+		if _, err := b.Put(ctx, key, body(size), bucket.PutOptions{Parallel: true}); err != nil {
+			t.Fatal(err)
+		}
+		mustHold(t, b, key, data[:size])
 	}
 	close(release)
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
 	mustHold(t, b, "held", data)
-	mustHold(t, b, "other", data[:minPart+1])
 	if len(b.buffers) != buffers {
 		t.Errorf("%d buffers were returned, want %d", len(b.buffers), buffers)
 	}

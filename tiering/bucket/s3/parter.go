@@ -73,7 +73,9 @@ type streamed struct {
 	idle  chan []byte // those of them that hold no piece
 }
 
-func newStreamed(b *Bucket) *streamed { return &streamed{b: b, idle: make(chan []byte, inFlight)} }
+func newStreamed(b *Bucket) *streamed {
+	return &streamed{b: b, idle: make(chan []byte, inFlight+1)} // One may be the upload's own.
+}
 
 // reserve takes a buffer from the bucket if one is free.
 func (s *streamed) reserve() bool {
@@ -83,6 +85,13 @@ func (s *streamed) reserve() bool {
 		return true
 	default:
 		return false
+	}
+}
+
+// reserveOrAllocate gives the upload a buffer of its own if the bucket has none free.
+func (s *streamed) reserveOrAllocate() {
+	if !s.reserve() {
+		s.idle <- make([]byte, s.b.opts.PartSize)
 	}
 }
 

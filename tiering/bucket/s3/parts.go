@@ -171,7 +171,7 @@ func (u *upload) uploadPart(ctx context.Context, part *types.CompletedPart, p pi
 	if u.checked {
 		use = requestCRC
 	}
-	if in.ChecksumCRC32C, in.ContentMD5, err = u.b.dialect.digest(ctx, p.body, p.crc, use); err != nil {
+	if in.ChecksumCRC32C, in.ContentMD5, err = u.b.dialect.digest(ctx, &checksums{body: p.body, crc: p.crc}, use); err != nil {
 		return err
 	}
 	source := newSource(p.body, p.crc)

@@ -90,12 +90,15 @@ func (p *put) run(ctx context.Context, body bucket.Body) (bucket.Info, error) {
 	if err != nil {
 		return bucket.Info{}, err
 	}
-	// A body that fits into one request does not wait for part buffers.
-	if src := newStreamed(p.b); size > p.b.opts.PutLimit || parallel && src.reserve() {
-		p.opts.CRC32C = &crc
-		return p.stream(ctx, src, body)
+	// A body of known size never waits for part buffers, which hung uploads may hold.
+	src := newStreamed(p.b)
+	if size > p.b.opts.PutLimit {
+		src.reserveOrAllocate()
+	} else if !parallel || !src.reserve() {
+		return p.one(ctx, body, crc)
 	}
-	return p.one(ctx, body, crc)
+	p.opts.CRC32C = &crc
+	return p.stream(ctx, src, body)
 }
 
 // checksum is the announced one, or else that of a first pass over the body.
@@ -136,8 +139,9 @@ func short(got, want int64) *verdict {
 func (p *put) one(ctx context.Context, body bucket.Body, crc uint32) (bucket.Info, error) {
 	b, size := p.b, body.Size()
 	var digests refusals
+	sums := &checksums{body: body, crc: crc}
 	err := b.writes.do(ctx, "PutObject", b.timeout(size), func(ctx context.Context) error {
-		err := b.dialect.negotiate(p.wants(requestCRC), func(use features) error { return p.putObject(ctx, body, crc, use) })
+		err := b.dialect.negotiate(p.wants(requestCRC), func(use features) error { return p.putObject(ctx, sums, use) })
 		if err == nil {
 			return nil
 		}
@@ -150,12 +154,13 @@ func (p *put) one(ctx context.Context, body bucket.Body, crc uint32) (bucket.Inf
 }
 
 // putObject sends the whole body once.
-func (p *put) putObject(ctx context.Context, body bucket.Body, crc uint32, use features) (err error) {
+func (p *put) putObject(ctx context.Context, sums *checksums, use features) (err error) {
+	body, crc := sums.body, sums.crc
 	in := &s3.PutObjectInput{Bucket: p.b.name(), Key: p.b.key(p.key), ContentLength: aws.Int64(body.Size()), Metadata: p.metadata(&crc)}
 	if in.IfNoneMatch, err = p.condition(ctx, use); err != nil {
 		return err
 	}
-	if in.ChecksumCRC32C, in.ContentMD5, err = p.b.dialect.digest(ctx, body, crc, use); err != nil {
+	if in.ChecksumCRC32C, in.ContentMD5, err = p.b.dialect.digest(ctx, sums, use); err != nil {
 		return err
 	}
 	source := newSource(body, crc)

@@ -124,3 +124,21 @@ func TestMD5IsSentUntilCRC32CIsConfirmed(t *testing.T) {
 		}
 	}
 }
+
+func TestRetriesReuseTheMD5(t *testing.T) {
+	p := newProxy(t)
+	b := p.open(t)
+	p.script(on(method("PUT"), 3, answer(503, "SlowDown")))
+	data := payload(1000)
+	var passes atomic.Int32
+	body := bucket.Again(int64(len(data)), func() io.Reader {
+		passes.Add(1)
+		return bytes.NewReader(data)
+	})
+	if _, err := b.Put(t.Context(), "x", body, bucket.PutOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := int(passes.Load()), 2+p.count("PUT"); got != want {
+		t.Errorf("%d passes over the body, want %d: one for each checksum and each request", got, want)
+	}
+}
