@@ -142,13 +142,14 @@ func (s *Store) attempt(ctx context.Context, key string, sealed *Sealed, ref *me
 	return nil
 }
 
-// reportingProgress counts each entry as progress of a [Supervised] upload. Only two passes
-// count, one to measure the object and one to send it. Later passes repeat a failed request.
+// reportingProgress counts each entry as progress of a [Supervised] upload. Only three passes
+// count: one to measure the object, one for the MD5 that some stores need, and one to send it.
+// Later passes repeat a failed request.
 func reportingProgress(entries func(context.Context) iter.Seq2[entry.Entry, error]) func(context.Context) iter.Seq2[entry.Entry, error] {
 	var passes atomic.Int32
 	return func(ctx context.Context) iter.Seq2[entry.Entry, error] {
 		progress := progressOf(ctx)
-		if progress == nil || passes.Add(1) > 2 {
+		if progress == nil || passes.Add(1) > 3 {
 			return entries(ctx)
 		}
 		return func(yield func(entry.Entry, error) bool) {
