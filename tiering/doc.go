@@ -59,5 +59,6 @@
 // # Concurrency
 //
 // A [Store] is safe for concurrent use, a [Reader] has one user at a time. Close
-// waits for every download. Cancelling a wait never cancels a shared download.
+// waits for every download. A shared download is cancelled five seconds after its last
+// reader has left.
 package tiering

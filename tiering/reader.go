@@ -89,8 +89,8 @@ type Page struct {
 //
 // A [*DamagedError] names the object and the offsets that can't be read; a read
 // from beyond them works. When ctx ends, the error is a [meta.ErrUnavailable] and
-// the download goes on for a few seconds: the same read again finds it. A request that
-// the store keeps refusing is an [ErrUnreadable].
+// the download goes on for a few seconds: the same read again finds it. An object in
+// an archived storage class is an [ErrUnreadable].
 func (r *Reader) Read(ctx context.Context, from meta.Offset, maxBytes int) (Page, error) {
 	p := Page{From: from, Next: from}
 	r.lent = nil

@@ -7,8 +7,8 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
-// ErrUnreadable says that archived records cannot be read because the object store keeps
-// refusing the request. The error also wraps the store's [bucket.ErrRefused], which says
+// ErrUnreadable says that archived records cannot be read because their object is in an
+// archived storage class. The error also wraps the store's [bucket.ErrArchived], which says
 // what an operator has to do.
 var ErrUnreadable = meta.Errorf(meta.ErrUnavailable, "archived records cannot be read")
 
@@ -28,9 +28,11 @@ func untilRefused() func(error) bool {
 	}
 }
 
-// unreadable marks a refusal as an [ErrUnreadable], and returns other errors as they are.
+// unreadable marks the refusal of an archived object as an [ErrUnreadable], and returns
+// other errors as they are. Readers must outlast other refusals, such as those during a
+// rotation of credentials.
 func unreadable(err error) error {
-	if !errors.Is(err, bucket.ErrRefused) {
+	if !errors.Is(err, bucket.ErrArchived) {
 		return err
 	}
 	return meta.Errorf(ErrUnreadable, "%w", err)

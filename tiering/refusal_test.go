@@ -26,7 +26,7 @@ func TestRefusalsAreNotRetriedForEver(t *testing.T) {
 		want error
 		call func(context.Context, *world) error
 	}{
-		"read": {fault.Get, ErrUnreadable, func(ctx context.Context, w *world) error {
+		"read": {fault.Get, bucket.ErrRefused, func(ctx context.Context, w *world) error {
 			_, err := w.reader().Read(ctx, 0, 1)
 			return err
 		}},
@@ -58,6 +58,21 @@ func TestBriefRefusalIsRetried(t *testing.T) {
 		w.b.Inject(fault.Fault{Op: fault.Get, Times: maxRefusals - 1, Before: bucket.ErrDenied})
 		w.checkAll()
 	})
+}
+
+// Clients do not retry an ErrUnreadable, so a refusal that may end soon must not be one.
+func TestOnlyArchivedObjectsEndReaders(t *testing.T) {
+	for refusal, final := range map[error]bool{bucket.ErrDenied: false, bucket.ErrRefused: false, bucket.ErrArchived: true} {
+		downloading(t, func(*Options) {}, func(t *testing.T, w *world) {
+			allow := w.b.Inject(fault.Fault{Op: fault.Get, Times: -1, Before: refusal})
+			_, err := w.reader().Read(t.Context(), 0, 1)
+			if !errors.Is(err, refusal) || errors.Is(err, ErrUnreadable) != final {
+				t.Errorf("read refused with %q = %v, want ErrUnreadable: %v", refusal, err, final)
+			}
+			allow()
+			w.checkAll()
+		})
+	}
 }
 
 // unconditional is a store without conditional writes.

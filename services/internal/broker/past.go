@@ -83,7 +83,7 @@ func (b *Broker) glance(ctx context.Context, id meta.ShardID) (*glance, error) {
 	switch {
 	case g.asleep:
 		g.manifest, err = b.opts.Store.LoadManifest(ctx, id, manifestID(row.Base))
-		if errors.Is(err, bucket.ErrRefused) { // Waking the shard would need the same manifest.
+		if errors.Is(err, bucket.ErrArchived) { // Waking the shard would need the same manifest.
 			err = meta.Errorf(tiering.ErrUnreadable, "%w", err)
 		}
 	case row.State == catalog.ShardServed && !b.alone(row):
