@@ -405,6 +405,8 @@ func (b *Broker) Close(ctx context.Context) error {
 		// With the last position known, no older state of the directory can pass for it.
 		if err := b.opts.Catalog.NoteSynced(ctx, b.copyRow()); err != nil {
 			b.opts.Logger.Warn("the catalog did not take the log's last position", "error", err)
+		} else {
+			b.reportTime(ctx) // The next start compares its clock with it.
 		}
 	}
 	for _, s := range b.all() {

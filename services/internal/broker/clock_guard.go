@@ -15,8 +15,6 @@ import (
 
 const (
 	checkClockEvery = 5 * time.Second
-	// reportTimeEvery is how often a verified clock is written to the catalog.
-	reportTimeEvery = 30 * time.Second
 	// askStoreEvery is how often a doubted clock is compared with the store's again.
 	askStoreEvery = time.Minute
 )
@@ -25,6 +23,7 @@ const (
 type clockGuard struct {
 	mu    sync.Mutex // serializes changes
 	state atomic.Pointer[clockState]
+	aging agingStream
 }
 
 func (g *clockGuard) load() *clockState {
@@ -93,27 +92,24 @@ func (b *Broker) lastAppendTime() (last meta.Micros) {
 
 // guardClock keeps the clock's state current and reports a verified clock to the catalog.
 func (b *Broker) guardClock(ctx context.Context) error {
-	reportedAt, suspended := b.moment(), false
+	reported, suspended := b.newTimeReport(), false
 	for ; ctx.Err() == nil; pause(ctx, checkClockEvery) {
 		b.checkClock(ctx)
 		why := b.ExpirySuspended()
 		switch {
 		case why != nil && !suspended:
 			b.opts.Logger.Warn(why.Error())
+			b.wallClock.aging.checked = 0
 		case why == nil && suspended:
 			b.opts.Logger.Info("the clock is accepted, and expiry by age resumes")
 			b.expireAll()
-			reportedAt = 0
+			reported.at = 0
 		}
 		suspended = why != nil
-		c, now := b.wallClock.load(), b.readClock()
-		if c.verified(now) && (!suspended || c.corroborated) && (reportedAt == 0 || reportedAt.age(now.at) >= reportTimeEvery) {
-			noting, cancel := context.WithTimeout(ctx, checkClockEvery)
-			if b.opts.Catalog.NoteVerifiedTime(noting, now.wall) == nil { // The upkeep logs an outage of the catalog.
-				reportedAt = now.at
-			}
-			cancel()
+		if now := b.newTimeReport(); reported.due(now, b.ExpiresByAge()) && b.reportTime(ctx) {
+			reported = now
 		}
+		b.checkAging(ctx)
 	}
 	return nil
 }

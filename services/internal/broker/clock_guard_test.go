@@ -126,6 +126,7 @@ func TestRunningBrokersVerifyOneThatWasStopped(t *testing.T) {
 		disk := stops["clean stop"](n)
 		time.Sleep(5 * time.Minute)
 		n.Restart(disk)
+		time.Sleep(15 * time.Second)
 		if err := n.Broker.ExpirySuspended(); err != nil {
 			t.Error(err)
 		}
@@ -189,6 +190,79 @@ func TestRecordsDatedInTheFutureStillExpire(t *testing.T) {
 		time.Sleep(12 * time.Minute)
 		if got := startOf(t, n, id); got != 2 {
 			t.Errorf("first offset after twice the retention = %d, want 2", got)
+		}
+	})
+}
+
+func TestARestartAfterAQuietPeriodSuspendsNoExpiry(t *testing.T) {
+	for name, tc := range map[string]struct {
+		age   time.Duration
+		crash bool
+	}{
+		"a clean stop":                     {},
+		"a crash, with a retention by age": {age: month, crash: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := servicetest.Start(t, servicetest.Options{})
+				n.Archive(n.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: tc.age}), "0")
+				for range 2 { // The stream is not used after the first restart.
+					time.Sleep(20 * time.Minute)
+					if tc.crash {
+						n.Kill()
+					} else if err := n.Stop(); err != nil {
+						t.Fatal(err)
+					}
+					n.Restart(nil)
+					if err := n.Broker.ExpirySuspended(); err != nil {
+						t.Fatal(err)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestASuspensionMattersOnlyWithARetentionByAge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := &skewedClock{}
+		n := servicetest.Start(t, servicetest.Options{Now: clock.now})
+		n.Archive(n.Create("logs/kept"), "0")
+		clock.set(month)
+		check := func(when string, want bool) {
+			t.Helper()
+			time.Sleep(11 * time.Minute)
+			if got := n.Broker.ExpiresByAge(); got != want || n.Broker.ExpirySuspended() == nil {
+				t.Errorf("%s: ExpiresByAge = %v, want %v; suspended = %v, want a reason", when, got, want, n.Broker.ExpirySuspended())
+			}
+		}
+		check("without a retention", false)
+		id := n.CreateWith("logs/aging", catalog.StreamConfig{RetentionAge: month})
+		n.Archive(id, "0")
+		check("with a retention", true)
+		if _, _, err := n.Broker.Delete(n.Context(), id.Stream, 0); err != nil {
+			t.Fatal(err)
+		}
+		check("after the delete", false)
+	})
+}
+
+func TestCorrectingASlowClockExpiresNothingEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := &skewedClock{}
+		n := servicetest.Start(t, servicetest.Options{Now: clock.now})
+		id := n.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 7 * 24 * time.Hour})
+		n.Archive(id, "fresh")
+		for _, offset := range []time.Duration{-month, 0} {
+			time.Sleep(time.Minute)
+			clock.set(offset)
+			if _, err := n.Broker.ConfirmClock(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(time.Minute)
+		if got := startOf(t, n, id); got != 0 {
+			t.Errorf("first offset = %d, want 0", got)
 		}
 	})
 }

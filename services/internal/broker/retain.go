@@ -115,6 +115,9 @@ func (s *shard) retain(ctx context.Context) error {
 	if keep == (tiering.Retention{}) {
 		return nil
 	}
+	if keep.Age > 0 {
+		s.b.wallClock.aging.note(s.id.Stream)
+	}
 	m, err := s.manifest(ctx)
 	if err != nil || m == nil {
 		return err
@@ -204,6 +207,9 @@ func (b *Broker) Apply(ctx context.Context, st Stream) {
 	if retention(st.Effective) == (tiering.Retention{}) {
 		return
 	}
+	if st.Effective.RetentionAge > 0 {
+		b.wallClock.aging.note(st.Name)
+	}
 	rows, err := b.opts.Catalog.Shards(ctx, st.StreamRow)
 	for _, row := range rows {
 		if row.State == catalog.ShardHibernating && err == nil {
@@ -220,7 +226,7 @@ func (b *Broker) Apply(ctx context.Context, st Stream) {
 // which that was noticed, since they cannot be younger.
 type futureStamps struct {
 	below  meta.Offset
-	seenAt meta.Micros
+	seenAt moment // monotonic, because it may be this clock that is behind
 }
 
 // expiredByObservation returns the offset below which records are older than age whatever
@@ -228,12 +234,12 @@ type futureStamps struct {
 func (s *shard) expiredByObservation(m *tiering.Manifest, age time.Duration, now meta.Micros) (below meta.Offset) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f := s.tier.future; f != nil && f.seenAt+meta.Micros(age.Microseconds()) < now {
+	if f := s.tier.future; f != nil && f.seenAt.age(s.b.moment()) > age {
 		below, s.tier.future = f.below, nil
 	}
 	n := len(m.Segments)
 	if s.tier.future == nil && n > 0 && m.NextOffset > below && m.Segments[n-1].LastTime > now+meta.Micros(clockTolerance.Microseconds()) {
-		s.tier.future = &futureStamps{below: m.NextOffset, seenAt: now}
+		s.tier.future = &futureStamps{below: m.NextOffset, seenAt: s.b.moment()}
 	}
 	return below
 }

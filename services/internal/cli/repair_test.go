@@ -40,10 +40,12 @@ func TestRepairOfAStreamOfSeveralShards(t *testing.T) {
 func TestAdviceAboutASuspendedExpiryWorks(t *testing.T) {
 	clock := filepath.Join(t.TempDir(), "clock")
 	s := dev(t, "--data", t.TempDir(), "--test-clock", clock)
+	good(t, s.address, "", "stream", "create", "logs/app", "--retention-age", "168h")
 	if err := os.WriteFile(clock, []byte("720h"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	awaitPage(t, "http://"+s.address+"/metrics", 200, "varve_expiry_suspended 1\n")
+	awaitPage(t, "http://"+s.address+"/readyz", 200, "varve clock confirm")
 	has(t, varve(t, s.address, "", "cluster", "status").out, "varve clock confirm")
 	has(t, good(t, s.address, "", "clock", "confirm"), "confirmed the clock")
 	awaitPage(t, "http://"+s.address+"/metrics", 200, "varve_expiry_suspended 0\n")

@@ -71,7 +71,7 @@ func (m *Monitor) problems() []string {
 	if m.opts.Broker.Condition().LogFull {
 		list = append(list, "the write-ahead log is almost full, so producers are slowed down: check the bucket and the disk, or raise --wal-budget")
 	}
-	if err := m.opts.Broker.ExpirySuspended(); err != nil {
+	if err := m.opts.Broker.ExpirySuspended(); err != nil && m.opts.Broker.ExpiresByAge() {
 		list = append(list, err.Error())
 	}
 	if err := m.opts.Bucket(); err != nil {
