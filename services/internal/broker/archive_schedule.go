@@ -22,8 +22,8 @@ const (
 	minRetryDelay, maxRetryDelay = 200 * time.Millisecond, 30 * time.Second
 )
 
-// roundState is kept for a shard while an archive round is booked or the last one has
-// failed. The shard's lock guards it.
+// roundState is kept for a shard while an archive round is booked, or the last one has
+// failed or found another leader. The shard's lock guards it.
 type roundState struct {
 	task     *uploadTask // nil between rounds
 	oldest   moment      // when the oldest sealed but unarchived record was appended; 0: none
@@ -129,7 +129,7 @@ func (s *shard) book(early bool, minEarly int64) (tail int64, due, failing bool)
 	if s.gone != nil || s.tier.paused || !st.Serving && (!owes(&st.View) && !s.tier.retire || s.followed()) || st.Role >= replica.Stopped {
 		return tail, false, failing
 	}
-	if r != nil && now < r.retryAt && !s.b.gate.recoveredSince(r.failedAt) {
+	if r != nil && now < r.retryAt && (r.failures > 0 || !st.Serving) && !s.b.gate.recoveredSince(r.failedAt) {
 		return tail, false, failing
 	}
 	cfg := s.config()
@@ -201,9 +201,15 @@ func (s *shard) runRound(ctx context.Context) {
 	if s.gone != nil {
 		b.purgeSoon() // The purge waits until the shard's uploads have ended.
 	}
-	if err == nil || s.gone != nil {
+	switch {
+	case s.gone != nil, err == nil && s.serving.Load():
 		s.tier.round = nil
-	} else {
+	case err == nil:
+		// Another broker leads. What made the shard due, such as a mark without a manifest,
+		// stays until this replica hears from that broker.
+		now := b.moment()
+		s.tier.round = &roundState{failedAt: now, retryAt: now + moment(scheduleEvery)}
+	default:
 		r.failures++
 		delay := retryDelay(r.failures)
 		delay -= rand.N(delay / 4) // Shards that failed together do not retry together.
