@@ -20,8 +20,8 @@ type Audit struct {
 	// Segments cover the archived offsets without a gap. A run of offsets for which no segment
 	// is known any more has a placeholder, whose key names no object.
 	Segments []meta.SegmentRef
-	// Relisted is true if the manifest or an index object is missing, so that segments had
-	// to be found by a listing.
+	// Relisted is true if the manifest or an index object is missing, or the segment of a
+	// placeholder is back, so that segments had to be found by a listing.
 	Relisted bool
 
 	missing map[string]bool
@@ -63,7 +63,9 @@ func (s *Store) AuditManifest(ctx context.Context, m *Manifest, base Inheritance
 	if err := a.indexes(ctx, m.Older); err != nil {
 		return nil, err
 	}
-	a.add(m.Segments)
+	if err := a.add(ctx, m.Segments); err != nil {
+		return nil, err
+	}
 	return a.finish(ctx)
 }
 
@@ -100,12 +102,20 @@ func (s *Store) newAuditor(ctx context.Context, m *Manifest, base Inheritance) (
 	return a, nil
 }
 
-func (a *auditor) add(refs []meta.SegmentRef) {
+func (a *auditor) add(ctx context.Context, refs []meta.SegmentRef) error {
 	for i := range refs {
-		if a.m.live(refs[i].NextOffset) {
-			a.Segments = append(a.Segments, refs[i])
+		switch r := &refs[i]; {
+		case !a.m.live(r.NextOffset):
+		case a.reappeared(r):
+			gap := IndexRef{FirstLSN: r.FirstLSN, NextLSN: r.NextLSN, FirstOffset: r.FirstOffset, NextOffset: r.NextOffset, FirstTime: r.FirstTime, LastTime: r.LastTime}
+			if err := a.relist(ctx, &gap); err != nil {
+				return err
+			}
+		default:
+			a.Segments = append(a.Segments, *r)
 		}
 	}
+	return nil
 }
 
 func (a *auditor) indexes(ctx context.Context, refs []IndexRef) error {
@@ -121,8 +131,9 @@ func (a *auditor) indexes(ctx context.Context, refs []IndexRef) error {
 		} else if err == nil {
 			var x *indexObject
 			if x, err = a.s.list(ctx, ref); err == nil {
-				err = a.indexes(ctx, x.Indexes)
-				a.add(x.Segments)
+				if err = a.indexes(ctx, x.Indexes); err == nil {
+					err = a.add(ctx, x.Segments)
+				}
 			}
 		}
 		if err != nil {

@@ -119,8 +119,9 @@ func (s *Store) names(ctx context.Context, m *Manifest, key string, base meta.LS
 		return false, nil
 	}
 	err = s.from(ctx, m, aboveLSN(base), func(ref *meta.SegmentRef) (more bool) {
-		named = ref.Key == key && m.live(ref.NextOffset)
-		return ref.Key != key && ref.FirstLSN <= base
+		same := ref.Key == key || standsFor(ref, base)
+		named = same && m.live(ref.NextOffset)
+		return !same && ref.FirstLSN <= base
 	})
 	return named, err
 }

@@ -19,6 +19,9 @@ import (
 	"github.com/varve-io/varve/tiering/segment"
 )
 
+// placeholderSize is the size in the reference of a placeholder. No segment is that small.
+const placeholderSize = 1
+
 // Inheritance is what a shard's row says about the history that it continues: segments of
 // lineages up to Lineage belong to it as far as the offset Next. An earlier lineage may have
 // gone on with other records after the cut. The zero value sets no limit.
@@ -44,7 +47,7 @@ func (a *auditor) relist(ctx context.Context, lost *IndexRef) error {
 		key := SegmentKey{Shard: a.m.Shard, Lineage: a.m.Lineage, Epoch: a.m.Epoch, Base: lsn}.String()
 		a.missing[key] = true
 		a.Segments = append(a.Segments, meta.SegmentRef{
-			Key: key, Size: 1, IndexLen: 1, FirstLSN: lsn, NextLSN: nextLSN, FirstOffset: at, NextOffset: next,
+			Key: key, Size: placeholderSize, IndexLen: 1, FirstLSN: lsn, NextLSN: nextLSN, FirstOffset: at, NextOffset: next,
 			FirstTime: time, LastTime: time, FirstEpoch: a.m.Epoch, LastEpoch: a.m.Epoch,
 		})
 	}
@@ -55,6 +58,25 @@ func (a *auditor) relist(ctx context.Context, lost *IndexRef) error {
 	}
 	fill(lost.NextOffset, lost.NextLSN, max(last, lost.LastTime))
 	return nil
+}
+
+// standsFor reports whether a reference is a placeholder for the segment that starts at an LSN.
+// The listing may only have omitted that segment, so it is not garbage.
+func standsFor(ref *meta.SegmentRef, base meta.LSN) bool {
+	return ref.Size == placeholderSize && ref.FirstLSN <= base && base < ref.NextLSN
+}
+
+// reappeared reports whether the listing shows a segment for which a reference is a placeholder.
+func (a *auditor) reappeared(ref *meta.SegmentRef) bool {
+	if ref.Size != placeholderSize {
+		return false
+	}
+	for key := range a.listed {
+		if k, err := ParseSegmentKey(key); err == nil && standsFor(ref, k.Base) {
+			return true
+		}
+	}
+	return false
 }
 
 // describeAll reads the footers of the listed segments that may belong to a lost list.

@@ -359,3 +359,36 @@ func TestRepairWhileTheLeaderRuns(t *testing.T) {
 		examine(t, c.Nodes[0])
 	})
 }
+
+// To a repair without a manifest, a segment that is away looks like one that the listing omits.
+func TestASegmentThatARepairDidNotSeeIsKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := servicetest.StartCluster(t, 1, servicetest.Options{})
+		n := c.Nodes[0]
+		id := n.Create("logs/app")
+		unseen := fourSegments(c, id)[2]
+		data, _, err := n.Bucket.Load(t.Context(), unseen, 1<<20)
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.Restart(stops["clean stop"](n))
+		removeObjects(n, append(n.Keys("manifests/"), unseen)...)
+		if r := repairShard(c, id, true); len(r.Gaps) != 1 {
+			t.Fatalf("repair = %+v, want one gap", r)
+		}
+		if _, err := n.Bucket.Put(t.Context(), unseen, bucket.Bytes(data), bucket.PutOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		n.Kill() // The next epoch scans for garbage.
+		n.Restart(nil)
+		n.Archive(id, "4")
+		time.Sleep(time.Hour)
+		if !slices.Contains(n.Keys("streams/"), unseen) {
+			t.Fatal("the segment was deleted as garbage")
+		}
+		if r := repairShard(c, id, true); len(r.Gaps) != 0 || r.Start != 0 {
+			t.Errorf("second repair = %+v, want no gap and nothing given up", r)
+		}
+		want(t, c.Read(id, 0), "0", "1", "2", "3", "4")
+	})
+}
