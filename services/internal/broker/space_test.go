@@ -163,7 +163,14 @@ func TestW4_FullDiskRefusesAndLosesNothing(t *testing.T) {
 		id := n.Create("logs/app")
 		n.Append(id, "first")
 		disk := n.Disk()
-		disk.SetCapacity(1) // no more files
+		// The disk is exactly full, so that the log's ballast still makes space for a checkpoint.
+		synctest.Wait()
+		disk.SetCapacity(1 << 40)
+		free, err := disk.Free("data")
+		if err != nil {
+			t.Fatal(err)
+		}
+		disk.SetCapacity(1<<40 - int64(free))
 		n.Faults.Outage(bucket.ErrUnavailable)
 		stored := []string{"first"}
 		for i := 0; ; i++ {
@@ -179,6 +186,7 @@ func TestW4_FullDiskRefusesAndLosesNothing(t *testing.T) {
 				t.Fatal("the disk never filled")
 			}
 		}
+		synctest.Wait() // Copying forward uses the space for commands until its checkpoint is written.
 		if _, err := n.Broker.Trim(n.Context(), id, 1); err != nil {
 			t.Fatalf("trim: %v", err)
 		}
