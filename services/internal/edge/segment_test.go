@@ -118,7 +118,7 @@ func TestC2_DirectReadsFallBack(t *testing.T) {
 	refuse := func(status int) func(http.ResponseWriter) {
 		return func(rw http.ResponseWriter) { rw.WriteHeader(status) }
 	}
-	handler := w.server.Handler
+	handler := w.handler()
 	for name, answer := range map[string]func(http.ResponseWriter){
 		"gone": refuse(http.StatusNotFound), "refused": refuse(http.StatusForbidden), "all of it": refuse(http.StatusOK),
 		"nonsense": func(rw http.ResponseWriter) {
@@ -134,7 +134,7 @@ func TestC2_DirectReadsFallBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var seen, spoilt atomic.Int64
-			w.server.Handler = http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+			w.setHandler(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 				if strings.HasPrefix(r.URL.Path, "/streams/") {
 					if seen.Add(1) == 3 {
 						spoilt.Add(1)
@@ -143,7 +143,7 @@ func TestC2_DirectReadsFallBack(t *testing.T) {
 					}
 				}
 				handler.ServeHTTP(rw, r)
-			})
+			}))
 			w.whole("a/b", records)
 			if spoilt.Load() == 0 {
 				t.Error("nothing went wrong")
@@ -187,10 +187,10 @@ func TestC6_SegmentsAreNotGuessed(t *testing.T) {
 	whole := fmt.Sprintf("bytes=%d-%d", span.GetFirstByte(), span.GetFirstByte()+length-1)
 	get := func(handler http.Handler, path, ranges string) (int, string) {
 		t.Helper()
-		server := w.server.Handler
-		defer func() { w.server.Handler = server }()
+		server := w.handler()
+		defer func() { w.setHandler(server) }()
 		if handler != nil {
-			w.server.Handler = handler
+			w.setHandler(handler)
 		}
 		r, err := http.NewRequestWithContext(w.Context(), http.MethodGet, w.url+path, nil)
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -36,13 +37,14 @@ func TestMain(m *testing.M) { leak.Main(m, goleak.IgnoreCurrent()) }
 // world is a node with its edge on a listener.
 type world struct {
 	*servicetest.Node
-	t      testing.TB
-	edge   *edge.Server
-	server *edge.HTTPServer
-	url    string
-	dial   func(ctx context.Context, network, address string) (net.Conn, error)
-	http1  *http.Client
-	http2  *http.Client
+	t       testing.TB
+	edge    *edge.Server
+	server  *edge.HTTPServer
+	current atomic.Pointer[http.Handler]
+	url     string
+	dial    func(ctx context.Context, network, address string) (net.Conn, error)
+	http1   *http.Client
+	http2   *http.Client
 
 	streams  varvev1connect.StreamServiceClient
 	catalog  varvev1connect.CatalogServiceClient
@@ -81,6 +83,11 @@ func bubble(t *testing.T, s settings, f func(t *testing.T, w *world)) {
 	})
 }
 
+// setHandler replaces the server's handler, also while clients have requests in flight.
+func (w *world) setHandler(h http.Handler) { w.current.Store(&h) }
+
+func (w *world) handler() http.Handler { return *w.current.Load() }
+
 func start(t testing.TB, s settings) *world {
 	t.Helper()
 	w := &world{Node: servicetest.Start(t, s.node), t: t}
@@ -100,7 +107,8 @@ func start(t testing.TB, s settings) *world {
 		}
 		w.dial = new(net.Dialer).DialContext
 	}
-	w.server = edge.HTTP(w.edge.Handler(), s.edge.Logger)
+	w.setHandler(w.edge.Handler())
+	w.server = edge.HTTP(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) { w.handler().ServeHTTP(rw, r) }), s.edge.Logger)
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
