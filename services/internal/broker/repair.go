@@ -80,6 +80,13 @@ func (b *Broker) Repair(ctx context.Context, id meta.ShardID, apply bool) (Repai
 	if err != nil {
 		return Repaired{}, err
 	}
+	if apply { // A rebuilt manifest may name objects that are queued for deletion.
+		resume, err := b.gc.Suspend(ctx, id)
+		if err != nil {
+			return Repaired{}, err
+		}
+		defer resume()
+	}
 	var base Repaired
 	if err := s.lead(ctx); err != nil {
 		if base, err = s.repairBase(ctx, err, apply); err != nil || !apply {
@@ -227,7 +234,6 @@ func (s *shard) finishRepair(ctx context.Context, gaps []tiering.OffsetRange) er
 	if _, err := s.flush(ctx); err != nil {
 		return fmt.Errorf("the repair is in the log, but not yet in the bucket: %w", err)
 	}
-	s.b.gc.Scan(s.id) // The lost manifests cannot say what they had retired.
 	s.b.losses.forget(s.id)
 	if len(gaps) > 0 {
 		_ = s.confirmLoss(ctx, gaps[0].First)

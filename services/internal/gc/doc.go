@@ -31,7 +31,8 @@
 //     log or a hibernating shard's row names, or a tombstone that was read from the bucket.
 //   - Snapshots are read after an object is known to be garbage and before it is deleted.
 //   - A shard's objects are deleted only if its row still has the lineage and epoch in which they
-//     were proven to be garbage.
+//     were proven to be garbage, or if this broker has led every epoch since.
+//   - A repair can name garbage again, so it ends all proofs about its shard ([Collector.Suspend]).
 //   - The newest two manifests stay. An older one stays until the objects it retired are gone.
 //
 // # Locks

@@ -43,6 +43,8 @@ type work struct {
 	note      catalog.Revision // of the catalog's note that this work answers, or 0
 	noteDone  bool             // the note can be cleared although work is outstanding
 	alarmed   bool
+	suspended int    // repairs that are running; nothing is queued meanwhile
+	firstScan uint64 // scans that were requested before this number saw the shard before a repair
 }
 
 // item is a queued object.
@@ -86,13 +88,14 @@ func (q *queue) of(id meta.ShardID) *work {
 	return w
 }
 
-// enter moves the work to a term, and reports false for an earlier one. Garbage stays
-// garbage in a later epoch, but another lineage may continue from an older manifest.
+// enter moves the work to a term, and reports false for an earlier one. Proofs end with their
+// term: another leader may have repaired the shard, and another lineage may continue from an
+// older manifest.
 func (w *work) enter(t Term) bool {
 	if t.compare(w.term) < 0 {
 		return false
 	}
-	if t.Lineage != w.term.Lineage {
+	if t != w.term {
 		clear(w.items)
 		w.manifests = tiering.Findings{}
 	}
@@ -102,17 +105,21 @@ func (w *work) enter(t Term) bool {
 
 func (w *work) scanWanted() bool { return w.scan.seq != 0 }
 
-func (w *work) idle() bool { return len(w.items) == 0 && !w.scanWanted() }
+func (w *work) idle() bool { return len(w.items) == 0 && !w.scanWanted() && w.suspended == 0 }
 
 // opened notes a new epoch of this broker.
 func (q *queue) opened(id meta.ShardID, t Term, scan bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if w := q.shards[id]; w != nil {
+		if t == (Term{w.term.Lineage, w.term.Epoch + 1}) { // No other broker has led in between.
+			w.term = t
+		}
+		scan = scan || t != w.term && len(w.items) > 0
+		w.enter(t)
+	}
 	if scan {
 		q.epochs = append(q.epochs, id)
-	}
-	if w := q.shards[id]; w != nil {
-		w.enter(t)
 	}
 }
 
@@ -128,11 +135,25 @@ func (q *queue) admitEpochs() {
 func (q *queue) add(id meta.ShardID, t Term, found tiering.Findings, now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.insert(id, t, found, now)
+}
+
+// addScanned is add for the findings of a scan. It ignores a scan that a repair has overtaken.
+func (q *queue) addScanned(r scanRequest, t Term, found tiering.Findings, now time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if w := q.shards[r.shard]; w == nil || r.seq >= w.firstScan {
+		q.insert(r.shard, t, found, now)
+	}
+}
+
+// insert is add. q.mu is held.
+func (q *queue) insert(id meta.ShardID, t Term, found tiering.Findings, now time.Time) {
 	if len(found.Garbage) == 0 && q.shards[id] == nil {
 		return
 	}
 	w := q.of(id)
-	if !w.enter(t) {
+	if w.suspended > 0 || !w.enter(t) {
 		return
 	}
 	if found.Newest.Mark >= w.manifests.Newest.Mark {

@@ -86,9 +86,9 @@ func (c *Collector) scan(ctx context.Context, r scanRequest, keep holds) error {
 	outcome := noteAnswered
 	switch roleFor(row, c.opts.Broker, shard != nil, shard != nil && shard.Serving()) {
 	case roleLeader:
-		err = c.list(ctx, row, keep, c.enqueue(row), func(ctx context.Context) (tiering.Authority, error) { return shard.Authority(ctx, row) })
+		err = c.list(ctx, row, keep, c.enqueue(r, row), func(ctx context.Context) (tiering.Authority, error) { return shard.Authority(ctx, row) })
 	case roleHibernating:
-		outcome, err = noteHeld, c.scanHibernating(ctx, row, keep)
+		outcome, err = noteHeld, c.scanHibernating(ctx, r, row, keep)
 	case roleDormant:
 		err = c.probe(ctx, row, keep, shard)
 	case roleNone:
@@ -118,11 +118,11 @@ func (c *Collector) confirmDamage(ctx context.Context, row catalog.ShardRow, dam
 
 // scanHibernating scans by the manifest that the row names. The row's epoch is closed, and
 // everything that it committed is in that manifest.
-func (c *Collector) scanHibernating(ctx context.Context, row catalog.ShardRow, keep holds) error {
+func (c *Collector) scanHibernating(ctx context.Context, r scanRequest, row catalog.ShardRow, keep holds) error {
 	if !hasOwnObjects(row) {
 		return nil
 	}
-	return c.list(ctx, row, keep, c.enqueue(row), func(ctx context.Context) (tiering.Authority, error) {
+	return c.list(ctx, row, keep, c.enqueue(r, row), func(ctx context.Context) (tiering.Authority, error) {
 		m, err := c.opts.Store.LoadManifest(ctx, row.ID, tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark})
 		return tiering.Authority{Through: row.Epoch, Manifest: m}, err
 	})
@@ -153,8 +153,8 @@ func (c *Collector) probe(ctx context.Context, row catalog.ShardRow, keep holds,
 	return shard.Lead(leading)
 }
 
-func (c *Collector) enqueue(row catalog.ShardRow) func(tiering.Findings) {
-	return func(found tiering.Findings) { c.queue.add(row.ID, termOf(row), found, time.Now()) }
+func (c *Collector) enqueue(r scanRequest, row catalog.ShardRow) func(tiering.Findings) {
+	return func(found tiering.Findings) { c.queue.addScanned(r, termOf(row), found, time.Now()) }
 }
 
 // list hands on the garbage of each page of a shard's objects.
