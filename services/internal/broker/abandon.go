@@ -63,7 +63,7 @@ func (b *Broker) describe(ctx context.Context, id meta.ShardID, storeTimeout tim
 const describeTimeout = 3 * time.Second
 
 func (b *Broker) newest(ctx context.Context, row catalog.ShardRow) (*tiering.Manifest, error) {
-	return b.opts.Store.Newest(ctx, row.ID, row.Lineage, manifestID(row.Base))
+	return b.newestManifest(ctx, row.ID, row.Lineage, manifestID(row.Base))
 }
 
 // Source says where an abandoned shard goes on from.

@@ -34,7 +34,7 @@ func (s *shard) refetch(ctx context.Context) (*tiering.Manifest, error) {
 	if lineage == 0 {
 		lineage = row.Lineage
 	}
-	m, err := s.b.opts.Store.Newest(ctx, s.id, lineage, manifestID(row.Base))
+	m, err := s.b.newestManifest(ctx, s.id, lineage, manifestID(row.Base))
 	if err != nil || m == nil {
 		return nil, err
 	}

@@ -402,7 +402,7 @@ func (s *shard) needsEpoch(row catalog.ShardRow) bool {
 // furthest of its copy and the bucket: an acknowledged record may have reached the
 // bucket and not the disk.
 func (s *shard) succeed(ctx context.Context, row catalog.ShardRow) (catalog.ShardRow, error) {
-	archive, err := s.b.newest(ctx, row)
+	archive, err := s.completeArchive(ctx, row)
 	if err != nil {
 		return row, err
 	}

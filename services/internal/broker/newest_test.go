@@ -1,0 +1,106 @@
+package broker_test
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket/mem"
+	"github.com/varve-io/varve/wal"
+	"github.com/varve-io/varve/wal/vfs"
+)
+
+// powerCut restarts a node under a new storage id, with all that its disk had.
+func powerCut(n *servicetest.Node) {
+	disk := n.Disk().CrashClone(vfs.CrashOptions{Data: vfs.KeepAll, Names: vfs.KeepAll})
+	n.Kill()
+	n.BootID = "another"
+	n.Restart(disk)
+}
+
+func TestNextLineageFindsTheManifestThatTheLogNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &omittingBucket{Bucket: mem.New("test")}
+		o := servicetest.Options{Mode: wal.Periodic}
+		o.Bucket = b
+		n := servicetest.Start(t, o)
+		id := threeSegments(n)
+		b.hide("manifests/")
+		powerCut(n)
+		if err := appendWithin(n, id, replica.Archive, time.Minute, "d"); err != nil {
+			t.Fatal(err)
+		}
+		want(t, n.Read(id, 0), "a", "b", "c", "d")
+	})
+}
+
+func TestNextLineageWaitsForAMissingManifest(t *testing.T) {
+	for _, advice := range []string{"put it back", "varve shard abandon"} {
+		t.Run(advice, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := servicetest.Start(t, servicetest.Options{Mode: wal.Periodic})
+				id := threeSegments(n)
+				time.Sleep(5 * time.Second)
+				putBack := moveAway(t, n, n.Keys("manifests/")...)
+				powerCut(n)
+				if _, err := n.Broker.Lead(n.Context(), id); err == nil || !strings.Contains(err.Error(), advice) {
+					t.Fatalf("Lead = %v, want an error with advice", err)
+				}
+				if advice == "put it back" {
+					putBack()
+				} else {
+					if _, err := n.Broker.Abandon(n.Context(), id, []meta.StorageID{state(t, n, id).Members[0].Storage}, false); err != nil {
+						t.Fatal(err)
+					}
+					if r := repairShard(alone(n), id, true); r.GivenUp != (tiering.OffsetRange{}) {
+						t.Errorf("repair = %+v, want nothing given up", r)
+					}
+				}
+				n.Archive(id, "d")
+				want(t, n.Read(id, 0), "a", "b", "c", "d")
+			})
+		})
+	}
+}
+
+func TestAbandonFindsTheManifestThatTheRowNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &omittingBucket{Bucket: mem.New("test")}
+		o := servicetest.Options{Sleep: time.Minute}
+		o.Bucket = b
+		n := servicetest.Start(t, o)
+		id := threeSegments(n)
+		time.Sleep(3 * time.Minute)
+		base := newest(n, id)
+		b.hide(base.Key())
+		startOf(t, n, id)
+		if _, err := n.Broker.Abandon(n.Context(), id, lost(n, id), false); err != nil {
+			t.Fatal(err)
+		}
+		if got := state(t, n, id).Base; got.Mark != base.Mark {
+			t.Errorf("the shard goes on from mark %d, want %d", got.Mark, base.Mark)
+		}
+		want(t, n.Read(id, 0), "a", "b", "c")
+	})
+}
+
+func TestReadsFindTheManifestThatTheLogNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &omittingBucket{Bucket: mem.New("test")}
+		var o servicetest.Options
+		o.Bucket = b
+		n := servicetest.Start(t, o)
+		id := threeSegments(n)
+		b.hide("manifests/")
+		n.Restart(stops["clean stop"](n))
+		startOf(t, n, id)
+		if spans, _, err := n.Broker.Locate(n.Context(), id, 0, 1<<20); err != nil || len(spans) != 3 {
+			t.Errorf("Locate = %d segments, %v, want 3", len(spans), err)
+		}
+	})
+}
