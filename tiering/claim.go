@@ -149,10 +149,12 @@ func (s *Store) Claim(ctx context.Context, o ClaimOptions) (Claimed, error) {
 	} else {
 		return Claimed{}, meta.Errorf(meta.ErrExhausted, "claims below %s have reached the last generation; use another prefix", s.bucket.Location())
 	}
-	return s.make(ctx, Claim{Generation: next, Cluster: s.opt.Cluster, Level: o.Level, Window: s.opt.DeleteWindow})
+	return s.make(ctx, Claim{Generation: next, Cluster: s.opt.Cluster, Level: o.Level, Window: s.opt.DeleteWindow}, len(top) > 0)
 }
 
-func (s *Store) make(ctx context.Context, c Claim) (Claimed, error) {
+// make writes a claim. One that replaces another counts only once a listing shows it, because
+// the previous owner has no other way to find it.
+func (s *Store) make(ctx context.Context, c Claim, replaces bool) (Claimed, error) {
 	b, err := encodeClaim(c)
 	if err != nil {
 		return Claimed{}, err
@@ -160,7 +162,12 @@ func (s *Store) make(ctx context.Context, c Claim) (Claimed, error) {
 	putErr := s.putSmall(ctx, claimKey(c.Generation, c.Cluster), b)
 	// Whatever the put said, the listing tells. Each of two claimants puts before
 	// it lists, so at least one of them sees both; the other one's next check does.
-	claims, err := s.claimsWith(ctx, c.Generation)
+	var claims []Claim
+	if replaces {
+		claims, err = s.Claims(ctx)
+	} else {
+		claims, err = s.claimsWith(ctx, c.Generation)
+	}
 	if err != nil {
 		return Claimed{}, errors.Join(err, putErr)
 	}
@@ -172,7 +179,7 @@ func (s *Store) make(ctx context.Context, c Claim) (Claimed, error) {
 		return Claimed{}, putErr
 	}
 	for _, t := range top {
-		if t.Cluster != c.Cluster {
+		if t.Cluster != c.Cluster && t.Generation >= c.Generation {
 			return Claimed{}, s.foreign(t)
 		}
 	}

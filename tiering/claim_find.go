@@ -43,21 +43,35 @@ func (s *Store) FindClaim(ctx context.Context, generation uint32) (Claimed, erro
 	return s.hold(top[0], claims, false), nil
 }
 
-// claimsWith is [Store.Claims], but asks for this cluster's claim of the given generation by
-// its key if the listing omits it.
+// claimsWith is [Store.Claims], but asks by key for two claims if the listing omits them: this
+// cluster's of the given generation, and another cluster's that was seen to replace it.
 func (s *Store) claimsWith(ctx context.Context, generation uint32) ([]Claim, error) {
 	claims, err := s.Claims(ctx)
-	if err != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Cluster == s.opt.Cluster && c.Generation == generation }) {
-		return claims, err
-	}
-	own, err := s.loadClaim(ctx, generation, s.opt.Cluster)
-	if errors.Is(err, bucket.ErrNotExist) {
-		return claims, nil
-	}
 	if err != nil {
 		return nil, err
 	}
-	claims = append(claims, own)
+	known := []Claim{{Generation: generation, Cluster: s.opt.Cluster}}
+	s.mu.Lock()
+	for _, c := range newest(claims) {
+		if c.Cluster != s.opt.Cluster && c.Generation >= max(generation, s.rival.Generation) {
+			s.rival = c
+		}
+	}
+	if s.rival != (Claim{}) && s.rival.Generation >= generation {
+		known = append(known, s.rival)
+	}
+	s.mu.Unlock()
+	for _, k := range known {
+		if slices.ContainsFunc(claims, func(c Claim) bool { return c.Cluster == k.Cluster && c.Generation == k.Generation }) {
+			continue
+		}
+		c, err := s.loadClaim(ctx, k.Generation, k.Cluster)
+		if err == nil {
+			claims = append(claims, c)
+		} else if !errors.Is(err, bucket.ErrNotExist) {
+			return nil, err
+		}
+	}
 	slices.SortStableFunc(claims, func(a, b Claim) int { return cmp.Compare(a.Generation, b.Generation) })
 	return claims, nil
 }

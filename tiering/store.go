@@ -128,6 +128,7 @@ type Store struct {
 
 	mu      sync.Mutex // guards what follows; never held over a request
 	claim   claimState
+	rival   Claim // the newest claim of another cluster that a check has seen
 	readers map[*Reader]struct{}
 	uploads map[*upload]struct{}
 	givenUp map[string]struct{} // keys of uploads that no mark will ever name
