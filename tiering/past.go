@@ -56,6 +56,9 @@ type PastOptions struct {
 	// Left, unless nil, says which manifests don't count: those that a later cluster left
 	// behind when it was restored.
 	Left func(meta.ShardID, ManifestID) bool
+	// Written, unless nil, names a manifest that a shard is known to have had, or returns the
+	// zero one. If the listing shows only older ones, that manifest is asked for by name.
+	Written func(meta.ShardID) ManifestID
 }
 
 // Past reads what the prefix holds: tombstones by one listing, manifests by another, and
@@ -85,6 +88,18 @@ func (s *Store) Past(ctx context.Context, o PastOptions) (*Past, error) {
 	newest, err := p.newest(s.Manifests(ctx), func(id meta.ShardID) bool { return id.Incarnation <= dead[id.Stream] }, o)
 	if err != nil {
 		return nil, err
+	}
+	for i, info := range newest {
+		if o.Written == nil {
+			break
+		}
+		if id := o.Written(info.Shard); older(info.ID, id) {
+			if err := s.CheckManifest(ctx, info.Shard, id); err == nil {
+				newest[i].ID = id
+			} else if !missing(err) {
+				return nil, err
+			}
+		}
 	}
 	for i, info := range newest {
 		if o.Cut == nil {

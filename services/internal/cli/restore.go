@@ -32,6 +32,7 @@ type restoring struct {
 	copies bool           // its objects are copied to another bucket
 	source *tiering.Store // on from, if they are
 	ahead  *tiering.Past  // what was read while it waited
+	used   uint32         // the highest generation that the objects in from are known to have
 }
 
 func restoreCommand() *cobra.Command {
@@ -156,6 +157,9 @@ func (r *restoring) run(ctx context.Context, cfg *run.Config, logger *slog.Logge
 	if err != nil {
 		return err
 	}
+	if err := found.checkGeneration(cluster.Generation); err != nil {
+		return err
+	}
 	if err := n.catalog.RaiseFloor(ctx, found.past.Floor); err != nil {
 		return err
 	}
@@ -209,6 +213,7 @@ func (r *restoring) begin(ctx context.Context, n *node) (catalog.Cluster, error)
 			return want, err
 		}
 		want.Generation, err = store.NextGeneration(ctx, r.source == nil)
+		want.Generation = max(want.Generation, r.used+1)
 		if err == nil {
 			want.Level, err = r.level(ctx, cmp.Or(r.source, store), features)
 		}
@@ -307,6 +312,11 @@ func (r *restoring) find(ctx context.Context, s *tiering.Store, generation uint3
 		}
 		f.snap = f.snaps[i]
 		if o.Cut, err = f.cut(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if o.Cut == nil && f.snap != nil {
+		if o.Written, err = f.written(ctx); err != nil {
 			return nil, err
 		}
 	}

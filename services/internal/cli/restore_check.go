@@ -51,6 +51,9 @@ func (r *restoring) checkSource(ctx context.Context, source *tiering.Store, loca
 			return meta.Errorf(meta.ErrNotFound, "bucket %s holds no cluster, and nothing was created: set --from to the --objects of the old cluster, with its prefix, and check that its volume is mounted", location)
 		}
 	}
+	if r.used, err = usedGeneration(ctx, source, snaps, len(claims) > 0); err != nil {
+		return err
+	}
 	if r.snapshot != "" && !slices.ContainsFunc(snaps, func(s *tiering.Snapshot) bool { return s.ID.Is(r.snapshot) }) {
 		return errNoSnapshot(r.snapshot, snaps)
 	}

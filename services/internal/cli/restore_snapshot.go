@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -78,22 +77,14 @@ func (f *findings) parts(ctx context.Context, each func(catalog.Export) error) e
 // snapshots has the new cluster keep all snapshots in the bucket, and remove what is left of
 // others. In a copied bucket they would name what was not copied: there all go.
 func (r *restoring) snapshots(ctx context.Context, n *node, f *findings) error {
-	ids, err := n.store.SnapshotIDs(ctx)
-	var rows []catalog.SnapshotRow
-	for _, id := range ids {
-		if r.source != nil {
+	if r.source != nil {
+		ids, err := n.store.SnapshotIDs(ctx)
+		for _, id := range ids {
 			err = errors.Join(err, n.store.HideSnapshot(ctx, id), n.store.RemoveSnapshot(ctx, id))
-			continue
 		}
-		row := catalog.SnapshotRow{ID: id, State: catalog.SnapshotGone}
-		if i := slices.IndexFunc(f.snaps, func(s *tiering.Snapshot) bool { return s.ID == id }); i >= 0 {
-			s := f.snaps[i]
-			row = catalog.SnapshotRow{
-				ID: id, State: catalog.SnapshotKept, Scheduled: s.Scheduled, Created: s.Created, Streams: s.Streams, Shards: s.Shards, Missing: uint64(len(s.Missing)),
-			}
-		}
-		rows = append(rows, row)
+		return err
 	}
+	rows, err := f.snapshotRows(ctx)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,105 @@
+package cli
+
+import (
+	"context"
+	"iter"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
+)
+
+// omittingBucket leaves the keys with a prefix out of its listings.
+type omittingBucket struct {
+	bucket.Bucket
+	omit string
+}
+
+func (b *omittingBucket) List(ctx context.Context, prefix, after string) iter.Seq2[bucket.Info, error] {
+	return func(yield func(bucket.Info, error) bool) {
+		for info, err := range b.Bucket.List(ctx, prefix, after) {
+			if (err != nil || b.omit == "" || !strings.HasPrefix(info.Key, b.omit)) && !yield(info, err) {
+				return
+			}
+		}
+	}
+}
+
+// lostCluster returns the bucket of a cluster with two archived records and a snapshot of both.
+func lostCluster(t *testing.T) (b *omittingBucket, s *tiering.Store, newestManifest string) {
+	n := servicetest.Start(t, servicetest.Options{})
+	id := n.Create("logs/app")
+	n.Archive(id, "a")
+	n.Archive(id, "b")
+	if _, err := n.Broker.TakeSnapshot(t.Context(), false); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(10 * time.Second)
+	n.Kill()
+	b = &omittingBucket{Bucket: n.Bucket}
+	s, err := tiering.New(tiering.Options{Bucket: b, Cluster: meta.ClusterID{9}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	manifests := n.Keys("manifests/")
+	return b, s, manifests[len(manifests)-1]
+}
+
+func TestRestoreFindsTheManifestThatTheSnapshotNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, s, newest := lostCluster(t)
+		b.omit = newest
+		f, err := new(restoring).find(t.Context(), s, 2)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := f.past.Shards[0].Key(); got != newest {
+			t.Errorf("the shard goes on from %s, want %s", got, newest)
+		}
+	})
+}
+
+func TestRestoreKeepsASnapshotThatOneListingOmits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, s, _ := lostCluster(t)
+		for _, omit := range [][2]string{{"snapshots/", ""}, {"", "snapshots/"}} {
+			b.omit = omit[0]
+			f, err := new(restoring).find(t.Context(), s, 2)
+			if err != nil {
+				t.Fatal(err)
+			}
+			b.omit = omit[1]
+			if rows, err := f.snapshotRows(t.Context()); err != nil || len(rows) != 1 || rows[0].State != catalog.SnapshotKept {
+				t.Errorf("snapshots with %q omitted = %+v, %v, want one that is kept", omit, rows, err)
+			}
+		}
+	})
+}
+
+func TestRestoreWithoutClaimsUsesANewGeneration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, s, _ := lostCluster(t)
+		b.omit = "claims/"
+		r := new(restoring)
+		if err := r.checkSource(t.Context(), s, "test"); err != nil || r.used != 1 {
+			t.Errorf("used generation by the snapshot = %d, %v, want 1", r.used, err)
+		}
+		if used, err := usedGeneration(t.Context(), s, nil, false); err != nil || used != 1 {
+			t.Errorf("used generation by the manifests = %d, %v, want 1", used, err)
+		}
+		f, err := r.find(t.Context(), s, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if same, next := f.checkGeneration(1), f.checkGeneration(2); same == nil || next != nil {
+			t.Errorf("checks of generations 1 and 2 = %v and %v, want only the first to fail", same, next)
+		}
+	})
+}
