@@ -127,6 +127,9 @@ func (e *eraser) step(f *logFile, out vfs.File, b []byte, at int64) (written int
 	}
 	f.writing.Lock()
 	defer f.writing.Unlock()
+	if err := e.l.ready(); err != nil { // a closed log no longer owns its directory
+		return 0, err
+	}
 	for _, r := range e.dead(f, at, at+int64(len(b))) {
 		if zero(b[r.from-at : r.to-at]) {
 			continue

@@ -324,7 +324,9 @@ func (l *Log) release() error {
 	l.mu.Unlock()
 	var errs []error
 	for _, f := range files {
+		f.writing.Lock() // an erasure finishes its step before the directory is unlocked
 		errs = append(errs, f.f.Close())
+		f.writing.Unlock()
 	}
 	return errors.Join(append(errs, l.lock.Close())...)
 }
