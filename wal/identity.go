@@ -182,8 +182,7 @@ func checkEmpty(fsys vfs.FS, dir string) error {
 			if err != nil {
 				return err
 			}
-			// A volume of its own has entries that the file system or the administrator made.
-			inside = slices.DeleteFunc(inside, func(name string) bool { return name == "lost+found" || name[0] == '.' })
+			inside = slices.DeleteFunc(inside, volumeEntry)
 			if len(inside) == 0 {
 				continue
 			}
@@ -195,6 +194,10 @@ func checkEmpty(fsys vfs.FS, dir string) error {
 	}
 	return nil
 }
+
+// volumeEntry reports whether a name is one that the file system or the administrator makes
+// in a folder that is a volume of its own.
+func volumeEntry(name string) bool { return name == "lost+found" || name[0] == '.' }
 
 // gather reads everything the decision depends on and checks that it is ours.
 func (d *identity) gather() (evidence, error) {

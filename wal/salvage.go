@@ -21,6 +21,12 @@ type Salvaged struct {
 	// Unmounted says that the folder of the checkpoints is empty, as it is when its disk is
 	// not mounted. Only an operator can tell whether the checkpoint is lost.
 	Unmounted bool
+
+	// Cluster and Broker are the directory's owner, and zero if no superblock can be read.
+	Cluster meta.ClusterID
+	Broker  meta.BrokerID
+	// Storage is the directory's storage id, and zero if its file cannot be read.
+	Storage meta.StorageID
 }
 
 // Salvage makes a data directory usable that Open refuses as corrupt. It keeps the longest
@@ -86,7 +92,9 @@ func (s *salvage) plan() error {
 	if err := s.readSuperblock(); err != nil {
 		return err
 	}
+	s.Storage, _ = readStorageID(s.fs, s.dir) // zero after an error
 	if s.reset = s.super == nil; !s.reset {
+		s.Cluster, s.Broker = s.super.current.Cluster, s.super.current.Broker
 		if err := s.readLog(); err != nil {
 			return err
 		}
@@ -234,7 +242,7 @@ func (s *salvage) apply() error {
 	}
 	switch {
 	case s.reset:
-		if err := s.remove(checkpointDir, func(string) bool { return true }); err != nil {
+		if err := s.remove(checkpointDir, func(name string) bool { return !volumeEntry(name) }); err != nil {
 			return err
 		}
 		return s.remove(walDir, isLogFile)

@@ -44,6 +44,10 @@ func (b *Broker) describe(ctx context.Context, id meta.ShardID, storeTimeout tim
 		s.mu.Lock()
 		d.Held, d.Copy, d.Alarm = true, s.core().Status(), s.alarm
 		s.describeCorruption(&d.Copy)
+		if c := s.corrupt(); c != nil && d.Copy.Last >= c.First {
+			// An abandon compares logs by their ends, and this one saves nothing beyond here.
+			d.Copy.Last, d.Copy.LastEpoch = c.First-1, s.durable.Vector().EpochAt(c.First-1)
+		}
 		s.mu.Unlock()
 		// Nobody may be trying to lead just now, who would know what it waits for.
 		if away := b.away(row); len(d.Copy.Waiting) == 0 && 2*len(away) >= len(row.Members) {

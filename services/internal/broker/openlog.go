@@ -38,6 +38,8 @@ func (b *Broker) openLog(ctx context.Context) (*wal.Log, *replay, error) {
 		return nil, nil, cause
 	} else if plan.Unmounted {
 		return nil, nil, fmt.Errorf("%w (it is not rebuilt automatically: the folder checkpoints is empty; if it is on another disk, mount that disk)", cause)
+	} else if err := b.checkOwner(ctx, plan); err != nil {
+		return nil, nil, fmt.Errorf("%w (it is not rebuilt automatically: %v)", cause, err)
 	}
 	if err := b.awaitReplacements(ctx); err != nil {
 		return nil, nil, fmt.Errorf("%w (it is not rebuilt automatically: %v)", cause, err)
@@ -49,6 +51,24 @@ func (b *Broker) openLog(ctx context.Context) (*wal.Log, *replay, error) {
 	b.events.alarms.Inc()
 	b.opts.Logger.Error("alarm: the log is corrupt; this broker's replicas are rebuilt from the other brokers", "error", done.Cause, "action", done.Action)
 	return open()
+}
+
+// checkOwner returns nil if the directory is proven to be this broker's. The other brokers
+// replace only this broker's replicas, and a disk that was attached by mistake holds others.
+func (b *Broker) checkOwner(ctx context.Context, plan wal.Salvaged) error {
+	o := &b.opts.Log
+	if plan.Broker != "" {
+		if plan.Cluster != o.Cluster || plan.Broker != o.Broker {
+			return fmt.Errorf("it belongs to broker %s of cluster %s; start it as that broker, or use another directory", plan.Broker, plan.Cluster)
+		}
+		return nil
+	}
+	for row, err := range b.opts.Catalog.EachHeld(ctx, o.Broker) {
+		if err != nil || slices.Contains(row.Members, meta.Member{Broker: o.Broker, Storage: plan.Storage}) {
+			return err
+		}
+	}
+	return fmt.Errorf("nothing proves that the log belongs to broker %s; check that the right disks are mounted", o.Broker)
 }
 
 // logEvents adds repairs and their metrics to what the log reports.
