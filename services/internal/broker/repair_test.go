@@ -19,6 +19,7 @@ import (
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
+	"github.com/varve-io/varve/tiering/bucket/mem"
 )
 
 const repairSleep = 2 * time.Minute
@@ -360,35 +361,28 @@ func TestRepairWhileTheLeaderRuns(t *testing.T) {
 	})
 }
 
-// To a repair without a manifest, a segment that is away looks like one that the listing omits.
-func TestASegmentThatARepairDidNotSeeIsKept(t *testing.T) {
+func TestASegmentThatARepairsListingOmitsIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 1, servicetest.Options{})
+		o, store := collecting(), &omittingBucket{Bucket: mem.New("test")}
+		o.Bucket = store
+		c := servicetest.StartCluster(t, 1, o)
 		n := c.Nodes[0]
 		id := n.Create("logs/app")
-		unseen := fourSegments(c, id)[2]
-		data, _, err := n.Bucket.Load(t.Context(), unseen, 1<<20)
-		if err != nil {
-			t.Fatal(err)
-		}
+		omitted := fourSegments(c, id)[2]
 		n.Restart(stops["clean stop"](n))
-		removeObjects(n, append(n.Keys("manifests/"), unseen)...)
+		removeObjects(n, n.Keys("manifests/")...)
+		store.hide(omitted)
 		if r := repairShard(c, id, true); len(r.Gaps) != 1 {
 			t.Fatalf("repair = %+v, want one gap", r)
 		}
-		if _, err := n.Bucket.Put(t.Context(), unseen, bucket.Bytes(data), bucket.PutOptions{}); err != nil {
-			t.Fatal(err)
-		}
-		n.Kill() // The next epoch scans for garbage.
-		n.Restart(nil)
-		n.Archive(id, "4")
-		time.Sleep(time.Hour)
-		if !slices.Contains(n.Keys("streams/"), unseen) {
+		store.hide("")
+		time.Sleep(3 * gcGrace)
+		if !slices.Contains(n.Keys("streams/"), omitted) {
 			t.Fatal("the segment was deleted as garbage")
 		}
 		if r := repairShard(c, id, true); len(r.Gaps) != 0 || r.Start != 0 {
 			t.Errorf("second repair = %+v, want no gap and nothing given up", r)
 		}
-		want(t, c.Read(id, 0), "0", "1", "2", "3", "4")
+		want(t, c.Read(id, 0), "0", "1", "2", "3")
 	})
 }
