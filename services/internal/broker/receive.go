@@ -93,6 +93,9 @@ func (b *Broker) holder(m *replica.Message) (s *shard, known bool) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if m.Kind == replica.MsgFence && s.core().Status().Epoch < m.Epoch {
+		return s, false // A client's request may have set s.row without the replica being given the row.
+	}
 	return s, s.row.Lineage == m.Lineage && s.row.Epoch >= m.Epoch
 }
 
