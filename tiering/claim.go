@@ -44,6 +44,7 @@ type Claimed struct {
 type claimState struct {
 	held    *Claim
 	checked time.Time // when the last good check was begun
+	sought  uint32    // the generation that FindClaim was asked for
 }
 
 type claimText struct {
@@ -206,12 +207,13 @@ func (s *Store) foreign(c Claim) error {
 	return meta.Errorf(meta.ErrForeign, "bucket %s is claimed by cluster %s (generation %d), this is cluster %s: use a prefix of its own", s.bucket.Location(), c.Cluster, c.Generation, s.opt.Cluster)
 }
 
-// Generation is that of the claim held; 0 before [Store.Claim] succeeded.
+// Generation is that of the claim held. Until one is held, it is the generation that
+// [Store.FindClaim] was asked for, or 0.
 func (s *Store) Generation() uint32 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.claim.held == nil {
-		return 0
+		return s.claim.sought
 	}
 	return s.claim.held.Generation
 }

@@ -17,6 +17,9 @@ var ErrNoClaim = meta.Errorf(meta.ErrForeign, "the bucket holds no claim")
 // does, but never writes. The error is a [meta.ErrForeign] if the prefix is not this
 // cluster's, and [ErrNoClaim] if it is no cluster's.
 func (s *Store) FindClaim(ctx context.Context, generation uint32) (Claimed, error) {
+	s.mu.Lock()
+	s.claim.sought = generation
+	s.mu.Unlock()
 	claims, err := s.claimsWith(ctx, generation)
 	if err != nil {
 		return Claimed{}, err
@@ -41,6 +44,16 @@ func (s *Store) FindClaim(ctx context.Context, generation uint32) (Claimed, erro
 			s.bucket.Location(), top[0].Generation, generation)
 	}
 	return s.hold(top[0], claims, false), nil
+}
+
+// ProbeClaim asks with one request whether the object of the held claim still exists, and
+// calls [Store.CheckClaim] if it does not. It does not notice a takeover.
+func (s *Store) ProbeClaim(ctx context.Context) error {
+	_, err := s.bucket.Head(ctx, claimKey(s.Generation(), s.opt.Cluster))
+	if errors.Is(err, bucket.ErrNotExist) {
+		return s.CheckClaim(ctx)
+	}
+	return err
 }
 
 // claimsWith is [Store.Claims], but asks by key for two claims if the listing omits them: this

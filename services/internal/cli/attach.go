@@ -22,6 +22,8 @@ import (
 const (
 	claimWait  = 5 * time.Second // for the bucket, before a cluster that has claimed it starts without it
 	claimRetry = 5 * time.Second // between two attempts in the background
+	// claimProbe is the least time between two probes of the claim while the gate is open.
+	claimProbe = 30 * time.Second
 )
 
 // errClaimPending says that another broker is to write the first claim.
@@ -115,7 +117,7 @@ func (n *node) verify(ctx context.Context, cluster catalog.Cluster) error {
 // watchClaim looks for the claim whenever the gate is closed. It stops the server if a bucket
 // that was unreachable at the start turns out to be the wrong one.
 func (n *node) watchClaim(ctx context.Context, cluster catalog.Cluster) error {
-	for {
+	for probed := time.Now(); ; {
 		wait := claimRetry
 		if n.gate.unverified.Load() {
 			wait /= 5 // reads wait too
@@ -124,6 +126,10 @@ func (n *node) watchClaim(ctx context.Context, cluster catalog.Cluster) error {
 			return nil
 		}
 		if n.gate.open.Load() {
+			if time.Since(probed) >= claimProbe {
+				probed = time.Now()
+				n.probeClaim(ctx)
+			}
 			continue
 		}
 		switch err := n.verify(ctx, cluster); {
@@ -135,6 +141,17 @@ func (n *node) watchClaim(ctx context.Context, cluster catalog.Cluster) error {
 		case final(err):
 			return err
 		}
+	}
+}
+
+// probeClaim looks for the claim if objects were written since the last probe. The log drops
+// records once they are archived, so a write into an emptied prefix must raise the alarm
+// even if no other write follows it.
+func (n *node) probeClaim(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, claimProbe)
+	defer cancel()
+	if n.gate.written.Swap(false) && n.store.ProbeClaim(ctx) != nil {
+		n.gate.written.Store(true)
 	}
 }
 

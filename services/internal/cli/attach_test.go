@@ -248,3 +248,29 @@ func TestFirstStartEndsWithTheStoresRefusal(t *testing.T) {
 		mustJoin(t, kv, deniesWrites{b}, clustered("a"))
 	})
 }
+
+// Clients and other brokers refuse a broker that names another generation than theirs.
+func TestGenerationIsKnownWithoutTheBucket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		kv, b := memkv.New(memkv.Options{}), fault.New(mem.New("own"))
+		want := mustJoin(t, kv, b).store.Generation()
+		b.Outage(bucket.ErrUnavailable)
+		if got := mustJoin(t, kv, b).store.Generation(); got != want || got == 0 {
+			t.Errorf("generation of a broker that started during an outage = %d, want %d", got, want)
+		}
+	})
+}
+
+func TestLastWriteIntoAnEmptiedPrefixRaisesTheAlarm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := mem.New("own")
+		n := mustJoin(t, memkv.New(memkv.Options{}), b)
+		if err := errors.Join(b.Delete(t.Context(), keysOf(t, b)), write(t, n)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if err := n.bucketError(); !errors.Is(err, meta.ErrForeign) {
+			t.Errorf("the bucket's state a minute after the write: got %v, want ErrForeign", err)
+		}
+	})
+}

@@ -19,6 +19,8 @@ type gate struct {
 	// unverified refuses reads too. It is set until this process has seen the claim once:
 	// an object that is missing from the wrong bucket must not be taken for a lost one.
 	unverified atomic.Bool
+	// written says that an object was stored after the claim was last probed.
+	written atomic.Bool
 }
 
 var errNotClaimed = meta.Errorf(bucket.ErrUnavailable, "the bucket is not used until this cluster's claim has been found in it")
@@ -37,7 +39,11 @@ func (g *gate) Put(ctx context.Context, key string, body bucket.Body, o bucket.P
 	if !g.open.Load() && !isClaim(key) {
 		return bucket.Info{}, errNotClaimed
 	}
-	return g.Bucket.Put(ctx, key, body, o)
+	info, err := g.Bucket.Put(ctx, key, body, o)
+	if err == nil && !isClaim(key) {
+		g.written.Store(true)
+	}
+	return info, err
 }
 
 func (g *gate) Delete(ctx context.Context, keys []string) error {
