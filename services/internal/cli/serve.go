@@ -336,9 +336,7 @@ func (n *node) network() *etcdkv.Network {
 func (n *node) drain() error {
 	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.ShutdownTimeout)
 	defer cancel()
-	handing, stop := context.WithTimeout(ctx, min(handOver, n.cfg.ShutdownTimeout/4))
-	n.broker.HandOver(handing)
-	stop()
+	n.handOver(ctx, n.broker.HandOver)
 	n.hangUp(n.cfg.ShutdownTimeout / 2)
 	n.group.Stop()
 	err := n.group.Wait()
@@ -346,8 +344,16 @@ func (n *node) drain() error {
 	return errors.Join(err, n.broker.Close(ctx))
 }
 
-// handOver is how long other brokers may take to lead what this one led.
-const handOver = 3 * time.Second
+// handOverWait is how long other brokers may take to lead what this one led.
+const handOverWait = 3 * time.Second
+
+// handOver calls pass with at most a quarter of the time for the stop. Without a catalog pass
+// uses all the time it gets, and the log must still be closed afterwards.
+func (n *node) handOver(ctx context.Context, pass func(context.Context)) {
+	ctx, cancel := context.WithTimeout(ctx, min(handOverWait, n.cfg.ShutdownTimeout/4))
+	defer cancel()
+	pass(ctx)
+}
 
 // failing is how long clients may take to hear that the server fails.
 const failing = 2 * time.Second
