@@ -25,8 +25,9 @@ const shedAfter = 500 * time.Millisecond
 // descriptors that the log, the catalog, the bucket and other brokers need.
 //
 // Above the limit the connection that has been idle longest is closed. A connection with a
-// request or a session under way is never closed. When all are busy, a few spare connections
-// are still accepted: they serve health checks and other brokers, and tell clients to retry.
+// request or a session under way is never closed. A client keeps its place between requests.
+// When all places are taken, a few spare connections are still accepted: they serve one health
+// check or operator's call, or other brokers, and tell clients to retry.
 // A connection does not count while another broker replicates over it.
 //
 // Connections are not wrapped, because links write to the socket directly.
@@ -37,7 +38,7 @@ type ConnLimit struct {
 	mu    sync.Mutex
 	all   map[net.Conn]*trackedConn
 	idle  list.List // of *trackedConn, longest idle first
-	busy  int       // connections with a request of a client
+	taken int       // connections that have a client's place
 	peers int       // connections with a request of another broker
 }
 
@@ -47,6 +48,7 @@ type trackedConn struct {
 	requests [requestKinds]int // under way
 	idle     *list.Element
 	since    time.Time // of being idle
+	placed   bool      // it has one of the places, from its first client request on
 	hijacked bool
 	gone     bool
 }
@@ -60,11 +62,14 @@ const (
 	requestKinds
 )
 
-func kindOf(path string) requestKind {
-	switch {
-	case strings.HasPrefix(path, "/"+varvev1connect.PeerServiceName+"/"):
+func kindOf(r *http.Request) requestKind {
+	service, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	if service == varvev1connect.PeerServiceName || r.Header.Get(forwardedHeader) != "" {
 		return peerRequest
-	case path == "/healthz", path == "/readyz", path == "/metrics":
+	}
+	switch service {
+	// Brokers call ClusterService too. An abandon would overlook the replica of one that refused.
+	case "healthz", "readyz", "metrics", varvev1connect.ClusterServiceName, varvev1connect.HealthServiceName:
 		return probeRequest
 	}
 	return clientRequest
@@ -109,10 +114,13 @@ func (c *ConnLimit) Apply(s *HTTPServer, l net.Listener) net.Listener {
 			next.ServeHTTP(w, r)
 			return
 		}
-		t, kind := r.Context().Value(trackedKey{}).(*trackedConn), kindOf(r.URL.Path)
-		if !c.begin(t, kind) {
-			c.refused.Inc()
+		t, kind := r.Context().Value(trackedKey{}).(*trackedConn), kindOf(r)
+		served, spare := c.begin(t, kind)
+		if spare {
 			w.Header().Set("Connection", "close")
+		}
+		if !served {
+			c.refused.Inc()
 			err := meta.Errorf(meta.ErrUnavailable, "the broker has reached its limit of %d client connections: try again, or raise its limit on open files", c.limit())
 			_ = connect.NewErrorWriter(codecs()...).Write(w, r, wire(err)) // the client has gone
 			return
@@ -150,16 +158,21 @@ func (c *ConnLimit) shedTo(n int) bool {
 	}
 }
 
-// begin counts a request, or reports that it must be refused.
-func (c *ConnLimit) begin(t *trackedConn, kind requestKind) bool {
+// begin counts a request, or reports that it must be refused. A spare connection must be closed
+// after the request: if it were used often, it would never be idle long enough to be shed.
+func (c *ConnLimit) begin(t *trackedConn, kind requestKind) (served, spare bool) {
 	limit := c.limit()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if t.gone || kind == clientRequest && t.requests[kind] == 0 && c.busy >= limit {
-		return false
+	if t.gone || kind == clientRequest && !t.placed && c.taken >= limit {
+		return false, true
+	}
+	if kind == clientRequest && !t.placed {
+		t.placed = true
+		c.taken++
 	}
 	c.update(t, func() { t.requests[kind]++ })
-	return true
+	return true, kind == probeRequest && !t.placed && len(c.all)-c.peers > limit
 }
 
 func (c *ConnLimit) end(t *trackedConn, kind requestKind) {
@@ -188,7 +201,6 @@ func (c *ConnLimit) update(t *trackedConn, change func()) {
 	if t.gone {
 		return
 	}
-	c.busy -= min(t.requests[clientRequest], 1)
 	c.peers -= min(t.requests[peerRequest], 1)
 	if t.idle != nil {
 		c.idle.Remove(t.idle)
@@ -196,9 +208,11 @@ func (c *ConnLimit) update(t *trackedConn, change func()) {
 	}
 	if change(); t.gone {
 		delete(c.all, t.conn)
+		if t.placed {
+			c.taken--
+		}
 		return
 	}
-	c.busy += min(t.requests[clientRequest], 1)
 	c.peers += min(t.requests[peerRequest], 1)
 	if t.requests == [requestKinds]int{} {
 		t.idle, t.since = c.idle.PushBack(t), time.Now()

@@ -135,3 +135,45 @@ func TestClosedHTTP2ConnectionsFreeTheirPlaces(t *testing.T) {
 		transport.CloseIdleConnections()
 	}
 }
+
+// Connections that are used often are never idle long enough to be shed. They must not keep the
+// spare places, or no other broker could connect.
+func TestPollingClientsLeaveTheSpareConnectionsFree(t *testing.T) {
+	address := limitedServer(t, 1)
+	first := dialLimited(t, address)
+	poll := func(conn net.Conn, path string) (kept bool) {
+		if _, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: x\r\n\r\n", path); err != nil {
+			return false
+		}
+		response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		return err == nil && !response.Close
+	}
+	if !poll(first, "/") {
+		t.Fatal("the first client has no place")
+	}
+	for _, path := range []string{"/", "/healthz"} {
+		// On a slow machine the first connection is shed, and the second takes its place.
+		second := dialLimited(t, address)
+		if !poll(second, path) {
+			continue
+		}
+		if poll(first, "/") {
+			t.Errorf("a connection that polls %s is kept above the limit", path)
+		}
+		_ = second.Close()
+	}
+}
+
+func TestCallsOfBrokersPassWhenAllConnectionsAreBusy(t *testing.T) {
+	address := limitedServer(t, 1)
+	requestOnNewConn(t, address, "/", upgradeHeader)
+	for path, header := range map[string]string{
+		"/varve.v1.ClusterService/DescribeShard":  "",
+		"/varve.v1.HealthService/GetBrokerHealth": "",
+		"/varve.v1.StreamService/Append":          "Varve-Forwarded: 1\r\n",
+	} {
+		if _, status := requestOnNewConn(t, address, path, header); status != http.StatusOK {
+			t.Errorf("status for %s = %d, want 200", path, status)
+		}
+	}
+}
