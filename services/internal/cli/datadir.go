@@ -79,7 +79,11 @@ func withAdvice(err error) error {
 
 // explainLog adds the likely cause to an error of opening the log. A folder without any file
 // is more often a volume that is not mounted than corruption.
-func explainLog(data string, err error) error {
+func explainLog(data, broker string, err error) error {
+	// The advice of these errors ends with a new storage id, which a shard's only replica does not outlast.
+	if errors.Is(err, meta.ErrCorrupt) || strings.Contains(err.Error(), "but catalog and objects") {
+		err = fmt.Errorf("%w. If the log is given up and `varve cluster status` then shows offline shards, run `varve shard abandon --broker %s --yes`", err, broker)
+	}
 	if !errors.Is(err, meta.ErrCorrupt) {
 		return withAdvice(err)
 	}

@@ -159,7 +159,7 @@ func (n *node) open(ctx context.Context) error {
 		UploadConcurrency: n.cfg.UploadConcurrency, StoreTime: n.storeTime,
 	})
 	if err != nil {
-		return explainLog(n.cfg.Data, err)
+		return explainLog(n.cfg.Data, n.cfg.Broker, err)
 	}
 	close(n.opened)
 	o := edge.Options{Broker: n.broker, Catalog: n.catalog, Keepers: n.kv, Logger: n.logger, Registry: n.registry, Now: n.now}
