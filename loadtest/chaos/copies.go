@@ -18,6 +18,12 @@ import (
 
 // cast gives the brokers their parts: who leads the deciders' shard, and the others.
 func (s *Stage) cast(ctx context.Context) (leader int, others []int, err error) {
+	// On a slow machine no client may have reached the shard yet, and then it has no leader.
+	ctx, cancel := context.WithTimeout(ctx, cluster.Patience)
+	defer cancel()
+	if _, err := s.load.admin.CheckTail(ctx, s.strictShard()); err != nil {
+		return 0, nil, err
+	}
 	d, err := s.load.admin.DescribeShard(ctx, s.strictShard())
 	if err != nil {
 		return 0, nil, err

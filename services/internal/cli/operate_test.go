@@ -188,8 +188,9 @@ func TestD13_ALostQuorumIsAbandoned(t *testing.T) {
 	c.kill(2)
 	c.restart(3)
 
-	status := c.until("logs/app 0 is offline", "cluster", "status")
-	has(t, status, "replica on b1 (storage ", "replica on b2 (storage ", "b1 is gone: its lease has ended")
+	c.until("b1 is gone", "cluster", "status") // the shard is offline before the leases end
+	status := c.until("b2 is gone", "cluster", "status")
+	has(t, status, "logs/app 0 is offline", "replica on b1 (storage ", "replica on b2 (storage ", "b1 is gone: its lease has ended")
 	has(t, members(), "missing: b1", "varve shard abandon --help")
 	waits := begin(t, c.all, nil, "append", "logs/app")
 	if _, err := io.WriteString(waits.in, "after\n"); err != nil {
@@ -262,7 +263,8 @@ func TestOneOfThreeIsLeft(t *testing.T) {
 	c.restart(0)
 	here := c.servers[0].address
 	c.all = here
-	has(t, c.until("logs/app 0 is offline", "cluster", "status"), "on b0 alone", "replica on b1", "replica on b2")
+	c.until("b1 is gone", "cluster", "status") // the shard is offline before the leases end
+	has(t, c.until("b2 is gone", "cluster", "status"), "logs/app 0 is offline", "on b0 alone", "replica on b1", "replica on b2")
 	has(t, good(t, here, "", "shard", "abandon", "--broker", "b1", "--broker", "b2", "--yes"), "kept: offsets below 2 ")
 	good(t, here, "c\n", "append", "logs/app")
 	if got := good(t, here, "", "read", "logs/app", "--from", "start"); got != "a\nb\nc\n" {
