@@ -58,7 +58,7 @@ func TestCandidateOutlivesTheBestReplica(t *testing.T) {
 			w.run(0)
 		}
 		w.grant(1, 1, 2)
-		for ns[1].r.Status().Role != Leading { // its opening entry reaches nobody
+		for ns[1].r.Status().Role != Leading { // its opening entry reaches no follower
 			w.take(MsgAppend, 2)
 			w.turn(1, 2)
 		}

@@ -132,7 +132,7 @@ func (w *world) divergence() string {
 	}
 	leader := w.leader()
 	if leader == nil {
-		return "nobody serves"
+		return "no replica serves"
 	}
 	if committed := meta.LSN(len(leader.truth.log)); leader.last() != committed {
 		return fmt.Sprintf("%d entries are committed, the leader has %d", committed, leader.last())
