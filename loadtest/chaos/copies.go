@@ -18,10 +18,12 @@ import (
 
 // cast gives the brokers their parts: who leads the deciders' shard, and the others.
 func (s *Stage) cast(ctx context.Context) (leader int, others []int, err error) {
-	// On a slow machine no client may have reached the shard yet, and then it has no leader.
-	ctx, cancel := context.WithTimeout(ctx, cluster.Patience)
-	defer cancel()
-	if _, err := s.load.admin.CheckTail(ctx, s.strictShard()); err != nil {
+	// On a slow machine no client may have reached a shard yet. It would then be formed
+	// while a broker is cut off, with two replicas, and could not bear the loss of one.
+	if err := s.served(ctx); err != nil {
+		return 0, nil, err
+	}
+	if err := s.whole(ctx); err != nil {
 		return 0, nil, err
 	}
 	d, err := s.load.admin.DescribeShard(ctx, s.strictShard())
@@ -56,6 +58,11 @@ func (s *Stage) behind(ctx context.Context, alone int) error {
 	if err := cluster.Sleep(ctx, 3*s.beat); err != nil {
 		return err
 	}
+	return s.served(ctx)
+}
+
+// served waits until every shard of the load has a leader that answers.
+func (s *Stage) served(ctx context.Context) error {
 	waiting, cancel := context.WithTimeout(ctx, cluster.Patience)
 	defer cancel()
 	for shard := range uint32(bulkShards) {
