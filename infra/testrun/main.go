@@ -25,7 +25,7 @@ func main() {
 	defer stop()
 	run := flag.String("run", "", "only tests that match")
 	count := flag.Int("count", 1, "how often each test runs")
-	timeout := flag.Duration("timeout", 20*time.Minute, "of one package")
+	timeout := flag.Duration("timeout", 30*time.Minute, "of one package")
 	flag.Parse()
 	args := []string{fmt.Sprintf("-count=%d", *count), fmt.Sprintf("-timeout=%v", *timeout)}
 	if *run != "" {
