@@ -14,9 +14,10 @@ func (d *Durable) WrittenManifest() (mark meta.LSN, next meta.Offset) {
 		ends[m.LSN] = m.NextOffset
 	}
 	for _, it := range d.over.items() {
-		if it.kind == entry.Mark {
+		switch it.kind {
+		case entry.Mark:
 			ends[it.lsn] = it.cmd.next
-		} else if it.kind == entry.Confirm {
+		case entry.Confirm:
 			if end, ok := ends[it.cmd.mark]; ok {
 				mark, next = it.cmd.mark, max(next, end)
 			}
