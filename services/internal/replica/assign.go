@@ -81,6 +81,11 @@ func (d *Durable) below(b *Base) bool {
 	return d.Contradicts(b)
 }
 
+// endsClosed reports whether the log has entries and ends in a closed epoch.
+func (d *Durable) endsClosed() bool {
+	return d.start <= d.tail.lsn && d.tail.closed != 0 && d.tail.closed == d.tail.epoch
+}
+
 // Contradicts reports whether this log has another entry at a base's LSN than the base has.
 // A base is committed, so this log's entries from there on never were.
 func (d *Durable) Contradicts(b *Base) bool {

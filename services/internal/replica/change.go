@@ -197,7 +197,9 @@ func (r *Replica) level(c *change) bool {
 		return false
 	}
 	for i := range r.peers {
-		if p := &r.peers[i]; p.seat == inNext && meta.LSN(r.fresh(p)) < need && (!p.fenced || !r.gone(c.leaves)) {
+		// What a leaving replica has acknowledged would count once the change is open,
+		// although its broker may have deleted the replica by then.
+		if p := &r.peers[i]; r.leaving(p) || p.seat == inNext && meta.LSN(r.fresh(p)) < need && (!p.fenced || !r.gone(c.leaves)) {
 			return false
 		}
 	}

@@ -133,6 +133,11 @@ func (r *Replica) onFence(m *Message) {
 	case r.d.start <= m.Floor && r.d.tail.lsn <= m.Floor:
 		r.stale(m) // below the row's base: installs it first
 		return
+	case r.row.Epoch < m.Epoch && r.d.endsClosed():
+		// The shard may have hibernated at the end of this log, and not every leader knows the
+		// base. The row says whether the base must be installed before the log goes on.
+		r.stale(m)
+		return
 	}
 	answer := Message{Kind: MsgFenceAnswer}
 	if m.Epoch > r.d.promise {
