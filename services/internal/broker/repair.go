@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -125,10 +126,29 @@ func (s *shard) repairBase(ctx context.Context, noLeader error, apply bool) (Rep
 		return Repaired{}, err
 	}
 	b.opts.Logger.Warn("the manifest that a shard goes on from was rebuilt", "shard", s.id.String(), "state lost", in.stateLost)
-	if err = s.lead(ctx); err != nil && !elsewhere(err) { // An attempt that was under way had not seen the manifest.
-		err = s.lead(ctx)
+	return Repaired{ManifestRebuilt: true, StateLost: in.stateLost, Applied: true}, s.leadAfterRebuild(ctx)
+}
+
+// leadAfterRebuild leads a shard whose base was rebuilt here. If the leadership has moved
+// meanwhile, it is taken back: another leader could not tell the operator what was lost.
+func (s *shard) leadAfterRebuild(ctx context.Context) (err error) {
+	for range 3 { // An attempt that was under way may not have seen the manifest.
+		if err = s.lead(ctx); err == nil {
+			return nil
+		}
+		if !elsewhere(err) {
+			continue
+		}
+		row, failed := s.b.opts.Catalog.Shard(ctx, s.id)
+		if failed != nil || !slices.Contains(row.Members, s.b.self) {
+			return err
+		}
+		_, _ = s.b.opts.Catalog.Grant(ctx, row, s.b.self, s.b.boot, nil) // The next attempt shows the outcome.
+		s.mu.Lock()
+		s.company().led = nil
+		s.mu.Unlock()
 	}
-	return Repaired{ManifestRebuilt: true, StateLost: in.stateLost, Applied: true}, err
+	return err
 }
 
 // stateAfter returns this replica's state if it includes all of the row's base, or nil.
