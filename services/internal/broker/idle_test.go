@@ -163,6 +163,7 @@ func TestIdleBrokerDoesNothing(t *testing.T) {
 			World: servicetest.World{FS: disk, KV: kv}, Budget: 4 << 20, FileSize: 256 << 10,
 			Defaults: catalog.StreamConfig{SegmentAge: time.Minute},
 		})
+		synctest.Wait() // The audit of the first start must not meet the streams that are being created.
 		// during counts what happens to disk and catalog.
 		during := func(what func()) (changes, commits, ranges int64) {
 			var n atomic.Int64
