@@ -40,7 +40,7 @@ const tidyEvery = 24 * time.Hour
 
 // claimAge is how long a check of the claim on the bucket's prefix is believed
 // before another manifest is written: a cluster that lost the prefix must not go on
-// acknowledging what nobody will believe.
+// acknowledging records that a restore would ignore.
 const claimAge = time.Minute
 
 // claimed makes sure, now and then, that the prefix is still this cluster's.

@@ -17,7 +17,7 @@ func (s *shard) shorten(ctx context.Context, seal replica.Seal, before []byte, t
 	if err != nil {
 		return seal, 0, err
 	}
-	if end == seal.End && tail <= most+most/2 { // two segments of very different size help nobody
+	if end == seal.End && tail <= most+most/2 { // avoids two segments of very different size
 		return seal, tail, nil
 	}
 	fold, err := s.refold(ctx, seal, before)
