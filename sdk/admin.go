@@ -48,7 +48,7 @@ func (c *Client) CreateStream(ctx context.Context, stream string, options ...Cre
 		o = options[0]
 	}
 	r, err := call(ctx, c, "create "+stream, always,
-		&varvev1.CreateStreamRequest{Stream: stream, RequestId: o.id(), Shards: o.Shards, Settings: o.Settings},
+		&varvev1.CreateStreamRequest{Stream: fullName(stream), RequestId: o.id(), Shards: o.Shards, Settings: o.Settings},
 		func(e *endpoint, ctx context.Context, r *varvev1.CreateStreamRequest) (*varvev1.CreateStreamResponse, error) {
 			return e.catalog.CreateStream(ctx, r)
 		})
@@ -57,7 +57,7 @@ func (c *Client) CreateStream(ctx context.Context, stream string, options ...Cre
 
 // GetStream returns a stream.
 func (c *Client) GetStream(ctx context.Context, stream string) (*Stream, error) {
-	r, err := call(ctx, c, "get "+stream, always, &varvev1.GetStreamRequest{Stream: stream},
+	r, err := call(ctx, c, "get "+stream, always, &varvev1.GetStreamRequest{Stream: fullName(stream)},
 		func(e *endpoint, ctx context.Context, r *varvev1.GetStreamRequest) (*varvev1.GetStreamResponse, error) {
 			return e.catalog.GetStream(ctx, r)
 		})
@@ -81,7 +81,7 @@ func (c *Client) Streams(ctx context.Context, namespace, prefix string) iter.Seq
 // incarnation and revision, unless 0, must be the stream's.
 func (c *Client) UpdateStream(ctx context.Context, stream string, settings *StreamSettings, incarnation, revision uint64) (*Stream, error) {
 	r, err := call(ctx, c, "update "+stream, certain,
-		&varvev1.UpdateStreamRequest{Stream: stream, Settings: settings, Incarnation: optional(incarnation), Revision: optional(revision)},
+		&varvev1.UpdateStreamRequest{Stream: fullName(stream), Settings: settings, Incarnation: optional(incarnation), Revision: optional(revision)},
 		func(e *endpoint, ctx context.Context, r *varvev1.UpdateStreamRequest) (*varvev1.UpdateStreamResponse, error) {
 			return e.catalog.UpdateStream(ctx, r)
 		})
@@ -118,7 +118,7 @@ func (c *Client) deleteStream(ctx context.Context, stream string, incarnation ui
 		safe = always
 	}
 	r, err := call(ctx, c, "delete "+stream, safe,
-		&varvev1.DeleteStreamRequest{Stream: stream, Incarnation: optional(incarnation), Whole: whole},
+		&varvev1.DeleteStreamRequest{Stream: fullName(stream), Incarnation: optional(incarnation), Whole: whole},
 		func(e *endpoint, ctx context.Context, r *varvev1.DeleteStreamRequest) (*varvev1.DeleteStreamResponse, error) {
 			return e.catalog.DeleteStream(ctx, r)
 		})

@@ -49,14 +49,14 @@ func (c *Client) Append(ctx context.Context, stream string, records []Record, op
 	}
 	op := "append to " + stream
 	request := &varvev1.AppendRequest{
-		Stream: stream, Incarnation: optional(o.Incarnation), Shard: o.Shard,
+		Stream: fullName(stream), Incarnation: optional(o.Incarnation), Shard: o.Shard,
 		ExpectedOffset: o.ExpectedOffset, FenceToken: o.FenceToken, Ack: o.Ack,
 	}
 	switch {
 	case len(records) == 0:
-		return Appended{}, invalidf(op, "no records")
+		return Appended{}, invalidf(op, "there are no records to append")
 	case (o.Ack == AckNone || o.Ack == AckLeader) && (o.Idempotent || o.ExpectedOffset != nil || o.FenceToken != nil):
-		return Appended{}, invalidf(op, "acknowledgement %s is a hint only: it takes no conditions and is not idempotent", o.Ack)
+		return Appended{}, invalidf(op, "an expected offset, a fence token and idempotence need the acknowledgement level quorum or archive")
 	}
 	if o.Shard == nil && !o.Idempotent {
 		for i := range records {
@@ -94,7 +94,7 @@ func (c *Client) encode(ctx context.Context, op string, request *varvev1.AppendR
 		shard := shardOf(&records[0], n)
 		for i := range records {
 			if shardOf(&records[i], n) != shard {
-				return invalidf(op, "records 0 and %d have keys of different shards: append them apart", i)
+				return invalidf(op, "the keys of records 0 and %d belong to different shards: append them separately, or choose a shard", i)
 			}
 		}
 		request.Shard = &shard

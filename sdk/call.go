@@ -122,7 +122,7 @@ type Tail struct {
 // all that was acknowledged before the call.
 func (c *Client) CheckTail(ctx context.Context, s Shard) (Tail, error) {
 	r, err := call(ctx, c, "check the tail of "+s.String(), always,
-		&varvev1.CheckTailRequest{Stream: s.Stream, Incarnation: optional(s.Incarnation), Shard: s.Number},
+		&varvev1.CheckTailRequest{Stream: fullName(s.Stream), Incarnation: optional(s.Incarnation), Shard: s.Number},
 		func(e *endpoint, ctx context.Context, r *varvev1.CheckTailRequest) (*varvev1.CheckTailResponse, error) {
 			return e.streams.CheckTail(ctx, r)
 		})
@@ -152,13 +152,13 @@ func tailOf(r interface {
 // Trim drops a shard's records below an offset and returns what the shard holds
 // then. An offset below the start changes nothing.
 func (c *Client) Trim(ctx context.Context, s Shard, before uint64) (Tail, error) {
-	op := fmt.Sprintf("trim %s below %d", s, before)
+	op := fmt.Sprintf("trim %s before offset %d", s, before)
 	safe := always
 	if s.Incarnation == 0 {
 		safe = certain // the name may belong to another stream by then
 	}
 	r, err := call(ctx, c, op, safe,
-		&varvev1.TrimRequest{Stream: s.Stream, Incarnation: optional(s.Incarnation), Shard: s.Number, Before: before},
+		&varvev1.TrimRequest{Stream: fullName(s.Stream), Incarnation: optional(s.Incarnation), Shard: s.Number, Before: before},
 		func(e *endpoint, ctx context.Context, r *varvev1.TrimRequest) (*varvev1.TrimResponse, error) {
 			return e.streams.Trim(ctx, r)
 		})
@@ -174,7 +174,7 @@ func (c *Client) Trim(ctx context.Context, s Shard, before uint64) (Tail, error)
 // known is not repeated, as that could undo somebody else's fence.
 func (c *Client) Fence(ctx context.Context, s Shard, token string, strict bool) (uint64, error) {
 	r, err := call(ctx, c, "fence "+s.String(), certain,
-		&varvev1.FenceRequest{Stream: s.Stream, Incarnation: optional(s.Incarnation), Shard: s.Number, Token: token, Strict: strict},
+		&varvev1.FenceRequest{Stream: fullName(s.Stream), Incarnation: optional(s.Incarnation), Shard: s.Number, Token: token, Strict: strict},
 		func(e *endpoint, ctx context.Context, r *varvev1.FenceRequest) (*varvev1.FenceResponse, error) {
 			return e.streams.Fence(ctx, r)
 		})

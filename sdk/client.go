@@ -103,6 +103,8 @@ type Client struct {
 	mu        sync.Mutex
 	closed    bool
 	endpoints map[target]*endpoint
+
+	losses losses
 }
 
 // Dial makes a client for a server, or several with commas between: "host:port",
@@ -133,13 +135,17 @@ func baseURL(s string) (string, error) {
 	}
 	u, err := url.Parse(s)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil {
-		return "", invalidf("dial", "server address %q: want HOST:PORT, http://HOST:PORT or https://HOST:PORT", s)
+		return "", invalidf("dial", "server address %q: expected HOST:PORT, http://HOST:PORT or https://HOST:PORT", s)
 	}
 	return u.Scheme + "://" + u.Host, nil
 }
 
-// Close ends all that is under way, producers and reads included, and waits for it.
-// Close producers first for their records to be delivered.
+// Close stops all producers and reads and waits for their goroutines. It does not wait for
+// the server: call [Producer.Close] first to deliver a producer's queued records.
+//
+// If Close drops records that were not acknowledged, it returns an [ErrClosed] error that
+// says how many. It also returns the failure of a record that was appended without a
+// callback, unless [Producer.Flush] or [Producer.Close] has reported it.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true
@@ -147,7 +153,7 @@ func (c *Client) Close() error {
 	c.cancel()
 	c.owned.Wait()
 	c.http.closeIdle()
-	return nil
+	return c.losses.take()
 }
 
 // start runs f in a goroutine that Close waits for. It reports false after Close.

@@ -16,7 +16,7 @@ type Abandoned = varvev1.AbandonShardResponse
 // DescribeShard tells what is known of a shard; for operators.
 func (c *Client) DescribeShard(ctx context.Context, s Shard) (*ShardDescription, error) {
 	return operate(ctx, c, "describe "+s.String(), always,
-		&varvev1.DescribeShardRequest{Stream: s.Stream, Incarnation: optional(s.Incarnation), Shard: s.Number}, varvev1connect.ClusterServiceClient.DescribeShard)
+		&varvev1.DescribeShardRequest{Stream: fullName(s.Stream), Incarnation: optional(s.Incarnation), Shard: s.Number}, varvev1connect.ClusterServiceClient.DescribeShard)
 }
 
 // AbandonShard gives up what only lost copies of a shard hold, on an operator's
@@ -24,14 +24,14 @@ func (c *Client) DescribeShard(ctx context.Context, s Shard) (*ShardDescription,
 // it only says what would happen. It is never repeated.
 func (c *Client) AbandonShard(ctx context.Context, s Shard, lost []string, dryRun bool) (*Abandoned, error) {
 	return operate(ctx, c, "abandon "+s.String(), certain,
-		&varvev1.AbandonShardRequest{Stream: s.Stream, Incarnation: optional(s.Incarnation), Shard: s.Number, Lost: lost, DryRun: dryRun}, varvev1connect.ClusterServiceClient.AbandonShard)
+		&varvev1.AbandonShardRequest{Stream: fullName(s.Stream), Incarnation: optional(s.Incarnation), Shard: s.Number, Lost: lost, DryRun: dryRun}, varvev1connect.ClusterServiceClient.AbandonShard)
 }
 
 // MoveShard changes which brokers hold a shard: one more, one less, or one in another's
 // place. brokers are all that are to hold it.
 func (c *Client) MoveShard(ctx context.Context, s Shard, brokers []string) (*varvev1.MoveShardResponse, error) {
 	return operate(ctx, c, "move "+s.String(), always,
-		&varvev1.MoveShardRequest{Stream: s.Stream, Incarnation: optional(s.Incarnation), Shard: s.Number, Brokers: brokers}, varvev1connect.ClusterServiceClient.MoveShard)
+		&varvev1.MoveShardRequest{Stream: fullName(s.Stream), Incarnation: optional(s.Incarnation), Shard: s.Number, Brokers: brokers}, varvev1connect.ClusterServiceClient.MoveShard)
 }
 
 // What ClusterService tells of, as it is on the wire; for operators.

@@ -74,7 +74,7 @@ func (r *reader) ask(ctx context.Context, e *endpoint, from uint64) *varvev1.Loc
 	ctx, cancel := context.WithTimeout(ctx, r.client.options.ConnectTimeout)
 	defer cancel()
 	found, err := e.scans.LocateSegments(ctx, &varvev1.LocateSegmentsRequest{
-		Stream: r.o.stream, Incarnation: &r.incarnation, Lineage: &r.lineage, Shard: r.shard, Offset: from,
+		Stream: fullName(r.o.stream), Incarnation: &r.incarnation, Lineage: &r.lineage, Shard: r.shard, Offset: from,
 		ThroughServer: time.Now().UnixNano() < r.client.storeAway.Load(),
 	})
 	if err != nil || len(found.GetSpans()) == 0 || found.GetNextOffset() <= from {
@@ -147,12 +147,12 @@ func (r *reader) take(h *haul) (done bool, err error) {
 			return false, err
 		}
 		if sum != p.of.GetCrc32C() {
-			return false, fmt.Errorf("a block sums to %08x, not to %08x", sum, p.of.GetCrc32C())
+			return false, fmt.Errorf("block checksum mismatch: got %08x, want %08x", sum, p.of.GetCrc32C())
 		}
 		for i := range batches {
 			b := &batches[i]
 			if uint64(b.BaseOffset) > r.next {
-				return false, fmt.Errorf("offset %d is followed by a batch at %d", r.next, b.BaseOffset)
+				return false, fmt.Errorf("expected offset %d, but found a batch at offset %d", r.next, b.BaseOffset)
 			}
 			if done, err := r.records(&b.Info, time.UnixMicro(b.AppendTime).UTC(), b.Data); done {
 				return true, err

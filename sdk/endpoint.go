@@ -216,7 +216,7 @@ func (e *endpoint) hangs(ctx context.Context, interval time.Duration) bool {
 	return p.silent()
 }
 
-var errSilent = errors.New("no sign of life from the server: the connection is taken for broken")
+var errSilent = errors.New("the server stopped responding")
 
 // watch cancels a try with errSilent if the server hangs: after each interval without an
 // answer the server is probed, and has another interval to answer that. A server that is

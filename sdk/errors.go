@@ -27,18 +27,18 @@ var (
 	ErrProducerFenced   = errors.New("producer fenced")
 	ErrSequenceGap      = errors.New("sequence gap")
 	ErrUnknownProducer  = errors.New("unknown producer")
-	ErrRewound          = errors.New("history was cut")
+	ErrRewound          = errors.New("the shard was rewound to an earlier offset")
 	ErrThrottled        = errors.New("throttled")
 	ErrExhausted        = errors.New("resource exhausted")
 	ErrUnavailable      = errors.New("unavailable")
-	ErrCorrupt          = errors.New("corrupt")
+	ErrCorrupt          = errors.New("data is corrupt")
 	ErrConflict         = errors.New("conflict")
 	ErrDenied           = errors.New("permission denied")
 	ErrUnauthenticated  = errors.New("unauthenticated")
 	ErrInternal         = errors.New("internal error")
 
 	// ErrClosed is for calls after Close, and for what Close could not deliver.
-	ErrClosed = errors.New("closed")
+	ErrClosed = errors.New("client or producer is closed")
 	// ErrAborted is for an append that was given up because one before it failed;
 	// that one's error is wrapped.
 	ErrAborted = errors.New("aborted after an earlier append failed")
@@ -121,7 +121,7 @@ type Error struct {
 }
 
 func (e *Error) Error() string {
-	text := "no reason given"
+	text := "unknown error"
 	_, expired := e.Err.(*expiry) // its text includes the detail's
 	switch {
 	case e.Detail.GetMessage() != "" && !expired:

@@ -33,10 +33,8 @@ type CommitOptions struct {
 }
 
 // CommitPosition says that a group is done with all records of a shard before next, and
-// returns where the group is then. To commit a record that was read:
-//
-//	next := record.Position()
-//	next.Offset++
+// returns where the group is then. To commit a record that was read, pass
+// [Record.NextPosition].
 //
 // Where next names incarnation and lineage, as that of a record does, the commit is
 // refused in any other. At most one CommitOptions is looked at.
@@ -68,7 +66,7 @@ func (c *Client) ForgetPosition(ctx context.Context, s Shard, group string) erro
 
 func (c *Client) commit(ctx context.Context, stream, group string, safe safety, rewind bool, p *varvev1.PositionCommit, incarnation uint64) ([]GroupPosition, error) {
 	r, err := call(ctx, c, fmt.Sprintf("commit the position of group %s in %s shard %d", group, stream, p.GetShard()), safe,
-		&varvev1.CommitPositionsRequest{Stream: stream, Incarnation: optional(incarnation), Group: group, Rewind: rewind, Commits: []*varvev1.PositionCommit{p}},
+		&varvev1.CommitPositionsRequest{Stream: fullName(stream), Incarnation: optional(incarnation), Group: group, Rewind: rewind, Commits: []*varvev1.PositionCommit{p}},
 		func(e *endpoint, ctx context.Context, r *varvev1.CommitPositionsRequest) (*varvev1.CommitPositionsResponse, error) {
 			return e.groups.CommitPositions(ctx, r)
 		})
@@ -78,7 +76,7 @@ func (c *Client) commit(ctx context.Context, stream, group string, safe safety, 
 // Positions tells how far groups have read a shard: all, or the one that is named. The
 // answer is linearizable: it shows every commit that was acknowledged before the call.
 func (c *Client) Positions(ctx context.Context, s Shard, group string) ([]GroupPosition, error) {
-	request := &varvev1.ListPositionsRequest{Stream: s.Stream, Incarnation: optional(s.Incarnation), Shard: s.Number}
+	request := &varvev1.ListPositionsRequest{Stream: fullName(s.Stream), Incarnation: optional(s.Incarnation), Shard: s.Number}
 	if group != "" {
 		request.Group = &group
 	}
@@ -87,6 +85,29 @@ func (c *Client) Positions(ctx context.Context, s Shard, group string) ([]GroupP
 			return e.groups.ListPositions(ctx, r)
 		})
 	return groupPositions(r.GetPositions()), err
+}
+
+// CommittedPositions returns a group's position in each shard of a stream where it has one.
+// Pass the result to [FromPositions] to continue where the group stopped.
+func (c *Client) CommittedPositions(ctx context.Context, stream, group string) ([]Position, error) {
+	if group == "" {
+		return nil, invalidf("get the positions of a group in "+stream, "the group name is empty")
+	}
+	s, err := c.GetStream(ctx, stream)
+	if err != nil {
+		return nil, err
+	}
+	var all []Position
+	for shard := range max(1, s.GetShards()) {
+		found, err := c.Positions(ctx, Shard{Stream: fullName(stream), Number: shard, Incarnation: s.GetIncarnation()}, group)
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range found {
+			all = append(all, p.Next)
+		}
+	}
+	return all, nil
 }
 
 func groupPositions(list []*varvev1.GroupPosition) []GroupPosition {

@@ -172,7 +172,7 @@ func (h *haul) get(ctx context.Context) (io.ReadCloser, error) {
 func (h *haul) read(i int, block []byte) ([]byte, error) {
 	p, from := h.parts[i], len(block)
 	if size := p.of.GetLength(); size > largest {
-		return nil, fmt.Errorf("a block of %d bytes", size)
+		return nil, fmt.Errorf("invalid block size %d", size)
 	} else if block == nil {
 		block = h.buffers.Get(int(size))
 	}

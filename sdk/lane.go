@@ -344,7 +344,7 @@ func (l *lane) finish(c *chunk, at Position, err error) {
 		case done != nil:
 			done(at, err)
 		case err != nil:
-			l.p.failed(err)
+			l.p.client.losses.failed(l.p, err)
 		}
 		if !at.Unknown && err == nil {
 			at.Offset++

@@ -36,6 +36,9 @@ func (l *lane) stop(ctx context.Context) {
 		l.p.shut() // before retiring, or an append would look for other lanes for ever
 	}
 	l.retire()
+	if l.p.client.ctx.Err() != nil {
+		l.p.client.losses.dropped(l.unacknowledged())
+	}
 	l.failAll(&Error{Op: l.p.op(), Err: cause})
 }
 
@@ -213,7 +216,7 @@ func (l *lane) answer(ctx context.Context, s *session, a *varvev1.AppendSessionR
 		return e
 	}
 	if !l.stored(head, a.GetResult()) {
-		return &Error{Op: l.p.op(), Retryable: true, Err: fmt.Errorf("the server's answer does not fit a batch of %d records: %v", head.count, a)}
+		return &Error{Op: l.p.op(), Retryable: true, Err: fmt.Errorf("the server's response does not match the batch (record count %d): %v", head.count, a)}
 	}
 	route.worked()
 	l.trouble.Store(nil)
@@ -251,7 +254,10 @@ func positionOf(r *varvev1.AppendResponse, unknown bool) Position {
 // comes after it may have been stored in this one.
 func (l *lane) unsend(e *Error) {
 	if l.p.o.NotIdempotent {
-		for l.head() != nil {
+		for c := l.head(); c != nil; c = l.head() {
+			if l.p.client.ctx.Err() != nil {
+				l.p.client.losses.dropped(c.count, true)
+			}
 			l.finish(l.pop(), Position{}, &Error{Op: e.Op, Detail: e.Detail, Retryable: e.Retryable, Err: e.Err})
 		}
 		return

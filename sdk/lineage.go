@@ -10,7 +10,7 @@ var errLineageChanged error = lineageChanged{}
 // at that moment it is an [ErrStreamDeleted], like any other page of the wrong history.
 type lineageChanged struct{}
 
-func (lineageChanged) Error() string        { return "the shard has gone on in another lineage" }
+func (lineageChanged) Error() string        { return "the shard's lineage changed during the read" }
 func (lineageChanged) Is(target error) bool { return target == ErrStreamDeleted }
 
 // followLineage moves the reader to a page's later lineage if the server has checked the

@@ -32,7 +32,7 @@ func (pageCodec) MarshalAppend(b []byte, m any) ([]byte, error) {
 		}
 		return b, nil
 	}
-	return nil, fmt.Errorf("%T is no protobuf message", m)
+	return nil, fmt.Errorf("%T is not a protobuf message", m)
 }
 
 // Unmarshal is connect.Codec's.
@@ -49,7 +49,7 @@ func (c pageCodec) Unmarshal(b []byte, m any) error {
 	case proto.Message:
 		return proto.Unmarshal(b, m)
 	}
-	return fmt.Errorf("%T is no protobuf message", m)
+	return fmt.Errorf("%T is not a protobuf message", m)
 }
 
 func (c pageCodec) page(b []byte, page *varvev1.ReadResponse) error {

@@ -57,6 +57,10 @@ type ProducerOptions struct {
 	FenceToken *string
 	// IdleTimeout is how long a session without records is kept open. Default 1 min.
 	IdleTimeout time.Duration
+	// Shard, unless nil, is the shard that receives every record, whatever its key.
+	Shard *uint32
+	// Partitioner chooses the shard of each record when Shard is nil. Default [ByKey].
+	Partitioner Partitioner
 }
 
 func (o ProducerOptions) withDefaults() ProducerOptions {
@@ -78,6 +82,9 @@ func (o ProducerOptions) withDefaults() ProducerOptions {
 	if o.Ack == AckNone || o.Ack == AckLeader {
 		o.NotIdempotent = true
 	}
+	if o.Shard != nil {
+		o.Shard = new(*o.Shard) // the caller may reuse its variable
+	}
 	return o
 }
 
@@ -85,15 +92,19 @@ func (o ProducerOptions) validate() error {
 	const op = "producer options"
 	switch {
 	case o.BatchBytes < 1<<10 || o.BatchBytes > batch.MaxBatch:
-		return invalidf(op, "batch bytes are %d: want %d to %d", o.BatchBytes, 1<<10, batch.MaxBatch)
+		return invalidf(op, "BatchBytes is %d: it must be from %d to %d", o.BatchBytes, 1<<10, batch.MaxBatch)
 	case o.MaxBuffered < minBuffered:
-		return invalidf(op, "max buffered is %d bytes: want at least %d", o.MaxBuffered, minBuffered)
+		return invalidf(op, "MaxBuffered is %d: it must be at least %d", o.MaxBuffered, minBuffered)
 	case o.MaxInFlight < 1 || o.MaxInFlight > maxInFlight:
-		return invalidf(op, "max in flight is %d: want 1 to %d", o.MaxInFlight, maxInFlight)
+		return invalidf(op, "MaxInFlight is %d: it must be from 1 to %d", o.MaxInFlight, maxInFlight)
 	case o.Compression != NoCompression && o.Compression != Zstd:
-		return invalidf(op, "compression is %s: want none or zstd", o.Compression)
+		return invalidf(op, "Compression is %s: it must be NoCompression or Zstd", o.Compression)
 	case o.Linger < 0 || o.DeliveryTimeout < 0:
-		return invalidf(op, "a time is below 0")
+		return invalidf(op, "Linger and DeliveryTimeout must not be negative")
+	case o.Partitioner > ByRecordShard:
+		return invalidf(op, "Partitioner is %d: it must be ByKey, RoundRobin or ByRecordShard", o.Partitioner)
+	case o.Shard != nil && o.Partitioner != ByKey:
+		return invalidf(op, "Shard and Partitioner are both set: set only one")
 	}
 	return nil
 }
@@ -125,8 +136,7 @@ type Producer struct {
 	lanes    []*lane // by shard; nil until the number of shards is known
 	opening  chan struct{}
 	all      []*lane // of this and of earlier numbers of shards
-	unheard  error   // the first failure of a record appended without a callback
-	sticky   uint32  // shard of records without keys
+	sticky   uint32  // shard of the last record whose key did not decide it
 	stickied int     // records it got
 }
 
@@ -162,7 +172,7 @@ func (p *Producer) Append(ctx context.Context, r Record) (Position, error) {
 	case a := <-answers:
 		return a.at, a.err
 	case <-ctx.Done():
-		return Position{}, &Error{Op: p.op(), Err: fmt.Errorf("stopped waiting for the answer: %w", p.explain(context.Cause(ctx)))}
+		return Position{}, &Error{Op: p.op(), Err: fmt.Errorf("stopped waiting for the acknowledgement: %w", p.explain(context.Cause(ctx)))}
 	}
 }
 
@@ -180,16 +190,20 @@ func (p *Producer) AppendAsync(ctx context.Context, r Record, done func(Position
 	e := encodable(&r)
 	cost := int64(batchSize(&e)) + perRecord
 	if len(r.Value) > batch.MaxBatch || cost > batch.MaxBatch {
-		return invalidf(p.op(), "record has %d bytes: a batch holds at most %d", cost-perRecord, batch.MaxBatch)
+		return invalidf(p.op(), "the record takes %d bytes with its key and headers, but the maximum is %d: split it into smaller records", cost-perRecord, batch.MaxBatch-perRecord)
 	}
 	if err := p.credit.Acquire(ctx, cost); err != nil {
-		return &Error{Op: p.op(), Applied: AppliedNo, Err: fmt.Errorf("no room for more records: %w", p.explain(context.Cause(ctx)))}
+		return &Error{Op: p.op(), Applied: AppliedNo, Err: fmt.Errorf("stopped waiting for space in the producer's buffer: %w", p.explain(context.Cause(ctx)))}
 	}
 	var since time.Time
 	for {
 		lanes, err := p.open(ctx, &since)
+		var l *lane
 		if err == nil {
-			if err = p.choose(lanes, &r).add(&e, cost, since, done); err == nil {
+			l, err = p.choose(lanes, &r)
+		}
+		if err == nil {
+			if err = l.add(&e, cost, since, done); err == nil {
 				return nil
 			}
 		}
@@ -215,23 +229,6 @@ func (p *Producer) explain(cause error) error {
 func batchSize(r *batch.Record) int {
 	var b batch.Builder
 	return b.SizeWith(r)
-}
-
-// choose finds the shard of a record. Records without a key stay with one shard
-// for a while, so that batches fill.
-func (p *Producer) choose(lanes []*lane, r *Record) *lane {
-	if len(lanes) == 1 {
-		return lanes[0]
-	}
-	if r.Key != nil {
-		return lanes[batch.ShardOf(r.Key, len(lanes))]
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.stickied++; p.stickied > 1000 || int(p.sticky) >= len(lanes) {
-		p.sticky, p.stickied = rand.Uint32N(uint32(len(lanes))), 0
-	}
-	return lanes[p.sticky]
 }
 
 // open returns the lanes, and asks for the number of shards first if need be. One
@@ -342,15 +339,6 @@ func (p *Producer) shut() {
 	p.closed = true
 }
 
-// failed keeps the first failure that nobody was told.
-func (p *Producer) failed(err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.unheard == nil {
-		p.unheard = err
-	}
-}
-
 // Flush sends what waits for more records, and returns when each record that was
 // accepted before the call has its answer. The error is the first failure since the
 // last Flush of a record appended without a callback, or that ctx ended.
@@ -366,11 +354,7 @@ func (p *Producer) Flush(ctx context.Context) error {
 			return &Error{Op: p.op(), Err: fmt.Errorf("flush: %w", p.explain(err))}
 		}
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	err := p.unheard
-	p.unheard = nil
-	return err
+	return p.client.losses.takeFailure(p)
 }
 
 // Close refuses further appends, flushes, and ends the producer. When ctx ends
@@ -381,10 +365,8 @@ func (p *Producer) Close(ctx context.Context) error {
 	err := p.Flush(ctx)
 	p.cancel(ErrClosed)
 	p.done.Wait()
-	if err == nil {
-		p.mu.Lock()
-		err, p.unheard = p.unheard, nil
-		p.mu.Unlock()
+	if failure := p.client.losses.takeFailure(p); err == nil {
+		err = failure
 	}
 	return err
 }

@@ -338,8 +338,8 @@ func TestFlush(t *testing.T) {
 	if err := p.AppendAsync(ctx, Record{Value: []byte("x")}, func(_ Position, err error) { got <- err }); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Close(); err != nil {
-		t.Fatal(err)
+	if err := c.Close(); !errors.Is(err, ErrClosed) {
+		t.Fatalf("Close with a queued record = %v, want ErrClosed", err)
 	}
 	if err := <-got; !errors.Is(err, ErrClosed) {
 		t.Fatal(err)

@@ -2,8 +2,8 @@ package sdk
 
 import (
 	"context"
-	"errors"
 	"iter"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -17,7 +17,9 @@ type ReadOption func(*reading)
 // reading is what the options ask for.
 type reading struct {
 	stream      string
-	shard       *uint32
+	shard       *uint32             // the shard that was named last
+	shards      []uint32            // of all InShard options, sorted
+	positions   map[uint32]Position // of FromPositions, by shard; nil without that option
 	incarnation uint64
 	lineage     uint64
 	start       func(*varvev1.ReadRequest)
@@ -29,6 +31,7 @@ type reading struct {
 	counted     bool
 	bytes       uint64
 	until       time.Time
+	untilOffset *uint64
 	wait        time.Duration
 	giveUp      time.Duration
 	follow      bool
@@ -63,7 +66,8 @@ func FromOffset(offset uint64) ReadOption {
 }
 
 // FromPosition reads from a position, that record included, and only in the
-// incarnation and the lineage that the position belongs to.
+// incarnation and the lineage that the position belongs to. It reads only the position's
+// shard; [FromPositions] resumes a read of all shards.
 func FromPosition(at Position) ReadOption {
 	return func(r *reading) {
 		FromOffset(at.Offset)(r)
@@ -86,8 +90,16 @@ func FromLast(n uint64) ReadOption {
 	}
 }
 
-// InShard reads one shard; without it, all are read, each in its order.
-func InShard(shard uint32) ReadOption { return func(r *reading) { r.shard = &shard } }
+// InShard reads the given shard. Pass it several times to read several shards. Without it,
+// all shards are read. The records of each shard arrive in order.
+func InShard(shard uint32) ReadOption {
+	return func(r *reading) {
+		r.shard = &shard
+		if i, found := slices.BinarySearch(r.shards, shard); !found {
+			r.shards = slices.Insert(r.shards, i, shard)
+		}
+	}
+}
 
 // InIncarnation reads only that incarnation of the stream.
 func InIncarnation(incarnation uint64) ReadOption {
@@ -103,13 +115,17 @@ func LimitBytes(n uint64) ReadOption { return func(r *reading) { r.bytes = max(1
 // Until stops before the first record whose append time is not before t.
 func Until(t time.Time) ReadOption { return func(r *reading) { r.until = t } }
 
+// UntilOffset stops before the record at an offset. Like [FromOffset], it needs a read of
+// one shard.
+func UntilOffset(offset uint64) ReadOption { return func(r *reading) { r.untilOffset = &offset } }
+
 // GiveUpAfter ends the read with the last error once so long has passed without an
 // answer from the server, heartbeats included. Without it a read goes through
 // everything that may pass, for ever.
 func GiveUpAfter(d time.Duration) ReadOption {
 	return func(r *reading) {
 		if r.giveUp = d; d <= 0 {
-			r.bad = invalidf("read", "giving up after %s: must be above 0", d)
+			r.bad = invalidf("read", "GiveUpAfter is %s: it must be positive", d)
 		}
 	}
 }
@@ -119,7 +135,7 @@ func GiveUpAfter(d time.Duration) ReadOption {
 func Wait(d time.Duration) ReadOption {
 	return func(r *reading) {
 		if r.wait = d; d < 0 {
-			r.bad = invalidf("read", "wait is %s: below 0", d)
+			r.bad = invalidf("read", "Wait is %s: it must not be negative", d)
 		}
 	}
 }
@@ -132,16 +148,16 @@ func Follow() ReadOption { return func(r *reading) { r.follow = true } }
 func Clamp() ReadOption { return func(r *reading) { r.clamp = true } }
 
 // Relayed has the server send every record. Without it a long read fetches archived ones
-// from where they lie, which is quicker and costs the server less.
+// from object storage, which is quicker and costs the server less.
 func Relayed() ReadOption { return func(r *reading) { r.relayed = true } }
 
-// Reuse lets a record's memory be used again as soon as the next one is asked for: who
-// keeps one copies it. A long read makes little garbage so.
+// Reuse lets the client reuse a record's memory as soon as the next record is requested, so
+// that a long read allocates little. Copy any record that you keep.
 func Reuse() ReadOption { return func(r *reading) { r.reuse = true } }
 
 func (r *reading) from(start func(*varvev1.ReadRequest)) {
 	if r.start != nil {
-		r.bad = invalidf("read", "two places to start from")
+		r.bad = invalidf("read", "more than one start option was given: pass only one, or use FromPositions to start each shard at its own position")
 	}
 	r.start = start
 }
@@ -160,6 +176,9 @@ func (c *Client) Read(ctx context.Context, stream string, options ...ReadOption)
 		o := reading{stream: stream, clock: &readClock{began: time.Now()}}
 		for _, option := range options {
 			option(&o)
+		}
+		if o.positions != nil && o.start == nil {
+			FromStart()(&o)
 		}
 		o.relative = o.relative || o.start == nil
 		if o.bad != nil {
@@ -182,162 +201,4 @@ func (c *Client) Read(ctx context.Context, stream string, options ...ReadOption)
 // Tail yields what is appended from now on, for ever.
 func (c *Client) Tail(ctx context.Context, stream string, options ...ReadOption) iter.Seq2[Record, error] {
 	return c.Read(ctx, stream, append([]ReadOption{FromTail(), Follow()}, options...)...)
-}
-
-// errStop ends a read without an error.
-var errStop = errors.New("stop")
-
-// merge yields the records of one shard or of all.
-type merge struct {
-	client *Client
-	ctx    context.Context
-	o      *reading
-	yield  func(Record, error) bool
-	left   uint64 // records, when counted
-}
-
-func (m *merge) run() error {
-	m.left = m.o.count
-	first := &reader{client: m.client, o: m.o, each: m.one}
-	if m.o.shard != nil {
-		first.shard = *m.o.shard
-		return stopped(first.run(m.ctx))
-	}
-	if m.o.offset {
-		s, err := m.client.GetStream(m.ctx, m.o.stream)
-		switch {
-		case errors.Is(err, ErrNotFound): // the read may create it
-		case err != nil:
-			return err
-		case s.GetShards() > 1:
-			return invalidf("read "+m.o.stream, "an offset belongs to one shard, and there are %d: name one", s.GetShards())
-		}
-	}
-	// The first page says how many shards there are.
-	var shards uint32
-	first.opened = func(page *varvev1.ReadResponse) error {
-		if shards = page.GetShards(); shards == 0 { // a server that doesn't say
-			s, err := m.client.GetStream(m.ctx, m.o.stream)
-			if err != nil {
-				return err
-			}
-			shards = max(1, s.GetShards())
-		}
-		if shards > 1 {
-			return errStop
-		}
-		return nil
-	}
-	if err := first.run(m.ctx); shards < 2 || err != nil && !errors.Is(err, errStop) {
-		return stopped(err)
-	}
-	return m.all(min(shards, 64), first)
-}
-
-func stopped(err error) error {
-	if errors.Is(err, errStop) {
-		return nil
-	}
-	return err
-}
-
-// one yields a record; errStop when the caller has enough.
-func (m *merge) one(r *Record) error {
-	if !m.yield(*r, nil) {
-		return errStop
-	}
-	if m.o.counted {
-		if m.left--; m.left == 0 {
-			return errStop
-		}
-	}
-	return nil
-}
-
-func (m *merge) batch(records []Record) error {
-	for i := range records {
-		if err := m.one(&records[i]); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// all reads every shard with a goroutine of its own; each holds one batch at a time.
-func (m *merge) all(shards uint32, first *reader) error {
-	ctx, cancel := context.WithCancelCause(m.ctx)
-	type end struct{ err error }
-	batches, ends := make(chan []Record), make(chan end, shards)
-	running := 0
-	// A caller may take its first record to mean that every shard is being followed.
-	opened, unopened := make(chan struct{}, shards), shards-1
-	together := time.NewTimer(openTogether - time.Since(m.o.clock.began))
-	defer together.Stop()
-	var taken chan []Record // batches, once records may be delivered
-	if !m.o.relative || !m.o.follow && m.o.wait == 0 {
-		taken = batches
-	}
-	for i := range shards {
-		r := &reader{client: m.client, o: m.o, shard: i}
-		var records []Record
-		usual := 0 // records in a batch
-		r.each = func(rec *Record) error {
-			if records == nil {
-				records = make([]Record, 0, usual)
-			}
-			records = append(records, *rec)
-			return nil
-		}
-		r.after = func() error {
-			whole := records
-			records, usual = nil, len(whole)
-			select {
-			case batches <- whole:
-				return nil
-			case <-ctx.Done():
-				return errStop
-			}
-		}
-		r.opened = func(*varvev1.ReadResponse) error {
-			opened <- struct{}{}
-			return nil
-		}
-		if i == 0 {
-			r.resolved, r.next, r.incarnation, r.lineage = true, first.next, first.incarnation, first.lineage
-		}
-		r.incarnation = first.incarnation // all of one incarnation
-		if m.client.start(func() { ends <- end{r.run(ctx)} }) {
-			running++
-		} else {
-			cancel(ErrClosed)
-		}
-	}
-	var failed error
-	for running > 0 {
-		select {
-		case <-opened:
-			if unopened--; unopened == 0 {
-				taken = batches
-			}
-		case <-together.C:
-			taken = batches
-		case records := <-taken:
-			if failed == nil {
-				if failed = m.batch(records); failed != nil {
-					cancel(failed)
-				}
-			}
-		case e := <-ends:
-			running--
-			if e.err != nil && failed == nil {
-				failed = e.err
-				cancel(failed)
-			}
-		}
-	}
-	if failed == nil {
-		failed = context.Cause(ctx)
-	}
-	cancel(nil)
-	return stopped(failed)
 }

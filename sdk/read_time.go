@@ -86,7 +86,7 @@ func (r *reader) openedLate(p *varvev1.ReadResponse) bool {
 func (r *reader) rewind(ctx context.Context, e *endpoint) error {
 	call, info := connect.NewClientContext(ctx)
 	sent := time.Now()
-	t, err := e.streams.CheckTail(call, &varvev1.CheckTailRequest{Stream: r.o.stream, Incarnation: &r.incarnation, Shard: r.shard})
+	t, err := e.streams.CheckTail(call, &varvev1.CheckTailRequest{Stream: fullName(r.o.stream), Incarnation: &r.incarnation, Shard: r.shard})
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (r *reader) rewind(ctx context.Context, e *endpoint) error {
 // offsetAt returns the offset of the first record that was appended at or after a time.
 func (r *reader) offsetAt(ctx context.Context, e *endpoint, t time.Time) (uint64, error) {
 	stream, err := e.scans.ReadSession(ctx, &varvev1.ReadSessionRequest{Read: &varvev1.ReadRequest{
-		Stream: r.o.stream, Incarnation: &r.incarnation, Shard: r.shard, MaxRecords: proto.Uint64(0),
+		Stream: fullName(r.o.stream), Incarnation: &r.incarnation, Shard: r.shard, MaxRecords: proto.Uint64(0),
 		Start: &varvev1.ReadRequest_Time{Time: timestamppb.New(t)},
 	}, Heartbeat: durationpb.New(r.heartbeat())})
 	if err != nil {

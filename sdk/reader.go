@@ -45,7 +45,7 @@ type reader struct {
 }
 
 func (r *reader) op() string {
-	return "read " + Shard{Stream: r.o.stream, Number: r.shard}.String()
+	return "read " + Shard{Stream: fullName(r.o.stream), Number: r.shard}.String()
 }
 
 // run reads until there is a reason to stop. The error is nil at the tail or at a
@@ -107,7 +107,7 @@ func (r *reader) retry(ctx context.Context, route *route, e *Error) error {
 
 func (r *reader) request() *varvev1.ReadSessionRequest {
 	q := &varvev1.ReadRequest{
-		Stream: r.o.stream, Shard: r.shard, Follow: r.o.follow, Clamp: r.o.clamp,
+		Stream: fullName(r.o.stream), Shard: r.shard, Follow: r.o.follow, Clamp: r.o.clamp,
 		Incarnation: optional(r.o.incarnation), Lineage: optional(r.o.lineage), Format: varvev1.Format_FORMAT_BATCHES,
 	}
 	if r.incarnation != 0 {
@@ -138,7 +138,7 @@ func (r *reader) request() *varvev1.ReadSessionRequest {
 	return &varvev1.ReadSessionRequest{Read: q, Heartbeat: durationpb.New(r.heartbeat())}
 }
 
-var errNoFirstPage = errors.New("the server ended the session before its first page")
+var errNoFirstPage = errors.New("the server ended the session without sending a response")
 
 // session reads one session. done says that reading is over, well or not; neither that nor
 // an error, that another session follows, after what was located has been fetched.
@@ -236,7 +236,7 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 		return false, err
 	}
 	if p.GetIncarnation() != r.incarnation || p.GetLineage() != r.lineage {
-		return true, &Error{Op: r.op(), Applied: AppliedNo, Err: fmt.Errorf("%w: pages of incarnation %d lineage %d came instead of %d and %d",
+		return true, &Error{Op: r.op(), Applied: AppliedNo, Err: fmt.Errorf("%w: got records of incarnation %d, lineage %d; want incarnation %d, lineage %d",
 			ErrStreamDeleted, p.GetIncarnation(), p.GetLineage(), r.incarnation, r.lineage)}
 	}
 	for _, b := range p.GetBatches() {
@@ -247,7 +247,12 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 	}
 	// Batches that were asked for may have no record for us; commands take no offset.
 	r.next = max(r.next, p.GetNextOffset())
-	return false, nil
+	return r.atEnd(r.next), nil
+}
+
+// atEnd reports whether an offset is at or after the read's [UntilOffset].
+func (r *reader) atEnd(offset uint64) bool {
+	return r.o.untilOffset != nil && offset >= *r.o.untilOffset
 }
 
 // bind ties the reader to a page's incarnation and lineage, and to an offset.
@@ -290,7 +295,7 @@ func (r *reader) batch(b *varvev1.StoredBatch) (done bool, err error) {
 		return true, &Error{Op: r.op(), Applied: AppliedNo, Err: fmt.Errorf("batch at offset %d: %w: %w", b.GetBaseOffset(), ErrCorrupt, err)}
 	}
 	if base := uint64(info.BaseOffset); base > r.next || base != b.GetBaseOffset() {
-		return true, &Error{Op: r.op(), Applied: AppliedNo, Err: fmt.Errorf("%w: the server went from offset %d to a batch at %d", ErrCorrupt, r.next, base)}
+		return true, &Error{Op: r.op(), Applied: AppliedNo, Err: fmt.Errorf("%w: expected offset %d, but the server sent a batch at offset %d", ErrCorrupt, r.next, base)}
 	}
 	return r.records(&info, b.GetAppendTime().AsTime(), b.GetData())
 }
@@ -309,6 +314,9 @@ func (r *reader) records(info *batch.Info, at time.Time, data []byte) (done bool
 	if bad := r.client.codec.Each(data, func(rec *batch.Record) bool {
 		if uint64(rec.Offset) < r.next {
 			return true
+		}
+		if r.atEnd(uint64(rec.Offset)) {
+			return false
 		}
 		if rec.Time != made {
 			out.Time, made = time.UnixMilli(rec.Time), rec.Time
@@ -332,7 +340,7 @@ func (r *reader) records(info *batch.Info, at time.Time, data []byte) (done bool
 	if r.o.wait > 0 {
 		r.o.clock.touch()
 	}
-	if r.o.counted && r.count >= r.o.count || r.o.bytes > 0 && r.bytes >= r.o.bytes {
+	if r.o.counted && r.count >= r.o.count || r.o.bytes > 0 && r.bytes >= r.o.bytes || r.atEnd(end) {
 		return true, nil
 	}
 	return false, nil

@@ -2,13 +2,15 @@ package sdk
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
-// Record is one record. Only the fields of the first block are sent.
+// Record is one record. Only the fields of the first block are sent; a producer with
+// [ByRecordShard] also uses Shard.
 type Record struct {
 	Key, Value []byte // nil is null, which is not the same as empty
 	Headers    []Header
@@ -41,9 +43,17 @@ func (r *Record) Position() Position {
 	return Position{Shard: r.Shard, Offset: r.Offset, Incarnation: r.Incarnation, Lineage: r.Lineage, AppendTime: r.AppendTime}
 }
 
+// NextPosition is the position after the record. Save or commit it once the record is
+// processed, and resume with [FromPositions].
+func (r *Record) NextPosition() Position {
+	next := r.Position()
+	next.Offset++
+	return next
+}
+
 // Shard names one shard of a stream.
 type Shard struct {
-	Stream string // "namespace/name"
+	Stream string // "namespace/name", or "name" in the namespace "default"
 	Number uint32
 	// Incarnation, unless 0, is the only one that is meant: a request is refused with
 	// [ErrStreamDeleted] rather than carried out on another one of the same name.
@@ -63,6 +73,15 @@ const (
 	AckQuorum  = varvev1.Ack_ACK_QUORUM  // a quorum of copies has it
 	AckArchive = varvev1.Ack_ACK_ARCHIVE // object storage has it
 )
+
+// fullName puts a name without a namespace into the namespace "default". Servers of the
+// first release accept only full names.
+func fullName(stream string) string {
+	if stream == "" || strings.Contains(stream, "/") {
+		return stream
+	}
+	return "default/" + stream
+}
 
 func optional(incarnation uint64) *uint64 {
 	if incarnation == 0 {

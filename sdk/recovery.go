@@ -18,7 +18,7 @@ type (
 // manifest. Offsets never change. With dryRun it only reports what it would do.
 func (c *Client) RepairShard(ctx context.Context, s Shard, dryRun bool) (*Repaired, error) {
 	return call(ctx, c, "repair "+s.String(), always,
-		&varvev1.RepairShardRequest{Stream: s.Stream, Incarnation: optional(s.Incarnation), Shard: s.Number, Apply: !dryRun},
+		&varvev1.RepairShardRequest{Stream: fullName(s.Stream), Incarnation: optional(s.Incarnation), Shard: s.Number, Apply: !dryRun},
 		func(e *endpoint, ctx context.Context, r *varvev1.RepairShardRequest) (*Repaired, error) {
 			return e.recovery.RepairShard(ctx, r)
 		})

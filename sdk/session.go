@@ -46,7 +46,7 @@ func (p *Producer) dial(ctx context.Context, route *route, deadline time.Time, s
 	stop := e.watch(route.patience(opening), fail)
 	defer stop()
 	s := &session{cancel: cancel, answers: make(chan *varvev1.AppendSessionResponse, maxInFlight+1)}
-	open := &varvev1.AppendSessionOpen{Stream: p.stream, Incarnation: optional(incarnation), Shard: shard, FenceToken: p.o.FenceToken, Ack: p.o.Ack}
+	open := &varvev1.AppendSessionOpen{Stream: fullName(p.stream), Incarnation: optional(incarnation), Shard: shard, FenceToken: p.o.FenceToken, Ack: p.o.Ack}
 	if t := p.o.DeliveryTimeout; t > 0 { // A throttled producer hears the reason before it gives up.
 		open.MaxWait = durationpb.New(t - t/4)
 	}
@@ -145,7 +145,7 @@ func (s *session) handshake(op string) error {
 	case first.GetError() != nil:
 		return ofDetail(op, first.GetError(), nil)
 	case s.opened == nil:
-		return errors.New("the server's first answer does not open the session")
+		return errors.New("protocol error: the server's first response did not open the session")
 	}
 	return nil
 }
@@ -156,7 +156,7 @@ func (s *session) deliver(m *varvev1.AppendSessionResponse) error {
 	case s.answers <- m:
 		return nil
 	default:
-		return errors.New("the server answered more than it was asked")
+		return errors.New("protocol error: the server sent more responses than requests")
 	}
 }
 

@@ -47,7 +47,7 @@ func (c *Client) UndeleteStream(ctx context.Context, u *Undelete) (*Undeleted, e
 func (c *Client) CaptureShards(ctx context.Context, shards []Shard) ([]*CapturedShard, error) {
 	q := &varvev1.CaptureShardsRequest{}
 	for _, s := range shards {
-		q.Shards = append(q.Shards, &varvev1.ShardName{Stream: s.Stream, Incarnation: s.Incarnation, Shard: s.Number})
+		q.Shards = append(q.Shards, &varvev1.ShardName{Stream: fullName(s.Stream), Incarnation: s.Incarnation, Shard: s.Number})
 	}
 	r, err := operate(ctx, c, "capture shards", certain, q, varvev1connect.ClusterServiceClient.CaptureShards)
 	return r.GetShards(), err

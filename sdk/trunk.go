@@ -186,7 +186,7 @@ func (t *trunk) receive(conn *link.Conn, memory *reply) error {
 		t.end(h.Channel, ofDetail("", why, nil))
 		return nil
 	}
-	return fmt.Errorf("the server sent a frame of kind %d", h.Kind)
+	return fmt.Errorf("protocol error: the server sent a frame of unknown kind %d", h.Kind)
 }
 
 // answer gives a session its answer, unless it has ended.

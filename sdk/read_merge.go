@@ -1,0 +1,206 @@
+package sdk
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+// errStop ends a read without an error.
+var errStop = errors.New("stop")
+
+// merge yields the records of one or more shards.
+type merge struct {
+	client *Client
+	ctx    context.Context
+	o      *reading
+	yield  func(Record, error) bool
+	left   uint64 // records, when counted
+}
+
+func (m *merge) run() error {
+	m.left = m.o.count
+	chosen := m.o.shards
+	if len(chosen) < 2 && m.o.shard != nil {
+		chosen = []uint32{*m.o.shard}
+	}
+	if err := m.checkOffsets(chosen); err != nil {
+		return err
+	}
+	first := m.reader(0)
+	if len(chosen) > 0 {
+		first = m.reader(chosen[0])
+	}
+	first.each = m.one
+	if len(chosen) == 1 {
+		return stopped(first.run(m.ctx))
+	}
+	// The first page says how many shards there are.
+	var shards uint32
+	first.opened = func(page *varvev1.ReadResponse) error {
+		if shards = page.GetShards(); shards == 0 { // an older server
+			s, err := m.client.GetStream(m.ctx, m.o.stream)
+			if err != nil {
+				return err
+			}
+			shards = max(1, s.GetShards())
+		}
+		if err := m.o.checkShards(shards); err != nil {
+			return err
+		}
+		if shards > 1 {
+			return errStop
+		}
+		return nil
+	}
+	if err := first.run(m.ctx); shards < 2 || err != nil && !errors.Is(err, errStop) {
+		return stopped(err)
+	}
+	if len(chosen) == 0 {
+		for i := range min(shards, 64) {
+			chosen = append(chosen, i)
+		}
+	}
+	return m.all(chosen, first)
+}
+
+// reader returns a reader for one shard, which starts at the shard's saved position if it has one.
+func (m *merge) reader(shard uint32) *reader {
+	return &reader{client: m.client, o: m.o.forShard(shard), shard: shard}
+}
+
+// checkOffsets refuses a start or end offset in a read of several shards.
+func (m *merge) checkOffsets(chosen []uint32) error {
+	if !m.o.offset && m.o.untilOffset == nil || len(chosen) == 1 {
+		return nil
+	}
+	shards := len(chosen)
+	if shards == 0 {
+		ctx := m.ctx
+		if m.o.giveUp > 0 {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, m.o.giveUp)
+			defer cancel()
+		}
+		s, err := m.client.GetStream(ctx, m.o.stream)
+		if err != nil && !errors.Is(err, ErrNotFound) { // the read may create the stream
+			return err
+		}
+		shards = int(s.GetShards())
+	}
+	if shards > 1 {
+		return invalidf("read "+m.o.stream, "an offset belongs to one shard, but this read covers %d shards: choose one shard", shards)
+	}
+	return nil
+}
+
+func stopped(err error) error {
+	if errors.Is(err, errStop) {
+		return nil
+	}
+	return err
+}
+
+// one yields a record. It returns errStop when the caller wants no more.
+func (m *merge) one(r *Record) error {
+	if !m.yield(*r, nil) {
+		return errStop
+	}
+	if m.o.counted {
+		if m.left--; m.left == 0 {
+			return errStop
+		}
+	}
+	return nil
+}
+
+func (m *merge) batch(records []Record) error {
+	for i := range records {
+		if err := m.one(&records[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// all reads each of the shards in its own goroutine, which holds one batch at a time. The
+// first shard continues where the reader first has opened it.
+func (m *merge) all(shards []uint32, first *reader) error {
+	ctx, cancel := context.WithCancelCause(m.ctx)
+	type end struct{ err error }
+	batches, ends := make(chan []Record), make(chan end, len(shards))
+	running := 0
+	// A caller may take its first record to mean that every shard is being followed.
+	opened, unopened := make(chan struct{}, len(shards)), len(shards)-1
+	together := time.NewTimer(openTogether - time.Since(m.o.clock.began))
+	defer together.Stop()
+	var taken chan []Record // batches, once records may be delivered
+	if !m.o.relative || !m.o.follow && m.o.wait == 0 {
+		taken = batches
+	}
+	for i, shard := range shards {
+		r := m.reader(shard)
+		var records []Record
+		usual := 0 // records in a batch
+		r.each = func(rec *Record) error {
+			if records == nil {
+				records = make([]Record, 0, usual)
+			}
+			records = append(records, *rec)
+			return nil
+		}
+		r.after = func() error {
+			whole := records
+			records, usual = nil, len(whole)
+			select {
+			case batches <- whole:
+				return nil
+			case <-ctx.Done():
+				return errStop
+			}
+		}
+		r.opened = func(*varvev1.ReadResponse) error {
+			opened <- struct{}{}
+			return nil
+		}
+		if i == 0 {
+			r.resolved, r.next, r.incarnation, r.lineage = true, first.next, first.incarnation, first.lineage
+		}
+		r.incarnation = first.incarnation // all of one incarnation
+		if m.client.start(func() { ends <- end{r.run(ctx)} }) {
+			running++
+		} else {
+			cancel(ErrClosed)
+		}
+	}
+	var failed error
+	for running > 0 {
+		select {
+		case <-opened:
+			if unopened--; unopened == 0 {
+				taken = batches
+			}
+		case <-together.C:
+			taken = batches
+		case records := <-taken:
+			if failed == nil {
+				if failed = m.batch(records); failed != nil {
+					cancel(failed)
+				}
+			}
+		case e := <-ends:
+			running--
+			if e.err != nil && failed == nil {
+				failed = e.err
+				cancel(failed)
+			}
+		}
+	}
+	if failed == nil {
+		failed = context.Cause(ctx)
+	}
+	cancel(nil)
+	return stopped(failed)
+}
