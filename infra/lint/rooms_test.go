@@ -19,6 +19,7 @@ type room struct {
 var rooms = []room{
 	{path: "meta"},
 	{path: "meta/crc"},
+	{path: "services/internal/unit"},
 	{path: "meta/entry", may: []string{"meta"}},
 	{path: "wal/vfs", may: []string{"meta"}},
 	{path: "wal/frame", may: []string{"meta", "meta/entry"}},
@@ -146,7 +147,7 @@ func allowed(from, to string, test bool) bool {
 	if r == nil || roomOf(to) == nil {
 		return false
 	}
-	if to == sums && r.path != "meta" {
+	if to == sums && r.path != "meta" || to == "services/internal/unit" && within(from, "services") {
 		return true
 	}
 	if roomOf(to) == r {

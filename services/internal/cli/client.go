@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
-	"strings"
 	"sync"
 	"text/tabwriter"
 	"time"
@@ -18,6 +16,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 // defaultServer is where a server listens unless it is told otherwise.
@@ -31,7 +30,7 @@ type remote struct {
 }
 
 func (r *remote) bind(cmd *cobra.Command) {
-	cmd.PersistentFlags().StringVar(&r.server, "server", defaultServer, "address of a server, or several with commas between")
+	cmd.PersistentFlags().StringVarP(&r.server, "server", "s", defaultServer, "address of a server, or several with commas between")
 	cmd.PersistentFlags().BoolVar(&r.json, "json", false, "print JSON")
 }
 
@@ -121,36 +120,31 @@ func usage(format string, args ...any) error {
 	return &run.UsageError{Err: fmt.Errorf(format, args...)}
 }
 
-// parseFrom reads a flag that names a place: start, end, an offset, -N (records before
-// the tail), or a time.
+// parseFrom parses the value of a flag that names a position in a shard.
 func parseFrom(flag, s string) (sdk.ReadOption, error) {
-	switch s {
-	case "start":
-		return sdk.FromStart(), nil
-	case "end", "tail":
-		return sdk.FromTail(), nil
-	}
-	if n, ok := strings.CutPrefix(s, "-"); ok {
-		back, err := strconv.ParseUint(n, 10, 64)
-		if err != nil {
-			return nil, usage("--%s %q: after the minus comes a number of records before the tail", flag, s)
-		}
-		return sdk.FromLast(back), nil
-	}
-	if offset, err := strconv.ParseUint(s, 10, 64); err == nil {
-		return sdk.FromOffset(offset), nil
-	}
-	t, err := parseTime(s)
+	p, err := unit.ParsePosition(s, time.Now())
 	if err != nil {
-		return nil, usage("--%s %q is none of start, end, an offset, -N, or a time like 2026-01-31T12:00:00Z", flag, s)
+		return nil, usage("--%s: %w", flag, err)
 	}
-	return sdk.FromTime(t), nil
+	switch p.Kind {
+	case unit.Earliest:
+		return sdk.FromStart(), nil
+	case unit.Latest:
+		return sdk.FromTail(), nil
+	case unit.FromEnd:
+		return sdk.FromLast(p.N), nil
+	case unit.AtOffset:
+		return sdk.FromOffset(p.N), nil
+	default:
+		return sdk.FromTime(p.Time), nil
+	}
 }
 
+// parseTime parses a time. A time without a zone is local.
 func parseTime(s string) (time.Time, error) {
-	t, err := time.Parse(time.RFC3339Nano, s)
+	t, err := unit.ParseTime(s, time.Now())
 	if err != nil {
-		return t, usage("%q is not a time like 2026-01-31T12:00:00Z", s)
+		return t, &run.UsageError{Err: err}
 	}
 	return t, nil
 }

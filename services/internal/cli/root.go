@@ -23,8 +23,9 @@ func Main(args []string, in io.Reader, out, errs io.Writer) int {
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)
 	var signal *run.SignalError
-	if err != nil && !errors.As(err, &signal) {
-		fmt.Fprintln(errs, "varve:", err)
+	var interrupted *run.InterruptedError
+	if err != nil && (errors.As(err, &interrupted) || !errors.As(err, &signal)) {
+		fmt.Fprintln(errs, "varve:", escapeLines(err.Error()))
 	}
 	return run.ExitCode(err)
 }
@@ -76,6 +77,8 @@ func strict(cmd *cobra.Command) {
 			return nil
 		}
 	}
+	run.ExtendValues(cmd.Flags())
+	run.ExtendValues(cmd.PersistentFlags())
 	for _, c := range cmd.Commands() {
 		strict(c)
 	}

@@ -1,42 +1,32 @@
 package run
 
 import (
-	"fmt"
-	"math"
-	"strings"
-
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/pflag"
+
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
-// Bytes is a size that flags and files give as "256MiB", "1 GB" or "4096".
-// Never negative.
+// Bytes is a size that flags and files give as "256MiB", "1 GB" or "4096". It is never negative.
 type Bytes int64
 
-// String spells whole binary units exactly ("256MiB"), anything else in bytes.
+// String prints the size exactly, in a form that Set accepts.
 func (b Bytes) String() string {
-	for _, unit := range []struct {
-		name string
-		size Bytes
-	}{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}} {
-		if b >= unit.size && b%unit.size == 0 {
-			return fmt.Sprintf("%d%s", b/unit.size, unit.name)
-		}
+	if b == 0 {
+		return "0" // The help omits a default of "0".
 	}
-	return fmt.Sprint(int64(b))
+	return unit.Size(b)
 }
 
-// Set parses a size; it is pflag's interface.
+// Set implements [pflag.Value].
 func (b *Bytes) Set(s string) error {
-	n, err := humanize.ParseBytes(strings.TrimSpace(s))
-	if err != nil || n > math.MaxInt64 {
-		return fmt.Errorf("%q is not a size such as 4096, 64KiB or 1GiB", s)
+	n, err := unit.ParseSize(s)
+	if err == nil {
+		*b = Bytes(n)
 	}
-	*b = Bytes(n)
-	return nil
+	return err
 }
 
-// Type is the word that help texts show.
+// Type implements [pflag.Value].
 func (b *Bytes) Type() string { return "size" }
 
 // BytesVar binds a size to a flag.

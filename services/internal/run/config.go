@@ -127,6 +127,7 @@ func (c *Config) Bind(flags *pflag.FlagSet) {
 	flags.BoolVar(&c.AutoCreate, "auto-create", false, "namespaces come into being with their first stream, streams with their first append")
 	flags.DurationVar(&c.ShutdownTimeout, "shutdown-timeout", 30*time.Second, "how long a graceful stop may take")
 	c.BindLog(flags)
+	ExtendValues(flags)
 }
 
 // BindLog registers the flags of the logger alone, for programs that are not
