@@ -13,7 +13,7 @@
 //
 // # One escape
 //
-// The catalog and the bucket spell a stream name the same way ([StreamName.Escaped]):
-// '/' becomes '~', which no name may hold, so no stream's prefix lies inside
-// another's. Numbers in keys are 16 lower-case hex digits ([Hex]).
+// In keys, the '/' of a stream name becomes '~' ([StreamName.Escaped]), which no name
+// may hold, so no stream's prefix lies inside another's. Package tiering has another
+// encoding for wide names ([StreamName.Wide]) in the bucket. Numbers in keys are 16 lower-case hex digits ([Hex]).
 package meta

@@ -3,6 +3,7 @@ package meta
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -19,7 +20,7 @@ var (
 	ErrExhausted       = errors.New("resource exhausted")         // disk, quota or table full; nothing was applied
 	ErrCorrupt         = errors.New("corrupt")                    // bytes that do not verify
 	ErrPoisoned        = errors.New("storage failed")             // a write or sync failed; the broker stops
-	ErrStranger        = errors.New("stranger")                   // this copy may have lost its tail
+	ErrStranger        = errors.New("untrusted replica")          // this copy may have lost its tail
 	ErrFormatLevel     = errors.New("format level changed")       // the writer is older than the cluster's level
 	ErrConflict        = errors.New("conflict")                   // a compare-and-swap lost
 	ErrForeign         = errors.New("belongs to another cluster") // prefix, directory or copy of somebody else
@@ -50,7 +51,7 @@ type OffsetOutOfRange struct {
 }
 
 func (e *OffsetOutOfRange) Error() string {
-	return fmt.Sprintf("offset %d is out of range: the stream holds %d up to, but not including, %d", e.Asked, e.Start, e.End)
+	return fmt.Sprintf("offset %d is out of range: the first offset is %d and the next offset is %d", e.Asked, e.Start, e.End)
 }
 
 // ConditionFailed says that an append's expected offset was not the end of the log.
@@ -94,7 +95,7 @@ type NoQuorum struct {
 }
 
 func (e *NoQuorum) Error() string {
-	return fmt.Sprintf("shard %s has no quorum; waiting for: %q", e.Shard, e.Waiting)
+	return fmt.Sprintf("shard %s has no quorum; waiting for: %s", e.Shard, strings.Join(e.Waiting, "; "))
 }
 
 // Throttled says that nothing was applied and when to try again.
@@ -104,5 +105,5 @@ type Throttled struct {
 }
 
 func (e *Throttled) Error() string {
-	return fmt.Sprintf("throttled: %s; try again in %s", e.Why, e.RetryAfter)
+	return fmt.Sprintf("throttled: %s; try again in %s", e.Why, e.RetryAfter.Round(time.Millisecond))
 }

@@ -23,7 +23,7 @@ func (s ShardID) String() string {
 	return fmt.Sprintf("%s@%s/%d", s.Stream, Hex(s.Incarnation), s.Shard)
 }
 
-// Key is the form used in catalog and bucket keys:
+// Key is the form used in catalog keys:
 // "<namespace>/<escaped name>/<incarnation>/<shard>", numbers in hex.
 func (s ShardID) Key() string {
 	return s.Stream.Escaped() + "/" + Hex(s.Incarnation) + "/" + Hex(uint64(s.Shard))
@@ -45,7 +45,7 @@ func (s ShardID) Compare(o ShardID) int {
 type BrokerID string
 
 // Validate checks the rule for names.
-func (b BrokerID) Validate() error { return validateName("broker", string(b), false) }
+func (b BrokerID) Validate() error { return nameRule{kind: "broker"}.check(string(b)) }
 
 // StorageID names one copy of the data: the content of a data directory, not
 // the machine that holds it. The zero value means "none".

@@ -25,8 +25,12 @@ func TestStreamNameTable(t *testing.T) {
 		{strings.Repeat("n", 200) + "/x", ""},
 		{"ns/a/0000000000000001", ""},
 
-		{"", "NAMESPACE/NAME"},
-		{"ns", "NAMESPACE/NAME"},
+		{"ns/A", ""},
+		{"ns/a:b=c/Ann+x@b.io", ""},
+		{"ns/" + strings.Repeat("X", 249), ""},
+
+		{"", "stream name is empty"},
+		{"..", "may not be a part"},
 		{"/a", "namespace name is empty"},
 		{"ns/", "stream name is empty"},
 		{"/", "namespace name is empty"},
@@ -44,22 +48,22 @@ func TestStreamNameTable(t *testing.T) {
 		{"n~s/a", `'~'`},
 		{"ns/a%2fb", `'%'`},
 		{"ns/%2e%2e", `'%'`},
-		{"ns/A", `'A'`},
+		{"Ns/a", `'N'`},
 		{"ns/a b", `' '`},
 		{"ns/a\\b", `'\\'`},
-		{"ns/a:b", `':'`},
-		{"ns/a@b", `'@'`},
+		{"n:s/a", `':'`},
+		{"n@s/a", `'@'`},
 		{"ns/a*", `'*'`},
 		{"ns/a\x00", `'\x00'`},
 		{"ns/a\nb", `'\n'`},
-		{"ns/ä", "is not allowed"},
+		{"ns/ä", "'ä' at byte 0 is not allowed"},
 		{"ns/a\u202eb", "is not allowed"},
 		{"ns/\u2024\u2024", "is not allowed"}, // looks like dots
 		{"ns/a\u2215b", "is not allowed"},     // looks like a slash
 		{"ns/\xff\xfe", "is not allowed"},
-		{"ns/" + strings.Repeat("x", 201), "201 bytes"},
+		{"ns/" + strings.Repeat("x", 250), "250 bytes"},
 		{strings.Repeat("n", 201) + "/x", "201 bytes"},
-		{"ns/" + strings.Repeat("é", 101), "202 bytes"},
+		{"ns/" + strings.Repeat("é", 125), "250 bytes"},
 		{"ns/" + strings.Repeat("x", 1<<20), "1048576 bytes"},
 	} {
 		n, err := ParseStreamName(c.in)
@@ -92,7 +96,7 @@ func TestNamespaceAndBrokerTable(t *testing.T) {
 
 // validName draws names that hug each other: few letters, many slashes and dots.
 func validName() *rapid.Generator[string] {
-	part := rapid.StringMatching(`[a0_.-]{1,4}`).Filter(func(s string) bool { return s != "." && s != ".." })
+	part := rapid.StringMatching(`[aA0@_.-]{1,4}`).Filter(func(s string) bool { return s != "." && s != ".." })
 	return rapid.Custom(func(t *rapid.T) string {
 		return strings.Join(rapid.SliceOfN(part, 1, 4).Draw(t, "parts"), "/")
 	})
@@ -100,7 +104,7 @@ func validName() *rapid.Generator[string] {
 
 func validStream() *rapid.Generator[StreamName] {
 	return rapid.Custom(func(t *rapid.T) StreamName {
-		return StreamName{Namespace: strings.ReplaceAll(validName().Draw(t, "namespace"), "/", "-"), Name: validName().Draw(t, "name")}
+		return StreamName{Namespace: strings.NewReplacer("/", "-", "A", "a", "@", "_").Replace(validName().Draw(t, "namespace")), Name: validName().Draw(t, "name")}
 	})
 }
 
@@ -129,7 +133,7 @@ func TestN13_EscapeIsABijection(t *testing.T) {
 }
 
 func TestUnescapeRefuses(t *testing.T) {
-	for _, s := range []string{"", "ns", "ns/", "/a", "ns/a/b", "ns/a~", "ns/~a", "ns/a~~b", "ns/a~..~b", "ns/~", "n~s/a", "ns/A", "ns/a%"} {
+	for _, s := range []string{"", "ns", "ns/", "/a", "ns/a/b", "ns/a~", "ns/~a", "ns/a~~b", "ns/a~..~b", "ns/~", "n~s/a", "Ns/a", "ns/a%"} {
 		if n, err := UnescapeStreamName(s); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%q was read as %q, %v", s, n, err)
 		}
@@ -194,7 +198,7 @@ func FuzzStreamName(f *testing.F) {
 	f.Add("ns/../x")
 	f.Fuzz(func(t *testing.T, s string) {
 		if n, err := ParseStreamName(s); err == nil {
-			if n.String() != s {
+			if n.String() != s && n.String() != DefaultNamespace+"/"+s {
 				t.Errorf("%q became %q", s, n.String())
 			}
 			if back, err := UnescapeStreamName(n.Escaped()); err != nil || back != n {

@@ -34,7 +34,7 @@ func ParseSnapshotKey(key string) (SnapshotID, error) {
 			return id, nil
 		}
 	}
-	return SnapshotID{}, Invalidf("%q names no snapshot", clip(key))
+	return SnapshotID{}, Invalidf("%q is not a snapshot id", clip(key))
 }
 
 // Is reports whether a person means this snapshot: by its short form or by its key.

@@ -235,10 +235,9 @@ func (c *cache) forget(folder string) {
 
 // file is where the disk's cache keeps a piece: in a folder for each incarnation.
 func (k cacheKey) file() diskcache.Key {
-	home := 0
-	for range 4 { // streams/<namespace>/<name>/<incarnation>/
-		home += strings.IndexByte(k.object[home:], '/') + 1
-	}
+	home := strings.IndexByte(k.object, '/') + 1        // streams/
+	home += streamPathLen(k.object[home:])              // <stream path>/
+	home += strings.IndexByte(k.object[home:], '/') + 1 // <incarnation>/
 	return diskcache.Key{Folder: k.object[:home], Object: k.object, At: k.at}
 }
 

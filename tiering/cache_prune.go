@@ -17,7 +17,7 @@ func (s *Store) CachePruner() *CachePruner { return &CachePruner{s.cache.disk.Pr
 func (p *CachePruner) Prune(changed bool, list func(keep func(meta.StreamName, meta.Incarnation)) error) error {
 	return p.disk.Prune(changed, func(keep func(folder string)) error {
 		return list(func(n meta.StreamName, i meta.Incarnation) {
-			home := n.Escaped() + "/" + meta.Hex(i) + "/"
+			home := streamPath(n) + "/" + meta.Hex(i) + "/"
 			keep(manifestFolder + home)
 			keep(streamFolder + home)
 		})

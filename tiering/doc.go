@@ -13,7 +13,9 @@
 //	streams/<namespace>/<name>/<incarnation>/<shard>/<lineage>-<epoch>-<base LSN>-<uuid>.seg
 //	tombstones/<namespace>/<name>/<incarnation>.json
 //
-// Numbers are 16 lower-case hex digits, a '/' in a name is '~'. Objects are
+// Numbers are 16 lower-case hex digits, a '/' in a name is '~'. A wide name
+// ([meta.StreamName.Wide]) takes two elements, ~<folded name>/<mask>, which
+// README.md describes under "Names in keys". Objects are
 // immutable and no key is written twice with different content. Segments are
 // package segment's; the others are one line of JSON each:
 //

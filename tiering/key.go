@@ -39,9 +39,9 @@ func ManifestKey(shard meta.ShardID, id ManifestID) string {
 	return manifestPrefix(shard) + meta.Hex(id.Lineage) + "-" + meta.Hex(id.Mark) + jsonSuffix
 }
 
-func manifestPrefix(shard meta.ShardID) string { return manifestFolder + shard.Key() + "/" }
+func manifestPrefix(shard meta.ShardID) string { return manifestFolder + shardPath(shard) + "/" }
 
-func segmentPrefix(shard meta.ShardID) string { return streamFolder + shard.Key() + "/" }
+func segmentPrefix(shard meta.ShardID) string { return streamFolder + shardPath(shard) + "/" }
 
 func indexKey(shard meta.ShardID, id ManifestID, depth int) string {
 	return manifestPrefix(shard) + meta.Hex(id.Lineage) + "-" + meta.Hex(id.Mark) + "-" + meta.Hex(uint64(depth)) + indexSuffix
@@ -133,23 +133,20 @@ func parseManifestKey(key string) (manifestFile, error) {
 func parseShardFolder(key, folder string) (meta.ShardID, string, error) {
 	bad := meta.Invalidf("key %q does not lie in a shard's folder below %s", key, folder)
 	rest, ok := strings.CutPrefix(key, folder)
+	name, rest, named := cutStreamPath(rest)
 	parts := strings.Split(rest, "/")
-	if !ok || len(parts) != 5 {
+	if !ok || !named || len(parts) != 3 {
 		return meta.ShardID{}, "", bad
 	}
-	name, err := meta.UnescapeStreamName(parts[0] + "/" + parts[1])
+	inc, err := meta.ParseHex[meta.Incarnation](parts[0])
 	if err != nil {
 		return meta.ShardID{}, "", bad
 	}
-	inc, err := meta.ParseHex[meta.Incarnation](parts[2])
-	if err != nil {
-		return meta.ShardID{}, "", bad
-	}
-	shard, err := meta.ParseHex[uint64](parts[3])
+	shard, err := meta.ParseHex[uint64](parts[1])
 	if err != nil || shard >= meta.MaxShards {
 		return meta.ShardID{}, "", bad
 	}
-	return meta.ShardID{Stream: name, Incarnation: inc, Shard: uint32(shard)}, parts[4], nil
+	return meta.ShardID{Stream: name, Incarnation: inc, Shard: uint32(shard)}, parts[2], nil
 }
 
 func partKey(id meta.SnapshotID, n int) string {
@@ -165,21 +162,17 @@ func claimKey(generation uint32, cluster meta.ClusterID) string {
 }
 
 func tombstoneKey(stream meta.StreamName, inc meta.Incarnation) string {
-	return tombstoneFolder + stream.Escaped() + "/" + meta.Hex(inc) + jsonSuffix
+	return tombstoneFolder + streamPath(stream) + "/" + meta.Hex(inc) + jsonSuffix
 }
 
 func parseTombstoneKey(key string) (meta.Tombstone, error) {
 	bad := meta.Invalidf("key %q is no tombstone's", key)
 	rest, ok := strings.CutPrefix(key, tombstoneFolder)
-	at := strings.LastIndexByte(rest, '/')
-	if !ok || at < 0 {
+	name, file, named := cutStreamPath(rest)
+	if !ok || !named {
 		return meta.Tombstone{}, bad
 	}
-	name, err := meta.UnescapeStreamName(rest[:at])
-	if err != nil {
-		return meta.Tombstone{}, bad
-	}
-	inc, err := meta.ParseHex[meta.Incarnation](strings.TrimSuffix(rest[at+1:], jsonSuffix))
+	inc, err := meta.ParseHex[meta.Incarnation](strings.TrimSuffix(file, jsonSuffix))
 	if err != nil || tombstoneKey(name, inc) != key {
 		return meta.Tombstone{}, bad
 	}

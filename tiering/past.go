@@ -208,7 +208,7 @@ func (p *Past) newest(all iter.Seq2[ManifestInfo, error], dead func(meta.ShardID
 
 // compareFolders orders streams by the bytes of their keys.
 func compareFolders(a, b meta.StreamName) int {
-	return strings.Compare(a.Escaped()+"/", b.Escaped()+"/")
+	return strings.Compare(streamPath(a)+"/", streamPath(b)+"/")
 }
 
 // compareShardFolders orders shards by the bytes of their keys.

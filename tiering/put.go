@@ -225,7 +225,7 @@ func (s *Store) tombstones(ctx context.Context, prefix string) iter.Seq2[meta.To
 
 // tombstoned returns the lowest tombstone object that covers an incarnation.
 func (s *Store) tombstoned(ctx context.Context, stream meta.StreamName, inc meta.Incarnation) (bool, error) {
-	for t, err := range s.tombstones(ctx, tombstoneFolder+stream.Escaped()+"/") {
+	for t, err := range s.tombstones(ctx, tombstoneFolder+streamPath(stream)+"/") {
 		if err != nil {
 			return false, err
 		}

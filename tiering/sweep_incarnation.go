@@ -41,7 +41,7 @@ func (s *Store) SweepIncarnation(ctx context.Context, req IncarnationRequest) (S
 		return SweepResult{}, err
 	}
 	s.endUploads(req.Stream, req.Incarnation)
-	home := req.Stream.Escaped() + "/" + meta.Hex(req.Incarnation) + "/"
+	home := streamPath(req.Stream) + "/" + meta.Hex(req.Incarnation) + "/"
 	folders := []string{manifestFolder + home, streamFolder + home}
 	p := &purge{s: s, req: req}
 	for _, folder := range folders {

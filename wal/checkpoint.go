@@ -95,7 +95,7 @@ func (s *checkpointSection) decode(b []byte) error {
 	d := entry.NewDecoder(b)
 	*s = checkpointSection{Number: ShardNumber(d.U64()), Extents: s.Extents[:0]}
 	s.ID.Stream.Namespace = d.String16(meta.MaxNameLen)
-	s.ID.Stream.Name = d.String16(meta.MaxNameLen)
+	s.ID.Stream.Name = d.String16(meta.MaxWideNameLen)
 	s.ID.Incarnation, s.ID.Shard = meta.Incarnation(d.U64()), d.U32()
 	s.Position, s.Start, s.End = Position(d.U64()), meta.LSN(d.U64()), meta.LSN(d.U64())
 	s.EndOffset, s.EndTime = meta.Offset(d.U64()), meta.Micros(d.U64())

@@ -153,7 +153,7 @@ func measure(w *Write) (frames, largest int64, err error) {
 }
 
 // bindAllowance is the most that a bind record can take: two names and numbers.
-const bindAllowance = frame.HeaderSize + 2*(2+meta.MaxNameLen) + 8 + 4
+const bindAllowance = frame.HeaderSize + 2 + meta.MaxNameLen + 2 + meta.MaxWideNameLen + 8 + 4
 
 func bodySize(r *Record) int {
 	switch r.Kind {
@@ -211,7 +211,7 @@ func appendBind(b []byte, id meta.ShardID) []byte {
 
 func decodeBind(b []byte) (meta.ShardID, error) {
 	d := entry.NewDecoder(b)
-	id := meta.ShardID{Stream: meta.StreamName{Namespace: d.String16(meta.MaxNameLen), Name: d.String16(meta.MaxNameLen)},
+	id := meta.ShardID{Stream: meta.StreamName{Namespace: d.String16(meta.MaxNameLen), Name: d.String16(meta.MaxWideNameLen)},
 		Incarnation: meta.Incarnation(d.U64()), Shard: d.U32()}
 	if err := d.Finish("bind record"); err != nil {
 		return id, err

@@ -31,7 +31,7 @@ func (c *Catalog) register(ctx context.Context, row BrokerRow, ttl time.Duration
 		return nil, err
 	}
 	if row.Storage.IsZero() || row.Boot == 0 {
-		return nil, meta.Invalidf("broker %s registers without storage id or boot nonce", row.ID)
+		return nil, meta.Invalidf("broker %s cannot register without a storage id or boot nonce", row.ID)
 	}
 	lease, err := c.kv.Lease(ctx, max(ttl, 2*time.Second))
 	if err != nil {
@@ -52,7 +52,7 @@ func (c *Catalog) register(ctx context.Context, row BrokerRow, ttl time.Duration
 
 func (c *Catalog) registerOnce(ctx context.Context, row BrokerRow, lease LeaseID, exclusive bool) (BrokerRow, error) {
 	if row.Level < c.Level() {
-		return row, meta.Errorf(meta.ErrFormatLevel, "broker %s knows format levels up to %d, the cluster writes by %d: upgrade it", row.ID, row.Level, c.Level())
+		return row, meta.Errorf(meta.ErrFormatLevel, "broker %s supports format levels up to %d, but the cluster uses level %d: upgrade it", row.ID, row.Level, c.Level())
 	}
 	// The counter is read first: a feature finalized after this point either sees
 	// this registration's counter or makes its comparison fail.
@@ -73,7 +73,7 @@ func (c *Catalog) registerOnce(ctx context.Context, row BrokerRow, lease LeaseID
 			return row, err
 		}
 		if old.Storage == row.Storage && old.Start > row.Start {
-			return row, meta.Errorf(meta.ErrStranger, "broker %s: start %d of its directory registered already, this is start %d", row.ID, old.Start, row.Start)
+			return row, meta.Errorf(meta.ErrStranger, "broker %s: its data directory is older than the catalog expects: start %d is already registered, and this is start %d", row.ID, old.Start, row.Start)
 		}
 		if exclusive && old.Storage != row.Storage {
 			return row, nameInUse(old)
@@ -108,7 +108,7 @@ func (s *Session) Renew(ctx context.Context) error {
 // (see [Catalog.Drain]) is lost. ErrLease as in Renew.
 func (s *Session) Update(ctx context.Context, row BrokerRow) error {
 	if row.ID != s.Row.ID || row.Storage != s.Row.Storage || row.Boot != s.Row.Boot || row.Start != s.Row.Start {
-		return meta.Invalidf("broker %s: a registration keeps its id, storage and boot", s.Row.ID)
+		return meta.Invalidf("broker %s: an update cannot change the id, storage id or boot nonce of a registration", s.Row.ID)
 	}
 	row, err := change(ctx, s.c, "update broker "+string(row.ID), func() (BrokerRow, error) {
 		kv, err := s.registration(ctx)

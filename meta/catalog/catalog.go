@@ -155,7 +155,7 @@ func (c *Catalog) commit(ctx context.Context, t Transaction) (Result, error) {
 		case !errors.Is(err, meta.ErrFormatLevel):
 			return r, err
 		}
-		return r, meta.Errorf(meta.ErrFormatLevel, "the cluster's format level is %s now, this was written for %s: nothing was changed", clip(string(found.Value)), level)
+		return r, meta.Errorf(meta.ErrFormatLevel, "the cluster's format level is now %s, but the request was prepared for level %s: nothing was changed", clip(string(found.Value)), level)
 	}
 	for _, f := range c.fence {
 		if found := r.Found[f.Key]; f.Kind == CompareMod && found.Mod != f.Revision || f.Kind == CompareValue && !bytes.Equal(found.Value, f.Value) {
@@ -206,7 +206,7 @@ func change[T any](ctx context.Context, c *Catalog, what string, attempt func() 
 	case errors.Is(err, errRaced):
 		return v, meta.Errorf(meta.ErrConflict, "%s: other writers kept changing it; try again", what)
 	case ctx.Err() != nil && !errors.Is(err, meta.ErrUnavailable):
-		return v, meta.Errorf(meta.ErrUnavailable, "%s: given up before anything was changed: %w", what, err)
+		return v, meta.Errorf(meta.ErrUnavailable, "%s: gave up, and nothing was changed: %w", what, err)
 	}
 	return v, err
 }

@@ -122,10 +122,10 @@ func decode[W any](kv KeyValue, most uint16, level func(*W) uint16) (W, error) {
 		return w, meta.Errorf(meta.ErrCorrupt, "catalog key %q: %w", kv.Key, err)
 	}
 	if n := level(&w); n == 0 || n > most {
-		return w, meta.Errorf(meta.ErrFormatLevel, "catalog key %q is written by format level %d, this program knows 1 to %d", kv.Key, n, most)
+		return w, meta.Errorf(meta.ErrFormatLevel, "catalog key %q uses format level %d, but this program supports levels 1 to %d", kv.Key, n, most)
 	}
 	if !bytes.Equal(encode(w), kv.Value) {
-		return w, meta.Errorf(meta.ErrCorrupt, "catalog key %q is not in the form rows are written in", kv.Key)
+		return w, meta.Errorf(meta.ErrCorrupt, "catalog key %q holds a row that is not in canonical form", kv.Key)
 	}
 	return w, nil
 }

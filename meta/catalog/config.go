@@ -1,7 +1,9 @@
 package catalog
 
 import (
+	"cmp"
 	"math"
+	"strconv"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -57,29 +59,24 @@ func (c StreamConfig) Over(below StreamConfig) StreamConfig {
 
 // Validate checks every field that is set. The error is a [meta.ErrInvalid].
 func (c StreamConfig) Validate() error {
-	for _, f := range [...]struct {
-		name           string
-		v, least, most int64
-	}{
-		{"segment_bytes", c.SegmentBytes, 1 << 20, 4 << 30},
-		{"segment_age", int64(c.SegmentAge), int64(time.Second), int64(30 * 24 * time.Hour)},
-		{"max_record_bytes", c.MaxRecordBytes, 1 << 10, 4 << 20},
-		{"producers_max", c.ProducersMax, 1, 1_000_000},
-		{"retention_age", int64(c.RetentionAge), int64(time.Minute), int64(100 * 365 * 24 * time.Hour)},
-		{"retention_bytes", c.RetentionBytes, 1 << 20, math.MaxInt64},
-		{"retention_records", c.RetentionRecords, 1, math.MaxInt64},
-	} {
-		if f.v != 0 && (f.v < f.least || f.v > f.most) {
-			return meta.Invalidf("%s is %d: want %d to %d, or 0 for the default", f.name, f.v, f.least, f.most)
-		}
-	}
-	return nil
+	size := quantity{formatSize, "small", "large"}
+	age := quantity{formatAge, "short", "long"}
+	count := quantity{func(n int64) string { return strconv.FormatInt(n, 10) }, "small", "large"}
+	return cmp.Or(
+		size.check("segment_bytes", c.SegmentBytes, 1<<20, 4<<30),
+		age.check("segment_age", int64(c.SegmentAge), int64(time.Second), int64(30*day)),
+		size.check("max_record_bytes", c.MaxRecordBytes, 1<<10, 4<<20),
+		count.check("producers_max", c.ProducersMax, 1, 1_000_000),
+		age.check("retention_age", int64(c.RetentionAge), int64(time.Minute), int64(100*365*day)),
+		size.check("retention_bytes", c.RetentionBytes, 1<<20, math.MaxInt64),
+		count.check("retention_records", c.RetentionRecords, 1, math.MaxInt64),
+	)
 }
 
 // Validate checks every field that is set. The error is a [meta.ErrInvalid].
 func (c NamespaceConfig) Validate() error {
 	if c.Shards > meta.MaxShards {
-		return meta.Invalidf("shards is %d: want 1 to %d, or 0 for 1", c.Shards, meta.MaxShards)
+		return meta.Invalidf("default_shards %d is too large: the maximum is %d", c.Shards, meta.MaxShards)
 	}
 	return c.Defaults.Validate()
 }

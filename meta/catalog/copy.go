@@ -93,7 +93,7 @@ func (r CopyRow) saysAll(o CopyRow) bool {
 
 func (r CopyRow) validate() error {
 	if r.Storage.IsZero() || r.Boot == 0 || r.Start == 0 {
-		return meta.Invalidf("a copy's report names its storage id, boot and start count (from 1)")
+		return meta.Invalidf("a data directory's report needs a storage id, a boot nonce and a start count of at least 1")
 	}
 	return r.Broker.Validate()
 }
@@ -119,7 +119,7 @@ func (c *Catalog) Copy(ctx context.Context, id meta.StorageID) (CopyRow, error) 
 		return CopyRow{}, err
 	}
 	if !found {
-		return CopyRow{}, meta.Errorf(meta.ErrNotFound, "storage %s was never heard of", id)
+		return CopyRow{}, meta.Errorf(meta.ErrNotFound, "storage id %s is not in the catalog", id)
 	}
 	return decodeCopy(kv)
 }

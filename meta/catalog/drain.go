@@ -10,7 +10,7 @@ import (
 // Drain writes into a broker's registration that it is about to go, or no longer is.
 // It holds for that start: a broker that starts anew does not drain. Anybody may call
 // it. Errors: meta.ErrNotFound when the broker is not registered, meta.ErrConflict
-// when it started anew meanwhile.
+// when it restarted during the request: try again.
 func (c *Catalog) Drain(ctx context.Context, id meta.BrokerID, draining bool) (BrokerRow, error) {
 	if err := id.Validate(); err != nil {
 		return BrokerRow{}, err
@@ -29,7 +29,7 @@ func (c *Catalog) Drain(ctx context.Context, id meta.BrokerID, draining bool) (B
 			return row, err
 		}
 		if boot != 0 && row.Boot != boot {
-			return row, meta.Errorf(meta.ErrConflict, "broker %s started anew meanwhile", id)
+			return row, meta.Errorf(meta.ErrConflict, "broker %s restarted during the request: try again", id)
 		}
 		if boot = row.Boot; row.Draining == draining {
 			return row, nil

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrDeposed says that a transaction was refused as its election is over.
-var ErrDeposed = errors.New("the controller's election is over")
+var ErrDeposed = errors.New("this broker is no longer the controller")
 
 // Election is a won election: the controller key's revision, which every
 // transaction of [Catalog.Fenced] compares.

@@ -159,14 +159,14 @@ func DecodeExport(b []byte) (Export, error) {
 	for line := range bytes.Lines(body[head:]) {
 		key, row, ok := bytes.Cut(bytes.TrimSuffix(line, []byte("\n")), []byte("\t"))
 		if !ok {
-			return e, meta.Errorf(meta.ErrCorrupt, "catalog export: a line without a row")
+			return e, meta.Errorf(meta.ErrCorrupt, "catalog export: a line has no row")
 		}
 		if err := e.line(KeyValue{Key: string(key), Value: row}); err != nil {
 			return e, err
 		}
 	}
 	if !bytes.Equal(e.Encode(), b) {
-		return e, meta.Errorf(meta.ErrCorrupt, "catalog export: it is not in the order exports are written in")
+		return e, meta.Errorf(meta.ErrCorrupt, "catalog export: its rows are out of order")
 	}
 	return e, nil
 }

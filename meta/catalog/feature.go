@@ -43,7 +43,7 @@ func (e *Lacking) Error() string {
 	for i, id := range e.Brokers {
 		names[i] = string(id)
 	}
-	return fmt.Sprintf("feature %s is missing on %s: upgrade them first, or stop them for good", e.Feature, strings.Join(names, ", "))
+	return fmt.Sprintf("feature %s is missing on %s: upgrade them first, or stop them permanently", e.Feature, strings.Join(names, ", "))
 }
 
 // Is makes it a meta.ErrInvalid.
@@ -55,7 +55,7 @@ func (e *Lacking) Is(kind error) bool { return kind == meta.ErrInvalid }
 // broker without it is refused. meta.ErrNotFound when nobody implements it.
 func (c *Catalog) FinalizeFeature(ctx context.Context, name string) error {
 	if err := meta.ValidateNamespace(name); err != nil {
-		return meta.Invalidf("feature %q: want 1 to 200 characters of a-z 0-9 . _ -", clip(name))
+		return meta.Invalidf("feature name %q is invalid: use 1 to 200 characters of a-z 0-9 . _ -", clip(name))
 	}
 	_, err := change(ctx, c, "finalize feature "+name, func() (struct{}, error) {
 		none := struct{}{}
@@ -105,7 +105,7 @@ func (c *Catalog) ready(name string, brokers []BrokerRow) error {
 	}
 	switch {
 	case !known && len(lacking.Brokers) == len(brokers):
-		return meta.Errorf(meta.ErrNotFound, "no broker implements a feature %q: `varve feature list` shows what there is", name)
+		return meta.Errorf(meta.ErrNotFound, "no broker implements a feature %q: `varve feature list` shows the features", name)
 	case len(lacking.Brokers) > 0:
 		return lacking
 	case !known:

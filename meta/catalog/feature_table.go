@@ -6,6 +6,9 @@ const (
 	// FeatureVersionedPeers makes brokers refuse peers that speak only the first, unversioned
 	// peer protocol.
 	FeatureVersionedPeers = "versioned-peers"
+	// FeatureWideNames allows stream and group names of up to 249 characters, with upper case
+	// and : @ = +. Format level 1 cannot read a log, a catalog or a bucket that holds one.
+	FeatureWideNames = "wide-names"
 )
 
 // KnownFeatures returns the features that this program implements, each with the format level
@@ -13,5 +16,6 @@ const (
 func KnownFeatures() map[string]uint16 {
 	return map[string]uint16{
 		FeatureVersionedPeers: 2,
+		FeatureWideNames:      2,
 	}
 }

@@ -70,7 +70,7 @@ func (c *Catalog) AllShards(ctx context.Context, after *meta.ShardID, at Revisio
 // must be nil: its members are copied from the row as they stand there. Pure.
 func Granted(row ShardRow, leader meta.Member, boot meta.BootNonce, form []meta.Member) (ShardRow, error) {
 	if boot == 0 {
-		return ShardRow{}, meta.Invalidf("shard %s: a grant names the leader's boot", row.ID)
+		return ShardRow{}, meta.Invalidf("shard %s: a grant needs the leader's boot nonce", row.ID)
 	}
 	if row.State == ShardFilling {
 		return ShardRow{}, meta.Errorf(meta.ErrUnavailable, "stream %s is being filled from a snapshot: wait for it, or run `varve stream undelete` again if it was interrupted", row.ID.Stream)
@@ -139,9 +139,9 @@ func (c *Catalog) writeShard(ctx context.Context, row, next ShardRow, unguarded 
 	}
 	if !r.Applied {
 		if _, there := r.Found[shardKey(row.ID)]; !there {
-			return ShardRow{}, meta.Errorf(meta.ErrNotFound, "shard %s is gone: its stream was deleted", row.ID)
+			return ShardRow{}, meta.Errorf(meta.ErrNotFound, "shard %s no longer exists: its stream was deleted", row.ID)
 		}
-		return ShardRow{}, meta.Errorf(meta.ErrConflict, "shard %s was changed by somebody else since it was read", row.ID)
+		return ShardRow{}, meta.Errorf(meta.ErrConflict, "shard %s was changed by another request since it was read", row.ID)
 	}
 	next.Revision = r.Revision
 	return next, nil
@@ -210,7 +210,7 @@ func Abandoned(row ShardRow, a Abandonment) (ShardRow, error) {
 	case a.CanServe:
 		return ShardRow{}, meta.Invalidf("shard %s can still be served by its members (%s): start those brokers instead", row.ID, a.Why)
 	case a.Boot == 0:
-		return ShardRow{}, meta.Invalidf("shard %s: an abandon names the boot of the copy that goes on", row.ID)
+		return ShardRow{}, meta.Invalidf("shard %s: abandoning needs the boot nonce of the replica that continues", row.ID)
 	case row.Lineage.Counter() == ^uint32(0):
 		return ShardRow{}, meta.Invalidf("shard %s has no lineage left in generation %d", row.ID, row.Lineage.Generation())
 	}

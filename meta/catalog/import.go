@@ -14,6 +14,9 @@ import (
 // holds something else is a meta.ErrExists. A stream that a tombstone covers is
 // refused (meta.ErrDeleted).
 func (c *Catalog) Import(ctx context.Context, e Export) error {
+	if err := c.raiseLevelForNames(ctx, e); err != nil {
+		return err
+	}
 	var rows []importGroup
 	for _, f := range e.Features {
 		rows = append(rows, importGroup{ops: []Op{{Key: featureKey(f), Value: encodeNumber(uint64(c.Level()))}}})
@@ -49,7 +52,7 @@ func (c *Catalog) Import(ctx context.Context, e Export) error {
 	rows = rows[:0]
 	for _, s := range e.Streams {
 		if dead[s.Name] >= s.Incarnation {
-			return meta.Errorf(meta.ErrDeleted, "stream %s, incarnation %s, is covered by its tombstone", s.Name, meta.Hex(s.Incarnation))
+			return meta.Errorf(meta.ErrDeleted, "stream %s, incarnation %s, was deleted and cannot be imported", s.Name, meta.Hex(s.Incarnation))
 		}
 		ops := []Op{{Key: streamKey(s.Name), Value: EncodeStream(s)}}
 		for _, row := range shards[creation{s.Name, s.Incarnation}] {
@@ -136,7 +139,7 @@ func (c *Catalog) importGroup(ctx context.Context, ops []Op) error {
 		}
 		for _, op := range ops {
 			if found, there := r.Found[op.Key]; !there || !bytes.Equal(found.Value, op.Value) {
-				return struct{}{}, meta.Errorf(meta.ErrExists, "the catalog already holds something else under %s: an import never overwrites", op.Key)
+				return struct{}{}, meta.Errorf(meta.ErrExists, "the catalog already holds a different row under key %s: an import never overwrites", op.Key)
 			}
 		}
 		return struct{}{}, nil
@@ -152,12 +155,12 @@ func (c *Catalog) RaiseTombstone(ctx context.Context, t meta.Tombstone) error {
 		if err != nil || old.Through >= t.Through {
 			return struct{}{}, err
 		}
-		now, err := c.Stream(ctx, t.Stream)
+		now, err := c.stream(ctx, t.Stream)
 		switch {
 		case err != nil && !isNotFound(err):
 			return struct{}{}, err
 		case err == nil && t.Covers(now.Incarnation):
-			return struct{}{}, meta.Errorf(meta.ErrExists, "stream %s, incarnation %s, lives: delete it instead", t.Stream, meta.Hex(now.Incarnation))
+			return struct{}{}, meta.Errorf(meta.ErrExists, "stream %s, incarnation %s, still exists: delete it instead", t.Stream, meta.Hex(now.Incarnation))
 		}
 		r, err := c.commit(ctx, Transaction{
 			If: append(

@@ -55,7 +55,7 @@ func (c *Catalog) Namespace(ctx context.Context, name string) (NamespaceRow, err
 		return NamespaceRow{}, err
 	}
 	if !found {
-		return NamespaceRow{}, meta.Errorf(meta.ErrNotFound, "namespace %s does not exist: create it first", name)
+		return NamespaceRow{}, meta.Errorf(meta.ErrNotFound, "namespace %s does not exist", name)
 	}
 	return decodeNamespace(kv)
 }
@@ -72,7 +72,7 @@ func (c *Catalog) UpdateNamespace(ctx context.Context, name string, cfg Namespac
 			return row, err
 		}
 		if at != 0 && row.Revision != at {
-			return row, meta.Errorf(meta.ErrConflict, "namespace %s was changed by somebody else: read it again", name)
+			return row, meta.Errorf(meta.ErrConflict, "namespace %s was changed by another request: read it again", name)
 		}
 		read := unchanged(namespaceKey(name), row.Revision, encodeNamespace(row))
 		row.Config = cfg
@@ -106,7 +106,8 @@ func (c *Catalog) DeleteNamespace(ctx context.Context, name string) error {
 			return none, err
 		}
 		if len(p.Items) > 0 {
-			return none, meta.Invalidf("namespace %s is not empty: it holds %s; delete its streams first", name, strings.TrimPrefix(p.Items[0].Key, dirStreams))
+			first := strings.ReplaceAll(strings.TrimPrefix(p.Items[0].Key, dirStreams), "~", "/")
+			return none, meta.Invalidf("namespace %s is not empty: it holds %s; delete its streams first", name, first)
 		}
 		guards := unchanged(namespaceKey(name), row.Revision, encodeNamespace(row))
 		if !c.opt.Twins.NamespaceDeleteUnguarded {

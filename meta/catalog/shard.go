@@ -25,7 +25,7 @@ func (s ShardRow) validate() error {
 			return err
 		}
 		if !slices.Contains(s.Members, s.Leader) {
-			return meta.Invalidf("shard %s: leader %s is no member", s.ID, s.Leader)
+			return meta.Invalidf("shard %s: leader %s is not a member", s.ID, s.Leader)
 		}
 	case ShardHibernating:
 		if s.Epoch == 0 || len(s.Members) != 0 || s.Leader != (meta.Member{}) {
@@ -59,7 +59,7 @@ func validateMembers(ms []meta.Member) error {
 			return meta.Invalidf("member %s has no storage id", m.Broker)
 		}
 		if i > 0 && cmp.Compare(ms[i-1].Broker, m.Broker) >= 0 {
-			return meta.Invalidf("members %s and %s are not in order, or one broker stands twice", ms[i-1], m)
+			return meta.Invalidf("members %s and %s are not in order, or a broker is listed twice", ms[i-1], m)
 		}
 		for _, o := range ms[:i] {
 			if o.Storage == m.Storage {

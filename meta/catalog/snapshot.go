@@ -99,7 +99,7 @@ func (c *Catalog) BeginSnapshot(ctx context.Context, by meta.BrokerID, boot meta
 				return s, nil // an attempt of ours whose answer was lost
 			}
 			if s.State == SnapshotTaking {
-				return row, meta.Errorf(meta.ErrConflict, "broker %s takes snapshot %s just now: wait for it", s.By, s.ID)
+				return row, meta.Errorf(meta.ErrConflict, "broker %s is taking snapshot %s: wait for it to finish", s.By, s.ID)
 			}
 		}
 		cluster, err := c.Cluster(ctx)
@@ -133,7 +133,7 @@ func (c *Catalog) WriteSnapshot(ctx context.Context, row SnapshotRow, next *Snap
 		if there == (next != nil) && (next == nil || string(found.Value) == string(op.Value)) {
 			return struct{}{}, nil // an earlier attempt, or somebody who wanted the same
 		}
-		return struct{}{}, meta.Errorf(meta.ErrConflict, "snapshot %s was changed by somebody else", row.ID)
+		return struct{}{}, meta.Errorf(meta.ErrConflict, "snapshot %s was changed by another request", row.ID)
 	})
 	return err
 }

@@ -1,8 +1,10 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -24,6 +26,9 @@ type CreateStream struct {
 // meta.ErrInvalid.
 func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow, created bool, err error) {
 	if err := want.validate(); err != nil {
+		return StreamRow{}, false, err
+	}
+	if err := c.RequireName(ctx, "stream", want.Name.Name); err != nil {
 		return StreamRow{}, false, err
 	}
 	mine := want.Request
@@ -57,10 +62,10 @@ func (w CreateStream) validate() error {
 		return err
 	}
 	if w.Shards > meta.MaxShards {
-		return meta.Invalidf("stream %s: %d shards: want 1 to %d", w.Name, w.Shards, meta.MaxShards)
+		return meta.Invalidf("stream %s cannot have %d shards: the maximum is %d", w.Name, w.Shards, meta.MaxShards)
 	}
 	if len(w.Request) > meta.MaxNameLen {
-		return meta.Invalidf("request id has %d bytes: at most %d", len(w.Request), meta.MaxNameLen)
+		return meta.Invalidf("request id is too long (%d bytes): the maximum is %d", len(w.Request), meta.MaxNameLen)
 	}
 	return w.Config.Validate()
 }
@@ -70,6 +75,9 @@ func (w CreateStream) validate() error {
 // meet in its comparisons: the name is absent and the tombstone is the one read.
 func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request string) (StreamRow, error) {
 	ns, err := c.Namespace(ctx, want.Name.Namespace)
+	if isNotFound(err) {
+		err = fmt.Errorf("%w: create it first with `varve namespace create %s`", err, want.Name.Namespace)
+	}
 	if err != nil {
 		return StreamRow{}, err
 	}
@@ -151,8 +159,17 @@ func (c *Catalog) Tombstone(ctx context.Context, n meta.StreamName) (meta.Tombst
 }
 
 // Stream reads the stream that has the name now. Errors: meta.ErrNotFound, or
-// meta.ErrDeleted (which is also a NotFound) when the name had one before.
+// meta.ErrDeleted (which is also a NotFound) when the name had one before, or
+// [*NotFinalized] for a name that the cluster does not accept yet.
 func (c *Catalog) Stream(ctx context.Context, n meta.StreamName) (StreamRow, error) {
+	row, err := c.stream(ctx, n)
+	if isNotFound(err) {
+		err = cmp.Or(c.RequireName(ctx, "stream", n.Name), err)
+	}
+	return row, err
+}
+
+func (c *Catalog) stream(ctx context.Context, n meta.StreamName) (StreamRow, error) {
 	if err := n.Validate(); err != nil {
 		return StreamRow{}, err
 	}
@@ -171,7 +188,7 @@ func (c *Catalog) Stream(ctx context.Context, n meta.StreamName) (StreamRow, err
 		gone := meta.Errorf(meta.ErrDeleted, "stream %s was deleted", n)
 		return StreamRow{}, meta.Errorf(meta.ErrNotFound, "%w", gone)
 	}
-	return StreamRow{}, meta.Errorf(meta.ErrNotFound, "stream %s does not exist: create it first", n)
+	return StreamRow{}, meta.Errorf(meta.ErrNotFound, "stream %s does not exist", n)
 }
 
 // UpdateStream replaces a stream's settings. at is the revision the caller read;
@@ -186,7 +203,7 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 			return row, err
 		}
 		if at != 0 && row.Revision != at {
-			return row, meta.Errorf(meta.ErrConflict, "stream %s was changed by somebody else: read it again", n)
+			return row, meta.Errorf(meta.ErrConflict, "stream %s was changed by another request: read it again", n)
 		}
 		read := unchanged(streamKey(n), row.Revision, EncodeStream(row))
 		row.Config = cfg

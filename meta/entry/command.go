@@ -189,7 +189,7 @@ func DecodeConfirm(b []byte) (ConfirmPayload, error) {
 // DecodePosition reads a position's payload.
 func DecodePosition(b []byte) (PositionPayload, error) {
 	d := Decoder{buf: b}
-	p := PositionPayload{Group: d.String16(meta.MaxNameLen), Forget: d.Bool(), Offset: meta.Offset(d.U64())}
+	p := PositionPayload{Group: d.String16(meta.MaxWideNameLen), Forget: d.Bool(), Offset: meta.Offset(d.U64())}
 	if err := meta.ValidateGroup(p.Group); d.Err() == nil && err != nil {
 		d.Fail("%v", err)
 	}

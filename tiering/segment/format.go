@@ -24,7 +24,7 @@ const (
 	MaxIndex = 64 << 20
 
 	maxBlock    = 16 << 20
-	maxIdentity = 2*(2+meta.MaxNameLen) + 5*8 + 4
+	maxIdentity = 2 + meta.MaxNameLen + 2 + meta.MaxWideNameLen + 5*8 + 4
 	blockSize   = 60
 	fixedHeader = 16
 
@@ -72,7 +72,7 @@ func (id *Identity) append(b []byte) []byte {
 func decodeIdentity(b []byte, level uint16) (Identity, error) {
 	d := entry.NewDecoder(b)
 	id := Identity{Level: level}
-	id.Shard.Stream = meta.StreamName{Namespace: d.String16(meta.MaxNameLen), Name: d.String16(meta.MaxNameLen)}
+	id.Shard.Stream = meta.StreamName{Namespace: d.String16(meta.MaxNameLen), Name: d.String16(meta.MaxWideNameLen)}
 	id.Shard.Incarnation, id.Shard.Shard = meta.Incarnation(d.U64()), d.U32()
 	id.Lineage, id.Epoch = meta.Lineage(d.U64()), meta.Epoch(d.U64())
 	id.FirstLSN, id.NextLSN = meta.LSN(d.U64()), meta.LSN(d.U64())

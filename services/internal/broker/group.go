@@ -55,6 +55,9 @@ func (b *Broker) Positions(ctx context.Context, id meta.ShardID, group string) (
 }
 
 func (b *Broker) positions(ctx context.Context, id meta.ShardID, group string, p *replica.Propose, bytes int64) (Positions, error) {
+	if err := b.opts.Catalog.RequireName(ctx, "group", group); err != nil {
+		return Positions{}, err
+	}
 	s, err := b.shard(ctx, id)
 	if err != nil {
 		return Positions{}, err

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -86,11 +87,15 @@ func (b *Broker) FindOrCreate(ctx context.Context, n meta.StreamName, incarnatio
 	if errors.Is(nsErr, meta.ErrNotFound) && b.opts.AutoCreate && !reading {
 		ns, nsErr = b.createNamespace(ctx, n.Namespace)
 	}
-	if nsErr != nil {
+	switch {
+	case errors.Is(nsErr, meta.ErrNotFound) && !reading:
+		return s, fmt.Errorf("%w: create it first with `varve namespace create %s --create-on-append`", nsErr, n.Namespace)
+	case nsErr != nil:
 		return s, nsErr
-	}
-	if reading && !ns.Config.CreateOnRead || !reading && !ns.Config.CreateOnAppend {
+	case reading && !ns.Config.CreateOnRead:
 		return s, err
+	case !reading && !ns.Config.CreateOnAppend:
+		return s, fmt.Errorf("%w: create it first with `varve stream create %s`", err, n)
 	}
 	if _, _, err := b.opts.Catalog.Create(ctx, catalog.CreateStream{Name: n}); err != nil && !errors.Is(err, meta.ErrExists) {
 		return s, err

@@ -205,7 +205,7 @@ func TestMistakes(t *testing.T) {
 		{2, "nowhere", []string{"segment", "inspect", "/nowhere"}},
 		{1, "does not exist", []string{"read", "m/none"}},
 		{1, "out of range", []string{"read", "m/s", "--from", "99"}},
-		{1, "NAMESPACE/NAME", []string{"read", "m"}},
+		{1, "default", []string{"read", "m"}},
 		{1, "", []string{"stream", "describe", "none/none"}},
 		{1, "expected", []string{"append", "m/s", "--expected-offset", "7"}},
 		{1, "hard", []string{"stream", "create", "m/many", "--shards", "65"}},

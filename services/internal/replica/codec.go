@@ -289,7 +289,7 @@ func decodeItem(d *entry.Decoder) item {
 	case entry.Confirm:
 		it.cmd = &command{mark: meta.LSN(d.U64())}
 	case entry.Position:
-		it.cmd = &command{group: d.String16(meta.MaxNameLen), forget: d.Bool(), start: meta.Offset(d.U64())}
+		it.cmd = &command{group: d.String16(meta.MaxWideNameLen), forget: d.Bool(), start: meta.Offset(d.U64())}
 		if err := meta.ValidateGroup(it.cmd.group); d.Err() == nil && err != nil {
 			d.Fail("%v", err)
 		}

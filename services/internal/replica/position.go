@@ -110,12 +110,12 @@ func (r *Replica) proposePosition(p *Propose) {
 // if all of it were new.
 func (r *Replica) crowded() bool {
 	return len(r.d.state.table.positions)+len(r.d.over.groups) >= maxGroups ||
-		r.d.tableSize()+positionSize+meta.MaxNameLen > r.cfg.Limits.TableSoft
+		r.d.tableSize()+positionSize+meta.MaxWideNameLen > r.cfg.Limits.TableSoft
 }
 
 // tableSize is what the client table may take once all that is pending is committed.
 func (d *Durable) tableSize() int {
-	return d.state.table.bytes + len(d.over.last)*clientSize + d.over.len()*storedSize + len(d.over.groups)*(positionSize+meta.MaxNameLen)
+	return d.state.table.bytes + len(d.over.last)*clientSize + d.over.len()*storedSize + len(d.over.groups)*(positionSize+meta.MaxWideNameLen)
 }
 
 // appendPositions encodes the positions of a table that has some.
@@ -139,7 +139,7 @@ func (t *table) decodePositions(d *entry.Decoder) {
 	}
 	t.positions = make([]Position, 0, n)
 	for range n {
-		p := Position{Group: d.String16(meta.MaxNameLen), Offset: meta.Offset(d.U64()), Time: meta.Micros(d.U64())}
+		p := Position{Group: d.String16(meta.MaxWideNameLen), Offset: meta.Offset(d.U64()), Time: meta.Micros(d.U64())}
 		t.positions = append(t.positions, p)
 	}
 }

@@ -40,7 +40,7 @@ func DecodeMessage(b []byte) (*Message, error) {
 		return nil, meta.Errorf(meta.ErrFormatLevel, "message has version %d: this build reads %d", v, messageVersion)
 	}
 	m := &Message{Kind: MessageKind(d.U8()), Stranger: d.Bool(), Adopted: d.Bool(), From: decodeMember(d), To: decodeMember(d)}
-	m.Shard.Stream = meta.StreamName{Namespace: d.String16(meta.MaxNameLen), Name: d.String16(meta.MaxNameLen)}
+	m.Shard.Stream = meta.StreamName{Namespace: d.String16(meta.MaxNameLen), Name: d.String16(meta.MaxWideNameLen)}
 	m.Shard.Shard = d.U32()
 	m.Shard.Incarnation, m.Lineage, m.Epoch = meta.Incarnation(d.U64()), meta.Lineage(d.U64()), meta.Epoch(d.U64())
 	m.Boot, m.ToBoot, m.Instance, m.Stamp = meta.BootNonce(d.U64()), meta.BootNonce(d.U64()), d.U64(), d.U64()

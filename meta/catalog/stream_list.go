@@ -1,0 +1,26 @@
+package catalog
+
+import (
+	"context"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// AllStreams lists the streams of all namespaces whose full names begin with prefix, from the first
+// one after the name after, at most limit (0 means 1,000). The zero name starts at the beginning.
+// The order is that of [meta.StreamName.Escaped].
+func (c *Catalog) AllStreams(ctx context.Context, prefix string, after meta.StreamName, limit int) (rows []StreamRow, more bool, err error) {
+	if namespace, name, ok := strings.Cut(prefix, "/"); ok {
+		prefix = namespace + "/" + escape(name)
+	}
+	var cursor string
+	if after != (meta.StreamName{}) {
+		cursor = after.Escaped()
+	}
+	items, more, err := c.list(ctx, dirStreams, prefix, cursor, limit)
+	for i := 0; err == nil && i < len(items); i++ {
+		err = push(&rows, items[i], decodeStream)
+	}
+	return rows, more, err
+}
