@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
+	"time"
 )
 
 func checkFlags(ctx context.Context, b builds, _ string) error {
@@ -45,9 +47,26 @@ func addFlags(s surface, command, help string) {
 	pattern := regexp.MustCompile(`(?m)^ +(?:(-\w), )?(--[\w-]+)(?: (\S+))?  +.*?(?:\(default ([^()]*)\))?$`)
 	for _, m := range pattern.FindAllStringSubmatch(flags, -1) {
 		shorthand, flag, value, byDefault := m[1], m[2], m[3], m[4]
+		if value == "duration" {
+			byDefault = canonicalDuration(byDefault)
+		}
 		s[name+" "+flag] = fmt.Sprintf("(value %q, default %q)", value, byDefault)
 		if shorthand != "" {
 			s[name+" "+shorthand] = "short for " + flag
 		}
 	}
+}
+
+// canonicalDuration gives equal durations one spelling: the release prints 1d as 24h0m0s.
+func canonicalDuration(text string) string {
+	days, rest, found := strings.Cut(text, "d")
+	if !found {
+		days, rest = "0", text
+	}
+	n, daysErr := strconv.Atoi(days)
+	d, err := time.ParseDuration("0s" + rest)
+	if daysErr != nil || err != nil {
+		return text
+	}
+	return (time.Duration(n)*24*time.Hour + d).String()
 }

@@ -55,7 +55,7 @@ func Root(in io.Reader, out, errs io.Writer) *cobra.Command {
 	root.SetOut(out)
 	root.SetErr(errs)
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return usage("%s: %w; see %s --help", cmd.CommandPath(), err, cmd.CommandPath())
+		return usage("%w; see %s --help", run.ExplainFlagError(err), cmd.CommandPath())
 	})
 	root.AddCommand(
 		devCommand(), serverCommand(), restoreCommand(), fsckCommand(), benchCommand(),
@@ -87,5 +87,19 @@ func strict(cmd *cobra.Command) {
 // load fills the flags that the command line left alone from the environment and
 // the file at path.
 func load(cmd *cobra.Command, path string) error {
-	return run.Load(cmd.Flags(), os.LookupEnv, path)
+	path, warning, err := run.ExpandPath(path)
+	if err != nil {
+		return usage("--config: %w", err)
+	}
+	if warning != "" {
+		warnf(cmd.ErrOrStderr(), "--config: %s", warning)
+	}
+	if err := run.Load(cmd.Flags(), os.LookupEnv, path); err != nil {
+		return err
+	}
+	warnings, err := run.ExpandPaths(cmd.Flags())
+	for _, warning := range warnings {
+		warnf(cmd.ErrOrStderr(), "%s", warning)
+	}
+	return err
 }

@@ -81,7 +81,7 @@ func catalogURL(flag, text string) (*url.URL, error) {
 	u, err := url.Parse(strings.TrimSuffix(text, "/"))
 	switch {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https":
-		return nil, fmt.Errorf("--%s: %q is no http:// or https:// URL: write http://HOST:PORT", flag, text)
+		return nil, fmt.Errorf("--%s: %q is not an http:// or https:// URL: write http://HOST:PORT", flag, text)
 	case u.Hostname() == "" || u.Port() == "" || u.Path != "" || u.RawQuery != "":
 		return nil, fmt.Errorf("--%s: %q must have a host, a port and no path: write http://HOST:PORT", flag, text)
 	}

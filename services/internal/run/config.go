@@ -8,9 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/pflag"
-
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 // Config is everything a server can be told. See [Config.Bind] for the flags.
@@ -83,60 +82,6 @@ type Test struct {
 // minWALBudget holds the fewest log files, each of which holds the largest frame.
 const minWALBudget Bytes = 64 << 20
 
-// Bind registers every flag on flags and fills c with the defaults.
-func (c *Config) Bind(flags *pflag.FlagSet) {
-	flags.StringVar(&c.Broker, "broker", "broker-1", "name of this broker in the cluster")
-	flags.StringVar(&c.Data, "data", "varve-data", "data directory")
-	flags.StringVar(&c.Runtime, "runtime-dir", "", "directory on another disk that a reboot empties (default: $XDG_RUNTIME_DIR or /run)")
-	flags.StringVar(&c.Zone, "zone", "", "what fails together with this broker; copies of a shard are spread over zones")
-	flags.StringVar(&c.Advertise, "advertise", "", "address that clients and other brokers are told (default: --listen; for a wildcard address, the host by which the catalog reaches this broker)")
-	flags.IntVar(&c.Copies, "replicas", 3, "copies of a shard, where there are as many brokers")
-	flags.StringToStringVar(&c.Reach, "reach", nil, "addresses of other brokers from here, BROKER=HOST:PORT,..., where they are not what those advertise")
-	flags.StringVar(&c.Test.BootID, "test-boot-id", "", "")
-	flags.StringVar(&c.Test.Clock, "test-clock", "", "")
-	flags.StringToIntVar(&c.Test.Features, "test-features", nil, "")
-	flags.DurationVar(&c.Test.DrainAfter, "test-drain-after", 0, "")
-	for _, name := range []string{"test-boot-id", "test-clock", "test-features", "test-drain-after"} {
-		_ = flags.MarkHidden(name)
-	}
-	flags.StringToStringVar(&c.Catalog.Members, "catalog-peers", nil, "members of the catalog, BROKER=URL,...; this broker is one of them")
-	flags.BoolVar(&c.Catalog.Join, "catalog-join", false, "the other members run already, and were told of this one")
-	flags.StringVar(&c.Catalog.Listen, "catalog-listen", "", "URL at which brokers without a member reach this one")
-	flags.StringVar(&c.Catalog.Peer, "catalog-peer-listen", "", "URL to listen on for the other members (default: this broker's in --catalog-peers)")
-	flags.StringSliceVar(&c.Catalog.Endpoints, "catalog-endpoints", nil, "URLs of the catalog's members, for a broker that has none of its own")
-	flags.StringVar(&c.Listen, "listen", "127.0.0.1:4400", "address to listen on")
-	flags.StringVar(&c.Admin, "admin-listen", "", "address for metrics and profiles (default: metrics on --listen)")
-	flags.BoolVar(&c.Insecure, "insecure", false, "allow an address beyond loopback without TLS and tokens")
-	flags.StringVar(&c.Objects, "objects", "", "bucket: s3://BUCKET[/PREFIX][?endpoint=URL&region=NAME] or dir:///PATH (default: the directory objects under --data)")
-	flags.StringVar(&c.AdoptBucket, "adopt-bucket", "", "use a bucket that lacks this cluster's claim; the value is the one-time code in the start-up error")
-	flags.StringVar(&c.Fsync, "fsync", "commit", "commit: on disk before acknowledged; periodic: flushed every --fsync-interval")
-	flags.DurationVar(&c.FsyncInterval, "fsync-interval", 250*time.Millisecond, "of --fsync periodic")
-	BytesVar(flags, &c.WALBudget, "wal-budget", 1<<30, "most bytes the write-ahead log may take on disk")
-	BytesVar(flags, &c.WALFileSize, "wal-file-size", 0, "size of one log file (default: from the budget)")
-	BytesVar(flags, &c.SegmentSize, "segment-size", 64<<20, "a segment is sealed at this size")
-	flags.DurationVar(&c.SegmentAge, "segment-age", 10*time.Minute, "or when its oldest record is this old")
-	flags.IntVar(&c.UploadConcurrency, "upload-concurrency", 8, "how many large segments, of one shard or of several, are uploaded at once")
-	BytesVar(flags, &c.CacheMemory, "cache-memory", 128<<20, "blocks of sealed segments kept in memory")
-	BytesVar(flags, &c.CacheDisk, "cache-disk", 1<<30, "blocks that clients ask for again kept under --data, unless the bucket is a directory too; 0: none")
-	flags.BoolVar(&c.DirectReads, "direct-reads", false, "give clients that may read a stream URLs of its objects in the bucket; for 5 minutes each opens its object to whoever has it")
-	flags.DurationVar(&c.SweepInterval, "sweep-interval", time.Minute, "between two looks for garbage in the bucket")
-	flags.DurationVar(&c.SweepGrace, "sweep-grace", 10*time.Minute, "how long running reads keep an object that was retired")
-	flags.DurationVar(&c.HibernateAfter, "hibernate-after", time.Hour, "a shard that nobody used for so long is kept in the bucket alone, until somebody asks for it; 0: never")
-	flags.DurationVar(&c.SnapshotEvery, "snapshot-every", 24*time.Hour, "how often a snapshot of the cluster is taken by itself; 0: never")
-	flags.IntVar(&c.SnapshotKeep, "snapshot-keep", 3, "how many of those snapshots are kept, and with them what was deleted since")
-	flags.BoolVar(&c.AutoCreate, "auto-create", false, "namespaces come into being with their first stream, streams with their first append")
-	flags.DurationVar(&c.ShutdownTimeout, "shutdown-timeout", 30*time.Second, "how long a graceful stop may take")
-	c.BindLog(flags)
-	ExtendValues(flags)
-}
-
-// BindLog registers the flags of the logger alone, for programs that are not
-// servers.
-func (c *Config) BindLog(flags *pflag.FlagSet) {
-	flags.StringVar(&c.LogLevel, "log-level", "info", "debug, info, warn or error")
-	flags.StringVar(&c.LogFormat, "log-format", "text", "text or json")
-}
-
 // Validate checks what no flag can check alone. The error is a [UsageError].
 func (c *Config) Validate() error {
 	if err := c.validate(); err != nil {
@@ -150,10 +95,10 @@ func (c *Config) validate() error {
 		return fmt.Errorf("--broker: %w", err)
 	}
 	if c.Data == "" {
-		return fmt.Errorf("--data is empty: name a directory")
+		return fmt.Errorf("--data is empty: give the path of a directory")
 	}
 	if c.Copies < 1 || c.Copies > 7 {
-		return fmt.Errorf("--replicas is %d: it is 1 to 7", c.Copies)
+		return fmt.Errorf("--replicas is %d: it must be 1 to 7", c.Copies)
 	}
 	if err := c.Catalog.validate(c); err != nil {
 		return err
@@ -161,8 +106,8 @@ func (c *Config) validate() error {
 	if err := checkAdvertise(c.Advertise); err != nil {
 		return err
 	}
-	if c.Fsync != "commit" && c.Fsync != "periodic" {
-		return fmt.Errorf("--fsync is %q: it is commit or periodic", c.Fsync)
+	if c.Fsync = strings.ToLower(strings.TrimSpace(c.Fsync)); c.Fsync != "commit" && c.Fsync != "periodic" {
+		return fmt.Errorf("--fsync is %q: it must be commit or periodic", c.Fsync)
 	}
 	for _, d := range []struct {
 		flag  string
@@ -172,20 +117,20 @@ func (c *Config) validate() error {
 		{"sweep-interval", c.SweepInterval}, {"shutdown-timeout", c.ShutdownTimeout},
 	} {
 		if d.value <= 0 {
-			return fmt.Errorf("--%s is %v: it must be above 0", d.flag, d.value)
+			return fmt.Errorf("--%s is %s: it must be above 0", d.flag, unit.Duration(d.value))
 		}
 	}
 	if c.UploadConcurrency < 1 || c.UploadConcurrency > 64 {
 		return fmt.Errorf("--upload-concurrency is %d: it must be 1 to 64", c.UploadConcurrency)
 	}
 	if c.SweepGrace < 0 {
-		return fmt.Errorf("--sweep-grace is %v: it must not be negative", c.SweepGrace)
+		return fmt.Errorf("--sweep-grace is %v: it must not be negative", unit.Duration(c.SweepGrace))
 	}
 	if c.HibernateAfter < 0 {
-		return fmt.Errorf("--hibernate-after is %v: it must not be negative", c.HibernateAfter)
+		return fmt.Errorf("--hibernate-after is %v: it must not be negative", unit.Duration(c.HibernateAfter))
 	}
 	if c.SnapshotEvery < 0 || c.SnapshotEvery > 0 && c.SnapshotEvery < time.Minute {
-		return fmt.Errorf("--snapshot-every is %v: it is a minute or more, or 0 for never", c.SnapshotEvery)
+		return fmt.Errorf("--snapshot-every is %v: it must be at least 1m, or 0 for no scheduled snapshots", unit.Duration(c.SnapshotEvery))
 	}
 	if c.SnapshotKeep < 1 {
 		return fmt.Errorf("--snapshot-keep is %d: it must be at least 1", c.SnapshotKeep)
@@ -199,7 +144,7 @@ func (c *Config) validate() error {
 	if u, err := url.Parse(BucketURL(c.Objects)); err != nil {
 		return fmt.Errorf("--objects: %w", err)
 	} else if c.Objects != "" && u.Scheme != "dir" && u.Scheme != "s3" {
-		return fmt.Errorf("--objects is %q: it begins with s3:// or dir://", c.Objects)
+		return fmt.Errorf("--objects is %q: it must begin with s3:// or dir://", c.Objects)
 	}
 	for _, address := range []struct{ flag, value string }{{"listen", c.Listen}, {"admin-listen", c.Admin}} {
 		if address.value == "" && address.flag == "admin-listen" {
@@ -214,10 +159,10 @@ func (c *Config) validate() error {
 
 func (c *Catalog) validate(of *Config) error {
 	if len(c.Members) > 0 && len(c.Endpoints) > 0 {
-		return fmt.Errorf("--catalog-peers and --catalog-endpoints are both set: a broker has a member of the catalog or it has none")
+		return fmt.Errorf("--catalog-peers and --catalog-endpoints are both set: use --catalog-peers on a member of the catalog, and --catalog-endpoints on other brokers")
 	}
 	if len(c.Members) > 0 && c.Listen == "" {
-		return fmt.Errorf("--catalog-listen is missing: a member of several needs it, besides --catalog-peers")
+		return fmt.Errorf("--catalog-listen is missing: a broker with --catalog-peers needs it")
 	}
 	if err := c.checkMembers(); err != nil {
 		return err
@@ -225,7 +170,7 @@ func (c *Catalog) validate(of *Config) error {
 	c.Peer, c.Listen = strings.TrimSuffix(c.Peer, "/"), strings.TrimSuffix(c.Listen, "/")
 	own, listed := c.Members[of.Broker]
 	if len(c.Members) > 0 && !listed {
-		return fmt.Errorf("--catalog-peers doesn't name %s, this broker (see --broker)", of.Broker)
+		return fmt.Errorf("--catalog-peers does not name this broker, %s: add it, or correct --broker", of.Broker)
 	}
 	for _, address := range []struct{ flag, value string }{{"catalog-peers", own}, {"catalog-peer-listen", c.Peer}, {"catalog-listen", c.Listen}} {
 		if address.value == "" {
@@ -249,7 +194,7 @@ func (c *Catalog) validate(of *Config) error {
 func checkAddress(address string, insecure bool) error {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
-		return fmt.Errorf("%q is not HOST:PORT: %w", address, err)
+		return fmt.Errorf("%q is not HOST:PORT, as in 127.0.0.1:4400", address)
 	}
 	if insecure || host == "localhost" {
 		return nil
@@ -257,7 +202,7 @@ func checkAddress(address string, insecure bool) error {
 	if ip := net.ParseIP(host); ip != nil && ip.IsLoopback() {
 		return nil
 	}
-	return fmt.Errorf("%q is reachable from other machines, and anyone there could read and write; say --insecure if that is what you want", address)
+	return fmt.Errorf("%q is reachable from other machines, and anyone there could read and write; add --insecure to allow that", address)
 }
 
 // ObjectsOrDefault is Objects, or the URL of the directory under Data when it is

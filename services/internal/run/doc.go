@@ -1,7 +1,7 @@
-// Package run is how a process of the house starts, is configured, and ends:
+// Package run is how a process starts, is configured, and ends:
 // task group, signals, configuration, logger, metrics registry, exit codes.
 //
-// It is the only room that reads flags, the environment and the configuration
+// It is the only package that reads flags, the environment and the configuration
 // file. Nothing here is global: a main function makes what it needs and passes
 // it on.
 //
@@ -16,7 +16,7 @@
 //
 // The strongest is the flag, then the environment, then the file, then the
 // default. An unknown key, a key given twice and a value that does not parse
-// are errors that name the file and the line.
+// are errors that name the file and the line. Letter case does not matter in keys.
 //
 // # Tasks and signals
 //
@@ -31,5 +31,6 @@
 //	  1  an error
 //	  2  usage or configuration: nothing was started
 //	 74  storage failed: the log is poisoned, look at the disk before a restart
-//	130  a second signal ended the process in the middle of its shutdown
+//	130  SIGINT interrupted unfinished work, or a second signal ended a shutdown
+//	143  SIGTERM interrupted unfinished work
 package run

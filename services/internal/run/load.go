@@ -1,18 +1,17 @@
 package run
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 )
 
-// EnvPrefix starts the name of every environment variable of ours.
+// EnvPrefix starts the name of every environment variable that sets a flag.
 const EnvPrefix = "VARVE_"
 
 // EnvName is the environment variable of a flag: "wal-budget" is
@@ -21,22 +20,21 @@ func EnvName(flag string) string {
 	return EnvPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// Load fills flags that the command line left alone: from the environment
-// (lookup, usually os.LookupEnv), then from the YAML file at path ("" for none).
-// Call it after the command line was parsed. Errors are [UsageError]s and name
-// the variable, or the file and line.
+// Load fills the flags that the command line did not set: first from the environment (lookup,
+// usually os.LookupEnv), then from the YAML file at path ("" for none). Call it after the command
+// line was parsed. Errors are [UsageError]s and name the variable, or the file and the line.
 //
-// An environment variable that no flag of this command has is not an error: it
-// may belong to another command.
+// An environment variable that matches no flag is not an error, because it may be meant for
+// another command. An empty variable counts as unset, unless its flag takes text.
 func Load(flags *pflag.FlagSet, lookup func(string) (string, bool), path string) error {
 	var failed error
 	flags.VisitAll(func(f *pflag.Flag) {
 		value, ok := lookup(EnvName(f.Name))
-		if !ok || f.Changed || failed != nil {
+		if !ok || f.Changed || failed != nil || value == "" && !strings.HasPrefix(f.Value.Type(), "string") {
 			return
 		}
 		if err := flags.Set(f.Name, value); err != nil {
-			failed = &UsageError{fmt.Errorf("environment variable %s: %w", EnvName(f.Name), err)}
+			failed = &UsageError{fmt.Errorf("environment variable %s: %w", EnvName(f.Name), errors.Unwrap(err))}
 		}
 	})
 	if failed != nil || path == "" {
@@ -44,7 +42,7 @@ func Load(flags *pflag.FlagSet, lookup func(string) (string, bool), path string)
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {
-		return &UsageError{fmt.Errorf("configuration file: %w", err)}
+		return &UsageError{fmt.Errorf("cannot read the configuration file: %w", err)}
 	}
 	if err := loadFile(flags, path, data); err != nil {
 		return &UsageError{err}
@@ -53,77 +51,67 @@ func Load(flags *pflag.FlagSet, lookup func(string) (string, bool), path string)
 }
 
 func loadFile(flags *pflag.FlagSet, path string, data []byte) error {
-	var document, second yaml.Node
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
-		return nil
-	} else if err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	if err := decoder.Decode(&second); !errors.Is(err, io.EOF) {
-		return fmt.Errorf("%s: more than one document in the file", path)
-	}
-	if len(document.Content) == 0 {
-		return nil // an empty file
-	}
-	root := document.Content[0]
-	if root.Kind != yaml.MappingNode {
-		return fmt.Errorf("%s:%d: want lines of the form \"key: value\"", path, root.Line)
+	root, err := parseMapping(path, data)
+	if root == nil {
+		return err
 	}
 	seen := map[string]int{}
-	for i := 0; i+1 < len(root.Content); i += 2 {
-		key, value := root.Content[i], root.Content[i+1]
-		flag := flags.Lookup(key.Value)
-		if flag == nil || key.Value == "config" || key.Value == "help" {
-			return fmt.Errorf("%s:%d: unknown key %q%s", path, key.Line, key.Value, suggest(flags, key.Value))
+	for pair := range slices.Chunk(root.Content, 2) {
+		key, value := pair[0], pair[1]
+		name := normalKey(key.Value)
+		flag := flags.Lookup(name)
+		if flag == nil || name == "config" || name == "help" {
+			return fmt.Errorf("%s:%d: unknown key %q%s", path, key.Line, key.Value, suggest(flags, name))
 		}
-		if line, twice := seen[key.Value]; twice {
+		if line, twice := seen[name]; twice {
 			return fmt.Errorf("%s:%d: %q was given on line %d already", path, key.Line, key.Value, line)
 		}
-		seen[key.Value] = key.Line
-		text, err := scalar(value)
+		seen[name] = key.Line
+		text, err := flagText(flag, value)
 		if err != nil {
 			return fmt.Errorf("%s:%d: %s: %w", path, value.Line, key.Value, err)
 		}
 		if flag.Changed {
-			continue // the command line or the environment said it
+			continue // The command line or the environment has set it.
 		}
-		if err := flags.Set(key.Value, text); err != nil {
-			return fmt.Errorf("%s:%d: %w", path, value.Line, err)
+		if err := flags.Set(name, text); err != nil {
+			return fmt.Errorf("%s:%d: %w", path, value.Line, ExplainFlagError(err))
 		}
 	}
 	return nil
 }
 
-// scalar is a value as a flag would be given it; a list becomes a,b,c.
-func scalar(n *yaml.Node) (string, error) {
-	switch n.Kind {
-	case yaml.ScalarNode:
-		if n.Tag == "!!null" {
-			return "", errors.New("the value is missing")
-		}
+// flagText converts a value to the text that its flag takes. A list becomes "a,b,c", and a
+// mapping "a=1,b=2".
+func flagText(flag *pflag.Flag, n *yaml.Node) (string, error) {
+	nested := slices.ContainsFunc(n.Content, func(item *yaml.Node) bool { return item.Kind != yaml.ScalarNode || item.Tag == "!!null" })
+	var items []string
+	switch {
+	case n.Tag == "!!null" && n.Value == "~" && IsPath(flag):
+		return "", errors.New(`the value is missing, because ~ alone means null in YAML; write "~" in quotes for the home directory`)
+	case n.Tag == "!!null":
+		return "", errors.New("the value is missing")
+	case n.Kind == yaml.ScalarNode:
 		return n.Value, nil
-	case yaml.SequenceNode:
-		items := make([]string, len(n.Content))
-		for i, item := range n.Content {
-			text, err := scalar(item)
-			if err != nil || item.Kind != yaml.ScalarNode {
-				return "", errors.New("want a list of plain values")
-			}
-			items[i] = text
+	case n.Kind == yaml.SequenceNode && !nested:
+		for _, item := range n.Content {
+			items = append(items, item.Value)
 		}
-		return strings.Join(items, ","), nil
+	case n.Kind == yaml.MappingNode && !nested && strings.HasPrefix(flag.Value.Type(), "stringTo"):
+		for pair := range slices.Chunk(n.Content, 2) {
+			items = append(items, pair[0].Value+"="+pair[1].Value)
+		}
 	default:
-		return "", errors.New("want a plain value or a list")
+		return "", errors.New("the value must be a plain value or a list of plain values")
 	}
+	return strings.Join(items, ","), nil
 }
 
 // suggest names the known key that shares the longest beginning.
 func suggest(flags *pflag.FlagSet, unknown string) string {
 	best, length := "", 2
-	normal := strings.ReplaceAll(strings.ToLower(unknown), "_", "-")
 	flags.VisitAll(func(f *pflag.Flag) {
-		if n := common(normal, f.Name); n > length {
+		if n := common(unknown, f.Name); n > length && !f.Hidden && f.Name != unknown {
 			best, length = f.Name, n
 		}
 	})

@@ -15,14 +15,14 @@ import (
 	"github.com/varve-io/varve/services/internal/unit"
 )
 
-// ExtendValues makes the duration, boolean and integer flags of a set accept values as people
+// ExtendValues makes the duration, boolean and numeric flags of a set accept values as people
 // write them, and report invalid values in plain words. Durations take and print days and weeks,
 // booleans take yes, no, on and off, and an integer with a leading zero is decimal. Calling it
 // again on the same flags changes nothing.
 func ExtendValues(flags *pflag.FlagSet) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		switch f.Value.(type) {
-		case durationValue, boolValue, integerValue:
+		case durationValue, boolValue, integerValue, floatValue:
 			return
 		}
 		switch f.Value.Type() {
@@ -32,6 +32,8 @@ func ExtendValues(flags *pflag.FlagSet) {
 			f.Value = boolValue{f.Value}
 		case "int", "int32", "int64", "uint", "uint32", "uint64":
 			f.Value = integerValue{f.Value}
+		case "float64":
+			f.Value = floatValue{f.Value}
 		}
 	})
 }
@@ -64,13 +66,21 @@ func reprintDuration(text string) string {
 type boolValue struct{ pflag.Value }
 
 func (v boolValue) Set(text string) error {
+	value, err := parseBool(text)
+	if err != nil {
+		return err
+	}
+	return v.Value.Set(strconv.FormatBool(value))
+}
+
+func parseBool(text string) (bool, error) {
 	switch strings.ToLower(strings.TrimSpace(text)) {
 	case "true", "t", "1", "yes", "y", "on", "enabled":
-		return v.Value.Set("true")
+		return true, nil
 	case "false", "f", "0", "no", "n", "off", "disabled":
-		return v.Value.Set("false")
+		return false, nil
 	default:
-		return fmt.Errorf("%q is not true or false (yes, no, on and off also work)", text)
+		return false, fmt.Errorf("%q is not true or false (yes, no, on and off also work)", text)
 	}
 }
 
@@ -94,6 +104,23 @@ func (v integerValue) Set(text string) error {
 	default:
 		return fmt.Errorf("%q is not a whole number", text)
 	}
+}
+
+type floatValue struct{ pflag.Value }
+
+func (v floatValue) Set(text string) error {
+	if v.Value.Set(strings.TrimSpace(text)) != nil {
+		return fmt.Errorf("%q is not a number such as 1000 or 0.5", text)
+	}
+	return nil
+}
+
+// ExplainFlagError shortens pflag's error about an invalid value to the flag and the cause.
+func ExplainFlagError(err error) error {
+	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
+		return fmt.Errorf("--%s: %w", invalid.GetFlag().Name, invalid.Unwrap())
+	}
+	return err
 }
 
 // ChoiceVar binds a flag whose value is one of a few lower-case words, given in any letter case.

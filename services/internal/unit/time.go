@@ -33,7 +33,7 @@ const maxUnixDigits = 11
 //     "2026-12-25T10:00:00.5Z", "2026-12-25 10:00 +0100";
 //   - a duration before now: "1h ago", "2 days ago", "-1h";
 //   - seconds since 1970: "@1798222000";
-//   - "now", and "today" or "yesterday" for the start of that day.
+//   - "now".
 //
 // A time without a zone is in the location of now. It is refused if a change of daylight saving
 // time skips or repeats it.
@@ -43,14 +43,8 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 		return t, nil
 	}
 	upper := strings.ToUpper(s)
-	year, month, date := now.Date()
-	switch upper {
-	case "NOW":
+	if upper == "NOW" {
 		return now, nil
-	case "TODAY":
-		return startOfDay(year, month, date, now.Location()), nil
-	case "YESTERDAY":
-		return startOfDay(year, month, date-1, now.Location()), nil
 	}
 	if length := len(s) - len("ago"); length > 0 && strings.EqualFold(s[length:], "ago") {
 		return before(now, strings.TrimSpace(s[:length]))

@@ -113,7 +113,7 @@ func TestParseTime(t *testing.T) {
 		"2026-12-25 10:00 UTC": "2026-12-25T10:00:00Z", "2026-12-25 10:00:00 +0100 CET": "2026-12-25T09:00:00Z",
 		"1h ago": "2026-12-25T10:00:00Z", "2 days AGO": "2026-12-23T11:00:00Z", "-1d12h": "2026-12-23T23:00:00Z",
 		"@1798222000": "2026-12-25T18:06:40Z", "@0.25": "1970-01-01T00:00:00.25Z",
-		"now": "2026-12-25T11:00:00Z", "Today": "2026-12-24T23:00:00Z", "yesterday": "2026-12-23T23:00:00Z",
+		"now": "2026-12-25T11:00:00Z",
 	} {
 		if got, err := parse(text); err != nil || got.UTC().Format(time.RFC3339Nano) != want {
 			t.Errorf("ParseTime(%q) = %v, %v; want %s", text, got.UTC(), err, want)
