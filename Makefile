@@ -1,62 +1,74 @@
-# Needs Go, make and git; the rest is built or installed by the targets themselves.
-.PHONY: build run test test-upgrade test-seaweedfs check demo stack stack-down chaos disaster explore sim invariants bench race race-all soak clean
+# The targets need Go, make and git. Those marked "deps" also need the programs that `make deps` installs.
+# services/docs/contributing.md describes them.
+.PHONY: build run deps test test-short test-system test-upgrade test-seaweedfs check demo stack stack-down chaos disaster explore sim invariants bench race race-all soak clean
 
-# The binary is static. So is all else, so that nothing is compiled twice; only the race detector needs C.
+# The binary is static. Everything else is built the same way to share the build cache. Only the race detector needs cgo.
 export CGO_ENABLED = 0
 soak: export CGO_ENABLED = 1
 
-build:      # bin/varve, which shows its commit whatever GOFLAGS says
+build:          # Build bin/varve, with the commit in its version.
 	go build -o bin/varve -ldflags="-X github.com/varve-io/varve/services/internal/cli.commit=$$(git --git-dir=.git describe --always --dirty --abbrev=40 --exclude='*' 2>/dev/null)" ./services/varve
 
-run:        # the service on this machine, with a short tour
+run:            # Start a server on this machine and show a short tour.
 	@go build -o bin/tour ./loadtest/tour && exec bin/tour
 
-test:       # every test, against a real MinIO
+deps:           # Install a C compiler, FUSE, strace, Redis, RabbitMQ and SeaweedFS if they are missing.
+	go run ./infra/deps
+
+test:           # Run every test that needs only Go, under the race detector, with a real MinIO.
 	go run ./infra/testrun
 
-test-upgrade: # the last release against this tree: stored data, a rolling upgrade, clients, APIs
+test-short:     # Run the tests of the quick packages.
+	go run ./infra/testrun -short
+
+test-system:    # Run the tests that need FUSE, strace or other servers (deps).
+	go run ./infra/testrun -system
+
+test-upgrade:   # Check this tree against the last release: stored data, rolling upgrade, clients and APIs.
 	go run ./loadtest/upgrade
 
-test-seaweedfs: # the store suite and a restore on SeaweedFS; needs micromamba, or WEED=PATH
+test-seaweedfs: # Run the object store tests and a restore on SeaweedFS (deps).
 	go test -tags=seaweedfs -count=1 -timeout=20m ./infra/seaweedfs
 
-check:      # format, vet, linters, generated code, modules, the rules of the house
+check:          # Check formatting, vet, linters, modules, generated code and import rules.
 	go run ./infra/check
 
-demo:       # the demonstration on real input
+demo:           # Run the demonstration on real input.
 	go run ./loadtest/demo
 
-chaos:      # three brokers under load, and all that can happen to them
+chaos:          # Inject faults into three brokers under load (deps).
 	go run ./loadtest/chaos
 
-disaster:   # a cluster loses everything but its bucket, and goes on from that
+disaster:       # Destroy a cluster and restore it from its bucket (deps).
 	go run ./loadtest/disaster
 
-explore:    # every order of events that a few copies of a shard can live through
+explore:        # Check every order of events among a few replicas of a shard.
 	go test -count=1 -timeout=2h -v -run='^TestExplore' ./services/internal/replica/explore -reach=1
 
-sim:        # the core of a replica in made-up clusters, thousands of them
+sim:            # Run the replication protocol in 5,000 simulated clusters.
 	go test ./services/internal/replica/sim -count=1 -timeout=2h -v -run='^TestSim$$' -seeds=5000
 
-stack:      # MinIO and a server on it, in the background
+stack:          # Start MinIO and a server in the background.
 	go run ./infra/stack up
 
 stack-down:
 	go run ./infra/stack down
 
-invariants: # what must always hold, and which tests prove it
+invariants:     # List the invariants and run the tests that cover them (deps).
 	go run ./infra/invariants
 
-bench:      # what a change to the hot paths is judged by, one line a row
+bench:          # Run the benchmarks and compare each result with its target.
 	@go run ./infra/bench
 
-race:       # Varve against NATS JetStream, one line a row; flags go into ARGS
+race:           # Compare Varve with NATS JetStream. Installs strace. Pass flags in ARGS.
+	@go run ./infra/deps strace
 	@go -C loadtest/peers build -o ../../bin/race ./race && exec bin/race $(ARGS)
 
-race-all:   # and against Redis and RabbitMQ, in every workload
+race-all:       # Compare also with Redis and RabbitMQ, in every workload. Installs both.
+	@go run ./infra/deps strace redis rabbitmq
 	@go -C loadtest/peers build -o ../../bin/race ./race && exec bin/race -all $(ARGS)
 
-soak:       # the long forms: fuzzing, and every test many times
+soak:           # Run fuzzing, the long forms of tests, and every test many times (deps).
 	go run ./infra/soak
 
 clean: stack-down

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 
 	"github.com/cenkalti/backoff/v5"
@@ -19,23 +20,41 @@ const (
 	permit = `DPkg::Post-Invoke::=p=` + policy + `; ! grep -qs VARVE_POLICY $p || rm $p`
 )
 
-// Ensure returns the path of a program, given by its name in PATH or by its path. If it
-// is missing, Ensure installs the packages first, and says so on standard error.
+// Find returns the path of a program, given its name in PATH or its path. If the program is
+// missing, the error says how to install it.
+func Find(program string) (string, error) {
+	path, err := exec.LookPath(program)
+	if err != nil {
+		return "", fmt.Errorf("%s is not installed: run make deps", program)
+	}
+	return path, nil
+}
+
+// Ensure returns the path of a program, given its name in PATH or its path. If the program is
+// missing, Ensure installs the packages first, with sudo unless it runs as root, and says so
+// on standard error. Where it cannot install them, the error names them.
 func Ensure(ctx context.Context, program string, packages ...string) (string, error) {
 	if path, err := exec.LookPath(program); err == nil {
 		return path, nil
 	}
 	names := strings.Join(packages, " ")
-	if _, err := exec.LookPath("apt-get"); err != nil || os.Getuid() != 0 {
-		return "", fmt.Errorf("%s is missing: install it, for example with `apt-get install %s`", program, names)
+	if _, err := exec.LookPath("apt-get"); err != nil {
+		return "", fmt.Errorf("%s is missing: install it with this system's package manager (on Debian: %s)", program, names)
+	}
+	aptGet := []string{"env", "DEBIAN_FRONTEND=noninteractive", "VARVE_POLICY=101", "apt-get"}
+	if os.Getuid() != 0 {
+		// Ask for the password once, before the retry loop.
+		if err := exec.CommandContext(ctx, "sudo", "true").Run(); err != nil {
+			return "", fmt.Errorf("%s is missing and sudo failed (%w): as root, run `apt-get install %s`", program, err, names)
+		}
+		aptGet = append([]string{"sudo"}, aptGet...)
 	}
 	fmt.Fprintln(os.Stderr, "installing", names)
 	for _, args := range [][]string{{"update", "-q"}, append([]string{"install", "-q", "-y", "--no-install-recommends"}, packages...)} {
 		// Another installation may be under way, and apt-get waits for only some of its locks.
 		out, err := backoff.Retry(ctx, func() ([]byte, error) {
-			command := exec.CommandContext(ctx, "apt-get", append(args, "-o", "DPkg::Lock::Timeout=600", "-o", "Acquire::Retries=3", "-o", forbid, "-o", permit)...)
-			command.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive", "VARVE_POLICY=101")
-			return command.CombinedOutput()
+			options := []string{"-o", "DPkg::Lock::Timeout=600", "-o", "Acquire::Retries=3", "-o", forbid, "-o", permit}
+			return exec.CommandContext(ctx, aptGet[0], slices.Concat(aptGet[1:], args, options)...).CombinedOutput()
 		}, backoff.WithMaxTries(10))
 		if err != nil {
 			return "", fmt.Errorf("apt-get %s: %w\n%s", args[0], err, out)

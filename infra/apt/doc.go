@@ -1,4 +1,3 @@
-// Package apt finds programs that tests and benchmarks need, and installs Debian's
-// packages of those that are missing. It installs only where it runs as root and has
-// apt-get; elsewhere it says what to install.
+// Package apt finds the programs that tests and benchmarks need, and installs Debian packages.
+// Tests call [Find], which never installs anything. Only `make deps` calls [Ensure].
 package apt

@@ -68,7 +68,7 @@ var rooms = []room{
 	{path: "loadtest/fsynctrace", may: []string{"sdk", "infra/apt", "infra/loopback", "infra/server"}},
 	{path: "loadtest/peers", may: []string{"infra/apt", "infra/loopback", "infra/server", "infra/store", "loadtest/driver"}, tests: []string{"loadtest/..."}},
 	{path: "loadtest/peers/race", may: []string{"infra/server", "loadtest/...", "wal/vfs"}},
-	{path: "infra", may: []string{"infra/apt", "infra/minio", "infra/versity", "infra/store", "infra/gotest", "infra/server"}},
+	{path: "infra", may: []string{"infra/apt", "infra/minio", "infra/versity", "infra/store", "infra/gotest", "infra/seaweedfs", "infra/server"}},
 	{path: "infra/store", may: []string{"infra/loopback"}, tests: []string{"infra/minio", "infra/versity"}},
 	{path: "infra/front", may: []string{"infra/loopback"}},
 	{path: "infra/minio", may: []string{"infra/store"}},

@@ -5,7 +5,6 @@ package seaweedfs
 import (
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -13,34 +12,7 @@ import (
 	"github.com/varve-io/varve/infra/store"
 )
 
-const (
-	version    = "4.18"
-	bucketName = "varve"
-)
-
-// install returns the path of the server's binary.
-func install(t *testing.T) string {
-	if path := os.Getenv("WEED"); path != "" {
-		return path
-	}
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := filepath.Join(cache, "varve", "seaweedfs-"+version)
-	path := filepath.Join(dir, "bin", "weed")
-	if _, err := os.Stat(path); err == nil {
-		return path
-	}
-	if _, err := exec.LookPath("micromamba"); err != nil {
-		t.Fatalf("SeaweedFS %s is not installed: put micromamba in PATH, or set WEED to the path of a weed binary", version)
-	}
-	out, err := exec.CommandContext(t.Context(), "micromamba", "create", "-y", "-p", dir, "-c", "conda-forge", "seaweedfs="+version).CombinedOutput()
-	if err != nil {
-		t.Fatalf("install SeaweedFS %s with micromamba: %v\n%s", version, err, out)
-	}
-	return path
-}
+const bucketName = "varve"
 
 // start runs a server with one bucket until the test ends.
 func start(t *testing.T) *store.Server {
@@ -66,7 +38,11 @@ func start(t *testing.T) *store.Server {
 		ports = append(ports, port(address))
 		return append(args, "-dir="+dir, "-s3.port="+port(address)), []string{"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=" + secretKey}
 	}}
-	s, err := store.Start(t.Context(), program, store.Options{Dir: t.TempDir(), Binary: install(t)})
+	binary, err := Find()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := store.Start(t.Context(), program, store.Options{Dir: t.TempDir(), Binary: binary})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -37,8 +37,8 @@ func main() {
 	for _, workload := range []string{"mixed", "many-streams", "cold-scan", "faults"} {
 		run("run", "./loadtest", workload)
 	}
-	run("test", "-race", "-shuffle=on", fmt.Sprintf("-count=%d", *count), "-timeout=2h", "./...")
-	run("-C", "loadtest/peers", "test", "-count=1", "-timeout=2h", "-v", "./race", "-whole")
+	run("test", "-race", "-tags=system", "-shuffle=on", fmt.Sprintf("-count=%d", *count), "-timeout=2h", "./...")
+	run("-C", "loadtest/peers", "test", "-tags=system", "-count=1", "-timeout=2h", "-v", "./race", "-whole")
 	if failed {
 		os.Exit(1)
 	}
@@ -48,6 +48,7 @@ func main() {
 // asks for it.
 var inFull = [][]string{
 	{"-run=^TestW[23]_", "./wal", "-whole"},
+	{"-run=Walk", "./services/internal/broker", "-cluster-walks=100", "-node-walks=100"},
 	{"-run=^TestExplore", "./services/internal/replica/explore", "-reach=2"},
 	{"-run=^TestIdleStreams", "./services/internal/cli", "-streams=1000000"},
 	{"-run=^TestSim", "./services/internal/replica/sim", "-seeds=100000"},

@@ -1,14 +1,15 @@
-// Command testrun is `make test`: it sees to it that the machine has what the
-// tests need, runs every test of each module (with the race detector where
-// goroutines meet), and ends with the number of skipped tests and one line of
-// counts.
+// Command testrun is `make test`, `make test-short` and `make test-system`. It runs the tests of
+// every module, prints one line for each package, and ends with the counts.
 //
-//	usage: go run ./infra/testrun [-run REGEXP] [-count N] [PACKAGES...]
+//	usage: go run ./infra/testrun [-short | -system] [-run REGEXP] [-count N] [-jobs N] [PACKAGES...]
 //
-// What the tests need besides Go: a real MinIO, which is built with go install
-// when it is not there yet; and, for the race detector, a C compiler, which is
-// installed with apt-get where that is possible. Tests install in the same ways
-// what only they need: strace, NATS, Redis and RabbitMQ.
+// By default it runs every test that has no build tag. It builds MinIO and the Versity gateway
+// into the user's cache directory if they are missing, and installs nothing else. Every package
+// runs under the race detector, except for a few that start no goroutines. If no C compiler
+// works, it says so and runs the tests without the race detector.
 //
-// It exits 0 only when at least one test ran, none failed and none was skipped.
+// With -short it runs only the quick packages, without the race detector and without an S3
+// server. With -system it runs only the tests in files that have the build tag "system".
+//
+// It exits 0 only if at least one test ran, none failed and none was skipped.
 package main

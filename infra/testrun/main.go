@@ -2,36 +2,47 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/infra/gotest"
 )
 
-// raced are the folders whose tests run under the race detector. The replica core is not
-// among them: it has no goroutines, and its simulator and explorer take ten times as long.
-var raced = []string{"wal", "sdk", "services/internal/broker", "services/internal/edge", "loadtest/runner"}
-
 const module = "github.com/varve-io/varve"
+
+// options are the command's flags and arguments.
+type options struct {
+	short, system bool
+	run           string
+	count, jobs   int
+	timeout       time.Duration
+	patterns      []string
+}
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	run := flag.String("run", "", "only tests that match")
-	count := flag.Int("count", 1, "how often each test runs")
-	timeout := flag.Duration("timeout", 30*time.Minute, "of one package")
+	var o options
+	flag.BoolVar(&o.short, "short", false, "run only the quick packages, without the race detector")
+	flag.BoolVar(&o.system, "system", false, "run only the tests that need FUSE, strace or other servers")
+	flag.StringVar(&o.run, "run", "", "run only the tests that match this regular expression")
+	flag.IntVar(&o.count, "count", 1, "how many times to run each test")
+	// The extra job uses the processor while other tests wait for timers and child processes.
+	flag.IntVar(&o.jobs, "jobs", runtime.GOMAXPROCS(0)+1, "how many packages to test at the same time")
+	flag.DurationVar(&o.timeout, "timeout", 30*time.Minute, "the time limit for one package")
 	flag.Parse()
-	args := []string{fmt.Sprintf("-count=%d", *count), fmt.Sprintf("-timeout=%v", *timeout)}
-	if *run != "" {
-		args = append(args, "-run="+*run)
-	}
-	ok, err := test(ctx, args, flag.Args())
+	o.patterns = flag.Args()
+	ok, err := test(ctx, o)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "testrun:", err)
 	}
@@ -40,75 +51,78 @@ func main() {
 	}
 }
 
-func test(ctx context.Context, args, patterns []string) (bool, error) {
-	if err := prepare(ctx); err != nil {
+func test(ctx context.Context, o options) (bool, error) {
+	if o.short && o.system {
+		return false, errors.New("-short and -system select different tests: use one of them")
+	}
+	if o.jobs < 1 {
+		return false, fmt.Errorf("-jobs %d is too low: the minimum is 1", o.jobs)
+	}
+	start := time.Now()
+	packages, err := list(ctx, o)
+	if err != nil {
 		return false, err
 	}
-	modules := []string{"."}
-	if len(patterns) == 0 {
-		modules, patterns = gotest.Modules(), []string{"./..."}
-	}
-	var report gotest.Report
-	for _, dir := range modules {
-		if err := testModule(ctx, dir, &report, args, patterns); err != nil {
+	race := !o.short && raceDetectorWorks(ctx, os.Stdout)
+	if !o.short {
+		if err := installStores(ctx); err != nil {
 			return false, err
 		}
 	}
-	passed, failed, skipped := report.Count(gotest.Passed), report.Count(gotest.Failed), report.Count(gotest.Skipped)
-	fmt.Printf("\nskips: %d\n%d passed, %d failed, %d skipped\n", skipped, passed, failed, skipped)
-	return passed > 0 && failed == 0 && skipped == 0, nil
+	jobs := plan(packages, o, race)
+	compile(ctx, jobs)
+	counts, err := runJobs(ctx, jobs, o)
+	passed, failed, skipped := counts[gotest.Passed], counts[gotest.Failed], counts[gotest.Skipped]
+	fmt.Printf("\ntime: %v\nskips: %d\n%d passed, %d failed, %d skipped\n", time.Since(start).Round(time.Second), skipped, passed, failed, skipped)
+	return passed > 0 && failed == 0 && skipped == 0, err
 }
 
-func testModule(ctx context.Context, dir string, report *gotest.Report, args, patterns []string) error {
-	out, err := exec.CommandContext(ctx, "go", append([]string{"-C", dir, "list", "-e"}, patterns...)...).Output()
-	if err != nil {
-		return fmt.Errorf("go list: %w", err)
-	}
-	plain, race := split(strings.Fields(string(out)))
-	for _, group := range []struct {
-		args, packages []string
-	}{{[]string{"-race"}, race}, {nil, plain}} {
-		if len(group.packages) == 0 {
-			continue
-		}
-		if err := gotest.Run(ctx, dir, report, print(report), slices.Concat(args, group.args, group.packages)...); err != nil {
+// runJobs starts the jobs in order, o.jobs at a time, and counts the outcomes of their tests.
+func runJobs(ctx context.Context, jobs []job, o options) (map[gotest.Outcome]int, error) {
+	var (
+		mu     sync.Mutex // Guards counts and standard output.
+		counts = map[gotest.Outcome]int{}
+		pool   errgroup.Group
+	)
+	pool.SetLimit(o.jobs)
+	for _, j := range jobs {
+		pool.Go(func() error {
+			var report gotest.Report
+			err := gotest.Run(ctx, j.module, &report, func(p gotest.Package) {
+				mu.Lock()
+				defer mu.Unlock()
+				printPackage(&report, p, j.race)
+			}, j.args(o)...)
+			mu.Lock()
+			defer mu.Unlock()
+			for _, outcome := range []gotest.Outcome{gotest.Passed, gotest.Failed, gotest.Skipped} {
+				counts[outcome] += report.Count(outcome)
+			}
 			return err
-		}
+		})
 	}
-	return nil
+	err := pool.Wait()
+	return counts, err
 }
 
-// split parts packages by whether they run under the race detector.
-func split(packages []string) (plain, race []string) {
-	for _, p := range packages {
-		relative := strings.TrimPrefix(p, module+"/")
-		if slices.ContainsFunc(raced, func(r string) bool { return relative == r || strings.HasPrefix(relative, r+"/") }) {
-			race = append(race, p)
-		} else {
-			plain = append(plain, p)
-		}
+// printPackage prints one line for a finished package, then the output of its failed and skipped tests.
+func printPackage(report *gotest.Report, p gotest.Package, race bool) {
+	name, mode := strings.TrimPrefix(p.Path, module+"/"), ""
+	if race {
+		mode = "  race"
 	}
-	return plain, race
-}
-
-// print makes the function that tells of a package as soon as it has ended:
-// one line, and what its failing and skipped tests said.
-func print(report *gotest.Report) func(gotest.Package) {
-	return func(p gotest.Package) {
-		name := strings.TrimPrefix(p.Path, module+"/")
-		switch {
-		case p.Outcome == gotest.Skipped:
-			fmt.Printf("-     %-40s no tests\n", name)
-		case p.Outcome == gotest.Passed:
-			fmt.Printf("ok    %-40s %4d tests  %6.1fs\n", name, p.Passed, p.Seconds)
-		default:
-			fmt.Printf("FAIL  %-40s %4d failed  %6.1fs\n", name, len(p.Failed), p.Seconds)
-		}
-		for _, test := range append(p.Failed, p.Skipped...) {
-			fmt.Printf("\n%s %s\n%s", report.Tests[test], test.Test, report.Output[test])
-		}
-		if p.Outcome == gotest.Failed && (len(p.Failed) == 0 || strings.Contains(p.Output, "panic:") || strings.Contains(p.Output, "DATA RACE")) {
-			fmt.Print(p.Output)
-		}
+	switch p.Outcome {
+	case gotest.Skipped:
+		fmt.Printf("-     %-40s no tests\n", name)
+	case gotest.Passed:
+		fmt.Printf("ok    %-40s %4d tests  %6.1fs%s\n", name, p.Passed, p.Seconds, mode)
+	default:
+		fmt.Printf("FAIL  %-40s %4d failed %6.1fs%s\n", name, len(p.Failed), p.Seconds, mode)
+	}
+	for _, test := range slices.Concat(p.Failed, p.Skipped) {
+		fmt.Printf("\n%s %s\n%s", report.Tests[test], test.Test, report.Output[test])
+	}
+	if p.Outcome == gotest.Failed && (len(p.Failed) == 0 || strings.Contains(p.Output, "panic:") || strings.Contains(p.Output, "DATA RACE")) {
+		fmt.Print(p.Output)
 	}
 }

@@ -26,7 +26,7 @@ const (
 // seconds. It leaves data, log and trace in dir, an absolute path of an empty directory.
 // An error means that nothing could be judged; early answers are in the result.
 func Run(ctx context.Context, varve, mode, dir string) (Result, error) {
-	strace, missing := apt.Ensure(ctx, "strace", "strace")
+	strace, missing := apt.Find("strace")
 	address, noPort := loopback.Hold()
 	dir, err := filepath.EvalSymlinks(dir) // as the trace will name it
 	if err := errors.Join(missing, noPort, err); err != nil {

@@ -57,7 +57,7 @@ func (d *disk) mount() error {
 		MountOptions: fuse.MountOptions{FsName: "forget", Name: "varve", DirectMount: true, MaxWrite: 1 << 20, DisableXAttrs: true, ExplicitDataCacheControl: true},
 	})
 	if err != nil {
-		return fmt.Errorf("mount: %w", err)
+		return fmt.Errorf("mount: %w; this needs /dev/fuse, and root or fusermount3: run make deps", err)
 	}
 	d.server = server
 	return nil

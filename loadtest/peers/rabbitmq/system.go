@@ -40,7 +40,7 @@ func Start(ctx context.Context, o peers.Options) (*System, error) {
 func nodeName(i int) string { return fmt.Sprint("rabbitmq-", i+1) }
 
 func (s *System) start(ctx context.Context) error {
-	script, missing := apt.Ensure(ctx, cmp.Or(os.Getenv("RABBITMQ_SERVER"), debianScript), "rabbitmq-server")
+	script, missing := apt.Find(cmp.Or(os.Getenv("RABBITMQ_SERVER"), debianScript))
 	free, err := peers.Addresses(2*s.Nodes + 1)
 	if err := errors.Join(missing, err); err != nil {
 		return err

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -18,31 +17,6 @@ import (
 	"github.com/varve-io/varve/loadtest/runner"
 	"github.com/varve-io/varve/loadtest/usage"
 )
-
-var whole = flag.Bool("whole", false, "try every row of `make race-all`, not a few")
-
-// TestShortRace asks only that each row gets a figure: which one depends on the machine.
-func TestShortRace(t *testing.T) {
-	t.Chdir("../../..")
-	// These end after a count of records. In a short timed run a busy machine may answer none.
-	only, duration := `^(fan-out-10/read|restart/time|idle/memory|catch-up/.*)/1-node/nats-default$`, "100ms"
-	if *whole {
-		only, duration = "", "2s"
-	}
-	args := []string{"-all", "-only", only, "-rounds=1", "-duration", duration, "-scale=0.002", "-dir", t.TempDir()}
-	var names, table strings.Builder
-	if err := run(t.Context(), append(args, "-list"), &names, t.Output()); err != nil {
-		t.Fatal(err)
-	}
-	if err := run(t.Context(), args, &table, t.Output()); err != nil && !errors.Is(err, errShort) {
-		t.Fatal(err)
-	}
-	t.Log("\n" + table.String())
-	want := len(strings.Fields(strings.ReplaceAll(names.String(), traceRow, "")))
-	if got := strings.Count(table.String(), " x ("); got != want {
-		t.Errorf("%d of %d rows have a ratio", got, want)
-	}
-}
 
 func TestTheBareDiskWritesEveryCopyAndLeavesNothing(t *testing.T) {
 	home, steps := t.TempDir(), 0

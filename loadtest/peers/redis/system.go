@@ -33,7 +33,7 @@ func Start(ctx context.Context, o peers.Options) (*System, error) {
 }
 
 func (s *System) start(ctx context.Context) error {
-	binary, missing := apt.Ensure(ctx, "redis-server", "redis-server")
+	binary, missing := apt.Find("redis-server")
 	addresses, err := peers.Addresses(s.Nodes)
 	if err := errors.Join(missing, err); err != nil {
 		return err

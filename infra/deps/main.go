@@ -1,0 +1,85 @@
+// Command deps is `make deps`. It installs the programs that the race detector,
+// `make test-system` and `make test-seaweedfs` need, and leaves installed programs alone.
+//
+//	usage: go run ./infra/deps [cc] [fuse] [strace] [redis] [rabbitmq] [seaweedfs]
+//
+// Without arguments it installs all of them. It uses apt-get, with sudo unless it runs as root,
+// and micromamba for SeaweedFS. It names each program that it cannot install, and then exits 1.
+// MinIO, Versity and NATS are Go programs, which the tests build themselves.
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+
+	"github.com/varve-io/varve/infra/apt"
+	"github.com/varve-io/varve/infra/seaweedfs"
+)
+
+// A dependency is a program and the function that installs it if it is missing.
+type dependency struct {
+	name    string
+	install func(context.Context) error
+}
+
+func dependencies() []dependency {
+	return []dependency{
+		{"cc", debian("cc", "gcc", "libc6-dev")},
+		{"fuse", fuse},
+		{"strace", debian("strace", "strace")},
+		{"redis", debian("redis-server", "redis-server")},
+		{"rabbitmq", debian(cmp.Or(os.Getenv("RABBITMQ_SERVER"), "/usr/lib/rabbitmq/bin/rabbitmq-server"), "rabbitmq-server")},
+		{"seaweedfs", seaweedfs.Install},
+	}
+}
+
+func debian(program string, packages ...string) func(context.Context) error {
+	return func(ctx context.Context) error {
+		_, err := apt.Ensure(ctx, program, packages...)
+		return err
+	}
+}
+
+// fuse installs the mount helper, which root does not need.
+func fuse(ctx context.Context) error {
+	if os.Getuid() == 0 {
+		return nil
+	}
+	return debian("fusermount3", "fuse3")(ctx)
+}
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+	all, wanted := dependencies(), os.Args[1:]
+	var names []string
+	for _, d := range all {
+		names = append(names, d.name)
+	}
+	for _, name := range wanted {
+		if !slices.Contains(names, name) {
+			fmt.Fprintf(os.Stderr, "deps: unknown program %q: choose from %s\n", name, strings.Join(names, ", "))
+			os.Exit(2)
+		}
+	}
+	failed := false
+	for _, d := range all {
+		if len(wanted) > 0 && !slices.Contains(wanted, d.name) {
+			continue
+		}
+		if err := d.install(ctx); err != nil {
+			fmt.Fprintf(os.Stderr, "FAIL  %-10s %v\n", d.name, err)
+			failed = true
+		} else if len(wanted) == 0 {
+			fmt.Println("ok   ", d.name)
+		}
+	}
+	if failed {
+		os.Exit(1)
+	}
+}

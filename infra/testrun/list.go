@@ -1,0 +1,98 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"go/ast"
+	"go/build"
+	"go/parser"
+	"go/token"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/varve-io/varve/infra/gotest"
+)
+
+// A pkg is a package as `go list -json` describes it.
+type pkg struct {
+	ImportPath, Dir                    string
+	GoFiles, TestGoFiles, XTestGoFiles []string
+	Deps, TestImports, XTestImports    []string
+	Error                              *struct{ Err string }
+
+	module      string   // The directory of the package's module.
+	systemTests []string // The tests in files that need the system tag.
+}
+
+// name returns the package's path relative to the root of the repository.
+func (p pkg) name() string { return strings.TrimPrefix(p.ImportPath, module+"/") }
+
+// list returns the packages that o.patterns match, or those of all modules.
+func list(ctx context.Context, o options) ([]pkg, error) {
+	modules, patterns := []string{"."}, o.patterns
+	if len(patterns) == 0 {
+		modules, patterns = gotest.Modules(), []string{"./..."}
+	}
+	var all []pkg
+	for _, dir := range modules {
+		args := []string{"-C", dir, "list", "-e", "-json=ImportPath,Dir,GoFiles,TestGoFiles,XTestGoFiles,Deps,TestImports,XTestImports,Error"}
+		if o.system {
+			args = append(args, "-tags="+gotest.SystemTag)
+		}
+		command := exec.CommandContext(ctx, "go", append(args, patterns...)...)
+		command.Stderr = os.Stderr
+		out, err := command.Output()
+		if err != nil {
+			return nil, fmt.Errorf("go list in %s: %w", dir, err)
+		}
+		for decoder := json.NewDecoder(bytes.NewReader(out)); decoder.More(); {
+			p := pkg{module: dir}
+			if err := decoder.Decode(&p); err != nil {
+				return nil, fmt.Errorf("go list in %s: %w", dir, err)
+			}
+			if p.Error != nil {
+				return nil, fmt.Errorf("package %s: %s", p.name(), p.Error.Err)
+			}
+			if o.system {
+				if p.systemTests, err = taggedTests(p); err != nil {
+					return nil, err
+				}
+			}
+			all = append(all, p)
+		}
+	}
+	return all, nil
+}
+
+// taggedTests returns the tests in those test files of p that a build without tags leaves out.
+func taggedTests(p pkg) ([]string, error) {
+	var names []string
+	for _, name := range slices.Concat(p.TestGoFiles, p.XTestGoFiles) {
+		untagged, err := build.Default.MatchFile(p.Dir, name)
+		if err != nil {
+			return nil, err
+		}
+		if untagged {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(p.Dir, name), nil, 0)
+		if err != nil {
+			return nil, err
+		}
+		for _, d := range file.Decls {
+			f, ok := d.(*ast.FuncDecl)
+			if !ok || f.Recv != nil || f.Name.Name == "TestMain" {
+				continue
+			}
+			if n := f.Name.Name; strings.HasPrefix(n, "Test") || strings.HasPrefix(n, "Fuzz") || strings.HasPrefix(n, "Example") {
+				names = append(names, n)
+			}
+		}
+	}
+	return names, nil
+}
