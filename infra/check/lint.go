@@ -2,32 +2,129 @@ package main
 
 import (
 	"fmt"
+	"go/build"
+	"maps"
+	"os"
 	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/varve-io/varve/infra/gotest"
 )
 
-// lint runs golangci-lint's default linters on the code, tests included, that is new since the
-// last release. The go command builds the version pinned in tools.mod once, and caches it.
+// A target is a platform and a comma-separated list of build tags.
+type target struct{ goos, goarch, tags string }
+
+// targets lists the builds in which a file may be linted. The first one that includes the file is used.
+var targets = []target{
+	{runtime.GOOS, runtime.GOARCH, gotest.AllTags},
+	{runtime.GOOS, runtime.GOARCH, "race,purego"},
+	{"linux", "amd64", gotest.AllTags},
+	{"darwin", "arm64", gotest.AllTags},
+	{"windows", "amd64", gotest.AllTags},
+}
+
+// A lintRun is one run of the linter, in the directory of one module.
+type lintRun struct {
+	module string
+	target
+}
+
+// lint runs golangci-lint's default linters on every Go file that the last release did not have,
+// and on the changed lines of all other files. The go command builds the version pinned in
+// tools.mod once, and caches it.
 func lint() (wrong string) {
 	if failure("git", "cat-file", "-e", gotest.Release+"^{commit}") != "" {
 		return fmt.Sprintf("release %.7s is not in the repository's history; in a shallow clone, run `git fetch --unshallow`", gotest.Release)
 	}
 	var buildLog strings.Builder
-	build := exec.Command("go", "tool", "-modfile=infra/check/tools.mod", "-n", "golangci-lint")
-	build.Stderr = &buildLog
-	linter, err := build.Output()
+	tool := exec.Command("go", "tool", "-modfile=infra/check/tools.mod", "-n", "golangci-lint")
+	tool.Stderr = &buildLog
+	linter, err := tool.Output()
 	if err != nil {
 		return fmt.Sprintf("%sbuilding golangci-lint: %v", buildLog.String(), err)
 	}
-	for _, dir := range gotest.Modules() {
-		run := exec.Command(strings.TrimSpace(string(linter)), "run", "--no-config", "--default=standard", "--new-from-rev="+gotest.Release,
-			"--max-issues-per-linter=0", "--max-same-issues=0", "--allow-serial-runners", "./...")
-		run.Dir = dir
+	return lintSince(strings.TrimSpace(string(linter)), gotest.Release)
+}
+
+// lintSince runs the linter on the code in the current directory that is newer than a commit.
+func lintSince(linter, commit string) (wrong string) {
+	runs, err := planLint(commit)
+	if err != nil {
+		return err.Error()
+	}
+	for r, dirs := range runs {
+		run := exec.Command(linter, append([]string{"run", "--no-config", "--default=standard", "--new-from-rev=" + commit, "--build-tags=" + r.tags,
+			"--max-issues-per-linter=0", "--max-same-issues=0", "--allow-serial-runners"}, slices.Sorted(maps.Keys(dirs))...)...)
+		run.Dir = r.module
+		run.Env = slices.Concat(run.Environ(), withoutRenames(), []string{"GOOS=" + r.goos, "GOARCH=" + r.goarch})
 		if out, err := run.CombinedOutput(); err != nil {
-			wrong += fmt.Sprintf("in %s:\n%sgolangci-lint: %v\n", dir, out, err)
+			wrong += fmt.Sprintf("in %s, for %s/%s:\n%sgolangci-lint: %v\n", r.module, r.goos, r.goarch, out, err)
 		}
 	}
 	return wrong
+}
+
+// withoutRenames returns the environment variables that make git show a moved file as a new one.
+// The linter would otherwise ignore the lines that the move did not change.
+func withoutRenames() []string {
+	n, _ := strconv.Atoi(os.Getenv("GIT_CONFIG_COUNT")) // An unset variable counts as 0.
+	return []string{fmt.Sprintf("GIT_CONFIG_COUNT=%d", n+1), fmt.Sprintf("GIT_CONFIG_KEY_%d=diff.renames", n), fmt.Sprintf("GIT_CONFIG_VALUE_%d=false", n)}
+}
+
+// planLint returns the runs that cover every Go file added or changed since a commit, each with
+// its package directories. It names the directories because the pattern ./... leaves out testdata.
+func planLint(commit string) (map[lintRun]map[string]bool, error) {
+	runs := map[lintRun]map[string]bool{}
+	for _, args := range [][]string{
+		{"diff", "-z", "--name-only", "--no-renames", "--diff-filter=d", commit},
+		{"ls-files", "-z", "--others", "--exclude-standard"},
+	} {
+		out, err := exec.Command("git", append(args, "--", "*.go")...).Output()
+		if err != nil {
+			return nil, fmt.Errorf("git %s: %w", args[0], err)
+		}
+		for _, file := range strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 }) {
+			t, err := targetOf(file)
+			if err != nil {
+				return nil, err
+			}
+			r := lintRun{moduleOf(file), t}
+			dir, err := filepath.Rel(r.module, filepath.Dir(file))
+			if err != nil {
+				return nil, err
+			}
+			if runs[r] == nil {
+				runs[r] = map[string]bool{}
+			}
+			runs[r]["./"+dir] = true
+		}
+	}
+	return runs, nil
+}
+
+// targetOf returns the first target whose build includes a file.
+func targetOf(file string) (target, error) {
+	for _, t := range targets {
+		c := build.Default
+		c.GOOS, c.GOARCH, c.BuildTags = t.goos, t.goarch, strings.Split(t.tags, ",")
+		if ok, err := c.MatchFile(filepath.Split(file)); ok || err != nil {
+			return t, err
+		}
+	}
+	return target{}, fmt.Errorf("%s cannot be linted because no known build includes it: add its platform or build tag to the targets in infra/check/lint.go", file)
+}
+
+// moduleOf returns the directory of the module that contains a file.
+func moduleOf(file string) string {
+	dir := filepath.Dir(file)
+	for ; dir != "."; dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
+			break
+		}
+	}
+	return dir
 }

@@ -18,12 +18,12 @@ var steps = []struct {
 	name, remedy string
 	check        func() string
 }{
-	{"format", "run gofmt -w on them", func() string { return output("gofmt", "-l", ".") }},
-	{"vet", "", func() string { return inModules("vet", "./...") }},
+	{"format", "run gofmt -w on these files", func() string { return output("gofmt", "-l", ".") }},
+	{"vet", "", func() string { return inModules("vet", "-tags="+gotest.AllTags, "./...") }},
 	{"lint", "", lint},
-	{"modules", "run go mod tidy there", func() string { return inModules("mod", "tidy", "-diff") }},
+	{"modules", "run go mod tidy in these modules", func() string { return inModules("mod", "tidy", "-diff") }},
 	{"protobuf", "run sdk/proto/generate.sh and commit what it changes", generated},
-	{"house rules", "", func() string { return failure("go", "test", "-count=1", "./infra/lint") }},
+	{"conventions", "", func() string { return failure("go", "test", "-count=1", "./infra/lint") }},
 }
 
 func main() {
@@ -92,7 +92,7 @@ func generated() string {
 	var changed []string
 	for path, sum := range after {
 		if before[path] != sum {
-			changed = append(changed, path+" is not what the protobuf files generate")
+			changed = append(changed, path+" differs from the code that the protobuf files generate")
 		}
 	}
 	return strings.Join(changed, "\n")
