@@ -9,5 +9,7 @@
 // by "Rows: W1, W2" in the comment above it. A row that rows.txt does
 // not have is an error, so that a slip of the pen is not a row that seems open.
 //
+// Tests also cite failure scenarios, such as B01. The file scenarios.txt defines them.
+//
 // It exits 1 when a test of a row failed, did not run or names an unknown row.
 package main

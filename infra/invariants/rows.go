@@ -33,10 +33,10 @@ func parseRows(text string) ([]row, error) {
 		}
 		id, promise, ok := strings.Cut(line, " ")
 		if promise = strings.TrimSpace(promise); !ok || promise == "" || !rowID.MatchString(id) {
-			return nil, fmt.Errorf("rows.txt:%d: want \"ID promise\", have %q", n+1, line)
+			return nil, fmt.Errorf("rows.txt:%d: want \"ID promise\", got %q", n+1, line)
 		}
 		if slices.ContainsFunc(rows, func(r row) bool { return r.id == id }) {
-			return nil, fmt.Errorf("rows.txt:%d: %s stands there twice", n+1, id)
+			return nil, fmt.Errorf("rows.txt:%d: %s is defined twice", n+1, id)
 		}
 		rows = append(rows, row{id, promise})
 	}
@@ -45,8 +45,8 @@ func parseRows(text string) ([]row, error) {
 
 var (
 	rowID = regexp.MustCompile(`^[NDEWTUC][1-9][0-9]?$`)
-	// B12 and its like number failures of other systems that became tests here.
-	publicCase = regexp.MustCompile(`^B[1-9][0-9]*$`)
+	// publicCase matches the ids that scenarios.txt defines.
+	publicCase = regexp.MustCompile(`^B[0-9]+$`)
 	testName   = regexp.MustCompile(`^(?:Test|Fuzz)((?:[NDEWTUC][1-9][0-9]?_)+)`)
 	rowsLine   = regexp.MustCompile(`\bRows:\s*([A-Z][0-9]+(?:,\s*[A-Z][0-9]+)*)?`) // a sentence may go before and follow
 )
