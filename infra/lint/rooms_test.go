@@ -50,6 +50,7 @@ var rooms = []room{
 
 	{path: "services/internal/edge", may: slices.Concat(lower, []string{"services/internal/health", "services/internal/broker/...", "services/internal/control/...", "sdk/link", "sdk/proto/..."}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
+	{path: "services/internal/record", may: []string{"sdk", "sdk/batch", "sdk/proto/..."}},
 
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/varve", may: []string{"..."}},
