@@ -52,6 +52,9 @@ var rooms = []room{
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/record", may: []string{"sdk", "sdk/batch", "sdk/proto/..."}},
 
+	{path: "services/internal/backend", may: []string{"meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "wal/vfs", "services/internal/run"}, tests: fakes},
+	{path: "services/internal/restore", may: slices.Concat(lower, []string{"services/internal/backend", "services/internal/control"}), tests: fakes},
+	{path: "services/internal/node", may: []string{"..."}},
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/varve", may: []string{"..."}},
 	{path: "services/servicetest", may: []string{"..."}},
@@ -114,7 +117,7 @@ var only = []struct {
 	{"github.com/minio/minio-go/", []string{"infra", "loadtest", "tiering", "services/bench"}, "an independent client, for stack, demonstration and checks"},
 	{"github.com/anishathalye/porcupine/", []string{"loadtest"}, "linearizability is judged from outside"},
 	{"github.com/hanwen/go-fuse/", []string{"infra/disk"}, "no running service needs it"},
-	{"github.com/spf13/", []string{"services/internal/cli", "services/internal/run", "services/varve", "loadtest", "infra"}, "flags belong to programs"},
+	{"github.com/spf13/", []string{"services/internal/cli", "services/internal/node", "services/internal/run", "services/varve", "loadtest", "infra"}, "flags belong to programs"},
 }
 
 // tested are the libraries of only that the tests of every room may import.

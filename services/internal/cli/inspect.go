@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/backend"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering/segment"
 	"github.com/varve-io/varve/wal"
@@ -127,7 +128,7 @@ func inspectSegment(cmd *cobra.Command, cfg *run.Config, name string) (*segment.
 		}
 		return segment.Inspect(f, info.Size())
 	}
-	b, err := readBucket(cmd.Context(), cfg)
+	b, err := backend.ReadBucket(cmd.Context(), cfg)
 	if err != nil {
 		return nil, err
 	}

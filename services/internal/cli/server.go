@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/run"
 )
 
@@ -100,5 +101,5 @@ func start(cmd *cobra.Command, cfg *run.Config, ready func(string)) error {
 	}
 	run.PaceCollector()
 	unix.Umask(0o077) // whatever a part makes below the data directory is private to the user
-	return serve(cmd.Context(), cfg, logger, ready)
+	return node.Serve(cmd.Context(), node.Options{Config: cfg, Logger: logger, Version: thisBuild().String()}, ready)
 }

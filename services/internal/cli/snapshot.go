@@ -9,10 +9,9 @@ import (
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
-	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/run"
 )
 
 func snapshotCommand() *cobra.Command {
@@ -43,7 +42,7 @@ func snapshotCreate(r *remote) *cobra.Command {
 				ctx := cmd.Context()
 				s, err := c.CreateSnapshot(ctx)
 				for err == nil && s.GetState() == string(catalog.SnapshotTaking) {
-					if pause(ctx, look); ctx.Err() != nil {
+					if run.Sleep(ctx, look); ctx.Err() != nil {
 						return fmt.Errorf("snapshot %s goes on: %w", s.GetId(), context.Cause(ctx))
 					}
 					var now []*sdk.Snapshot
@@ -166,44 +165,4 @@ name with --as, or put it in the old one's place with --replace.`,
 	cmd.Flags().BoolVar(&replace, "replace", false, "delete the stream that has that name now")
 	cmd.Flags().BoolVar(&yes, "yes", false, "yes, delete it")
 	return cmd
-}
-
-// capture asks a broker for shards that it leads.
-func capture(ctx context.Context, of catalog.BrokerRow, ids []meta.ShardID) ([]broker.Captured, error) {
-	if len(of.Addresses) == 0 {
-		return nil, meta.Errorf(meta.ErrUnavailable, "broker %s tells no address", of.ID)
-	}
-	c, err := sdk.Dial(of.Addresses[0])
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	shards := make([]sdk.Shard, len(ids))
-	for i, id := range ids {
-		shards[i] = sdk.Shard{Stream: id.Stream.String(), Incarnation: uint64(id.Incarnation), Number: id.Shard}
-	}
-	got, err := c.CaptureShards(ctx, shards)
-	out := make([]broker.Captured, min(len(got), len(ids)))
-	for i := range out {
-		out[i] = captured(ids[i], got[i])
-	}
-	return out, err
-}
-
-func captured(id meta.ShardID, s *sdk.CapturedShard) (c broker.Captured) {
-	base := catalog.Base{
-		Through: meta.LSN(s.GetThrough()), Lineage: meta.Lineage(s.GetLineage()), Mark: meta.LSN(s.GetMark()), Next: meta.Offset(s.GetNextOffset()),
-	}
-	c.Row = catalog.ShardRow{ID: id, State: catalog.ShardCreated}
-	if !base.IsZero() {
-		c.Row = catalog.Asleep(id, base.Lineage, meta.Epoch(s.GetEpoch()), base)
-		c.Row.Committed = max(c.Row.Committed, meta.LSN(s.GetCommittedLsn()))
-	}
-	switch {
-	case s.GetDeleted():
-		c.Err = meta.Errorf(meta.ErrNotFound, "%s", s.GetTrouble())
-	case s.GetTrouble() != "":
-		c.Err = meta.Errorf(meta.ErrUnavailable, "%s", s.GetTrouble())
-	}
-	return c
 }

@@ -1,4 +1,4 @@
-package cli
+package node
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 func TestStuckHandOverLeavesTimeToCloseTheLog(t *testing.T) {
 	for _, timeout := range []time.Duration{time.Second, handOverWait, time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
-			n := &node{cfg: &run.Config{ShutdownTimeout: timeout}}
+			n := &server{cfg: &run.Config{ShutdownTimeout: timeout}}
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			n.handOver(ctx, func(ctx context.Context) { <-ctx.Done() })

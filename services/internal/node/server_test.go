@@ -1,4 +1,4 @@
-package cli
+package node
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 	"github.com/varve-io/varve/wal/vfs"
 )
 
-// config is a server's, on a free port, with everything else as usual.
+// config returns the default configuration with a free port and a temporary data directory.
 func config(t *testing.T) *run.Config {
 	t.Helper()
 	var cfg run.Config
@@ -38,7 +38,7 @@ func TestServeLeavesNothingBehind(t *testing.T) {
 		change(&c)
 		ctx, cancel := context.WithCancelCause(t.Context())
 		defer cancel(nil)
-		return serve(ctx, &c, log, func(string) { cancel(stopped) })
+		return Serve(ctx, Options{Config: &c, Logger: log}, func(string) { cancel(stopped) })
 	}
 	blocked := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(blocked, nil, 0o600); err != nil {
@@ -75,7 +75,7 @@ func TestServeLeavesNothingBehind(t *testing.T) {
 	// A signal while it starts is no failure.
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(stopped)
-	if err := serve(ctx, cfg, log, func(string) {}); run.ExitCode(err) != 0 {
+	if err := Serve(ctx, Options{Config: cfg, Logger: log}, func(string) {}); run.ExitCode(err) != 0 {
 		t.Errorf("a signal during the start: %v", err)
 	}
 	if err := leak.Find(before); err != nil {
@@ -90,9 +90,9 @@ func TestServeEndsWhenTheDiskFails(t *testing.T) {
 	cfg := config(t)
 	cfg.AutoCreate = true
 	disk := vfs.NewFault(vfs.OS())
-	n := &node{cfg: cfg, logger: slog.New(slog.DiscardHandler), registry: run.Registry(), disk: disk}
+	o := Options{Config: cfg, Logger: slog.New(slog.DiscardHandler), FS: disk}
 	address, ended := make(chan string, 1), make(chan error, 1)
-	go func() { ended <- n.run(t.Context(), func(a string) { address <- a }) }()
+	go func() { ended <- Serve(t.Context(), o, func(a string) { address <- a }) }()
 	var c *sdk.Client
 	select {
 	case a := <-address:
@@ -128,9 +128,9 @@ func TestServeEndsWhenTheDiskFails(t *testing.T) {
 	if err := leak.Find(before); err != nil {
 		t.Error(err)
 	}
-	n = &node{cfg: cfg, logger: slog.New(slog.DiscardHandler), registry: run.Registry(), disk: vfs.OS()}
+	o.FS = vfs.OS()
 	stop, halt := context.WithCancelCause(t.Context())
-	if err := n.run(stop, func(string) { halt(&run.SignalError{Signal: os.Interrupt}) }); err != nil {
+	if err := Serve(stop, o, func(string) { halt(&run.SignalError{Signal: os.Interrupt}) }); err != nil {
 		t.Errorf("the next start: %v", err)
 	}
 }

@@ -1,4 +1,4 @@
-package cli
+package restore
 
 import (
 	"context"
@@ -56,11 +56,11 @@ func TestRestoreFindsTheManifestThatTheSnapshotNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, s, newest := lostCluster(t)
 		b.omit = newest
-		f, err := new(restoring).find(t.Context(), s, 2)
+		p, err := new(restorer).plan(t.Context(), s, 2)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := f.past.Shards[0].Key(); got != newest {
+		if got := p.Archive.Shards[0].Key(); got != newest {
 			t.Errorf("the shard goes on from %s, want %s", got, newest)
 		}
 	})
@@ -71,12 +71,12 @@ func TestRestoreKeepsASnapshotThatOneListingOmits(t *testing.T) {
 		b, s, _ := lostCluster(t)
 		for _, omit := range [][2]string{{"snapshots/", ""}, {"", "snapshots/"}} {
 			b.omit = omit[0]
-			f, err := new(restoring).find(t.Context(), s, 2)
+			p, err := new(restorer).plan(t.Context(), s, 2)
 			if err != nil {
 				t.Fatal(err)
 			}
 			b.omit = omit[1]
-			if rows, err := f.snapshotRows(t.Context()); err != nil || len(rows) != 1 || rows[0].State != catalog.SnapshotKept {
+			if rows, err := p.snapshotRows(t.Context()); err != nil || len(rows) != 1 || rows[0].State != catalog.SnapshotKept {
 				t.Errorf("snapshots with %q omitted = %+v, %v, want one that is kept", omit, rows, err)
 			}
 		}
@@ -87,18 +87,18 @@ func TestRestoreWithoutClaimsUsesANewGeneration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, s, _ := lostCluster(t)
 		b.omit = "claims/"
-		r := new(restoring)
+		r := new(restorer)
 		if err := r.checkSource(t.Context(), s, "test"); err != nil || r.used != 1 {
 			t.Errorf("used generation by the snapshot = %d, %v, want 1", r.used, err)
 		}
 		if used, err := usedGeneration(t.Context(), s, nil, false); err != nil || used != 1 {
 			t.Errorf("used generation by the manifests = %d, %v, want 1", used, err)
 		}
-		f, err := r.find(t.Context(), s, 1)
+		p, err := r.plan(t.Context(), s, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if same, next := f.checkGeneration(1), f.checkGeneration(2); same == nil || next != nil {
+		if same, next := p.checkGeneration(1), p.checkGeneration(2); same == nil || next != nil {
 			t.Errorf("checks of generations 1 and 2 = %v and %v, want only the first to fail", same, next)
 		}
 	})

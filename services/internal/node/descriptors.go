@@ -1,7 +1,8 @@
-package cli
+package node
 
 import (
 	"cmp"
+	"log/slog"
 	"math"
 	"sync/atomic"
 	"time"
@@ -13,7 +14,7 @@ import (
 )
 
 const (
-	// fixedDescriptors are what an idle broker of a cluster needs besides its log files.
+	// fixedDescriptors is how many descriptors an idle broker of a cluster needs besides its log files.
 	fixedDescriptors = 48
 	// minClientConns are allowed however low the limit on open files is.
 	minClientConns = 8
@@ -32,7 +33,7 @@ func clientConns(cfg *run.Config, openFiles int) int {
 
 // clientLimit returns the current limit on client connections. It follows the limit on open
 // files, which an operator may change while the server runs, within a second.
-func (n *node) clientLimit() func() int {
+func clientLimit(cfg *run.Config, logger *slog.Logger) func() int {
 	var limit, readAt atomic.Int64
 	began := time.Now()
 	read := func() {
@@ -40,9 +41,9 @@ func (n *node) clientLimit() func() int {
 		if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
 			files.Cur = math.MaxInt32
 		}
-		conns := clientConns(n.cfg, int(min(files.Cur, math.MaxInt32)))
+		conns := clientConns(cfg, int(min(files.Cur, math.MaxInt32)))
 		if limit.Swap(int64(conns)) != int64(conns) && conns < 256 {
-			n.logger.Warn("the limit on open files allows few client connections: raise it (ulimit -n)", "open_files", files.Cur, "client_connections", conns)
+			logger.Warn("the limit on open files allows few client connections: raise it (ulimit -n)", "open_files", files.Cur, "client_connections", conns)
 		}
 	}
 	read()

@@ -1,13 +1,17 @@
-package cli
+package backend
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -15,21 +19,28 @@ import (
 	"github.com/varve-io/varve/tiering/bucket/mem"
 )
 
-// joining is a node that has come as far as its bucket.
-func joining(t *testing.T, b bucket.Bucket) *node {
+// joining returns a backend that has opened its bucket and has not joined a cluster yet.
+func joining(t *testing.T, b bucket.Bucket) *Backend {
 	t.Helper()
-	n := &node{cfg: &run.Config{Data: "data"}, logger: slog.New(slog.DiscardHandler), gate: &gate{Bucket: b}, group: run.NewGroup(t.Context()), registry: run.Registry()}
+	n := New(Options{Config: &run.Config{Data: "data"}, Logger: slog.New(slog.DiscardHandler), Bucket: b, Group: run.NewGroup(t.Context()), Registry: prometheus.NewRegistry()})
+	if err := n.OpenBucket(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	return n
 }
 
-// What the bucket's part calls an alarm is counted, so that somebody is woken.
+func (b *Backend) joinWith(ctx context.Context, kv catalog.KV) error {
+	b.KV = kv
+	return b.join(ctx)
+}
+
 func TestStoreAlarmsAreCounted(t *testing.T) {
 	n := joining(t, mem.New("m"))
-	e := n.storeEvents()
+	e := n.Bucket.events()
 	e.Damaged("streams/x", meta.ErrCorrupt)
 	e.ClaimLost(meta.ErrForeign)
 	counted := 0.0
-	families, err := n.registry.Gather()
+	families, err := n.opts.Registry.(prometheus.Gatherer).Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,24 +52,24 @@ func TestStoreAlarmsAreCounted(t *testing.T) {
 	if counted != 2 {
 		t.Errorf("%v alarms are counted, want 2", counted)
 	}
-	if err := n.part(t); err != nil {
+	if err := n.stop(t); err != nil {
 		t.Error(err)
 	}
 }
 
-func (n *node) part(t *testing.T) error {
-	n.group.Stop()
-	err := n.group.Wait()
-	if n.store != nil {
-		if err := n.store.Close(); err != nil {
+func (b *Backend) stop(t *testing.T) error {
+	b.opts.Group.Stop()
+	err := b.opts.Group.Wait()
+	if b.Store != nil {
+		if err := b.Store.Close(); err != nil {
 			t.Error(err)
 		}
 	}
 	return err
 }
 
-func write(t *testing.T, n *node) error {
-	_, err := n.gate.Put(t.Context(), "streams/x", bucket.Bytes([]byte("x")), bucket.PutOptions{})
+func write(t *testing.T, n *Backend) error {
+	_, err := n.Bucket.gate.Put(t.Context(), "streams/x", bucket.Bytes([]byte("x")), bucket.PutOptions{})
 	return err
 }
 
@@ -69,30 +80,30 @@ func TestStartWithoutTheBucket(t *testing.T) {
 		kv, b := memkv.New(memkv.Options{}), fault.New(mem.New("test"))
 		b.Outage(bucket.ErrUnavailable)
 		n := joining(t, b)
-		if err := n.join(t.Context(), kv); !errors.Is(err, meta.ErrUnavailable) {
+		if err := n.joinWith(t.Context(), kv); !errors.Is(err, meta.ErrUnavailable) {
 			t.Fatalf("a new cluster without a bucket: %v", err)
 		}
-		_ = n.part(t)
+		_ = n.stop(t)
 		b.Outage(nil)
 		n = joining(t, b)
-		if err := n.join(t.Context(), kv); err != nil || n.catalog == nil {
+		if err := n.joinWith(t.Context(), kv); err != nil || n.Catalog == nil {
 			t.Fatal(err)
 		}
 		if err := write(t, n); err != nil {
 			t.Fatal(err)
 		}
-		_ = n.part(t)
+		_ = n.stop(t)
 
 		b.Outage(bucket.ErrUnavailable)
 		n = joining(t, b)
-		if err := n.join(t.Context(), kv); err != nil || n.catalog == nil {
+		if err := n.joinWith(t.Context(), kv); err != nil || n.Catalog == nil {
 			t.Fatalf("a known cluster without a bucket: %v", err)
 		}
 		b.Outage(nil)
 		if err := write(t, n); !errors.Is(err, meta.ErrUnavailable) {
 			t.Errorf("written before the claim was looked at: %v", err)
 		}
-		if err := n.gate.Delete(t.Context(), []string{"streams/x"}); !errors.Is(err, meta.ErrUnavailable) {
+		if err := n.Bucket.gate.Delete(t.Context(), []string{"streams/x"}); !errors.Is(err, meta.ErrUnavailable) {
 			t.Errorf("deleted before the claim was looked at: %v", err)
 		}
 		time.Sleep(2 * claimRetry)
@@ -100,43 +111,43 @@ func TestStartWithoutTheBucket(t *testing.T) {
 		if err := write(t, n); err != nil {
 			t.Errorf("the bucket is back: %v", err)
 		}
-		if err := n.part(t); err != nil {
+		if err := n.stop(t); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// The bucket comes back and belongs to somebody else: the server stops.
+// The bucket comes back and belongs to another cluster: the server stops.
 func TestBucketComesBackForeign(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		kv, b := memkv.New(memkv.Options{}), fault.New(mem.New("test"))
 		n := joining(t, b)
-		if err := n.join(t.Context(), kv); err != nil {
+		if err := n.joinWith(t.Context(), kv); err != nil {
 			t.Fatal(err)
 		}
-		_ = n.part(t)
+		_ = n.stop(t)
 		other := joining(t, b)
-		if err := other.join(t.Context(), memkv.New(memkv.Options{})); !errors.Is(err, meta.ErrForeign) {
+		if err := other.joinWith(t.Context(), memkv.New(memkv.Options{})); !errors.Is(err, meta.ErrForeign) {
 			t.Fatalf("two clusters on one prefix: %v", err)
 		}
-		_ = other.part(t)
+		_ = other.stop(t)
 
-		// Another bucket lies there meanwhile, with another cluster's claim.
+		// The same URL now leads to a bucket with another cluster's claim.
 		elsewhere := fault.New(mem.New("test"))
 		other = joining(t, elsewhere)
-		if err := other.join(t.Context(), memkv.New(memkv.Options{})); err != nil {
+		if err := other.joinWith(t.Context(), memkv.New(memkv.Options{})); err != nil {
 			t.Fatal(err)
 		}
-		_ = other.part(t)
+		_ = other.stop(t)
 		elsewhere.Outage(bucket.ErrUnavailable)
 		n = joining(t, elsewhere)
-		if err := n.join(t.Context(), kv); err != nil {
+		if err := n.joinWith(t.Context(), kv); err != nil {
 			t.Fatal(err)
 		}
 		elsewhere.Outage(nil)
 		time.Sleep(2 * claimRetry)
-		<-n.group.Context().Done()
-		if err := n.part(t); !errors.Is(err, meta.ErrForeign) {
+		<-n.opts.Group.Context().Done()
+		if err := n.stop(t); !errors.Is(err, meta.ErrForeign) {
 			t.Errorf("the server goes on: %v", err)
 		}
 		if err := write(t, n); !errors.Is(err, meta.ErrUnavailable) {

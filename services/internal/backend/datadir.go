@@ -1,4 +1,4 @@
-package cli
+package backend
 
 import (
 	"errors"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/wal/vfs"
 )
 
 // prepareData creates the data directory and checks the folders in it that may be volumes or
@@ -33,7 +34,7 @@ func prepareData(cfg *run.Config) error {
 	if err := os.MkdirAll(cfg.Data, 0o700); err != nil {
 		return fmt.Errorf("cannot create the data directory: %w; create %s for this user, or set --data to another directory", err, cfg.Data)
 	}
-	if !cfg.Clustered() && hasLog(cfg.Data) && missing(filepath.Join(cfg.Data, "catalog", "member")) {
+	if !cfg.Clustered() && hasLog(vfs.OS(), cfg.Data) && missing(vfs.OS(), filepath.Join(cfg.Data, "catalog", "member")) {
 		return errNoCatalog(cfg.Data)
 	}
 	return nil
@@ -77,9 +78,9 @@ func withAdvice(err error) error {
 	return fmt.Errorf("%w; %s, then start again", err, advice)
 }
 
-// explainLog adds the likely cause to an error of opening the log. A folder without any file
+// ExplainLog adds the likely cause to an error of opening the log. A folder without any file
 // is more often a volume that is not mounted than corruption.
-func explainLog(data, broker string, err error) error {
+func ExplainLog(data, broker string, err error) error {
 	// The advice of these errors ends with a new storage id, which a shard's only replica does not outlast.
 	if errors.Is(err, meta.ErrCorrupt) || strings.Contains(err.Error(), "but catalog and objects") {
 		err = fmt.Errorf("%w. If the log is given up and `varve cluster status` then shows offline shards, run `varve shard abandon --broker %s --yes`", err, broker)
@@ -99,12 +100,12 @@ func explainLog(data, broker string, err error) error {
 }
 
 // hasLog reports whether a broker has run in the data directory.
-func hasLog(data string) bool {
-	return !missing(filepath.Join(data, "superblock.a")) || !missing(filepath.Join(data, "superblock.b"))
+func hasLog(disk vfs.FS, data string) bool {
+	return !missing(disk, filepath.Join(data, "superblock.a")) || !missing(disk, filepath.Join(data, "superblock.b"))
 }
 
-func missing(path string) bool {
-	_, err := os.Stat(path)
+func missing(disk vfs.FS, path string) bool {
+	_, err := disk.Stat(path)
 	return errors.Is(err, fs.ErrNotExist)
 }
 

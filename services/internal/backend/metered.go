@@ -1,4 +1,4 @@
-package cli
+package backend
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
-// metered counts what is asked of a bucket, which is what an object store charges for.
+// metered counts the requests to a bucket and their bytes, for which object stores charge.
 type metered struct {
 	bucket.Bucket
 	put, get, head, list, delete prometheus.Counter // requests
@@ -19,13 +19,13 @@ type metered struct {
 
 func meter(b bucket.Bucket, registry prometheus.Registerer) *metered {
 	requests := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "varve_bucket_requests_total", Help: "Requests to the bucket. The parts, pages and immediate retries of one count once.",
+		Name: "varve_bucket_requests_total", Help: "Requests to the bucket. A request counts once, whatever its number of parts, pages and immediate retries.",
 	}, []string{"operation"})
 	of := requests.WithLabelValues
 	m := &metered{
 		Bucket: b, put: of("put"), get: of("get"), head: of("head"), list: of("list"), delete: of("delete"),
 		read:    prometheus.NewCounter(prometheus.CounterOpts{Name: "varve_bucket_read_bytes_total", Help: "Bytes of objects of all kinds read from the bucket."}),
-		written: prometheus.NewCounter(prometheus.CounterOpts{Name: "varve_bucket_written_bytes_total", Help: "Bytes of objects of all kinds that the bucket took."}),
+		written: prometheus.NewCounter(prometheus.CounterOpts{Name: "varve_bucket_written_bytes_total", Help: "Bytes of objects of all kinds written to the bucket."}),
 	}
 	registry.MustRegister(requests, m.read, m.written)
 	return m
@@ -47,9 +47,9 @@ func (m *metered) Get(ctx context.Context, key string, offset, length int64) ([]
 	return p, err
 }
 
-func (m *metered) Parts(ctx context.Context, key string, offset int64, lengths []int64, room func(int) []byte, each func(int, []byte)) error {
+func (m *metered) Parts(ctx context.Context, key string, offset int64, lengths []int64, buffer func(int) []byte, each func(int, []byte)) error {
 	m.get.Inc()
-	return m.Bucket.Parts(ctx, key, offset, lengths, room, func(i int, p []byte) {
+	return m.Bucket.Parts(ctx, key, offset, lengths, buffer, func(i int, p []byte) {
 		m.read.Add(float64(len(p)))
 		each(i, p)
 	})

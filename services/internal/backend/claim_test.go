@@ -1,4 +1,4 @@
-package cli
+package backend
 
 import (
 	"context"
@@ -20,17 +20,17 @@ import (
 	"github.com/varve-io/varve/tiering/bucket/mem"
 )
 
-// joined starts a node as far as its bucket. It is stopped when the test ends.
-func joined(t *testing.T, kv catalog.KV, b bucket.Bucket, change ...func(*node)) (*node, error) {
+// joined returns a backend that has tried to join a cluster. It is stopped when the test ends.
+func joined(t *testing.T, kv catalog.KV, b bucket.Bucket, change ...func(*Backend)) (*Backend, error) {
 	n := joining(t, b)
-	t.Cleanup(func() { _ = n.part(t) })
+	t.Cleanup(func() { _ = n.stop(t) })
 	for _, f := range change {
 		f(n)
 	}
-	return n, n.join(t.Context(), kv)
+	return n, n.joinWith(t.Context(), kv)
 }
 
-func mustJoin(t *testing.T, kv catalog.KV, b bucket.Bucket, change ...func(*node)) *node {
+func mustJoin(t *testing.T, kv catalog.KV, b bucket.Bucket, change ...func(*Backend)) *Backend {
 	t.Helper()
 	n, err := joined(t, kv, b, change...)
 	if err != nil {
@@ -39,8 +39,8 @@ func mustJoin(t *testing.T, kv catalog.KV, b bucket.Bucket, change ...func(*node
 	return n
 }
 
-func clustered(name string) func(*node) {
-	return func(n *node) { n.cfg.Broker, n.cfg.Catalog.Endpoints = name, []string{"elsewhere"} }
+func clustered(name string) func(*Backend) {
+	return func(n *Backend) { n.opts.Config.Broker, n.opts.Config.Catalog.Endpoints = name, []string{"elsewhere"} }
 }
 
 func keysOf(t *testing.T, b bucket.Bucket) (keys []string) {
@@ -130,7 +130,7 @@ func TestBucketIsRecognizedByItsClaim(t *testing.T) {
 				}
 				for _, right := range []bucket.Bucket{copyOf(t, own), listsNothing{own}} {
 					n := mustJoin(t, kv, right)
-					if err := errors.Join(n.store.CheckClaim(t.Context()), write(t, n)); err != nil {
+					if err := errors.Join(n.Store.CheckClaim(t.Context()), write(t, n)); err != nil {
 						t.Errorf("using %s: %v", right.Location(), err)
 					}
 				}
@@ -168,15 +168,15 @@ func TestUnreachableBucketTurnsOutWrong(t *testing.T) {
 		wrong.Outage(bucket.ErrUnavailable)
 		n := mustJoin(t, kv, wrong)
 		wrong.Outage(nil)
-		_, _, loadErr := n.gate.Load(t.Context(), "streams/x", 1)
-		_, tidyErr := n.gate.Tidy(t.Context(), 0)
+		_, _, loadErr := n.Bucket.gate.Load(t.Context(), "streams/x", 1)
+		_, tidyErr := n.Bucket.gate.Tidy(t.Context(), 0)
 		for what, err := range map[string]error{"load": loadErr, "tidy": tidyErr, "put": write(t, n)} {
 			if !errors.Is(err, errNotClaimed) {
 				t.Errorf("%s before the bucket is verified: got %v, want a refusal", what, err)
 			}
 		}
-		<-n.group.Context().Done()
-		if err := n.group.Wait(); !errors.Is(err, tiering.ErrNoClaim) {
+		<-n.opts.Group.Context().Done()
+		if err := n.opts.Group.Wait(); !errors.Is(err, tiering.ErrNoClaim) {
 			t.Errorf("the server ended with %v, want ErrNoClaim", err)
 		}
 		if keys := keysOf(t, wrong); len(keys) > 0 {
@@ -193,7 +193,7 @@ func TestEmptiedPrefixIsUsedAgainWhenItIsPutBack(t *testing.T) {
 		if err := b.Delete(t.Context(), keysOf(t, b)); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.store.CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) {
+		if err := n.Store.CheckClaim(t.Context()); !errors.Is(err, meta.ErrForeign) {
 			t.Errorf("check of the emptied prefix: got %v, want ErrForeign", err)
 		}
 		time.Sleep(3 * claimRetry)
@@ -214,7 +214,7 @@ func TestAdoptionCodeWorksOnce(t *testing.T) {
 		mustJoin(t, kv, mem.New("lost"))
 		_, err := joined(t, kv, replacement)
 		code := regexp.MustCompile(`--adopt-bucket (\w+)`).FindStringSubmatch(err.Error())[1]
-		adopt := func(n *node) { n.cfg.AdoptBucket = code }
+		adopt := func(n *Backend) { n.opts.Config.AdoptBucket = code }
 		if _, err := joined(t, kv, mem.New("other"), adopt); !errors.Is(err, tiering.ErrNoClaim) {
 			t.Errorf("the code on another bucket: got %v, want ErrNoClaim", err)
 		}
@@ -222,7 +222,7 @@ func TestAdoptionCodeWorksOnce(t *testing.T) {
 		if err := write(t, n); err != nil {
 			t.Error(err)
 		}
-		registerBroker(t, n.catalog)
+		registerBroker(t, n.Catalog)
 		if _, err := joined(t, kv, mem.New("new"), adopt); !errors.Is(err, tiering.ErrNoClaim) {
 			t.Errorf("the code a second time: got %v, want ErrNoClaim", err)
 		}
@@ -253,9 +253,9 @@ func TestFirstStartEndsWithTheStoresRefusal(t *testing.T) {
 func TestGenerationIsKnownWithoutTheBucket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		kv, b := memkv.New(memkv.Options{}), fault.New(mem.New("own"))
-		want := mustJoin(t, kv, b).store.Generation()
+		want := mustJoin(t, kv, b).Store.Generation()
 		b.Outage(bucket.ErrUnavailable)
-		if got := mustJoin(t, kv, b).store.Generation(); got != want || got == 0 {
+		if got := mustJoin(t, kv, b).Store.Generation(); got != want || got == 0 {
 			t.Errorf("generation of a broker that started during an outage = %d, want %d", got, want)
 		}
 	})
@@ -269,7 +269,7 @@ func TestLastWriteIntoAnEmptiedPrefixRaisesTheAlarm(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		if err := n.bucketError(); !errors.Is(err, meta.ErrForeign) {
+		if err := n.Bucket.Err(); !errors.Is(err, meta.ErrForeign) {
 			t.Errorf("the bucket's state a minute after the write: got %v, want ErrForeign", err)
 		}
 	})

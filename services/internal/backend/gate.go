@@ -1,4 +1,4 @@
-package cli
+package backend
 
 import (
 	"context"
@@ -24,12 +24,6 @@ type gate struct {
 }
 
 var errNotClaimed = meta.Errorf(bucket.ErrUnavailable, "the bucket is not used until this cluster's claim has been found in it")
-
-// admit opens the gate.
-func (g *gate) admit() {
-	g.unverified.Store(false)
-	g.open.Store(true)
-}
 
 func isClaim(key string) bool { return strings.HasPrefix(key, "claims/") }
 

@@ -1,4 +1,4 @@
-package cli
+package node
 
 import (
 	"context"
@@ -18,10 +18,10 @@ import (
 // runOn starts a server whose log is on a disk, calls use with a client, and stops the server.
 func runOn(t *testing.T, cfg *run.Config, disk vfs.FS, use func(context.Context, *sdk.Client)) error {
 	t.Helper()
-	n := &node{cfg: cfg, logger: slog.New(slog.DiscardHandler), registry: run.Registry(), disk: disk}
+	o := Options{Config: cfg, Logger: slog.New(slog.DiscardHandler), FS: disk}
 	ctx, stop := context.WithCancelCause(t.Context())
 	defer stop(nil)
-	return n.run(ctx, func(address string) {
+	return Serve(ctx, o, func(address string) {
 		defer stop(&run.SignalError{Signal: os.Interrupt})
 		c, err := sdk.Dial(address)
 		if err != nil {

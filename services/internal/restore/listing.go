@@ -1,4 +1,4 @@
-package cli
+package restore
 
 import (
 	"context"
@@ -32,18 +32,18 @@ func usedGeneration(ctx context.Context, source *tiering.Store, snaps []*tiering
 }
 
 // checkGeneration fails if another cluster has written in the new cluster's generation or a later one.
-func (f *findings) checkGeneration(generation uint32) error {
-	for i := range f.past.Shards {
-		if m := &f.past.Shards[i]; m.Lineage.Generation() >= generation {
-			return meta.Errorf(meta.ErrForeign, "manifest %s was written by a cluster whose claim the bucket did not list: begin again with an empty data directory", m.Key())
+func (p *Plan) checkGeneration(generation uint32) error {
+	for i := range p.Archive.Shards {
+		if m := &p.Archive.Shards[i]; m.Lineage.Generation() >= generation {
+			return meta.Errorf(meta.ErrForeign, "manifest %s was written by a cluster whose claim the bucket did not list: start again with an empty data directory", m.Key())
 		}
 	}
 	return nil
 }
 
 // written returns the manifest that the snapshot has of each shard.
-func (f *findings) written(ctx context.Context) (func(meta.ShardID) tiering.ManifestID, error) {
-	cut, err := f.cut(ctx)
+func (p *Plan) written(ctx context.Context) (func(meta.ShardID) tiering.ManifestID, error) {
+	cut, err := p.shardEnds(ctx)
 	return func(id meta.ShardID) tiering.ManifestID {
 		m, _ := cut(id)
 		return m
@@ -52,18 +52,18 @@ func (f *findings) written(ctx context.Context) (func(meta.ShardID) tiering.Mani
 
 // snapshotRows returns a row for each snapshot that any listing has shown. A snapshot is to be
 // removed only if a request for its descriptor finds none.
-func (f *findings) snapshotRows(ctx context.Context) ([]catalog.SnapshotRow, error) {
-	ids, err := f.store.SnapshotIDs(ctx)
+func (p *Plan) snapshotRows(ctx context.Context) ([]catalog.SnapshotRow, error) {
+	ids, err := p.store.SnapshotIDs(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var rows []catalog.SnapshotRow
-	kept := slices.Clone(f.snaps)
+	kept := slices.Clone(p.Snapshots)
 	for _, id := range ids {
-		if slices.ContainsFunc(f.snaps, func(s *tiering.Snapshot) bool { return s.ID == id }) {
+		if slices.ContainsFunc(p.Snapshots, func(s *tiering.Snapshot) bool { return s.ID == id }) {
 			continue
 		}
-		switch s, err := f.store.LoadSnapshot(ctx, id); {
+		switch s, err := p.store.LoadSnapshot(ctx, id); {
 		case err == nil:
 			kept = append(kept, s)
 		case errors.Is(err, bucket.ErrNotExist):

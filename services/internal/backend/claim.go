@@ -1,0 +1,183 @@
+package backend
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
+)
+
+const (
+	claimWait  = 5 * time.Second // for the bucket, before a cluster that has claimed it starts without it
+	claimRetry = 5 * time.Second // between two attempts in the background
+	// claimProbe is the least time between two probes of the claim while the gate is open.
+	claimProbe = 30 * time.Second
+)
+
+// errClaimPending says that another broker is to write the first claim.
+var errClaimPending = errors.New("the claim has not been written yet")
+
+// claim writes, verifies and watches the claim of one cluster on its bucket.
+type claim struct {
+	opts    *Options
+	bucket  *Bucket
+	store   *tiering.Store
+	cluster catalog.Cluster
+}
+
+// establish finds or writes the claim of a cluster that has never used its bucket.
+func (c *claim) establish(ctx context.Context, cat *catalog.Catalog, alone bool) error {
+	_, err := c.store.FindClaim(ctx, c.cluster.Generation)
+	if errors.Is(err, meta.ErrForeign) { // A released prefix has claims of other clusters.
+		if next, nextErr := c.store.NextGeneration(ctx, false); nextErr == nil && next == c.cluster.Generation {
+			err = c.writeFirst(ctx, cat, alone)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("a new cluster must first claim its bucket %s: %w", c.bucket.Location(), err)
+	}
+	return cat.NoteClaimed(ctx, c.bucket.Location())
+}
+
+// writeFirst writes the claim, unless the catalog has reserved that for another broker.
+func (c *claim) writeFirst(ctx context.Context, cat *catalog.Catalog, alone bool) error {
+	self := meta.BrokerID(c.opts.Config.Broker)
+	if !alone {
+		claimant, err := cat.ReserveClaim(ctx, self)
+		if err != nil {
+			return err
+		}
+		if claimant != self {
+			return fmt.Errorf("%w by broker %s: start that broker, and give all brokers the same --objects", errClaimPending, claimant)
+		}
+	}
+	err := c.write(ctx)
+	if errors.Is(err, bucket.ErrRefused) && !alone {
+		if _, found := c.store.FindClaim(ctx, c.cluster.Generation); errors.Is(found, tiering.ErrNoClaim) {
+			_ = cat.ReleaseClaim(ctx, self) // Otherwise the other brokers wait for this one.
+		}
+	}
+	return err
+}
+
+func (c *claim) write(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	if _, err := c.store.Claim(ctx, tiering.ClaimOptions{Level: c.cluster.Level, Least: c.cluster.Generation}); err != nil {
+		return err
+	}
+	_, err := c.store.FindClaim(ctx, c.cluster.Generation)
+	return err
+}
+
+// attach verifies the bucket of a cluster that has claimed one. If the bucket does not answer,
+// the broker starts without it and verifies it in the background.
+func (c *claim) attach(ctx context.Context, state catalog.BucketState) error {
+	c.bucket.gate.unverified.Store(true)
+	waitCtx, cancel := context.WithTimeout(ctx, claimWait)
+	defer cancel()
+	err := c.verify(waitCtx)
+	if errors.Is(err, tiering.ErrNoClaim) {
+		if err = refuseUnclaimed(c.opts.Config.AdoptBucket, c.bucket.Location(), c.cluster, state); err == nil {
+			c.bucket.alarms.Inc()
+			c.opts.Logger.Error("alarm: adopting a bucket without this cluster's claim; archived records that it does not hold cannot be read", "objects", c.bucket.Location())
+			if err = c.write(ctx); err != nil {
+				return fmt.Errorf("adopting bucket %s: %w", c.bucket.Location(), err)
+			}
+			c.bucket.Admit()
+		}
+	}
+	switch {
+	case err == nil:
+	case permanent(err) || ctx.Err() != nil:
+		return err
+	case errors.Is(err, bucket.ErrRefused):
+		c.opts.Logger.Error("the object store refuses requests: starting without the bucket; nothing is archived or deleted until that is corrected", "objects", c.bucket.Location(), "error", err)
+	default:
+		c.opts.Logger.Warn("the bucket is unreachable: starting from the log alone; nothing is archived or deleted until the bucket is reachable", "objects", c.bucket.Location(), "error", err)
+	}
+	c.opts.Group.Go("claim", func(ctx context.Context) error { return c.watch(ctx) })
+	return nil
+}
+
+// verify opens the gate if the bucket holds the cluster's claim.
+func (c *claim) verify(ctx context.Context) error {
+	_, err := c.store.FindClaim(ctx, c.cluster.Generation)
+	if err != nil {
+		c.bucket.claimErr.Store(&err)
+		return err
+	}
+	c.bucket.Admit()
+	return nil
+}
+
+// watch looks for the claim whenever the gate is closed. It stops the server if a bucket
+// that was unreachable at the start turns out to be the wrong one.
+func (c *claim) watch(ctx context.Context) error {
+	for probed := time.Now(); ; {
+		wait := claimRetry
+		if c.bucket.gate.unverified.Load() {
+			wait /= 5 // Reads are refused too, so retry sooner.
+		}
+		if run.Sleep(ctx, wait); ctx.Err() != nil {
+			return nil
+		}
+		if c.bucket.gate.open.Load() {
+			if time.Since(probed) >= claimProbe {
+				probed = time.Now()
+				c.probe(ctx)
+			}
+			continue
+		}
+		switch err := c.verify(ctx); {
+		case err == nil:
+			c.opts.Logger.Info("the bucket is reachable again", "objects", c.bucket.Location())
+		case ctx.Err() != nil || !c.bucket.gate.unverified.Load():
+		case errors.Is(err, tiering.ErrNoClaim):
+			return fmt.Errorf("%w, and nothing was written to it: correct --objects and start again", err)
+		case permanent(err):
+			return err
+		}
+	}
+}
+
+// probe looks for the claim if objects were written since the last probe. The log drops
+// records once they are archived, so a write into an emptied prefix must raise the alarm
+// even if no other write follows it.
+func (c *claim) probe(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, claimProbe)
+	defer cancel()
+	if c.bucket.gate.written.Swap(false) && c.store.ProbeClaim(ctx) != nil {
+		c.bucket.gate.written.Store(true)
+	}
+}
+
+// permanent reports whether a retry cannot succeed.
+func permanent(err error) bool {
+	return errors.Is(err, meta.ErrForeign) || errors.Is(err, meta.ErrCorrupt) || errors.Is(err, meta.ErrInvalid)
+}
+
+// refuseUnclaimed returns the error for a bucket that lacks the cluster's claim, or nil if
+// --adopt-bucket has the code from that error. The code changes when a broker registers, so a
+// flag that stays in a configuration file does not accept the next mistake.
+func refuseUnclaimed(adopt, location string, cluster catalog.Cluster, state catalog.BucketState) error {
+	digest := sha256.Sum256(fmt.Appendf(nil, "%s %d %s", cluster.ID, state.Registrations, location))
+	code := fmt.Sprintf("%x", digest[:4])
+	if adopt == code {
+		return nil
+	}
+	hint := ""
+	if state.Location != "" && state.Location != location {
+		hint = " (the cluster was created with " + state.Location + ")"
+	}
+	return meta.Errorf(tiering.ErrNoClaim, "bucket %s holds no claim of cluster %s, so it is not this cluster's bucket, and nothing was written to it: correct --objects%s, or mount the bucket's volume. "+
+		"Only if the bucket or its claims/ folder is lost for good, start once with --adopt-bucket %s; archived records that are not in this bucket then stay unreadable",
+		location, cluster.ID, hint, code)
+}

@@ -1,0 +1,11 @@
+// Package backend opens the state that a server shares with its cluster, the catalog and the
+// bucket, and checks that both belong to the same cluster as the data directory. A server and a
+// restore both begin here.
+//
+// A cluster recognizes its bucket by its claim, not by the URL. So a bucket may be reached under
+// another URL or be copied whole, and a mistyped, unmounted or emptied one is refused. One broker
+// writes the claim, once, when the cluster is created.
+//
+// Nothing but a claim is written to or deleted from a bucket until the claim has been found in
+// it, or after the claim was lost. The package has no locks.
+package backend

@@ -1,0 +1,54 @@
+package node
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/control"
+	"github.com/varve-io/varve/services/internal/peer"
+)
+
+// clusterOptions says how the broker works with other brokers. The controller starts once opened
+// is closed, because it uses n.Broker.
+func (n *Node) clusterOptions(opened <-chan struct{}) *broker.Cluster {
+	cfg, t := n.opts.Config, n.opts.Transport
+	prober := control.NewProber(meta.BrokerID(cfg.Broker), t.Probe, n.opts.Logger)
+	return &broker.Cluster{
+		Zone: cfg.Zone, Copies: cfg.Copies,
+		Place: prober.Place, Successor: prober.Successor, Prober: prober, Survey: t.Survey, Capture: t.Capture,
+		Connect: func(self peer.Identity, h peer.Handler) broker.Network { return t.Connect(self, h, n.Group) },
+		Duty: func(ctx context.Context, s *catalog.Session) error {
+			select {
+			case <-opened:
+				return n.runController(ctx, s, prober)
+			case <-ctx.Done():
+				return nil
+			}
+		},
+	}
+}
+
+// runController takes part in the election of the cluster's controller until ctx ends.
+func (n *Node) runController(ctx context.Context, s *catalog.Session, prober *control.Prober) error {
+	cfg := n.opts.Config
+	o := control.Options{
+		Catalog: n.Backend.Catalog, Session: s, Logger: n.opts.Logger, Copies: cfg.Copies,
+		Mover: n.opts.Transport.Mover, Prober: prober, DrainAfter: cfg.Test.DrainAfter, Now: n.opts.Now,
+	}
+	if cfg.SnapshotEvery > 0 {
+		o.Schedule = &control.Schedule{Every: cfg.SnapshotEvery, Keep: cfg.SnapshotKeep, Take: n.takeSnapshot, Drop: n.Broker.DropSnapshot}
+	}
+	return control.New(o).Run(ctx)
+}
+
+// takeSnapshot starts a scheduled snapshot.
+func (n *Node) takeSnapshot(ctx context.Context) error {
+	// A jump of the clock makes a snapshot look due, and that would push out the oldest one early.
+	if since, doubted := n.Broker.ClockDoubtedFor(); doubted && since < n.opts.Config.SnapshotEvery {
+		return nil
+	}
+	_, err := n.Broker.TakeSnapshot(ctx, true)
+	return err
+}

@@ -1,0 +1,112 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/pprof"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"golang.org/x/sys/unix"
+
+	"github.com/varve-io/varve/services/internal/edge"
+	"github.com/varve-io/varve/services/internal/run"
+)
+
+// ports are a server's listeners: the public one, and that of --admin-listen if it is set.
+type ports struct {
+	cfg       *run.Config
+	logger    *slog.Logger
+	listeners []net.Listener
+	servers   []*edge.HTTPServer
+}
+
+// listen takes the configured addresses.
+func listen(cfg *run.Config, logger *slog.Logger) (*ports, error) {
+	p := &ports{cfg: cfg, logger: logger}
+	for _, address := range []string{cfg.Listen, cfg.Admin} {
+		if address == "" {
+			continue
+		}
+		l, err := net.Listen("tcp", address)
+		if err != nil {
+			p.close()
+			return nil, fmt.Errorf("listening on %s: %w; %s", address, err, listenAdvice(err))
+		}
+		p.listeners = append(p.listeners, l)
+		// A host name such as localhost may resolve to an address that is not a loopback address.
+		if a, ok := l.Addr().(*net.TCPAddr); ok && !cfg.Insecure && !a.IP.IsLoopback() {
+			p.close()
+			return nil, &run.UsageError{Err: fmt.Errorf("%s resolves to %s, which is reachable from other machines, and anyone there could read and write; pass --insecure to allow that", address, a)}
+		}
+	}
+	return p, nil
+}
+
+func listenAdvice(err error) string {
+	if errors.Is(err, unix.EADDRINUSE) {
+		return "stop the process that uses the port, or choose another port"
+	}
+	return "listen on an address of this machine and a port that this user may use; --advertise sets the address that is given to clients and other brokers"
+}
+
+// accept begins to answer on the listeners, before the rest of the server is open: requests
+// on the first, and health checks, metrics and profiles on the second.
+// It returns the handler of the first.
+func (p *ports) accept(group *run.Group, registry *prometheus.Registry) *edge.Startup {
+	metrics := promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
+	startup := edge.NewStartup(metrics)
+	p.serve(group, p.listeners[0], startup, edge.NewConnLimit(clientLimit(p.cfg, p.logger), registry))
+	if len(p.listeners) > 1 {
+		mux := http.NewServeMux()
+		mux.Handle("GET /metrics", metrics)
+		mux.Handle("GET /healthz", startup)
+		mux.Handle("GET /readyz", startup)
+		mux.HandleFunc("/debug/pprof/", pprof.Index)
+		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
+		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
+		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+		p.serve(group, p.listeners[1], mux, edge.NewConnLimit(func() int { return adminConns }, nil))
+	}
+	return startup
+}
+
+func (p *ports) serve(group *run.Group, l net.Listener, h http.Handler, limit *edge.ConnLimit) {
+	server := edge.HTTP(h, p.logger)
+	l = limit.Apply(server, l)
+	p.servers = append(p.servers, server)
+	group.Go("http "+l.Addr().String(), func(context.Context) error {
+		if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+			return err
+		}
+		return nil
+	})
+}
+
+// address returns the address of the public listener.
+func (p *ports) address() string { return p.listeners[0].Addr().String() }
+
+// shutdown waits for requests in progress until ctx ends, and then closes their connections.
+func (p *ports) shutdown(ctx context.Context) {
+	for _, s := range p.servers {
+		if err := s.Shutdown(ctx); err != nil {
+			p.logger.Warn("closing client connections whose requests did not finish in time")
+			_ = s.Close()
+		}
+	}
+}
+
+// close closes all listeners and connections at once.
+func (p *ports) close() {
+	for _, s := range p.servers {
+		_ = s.Close()
+	}
+	for _, l := range p.listeners {
+		_ = l.Close()
+	}
+}

@@ -1,0 +1,138 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/backend"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/control"
+	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/wal/vfs"
+)
+
+// Options say what a node is made of. Config and Logger are required.
+type Options struct {
+	Config  *run.Config
+	Logger  *slog.Logger
+	Version string // the version with which the broker registers
+
+	// KV, Bucket, FS and Now replace the catalog's store, the bucket, the log's file system and
+	// the wall clock. Nil means the one that Config names. The caller closes KV and Bucket.
+	KV     catalog.KV
+	Bucket bucket.Bucket
+	FS     vfs.FS
+	Now    func() time.Time
+
+	// Transport connects the node to other brokers. Without one the broker does not register and
+	// leads every shard. [Serve] sets it.
+	Transport *Transport
+
+	// TuneCatalog, TuneStore and TuneBroker may change options for which Config has no setting.
+	TuneCatalog func(*catalog.Options)
+	TuneStore   func(*tiering.Options)
+	TuneBroker  func(*broker.Options)
+}
+
+// Transport is everything that a node asks of other brokers. See [broker.Cluster] and
+// [control.Options] for the meaning of each function.
+type Transport struct {
+	Connect func(self peer.Identity, h peer.Handler, group *run.Group) broker.Network
+	Probe   control.Probe
+	Survey  func(context.Context, catalog.BrokerRow, meta.ShardID) (*broker.Copy, error)
+	Capture func(context.Context, catalog.BrokerRow, []meta.ShardID) ([]broker.Captured, error)
+	Mover   control.Mover
+}
+
+// Node is a broker with its catalog, bucket and log. It runs once. One goroutine calls its methods.
+type Node struct {
+	Group    *run.Group // its context ends when a task fails
+	Registry *prometheus.Registry
+	Backend  *backend.Backend // set by Open
+	Broker   *broker.Broker   // set if Open succeeds
+
+	opts    Options
+	step    func(string) // is told what the start is waiting for
+	stopped bool         // Stop has closed the broker
+}
+
+// New returns a node that has opened nothing yet. The caller must call [Node.Close].
+func New(o Options) *Node {
+	n := &Node{Group: run.NewGroup(context.Background()), Registry: run.Registry(), opts: o, step: func(string) {}}
+	if o.FS == nil {
+		n.opts.FS = vfs.OS()
+	}
+	if o.Now == nil {
+		n.opts.Now = o.Config.Clock(n.Group)
+	}
+	return n
+}
+
+// Open joins the cluster, recovers the log and starts the broker, which registers the given
+// address. The context bounds only the start.
+func (n *Node) Open(ctx context.Context, address string) error {
+	o, cfg := &n.opts, n.opts.Config
+	n.Backend = backend.New(backend.Options{
+		Config: cfg, Logger: o.Logger, Registry: n.Registry, Group: n.Group, Now: o.Now, Step: n.step,
+		KV: o.KV, Bucket: o.Bucket, FS: o.FS, Shared: o.KV != nil && o.Transport != nil,
+		TuneCatalog: o.TuneCatalog, TuneStore: o.TuneStore,
+	})
+	if err := n.Backend.Open(ctx); err != nil {
+		return err
+	}
+	cluster, err := n.Backend.Catalog.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	options, opened := n.brokerOptions(cluster.ID, address), make(chan struct{})
+	if o.Transport != nil {
+		options.Cluster = n.clusterOptions(opened)
+		if !n.Backend.HasLog() {
+			n.step("checking that no running broker has this name")
+			if err := broker.AwaitName(ctx, n.Backend.Catalog, meta.BrokerID(cfg.Broker)); err != nil {
+				return err
+			}
+		}
+	}
+	if o.TuneBroker != nil {
+		o.TuneBroker(&options)
+	}
+	n.step("recovering the write-ahead log and registering the broker")
+	if n.Broker, err = broker.Open(ctx, options); err != nil {
+		return backend.ExplainLog(cfg.Data, cfg.Broker, err)
+	}
+	close(opened)
+	return nil
+}
+
+// Stop ends the background tasks of an open node and closes its log cleanly. It returns the
+// error of closing the log; [run.Group.Wait] has that of the tasks.
+func (n *Node) Stop(ctx context.Context) error {
+	n.Broker.Drain()
+	n.Group.Stop()
+	_ = n.Group.Wait()
+	n.stopped = true
+	return n.Broker.Close(ctx)
+}
+
+// Close releases everything that the node holds. Unless Stop was called, the log is left as a
+// crash would leave it.
+func (n *Node) Close() error {
+	if n.Broker != nil && !n.stopped {
+		n.Broker.Kill()
+	}
+	n.Group.Stop()
+	_ = n.Group.Wait() // The caller can still ask the group for its error.
+	if n.Backend == nil {
+		return nil
+	}
+	return n.Backend.Close()
+}

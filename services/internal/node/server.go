@@ -1,0 +1,173 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/edge"
+	"github.com/varve-io/varve/services/internal/health"
+	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/run"
+)
+
+const (
+	// handOverWait is how long other brokers may take to become leaders of this broker's shards.
+	handOverWait = 3 * time.Second
+	// failureWait is how long requests in progress may take to finish after the server has failed.
+	failureWait = 2 * time.Second
+)
+
+// server is a node behind its listeners.
+type server struct {
+	node  *Node
+	cfg   *run.Config
+	log   *slog.Logger
+	ports *ports
+	peers *peer.Node // set when the broker opens
+	edge  *edge.Server
+	calls atomic.Int64 // client requests in progress
+}
+
+// Serve runs a server until ctx ends, which stops it gracefully, or until a part fails. It calls
+// ready with the listening address once requests are answered. When it returns, no listener, lock
+// or goroutine of the server is left. It needs the real catalog, so o.KV must be nil.
+func Serve(ctx context.Context, o Options, ready func(address string)) (err error) {
+	s := &server{cfg: o.Config, log: o.Logger}
+	// An address in use is the cheapest mistake to detect, so the addresses are taken first.
+	if s.ports, err = listen(s.cfg, s.log); err != nil {
+		return err
+	}
+	o.Transport = s.transport()
+	s.node = New(o)
+	defer func() {
+		s.ports.close()
+		err = errors.Join(err, s.node.Close())
+	}()
+	advertised, err := s.cfg.Advertised(s.ports.address())
+	if err != nil {
+		return err
+	}
+	if s.cfg.UnreachableByPeers(advertised) {
+		s.log.Warn("this broker advertises a loopback address, which other machines cannot reach: set --listen or --advertise", "address", advertised)
+	}
+	startup := s.ports.accept(s.node.Group, s.node.Registry)
+	s.node.step = startup.Step
+	if err := s.node.Open(ctx, advertised); err != nil {
+		return cmp.Or(context.Cause(ctx), err) // A signal during the start is not a failure.
+	}
+	s.openEdge()
+	startup.Finish(s.handler())
+	s.log.Info("serving", "address", s.ports.address(), "data", s.cfg.Data, "objects", s.node.Backend.Bucket.Location())
+	ready(s.ports.address())
+	return s.wait(ctx)
+}
+
+// transport reaches the other brokers over the network.
+func (s *server) transport() *Transport {
+	return &Transport{
+		Probe: newProbe(s.cfg.Reach), Survey: survey, Capture: capture, Mover: mover{},
+		Connect: func(self peer.Identity, h peer.Handler, group *run.Group) broker.Network {
+			s.peers = peer.New(peer.Options{Self: self, Handler: h, Group: group, Logger: s.log})
+			return reach{s.peers, s.cfg.Reach}
+		},
+	}
+}
+
+// openEdge builds the client protocols and the health metrics on the open node.
+func (s *server) openEdge() {
+	n, b := s.node, s.node.Backend
+	o := edge.Options{
+		Broker: n.Broker, Catalog: b.Catalog, Keepers: b.Etcd, Logger: s.log, Registry: n.Registry, Now: n.opts.Now,
+		Reach: s.cfg.Reach, Versioned: b.Bucket.Versioned, BucketError: b.Bucket.Err,
+		CatalogMember: func() (health.CatalogMember, bool) {
+			stats, ok := b.Etcd.Stats()
+			return health.CatalogMember(stats), ok
+		},
+	}
+	if s.cfg.DirectReads {
+		o.Presigner = b.Bucket.Presigner
+	}
+	s.edge = edge.New(o)
+	metrics := health.NewMetrics(s.edge.Monitor())
+	n.Group.Go("health", metrics.Run)
+	n.Registry.MustRegister(metrics)
+}
+
+// handler answers the requests of clients and of other brokers.
+func (s *server) handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle(s.peers.Service())
+	clients := s.edge.Handler()
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		s.calls.Add(1)
+		defer s.calls.Add(-1)
+		clients.ServeHTTP(w, r)
+	})
+	return mux
+}
+
+// wait returns when the server has stopped, because ctx ended or because a part failed.
+func (s *server) wait(ctx context.Context) error {
+	etcd := s.node.Backend.Etcd
+	select {
+	case <-ctx.Done():
+		s.log.Info("stopping", "why", context.Cause(ctx).Error())
+		return s.stop()
+	case <-s.node.Group.Context().Done():
+		s.drain(failureWait)
+		return s.node.Group.Wait()
+	case <-etcd.Failed():
+		s.drain(failureWait)
+		if errors.Is(etcd.Err(), etcdkv.ErrRemoved) {
+			return etcd.Err()
+		}
+		return meta.Errorf(meta.ErrPoisoned, "the catalog's storage in %s failed: %w", filepath.Join(s.cfg.Data, "catalog"), etcd.Err())
+	}
+}
+
+// stop stops gracefully. Clients may take half of the shutdown timeout; the rest is for the
+// hand-over and the log.
+func (s *server) stop() error {
+	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.ShutdownTimeout)
+	defer cancel()
+	s.handOver(ctx, s.node.Broker.HandOver)
+	s.drain(s.cfg.ShutdownTimeout / 2)
+	err := s.node.Stop(ctx)
+	return errors.Join(s.node.Group.Wait(), err)
+}
+
+// handOver calls pass with at most a quarter of the shutdown timeout. Without a catalog, pass
+// uses all the time it gets, and the log must still be closed afterwards.
+func (s *server) handOver(ctx context.Context, pass func(context.Context)) {
+	ctx, cancel := context.WithTimeout(ctx, min(handOverWait, s.cfg.ShutdownTimeout/4))
+	defer cancel()
+	pass(ctx)
+}
+
+// drain refuses new requests and waits for those in progress. It closes the connections that
+// are still open after the given time.
+func (s *server) drain(wait time.Duration) {
+	var closing sync.WaitGroup
+	defer closing.Wait()
+	ctx, cancel := context.WithTimeout(context.Background(), wait)
+	defer cancel()
+	s.edge.Drain()
+	closing.Go(func() {
+		// Requests in progress may still need the other brokers.
+		for s.calls.Load() > 0 && ctx.Err() == nil {
+			time.Sleep(5 * time.Millisecond)
+		}
+		s.peers.Close()
+	})
+	s.ports.shutdown(ctx)
+}
