@@ -43,7 +43,8 @@ var rooms = []room{
 	{path: "services/internal/replica", may: []string{"meta", "meta/entry", "sdk/batch"}},
 
 	{path: "services/internal/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: slices.Concat(lower, fakes)},
-	{path: "services/internal/broker", may: slices.Concat(lower, []string{"services/internal/gc"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
+	{path: "services/internal/archive", may: slices.Concat(lower, []string{"services/internal/gc"}), tests: fakes},
+	{path: "services/internal/broker", may: slices.Concat(lower, []string{"services/internal/archive", "services/internal/gc"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
 	{path: "services/internal/control", may: lower, tests: fakes},
 
 	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 )
@@ -56,7 +57,7 @@ func (b *Broker) describe(ctx context.Context, id meta.ShardID, storeTimeout tim
 	}
 	looking, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	if d.Archive, err = b.newest(looking, row); err != nil {
+	if d.Archive, err = b.archiver.Newest(looking, row); err != nil {
 		return d, fmt.Errorf("shard %s: reading its manifest from the object store: %w", id, err)
 	}
 	return d, nil
@@ -65,10 +66,6 @@ func (b *Broker) describe(ctx context.Context, id meta.ShardID, storeTimeout tim
 // describeTimeout bounds the wait for the object store in [Broker.Describe]. It is shorter
 // than the time that a broker waits for another's description.
 const describeTimeout = 3 * time.Second
-
-func (b *Broker) newest(ctx context.Context, row catalog.ShardRow) (*tiering.Manifest, error) {
-	return b.newestManifest(ctx, row.ID, row.Lineage, manifestID(row.Base))
-}
 
 // Source says where an abandoned shard goes on from.
 type Source string
@@ -218,10 +215,10 @@ func (b *Broker) Abandon(ctx context.Context, id meta.ShardID, lost []meta.Stora
 // copy (the zero Status when it holds none) and the bucket's newest manifest. The
 // base names that manifest also when the copy goes further, since only the base
 // tells the next lineage what the bucket holds of those before.
-func goOnFrom(held replica.Status, archive *tiering.Manifest) (Source, catalog.Base) {
+func goOnFrom(held replica.Status, manifest *tiering.Manifest) (Source, catalog.Base) {
 	var base catalog.Base
-	if archive != nil && archive.ArchivedEnd > 1 {
-		base = baseOf(archive)
+	if manifest != nil && manifest.ArchivedEnd > 1 {
+		base = archive.BaseOf(manifest)
 	}
 	switch {
 	case held.Last > 0 && held.Last >= base.Through:

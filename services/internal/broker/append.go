@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -132,7 +134,7 @@ func (b *Broker) admitNow(id meta.ShardID, via *Shortcut, bytes int64) (s *shard
 	if s = b.serving(id, via); s == nil || b.closing.Load() {
 		return nil, room{}
 	}
-	if held, _ := b.gate.holds(s); held != nil {
+	if b.archiver.Gate().Holds(&s.archive) {
 		return nil, room{}
 	}
 	own := b.log.TryReserve(bytes + entry.HeaderSize)
@@ -173,6 +175,50 @@ func (b *Broker) admit(ctx context.Context, id meta.ShardID, a Append) (s *shard
 		return nil, room{}, fmt.Errorf("stream %s: %w", id.Stream, err)
 	}
 	return s, r, nil
+}
+
+// awaitRoom waits until a batch may enter this broker's log and those of a quorum. At the
+// deadline of ctx, the error is a [meta.Throttled] that gives the reason.
+func (s *shard) awaitRoom(ctx context.Context, bytes int64) (room, error) {
+	g := s.b.archiver.Gate()
+	if err := g.Await(ctx, &s.archive); err != nil {
+		return room{}, err
+	}
+	own, err := s.b.log.Reserve(ctx, bytes+entry.HeaderSize)
+	if full, ok := errors.AsType[*meta.Throttled](err); ok {
+		return room{}, g.Throttled(ctx, "log", full)
+	} else if err != nil {
+		return room{}, err
+	}
+	for {
+		credit, wait := s.share(bytes)
+		if wait == nil {
+			return room{own, credit}, nil
+		}
+		select {
+		case <-wait:
+		case <-ctx.Done():
+			own()
+			why := "the logs of the shard's other replicas are full"
+			if !s.b.credit.anyFull() {
+				why = "the shard's other replicas have not acknowledged earlier appends yet"
+			}
+			return room{}, g.Throttled(ctx, "replicas", &meta.Throttled{RetryAfter: archive.RetryAfter, Why: why})
+		}
+	}
+}
+
+// throttleLimit is how long an append waits for space before it is answered with the reason;
+// 0 leaves that to the caller. A session has no deadline, so its producer would reach its own
+// timeout without having heard a reason. An idempotent producer safely sends the batch again.
+func (s *shard) throttleLimit(a *Append) time.Duration {
+	if a.Via == nil {
+		return 0
+	}
+	if info, err := batch.Parse(a.Batch); err != nil || info.Producer.ID < 0 {
+		return 0
+	}
+	return s.b.archiver.Gate().Patience(&s.archive)
 }
 
 // command proposes something small and waits for its answer. Cancelling ctx ends

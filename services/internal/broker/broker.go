@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/gc"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
@@ -34,7 +35,6 @@ type Broker struct {
 	busy     busy
 	writes   sync.Pool    // of *queued
 	scratch  sync.Pool    // of *replica.Scratch
-	crowded  atomic.Bool  // a shard that is due waits for an archiver
 	logged   atomic.Int64 // bytes of all entries
 	buffers  batch.Pool   // that the log is read into
 	bulk     atomic.Int64 // bytes of large entries so far
@@ -45,18 +45,13 @@ type Broker struct {
 	drops     atomic.Uint64 // how often the log let go of entries, to know when a checkpoint pays
 	begun     atomic.Uint64 // counts copies that may have
 	wakeUp    chan struct{} // of upkeep
-	sealUp    chan struct{} // of the archive scheduler
 	purgeUp   chan struct{} // of the purger
 	fewUp     chan struct{} // a shard that is led here may have too few members
-	merges    chan *shard   // for the merger
 	reads     chan job      // messages whose entries must be read from the log
 	near      neighbours
 	draining  atomic.Bool // it was told to, in this start
 	cutOff    atomic.Bool // the catalog was not reached for as long as a lease lasts
 	credit    credit
-	uploads   uploadPool
-	gate      appendGate
-	losses    losses
 	hurry     atomic.Bool // what is sent again after a while is sent again now
 	clocks    clocks
 	wallClock clockGuard    // whether records may expire by this machine's clock
@@ -64,22 +59,21 @@ type Broker struct {
 	network   Network       // nil: there are no other brokers
 	entered   chan struct{} // closed once network is set
 	pressure  atomic.Bool   // the log asked for room
-	claimSeen atomic.Int64  // wall time, in ns, of the last good check of the claim; 0: none
 	broken    chan error    // a shard's write that the log refused; holds one
 
 	mu     sync.RWMutex // guards what follows; never held over a blocking call, nor while a shard's lock is taken
 	held   map[meta.StreamName]*holding
-	shards int            // in held
-	active map[*shard]int // how many archive or merge them now, buried ones too
+	shards int // in held
 
 	learning map[meta.ShardID]*replica.Message // their rows are being read; the message goes on then
 
 	repairs repairs
 	erasure erasure
 
-	gc    *gc.Collector
-	kept  kept
-	fills sync.Map // meta.ShardID -> *copying: streams that are being undeleted, by their first shard
+	archiver *archive.Archiver
+	gc       *gc.Collector
+	kept     kept
+	fills    sync.Map // meta.ShardID -> *copying: streams that are being undeleted, by their first shard
 }
 
 // holding is what this broker holds of a name.
@@ -133,9 +127,9 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 		return nil, err
 	}
 	b := &Broker{
-		opts: opts, began: time.Now(), wakeUp: make(chan struct{}, 1), sealUp: make(chan struct{}, 1), purgeUp: make(chan struct{}, 1), fewUp: make(chan struct{}, 1),
-		held:   map[meta.StreamName]*holding{},
-		merges: make(chan *shard, mostMerging), active: map[*shard]int{}, learning: map[meta.ShardID]*replica.Message{}, reads: make(chan job, 256), entered: make(chan struct{}), broken: make(chan error, 1),
+		opts: opts, began: time.Now(), wakeUp: make(chan struct{}, 1), purgeUp: make(chan struct{}, 1), fewUp: make(chan struct{}, 1),
+		held:     map[meta.StreamName]*holding{},
+		learning: map[meta.ShardID]*replica.Message{}, reads: make(chan job, 256), entered: make(chan struct{}), broken: make(chan error, 1),
 	}
 	b.routes.most, b.pasts.most = mostRoutes, mostPasts
 	b.kept = kept{snaps: map[meta.SnapshotID]*tiering.Snapshot{}}
@@ -153,6 +147,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 	b.self = meta.Member{Broker: opts.Log.Broker, Storage: id.Storage}
 	b.descends, b.boot = id.DescendsFrom, id.Boot
 	b.gc = b.newCollector()
+	b.archiver = b.newArchiver()
 	b.cores = replica.Config{Self: b.self, Boot: b.boot, Limits: replica.Limits{Flow: flow}, Twins: opts.Twins.Cores}.Prepare()
 	if !id.Kept && !id.Predecessor.IsZero() {
 		opts.Logger.Warn("this data directory has a new storage id: it may have lost its tail", "storage", id.Storage.String(), "before", id.Predecessor.String(), "why", id.Why)
@@ -195,8 +190,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	}
 	b.opts.Group.Go("features", b.followFeatures)
 	b.opts.Group.Go("upkeep", b.upkeep)
-	b.startArchiving()
-	b.opts.Group.Go("merger", b.merger)
+	b.archiver.Start()
 	b.opts.Group.Go("housekeeping", b.housekeep)
 	b.opts.Group.Go("garbage collection", b.gc.Run)
 	b.opts.Group.Go("watch", func(ctx context.Context) error { return b.watch(ctx, view) })
@@ -271,9 +265,7 @@ func (b *Broker) insert(s *shard) {
 	b.shards++
 	h := b.holding(s.id.Stream)
 	h.shards = append(h.shards, s)
-	if b.opts.Hibernate > 0 {
-		b.busy.watch(s, b.moment())
-	}
+	s.archive.WatchIdle()
 }
 
 // shard finds a shard of a stream that the catalog knows, or begins to hold it.

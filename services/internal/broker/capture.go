@@ -9,7 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/services/internal/archive"
 )
 
 // Captured is a shard as a snapshot has it: the row with which it goes on from the
@@ -20,9 +20,9 @@ type Captured struct {
 }
 
 const (
-	captures       = 16              // shards of which a broker waits at once for their archiving
-	captureTimeout = 2 * time.Minute // for one of them
-	captureLook    = 200 * time.Millisecond
+	captures        = 16              // shards of which a broker waits at once for their archiving
+	captureTimeout  = 2 * time.Minute // for one of them
+	manifestTimeout = 5 * time.Second
 )
 
 // Capture has all archived that is committed now of shards that this broker leads, and
@@ -52,51 +52,17 @@ func (b *Broker) captureOne(ctx context.Context, id meta.ShardID) (catalog.Shard
 	if err != nil {
 		return row, b.named(err)
 	}
-	committed, late := s.flush(ctx)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), renewTimeout) // what is there already is worth having
+	committed, late := s.archive.Flush(ctx)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), manifestTimeout) // what is there already is worth having
 	defer cancel()
-	m, err := s.confirmedManifest(ctx, s.placement())
+	m, err := s.archive.ConfirmedManifest(ctx)
 	if err = errors.Join(late, err); m == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		row.Lineage = s.row.Lineage
 		return row, err
 	}
-	row = catalog.Asleep(id, m.Lineage, m.Epoch, baseOf(m))
+	row = catalog.Asleep(id, m.Lineage, m.Epoch, archive.BaseOf(m))
 	row.Committed = max(row.Committed, committed)
 	return row, err
-}
-
-// baseOf is what a shard goes on from that has nothing but a manifest.
-func baseOf(m *tiering.Manifest) catalog.Base {
-	return catalog.Base{Through: m.ArchivedEnd - 1, Lineage: m.Lineage, Mark: m.Mark, Next: m.NextOffset}
-}
-
-// flush waits until what is committed now lies in the bucket, as far as it is worth a
-// manifest.
-func (s *shard) flush(ctx context.Context) (committed meta.LSN, err error) {
-	tick := time.NewTicker(captureLook)
-	defer tick.Stop()
-	s.mu.Lock()
-	committed = s.seen.LSN
-	s.mu.Unlock()
-	for {
-		s.mu.Lock()
-		v, gone := s.durable.View(), s.gone
-		done := v.Droppable > committed || s.tier.dirty == 0 && !s.tier.busy && !owes(&v)
-		if !done && gone == nil {
-			s.want(committed)
-		}
-		moved := s.changes()
-		s.mu.Unlock()
-		if done || gone != nil {
-			return committed, gone
-		}
-		select {
-		case <-moved:
-		case <-tick.C:
-		case <-ctx.Done():
-			return committed, meta.Errorf(meta.ErrUnavailable, "shard %s: its newest records did not reach the bucket in time", s.id)
-		}
-	}
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/wal"
 )
@@ -44,7 +43,7 @@ func (s *shard) verifyLog(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	salvageable := d != nil && s.readableBefore(ctx, d.First)
+	salvageable := d != nil && s.archive.Salvageable(ctx, d.First)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -61,24 +60,6 @@ func (s *shard) verifyLog(ctx context.Context) (bool, error) {
 		s.b.checkpointSoon() // so that a replay does not meet the damage
 	}
 	return true, nil
-}
-
-// readableBefore reports whether archiving can still save records below an LSN.
-func (s *shard) readableBefore(ctx context.Context, lsn meta.LSN) bool {
-	s.mu.Lock()
-	v, marks := s.durable.View(), s.core().Marks()
-	s.mu.Unlock()
-	for _, m := range marks {
-		if _, _, err := s.readMark(ctx, m.LSN); err != nil {
-			return false // no later range can be archived without this mark's manifest
-		}
-	}
-	for e, err := range s.entries(ctx, max(v.ArchivedEnd, v.Start), min(lsn, v.Last+1)) {
-		if err != nil || e.Kind == entry.Batch {
-			return true // after an error, the next inspection decides
-		}
-	}
-	return len(marks) > 0
 }
 
 // corruptionError describes the shard's corruption and what happens next. s.mu is held.
@@ -108,21 +89,6 @@ func (s *shard) refuseCorrupt(kind replica.ProposeKind) error {
 		return nil
 	}
 	return &meta.NoQuorum{Shard: s.id, Waiting: []string{s.corruptionError().Error()}}
-}
-
-// readableEnd returns where a sealed range must end to be readable, or an error if nothing
-// of it is.
-func (s *shard) readableEnd(seal replica.Seal) (meta.LSN, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch c := s.corrupt(); {
-	case c == nil || c.Next <= seal.Start:
-		return seal.End, nil
-	case c.First <= seal.Start:
-		return 0, s.corruptionError()
-	default:
-		return min(c.First, seal.End), nil
-	}
 }
 
 // readFailed turns a reader's error into one that says what to do: try again at another
@@ -201,9 +167,7 @@ func (s *shard) beforeRecord(r *replica.Record) (first []wal.Record) {
 // healed notes that the unreadable entries are gone. s.mu is held.
 func (s *shard) healed() {
 	s.corruption, s.alarm = nil, nil
-	if r := s.tier.round; r != nil {
-		r.err, r.retryAt, r.oldest = nil, 0, 0 // archiving need not wait out its backoff
-	}
+	s.archive.RetryNow()
 	s.b.opts.Logger.Info("the corrupt entries have left the log", "shard", s.id.String())
 	s.b.checkpointSoon()
 	s.b.erasure.wanted.Add(1)

@@ -182,10 +182,7 @@ func (r *logRepair) resign(ctx context.Context, c *corruption, row catalog.Shard
 	}
 	s.mu.Lock()
 	if c.stuck = !healthy && !found; c.stuck && c.salvageable {
-		if s.tier.dirty == 0 {
-			s.soil()
-		}
-		s.want(c.First - 1)
+		s.archive.Request(c.First - 1)
 	}
 	if s.corruption == c {
 		s.alarm = s.corruptionError()

@@ -26,7 +26,6 @@ type events struct {
 	readBytes, readRecords                                *prometheus.CounterVec
 	syncs, syncBytes                                      prometheus.Counter
 	syncSeconds                                           prometheus.Histogram
-	archives, archiveBytes, archiveFailures, merged       prometheus.Counter
 	alarms                                                prometheus.Counter
 	copied                                                prometheus.Counter
 }
@@ -47,21 +46,17 @@ func newEvents(logger *slog.Logger, metrics prometheus.Registerer) *events {
 	}
 	e := &events{
 		logger: logger, metrics: metrics, peerDrops: newPeerDrops(logger, metrics),
-		appendBatches:   count("append_batches_total", "Batches stored."),
-		appendRecords:   count("append_records_total", "Records stored."),
-		appendBytes:     count("append_bytes_total", "Bytes of batches stored, as encoded by the clients."),
-		duplicates:      count("append_duplicates_total", "Batches that had been stored before."),
-		refusals:        vec("append_refused_total", "Appends refused, by reason.", "reason"),
-		readBytes:       vec("read_bytes_total", "Bytes of batches read, by where they came from: log or bucket.", "from"),
-		readRecords:     vec("read_records_total", "Records read, by where they came from: log or bucket.", "from"),
-		syncs:           count("wal_syncs_total", "Group commits that reached the disk."),
-		syncBytes:       count("wal_synced_bytes_total", "Bytes that group commits brought to the disk."),
-		archives:        count("archive_marks_total", "Archive marks whose manifest is written."),
-		archiveBytes:    count("archive_bytes_total", "Bytes of segments in written manifests."),
-		merged:          count("archive_merged_total", "Small segments that a larger one took the place of."),
-		archiveFailures: count("archive_failures_total", "Archive rounds that failed and are tried again."),
-		copied:          count("copied_bytes_total", "Bytes of entries that came from other brokers, for copies here."),
-		alarms:          count("alarms_total", "Things that must not happen and that an operator must look at."),
+		appendBatches: count("append_batches_total", "Batches stored."),
+		appendRecords: count("append_records_total", "Records stored."),
+		appendBytes:   count("append_bytes_total", "Bytes of batches stored, as encoded by the clients."),
+		duplicates:    count("append_duplicates_total", "Batches that had been stored before."),
+		refusals:      vec("append_refused_total", "Appends refused, by reason.", "reason"),
+		readBytes:     vec("read_bytes_total", "Bytes of batches read, by where they came from: log or bucket.", "from"),
+		readRecords:   vec("read_records_total", "Records read, by where they came from: log or bucket.", "from"),
+		syncs:         count("wal_syncs_total", "Group commits that reached the disk."),
+		syncBytes:     count("wal_synced_bytes_total", "Bytes that group commits brought to the disk."),
+		copied:        count("copied_bytes_total", "Bytes of entries that came from other brokers, for copies here."),
+		alarms:        count("alarms_total", "Things that must not happen and that an operator must look at."),
 		syncSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "varve_wal_sync_seconds", Help: "Time of one group commit.",
 			Buckets: prometheus.ExponentialBuckets(50e-6, 2, 16),
@@ -126,20 +121,6 @@ func (e *events) alarm(id meta.ShardID, err error) {
 
 func (e *events) role(id meta.ShardID, st replica.Status) {
 	e.logger.Debug("shard", "shard", id.String(), "role", st.Role.String(), "lineage", st.Lineage, "epoch", st.Epoch, "waiting", st.Waiting)
-}
-
-func (e *events) archived(id meta.ShardID, p *entry.MarkPayload) {
-	e.archives.Inc()
-	e.merged.Add(float64(len(p.Inputs)))
-	if p.Segment != nil && len(p.Inputs) == 0 {
-		e.archiveBytes.Add(float64(p.Segment.Size))
-	}
-	e.logger.Debug("archived", "shard", id.String(), "from", p.Start, "to", p.End)
-}
-
-func (e *events) archiveFailed(id meta.ShardID, err error, pause time.Duration) {
-	e.archiveFailures.Inc()
-	e.logger.Warn("archiving failed; the data stays in the log", "shard", id.String(), "error", err, "again in", pause)
 }
 
 // log is what the write-ahead log tells.

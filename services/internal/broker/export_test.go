@@ -88,9 +88,7 @@ func (b *Broker) Number(id meta.ShardID) wal.ShardNumber {
 
 // Looks is how many shards are to be looked at again: for being unused, and for their retention.
 func (b *Broker) Looks() (unused, retained int) {
-	b.busy.mu.Lock()
-	defer b.busy.mu.Unlock()
-	return len(b.busy.watched), len(b.busy.expiries)
+	return b.archiver.Timers()
 }
 
 // Based reports whether the copy here is given its row's base.

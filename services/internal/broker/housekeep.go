@@ -23,13 +23,13 @@ func (b *Broker) housekeep(ctx context.Context) error {
 		if err := b.tendSnapshots(ctx); err != nil && ctx.Err() == nil {
 			b.opts.Logger.Warn("snapshots that are to go are still there; trying again", "error", err)
 		}
-		if err := b.wakeExpired(ctx); err != nil && ctx.Err() == nil {
-			b.opts.Logger.Warn("sleeping shards were not woken for their retention; trying again", "error", err)
+		if err := b.archiver.WakeExpired(ctx); err != nil && ctx.Err() == nil {
+			b.opts.Logger.Warn("looking for hibernating shards with expired records failed; trying again", "error", err)
 		}
 		if time.Since(tidied) >= tidyEvery {
 			tidied = time.Now()
 			if _, err := b.opts.Store.Tidy(ctx); err != nil && ctx.Err() == nil {
-				b.opts.Logger.Warn("removing what interrupted uploads left failed; trying again tomorrow", "error", err)
+				b.opts.Logger.Warn("aborting incomplete uploads failed; trying again tomorrow", "error", err)
 			}
 		}
 	}
@@ -38,26 +38,14 @@ func (b *Broker) housekeep(ctx context.Context) error {
 // tidyEvery is how often parts of uploads that a killed process left are looked for.
 const tidyEvery = 24 * time.Hour
 
-// claimAge is how long a check of the claim on the bucket's prefix is believed
-// before another manifest is written: a cluster that lost the prefix must not go on
-// acknowledging records that a restore would ignore.
-const claimAge = time.Minute
-
-// claimed makes sure, now and then, that the prefix is still this cluster's.
-func (b *Broker) claimed(ctx context.Context) error {
-	now := b.opts.Now().UnixNano()
-	if last := b.claimSeen.Load(); last != 0 && now-last >= 0 && now-last < int64(claimAge) {
-		return nil
-	}
-	if err := b.opts.Store.CheckClaim(ctx); err != nil {
-		return err
-	}
-	b.claimSeen.Store(now)
-	return nil
-}
-
 // purgeSoon has deleted streams and snapshots looked at now.
 func (b *Broker) purgeSoon() {
 	poke(b.purgeUp)
 	b.gc.Wake()
+}
+
+// expireAll applies retention now to every shard that waits for it.
+func (b *Broker) expireAll() {
+	b.archiver.ExpireAll()
+	b.purgeSoon() // It wakes hibernating shards.
 }

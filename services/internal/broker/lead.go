@@ -11,7 +11,6 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/tiering"
 )
 
 // attempt is one acquisition of leadership, shared by all who wait for it.
@@ -158,9 +157,7 @@ func (s *shard) openingBytes(a *replica.Assignment) int64 {
 	if a.Base != nil {
 		n += int64(len(a.Base.State))
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.tier.busy {
+	if !s.archive.Busy() {
 		n += s.b.markRoom()
 	}
 	return n
@@ -192,7 +189,7 @@ func (s *shard) opened(ctx context.Context, a *attempt, row catalog.ShardRow) (s
 			if s.lacks() {
 				poke(s.b.fewUp)
 			}
-			s.expireNow()
+			s.archive.Expire()
 			return true, nil
 		case st.Role == replica.Poisoned:
 			return false, meta.Errorf(meta.ErrPoisoned, "shard %s: the broker's storage failed", s.id)
@@ -402,12 +399,12 @@ func (s *shard) needsEpoch(row catalog.ShardRow) bool {
 // furthest of its copy and the bucket: an acknowledged record may have reached the
 // bucket and not the disk.
 func (s *shard) succeed(ctx context.Context, row catalog.ShardRow) (catalog.ShardRow, error) {
-	archive, err := s.completeArchive(ctx, row)
+	manifest, err := s.archive.CompleteManifest(ctx, row)
 	if err != nil {
 		return row, err
 	}
-	held := s.b.survivor(s.id, archive)
-	_, base := goOnFrom(held, archive)
+	held := s.b.survivor(s.id, manifest)
+	_, base := goOnFrom(held, manifest)
 	return s.b.opts.Catalog.Abandon(ctx, row, catalog.Abandonment{Survivor: s.b.self, Boot: s.b.boot, Base: base, Shared: sharedEnd(row, s.b.self, held, base)})
 }
 
@@ -463,7 +460,7 @@ func (s *shard) assignment(ctx context.Context, row catalog.ShardRow) (*replica.
 			a.Reform = &replica.Reform{From: st.Lineage, Epoch: vector.EpochAt(st.Last), LSN: st.Last}
 		}
 	case !row.Base.IsZero() && (begins || st.Last <= row.Base.Through):
-		base, err := s.b.base(ctx, row)
+		base, err := s.b.archiver.Base(ctx, row)
 		if err != nil {
 			return nil, err
 		}
@@ -472,9 +469,4 @@ func (s *shard) assignment(ctx context.Context, row catalog.ShardRow) (*replica.
 		a.Base = &replica.Base{Lineage: row.Lineage} // from nothing
 	}
 	return a, nil
-}
-
-// manifestID names the manifest of a row's base; zero for none.
-func manifestID(b catalog.Base) tiering.ManifestID {
-	return tiering.ManifestID{Lineage: b.Lineage, Mark: b.Mark}
 }

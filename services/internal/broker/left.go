@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/replica"
 )
@@ -64,7 +65,7 @@ func (b *Broker) part(ctx context.Context, s *shard, row catalog.ShardRow) {
 		return
 	}
 	if row.State == catalog.ShardHibernating {
-		s.finish(errAsleep)
+		s.finish(archive.ErrHibernating)
 	} else {
 		s.finish(&meta.NotLeader{Leader: row.Leader.Broker})
 	}

@@ -30,7 +30,7 @@ func (b *Broker) Continues(ctx context.Context, id meta.ShardID, earlier, curren
 // survivor returns the status of the replica that the shard's next lineage could go on from.
 // It is the zero Status if this broker has none, or if the bucket's manifest proves that the
 // replica's log ends in entries that were never committed.
-func (b *Broker) survivor(id meta.ShardID, archive *tiering.Manifest) replica.Status {
+func (b *Broker) survivor(id meta.ShardID, manifest *tiering.Manifest) replica.Status {
 	b.mu.RLock()
 	s := b.find(id)
 	b.mu.RUnlock()
@@ -39,7 +39,7 @@ func (b *Broker) survivor(id meta.ShardID, archive *tiering.Manifest) replica.St
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if archive != nil && s.durable.Contradicts(&replica.Base{LSN: archive.ArchivedEnd - 1, State: archive.State}) {
+	if manifest != nil && s.durable.Contradicts(&replica.Base{LSN: manifest.ArchivedEnd - 1, State: manifest.State}) {
 		return replica.Status{}
 	}
 	st := s.core().Status()
@@ -52,7 +52,7 @@ func (s *shard) contradictingBase(ctx context.Context, row catalog.ShardRow, st 
 	if row.Base.IsZero() || st.Lineage >= row.Base.Lineage && st.Commit >= row.Base.Through {
 		return nil, nil
 	}
-	base, err := s.b.base(ctx, row)
+	base, err := s.b.archiver.Base(ctx, row)
 	if err != nil {
 		return nil, err
 	}

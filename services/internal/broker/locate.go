@@ -53,7 +53,7 @@ func (b *Broker) archive(ctx context.Context, id meta.ShardID) (*tiering.Manifes
 		s.mu.Lock()
 		ends := s.ends()
 		s.mu.Unlock()
-		m, err := s.manifest(ctx)
+		m, err := s.archive.Manifest(ctx)
 		return m, ends, err
 	}
 	g, err := b.glance(ctx, id)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -82,12 +83,12 @@ func (b *Broker) glance(ctx context.Context, id meta.ShardID) (*glance, error) {
 	g := &glance{row: placed(row), asleep: row.State == catalog.ShardHibernating}
 	switch {
 	case g.asleep:
-		g.manifest, err = b.opts.Store.LoadManifest(ctx, id, manifestID(row.Base))
+		g.manifest, err = b.opts.Store.LoadManifest(ctx, id, archive.ManifestID(row.Base))
 		if errors.Is(err, bucket.ErrArchived) { // Waking the shard would need the same manifest.
 			err = meta.Errorf(tiering.ErrUnreadable, "%w", err)
 		}
 	case row.State == catalog.ShardServed && !b.alone(row):
-		g.manifest, err = b.newest(ctx, row)
+		g.manifest, err = b.archiver.Newest(ctx, row)
 	}
 	if err != nil {
 		return nil, err
@@ -155,7 +156,7 @@ func (p *past) read(ctx context.Context, from meta.Offset, most int) (page Page,
 	page = Page{Entries: cold.Entries, Next: cold.Next, Ends: p.ends(), Cold: true}
 	switch {
 	case err != nil:
-		return page, false, p.b.explainRead(ctx, p.id, from, err)
+		return page, false, p.b.archiver.Losses().ExplainRead(ctx, p.id, from, err)
 	case len(cold.Entries) > 0:
 		p.b.events.read(cold.Entries, true)
 		return page, false, nil
@@ -180,5 +181,5 @@ func (p *past) sleeps(ctx context.Context) bool {
 		return false
 	}
 	row, err := p.b.opts.Catalog.Shard(ctx, p.id)
-	return err == nil && row.State == catalog.ShardHibernating && manifestID(row.Base) == p.cold.Manifest().ID()
+	return err == nil && row.State == catalog.ShardHibernating && archive.ManifestID(row.Base) == p.cold.Manifest().ID()
 }

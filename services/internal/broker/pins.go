@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/gc"
 	"github.com/varve-io/varve/tiering"
 )
@@ -35,7 +36,7 @@ func (b *Broker) pinned(ctx context.Context, rows []catalog.SnapshotRow, n meta.
 			return nil, fmt.Errorf("snapshot %s: %w", row.ID, err)
 		}
 		for _, shard := range s.Shards {
-			if pin := (tiering.Pin{Shard: shard.ID, ID: manifestID(shard.Base)}); shard.ID.Incarnation == i && !shard.Base.IsZero() && !slices.Contains(pins, pin) {
+			if pin := (tiering.Pin{Shard: shard.ID, ID: archive.ManifestID(shard.Base)}); shard.ID.Incarnation == i && !shard.Base.IsZero() && !slices.Contains(pins, pin) {
 				pins = append(pins, pin)
 			}
 		}
@@ -171,7 +172,7 @@ func (b *Broker) unpin(ctx context.Context, id meta.SnapshotID, part []byte) err
 		case errors.Is(err, meta.ErrNotFound): // Its purge is still open.
 		case err != nil:
 			return err
-		case now.State != catalog.ShardHibernating || manifestID(now.Base) != manifestID(was.Base):
+		case now.State != catalog.ShardHibernating || archive.ManifestID(now.Base) != archive.ManifestID(was.Base):
 			changed = append(changed, was.ID)
 		}
 	}

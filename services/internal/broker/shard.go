@@ -9,8 +9,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal"
 )
 
@@ -42,7 +42,6 @@ type shard struct {
 	gone     error                               // why the shard is no more; nil while it is
 	row      placing                             // of the newest row that was read
 	settings unique.Handle[catalog.StreamConfig] // in effect, as last read; zero before the first leadership
-	read     moment                              // when that was
 	stream   *Stream                             // all that was read; nil at rest
 	alarm    error                               // the last alarm
 
@@ -55,24 +54,8 @@ type shard struct {
 	asked   bool     // a client used it since it was looked at last
 	surplus bool     // the log holds entries beyond the state's end; see beforeRecord
 	held    moment   // since when
-	tier    tier     // archiving and cold reads
-}
 
-// tier is what a shard knows of its part of the bucket.
-type tier struct {
-	dirty    moment            // since when something may have to be archived; zero: nothing
-	wanted   meta.LSN          // somebody waits until this is archived: an append at level archive, or a trim that frees objects; 0: nobody
-	busy     bool              // an archiver works on it
-	paused   bool              // a repair keeps archive rounds from starting
-	retire   bool              // nobody used it for long: the archiver is to put it to sleep
-	expire   bool              // retention may let records go by now
-	expires  moment            // when it will; 0: never
-	checked  moment            // when the oldest segment was last found in the bucket; 0: never
-	future   *futureStamps     // nil unless archived records are dated in the future
-	round    *roundState       // nil unless a round is booked or the last one failed
-	manifest *tiering.Manifest // the newest written one, when it is known
-	cancel   func()            // ends the archiving under way; nil when there is none
-	merging  *merging          // nil when nothing is merged
+	archive archive.Tracker // has its own lock, which is taken under mu
 }
 
 // moment is a time since the broker began, by its monotonic clock; never 0, which says
@@ -88,11 +71,8 @@ func (s *shard) heed(st *Stream) {
 	if s.stream != nil && st.Revision < s.stream.Revision {
 		return
 	}
-	before := retention(s.config())
-	s.settings, s.read = unique.Make(st.Effective), s.b.moment()
-	if retention(st.Effective) != before && s.serving.Load() {
-		s.expireLocked()
-	}
+	s.archive.Configured(s.config(), st.Effective)
+	s.settings = unique.Make(st.Effective)
 	if s.awake != nil {
 		s.stream = st
 	}
@@ -110,23 +90,14 @@ func newShard(b *Broker, id meta.ShardID, number wal.ShardNumber, d *replica.Dur
 	s := &shard{b: b, id: id, number: number, durable: d, held: b.moment()}
 	v := d.View()
 	s.seen = replica.Committed{LSN: v.Commit, Offset: v.Committed, Start: v.StartOffset, Droppable: v.Droppable}
-	if v.Commit >= v.ArchivedEnd && v.Commit > 0 || owes(&v) {
-		s.soil()
-	}
+	s.archive.Init(b.archiver, archiveShard{s})
 	return s
 }
 
 // placing is what a shard keeps of its row.
-type placing struct {
-	Lineage meta.Lineage
-	Epoch   meta.Epoch
-	Base    catalog.Base
-	Members uint8
-}
+type placing = archive.Placement
 
-func placed(r catalog.ShardRow) placing {
-	return placing{r.Lineage, r.Epoch, r.Base, uint8(len(r.Members))}
-}
+func placed(r catalog.ShardRow) placing { return archive.PlacementOf(r) }
 
 // core is the shard's replica. A shard that nobody asked for anything since the
 // start, or for a while, keeps only what is durable; a replica of that is made to be
@@ -139,13 +110,6 @@ func (s *shard) core() *replica.Replica {
 		return s.b.cores.Wake(s.id, s.durable, *s.asleep)
 	}
 	return s.b.cores.New(s.id, s.durable)
-}
-
-// owes reports whether a copy holds something that the bucket must get, so that
-// its shard is led for that alone: records, where they begin, how far groups have read, or
-// a mark without its manifest.
-func owes(v *replica.View) bool {
-	return v.Marks > 0 || v.Next > v.Archived || v.Placed >= v.ArchivedEnd
 }
 
 // step gives the core one input and hands on what comes out. s.mu is held.
@@ -183,9 +147,7 @@ func (s *shard) step(in replica.Input) {
 	}
 	if ready.Changed {
 		st := s.awake.Status()
-		if st.Serving && !s.serving.Load() && s.tier.dirty == 0 && owes(&st.View) {
-			s.soil() // what the leader before left to be archived
-		}
+		s.archive.RoleChanged(&st)
 		s.noteServing(&st)
 		s.b.events.role(s.id, st)
 		if s.attempt != nil {
@@ -285,9 +247,7 @@ func (s *shard) committed(c replica.Committed) {
 	before := s.seen.LSN
 	s.seen = c
 	s.wake()
-	if w := s.tier.wanted; before < w && w <= c.LSN {
-		poke(s.b.sealUp)
-	}
+	s.archive.Committed(before, c.LSN)
 	if below := s.b.droppable(s, c); below > 1 && below != s.start && s.number != 0 {
 		s.start = s.b.log.Drop(s.number, below)
 		s.b.drops.Add(1)
@@ -340,25 +300,7 @@ func (s *shard) propose(p *replica.Propose, pool *batch.Pool, done func(replica.
 		s.asked = true
 	case replica.ProposeBatch, replica.ProposeFence, replica.ProposeTrim, replica.ProposePosition:
 		s.asked = true
-		// Marks and confirmations alone are not worth a mark, nor is what was
-		// refused or stored before.
-		grew := s.durable.Last() > before
-		if grew && s.tier.dirty == 0 {
-			s.soil()
-		}
-		if p.Level == replica.Archive && s.tier.dirty != 0 || grew && p.Kind == replica.ProposeTrim {
-			s.want(s.durable.Last())
-		}
-	}
-}
-
-// want has the log archived up to an LSN soon: once it is committed, and with it
-// what else is by then. s.mu is held.
-func (s *shard) want(lsn meta.LSN) {
-	s.tier.wanted = max(s.tier.wanted, lsn)
-	if s.tier.wanted <= s.seen.LSN {
-		s.freshen()
-		poke(s.b.sealUp)
+		s.archive.Proposed(p, before, s.durable.Last(), s.seen.LSN) // Marks and confirmations alone need no mark.
 	}
 }
 
@@ -376,6 +318,7 @@ func (s *shard) finish(why error) {
 		return
 	}
 	s.gone = why
+	s.archive.End()
 	s.serving.Store(false)
 	for id, done := range s.wait.all() {
 		done(replica.Answer{ID: id, Err: why, Applied: replica.AppliedUnknown})
@@ -383,12 +326,6 @@ func (s *shard) finish(why error) {
 	s.wake()
 	if s.attempt != nil {
 		s.attempt.changed()
-	}
-	if s.tier.cancel != nil {
-		s.tier.cancel()
-	}
-	if s.tier.merging != nil {
-		s.tier.merging.cancel()
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -233,11 +234,11 @@ func (w *snapshotWriter) captureOpen(ctx context.Context, some []catalog.StreamS
 // lastKnown is the row of a shard of which nobody says more than the bucket does. What the
 // catalog has it go on from may have been superseded and removed long ago.
 func (b *Broker) lastKnown(ctx context.Context, row catalog.ShardRow) (catalog.ShardRow, error) {
-	m, err := b.newest(ctx, row)
+	m, err := b.archiver.Newest(ctx, row)
 	if err != nil || m == nil {
 		return catalog.ShardRow{ID: row.ID, State: catalog.ShardCreated, Lineage: row.Lineage, Committed: row.Committed}, err
 	}
-	next := catalog.Asleep(row.ID, row.Lineage, m.Epoch, baseOf(m))
+	next := catalog.Asleep(row.ID, row.Lineage, m.Epoch, archive.BaseOf(m))
 	next.Committed = max(next.Committed, row.Committed)
 	return next, nil
 }

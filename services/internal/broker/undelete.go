@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -156,7 +157,7 @@ func (b *Broker) manifests(ctx context.Context, was catalog.StreamShards) ([]*ti
 		if from.Base.IsZero() {
 			continue
 		}
-		m, err := b.opts.Store.LoadManifest(ctx, from.ID, manifestID(from.Base))
+		m, err := b.opts.Store.LoadManifest(ctx, from.ID, archive.ManifestID(from.Base))
 		if err != nil {
 			return nil, err
 		}
@@ -218,7 +219,7 @@ func (b *Broker) filled(ctx context.Context, shards []catalog.ShardRow, steps []
 		}
 		lineage, epoch, base := meta.Lineage(0), meta.Epoch(0), catalog.Base{}
 		if step := steps[i]; step != nil {
-			lineage, epoch, base = step.Manifest.Lineage, step.Manifest.Epoch, baseOf(step.Manifest)
+			lineage, epoch, base = step.Manifest.Lineage, step.Manifest.Epoch, archive.BaseOf(step.Manifest)
 		}
 		// Another broker that was asked as well may have been first, with the same copy.
 		if _, err := b.opts.Catalog.Filled(ctx, to, lineage, epoch, base); err != nil && !errors.Is(err, meta.ErrConflict) {

@@ -51,8 +51,7 @@ func (b *Broker) upkeep(ctx context.Context) error {
 			b.pressure.Load() && time.Since(last) >= checkpointQuiet || // also when nothing could be written: it copies small tails out of the way
 			written > checkpointLeast && time.Since(last) >= b.quiet(written)
 		b.forgetBuried()
-		b.retire()
-		b.expire()
+		b.archiver.Tick()
 		b.routes.age(time.Now())
 		b.pasts.age(time.Now())
 		if due {
@@ -134,7 +133,7 @@ func (b *Broker) onPressure(_, _ int64) {
 
 // kick wakes the archive scheduler and the upkeep.
 func (b *Broker) kick() {
-	poke(b.sealUp)
+	b.archiver.Wake()
 	poke(b.wakeUp)
 }
 

@@ -1,4 +1,4 @@
-package broker
+package archive
 
 import (
 	"cmp"
@@ -65,10 +65,10 @@ type uploadTask struct {
 
 // uploadPool runs tasks in a bounded number of slots. A task that makes no progress goes
 // on without its slots, so uploads that hang delay others by no more than [stallAfter].
-// Its lock may be taken under a shard's lock, and callbacks run without it.
+// Its lock may be taken under a tracker's lock, and callbacks run without it.
 type uploadPool struct {
 	group   *run.Group
-	crowded *atomic.Bool // whether a healthy shard waits for a slot
+	crowded atomic.Bool // whether a healthy shard waits for a slot
 	started chan struct{}
 
 	mu      sync.Mutex
@@ -82,8 +82,8 @@ type lane struct {
 	queue          taskQueue
 }
 
-func (p *uploadPool) start(group *run.Group, concurrency int, crowded *atomic.Bool) {
-	p.group, p.crowded = group, crowded
+func (p *uploadPool) init(group *run.Group, concurrency int) {
+	p.group = group
 	p.started, p.running = make(chan struct{}, 1), map[*uploadTask]struct{}{}
 	for id, capacity := range [laneCount]int{
 		laneLarge: concurrency, laneSmall: 4 * concurrency,
@@ -92,7 +92,6 @@ func (p *uploadPool) start(group *run.Group, concurrency int, crowded *atomic.Bo
 	} {
 		p.lanes[id].capacity = capacity
 	}
-	group.Go("upload watchdog", p.watch)
 }
 
 // submit queues a task. It never blocks.
@@ -122,7 +121,7 @@ func (p *uploadPool) dispatch() {
 			t.slots, t.advanced, t.cancel = 1, time.Now(), cancel
 			l.used++
 			p.running[t] = struct{}{}
-			poke(p.started)
+			signal(p.started)
 			p.group.Go("archiver", func(context.Context) error {
 				defer p.finish(t)
 				t.run(tiering.Supervised(ctx, &t.progress))
@@ -188,7 +187,7 @@ func (p *uploadPool) watch(ctx context.Context) error {
 			return nil
 		}
 		for more := true; more && ctx.Err() == nil; {
-			pause(ctx, stallAfter/4)
+			sleep(ctx, stallAfter/4)
 			var callbacks []func()
 			callbacks, more = p.inspect(time.Now())
 			for _, f := range callbacks {

@@ -1,4 +1,4 @@
-package broker
+package archive
 
 import (
 	"context"
@@ -25,9 +25,8 @@ const (
 // in as many slots as are free, and their marks are appended in order. A segment is streamed
 // from the log, so an upload holds about one block of memory.
 type pipeline struct {
-	s            *shard
-	task         *uploadTask
-	row          placing
+	*round
+	row          Placement
 	stream       catalog.StreamRow
 	segmentBytes int64
 
@@ -51,10 +50,8 @@ func (p *pipeline) run(ctx context.Context) error {
 		return err
 	}
 	for began := time.Now(); len(p.flight) > 0; {
-		p.s.mu.Lock()
-		grown, paused := p.s.changes(), p.s.tier.paused
-		p.s.mu.Unlock()
-		if !paused && time.Since(began) < maxPipelineTime {
+		grown, s := p.shard.Changes(), p.t.snapshot()
+		if !s.has(flagPaused) && time.Since(began) < maxPipelineTime {
 			p.widen(ctx)
 		}
 		head := p.flight[0]
@@ -73,11 +70,9 @@ func (p *pipeline) run(ctx context.Context) error {
 	return nil
 }
 
-// backlog is the size of the tail that no range in flight covers.
-func (p *pipeline) backlog() int64 {
-	p.s.mu.Lock()
-	bytes := p.s.b.log.Tail(p.s.number).Bytes
-	p.s.mu.Unlock()
+// unsealed is the size of the tail that no range in flight covers.
+func (p *pipeline) unsealed() int64 {
+	bytes := p.a.opts.Log.Tail(p.shard.Status().Number).Bytes
 	for _, r := range p.flight {
 		bytes -= r.bytes
 	}
@@ -86,8 +81,8 @@ func (p *pipeline) backlog() int64 {
 
 // widen starts further uploads while there is a full segment to upload and a free slot.
 func (p *pipeline) widen(ctx context.Context) {
-	pool := &p.s.b.uploads
-	for p.backlog() >= p.segmentBytes && pool.borrow(p.task) {
+	pool := &p.a.pool
+	for p.unsealed() >= p.segmentBytes && pool.borrow(p.task) {
 		// After an error the ranges in flight complete, and the next round reports it.
 		if started, _ := p.start(ctx); !started {
 			pool.giveBack(p.task)
@@ -98,11 +93,7 @@ func (p *pipeline) widen(ctx context.Context) {
 
 // start seals the range that follows those in flight and begins its upload.
 func (p *pipeline) start(ctx context.Context) (started bool, err error) {
-	s := p.s
-	s.mu.Lock()
-	seal, ok := s.core().Seal()
-	vector := s.durable.Vector()
-	s.mu.Unlock()
+	seal, vector, ok := p.shard.Seal()
 	var before []byte
 	if n := len(p.flight); n > 0 {
 		last := p.flight[n-1]
@@ -112,45 +103,38 @@ func (p *pipeline) start(ctx context.Context) (started bool, err error) {
 	if !ok {
 		return false, nil
 	}
-	if err := s.onDisk(ctx, seal.End-1); err != nil {
+	if err := p.shard.AwaitLogged(ctx, seal.End-1); err != nil {
 		return false, err
 	}
 	r := &sealedRange{done: make(chan struct{})}
-	if r.Seal, r.bytes, err = s.shorten(ctx, seal, before, p.backlog(), p.segmentBytes); err != nil {
+	if r.Seal, r.bytes, err = p.shorten(ctx, seal, before); err != nil {
 		return false, err
 	}
 	r.cut = r.End < seal.End
-	s.mu.Lock()
-	hurry := s.tier.wanted != 0 || len(p.flight) > 0
-	if round := s.tier.round; round.oldest == 0 {
-		round.oldest = s.tier.dirty
-	}
-	s.sealed(r.End)
-	s.mu.Unlock()
+	urgent := p.t.sealed(r.End) || len(p.flight) > 0
 	p.flight = append(p.flight, r)
 	go func() { // The pipeline waits for r.done before it returns.
 		defer close(r.done)
 		if r.NextOffset > max(r.FirstOffset, r.StartOffset) {
-			r.ref, r.err = p.upload(ctx, r, vector, hurry)
+			r.ref, r.err = p.upload(ctx, r, vector, urgent)
 		}
 	}()
 	return true, nil
 }
 
-func (p *pipeline) upload(ctx context.Context, r *sealedRange, vector meta.Vector, hurry bool) (*meta.SegmentRef, error) {
-	s := p.s
-	ref, err := s.b.opts.Store.UploadSegment(ctx, tiering.Sealed{
-		Identity: segment.Identity{Shard: s.id, Lineage: p.row.Lineage, Epoch: p.row.Epoch, FirstLSN: r.Start, NextLSN: r.End, Level: r.Level},
+func (p *pipeline) upload(ctx context.Context, r *sealedRange, vector meta.Vector, urgent bool) (*meta.SegmentRef, error) {
+	ref, err := p.a.opts.Store.UploadSegment(ctx, tiering.Sealed{
+		Identity: segment.Identity{Shard: p.id, Lineage: p.row.Lineage, Epoch: p.row.Epoch, FirstLSN: r.Start, NextLSN: r.End, Level: r.Level},
 		Vector:   vector, State: r.State,
 		Entries: func(ctx context.Context) iter.Seq2[entry.Entry, error] {
-			return leisurely(s.entries(ctx, r.Start, r.End), s.b.logged.Load, func() bool { return hurry || s.hurried() })
+			return throttle(p.t.log().entries(ctx, r.Start, r.End), p.a.opts.Log.Appended, func() bool { return urgent || p.urgent() })
 		},
-		Parallel: p.task.lane == laneLarge && s.b.gate.needsParts(p.segmentBytes),
+		Parallel: p.task.lane == laneLarge && p.a.gate.needsParts(p.segmentBytes),
 	})
 	if err != nil {
 		return nil, err
 	}
-	s.b.gate.bucketAccepted()
+	p.a.gate.bucketAccepted()
 	return &ref, nil
 }
 
@@ -159,38 +143,33 @@ func (p *pipeline) commit(ctx context.Context, r *sealedRange) error {
 	if r.err != nil {
 		return r.err
 	}
-	s := p.s
 	mark := entry.MarkPayload{
 		Start: r.Start, End: r.End, Parent: r.Parent, StartOffset: r.StartOffset,
 		Level: r.Level, Row: catalog.EncodeStream(p.stream), State: r.State, Segment: r.ref,
 	}
 	r.ref = nil // From here on, appendMark decides whether the object is garbage.
-	if err := s.appendMark(ctx, &mark, p.row.Epoch); err != nil {
+	if err := p.appendMark(ctx, &mark, p.row.Epoch); err != nil {
 		return err
 	}
-	if err := s.settle(ctx); err != nil {
+	if err := p.settle(ctx); err != nil {
 		return err
 	}
 	p.flight = p.flight[1:]
-	s.mu.Lock()
-	s.tier.round.oldest, s.tier.round.err = 0, nil
+	var last moment
+	if mark.Segment != nil {
+		last = p.a.momentOf(mark.Segment.LastTime)
+	}
+	p.t.rangeArchived(last, len(p.flight) > 0, r.cut)
 	if len(p.flight) > 0 {
-		next, _ := s.core().Seal()
+		next, _, _ := p.shard.Seal()
 		p.flight[0].Parent = next.Parent // The LSN of the mark above was not known at the seal.
 	}
-	if mark.Segment != nil { // The next record is about as old as the segment's last one.
-		if last := s.b.momentOf(mark.Segment.LastTime); len(p.flight) > 0 {
-			s.tier.round.oldest = last
-		} else if r.cut && last != 0 && s.tier.dirty != 0 {
-			s.tier.dirty = min(s.tier.dirty, last)
-		}
-	}
-	s.mu.Unlock()
-	s.b.gate.released()
+	p.a.gate.released()
 	if len(p.flight) > 0 {
-		s.b.uploads.giveBack(p.task)
-		s.b.kick() // A checkpoint frees the space.
-		s.applyRetention(ctx)
+		p.a.pool.giveBack(p.task)
+		p.a.Wake()
+		p.a.opts.Log.Reclaim()
+		p.applyRetention(ctx)
 	}
 	return nil
 }
@@ -201,16 +180,10 @@ func (p *pipeline) abort(cancel context.CancelFunc) {
 	if len(p.flight) == 0 {
 		return
 	}
-	s := p.s
 	for _, r := range p.flight {
 		if <-r.done; r.ref != nil {
-			s.b.opts.Store.GiveUp(r.ref.Key)
+			p.a.opts.Store.GiveUp(r.ref.Key)
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.tier.dirty == 0 {
-		s.soil()
-	}
-	s.want(p.flight[len(p.flight)-1].End - 1)
+	p.t.Request(p.flight[len(p.flight)-1].End - 1)
 }

@@ -1,0 +1,126 @@
+package archive
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+)
+
+// Archiver archives the shards of one broker. It is safe for concurrent use.
+type Archiver struct {
+	opts    Options
+	clock   monotonic
+	metrics metrics
+
+	work      workList
+	timers    timers
+	pool      uploadPool
+	uploaders uploaders
+	gate      Gate
+	losses    Losses
+
+	wake      chan struct{} // wakes the scheduler
+	merges    chan *Tracker // shards that wait for the merger
+	claimedAt atomic.Int64  // wall time of the last successful check of the claim, in ns; 0 if none
+}
+
+// New returns an archiver. It accepts trackers at once, and uploads nothing until [Archiver.Start].
+func New(opts Options) *Archiver {
+	a := &Archiver{
+		opts: opts, clock: monotonic{time.Now()}, metrics: newMetrics(opts.Metrics),
+		wake: make(chan struct{}, 1), merges: make(chan *Tracker, maxQueuedMerges),
+	}
+	a.pool.init(opts.Group, opts.Concurrency)
+	a.gate.a, a.gate.probeUp = a, make(chan struct{}, 1)
+	a.losses.a, a.losses.byShard = a, map[meta.ShardID]loss{}
+	a.uploaders.count = map[meta.ShardID]int{}
+	return a
+}
+
+// Start starts the archiver's goroutines in the group.
+func (a *Archiver) Start() {
+	a.gate.measure()
+	group := a.opts.Group
+	group.Go("upload watchdog", a.pool.watch)
+	group.Go("bucket probe", a.gate.probe)
+	group.Go("archive", scheduler{a}.run)
+	group.Go("lost objects", a.losses.recheck)
+	group.Go("merger", a.runMerges)
+}
+
+// Gate returns the gate that appends must pass.
+func (a *Archiver) Gate() *Gate { return &a.gate }
+
+// Losses returns the record of objects that are missing from the bucket.
+func (a *Archiver) Losses() *Losses { return &a.losses }
+
+// Wake has the scheduler make a pass without delay. It does not block.
+func (a *Archiver) Wake() { signal(a.wake) }
+
+// Tick makes the shards due whose hibernation or retention timer has run out. The broker
+// calls it about once a second.
+func (a *Archiver) Tick() {
+	a.retireIdle()
+	a.expireUntil(a.clock.now())
+}
+
+// Uploading reports whether a round or a merge runs for a shard of an incarnation, including
+// shards that have ended.
+func (a *Archiver) Uploading(name meta.StreamName, incarnation meta.Incarnation) bool {
+	return a.uploaders.any(name, incarnation)
+}
+
+// claimAge is how long a check of the claim on the bucket's prefix is valid. A cluster that
+// has lost the prefix must not go on acknowledging records that a restore would ignore.
+const claimAge = time.Minute
+
+// checkClaim returns an error unless the prefix was this cluster's within the last claimAge.
+func (a *Archiver) checkClaim(ctx context.Context) error {
+	now := a.opts.Now().UnixNano()
+	if last := a.claimedAt.Load(); last != 0 && now-last >= 0 && now-last < int64(claimAge) {
+		return nil
+	}
+	if err := a.opts.Store.CheckClaim(ctx); err != nil {
+		return err
+	}
+	a.claimedAt.Store(now)
+	return nil
+}
+
+// settingsTimeout bounds one read of a stream's settings.
+const settingsTimeout = 5 * time.Second
+
+func (a *Archiver) readStream(ctx context.Context, name meta.StreamName) (catalog.StreamRow, catalog.StreamConfig, error) {
+	ctx, cancel := context.WithTimeout(ctx, settingsTimeout)
+	defer cancel()
+	return a.opts.Host.ReadStream(ctx, name)
+}
+
+// uploaders counts the rounds and merges that run for each shard.
+type uploaders struct {
+	mu    sync.Mutex
+	count map[meta.ShardID]int
+}
+
+func (u *uploaders) add(id meta.ShardID, n int) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.count[id] += n; u.count[id] == 0 {
+		delete(u.count, id)
+	}
+}
+
+func (u *uploaders) any(name meta.StreamName, incarnation meta.Incarnation) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for id := range u.count {
+		if id.Stream == name && id.Incarnation == incarnation {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,198 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/gc"
+	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
+)
+
+// round moves a shard's committed tail into the bucket, and then does the shard's other work:
+// it marks a finished merge, applies retention and hibernates the shard.
+type round struct {
+	a     *Archiver
+	t     *Tracker
+	shard Shard
+	id    meta.ShardID // set when the round runs
+	task  *uploadTask
+}
+
+func newRound(t *Tracker, task *uploadTask) *round {
+	return &round{a: t.a, t: t, shard: t.shard, task: task}
+}
+
+// run runs the round and records its outcome.
+func (r *round) run(ctx context.Context) {
+	a := r.a
+	r.id = r.shard.ID()
+	var err error
+	a.uploaders.add(r.id, 1) // This comes first, so a purge sees every round that may begin.
+	working, cancel := context.WithCancel(ctx)
+	if r.t.beginRound(cancel) {
+		err = r.work(working)
+	}
+	cancel()
+	a.uploaders.add(r.id, -1)
+	if a.opts.Group.Context().Err() != nil {
+		err = nil
+	}
+	var oldest moment
+	if err != nil {
+		oldest = r.t.log().oldestUnarchived(context.WithoutCancel(ctx))
+	}
+	if ended := r.t.endRound(err, oldest); ended {
+		a.opts.Host.PurgeSoon() // The purge waits until the shard's uploads have ended.
+	}
+	a.Wake()
+	a.opts.Log.Reclaim()
+}
+
+func (r *round) work(ctx context.Context) error {
+	if err := r.shard.Lead(ctx); ledElsewhere(err) {
+		r.t.leaveToLeader()
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if err := r.archive(ctx); errors.Is(err, bucket.ErrNotExist) {
+		return cmp.Or(r.t.confirmLoss(ctx, 0), err)
+	} else if err != nil {
+		return err
+	}
+	if err := r.markMerge(ctx); err != nil {
+		return err
+	}
+	r.applyRetention(ctx)
+	r.checkOldest(ctx)
+	if _, lost := r.a.losses.get(r.id); !lost {
+		r.queueMerge()
+	}
+	return r.hibernate(ctx)
+}
+
+// archive archives what is committed now, and more while the shard has a backlog.
+func (r *round) archive(ctx context.Context) error {
+	if err := r.restoreMarked(ctx); err != nil {
+		return err
+	}
+	if err := r.settle(ctx); err != nil {
+		return err
+	}
+	// The mark carries the stream's row. While the catalog is unreachable, it is the one last read.
+	stream, config, err := r.a.readStream(ctx, r.id.Stream)
+	if errors.Is(err, meta.ErrNotFound) {
+		return err
+	}
+	st := r.shard.Status()
+	if err != nil {
+		if st.Stream == nil {
+			return err
+		}
+		stream, config = *st.Stream, st.Config
+	}
+	p := &pipeline{round: r, row: st.Row, stream: stream, segmentBytes: r.a.gate.segmentBytes(config.SegmentBytes)}
+	return p.run(ctx)
+}
+
+// appendMark appends an archive mark in the epoch in which its segment was uploaded. In a later
+// epoch, garbage collection may have deleted the segment.
+func (r *round) appendMark(ctx context.Context, p *entry.MarkPayload, epoch meta.Epoch) error {
+	payload := p.Encode()
+	answer, err := r.shard.Propose(ctx, &replica.Propose{Kind: replica.ProposeMark, Bytes: payload, Epoch: epoch}, int64(len(payload)))
+	if p.Segment != nil && (err == nil && answer.NoEffect || err != nil && answer.Applied == replica.AppliedNo) {
+		r.a.opts.Store.GiveUp(p.Segment.Key) // No mark will ever name it.
+	}
+	return err
+}
+
+// settle writes and confirms the manifest of every applied mark that has none, in order.
+func (r *round) settle(ctx context.Context) error {
+	for {
+		rep := r.shard.Replica()
+		if len(rep.Pending) == 0 {
+			return nil
+		}
+		if err := r.settleMark(ctx, rep.Pending[0], rep.Vector); err != nil {
+			return err
+		}
+	}
+}
+
+func (r *round) settleMark(ctx context.Context, ref replica.MarkRef, vector meta.Vector) error {
+	row := r.shard.Status().Row
+	head, p, err := r.t.log().readMark(ctx, ref.LSN)
+	if err != nil {
+		return err
+	}
+	parent, err := r.t.loadParent(ctx, ref, r.t.cachedManifest())
+	if err != nil {
+		return err
+	}
+	// A mark that had no manifest at an abandon gets it in the new lineage, because readers
+	// ignore later manifests of the old one.
+	head.Lineage = row.Lineage
+	step, err := tiering.Next(r.id, parent, head, &p, vector)
+	if err != nil {
+		return err
+	}
+	if err := r.a.checkClaim(ctx); err != nil {
+		return err
+	}
+	if err := r.a.opts.Store.PutManifest(ctx, step); err != nil {
+		return err
+	}
+	r.t.cacheManifest(step.Manifest) // The confirmation lets the log drop the entries.
+	r.a.opts.Collector.ManifestWritten(ctx, gc.Term{Lineage: step.Manifest.Lineage, Epoch: row.Epoch}, parent, step.Manifest)
+	confirm := entry.ConfirmPayload{Mark: ref.LSN}.Encode()
+	if _, err := r.shard.Propose(ctx, &replica.Propose{Kind: replica.ProposeConfirm, LSN: ref.LSN}, int64(len(confirm))); err != nil {
+		return err
+	}
+	r.a.metrics.confirmed(&p)
+	r.a.opts.Logger.Debug("archived", "shard", r.id.String(), "from", p.Start, "to", p.End)
+	return nil
+}
+
+// restoreMarked uploads the segments of marks without a manifest again if they have been
+// removed meanwhile. The log still has their entries, and drops them once the manifest is written.
+func (r *round) restoreMarked(ctx context.Context) error {
+	rep, log := r.shard.Replica(), r.t.log()
+	for _, ref := range rep.Pending {
+		_, p, err := log.readMark(ctx, ref.LSN)
+		if err != nil {
+			return err
+		}
+		if p.Segment == nil || len(p.Inputs) > 0 {
+			continue
+		}
+		restored, err := r.a.opts.Store.RestoreSegment(ctx, &p, rep.Vector, func(ctx context.Context) iter.Seq2[entry.Entry, error] {
+			return log.entries(ctx, p.Start, p.End)
+		})
+		if err != nil {
+			return err
+		}
+		if restored {
+			r.a.opts.Logger.Warn("a new segment was missing from the bucket and was uploaded again", "shard", r.id.String(), "object", p.Segment.Key)
+		}
+	}
+	return nil
+}
+
+// checkOldest checks from time to time that the shard's oldest segment is still in the bucket.
+func (r *round) checkOldest(ctx context.Context) {
+	m := r.t.oldestCheckDue()
+	if m == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, lossTimeout)
+	defer cancel()
+	if key, _ := r.a.opts.Store.MissingAt(ctx, m, 0); key != "" {
+		_ = r.t.confirmLoss(ctx, 0) // New records are archived all the same.
+	}
+}

@@ -1,0 +1,199 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// The delay after a failed round doubles from minRetryDelay to maxRetryDelay.
+const minRetryDelay, maxRetryDelay = 200 * time.Millisecond, 30 * time.Second
+
+func retryDelay(failures int) time.Duration {
+	return min(minRetryDelay<<min(failures-1, 10), maxRetryDelay)
+}
+
+// roundState is kept for a shard while a round is booked, or the last one has failed or found
+// another leader. The tracker's lock guards it.
+type roundState struct {
+	task     *uploadTask // nil between rounds
+	cancel   func()      // ends the running round; nil if none runs
+	oldest   moment      // when the oldest sealed but unarchived record was appended; 0 if none
+	failures int         // in a row
+	failedAt moment
+	retryAt  moment
+	err      error // why the shard cannot be archived; nil after a single failure
+}
+
+// submitRound hands a round to the upload pool, unless the shard has ended or been paused since
+// the scheduler looked at it.
+func (t *Tracker) submitRound(now moment, tail int64, urgent bool) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.has(flagEnded | flagPaused) {
+		return false
+	}
+	if t.round == nil {
+		t.round = &roundState{}
+	}
+	failures := t.round.failures
+	task := &uploadTask{lane: laneSmall, rank: now, failures: failures, yielded: t.a.gate.reconsider}
+	task.run = newRound(t, task).run
+	task.overdue = func(idle time.Duration) { t.roundOverdue(task, idle) }
+	switch {
+	case failures > 0 && tail >= largeTail:
+		task.lane = laneLargeRetry
+	case failures > 0:
+		task.lane = laneSmallRetry
+	case tail >= largeTail:
+		task.lane = laneLarge
+	}
+	if failures > 0 {
+		task.rank += moment(retryDelay(failures))
+	} else if !urgent {
+		task.rank += moment(routineDelay)
+	}
+	t.round.task = task
+	t.a.pool.submit(task)
+	return true
+}
+
+// beginRound registers the function that cancels the round. It returns false if the shard has ended.
+func (t *Tracker) beginRound(cancel func()) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.round.cancel = cancel
+	return !t.has(flagEnded)
+}
+
+// endRound records the outcome of a round and reports whether the shard has ended. After a
+// failure, oldest is when the oldest unarchived record was appended, or 0 if that is not known.
+func (t *Tracker) endRound(err error, oldest moment) (ended bool) {
+	a, id := t.a, t.shard.ID()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r, now := t.round, a.clock.now()
+	r.task, r.cancel = nil, nil
+	t.markChangedLocked()
+	switch {
+	case t.has(flagEnded), err == nil && t.has(flagServing):
+		t.round = nil
+	case err == nil:
+		// Another broker leads. What made the shard due, such as a mark without a manifest,
+		// stays until this replica hears from that broker.
+		t.round = &roundState{failedAt: now, retryAt: now + moment(scheduleEvery)}
+	default:
+		r.failures++
+		delay := retryDelay(r.failures)
+		delay -= rand.N(delay / 4) // Shards that failed together do not retry together.
+		r.failedAt, r.retryAt, r.oldest = now, now+moment(delay), cmp.Or(oldest, r.oldest)
+		if r.failures > 1 || r.err != nil {
+			r.err = err
+		}
+		a.metrics.failures.Inc()
+		a.opts.Logger.Warn("archiving failed; the data stays in the log", "shard", id.String(), "error", err, "again in", delay)
+		if delay < scheduleEvery {
+			time.AfterFunc(delay, a.Wake)
+		}
+	}
+	return t.has(flagEnded)
+}
+
+// roundOverdue counts a round that hangs as a failure. The round goes on.
+func (t *Tracker) roundOverdue(task *uploadTask, idle time.Duration) {
+	id := t.shard.ID()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.round
+	if r == nil || r.task != task {
+		return
+	}
+	t.a.metrics.failures.Inc()
+	if r.err == nil {
+		t.a.opts.Logger.Warn("archiving makes no progress; the data stays in the log", "shard", id.String(), "for", idle.Round(time.Second))
+	}
+	if r.failures == 0 || r.err == nil {
+		r.err = fmt.Errorf("no progress for %v: the object store does not answer, or keeps failing the request", idle.Round(time.Second))
+	}
+}
+
+// leaveToLeader drops the shard's work because another broker leads it.
+func (t *Tracker) leaveToLeader() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.dirty = 0
+	t.set(flagRetire|flagExpire, false)
+}
+
+// sealed records that the running round covers the entries below end. Later entries count as
+// appended now. It reports whether a client waited for an upload.
+func (t *Tracker) sealed(end meta.LSN) (wanted bool) {
+	// An append is either in the status or changes the counter, unless it is reported after
+	// this call and marks the tracker dirty itself.
+	appends := t.snapshot().appends
+	last := t.shard.Status().Last
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	wanted = t.wanted != 0
+	t.round.oldest = cmp.Or(t.round.oldest, t.dirty)
+	if t.wanted < end {
+		t.wanted = 0
+	}
+	if t.dirty = 0; last >= end || t.appends != appends {
+		t.markDirtyLocked()
+	}
+	return wanted
+}
+
+// rangeArchived records that a range of the running round is confirmed. The next record is
+// about as old as the range's last one, which was appended at last. More says that further
+// ranges are sealed, and cut that committed entries followed the range when it was sealed.
+func (t *Tracker) rangeArchived(last moment, more, cut bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.round.oldest, t.round.err = 0, nil
+	if more {
+		t.round.oldest = last
+	} else if cut && last != 0 && t.dirty != 0 {
+		t.dirty = min(t.dirty, last)
+	}
+}
+
+// pauseRounds waits for the shard's round to end and books no other until resume is called.
+// The manifest then stays the same, and garbage collection deletes nothing that it names.
+func (t *Tracker) pauseRounds(ctx context.Context) (resume func(), err error) {
+	t.mu.Lock()
+	paused := t.has(flagPaused)
+	t.set(flagPaused, true)
+	t.mu.Unlock()
+	if paused {
+		return nil, meta.Errorf(meta.ErrConflict, "shard %s is being repaired by another request: try again", t.shard.ID())
+	}
+	resume = func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.set(flagPaused, false)
+		t.markChangedLocked()
+	}
+	for t.Busy() {
+		if sleep(ctx, 10*time.Millisecond); ctx.Err() != nil {
+			resume()
+			return nil, meta.Errorf(meta.ErrUnavailable, "shard %s: an upload has not ended in time: check the object store and try again", t.shard.ID())
+		}
+	}
+	return resume, nil
+}
+
+// repaired forgets the failures of earlier rounds and makes the shard dirty.
+func (t *Tracker) repaired() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.busyLocked() {
+		t.round = nil
+	}
+	t.markDirtyLocked()
+}

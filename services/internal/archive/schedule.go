@@ -1,0 +1,153 @@
+package archive
+
+import (
+	"context"
+	"time"
+
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+const (
+	scheduleEvery = time.Second
+	// largeTail is the size from which a tail is uploaded in a lane for large segments.
+	largeTail = 4 << 20
+	// Under pressure, a pass of the scheduler seals at least minPressed tails early, and up
+	// to maxPressed where thousands fill the log together.
+	minPressed, maxPressed = 2, 512
+	// routineDelay is how long urgent rounds may overtake a round that nothing waits for.
+	routineDelay = 30 * time.Second
+	// settingsAge is how long a stream's settings are used before they are read again, and
+	// maxSettingsReads is how many streams are read in one pass.
+	settingsAge      = time.Minute
+	maxSettingsReads = 16
+)
+
+// scheduler decides which shards are archived next: those whose tail is large, old or waited
+// for, those with a mark that has no manifest, and, when the log runs short of space, those
+// with the largest tails.
+//
+// A shard that has not been used since the start is led for this purpose if it holds
+// unarchived records. Otherwise an idle stream would keep its space in the log for ever.
+type scheduler struct{ a *Archiver }
+
+func (s scheduler) run(ctx context.Context) error {
+	tick := time.NewTicker(scheduleEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-s.a.wake:
+		case <-ctx.Done():
+			return nil
+		}
+		s.pass(ctx)
+	}
+}
+
+// pass books a round for each candidate that is due.
+func (s scheduler) pass(ctx context.Context) {
+	a, log := s.a, s.a.opts.Log
+	a.gate.measure()
+	st := log.Status()
+	pressed := log.RefreshPressure(st)
+	followersFull := a.opts.Host.FollowersFull() // The shards led here fill their logs.
+	candidates, largest := a.work.next(), 0
+	if pressed || followersFull || a.gate.usage() == logCritical {
+		tails := s.byTail()
+		candidates, largest = append(tails, candidates...), len(tails)
+	}
+	left, capacity, _ := log.Room()
+	booked, reads := 0, 0
+	excess := st.Live - st.Limit/4 // Copying forward cannot deal with this part.
+	minEarly := int64(0)           // Smaller tails are not sealed early.
+	for i, t := range candidates {
+		if reads < maxSettingsReads && t.settingsDue() {
+			reads++
+			_, _, _ = a.readStream(ctx, t.shard.ID().Stream) // The previous settings stay in effect.
+		}
+		early := i < largest && (booked < minPressed || booked < maxPressed && excess > 0)
+		tail, due, failing := s.book(t, early, minEarly)
+		switch {
+		case failing && left > capacity/3 && !followersFull:
+			// Failing shards keep the pressure up for as long as they fail. That must
+			// not turn every append of the others into an object.
+			minEarly = capacity / 64
+		case failing:
+		case due:
+			booked++
+			fallthrough
+		default:
+			excess -= tail
+		}
+	}
+}
+
+// byTail returns all shards that have entries in the log, the largest tail first.
+func (s scheduler) byTail() (list []*Tracker) {
+	for _, tail := range s.a.opts.Log.Tails() {
+		if t := s.a.opts.Host.Tracker(tail.ID); t != nil {
+			list = append(list, t)
+		}
+	}
+	return list
+}
+
+// book queues a round if the shard is due for one. With early, a tail of at least minEarly
+// bytes is due. It returns the size of the shard's tail in the log.
+func (s scheduler) book(t *Tracker, early bool, minEarly int64) (tail int64, due, failing bool) {
+	a := s.a
+	c := candidate{now: a.clock.now(), snapshot: t.snapshot()} // The tracker is read before the shard.
+	st := t.shard.Status()
+	tail, failing = a.opts.Log.Tail(st.Number).Bytes, c.failing(&st.View)
+	c.urgent = early && tail >= minEarly || c.wanted != 0 && c.wanted <= st.Commit
+	if c.busy() {
+		if c.urgent {
+			a.pool.promote(c.round.task, c.now)
+		}
+		return tail, false, failing
+	}
+	c.replica, c.segmentAge = t.shard.Replica(), st.Config.SegmentAge
+	c.urgent = c.urgent || tail >= a.gate.segmentBytes(st.Config.SegmentBytes)
+	c.recovered = a.gate.recoveredSince(c.round.failedAt)
+	return tail, c.due() && t.submitRound(c.now, tail, c.urgent), failing
+}
+
+// candidate is everything that decides whether a shard without a round is due for one.
+type candidate struct {
+	snapshot
+	replica    Replica
+	now        moment
+	segmentAge time.Duration
+	urgent     bool // the tail is a full segment, a client waits for it, or the log needs its space
+	recovered  bool // an outage of the bucket has ended since the last round failed
+}
+
+func (c *candidate) due() bool {
+	r := &c.replica
+	switch {
+	case c.has(flagEnded | flagPaused), r.Role >= replica.Stopped:
+		return false
+	case !r.Serving && (r.Following || !unarchived(&r.View) && !c.has(flagRetire)):
+		return false
+	case c.now < c.round.retryAt && (c.round.failures > 0 || !r.Serving) && !c.recovered:
+		return false
+	case r.Marks > 0, c.has(flagRetire) && !c.merging, c.has(flagExpire), c.mergeReady:
+		return true
+	}
+	// There is nothing to seal while all new entries are still on their way to the disk.
+	sealable := r.Commit >= r.ArchivedEnd && (r.Committed > r.Archived || r.Last == r.Commit)
+	return c.dirty != 0 && (sealable || !r.Serving) && (c.urgent || c.failing(&r.View) || c.dirty.age(c.now) >= c.segmentAge)
+}
+
+// settingsDue reports whether the shard has something to archive and its stream's settings
+// should be read again. It counts them as read, so that a failure is not retried at once.
+func (t *Tracker) settingsDue() bool {
+	now := t.a.clock.now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.read == 0 || t.dirty == 0 || t.read.age(now) < settingsAge {
+		return false
+	}
+	t.read = now
+	return true
+}

@@ -1,0 +1,209 @@
+package broker
+
+import (
+	"context"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/archive"
+	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/wal"
+)
+
+// This file adapts the broker and its shards to the interfaces of package archive.
+
+func (b *Broker) newArchiver() *archive.Archiver {
+	o := &b.opts
+	return archive.New(archive.Options{
+		Host: archiveHost{b}, Log: archiveLog{b.log, b}, Clock: archiveHost{b}, Collector: b.gc,
+		Catalog: o.Catalog, Store: o.Store, Group: o.Group, Buffers: &b.buffers, Self: b.self, Boot: b.boot,
+		Concurrency: o.UploadConcurrency, Hibernate: o.Hibernate,
+		Now: o.Now, Logger: o.Logger, Metrics: b.events.metrics, MergeUnlisted: o.Twins.MergeGone,
+	})
+}
+
+// Archiver returns the part of the broker that uploads its shards to the bucket.
+func (b *Broker) Archiver() *archive.Archiver { return b.archiver }
+
+// ArchiveState is [archive.State].
+type ArchiveState = archive.State
+
+// Repaired is [archive.Repaired].
+type Repaired = archive.Repaired
+
+// ArchiveStates is [archive.Archiver.States].
+func (b *Broker) ArchiveStates() []ArchiveState { return b.archiver.States() }
+
+// Repair is [archive.Archiver.Repair].
+func (b *Broker) Repair(ctx context.Context, id meta.ShardID, apply bool) (Repaired, error) {
+	return b.archiver.Repair(ctx, id, apply)
+}
+
+// Apply is [archive.Archiver.ApplySettings].
+func (b *Broker) Apply(ctx context.Context, st Stream) {
+	b.archiver.ApplySettings(ctx, st.StreamRow, st.Effective)
+}
+
+type archiveLog struct {
+	*wal.Log
+	b *Broker
+}
+
+func (l archiveLog) Appended() int64     { return l.b.logged.Load() }
+func (l archiveLog) UnderPressure() bool { return l.b.pressure.Load() }
+func (l archiveLog) Reclaim()            { poke(l.b.wakeUp) }
+
+func (l archiveLog) RefreshPressure(st wal.Status) bool {
+	pressed := l.b.pressure.Load() && st.Pressed
+	l.b.pressure.Store(pressed)
+	return pressed
+}
+
+// archiveHost implements [archive.Host].
+type archiveHost struct{ b *Broker }
+
+func (h archiveHost) Brokers() []catalog.BrokerRow     { return h.b.near.all() }
+func (h archiveHost) FollowersFull() bool              { return h.b.credit.anyFull() }
+func (h archiveHost) PurgeSoon()                       { h.b.purgeSoon() }
+func (h archiveHost) Alarm(id meta.ShardID, err error) { h.b.events.alarm(id, err) }
+
+func (h archiveHost) VerifiedTime() (meta.Micros, error) { return h.b.verifiedTime() }
+func (h archiveHost) NoteAging(name meta.StreamName)     { h.b.wallClock.aging.note(name) }
+
+func (h archiveHost) Tracker(id meta.ShardID) *archive.Tracker {
+	h.b.mu.RLock()
+	s := h.b.find(id)
+	h.b.mu.RUnlock()
+	if s == nil {
+		return nil
+	}
+	return &s.archive
+}
+
+func (h archiveHost) Open(ctx context.Context, id meta.ShardID) (archive.Repairable, error) {
+	s, err := h.b.shard(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return archiveShard{s}, nil
+}
+
+func (h archiveHost) ReadStream(ctx context.Context, name meta.StreamName) (catalog.StreamRow, catalog.StreamConfig, error) {
+	st, err := h.b.readStream(ctx, name)
+	return st.StreamRow, st.Effective, err
+}
+
+// archiveShard implements [archive.Shard] and [archive.Repairable].
+type archiveShard struct{ *shard }
+
+func (s archiveShard) ID() meta.ShardID               { return s.id }
+func (s archiveShard) Tracker() *archive.Tracker      { return &s.archive }
+func (s archiveShard) Lead(ctx context.Context) error { return s.lead(ctx) }
+
+func (s archiveShard) AwaitLogged(ctx context.Context, lsn meta.LSN) error { return s.onDisk(ctx, lsn) }
+
+func (s archiveShard) Release(ctx context.Context, row catalog.ShardRow) { s.b.part(ctx, s.shard, row) }
+
+func (s archiveShard) Status() archive.Status {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st := archive.Status{
+		View: s.durable.View(), Gone: s.gone, Number: s.number, Lineage: s.durable.Lineage(),
+		Row: s.row, Visible: s.seen, Readers: int(s.readers), Config: s.config(),
+	}
+	st.ConfirmedMark, st.ConfirmedNext = s.durable.ConfirmedManifest()
+	if s.stream != nil {
+		st.Stream = &s.stream.StreamRow
+	}
+	return st
+}
+
+func (s archiveShard) Replica() archive.Replica {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	core := s.core()
+	r := archive.Replica{
+		Status: core.Status(), Following: s.following(), Pending: core.Marks(), Vector: s.durable.Vector(),
+		Expiry: core.Expiry(), LastMark: s.durable.LastMark(),
+	}
+	r.WrittenMark, r.WrittenNext = s.durable.WrittenManifest()
+	if c := s.corrupt(); c != nil {
+		r.Corruption = &archive.Corruption{First: c.First, Next: c.Next, Err: s.corruptionError()}
+	}
+	return r
+}
+
+// following reports whether another broker is known to lead the shard. s.mu is held.
+func (s archiveShard) following() bool {
+	return s.awake != nil && s.row.Members > 1 && s.awake.Status().Leader.Broker != s.b.self.Broker
+}
+
+func (s archiveShard) Seal() (replica.Seal, meta.Vector, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	seal, ok := s.core().Seal()
+	return seal, s.durable.Vector(), ok
+}
+
+func (s archiveShard) Changes() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.changes()
+}
+
+func (s archiveShard) Propose(ctx context.Context, p *replica.Propose, bytes int64) (replica.Answer, error) {
+	a, _, err := s.command(ctx, p, bytes)
+	if mayApply(err) {
+		a.Applied = replica.AppliedUnknown
+	} else if err != nil {
+		a.Applied = replica.AppliedNo
+	}
+	return a, err
+}
+
+func (s archiveShard) Resign(reason error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.gone == nil {
+		s.step(replica.Resign{Reason: reason})
+	}
+}
+
+func (s archiveShard) Idle() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	used := s.asked
+	s.asked = false
+	return !used && s.readers == 0 && !s.following()
+}
+
+func (s archiveShard) StateAfter(row catalog.ShardRow) *replica.State {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.durable.Lineage() != row.Lineage || s.durable.Commit() < row.Base.Through {
+		return nil
+	}
+	state, _ := replica.DecodeState(s.durable.EncodeState())
+	return state
+}
+
+func (s archiveShard) Reclaim(ctx context.Context) (err error) {
+	for range 3 { // An attempt that was under way may not have seen a rebuilt manifest.
+		if err = s.lead(ctx); err == nil {
+			return nil
+		}
+		if !elsewhere(err) {
+			continue
+		}
+		row, failed := s.b.opts.Catalog.Shard(ctx, s.id)
+		if failed != nil || !slices.Contains(row.Members, s.b.self) {
+			return err
+		}
+		_, _ = s.b.opts.Catalog.Grant(ctx, row, s.b.self, s.b.boot, nil) // The next attempt shows the outcome.
+		s.mu.Lock()
+		s.company().led = nil
+		s.mu.Unlock()
+	}
+	return err
+}
