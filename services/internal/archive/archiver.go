@@ -22,6 +22,7 @@ type Archiver struct {
 	uploaders uploaders
 	gate      Gate
 	losses    Losses
+	future    sync.Map // *Tracker to futureStamps; few shards have any, so they are not in the tracker
 
 	wake      chan struct{} // wakes the scheduler
 	merges    chan *Tracker // shards that wait for the merger

@@ -205,12 +205,14 @@ type futureStamps struct {
 func (t *Tracker) expiredByObservation(m *tiering.Manifest, age time.Duration, now meta.Micros) (below meta.Offset) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if f := t.future; f != nil && f.seenAt.age(t.a.clock.now()) > age {
-		below, t.future = f.below, nil
+	known, ok := t.a.future.Load(t)
+	if f, _ := known.(futureStamps); ok && f.seenAt.age(t.a.clock.now()) > age {
+		below, ok = f.below, false
+		t.a.future.Delete(t)
 	}
 	n := len(m.Segments)
-	if t.future == nil && n > 0 && m.NextOffset > below && m.Segments[n-1].LastTime > now+meta.Micros(futureTolerance.Microseconds()) {
-		t.future = &futureStamps{below: m.NextOffset, seenAt: t.a.clock.now()}
+	if !ok && !t.has(flagEnded) && n > 0 && m.NextOffset > below && m.Segments[n-1].LastTime > now+meta.Micros(futureTolerance.Microseconds()) {
+		t.a.future.Store(t, futureStamps{below: m.NextOffset, seenAt: t.a.clock.now()})
 	}
 	return below
 }

@@ -25,7 +25,6 @@ type Tracker struct {
 	round    *roundState       // nil unless a round is booked or the last one did not succeed
 	merge    *merge            // nil unless a merge is under way
 	manifest *tiering.Manifest // the newest written manifest, if it is known
-	future   *futureStamps     // nil unless archived records are dated in the future
 	expires  moment            // when retention is due next; 0 means never
 	checked  moment            // when the oldest segment was last looked for in the bucket
 	read     moment            // when the stream's settings were last read
@@ -134,6 +133,7 @@ func (t *Tracker) End() {
 	defer t.mu.Unlock()
 	t.set(flagEnded, true)
 	t.set(flagServing, false)
+	t.a.future.Delete(t)
 	if t.round != nil && t.round.cancel != nil {
 		t.round.cancel()
 	}

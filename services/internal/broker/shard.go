@@ -29,6 +29,7 @@ type shard struct {
 	serving atomic.Bool // leads and answers: the fast path of lead
 
 	mu       sync.Mutex
+	readers  int32           // how many wait for seen to move; next to mu, it needs no padding
 	number   wal.ShardNumber // 0 until the shard is bound
 	durable  *replica.Durable
 	awake    *replica.Replica // the core while it is used; see core
@@ -38,7 +39,6 @@ type shard struct {
 	seen     replica.Committed                   // what readers may see
 	start    meta.LSN                            // of what the log holds, as of the last drop
 	moved    chan struct{}                       // closed when seen moves or the shard goes; nil while nobody waits
-	readers  int32                               // that wait for it to move
 	gone     error                               // why the shard is no more; nil while it is
 	row      placing                             // of the newest row that was read
 	settings unique.Handle[catalog.StreamConfig] // in effect, as last read; zero before the first leadership
