@@ -49,7 +49,9 @@ var rooms = []room{
 
 	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},
 
-	{path: "services/internal/edge", may: slices.Concat(lower, []string{"services/internal/health", "services/internal/broker/...", "services/internal/control/...", "sdk/link", "sdk/proto/..."}), tests: slices.Concat(fakes, []string{"sdk"})},
+	{path: "services/internal/access", may: []string{"meta"}},
+	{path: "services/internal/api", may: []string{"meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/access", "services/internal/broker", "services/internal/control", "services/internal/health", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},
+	{path: "services/internal/edge", may: []string{"meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker", "services/internal/control", "services/internal/health"})},
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/record", may: []string{"sdk", "sdk/batch", "sdk/proto/..."}},
 

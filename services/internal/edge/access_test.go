@@ -11,21 +11,22 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/edge"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/api"
 )
 
 // doorman counts who asks, and answers as it is told.
 type doorman struct {
 	mu    sync.Mutex
-	asked []edge.Access
+	asked []access.Action
 	say   func() error
 }
 
-func (d *doorman) Authorize(_ context.Context, h http.Header, want edge.Access) error {
+func (d *doorman) Authorize(_ context.Context, p access.Principal, want access.Action) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.asked = append(d.asked, want)
-	if h.Get("Authorization") != "Bearer token" {
+	if p.Token() != "token" {
 		return meta.Errorf(meta.ErrUnauthenticated, "no token")
 	}
 	return d.say()
@@ -34,7 +35,7 @@ func (d *doorman) Authorize(_ context.Context, h http.Header, want edge.Access) 
 // The authorizer is asked exactly once for each call, and its word holds.
 func TestAccessIsAskedOncePerCall(t *testing.T) {
 	d := &doorman{say: func() error { return meta.Errorf(meta.ErrDenied, "not you") }}
-	w := start(t, settings{edge: edge.Options{Authorizer: d}})
+	w := start(t, settings{api: api.Options{Authorizer: d}})
 	for path, m := range methods() {
 		if path == "/varve.v1.StreamService/AppendSession" {
 			continue // below
@@ -77,7 +78,7 @@ func TestAccessIsAskedOncePerCall(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = s.Send(&varvev1.AppendSessionRequest{Open: &varvev1.AppendSessionOpen{Stream: "a/b"}})
-	if _, err := s.Receive(); connect.CodeOf(err) != connect.CodeUnauthenticated || len(d.asked) != 1 || d.asked[0].Verb != edge.VerbAppend || d.asked[0].Stream != "b" {
+	if _, err := s.Receive(); connect.CodeOf(err) != connect.CodeUnauthenticated || len(d.asked) != 1 || d.asked[0].Verb != access.Append || d.asked[0].Stream != "b" {
 		t.Errorf("%v, asked %v", err, d.asked)
 	}
 	_ = s.CloseRequest()
@@ -86,7 +87,7 @@ func TestAccessIsAskedOncePerCall(t *testing.T) {
 // A handler that panics is an internal error with a detail, and the server goes on.
 func TestPanicIsInternal(t *testing.T) {
 	d := &doorman{say: func() error { panic("a defect") }}
-	w := start(t, settings{edge: edge.Options{Authorizer: d}})
+	w := start(t, settings{api: api.Options{Authorizer: d}})
 	in := connect.WithInterceptors(connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
 		return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
 			r.Header().Set("Authorization", "Bearer token")

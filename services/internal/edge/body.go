@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/api"
 )
 
 // body reads a request and bounds it. In the protocols with envelopes each message
@@ -60,7 +61,7 @@ func (b *body) read(p []byte) (int, error) {
 	case err == nil || errors.Is(err, io.EOF) && b.whole():
 		return n, err
 	case b.s.drain.Err() != nil:
-		return n, b.fail(errStopping)
+		return n, b.fail(api.ErrStopping)
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return n, b.fail(meta.Errorf(meta.ErrUnavailable, "the request did not arrive within %v", b.s.opts.Upload))
 	case b.enveloped && b.single && b.messages == 0 && b.have == 0:

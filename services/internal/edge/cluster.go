@@ -3,43 +3,29 @@ package edge
 import (
 	"context"
 
-	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/api"
 )
 
-// clusters answers ClusterService.
-type clusters struct{ *Server }
+// clusterService serves ClusterService.
+type clusterService struct{ *Server }
 
-func (s *clusters) DescribeShard(ctx context.Context, r *varvev1.DescribeShardRequest) (*varvev1.DescribeShardResponse, error) {
-	t, id, err := s.locate(ctx, VerbAdmin, r.GetStream(), r.Incarnation, r.GetShard())
+func (s *clusterService) DescribeShard(ctx context.Context, r *varvev1.DescribeShardRequest) (*varvev1.DescribeShardResponse, error) {
+	d, err := s.api.Shards.Describe(ctx, principalOf(ctx), shardRefIn(r, r.Incarnation))
 	if err != nil {
 		return nil, err
-	}
-	d, err := s.broker.Describe(ctx, id)
-	if err != nil && d.Held { // only the object store failed; the replica's state is needed most then
-		d.Copy.Waiting = append(d.Copy.Waiting, "the object store, so the archive is not shown: "+err.Error())
-	} else if err != nil {
-		return nil, t.explain(err)
 	}
 	out := &varvev1.DescribeShardResponse{
-		Incarnation: uint64(id.Incarnation), State: string(d.Row.State), Lineage: uint64(d.Row.Lineage), Epoch: uint64(d.Row.Epoch),
+		Incarnation: uint64(d.Incarnation), State: string(d.Row.State), Lineage: uint64(d.Row.Lineage), Epoch: uint64(d.Row.Epoch),
+		Members: each(d.Row.Members, memberOut), Missing: each(d.Missing, faultOut),
 	}
-	if d.Row.State == catalog.ShardServed {
-		out.Leader = member(d.Row.Leader)
+	if d.Leader != nil {
+		out.Leader = memberOut(*d.Leader)
 	}
-	for _, m := range d.Row.Members {
-		out.Members = append(out.Members, member(m))
-	}
-	brokers, err := s.opts.Catalog.Brokers(ctx)
-	if err != nil {
-		return nil, err
-	}
-	out.Missing = missing(d.Row, brokers)
 	if d.Held {
 		c := d.Copy
 		out.Copy = &varvev1.ShardCopy{
-			Member: member(d.Self), Role: c.Role.String(), Stranger: c.Stranger, Waiting: c.Waiting, Lineage: uint64(c.Lineage), LastEpoch: uint64(c.LastEpoch),
+			Member: memberOut(d.Self), Role: c.Role.String(), Stranger: c.Stranger, Waiting: c.Waiting, Lineage: uint64(c.Lineage), LastEpoch: uint64(c.LastEpoch),
 			FirstLsn: uint64(c.Start), LastLsn: uint64(c.Last), CommittedLsn: uint64(c.Commit), ArchivedEnd: uint64(c.ArchivedEnd),
 			StartOffset: uint64(c.StartOffset), Tail: uint64(c.Committed), NextOffset: uint64(c.Next), Producers: uint32(c.Producers),
 		}
@@ -57,59 +43,26 @@ func (s *clusters) DescribeShard(ctx context.Context, r *varvev1.DescribeShardRe
 	return out, nil
 }
 
-func (s *clusters) AbandonShard(ctx context.Context, r *varvev1.AbandonShardRequest) (*varvev1.AbandonShardResponse, error) {
-	t, id, err := s.locate(ctx, VerbAdmin, r.GetStream(), r.Incarnation, r.GetShard())
-	if err != nil {
-		return nil, err
-	}
-	var lost []meta.StorageID
-	for _, text := range r.GetLost() {
-		storage, err := meta.ParseStorageID(text)
-		if err != nil {
-			return nil, err
-		}
-		lost = append(lost, storage)
-	}
-	a, err := s.broker.Abandon(ctx, id, lost, r.GetDryRun())
-	if err != nil {
-		return nil, t.explain(err)
-	}
-	out := &varvev1.AbandonShardResponse{
+func (s *clusterService) AbandonShard(ctx context.Context, r *varvev1.AbandonShardRequest) (*varvev1.AbandonShardResponse, error) {
+	a, err := s.api.Shards.Abandon(ctx, principalOf(ctx), api.AbandonRequest{ShardRef: shardRefIn(r, r.Incarnation), Lost: r.GetLost(), DryRun: r.GetDryRun()})
+	return &varvev1.AbandonShardResponse{
 		OldLineage: uint64(a.Old), Lineage: uint64(a.New), Source: string(a.Source),
-		KeptLsn: uint64(a.KeptLSN), NextOffset: uint64(a.Next), CommittedLsn: uint64(a.Committed),
-	}
-	for _, m := range a.GivenUp {
-		out.GivenUp = append(out.GivenUp, member(m))
-	}
-	return out, nil
+		KeptLsn: uint64(a.KeptLSN), NextOffset: uint64(a.Next), CommittedLsn: uint64(a.Committed), GivenUp: each(a.GivenUp, memberOut),
+	}, err
 }
 
-func (s *clusters) MoveShard(ctx context.Context, r *varvev1.MoveShardRequest) (*varvev1.MoveShardResponse, error) {
-	t, id, err := s.locate(ctx, VerbAdmin, r.GetStream(), r.Incarnation, r.GetShard())
-	if err != nil {
-		return nil, err
-	}
-	if len(r.GetBrokers()) == 0 {
-		return nil, meta.Invalidf("a shard needs a broker that holds it: name one to seven")
-	}
-	var brokers []meta.BrokerID
-	for _, name := range r.GetBrokers() {
-		if err := meta.BrokerID(name).Validate(); err != nil {
-			return nil, err
-		}
-		brokers = append(brokers, meta.BrokerID(name))
-	}
-	members, err := s.broker.Hold(ctx, id, brokers)
-	if err != nil {
-		return nil, t.explain(err)
-	}
-	out := &varvev1.MoveShardResponse{}
-	for _, m := range members {
-		out.Members = append(out.Members, member(m))
-	}
-	return out, nil
+func (s *clusterService) MoveShard(ctx context.Context, r *varvev1.MoveShardRequest) (*varvev1.MoveShardResponse, error) {
+	members, err := s.api.Shards.Move(ctx, principalOf(ctx), api.MoveRequest{ShardRef: shardRefIn(r, r.Incarnation), Brokers: brokerIDsIn(r.GetBrokers())})
+	return &varvev1.MoveShardResponse{Members: each(members, memberOut)}, err
 }
 
-func member(m meta.Member) *varvev1.ShardMember {
-	return &varvev1.ShardMember{Broker: string(m.Broker), Storage: m.Storage.String()}
+func (s *clusterService) ListWaitingShards(ctx context.Context, r *varvev1.ListWaitingShardsRequest) (*varvev1.ListWaitingShardsResponse, error) {
+	shards, more, err := s.api.Shards.ListWaiting(ctx, principalOf(ctx), api.WaitingRequest{Limit: r.GetLimit(), Brokers: brokerIDsIn(r.GetBrokers()), Own: r.GetOwn()})
+	return &varvev1.ListWaitingShardsResponse{Shards: each(shards, waitingShardOut), More: more}, err
+}
+
+func waitingShardOut(w api.WaitingShard) *varvev1.WaitingShard {
+	return &varvev1.WaitingShard{
+		Stream: w.ID.Stream.String(), Incarnation: uint64(w.ID.Incarnation), Shard: w.ID.Shard, Quorum: w.Quorum, Missing: each(w.Missing, faultOut),
+	}
 }

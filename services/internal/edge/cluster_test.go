@@ -18,6 +18,7 @@ import (
 	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/servicetest"
 )
@@ -33,6 +34,7 @@ type cluster struct {
 
 // front is a node's edge while it runs.
 type front struct {
+	api    *api.Service
 	edge   *edge.Server
 	server *edge.HTTPServer
 	served chan struct{}
@@ -92,7 +94,7 @@ func (c *cluster) dialWith(servers string, o sdk.Options) *sdk.Client {
 func (c *cluster) open(n *servicetest.Node) {
 	logger := slog.New(slog.DiscardHandler)
 	f := &front{served: make(chan struct{})}
-	f.edge = edge.New(edge.Options{Broker: n.Broker, Catalog: n.Catalog, Logger: logger, Leaders: c.http()})
+	f.api, f.edge = newServer(n, api.Options{}, edge.Options{Peers: edge.NewPeers(c.http())})
 	f.server = edge.HTTP(f.edge.Handler(), logger)
 	l := c.ports[string(n.ID)].Listen()
 	go func() {

@@ -1,7 +1,6 @@
 package edge
 
 import (
-	"cmp"
 	"fmt"
 	"hash/crc32"
 	"net/http"
@@ -9,9 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/link"
-	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/api"
 )
 
 const (
@@ -24,7 +22,7 @@ const (
 
 // directory tells clients which cluster they have reached and where its brokers are.
 type directory struct {
-	broker  *broker.Broker
+	api     *api.Service
 	cluster string
 	latest  atomic.Pointer[brokerList]
 }
@@ -43,7 +41,7 @@ func (d *directory) list() *brokerList {
 			return l
 		}
 	}
-	rows, stale := d.broker.Registered()
+	rows, stale := d.api.Registered()
 	brokers, size := url.Values{}, 0
 	for _, row := range rows {
 		if len(row.Addresses) > 0 && size < directoryBytes {
@@ -60,9 +58,8 @@ func (d *directory) list() *brokerList {
 // describe sets the response headers for a request.
 func (d *directory) describe(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	self, _ := d.broker.Identity()
 	h.Set(link.ClusterHeader, d.cluster)
-	h.Set(link.BrokerHeader, string(self.Broker))
+	h.Set(link.BrokerHeader, string(d.api.BrokerID()))
 	if known := r.Header.Get(link.VersionHeader); known != "" {
 		if l := d.list(); l.version != known {
 			h.Set(link.BrokersHeader, l.text)
@@ -97,9 +94,4 @@ func (d *directory) await(w http.ResponseWriter, r *http.Request, stopping <-cha
 	default:
 		w.WriteHeader(http.StatusNoContent)
 	}
-}
-
-// address is where this broker reaches another one; empty if that one is not registered.
-func (s *Server) address(id meta.BrokerID) string {
-	return cmp.Or(s.opts.Reach[string(id)], s.broker.Address(id))
 }

@@ -1,31 +1,31 @@
-// Package edge is the only room that sees both the wire and the domain: the
-// Connect handlers of varve.v1, served as Connect, gRPC, gRPC-Web and JSON on one
-// port, with reflection, health and metrics.
+// Package edge serves the operations of package api as the protobuf package varve.v1: Connect,
+// gRPC, gRPC-Web, JSON and links on one port, with reflection, health checks and metrics.
 //
-// It checks who asks (auth.go, the one place), the shape of what is asked, and
-// the limits; finds the stream and shard; and turns domain errors into Connect
-// errors with a typed detail by one table (error.go).
+// A handler decodes a message, calls one operation with the request's principal, and encodes the
+// result. It makes no decision about access, streams or shards. error.go maps each class of
+// failure to a Connect code and a typed detail. [Peers] translates in the other direction, for
+// the requests that api sends to other brokers.
 //
-// # A request's way
+// # The path of a request
 //
-//	bytes -> router: refused if for another cluster, relayed if for another broker (relay.go)
-//	      -> guard: protocol, encoding, timeout header (guard.go)
-//	      -> body: sizes, envelopes, a budget for all, time to arrive (body.go)
-//	      -> codec: what does not decode is marked, not lost (codec.go)
-//	      -> watcher: measures, and gives every error its detail (watch.go)
-//	      -> a handler, which asks the authorizer once
+//	bytes -> router: refuses requests for another cluster, relays those for another broker (relay.go)
+//	      -> guard: checks protocol, encoding and timeout, and reads the principal (guard.go)
+//	      -> body: limits size, arrival time and the memory of all requests (body.go)
+//	      -> codec: marks a message that does not decode (codec.go)
+//	      -> watcher: records metrics and adds the detail to errors (watch.go)
+//	      -> handler -> api
 //
-// Long reads of what is archived may go past all this: LocateSegments says where blocks of
-// segments lie, and plain GETs fetch them, from here or from the bucket (segment.go).
+// A link (link.go) is an upgraded connection that carries many append sessions. Long reads of
+// archived records can fetch blocks of segments with plain GET requests (segment.go).
 //
-// # What a client may cost
+// # Memory
 //
-// A request body is bounded while it is read, alone and together with all others
-// that are arriving, and must arrive in time. An appending session has at most
-// [MaxInFlight] batches under way and reads no further while they wait; a reading
-// session holds one page, and a client that does not take an answer within the
-// write timeout is cut. What is decoded for a page is bounded by its decoded size.
-// Nothing here is kept per stream.
+// A request body is limited while it is read, alone and together with all other arriving
+// requests. An append session reads no further while api.MaxInFlight batches are unanswered. A
+// read session holds one page, and a client that does not accept a response within the write
+// timeout is disconnected. The package keeps no state for a stream.
 //
-// All handlers are safe for concurrent use.
+// # Locks
+//
+// The order is api.AppendSession, channel, link. All handlers are safe for concurrent use.
 package edge

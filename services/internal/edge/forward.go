@@ -1,131 +1,205 @@
 package edge
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net"
 	"net/http"
-	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/api"
 )
 
-// forwarder answers StreamService for shards that other brokers lead, too: a unary call
-// goes on to the leader, once. A session is told where the leader is; so is a call that
-// was sent here by another broker, since the two disagree and will soon see the same.
-//
-// What goes on is the request as it came: whether it means a name or one incarnation of
-// it is judged where it is carried out.
-type forwarder struct{ *streams }
-
+// forwardedHeader marks a request that another broker has forwarded.
 const forwardedHeader = "Varve-Forwarded"
 
-// Append stores records.
-func (f forwarder) Append(ctx context.Context, r *varvev1.AppendRequest) (*varvev1.AppendResponse, error) {
-	out, err := f.streams.Append(ctx, r)
-	return forward(ctx, f, out, err, func(ctx context.Context, c varvev1connect.StreamServiceClient) (*varvev1.AppendResponse, error) {
-		return c.Append(ctx, r)
-	})
+// forwarder implements api.Forwarder with Connect calls.
+type forwarder struct {
+	client *http.Client
+	hop    api.Hop
 }
 
-// Read returns a page.
-func (f forwarder) Read(ctx context.Context, r *varvev1.ReadRequest) (*varvev1.ReadResponse, error) {
-	out, err := f.streams.Read(ctx, r)
-	return forward(ctx, f, out, err, func(ctx context.Context, c varvev1connect.StreamServiceClient) (*varvev1.ReadResponse, error) {
-		return c.Read(ctx, r)
-	})
-}
-
-// CheckTail says where a shard ends.
-func (f forwarder) CheckTail(ctx context.Context, r *varvev1.CheckTailRequest) (*varvev1.CheckTailResponse, error) {
-	out, err := f.streams.CheckTail(ctx, r)
-	return forward(ctx, f, out, err, func(ctx context.Context, c varvev1connect.StreamServiceClient) (*varvev1.CheckTailResponse, error) {
-		return c.CheckTail(ctx, r)
-	})
-}
-
-// Trim moves a shard's start.
-func (f forwarder) Trim(ctx context.Context, r *varvev1.TrimRequest) (*varvev1.TrimResponse, error) {
-	out, err := f.streams.Trim(ctx, r)
-	return forward(ctx, f, out, err, func(ctx context.Context, c varvev1connect.StreamServiceClient) (*varvev1.TrimResponse, error) {
-		return c.Trim(ctx, r)
-	})
-}
-
-// Fence sets a shard's fence token.
-func (f forwarder) Fence(ctx context.Context, r *varvev1.FenceRequest) (*varvev1.FenceResponse, error) {
-	out, err := f.streams.Fence(ctx, r)
-	return forward(ctx, f, out, err, func(ctx context.Context, c varvev1connect.StreamServiceClient) (*varvev1.FenceResponse, error) {
-		return c.Fence(ctx, r)
-	})
-}
-
-func forward[T any](ctx context.Context, f forwarder, out *T, err error, call func(context.Context, varvev1connect.StreamServiceClient) (*T, error)) (*T, error) {
-	return goOn(ctx, f.Server, varvev1connect.NewStreamServiceClient, out, err, call)
-}
-
-// goOn has the leader answer instead, where that is why a call failed here.
-func goOn[C, T any](ctx context.Context, s *Server, dial func(connect.HTTPClient, string, ...connect.ClientOption) C, out *T, err error, call func(context.Context, C) (*T, error)) (*T, error) {
-	var other *meta.NotLeader
-	if !errors.As(err, &other) || other.Address == "" {
-		return out, err
+// Do implements connect.HTTPClient. It adds the headers of a forwarded request, and recognizes
+// the failures after which the leader certainly did not run the request.
+func (f *forwarder) Do(r *http.Request) (*http.Response, error) {
+	r.Header.Set(forwardedHeader, "1")
+	r.Header.Set(link.ClusterHeader, f.hop.Cluster)
+	if token := f.hop.Principal.Token(); token != "" {
+		r.Header.Set("Authorization", "Bearer "+token)
 	}
-	if d, _ := detail(err); d.GetApplied() != varvev1.Applied_APPLIED_NO {
-		return out, err // it may stand in a log already
+	response, err := f.client.Do(r)
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
+		return nil, errors.Join(api.ErrNotDelivered, op) // Connect would strip everything around a url.Error.
 	}
-	info, _ := connect.CallInfoForHandlerContext(ctx)
-	if info.RequestHeader().Get(forwardedHeader) != "" {
-		return out, err
+	if err == nil && response.Header.Get(link.UndeliveredHeader) != "" { // The address leads to another cluster.
+		return nil, errors.Join(api.ErrNotDelivered, response.Body.Close())
 	}
-	onward, sent := connect.NewClientContext(ctx)
-	sent.RequestHeader().Set(forwardedHeader, "1")
-	if token := info.RequestHeader().Get("Authorization"); token != "" {
-		sent.RequestHeader().Set("Authorization", token)
-	}
-	told := err
-	sent.RequestHeader().Set(link.ClusterHeader, s.broker.ClusterName())
-	address := cmp.Or(s.address(other.Leader), other.Address)
-	there, err := call(onward, dial(sameCluster{s.leaders}, "http://"+address, connect.WithAcceptCompression("gzip", nil, nil)))
-	if dial := (*net.OpError)(nil); errors.As(err, &dial) && dial.Op == "dial" || errors.Is(err, errOtherCluster) {
-		return out, told // it never left: the leader is being restarted, and the client may try again
-	}
-	if failed := (*connect.Error)(nil); errors.As(err, &failed) && len(failed.Details()) == 0 {
-		return nil, &unanswered{err} // it broke on the way: who knows how far it came
-	}
-	return there, err
+	return response, err
 }
 
-var errOtherCluster = errors.New("the leader's address leads to another cluster")
-
-// sameCluster turns the refusal by a broker of another cluster into errOtherCluster.
-type sameCluster struct{ *http.Client }
-
-// Do is connect.HTTPClient's.
-func (c sameCluster) Do(r *http.Request) (*http.Response, error) {
-	answer, err := c.Client.Do(r)
-	if err == nil && answer.Header.Get(link.UndeliveredHeader) != "" {
-		return nil, errors.Join(errOtherCluster, answer.Body.Close())
-	}
-	return answer, err
+// leaderError is the error of a forwarded call. A Connect client gets it as the leader sent it,
+// and other protocols get its classification.
+type leaderError struct {
+	error
+	failure *api.Failure
 }
 
-// silence is how long a leader may be unheard of, by ping or by dial, before a call that
-// went on to it is answered without it: the two may be cut off from each other while the
-// client reaches both.
-const silence = 2 * time.Second
+func (e leaderError) Unwrap() []error { return []error{e.error, e.failure} }
 
-// newLeaders is the client for calls that go on to other brokers.
-func newLeaders(dial func(ctx context.Context, network, address string) (net.Conn, error)) *http.Client {
-	protocols := new(http.Protocols)
-	protocols.SetUnencryptedHTTP2(true)
-	return &http.Client{Transport: &http.Transport{
-		Protocols: protocols, DialContext: dial, IdleConnTimeout: time.Minute,
-		HTTP2: &http.HTTP2Config{SendPingTimeout: silence, PingTimeout: silence},
-	}}
+// leaderErrorIn converts the error of a forwarded call, which may be nil.
+func leaderErrorIn(err error) error {
+	if err == nil || errors.Is(err, api.ErrNotDelivered) {
+		return err
+	}
+	if e, ok := errors.AsType[*connect.Error](err); ok && len(e.Details()) == 0 {
+		err = api.OutcomeUnknown(err) // The transport failed, perhaps after the leader ran the request.
+	}
+	return leaderError{err, failureIn(detail(err))}
+}
+
+func (f *forwarder) streams() varvev1connect.StreamServiceClient {
+	return varvev1connect.NewStreamServiceClient(f, "http://"+f.hop.Address, noGzip())
+}
+
+func (f *forwarder) groups() varvev1connect.GroupServiceClient {
+	return varvev1connect.NewGroupServiceClient(f, "http://"+f.hop.Address, noGzip())
+}
+
+// streamRefOut returns a stream's name with its namespace, which the first release requires, and
+// the incarnation.
+func streamRefOut(r api.StreamRef) (string, *uint64) {
+	name, _ := meta.ParseStreamName(r.Name) // The operation has parsed it before.
+	return name.String(), (*uint64)(r.Incarnation)
+}
+
+func (f *forwarder) Append(ctx context.Context, r api.AppendRequest) (api.AppendResult, error) {
+	m := &varvev1.AppendRequest{Shard: r.Shard, Batch: r.Batch, Ack: varvev1.Ack(r.Ack), ExpectedOffset: (*uint64)(r.ExpectedOffset), FenceToken: r.FenceToken}
+	m.Stream, m.Incarnation = streamRefOut(r.Stream)
+	out, err := f.streams().Append(ctx, m)
+	return api.AppendResult{
+		Incarnation: meta.Incarnation(out.GetIncarnation()), Shard: out.GetShard(), Lineage: meta.Lineage(out.GetLineage()), Tail: meta.Offset(out.GetTail()),
+		HasOffsets: out.GetAppendTime() != nil, First: meta.Offset(out.GetFirstOffset()), Next: meta.Offset(out.GetNextOffset()), Time: timeIn(out.GetAppendTime()),
+		Duplicate: out.GetDuplicate(), OffsetUnknown: out.GetOffsetUnknown(),
+	}, leaderErrorIn(err)
+}
+
+func (f *forwarder) Read(ctx context.Context, r api.ReadRequest) (*api.Page, error) {
+	out, err := f.streams().Read(ctx, readRequestOut(r))
+	if err != nil {
+		return nil, leaderErrorIn(err)
+	}
+	return pageIn(out), nil
+}
+
+func readRequestOut(r api.ReadRequest) *varvev1.ReadRequest {
+	m := &varvev1.ReadRequest{
+		Shard: r.Shard, Lineage: (*uint64)(r.Lineage), Clamp: r.Clamp, MaxRecords: r.MaxRecords, MaxBytes: r.MaxBytes, Wait: durationpb.New(r.Wait),
+	}
+	m.Stream, m.Incarnation = streamRefOut(r.Stream)
+	if r.Batches {
+		m.Format = varvev1.Format_FORMAT_BATCHES
+	}
+	if r.Until != nil {
+		m.Until = timestamppb.New(*r.Until)
+	}
+	switch r.Start.Origin {
+	case api.FromTail: // This is the default.
+	case api.FromStart:
+		m.Start = &varvev1.ReadRequest_FromStart{FromStart: true}
+	case api.FromOffset:
+		m.Start = &varvev1.ReadRequest_Offset{Offset: uint64(r.Start.Offset)}
+	case api.FromTime:
+		m.Start = &varvev1.ReadRequest_Time{Time: timestamppb.New(r.Start.Time)}
+	case api.BeforeTail:
+		m.Start = &varvev1.ReadRequest_BeforeTail{BeforeTail: r.Start.Count}
+	}
+	return m
+}
+
+func pageIn(m *varvev1.ReadResponse) *api.Page {
+	return &api.Page{
+		Incarnation: meta.Incarnation(m.GetIncarnation()), Lineage: meta.Lineage(m.GetLineage()), Shard: m.GetShard(), Shards: m.GetShards(),
+		Offset: meta.Offset(m.GetOffset()), Next: meta.Offset(m.GetNextOffset()),
+		Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()), TailKnown: m.Tail != nil,
+		Batches: each(m.GetBatches(), func(b *varvev1.StoredBatch) api.StoredBatch {
+			return api.StoredBatch{Base: meta.Offset(b.GetBaseOffset()), Count: b.GetCount(), AppendTime: timeIn(b.GetAppendTime()), Data: b.GetData()}
+		}),
+		Records: each(m.GetRecords(), func(r *varvev1.Record) api.Record {
+			return api.Record{AppendTime: timeIn(r.GetAppendTime()), Record: batch.Record{
+				Key: r.Key, Value: r.Value, Headers: each(r.GetHeaders(), headerIn), Time: r.GetCreateTime().AsTime().UnixMilli(), Offset: int64(r.GetOffset()),
+			}}
+		}),
+	}
+}
+
+// endsResponse is a message that has the ends of a shard.
+type endsResponse interface {
+	GetIncarnation() uint64
+	GetLineage() uint64
+	GetShards() uint32
+	GetStartOffset() uint64
+	GetTail() uint64
+	GetLastAppendTime() *timestamppb.Timestamp
+}
+
+func endsIn(m endsResponse, shard uint32) api.ShardEnds {
+	return api.ShardEnds{
+		Incarnation: meta.Incarnation(m.GetIncarnation()), Lineage: meta.Lineage(m.GetLineage()), Shard: shard, Shards: m.GetShards(),
+		Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()), LastAppend: timeIn(m.GetLastAppendTime()),
+	}
+}
+
+func (f *forwarder) CheckTail(ctx context.Context, r api.ShardRef) (api.ShardEnds, error) {
+	m := &varvev1.CheckTailRequest{Shard: r.Shard}
+	m.Stream, m.Incarnation = streamRefOut(r.Stream)
+	out, err := f.streams().CheckTail(ctx, m)
+	return endsIn(out, r.Shard), leaderErrorIn(err)
+}
+
+func (f *forwarder) Trim(ctx context.Context, r api.TrimRequest) (api.ShardEnds, error) {
+	m := &varvev1.TrimRequest{Shard: r.Shard, Before: uint64(r.Before)}
+	m.Stream, m.Incarnation = streamRefOut(r.Stream)
+	out, err := f.streams().Trim(ctx, m)
+	return endsIn(out, r.Shard), leaderErrorIn(err)
+}
+
+func (f *forwarder) Fence(ctx context.Context, r api.FenceRequest) (api.FenceResult, error) {
+	m := &varvev1.FenceRequest{Shard: r.Shard, Token: r.Token, Strict: r.Strict}
+	m.Stream, m.Incarnation = streamRefOut(r.Stream)
+	out, err := f.streams().Fence(ctx, m)
+	return api.FenceResult{
+		Incarnation: meta.Incarnation(out.GetIncarnation()), Lineage: meta.Lineage(out.GetLineage()), Tail: meta.Offset(out.GetTail()),
+	}, leaderErrorIn(err)
+}
+
+func (f *forwarder) CommitPositions(ctx context.Context, r api.CommitRequest) ([]api.Position, error) {
+	m := &varvev1.CommitPositionsRequest{Group: r.Group, Rewind: r.Rewind, Commits: each(r.Commits, commitOut)}
+	m.Stream, m.Incarnation = streamRefOut(r.Stream)
+	out, err := f.groups().CommitPositions(ctx, m)
+	return each(out.GetPositions(), positionIn), leaderErrorIn(err)
+}
+
+func (f *forwarder) ListPositions(ctx context.Context, r api.PositionsRequest) ([]api.Position, error) {
+	m := &varvev1.ListPositionsRequest{Shard: r.Shard, Group: r.Group}
+	m.Stream, m.Incarnation = streamRefOut(r.Stream)
+	out, err := f.groups().ListPositions(ctx, m)
+	return each(out.GetPositions(), positionIn), leaderErrorIn(err)
+}
+
+func (f *forwarder) RepairShard(ctx context.Context, r api.RepairRequest) (api.Repair, error) {
+	m := &varvev1.RepairShardRequest{Shard: r.Shard, Apply: r.Apply}
+	m.Stream, m.Incarnation = streamRefOut(r.Stream)
+	out, err := varvev1connect.NewRecoveryServiceClient(f, "http://"+f.hop.Address, noGzip()).RepairShard(ctx, m)
+	return api.Repair{
+		GivenUp: offsetRangeIn(out.GetGivenUp()), Gaps: each(out.GetGaps(), offsetRangeIn), ManifestRebuilt: out.GetManifestRebuilt(), StateLost: out.GetStateLost(),
+		Start: meta.Offset(out.GetStartOffset()), Next: meta.Offset(out.GetNextOffset()), Applied: out.GetApplied(),
+	}, leaderErrorIn(err)
 }

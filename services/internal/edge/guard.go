@@ -17,6 +17,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/api"
 )
 
 // call is what is kept of a request while it is served.
@@ -25,7 +27,8 @@ type call struct {
 	body *body
 	cut  *time.Timer // ends a client that does not take the answer; nil before there is one
 
-	replies *replies
+	replies   *replies
+	principal access.Principal
 
 	mu      sync.Mutex
 	control *http.ResponseController // nil once the request is over: it must not be touched then
@@ -61,6 +64,18 @@ type callKey struct{}
 func callOf(ctx context.Context) *call {
 	c, _ := ctx.Value(callKey{}).(*call)
 	return c
+}
+
+// principalOf returns the caller of the request that ctx belongs to.
+func principalOf(ctx context.Context) access.Principal { return callOf(ctx).principal }
+
+// principalIn reads the bearer token of a request. A request without one is anonymous.
+func principalIn(h http.Header) access.Principal {
+	scheme, token, _ := strings.Cut(h.Get("Authorization"), " ")
+	if !strings.EqualFold(scheme, "Bearer") {
+		return access.Principal{}
+	}
+	return access.Bearer(strings.TrimSpace(token))
 }
 
 // answer gives the client some time to take what is sent from now on.
@@ -163,14 +178,18 @@ func (s *Server) guard(next http.Handler) http.Handler {
 				return
 			}
 		}
-		c := &call{s: s, control: http.NewResponseController(w)}
+		c := &call{s: s, principal: principalIn(r.Header), control: http.NewResponseController(w)}
 		c.body = &body{src: r.Body, s: s, enveloped: enveloped(r.Header), single: ours && sh.single}
 		if r.URL.Path == varvev1connect.StreamServiceAppendSessionProcedure && c.body.enveloped && protobuf(r.Header) {
 			c.body.aside = &aside{}
 		}
 		c.body.late = time.AfterFunc(s.opts.Upload, c.endReads)
 		defer c.end()
-		r = r.WithContext(context.WithValue(r.Context(), callKey{}, c))
+		ctx := context.WithValue(r.Context(), callKey{}, c)
+		if r.Header.Get(forwardedHeader) != "" {
+			ctx = api.WithoutForwarding(ctx)
+		}
+		r = r.WithContext(ctx)
 		r.Body = c.body
 		c.replies = &replies{ResponseWriter: w, c: c}
 		next.ServeHTTP(c.replies, r)

@@ -50,7 +50,7 @@ func (c *cluster) awaitHealth(n *servicetest.Node, healthy, underReplicated, off
 // scrape returns the health metrics of a broker.
 func (c *cluster) scrape(n *servicetest.Node) map[string]float64 {
 	c.t.Helper()
-	metrics, registry := health.NewMetrics(c.edges[n].edge.Monitor()), prometheus.NewRegistry()
+	metrics, registry := health.NewMetrics(c.edges[n].api.Monitor()), prometheus.NewRegistry()
 	registry.MustRegister(metrics)
 	ctx, cancel := context.WithCancel(c.t.Context())
 	defer cancel()

@@ -15,6 +15,8 @@ import (
 
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/api"
 )
 
 const (
@@ -34,13 +36,13 @@ const (
 // it and hands it to the broker; whoever has an answer posts it. See [channel] for the
 // batches that have to wait.
 type trunk struct {
-	s       *streams
-	conn    *link.Conn
-	header  http.Header // of the request: who the client is
-	backlog *semaphore.Weighted
-	replies sync.Pool // of *reply
-	workers sync.WaitGroup
-	late    *time.Timer // cuts a frame that does not arrive
+	s         *Server
+	conn      *link.Conn
+	principal access.Principal
+	backlog   *semaphore.Weighted
+	replies   sync.Pool // of *reply
+	workers   sync.WaitGroup
+	late      *time.Timer // cuts a frame that does not arrive
 
 	mu       sync.Mutex          // no channel's is taken under it
 	channels map[uint64]*channel // open ones
@@ -48,13 +50,13 @@ type trunk struct {
 }
 
 // link serves [link.AppendPath].
-func (s *streams) link(w http.ResponseWriter, r *http.Request) {
+func (s *Server) link(w http.ResponseWriter, r *http.Request) {
 	callOf(r.Context()).body.late.Stop() // there is none
 	conn, err := link.Accept(w, r, s.opts.Write)
 	if err != nil {
 		return
 	}
-	t := &trunk{s: s, conn: conn, header: r.Header, backlog: semaphore.NewWeighted(backlogBytes), channels: map[uint64]*channel{}}
+	t := &trunk{s: s, conn: conn, principal: principalOf(r.Context()), backlog: semaphore.NewWeighted(backlogBytes), channels: map[uint64]*channel{}}
 	t.replies.New = func() any { return new(reply) }
 	t.late = time.AfterFunc(s.opts.Upload, conn.Close)
 	t.late.Stop()
@@ -129,7 +131,7 @@ func (t *trunk) open(number uint64) error {
 	t.mu.Lock()
 	t.channels[number] = c
 	t.mu.Unlock()
-	c.work(func() {
+	c.Go(func() {
 		defer t.backlog.Release(waitCost)
 		c.open(request)
 	})
@@ -144,7 +146,7 @@ func (t *trunk) batch(size int) ([]byte, error) {
 	if !t.conn.Arrived() {
 		t.late.Reset(t.s.opts.Upload)
 		defer t.late.Stop()
-		b := &body{src: io.NopCloser(t.conn), s: t.s.Server}
+		b := &body{src: io.NopCloser(t.conn), s: t.s}
 		defer b.release()
 		if !b.claim(int64(size)) {
 			return io.ReadAll(b)
@@ -204,7 +206,7 @@ func (t *trunk) drain() {
 	t.noteEmpty()
 	t.mu.Unlock()
 	for _, c := range t.all() { // later ones are not opened
-		c.stop(errStopping)
+		c.stop(api.ErrStopping)
 	}
 	<-emptied // at the latest when the link ends
 	t.conn.Shutdown()

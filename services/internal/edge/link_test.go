@@ -20,6 +20,8 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -121,7 +123,7 @@ func TestLinkKeepsTheOrder(t *testing.T) {
 		var want []string
 		var own batch.Codec // its channels belong to this bubble
 		for round := range 8 {
-			for i := range edge.MaxInFlight {
+			for i := range api.MaxInFlight {
 				b, err := own.Encode([]batch.Record{{Value: []byte(numbered(round, i))}}, []batch.Compression{batch.Zstd, batch.None, batch.None}[(round+i)%3], batch.NoProducer())
 				if err != nil {
 					t.Fatal(err)
@@ -131,7 +133,7 @@ func TestLinkKeepsTheOrder(t *testing.T) {
 				}
 				l.Post(1, link.Batch, nil, b)
 			}
-			for i := range edge.MaxInFlight {
+			for i := range api.MaxInFlight {
 				if i%7 != 3 {
 					l.stored(1, len(want))
 					want = append(want, numbered(round, i))
@@ -151,7 +153,7 @@ func TestLinkKeepsTheOrderWhileMoreAndMoreIsInFlight(t *testing.T) {
 	overLink(t, settings{}, func(t *testing.T, w *world, l *linked) {
 		l.open(2, varvev1.Ack_ACK_ARCHIVE)
 		at := 0
-		for _, n := range []int{2, 1, 3, 2, 7, 3, edge.MaxInFlight} {
+		for _, n := range []int{2, 1, 3, 2, 7, 3, api.MaxInFlight} {
 			hold := w.Faults.Hold(fault.Fault{Op: fault.Put})
 			for range n - 1 {
 				l.send(2, "x")
@@ -174,7 +176,7 @@ func numbered(round, i int) string { return strings.Repeat(fmt.Sprint(round, i, 
 
 // A full log holds no more of a link than its backlog, and loses nothing of it.
 func TestLinkIsNotReadBeyondItsBacklog(t *testing.T) {
-	s := settings{node: servicetest.Options{Budget: 16 << 20}, edge: edge.Options{Throttle: time.Hour, Write: time.Hour}}
+	s := settings{node: servicetest.Options{Budget: 16 << 20}, api: api.Options{Throttle: time.Hour}, edge: edge.Options{Write: time.Hour}}
 	overLink(t, s, func(t *testing.T, w *world, l *linked) {
 		const sessions = 7
 		for c := uint64(2); c <= sessions; c++ {
@@ -182,7 +184,7 @@ func TestLinkIsNotReadBeyondItsBacklog(t *testing.T) {
 		}
 		hold := w.Faults.Hold(fault.Fault{Op: fault.Put})
 		b := one(t, strings.Repeat("x", 256<<10)).GetBatch()
-		for i := range uint64(sessions * edge.MaxInFlight) {
+		for i := range uint64(sessions * api.MaxInFlight) {
 			l.Add(1+i%sessions, link.Batch, nil, b)
 		}
 		written := make(chan error, 1)
@@ -192,7 +194,7 @@ func TestLinkIsNotReadBeyondItsBacklog(t *testing.T) {
 		}
 		hold.Release()
 		last := map[uint64]uint64{}
-		for range sessions * edge.MaxInFlight {
+		for range sessions * api.MaxInFlight {
 			h, err := l.Next()
 			b, _ := l.Payload()
 			m := new(varvev1.AppendSessionResponse)
@@ -206,7 +208,7 @@ func TestLinkIsNotReadBeyondItsBacklog(t *testing.T) {
 
 // Each of two links would have room for what it is sent; the server has not for both.
 func TestLinksShareOneBoundOfBacklogs(t *testing.T) {
-	s := settings{node: servicetest.Options{Budget: 8 << 20}, edge: edge.Options{Throttle: time.Hour, Write: time.Hour, Arriving: 32 << 20}}
+	s := settings{node: servicetest.Options{Budget: 8 << 20}, api: api.Options{Throttle: time.Hour}, edge: edge.Options{Write: time.Hour, Arriving: 32 << 20}}
 	overLink(t, s, func(t *testing.T, w *world, first *linked) {
 		const sessions = 3
 		links, written := []*linked{first, w.link()}, make(chan error, 2)
@@ -216,7 +218,7 @@ func TestLinksShareOneBoundOfBacklogs(t *testing.T) {
 			for c := range uint64(sessions) {
 				l.open(2+c, 0)
 			}
-			for i := range uint64(sessions * edge.MaxInFlight) {
+			for i := range uint64(sessions * api.MaxInFlight) {
 				l.Add(2+i%sessions, link.Batch, nil, b)
 			}
 			go func() { written <- l.Flush() }()
@@ -227,7 +229,7 @@ func TestLinksShareOneBoundOfBacklogs(t *testing.T) {
 		}
 		hold.Release()
 		for _, l := range links {
-			for range sessions * edge.MaxInFlight {
+			for range sessions * api.MaxInFlight {
 				_, err := l.Next()
 				b, _ := l.Payload()
 				if m := new(varvev1.AppendSessionResponse); err != nil || proto.Unmarshal(b, m) != nil || m.GetResult() == nil {
@@ -241,9 +243,9 @@ func TestLinksShareOneBoundOfBacklogs(t *testing.T) {
 // warden denies the stream "secret", and never decides about "slow".
 type warden struct{}
 
-func (warden) Authorize(ctx context.Context, _ http.Header, want edge.Access) error {
+func (warden) Authorize(ctx context.Context, _ access.Principal, want access.Action) error {
 	switch {
-	case want.Verb == edge.VerbAppend && want.Stream == "secret":
+	case want.Verb == access.Append && want.Stream == "secret":
 		return meta.Errorf(meta.ErrDenied, "not you")
 	case want.Stream == "slow":
 		<-ctx.Done()
@@ -253,7 +255,7 @@ func (warden) Authorize(ctx context.Context, _ http.Header, want edge.Access) er
 
 // Nothing is stored from the fault on, and other sessions of the link go on.
 func TestLinkEndsOneSessionForItsFaults(t *testing.T) {
-	overLink(t, settings{edge: edge.Options{Authorizer: warden{}, Arriving: 1 << 20}}, func(t *testing.T, w *world, l *linked) {
+	overLink(t, settings{api: api.Options{Authorizer: warden{}}, edge: edge.Options{Arriving: 1 << 20}}, func(t *testing.T, w *world, l *linked) {
 		w.make("a/secret", 1)
 		l.ask(2, "a/secret", 0)
 		l.ended(2, varvev1.Reason_REASON_PERMISSION_DENIED)
@@ -275,13 +277,13 @@ func TestLinkEndsOneSessionForItsFaults(t *testing.T) {
 
 		l.open(6, varvev1.Ack_ACK_ARCHIVE)
 		hold := w.Faults.Hold(fault.Fault{Op: fault.Put})
-		for range edge.MaxInFlight + 2 {
+		for range api.MaxInFlight + 2 {
 			l.send(6, "in flight")
 		}
 		l.send(1, strings.Repeat("x", 600<<10))
-		l.stored(1, edge.MaxInFlight)
+		l.stored(1, api.MaxInFlight)
 		hold.Release()
-		for i := range edge.MaxInFlight {
+		for i := range api.MaxInFlight {
 			l.stored(6, i)
 		}
 		l.ended(6, varvev1.Reason_REASON_INVALID_ARGUMENT)
@@ -359,7 +361,7 @@ func TestDrainAnswersWhatALinkHasTaken(t *testing.T) {
 
 // Rows: B165
 func TestB165_SessionsOfALinkLeaveNoGoroutines(t *testing.T) {
-	overLink(t, settings{edge: edge.Options{Authorizer: warden{}}}, func(t *testing.T, _ *world, l *linked) {
+	overLink(t, settings{api: api.Options{Authorizer: warden{}}}, func(t *testing.T, _ *world, l *linked) {
 		const sessions = 5000 // more than the backlog has room for, were it not given back
 		before := runtime.NumGoroutine()
 		for c := uint64(2); c < sessions; c++ {

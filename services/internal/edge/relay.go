@@ -15,6 +15,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/api"
 )
 
 const (
@@ -43,7 +44,7 @@ type router struct {
 
 func newRouter(s *Server, calls map[string]shape) *router {
 	dial := (&net.Dialer{Timeout: silence}).DialContext
-	if t, ok := s.leaders.Transport.(*http.Transport); ok && t.DialContext != nil {
+	if t, ok := s.opts.Peers.client.Transport.(*http.Transport); ok && t.DialContext != nil {
 		dial = t.DialContext
 	}
 	transport := func(http2 bool) *http.Transport {
@@ -59,7 +60,7 @@ func newRouter(s *Server, calls map[string]shape) *router {
 		return t
 	}
 	rt := &router{s: s, calls: calls, single: transport(false), shared: transport(true), appends: transport(true)}
-	rt.directory.broker, rt.directory.cluster = s.broker, s.broker.ClusterName()
+	rt.directory.api, rt.directory.cluster = s.api, s.api.ClusterName()
 	rt.single.DisableKeepAlives, rt.appends.DisableKeepAlives = true, true
 	context.AfterFunc(s.drain, rt.shared.CloseIdleConnections)
 	return rt
@@ -68,12 +69,12 @@ func newRouter(s *Server, calls map[string]shape) *router {
 // served answers a request and returns true, unless it is for this broker's handlers.
 func (rt *router) served(w http.ResponseWriter, r *http.Request) bool {
 	rt.directory.describe(w, r)
-	self, _ := rt.s.broker.Identity()
+	self := rt.s.api.BrokerID()
 	want, to := r.Header.Get(link.ClusterHeader), meta.BrokerID(r.Header.Get(link.RelayHeader))
 	switch {
 	case want != "" && want != rt.directory.cluster:
-		undelivered(w, http.StatusMisdirectedRequest, "the address leads to broker %s of cluster %s, not to cluster %.80s", self.Broker, rt.directory.cluster, want)
-	case to != "" && to != self.Broker:
+		undelivered(w, http.StatusMisdirectedRequest, "the address leads to broker %s of cluster %s, not to cluster %.80s", self, rt.directory.cluster, want)
+	case to != "" && to != self:
 		rt.relay(w, r, to)
 	case r.URL.Path == link.BrokersPath && r.Method == http.MethodGet:
 		rt.directory.await(w, r, rt.s.drain.Done())
@@ -90,14 +91,14 @@ func undelivered(w http.ResponseWriter, status int, format string, args ...any) 
 
 // relay passes a request on to a broker of this cluster, and its response back.
 func (rt *router) relay(w http.ResponseWriter, r *http.Request, to meta.BrokerID) {
-	path, address := r.URL.Path, rt.s.address(to)
+	path, address := r.URL.Path, rt.s.api.Address(to)
 	_, rpc := rt.calls[path]
 	switch {
 	case !rpc && path != link.AppendPath && path != link.BrokersPath && !strings.HasPrefix(path, segments):
 		undelivered(w, http.StatusNotFound, "%.100q is not relayed: only requests of the client API are", path)
 		return
 	case rt.s.drain.Err() != nil:
-		undelivered(w, http.StatusServiceUnavailable, "%v", errStopping)
+		undelivered(w, http.StatusServiceUnavailable, "%v", api.ErrStopping)
 		return
 	case address == "":
 		undelivered(w, http.StatusServiceUnavailable, "broker %.100q is not registered", to)

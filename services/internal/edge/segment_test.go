@@ -16,6 +16,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/dir"
@@ -165,7 +167,7 @@ func (w *world) located(name string, from uint64) *varvev1.LocateSegmentsRespons
 // jailer lets nobody near one namespace.
 type jailer string
 
-func (j jailer) Authorize(_ context.Context, _ http.Header, want edge.Access) error {
+func (j jailer) Authorize(_ context.Context, _ access.Principal, want access.Action) error {
 	if want.Namespace == string(j) {
 		return meta.Errorf(meta.ErrDenied, "nobody reads %s", j)
 	}
@@ -237,7 +239,7 @@ func TestC6_SegmentsAreNotGuessed(t *testing.T) {
 			t.Errorf("%s: %d %.200q", c.name, code, body)
 		}
 	}
-	guarded := edge.New(edge.Options{Broker: w.Broker, Catalog: w.Catalog, Keepers: alone{}, Authorizer: jailer("secret")})
+	_, guarded := newServer(w.Node, api.Options{Authorizer: jailer("secret")}, edge.Options{})
 	other := "/" + w.Keys("streams/secret/")[0]
 	if code, body := get(guarded.Handler(), other, whole); code != http.StatusForbidden {
 		t.Errorf("another's segment: %d %.100q", code, body)
@@ -285,7 +287,7 @@ func TestT11_PresignedReads(t *testing.T) {
 	}
 	o := uncached()                                    // and so fetches nothing ahead
 	o.Bucket, o.Defaults.SegmentBytes = objects, 4<<20 // too small to be merged, for which they are fetched as well
-	w := start(t, settings{node: o, edge: edge.Options{Presigner: objects}})
+	w := start(t, settings{node: o, api: api.Options{Presigner: objects}})
 	records := w.past("a/b", 24)
 	w.cold("a/b")
 	var relayed atomic.Int64
@@ -318,7 +320,7 @@ func (nowhere) Presign(_ context.Context, key string, _ time.Duration) (string, 
 
 // Rows: T11. Where the store can't be reached from a client, the server gives the blocks.
 func TestT11_TheStoreIsOutOfReach(t *testing.T) {
-	w := start(t, settings{edge: edge.Options{Presigner: nowhere{}}})
+	w := start(t, settings{api: api.Options{Presigner: nowhere{}}})
 	w.whole("a/b", w.past("a/b", 48))
 	if w.direct() < 4 {
 		t.Errorf("%d ranges came from the server", w.direct())

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
 	"net/http"
 	"runtime/debug"
 	"time"
@@ -16,86 +15,45 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
-	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/health"
-	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/services/internal/api"
 )
 
-const (
-	// MaxInFlight is how many batches of an appending session may wait for their
-	// answers: as many as a producer's window of remembered sequences.
-	MaxInFlight = 32
-	// maxMessage bounds a request: a batch in base64, and what is around it.
-	maxMessage = 6 << 20
-	// pageBytes is about how many stored bytes one page holds: it is what a reader
-	// costs that does not take its page. A page that is larger holds one batch (or,
-	// decoded, one record).
-	pageBytes = 256 << 10
-	// scanBytes is what a session's pages grow to while the client takes them and there
-	// are more: a scan is a fifth faster so.
-	scanBytes = 1 << 20
-	// decodedBytes is about how many bytes of records a page holds once decoded, what
-	// each costs by itself included.
-	decodedBytes = 512 << 10
-)
+// maxMessage bounds a request. It fits the largest batch in base64 and the fields around it.
+const maxMessage = 6 << 20
 
-// Options say what the edge stands in front of. Broker, Catalog and Keepers are required.
+// Options configure a [Server]. Service and Peers are required.
 type Options struct {
-	Broker     *broker.Broker
-	Catalog    *catalog.Catalog
-	Keepers    Keepers
-	Authorizer Authorizer // default Loopback
-	Logger     *slog.Logger
-	Registry   *prometheus.Registry // where /metrics comes from, and where the edge's own go; nil: none
-	Throttle   time.Duration        // longest wait for room in the log when the caller has no deadline; default 30 s
-	Write      time.Duration        // longest time a client may take to accept an answer, or a page; default 60 s
-	Upload     time.Duration        // longest time a request may take to arrive; default 60 s
-	Arriving   int64                // bytes that all requests may hold while they arrive, and all links while batches wait; default 256 MiB
-	Now        func() time.Time
-	Presigner  bucket.Presigner // of the bucket, if clients may fetch archived records from it; nil: from this server alone
-	Versioned  bucket.Versioned // the bucket, if its store can keep old versions of objects
-	Leaders    *http.Client     // for calls that go on to other brokers; default one that speaks HTTP/2
-
-	Reach map[string]string // by broker id: addresses to use instead of the advertised ones
-
-	CatalogMember func() (health.CatalogMember, bool) // see health.Options
-	BucketError   func() error                        // see health.Options.Bucket
+	Service  *api.Service
+	Peers    *Peers // The service's own. Relayed requests are dialed in the same way.
+	Logger   *slog.Logger
+	Registry *prometheus.Registry // The source of /metrics, which also gets the server's metrics; may be nil.
+	Write    time.Duration        // The longest time that a client may take to accept a response or a page. The default is 60 s.
+	Upload   time.Duration        // The longest time that a request may take to arrive. The default is 60 s.
+	Arriving int64                // The memory for all arriving requests, and again for all batches that wait in links. The default is 256 MiB.
 }
 
-// Server answers varve.v1. Make it with [New].
+// Server serves an api.Service as the protobuf package varve.v1.
 type Server struct {
 	opts    Options
-	broker  *broker.Broker
-	leaders *http.Client // for calls that go on to them
-	codec   batch.Codec
-	batches batch.Pool // memory of those that sessions had
+	api     *api.Service
+	drain   context.Context // Ends when the server begins to stop.
+	batches batch.Pool      // Reusable memory for the batches of sessions.
 	health  *grpchealth.StaticChecker
-	monitor *health.Monitor
-	drain   context.Context // ends when the server begins to stop
-	begin   context.CancelFunc
 	calls   *prometheus.HistogramVec
 	failed  *prometheus.CounterVec
 
-	arriving gauge               // bytes of requests that are arriving
-	backlogs *semaphore.Weighted // bytes of batches that wait in links
-	claimed  gauge               // bytes that memory was taken for before they came
+	arriving gauge               // The bytes of requests that are arriving.
+	backlogs *semaphore.Weighted // The bytes of batches that wait in links.
+	claimed  gauge               // The bytes that were allocated before they arrived.
 }
 
-// New makes a server.
+// New returns a server.
 func New(o Options) *Server {
-	if o.Authorizer == nil {
-		o.Authorizer = Loopback{}
-	}
 	if o.Logger == nil {
 		o.Logger = slog.Default()
-	}
-	if o.Throttle <= 0 {
-		o.Throttle = 30 * time.Second
 	}
 	if o.Write <= 0 {
 		o.Write = time.Minute
@@ -106,16 +64,9 @@ func New(o Options) *Server {
 	if o.Arriving <= 0 {
 		o.Arriving = 256 << 20
 	}
-	if o.Now == nil {
-		o.Now = time.Now
-	}
-	if o.Leaders == nil {
-		o.Leaders = newLeaders((&net.Dialer{Timeout: silence}).DialContext)
-	}
-	s := &Server{opts: o, broker: o.Broker, leaders: o.Leaders, backlogs: semaphore.NewWeighted(max(o.Arriving, backlogBytes))}
-	s.drain, s.begin = context.WithCancel(context.Background())
+	s := &Server{opts: o, api: o.Service, drain: o.Service.Draining(), backlogs: semaphore.NewWeighted(max(o.Arriving, backlogBytes))}
 	s.calls = prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "varve_rpc_seconds", Help: "Time of one unary call, or of one session.", Buckets: prometheus.ExponentialBuckets(100e-6, 4, 10),
+		Name: "varve_rpc_seconds", Help: "Duration of unary calls and of sessions.", Buckets: prometheus.ExponentialBuckets(100e-6, 4, 10),
 	}, []string{"procedure"})
 	s.failed = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "varve_rpc_failures_total", Help: "Calls that ended in an error.",
@@ -123,7 +74,6 @@ func New(o Options) *Server {
 	if o.Registry != nil {
 		o.Registry.MustRegister(s.calls, s.failed)
 	}
-	s.monitor = health.New(health.Options{Broker: o.Broker, Catalog: o.Catalog, Ask: s.askHealth, CatalogMember: o.CatalogMember, Bucket: o.BucketError})
 	s.health = grpchealth.NewStaticChecker(services...)
 	return s
 }
@@ -146,10 +96,10 @@ func (s *Server) Handler() http.Handler {
 	)
 	mux := http.NewServeMux()
 	mount := func(path string, h http.Handler) { mux.Handle(path, h) }
-	mount(varvev1connect.NewStreamServiceHandler(forwarder{&streams{Server: s}}, options...))
-	mount(varvev1connect.NewGroupServiceHandler(&groups{Server: s}, options...))
-	mount(varvev1connect.NewCatalogServiceHandler(&catalogs{Server: s}, options...))
-	mount(varvev1connect.NewClusterServiceHandler(&clusters{Server: s}, options...))
+	mount(varvev1connect.NewStreamServiceHandler(&streamService{s}, options...))
+	mount(varvev1connect.NewGroupServiceHandler(&groupService{s}, options...))
+	mount(varvev1connect.NewCatalogServiceHandler(&catalogService{s}, options...))
+	mount(varvev1connect.NewClusterServiceHandler(&clusterService{s}, options...))
 	mount(varvev1connect.NewHealthServiceHandler(&healthService{s}, options...))
 	mount(varvev1connect.NewRecoveryServiceHandler(&recoveryService{s}, options...))
 	mount(grpchealth.NewHandler(s.health, options...))
@@ -166,7 +116,7 @@ func (s *Server) Handler() http.Handler {
 	mux.HandleFunc("GET /readyz", s.readyz)
 	mux.Handle("GET /metrics", s.Metrics())
 	mux.HandleFunc("GET "+segments, s.segment)
-	mux.HandleFunc("GET "+link.AppendPath, (&streams{Server: s}).link)
+	mux.HandleFunc("GET "+link.AppendPath, s.link)
 	return s.guard(mux)
 }
 
@@ -187,10 +137,6 @@ func (s *Server) Drain() {
 	for _, name := range append(services, "") {
 		s.health.SetStatus(name, grpchealth.StatusNotServing)
 	}
-	s.begin() // before the broker's readers wake, so that they see why
-	s.broker.Drain()
-	s.leaders.CloseIdleConnections()
+	s.api.Drain()
+	s.opts.Peers.client.CloseIdleConnections()
 }
-
-// errStopping ends sessions when the server stops.
-var errStopping = meta.Errorf(meta.ErrUnavailable, "the server is stopping: connect again, it or another one will answer")

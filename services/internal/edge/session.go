@@ -7,29 +7,20 @@ import (
 	"sync"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/api"
 )
 
 type appendStream = connect.BidiStream[varvev1.AppendSessionRequest, varvev1.AppendSessionResponse]
 
-// turn is a slot, and where its answer is waited for.
-type turn struct {
-	*slot
-	ready chan struct{} // has room for one
-}
-
-// AppendSession takes batches in order and answers each in order. One goroutine
-// (this one) receives, another sends. A slot is taken before a request is read and
-// given back when its answer has left, so that no more than MaxInFlight wait.
-//
-//	free slot -> receive -> check -> queued -> broker.Append -> (answer fills the slot)
-//	   ^                               |
-//	   |                               +--> send: waits for the oldest slot, sends it --+
-//	   +--------------------------------------------------------------------------------+
-func (s *streams) AppendSession(ctx context.Context, stream *appendStream) error {
+// AppendSession runs an append session over a Connect call. This goroutine receives and another
+// one sends. A request is read only while fewer than api.MaxInFlight answers are unsent, so a
+// client that sends more is slowed down, not refused.
+func (s *streamService) AppendSession(ctx context.Context, stream *appendStream) error {
 	first, err := stream.Receive()
 	if errors.Is(err, io.EOF) {
 		return meta.Invalidf("the session ended before it was opened")
@@ -38,9 +29,10 @@ func (s *streams) AppendSession(ctx context.Context, stream *appendStream) error
 		return err
 	}
 	if first.GetOpen() == nil || len(first.GetBatch()) > 0 || first.ExpectedOffset != nil {
-		return meta.Invalidf("a session's first request holds only \"open\"")
+		return meta.Invalidf("the first request of a session must hold only \"open\"")
 	}
-	writer, opened, err := s.openWriter(ctx, stream.RequestHeader(), first.GetOpen())
+	c := &sessionCall{stream: stream, answers: make(chan answer, api.MaxInFlight), unsent: make(chan struct{}, api.MaxInFlight)}
+	session, opened, err := s.openSession(ctx, principalOf(ctx), first.GetOpen(), c)
 	if err == nil {
 		err = stream.Send(opened)
 	}
@@ -50,54 +42,69 @@ func (s *streams) AppendSession(ctx context.Context, stream *appendStream) error
 	callOf(ctx).body.aside.begun()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	w := &session{writer, make(chan turn, MaxInFlight), make(chan turn, MaxInFlight)}
-	for range MaxInFlight {
-		t := turn{new(slot), make(chan struct{}, 1)}
-		t.fill = func(r broker.Result, err error) {
-			t.result, t.err = r, err
-			t.ready <- struct{}{}
-		}
-		w.free <- t
-	}
 	var sender sync.WaitGroup
 	sender.Go(func() {
-		if err := w.send(ctx, stream); err != nil {
+		if err := c.send(ctx); err != nil {
 			cancel(err)
-			callOf(ctx).endReads() // the receiver may be waiting for the client
+			callOf(ctx).endReads() // The receiver may be waiting for the client.
 		}
 	})
-	err = w.receive(ctx, stream)
-	close(w.slots)
+	err = c.receive(ctx, session, s.drain.Done())
+	session.Stop(nil)
 	sender.Wait()
-	callOf(ctx).replies.held = false // the end leaves while its time is measured
+	callOf(ctx).replies.held = false // The end of the call must be flushed within the write timeout.
 	if cause := context.Cause(ctx); cause != nil {
-		err = cause // what ended the sender says more than what the receiver saw of it
+		err = cause // The receiver saw only the effect of what ended the sender.
 	}
 	if err != nil {
-		return &unanswered{err}
+		return api.OutcomeUnknown(err) // This applies to the batches that were not answered.
 	}
 	return nil
 }
 
-// session is an appending session that is a Connect call.
-type session struct {
-	*writer
-	slots chan turn // of requests without an answer, in order
-	free  chan turn
+// openSession opens an append session and returns its first message.
+func (s *Server) openSession(ctx context.Context, p access.Principal, r *varvev1.AppendSessionOpen, sink api.AppendSink) (*api.AppendSession, *varvev1.AppendSessionResponse, error) {
+	session, err := s.api.Records.OpenAppendSession(ctx, p, api.AppendSessionRequest{
+		ShardRef: shardRefIn(r, r.Incarnation), Ack: api.Ack(r.GetAck()), FenceToken: r.FenceToken, MaxWait: r.GetMaxWait().AsDuration(), Pool: &s.batches,
+	}, sink)
+	if err != nil {
+		return nil, nil, err
+	}
+	incarnation, lineage, shards := session.Binding()
+	return session, &varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Opened{Opened: &varvev1.AppendSessionOpened{
+		Incarnation: uint64(incarnation), Lineage: uint64(lineage), Shards: shards, MaxInFlight: api.MaxInFlight,
+	}}}, nil
 }
 
-// receive hands on one batch after the other until the client has sent all it has.
-func (w *session) receive(ctx context.Context, stream *appendStream) error {
+// sessionCall connects an append session to a Connect call.
+type sessionCall struct {
+	stream  *appendStream
+	answers chan answer   // Never full, because unsent has the same capacity.
+	unsent  chan struct{} // Holds one element for each batch whose answer has not been sent.
+}
+
+type answer struct {
+	result api.AppendResult
+	err    error
+}
+
+// Answer implements api.AppendSink.
+func (c *sessionCall) Answer(r api.AppendResult, err error) { c.answers <- answer{r, err} }
+
+// End implements api.AppendSink.
+func (c *sessionCall) End(error) { close(c.answers) }
+
+// receive submits batches until the client closes its side of the call.
+func (c *sessionCall) receive(ctx context.Context, session *api.AppendSession, draining <-chan struct{}) error {
 	for {
-		var sl turn
 		select {
-		case sl = <-w.free:
+		case c.unsent <- struct{}{}:
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-w.s.drain.Done():
-			return errStopping
+		case <-draining:
+			return api.ErrStopping
 		}
-		r, err := stream.Receive()
+		r, err := c.stream.Receive()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
@@ -108,49 +115,59 @@ func (w *session) receive(ctx context.Context, stream *appendStream) error {
 			r.Batch = b
 		}
 		if r.GetOpen() != nil {
-			return meta.Invalidf("the session is open already: \"open\" stands in the first request only")
+			return meta.Invalidf("the session is already open: set \"open\" in the first request only")
 		}
-		w.slots <- sl // never full: it has room for all there are
-		w.hand(ctx, r.GetBatch(), offset(r.ExpectedOffset), sl.slot, true)
+		if err := session.Submit(ctx, r.GetBatch(), (*meta.Offset)(r.ExpectedOffset)); err != nil {
+			return err
+		}
 	}
 }
 
-// send answers the slots in order. What is still unanswered when the client is
-// gone has an unknown outcome, as the contract says. Answers that are ready together, as
-// one sync makes them, leave together.
-func (w *session) send(ctx context.Context, stream *appendStream) error {
+// send sends answers until the session ends. It flushes only when no answer is ready, so the
+// answers that one sync completes share a write.
+func (c *sessionCall) send(ctx context.Context) error {
 	out, memory := callOf(ctx).replies, new(reply)
 	out.held = true
 	for {
-		sl, ok := next(w.slots, out)
-		if !ok {
-			return nil
-		}
+		var next answer
+		var ok bool
 		select {
-		case <-sl.ready:
+		case next, ok = <-c.answers:
 		default:
 			out.release()
 			select {
-			case <-sl.ready:
+			case next, ok = <-c.answers:
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			}
 		}
-		if err := stream.Send(w.answer(sl.slot, memory)); err != nil {
+		if !ok {
+			return nil
+		}
+		if err := c.stream.Send(memory.set(next.result, next.err)); err != nil {
 			return err
 		}
-		w.free <- sl
+		<-c.unsent
 	}
 }
 
-// next waits for a slot, and lets the answers so far leave if it must.
-func next(slots <-chan turn, out *replies) (turn, bool) {
-	select {
-	case sl, ok := <-slots:
-		return sl, ok
-	default:
-		out.release()
-		sl, ok := <-slots
-		return sl, ok
+// reply is reusable memory for the answers of a session.
+type reply struct {
+	message varvev1.AppendSessionResponse
+	answer  varvev1.AppendSessionResponse_Result
+	result  varvev1.AppendResponse
+	at      timestamppb.Timestamp
+	encoded []byte
+}
+
+// set returns the message for an answer. It is valid until the next call.
+func (r *reply) set(result api.AppendResult, err error) *varvev1.AppendSessionResponse {
+	if err != nil {
+		d, _ := detail(err)
+		r.message.Answer = &varvev1.AppendSessionResponse_Error{Error: d}
+		return &r.message
 	}
+	appendResultOut(&r.result, &r.at, result)
+	r.message.Answer, r.answer.Result = &r.answer, &r.result
+	return &r.message
 }

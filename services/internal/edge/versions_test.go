@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/edge"
+	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
@@ -28,7 +28,7 @@ func TestPurgeReportsOldVersions(t *testing.T) {
 		"directory":     {nil, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, settings{edge: edge.Options{Versioned: c.bucket}}, func(t *testing.T, w *world) {
+			bubble(t, settings{api: api.Options{Versioned: c.bucket}}, func(t *testing.T, w *world) {
 				w.make("logs/app", 1)
 				r, err := w.catalog.DeleteStream(t.Context(), &varvev1.DeleteStreamRequest{Stream: "logs/app", Whole: c.whole})
 				if err != nil || r.GetOldVersionsKept() != c.want {

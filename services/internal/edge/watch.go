@@ -22,7 +22,7 @@ func (w *watcher) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		if err = undecodable(r.Any()); err == nil {
 			out, err = next(ctx, r)
 		}
-		err = wire(w.s.complete(ctx, err))
+		err = wire(err)
 		w.done(r.Spec().Procedure, start, err)
 		c.answer()
 		return out, err
@@ -47,7 +47,7 @@ func (w *watcher) WrapStreamingHandler(next connect.StreamingHandlerFunc) connec
 			defer stop()
 			defer late()
 		}
-		err := wire(w.s.complete(ctx, next(ctx, &guarded{conn, c})))
+		err := wire(next(ctx, &guarded{conn, c}))
 		w.done(conn.Spec().Procedure, start, err)
 		c.answer()
 		return err

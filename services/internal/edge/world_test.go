@@ -26,6 +26,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
@@ -69,6 +70,7 @@ func (alone) RemoveMember(_ context.Context, name string, _ bool) error {
 
 type settings struct {
 	node    servicetest.Options
+	api     api.Options
 	edge    edge.Options
 	network *loopback.Network // nil: a port of this machine
 }
@@ -88,15 +90,24 @@ func (w *world) setHandler(h http.Handler) { w.current.Store(&h) }
 
 func (w *world) handler() http.Handler { return *w.current.Load() }
 
+// newServer puts a service and its server in front of a node.
+func newServer(n *servicetest.Node, a api.Options, e edge.Options) (*api.Service, *edge.Server) {
+	if e.Peers == nil {
+		e.Peers = edge.NewPeers(nil)
+	}
+	e.Logger = slog.New(slog.DiscardHandler)
+	a.Broker, a.Catalog, a.CatalogMembers, a.Peers, a.Logger = n.Broker, n.Catalog, alone{}, e.Peers, e.Logger
+	e.Service = api.New(a)
+	return e.Service, edge.New(e)
+}
+
 func start(t testing.TB, s settings) *world {
 	t.Helper()
 	w := &world{Node: servicetest.Start(t, s.node), t: t}
-	s.edge.Broker, s.edge.Catalog, s.edge.Keepers = w.Broker, w.Catalog, alone{}
 	if s.edge.Registry == nil {
 		s.edge.Registry = prometheus.NewRegistry()
 	}
-	s.edge.Logger = slog.New(slog.DiscardHandler)
-	w.edge = edge.New(s.edge)
+	_, w.edge = newServer(w.Node, s.api, s.edge)
 	var l net.Listener
 	if s.network != nil {
 		l, w.dial = s.network.Listen(), s.network.Dial
@@ -108,7 +119,7 @@ func start(t testing.TB, s settings) *world {
 		w.dial = new(net.Dialer).DialContext
 	}
 	w.setHandler(w.edge.Handler())
-	w.server = edge.HTTP(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) { w.handler().ServeHTTP(rw, r) }), s.edge.Logger)
+	w.server = edge.HTTP(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) { w.handler().ServeHTTP(rw, r) }), slog.New(slog.DiscardHandler))
 	served := make(chan struct{})
 	go func() {
 		defer close(served)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/health"
@@ -86,8 +87,9 @@ func (s *server) transport() *Transport {
 // openEdge builds the client protocols and the health metrics on the open node.
 func (s *server) openEdge() {
 	n, b := s.node, s.node.Backend
-	o := edge.Options{
-		Broker: n.Broker, Catalog: b.Catalog, Keepers: b.Etcd, Logger: s.log, Registry: n.Registry, Now: n.opts.Now,
+	peers := edge.NewPeers(nil)
+	o := api.Options{
+		Broker: n.Broker, Catalog: b.Catalog, CatalogMembers: b.Etcd, Peers: peers, Logger: s.log, Now: n.opts.Now,
 		Reach: s.cfg.Reach, Versioned: b.Bucket.Versioned, BucketError: b.Bucket.Err,
 		CatalogMember: func() (health.CatalogMember, bool) {
 			stats, ok := b.Etcd.Stats()
@@ -97,8 +99,9 @@ func (s *server) openEdge() {
 	if s.cfg.DirectReads {
 		o.Presigner = b.Bucket.Presigner
 	}
-	s.edge = edge.New(o)
-	metrics := health.NewMetrics(s.edge.Monitor())
+	service := api.New(o)
+	s.edge = edge.New(edge.Options{Service: service, Peers: peers, Logger: s.log, Registry: n.Registry})
+	metrics := health.NewMetrics(service.Monitor())
 	n.Group.Go("health", metrics.Run)
 	n.Registry.MustRegister(metrics)
 }

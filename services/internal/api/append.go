@@ -1,0 +1,260 @@
+package api
+
+import (
+	"context"
+	"math"
+	"math/rand/v2"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+// Records holds the operations on the records of a shard.
+type Records struct {
+	*core
+	codec *batch.Codec
+}
+
+// Ack says when an append is acknowledged.
+type Ack int32
+
+// The acknowledgement levels.
+const (
+	AckDefault Ack = iota // The same as AckQuorum.
+	AckNone               // At once, without an offset.
+	AckLeader             // When the leader has stored the batch.
+	AckQuorum             // When a majority of the replicas has stored it.
+	AckArchive            // When it is in the bucket.
+)
+
+func (a Ack) level() (replica.Level, error) {
+	switch a {
+	case AckDefault, AckQuorum:
+		return replica.Quorum, nil
+	case AckNone:
+		return replica.None, nil
+	case AckLeader:
+		return replica.Leader, nil
+	case AckArchive:
+		return replica.Archive, nil
+	}
+	return 0, meta.Invalidf("acknowledgement level %d is not valid: use 1 to 4", a)
+}
+
+// NoCreateTime is the time of an appended record whose client gave none. The broker's time
+// replaces it.
+const NoCreateTime = math.MinInt64
+
+// AppendRequest appends one batch to one shard. The operation may modify Batch and Records.
+type AppendRequest struct {
+	Stream StreamRef
+	// Shard is the shard to append to. If it is nil, the keys of Records choose the shard, and
+	// records without keys go to a random one.
+	Shard          *uint32
+	Batch          []byte         // An encoded batch. Set either Batch or Records.
+	Records        []batch.Record // Plain records, which are stored as one batch.
+	Ack            Ack
+	ExpectedOffset *meta.Offset // If set, the append fails unless this is the next offset.
+	FenceToken     *string      // If set, the append fails unless this is the shard's token.
+}
+
+// AppendResult says where a batch was stored.
+type AppendResult struct {
+	Incarnation meta.Incarnation
+	Shard       uint32
+	Lineage     meta.Lineage
+	Tail        meta.Offset
+
+	// HasOffsets reports whether First, Next and Time are set. They are not with [AckNone], or
+	// if OffsetUnknown is true.
+	HasOffsets  bool
+	First, Next meta.Offset
+	Time        meta.Micros
+
+	Duplicate     bool // The batch was stored before, and the figures are those of the first time.
+	OffsetUnknown bool // The batch was stored so long ago that its offsets are forgotten.
+}
+
+func appendResult(id meta.ShardID, level replica.Level, r broker.Result) AppendResult {
+	out := AppendResult{
+		Incarnation: id.Incarnation, Shard: id.Shard, Lineage: r.Lineage, Tail: r.Tail,
+		Duplicate: r.Duplicate, OffsetUnknown: r.OffsetUnknown,
+	}
+	if level != replica.None && !r.OffsetUnknown {
+		out.HasOffsets, out.First, out.Next, out.Time = true, r.First, r.Next, r.Time
+	}
+	return out
+}
+
+// Append stores one batch and waits for its acknowledgement.
+func (s Records) Append(ctx context.Context, p access.Principal, r AppendRequest) (out AppendResult, err error) {
+	defer s.complete(ctx, &err)
+	t, err := s.findStream(ctx, p, access.Append, r.Stream)
+	if err != nil {
+		return out, err
+	}
+	var prepared preparedAppend
+	out, err = s.appendTo(ctx, &t, &r, &prepared)
+	if err != nil && r.Stream.Incarnation == nil && deletedAndNotApplied(err) {
+		// The caller means whichever stream has the name, so look it up again, once.
+		s.broker.Forget(t.Name)
+		if t, err = s.resolve(ctx, access.Append, t.Name, 0); err != nil {
+			return out, err
+		}
+		out, err = s.appendTo(ctx, &t, &r, &prepared)
+	}
+	if err == nil {
+		return out, nil
+	}
+	return orForward(ctx, s.core, p, out, t.explain(err), func(leader Forwarder) (AppendResult, error) {
+		onward := r
+		onward.Shard, onward.Batch, onward.Records = new(prepared.shard), prepared.batch, nil
+		return leader.Append(ctx, onward)
+	})
+}
+
+// preparedAppend is the shard and the encoded batch that an append request came to.
+type preparedAppend struct {
+	shard uint32
+	batch []byte
+}
+
+func deletedAndNotApplied(err error) bool {
+	f := Classify(err)
+	return f.Class == ClassDeleted && !f.MayHaveApplied
+}
+
+// appendTo appends to a resolved stream. It fills in prepared before it calls the broker.
+func (s Records) appendTo(ctx context.Context, t *target, r *AppendRequest, prepared *preparedAppend) (AppendResult, error) {
+	level, err := r.Ack.level()
+	if err != nil {
+		return AppendResult{}, err
+	}
+	id, err := chooseShard(t, r)
+	if err != nil {
+		return AppendResult{}, err
+	}
+	data, err := s.batchOf(t, r)
+	if err != nil {
+		return AppendResult{}, err
+	}
+	*prepared = preparedAppend{id.Shard, data}
+
+	a := broker.Append{Batch: data, Level: level, FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset}
+	waitCtx, cancel := s.throttle(ctx)
+	defer cancel()
+	if level == replica.None {
+		result, err := s.appendUnacknowledged(waitCtx, id, a)
+		return appendResult(id, level, result), err
+	}
+	type outcome struct {
+		result broker.Result
+		err    error
+	}
+	answered := make(chan outcome, 1)
+	if err := s.broker.Append(waitCtx, id, a, func(r broker.Result, err error) { answered <- outcome{r, err} }); err != nil {
+		return AppendResult{}, err
+	}
+	select {
+	case o := <-answered:
+		return appendResult(id, level, o.result), o.err
+	case <-ctx.Done():
+		return AppendResult{}, meta.Errorf(meta.ErrUnknown, "the batch was not acknowledged in time and may be stored: %w", context.Cause(ctx))
+	}
+}
+
+// appendUnacknowledged appends with [AckNone]. It reports only refusals that are known at once.
+func (s Records) appendUnacknowledged(ctx context.Context, id meta.ShardID, a broker.Append) (broker.Result, error) {
+	refused := make(chan error, 1)
+	err := s.broker.Append(ctx, id, a, func(_ broker.Result, err error) { refused <- err })
+	select {
+	case err = <-refused:
+	default:
+	}
+	if err != nil {
+		return broker.Result{}, err
+	}
+	ends := s.broker.KnownEnds(id)
+	return broker.Result{Tail: ends.Tail, Lineage: ends.Lineage}, nil
+}
+
+// throttle bounds the wait for space in the logs. The wait ends shortly before the caller's
+// deadline, so that the caller learns the reason instead of timing out.
+func (s Records) throttle(ctx context.Context) (context.Context, context.CancelFunc) {
+	const margin = 100 * time.Millisecond
+	if d, ok := ctx.Deadline(); ok && time.Until(d) < s.opts.Throttle+margin {
+		return context.WithDeadline(ctx, d.Add(-margin))
+	}
+	return context.WithTimeout(ctx, s.opts.Throttle)
+}
+
+// batchOf returns the validated batch of a request.
+func (s Records) batchOf(t *target, r *AppendRequest) (data []byte, err error) {
+	switch {
+	case r.Batch != nil && len(r.Records) > 0:
+		return nil, meta.Invalidf("both batch and records are set: send one of them")
+	case r.Batch != nil:
+		data = r.Batch
+	default:
+		if data, err = s.encode(t, r.Records); err != nil {
+			return nil, err
+		}
+	}
+	return data, s.validateBatch(t, data)
+}
+
+// validateBatch checks every property of a batch that readers rely on.
+func (s Records) validateBatch(t *target, data []byte) error {
+	_, err := s.codec.Validate(data, int(t.Effective.MaxRecordBytes))
+	return err
+}
+
+func (s Records) encode(t *target, records []batch.Record) ([]byte, error) {
+	if len(records) == 0 {
+		return nil, meta.Invalidf("an append needs at least one record, or a batch")
+	}
+	now := s.opts.Now().UnixMilli()
+	for i := range records {
+		r := &records[i]
+		if limit := t.Effective.MaxRecordBytes; int64(len(r.Value)) > limit {
+			return nil, meta.Invalidf("record %d has a value of %d bytes: stream %s takes at most %d", i, len(r.Value), t.Name, limit)
+		}
+		if r.Time == NoCreateTime {
+			r.Time = now
+		}
+	}
+	return s.codec.Encode(records, batch.None, batch.NoProducer())
+}
+
+// chooseShard returns the shard that a request names, or else the one that its keys hash to.
+func chooseShard(t *target, r *AppendRequest) (meta.ShardID, error) {
+	switch {
+	case r.Shard != nil:
+		return t.shard(*r.Shard)
+	case t.Shards == 1:
+		return t.shard(0)
+	case r.Batch != nil:
+		return meta.ShardID{}, meta.Invalidf("stream %s has %d shards: an encoded batch must name its shard", t.Name, t.Shards)
+	}
+	chosen, firstKeyed := uint32(0), -1
+	for i := range r.Records {
+		key := r.Records[i].Key
+		if key == nil {
+			continue
+		}
+		n := batch.ShardOf(key, int(t.Shards))
+		if firstKeyed < 0 {
+			chosen, firstKeyed = n, i
+		} else if n != chosen {
+			return meta.ShardID{}, meta.Invalidf("record %d belongs to shard %d, record %d to shard %d: an append goes to one shard", i, n, firstKeyed, chosen)
+		}
+	}
+	if firstKeyed < 0 {
+		chosen = rand.Uint32N(t.Shards)
+	}
+	return t.shard(chosen)
+}

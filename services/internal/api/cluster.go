@@ -1,0 +1,215 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/control"
+)
+
+// Cluster holds an operator's operations on brokers, features, catalog members and health.
+type Cluster struct{ *core }
+
+// roster lists the brokers of the cluster.
+type roster struct {
+	controller meta.BrokerID
+	registered []Registration  // Ordered by id.
+	missing    []meta.BrokerID // Brokers that hold replicas but are not registered.
+}
+
+func (c *core) roster(ctx context.Context) (r roster, err error) {
+	if r.controller, err = c.catalog.Controller(ctx); err != nil {
+		return r, err
+	}
+	if r.registered, err = c.catalog.Brokers(ctx); err != nil {
+		return r, err
+	}
+	r.missing, err = c.catalog.Holders(ctx)
+	r.missing = slices.DeleteFunc(r.missing, func(id meta.BrokerID) bool {
+		return slices.ContainsFunc(r.registered, func(b Registration) bool { return b.ID == id })
+	})
+	return r, err
+}
+
+// ClusterStatus summarizes the cluster.
+type ClusterStatus struct {
+	ID          string
+	Generation  uint32
+	FormatLevel uint32
+	Controller  meta.BrokerID
+	Brokers     []meta.BrokerID // The registered brokers.
+	Draining    []meta.BrokerID
+	Missing     []meta.BrokerID // Brokers that hold replicas but are not registered.
+	Features    []string        // The finalized features.
+}
+
+// Status summarizes the cluster.
+func (s Cluster) Status(ctx context.Context, p access.Principal) (ClusterStatus, error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return ClusterStatus{}, err
+	}
+	row, err := s.catalog.Cluster(ctx)
+	if err != nil {
+		return ClusterStatus{}, err
+	}
+	r, err := s.roster(ctx)
+	if err != nil {
+		return ClusterStatus{}, err
+	}
+	out := ClusterStatus{ID: row.ID.String(), Generation: row.Generation, FormatLevel: uint32(row.Level), Controller: r.controller, Missing: r.missing}
+	for _, b := range r.registered {
+		out.Brokers = append(out.Brokers, b.ID)
+		if b.Draining {
+			out.Draining = append(out.Draining, b.ID)
+		}
+	}
+	out.Features, err = s.catalog.Features(ctx)
+	return out, err
+}
+
+// Broker describes a broker. Only the ID of its registration is set unless Registered is true.
+type Broker struct {
+	Registration
+	Registered bool
+	Controller bool
+	Counts     *ShardCounts // Nil unless the request asked for counts.
+}
+
+// ShardCounts counts the shards of one broker.
+type ShardCounts struct {
+	Leads, Holds uint64
+	Stuck        uint64 // Replicas that cannot be moved to another broker at present.
+}
+
+// ListBrokersRequest selects brokers.
+type ListBrokersRequest struct {
+	Only        []meta.BrokerID // Empty selects all.
+	CountShards bool            // Counting reads the row of every shard that a broker holds.
+}
+
+// ListBrokers returns the brokers that are registered or hold replicas, ordered by id.
+func (s Cluster) ListBrokers(ctx context.Context, p access.Principal, r ListBrokersRequest) ([]Broker, error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return nil, err
+	}
+	roster, err := s.roster(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var out []Broker
+	for _, b := range roster.registered {
+		out = append(out, Broker{Registration: b, Registered: true, Controller: b.ID == roster.controller})
+	}
+	for _, id := range roster.missing {
+		out = append(out, Broker{Registration: Registration{ID: id}})
+	}
+	if len(r.Only) > 0 {
+		out = slices.DeleteFunc(out, func(b Broker) bool { return !slices.Contains(r.Only, b.ID) })
+	}
+	slices.SortFunc(out, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
+	if !r.CountShards {
+		return out, nil
+	}
+	for i := range out {
+		if out[i].Counts, err = s.countShards(ctx, out[i].ID, roster.registered); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+func (s Cluster) countShards(ctx context.Context, id meta.BrokerID, registered []Registration) (*ShardCounts, error) {
+	counts := new(ShardCounts)
+	for row, err := range s.catalog.EachHeld(ctx, id) {
+		if err != nil {
+			return nil, err
+		}
+		counts.Holds++
+		if row.Leader.Broker == id {
+			counts.Leads++
+		}
+		if control.Stuck(row, registered, id) {
+			counts.Stuck++
+		}
+	}
+	return counts, nil
+}
+
+// DrainBroker starts or stops moving all replicas off a broker.
+func (s Cluster) DrainBroker(ctx context.Context, p access.Principal, id meta.BrokerID, drain bool) (Broker, error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return Broker{}, err
+	}
+	row, err := s.catalog.Drain(ctx, id, drain)
+	if err != nil {
+		return Broker{}, err
+	}
+	controller, err := s.catalog.Controller(ctx)
+	return Broker{Registration: row, Registered: true, Controller: row.ID == controller}, err
+}
+
+// Feature is a change of a stored format that takes effect when it is finalized.
+type Feature struct {
+	Name      string
+	Finalized bool
+	Lacking   []meta.BrokerID // Registered brokers that do not support the feature.
+	Absent    []meta.BrokerID // Brokers whose support is unknown. Empty once it is finalized.
+}
+
+// ListFeatures returns the features that are finalized or that any broker supports, by name.
+func (s Cluster) ListFeatures(ctx context.Context, p access.Principal) ([]Feature, error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return nil, err
+	}
+	finalized, err := s.catalog.Features(ctx)
+	if err != nil {
+		return nil, err
+	}
+	registered, err := s.catalog.Brokers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	absent, err := s.catalog.AbsentBrokers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	names := slices.Clone(finalized)
+	for _, b := range registered {
+		names = append(names, b.Features...)
+	}
+	slices.Sort(names)
+	var out []Feature
+	for _, name := range slices.Compact(names) {
+		f := Feature{Name: name, Finalized: slices.Contains(finalized, name)}
+		if !f.Finalized {
+			f.Absent = absent
+		}
+		for _, b := range registered {
+			if !slices.Contains(b.Features, name) {
+				f.Lacking = append(f.Lacking, b.ID)
+			}
+		}
+		out = append(out, f)
+	}
+	return out, nil
+}
+
+// FinalizeFeature turns a feature on permanently.
+func (s Cluster) FinalizeFeature(ctx context.Context, p access.Principal, name string) error {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return err
+	}
+	return s.catalog.FinalizeFeature(ctx, name)
+}
+
+// Inherit declares that the cluster from which this one was restored is gone for good, so that
+// its objects may be deleted once they are trimmed.
+func (s Cluster) Inherit(ctx context.Context, p access.Principal) error {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return err
+	}
+	return s.catalog.Inherit(ctx)
+}

@@ -1,0 +1,199 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/broker"
+)
+
+// cursor is the position and the remaining limits of one client's read of one shard.
+type cursor struct {
+	core      *core
+	codec     *batch.Codec
+	target    target
+	id        meta.ShardID
+	reader    *broker.Reader
+	selection selection
+	lineage   meta.Lineage // The lineage that every page must have; 0 for any.
+	clamp     bool         // Skip forward if the position has been trimmed.
+	relative  bool         // Nothing has been read yet, and the client did not name an offset.
+	pageSize  int64        // The size of the next page, if that is above pageBytes.
+}
+
+// openCursor authorizes and validates a read and finds its start. The caller closes the reader.
+func (s Records) openCursor(ctx context.Context, p access.Principal, r *ReadRequest) (*cursor, error) {
+	c, err := s.openCursorOnce(ctx, p, r)
+	// An offset above 0 may belong to the deleted stream, so it is not tried on a successor.
+	if s.forgetDeleted(r.Stream, err) && (r.Start.Origin != FromOffset || r.Start.Offset == 0) {
+		return s.openCursorOnce(ctx, p, r)
+	}
+	return c, err
+}
+
+func (s Records) openCursorOnce(ctx context.Context, p access.Principal, r *ReadRequest) (*cursor, error) {
+	if r.Wait < 0 {
+		return nil, meta.Invalidf("wait %v is negative: use 0 or more", r.Wait)
+	}
+	t, id, err := s.findShard(ctx, p, access.Read, r.ShardRef)
+	if err != nil {
+		return nil, err
+	}
+	c := &cursor{core: s.core, codec: s.codec, target: t, id: id, selection: newSelection(r), clamp: r.Clamp}
+	switch r.Start.Origin {
+	case FromOffset:
+		c.reader, err = s.broker.History(ctx, id, min(r.Start.Offset, meta.MaxOffset))
+	case FromTime, FromStart:
+		c.reader, err = s.broker.History(ctx, id, 0)
+	default: // Only the leader knows the tail.
+		c.reader, err = s.broker.Reader(ctx, id)
+	}
+	if err != nil {
+		return nil, t.explain(err)
+	}
+	if err := c.seek(ctx, r); err != nil {
+		c.reader.Close()
+		return nil, t.explain(s.withCut(ctx, id, err))
+	}
+	return c, nil
+}
+
+// seek turns the request's start into an offset within the shard.
+func (c *cursor) seek(ctx context.Context, r *ReadRequest) error {
+	ends, err := c.reader.Ends()
+	if err != nil {
+		return err
+	}
+	from := &c.selection.from
+	c.relative = r.Start.Origin != FromOffset
+	switch r.Start.Origin {
+	case FromOffset:
+		if r.Lineage != nil {
+			if ends, err = c.checkLineage(ctx, ends, *r.Lineage, r.Start.Offset); err != nil {
+				return err
+			}
+			c.lineage = ends.Lineage
+		}
+		if err := validateOffset(r.Start.Offset); err != nil && !c.clamp {
+			return err
+		}
+		*from = min(r.Start.Offset, meta.MaxOffset)
+	case FromTime:
+		*from, err = c.reader.FindTime(ctx, ceilMicros(r.Start.Time))
+		return err
+	case BeforeTail:
+		*from = ends.Tail - min(meta.Offset(r.Start.Count), ends.Tail-ends.Start)
+	case FromStart:
+		*from = ends.Start
+	case FromTail:
+		*from = ends.Tail
+	}
+	if *from > ends.Tail {
+		if ends, err = c.reader.Confirmed(ctx); err != nil {
+			return err
+		}
+	}
+	if *from < ends.Start || *from > ends.Tail {
+		if !c.clamp {
+			return c.outOfRange(ctx, ends)
+		}
+		*from = min(max(*from, ends.Start), ends.Tail)
+	}
+	return nil
+}
+
+// checkLineage refuses a position of another lineage than the shard's, unless it is at or below
+// the offset at which the two diverged. It returns the ends that it judged by.
+func (c *cursor) checkLineage(ctx context.Context, ends broker.Ends, asked meta.Lineage, at meta.Offset) (broker.Ends, error) {
+	if asked == ends.Lineage {
+		return ends, nil
+	}
+	ends, err := c.reader.Confirmed(ctx)
+	if err != nil || asked == ends.Lineage {
+		return ends, err
+	}
+	valid, err := c.core.broker.Continues(ctx, c.id, asked, ends.Lineage, at)
+	if err == nil && !valid {
+		err = &Rewound{Asked: asked, Current: ends.Lineage}
+	}
+	return ends, err
+}
+
+// sameLineage ends a read whose shard has changed its lineage since the read began. The client's
+// next request has its position checked against the cut.
+func (c *cursor) sameLineage(e broker.Ends) error {
+	if c.lineage != 0 && c.lineage != e.Lineage {
+		return meta.Errorf(meta.ErrUnavailable, "shard %s began a new lineage during the read: try again from the same offset and lineage", c.id)
+	}
+	return nil
+}
+
+// outOfRange returns the error for a start outside the shard. If only the end of the archive is
+// known, it asks the leader for the real end.
+func (c *cursor) outOfRange(ctx context.Context, ends broker.Ends) error {
+	if ends.Open && !c.reader.Asleep() {
+		confirmed, err := c.reader.Confirmed(ctx)
+		if other, ok := errors.AsType[*meta.NotLeader](err); ok && other.Address != "" {
+			return err
+		}
+		if err == nil {
+			ends = confirmed
+		}
+	}
+	return &meta.OffsetOutOfRange{Asked: c.selection.from, Start: ends.Start, End: ends.Tail}
+}
+
+// ceilMicros rounds up to the resolution of append times.
+func ceilMicros(t time.Time) meta.Micros { return meta.MicrosOf(t.Add(time.Microsecond - 1)) }
+
+// empty returns a page without records that has the shard's current ends.
+func (c *cursor) empty() (*Page, error) {
+	ends, err := c.reader.Ends()
+	if err != nil {
+		return nil, err
+	}
+	return c.newPage(ends), c.sameLineage(ends)
+}
+
+func (c *cursor) newPage(e broker.Ends) *Page {
+	page := &Page{
+		Incarnation: c.id.Incarnation, Lineage: e.Lineage, Shard: c.id.Shard, Shards: c.target.Shards,
+		Offset: c.selection.from, Next: c.selection.from, Start: e.Start,
+	}
+	if !e.Open {
+		page.Tail, page.TailKnown = e.Tail, true
+	}
+	return page
+}
+
+// next reads the next page, which is empty at the tail. done reports that a limit was reached.
+func (c *cursor) next(ctx context.Context) (page *Page, done bool, err error) {
+	sel := &c.selection
+	if sel.full() {
+		page, err = c.empty()
+		return page, true, err
+	}
+	size := max(c.pageSize, pageBytes)
+	if sel.bytes != unlimited {
+		size = min(size, sel.bytes)
+	}
+	stored, err := c.reader.Read(ctx, sel.from, int(size))
+	if outside, ok := errors.AsType[*meta.OffsetOutOfRange](err); ok && sel.from < outside.Start && (c.clamp || c.relative) {
+		sel.from = outside.Start // The shard was trimmed after the position was found.
+		stored, err = c.reader.Read(ctx, sel.from, int(size))
+	}
+	if err == nil {
+		err = c.sameLineage(stored.Ends)
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	c.relative = false
+	page = c.newPage(stored.Ends)
+	done, err = sel.take(c.codec, stored.Entries, page)
+	return page, done, err
+}

@@ -1,0 +1,33 @@
+// Package api implements every operation of a broker once, for all protocols.
+//
+// A protocol decodes a request, calls one method of a [Service] with the caller's
+// access.Principal, and encodes the result. The package uses no HTTP, Connect or protobuf types.
+//
+// # An operation
+//
+// Each operation takes these steps itself:
+//
+//	parse the name -> authorize -> resolve the stream -> validate and limit -> run
+//	                                                                            |
+//	                       forward to the leader <- another broker leads the shard
+//
+// The authorizer is asked before any name is looked up. A request that names no incarnation
+// means the stream that has the name now, so an operation that met a deleted stream in the
+// broker's cache is repeated once if that is safe.
+//
+// A single call for a shard that another broker leads goes to that broker through the
+// [Forwarder], at most once and only if it was certainly not applied here. Sessions are never
+// forwarded: they fail with the leader's address. See [WithoutForwarding].
+//
+// # Errors
+//
+// Operations return ordinary Go errors. [Classify] turns any of them into a [Failure], which
+// says what went wrong, whether a retry can succeed, and whether the request may have been
+// applied. A protocol maps each [Class] to its own codes and inspects errors in no other way.
+//
+// # Locks
+//
+// The only lock is that of an [AppendSession]. The broker takes it while holding a shard's lock,
+// so the broker is never called under it. The lock order is shard, session, then any lock of the
+// session's [AppendSink].
+package api

@@ -1,0 +1,93 @@
+package api
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/broker"
+)
+
+// ShardEnds is the range of offsets that a shard holds.
+type ShardEnds struct {
+	Incarnation   meta.Incarnation
+	Lineage       meta.Lineage
+	Shard, Shards uint32
+	Start, Tail   meta.Offset
+	LastAppend    meta.Micros // Zero if no record was ever appended.
+}
+
+func shardEnds(t *target, id meta.ShardID, e broker.Ends) ShardEnds {
+	out := ShardEnds{Incarnation: id.Incarnation, Lineage: e.Lineage, Shard: id.Shard, Shards: t.Shards, Start: e.Start, Tail: e.Tail}
+	if e.Tail > 0 {
+		out.LastAppend = e.LastTime
+	}
+	return out
+}
+
+// CheckTail returns a shard's ends as its leader has confirmed them.
+func (s Records) CheckTail(ctx context.Context, p access.Principal, r ShardRef) (out ShardEnds, err error) {
+	defer s.complete(ctx, &err)
+	out, err = s.checkTail(ctx, p, r)
+	if s.forgetDeleted(r.Stream, err) {
+		out, err = s.checkTail(ctx, p, r)
+	}
+	return orForward(ctx, s.core, p, out, err, func(leader Forwarder) (ShardEnds, error) { return leader.CheckTail(ctx, r) })
+}
+
+func (s Records) checkTail(ctx context.Context, p access.Principal, r ShardRef) (ShardEnds, error) {
+	t, id, err := s.findShard(ctx, p, access.Read, r)
+	if err != nil {
+		return ShardEnds{}, err
+	}
+	ends, err := s.broker.CheckTail(ctx, id)
+	return shardEnds(&t, id, ends), t.explain(err)
+}
+
+// TrimRequest deletes the records of a shard below an offset.
+type TrimRequest struct {
+	ShardRef
+	Before meta.Offset
+}
+
+// Trim moves a shard's start forward.
+func (s Records) Trim(ctx context.Context, p access.Principal, r TrimRequest) (out ShardEnds, err error) {
+	defer s.complete(ctx, &err)
+	t, id, err := s.findShard(ctx, p, access.Manage, r.ShardRef)
+	if err != nil {
+		return out, err
+	}
+	if err := validateOffset(r.Before); err != nil {
+		return out, err
+	}
+	ends, err := s.broker.Trim(ctx, id, r.Before)
+	return orForward(ctx, s.core, p, shardEnds(&t, id, ends), s.explainCommand(&t, err),
+		func(leader Forwarder) (ShardEnds, error) { return leader.Trim(ctx, r) })
+}
+
+// FenceRequest sets a shard's fence token.
+type FenceRequest struct {
+	ShardRef
+	Token  string
+	Strict bool // Also refuse appends that carry no token.
+}
+
+// FenceResult says where the shard ended when the fence token took effect.
+type FenceResult struct {
+	Incarnation meta.Incarnation
+	Lineage     meta.Lineage
+	Tail        meta.Offset
+}
+
+// Fence sets a shard's fence token.
+func (s Records) Fence(ctx context.Context, p access.Principal, r FenceRequest) (out FenceResult, err error) {
+	defer s.complete(ctx, &err)
+	t, id, err := s.findShard(ctx, p, access.Manage, r.ShardRef)
+	if err != nil {
+		return out, err
+	}
+	ends, err := s.broker.Fence(ctx, id, r.Token, r.Strict)
+	out = FenceResult{Incarnation: id.Incarnation, Lineage: ends.Lineage, Tail: ends.Tail}
+	return orForward(ctx, s.core, p, out, s.explainCommand(&t, err),
+		func(leader Forwarder) (FenceResult, error) { return leader.Fence(ctx, r) })
+}

@@ -1,0 +1,155 @@
+package api
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/broker"
+)
+
+// Groups holds the operations on the positions of consumer groups.
+type Groups struct{ *core }
+
+// CommitRequest stores a group's positions in some shards of a stream.
+type CommitRequest struct {
+	Stream  StreamRef
+	Group   string
+	Rewind  bool // Allow a position to move backwards. Otherwise such a commit changes nothing.
+	Commits []Commit
+}
+
+// Commit changes a group's position in one shard. It sets either Offset or Forget.
+type Commit struct {
+	Shard    uint32
+	Offset   *meta.Offset // The next offset that the group will read.
+	Forget   bool         // Remove the position.
+	Expected *meta.Offset // If set, the commit fails unless this is the current position.
+	Lineage  meta.Lineage // The lineage that Offset belongs to; 0 for any.
+}
+
+// Position is how far a group has read a shard.
+type Position struct {
+	Group       string
+	Incarnation meta.Incarnation
+	Lineage     meta.Lineage
+	Shard       uint32
+	Offset      meta.Offset
+	CommitTime  meta.Micros
+	Start, Tail meta.Offset
+	Trimmed     uint64 // The number of records that were trimmed before the group read them.
+}
+
+// CommitPositions validates all commits and then applies them one by one, each on its shard's
+// leader. If one fails, the earlier ones stay applied.
+func (s Groups) CommitPositions(ctx context.Context, p access.Principal, r CommitRequest) (out []Position, err error) {
+	defer s.complete(ctx, &err)
+	t, err := s.findStream(ctx, p, access.Consume, r.Stream)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.validate(&t); err != nil {
+		return nil, err
+	}
+	for i, c := range r.Commits {
+		positions, err := s.commit(ctx, &t, &r, c)
+		positions, err = orForward(ctx, s.core, p, positions, err, func(leader Forwarder) ([]Position, error) {
+			one := r
+			one.Commits = r.Commits[i : i+1]
+			return leader.CommitPositions(ctx, one)
+		})
+		if err != nil && i > 0 {
+			err = OutcomeUnknown(err)
+		}
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, positions...)
+	}
+	return out, nil
+}
+
+func (r *CommitRequest) validate(t *target) error {
+	if n := len(r.Commits); n == 0 || n > int(t.Shards) {
+		return meta.Invalidf("%d positions to commit: stream %s takes 1 to %d, one for each shard", n, t.Name, t.Shards)
+	}
+	for _, c := range r.Commits {
+		if _, err := t.shard(c.Shard); err != nil {
+			return err
+		}
+		if err := meta.ValidateGroup(r.Group); err != nil {
+			return err
+		}
+		if (c.Offset != nil) == c.Forget {
+			return meta.Invalidf("the commit for shard %d must set either an offset or forget", c.Shard)
+		}
+		if c.Offset != nil {
+			if err := validateOffset(*c.Offset); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s Groups) commit(ctx context.Context, t *target, r *CommitRequest, c Commit) ([]Position, error) {
+	id := t.Shard(c.Shard)
+	commit := broker.Commit{Group: r.Group, Rewind: r.Rewind, Forget: c.Forget, Expected: c.Expected, Lineage: c.Lineage}
+	if c.Offset != nil {
+		commit.Offset = *c.Offset
+	}
+	stored, err := s.broker.Commit(ctx, id, commit)
+	if err != nil && c.Lineage != 0 && stored.Lineage != 0 && stored.Lineage != c.Lineage {
+		err = s.withCut(ctx, id, &Rewound{Asked: c.Lineage, Current: stored.Lineage})
+	}
+	if err != nil {
+		return nil, s.explainCommand(t, err)
+	}
+	return positionsOf(id, stored), nil
+}
+
+// PositionsRequest asks for the positions of groups in one shard.
+type PositionsRequest struct {
+	ShardRef
+	Group *string // Nil selects all groups.
+}
+
+// ListPositions returns the positions, ordered by group.
+func (s Groups) ListPositions(ctx context.Context, p access.Principal, r PositionsRequest) (out []Position, err error) {
+	defer s.complete(ctx, &err)
+	out, err = s.listPositions(ctx, p, r)
+	if s.forgetDeleted(r.Stream, err) {
+		out, err = s.listPositions(ctx, p, r)
+	}
+	return orForward(ctx, s.core, p, out, err, func(leader Forwarder) ([]Position, error) { return leader.ListPositions(ctx, r) })
+}
+
+func (s Groups) listPositions(ctx context.Context, p access.Principal, r PositionsRequest) ([]Position, error) {
+	t, id, err := s.findShard(ctx, p, access.Consume, r.ShardRef)
+	if err != nil {
+		return nil, err
+	}
+	var group string
+	if r.Group != nil {
+		group = *r.Group
+		if err := meta.ValidateGroup(group); err != nil {
+			return nil, err
+		}
+	}
+	stored, err := s.broker.Positions(ctx, id, group)
+	if err != nil {
+		return nil, t.explain(err)
+	}
+	return positionsOf(id, stored), nil
+}
+
+func positionsOf(id meta.ShardID, stored broker.Positions) []Position {
+	out := make([]Position, len(stored.Groups))
+	for i, g := range stored.Groups {
+		out[i] = Position{
+			Group: g.Group, Incarnation: id.Incarnation, Lineage: stored.Lineage, Shard: id.Shard, Offset: g.Offset, CommitTime: g.Time,
+			Start: stored.Start, Tail: stored.Tail, Trimmed: uint64(max(stored.Start, g.Offset) - g.Offset),
+		}
+	}
+	return out
+}

@@ -1,0 +1,52 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/health"
+)
+
+type (
+	// ClusterHealth is the health of all shards and brokers.
+	ClusterHealth = health.Cluster
+	// BrokerHealth is what one broker knows about its own health.
+	BrokerHealth = health.Report
+	// ShardHealth is what one broker knows about a problem of one shard.
+	ShardHealth = health.ShardReport
+	// Fault says what is wrong with one replica.
+	Fault = health.Fault
+)
+
+// Health judges every shard that has replicas, and names at most limit unhealthy ones. A limit
+// of zero selects the default.
+func (s Cluster) Health(ctx context.Context, p access.Principal, limit uint32) (ClusterHealth, error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return ClusterHealth{}, err
+	}
+	size, err := listSize("limit", limit)
+	if err != nil {
+		return ClusterHealth{}, err
+	}
+	return s.monitor.Cluster(ctx, size)
+}
+
+// BrokerHealth returns this broker's report.
+func (s Cluster) BrokerHealth(ctx context.Context, p access.Principal) (BrokerHealth, error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return BrokerHealth{}, err
+	}
+	return s.monitor.Report(), nil
+}
+
+// ConfirmClock declares this broker's clock correct after a jump. It returns the broker's id and
+// the confirmed time.
+func (s Cluster) ConfirmClock(ctx context.Context, p access.Principal) (meta.BrokerID, time.Time, error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return "", time.Time{}, err
+	}
+	now, err := s.broker.ConfirmClock(ctx)
+	return s.self().Broker, now, err
+}

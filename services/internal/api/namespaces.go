@@ -1,0 +1,91 @@
+package api
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+)
+
+// Namespaces holds the operations on namespaces.
+type Namespaces struct{ *core }
+
+// Namespace is a namespace and its settings.
+type Namespace = catalog.NamespaceRow
+
+// CreateNamespaceRequest creates a namespace.
+type CreateNamespaceRequest struct {
+	Name      string
+	Settings  *NamespaceSettings
+	RequestID string // A repeated request with the same id succeeds again.
+}
+
+// Create creates a namespace.
+func (s Namespaces) Create(ctx context.Context, p access.Principal, r CreateNamespaceRequest) (Namespace, error) {
+	if err := s.authorizeNamespace(ctx, p, access.Manage, r.Name); err != nil {
+		return Namespace{}, err
+	}
+	if err := validateRequestID(r.RequestID); err != nil {
+		return Namespace{}, err
+	}
+	config, err := r.Settings.apply(catalog.NamespaceConfig{})
+	if err != nil {
+		return Namespace{}, err
+	}
+	return s.catalog.CreateNamespace(ctx, r.Name, config, r.RequestID)
+}
+
+// Get returns a namespace.
+func (s Namespaces) Get(ctx context.Context, p access.Principal, name string) (Namespace, error) {
+	if err := s.authorizeNamespace(ctx, p, access.Describe, name); err != nil {
+		return Namespace{}, err
+	}
+	return s.catalog.Namespace(ctx, name)
+}
+
+// List returns one page of namespaces and the token of the next page, which is empty at the end.
+func (s Namespaces) List(ctx context.Context, p access.Principal, r ListRequest) ([]Namespace, string, error) {
+	if err := s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Describe}); err != nil {
+		return nil, "", err
+	}
+	size, err := r.validate()
+	if err != nil {
+		return nil, "", err
+	}
+	return s.catalog.Namespaces(ctx, r.Prefix, r.PageToken, size)
+}
+
+// UpdateNamespaceRequest changes the settings of a namespace.
+type UpdateNamespaceRequest struct {
+	Name     string
+	Settings *NamespaceSettings
+	Revision *uint64 // If set, the update fails unless this is the current revision.
+}
+
+// Update changes the settings of a namespace.
+func (s Namespaces) Update(ctx context.Context, p access.Principal, r UpdateNamespaceRequest) (Namespace, error) {
+	if err := s.authorizeNamespace(ctx, p, access.Manage, r.Name); err != nil {
+		return Namespace{}, err
+	}
+	row, err := s.catalog.Namespace(ctx, r.Name)
+	if err != nil {
+		return Namespace{}, err
+	}
+	if r.Revision != nil && catalog.Revision(*r.Revision) != row.Revision {
+		return Namespace{}, meta.Errorf(meta.ErrConflict, "namespace %s is at revision %d, not %d: read it again", row.Name, row.Revision, *r.Revision)
+	}
+	config, err := r.Settings.apply(row.Config)
+	if err != nil {
+		return Namespace{}, err
+	}
+	return s.catalog.UpdateNamespace(ctx, row.Name, config, row.Revision)
+}
+
+// Delete deletes a namespace that has no streams.
+func (s Namespaces) Delete(ctx context.Context, p access.Principal, name string) error {
+	if err := s.authorizeNamespace(ctx, p, access.Manage, name); err != nil {
+		return err
+	}
+	return s.catalog.DeleteNamespace(ctx, name)
+}

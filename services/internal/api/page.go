@@ -1,0 +1,138 @@
+package api
+
+import (
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
+)
+
+// Page is a run of consecutive records of one shard, and the shard's ends when it was read.
+// Its bytes are shared with other readers and must not be modified.
+type Page struct {
+	Incarnation   meta.Incarnation
+	Lineage       meta.Lineage
+	Shard, Shards uint32
+
+	Offset meta.Offset // Where this page was read from.
+	Next   meta.Offset // Where the next page starts.
+
+	Start, Tail meta.Offset
+	TailKnown   bool // False if only the archive was read. Tail is not set then.
+
+	Batches []StoredBatch // Set if the request asked for batches. The first may begin below Offset.
+	Records []Record      // Set otherwise.
+}
+
+// StoredBatch is a batch as it is stored.
+type StoredBatch struct {
+	Base       meta.Offset
+	Count      uint32
+	AppendTime meta.Micros
+	Data       []byte
+}
+
+// Record is a decoded record. Its Offset is its offset in the shard.
+type Record struct {
+	batch.Record
+	AppendTime meta.Micros
+}
+
+// unlimited is the value of a selection's limit that was not set.
+const unlimited = -1
+
+// recordOverhead is the approximate memory that a decoded record needs beside its bytes.
+const recordOverhead = 64
+
+// selection is the part of a shard that a read still wants.
+type selection struct {
+	from    meta.Offset
+	records int64
+	bytes   int64
+	until   meta.Micros // Zero if there is no time limit.
+	batches bool
+}
+
+func newSelection(r *ReadRequest) selection {
+	sel := selection{records: unlimited, bytes: unlimited, batches: r.Batches}
+	if r.MaxRecords != nil {
+		sel.records = int64(min(*r.MaxRecords, uint64(meta.MaxOffset)))
+	}
+	if r.MaxBytes != nil {
+		sel.bytes = int64(min(*r.MaxBytes, uint64(meta.MaxOffset)))
+	}
+	if r.Until != nil {
+		sel.until = max(ceilMicros(*r.Until), 1) // 1 is before every record.
+	}
+	return sel
+}
+
+// full reports whether the limit on records or bytes is used up.
+func (sel *selection) full() bool { return sel.records == 0 || sel.bytes == 0 }
+
+// take adds the selected part of entries to a page and advances the selection. done reports that
+// a limit was reached.
+func (sel *selection) take(codec *batch.Codec, entries []entry.Entry, page *Page) (done bool, err error) {
+	space := decodedBytes
+	for i := range entries {
+		e := &entries[i]
+		if sel.until != 0 && e.Time >= sel.until || sel.full() {
+			return true, nil
+		}
+		info, err := batch.Parse(e.Payload)
+		if err != nil {
+			return false, corruptBatch(e, err)
+		}
+		end := e.Offset + meta.Offset(info.Count)
+		next := end
+		if sel.batches {
+			page.Batches = append(page.Batches, StoredBatch{Base: e.Offset, Count: uint32(info.Count), AppendTime: e.Time, Data: e.Payload})
+		} else if next, err = sel.decode(codec, e, &space, page); err != nil {
+			return false, err
+		}
+		if sel.records != unlimited {
+			sel.records = max(0, sel.records-int64(next-max(sel.from, e.Offset)))
+		}
+		sel.from, page.Next = next, next
+		if next < end {
+			break // The rest of the batch is for the next page.
+		}
+		if sel.bytes != unlimited {
+			sel.bytes = max(0, sel.bytes-int64(len(e.Payload)))
+		}
+		if space <= 0 {
+			break
+		}
+	}
+	return sel.full(), nil
+}
+
+// decode adds the selected records of a batch to a page while they fit into space. A page gets
+// at least one record. decode returns the offset of the first record that it did not take.
+func (sel *selection) decode(codec *batch.Codec, e *entry.Entry, space *int, page *Page) (meta.Offset, error) {
+	at, left := e.Offset, sel.records
+	for r, err := range codec.Records(e.Payload) {
+		if err != nil {
+			return 0, corruptBatch(e, err)
+		}
+		if at >= sel.from {
+			cost := recordOverhead + len(r.Key) + len(r.Value)
+			for _, h := range r.Headers {
+				cost += recordOverhead/2 + len(h.Key) + len(h.Value)
+			}
+			if left == 0 || cost > *space && len(page.Records) > 0 {
+				*space = 0
+				break
+			}
+			*space -= cost
+			left--
+			r.Offset = int64(at)
+			page.Records = append(page.Records, Record{r, e.Time})
+		}
+		at++
+	}
+	return at, nil
+}
+
+func corruptBatch(e *entry.Entry, err error) error {
+	return meta.Errorf(meta.ErrCorrupt, "the batch at offset %d: %w", e.Offset, err)
+}

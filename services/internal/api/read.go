@@ -1,0 +1,104 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/access"
+)
+
+// Origin is the kind of position at which a read starts.
+type Origin uint8
+
+// The origins.
+const (
+	FromTail   Origin = iota // After the last record.
+	FromStart                // At the first record.
+	FromOffset               // At Start.Offset.
+	FromTime                 // At the first record that was appended at or after Start.Time.
+	BeforeTail               // Start.Count records before the tail.
+)
+
+// Start is the position at which a read starts. The zero value is the tail.
+type Start struct {
+	Origin Origin
+	Offset meta.Offset
+	Time   time.Time
+	Count  uint64
+}
+
+// ReadRequest reads one shard.
+type ReadRequest struct {
+	ShardRef
+	Start Start
+	// Lineage is the lineage that Start.Offset belongs to. If it is set and the shard was rewound
+	// below the offset since, the read fails with [ClassRewound].
+	Lineage *meta.Lineage
+	// Clamp moves a start outside the shard to the nearest end instead of failing.
+	Clamp bool
+	// Batches returns the stored batches instead of decoded records.
+	Batches bool
+
+	MaxRecords *uint64
+	MaxBytes   *uint64    // Counts stored bytes.
+	Until      *time.Time // Stop before the first record that was appended at or after this time.
+
+	Wait   time.Duration // How long to wait at the tail for more records.
+	Follow bool          // Wait at the tail without a limit. Only sessions can follow.
+}
+
+// Read returns one page. At the tail it waits up to r.Wait for the first record.
+func (s Records) Read(ctx context.Context, p access.Principal, r ReadRequest) (page *Page, err error) {
+	defer s.complete(ctx, &err)
+	if r.Follow {
+		return nil, meta.Invalidf("only a read session can follow: set wait to make a single read wait at the tail")
+	}
+	page, err = s.read(ctx, p, &r)
+	return orForward(ctx, s.core, p, page, err, func(leader Forwarder) (*Page, error) { return leader.Read(ctx, r) })
+}
+
+// read reads on this broker. If it fails after waiting, it updates r for the leader.
+func (s Records) read(ctx context.Context, p access.Principal, r *ReadRequest) (*Page, error) {
+	c, err := s.openCursor(ctx, p, r)
+	if err != nil {
+		return nil, err
+	}
+	defer c.reader.Close()
+	page, done, err := c.next(ctx)
+	if err != nil {
+		return nil, c.target.explain(err)
+	}
+	if done || r.Wait == 0 || len(page.Batches)+len(page.Records) > 0 {
+		return page, nil
+	}
+	began := time.Now()
+	waitCtx, cancel := context.WithTimeout(ctx, r.Wait)
+	defer cancel()
+	for waitCtx.Err() == nil && s.draining.Err() == nil {
+		step, stop := context.WithTimeout(waitCtx, defaultHeartbeat) // Each step checks the leadership.
+		err := c.reader.Wait(step, c.selection.from)
+		woken := step.Err() == nil
+		stop()
+		if err != nil {
+			r.resumeAt(page, r.Wait-time.Since(began))
+			return nil, c.target.explain(err)
+		}
+		if woken {
+			break
+		}
+	}
+	page, _, err = c.next(ctx)
+	return page, c.target.explain(err)
+}
+
+// resumeAt changes a request that has waited here, so that the leader neither restarts the wait
+// nor starts at its own, later tail.
+func (r *ReadRequest) resumeAt(page *Page, left time.Duration) {
+	r.Wait = max(left, 0)
+	if !page.TailKnown {
+		return // Only the archive was read, from a start that does not depend on the tail.
+	}
+	r.Start = Start{Origin: FromOffset, Offset: page.Next}
+	r.Stream.Incarnation, r.Lineage = new(page.Incarnation), new(page.Lineage)
+}

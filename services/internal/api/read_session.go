@@ -1,0 +1,167 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/access"
+)
+
+// ReadSessionRequest reads a shard page by page.
+type ReadSessionRequest struct {
+	ReadRequest
+	// Heartbeat is the longest time without a message to the client; nil selects the default.
+	Heartbeat *time.Duration
+	// ExactLineage fails with [ClassRewound] whenever ReadRequest.Lineage is not the shard's,
+	// even if the offset is still valid. It is for clients that cannot handle a change of lineage.
+	ExactLineage bool
+}
+
+// PageSink receives the messages of a read session. A heartbeat is a page without records. The
+// page's bytes are valid only until the function returns. An error ends the session.
+type PageSink func(page *Page, heartbeat bool) error
+
+// ReadSession sends an empty page with the start position, and then pages of records until it
+// reaches a limit, or the tail if the request does not wait. It sends heartbeats whenever it
+// waits for records or for the bucket.
+func (s Records) ReadSession(ctx context.Context, p access.Principal, r ReadSessionRequest, send PageSink) (err error) {
+	defer s.complete(ctx, &err)
+	session := readSession{send: send, interval: defaultHeartbeat, wait: r.Wait, follow: r.Follow}
+	if r.Heartbeat != nil {
+		if session.interval = *r.Heartbeat; session.interval < minHeartbeat || session.interval > maxHeartbeat {
+			return meta.Invalidf("heartbeat %v is out of range: use %v to %v", session.interval, minHeartbeat, maxHeartbeat)
+		}
+	}
+	c, err := s.openCursor(ctx, p, &r.ReadRequest)
+	if err != nil {
+		return err
+	}
+	defer c.reader.Close()
+	if r.ExactLineage && c.lineage != 0 && c.lineage != *r.Lineage {
+		return s.withCut(ctx, c.id, &Rewound{Asked: *r.Lineage, Current: c.lineage})
+	}
+	session.cursor = c
+	return c.target.explain(session.run(ctx))
+}
+
+// readSession sends the pages of a cursor.
+type readSession struct {
+	*cursor
+	send     PageSink
+	interval time.Duration // Between heartbeats.
+	wait     time.Duration
+	follow   bool
+}
+
+func (s *readSession) run(ctx context.Context) error {
+	first, err := s.empty()
+	if err != nil {
+		return err
+	}
+	s.lineage = first.Lineage
+	if err := s.send(first, false); err != nil {
+		return err
+	}
+	for {
+		if s.core.draining.Err() != nil {
+			return ErrStopping
+		}
+		before := s.selection.from
+		page, done, err := s.fetch(ctx)
+		if err != nil {
+			return err
+		}
+		advanced := s.selection.from != before
+		if advanced {
+			if err := s.send(page, false); err != nil {
+				return err
+			}
+			s.reader.Release()
+			s.pageSize = min(max(2*s.pageSize, 2*pageBytes), scanBytes)
+		} else {
+			s.pageSize = 0
+		}
+		if done {
+			return nil
+		}
+		if !advanced {
+			if more, err := s.waitAtTail(ctx); !more {
+				return err
+			}
+		}
+	}
+}
+
+func (s *readSession) heartbeat() error {
+	page, err := s.empty()
+	if err != nil {
+		return err
+	}
+	return s.send(page, true)
+}
+
+// fetch reads the next page. A read from the bucket can be slow, so it runs in a goroutine while
+// fetch sends heartbeats. The goroutine advances a copy of the cursor and has ended when fetch
+// returns. Heartbeats use only the shard's ends, which a read does not change.
+func (s *readSession) fetch(ctx context.Context) (page *Page, done bool, err error) {
+	if s.reader.Near(s.selection.from) {
+		return s.next(ctx)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	ready := make(chan struct{})
+	ahead := *s.cursor
+	go func() {
+		defer close(ready)
+		page, done, err = ahead.next(ctx)
+	}()
+	tick := time.NewTicker(s.interval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ready:
+			*s.cursor = ahead
+			return page, done, err
+		case <-tick.C:
+			if failed := s.heartbeat(); failed != nil {
+				cancel()
+				<-ready
+				return nil, false, failed
+			}
+		}
+	}
+}
+
+// waitAtTail waits for records and reports whether there may be more to read.
+func (s *readSession) waitAtTail(ctx context.Context) (more bool, err error) {
+	start := time.Now()
+	for {
+		pause := s.interval
+		if !s.follow {
+			left := s.wait - time.Since(start)
+			if left <= 0 {
+				return false, nil
+			}
+			pause = min(pause, left)
+		}
+		waitCtx, cancel := context.WithTimeout(ctx, pause)
+		err := s.reader.Wait(waitCtx, s.selection.from)
+		timedOut := waitCtx.Err() != nil
+		cancel()
+		switch {
+		case err != nil:
+			return false, err
+		case ctx.Err() != nil:
+			return false, context.Cause(ctx)
+		case s.core.draining.Err() != nil:
+			return false, ErrStopping
+		case !timedOut:
+			return true, nil
+		case pause == s.interval:
+			if err := s.heartbeat(); err != nil {
+				return false, err
+			}
+		}
+	}
+}

@@ -1,0 +1,88 @@
+package api
+
+import (
+	"context"
+	"iter"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/tiering"
+)
+
+// LocateRequest asks where a shard's archived records are stored.
+type LocateRequest struct {
+	ShardRef
+	Offset meta.Offset
+	// Lineage, if set and not the shard's, makes the result empty.
+	Lineage *meta.Lineage
+	// ThroughServer asks for no URLs, because the client cannot reach the bucket.
+	ThroughServer bool
+}
+
+// Located lists the blocks of segments that hold the records from an offset on.
+type Located struct {
+	Incarnation meta.Incarnation
+	Lineage     meta.Lineage
+	Spans       []Span
+	Next        meta.Offset   // The offset after the last block.
+	ValidFor    time.Duration // How long the URLs work.
+}
+
+// Span is a run of consecutive blocks of one segment.
+type Span struct {
+	tiering.Span
+	// URL is the segment's presigned URL. If it is empty, the client reads the segment by its key
+	// with [Records.ReadSegment].
+	URL string
+}
+
+// LocateSegments lets a client fetch archived records in large ranges and verify them itself.
+func (s Records) LocateSegments(ctx context.Context, p access.Principal, r LocateRequest) (out Located, err error) {
+	defer s.complete(ctx, &err)
+	t, id, err := s.findShard(ctx, p, access.Read, r.ShardRef)
+	if err != nil {
+		return out, err
+	}
+	if err := validateOffset(r.Offset); err != nil {
+		return out, err
+	}
+	spans, ends, err := s.broker.Locate(ctx, id, r.Offset, locatedBytes)
+	if err != nil {
+		return out, t.explain(err)
+	}
+	out = Located{Incarnation: id.Incarnation, Lineage: ends.Lineage, Next: r.Offset, ValidFor: urlLifetime}
+	if r.Lineage != nil && *r.Lineage != ends.Lineage {
+		return out, nil
+	}
+	for _, span := range spans {
+		var url string
+		if s.opts.Presigner != nil && !r.ThroughServer {
+			if url, err = s.opts.Presigner.Presign(ctx, span.Segment.Key, urlLifetime); err != nil {
+				return Located{}, meta.Errorf(meta.ErrUnavailable, "%w", err)
+			}
+		}
+		out.Spans = append(out.Spans, Span{span, url})
+		out.Next = span.Blocks[len(span.Blocks)-1].NextOffset
+	}
+	return out, nil
+}
+
+// SegmentRange is a range of bytes of a segment. It must consist of whole blocks.
+type SegmentRange struct {
+	Key           string
+	First, Length int64
+}
+
+// ReadSegment returns the size of a segment and the blocks of a range. It needs the right to read
+// the segment's stream.
+func (s Records) ReadSegment(ctx context.Context, p access.Principal, r SegmentRange) (size int64, blocks iter.Seq2[[]byte, error], err error) {
+	key, err := tiering.ParseSegmentKey(r.Key)
+	if err != nil {
+		return 0, nil, err
+	}
+	if err := s.authorizeName(ctx, p, access.Read, key.Shard.Stream); err != nil {
+		return 0, nil, err
+	}
+	return s.broker.Blocks(ctx, key, r.First, r.Length)
+}

@@ -1,0 +1,139 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/health"
+	"github.com/varve-io/varve/tiering/bucket"
+)
+
+// Options configure a [Service]. Broker, Catalog, CatalogMembers and Peers are required.
+type Options struct {
+	Broker         *broker.Broker
+	Catalog        *catalog.Catalog
+	CatalogMembers CatalogMembers
+	Peers          Peers
+
+	Authorizer access.Authorizer // The default is access.AllowAll.
+	Logger     *slog.Logger
+	Now        func() time.Time
+	// Throttle is the longest time that an append waits for space in the logs. The default is 30 s.
+	Throttle time.Duration
+	// Presigner lets clients fetch archived records from the bucket. If it is nil, they fetch
+	// them from this broker.
+	Presigner bucket.Presigner
+	// Versioned is the bucket, if its store can keep old versions of objects.
+	Versioned bucket.Versioned
+	// Reach maps broker ids to addresses that replace the advertised ones.
+	Reach map[string]string
+
+	CatalogMember func() (health.CatalogMember, bool) // See health.Options.CatalogMember.
+	BucketError   func() error                        // See health.Options.Bucket.
+}
+
+// Service is the API of one broker. It is safe for concurrent use.
+//
+// Its fields hold the operations, each of which takes a principal. Its own methods are for the
+// server's lifecycle, probes and routing, and need no authorization.
+type Service struct {
+	Records    Records
+	Groups     Groups
+	Namespaces Namespaces
+	Streams    Streams
+	Shards     Shards
+	Snapshots  Snapshots
+	Cluster    Cluster
+
+	core  *core
+	drain context.CancelFunc
+}
+
+// core is the state and the steps that all operations share.
+type core struct {
+	opts     Options
+	broker   *broker.Broker
+	catalog  *catalog.Catalog
+	monitor  *health.Monitor
+	draining context.Context
+}
+
+// New returns a service. It starts no goroutine.
+func New(o Options) *Service {
+	if o.Authorizer == nil {
+		o.Authorizer = access.AllowAll{}
+	}
+	if o.Logger == nil {
+		o.Logger = slog.Default()
+	}
+	if o.Now == nil {
+		o.Now = time.Now
+	}
+	if o.Throttle <= 0 {
+		o.Throttle = defaultThrottle
+	}
+	draining, drain := context.WithCancel(context.Background())
+	c := &core{opts: o, broker: o.Broker, catalog: o.Catalog, draining: draining}
+	c.monitor = health.New(health.Options{
+		Broker: o.Broker, Catalog: o.Catalog, CatalogMember: o.CatalogMember, Bucket: o.BucketError,
+		Ask: func(ctx context.Context, of Registration) (BrokerHealth, error) { return o.Peers.BrokerHealth(ctx, of) },
+	})
+	return &Service{
+		Records: Records{core: c, codec: new(batch.Codec)}, Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c},
+		Shards: Shards{c}, Snapshots: Snapshots{c}, Cluster: Cluster{c},
+		core: c, drain: drain,
+	}
+}
+
+// ErrStopping ends sessions when the server stops.
+var ErrStopping = meta.Errorf(meta.ErrUnavailable, "the server is stopping: reconnect to it or to another broker")
+
+// Drain ends waiting reads and refuses new work, so that clients move to other brokers while
+// the appends in flight finish.
+func (s *Service) Drain() {
+	s.drain() // Readers must see the reason when the broker wakes them.
+	s.core.broker.Drain()
+}
+
+// Draining returns a context that ends when [Service.Drain] is called.
+func (s *Service) Draining() context.Context { return s.core.draining }
+
+// Monitor returns the monitor behind the health operations, for exporting its metrics.
+func (s *Service) Monitor() *health.Monitor { return s.core.monitor }
+
+// Readiness returns the reasons why this broker is not ready, and warnings that do not affect
+// its readiness.
+func (s *Service) Readiness() (reasons, warnings []string) { return s.core.monitor.Readiness() }
+
+// ClusterName returns the name by which clients tell this cluster from others.
+func (s *Service) ClusterName() string { return s.core.broker.ClusterName() }
+
+// BrokerID returns the id of this broker.
+func (s *Service) BrokerID() meta.BrokerID { return s.core.self().Broker }
+
+// Registration is what a running broker has published about itself in the catalog.
+type Registration = catalog.BrokerRow
+
+// Registered returns the running brokers from this broker's cache, and a channel that is closed
+// when they may have changed.
+func (s *Service) Registered() ([]Registration, <-chan struct{}) { return s.core.broker.Registered() }
+
+// Address returns the address at which this broker reaches another one, or "" if that broker is
+// not registered.
+func (s *Service) Address(id meta.BrokerID) string { return s.core.address(id) }
+
+func (c *core) address(id meta.BrokerID) string {
+	return cmp.Or(c.opts.Reach[string(id)], c.broker.Address(id))
+}
+
+func (c *core) self() meta.Member {
+	self, _ := c.broker.Identity()
+	return self
+}

@@ -1,0 +1,74 @@
+package api
+
+import (
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+)
+
+// StreamConfig is the stored settings of a stream. A zero field is inherited.
+type StreamConfig = catalog.StreamConfig
+
+// StreamSettings changes a [StreamConfig]. A nil field keeps its value.
+type StreamSettings struct {
+	MaxRecordBytes, SegmentBytes, ProducersMax *uint64
+	RetentionBytes, RetentionRecords           *uint64
+	SegmentAge, RetentionAge                   *time.Duration
+}
+
+// NamespaceSettings changes the settings of a namespace. A nil field keeps its value.
+type NamespaceSettings struct {
+	CreateOnAppend, CreateOnRead *bool
+	DefaultShards                *uint32
+	Streams                      *StreamSettings // The defaults for the namespace's streams.
+}
+
+// apply returns c with the changes, validated. A nil receiver changes nothing.
+func (s *StreamSettings) apply(c StreamConfig) (StreamConfig, error) {
+	if s == nil {
+		return c, nil
+	}
+	for _, f := range []struct {
+		name string
+		from *uint64
+		to   *int64
+	}{
+		{"max_record_bytes", s.MaxRecordBytes, &c.MaxRecordBytes},
+		{"segment_bytes", s.SegmentBytes, &c.SegmentBytes},
+		{"producers_max", s.ProducersMax, &c.ProducersMax},
+		{"retention_bytes", s.RetentionBytes, &c.RetentionBytes},
+		{"retention_records", s.RetentionRecords, &c.RetentionRecords},
+	} {
+		if f.from == nil {
+			continue
+		}
+		if *f.from > uint64(meta.MaxOffset) {
+			return c, meta.Invalidf("%s %d is too large", f.name, *f.from)
+		}
+		*f.to = int64(*f.from)
+	}
+	setIfGiven(&c.SegmentAge, s.SegmentAge)
+	setIfGiven(&c.RetentionAge, s.RetentionAge)
+	return c, c.Validate()
+}
+
+// apply returns c with the changes, validated. A nil receiver changes nothing.
+func (s *NamespaceSettings) apply(c catalog.NamespaceConfig) (_ catalog.NamespaceConfig, err error) {
+	if s == nil {
+		return c, nil
+	}
+	setIfGiven(&c.CreateOnAppend, s.CreateOnAppend)
+	setIfGiven(&c.CreateOnRead, s.CreateOnRead)
+	setIfGiven(&c.Shards, s.DefaultShards)
+	if c.Defaults, err = s.Streams.apply(c.Defaults); err != nil {
+		return c, err
+	}
+	return c, c.Validate()
+}
+
+func setIfGiven[T any](to, from *T) {
+	if from != nil {
+		*to = *from
+	}
+}

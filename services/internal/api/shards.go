@@ -1,0 +1,132 @@
+package api
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/control"
+	"github.com/varve-io/varve/tiering"
+)
+
+// Shards holds an operator's operations on the replicas and the archive of shards.
+type Shards struct{ *core }
+
+// ShardDescription is a shard's row in the catalog, this broker's replica and the archive.
+type ShardDescription struct {
+	broker.Description
+	Incarnation meta.Incarnation
+	Leader      *meta.Member // Nil unless the shard is being served.
+	Missing     []Fault      // The members whose brokers or disks are absent.
+}
+
+// Describe describes a shard as this broker sees it.
+func (s Shards) Describe(ctx context.Context, p access.Principal, r ShardRef) (out ShardDescription, err error) {
+	defer s.complete(ctx, &err)
+	t, id, err := s.findShard(ctx, p, access.Cluster, r)
+	if err != nil {
+		return out, err
+	}
+	d, err := s.broker.Describe(ctx, id)
+	if err != nil && d.Held { // Only the object store failed. The replica's state is needed most then.
+		d.Copy.Waiting = append(d.Copy.Waiting, "the object store, so the archive is not shown: "+err.Error())
+	} else if err != nil {
+		return out, t.explain(err)
+	}
+	registered, err := s.catalog.Brokers(ctx)
+	if err != nil {
+		return out, err
+	}
+	out = ShardDescription{Description: d, Incarnation: id.Incarnation, Missing: absentMembers(d.Row, registered)}
+	if d.Row.State == catalog.ShardServed {
+		out.Leader = &d.Row.Leader
+	}
+	return out, nil
+}
+
+func absentMembers(row catalog.ShardRow, registered []Registration) (out []Fault) {
+	for _, m := range control.Absent(row, registered) {
+		out = append(out, Fault{Member: m.Member, Reason: m.Why})
+	}
+	return out
+}
+
+// AbandonRequest gives up the lost replicas of a shard and starts a new lineage.
+type AbandonRequest struct {
+	ShardRef
+	Lost   []string // The storage ids of the lost replicas.
+	DryRun bool
+}
+
+// Abandoned says which records an abandon keeps and which replicas it gives up.
+type Abandoned = broker.Abandoned
+
+// Abandon brings back a shard that has lost its quorum. Acknowledged records can be lost.
+func (s Shards) Abandon(ctx context.Context, p access.Principal, r AbandonRequest) (out Abandoned, err error) {
+	defer s.complete(ctx, &err)
+	t, id, err := s.findShard(ctx, p, access.Cluster, r.ShardRef)
+	if err != nil {
+		return out, err
+	}
+	var lost []meta.StorageID
+	for _, text := range r.Lost {
+		storage, err := meta.ParseStorageID(text)
+		if err != nil {
+			return out, err
+		}
+		lost = append(lost, storage)
+	}
+	out, err = s.broker.Abandon(ctx, id, lost, r.DryRun)
+	return out, t.explain(err)
+}
+
+// MoveRequest names the brokers that shall hold a shard's replicas.
+type MoveRequest struct {
+	ShardRef
+	Brokers []meta.BrokerID
+}
+
+// Move changes a shard's members and returns the new ones.
+func (s Shards) Move(ctx context.Context, p access.Principal, r MoveRequest) (_ []meta.Member, err error) {
+	defer s.complete(ctx, &err)
+	t, id, err := s.findShard(ctx, p, access.Cluster, r.ShardRef)
+	if err != nil {
+		return nil, err
+	}
+	if len(r.Brokers) == 0 {
+		return nil, meta.Invalidf("no broker is named for the shard: name one to seven")
+	}
+	for _, b := range r.Brokers {
+		if err := b.Validate(); err != nil {
+			return nil, err
+		}
+	}
+	members, err := s.broker.Hold(ctx, id, r.Brokers)
+	return members, t.explain(err)
+}
+
+// RepairRequest checks a shard's archive for lost objects.
+type RepairRequest struct {
+	ShardRef
+	Apply bool // Make the repair instead of only describing it.
+}
+
+// OffsetRange is the offsets from First up to, but not including, Next.
+type OffsetRange = tiering.OffsetRange
+
+// Repair says what a repair found and did.
+type Repair = broker.Repaired
+
+// Repair makes a shard usable again after objects of its archive were lost.
+func (s Shards) Repair(ctx context.Context, p access.Principal, r RepairRequest) (out Repair, err error) {
+	defer s.complete(ctx, &err)
+	t, id, err := s.findShard(ctx, p, access.Cluster, r.ShardRef)
+	if err != nil {
+		return out, err
+	}
+	out, err = s.broker.Repair(ctx, id, r.Apply)
+	out.Gaps = out.Gaps[:min(len(out.Gaps), maxRepairGaps)]
+	return orForward(ctx, s.core, p, out, t.explain(err), func(leader Forwarder) (Repair, error) { return leader.RepairShard(ctx, r) })
+}

@@ -1,0 +1,153 @@
+package api
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/tiering"
+)
+
+// Snapshots holds the operations on snapshots of the cluster.
+type Snapshots struct{ *core }
+
+// Snapshot describes a snapshot.
+type Snapshot struct {
+	catalog.SnapshotRow
+	// MissingShards names shards that the snapshot lacks. Only [Snapshots.Get] sets it.
+	MissingShards []tiering.MissingShard
+}
+
+// Create takes a snapshot.
+func (s Snapshots) Create(ctx context.Context, p access.Principal) (_ Snapshot, err error) {
+	defer s.complete(ctx, &err)
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return Snapshot{}, err
+	}
+	row, err := s.broker.TakeSnapshot(ctx, false)
+	return Snapshot{SnapshotRow: row}, err
+}
+
+// List returns all snapshots.
+func (s Snapshots) List(ctx context.Context, p access.Principal) ([]Snapshot, error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return nil, err
+	}
+	rows, err := s.catalog.Snapshots(ctx)
+	out := make([]Snapshot, len(rows))
+	for i, row := range rows {
+		out[i].SnapshotRow = row
+	}
+	return out, err
+}
+
+// Get returns one snapshot with the shards that it lacks.
+func (s Snapshots) Get(ctx context.Context, p access.Principal, id string) (Snapshot, error) {
+	row, err := s.find(ctx, p, id)
+	if err != nil || row.Missing == 0 {
+		return Snapshot{SnapshotRow: row}, err
+	}
+	missing, err := s.broker.Missing(ctx, row.ID)
+	return Snapshot{row, missing[:min(len(missing), maxMissingShards)]}, err
+}
+
+// Delete deletes a snapshot.
+func (s Snapshots) Delete(ctx context.Context, p access.Principal, id string) error {
+	row, err := s.find(ctx, p, id)
+	if err != nil {
+		return err
+	}
+	return s.broker.DropSnapshot(ctx, row)
+}
+
+// find authorizes the caller and resolves a snapshot's short or full id.
+func (s Snapshots) find(ctx context.Context, p access.Principal, id string) (found catalog.SnapshotRow, err error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return found, err
+	}
+	rows, err := s.catalog.Snapshots(ctx)
+	if err != nil {
+		return found, err
+	}
+	for _, row := range rows {
+		if !row.ID.Is(id) {
+			continue
+		}
+		if found.State != "" {
+			return found, meta.Invalidf("two snapshots are called %s: use %s or %s", id, found.ID.Key(), row.ID.Key())
+		}
+		found = row
+	}
+	if found.State == "" {
+		return found, meta.Errorf(meta.ErrNotFound, "there is no snapshot %.80q: `varve snapshot list` shows the snapshots", id)
+	}
+	return found, nil
+}
+
+// UndeleteRequest copies a stream out of a snapshot.
+type UndeleteRequest struct {
+	Snapshot  string
+	Stream    string // The stream's name in the snapshot.
+	As        string // The name of the copy; empty for the same name.
+	Replace   bool   // Delete the stream that has that name now.
+	RequestID string // Required, and the same in all calls for one copy.
+}
+
+// Undeleted is the progress of a copy.
+type Undeleted = broker.Undeleted
+
+// Undelete starts or continues a copy. The caller repeats the request until the copy is done.
+func (s Snapshots) Undelete(ctx context.Context, p access.Principal, r UndeleteRequest) (out Undeleted, err error) {
+	defer s.complete(ctx, &err)
+	row, err := s.find(ctx, p, r.Snapshot)
+	if err != nil {
+		return out, err
+	}
+	u := broker.Undelete{Snapshot: row.ID, Replace: r.Replace, Request: r.RequestID}
+	if u.Stream, err = meta.ParseStreamName(r.Stream); err != nil {
+		return out, err
+	}
+	if u.As, err = meta.ParseStreamName(cmp.Or(r.As, r.Stream)); err != nil {
+		return out, err
+	}
+	if r.RequestID == "" || len(r.RequestID) > maxRequestID {
+		return out, meta.Invalidf("an undelete needs a request id of 1 to %d bytes, the same in all of its calls", maxRequestID)
+	}
+	return s.broker.Undelete(ctx, u)
+}
+
+// ShardName names one incarnation of a shard.
+type ShardName struct {
+	Stream      string
+	Incarnation meta.Incarnation
+	Shard       uint32
+}
+
+// Captured is the archived state of one shard, or the error that prevented archiving it.
+type Captured = broker.Captured
+
+// Capture archives shards that this broker leads, for the broker that is taking a snapshot. It
+// returns one result for each shard, in order.
+func (s Snapshots) Capture(ctx context.Context, p access.Principal, shards []ShardName) ([]Captured, error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return nil, err
+	}
+	if len(shards) > maxCapturedShards {
+		return nil, meta.Invalidf("the request names %d shards: the maximum is %d", len(shards), maxCapturedShards)
+	}
+	ids := make([]meta.ShardID, len(shards))
+	for i, shard := range shards {
+		n, err := meta.ParseStreamName(shard.Stream)
+		if err != nil {
+			return nil, err
+		}
+		if shard.Shard >= meta.MaxShards {
+			return nil, meta.Invalidf("shard %d is too large: the maximum is %d", shard.Shard, meta.MaxShards-1)
+		}
+		ids[i] = meta.ShardID{Stream: n, Incarnation: shard.Incarnation, Shard: shard.Shard}
+	}
+	return s.broker.Capture(ctx, ids), nil
+}

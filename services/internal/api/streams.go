@@ -1,0 +1,206 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/broker"
+)
+
+// Streams holds the operations that create, describe, change and delete streams.
+type Streams struct{ *core }
+
+// Stream is a stream with its own settings and the settings that are in effect.
+type Stream = broker.Stream
+
+// CreateStreamRequest creates a stream.
+type CreateStreamRequest struct {
+	Name      string
+	Shards    uint32 // Zero selects the namespace's default.
+	Settings  *StreamSettings
+	RequestID string // A repeated request with the same id succeeds again.
+}
+
+// Create creates a stream.
+func (s Streams) Create(ctx context.Context, p access.Principal, r CreateStreamRequest) (Stream, error) {
+	n, _, err := s.authorizeStream(ctx, p, access.Manage, StreamRef{Name: r.Name})
+	if err != nil {
+		return Stream{}, err
+	}
+	if err := validateRequestID(r.RequestID); err != nil {
+		return Stream{}, err
+	}
+	if r.Shards > meta.MaxShards {
+		return Stream{}, meta.Invalidf("stream %s cannot have %d shards: use 1 to %d", n, r.Shards, meta.MaxShards)
+	}
+	config, err := r.Settings.apply(StreamConfig{})
+	if err != nil {
+		return Stream{}, err
+	}
+	row, err := s.broker.CreateStream(ctx, catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID})
+	if err != nil {
+		return Stream{}, err
+	}
+	return s.refresh(ctx, row)
+}
+
+// refresh adds the effective settings to a row that was just read or written, and drops the
+// broker's older cache entry.
+func (s Streams) refresh(ctx context.Context, row catalog.StreamRow) (Stream, error) {
+	s.broker.Forget(row.Name)
+	ns, err := s.catalog.Namespace(ctx, row.Name.Namespace)
+	if err != nil {
+		return Stream{}, err
+	}
+	return s.broker.Effective(row, ns.Config), nil
+}
+
+// Get returns a stream as the catalog has it now.
+func (s Streams) Get(ctx context.Context, p access.Principal, name string) (_ Stream, err error) {
+	defer s.complete(ctx, &err)
+	n, _, err := s.authorizeStream(ctx, p, access.Describe, StreamRef{Name: name})
+	if err != nil {
+		return Stream{}, err
+	}
+	row, err := s.catalog.Stream(ctx, n)
+	if err != nil {
+		return Stream{}, nameDeleted(n, 0, err)
+	}
+	return s.refresh(ctx, row)
+}
+
+// ListStreamsRequest selects one page of a namespace's streams.
+type ListStreamsRequest struct {
+	Namespace string
+	ListRequest
+}
+
+// List returns one page of streams and the token of the next page, which is empty at the end.
+func (s Streams) List(ctx context.Context, p access.Principal, r ListStreamsRequest) ([]Stream, string, error) {
+	if err := s.authorizeNamespace(ctx, p, access.Describe, r.Namespace); err != nil {
+		return nil, "", err
+	}
+	size, err := r.validate()
+	if err != nil {
+		return nil, "", err
+	}
+	ns, err := s.catalog.Namespace(ctx, r.Namespace)
+	if err != nil {
+		return nil, "", err
+	}
+	rows, next, err := s.catalog.Streams(ctx, r.Namespace, r.Prefix, r.PageToken, size)
+	if err != nil {
+		return nil, "", err
+	}
+	out := make([]Stream, len(rows))
+	for i, row := range rows {
+		out[i] = s.broker.Effective(row, ns.Config)
+	}
+	return out, next, nil
+}
+
+// UpdateStreamRequest changes the settings of a stream.
+type UpdateStreamRequest struct {
+	Stream   StreamRef
+	Settings *StreamSettings
+	Revision *uint64 // If set, the update fails unless this is the current revision.
+}
+
+// Update changes the settings of a stream.
+func (s Streams) Update(ctx context.Context, p access.Principal, r UpdateStreamRequest) (_ Stream, err error) {
+	defer s.complete(ctx, &err)
+	n, want, err := s.authorizeStream(ctx, p, access.Manage, r.Stream)
+	if err != nil {
+		return Stream{}, err
+	}
+	row, err := s.catalog.Stream(ctx, n)
+	if err != nil {
+		return Stream{}, nameDeleted(n, want, err)
+	}
+	if want != 0 && want != row.Incarnation {
+		return Stream{}, &StreamDeleted{Stream: n, Asked: want, Current: row.Incarnation}
+	}
+	if r.Revision != nil && catalog.Revision(*r.Revision) != row.Revision {
+		return Stream{}, meta.Errorf(meta.ErrConflict, "stream %s is at revision %d, not %d: read it again", n, row.Revision, *r.Revision)
+	}
+	config, err := r.Settings.apply(row.Config)
+	if err != nil {
+		return Stream{}, err
+	}
+	if row, err = s.catalog.UpdateStream(ctx, n, config, row.Revision); err != nil {
+		return Stream{}, err
+	}
+	st, err := s.refresh(ctx, row)
+	if err != nil {
+		return Stream{}, err
+	}
+	s.broker.Apply(ctx, st)
+	return st, nil
+}
+
+// DeleteStreamRequest deletes a stream.
+type DeleteStreamRequest struct {
+	Stream StreamRef
+	// Purge also removes the stream from snapshots. It works on a stream that is already deleted.
+	Purge bool
+}
+
+// Deleted is the result of deleting a stream.
+type Deleted struct {
+	Incarnation     meta.Incarnation
+	Safe            bool // The bucket records the deletion, so a restore cannot undo it.
+	OldVersionsKept bool // The bucket keeps old versions of the purged objects.
+}
+
+// Delete deletes a stream.
+func (s Streams) Delete(ctx context.Context, p access.Principal, r DeleteStreamRequest) (_ Deleted, err error) {
+	defer s.complete(ctx, &err)
+	n, want, err := s.authorizeStream(ctx, p, access.Manage, r.Stream)
+	if err != nil {
+		return Deleted{}, err
+	}
+	gone, safe, err := s.broker.Delete(ctx, n, want)
+	deletedBefore := r.Purge && errors.Is(err, meta.ErrDeleted)
+	if err != nil && !deletedBefore {
+		return Deleted{}, nameDeleted(n, want, err)
+	}
+	out := Deleted{Incarnation: gone.Stream.Incarnation, Safe: safe}
+	if !r.Purge {
+		return out, nil
+	}
+	if err := s.broker.PurgeWhole(ctx, n); err != nil {
+		return Deleted{}, err
+	}
+	if deletedBefore {
+		tombstone, err := s.catalog.Tombstone(ctx, n)
+		if err != nil {
+			return Deleted{}, err
+		}
+		out = Deleted{Incarnation: cmp.Or(want, tombstone.Through), Safe: true}
+	}
+	out.OldVersionsKept = s.keepsOldVersions(ctx)
+	return out, nil
+}
+
+// versioningTimeout is how long a purge waits to learn whether the bucket keeps old versions.
+const versioningTimeout = 3 * time.Second
+
+// keepsOldVersions reports whether the bucket is known to keep deleted objects. A purge does
+// not depend on the answer, so a failure is only logged.
+func (s Streams) keepsOldVersions(ctx context.Context) bool {
+	if s.opts.Versioned == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, versioningTimeout)
+	defer cancel()
+	keeps, err := s.opts.Versioned.KeepsOldVersions(ctx)
+	if err != nil {
+		s.opts.Logger.Info("cannot tell whether the bucket keeps old versions of the purged objects; the check needs s3:GetBucketVersioning", "error", err)
+	}
+	return keeps
+}
