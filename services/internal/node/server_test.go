@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/spf13/pflag"
 	"go.uber.org/goleak"
 
 	"github.com/varve-io/varve/infra/leak"
@@ -20,10 +19,9 @@ import (
 // config returns the default configuration with a free port and a temporary data directory.
 func config(t *testing.T) *run.Config {
 	t.Helper()
-	var cfg run.Config
-	cfg.Bind(pflag.NewFlagSet("test", pflag.PanicOnError))
+	cfg := DefaultConfig()
 	cfg.Data, cfg.Listen, cfg.WALBudget = filepath.Join(t.TempDir(), "data"), "127.0.0.1:0", 64<<20
-	return &cfg
+	return cfg
 }
 
 // Whatever ends a server, at whatever step, nothing of it is left: no goroutine, no
