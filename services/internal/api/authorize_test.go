@@ -1,0 +1,102 @@
+package api_test
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/tiering"
+)
+
+// denier refuses everything and records what it was asked.
+type denier struct {
+	principals []access.Principal
+	actions    []access.Action
+}
+
+func (d *denier) Authorize(_ context.Context, p access.Principal, a access.Action) error {
+	d.principals, d.actions = append(d.principals, p), append(d.actions, a)
+	return meta.ErrDenied
+}
+
+// The service has no broker and no catalog, so an operation that looks anything up before it is
+// authorized panics. An operation without a rule fails the test.
+func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
+	rules := map[string]access.Action{}
+	for action, operations := range map[access.Action]string{
+		{Verb: access.Append, Namespace: "a", Stream: "b"}:   "Records.Append Records.OpenAppendSession",
+		{Verb: access.Read, Namespace: "a", Stream: "b"}:     "Records.Read Records.ReadSession Records.CheckTail Records.LocateSegments Records.ReadSegment",
+		{Verb: access.Consume, Namespace: "a", Stream: "b"}:  "Groups.CommitPositions Groups.ListPositions",
+		{Verb: access.Manage, Namespace: "a", Stream: "b"}:   "Records.Trim Records.Fence Streams.Create Streams.Update Streams.Delete",
+		{Verb: access.Describe, Namespace: "a", Stream: "b"}: "Streams.Get",
+		{Verb: access.Cluster, Namespace: "a", Stream: "b"}:  "Shards.Describe Shards.Abandon Shards.Move Shards.Repair",
+		{Verb: access.Manage, Namespace: "a"}:                "Namespaces.Create Namespaces.Update Namespaces.Delete",
+		{Verb: access.Describe, Namespace: "a"}:              "Namespaces.Get Streams.List",
+		{Verb: access.Describe}:                              "Namespaces.List",
+		{Verb: access.Cluster}: `Shards.ListWaiting
+			Snapshots.Create Snapshots.List Snapshots.Get Snapshots.Delete Snapshots.Undelete Snapshots.Capture
+			Cluster.Status Cluster.ListBrokers Cluster.DrainBroker Cluster.ListFeatures Cluster.FinalizeFeature Cluster.Inherit
+			Cluster.ListCatalogMembers Cluster.AddCatalogMember Cluster.RemoveCatalogMember
+			Cluster.Health Cluster.BrokerHealth Cluster.ConfirmClock`,
+	} {
+		for _, name := range strings.Fields(operations) {
+			rules[name] = action
+		}
+	}
+	d, caller := new(denier), access.Bearer("token")
+	service := reflect.ValueOf(api.New(api.Options{Authorizer: d})).Elem()
+	for i := range service.NumField() {
+		field, group := service.Type().Field(i), service.Field(i)
+		if !field.IsExported() {
+			continue
+		}
+		for j := range group.NumMethod() {
+			name, method := field.Name+"."+group.Type().Method(j).Name, group.Method(j)
+			want, ok := rules[name]
+			if !ok {
+				t.Errorf("%s has no rule in this test", name)
+				continue
+			}
+			delete(rules, name)
+			args := []reflect.Value{reflect.ValueOf(t.Context()), reflect.ValueOf(caller)}
+			for k := len(args); k < method.Type().NumIn(); k++ {
+				arg := reflect.New(method.Type().In(k)).Elem()
+				setNames(arg, strings.TrimSuffix(want.Namespace+"/"+want.Stream, "/"))
+				args = append(args, arg)
+			}
+			*d = denier{}
+			results := method.Call(args)
+			if err, _ := results[len(results)-1].Interface().(error); !errors.Is(err, meta.ErrDenied) {
+				t.Errorf("%s returned %v, want the authorizer's refusal", name, err)
+			}
+			if len(d.actions) != 1 || d.actions[0] != want || d.principals[0] != caller {
+				t.Errorf("%s asked for %v, want only %v for the caller", name, d.actions, want)
+			}
+		}
+	}
+	if len(rules) > 0 {
+		t.Errorf("rules without an operation: %v", rules)
+	}
+}
+
+// setNames sets every string in a request to name, and a segment's key to one of stream a/b.
+func setNames(v reflect.Value, name string) {
+	switch {
+	case v.Type() == reflect.TypeFor[api.SegmentRange]():
+		shard := meta.ShardID{Stream: meta.StreamName{Namespace: "a", Name: "b"}, Incarnation: 1}
+		key := tiering.SegmentKey{Shard: shard, Lineage: 1, Epoch: 1, Base: 1, ID: [16]byte{1}}
+		v.FieldByName("Key").SetString(key.String())
+	case !v.CanSet():
+	case v.Kind() == reflect.String:
+		v.SetString(name)
+	case v.Kind() == reflect.Struct:
+		for i := range v.NumField() {
+			setNames(v.Field(i), name)
+		}
+	}
+}
