@@ -2,7 +2,6 @@ package api
 
 import (
 	"cmp"
-	"strings"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -65,19 +64,7 @@ func (r ListRequest) validate() (size int, err error) {
 	if size, err = listSize("page size", r.PageSize); err != nil {
 		return 0, err
 	}
-	return size, cmp.Or(validateNamePart("prefix", r.Prefix), validateNamePart("page token", r.PageToken))
-}
-
-func validateNamePart(field, s string) error {
-	if len(s) > meta.MaxNameLen {
-		return meta.Invalidf("%s has %d bytes: names have at most %d", field, len(s), meta.MaxNameLen)
-	}
-	for i := range len(s) {
-		if c := s[i]; (c < 'a' || c > 'z') && (c < '0' || c > '9') && !strings.ContainsRune("._-/", rune(c)) {
-			return meta.Invalidf("%s has the byte %#x at position %d, which is not allowed in names", field, c, i)
-		}
-	}
-	return nil
+	return size, cmp.Or(meta.ValidateNamePrefix("prefix", r.Prefix), meta.ValidateNamePrefix("page token", r.PageToken))
 }
 
 func validateRequestID(id string) error {

@@ -26,7 +26,7 @@ func TestB161_Names(t *testing.T) {
 	if _, err := w.catalog.CreateNamespace(ctx, &varvev1.CreateNamespaceRequest{Namespace: "n"}); err != nil {
 		t.Fatal(err)
 	}
-	good := []string{"a", "a/b", "ab", "a-b", "a.b", "a_b", "a/b/c", "a..b", "...", "0", strings.Repeat("x", 200), "a/" + strings.Repeat("y", 198)}
+	good := []string{"a", "a/b", "ab", "a-b", "a.b", "a_b", "a/b/c", "a..b", "...", "0", strings.Repeat("x", 200), "a/" + strings.Repeat("y", 198), "A", "Z:b@c=d+e", strings.Repeat("X", 249)}
 	for _, bad := range []string{"", "/", "a/", "/a", "a//b", ".", "..", "a/../b", "a/.", "a b", "a;b", "a%2fb", "a\nb", "a\x00", "ä", "a\u0308", "~", "a~b", strings.Repeat("x", 250)} {
 		_, err := w.catalog.CreateStream(ctx, &varvev1.CreateStreamRequest{Stream: "n/" + bad})
 		if err == nil {
