@@ -42,15 +42,22 @@ var rooms = []room{
 
 	{path: "services/internal/replica", may: []string{"meta", "meta/entry", "sdk/batch"}},
 
+	{path: "services/internal/ttlcache"},
+	{path: "services/internal/streamcache", may: []string{"meta", "meta/catalog", "services/internal/ttlcache"}, tests: fakes},
+	{path: "services/internal/membership", may: []string{"meta", "meta/catalog", "services/internal/run"}, tests: fakes},
+	{path: "services/internal/clock", may: []string{"meta", "meta/catalog", "services/internal/run", "services/internal/streamcache"}, tests: fakes},
+	{path: "services/internal/snapshot", may: []string{"meta", "meta/catalog", "tiering", "services/internal/run"}, tests: slices.Concat(lower, fakes)},
+	{path: "services/internal/reader", may: []string{"meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/ttlcache"}, tests: slices.Concat(lower, fakes)},
+
 	{path: "services/internal/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: slices.Concat(lower, fakes)},
-	{path: "services/internal/archive", may: slices.Concat(lower, []string{"services/internal/gc"}), tests: fakes},
+	{path: "services/internal/archive", may: slices.Concat(lower, []string{"services/internal/clock", "services/internal/gc"}), tests: fakes},
 	{path: "services/internal/broker", may: slices.Concat(lower, []string{"services/internal/archive", "services/internal/gc"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
 	{path: "services/internal/control", may: lower, tests: fakes},
 
-	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},
+	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},
 
 	{path: "services/internal/access", may: []string{"meta"}},
-	{path: "services/internal/api", may: []string{"meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/access", "services/internal/broker", "services/internal/control", "services/internal/health", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},
+	{path: "services/internal/api", may: []string{"meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/access", "services/internal/archive", "services/internal/broker", "services/internal/control", "services/internal/health", "services/internal/reader", "services/internal/replica", "services/internal/snapshot"}, tests: slices.Concat(lower, fakes)},
 	{path: "services/internal/edge", may: []string{"meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker", "services/internal/control", "services/internal/health"})},
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/record", may: []string{"sdk", "sdk/batch", "sdk/proto/..."}},
@@ -105,6 +112,7 @@ var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket
 var lower = []string{
 	"meta", "meta/entry", "meta/catalog", "wal", "wal/vfs", "sdk/batch", "tiering", "tiering/bucket", "tiering/segment",
 	"services/internal/replica", "services/internal/peer", "services/internal/run",
+	"services/internal/streamcache", "services/internal/membership", "services/internal/clock", "services/internal/snapshot", "services/internal/reader",
 }
 
 // only names libraries that some rooms alone may import; their tests as well, but for

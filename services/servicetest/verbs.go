@@ -132,7 +132,7 @@ func (n *Node) TryRead(ctx context.Context, id meta.ShardID, from meta.Offset) (
 
 // ReadFrom is [Node.TryRead] for those who hold on to one process's broker.
 func ReadFrom(ctx context.Context, b *broker.Broker, id meta.ShardID, from meta.Offset) ([]string, error) {
-	r, err := b.History(ctx, id, from)
+	r, err := b.Reads().OpenAt(ctx, id, from)
 	if err != nil {
 		return nil, err
 	}

@@ -101,7 +101,7 @@ func (s Records) Append(ctx context.Context, p access.Principal, r AppendRequest
 	out, err = s.appendTo(ctx, &t, &r, &prepared)
 	if err != nil && r.Stream.Incarnation == nil && deletedAndNotApplied(err) {
 		// The caller means whichever stream has the name, so look it up again, once.
-		s.broker.Forget(t.Name)
+		s.broker.Streams().Forget(t.Name)
 		if t, err = s.resolve(ctx, access.Append, t.Name, 0); err != nil {
 			return out, err
 		}

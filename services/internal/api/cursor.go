@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/reader"
 )
 
 // cursor is the position and the remaining limits of one client's read of one shard.
@@ -17,7 +18,7 @@ type cursor struct {
 	codec     *batch.Codec
 	target    target
 	id        meta.ShardID
-	reader    *broker.Reader
+	reader    *reader.Cursor
 	selection selection
 	lineage   meta.Lineage // The lineage that every page must have; 0 for any.
 	clamp     bool         // Skip forward if the position has been trimmed.
@@ -46,11 +47,11 @@ func (s Records) openCursorOnce(ctx context.Context, p access.Principal, r *Read
 	c := &cursor{core: s.core, codec: s.codec, target: t, id: id, selection: newSelection(r), clamp: r.Clamp}
 	switch r.Start.Origin {
 	case FromOffset:
-		c.reader, err = s.broker.History(ctx, id, min(r.Start.Offset, meta.MaxOffset))
+		c.reader, err = s.broker.Reads().OpenAt(ctx, id, min(r.Start.Offset, meta.MaxOffset))
 	case FromTime, FromStart:
-		c.reader, err = s.broker.History(ctx, id, 0)
+		c.reader, err = s.broker.Reads().OpenAt(ctx, id, 0)
 	default: // Only the leader knows the tail.
-		c.reader, err = s.broker.Reader(ctx, id)
+		c.reader, err = s.broker.Reads().Open(ctx, id)
 	}
 	if err != nil {
 		return nil, t.explain(err)

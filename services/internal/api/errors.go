@@ -64,7 +64,7 @@ func (c *core) complete(ctx context.Context, err *error) {
 	}
 	// A wrapped NotLeader is left alone, because replacing it would lose what the wrapper says.
 	if other, ok := (*err).(*meta.NotLeader); ok && other.Leader != "" && other.Address == "" {
-		*err = &meta.NotLeader{Leader: other.Leader, Address: c.broker.Address(other.Leader)}
+		*err = &meta.NotLeader{Leader: other.Leader, Address: c.broker.Registry().Address(other.Leader)}
 	} else if gone, ok := errors.AsType[*StreamDeleted](*err); ok && gone.Current == 0 {
 		ctx, cancel := context.WithTimeout(ctx, completeTimeout)
 		defer cancel()

@@ -47,6 +47,6 @@ func (s Cluster) ConfirmClock(ctx context.Context, p access.Principal) (meta.Bro
 	if err := s.authorizeCluster(ctx, p); err != nil {
 		return "", time.Time{}, err
 	}
-	now, err := s.broker.ConfirmClock(ctx)
+	now, err := s.broker.Clock().Confirm(ctx)
 	return s.self().Broker, now, err
 }

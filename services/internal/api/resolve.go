@@ -92,13 +92,13 @@ func (c *core) resolve(ctx context.Context, verb access.Verb, n meta.StreamName,
 	var err error
 	switch verb {
 	case access.Append, access.Read, access.Consume:
-		st, err = c.broker.FindOrCreate(ctx, n, want, verb != access.Append)
+		st, err = c.broker.Streams().FindOrCreate(ctx, n, want, verb != access.Append)
 	default:
-		st, err = c.broker.Stream(ctx, n, want)
+		st, err = c.broker.Streams().Get(ctx, n, want)
 	}
 	if want != 0 && errors.Is(err, meta.ErrDeleted) {
 		gone := &StreamDeleted{Stream: n, Asked: want, err: err}
-		if now, err := c.broker.Stream(ctx, n, 0); err == nil {
+		if now, err := c.broker.Streams().Get(ctx, n, 0); err == nil {
 			gone.Current = now.Incarnation
 		}
 		err = gone
@@ -125,7 +125,7 @@ func (t *target) explain(err error) error { return nameDeleted(t.Name, t.Incarna
 // so that the caller's next request finds the successor.
 func (c *core) explainCommand(t *target, err error) error {
 	if errors.Is(err, meta.ErrDeleted) {
-		c.broker.Forget(t.Name)
+		c.broker.Streams().Forget(t.Name)
 	}
 	return t.explain(err)
 }
@@ -138,6 +138,6 @@ func (c *core) forgetDeleted(ref StreamRef, err error) bool {
 	if !ok || ref.Incarnation != nil {
 		return false
 	}
-	c.broker.Forget(gone.Stream)
+	c.broker.Streams().Forget(gone.Stream)
 	return true
 }

@@ -47,7 +47,7 @@ func (s Records) LocateSegments(ctx context.Context, p access.Principal, r Locat
 	if err := validateOffset(r.Offset); err != nil {
 		return out, err
 	}
-	spans, ends, err := s.broker.Locate(ctx, id, r.Offset, locatedBytes)
+	spans, ends, err := s.broker.Reads().Locate(ctx, id, r.Offset, locatedBytes)
 	if err != nil {
 		return out, t.explain(err)
 	}
@@ -84,5 +84,5 @@ func (s Records) ReadSegment(ctx context.Context, p access.Principal, r SegmentR
 	if err := s.authorizeName(ctx, p, access.Read, key.Shard.Stream); err != nil {
 		return 0, nil, err
 	}
-	return s.broker.Blocks(ctx, key, r.First, r.Length)
+	return s.broker.Reads().Blocks(ctx, key, r.First, r.Length)
 }

@@ -123,14 +123,16 @@ type Registration = catalog.BrokerRow
 
 // Registered returns the running brokers from this broker's cache, and a channel that is closed
 // when they may have changed.
-func (s *Service) Registered() ([]Registration, <-chan struct{}) { return s.core.broker.Registered() }
+func (s *Service) Registered() ([]Registration, <-chan struct{}) {
+	return s.core.broker.Registry().Watch()
+}
 
 // Address returns the address at which this broker reaches another one, or "" if that broker is
 // not registered.
 func (s *Service) Address(id meta.BrokerID) string { return s.core.address(id) }
 
 func (c *core) address(id meta.BrokerID) string {
-	return cmp.Or(c.opts.Reach[string(id)], c.broker.Address(id))
+	return cmp.Or(c.opts.Reach[string(id)], c.broker.Registry().Address(id))
 }
 
 func (c *core) self() meta.Member {

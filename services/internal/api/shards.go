@@ -6,6 +6,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/control"
 	"github.com/varve-io/varve/tiering"
@@ -117,7 +118,7 @@ type RepairRequest struct {
 type OffsetRange = tiering.OffsetRange
 
 // Repair says what a repair found and did.
-type Repair = broker.Repaired
+type Repair = archive.Repaired
 
 // Repair makes a shard usable again after objects of its archive were lost.
 func (s Shards) Repair(ctx context.Context, p access.Principal, r RepairRequest) (out Repair, err error) {
@@ -126,7 +127,7 @@ func (s Shards) Repair(ctx context.Context, p access.Principal, r RepairRequest)
 	if err != nil {
 		return out, err
 	}
-	out, err = s.broker.Repair(ctx, id, r.Apply)
+	out, err = s.broker.Archiver().Repair(ctx, id, r.Apply)
 	out.Gaps = out.Gaps[:min(len(out.Gaps), maxRepairGaps)]
 	return orForward(ctx, s.core, p, out, t.explain(err), func(leader Forwarder) (Repair, error) { return leader.RepairShard(ctx, r) })
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -27,7 +28,7 @@ func (s Snapshots) Create(ctx context.Context, p access.Principal) (_ Snapshot, 
 	if err := s.authorizeCluster(ctx, p); err != nil {
 		return Snapshot{}, err
 	}
-	row, err := s.broker.TakeSnapshot(ctx, false)
+	row, err := s.broker.Snapshots().Take(ctx, false)
 	return Snapshot{SnapshotRow: row}, err
 }
 
@@ -50,7 +51,7 @@ func (s Snapshots) Get(ctx context.Context, p access.Principal, id string) (Snap
 	if err != nil || row.Missing == 0 {
 		return Snapshot{SnapshotRow: row}, err
 	}
-	missing, err := s.broker.Missing(ctx, row.ID)
+	missing, err := s.broker.Snapshots().Missing(ctx, row.ID)
 	return Snapshot{row, missing[:min(len(missing), maxMissingShards)]}, err
 }
 
@@ -60,7 +61,7 @@ func (s Snapshots) Delete(ctx context.Context, p access.Principal, id string) er
 	if err != nil {
 		return err
 	}
-	return s.broker.DropSnapshot(ctx, row)
+	return s.broker.Snapshots().Drop(ctx, row)
 }
 
 // find authorizes the caller and resolves a snapshot's short or full id.
@@ -97,7 +98,7 @@ type UndeleteRequest struct {
 }
 
 // Undeleted is the progress of a copy.
-type Undeleted = broker.Undeleted
+type Undeleted = snapshot.Undeleted
 
 // Undelete starts or continues a copy. The caller repeats the request until the copy is done.
 func (s Snapshots) Undelete(ctx context.Context, p access.Principal, r UndeleteRequest) (out Undeleted, err error) {
@@ -106,7 +107,7 @@ func (s Snapshots) Undelete(ctx context.Context, p access.Principal, r UndeleteR
 	if err != nil {
 		return out, err
 	}
-	u := broker.Undelete{Snapshot: row.ID, Replace: r.Replace, Request: r.RequestID}
+	u := snapshot.Undelete{Snapshot: row.ID, Replace: r.Replace, Request: r.RequestID}
 	if u.Stream, err = meta.ParseStreamName(r.Stream); err != nil {
 		return out, err
 	}
@@ -116,7 +117,7 @@ func (s Snapshots) Undelete(ctx context.Context, p access.Principal, r UndeleteR
 	if r.RequestID == "" || len(r.RequestID) > maxRequestID {
 		return out, meta.Invalidf("an undelete needs a request id of 1 to %d bytes, the same in all of its calls", maxRequestID)
 	}
-	return s.broker.Undelete(ctx, u)
+	return s.broker.Snapshots().Undelete(ctx, u)
 }
 
 // ShardName names one incarnation of a shard.
@@ -149,5 +150,5 @@ func (s Snapshots) Capture(ctx context.Context, p access.Principal, shards []Sha
 		}
 		ids[i] = meta.ShardID{Stream: n, Incarnation: shard.Incarnation, Shard: shard.Shard}
 	}
-	return s.broker.Capture(ctx, ids), nil
+	return s.broker.Snapshots().Capture(ctx, ids), nil
 }

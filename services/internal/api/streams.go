@@ -42,7 +42,7 @@ func (s Streams) Create(ctx context.Context, p access.Principal, r CreateStreamR
 	if err != nil {
 		return Stream{}, err
 	}
-	row, err := s.broker.CreateStream(ctx, catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID})
+	row, err := s.broker.Streams().Create(ctx, catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID})
 	if err != nil {
 		return Stream{}, err
 	}
@@ -52,12 +52,12 @@ func (s Streams) Create(ctx context.Context, p access.Principal, r CreateStreamR
 // refresh adds the effective settings to a row that was just read or written, and drops the
 // broker's older cache entry.
 func (s Streams) refresh(ctx context.Context, row catalog.StreamRow) (Stream, error) {
-	s.broker.Forget(row.Name)
+	s.broker.Streams().Forget(row.Name)
 	ns, err := s.catalog.Namespace(ctx, row.Name.Namespace)
 	if err != nil {
 		return Stream{}, err
 	}
-	return s.broker.Effective(row, ns.Config), nil
+	return s.broker.Streams().Effective(row, ns.Config), nil
 }
 
 // Get returns a stream as the catalog has it now.
@@ -99,7 +99,7 @@ func (s Streams) List(ctx context.Context, p access.Principal, r ListStreamsRequ
 	}
 	out := make([]Stream, len(rows))
 	for i, row := range rows {
-		out[i] = s.broker.Effective(row, ns.Config)
+		out[i] = s.broker.Streams().Effective(row, ns.Config)
 	}
 	return out, next, nil
 }
@@ -139,7 +139,7 @@ func (s Streams) Update(ctx context.Context, p access.Principal, r UpdateStreamR
 	if err != nil {
 		return Stream{}, err
 	}
-	s.broker.Apply(ctx, st)
+	s.broker.Archiver().ApplySettings(ctx, st.StreamRow, st.Effective)
 	return st, nil
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/clock"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 )
@@ -28,8 +29,6 @@ const (
 	maxWoken = 100
 	// trimBytes is the space that a trim needs in the log.
 	trimBytes = 64
-	// futureTolerance is how far an append time may be ahead of the clock and still be believed.
-	futureTolerance = 2 * time.Minute
 )
 
 func retentionOf(c catalog.StreamConfig) tiering.Retention {
@@ -211,7 +210,7 @@ func (t *Tracker) expiredByObservation(m *tiering.Manifest, age time.Duration, n
 		t.a.future.Delete(t)
 	}
 	n := len(m.Segments)
-	if !ok && !t.has(flagEnded) && n > 0 && m.NextOffset > below && m.Segments[n-1].LastTime > now+meta.Micros(futureTolerance.Microseconds()) {
+	if !ok && !t.has(flagEnded) && n > 0 && m.NextOffset > below && m.Segments[n-1].LastTime > now+meta.Micros(clock.Tolerance.Microseconds()) {
 		t.a.future.Store(t, futureStamps{below: m.NextOffset, seenAt: t.a.clock.now()})
 	}
 	return below

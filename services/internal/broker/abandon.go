@@ -109,7 +109,7 @@ func (b *Broker) copies(ctx context.Context, d Description) []Copy {
 	if b.opts.Cluster == nil {
 		return list
 	}
-	near := b.near.all()
+	near := b.registry.All()
 	found := make([]*Copy, len(near))
 	var all sync.WaitGroup // together, so that brokers that hang cost one timeout between them
 	for i, row := range near {

@@ -283,15 +283,6 @@ func (s *shard) reserve(ctx context.Context, kind replica.ProposeKind, bytes int
 	return s.b.log.ReserveCommand(ctx, bytes)
 }
 
-// Ends are a shard's first and next offset.
-type Ends struct {
-	Start, Tail meta.Offset
-	LastTime    meta.Micros // append time of the last batch or command; 0 with none
-	Lineage     meta.Lineage
-	// Open: the shard may go on behind Tail, which is only as far as the bucket is known to go.
-	Open bool
-}
-
 // CheckTail says where a shard begins and ends; linearizable.
 func (b *Broker) CheckTail(ctx context.Context, id meta.ShardID) (Ends, error) {
 	a, lineage, err := b.command(ctx, id, &replica.Propose{Kind: replica.CheckTail}, 0)

@@ -16,7 +16,7 @@ import (
 func (b *Broker) newArchiver() *archive.Archiver {
 	o := &b.opts
 	return archive.New(archive.Options{
-		Host: archiveHost{b}, Log: archiveLog{b.log, b}, Clock: archiveHost{b}, Collector: b.gc,
+		Host: archiveHost{b}, Log: archiveLog{b.log, b}, Clock: b.wallClock, Collector: b.gc,
 		Catalog: o.Catalog, Store: o.Store, Group: o.Group, Buffers: &b.buffers, Self: b.self, Boot: b.boot,
 		Concurrency: o.UploadConcurrency, Hibernate: o.Hibernate,
 		Now: o.Now, Logger: o.Logger, Metrics: b.events.metrics, MergeUnlisted: o.Twins.MergeGone,
@@ -25,25 +25,6 @@ func (b *Broker) newArchiver() *archive.Archiver {
 
 // Archiver returns the part of the broker that uploads its shards to the bucket.
 func (b *Broker) Archiver() *archive.Archiver { return b.archiver }
-
-// ArchiveState is [archive.State].
-type ArchiveState = archive.State
-
-// Repaired is [archive.Repaired].
-type Repaired = archive.Repaired
-
-// ArchiveStates is [archive.Archiver.States].
-func (b *Broker) ArchiveStates() []ArchiveState { return b.archiver.States() }
-
-// Repair is [archive.Archiver.Repair].
-func (b *Broker) Repair(ctx context.Context, id meta.ShardID, apply bool) (Repaired, error) {
-	return b.archiver.Repair(ctx, id, apply)
-}
-
-// Apply is [archive.Archiver.ApplySettings].
-func (b *Broker) Apply(ctx context.Context, st Stream) {
-	b.archiver.ApplySettings(ctx, st.StreamRow, st.Effective)
-}
 
 type archiveLog struct {
 	*wal.Log
@@ -63,13 +44,10 @@ func (l archiveLog) RefreshPressure(st wal.Status) bool {
 // archiveHost implements [archive.Host].
 type archiveHost struct{ b *Broker }
 
-func (h archiveHost) Brokers() []catalog.BrokerRow     { return h.b.near.all() }
+func (h archiveHost) Brokers() []catalog.BrokerRow     { return h.b.registry.All() }
 func (h archiveHost) FollowersFull() bool              { return h.b.credit.anyFull() }
 func (h archiveHost) PurgeSoon()                       { h.b.purgeSoon() }
 func (h archiveHost) Alarm(id meta.ShardID, err error) { h.b.events.alarm(id, err) }
-
-func (h archiveHost) VerifiedTime() (meta.Micros, error) { return h.b.verifiedTime() }
-func (h archiveHost) NoteAging(name meta.StreamName)     { h.b.wallClock.aging.note(name) }
 
 func (h archiveHost) Tracker(id meta.ShardID) *archive.Tracker {
 	h.b.mu.RLock()
@@ -90,7 +68,7 @@ func (h archiveHost) Open(ctx context.Context, id meta.ShardID) (archive.Repaira
 }
 
 func (h archiveHost) ReadStream(ctx context.Context, name meta.StreamName) (catalog.StreamRow, catalog.StreamConfig, error) {
-	st, err := h.b.readStream(ctx, name)
+	st, err := h.b.streams.Load(ctx, name)
 	return st.StreamRow, st.Effective, err
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
@@ -39,13 +40,13 @@ func appendWithin(n *servicetest.Node, id meta.ShardID, level replica.Level, lim
 	return err
 }
 
-func archiveStateOf(b *broker.Broker, id meta.ShardID) broker.ArchiveState {
-	for _, st := range b.ArchiveStates() {
+func archiveStateOf(b *broker.Broker, id meta.ShardID) archive.State {
+	for _, st := range b.Archiver().States() {
 		if st.Shard == id {
 			return st
 		}
 	}
-	return broker.ArchiveState{}
+	return archive.State{}
 }
 
 func TestFailingStreamsDoNotHoldUploadSlots(t *testing.T) {
@@ -77,7 +78,7 @@ func TestFailingStreamsDoNotHoldUploadSlots(t *testing.T) {
 				}
 				heal()
 				time.Sleep(2 * time.Minute) // A request that hangs ends at the upload timeout.
-				if states := n.Broker.ArchiveStates(); len(states) != 0 {
+				if states := n.Broker.Archiver().States(); len(states) != 0 {
 					t.Errorf("%d shards lag after the store has recovered, the first: %+v", len(states), states[0])
 				}
 				want(t, n.Read(bad[0], 0), "stuck")

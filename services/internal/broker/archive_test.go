@@ -353,7 +353,7 @@ func TestT5_MissingObjectIsNamedAndTheRestReads(t *testing.T) {
 			} else {
 				n.Faults.Inject(fault.Fault{Op: fault.Get, Key: key, Times: -1, Corrupt: true})
 			}
-			r, err := n.Broker.Reader(n.Context(), id)
+			r, err := n.Broker.Reads().Open(n.Context(), id)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -395,7 +395,7 @@ func TestT11_ColdReadAsksTwice(t *testing.T) {
 		lost(n, id)     // no disk, no leader, no cache
 		synctest.Wait() // what the node asks the bucket at its start is not counted
 		n.Faults.ResetCounts()
-		r, err := n.Broker.History(n.Context(), id, 0)
+		r, err := n.Broker.Reads().OpenAt(n.Context(), id, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -422,8 +422,8 @@ func TestChangedSettingsReachTheArchiver(t *testing.T) {
 	if _, err := n.Catalog.UpdateStream(n.Context(), id.Stream, catalog.StreamConfig{SegmentAge: time.Second}, 0); err != nil {
 		t.Fatal(err)
 	}
-	n.Broker.Forget(id.Stream)
-	if _, err := n.Broker.Stream(n.Context(), id.Stream, 0); err != nil {
+	n.Broker.Streams().Forget(id.Stream)
+	if _, err := n.Broker.Streams().Get(n.Context(), id.Stream, 0); err != nil {
 		t.Fatal(err)
 	}
 	n.Eventually("a manifest", func() bool { return len(n.Keys("manifests/")) > 0 })

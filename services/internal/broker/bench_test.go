@@ -218,7 +218,7 @@ func scan(b *testing.B, n *servicetest.Node, id meta.ShardID, raw time.Duration,
 	b.ReportAllocs()
 	bytes := 0
 	for b.Loop() {
-		r, err := n.Broker.Reader(b.Context(), id)
+		r, err := n.Broker.Reads().Open(b.Context(), id)
 		if err != nil {
 			b.Fatal(err)
 		}

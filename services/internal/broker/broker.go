@@ -16,12 +16,13 @@ import (
 	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/gc"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal"
 )
 
 // Broker is one broker. Make it with [Open].
 type Broker struct {
+	components
+
 	opts     Options
 	log      *wal.Log
 	self     meta.Member
@@ -29,9 +30,7 @@ type Broker struct {
 	boot     meta.BootNonce
 	began    time.Time // of every moment
 	events   *events
-	routes   recent[meta.StreamName, *Stream]
-	pasts    recent[meta.ShardID, *glance] // of shards that are not led here
-	cores    *replica.Prepared             // what the cores of all shards have in common
+	cores    *replica.Prepared // what the cores of all shards have in common
 	busy     busy
 	writes   sync.Pool    // of *queued
 	scratch  sync.Pool    // of *replica.Scratch
@@ -39,27 +38,21 @@ type Broker struct {
 	buffers  batch.Pool   // that the log is read into
 	bulk     atomic.Int64 // bytes of large entries so far
 
-	closing   atomic.Bool
-	drained   context.Context // ends when closing is set, for readers that wait
-	drain     context.CancelFunc
-	drops     atomic.Uint64 // how often the log let go of entries, to know when a checkpoint pays
-	begun     atomic.Uint64 // counts copies that may have
-	wakeUp    chan struct{} // of upkeep
-	purgeUp   chan struct{} // of the purger
-	fewUp     chan struct{} // a shard that is led here may have too few members
-	reads     chan job      // messages whose entries must be read from the log
-	near      neighbours
-	draining  atomic.Bool // it was told to, in this start
-	cutOff    atomic.Bool // the catalog was not reached for as long as a lease lasts
-	credit    credit
-	hurry     atomic.Bool // what is sent again after a while is sent again now
-	clocks    clocks
-	wallClock clockGuard    // whether records may expire by this machine's clock
-	strayed   bool          // of its own clock; the goroutine "clock" alone looks at it
-	network   Network       // nil: there are no other brokers
-	entered   chan struct{} // closed once network is set
-	pressure  atomic.Bool   // the log asked for room
-	broken    chan error    // a shard's write that the log refused; holds one
+	closing  atomic.Bool
+	drained  context.Context // ends when closing is set, for readers that wait
+	drain    context.CancelFunc
+	drops    atomic.Uint64 // how often the log let go of entries, to know when a checkpoint pays
+	begun    atomic.Uint64 // counts copies that may have
+	wakeUp   chan struct{} // of upkeep
+	purgeUp  chan struct{} // of the purger
+	fewUp    chan struct{} // a shard that is led here may have too few members
+	reads    chan job      // messages whose entries must be read from the log
+	credit   credit
+	hurry    atomic.Bool   // what is sent again after a while is sent again now
+	network  Network       // nil: there are no other brokers
+	entered  chan struct{} // closed once network is set
+	pressure atomic.Bool   // the log asked for room
+	broken   chan error    // a shard's write that the log refused; holds one
 
 	mu     sync.RWMutex // guards what follows; never held over a blocking call, nor while a shard's lock is taken
 	held   map[meta.StreamName]*holding
@@ -72,8 +65,6 @@ type Broker struct {
 
 	archiver *archive.Archiver
 	gc       *gc.Collector
-	kept     kept
-	fills    sync.Map // meta.ShardID -> *copying: streams that are being undeleted, by their first shard
 }
 
 // holding is what this broker holds of a name.
@@ -131,8 +122,6 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 		held:     map[meta.StreamName]*holding{},
 		learning: map[meta.ShardID]*replica.Message{}, reads: make(chan job, 256), entered: make(chan struct{}), broken: make(chan error, 1),
 	}
-	b.routes.most, b.pasts.most = mostRoutes, mostPasts
-	b.kept = kept{snaps: map[meta.SnapshotID]*tiering.Snapshot{}}
 	b.scratch.New = func() any { return new(replica.Scratch) }
 	b.writes.New = newQueued
 	b.drained, b.drain = context.WithCancel(context.Background())
@@ -146,6 +135,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 	id := log.Identity()
 	b.self = meta.Member{Broker: opts.Log.Broker, Storage: id.Storage}
 	b.descends, b.boot = id.DescendsFrom, id.Boot
+	b.components = newComponents(b)
 	b.gc = b.newCollector()
 	b.archiver = b.newArchiver()
 	b.cores = replica.Config{Self: b.self, Boot: b.boot, Limits: replica.Limits{Flow: flow}, Twins: opts.Twins.Cores}.Prepare()
@@ -179,7 +169,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	found.shards = nil // the log keeps its options, and they name the replay
 	b.reportUnknown(ctx, assigned, false)
 	b.events.collect(b)
-	if err := b.startClock(ctx); err != nil {
+	if err := b.wallClock.Start(ctx, b.opts.Group); err != nil {
 		return err
 	}
 	if b.opts.Cluster != nil {
@@ -398,7 +388,7 @@ func (b *Broker) Close(ctx context.Context) error {
 		if err := b.opts.Catalog.NoteSynced(ctx, b.copyRow()); err != nil {
 			b.opts.Logger.Warn("the catalog did not take the log's last position", "error", err)
 		} else {
-			b.reportTime(ctx) // The next start compares its clock with it.
+			b.wallClock.Report(ctx) // The next start compares its clock with it.
 		}
 	}
 	for _, s := range b.all() {

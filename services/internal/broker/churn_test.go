@@ -86,7 +86,7 @@ func (c *churn) do(r *rand.Rand, value string) {
 		_, err := b.Describe(ctx, id)
 		c.expected("describe", err)
 	case 5, 6, 7:
-		rd, err := b.Reader(ctx, id)
+		rd, err := b.Reads().Open(ctx, id)
 		c.expected("reader", err)
 		if err != nil {
 			return

@@ -62,7 +62,7 @@ func TestWrongClockAtStartExpiresNothing(t *testing.T) {
 					c.Archive(id, v)
 					time.Sleep(time.Minute)
 					for _, n := range c.Nodes {
-						if err := n.Broker.ExpirySuspended(); err == nil || n.Broker.MetricSum("varve_expiry_suspended") != 1 || !j.has("varve clock confirm") {
+						if err := n.Broker.Clock().ExpirySuspended(); err == nil || n.Broker.MetricSum("varve_expiry_suspended") != 1 || !j.has("varve clock confirm") {
 							t.Errorf("broker %s: suspended = %v, want it in the state, the metric and the log", n.ID, err)
 						}
 					}
@@ -82,7 +82,7 @@ func TestExpiryResumesAfterALongStop(t *testing.T) {
 		"the store agrees": {brokers: 1, store: trueStoreTime},
 		"the hold ends":    {brokers: 1, resume: func(*servicetest.Cluster) { time.Sleep(time.Hour) }},
 		"an operator confirms one broker": {brokers: 3, resume: func(c *servicetest.Cluster) {
-			if _, err := c.Nodes[0].Broker.ConfirmClock(c.T.Context()); err != nil {
+			if _, err := c.Nodes[0].Broker.Clock().Confirm(c.T.Context()); err != nil {
 				c.T.Fatal(err)
 			}
 		}},
@@ -109,7 +109,7 @@ func TestExpiryResumesAfterALongStop(t *testing.T) {
 					t.Error("the old record has not expired")
 				}
 				for _, n := range c.Nodes {
-					if err := n.Broker.ExpirySuspended(); err != nil {
+					if err := n.Broker.Clock().ExpirySuspended(); err != nil {
 						t.Errorf("broker %s: %v", n.ID, err)
 					}
 				}
@@ -127,7 +127,7 @@ func TestRunningBrokersVerifyOneThatWasStopped(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		n.Restart(disk)
 		time.Sleep(15 * time.Second)
-		if err := n.Broker.ExpirySuspended(); err != nil {
+		if err := n.Broker.Clock().ExpirySuspended(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -140,7 +140,7 @@ func TestTheStoreRefutesAClockBeyondTheHold(t *testing.T) {
 		id := n.Create("logs/app")
 		clock.set(20 * time.Minute)
 		time.Sleep(70 * time.Minute)
-		if err := n.Broker.ExpirySuspended(); err == nil || !strings.Contains(err.Error(), "object store") {
+		if err := n.Broker.Clock().ExpirySuspended(); err == nil || !strings.Contains(err.Error(), "object store") {
 			t.Errorf("suspended = %v, want the store's clock as the reason", err)
 		}
 		if r := n.Append(id, "0"); time.Since(time.UnixMicro(int64(r.Time))).Abs() > time.Second {
@@ -214,7 +214,7 @@ func TestARestartAfterAQuietPeriodSuspendsNoExpiry(t *testing.T) {
 						t.Fatal(err)
 					}
 					n.Restart(nil)
-					if err := n.Broker.ExpirySuspended(); err != nil {
+					if err := n.Broker.Clock().ExpirySuspended(); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -232,8 +232,8 @@ func TestASuspensionMattersOnlyWithARetentionByAge(t *testing.T) {
 		check := func(when string, want bool) {
 			t.Helper()
 			time.Sleep(11 * time.Minute)
-			if got := n.Broker.ExpiresByAge(); got != want || n.Broker.ExpirySuspended() == nil {
-				t.Errorf("%s: ExpiresByAge = %v, want %v; suspended = %v, want a reason", when, got, want, n.Broker.ExpirySuspended())
+			if got := n.Broker.Clock().ExpiresByAge(); got != want || n.Broker.Clock().ExpirySuspended() == nil {
+				t.Errorf("%s: ExpiresByAge = %v, want %v; suspended = %v, want a reason", when, got, want, n.Broker.Clock().ExpirySuspended())
 			}
 		}
 		check("without a retention", false)
@@ -256,7 +256,7 @@ func TestCorrectingASlowClockExpiresNothingEarly(t *testing.T) {
 		for _, offset := range []time.Duration{-month, 0} {
 			time.Sleep(time.Minute)
 			clock.set(offset)
-			if _, err := n.Broker.ConfirmClock(t.Context()); err != nil {
+			if _, err := n.Broker.Clock().Confirm(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/reader"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -19,7 +20,7 @@ import (
 // that another one knows.
 func past(t *testing.T, b *broker.Broker, id meta.ShardID, from meta.Offset) ([]meta.Offset, error) {
 	t.Helper()
-	r, err := b.History(t.Context(), id, from)
+	r, err := b.Reads().OpenAt(t.Context(), id, from)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +74,7 @@ func TestT11_AnyBrokerServesThePast(t *testing.T) {
 				t.Errorf("broker %s holds it: %v, %v", n.ID, d.Held, err)
 			}
 			n.Faults.ResetCounts()
-			r, err := n.Broker.History(t.Context(), id, 2)
+			r, err := n.Broker.Reads().OpenAt(t.Context(), id, 2)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -102,7 +103,7 @@ func TestT11_ThePastNeedsNoQuorum(t *testing.T) {
 		left[0].Kill()          // first: the two would find another leader
 		leader.Kill()
 		began := time.Now()
-		r, err := left[1].Broker.History(t.Context(), id, 0)
+		r, err := left[1].Broker.Reads().OpenAt(t.Context(), id, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -160,9 +161,9 @@ func TestN8_AReaderOfThePastHearsOfADelete(t *testing.T) {
 		c.Archive(id, "old 0")
 		c.Archive(id, "old 1")
 		time.Sleep(time.Second) // until the others know what is archived
-		readers := map[*servicetest.Node]*broker.Reader{}
+		readers := map[*servicetest.Node]*reader.Cursor{}
 		for _, n := range c.Without(c.Leader(id)).Nodes {
-			r, err := n.Broker.History(t.Context(), id, 0)
+			r, err := n.Broker.Reads().OpenAt(t.Context(), id, 0)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -180,7 +181,7 @@ func TestN8_AReaderOfThePastHearsOfADelete(t *testing.T) {
 			if p, err := r.Read(t.Context(), 0, 1); !errors.Is(err, meta.ErrDeleted) {
 				t.Errorf("broker %s, after the delete: %+v, %v", n.ID, p, err)
 			}
-			if _, err := n.Broker.History(t.Context(), id, 0); !errors.Is(err, meta.ErrDeleted) {
+			if _, err := n.Broker.Reads().OpenAt(t.Context(), id, 0); !errors.Is(err, meta.ErrDeleted) {
 				t.Errorf("broker %s opens it: %v", n.ID, err)
 			}
 		}

@@ -43,7 +43,7 @@ func outlive(t *testing.T, cut bool) {
 		}
 		archive("first")
 		old := c.Leader(id)
-		r, err := old.Broker.Reader(t.Context(), id)
+		r, err := old.Broker.Reads().Open(t.Context(), id)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -105,7 +105,7 @@ func TestC2_ADeposedLeaderKnowsNoTail(t *testing.T) {
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "before")
 		old := c.Leader(id)
-		r, err := old.Broker.Reader(t.Context(), id)
+		r, err := old.Broker.Reads().Open(t.Context(), id)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -110,7 +110,7 @@ func TestN5_SnapshotPartsAreFoundByName(t *testing.T) {
 		time.Sleep(2 * gcGrace)
 		wantKeys(t, n, "streams/", 4)
 		b.hide("snapshots/")
-		if err := n.Broker.DropSnapshot(t.Context(), s); err != nil {
+		if err := n.Broker.Snapshots().Drop(t.Context(), s); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * gcGrace)

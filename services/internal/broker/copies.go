@@ -224,39 +224,6 @@ func (s *shard) onDisk(ctx context.Context, at meta.LSN) error {
 	}
 }
 
-// unwritten returns committed batches from an offset on that are not to be had from this
-// copy's log yet: the others had them on their disks first.
-func (s *shard) unwritten(from meta.Offset, committed meta.LSN) []entry.Entry {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.others == nil {
-		return nil
-	}
-	var list []entry.Entry
-	for _, e := range s.others.recent {
-		if e.LSN <= committed && e.Kind == entry.Batch && (len(list) > 0 || e.Offset <= from && after(e.Entry) > from) {
-			e.memory.Hold() // for good: a reader may keep it
-			list = append(list, e.Entry)
-		}
-	}
-	return list
-}
-
-// unwrittenSince is the offset of the first such batch that is not older than a time; the
-// tail if there is none.
-func (s *shard) unwrittenSince(t meta.Micros, seen replica.Committed) meta.Offset {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.others != nil {
-		for _, e := range s.others.recent {
-			if e.LSN <= seen.LSN && e.Kind == entry.Batch && e.Time >= t {
-				return max(e.Offset, seen.Start)
-			}
-		}
-	}
-	return seen.Offset
-}
-
 // job is a letter whose entries must be read from the log.
 type job struct {
 	s      *shard
@@ -303,7 +270,7 @@ func (b *Broker) clock(ctx context.Context) error {
 		again := told.age(now) >= tellEvery
 		if again {
 			told = now
-			b.judgeClock()
+			b.wallClock.LogSkew()
 		}
 		b.tellRoom(again)
 		hurry := b.hurry.Swap(false)

@@ -225,7 +225,7 @@ func (r *logRepair) rebuild(ctx context.Context, c *corruption, row catalog.Shar
 		return nil
 	}
 	s.mu.Unlock()
-	leader, runs := b.near.find(row.Leader.Broker)
+	leader, runs := b.registry.Find(row.Leader.Broker)
 	if !runs {
 		return meta.Errorf(meta.ErrUnavailable, "its leader, %s, does not run", row.Leader.Broker)
 	}
@@ -263,7 +263,7 @@ func (b *Broker) surveyMembers(ctx context.Context, row catalog.ShardRow) member
 	if b.opts.Cluster == nil {
 		return memberHealth{}
 	}
-	reachable := slices.DeleteFunc(slices.Clone(b.near.all()), func(r catalog.BrokerRow) bool { return r.ID == b.self.Broker || !b.network.Reaches(r.ID) })
+	reachable := slices.DeleteFunc(slices.Clone(b.registry.All()), func(r catalog.BrokerRow) bool { return r.ID == b.self.Broker || !b.network.Reaches(r.ID) })
 	return surveyMembers(ctx, b.opts.Cluster, row, reachable)
 }
 

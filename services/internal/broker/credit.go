@@ -155,7 +155,7 @@ func (s *shard) share(bytes int64) (booked int64, wait <-chan struct{}) {
 
 // flight is how many bytes of batches this broker may have on their way to others.
 func (b *Broker) flight() int64 {
-	least, near := b.opts.Log.Budget, b.near.all()
+	least, near := b.opts.Log.Budget, b.registry.All()
 	b.credit.mu.Lock()
 	defer b.credit.mu.Unlock()
 	for _, row := range near {
@@ -171,7 +171,7 @@ func (b *Broker) flight() int64 {
 func (b *Broker) tellRoom(again bool) {
 	full, limit := b.full()
 	if other := b.credit.toldLimit.Swap(limit) != limit; b.credit.told.Swap(full) != full || other || again {
-		for _, row := range b.near.all() {
+		for _, row := range b.registry.All() {
 			b.tell(row.ID, full, limit)
 		}
 	}
@@ -195,7 +195,7 @@ func (b *Broker) tell(to meta.BrokerID, full bool, limit int64) {
 
 // heed takes a notice.
 func (b *Broker) heed(from meta.BrokerID, notice []byte) {
-	b.clocks.heard(from, meta.Micros(binary.LittleEndian.Uint64(notice[1:])), b.moment())
+	b.wallClock.Observe(from, meta.Micros(binary.LittleEndian.Uint64(notice[1:])))
 	b.credit.bound(from, int64(binary.LittleEndian.Uint64(notice[9:])))
 	if b.credit.set(from, notice[0] != 0) {
 		b.hurry.Store(true) // it may have been left behind

@@ -8,7 +8,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/wal"
 )
@@ -23,7 +22,6 @@ type events struct {
 
 	appendBatches, appendRecords, appendBytes, duplicates prometheus.Counter
 	refusals                                              *prometheus.CounterVec
-	readBytes, readRecords                                *prometheus.CounterVec
 	syncs, syncBytes                                      prometheus.Counter
 	syncSeconds                                           prometheus.Histogram
 	alarms                                                prometheus.Counter
@@ -51,8 +49,6 @@ func newEvents(logger *slog.Logger, metrics prometheus.Registerer) *events {
 		appendBytes:   count("append_bytes_total", "Bytes of batches stored, as encoded by the clients."),
 		duplicates:    count("append_duplicates_total", "Batches that had been stored before."),
 		refusals:      vec("append_refused_total", "Appends refused, by reason.", "reason"),
-		readBytes:     vec("read_bytes_total", "Bytes of batches read, by where they came from: log or bucket.", "from"),
-		readRecords:   vec("read_records_total", "Records read, by where they came from: log or bucket.", "from"),
 		syncs:         count("wal_syncs_total", "Group commits that reached the disk."),
 		syncBytes:     count("wal_synced_bytes_total", "Bytes that group commits brought to the disk."),
 		copied:        count("copied_bytes_total", "Bytes of entries that came from other brokers, for copies here."),
@@ -98,20 +94,6 @@ func reason(err error) string {
 	default:
 		return "other"
 	}
-}
-
-func (e *events) read(entries []entry.Entry, cold bool) {
-	from := "log"
-	if cold {
-		from = "bucket"
-	}
-	var bytes, records int
-	for i := range entries {
-		bytes += len(entries[i].Payload)
-		records += batchCount(entries[i].Payload)
-	}
-	e.readBytes.WithLabelValues(from).Add(float64(bytes))
-	e.readRecords.WithLabelValues(from).Add(float64(records))
 }
 
 func (e *events) alarm(id meta.ShardID, err error) {

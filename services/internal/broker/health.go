@@ -15,7 +15,7 @@ type Condition struct {
 
 // Condition returns the state of the broker as a whole.
 func (b *Broker) Condition() Condition {
-	c := Condition{Stopping: b.closing.Load(), CutOff: b.cutOff.Load(), Replicas: 1}
+	c := Condition{Stopping: b.closing.Load(), CutOff: b.registry.CutOff(), Replicas: 1}
 	c.LogFull, _ = b.full()
 	if b.opts.Cluster != nil {
 		c.Replicas = b.opts.Cluster.Copies

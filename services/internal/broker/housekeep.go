@@ -20,7 +20,7 @@ func (b *Broker) housekeep(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		if err := b.tendSnapshots(ctx); err != nil && ctx.Err() == nil {
+		if err := b.snapshots.Clean(ctx); err != nil && ctx.Err() == nil {
 			b.opts.Logger.Warn("snapshots that are to go are still there; trying again", "error", err)
 		}
 		if err := b.archiver.WakeExpired(ctx); err != nil && ctx.Err() == nil {

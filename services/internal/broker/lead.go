@@ -53,7 +53,7 @@ func (s *shard) lead(ctx context.Context) error {
 		s.mu.Unlock()
 		return nil
 	}
-	if s.b.cutOff.Load() && s.row.Members != 1 {
+	if s.b.registry.CutOff() && s.row.Members != 1 {
 		defer s.mu.Unlock()
 		return errCutOff
 	}
@@ -118,7 +118,7 @@ func (s *shard) tryEpoch(ctx context.Context, a *attempt) (served bool, err erro
 	if err != nil {
 		return false, err
 	}
-	stream, err := s.b.readStream(ctx, s.id.Stream)
+	stream, err := s.b.streams.Load(ctx, s.id.Stream)
 	if err != nil {
 		return false, err
 	}
@@ -226,7 +226,7 @@ const quorumTimeout = 5 * time.Second
 // yield grants the next epoch to the member with the best log, which is out of this
 // copy's reach.
 func (s *shard) yield(ctx context.Context, row catalog.ShardRow, best meta.Member) error {
-	to, ok := s.b.near.find(best.Broker)
+	to, ok := s.b.registry.Find(best.Broker)
 	if !ok || to.Storage != best.Storage {
 		return &meta.NoQuorum{Shard: s.id, Waiting: []string{best.String() + ": has the best log, and is not registered"}}
 	}
@@ -280,9 +280,9 @@ func judge(row catalog.ShardRow, self meta.Member, descends func(meta.StorageID)
 // place is judge for a broker among others: who is to lead, and who is to hold a shard
 // that is being formed.
 func (b *Broker) place(row catalog.ShardRow) (t transition, leader catalog.BrokerRow, members []meta.Member) {
-	own := b.brokerRow()
-	near := b.near.all()
-	if _, ok := b.near.find(own.ID); !ok {
+	own := b.registry.Self()
+	near := b.registry.All()
+	if _, ok := b.registry.Find(own.ID); !ok {
 		near = append(slices.Clone(near), own)
 	}
 	find := func(id meta.BrokerID) catalog.BrokerRow {
@@ -301,8 +301,8 @@ func (b *Broker) place(row catalog.ShardRow) (t transition, leader catalog.Broke
 	}
 	// A registered leader that cannot be reached, or whose port hangs, is passed over. A broker
 	// that is itself cut off from the members must not do that: it would depose a working leader.
-	runs := row.Leader.Broker != own.ID && b.near.runs(row.Leader, row.Boot)
-	if runs && (b.network.Reaches(row.Leader.Broker) && !b.Unresponsive(row.Leader.Broker) || !b.reachesMajority(row)) {
+	runs := row.Leader.Broker != own.ID && b.registry.Runs(row.Leader, row.Boot)
+	if runs && (b.network.Reaches(row.Leader.Broker) && !b.registry.Unresponsive(row.Leader.Broker) || !b.registry.ReachesMajority(row.Members)) {
 		return follow, catalog.BrokerRow{}, nil
 	}
 	near = slices.DeleteFunc(slices.Clone(near), func(r catalog.BrokerRow) bool { return r.ID != own.ID && !b.network.Reaches(r.ID) })
@@ -328,7 +328,7 @@ func (s *shard) grant(ctx context.Context) (catalog.ShardRow, error) {
 		move, members, leader, boot := judge(row, s.b.self, s.b.descends, s.b.boot), []meta.Member{s.b.self}, s.b.self, s.b.boot
 		if s.b.opts.Cluster != nil {
 			if move == form { // for good: it is worth a look at who is there now
-				if err := s.b.meet(ctx); err != nil {
+				if err := s.b.registry.Refresh(ctx); err != nil {
 					return row, err
 				}
 			}
@@ -417,7 +417,7 @@ func (s *shard) noQuorum(row catalog.ShardRow) error {
 // every broker says the same.
 func (b *Broker) away(row catalog.ShardRow) (why []string) {
 	for _, m := range row.Members {
-		now, runs := b.near.find(m.Broker)
+		now, runs := b.registry.Find(m.Broker)
 		switch {
 		case m == b.self || runs && now.Storage == m.Storage:
 		case m.Broker == b.self.Broker:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/membership"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -29,7 +30,7 @@ func (b *Broker) Hold(ctx context.Context, id meta.ShardID, brokers []meta.Broke
 	var members []meta.Member
 	for _, name := range brokers {
 		m, held := row.Member(name)
-		if r, runs := b.near.find(name); runs {
+		if r, runs := b.registry.Find(name); runs {
 			m = meta.Member{Broker: name, Storage: r.Storage}
 		} else if !held {
 			return nil, meta.Invalidf("broker %s is not registered: `varve cluster brokers` shows who is", name)
@@ -80,7 +81,7 @@ func (s *shard) lacks() bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return int(s.row.Members) < min(s.b.opts.Cluster.Copies, len(s.b.near.all()))
+	return int(s.row.Members) < min(s.b.opts.Cluster.Copies, len(s.b.registry.All()))
 }
 
 // widen gives shards that are led here the members that they lack, one after the other,
@@ -116,7 +117,7 @@ func (s *shard) addMember(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, m := range s.b.opts.Cluster.Place(s.id, s.b.near.all(), catalog.MaxMembers) {
+	for _, m := range s.b.opts.Cluster.Place(s.id, s.b.registry.All(), catalog.MaxMembers) {
 		if _, ok := row.Member(m.Broker); !ok {
 			return s.b.Move(ctx, s.id, append(slices.Clone(row.Members), m))
 		}
@@ -169,7 +170,7 @@ func (s *shard) changeMembers(ctx context.Context, t replica.Transaction) (repli
 		if ctx.Err() != nil {
 			return replica.Outcome{ID: t.ID}, row // it stays unsettled
 		}
-		pause(ctx, renewEvery)
+		pause(ctx, membership.RenewInterval)
 	}
 	if err != nil {
 		return replica.Outcome{ID: t.ID, Result: replica.Lost, Err: err}, row

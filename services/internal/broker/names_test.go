@@ -261,7 +261,7 @@ func TestN8_HolderSeesADeleteItWasNotAskedFor(t *testing.T) {
 	n := servicetest.Start(t, servicetest.Options{})
 	id := n.Create("logs/app")
 	n.Append(id, "old")
-	r, err := n.Broker.Reader(n.Context(), id)
+	r, err := n.Broker.Reads().Open(n.Context(), id)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -99,7 +99,7 @@ func TestReadsFindTheManifestThatTheLogNames(t *testing.T) {
 		b.hide("manifests/")
 		n.Restart(stops["clean stop"](n))
 		startOf(t, n, id)
-		if spans, _, err := n.Broker.Locate(n.Context(), id, 0, 1<<20); err != nil || len(spans) != 3 {
+		if spans, _, err := n.Broker.Reads().Locate(n.Context(), id, 0, 1<<20); err != nil || len(spans) != 3 {
 			t.Errorf("Locate = %d segments, %v, want 3", len(spans), err)
 		}
 	})

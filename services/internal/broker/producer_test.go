@@ -69,8 +69,8 @@ func TestC9_ProducersMaxRefusesNewOnesAndEvictsNobody(t *testing.T) {
 	if _, err := n.Catalog.UpdateStream(n.Context(), id.Stream, catalog.StreamConfig{ProducersMax: 4}, 0); err != nil {
 		t.Fatal(err)
 	}
-	n.Broker.Forget(id.Stream)
-	if _, err := n.Broker.Stream(n.Context(), id.Stream, 0); err != nil {
+	n.Broker.Streams().Forget(id.Stream)
+	if _, err := n.Broker.Streams().Get(n.Context(), id.Stream, 0); err != nil {
 		t.Fatal(err)
 	}
 	mustSend(t, n, id, first)

@@ -22,7 +22,7 @@ import (
 // follow reads a shard from the start until it has seen so many records, waiting
 // at the tail, with pages of about a size.
 func follow(ctx context.Context, n *servicetest.Node, id meta.ShardID, page, records int) (offsets []meta.Offset, cold int, err error) {
-	r, err := n.Broker.Reader(ctx, id)
+	r, err := n.Broker.Reads().Open(ctx, id)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -106,7 +106,7 @@ func TestB190_TimeIsFoundOnBothSidesOfTheBorder(t *testing.T) {
 	var stamps []stamp
 	check := func(start meta.Offset) {
 		t.Helper()
-		r, err := n.Broker.Reader(n.Context(), id)
+		r, err := n.Broker.Reads().Open(n.Context(), id)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -167,7 +167,7 @@ func TestB190_TimeIsFoundWhileTheBorderMoves(t *testing.T) {
 	apart := strings.Repeat("x", 200<<10) // so large that the log looks at one after the other
 	n.Append(id, apart)
 	second := n.Append(id, apart)
-	r, err := n.Broker.Reader(n.Context(), id)
+	r, err := n.Broker.Reads().Open(n.Context(), id)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,7 +191,7 @@ func TestB93_ShortWaitsMakeProgressOnASlowBucket(t *testing.T) {
 		n.Archive(id, "cold")
 		n.Restart(stops["clean stop"](n)) // nothing is cached
 		n.Faults.Inject(fault.Fault{Op: fault.Get, Times: -1, Delay: 200 * time.Millisecond})
-		r, err := n.Broker.Reader(n.Context(), id)
+		r, err := n.Broker.Reads().Open(n.Context(), id)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -235,7 +235,7 @@ func TestDrainEndsWaitsAndRefuses(t *testing.T) {
 	n := servicetest.Start(t, servicetest.Options{})
 	id := n.Create("logs/app")
 	n.Append(id, "a")
-	r, err := n.Broker.Reader(n.Context(), id)
+	r, err := n.Broker.Reads().Open(n.Context(), id)
 	if err != nil {
 		t.Fatal(err)
 	}

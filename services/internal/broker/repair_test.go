@@ -13,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
@@ -39,10 +40,10 @@ func removeObjects(n *servicetest.Node, keys ...string) {
 	}
 }
 
-func repairShard(c *servicetest.Cluster, id meta.ShardID, apply bool) (r broker.Repaired) {
+func repairShard(c *servicetest.Cluster, id meta.ShardID, apply bool) (r archive.Repaired) {
 	c.T.Helper()
 	if err := c.Do(c.Nodes[0].Context(), func(b *broker.Broker) (err error) {
-		r, err = b.Repair(c.Nodes[0].Context(), id, apply)
+		r, err = b.Archiver().Repair(c.Nodes[0].Context(), id, apply)
 		return err
 	}); err != nil {
 		c.T.Fatalf("repair (apply: %v): %v", apply, err)
@@ -114,12 +115,12 @@ func TestRepairGivesUpOnlyWhatIsMissing(t *testing.T) {
 						t.Errorf("a dry run changed something: %+v, objects %q, before %q", dry, after, before)
 					}
 					done := repairShard(c, id, true)
-					expected := broker.Repaired{
+					expected := archive.Repaired{
 						GivenUp: tiering.OffsetRange{Next: loss.start}, Gaps: loss.gaps, Start: loss.start, Next: 4, Applied: true,
 						ManifestRebuilt: loss.manifests > 0, StateLost: loss.manifests > 0 && asleep,
 					}
 					dry.Applied = true
-					for _, got := range []broker.Repaired{dry, done} {
+					for _, got := range []archive.Repaired{dry, done} {
 						if len(got.Gaps) == 0 {
 							got.Gaps = nil
 						}
@@ -235,7 +236,7 @@ func TestRepairNeedsProof(t *testing.T) {
 				n.Faults.Inject(tc.fault)
 				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 				defer cancel()
-				if r, err := n.Broker.Repair(ctx, id, true); err == nil || startOf(t, n, id) != 0 {
+				if r, err := n.Broker.Archiver().Repair(ctx, id, true); err == nil || startOf(t, n, id) != 0 {
 					t.Errorf("repair = %+v, %v, and the first offset is %d; want an error and nothing given up", r, err, startOf(t, n, id))
 				}
 			})

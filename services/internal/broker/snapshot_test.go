@@ -16,6 +16,7 @@ import (
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -25,7 +26,7 @@ import (
 // take takes a snapshot and waits for its end.
 func take(t *testing.T, n *servicetest.Node) catalog.SnapshotRow {
 	t.Helper()
-	row, err := n.Broker.TakeSnapshot(t.Context(), false)
+	row, err := n.Broker.Snapshots().Take(t.Context(), false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,11 +49,11 @@ func take(t *testing.T, n *servicetest.Node) catalog.SnapshotRow {
 // undelete copies a stream out of a snapshot and returns its shard.
 func undelete(t *testing.T, n *servicetest.Node, s catalog.SnapshotRow, from, as string, replace bool) (meta.ShardID, error) {
 	t.Helper()
-	u := broker.Undelete{Snapshot: s.ID, Replace: replace, Request: "copy of " + from + " as " + as}
+	u := snapshot.Undelete{Snapshot: s.ID, Replace: replace, Request: "copy of " + from + " as " + as}
 	u.Stream, _ = meta.ParseStreamName(from)
 	u.As, _ = meta.ParseStreamName(as)
 	for {
-		is, err := n.Broker.Undelete(t.Context(), u)
+		is, err := n.Broker.Snapshots().Undelete(t.Context(), u)
 		if err != nil || is.Done {
 			return meta.ShardID{Stream: u.As, Incarnation: is.Incarnation}, err
 		}
@@ -118,7 +119,7 @@ func TestT4_ASnapshotKeepsWhatItHas(t *testing.T) {
 			t.Errorf("one that was not there: %v", err)
 		}
 
-		if err := n.Broker.DropSnapshot(t.Context(), s); err != nil {
+		if err := n.Broker.Snapshots().Drop(t.Context(), s); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Minute)
@@ -181,7 +182,7 @@ func TestT4_SnapshotsAmongAllElse(t *testing.T) {
 				c.Append(ids[i], fmt.Sprint("first of ", i))
 			}
 			time.Sleep(time.Duration(seed) * 10 * time.Second)
-			row, err := n.Broker.TakeSnapshot(t.Context(), false)
+			row, err := n.Broker.Snapshots().Take(t.Context(), false)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -266,7 +267,7 @@ func TestT4_NothingGoesWhileASnapshotIsTaken(t *testing.T) {
 		id := n.Create("logs/app")
 		n.Append(id, "first of all")
 		hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: "snapshot.json", Times: 1})
-		row, err := n.Broker.TakeSnapshot(t.Context(), false)
+		row, err := n.Broker.Snapshots().Take(t.Context(), false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -308,7 +309,7 @@ func TestT4_TheCatalogIsAwayAtASnapshotsEnd(t *testing.T) {
 			n.Archive(gone, "x")
 			n.Delete(gone)
 			hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: "snapshot.json", Times: 1})
-			row, err := n.Broker.TakeSnapshot(t.Context(), false)
+			row, err := n.Broker.Snapshots().Take(t.Context(), false)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -359,7 +360,7 @@ func TestT4_ASnapshotWithoutAQuorum(t *testing.T) {
 			lost.Kill()
 		}
 		time.Sleep(time.Minute)
-		row, err := n.Broker.TakeSnapshot(t.Context(), false)
+		row, err := n.Broker.Snapshots().Take(t.Context(), false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -404,7 +405,7 @@ func TestT4_ADeletedSnapshotIsGoneSoon(t *testing.T) {
 			}
 		}
 		for _, s := range []catalog.SnapshotRow{damaged, whole} {
-			if err := n.Broker.DropSnapshot(t.Context(), s); err != nil {
+			if err := n.Broker.Snapshots().Drop(t.Context(), s); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -21,7 +21,7 @@ func TestT4_ACopyThatCantBeMade(t *testing.T) {
 		n := servicetest.Start(t, servicetest.Options{Purge: time.Minute})
 		id := n.Create("logs/app")
 		n.Archive(id, "old")
-		first, err := n.Broker.TakeSnapshot(t.Context(), true)
+		first, err := n.Broker.Snapshots().Take(t.Context(), true)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -42,7 +42,7 @@ func TestT4_ACopyThatCantBeMade(t *testing.T) {
 		if _, err := undelete(t, n, first, "logs/app", "logs/app", true); err == nil {
 			t.Error("a copy of what is gone")
 		}
-		if err := n.Broker.DropSnapshot(t.Context(), rows[0]); err != nil {
+		if err := n.Broker.Snapshots().Drop(t.Context(), rows[0]); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := undelete(t, n, first, "logs/again", "logs/again", true); !errors.Is(err, meta.ErrNotFound) {
@@ -113,7 +113,7 @@ func TestT4_ACopyIsDeletedUnderWay(t *testing.T) {
 		s := take(t, a)
 		hold := b.Faults.Hold(fault.Fault{Op: fault.Put, Key: "streams/logs/copy", Times: 1})
 		as := meta.StreamName{Namespace: "logs", Name: "copy"}
-		go b.Broker.Undelete(t.Context(), broker.Undelete{Snapshot: s.ID, Stream: id.Stream, As: as, Request: "x"})
+		go b.Broker.Snapshots().Undelete(t.Context(), snapshot.Undelete{Snapshot: s.ID, Stream: id.Stream, As: as, Request: "x"})
 		<-hold.Arrived()
 		if _, _, err := a.Broker.Delete(t.Context(), as, 0); err != nil {
 			t.Fatal(err)

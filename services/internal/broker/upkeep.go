@@ -52,8 +52,8 @@ func (b *Broker) upkeep(ctx context.Context) error {
 			written > checkpointLeast && time.Since(last) >= b.quiet(written)
 		b.forgetBuried()
 		b.archiver.Tick()
-		b.routes.age(time.Now())
-		b.pasts.age(time.Now())
+		b.streams.Prune()
+		b.cursors.Prune()
 		if due {
 			began := time.Now()
 			if err := b.log.Checkpoint(ctx, b.capture); err != nil {

@@ -68,7 +68,7 @@ func (w *walk) view(id meta.ShardID) (*view, error) {
 		return nil, err
 	}
 	v := &view{start: e.Start, tail: e.Tail, lineage: e.Lineage, records: map[meta.Offset]record{}}
-	r, err := w.n.Broker.Reader(ctx, id)
+	r, err := w.n.Broker.Reads().Open(ctx, id)
 	if err != nil {
 		return nil, err
 	}

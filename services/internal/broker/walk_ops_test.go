@@ -228,7 +228,7 @@ func (w *walk) opRead(k *known) {
 			}
 			w.refusal("read", k, err)
 		}
-		r, err := b.Reader(ctx, k.id)
+		r, err := b.Reads().Open(ctx, k.id)
 		if err != nil {
 			fail(err)
 			return
@@ -386,13 +386,13 @@ func (w *walk) opCreate() {
 	w.start(func(ctx context.Context, b *broker.Broker) {
 		var in meta.Incarnation
 		if byHand {
-			row, err := b.CreateStream(ctx, catalog.CreateStream{Name: name})
+			row, err := b.Streams().Create(ctx, catalog.CreateStream{Name: name})
 			if err != nil {
 				return
 			}
 			in = row.Incarnation
 		} else {
-			s, err := b.FindOrCreate(ctx, name, 0, false)
+			s, err := b.Streams().FindOrCreate(ctx, name, 0, false)
 			if err != nil {
 				return
 			}

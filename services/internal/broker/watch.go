@@ -78,7 +78,7 @@ func (b *Broker) watch(ctx context.Context, view *catalog.View) error {
 			b.bury(t)
 		}
 		for _, id := range u.Removed {
-			b.routes.drop(id.Stream)
+			b.streams.Forget(id.Stream)
 			if !u.Full {
 				b.reportUnexplained(ctx, id, u.Rewound)
 			}
@@ -141,7 +141,7 @@ func (b *Broker) reportUnexplained(ctx context.Context, id meta.ShardID, rewound
 // bury removes every incarnation that a tombstone covers: it answers what waits,
 // drops the local data through the log, and never touches a later incarnation.
 func (b *Broker) bury(t meta.Tombstone) {
-	b.routes.drop(t.Stream)
+	b.streams.Forget(t.Stream)
 	b.mu.Lock()
 	h, ok := b.held[t.Stream]
 	if !ok {

@@ -386,7 +386,7 @@ func TestN12_ALateBrokerLooksAtTheNameAgain(t *testing.T) {
 					}
 				})
 				late, old := c.Nodes[2], c.Nodes[0].Create(name)
-				if _, err := late.Broker.Stream(late.Context(), old.Stream, 0); err != nil {
+				if _, err := late.Broker.Streams().Get(late.Context(), old.Stream, 0); err != nil {
 					t.Fatal(err)
 				}
 				c.Nodes[0].Delete(old)

@@ -94,7 +94,7 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 
 	var lag time.Duration
 	unarchivable := 0
-	for _, a := range b.ArchiveStates() {
+	for _, a := range b.Archiver().States() {
 		if lag = max(lag, a.Lag); a.Err != nil {
 			unarchivable++
 		}

@@ -54,7 +54,7 @@ func (m *Monitor) Report() Report {
 			r.Shards[id] = s
 		}
 	})
-	for _, a := range b.ArchiveStates() {
+	for _, a := range b.Archiver().States() {
 		r.ArchiveLag = max(r.ArchiveLag, a.Lag)
 		if a.Err != nil {
 			s := r.Shards[a.Shard]
@@ -71,7 +71,7 @@ func (m *Monitor) problems() []string {
 	if m.opts.Broker.Condition().LogFull {
 		list = append(list, "the write-ahead log is almost full, so producers are slowed down: check the bucket and the disk, or raise --wal-budget")
 	}
-	if err := m.opts.Broker.ExpirySuspended(); err != nil && m.opts.Broker.ExpiresByAge() {
+	if err := m.opts.Broker.Clock().ExpirySuspended(); err != nil && m.opts.Broker.Clock().ExpiresByAge() {
 		list = append(list, err.Error())
 	}
 	if err := m.opts.Bucket(); err != nil {
@@ -101,7 +101,7 @@ func (m *Monitor) Readiness() (reasons, warnings []string) {
 	}
 	warnings = m.problems()
 	failing := 0
-	for _, a := range m.opts.Broker.ArchiveStates() {
+	for _, a := range m.opts.Broker.Archiver().States() {
 		if a.Err != nil {
 			failing++
 		}

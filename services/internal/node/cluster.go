@@ -38,7 +38,7 @@ func (n *Node) runController(ctx context.Context, s *catalog.Session, prober *co
 		Mover: n.opts.Transport.Mover, Prober: prober, DrainAfter: cfg.Test.DrainAfter, Now: n.opts.Now,
 	}
 	if cfg.SnapshotEvery > 0 {
-		o.Schedule = &control.Schedule{Every: cfg.SnapshotEvery, Keep: cfg.SnapshotKeep, Take: n.takeSnapshot, Drop: n.Broker.DropSnapshot}
+		o.Schedule = &control.Schedule{Every: cfg.SnapshotEvery, Keep: cfg.SnapshotKeep, Take: n.takeSnapshot, Drop: n.Broker.Snapshots().Drop}
 	}
 	return control.New(o).Run(ctx)
 }
@@ -46,9 +46,9 @@ func (n *Node) runController(ctx context.Context, s *catalog.Session, prober *co
 // takeSnapshot starts a scheduled snapshot.
 func (n *Node) takeSnapshot(ctx context.Context) error {
 	// A jump of the clock makes a snapshot look due, and that would push out the oldest one early.
-	if since, doubted := n.Broker.ClockDoubtedFor(); doubted && since < n.opts.Config.SnapshotEvery {
+	if since, doubted := n.Broker.Clock().DoubtedFor(); doubted && since < n.opts.Config.SnapshotEvery {
 		return nil
 	}
-	_, err := n.Broker.TakeSnapshot(ctx, true)
+	_, err := n.Broker.Snapshots().Take(ctx, true)
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/services/internal/backend"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/control"
+	"github.com/varve-io/varve/services/internal/membership"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
@@ -97,7 +98,7 @@ func (n *Node) Open(ctx context.Context, address string) error {
 		options.Cluster = n.clusterOptions(opened)
 		if !n.Backend.HasLog() {
 			n.step("checking that no running broker has this name")
-			if err := broker.AwaitName(ctx, n.Backend.Catalog, meta.BrokerID(cfg.Broker)); err != nil {
+			if err := membership.AwaitName(ctx, n.Backend.Catalog, meta.BrokerID(cfg.Broker)); err != nil {
 				return err
 			}
 		}

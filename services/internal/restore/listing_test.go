@@ -37,7 +37,7 @@ func lostCluster(t *testing.T) (b *omittingBucket, s *tiering.Store, newestManif
 	id := n.Create("logs/app")
 	n.Archive(id, "a")
 	n.Archive(id, "b")
-	if _, err := n.Broker.TakeSnapshot(t.Context(), false); err != nil {
+	if _, err := n.Broker.Snapshots().Take(t.Context(), false); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(10 * time.Second)

@@ -1,4 +1,4 @@
-package broker
+package clock
 
 import (
 	"fmt"
@@ -8,48 +8,50 @@ import (
 )
 
 const (
-	// clockTolerance is how far the clock may be from a verified time and count as verified.
-	clockTolerance = 2 * time.Minute
+	// Tolerance is how far the clock may be from a verified time and count as verified.
+	Tolerance = 2 * time.Minute
 	// maxStoreSkew is how far the object store's clock may differ before it refutes this one.
 	// It is the limit at which S3 refuses requests.
 	maxStoreSkew = 15 * time.Minute
 	// A clock that nothing verifies or refutes is accepted after as long as the gap, within these bounds.
-	minClockHold, maxClockHold = time.Hour, 24 * time.Hour
+	minHold, maxHold = time.Hour, 24 * time.Hour
 )
 
-// clockReading is the wall clock and the monotonic clock at one instant.
-type clockReading struct {
-	wall meta.Micros
-	at   moment
-}
+// instant is a time on the monotonic clock, counted from the creation of the guard. It is
+// never 0, so that 0 can mean "never".
+type instant time.Duration
 
-func (b *Broker) readClock() clockReading {
-	return clockReading{meta.MicrosOf(b.opts.Now()), b.moment()}
+func (i instant) age(now instant) time.Duration { return time.Duration(now - i) }
+
+// reading is the wall clock and the monotonic clock at one instant.
+type reading struct {
+	wall meta.Micros
+	at   instant
 }
 
 // advance returns the wall time that follows from an earlier reading and the time elapsed since.
-func (r clockReading) advance(to moment) meta.Micros {
+func (r reading) advance(to instant) meta.Micros {
 	return r.wall + meta.Micros(r.at.age(to).Microseconds())
 }
 
 // jumpSince is how much further the wall clock has moved than the monotonic one.
-func (r clockReading) jumpSince(earlier clockReading) time.Duration {
+func (r reading) jumpSince(earlier reading) time.Duration {
 	return time.UnixMicro(int64(r.wall)).Sub(time.UnixMicro(int64(earlier.advance(r.at))))
 }
 
-func (r clockReading) continues(earlier clockReading) bool {
-	return earlier.at != 0 && r.jumpSince(earlier).Abs() <= clockTolerance
+func (r reading) continues(earlier reading) bool {
+	return earlier.at != 0 && r.jumpSince(earlier).Abs() <= Tolerance
 }
 
-// clockState is what a broker knows about its wall clock. It does no I/O.
+// state is the evidence about the wall clock. It does no I/O.
 //
 //	verified --a jump, or a gap at the start--> doubted
 //	doubted  --the store, a verified broker or an operator agrees; the hold ends--> verified
-type clockState struct {
-	anchor  clockReading // the last verified time; real time is at least this plus what has elapsed
-	doubted clockReading // when the present doubt began; zero while the clock is verified
+type state struct {
+	anchor  reading // the last verified time; real time is at least this plus what has elapsed
+	doubted reading // when the present doubt began; zero while the clock is verified
 
-	compared  clockReading  // when the store was asked; zero: never
+	compared  reading       // when the store was asked; zero: never
 	storeSkew time.Duration // how far this clock was ahead of the store's then
 
 	corroborated bool // an independent clock or an operator has agreed with the anchor
@@ -57,55 +59,55 @@ type clockState struct {
 }
 
 // skew returns how far the clock is ahead of the store's, unless it has jumped since they were compared.
-func (c *clockState) skew(now clockReading) (_ time.Duration, known bool) {
+func (c *state) skew(now reading) (_ time.Duration, known bool) {
 	return c.storeSkew, now.continues(c.compared)
 }
 
-func (c *clockState) refuted(now clockReading) bool {
+func (c *state) refuted(now reading) bool {
 	skew, known := c.skew(now)
 	overruled := c.confirmed && now.continues(c.anchor)
 	return known && skew.Abs() > maxStoreSkew && !overruled
 }
 
-// verified also notices a jump that [clockState.step] has not seen yet.
-func (c *clockState) verified(now clockReading) bool {
+// verified also notices a jump that [state.step] has not seen yet.
+func (c *state) verified(now reading) bool {
 	return c.doubted.at == 0 && now.continues(c.anchor)
 }
 
-func (c *clockState) hold() time.Duration {
-	return min(max(c.doubted.jumpSince(c.anchor).Abs(), minClockHold), maxClockHold)
+func (c *state) hold() time.Duration {
+	return min(max(c.doubted.jumpSince(c.anchor).Abs(), minHold), maxHold)
 }
 
 // step judges the clock. Reported is the time that a verified broker wrote to the catalog
 // last, or 0. The clocks of other brokers prove nothing by themselves: all may be wrong together.
-func (c *clockState) step(now clockReading, reported meta.Micros) {
+func (c *state) step(now reading, reported meta.Micros) {
 	skew, known := c.skew(now)
 	switch {
 	case c.refuted(now):
 		c.doubt(now)
-	case known && skew.Abs() <= clockTolerance:
+	case known && skew.Abs() <= Tolerance:
 		c.accept(now)
 		c.corroborated = true
 	case now.continues(c.anchor),
-		reported != 0 && now.continues(clockReading{reported, now.at}),
+		reported != 0 && now.continues(reading{reported, now.at}),
 		now.continues(c.doubted) && c.doubted.at.age(now.at) >= c.hold():
 		c.accept(now)
 	default:
 		c.doubt(now)
 		if reported > c.anchor.advance(now.at) {
-			c.anchor = clockReading{reported, now.at}
+			c.anchor = reading{reported, now.at}
 		}
 	}
 }
 
-func (c *clockState) accept(now clockReading) {
+func (c *state) accept(now reading) {
 	if !now.continues(c.anchor) {
 		c.corroborated, c.confirmed = false, false
 	}
-	c.anchor, c.doubted = now, clockReading{}
+	c.anchor, c.doubted = now, reading{}
 }
 
-func (c *clockState) doubt(now clockReading) {
+func (c *state) doubt(now reading) {
 	if !now.continues(c.doubted) {
 		c.doubted = now
 	}
@@ -114,7 +116,7 @@ func (c *clockState) doubt(now clockReading) {
 // appendTime is the best estimate of the time for a new record. A time that is too early
 // would expire the record early, and one that is too late only delays that. AheadOfPeers is
 // how far the clock is from the median of the shard's replicas, or 0 if it is close.
-func (c *clockState) appendTime(now clockReading, aheadOfPeers time.Duration) meta.Micros {
+func (c *state) appendTime(now reading, aheadOfPeers time.Duration) meta.Micros {
 	verified := c.verified(now)
 	switch {
 	case verified && c.corroborated:
@@ -130,7 +132,7 @@ func (c *clockState) appendTime(now clockReading, aheadOfPeers time.Duration) me
 }
 
 // suspicion explains why the clock is not verified.
-func (c *clockState) suspicion(now clockReading) error {
+func (c *state) suspicion(now reading) error {
 	const advice = "correct the clock, or run `varve clock confirm` if it is right"
 	shows := time.UnixMicro(int64(now.wall)).UTC().Format(time.RFC3339)
 	if c.refuted(now) {

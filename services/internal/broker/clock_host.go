@@ -1,0 +1,41 @@
+package broker
+
+import (
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+// clockHost implements [clock.Host].
+type clockHost struct{ b *Broker }
+
+func (h clockHost) LastAppendTime() (last meta.Micros) {
+	for _, s := range h.b.all() {
+		s.mu.Lock()
+		last = max(last, s.durable.View().LastTime)
+		s.mu.Unlock()
+	}
+	return last
+}
+
+func (h clockHost) BytesLogged() int64 { return h.b.logged.Load() }
+
+func (h clockHost) ExpiryResumed() { h.b.expireAll() }
+
+// now returns the time for an entry that needs no time of its own. s.mu is held.
+func (s *shard) now() meta.Micros { return s.b.wallClock.CommandTime(s.otherReplicas()) }
+
+// stamp returns the time for a proposal. s.mu is held.
+func (s *shard) stamp(kind replica.ProposeKind) meta.Micros {
+	if kind != replica.ProposeBatch && kind != replica.ProposePosition {
+		return s.now()
+	}
+	return s.b.wallClock.AppendTime(s.otherReplicas())
+}
+
+// otherReplicas returns the brokers that hold the shard's other replicas. s.mu is held.
+func (s *shard) otherReplicas() []meta.BrokerID {
+	if s.others == nil {
+		return nil
+	}
+	return s.others.brokers
+}

@@ -1,0 +1,65 @@
+package broker
+
+import (
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/clock"
+	"github.com/varve-io/varve/services/internal/membership"
+	"github.com/varve-io/varve/services/internal/reader"
+	"github.com/varve-io/varve/services/internal/snapshot"
+	"github.com/varve-io/varve/services/internal/streamcache"
+)
+
+// components are the parts of a broker that live in packages of their own. Each owns its state
+// and its lock, and sees the broker only through an interface that it declares. They are set
+// once, while the broker opens.
+type components struct {
+	streams   *streamcache.Cache
+	registry  *membership.Registry
+	wallClock *clock.Guard
+	cursors   *reader.Service
+	snapshots *snapshot.Service
+}
+
+// Streams resolves and creates streams by name.
+func (c *components) Streams() *streamcache.Cache { return c.streams }
+
+// Registry lists the brokers of the cluster.
+func (c *components) Registry() *membership.Registry { return c.registry }
+
+// Clock judges the broker's wall clock.
+func (c *components) Clock() *clock.Guard { return c.wallClock }
+
+// Reads opens cursors on shards.
+func (c *components) Reads() *reader.Service { return c.cursors }
+
+// Snapshots takes and deletes snapshots, and copies streams out of them.
+func (c *components) Snapshots() *snapshot.Service { return c.snapshots }
+
+// newComponents builds the components of a broker whose log is open. It starts none of them.
+func newComponents(b *Broker) (c components) {
+	o, id := &b.opts, b.log.Identity()
+	var cluster Cluster
+	if o.Cluster != nil {
+		cluster = *o.Cluster
+	}
+	c.streams = streamcache.New(streamcache.Options{Catalog: o.Catalog, Defaults: o.Defaults, AutoCreate: o.AutoCreate, Loaded: b.applySettings})
+	c.registry = membership.New(membership.Options{
+		Host: membershipHost{b}, Catalog: o.Catalog, Logger: o.Logger, Cluster: o.Log.Cluster, Dir: o.Log.Dir, Prober: cluster.Prober, Duty: cluster.Duty,
+		Self: catalog.BrokerRow{
+			ID: b.self.Broker, Addresses: o.Addresses, Storage: id.Storage, Start: id.StartCount, Boot: id.Boot,
+			Zone: cluster.Zone, Version: o.Version, Capacity: o.Log.Budget,
+		},
+	})
+	c.wallClock = clock.New(clock.Options{
+		Host: clockHost{b}, Broker: b.self.Broker, Catalog: o.Catalog, Streams: c.streams, Logger: o.Logger, Metrics: b.events.metrics,
+		Brokers: c.registry.All, Now: o.Now, StoreTime: o.StoreTime,
+	})
+	c.cursors = reader.New(reader.Options{
+		Host: readerHost{b}, Log: b.log, Catalog: o.Catalog, Store: o.Store, Buffers: &b.buffers, Logger: o.Logger, Metrics: b.events.metrics,
+	})
+	c.snapshots = snapshot.New(snapshot.Options{
+		Host: snapshotHost{b}, Group: o.Group, Catalog: o.Catalog, Store: o.Store, Logger: o.Logger,
+		Broker: b.self.Broker, Boot: b.boot, CaptureOn: cluster.Capture,
+	})
+	return c
+}

@@ -1,0 +1,121 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+// HandOver moves the leadership of this broker's shards to other replicas where that is
+// possible, so that a planned stop costs no more than an election.
+func (b *Broker) HandOver(ctx context.Context) {
+	if b.opts.Cluster == nil {
+		return
+	}
+	for _, s := range b.all() {
+		if !s.serving.Load() || !s.shared() || ctx.Err() != nil {
+			continue
+		}
+		if to, err := b.pass(ctx, s.id); err != nil {
+			b.opts.Logger.Warn("handing over a shard's leadership failed", "shard", s.id.String(), "to", to, "error", err)
+		}
+	}
+}
+
+// pass grants the next epoch of a shard that this broker leads to another member. It returns
+// "" if no member can take it, or if another broker leads already.
+func (b *Broker) pass(ctx context.Context, id meta.ShardID) (to meta.BrokerID, err error) {
+	row, err := b.opts.Catalog.Shard(ctx, id)
+	if err != nil || row.Leader != b.self || row.Boot != b.boot {
+		return "", err
+	}
+	next, ok := b.opts.Cluster.Successor(row, b.registry.All(), b.self.Broker)
+	if !ok {
+		return "", nil
+	}
+	_, err = b.opts.Catalog.Grant(ctx, row, meta.Member{Broker: next.ID, Storage: next.Storage}, next.Boot, nil)
+	return next.ID, err
+}
+
+// resignAll ends this broker's leadership of every replicated shard, so that waiting clients
+// look for the new leader. Correctness does not depend on it.
+func (b *Broker) resignAll() {
+	for _, s := range b.all() {
+		if !s.shared() {
+			continue
+		}
+		s.mu.Lock()
+		if s.gone == nil && s.awake != nil {
+			s.step(replica.Resign{Reason: errCutOff})
+		}
+		s.mu.Unlock()
+	}
+}
+
+var errCutOff = meta.Errorf(meta.ErrUnavailable, "this broker cannot reach the catalog: try another broker")
+
+// handOverIsolated gives away each served shard that has a majority among the lost brokers.
+// It stops at the first failure, since the next check tries again.
+func (b *Broker) handOverIsolated(ctx context.Context, lost map[meta.BrokerID]bool) {
+	ctx, cancel := context.WithTimeout(ctx, leadTimeout)
+	defer cancel()
+	moved := 0
+	for _, s := range b.all() {
+		if !s.serving.Load() || !s.hasMajorityAmong(lost) {
+			continue
+		}
+		row, err := b.opts.Catalog.Shard(ctx, s.id)
+		if err == nil {
+			err = b.yieldIsolated(ctx, row)
+		}
+		if elsewhere(err) {
+			moved++
+		} else if err != nil && !errors.Is(err, meta.ErrNotFound) {
+			break
+		}
+	}
+	if moved > 0 {
+		b.opts.Logger.Warn("this broker cannot reach the other replicas of shards that it led and has handed them over; check the network between the brokers", "shards", moved)
+	}
+}
+
+func (s *shard) hasMajorityAmong(brokers map[meta.BrokerID]bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n := 0
+	if s.others != nil {
+		for _, id := range s.others.brokers {
+			if brokers[id] {
+				n++
+			}
+		}
+	}
+	return n > int(s.row.Members)/2
+}
+
+// yieldIsolated grants the next epoch of a shard that this broker leads to another member, if
+// a majority of the members is registered and unreachable from here. It returns a
+// [meta.NotLeader] if it did, and nil if the shard stays.
+func (b *Broker) yieldIsolated(ctx context.Context, row catalog.ShardRow) error {
+	if b.opts.Cluster == nil || row.Leader != b.self || row.Boot != b.boot {
+		return nil
+	}
+	beyond := slices.DeleteFunc(slices.Clone(b.registry.All()), func(r catalog.BrokerRow) bool {
+		return r.ID == b.self.Broker || b.network.Reaches(r.ID) || !slices.Contains(row.Members, meta.Member{Broker: r.ID, Storage: r.Storage})
+	})
+	if len(beyond) <= len(row.Members)/2 {
+		return nil
+	}
+	to, ok := b.opts.Cluster.Successor(row, beyond, "")
+	if !ok {
+		return nil
+	}
+	if _, err := b.opts.Catalog.Grant(ctx, row, meta.Member{Broker: to.ID, Storage: to.Storage}, to.Boot, nil); err != nil {
+		return err
+	}
+	return &meta.NotLeader{Leader: to.ID}
+}

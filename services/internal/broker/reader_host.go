@@ -1,0 +1,175 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/reader"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/wal"
+)
+
+// Ends are a shard's first and next offset.
+type Ends = reader.Ends
+
+// ends returns the committed ends of the shard. s.mu is held.
+func (s *shard) ends() Ends {
+	return Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: s.durable.View().LastTime, Lineage: s.durable.Lineage()}
+}
+
+// readerHost implements [reader.Host].
+type readerHost struct{ b *Broker }
+
+func (h readerHost) Lead(ctx context.Context, id meta.ShardID) (reader.Shard, error) {
+	s, err := h.b.shard(ctx, id)
+	if err == nil {
+		err = s.lead(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return newReaderShard(s), nil
+}
+
+func (h readerHost) Replica(id meta.ShardID) reader.Shard {
+	h.b.mu.RLock()
+	s := h.b.find(id)
+	h.b.mu.RUnlock()
+	if s == nil {
+		return nil
+	}
+	return newReaderShard(s)
+}
+
+func (h readerHost) ConfirmLeader(ctx context.Context, id meta.ShardID) error {
+	_, err := h.b.CheckTail(ctx, id)
+	return err
+}
+
+func (h readerHost) LeadsAlone(row catalog.ShardRow) bool {
+	return len(row.Members) == 1 && judge(row, h.b.self, h.b.descends, h.b.boot) != noQuorum
+}
+
+func (h readerHost) Stopping() bool { return h.b.closing.Load() }
+
+func (h readerHost) NewestManifest(ctx context.Context, row catalog.ShardRow) (*tiering.Manifest, error) {
+	return h.b.archiver.Newest(ctx, row)
+}
+
+func (h readerHost) ExplainArchiveError(ctx context.Context, id meta.ShardID, from meta.Offset, err error) error {
+	return h.b.archiver.Losses().ExplainRead(ctx, id, from, err)
+}
+
+// readerShard implements [reader.Shard] for one instance of a replica. A replica that is rebuilt
+// is a new instance, in which a cursor's position in the log means nothing.
+type readerShard struct {
+	s        *shard
+	instance uint64
+}
+
+func newReaderShard(s *shard) *readerShard {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return &readerShard{s, s.durable.Instance()}
+}
+
+func (r *readerShard) Serving() bool { return r.s.serving.Load() }
+
+func (r *readerShard) Lead(ctx context.Context) error { return r.s.lead(ctx) }
+
+func (r *readerShard) State() reader.State { return r.state(false) }
+
+func (r *readerShard) Use() reader.State { return r.state(true) }
+
+func (r *readerShard) state(use bool) reader.State {
+	s := r.s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.asked = s.asked || use
+	v := s.durable.View()
+	return reader.State{
+		Ends: Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: v.LastTime, Lineage: s.durable.Lineage()},
+		Err:  r.err(), Number: s.number, Last: v.Last, Commit: s.seen.LSN, Droppable: s.seen.Droppable,
+		Archived: v.Archived, ArchivedEnd: v.ArchivedEnd, PendingMarks: v.Marks != 0,
+	}
+}
+
+// err says why the replica cannot be read any more, or is nil. s.mu is held.
+func (r *readerShard) err() error {
+	if s := r.s; s.gone == nil && s.durable.Instance() != r.instance {
+		return meta.Errorf(meta.ErrUnavailable, "shard %s: its replica on broker %s is being rebuilt: try again", s.id, s.b.self.Broker)
+	}
+	return r.s.gone
+}
+
+func (r *readerShard) Wait(ctx context.Context, above meta.Offset) error {
+	s := r.s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for ended := false; !ended; {
+		if err := r.err(); err != nil || s.seen.Offset > above || s.seen.Start > above {
+			return err
+		}
+		moved := s.changes()
+		s.readers++
+		s.mu.Unlock()
+		select {
+		case <-moved:
+		case <-s.b.drained.Done():
+			ended = true
+		case <-ctx.Done():
+			ended = true
+		}
+		s.mu.Lock()
+		s.readers--
+	}
+	return nil
+}
+
+func (r *readerShard) Unwritten(from meta.Offset, commit meta.LSN) (batches []entry.Entry) {
+	s := r.s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.others == nil {
+		return nil
+	}
+	for _, e := range s.others.recent {
+		if e.LSN <= commit && e.Kind == entry.Batch && (len(batches) > 0 || e.Offset <= from && reader.NextOffset(e.Entry) > from) {
+			e.memory.Hold() // The hold is never released, because the caller may keep the page.
+			batches = append(batches, e.Entry)
+		}
+	}
+	return batches
+}
+
+func (r *readerShard) FindUnwritten(t meta.Micros, commit meta.LSN) (meta.Offset, bool) {
+	s := r.s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.others != nil {
+		for _, e := range s.others.recent {
+			if e.LSN <= commit && e.Kind == entry.Batch && e.Time >= t {
+				return e.Offset, true
+			}
+		}
+	}
+	return 0, false
+}
+
+func (r *readerShard) Manifest(ctx context.Context) (*tiering.Manifest, error) {
+	return r.s.archive.Manifest(ctx)
+}
+
+func (r *readerShard) RefreshManifest(ctx context.Context) (*tiering.Manifest, error) {
+	return r.s.archive.Refetch(ctx)
+}
+
+func (r *readerShard) ExplainLogError(number wal.ShardNumber, err error) error {
+	return r.s.readFailed(number, err)
+}
+
+func (r *readerShard) ExplainArchiveError(ctx context.Context, from meta.Offset, err error) error {
+	return r.s.archive.ExplainRead(ctx, from, err)
+}

@@ -1,0 +1,120 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/run"
+)
+
+const (
+	// leaseTTL is how long a registration lasts without a renewal.
+	leaseTTL = 4 * time.Second
+	// RenewInterval is the time between two renewals of the lease, and between two attempts to register.
+	RenewInterval = time.Second
+)
+
+// AwaitName waits until no running broker has the name, and returns [catalog.ErrNameInUse] if
+// one keeps it. Call it before an empty data directory is opened, which binds it to the name.
+func AwaitName(ctx context.Context, c *catalog.Catalog, name meta.BrokerID) error {
+	return c.AwaitName(ctx, name, meta.StorageID{}, leaseTTL)
+}
+
+// Self returns the row with which this broker registers.
+func (r *Registry) Self() catalog.BrokerRow {
+	row := r.opts.Self
+	row.Features, row.Level = r.opts.Catalog.Implements()
+	row.Draining = r.draining.Load()
+	return row
+}
+
+// CutOff reports whether the broker has failed to renew its lease for as long as the lease lasts.
+func (r *Registry) CutOff() bool { return r.cutOff.Load() }
+
+// register registers the broker, unless another one runs under its name. It checks the
+// cluster id each time, because another catalog may have come up at the same addresses.
+func (r *Registry) register(ctx context.Context) (*catalog.Session, error) {
+	cluster, err := r.opts.Catalog.Cluster(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if cluster.ID != r.opts.Cluster {
+		return nil, meta.Errorf(meta.ErrForeign, "the catalog now belongs to cluster %s, and this broker to cluster %s: if the cluster was restored, move %s aside and start the broker with an empty data directory",
+			cluster.ID, r.opts.Cluster, r.opts.Dir)
+	}
+	return r.opts.Catalog.RegisterExclusive(ctx, r.Self(), leaseTTL)
+}
+
+// stayRegistered registers the broker again whenever its lease has expired. It returns an
+// error, which stops the broker, if the catalog refuses the broker permanently.
+func (r *Registry) stayRegistered(ctx context.Context, session *catalog.Session) error {
+	for ctx.Err() == nil {
+		var err error
+		if session == nil {
+			session, err = r.register(ctx)
+		}
+		if errors.Is(err, meta.ErrStranger) || errors.Is(err, meta.ErrFormatLevel) || errors.Is(err, meta.ErrForeign) || errors.Is(err, catalog.ErrNameInUse) {
+			return err
+		}
+		if err != nil {
+			if ctx.Err() == nil {
+				r.opts.Logger.Warn("the broker cannot register in the catalog; trying again", "error", err)
+			}
+			run.Sleep(ctx, RenewInterval)
+			continue
+		}
+		if err := r.holdLease(ctx, session); ctx.Err() == nil {
+			r.opts.Logger.Warn("the broker's registration ended; registering again", "error", err)
+			session = nil
+			continue
+		}
+		ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), RenewInterval)
+		_ = session.End(ending) // If this fails, the lease expires by itself.
+		cancel()
+	}
+	return nil
+}
+
+// holdLease renews a lease until it is lost or ctx ends, and runs [Options.Duty] in the meantime.
+func (r *Registry) holdLease(ctx context.Context, session *catalog.Session) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var duty sync.WaitGroup
+	defer duty.Wait()
+	defer cancel()
+	if r.opts.Duty != nil {
+		duty.Go(func() { r.runDuty(ctx, session) })
+	}
+	r.cutOff.Store(false)
+	for renewed := time.Now(); ; {
+		run.Sleep(ctx, RenewInterval)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		renewing, done := context.WithTimeout(ctx, RenewInterval)
+		err := session.Renew(renewing)
+		done()
+		switch {
+		case err == nil:
+			renewed = time.Now()
+			r.cutOff.Store(false)
+		case errors.Is(err, catalog.ErrLease):
+			r.opts.Host.LeaseLost()
+			return err
+		case time.Since(renewed) > leaseTTL && !r.cutOff.Swap(true):
+			r.opts.Logger.Warn("the catalog is unreachable, so this broker stops leading its replicated shards; check the network and the catalog members", "error", err)
+			r.opts.Host.LeaseLost()
+		}
+	}
+}
+
+func (r *Registry) runDuty(ctx context.Context, session *catalog.Session) {
+	for ; ctx.Err() == nil; run.Sleep(ctx, RenewInterval) {
+		if err := r.opts.Duty(ctx, session); err != nil && ctx.Err() == nil {
+			r.opts.Logger.Warn("the cluster controller failed on this broker; starting it again", "error", err)
+		}
+	}
+}

@@ -1,0 +1,66 @@
+package membership
+
+import (
+	"context"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/run"
+)
+
+// Prober finds registered brokers whose port does not answer.
+type Prober interface {
+	// Run probes the registered brokers until ctx ends.
+	Run(ctx context.Context, registered func() []catalog.BrokerRow)
+	// Unresponsive reports whether a broker's port has stopped answering.
+	Unresponsive(id meta.BrokerID) bool
+}
+
+// isolatedAfter is for how many checks, one a second, a registered broker must be without a
+// connection before it is reported as unreachable. It is longer than a lease, so that a broker
+// that has died is not mistaken for one that this broker is cut off from.
+const isolatedAfter = int(leaseTTL/time.Second) + 2
+
+// Unresponsive reports whether a registered broker's port has stopped answering, as seen from
+// this broker.
+func (r *Registry) Unresponsive(id meta.BrokerID) bool {
+	return r.opts.Prober != nil && r.opts.Prober.Unresponsive(id)
+}
+
+// ReachesMajority reports whether this broker has a connection to a majority of the members.
+// It counts itself if it is one of them.
+func (r *Registry) ReachesMajority(members []meta.Member) bool {
+	n := 0
+	for _, m := range members {
+		if m.Broker == r.opts.Self.ID || r.opts.Host.Reaches(m.Broker) {
+			n++
+		}
+	}
+	return n > len(members)/2
+}
+
+// watchReachability tells the host when this broker is cut off from other brokers that still
+// reach the catalog. No lease expires in that case, so clients would otherwise wait forever.
+func (r *Registry) watchReachability(ctx context.Context) error {
+	var failures map[meta.BrokerID]int // consecutive checks without a connection
+	for run.Sleep(ctx, time.Second); ctx.Err() == nil; run.Sleep(ctx, time.Second) {
+		before, unreachable := failures, map[meta.BrokerID]bool{}
+		failures = map[meta.BrokerID]int{}
+		for _, row := range r.All() {
+			switch {
+			case row.ID == r.opts.Self.ID:
+			case !r.opts.Host.Reaches(row.ID):
+				if failures[row.ID] = before[row.ID] + 1; failures[row.ID] >= isolatedAfter {
+					unreachable[row.ID] = true
+				}
+			case before[row.ID] > 0:
+				r.opts.Host.Reconnected()
+			}
+		}
+		if len(unreachable) > 1 { // A majority that excludes this broker has at least two members.
+			r.opts.Host.Isolated(ctx, unreachable)
+		}
+	}
+	return nil
+}

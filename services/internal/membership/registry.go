@@ -1,0 +1,173 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/run"
+)
+
+// Host is the broker as a [Registry] sees it.
+type Host interface {
+	// SetAddresses tells the transport where the registered brokers are.
+	SetAddresses(map[meta.BrokerID]string)
+	// Reaches reports whether the transport has a connection to a broker.
+	Reaches(meta.BrokerID) bool
+
+	// BrokersChanged is called after the registrations in the catalog have changed.
+	BrokersChanged()
+	// LeaseLost is called when the lease has expired, or could not be renewed for as long as it lasts.
+	LeaseLost()
+	// Reconnected is called when a broker that was unreachable is reachable again.
+	Reconnected()
+	// Isolated is called once a second while at least two registered brokers have been
+	// unreachable for longer than a lease.
+	Isolated(ctx context.Context, unreachable map[meta.BrokerID]bool)
+}
+
+// Options configure a [Registry]. Prober and Duty are optional.
+type Options struct {
+	Host    Host
+	Catalog *catalog.Catalog
+	Logger  *slog.Logger
+
+	// Self is the broker's registration. The registry fills in Level, Features and Draining.
+	Self    catalog.BrokerRow
+	Cluster meta.ClusterID // the cluster to which the data directory belongs
+	Dir     string         // the data directory, for error messages
+
+	Prober Prober
+	// Duty runs while the broker is registered. It is started again if it returns.
+	Duty func(context.Context, *catalog.Session) error
+}
+
+// Registry is one broker's view of the cluster's brokers. It is empty until [Registry.Join]
+// is called, which a broker without a cluster never does. It is safe for concurrent use.
+type Registry struct {
+	opts     Options
+	draining atomic.Bool // the broker was told to drain since it started
+	cutOff   atomic.Bool
+
+	mu      sync.Mutex
+	rows    []catalog.BrokerRow // replaced, never changed
+	changed chan struct{}       // closed when rows is replaced; nil while there is no watcher
+}
+
+// New returns a registry that has not joined the cluster yet.
+func New(opts Options) *Registry { return &Registry{opts: opts} }
+
+// Join registers the broker, reads the list of brokers, and starts the registry's goroutines
+// in group. The context bounds only the call.
+func (r *Registry) Join(ctx context.Context, group *run.Group) error {
+	session, err := r.register(ctx)
+	if err == nil {
+		err = r.Refresh(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("registering the broker: %w", err)
+	}
+	group.Go("registration", func(ctx context.Context) error { return r.stayRegistered(ctx, session) })
+	group.Go("broker list", r.followBrokers)
+	group.Go("reachability", r.watchReachability)
+	if p := r.opts.Prober; p != nil {
+		group.Go("prober", func(ctx context.Context) error {
+			p.Run(ctx, r.All)
+			return nil
+		})
+	}
+	return nil
+}
+
+// All returns the registered brokers, including this one. The caller must not change them.
+func (r *Registry) All() []catalog.BrokerRow {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.rows
+}
+
+// Watch is [Registry.All] with a channel that is closed when the list has been read again.
+func (r *Registry) Watch() ([]catalog.BrokerRow, <-chan struct{}) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.changed == nil {
+		r.changed = make(chan struct{})
+	}
+	return r.rows, r.changed
+}
+
+// Find returns a broker's registration.
+func (r *Registry) Find(id meta.BrokerID) (catalog.BrokerRow, bool) {
+	for _, row := range r.All() {
+		if row.ID == id {
+			return row, true
+		}
+	}
+	return catalog.BrokerRow{}, false
+}
+
+// Runs reports whether a member's broker is registered with the member's storage id and the given boot.
+func (r *Registry) Runs(m meta.Member, boot meta.BootNonce) bool {
+	row, ok := r.Find(m.Broker)
+	return ok && row.Storage == m.Storage && row.Boot == boot
+}
+
+// Address returns a broker's address, or "" if the broker is not registered.
+func (r *Registry) Address(id meta.BrokerID) string {
+	if row, ok := r.Find(id); ok && len(row.Addresses) > 0 {
+		return row.Addresses[0]
+	}
+	return ""
+}
+
+// Refresh reads the list of brokers from the catalog.
+func (r *Registry) Refresh(ctx context.Context) error {
+	rows, err := r.opts.Catalog.Brokers(ctx)
+	if err != nil {
+		return err
+	}
+	r.replace(rows)
+	addresses := make(map[meta.BrokerID]string, len(rows))
+	for _, row := range rows {
+		if row.ID == r.opts.Self.ID && row.Boot == r.opts.Self.Boot {
+			r.draining.Store(row.Draining) // The flag must survive the next registration.
+		}
+		if len(row.Addresses) > 0 {
+			addresses[row.ID] = row.Addresses[0]
+		}
+	}
+	r.opts.Host.SetAddresses(addresses)
+	return nil
+}
+
+func (r *Registry) replace(rows []catalog.BrokerRow) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.rows = rows
+	if r.changed != nil {
+		close(r.changed)
+		r.changed = nil
+	}
+}
+
+// followBrokers refreshes the list whenever the registrations in the catalog change.
+func (r *Registry) followBrokers(ctx context.Context) error {
+	var seen catalog.Revision
+	for ctx.Err() == nil {
+		at, err := r.opts.Catalog.Changed(ctx, catalog.AreaBrokers, seen)
+		if err == nil {
+			err = r.Refresh(ctx)
+		}
+		if err != nil {
+			run.Sleep(ctx, RenewInterval)
+			continue
+		}
+		seen = at
+		r.opts.Host.BrokersChanged() // Refresh does not call it, because the host then checks every shard.
+	}
+	return nil
+}

@@ -1,0 +1,268 @@
+package reader
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/wal"
+)
+
+// Ends are a shard's first and next offset.
+type Ends struct {
+	Start, Tail meta.Offset
+	LastTime    meta.Micros // append time of the last batch or command; 0 if there is none
+	Lineage     meta.Lineage
+	// Open is set if Tail is only the end of the archive, so that the shard may have more records.
+	Open bool
+}
+
+// Page is a run of committed batches of one shard, without a gap.
+type Page struct {
+	// Entries are whole batches, as stored. They are shared and must not be changed. The first
+	// one may begin below the requested offset.
+	Entries []entry.Entry
+	Next    meta.Offset // the offset at which to continue
+	Ends                // the shard's committed ends
+	Cold    bool        // the page came from the archive
+}
+
+// readAttempts bounds how often a read tries the sources, because an entry can move from one
+// source to the next between two of its steps.
+const readAttempts = 3
+
+// Cursor reads one shard for one client. It holds no goroutine and no file, but it must be
+// closed. Only [Cursor.Ends] may be called concurrently with other methods.
+type Cursor struct {
+	service *Service
+	id      meta.ShardID
+
+	attached atomic.Bool // set once, after shard and log are
+	shard    Shard
+	log      logReader
+
+	// archive is never nil while the cursor is detached. An attached cursor has one only while
+	// it reads archived records, because it keeps their objects from being deleted.
+	archive atomic.Pointer[tiering.Reader]
+	view    atomic.Pointer[view] // the shard as a detached cursor saw it last
+}
+
+// attach connects the cursor to the leader's replica, unless it is attached already.
+func (c *Cursor) attach(ctx context.Context) error {
+	if c.attached.Load() {
+		return nil
+	}
+	opts := &c.service.opts
+	shard, err := opts.Host.Lead(ctx, c.id)
+	if err != nil {
+		return err
+	}
+	c.shard = shard
+	c.log.init(opts.Log, opts.Buffers)
+	c.attached.Store(true)
+	c.closeArchive()
+	return nil
+}
+
+// Read returns the batches from an offset on: at least one if there is one, and then up to
+// about maxBytes. At the tail the page is empty.
+//
+// The error is a [meta.OffsetOutOfRange] for an offset outside the shard, a [meta.NotLeader] or
+// [meta.NoQuorum] if the archive ends and this broker cannot lead, a [meta.ErrDeleted] once the
+// stream is deleted, and a [meta.ErrCorrupt] that names the object or file that fails verification.
+func (c *Cursor) Read(ctx context.Context, from meta.Offset, maxBytes int) (Page, error) {
+	if !c.attached.Load() {
+		p, done, err := c.readDetached(ctx, from, maxBytes)
+		if err != nil || done {
+			return p, err
+		}
+		if err := c.attach(ctx); err != nil {
+			return p, err
+		}
+	}
+	c.log.buffers.Forgive() // The caller keeps a page that it has not released.
+	for range readAttempts {
+		st := c.shard.Use()
+		p := Page{Next: from, Ends: st.Ends}
+		switch {
+		case st.Err != nil:
+			return p, st.Err
+		case from < st.Start || from > st.Tail:
+			return p, &meta.OffsetOutOfRange{Asked: from, Start: st.Start, End: st.Tail}
+		case from == st.Tail:
+			return p, nil
+		}
+		entries, cold, err := c.fetch(ctx, &st, from, maxBytes)
+		if err != nil {
+			return p, err
+		}
+		if len(entries) > 0 {
+			p.Entries, p.Next, p.Cold = entries, NextOffset(entries[len(entries)-1]), cold
+			c.service.count(&p)
+			return p, nil
+		}
+	}
+	return Page{}, meta.Errorf(meta.ErrCorrupt, "shard %s: offset %d is below the tail but neither in the log nor in the bucket; `varve shard describe` shows what each holds", c.id, from)
+}
+
+// fetch reads from the first source that has the offset: the log, the memory or the archive.
+func (c *Cursor) fetch(ctx context.Context, st *State, from meta.Offset, maxBytes int) (entries []entry.Entry, cold bool, err error) {
+	if entries, err = c.log.read(st, from, maxBytes); err != nil {
+		if entries, err = c.avoidDamage(st, from, err); err != nil {
+			return nil, false, err
+		}
+	}
+	if len(entries) == 0 {
+		entries = c.shard.Unwritten(from, st.Commit)
+	}
+	if len(entries) > 0 {
+		c.closeArchive()
+		return entries, false, nil
+	}
+
+	var p tiering.Page
+	archive, err := c.openArchive(ctx)
+	if archive != nil {
+		p, err = archive.Read(ctx, from, maxBytes)
+	}
+	if err == nil && len(p.Entries) > 0 {
+		return p.Entries, true, nil
+	}
+	err = c.shard.ExplainArchiveError(ctx, from, err)
+	if _, trimmed := errors.AsType[*meta.OffsetOutOfRange](err); trimmed {
+		return nil, true, nil // The next attempt sees the shard's new start.
+	}
+	return nil, true, err
+}
+
+// avoidDamage handles a failed read of the log. The log cannot tell whether an offset lies in
+// corrupt entries or in the batch just before them, so it tries that batch. It returns no
+// entries and no error if the archive has the offset.
+func (c *Cursor) avoidDamage(st *State, from meta.Offset, cause error) ([]entry.Entry, error) {
+	damage, ok := errors.AsType[*wal.Damage](cause)
+	if !ok {
+		return nil, cause
+	}
+	if entries, err := c.log.batches(st, damage.First-1, from, 1); err == nil && len(entries) > 0 {
+		return entries, nil
+	}
+	if now := c.shard.State(); from < now.Archived && !now.PendingMarks {
+		return nil, nil
+	}
+	return nil, c.shard.ExplainLogError(st.Number, cause)
+}
+
+// readDetached reads the archive without a leader. It is not done if only the leader knows
+// what follows the offset.
+func (c *Cursor) readDetached(ctx context.Context, from meta.Offset, maxBytes int) (p Page, done bool, err error) {
+	v, err := c.service.view(ctx, c.id)
+	if err != nil || v.manifest == nil { // The shard began again without an archive, or has no other replica now.
+		return p, false, err
+	}
+	archive := c.archive.Load()
+	if v != c.view.Swap(v) {
+		archive.Update(v.manifest)
+	}
+	got, err := archive.Read(ctx, from, maxBytes)
+	p = Page{Entries: got.Entries, Next: got.Next, Ends: c.archiveEnds(archive), Cold: true}
+	switch {
+	case err != nil:
+		return p, true, c.service.opts.Host.ExplainArchiveError(ctx, c.id, from, err)
+	case len(p.Entries) > 0:
+		c.service.count(&p)
+		return p, true, nil
+	}
+	p.Open = from != p.Tail || !c.stillHibernating(ctx)
+	return p, !p.Open, nil
+}
+
+// openArchive returns an attached cursor's reader of the archive, on the replica's current
+// manifest. It is nil if nothing is archived.
+func (c *Cursor) openArchive(ctx context.Context) (*tiering.Reader, error) {
+	m, err := c.shard.Manifest(ctx)
+	if err != nil || m == nil {
+		return nil, err
+	}
+	archive := c.archive.Load()
+	switch {
+	case archive == nil:
+		archive = c.service.opts.Store.NewReader(m, c.shard.RefreshManifest)
+		c.archive.Store(archive)
+	case archive.Manifest() != m:
+		archive.Update(m)
+	}
+	return archive, nil
+}
+
+func (c *Cursor) closeArchive() {
+	if archive := c.archive.Load(); archive != nil {
+		archive.Close()
+		if c.attached.Load() {
+			c.archive.Store(nil)
+		}
+	}
+}
+
+// Wait blocks until the shard's tail or start is above an offset, the broker stops taking
+// requests, or ctx ends. In each case it returns nil, and the caller reads again. It wakes a
+// hibernating shard. An error says that the shard is deleted or that another broker leads it.
+func (c *Cursor) Wait(ctx context.Context, above meta.Offset) error {
+	if err := c.attach(ctx); err != nil {
+		return err
+	}
+	// A replica that has stopped leading may be cut off, and would never see the next record.
+	if err := c.shard.Lead(ctx); err != nil && ctx.Err() == nil {
+		return err
+	}
+	return c.shard.Wait(ctx, above)
+}
+
+// Ends returns the shard's ends as this cursor can see them now.
+func (c *Cursor) Ends() (Ends, error) {
+	archive := c.archive.Load() // It is loaded first, because a concurrent attach clears it.
+	if !c.attached.Load() {
+		return c.archiveEnds(archive), nil
+	}
+	st := c.shard.State()
+	return st.Ends, st.Err
+}
+
+func (c *Cursor) archiveEnds(archive *tiering.Reader) Ends {
+	m := archive.Manifest()
+	return Ends{Start: m.StartOffset, Tail: m.NextOffset, Lineage: c.view.Load().lineage, Open: true}
+}
+
+// Confirmed is [Cursor.Ends], confirmed by a majority of the replicas. Call it before refusing
+// an offset beyond the tail or a lineage: a deposed leader or a cached manifest may be out of date.
+func (c *Cursor) Confirmed(ctx context.Context) (Ends, error) {
+	if err := c.service.opts.Host.ConfirmLeader(ctx, c.id); err != nil {
+		return Ends{}, err
+	}
+	if err := c.attach(ctx); err != nil {
+		return Ends{}, err
+	}
+	return c.Ends()
+}
+
+// Near reports whether the last page came from the log and ended at an offset, so that a read
+// from there waits for no more than the disk.
+func (c *Cursor) Near(from meta.Offset) bool { return c.log.continues(from) }
+
+// Asleep reports whether the cursor is detached and last saw the shard hibernating, so that the
+// archive had all of its records.
+func (c *Cursor) Asleep() bool { return !c.attached.Load() && c.view.Load().hibernating }
+
+// Release says that the last page is no longer used, so that its memory can be reused. A page
+// that is not released stays valid.
+func (c *Cursor) Release() {
+	c.log.buffers.Return()
+	if archive := c.archive.Load(); archive != nil {
+		archive.Release()
+	}
+}
+
+// Close ends the cursor. Its pages stay valid.
+func (c *Cursor) Close() { c.closeArchive() }

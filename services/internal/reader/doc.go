@@ -1,0 +1,30 @@
+// Package reader reads the committed records of a shard, wherever they are stored.
+//
+// Every read passes through a [Cursor]. The cursor takes each page from the first of three
+// sources that has the offset:
+//
+//	log      the broker's write-ahead log, read into pooled buffers
+//	memory   batches that a majority has stored, but this broker's log has not yet
+//	archive  segments in the bucket, read through the block cache with read-ahead
+//
+// Only the leader of a shard knows what is committed, so a cursor needs the leader's replica to
+// read the log or the memory. The archive needs no leader. A cursor is therefore in one of two states:
+//
+//	detached --the archive ends, or the caller waits for new records--> attached
+//
+// A detached cursor reads the archive on any broker. It starts no election and wakes no
+// hibernating shard. An attached cursor reads all three sources on the leader. If another
+// broker leads the shard, attaching fails with an error that names that broker.
+//
+// # Invariants
+//
+//   - A page holds only committed batches, in order and without a gap.
+//   - A detached cursor may see an older state than the leader: it lacks the records that are not
+//     archived yet, and it notices a trim or a delete up to five seconds late.
+//   - A page stays valid until [Cursor.Release] is called.
+//
+// # Locks
+//
+// The package sees the broker through [Host] and a replica through [Shard], and never takes a
+// shard's lock. Its only lock is that of the manifest cache, which is a leaf. It starts no goroutine.
+package reader

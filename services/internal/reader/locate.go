@@ -1,0 +1,63 @@
+package reader
+
+import (
+	"context"
+	"iter"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering"
+)
+
+// Locate returns the ranges of segments that hold about maxBytes of a shard's archived records
+// from an offset on, for a client that downloads them itself. It returns none if there are no
+// such records or they cannot be found now; a [Cursor] then reports the reason. Of the ends, only
+// Start and Lineage are reliable.
+func (s *Service) Locate(ctx context.Context, id meta.ShardID, from meta.Offset, maxBytes int64) ([]tiering.Span, Ends, error) {
+	m, ends, err := s.manifest(ctx, id)
+	if err != nil || m == nil || from < ends.Start {
+		return nil, ends, err
+	}
+	spans, err := s.opts.Store.Locate(ctx, m, from, maxBytes)
+	if err != nil {
+		s.opts.Logger.Debug("locating archived records failed", "shard", id.String(), "offset", from, "error", err)
+	}
+	return spans, ends, nil
+}
+
+// Blocks returns the size of a segment and a range of its bytes, as [tiering.Store.Blocks]
+// yields them. The range must consist of whole blocks that have not been trimmed.
+func (s *Service) Blocks(ctx context.Context, key tiering.SegmentKey, at, length int64) (size int64, blocks iter.Seq2[[]byte, error], err error) {
+	m, ends, err := s.manifest(ctx, key.Shard)
+	if err != nil {
+		return 0, nil, err
+	}
+	if m == nil {
+		return 0, nil, meta.Errorf(meta.ErrNotFound, "this broker serves no segments of shard %s: read the shard in a read session", key.Shard)
+	}
+	span, err := s.opts.Store.Stretch(ctx, m, key, at, length)
+	if err != nil {
+		return 0, nil, err
+	}
+	if span.Blocks[0].NextOffset <= ends.Start { // The start may have moved since the manifest was written.
+		return 0, nil, meta.Errorf(meta.ErrNotFound, "the records at byte %d of %s were trimmed", at, key)
+	}
+	return span.Segment.Size, s.opts.Store.Blocks(ctx, span), nil
+}
+
+// manifest returns the newest manifest of a shard that this broker knows, and the shard's ends.
+// It is nil if there is none, or if the shard is better read from this broker's log.
+func (s *Service) manifest(ctx context.Context, id meta.ShardID) (*tiering.Manifest, Ends, error) {
+	if replica := s.opts.Host.Replica(id); replica != nil && replica.Serving() {
+		ends := replica.State().Ends
+		m, err := replica.Manifest(ctx)
+		return m, ends, err
+	}
+	v, err := s.view(ctx, id)
+	if err != nil {
+		return nil, Ends{}, err
+	}
+	if v.manifest == nil {
+		return nil, Ends{Lineage: v.lineage}, nil
+	}
+	return v.manifest, Ends{Start: v.manifest.StartOffset, Lineage: v.lineage}, nil
+}

@@ -1,0 +1,77 @@
+package reader
+
+import (
+	"errors"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/wal"
+)
+
+// logReader is a cursor's position in the write-ahead log. It remembers where the last page
+// ended, so that a sequential read needs no lookup in the log's index.
+type logReader struct {
+	log     Log
+	cursor  wal.Cursor
+	buffers batch.Loan // the memory of the last page
+
+	nextLSN    meta.LSN    // the entry after the last page; 0 if it is not known
+	nextOffset meta.Offset // the offset after the last page
+}
+
+func (r *logReader) init(log Log, pool *batch.Pool) {
+	r.log, r.buffers.Pool = log, pool
+	r.cursor.Room = r.buffers.Get
+}
+
+// continues reports whether the last page ended at an offset.
+func (r *logReader) continues(from meta.Offset) bool { return r.nextLSN > 0 && r.nextOffset == from }
+
+// read returns committed batches from an offset on, or none if the log does not have the offset.
+func (r *logReader) read(st *State, from meta.Offset, maxBytes int) (entries []entry.Entry, err error) {
+	if st.Number == 0 {
+		return nil, nil
+	}
+	lsn, found := r.nextLSN, r.continues(from)
+	r.nextLSN = 0
+	if found {
+		entries, err = r.batches(st, lsn, from, maxBytes)
+	}
+	if len(entries) == 0 && err == nil { // The position is unknown, or only commands follow it.
+		if lsn, found, err = r.log.FindOffset(st.Number, from); err != nil || !found {
+			return nil, err
+		}
+		entries, err = r.batches(st, lsn, from, maxBytes)
+	}
+	if errors.Is(err, wal.ErrNotLocal) {
+		return nil, nil
+	}
+	if err != nil || len(entries) == 0 {
+		return nil, err
+	}
+	last := entries[len(entries)-1]
+	r.nextLSN, r.nextOffset = last.LSN+1, NextOffset(last)
+	return entries, nil
+}
+
+// batches reads entries from an LSN on, and returns the committed batches that end above an offset.
+func (r *logReader) batches(st *State, lsn meta.LSN, from meta.Offset, maxBytes int) ([]entry.Entry, error) {
+	all, err := r.log.ReadOn(st.Number, lsn, maxBytes, &r.cursor)
+	if err != nil {
+		return nil, err
+	}
+	kept := all[:0]
+	for _, e := range all {
+		if e.LSN > st.Commit {
+			break
+		}
+		if e.Kind == entry.Batch && NextOffset(e) > from {
+			kept = append(kept, e)
+		}
+	}
+	if len(kept) > 0 && kept[0].Offset > from {
+		return nil, nil // The LSN holds a later batch now, so the offset must be looked up again.
+	}
+	return kept, nil
+}

@@ -1,0 +1,173 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/tiering"
+)
+
+const (
+	// concurrentCaptures is for how many shards one call waits at a time.
+	concurrentCaptures = 16
+	// flushTimeout bounds the wait for one shard's records to be archived.
+	flushTimeout = 2 * time.Minute
+	// manifestTimeout bounds the read of the shard's manifest afterwards.
+	manifestTimeout = 5 * time.Second
+	// captureAttempts is how often a shard whose leader changes is tried, a second apart.
+	captureAttempts = 5
+	// shardsPerRequest bounds one request to another broker.
+	shardsPerRequest = 500
+)
+
+// Captured is a shard in a snapshot.
+type Captured struct {
+	// Row is the row with which the shard continues from the bucket.
+	Row catalog.ShardRow
+	// Err says why Row may lack the newest records. It is a [meta.ErrNotFound] if the stream is deleted.
+	Err error
+}
+
+// Capture archives the committed records of shards that this broker leads, and returns for each
+// shard, in the order of ids, the row that names its manifest.
+func (s *Service) Capture(ctx context.Context, ids []meta.ShardID) []Captured {
+	out := make([]Captured, len(ids))
+	var group errgroup.Group
+	group.SetLimit(concurrentCaptures)
+	for i, id := range ids {
+		group.Go(func() error {
+			ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+			defer cancel()
+			out[i].Row, out[i].Err = s.captureShard(ctx, id)
+			return nil
+		})
+	}
+	_ = group.Wait() // Each result has its own error.
+	return out
+}
+
+func (s *Service) captureShard(ctx context.Context, id meta.ShardID) (catalog.ShardRow, error) {
+	row := catalog.ShardRow{ID: id, State: catalog.ShardCreated}
+	shard, err := s.opts.Host.Lead(ctx, id)
+	if err != nil {
+		return row, err
+	}
+	committed, flushErr := shard.Flush(ctx)
+	// Even if the flush has timed out, the snapshot should have the records that are archived.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), manifestTimeout)
+	defer cancel()
+	m, err := shard.ConfirmedManifest(ctx)
+	if err = errors.Join(flushErr, err); m == nil {
+		row.Lineage = shard.Lineage()
+		return row, err
+	}
+	row = catalog.Asleep(id, m.Lineage, m.Epoch, baseOf(m))
+	row.Committed = max(row.Committed, committed)
+	return row, err
+}
+
+// captureStreams replaces the row of each served shard with the row that its leader captures.
+// It returns the streams that are deleted, and the shards that may lack their newest records.
+func (s *Service) captureStreams(ctx context.Context, streams []catalog.StreamShards) (deleted map[meta.StreamName]bool, missing []tiering.MissingShard, err error) {
+	deleted = map[meta.StreamName]bool{}
+	var pending []*catalog.ShardRow
+	for i := range streams {
+		for j := range streams[i].Shards {
+			if row := &streams[i].Shards[j]; row.State == catalog.ShardServed {
+				pending = append(pending, row)
+			}
+		}
+	}
+	for attempt := 1; len(pending) > 0 && ctx.Err() == nil; attempt++ {
+		var retry []*catalog.ShardRow
+		for i, c := range s.askLeaders(ctx, pending) {
+			switch row := pending[i]; {
+			case errors.Is(c.Err, meta.ErrNotFound):
+				deleted[row.ID.Stream] = true
+			case c.Err != nil && c.Row.Base.IsZero() && attempt < captureAttempts:
+				if now, err := s.opts.Catalog.Shard(ctx, row.ID); err == nil {
+					if *row = now; now.State != catalog.ShardServed {
+						continue // The shard hibernates now, so its row names its manifest.
+					}
+				}
+				retry = append(retry, row)
+			case c.Err != nil:
+				missing = append(missing, tiering.MissingShard{Shard: row.ID, Why: c.Err.Error()})
+				if !c.Row.Base.IsZero() {
+					*row = c.Row
+				} else if *row, err = s.captureFromBucket(ctx, *row); err != nil {
+					return nil, nil, err
+				}
+			default:
+				*row = c.Row
+			}
+		}
+		if pending = retry; len(pending) > 0 {
+			run.Sleep(ctx, time.Second)
+		}
+	}
+	return deleted, missing, nil
+}
+
+// captureFromBucket captures a shard whose leader does not answer. It cannot use the base in the
+// shard's row, because that manifest may have been superseded and removed long ago.
+func (s *Service) captureFromBucket(ctx context.Context, row catalog.ShardRow) (catalog.ShardRow, error) {
+	m, err := s.opts.Host.NewestManifest(ctx, row)
+	if err != nil || m == nil {
+		return catalog.ShardRow{ID: row.ID, State: catalog.ShardCreated, Lineage: row.Lineage, Committed: row.Committed}, err
+	}
+	next := catalog.Asleep(row.ID, row.Lineage, m.Epoch, baseOf(m))
+	next.Committed = max(next.Committed, row.Committed)
+	return next, nil
+}
+
+// askLeaders asks all leaders at once, and returns their answers in the order of rows.
+func (s *Service) askLeaders(ctx context.Context, rows []*catalog.ShardRow) []Captured {
+	byLeader := map[meta.BrokerID][]int{}
+	for i, row := range rows {
+		byLeader[row.Leader.Broker] = append(byLeader[row.Leader.Broker], i)
+	}
+	out := make([]Captured, len(rows))
+	var requests sync.WaitGroup
+	for leader, indexes := range byLeader {
+		requests.Go(func() {
+			ids := make([]meta.ShardID, len(indexes))
+			for i, index := range indexes {
+				ids[i] = rows[index].ID
+			}
+			for i, c := range s.askLeader(ctx, leader, ids) {
+				out[indexes[i]] = c
+			}
+		})
+	}
+	requests.Wait()
+	return out
+}
+
+func (s *Service) askLeader(ctx context.Context, leader meta.BrokerID, ids []meta.ShardID) (out []Captured) {
+	broker, registered := s.opts.Host.FindBroker(leader)
+	if leader == s.opts.Broker || !registered || s.opts.CaptureOn == nil {
+		return s.Capture(ctx, ids) // This elects a new leader for a shard that has none.
+	}
+	for chunk := range slices.Chunk(ids, shardsPerRequest) {
+		got, err := s.opts.CaptureOn(ctx, broker, chunk)
+		if err == nil && len(got) != len(chunk) {
+			err = fmt.Errorf("the number of results is %d, want %d", len(got), len(chunk))
+		}
+		if err != nil {
+			err = meta.Errorf(meta.ErrUnavailable, "broker %s could not capture its shards: %w", leader, err)
+			got = slices.Repeat([]Captured{{Err: err}}, len(chunk))
+		}
+		out = append(out, got...)
+	}
+	return out
+}

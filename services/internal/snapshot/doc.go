@@ -1,0 +1,22 @@
+// Package snapshot takes and deletes snapshots, and copies streams out of them.
+//
+// A snapshot is an export of the catalog at one revision, in which every shard hibernates on a
+// manifest that its leader has captured. It copies no records. The snapshot pins those manifests,
+// and with them every object that they name. Its row in the catalog goes through these states:
+//
+//	taking   Nothing is deleted from the bucket. The settings are written, then the streams in
+//	         batches, and the descriptor last. A snapshot exists once it has a descriptor.
+//	kept     The manifests are pinned.
+//	leaving  The descriptor is removed, so that the snapshot can no longer be restored.
+//	gone     The pins have ended. The snapshot's objects and then its row are removed.
+//
+// If the broker that takes a snapshot stops, the next [Service.Clean] on any broker moves the
+// snapshot from taking to leaving.
+//
+// # Locks
+//
+// The package sees the broker through [Host] and a replica through [Shard], and never takes a
+// shard's lock. The cache of descriptors and the table of running undeletes each have a lock.
+// Both are leaves, and neither is held during I/O. All goroutines that outlive a call belong to
+// [Options.Group].
+package snapshot

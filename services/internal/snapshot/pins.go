@@ -1,0 +1,100 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/tiering"
+)
+
+// ErrDeleting says that a snapshot could not be read because it is being deleted. The caller
+// should list the snapshots again later.
+var ErrDeleting = errors.New("the snapshot is being deleted")
+
+// Pins lists the manifests of one incarnation that the given snapshots keep. A snapshot that
+// cannot be read is an error, because it may keep any object.
+func (s *Service) Pins(ctx context.Context, snapshots []catalog.SnapshotRow, name meta.StreamName, incarnation meta.Incarnation) ([]tiering.Pin, error) {
+	var pins []tiering.Pin
+	for _, row := range snapshots {
+		stream, err := s.findStream(ctx, row.ID, name)
+		if err != nil && !s.stillKept(ctx, row.ID) {
+			return nil, ErrDeleting
+		}
+		if err != nil {
+			return nil, fmt.Errorf("snapshot %s: %w", row.ID, err)
+		}
+		for _, shard := range stream.Shards {
+			pin := tiering.Pin{Shard: shard.ID, ID: manifestID(shard.Base)}
+			if shard.ID.Incarnation == incarnation && !shard.Base.IsZero() && !slices.Contains(pins, pin) {
+				pins = append(pins, pin)
+			}
+		}
+	}
+	return pins, nil
+}
+
+// stillKept is false only if the catalog says that a snapshot has been deleted.
+func (s *Service) stillKept(ctx context.Context, id meta.SnapshotID) bool {
+	rows, err := s.opts.Catalog.Snapshots(ctx)
+	return err != nil || slices.ContainsFunc(rows, func(r catalog.SnapshotRow) bool { return r.ID == id && r.State == catalog.SnapshotKept })
+}
+
+// findStream returns a stream's rows in a snapshot. They are zero if the snapshot lacks the stream.
+func (s *Service) findStream(ctx context.Context, id meta.SnapshotID, name meta.StreamName) (found catalog.StreamShards, err error) {
+	snap := s.descriptors.get(id)
+	if snap == nil {
+		if snap, err = s.opts.Store.LoadSnapshot(ctx, id); err != nil {
+			return found, err
+		}
+		s.descriptors.put(id, snap)
+	}
+	part, err := s.opts.Store.PartAt(ctx, snap, catalog.Place(name))
+	if err == nil && part != nil {
+		found, _, err = catalog.FindInExport(part, name)
+	}
+	return found, err
+}
+
+// descriptorCache holds the descriptors that have been read. A descriptor never changes.
+type descriptorCache struct {
+	mu   sync.Mutex
+	byID map[meta.SnapshotID]*tiering.Snapshot
+}
+
+func (c *descriptorCache) get(id meta.SnapshotID) *tiering.Snapshot {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.byID[id]
+}
+
+func (c *descriptorCache) put(id meta.SnapshotID, snap *tiering.Snapshot) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byID == nil {
+		c.byID = map[meta.SnapshotID]*tiering.Snapshot{}
+	}
+	c.byID[id] = snap
+}
+
+// retain drops the descriptors of all snapshots that are not live.
+func (c *descriptorCache) retain(live map[meta.SnapshotID]bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.byID, func(id meta.SnapshotID, _ *tiering.Snapshot) bool { return !live[id] })
+}
+
+// manifestID returns the id of the manifest that a base names.
+func manifestID(b catalog.Base) tiering.ManifestID {
+	return tiering.ManifestID{Lineage: b.Lineage, Mark: b.Mark}
+}
+
+// baseOf returns the base with which a shard continues from a manifest.
+func baseOf(m *tiering.Manifest) catalog.Base {
+	return catalog.Base{Through: m.ArchivedEnd - 1, Lineage: m.Lineage, Mark: m.Mark, Next: m.NextOffset}
+}

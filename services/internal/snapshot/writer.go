@@ -1,0 +1,145 @@
+package snapshot
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/tiering"
+)
+
+// streamsPerBatch is how many streams are captured together.
+const streamsPerBatch = 2000
+
+// write stores a snapshot in the bucket, and returns the row that marks it as kept.
+func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (catalog.SnapshotRow, error) {
+	settings, err := s.opts.Catalog.Settings(ctx)
+	if err != nil {
+		return row, err
+	}
+	snap := &tiering.Snapshot{
+		ID: row.ID, Cluster: settings.Cluster.ID, Created: row.Created, Level: settings.Cluster.Level,
+		Revision: int64(settings.Revision), Scheduled: row.Scheduled, Features: settings.Features,
+	}
+	w := &partWriter{store: s.opts.Store, snap: snap, header: catalog.Export{Revision: settings.Revision, Cluster: settings.Cluster}}
+	if err := w.addSettings(ctx, settings); err != nil {
+		return row, err
+	}
+	var batch []catalog.StreamShards
+	for stream, err := range s.opts.Catalog.EachStream(ctx, settings.Revision) {
+		if err != nil {
+			return row, err
+		}
+		if batch = append(batch, stream); len(batch) == streamsPerBatch {
+			if err := s.writeStreams(ctx, w, batch); err != nil {
+				return row, err
+			}
+			batch = batch[:0]
+		}
+	}
+	if err := s.writeStreams(ctx, w, batch); err != nil {
+		return row, err
+	}
+	if err := w.flush(ctx); err != nil {
+		return row, err
+	}
+	row.State, row.Streams, row.Shards, row.Missing = catalog.SnapshotKept, snap.Streams, snap.Shards, uint64(len(snap.Missing))
+	return row, s.opts.Store.PutSnapshot(ctx, snap)
+}
+
+// writeStreams captures a batch of streams and adds them to the snapshot. It leaves out streams
+// that have been deleted in the meantime or are still being undeleted.
+func (s *Service) writeStreams(ctx context.Context, w *partWriter, batch []catalog.StreamShards) error {
+	deleted, missing, err := s.captureStreams(ctx, batch)
+	if err != nil {
+		return err
+	}
+	w.snap.Missing = append(w.snap.Missing, missing...)
+	for i := range batch {
+		stream := &batch[i]
+		if deleted[stream.Stream.Name] || filling(stream.Shards) {
+			continue
+		}
+		if err := w.addStream(ctx, stream); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// partWriter packs catalog rows into the parts of a snapshot.
+type partWriter struct {
+	store  *tiering.Store
+	snap   *tiering.Snapshot
+	header catalog.Export // the fields that every part repeats
+
+	part  catalog.Export
+	size  int
+	first string // the sort key of the part's first stream
+}
+
+// reserve makes space for n bytes, in a new part if necessary.
+func (w *partWriter) reserve(ctx context.Context, n int) error {
+	const maxSize = tiering.MaxPart - 4<<10 // The rest is for the header and the frame.
+	if w.size+n > maxSize {
+		if err := w.flush(ctx); err != nil {
+			return err
+		}
+	}
+	if w.size == 0 {
+		w.part, w.first = w.header, ""
+	}
+	w.size += n
+	return nil
+}
+
+func (w *partWriter) flush(ctx context.Context) error {
+	if w.size == 0 {
+		return nil
+	}
+	w.size = 0
+	return w.store.PutPart(ctx, w.snap, w.part.Encode(), w.first)
+}
+
+// addSettings writes all rows except those of streams, into parts that hold no stream.
+func (w *partWriter) addSettings(ctx context.Context, e catalog.Export) error {
+	fixed := e
+	fixed.Tokens, fixed.Namespaces, fixed.Tombstones = nil, nil, nil
+	if err := w.reserve(ctx, len(fixed.Encode())); err != nil {
+		return err
+	}
+	w.part = fixed
+	for _, t := range e.Tokens {
+		if err := w.reserve(ctx, len(catalog.Export{Tokens: []catalog.TokenRow{t}}.Encode())); err != nil {
+			return err
+		}
+		w.part.Tokens = append(w.part.Tokens, t)
+	}
+	for _, n := range e.Namespaces {
+		if err := w.reserve(ctx, len(catalog.Export{Namespaces: []catalog.NamespaceRow{n}}.Encode())); err != nil {
+			return err
+		}
+		w.part.Namespaces = append(w.part.Namespaces, n)
+	}
+	const maxTombstoneSize = meta.MaxNameLen*2 + 100
+	for _, t := range e.Tombstones {
+		if err := w.reserve(ctx, maxTombstoneSize); err != nil {
+			return err
+		}
+		w.part.Tombstones = append(w.part.Tombstones, t)
+	}
+	return w.flush(ctx)
+}
+
+func (w *partWriter) addStream(ctx context.Context, s *catalog.StreamShards) error {
+	if err := w.reserve(ctx, s.Size()); err != nil {
+		return err
+	}
+	if w.first == "" {
+		w.first = catalog.Place(s.Stream.Name)
+	}
+	w.part.Streams, w.part.Shards = append(w.part.Streams, s.Stream), append(w.part.Shards, s.Shards...)
+	w.snap.Streams++
+	w.snap.Shards += uint64(len(s.Shards))
+	return nil
+}

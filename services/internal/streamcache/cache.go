@@ -1,0 +1,138 @@
+package streamcache
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/ttlcache"
+)
+
+const (
+	rowTTL  = 5 * time.Second
+	maxRows = 100_000
+)
+
+// Stream is a stream's row together with the settings that apply to it.
+type Stream struct {
+	catalog.StreamRow
+	Effective catalog.StreamConfig
+	Namespace catalog.NamespaceConfig
+}
+
+// Options configure a [Cache]. Catalog is required.
+type Options struct {
+	Catalog *catalog.Catalog
+	// Defaults are the settings that apply where neither a stream nor its namespace has any.
+	Defaults catalog.StreamConfig
+	// AutoCreate allows a namespace to be created together with its first stream.
+	AutoCreate bool
+	// Loaded, unless nil, is called with each stream that is read from the catalog. It may
+	// keep the stream, but must not change it.
+	Loaded func(*Stream)
+}
+
+// Cache resolves stream names. It is safe for concurrent use.
+type Cache struct {
+	opts Options
+	rows *ttlcache.Cache[meta.StreamName, *Stream]
+}
+
+// New returns an empty cache.
+func New(opts Options) *Cache {
+	return &Cache{opts: opts, rows: ttlcache.New[meta.StreamName, *Stream](rowTTL, maxRows)}
+}
+
+// Get returns the stream with the given name. If incarnation is not 0 and the name belongs to
+// another incarnation, the error is a [meta.ErrDeleted].
+func (c *Cache) Get(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation) (Stream, error) {
+	if cached, ok := c.rows.Get(name); ok && (incarnation == 0 || cached.Incarnation == incarnation) {
+		return *cached, nil
+	}
+	s, err := c.Load(ctx, name)
+	if err == nil && incarnation != 0 && s.Incarnation != incarnation {
+		return Stream{}, meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted, and the name now belongs to incarnation %d", name, incarnation, s.Incarnation)
+	}
+	return s, err
+}
+
+// Load reads a stream from the catalog and replaces the cached row.
+func (c *Cache) Load(ctx context.Context, name meta.StreamName) (Stream, error) {
+	row, err := c.opts.Catalog.Stream(ctx, name)
+	if err != nil {
+		c.rows.Delete(name)
+		return Stream{}, err
+	}
+	ns, err := c.opts.Catalog.Namespace(ctx, name.Namespace)
+	if err != nil {
+		return Stream{}, err
+	}
+	s := c.Effective(row, ns.Config)
+	c.rows.Put(name, &s)
+	if c.opts.Loaded != nil {
+		c.opts.Loaded(&s)
+	}
+	return s, nil
+}
+
+// Effective completes a stream's settings with those of its namespace and of the server.
+func (c *Cache) Effective(row catalog.StreamRow, ns catalog.NamespaceConfig) Stream {
+	return Stream{StreamRow: row, Namespace: ns, Effective: row.Config.Over(ns.Defaults).Over(c.opts.Defaults)}
+}
+
+// FindOrCreate is [Cache.Get] for an append or, if reading is set, for a read. It creates a
+// missing stream if the namespace allows that and the caller names no incarnation.
+func (c *Cache) FindOrCreate(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation, reading bool) (Stream, error) {
+	s, err := c.Get(ctx, name, incarnation)
+	if incarnation != 0 || !errors.Is(err, meta.ErrNotFound) {
+		return s, err
+	}
+	ns, nsErr := c.opts.Catalog.Namespace(ctx, name.Namespace)
+	if errors.Is(nsErr, meta.ErrNotFound) && c.opts.AutoCreate && !reading {
+		ns, nsErr = c.createNamespace(ctx, name.Namespace)
+	}
+	if nsErr != nil {
+		return s, nsErr
+	}
+	if reading && !ns.Config.CreateOnRead || !reading && !ns.Config.CreateOnAppend {
+		return s, err
+	}
+	if _, _, err := c.opts.Catalog.Create(ctx, catalog.CreateStream{Name: name}); err != nil && !errors.Is(err, meta.ErrExists) {
+		return s, err
+	}
+	return c.Load(ctx, name)
+}
+
+// Create creates a stream. With [Options.AutoCreate] it also creates a missing namespace.
+func (c *Cache) Create(ctx context.Context, req catalog.CreateStream) (catalog.StreamRow, error) {
+	row, _, err := c.opts.Catalog.Create(ctx, req)
+	if !errors.Is(err, meta.ErrNotFound) || !c.opts.AutoCreate {
+		return row, err
+	}
+	if _, err := c.createNamespace(ctx, req.Name.Namespace); err != nil {
+		return row, err
+	}
+	row, _, err = c.opts.Catalog.Create(ctx, req)
+	return row, err
+}
+
+// createNamespace creates a namespace in which an append creates its stream. If another caller
+// has created the namespace in the meantime, it returns that one.
+func (c *Cache) createNamespace(ctx context.Context, name string) (catalog.NamespaceRow, error) {
+	row, err := c.opts.Catalog.CreateNamespace(ctx, name, catalog.NamespaceConfig{CreateOnAppend: true}, "")
+	if errors.Is(err, meta.ErrExists) {
+		return c.opts.Catalog.Namespace(ctx, name)
+	}
+	return row, err
+}
+
+// Forget drops the cached row of a stream. Call it after the row has changed.
+func (c *Cache) Forget(name meta.StreamName) { c.rows.Delete(name) }
+
+// Prune frees the memory of expired rows. The owner of the cache calls it periodically.
+func (c *Cache) Prune() { c.rows.Prune() }
+
+// Clear drops all cached rows.
+func (c *Cache) Clear() { c.rows.Clear() }
