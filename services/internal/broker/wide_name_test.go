@@ -20,9 +20,9 @@ func TestWideNamesNeedTheirFeature(t *testing.T) {
 	ctx, id := n.Context(), n.Create("n/orders")
 	wide := meta.StreamName{Namespace: "n", Name: "Orders"}
 	calls := map[string]func() error{
-		"create": func() error { _, err := n.Broker.CreateStream(ctx, catalog.CreateStream{Name: wide}); return err },
+		"create": func() error { _, err := n.Broker.Streams().Create(ctx, catalog.CreateStream{Name: wide}); return err },
 		"append": func() error {
-			_, err := n.Broker.FindOrCreate(ctx, meta.StreamName{Namespace: "other", Name: strings.Repeat("x", 201)}, 0, false)
+			_, err := n.Broker.Streams().FindOrCreate(ctx, meta.StreamName{Namespace: "other", Name: strings.Repeat("x", 201)}, 0, false)
 			return err
 		},
 		"commit": func() error { _, err := n.Broker.Commit(ctx, id, broker.Commit{Group: "Billing"}); return err },
