@@ -117,7 +117,7 @@ func TestSessionAnswersInOrderAndLimitsBatchesInFlight(t *testing.T) {
 		return data
 	}
 	// The compressed batch goes to the backlog, so all later ones must wait behind it.
-	batches := [][]byte{encode(batch.Gzip), []byte("not a batch")}
+	batches := [][]byte{encode(batch.Zstd), []byte("not a batch")}
 	for len(batches) < api.MaxInFlight {
 		batches = append(batches, encode(batch.None))
 	}
