@@ -206,7 +206,7 @@ func TestC6_ArgumentsOutOfRange(t *testing.T) {
 	broken := bytes.Clone(b)
 	broken[len(broken)-1] ^= 1
 	appends := map[string]*varvev1.AppendRequest{
-		"no slash":            {Stream: "a", Records: one},
+		"no name":             {Stream: "a/", Records: one},
 		"incarnation 0":       {Stream: "a/b", Incarnation: proto.Uint64(0), Records: one},
 		"shard 2 of 2":        {Stream: "a/b", Shard: proto.Uint32(2), Records: one},
 		"batch and records":   {Stream: "a/b", Shard: proto.Uint32(0), Batch: b, Records: one},
