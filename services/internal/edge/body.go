@@ -142,7 +142,7 @@ func (b *body) header() error {
 	size := int64(binary.BigEndian.Uint32(b.head[1:]))
 	switch {
 	case b.head[0] != 0:
-		return meta.Invalidf("a message has flags %#x: compressed requests are not taken", b.head[0])
+		return meta.Invalidf("a message has flags %#x: compressed requests are not supported", b.head[0])
 	case size > maxMessage:
 		return tooLarge()
 	case b.single && b.messages > 0:
@@ -153,14 +153,14 @@ func (b *body) header() error {
 }
 
 func tooLarge() error {
-	return meta.Invalidf("the request has more than %d bytes: send less at once", maxMessage)
+	return meta.Invalidf("the request has more than %d bytes: split it into smaller requests", maxMessage)
 }
 
 // book counts bytes against what all requests may hold while they arrive.
 func (b *body) book(n int) error {
 	b.held += int64(n)
 	if b.s.arriving.add(int64(n)) > b.s.opts.Arriving {
-		return &meta.Throttled{RetryAfter: time.Second, Why: "too many bytes of requests are arriving at once"}
+		return &meta.Throttled{RetryAfter: time.Second, Why: "the memory for arriving requests is full"}
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ type codec struct {
 func codecs() []connect.HandlerOption {
 	fromJSON := func(b []byte, m proto.Message) error {
 		if len(b) == 0 {
-			return errors.New("nothing is not a JSON object")
+			return errors.New("the body contains nothing: send a JSON object such as {}")
 		}
 		return protojson.Unmarshal(b, m)
 	}
@@ -49,7 +49,7 @@ func (c *codec) Marshal(m any) ([]byte, error) { return c.MarshalAppend(nil, m) 
 func (c *codec) MarshalAppend(b []byte, m any) ([]byte, error) {
 	p, ok := m.(proto.Message)
 	if !ok {
-		return nil, fmt.Errorf("%T is no protobuf message", m)
+		return nil, fmt.Errorf("%T is not a protobuf message", m)
 	}
 	return c.marshal(b, p)
 }
@@ -61,7 +61,7 @@ const markField protowire.Number = 536870911
 func (c *codec) Unmarshal(b []byte, m any) error {
 	p, ok := m.(proto.Message)
 	if !ok {
-		return fmt.Errorf("%T is no protobuf message", m)
+		return fmt.Errorf("%T is not a protobuf message", m)
 	}
 	err := c.unmarshal(b, p)
 	r := p.ProtoReflect()
@@ -88,5 +88,5 @@ func undecodable(m any) error {
 		return nil
 	}
 	why, _ := protowire.ConsumeString(b[size:])
-	return meta.Invalidf("the request is no %s: %s", p.ProtoReflect().Descriptor().FullName(), why)
+	return meta.Invalidf("the request is not a valid %s: %s", p.ProtoReflect().Descriptor().FullName(), why)
 }

@@ -211,11 +211,11 @@ func misdirected(r *http.Request, sh shape) (int, string) {
 	kind, _, err := mime.ParseMediaType(given)
 	switch {
 	case r.Method != http.MethodPost:
-		return http.StatusMethodNotAllowed, "calls are sent with POST"
+		return http.StatusMethodNotAllowed, "method not allowed: use POST"
 	case !sh.single && r.ProtoMajor < 2:
-		return http.StatusHTTPVersionNotSupported, "this call sends and receives at once: it needs HTTP/2"
+		return http.StatusHTTPVersionNotSupported, "this call streams in both directions: use HTTP/2"
 	case err != nil || !slices.Contains(sh.types, kind):
-		return http.StatusUnsupportedMediaType, fmt.Sprintf("content type %.100q: this call takes %s", given, strings.Join(sh.types, ", "))
+		return http.StatusUnsupportedMediaType, fmt.Sprintf("content type %.100q is not supported: use one of %s", given, strings.Join(sh.types, ", "))
 	}
 	return 0, ""
 }
@@ -224,7 +224,7 @@ func misdirected(r *http.Request, sh shape) (int, string) {
 func headers(h http.Header) error {
 	for _, name := range []string{"Content-Encoding", "Connect-Content-Encoding", "Grpc-Encoding"} {
 		if v := h.Get(name); v != "" && v != "identity" {
-			return meta.Invalidf("%s is %.100q: compressed requests are not taken, batches may be compressed inside", name, v)
+			return meta.Invalidf("%s is %.100q: compressed requests are not supported; compress the batch instead", name, v)
 		}
 	}
 	if v := h.Get("Connect-Timeout-Ms"); v != "" {

@@ -98,7 +98,7 @@ func (t *trunk) receive() error {
 	case h.Kind == link.Open && c == nil && open < link.MaxSessions && h.Length <= link.MaxOpen:
 		return t.open(h.Channel)
 	case h.Kind != link.Batch && h.Kind != link.End:
-		return fmt.Errorf("a frame of kind %d and %d bytes on channel %d, with %d sessions open", h.Kind, h.Length, h.Channel, open)
+		return fmt.Errorf("unexpected frame of kind %d and %d bytes on channel %d, with %d sessions open", h.Kind, h.Length, h.Channel, open)
 	case c == nil:
 	case h.Kind == link.End:
 		c.close(nil)

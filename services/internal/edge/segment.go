@@ -55,7 +55,7 @@ func (s *Server) blocks(w http.ResponseWriter, r *http.Request) error {
 	var first, last int64
 	given := r.Header.Get("Range")
 	if n, err := fmt.Sscanf(given, "bytes=%d-%d", &first, &last); n != 2 || err != nil || first < 0 || last < first || given != fmt.Sprintf("bytes=%d-%d", first, last) {
-		return meta.Invalidf("range %.100q: want whole blocks, as in \"bytes=1000-1999\"", given)
+		return meta.Invalidf("range %.100q is not valid: want whole blocks, as in \"bytes=1000-1999\"", given)
 	}
 	size, blocks, err := s.api.Records.ReadSegment(r.Context(), principalOf(r.Context()), api.SegmentRange{
 		Key: strings.TrimPrefix(r.URL.Path, "/"), First: first, Length: last - first + 1,

@@ -128,11 +128,11 @@ func (s *Server) Metrics() http.Handler {
 	return promhttp.HandlerFor(s.opts.Registry, promhttp.HandlerOpts{})
 }
 
-// errPanic is of no kind, and so an internal error.
-var errPanic = errors.New("a defect in the server; its log has more")
+// errPanic wraps no known error, so it is classified as internal.
+var errPanic = errors.New("a defect in the server made the call fail: see the server's log")
 
 // Drain makes the health check say "not serving" and refuses new work, so that
-// clients go elsewhere while what is under way is finished.
+// clients move to other brokers while the calls in progress finish.
 func (s *Server) Drain() {
 	for _, name := range append(services, "") {
 		s.health.SetStatus(name, grpchealth.StatusNotServing)
