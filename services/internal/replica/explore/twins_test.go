@@ -64,9 +64,9 @@ func TestExploreCatchesTwins(t *testing.T) {
 	}
 }
 
-// The table of twins in the core's README has each of them.
+// The table of mutations in the manual lists every field of Twins.
 func TestTableOfTwins(t *testing.T) {
-	page, err := os.ReadFile("../README.md")
+	page, err := os.ReadFile("../../../docs/verification.md")
 	if err != nil {
 		t.Fatal(err)
 	}
