@@ -2,36 +2,37 @@ package sdk_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 
 	"github.com/varve-io/varve/sdk"
 )
 
-// Appends a record and follows the stream from its start.
+// This example connects to a server, appends a record and reads it back.
 func Example() {
+	address, stop := startServer() // Use your own address, such as "localhost:4400".
+	defer stop()
+
 	ctx := context.Background()
-	client, err := sdk.Dial("localhost:4400")
+	client, err := sdk.Dial(address)
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer client.Close()
+	defer func() {
+		if err := client.Close(); err != nil {
+			log.Print(err) // Queued records were dropped.
+		}
+	}()
 
 	producer := client.Producer("logs/app")
-	position, err := producer.Append(ctx, sdk.Record{Value: []byte("hello")})
-	if err != nil {
-		log.Fatal(err, sdk.AppliedOf(err)) // "no": not stored; "unknown": perhaps
+	if _, err := producer.Append(ctx, sdk.Record{Value: []byte("hello")}); err != nil {
+		log.Fatal(err)
 	}
-	fmt.Println("stored at", position.Offset)
-
-	for record, err := range client.Read(ctx, "logs/app", sdk.FromStart(), sdk.Follow()) {
-		if errors.Is(err, sdk.ErrStreamDeleted) {
-			return
-		}
+	for record, err := range client.Read(ctx, "logs/app", sdk.FromStart()) {
 		if err != nil {
 			log.Fatal(err)
 		}
 		fmt.Println(record.Offset, string(record.Value))
 	}
+	// Output: 0 hello
 }
