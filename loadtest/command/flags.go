@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/pflag"
 
 	"github.com/varve-io/varve/loadtest/workload"
@@ -29,15 +28,15 @@ type Flags struct {
 func (f *Flags) Bind(set *pflag.FlagSet) {
 	f.set = set
 	set.DurationVar(&f.duration, "duration", 0, "how long to measure (default: the workload's)")
-	set.DurationVar(&f.warmup, "warmup", 0, "how long to run before that (default: the workload's)")
-	set.Float64Var(&f.rate, "rate", 0, "records a second of each load that writes; 0: flat out (default: the workload's)")
-	set.IntVar(&f.producers, "producers", 0, "producers of each stream that is written (default: the workload's)")
-	set.StringVar(&f.size, "size", "", "`size` of every record, like 100B or 64KiB (default: the workload's)")
-	set.BoolVar(&f.Print, "print", false, "print the workload as a file to start from, and run nothing")
+	set.DurationVar(&f.warmup, "warmup", 0, "how long to run before measuring (default: the workload's)")
+	set.Float64Var(&f.rate, "rate", 0, "records per second for each load that writes; 0 means no limit (default: the workload's)")
+	set.IntVar(&f.producers, "producers", 0, "number of producers for each stream that is written (default: the workload's)")
+	set.StringVar(&f.size, "size", "", "`size` of every record, such as 100B or 64KiB (default: the workload's)")
+	set.BoolVar(&f.Print, "print", false, "print the workload as a YAML file that you can edit, and do not run it")
 	set.BoolVar(&f.json, "json", false, "print the report as JSON")
 	set.StringVar(&f.out, "out", "", "also write report.txt, report.json and report.html to this `directory`")
-	set.StringVar(&f.histories, "export-history", "", "record and check the history, and write it to this `directory` for S2's checker, a file a shard")
-	set.BoolVar(&f.keep, "keep", false, "leave what the run has stored")
+	set.StringVar(&f.histories, "export-history", "", "record and check the history, and write it to this `directory` for S2's checker, one file per shard")
+	set.BoolVar(&f.keep, "keep", false, "keep the test's streams and data instead of deleting them")
 }
 
 // Keep reports whether what the run has stored is to stay.
@@ -49,16 +48,16 @@ func (f *Flags) Workload(name string) (workload.Workload, error) {
 	if err != nil {
 		return w, err
 	}
-	size, err := humanize.ParseBytes(f.size)
+	size, err := workload.ParseBytes(f.size)
 	if err != nil && f.set.Changed("size") {
-		return w, fmt.Errorf("--size %q is no size: write it like 100B or 64KiB", f.size)
+		return w, fmt.Errorf("--size: %w", err)
 	}
 	Override(f.set, "duration", &w.Duration, f.duration)
 	Override(f.set, "warmup", &w.Warmup, f.warmup)
 	w.History = w.History || f.histories != ""
 	for i := range w.Loads {
 		l := &w.Loads[i]
-		Override(f.set, "size", &l.Size, workload.Fixed(workload.Bytes(size)))
+		Override(f.set, "size", &l.Size, workload.Fixed(size))
 		Override(f.set, "duration", &l.Records, 0)
 		if l.Producers > 0 {
 			Override(f.set, "rate", &l.Rate, f.rate)

@@ -10,7 +10,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
+	"regexp"
 	"strings"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -50,20 +53,41 @@ func Open(name string) (Workload, error) {
 	return w, nil
 }
 
+var (
+	// blankLine matches a line of white space. YAML refuses one that starts with a tab.
+	blankLine     = regexp.MustCompile(`(?m)^[ \t]*\t[ \t]*(\r?)$`)
+	indentedByTab = regexp.MustCompile(`(?m)^ *\t`)
+)
+
 // Parse reads one YAML document. It checks fields and their types; [Workload.Resolve] checks
-// their values.
+// their values. Letter case matters only in names and descriptions, and durations may be given in
+// days and weeks.
 func Parse(text []byte) (w Workload, err error) {
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	d.KnownFields(true)
-	switch err := d.Decode(&w); {
-	case err == io.EOF:
-		return w, errors.New("the file is empty")
-	case err != nil:
-		return w, err
-	case d.Decode(new(yaml.Node)) != io.EOF:
-		return w, errors.New("the file has more than one document: give each workload its own")
+	if utf8.Valid(text) { // Package yaml also reads UTF-16.
+		text = blankLine.ReplaceAll(bytes.TrimPrefix(text, []byte("\ufeff")), []byte("$1"))
 	}
-	return w, nil
+	var root *yaml.Node
+	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
+		var document yaml.Node
+		switch err := decoder.Decode(&document); {
+		case err == io.EOF && root == nil:
+			return w, errors.New("the file is empty")
+		case err == io.EOF:
+			if err = normalize(root, reflect.TypeOf(w), "workload"); err == nil {
+				err = root.Decode(&w)
+			}
+			return w, err
+		case err != nil && indentedByTab.Match(text):
+			return w, fmt.Errorf("%w; indent with spaces, not tabs", err)
+		case err != nil:
+			return w, err
+		case len(document.Content) == 0 || document.Content[0].ShortTag() == "!!null":
+		case root != nil:
+			return w, errors.New("the file has more than one document: put each workload in its own file")
+		default:
+			root = document.Content[0]
+		}
+	}
 }
 
 // YAML is the workload as a file.

@@ -74,7 +74,7 @@ func (w *Workload) resolveFaults() error {
 		}
 		for j, g := range w.Faults[:i] {
 			if f.Conflicts(g) && f.At < g.At+g.For && g.At < f.At+f.For {
-				return fmt.Errorf("faults %d (%s) and %d (%s) hit the same thing at the same time: move one", j+1, g, i+1, f)
+				return fmt.Errorf("faults %d (%s) and %d (%s) affect the same target at the same time: change the time of one", j+1, g, i+1, f)
 			}
 		}
 	}
@@ -154,7 +154,7 @@ func between[T cmp.Ordered](field string, v, least, most T) error {
 	if v >= least && v <= most {
 		return nil
 	}
-	return fmt.Errorf("%s is %v: want %v to %v", field, v, least, most)
+	return fmt.Errorf("%s is %s: want %s to %s", field, show(v), show(least), show(most))
 }
 
 func oneOf[T ~string](field string, v T, allowed ...T) error {

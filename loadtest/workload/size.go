@@ -7,7 +7,6 @@ import (
 	"math"
 	"math/rand/v2"
 
-	"github.com/dustin/go-humanize"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -16,11 +15,11 @@ type Bytes int64
 
 // UnmarshalYAML reads a number with or without a unit.
 func (b *Bytes) UnmarshalYAML(node *yaml.Node) error {
-	n, err := humanize.ParseBytes(node.Value)
-	if err != nil || n > math.MaxInt64 {
-		return fmt.Errorf("line %d: %q is no size: write it like 100B, 64KiB or 1GiB", node.Line, node.Value)
+	n, err := ParseBytes(node.Value)
+	if err != nil {
+		return fmt.Errorf("line %d: %w", node.Line, err)
 	}
-	*b = Bytes(n)
+	*b = n
 	return nil
 }
 

@@ -54,7 +54,7 @@ func TestMistakesAreNamed(t *testing.T) {
 		{"loads: [{consumers: 1}]", "does nothing"},
 		{load("records: 5"), "need one end"},
 		{load("size: 8"), "size is 8: want 32 to"},
-		{load("size: huge"), `line 2: "huge" is no size`},
+		{load("size: huge"), `line 2: "huge" is not a size`},
 		{load("size: {min: 100, most: 200}"), "field most not found"},
 		{load("size: {min: 100, max: 50}"), "size.max is 50"},
 		{load("rate: .nan"), "rate is NaN"},
