@@ -3,6 +3,8 @@ package sdk
 import (
 	"context"
 
+	"google.golang.org/protobuf/proto"
+
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 )
@@ -40,6 +42,10 @@ func (c *Client) DeleteSnapshot(ctx context.Context, id string) error {
 // UndeleteStream copies a stream out of a snapshot. The copy goes on by itself: repeat the
 // call until it is done.
 func (c *Client) UndeleteStream(ctx context.Context, u *Undelete) (*Undeleted, error) {
+	if u != nil {
+		u = proto.CloneOf(u)
+		u.Stream, u.As = fullName(u.GetStream()), fullName(u.GetAs())
+	}
 	return operate(ctx, c, "undelete "+u.GetStream(), always, u, varvev1connect.ClusterServiceClient.UndeleteStream)
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,69 +14,80 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
-// abandon is what `varve shard abandon` was told.
+// abandon holds the arguments of `varve shard abandon`.
 type abandon struct {
 	*remote
 	cmd     *cobra.Command
 	shard   uint32
 	lost    []string // storage ids
 	brokers []string
-	only    bool // say what would happen
+	dryRun  bool
 }
 
 func shardAbandon(r *remote) *cobra.Command {
 	a := &abandon{remote: r}
 	var dryRun, yes bool
 	cmd := &cobra.Command{
-		Use: "abandon [NAMESPACE/STREAM]", Short: "Give up what only lost copies of a shard hold; it cannot be undone",
-		Long: `Give up what only lost copies of a shard hold, and let it go on from the furthest copy
-that any broker or the bucket has. Name the brokers that are lost for good, or single
-copies by their storage ids; "varve shard describe" shows them. Make sure that those
-brokers are stopped and stay so. Without a stream, every shard that waits for copies of
-the named brokers is abandoned.
+		Use:   "abandon [[NAMESPACE/]STREAM]",
+		Short: "Bring an offline shard back without its lost replicas",
+		Long: `Bring an offline shard back without its lost replicas. The shard continues from the most
+complete data that a broker or the bucket has. Records that only the lost replicas had are
+lost. This cannot be undone.
 
-Without --yes, or with --dry-run, the command only says what would be given up.`,
-		Args: cobra.MaximumNArgs(1),
+Name the lost brokers with --broker, or single replicas with --lost; "varve shard describe"
+shows them. Make sure that those brokers are stopped and stay stopped. Without a stream, the
+command applies to every shard that is offline because of the named brokers.
+
+Without --yes, or with --dry-run, the command only shows what would be lost.`,
+		Example: `  varve shard abandon --broker b2 --broker b3
+  varve shard abandon logs/app --shard 1 --broker b2 --broker b3 --yes`,
+		Args:        cobra.MaximumNArgs(1),
+		Annotations: ifInterrupted("some shards may still be offline; run the command again to continue"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			a.cmd, a.only = cmd, dryRun || !yes
+			a.cmd, a.dryRun = cmd, dryRun || !yes
 			if len(args) == 1 {
-				return r.call(cmd, func(c *sdk.Client) error { return a.one(c, sdk.Shard{Stream: args[0], Number: a.shard}) })
+				return r.call(cmd, func(c *sdk.Client) error { return a.one(c, args[0]) })
 			}
 			if len(a.brokers) == 0 || len(a.lost) > 0 || cmd.Flags().Changed("shard") {
-				return usage("name a stream; or, for all that lost brokers hold up, those with --broker alone")
+				return usage("name a stream, or use --broker without --lost and --shard to abandon the replicas of every offline shard on a broker")
 			}
 			return r.calls(cmd, a.all)
 		},
 	}
-	cmd.Flags().Uint32Var(&a.shard, "shard", 0, "the shard")
-	cmd.Flags().StringArrayVar(&a.brokers, "broker", nil, "broker that is lost for good; may be repeated")
-	cmd.Flags().StringArrayVar(&a.lost, "lost", nil, "storage id of a copy that is lost for good; may be repeated")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would be given up")
-	cmd.Flags().BoolVar(&yes, "yes", false, "yes, give it up")
+	cmd.Flags().Uint32Var(&a.shard, "shard", 0, "number of the shard whose lost replicas are abandoned")
+	cmd.Flags().StringArrayVar(&a.brokers, "broker", nil, "name of a broker that is permanently lost; may be repeated")
+	cmd.Flags().StringArrayVar(&a.lost, "lost", nil, "storage id of a replica that is permanently lost; may be repeated")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show which records would be lost, and change nothing")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that the records on the lost replicas are given up permanently")
 	return cmd
 }
 
 // one abandons a shard that was named.
-func (a *abandon) one(c *sdk.Client, s sdk.Shard) error {
+func (a *abandon) one(c *sdk.Client, stream string) error {
+	s, err := selectedShard(a.cmd, c, stream, a.shard)
+	if err != nil {
+		return err
+	}
 	lost := a.lost
 	if len(a.brokers) > 0 {
 		d, err := c.DescribeShard(a.cmd.Context(), s)
 		if err != nil {
 			return err
 		}
-		lost = append(lost, a.copies(d.GetMissing())...)
+		lost = append(lost, a.storageIDs(d.GetMissing())...)
 	}
-	done, err := c.AbandonShard(a.cmd.Context(), s, lost, a.only)
+	done, err := c.AbandonShard(a.cmd.Context(), s, lost, a.dryRun)
 	if err != nil {
 		return err
 	}
 	return a.print(s, done)
 }
 
-// copies are the storage ids that the named brokers should have.
-func (a *abandon) copies(missing []*varvev1.MissingCopy) (ids []string) {
+// storageIDs returns the storage ids of the missing replicas on the named brokers.
+func (a *abandon) storageIDs(missing []*varvev1.MissingCopy) (ids []string) {
 	for _, m := range missing {
 		if slices.Contains(a.brokers, m.GetMember().GetBroker()) {
 			ids = append(ids, m.GetMember().GetStorage())
@@ -84,8 +96,8 @@ func (a *abandon) copies(missing []*varvev1.MissingCopy) (ids []string) {
 	return ids
 }
 
-// all abandons what the named brokers hold up. What can't be abandoned does not stop the
-// rest.
+// all abandons every shard that waits for the named brokers. A shard that fails does not stop the
+// others.
 func (a *abandon) all(c *sdk.Client) error {
 	done, failed := 0, map[string]error{}
 	for {
@@ -99,14 +111,17 @@ func (a *abandon) all(c *sdk.Client) error {
 		for _, w := range list.GetShards() {
 			s := sdk.Shard{Stream: w.GetStream(), Number: w.GetShard(), Incarnation: w.GetIncarnation()}
 			if w.GetQuorum() || failed[s.String()] != nil {
-				continue // it gets a leader by itself, or can't be helped
+				continue // The shard can elect a leader, or it has failed before.
 			}
 			ctx, cancel := a.bounded(a.cmd.Context())
-			one, err := c.AbandonShard(ctx, s, a.copies(w.GetMissing()), a.only)
+			one, err := c.AbandonShard(ctx, s, a.storageIDs(w.GetMissing()), a.dryRun)
 			cancel()
 			if err != nil {
+				if cause := context.Cause(a.cmd.Context()); cause != nil {
+					return cause
+				}
 				failed[s.String()] = err
-				fmt.Fprintln(a.cmd.ErrOrStderr(), "varve:", err)
+				printLine(a.cmd.ErrOrStderr(), "varve: %s", err)
 				continue
 			}
 			done++
@@ -114,29 +129,29 @@ func (a *abandon) all(c *sdk.Client) error {
 				return err
 			}
 		}
-		if !list.GetMore() || a.only || done == before {
-			return a.sum(done, len(failed), list.GetMore())
+		if !list.GetMore() || a.dryRun || done == before {
+			return a.summarize(done, len(failed), list.GetMore())
 		}
 	}
 }
 
-// sum says how abandoning many ended.
-func (a *abandon) sum(done, failed int, more bool) error {
+// summarize reports the outcome of abandoning several shards.
+func (a *abandon) summarize(done, failed int, more bool) error {
 	who := strings.Join(a.brokers, ", ")
 	switch {
 	case failed > 0:
-		return fmt.Errorf("%d of the shards that wait for %s can't be abandoned so", failed, who)
+		return fmt.Errorf("could not abandon %s waiting for %s: see the errors above", unit.Count(failed, "shard"), who)
 	case done == 0:
 		return errors.New("no shard waits for " + who + ": there is nothing to abandon")
 	case more:
-		fmt.Fprintf(a.cmd.ErrOrStderr(), "varve: these are the first %d; more wait for %s\n", done, who)
+		warnf(a.cmd.ErrOrStderr(), "the list ends after %s; more shards wait for %s", unit.Count(done, "shard"), who)
 	}
 	return nil
 }
 
 func (a *abandon) print(s sdk.Shard, done *sdk.Abandoned) error {
 	if !a.json {
-		return a.remote.print(a.cmd, done, func(w io.Writer) { describeAbandon(w, s, done, a.only) })
+		return a.remote.print(a.cmd, done, func(w io.Writer) { describeAbandon(w, s, done, a.dryRun) })
 	}
 	b, err := protojson.Marshal(done)
 	if err != nil {
@@ -146,29 +161,30 @@ func (a *abandon) print(s sdk.Shard, done *sdk.Abandoned) error {
 	if err := json.Unmarshal(b, &out); err != nil {
 		return err
 	}
-	out["stream"], out["shard"], out["done"] = s.Stream, s.Number, !a.only
+	out["stream"], out["shard"], out["done"] = s.Stream, s.Number, !a.dryRun
 	return printJSON(a.cmd.OutOrStdout(), out)
 }
 
-func describeAbandon(w io.Writer, s sdk.Shard, a *sdk.Abandoned, only bool) {
-	goes := "goes on"
-	if only {
-		goes = "would go on"
+func describeAbandon(w io.Writer, s sdk.Shard, a *sdk.Abandoned, dryRun bool) {
+	verb := "continues"
+	if dryRun {
+		verb = "would continue"
 	}
-	from := map[string]string{
-		"copy": "from the furthest copy that is there", "bucket": "from what the bucket has", "nothing": "empty, as no copy is there and the bucket has nothing",
+	source := map[string]string{
+		"copy":    "from the most complete remaining replica",
+		"bucket":  "from its archived records",
+		"nothing": "without records, because it has no replica and no archive",
 	}[a.GetSource()]
-	fmt.Fprintf(w, "shard %s %d %s %s\n", s.Stream, s.Number, goes, from)
-	fmt.Fprintf(w, "  kept: offsets below %d (up to LSN %d)\n", a.GetNextOffset(), a.GetKeptLsn())
-	given := fmt.Sprintf("  given up: offsets from %d on, if there were any", a.GetNextOffset())
-	if c := a.GetCommittedLsn(); c > a.GetKeptLsn() {
-		given += fmt.Sprintf("; at least LSN %d to %d had been acknowledged", a.GetKeptLsn()+1, c)
+	printLine(w, "shard %s %d %s %s", s.Stream, s.Number, verb, source)
+	printLine(w, "  kept: offsets below %d (log entries up to LSN %d)", a.GetNextOffset(), a.GetKeptLsn())
+	printLine(w, "  lost: any records at offset %d or later", a.GetNextOffset())
+	if committed := a.GetCommittedLsn(); committed > a.GetKeptLsn() {
+		printLine(w, "  lost: at least %s, starting at LSN %d", unit.Count(committed-a.GetKeptLsn(), "acknowledged log entry"), a.GetKeptLsn()+1)
 	}
-	fmt.Fprintln(w, given)
 	for _, m := range a.GetGivenUp() {
-		fmt.Fprintf(w, "  copy given up: %s storage %s\n", m.GetBroker(), m.GetStorage())
+		printLine(w, "  abandoned replica: %s storage %s", m.GetBroker(), m.GetStorage())
 	}
-	if only {
-		fmt.Fprintln(w, "  nothing was changed: say --yes to do it")
+	if dryRun {
+		printLine(w, "  nothing was changed; to abandon the replicas, run the command with --yes and without --dry-run")
 	}
 }

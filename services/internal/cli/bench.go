@@ -2,13 +2,14 @@ package cli
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/loadtest/command"
 	"github.com/varve-io/varve/loadtest/driver/varve"
+	"github.com/varve-io/varve/services/internal/run"
 )
 
 func benchCommand() *cobra.Command {
@@ -16,9 +17,12 @@ func benchCommand() *cobra.Command {
 	var server, namespace string
 	cmd := &cobra.Command{
 		Use:   "bench WORKLOAD",
-		Short: "Put load on a running cluster, verify every record, and report",
-		Long: "Put load on a running cluster, verify every record, and report. The run makes streams of its own and\n" +
-			"deletes them in the end; flat out it writes gigabytes. The exit code is 0 only if the run is verified.\n\n" + command.Examples(false),
+		Short: "Run a load test against a cluster and verify every record",
+		Long: `Run a load test against a cluster, verify every record, and print a report. The test creates
+its own streams and deletes them at the end. Without a rate limit it writes gigabytes.
+The exit code is 0 only if every check passed.
+
+` + command.Examples(false),
 		Example: "  varve bench latency --rate 50000 --out results\n  varve bench mixed --print > mine.yaml",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -28,7 +32,11 @@ func benchCommand() *cobra.Command {
 			if err := load(cmd, ""); err != nil {
 				return err
 			}
-			w, err := flags.Workload(args[0])
+			path, err := pathArgument(cmd, args[0])
+			if err != nil {
+				return err
+			}
+			w, err := flags.Workload(path)
 			if err == nil {
 				_, err = w.Resolve()
 			}
@@ -38,21 +46,26 @@ func benchCommand() *cobra.Command {
 			case flags.Print:
 				return command.Print(cmd.OutOrStdout(), w)
 			case len(w.Faults) > 0:
-				return usage("workload %s has faults, which need a cluster of their own: run `go run ./loadtest %s` in Varve's source tree", w.Name, args[0])
+				return usage("workload %s injects faults, so it needs its own cluster: run `go run ./loadtest %s` in Varve's source tree", w.Name, args[0])
 			case w.Cluster.Nodes > 0 || w.Cluster.Store != "" || len(w.Cluster.Flags) > 0:
-				fmt.Fprintf(cmd.ErrOrStderr(), "varve: the workload's cluster section does not apply: %s is used as it is\n", server)
+				warnf(cmd.ErrOrStderr(), "the workload's cluster section is ignored, because the test runs against %s", server)
 			}
 			opening, cancel := context.WithTimeout(cmd.Context(), 10*time.Second)
 			defer cancel()
 			target, err := varve.Open(opening, server, namespace)
-			if err != nil {
-				return err
+			if err == nil {
+				err = flags.Run(cmd.Context(), target, w, cmd.OutOrStdout(), cmd.ErrOrStderr())
 			}
-			return flags.Run(cmd.Context(), target, w, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			// A run that was interrupted after it started has its own error, and exits with code 1.
+			if signal := (*run.SignalError)(nil); errors.As(err, &signal) {
+				return &run.InterruptedError{Signal: signal.Signal, Err: errors.New("interrupted: the load test did not run")}
+			}
+			return err
 		},
 	}
 	flags.Bind(cmd.Flags())
-	cmd.Flags().StringVar(&server, "server", defaultServer, "address of a server, or several with commas between")
-	cmd.Flags().StringVar(&namespace, "namespace", "bench", "namespace of the run's streams; made if it is missing")
+	cmd.Flags().StringVarP(&server, "server", "s", defaultServer, "address of a server, or a comma-separated list of addresses")
+	run.MarkPaths(cmd.Flags(), "out", "export-history")
+	cmd.Flags().StringVar(&namespace, "namespace", "bench", "namespace for the test's streams; it is created if it does not exist")
 	return cmd
 }

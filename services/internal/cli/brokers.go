@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 // local is a cluster of several brokers on this machine, each a process of its own, so
@@ -33,8 +34,8 @@ type local struct {
 	objects string // URL of the bucket
 }
 
-// again is how long a broker that ended stays away.
-const again = 3 * time.Second
+// restartDelay is the time after which a broker that exited is started again.
+const restartDelay = 3 * time.Second
 
 func newLocal(cmd *cobra.Command, cfg *run.Config, size int) (*local, error) {
 	host, port, err := net.SplitHostPort(cfg.Listen)
@@ -43,7 +44,7 @@ func newLocal(cmd *cobra.Command, cfg *run.Config, size int) (*local, error) {
 	}
 	first, err := strconv.Atoi(port)
 	if err != nil || first == 0 || size < 1 || size > 9 {
-		return nil, &run.UsageError{Err: fmt.Errorf("--brokers takes up to 9, and a --listen with a number as its port")}
+		return nil, &run.UsageError{Err: fmt.Errorf("--brokers must be between 1 and 9, and needs a --listen address with a port number other than 0")}
 	}
 	objects, err := cfg.ObjectsOrDefault()
 	return &local{cmd, cfg, host, first, size, objects}, err
@@ -78,8 +79,8 @@ func (l *local) run(ctx context.Context, ready func()) error {
 					fail(fmt.Errorf("%s did not start (%w): its error is above", l.name(i), err))
 				}
 				if ctx.Err() == nil {
-					fmt.Fprintf(l.cmd.ErrOrStderr(), "%s ended (%v); it comes back in %v\n", l.name(i), err, again)
-					sleep(ctx, again)
+					printLine(l.cmd.ErrOrStderr(), "%s exited (%v); restarting it in %s", l.name(i), one.ProcessState, unit.Duration(restartDelay))
+					sleep(ctx, restartDelay)
 				}
 			}
 		})

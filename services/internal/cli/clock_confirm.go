@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"io"
 	"time"
 
@@ -12,16 +11,23 @@ import (
 
 func clockCommand() *cobra.Command {
 	r := &remote{}
-	cmd := &cobra.Command{Use: "clock", Short: "Resume expiry by age after a jump of the clock or a long stop", RunE: needVerb}
+	cmd := &cobra.Command{
+		Use:     "clock",
+		Short:   "Resume retention by age after a clock jump or a long downtime",
+		Example: "  varve clock confirm",
+		RunE:    needVerb,
+	}
 	r.bindCall(cmd)
 	cmd.AddCommand(&cobra.Command{
-		Use: "confirm", Short: "Declare the broker's clock to be right",
-		Long: `Declare the clock of the broker that --server names to be right. Expiry by age
-resumes there, and on every broker whose clock agrees with it.
+		Use:   "confirm",
+		Short: "Confirm that a broker's clock is correct",
+		Long: `Confirm that the clock of the broker at --server is correct. Retention by age resumes on that
+broker, and on every broker whose clock agrees with it.
 
-Check the time first: "varve cluster status" shows it while expiry is suspended. If the
-clock is ahead, records expire early and for good.`,
-		Args: cobra.NoArgs,
+Check the time first: "varve cluster status" shows it while retention is suspended. If the
+clock is ahead, records are deleted too early and cannot be recovered.`,
+		Example: "  varve clock confirm --server 10.0.0.1:4400",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				done, err := c.ConfirmClock(cmd.Context())
@@ -29,10 +35,10 @@ clock is ahead, records expire early and for good.`,
 					return err
 				}
 				return r.print(cmd, done, func(w io.Writer) {
-					_, _ = fmt.Fprintf(w, "confirmed the clock of broker %s at %s; records expire by age\n", done.GetBroker(), done.GetTime().AsTime().Format(time.RFC3339))
+					printLine(w, "confirmed the clock of broker %s at %s; retention by age has resumed", done.GetBroker(), done.GetTime().AsTime().Format(time.RFC3339))
 				})
 			})
 		},
 	})
-	return cmd
+	return reportInterruption(cmd)
 }

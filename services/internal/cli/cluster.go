@@ -1,76 +1,85 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 func clusterCommand() *cobra.Command {
 	r := &remote{}
-	cmd := &cobra.Command{Use: "cluster", Short: "Show how the cluster is, drain brokers, change the catalog's members", RunE: needVerb}
+	cmd := &cobra.Command{
+		Use:   "cluster",
+		Short: "Show the cluster's health, drain brokers and change catalog members",
+		Example: `  varve cluster status
+  varve cluster drain b2`,
+		RunE: needVerb,
+	}
 	r.bindCall(cmd)
 	cmd.AddCommand(clusterStatus(r), clusterBrokers(r), clusterDrain(r), clusterInherit(r), memberCommand(r))
-	return cmd
+	return reportInterruption(cmd)
 }
 
 func clusterInherit(r *remote) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "inherit --yes", Short: "Say that the cluster from which this one was restored is gone for good",
-		Long: `Say that the cluster from which this one was restored is gone for good.
+		Use:   "inherit --yes",
+		Short: "Allow a restored cluster to delete the objects of the original cluster",
+		Long: `Confirm that the cluster from which this one was restored is permanently shut down.
 
-Until then nothing is removed of what that one wrote, also where retention or a trim lets
-go of it: should it still run, its readers may need it.`,
-		Args: cobra.NoArgs,
+Until you do, this cluster deletes no object that the original cluster wrote, even after a
+trim or when retention expires, because readers of the original cluster may still need it.`,
+		Example: "  varve cluster inherit --yes",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !yes {
-				return usage("readers of the old cluster, should it still run, may lose what they read: say --yes if it is gone")
+				return usage("if the original cluster still runs, its readers may lose records: add --yes to confirm that it is permanently shut down")
 			}
 			return r.call(cmd, func(c *sdk.Client) error { return c.Inherit(cmd.Context()) })
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "yes, it is gone")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that the original cluster is permanently shut down")
 	return cmd
 }
 
 func describeMissing(w io.Writer, missing []*varvev1.MissingCopy) {
 	for _, m := range missing {
-		fmt.Fprintf(w, "\tmissing: %s storage %s: %s\n", m.GetMember().GetBroker(), m.GetMember().GetStorage(), m.GetReason())
+		printLine(w, "\tmissing: %s storage %s: %s", m.GetMember().GetBroker(), m.GetMember().GetStorage(), m.GetReason())
 	}
 }
 
 func clusterBrokers(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use: "brokers", Short: "List the brokers, with what they lead and hold", Args: cobra.NoArgs,
+		Use:   "brokers",
+		Short: "List the brokers with their numbers of leaders and replicas",
+		Example: `  varve cluster brokers
+  varve cluster brokers --json`,
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				list, err := c.Brokers(cmd.Context())
 				if err != nil {
 					return err
 				}
-				for _, b := range list {
-					if err := r.print(cmd, b, func(w io.Writer) { fmt.Fprintln(w, describeBroker(b)) }); err != nil {
-						return err
-					}
-				}
-				return nil
+				p := colors(cmd.OutOrStdout())
+				return printMessages(cmd, r, list, func(w io.Writer, b *sdk.Broker) { printLine(w, "%s", describeBroker(p, b)) })
 			})
 		},
 	}
 }
 
-// describeBroker is a broker on one line.
-func describeBroker(b *sdk.Broker) string {
-	shards := fmt.Sprintf("leads %d and holds %d shards", b.GetLeads(), b.GetHolds())
+// describeBroker describes a broker on one line.
+func describeBroker(p palette, b *sdk.Broker) styled {
+	shards := fmt.Sprintf("leads %s, holds %s", unit.Count(b.GetLeads(), "shard"), unit.Count(b.GetHolds(), "replica"))
 	if !b.GetRegistered() {
-		return fmt.Sprintf("%s is gone: its lease has ended; %s", b.GetId(), shards)
+		return styled(p.red(escape(b.GetId())+" is down: its lease has expired") + "; " + shards)
 	}
 	text := fmt.Sprintf("%s at %s, %s", b.GetId(), strings.Join(b.GetAddresses(), " "), shards)
 	if b.GetZone() != "" {
@@ -80,41 +89,40 @@ func describeBroker(b *sdk.Broker) string {
 		text += ", version " + b.GetVersion()
 	}
 	if b.GetController() {
-		text += ", the controller"
+		text += ", controller"
 	}
+	text = escape(text)
 	if b.GetDraining() {
-		text += ", draining"
+		text += ", " + p.yellow("draining")
 	}
-	return text
+	return styled(text)
 }
 
-// describeKeepers says how the catalog's members are together.
-func describeKeepers(c *sdk.CatalogMembers) string {
+// describeCatalog says how many members the catalog has, and how many of them may fail.
+func describeCatalog(p palette, c *sdk.CatalogMembers) styled {
 	n := len(c.GetMembers())
-	switch {
-	case n == 1:
-		return "on " + c.GetMembers()[0].GetName() + " alone"
-	case c.GetSpare() == 0:
-		return fmt.Sprintf("%d members, and none may be lost now", n)
+	if n == 1 {
+		return styled("1 member, on " + escape(c.GetMembers()[0].GetName()))
 	}
-	return fmt.Sprintf("%d members, of which %d may be lost", n, c.GetSpare())
+	if c.GetSpare() == 0 {
+		return styled(p.yellow(unit.Count(n, "member") + ", cannot tolerate a failure"))
+	}
+	return styled(unit.Count(n, "member") + ", tolerates " + unit.Count(c.GetSpare(), "failure"))
 }
 
-func troubles(c *sdk.CatalogMembers) (list []string) {
+// unhealthyMembers describes each catalog member that has a problem.
+func unhealthyMembers(c *sdk.CatalogMembers) (list []string) {
 	for _, m := range c.GetMembers() {
 		if m.GetTrouble() != "" {
-			list = append(list, describeKeeper(m))
+			list = append(list, describeMember(m))
 		}
 	}
 	return list
 }
 
-// describeKeeper is a member of the catalog on one line.
-func describeKeeper(m *sdk.CatalogMember) string {
-	text := m.GetName()
-	if text == "" {
-		text = "a member"
-	}
+// describeMember describes a catalog member on one line.
+func describeMember(m *sdk.CatalogMember) string {
+	text := cmp.Or(m.GetName(), "a new member")
 	if m.GetPeer() != "" {
 		text += " at " + m.GetPeer()
 	}
@@ -122,13 +130,13 @@ func describeKeeper(m *sdk.CatalogMember) string {
 	case m.GetTrouble() != "":
 		text += " " + m.GetTrouble()
 	case m.GetBytes() > 0:
-		text += ", " + humanize.IBytes(uint64(m.GetBytes()))
+		text += ", " + unit.RoundSize(m.GetBytes())
 	}
 	if m.GetLeader() {
-		text += ", leads"
+		text += ", leader"
 	}
 	if m.GetJoining() {
-		text += ", does not count yet"
+		text += ", joining (does not vote yet)"
 	}
 	return text
 }

@@ -10,16 +10,22 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 func clusterDrain(r *remote) *cobra.Command {
 	var undo, noWait bool
 	cmd := &cobra.Command{
-		Use: "drain BROKER", Short: "Have a broker hand over what it leads and then what it holds",
-		Long: `Have a broker hand over what it leads, at once, and after half a minute what it
-holds, to the others. The command waits until the broker is empty. It drains until it
-starts anew; --undo ends that earlier.`,
-		Args: cobra.ExactArgs(1),
+		Use:   "drain BROKER",
+		Short: "Move a broker's shards to other brokers",
+		Long: `Move a broker's shards to other brokers. Leadership moves at once, and replicas start to move
+after 30s. The command waits until the broker holds no replicas.
+
+The broker stays in the draining state until it restarts or you run the command with --undo.`,
+		Example: `  varve cluster drain b2
+  varve cluster drain b2 --undo`,
+		Args:        cobra.ExactArgs(1),
+		Annotations: ifInterrupted("the broker may still be draining; see \"varve cluster brokers\", and run the command again to wait, or with --undo to cancel"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.calls(cmd, func(c *sdk.Client) error {
 				ctx, cancel := r.bounded(cmd.Context())
@@ -28,32 +34,32 @@ starts anew; --undo ends that earlier.`,
 				if err != nil {
 					return err
 				}
-				said := "drains: it hands over what it leads now, and what it holds later"
+				outcome := "is draining: leadership moves now, and replicas move later"
 				switch {
 				case undo:
-					said = "drains no longer"
+					outcome = "is no longer draining"
 				case !noWait:
-					said = "is empty: it can be stopped for good"
-					b, err = r.emptied(cmd, c, args[0])
+					outcome = "is empty: you can shut it down permanently"
+					b, err = r.awaitDrained(cmd, c, args[0])
 				}
 				if err != nil {
 					return err
 				}
-				return r.print(cmd, b, func(w io.Writer) { fmt.Fprintln(w, args[0], said) })
+				return r.print(cmd, b, func(w io.Writer) { printLine(w, "%s %s", args[0], outcome) })
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&undo, "undo", false, "it is to stay: drain it no longer")
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait until it is empty")
+	cmd.Flags().BoolVar(&undo, "undo", false, "stop draining the broker, so that it takes shards again")
+	cmd.Flags().BoolVar(&noWait, "no-wait", false, "start the drain and return without waiting for the broker to be empty")
 	return cmd
 }
 
-// emptied waits until a draining broker holds nothing, or can't get there.
-func (r *remote) emptied(cmd *cobra.Command, c *sdk.Client, id string) (*sdk.Broker, error) {
+// awaitDrained waits until a draining broker holds no replicas, or the drain cannot proceed.
+func (r *remote) awaitDrained(cmd *cobra.Command, c *sdk.Client, id string) (*sdk.Broker, error) {
 	var bar *progress
 	var all uint64
 	for {
-		b, others, err := r.look(cmd.Context(), c, id)
+		b, others, err := r.drainState(cmd.Context(), c, id)
 		if err != nil {
 			return b, err
 		}
@@ -63,18 +69,19 @@ func (r *remote) emptied(cmd *cobra.Command, c *sdk.Client, id string) (*sdk.Bro
 			defer bar.end()
 		}
 		bar.at(int64(all - min(all, b.GetHolds())))
+		replicas := unit.Count(b.GetHolds(), "replica")
 		switch {
 		case b.GetHolds() == 0:
 			return b, nil
 		case !b.GetRegistered():
-			return b, fmt.Errorf("broker %s has stopped while it held %d shards: their copies are made anew on others, if there are any, after five minutes", id, b.GetHolds())
+			return b, fmt.Errorf("broker %s stopped while it held %s: other brokers, if there are any, start to rebuild its replicas after 5m", id, replicas)
 		case !b.GetDraining():
-			return b, fmt.Errorf("broker %s drains no longer: it started anew, or somebody said --undo; it holds %d shards", id, b.GetHolds())
+			return b, fmt.Errorf("broker %s still holds %s, but a restart or --undo canceled the drain: run the command again", id, replicas)
 		case others == 0:
-			return b, fmt.Errorf("there is no other broker that could take what %s has: start one; until then it serves on", id)
+			return b, fmt.Errorf("there is no other broker to take the shards of %s: start one; %s keeps serving until then", id, id)
 		case b.GetLeads() == 0 && b.GetStuck() == b.GetHolds():
-			return b, fmt.Errorf("broker %s leads nothing any more, and can be stopped for a while; but it holds %d shards of which every other broker has a copy already: "+
-				"start another broker to take its place, and say this again", id, b.GetHolds())
+			return b, fmt.Errorf("broker %s leads no shards and can be stopped temporarily, but %s cannot move, because every other broker has a replica of the same shard: "+
+				"start another broker and run the command again", id, replicas)
 		}
 		sleep(cmd.Context(), time.Second)
 		if err := context.Cause(cmd.Context()); err != nil {
@@ -83,15 +90,15 @@ func (r *remote) emptied(cmd *cobra.Command, c *sdk.Client, id string) (*sdk.Bro
 	}
 }
 
-// look finds a broker, and how many others could take something from it.
-func (r *remote) look(ctx context.Context, c *sdk.Client, id string) (b *sdk.Broker, others int, err error) {
+// drainState returns a broker and the number of other brokers that can take its shards.
+func (r *remote) drainState(ctx context.Context, c *sdk.Client, id string) (b *sdk.Broker, others int, err error) {
 	ctx, cancel := r.bounded(ctx)
 	defer cancel()
 	list, err := c.Brokers(ctx, id)
 	if err != nil {
 		return nil, 0, err
 	}
-	if len(list) == 0 { // it is gone, and holds nothing
+	if len(list) == 0 { // The broker is down and holds no replicas.
 		return &sdk.Broker{Id: id}, 0, nil
 	}
 	s, err := c.ClusterStatus(ctx)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"io"
 	"strings"
 
@@ -13,35 +12,36 @@ import (
 func featureCommand() *cobra.Command {
 	r := &remote{}
 	cmd := &cobra.Command{
-		Use: "feature", Short: "List what later releases brought, and begin to use it",
-		Long: `What changes the stored bytes comes as a feature. After an upgrade nothing of that is
-used, so that the release before can still be started. Once all brokers have the new one,
-run "varve feature finalize --all". A new cluster starts with all features finalized.`,
+		Use:   "feature",
+		Short: "List and finalize the features that change stored formats",
+		Long: `A feature is a change to a stored format. After an upgrade, new features stay off, so that you
+can roll back to the previous release. When all brokers run the new release, run
+"varve feature finalize --all". A new cluster starts with all features finalized.`,
+		Example: `  varve feature list
+  varve feature finalize --all`,
 		RunE: needVerb,
 	}
 	r.bindCall(cmd)
 	cmd.AddCommand(featureList(r), featureFinalize(r))
-	return cmd
+	return reportInterruption(cmd)
 }
 
 func featureList(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the features that any broker has", Args: cobra.NoArgs,
+		Use:     "list",
+		Short:   "List the features and whether they are finalized",
+		Example: "  varve feature list",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				list, err := c.Features(cmd.Context())
 				if err != nil {
 					return err
 				}
-				for _, f := range list {
-					if err := r.print(cmd, f, func(w io.Writer) { fmt.Fprintf(w, "%s\t%s\n", f.GetName(), describeFeature(f)) }); err != nil {
-						return err
-					}
-				}
 				if len(list) == 0 {
-					fmt.Fprintln(cmd.ErrOrStderr(), "varve: no broker has a feature that would have to be finalized")
+					printLine(cmd.ErrOrStderr(), "varve: no broker has a feature to finalize")
 				}
-				return nil
+				return printMessages(cmd, r, list, func(w io.Writer, f *sdk.Feature) { printLine(w, "%s\t%s", f.GetName(), describeFeature(f)) })
 			})
 		},
 	}
@@ -52,9 +52,9 @@ func describeFeature(f *sdk.Feature) string {
 	case f.GetFinalized():
 		return "finalized"
 	case len(f.GetLacking()) > 0:
-		return "not finalized: " + strings.Join(f.GetLacking(), ", ") + " can't do it yet"
+		return "not finalized: not supported by " + strings.Join(f.GetLacking(), ", ")
 	case len(f.GetAbsent()) > 0:
-		return "not finalized: all running brokers can do it; down: " + strings.Join(f.GetAbsent(), ", ")
+		return "not finalized: all running brokers support it; down: " + strings.Join(f.GetAbsent(), ", ")
 	}
-	return "not finalized: all brokers can do it"
+	return "not finalized: all brokers support it"
 }

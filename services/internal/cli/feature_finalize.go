@@ -16,13 +16,16 @@ import (
 func featureFinalize(r *remote) *cobra.Command {
 	var all, force bool
 	cmd := &cobra.Command{
-		Use: "finalize --all | NAME", Short: "Begin to use features, for good: brokers without them are refused from then on",
-		Long: `Begin to use all features, or one. This cannot be undone: a release that lacks a finalized
-feature no longer starts in this cluster.
+		Use:   "finalize --all | NAME",
+		Short: "Turn features on permanently",
+		Long: `Turn on all features, or one. This cannot be undone: a release that lacks a finalized feature
+can no longer start in this cluster.
 
-Every running broker must have the feature. The release of a broker that is down is not known,
-so --all is refused while a broker is down that holds shards or is a member of the catalog.`,
-		Args: cobra.MaximumNArgs(1),
+Every running broker must support the feature. The release of a broker that is down is unknown,
+so --all is refused while a broker is down that holds replicas or is a catalog member.`,
+		Example:     "  varve feature finalize --all",
+		Args:        cobra.MaximumNArgs(1),
+		Annotations: ifInterrupted("some features may not be finalized; run the command again"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				if all == (len(args) == 1) {
@@ -108,7 +111,7 @@ func finalize(cmd *cobra.Command, r *remote, c *sdk.Client, names []string, befo
 			absent = append(absent, before[i].GetAbsent()...)
 		}
 		err := r.print(cmd, &sdk.Feature{Name: name, Finalized: true}, func(w io.Writer) {
-			_, _ = fmt.Fprintf(w, "finalized %s: releases without it can't be started in this cluster any more\n", name)
+			printLine(w, "finalized %s: releases without it can no longer start in this cluster", name)
 		})
 		if err != nil {
 			return err

@@ -5,16 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"text/tabwriter"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/unit"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/witness"
 )
@@ -24,15 +23,19 @@ func fsckCommand() *cobra.Command {
 	var o tiering.FsckOptions
 	var json, repair bool
 	cmd := &cobra.Command{
-		Use: "fsck", Short: "Hold every object of a bucket against what its manifests say",
-		Long: `Hold every object of a bucket against what its manifests say, with another S3 client than
-the server's. Endpoint, region, credentials and CA are found as the server finds them.
-It may run while brokers do. Exit code 1 means that something is wrong; each thing is named.
+		Use:   "fsck",
+		Short: "Check a bucket's objects against its manifests",
+		Long: `Check every object of a bucket against the manifests. The check uses a different S3 client than
+the server, and finds the endpoint, region, credentials and CA in the same way. It is safe to
+run while brokers are running. Each fault is listed, and the exit code is 1 if there are any.
 
-With --repair it removes what is garbage for sure, the objects of deleted streams, and
-nothing else. Give --server with it while the cluster runs: the catalog then says which
-snapshots keep such objects. Without it, fsck relies on two listings of the bucket.`,
-		Args: cobra.NoArgs,
+--repair deletes the objects of deleted streams, and nothing else. If the cluster is running,
+also give --server, so that the catalog can say which snapshots still need such objects.
+Without --server, fsck relies on two listings of the bucket.`,
+		Example: `  varve fsck --from s3://my-bucket/varve
+  varve fsck --from dir:///var/lib/varve/objects --server 127.0.0.1:4400 --repair`,
+		Args:        cobra.NoArgs,
+		Annotations: ifInterrupted("the bucket was not completely checked or repaired; run the command again"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := load(cmd, ""); err != nil {
 				return err
@@ -51,7 +54,8 @@ snapshots keep such objects. Without it, fsck relies on two listings of the buck
 			}
 			o.Pins = pins
 			r, err := tiering.Fsck(cmd.Context(), src, o)
-			if err != nil {
+			// Requests that a signal canceled must not be reported as faults.
+			if err := errors.Join(err, context.Cause(cmd.Context())); err != nil {
 				return err
 			}
 			if repair {
@@ -59,7 +63,7 @@ snapshots keep such objects. Without it, fsck relies on two listings of the buck
 				if err := src.Remove(cmd.Context(), garbage); err != nil {
 					return err
 				}
-				fmt.Fprintf(cmd.ErrOrStderr(), "removed %d objects of deleted streams\n", len(garbage))
+				printLine(cmd.ErrOrStderr(), "removed %s of deleted streams", unit.Count(len(garbage), "object"))
 			}
 			if json {
 				err = printJSON(cmd.OutOrStdout(), r)
@@ -67,20 +71,22 @@ snapshots keep such objects. Without it, fsck relies on two listings of the buck
 				err = printFsck(cmd.OutOrStdout(), r)
 			}
 			if n := len(r.Findings); err == nil && n > 0 && (!repair || n > len(r.Garbage())) {
-				err = fmt.Errorf("%d things are wrong in %s", n, from)
+				err = fmt.Errorf("found %s in %s", unit.Count(n, "fault"), from)
 			}
 			return err
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&from, "from", "", "the bucket")
-	flags.StringVar(&server, "server", "", "address of a server whose catalog is to agree with the bucket (default: none is asked)")
-	flags.BoolVar(&o.Quick, "quick", false, "read no segment: believe their sizes")
-	flags.IntVar(&o.Shards, "parallel", 8, "how many shards are looked at at once")
-	flags.StringVar(&o.Dir, "temp", "", "directory for one segment of each (default: the system's)")
-	flags.BoolVar(&json, "json", false, "print JSON")
-	flags.BoolVar(&repair, "repair", false, "remove the objects of deleted streams")
-	return cmd
+	flags.StringVar(&from, "from", "", "URL of the bucket to check: s3://BUCKET[/PREFIX][?endpoint=URL] or dir:///PATH")
+	flags.StringVarP(&server, "server", "s", "", "address of a server whose catalog is compared with the bucket (default: no comparison)")
+	flags.BoolVar(&o.Quick, "quick", false, "check only the sizes of segments, without downloading them")
+	flags.IntVar(&o.Shards, "parallel", 8, "number of shards to check at the same time")
+	flags.StringVar(&o.Dir, "temp", "", "directory for downloaded segments, one for each parallel check (default: the system's temporary directory)")
+	flags.BoolVar(&json, "json", false, "print the report as JSON")
+	flags.BoolVar(&repair, "repair", false, "delete the objects of deleted streams from the bucket")
+	run.MarkBuckets(flags, "from")
+	run.MarkPaths(flags, "temp")
+	return reportInterruption(cmd)
 }
 
 // pins lists the manifests that a part of a snapshot names.
@@ -132,14 +138,17 @@ func askCatalog(cmd *cobra.Command, server string, o *tiering.FsckOptions) (err 
 }
 
 func printFsck(out io.Writer, r *tiering.FsckReport) error {
-	w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
-	for _, f := range r.Findings {
-		fmt.Fprintf(w, "%s\t%s\t%s\n", f.Fault, f.Key, f.Detail)
-	}
-	if err := w.Flush(); err != nil {
-		return err
-	}
-	_, err := fmt.Fprintf(out, "%d objects, %s: %d shards with %d segments, %d deleted names, %d snapshots\n%d objects, %s, are named by nothing yet: uploads under way, or garbage that brokers remove\n%d faults\n",
-		r.Objects, humanize.IBytes(uint64(r.Bytes)), r.Shards, r.Segments, r.Deleted, r.Snapshots, len(r.Loose), humanize.IBytes(uint64(r.LooseSize)), len(r.Findings))
-	return err
+	return printText(out, func(w io.Writer) {
+		for _, f := range r.Findings {
+			printLine(w, "%s\t%s\t%s", f.Fault, f.Key, f.Detail)
+		}
+		printLine(w, "%s, %s: %s, %s, %s, %s", unit.Count(r.Objects, "object"), unit.RoundSize(r.Bytes),
+			unit.Count(r.Shards, "shard"), unit.Count(r.Segments, "segment"), unit.Count(r.Deleted, "tombstone"), unit.Count(r.Snapshots, "snapshot"))
+		printLine(w, "%s, %s: uploads in progress, or garbage that brokers will delete", unit.Count(len(r.Loose), "unreferenced object"), unit.RoundSize(r.LooseSize))
+		paint := colors(out).green
+		if len(r.Findings) > 0 {
+			paint = colors(out).red
+		}
+		printLine(w, "%s", styled(paint(unit.Count(len(r.Findings), "fault"))))
+	})
 }

@@ -6,20 +6,28 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 func groupCommand() *cobra.Command {
 	r := &remote{}
-	cmd := &cobra.Command{Use: "group", Short: "List, describe, reset and delete groups: how far readers have got", RunE: needVerb}
+	cmd := &cobra.Command{
+		Use:   "group",
+		Short: "List, describe, reset and delete consumer groups",
+		Long: `A consumer group stores a read position for each shard of a stream, so that
+"varve read --group" continues where it stopped. These commands apply to all shards.`,
+		Example: `  varve group list logs/app
+  varve group reset logs/app indexer --to earliest`,
+		RunE: needVerb,
+	}
 	r.bindCall(cmd)
 	cmd.AddCommand(groupList(r), groupDescribe(r), groupReset(r), groupDelete(r))
-	return cmd
+	return reportInterruption(cmd)
 }
 
 // place is how far a group has read a shard, or all of them together.
@@ -57,17 +65,21 @@ func positions(ctx context.Context, c *sdk.Client, stream, group string) (all []
 		all = append(all, of...)
 	}
 	if err == nil && group != "" && len(all) == 0 {
-		return nil, fmt.Errorf("nobody has read %s as group %s: see varve group list %s", stream, group, stream)
+		return nil, fmt.Errorf("group %s has no position in %s: \"varve group list %[2]s\" lists the groups", group, stream)
 	}
 	return all, err
 }
 
 func groupList(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use: "list NAMESPACE/STREAM", Short: "List a stream's groups", Args: cobra.ExactArgs(1),
+		Use:     "list [NAMESPACE/]STREAM",
+		Short:   "List a stream's groups and how many records each is behind",
+		Example: "  varve group list logs/app",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			stream := qualifyStream(args[0])
 			return r.call(cmd, func(c *sdk.Client) error {
-				all, err := positions(cmd.Context(), c, args[0], "")
+				all, err := positions(cmd.Context(), c, stream, "")
 				if err != nil {
 					return err
 				}
@@ -83,6 +95,9 @@ func groupList(r *remote) *cobra.Command {
 						g.Committed = p.Committed
 					}
 				}
+				if len(groups) == 0 && !r.json {
+					printLine(cmd.ErrOrStderr(), "varve: %s has no groups", stream)
+				}
 				return r.places(cmd, groups)
 			})
 		},
@@ -91,10 +106,14 @@ func groupList(r *remote) *cobra.Command {
 
 func groupDescribe(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use: "describe NAMESPACE/STREAM GROUP", Short: "Show how far a group has read each shard", Args: cobra.ExactArgs(2),
+		Use:     "describe [NAMESPACE/]STREAM GROUP",
+		Short:   "Show a group's position in each shard",
+		Example: "  varve group describe logs/app indexer",
+		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			stream := qualifyStream(args[0])
 			return r.call(cmd, func(c *sdk.Client) error {
-				all, err := positions(cmd.Context(), c, args[0], args[1])
+				all, err := positions(cmd.Context(), c, stream, args[1])
 				if err != nil {
 					return err
 				}
@@ -114,50 +133,63 @@ func each(all []sdk.GroupPosition) []place {
 
 // places prints one line each.
 func (r *remote) places(cmd *cobra.Command, all []place) error {
-	w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 4, 2, ' ', 0)
-	for i := range all {
-		if r.json {
-			if err := printJSON(cmd.OutOrStdout(), &all[i]); err != nil {
-				return err
+	if !r.json {
+		return printText(cmd.OutOrStdout(), func(w io.Writer) {
+			for i := range all {
+				all[i].line(w)
 			}
-			continue
-		}
-		all[i].line(w)
+		})
 	}
-	return w.Flush()
+	for i := range all {
+		if err := printJSON(cmd.OutOrStdout(), &all[i]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (p *place) line(w io.Writer) {
-	fmt.Fprintf(w, "%s\t", p.Group)
+	text := escape(p.Group)
 	if p.Shard != nil {
-		fmt.Fprintf(w, "shard %d\toffset %d\t", *p.Shard, *p.Offset)
+		text += fmt.Sprintf("\tshard %d\tnext offset %d", *p.Shard, *p.Offset)
 	}
-	fmt.Fprintf(w, "%d behind\tcommitted %s", p.Behind, p.Committed.Format(time.RFC3339))
+	text += fmt.Sprintf("\t%d behind\tcommitted %s", p.Behind, p.Committed.Format(time.RFC3339))
 	if p.Trimmed > 0 {
-		fmt.Fprintf(w, "\t%d trimmed before they were read", p.Trimmed)
+		text += fmt.Sprintf("\t%d trimmed before the group read them", p.Trimmed)
 	}
-	fmt.Fprintln(w)
+	printLine(w, "%s", styled(text))
 }
 
 func groupReset(r *remote) *cobra.Command {
 	var to string
 	shard := -1
 	cmd := &cobra.Command{
-		Use: "reset NAMESPACE/STREAM GROUP --to start|end|OFFSET|-N|TIME", Short: "Have a group go on elsewhere; stop its readers before", Args: cobra.ExactArgs(2),
-		Example: "  varve group reset logs/app indexer --to 2026-01-31T12:00:00Z\n  varve group reset logs/app indexer --shard 3 --to 1200",
+		Use:   "reset [NAMESPACE/]STREAM GROUP --to POSITION",
+		Short: "Move a group to another position",
+		Long: `Move a group to another position in all shards, or in the one that --shard names. Stop the
+group's readers first. A group that does not exist is created.`,
+		Example: `  varve group reset logs/app indexer --to earliest
+  varve group reset logs/app indexer --to "1h ago"
+  varve group reset logs/app indexer --shard 3 --to 1200`,
+		Args:        cobra.ExactArgs(2),
+		Annotations: ifInterrupted("the group may have moved in only some shards; run the command again"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			stream := qualifyStream(args[0])
+			if to == "" {
+				return usage("--to is missing: give earliest, latest, an offset, -N or a time")
+			}
 			from, err := parseFrom("to", to)
 			if err != nil {
 				return err
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
-				shards, err := shardsOf(cmd.Context(), c, args[0])
+				shards, err := shardsOf(cmd.Context(), c, stream)
 				if err != nil {
 					return err
 				}
 				if cmd.Flags().Changed("shard") {
 					if shard < 0 || shard >= len(shards) {
-						return usage("--shard is %d: %s has shards 0 to %d", shard, args[0], len(shards)-1)
+						return usage("--shard %d does not exist: %s has %s, numbered from 0", shard, stream, unit.Count(len(shards), "shard"))
 					}
 					shards = shards[shard : shard+1]
 				}
@@ -169,7 +201,7 @@ func groupReset(r *remote) *cobra.Command {
 				}
 				moved := make([]sdk.GroupPosition, len(places))
 				for i, at := range places {
-					if moved[i], err = c.CommitPosition(cmd.Context(), args[0], args[1], at, sdk.CommitOptions{Rewind: true}); err != nil {
+					if moved[i], err = c.CommitPosition(cmd.Context(), stream, args[1], at, sdk.CommitOptions{Rewind: true}); err != nil {
 						return err
 					}
 				}
@@ -177,8 +209,8 @@ func groupReset(r *remote) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&to, "to", "", "start, end, an offset, -N (records before the tail), or a time")
-	cmd.Flags().IntVar(&shard, "shard", -1, "one shard; without it, all")
+	cmd.Flags().StringVar(&to, "to", "", "new position of the group: earliest, latest, an offset, -N for N records before the end, or a time such as "+unit.TimeForms+"; a time without a zone is local")
+	cmd.Flags().IntVar(&shard, "shard", -1, "number of the only shard in which to move the group; without this flag, it moves in all shards")
 	return cmd
 }
 
@@ -200,22 +232,27 @@ func begins(ctx context.Context, c *sdk.Client, s sdk.Shard, from sdk.ReadOption
 
 func groupDelete(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete NAMESPACE/STREAM GROUP", Short: "Forget how far a group has read", Args: cobra.ExactArgs(2),
+		Use:         "delete [NAMESPACE/]STREAM GROUP",
+		Short:       "Delete a group's positions in all shards",
+		Example:     "  varve group delete logs/app indexer",
+		Args:        cobra.ExactArgs(2),
+		Annotations: ifInterrupted("the group may remain in some shards; run the command again"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			stream := qualifyStream(args[0])
 			return r.call(cmd, func(c *sdk.Client) error {
-				all, err := positions(cmd.Context(), c, args[0], args[1])
+				all, err := positions(cmd.Context(), c, stream, args[1])
 				if err != nil {
 					return err
 				}
 				for _, p := range all {
-					if err := c.ForgetPosition(cmd.Context(), sdk.Shard{Stream: args[0], Number: p.Next.Shard, Incarnation: p.Next.Incarnation}, args[1]); err != nil {
+					if err := c.ForgetPosition(cmd.Context(), sdk.Shard{Stream: stream, Number: p.Next.Shard, Incarnation: p.Next.Incarnation}, args[1]); err != nil {
 						return err
 					}
 				}
 				if r.json {
 					return printJSON(cmd.OutOrStdout(), map[string]any{"group": args[1], "shards": len(all)})
 				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "deleted group %s of %s\n", args[1], args[0])
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "deleted group %s of %s\n", escape(args[1]), escape(stream))
 				return err
 			})
 		},

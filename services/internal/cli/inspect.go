@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/backend"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/unit"
 	"github.com/varve-io/varve/tiering/segment"
 	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs"
@@ -21,17 +23,24 @@ import (
 func walCommand() *cobra.Command {
 	var asJSON, summary bool
 	inspect := &cobra.Command{
-		Use: "inspect DIRECTORY", Short: "Print what a data directory's log holds, damage included; changes nothing", Args: cobra.ExactArgs(1),
+		Use:   "inspect DIRECTORY",
+		Short: "Print the contents of a data directory's write-ahead log",
+		Long: `Print the contents of a data directory's write-ahead log, including any corruption. Nothing is
+changed. The exit code is 1 if the log is damaged.`,
+		Example:     "  varve wal inspect /var/lib/varve --summary",
+		Args:        cobra.ExactArgs(1),
+		Annotations: ifInterrupted("the log was not read to its end"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := os.Stat(args[0]); err != nil {
-				return usage("data directory: %w", err)
-			}
-			if !holdsLog(args[0]) {
-				return usage("%s holds no log: name a data directory, what --data is to the server", args[0])
+			dir, err := dataDirectory(cmd, args[0])
+			if err != nil {
+				return err
 			}
 			damage := 0
 			var failed error
-			err := wal.Inspect(vfs.OS(), args[0], func(f wal.Fact) bool {
+			err = wal.Inspect(vfs.OS(), dir, func(f wal.Fact) bool {
+				if failed = context.Cause(cmd.Context()); failed != nil {
+					return false
+				}
 				if f.Kind == wal.FactDamage {
 					damage++
 				}
@@ -45,16 +54,36 @@ func walCommand() *cobra.Command {
 				return err
 			}
 			if damage > 0 {
-				return meta.Errorf(meta.ErrCorrupt, "%s: %d damaged places; a torn tail after a crash is one, and is cut at the next start", args[0], damage)
+				return meta.Errorf(meta.ErrCorrupt, "the log in %s is damaged in %s; an incomplete last write after a crash is harmless, and the next start removes it", dir, unit.Count(damage, "place"))
 			}
 			return nil
 		},
 	}
-	inspect.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	inspect.Flags().BoolVar(&summary, "summary", false, "leave single frames out")
-	cmd := &cobra.Command{Use: "wal", Short: "Look into a write-ahead log, or salvage one", RunE: needVerb}
+	inspect.Flags().BoolVar(&asJSON, "json", false, "print one line of JSON for each item in the log")
+	inspect.Flags().BoolVar(&summary, "summary", false, "omit the individual frames of the log from the output")
+	cmd := &cobra.Command{
+		Use:     "wal",
+		Short:   "Inspect or salvage a write-ahead log",
+		Example: "  varve wal inspect /var/lib/varve --summary",
+		RunE:    needVerb,
+	}
 	cmd.AddCommand(inspect, walSalvage())
-	return cmd
+	return reportInterruption(cmd)
+}
+
+// dataDirectory expands an argument that names a data directory, and checks that it holds a log.
+func dataDirectory(cmd *cobra.Command, arg string) (string, error) {
+	dir, err := pathArgument(cmd, arg)
+	if err != nil {
+		return "", err
+	}
+	if _, err := os.Stat(dir); err != nil {
+		return "", usage("data directory: %w", err)
+	}
+	if !holdsLog(dir) {
+		return "", usage("%s holds no log: name the directory that the server uses as --data", dir)
+	}
+	return dir, nil
 }
 
 // holdsLog reports whether dir looks like a data directory, however damaged.
@@ -69,7 +98,7 @@ func holdsLog(dir string) bool {
 
 func printFact(w io.Writer, f wal.Fact, asJSON bool) error {
 	if !asJSON {
-		_, err := fmt.Fprintln(w, f)
+		_, err := fmt.Fprintln(w, escapeLines(f.String()))
 		return err
 	}
 	out := map[string]any{"kind": f.Kind, "file": f.File, "position": f.Position, "offset": f.Offset, "bytes": f.Bytes}
@@ -90,16 +119,19 @@ func segmentCommand() *cobra.Command {
 	var asJSON bool
 	inspect := &cobra.Command{
 		Use:   "inspect FILE|KEY",
-		Short: "Check one sealed segment and print what it holds",
-		Long: `Check one sealed segment and print what it holds: a file, or, with --objects, a
-key of the bucket.`,
-		Args: cobra.ExactArgs(1),
+		Short: "Verify an archived segment and print its contents",
+		Long: `Verify an archived segment and print its contents. The argument is a file, or with --objects
+the key of an object in the bucket. The exit code is 1 if the segment is corrupt.`,
+		Example: `  varve segment inspect ./downloaded.seg
+  varve segment inspect --objects s3://my-bucket/varve KEY`,
+		Args:        cobra.ExactArgs(1),
+		Annotations: ifInterrupted("the segment was not completely verified"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := load(cmd, ""); err != nil {
 				return err
 			}
 			report, err := inspectSegment(cmd, &cfg, args[0])
-			if err != nil {
+			if err := errors.Join(err, context.Cause(cmd.Context())); err != nil {
 				return fmt.Errorf("segment %s: %w", args[0], err)
 			}
 			if err := printSegment(cmd.OutOrStdout(), report, asJSON); err != nil {
@@ -108,16 +140,26 @@ key of the bucket.`,
 			return errors.Join(report.Faults...)
 		},
 	}
-	inspect.Flags().StringVar(&cfg.Objects, "objects", "", "bucket's URL, as for varve server")
-	inspect.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd := &cobra.Command{Use: "segment", Short: "Look into a sealed segment", RunE: needVerb}
+	inspect.Flags().StringVar(&cfg.Objects, "objects", "", "URL of the bucket that holds the segment: s3://BUCKET[/PREFIX][?endpoint=URL] or dir:///PATH")
+	run.MarkBuckets(inspect.Flags(), "objects")
+	inspect.Flags().BoolVar(&asJSON, "json", false, "print a summary of the segment as JSON")
+	cmd := &cobra.Command{
+		Use:     "segment",
+		Short:   "Inspect an archived segment",
+		Example: "  varve segment inspect ./downloaded.seg",
+		RunE:    needVerb,
+	}
 	cmd.AddCommand(inspect)
-	return cmd
+	return reportInterruption(cmd)
 }
 
 func inspectSegment(cmd *cobra.Command, cfg *run.Config, name string) (*segment.Report, error) {
 	if cfg.Objects == "" {
-		f, err := os.Open(name)
+		path, err := pathArgument(cmd, name)
+		if err != nil {
+			return nil, err
+		}
+		f, err := os.Open(path)
 		if err != nil {
 			return nil, usage("%w", err)
 		}

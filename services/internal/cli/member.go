@@ -11,14 +11,17 @@ import (
 	"github.com/varve-io/varve/meta/etcdkv"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 func memberCommand(r *remote) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "member", Short: "List, add and remove the members that hold the catalog",
-		Long: `List, add and remove the members that hold the catalog: up to five brokers, of which
-more than half must run. The others need none (--catalog-endpoints).`,
-		RunE: needVerb,
+		Use:   "member",
+		Short: "List, add and remove catalog members",
+		Long: `The catalog stores the cluster's metadata. Up to five brokers are its members, and a majority
+of them must be running. Other brokers connect to the members with --catalog-endpoints.`,
+		Example: "  varve cluster member list",
+		RunE:    needVerb,
 	}
 	cmd.AddCommand(memberList(r), memberAdd(r), memberRemove(r), memberAlone())
 	return cmd
@@ -26,43 +29,46 @@ more than half must run. The others need none (--catalog-endpoints).`,
 
 func memberList(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the catalog's members, and how each is", Args: cobra.NoArgs,
+		Use:     "list",
+		Short:   "List the catalog members and their health",
+		Example: "  varve cluster member list",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				all, err := c.CatalogMembers(cmd.Context())
 				if err != nil {
 					return err
 				}
-				return r.printMembers(cmd, all.GetMembers())
+				return printMessages(cmd, r, all.GetMembers(), func(w io.Writer, m *sdk.CatalogMember) {
+					text := escape(describeMember(m))
+					if m.GetTrouble() != "" {
+						text = colors(cmd.OutOrStdout()).red(text)
+					}
+					printLine(w, "%s", styled(text))
+				})
 			})
 		},
 	}
 }
 
-func (r *remote) printMembers(cmd *cobra.Command, all []*sdk.CatalogMember) error {
-	for _, m := range all {
-		if err := r.print(cmd, m, func(w io.Writer) { fmt.Fprintln(w, describeKeeper(m)) }); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func memberAdd(r *remote) *cobra.Command {
 	var broker string
 	cmd := &cobra.Command{
-		Use: "add BROKER=URL", Short: "Add a member, whose broker is started then",
-		Long: `Add a member to those that hold the catalog: the name of its broker, and the URL at
-which the others will reach it. Then start that broker as the command says; the member
-counts once it has copied the catalog. To replace one that lost its directory, remove
-that first.`,
-		Args: cobra.ExactArgs(1),
+		Use:   "add BROKER=URL",
+		Short: "Add a catalog member",
+		Long: `Add a catalog member. Give the name of its broker and the URL at which the other members will
+reach it. Then start that broker with the flags that this command prints. The member votes
+once it has copied the catalog.
+
+To replace a member that lost its data directory, remove the member first.`,
+		Example: "  varve cluster member add b4=http://10.0.0.4:4500",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name, peer, named := strings.Cut(args[0], "=")
 			if !named && broker != "" { // as start-up errors print it
 				name, peer = broker, name
 			} else if !named {
-				return usage("%q: want the broker's name and the member's URL, b4=http://10.0.0.4:4500", args[0])
+				return usage("%q is not BROKER=URL: give the broker's name and the member's URL, as in b4=http://10.0.0.4:4500", args[0])
 			}
 			peer = strings.TrimSuffix(peer, "/")
 			return r.call(cmd, func(c *sdk.Client) error {
@@ -77,10 +83,10 @@ that first.`,
 							peers = append(peers, m.GetName()+"="+m.GetPeer())
 						}
 					}
-					fmt.Fprintf(w, "the catalog expects %s at %s; start that broker with\n", name, peer)
-					fmt.Fprintf(w, "  --broker %s --catalog-join --catalog-listen http://HOST:PORT --catalog-peers %s\n", name, strings.Join(peers, ","))
+					printLine(w, "the catalog expects %s at %s; start that broker with", name, peer)
+					printLine(w, "  --broker %s --catalog-join --catalog-listen http://HOST:PORT --catalog-peers %s", name, strings.Join(peers, ","))
 					if len(all)%2 == 0 {
-						fmt.Fprintf(w, "%d members bear the loss of no more than %d do: one more is better\n", len(all), len(all)-1)
+						printLine(w, "%d members tolerate no more failures than %d: an odd number is better", len(all), len(all)-1)
 					}
 				})
 			})
@@ -93,11 +99,14 @@ that first.`,
 func memberRemove(r *remote) *cobra.Command {
 	var running bool
 	cmd := &cobra.Command{
-		Use: "remove BROKER|URL", Short: "Remove a member for good; its directory can't be used again",
-		Long: `Remove a member from those that hold the catalog, for good: its directory can't be
-used again. Stop its broker first, or start that with --catalog-endpoints; with
---running it may be running, and ends. It is refused where the others could not go on.`,
-		Args: cobra.ExactArgs(1),
+		Use:   "remove BROKER|URL",
+		Short: "Remove a catalog member permanently",
+		Long: `Remove a catalog member permanently. Its catalog directory cannot be used again.
+
+First stop its broker, or restart the broker with --catalog-endpoints. The removal is refused
+if the remaining members would have no quorum.`,
+		Example: "  varve cluster member remove b2",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				all, err := c.RemoveCatalogMember(cmd.Context(), args[0], running)
@@ -105,35 +114,43 @@ used again. Stop its broker first, or start that with --catalog-endpoints; with
 					return err
 				}
 				return r.print(cmd, &varvev1.RemoveCatalogMemberResponse{Members: all}, func(w io.Writer) {
-					fmt.Fprintf(w, "removed %s; the catalog has %d members\n", args[0], len(all))
+					printLine(w, "removed %s; the catalog has %s", args[0], unit.Count(len(all), "member"))
 				})
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&running, "running", false, "also when it is running: its broker ends then")
+	cmd.Flags().BoolVar(&running, "running", false, "remove the member even if it is running; its broker then exits")
 	return cmd
 }
 
 func memberAlone() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "alone DIRECTORY", Short: "Let a stopped broker's member go on alone, when most others are lost for good",
-		Long: `Let the catalog go on with what one member has, when half of the members or more are
-lost for good: DIRECTORY is the data directory of its broker, which is stopped. Take the
-one that ran last. Start that broker as usual then, add others anew, and see with
-"varve cluster status" which shards wait for lost copies.`,
-		Args: cobra.ExactArgs(1),
+		Use:   "alone DIRECTORY",
+		Short: "Recover the catalog from one member after the quorum is lost",
+		Long: `Make one member the only member of the catalog. Use this when half or more of the members are
+permanently lost. Changes that only the other members had are lost.
+
+DIRECTORY is the data directory of a stopped broker. Choose the broker that ran last. Afterwards,
+start it as usual, add new members, and run "varve cluster status" to find offline shards.`,
+		Example:     "  varve cluster member alone /var/lib/varve --yes",
+		Args:        cobra.ExactArgs(1),
+		Annotations: ifInterrupted("the catalog may not be recovered yet; run the command again"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !yes {
-				return usage("what only the other members know of the catalog is lost with this: say --yes if they are lost for good")
+				return usage("catalog changes that only the other members have will be lost: add --yes to confirm that those members are permanently lost")
 			}
-			if err := etcdkv.GoAlone(cmd.Context(), filepath.Join(args[0], "catalog")); err != nil {
+			dir, err := pathArgument(cmd, args[0])
+			if err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "the catalog goes on with the member in %s alone: start its broker, then `varve cluster member add` others\n", args[0])
+			if err := etcdkv.GoAlone(cmd.Context(), filepath.Join(dir, "catalog")); err != nil {
+				return err
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "the member in %s is now the only catalog member: start its broker, then add members with \"varve cluster member add\"\n", escape(dir))
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "yes, the others are lost for good")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that the other catalog members are permanently lost")
 	return cmd
 }

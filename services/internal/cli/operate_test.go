@@ -94,11 +94,11 @@ func TestMembersOfTheCatalogComeAndGo(t *testing.T) {
 	good(t, c.all, "", "cluster", "drain", "b0", "--undo")
 
 	fourth := "b3=http://" + hold(t)
-	has(t, good(t, c.all, "", "cluster", "member", "add", fourth), "--catalog-join", "--catalog-peers "+fourth+","+strings.Join(c.peers, ","), "one more is better")
+	has(t, good(t, c.all, "", "cluster", "member", "add", fourth), "--catalog-join", "--catalog-peers "+fourth+","+strings.Join(c.peers, ","), "an odd number is better")
 	c.peers = append(c.peers, fourth)
 	c.begin(append(c.member(), "--catalog-join")...)
 	c.await(3)
-	has(t, good(t, c.all, "", "cluster", "status"), "4 members, of which 1 may be lost", "b3 at "+c.servers[3].address, "0 offline")
+	has(t, good(t, c.all, "", "cluster", "status"), "4 members, tolerates 1 failure", "b3 at "+c.servers[3].address, "0 offline")
 	add("four members")
 
 	has(t, good(t, c.all, "", "cluster", "drain", "b0"), "b0 is empty")
@@ -121,7 +121,7 @@ func TestMembersOfTheCatalogComeAndGo(t *testing.T) {
 	good(t, c.all, "", "cluster", "member", "add", c.peers[1])
 	c.restart(1)
 	add("replaced")
-	has(t, c.until("3 members, of which 1 may be lost", "cluster", "status"), "0 offline")
+	has(t, c.until("3 members, tolerates 1 failure", "cluster", "status"), "0 offline")
 
 	good(t, c.all, "", "cluster", "member", "remove", "b3", "--running")
 	if code := c.servers[3].end(); code != 1 {
@@ -141,7 +141,7 @@ func TestU1_AnOlderBrokerIsRefusedAfterAFinalize(t *testing.T) {
 	endpoint := c.args[0][len(c.args[0])-3]
 	c.begin("--catalog-endpoints", endpoint)
 	c.await(1)
-	has(t, good(t, c.all, "", "feature", "list"), "not finalized: b1 can't do it yet")
+	has(t, good(t, c.all, "", "feature", "list"), "not finalized: not supported by b1")
 	refuses(t, c.all, "merge is missing on b1", "feature", "finalize", "merge")
 	refuses(t, c.all, "no broker implements a feature \"mrege\"", "feature", "finalize", "mrege")
 	c.servers[1].stop()
@@ -188,9 +188,9 @@ func TestD13_ALostQuorumIsAbandoned(t *testing.T) {
 	c.kill(2)
 	c.restart(3)
 
-	c.until("b1 is gone", "cluster", "status") // the shard is offline before the leases end
-	status := c.until("b2 is gone", "cluster", "status")
-	has(t, status, "logs/app 0 is offline", "replica on b1 (storage ", "replica on b2 (storage ", "b1 is gone: its lease has ended")
+	c.until("b1 is down: its lease", "cluster", "status") // the shard is offline before the leases end
+	status := c.until("b2 is down: its lease", "cluster", "status")
+	has(t, status, "logs/app 0 is offline", "replica on b1 (storage ", "replica on b2 (storage ", "b1 is down: its lease has expired")
 	has(t, members(), "missing: b1", "varve shard abandon --help")
 	waits := begin(t, c.all, nil, "append", "logs/app")
 	if _, err := io.WriteString(waits.in, "after\n"); err != nil {
@@ -200,7 +200,7 @@ func TestD13_ALostQuorumIsAbandoned(t *testing.T) {
 	refuses(t, c.all, "b2/", "shard", "abandon", "logs/app", "--broker", "b1", "--yes")
 	refuses(t, c.all, "no shard waits for b0", "shard", "abandon", "--broker", "b0")
 	lost := []string{"shard", "abandon", "--broker", "b1", "--broker", "b2"}
-	has(t, good(t, c.all, "", lost...), "shard logs/app 0 would go on from the furthest copy", "kept: offsets below 1 ", "given up: offsets from 1 on", "say --yes")
+	has(t, good(t, c.all, "", lost...), "shard logs/app 0 would continue from the most complete", "kept: offsets below 1 ", "lost: any records at offset 1 or later", "with --yes")
 	has(t, c.until("is offline", "cluster", "status"), "logs/app 0")
 	out := good(t, c.all, "", append(lost, "--yes", "--json")...)
 	var did struct {
@@ -238,7 +238,7 @@ func TestD13_AfterAPowerCutAllWait(t *testing.T) {
 	}
 	has(t, c.until("logs/app 0 is offline", "cluster", "status"), "b0 (storage", "b1 (storage", "b2 (storage", "another data directory")
 	refuses(t, c.all, "bring it back", "shard", "abandon", "logs/app", "--yes")
-	has(t, good(t, c.all, "", "shard", "abandon", "logs/app", "--broker", "b0", "--broker", "b1", "--broker", "b2", "--yes"), "goes on from the furthest copy", "kept: offsets below 2 ")
+	has(t, good(t, c.all, "", "shard", "abandon", "logs/app", "--broker", "b0", "--broker", "b1", "--broker", "b2", "--yes"), "continues from the most complete", "kept: offsets below 2 ")
 	if got := good(t, c.all, "", "read", "logs/app", "--from", "start"); got != "a\nb\n" {
 		t.Errorf("%q", got)
 	}
@@ -259,12 +259,12 @@ func TestOneOfThreeIsLeft(t *testing.T) {
 	if r := varve(t, "", "", "cluster", "member", "alone", c.data(0)); r.code != 2 || !strings.Contains(r.err, "--yes") {
 		t.Errorf("%+v", r)
 	}
-	has(t, good(t, "", "", "cluster", "member", "alone", c.data(0), "--yes"), "goes on")
+	has(t, good(t, "", "", "cluster", "member", "alone", c.data(0), "--yes"), "now the only catalog member")
 	c.restart(0)
 	here := c.servers[0].address
 	c.all = here
-	c.until("b1 is gone", "cluster", "status") // the shard is offline before the leases end
-	has(t, c.until("b2 is gone", "cluster", "status"), "logs/app 0 is offline", "on b0 alone", "replica on b1", "replica on b2")
+	c.until("b1 is down: its lease", "cluster", "status") // the shard is offline before the leases end
+	has(t, c.until("b2 is down: its lease", "cluster", "status"), "logs/app 0 is offline", "1 member, on b0", "replica on b1", "replica on b2")
 	has(t, good(t, here, "", "shard", "abandon", "--broker", "b1", "--broker", "b2", "--yes"), "kept: offsets below 2 ")
 	good(t, here, "c\n", "append", "logs/app")
 	if got := good(t, here, "", "read", "logs/app", "--from", "start"); got != "a\nb\nc\n" {

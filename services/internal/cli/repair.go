@@ -10,26 +10,30 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 func streamRepair(r *remote) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "repair NAMESPACE/STREAM [--yes]", Short: "Let a stream go on after objects were removed from its bucket",
-		Long: `Let a stream go on after objects were removed from its bucket, for example by a
-lifecycle rule. If the objects can be put back, do that instead.
+		Use:   "repair [NAMESPACE/]STREAM [--yes]",
+		Short: "Repair a stream after its objects were deleted from the bucket",
+		Long: `Repair a stream after its objects were deleted from the bucket, for example by a lifecycle
+rule. If you can restore the objects, do that instead.
 
-The repair gives up the oldest records of each shard as far as the store reports their
-objects as not found, and rebuilds missing manifests. Offsets do not change. Without
---yes it only says what it would give up. --timeout applies to each shard, and --json
-prints one line for each.`,
-		Args: cobra.ExactArgs(1),
+The repair gives up the oldest records of each shard whose objects the store reports as not
+found, and rebuilds missing manifests. Offsets do not change. Without --yes, the command only
+shows what it would do. --timeout applies to each shard, and --json prints one line per shard.`,
+		Example: `  varve stream repair logs/app
+  varve stream repair logs/app --yes`,
+		Args:        cobra.ExactArgs(1),
+		Annotations: ifInterrupted("some shards were not checked or repaired; run the command again"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return r.calls(cmd, func(c *sdk.Client) error { return repairStream(cmd, r, c, args[0], yes) })
+			return r.calls(cmd, func(c *sdk.Client) error { return repairStream(cmd, r, c, qualifyStream(args[0]), yes) })
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "give up the missing records for good")
-	return cmd
+	cmd.Flags().BoolVar(&yes, "yes", false, "apply the repair, and give up the missing records permanently")
+	return reportInterruption(cmd)
 }
 
 // repairStream repairs each shard in turn. A shard that fails does not stop the others.
@@ -62,7 +66,7 @@ func describeRepair(stream string, r *sdk.Repaired) string {
 	}
 	text := ""
 	say := func(format string, args ...any) {
-		text += fmt.Sprintf("%s shard %d: ", stream, r.GetShard()) + fmt.Sprintf(format, args...) + "\n"
+		text += fmt.Sprintf("%s shard %d: ", escape(stream), r.GetShard()) + fmt.Sprintf(format, args...) + "\n"
 	}
 	if lost := r.GetGivenUp(); lost != nil {
 		say("%s %s, whose objects are missing", giveUp, describeOffsets(lost))
@@ -75,8 +79,8 @@ func describeRepair(stream string, r *sdk.Repaired) string {
 	}
 	changes := text != ""
 	for _, gap := range r.GetGaps() {
-		say("%s are missing and stay unreadable, because older records are intact; to give those up too, run: varve trim %s %d --shard %d",
-			describeOffsets(gap), stream, gap.GetNext(), r.GetShard())
+		say("cannot read %s, whose objects are missing; older records are intact, so the gap stays; to give up the older records too, run: varve trim %s %d --shard %d",
+			describeOffsets(gap), escape(stream), gap.GetNext(), r.GetShard())
 	}
 	switch {
 	case text == "":
@@ -90,5 +94,5 @@ func describeRepair(stream string, r *sdk.Repaired) string {
 }
 
 func describeOffsets(r *varvev1.OffsetRange) string {
-	return fmt.Sprintf("%d records (first offset %d, next offset %d)", r.GetNext()-r.GetFirst(), r.GetFirst(), r.GetNext())
+	return fmt.Sprintf("%s (first offset %d, next offset %d)", unit.Count(r.GetNext()-r.GetFirst(), "record"), r.GetFirst(), r.GetNext())
 }

@@ -2,10 +2,12 @@ package cli
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/services/internal/run"
 )
@@ -16,27 +18,35 @@ func restoreCommand() *cobra.Command {
 	var o restore.Options
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use: "restore", Short: "Make a new cluster of what a bucket holds",
-		Long: `Make a new cluster of what a bucket holds, after the old one's machines are gone.
-Nothing is copied: the new cluster reads the old one's objects where they are.
+		Use:   "restore",
+		Short: "Create a new cluster from a bucket",
+		Long: `Create a new cluster from a bucket after the old cluster's machines are lost. No objects are
+copied: the new cluster reads them where they are.
 
-Say the same flags, or the same --config, as to "varve server", and start the server
-when this has ended. Where several brokers have members of the catalog, start the
-others first: they wait for it.
+Give the same flags or --config file as for "varve server", and start the server when the restore
+has finished. If the catalog has several members, start the other members' brokers first. They
+wait for the restore.
 
-Names, settings and tokens come from the newest snapshot, and each stream goes on as far as
-the bucket has it. With --snapshot all is as that snapshot has it, but for what was deleted
-since: that stays deleted ("varve stream undelete" brings it back afterwards).
+Names, settings and tokens come from the newest snapshot, and each stream gets all its archived
+records. With --snapshot, everything returns to the state of that snapshot, except that streams
+deleted since then stay deleted. "varve stream undelete" can bring them back afterwards.
 
-The bucket becomes the new cluster's. The old one, should it still run, notices and
-archives and deletes nothing more. With --into the objects are copied to another bucket
-instead, and the old one is left alone.
+The new cluster takes over the bucket. If the old cluster still runs, it stops archiving and
+deleting objects. With --into, the objects are copied to another bucket instead, and the old
+cluster is not affected.
 
-Records that were acknowledged and had not reached the bucket are not in it: the list says
-where each shard goes on.`,
-		Args: cobra.NoArgs,
+Acknowledged records that had not been archived are lost. The output shows the next offset of
+each shard.`,
+		Example: `  varve restore --from s3://my-bucket/varve --data /var/lib/varve --dry-run
+  varve restore --config varve.yaml --snapshot 1-42 --include logs`,
+		Args:        cobra.NoArgs,
+		Annotations: ifInterrupted("the restore is incomplete; run the same command again before you start the server"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := load(cmd, file); err != nil {
+				return err
+			}
+			var err error
+			if o.Include, err = includedNames(o.Include); err != nil {
 				return err
 			}
 			cfg.Objects = cmp.Or(from, cfg.Objects)
@@ -71,6 +81,9 @@ where each shard goes on.`,
 			if err != nil {
 				return err
 			}
+			if len(o.Include) > 0 && plan.Streams == 0 {
+				warnf(cmd.ErrOrStderr(), "--include matches no stream in the bucket")
+			}
 			if asJSON {
 				return printRestoredJSON(out, plan)
 			}
@@ -78,12 +91,33 @@ where each shard goes on.`,
 		},
 	}
 	cfg.Bind(cmd.Flags())
-	cmd.Flags().StringVar(&file, "config", "", "YAML file with settings")
-	cmd.Flags().StringVar(&from, "from", "", "the bucket (default: --objects)")
-	cmd.Flags().StringVar(&into, "into", "", "copy the objects to this bucket, which becomes the new cluster's")
-	cmd.Flags().StringVar(&o.Snapshot, "snapshot", "", "id of a snapshot: all is to be as it was then")
-	cmd.Flags().StringArrayVar(&o.Include, "include", nil, "only this NAMESPACE or NAMESPACE/STREAM; may be repeated")
-	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "only say what would be restored")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, one shard a line")
-	return cmd
+	cmd.Flags().StringVar(&file, "config", "", "YAML file with the new server's configuration")
+	cmd.Flags().StringVar(&from, "from", "", "URL of the bucket to restore from (default: --objects)")
+	cmd.Flags().StringVar(&into, "into", "", "URL of another bucket for the new cluster; the objects are copied there")
+	cmd.Flags().StringVar(&o.Snapshot, "snapshot", "", "id of the snapshot to return to (default: restore all archived records)")
+	cmd.Flags().StringArrayVar(&o.Include, "include", nil, "restore only this NAMESPACE or [NAMESPACE/]STREAM; a name without a slash selects both the namespace and the stream in \"default\"; may be repeated")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be restored, and change nothing")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print one line of JSON for each restored shard")
+	run.MarkBuckets(cmd.Flags(), "from", "into")
+	return reportInterruption(cmd)
+}
+
+// includedNames returns the namespaces and full stream names that the values of --include select.
+// It refuses a value that can match nothing, because a restore takes over the bucket.
+func includedNames(values []string) (names []string, err error) {
+	for _, value := range values {
+		namespace, stream, hasSlash := strings.Cut(value, "/")
+		if hasSlash && (stream == "" || stream == "*") && meta.ValidateNamespace(namespace) == nil {
+			names = append(names, namespace)
+			continue
+		}
+		name, err := meta.ParseStreamName(value)
+		if err != nil {
+			return nil, usage("--include: %w", err)
+		}
+		if names = append(names, name.String()); !hasSlash {
+			names = append(names, value)
+		}
+	}
+	return names, nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -43,7 +44,7 @@ func TestRestore(t *testing.T) {
 	if r := restore("new", "--dry-run"); r.code != 0 || !strings.Contains(r.out, "logs/app") || strings.Contains(r.out, "logs/dead") {
 		t.Errorf("dry run: %+v", r)
 	}
-	if r := restore("new"); r.code != 0 || !strings.Contains(r.out, "0 to 2") {
+	if r := restore("new"); r.code != 0 || !restoresRecords(r.out, 2) {
 		t.Fatalf("%+v", r)
 	}
 	if r := restore("new"); r.code != 1 || !strings.Contains(r.err, "already") {
@@ -139,7 +140,7 @@ func TestRestoreFromASnapshot(t *testing.T) {
 	// That very moment, in a bucket of its own.
 	into := "dir://" + filepath.Join(dir, "copied")
 	out := restore("copy", "--snapshot", "1-1", "--into", into)
-	if !strings.Contains(out, "0 to 2") || strings.Contains(out, "0 to 3") || !strings.Contains(out, "left behind: logs/later") || !strings.Contains(out, "2 streams of the snapshot were deleted since") {
+	if !restoresRecords(out, 2) || restoresRecords(out, 3) || !strings.Contains(out, "not restored: logs/later") || !strings.Contains(out, "2 streams deleted after the snapshot") {
 		t.Error(out)
 	}
 	if r := varve(t, "", "", "restore", "--from", "dir://"+filepath.Join(dir, "objects"), "--data", filepath.Join(dir, "other"), "--into", into); r.code == 0 || !strings.Contains(r.err, "claimed") {
@@ -156,7 +157,7 @@ func TestRestoreFromASnapshot(t *testing.T) {
 	kill(s)
 
 	// All that the bucket has, with the settings of the snapshot.
-	if out := restore("new"); !strings.Contains(out, "0 to 3") || !strings.Contains(out, "snapshot 1-1") {
+	if out := restore("new"); !restoresRecords(out, 3) || !strings.Contains(out, "snapshot 1-1") {
 		t.Error(out)
 	}
 	serve("new", "objects")
@@ -174,7 +175,7 @@ func TestRestoreFromASnapshot(t *testing.T) {
 		t.Error(out)
 	}
 	good(t, listen, "", "snapshot", "delete", "1-1")
-	if r := varve(t, "", "", "fsck", "--from", "dir://"+filepath.Join(dir, "objects")); !strings.Contains(r.out, "faults") {
+	if r := varve(t, "", "", "fsck", "--from", "dir://"+filepath.Join(dir, "objects")); !regexp.MustCompile(`(?m)^\d+ faults?$`).MatchString(r.out) {
 		t.Errorf("%+v", r)
 	}
 }
@@ -197,7 +198,7 @@ func TestRestoreThreeBrokers(t *testing.T) {
 		c.servers[i] = &server{process: begin(t, "", nil, c.args[i]...), address: c.servers[i].address}
 	}
 	c.servers[1].says("waiting for `varve restore`")
-	if r := varve(t, "", "", append([]string{"restore"}, c.args[0][1:]...)...); r.code != 0 || !strings.Contains(r.out, "0 to 2") {
+	if r := varve(t, "", "", append([]string{"restore"}, c.args[0][1:]...)...); r.code != 0 || !restoresRecords(r.out, 2) {
 		t.Fatalf("%+v", r)
 	}
 	c.restart(0)
@@ -311,4 +312,9 @@ func TestRestoreAfterARestoredSnapshot(t *testing.T) {
 			t.Errorf("%q", got)
 		}
 	})
+}
+
+// restoresRecords reports whether the output of a restore lists a shard with n records from offset 0.
+func restoresRecords(out string, n int) bool {
+	return regexp.MustCompile(fmt.Sprintf(`(?m)^\S+ +\d+ +%d +0 +%[1]d `, n)).MatchString(out)
 }

@@ -3,12 +3,10 @@ package cli
 import (
 	"fmt"
 	"io"
-	"text/tabwriter"
 	"time"
 
-	"github.com/dustin/go-humanize"
-
 	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 // printRestoredJSON prints one line for each restored shard.
@@ -31,55 +29,54 @@ func printRestoredJSON(out io.Writer, p *restore.Plan) error {
 
 // printRestored prints the offsets of each restored shard. Chosen says that the user named the snapshot.
 func printRestored(out io.Writer, p *restore.Plan, chosen bool) error {
-	w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(w, "STREAM\tSHARD\tOFFSETS\tSNAPSHOT\tSEGMENTS\tSIZE")
-	bytes := uint64(0)
-	for i := range p.Archive.Shards {
-		s := &p.Archive.Shards[i]
-		bytes += s.Bytes
-		known := "-"
-		if at, ok := p.Restoration.Known[s.Shard]; ok {
-			known = fmt.Sprint("to ", at)
+	return printText(out, func(w io.Writer) {
+		printLine(w, "STREAM\tSHARD\tRECORDS\tFIRST OFFSET\tNEXT OFFSET\tSNAPSHOT OFFSET\tSEGMENTS\tSIZE")
+		bytes := uint64(0)
+		for i := range p.Archive.Shards {
+			s := &p.Archive.Shards[i]
+			bytes += s.Bytes
+			known := "-"
+			if at, ok := p.Restoration.Known[s.Shard]; ok {
+				known = fmt.Sprint(at)
+			}
+			printLine(w, "%s\t%d\t%d\t%d\t%d\t%s\t%d\t%s", s.Shard.Stream, s.Shard.Shard,
+				s.NextOffset-min(s.StartOffset, s.NextOffset), s.StartOffset, s.NextOffset, known, s.SegmentCount, unit.RoundSize(s.Bytes))
 		}
-		fmt.Fprintf(w, "%s\t%d\t%d to %d\t%s\t%d\t%s\n", s.Shard.Stream, s.Shard.Shard, s.StartOffset, s.NextOffset, known, s.SegmentCount, humanize.IBytes(s.Bytes))
-	}
-	if err := w.Flush(); err != nil {
-		return err
-	}
-	fmt.Fprintf(out, "%d streams; %d shards with records, %s; %d names were deleted and stay so\n", p.Streams, len(p.Archive.Shards), humanize.IBytes(bytes), len(p.Archive.Tombstones))
-	for _, s := range p.Snapshots {
-		use := ""
-		if s == p.Snapshot {
-			use = ", which this goes by"
+		printLine(w, "%s, %s with records, %s; %s not restored", unit.Count(p.Streams, "stream"),
+			unit.Count(len(p.Archive.Shards), "shard"), unit.RoundSize(bytes), unit.Count(len(p.Archive.Tombstones), "deleted stream"))
+		for _, s := range p.Snapshots {
+			use := ""
+			if s == p.Snapshot {
+				use = " (used for this restore)"
+			}
+			printLine(w, "snapshot %s, created %s%s", s.ID, s.Created.Time().Format(time.RFC3339), use)
 		}
-		fmt.Fprintf(out, "snapshot %s of %s%s\n", s.ID, s.Created.Time().Format(time.RFC3339), use)
-	}
-	return printNotRestored(out, p, chosen)
+		printNotRestored(w, p, chosen)
+	})
 }
 
 // printLeftBehind prints the data that is newer than the snapshot.
 func printLeftBehind(out io.Writer, p *restore.Plan) {
 	if p.Archive.Moved > 0 {
-		fmt.Fprintf(out, "left behind: what came into %d shards after the snapshot\n", p.Archive.Moved)
+		printLine(out, "not restored: records appended to %s after the snapshot", unit.Count(p.Archive.Moved, "shard"))
 	}
 	for _, id := range p.Archive.Beyond {
-		fmt.Fprintf(out, "left behind: %s, which the snapshot doesn't know\n", id)
+		printLine(out, "not restored: %s, which is not in the snapshot", id)
 	}
 }
 
 // printNotRestored prints the streams and records that the restore left out.
-func printNotRestored(out io.Writer, p *restore.Plan, chosen bool) error {
+func printNotRestored(out io.Writer, p *restore.Plan, chosen bool) {
 	if p.Restoration.Dropped > 0 {
-		fmt.Fprintf(out, "%d streams of the snapshot were deleted since; `varve stream undelete` brings them back\n", p.Restoration.Dropped)
+		printLine(out, "not restored: %s deleted after the snapshot; see \"varve stream undelete --help\"", unit.Count(p.Restoration.Dropped, "stream"))
 	}
 	printLeftBehind(out, p)
 	if p.Snapshot != nil && chosen {
 		for _, m := range p.Snapshot.Missing {
-			fmt.Fprintf(out, "as far as the bucket has it: %s, since the snapshot could not capture it: %s\n", m.Shard, m.Why)
+			printLine(out, "restored with all archived records: %s, because the snapshot could not capture it: %s", m.Shard, m.Why)
 		}
 	}
 	for _, id := range p.Archive.Stale {
-		fmt.Fprintf(out, "left alone: %s, of which a later creation exists\n", id)
+		printLine(out, "not restored: %s, because the stream was created again later", id)
 	}
-	return nil
 }

@@ -12,19 +12,24 @@ import (
 func walSalvage() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "salvage DIRECTORY", Short: "Give up the corrupt part of a log that keeps a broker from starting; it cannot be undone",
-		Long: `Give up the corrupt part of a log that keeps a broker from starting. The log is kept up
-to the corruption. The directory gets a new storage id, so its replicas are untrusted: each
-is rebuilt from other brokers, or, if it is the only one, goes on from what is left of it
-and the bucket. Stop the broker and copy the directory first.
+		Use:   "salvage DIRECTORY",
+		Short: "Discard the corrupt part of a log that prevents a broker from starting",
+		Long: `Discard the corrupt part of a log that prevents a broker from starting. The log is kept up to
+the corruption. This cannot be undone, so stop the broker and copy the directory first.
 
-Without --yes, the command only says what would be given up.`,
+The directory gets a new storage id, which makes its replicas untrusted. Each replica is rebuilt
+from other brokers. A shard's only replica continues from its remaining log and the bucket.
+
+Without --yes, the command only shows what would be discarded.`,
+		Example: `  varve wal salvage /var/lib/varve
+  varve wal salvage /var/lib/varve --yes`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !holdsLog(args[0]) {
-				return usage("%s holds no log: name a data directory, the server's --data", args[0])
+			dir, err := dataDirectory(cmd, args[0])
+			if err != nil {
+				return err
 			}
-			done, err := wal.Salvage(vfs.OS(), args[0], !yes)
+			done, err := wal.Salvage(vfs.OS(), dir, !yes)
 			if err != nil {
 				return err
 			}
@@ -35,10 +40,10 @@ Without --yes, the command only says what would be given up.`,
 			case done.Cause != nil:
 				text = fmt.Sprintf("Corruption: %v\n%s\nNothing was changed. Run the command with --yes to do it.\n", done.Cause, done.Action)
 			}
-			_, err = fmt.Fprint(cmd.OutOrStdout(), text)
+			_, err = fmt.Fprint(cmd.OutOrStdout(), escapeLines(text))
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "yes, give it up")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that the corrupt part of the log is discarded permanently")
 	return cmd
 }

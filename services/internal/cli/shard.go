@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"io"
 	"slices"
 
@@ -9,69 +8,86 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 func shardCommand() *cobra.Command {
 	r := &remote{}
-	cmd := &cobra.Command{Use: "shard", Short: "Describe a shard, move it, or give up what only lost copies of it hold", RunE: needVerb}
+	cmd := &cobra.Command{
+		Use:     "shard",
+		Short:   "Describe or move a shard, or abandon its lost replicas",
+		Example: "  varve shard describe logs/app --shard 1",
+		RunE:    needVerb,
+	}
 	r.bindCall(cmd)
 	cmd.AddCommand(shardDescribe(r), shardMove(r), shardAbandon(r))
-	return cmd
+	return reportInterruption(cmd)
 }
 
 func shardDescribe(r *remote) *cobra.Command {
 	var shard uint32
 	cmd := &cobra.Command{
-		Use: "describe NAMESPACE/STREAM", Short: "Show what the catalog, this broker and the bucket know of a shard", Args: cobra.ExactArgs(1),
+		Use:   "describe [NAMESPACE/]STREAM",
+		Short: "Show a shard's leader, replicas and archive",
+		Long: `Show a shard's state in the catalog, its replica on the broker at --server, and its archive in
+the bucket. An LSN is the sequence number of an entry in the shard's log.`,
+		Example: `  varve shard describe logs/app
+  varve shard describe logs/app --shard 3 --server 10.0.0.2:4400`,
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
-				d, err := c.DescribeShard(cmd.Context(), sdk.Shard{Stream: args[0], Number: shard})
+				s, err := selectedShard(cmd, c, args[0], shard)
 				if err != nil {
 					return err
 				}
-				return r.print(cmd, d, func(w io.Writer) { describeShard(w, args[0], shard, d) })
+				d, err := c.DescribeShard(cmd.Context(), s)
+				if err != nil {
+					return err
+				}
+				return r.print(cmd, d, func(w io.Writer) { describeShard(w, colors(cmd.OutOrStdout()), s, d) })
 			})
 		},
 	}
-	cmd.Flags().Uint32Var(&shard, "shard", 0, "the shard")
+	cmd.Flags().Uint32Var(&shard, "shard", 0, "number of the shard to describe")
 	return cmd
 }
 
-func describeShard(w io.Writer, stream string, shard uint32, d *varvev1.DescribeShardResponse) {
-	fmt.Fprintf(w, "shard\t%s %d, incarnation %d\n", stream, shard, d.GetIncarnation())
-	fmt.Fprintf(w, "catalog\t%s, lineage %016x, epoch %d\n", d.GetState(), d.GetLineage(), d.GetEpoch())
+func describeShard(w io.Writer, p palette, s sdk.Shard, d *varvev1.DescribeShardResponse) {
+	printLine(w, "shard\t%s %d, incarnation %d", s.Stream, s.Number, d.GetIncarnation())
+	printLine(w, "catalog\t%s, lineage %016x, epoch %d", d.GetState(), d.GetLineage(), d.GetEpoch())
 	if l := d.GetLeader(); l != nil {
-		fmt.Fprintf(w, "leader\t%s storage %s\n", l.GetBroker(), l.GetStorage())
+		printLine(w, "leader\t%s storage %s", l.GetBroker(), l.GetStorage())
 	}
 	for _, m := range d.GetMembers() {
-		fmt.Fprintf(w, "member\t%s storage %s\n", m.GetBroker(), m.GetStorage())
+		printLine(w, "member\t%s storage %s", m.GetBroker(), m.GetStorage())
 	}
 	describeMissing(w, d.GetMissing())
 	if gone := len(d.GetMissing()); 2*(len(d.GetMembers())-gone) <= len(d.GetMembers()) && gone > 0 {
-		fmt.Fprintf(w, "\tno quorum: start them again; if they are lost for good, see varve shard abandon --help\n")
+		printLine(w, "\t%s: restart the missing brokers; if they are permanently lost, see varve shard abandon --help", styled(p.red("no quorum")))
 	}
 	if c := d.GetCopy(); c != nil {
 		role := c.GetRole()
 		if c.GetStranger() {
-			role += ", a stranger"
+			role += ", untrusted (it may have lost data)"
 		}
-		fmt.Fprintf(w, "copy\t%s storage %s: %s\n", c.GetMember().GetBroker(), c.GetMember().GetStorage(), role)
-		fmt.Fprintf(w, "\tLSN %d to %d, committed %d, archived below %d\n", c.GetFirstLsn(), c.GetLastLsn(), c.GetCommittedLsn(), c.GetArchivedEnd())
-		fmt.Fprintf(w, "\toffsets %d to %d, %d producers\n", c.GetStartOffset(), c.GetTail(), c.GetProducers())
+		printLine(w, "replica\t%s storage %s: %s", c.GetMember().GetBroker(), c.GetMember().GetStorage(), role)
+		printLine(w, "\tfirst LSN %d, last LSN %d, committed LSN %d, archived below LSN %d", c.GetFirstLsn(), c.GetLastLsn(), c.GetCommittedLsn(), c.GetArchivedEnd())
+		printLine(w, "\t%s (offsets %d to %d, end excluded), %s",
+			unit.Count(c.GetTail()-min(c.GetStartOffset(), c.GetTail()), "record"), c.GetStartOffset(), c.GetTail(), unit.Count(c.GetProducers(), "producer"))
 		for _, why := range c.GetWaiting() {
-			fmt.Fprintf(w, "\twaits for %s\n", why)
+			printLine(w, "\twaiting for %s", why)
 		}
 		if c.GetAlarm() != "" {
-			fmt.Fprintf(w, "\talarm: %s\n", c.GetAlarm())
+			printLine(w, "\t%s %s", styled(p.red("alarm:")), c.GetAlarm())
 		}
 	}
 	if d.GetCopy() == nil {
-		fmt.Fprintf(w, "copy\tnone on the broker that was asked; it makes one when it is a member\n")
+		printLine(w, "replica\tnone on this broker; to see one, give a member's address with --server")
 	}
 	if a := d.GetArchive(); a != nil {
-		fmt.Fprintf(w, "bucket\tall below LSN %d, offsets %d to %d, segments %d, bytes %d\n", a.GetEndLsn(), a.GetStartOffset(), a.GetNextOffset(), a.GetSegments(), a.GetBytes())
-		fmt.Fprintf(w, "\t%s\n", a.GetManifest())
+		printLine(w, "bucket\t%s", describeRecords(a.GetStartOffset(), a.GetNextOffset()))
+		printLine(w, "\tsegments %d, size %s, archived below LSN %d", a.GetSegments(), unit.RoundSize(a.GetBytes()), a.GetEndLsn())
+		printLine(w, "\tmanifest %s", a.GetManifest())
 	}
 }
 
@@ -79,17 +95,23 @@ func shardMove(r *remote) *cobra.Command {
 	var shard uint32
 	var from, to string
 	cmd := &cobra.Command{
-		Use: "move NAMESPACE/STREAM", Short: "Change which brokers hold a shard",
-		Long: `Change which brokers hold a shard. With --from and --to one broker takes another's
-place, with one of them there is one less or one more. Records stay available
-meanwhile; what is in the bucket already is not copied.`,
-		Args: cobra.ExactArgs(1),
+		Use:   "move [NAMESPACE/]STREAM",
+		Short: "Change which brokers hold a shard's replicas",
+		Long: `Change which brokers hold a shard's replicas. With both --from and --to, a replica moves. With
+only --from, a replica is removed, and with only --to, one is added. The shard stays available
+during the move. Archived records are not copied.`,
+		Example:     "  varve shard move logs/app --shard 1 --from b1 --to b4",
+		Args:        cobra.ExactArgs(1),
+		Annotations: ifInterrupted("the move may still complete; check it with \"varve shard describe\""),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if from == "" && to == "" {
-				return &run.UsageError{Err: fmt.Errorf("say --from, --to, or both")}
+				return usage("give --from, --to or both")
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
-				s := sdk.Shard{Stream: args[0], Number: shard}
+				s, err := selectedShard(cmd, c, args[0], shard)
+				if err != nil {
+					return err
+				}
 				d, err := c.DescribeShard(cmd.Context(), s)
 				if err != nil {
 					return err
@@ -101,7 +123,7 @@ meanwhile; what is in the bucket already is not copied.`,
 					}
 				}
 				if from != "" && len(brokers) == len(d.GetMembers()) {
-					return &run.UsageError{Err: fmt.Errorf("broker %s does not hold shard %d of %s", from, shard, args[0])}
+					return usage("broker %s does not hold shard %d of %s: \"varve shard describe\" lists the members", from, shard, s.Stream)
 				}
 				if to != "" && !slices.Contains(brokers, to) {
 					brokers = append(brokers, to)
@@ -112,14 +134,14 @@ meanwhile; what is in the bucket already is not copied.`,
 				}
 				return r.print(cmd, now, func(w io.Writer) {
 					for _, m := range now.GetMembers() {
-						fmt.Fprintf(w, "member\t%s storage %s\n", m.GetBroker(), m.GetStorage())
+						printLine(w, "member\t%s storage %s", m.GetBroker(), m.GetStorage())
 					}
 				})
 			})
 		},
 	}
-	cmd.Flags().Uint32Var(&shard, "shard", 0, "the shard")
-	cmd.Flags().StringVar(&from, "from", "", "broker that is to hold it no more")
-	cmd.Flags().StringVar(&to, "to", "", "broker that is to hold it")
+	cmd.Flags().Uint32Var(&shard, "shard", 0, "number of the shard to move")
+	cmd.Flags().StringVar(&from, "from", "", "broker from which to remove the shard's replica")
+	cmd.Flags().StringVar(&to, "to", "", "broker on which to add a replica of the shard")
 	return cmd
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,38 +13,47 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 func snapshotCommand() *cobra.Command {
 	r := &remote{}
 	cmd := &cobra.Command{
-		Use: "snapshot", Short: "Take, list and delete snapshots of the whole cluster",
-		Long: `A snapshot is the whole cluster at one moment: names, settings, tokens, and where each
-shard stood. It copies no records, it keeps those that the bucket has: also what is trimmed
-or deleted later, until the snapshot is deleted. "varve restore --snapshot" makes a new
-cluster of one, "varve stream undelete" takes a single stream out of it.
+		Use:   "snapshot",
+		Short: "Create, list and delete snapshots of the cluster",
+		Long: `A snapshot records the state of the whole cluster at one moment: names, settings, tokens and
+the offsets of each shard. It copies no records. Instead, it keeps its records in the bucket
+until the snapshot is deleted, even if they are trimmed or their stream is deleted.
 
-Servers take one every --snapshot-every, and keep --snapshot-keep of those.`,
+"varve restore --snapshot" creates a new cluster from a snapshot, and "varve stream undelete"
+recovers one stream. Servers also create snapshots on a schedule: see --snapshot-every and
+--snapshot-keep in "varve server --help".`,
+		Example: `  varve snapshot create
+  varve snapshot list`,
 		RunE: needVerb,
 	}
 	r.bindCall(cmd)
 	cmd.AddCommand(snapshotCreate(r), snapshotList(r), snapshotDescribe(r), snapshotDelete(r))
-	return cmd
+	return reportInterruption(cmd)
 }
 
-// look is how often long work on a server is asked how far it is.
-const look = 200 * time.Millisecond
+// snapshotPoll is the interval at which the state of a snapshot in progress is requested.
+const snapshotPoll = 200 * time.Millisecond
 
 func snapshotCreate(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use: "create", Short: "Take a snapshot, and wait for it", Args: cobra.NoArgs,
+		Use:         "create",
+		Short:       "Create a snapshot and wait until it is complete",
+		Example:     "  varve snapshot create",
+		Args:        cobra.NoArgs,
+		Annotations: ifInterrupted("the server may still complete the snapshot; check with \"varve snapshot list\""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.calls(cmd, func(c *sdk.Client) error {
 				ctx := cmd.Context()
 				s, err := c.CreateSnapshot(ctx)
 				for err == nil && s.GetState() == string(catalog.SnapshotTaking) {
-					if run.Sleep(ctx, look); ctx.Err() != nil {
-						return fmt.Errorf("snapshot %s goes on: %w", s.GetId(), context.Cause(ctx))
+					if run.Sleep(ctx, snapshotPoll); ctx.Err() != nil {
+						return context.Cause(ctx)
 					}
 					var now []*sdk.Snapshot
 					if now, err = c.Snapshots(ctx, s.GetId()); err == nil {
@@ -51,7 +61,7 @@ func snapshotCreate(r *remote) *cobra.Command {
 					}
 				}
 				if err == nil && s.GetState() != string(catalog.SnapshotKept) {
-					err = fmt.Errorf("snapshot %s failed: the log of the server says why", s.GetId())
+					err = fmt.Errorf("snapshot %s failed: see the server's log for the cause", s.GetId())
 				}
 				if err != nil {
 					return err
@@ -63,28 +73,33 @@ func snapshotCreate(r *remote) *cobra.Command {
 }
 
 func describeSnapshot(w io.Writer, s *sdk.Snapshot) {
-	how := "taken by hand"
+	how := "manual"
 	if s.GetScheduled() {
 		how = "scheduled"
 	}
-	fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d streams\t%d shards\n", s.GetId(), s.GetState(), s.GetCreateTime().AsTime().Format(time.RFC3339), how, s.GetStreams(), s.GetShards())
+	printLine(w, "%s\t%s\t%s\t%s\t%s\t%s", s.GetId(), s.GetState(), s.GetCreateTime().AsTime().Format(time.RFC3339), how,
+		unit.Count(s.GetStreams(), "stream"), unit.Count(s.GetShards(), "shard"))
 	if s.GetMissing() > 0 {
-		fmt.Fprintf(w, "%d shards may lack their newest records: `varve snapshot describe %s` says which\n", s.GetMissing(), s.GetId())
+		printLine(w, "the newest records of %s may be missing: see \"varve snapshot describe %s\"", unit.Count(s.GetMissing(), "shard"), s.GetId())
 	}
 }
 
 func snapshotList(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the snapshots, oldest first", Args: cobra.NoArgs,
+		Use:     "list",
+		Short:   "List the snapshots, oldest first",
+		Example: "  varve snapshot list",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				all, err := c.Snapshots(cmd.Context(), "")
-				for _, s := range all {
-					if err == nil {
-						err = r.print(cmd, s, func(w io.Writer) { describeSnapshot(w, s) })
-					}
+				if err != nil {
+					return err
 				}
-				return err
+				if len(all) == 0 && !r.json {
+					printLine(cmd.ErrOrStderr(), "varve: there are no snapshots")
+				}
+				return printMessages(cmd, r, all, describeSnapshot)
 			})
 		},
 	}
@@ -92,7 +107,10 @@ func snapshotList(r *remote) *cobra.Command {
 
 func snapshotDescribe(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use: "describe ID", Short: "Show a snapshot, and which shards may lack their newest records", Args: cobra.ExactArgs(1),
+		Use:     "describe ID",
+		Short:   "Show a snapshot and the shards whose newest records it may lack",
+		Example: "  varve snapshot describe 1-42",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				all, err := c.Snapshots(cmd.Context(), args[0])
@@ -102,7 +120,7 @@ func snapshotDescribe(r *remote) *cobra.Command {
 				return r.print(cmd, all[0], func(w io.Writer) {
 					describeSnapshot(w, all[0])
 					for _, m := range all[0].GetMissingShards() {
-						fmt.Fprintf(w, "%s\tshard %d\t%s\n", m.GetStream(), m.GetShard(), m.GetReason())
+						printLine(w, "%s\tshard %d\t%s", m.GetStream(), m.GetShard(), m.GetReason())
 					}
 				})
 			})
@@ -112,7 +130,11 @@ func snapshotDescribe(r *remote) *cobra.Command {
 
 func snapshotDelete(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete ID", Short: "Delete a snapshot, and soon what only it kept", Args: cobra.ExactArgs(1),
+		Use:     "delete ID",
+		Short:   "Delete a snapshot",
+		Long:    `Delete a snapshot. Garbage collection then deletes the objects that only this snapshot kept.`,
+		Example: "  varve snapshot delete 1-42",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error { return c.DeleteSnapshot(cmd.Context(), args[0]) })
 		},
@@ -123,22 +145,27 @@ func streamUndelete(r *remote) *cobra.Command {
 	var snapshot, as string
 	var replace, yes bool
 	cmd := &cobra.Command{
-		Use: "undelete NAMESPACE/STREAM --snapshot ID", Short: "Bring a stream back as a snapshot has it",
-		Long: `Bring a stream back as a snapshot has it: records, offsets, producers and the positions
-of groups. It is a new stream, a copy, also where the old one still lives: give it another
-name with --as, or put it in the old one's place with --replace.`,
-		Args: cobra.ExactArgs(1),
+		Use:   "undelete [NAMESPACE/]STREAM --snapshot ID",
+		Short: "Recover a stream from a snapshot",
+		Long: `Recover a stream from a snapshot, with its records, offsets, producers and group positions.
+The result is a new stream. If a stream of that name exists, choose another name with --as, or
+delete and replace the existing stream with --replace.`,
+		Example: `  varve stream undelete logs/app --snapshot 1-42
+  varve stream undelete logs/app --snapshot 1-42 --as logs/app-recovered`,
+		Args:        cobra.ExactArgs(1),
+		Annotations: ifInterrupted("the stream may be incomplete; run the same command again to finish the recovery"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if snapshot == "" {
-				return usage("--snapshot is missing: `varve snapshot list` shows them")
+				return usage("--snapshot is missing: \"varve snapshot list\" shows the ids")
 			}
 			if replace && !yes {
-				return usage("--replace deletes the stream that has the name now: say --yes if that is what you want")
+				return usage("--replace deletes the existing stream and its records: add --yes to confirm")
 			}
+			stream, as := qualifyStream(args[0]), qualifyStream(as)
 			return r.calls(cmd, func(c *sdk.Client) error {
-				u := &sdk.Undelete{Stream: args[0], Snapshot: snapshot, As: as, Replace: replace, RequestId: uuid.NewString()}
-				if !replace { // the same command again goes on with a copy that was interrupted
-					u.RequestId = uuid.NewSHA1(uuid.NameSpaceURL, []byte("varve undelete "+snapshot+" "+args[0]+" "+as)).String()
+				u := &sdk.Undelete{Stream: stream, Snapshot: snapshot, As: as, Replace: replace, RequestId: uuid.NewString()}
+				if !replace { // Repeating the command resumes an interrupted copy.
+					u.RequestId = uuid.NewSHA1(uuid.NameSpaceURL, []byte("varve undelete "+snapshot+" "+stream+" "+as)).String()
 				}
 				var bar *progress
 				for {
@@ -152,7 +179,9 @@ name with --as, or put it in the old one's place with --replace.`,
 					}
 					if err != nil || is.GetDone() {
 						if err == nil {
-							err = r.print(cmd, is, func(w io.Writer) { fmt.Fprintf(w, "%s is back, incarnation %d\n", args[0], is.GetIncarnation()) })
+							err = r.print(cmd, is, func(w io.Writer) {
+								printLine(w, "recovered %s from snapshot %s, incarnation %d", cmp.Or(as, stream), snapshot, is.GetIncarnation())
+							})
 						}
 						return err
 					}
@@ -160,9 +189,9 @@ name with --as, or put it in the old one's place with --replace.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&snapshot, "snapshot", "", "id of the snapshot")
-	cmd.Flags().StringVar(&as, "as", "", "NAMESPACE/STREAM of the copy (default: the old name)")
-	cmd.Flags().BoolVar(&replace, "replace", false, "delete the stream that has that name now")
-	cmd.Flags().BoolVar(&yes, "yes", false, "yes, delete it")
-	return cmd
+	cmd.Flags().StringVar(&snapshot, "snapshot", "", "id of the snapshot to recover the stream from")
+	cmd.Flags().StringVar(&as, "as", "", "name of the recovered stream, as [NAMESPACE/]STREAM (default: its original name)")
+	cmd.Flags().BoolVar(&replace, "replace", false, "delete an existing stream that has the recovered stream's name; needs --yes")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that --replace deletes the existing stream")
+	return reportInterruption(cmd)
 }

@@ -176,7 +176,7 @@ func TestUnusualPathsInEveryCommand(t *testing.T) {
 		t.Fatalf("segments = %q, %v, want some", segments, err)
 	}
 	for _, objects := range []string{"dir://" + absolute, "dir:" + data + "/objects/"} {
-		has(t, good(t, "", "", "fsck", "--from", objects), "1 shards", "0 faults")
+		has(t, good(t, "", "", "fsck", "--from", objects), "1 shard,", "0 faults")
 		good(t, "", "", "segment", "inspect", "--objects", objects, segments[0])
 	}
 	into := "dir:" + odd + "/copy"

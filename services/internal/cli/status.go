@@ -16,6 +16,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 // state is all that `varve cluster status` shows.
@@ -31,6 +32,7 @@ func clusterStatus(r *remote) *cobra.Command {
 	var check bool
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show the brokers, the catalog and the health of the shards", Args: cobra.NoArgs,
+		Example: "  varve cluster status\n  varve cluster status --check --json",
 		Long: `Show the brokers, the catalog and the health of the shards.
 
 An offline shard has no quorum or no working leader, and takes no appends. An
@@ -46,7 +48,7 @@ no replicas and are not counted.`,
 				if r.json {
 					err = s.printJSON(cmd.OutOrStdout())
 				} else {
-					err = r.print(cmd, nil, s.print)
+					err = printText(cmd.OutOrStdout(), func(w io.Writer) { s.print(w, colors(cmd.OutOrStdout())) })
 				}
 				if err != nil || !check {
 					return err
@@ -64,7 +66,7 @@ func getState(ctx context.Context, c *sdk.Client) (s state, err error) {
 		return s, err
 	}
 	if s.catalog.GetStopped() { // the other calls need the catalog
-		return s, fmt.Errorf("the catalog has stopped, as too few of its members are well: %s; start them again", strings.Join(troubles(s.catalog), ", "))
+		return s, fmt.Errorf("the catalog has no quorum: %s; restart the failed members", strings.Join(unhealthyMembers(s.catalog), ", "))
 	}
 	if s.cluster, err = c.ClusterStatus(ctx); err != nil {
 		return s, err
@@ -87,9 +89,9 @@ func (s *state) check() error {
 	if h == nil {
 		return errors.New("--check needs a newer broker: name an upgraded one with --server")
 	}
-	wrong := append(troubles(s.catalog), h.GetProblems()...)
+	wrong := append(unhealthyMembers(s.catalog), h.GetProblems()...)
 	if h.GetOfflineShards()+h.GetUnderReplicatedShards()+h.GetUnarchivableShards() > 0 {
-		wrong = append([]string{"shards: " + countShards(h)}, wrong...)
+		wrong = append([]string{"shards: " + countShards(palette{}, h)}, wrong...)
 	}
 	if len(wrong) > 0 {
 		return fmt.Errorf("the cluster is unhealthy: %s", strings.Join(wrong, "; "))
@@ -114,21 +116,21 @@ func (s *state) printJSON(w io.Writer) error {
 	return printJSON(w, out)
 }
 
-func (s *state) print(w io.Writer) {
+func (s *state) print(w io.Writer, p palette) {
 	line := func(label, format string, args ...any) {
-		_, _ = fmt.Fprintf(w, "%s\t%s\n", label, fmt.Sprintf(format, args...)) // the caller's flush reports a failure
+		printLine(w, label+"\t"+format, args...)
 	}
 	c := s.cluster
 	line("cluster", "%s, generation %d, format level %d", c.GetCluster(), c.GetGeneration(), c.GetFormatLevel())
 	if features := c.GetFeatures(); len(features) > 0 {
 		line("features", "%s", strings.Join(features, ", "))
 	}
-	line("catalog", "%s", describeKeepers(s.catalog))
-	for _, trouble := range troubles(s.catalog) {
-		line("", "%s", trouble)
+	line("catalog", "%s", describeCatalog(p, s.catalog))
+	for _, trouble := range unhealthyMembers(s.catalog) {
+		line("", "%s", styled(p.red(escape(trouble))))
 	}
 	for _, b := range s.brokers {
-		line("broker", "%s", describeBroker(b))
+		line("broker", "%s", describeBroker(p, b))
 	}
 	h := s.health
 	if h == nil {
@@ -140,10 +142,10 @@ func (s *state) print(w io.Writer) {
 		return
 	}
 	for _, problem := range h.GetProblems() {
-		line("problem", "%s", problem)
+		line("problem", "%s", styled(p.yellow(escape(problem))))
 	}
 	for _, shard := range h.GetShards() {
-		line("shard", "%s %d is %s", shard.GetShard().GetStream(), shard.GetShard().GetShard(), describeHealth(shard))
+		line("shard", "%s %d is %s", shard.GetShard().GetStream(), shard.GetShard().GetShard(), describeHealth(p, shard))
 		for _, reason := range shard.GetReasons() {
 			line("", "%s", reason)
 		}
@@ -152,26 +154,38 @@ func (s *state) print(w io.Writer) {
 		line("shard", "only the first %d unhealthy shards are listed", len(h.GetShards()))
 	}
 	if lag := h.GetArchiveLag().AsDuration().Round(time.Second); lag > 0 {
-		line("archive", "the oldest unarchived record is %v old", lag)
+		line("archive", "the oldest unarchived record is %s old", unit.RoundDuration(lag))
 	}
-	line("shards", "%s", countShards(h))
+	line("shards", "%s", styled(countShards(p, h)))
 }
 
-func countShards(h *sdk.ClusterHealth) string {
-	return fmt.Sprintf("%d healthy, %d under-replicated, %d offline, %d unarchivable",
-		h.GetHealthyShards(), h.GetUnderReplicatedShards(), h.GetOfflineShards(), h.GetUnarchivableShards())
+// countShards gives the number of shards in each state. Numbers other than zero are coloured.
+func countShards(p palette, h *sdk.ClusterHealth) string {
+	count := func(n uint64, state string, paint func(string) string) string {
+		text := fmt.Sprintf("%d %s", n, state)
+		if n == 0 {
+			return text
+		}
+		return paint(text)
+	}
+	return strings.Join([]string{
+		count(h.GetHealthyShards(), "healthy", p.green),
+		count(h.GetUnderReplicatedShards(), "under-replicated", p.yellow),
+		count(h.GetOfflineShards(), "offline", p.red),
+		count(h.GetUnarchivableShards(), "unarchivable", p.red),
+	}, ", ")
 }
 
-func describeHealth(s *varvev1.UnhealthyShard) string {
+func describeHealth(p palette, s *varvev1.UnhealthyShard) styled {
 	var states []string
 	if s.GetOffline() {
-		states = append(states, "offline")
+		states = append(states, p.red("offline"))
 	}
 	if s.GetUnderReplicated() {
-		states = append(states, "under-replicated")
+		states = append(states, p.yellow("under-replicated"))
 	}
 	if s.GetUnarchivable() {
-		states = append(states, "unarchivable")
+		states = append(states, p.red("unarchivable"))
 	}
-	return strings.Join(states, " and ")
+	return styled(strings.Join(states, " and "))
 }

@@ -76,6 +76,7 @@ func versionCommand() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use: "version", Short: "Show this program's version, commit and features", Args: cobra.NoArgs,
+		Example: "  varve version\n  varve version --json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			known := catalog.KnownFeatures()
 			v := struct {
@@ -93,6 +94,6 @@ func versionCommand() *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the version as JSON")
 	return cmd
 }
