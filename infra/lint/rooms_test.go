@@ -20,6 +20,8 @@ var rooms = []room{
 	{path: "meta"},
 	{path: "meta/crc"},
 	{path: "services/internal/unit"},
+	{path: "services/internal/profile"},
+	{path: "services/internal/doctor", may: []string{"meta", "sdk", "tiering", "tiering/bucket/...", "wal/vfs", "services/internal/run"}},
 	{path: "meta/entry", may: []string{"meta"}},
 	{path: "wal/vfs", may: []string{"meta"}},
 	{path: "wal/frame", may: []string{"meta", "meta/entry"}},

@@ -29,8 +29,12 @@ func walkHelp(ctx context.Context, binary, command string, visit func(command, h
 		return err
 	}
 	visit(command, help)
-	_, list, _ := strings.Cut(help, "\nAvailable Commands:\n")
-	list, _, _ = strings.Cut(list, "\n\n")
+	var list string // A heading is "Available Commands:", or names a task, as "Record Commands:" does.
+	for section := range strings.SplitSeq(help, "\n\n") {
+		if heading, lines, _ := strings.Cut(section, "\n"); strings.HasSuffix(heading, " Commands:") {
+			list += strings.TrimSuffix(lines, "\n") + "\n"
+		}
+	}
 	for line := range strings.Lines(list) {
 		if err := walkHelp(ctx, binary, strings.TrimSpace(command+" "+strings.Fields(line)[0]), visit); err != nil {
 			return err

@@ -50,8 +50,8 @@ func (s *Store) room(t catalog.Transaction) error {
 	if !creates {
 		return nil
 	}
-	return meta.Errorf(meta.ErrExhausted, "the catalog has used its space quota of %d bytes and takes nothing new: "+
-		"delete streams that are not needed", s.opt.Quota)
+	return meta.Errorf(meta.ErrExhausted, "the catalog has used its space quota of %.0f MiB and accepts nothing new: "+
+		"raise --catalog-quota on every member, or delete streams that are not needed", float64(s.opt.Quota)/(1<<20))
 }
 
 func (s *Store) askMaintenance() {

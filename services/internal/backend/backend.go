@@ -109,6 +109,7 @@ func (b *Backend) OpenKV(ctx context.Context) (err error) {
 func (b *Backend) memberOptions() etcdkv.Options {
 	cfg := b.opts.Config
 	o := etcdkv.Options{Dir: filepath.Join(cfg.Data, "catalog"), SegmentBytes: 2 << 20, Log: b.opts.Logger.With("part", "etcd"), ShortLog: b.opts.ShortLog}
+	o.Quota = int64(cfg.Catalog.Quota)
 	// A lone member has no name of its own, so that it can later become one of several.
 	if c := &cfg.Catalog; len(c.Members) > 0 {
 		o.Name = cfg.Broker

@@ -30,14 +30,14 @@ type remote struct {
 }
 
 func (r *remote) bind(cmd *cobra.Command) {
-	cmd.PersistentFlags().StringVarP(&r.server, "server", "s", defaultServer, "address of a server, or several with commas between")
-	cmd.PersistentFlags().BoolVar(&r.json, "json", false, "print JSON")
+	cmd.PersistentFlags().StringVarP(&r.server, "server", "s", defaultServer, "HOST:PORT of a server, or several separated by commas")
+	cmd.PersistentFlags().BoolVar(&r.json, "json", false, "print JSON instead of text")
 }
 
 // bindCall is bind for commands that are one call, which give up at some time.
 func (r *remote) bindCall(cmd *cobra.Command) {
 	r.bind(cmd)
-	cmd.PersistentFlags().DurationVar(&r.wait, "timeout", 30*time.Second, "give up when it takes longer; 0: never")
+	cmd.PersistentFlags().DurationVar(&r.wait, "timeout", 30*time.Second, "longest time to wait for the server's answer; 0 means no limit")
 }
 
 // call runs f, which is one call, with a client, and closes it afterwards.
@@ -56,13 +56,18 @@ func (r *remote) calls(cmd *cobra.Command, f func(*sdk.Client) error) (err error
 		return err
 	}
 	if r.wait < 0 {
-		return usage("--timeout is %v: want 0 or more", r.wait)
+		return usage("--timeout is %s: it must not be negative", unit.Duration(r.wait))
 	}
 	c, err := sdk.Dial(r.server, sdk.Options{Events: sdk.Events{Retry: notice(cmd.ErrOrStderr())}})
 	if err != nil {
 		return &run.UsageError{Err: err}
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+	if waitsForServer(cmd) {
+		defer watchForServer(cmd, r.server)()
+	} else if err := requireServer(cmd, r.server); err != nil {
+		return err
+	}
 	return f(c)
 }
 
@@ -87,7 +92,7 @@ func notice(w io.Writer) func(error, time.Duration) {
 			return
 		}
 		last = time.Now()
-		fmt.Fprintf(w, "varve: %v; trying on\n", err)
+		_, _ = fmt.Fprintf(w, "varve: %s; trying on\n", escape(err.Error()))
 	}
 }
 

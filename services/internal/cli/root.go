@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -33,8 +34,13 @@ func Main(args []string, in io.Reader, out, errs io.Writer) int {
 // Root is the whole command tree.
 func Root(in io.Reader, out, errs io.Writer) *cobra.Command {
 	root := &cobra.Command{
-		Use:           "varve",
-		Short:         "Durable streams: a replicated hot tail, a past in object storage",
+		Use:   "varve",
+		Short: "Durable streams, replicated on disk and archived in object storage",
+		Long: `Varve stores streams of records. It replicates new records on disk and archives them in
+object storage.`,
+		Example: `  varve dev                        # run a server on this machine
+  echo hello | varve append demo   # in another terminal
+  varve read demo`,
 		Version:       thisBuild().String(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -46,9 +52,9 @@ func Root(in io.Reader, out, errs io.Writer) *cobra.Command {
 			like := ""
 			cmd.SuggestionsMinimumDistance = 2
 			if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
-				like = fmt.Sprintf("; did you mean %q?", near[0])
+				like = fmt.Sprintf(" (did you mean %q?)", near[0])
 			}
-			return usage("varve has no command %q%s: see varve --help", args[0], like)
+			return usage("there is no command %q%s; see varve --help", args[0], like)
 		},
 	}
 	root.SetIn(in)
@@ -61,10 +67,21 @@ func Root(in io.Reader, out, errs io.Writer) *cobra.Command {
 		devCommand(), serverCommand(), restoreCommand(), fsckCommand(), benchCommand(),
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), trimCommand(), fenceCommand(),
 		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(), walCommand(), segmentCommand(),
-		versionCommand(),
+		contextCommand(), versionCommand(),
 	)
-	strict(root)
+	groupCommands(root)
+	walk(root, addContextFlag, strict, addAliases, addCompletion, groupFlags)
 	return root
+}
+
+// walk applies the steps to a command and to all commands below it.
+func walk(cmd *cobra.Command, steps ...func(*cobra.Command)) {
+	for _, step := range steps {
+		step(cmd)
+	}
+	for _, c := range cmd.Commands() {
+		walk(c, steps...)
+	}
 }
 
 // strict makes a wrong number of arguments a mistake in usage, like a wrong flag.
@@ -72,21 +89,29 @@ func strict(cmd *cobra.Command) {
 	if check := cmd.Args; check != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
 			if err := check(cmd, args); err != nil {
-				return usage("%s: %w; see %s --help", cmd.CommandPath(), err, cmd.CommandPath())
+				return usage("%s; usage: %s", countArguments(err), cmd.UseLine())
 			}
 			return nil
 		}
 	}
 	run.ExtendValues(cmd.Flags())
 	run.ExtendValues(cmd.PersistentFlags())
-	for _, c := range cmd.Commands() {
-		strict(c)
-	}
 }
 
-// load fills the flags that the command line left alone from the environment and
-// the file at path.
+// countArguments corrects the plural in cobra's "accepts 1 arg(s), received 2".
+func countArguments(err error) string {
+	return strings.NewReplacer(" 1 arg(s)", " 1 argument", "arg(s)", "arguments").Replace(err.Error())
+}
+
+// load fills the flags that the command line did not set from the environment, the configuration
+// file and the saved contexts. Path is the value of --config.
 func load(cmd *cobra.Command, path string) error {
+	if config := cmd.Flags().Lookup("config"); config != nil && !config.Changed {
+		path = os.Getenv(run.EnvName(config.Name))
+	}
+	if err := applyContext(cmd, false); err != nil {
+		return err
+	}
 	path, warning, err := run.ExpandPath(path)
 	if err != nil {
 		return usage("--config: %w", err)
@@ -95,6 +120,9 @@ func load(cmd *cobra.Command, path string) error {
 		warnf(cmd.ErrOrStderr(), "--config: %s", warning)
 	}
 	if err := run.Load(cmd.Flags(), os.LookupEnv, path); err != nil {
+		return err
+	}
+	if err := applyContext(cmd, true); err != nil {
 		return err
 	}
 	warnings, err := run.ExpandPaths(cmd.Flags())

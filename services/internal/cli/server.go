@@ -12,14 +12,22 @@ import (
 	"github.com/varve-io/varve/services/internal/run"
 )
 
+// configHelp is the help of --config.
+const configHelp = "YAML file whose keys are the names of flags; flags and environment variables take precedence over it"
+
 func serverCommand() *cobra.Command {
 	var cfg run.Config
 	var file string
 	cmd := &cobra.Command{
 		Use:   "server",
 		Short: "Run a server",
-		Long:  "Run a server. Every flag is also a key of the file named by --config and an environment variable: --wal-budget is wal-budget and VARVE_WAL_BUDGET.",
-		Args:  cobra.NoArgs,
+		Long: `Run a server, alone or as one broker of a cluster.
+
+Every flag is also an environment variable and a key of the file named by --config:
+--wal-budget is VARVE_WAL_BUDGET and wal-budget. "varve doctor" checks the same settings
+without starting a server.`,
+		Example: "  varve server --data /var/lib/varve --objects s3://my-bucket/varve\n  varve server --config /etc/varve.yaml",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := load(cmd, file); err != nil {
 				return err
@@ -28,7 +36,7 @@ func serverCommand() *cobra.Command {
 		},
 	}
 	cfg.Bind(cmd.Flags())
-	cmd.Flags().StringVar(&file, "config", "", "YAML file with settings")
+	cmd.Flags().StringVar(&file, "config", "", configHelp)
 	return cmd
 }
 
@@ -38,14 +46,14 @@ func devCommand() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run everything in one process, on this machine only",
-		Long: `Run everything in one process: the catalog, one broker, objects in a local
-directory. Nothing to install or configure; state is kept in ./varve-data.
-A stream comes into being with its first append, a namespace with its first stream.
+		Short: "Run a server for development, with nothing to configure",
+		Long: `Run a server for development. One process holds the catalog and one broker, and keeps all
+data, including the archive, in ./varve-data. The first append creates a stream and its namespace.
 
-With --brokers 3 there are three, each a process of its own, that keep three copies of
-every stream: kill one and see what happens. It comes back after a moment.`,
-		Args: cobra.NoArgs,
+With --brokers 3, three broker processes keep three replicas of every shard. Kill one to watch
+a failover; it is restarted after a few seconds.`,
+		Example: "  varve dev\n  varve dev --ephemeral --brokers 3",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := load(cmd, file); err != nil {
 				return err
@@ -60,7 +68,7 @@ every stream: kill one and see what happens. It comes back after a moment.`,
 			}
 			ready := func(address string) {
 				server := ""
-				if address != defaultServer {
+				if !isDefaultServer(address) {
 					server = " --server " + address
 				}
 				fmt.Fprintf(cmd.ErrOrStderr(), "varve is ready at %s; try:\n  echo hello | varve append demo/first%s\n  varve read demo/first%s\n", address, server, server)
@@ -79,9 +87,9 @@ every stream: kill one and see what happens. It comes back after a moment.`,
 		},
 	}
 	cfg.Bind(cmd.Flags())
-	cmd.Flags().StringVar(&file, "config", "", "YAML file with settings")
-	cmd.Flags().IntVar(&brokers, "brokers", 1, "how many brokers, each a process of its own")
-	cmd.Flags().BoolVar(&cfg.Ephemeral, "ephemeral", false, "keep nothing after the end")
+	cmd.Flags().StringVar(&file, "config", "", configHelp)
+	cmd.Flags().IntVar(&brokers, "brokers", 1, "number of brokers, 1 to 9; several run as separate processes on consecutive ports")
+	cmd.Flags().BoolVar(&cfg.Ephemeral, "ephemeral", false, "use a temporary data directory, and delete it when the server stops")
 	_ = cmd.Flags().Set("auto-create", "true")
 	cmd.Flags().Lookup("auto-create").Changed = false
 	cmd.Flags().Lookup("auto-create").DefValue = "true"

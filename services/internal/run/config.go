@@ -67,6 +67,7 @@ type Catalog struct {
 	Members   map[string]string // peer URL of every member by its broker's name, this one included
 	Join      bool              // the members run already and know of this one
 	Endpoints []string          // URLs of members, for a broker that has none
+	Quota     Bytes             // size at which this broker's member refuses new keys; 0 means the default
 }
 
 // Test is what only tests set.
@@ -81,6 +82,12 @@ type Test struct {
 
 // minWALBudget holds the fewest log files, each of which holds the largest frame.
 const minWALBudget Bytes = 64 << 20
+
+// The limits of --catalog-quota. The upper one catches a mistyped unit.
+const (
+	minCatalogQuota Bytes = 1 << 20
+	maxCatalogQuota Bytes = 64 << 30
+)
 
 // Validate checks what no flag can check alone. The error is a [UsageError].
 func (c *Config) Validate() error {
@@ -158,6 +165,9 @@ func (c *Config) validate() error {
 }
 
 func (c *Catalog) validate(of *Config) error {
+	if c.Quota != 0 && (c.Quota < minCatalogQuota || c.Quota > maxCatalogQuota) {
+		return fmt.Errorf("--catalog-quota is %v: it must be %v to %v", c.Quota, minCatalogQuota, maxCatalogQuota)
+	}
 	if len(c.Members) > 0 && len(c.Endpoints) > 0 {
 		return fmt.Errorf("--catalog-peers and --catalog-endpoints are both set: use --catalog-peers on a member of the catalog, and --catalog-endpoints on other brokers")
 	}

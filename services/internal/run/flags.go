@@ -99,6 +99,7 @@ func (c *Config) bindCatalog(flags *pflag.FlagSet) {
 	flags.StringVar(&c.Catalog.Listen, "catalog-listen", "", "URL on which this member of the catalog serves brokers that are not members; required with --catalog-peers")
 	flags.StringVar(&c.Catalog.Peer, "catalog-peer-listen", "", "URL on which to listen for the other members of the catalog (default: this broker's URL in --catalog-peers)")
 	flags.StringSliceVar(&c.Catalog.Endpoints, "catalog-endpoints", nil, "the --catalog-listen URLs of the catalog's members, for a broker that is not a member")
+	BytesVar(flags, &c.Catalog.Quota, "catalog-quota", 4<<30, "size at which the catalog refuses new streams, 1MiB to 64GiB; tombstones of deleted streams count toward it; use the same value on every member")
 }
 
 // BindLog registers only the flags of the logger, for programs that are not servers.
