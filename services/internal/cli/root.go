@@ -67,7 +67,7 @@ object storage.`,
 		devCommand(), serverCommand(), restoreCommand(), fsckCommand(), benchCommand(),
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), trimCommand(), fenceCommand(),
 		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(), walCommand(), segmentCommand(),
-		contextCommand(), versionCommand(),
+		contextCommand(), doctorCommand(), versionCommand(),
 	)
 	groupCommands(root)
 	walk(root, addContextFlag, strict, addAliases, addCompletion, groupFlags)
