@@ -162,8 +162,8 @@ func (r *reading) from(start func(*varvev1.ReadRequest)) {
 	r.start = start
 }
 
-// Read yields the records of a stream in order, shard by shard or, while it follows,
-// as they come. It starts at the tail and stops at the tail unless told otherwise.
+// Read yields the records of a stream. Those of one shard arrive in order, and those of
+// different shards are interleaved. It starts at the tail and stops at the tail unless told otherwise.
 //
 // Restarts, broken and half-open connections are gone through: it goes on behind the
 // last record that was yielded. It stays with the incarnation that it found: when

@@ -100,7 +100,7 @@ func (l *Lab) fill(ctx context.Context, dir string, lines int64, kill bool) erro
 			return err
 		}
 	}
-	producer := run(l.stage.corpus.Text(from, lines), "append", damageStream, "--format", "lines")
+	producer := run(l.stage.corpus.Text(from, lines), "append", damageStream, "--format", "lines", "--delimiter", `\n`)
 	if !kill {
 		if err := producer.run(); err != nil {
 			return err

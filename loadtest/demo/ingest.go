@@ -35,7 +35,7 @@ func (s *Stage) ingest(ctx context.Context) error {
 		return err
 	}
 	defer lines.Close()
-	producer := s.command(ctx, pipe, io.Discard, "append", corpusStream, "--format", "lines")
+	producer := s.command(ctx, pipe, io.Discard, "append", corpusStream, "--format", "lines", "--delimiter", `\n`)
 	if err := producer.Start(); err != nil {
 		return err
 	}

@@ -110,7 +110,7 @@ func (s *Stage) recreate(ctx context.Context) error {
 		return err
 	}
 	s.table.Add("stream created again", check.Bytes() == 0 && tail == 0, fmt.Sprintf("%d bytes, next offset %d", check.Bytes(), tail), "0 bytes, next offset 0")
-	if err := s.varve(ctx, s.corpus.Text(0, 3), io.Discard, "append", corpusStream, "--format", "lines"); err != nil {
+	if err := s.varve(ctx, s.corpus.Text(0, 3), io.Discard, "append", corpusStream, "--format", "lines", "--delimiter", `\n`); err != nil {
 		return err
 	}
 	check = NewCheck(s.corpus.Text(0, 3))

@@ -1,119 +1,115 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 const (
-	commitEvery = time.Second
-	commitLast  = 5 * time.Second // for the last commits, also after a signal
+	commitInterval = time.Second
+	commitGrace    = 5 * time.Second // for the commits at the end of a read, also after a signal
 )
 
-// consumer reads a shard for a group and commits how far it got, never ahead of what was
-// written out.
-type consumer struct {
-	client        *sdk.Client
-	stream, group string
-	out           *flusher
-	next          sdk.Position // behind the last record that was written; out.mu guards it
-	at            uint64       // where the group is
+// committer commits a group's position in one shard, never ahead of the written output.
+type committer struct {
+	*recordReader
+	committed uint64 // the group's offset
 }
 
-// consume prints records from where a group is, or from the first option's place when it
-// is nowhere yet.
-func (f *readFlags) consume(cmd *cobra.Command, c *sdk.Client, stream string, options []sdk.ReadOption, out *flusher, write printer) error {
-	g := &consumer{client: c, stream: stream, group: f.group, out: out}
-	asking, answered := (&remote{wait: f.timeout}).bounded(cmd.Context())
-	defer answered()
-	s, err := c.GetStream(asking, stream)
+// consume prints records from the group's position, or from --from if the group has none.
+func (r *recordReader) consume(ctx context.Context) error {
+	f := r.flags
+	asking, cancel := (&remote{wait: f.patience}).bounded(ctx)
+	defer cancel()
+	s, err := r.client.GetStream(asking, r.name)
 	if err != nil {
 		return err
 	}
 	if s.GetShards() > 1 && f.shard < 0 {
-		return usage("%s has %d shards, and --group reads one of them: say --shard", stream, s.GetShards())
+		return usage("%s has %d shards, and --group reads one shard: choose it with --shard", r.name, s.GetShards())
 	}
-	shard := sdk.Shard{Stream: stream, Number: uint32(max(f.shard, 0)), Incarnation: s.GetIncarnation()}
-	was, err := c.Positions(asking, shard, f.group)
+	shard := sdk.Shard{Stream: r.name, Number: uint32(max(f.shard, 0)), Incarnation: s.GetIncarnation()}
+	positions, err := r.client.Positions(asking, shard, f.group)
 	if err != nil {
 		return err
 	}
-	options = append(options, sdk.InShard(shard.Number), sdk.InIncarnation(shard.Incarnation))
-	if len(was) > 0 {
-		from := was[0].Next
-		g.at, from.Offset = from.Offset, max(from.Offset, was[0].Start)
-		options[0] = sdk.FromPosition(from)
-		if n := was[0].Trimmed; n > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "varve: %d records are gone that group %s had not read; it goes on at offset %d\n", n, f.group, from.Offset)
+	g, start := &committer{recordReader: r}, startOption(r.from)
+	if len(positions) > 0 {
+		from := positions[0].Next
+		g.committed, from.Offset = from.Offset, max(from.Offset, positions[0].Start)
+		start = sdk.FromPosition(from)
+		if n := positions[0].Trimmed; n > 0 {
+			gone := unit.Count(n, "record") + " are gone"
+			if n == 1 {
+				gone = "1 record is gone"
+			}
+			r.meter.warnf("%s that group %s had not read; it continues at offset %d", gone, f.group, from.Offset)
 		}
 	}
-	return g.run(cmd.Context(), options, write)
+	options := append(r.options(), sdk.InShard(shard.Number), sdk.InIncarnation(shard.Incarnation), start)
+	if f.noCommit {
+		return r.out.copy(r.name, r.client.Read(ctx, r.name, options...))
+	}
+	return g.read(ctx, options)
 }
 
-func (g *consumer) run(ctx context.Context, options []sdk.ReadOption, write printer) error {
+// read prints records, and commits at intervals and at the end.
+func (g *committer) read(ctx context.Context, options []sdk.ReadOption) error {
 	reading, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	// A commit that is broken off may be carried out all the same, and the next one would find
-	// the group elsewhere than expected. So what is under way when the reading ends is waited for.
+	// A cancelled commit may still be applied, and the next one would then find an unexpected
+	// position. So a commit that is in flight when the read ends is allowed to finish.
 	committing, giveUp := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer giveUp(nil)
-	var refused error // why the group can't go on
 	var commits sync.WaitGroup
 	commits.Go(func() {
-		t := time.NewTicker(commitEvery)
-		defer t.Stop()
+		ticker := time.NewTicker(commitInterval)
+		defer ticker.Stop()
 		for {
 			select {
-			case <-t.C:
+			case <-ticker.C:
 			case <-reading.Done():
 				return
 			}
+			_ = g.out.flush() // The read returns the same error.
 			if err := g.commit(committing); err != nil && reading.Err() == nil {
-				refused = err
+				g.commitErr = err
 				stop(err)
 			}
 		}
 	})
-	err := g.out.copy(g.client.Read(reading, g.stream, options...), func(w *bufio.Writer, r *sdk.Record) error {
-		if err := write(w, r); err != nil {
-			return err
-		}
-		g.next = r.Position()
-		g.next.Offset++
-		return nil
-	})
+	err := g.out.copy(g.name, g.client.Read(reading, g.name, options...))
 	stop(nil)
-	defer time.AfterFunc(commitLast, func() { giveUp(context.DeadlineExceeded) }).Stop()
+	_ = g.out.flush() // Closing the output returns the same error.
+	defer time.AfterFunc(commitGrace, func() { giveUp(context.DeadlineExceeded) }).Stop()
 	commits.Wait()
-	if refused != nil {
-		return refused
+	if g.commitErr != nil {
+		return g.commitErr
 	}
-	return errors.Join(err, g.commit(committing))
+	if g.commitErr = g.commit(committing); g.commitErr != nil && errors.Is(err, errLimitReached) {
+		return g.commitErr
+	}
+	return errors.Join(err, g.commitErr)
 }
 
-// commit flushes the output, then says how far the group has got.
-func (g *consumer) commit(ctx context.Context) error {
-	g.out.mu.Lock()
-	err := g.out.w.Flush()
-	next := g.next
-	g.out.mu.Unlock()
-	if err != nil || next.Offset <= g.at {
-		return err
+// commit stores the position after the last record that was written.
+func (g *committer) commit(ctx context.Context) error {
+	next := g.out.state().last
+	if next.Offset <= g.committed {
+		return nil
 	}
-	_, err = g.client.CommitPosition(ctx, g.stream, g.group, next, sdk.CommitOptions{Expected: &g.at})
+	_, err := g.client.CommitPosition(ctx, g.name, g.flags.group, next, sdk.CommitOptions{Expected: &g.committed})
 	if errors.Is(err, sdk.ErrConditionFailed) {
-		return fmt.Errorf("%w; somebody else reads for this group, or has reset it", err)
+		return fmt.Errorf("%w; another reader uses this group, or the group was reset", err)
 	}
 	if err == nil {
-		g.at = next.Offset
+		g.committed = next.Offset
 	}
 	return err
 }

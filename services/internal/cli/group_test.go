@@ -87,7 +87,7 @@ func TestGroupsCommitWhileTheyFollow(t *testing.T) {
 	if code := p.end(); code != 1 {
 		t.Errorf("exit code %d", code)
 	}
-	has(t, p.err.String(), "somebody else reads for this group")
+	has(t, p.err.String(), "another reader uses this group")
 	at("offset 0")
 }
 

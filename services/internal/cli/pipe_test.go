@@ -20,7 +20,7 @@ func TestLines(t *testing.T) {
 		"no end":      {"a\nb", "a\nb\n"},
 		"empty lines": {"\n\na\n\n", "\n\na\n\n"},
 		"only an end": {"\n", "\n"},
-		"bytes":       {"\x00\xff\r\n", "\x00\xff\r\n"},
+		"bytes":       {"\x00\xff\r\r\n", "\x00\xff\r\n"},
 		"long":        {long + "\nshort\n", long + "\nshort\n"},
 	} {
 		stream := "lines/" + strings.ReplaceAll(name, " ", "-")
@@ -129,7 +129,7 @@ func TestTailAndSignals(t *testing.T) {
 		}
 	}
 	in.signal(syscall.SIGTERM) // while it waits for input
-	if code := in.end(); code != 0 {
+	if code := in.end(); code != 143 {
 		t.Errorf("append: exit code %d: %s", code, in.err.String())
 	}
 	p.signal(syscall.SIGINT)
@@ -146,7 +146,7 @@ func TestAppendStoppedBeforeItsAnswers(t *testing.T) {
 	}
 	p.says("trying on") // and why nothing happens
 	p.signal(syscall.SIGTERM)
-	if code := p.end(); code != 1 || !strings.Contains(p.err.String(), "not acknowledged") {
+	if code := p.end(); code != 143 || !strings.Contains(p.err.String(), "not acknowledged") {
 		t.Errorf("exit code %d: %s", code, p.err.String())
 	}
 }

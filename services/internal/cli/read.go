@@ -1,129 +1,320 @@
 package cli
 
 import (
-	"bufio"
-	"encoding/json"
+	"context"
 	"errors"
 	"fmt"
 	"io"
-	"iter"
-	"sync"
+	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/sdk/batch"
-	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/record"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 type readFlags struct {
 	remote
-	from, until, format string
-	group               string
-	limit               int64
-	follow, clamp       bool
-	wait, timeout       time.Duration
-	shard               int
+	from, until              string
+	format, template         string
+	delimiter, keySeparator  string
+	group                    string
+	limit, last              int64
+	follow, clamp, quiet     bool
+	noCommit, waitForStream  bool
+	waitForRecords, patience time.Duration
+	shard                    int
 }
 
+const readHelp = `A name that ends in * reads every stream with that prefix; quote it for the shell. While
+the command follows, it also reads new streams, from their first record.
+
+--format says how a record is printed:
+
+  lines   The value and a line feed. On a terminal, control characters are escaped.
+  ndjson  A JSON object with shard, offset, key, value, headers, createTime and
+          appendTime. A value is text or inline JSON; only binary data is printed as
+          valueBase64. "varve append --format ndjson" reads this format.
+  json    The API's Record message, with all keys and values in base64.
+  raw     The value, unchanged and with nothing after it.
+
+--template takes a Go template with .Stream, .Shard, .Offset, .Key, .Value, .Headers,
+.CreateTime, .AppendTime, .Header "NAME" and .Field "PATH" (a field of a JSON value),
+and the functions json, base64 and hex.
+
+` + timesHelp
+
 func readCommand() *cobra.Command {
-	f := &readFlags{}
+	f := &readFlags{last: -1}
 	cmd := &cobra.Command{
-		Use:     "read NAMESPACE/STREAM",
-		Short:   "Print records, up to the tail or following it",
-		Example: "  varve read logs/app --from 2026-01-31T12:00:00Z --limit 100\n  varve read logs/app --follow | grep panic",
-		Args:    cobra.ExactArgs(1),
-		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
+		Use:   "read [NAMESPACE/]STREAM",
+		Short: "Print the records of a stream",
+		Long: `Print the records of a stream, and stop at its end unless --follow is set. The records
+of each shard are printed in order. Without --follow, SIGINT or SIGTERM gives the exit
+code 130 or 143, and the command says how many records it printed.
+
+--group commits every record that was written to standard output, whether or not the
+next program has used it: "varve read --group g | head -3" may commit thousands of
+records. Use --limit 3 to consume three records, or --no-commit to only look at them.
+
+` + readHelp,
+		Example: `  varve read logs/app --from '1h ago' -n 100
+  varve read logs/app -f | grep panic
+  varve read 'logs/*' --format ndjson
+  varve read shop/orders --template '{{.Offset}} {{.Key}} {{.Field "total"}}'
+  varve read shop/orders --group billing --no-commit | head -3`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, withNamespace(args[0])) },
 	}
-	f.flags(cmd, "start", 30*time.Second)
-	cmd.Flags().StringVar(&f.group, "group", "", "go on where this group is, or at --from when it is nowhere yet, and commit what was printed")
-	cmd.Flags().BoolVar(&f.follow, "follow", false, "stay at the tail for more")
-	cmd.Flags().DurationVar(&f.wait, "wait", 0, "stay at the tail for so long after the last record")
+	f.flags(cmd, "start", "n", 30*time.Second)
+	flags := cmd.Flags()
+	flags.StringVar(&f.group, "group", "", "start at this group's position (at --from if it has none), and commit every record that is written to standard output")
+	flags.BoolVar(&f.noCommit, "no-commit", false, "start at the position of --group, but do not change it")
+	flags.BoolVarP(&f.follow, "follow", "f", false, "keep printing new records until interrupted")
+	flags.DurationVar(&f.waitForRecords, "wait", 0, "at the end of the stream, wait for new records, and stop when none arrives for this long")
+	flags.BoolVarP(&f.quiet, "quiet", "q", false, "show no progress and no summary on a terminal")
 	return cmd
 }
 
 func tailCommand() *cobra.Command {
-	f := &readFlags{follow: true}
+	f := &readFlags{}
 	cmd := &cobra.Command{
-		Use:   "tail NAMESPACE/STREAM",
+		Use:   "tail [NAMESPACE/]STREAM",
 		Short: "Print records as they are appended",
-		Args:  cobra.ExactArgs(1),
-		RunE:  func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
+		Long: `Print records as they are appended. The command runs until SIGINT or SIGTERM, and then
+exits 0.
+
+` + readHelp,
+		Example: `  varve tail logs/app -n 10
+  varve tail 'logs/*'
+  varve tail jobs/build-42 --wait-for-stream`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, withNamespace(args[0])) },
 	}
-	f.flags(cmd, "end", 0)
+	f.flags(cmd, "end", "", 0)
+	cmd.Flags().Int64VarP(&f.last, "last", "n", 0, "first print this many of the latest records of each shard")
+	cmd.Flags().BoolVarP(&f.follow, "follow", "f", true, "keep printing new records; --follow=false stops at the end of the stream")
 	return cmd
 }
 
-func (f *readFlags) flags(cmd *cobra.Command, from string, timeout time.Duration) {
+// flags binds the flags that read and tail share.
+func (f *readFlags) flags(cmd *cobra.Command, from, limitShorthand string, timeout time.Duration) {
 	f.bind(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&f.from, "from", from, "start, end, an offset, -N (records before the tail), or a time")
-	flags.StringVar(&f.until, "until", "", "stop before the first record appended at or after this time")
-	flags.Int64Var(&f.limit, "limit", -1, "stop after so many records")
-	flags.StringVar(&f.format, "format", "lines", "lines, json or raw")
-	flags.BoolVar(&f.clamp, "clamp", false, "take the nearest end for a start that lies outside the stream")
-	flags.DurationVar(&f.timeout, "timeout", timeout, "without --follow: give up once the server has not answered for so long; 0: never")
-	flags.IntVar(&f.shard, "shard", -1, "read one shard; without it, all")
+	flags.StringVar(&f.from, "from", from, "start at earliest (or start), latest (or end), an offset, -N for the last N records of each shard, or a time, which is local if it has no zone")
+	flags.StringVar(&f.until, "until", "", "stop before this offset, or before the first record appended at or after this time, which is local if it has no zone")
+	flags.Int64VarP(&f.limit, "limit", limitShorthand, -1, "stop after this many records")
+	bindFormat(cmd, &f.format, "format of the output: lines, ndjson, json (keys and values in base64) or raw")
+	flags.StringVar(&f.template, "template", "", "print each record with this Go template, such as '{{.Offset}} {{.Key}} {{.Value}}'")
+	flags.StringVar(&f.keySeparator, "key-separator", "", "print the key and this text before each value; "+escapesHelp)
+	flags.StringVar(&f.delimiter, "delimiter", "", "print these bytes after each record instead of a line feed; "+escapesHelp)
+	flags.BoolVar(&f.clamp, "clamp", false, "if --from is outside the stream, start at the nearest end instead of failing")
+	flags.BoolVar(&f.waitForStream, "wait-for-stream", false, "if the stream does not exist, wait until it is created and print it from its first record")
+	flags.DurationVar(&f.patience, "timeout", timeout, "fail if the server does not answer for this long; ignored while following; 0 waits without limit")
+	flags.IntVar(&f.shard, "shard", -1, "read only this shard instead of all shards")
 }
 
-func (f *readFlags) run(cmd *cobra.Command, stream string) error {
-	options, err := f.options(cmd)
+func (f *readFlags) run(cmd *cobra.Command, name string) error {
+	flags := cmd.Flags()
+	if flags.Changed("format") && !flags.Changed("json") {
+		flags.Lookup("json").Changed = true // The command line takes precedence over VARVE_JSON.
+	}
+	if err := loadExclusive(cmd, [2]string{"last", "from"}, [2]string{"template", "format"}, [2]string{"template", "json"}, [2]string{"template", "key-separator"}); err != nil {
+		return err
+	}
+	r, err := f.plan(cmd, name)
 	if err != nil {
 		return err
 	}
-	if f.json {
-		f.format = "json"
+	stdout := cmd.OutOrStdout()
+	encoder, err := f.encoder(cmd, r.isPrefix)
+	if err != nil {
+		return err
 	}
-	write := printers[f.format]
-	if write == nil {
-		return usage("--format %q is none of lines, json, raw", f.format)
+	ctx := cmd.Context()
+	r.meter = newMeter(cmd.ErrOrStderr(), "read", f.quiet)
+	r.out = newRecordOutput(ctx, stdout, encoder, f.limit, f.follow || f.waitForRecords > 0)
+	if r.isPrefix && encoder.Terminal && encoder.Format == record.Lines && encoder.Template == nil {
+		r.out.labels = new(colors(stdout))
 	}
-	return f.call(cmd, func(c *sdk.Client) error {
-		out := newFlusher(cmd.OutOrStdout(), f.follow || f.wait > 0)
-		defer out.stop()
-		if f.group != "" {
-			return f.consume(cmd, c, stream, options, out, write)
+	if !encoder.Terminal && (!f.follow || !isPipe(stdout)) {
+		r.meter.show(func() transferred { return r.out.state().transferred })
+	}
+	err = f.calls(cmd, func(c *sdk.Client) error { return r.run(cmd.Context(), c) })
+	writeErr := r.out.close()
+	r.meter.stop()
+	if err == nil {
+		err = writeErr
+	}
+	if signal := signalOf(ctx); signal != nil && err != nil {
+		if f.follow {
+			return r.commitErr
 		}
-		return out.copy(c.Read(cmd.Context(), stream, options...), write)
-	})
+		return interruptedBy(signal, r.progress(writeErr == nil))
+	}
+	if err == nil && (r.meter.isLong() || !encoder.Terminal && !isPipe(stdout)) {
+		r.meter.summarize(r.out.state().transferred, "from "+name)
+	}
+	return r.advise(err)
 }
 
-func (f *readFlags) options(cmd *cobra.Command) ([]sdk.ReadOption, error) {
-	from, err := parseFrom("from", f.from)
-	if err != nil {
-		return nil, err
+// plan checks the flags that select records.
+func (f *readFlags) plan(cmd *cobra.Command, name string) (*recordReader, error) {
+	r, now := &recordReader{flags: f}, time.Now()
+	r.name, r.isPrefix = strings.CutSuffix(name, "*")
+	var err error
+	if r.from, err = unit.ParsePosition(f.from, now); err != nil {
+		return nil, usage("--from: %w", err)
 	}
-	list := []sdk.ReadOption{from, sdk.Reuse()} // each is printed before the next is asked for
+	if f.last > 0 {
+		r.from = unit.Position{Kind: unit.FromEnd, N: uint64(f.last)}
+	}
 	if f.until != "" {
-		t, err := parseTime(f.until)
+		until, err := unit.ParsePosition(f.until, now)
 		if err != nil {
 			return nil, usage("--until: %w", err)
 		}
-		list = append(list, sdk.Until(t))
+		switch until.Kind {
+		case unit.Earliest:
+			f.limit = 0
+		case unit.Latest:
+			f.follow, f.waitForRecords = false, 0
+		default:
+			r.until = &until
+		}
+	}
+	switch changed := cmd.Flags().Changed; {
+	case changed("limit") && f.limit < 0:
+		return nil, usage("--limit is %d: it must not be negative; for the last N records, use --from -N", f.limit)
+	case changed("last") && f.last < 0:
+		return nil, usage("--last is %d: it must not be negative", f.last)
+	case f.waitForRecords < 0 || f.patience < 0:
+		return nil, usage("--wait and --timeout must not be negative")
+	case strings.ContainsAny(r.name, "*?"):
+		return nil, usage("%q is not a stream name or a prefix: the only wildcard is one * at the end, as in 'logs/app-*'", name)
+	case r.isPrefix && f.group != "":
+		return nil, usage("--group needs one stream, and %q is a prefix", name)
+	case r.isPrefix && f.shard >= 0:
+		return nil, usage("--shard needs one stream, and %q is a prefix", name)
+	case r.isPrefix && r.until != nil && r.until.Kind != unit.AtTime:
+		return nil, usage("--until %s needs one stream, and %q is a prefix: give a time", f.until, name)
+	}
+	return r, checkShardFlag(cmd.Flags().Changed("shard"), f.shard)
+}
+
+// encoder checks the flags that shape the output.
+func (f *readFlags) encoder(cmd *cobra.Command, withStream bool) (record.Encoder, error) {
+	e := record.Encoder{
+		Format: record.Format(f.format), Delimiter: record.Unescape(f.delimiter), KeySeparator: record.Unescape(f.keySeparator),
+		WithStream: withStream, Terminal: isTerminal(cmd.OutOrStdout()),
+	}
+	if f.json && e.Format != record.NDJSON {
+		e.Format = record.JSON
 	}
 	switch {
-	case cmd.Flags().Changed("limit") && f.limit < 0:
-		return nil, usage("--limit is %d: want 0 or more", f.limit)
-	case f.wait < 0 || f.timeout < 0:
-		return nil, usage("--wait and --timeout are not negative")
-	case cmd.Flags().Changed("shard") && f.shard < 0:
-		return nil, usage("--shard is %d: want 0 or more", f.shard)
+	case f.keySeparator != "" && e.Format != record.Lines:
+		return e, usage("--key-separator needs --format lines, not %s", e.Format)
+	case f.delimiter == "" && cmd.Flags().Changed("delimiter"):
+		return e, usage(`--delimiter is empty: for a NUL byte write '\0', and to print nothing between records use --format raw`)
+	case f.delimiter != "" && e.Format == record.Raw:
+		return e, usage("--delimiter cannot be used with --format raw, which prints nothing between records")
+	case f.template != "":
+		var err error
+		if e.Template, err = record.ParseTemplate(f.template); err != nil {
+			return e, usage("--template: %w", err)
+		}
+	}
+	return e, nil
+}
+
+// isPipe reports whether another program reads the output, and may print it on the same terminal.
+func isPipe(w io.Writer) bool {
+	file, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
+}
+
+// recordReader is one run of read or tail.
+type recordReader struct {
+	flags    *readFlags
+	name     string // of the stream, or the prefix without its *
+	isPrefix bool
+	from     unit.Position
+	until    *unit.Position // an offset, a number of records before the end, or a time
+
+	client    *sdk.Client
+	out       *recordOutput
+	meter     *meter
+	commitErr error // of the last commit of a group
+}
+
+func (r *recordReader) run(ctx context.Context, c *sdk.Client) (err error) {
+	r.client = c
+	if r.isPrefix {
+		err = r.readPrefix(ctx)
+	} else {
+		err = r.readStream(ctx)
+	}
+	if errors.Is(err, errLimitReached) {
+		return nil
+	}
+	return err
+}
+
+func (r *recordReader) readStream(ctx context.Context) error {
+	if r.flags.waitForStream {
+		if err := r.awaitStream(ctx); err != nil {
+			return err
+		}
+	}
+	if r.until != nil && r.until.Kind == unit.FromEnd {
+		asking, cancel := r.bounded(ctx)
+		defer cancel()
+		tail, err := r.client.CheckTail(asking, sdk.Shard{Stream: r.name, Number: uint32(max(r.flags.shard, 0))})
+		if err != nil {
+			return err
+		}
+		r.until = &unit.Position{Kind: unit.AtOffset, N: tail.Next - min(tail.Next, r.until.N)}
+	}
+	if r.flags.group != "" {
+		return r.consume(ctx)
+	}
+	return r.out.copy(r.name, r.client.Read(ctx, r.name, append(r.options(), startOption(r.from))...))
+}
+
+// bounded returns the context of a single call.
+func (r *recordReader) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	if r.flags.follow {
+		return context.WithCancel(ctx)
+	}
+	return (&remote{wait: r.flags.patience}).bounded(ctx)
+}
+
+// options returns the options of a read, except for its start.
+func (r *recordReader) options() []sdk.ReadOption {
+	f := r.flags
+	list := []sdk.ReadOption{sdk.Reuse()} // Each record is copied before the next is requested.
+	if r.until != nil && r.until.Kind == unit.AtTime {
+		list = append(list, sdk.Until(r.until.Time))
+	} else if r.until != nil {
+		list = append(list, sdk.UntilOffset(r.until.N))
 	}
 	if f.limit >= 0 {
 		list = append(list, sdk.Limit(uint64(f.limit)))
 	}
 	if f.follow {
 		list = append(list, sdk.Follow())
+	} else if f.patience > 0 {
+		list = append(list, sdk.GiveUpAfter(f.patience))
 	}
-	if f.wait > 0 {
-		list = append(list, sdk.Wait(f.wait))
-	}
-	if f.timeout > 0 && !f.follow {
-		list = append(list, sdk.GiveUpAfter(f.timeout))
+	if f.waitForRecords > 0 && !r.isPrefix {
+		list = append(list, sdk.Wait(f.waitForRecords))
 	}
 	if f.clamp {
 		list = append(list, sdk.Clamp())
@@ -131,92 +322,50 @@ func (f *readFlags) options(cmd *cobra.Command) ([]sdk.ReadOption, error) {
 	if f.shard >= 0 {
 		list = append(list, sdk.InShard(uint32(f.shard)))
 	}
-	return list, nil
+	return list
 }
 
-// printer writes one record.
-type printer = func(*bufio.Writer, *sdk.Record) error
-
-var printers = map[string]printer{
-	"lines": func(w *bufio.Writer, r *sdk.Record) error {
-		_, _ = w.Write(r.Value)
-		return w.WriteByte('\n')
-	},
-	"raw": func(w *bufio.Writer, r *sdk.Record) error {
-		_, err := w.Write(r.Value)
-		return err
-	},
-	"json": func(w *bufio.Writer, r *sdk.Record) error {
-		out := &varvev1.Record{Key: r.Key, Value: r.Value, Offset: proto.Uint64(r.Offset), AppendTime: timestamppb.New(r.AppendTime), CreateTime: timestamppb.New(batch.PortableTime(r.Time.UnixMilli()))}
-		for _, h := range r.Headers {
-			out.Headers = append(out.Headers, &varvev1.Header{Key: batch.PortableName(h.Key), Value: h.Value})
-		}
-		b, err := protojson.Marshal(out)
-		if err != nil {
-			return err
-		}
-		return printJSON(w, json.RawMessage(b))
-	},
-}
-
-// flusher buffers output; while a command follows, it is never kept back for
-// longer than a moment.
-type flusher struct {
-	mu     sync.Mutex // guards w
-	w      *bufio.Writer
-	done   chan struct{}
-	ticker sync.WaitGroup
-}
-
-func newFlusher(w io.Writer, live bool) *flusher {
-	f := &flusher{w: bufio.NewWriterSize(w, 256<<10), done: make(chan struct{})}
-	if live {
-		f.ticker.Go(func() {
-			t := time.NewTicker(20 * time.Millisecond)
-			defer t.Stop()
-			for {
-				select {
-				case <-t.C:
-					_ = f.flush() // the error sticks and comes with the next write
-				case <-f.done:
-					return
-				}
-			}
-		})
+func startOption(p unit.Position) sdk.ReadOption {
+	switch p.Kind {
+	case unit.Earliest:
+		return sdk.FromStart()
+	case unit.Latest:
+		return sdk.FromTail()
+	case unit.FromEnd:
+		return sdk.FromLast(p.N)
+	case unit.AtOffset:
+		return sdk.FromOffset(p.N)
+	default:
+		return sdk.FromTime(p.Time)
 	}
-	return f
 }
 
-// copy writes records as they come.
-func (f *flusher) copy(records iter.Seq2[sdk.Record, error], write printer) error {
-	for r, err := range records {
-		if err != nil {
-			_ = f.flush() // what came before is good
-			if errors.Is(err, sdk.ErrOffsetOutOfRange) {
-				return fmt.Errorf("%w; --clamp takes the nearest end", err)
-			}
-			return err
-		}
-		if err := f.write(func(w *bufio.Writer) error { return write(w, &r) }); err != nil {
-			return err
-		}
+// progress says how far an interrupted read got. Unless the output is complete, its last write
+// may have delivered more records.
+func (r *recordReader) progress(complete bool) string {
+	state := r.out.state()
+	text := recordsWere(state.records) + " printed"
+	if !complete {
+		text += " before the output was closed or blocked, and more may have been"
 	}
-	return f.flush()
+	if !r.isPrefix {
+		text += state.positions()
+	}
+	if r.commitErr != nil {
+		text += "; " + r.commitErr.Error()
+	}
+	return text
 }
 
-func (f *flusher) write(put func(*bufio.Writer) error) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return put(f.w)
-}
-
-func (f *flusher) flush() error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.w.Flush()
-}
-
-func (f *flusher) stop() {
-	close(f.done)
-	f.ticker.Wait()
+// advise adds the flag that helps to the error of a read.
+func (r *recordReader) advise(err error) error {
+	switch {
+	case errors.Is(err, sdk.ErrOffsetOutOfRange) && !r.flags.clamp:
+		return fmt.Errorf("%w; --clamp starts at the nearest end instead", err)
+	case errors.Is(err, sdk.ErrNotFound) && r.flags.follow && !r.flags.waitForStream:
+		return fmt.Errorf("%w; --wait-for-stream waits until it exists", err)
+	case errors.Is(err, sdk.ErrInvalid) && !r.isPrefix && strings.HasSuffix(err.Error(), "choose one shard"):
+		return fmt.Errorf("%w with --shard", err)
+	}
+	return err
 }

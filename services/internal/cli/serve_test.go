@@ -91,7 +91,7 @@ func TestStopsUnderLoad(t *testing.T) {
 		t.Errorf("the idle append: exit code %d: %s", code, idle.err.String())
 	}
 	busy.signal(syscall.SIGTERM)
-	if code := busy.end(); code != 0 {
+	if code := busy.end(); code != 143 {
 		t.Errorf("the busy append: exit code %d: %s", code, busy.err.String())
 	}
 	// What the busy one appended is there, in order, once.

@@ -1,76 +1,242 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"fmt"
-	"strconv"
+	"math"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
+// clockTolerance is how far in the future the time of a trim may be.
+const clockTolerance = time.Minute
+
 func trimCommand() *cobra.Command {
-	r := &remote{}
-	var shard uint32
+	f := &shardSelection{}
 	cmd := &cobra.Command{
-		Use: "trim NAMESPACE/STREAM OFFSET", Short: "Drop a shard's records below an offset; it cannot be undone", Args: cobra.ExactArgs(2),
+		Use:   "trim [NAMESPACE/]STREAM OFFSET|TIME",
+		Short: "Delete the records before an offset or a time",
+		Long: `Delete the records of a shard that lie before an offset, or that were appended before a
+time. "latest" deletes all records, and -N (after --) keeps the last N. The offsets of
+the remaining records do not change. A trim cannot be undone.
+
+The command acts on shard 0 unless --shard or --all-shards is set. With --all-shards,
+an offset applies to each shard, and empties the shards that end before it.
+
+` + timesHelp,
+		Example: `  varve trim logs/app 1200
+  varve trim logs/app '7d ago' --all-shards
+  varve trim logs/app --shard 2 -- -1000`,
+		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			before, err := strconv.ParseUint(args[1], 10, 63)
-			if err != nil {
-				return usage("%q is not an offset: want 0 to %d", args[1], uint64(1)<<63-1)
+			before, err := unit.ParsePosition(args[1], time.Now())
+			switch {
+			case err != nil:
+				return usage("%w", err)
+			case before.N > math.MaxInt64:
+				return usage("%q is too large for an offset", args[1])
+			case before.Kind == unit.AtTime && time.Until(before.Time) > clockTolerance:
+				return usage("%q is in the future: to delete all records, write latest", args[1])
 			}
-			return r.call(cmd, func(c *sdk.Client) error {
-				t, err := c.Trim(cmd.Context(), sdk.Shard{Stream: args[0], Number: shard}, before)
-				if err != nil {
-					return err
-				}
-				if r.json {
-					return printJSON(cmd.OutOrStdout(), map[string]uint64{"start": t.Start, "tail": t.Next})
-				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s shard %d holds offsets %d to %d\n", args[0], shard, t.Start, t.Next)
+			if err := loadExclusive(cmd, [2]string{"shard", "all-shards"}); err != nil {
 				return err
+			}
+			return f.apply(cmd, withNamespace(args[0]), func(ctx context.Context, c *sdk.Client, shards []sdk.Shard) (shardAction, error) {
+				return planTrim(ctx, c, shards, before)
 			})
 		},
 	}
-	r.bindCall(cmd)
-	cmd.Flags().Uint32Var(&shard, "shard", 0, "the shard")
+	f.flags(cmd, "trim")
 	return cmd
 }
 
+// planTrim finds the offset of every shard before any shard is trimmed.
+func planTrim(ctx context.Context, c *sdk.Client, shards []sdk.Shard, before unit.Position) (shardAction, error) {
+	offsets := make([]uint64, len(shards))
+	err := forEachShard(shards, func(i int, s sdk.Shard) error {
+		if before.Kind == unit.AtOffset && len(shards) == 1 {
+			offsets[i] = before.N
+			return nil
+		}
+		tail, err := c.CheckTail(ctx, s)
+		if err != nil {
+			return err
+		}
+		shards[i].Incarnation = tail.Incarnation // The offset means nothing in a recreated stream.
+		offsets[i], err = trimOffset(ctx, c, shards[i], tail, before)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if end := slices.Max(offsets); before.Kind == unit.AtOffset && end < before.N {
+		return nil, fmt.Errorf("offset %d is out of range: the longest shard of %s ends at offset %d; to delete all records, write latest", before.N, shards[0].Stream, end)
+	}
+	return func(i int, s sdk.Shard) (shardResult, error) {
+		t, err := c.Trim(ctx, s, offsets[i])
+		return shardResult{
+			text:   fmt.Sprintf("%s, first offset %d, next offset %d", unit.Count(t.Next-t.Start, "record"), t.Start, t.Next),
+			fields: map[string]uint64{"start": t.Start, "tail": t.Next},
+		}, err
+	}, nil
+}
+
+// trimOffset returns the offset of a position in a shard, which is at most the given tail.
+func trimOffset(ctx context.Context, c *sdk.Client, s sdk.Shard, tail sdk.Tail, p unit.Position) (uint64, error) {
+	switch p.Kind {
+	case unit.Earliest:
+		return tail.Start, nil
+	case unit.AtOffset:
+		return min(p.N, tail.Next), nil
+	case unit.FromEnd:
+		return tail.Next - min(p.N, tail.Next), nil
+	case unit.AtTime:
+		for r, err := range c.Read(ctx, s.Stream, sdk.InShard(s.Number), sdk.InIncarnation(s.Incarnation), sdk.FromTime(p.Time), sdk.Limit(1)) {
+			return min(r.Offset, tail.Next), err
+		}
+	}
+	return tail.Next, nil
+}
+
 func fenceCommand() *cobra.Command {
-	r := &remote{}
-	var shard uint32
-	var strict, clear bool
+	f := &shardSelection{}
+	var strict, remove bool
 	cmd := &cobra.Command{
-		Use: "fence NAMESPACE/STREAM [TOKEN]", Short: "Set a shard's fence token, or take it away with --clear", Args: cobra.RangeArgs(1, 2),
+		Use:   "fence [NAMESPACE/]STREAM [TOKEN]",
+		Short: "Set or remove the fence token of a shard",
+		Long: `Set the fence token of a shard. From then on, the shard refuses appends that carry a
+different token ("varve append --fence-token"), which shuts out a previous writer.
+Appends without a token are still accepted, unless --strict is set.
+
+The command acts on shard 0 unless --shard or --all-shards is set. Each shard is fenced
+separately, so a failure can leave some shards unchanged.`,
+		Example: `  varve fence shop/orders writer-2 --strict --all-shards
+  varve fence shop/orders --clear --all-shards`,
+		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			token := ""
 			if len(args) == 2 {
 				token = args[1]
 			}
-			if clear == (token != "") || clear && strict {
-				return usage("%s: say a token, or --clear alone", cmd.CommandPath())
-			}
-			return r.call(cmd, func(c *sdk.Client) error {
-				tail, err := c.Fence(cmd.Context(), sdk.Shard{Stream: args[0], Number: shard}, token, strict)
-				if err != nil {
-					return err
-				}
-				if r.json {
-					return printJSON(cmd.OutOrStdout(), map[string]uint64{"tail": tail})
-				}
-				what := "holds"
-				if clear {
-					what = "is taken away"
-				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s shard %d: the fence %s from offset %d on\n", args[0], shard, what, tail)
+			if err := loadExclusive(cmd, [2]string{"clear", "strict"}, [2]string{"shard", "all-shards"}); err != nil {
 				return err
+			}
+			if remove == (token != "") {
+				return usage("give either a token to set the fence, or --clear to remove it")
+			}
+			return f.apply(cmd, withNamespace(args[0]), func(ctx context.Context, c *sdk.Client, _ []sdk.Shard) (shardAction, error) {
+				return func(_ int, s sdk.Shard) (shardResult, error) {
+					tail, err := c.Fence(ctx, s, token, strict)
+					what := "set"
+					if remove {
+						what = "removed"
+					}
+					return shardResult{fmt.Sprintf("fence %s, next offset %d", what, tail), map[string]uint64{"tail": tail}}, err
+				}, nil
 			})
 		},
 	}
-	r.bindCall(cmd)
-	cmd.Flags().Uint32Var(&shard, "shard", 0, "the shard")
-	cmd.Flags().BoolVar(&strict, "strict", false, "refuse appends that name no token, too")
-	cmd.Flags().BoolVar(&clear, "clear", false, "take the fence away")
+	f.flags(cmd, "fence")
+	cmd.Flags().BoolVar(&strict, "strict", false, "also refuse appends that carry no token")
+	cmd.Flags().BoolVar(&remove, "clear", false, "remove the fence token")
 	return cmd
+}
+
+// shardSelection holds the flags of a command that changes one shard or all shards of a stream.
+type shardSelection struct {
+	remote
+	shard uint32
+	all   bool
+}
+
+// shardResult is the output for one shard, as text and as JSON.
+type shardResult struct {
+	text   string
+	fields map[string]uint64
+}
+
+// shardAction changes the selected shard with the index i.
+type shardAction func(i int, s sdk.Shard) (shardResult, error)
+
+// shardPlan prepares the change of the selected shards.
+type shardPlan func(ctx context.Context, c *sdk.Client, shards []sdk.Shard) (shardAction, error)
+
+func (f *shardSelection) flags(cmd *cobra.Command, verb string) {
+	f.bindCall(cmd)
+	cmd.Flags().Uint32Var(&f.shard, "shard", 0, verb+" this shard instead of shard 0")
+	cmd.Flags().BoolVar(&f.all, "all-shards", false, verb+" every shard of the stream")
+}
+
+// apply changes the selected shards at the same time, and prints a line for each that succeeded.
+func (f *shardSelection) apply(cmd *cobra.Command, stream string, plan shardPlan) error {
+	outer := cmd.Context()
+	err := f.call(cmd, func(c *sdk.Client) error {
+		ctx := cmd.Context()
+		shards, err := f.selected(ctx, c, stream)
+		if err != nil {
+			return err
+		}
+		action, err := plan(ctx, c, shards)
+		if err != nil {
+			return err
+		}
+		results := make([]*shardResult, len(shards))
+		err = forEachShard(shards, func(i int, s sdk.Shard) error {
+			result, err := action(i, s)
+			if err == nil {
+				results[i] = &result
+			}
+			return err
+		})
+		for i, result := range results {
+			if result != nil {
+				err = errors.Join(err, f.printResult(cmd, shards[i], result))
+			}
+		}
+		if err == nil && !f.all && !cmd.Flags().Changed("shard") {
+			if tail, err := c.CheckTail(ctx, shards[0]); err == nil && tail.Shards > 1 {
+				warnf(cmd.ErrOrStderr(), "%s has %d shards, and only shard 0 was changed: use --all-shards, or choose one with --shard", stream, tail.Shards)
+			}
+		}
+		return err
+	})
+	if signal := signalOf(outer); signal != nil && err != nil {
+		return interruptedBy(signal, "a shard that is not listed above may or may not have been changed")
+	}
+	return err
+}
+
+func (f *shardSelection) selected(ctx context.Context, c *sdk.Client, stream string) ([]sdk.Shard, error) {
+	if !f.all {
+		return []sdk.Shard{{Stream: stream, Number: f.shard}}, nil
+	}
+	return shardsOf(ctx, c, stream)
+}
+
+func (f *shardSelection) printResult(cmd *cobra.Command, s sdk.Shard, result *shardResult) error {
+	if f.json {
+		result.fields["shard"] = uint64(s.Number)
+		return printJSON(cmd.OutOrStdout(), result.fields)
+	}
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", escape(s.String()), result.text)
+	return err
+}
+
+// forEachShard calls do for all shards at the same time, so that one offline shard does not use
+// up the timeout of the others.
+func forEachShard(shards []sdk.Shard, do func(i int, s sdk.Shard) error) error {
+	errs := make([]error, len(shards))
+	var calls sync.WaitGroup
+	for i, s := range shards {
+		calls.Go(func() { errs[i] = do(i, s) })
+	}
+	calls.Wait()
+	return errors.Join(errs...)
 }
