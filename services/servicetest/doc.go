@@ -1,6 +1,7 @@
 // Package servicetest runs a whole node in one process, for tests: catalog, bucket,
 // log and broker, over any file system, store and bucket, with a crash as cheap as
-// a stop.
+// a stop. It is the node that the varve binary runs, without its ports; [Serve] runs
+// one with them.
 //
 //	n := servicetest.Start(t, servicetest.Options{})
 //	id := n.Create("logs/app")

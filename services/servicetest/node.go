@@ -15,6 +15,7 @@ import (
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/control"
+	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
@@ -123,8 +124,8 @@ type Node struct {
 	Store   *tiering.Store
 	Err     error // what the broker's goroutines ended with, after Kill or Stop
 
-	group *run.Group
-	live  atomic.Pointer[broker.Broker]
+	process *node.Node
+	live    atomic.Pointer[broker.Broker]
 }
 
 // ClusterID is that of every node here.
@@ -156,67 +157,60 @@ func New(t testing.TB, o Options) *Node {
 func (n *Node) Rewire() { n.Faults = fault.New(n.Bucket) }
 
 // Open starts the node's process.
-func (n *Node) Open() (err error) {
+func (n *Node) Open() error {
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
 	defer cancel()
+	// A server would create the cluster with a random id and with every feature finalized.
 	features := catalog.KnownFeatures()
 	if n.NoFeatures {
 		features = nil
 	}
-	cluster, err := catalog.InitializeWithFeatures(ctx, n.KV, catalog.Cluster{ID: ClusterID, Level: catalog.Level, Generation: 1}, features)
+	if _, err := catalog.InitializeWithFeatures(ctx, n.KV, catalog.Cluster{ID: ClusterID, Level: catalog.Level, Generation: 1}, features); err != nil {
+		return err
+	}
+	n.process = node.New(n.nodeOptions())
+	err := n.process.Open(ctx, cmp.Or(n.Advertise, string(n.ID)))
+	n.Catalog, n.Store = n.process.Backend.Catalog, n.process.Backend.Store
 	if err != nil {
-		return err
+		return errors.Join(err, n.process.Close(), n.process.Group.Wait())
 	}
-	if n.Catalog, err = catalog.Open(ctx, n.KV, catalog.Options{Now: n.Now, Twins: n.Names, Features: catalog.KnownFeatures()}); err != nil {
-		return err
-	}
-	to := tiering.Options{
-		Bucket: n.Faults, Cluster: cluster.ID, CacheBytes: 8 << 20, Grace: -1, RetryMax: 20 * time.Millisecond,
-		FetchFor: 5 * time.Second, Now: n.Now,
-	}
-	if n.Options.Tiering != nil {
-		n.Options.Tiering(&to)
-	}
-	if n.Store, err = tiering.New(to); err != nil {
-		return err
-	}
-	if _, err = n.Store.Claim(ctx, tiering.ClaimOptions{Level: cluster.Level}); err != nil {
-		return errors.Join(err, n.Store.Close())
-	}
-	n.group = run.NewGroup(context.Background())
-	b, err := broker.Open(ctx, broker.Options{
-		Cluster: n.cluster(), Addresses: []string{cmp.Or(n.Advertise, string(n.ID))}, Group: n.group, Catalog: n.Catalog, Store: n.Store,
-		Log: wal.Options{
-			FS: n.FS, Dir: n.Dir, Cluster: cluster.ID, Broker: n.ID, Mode: n.Mode, Budget: n.Budget,
-			FileSize: n.FileSize, BootID: n.BootID, WitnessDir: n.Run,
-		},
-		Defaults: n.Defaults, AutoCreate: !n.Strict, Purge: n.Purge, Hibernate: n.Sleep, Now: n.Now, Logger: n.Logger, Twins: n.Twins,
-		StoreTime: n.StoreTime,
-	})
-	if err != nil {
-		n.group.Stop()
-		return errors.Join(err, n.group.Wait(), n.Store.Close())
-	}
-	n.Broker = b
-	n.live.Store(b)
+	n.Broker = n.process.Broker
+	n.live.Store(n.Broker)
 	return nil
 }
 
-// cluster is how the node works together with others.
-func (n *Node) cluster() *broker.Cluster {
-	if n.Peers == nil {
-		return nil
+// nodeOptions translates the test's options into those of a server. Settings that are left at zero
+// have the defaults of the package that reads them, and no snapshots are scheduled.
+func (n *Node) nodeOptions() node.Options {
+	cfg := &run.Config{
+		Broker: string(n.ID), Data: n.Dir, Runtime: n.Run, Zone: n.Zone, Copies: n.Copies, Test: run.Test{BootID: n.BootID},
+		Fsync: "commit", WALBudget: run.Bytes(n.Budget), WALFileSize: run.Bytes(n.FileSize),
+		CacheMemory: 8 << 20, SweepInterval: n.Purge, SweepGrace: -1, HibernateAfter: n.Sleep, AutoCreate: !n.Strict,
 	}
-	prober := control.NewProber(n.ID, n.Probe, n.Logger)
-	return &broker.Cluster{
-		Survey: n.Survey, Capture: n.Capture, Zone: n.Zone, Copies: n.Copies, Place: prober.Place, Successor: prober.Successor, Prober: prober,
-		Duty: func(ctx context.Context, s *catalog.Session) error {
-			return control.New(control.Options{Catalog: n.Catalog, Session: s, Logger: n.Logger, Copies: n.Copies, Mover: n.Mover, Prober: prober}).Run(ctx)
-		},
-		Connect: func(self peer.Identity, h peer.Handler) broker.Network {
-			return network{n.Peers.Join(self, h, n.group)}
-		},
+	if n.Mode == wal.Periodic {
+		cfg.Fsync = "periodic"
 	}
+	o := node.Options{
+		Config: cfg, Logger: n.Logger, KV: n.KV, Bucket: n.Faults, FS: n.FS, Now: n.Now,
+		TuneCatalog: func(o *catalog.Options) { o.Twins = n.Names },
+		TuneStore: func(o *tiering.Options) {
+			o.DiskDir, o.DiskFree = "", nil // The disk cache does not go through FS.
+			o.RetryMax, o.FetchFor = 20*time.Millisecond, 5*time.Second
+			if n.Tiering != nil {
+				n.Tiering(o)
+			}
+		},
+		TuneBroker: func(o *broker.Options) { o.Defaults, o.Twins, o.StoreTime = n.Defaults, n.Twins, n.StoreTime },
+	}
+	if n.Peers != nil {
+		o.Transport = &node.Transport{
+			Probe: n.Probe, Survey: n.Survey, Capture: n.Capture, Mover: n.Mover,
+			Connect: func(self peer.Identity, h peer.Handler, group *run.Group) broker.Network {
+				return network{n.Peers.Join(self, h, group)}
+			},
+		}
+	}
+	return o
 }
 
 // network is told where the others are, and knows.
@@ -232,27 +226,22 @@ func (n *Node) Kill() {
 	if n.Broker == nil {
 		return
 	}
-	n.Broker.Kill()
 	n.end()
 }
 
 // Stop ends the process cleanly.
 func (n *Node) Stop() error {
-	n.Broker.Drain()
-	n.group.Stop()
-	_ = n.group.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
 	defer cancel()
-	err := n.Broker.Close(ctx)
+	err := n.process.Stop(ctx)
 	n.end()
 	return err
 }
 
+// end releases the process, which is a crash unless it was stopped before.
 func (n *Node) end() {
 	n.live.Store(nil)
-	n.group.Stop()
-	n.Err = n.group.Wait()
-	_ = n.Store.Close()
+	n.Err = errors.Join(n.process.Close(), n.process.Group.Wait())
 	n.Broker = nil
 }
 
@@ -281,8 +270,8 @@ func (n *Node) Disk() *vfs.Mem {
 // Wait returns when the broker's goroutines ended by themselves, with their error.
 func (n *Node) Wait() error {
 	select {
-	case <-n.group.Context().Done():
-		return n.group.Wait()
+	case <-n.process.Group.Context().Done():
+		return n.process.Group.Wait()
 	case <-time.After(Patience):
 		return fmt.Errorf("the broker runs on")
 	}
