@@ -66,7 +66,7 @@ var rooms = []room{
 
 	{path: "services/internal/backend", may: []string{"meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "wal/vfs", "services/internal/run"}, tests: fakes},
 	{path: "services/internal/restore", may: slices.Concat(lower, []string{"services/internal/backend", "services/internal/control"}), tests: fakes},
-	{path: "services/internal/node", may: []string{"..."}},
+	{path: "services/internal/node", may: slices.Concat(lower, []string{"meta/etcdkv", "sdk/proto/...", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/varve", may: []string{"..."}},
 	{path: "services/servicetest", may: []string{"..."}},

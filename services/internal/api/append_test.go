@@ -43,7 +43,7 @@ func TestAppendIsForwardedToTheLeader(t *testing.T) {
 		c.Append(id, "one")
 		leader := c.Leader(id)
 		follower, peers, caller := c.Without(leader).Nodes[0], new(fakePeers), access.Bearer("token")
-		s := api.New(api.Options{Broker: follower.Broker, Catalog: follower.Catalog, Peers: peers, Reach: map[string]string{string(leader.ID): "detour:1"}})
+		s := api.New(api.Options{Broker: follower.Broker, Catalog: follower.Catalog, Peers: peers})
 		send := func(ctx context.Context) (api.AppendResult, error) {
 			return s.Records.Append(ctx, caller, api.AppendRequest{Stream: api.StreamRef{Name: "a/b"}, Records: []batch.Record{{Time: api.NoCreateTime}}})
 		}
@@ -51,7 +51,7 @@ func TestAppendIsForwardedToTheLeader(t *testing.T) {
 		if got, err := send(t.Context()); err != nil || got.Tail != 42 {
 			t.Fatalf("append = %+v, %v; want the leader's result", got, err)
 		}
-		if want := (api.Hop{Address: "detour:1", Cluster: s.ClusterName(), Principal: caller}); peers.hops[0] != want {
+		if want := (api.Hop{Broker: leader.ID, Address: string(leader.ID), Cluster: s.ClusterName(), Principal: caller}); peers.hops[0] != want {
 			t.Errorf("hop = %+v, want %+v", peers.hops[0], want)
 		}
 		if r := peers.requests[0]; r.Batch == nil || r.Records != nil || r.Shard == nil || r.Stream.Incarnation != nil {

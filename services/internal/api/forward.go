@@ -21,7 +21,8 @@ type Peers interface {
 
 // Hop says where a request is forwarded to, and on whose behalf.
 type Hop struct {
-	Address   string
+	Broker    meta.BrokerID
+	Address   string // The address that the broker advertises.
 	Cluster   string // The receiver refuses the request unless it belongs to this cluster.
 	Principal access.Principal
 }
@@ -65,7 +66,7 @@ func orForward[T any](ctx context.Context, c *core, p access.Principal, local T,
 	if !ok || leader.Address == "" || Classify(err).MayHaveApplied || ctx.Value(noForwardingKey{}) != nil {
 		return local, err
 	}
-	hop := Hop{Address: cmp.Or(c.address(leader.Leader), leader.Address), Cluster: c.broker.ClusterName(), Principal: p}
+	hop := Hop{Broker: leader.Leader, Address: cmp.Or(c.broker.Registry().Address(leader.Leader), leader.Address), Cluster: c.broker.ClusterName(), Principal: p}
 	remote, remoteErr := call(c.opts.Peers.Forwarder(hop))
 	if errors.Is(remoteErr, ErrNotDelivered) {
 		return local, err // The leader is probably restarting, and the client can safely retry.

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -32,8 +31,6 @@ type Options struct {
 	Presigner bucket.Presigner
 	// Versioned is the bucket, if its store can keep old versions of objects.
 	Versioned bucket.Versioned
-	// Reach maps broker ids to addresses that replace the advertised ones.
-	Reach map[string]string
 
 	CatalogMember func() (health.CatalogMember, bool) // See health.Options.CatalogMember.
 	BucketError   func() error                        // See health.Options.Bucket.
@@ -127,13 +124,8 @@ func (s *Service) Registered() ([]Registration, <-chan struct{}) {
 	return s.core.broker.Registry().Watch()
 }
 
-// Address returns the address at which this broker reaches another one, or "" if that broker is
-// not registered.
-func (s *Service) Address(id meta.BrokerID) string { return s.core.address(id) }
-
-func (c *core) address(id meta.BrokerID) string {
-	return cmp.Or(c.opts.Reach[string(id)], c.broker.Registry().Address(id))
-}
+// Address returns the address that a broker advertises, or "" if that broker is not registered.
+func (s *Service) Address(id meta.BrokerID) string { return s.core.broker.Registry().Address(id) }
 
 func (c *core) self() meta.Member {
 	self, _ := c.broker.Identity()

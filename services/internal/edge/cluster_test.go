@@ -20,6 +20,7 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/edge"
+	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/servicetest"
 )
 
@@ -94,7 +95,7 @@ func (c *cluster) dialWith(servers string, o sdk.Options) *sdk.Client {
 func (c *cluster) open(n *servicetest.Node) {
 	logger := slog.New(slog.DiscardHandler)
 	f := &front{served: make(chan struct{})}
-	f.api, f.edge = newServer(n, api.Options{}, edge.Options{Peers: edge.NewPeers(c.http())})
+	f.api, f.edge = newServer(n, api.Options{}, edge.Options{Peers: edge.NewPeers(peer.NewDialer(peer.DialOptions{DialContext: c.connect}))})
 	f.server = edge.HTTP(f.edge.Handler(), logger)
 	l := c.ports[string(n.ID)].Listen()
 	go func() {

@@ -3,7 +3,6 @@ package edge
 import (
 	"context"
 	"errors"
-	"net"
 	"net/http"
 
 	"connectrpc.com/connect"
@@ -16,6 +15,7 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/peer"
 )
 
 // forwardedHeader marks a request that another broker has forwarded.
@@ -23,7 +23,7 @@ const forwardedHeader = "Varve-Forwarded"
 
 // forwarder implements api.Forwarder with Connect calls.
 type forwarder struct {
-	client *http.Client
+	client connect.HTTPClient
 	hop    api.Hop
 }
 
@@ -36,8 +36,8 @@ func (f *forwarder) Do(r *http.Request) (*http.Response, error) {
 		r.Header.Set("Authorization", "Bearer "+token)
 	}
 	response, err := f.client.Do(r)
-	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
-		return nil, errors.Join(api.ErrNotDelivered, op) // Connect would strip everything around a url.Error.
+	if peer.NotSent(err) {
+		return nil, errors.Join(api.ErrNotDelivered, err)
 	}
 	if err == nil && response.Header.Get(link.UndeliveredHeader) != "" { // The address leads to another cluster.
 		return nil, errors.Join(api.ErrNotDelivered, response.Body.Close())
@@ -66,11 +66,11 @@ func leaderErrorIn(err error) error {
 }
 
 func (f *forwarder) streams() varvev1connect.StreamServiceClient {
-	return varvev1connect.NewStreamServiceClient(f, "http://"+f.hop.Address, noGzip())
+	return varvev1connect.NewStreamServiceClient(f, peer.BaseURL, noGzip())
 }
 
 func (f *forwarder) groups() varvev1connect.GroupServiceClient {
-	return varvev1connect.NewGroupServiceClient(f, "http://"+f.hop.Address, noGzip())
+	return varvev1connect.NewGroupServiceClient(f, peer.BaseURL, noGzip())
 }
 
 // streamRefOut returns a stream's name with its namespace, which the first release requires, and
@@ -197,7 +197,7 @@ func (f *forwarder) ListPositions(ctx context.Context, r api.PositionsRequest) (
 func (f *forwarder) RepairShard(ctx context.Context, r api.RepairRequest) (api.Repair, error) {
 	m := &varvev1.RepairShardRequest{Shard: r.Shard, Apply: r.Apply}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
-	out, err := varvev1connect.NewRecoveryServiceClient(f, "http://"+f.hop.Address, noGzip()).RepairShard(ctx, m)
+	out, err := varvev1connect.NewRecoveryServiceClient(f, peer.BaseURL, noGzip()).RepairShard(ctx, m)
 	return api.Repair{
 		GivenUp: offsetRangeIn(out.GetGivenUp()), Gaps: each(out.GetGaps(), offsetRangeIn), ManifestRebuilt: out.GetManifestRebuilt(), StateLost: out.GetStateLost(),
 		Start: meta.Offset(out.GetStartOffset()), Next: meta.Offset(out.GetNextOffset()), Applied: out.GetApplied(),

@@ -16,18 +16,11 @@ import (
 	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/peer"
 )
 
-const (
-	// relayWindow is how many bytes a relayed read session may hold here while its client
-	// does not read.
-	relayWindow = 512 << 10
-	// relayConnectionWindow exceeds the windows of all streams that a broker allows on one
-	// connection, so that stalled sessions never hold up another.
-	relayConnectionWindow = 1 << 30
-	// relayed is the procedure label of relayed requests in the metrics.
-	relayed = "relay"
-)
+// relayed is the procedure label of relayed requests in the metrics.
+const relayed = "relay"
 
 // router decides where a request is served: here, by another broker, or not at all, because
 // it is meant for another cluster. A relayed request is passed on as it arrives; the broker
@@ -36,33 +29,11 @@ type router struct {
 	s         *Server
 	directory directory
 	calls     map[string]shape
-
-	single  *http.Transport // HTTP/1.1: links, scans and segments, each on its own connection
-	shared  *http.Transport // HTTP/2: read sessions and unary calls
-	appends *http.Transport // HTTP/2, one connection per session: a throttled one holds up no other
 }
 
 func newRouter(s *Server, calls map[string]shape) *router {
-	dial := (&net.Dialer{Timeout: silence}).DialContext
-	if t, ok := s.opts.Peers.client.Transport.(*http.Transport); ok && t.DialContext != nil {
-		dial = t.DialContext
-	}
-	transport := func(http2 bool) *http.Transport {
-		t := &http.Transport{
-			Protocols: new(http.Protocols), DialContext: dial, IdleConnTimeout: time.Minute, DisableCompression: true,
-			HTTP2: &http.HTTP2Config{
-				SendPingTimeout: silence, PingTimeout: silence,
-				MaxReceiveBufferPerStream: relayWindow, MaxReceiveBufferPerConnection: relayConnectionWindow,
-			},
-		}
-		t.Protocols.SetHTTP1(!http2)
-		t.Protocols.SetUnencryptedHTTP2(http2)
-		return t
-	}
-	rt := &router{s: s, calls: calls, single: transport(false), shared: transport(true), appends: transport(true)}
+	rt := &router{s: s, calls: calls}
 	rt.directory.api, rt.directory.cluster = s.api, s.api.ClusterName()
-	rt.single.DisableKeepAlives, rt.appends.DisableKeepAlives = true, true
-	context.AfterFunc(s.drain, rt.shared.CloseIdleConnections)
 	return rt
 }
 
@@ -91,7 +62,15 @@ func undelivered(w http.ResponseWriter, status int, format string, args ...any) 
 
 // relay passes a request on to a broker of this cluster, and its response back.
 func (rt *router) relay(w http.ResponseWriter, r *http.Request, to meta.BrokerID) {
-	path, address := r.URL.Path, rt.s.api.Address(to)
+	path, use := r.URL.Path, peer.RelayShared
+	switch {
+	case r.ProtoMajor < 2:
+		use = peer.RelayHTTP1
+	case path == varvev1connect.StreamServiceAppendSessionProcedure:
+		use = peer.RelayAppend
+	}
+	transport := rt.s.opts.Peers.dialer.Client(use, to, rt.s.api.Address(to))
+	address := transport.Address()
 	_, rpc := rt.calls[path]
 	switch {
 	case !rpc && path != link.AppendPath && path != link.BrokersPath && !strings.HasPrefix(path, segments):
@@ -104,13 +83,8 @@ func (rt *router) relay(w http.ResponseWriter, r *http.Request, to meta.BrokerID
 		undelivered(w, http.StatusServiceUnavailable, "broker %.100q is not registered", to)
 		return
 	}
-	transport := rt.shared
-	switch {
-	case r.ProtoMajor < 2:
-		transport = rt.single
+	if r.ProtoMajor < 2 {
 		_ = http.NewResponseController(w).EnableFullDuplex() // the response may begin before the request's end is read
-	case path == varvev1connect.StreamServiceAppendSessionProcedure:
-		transport = rt.appends
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
@@ -123,7 +97,6 @@ func (rt *router) relay(w http.ResponseWriter, r *http.Request, to meta.BrokerID
 		Transport: transport, FlushInterval: -1,
 		ErrorLog: slog.NewLogLogger(rt.s.opts.Logger.Handler(), slog.LevelDebug),
 		Rewrite: func(p *httputil.ProxyRequest) {
-			p.Out.URL.Scheme, p.Out.URL.Host, p.Out.Host = "http", address, ""
 			p.Out.Header.Del(link.RelayHeader) // never a second hop
 			p.Out.Header.Del(link.VersionHeader)
 			p.Out.Header.Set(link.ClusterHeader, rt.directory.cluster)
@@ -140,7 +113,7 @@ func (rt *router) relay(w http.ResponseWriter, r *http.Request, to meta.BrokerID
 		},
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			failure = meta.Errorf(meta.ErrUnavailable, "broker %s at %s does not answer the broker that relays for this client: %v", to, address, err)
-			if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" || r.Method == http.MethodGet {
+			if peer.NotSent(err) || r.Method == http.MethodGet {
 				undelivered(w, http.StatusBadGateway, "%v", failure)
 				return
 			}

@@ -138,5 +138,5 @@ func (s *Server) Drain() {
 		s.health.SetStatus(name, grpchealth.StatusNotServing)
 	}
 	s.api.Drain()
-	s.opts.Peers.client.CloseIdleConnections()
+	s.opts.Peers.dialer.CloseIdleConnections()
 }

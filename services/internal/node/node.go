@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -36,6 +37,8 @@ type Options struct {
 	// Transport connects the node to other brokers. Without one the broker does not register and
 	// leads every shard. [Serve] sets it.
 	Transport *Transport
+	// DialContext replaces the network over which [Serve] connects to other brokers.
+	DialContext func(ctx context.Context, network, address string) (net.Conn, error)
 
 	// TuneCatalog, TuneStore and TuneBroker may change options for which Config has no setting.
 	TuneCatalog func(*catalog.Options)

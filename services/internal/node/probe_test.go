@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/peer"
 )
 
 func TestProbe(t *testing.T) {
@@ -25,7 +26,7 @@ func TestProbe(t *testing.T) {
 			}
 			w.WriteHeader(status)
 		}))
-		probe := newProbe(map[string]string{"b": server.Listener.Addr().String()})
+		probe := newRemote(peer.NewDialer(peer.DialOptions{Reach: map[string]string{"b": server.Listener.Addr().String()}})).probe
 		if err := probe(ctx, catalog.BrokerRow{ID: "b", Addresses: []string{"127.0.0.1:1"}}); (err == nil) != answers {
 			t.Errorf("status %d: probe = %v, want an answer: %t", status, err, answers)
 		}

@@ -30,13 +30,14 @@ const (
 
 // server is a node behind its listeners.
 type server struct {
-	node  *Node
-	cfg   *run.Config
-	log   *slog.Logger
-	ports *ports
-	peers *peer.Node // set when the broker opens
-	edge  *edge.Server
-	calls atomic.Int64 // client requests in progress
+	node   *Node
+	cfg    *run.Config
+	log    *slog.Logger
+	ports  *ports
+	remote *remote
+	peers  *peer.Node // set when the broker opens
+	edge   *edge.Server
+	calls  atomic.Int64 // client requests in progress
 }
 
 // Serve runs a server until ctx ends, which stops it gracefully, or until a part fails. It calls
@@ -48,11 +49,14 @@ func Serve(ctx context.Context, o Options, ready func(address string)) (err erro
 	if s.ports, err = listen(s.cfg, s.log); err != nil {
 		return err
 	}
+	s.remote = newRemote(peer.NewDialer(peer.DialOptions{Reach: s.cfg.Reach, DialContext: o.DialContext}))
 	o.Transport = s.transport()
 	s.node = New(o)
+	s.node.Registry.MustRegister(s.remote.failures)
 	defer func() {
 		s.ports.close()
 		err = errors.Join(err, s.node.Close())
+		s.remote.dialer.CloseIdleConnections()
 	}()
 	advertised, err := s.cfg.Advertised(s.ports.address())
 	if err != nil {
@@ -76,10 +80,10 @@ func Serve(ctx context.Context, o Options, ready func(address string)) (err erro
 // transport reaches the other brokers over the network.
 func (s *server) transport() *Transport {
 	return &Transport{
-		Probe: newProbe(s.cfg.Reach), Survey: survey, Capture: capture, Mover: mover{},
+		Probe: s.remote.probe, Survey: s.remote.survey, Capture: s.remote.capture, Mover: s.remote,
 		Connect: func(self peer.Identity, h peer.Handler, group *run.Group) broker.Network {
-			s.peers = peer.New(peer.Options{Self: self, Handler: h, Group: group, Logger: s.log})
-			return reach{s.peers, s.cfg.Reach}
+			s.peers = peer.New(peer.Options{Self: self, Handler: h, Group: group, Logger: s.log, Dialer: s.remote.dialer})
+			return s.peers
 		},
 	}
 }
@@ -87,10 +91,10 @@ func (s *server) transport() *Transport {
 // openEdge builds the client protocols and the health metrics on the open node.
 func (s *server) openEdge() {
 	n, b := s.node, s.node.Backend
-	peers := edge.NewPeers(nil)
+	peers := edge.NewPeers(s.remote.dialer)
 	o := api.Options{
 		Broker: n.Broker, Catalog: b.Catalog, CatalogMembers: b.Etcd, Peers: peers, Logger: s.log, Now: n.opts.Now,
-		Reach: s.cfg.Reach, Versioned: b.Bucket.Versioned, BucketError: b.Bucket.Err,
+		Versioned: b.Bucket.Versioned, BucketError: b.Bucket.Err,
 		CatalogMember: func() (health.CatalogMember, bool) {
 			stats, ok := b.Etcd.Stats()
 			return health.CatalogMember(stats), ok

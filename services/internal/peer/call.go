@@ -75,9 +75,9 @@ func (c called) receive(each func(m Message, entries []byte) error) error {
 func (c called) stop() { c.end() }
 
 // call opens a stream as a Connect call.
-func (n *Node) call(ctx context.Context, address string) (stream, error) {
+func (n *Node) call(ctx context.Context, to *Client) (stream, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	client := varvev1connect.NewPeerServiceClient(n.calls, "http://"+address, connect.WithAcceptCompression("gzip", nil, nil), connect.WithReadMaxBytes(link.MaxFrame))
+	client := varvev1connect.NewPeerServiceClient(to, BaseURL, connect.WithAcceptCompression("gzip", nil, nil), connect.WithReadMaxBytes(link.MaxFrame))
 	both, err := client.Exchange(ctx)
 	if err != nil {
 		cancel()

@@ -17,4 +17,9 @@
 // The handshake also chooses a [Protocol], the highest version that both brokers speak, and
 // refuses the connection with a reason if there is none. Each message has a [Kind] and a version.
 // With a broker of the first release, which sends neither, they are inferred.
+//
+// The [Dialer] opens every connection to another broker: for the lanes, and for forwarded and
+// relayed requests, health reports, surveys, moves, captures and probes. A caller names the broker
+// and the [Use]. The dialer chooses the address, the network and the time-outs. The connections of
+// the catalog belong to etcd and do not pass through it.
 package peer

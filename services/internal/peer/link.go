@@ -125,10 +125,10 @@ func (l *linked) receive(each func(m Message, entries []byte) error) error {
 func (l *linked) stop() { l.conn.Close() }
 
 // link opens a stream as a link.
-func (n *Node) link(ctx context.Context, address string) (stream, error) {
+func (n *Node) link(ctx context.Context, to *Client) (stream, error) {
 	ctx, cancel := context.WithTimeout(ctx, silence)
 	defer cancel()
-	conn, err := link.Dial(ctx, n.links, "http://"+address+linkPath, silence)
+	conn, err := link.DialWith(ctx, to, BaseURL+linkPath, silence)
 	if err != nil {
 		return nil, err
 	}

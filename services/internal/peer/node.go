@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -20,13 +19,13 @@ import (
 	"github.com/varve-io/varve/services/internal/run"
 )
 
-// Options say who a node is. All but Logger and Dial are required.
+// Options say who a node is. All but Logger are required.
 type Options struct {
 	Self    Identity
 	Handler Handler
 	Group   *run.Group // owns the node's goroutines
 	Logger  *slog.Logger
-	Dial    func(ctx context.Context, network, address string) (net.Conn, error) // nil: the network's
+	Dialer  *Dialer
 }
 
 // Node is a [Transport] over the network. Of two brokers the one with the lower name
@@ -36,8 +35,6 @@ type Options struct {
 type Node struct {
 	varvev1connect.UnimplementedPeerServiceHandler
 	o       Options
-	links   *http.Transport
-	calls   *http.Client
 	buffers batch.Pool // that messages are read into
 
 	ctx    context.Context // ends with the group, or with Close
@@ -61,26 +58,12 @@ func New(o Options) *Node {
 		o.Logger = slog.Default()
 	}
 	n := &Node{o: o, routes: map[meta.BrokerID]*route{}, starts: map[meta.StorageID]started{}}
-	n.links, n.calls = &http.Transport{DialContext: o.Dial, DisableKeepAlives: true}, newClient(o)
 	n.ctx, n.cancel = context.WithCancel(o.Group.Context())
 	return n
 }
 
 // Close ends all connections, as a broker does that stops.
 func (n *Node) Close() { n.cancel() }
-
-// newClient makes one that speaks HTTP/2 and notices a dead connection within seconds.
-func newClient(o Options) *http.Client {
-	protocols := new(http.Protocols)
-	protocols.SetUnencryptedHTTP2(true)
-	return &http.Client{Transport: &http.Transport{
-		Protocols: protocols, DialContext: o.Dial,
-		HTTP2: &http.HTTP2Config{
-			MaxReadFrameSize: 512 << 10, MaxReceiveBufferPerStream: 4 << 20, MaxReceiveBufferPerConnection: 16 << 20,
-			SendPingTimeout: time.Second, PingTimeout: 2 * time.Second,
-		},
-	}}
-}
 
 // Service is what the broker's port must serve for the others.
 func (n *Node) Service() (path string, h http.Handler) {
@@ -96,7 +79,7 @@ func (n *Node) Service() (path string, h http.Handler) {
 	})
 }
 
-// Know says which other brokers there are, and at which address ("host:port"). The
+// Know says which other brokers there are, and which address each advertises. The
 // connection to one that is not named any more ends.
 func (n *Node) Know(brokers map[meta.BrokerID]string) {
 	n.mu.Lock()
@@ -175,7 +158,7 @@ func (n *Node) dial(ctx context.Context, id meta.BrokerID, l *route, lane int) {
 		}
 		if why := err.Error(); lane == control && why != told && time.Since(lost) > tellAfter {
 			told = why
-			n.o.Logger.Warn("a broker can't be reached; trying on", "broker", id, "address", l.address, "error", err)
+			n.o.Logger.Warn("a broker can't be reached; trying on", "broker", id, "address", n.o.Dialer.Client(laneLink, id, l.address).Address(), "error", err)
 		}
 		select {
 		case <-time.After(waits.NextBackOff()):
@@ -187,18 +170,18 @@ func (n *Node) dial(ctx context.Context, id meta.BrokerID, l *route, lane int) {
 // tellAfter is how long a broker may be away before that is worth a line.
 const tellAfter = 3 * time.Second
 
-// open makes a stream to an address.
-func (n *Node) open(ctx context.Context, address string) (stream, error) {
-	s, err := n.link(ctx, address)
+// open opens a stream to a broker.
+func (n *Node) open(ctx context.Context, id meta.BrokerID, address string) (stream, error) {
+	s, err := n.link(ctx, n.o.Dialer.Client(laneLink, id, address))
 	if err == nil || link.Unreachable(err) {
 		return s, err
 	}
-	return n.call(ctx, address)
+	return n.call(ctx, n.o.Dialer.Client(laneCall, id, address))
 }
 
 // visit opens a lane and serves it until it breaks.
 func (n *Node) visit(ctx context.Context, id meta.BrokerID, l *route, lane int) (met bool, err error) {
-	s, err := n.open(ctx, l.address)
+	s, err := n.open(ctx, id, l.address)
 	if err != nil {
 		return false, err
 	}

@@ -61,7 +61,7 @@ type end struct {
 
 func start(t *testing.T, self Identity, own, other *loopback.Network) *end {
 	e := &end{group: run.NewGroup(t.Context()), own: own}
-	e.Node = New(Options{Self: self, Handler: e, Group: e.group, Dial: other.Dial})
+	e.Node = New(Options{Self: self, Handler: e, Group: e.group, Dialer: NewDialer(DialOptions{DialContext: other.Dial})})
 	mux := http.NewServeMux()
 	mux.Handle(e.Service())
 	protocols := new(http.Protocols)
@@ -79,7 +79,7 @@ func (e *end) stop(t *testing.T) {
 	if err := e.group.Wait(); err != nil {
 		t.Error(err)
 	}
-	e.calls.CloseIdleConnections()
+	e.o.Dialer.CloseIdleConnections()
 }
 
 // bothWays runs a test over links, and with ports that speak HTTP/2 alone.
