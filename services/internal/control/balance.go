@@ -85,7 +85,7 @@ func (b *balance) count(ctx context.Context) error {
 	for _, at := range b.roll.here {
 		if n, share := b.led[at.ID], b.share(); tooMany(n, share) {
 			b.over = append(b.over, at.ID)
-			b.Logger.Info("a broker leads more than its share and hands over some", "broker", at.ID, "leads", n, "share", share)
+			b.Logger.Info("moving leadership away from a broker that leads too many shards", "broker", at.ID, "leads", n, "share", share)
 		}
 	}
 	return nil

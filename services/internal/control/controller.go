@@ -99,12 +99,12 @@ func (c *Controller) Run(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, catalog.ErrDeposed):
-			log.Info("this broker no longer controls the cluster")
+			log.Info("this broker is no longer the controller")
 		case final(err):
 			return err
 		case err != nil:
 			if !failed {
-				log.Warn("the controller can't reach the catalog and tries again", "error", err)
+				log.Warn("the controller cannot reach the catalog; retrying", "error", err)
 			}
 			pause(ctx, time.Second)
 		}
@@ -135,7 +135,7 @@ func (c *Controller) campaign(ctx context.Context) error {
 
 // reign controls while an election holds.
 func (c *Controller) reign(ctx context.Context, e catalog.Election) error {
-	c.opt.Logger.Info("this broker controls the cluster")
+	c.opt.Logger.Info("this broker is now the controller")
 	t := &term{Options: c.opt, cat: c.opt.Catalog.Fenced(e)}
 	g := run.NewGroup(ctx)
 	g.Go("election", func(ctx context.Context) error { return c.watch(ctx, e) })

@@ -49,7 +49,7 @@ func (t *term) handOver(ctx context.Context, r *roll, row catalog.ShardRow) (cat
 		case err != nil && holdsUp(err):
 			return row, again, err
 		case err != nil:
-			t.Logger.Error("a shard can't be given another leader", "shard", row.ID.String(), "error", err)
+			t.Logger.Error("cannot assign a new leader to a shard", "shard", row.ID.String(), "error", err)
 			return row, again, nil
 		}
 		row, done = next, changed

@@ -139,7 +139,7 @@ func (t *term) move(ctx context.Context, r *roll, row catalog.ShardRow) (outcome
 		case ctx.Err() != nil || final(err):
 			return again, errors.Join(err, ctx.Err())
 		case err != nil:
-			t.Logger.Debug("a shard's members can't be changed yet", "shard", row.ID.String(), "leader", row.Leader.Broker, "error", err)
+			t.Logger.Debug("cannot move the replicas of a shard yet", "shard", row.ID.String(), "leader", row.Leader.Broker, "error", err)
 			return again, nil
 		}
 		row, done = next, changed
@@ -157,7 +157,7 @@ func (t *term) ask(ctx context.Context, leader catalog.BrokerRow, row catalog.Sh
 	for _, m := range append(slices.Clone(members), row.Leader) {
 		registered := slices.ContainsFunc(here, func(b catalog.BrokerRow) bool { return member(b) == m })
 		if !registered && (m == row.Leader || !slices.Contains(row.Members, m)) {
-			return row, meta.Errorf(meta.ErrUnavailable, "broker %s is gone", m)
+			return row, meta.Errorf(meta.ErrUnavailable, "broker %s is not registered", m)
 		}
 	}
 	wait, cancel := context.WithTimeout(ctx, moveTimeout)
@@ -167,7 +167,7 @@ func (t *term) ask(ctx context.Context, leader catalog.BrokerRow, row catalog.Sh
 	}
 	next, err := t.cat.Shard(ctx, row.ID)
 	if err == nil && !slices.Equal(next.Members, members) {
-		err = meta.Errorf(meta.ErrConflict, "the members are %v now", next.Members)
+		err = meta.Errorf(meta.ErrConflict, "the shard's replicas changed during the move and are now %v", next.Members)
 	}
 	return next, err
 }

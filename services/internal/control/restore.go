@@ -71,7 +71,7 @@ func (r *Restoration) Part(e catalog.Export, wants func(meta.StreamName) bool) (
 		for _, row := range own {
 			i, ok := r.at[row.ID]
 			if !ok && !row.Base.IsZero() {
-				return out, meta.Errorf(meta.ErrCorrupt, "shard %s had manifest %s when the snapshot was taken, and the bucket has none of it", row.ID,
+				return out, meta.Errorf(meta.ErrCorrupt, "shard %s had manifest %s when the snapshot was taken, but the bucket has no manifest of that shard", row.ID,
 					tiering.ManifestKey(row.ID, tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark}))
 			}
 			if !ok {
@@ -121,7 +121,7 @@ func (r *Restoration) Rest() (catalog.Export, error) {
 			e.Shards = append(e.Shards, row)
 		}
 		if i < len(all) && all[i].Shard.Stream == stream.Name {
-			return e, meta.Errorf(meta.ErrCorrupt, "manifest %s: stream %s has %d shards", all[i].Key(), stream.Name, stream.Shards)
+			return e, meta.Errorf(meta.ErrCorrupt, "manifest %s: the shard number is out of range for stream %s, whose shard count is %d", all[i].Key(), stream.Name, stream.Shards)
 		}
 	}
 	for _, n := range r.named {
@@ -135,10 +135,10 @@ func (r *Restoration) Rest() (catalog.Export, error) {
 func streamOf(m *tiering.Manifest) (catalog.StreamRow, error) {
 	stream, err := catalog.DecodeStream(m.Row)
 	if err == nil && (stream.Name != m.Shard.Stream || stream.Incarnation != m.Shard.Incarnation) {
-		err = meta.Errorf(meta.ErrCorrupt, "it is the row of %s, incarnation %s", stream.Name, meta.Hex(stream.Incarnation))
+		err = meta.Errorf(meta.ErrCorrupt, "it describes another stream: %s, incarnation %s", stream.Name, meta.Hex(stream.Incarnation))
 	}
 	if err != nil {
-		return stream, meta.Errorf(meta.ErrCorrupt, "manifest %s: the stream's row: %w", m.Key(), err)
+		return stream, meta.Errorf(meta.ErrCorrupt, "manifest %s: reading the stream's metadata: %w", m.Key(), err)
 	}
 	return stream, nil
 }

@@ -154,7 +154,7 @@ func (r *round) sweep(ctx context.Context, id meta.BrokerID) error {
 		p.at = r.roll.now
 		return err
 	case err != nil:
-		r.Logger.Error("a broker's shards can't be gone through", "broker", id, "error", err)
+		r.Logger.Error("cannot process the shards of a broker", "broker", id, "error", err)
 		count[again].Add(1)
 	}
 	if n := count[changed].Load() + count[blocked].Load() + count[again].Load(); n > 0 {

@@ -44,7 +44,7 @@ func (t *term) schedule(ctx context.Context) error {
 			}
 		}
 		if err != nil && ctx.Err() == nil {
-			t.Logger.Warn("the schedule of snapshots is held up and goes on", "error", err)
+			t.Logger.Warn("cannot take or delete a scheduled snapshot; retrying", "error", err)
 		}
 		pause(ctx, min(wait, scheduleLook))
 	}

@@ -34,7 +34,7 @@ func (t *term) follow(ctx context.Context, name string, step func(context.Contex
 			return err
 		case err != nil:
 			if !failed {
-				t.Logger.Warn("the controller is held up and tries again", "part", name, "error", err)
+				t.Logger.Warn("a task of the controller failed; retrying", "part", name, "error", err)
 			}
 			pause(ctx, time.Second)
 			err, failed = nil, true

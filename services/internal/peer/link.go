@@ -71,7 +71,7 @@ func (l *linked) greeting() (*varvev1.PeerHello, error) {
 		return nil, err
 	}
 	if h.Kind != link.Open && h.Kind != link.End || h.Length > link.MaxOpen {
-		return nil, meta.Invalidf("a broker's first message must say who it is")
+		return nil, meta.Invalidf("the first message from another broker is not a valid handshake")
 	}
 	b, err := l.conn.Payload()
 	if err != nil {
@@ -109,7 +109,7 @@ func (l *linked) receive(each func(m Message, entries []byte) error) error {
 		return err
 	}
 	if h.Kind != link.Batch || len(b) < 4 || binary.LittleEndian.Uint32(b) > uint32(len(b)-4) {
-		return meta.Invalidf("a frame of kind %d and %d bytes is no message", h.Kind, len(b))
+		return meta.Invalidf("malformed message from another broker: frame kind %d, length %d", h.Kind, len(b))
 	}
 	end := 4 + int(binary.LittleEndian.Uint32(b))
 	m, err := tagged(h.Channel, b[4:end:end])

@@ -2,7 +2,7 @@ package peer
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"sync"
@@ -158,7 +158,7 @@ func (n *Node) dial(ctx context.Context, id meta.BrokerID, l *route, lane int) {
 		}
 		if why := err.Error(); lane == control && why != told && time.Since(lost) > tellAfter {
 			told = why
-			n.o.Logger.Warn("a broker can't be reached; trying on", "broker", id, "address", n.o.Dialer.Client(laneLink, id, l.address).Address(), "error", err)
+			n.o.Logger.Warn("cannot connect to a broker; retrying", "broker", id, "address", n.o.Dialer.Client(laneLink, id, l.address).Address(), "error", err)
 		}
 		select {
 		case <-time.After(waits.NextBackOff()):
@@ -188,7 +188,7 @@ func (n *Node) visit(ctx context.Context, id meta.BrokerID, l *route, lane int) 
 	defer s.stop()
 	from, _, err := n.hear(ctx, s, n.hello(lane))
 	if err == nil && from.Member.Broker != id {
-		err = meta.Invalidf("broker %s answers where %s should be", from.Member.Broker, id)
+		err = meta.Invalidf("broker %s answered at the address of broker %s: check --advertise and --reach", from.Member.Broker, id)
 	}
 	if err != nil {
 		return false, err
@@ -209,7 +209,7 @@ func (n *Node) answer(ctx context.Context, s stream) (met bool, err error) {
 	l := n.routes[from.Member.Broker]
 	n.mu.Unlock()
 	if l == nil {
-		return false, errors.New("broker " + string(from.Member.Broker) + " is not registered, as far as this one knows")
+		return false, fmt.Errorf("broker %s is not registered, or this broker has not seen its registration yet", from.Member.Broker)
 	}
 	if err := s.greet(n.hello(lane)); err != nil {
 		return false, err

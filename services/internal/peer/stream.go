@@ -106,14 +106,14 @@ func (n *Node) meet(h *varvev1.PeerHello) (Identity, error) {
 	}
 	switch {
 	case h == nil || len(h.GetCluster()) != len(id.Cluster) || len(h.GetStorage()) != len(id.Member.Storage) || h.GetLane() >= lanes || h.GetLevel() > 1<<16-1:
-		return id, meta.Invalidf("a broker's first message must say who it is")
+		return id, meta.Invalidf("the first message from another broker is not a valid handshake")
 	case id.Member.Broker.Validate() != nil || id.Member.Broker == n.o.Self.Member.Broker:
-		return id, meta.Invalidf("a broker calls itself %q here", h.GetBroker())
+		return id, meta.Invalidf("the name %q in a handshake is invalid or is the name of this broker: check --broker, --advertise and --reach", h.GetBroker())
 	}
 	copy(id.Cluster[:], h.GetCluster())
 	copy(id.Member.Storage[:], h.GetStorage())
 	if id.Cluster != n.o.Self.Cluster {
-		return id, meta.Errorf(meta.ErrForeign, "broker %s belongs to cluster %s, this one to %s", id.Member.Broker, id.Cluster, n.o.Self.Cluster)
+		return id, meta.Errorf(meta.ErrForeign, "broker %s belongs to cluster %s, and this broker to cluster %s: check --advertise and --reach", id.Member.Broker, id.Cluster, n.o.Self.Cluster)
 	}
 	var err error
 	if id.protocol, err = n.agree(h); err != nil {
@@ -122,7 +122,7 @@ func (n *Node) meet(h *varvev1.PeerHello) (Identity, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if last := n.starts[id.Member.Storage]; id.Start < last.start || id.Start == last.start && last.boot != 0 && id.Boot != last.boot {
-		return id, meta.Errorf(meta.ErrStranger, "broker %s: start %d of storage %s is over, there was a start %d", id.Member.Broker, id.Start, id.Member.Storage, last.start)
+		return id, meta.Errorf(meta.ErrStranger, "broker %s sent an outdated handshake: it is at start %d of storage %s, and start %d was already seen; its data directory may have been copied or restored from a backup", id.Member.Broker, id.Start, id.Member.Storage, last.start)
 	}
 	n.starts[id.Member.Storage] = started{id.Start, id.Boot}
 	return id, nil
