@@ -203,7 +203,7 @@ type checkpointParser struct {
 // take reads the next n bytes into the parser's buffer.
 func (p *checkpointParser) take(n int64) ([]byte, error) {
 	if n > p.left {
-		return nil, meta.Errorf(meta.ErrCorrupt, "checkpoint is cut short: want %d bytes, have %d", n, p.left)
+		return nil, meta.Errorf(meta.ErrCorrupt, "checkpoint is truncated: want %d bytes, have %d", n, p.left)
 	}
 	if int64(cap(p.buf)) < n {
 		p.buf = make([]byte, n, min(n+n/4, math.MaxInt))
@@ -225,7 +225,7 @@ func (p *checkpointParser) parse(visit func(checkpointHeader, *checkpointSection
 	}
 	switch {
 	case le.Uint32(b) != checkpointMagic:
-		return h, meta.Errorf(meta.ErrCorrupt, "checkpoint does not begin as one")
+		return h, meta.Errorf(meta.ErrCorrupt, "checkpoint has an invalid magic number")
 	case le.Uint16(b[4:]) != checkpointVersion:
 		return h, meta.Errorf(meta.ErrFormatLevel, "checkpoint has version %d: this build reads %d", le.Uint16(b[4:]), checkpointVersion)
 	case le.Uint16(b[6:]) != 0:
@@ -274,10 +274,10 @@ func (p *checkpointParser) end(count uint64) error {
 		return err
 	}
 	if got := binary.LittleEndian.Uint32(b); got != want {
-		return meta.Errorf(meta.ErrCorrupt, "checkpoint has checksum %08x: its bytes sum to %08x", got, want)
+		return meta.Errorf(meta.ErrCorrupt, "checkpoint has a checksum mismatch: got %08x, want %08x", want, got)
 	}
 	if p.left != 0 {
-		return meta.Errorf(meta.ErrCorrupt, "checkpoint has %d bytes behind its end", p.left)
+		return meta.Errorf(meta.ErrCorrupt, "checkpoint has %d extra bytes after its end", p.left)
 	}
 	return nil
 }

@@ -81,7 +81,7 @@ func (c *checkpoints) load(ref checkpointRef, visit func(*checkpointSection) err
 		return checkpointHeader{}, fmt.Errorf("reading checkpoint %s: %w", name, err)
 	}
 	if sum != ref.CRC {
-		return checkpointHeader{}, damaged("sums to %08x instead of %08x", sum, ref.CRC)
+		return checkpointHeader{}, damaged("has a checksum mismatch: got %08x, want %08x", sum, ref.CRC)
 	}
 	h, err := readCheckpoint(io.NewSectionReader(f, 0, size), size, func(_ checkpointHeader, s *checkpointSection) error { return visit(s) })
 	if err != nil {

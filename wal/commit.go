@@ -178,7 +178,7 @@ func (l *Log) store(c *capturing) error {
 		return err
 	}
 	if err := l.identity.pair(ref); err != nil {
-		return fmt.Errorf("naming checkpoint %s: %w", ref.Name, err)
+		return fmt.Errorf("recording checkpoint %s in the superblock: %w", ref.Name, err)
 	}
 	return nil
 }

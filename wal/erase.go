@@ -52,7 +52,7 @@ func (l *Log) Erase(ctx context.Context, capture func(yield func(ShardNumber, []
 			continue
 		}
 		if err := e.file(ctx, f); err != nil {
-			return fmt.Errorf("erasing dead records in log file %s: %w", f.name, err)
+			return fmt.Errorf("erasing deleted records in log file %s: %w", f.name, err)
 		}
 	}
 	return nil

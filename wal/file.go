@@ -105,7 +105,7 @@ func (d *folder) create(number uint64, pace pacer) (*logFile, error) {
 		free, err = d.fs.Free(d.dir)
 	}
 	if err == nil && free < need {
-		return nil, meta.Errorf(meta.ErrExhausted, "no room for another log file: %d bytes are free on the disk of %s, %d are needed; free some space", free, d.dir, need)
+		return nil, meta.Errorf(meta.ErrExhausted, "no space for another log file: %d bytes are free on the disk of %s, %d are needed; free some space", free, d.dir, need)
 	}
 	f, err := d.fs.Create(full)
 	if err != nil {
@@ -117,7 +117,7 @@ func (d *folder) create(number uint64, pace pacer) (*logFile, error) {
 	if err != nil {
 		_ = f.Close()         // the first error is the one to tell
 		_ = d.fs.Remove(full) // gives the room back; a leftover is found at the next start
-		return nil, fmt.Errorf("writing log file %s before its use: %w", full, exhausted(err))
+		return nil, fmt.Errorf("preallocating log file %s: %w", full, exhausted(err))
 	}
 	return &logFile{name: name, number: number, f: f, size: d.size}, nil
 }
@@ -201,7 +201,7 @@ func (d *folder) random() (uint64, error) {
 	var b [8]byte
 	for {
 		if _, err := io.ReadFull(d.rand, b[:]); err != nil {
-			return 0, fmt.Errorf("drawing a random salt: %w", err)
+			return 0, fmt.Errorf("generating a random salt: %w", err)
 		}
 		if n := binary.LittleEndian.Uint64(b[:]); n != 0 {
 			return n, nil

@@ -83,17 +83,17 @@ func decide(e evidence, twins Twins) verdict {
 	case e.run.Phase == phaseStopped:
 		return verdict{keep: true, tail: tailProven, why: "stopped cleanly"}
 	case e.run.Mode == Commit:
-		return verdict{keep: true, tail: tailMust, why: fmt.Sprintf("%s in commit mode: all that was acknowledged was on disk", runPhases[e.run.Phase])}
+		return verdict{keep: true, tail: tailMust, why: fmt.Sprintf("%s in commit mode: every acknowledged write was synced", runPhases[e.run.Phase])}
 	case twins.CrashKeepsID:
 		return verdict{keep: true, tail: tailMust, why: "twin"}
 	case e.run.Phase == phasePoisoned:
 		return fresh("a write or sync failed in periodic mode")
 	case e.boot == "" || e.run.Boot != e.boot:
-		return fresh("the machine went down, or might have, in periodic mode")
+		return fresh("the machine may have restarted while fsync was periodic")
 	case !e.witnessed:
-		return fresh("nothing vouches that no flush failed in periodic mode")
+		return fresh("the witness file is missing or does not match, so unsynced writes may be lost in periodic mode")
 	default:
-		return verdict{keep: true, tail: tailOrNewID, why: "the process was killed and the kernel kept its pages"}
+		return verdict{keep: true, tail: tailOrNewID, why: "the process was killed, but its writes were still in the page cache"}
 	}
 }
 
@@ -204,9 +204,9 @@ func (d *identity) gather() (evidence, error) {
 	o, s := &d.opts, &d.super.current
 	switch {
 	case s.Cluster != o.Cluster:
-		return evidence{}, meta.Errorf(meta.ErrForeign, "data directory %s belongs to cluster %s, not to %s: start it there, or use another directory", o.Dir, s.Cluster, o.Cluster)
+		return evidence{}, meta.Errorf(meta.ErrForeign, "data directory %s belongs to cluster %s, not to %s: start the broker in that cluster, or use another directory", o.Dir, s.Cluster, o.Cluster)
 	case s.Broker != o.Broker:
-		return evidence{}, meta.Errorf(meta.ErrForeign, "data directory %s belongs to broker %s, not to %s: start it as that one, or use another directory", o.Dir, s.Broker, o.Broker)
+		return evidence{}, meta.Errorf(meta.ErrForeign, "data directory %s belongs to broker %s, not to %s: start the broker under that name, or use another directory", o.Dir, s.Broker, o.Broker)
 	}
 	e := evidence{named: s.Storage, boot: o.BootID}
 	var err error
@@ -281,7 +281,7 @@ func (d *identity) tailLost(cause error) error {
 		if err := d.witness.take(d.ID.Storage); err != nil {
 			return errors.Join(cause, err)
 		}
-		return d.renew("the unproven tail could not be rewritten: " + cause.Error())
+		return d.renew("the possibly unsynced end of the log could not be rewritten: " + cause.Error())
 	default:
 		return meta.Errorf(meta.ErrPoisoned, "the end of the log in %s could not be rewritten and synced, so the start is refused: "+
 			"repair the disk, or move everything but catalog and objects out of the directory, so that other brokers rebuild its replicas: %w", d.opts.Dir, cause)
@@ -345,7 +345,7 @@ func (d *identity) pair(ref checkpointRef) error {
 // disk and nothing lies behind it. A poisoned directory never gets it.
 func (d *identity) stop(end Position) error {
 	if !d.committed || d.poisoned.Load() {
-		return meta.Errorf(meta.ErrPoisoned, "data directory %s did not run without a failure: no clean stop", d.opts.Dir)
+		return meta.Errorf(meta.ErrPoisoned, "data directory %s had a failure while in use, so a clean stop is not recorded", d.opts.Dir)
 	}
 	if err := d.writeRun(phaseStopped, end); err != nil {
 		return err
@@ -369,7 +369,7 @@ func drawNonce(rand io.Reader) (meta.BootNonce, error) {
 	var b [8]byte
 	for {
 		if _, err := io.ReadFull(rand, b[:]); err != nil {
-			return 0, fmt.Errorf("drawing a boot nonce: %w", err)
+			return 0, fmt.Errorf("generating a boot nonce: %w", err)
 		}
 		if n := binary.LittleEndian.Uint64(b[:]); n != 0 {
 			return meta.BootNonce(n), nil

@@ -187,7 +187,7 @@ func (in *inspector) files() error {
 func (in *inspector) file(f *logFile) error {
 	name := path.Join(walDir, f.name)
 	if f.header.Salt == 0 {
-		in.fact(Fact{Kind: FactFile, File: name, Bytes: f.size, Text: "no header that verifies: never used, or being recycled"})
+		in.fact(Fact{Kind: FactFile, File: name, Bytes: f.size, Text: "no valid header: the file is unused or is being recycled"})
 		return nil
 	}
 	in.fact(Fact{Kind: FactFile, File: name, Position: f.first(), Bytes: f.size, Text: fmt.Sprintf("positions %d to %d, origin %s", f.first(), f.end(), f.header.Storage)})
@@ -206,9 +206,9 @@ func (in *inspector) file(f *logFile) error {
 			continue
 		}
 		if gap := Position(frame.Align(uint64(end))); p > gap && p > in.replay {
-			in.fact(Fact{Kind: FactDamage, File: name, Position: gap, Offset: f.offset(gap), Bytes: int64(p - gap), Text: "no group verifies here, but one behind it does"})
+			in.fact(Fact{Kind: FactDamage, File: name, Position: gap, Offset: f.offset(gap), Bytes: int64(p - gap), Text: "no valid group here, but there is one later in the file"})
 		}
-		text := fmt.Sprintf("follows %d, vouches for %d", g.Previous, g.Synced)
+		text := fmt.Sprintf("follows %d, synced up to %d", g.Previous, g.Synced)
 		if g.Next != 0 {
 			text += ", the last of its file"
 		}
@@ -228,10 +228,10 @@ func (in *inspector) file(f *logFile) error {
 			return err
 		}
 		if p < e.End() && !listed[p] && !in.done {
-			in.fact(Fact{Kind: FactDamage, File: name, Position: p, Offset: f.offset(p), Bytes: int64(e.End() - p), Text: "the checkpoint names entries here, but there is no frame"})
+			in.fact(Fact{Kind: FactDamage, File: name, Position: p, Offset: f.offset(p), Bytes: int64(e.End() - p), Text: "the checkpoint refers to entries here, but there is no frame"})
 		}
 	}
-	in.fact(Fact{Kind: FactEnd, File: name, Position: end, Offset: f.offset(end), Bytes: int64(f.end() - end), Text: "no group verifies from here on"})
+	in.fact(Fact{Kind: FactEnd, File: name, Position: end, Offset: f.offset(end), Bytes: int64(f.end() - end), Text: "no valid group from here on"})
 	return nil
 }
 

@@ -293,7 +293,7 @@ func (l *Log) barrier(ctx context.Context) error {
 
 // poisonedError says that nothing is written any more. Called with the mutex.
 func (l *Log) poisonedError() error {
-	return meta.Errorf(meta.ErrPoisoned, "the log takes no more writes after a failed one: %w", l.err)
+	return meta.Errorf(meta.ErrPoisoned, "the log accepts no more writes because an earlier write failed: %w", l.err)
 }
 
 // Kill stops the log as a crash would: what is queued is never written and its

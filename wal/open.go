@@ -34,7 +34,7 @@ func Open(ctx context.Context, opts Options) (*Log, error) {
 	}
 	lock, err := opts.FS.Lock(path.Join(opts.Dir, lockFile))
 	if errors.Is(err, vfs.ErrLocked) {
-		return nil, meta.Errorf(meta.ErrUnavailable, "data directory %s is in use: stop the broker that runs on it: %w", opts.Dir, err)
+		return nil, meta.Errorf(meta.ErrUnavailable, "data directory %s is in use: stop the broker that is using it: %w", opts.Dir, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("locking data directory %s: %w", opts.Dir, err)

@@ -177,7 +177,7 @@ func follow(s *shard, records []Record) (next meta.LSN, forgotten bool, err erro
 	for i := range records {
 		r := &records[i]
 		if forgotten {
-			return 0, false, meta.Invalidf("shard %d: a record follows the one that forgets the shard", s.number)
+			return 0, false, meta.Invalidf("shard %d: a record follows the one that removes the shard", s.number)
 		}
 		switch r.Kind {
 		case Entry:
@@ -192,7 +192,7 @@ func follow(s *shard, records []Record) (next meta.LSN, forgotten bool, err erro
 			next = r.LSN + 1
 		case Base:
 			if next = r.LSN + 1; next == 0 {
-				return 0, false, meta.Invalidf("shard %d: a base at LSN %d leaves no entry behind it", s.number, r.LSN)
+				return 0, false, meta.Invalidf("shard %d: a base at LSN %d leaves no LSN for a later entry", s.number, r.LSN)
 			}
 		case Forget:
 			forgotten = true

@@ -275,10 +275,10 @@ func (r *recovery) judge() error {
 		return s.rotted(vouched, s.suspect(r.name))
 	}
 	if r.id.Tail == tailProven && s.content > max(r.id.End, r.replay) {
-		return meta.Errorf(meta.ErrCorrupt, "the log goes on to position %d, past the end %d that the clean stop recorded: the directory is a mixture of two; %s", s.content, r.id.End, advice)
+		return meta.Errorf(meta.ErrCorrupt, "the log continues to position %d, past the end %d that the clean stop recorded: the directory is a mixture of two data directories; %s", s.content, r.id.End, advice)
 	}
 	for n, at := range r.unknown {
-		return meta.Errorf(meta.ErrCorrupt, "position %d holds a record of shard %d, which nothing binds: %s", at, n, advice)
+		return meta.Errorf(meta.ErrCorrupt, "position %d holds a record of shard %d, which has no bind record: %s", at, n, advice)
 	}
 	return nil
 }
@@ -295,7 +295,7 @@ func (r *recovery) name(n ShardNumber) string {
 // is written after the first log file, so a directory that has it has run.
 func (r *recovery) virgin() error {
 	if !r.id.was.IsZero() {
-		return meta.Errorf(meta.ErrCorrupt, "data directory %s has been in use, but %s holds no log file with a header that verifies (is it another disk that is not mounted?): %s", r.opts.Dir, r.folder.dir, noFilesAdvice)
+		return meta.Errorf(meta.ErrCorrupt, "data directory %s has been in use, but %s holds no log file with a valid header (it may be on a disk that is not mounted): %s", r.opts.Dir, r.folder.dir, noFilesAdvice)
 	}
 	w := &window{}
 	defer w.close()
@@ -307,7 +307,7 @@ func (r *recovery) virgin() error {
 				return err
 			}
 			if !zero(b) {
-				return meta.Errorf(meta.ErrCorrupt, "log file %s holds data at byte %d, but its header doesn't verify: %s", f.name, p, advice)
+				return meta.Errorf(meta.ErrCorrupt, "log file %s holds data at byte %d, but its header is invalid: %s", f.name, p, advice)
 			}
 		}
 	}
@@ -348,7 +348,7 @@ func (r *recovery) rewrite() error {
 			// Zeroes are written over zeroes, too: they may be those of a start whose sync
 			// failed, so that the disk still holds what it cut.
 			if err := writeZeroes(f.f, f.offset(s.stop()), f.size); err != nil {
-				return fmt.Errorf("cutting log file %s at position %d: %w", f.name, s.stop(), err)
+				return fmt.Errorf("truncating log file %s at position %d: %w", f.name, s.stop(), err)
 			}
 			if e := r.opts.Events.Cut; e != nil && s.behind > 0 {
 				e(f.name, s.stop(), s.behind)

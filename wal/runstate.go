@@ -111,7 +111,7 @@ func decodeRunState(b []byte) (runState, error) {
 	end, err3 := strconv.ParseUint(value[5], 10, 64)
 	r.Storage, r.Start, r.End = storage, start, Position(end)
 	if err := errors.Join(err1, err2, err3); err != nil || r.Boot != cleanBootID(r.Boot) || string(r.encode()) != string(b) {
-		return bad("holds values that no broker writes")
+		return bad("has invalid values")
 	}
 	return r, nil
 }
@@ -186,14 +186,14 @@ func (w *witness) content(id meta.StorageID) (string, error) {
 	}
 	mount, err := w.fs.Mount(w.dataDir)
 	if err != nil {
-		return "", fmt.Errorf("asking for the mount of %s: %w", w.dataDir, err)
+		return "", fmt.Errorf("finding the mount of %s: %w", w.dataDir, err)
 	}
 	// The log files may be on a volume of their own, whose remount loses their pages too.
 	switch own, err := w.fs.Mount(path.Join(w.dataDir, walDir)); {
 	case err == nil && own != mount:
 		mount += "+" + own
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return "", fmt.Errorf("asking for the mount of %s: %w", path.Join(w.dataDir, walDir), err)
+		return "", fmt.Errorf("finding the mount of %s: %w", path.Join(w.dataDir, walDir), err)
 	}
 	return string(sealText(fmt.Sprintf("varve-witness 1 %s %s %s ", id, w.boot, mount))), nil
 }
@@ -218,7 +218,7 @@ func (w *witness) set(id meta.StorageID) error {
 		return err
 	}
 	if err := w.fs.MkdirAll(w.dir); err != nil {
-		return fmt.Errorf("making the runtime directory: %w", err)
+		return fmt.Errorf("creating the runtime directory: %w", err)
 	}
 	return vfs.WriteFile(w.fs, w.name(id), []byte(s))
 }
@@ -230,7 +230,7 @@ func (w *witness) take(id meta.StorageID) error {
 		return nil
 	}
 	if err := w.fs.Remove(w.name(id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("taking away the witness: %w", err)
+		return fmt.Errorf("removing the witness file: %w", err)
 	}
 	return nil
 }

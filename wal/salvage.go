@@ -39,7 +39,7 @@ type Salvaged struct {
 func Salvage(fsys vfs.FS, dir string, dryRun bool) (Salvaged, error) {
 	lock, err := fsys.Lock(path.Join(dir, lockFile))
 	if errors.Is(err, vfs.ErrLocked) {
-		return Salvaged{}, meta.Errorf(meta.ErrUnavailable, "data directory %s is in use: stop the broker that runs on it: %w", dir, err)
+		return Salvaged{}, meta.Errorf(meta.ErrUnavailable, "data directory %s is in use: stop the broker that is using it: %w", dir, err)
 	}
 	if err != nil {
 		return Salvaged{}, fmt.Errorf("locking data directory %s: %w", dir, err)
@@ -101,13 +101,13 @@ func (s *salvage) plan() error {
 	}
 	switch {
 	case s.reset:
-		s.Action = "The whole log is given up. Records that are in the bucket or on other brokers are not affected."
+		s.Action = "The whole log is discarded. Records that are in the bucket or on other brokers are not affected."
 		if names, _ := s.fs.List(path.Join(s.dir, checkpointDir)); len(names) == 0 && s.super != nil && s.super.current.Checkpoint.Name != "" {
 			s.Unmounted = true
 			s.Action += " The folder checkpoints is empty: if it is on another disk, mount that disk instead."
 		}
 	case s.cut != 0:
-		s.Action = fmt.Sprintf("The log is kept up to position %d (log file %s). Everything written after it is given up, for all streams.", s.cut, s.found.scan.file.name)
+		s.Action = fmt.Sprintf("The log is kept up to position %d (log file %s). Everything written after it is discarded, for all streams.", s.cut, s.found.scan.file.name)
 	case s.Cause != nil:
 		s.Action = "The whole readable log is kept."
 	}
@@ -285,7 +285,7 @@ func (s *salvage) truncate() error {
 		err = last.f.Sync()
 	}
 	if err != nil {
-		return fmt.Errorf("cutting log file %s at position %d: %w", last.name, s.cut, err)
+		return fmt.Errorf("truncating log file %s at position %d: %w", last.name, s.cut, err)
 	}
 	return nil
 }

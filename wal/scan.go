@@ -102,7 +102,7 @@ func (s *scan) follow(salt uint64) error {
 			return nil
 		}
 	}
-	return meta.Errorf(meta.ErrCorrupt, "log file %s names a following file for position %d, which is missing or whose header doesn't verify: %s",
+	return meta.Errorf(meta.ErrCorrupt, "log file %s refers to a next file at position %d, which is missing or has an invalid header: %s",
 		s.file.name, s.file.end(), advice)
 }
 
@@ -198,7 +198,7 @@ const noFilesAdvice = "if the wal folder is on another disk, mount it; if it is 
 
 // rotted is the refusal to start over a durable frame that doesn't verify.
 func (s *scan) rotted(vouched Position, shard string) error {
-	return meta.Errorf(meta.ErrCorrupt, "log file %s is damaged at position %d (byte %d of the file, %s): everything up to position %d was on disk, so this is no torn tail (%w): %s",
+	return meta.Errorf(meta.ErrCorrupt, "log file %s is damaged at position %d (byte %d of the file, %s): everything up to position %d was on disk, so this is corruption and not an incomplete write (%w): %s",
 		s.file.name, s.stop(), s.file.offset(s.stop()), shard, vouched, s.why, advice)
 }
 

@@ -332,7 +332,7 @@ func throttled(ctx context.Context) error {
 	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return ctx.Err()
 	}
-	return &meta.Throttled{RetryAfter: time.Second, Why: "the log has reached its byte budget and waits for tails to be archived"}
+	return &meta.Throttled{RetryAfter: time.Second, Why: "the log has reached its size limit (--wal-budget) and is waiting for records to be archived"}
 }
 
 // exhausted marks an error of a full disk as [meta.ErrExhausted].
@@ -345,6 +345,6 @@ func exhausted(err error) error {
 
 // exhaustedf is for a write that came without a reservation and finds no room.
 func (l *Log) exhaustedf(cost int64) error {
-	return meta.Errorf(meta.ErrExhausted, "the log has no room for %d bytes: %d bytes in files, %d promised, %d queued; reserve room first", cost,
+	return meta.Errorf(meta.ErrExhausted, "the log has no space for %d bytes: %d bytes in files, %d reserved, %d queued; reserve space first", cost,
 		l.space.physical(l.space.admitted), l.space.reserved, l.space.queued)
 }

@@ -89,7 +89,7 @@ func writeStorageID(fsys vfs.FS, dir string, id meta.StorageID) error {
 func newStorageID(rand io.Reader) (id meta.StorageID, err error) {
 	for id.IsZero() {
 		if _, err := io.ReadFull(rand, id[:]); err != nil {
-			return id, fmt.Errorf("drawing a storage id: %w", err)
+			return id, fmt.Errorf("generating a storage id: %w", err)
 		}
 	}
 	return id, nil

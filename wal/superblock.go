@@ -117,9 +117,9 @@ func decodeSuperblock(slot string, b []byte) (*superblock, error) {
 	body, sum := b[:len(b)-4], le.Uint32(b[len(b)-4:])
 	switch {
 	case le.Uint32(b) != superblockMagic:
-		return bad("it does not begin as one")
+		return bad("invalid magic number")
 	case crc.Sum(body) != sum:
-		return bad("its bytes sum to %08x, not %08x", crc.Sum(body), sum)
+		return bad("checksum mismatch: got %08x, want %08x", crc.Sum(body), sum)
 	case le.Uint16(b[4:]) != superblockVersion:
 		return nil, &unreadable{Slot: slot, Version: le.Uint16(b[4:]), Why: "unknown version"}
 	}
@@ -144,9 +144,9 @@ func decodeSuperblock(slot string, b []byte) (*superblock, error) {
 	c := s.Checkpoint
 	switch {
 	case s.Sequence == 0 || s.Storage.IsZero() || s.Origin.IsZero() || s.Cluster.IsZero() || s.Broker.Validate() != nil:
-		return bad("it names nothing")
+		return bad("a required field is empty")
 	case c.Size < 0 || c.Name == "" && c != (checkpointRef{}) || c.Name != "" && !isCheckpointName(c.Name):
-		return bad("it names an impossible checkpoint")
+		return bad("it refers to an invalid checkpoint")
 	}
 	return s, nil
 }
@@ -179,7 +179,7 @@ func openSuperblocks(fsys vfs.FS, dir string) (*superblocks, error) {
 			return nil, err
 		}
 		if found[i].slot() != i {
-			return nil, &unreadable{Slot: name, Why: fmt.Sprintf("sequence %d belongs into the other slot", found[i].Sequence)}
+			return nil, &unreadable{Slot: name, Why: fmt.Sprintf("sequence %d belongs in the other slot", found[i].Sequence)}
 		}
 	}
 	a, b := found[0], found[1]
@@ -199,7 +199,7 @@ func openSuperblocks(fsys vfs.FS, dir string) (*superblocks, error) {
 	case b.Sequence == a.Sequence+1:
 		s.current = *b
 	default:
-		return nil, &unreadable{Slot: path.Join(dir, superblockSlots[0]), Why: fmt.Sprintf("sequences %d and %d do not follow each other", a.Sequence, b.Sequence)}
+		return nil, &unreadable{Slot: path.Join(dir, superblockSlots[0]), Why: fmt.Sprintf("sequences %d and %d are not consecutive", a.Sequence, b.Sequence)}
 	}
 	return s, nil
 }

@@ -140,7 +140,7 @@ func TestW6_SlotsTable(t *testing.T) {
 		"too large":                      {a: make([]byte, maxSmallFile+1), b: seq(2), refuse: "superblock.a"},
 		"newer slot missing":             {a: seq(3), refuse: "superblock.b"},
 		"older slot missing":             {b: seq(4), refuse: "superblock.a"},
-		"an old one put back":            {a: seq(3), b: seq(8), refuse: "do not follow"},
+		"an old one put back":            {a: seq(3), b: seq(8), refuse: "not consecutive"},
 		"the same twice":                 {a: seq(3), b: seq(3), refuse: "other slot"},
 		"swapped":                        {a: seq(4), b: seq(3), refuse: "other slot"},
 		"newer build wrote b":            {a: seq(3), b: future(4), refuse: "version 9", version: true},

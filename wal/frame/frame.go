@@ -105,7 +105,7 @@ func Peek(b []byte) (Header, error) {
 	}
 	h := Header{Length: int(n), Kind: Kind(b[4]), Shard: binary.LittleEndian.Uint64(b[8:]), CRC: binary.LittleEndian.Uint32(b[16:])}
 	if b[5]|b[6]|b[7] != 0 || h.Kind == 0 || h.Shard == 0 {
-		return Header{}, meta.Errorf(meta.ErrCorrupt, "no frame begins here")
+		return Header{}, meta.Errorf(meta.ErrCorrupt, "invalid frame header")
 	}
 	return h, nil
 }
@@ -124,7 +124,7 @@ func DecodeSummed(b []byte, salt, position uint64, payloadSum uint32) (Header, [
 		return Header{}, nil, err
 	}
 	if len(b) < h.Size() {
-		return Header{}, nil, meta.Errorf(meta.ErrCorrupt, "frame is cut short: %d of %d bytes", len(b), h.Size())
+		return Header{}, nil, meta.Errorf(meta.ErrCorrupt, "frame is truncated: %d of %d bytes", len(b), h.Size())
 	}
 	body := b[HeaderSize:h.Size():h.Size()]
 	var sum uint32
@@ -135,7 +135,7 @@ func DecodeSummed(b []byte, salt, position uint64, payloadSum uint32) (Header, [
 		sum = Sum(body)
 	}
 	if want := frameSum(b, salt, position, sum); want != h.CRC {
-		return Header{}, nil, meta.Errorf(meta.ErrCorrupt, "frame has checksum %08x: its bytes sum to %08x", h.CRC, want)
+		return Header{}, nil, meta.Errorf(meta.ErrCorrupt, "frame has a checksum mismatch: got %08x, want %08x", want, h.CRC)
 	}
 	if h.Kind == Entry {
 		if _, n, err := entry.DecodeSummed(body, payloadSum); err != nil {

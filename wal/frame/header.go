@@ -67,7 +67,7 @@ func decodeFile(b []byte) (File, error) {
 	}
 	// The checksum comes first, in every version: a torn header is no new version.
 	if want, got := Sum(b[:48]), binary.LittleEndian.Uint32(b[48:]); want != got {
-		return File{}, meta.Errorf(meta.ErrCorrupt, "log file header has checksum %08x: its bytes sum to %08x", got, want)
+		return File{}, meta.Errorf(meta.ErrCorrupt, "log file header has a checksum mismatch: got %08x, want %08x", want, got)
 	}
 	if v := binary.LittleEndian.Uint16(b[4:]); v != version {
 		return File{}, meta.Errorf(meta.ErrFormatLevel, "log file has version %d: this build reads %d", v, version)
@@ -117,10 +117,10 @@ func DecodeGroup(b []byte, salt, position uint64) (Group, error) {
 		return Group{}, meta.Errorf(meta.ErrCorrupt, "group header has %d bytes: want %d", len(b), GroupSize)
 	}
 	if binary.LittleEndian.Uint32(b) != magicGroup {
-		return Group{}, meta.Errorf(meta.ErrCorrupt, "no group begins here")
+		return Group{}, meta.Errorf(meta.ErrCorrupt, "invalid group header")
 	}
 	if want, got := groupSum(b, salt, position), binary.LittleEndian.Uint32(b[40:]); want != got {
-		return Group{}, meta.Errorf(meta.ErrCorrupt, "group header has checksum %08x: its bytes sum to %08x", got, want)
+		return Group{}, meta.Errorf(meta.ErrCorrupt, "group header has a checksum mismatch: got %08x, want %08x", want, got)
 	}
 	if v := binary.LittleEndian.Uint32(b[4:]); v != version {
 		return Group{}, meta.Errorf(meta.ErrFormatLevel, "group has version %d: this build reads %d", v, version)

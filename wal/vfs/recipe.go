@@ -89,7 +89,7 @@ func ReadFile(fsys FS, name string, most int64) ([]byte, error) {
 func MkdirAllSync(fsys FS, dir string) error {
 	dir = path.Clean(dir)
 	if err := fsys.MkdirAll(dir); err != nil {
-		return fmt.Errorf("making directory %s: %w", dir, err)
+		return fmt.Errorf("creating directory %s: %w", dir, err)
 	}
 	for {
 		parent := path.Dir(dir)

@@ -77,7 +77,7 @@ func TestStartAdvice(t *testing.T) {
 	startFails(t, 1, "holds no claim", serverArgs(at("data"))...)
 	wantAbsent(t, at("bukcet"), at("data/objects"))
 	startFails(t, 1, "correct --data", serverArgs(at("dtaa"), objects...)...)
-	startFails(t, 1, "start it as that one", append(args, "--broker", "other")...)
+	startFails(t, 1, "start the broker under that name", append(args, "--broker", "other")...)
 	works()
 
 	for folder, advice := range map[string]string{"bucket": "mount the bucket's volume", "data/catalog": "mount or put back"} {
