@@ -16,4 +16,6 @@
 // In keys, the '/' of a stream name becomes '~' ([StreamName.Escaped]), which no name
 // may hold, so no stream's prefix lies inside another's. Package tiering has another
 // encoding for wide names ([StreamName.Wide]) in the bucket. Numbers in keys are 16 lower-case hex digits ([Hex]).
+//
+// Applications do not need this package; they use package sdk.
 package meta

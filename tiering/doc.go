@@ -63,4 +63,6 @@
 // A [Store] is safe for concurrent use, a [Reader] has one user at a time. Close
 // waits for every download. A shared download is cancelled five seconds after its last
 // reader has left.
+//
+// Applications do not need this package; they use package sdk.
 package tiering

@@ -67,4 +67,6 @@
 // writer, its assistant and the preparer of files, live from Open to Close. One mutex
 // guards the index, the queue and the count of room; no disk is touched under it. Order
 // between appends to one shard is the caller's: it appends under its own lock.
+//
+// Applications do not need this package; they use package sdk.
 package wal

@@ -20,4 +20,6 @@
 //	             <-----"ok"-------
 //
 // It needs Linux, /dev/fuse, and root or fusermount. A [Disk] is safe for concurrent use.
+//
+// Applications do not need this package; they use package sdk.
 package disk

@@ -8,4 +8,6 @@
 //
 // A Front owns the goroutines of its HTTP server until Close. Methods are safe for
 // concurrent use.
+//
+// Applications do not need this package; they use package sdk.
 package front

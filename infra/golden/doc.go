@@ -7,4 +7,6 @@
 //
 // which never changes one that is there: other bytes are another format level, with files
 // of its own beside the old ones.
+//
+// Applications do not need this package; they use package sdk.
 package golden

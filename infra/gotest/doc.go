@@ -3,4 +3,6 @@
 // said. It decides nothing; the commands that use it do.
 //
 // A Report is filled by one goroutine and read after Run has returned.
+//
+// Applications do not need this package; they use package sdk.
 package gotest

@@ -8,4 +8,6 @@
 // The rules are data (rooms_test.go); each rule is a function of its own with a
 // table test that shows it refusing a wrong case. A room that does not exist
 // yet is no error; a package that belongs to no room is.
+//
+// Applications do not need this package; they use package sdk.
 package lint

@@ -17,4 +17,6 @@
 //	client := http.Client{Transport: &http.Transport{DialContext: network.Dial}}
 //
 // Everything here is safe for concurrent use.
+//
+// Applications do not need this package; they use package sdk.
 package loopback

@@ -5,4 +5,6 @@
 // cannot install the server. The tests use the binary that the variable WEED names, or else
 // the pinned release that `make deps` installs from conda-forge into the user's cache directory.
 // The server listens on 127.0.0.1 only, with its telemetry off.
+//
+// Applications do not need this package; they use package sdk.
 package seaweedfs

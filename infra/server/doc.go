@@ -4,4 +4,6 @@
 //
 // A Process owns one goroutine, which waits for the operating system's process
 // and ends with it. Methods are safe for concurrent use.
+//
+// Applications do not need this package; they use package sdk.
 package server

@@ -18,4 +18,6 @@
 //
 // A Server owns one goroutine that waits for its process; Stop and Kill end it.
 // Methods are safe for concurrent use.
+//
+// Applications do not need this package; they use package sdk.
 package store

@@ -32,4 +32,6 @@
 //
 // Memory is a small multiple of the history. Nothing here is safe for concurrent use:
 // each client has a History of its own, and [History.Add] brings them together.
+//
+// Applications do not need this package; they use package sdk.
 package check

@@ -15,4 +15,6 @@
 //
 // A [Network] and [Notes] are safe for concurrent use; a [Broker] has one master, and a
 // [Retrier] is one client.
+//
+// Applications do not need this package; they use package sdk.
 package cluster

@@ -5,4 +5,6 @@
 //
 // A fault is undone also when the wait is cut short. Faults may overlap if they hit different
 // things: a broker, the network, the object store.
+//
+// Applications do not need this package; they use package sdk.
 package fault

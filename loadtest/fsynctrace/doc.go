@@ -11,4 +11,6 @@
 // arrives too early, however fast the disk is.
 //
 // It needs Linux and strace.
+//
+// Applications do not need this package; they use package sdk.
 package fsynctrace

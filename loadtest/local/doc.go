@@ -8,4 +8,6 @@
 //	partition                   a proxy before each broker
 //	store-slow, store-failing   a proxy before the object store
 //	clock-jump                  a wall clock that can be set
+//
+// Applications do not need this package; they use package sdk.
 package local

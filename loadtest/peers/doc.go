@@ -5,4 +5,6 @@
 // The drivers are in the folders below. One conformance suite, here, runs on real servers
 // of each. This is a module of its own, so that nobody who uses Varve downloads their
 // client libraries.
+//
+// Applications do not need this package; they use package sdk.
 package peers

@@ -8,4 +8,6 @@
 //
 // On a terminal progress is a bar; in a pipe it is a plain line now and then.
 // A Progress is safe for concurrent use; a Table is not.
+//
+// Applications do not need this package; they use package sdk.
 package report

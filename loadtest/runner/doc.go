@@ -15,4 +15,6 @@
 // The runner may share its cores with what it measures. Producers work in bursts of up to
 // 64 KiB, and take locks once a burst; nothing is allocated for a record. Flat out, the
 // clock too is read once a burst.
+//
+// Applications do not need this package; they use package sdk.
 package runner

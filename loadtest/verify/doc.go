@@ -17,4 +17,6 @@
 // linearizability), and keeps every record for that.
 //
 // A Ledger is safe for concurrent use; an Audit belongs to one reader.
+//
+// Applications do not need this package; they use package sdk.
 package verify

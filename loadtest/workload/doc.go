@@ -8,4 +8,6 @@
 //
 // Files are strict YAML: an unknown field is an error. The README of loadtest is their
 // reference. The examples are part of the program, and [Open] finds them by name.
+//
+// Applications do not need this package; they use package sdk.
 package workload

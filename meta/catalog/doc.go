@@ -68,4 +68,6 @@
 //
 // A [Catalog] is safe for concurrent use. A [View] has one user. Nothing here
 // starts a goroutine.
+//
+// Applications do not need this package; they use package sdk.
 package catalog

@@ -3,4 +3,6 @@
 // once need not be gone through again.
 //
 // All functions are safe for concurrent use.
+//
+// Applications do not need this package; they use package sdk.
 package crc

@@ -15,4 +15,6 @@
 //
 // Commands carry a payload of their own (command.go). Decoded values alias the
 // bytes they were decoded from.
+//
+// Applications do not need this package; they use package sdk.
 package entry

@@ -55,4 +55,6 @@
 //
 // A [Store] is safe for concurrent use. Its goroutines (etcd's, one for
 // maintenance, one a watch) end before Close returns.
+//
+// Applications do not need this package; they use package sdk.
 package etcdkv

@@ -11,4 +11,6 @@
 // A [Store] is safe for concurrent use. It starts no goroutine except, for each
 // watch, a pump that ends with [Store.Close] or the watch's Close, both of which
 // wait for it.
+//
+// Applications do not need this package; they use package sdk.
 package memkv

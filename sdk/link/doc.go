@@ -38,4 +38,6 @@
 // Frames of a channel that has ended are ignored.
 //
 // A [Conn] has one reader; all else is safe for concurrent use.
+//
+// Applications do not need this package; they use package sdk.
 package link

@@ -10,4 +10,6 @@
 //
 // Files are made where TMPDIR says; let that be a disk, as a file system in memory
 // syncs for nothing.
+//
+// Applications do not need this package; they use package sdk.
 package bench

@@ -47,4 +47,6 @@
 // context does; cancelling a Put leaves its outcome unknown unless nothing had
 // been sent. Memory is bounded whatever the size of objects: see the
 // implementations.
+//
+// Applications do not need this package; they use package sdk.
 package bucket

@@ -20,4 +20,6 @@
 //
 // One goroutine, the keeper, writes and removes; reads are the callers' own. Safe for
 // concurrent use. A nil Cache holds nothing.
+//
+// Applications do not need this package; they use package sdk.
 package diskcache

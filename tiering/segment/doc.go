@@ -54,4 +54,6 @@
 //
 // A [Writer] has one user. An [Index] is read-only once parsed and safe for
 // concurrent use.
+//
+// Applications do not need this package; they use package sdk.
 package segment

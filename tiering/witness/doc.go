@@ -5,4 +5,6 @@
 // Only the way to an S3 store is shared with the server: endpoint, region, credentials,
 // trusted certificates and retries. A check therefore reaches the same bucket as the server
 // does. Removing objects is not part of a check, and uses the server's client.
+//
+// Applications do not need this package; they use package sdk.
 package witness

@@ -44,4 +44,6 @@
 // is random and lives as long as one use of a file. So neither what an earlier
 // life of the file left, nor a record that imitates a frame, nor a frame at
 // another place ever verifies.
+//
+// Applications do not need this package; they use package sdk.
 package frame

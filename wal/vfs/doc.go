@@ -19,4 +19,6 @@
 // An [FS] is safe for concurrent use. A [File] is safe for concurrent reads and
 // for one writer beside them. Paths are slash-separated; a bare relative path
 // works, and "" and "." are the current directory.
+//
+// Applications do not need this package; they use package sdk.
 package vfs

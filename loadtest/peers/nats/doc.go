@@ -4,4 +4,6 @@
 //
 // The server and the `nats` tool are built with `go install`, at pinned versions, into the
 // user's cache directory.
+//
+// Applications do not need this package; they use package sdk.
 package nats

@@ -6,4 +6,6 @@
 //
 // The server is Debian's, or the start script that the variable RABBITMQ_SERVER names. It
 // shares nothing with a RabbitMQ that the machine runs: no file, port or port mapper.
+//
+// Applications do not need this package; they use package sdk.
 package rabbitmq

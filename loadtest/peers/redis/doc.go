@@ -6,4 +6,6 @@
 // single node can be run with an fsync before each acknowledgement.
 //
 // The server is the redis-server in PATH, or Debian's.
+//
+// Applications do not need this package; they use package sdk.
 package redis

@@ -3,4 +3,6 @@
 // tests run, holds for the real one.
 //
 // [Run] calls the given constructor for every case; cases do not share a store.
+//
+// Applications do not need this package; they use package sdk.
 package kvtest

@@ -5,4 +5,6 @@
 //	func TestConformance(t *testing.T) {
 //		buckettest.Run(t, buckettest.Options{}, func(t *testing.T) bucket.Bucket { ... })
 //	}
+//
+// Applications do not need this package; they use package sdk.
 package buckettest

@@ -27,4 +27,6 @@
 // file system with working flock and link. It starts no goroutine. A put holds
 // 256 KiB of memory, whatever the object's size; of the large objects that were put, Linux
 // is told to cache only the newest 512 MiB.
+//
+// Applications do not need this package; they use package sdk.
 package dir

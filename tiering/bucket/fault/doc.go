@@ -15,4 +15,6 @@
 //
 // Safe for concurrent use. The only goroutines are calls that land late
 // ([Fault.Late]); Close waits for them.
+//
+// Applications do not need this package; they use package sdk.
 package fault

@@ -3,4 +3,6 @@
 // lists page by page.
 //
 // Safe for concurrent use. A Bucket starts no goroutine and takes no time.
+//
+// Applications do not need this package; they use package sdk.
 package mem

@@ -56,4 +56,6 @@
 //
 // A Bucket is safe for concurrent use. Its goroutines end with the calls that start
 // them.
+//
+// Applications do not need this package; they use package sdk.
 package s3
