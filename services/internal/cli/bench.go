@@ -50,6 +50,9 @@ The exit code is 0 only if every check passed.
 			case w.Cluster.Nodes > 0 || w.Cluster.Store != "" || len(w.Cluster.Flags) > 0:
 				warnf(cmd.ErrOrStderr(), "the workload's cluster section is ignored, because the test runs against %s", server)
 			}
+			if err := requireServer(cmd, server); err != nil {
+				return err
+			}
 			opening, cancel := context.WithTimeout(cmd.Context(), 10*time.Second)
 			defer cancel()
 			target, err := varve.Open(opening, server, namespace)

@@ -52,6 +52,8 @@ func newLocal(cmd *cobra.Command, cfg *run.Config, size int) (*local, error) {
 
 func (l *local) name(i int) string { return "broker-" + strconv.Itoa(i+1) }
 
+func (l *local) address(i int) string { return net.JoinHostPort(l.host, strconv.Itoa(l.port+i)) }
+
 // url is where a member of the catalog listens: 100 and 200 above the brokers' ports.
 func (l *local) url(i, above int) string {
 	return "http://" + net.JoinHostPort(l.host, strconv.Itoa(l.port+i+above))
@@ -74,7 +76,11 @@ func (l *local) run(ctx context.Context, ready func()) error {
 				one.Stdout, one.Stderr = l.cmd.OutOrStdout(), l.cmd.ErrOrStderr()
 				one.Cancel = func() error { return one.Process.Signal(syscall.SIGTERM) }
 				one.WaitDelay = l.cfg.ShutdownTimeout + 5*time.Second
-				err := one.Run()
+				err := one.Start()
+				if err == nil {
+					printLine(l.cmd.ErrOrStderr(), "started %s at %s, process id %d", l.name(i), l.address(i), one.Process.Pid)
+					err = one.Wait()
+				}
 				if ctx.Err() == nil && !served.Load() && one.ProcessState.ExitCode() > 0 {
 					fail(fmt.Errorf("%s did not start (%w): its error is above", l.name(i), err))
 				}
@@ -86,7 +92,7 @@ func (l *local) run(ctx context.Context, ready func()) error {
 		})
 	}
 	for i := range l.size {
-		for !answers(ctx, net.JoinHostPort(l.host, strconv.Itoa(l.port+i))) && ctx.Err() == nil {
+		for !answers(ctx, l.address(i)) && ctx.Err() == nil {
 			sleep(ctx, 50*time.Millisecond)
 		}
 	}
@@ -123,7 +129,7 @@ func sleep(ctx context.Context, d time.Duration) {
 func (l *local) arguments(i int) []string {
 	own := map[string]string{
 		"broker": l.name(i), "data": filepath.Join(l.cfg.Data, l.name(i)), "zone": strconv.Itoa(i + 1),
-		"listen":         net.JoinHostPort(l.host, strconv.Itoa(l.port+i)),
+		"listen":         l.address(i),
 		"catalog-listen": l.url(i, 200), "auto-create": strconv.FormatBool(l.cfg.AutoCreate),
 	}
 	var members []string
@@ -131,13 +137,23 @@ func (l *local) arguments(i int) []string {
 		members = append(members, l.name(m)+"="+l.url(m, 100))
 	}
 	own["catalog-peers"] = strings.Join(members, ",")
+	own["config"] = "" // The settings of the file are passed as flags, also if VARVE_CONFIG names it.
+	if host, port, err := net.SplitHostPort(l.cfg.Admin); err == nil {
+		if first, _ := strconv.Atoi(port); first != 0 {
+			own["admin-listen"] = net.JoinHostPort(host, strconv.Itoa(first+i))
+		}
+	}
 	if l.cfg.Objects == "" {
 		own["objects"] = l.objects
 	}
 	args := []string{"server"}
 	l.cmd.Flags().Visit(func(f *pflag.Flag) {
-		if _, set := own[f.Name]; !set && f.Name != "brokers" && f.Name != "ephemeral" && f.Name != "config" {
-			args = append(args, "--"+f.Name+"="+f.Value.String())
+		if _, set := own[f.Name]; !set && f.Name != "brokers" && f.Name != "ephemeral" {
+			value := f.Value.String()
+			if kind := f.Value.Type(); strings.HasPrefix(kind, "stringTo") || strings.HasSuffix(kind, "Slice") {
+				value = value[1 : len(value)-1] // Maps and lists are printed in brackets.
+			}
+			args = append(args, "--"+f.Name+"="+value)
 		}
 	})
 	for name, value := range own {

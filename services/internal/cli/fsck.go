@@ -105,6 +105,9 @@ const catalogWait = 30 * time.Second
 
 // askCatalog adds to the options which incarnations and snapshots a server's catalog has.
 func askCatalog(cmd *cobra.Command, server string, o *tiering.FsckOptions) (err error) {
+	if err := requireServer(cmd, server); err != nil {
+		return fmt.Errorf("%w; to check only the bucket, leave out --server and VARVE_SERVER", err)
+	}
 	c, err := sdk.Dial(server)
 	if err != nil {
 		return &run.UsageError{Err: err}
