@@ -79,8 +79,7 @@ func (r *remote) bounded(ctx context.Context) (context.Context, context.CancelFu
 	return context.WithCancel(ctx)
 }
 
-// notice tells a person why nothing happens: at the first failed try, and then
-// every few seconds.
+// notice returns a function that reports why a call is retried, at most every five seconds.
 func notice(w io.Writer) func(error, time.Duration) {
 	const every = 5 * time.Second
 	var mu sync.Mutex
@@ -92,7 +91,7 @@ func notice(w io.Writer) func(error, time.Duration) {
 			return
 		}
 		last = time.Now()
-		_, _ = fmt.Fprintf(w, "varve: %s; trying on\n", escape(err.Error()))
+		_, _ = fmt.Fprintf(w, "varve: %s; retrying\n", escape(err.Error()))
 	}
 }
 

@@ -29,6 +29,8 @@ func groupCommands(root *cobra.Command) {
 			}
 		}
 	}
+	const groups = "{{range $group := .Groups}}"
+	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(), groups, "\n\nAvailable Commands, by task:"+groups, 1))
 	root.SetHelpCommandGroupID(other)
 	root.SetCompletionCommandGroupID(other)
 }

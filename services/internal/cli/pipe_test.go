@@ -144,7 +144,7 @@ func TestAppendStoppedBeforeItsAnswers(t *testing.T) {
 	if _, err := io.WriteString(p.in, "lost\n"); err != nil {
 		t.Fatal(err)
 	}
-	p.says("trying on") // and why nothing happens
+	p.says("retrying") // and why nothing happens
 	p.signal(syscall.SIGTERM)
 	if code := p.end(); code != 143 || !strings.Contains(p.err.String(), "not acknowledged") {
 		t.Errorf("exit code %d: %s", code, p.err.String())
