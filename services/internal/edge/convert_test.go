@@ -63,14 +63,14 @@ func TestForwardedMessagesAreUnchanged(t *testing.T) {
 // refusingTransport records the headers of a request and fails as a refused dial does.
 type refusingTransport struct{ header http.Header }
 
-func (r *refusingTransport) RoundTrip(request *http.Request) (*http.Response, error) {
+func (r *refusingTransport) Do(request *http.Request) (*http.Response, error) {
 	r.header = request.Header.Clone()
 	return nil, errors.Join(&net.OpError{Op: "dial", Err: errors.New("refused")}, request.Body.Close())
 }
 
 func TestForwardedRequestNamesItsCallerAndCluster(t *testing.T) {
 	transport, hop := new(refusingTransport), api.Hop{Address: "127.0.0.1:1", Cluster: "c", Principal: access.Bearer("token")}
-	leader := &forwarder{client: &http.Client{Transport: transport}, hop: hop}
+	leader := &forwarder{client: transport, hop: hop}
 	if _, err := leader.CheckTail(t.Context(), api.ShardRef{Stream: api.StreamRef{Name: "a/b"}}); !errors.Is(err, api.ErrNotDelivered) {
 		t.Errorf("call after a refused dial = %v, want ErrNotDelivered", err)
 	}
