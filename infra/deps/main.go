@@ -1,7 +1,7 @@
 // Command deps is `make deps`. It installs the programs that the race detector,
 // `make test-system` and `make test-seaweedfs` need, and leaves installed programs alone.
 //
-//	usage: go run ./infra/deps [cc] [fuse] [strace] [redis] [rabbitmq] [seaweedfs]
+//	usage: go run ./infra/deps [cc] [fuse] [strace] [curl] [jq] [redis] [rabbitmq] [seaweedfs]
 //
 // Without arguments it installs all of them. It uses apt-get, with sudo unless it runs as root,
 // and micromamba for SeaweedFS. It names each program that it cannot install, and then exits 1.
@@ -32,6 +32,8 @@ func dependencies() []dependency {
 		{"cc", debian("cc", "gcc", "libc6-dev")},
 		{"fuse", fuse},
 		{"strace", debian("strace", "strace")},
+		{"curl", debian("curl", "curl")},
+		{"jq", debian("jq", "jq")},
 		{"redis", debian("redis-server", "redis-server")},
 		{"rabbitmq", debian(cmp.Or(os.Getenv("RABBITMQ_SERVER"), "/usr/lib/rabbitmq/bin/rabbitmq-server"), "rabbitmq-server")},
 		{"seaweedfs", seaweedfs.Install},
