@@ -200,7 +200,7 @@ func TestMistakes(t *testing.T) {
 		{1, "inspect.go", []string{"segment", "inspect", "inspect.go"}},
 		{1, "--clamp", []string{"read", "m/s", "--from", "99"}},
 		{1, "line 1 of the input", []string{"append", "m/s", "--format", "json"}},
-		{1, "create it first", []string{"stream", "list", "nothing"}},
+		{1, "namespace nothing does not exist", []string{"stream", "list", "nothing"}},
 		{2, "directory", []string{"wal", "inspect", "/nowhere"}},
 		{2, "nowhere", []string{"segment", "inspect", "/nowhere"}},
 		{1, "does not exist", []string{"read", "m/none"}},
