@@ -88,7 +88,7 @@ func (f *appendFlags) run(cmd *cobra.Command, stream string) error {
 		return err
 	}
 	ctx, m := cmd.Context(), newMeter(cmd.ErrOrStderr(), "appended", f.quiet)
-	a := &appender{stream: stream, options: producing, input: newAppendInput(cmd.InOrStdin(), decoding, m, f.skipInvalid)}
+	a := &appender{stream: stream, options: producing, input: newAppendInput(ctx, cmd.InOrStdin(), decoding, m, f.skipInvalid)}
 	if !isTerminal(cmd.InOrStdin()) {
 		m.show(a.progress)
 	} else if m.enabled {

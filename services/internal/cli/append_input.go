@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/record"
+	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/unit"
 )
 
@@ -25,7 +27,7 @@ const maxSkipWarnings = 100
 // goroutine changes nothing, and it ends with the process.
 type appendInput struct {
 	decoder     *record.Decoder
-	source      countingReader
+	source      inputSource
 	size        int64 // of the input if it is a file, or 0
 	meter       *meter
 	skipInvalid bool
@@ -38,19 +40,38 @@ type appendInput struct {
 	line     int        // the last line that was taken or skipped
 }
 
-type countingReader struct {
+// pipeBlock is the smallest block in which programs that buffer their output write to a pipe.
+const pipeBlock = 4 << 10
+
+// inputSource counts the bytes of the input, and tells its end from an interruption.
+//
+// Ctrl-C also ends the program that writes the input, usually in the middle of a line, and the end
+// of the input can arrive just before the signal. That part of a line must not be stored.
+type inputSource struct {
 	io.Reader
-	n atomic.Int64
+	ctx    context.Context
+	isPipe bool
+	last   byte
+	n      atomic.Int64
 }
 
-func (r *countingReader) Read(p []byte) (int, error) {
-	n, err := r.Reader.Read(p)
-	r.n.Add(int64(n))
+func (s *inputSource) Read(p []byte) (int, error) {
+	n, err := s.Reader.Read(p)
+	total := s.n.Add(int64(n))
+	if n > 0 {
+		s.last = p[n-1]
+	}
+	if err == io.EOF {
+		if s.isPipe && s.last != '\n' && total >= pipeBlock {
+			run.Sleep(s.ctx, signalDelay)
+		}
+		err = cmp.Or(context.Cause(s.ctx), err)
+	}
 	return n, err
 }
 
-func newAppendInput(r io.Reader, o record.DecodeOptions, m *meter, skipInvalid bool) *appendInput {
-	in := &appendInput{source: countingReader{Reader: r}, meter: m, skipInvalid: skipInvalid}
+func newAppendInput(ctx context.Context, r io.Reader, o record.DecodeOptions, m *meter, skipInvalid bool) *appendInput {
+	in := &appendInput{source: inputSource{Reader: r, ctx: ctx, isPipe: isPipe(r)}, meter: m, skipInvalid: skipInvalid}
 	if file, ok := r.(*os.File); ok {
 		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
 			in.size = info.Size()

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"strings"
 	"time"
 
@@ -74,7 +72,7 @@ records. Use --limit 3 to consume three records, or --no-commit to only look at 
 	flags.StringVar(&f.group, "group", "", "start at this group's position (at --from if it has none), and commit every record that is written to standard output")
 	flags.BoolVar(&f.noCommit, "no-commit", false, "start at the position of --group, but do not change it")
 	flags.BoolVarP(&f.follow, "follow", "f", false, "keep printing new records until interrupted")
-	flags.DurationVar(&f.waitForRecords, "wait", 0, "at the end of the stream, wait for new records, and stop when none arrives for this long")
+	flags.DurationVar(&f.waitForRecords, "wait", 0, "at the end of a stream, wait for new records, and stop reading it when none arrives for this long")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "show no progress and no summary on a terminal")
 	return cmd
 }
@@ -140,6 +138,7 @@ func (f *readFlags) run(cmd *cobra.Command, name string) error {
 	if r.isPrefix && encoder.Terminal && encoder.Format == record.Lines && encoder.Template == nil {
 		r.out.labels = new(colors(stdout))
 	}
+	// The program behind a pipe may print on the same terminal, so a read that follows leaves it alone.
 	if !encoder.Terminal && (!f.follow || !isPipe(stdout)) {
 		r.meter.show(func() transferred { return r.out.state().transferred })
 	}
@@ -230,16 +229,6 @@ func (f *readFlags) encoder(cmd *cobra.Command, withStream bool) (record.Encoder
 	return e, nil
 }
 
-// isPipe reports whether another program reads the output, and may print it on the same terminal.
-func isPipe(w io.Writer) bool {
-	file, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := file.Stat()
-	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
-}
-
 // recordReader is one run of read or tail.
 type recordReader struct {
 	flags    *readFlags
@@ -313,7 +302,7 @@ func (r *recordReader) options() []sdk.ReadOption {
 	} else if f.patience > 0 {
 		list = append(list, sdk.GiveUpAfter(f.patience))
 	}
-	if f.waitForRecords > 0 && !r.isPrefix {
+	if f.waitForRecords > 0 {
 		list = append(list, sdk.Wait(f.waitForRecords))
 	}
 	if f.clamp {

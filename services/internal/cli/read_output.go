@@ -23,8 +23,6 @@ const (
 	flushInterval = 20 * time.Millisecond // of a read that waits for new records
 	// outputGrace is how long an interrupted read waits for the reader of its output.
 	outputGrace = 2 * time.Second
-	// signalDelay is how long after a broken pipe the signal that caused it may still arrive.
-	signalDelay = 100 * time.Millisecond
 )
 
 // errLimitReached ends a read that has printed the records of its --limit.

@@ -111,8 +111,8 @@ func (r *recordReader) readPrefix(ctx context.Context) error {
 }
 
 // read prints one stream.
-func (p *prefixRead) read(ctx context.Context, s *sdk.Stream, more ...sdk.ReadOption) {
-	options := append(append(p.options(), more...), sdk.InIncarnation(s.GetIncarnation()))
+func (p *prefixRead) read(ctx context.Context, s *sdk.Stream, start sdk.ReadOption) {
+	options := append(p.options(), start, sdk.InIncarnation(s.GetIncarnation()))
 	err := p.out.copy(s.GetName(), p.client.Read(ctx, s.GetName(), options...))
 	_, ofStream := errors.AsType[*sdk.Error](err)
 	switch {
@@ -141,32 +141,26 @@ func (p *prefixRead) follow(ctx context.Context, streams []*sdk.Stream) (err err
 		incarnation uint64
 	}
 	known, from := map[identity]bool{}, p.from
-	count, active := uint64(0), time.Now()
+	began := time.Now()
 	for {
 		listed := make(map[identity]bool, len(streams))
 		for _, s := range streams {
 			id, start := identity{s.GetName(), s.GetIncarnation()}, startOption(from)
 			if listed[id] = true; !known[id] {
-				active = time.Now()
 				running.Add(1)
 				readers.Go(func() {
 					defer running.Add(-1)
-					p.read(ctx, s, start, sdk.Follow())
+					p.read(ctx, s, start)
 				})
 			}
 		}
 		known, from = listed, p.fromCreation()
-		if p.until != nil && running.Load() == 0 && time.Now().After(p.until.Time) {
+		waited := !p.flags.follow && time.Since(began) >= p.flags.waitForRecords
+		if running.Load() == 0 && (waited || p.until != nil && time.Now().After(p.until.Time)) {
 			return errLimitReached
 		}
-		// Flushing waits for a slow reader of the output, so that its delay is not taken for silence.
 		if err := p.out.flush(); err != nil {
 			return err
-		}
-		if now := p.out.state().records; now != count {
-			count, active = now, time.Now()
-		} else if !p.flags.follow && time.Since(active) >= p.flags.waitForRecords {
-			return errLimitReached
 		}
 		run.Sleep(ctx, streamPollInterval)
 		if streams, err = p.matches(ctx, true); err != nil {

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +15,9 @@ import (
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/unit"
 )
+
+// signalDelay is how long after the end of a pipe the signal that caused it may still arrive.
+const signalDelay = 100 * time.Millisecond
 
 // escapesHelp describes what record.Unescape replaces.
 const escapesHelp = `\n, \r, \t, \0 and \xHH stand for those bytes`
@@ -88,4 +93,14 @@ func recordsWere(n uint64) string {
 		return "1 record was"
 	}
 	return unit.Count(n, "record") + " were"
+}
+
+// isPipe reports whether a command's input or output is connected to another program.
+func isPipe(stream any) bool {
+	file, ok := stream.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
 }
