@@ -72,7 +72,7 @@ func decodeClaim(b []byte) (Claim, error) {
 }
 
 func parseClaimKey(key string) (generation uint32, cluster meta.ClusterID, err error) {
-	bad := meta.Invalidf("key %q is no claim's", key)
+	bad := meta.Invalidf("key %q is not a valid claim key", key)
 	name, ok := strings.CutPrefix(key, claimFolder)
 	gen, id, ok2 := strings.Cut(strings.TrimSuffix(name, jsonSuffix), "-")
 	n, e1 := meta.ParseHex[uint64](gen)
@@ -96,7 +96,7 @@ func (s *Store) Claims(ctx context.Context) ([]Claim, error) {
 	for _, key := range keys {
 		gen, id, err := parseClaimKey(key)
 		if err != nil {
-			return nil, meta.Errorf(meta.ErrForeign, "%s below %s is no claim of this format; give varve a prefix of its own", key, s.bucket.Location())
+			return nil, meta.Errorf(meta.ErrForeign, "%s below %s is not a claim in a known format; give varve a prefix of its own", key, s.bucket.Location())
 		}
 		c, err := s.loadClaim(ctx, gen, id)
 		if err != nil {
@@ -184,7 +184,7 @@ func (s *Store) make(ctx context.Context, c Claim, replaces bool) (Claimed, erro
 			return Claimed{}, s.foreign(t)
 		}
 	}
-	return Claimed{}, meta.Errorf(meta.ErrUnavailable, "the claim of generation %d on %s is not there yet; try again", c.Generation, s.bucket.Location())
+	return Claimed{}, meta.Errorf(meta.ErrUnavailable, "the claim of generation %d on %s does not exist yet; try again", c.Generation, s.bucket.Location())
 }
 
 func (s *Store) hold(c Claim, all []Claim, fresh bool) Claimed {

@@ -97,7 +97,7 @@ func (s *Store) loadClaim(ctx context.Context, generation uint32, cluster meta.C
 	}
 	c, err := decodeClaim(b)
 	if err == nil && (c.Generation != generation || c.Cluster != cluster) {
-		err = meta.Errorf(meta.ErrCorrupt, "it says generation %d of cluster %s", c.Generation, c.Cluster)
+		err = meta.Errorf(meta.ErrCorrupt, "the claim object contains generation %d of cluster %s", c.Generation, c.Cluster)
 	}
 	if err != nil {
 		return Claim{}, s.damaged(&DamagedError{Key: key, Len: int64(len(b)), Err: err})

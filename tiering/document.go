@@ -56,7 +56,7 @@ func decodeDocument(magic string, b []byte, body any) error {
 		return meta.Errorf(meta.ErrFormatLevel, "%s has version %d: this build reads %d; start a newer build", magic, e.Version, documentVersion)
 	}
 	if got := hex32(crc.Sum(e.Body)); got != e.CRC {
-		return meta.Errorf(meta.ErrCorrupt, "%s sums to %s: it says %.16q", magic, got, e.CRC)
+		return meta.Errorf(meta.ErrCorrupt, "%s: checksum mismatch: got %s, want %.16q", magic, got, e.CRC)
 	}
 	d := json.NewDecoder(bytes.NewReader(e.Body))
 	d.DisallowUnknownFields()
@@ -65,7 +65,7 @@ func decodeDocument(magic string, b []byte, body any) error {
 	}
 	again, err := encodeDocument(magic, body)
 	if err != nil || !bytes.Equal(again, b) {
-		return meta.Errorf(meta.ErrCorrupt, "%s is not spelled as this format spells it", magic)
+		return meta.Errorf(meta.ErrCorrupt, "%s is not in canonical encoding", magic)
 	}
 	return nil
 }

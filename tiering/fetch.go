@@ -31,9 +31,9 @@ func (e *DamagedError) Error() string {
 	}
 	fmt.Fprintf(&b, ": %v", e.Err)
 	if e.Next > e.First {
-		fmt.Fprintf(&b, "; offsets %d to %d can't be read, the stream goes on at %d", e.First, e.Next-1, e.Next)
+		fmt.Fprintf(&b, "; offsets %d to %d can't be read, the stream continues at %d", e.First, e.Next-1, e.Next)
 	}
-	b.WriteString("; put the object back as it was")
+	b.WriteString("; restore the original object")
 	return b.String()
 }
 
@@ -131,9 +131,9 @@ func isThat(x *segment.Index, ref *meta.SegmentRef) error {
 	case err != nil:
 		return meta.Errorf(meta.ErrCorrupt, "%w", err)
 	case x.Shard != k.Shard || x.Lineage != k.Lineage || x.Epoch != k.Epoch || x.FirstLSN != k.Base:
-		return meta.Errorf(meta.ErrCorrupt, "it is a segment of %s, lineage %s, epoch %d, from LSN %d on: not what its key says", x.Shard, meta.Hex(x.Lineage), x.Epoch, x.FirstLSN)
+		return meta.Errorf(meta.ErrCorrupt, "it is a segment of %s, lineage %s, epoch %d, starting at LSN %d, which does not match its key", x.Shard, meta.Hex(x.Lineage), x.Epoch, x.FirstLSN)
 	case x.FirstLSN != ref.FirstLSN || x.NextLSN != ref.NextLSN || x.FirstOffset != ref.FirstOffset || x.NextOffset != ref.NextOffset:
-		return meta.Errorf(meta.ErrCorrupt, "it holds LSN [%d, %d) and offsets [%d, %d), not what its reference says", x.FirstLSN, x.NextLSN, x.FirstOffset, x.NextOffset)
+		return meta.Errorf(meta.ErrCorrupt, "it holds LSN [%d, %d) and offsets [%d, %d), which does not match its reference", x.FirstLSN, x.NextLSN, x.FirstOffset, x.NextOffset)
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func (s *Store) list(ctx context.Context, ref *IndexRef) (*indexObject, error) {
 		var x *indexObject
 		b, err := s.fetch(ctx, r.Key, 0, r.Size, func(b []byte) (err error) {
 			if got := crc.Sum(b); got != r.CRC {
-				return meta.Errorf(meta.ErrCorrupt, "segment list sums to %08x: the manifest says %08x", got, r.CRC)
+				return meta.Errorf(meta.ErrCorrupt, "segment list: checksum mismatch: got %08x, want %08x", got, r.CRC)
 			}
 			x, err = decodeIndexObject(b)
 			return err

@@ -172,7 +172,7 @@ func (f *fsck) claims(ctx context.Context) error {
 		claims = append(claims, c)
 	}
 	if top := newest(claims); len(top) != 1 || top[0].Released {
-		f.find(Finding{Fault: FaultClaim, Key: claimFolder, Detail: fmt.Sprintf("%d claims of the newest generation stand: want one that is not released", len(top))})
+		f.find(Finding{Fault: FaultClaim, Key: claimFolder, Detail: fmt.Sprintf("%d claims of the newest generation exist: want one that is not released", len(top))})
 	}
 	return nil
 }
@@ -184,7 +184,7 @@ func (f *fsck) tombstones(ctx context.Context) error {
 		}
 		t, err := parseTombstoneKey(info.Key)
 		if err != nil {
-			f.find(Finding{Fault: FaultUnknown, Key: info.Key, Detail: "no tombstone has such a key", Bytes: info.Size})
+			f.find(Finding{Fault: FaultUnknown, Key: info.Key, Detail: "the key is not a valid tombstone key", Bytes: info.Size})
 			continue
 		}
 		b, err := f.load(ctx, info.Key)
@@ -276,7 +276,7 @@ func (f *fsck) folders(ctx context.Context, top string) iter.Seq2[folder, error]
 			}
 			id, _, err := parseShardFolder(info.Key, top)
 			if err != nil {
-				f.find(Finding{Fault: FaultUnknown, Key: info.Key, Detail: "it lies in no shard's folder", Bytes: info.Size})
+				f.find(Finding{Fault: FaultUnknown, Key: info.Key, Detail: "the key is not under the prefix of any shard", Bytes: info.Size})
 				continue
 			}
 			if id != now.id {

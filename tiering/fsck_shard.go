@@ -125,7 +125,7 @@ func (l *look) kept(ctx context.Context) error {
 		b, err := l.load(ctx, key)
 		if errors.Is(err, bucket.ErrNotExist) {
 			l.blind = true
-			l.fault(FaultMissing, key, "a snapshot names it")
+			l.fault(FaultMissing, key, "a snapshot references it")
 			continue
 		}
 		if err != nil {
@@ -135,7 +135,7 @@ func (l *look) kept(ctx context.Context) error {
 		m, err := DecodeManifest(b)
 		if err != nil {
 			l.blind = true
-			l.fault(FaultCorrupt, key, "a snapshot names it: %v", err)
+			l.fault(FaultCorrupt, key, "a snapshot references it: %v", err)
 			continue
 		}
 		older, err := l.lists(ctx, m, m.Older)
@@ -164,7 +164,7 @@ func (l *look) manifest(ctx context.Context, m *Manifest, refs []meta.SegmentRef
 		case r.FirstOffset > at:
 			l.fault(FaultGap, m.Key(), "offsets %d to %d are in no segment", at, r.FirstOffset-1)
 		case r.FirstOffset < at && at > m.StartOffset:
-			l.fault(FaultOverlap, r.Key, "it begins at offset %d: the one before ends at %d", r.FirstOffset, at)
+			l.fault(FaultOverlap, r.Key, "the segment begins at offset %d, but the previous segment ends at %d", r.FirstOffset, at)
 		}
 		at = r.NextOffset
 		if seen {
@@ -176,7 +176,7 @@ func (l *look) manifest(ctx context.Context, m *Manifest, refs []meta.SegmentRef
 		}
 	}
 	if at != m.NextOffset {
-		l.fault(FaultGap, m.Key(), "its segments end at offset %d, it at %d", at, m.NextOffset)
+		l.fault(FaultGap, m.Key(), "its segments end at offset %d, want %d", at, m.NextOffset)
 	}
 	return nil
 }
@@ -192,7 +192,7 @@ func (l *look) lists(ctx context.Context, m *Manifest, older []IndexRef) (out []
 		b, err := l.load(ctx, r.Key)
 		if errors.Is(err, bucket.ErrNotExist) {
 			l.blind = true
-			l.fault(FaultMissing, r.Key, "%s names it", m.Key())
+			l.fault(FaultMissing, r.Key, "%s references it", m.Key())
 			continue
 		}
 		if err != nil {
@@ -201,9 +201,9 @@ func (l *look) lists(ctx context.Context, m *Manifest, older []IndexRef) (out []
 		x, err := decodeIndexObject(b)
 		switch {
 		case int64(len(b)) != r.Size || crc.Sum(b) != r.CRC:
-			err = fmt.Errorf("%d bytes sum to %08x: %s wants %d and %08x", len(b), crc.Sum(b), m.Key(), r.Size, r.CRC)
+			err = fmt.Errorf("checksum mismatch: got %d bytes with checksum %08x, but %s records %d bytes with checksum %08x", len(b), crc.Sum(b), m.Key(), r.Size, r.CRC)
 		case err == nil && (x.Shard != m.Shard || x.Depth != r.Depth):
-			err = fmt.Errorf("it is of shard %s and depth %d", x.Shard, x.Depth)
+			err = fmt.Errorf("it belongs to shard %s and has depth %d", x.Shard, x.Depth)
 		}
 		if err != nil {
 			l.blind = true
@@ -248,7 +248,7 @@ func (l *look) segment(ctx context.Context, r *meta.SegmentRef) error {
 		return err
 	}
 	if sum.Sum32() != r.CRC {
-		l.fault(FaultCorrupt, r.Key, "it sums to %08x: want %08x", sum.Sum32(), r.CRC)
+		l.fault(FaultCorrupt, r.Key, "checksum mismatch: got %08x, want %08x", sum.Sum32(), r.CRC)
 	}
 	rep, err := segment.Inspect(f, size)
 	if err == nil {
@@ -300,10 +300,10 @@ func (l *look) unnamed(newest *Manifest) {
 func (l *look) loosen(info bucket.Info, parsed error, otherLineage bool) {
 	switch {
 	case parsed != nil:
-		l.found = append(l.found, Finding{Fault: FaultUnknown, Key: info.Key, Detail: "nothing in a shard's folder has such a key", Bytes: info.Size})
+		l.found = append(l.found, Finding{Fault: FaultUnknown, Key: info.Key, Detail: "the key is not a valid key for an object of a shard", Bytes: info.Size})
 	case l.blind:
 	case otherLineage:
-		l.found = append(l.found, Finding{Fault: FaultOrphan, Key: info.Key, Detail: "it is of another lineage, and no manifest in use names it", Bytes: info.Size})
+		l.found = append(l.found, Finding{Fault: FaultOrphan, Key: info.Key, Detail: "it belongs to another lineage, and no manifest in use references it", Bytes: info.Size})
 	default:
 		l.loose = append(l.loose, info.Key)
 		l.looseSize += info.Size

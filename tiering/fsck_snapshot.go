@@ -25,7 +25,7 @@ func (f *fsck) snapshots(ctx context.Context) error {
 		folder, file, _ := strings.Cut(strings.TrimPrefix(info.Key, snapshotFolder), "/")
 		id, err := meta.ParseSnapshotKey(folder)
 		if err != nil || file != descriptorFile && !strings.HasSuffix(file, partSuffix) {
-			f.find(Finding{Fault: FaultUnknown, Key: info.Key, Detail: "no snapshot has such an object", Bytes: info.Size})
+			f.find(Finding{Fault: FaultUnknown, Key: info.Key, Detail: "the key is not a valid key for an object of a snapshot", Bytes: info.Size})
 			continue
 		}
 		sizes[info.Key], f.listed[id] = info.Size, true
@@ -44,7 +44,7 @@ func (f *fsck) snapshots(ctx context.Context) error {
 		}
 		snap, err := decodeSnapshot(b)
 		if err == nil && descriptorKey(snap.ID) != key {
-			err = fmt.Errorf("it is the one of snapshot %s", snap.ID.Key())
+			err = fmt.Errorf("it is the descriptor of snapshot %s", snap.ID.Key())
 		}
 		if err != nil {
 			f.unsure = true
@@ -108,7 +108,7 @@ func (f *fsck) part(ctx context.Context, key string, want SnapshotPart) error {
 	}
 	if int64(len(b)) != want.Size || partSum(b) != want.CRC {
 		f.unsure = true
-		f.find(Finding{Fault: FaultCorrupt, Key: key, Detail: fmt.Sprintf("%d bytes sum to %08x: its descriptor wants %d and %08x", len(b), partSum(b), want.Size, want.CRC)})
+		f.find(Finding{Fault: FaultCorrupt, Key: key, Detail: fmt.Sprintf("checksum mismatch: got %d bytes with checksum %08x, but its descriptor records %d bytes with checksum %08x", len(b), partSum(b), want.Size, want.CRC)})
 		return nil
 	}
 	if f.o.Pins == nil {

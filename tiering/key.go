@@ -70,7 +70,7 @@ func ParseSegmentKey(key string) (SegmentKey, error) {
 	name, ok := strings.CutSuffix(file, segmentSuffix)
 	parts := strings.SplitN(name, "-", 4)
 	if !ok || len(parts) != 4 {
-		return SegmentKey{}, meta.Invalidf("key %q is no segment's", key)
+		return SegmentKey{}, meta.Invalidf("key %q is not a valid segment key", key)
 	}
 	var e1, e2, e3, e4 error
 	k.Lineage, e1 = meta.ParseHex[meta.Lineage](parts[0])
@@ -78,7 +78,7 @@ func ParseSegmentKey(key string) (SegmentKey, error) {
 	k.Base, e3 = meta.ParseHex[meta.LSN](parts[2])
 	k.ID, e4 = uuid.Parse(parts[3])
 	if e1 != nil || e2 != nil || e3 != nil || e4 != nil || k.String() != key {
-		return SegmentKey{}, meta.Invalidf("key %q is no segment's", key)
+		return SegmentKey{}, meta.Invalidf("key %q is not a valid segment key", key)
 	}
 	return k, nil
 }
@@ -97,7 +97,7 @@ func parseManifestKey(key string) (manifestFile, error) {
 		return manifestFile{}, err
 	}
 	f := manifestFile{Shard: shard, Depth: -1}
-	bad := meta.Invalidf("key %q is no manifest's", key)
+	bad := meta.Invalidf("key %q is not a valid manifest key", key)
 	name, index := strings.CutSuffix(file, indexSuffix)
 	if !index {
 		name = strings.TrimSuffix(file, jsonSuffix)
@@ -131,7 +131,7 @@ func parseManifestKey(key string) (manifestFile, error) {
 
 // parseShardFolder splits "<folder><namespace>/<name>/<incarnation>/<shard>/<file>".
 func parseShardFolder(key, folder string) (meta.ShardID, string, error) {
-	bad := meta.Invalidf("key %q does not lie in a shard's folder below %s", key, folder)
+	bad := meta.Invalidf("key %q is not under the prefix of a shard in %s", key, folder)
 	rest, ok := strings.CutPrefix(key, folder)
 	name, rest, named := cutStreamPath(rest)
 	parts := strings.Split(rest, "/")
@@ -166,7 +166,7 @@ func tombstoneKey(stream meta.StreamName, inc meta.Incarnation) string {
 }
 
 func parseTombstoneKey(key string) (meta.Tombstone, error) {
-	bad := meta.Invalidf("key %q is no tombstone's", key)
+	bad := meta.Invalidf("key %q is not a valid tombstone key", key)
 	rest, ok := strings.CutPrefix(key, tombstoneFolder)
 	name, file, named := cutStreamPath(rest)
 	if !ok || !named {

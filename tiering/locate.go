@@ -71,7 +71,7 @@ func (s *Store) Stretch(ctx context.Context, m *Manifest, key SegmentKey, at, le
 		return Span{}, err
 	}
 	if ref == nil {
-		return Span{}, meta.Errorf(meta.ErrNotFound, "%s is no segment of what can be read: ask anew where the records lie", name)
+		return Span{}, meta.Errorf(meta.ErrNotFound, "%s is not a readable segment: call LocateSegments again", name)
 	}
 	x, err := s.index(ctx, ref)
 	if err != nil {
@@ -81,7 +81,7 @@ func (s *Store) Stretch(ctx context.Context, m *Manifest, key SegmentKey, at, le
 	last := slices.IndexFunc(x.Blocks, func(k segment.Block) bool { return k.At+int64(k.Len) == at+length })
 	switch {
 	case first < 0 || last < first:
-		return Span{}, meta.Invalidf("%d bytes from %d on are no whole blocks of %s: ask for those that LocateSegments names", length, at, name)
+		return Span{}, meta.Invalidf("%d bytes at offset %d are not whole blocks of %s: request a range that LocateSegments returns", length, at, name)
 	case !m.live(x.Blocks[first].NextOffset):
 		return Span{}, meta.Errorf(meta.ErrNotFound, "the records at byte %d of %s were trimmed", at, name)
 	}
@@ -93,7 +93,7 @@ func swept(err error) error {
 	if !missing(err) {
 		return err
 	}
-	return meta.Errorf(meta.ErrNotFound, "%w: ask anew where the records lie", err)
+	return meta.Errorf(meta.ErrNotFound, "%w: call LocateSegments again", err)
 }
 
 // Blocks yields the bytes of a span, at most a block at a time, shared and read-only, and valid

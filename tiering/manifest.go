@@ -99,7 +99,7 @@ func (m *Manifest) validate() error {
 	case m.Shard.Incarnation == 0 || m.Shard.Shard >= meta.MaxShards || m.Mark == 0 || m.ArchivedEnd == 0:
 		return bad("incarnation, shard, mark or archived end is out of range")
 	case m.ArchivedEnd > m.Mark:
-		return bad("archived end %d lies above its own mark", m.ArchivedEnd)
+		return bad("archived end %d is greater than the LSN of its archive mark", m.ArchivedEnd)
 	case m.NextOffset > meta.MaxOffset || m.StartOffset > m.NextOffset:
 		return bad("start offset %d, next %d", m.StartOffset, m.NextOffset)
 	case len(m.Segments) > width || len(m.Older) > width*(maxDepth+1):
@@ -109,7 +109,7 @@ func (m *Manifest) validate() error {
 	for i := range m.Older {
 		x := &m.Older[i]
 		if x.Depth > depth || x.Depth < 0 || !follows(x.FirstLSN, x.NextLSN, lsn) || x.NextOffset < offset || !x.sound() {
-			return bad("index object %s does not follow the one before it", x.Key)
+			return bad("index object %s is not contiguous with its predecessor", x.Key)
 		}
 		depth, lsn, offset = x.Depth, x.NextLSN, x.NextOffset
 	}
@@ -136,7 +136,7 @@ func checkSegments(refs []meta.SegmentRef, lsn meta.LSN, offset meta.Offset) err
 		r := &refs[i]
 		if !follows(r.FirstLSN, r.NextLSN, lsn) || r.FirstLSN < first || r.NextOffset < offset || r.NextOffset <= r.FirstOffset || r.NextOffset > meta.MaxOffset ||
 			r.LastTime < r.FirstTime || r.IndexAt < 0 || r.IndexLen <= 0 || r.IndexAt > r.Size-r.IndexLen {
-			return meta.Errorf(meta.ErrCorrupt, "segment %s does not follow the one before it", r.Key)
+			return meta.Errorf(meta.ErrCorrupt, "segment %s is not contiguous with its predecessor", r.Key)
 		}
 		first, lsn, offset = r.FirstLSN, r.NextLSN, r.NextOffset
 	}
@@ -155,7 +155,7 @@ func (x *indexObject) validate() error {
 	for i := range x.Indexes {
 		r := &x.Indexes[i]
 		if r.Depth != x.Depth-1 || !follows(r.FirstLSN, r.NextLSN, lsn) || r.NextOffset < offset || !r.sound() {
-			return meta.Errorf(meta.ErrCorrupt, "segment list %s does not follow the one before it", r.Key)
+			return meta.Errorf(meta.ErrCorrupt, "segment list %s is not contiguous with its predecessor", r.Key)
 		}
 		lsn, offset = r.NextLSN, r.NextOffset
 	}

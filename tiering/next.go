@@ -76,15 +76,15 @@ func next(shard meta.ShardID, parent *Manifest, head entry.Header, mark *entry.M
 func (m *Manifest) inherit(parent *Manifest, mark *entry.MarkPayload) error {
 	if parent == nil {
 		if mark.Parent != 0 {
-			return meta.Invalidf("mark at LSN %d of %s continues the manifest of mark %d: it is needed", m.Mark, m.Shard, mark.Parent)
+			return meta.Invalidf("mark at LSN %d of %s continues the manifest of mark %d, which was not provided", m.Mark, m.Shard, mark.Parent)
 		}
 		return nil
 	}
 	switch {
 	case parent.Shard != m.Shard || parent.Mark != mark.Parent:
-		return meta.Invalidf("mark at LSN %d of %s continues the manifest of mark %d: got that of mark %d of %s", m.Mark, m.Shard, mark.Parent, parent.Mark, parent.Shard)
+		return meta.Invalidf("mark at LSN %d of %s continues the manifest of mark %d: got the manifest of mark %d of %s", m.Mark, m.Shard, mark.Parent, parent.Mark, parent.Shard)
 	case parent.Lineage > m.Lineage:
-		return meta.Errorf(meta.ErrForeign, "mark at LSN %d of %s has lineage %s: its parent is of the later %s", m.Mark, m.Shard, meta.Hex(m.Lineage), meta.Hex(parent.Lineage))
+		return meta.Errorf(meta.ErrForeign, "mark at LSN %d of %s has lineage %s: its parent has the later lineage %s", m.Mark, m.Shard, meta.Hex(m.Lineage), meta.Hex(parent.Lineage))
 	case parent.Lineage == m.Lineage && parent.Mark >= m.Mark,
 		// After a shard slept its log goes on above the mark that this manifest was made
 		// of: nothing but that mark and its confirmation lies in between.
@@ -113,7 +113,7 @@ func (m *Manifest) take(mark *entry.MarkPayload) error {
 	case s.FirstOffset < m.NextOffset:
 		return m.bad(s, "it starts at offset %d, below %d", s.FirstOffset, m.NextOffset)
 	case s.FirstOffset > max(m.NextOffset, m.StartOffset):
-		return m.bad(s, "it starts at offset %d: those from %d on would be lost", s.FirstOffset, m.NextOffset)
+		return m.bad(s, "it starts at offset %d: records from offset %d would be lost", s.FirstOffset, m.NextOffset)
 	}
 	m.Segments = append(m.Segments, *s)
 	m.NextOffset = s.NextOffset
@@ -129,7 +129,7 @@ func (m *Manifest) replace(mark *entry.MarkPayload) error {
 	}
 	at := slices.IndexFunc(m.Segments, func(r meta.SegmentRef) bool { return r.Key == mark.Inputs[0] })
 	if at < 0 || at+n > len(m.Segments) || !slices.EqualFunc(m.Segments[at:at+n], mark.Inputs, func(r meta.SegmentRef, key string) bool { return r.Key == key }) {
-		return m.bad(s, "what it is made of is not listed any more: %q", mark.Inputs)
+		return m.bad(s, "its inputs are no longer in the manifest: %q", mark.Inputs)
 	}
 	first, last := &m.Segments[at], &m.Segments[at+n-1]
 	if s.FirstLSN != first.FirstLSN || s.NextLSN != last.NextLSN || s.FirstOffset != first.FirstOffset || s.NextOffset != last.NextOffset {

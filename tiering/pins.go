@@ -53,7 +53,7 @@ func (p *Protection) Pinned(ctx context.Context, key string) (bool, error) {
 		}
 		named, err := p.pinNames(ctx, pin, o)
 		if missingOrCorrupt(err) {
-			err = meta.Errorf(meta.ErrCorrupt, "a snapshot needs manifest %s, so no segment that it may name is deleted; put it back or delete the snapshot: %w", ManifestKey(pin.Shard, pin.ID), err)
+			err = meta.Errorf(meta.ErrCorrupt, "a snapshot needs manifest %s, so no segment that it may reference is deleted; restore the manifest or delete the snapshot: %w", ManifestKey(pin.Shard, pin.ID), err)
 		}
 		if named || err != nil {
 			return named, err

@@ -45,7 +45,7 @@ func retry[T any](ctx context.Context, s *Store, limit time.Duration, op func() 
 	case last == nil:
 		return v, meta.Errorf(meta.ErrUnavailable, "bucket %s: %w", s.bucket.Location(), err)
 	case ctx.Err() != nil && !errors.Is(last, ctx.Err()):
-		return v, meta.Errorf(meta.ErrUnavailable, "given up (%w) while: %w", context.Cause(ctx), last)
+		return v, meta.Errorf(meta.ErrUnavailable, "stopped retrying (%w) after: %w", context.Cause(ctx), last)
 	}
 	return v, last
 }
@@ -79,7 +79,7 @@ func (s *Store) same(ctx context.Context, key string, data []byte) error {
 		return err
 	}
 	if !bytes.Equal(got, data) {
-		return meta.Errorf(meta.ErrConflict, "object %s in %s is there with other content: %d bytes, want %d; somebody else writes to this prefix", key, s.bucket.Location(), len(got), len(data))
+		return meta.Errorf(meta.ErrConflict, "object %s in %s already exists with different content: %d bytes, want %d; another process writes to this prefix", key, s.bucket.Location(), len(got), len(data))
 	}
 	return nil
 }

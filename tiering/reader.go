@@ -176,7 +176,7 @@ func (r *Reader) take(ctx context.Context, ref *meta.SegmentRef, p *Page, size *
 		*size += e.Size()
 	}
 	if p.Next == before {
-		err := meta.Errorf(meta.ErrCorrupt, "its index says that the block ends at offset %d, but it holds nothing from %d on", k.NextOffset, before)
+		err := meta.Errorf(meta.ErrCorrupt, "its index says that the block ends at offset %d, but the block has no records at or after offset %d", k.NextOffset, before)
 		return false, r.s.name(err, ref, k.At, int64(k.Len), before, k.NextOffset)
 	}
 	return false, nil
@@ -269,13 +269,13 @@ func (r *Reader) refresh(ctx context.Context, had *Manifest, lost *missingError,
 	if *gone == lost.key {
 		return r.s.damaged(&DamagedError{
 			Key: lost.key, First: lost.first, Next: lost.next,
-			Err: meta.Errorf(meta.ErrCorrupt, "it is missing from %s, though manifest %s names it", r.s.bucket.Location(), had.Key()),
+			Err: meta.Errorf(meta.ErrCorrupt, "it is missing from %s, although manifest %s references it", r.s.bucket.Location(), had.Key()),
 		})
 	}
 	*gone = lost.key
 	m, err := r.refetch(ctx)
 	if err != nil {
-		return meta.Errorf(meta.ErrUnavailable, "object %s is gone and the newest manifest can't be had: %w", lost.key, err)
+		return meta.Errorf(meta.ErrUnavailable, "object %s is gone and the newest manifest cannot be read: %w", lost.key, err)
 	}
 	if m == nil {
 		return meta.Errorf(meta.ErrNotFound, "object %s is gone and so is every manifest of %s", lost.key, had.Shard)

@@ -267,7 +267,7 @@ func (s *Store) RestoreSegment(ctx context.Context, mark *entry.MarkPayload, vec
 		return false, err
 	}
 	if made.Size != ref.Size || made.CRC != ref.CRC {
-		return false, meta.Errorf(meta.ErrCorrupt, "object %s is missing and cannot be made again from the log: checksum %08x, want %08x; put the object back", ref.Key, made.CRC, ref.CRC)
+		return false, meta.Errorf(meta.ErrCorrupt, "object %s is missing and cannot be rebuilt from the log: checksum %08x, want %08x; put the object back", ref.Key, made.CRC, ref.CRC)
 	}
 	return true, s.attempt(ctx, ref.Key, sealed, &made)
 }

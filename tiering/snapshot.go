@@ -122,7 +122,7 @@ func (s *Store) LoadSnapshot(ctx context.Context, id meta.SnapshotID) (*Snapshot
 	}
 	snap, err := decodeSnapshot(b)
 	if err == nil && snap.ID != id {
-		err = meta.Errorf(meta.ErrCorrupt, "it is the one of snapshot %s", snap.ID.Key())
+		err = meta.Errorf(meta.ErrCorrupt, "it is the descriptor of snapshot %s", snap.ID.Key())
 	}
 	if err != nil {
 		return nil, s.damaged(&DamagedError{Key: key, Len: int64(len(b)), Err: err})
@@ -173,7 +173,7 @@ func (s *Store) Part(ctx context.Context, snap *Snapshot, i int) ([]byte, error)
 	got, _, err := s.cache.get(ctx, cacheKey{key, 0}, func(ctx context.Context) (piece, error) {
 		b, err := s.fetch(ctx, key, 0, p.Size, func(b []byte) error {
 			if got := partSum(b); got != p.CRC {
-				return meta.Errorf(meta.ErrCorrupt, "part of a snapshot sums to %08x: its descriptor says %08x", got, p.CRC)
+				return meta.Errorf(meta.ErrCorrupt, "snapshot part: checksum mismatch: got %08x, want %08x", got, p.CRC)
 			}
 			return nil
 		})

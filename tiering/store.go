@@ -101,7 +101,7 @@ func (o Options) validate() error {
 	case o.Cluster == meta.ClusterID{}:
 		return meta.Invalidf("tiering: no cluster id given")
 	case o.DiskBytes > 0 && (o.DiskDir == "" || o.DiskFree == nil):
-		return meta.Invalidf("tiering: a cache on disk needs a directory, and to know what is free there")
+		return meta.Invalidf("tiering: a disk cache needs a directory and a function that reports its free space")
 	case o.Downloads < 1:
 		return meta.Invalidf("tiering: %d downloads at once: want 1 or more", o.Downloads)
 	case o.GetTimeout < 0 || o.FetchFor < 0 || o.UploadTimeout < 0 || o.RetryMax < 0 || o.DeleteWindow < 0:

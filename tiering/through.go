@@ -123,7 +123,7 @@ func (p *progress) add(blocks []segment.Block, b []byte) bool {
 // rest is what was not sent of the next block, which is given whole and verified.
 func (p *progress) rest(block []byte) ([]byte, error) {
 	if crc.Sum(block[:p.bytes]) != p.sum {
-		return nil, meta.Errorf(meta.ErrUnavailable, "the beginning of a block was damaged on its way from the bucket: ask for it again")
+		return nil, meta.Errorf(meta.ErrUnavailable, "the beginning of a block was damaged in transit from the bucket: request it again")
 	}
 	block, *p = block[p.bytes:], progress{blocks: p.blocks + 1}
 	return block, nil

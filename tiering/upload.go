@@ -127,7 +127,7 @@ func (s *Store) attempt(ctx context.Context, key string, sealed *Sealed, ref *me
 	}
 	stored := err == nil || errors.Is(err, meta.ErrUnknown)
 	if err == nil && (info.Size != ref.Size || info.CRC32C != ref.CRC) {
-		err = meta.Errorf(meta.ErrCorrupt, "upload of %s: the store holds %d bytes with checksum %08x, sent were %d and %08x", key, info.Size, info.CRC32C, ref.Size, ref.CRC)
+		err = meta.Errorf(meta.ErrCorrupt, "upload of %s: the store holds %d bytes with checksum %08x, but %d bytes with checksum %08x were sent", key, info.Size, info.CRC32C, ref.Size, ref.CRC)
 	}
 	if err != nil {
 		if stored {
@@ -253,7 +253,7 @@ func (p *pipeWriter) Write(b []byte) (int, error) {
 // GiveUp says that no mark will ever name an uploaded object: the caller has not
 // appended one and won't. The leader's next sweep removes it.
 func (s *Store) GiveUp(key string) {
-	s.giveUp(key, meta.Errorf(meta.ErrConflict, "no mark will name it"))
+	s.giveUp(key, meta.Errorf(meta.ErrConflict, "no archive mark will reference the object"))
 }
 
 // maxGivenUp bounds the keys remembered. One that is forgotten is swept in the

@@ -44,11 +44,11 @@ func show(ctx context.Context, bin, data, listen string, once bool) error {
 	}
 	err = t.steps(ctx)
 	if err == nil && !once {
-		fmt.Printf("\nThe service goes on at http://%s, its state is in %s, its log in %s. Ctrl-C ends it.\n", listen, data, t.log())
+		fmt.Printf("\nThe service keeps running at http://%s, its state is in %s, its log in %s. Ctrl-C stops it.\n", listen, data, t.log())
 		select {
 		case <-ctx.Done():
 		case <-t.server.Done():
-			return fmt.Errorf("the service ended by itself: see %s", t.log())
+			return fmt.Errorf("the service exited unexpectedly: see %s", t.log())
 		}
 	}
 	patient, cancel := context.WithTimeout(context.Background(), 40*time.Second)

@@ -32,14 +32,14 @@ func (t *Tour) steps(ctx context.Context) error {
 }
 
 func (t *Tour) create(ctx context.Context) error {
-	say("A stream is as cheap as a file. (One of an earlier tour is deleted first: the new one starts empty.)")
+	say("A stream is as cheap as a file. (The stream of an earlier tour is deleted first, so the new one starts empty.)")
 	_ = t.command(ctx, nil, io.Discard, "stream", "delete", stream, "--yes").Run() // there is none the first time
 	_, err := t.run(ctx, "", "stream", "create", stream)
 	return err
 }
 
 func (t *Tour) appendAndRead(ctx context.Context) error {
-	say("Lines go in through a pipe and come back as they were.")
+	say("Append lines from a pipe and read them back unchanged.")
 	if _, err := t.run(ctx, first, "append", stream); err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (t *Tour) tail(ctx context.Context) error {
 
 // tier waits until the records are in an object.
 func (t *Tour) tier(ctx context.Context) error {
-	say("The past moves to object storage: here a directory, elsewhere a bucket.")
+	say("Older records are archived in object storage: a directory here, a bucket in production.")
 	objects := filepath.Join(t.data, "objects")
 	fmt.Printf("$ find %s -name '*.seg'\n", objects)
 	for begin := time.Now(); time.Since(begin) < 2*time.Minute; {
@@ -85,7 +85,7 @@ func (t *Tour) tier(ctx context.Context) error {
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
-	return fmt.Errorf("no record has become an object within two minutes: see %s", t.log())
+	return fmt.Errorf("no record was archived within two minutes: see %s", t.log())
 }
 
 // segments lists the sealed objects of the tour's stream.
@@ -102,7 +102,7 @@ func segments(objects string) []string {
 
 // replay kills the server and shows that nothing is missing.
 func (t *Tour) replay(ctx context.Context) error {
-	say("What was acknowledged survives: the server is killed and started again.")
+	say("Acknowledged records survive a crash: the server is killed and started again.")
 	fmt.Printf("$ kill -9 %d; bin/varve dev\n", t.server.PID())
 	t.server.Kill()
 	if err := t.start(ctx); err != nil {

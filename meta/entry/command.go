@@ -210,7 +210,7 @@ func DecodeMark(b []byte) (MarkPayload, error) {
 	p.State = d.Bytes(d.Length32(MaxPayload))
 	what := d.U8()
 	if what > 2 {
-		d.Fail("byte %d says neither that there is a segment nor that there is none", what)
+		d.Fail("invalid segment flag %d", what)
 	}
 	if what > 0 {
 		s := d.SegmentRef()

@@ -80,7 +80,7 @@ func (d *Decoder) Bool() bool {
 	case 0, 1:
 		return v == 1
 	default:
-		d.Fail("byte %d is not a yes or no", v)
+		d.Fail("byte %d is not a valid boolean", v)
 		return false
 	}
 }

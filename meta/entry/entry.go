@@ -173,7 +173,7 @@ func DecodeSummed(b []byte, payloadSum uint32) (Entry, int, error) {
 	}
 	e.PayloadSum = payloadSum
 	if got, want := e.sum(b), Sum(b); got != want {
-		return Entry{}, 0, meta.Errorf(meta.ErrCorrupt, "entry LSN %d has checksum %08x: its bytes sum to %08x", e.LSN, want, got)
+		return Entry{}, 0, meta.Errorf(meta.ErrCorrupt, "entry LSN %d: checksum mismatch: stored %08x, computed %08x", e.LSN, want, got)
 	}
 	return e, n, nil
 }

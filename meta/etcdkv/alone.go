@@ -41,14 +41,14 @@ func GoAlone(ctx context.Context, dir string) error {
 // mayGoAlone looks for the members at the URLs that a member's files name.
 func mayGoAlone(ctx context.Context, dir string, peers []string) error {
 	if len(peers) == 0 {
-		return meta.Invalidf("%s holds no catalog that could go on", dir)
+		return meta.Invalidf("%s holds no catalog to recover", dir)
 	}
 	answers, err := survey(ctx, &Network{}, peers)
 	if err == nil {
 		err = ctx.Err() // the survey was cut short
 	}
 	if err == nil && len(runningOnly(answers)) > 0 {
-		err = meta.Invalidf("a member of the catalog in %s answers at one of %s: start this one, too; or, if they are too few to go on, stop them all first", dir, strings.Join(peers, ", "))
+		err = meta.Invalidf("a member of the catalog in %s answers at one of %s: start this member too; or, if the remaining members cannot form a majority, stop them all first", dir, strings.Join(peers, ", "))
 	}
 	return err
 }

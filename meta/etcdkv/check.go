@@ -186,7 +186,7 @@ func (d *dataState) visitKey(k, v []byte) error {
 		return fmt.Errorf("revision %d of key %q contradicts itself", rev, kv.Key)
 	}
 	if !strings.HasPrefix(string(kv.Key), d.prefix) {
-		return fmt.Errorf("revision %d is of key %q, which does not begin with %q", rev, kv.Key, d.prefix)
+		return fmt.Errorf("revision %d belongs to key %q, which does not begin with %q", rev, kv.Key, d.prefix)
 	}
 	if _, err := unseal(string(kv.Key), kv.Value); err != nil {
 		return err
@@ -265,16 +265,16 @@ func agree(start *walpb.Snapshot, state *raftpb.HardState, entries []*raftpb.Ent
 		}
 		last, term = e.GetIndex(), e.GetTerm()
 		if e.GetIndex() == db.index && db.term != 0 && e.GetTerm() != db.term {
-			return fmt.Errorf("entry %d is of term %d, the data file has it of term %d", db.index, e.GetTerm(), db.term)
+			return fmt.Errorf("entry %d has term %d in the log, but term %d in the data file", db.index, e.GetTerm(), db.term)
 		}
 	}
 	switch {
 	case state.GetCommit() > last:
-		return fmt.Errorf("entries up to %d were committed, it ends at %d", state.GetCommit(), last)
+		return fmt.Errorf("entries up to %d were committed, but the log ends at %d", state.GetCommit(), last)
 	case db.index > last && len(db.members) <= 1 && !db.joining: // with others, an entry may be applied before it is on this disk
-		return fmt.Errorf("the data file holds entries up to %d, it ends at %d", db.index, last)
+		return fmt.Errorf("the data file holds entries up to %d, but the log ends at %d", db.index, last)
 	case db.index < start.GetIndex():
-		return fmt.Errorf("it starts after entry %d, the data file ends at %d", start.GetIndex(), db.index)
+		return fmt.Errorf("the log starts after entry %d, but the data file ends at %d", start.GetIndex(), db.index)
 	case term > state.GetTerm() && len(entries) > 0:
 		return fmt.Errorf("entries of term %d, but the vote is of term %d", term, state.GetTerm())
 	}

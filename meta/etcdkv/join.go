@@ -176,7 +176,7 @@ func admit(opt Options, lists []answer, tokens []string, final bool) (*beginning
 	for _, m := range lists[0].members {
 		members = append(members, cmp.Or(m.Name, "?")+"="+strings.Join(m.PeerURLs, ","))
 	}
-	return nil, meta.Invalidf("the catalog is already running with the members %s, and %s at %s is none of them: run `varve cluster member add %s --broker %s` and start it again, or start it with --catalog-endpoints in place of --catalog-peers",
+	return nil, meta.Invalidf("the catalog is already running with the members %s, and %s at %s is not one of them: run `varve cluster member add %s --broker %s` and start it again, or start it with --catalog-endpoints in place of --catalog-peers",
 		strings.Join(members, ", "), opt.Name, own, own, opt.Name)
 }
 

@@ -82,7 +82,7 @@ func TestAdmit(t *testing.T) {
 		early, late string
 	}{
 		"added":                          {[]answer{list(a, 9, added), list(b, 9, added)}, "join", "join"},
-		"not added":                      {[]answer{list(a, 9), list(b, 9)}, "wait", "none of them"},
+		"not added":                      {[]answer{list(a, 9), list(b, 9)}, "wait", "not one of them"},
 		"lost its files":                 {[]answer{list(a, 9, ran), list(b, 9, ran)}, "wait", "lost its files"},
 		"first list lacks it":            {[]answer{list(a, 9), list(b, 9, added)}, "wait", "wait"},
 		"second list lacks it":           {[]answer{list(a, 9, added), list(b, 9)}, "wait", "join"},

@@ -30,11 +30,11 @@ const (
 )
 
 // ErrRemoved is for a member that the others have removed, for good.
-var ErrRemoved = errors.New("no member of the catalog any more")
+var ErrRemoved = errors.New("no longer a member of the catalog")
 
 func noMember(dir string) error {
 	return meta.Errorf(ErrRemoved, "this broker's member was removed from the catalog: start the broker with --catalog-endpoints in place of --catalog-peers; "+
-		"or put %s away, `varve cluster member add` it again, and start it", dir)
+		"or move %s aside, `varve cluster member add` it again, and start it", dir)
 }
 
 // Members lists the members by name, and how each is. It needs no quorum: without one it
@@ -95,7 +95,7 @@ func (s *Store) look(ctx context.Context, m *etcdserverpb.Member) catalog.Keeper
 	case err != nil:
 		k.Trouble = "gives no answer"
 	case r.Header.GetMemberId() != m.ID:
-		k.Trouble = "is not who answers at " + k.Client
+		k.Trouble = "is not the member that answers at " + k.Client
 	case r.Leader == 0:
 		k.Trouble = "finds no leader among the members"
 	case len(r.Errors) > 0:
@@ -118,12 +118,12 @@ func (s *Store) AddMember(ctx context.Context, peer string) error {
 		return err
 	}
 	if all[0].Peer == "" {
-		return meta.Invalidf("the catalog is kept by broker %s alone, where no other can reach it: start that with --catalog-peers %s=http://HOST:PORT and --catalog-listen http://HOST:PORT first", all[0].Name, all[0].Name)
+		return meta.Invalidf("the catalog runs only on broker %s, and other brokers cannot reach it: start that broker with --catalog-peers %s=http://HOST:PORT and --catalog-listen http://HOST:PORT first", all[0].Name, all[0].Name)
 	}
 	for _, k := range all {
 		switch {
 		case k.Peer == peer:
-			return meta.Errorf(meta.ErrExists, "the catalog has a member at %s already, %s: remove that first if its directory is lost", peer, named(k))
+			return meta.Errorf(meta.ErrExists, "the catalog has a member at %s already, %s: remove that member first if its directory is lost", peer, named(k))
 		case k.Joining:
 			return meta.Invalidf("the catalog's member at %s has not joined yet: start its broker and wait for it, or remove it; only one can join at a time", k.Peer)
 		}
@@ -204,11 +204,11 @@ func mayLeave(all []catalog.Keeper, name string, running bool) error {
 	_, runs := catalog.Spare(rest)
 	switch {
 	case count == 0:
-		return meta.Invalidf("%s is the only member that has the catalog, and everything would be lost with it: add another one first", named(out))
+		return meta.Invalidf("%s is the only member that has the catalog, and removing it would lose the catalog: add another member first", named(out))
 	case !runs:
-		return meta.Invalidf("without %s the catalog could not go on, as more than half of the %d others must run: start %s first", named(out), count, strings.Join(away, ", "))
+		return meta.Invalidf("without %s the catalog would be unavailable, because more than half of the %d others must run: start %s first", named(out), count, strings.Join(away, ", "))
 	case out.Trouble == "" && !running:
-		return meta.Invalidf("%s is running, and its broker ends when it is removed: stop that broker first, or start it with --catalog-endpoints in place of --catalog-peers; or say --running", named(out))
+		return meta.Invalidf("%s is running, and its broker exits when it is removed: stop that broker first, or start it with --catalog-endpoints in place of --catalog-peers; or pass --running", named(out))
 	}
 	return nil
 }
@@ -243,7 +243,7 @@ func (s *Store) seat(ctx context.Context) error {
 		return struct{}{}, err
 	}, backoff.WithBackOff(backoff.NewConstantBackOff(200*time.Millisecond)), backoff.WithMaxElapsedTime(s.opt.StartTimeout))
 	if err != nil {
-		return meta.Errorf(meta.ErrUnavailable, "catalog in %s: the other members did not take it in: %w", s.opt.Dir, err)
+		return meta.Errorf(meta.ErrUnavailable, "catalog in %s: the other members did not accept this member: %w", s.opt.Dir, err)
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func (n Network) validate(name string) error {
 			return meta.Invalidf("catalog: the URL to listen on for %s is %q: want http://HOST:PORT or https://HOST:PORT", what, u)
 		}
 		if strings.HasPrefix(u, "https:") && (n.Certificate == "" || n.Key == "" || n.CA == "") {
-			return meta.Invalidf("catalog: %s wants certificate, key and CA", u)
+			return meta.Invalidf("catalog: %s needs a certificate, a key and a CA", u)
 		}
 	}
 	seen := map[string]bool{}
@@ -54,7 +54,7 @@ func (n Network) validate(name string) error {
 		seen[u] = true
 	}
 	if n.Members[name] == "" {
-		return meta.Invalidf("catalog: member %q does not stand in the list of members", name)
+		return meta.Invalidf("catalog: member %q is not in the list of members", name)
 	}
 	return nil
 }

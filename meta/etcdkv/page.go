@@ -99,7 +99,7 @@ func (f *boltFile) readMeta() (free uint64, err error) {
 // page reads a page with its overflow, once.
 func (f *boltFile) page(id uint64, want uint16) ([]byte, error) {
 	if id >= f.pages {
-		return nil, fmt.Errorf("page %d lies beyond the last, %d", id, f.pages)
+		return nil, fmt.Errorf("page %d is beyond the last page, %d", id, f.pages)
 	}
 	head := make([]byte, pageHeader)
 	if _, err := f.r.ReadAt(head, int64(id)*f.pageSize); err != nil {
@@ -132,7 +132,7 @@ func (f *boltFile) page(id uint64, want uint16) ([]byte, error) {
 // tree walks a bucket's pages; keys must lie in [low, high).
 func (f *boltFile) tree(id uint64, bucket string, low, high []byte, depth int) error {
 	if depth > 32 {
-		return fmt.Errorf("page %d lies too deep", id)
+		return fmt.Errorf("page %d is nested too deeply", id)
 	}
 	b, err := f.page(id, 0)
 	if err != nil {
@@ -173,14 +173,14 @@ func (f *boltFile) elements(b []byte, bucket string, low, high []byte, depth int
 		}
 		start := uint64(at) + pos
 		if start < uint64(pageHeader+count*element) || start+klen+vlen > uint64(len(b)) {
-			return fmt.Errorf("element %d lies outside", i)
+			return fmt.Errorf("element %d is outside the page", i)
 		}
 		it.key, it.value = b[start:start+klen], b[start+klen:start+klen+vlen]
 		if i > 0 && bytes.Compare(last, it.key) >= 0 || klen == 0 && flags == leafPage {
 			return fmt.Errorf("element %d is out of order", i)
 		}
 		if flags == leafPage && low != nil && bytes.Compare(it.key, low) < 0 || high != nil && bytes.Compare(it.key, high) >= 0 {
-			return fmt.Errorf("element %d does not belong there", i)
+			return fmt.Errorf("element %d is outside the key range of its page", i)
 		}
 		last = it.key
 		items[i] = it
@@ -216,7 +216,7 @@ func (f *boltFile) elements(b []byte, bucket string, low, high []byte, depth int
 
 func (f *boltFile) bucket(name, head []byte, in string, depth int) error {
 	if in != "" {
-		return fmt.Errorf("bucket %q lies in bucket %q", name, in)
+		return fmt.Errorf("bucket %q is nested in bucket %q", name, in)
 	}
 	if len(head) < bucketHead {
 		return fmt.Errorf("bucket %q has a short header", name)

@@ -36,7 +36,7 @@ func damaged(dir string, why error) error {
 		return err
 	}
 	return meta.Errorf(meta.ErrCorrupt, "the catalog's files in %s are damaged: %w; "+
-		"nothing was changed. Put back a backup of that directory", dir, why)
+		"nothing was changed. Restore a backup of that directory", dir, why)
 }
 
 // environment returns an error with advice if the operating system refused an operation on the

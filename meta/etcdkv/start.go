@@ -70,11 +70,11 @@ func create(ctx context.Context, opt Options, f *failure) (running, error) {
 	made, abandoned := make(chan result), make(chan struct{})
 	defer close(abandoned)
 	go func() {
-		r := result{err: errors.New("etcd gave up")}
+		r := result{err: errors.New("etcd failed")}
 		defer func() {
 			if p := recover(); p != nil {
 				if r.err, _ = p.(error); r.err == nil {
-					r.err = fmt.Errorf("etcd gave up: %v", p)
+					r.err = fmt.Errorf("etcd failed: %v", p)
 				}
 			}
 			select {

@@ -97,7 +97,7 @@ func (c *Codec) Seal(b *Builder, compression Compression, p Producer) ([]byte, e
 			compression = None
 		}
 	default:
-		return nil, invalidf(ErrCompression, "%s is not written: use none or zstd", compression)
+		return nil, invalidf(ErrCompression, "writing %s is not supported: use none or zstd", compression)
 	}
 	if len(out) > MaxBatch {
 		return nil, invalidf(ErrTooLarge, "%d bytes: at most %d", len(out), MaxBatch)

@@ -159,7 +159,7 @@ func Parse(b []byte) (Info, error) {
 	case i.Compression > Zstd:
 		return Info{}, invalidf(ErrCompression, "unknown compression %d", uint8(i.Compression))
 	case attributes&^7 != 0:
-		return Info{}, invalidf(nil, "attributes %#x: transactions, control batches and log append times are not taken", attributes)
+		return Info{}, invalidf(nil, "attributes %#x: transactions, control batches and log append times are not supported", attributes)
 	case count < 1:
 		return Info{}, invalidf(nil, "%d records: at least 1", count)
 	case count > MaxCount:
@@ -169,7 +169,7 @@ func Parse(b []byte) (Info, error) {
 	case i.Compression == None && (len(b)-HeaderSize)/minRecord < i.Count:
 		return Info{}, invalidf(nil, "claims %d records in %d bytes", count, len(b)-HeaderSize)
 	case i.MaxTime < i.FirstTime:
-		return Info{}, invalidf(nil, "latest time %d lies before its first %d", i.MaxTime, i.FirstTime)
+		return Info{}, invalidf(nil, "latest time %d is before its first time %d", i.MaxTime, i.FirstTime)
 	}
 	return i, i.Producer.validate()
 }
@@ -182,7 +182,7 @@ func Check(b []byte) (Info, error) {
 		return Info{}, err
 	}
 	if got := crc.Sum(b[summedFrom:]); got != i.CRC {
-		return Info{}, invalidf(ErrChecksum, "checksum is %08x, but its bytes sum to %08x", i.CRC, got)
+		return Info{}, invalidf(ErrChecksum, "stored checksum %08x, computed %08x", i.CRC, got)
 	}
 	return i, nil
 }

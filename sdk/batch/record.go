@@ -106,7 +106,7 @@ func (s *scanner) varint() int64 {
 func (s *scanner) length(least int64, each int) int {
 	n := s.varint()
 	if n < least || n > math.MaxInt32 || n > int64(len(s.buf)/each) {
-		s.fail("a length does not fit what is there")
+		s.fail("a length does not match the remaining bytes")
 		return int(least)
 	}
 	return int(n)
@@ -183,7 +183,7 @@ func (s *scanner) record(r *Record, info *Info, index int, keep bool) {
 	}
 	delta := in.varint()
 	if in.varint() != int64(index) {
-		in.fail("its offset delta is not its place in the batch")
+		in.fail("its offset delta is not its position in the batch")
 	}
 	t := info.FirstTime + delta
 	if (t < info.FirstTime) != (delta < 0) || t > info.MaxTime || index == 0 && delta != 0 {

@@ -97,7 +97,7 @@ func (l listening) Read(p []byte) (int, error) {
 	case err == nil:
 		return n, nil
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		err = fmt.Errorf("no sign of life from %s for %v: the connection is taken for broken", l.c.conn.RemoteAddr(), l.c.silence)
+		err = fmt.Errorf("nothing received from %s for %v: the connection is considered broken", l.c.conn.RemoteAddr(), l.c.silence)
 	case errors.Is(err, io.EOF): // which would pass for the end of a frame
 		err = fmt.Errorf("%s closed the connection", l.c.conn.RemoteAddr())
 	}

@@ -160,7 +160,7 @@ func TestASideThatNeitherReadsNorSpeaksStaysConnected(t *testing.T) {
 func TestSilenceBreaksTheLink(t *testing.T) {
 	bubble(t, 0, func(t *testing.T, c *Conn, _ net.Conn) {
 		began := time.Now()
-		if _, err := c.Next(); err == nil || !strings.Contains(err.Error(), "no sign of life") || time.Since(began) != silence {
+		if _, err := c.Next(); err == nil || !strings.Contains(err.Error(), "nothing received from") || time.Since(began) != silence {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
 	})

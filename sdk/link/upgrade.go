@@ -58,7 +58,7 @@ func Accept(w http.ResponseWriter, r *http.Request, patience time.Duration) (*Co
 	ms, _ := strconv.ParseUint(r.Header.Get(silenceHeader), 10, 32) // what is no number is out of range
 	silence := time.Duration(ms) * time.Millisecond
 	if r.ProtoMajor != 1 || r.ContentLength != 0 || r.Header.Get("Upgrade") != protocol || silence < leastSilence || silence > mostSilence {
-		err := fmt.Errorf("%w: that takes HTTP/1.1, no body, \"Upgrade: %s\" and a %s of %d to %d",
+		err := fmt.Errorf("%w: the upgrade requires HTTP/1.1, no body, \"Upgrade: %s\" and a %s of %d to %d",
 			ErrRefused, protocol, silenceHeader, leastSilence.Milliseconds(), mostSilence.Milliseconds())
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return nil, err

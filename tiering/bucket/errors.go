@@ -12,12 +12,12 @@ import (
 // that rooms above need to know only those. Test with errors.Is.
 var (
 	ErrNotExist    = meta.Errorf(meta.ErrNotFound, "no such object")
-	ErrExists      = meta.Errorf(meta.ErrExists, "the object exists already and is not this writer's")
+	ErrExists      = meta.Errorf(meta.ErrExists, "the object already exists and was written by another writer")
 	ErrUnknown     = meta.Errorf(meta.ErrUnknown, "outcome unknown")
 	ErrUnavailable = meta.Errorf(meta.ErrUnavailable, "the object store is unavailable")
-	ErrCorrupt     = meta.Errorf(meta.ErrCorrupt, "the object's bytes are not what they should be")
+	ErrCorrupt     = meta.Errorf(meta.ErrCorrupt, "the object is corrupt")
 	ErrInvalid     = meta.Errorf(meta.ErrInvalid, "invalid")
-	ErrTooLarge    = meta.Errorf(meta.ErrExhausted, "the object is larger than the caller takes")
+	ErrTooLarge    = meta.Errorf(meta.ErrExhausted, "the object is larger than the caller's limit")
 
 	// ErrRefused says that repeating the request will not help until an operator changes
 	// something: the bucket is missing, the region is wrong, the store's certificate is

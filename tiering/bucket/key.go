@@ -48,7 +48,7 @@ func checkPath(what, path string, limit int, beginning bool) error {
 	}
 	for i := range len(path) {
 		if c := path[i]; c != '/' && !keyByte(c) {
-			return invalid("%s %q has the byte %q at %d; letters, digits and -_.~+=@!, are taken", what, path, c, i)
+			return invalid("%s %q has the byte %q at %d; letters, digits and -_.~+=@!, are allowed", what, path, c, i)
 		}
 	}
 	elements := strings.Split(path, "/")
@@ -62,7 +62,7 @@ func checkPath(what, path string, limit int, beginning bool) error {
 		case e == "." || e == "..":
 			return invalid("%s %q has the element %q", what, path, e)
 		case strings.HasSuffix(e, reserved):
-			return invalid("%s %q has an element that ends in %s, which MinIO keeps for itself", what, path, reserved)
+			return invalid("%s %q has an element that ends in %s, which MinIO reserves", what, path, reserved)
 		case len(e) > MaxElement:
 			return invalid("%s %q has an element of %d bytes; the longest is %d", what, path, len(e), MaxElement)
 		}

@@ -50,7 +50,7 @@ func (id *Identity) Validate() error {
 	case id.Shard.Incarnation == 0 || id.Shard.Shard >= meta.MaxShards:
 		return meta.Invalidf("segment of %s: incarnation 0 or shard above %d", id.Shard, meta.MaxShards-1)
 	case id.Epoch == 0:
-		return meta.Invalidf("segment of %s: epoch 0 writes nothing", id.Shard)
+		return meta.Invalidf("segment of %s: epoch 0 is not valid", id.Shard)
 	case id.FirstLSN == 0 || id.NextLSN <= id.FirstLSN:
 		return meta.Invalidf("segment of %s: LSN range [%d, %d) is empty", id.Shard, id.FirstLSN, id.NextLSN)
 	}
@@ -156,7 +156,7 @@ func decodeHeader(b []byte) (Identity, error) {
 		return Identity{}, meta.Errorf(meta.ErrCorrupt, "segment header has %d bytes: want %d", len(b), n)
 	}
 	if got, want := crc.Sum(b[:n-4]), binary.LittleEndian.Uint32(b[n-4:]); got != want {
-		return Identity{}, meta.Errorf(meta.ErrCorrupt, "segment header sums to %08x: it says %08x", got, want)
+		return Identity{}, meta.Errorf(meta.ErrCorrupt, "segment header checksum mismatch: got %08x, want %08x", got, want)
 	}
 	return decodeIdentity(b[fixedHeader:n-4], binary.LittleEndian.Uint16(b[10:]))
 }

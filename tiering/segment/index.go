@@ -97,7 +97,7 @@ func ParseTail(tail []byte, size int64) (*Index, error) {
 		return nil, meta.Errorf(meta.ErrFormatLevel, "segment has version %d: this build reads %d; start a newer build", v, Version)
 	}
 	if got, want := crc.Sum(f[:60]), le.Uint32(f[60:]); got != want {
-		return nil, meta.Errorf(meta.ErrCorrupt, "segment footer sums to %08x: it says %08x", got, want)
+		return nil, meta.Errorf(meta.ErrCorrupt, "segment footer checksum mismatch: got %08x, want %08x", got, want)
 	}
 	at, n := le.Uint64(f[16:]), le.Uint64(f[24:])
 	if le.Uint64(f[48:]) != uint64(size) || n > MaxIndex || at > uint64(size) || at+n+FooterSize != uint64(size) {
@@ -108,7 +108,7 @@ func ParseTail(tail []byte, size int64) (*Index, error) {
 	}
 	body := tail[len(tail)-FooterSize-int(n) : len(tail)-FooterSize]
 	if got, want := crc.Sum(body), le.Uint32(f[12:]); got != want {
-		return nil, meta.Errorf(meta.ErrCorrupt, "segment index sums to %08x: it says %08x", got, want)
+		return nil, meta.Errorf(meta.ErrCorrupt, "segment index checksum mismatch: got %08x, want %08x", got, want)
 	}
 	x := &Index{Size: size, headerLen: le.Uint32(f[56:]), StateLen: le.Uint32(f[40:]), StateCRC: le.Uint32(f[44:])}
 	if x.headerLen > fixedHeader+maxIdentity+4 || x.StateLen > MaxState || le.Uint64(f[32:])+uint64(x.StateLen) != at {
@@ -166,13 +166,13 @@ func (x *Index) validate() error {
 			k.FirstLSN <= prev.LastLSN || k.LastLSN < k.FirstLSN || k.LastLSN >= x.NextLSN ||
 			k.FirstOffset < prev.NextOffset || k.NextOffset <= k.FirstOffset ||
 			k.FirstTime < prev.LastTime || k.LastTime < k.FirstTime {
-			return bad("block %d does not follow the one before it", i)
+			return bad("block %d is not contiguous with its predecessor", i)
 		}
 		prev = k
 	}
 	if x.Blocks[0].FirstOffset != x.FirstOffset || x.Blocks[0].FirstTime != x.FirstTime ||
 		prev.NextOffset != x.NextOffset || prev.LastTime != x.LastTime {
-		return bad("blocks span another range than the segment")
+		return bad("the range of the blocks differs from the range of the segment")
 	}
 	return nil
 }
@@ -202,7 +202,7 @@ func (k *Block) Verify(data []byte) error {
 		return meta.Errorf(meta.ErrCorrupt, "block at %d has %d bytes: want %d", k.At, len(data), k.Len)
 	}
 	if got := crc.Sum(data); got != k.CRC {
-		return meta.Errorf(meta.ErrCorrupt, "block at %d sums to %08x: the index says %08x", k.At, got, k.CRC)
+		return meta.Errorf(meta.ErrCorrupt, "block at offset %d: checksum mismatch: got %08x, want %08x", k.At, got, k.CRC)
 	}
 	return nil
 }

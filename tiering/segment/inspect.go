@@ -106,7 +106,7 @@ func ReadState(r io.ReaderAt, x *Index) ([]byte, error) {
 // VerifyState checks the state's bytes. Errors are [meta.ErrCorrupt].
 func (x *Index) VerifyState(b []byte) error {
 	if got := crc.Sum(b); len(b) != int(x.StateLen) || got != x.StateCRC {
-		return meta.Errorf(meta.ErrCorrupt, "segment state of %d bytes sums to %08x: want %d bytes and %08x", len(b), got, x.StateLen, x.StateCRC)
+		return meta.Errorf(meta.ErrCorrupt, "segment state checksum mismatch: got %d bytes with checksum %08x, want %d bytes with checksum %08x", len(b), got, x.StateLen, x.StateCRC)
 	}
 	return nil
 }

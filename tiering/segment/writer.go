@@ -209,7 +209,7 @@ const (
 func NextOffset(e *entry.Entry) (meta.Offset, error) {
 	p := e.Payload
 	if len(p) < kafkaHeader || p[kafkaMagicAt] != kafkaMagicTwo {
-		return 0, meta.Errorf(meta.ErrCorrupt, "entry LSN %d: its payload of %d bytes is no magic 2 record batch", e.LSN, len(p))
+		return 0, meta.Errorf(meta.ErrCorrupt, "entry LSN %d: its payload of %d bytes is not a magic 2 record batch", e.LSN, len(p))
 	}
 	if base := binary.BigEndian.Uint64(p); meta.Offset(base) != e.Offset {
 		return 0, meta.Errorf(meta.ErrCorrupt, "entry LSN %d has offset %d: its batch says %d", e.LSN, e.Offset, base)

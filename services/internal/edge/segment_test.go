@@ -226,14 +226,14 @@ func TestC6_SegmentsAreNotGuessed(t *testing.T) {
 		{"an open range", span.GetUrl(), "bytes=0-", 400, "want whole blocks"},
 		{"two ranges", span.GetUrl(), whole + ",0-1", 400, "want whole blocks"},
 		{"backwards", span.GetUrl(), "bytes=9-1", 400, "want whole blocks"},
-		{"all there could be", span.GetUrl(), "bytes=0-9223372036854775807", 400, "no whole blocks"},
-		{"the header of the segment", span.GetUrl(), "bytes=0-15", 400, "no whole blocks"},
-		{"a part of a block", span.GetUrl(), fmt.Sprintf("bytes=%d-%d", span.GetFirstByte(), span.GetFirstByte()+10), 400, "no whole blocks"},
-		{"another object of the folder", folder + "/x.seg", whole, 400, "no segment's"},
+		{"all there could be", span.GetUrl(), "bytes=0-9223372036854775807", 400, "not whole blocks"},
+		{"the header of the segment", span.GetUrl(), "bytes=0-15", 400, "not whole blocks"},
+		{"a part of a block", span.GetUrl(), fmt.Sprintf("bytes=%d-%d", span.GetFirstByte(), span.GetFirstByte()+10), 400, "not whole blocks"},
+		{"another object of the folder", folder + "/x.seg", whole, 400, "not a valid segment key"},
 		{"a manifest", "/streams/../manifests/a/b/x.json", whole, 404, ""},
-		{"a way out", "/streams/a/b/..%2f..%2f..%2fclaims%2fx", whole, 400, "shard's folder"},
+		{"a way out", "/streams/a/b/..%2f..%2f..%2fclaims%2fx", whole, 400, "not under the prefix of a shard"},
 		{"another stream's key", stray, whole, 404, ""},
-		{"a segment that nothing names", folder + strings.Replace(file, file[len(file)-8:len(file)-4], "0000", 1), whole, 404, "no segment of what can be read"},
+		{"a segment that nothing names", folder + strings.Replace(file, file[len(file)-8:len(file)-4], "0000", 1), whole, 404, "not a readable segment"},
 	} {
 		if code, body := get(nil, c.path, c.ranges); code != c.code || !strings.Contains(body, c.says) {
 			t.Errorf("%s: %d %.200q", c.name, code, body)

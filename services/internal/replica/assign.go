@@ -53,7 +53,7 @@ func (r *Replica) settle() bool {
 	case a.Reform != nil && d.lineage == a.Reform.From && d.lineage < a.Lineage && !d.broken && d.epochAt(a.Reform.LSN) == a.Reform.Epoch:
 		return r.reform(a.Reform)
 	case a.Base != nil && d.lineage != 0 && d.lineage < a.Lineage && d.tail.lsn > a.Base.LSN && r.alone() && !d.Contradicts(a.Base):
-		r.stop(fmt.Errorf("the row's base at LSN %d would drop what this copy, its only member, has up to LSN %d: re-form the shard from the copy instead", a.Base.LSN, d.tail.lsn))
+		r.stop(fmt.Errorf("the catalog's base at LSN %d would drop entries up to LSN %d from this replica, the shard's only member: re-form the shard from the replica instead", a.Base.LSN, d.tail.lsn))
 		return false
 	case a.Base != nil && (d.lineage < a.Lineage || d.lineage == a.Lineage && d.below(a.Base)):
 		return r.install(a.Base)
@@ -65,7 +65,7 @@ func (r *Replica) settle() bool {
 		r.writeLocal(l)
 		return r.role != Stopped
 	case d.lineage < a.Lineage:
-		r.why = fmt.Errorf("this copy is of lineage %d, the shard of %d: it is set aside", d.lineage, a.Lineage)
+		r.why = fmt.Errorf("this replica has lineage %d, but the shard has lineage %d: the replica is set aside", d.lineage, a.Lineage)
 		return false
 	default:
 		return false
@@ -122,7 +122,7 @@ func (r *Replica) replace(n *installation) bool {
 // reform goes on in the next lineage from an entry that this copy holds.
 func (r *Replica) reform(f *Reform) bool {
 	if f.LSN < r.d.state.lsn {
-		r.stop(fmt.Errorf("re-forming at LSN %d would drop what is committed up to %d", f.LSN, r.d.state.lsn))
+		r.stop(fmt.Errorf("re-forming at LSN %d would drop entries committed up to %d", f.LSN, r.d.state.lsn))
 		return false
 	}
 	from := len(r.out.records)

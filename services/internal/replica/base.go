@@ -87,7 +87,7 @@ func (r *Replica) onBase(m *Message) {
 		return
 	}
 	if d.state.lsn > b.LSN {
-		r.why = fmt.Errorf("the leader's base ends at LSN %d, but entries up to %d are known to be committed: the copy waits for a later one", b.LSN, d.state.lsn)
+		r.why = fmt.Errorf("the leader's base ends at LSN %d, but entries up to %d are known to be committed: the replica waits for a later base", b.LSN, d.state.lsn)
 		return
 	}
 	whole := meta.LSN(0) // to be measured anew

@@ -42,7 +42,7 @@ func (r *Replica) proposeMembers(p *Propose) {
 		return
 	}
 	if r.change != nil {
-		r.refuse(r.change.id, meta.Errorf(meta.ErrConflict, "shard %s: another change of members took the place of this one", r.shard))
+		r.refuse(r.change.id, meta.Errorf(meta.ErrConflict, "shard %s: another change of members superseded this one", r.shard))
 	}
 	if r.change = c; slices.Equal(next, r.row.Members) {
 		r.change = nil
@@ -64,7 +64,7 @@ func (r *Replica) mayChange(c *change) error {
 	added, removed := 0, 0
 	for i, m := range c.members {
 		if m.Storage.IsZero() || i > 0 && c.members[i-1].Broker == m.Broker {
-			return meta.Invalidf("member %s has no storage id, or its broker stands twice", m)
+			return meta.Invalidf("member %s has no storage id, or its broker is listed twice", m)
 		}
 		if !slices.Contains(r.row.Members, m) {
 			added++
@@ -80,7 +80,7 @@ func (r *Replica) mayChange(c *change) error {
 	case !slices.Contains(c.members, r.cfg.Self):
 		return meta.Invalidf("shard %s: its leader, %s, must stay a member: move the leadership first", r.shard, r.cfg.Self)
 	case added > 1 || removed > 1:
-		return meta.Invalidf("shard %s: %d members would come and %d leave: change one at a time", r.shard, added, removed)
+		return meta.Invalidf("shard %s: %d members would join and %d would leave: change one at a time", r.shard, added, removed)
 	}
 	return nil
 }
@@ -262,7 +262,7 @@ func (r *Replica) settled(landed bool, why error) {
 		return
 	}
 	if why == nil {
-		why = meta.Errorf(meta.ErrConflict, "shard %s: its row was changed by somebody else: try again", r.shard)
+		why = meta.Errorf(meta.ErrConflict, "shard %s: its catalog entry was changed concurrently: try again", r.shard)
 	}
 	r.refuse(id, why)
 }
@@ -279,7 +279,7 @@ func (c *change) abandoned(shard meta.ShardID, reason error) Answer {
 // delays says what a change waits for, for people.
 func (r *Replica) delays(c *change) (w []string) {
 	if c.open {
-		return []string{"the catalog: it is not known yet what became of the transaction"}
+		return []string{"the catalog: the outcome of the transaction is not known yet"}
 	}
 	need := max(r.openLSN, r.d.state.lsn)
 	for i := range r.peers {
@@ -289,7 +289,7 @@ func (r *Replica) delays(c *change) (w []string) {
 		}
 		why := r.absence(p)
 		if why == "" && r.leaving(p) {
-			why = "was a member before, and its broker did not forget that copy yet"
+			why = "was a member before, and its broker has not removed the old replica yet"
 		}
 		if why == "" {
 			why = fmt.Sprintf("holds the log to LSN %d, of %d", p.match, need)

@@ -109,7 +109,7 @@ func (b *batchHeader) repeats(s *stored, lsn meta.LSN) verdict {
 	return verdict{known: true, duplicate: true, offset: s.offset, time: s.time, lsn: lsn}
 }
 
-var errClosed = errors.New("the shard is being put to sleep: try again, it wakes up in its next epoch")
+var errClosed = errors.New("the shard is entering hibernation: try again, it wakes up in its next epoch")
 
 // conditions checks fence token and expected offset, in this order, at the log's end.
 func (r *Replica) conditions(p *Propose) error {
@@ -118,7 +118,7 @@ func (r *Replica) conditions(p *Propose) error {
 		return err
 	}
 	if p.FenceToken == nil && t.strict && t.token != "" {
-		return meta.Errorf(meta.ErrFenced, "the stream takes only appends that name its fence token: name it")
+		return meta.Errorf(meta.ErrFenced, "the stream accepts only appends with its fence token: set the token on the append")
 	}
 	if p.ExpectedOffset != nil && *p.ExpectedOffset != t.next {
 		return &meta.ConditionFailed{Expected: *p.ExpectedOffset, Actual: t.next}
@@ -128,7 +128,7 @@ func (r *Replica) conditions(p *Propose) error {
 
 func (r *Replica) token(p *Propose) error {
 	if p.FenceToken != nil && *p.FenceToken != r.d.tail.token {
-		return meta.Errorf(meta.ErrFenced, "fence token %q is not the stream's: another writer took over", *p.FenceToken)
+		return meta.Errorf(meta.ErrFenced, "fence token %q is not the stream's current token: another writer took over", *p.FenceToken)
 	}
 	return nil
 }
@@ -144,7 +144,7 @@ func (r *Replica) room(v *verdict, most int) error {
 	// The exact count walks what is pending: only where the bound is near.
 	if !v.known && most > 0 && len(r.d.state.table.clients)+len(r.d.over.last) >= most {
 		if n := r.producers(); n >= most {
-			return meta.Errorf(meta.ErrExhausted, "shard %s has %d producers and takes at most %d: use fewer, longer sessions, or raise the stream's producers_max", r.shard, n, most)
+			return meta.Errorf(meta.ErrExhausted, "shard %s has %d producers and allows at most %d: use fewer, longer sessions, or raise the stream's producers_max", r.shard, n, most)
 		}
 	}
 	size := r.d.tableSize()

@@ -133,7 +133,7 @@ func decodeState(d *entry.Decoder) *State {
 func count(d *entry.Decoder, most, size int) int {
 	n := d.Length32(most)
 	if n > d.Rest()/size {
-		d.Fail("counts %d things of at least %d bytes in the %d bytes left", n, size, d.Rest())
+		d.Fail("counts %d items of at least %d bytes in the %d bytes left", n, size, d.Rest())
 		return 0
 	}
 	return n
@@ -176,7 +176,7 @@ func (s *State) check(d *entry.Decoder) {
 	}
 	for i, c := range s.table.clients {
 		if i > 0 && c.id <= s.table.clients[i-1].id {
-			d.Fail("producer %d stands after %d", c.id, s.table.clients[i-1].id)
+			d.Fail("producer %d is out of order after %d", c.id, s.table.clients[i-1].id)
 			return
 		}
 		if c.age > s.age {
@@ -323,7 +323,7 @@ func DecodeDurable(b []byte) (*Durable, error) {
 		d.Fail("mark %d, expiry %d, start %d do not fit the state", l.commit, l.expiry, r.start)
 	}
 	if d.Err() == nil && r.broken && (!r.stranger || r.tail.lsn > 0) {
-		d.Fail("a broken log is a stranger's, and empty")
+		d.Fail("a broken log must be empty and its replica untrusted")
 	}
 	for range count(d, maxOverlay, smallestItem) {
 		it := decodeItem(d)

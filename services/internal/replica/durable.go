@@ -120,13 +120,13 @@ func (d *Durable) fits(e *entry.Entry, it *item) error {
 	case e.Time < t.time:
 		return meta.Errorf(meta.ErrCorrupt, "entry LSN %d has append time %d, before %d of the one before it", e.LSN, e.Time, t.time)
 	case e.Lineage > d.lineage:
-		return meta.Errorf(meta.ErrCorrupt, "entry LSN %d is of lineage %d: this copy is of %d", e.LSN, e.Lineage, d.lineage)
+		return meta.Errorf(meta.ErrCorrupt, "entry LSN %d has lineage %d: this replica has lineage %d", e.LSN, e.Lineage, d.lineage)
 	case e.Epoch > d.promise:
-		return meta.Errorf(meta.ErrCorrupt, "entry LSN %d is of epoch %d: this copy promised only %d", e.LSN, e.Epoch, d.promise)
+		return meta.Errorf(meta.ErrCorrupt, "entry LSN %d has epoch %d: this replica promised only epoch %d", e.LSN, e.Epoch, d.promise)
 	case e.Epoch < t.epoch, e.Epoch > t.epoch && e.Kind != entry.Open, e.Epoch == t.epoch && e.Kind == entry.Open:
 		return meta.Errorf(meta.ErrCorrupt, "%s entry LSN %d has epoch %d after epoch %d", e.Kind, e.LSN, e.Epoch, t.epoch)
 	case e.Epoch == t.closed && e.Kind != entry.Mark && e.Kind != entry.Confirm:
-		return meta.Errorf(meta.ErrCorrupt, "%s entry LSN %d stands after the close of epoch %d", e.Kind, e.LSN, e.Epoch)
+		return meta.Errorf(meta.ErrCorrupt, "%s entry LSN %d follows the close of epoch %d", e.Kind, e.LSN, e.Epoch)
 	}
 	return nil
 }

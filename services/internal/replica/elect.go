@@ -147,7 +147,7 @@ func (r *Replica) copyFrom(best int) {
 		r.named = b.member
 		return
 	case known && agreed < r.d.state.lsn:
-		r.stop(fmt.Errorf("the best log, %s, differs after LSN %d, but this copy knows entries up to %d to be committed", b.member, agreed, r.d.state.lsn))
+		r.stop(fmt.Errorf("the best log, %s, differs after LSN %d, but this replica knows entries up to %d to be committed", b.member, agreed, r.d.state.lsn))
 		return
 	}
 	r.baseless = !known || agreed+1 < b.first

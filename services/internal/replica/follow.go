@@ -40,10 +40,10 @@ func (r *Replica) onReconcile(m *Message) {
 	agreed, known := r.agrees(m.Vector, m.Last)
 	switch {
 	case !known || agreed+1 < d.start:
-		r.why = fmt.Errorf("the leader's log and this one have no epoch in common: nothing is cut; the copy needs a base")
+		r.why = fmt.Errorf("the leader's log and this one have no epoch in common: nothing is truncated; the replica needs a base")
 		return
 	case agreed < d.state.lsn:
-		r.stop(fmt.Errorf("the leader of epoch %d asks to cut the log after LSN %d, but entries up to %d are known to be committed", m.Epoch, agreed, d.state.lsn))
+		r.stop(fmt.Errorf("the leader of epoch %d asks to truncate the log after LSN %d, but entries up to %d are known to be committed", m.Epoch, agreed, d.state.lsn))
 		return
 	}
 	r.why = nil

@@ -96,7 +96,7 @@ func TestChangedIDForgetsEverything(t *testing.T) {
 		w.deliver(late[0])
 		ns[0].silent(x) // node 0 alone has it
 		s := ns[0].r.Status()
-		must(slices.Contains(s.Waiting, fmt.Sprintf("%s: its broker holds storage %s now, a stranger", ns[1].cfg.Self, wiped.Storage)), "%+v", s.Waiting)
+		must(slices.Contains(s.Waiting, fmt.Sprintf("%s: its broker holds storage %s now, so the replica is untrusted", ns[1].cfg.Self, wiped.Storage)), "%+v", s.Waiting)
 	})
 }
 

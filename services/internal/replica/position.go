@@ -86,17 +86,17 @@ func (r *Replica) proposePosition(p *Propose) {
 	case r.closed():
 		r.negative(p.ID, meta.Errorf(meta.ErrUnavailable, "shard %s: %w", r.shard, errClosed), false)
 	case p.Lineage != 0 && p.Lineage != r.d.lineage:
-		r.refuse(p.ID, meta.Errorf(meta.ErrConflict, "group %s has read lineage %s of shard %s, which has gone on to %s", p.Group, meta.Hex(p.Lineage), r.shard, meta.Hex(r.d.lineage)))
+		r.refuse(p.ID, meta.Errorf(meta.ErrConflict, "group %s has read lineage %s of shard %s, which now has lineage %s", p.Group, meta.Hex(p.Lineage), r.shard, meta.Hex(r.d.lineage)))
 	case !p.Forget && p.Start > t.next:
 		r.negative(p.ID, &meta.OffsetOutOfRange{Asked: p.Start, Start: t.start, End: t.next}, false)
 	case there:
 		r.unchanged(p.ID)
 	case p.ExpectedOffset != nil && *p.ExpectedOffset != at:
-		r.negative(p.ID, meta.Errorf(meta.ErrConflict, "group %s was moved by somebody else: %w", p.Group, &meta.ConditionFailed{Expected: *p.ExpectedOffset, Actual: at}), false)
+		r.negative(p.ID, meta.Errorf(meta.ErrConflict, "group %s was moved by another client: %w", p.Group, &meta.ConditionFailed{Expected: *p.ExpectedOffset, Actual: at}), false)
 	case !p.Forget && !p.Rewind && p.Start < at:
 		r.unchanged(p.ID)
 	case !known && r.crowded():
-		r.negative(p.ID, meta.Errorf(meta.ErrExhausted, "shard %s has no room for the position of another group: delete groups that are not used any more", r.shard), false)
+		r.negative(p.ID, meta.Errorf(meta.ErrExhausted, "shard %s has reached its limit of group positions: delete groups that are not used any more", r.shard), false)
 	default:
 		c := entry.PositionPayload{Group: p.Group, Forget: p.Forget}
 		if !p.Forget {
@@ -135,7 +135,7 @@ func (t *table) decodePositions(d *entry.Decoder) {
 	t.placed = meta.LSN(d.U64())
 	n := count(d, d.Rest()/(positionSize+1), positionSize+1)
 	if d.Err() == nil && n == 0 {
-		d.Fail("says that there are positions, and has none")
+		d.Fail("the group positions section is empty")
 	}
 	t.positions = make([]Position, 0, n)
 	for range n {

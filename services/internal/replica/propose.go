@@ -221,13 +221,13 @@ func (r *Replica) proposeMark(p *Propose) {
 	case err != nil:
 		r.refuse(p.ID, meta.Invalidf("archive mark of %d bytes can't be read: %w", len(p.Bytes), err))
 	case m.End > r.d.state.lsn+1:
-		r.refuse(p.ID, meta.Invalidf("archive mark ends at LSN %d: only what is committed is archived, up to %d", m.End, r.d.state.lsn))
+		r.refuse(p.ID, meta.Invalidf("archive mark ends at LSN %d: only committed entries can be archived, up to %d", m.End, r.d.state.lsn))
 	case m.Segment != nil && m.Segment.NextOffset > r.d.state.next:
-		r.refuse(p.ID, meta.Invalidf("archive mark's segment ends at offset %d: only what is committed is archived, up to %d", m.Segment.NextOffset, r.d.state.next))
+		r.refuse(p.ID, meta.Invalidf("archive mark's segment ends at offset %d: only committed entries can be archived, up to %d", m.Segment.NextOffset, r.d.state.next))
 	case len(r.d.state.marks)+r.d.over.len() >= r.cfg.Limits.Marks && r.openMarks() >= r.cfg.Limits.Marks:
 		r.refuse(p.ID, meta.Errorf(meta.ErrExhausted, "%d archive marks wait for their manifests: put those first", r.openMarks()))
 	case p.Epoch != 0 && p.Epoch != r.epoch:
-		r.refuse(p.ID, meta.Errorf(meta.ErrConflict, "archive mark of epoch %d in epoch %d: what it names is garbage by now", p.Epoch, r.epoch))
+		r.refuse(p.ID, meta.Errorf(meta.ErrConflict, "archive mark of epoch %d in epoch %d: the objects it references may have been garbage collected", p.Epoch, r.epoch))
 	case m.Start != t.archived || m.Parent != t.mark:
 		r.negative(p.ID, meta.Errorf(meta.ErrConflict, "archive mark starts at LSN %d after mark %d: the archived end is %d, made by mark %d", m.Start, m.Parent, t.archived, t.mark), false)
 	default:

@@ -115,7 +115,7 @@ func (r *Replica) waiting() []string {
 	}
 	var w []string
 	if !(r.named == meta.Member{}) {
-		w = append(w, fmt.Sprintf("%s: has the best log, out of this copy's reach; it should lead", r.named))
+		w = append(w, fmt.Sprintf("%s: has the best log, but this replica cannot catch up from it; it should lead", r.named))
 	}
 	for i := range r.peers {
 		p := &r.peers[i]
@@ -130,19 +130,19 @@ func (r *Replica) waiting() []string {
 func (r *Replica) absence(p *peer) string {
 	switch {
 	case !p.fenced && !p.now.IsZero():
-		return fmt.Sprintf("its broker holds storage %s now, a stranger", p.now)
+		return fmt.Sprintf("its broker holds storage %s now, so the replica is untrusted", p.now)
 	case !p.fenced:
 		return "gave no answer"
 	case p.lost:
-		return "a stranger, it ends below what it had acknowledged"
+		return "untrusted, it has lost entries that it acknowledged"
 	case p.stranger:
-		return "a stranger, it may have lost entries"
+		return "untrusted, it may have lost entries"
 	case p.missed > 1:
-		return "gives no answer any more"
+		return "no longer answers"
 	case r.role == Fencing || p.self || p.adopted:
 		return ""
 	case r.lacks(p) && r.d.baseMark() == 0:
-		return "ends below this log's start: it needs the base that the shard's row names"
+		return "ends below this log's start: it needs the base recorded in the catalog"
 	}
 	return "has not adopted the epoch yet"
 }

@@ -38,7 +38,7 @@ func (b *Bucket) copy(ctx context.Context, f *os.File, key string, body bucket.B
 	case err != nil:
 		return 0, 0, fmt.Errorf("read the body of %q: %w", key, err)
 	case m != nil && sum != w.sum:
-		return 0, 0, b.failf("put", key, bucket.ErrCorrupt, "the body's CRC32C is %08x, not %08x", w.sum, sum)
+		return 0, 0, b.failf("put", key, bucket.ErrCorrupt, "body checksum mismatch: got CRC32C %08x, want %08x", w.sum, sum)
 	}
 	return w.size, w.sum, nil
 }

@@ -22,11 +22,11 @@ func (b *Bucket) fail(op, key string, err error) error {
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
 		e.Kind, e.Advice = bucket.ErrDenied, "give this user the right to read and write below the directory"
 	case errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR):
-		e.Kind, e.Advice = bucket.ErrInvalid, "no key may be the folder of another"
+		e.Kind, e.Advice = bucket.ErrInvalid, "a key must not be a parent directory of another key"
 	case errors.Is(err, fs.ErrClosed):
 		e.Kind, e.Advice = bucket.ErrUnavailable, "the bucket was closed"
 	default:
-		e.Kind, e.Advice = bucket.ErrUnavailable, "look at the disk and try again"
+		e.Kind, e.Advice = bucket.ErrUnavailable, "check the disk and try again"
 	}
 	return e
 }
@@ -62,7 +62,7 @@ func (b *Bucket) here(op, key string) error {
 		return nil
 	}
 	return &bucket.Error{Op: op, Bucket: b.Location(), Key: key, Kind: bucket.ErrUnavailable, Err: err,
-		Advice: "the directory was moved, unmounted or replaced; bring it back, and restart if it is another one"}
+		Advice: "the directory was moved, unmounted or replaced; restore it, and restart the broker if it is a different directory"}
 }
 
 func isMissing(err error) bool {

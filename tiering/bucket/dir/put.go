@@ -30,7 +30,7 @@ func (b *Bucket) Put(ctx context.Context, key string, body bucket.Body, opts buc
 		return bucket.Info{}, err
 	}
 	if err := b.syncUp(path.Dir(key)); err != nil {
-		return bucket.Info{}, b.failf("put", key, bucket.ErrUnknown, "the object has its name, but that may not be durable: %w", err)
+		return bucket.Info{}, b.failf("put", key, bucket.ErrUnknown, "the object was created, but its directory entry may not be durable: %w", err)
 	}
 	b.displace(info)
 	return info, nil
@@ -54,7 +54,7 @@ func (b *Bucket) write(ctx context.Context, upload, key string, body bucket.Body
 		return bucket.Info{}, b.failf("put", key, bucket.ErrCorrupt, "the body ended after %d of %d bytes", size, body.Size())
 	}
 	if opts.CRC32C != nil && *opts.CRC32C != crc {
-		return bucket.Info{}, b.failf("put", key, bucket.ErrCorrupt, "the body's CRC32C is %08x, not %08x", crc, *opts.CRC32C)
+		return bucket.Info{}, b.failf("put", key, bucket.ErrCorrupt, "body checksum mismatch: got CRC32C %08x, want %08x", crc, *opts.CRC32C)
 	}
 	checked := setChecksum(f, crc)
 	if err := f.Sync(); err != nil {
@@ -94,7 +94,7 @@ func (b *Bucket) publish(upload, key string, ifAbsent bool) error {
 		return b.fail("put", key, err)
 	}
 	if info, statErr := b.root.Lstat(key); statErr == nil && info.IsDir() {
-		return b.failf("put", key, bucket.ErrInvalid, "it is the folder of other objects, and no key may be")
+		return b.failf("put", key, bucket.ErrInvalid, "the key is a parent directory of other objects")
 	}
 	// The other writer's name may not be durable yet; it is, once this says so.
 	if err := b.syncUp(path.Dir(key)); err != nil {

@@ -34,7 +34,7 @@ func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []
 		}
 		defer f.Close()
 		if offset > size || total > size-offset {
-			return b.failf("get", key, bucket.ErrCorrupt, "it has %d bytes; asked for %d from %d on", size, total, offset)
+			return b.failf("get", key, bucket.ErrCorrupt, "the object has %d bytes; requested %d bytes at offset %d", size, total, offset)
 		}
 	}
 	for i, n := range lengths {
@@ -59,7 +59,7 @@ func (b *Bucket) readAt(f *os.File, key string, p []byte, offset int64) error {
 		return nil
 	}
 	if errors.Is(err, io.EOF) {
-		return b.failf("get", key, bucket.ErrCorrupt, "the file was cut while it was read: %d of %d bytes", n, len(p))
+		return b.failf("get", key, bucket.ErrCorrupt, "the file was truncated while it was read: %d of %d bytes", n, len(p))
 	}
 	return b.fail("get", key, err)
 }
@@ -75,7 +75,7 @@ func (b *Bucket) Load(ctx context.Context, key string, limit int64) ([]byte, buc
 	}
 	defer f.Close()
 	if size > limit {
-		return nil, bucket.Info{}, b.failf("load", key, bucket.ErrTooLarge, "it has %d bytes, the limit is %d", size, limit)
+		return nil, bucket.Info{}, b.failf("load", key, bucket.ErrTooLarge, "the object has %d bytes, the limit is %d", size, limit)
 	}
 	info := b.info(f, key, size)
 	p := make([]byte, size)
@@ -88,7 +88,7 @@ func (b *Bucket) Load(ctx context.Context, key string, limit int64) ([]byte, buc
 			return p, info, nil
 		}
 		if try == 2 {
-			return nil, bucket.Info{}, b.failf("load", key, bucket.ErrCorrupt, "its CRC32C is %08x, stored was %08x", crc, info.CRC32C)
+			return nil, bucket.Info{}, b.failf("load", key, bucket.ErrCorrupt, "checksum mismatch: got CRC32C %08x, want %08x", crc, info.CRC32C)
 		}
 	}
 }

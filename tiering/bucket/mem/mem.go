@@ -58,7 +58,7 @@ func (b *Bucket) Put(ctx context.Context, key string, body bucket.Body, opts buc
 	}
 	crc := crc.Sum(data)
 	if opts.CRC32C != nil && *opts.CRC32C != crc {
-		return bucket.Info{}, b.fail("put", key, bucket.ErrCorrupt, "the body's CRC32C is %08x, not %08x", crc, *opts.CRC32C)
+		return bucket.Info{}, b.fail("put", key, bucket.ErrCorrupt, "body checksum mismatch: got CRC32C %08x, want %08x", crc, *opts.CRC32C)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -107,7 +107,7 @@ func (b *Bucket) Get(ctx context.Context, key string, offset, length int64) ([]b
 		return nil, err
 	}
 	if offset > int64(len(o.data)) || length > int64(len(o.data))-offset {
-		return nil, b.fail("get", key, bucket.ErrCorrupt, "it has %d bytes; asked for %d from %d on", len(o.data), length, offset)
+		return nil, b.fail("get", key, bucket.ErrCorrupt, "the object has %d bytes; requested %d bytes at offset %d", len(o.data), length, offset)
 	}
 	return slices.Clone(o.data[offset : offset+length]), nil
 }
@@ -138,7 +138,7 @@ func (b *Bucket) Load(ctx context.Context, key string, limit int64) ([]byte, buc
 		return nil, bucket.Info{}, err
 	}
 	if int64(len(o.data)) > limit {
-		return nil, bucket.Info{}, b.fail("load", key, bucket.ErrTooLarge, "it has %d bytes, the limit is %d", len(o.data), limit)
+		return nil, bucket.Info{}, b.fail("load", key, bucket.ErrTooLarge, "the object has %d bytes, the limit is %d", len(o.data), limit)
 	}
 	data := slices.Clone(o.data)
 	if data == nil {

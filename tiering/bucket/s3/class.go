@@ -95,7 +95,7 @@ func (c *class) pace() backoff.BackOff {
 // objects.
 func (c *class) admit(ctx context.Context, first bool) *verdict {
 	if ctx.Err() != nil {
-		return &verdict{kind: bucket.ErrUnavailable, err: context.Cause(ctx), own: true, advice: "the caller gave up; nothing was sent"}
+		return &verdict{kind: bucket.ErrUnavailable, err: context.Cause(ctx), own: true, advice: "the call was canceled before a request was sent"}
 	}
 	c.mu.Lock()
 	last, healed := c.last, c.healed
@@ -127,7 +127,7 @@ func (c *class) admit(ctx context.Context, first bool) *verdict {
 		return nil
 	case <-ctx.Done():
 		turn.Cancel()
-		return &verdict{kind: bucket.ErrUnavailable, err: errors.Join(context.Cause(ctx), last), advice: "the store failed before; try again later"}
+		return &verdict{kind: bucket.ErrUnavailable, err: errors.Join(context.Cause(ctx), last), advice: "recent requests to the store failed; try again later"}
 	}
 }
 

@@ -24,7 +24,7 @@ func (b *Bucket) Time(ctx context.Context) (time.Time, error) {
 		if t, ok := awsmiddleware.GetServerTime(out.ResultMetadata); ok {
 			return t, nil
 		}
-		err = broken(false, "the answer has no Date header")
+		err = broken(false, "the response has no Date header")
 	} else if answer, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && answer.Response != nil && answer.Response.Response != nil {
 		if t, err := http.ParseTime(answer.Response.Header.Get("Date")); err == nil {
 			return t, nil

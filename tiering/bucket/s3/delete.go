@@ -125,7 +125,7 @@ func (d *deleting) rest() error {
 		}
 	}
 	if len(d.pending) > 0 {
-		return broken(false, "the answer to a delete leaves keys out")
+		return broken(false, "the delete response omits some keys")
 	}
 	return nil
 }

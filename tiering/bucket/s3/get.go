@@ -74,7 +74,7 @@ func (b *Bucket) Parts(ctx context.Context, key string, offset int64, lengths []
 func pastEnd(err error, offset, length int64) error {
 	v := *classify(err)
 	if v.kind == bucket.ErrCorrupt {
-		v.err = fmt.Errorf("it ends before byte %d; asked for %d from there on: %w", offset, length, v.err)
+		v.err = fmt.Errorf("the object ends before byte %d; requested %d bytes at that offset: %w", offset, length, v.err)
 	}
 	return &v
 }
@@ -92,11 +92,11 @@ func ranged(header *string, offset, length int64) error {
 	size, errs[2] = strconv.ParseInt(total, 10, 64)
 	switch {
 	case !ok || !ok2 || !ok3 || errors.Join(errs[:]...) != nil || first != offset || last > offset+length-1:
-		return broken(false, fmt.Sprintf("asked for %d bytes from %d on, the answer has the range %q", length, offset, aws.ToString(header)))
+		return broken(false, fmt.Sprintf("requested %d bytes at offset %d, but the response has the range %q", length, offset, aws.ToString(header)))
 	case size < offset+length:
-		return &verdict{kind: bucket.ErrCorrupt, err: fmt.Errorf("it has %d bytes; asked for %d from %d on", size, length, offset)}
+		return &verdict{kind: bucket.ErrCorrupt, err: fmt.Errorf("the object has %d bytes; requested %d bytes at offset %d", size, length, offset)}
 	case last != offset+length-1:
-		return broken(false, "the answer is a part of the range that was asked for")
+		return broken(false, "the response covers only part of the requested range")
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func ranged(header *string, offset, length int64) error {
 // fill reads exactly len(p) bytes. A body that ends early is no end of an object.
 func fill(body io.Reader, p []byte) error {
 	if n, err := io.ReadFull(body, p); err != nil {
-		return &verdict{kind: bucket.ErrUnavailable, err: fmt.Errorf("the answer ended after %d of %d bytes: %w", n, len(p), err),
+		return &verdict{kind: bucket.ErrUnavailable, err: fmt.Errorf("the response ended after %d of %d bytes: %w", n, len(p), err),
 			advice: adviceStore, retry: true, sick: !errors.Is(err, context.Canceled), own: errors.Is(err, context.Canceled)}
 	}
 	return nil
@@ -130,11 +130,11 @@ func (b *Bucket) Load(ctx context.Context, key string, limit int64) ([]byte, buc
 		}
 		defer out.Body.Close()
 		if out.ContentLength == nil {
-			return broken(false, "the answer has no length")
+			return broken(false, "the response has no length")
 		}
 		size := *out.ContentLength
 		if size > limit {
-			return &verdict{kind: bucket.ErrTooLarge, err: fmt.Errorf("it has %d bytes, the limit is %d", size, limit)}
+			return &verdict{kind: bucket.ErrTooLarge, err: fmt.Errorf("the object has %d bytes, the limit is %d", size, limit)}
 		}
 		if p = make([]byte, size); size > 0 {
 			if err := fill(out.Body, p); err != nil {
@@ -145,7 +145,7 @@ func (b *Bucket) Load(ctx context.Context, key string, limit int64) ([]byte, buc
 		info.CRC32C, info.Checked = storedCRC(out.ChecksumCRC32C, out.ChecksumType, out.Metadata)
 		if crc := crc.Sum(p); info.Checked && crc != info.CRC32C {
 			mismatches++
-			return &verdict{kind: bucket.ErrCorrupt, err: fmt.Errorf("its CRC32C is %08x, stored was %08x", crc, info.CRC32C), retry: mismatches < 2}
+			return &verdict{kind: bucket.ErrCorrupt, err: fmt.Errorf("checksum mismatch: got CRC32C %08x, want %08x", crc, info.CRC32C), retry: mismatches < 2}
 		}
 		return nil
 	})
@@ -176,7 +176,7 @@ func (b *Bucket) Head(ctx context.Context, key string) (bucket.Info, error) {
 			return b.reason(ctx, key)
 		}
 		if out.ContentLength == nil {
-			return broken(false, "the answer has no length")
+			return broken(false, "the response has no length")
 		}
 		info = bucket.Info{Key: key, Size: *out.ContentLength}
 		info.CRC32C, info.Checked = storedCRC(out.ChecksumCRC32C, out.ChecksumType, out.Metadata)

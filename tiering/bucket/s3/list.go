@@ -79,7 +79,7 @@ func (l *listing) page(ctx context.Context) ([]bucket.Info, error) {
 		}
 		// An empty body would read as an empty bucket.
 		if out.Name == nil && out.KeyCount == nil && out.IsTruncated == nil {
-			return broken(false, "the answer to a listing is empty")
+			return broken(false, "the list response is empty")
 		}
 		return nil
 	})

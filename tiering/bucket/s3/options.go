@@ -89,7 +89,7 @@ func def[T comparable](p *T, value T) {
 func (o Options) validate() error {
 	switch {
 	case (o.AccessKey == "") != (o.SecretKey == ""):
-		return invalid("an access key and a secret key go together")
+		return invalid("an access key and a secret key must be given together")
 	case o.PartSize < minPart:
 		return invalid("the part size is %d bytes; S3 takes parts of at least %d", o.PartSize, int64(minPart))
 	case o.PutLimit < 1 || o.PutLimit > maxPut:

@@ -65,7 +65,7 @@ func TestT6_LostAcknowledgement(t *testing.T) {
 			// No answer ever: unknown, and it says what to do.
 			p.script(on(puts, -1, lose))
 			_, err := hasty(t, b).Put(t.Context(), name+"/never", body, bucket.PutOptions{})
-			if !errors.Is(err, bucket.ErrUnknown) || !strings.Contains(err.Error(), "give this key up") {
+			if !errors.Is(err, bucket.ErrUnknown) || !strings.Contains(err.Error(), "stop using this key") {
 				t.Fatalf("no answer: %v", err)
 			}
 		})

@@ -41,7 +41,7 @@ func (p *put) stream(ctx context.Context, src *streamed, body bucket.Body) (buck
 }
 
 func mismatch(got, want uint32) *verdict {
-	return &verdict{kind: bucket.ErrCorrupt, err: fmt.Errorf("the body's CRC32C is %08x, not %08x", got, want), own: true}
+	return &verdict{kind: bucket.ErrCorrupt, err: fmt.Errorf("body checksum mismatch: got CRC32C %08x, want %08x", got, want), own: true}
 }
 
 // partSize is what cuts size bytes into no more parts than S3 takes.
@@ -107,7 +107,7 @@ func (u *upload) create(ctx context.Context) error {
 			return &v
 		}
 		if out.UploadId == nil || *out.UploadId == "" {
-			return broken(false, "the answer names no upload")
+			return broken(false, "the response has no upload ID")
 		}
 		u.id = out.UploadId
 		return nil
@@ -158,7 +158,7 @@ func (u *upload) part(ctx context.Context, part *types.CompletedPart, p piece) e
 		}
 		v := *classify(digests.limit(err))
 		if v.sent = false; v.kind == errNoUpload {
-			v.kind, v.advice = bucket.ErrUnavailable, "the store, or a sweep, has dropped the upload; put the object again"
+			v.kind, v.advice = bucket.ErrUnavailable, "the store or garbage collection aborted the multipart upload; put the object again"
 		}
 		return &v
 	})
@@ -181,7 +181,7 @@ func (u *upload) uploadPart(ctx context.Context, part *types.CompletedPart, p pi
 	case err != nil:
 		return source.blame(err)
 	case out.ETag == nil:
-		return broken(false, "the answer to a part has no ETag")
+		return broken(false, "the response to a part upload has no ETag")
 	}
 	u.b.dialect.confirmed(out.ChecksumCRC32C)
 	part.ETag = out.ETag
@@ -211,7 +211,7 @@ func (u *upload) complete(ctx context.Context) error {
 			return err
 		})
 		if err == nil && (out.ETag == nil || *out.ETag == "") {
-			err = broken(true, "the answer to the completion of an upload is empty")
+			err = broken(true, "the response to the completion of an upload is empty")
 		}
 		if err == nil {
 			return nil
@@ -220,7 +220,7 @@ func (u *upload) complete(ctx context.Context) error {
 			return nil
 		}
 		if v := classify(err); v.kind == errNoUpload {
-			lost := &verdict{kind: bucket.ErrUnavailable, err: v.err, advice: "the store, or a sweep, has dropped the upload; put the object again"}
+			lost := &verdict{kind: bucket.ErrUnavailable, err: v.err, advice: "the store or garbage collection aborted the multipart upload; put the object again"}
 			if !u.maybe {
 				return lost
 			}

@@ -44,7 +44,7 @@ func (b *Bucket) Put(ctx context.Context, key string, body bucket.Body, opts buc
 	v := classify(err)
 	if p.maybe && !p.decided {
 		return bucket.Info{}, &bucket.Error{Op: "put", Bucket: b.Location(), Key: key, Kind: bucket.ErrUnknown, Err: v,
-			Advice: "it may be stored, now or later; put the same bytes again or give this key up"}
+			Advice: "it may be stored, now or later; put the same bytes again or stop using this key"}
 	}
 	return bucket.Info{}, b.fail("put", key, v)
 }

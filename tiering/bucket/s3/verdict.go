@@ -43,16 +43,16 @@ func (v *verdict) Unwrap() []error {
 // broken is an answer that is complete as HTTP goes and can't be right.
 func broken(sent bool, format string) *verdict {
 	return &verdict{kind: bucket.ErrUnavailable, err: errors.New(format), retry: true, sent: sent, sick: true,
-		advice: "the store, or a proxy before it, breaks the protocol"}
+		advice: "the store, or a proxy in front of it, violates the S3 protocol"}
 }
 
 const (
 	adviceBucket = "make the bucket or correct its name in the URL"
 	adviceDenied = "check the credentials and the policy: s3:GetObject, PutObject, DeleteObject, ListBucket, AbortMultipartUpload, ListBucketMultipartUploads"
 	adviceClock  = "set this machine's clock by NTP"
-	adviceStore  = "look at the store and the network to it"
+	adviceStore  = "check the store and the network connection to it"
 
-	adviceEndpoint = "the store does not take this request; check that it speaks S3 and the endpoint, region and path-style of the URL"
+	adviceEndpoint = "the store rejects this request; check that it speaks S3 and the endpoint, region and path-style of the URL"
 	adviceArchived = "restore the object to a storage class that can be read at once, and exclude this prefix from lifecycle rules that archive objects"
 )
 
@@ -86,7 +86,7 @@ func classify(err error) *verdict {
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &send), isNet(err):
 		// Sent, at least in part.
 	default:
-		v.advice = "the request or its answer could not be understood"
+		v.advice = "the request or its response could not be understood"
 	}
 	return v
 }
@@ -132,11 +132,11 @@ func answered(err error, code string) *verdict {
 	case is("PreconditionFailed"), st == http.StatusPreconditionFailed:
 		v.kind = bucket.ErrExists
 	case is("ConditionalRequestConflict", "OperationAborted"), st == http.StatusConflict:
-		v.retry, v.sent, v.advice = true, true, "other writers are at this key"
+		v.retry, v.sent, v.advice = true, true, "another request is writing this key"
 	case is("InvalidRange"), st == http.StatusRequestedRangeNotSatisfiable:
 		v.kind = bucket.ErrCorrupt
 	case is("BadDigest", "XAmzContentChecksumMismatch", "XAmzContentSHA256Mismatch", "InvalidDigest"):
-		v.kind, v.retry, v.advice = bucket.ErrCorrupt, true, "the bytes changed on their way; look at the network and this machine's memory"
+		v.kind, v.retry, v.advice = bucket.ErrCorrupt, true, "the data was corrupted in transit; check the network and this machine's memory"
 	case is("RequestTimeTooSkewed"):
 		v.kind, v.retry, v.sick, v.advice = bucket.ErrClock, true, true, adviceClock
 	case is("ExpiredToken", "ExpiredTokenException", "TokenRefreshRequired", "RequestExpired"):
@@ -148,7 +148,7 @@ func answered(err error, code string) *verdict {
 	case is("EntityTooLarge"):
 		v.kind = bucket.ErrTooLarge
 	case is("XMinioParentIsObject", "XMinioObjectExistsAsDirectory"):
-		v.kind, v.advice = bucket.ErrInvalid, "no key may be the folder of another"
+		v.kind, v.advice = bucket.ErrInvalid, "a key must not be a parent directory of another key"
 	case is("SlowDown", "TooManyRequests", "ThrottlingException", "KMS.ThrottlingException"), st == http.StatusTooManyRequests:
 		v.retry, v.sick, v.advice = true, true, "the store asks to slow down"
 	case is("IncompleteBody", "RequestTimeout"), st == http.StatusRequestTimeout:
