@@ -41,6 +41,7 @@ type endpoint struct {
 	cluster varvev1connect.ClusterServiceClient
 	groups  varvev1connect.GroupServiceClient
 	health  varvev1connect.HealthServiceClient
+	stats   varvev1connect.StatsServiceClient
 
 	recovery varvev1connect.RecoveryServiceClient
 
@@ -72,6 +73,7 @@ func (c *Client) at(to target) *endpoint {
 	e.catalog = varvev1connect.NewCatalogServiceClient(calls, to.base, o...)
 	e.cluster = varvev1connect.NewClusterServiceClient(calls, to.base, o...)
 	e.groups = varvev1connect.NewGroupServiceClient(calls, to.base, o...)
+	e.stats = varvev1connect.NewStatsServiceClient(calls, to.base, o...)
 	e.health = varvev1connect.NewHealthServiceClient(calls, to.base, o...)
 	e.recovery = varvev1connect.NewRecoveryServiceClient(calls, to.base, o...)
 	if c.http.links != nil {

@@ -112,6 +112,8 @@ func (o Options) validate() error {
 
 // Store is everything of one cluster in one bucket. Make it with [New].
 type Store struct {
+	summaries summaries
+
 	opt     Options
 	bucket  bucket.Bucket
 	ctx     context.Context // of downloads; ends with Close

@@ -3,6 +3,7 @@ package catalog
 import (
 	"bytes"
 	"context"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 )
@@ -14,8 +15,11 @@ import (
 // holds something else is a meta.ErrExists. A stream that a tombstone covers is
 // refused (meta.ErrDeleted).
 func (c *Catalog) Import(ctx context.Context, e Export) error {
-	if err := c.raiseLevelForNames(ctx, e); err != nil {
-		return err
+	if e.hasWideName() && !slices.Contains(e.Features, FeatureWideNames) {
+		if err := c.raiseLevelForNames(ctx); err != nil {
+			return err
+		}
+		e.Features = append(slices.Clip(e.Features), FeatureWideNames)
 	}
 	var rows []importGroup
 	for _, f := range e.Features {

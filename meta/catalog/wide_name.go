@@ -18,17 +18,17 @@ func (c *Catalog) RequireName(ctx context.Context, kind, name string) error {
 		fmt.Sprintf("%s name %q has upper case, one of : @ = +, or more than %d characters, and so", kind, clip(name), meta.MaxNameLen))
 }
 
+func (e Export) hasWideName() bool {
+	return slices.ContainsFunc(e.Streams, func(s StreamRow) bool { return s.Name.Wide() }) ||
+		slices.ContainsFunc(e.Tombstones, func(t meta.Tombstone) bool { return t.Stream.Wide() })
+}
+
 // raiseLevelForNames raises the format level before a wide name is imported. The bucket records a
 // finalization only with the next snapshot, so a restore can find such a name without the feature.
-// The higher level keeps out brokers that cannot read the name, and makes
-// [Catalog.RestoreFeatures] finalize the feature.
-func (c *Catalog) raiseLevelForNames(ctx context.Context, e Export) error {
+// The higher level keeps out brokers that cannot read the name.
+func (c *Catalog) raiseLevelForNames(ctx context.Context) error {
 	level := KnownFeatures()[FeatureWideNames]
 	if c.Level() >= level {
-		return nil
-	}
-	if !slices.ContainsFunc(e.Streams, func(s StreamRow) bool { return s.Name.Wide() }) &&
-		!slices.ContainsFunc(e.Tombstones, func(t meta.Tombstone) bool { return t.Stream.Wide() }) {
 		return nil
 	}
 	if c.opt.maxLevel() < level {

@@ -24,6 +24,18 @@ func TestImportingAWideNameRaisesTheLevel(t *testing.T) {
 	}
 }
 
+func TestImportingAWideNameFinalizesItsFeatureBesideOthers(t *testing.T) {
+	ctx, kv := t.Context(), releasedStore(t)
+	c := featureCatalog(t, kv)
+	e := catalog.Export{Tombstones: []meta.Tombstone{{Stream: meta.StreamName{Namespace: "n", Name: "Orders"}, Through: 7}}}
+	if err := errors.Join(c.FinalizeFeature(ctx, catalog.FeatureVersionedPeers), c.Import(ctx, e), c.RestoreFeatures(ctx, catalog.KnownFeatures())); err != nil {
+		t.Fatal(err)
+	}
+	if !featureCatalog(t, kv).Enabled(catalog.FeatureWideNames) {
+		t.Error("the catalog holds a wide name, want its feature finalized")
+	}
+}
+
 func TestSettingErrorsHaveUnits(t *testing.T) {
 	for want, c := range map[string]catalog.StreamConfig{
 		"retention_age 1ns is too short: the minimum is 1m":          {RetentionAge: 1},

@@ -33,12 +33,12 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 		{Verb: access.Read, Namespace: "a", Stream: "b"}:     "Records.Read Records.ReadSession Records.CheckTail Records.LocateSegments Records.ReadSegment",
 		{Verb: access.Consume, Namespace: "a", Stream: "b"}:  "Groups.CommitPositions Groups.ListPositions",
 		{Verb: access.Manage, Namespace: "a", Stream: "b"}:   "Records.Trim Records.Fence Streams.Create Streams.Update Streams.Delete",
-		{Verb: access.Describe, Namespace: "a", Stream: "b"}: "Streams.Get",
+		{Verb: access.Describe, Namespace: "a", Stream: "b"}: "Streams.Get Stats.Get",
 		{Verb: access.Cluster, Namespace: "a", Stream: "b"}:  "Shards.Describe Shards.Abandon Shards.Move Shards.Repair",
 		{Verb: access.Manage, Namespace: "a"}:                "Namespaces.Create Namespaces.Update Namespaces.Delete",
-		{Verb: access.Describe, Namespace: "a"}:              "Namespaces.Get Streams.List",
+		{Verb: access.Describe, Namespace: "a"}:              "Namespaces.Get Streams.List Stats.List",
 		{Verb: access.Describe}:                              "Namespaces.List",
-		{Verb: access.Cluster}: `Shards.ListWaiting
+		{Verb: access.Cluster}: `Shards.ListWaiting Stats.Rates Stats.Replicas
 			Snapshots.Create Snapshots.List Snapshots.Get Snapshots.Delete Snapshots.Undelete Snapshots.Capture
 			Cluster.Status Cluster.ListBrokers Cluster.DrainBroker Cluster.ListFeatures Cluster.FinalizeFeature Cluster.Inherit
 			Cluster.ListCatalogMembers Cluster.AddCatalogMember Cluster.RemoveCatalogMember

@@ -11,6 +11,7 @@ import (
 
 // Peers makes this broker's calls to the API of other brokers.
 type Peers interface {
+	StatsPeers
 	// Forwarder returns the client for one forwarded request.
 	Forwarder(Hop) Forwarder
 	// BrokerHealth gets the health report of another broker.

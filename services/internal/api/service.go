@@ -48,6 +48,7 @@ type Service struct {
 	Shards     Shards
 	Snapshots  Snapshots
 	Cluster    Cluster
+	Stats      Stats
 
 	core  *core
 	drain context.CancelFunc
@@ -84,7 +85,7 @@ func New(o Options) *Service {
 	})
 	return &Service{
 		Records: Records{core: c, codec: new(batch.Codec)}, Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c},
-		Shards: Shards{c}, Snapshots: Snapshots{c}, Cluster: Cluster{c},
+		Shards: Shards{c}, Snapshots: Snapshots{c}, Cluster: Cluster{c}, Stats: Stats{c},
 		core: c, drain: drain,
 	}
 }

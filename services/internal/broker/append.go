@@ -114,6 +114,9 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 			pool.Put(data)
 		}
 		b.events.appended(size, int64(r.Next-r.First), r.Duplicate)
+		if !r.Duplicate {
+			b.events.meters.appended(id.Stream, int64(r.Next-r.First), int64(size))
+		}
 		done(Result{
 			First: r.First, Next: r.Next, Time: r.Time, Tail: r.Tail, Lineage: s.row.Lineage,
 			Duplicate: r.Duplicate, OffsetUnknown: r.OffsetUnknown,

@@ -19,6 +19,7 @@ type events struct {
 	metrics prometheus.Registerer
 
 	peerDrops *peerDrops
+	meters    meters
 
 	appendBatches, appendRecords, appendBytes, duplicates prometheus.Counter
 	refusals                                              *prometheus.CounterVec

@@ -26,6 +26,7 @@ func namespaceWrite(r *remote, verb string) *cobra.Command {
 	var shards uint32
 	cmd := &cobra.Command{
 		Use: verb + " NAMESPACE", Short: map[string]string{"create": "Create a namespace", "update": "Change a namespace's settings"}[verb], Args: cobra.ExactArgs(1),
+		Example: "  varve namespace " + verb + " logs --create-on-append --retention-age 7d",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			set := &sdk.NamespaceSettings{Streams: s.message(cmd)}
 			changed := cmd.Flags().Changed
@@ -47,17 +48,17 @@ func namespaceWrite(r *remote, verb string) *cobra.Command {
 					ns, err = c.UpdateNamespace(cmd.Context(), args[0], set, 0)
 				}
 				if err != nil {
-					return err
+					return withFlagNames(err)
 				}
 				return r.print(cmd, ns, func(w io.Writer) { describeNamespace(w, ns) })
 			})
 		},
 	}
 	f := cmd.Flags()
-	f.BoolVar(&onAppend, "create-on-append", false, "an append to a stream that does not exist creates it")
-	f.BoolVar(&onRead, "create-on-read", false, "a read of a stream that does not exist creates it")
-	f.Uint32Var(&shards, "default-shards", 0, "shards of streams created without a number; 0: one")
-	s.bind(cmd)
+	f.BoolVar(&onAppend, "create-on-append", false, "create a stream when it is first appended to")
+	f.BoolVar(&onRead, "create-on-read", false, "create a stream when it is first read")
+	f.Uint32Var(&shards, "default-shards", 0, "number of shards of a stream that is created without --shards, 1 to 64; 0 means 1")
+	s.bind(cmd, "server")
 	return cmd
 }
 
@@ -67,12 +68,14 @@ func describeNamespace(w io.Writer, ns *sdk.Namespace) {
 	fmt.Fprintf(w, "created\t%s\n", ns.GetCreateTime().AsTime().Format(time.RFC3339))
 	fmt.Fprintf(w, "creates streams\ton append: %t, on read: %t\n", s.GetCreateOnAppend(), s.GetCreateOnRead())
 	fmt.Fprintf(w, "default shards\t%d\n", max(s.GetDefaultShards(), 1))
+	describeSettings(w, s.GetStreams())
 }
 
 func namespaceList(r *remote) *cobra.Command {
 	var prefix string
 	cmd := &cobra.Command{
 		Use: "list", Short: "List namespaces", Args: cobra.NoArgs,
+		Example: "  varve namespace list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				for ns, err := range c.Namespaces(cmd.Context(), prefix) {
@@ -87,13 +90,14 @@ func namespaceList(r *remote) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&prefix, "prefix", "", "only names that begin so")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "list only namespaces whose names begin with this")
 	return cmd
 }
 
 func namespaceDescribe(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use: "describe NAMESPACE", Short: "Show a namespace", Args: cobra.ExactArgs(1),
+		Use: "describe NAMESPACE", Short: "Show a namespace and the defaults of its streams", Args: cobra.ExactArgs(1),
+		Example: "  varve namespace describe logs",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				ns, err := c.GetNamespace(cmd.Context(), args[0])
@@ -108,7 +112,8 @@ func namespaceDescribe(r *remote) *cobra.Command {
 
 func namespaceDelete(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete NAMESPACE", Short: "Delete a namespace that holds no stream", Args: cobra.ExactArgs(1),
+		Use: "delete NAMESPACE", Short: "Delete an empty namespace", Args: cobra.ExactArgs(1),
+		Example: "  varve namespace delete logs",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				if err := c.DeleteNamespace(cmd.Context(), args[0]); err != nil {

@@ -68,6 +68,7 @@ object storage.`,
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), trimCommand(), fenceCommand(),
 		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(), walCommand(), segmentCommand(),
 		contextCommand(), doctorCommand(), versionCommand(),
+		lsCommand(), rmCommand(), topCommand(),
 	)
 	groupCommands(root)
 	walk(root, addContextFlag, strict, addAliases, addCompletion, groupFlags)

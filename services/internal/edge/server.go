@@ -80,7 +80,7 @@ func New(o Options) *Server {
 
 var services = []string{
 	varvev1connect.StreamServiceName, varvev1connect.CatalogServiceName, varvev1connect.ClusterServiceName, varvev1connect.GroupServiceName,
-	varvev1connect.HealthServiceName, varvev1connect.RecoveryServiceName,
+	varvev1connect.HealthServiceName, varvev1connect.RecoveryServiceName, varvev1connect.StatsServiceName,
 }
 
 // Handler serves everything on one port.
@@ -102,6 +102,7 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewClusterServiceHandler(&clusterService{s}, options...))
 	mount(varvev1connect.NewHealthServiceHandler(&healthService{s}, options...))
 	mount(varvev1connect.NewRecoveryServiceHandler(&recoveryService{s}, options...))
+	mount(varvev1connect.NewStatsServiceHandler(&statsService{s}, options...))
 	mount(grpchealth.NewHandler(s.health, options...))
 	reflector := grpcreflect.NewStaticReflector(services...)
 	mount(grpcreflect.NewHandlerV1(reflector, options...))

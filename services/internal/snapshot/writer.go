@@ -121,7 +121,7 @@ func (w *partWriter) addSettings(ctx context.Context, e catalog.Export) error {
 		}
 		w.part.Namespaces = append(w.part.Namespaces, n)
 	}
-	const maxTombstoneSize = meta.MaxNameLen*2 + 100
+	const maxTombstoneSize = meta.MaxNameLen + meta.MaxWideNameLen + 100
 	for _, t := range e.Tombstones {
 		if err := w.reserve(ctx, maxTombstoneSize); err != nil {
 			return err

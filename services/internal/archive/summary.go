@@ -1,0 +1,20 @@
+package archive
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/tiering"
+)
+
+// Summary returns the summary of the manifest that the shard's log knows to be written. The base
+// is that of the shard's row, and is used while the lineage has no manifest of its own.
+func (t *Tracker) Summary(ctx context.Context, written tiering.ManifestID, base catalog.Base) (tiering.Summary, error) {
+	if written.Mark == 0 {
+		return tiering.Summary{}, nil
+	}
+	if written.Mark == base.Mark {
+		written = ManifestID(base)
+	}
+	return t.a.opts.Store.Summarize(ctx, t.shard.ID(), written, t.cachedManifest())
+}

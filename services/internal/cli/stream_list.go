@@ -1,0 +1,257 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/varve-io/varve/sdk"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/unit"
+)
+
+const (
+	unknownFigure = "unknown"
+	listFlushRows = 200 // A list is aligned and printed in blocks of this many rows.
+)
+
+// lsCommand is "stream list" at the top level.
+func lsCommand() *cobra.Command {
+	r := &remote{}
+	cmd := streamList(r)
+	cmd.Use, cmd.Short = "ls [NAMESPACE]", `List streams; the same as "stream list"`
+	cmd.Example = strings.ReplaceAll(cmd.Example, "stream list", "ls")
+	r.bindCall(cmd)
+	return cmd
+}
+
+func streamList(r *remote) *cobra.Command {
+	var prefix string
+	cmd := &cobra.Command{
+		Use: "list [NAMESPACE]", Short: "List streams with their records, size, last append and retention", Args: cobra.MaximumNArgs(1),
+		Long: `List the streams of a namespace, or of all namespaces, with their records, size, last
+append and retention. No stream is woken. A figure that cannot be determined is shown as
+"unknown"; in JSON it is absent, and unknownReason says why.`,
+		Example: "  varve stream list\n  varve stream list logs --prefix web/ --json",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			namespace := strings.TrimSuffix(strings.Join(args, ""), "/")
+			return r.calls(cmd, func(c *sdk.Client) error {
+				// The timeout applies to each page, so that a long list is not cut short.
+				ctx, cancel := context.WithCancelCause(cmd.Context())
+				defer cancel(nil)
+				timeout := time.AfterFunc(r.wait, func() {
+					if r.wait > 0 {
+						cancel(context.DeadlineExceeded)
+					}
+				})
+				defer timeout.Stop()
+				out := newStreamTable(cmd.OutOrStdout(), r.json)
+				for st, err := range listStreams(ctx, c, namespace, prefix) {
+					timeout.Stop()
+					if namespace != "" && errors.Is(err, sdk.ErrNotFound) {
+						err = fmt.Errorf("%w: create it first with `varve namespace create %s`, or run `varve namespace list`", err, namespace)
+					}
+					if err == nil {
+						err = out.add(st)
+					}
+					if err != nil {
+						return errors.Join(err, out.w.Flush())
+					}
+					timeout.Reset(r.wait)
+				}
+				return out.w.Flush()
+			})
+		},
+	}
+	cmd.Flags().StringVar(&prefix, "prefix", "", `list only names that begin with this; without a NAMESPACE it is compared with "namespace/name"`)
+	return cmd
+}
+
+// listStreams yields streams with their figures, which are unknown if the server has no statistics.
+func listStreams(ctx context.Context, c *sdk.Client, namespace, prefix string) iter.Seq2[*sdk.StreamStats, error] {
+	return func(yield func(*sdk.StreamStats, error) bool) {
+		began := false
+		for st, err := range c.ListStreamStats(ctx, namespace, prefix) {
+			if began || !unimplemented(err) {
+				if began = true; !yield(st, err) {
+					return
+				}
+				continue
+			}
+			if namespace == "" {
+				yield(nil, errors.New("the server runs a release that lists one namespace at a time: name one, or upgrade the server"))
+				return
+			}
+			for st, err := range c.Streams(ctx, namespace, prefix) {
+				if !yield(withoutStats(st), err) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// unimplemented reports whether the server's release lacks the call that failed.
+func unimplemented(err error) bool { return connect.CodeOf(err) == connect.CodeUnimplemented }
+
+func withoutStats(st *sdk.Stream) *sdk.StreamStats {
+	return &sdk.StreamStats{Stream: st, Contents: &varvev1.Contents{UnknownReason: "the server runs a release without statistics"}}
+}
+
+// streamTable prints a list of streams: as a table with a header on a terminal, and otherwise as
+// one self-describing line for each stream.
+type streamTable struct {
+	w              *tabwriter.Writer
+	json, terminal bool
+	rows           int
+}
+
+func newStreamTable(w io.Writer, asJSON bool) *streamTable {
+	return &streamTable{w: tabwriter.NewWriter(w, 0, 4, 2, ' ', 0), json: asJSON, terminal: isTerminal(w)}
+}
+
+func (t *streamTable) add(s *sdk.StreamStats) (err error) {
+	st, c := s.GetStream(), s.GetContents()
+	name, retention := escape(st.GetName()), retentionText(st.GetEffective())
+	switch {
+	case t.json:
+		err = printStreamJSON(t.w, s)
+	case t.terminal:
+		if t.rows%listFlushRows == 0 {
+			field(t.w, "STREAM", "SHARDS\tRECORDS\tBYTES\tLAST APPEND\tRETENTION")
+		}
+		_, err = fmt.Fprintf(t.w, "%s\t%d\t%s\t%s\t%s\t%s\n", name, st.GetShards(), recordsText(c), bytesText(c), lastAppendText(c), retention)
+	default:
+		_, err = fmt.Fprintf(t.w, "%s\tshards %d\tincarnation %d\tcreated %s\trecords %s\tbytes %s\tlast append %s\tretention %s\n", name, st.GetShards(),
+			st.GetIncarnation(), st.GetCreateTime().AsTime().Format(time.RFC3339), recordsText(c), bytesText(c), lastAppendText(c), retention)
+	}
+	if t.rows++; err == nil && t.rows%listFlushRows == 0 {
+		err = t.w.Flush()
+	}
+	return err
+}
+
+func recordsText(c *varvev1.Contents) string {
+	if c == nil || c.Records == nil {
+		return unknownFigure
+	}
+	return strconv.FormatUint(c.GetRecords(), 10)
+}
+
+func bytesText(c *varvev1.Contents) string {
+	if c == nil || c.Bytes == nil {
+		return unknownFigure
+	}
+	return unit.RoundSize(c.GetBytes())
+}
+
+func lastAppendText(c *varvev1.Contents) string {
+	switch {
+	case c.GetLastAppendTime() != nil:
+		return c.GetLastAppendTime().AsTime().Format(time.RFC3339)
+	case recordsText(c) == "0":
+		return "none"
+	}
+	return unknownFigure
+}
+
+// printStreamJSON prints the fields of a stream and of its contents as one object. The figures of
+// the shards are in "shardStats", because the stream's field "shards" is their number.
+func printStreamJSON(w io.Writer, s *sdk.StreamStats) error {
+	object := map[string]json.RawMessage{}
+	merge := func(m proto.Message) error {
+		b, err := protojson.Marshal(m)
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal(b, &object)
+	}
+	if err := merge(&sdk.StreamStats{Shards: s.GetShards()}); err != nil {
+		return err
+	}
+	if shards, ok := object["shards"]; ok {
+		object["shardStats"] = shards
+	}
+	if err := errors.Join(merge(s.GetStream()), merge(s.GetContents())); err != nil {
+		return err
+	}
+	return printJSON(w, object)
+}
+
+func streamDescribe(r *remote) *cobra.Command {
+	return &cobra.Command{
+		Use: "describe [NAMESPACE/]STREAM", Short: "Show a stream's settings, records, size and shards", Args: cobra.ExactArgs(1),
+		Long:    "Show a stream's settings, records, size and last append, and the offsets of its shards.\nThe stream is not woken.",
+		Example: "  varve stream describe orders",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return r.call(cmd, func(c *sdk.Client) error {
+				s, err := c.StreamStats(cmd.Context(), args[0])
+				if unimplemented(err) {
+					s, err = statsFromTails(cmd.Context(), c, args[0])
+				}
+				if err != nil {
+					return err
+				}
+				if r.json {
+					return printStreamJSON(cmd.OutOrStdout(), s)
+				}
+				return r.print(cmd, s, func(w io.Writer) { describeStream(w, s.GetStream()); describeContents(w, s) })
+			})
+		},
+	}
+}
+
+// statsFromTails describes a stream of a server without statistics, by waking its shards.
+func statsFromTails(ctx context.Context, c *sdk.Client, name string) (*sdk.StreamStats, error) {
+	st, err := c.GetStream(ctx, name)
+	s := withoutStats(st)
+	for n := range st.GetShards() {
+		shard := &varvev1.ShardStats{Shard: n}
+		if t, err := c.CheckTail(ctx, sdk.Shard{Stream: name, Number: n, Incarnation: st.GetIncarnation()}); err != nil {
+			shard.Contents = &varvev1.Contents{UnknownReason: err.Error()}
+		} else {
+			shard.FirstOffset, shard.NextOffset = &t.Start, &t.Next
+		}
+		s.Shards = append(s.Shards, shard)
+	}
+	return s, err
+}
+
+func describeStream(w io.Writer, st *sdk.Stream) {
+	field(w, "stream", "%s", escape(st.GetName()))
+	field(w, "incarnation", "%d", st.GetIncarnation())
+	field(w, "shards", "%d", st.GetShards())
+	field(w, "created", "%s", st.GetCreateTime().AsTime().Format(time.RFC3339))
+	describeSettings(w, st.GetEffective())
+}
+
+func describeContents(w io.Writer, s *sdk.StreamStats) {
+	field(w, "records", "%s", recordsText(s.GetContents()))
+	field(w, "bytes", "%s", bytesText(s.GetContents()))
+	field(w, "last append", "%s", lastAppendText(s.GetContents()))
+	for _, shard := range s.GetShards() {
+		var parts []string
+		if first, next := shard.GetFirstOffset(), shard.GetNextOffset(); shard.NextOffset != nil {
+			parts = append(parts, fmt.Sprintf("%s, first offset %d, next offset %d", unit.Count(next-first, "record"), first, next))
+		}
+		if shard.GetHibernating() {
+			parts = append(parts, "hibernating")
+		}
+		if why := shard.GetContents().GetUnknownReason(); why != "" {
+			parts = append(parts, unknownFigure+": "+escape(why))
+		}
+		field(w, fmt.Sprint("shard ", shard.GetShard()), "%s", strings.Join(parts, ", "))
+	}
+}

@@ -1,0 +1,121 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/unit"
+)
+
+// settings are the flags for a stream's settings, or for a namespace's defaults.
+type settings struct {
+	record, segment run.Bytes
+	age             time.Duration
+	producers       uint64
+
+	keepAge     time.Duration
+	keepBytes   run.Bytes
+	keepRecords uint64
+}
+
+// bind adds the flags. A value of 0 takes the setting from inherited: "namespace" or "server".
+func (s *settings) bind(cmd *cobra.Command, inherited string) {
+	f, zero := cmd.Flags(), "; 0 uses the "+inherited+"'s setting"
+	run.BytesVar(f, &s.record, "max-record-bytes", 0, "refuse records whose value is larger than this, 1KiB to 4MiB"+zero)
+	run.BytesVar(f, &s.segment, "segment-bytes", 0, "upload a shard's records when they reach this size, 1MiB to 4GiB"+zero)
+	f.DurationVar(&s.age, "segment-age", 0, "upload a shard's records at the latest this long after they were appended, 1s to 30d"+zero)
+	f.Uint64Var(&s.producers, "producers-max", 0, "number of idempotent producers that each shard remembers, 1 to 1000000"+zero)
+	f.DurationVar(&s.keepAge, "retention-age", 0, "delete records that are older than this, such as 7d, at least 1m"+zero)
+	run.BytesVar(f, &s.keepBytes, "retention-bytes", 0, "delete a shard's oldest records when it is larger than this, at least 1MiB"+zero)
+	f.Uint64Var(&s.keepRecords, "retention-records", 0, "delete a shard's oldest records when it has more than this many"+zero)
+}
+
+// message returns the settings whose flags were given.
+func (s *settings) message(cmd *cobra.Command) *varvev1.StreamSettings {
+	number := func(flag string, n uint64) *uint64 {
+		if !cmd.Flags().Changed(flag) {
+			return nil
+		}
+		return proto.Uint64(n)
+	}
+	duration := func(flag string, d time.Duration) *durationpb.Duration {
+		if !cmd.Flags().Changed(flag) {
+			return nil
+		}
+		return durationpb.New(d)
+	}
+	return &varvev1.StreamSettings{
+		MaxRecordBytes: number("max-record-bytes", uint64(s.record)), ProducersMax: number("producers-max", s.producers),
+		SegmentBytes: number("segment-bytes", uint64(s.segment)), SegmentAge: duration("segment-age", s.age),
+		RetentionAge: duration("retention-age", s.keepAge), RetentionBytes: number("retention-bytes", uint64(s.keepBytes)),
+		RetentionRecords: number("retention-records", s.keepRecords),
+	}
+}
+
+// settingError is a server's error with a setting called by its flag.
+type settingError struct {
+	error
+	field, flag string
+}
+
+func (e settingError) Unwrap() error { return e.error }
+func (e settingError) Error() string {
+	return strings.Replace(e.error.Error(), ": "+e.field+" ", ": --"+e.flag+" ", 1)
+}
+
+// withFlagNames makes an error about a setting name the flag instead of the API's field.
+func withFlagNames(err error) error {
+	for _, field := range strings.Fields("max_record_bytes segment_bytes segment_age producers_max retention_age retention_bytes retention_records default_shards") {
+		if strings.Contains(err.Error(), ": "+field+" ") {
+			return settingError{err, field, strings.ReplaceAll(field, "_", "-")}
+		}
+	}
+	return err
+}
+
+// field writes one line of a description to a tabwriter, whose Flush reports write errors.
+func field(w io.Writer, label, format string, args ...any) {
+	_, _ = fmt.Fprintf(w, label+"\t"+format+"\n", args...)
+}
+
+// describeSettings writes the settings that are present.
+func describeSettings(w io.Writer, s *varvev1.StreamSettings) {
+	field(w, "retention", "%s", retentionText(s))
+	if n := s.GetMaxRecordBytes(); n != 0 {
+		field(w, "largest record", "%s", unit.Size(n))
+	}
+	if n := s.GetSegmentBytes(); n != 0 {
+		field(w, "segment size", "%s", unit.Size(n))
+	}
+	if d := s.GetSegmentAge().AsDuration(); d != 0 {
+		field(w, "segment age", "%s", unit.Duration(d))
+	}
+	if n := s.GetProducersMax(); n != 0 {
+		field(w, "max producers", "%d", n)
+	}
+}
+
+func retentionText(s *varvev1.StreamSettings) string {
+	var limits []string
+	if d := s.GetRetentionAge().AsDuration(); d != 0 {
+		limits = append(limits, unit.Duration(d))
+	}
+	if n := s.GetRetentionBytes(); n != 0 {
+		limits = append(limits, unit.Size(n)+" per shard")
+	}
+	if n := s.GetRetentionRecords(); n != 0 {
+		limits = append(limits, unit.Count(n, "record")+" per shard")
+	}
+	if len(limits) == 0 {
+		return "unlimited"
+	}
+	return strings.Join(limits, ", ")
+}

@@ -1,0 +1,82 @@
+package tiering
+
+import (
+	"context"
+	"sync"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// Summary is what a manifest says about the size of a shard's archive.
+type Summary struct {
+	Start, Next meta.Offset
+	ArchivedEnd meta.LSN
+	Bytes       uint64      // of the segments that hold a readable record
+	LastAppend  meta.Micros // of the newest archived record; 0 if there is none
+}
+
+// summaryGeneration is half the number of summaries that a store keeps, some 200 bytes each.
+const summaryGeneration = 1 << 16
+
+type summaryKey struct {
+	shard meta.ShardID
+	id    ManifestID
+}
+
+// summaries caches the summaries of manifests, which never change. When the young generation is
+// full it replaces the old one, so that entries which are not used any more are dropped.
+type summaries struct {
+	mu         sync.Mutex
+	young, old map[summaryKey]Summary
+}
+
+func (c *summaries) get(k summaryKey) (Summary, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if sum, ok := c.young[k]; ok {
+		return sum, true
+	}
+	sum, ok := c.old[k]
+	return sum, ok
+}
+
+func (c *summaries) put(k summaryKey, sum Summary) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.young == nil || len(c.young) >= summaryGeneration {
+		c.young, c.old = map[summaryKey]Summary{}, c.young
+	}
+	c.young[k] = sum
+}
+
+// Summarize returns the summary of a manifest. It reads the manifest from the bucket only if the
+// summary is not cached and known, which may be nil, is another manifest.
+func (s *Store) Summarize(ctx context.Context, shard meta.ShardID, id ManifestID, known *Manifest) (_ Summary, err error) {
+	key := summaryKey{shard, id}
+	sum, ok := s.summaries.get(key)
+	if !ok {
+		if known == nil || known.ID() != id {
+			if known, err = s.LoadManifest(ctx, shard, id); err != nil {
+				return Summary{}, err
+			}
+		}
+		if sum, err = s.summarize(ctx, known); err != nil {
+			return Summary{}, err
+		}
+	}
+	s.summaries.put(key, sum)
+	return sum, nil
+}
+
+func (s *Store) summarize(ctx context.Context, m *Manifest) (sum Summary, err error) {
+	sum = Summary{Start: m.StartOffset, Next: m.NextOffset, ArchivedEnd: m.ArchivedEnd}
+	sum.Bytes, err = s.liveBytes(ctx, m, m.Older)
+	for i := range m.Older {
+		sum.LastAppend = m.Older[i].LastTime
+	}
+	for i := range m.Segments {
+		sum.Bytes += uint64(m.Segments[i].Size)
+		sum.LastAppend = m.Segments[i].LastTime
+	}
+	return sum, err
+}
