@@ -38,9 +38,7 @@ func (b *Broker) describe(ctx context.Context, id meta.ShardID, storeTimeout tim
 		return Description{}, err
 	}
 	d := Description{Row: row, Self: b.self}
-	b.mu.RLock()
-	s := b.find(id)
-	b.mu.RUnlock()
+	s := b.shards.find(id)
 	if s != nil {
 		s.mu.Lock()
 		d.Held, d.Copy, d.Alarm = true, s.core().Status(), s.alarm

@@ -41,9 +41,7 @@ func (b *Broker) serving(id meta.ShardID, via *Shortcut) *shard {
 	if via != nil && via.to != nil && via.to.serving.Load() {
 		return via.to
 	}
-	b.mu.RLock()
-	s := b.find(id)
-	b.mu.RUnlock()
+	s := b.shards.find(id)
 	if s == nil || !s.serving.Load() {
 		return nil
 	}

@@ -50,9 +50,7 @@ func (h archiveHost) PurgeSoon()                       { h.b.purgeSoon() }
 func (h archiveHost) Alarm(id meta.ShardID, err error) { h.b.events.alarm(id, err) }
 
 func (h archiveHost) Tracker(id meta.ShardID) *archive.Tracker {
-	h.b.mu.RLock()
-	s := h.b.find(id)
-	h.b.mu.RUnlock()
+	s := h.b.shards.find(id)
 	if s == nil {
 		return nil
 	}

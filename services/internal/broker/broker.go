@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -54,10 +53,9 @@ type Broker struct {
 	pressure atomic.Bool   // the log asked for room
 	broken   chan error    // a shard's write that the log refused; holds one
 
-	mu     sync.RWMutex // guards what follows; never held over a blocking call, nor while a shard's lock is taken
-	held   map[meta.StreamName]*holding
-	shards int // in held
+	shards shardTable
 
+	mu       sync.Mutex                        // guards learning
 	learning map[meta.ShardID]*replica.Message // their rows are being read; the message goes on then
 
 	repairs repairs
@@ -65,49 +63,6 @@ type Broker struct {
 
 	archiver *archive.Archiver
 	gc       *gc.Collector
-}
-
-// holding is what this broker holds of a name.
-type holding struct {
-	dead   meta.Incarnation // deleted through, as far as applied here
-	shards []*shard         // of any incarnation
-}
-
-// holding returns what is held of a name, making room for it. b.mu is held, or
-// nobody else knows b yet.
-func (b *Broker) holding(n meta.StreamName) *holding {
-	h := b.held[n]
-	if h == nil {
-		h = &holding{}
-		b.held[n] = h
-	}
-	return h
-}
-
-// find returns a shard that is held, or nil. b.mu is held.
-func (b *Broker) find(id meta.ShardID) *shard {
-	if h := b.held[id.Stream]; h != nil {
-		for _, s := range h.shards {
-			if s.id == id || b.opts.Twins.StateByName {
-				return s
-			}
-		}
-	}
-	return nil
-}
-
-// holds reports whether data of a name is held; heldNames lists them.
-func (b *Broker) holds(n meta.StreamName) bool {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	_, ok := b.held[n]
-	return ok
-}
-
-func (b *Broker) heldNames() []meta.StreamName {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	return slices.Collect(maps.Keys(b.held))
 }
 
 // Open recovers the log, applies the tombstones of what it holds, and starts the
@@ -119,7 +74,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 	}
 	b := &Broker{
 		opts: opts, began: time.Now(), wakeUp: make(chan struct{}, 1), purgeUp: make(chan struct{}, 1), fewUp: make(chan struct{}, 1),
-		held:     map[meta.StreamName]*holding{},
+		shards:   shardTable{ignoreIncarnation: opts.Twins.StateByName, names: map[meta.StreamName]*heldName{}},
 		learning: map[meta.ShardID]*replica.Message{}, reads: make(chan job, 256), entered: make(chan struct{}), broken: make(chan error, 1),
 	}
 	b.scratch.New = func() any { return new(replica.Scratch) }
@@ -214,8 +169,6 @@ func (b *Broker) copyRow() catalog.CopyRow {
 // adopt makes a shard of everything the log gave back that is still wanted.
 func (b *Broker) adopt(found *replay) {
 	kept := b.log.Identity().Kept
-	b.mu.Lock()
-	defer b.mu.Unlock()
 	numbers := make([]wal.ShardNumber, 0, len(found.shards))
 	for n := range found.shards {
 		numbers = append(numbers, n)
@@ -223,7 +176,7 @@ func (b *Broker) adopt(found *replay) {
 	slices.Sort(numbers)
 	for _, n := range numbers {
 		r := found.shards[n]
-		if b.find(r.id) != nil {
+		if b.shards.find(r.id) != nil {
 			continue
 		}
 		if d := r.state; !kept && (d.Lineage() != 0 || d.Promise() != 0 || d.Last() != 0) {
@@ -238,24 +191,14 @@ func (b *Broker) adopt(found *replay) {
 			s.alarm = r.broken
 			b.events.alarm(r.id, r.broken)
 		}
-		b.insert(s)
+		b.shards.add(s)
 		if v := r.state.View(); v.Droppable > 0 {
 			b.log.Drop(n, v.Droppable) // the log forgets what it was told before a stop
 		}
 	}
-	for name, h := range b.held {
-		if len(h.shards) == 0 {
-			delete(b.held, name)
-		}
+	for _, name := range b.shards.allNames() {
+		b.shards.remove(name) // It stays if it has a shard.
 	}
-}
-
-// insert adds a shard. b.mu is held.
-func (b *Broker) insert(s *shard) {
-	b.shards++
-	h := b.holding(s.id.Stream)
-	h.shards = append(h.shards, s)
-	s.archive.WatchIdle()
 }
 
 // shard finds a shard of a stream that the catalog knows, or begins to hold it.
@@ -263,9 +206,7 @@ func (b *Broker) shard(ctx context.Context, id meta.ShardID) (*shard, error) {
 	if b.closing.Load() {
 		return nil, meta.Errorf(meta.ErrUnavailable, "broker %s is stopping: try again, it or another one will answer", b.self.Broker)
 	}
-	b.mu.RLock()
-	s := b.find(id)
-	b.mu.RUnlock()
+	s := b.shards.find(id)
 	if s != nil {
 		return s, nil
 	}
@@ -281,7 +222,7 @@ func (b *Broker) shard(ctx context.Context, id meta.ShardID) (*shard, error) {
 			return nil, b.named(err)
 		}
 	}
-	s, later, err := b.hold(id)
+	s, later, err := b.shards.hold(b, id)
 	if later == 0 {
 		return s, err
 	}
@@ -291,41 +232,6 @@ func (b *Broker) shard(ctx context.Context, id meta.ShardID) (*shard, error) {
 		return nil, err
 	}
 	return nil, meta.Errorf(meta.ErrConflict, "stream %s: the catalog offers incarnation %d, but this broker holds the later %d: is it an older catalog?", id.Stream, id.Incarnation, later)
-}
-
-// hold finds or makes a shard; later is an incarnation above its own that is held
-// of the name.
-func (b *Broker) hold(id meta.ShardID) (s *shard, later meta.Incarnation, err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if s := b.find(id); s != nil {
-		return s, 0, nil
-	}
-	if h := b.held[id.Stream]; h != nil {
-		if id.Incarnation <= h.dead {
-			return nil, 0, meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d is deleted", id.Stream, id.Incarnation)
-		}
-		for _, o := range h.shards {
-			if o.id.Incarnation > id.Incarnation {
-				return nil, o.id.Incarnation, nil
-			}
-		}
-	}
-	s = newShard(b, id, 0, replica.NewDurable())
-	b.insert(s)
-	return s, 0, nil
-}
-
-// all lists the shards, in order.
-func (b *Broker) all() []*shard {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	list := make([]*shard, 0, b.shards)
-	for _, h := range b.held {
-		list = append(list, h.shards...)
-	}
-	slices.SortFunc(list, func(x, y *shard) int { return x.id.Compare(y.id) })
-	return list
 }
 
 // droppable is up to where the log may drop a shard's entries.
@@ -391,7 +297,7 @@ func (b *Broker) Close(ctx context.Context) error {
 			b.wallClock.Report(ctx) // The next start compares its clock with it.
 		}
 	}
-	for _, s := range b.all() {
+	for _, s := range b.shards.all() {
 		s.end(meta.Errorf(meta.ErrUnavailable, "broker %s has stopped", b.self.Broker))
 	}
 	return err
@@ -401,7 +307,7 @@ func (b *Broker) Close(ctx context.Context) error {
 func (b *Broker) Kill() {
 	b.Drain()
 	b.log.Kill()
-	for _, s := range b.all() {
+	for _, s := range b.shards.all() {
 		s.end(meta.Errorf(meta.ErrUnavailable, "broker %s was killed", b.self.Broker))
 	}
 }

@@ -9,7 +9,7 @@ import (
 type clockHost struct{ b *Broker }
 
 func (h clockHost) LastAppendTime() (last meta.Micros) {
-	for _, s := range h.b.all() {
+	for _, s := range h.b.shards.all() {
 		s.mu.Lock()
 		last = max(last, s.durable.View().LastTime)
 		s.mu.Unlock()

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -34,9 +33,7 @@ type gcHost struct{ b *Broker }
 
 // Shard implements [gc.Host].
 func (h gcHost) Shard(id meta.ShardID) gc.Shard {
-	h.b.mu.RLock()
-	defer h.b.mu.RUnlock()
-	if s := h.b.find(id); s != nil {
+	if s := h.b.shards.find(id); s != nil {
 		return gcShard{s}
 	}
 	return nil
@@ -44,7 +41,7 @@ func (h gcHost) Shard(id meta.ShardID) gc.Shard {
 
 // Dormant implements [gc.Host].
 func (h gcHost) Dormant() (ids []meta.ShardID) {
-	for _, s := range h.b.all() {
+	for _, s := range h.b.shards.all() {
 		s.mu.Lock()
 		if s.durable.LastMark() != 0 && s.awake == nil && s.asleep == nil {
 			ids = append(ids, s.id)
@@ -62,10 +59,7 @@ func (h gcHost) Pins(ctx context.Context, snapshots []catalog.SnapshotRow, n met
 // MayUpload implements [gc.Host]. It asks for leadership first: an upload that begins after
 // the shard has stopped serving does not reach the bucket.
 func (h gcHost) MayUpload(n meta.StreamName, i meta.Incarnation) bool {
-	h.b.mu.RLock()
-	held := h.b.held[n]
-	serving := held != nil && slices.ContainsFunc(held.shards, func(s *shard) bool { return s.id.Incarnation == i && s.serving.Load() })
-	h.b.mu.RUnlock()
+	serving := len(h.b.shards.matching(n, func(s *shard) bool { return s.id.Incarnation == i && s.serving.Load() })) > 0
 	return serving || h.b.archiver.Uploading(n, i)
 }
 

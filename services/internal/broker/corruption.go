@@ -133,9 +133,7 @@ func (s *shard) discard() {
 
 // discardCorrupt is [shard.discard] for a shard that an operator abandons.
 func (b *Broker) discardCorrupt(id meta.ShardID) {
-	b.mu.RLock()
-	s := b.find(id)
-	b.mu.RUnlock()
+	s := b.shards.find(id)
 	if s != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -188,9 +186,7 @@ func (b *Broker) adoptCorruption(ctx context.Context, found *replay, assigned []
 		if !r.corrupt && !surplus {
 			continue
 		}
-		b.mu.RLock()
-		s := b.find(r.id)
-		b.mu.RUnlock()
+		s := b.shards.find(r.id)
 		if s == nil || s.number != n {
 			continue
 		}

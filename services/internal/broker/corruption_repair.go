@@ -62,9 +62,7 @@ func (b *Broker) repairSoon(n wal.ShardNumber) bool {
 	b.repairs.running[n] = true
 	b.opts.Group.Go("repair", func(ctx context.Context) error {
 		id := b.log.Tail(n).ID
-		b.mu.RLock()
-		s := b.find(id)
-		b.mu.RUnlock()
+		s := b.shards.find(id)
 		if s != nil {
 			(&logRepair{s: s}).run(ctx)
 		}
@@ -81,7 +79,7 @@ func (b *Broker) startRepairs() {
 	b.repairs.mu.Lock()
 	b.repairs.running = map[wal.ShardNumber]bool{}
 	b.repairs.mu.Unlock()
-	for _, s := range b.all() {
+	for _, s := range b.shards.all() {
 		s.mu.Lock()
 		if s.corruption != nil {
 			b.repairSoon(s.number)

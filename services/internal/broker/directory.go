@@ -15,9 +15,7 @@ func (b *Broker) ClusterName() string {
 // KnownEnds returns a shard's ends as this broker's replica has them, without asking any
 // other. They are zero if the shard is not open here.
 func (b *Broker) KnownEnds(id meta.ShardID) Ends {
-	b.mu.RLock()
-	s := b.find(id)
-	b.mu.RUnlock()
+	s := b.shards.find(id)
 	if s == nil {
 		return Ends{}
 	}

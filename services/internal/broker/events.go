@@ -139,9 +139,7 @@ func (e *events) collect(b *Broker) {
 		e.metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "varve_" + name, Help: help}, f))
 	}
 	gauge("shards", "Shards held by this broker.", func() float64 {
-		b.mu.RLock()
-		defer b.mu.RUnlock()
-		return float64(b.shards)
+		return float64(b.shards.len())
 	})
 	gauge("wal_budget_bytes", "Most bytes that the log's files may take.", func() float64 { return float64(b.log.Status().Budget) })
 	gauge("wal_files_bytes", "Bytes that the log's files take.", func() float64 { return float64(b.log.Status().Bytes) })

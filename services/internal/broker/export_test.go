@@ -11,9 +11,9 @@ import (
 
 // Held lists the shards that are held of a name, the name's place in the maps included.
 func (b *Broker) Held(n meta.StreamName) []meta.ShardID {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	h, ok := b.held[n]
+	b.shards.mu.RLock()
+	defer b.shards.mu.RUnlock()
+	h, ok := b.shards.names[n]
 	if !ok {
 		return nil
 	}
@@ -30,9 +30,9 @@ func (b *Broker) Held(n meta.StreamName) []meta.ShardID {
 
 // Shards is how many shards are held.
 func (b *Broker) Shards() int {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	return max(b.shards, len(b.held))
+	b.shards.mu.RLock()
+	defer b.shards.mu.RUnlock()
+	return max(b.shards.count, len(b.shards.names))
 }
 
 // Log is the broker's log.
@@ -52,9 +52,7 @@ func (b *Broker) Follow(ctx context.Context, row catalog.ShardRow) error {
 
 // Instance is the number of the copy that is held of a shard.
 func (b *Broker) Instance(id meta.ShardID) uint64 {
-	b.mu.RLock()
-	s := b.find(id)
-	b.mu.RUnlock()
+	s := b.shards.find(id)
 	if s == nil {
 		return 0
 	}
@@ -75,9 +73,7 @@ func (b *Broker) Sweep(ctx context.Context, id meta.ShardID) error {
 // Number is a shard's in the log: another one each time that it begins to be held; 0 for
 // one that is not.
 func (b *Broker) Number(id meta.ShardID) wal.ShardNumber {
-	b.mu.RLock()
-	s := b.find(id)
-	b.mu.RUnlock()
+	s := b.shards.find(id)
 	if s == nil {
 		return 0
 	}

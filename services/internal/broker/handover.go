@@ -16,7 +16,7 @@ func (b *Broker) HandOver(ctx context.Context) {
 	if b.opts.Cluster == nil {
 		return
 	}
-	for _, s := range b.all() {
+	for _, s := range b.shards.all() {
 		if !s.serving.Load() || !s.shared() || ctx.Err() != nil {
 			continue
 		}
@@ -44,7 +44,7 @@ func (b *Broker) pass(ctx context.Context, id meta.ShardID) (to meta.BrokerID, e
 // resignAll ends this broker's leadership of every replicated shard, so that waiting clients
 // look for the new leader. Correctness does not depend on it.
 func (b *Broker) resignAll() {
-	for _, s := range b.all() {
+	for _, s := range b.shards.all() {
 		if !s.shared() {
 			continue
 		}
@@ -64,7 +64,7 @@ func (b *Broker) handOverIsolated(ctx context.Context, lost map[meta.BrokerID]bo
 	ctx, cancel := context.WithTimeout(ctx, leadTimeout)
 	defer cancel()
 	moved := 0
-	for _, s := range b.all() {
+	for _, s := range b.shards.all() {
 		if !s.serving.Load() || !s.hasMajorityAmong(lost) {
 			continue
 		}

@@ -26,7 +26,7 @@ func (b *Broker) Condition() Condition {
 // Followers calls visit for each replicated shard that this broker leads or is being
 // elected for. No lock is held during the call.
 func (b *Broker) Followers(visit func(meta.ShardID, []replica.Follower)) {
-	for _, s := range b.all() {
+	for _, s := range b.shards.all() {
 		var followers []replica.Follower
 		s.mu.Lock()
 		if s.gone == nil && s.awake != nil {
@@ -41,7 +41,7 @@ func (b *Broker) Followers(visit func(meta.ShardID, []replica.Follower)) {
 
 // NotServing counts the shards that this broker holds and does not serve as their leader.
 func (b *Broker) NotServing() (n int) {
-	for _, s := range b.all() {
+	for _, s := range b.shards.all() {
 		if !s.serving.Load() {
 			n++
 		}

@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -73,16 +72,7 @@ func (b *Broker) part(ctx context.Context, s *shard, row catalog.ShardRow) {
 		b.busy.add(&b.busy.buried, s)
 	}
 	s.mu.Unlock()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if h := b.held[s.id.Stream]; h != nil {
-		before := len(h.shards)
-		h.shards = slices.DeleteFunc(h.shards, func(o *shard) bool { return o == s })
-		b.shards -= before - len(h.shards)
-		if len(h.shards) == 0 && h.dead == 0 {
-			delete(b.held, s.id.Stream)
-		}
-	}
+	b.shards.remove(s.id.Stream, s)
 }
 
 // lookLater has the shard's row read again soon: it does not name this broker, yet or any
@@ -146,9 +136,7 @@ func (b *Broker) look(ctx context.Context, s *shard) {
 
 // dismiss answers a holder whose copy this leader does not count on.
 func (b *Broker) dismiss(ctx context.Context, m *replica.Message) {
-	b.mu.RLock()
-	s := b.find(m.Shard)
-	b.mu.RUnlock()
+	s := b.shards.find(m.Shard)
 	if s == nil || !s.goesOnWithout(m) {
 		return
 	}
@@ -183,9 +171,7 @@ func (s *shard) goesOnWithout(m *replica.Message) bool {
 
 // dismissed takes the leader's word that it does not count on this copy.
 func (b *Broker) dismissed(m *replica.Message) {
-	b.mu.RLock()
-	s := b.find(m.Shard)
-	b.mu.RUnlock()
+	s := b.shards.find(m.Shard)
 	if s == nil {
 		return
 	}

@@ -31,9 +31,7 @@ func (b *Broker) Continues(ctx context.Context, id meta.ShardID, earlier, curren
 // It is the zero Status if this broker has none, or if the bucket's manifest proves that the
 // replica's log ends in entries that were never committed.
 func (b *Broker) survivor(id meta.ShardID, manifest *tiering.Manifest) replica.Status {
-	b.mu.RLock()
-	s := b.find(id)
-	b.mu.RUnlock()
+	s := b.shards.find(id)
 	if s == nil {
 		return replica.Status{}
 	}

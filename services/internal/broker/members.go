@@ -98,7 +98,7 @@ func (b *Broker) widen(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		for _, s := range b.all() {
+		for _, s := range b.shards.all() {
 			for s.lacks() && ctx.Err() == nil {
 				if err := s.addMember(ctx); err != nil {
 					b.opts.Logger.Info("a shard has fewer copies than it should; trying again", "shard", s.id.String(), "error", err)

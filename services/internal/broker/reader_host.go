@@ -34,9 +34,7 @@ func (h readerHost) Lead(ctx context.Context, id meta.ShardID) (reader.Shard, er
 }
 
 func (h readerHost) Replica(id meta.ShardID) reader.Shard {
-	h.b.mu.RLock()
-	s := h.b.find(id)
-	h.b.mu.RUnlock()
+	s := h.b.shards.find(id)
 	if s == nil {
 		return nil
 	}

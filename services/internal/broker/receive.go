@@ -21,7 +21,7 @@ func (b *Broker) Connected(from peer.Identity) {
 	b.credit.set(from.Member.Broker, false) // it will say if not
 	full, limit := b.full()
 	b.tell(from.Member.Broker, full, limit)
-	for _, s := range b.all() {
+	for _, s := range b.shards.all() {
 		s.mu.Lock()
 		if s.gone == nil && s.awake != nil && s.others != nil {
 			s.step(replica.Connected{Peer: from.Member, Boot: from.Boot})
@@ -75,21 +75,9 @@ func reusable(m *replica.Message, memory []*batch.Shared) *batch.Shared {
 // holder finds whose message it is: the shard's, or, so that the sender hears what is held
 // instead, another incarnation's. known says that nothing about its row need be read.
 func (b *Broker) holder(m *replica.Message) (s *shard, known bool) {
-	b.mu.RLock()
-	s = b.find(m.Shard)
-	if h := b.held[m.Shard.Stream]; s == nil && h != nil {
-		known = m.Shard.Incarnation <= h.dead
-		for _, o := range h.shards {
-			if o.id.Shard == m.Shard.Shard {
-				s, known = o, known || o.id.Incarnation > m.Shard.Incarnation
-			}
-		}
-		b.mu.RUnlock()
-		return s, known
-	}
-	b.mu.RUnlock()
-	if s == nil {
-		return nil, false
+	s, exact, obsolete := b.shards.route(m.Shard)
+	if !exact {
+		return s, obsolete
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -190,16 +178,8 @@ func (b *Broker) learn(m *replica.Message) {
 
 // outlive drops what is held of earlier incarnations: others knew of this one first.
 func (b *Broker) outlive(ctx context.Context, id meta.ShardID) {
-	var named []*shard
-	b.mu.RLock()
-	if h := b.held[id.Stream]; h != nil {
-		named = slices.Clone(h.shards)
-	}
-	b.mu.RUnlock()
-	for _, s := range named {
-		if s.id.Incarnation < id.Incarnation {
-			b.buryIfDeleted(ctx, s)
-		}
+	for _, s := range b.shards.matching(id.Stream, func(s *shard) bool { return s.id.Incarnation < id.Incarnation }) {
+		b.buryIfDeleted(ctx, s)
 	}
 }
 
@@ -209,11 +189,9 @@ func (b *Broker) follow(ctx context.Context, row catalog.ShardRow, by *replica.M
 	learns := by != nil && by.From == row.Leader && by.Epoch == row.Epoch && by.Lineage == row.Lineage
 	_, member := row.Member(b.self.Broker)
 	if !member && !learns {
-		b.mu.RLock()
-		defer b.mu.RUnlock()
-		return b.find(row.ID), nil
+		return b.shards.find(row.ID), nil
 	}
-	s, _, err := b.hold(row.ID)
+	s, _, err := b.shards.hold(b, row.ID)
 	if err != nil || s == nil {
 		return nil, err
 	}

@@ -14,17 +14,7 @@ type Stream = streamcache.Stream
 
 // applySettings gives the shards of a stream its newest settings.
 func (b *Broker) applySettings(st *Stream) {
-	var list []*shard
-	b.mu.RLock()
-	if h := b.held[st.Name]; h != nil {
-		for _, s := range h.shards {
-			if s.id.Incarnation == st.Incarnation {
-				list = append(list, s)
-			}
-		}
-	}
-	b.mu.RUnlock()
-	for _, s := range list {
+	for _, s := range b.shards.matching(st.Name, func(s *shard) bool { return s.id.Incarnation == st.Incarnation }) {
 		s.mu.Lock()
 		s.heed(st)
 		s.mu.Unlock()

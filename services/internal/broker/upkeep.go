@@ -80,9 +80,7 @@ func (b *Broker) upkeep(ctx context.Context) error {
 // every shard, so that a trickle into one of many streams would cost more to state
 // than to replay.
 func (b *Broker) quiet(written int64) time.Duration {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	if written*4 < int64(b.shards)*sectionBytes {
+	if written*4 < int64(b.shards.len())*sectionBytes {
 		return checkpointLazy
 	}
 	return checkpointQuiet
@@ -105,7 +103,7 @@ func (b *Broker) report(ctx context.Context) error {
 
 // capture gives a checkpoint every shard's state.
 func (b *Broker) capture(yield func(wal.ShardNumber, []byte) bool) {
-	for _, s := range b.all() {
+	for _, s := range b.shards.all() {
 		if !s.encode(yield) {
 			return
 		}

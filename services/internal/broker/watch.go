@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -17,20 +16,19 @@ import (
 // merely not in the catalog is kept.
 func (b *Broker) applyTombstones(ctx context.Context, found *replay) (view *catalog.View, assigned []catalog.ShardRow, err error) {
 	for _, r := range found.shards {
-		b.holding(r.id.Stream)
+		b.shards.addName(r.id.Stream)
 	}
-	view = b.opts.Catalog.View(b.self.Broker, catalog.ViewOptions{Holds: b.holds, Held: b.heldNames})
+	view = b.opts.Catalog.View(b.self.Broker, catalog.ViewOptions{Holds: b.shards.hasName, Held: b.shards.allNames})
 	u, err := view.Next(ctx)
 	if err != nil {
 		view.Close()
 		return nil, nil, fmt.Errorf("reading tombstones: %w", err)
 	}
 	for _, t := range u.Deleted {
-		h := b.holding(t.Stream)
-		h.dead = max(h.dead, t.Through)
+		b.shards.markDeleted(t)
 	}
 	for n, r := range found.shards {
-		if r.id.Incarnation > b.held[r.id.Stream].dead {
+		if !b.shards.isDeleted(r.id) {
 			continue
 		}
 		if err := b.log.Append(&wal.Write{Shard: n, Records: []wal.Record{{Kind: wal.Forget}}}); err != nil {
@@ -50,7 +48,7 @@ func (b *Broker) reportUnknown(ctx context.Context, assigned []catalog.ShardRow,
 	for _, row := range assigned {
 		known[row.ID] = true
 	}
-	for _, s := range b.all() {
+	for _, s := range b.shards.all() {
 		if !known[s.id] {
 			b.reportUnexplained(ctx, s.id, rewound)
 		}
@@ -102,7 +100,7 @@ func (b *Broker) assigned(ctx context.Context, row catalog.ShardRow) {
 		return
 	}
 	if row.Leader == b.self && row.Boot == b.boot {
-		if s, _, err := b.hold(row.ID); err == nil && s != nil {
+		if s, _, err := b.shards.hold(b, row.ID); err == nil && s != nil {
 			s.mu.Lock()
 			s.company().led = nil
 			s.aspire()
@@ -118,9 +116,7 @@ func (b *Broker) assigned(ctx context.Context, row catalog.ShardRow) {
 // reportUnexplained looks at a shard that left the catalog with no tombstone that
 // covers it: an older catalog was put in place, or rows were lost. Data stays.
 func (b *Broker) reportUnexplained(ctx context.Context, id meta.ShardID, rewound bool) {
-	b.mu.RLock()
-	s := b.find(id)
-	b.mu.RUnlock()
+	s := b.shards.find(id)
 	if s == nil {
 		return
 	}
@@ -142,35 +138,14 @@ func (b *Broker) reportUnexplained(ctx context.Context, id meta.ShardID, rewound
 // drops the local data through the log, and never touches a later incarnation.
 func (b *Broker) bury(t meta.Tombstone) {
 	b.streams.Forget(t.Stream)
-	b.mu.Lock()
-	h, ok := b.held[t.Stream]
-	if !ok {
-		b.mu.Unlock()
-		return
-	}
-	h.dead = max(h.dead, t.Through)
-	var dead []*shard
-	for _, s := range h.shards {
-		if t.Covers(s.id.Incarnation) {
-			dead = append(dead, s)
-		}
-	}
-	b.mu.Unlock()
+	b.shards.markDeleted(t)
+	dead := b.shards.matching(t.Stream, func(s *shard) bool { return t.Covers(s.id.Incarnation) })
 	for _, s := range dead {
 		s.bury(meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", s.id.Stream, s.id.Incarnation))
 	}
 	// Off the list last: a checkpoint meets a shard that it can capture, or one
 	// whose end is in the log's queue already.
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if h = b.held[t.Stream]; h != nil {
-		before := len(h.shards)
-		h.shards = slices.DeleteFunc(h.shards, func(s *shard) bool { return slices.Contains(dead, s) })
-		b.shards -= before - len(h.shards)
-		if len(h.shards) == 0 {
-			delete(b.held, t.Stream)
-		}
-	}
+	b.shards.remove(t.Stream, dead...)
 }
 
 // bury ends the shard and drops its local data, in one step.
