@@ -74,7 +74,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 	}
 	b := &Broker{
 		opts: opts, began: time.Now(), wakeUp: make(chan struct{}, 1), purgeUp: make(chan struct{}, 1), fewUp: make(chan struct{}, 1),
-		shards:   shardTable{ignoreIncarnation: opts.Twins.StateByName, names: map[meta.StreamName]*heldName{}},
+		shards:   shardTable{ignoreIncarnation: opts.Twins.StateByName, names: map[meta.StreamName]*heldName{}, pins: map[meta.StreamName]int{}},
 		learning: map[meta.ShardID]*replica.Message{}, reads: make(chan job, 256), entered: make(chan struct{}), broken: make(chan error, 1),
 	}
 	b.scratch.New = func() any { return new(replica.Scratch) }
@@ -210,6 +210,8 @@ func (b *Broker) shard(ctx context.Context, id meta.ShardID) (*shard, error) {
 	if s != nil {
 		return s, nil
 	}
+	b.shards.pin(id.Stream)
+	defer b.shards.unpin(id.Stream)
 	// Begin to hold it, on the catalog's word: the row says that it was created,
 	// and no tombstone covers it.
 	if _, err := b.opts.Catalog.Shard(ctx, id); err != nil {

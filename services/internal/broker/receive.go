@@ -153,12 +153,14 @@ func (b *Broker) learn(m *replica.Message) {
 	}
 	b.learning[m.Shard] = m
 	b.opts.Group.Go("assignment", func(ctx context.Context) error {
+		b.shards.pin(m.Shard.Stream)
 		row, err := b.opts.Catalog.Shard(ctx, m.Shard)
 		var s *shard
 		if err == nil {
 			b.outlive(ctx, m.Shard)
 			s, err = b.follow(ctx, row, m)
 		}
+		b.shards.unpin(m.Shard.Stream)
 		b.mu.Lock()
 		newest := b.learning[m.Shard]
 		delete(b.learning, m.Shard)

@@ -16,7 +16,8 @@ type shardTable struct {
 
 	mu    sync.RWMutex
 	names map[meta.StreamName]*heldName
-	count int // of the shards in names
+	pins  map[meta.StreamName]int // see pin
+	count int                     // of the shards in names
 }
 
 // heldName is what the table knows about one stream name.
@@ -139,8 +140,29 @@ func (t *shardTable) addLocked(s *shard) {
 	s.archive.WatchIdle()
 }
 
+// pin keeps a name in the table until unpin is called. A caller that reads a shard's row in
+// order to hold the shard pins the name before the read. The watch then delivers the tombstone
+// of any delete that the read missed: hold refuses the shard if the tombstone comes first, and
+// the watch removes the shard otherwise.
+func (t *shardTable) pin(n meta.StreamName) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.entryLocked(n)
+	t.pins[n]++
+}
+
+func (t *shardTable) unpin(n meta.StreamName) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.pins[n]--; t.pins[n] == 0 {
+		delete(t.pins, n)
+		t.removeLocked(n, nil)
+	}
+}
+
 // hold returns a shard, and creates an empty replica of it on b if there is none. If a later
-// incarnation of the stream is held, hold returns that incarnation and no shard.
+// incarnation of the stream is held, hold returns that incarnation and no shard. The name must
+// be pinned, unless the shard's row came from the watch, which also reports its removal.
 func (t *shardTable) hold(b *Broker, id meta.ShardID) (s *shard, later meta.Incarnation, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -149,7 +171,9 @@ func (t *shardTable) hold(b *Broker, id meta.ShardID) (s *shard, later meta.Inca
 	}
 	if h := t.names[id.Stream]; h != nil {
 		if id.Incarnation <= h.deleted {
-			return nil, 0, meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d is deleted", id.Stream, id.Incarnation)
+			// The catalog answers with the same two errors for a deleted shard.
+			deleted := meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d is deleted", id.Stream, id.Incarnation)
+			return nil, 0, meta.Errorf(meta.ErrNotFound, "%w", deleted)
 		}
 		for _, o := range h.shards {
 			if o.id.Incarnation > id.Incarnation {
@@ -180,7 +204,8 @@ func (t *shardTable) isDeleted(id meta.ShardID) bool {
 	return h != nil && id.Incarnation <= h.deleted
 }
 
-// remove takes shards of a name out of the table, and the name too if it has no others.
+// remove takes shards of a name out of the table, and the name too if it has no others and
+// is not pinned.
 func (t *shardTable) remove(n meta.StreamName, ended ...*shard) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -195,7 +220,7 @@ func (t *shardTable) removeLocked(n meta.StreamName, ended []*shard) {
 	before := len(h.shards)
 	h.shards = slices.DeleteFunc(h.shards, func(s *shard) bool { return slices.Contains(ended, s) })
 	t.count -= before - len(h.shards)
-	if len(h.shards) == 0 {
+	if len(h.shards) == 0 && t.pins[n] == 0 {
 		delete(t.names, n)
 	}
 }
