@@ -53,7 +53,10 @@ var rooms = []room{
 
 	{path: "services/internal/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: slices.Concat(lower, fakes)},
 	{path: "services/internal/archive", may: slices.Concat(lower, []string{"services/internal/clock", "services/internal/gc"}), tests: fakes},
-	{path: "services/internal/broker", may: slices.Concat(lower, []string{"services/internal/archive", "services/internal/gc"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
+	{path: "services/internal/credit", may: []string{"meta", "meta/catalog"}},
+	{path: "services/internal/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}},
+	{path: "services/internal/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/archive", "services/internal/replica", "services/internal/run"}},
+	{path: "services/internal/broker", may: slices.Concat(lower, []string{"services/internal/archive", "services/internal/credit", "services/internal/gc", "services/internal/repair", "services/internal/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
 	{path: "services/internal/control", may: lower, tests: fakes},
 
 	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},

@@ -86,7 +86,7 @@ func (f *Failure) Unwrap() error { return f.Err }
 // deadline. If it returns an error, nothing was applied and done is not called.
 func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done func(Result, error)) error {
 	if len(a.Batch) > entry.MaxPayload {
-		return meta.Invalidf("batch has %d bytes: at most %d", len(a.Batch), entry.MaxPayload)
+		return meta.Invalidf("batch has %d bytes: the maximum is %d", len(a.Batch), entry.MaxPayload)
 	}
 	size := len(a.Batch)
 	s, room := b.admitNow(id, a.Via, int64(size))
@@ -102,7 +102,7 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 		Kind: replica.ProposeBatch, Bytes: a.Batch,
 		ExpectedOffset: a.ExpectedOffset, FenceToken: a.FenceToken, Level: a.Level,
 	}, pool, func(r replica.Answer) {
-		b.credit.giveBack(credit)
+		b.credit.Release(credit)
 		if r.Err != nil {
 			b.events.refused(r.Err)
 			done(Result{}, &Failure{Err: b.named(r.Err), Unknown: r.Applied != replica.AppliedNo})
@@ -201,7 +201,7 @@ func (s *shard) awaitRoom(ctx context.Context, bytes int64) (room, error) {
 		case <-ctx.Done():
 			own()
 			why := "the logs of the shard's other replicas are full"
-			if !s.b.credit.anyFull() {
+			if !s.b.credit.AnyFull() {
 				why = "the shard's other replicas have not acknowledged earlier appends yet"
 			}
 			return room{}, g.Throttled(ctx, "replicas", &meta.Throttled{RetryAfter: archive.RetryAfter, Why: why})
@@ -265,7 +265,7 @@ func (s *shard) commandAnd(ctx context.Context, p *replica.Propose, bytes int64,
 		}
 		return a, lineage, nil
 	case <-ctx.Done():
-		err := meta.Errorf(meta.ErrUnknown, "shard %s: no answer in time; the command may still be carried out: %w", s.id, context.Cause(ctx))
+		err := meta.Errorf(meta.ErrUnknown, "shard %s: timed out; the command may still be applied: %w", s.id, context.Cause(ctx))
 		return replica.Answer{}, 0, &Failure{Err: err, Unknown: true}
 	}
 }
@@ -307,10 +307,10 @@ func (b *Broker) Trim(ctx context.Context, id meta.ShardID, before meta.Offset) 
 // appends that name no token are refused too.
 func (b *Broker) Fence(ctx context.Context, id meta.ShardID, token string, strict bool) (Ends, error) {
 	if len(token) > entry.MaxToken {
-		return Ends{}, meta.Invalidf("fence token has %d bytes: at most %d", len(token), entry.MaxToken)
+		return Ends{}, meta.Invalidf("fence token has %d bytes: the maximum is %d", len(token), entry.MaxToken)
 	}
 	if token == "" && strict {
-		return Ends{}, meta.Invalidf("a strict fence needs a token: without one no append could ever pass")
+		return Ends{}, meta.Invalidf("a strict fence needs a token: without one every append would be refused")
 	}
 	a, lineage, err := b.command(ctx, id, &replica.Propose{Kind: replica.ProposeFence, Token: token, Strict: strict}, int64(64+len(token)))
 	if err != nil {
@@ -329,6 +329,11 @@ func (b *Broker) Lead(ctx context.Context, id meta.ShardID) (meta.Lineage, error
 	if err := s.lead(ctx); err != nil {
 		return 0, err
 	}
+	return s.lineage()
+}
+
+// lineage returns the lineage of the newest row that was read, and why the shard has ended.
+func (s *shard) lineage() (meta.Lineage, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.row.Lineage, s.gone

@@ -8,15 +8,16 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/upkeep"
 	"github.com/varve-io/varve/wal"
 )
 
 // This file adapts the broker and its shards to the interfaces of package archive.
 
-func (b *Broker) newArchiver() *archive.Archiver {
+func newArchiver(b *Broker) *archive.Archiver {
 	o := &b.opts
 	return archive.New(archive.Options{
-		Host: archiveHost{b}, Log: archiveLog{b.log, b}, Clock: b.wallClock, Collector: b.gc,
+		Host: archiveHost{b}, Log: archiveLog{b.log, b.upkeep}, Clock: b.wallClock, Collector: b.gc,
 		Catalog: o.Catalog, Store: o.Store, Group: o.Group, Buffers: &b.buffers, Self: b.self, Boot: b.boot,
 		Concurrency: o.UploadConcurrency, Hibernate: o.Hibernate,
 		Now: o.Now, Logger: o.Logger, Metrics: b.events.metrics, MergeUnlisted: o.Twins.MergeGone,
@@ -24,28 +25,24 @@ func (b *Broker) newArchiver() *archive.Archiver {
 }
 
 // Archiver returns the part of the broker that uploads its shards to the bucket.
-func (b *Broker) Archiver() *archive.Archiver { return b.archiver }
+func (c *components) Archiver() *archive.Archiver { return c.archiver }
 
+// archiveLog implements [archive.Log].
 type archiveLog struct {
 	*wal.Log
-	b *Broker
+	upkeep *upkeep.Checkpointer
 }
 
-func (l archiveLog) Appended() int64     { return l.b.logged.Load() }
-func (l archiveLog) UnderPressure() bool { return l.b.pressure.Load() }
-func (l archiveLog) Reclaim()            { poke(l.b.wakeUp) }
-
-func (l archiveLog) RefreshPressure(st wal.Status) bool {
-	pressed := l.b.pressure.Load() && st.Pressed
-	l.b.pressure.Store(pressed)
-	return pressed
-}
+func (l archiveLog) Appended() int64                    { return l.upkeep.Logged() }
+func (l archiveLog) UnderPressure() bool                { return l.upkeep.UnderPressure() }
+func (l archiveLog) Reclaim()                           { l.upkeep.Wake() }
+func (l archiveLog) RefreshPressure(st wal.Status) bool { return l.upkeep.RefreshPressure(st) }
 
 // archiveHost implements [archive.Host].
 type archiveHost struct{ b *Broker }
 
 func (h archiveHost) Brokers() []catalog.BrokerRow     { return h.b.registry.All() }
-func (h archiveHost) FollowersFull() bool              { return h.b.credit.anyFull() }
+func (h archiveHost) FollowersFull() bool              { return h.b.credit.AnyFull() }
 func (h archiveHost) PurgeSoon()                       { h.b.purgeSoon() }
 func (h archiveHost) Alarm(id meta.ShardID, err error) { h.b.events.alarm(id, err) }
 
@@ -79,7 +76,7 @@ func (s archiveShard) Lead(ctx context.Context) error { return s.lead(ctx) }
 
 func (s archiveShard) AwaitLogged(ctx context.Context, lsn meta.LSN) error { return s.onDisk(ctx, lsn) }
 
-func (s archiveShard) Release(ctx context.Context, row catalog.ShardRow) { s.b.part(ctx, s.shard, row) }
+func (s archiveShard) Release(ctx context.Context, row catalog.ShardRow) { s.part(ctx, row) }
 
 func (s archiveShard) Status() archive.Status {
 	s.mu.Lock()

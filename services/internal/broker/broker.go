@@ -12,9 +12,9 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/archive"
-	"github.com/varve-io/varve/services/internal/gc"
+	"github.com/varve-io/varve/services/internal/repair"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/upkeep"
 	"github.com/varve-io/varve/wal"
 )
 
@@ -22,47 +22,33 @@ import (
 type Broker struct {
 	components
 
+	// These fields do not change after Open.
 	opts     Options
 	log      *wal.Log
-	self     meta.Member
-	descends func(meta.StorageID) bool // whether this directory bore a storage id before its own
-	boot     meta.BootNonce
-	began    time.Time // of every moment
+	network  Network // nil if there are no other brokers
 	events   *events
-	cores    *replica.Prepared // what the cores of all shards have in common
-	busy     busy
-	writes   sync.Pool    // of *queued
-	scratch  sync.Pool    // of *replica.Scratch
-	logged   atomic.Int64 // bytes of all entries
-	buffers  batch.Pool   // that the log is read into
-	bulk     atomic.Int64 // bytes of large entries so far
-
-	closing  atomic.Bool
-	drained  context.Context // ends when closing is set, for readers that wait
-	drain    context.CancelFunc
-	drops    atomic.Uint64 // how often the log let go of entries, to know when a checkpoint pays
-	begun    atomic.Uint64 // counts copies that may have
-	wakeUp   chan struct{} // of upkeep
-	purgeUp  chan struct{} // of the purger
-	fewUp    chan struct{} // a shard that is led here may have too few members
-	reads    chan job      // messages whose entries must be read from the log
-	credit   credit
-	hurry    atomic.Bool   // what is sent again after a while is sent again now
-	network  Network       // nil: there are no other brokers
-	entered  chan struct{} // closed once network is set
-	pressure atomic.Bool   // the log asked for room
-	broken   chan error    // a shard's write that the log refused; holds one
+	cores    *replica.Prepared // the configuration that all replicas share
+	self     meta.Member
+	descends func(meta.StorageID) bool // reports whether this directory had a storage id earlier
+	boot     meta.BootNonce
+	began    time.Time // the origin of every moment
 
 	shards shardTable
+	busy   busy
+	watch  catalogWatch
+	inbox  inbox
+	outbox outbox
+	placer placer
 
-	mu       sync.Mutex                        // guards learning
-	learning map[meta.ShardID]*replica.Message // their rows are being read; the message goes on then
+	writes  sync.Pool     // of *queued
+	scratch sync.Pool     // of *replica.Scratch
+	buffers batch.Pool    // for reads from the log
+	begun   atomic.Uint64 // numbers the instances of replicas
 
-	repairs repairs
-	erasure erasure
-
-	archiver *archive.Archiver
-	gc       *gc.Collector
+	closing atomic.Bool
+	drained context.Context // ends when closing is set
+	drain   context.CancelFunc
+	broken  chan error // holds the first write of a shard that the log refused
 }
 
 // Open recovers the log, applies the tombstones of what it holds, and starts the
@@ -73,14 +59,20 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 		return nil, err
 	}
 	b := &Broker{
-		opts: opts, began: time.Now(), wakeUp: make(chan struct{}, 1), purgeUp: make(chan struct{}, 1), fewUp: make(chan struct{}, 1),
-		shards:   shardTable{ignoreIncarnation: opts.Twins.StateByName, names: map[meta.StreamName]*heldName{}, pins: map[meta.StreamName]int{}},
-		learning: map[meta.ShardID]*replica.Message{}, reads: make(chan job, 256), entered: make(chan struct{}), broken: make(chan error, 1),
+		opts: opts, began: time.Now(), broken: make(chan error, 1),
+		shards: shardTable{ignoreIncarnation: opts.Twins.StateByName, names: map[meta.StreamName]*heldName{}, pins: map[meta.StreamName]int{}},
 	}
+	b.watch = catalogWatch{b}
+	b.inbox = inbox{b: b, entered: make(chan struct{}), learning: map[meta.ShardID]*replica.Message{}}
+	b.outbox = outbox{b: b, reads: make(chan job, 256)}
+	b.placer = placer{b: b, wake: make(chan struct{}, 1)}
 	b.scratch.New = func() any { return new(replica.Scratch) }
 	b.writes.New = newQueued
 	b.drained, b.drain = context.WithCancel(context.Background())
 	b.events = newEvents(opts.Logger, opts.Metrics)
+	// The log's callbacks use these two, possibly while it opens.
+	b.upkeep = upkeep.NewCheckpointer(upkeepHost{b}, opts.Logger)
+	b.repairs = repair.NewRunner(repair.Options{Host: repairHost{b}, Catalog: opts.Catalog, Group: opts.Group, Logger: opts.Logger, Metrics: b.events.metrics})
 
 	log, found, err := b.openLog(ctx)
 	if err != nil {
@@ -90,12 +82,10 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 	id := log.Identity()
 	b.self = meta.Member{Broker: opts.Log.Broker, Storage: id.Storage}
 	b.descends, b.boot = id.DescendsFrom, id.Boot
-	b.components = newComponents(b)
-	b.gc = b.newCollector()
-	b.archiver = b.newArchiver()
+	b.components.build(b)
 	b.cores = replica.Config{Self: b.self, Boot: b.boot, Limits: replica.Limits{Flow: flow}, Twins: opts.Twins.Cores}.Prepare()
 	if !id.Kept && !id.Predecessor.IsZero() {
-		opts.Logger.Warn("this data directory has a new storage id: it may have lost its tail", "storage", id.Storage.String(), "before", id.Predecessor.String(), "why", id.Why)
+		opts.Logger.Warn("this data directory has a new storage id because it may have lost unsynced writes", "storage", id.Storage.String(), "before", id.Predecessor.String(), "why", id.Why)
 	}
 	if err := b.start(ctx, found); err != nil {
 		log.Kill() // nothing was offered to anybody; the directory is as the last stop left it
@@ -112,7 +102,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 		b.adopt(found)
 		clear(found.shards)
 	}
-	view, assigned, err := b.applyTombstones(ctx, found)
+	view, assigned, err := b.watch.applyTombstones(ctx, found)
 	if err != nil {
 		return err
 	}
@@ -122,7 +112,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 		return err
 	}
 	found.shards = nil // the log keeps its options, and they name the replay
-	b.reportUnknown(ctx, assigned, false)
+	b.watch.reportUnknown(ctx, assigned, false)
 	b.events.collect(b)
 	if err := b.wallClock.Start(ctx, b.opts.Group); err != nil {
 		return err
@@ -134,15 +124,17 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 		}
 	}
 	b.opts.Group.Go("features", b.followFeatures)
-	b.opts.Group.Go("upkeep", b.upkeep)
+	b.opts.Group.Go("upkeep", func(ctx context.Context) error { return b.upkeep.Run(ctx, b.log) })
 	b.archiver.Start()
-	b.opts.Group.Go("housekeeping", b.housekeep)
+	b.opts.Group.Go("housekeeping", b.housekeeper.Run)
 	b.opts.Group.Go("garbage collection", b.gc.Run)
-	b.opts.Group.Go("watch", func(ctx context.Context) error { return b.watch(ctx, view) })
+	b.opts.Group.Go("watch", func(ctx context.Context) error { return b.watch.run(ctx, view) })
 	b.opts.Group.Go("storage", b.guard)
-	b.opts.Group.Go("erase log", b.eraseLog)
-	b.opts.Group.Go("erase cache", b.eraseCache)
-	b.startRepairs()
+	b.eraser.Start()
+	b.repairs.Enable()
+	for _, s := range b.shards.all() {
+		repairShard{s}.resumeRepair()
+	}
 	return nil
 }
 
@@ -155,7 +147,7 @@ func (b *Broker) register(ctx context.Context) error {
 		return fmt.Errorf("registering the data directory: %w", err)
 	}
 	if verdict == catalog.Stranger {
-		return meta.Errorf(meta.ErrStranger, "data directory %s (storage %s): %s; put back the newest state of that directory, or move everything in it but catalog and objects aside, to go on from the other replicas and the bucket",
+		return meta.Errorf(meta.ErrStranger, "data directory %s (storage %s): %s; put back the newest state of that directory, or move everything in it but catalog and objects aside to recover from the other replicas and the bucket",
 			b.opts.Log.Dir, id.Storage, why)
 	}
 	return nil
@@ -204,7 +196,7 @@ func (b *Broker) adopt(found *replay) {
 // shard finds a shard of a stream that the catalog knows, or begins to hold it.
 func (b *Broker) shard(ctx context.Context, id meta.ShardID) (*shard, error) {
 	if b.closing.Load() {
-		return nil, meta.Errorf(meta.ErrUnavailable, "broker %s is stopping: try again, it or another one will answer", b.self.Broker)
+		return nil, meta.Errorf(meta.ErrUnavailable, "broker %s is stopping: try again or use another broker", b.self.Broker)
 	}
 	s := b.shards.find(id)
 	if s != nil {
@@ -233,7 +225,7 @@ func (b *Broker) shard(ctx context.Context, id meta.ShardID) (*shard, error) {
 	if _, err := b.opts.Catalog.Shard(ctx, id); err != nil {
 		return nil, err
 	}
-	return nil, meta.Errorf(meta.ErrConflict, "stream %s: the catalog offers incarnation %d, but this broker holds the later %d: is it an older catalog?", id.Stream, id.Incarnation, later)
+	return nil, meta.Errorf(meta.ErrConflict, "stream %s: the catalog has incarnation %d, but this broker holds the later %d: check whether an older catalog was restored", id.Stream, id.Incarnation, later)
 }
 
 // droppable is up to where the log may drop a shard's entries.
@@ -255,7 +247,7 @@ func (b *Broker) Err() error { return b.log.Err() }
 func (b *Broker) guard(ctx context.Context) error {
 	select {
 	case <-b.log.Failed():
-		return meta.Errorf(meta.ErrPoisoned, "the log failed, nothing more is acknowledged: %w", b.log.Err())
+		return meta.Errorf(meta.ErrPoisoned, "the log failed, so the broker acknowledges no more appends: %w", b.log.Err())
 	case err := <-b.broken:
 		return meta.Errorf(meta.ErrPoisoned, "the log refused a write: %w", err)
 	case <-ctx.Done():
@@ -286,15 +278,15 @@ func (b *Broker) Drain() {
 func (b *Broker) Close(ctx context.Context) error {
 	b.Drain()
 	if b.log.Err() == nil {
-		if err := b.log.Checkpoint(ctx, b.capture); err != nil && !errors.Is(err, meta.ErrPoisoned) {
-			b.opts.Logger.Warn("no checkpoint at the stop; the next start replays more", "error", err)
+		if err := b.log.Checkpoint(ctx, (upkeepHost{b}).Capture); err != nil && !errors.Is(err, meta.ErrPoisoned) {
+			b.opts.Logger.Warn("the final checkpoint failed; the next start replays more of the log", "error", err)
 		}
 	}
 	err := b.log.Close(ctx)
 	if err == nil {
 		// With the last position known, no older state of the directory can pass for it.
 		if err := b.opts.Catalog.NoteSynced(ctx, b.copyRow()); err != nil {
-			b.opts.Logger.Warn("the catalog did not take the log's last position", "error", err)
+			b.opts.Logger.Warn("recording the log's final position in the catalog failed", "error", err)
 		} else {
 			b.wallClock.Report(ctx) // The next start compares its clock with it.
 		}

@@ -48,14 +48,6 @@ func (l *busy) take(list *[]*shard) []*shard {
 	return taken
 }
 
-// rest makes the shards that nobody used since the last call give their buffers
-// back.
-func (b *Broker) rest() {
-	for _, s := range b.busy.take(&b.busy.used) {
-		s.rest()
-	}
-}
-
 func (s *shard) rest() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,16 +10,17 @@ type clockHost struct{ b *Broker }
 
 func (h clockHost) LastAppendTime() (last meta.Micros) {
 	for _, s := range h.b.shards.all() {
-		s.mu.Lock()
-		last = max(last, s.durable.View().LastTime)
-		s.mu.Unlock()
+		last = max(last, s.view().LastTime)
 	}
 	return last
 }
 
-func (h clockHost) BytesLogged() int64 { return h.b.logged.Load() }
+func (h clockHost) BytesLogged() int64 { return h.b.upkeep.Logged() }
 
-func (h clockHost) ExpiryResumed() { h.b.expireAll() }
+func (h clockHost) ExpiryResumed() {
+	h.b.archiver.ExpireAll()
+	h.b.purgeSoon() // It wakes hibernating shards.
+}
 
 // now returns the time for an entry that needs no time of its own. s.mu is held.
 func (s *shard) now() meta.Micros { return s.b.wallClock.CommandTime(s.otherReplicas()) }

@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/membership"
 	"github.com/varve-io/varve/services/internal/peer"
-	"github.com/varve-io/varve/services/internal/run"
 )
 
 // Cluster is what a broker needs to work together with others. All fields but Zone
@@ -47,15 +45,14 @@ func (b *Broker) enter(ctx context.Context) error {
 	_, level := b.opts.Catalog.Implements()
 	b.network = b.opts.Cluster.Connect(peer.Identity{
 		Cluster: b.opts.Log.Cluster, Member: b.self, Boot: b.boot, Start: id.StartCount, Level: level,
-	}, b)
-	b.credit.reaches = b.network.Reaches
-	close(b.entered)
+	}, &b.inbox)
+	close(b.inbox.entered)
 	if err := b.registry.Join(ctx, b.opts.Group); err != nil {
 		return err
 	}
-	b.opts.Group.Go("copies", b.deliver)
-	b.opts.Group.Go("clock", b.clock)
-	b.opts.Group.Go("members", b.widen)
+	b.opts.Group.Go("replication", b.outbox.deliver)
+	b.opts.Group.Go("retransmission", b.outbox.retransmit)
+	b.opts.Group.Go("members", b.placer.widen)
 	return nil
 }
 
@@ -66,18 +63,16 @@ func (h membershipHost) SetAddresses(addresses map[meta.BrokerID]string) { h.b.n
 
 func (h membershipHost) Reaches(id meta.BrokerID) bool { return h.b.network.Reaches(id) }
 
-func (h membershipHost) BrokersChanged() { poke(h.b.fewUp) }
+func (h membershipHost) BrokersChanged() { poke(h.b.placer.wake) }
 
-func (h membershipHost) LeaseLost() { h.b.resignAll() }
+func (h membershipHost) LeaseLost() { h.b.placer.resignAll() }
 
 // Reconnected has messages retransmitted on the next tick, without waiting for the backoff.
-func (h membershipHost) Reconnected() { h.b.hurry.Store(true) }
+func (h membershipHost) Reconnected() { h.b.outbox.hurry.Store(true) }
 
 func (h membershipHost) Isolated(ctx context.Context, unreachable map[meta.BrokerID]bool) {
-	h.b.handOverIsolated(ctx, unreachable)
+	h.b.placer.handOverIsolated(ctx, unreachable)
 }
-
-func pause(ctx context.Context, d time.Duration) { run.Sleep(ctx, d) }
 
 // shared reports whether the shard has other members.
 func (s *shard) shared() bool {

@@ -2,15 +2,17 @@ package broker
 
 import (
 	"context"
+	"errors"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/gc"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/tiering"
 )
 
-func (b *Broker) newCollector() *gc.Collector {
+func newCollector(b *Broker) *gc.Collector {
 	o := &b.opts
 	return gc.New(gc.Options{
 		Host: gcHost{b}, Catalog: o.Catalog, Store: o.Store, Broker: b.self.Broker, Boot: b.boot,
@@ -42,18 +44,20 @@ func (h gcHost) Shard(id meta.ShardID) gc.Shard {
 // Dormant implements [gc.Host].
 func (h gcHost) Dormant() (ids []meta.ShardID) {
 	for _, s := range h.b.shards.all() {
-		s.mu.Lock()
-		if s.durable.LastMark() != 0 && s.awake == nil && s.asleep == nil {
+		if (gcShard{s}).dormant() {
 			ids = append(ids, s.id)
 		}
-		s.mu.Unlock()
 	}
 	return ids
 }
 
 // Pins implements [gc.Host].
 func (h gcHost) Pins(ctx context.Context, snapshots []catalog.SnapshotRow, n meta.StreamName, i meta.Incarnation) ([]tiering.Pin, error) {
-	return h.b.pinned(ctx, snapshots, n, i)
+	pins, err := h.b.snapshots.Pins(ctx, snapshots, n, i)
+	if errors.Is(err, snapshot.ErrDeleting) {
+		return nil, gc.ErrWait
+	}
+	return pins, err
 }
 
 // MayUpload implements [gc.Host]. It asks for leadership first: an upload that begins after
@@ -70,22 +74,29 @@ func (h gcHost) Alarm(id meta.ShardID, err error) {
 }
 
 // gcShard is a replica as the collector sees it.
-type gcShard struct{ s *shard }
+type gcShard struct{ *shard }
 
 // Serving implements [gc.Shard].
-func (g gcShard) Serving() bool { return g.s.serving.Load() }
+func (s gcShard) Serving() bool { return s.serving.Load() }
 
 // Lead implements [gc.Shard].
-func (g gcShard) Lead(ctx context.Context) error { return g.s.lead(ctx) }
+func (s gcShard) Lead(ctx context.Context) error { return s.lead(ctx) }
 
 // LastMark implements [gc.Shard].
-func (g gcShard) LastMark() meta.LSN {
-	g.s.mu.Lock()
-	defer g.s.mu.Unlock()
-	return g.s.durable.LastMark()
+func (s gcShard) LastMark() meta.LSN {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.durable.LastMark()
 }
 
 // Authority implements [gc.Shard].
-func (g gcShard) Authority(ctx context.Context, row catalog.ShardRow) (tiering.Authority, error) {
-	return g.s.archive.Authority(ctx, row)
+func (s gcShard) Authority(ctx context.Context, row catalog.ShardRow) (tiering.Authority, error) {
+	return s.archive.Authority(ctx, row)
+}
+
+// dormant reports whether the shard has archived records and has not been used since the start.
+func (s gcShard) dormant() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.durable.LastMark() != 0 && s.awake == nil && s.asleep == nil
 }

@@ -2,22 +2,34 @@ package broker
 
 import (
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/clock"
+	"github.com/varve-io/varve/services/internal/credit"
+	"github.com/varve-io/varve/services/internal/gc"
 	"github.com/varve-io/varve/services/internal/membership"
 	"github.com/varve-io/varve/services/internal/reader"
+	"github.com/varve-io/varve/services/internal/repair"
 	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/services/internal/streamcache"
+	"github.com/varve-io/varve/services/internal/upkeep"
 )
 
 // components are the parts of a broker that live in packages of their own. Each owns its state
 // and its lock, and sees the broker only through an interface that it declares. They are set
 // once, while the broker opens.
 type components struct {
-	streams   *streamcache.Cache
-	registry  *membership.Registry
-	wallClock *clock.Guard
-	cursors   *reader.Service
-	snapshots *snapshot.Service
+	streams     *streamcache.Cache
+	registry    *membership.Registry
+	wallClock   *clock.Guard
+	cursors     *reader.Service
+	snapshots   *snapshot.Service
+	archiver    *archive.Archiver
+	gc          *gc.Collector
+	credit      *credit.Ledger
+	repairs     *repair.Runner
+	upkeep      *upkeep.Checkpointer
+	eraser      *upkeep.Eraser
+	housekeeper *upkeep.Housekeeper
 }
 
 // Streams resolves and creates streams by name.
@@ -35,8 +47,8 @@ func (c *components) Reads() *reader.Service { return c.cursors }
 // Snapshots takes and deletes snapshots, and copies streams out of them.
 func (c *components) Snapshots() *snapshot.Service { return c.snapshots }
 
-// newComponents builds the components of a broker whose log is open. It starts none of them.
-func newComponents(b *Broker) (c components) {
+// build makes the components that need the broker's open log. It starts none of them.
+func (c *components) build(b *Broker) {
 	o, id := &b.opts, b.log.Identity()
 	var cluster Cluster
 	if o.Cluster != nil {
@@ -61,5 +73,13 @@ func newComponents(b *Broker) (c components) {
 		Host: snapshotHost{b}, Group: o.Group, Catalog: o.Catalog, Store: o.Store, Logger: o.Logger,
 		Broker: b.self.Broker, Boot: b.boot, CaptureOn: cluster.Capture,
 	})
-	return c
+	c.gc = newCollector(b)
+	c.archiver = newArchiver(b)
+	c.credit = credit.New(creditHost{b}, o.Log.Budget, o.Now)
+	c.eraser = upkeep.NewEraser(upkeep.EraserOptions{
+		Host: upkeepHost{b}, Log: b.log, Catalog: o.Catalog, Store: o.Store, Group: o.Group, Logger: o.Logger, Metrics: b.events.metrics,
+	})
+	c.housekeeper = upkeep.NewHousekeeper(upkeep.HousekeeperOptions{
+		Interval: o.Purge, CleanSnapshots: c.snapshots.Clean, WakeExpired: c.archiver.WakeExpired, Store: o.Store, Logger: o.Logger,
+	})
 }

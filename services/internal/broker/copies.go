@@ -10,7 +10,6 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/wal"
 )
 
 // others is what a shard keeps for its copies elsewhere; nil where it has none.
@@ -125,7 +124,7 @@ func (s *shard) dispatch(l letter) {
 		return
 	}
 	select {
-	case s.b.reads <- job{s, s.number, l}:
+	case s.b.outbox.reads <- job{s, s.number, l}:
 	default: // the core will ask again
 	}
 }
@@ -133,7 +132,7 @@ func (s *shard) dispatch(l letter) {
 // spares reports whether a follower whose log is full can be left behind. The brokers that
 // have free space are not enough for that: their replicas of this shard must count. s.mu is held.
 func (s *shard) spares(id meta.BrokerID) bool {
-	full := func(id meta.BrokerID) bool { return s.b.credit.spares(id, s.others.brokers) }
+	full := func(id meta.BrokerID) bool { return s.b.credit.CanSkip(id, s.others.brokers) }
 	return full(id) && s.core().CommitsWithout(full)
 }
 
@@ -220,62 +219,6 @@ func (s *shard) onDisk(ctx context.Context, at meta.LSN) error {
 		case <-more:
 		case <-ctx.Done():
 			return ctx.Err()
-		}
-	}
-}
-
-// job is a letter whose entries must be read from the log.
-type job struct {
-	s      *shard
-	number wal.ShardNumber
-	letter
-}
-
-// deliver attaches entries that are read from the log.
-func (b *Broker) deliver(ctx context.Context) error {
-	for {
-		select {
-		case j := <-b.reads:
-			var memory []*batch.Shared
-			list, err := b.log.ReadOn(j.number, j.first, letterBytes, &wal.Cursor{Room: func(n int) []byte {
-				room := b.buffers.Get(n)
-				memory = append(memory, b.buffers.Share(room))
-				return room
-			}})
-			if err != nil || len(list) == 0 {
-				continue // they left the log meanwhile: the core will ask again, or send its base
-			}
-			for len(list) > 0 && list[len(list)-1].LSN > j.last {
-				list = list[:len(list)-1]
-			}
-			b.network.Send(j.to, peer.Message{Body: j.body, Entries: list, Memory: memory})
-		case <-ctx.Done():
-			return nil
-		}
-	}
-}
-
-// clock lets time pass for shards that wait for other copies: what is not answered is
-// sent again, ever less often.
-func (b *Broker) clock(ctx context.Context) error {
-	tick := time.NewTicker(shortGap)
-	defer tick.Stop()
-	for told := b.moment(); ; {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return nil
-		}
-		now := b.moment()
-		again := told.age(now) >= tellEvery
-		if again {
-			told = now
-			b.wallClock.LogSkew()
-		}
-		b.tellRoom(again)
-		hurry := b.hurry.Swap(false)
-		for _, s := range b.busy.take(&b.busy.waiting) {
-			s.tick(hurry)
 		}
 	}
 }

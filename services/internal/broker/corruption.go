@@ -8,20 +8,13 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/repair"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/wal"
 )
 
-// corruption is what a shard knows about unreadable entries in its log. The replica's state
-// is intact: it knows what it promised and acknowledged, so its answers in an election stay
-// true. It refuses appends, and corruption_repair.go gets rid of the entries. Guarded by the shard's lock.
-type corruption struct {
-	*wal.Damage
-	// salvageable says that readable records before the damage are not archived yet.
-	salvageable bool
-	// stuck says that this replica leads and no other one can take over.
-	stuck bool
-}
+// corruption describes unreadable entries in a shard's log. Package repair removes them.
+type corruption = repair.Corruption
 
 // corrupt returns the shard's corruption if it lies in the log that the replica's state
 // describes. Entries beyond that are already given up, and the replica is untrusted.
@@ -53,11 +46,11 @@ func (s *shard) verifyLog(ctx context.Context) (bool, error) {
 		s.healed()
 		return false, nil
 	}
-	s.corruption = &corruption{Damage: d, salvageable: salvageable, stuck: before != nil && before.stuck}
+	s.corruption = &corruption{Damage: d, Salvageable: salvageable, Stuck: before != nil && before.Stuck}
 	if before == nil {
 		s.alarm = s.corruptionError()
 		s.b.events.alarm(s.id, s.alarm)
-		s.b.checkpointSoon() // so that a replay does not meet the damage
+		s.b.upkeep.Request() // so that a replay does not meet the damage
 	}
 	return true, nil
 }
@@ -74,12 +67,12 @@ func (s *shard) corruptionAdvice() string {
 	if s.repairable() {
 		return "the replica is rebuilt from the others; if none of them is healthy, run " + abandon
 	}
-	return "no healthy replica can replace it; to go on without the records from there on, run " + abandon
+	return "no healthy replica can replace it; to continue without the records from that point on, run " + abandon
 }
 
 // repairable reports whether another replica may make up for corruption here. s.mu is held.
 func (s *shard) repairable() bool {
-	return s.row.Members > 1 && (s.corruption == nil || !s.corruption.stuck)
+	return s.row.Members > 1 && (s.corruption == nil || !s.corruption.Stuck)
 }
 
 // refuseCorrupt returns the error for an append to a replica with a corrupt log, which
@@ -118,7 +111,7 @@ func (s *shard) describeCorruption(st *replica.Status) {
 		return
 	}
 	st.Stranger, st.Waiting = true, append(st.Waiting, s.corruptionError().Error())
-	if c := s.corrupt(); c != nil && !c.salvageable {
+	if c := s.corrupt(); c != nil && !c.Salvageable {
 		st.Serving, st.Last, st.LastEpoch = false, 0, 0
 	}
 }
@@ -132,13 +125,10 @@ func (s *shard) discard() {
 }
 
 // discardCorrupt is [shard.discard] for a shard that an operator abandons.
-func (b *Broker) discardCorrupt(id meta.ShardID) {
-	s := b.shards.find(id)
-	if s != nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.discard()
-	}
+func (s *shard) discardCorrupt() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.discard()
 }
 
 // beforeRecord is told of each record that the replica writes, and returns the records that
@@ -167,8 +157,8 @@ func (s *shard) healed() {
 	s.corruption, s.alarm = nil, nil
 	s.archive.RetryNow()
 	s.b.opts.Logger.Info("the corrupt entries have left the log", "shard", s.id.String())
-	s.b.checkpointSoon()
-	s.b.erasure.wanted.Add(1)
+	s.b.upkeep.Request()
+	s.b.eraser.Request()
 }
 
 // holdsSurplus reports whether going on from the replica's state would destroy entries.

@@ -9,7 +9,7 @@ import (
 
 // Learn reads a shard's row in the background, as a leader's first message does.
 func (b *Broker) Learn(id meta.ShardID) {
-	b.learn(&replica.Message{Kind: replica.MsgFence, Shard: id})
+	b.inbox.learn(&replica.Message{Kind: replica.MsgFence, Shard: id})
 }
 
 // OpenShard finds or creates a replica without leading it.

@@ -19,6 +19,11 @@ func (b *Broker) KnownEnds(id meta.ShardID) Ends {
 	if s == nil {
 		return Ends{}
 	}
+	return s.knownEnds()
+}
+
+// knownEnds is ends for a caller that does not hold the lock.
+func (s *shard) knownEnds() Ends {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.ends()

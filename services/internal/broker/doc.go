@@ -1,53 +1,53 @@
-// Package broker is one broker: its shards, its write-ahead log, its part of the
-// catalog and of the bucket. It is where wal, meta and tiering meet.
+// Package broker holds the shard replicas of one broker. It opens them from the write-ahead log,
+// routes requests to them, and lets them lead, append and replicate.
 //
-// # A record's way
+// # The path of an append
 //
-//	edge -> Append -> lead (epoch, once a boot) -> wal.Reserve (room, backpressure)
-//	     -> replica.Step(propose): LSN, offset, time, checks
-//	     -> wal.Append: one group, one sync for all shards
-//	     -> replica.Step(written): majority, commit mark
-//	     -> answers leave, waiting readers wake
+//	Append -> lead (one epoch per start) -> wal.Reserve and credit.Book (backpressure)
+//	       -> replica.Step(propose): LSN, offset, time, conditions
+//	       -> wal.Append (one sync for all shards), and messages to the followers
+//	       -> replica.Step(written, acknowledged): a majority commits
+//	       -> the client is answered and waiting readers wake up
 //
-//	copies:  the core's messages, each after the write it names, with entries from memory or
-//	         the log (copies.go) -> peer -> the other broker's core (receive.go) -> its log
-//	archive: seal -> upload -> mark through the log -> manifest -> confirm through the log -> wal.Drop
-//	merge:   many small segments -> one object -> mark through the log, as above (merge.go)
-//	read:    the log while the entry is local, else the bucket through the block cache; what
-//	         is archived of a shard that is led elsewhere, or sleeps, from the bucket (past.go)
+// # Types
 //
-// # What it owns
+//   - [Broker] wires the parts together and has the exported operations. It has no lock.
+//   - shard drives one replica state machine. It steps the machine under its lock and passes on
+//     the writes, messages and answers under the same lock, which keeps them in order. A shard
+//     has no goroutine and no file.
+//   - shardTable finds shards by id, and refuses to create those of deleted streams.
+//   - catalogWatch applies tombstones and assignments from the catalog.
+//   - inbox receives messages from other brokers. outbox reads entries from the log for
+//     followers that lag, and retransmits.
+//   - placer chooses leaders and members, and hands leadership over.
+//   - busy lists the shards that have periodic work, so that idle shards cost no time.
 //
-// A shard is a replica core and its driver (shard.go): inputs go in under the
-// shard's lock, and what comes out (writes, answers, the commit mark) is handed
-// on under the same lock, in order. Nothing blocks under it. The log's writer
-// calls back with what became durable. A shard costs no goroutine and no file;
-// the broker has a handful of goroutines (upkeep, archiving, merging, watching, purging),
-// all owned by the group that Open is given.
+// All other work is in the packages archive, reader, snapshot, gc, repair, upkeep, credit, clock,
+// membership and streamcache. Each declares the interface through which it sees the broker, and
+// an adapter here implements it. The group that is passed to [Open] owns every goroutine.
 //
-// What is done periodically costs what is active, not what is held: the lists of
-// busy.go name the shards that were stepped or have something to archive. A shard
-// that nobody used since the start is its durable state and no core; one that
-// falls idle gives its buffers back.
+// # Lock order
 //
-// # Together with others
+// Only the methods of a shard take shard.mu. That includes its views archiveShard, gcShard,
+// readerShard and repairShard, which embed it. Nothing blocks under shard.mu, and no goroutine
+// holds the locks of two shards.
 //
-// A broker that has a [Cluster] registers with a lease (cluster.go) and keeps a list of
-// who else does. Whoever is asked for a shard without a leader grants its next epoch
-// (lead.go); followers learn of a shard from its leader's first message (receive.go). The
-// leader alone changes the members of its shard (members.go), says when a copy that left
-// may be forgotten (left.go), and takes no more batches than a quorum's logs have room for
-// (credit.go). It dates them by its clock only while that agrees with its members' (clocks.go).
+//   - Under shard.mu, these may be taken: busy.mu, the locks of the log, the network, the
+//     archive's tracker and scheduler, the collector, the credit ledger, the repair runner, the
+//     clock guard and the registry. None of them is held while shard.mu is taken.
+//   - shardTable.mu is never held together with shard.mu. The archive's locks are taken under it
+//     when a shard is added.
+//   - inbox.mu is never held together with shard.mu or shardTable.mu.
 //
 // # Invariants
 //
 //   - Tombstones are applied before any shard opens.
-//   - Data of a shard goes only on a tombstone's word (or an operator's), or once its row
-//     names others and its leader does not count on it. A shard that the catalog does not
-//     know and no tombstone covers is kept and reported.
-//   - An epoch is asked for at a shard's first use after a start, never at the start.
+//   - A replica's data is removed only for a tombstone, at an operator's request, or when its row
+//     names other members and its leader no longer relies on it. A shard that is missing from
+//     the catalog and has no tombstone is kept and reported.
+//   - An epoch is requested at a shard's first use after a start, never at the start.
 //   - The log drops an entry only when a confirmed manifest covers it.
-//   - Everything that is kept for a stream is kept per incarnation.
+//   - All state of a stream is kept per incarnation.
 //
 // All exported methods are safe for concurrent use.
 package broker

@@ -48,12 +48,12 @@ func newEvents(logger *slog.Logger, metrics prometheus.Registerer) *events {
 		appendBatches: count("append_batches_total", "Batches stored."),
 		appendRecords: count("append_records_total", "Records stored."),
 		appendBytes:   count("append_bytes_total", "Bytes of batches stored, as encoded by the clients."),
-		duplicates:    count("append_duplicates_total", "Batches that had been stored before."),
+		duplicates:    count("append_duplicates_total", "Duplicate batches that were acknowledged without being stored again."),
 		refusals:      vec("append_refused_total", "Appends refused, by reason.", "reason"),
 		syncs:         count("wal_syncs_total", "Group commits that reached the disk."),
-		syncBytes:     count("wal_synced_bytes_total", "Bytes that group commits brought to the disk."),
-		copied:        count("copied_bytes_total", "Bytes of entries that came from other brokers, for copies here."),
-		alarms:        count("alarms_total", "Things that must not happen and that an operator must look at."),
+		syncBytes:     count("wal_synced_bytes_total", "Bytes that group commits wrote to the disk."),
+		copied:        count("copied_bytes_total", "Bytes of entries received from other brokers for the replicas on this broker."),
+		alarms:        count("alarms_total", "Unexpected conditions that need an operator. Each is logged as an alarm."),
 		syncSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "varve_wal_sync_seconds", Help: "Time of one group commit.",
 			Buckets: prometheus.ExponentialBuckets(50e-6, 2, 16),
@@ -99,7 +99,7 @@ func reason(err error) string {
 
 func (e *events) alarm(id meta.ShardID, err error) {
 	e.alarms.Inc()
-	e.logger.Error("alarm: an operator should look at this shard", "shard", id.String(), "error", err)
+	e.logger.Error("alarm: a shard needs an operator", "shard", id.String(), "error", err)
 }
 
 func (e *events) role(id meta.ShardID, st replica.Status) {
@@ -118,14 +118,14 @@ func (e *events) log(pressure func(used, budget int64), appending func()) wal.Ev
 		Pressure: pressure,
 		Damaged: func(n wal.ShardNumber, err error) {
 			e.alarms.Inc()
-			e.logger.Error("alarm: bytes of the log do not verify", "shard number", n, "error", err)
+			e.logger.Error("alarm: checksum mismatch in the log", "shard number", n, "error", err)
 		},
 		Cut: func(file string, at wal.Position, bytes int64) {
-			e.logger.Info("cut the torn tail of the log; nothing of it was acknowledged", "file", file, "position", at, "bytes", bytes)
+			e.logger.Info("removed an incomplete write at the end of the log; none of it was acknowledged", "file", file, "position", at, "bytes", bytes)
 		},
 		Failed: func(err error) {
 			e.alarms.Inc()
-			e.logger.Error("alarm: the log failed; this broker acknowledges nothing more and stops", "error", err)
+			e.logger.Error("alarm: the log failed; this broker acknowledges no more appends and stops", "error", err)
 		},
 	}
 }
@@ -141,19 +141,19 @@ func (e *events) collect(b *Broker) {
 	gauge("shards", "Shards held by this broker.", func() float64 {
 		return float64(b.shards.len())
 	})
-	gauge("wal_budget_bytes", "Most bytes that the log's files may take.", func() float64 { return float64(b.log.Status().Budget) })
-	gauge("wal_files_bytes", "Bytes that the log's files take.", func() float64 { return float64(b.log.Status().Bytes) })
-	gauge("wal_used_bytes", "Bytes of log files that hold something.", func() float64 { return float64(b.log.Status().Used) })
+	gauge("wal_budget_bytes", "Maximum size of the log's files.", func() float64 { return float64(b.log.Status().Budget) })
+	gauge("wal_files_bytes", "Size of the log's files.", func() float64 { return float64(b.log.Status().Bytes) })
+	gauge("wal_used_bytes", "Bytes of log files that hold entries.", func() float64 { return float64(b.log.Status().Used) })
 	gauge("wal_live_bytes", "Bytes of entries that are still needed: the archive's lag.", func() float64 { return float64(b.log.Status().Live) })
-	counter("store_gets_total", "Ranged reads that the bucket answered.", func() float64 { return float64(b.opts.Store.Stats().Gets) })
-	counter("store_get_bytes_total", "Bytes that the bucket answered.", func() float64 { return float64(b.opts.Store.Stats().GetBytes) })
+	counter("store_gets_total", "Successful range reads from the bucket.", func() float64 { return float64(b.opts.Store.Stats().Gets) })
+	counter("store_get_bytes_total", "Bytes read from the bucket.", func() float64 { return float64(b.opts.Store.Stats().GetBytes) })
 	counter("store_upload_bytes_total", "Bytes of segments uploaded.", func() float64 { return float64(b.opts.Store.Stats().UploadBytes) })
 	gauge("store_cache_bytes", "Bytes of blocks in memory.", func() float64 { return float64(b.opts.Store.Stats().CacheBytes) })
-	counter("store_cache_hits_total", "Blocks and indexes that were in memory, or on their way, when they were asked for.", func() float64 { return float64(b.opts.Store.Stats().CacheHits) })
-	counter("store_cache_misses_total", "Blocks and indexes that were not.", func() float64 { return float64(b.opts.Store.Stats().CacheMisses) })
+	counter("store_cache_hits_total", "Requests for blocks and indexes that were in memory or already being fetched.", func() float64 { return float64(b.opts.Store.Stats().CacheHits) })
+	counter("store_cache_misses_total", "Requests for blocks and indexes that were not in memory.", func() float64 { return float64(b.opts.Store.Stats().CacheMisses) })
 	gauge("store_disk_cache_bytes", "Bytes of blocks on the disk.", func() float64 { return float64(b.opts.Store.Stats().Disk.Bytes) })
 	counter("store_disk_cache_hits_total", "Blocks and indexes that came from the disk.", func() float64 { return float64(b.opts.Store.Stats().Disk.Hits) })
 	counter("store_disk_cache_misses_total", "Blocks and indexes that had to come from the bucket.", func() float64 { return float64(b.opts.Store.Stats().Disk.Misses) })
-	counter("store_disk_cache_damaged_total", "Blocks and indexes on the disk that did not verify, and were removed.", func() float64 { return float64(b.opts.Store.Stats().Disk.Damaged) })
+	counter("store_disk_cache_damaged_total", "Blocks and indexes on the disk that were removed after a checksum mismatch.", func() float64 { return float64(b.opts.Store.Stats().Disk.Damaged) })
 	counter("store_deleted_total", "Objects deleted as garbage.", func() float64 { return float64(b.opts.Store.Stats().Deleted) })
 }

@@ -39,14 +39,16 @@ func (b *Broker) Shards() int {
 func (b *Broker) Log() *wal.Log { return b.log }
 
 // Report tells the catalog how far the log is synced, as the upkeep does.
-func (b *Broker) Report(ctx context.Context) error { return b.report(ctx) }
+func (b *Broker) Report(ctx context.Context) error { return upkeepHost{b}.ReportSynced(ctx) }
 
 // Checkpoint writes one, as the upkeep does.
-func (b *Broker) Checkpoint(ctx context.Context) error { return b.log.Checkpoint(ctx, b.capture) }
+func (b *Broker) Checkpoint(ctx context.Context) error {
+	return b.log.Checkpoint(ctx, upkeepHost{b}.Capture)
+}
 
 // Follow takes a row that names this broker, whenever it was read.
 func (b *Broker) Follow(ctx context.Context, row catalog.ShardRow) error {
-	_, err := b.follow(ctx, row, nil)
+	_, err := b.inbox.follow(ctx, row, nil)
 	return err
 }
 

@@ -20,7 +20,7 @@ func (b *Broker) HandOver(ctx context.Context) {
 		if !s.serving.Load() || !s.shared() || ctx.Err() != nil {
 			continue
 		}
-		if to, err := b.pass(ctx, s.id); err != nil {
+		if to, err := b.placer.pass(ctx, s.id); err != nil {
 			b.opts.Logger.Warn("handing over a shard's leadership failed", "shard", s.id.String(), "to", to, "error", err)
 		}
 	}
@@ -28,7 +28,8 @@ func (b *Broker) HandOver(ctx context.Context) {
 
 // pass grants the next epoch of a shard that this broker leads to another member. It returns
 // "" if no member can take it, or if another broker leads already.
-func (b *Broker) pass(ctx context.Context, id meta.ShardID) (to meta.BrokerID, err error) {
+func (p *placer) pass(ctx context.Context, id meta.ShardID) (to meta.BrokerID, err error) {
+	b := p.b
 	row, err := b.opts.Catalog.Shard(ctx, id)
 	if err != nil || row.Leader != b.self || row.Boot != b.boot {
 		return "", err
@@ -43,16 +44,12 @@ func (b *Broker) pass(ctx context.Context, id meta.ShardID) (to meta.BrokerID, e
 
 // resignAll ends this broker's leadership of every replicated shard, so that waiting clients
 // look for the new leader. Correctness does not depend on it.
-func (b *Broker) resignAll() {
-	for _, s := range b.shards.all() {
+func (p *placer) resignAll() {
+	for _, s := range p.b.shards.all() {
 		if !s.shared() {
 			continue
 		}
-		s.mu.Lock()
-		if s.gone == nil && s.awake != nil {
-			s.step(replica.Resign{Reason: errCutOff})
-		}
-		s.mu.Unlock()
+		s.resignCutOff()
 	}
 }
 
@@ -60,7 +57,8 @@ var errCutOff = meta.Errorf(meta.ErrUnavailable, "this broker cannot reach the c
 
 // handOverIsolated gives away each served shard that has a majority among the lost brokers.
 // It stops at the first failure, since the next check tries again.
-func (b *Broker) handOverIsolated(ctx context.Context, lost map[meta.BrokerID]bool) {
+func (p *placer) handOverIsolated(ctx context.Context, lost map[meta.BrokerID]bool) {
+	b := p.b
 	ctx, cancel := context.WithTimeout(ctx, leadTimeout)
 	defer cancel()
 	moved := 0
@@ -70,7 +68,7 @@ func (b *Broker) handOverIsolated(ctx context.Context, lost map[meta.BrokerID]bo
 		}
 		row, err := b.opts.Catalog.Shard(ctx, s.id)
 		if err == nil {
-			err = b.yieldIsolated(ctx, row)
+			err = p.yieldIsolated(ctx, row)
 		}
 		if elsewhere(err) {
 			moved++
@@ -100,7 +98,8 @@ func (s *shard) hasMajorityAmong(brokers map[meta.BrokerID]bool) bool {
 // yieldIsolated grants the next epoch of a shard that this broker leads to another member, if
 // a majority of the members is registered and unreachable from here. It returns a
 // [meta.NotLeader] if it did, and nil if the shard stays.
-func (b *Broker) yieldIsolated(ctx context.Context, row catalog.ShardRow) error {
+func (p *placer) yieldIsolated(ctx context.Context, row catalog.ShardRow) error {
+	b := p.b
 	if b.opts.Cluster == nil || row.Leader != b.self || row.Boot != b.boot {
 		return nil
 	}
@@ -118,4 +117,13 @@ func (b *Broker) yieldIsolated(ctx context.Context, row catalog.ShardRow) error 
 		return err
 	}
 	return &meta.NotLeader{Leader: to.ID}
+}
+
+// resignCutOff ends the leadership of a broker that has lost its lease.
+func (s *shard) resignCutOff() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.gone == nil && s.awake != nil {
+		s.step(replica.Resign{Reason: errCutOff})
+	}
 }

@@ -16,7 +16,7 @@ type Condition struct {
 // Condition returns the state of the broker as a whole.
 func (b *Broker) Condition() Condition {
 	c := Condition{Stopping: b.closing.Load(), CutOff: b.registry.CutOff(), Replicas: 1}
-	c.LogFull, _ = b.full()
+	c.LogFull, _ = b.credit.Full()
 	if b.opts.Cluster != nil {
 		c.Replicas = b.opts.Cluster.Copies
 	}
@@ -27,13 +27,7 @@ func (b *Broker) Condition() Condition {
 // elected for. No lock is held during the call.
 func (b *Broker) Followers(visit func(meta.ShardID, []replica.Follower)) {
 	for _, s := range b.shards.all() {
-		var followers []replica.Follower
-		s.mu.Lock()
-		if s.gone == nil && s.awake != nil {
-			followers = s.awake.Followers()
-		}
-		s.mu.Unlock()
-		if len(followers) > 0 {
+		if followers := s.followers(); len(followers) > 0 {
 			visit(s.id, followers)
 		}
 	}
@@ -47,4 +41,14 @@ func (b *Broker) NotServing() (n int) {
 		}
 	}
 	return n
+}
+
+// followers returns the progress of the other replicas, if this one leads.
+func (s *shard) followers() []replica.Follower {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.gone != nil || s.awake == nil {
+		return nil
+	}
+	return s.awake.Followers()
 }

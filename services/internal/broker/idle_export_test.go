@@ -2,7 +2,7 @@ package broker
 
 // Rest does what the upkeep does for shards that nobody used for a while.
 func (b *Broker) Rest() {
-	b.rest()
-	b.rest()
+	upkeepHost{b}.Rest()
+	upkeepHost{b}.Rest()
 	b.streams.Clear()
 }

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/repair"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -47,7 +47,7 @@ func (s *shard) lead(ctx context.Context) error {
 	}
 	if s.b.closing.Load() {
 		defer s.mu.Unlock()
-		return meta.Errorf(meta.ErrUnavailable, "broker %s is stopping: try again, it or another one will answer", s.b.self.Broker)
+		return meta.Errorf(meta.ErrUnavailable, "broker %s is stopping: try again or use another broker", s.b.self.Broker)
 	}
 	if s.core().Status().Serving {
 		s.mu.Unlock()
@@ -67,7 +67,7 @@ func (s *shard) lead(ctx context.Context) error {
 	case <-a.done:
 		return s.b.named(a.err)
 	case <-ctx.Done():
-		return meta.Errorf(meta.ErrUnavailable, "shard %s: no leader in time: %w", s.id, context.Cause(ctx))
+		return meta.Errorf(meta.ErrUnavailable, "shard %s: timed out waiting for a leader: %w", s.id, context.Cause(ctx))
 	}
 }
 
@@ -83,7 +83,7 @@ func (s *shard) aspire() *attempt {
 		defer cancel()
 		err := s.acquire(ctx, a)
 		if errors.Is(err, meta.ErrNotFound) {
-			s.b.buryIfDeleted(ctx, s)
+			s.b.watch.buryIfDeleted(ctx, s)
 		}
 		s.mu.Lock()
 		if err != nil && s.gone != nil {
@@ -123,7 +123,7 @@ func (s *shard) tryEpoch(ctx context.Context, a *attempt) (served bool, err erro
 		return false, err
 	}
 	if stream.Incarnation != s.id.Incarnation {
-		return false, meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d is gone, %d has its name", s.id.Stream, s.id.Incarnation, stream.Incarnation)
+		return false, meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted and replaced by incarnation %d", s.id.Stream, s.id.Incarnation, stream.Incarnation)
 	}
 	assignment, err := s.assignment(ctx, row)
 	if err != nil {
@@ -187,7 +187,7 @@ func (s *shard) opened(ctx context.Context, a *attempt, row catalog.ShardRow) (s
 			s.alarm = nil // it was about an epoch that is over
 			s.mu.Unlock()
 			if s.lacks() {
-				poke(s.b.fewUp)
+				poke(s.b.placer.wake)
 			}
 			s.archive.Expire()
 			return true, nil
@@ -209,12 +209,12 @@ func (s *shard) opened(ctx context.Context, a *attempt, row catalog.ShardRow) (s
 		select {
 		case <-a.notify:
 		case <-quorum.C:
-			if err := s.b.yieldIsolated(ctx, row); elsewhere(err) {
+			if err := s.b.placer.yieldIsolated(ctx, row); elsewhere(err) {
 				return false, err
 			}
 			return false, &meta.NoQuorum{Shard: s.id, Waiting: st.Waiting} // it goes on waiting; who asks again may find it served
 		case <-ctx.Done():
-			return false, &meta.NoQuorum{Shard: s.id, Waiting: append(st.Waiting, "its log: the epoch's opening is not on disk yet")}
+			return false, &meta.NoQuorum{Shard: s.id, Waiting: append(st.Waiting, "the leader's log: the first entry of the epoch is not on disk yet")}
 		}
 	}
 }
@@ -228,7 +228,7 @@ const quorumTimeout = 5 * time.Second
 func (s *shard) yield(ctx context.Context, row catalog.ShardRow, best meta.Member) error {
 	to, ok := s.b.registry.Find(best.Broker)
 	if !ok || to.Storage != best.Storage {
-		return &meta.NoQuorum{Shard: s.id, Waiting: []string{best.String() + ": has the best log, and is not registered"}}
+		return &meta.NoQuorum{Shard: s.id, Waiting: []string{best.String() + ": has the most recent log, but its broker is not registered"}}
 	}
 	if _, err := s.b.opts.Catalog.Grant(ctx, row, best, to.Boot, nil); err != nil && !errors.Is(err, meta.ErrConflict) {
 		return err
@@ -241,78 +241,6 @@ func waiting(st replica.Status) error {
 		return nil
 	}
 	return fmt.Errorf("%v", st.Waiting)
-}
-
-// transition is what a row needs before this broker's boot may lead it.
-type transition uint8
-
-const (
-	keep     transition = iota // the epoch is ours already
-	grant                      // the next epoch, members as they are
-	form                       // the next epoch, with this broker as the only member
-	succeed                    // this directory's id was rotated: the shard goes on in the next lineage
-	noQuorum                   // the row's members are others
-	follow                     // another broker leads, or is to
-)
-
-// judge decides which transition a row needs. A lone member goes on after a
-// rotation of its storage id, or several while the shard rested, only where the
-// superblock says that the row's id was its own once: a wiped directory had none.
-func judge(row catalog.ShardRow, self meta.Member, descends func(meta.StorageID) bool, boot meta.BootNonce) transition {
-	switch row.State {
-	case catalog.ShardCreated, catalog.ShardFilling, catalog.ShardHibernating:
-		return form
-	}
-	if row.Leader == self && row.Boot == boot {
-		return keep
-	}
-	m, ok := row.Member(self.Broker)
-	switch {
-	case ok && m == self:
-		return grant
-	case ok && len(row.Members) == 1 && descends(m.Storage):
-		return succeed
-	default:
-		return noQuorum
-	}
-}
-
-// place is judge for a broker among others: who is to lead, and who is to hold a shard
-// that is being formed.
-func (b *Broker) place(row catalog.ShardRow) (t transition, leader catalog.BrokerRow, members []meta.Member) {
-	own := b.registry.Self()
-	near := b.registry.All()
-	if _, ok := b.registry.Find(own.ID); !ok {
-		near = append(slices.Clone(near), own)
-	}
-	find := func(id meta.BrokerID) catalog.BrokerRow {
-		i := slices.IndexFunc(near, func(r catalog.BrokerRow) bool { return r.ID == id })
-		return near[i]
-	}
-	t = judge(row, b.self, b.descends, b.boot)
-	switch {
-	case t == form:
-		if members = b.opts.Cluster.Place(row.ID, near, b.opts.Cluster.Copies); len(members) == 0 {
-			members = []meta.Member{b.self}
-		}
-		return form, find(members[0].Broker), members
-	case t == keep:
-		return keep, own, nil
-	}
-	// A registered leader that cannot be reached, or whose port hangs, is passed over. A broker
-	// that is itself cut off from the members must not do that: it would depose a working leader.
-	runs := row.Leader.Broker != own.ID && b.registry.Runs(row.Leader, row.Boot)
-	if runs && (b.network.Reaches(row.Leader.Broker) && !b.registry.Unresponsive(row.Leader.Broker) || !b.registry.ReachesMajority(row.Members)) {
-		return follow, catalog.BrokerRow{}, nil
-	}
-	near = slices.DeleteFunc(slices.Clone(near), func(r catalog.BrokerRow) bool { return r.ID != own.ID && !b.network.Reaches(r.ID) })
-	if next, ok := b.opts.Cluster.Successor(row, near, ""); ok {
-		return grant, next, nil
-	}
-	if runs && t == noQuorum {
-		return follow, catalog.BrokerRow{}, nil
-	}
-	return t, own, nil
 }
 
 // grant brings the shard's row to where this boot leads it. Where another broker leads or
@@ -333,7 +261,7 @@ func (s *shard) grant(ctx context.Context) (catalog.ShardRow, error) {
 				}
 			}
 			var to catalog.BrokerRow
-			move, to, members = s.b.place(row)
+			move, to, members = s.b.placer.place(row)
 			leader, boot = meta.Member{Broker: to.ID, Storage: to.Storage}, to.Boot
 		}
 		if move == keep && s.needsEpoch(row) {
@@ -360,7 +288,7 @@ func (s *shard) grant(ctx context.Context) (catalog.ShardRow, error) {
 			next, err = cat.Grant(ctx, row, leader, boot, members)
 		case succeed:
 			if next, err = s.succeed(ctx, row); err == nil {
-				s.b.opts.Logger.Warn("shard goes on after its directory's storage id was rotated; what was not on disk is given up",
+				s.b.opts.Logger.Warn("a shard continues in a new lineage because its directory has a new storage id; writes that were not on disk are lost",
 					"shard", s.id.String(), "lineage", next.Lineage)
 			}
 		case noQuorum:
@@ -403,35 +331,17 @@ func (s *shard) succeed(ctx context.Context, row catalog.ShardRow) (catalog.Shar
 	if err != nil {
 		return row, err
 	}
-	held := s.b.survivor(s.id, manifest)
-	_, base := goOnFrom(held, manifest)
-	return s.b.opts.Catalog.Abandon(ctx, row, catalog.Abandonment{Survivor: s.b.self, Boot: s.b.boot, Base: base, Shared: sharedEnd(row, s.b.self, held, base)})
+	var held replica.Status
+	if local := s.b.shards.find(s.id); local != nil { // s itself may not be in the table yet.
+		held = local.survivor(manifest)
+	}
+	_, base := repair.ChooseSource(held, manifest)
+	return s.b.opts.Catalog.Abandon(ctx, row, catalog.Abandonment{Survivor: s.b.self, Boot: s.b.boot, Base: base, Shared: repair.SharedEnd(row, s.b.self, held, base)})
 }
 
 // noQuorum names the copies that the shard waits for.
 func (s *shard) noQuorum(row catalog.ShardRow) error {
-	return &meta.NoQuorum{Shard: s.id, Waiting: s.b.away(row)}
-}
-
-// away says which members of a shard are not there, and why, as far as registrations tell:
-// every broker says the same.
-func (b *Broker) away(row catalog.ShardRow) (why []string) {
-	for _, m := range row.Members {
-		now, runs := b.registry.Find(m.Broker)
-		switch {
-		case m == b.self || runs && now.Storage == m.Storage:
-		case m.Broker == b.self.Broker:
-			why = append(why, fmt.Sprintf("%s: this broker's directory is storage %s now, a stranger: bring back the directory with storage %s, or give up what only it holds with `varve shard abandon`",
-				m, b.self.Storage, m.Storage))
-		case runs:
-			why = append(why, fmt.Sprintf("%s: its broker's directory is storage %s now, a stranger", m, now.Storage))
-		case b.opts.Cluster == nil:
-			why = append(why, m.String()+": it is not this broker")
-		default:
-			why = append(why, m.String()+": its broker does not run, or can't reach the catalog")
-		}
-	}
-	return why
+	return &meta.NoQuorum{Shard: s.id, Waiting: s.b.placer.away(row)}
 }
 
 // assignment is the row as the core wants it.

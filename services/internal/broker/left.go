@@ -8,7 +8,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/archive"
-	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -30,7 +29,8 @@ import (
 //
 // A sleeping shard that is held since a moment ago may be waking up just now: it is given the
 // time to get the row that names it.
-func (b *Broker) leave(ctx context.Context, s *shard, row catalog.ShardRow) {
+func (s *shard) leave(ctx context.Context, row catalog.ShardRow) {
+	b := s.b
 	s.mu.Lock()
 	if s.gone == nil && row.State == catalog.ShardHibernating && s.held.age(b.moment()) < askEvery {
 		s.lookLater()
@@ -38,10 +38,11 @@ func (b *Broker) leave(ctx context.Context, s *shard, row catalog.ShardRow) {
 		return
 	}
 	s.mu.Unlock()
-	b.part(ctx, s, row)
+	s.part(ctx, row)
 }
 
-func (b *Broker) part(ctx context.Context, s *shard, row catalog.ShardRow) {
+func (s *shard) part(ctx context.Context, row catalog.ShardRow) {
+	b := s.b
 	s.mu.Lock()
 	if s.gone != nil {
 		s.mu.Unlock()
@@ -57,8 +58,8 @@ func (b *Broker) part(ctx context.Context, s *shard, row catalog.ShardRow) {
 		tell := row.State == catalog.ShardServed && row.Epoch == d.Promise() && !core.Learner()
 		s.mu.Unlock()
 		if tell {
-			if err := b.tellRow(ctx, s, row); err != nil && ctx.Err() == nil {
-				b.opts.Logger.Warn("a copy does not know yet that its shard goes on without it", "shard", s.id.String(), "error", err)
+			if err := s.tellRow(ctx, row); err != nil && ctx.Err() == nil {
+				b.opts.Logger.Warn("telling a replica that it is no longer a member failed", "shard", s.id.String(), "error", err)
 			}
 		}
 		return
@@ -91,14 +92,8 @@ func (s *shard) askToGo(row catalog.ShardRow) {
 	}
 	s.lookLater()
 	if row.State == catalog.ShardServed {
-		s.b.say(row.Leader, &replica.Message{Kind: replica.MsgLeft, Shard: s.id, Lineage: row.Lineage, Epoch: row.Epoch, Commit: s.durable.Commit()})
+		s.b.outbox.say(row.Leader, &replica.Message{Kind: replica.MsgLeft, Shard: s.id, Lineage: row.Lineage, Epoch: row.Epoch, Commit: s.durable.Commit()})
 	}
-}
-
-// say sends another broker a message that is no core's.
-func (b *Broker) say(to meta.Member, m *replica.Message) {
-	m.From, m.Boot, m.To = b.self, b.boot, to
-	b.network.Send(to.Broker, peer.Message{Body: m.AppendTo(nil)})
 }
 
 // Copies that may have to go are looked at every few seconds, so many at once.
@@ -108,25 +103,24 @@ const (
 )
 
 // askAgain looks again at copies that no row named when they were looked at last.
-func (b *Broker) askAgain(ctx context.Context) {
+func (p *placer) askAgain(ctx context.Context) {
+	b := p.b
 	list := b.busy.take(&b.busy.left)
 	for i, s := range list {
 		if i == mostAsked || ctx.Err() != nil {
 			b.busy.add(&b.busy.left, list[i:]...)
 			return
 		}
-		s.mu.Lock()
-		s.mention.left = false
-		s.mu.Unlock()
-		b.look(ctx, s)
+		s.lookAgain(ctx)
 	}
 }
 
 // look reads the row of a shard that may go on without this broker.
-func (b *Broker) look(ctx context.Context, s *shard) {
+func (s *shard) look(ctx context.Context) {
+	b := s.b
 	row, err := b.opts.Catalog.Shard(ctx, s.id)
 	if _, member := row.Member(b.self.Broker); err == nil && !member {
-		b.leave(ctx, s, row)
+		s.leave(ctx, row)
 	} else if err != nil && !errors.Is(err, meta.ErrNotFound) {
 		s.mu.Lock()
 		s.askToGo(catalog.ShardRow{})
@@ -135,9 +129,9 @@ func (b *Broker) look(ctx context.Context, s *shard) {
 }
 
 // dismiss answers a holder whose copy this leader does not count on.
-func (b *Broker) dismiss(ctx context.Context, m *replica.Message) {
-	s := b.shards.find(m.Shard)
-	if s == nil || !s.goesOnWithout(m) {
+func (s *shard) dismiss(ctx context.Context, m *replica.Message) {
+	b := s.b
+	if !s.goesOnWithout(m) {
 		return
 	}
 	row, err := b.opts.Catalog.Shard(ctx, s.id)
@@ -146,7 +140,7 @@ func (b *Broker) dismiss(ctx context.Context, m *replica.Message) {
 	}
 	noted, err := b.opts.Catalog.NoteCommitted(ctx, row, m.Commit)
 	if err == nil && noted.Revision != row.Revision {
-		err = b.tellRow(ctx, s, noted)
+		err = s.tellRow(ctx, noted)
 	}
 	if err != nil {
 		return // it will be asked again
@@ -155,7 +149,7 @@ func (b *Broker) dismiss(ctx context.Context, m *replica.Message) {
 	defer s.mu.Unlock()
 	// Under the lock: whatever the core sends that copy later comes after this.
 	if s.gone == nil && s.awake != nil && !s.awake.CountsOn(m.From.Broker) {
-		b.say(m.From, &replica.Message{Kind: replica.MsgDismissed, Shard: s.id, Lineage: row.Lineage, Epoch: row.Epoch})
+		b.outbox.say(m.From, &replica.Message{Kind: replica.MsgDismissed, Shard: s.id, Lineage: row.Lineage, Epoch: row.Epoch})
 	}
 }
 
@@ -169,17 +163,17 @@ func (s *shard) goesOnWithout(m *replica.Message) bool {
 	return st.Serving && st.Epoch == m.Epoch && st.Commit >= m.Commit && !s.awake.CountsOn(m.From.Broker)
 }
 
-// dismissed takes the leader's word that it does not count on this copy.
-func (b *Broker) dismissed(m *replica.Message) {
-	s := b.shards.find(m.Shard)
-	if s == nil {
-		return
-	}
+// noteDismissed records that the leader of an epoch does not rely on this replica.
+func (s *shard) noteDismissed(epoch meta.Epoch) {
 	s.mu.Lock()
-	s.company().dismissed = s.durable.Promise() <= m.Epoch
+	defer s.mu.Unlock()
+	s.company().dismissed = s.durable.Promise() <= epoch
+}
+
+// lookAgain is look for a shard that was taken from the list of lookLater.
+func (s *shard) lookAgain(ctx context.Context) {
+	s.mu.Lock()
+	s.mention.left = false
 	s.mu.Unlock()
-	b.opts.Group.Go("members", func(ctx context.Context) error {
-		b.look(ctx, s)
-		return nil
-	})
+	s.look(ctx)
 }

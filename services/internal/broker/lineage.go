@@ -28,13 +28,9 @@ func (b *Broker) Continues(ctx context.Context, id meta.ShardID, earlier, curren
 }
 
 // survivor returns the status of the replica that the shard's next lineage could go on from.
-// It is the zero Status if this broker has none, or if the bucket's manifest proves that the
+// It is the zero Status if the bucket's manifest proves that the
 // replica's log ends in entries that were never committed.
-func (b *Broker) survivor(id meta.ShardID, manifest *tiering.Manifest) replica.Status {
-	s := b.shards.find(id)
-	if s == nil {
-		return replica.Status{}
-	}
+func (s *shard) survivor(manifest *tiering.Manifest) replica.Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if manifest != nil && s.durable.Contradicts(&replica.Base{LSN: manifest.ArchivedEnd - 1, State: manifest.State}) {
@@ -60,22 +56,4 @@ func (s *shard) contradictingBase(ctx context.Context, row catalog.ShardRow, st 
 		return nil, nil
 	}
 	return base, nil
-}
-
-// sharedEnd is the offset below which a lineage that goes on from a replica and a base has
-// the same records as the row's lineage.
-//
-// That is not always the end of the replica's log. If another broker has led a later epoch
-// than that of the last entry, readers may have seen other records at the same offsets, and
-// only the part that the replica knows to be committed is proven.
-func sharedEnd(row catalog.ShardRow, self meta.Member, held replica.Status, base catalog.Base) meta.Offset {
-	switch {
-	case held.Lineage != row.Lineage || held.Last == 0 || held.Last < base.Through:
-		return base.Next // the replica is not kept, or is not of this lineage
-	case held.LastEpoch == row.Epoch,
-		held.LastEpoch+1 == row.Epoch && row.Leader == self, // granted to this replica, and never opened
-		len(row.Members) == 1 && row.Members[0].Broker == self.Broker:
-		return held.Next
-	}
-	return max(held.Committed, base.Next)
 }

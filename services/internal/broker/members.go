@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/membership"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/run"
 )
 
 // Move changes the members of a shard that this broker leads: one more, one less, or one
@@ -33,7 +34,7 @@ func (b *Broker) Hold(ctx context.Context, id meta.ShardID, brokers []meta.Broke
 		if r, runs := b.registry.Find(name); runs {
 			m = meta.Member{Broker: name, Storage: r.Storage}
 		} else if !held {
-			return nil, meta.Invalidf("broker %s is not registered: `varve cluster brokers` shows who is", name)
+			return nil, meta.Invalidf("broker %s is not registered: `varve cluster brokers` lists the registered brokers", name)
 		}
 		members = append(members, m)
 	}
@@ -53,20 +54,21 @@ func (b *Broker) Hold(ctx context.Context, id meta.ShardID, brokers []meta.Broke
 		return members, nil
 	}
 	if row.Leader == b.self && !slices.Contains(members, b.self) {
-		return nil, b.replaced(ctx, row, members)
+		return nil, b.placer.replaced(ctx, row, members)
 	}
 	return members, b.Move(ctx, id, members)
 }
 
 // replaced makes way for members without this broker, which leads and so can't leave: the
 // newcomer joins, another one leads, and that one is named as who does the rest.
-func (b *Broker) replaced(ctx context.Context, row catalog.ShardRow, members []meta.Member) error {
+func (p *placer) replaced(ctx context.Context, row catalog.ShardRow, members []meta.Member) error {
+	b := p.b
 	if with := append(slices.Clone(members), b.self); !sameMembers(row.Members, with) {
 		if err := b.Move(ctx, row.ID, with); err != nil {
 			return err
 		}
 	}
-	to, err := b.pass(ctx, row.ID)
+	to, err := p.pass(ctx, row.ID)
 	if err == nil && to == "" {
 		err = meta.Errorf(meta.ErrUnavailable, "shard %s: no other member can lead it now, and %s must lead until one can", row.ID, b.self.Broker)
 	}
@@ -86,23 +88,23 @@ func (s *shard) lacks() bool {
 
 // widen gives shards that are led here the members that they lack, one after the other,
 // and asks for copies held here that no row names whether they may go.
-func (b *Broker) widen(ctx context.Context) error {
+func (p *placer) widen(ctx context.Context) error {
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			b.askAgain(ctx)
+			p.askAgain(ctx)
 			continue
-		case <-b.fewUp:
+		case <-p.wake:
 		case <-ctx.Done():
 			return nil
 		}
-		for _, s := range b.shards.all() {
+		for _, s := range p.b.shards.all() {
 			for s.lacks() && ctx.Err() == nil {
 				if err := s.addMember(ctx); err != nil {
-					b.opts.Logger.Info("a shard has fewer copies than it should; trying again", "shard", s.id.String(), "error", err)
-					time.AfterFunc(10*time.Second, func() { poke(b.fewUp) })
+					p.b.opts.Logger.Info("a shard has too few replicas; trying again", "shard", s.id.String(), "error", err)
+					time.AfterFunc(10*time.Second, func() { poke(p.wake) })
 					break
 				}
 			}
@@ -131,7 +133,7 @@ func (s *shard) transact(t replica.Transaction) {
 	s.b.opts.Group.Go("members", func(ctx context.Context) error {
 		in, row := s.changeMembers(ctx, t)
 		if in == nil {
-			if err := s.b.tellRow(ctx, s, row); err == nil {
+			if err := s.tellRow(ctx, row); err == nil {
 				return nil // that says it all
 			}
 			in = replica.Outcome{ID: t.ID, Result: replica.Lost}
@@ -144,7 +146,7 @@ func (s *shard) transact(t replica.Transaction) {
 		if o, told := in.(replica.Outcome); told && o.Result == replica.Landed {
 			s.row = placed(row)
 			s.heedMembers(row.Members)
-			s.b.opts.Logger.Info("a shard has other members", "shard", s.id.String(), "members", row.Members)
+			s.b.opts.Logger.Info("changed the members of a shard", "shard", s.id.String(), "members", row.Members)
 		}
 		s.step(in)
 		return nil
@@ -170,7 +172,7 @@ func (s *shard) changeMembers(ctx context.Context, t replica.Transaction) (repli
 		if ctx.Err() != nil {
 			return replica.Outcome{ID: t.ID}, row // it stays unsettled
 		}
-		pause(ctx, membership.RenewInterval)
+		run.Sleep(ctx, membership.RenewInterval)
 	}
 	if err != nil {
 		return replica.Outcome{ID: t.ID, Result: replica.Lost, Err: err}, row
@@ -189,7 +191,7 @@ func settled(t replica.Transaction, read, now catalog.ShardRow, outcome catalog.
 		// it was lost would let this one commit with a majority that nobody fenced.
 		return replica.Resign{Reason: &meta.NotLeader{Leader: now.Leader.Broker}}
 	default:
-		o.Result, o.Err = replica.Lost, meta.Errorf(meta.ErrConflict, "it was %s", outcome)
+		o.Result, o.Err = replica.Lost, meta.Errorf(meta.ErrConflict, "the change of members was %s", outcome)
 	}
 	if now.Epoch != read.Epoch {
 		o.Revision = 0 // with it this leader could change the members under the next one, when that is the same process

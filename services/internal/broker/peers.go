@@ -16,8 +16,8 @@ import (
 )
 
 // OldestProtocol implements [peer.Policy].
-func (b *Broker) OldestProtocol() peer.Protocol {
-	if b.opts.Catalog.Enabled(catalog.FeatureVersionedPeers) {
+func (in *inbox) OldestProtocol() peer.Protocol {
+	if in.b.opts.Catalog.Enabled(catalog.FeatureVersionedPeers) {
 		return peer.Versioned
 	}
 	return peer.Unversioned

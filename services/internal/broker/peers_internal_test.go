@@ -32,10 +32,11 @@ func TestMessagesThatCannotBeUnderstoodAreCountedAndLoggedOnce(t *testing.T) {
 	} {
 		var log bytes.Buffer
 		registry := prometheus.NewRegistry()
-		b := &Broker{entered: make(chan struct{}), events: newEvents(slog.New(slog.NewTextHandler(&log, nil)), registry)}
-		close(b.entered)
+		b := &Broker{events: newEvents(slog.New(slog.NewTextHandler(&log, nil)), registry)}
+		b.inbox = inbox{b: b, entered: make(chan struct{})}
+		close(b.inbox.entered)
 		for range 3 {
-			b.Receive(from, c.message)
+			b.inbox.Receive(from, c.message)
 		}
 		families, err := registry.Gather()
 		if err != nil {

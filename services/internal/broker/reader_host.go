@@ -30,7 +30,7 @@ func (h readerHost) Lead(ctx context.Context, id meta.ShardID) (reader.Shard, er
 	if err != nil {
 		return nil, err
 	}
-	return newReaderShard(s), nil
+	return s.forReader(), nil
 }
 
 func (h readerHost) Replica(id meta.ShardID) reader.Shard {
@@ -38,7 +38,7 @@ func (h readerHost) Replica(id meta.ShardID) reader.Shard {
 	if s == nil {
 		return nil
 	}
-	return newReaderShard(s)
+	return s.forReader()
 }
 
 func (h readerHost) ConfirmLeader(ctx context.Context, id meta.ShardID) error {
@@ -63,51 +63,50 @@ func (h readerHost) ExplainArchiveError(ctx context.Context, id meta.ShardID, fr
 // readerShard implements [reader.Shard] for one instance of a replica. A replica that is rebuilt
 // is a new instance, in which a cursor's position in the log means nothing.
 type readerShard struct {
-	s        *shard
+	*shard
 	instance uint64
 }
 
-func newReaderShard(s *shard) *readerShard {
+// forReader returns the view of the current instance of the replica.
+func (s *shard) forReader() *readerShard {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return &readerShard{s, s.durable.Instance()}
 }
 
-func (r *readerShard) Serving() bool { return r.s.serving.Load() }
+func (s *readerShard) Serving() bool { return s.serving.Load() }
 
-func (r *readerShard) Lead(ctx context.Context) error { return r.s.lead(ctx) }
+func (s *readerShard) Lead(ctx context.Context) error { return s.lead(ctx) }
 
-func (r *readerShard) State() reader.State { return r.state(false) }
+func (s *readerShard) State() reader.State { return s.state(false) }
 
-func (r *readerShard) Use() reader.State { return r.state(true) }
+func (s *readerShard) Use() reader.State { return s.state(true) }
 
-func (r *readerShard) state(use bool) reader.State {
-	s := r.s
+func (s *readerShard) state(use bool) reader.State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.asked = s.asked || use
 	v := s.durable.View()
 	return reader.State{
 		Ends: Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: v.LastTime, Lineage: s.durable.Lineage()},
-		Err:  r.err(), Number: s.number, Last: v.Last, Commit: s.seen.LSN, Droppable: s.seen.Droppable,
+		Err:  s.err(), Number: s.number, Last: v.Last, Commit: s.seen.LSN, Droppable: s.seen.Droppable,
 		Archived: v.Archived, ArchivedEnd: v.ArchivedEnd, PendingMarks: v.Marks != 0,
 	}
 }
 
 // err says why the replica cannot be read any more, or is nil. s.mu is held.
-func (r *readerShard) err() error {
-	if s := r.s; s.gone == nil && s.durable.Instance() != r.instance {
+func (s *readerShard) err() error {
+	if s.gone == nil && s.durable.Instance() != s.instance {
 		return meta.Errorf(meta.ErrUnavailable, "shard %s: its replica on broker %s is being rebuilt: try again", s.id, s.b.self.Broker)
 	}
-	return r.s.gone
+	return s.gone
 }
 
-func (r *readerShard) Wait(ctx context.Context, above meta.Offset) error {
-	s := r.s
+func (s *readerShard) Wait(ctx context.Context, above meta.Offset) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for ended := false; !ended; {
-		if err := r.err(); err != nil || s.seen.Offset > above || s.seen.Start > above {
+		if err := s.err(); err != nil || s.seen.Offset > above || s.seen.Start > above {
 			return err
 		}
 		moved := s.changes()
@@ -126,8 +125,7 @@ func (r *readerShard) Wait(ctx context.Context, above meta.Offset) error {
 	return nil
 }
 
-func (r *readerShard) Unwritten(from meta.Offset, commit meta.LSN) (batches []entry.Entry) {
-	s := r.s
+func (s *readerShard) Unwritten(from meta.Offset, commit meta.LSN) (batches []entry.Entry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.others == nil {
@@ -142,8 +140,7 @@ func (r *readerShard) Unwritten(from meta.Offset, commit meta.LSN) (batches []en
 	return batches
 }
 
-func (r *readerShard) FindUnwritten(t meta.Micros, commit meta.LSN) (meta.Offset, bool) {
-	s := r.s
+func (s *readerShard) FindUnwritten(t meta.Micros, commit meta.LSN) (meta.Offset, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.others != nil {
@@ -156,18 +153,18 @@ func (r *readerShard) FindUnwritten(t meta.Micros, commit meta.LSN) (meta.Offset
 	return 0, false
 }
 
-func (r *readerShard) Manifest(ctx context.Context) (*tiering.Manifest, error) {
-	return r.s.archive.Manifest(ctx)
+func (s *readerShard) Manifest(ctx context.Context) (*tiering.Manifest, error) {
+	return s.archive.Manifest(ctx)
 }
 
-func (r *readerShard) RefreshManifest(ctx context.Context) (*tiering.Manifest, error) {
-	return r.s.archive.Refetch(ctx)
+func (s *readerShard) RefreshManifest(ctx context.Context) (*tiering.Manifest, error) {
+	return s.archive.Refetch(ctx)
 }
 
-func (r *readerShard) ExplainLogError(number wal.ShardNumber, err error) error {
-	return r.s.readFailed(number, err)
+func (s *readerShard) ExplainLogError(number wal.ShardNumber, err error) error {
+	return s.readFailed(number, err)
 }
 
-func (r *readerShard) ExplainArchiveError(ctx context.Context, from meta.Offset, err error) error {
-	return r.s.archive.ExplainRead(ctx, from, err)
+func (s *readerShard) ExplainArchiveError(ctx context.Context, from meta.Offset, err error) error {
+	return s.archive.ExplainRead(ctx, from, err)
 }

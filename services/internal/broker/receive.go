@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -14,53 +15,65 @@ import (
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
+// inbox implements [peer.Handler]. It passes messages from other brokers to the replicas here,
+// and creates a replica when a leader's message shows that this broker should have one.
+type inbox struct {
+	b       *Broker
+	entered chan struct{} // closed once the broker's network is set
+
+	mu       sync.Mutex
+	learning map[meta.ShardID]*replica.Message // the newest message of each shard whose row is being read
+}
+
 // Connected is peer.Handler's: what is believed of that broker's copies under another
 // storage id or boot is dropped, in idle shards too.
-func (b *Broker) Connected(from peer.Identity) {
-	<-b.entered
-	b.credit.set(from.Member.Broker, false) // it will say if not
-	full, limit := b.full()
-	b.tell(from.Member.Broker, full, limit)
-	for _, s := range b.shards.all() {
-		s.mu.Lock()
-		if s.gone == nil && s.awake != nil && s.others != nil {
-			s.step(replica.Connected{Peer: from.Member, Boot: from.Boot})
-		}
-		s.mu.Unlock()
+func (in *inbox) Connected(from peer.Identity) {
+	<-in.entered
+	in.b.credit.Connected(from.Member.Broker)
+	for _, s := range in.b.shards.all() {
+		s.connected(from)
 	}
 }
 
 // Receive is peer.Handler's. A message for a shard that is not held here, or of an epoch
 // that this broker has not heard of, has the shard's row read.
-func (b *Broker) Receive(from peer.Identity, in peer.Message) {
-	<-b.entered
-	m, reason, err := decodePeerMessage(from, in)
+func (in *inbox) Receive(from peer.Identity, msg peer.Message) {
+	b := in.b
+	<-in.entered
+	m, reason, err := decodePeerMessage(from, msg)
 	if err != nil {
 		b.events.peerDrops.add(from.Member.Broker, reason, err)
 		return
 	}
-	if in.Kind == peer.KindNotice {
-		b.heed(from.Member.Broker, in.Body)
+	if msg.Kind == peer.KindNotice {
+		sent, changed := b.credit.Receive(from.Member.Broker, msg.Body)
+		b.wallClock.Observe(from.Member.Broker, sent)
+		if changed {
+			b.outbox.hurry.Store(true) // The sender may have been skipped while it was full.
+			b.upkeep.Kick()
+		}
 		return
 	}
 	switch m.Kind {
 	case replica.MsgLeft:
 		b.opts.Group.Go("members", func(ctx context.Context) error {
-			b.dismiss(ctx, m)
+			if s := b.shards.find(m.Shard); s != nil {
+				s.dismiss(ctx, m)
+			}
 			return nil
 		})
 		return
 	case replica.MsgDismissed:
-		b.dismissed(m)
+		in.dismissed(m)
 		return
 	}
-	m.Entries = in.Entries
-	s, known := b.holder(m)
+	m.Entries = msg.Entries
+	s, known := in.holder(m)
 	if s != nil {
-		s.receive(m, reusable(m, in.Memory))
+		s.receive(m, reusable(m, msg.Memory))
 	}
 	if !known && (m.Kind == replica.MsgFence || m.Kind == replica.MsgStaleRoute) {
-		b.learn(m)
+		in.learn(m)
 	}
 }
 
@@ -74,17 +87,12 @@ func reusable(m *replica.Message, memory []*batch.Shared) *batch.Shared {
 
 // holder finds whose message it is: the shard's, or, so that the sender hears what is held
 // instead, another incarnation's. known says that nothing about its row need be read.
-func (b *Broker) holder(m *replica.Message) (s *shard, known bool) {
-	s, exact, obsolete := b.shards.route(m.Shard)
+func (in *inbox) holder(m *replica.Message) (s *shard, known bool) {
+	s, exact, obsolete := in.b.shards.route(m.Shard)
 	if !exact {
 		return s, obsolete
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if m.Kind == replica.MsgFence && s.core().Status().Epoch < m.Epoch {
-		return s, false // A client's request may have set s.row without the replica being given the row.
-	}
-	return s, s.row.Lineage == m.Lineage && s.row.Epoch >= m.Epoch
+	return s, s.knowsEpoch(m)
 }
 
 // roomTimeout is how long a message waits for room in the log.
@@ -126,7 +134,7 @@ func (s *shard) receive(m *replica.Message, memory *batch.Shared) {
 		return
 	}
 	if len(m.Entries) > 0 {
-		s.b.tellRoom(false) // before the answer, on which the leader takes more
+		s.b.credit.Announce(false) // before the answer, on which the leader takes more
 	}
 	s.take(m, memory)
 	release()
@@ -144,30 +152,31 @@ func (s *shard) take(m *replica.Message, memory *batch.Shared) {
 }
 
 // learn reads the row of a shard that a leader names, and then goes on with its message.
-func (b *Broker) learn(m *replica.Message) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if _, under := b.learning[m.Shard]; under {
-		b.learning[m.Shard] = m // the newest one counts
+func (in *inbox) learn(m *replica.Message) {
+	b := in.b
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if _, under := in.learning[m.Shard]; under {
+		in.learning[m.Shard] = m // the newest one counts
 		return
 	}
-	b.learning[m.Shard] = m
+	in.learning[m.Shard] = m
 	b.opts.Group.Go("assignment", func(ctx context.Context) error {
 		b.shards.pin(m.Shard.Stream)
 		row, err := b.opts.Catalog.Shard(ctx, m.Shard)
 		var s *shard
 		if err == nil {
-			b.outlive(ctx, m.Shard)
-			s, err = b.follow(ctx, row, m)
+			b.watch.outlive(ctx, m.Shard)
+			s, err = in.follow(ctx, row, m)
 		}
 		b.shards.unpin(m.Shard.Stream)
-		b.mu.Lock()
-		newest := b.learning[m.Shard]
-		delete(b.learning, m.Shard)
-		b.mu.Unlock()
+		in.mu.Lock()
+		newest := in.learning[m.Shard]
+		delete(in.learning, m.Shard)
+		in.mu.Unlock()
 		if err != nil {
 			if !errors.Is(err, meta.ErrNotFound) && ctx.Err() == nil {
-				b.opts.Logger.Warn("a shard's leader is not followed yet", "shard", m.Shard.String(), "error", err)
+				b.opts.Logger.Warn("starting a follower replica failed; the leader will try again", "shard", m.Shard.String(), "error", err)
 			}
 			return nil // it will ask again
 		}
@@ -178,16 +187,10 @@ func (b *Broker) learn(m *replica.Message) {
 	})
 }
 
-// outlive drops what is held of earlier incarnations: others knew of this one first.
-func (b *Broker) outlive(ctx context.Context, id meta.ShardID) {
-	for _, s := range b.shards.matching(id.Stream, func(s *shard) bool { return s.id.Incarnation < id.Incarnation }) {
-		b.buryIfDeleted(ctx, s)
-	}
-}
-
 // follow holds a copy of a shard whose row names this broker, or whose leader wants it to
 // learn: by is that one's message, or nil. It returns nil for any other.
-func (b *Broker) follow(ctx context.Context, row catalog.ShardRow, by *replica.Message) (*shard, error) {
+func (in *inbox) follow(ctx context.Context, row catalog.ShardRow, by *replica.Message) (*shard, error) {
+	b := in.b
 	learns := by != nil && by.From == row.Leader && by.Epoch == row.Epoch && by.Lineage == row.Lineage
 	_, member := row.Member(b.self.Broker)
 	if !member && !learns {
@@ -198,15 +201,14 @@ func (b *Broker) follow(ctx context.Context, row catalog.ShardRow, by *replica.M
 		return nil, err
 	}
 	if !member {
-		s.mu.Lock()
-		s.lookLater() // a message that comes late may be all that there is to it
-		s.mu.Unlock()
+		s.joinAsLearner()
 	}
-	return s, b.tellRow(ctx, s, row)
+	return s, s.tellRow(ctx, row)
 }
 
 // tellRow gives the shard's copy its row.
-func (b *Broker) tellRow(ctx context.Context, s *shard, row catalog.ShardRow) error {
+func (s *shard) tellRow(ctx context.Context, row catalog.ShardRow) error {
+	b := s.b
 	a, err := s.assignment(ctx, row)
 	if err != nil {
 		return err
@@ -227,4 +229,43 @@ func (b *Broker) tellRow(ctx context.Context, s *shard, row catalog.ShardRow) er
 	s.company()
 	s.step(a)
 	return nil
+}
+
+// knowsEpoch reports whether the replica has been given the row of a message's epoch.
+func (s *shard) knowsEpoch(m *replica.Message) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if m.Kind == replica.MsgFence && s.core().Status().Epoch < m.Epoch {
+		return false // A client's request may have set s.row without the replica being given the row.
+	}
+	return s.row.Lineage == m.Lineage && s.row.Epoch >= m.Epoch
+}
+
+// joinAsLearner schedules a check of the row, since the leader's message may have been a late one.
+func (s *shard) joinAsLearner() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lookLater()
+}
+
+// connected tells an active replica that a peer has connected.
+func (s *shard) connected(from peer.Identity) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.gone == nil && s.awake != nil && s.others != nil {
+		s.step(replica.Connected{Peer: from.Member, Boot: from.Boot})
+	}
+}
+
+// dismissed takes the leader's word that it does not count on this copy.
+func (in *inbox) dismissed(m *replica.Message) {
+	s := in.b.shards.find(m.Shard)
+	if s == nil {
+		return
+	}
+	s.noteDismissed(m.Epoch)
+	in.b.opts.Group.Go("members", func(ctx context.Context) error {
+		s.look(ctx)
+		return nil
+	})
 }

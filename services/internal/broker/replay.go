@@ -47,7 +47,7 @@ func (r *replay) Record(n wal.ShardNumber, rec wal.Record) error {
 	}
 	s, ok := r.shards[n]
 	if !ok {
-		return meta.Errorf(meta.ErrCorrupt, "log: a record for shard number %d, which nothing names", n)
+		return meta.Errorf(meta.ErrCorrupt, "log: found a record for unknown shard number %d", n)
 	}
 	out := replica.Record{Entry: rec.Entry, LSN: rec.LSN, Data: rec.Data}
 	switch rec.Kind {
@@ -77,7 +77,7 @@ func (r *replay) Record(n wal.ShardNumber, rec wal.Record) error {
 func (r *replay) Broken(n wal.ShardNumber, why error) error {
 	s, ok := r.shards[n]
 	if !ok {
-		return meta.Errorf(meta.ErrCorrupt, "log: shard number %d is broken, and nothing names it: %w", n, why)
+		return meta.Errorf(meta.ErrCorrupt, "log: unknown shard number %d is corrupt: %w", n, why)
 	}
 	s.broken = why
 	s.state.Break()

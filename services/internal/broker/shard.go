@@ -179,7 +179,7 @@ func (s *shard) write(w *replica.Write) error {
 	q := s.b.writes.Get().(*queued)
 	q.shard, q.seq, q.Shard, q.Sync = s, w.Seq, s.number, w.Sync
 	for _, r := range w.Records {
-		s.b.wrote(int64(len(r.Entry.Payload)))
+		s.b.upkeep.Wrote(int64(len(r.Entry.Payload)))
 		q.Records = append(q.Records, s.beforeRecord(&r)...)
 		q.Records = append(q.Records, wal.Record{Kind: walKinds[r.Kind], Entry: r.Entry, LSN: r.LSN, Data: r.Data})
 	}
@@ -250,7 +250,7 @@ func (s *shard) committed(c replica.Committed) {
 	s.archive.Committed(before, c.LSN)
 	if below := s.b.droppable(s, c); below > 1 && below != s.start && s.number != 0 {
 		s.start = s.b.log.Drop(s.number, below)
-		s.b.drops.Add(1)
+		s.b.upkeep.Dropped()
 	}
 }
 
@@ -339,4 +339,11 @@ func (s *shard) encode(yield func(wal.ShardNumber, []byte) bool) bool {
 		return true
 	}
 	return yield(s.number, s.durable.Encode())
+}
+
+// view returns a summary of the replica's durable state.
+func (s *shard) view() replica.View {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.durable.View()
 }

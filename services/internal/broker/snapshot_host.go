@@ -2,26 +2,15 @@ package broker
 
 import (
 	"context"
-	"errors"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/gc"
 	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/tiering"
 )
 
 // Captured is a shard in a snapshot. Package servicetest has this name in its signatures.
 type Captured = snapshot.Captured
-
-// pinned is [snapshot.Service.Pins] for the garbage collector.
-func (b *Broker) pinned(ctx context.Context, rows []catalog.SnapshotRow, n meta.StreamName, i meta.Incarnation) ([]tiering.Pin, error) {
-	pins, err := b.snapshots.Pins(ctx, rows, n, i)
-	if errors.Is(err, snapshot.ErrDeleting) {
-		return nil, gc.ErrWait
-	}
-	return pins, err
-}
 
 // snapshotHost implements [snapshot.Host].
 type snapshotHost struct{ b *Broker }
@@ -66,7 +55,6 @@ func (r snapshotShard) ConfirmedManifest(ctx context.Context) (*tiering.Manifest
 }
 
 func (r snapshotShard) Lineage() meta.Lineage {
-	r.s.mu.Lock()
-	defer r.s.mu.Unlock()
-	return r.s.row.Lineage
+	lineage, _ := r.s.lineage() // An ended shard keeps its lineage.
+	return lineage
 }

@@ -15,9 +15,7 @@ type Stream = streamcache.Stream
 // applySettings gives the shards of a stream its newest settings.
 func (b *Broker) applySettings(st *Stream) {
 	for _, s := range b.shards.matching(st.Name, func(s *shard) bool { return s.id.Incarnation == st.Incarnation }) {
-		s.mu.Lock()
-		s.heed(st)
-		s.mu.Unlock()
+		s.configure(st)
 	}
 }
 
@@ -30,7 +28,7 @@ func (b *Broker) Delete(ctx context.Context, n meta.StreamName, incarnation meta
 		return gone, false, err
 	}
 	b.streams.Forget(n)
-	b.bury(gone.Tombstone)
+	b.watch.bury(gone.Tombstone)
 	putCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tombstoneTimeout)
 	defer cancel()
 	if err := b.opts.Store.SecureTombstone(putCtx, meta.Tombstone{Stream: n, Through: gone.Stream.Incarnation}, true); err != nil {
@@ -51,3 +49,10 @@ func (b *Broker) PurgeWhole(ctx context.Context, n meta.StreamName) error {
 
 // tombstoneTimeout is how long a delete waits for the bucket.
 const tombstoneTimeout = 10 * time.Second
+
+// configure gives the shard the newest settings of its stream.
+func (s *shard) configure(st *Stream) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.heed(st)
+}

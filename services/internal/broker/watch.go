@@ -11,10 +11,15 @@ import (
 	"github.com/varve-io/varve/wal"
 )
 
+// catalogWatch applies changes of the catalog to the shard table: tombstones, assignments, and
+// rows that have disappeared. All of its state is in the table.
+type catalogWatch struct{ b *Broker }
+
 // applyTombstones reads what concerns this broker, at one revision, and drops the
 // local data of every deleted incarnation before any shard opens. A shard that is
 // merely not in the catalog is kept.
-func (b *Broker) applyTombstones(ctx context.Context, found *replay) (view *catalog.View, assigned []catalog.ShardRow, err error) {
+func (w *catalogWatch) applyTombstones(ctx context.Context, found *replay) (view *catalog.View, assigned []catalog.ShardRow, err error) {
+	b := w.b
 	for _, r := range found.shards {
 		b.shards.addName(r.id.Stream)
 	}
@@ -36,27 +41,28 @@ func (b *Broker) applyTombstones(ctx context.Context, found *replay) (view *cata
 			return nil, nil, err
 		}
 		delete(found.shards, n)
-		b.opts.Logger.Info("removed local data of a stream that was deleted meanwhile", "shard", r.id.String())
+		b.opts.Logger.Info("removed local data of a stream that was deleted while this broker was stopped", "shard", r.id.String())
 	}
 	return view, u.Assigned, nil
 }
 
 // reportUnknown tells of every shard held here that the catalog does not know and
 // no tombstone covers. Its data stays.
-func (b *Broker) reportUnknown(ctx context.Context, assigned []catalog.ShardRow, rewound bool) {
+func (w *catalogWatch) reportUnknown(ctx context.Context, assigned []catalog.ShardRow, rewound bool) {
 	known := make(map[meta.ShardID]bool, len(assigned))
 	for _, row := range assigned {
 		known[row.ID] = true
 	}
-	for _, s := range b.shards.all() {
+	for _, s := range w.b.shards.all() {
 		if !known[s.id] {
-			b.reportUnexplained(ctx, s.id, rewound)
+			w.reportUnexplained(ctx, s.id, rewound)
 		}
 	}
 }
 
-// watch applies what the catalog tells: tombstones, and assignments to others.
-func (b *Broker) watch(ctx context.Context, view *catalog.View) error {
+// run applies what the catalog tells: tombstones, and assignments to others.
+func (w *catalogWatch) run(ctx context.Context, view *catalog.View) error {
+	b := w.b
 	defer view.Close()
 	for {
 		u, err := view.Next(ctx)
@@ -64,7 +70,7 @@ func (b *Broker) watch(ctx context.Context, view *catalog.View) error {
 			return nil
 		}
 		if err != nil {
-			b.opts.Logger.Warn("the catalog can't be followed; trying again", "error", err)
+			b.opts.Logger.Warn("watching the catalog failed; trying again", "error", err)
 			select {
 			case <-time.After(time.Second):
 			case <-ctx.Done():
@@ -73,21 +79,21 @@ func (b *Broker) watch(ctx context.Context, view *catalog.View) error {
 			continue
 		}
 		for _, t := range u.Deleted {
-			b.bury(t)
+			w.bury(t)
 		}
 		for _, id := range u.Removed {
 			b.streams.Forget(id.Stream)
 			if !u.Full {
-				b.reportUnexplained(ctx, id, u.Rewound)
+				w.reportUnexplained(ctx, id, u.Rewound)
 			}
 		}
 		if b.network != nil {
 			for _, row := range u.Assigned {
-				b.assigned(ctx, row)
+				w.assigned(ctx, row)
 			}
 		}
 		if u.Full { // a row may also have come and gone between two looks
-			b.reportUnknown(ctx, u.Assigned, u.Rewound)
+			w.reportUnknown(ctx, u.Assigned, u.Rewound)
 		}
 	}
 }
@@ -95,48 +101,45 @@ func (b *Broker) watch(ctx context.Context, view *catalog.View) error {
 // assigned takes a row that names this broker: it leads what was granted to it, and holds
 // what it is to follow. Nothing need be done for a shard without other members, since an
 // epoch of its own is asked for when somebody uses it.
-func (b *Broker) assigned(ctx context.Context, row catalog.ShardRow) {
+func (w *catalogWatch) assigned(ctx context.Context, row catalog.ShardRow) {
+	b := w.b
 	if len(row.Members) < 2 {
 		return
 	}
 	if row.Leader == b.self && row.Boot == b.boot {
 		if s, _, err := b.shards.hold(b, row.ID); err == nil && s != nil {
-			s.mu.Lock()
-			s.company().led = nil
-			s.aspire()
-			s.mu.Unlock()
+			s.takeGrant()
 		}
 		return
 	}
-	if _, err := b.follow(ctx, row, nil); err != nil && ctx.Err() == nil {
-		b.opts.Logger.Warn("a shard is not followed yet", "shard", row.ID.String(), "error", err)
+	if _, err := b.inbox.follow(ctx, row, nil); err != nil && ctx.Err() == nil {
+		b.opts.Logger.Warn("starting a follower replica failed", "shard", row.ID.String(), "error", err)
 	}
 }
 
 // reportUnexplained looks at a shard that left the catalog with no tombstone that
 // covers it: an older catalog was put in place, or rows were lost. Data stays.
-func (b *Broker) reportUnexplained(ctx context.Context, id meta.ShardID, rewound bool) {
+func (w *catalogWatch) reportUnexplained(ctx context.Context, id meta.ShardID, rewound bool) {
+	b := w.b
 	s := b.shards.find(id)
 	if s == nil {
 		return
 	}
 	row, err := b.opts.Catalog.Shard(ctx, id)
 	if _, member := row.Member(b.self.Broker); err == nil && !member {
-		b.leave(ctx, s, row)
+		s.leave(ctx, row)
 		return
 	}
 	if errors.Is(err, meta.ErrNotFound) && !errors.Is(err, meta.ErrDeleted) {
 		why := meta.Errorf(meta.ErrNotFound, "the catalog does not know this shard, and no tombstone covers it (an older catalog: %t); its data is kept", rewound)
-		s.mu.Lock()
-		s.alarm = why
-		s.mu.Unlock()
-		b.events.alarm(id, why)
+		s.raiseAlarm(why)
 	}
 }
 
 // bury removes every incarnation that a tombstone covers: it answers what waits,
 // drops the local data through the log, and never touches a later incarnation.
-func (b *Broker) bury(t meta.Tombstone) {
+func (w *catalogWatch) bury(t meta.Tombstone) {
+	b := w.b
 	b.streams.Forget(t.Stream)
 	b.shards.markDeleted(t)
 	dead := b.shards.matching(t.Stream, func(s *shard) bool { return t.Covers(s.id.Incarnation) })
@@ -170,27 +173,47 @@ func (s *shard) forget() bool {
 		return false
 	}
 	s.number = 0
-	s.b.drops.Add(1)
-	s.b.erasure.wanted.Add(1)
+	s.b.upkeep.Dropped()
+	s.b.eraser.Request()
 	return true
-}
-
-// forgetBuried tries again what found no room in the log.
-func (b *Broker) forgetBuried() {
-	for _, s := range b.busy.take(&b.busy.buried) {
-		s.mu.Lock()
-		done := s.forget()
-		s.mu.Unlock()
-		if !done {
-			b.busy.add(&b.busy.buried, s)
-		}
-	}
 }
 
 // buryIfDeleted takes the catalog's word that a shard's incarnation is deleted,
 // for one that the watch can't tell of since it came here after the delete.
-func (b *Broker) buryIfDeleted(ctx context.Context, s *shard) {
-	if t, err := b.opts.Catalog.Tombstone(ctx, s.id.Stream); err == nil && t.Covers(s.id.Incarnation) {
-		b.bury(t)
+func (w *catalogWatch) buryIfDeleted(ctx context.Context, s *shard) {
+	if t, err := w.b.opts.Catalog.Tombstone(ctx, s.id.Stream); err == nil && t.Covers(s.id.Incarnation) {
+		w.bury(t)
+	}
+}
+
+// takeGrant starts to lead an epoch that was granted to this broker.
+func (s *shard) takeGrant() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.company().led = nil
+	s.aspire()
+}
+
+// raiseAlarm records and logs a problem that needs an operator.
+func (s *shard) raiseAlarm(why error) {
+	s.mu.Lock()
+	s.alarm = why
+	s.mu.Unlock()
+	s.b.events.alarm(s.id, why)
+}
+
+// retryForget drops the data of an ended shard for which the log had no space earlier.
+func (s *shard) retryForget() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.forget() {
+		s.b.busy.add(&s.b.busy.buried, s)
+	}
+}
+
+// outlive drops what is held of earlier incarnations: others knew of this one first.
+func (w *catalogWatch) outlive(ctx context.Context, id meta.ShardID) {
+	for _, s := range w.b.shards.matching(id.Stream, func(s *shard) bool { return s.id.Incarnation < id.Incarnation }) {
+		w.buryIfDeleted(ctx, s)
 	}
 }

@@ -1,0 +1,63 @@
+package credit
+
+import (
+	"encoding/binary"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// A notice has three little-endian fields: u8 the log is full, u64 the sender's clock in
+// microseconds, and u64 the log's limit in bytes. A later release may append fields.
+
+// Full reports whether the host's own log is full, and returns the log's limit.
+func (l *Ledger) Full() (full bool, limit int64) {
+	free, total, limit := l.host.Space()
+	return free < total/fullShare, limit
+}
+
+// Announce sends a notice to every broker if the state of the log has changed, or if force is set.
+func (l *Ledger) Announce(force bool) {
+	full, limit := l.Full()
+	if resized := l.toldLimit.Swap(limit) != limit; l.toldFull.Swap(full) != full || resized || force {
+		for _, row := range l.host.Brokers() {
+			l.send(row.ID, full, limit)
+		}
+	}
+}
+
+// Connected sends a notice to a broker that has just connected, and assumes that the broker has
+// free space until it says otherwise.
+func (l *Ledger) Connected(id meta.BrokerID) {
+	l.setFull(id, false)
+	full, limit := l.Full()
+	l.send(id, full, limit)
+}
+
+// Receive records a notice, whose length the caller has checked. It returns the sender's time,
+// and whether the sender has become full or has free space again.
+func (l *Ledger) Receive(from meta.BrokerID, notice []byte) (sent meta.Micros, changed bool) {
+	l.mu.Lock()
+	l.limit[from] = int64(binary.LittleEndian.Uint64(notice[9:]))
+	l.mu.Unlock()
+	return meta.Micros(binary.LittleEndian.Uint64(notice[1:])), l.setFull(from, notice[0] != 0)
+}
+
+func (l *Ledger) setFull(id meta.BrokerID, full bool) (changed bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if was, ok := l.full[id]; ok && was == full {
+		return false
+	}
+	l.full[id] = full
+	l.wakeLocked()
+	return true
+}
+
+func (l *Ledger) send(to meta.BrokerID, full bool, limit int64) {
+	notice := make([]byte, 1, 17)
+	if full {
+		notice[0] = 1
+	}
+	notice = binary.LittleEndian.AppendUint64(notice, uint64(meta.MicrosOf(l.now())))
+	l.host.SendNotice(to, binary.LittleEndian.AppendUint64(notice, uint64(limit)))
+}

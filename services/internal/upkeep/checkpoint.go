@@ -1,0 +1,194 @@
+package upkeep
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/wal"
+)
+
+const (
+	tickEvery       = time.Second
+	reportEvery     = 5 * time.Second  // between reports of the synced position to the catalog
+	checkpointQuiet = 30 * time.Second // between checkpoints while the log is written
+	checkpointLazy  = 10 * time.Minute // the same while the writes are small compared with a checkpoint
+	sectionBytes    = 400              // approximate size of a shard in a checkpoint
+
+	// checkpointLeast is the amount of writes that never justifies a checkpoint. A checkpoint
+	// itself advances the log by up to half of it, and an idle broker must stop writing.
+	checkpointLeast = 8 << 10
+
+	// After every kickBytes of large entries, the broker checks at once what can leave the log.
+	// A fast log that waited for the next tick would have to create files. Small entries do not
+	// count, because they may belong to thousands of shards that would all be examined.
+	kickBytes  = 16 << 20
+	largeEntry = 16 << 10
+)
+
+// Host is the broker whose log is maintained.
+type Host interface {
+	// Capture yields the state of every shard for a checkpoint.
+	Capture(yield func(wal.ShardNumber, []byte) bool)
+	// Shards returns the number of shards.
+	Shards() int
+	// Rest releases the buffers of idle shards. It is called once a second.
+	Rest()
+	// Tick does the broker's other periodic work. It is called before each possible checkpoint.
+	Tick()
+	// WakeArchiver makes the archiver look for records to upload.
+	WakeArchiver()
+	// ReportSynced records the log's synced position in the catalog.
+	ReportSynced(context.Context) error
+	// Stopping reports whether the broker is shutting down.
+	Stopping() bool
+}
+
+// Checkpointer decides when to write a checkpoint, and reports the synced position.
+type Checkpointer struct {
+	host   Host
+	logger *slog.Logger
+	wake   chan struct{}
+
+	logged    atomic.Int64  // bytes of all entries
+	bulk      atomic.Int64  // bytes of large entries
+	drops     atomic.Uint64 // how often the log has dropped entries
+	pressure  atomic.Bool   // the log has asked for space
+	requested atomic.Bool
+}
+
+// NewCheckpointer returns a checkpointer that accepts requests before it runs.
+func NewCheckpointer(host Host, logger *slog.Logger) *Checkpointer {
+	return &Checkpointer{host: host, logger: logger, wake: make(chan struct{}, 1)}
+}
+
+// Run maintains the log until ctx ends. It fails if another process uses a copy of the directory.
+func (c *Checkpointer) Run(ctx context.Context, log *wal.Log) error {
+	tick := time.NewTicker(tickEvery)
+	defer tick.Stop()
+	var (
+		last     = time.Now()
+		at       = log.Status().End
+		drops    uint64
+		took     time.Duration // of the last checkpoint
+		reported = time.Now()
+	)
+	for {
+		select {
+		case <-tick.C:
+			c.host.Rest()
+			log.Gauge()
+		case <-c.wake:
+		case <-ctx.Done():
+			return nil
+		}
+		st, now := log.Status(), c.drops.Load()
+		written := int64(st.End - at)
+		frees := (now != drops || st.Dead > 0) && st.Used > st.Limit/8 || written > checkpointLeast && st.Pressed // by recycling, or by copying forward
+		wanted := c.requested.Swap(false)
+		due := wanted || written >= max(st.Limit/8, 1<<20) ||
+			frees && time.Since(last) >= 4*took ||
+			c.pressure.Load() && time.Since(last) >= checkpointQuiet || // even without writes, since it moves short tails out of old files
+			written > checkpointLeast && time.Since(last) >= c.quiet(written)
+		c.host.Tick()
+		if due {
+			began := time.Now()
+			if err := log.Checkpoint(ctx, c.host.Capture); err != nil {
+				if errors.Is(err, meta.ErrPoisoned) || ctx.Err() != nil {
+					return nil // The broker stops when its log has failed.
+				}
+				c.requested.CompareAndSwap(false, wanted)
+				c.logger.Warn("checkpoint failed; trying again", "error", err)
+				run.Sleep(ctx, tickEvery) // Otherwise every refused append would cause an attempt.
+			} else {
+				at, drops, last, took = log.Status().End, now, time.Now(), time.Since(began)
+			}
+		}
+		if time.Since(reported) >= reportEvery {
+			reported = time.Now()
+			if err := c.report(ctx); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// quiet returns the time between checkpoints. A checkpoint lists every shard, so a few writes to
+// one of many shards cost less to replay than to checkpoint.
+func (c *Checkpointer) quiet(written int64) time.Duration {
+	if written*4 < int64(c.host.Shards())*sectionBytes {
+		return checkpointLazy
+	}
+	return checkpointQuiet
+}
+
+// report returns an error only if another start of the same directory has registered, in which
+// case this process must stop.
+func (c *Checkpointer) report(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, reportEvery)
+	defer cancel()
+	err := c.host.ReportSynced(ctx)
+	if errors.Is(err, meta.ErrStranger) {
+		return err
+	}
+	if err != nil && ctx.Err() == nil {
+		c.logger.Warn("recording the log's position in the catalog failed; trying again", "error", err)
+	}
+	return nil
+}
+
+// Wrote counts an entry that was appended to the log.
+func (c *Checkpointer) Wrote(bytes int64) {
+	c.logged.Add(bytes)
+	if bytes >= largeEntry && c.bulk.Add(bytes)%kickBytes < bytes {
+		c.Kick()
+	}
+}
+
+// Logged returns the bytes of all entries that were appended since the start.
+func (c *Checkpointer) Logged() int64 { return c.logged.Load() }
+
+// Dropped notes that the log has dropped entries, so that a checkpoint may free files.
+func (c *Checkpointer) Dropped() { c.drops.Add(1) }
+
+// OnPressure is the log's callback for running out of space.
+func (c *Checkpointer) OnPressure(_, _ int64) {
+	c.pressure.Store(true)
+	c.Kick()
+}
+
+// UnderPressure reports whether the log has asked for space.
+func (c *Checkpointer) UnderPressure() bool { return c.pressure.Load() }
+
+// RefreshPressure ends the pressure if the status shows none, and returns [Checkpointer.UnderPressure].
+func (c *Checkpointer) RefreshPressure(st wal.Status) bool {
+	pressed := c.pressure.Load() && st.Pressed
+	c.pressure.Store(pressed)
+	return pressed
+}
+
+// Request asks for a checkpoint now.
+func (c *Checkpointer) Request() {
+	c.requested.Store(true)
+	c.Wake()
+}
+
+// Wake checks now whether a checkpoint is due.
+func (c *Checkpointer) Wake() { signal(c.wake) }
+
+// Kick wakes both the archiver and the checkpointer.
+func (c *Checkpointer) Kick() {
+	c.host.WakeArchiver()
+	c.Wake()
+}
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
