@@ -172,8 +172,8 @@ func (b *Broker) adopt(found *replay) {
 			continue
 		}
 		if d := r.state; !kept && (d.Lineage() != 0 || d.Promise() != 0 || d.Last() != 0) {
-			// One that held nothing is no stranger: it is what a directory has that
-			// never saw the shard, and the row says whether that counts.
+			// One that held nothing stays trusted: it is the same as a directory that
+			// never had the shard, and the row says whether that counts.
 			d.Estrange()
 		}
 		start, _ := b.log.Bounds(n)

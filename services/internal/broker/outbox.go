@@ -20,7 +20,7 @@ type outbox struct {
 	hurry atomic.Bool // Retransmit on the next tick without waiting for the retry timer.
 }
 
-// job is a letter whose entries must be read from the log.
+// job is a message whose entries must be read from the log.
 type job struct {
 	s      *shard
 	number wal.ShardNumber
@@ -35,12 +35,12 @@ func (o *outbox) deliver(ctx context.Context) error {
 		case j := <-o.reads:
 			var memory []*batch.Shared
 			list, err := b.log.ReadOn(j.number, j.first, letterBytes, &wal.Cursor{Room: func(n int) []byte {
-				room := b.buffers.Get(n)
-				memory = append(memory, b.buffers.Share(room))
-				return room
+				buf := b.buffers.Get(n)
+				memory = append(memory, b.buffers.Share(buf))
+				return buf
 			}})
 			if err != nil || len(list) == 0 {
-				continue // they left the log meanwhile: the core will ask again, or send its base
+				continue // The log has dropped them. The replica will ask again or send its base.
 			}
 			for len(list) > 0 && list[len(list)-1].LSN > j.last {
 				list = list[:len(list)-1]
@@ -78,7 +78,7 @@ func (o *outbox) retransmit(ctx context.Context) error {
 	}
 }
 
-// say sends another broker a message that is no core's.
+// say sends a message that comes from the broker and not from a replica.
 func (o *outbox) say(to meta.Member, m *replica.Message) {
 	b := o.b
 	m.From, m.Boot, m.To = b.self, b.boot, to

@@ -15,21 +15,21 @@ type placer struct {
 	wake chan struct{} // A shard that is led here may have too few members.
 }
 
-// transition is what a row needs before this broker's boot may lead it.
+// transition is the change that a row needs before this process may lead the shard.
 type transition uint8
 
 const (
 	keep     transition = iota // the epoch is ours already
 	grant                      // the next epoch, members as they are
 	form                       // the next epoch, with this broker as the only member
-	succeed                    // this directory's id was rotated: the shard goes on in the next lineage
+	succeed                    // this directory's id was rotated: the shard continues in the next lineage
 	noQuorum                   // the row's members are others
 	follow                     // another broker leads, or is to
 )
 
-// judge decides which transition a row needs. A lone member goes on after a
-// rotation of its storage id, or several while the shard rested, only where the
-// superblock says that the row's id was its own once: a wiped directory had none.
+// judge decides which transition a row needs. A sole member continues after its storage id has
+// changed only if the superblock shows that the directory once had the id in the row. A wiped
+// directory has no earlier ids.
 func judge(row catalog.ShardRow, self meta.Member, descends func(meta.StorageID) bool, boot meta.BootNonce) transition {
 	switch row.State {
 	case catalog.ShardCreated, catalog.ShardFilling, catalog.ShardHibernating:
@@ -49,23 +49,23 @@ func judge(row catalog.ShardRow, self meta.Member, descends func(meta.StorageID)
 	}
 }
 
-// place is judge for a broker among others: who is to lead, and who is to hold a shard
-// that is being formed.
+// place is judge for a broker in a cluster. It also chooses the leader, and the members of a
+// shard that has none.
 func (p *placer) place(row catalog.ShardRow) (t transition, leader catalog.BrokerRow, members []meta.Member) {
 	b := p.b
 	own := b.registry.Self()
-	near := b.registry.All()
+	brokers := b.registry.All()
 	if _, ok := b.registry.Find(own.ID); !ok {
-		near = append(slices.Clone(near), own)
+		brokers = append(slices.Clone(brokers), own)
 	}
 	find := func(id meta.BrokerID) catalog.BrokerRow {
-		i := slices.IndexFunc(near, func(r catalog.BrokerRow) bool { return r.ID == id })
-		return near[i]
+		i := slices.IndexFunc(brokers, func(r catalog.BrokerRow) bool { return r.ID == id })
+		return brokers[i]
 	}
 	t = judge(row, b.self, b.descends, b.boot)
 	switch {
 	case t == form:
-		if members = b.opts.Cluster.Place(row.ID, near, b.opts.Cluster.Copies); len(members) == 0 {
+		if members = b.opts.Cluster.Place(row.ID, brokers, b.opts.Cluster.Copies); len(members) == 0 {
 			members = []meta.Member{b.self}
 		}
 		return form, find(members[0].Broker), members
@@ -78,8 +78,8 @@ func (p *placer) place(row catalog.ShardRow) (t transition, leader catalog.Broke
 	if runs && (b.network.Reaches(row.Leader.Broker) && !b.registry.Unresponsive(row.Leader.Broker) || !b.registry.ReachesMajority(row.Members)) {
 		return follow, catalog.BrokerRow{}, nil
 	}
-	near = slices.DeleteFunc(slices.Clone(near), func(r catalog.BrokerRow) bool { return r.ID != own.ID && !b.network.Reaches(r.ID) })
-	if next, ok := b.opts.Cluster.Successor(row, near, ""); ok {
+	brokers = slices.DeleteFunc(slices.Clone(brokers), func(r catalog.BrokerRow) bool { return r.ID != own.ID && !b.network.Reaches(r.ID) })
+	if next, ok := b.opts.Cluster.Successor(row, brokers, ""); ok {
 		return grant, next, nil
 	}
 	if runs && t == noQuorum {
@@ -88,8 +88,8 @@ func (p *placer) place(row catalog.ShardRow) (t transition, leader catalog.Broke
 	return t, own, nil
 }
 
-// away says which members of a shard are not there, and why, as far as registrations tell:
-// every broker says the same.
+// away lists the missing members of a shard with the reasons. It uses only the registrations,
+// so that every broker gives the same answer.
 func (p *placer) away(row catalog.ShardRow) (why []string) {
 	b := p.b
 	for _, m := range row.Members {

@@ -32,7 +32,7 @@ type logRepair struct {
 	*Runner
 	s Shard
 
-	following time.Time // since when another broker leads; zero while this one does
+	following time.Time // when another broker was first seen to lead; zero while this one leads
 	passed    meta.LSN  // the archived end, plus one, when a member not known to be healthy was made leader
 	newEpoch  bool      // the log was discarded and the leader may not have noticed
 }
