@@ -44,9 +44,7 @@ func (b *Broker) HibernatingStats(ctx context.Context, row catalog.ShardRow) Sha
 // replica and does not count as a use of it. A replica that is not leading reports the end of its
 // log, because its commit mark lags after a restart.
 func (b *Broker) ReplicaStats(ctx context.Context, id meta.ShardID) (st ShardStats) {
-	b.mu.RLock()
-	s := b.find(id)
-	b.mu.RUnlock()
+	s := b.shards.find(id)
 	if s == nil {
 		return ShardStats{Unknown: fmt.Sprintf("broker %s has no replica of it", b.self.Broker)}
 	}
