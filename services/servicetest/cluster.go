@@ -88,7 +88,7 @@ func (c *Cluster) survey(ctx context.Context, of catalog.BrokerRow, id meta.Shar
 // capture is broker.Cluster's.
 func (c *Cluster) capture(ctx context.Context, of catalog.BrokerRow, ids []meta.ShardID) ([]broker.Captured, error) {
 	if b := c.live(of.ID); b != nil {
-		return b.Snapshots().Capture(ctx, ids), nil
+		return b.Capture(ctx, ids), nil
 	}
 	return nil, meta.Errorf(meta.ErrUnavailable, "node %s does not run", of.ID)
 }

@@ -150,5 +150,5 @@ func (s Snapshots) Capture(ctx context.Context, p access.Principal, shards []Sha
 		}
 		ids[i] = meta.ShardID{Stream: n, Incarnation: shard.Incarnation, Shard: shard.Shard}
 	}
-	return s.broker.Snapshots().Capture(ctx, ids), nil
+	return s.broker.Capture(ctx, ids), nil
 }
