@@ -168,7 +168,7 @@ func (c *Catalog) AbsentBrokers(ctx context.Context) ([]meta.BrokerID, error) {
 // raises the level: a bucket that the first release wrote stays readable to that release.
 func (c *Catalog) RestoreFeatures(ctx context.Context, features map[string]uint16) error {
 	finalized, err := c.Features(ctx)
-	if err != nil || slices.ContainsFunc(finalized, func(name string) bool { return c.opt.Features[name] == c.Level() }) {
+	if err != nil || c.coversLevel(finalized) {
 		return err
 	}
 	var ops []Op
@@ -182,4 +182,9 @@ func (c *Catalog) RestoreFeatures(ctx context.Context, features map[string]uint1
 	}
 	_, err = change(ctx, c, "restore the features", func() (Result, error) { return c.commit(ctx, Transaction{Then: ops}) })
 	return err
+}
+
+// coversLevel reports whether one of the features accounts for the cluster's format level.
+func (c *Catalog) coversLevel(features []string) bool {
+	return slices.ContainsFunc(features, func(name string) bool { return c.opt.Features[name] == c.Level() })
 }

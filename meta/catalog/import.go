@@ -19,6 +19,13 @@ func (c *Catalog) Import(ctx context.Context, e Export) error {
 		if err := c.raiseLevelForNames(ctx); err != nil {
 			return err
 		}
+		// Once the feature of the names is written, it looks like one that a snapshot recorded,
+		// and RestoreFeatures would no longer add the others of its level.
+		if !c.coversLevel(e.Features) {
+			if err := c.RestoreFeatures(ctx, KnownFeatures()); err != nil {
+				return err
+			}
+		}
 		e.Features = append(slices.Clip(e.Features), FeatureWideNames)
 	}
 	var rows []importGroup

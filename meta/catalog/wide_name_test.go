@@ -2,6 +2,7 @@ package catalog_test
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -33,6 +34,28 @@ func TestImportingAWideNameFinalizesItsFeatureBesideOthers(t *testing.T) {
 	}
 	if !featureCatalog(t, kv).Enabled(catalog.FeatureWideNames) {
 		t.Error("the catalog holds a wide name, want its feature finalized")
+	}
+}
+
+func TestImportingAWideNameRestoresTheOtherFeaturesOfItsLevel(t *testing.T) {
+	const peers, wide = catalog.FeatureVersionedPeers, catalog.FeatureWideNames
+	for _, tc := range []struct{ snapshot, want []string }{
+		{nil, []string{peers, wide}},
+		{[]string{wide}, []string{wide}}, // The snapshot shows that the other feature was off.
+	} {
+		ctx, c := t.Context(), featureCatalog(t, releasedStore(t))
+		for _, name := range tc.snapshot {
+			if err := c.FinalizeFeature(ctx, name); err != nil {
+				t.Fatal(err)
+			}
+		}
+		e := catalog.Export{Tombstones: []meta.Tombstone{{Stream: meta.StreamName{Namespace: "n", Name: "Orders"}, Through: 7}}}
+		if err := errors.Join(c.Import(ctx, e), c.RestoreFeatures(ctx, catalog.KnownFeatures())); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := c.Features(ctx); err != nil || !slices.Equal(got, tc.want) {
+			t.Errorf("with %v in the snapshot: features %v (error %v), want %v", tc.snapshot, got, err, tc.want)
+		}
 	}
 }
 
