@@ -211,13 +211,16 @@ func (s Stats) statsHop(p access.Principal, to meta.BrokerID) Hop {
 	return Hop{Broker: to, Address: s.broker.Registry().Address(to), Cluster: s.broker.ClusterName(), Principal: p}
 }
 
-// Replicas returns the figures of this broker's replicas of shards, in order.
+// Replicas returns the figures of this broker's replicas of shards, in order. Another broker calls
+// it for its own caller, who must be allowed to describe the stream of each shard.
 func (s Stats) Replicas(ctx context.Context, p access.Principal, ids []meta.ShardID) ([]ShardStats, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
-		return nil, err
-	}
 	if len(ids) > maxStatsShards {
 		return nil, meta.Invalidf("%d shards are too many: the maximum is %d", len(ids), maxStatsShards)
+	}
+	for _, id := range ids {
+		if err := s.authorizeName(ctx, p, access.Describe, id.Stream); err != nil {
+			return nil, err
+		}
 	}
 	return s.replicas(ctx, ids), nil
 }
