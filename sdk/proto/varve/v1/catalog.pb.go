@@ -889,7 +889,8 @@ func (*DeleteNamespaceResponse) Descriptor() ([]byte, []int) {
 // Makes a stream.
 type CreateStreamRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "namespace/name".
+	// "namespace/name". The name has 1 to 249 characters of A-Z a-z 0-9 . _ - : @ = + /, or
+	// 1 to 200 of a-z 0-9 . _ - / until the feature "wide-names" is finalized.
 	Stream string `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
 	// Chosen by the caller, at most 128 bytes; makes repeating safe. Empty: none.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
