@@ -87,8 +87,18 @@ func (c *Client) Features(ctx context.Context) ([]*Feature, error) {
 
 // FinalizeFeature makes a feature binding, for good: brokers without it are refused.
 func (c *Client) FinalizeFeature(ctx context.Context, name string) error {
-	_, err := operate(ctx, c, "finalize "+name, always, &varvev1.FinalizeFeatureRequest{Feature: name}, varvev1connect.ClusterServiceClient.FinalizeFeature)
+	_, err := c.Finalize(ctx, &Finalization{Feature: name})
 	return err
+}
+
+// Finalization names a feature to finalize, and says whether to skip the snapshot.
+type Finalization = varvev1.FinalizeFeatureRequest
+
+// Finalize is like [Client.FinalizeFeature], and returns the snapshot that records the feature in
+// the bucket once its state is "kept". The snapshot is nil if none was started, which is no error.
+func (c *Client) Finalize(ctx context.Context, f *Finalization) (*Snapshot, error) {
+	r, err := operate(ctx, c, "finalize "+f.GetFeature(), always, f, varvev1connect.ClusterServiceClient.FinalizeFeature)
+	return r.GetSnapshot(), err
 }
 
 // CatalogMembers lists the members that hold the catalog, and how they are.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/access"
@@ -197,12 +198,42 @@ func (s Cluster) ListFeatures(ctx context.Context, p access.Principal) ([]Featur
 	return out, nil
 }
 
-// FinalizeFeature turns a feature on permanently.
-func (s Cluster) FinalizeFeature(ctx context.Context, p access.Principal, name string) error {
+// FinalizeRequest names a feature to finalize.
+type FinalizeRequest struct {
+	Feature      string
+	SkipSnapshot bool // The caller is about to finalize another feature, whose snapshot records both.
+}
+
+// finalizeSnapshotWait bounds the wait for the snapshot of a finalization.
+const finalizeSnapshotWait = 15 * time.Second
+
+// FinalizeFeature turns a feature on permanently. Only a snapshot records that in the bucket, so
+// it takes one unless the feature was finalized before. The snapshot is nil if none was started.
+// Its failure is not an error, because the feature is on by then.
+func (s Cluster) FinalizeFeature(ctx context.Context, p access.Principal, r FinalizeRequest) (*Snapshot, error) {
 	if err := s.authorizeCluster(ctx, p); err != nil {
-		return err
+		return nil, err
 	}
-	return s.catalog.FinalizeFeature(ctx, name)
+	before, err := s.catalog.Features(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.catalog.FinalizeFeature(ctx, r.Feature); err != nil || r.SkipSnapshot || slices.Contains(before, r.Feature) {
+		return nil, err
+	}
+	// The wait lets the caller take a snapshot of its own next, and leaves it time to get the answer.
+	wait := finalizeSnapshotWait
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	row, err := s.broker.Snapshots().TakeAndWait(ctx)
+	if err != nil {
+		s.opts.Logger.Warn("no snapshot records the finalized feature in the bucket: run `varve snapshot create`", "feature", r.Feature, "error", err)
+		return nil, nil
+	}
+	return &Snapshot{SnapshotRow: row}, nil
 }
 
 // Inherit declares that the cluster from which this one was restored is gone for good, so that

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 )
 
@@ -22,7 +23,10 @@ func featureFinalize(r *remote) *cobra.Command {
 can no longer start in this cluster.
 
 Every running broker must support the feature. The release of a broker that is down is unknown,
-so --all is refused while a broker is down that holds replicas or is a catalog member.`,
+so --all is refused while a broker is down that holds replicas or is a catalog member.
+
+The server then takes a snapshot, which records the features in the bucket for a restore. If that
+does not succeed, the features are still finalized, and the command says what to do.`,
 		Example:     "  varve feature finalize --all",
 		Args:        cobra.MaximumNArgs(1),
 		Annotations: ifInterrupted("some features may not be finalized; run the command again"),
@@ -103,21 +107,44 @@ func finalize(cmd *cobra.Command, r *remote, c *sdk.Client, names []string, befo
 			err = errors.Join(err, warnErr)
 		}
 	}()
+	last := "" // The last feature that is not finalized yet. Its snapshot records all of them.
 	for _, name := range names {
-		if err := c.FinalizeFeature(cmd.Context(), name); err != nil {
+		if !slices.ContainsFunc(before, func(f *sdk.Feature) bool { return f.GetName() == name && f.GetFinalized() }) {
+			last = name
+		}
+	}
+	for _, name := range names {
+		snapshot, err := c.Finalize(cmd.Context(), &sdk.Finalization{Feature: name, SkipSnapshot: name != last})
+		if err != nil {
 			return err
 		}
 		if i := slices.IndexFunc(before, func(f *sdk.Feature) bool { return f.GetName() == name }); i >= 0 {
 			absent = append(absent, before[i].GetAbsent()...)
 		}
-		err := r.print(cmd, &sdk.Feature{Name: name, Finalized: true}, func(w io.Writer) {
+		err = r.print(cmd, &sdk.Feature{Name: name, Finalized: true}, func(w io.Writer) {
 			printLine(w, "finalized %s: releases without it can no longer start in this cluster", name)
 		})
 		if err != nil {
 			return err
 		}
+		if name == last {
+			reportFeatureSnapshot(cmd.ErrOrStderr(), snapshot)
+		}
 	}
 	return nil
+}
+
+// reportFeatureSnapshot says whether the bucket records the finalization. The snapshot may be nil.
+func reportFeatureSnapshot(w io.Writer, s *sdk.Snapshot) {
+	const unrecorded = "the bucket does not record the finalized features yet, so a restore would miss them"
+	switch catalog.SnapshotState(s.GetState()) {
+	case catalog.SnapshotKept:
+		printLine(w, "varve: snapshot %s records the finalized features in the bucket", s.GetId())
+	case catalog.SnapshotTaking:
+		warnf(w, `%s: snapshot %s is still being taken; if "varve snapshot list" does not come to show it as kept, run "varve snapshot create"`, unrecorded, s.GetId())
+	default:
+		warnf(w, `%s: run "varve snapshot create"`, unrecorded)
+	}
 }
 
 // distinct sorts names and removes duplicates.

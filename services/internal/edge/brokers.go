@@ -50,7 +50,11 @@ func featureOut(f api.Feature) *varvev1.Feature {
 }
 
 func (s *clusterService) FinalizeFeature(ctx context.Context, r *varvev1.FinalizeFeatureRequest) (*varvev1.FinalizeFeatureResponse, error) {
-	return &varvev1.FinalizeFeatureResponse{}, s.api.Cluster.FinalizeFeature(ctx, principalOf(ctx), r.GetFeature())
+	snapshot, err := s.api.Cluster.FinalizeFeature(ctx, principalOf(ctx), api.FinalizeRequest{Feature: r.GetFeature(), SkipSnapshot: r.GetSkipSnapshot()})
+	if snapshot == nil {
+		return &varvev1.FinalizeFeatureResponse{}, err
+	}
+	return &varvev1.FinalizeFeatureResponse{Snapshot: snapshotOut(*snapshot)}, err
 }
 
 func (s *clusterService) Inherit(ctx context.Context, _ *varvev1.InheritRequest) (*varvev1.InheritResponse, error) {

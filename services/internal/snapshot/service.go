@@ -68,43 +68,65 @@ func New(opts Options) *Service { return &Service{opts: opts} }
 // the background, and the row's state shows the result. The error is a [meta.ErrConflict] if
 // another snapshot is being taken.
 func (s *Service) Take(ctx context.Context, scheduled bool) (catalog.SnapshotRow, error) {
+	row, _, err := s.start(ctx, scheduled)
+	return row, err
+}
+
+// TakeAndWait takes a snapshot that expires like a scheduled one, and returns its row when it is
+// kept or has failed. If ctx ends first, the snapshot continues and the row's state is "taking".
+func (s *Service) TakeAndWait(ctx context.Context) (catalog.SnapshotRow, error) {
+	row, result, err := s.start(ctx, true)
+	if err == nil {
+		select {
+		case row = <-result:
+		case <-ctx.Done():
+		}
+	}
+	return row, err
+}
+
+// start begins a snapshot. The channel receives its final row.
+func (s *Service) start(ctx context.Context, scheduled bool) (catalog.SnapshotRow, <-chan catalog.SnapshotRow, error) {
 	s.taking.Add(1)
 	row, err := s.opts.Catalog.BeginSnapshot(ctx, s.opts.Broker, s.opts.Boot, scheduled)
 	if err != nil {
 		s.taking.Add(-1)
-		return row, err
+		return row, nil, err
 	}
+	result := make(chan catalog.SnapshotRow, 1)
 	s.opts.Group.Go("snapshot", func(ctx context.Context) error {
 		defer s.opts.Host.CleanSoon()
 		defer s.taking.Add(-1)
-		s.complete(ctx, row)
+		result <- s.complete(ctx, row)
 		return nil
 	})
-	return row, nil
+	return row, result, nil
 }
 
-// complete writes a snapshot and records the result in its row.
-func (s *Service) complete(ctx context.Context, row catalog.SnapshotRow) {
+// complete writes a snapshot and records the result in its row, which it returns.
+func (s *Service) complete(ctx context.Context, row catalog.SnapshotRow) catalog.SnapshotRow {
 	next, err := s.write(ctx, row)
 	if err == nil {
 		err = s.opts.Catalog.WriteSnapshot(ctx, row, &next)
 	}
 	if err == nil {
 		s.opts.Logger.Info("a snapshot was taken", "snapshot", row.ID.String(), "streams", next.Streams, "shards not captured in full", next.Missing)
-		return
+		return next
 	}
 	if ctx.Err() != nil {
-		return
+		return row
 	}
 	s.opts.Logger.Error("a snapshot failed", "snapshot", row.ID.String(), "error", err)
 	if errors.Is(err, meta.ErrUnknown) {
-		return // The row may say "kept" after all. The next Clean finds out.
+		return row // The row may say "kept" after all. The next Clean finds out.
 	}
 	if errors.Is(s.setState(ctx, row, catalog.SnapshotLeaving), meta.ErrConflict) {
 		// Another broker considered this one lost, and may have cleaned up before the last write.
 		_ = s.opts.Store.HideSnapshot(ctx, row.ID)
 		_ = s.opts.Store.RemoveSnapshot(ctx, row.ID)
 	}
+	row.State = catalog.SnapshotLeaving
+	return row
 }
 
 func (s *Service) setState(ctx context.Context, row catalog.SnapshotRow, state catalog.SnapshotState) error {

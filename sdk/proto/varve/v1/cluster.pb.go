@@ -2432,7 +2432,9 @@ func (x *Feature) GetAbsent() []string {
 type FinalizeFeatureRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its name.
-	Feature       string `protobuf:"bytes,1,opt,name=feature,proto3" json:"feature,omitempty"`
+	Feature string `protobuf:"bytes,1,opt,name=feature,proto3" json:"feature,omitempty"`
+	// Take no snapshot, because the caller is about to finalize another feature.
+	SkipSnapshot  bool `protobuf:"varint,2,opt,name=skip_snapshot,json=skipSnapshot,proto3" json:"skip_snapshot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2474,9 +2476,19 @@ func (x *FinalizeFeatureRequest) GetFeature() string {
 	return ""
 }
 
+func (x *FinalizeFeatureRequest) GetSkipSnapshot() bool {
+	if x != nil {
+		return x.SkipSnapshot
+	}
+	return false
+}
+
 // The feature is finalized.
 type FinalizeFeatureResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The snapshot that records the feature in the bucket once its state is "kept". Unset if the
+	// feature was finalized before, or if no snapshot was started.
+	Snapshot      *Snapshot `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2509,6 +2521,13 @@ func (x *FinalizeFeatureResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use FinalizeFeatureResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeFeatureResponse) Descriptor() ([]byte, []int) {
 	return file_varve_v1_cluster_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *FinalizeFeatureResponse) GetSnapshot() *Snapshot {
+	if x != nil {
+		return x.Snapshot
+	}
+	return nil
 }
 
 // Asks which shards wait.
@@ -3349,10 +3368,12 @@ const file_varve_v1_cluster_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tfinalized\x18\x02 \x01(\bR\tfinalized\x12\x18\n" +
 	"\alacking\x18\x03 \x03(\tR\alacking\x12\x16\n" +
-	"\x06absent\x18\x04 \x03(\tR\x06absent\"2\n" +
+	"\x06absent\x18\x04 \x03(\tR\x06absent\"W\n" +
 	"\x16FinalizeFeatureRequest\x12\x18\n" +
-	"\afeature\x18\x01 \x01(\tR\afeature\"\x19\n" +
-	"\x17FinalizeFeatureResponse\"\\\n" +
+	"\afeature\x18\x01 \x01(\tR\afeature\x12#\n" +
+	"\rskip_snapshot\x18\x02 \x01(\bR\fskipSnapshot\"I\n" +
+	"\x17FinalizeFeatureResponse\x12.\n" +
+	"\bsnapshot\x18\x01 \x01(\v2\x12.varve.v1.SnapshotR\bsnapshot\"\\\n" +
 	"\x18ListWaitingShardsRequest\x12\x18\n" +
 	"\abrokers\x18\x01 \x03(\tR\abrokers\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x10\n" +
@@ -3493,53 +3514,54 @@ var file_varve_v1_cluster_proto_depIdxs = []int32{
 	29, // 14: varve.v1.ListBrokersResponse.brokers:type_name -> varve.v1.Broker
 	29, // 15: varve.v1.DrainBrokerResponse.broker:type_name -> varve.v1.Broker
 	34, // 16: varve.v1.ListFeaturesResponse.features:type_name -> varve.v1.Feature
-	39, // 17: varve.v1.ListWaitingShardsResponse.shards:type_name -> varve.v1.WaitingShard
-	40, // 18: varve.v1.WaitingShard.missing:type_name -> varve.v1.MissingCopy
-	16, // 19: varve.v1.MissingCopy.member:type_name -> varve.v1.ShardMember
-	43, // 20: varve.v1.ListCatalogMembersResponse.members:type_name -> varve.v1.CatalogMember
-	43, // 21: varve.v1.AddCatalogMemberResponse.members:type_name -> varve.v1.CatalogMember
-	43, // 22: varve.v1.RemoveCatalogMemberResponse.members:type_name -> varve.v1.CatalogMember
-	17, // 23: varve.v1.ClusterService.DescribeShard:input_type -> varve.v1.DescribeShardRequest
-	23, // 24: varve.v1.ClusterService.AbandonShard:input_type -> varve.v1.AbandonShardRequest
-	21, // 25: varve.v1.ClusterService.MoveShard:input_type -> varve.v1.MoveShardRequest
-	25, // 26: varve.v1.ClusterService.ClusterStatus:input_type -> varve.v1.ClusterStatusRequest
-	27, // 27: varve.v1.ClusterService.ListBrokers:input_type -> varve.v1.ListBrokersRequest
-	30, // 28: varve.v1.ClusterService.DrainBroker:input_type -> varve.v1.DrainBrokerRequest
-	32, // 29: varve.v1.ClusterService.ListFeatures:input_type -> varve.v1.ListFeaturesRequest
-	35, // 30: varve.v1.ClusterService.FinalizeFeature:input_type -> varve.v1.FinalizeFeatureRequest
-	37, // 31: varve.v1.ClusterService.ListWaitingShards:input_type -> varve.v1.ListWaitingShardsRequest
-	41, // 32: varve.v1.ClusterService.ListCatalogMembers:input_type -> varve.v1.ListCatalogMembersRequest
-	44, // 33: varve.v1.ClusterService.AddCatalogMember:input_type -> varve.v1.AddCatalogMemberRequest
-	46, // 34: varve.v1.ClusterService.RemoveCatalogMember:input_type -> varve.v1.RemoveCatalogMemberRequest
-	0,  // 35: varve.v1.ClusterService.Inherit:input_type -> varve.v1.InheritRequest
-	2,  // 36: varve.v1.ClusterService.CreateSnapshot:input_type -> varve.v1.CreateSnapshotRequest
-	6,  // 37: varve.v1.ClusterService.ListSnapshots:input_type -> varve.v1.ListSnapshotsRequest
-	8,  // 38: varve.v1.ClusterService.DeleteSnapshot:input_type -> varve.v1.DeleteSnapshotRequest
-	10, // 39: varve.v1.ClusterService.UndeleteStream:input_type -> varve.v1.UndeleteStreamRequest
-	12, // 40: varve.v1.ClusterService.CaptureShards:input_type -> varve.v1.CaptureShardsRequest
-	18, // 41: varve.v1.ClusterService.DescribeShard:output_type -> varve.v1.DescribeShardResponse
-	24, // 42: varve.v1.ClusterService.AbandonShard:output_type -> varve.v1.AbandonShardResponse
-	22, // 43: varve.v1.ClusterService.MoveShard:output_type -> varve.v1.MoveShardResponse
-	26, // 44: varve.v1.ClusterService.ClusterStatus:output_type -> varve.v1.ClusterStatusResponse
-	28, // 45: varve.v1.ClusterService.ListBrokers:output_type -> varve.v1.ListBrokersResponse
-	31, // 46: varve.v1.ClusterService.DrainBroker:output_type -> varve.v1.DrainBrokerResponse
-	33, // 47: varve.v1.ClusterService.ListFeatures:output_type -> varve.v1.ListFeaturesResponse
-	36, // 48: varve.v1.ClusterService.FinalizeFeature:output_type -> varve.v1.FinalizeFeatureResponse
-	38, // 49: varve.v1.ClusterService.ListWaitingShards:output_type -> varve.v1.ListWaitingShardsResponse
-	42, // 50: varve.v1.ClusterService.ListCatalogMembers:output_type -> varve.v1.ListCatalogMembersResponse
-	45, // 51: varve.v1.ClusterService.AddCatalogMember:output_type -> varve.v1.AddCatalogMemberResponse
-	47, // 52: varve.v1.ClusterService.RemoveCatalogMember:output_type -> varve.v1.RemoveCatalogMemberResponse
-	1,  // 53: varve.v1.ClusterService.Inherit:output_type -> varve.v1.InheritResponse
-	3,  // 54: varve.v1.ClusterService.CreateSnapshot:output_type -> varve.v1.CreateSnapshotResponse
-	7,  // 55: varve.v1.ClusterService.ListSnapshots:output_type -> varve.v1.ListSnapshotsResponse
-	9,  // 56: varve.v1.ClusterService.DeleteSnapshot:output_type -> varve.v1.DeleteSnapshotResponse
-	11, // 57: varve.v1.ClusterService.UndeleteStream:output_type -> varve.v1.UndeleteStreamResponse
-	14, // 58: varve.v1.ClusterService.CaptureShards:output_type -> varve.v1.CaptureShardsResponse
-	41, // [41:59] is the sub-list for method output_type
-	23, // [23:41] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	4,  // 17: varve.v1.FinalizeFeatureResponse.snapshot:type_name -> varve.v1.Snapshot
+	39, // 18: varve.v1.ListWaitingShardsResponse.shards:type_name -> varve.v1.WaitingShard
+	40, // 19: varve.v1.WaitingShard.missing:type_name -> varve.v1.MissingCopy
+	16, // 20: varve.v1.MissingCopy.member:type_name -> varve.v1.ShardMember
+	43, // 21: varve.v1.ListCatalogMembersResponse.members:type_name -> varve.v1.CatalogMember
+	43, // 22: varve.v1.AddCatalogMemberResponse.members:type_name -> varve.v1.CatalogMember
+	43, // 23: varve.v1.RemoveCatalogMemberResponse.members:type_name -> varve.v1.CatalogMember
+	17, // 24: varve.v1.ClusterService.DescribeShard:input_type -> varve.v1.DescribeShardRequest
+	23, // 25: varve.v1.ClusterService.AbandonShard:input_type -> varve.v1.AbandonShardRequest
+	21, // 26: varve.v1.ClusterService.MoveShard:input_type -> varve.v1.MoveShardRequest
+	25, // 27: varve.v1.ClusterService.ClusterStatus:input_type -> varve.v1.ClusterStatusRequest
+	27, // 28: varve.v1.ClusterService.ListBrokers:input_type -> varve.v1.ListBrokersRequest
+	30, // 29: varve.v1.ClusterService.DrainBroker:input_type -> varve.v1.DrainBrokerRequest
+	32, // 30: varve.v1.ClusterService.ListFeatures:input_type -> varve.v1.ListFeaturesRequest
+	35, // 31: varve.v1.ClusterService.FinalizeFeature:input_type -> varve.v1.FinalizeFeatureRequest
+	37, // 32: varve.v1.ClusterService.ListWaitingShards:input_type -> varve.v1.ListWaitingShardsRequest
+	41, // 33: varve.v1.ClusterService.ListCatalogMembers:input_type -> varve.v1.ListCatalogMembersRequest
+	44, // 34: varve.v1.ClusterService.AddCatalogMember:input_type -> varve.v1.AddCatalogMemberRequest
+	46, // 35: varve.v1.ClusterService.RemoveCatalogMember:input_type -> varve.v1.RemoveCatalogMemberRequest
+	0,  // 36: varve.v1.ClusterService.Inherit:input_type -> varve.v1.InheritRequest
+	2,  // 37: varve.v1.ClusterService.CreateSnapshot:input_type -> varve.v1.CreateSnapshotRequest
+	6,  // 38: varve.v1.ClusterService.ListSnapshots:input_type -> varve.v1.ListSnapshotsRequest
+	8,  // 39: varve.v1.ClusterService.DeleteSnapshot:input_type -> varve.v1.DeleteSnapshotRequest
+	10, // 40: varve.v1.ClusterService.UndeleteStream:input_type -> varve.v1.UndeleteStreamRequest
+	12, // 41: varve.v1.ClusterService.CaptureShards:input_type -> varve.v1.CaptureShardsRequest
+	18, // 42: varve.v1.ClusterService.DescribeShard:output_type -> varve.v1.DescribeShardResponse
+	24, // 43: varve.v1.ClusterService.AbandonShard:output_type -> varve.v1.AbandonShardResponse
+	22, // 44: varve.v1.ClusterService.MoveShard:output_type -> varve.v1.MoveShardResponse
+	26, // 45: varve.v1.ClusterService.ClusterStatus:output_type -> varve.v1.ClusterStatusResponse
+	28, // 46: varve.v1.ClusterService.ListBrokers:output_type -> varve.v1.ListBrokersResponse
+	31, // 47: varve.v1.ClusterService.DrainBroker:output_type -> varve.v1.DrainBrokerResponse
+	33, // 48: varve.v1.ClusterService.ListFeatures:output_type -> varve.v1.ListFeaturesResponse
+	36, // 49: varve.v1.ClusterService.FinalizeFeature:output_type -> varve.v1.FinalizeFeatureResponse
+	38, // 50: varve.v1.ClusterService.ListWaitingShards:output_type -> varve.v1.ListWaitingShardsResponse
+	42, // 51: varve.v1.ClusterService.ListCatalogMembers:output_type -> varve.v1.ListCatalogMembersResponse
+	45, // 52: varve.v1.ClusterService.AddCatalogMember:output_type -> varve.v1.AddCatalogMemberResponse
+	47, // 53: varve.v1.ClusterService.RemoveCatalogMember:output_type -> varve.v1.RemoveCatalogMemberResponse
+	1,  // 54: varve.v1.ClusterService.Inherit:output_type -> varve.v1.InheritResponse
+	3,  // 55: varve.v1.ClusterService.CreateSnapshot:output_type -> varve.v1.CreateSnapshotResponse
+	7,  // 56: varve.v1.ClusterService.ListSnapshots:output_type -> varve.v1.ListSnapshotsResponse
+	9,  // 57: varve.v1.ClusterService.DeleteSnapshot:output_type -> varve.v1.DeleteSnapshotResponse
+	11, // 58: varve.v1.ClusterService.UndeleteStream:output_type -> varve.v1.UndeleteStreamResponse
+	14, // 59: varve.v1.ClusterService.CaptureShards:output_type -> varve.v1.CaptureShardsResponse
+	42, // [42:60] is the sub-list for method output_type
+	24, // [24:42] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_cluster_proto_init() }

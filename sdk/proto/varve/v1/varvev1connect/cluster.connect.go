@@ -112,6 +112,7 @@ type ClusterServiceClient interface {
 	ListFeatures(context.Context, *v1.ListFeaturesRequest) (*v1.ListFeaturesResponse, error)
 	// FinalizeFeature makes a feature binding, for good: brokers without it are refused
 	// from then on. It is refused itself while a registered broker lacks the feature.
+	// It then takes a snapshot, whose failure does not fail the call.
 	FinalizeFeature(context.Context, *v1.FinalizeFeatureRequest) (*v1.FinalizeFeatureResponse, error)
 	// ListWaitingShards lists the shards that nobody can lead now, or that wait for
 	// another leader, and says which of their copies are missing, and why.
@@ -472,6 +473,7 @@ type ClusterServiceHandler interface {
 	ListFeatures(context.Context, *v1.ListFeaturesRequest) (*v1.ListFeaturesResponse, error)
 	// FinalizeFeature makes a feature binding, for good: brokers without it are refused
 	// from then on. It is refused itself while a registered broker lacks the feature.
+	// It then takes a snapshot, whose failure does not fail the call.
 	FinalizeFeature(context.Context, *v1.FinalizeFeatureRequest) (*v1.FinalizeFeatureResponse, error)
 	// ListWaitingShards lists the shards that nobody can lead now, or that wait for
 	// another leader, and says which of their copies are missing, and why.
