@@ -33,7 +33,8 @@ var rooms = []room{
 	{path: "wal", may: []string{"meta", "meta/entry", "wal/frame", "wal/vfs/..."}, tests: []string{"sdk/batch"}},
 	{path: "meta/catalog", may: []string{"meta", "meta/entry"}, tests: []string{"meta/memkv", "meta/etcdkv"}},
 	{path: "tiering/segment", may: []string{"meta", "meta/entry", "sdk/batch"}},
-	{path: "sdk", may: []string{"sdk/proto/...", "sdk/batch", "sdk/link"}, tests: []string{"services/servicetest"}},
+	{path: "sdk", may: []string{"sdk/proto/...", "sdk/batch", "sdk/link"}},
+	{path: "sdk/example", tests: []string{"sdk/...", "services/servicetest"}},
 
 	{path: "meta/etcdkv", may: []string{"meta", "meta/catalog/..."}, tests: []string{"infra/disk"}},
 	{path: "meta/memkv", may: []string{"meta", "meta/catalog/..."}},

@@ -1,4 +1,4 @@
-package sdk_test
+package example_test
 
 import (
 	"context"
