@@ -63,13 +63,13 @@ func (p *placer) place(row catalog.ShardRow) (t transition, leader catalog.Broke
 		return brokers[i]
 	}
 	t = judge(row, b.self, b.descends, b.boot)
-	switch {
-	case t == form:
+	switch t {
+	case form:
 		if members = b.opts.Cluster.Place(row.ID, brokers, b.opts.Cluster.Copies); len(members) == 0 {
 			members = []meta.Member{b.self}
 		}
 		return form, find(members[0].Broker), members
-	case t == keep:
+	case keep:
 		return keep, own, nil
 	}
 	// A registered leader that cannot be reached, or whose port hangs, is passed over. A broker

@@ -113,7 +113,9 @@ func TestT4_ACopyIsDeletedUnderWay(t *testing.T) {
 		s := take(t, a)
 		hold := b.Faults.Hold(fault.Fault{Op: fault.Put, Key: "streams/logs/copy", Times: 1})
 		as := meta.StreamName{Namespace: "logs", Name: "copy"}
-		go b.Broker.Snapshots().Undelete(t.Context(), snapshot.Undelete{Snapshot: s.ID, Stream: id.Stream, As: as, Request: "x"})
+		go func() {
+			_, _ = b.Broker.Snapshots().Undelete(t.Context(), snapshot.Undelete{Snapshot: s.ID, Stream: id.Stream, As: as, Request: "x"})
+		}()
 		<-hold.Arrived()
 		if _, _, err := a.Broker.Delete(t.Context(), as, 0); err != nil {
 			t.Fatal(err)

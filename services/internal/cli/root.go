@@ -26,7 +26,7 @@ func Main(args []string, in io.Reader, out, errs io.Writer) int {
 	var signal *run.SignalError
 	var interrupted *run.InterruptedError
 	if err != nil && (errors.As(err, &interrupted) || !errors.As(err, &signal)) {
-		fmt.Fprintln(errs, "varve:", escapeLines(err.Error()))
+		_, _ = fmt.Fprintln(errs, "varve:", escapeLines(err.Error()))
 	}
 	return run.ExitCode(err)
 }

@@ -118,7 +118,7 @@ server is permitted to read the bucket's versioning state.`,
 				return r.print(cmd, &varvev1.DeleteStreamResponse{Incarnation: d.Incarnation, Safe: d.Safe, OldVersionsKept: d.OldVersionsKept}, func(w io.Writer) {
 					fmt.Fprintf(w, "deleted %s, incarnation %d\n", args[0], d.Incarnation)
 					if !d.Safe {
-						fmt.Fprintln(w, "not yet safe against a restore: the bucket is unreachable, and the server keeps trying to record the delete there")
+						_, _ = fmt.Fprintln(w, "not yet safe against a restore: the bucket is unreachable, and the server keeps trying to record the delete there")
 					}
 				})
 			})

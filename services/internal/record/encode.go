@@ -25,7 +25,8 @@ type Encoder struct {
 
 // Append appends a record of a stream to b. After an error it returns b unchanged.
 func (e *Encoder) Append(b []byte, stream string, r *sdk.Record) ([]byte, error) {
-	out, name := b, ""
+	var out []byte
+	name := ""
 	if e.WithStream {
 		name = stream
 	}
