@@ -17,7 +17,7 @@ const secret = "a secret that must be erased."
 
 func (r *rig) addSecret(n ShardNumber, size int) {
 	r.t.Helper()
-	r.must(r.write(n, Record{Kind: Entry, Entry: entryAt(r.next[n], bytes.Repeat([]byte(secret), size/len(secret)))}))
+	r.mustWrite(n, size, Record{Kind: Entry, Entry: entryAt(r.next[n], bytes.Repeat([]byte(secret), size/len(secret)))})
 }
 
 func (r *rig) capture(yield func(ShardNumber, []byte) bool) {

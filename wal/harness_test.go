@@ -310,7 +310,23 @@ func (r *rig) entries(n ShardNumber, count, size int) []Record {
 
 func (r *rig) add(n ShardNumber, count, size int) {
 	r.t.Helper()
-	r.must(r.write(n, r.entries(n, count, size)...))
+	r.mustWrite(n, count*size, r.entries(n, count, size)...)
+}
+
+// mustWrite writes records with size bytes of payload. The next log file is made in the
+// background, so a write that finds no space waits for a reservation and is repeated.
+func (r *rig) mustWrite(n ShardNumber, size int, records ...Record) {
+	r.t.Helper()
+	err := r.write(n, records...)
+	if errors.Is(err, meta.ErrExhausted) {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		release, refused := r.log.Reserve(ctx, int64(size))
+		r.must(refused)
+		defer release()
+		err = r.write(n, records...)
+	}
+	r.must(err)
 }
 
 func (r *rig) checkpoint() error {
