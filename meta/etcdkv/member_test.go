@@ -116,7 +116,7 @@ func TestMembersComeAndGo(t *testing.T) {
 	}
 	r.refused(stores[0].RemoveMember(t.Context(), "m2", false), meta.ErrNotFound, "its members are m0, m1")
 	_, err = r.start(2, dirs[2])
-	r.refused(err, etcdkv.ErrRemoved, "put "+dirs[2]+" away")
+	r.refused(err, etcdkv.ErrRemoved, "move "+dirs[2]+" aside")
 	if err := stores[1].AddMember(t.Context(), peer(2)); err != nil {
 		t.Fatal(err)
 	}
