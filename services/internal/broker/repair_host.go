@@ -32,8 +32,8 @@ func (h repairHost) Reachable() []catalog.BrokerRow {
 	return slices.DeleteFunc(slices.Clone(b.registry.All()), func(r catalog.BrokerRow) bool { return r.ID == b.self.Broker || !b.network.Reaches(r.ID) })
 }
 
-func (h repairHost) Survey(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*Copy, error) {
-	return h.b.opts.Cluster.Survey(ctx, of, id)
+func (h repairHost) Survey(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*repair.Copy, error) {
+	return h.b.opts.Cluster.survey(ctx, of, id)
 }
 
 func (h repairHost) Successor(row catalog.ShardRow, among []catalog.BrokerRow) (catalog.BrokerRow, bool) {
