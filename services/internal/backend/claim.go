@@ -38,6 +38,8 @@ func (c *claim) establish(ctx context.Context, cat *catalog.Catalog, alone bool)
 	if errors.Is(err, meta.ErrForeign) { // A released prefix has claims of other clusters.
 		if next, nextErr := c.store.NextGeneration(ctx, false); nextErr == nil && next == c.cluster.Generation {
 			err = c.writeFirst(ctx, cat, alone)
+		} else { // Another broker of this cluster may have written the claim meanwhile.
+			_, err = c.store.FindClaim(ctx, c.cluster.Generation)
 		}
 	}
 	if err != nil {
