@@ -66,7 +66,7 @@ func Run(ctx context.Context, on store.Program, s Setting, out io.Writer) (ok bo
 
 func (p *Play) close() (err error) {
 	if p.load.client != nil {
-		err = p.load.client.Close()
+		err = abort(p.load.client)
 	}
 	for _, s := range p.sides {
 		err = errors.Join(err, s.Close(), s.front.Close())
@@ -121,7 +121,7 @@ func (p *Play) first(ctx context.Context) error {
 	}
 	leg := p.load.run(false)
 	err = errors.Join(p.rest(ctx), p.load.meet(ctx), p.rest(ctx), cluster.Blackout(c.Brokers, disk.Nothing, p.random.Uint64))
-	err = errors.Join(err, p.load.client.Close()) // nobody will answer
+	err = errors.Join(err, abort(p.load.client)) // nobody will answer
 	p.load.past.Add(leg.end())
 	return errors.Join(err, c.Close())
 }
@@ -211,7 +211,7 @@ func (p *Play) third(ctx context.Context) error {
 // since.
 func (p *Play) fourth(ctx context.Context) error {
 	err := cluster.Blackout(p.sides[len(p.sides)-1].Brokers, disk.Nothing, p.random.Uint64)
-	if err = errors.Join(err, p.load.client.Close()); err != nil {
+	if err = errors.Join(err, abort(p.load.client)); err != nil {
 		return err
 	}
 	c, err := p.side(ctx, "fourth")
@@ -247,4 +247,13 @@ func trimAll(ctx context.Context, c *sdk.Client, stream string) error {
 		_, err = c.Trim(ctx, sdk.Shard{Stream: stream, Incarnation: tail.Incarnation}, tail.Next)
 	}
 	return err
+}
+
+// abort closes a client whose cluster is gone. It is expected to drop queued records, which
+// their callbacks record as unknown.
+func abort(client *sdk.Client) error {
+	if err := client.Close(); !errors.Is(err, sdk.ErrClosed) {
+		return err
+	}
+	return nil
 }

@@ -97,6 +97,9 @@ func (l *load) close() error {
 	l.stop()
 	err := l.client.Close()
 	l.running.Wait()
+	if errors.Is(err, sdk.ErrClosed) { // Appends that were still in flight are not part of the result.
+		return nil
+	}
 	return err
 }
 
