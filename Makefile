@@ -22,7 +22,7 @@ test-short:     # Run the tests of the quick packages.
 	go run ./infra/testrun -short
 
 test-system:    # Run the tests that need FUSE, strace or other servers (deps).
-	go run ./infra/testrun -system
+	go run ./infra/testrun -system -jobs 2
 
 test-upgrade:   # Check this tree against the last release: stored data, rolling upgrade, clients and APIs.
 	go run ./loadtest/upgrade

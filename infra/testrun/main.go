@@ -34,7 +34,7 @@ func main() {
 	defer stop()
 	var o options
 	flag.BoolVar(&o.short, "short", false, "run only the quick packages, without the race detector")
-	flag.BoolVar(&o.system, "system", false, "run only the tests that need FUSE, strace or other servers")
+	flag.BoolVar(&o.system, "system", false, "run only the tests that need FUSE, strace or other servers, without the race detector")
 	flag.StringVar(&o.run, "run", "", "run only the tests that match this regular expression")
 	flag.IntVar(&o.count, "count", 1, "how many times to run each test")
 	// The extra job uses the processor while other tests wait for timers and child processes.
@@ -63,7 +63,7 @@ func test(ctx context.Context, o options) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	race := !o.short && raceDetectorWorks(ctx, os.Stdout)
+	race := !o.short && !o.system && raceDetectorWorks(ctx, os.Stdout)
 	if !o.short {
 		if err := installStores(ctx); err != nil {
 			return false, err
