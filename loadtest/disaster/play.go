@@ -121,7 +121,7 @@ func (p *Play) first(ctx context.Context) error {
 	}
 	leg := p.load.run(false)
 	err = errors.Join(p.rest(ctx), p.load.meet(ctx), p.rest(ctx), cluster.Blackout(c.Brokers, disk.Nothing, p.random.Uint64))
-	err = errors.Join(err, abort(p.load.client)) // nobody will answer
+	err = errors.Join(err, abort(p.load.client)) // The brokers are down, so no append can finish.
 	p.load.past.Add(leg.end())
 	return errors.Join(err, c.Close())
 }
