@@ -119,6 +119,7 @@ func (g *Gate) check(t *Tracker) (_ *meta.Throttled, cause string) {
 	failing, stalled := s.failing(&st.View), s.busy() && s.round.task.stalled.Load()
 	why := ""
 	switch {
+	case tail < capacity/64 && g.recovering(s.round.failedAt):
 	case failing && s.round.err != nil:
 		cause, why = "unarchivable", fmt.Sprintf("shard %d cannot be archived and has used its share of the log: %v", shard, s.round.err)
 	case failing, stalled && (level == logCritical || tail >= capacity/64):
@@ -231,6 +232,12 @@ func (g *Gate) bucketAccepted() {
 // recoveredSince reports whether an outage has ended since a failure, which is then retried at once.
 func (g *Gate) recoveredSince(failedAt moment) bool {
 	return moment(g.recoveredAt.Load()) > failedAt
+}
+
+// recovering reports whether an outage that has just ended explains a shard's last failure, or
+// an upload that still waits in its retry delay.
+func (g *Gate) recovering(failedAt moment) bool {
+	return g.recoveredSince(failedAt) && moment(g.recoveredAt.Load()).age(g.a.clock.now()) < overdueEvery
 }
 
 // probe finds out on request whether the bucket accepts writes, unless an upload has just shown it.

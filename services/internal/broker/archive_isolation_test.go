@@ -167,6 +167,32 @@ func TestBucketOutageUsesTheWholeLog(t *testing.T) {
 	}
 }
 
+// An upload that began in an outage may wait in its retry delay after the bucket is back.
+// That is no reason to throttle a stream that uses little of the log.
+func TestSmallStreamIsNotThrottledAfterAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := servicetest.Start(t, servicetest.Options{FileSize: 256 << 10, Budget: 4 << 20})
+		large, slow := n.Create("logs/large"), n.Create("logs/slow")
+		n.Faults.Outage(bucket.ErrUnavailable)
+		if err := appendWithin(n, slow, replica.Archive, 2*time.Second, "first"); err == nil {
+			t.Fatal("a record was archived during the outage")
+		}
+		for range 100 {
+			if err := appendWithin(n, large, replica.Quorum, 10*time.Second, strings.Repeat("x", 16<<10)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/logs/", Times: -1, Delay: 8 * time.Second})
+		n.Faults.Outage(nil)
+		for i := range 50 {
+			if err := appendWithin(n, slow, replica.Quorum, 50*time.Millisecond, "more"); err != nil {
+				t.Fatalf("append %d after the outage: %v", i, err)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
+}
+
 // A session has no deadline. Its producer must still hear the reason before it gives up.
 func TestIdempotentSessionHearsWhyItIsThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
