@@ -242,7 +242,7 @@ func (n *Node) Stop() error {
 func (n *Node) end() {
 	n.live.Store(nil)
 	n.Err = errors.Join(n.process.Close(), n.process.Group.Wait())
-	n.Broker = nil
+	n.Broker, n.process = nil, nil // Tests measure the heap after a kill.
 }
 
 // Restart starts the process again after a Kill or Stop, on another disk if one
@@ -269,6 +269,9 @@ func (n *Node) Disk() *vfs.Mem {
 
 // Wait returns when the broker's goroutines ended by themselves, with their error.
 func (n *Node) Wait() error {
+	if n.process == nil {
+		return n.Err
+	}
 	select {
 	case <-n.process.Group.Context().Done():
 		return n.process.Group.Wait()

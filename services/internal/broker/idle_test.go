@@ -117,6 +117,9 @@ func idleBytes(t testing.TB, streams int) (held, open int64) {
 func TestIdleStreamsAreSmall(t *testing.T) {
 	held, open := idleBytes(t, 400)
 	t.Logf("%d bytes a stream that is held, %d open", held, open)
+	if min(held, open) < 200 {
+		t.Errorf("%d and %d bytes are less than a shard's own struct: the killed node is still reachable", held, open)
+	}
 	if held > mostHeld || open > mostOpen {
 		t.Errorf("a stream that is held keeps %d bytes (at most %d), an open one %d (at most %d)", held, mostHeld, open, mostOpen)
 	}
