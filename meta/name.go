@@ -32,16 +32,21 @@ func ParseStreamName(s string) (StreamName, error) {
 		ns, name = DefaultNamespace, s
 	}
 	n := StreamName{Namespace: ns, Name: name}
+	if n.Internal() {
+		return n, Invalidf("stream %q is internal to the cluster and cannot be used directly", clip(s))
+	}
 	return n, n.Validate()
 }
 
 // String returns "namespace/name".
 func (n StreamName) String() string { return n.Namespace + "/" + n.Name }
 
-// Validate checks both parts against the rule for names.
+// Validate checks both parts against the rule for names. It accepts the name of an internal stream.
 func (n StreamName) Validate() error {
-	if err := ValidateNamespace(n.Namespace); err != nil {
-		return err
+	if !n.Internal() {
+		if err := ValidateNamespace(n.Namespace); err != nil {
+			return err
+		}
 	}
 	return streamRule().check(n.Name)
 }

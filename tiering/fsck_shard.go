@@ -54,7 +54,7 @@ func (l *look) run(ctx context.Context) error {
 		}
 		return nil
 	}
-	if known := l.o.Known; known != nil {
+	if known := l.o.Known; known != nil && !l.id.Stream.Internal() { // Clients cannot list internal streams.
 		if now := known(l.id.Stream); now != l.id.Incarnation {
 			l.fault(FaultUnknown, manifestPrefix(l.id), "the catalog has incarnation %s of %s, and no tombstone covers this one", meta.Hex(now), l.id.Stream)
 		}

@@ -3,6 +3,9 @@ package catalog
 // The names of this program's features. A name is stored in catalogs and snapshots, so it
 // never changes. A feature is described in infra/docs/upgrading.md.
 const (
+	// FeatureInternalStreams allows streams in [meta.InternalNamespace], which hold the members of
+	// consumer groups and the dead letters of queues. Format level 1 cannot read their names.
+	FeatureInternalStreams = "internal-streams"
 	// FeatureVersionedPeers makes brokers refuse peers that speak only the first, unversioned
 	// peer protocol.
 	FeatureVersionedPeers = "versioned-peers"
@@ -15,7 +18,8 @@ const (
 // that it needs, for [Options.Features]. The caller may change the map.
 func KnownFeatures() map[string]uint16 {
 	return map[string]uint16{
-		FeatureVersionedPeers: 2,
-		FeatureWideNames:      2,
+		FeatureInternalStreams: 2,
+		FeatureVersionedPeers:  2,
+		FeatureWideNames:       2,
 	}
 }

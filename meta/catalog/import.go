@@ -15,7 +15,7 @@ import (
 // holds something else is a meta.ErrExists. A stream that a tombstone covers is
 // refused (meta.ErrDeleted).
 func (c *Catalog) Import(ctx context.Context, e Export) error {
-	if e.hasWideName() && !slices.Contains(e.Features, FeatureWideNames) {
+	if missing := e.featuresOfNames(); len(missing) > 0 {
 		if err := c.raiseLevelForNames(ctx); err != nil {
 			return err
 		}
@@ -26,7 +26,7 @@ func (c *Catalog) Import(ctx context.Context, e Export) error {
 				return err
 			}
 		}
-		e.Features = append(slices.Clip(e.Features), FeatureWideNames)
+		e.Features = append(slices.Clip(e.Features), missing...)
 	}
 	var rows []importGroup
 	for _, f := range e.Features {

@@ -47,6 +47,9 @@ func (c *Catalog) CreateNamespace(ctx context.Context, name string, cfg Namespac
 
 // Namespace reads one namespace; meta.ErrNotFound when there is none.
 func (c *Catalog) Namespace(ctx context.Context, name string) (NamespaceRow, error) {
+	if name == meta.InternalNamespace {
+		return NamespaceRow{Name: name}, nil // It always exists, and has no row.
+	}
 	if err := meta.ValidateNamespace(name); err != nil {
 		return NamespaceRow{}, err
 	}

@@ -28,7 +28,7 @@ func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow,
 	if err := want.validate(); err != nil {
 		return StreamRow{}, false, err
 	}
-	if err := c.RequireName(ctx, "stream", want.Name.Name); err != nil {
+	if err := c.requireStreamName(ctx, want.Name); err != nil {
 		return StreamRow{}, false, err
 	}
 	mine := want.Request
@@ -223,7 +223,7 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 // order of their escaped names ('/' as '~'), from the first one after `after`, at
 // most limit (0 means 1,000). next is the cursor of the following page, "" at the end.
 func (c *Catalog) Streams(ctx context.Context, namespace, prefix, after string, limit int) (rows []StreamRow, next string, err error) {
-	if err := meta.ValidateNamespace(namespace); err != nil {
+	if err := validateAnyNamespace(namespace); err != nil {
 		return nil, "", err
 	}
 	dir := dirStreams + namespace + "/"

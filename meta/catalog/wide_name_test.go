@@ -2,6 +2,7 @@ package catalog_test
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -38,9 +39,9 @@ func TestImportingAWideNameFinalizesItsFeatureBesideOthers(t *testing.T) {
 }
 
 func TestImportingAWideNameRestoresTheOtherFeaturesOfItsLevel(t *testing.T) {
-	const peers, wide = catalog.FeatureVersionedPeers, catalog.FeatureWideNames
+	const wide = catalog.FeatureWideNames
 	for _, tc := range []struct{ snapshot, want []string }{
-		{nil, []string{peers, wide}},
+		{nil, slices.Sorted(maps.Keys(catalog.KnownFeatures()))},
 		{[]string{wide}, []string{wide}}, // The snapshot shows that the other feature was off.
 	} {
 		ctx, c := t.Context(), featureCatalog(t, releasedStore(t))

@@ -52,7 +52,11 @@ func (c *core) authorizeName(ctx context.Context, p access.Principal, verb acces
 // authorizeStream parses a reference and authorizes verb on it. The incarnation is 0 if the
 // reference names none.
 func (c *core) authorizeStream(ctx context.Context, p access.Principal, verb access.Verb, ref StreamRef) (meta.StreamName, meta.Incarnation, error) {
-	n, err := meta.ParseStreamName(ref.Name)
+	parse := meta.ParseStreamName
+	if verb == access.Cluster { // An operator must be able to repair the shards of internal streams.
+		parse = meta.ParseAnyStreamName
+	}
+	n, err := parse(ref.Name)
 	if err != nil {
 		return n, 0, err
 	}

@@ -81,7 +81,7 @@ func (s Records) ReadSegment(ctx context.Context, p access.Principal, r SegmentR
 	if err != nil {
 		return 0, nil, err
 	}
-	if err := s.authorizeName(ctx, p, access.Read, key.Shard.Stream); err != nil {
+	if _, _, err := s.authorizeStream(ctx, p, access.Read, StreamRef{Name: key.Shard.Stream.String()}); err != nil {
 		return 0, nil, err
 	}
 	return s.broker.Reads().Blocks(ctx, key, r.First, r.Length)

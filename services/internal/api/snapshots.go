@@ -141,7 +141,7 @@ func (s Snapshots) Capture(ctx context.Context, p access.Principal, shards []Sha
 	}
 	ids := make([]meta.ShardID, len(shards))
 	for i, shard := range shards {
-		n, err := meta.ParseStreamName(shard.Stream)
+		n, err := meta.ParseAnyStreamName(shard.Stream)
 		if err != nil {
 			return nil, err
 		}

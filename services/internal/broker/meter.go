@@ -30,7 +30,7 @@ type meters struct {
 }
 
 func (m *meters) appended(stream meta.StreamName, records, bytes int64) {
-	if !m.on.Load() {
+	if !m.on.Load() || stream.Internal() {
 		return
 	}
 	m.mu.Lock()

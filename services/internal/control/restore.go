@@ -158,7 +158,7 @@ func (r *Restoration) name(s catalog.StreamRow) {
 	ns := s.Name.Namespace
 	if n := r.named[ns]; n != nil {
 		n.Created = min(n.Created, s.Created)
-	} else if _, told := r.told[ns]; !told {
+	} else if _, told := r.told[ns]; !told && !s.Name.Internal() {
 		r.named[ns] = &catalog.NamespaceRow{Name: ns, Created: s.Created}
 	}
 }

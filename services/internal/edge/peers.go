@@ -82,6 +82,6 @@ func shardIDIn(m interface {
 	shardRequest
 	GetIncarnation() uint64
 }) (meta.ShardID, error) {
-	name, err := meta.ParseStreamName(m.GetStream())
+	name, err := meta.ParseAnyStreamName(m.GetStream())
 	return meta.ShardID{Stream: name, Incarnation: meta.Incarnation(m.GetIncarnation()), Shard: m.GetShard()}, err
 }

@@ -68,7 +68,11 @@ func (r *restorer) plan(ctx context.Context, s *tiering.Store, generation uint32
 // rows makes the new catalog's rows and passes them to put in batches.
 func (p *Plan) rows(ctx context.Context, include func(meta.StreamName) bool, put func(catalog.Export) error) error {
 	take := func(e catalog.Export, err error) error {
-		p.Streams += len(e.Streams)
+		for _, s := range e.Streams {
+			if !s.Name.Internal() {
+				p.Streams++
+			}
+		}
 		if err != nil {
 			return err
 		}

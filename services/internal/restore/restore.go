@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -42,7 +43,8 @@ type Options struct {
 // includes reports whether a stream is to be restored.
 func (o *Options) includes(name meta.StreamName) bool {
 	return len(o.Include) == 0 || slices.ContainsFunc(o.Include, func(i string) bool {
-		return i == name.Namespace || i == name.String()
+		namespace, stream, _ := strings.Cut(i, "/")
+		return i == name.Namespace || i == name.String() || name.BelongsTo(meta.StreamName{Namespace: namespace, Name: stream})
 	})
 }
 

@@ -139,7 +139,9 @@ func (w *partWriter) addStream(ctx context.Context, s *catalog.StreamShards) err
 		w.first = catalog.Place(s.Stream.Name)
 	}
 	w.part.Streams, w.part.Shards = append(w.part.Streams, s.Stream), append(w.part.Shards, s.Shards...)
-	w.snap.Streams++
-	w.snap.Shards += uint64(len(s.Shards))
+	if !s.Stream.Name.Internal() {
+		w.snap.Streams++
+		w.snap.Shards += uint64(len(s.Shards))
+	}
 	return nil
 }

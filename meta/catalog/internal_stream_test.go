@@ -1,0 +1,68 @@
+package catalog_test
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+)
+
+func TestInternalStreamsNeedTheirFeatureAndAreNotListed(t *testing.T) {
+	ctx, c := t.Context(), featureCatalog(t, releasedStore(t))
+	create := func(n meta.StreamName) error {
+		_, _, err := c.Create(ctx, catalog.CreateStream{Name: n})
+		return err
+	}
+	if _, ok := errors.AsType[*catalog.NotFinalized](create(meta.InternalStream("groups"))); !ok {
+		t.Fatal("an internal stream was not refused before its feature was finalized")
+	}
+	if err := c.FinalizeFeature(ctx, catalog.FeatureInternalStreams); err != nil {
+		t.Fatal(err)
+	}
+	want := []string{"varve/a", "varvez/a", "varw/a", "varw/b"}
+	for _, text := range want {
+		n, _ := meta.ParseStreamName(text)
+		_, _ = c.CreateNamespace(ctx, n.Namespace, catalog.NamespaceConfig{}, "") // It may exist.
+		if err := errors.Join(create(n), create(meta.InternalStreamOf(n, strings.Repeat("x", 140)))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for limit := range 10 {
+		var got []string
+		var after meta.StreamName
+		for more := true; more; {
+			var rows []catalog.StreamRow
+			var err error
+			if rows, more, err = c.AllStreams(ctx, "var", after, limit); err != nil {
+				t.Fatal(err)
+			}
+			for _, row := range rows {
+				got, after = append(got, row.Name.String()), row.Name
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("streams in pages of %d = %q, want %q", limit, got, want)
+		}
+	}
+	if rows, _, err := c.Namespaces(ctx, "var", "", 0); err != nil || len(rows) != 3 {
+		t.Errorf("namespaces = %v, %v, want the three of the users", rows, err)
+	}
+	prefix := meta.InternalPrefixOf(meta.StreamName{Namespace: "varw"})
+	if rows, _, err := c.Streams(ctx, meta.InternalNamespace, prefix, "", 0); err != nil || len(rows) != 2 {
+		t.Errorf("internal streams of namespace varw = %v, %v, want two", rows, err)
+	}
+}
+
+func TestImportingAnInternalNameFinalizesItsFeature(t *testing.T) {
+	ctx, kv := t.Context(), releasedStore(t)
+	e := catalog.Export{Tombstones: []meta.Tombstone{{Stream: meta.InternalStream("gone"), Through: 7}}}
+	if err := featureCatalog(t, kv).Import(ctx, e); err != nil {
+		t.Fatal(err)
+	}
+	if c := featureCatalog(t, kv); c.Level() != 2 || !c.Enabled(catalog.FeatureInternalStreams) {
+		t.Errorf("level %d, feature %t, want level 2 with the feature", c.Level(), c.Enabled(catalog.FeatureInternalStreams))
+	}
+}
