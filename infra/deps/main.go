@@ -1,10 +1,10 @@
 // Command deps is `make deps`. It installs the programs that the race detector,
-// `make test-system` and `make test-seaweedfs` need, and leaves installed programs alone.
+// `make test-system`, `make test-seaweedfs` and `make test-deploy` need, and leaves installed programs alone.
 //
-//	usage: go run ./infra/deps [cc] [fuse] [strace] [curl] [jq] [redis] [rabbitmq] [seaweedfs]
+//	usage: go run ./infra/deps [PROGRAM]...
 //
 // Without arguments it installs all of them. It uses apt-get, with sudo unless it runs as root,
-// and micromamba for SeaweedFS. It names each program that it cannot install, and then exits 1.
+// and micromamba for conda-forge. It names each program that it cannot install, and then exits 1.
 // MinIO, Versity and NATS are Go programs, which the tests build themselves.
 package main
 
@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/infra/apt"
+	"github.com/varve-io/varve/infra/conda"
 	"github.com/varve-io/varve/infra/seaweedfs"
 )
 
@@ -37,6 +38,13 @@ func dependencies() []dependency {
 		{"redis", debian("redis-server", "redis-server")},
 		{"rabbitmq", debian(cmp.Or(os.Getenv("RABBITMQ_SERVER"), "/usr/lib/rabbitmq/bin/rabbitmq-server"), "rabbitmq-server")},
 		{"seaweedfs", seaweedfs.Install},
+		{"podman", debian("podman", "podman")},
+		{"runc", debian("runc", "runc")},
+		{"ip", debian("ip", "iproute2")},
+		{"systemd", debian("systemd-analyze", "systemd")},
+		{"helm", conda.Helm().Install},
+		{"kube-apiserver", conda.APIServer().Install},
+		{"docker-compose", conda.Compose().Install},
 	}
 }
 

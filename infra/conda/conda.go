@@ -1,0 +1,69 @@
+package conda
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+)
+
+// Program is one executable of a conda-forge package.
+type Program struct {
+	Name     string // The name of the executable.
+	Package  string
+	Version  string
+	Variable string // The environment variable that may name another executable.
+}
+
+// Helm renders and installs the chart.
+func Helm() Program { return Program{"helm", "kubernetes-helm", "4.2.0", "HELM"} }
+
+// APIServer is the Kubernetes API server.
+func APIServer() Program {
+	return Program{"kube-apiserver", "kubernetes-server", "1.34.3", "KUBE_APISERVER"}
+}
+
+// Compose reads the compose file.
+func Compose() Program { return Program{"docker-compose", "docker-compose", "5.5.1", "DOCKER_COMPOSE"} }
+
+// Find returns the path of the executable. If it is missing, the error says how to install it.
+func (p Program) Find() (string, error) {
+	if path := os.Getenv(p.Variable); path != "" {
+		return path, nil
+	}
+	dir, err := p.dir()
+	if err != nil {
+		return "", err
+	}
+	path := filepath.Join(dir, "bin", p.Name)
+	if _, err := os.Stat(path); err != nil {
+		return "", fmt.Errorf("%s %s is not installed: run make deps, or set %s to its path", p.Name, p.Version, p.Variable)
+	}
+	return path, nil
+}
+
+// Install installs the package with micromamba, unless [Program.Find] succeeds.
+func (p Program) Install(ctx context.Context) error {
+	if _, err := p.Find(); err == nil {
+		return nil
+	}
+	dir, err := p.dir()
+	if err != nil {
+		return err
+	}
+	if _, err := exec.LookPath("micromamba"); err != nil {
+		return fmt.Errorf("%s %s is missing: put micromamba in PATH, or set %s to the program's path", p.Name, p.Version, p.Variable)
+	}
+	out, err := exec.CommandContext(ctx, "micromamba", "create", "-y", "-p", dir, "-c", "conda-forge", p.Package+"="+p.Version).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("install %s %s with micromamba: %w\n%s", p.Package, p.Version, err, out)
+	}
+	_, err = p.Find()
+	return err
+}
+
+func (p Program) dir() (string, error) {
+	cache, err := os.UserCacheDir()
+	return filepath.Join(cache, "varve", p.Package+"-"+p.Version), err
+}
