@@ -104,7 +104,7 @@ func (s *server) openEdge() {
 		o.Presigner = b.Bucket.Presigner
 	}
 	service := api.New(o)
-	s.edge = edge.New(edge.Options{Service: service, Peers: peers, Logger: s.log, Registry: n.Registry})
+	s.edge = edge.New(edge.Options{Service: service, Peers: peers, Logger: s.log, Registry: n.Registry, Arriving: s.cfg.RequestMemory()})
 	metrics := health.NewMetrics(service.Monitor())
 	n.Group.Go("health", metrics.Run)
 	n.Registry.MustRegister(metrics)

@@ -54,6 +54,8 @@ type Config struct {
 	SnapshotEvery  time.Duration // between two snapshots that are taken by themselves; 0: none are
 	SnapshotKeep   int           // how many of those are kept
 
+	MemoryLimit Bytes // The memory that the process may use. Zero means no limit is known.
+
 	AutoCreate      bool          // namespaces come into being with their first stream, streams with their first append
 	ShutdownTimeout time.Duration // how long a graceful stop may take
 	LogLevel        string        // debug, info, warn, error
@@ -67,6 +69,7 @@ type Catalog struct {
 	Members   map[string]string // peer URL of every member by its broker's name, this one included
 	Join      bool              // the members run already and know of this one
 	Endpoints []string          // URLs of members, for a broker that has none
+	AutoRole  bool              // Members applies if it names this broker, and Endpoints otherwise.
 	Quota     Bytes             // size at which this broker's member refuses new keys; 0 means the default
 }
 
@@ -145,6 +148,9 @@ func (c *Config) validate() error {
 	if c.SegmentSize < 1<<20 {
 		return fmt.Errorf("--segment-size is %v: it must be at least 1MiB", c.SegmentSize)
 	}
+	if c.MemoryLimit != 0 && c.MemoryLimit < minMemoryLimit {
+		return fmt.Errorf("--memory-limit is %v: it must be at least %v", c.MemoryLimit, minMemoryLimit)
+	}
 	if c.WALBudget < minWALBudget {
 		return fmt.Errorf("--wal-budget is %v: it must be at least %v", c.WALBudget, minWALBudget)
 	}
@@ -167,6 +173,9 @@ func (c *Config) validate() error {
 func (c *Catalog) validate(of *Config) error {
 	if c.Quota != 0 && (c.Quota < minCatalogQuota || c.Quota > maxCatalogQuota) {
 		return fmt.Errorf("--catalog-quota is %v: it must be %v to %v", c.Quota, minCatalogQuota, maxCatalogQuota)
+	}
+	if err := c.chooseRole(of.Broker); err != nil {
+		return err
 	}
 	if len(c.Members) > 0 && len(c.Endpoints) > 0 {
 		return fmt.Errorf("--catalog-peers and --catalog-endpoints are both set: use --catalog-peers on a member of the catalog, and --catalog-endpoints on other brokers")

@@ -58,6 +58,7 @@ func (c *Config) bindServer(flags *pflag.FlagSet) {
 	flags.StringVar(&c.Admin, "admin-listen", "", "HOST:PORT on which to serve metrics and profiles (default: metrics on --listen, no profiles)")
 	flags.BoolVar(&c.Insecure, "insecure", false, "allow listening on addresses other than loopback, although anyone who can connect has full access")
 	flags.BoolVar(&c.AutoCreate, "auto-create", false, "create a missing stream on its first append, and a missing namespace with its first stream")
+	BytesVar(flags, &c.MemoryLimit, "memory-limit", 0, "memory that the server may use, at least 128MiB; caches, request buffers and garbage collection are sized to fit (default: the limit of its container or systemd unit)")
 	flags.DurationVar(&c.ShutdownTimeout, "shutdown-timeout", 30*time.Second, "longest time that a graceful shutdown may take")
 }
 
@@ -75,7 +76,7 @@ func (c *Config) bindArchive(flags *pflag.FlagSet) {
 	BytesVar(flags, &c.SegmentSize, "segment-size", 64<<20, "upload a shard's records as one segment when they reach this size, unless the stream sets its own")
 	flags.DurationVar(&c.SegmentAge, "segment-age", 10*time.Minute, "upload a shard's records at the latest this long after they were appended, unless the stream sets its own")
 	flags.IntVar(&c.UploadConcurrency, "upload-concurrency", 8, "number of large segments to upload at the same time, 1 to 64")
-	BytesVar(flags, &c.CacheMemory, "cache-memory", 128<<20, "memory for caching archived records")
+	BytesVar(flags, &c.CacheMemory, "cache-memory", 128<<20, "memory for caching archived records; the default is lowered to an eighth of --memory-limit")
 	BytesVar(flags, &c.CacheDisk, "cache-disk", 1<<30, "disk space in --data for caching archived records that are read repeatedly; 0 or a dir: bucket turns this cache off")
 	flags.BoolVar(&c.DirectReads, "direct-reads", false, "let clients download archived records from the bucket by signed URLs, which anyone who has them can use for 5 minutes")
 	flags.DurationVar(&c.SweepInterval, "sweep-interval", time.Minute, "time between garbage collections in the bucket")
@@ -99,6 +100,7 @@ func (c *Config) bindCatalog(flags *pflag.FlagSet) {
 	flags.StringVar(&c.Catalog.Listen, "catalog-listen", "", "URL on which this member of the catalog serves brokers that are not members; required with --catalog-peers")
 	flags.StringVar(&c.Catalog.Peer, "catalog-peer-listen", "", "URL on which to listen for the other members of the catalog (default: this broker's URL in --catalog-peers)")
 	flags.StringSliceVar(&c.Catalog.Endpoints, "catalog-endpoints", nil, "the --catalog-listen URLs of the catalog's members, for a broker that is not a member")
+	flags.BoolVar(&c.Catalog.AutoRole, "catalog-auto-role", false, "be a member of the catalog if --catalog-peers names this broker, and use --catalog-endpoints otherwise, so that all brokers can share one configuration")
 	BytesVar(flags, &c.Catalog.Quota, "catalog-quota", 4<<30, "size at which the catalog refuses new streams, 1MiB to 64GiB; tombstones of deleted streams count toward it; use the same value on every member")
 }
 

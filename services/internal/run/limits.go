@@ -1,0 +1,53 @@
+package run
+
+import (
+	"log/slog"
+	"os"
+	"runtime"
+	"runtime/debug"
+
+	"github.com/spf13/pflag"
+)
+
+const (
+	// minMemoryLimit is the lowest value of --memory-limit. It catches a missing unit.
+	minMemoryLimit Bytes = 128 << 20
+	// The bounds of [Config.RequestMemory]. The lower one holds a few of the largest requests.
+	minRequestMemory Bytes = 16 << 20
+	maxRequestMemory Bytes = 256 << 20
+)
+
+// ApplyLimits fits the server into the memory limit of its container or systemd unit, or into
+// --memory-limit if that is lower. It lowers the default size of the cache, and sets the Go
+// runtime's soft limit unless GOMEMLIMIT is set. The runtime follows a CPU limit by itself.
+func (c *Config) ApplyLimits(flags *pflag.FlagSet, logger *slog.Logger) {
+	c.fit(cgroupMemory(os.DirFS("/")), flags.Changed("cache-memory"))
+	if c.MemoryLimit == 0 {
+		return
+	}
+	if os.Getenv("GOMEMLIMIT") == "" {
+		// The rest is for the program's code, the catalog's mapped file, socket buffers and dirty pages.
+		debug.SetMemoryLimit(int64(c.MemoryLimit / 4 * 3))
+	}
+	logger.Info("resource limits", "memory", c.MemoryLimit.String(), "heap", Bytes(debug.SetMemoryLimit(-1)).String(),
+		"cache", c.CacheMemory.String(), "cpus", runtime.GOMAXPROCS(0))
+	if c.MemoryLimit < minMemoryLimit {
+		logger.Warn("the memory limit is too low for a server under load: raise it", "memory", c.MemoryLimit.String(), "minimum", minMemoryLimit.String())
+	}
+	if c.CacheMemory > c.MemoryLimit/2 {
+		logger.Warn("--cache-memory is more than half of the memory limit, and the server may run out of memory: lower it, or raise the limit",
+			"cache", c.CacheMemory.String(), "memory", c.MemoryLimit.String())
+	}
+}
+
+// fit combines a detected limit with the configured one, and sizes the cache unless it was set.
+func (c *Config) fit(detected Bytes, cacheSet bool) {
+	if c.MemoryLimit = lowerLimit(c.MemoryLimit, detected); c.MemoryLimit != 0 && !cacheSet {
+		c.CacheMemory = min(c.CacheMemory, c.MemoryLimit/8)
+	}
+}
+
+// RequestMemory returns the number of bytes that requests may hold while they arrive.
+func (c *Config) RequestMemory() int64 {
+	return int64(max(minRequestMemory, lowerLimit(maxRequestMemory, c.MemoryLimit/8)))
+}
