@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"syscall"
 
 	"github.com/prometheus/procfs"
 )
@@ -42,7 +41,7 @@ func Resident(pid int) (uint64, error) {
 func DirBytes(dir string) (total uint64) {
 	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error { // never fails
 		if err == nil && info.Mode().IsRegular() {
-			total += 512 * uint64(info.Sys().(*syscall.Stat_t).Blocks)
+			total += allocated(info)
 		}
 		return nil
 	})

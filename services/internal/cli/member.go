@@ -1,14 +1,11 @@
 package cli
 
 import (
-	"fmt"
 	"io"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/varve-io/varve/meta/etcdkv"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/unit"
@@ -23,7 +20,8 @@ of them must be running. Other brokers connect to the members with --catalog-end
 		Example: "  varve cluster member list",
 		RunE:    needVerb,
 	}
-	cmd.AddCommand(memberList(r), memberAdd(r), memberRemove(r), memberAlone())
+	cmd.AddCommand(memberList(r), memberAdd(r), memberRemove(r))
+	cmd.AddCommand(offlineMemberCommands()...)
 	return cmd
 }
 
@@ -120,37 +118,5 @@ if the remaining members would have no quorum.`,
 		},
 	}
 	cmd.Flags().BoolVar(&running, "running", false, "remove the member even if it is running; its broker then exits")
-	return cmd
-}
-
-func memberAlone() *cobra.Command {
-	var yes bool
-	cmd := &cobra.Command{
-		Use:   "alone DIRECTORY",
-		Short: "Recover the catalog from one member after the quorum is lost",
-		Long: `Make one member the only member of the catalog. Use this when half or more of the members are
-permanently lost. Changes that only the other members had are lost.
-
-DIRECTORY is the data directory of a stopped broker. Choose the broker that ran last. Afterwards,
-start it as usual, add new members, and run "varve cluster status" to find offline shards.`,
-		Example:     "  varve cluster member alone /var/lib/varve --yes",
-		Args:        cobra.ExactArgs(1),
-		Annotations: ifInterrupted("the catalog may not be recovered yet; run the command again"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if !yes {
-				return usage("catalog changes that only the other members have will be lost: add --yes to confirm that those members are permanently lost")
-			}
-			dir, err := pathArgument(cmd, args[0])
-			if err != nil {
-				return err
-			}
-			if err := etcdkv.GoAlone(cmd.Context(), filepath.Join(dir, "catalog")); err != nil {
-				return err
-			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "the member in %s is now the only catalog member: start its broker, then add members with \"varve cluster member add\"\n", escape(dir))
-			return err
-		},
-	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that the other catalog members are permanently lost")
 	return cmd
 }

@@ -64,12 +64,13 @@ object storage.`,
 		return usage("%w; see %s --help", run.ExplainFlagError(err), cmd.CommandPath())
 	})
 	root.AddCommand(
-		devCommand(), serverCommand(), restoreCommand(), fsckCommand(), benchCommand(),
+		benchCommand(), probeCommand(),
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), trimCommand(), fenceCommand(),
-		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(), walCommand(), segmentCommand(),
-		contextCommand(), doctorCommand(), versionCommand(),
+		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(),
+		contextCommand(), versionCommand(),
 		lsCommand(), rmCommand(), topCommand(),
 	)
+	root.AddCommand(serverCommands()...)
 	groupCommands(root)
 	walk(root, addContextFlag, strict, addAliases, addCompletion, groupFlags)
 	return root

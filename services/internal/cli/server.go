@@ -1,3 +1,5 @@
+//go:build unix
+
 package cli
 
 import (
@@ -108,6 +110,7 @@ func start(cmd *cobra.Command, cfg *run.Config, ready func(string)) error {
 		logger = logger.With("broker", cfg.Broker)
 	}
 	run.PaceCollector()
+	cfg.ApplyLimits(cmd.Flags(), logger)
 	unix.Umask(0o077) // whatever a part makes below the data directory is private to the user
 	return node.Serve(cmd.Context(), node.Options{Config: cfg, Logger: logger, Version: thisBuild().String()}, ready)
 }

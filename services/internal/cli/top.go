@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -158,8 +157,8 @@ func drawRates(w io.Writer, now time.Time, rates *sdk.Rates) error {
 // terminalSize returns the size of the terminal, or 24 by 80 if it is not known.
 func terminalSize(w io.Writer) (rows, columns int) {
 	if f, ok := w.(*os.File); ok {
-		if size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil && size.Row > 1 && size.Col > 1 {
-			return int(size.Row), int(size.Col)
+		if rows, columns = windowSize(f); rows > 1 && columns > 1 {
+			return rows, columns
 		}
 	}
 	return 24, 80
