@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
@@ -20,14 +21,26 @@ type Shard struct {
 // evidence is all that is known about the brokers. Judging a shard by it needs no I/O.
 type evidence struct {
 	brokers  map[meta.BrokerID]witness // the registered ones
+	holders  []meta.BrokerID           // those that rows name as members
 	replicas int                       // how many replicas each shard should have
+}
+
+// unchangedSince reports whether the same brokers answer as in before, without an absence in
+// between, and none of them reports a shard. A shard that was healthy then is healthy now.
+func (e *evidence) unchangedSince(before *evidence) bool {
+	down := func(id meta.BrokerID) bool { _, ok := e.brokers[id]; return !ok }
+	return e.replicas == before.replicas && !slices.ContainsFunc(e.holders, down) &&
+		maps.EqualFunc(e.brokers, before.brokers, func(now, then witness) bool {
+			return now.err == nil && now.registered == then.registered && len(now.report.Shards) == 0
+		})
 }
 
 // witness is a registered broker, with its report or the error of asking for it.
 type witness struct {
-	storage meta.StorageID
-	report  Report
-	err     error
+	storage    meta.StorageID
+	registered catalog.Revision // of the broker's row, which is written again after every absence
+	report     Report
+	err        error
 }
 
 // judge returns the verdict on the shard of a catalog row.

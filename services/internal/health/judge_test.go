@@ -82,3 +82,28 @@ func TestJudge(t *testing.T) {
 		})
 	}
 }
+
+func TestAHealthyCountIsReusedOnlyWhileNothingChanges(t *testing.T) {
+	quiet := func() *evidence {
+		return &evidence{brokers: map[meta.BrokerID]witness{"a": {registered: 1}, "b": {registered: 2}}, holders: []meta.BrokerID{"a", "b"}, replicas: 2}
+	}
+	if !quiet().unchangedSince(quiet()) {
+		t.Error("the same evidence counts as a change")
+	}
+	for name, change := range map[string]func(*evidence){
+		"a broker is down":             func(e *evidence) { delete(e.brokers, "b") },
+		"a broker was away":            func(e *evidence) { e.brokers["b"] = witness{registered: 9} },
+		"a broker does not answer":     func(e *evidence) { e.brokers["b"] = witness{registered: 2, err: errors.New("timeout")} },
+		"a broker has joined":          func(e *evidence) { e.brokers["c"] = witness{registered: 9} },
+		"more replicas are wanted":     func(e *evidence) { e.replicas++ },
+		"a row names an absent broker": func(e *evidence) { e.holders = append(e.holders, "c") },
+		"a broker reports a shard": func(e *evidence) {
+			e.brokers["b"] = witness{registered: 2, report: Report{Shards: map[meta.ShardID]ShardReport{{}: {ArchiveError: "refused"}}}}
+		},
+	} {
+		e := quiet()
+		if change(e); e.unchangedSince(quiet()) {
+			t.Errorf("%s: the last count is reused, want a new one", name)
+		}
+	}
+}

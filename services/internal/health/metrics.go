@@ -17,6 +17,11 @@ const (
 	// maxRest. That keeps the cost of counting small in a cluster with very many shards.
 	restFactor = 4
 	maxRest    = time.Minute
+	// A count that found every shard healthy holds while no broker reports a change, for
+	// reusePerShard times the number of shards on this broker, up to maxReuse. Counting takes
+	// about a hundredth of that time.
+	reusePerShard = 20 * time.Millisecond
+	maxReuse      = 10 * time.Minute
 )
 
 // Metrics is a Prometheus collector for a [Monitor]. Shards are counted only when the
@@ -24,6 +29,11 @@ const (
 type Metrics struct {
 	monitor *Monitor
 	scrapes chan chan struct{} // each asks for a count, and is closed when the count is done
+
+	// Only Run uses these: the evidence of the last count if it found every shard healthy, and
+	// when that count was made.
+	healthy *evidence
+	counted time.Time
 
 	mu   sync.Mutex
 	last *Cluster // nil before the first count and after a failed one
@@ -54,7 +64,18 @@ func (m *Metrics) Run(ctx context.Context) error {
 func (m *Metrics) count(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
-	c, err := m.monitor.Cluster(ctx, 0)
+	c, e, err := m.monitor.survey(ctx)
+	reuse := min(reusePerShard*time.Duration(m.monitor.opts.Broker.Condition().Shards), maxReuse)
+	if err == nil && m.healthy != nil && time.Since(m.counted) < reuse && e.unchangedSince(m.healthy) {
+		return
+	}
+	m.healthy = nil
+	if err == nil {
+		c, err = m.monitor.judgeShards(ctx, c, e, 0)
+		if err == nil && c.Offline+c.UnderReplicated+c.Unarchivable == 0 {
+			m.healthy, m.counted = e, time.Now()
+		}
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.last = &c; err != nil {

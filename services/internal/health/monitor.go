@@ -59,16 +59,24 @@ type Cluster struct {
 
 // Cluster judges every shard that has replicas, and names at most limit unhealthy ones.
 func (m *Monitor) Cluster(ctx context.Context, limit int) (Cluster, error) {
-	var c Cluster
-	registered, err := m.opts.Catalog.Brokers(ctx)
+	c, e, err := m.survey(ctx)
 	if err != nil {
 		return c, err
+	}
+	return m.judgeShards(ctx, c, e, limit)
+}
+
+// survey finds the problems of the brokers. Its cost does not depend on the number of shards.
+func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) {
+	registered, err := m.opts.Catalog.Brokers(ctx)
+	if err != nil {
+		return c, nil, err
 	}
 	holders, err := m.opts.Catalog.Holders(ctx)
 	if err != nil {
-		return c, err
+		return c, nil, err
 	}
-	e := evidence{brokers: m.gather(ctx, registered)}
+	e := &evidence{brokers: m.gather(ctx, registered), holders: holders}
 	usable := 0 // brokers that shards should have replicas on
 	for _, b := range registered {
 		w := e.brokers[b.ID]
@@ -90,9 +98,13 @@ func (m *Monitor) Cluster(ctx context.Context, limit int) (Cluster, error) {
 		}
 	}
 	e.replicas = min(m.opts.Broker.Condition().Replicas, usable)
+	return c, e, nil
+}
 
+// judgeShards reads the row of every shard that has replicas, and adds the verdicts to c.
+func (m *Monitor) judgeShards(ctx context.Context, c Cluster, e *evidence, limit int) (Cluster, error) {
 	var bySeverity [3][]Shard
-	for _, holder := range holders {
+	for _, holder := range e.holders {
 		for row, err := range m.opts.Catalog.EachHeld(ctx, holder) {
 			if err != nil {
 				return Cluster{}, err
@@ -142,7 +154,7 @@ func (m *Monitor) gather(ctx context.Context, registered []catalog.BrokerRow) ma
 	var asking sync.WaitGroup
 	for i, b := range registered {
 		asking.Go(func() {
-			w := witness{storage: b.Storage}
+			w := witness{storage: b.Storage, registered: b.Revision}
 			if b.ID == self.Broker {
 				w.report = m.Report()
 			} else if w.report, w.err = m.opts.Ask(ctx, b); w.err == nil && w.report.Member.Broker != b.ID {
