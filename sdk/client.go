@@ -21,6 +21,10 @@ import (
 type Options struct {
 	// TLS is used for https addresses; nil means the system's roots.
 	TLS *tls.Config
+	// Token is the access token or JWT that the client presents. It is sent to brokers only,
+	// never to the object store. A client that was given an https address does not send it to
+	// a broker that advertises plain HTTP.
+	Token string
 	// HTTPClient replaces the package's own: some speak HTTP/2 only (cleartext for http
 	// addresses), with windows made for streaming; others HTTP/1.1, for reads that end at
 	// the tail and for the links of producers. With it, or with Connect, a producer's
@@ -115,6 +119,9 @@ func Dial(servers string, options ...Options) (*Client, error) {
 	var o Options
 	if len(options) > 0 {
 		o = options[0]
+	}
+	if err := checkToken(o.Token); err != nil {
+		return nil, err
 	}
 	c := &Client{options: o.withDefaults(), endpoints: map[target]*endpoint{}, directs: make(chan struct{}, mostDirect)}
 	for s := range strings.SplitSeq(servers, ",") {

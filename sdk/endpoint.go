@@ -94,6 +94,14 @@ func (t routed) RoundTrip(r *http.Request) (*http.Response, error) { return t.Do
 
 // Do is connect.HTTPClient's.
 func (t routed) Do(r *http.Request) (*http.Response, error) {
+	if err := t.e.addToken(r); err != nil {
+		return nil, err
+	}
+	return t.anonymous(r)
+}
+
+// anonymous is Do without the client's token.
+func (t routed) anonymous(r *http.Request) (*http.Response, error) {
 	e, d := t.e, &t.e.client.directory
 	d.address(r.Header)
 	if e.relay != "" {
@@ -119,12 +127,16 @@ func (t routed) Do(r *http.Request) (*http.Response, error) {
 
 // brokers asks for the list of brokers, which waits while that has the given version.
 func (e *endpoint) brokers(ctx context.Context, version string) (*http.Response, error) {
+	return e.getBrokers(ctx, version, e.plain.Do)
+}
+
+func (e *endpoint) getBrokers(ctx context.Context, version string, send func(*http.Request) (*http.Response, error)) (*http.Response, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, e.base+link.BrokersPath, nil)
 	if err != nil {
 		return nil, err
 	}
 	r.Header.Set(link.VersionHeader, version)
-	answer, err := e.plain.Do(r)
+	answer, err := send(r)
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +174,8 @@ func (e *endpoint) probe() *probe {
 	run := func() {
 		ctx, cancel := context.WithTimeout(e.client.ctx, e.client.options.ConnectTimeout)
 		defer cancel()
-		answer, err := e.brokers(ctx, noVersion)
+		// A probe carries no token, because another program may have the address by now.
+		answer, err := e.getBrokers(ctx, noVersion, routed{e, e.client.http.scans.Do}.anonymous)
 		if err == nil && answer.StatusCode == http.StatusNoContent {
 			p.broker = answer.Header.Get(link.BrokerHeader)
 		}

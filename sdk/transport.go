@@ -32,6 +32,7 @@ type transports struct {
 func newTransports(o Options) transports {
 	var t transports
 	own := func(c *http.Client) *http.Client {
+		c.CheckRedirect = checkRedirect
 		t.own = append(t.own, c)
 		return c
 	}

@@ -20,18 +20,24 @@ import (
 // Target is a running cluster: a [driver.Target] and a [driver.Meter].
 type Target struct {
 	servers, namespace string
+	options            sdk.Options
 	brokers            []*sdk.Broker
 }
 
 // Open asks a cluster for its brokers, and makes the namespace for the streams unless it
 // exists. servers is as for [sdk.Dial]. It tries until ctx ends.
 func Open(ctx context.Context, servers, namespace string) (*Target, error) {
-	c, err := sdk.Dial(servers)
+	return OpenWith(ctx, servers, namespace, sdk.Options{})
+}
+
+// OpenWith is [Open] with options for the clients, such as a token.
+func OpenWith(ctx context.Context, servers, namespace string, o sdk.Options) (*Target, error) {
+	c, err := sdk.Dial(servers, o)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	t := &Target{servers: servers, namespace: namespace}
+	t := &Target{servers: servers, namespace: namespace, options: o}
 	if t.brokers, err = c.Brokers(ctx); err != nil {
 		return nil, fmt.Errorf("ask %s for its brokers: %w", servers, err)
 	}
@@ -52,7 +58,7 @@ func (t *Target) Describe() driver.Description {
 
 // Connect is [driver.Target]'s. The client is a [driver.Tailer].
 func (t *Target) Connect(context.Context) (driver.Client, error) {
-	c, err := sdk.Dial(t.servers)
+	c, err := sdk.Dial(t.servers, t.options)
 	if err != nil {
 		return nil, err
 	}

@@ -55,7 +55,11 @@ The exit code is 0 only if every check passed.
 			}
 			opening, cancel := context.WithTimeout(cmd.Context(), 10*time.Second)
 			defer cancel()
-			target, err := varve.Open(opening, server, namespace)
+			servers, options, err := connection(cmd, server)
+			if err != nil {
+				return err
+			}
+			target, err := varve.OpenWith(opening, servers, namespace, options)
 			if err == nil {
 				err = flags.Run(cmd.Context(), target, w, cmd.OutOrStdout(), cmd.ErrOrStderr())
 			}

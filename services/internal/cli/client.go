@@ -58,7 +58,7 @@ func (r *remote) calls(cmd *cobra.Command, f func(*sdk.Client) error) (err error
 	if r.wait < 0 {
 		return usage("--timeout is %s: it must not be negative", unit.Duration(r.wait))
 	}
-	c, err := sdk.Dial(r.server, sdk.Options{Events: sdk.Events{Retry: notice(cmd.ErrOrStderr())}})
+	c, err := dial(cmd, r.server, sdk.Events{Retry: notice(cmd.ErrOrStderr())})
 	if err != nil {
 		return &run.UsageError{Err: err}
 	}

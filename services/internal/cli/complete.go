@@ -122,11 +122,11 @@ func fromServer(names nameSource) cobra.CompletionFunc {
 		// The client gives up once every address has failed, so that a shell does not hang without a server.
 		var failures atomic.Int64
 		addresses := int64(strings.Count(server.Value.String(), ",") + 1)
-		c, err := sdk.Dial(server.Value.String(), sdk.Options{Events: sdk.Events{Retry: func(error, time.Duration) {
+		c, err := dial(cmd, server.Value.String(), sdk.Events{Retry: func(error, time.Duration) {
 			if failures.Add(1) > addresses {
 				cancel()
 			}
-		}}})
+		}})
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}

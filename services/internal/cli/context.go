@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -19,23 +20,29 @@ import (
 // contextAnnotation holds, on the flag --server, the name of the context that supplied its value.
 const contextAnnotation = "varve-context"
 
-// addContextFlag gives --context to every command that defines --server.
+// addContextFlag gives --context and the credential flags to every command that defines --server.
 func addContextFlag(cmd *cobra.Command) {
 	if cmd.HasParent() && cmd.Parent().Name() == "context" {
 		return
 	}
-	const help = `saved context to take the server's address from; see "varve context"`
+	const help = `saved context to take the server's address and the credentials from; see "varve context"`
 	if cmd.PersistentFlags().Lookup("server") != nil {
 		cmd.PersistentFlags().String("context", "", help)
+		bindCredentials(cmd.PersistentFlags())
 	} else if cmd.Flags().Lookup("server") != nil && cmd.Flags().Lookup("context") == nil {
 		cmd.Flags().String("context", "", help)
+		bindCredentials(cmd.Flags())
 	}
 }
 
 // applyContext sets --server from a context, unless it is set already. Called before the
 // environment is read, it applies only --context. Called after that with useCurrent, it applies
-// VARVE_CONTEXT or else the current context.
+// VARVE_CONTEXT or else the current context. A context's credentials apply only together with
+// its address, so a saved token is never sent to another server.
 func applyContext(cmd *cobra.Command, useCurrent bool) error {
+	if err := settleToken(cmd); err != nil {
+		return err
+	}
 	server, named := cmd.Flags().Lookup("server"), cmd.Flags().Lookup("context")
 	if server == nil || named == nil || server.Changed {
 		return nil
@@ -56,7 +63,7 @@ func applyContext(cmd *cobra.Command, useCurrent bool) error {
 	if err != nil {
 		return &run.UsageError{Err: err}
 	}
-	return errors.Join(cmd.Flags().Set("server", saved.Server), cmd.Flags().SetAnnotation("server", contextAnnotation, []string{name}))
+	return errors.Join(applyCredentials(cmd, saved), cmd.Flags().Set("server", saved.Server), cmd.Flags().SetAnnotation("server", contextAnnotation, []string{name}))
 }
 
 // contextInUse returns the name of the context that supplied --server, or "".
@@ -89,7 +96,8 @@ func contextCommand() *cobra.Command {
 		Long: `Save the addresses of clusters under names, and switch between them.
 
 A command takes its server from the first of these that is set: --server, --context,
-VARVE_SERVER, VARVE_CONTEXT, the current context, and ` + defaultServer + `.
+VARVE_SERVER, VARVE_CONTEXT, the current context, and ` + defaultServer + `. A context can also
+hold a token and a CA file. They are used only when the server comes from that context.
 
 Contexts are kept in varve/contexts.yaml in your configuration directory
 ($XDG_CONFIG_HOME or ~/.config on Linux). Only you can read the file.`,
@@ -114,6 +122,12 @@ func contextAdd() *cobra.Command {
 			var current bool
 			err := updateContexts(func(f *profile.File) error {
 				saved := f.Contexts[name]
+				if saved.Token+saved.TokenFile != "" && server != "" && !shareAddress(saved.Server, server) && !cmd.Flags().Changed("token") && !cmd.Flags().Changed("token-file") {
+					return usage(`context %s has a token for %s: give --token or --token-file for the new address, or --token "" to remove it`, name, saved.Server)
+				}
+				if err := saveCredentials(cmd, &saved); err != nil {
+					return err
+				}
 				if saved.Server = cmp.Or(strings.TrimSpace(server), saved.Server); saved.Server == "" {
 					return usage("--server is missing: give the address of a server, as in --server %s", defaultServer)
 				}
@@ -143,7 +157,15 @@ func contextAdd() *cobra.Command {
 	cmd.Flags().StringVarP(&server, "server", "s", "", "HOST:PORT of a server of the cluster, or several separated by commas")
 	cmd.Flags().StringVar(&description, "description", "", "note to show beside the context in lists")
 	cmd.Flags().BoolVar(&use, "use", false, "also make it the current context")
+	bindCredentials(cmd.Flags())
+	cmd.Flags().Lookup("token").Usage = "access token to save in the context"
 	return cmd
+}
+
+// shareAddress reports whether two lists of servers have an address in common.
+func shareAddress(a, b string) bool {
+	split := strings.NewReplacer(",", " ", "http://", "", "https://", "").Replace
+	return slices.ContainsFunc(strings.Fields(split(a)), func(address string) bool { return slices.Contains(strings.Fields(split(b)), address) })
 }
 
 func contextUse() *cobra.Command {
@@ -235,7 +257,14 @@ func printContexts(out io.Writer, f *profile.File, names []string, asJSON bool) 
 	if asJSON {
 		for _, name := range names {
 			c := f.Contexts[name]
-			if err := printJSON(out, map[string]any{"name": name, "server": c.Server, "description": c.Description, "current": name == f.Current}); err != nil {
+			fields := map[string]any{"name": name, "server": c.Server, "description": c.Description, "current": name == f.Current}
+			if c.Token+c.TokenFile != "" {
+				fields["hasToken"] = true
+			}
+			if c.CA != "" {
+				fields["ca"] = c.CA
+			}
+			if err := printJSON(out, fields); err != nil {
 				return err
 			}
 		}

@@ -38,6 +38,9 @@ The exit code is 1 if a check failed. Warnings do not change it.`,
 			if err == nil {
 				_, err = run.Logger(io.Discard, o.Config.LogLevel, o.Config.LogFormat)
 			}
+			if err == nil {
+				o.Server, o.Client, err = connection(cmd, o.Server)
+			}
 			if o.Timeout <= 0 {
 				return usage("--timeout is %s: it must be above 0", unit.Duration(o.Timeout))
 			}

@@ -110,7 +110,7 @@ func askCatalog(cmd *cobra.Command, server string, o *tiering.FsckOptions) (err 
 	if err := requireServer(cmd, server); err != nil {
 		return fmt.Errorf("%w; to check only the bucket, leave out --server and VARVE_SERVER", err)
 	}
-	c, err := sdk.Dial(server)
+	c, err := dial(cmd, server, sdk.Events{})
 	if err != nil {
 		return &run.UsageError{Err: err}
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/run"
 )
 
@@ -34,6 +35,8 @@ type Options struct {
 	// Server has the addresses of a cluster that is expected to run. If it is empty, the server
 	// at Config.Listen is examined if it runs.
 	Server string
+	// Client holds the token and the TLS settings for calls to the server.
+	Client sdk.Options
 	// Timeout bounds the checks of the bucket, those of the server, and those of each peer.
 	Timeout time.Duration
 	// Now is this machine's clock. Nil means time.Now.

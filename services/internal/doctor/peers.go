@@ -60,7 +60,7 @@ func (e *examination) checkServer(ctx context.Context) string {
 
 // checkCluster checks the shards and the brokers of a running cluster, and returns its id.
 func (e *examination) checkCluster(ctx context.Context, servers string) (string, error) {
-	c, err := sdk.Dial(servers)
+	c, err := sdk.Dial(servers, e.Client)
 	if err != nil {
 		return "", err
 	}

@@ -19,6 +19,9 @@ import (
 type Context struct {
 	Server      string         `yaml:"server"` // addresses, separated by commas
 	Description string         `yaml:"description,omitempty"`
+	Token       string         `yaml:"token,omitempty"`
+	TokenFile   string         `yaml:"token-file,omitempty"`
+	CA          string         `yaml:"ca,omitempty"` // the path of a PEM file
 	Other       map[string]any `yaml:",inline"`
 }
 

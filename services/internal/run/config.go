@@ -24,6 +24,7 @@ type Config struct {
 	Copies    int               // of a shard, where there are as many brokers
 	Reach     map[string]string // other brokers' addresses as this one sees them, where that is not what they tell
 	Catalog   Catalog
+	Auth      Auth
 	Test      Test
 
 	Listen   string // the one public address

@@ -1,0 +1,65 @@
+package run
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/spf13/pflag"
+)
+
+// AuthMode says whether a server checks tokens. It implements [pflag.Value].
+type AuthMode string
+
+// The values of --auth.
+const (
+	AuthOff      AuthMode = "off"      // Every caller has full access, and tokens are ignored.
+	AuthOptional AuthMode = "optional" // A token is checked if one is presented.
+	AuthRequired AuthMode = "required" // Every caller needs a token.
+)
+
+// Set implements [pflag.Value]. It also accepts the words of a boolean flag.
+func (m *AuthMode) Set(text string) error {
+	switch strings.ToLower(strings.TrimSpace(text)) {
+	case "required", "true", "on", "yes", "1":
+		*m = AuthRequired
+	case "optional":
+		*m = AuthOptional
+	case "off", "false", "no", "0":
+		*m = AuthOff
+	default:
+		return errors.New("use required, optional or off")
+	}
+	return nil
+}
+
+// String implements [pflag.Value].
+func (m *AuthMode) String() string { return string(*m) }
+
+// Type implements [pflag.Value].
+func (*AuthMode) Type() string { return "mode" }
+
+// Auth holds the settings of tokens.
+type Auth struct {
+	Mode          AuthMode // Empty selects the default; see [Config.AuthMode].
+	RootTokenFile string   // A file that supplies the root token.
+}
+
+func (c *Config) bindAuth(flags *pflag.FlagSet) {
+	flags.Var(&c.Auth.Mode, "auth", "whether clients need a token: required, optional (a client without a token has full access) or off (default: required with --certs-dir, otherwise off)")
+	flags.Lookup("auth").NoOptDefVal = string(AuthRequired)
+	flags.StringVar(&c.Auth.RootTokenFile, "root-token-file", "", "file that holds the root token, the same on every broker; see \"varve token generate\" (default: the first broker generates one and writes it to root-token in --data)")
+	MarkPaths(flags, "root-token-file")
+}
+
+// AuthMode returns the value of --auth, or its default.
+func (c *Config) AuthMode() AuthMode {
+	if c.Auth.Mode != "" {
+		return c.Auth.Mode
+	}
+	return c.defaultAuth()
+}
+
+func (c *Config) defaultAuth() AuthMode { return AuthOff }
+
+// AuthEnabled reports whether the server checks tokens.
+func (c *Config) AuthEnabled() bool { return c.AuthMode() != AuthOff }
