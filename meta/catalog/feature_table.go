@@ -6,6 +6,9 @@ const (
 	// FeatureInternalStreams allows streams in [meta.InternalNamespace], which hold the members of
 	// consumer groups and the dead letters of queues. Format level 1 cannot read their names.
 	FeatureInternalStreams = "internal-streams"
+	// FeatureGroupState allows stamps and metadata on the positions of groups, and queues. Format
+	// level 1 cannot read the log or the manifests of a shard that has them.
+	FeatureGroupState = "group-state"
 	// FeatureVersionedPeers makes brokers refuse peers that speak only the first, unversioned
 	// peer protocol.
 	FeatureVersionedPeers = "versioned-peers"
@@ -21,5 +24,6 @@ func KnownFeatures() map[string]uint16 {
 		FeatureInternalStreams: 2,
 		FeatureVersionedPeers:  2,
 		FeatureWideNames:       2,
+		FeatureGroupState:      2,
 	}
 }

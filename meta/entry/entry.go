@@ -38,7 +38,16 @@ const (
 	Position Kind = 8 // commits how far a group has read
 )
 
-var kindNames = [...]string{Batch: "batch", Open: "open", Fence: "fence", Trim: "trim", Mark: "mark", Confirm: "confirm", Close: "close", Position: "position"}
+// The kinds of level 2. They are written only after the feature "group-state" is finalized.
+const (
+	Group Kind = 9  // replaces the state of a group: position, stamp, metadata and mode
+	Queue Kind = 10 // adds acknowledgements and failed attempts to a queue
+)
+
+var kindNames = [...]string{
+	Batch: "batch", Open: "open", Fence: "fence", Trim: "trim", Mark: "mark", Confirm: "confirm", Close: "close", Position: "position",
+	Group: "group", Queue: "queue",
+}
 
 // Known reports whether this build can apply entries of that kind.
 func (k Kind) Known() bool { return k >= Batch && int(k) < len(kindNames) }

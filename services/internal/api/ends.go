@@ -40,7 +40,7 @@ func (s Records) checkTail(ctx context.Context, p access.Principal, r ShardRef) 
 	if err != nil {
 		return ShardEnds{}, err
 	}
-	ends, err := s.broker.CheckTail(ctx, id)
+	ends, err := s.broker.Ends(ctx, id)
 	return shardEnds(&t, id, ends), t.explain(err)
 }
 

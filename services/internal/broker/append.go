@@ -274,7 +274,7 @@ func (s *shard) commandAnd(ctx context.Context, p *replica.Propose, bytes int64,
 // there is room for a mark besides: any number of trims, fences and positions on a
 // full log must not use up what archiving needs to make room.
 func (s *shard) reserve(ctx context.Context, kind replica.ProposeKind, bytes int64) (release func(), err error) {
-	if kind == replica.ProposeFence || kind == replica.ProposeTrim || kind == replica.ProposePosition {
+	if kind == replica.ProposeFence || kind == replica.ProposeTrim || kind == replica.ProposePosition || kind == replica.ProposeProgress {
 		spare, err := s.b.log.ReserveCommand(ctx, bytes+s.b.markRoom())
 		if err != nil {
 			return nil, err

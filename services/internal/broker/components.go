@@ -30,6 +30,7 @@ type components struct {
 	upkeep      *upkeep.Checkpointer
 	eraser      *upkeep.Eraser
 	housekeeper *upkeep.Housekeeper
+	hibernated  hibernatedStates
 }
 
 // Streams resolves and creates streams by name.
@@ -73,6 +74,7 @@ func (c *components) build(b *Broker) {
 		Host: snapshotHost{b}, Group: o.Group, Catalog: o.Catalog, Store: o.Store, Logger: o.Logger,
 		Broker: b.self.Broker, Boot: b.boot, CaptureOn: captureOn(cluster.Capture),
 	})
+	c.hibernated = newHibernatedStates()
 	c.gc = newCollector(b)
 	c.archiver = newArchiver(b)
 	c.credit = credit.New(creditHost{b}, o.Log.Budget, o.Now)

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -15,6 +17,24 @@ type Commit struct {
 	Rewind   bool         // also where that is further back; else that changes nothing
 	Expected *meta.Offset // refuse unless this is the group's position; 0: it has none
 	Lineage  meta.Lineage // to which Offset belongs; 0: whichever it is
+
+	// The following fields need [catalog.FeatureGroupState]. See [replica.CommitDetail].
+	Stamp       entry.Stamp
+	Keep        bool
+	Metadata    string
+	LeaderEpoch uint32
+	Queue       entry.QueueSettings
+}
+
+func (c *Commit) proposal() *replica.Propose {
+	p := &replica.Propose{
+		Kind: replica.ProposePosition, Group: c.Group, Start: c.Offset, Forget: c.Forget, Rewind: c.Rewind, ExpectedOffset: c.Expected, Lineage: c.Lineage,
+	}
+	d := replica.CommitDetail{Stamp: c.Stamp, Keep: c.Keep, Metadata: c.Metadata, LeaderEpoch: c.LeaderEpoch, Queue: c.Queue}
+	if d != (replica.CommitDetail{}) {
+		p.Detail = &d
+	}
+	return p
 }
 
 // Positions are how far groups have read a shard, and its ends, all of one moment.
@@ -29,9 +49,13 @@ type Positions struct {
 // An offset of an earlier lineage is taken if it lies at or below the cut; if it is refused
 // for its lineage, the current one is returned with the error.
 func (b *Broker) Commit(ctx context.Context, id meta.ShardID, c Commit) (Positions, error) {
-	p, err := b.positions(ctx, id, c.Group, &replica.Propose{
-		Kind: replica.ProposePosition, Group: c.Group, Start: c.Offset, Forget: c.Forget, Rewind: c.Rewind, ExpectedOffset: c.Expected, Lineage: c.Lineage,
-	}, int64(64+len(c.Group)))
+	proposal := c.proposal()
+	if proposal.Detail != nil {
+		if err := b.opts.Catalog.Require(ctx, catalog.FeatureGroupState, "a consumer group with members, or a queue,"); err != nil {
+			return Positions{}, err
+		}
+	}
+	p, err := b.positions(ctx, id, c.Group, proposal, int64(128+len(c.Group)+len(c.Metadata)))
 	if err == nil || c.Lineage == 0 || c.Lineage >= p.Lineage {
 		return p, err
 	}
@@ -50,13 +74,34 @@ func (b *Broker) Commit(ctx context.Context, id meta.ShardID, c Commit) (Positio
 }
 
 // Positions tells how far a group, or for "" each, has read a shard; linearizable.
+// It does not wake a hibernating shard, and does not postpone hibernation.
 func (b *Broker) Positions(ctx context.Context, id meta.ShardID, group string) (Positions, error) {
-	return b.positions(ctx, id, group, &replica.Propose{Kind: replica.CheckTail}, 0)
+	return b.positions(ctx, id, group, &replica.Propose{Kind: replica.CheckTail, Passive: true}, 0)
+}
+
+// Ends is [Broker.CheckTail], except that it does not wake a hibernating shard and does not
+// postpone hibernation.
+func (b *Broker) Ends(ctx context.Context, id meta.ShardID) (Ends, error) {
+	if state, ends, err := b.hibernatedState(ctx, id); state != nil || err != nil {
+		return ends, err
+	}
+	a, lineage, err := b.command(ctx, id, &replica.Propose{Kind: replica.CheckTail, Passive: true}, 0)
+	if err != nil {
+		return Ends{}, err
+	}
+	return Ends{Start: a.Start, Tail: a.Tail, LastTime: a.Time, Lineage: lineage}, nil
 }
 
 func (b *Broker) positions(ctx context.Context, id meta.ShardID, group string, p *replica.Propose, bytes int64) (Positions, error) {
 	if err := b.opts.Catalog.RequireName(ctx, "group", group); err != nil {
 		return Positions{}, err
+	}
+	state, ends, err := b.hibernatedState(ctx, id)
+	if err != nil {
+		return Positions{}, err
+	}
+	if state != nil && (p.Kind == replica.CheckTail || group != "" && (p.Lineage == 0 || p.Lineage == ends.Lineage) && state.Unchanged(p)) {
+		return Positions{ends, state.Positions(group)}, nil
 	}
 	s, err := b.shard(ctx, id)
 	if err != nil {

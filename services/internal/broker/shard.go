@@ -297,9 +297,9 @@ func (s *shard) propose(p *replica.Propose, pool *batch.Pool, done func(replica.
 	s.stepWith(p, memory)
 	switch p.Kind {
 	case replica.CheckTail:
-		s.asked = true
-	case replica.ProposeBatch, replica.ProposeFence, replica.ProposeTrim, replica.ProposePosition:
-		s.asked = true
+		s.asked = s.asked || !p.Passive
+	case replica.ProposeBatch, replica.ProposeFence, replica.ProposeTrim, replica.ProposePosition, replica.ProposeProgress:
+		s.asked = s.asked || p.Kind != replica.ProposePosition || s.durable.Last() > before
 		s.archive.Proposed(p, before, s.durable.Last(), s.seen.LSN) // Marks and confirmations alone need no mark.
 	}
 }

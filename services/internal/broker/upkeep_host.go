@@ -34,6 +34,7 @@ func (h upkeepHost) Tick() {
 	h.b.archiver.Tick()
 	h.b.streams.Prune()
 	h.b.cursors.Prune()
+	h.b.hibernated.Prune()
 }
 
 func (h upkeepHost) ReportSynced(ctx context.Context) error {

@@ -147,12 +147,7 @@ func (r *Replica) room(v *verdict, most int) error {
 			return meta.Errorf(meta.ErrExhausted, "shard %s has %d producers and allows at most %d: use fewer, longer sessions, or raise the stream's producers_max", r.shard, n, most)
 		}
 	}
-	size := r.d.tableSize()
-	limit := r.cfg.Limits.TableHard
-	if !v.known {
-		limit = r.cfg.Limits.TableSoft
-	}
-	if size+clientSize+storedSize > limit {
+	if size := r.d.producerBytes(); size+clientSize+storedSize > r.producerLimit(v.known) {
 		return meta.Errorf(meta.ErrExhausted, "the table of producers of shard %s is full (%d bytes): use fewer, longer sessions, or append without a producer id", r.shard, size)
 	}
 	return nil

@@ -47,6 +47,8 @@ type table struct {
 	positions []Position
 	placed    meta.LSN // of the newest change of a position; 0 without any
 	bytes     int      // encoded size of all
+
+	groupBytes int // the part of bytes that the positions take
 }
 
 func (t *table) search(id int64) (int, bool) {

@@ -12,8 +12,10 @@ const (
 	durableMagic  = "vDU1"
 	formatVersion = 1
 	withPositions = 2 // the version of a state that holds positions of groups
-	maxOverlay    = 1 << 24
-	smallestItem  = 1 + 8 + 8
+	// withGroupState is the version of a state in which a position has a field of format level 2.
+	withGroupState = 3
+	maxOverlay     = 1 << 24
+	smallestItem   = 1 + 8 + 8
 )
 
 // Encode is the state's bytes, as they stand in archive marks and manifests. See
@@ -26,10 +28,7 @@ func (s *State) Encode() []byte {
 func (s *State) append(b []byte) []byte {
 	le := binary.LittleEndian
 	b = append(b, stateMagic...)
-	version := uint16(formatVersion)
-	if len(s.table.positions) > 0 {
-		version = withPositions
-	}
+	version := s.table.positionsVersion()
 	b = le.AppendUint16(b, version)
 	for _, n := range [...]uint64{
 		uint64(s.lsn), uint64(s.epoch), uint64(s.next), uint64(s.start), uint64(s.time), s.age, s.expiry, uint64(s.closed),
@@ -50,8 +49,8 @@ func (s *State) append(b []byte) []byte {
 	for _, c := range s.table.clients {
 		b = c.append(b)
 	}
-	if version == withPositions {
-		b = s.table.appendPositions(b)
+	if version >= withPositions {
+		b = s.table.appendPositions(b, version)
 	}
 	return b
 }
@@ -87,8 +86,8 @@ func decodeState(d *entry.Decoder) *State {
 		d.Fail("begins with %q: want %q", m, stateMagic)
 	}
 	version := d.U16()
-	if d.Err() == nil && version != formatVersion && version != withPositions {
-		d.Fail("has version %d: this build reads up to %d", version, withPositions)
+	if d.Err() == nil && (version < formatVersion || version > withGroupState) {
+		d.Fail("has version %d: this build reads up to %d", version, withGroupState)
 	}
 	s.lsn, s.epoch = meta.LSN(d.U64()), meta.Epoch(d.U64())
 	s.next, s.start = meta.Offset(d.U64()), meta.Offset(d.U64())
@@ -113,17 +112,14 @@ func decodeState(d *entry.Decoder) *State {
 			s.table.clients = append(s.table.clients, decodeClient(d))
 		}
 	}
-	if version == withPositions {
-		s.table.decodePositions(d)
+	if version >= withPositions {
+		s.table.decodePositions(d, version)
 	}
 	if d.Err() == nil {
 		s.check(d)
 	}
 	for _, c := range s.table.clients {
 		s.table.bytes += c.size()
-	}
-	for i := range s.table.positions {
-		s.table.bytes += s.table.positions[i].size()
 	}
 	return s
 }
@@ -267,6 +263,10 @@ func (it *item) append(b []byte) []byte {
 	case entry.Position:
 		b = append(entry.AppendString16(b, it.cmd.group), bit(it.cmd.forget))
 		b = le.AppendUint64(b, uint64(it.cmd.start))
+	case entry.Group:
+		b = it.cmd.state.AppendTo(b)
+	case entry.Queue:
+		b = it.cmd.progress.AppendTo(b)
 	}
 	return b
 }
@@ -293,6 +293,12 @@ func decodeItem(d *entry.Decoder) item {
 		if err := meta.ValidateGroup(it.cmd.group); d.Err() == nil && err != nil {
 			d.Fail("%v", err)
 		}
+	case entry.Group:
+		p := d.GroupPayload()
+		it.cmd = &command{group: p.Group, state: &p}
+	case entry.Queue:
+		p := d.QueuePayload()
+		it.cmd = &command{group: p.Group, progress: &p}
 	default:
 		d.Fail("pending entry has unknown kind %d", it.kind)
 	}

@@ -26,12 +26,15 @@ func (c Config) Prepare() *Prepared { return &Prepared{c.withDefaults()} }
 
 // Limits bound what a replica keeps. Zero values mean the defaults.
 type Limits struct {
-	// TableSoft is the encoded size of the client table, in bytes, from which
-	// producers that are not in it are refused. Default 3 MiB.
+	// TableSoft is the encoded size of the producers, in bytes, from which
+	// new producers are refused. Default 3 MiB.
 	TableSoft int
 	// TableHard is the size from which even a known producer is refused while its
 	// window would still grow. Default 4.5 MiB, so that a mark's payload fits.
 	TableHard int
+	// Groups is the encoded size, in bytes, beyond which the positions and queues of groups may not
+	// grow. Default 1.25 MiB.
+	Groups int
 	// Marks is the most archive marks that may wait for their manifest. Default 64.
 	Marks int
 	// Pending is the most entries above the commit mark. Default 65536; a
@@ -50,6 +53,8 @@ const (
 	defaultExpiry    = 7 * 24 * time.Hour
 	defaultTableSoft = 3 << 20
 	defaultTableHard = 4608 << 10
+	defaultGroups    = 1280 << 10
+	groupReserve     = 320 << 10 // The space in a mark that the producers cannot take from the groups.
 	maxMarks         = 1024
 )
 
@@ -59,6 +64,7 @@ func (c Config) withDefaults() Config {
 	}
 	orElse(&c.Limits.TableSoft, defaultTableSoft)
 	orElse(&c.Limits.TableHard, defaultTableHard)
+	orElse(&c.Limits.Groups, defaultGroups)
 	orElse(&c.Limits.Marks, 64)
 	orElse(&c.Limits.Pending, 1<<16)
 	orElse(&c.Limits.Resend, 3)

@@ -120,8 +120,14 @@
 //
 // How far each group has read stands in the same table: the next offset that it wants,
 // at most the log's next one. A position goes forward only, unless a rewind is asked for;
-// it never expires and holds no record back. It is bounded with the producers, and new
-// groups beyond Limits.TableSoft, or beyond 4096, are refused.
+// it never expires and holds no record back. A shard keeps at most 4096 groups in
+// Limits.Groups bytes, a budget that is separate from that of the producers.
+//
+// With format level 2, a position may carry a stamp, a metadata string and a leader epoch. A
+// commit with a lower stamp than the one held is refused. A group may instead be a queue: it then
+// has ranges of done and failed records above its position, and the position moves when the
+// record at it is done or trimmed. Leases are not part of the state; see package queue. A group
+// that uses none of this is written as at level 1.
 //
 // # Archive marks
 //
@@ -138,7 +144,7 @@
 //
 // All numbers are little-endian. State, in archive marks, manifests and checkpoints:
 //
-//	"vST1" | u16 version: 2 with positions, else 1
+//	"vST1" | u16 version: 3 with a position of level 2, else 2 with positions, else 1
 //	u64 LSN | u64 epoch | u64 next offset | u64 start offset | u64 append time (us)
 //	u64 log age (us) | u64 expiry (us) | u64 closed epoch
 //	u64 archived end | u64 archived offset | u64 newest mark
@@ -149,6 +155,8 @@
 //	u32 count | count x client, by producer id
 //	client: u64 id | u16 epoch | u64 log age | u8 n | n x (u32 sequence, u32 count, u32 crc, u64 offset, u64 time)
 //	version 2: u64 LSN of the newest | u32 count | count x (u16 length, group | u64 offset | u64 time), by group
+//	version 3: the same, but each position is u8 0 | the form of version 2, or
+//	  u8 1 | entry.GroupPayload | for a queue: u64 generation | u64 removed | entry.AppendRanges
 //
 // Durable, a shard's section in a checkpoint:
 //
@@ -161,6 +169,7 @@
 //	  mark     u64 start | u64 end | u64 parent | u64 start offset | u64 next offset
 //	  confirm  u64 mark
 //	  position u16 length, group | u8 forget | u64 offset
+//	  group, queue: the entry's payload
 //	  open, close: nothing
 //
 // State record:

@@ -107,6 +107,7 @@ const (
 	CheckTail                              // where does the log end? linearizable
 	ProposeMembers                         // make Members the replica set: one added, removed or replaced
 	ProposePosition                        // set the position of Group to Start, or Forget it
+	ProposeProgress                        // append the entry.QueuePayload in Bytes, if Lineage, Epoch and the queue's generation, LSN, are current
 )
 
 // Level is when an append is answered.
@@ -137,16 +138,19 @@ type Propose struct {
 	Level          Level        // Batch
 	Producers      int          // Batch: most producers in the client table, for one that is not in it; 0: bounded by bytes alone
 
+	Passive bool // CheckTail: for the driver, which does not count it as a use of the shard
+
 	Token  string      // Fence
 	Strict bool        // Fence
 	Epoch  meta.Epoch  // Mark: refuse in another epoch, where its object may be swept; 0: whichever it is
 	Start  meta.Offset // Trim; Position: the next offset that the group wants
 	LSN    meta.LSN    // Confirm: the mark's LSN
 
-	Group   string       // Position
-	Rewind  bool         // Position: also where that is further back
-	Forget  bool         // Position: the group has none any more
-	Lineage meta.Lineage // Position: refuse in another one, where offsets may mean other records; 0: whichever it is
+	Group   string        // Position
+	Rewind  bool          // Position: also where that is further back
+	Forget  bool          // Position: the group has none any more
+	Lineage meta.Lineage  // Position: refuse in another one, where offsets may mean other records; 0: whichever it is
+	Detail  *CommitDetail // Position: may be nil
 
 	Members []meta.Member // Members: the whole set that is wanted; this copy stays in it
 }

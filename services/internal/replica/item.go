@@ -14,7 +14,7 @@ type item struct {
 	offset meta.Offset
 	time   meta.Micros
 	batch  batchHeader
-	prev   meta.LSN // the pending batch before of the same producer; 0: none
+	prev   meta.LSN // the previous pending entry of the same producer or group; 0: none
 	cmd    *command // nil for batches, opening entries and close
 }
 
@@ -23,8 +23,11 @@ type command struct {
 	token  string      // Fence
 	strict bool        // Fence
 	start  meta.Offset // Trim; Mark: start offset as of its end; Position: the offset
-	group  string      // Position
+	group  string      // Position, Group, Queue
 	forget bool        // Position
+
+	state    *entry.GroupPayload // Group
+	progress *entry.QueuePayload // Queue
 
 	from, end, parent meta.LSN    // Mark
 	next              meta.Offset // Mark: end of its segment's offsets; 0 without a segment
@@ -65,6 +68,14 @@ func itemOf(e *entry.Entry) (item, error) {
 		var p entry.PositionPayload
 		p, err = entry.DecodePosition(e.Payload)
 		it.cmd = &command{group: p.Group, forget: p.Forget, start: p.Offset}
+	case entry.Group:
+		var p entry.GroupPayload
+		p, err = entry.DecodeGroup(e.Payload)
+		it.cmd = &command{group: p.Group, state: &p}
+	case entry.Queue:
+		var p entry.QueuePayload
+		p, err = entry.DecodeQueue(e.Payload)
+		it.cmd = &command{group: p.Group, progress: &p}
 	case entry.Close:
 		if len(e.Payload) > 0 {
 			err = meta.Errorf(meta.ErrCorrupt, "close entry has a payload of %d bytes", len(e.Payload))
@@ -84,11 +95,28 @@ func (it *item) records() meta.Offset {
 	return 0
 }
 
+// ofGroup reports whether the entry changes the state of a group.
+func (it *item) ofGroup() bool { return it.cmd != nil && it.cmd.group != "" }
+
+// groupGrowth returns the most bytes that an entry of a group can add to the encoded state.
+func (it *item) groupGrowth() int {
+	switch it.kind {
+	case entry.Queue:
+		return 2 * maxRangeSize * len(it.cmd.progress.Ranges) // A range can split another.
+	case entry.Group:
+		p := positionOf(it.cmd.state, it.lsn)
+		return p.size()
+	}
+	return positionSize + len(it.cmd.group)
+}
+
 // overlay holds the items above the commit mark, in order.
 type overlay struct {
 	queue  fifo[item]
 	last   map[int64]meta.LSN  // each producer's last pending batch
-	groups map[string]meta.LSN // each group's last pending position
+	groups map[string]meta.LSN // each group's last pending entry
+
+	groupBytes int // the sum of groupGrowth over the items
 }
 
 func (o *overlay) items() []item { return o.queue.all() }
@@ -111,11 +139,13 @@ func (o *overlay) push(it item) {
 		it.prev = o.last[it.batch.producer]
 		o.last[it.batch.producer] = it.lsn
 	}
-	if it.kind == entry.Position {
+	if it.ofGroup() {
 		if o.groups == nil {
 			o.groups = map[string]meta.LSN{}
 		}
+		it.prev = o.groups[it.cmd.group]
 		o.groups[it.cmd.group] = it.lsn
+		o.groupBytes += it.groupGrowth()
 	}
 	o.queue.push(it)
 }
@@ -126,8 +156,11 @@ func (o *overlay) pop() item {
 	if it.kind == entry.Batch && it.batch.producer >= 0 && o.last[it.batch.producer] == it.lsn {
 		delete(o.last, it.batch.producer)
 	}
-	if it.kind == entry.Position && o.groups[it.cmd.group] == it.lsn {
-		delete(o.groups, it.cmd.group)
+	if it.ofGroup() {
+		o.groupBytes -= it.groupGrowth()
+		if o.groups[it.cmd.group] == it.lsn {
+			delete(o.groups, it.cmd.group)
+		}
 	}
 	return it
 }

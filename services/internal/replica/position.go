@@ -9,129 +9,209 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 )
 
-// Position is where a group goes on reading the shard.
+// Position is what a shard keeps of a group.
 type Position struct {
-	Group  string
-	Offset meta.Offset // the next one that it wants; below the start offset when that moved past it
-	Time   meta.Micros // append time of the commit
+	Group string
+	// Offset is the next offset that the group will read. It is below the start offset if records
+	// were trimmed before the group read them.
+	Offset meta.Offset
+	Time   meta.Micros // The append time of the commit.
+
+	// The following fields belong to format level 2.
+	Stamp       entry.Stamp // The highest stamp of any commit.
+	Metadata    string
+	LeaderEpoch uint32
+	Queue       *Queue // Nil unless the group is a queue.
+	unset       bool   // The group has no position. It is kept only for its stamp.
 }
 
 // maxGroups is the most groups that a shard keeps positions of.
 const maxGroups = 4096
 
-// positionSize is the encoded size of a position, but for the group's name.
-const positionSize = 2 + 8 + 8
+// Encoded sizes, without the group's name and the metadata.
+const (
+	positionSize = 2 + 8 + 8
+	extendedSize = positionSize + 1 + 16 + 4 + 2 + 10
+)
 
-func (p *Position) size() int { return positionSize + len(p.Group) }
-
-// Positions are the committed positions, by group: all, or that of one group.
-func (d *Durable) Positions(group string) []Position {
-	t := &d.state.table
-	if group == "" {
-		return slices.Clone(t.positions)
-	}
-	if i, ok := t.group(group); ok {
-		return []Position{t.positions[i]}
-	}
-	return nil
+// extended reports whether the position needs format level 2.
+func (p *Position) extended() bool {
+	return p.Stamp != entry.Stamp{} || p.Metadata != "" || p.LeaderEpoch != 0 || p.Queue != nil
 }
 
-// group finds a group's position, or where it belongs.
+// absent reports whether there is nothing to keep of the group.
+func (p *Position) absent() bool { return p.unset && !p.extended() }
+
+// size is the number of bytes that the position takes in an encoded state.
+func (p *Position) size() int {
+	switch {
+	case p.absent():
+		return 0
+	case p.Queue != nil:
+		return extendedSize + len(p.Group) + len(p.Metadata) + p.Queue.size
+	case p.extended():
+		return extendedSize + len(p.Group) + len(p.Metadata)
+	}
+	return positionSize + len(p.Group)
+}
+
+func (p *Position) payload() entry.GroupPayload {
+	g := entry.GroupPayload{
+		Group: p.Group, Unset: p.unset, Offset: p.Offset, Time: p.Time, Stamp: p.Stamp, LeaderEpoch: p.LeaderEpoch, Metadata: p.Metadata,
+	}
+	if p.Queue != nil {
+		g.Queue = p.Queue.Settings
+	}
+	return g
+}
+
+// positionOf returns the position that the entry at lsn stores with its payload.
+func positionOf(g *entry.GroupPayload, lsn meta.LSN) Position {
+	p := Position{
+		Group: g.Group, unset: g.Unset, Offset: g.Offset, Time: g.Time, Stamp: g.Stamp, LeaderEpoch: g.LeaderEpoch, Metadata: g.Metadata,
+	}
+	if g.Queue.Valid() {
+		p.Queue = Queue{Settings: g.Queue, Generation: lsn}.measured()
+	}
+	return p
+}
+
+// after returns the position after an entry of its group. Start is the shard's start offset.
+func (p Position) after(it *item, start meta.Offset) Position {
+	switch it.kind {
+	case entry.Queue:
+		return p.WithProgress(it.cmd.progress, start, it.offset, it.time)
+	case entry.Group:
+		p = positionOf(it.cmd.state, it.lsn)
+	default:
+		p = Position{Group: it.cmd.group, Offset: it.cmd.start, unset: it.cmd.forget}
+	}
+	p.Offset, p.Time = min(p.Offset, it.offset), min(cmp.Or(p.Time, it.time), it.time)
+	return p
+}
+
+// Positions returns the committed position of one group, or those of all groups in the order of
+// their names if group is empty.
+func (d *Durable) Positions(group string) []Position { return d.state.Positions(group) }
+
+// Positions is [Durable.Positions] for a state.
+func (s *State) Positions(group string) []Position {
+	all := s.table.positions
+	if group != "" {
+		all = []Position{s.table.position(group)}
+	}
+	var list []Position
+	for _, p := range all {
+		if !p.unset {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+// WithoutProducers returns a copy of the state that takes less memory. It is only good for reading
+// offsets and positions.
+func (s *State) WithoutProducers() *State {
+	n := *s
+	n.table.clients, n.table.bytes = nil, n.table.groupBytes
+	return &n
+}
+
+// LastTime returns the append time of the last entry.
+func (s *State) LastTime() meta.Micros { return s.time }
+
+// group returns the index of a group's position, or the index at which it would be inserted.
 func (t *table) group(name string) (int, bool) {
 	return slices.BinarySearchFunc(t.positions, name, func(p Position, name string) int { return cmp.Compare(p.Group, name) })
 }
 
-// place takes a committed position. Next is the log's next offset: nobody has read further.
-func (t *table) place(it *item, next meta.Offset) {
-	i, known := t.group(it.cmd.group)
-	if known {
-		t.bytes -= t.positions[i].size()
+// position returns a group's position, which is absent if the table has none.
+func (t *table) position(group string) Position {
+	if i, ok := t.group(group); ok {
+		return t.positions[i]
+	}
+	return Position{Group: group, unset: true}
+}
+
+// place applies a committed entry of a group. Start is the shard's start offset.
+func (t *table) place(it *item, start meta.Offset) {
+	old := t.position(it.cmd.group)
+	p := old.after(it, start)
+	switch i, known := t.group(p.Group); {
+	case known && p.absent():
 		t.positions = slices.Delete(t.positions, i, i+1)
-	}
-	t.placed = it.lsn
-	if !it.cmd.forget {
-		p := Position{Group: it.cmd.group, Offset: min(it.cmd.start, next), Time: it.time}
+	case known:
+		t.positions[i] = p
+	case !p.absent():
 		t.positions = slices.Insert(t.positions, i, p)
-		t.bytes += p.size()
 	}
+	t.countGroupBytes(p.size() - old.size())
+	t.placed = it.lsn
 	if len(t.positions) == 0 {
 		t.positions, t.placed = nil, 0
 	}
 }
 
-// position is a group's position at the end of the log; 0 without one.
-func (d *Durable) position(group string) (at meta.Offset, known bool) {
-	if lsn := d.over.groups[group]; lsn != 0 {
-		c := d.over.at(lsn).cmd
-		return c.start, !c.forget
-	}
-	if i, ok := d.state.table.group(group); ok {
-		return d.state.table.positions[i].Offset, true
-	}
-	return 0, false
+func (t *table) countGroupBytes(n int) {
+	t.bytes += n
+	t.groupBytes += n
 }
 
-// proposePosition judges a position at the end of the log. One that is there already is
-// a commit that came twice; one that lies below it changes nothing, unless a rewind is
-// asked for: a late commit never takes a group back.
-func (r *Replica) proposePosition(p *Propose) {
-	if err := meta.ValidateGroup(p.Group); err != nil {
-		r.refuse(p.ID, err)
-		return
+// position returns a group's position at the end of the log.
+func (d *Durable) position(group string) Position { return d.positionAt(group, d.over.groups[group]) }
+
+// positionAt returns a group's position after its entry at lsn. If that entry is committed, or lsn
+// is 0, it returns the committed position.
+func (d *Durable) positionAt(group string, lsn meta.LSN) Position {
+	it := d.over.at(lsn)
+	if it == nil {
+		return d.state.table.position(group)
 	}
-	t := r.d.tail
-	at, known := r.d.position(p.Group)
-	there := known != p.Forget && (p.Forget || at == p.Start)
-	switch {
-	case r.closed():
-		r.negative(p.ID, meta.Errorf(meta.ErrUnavailable, "shard %s: %w", r.shard, errClosed), false)
-	case p.Lineage != 0 && p.Lineage != r.d.lineage:
-		r.refuse(p.ID, meta.Errorf(meta.ErrConflict, "group %s has read lineage %s of shard %s, which now has lineage %s", p.Group, meta.Hex(p.Lineage), r.shard, meta.Hex(r.d.lineage)))
-	case !p.Forget && p.Start > t.next:
-		r.negative(p.ID, &meta.OffsetOutOfRange{Asked: p.Start, Start: t.start, End: t.next}, false)
-	case there:
-		r.unchanged(p.ID)
-	case p.ExpectedOffset != nil && *p.ExpectedOffset != at:
-		r.negative(p.ID, meta.Errorf(meta.ErrConflict, "group %s was moved by another client: %w", p.Group, &meta.ConditionFailed{Expected: *p.ExpectedOffset, Actual: at}), false)
-	case !p.Forget && !p.Rewind && p.Start < at:
-		r.unchanged(p.ID)
-	case !known && r.crowded():
-		r.negative(p.ID, meta.Errorf(meta.ErrExhausted, "shard %s has reached its limit of group positions: delete groups that are not used any more", r.shard), false)
-	default:
-		c := entry.PositionPayload{Group: p.Group, Forget: p.Forget}
-		if !p.Forget {
-			c.Offset = p.Start
+	var before Position
+	if it.kind == entry.Queue { // The other kinds replace the whole position.
+		before = d.positionAt(group, it.prev)
+	}
+	return before.after(it, d.tail.start)
+}
+
+// positionsVersion returns the lowest version of the state that can hold the table's positions.
+func (t *table) positionsVersion() uint16 {
+	for i := range t.positions {
+		if t.positions[i].extended() {
+			return withGroupState
 		}
-		r.command(p, entry.Position, c.Encode())
 	}
-}
-
-// crowded reports whether there is no room for one more group. What is pending counts as
-// if all of it were new.
-func (r *Replica) crowded() bool {
-	return len(r.d.state.table.positions)+len(r.d.over.groups) >= maxGroups ||
-		r.d.tableSize()+positionSize+meta.MaxWideNameLen > r.cfg.Limits.TableSoft
-}
-
-// tableSize is what the client table may take once all that is pending is committed.
-func (d *Durable) tableSize() int {
-	return d.state.table.bytes + len(d.over.last)*clientSize + d.over.len()*storedSize + len(d.over.groups)*(positionSize+meta.MaxWideNameLen)
+	if len(t.positions) > 0 {
+		return withPositions
+	}
+	return formatVersion
 }
 
 // appendPositions encodes the positions of a table that has some.
-func (t *table) appendPositions(b []byte) []byte {
+func (t *table) appendPositions(b []byte, version uint16) []byte {
 	le := binary.LittleEndian
 	b = le.AppendUint64(b, uint64(t.placed))
 	b = le.AppendUint32(b, uint32(len(t.positions)))
-	for _, p := range t.positions {
-		b = entry.AppendString16(b, p.Group)
-		b = le.AppendUint64(b, uint64(p.Offset))
-		b = le.AppendUint64(b, uint64(p.Time))
+	for i := range t.positions {
+		p := &t.positions[i]
+		if version == withGroupState {
+			b = append(b, bit(p.extended()))
+		}
+		if !p.extended() {
+			b = entry.AppendString16(b, p.Group)
+			b = le.AppendUint64(b, uint64(p.Offset))
+			b = le.AppendUint64(b, uint64(p.Time))
+			continue
+		}
+		g := p.payload()
+		if b = g.AppendTo(b); p.Queue != nil {
+			b = p.Queue.append(b)
+		}
 	}
 	return b
 }
 
-func (t *table) decodePositions(d *entry.Decoder) {
+func (t *table) decodePositions(d *entry.Decoder, version uint16) {
 	t.placed = meta.LSN(d.U64())
 	n := count(d, d.Rest()/(positionSize+1), positionSize+1)
 	if d.Err() == nil && n == 0 {
@@ -139,12 +219,31 @@ func (t *table) decodePositions(d *entry.Decoder) {
 	}
 	t.positions = make([]Position, 0, n)
 	for range n {
-		p := Position{Group: d.String16(meta.MaxWideNameLen), Offset: meta.Offset(d.U64()), Time: meta.Micros(d.U64())}
+		p := decodePosition(d, version == withGroupState && d.Bool())
 		t.positions = append(t.positions, p)
+		t.countGroupBytes(p.size())
+	}
+	if d.Err() == nil && t.positionsVersion() != version {
+		d.Fail("the group positions do not need version %d", version)
 	}
 }
 
-// checkPositions refuses positions that no log folds to.
+func decodePosition(d *entry.Decoder, extended bool) Position {
+	if !extended {
+		return Position{Group: d.String16(meta.MaxWideNameLen), Offset: meta.Offset(d.U64()), Time: meta.Micros(d.U64())}
+	}
+	g := d.GroupPayload()
+	p := positionOf(&g, 0)
+	if p.Queue != nil {
+		p.Queue = decodeQueue(d, g.Queue)
+	}
+	if d.Err() == nil && !p.extended() {
+		d.Fail("the position of group %s does not need the extended form", p.Group)
+	}
+	return p
+}
+
+// checkPositions refuses positions that no log can produce.
 func (s *State) checkPositions(d *entry.Decoder) {
 	t := &s.table
 	if len(t.positions) > 0 && (t.placed == 0 || t.placed > s.lsn) {
@@ -156,7 +255,7 @@ func (s *State) checkPositions(d *entry.Decoder) {
 			d.Fail("%v", err)
 			return
 		}
-		if i > 0 && p.Group <= t.positions[i-1].Group || p.Offset > s.next || p.Time > s.time {
+		if i > 0 && p.Group <= t.positions[i-1].Group || p.Offset > s.next || p.Time > s.time || !p.Queue.within(p.Offset, s.next) {
 			d.Fail("the position of group %s, offset %d at time %d, does not fit", p.Group, p.Offset, p.Time)
 			return
 		}

@@ -174,7 +174,7 @@ func TestGroupsAreBounded(t *testing.T) {
 	w.same()
 
 	small := newWorld(t, 1, Twins{})
-	small.nodes[0].cfg.Limits.TableSoft = 1000
+	small.nodes[0].cfg.Limits.Groups = 1000
 	small.nodes[0].r = New(small.nodes[0].cfg, NewDurable())
 	small.grant(0)
 	small.run()
@@ -185,7 +185,7 @@ func TestGroupsAreBounded(t *testing.T) {
 		}
 	}
 	if taken == 0 || taken > 5 {
-		t.Errorf("%d long names fit a table of 1000 bytes", taken)
+		t.Errorf("%d long names fit a budget of 1000 bytes", taken)
 	}
 	if b := small.nodes[0].r.d.state.table.bytes; b != taken*(positionSize+190) {
 		t.Errorf("%d positions count %d bytes", taken, b)

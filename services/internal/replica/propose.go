@@ -32,6 +32,8 @@ func (r *Replica) propose(p *Propose) {
 		r.proposeTrim(p)
 	case ProposePosition:
 		r.proposePosition(p)
+	case ProposeProgress:
+		r.proposeProgress(p)
 	case ProposeMark:
 		r.proposeMark(p)
 	case ProposeConfirm:

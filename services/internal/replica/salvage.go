@@ -34,6 +34,11 @@ func SalvageState(from *State, lsn, mark meta.LSN, next meta.Offset, lastTime me
 	for i := range s.table.positions {
 		p := &s.table.positions[i]
 		p.Offset, p.Time = min(p.Offset, next), min(p.Time, s.time)
+		if p.Queue != nil {
+			q := *p.Queue
+			q.Ranges = mergeRanges(q.Ranges, nil, p.Offset, next)
+			p.Queue = q.measured()
+		}
 	}
 	s.table.placed = min(s.table.placed, lsn)
 	s.vector = slices.DeleteFunc(s.vector, func(p meta.EpochStart) bool { return p.LSN > lsn })

@@ -53,7 +53,7 @@ func (p *point) apply(it *item) (effect bool) {
 		p.token, p.strict = it.cmd.token, it.cmd.strict
 	case entry.Trim:
 		p.start, p.told = max(p.start, min(it.cmd.start, p.next)), it.lsn
-	case entry.Position:
+	case entry.Position, entry.Group, entry.Queue:
 		p.told = it.lsn
 	case entry.Close:
 		p.closed = it.epoch
@@ -123,8 +123,8 @@ func (s *State) apply(it *item) {
 		}
 	case entry.Confirm:
 		s.confirm(it.cmd.mark)
-	case entry.Position:
-		s.table.place(it, s.next)
+	case entry.Position, entry.Group, entry.Queue:
+		s.table.place(it, s.start)
 	case entry.Batch:
 		if b := &it.batch; b.producer >= 0 {
 			s.table.store(b.producer, b.epoch, s.age, stored{seq: b.seq, count: b.count, crc: b.crc, offset: it.offset, time: it.time})

@@ -280,7 +280,7 @@ func TestCountsAreBounded(t *testing.T) {
 // A full table, with every window full and a vector at its bound, fits a mark's payload.
 func TestFullStateFitsAMark(t *testing.T) {
 	cfg := Config{}.withDefaults()
-	worst := cfg.Limits.TableHard + 16*meta.MaxVector + 40*maxMarks + 1024
+	worst := cfg.Limits.TableHard + groupReserve + maxGroups + 16*meta.MaxVector + 40*maxMarks + 1024
 	if merge := entry.MaxInputs * (2 + 1024); worst+merge+16<<10 > entry.MaxPayload { // the rest is for the row
 		t.Fatalf("%d bytes of state: a mark takes %d", worst, entry.MaxPayload)
 	}

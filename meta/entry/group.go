@@ -1,0 +1,200 @@
+package entry
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// This file holds the payloads of the kinds [Group] and [Queue]. Both belong to format level 2.
+
+// MaxMetadata is the longest metadata string of a position, in bytes.
+const MaxMetadata = 4096
+
+// Stamp orders the commits of a group's members. The zero value means that a commit has no stamp.
+type Stamp struct {
+	Lineage    uint64 // The lineage of the coordinator's shard.
+	Generation uint64 // Grows within a lineage.
+}
+
+// Compare orders stamps by lineage and then by generation.
+func (s Stamp) Compare(o Stamp) int {
+	return cmp.Or(cmp.Compare(s.Lineage, o.Lineage), cmp.Compare(s.Generation, o.Generation))
+}
+
+// QueueSettings are the settings of a group in queue mode. Either all fields are zero or none is.
+//
+//	u32 lease | u16 attempts | u32 unfinished
+type QueueSettings struct {
+	LeaseMillis   uint32
+	MaxAttempts   uint16
+	MaxUnfinished uint32
+}
+
+// Valid reports whether every setting has a value.
+func (s QueueSettings) Valid() bool {
+	return s.LeaseMillis > 0 && s.MaxAttempts > 0 && s.MaxAttempts < Done && s.MaxUnfinished > 0
+}
+
+// AppendTo encodes the settings at the end of b.
+func (s QueueSettings) AppendTo(b []byte) []byte {
+	le := binary.LittleEndian
+	return le.AppendUint32(le.AppendUint16(le.AppendUint32(b, s.LeaseMillis), s.MaxAttempts), s.MaxUnfinished)
+}
+
+// QueueSettings reads what [QueueSettings.AppendTo] wrote.
+func (d *Decoder) QueueSettings() QueueSettings {
+	s := QueueSettings{LeaseMillis: d.U32(), MaxAttempts: d.U16(), MaxUnfinished: d.U32()}
+	if d.Err() == nil && s != (QueueSettings{}) && !s.Valid() {
+		d.Fail("invalid queue settings %+v", s)
+	}
+	return s
+}
+
+// GroupPayload replaces everything that a shard keeps of a group. If Queue is set, the group is a
+// queue in which no record from Offset on has been processed.
+//
+//	u16 length, group | u8 unset | u64 offset | u64 time | u64 x 2 stamp | u32 leader epoch |
+//	u16 length, metadata | queue settings
+type GroupPayload struct {
+	Group       string
+	Unset       bool // The group has a stamp but no position.
+	Offset      meta.Offset
+	Time        meta.Micros // When the position was committed. 0 means the time of the entry.
+	Stamp       Stamp
+	LeaderEpoch uint32
+	Metadata    string
+	Queue       QueueSettings
+}
+
+// AppendTo encodes the payload at the end of b.
+func (p *GroupPayload) AppendTo(b []byte) []byte {
+	le := binary.LittleEndian
+	b = append(AppendString16(b, p.Group), 0)
+	if p.Unset {
+		b[len(b)-1] = 1
+	}
+	for _, n := range [...]uint64{uint64(p.Offset), uint64(p.Time), p.Stamp.Lineage, p.Stamp.Generation} {
+		b = le.AppendUint64(b, n)
+	}
+	b = AppendString16(le.AppendUint32(b, p.LeaderEpoch), p.Metadata)
+	return p.Queue.AppendTo(b)
+}
+
+// GroupPayload reads what [GroupPayload.AppendTo] wrote.
+func (d *Decoder) GroupPayload() GroupPayload {
+	p := GroupPayload{
+		Group: d.groupName(), Unset: d.Bool(), Offset: meta.Offset(d.U64()), Time: meta.Micros(d.U64()),
+		Stamp: Stamp{d.U64(), d.U64()}, LeaderEpoch: d.U32(), Metadata: d.String16(MaxMetadata), Queue: d.QueueSettings(),
+	}
+	stamped, queue := p.Stamp != Stamp{}, p.Queue != QueueSettings{}
+	if d.Err() == nil && (p.Offset > meta.MaxOffset || p.Unset && (!stamped || p.Offset != 0) || stamped && queue) {
+		d.Fail("the state of group %s is inconsistent", p.Group)
+	}
+	return p
+}
+
+// Done is the value of [Range.Failures] for records that were acknowledged or dead-lettered. It is
+// greater than any count of failures.
+const Done = math.MaxUint16
+
+// Range gives the state of the records of a queue from First up to, but not including, Next.
+type Range struct {
+	First, Next meta.Offset
+	Failures    uint16      // The number of failed attempts, or [Done]. It is never 0.
+	RetryAt     meta.Micros // The records are not delivered before this time. 0 means at once.
+}
+
+// QueuePayload adds acknowledgements and failed attempts to the state of a queue. A record keeps
+// its state if that has as many failures or more, so applying a payload twice changes nothing.
+//
+//	u16 length, group | queue settings | ranges
+type QueuePayload struct {
+	Group    string
+	Settings QueueSettings // Replace the queue's settings, unless they are zero.
+	Ranges   []Range       // Sorted, and not overlapping.
+}
+
+// AppendTo encodes the payload at the end of b.
+func (p *QueuePayload) AppendTo(b []byte) []byte {
+	return AppendRanges(p.Settings.AppendTo(AppendString16(b, p.Group)), p.Ranges)
+}
+
+// QueuePayload reads what [QueuePayload.AppendTo] wrote.
+func (d *Decoder) QueuePayload() QueuePayload {
+	return QueuePayload{Group: d.groupName(), Settings: d.QueueSettings(), Ranges: d.Ranges()}
+}
+
+// AppendRanges encodes sorted ranges at the end of b. The numbers in a range are unsigned varints.
+//
+//	u32 count | count x (distance from the previous range or from 0 | length | failures, 0 for done | retry time)
+func AppendRanges(b []byte, ranges []Range) []byte {
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(ranges)))
+	var end meta.Offset
+	for _, r := range ranges {
+		for _, n := range [...]uint64{uint64(r.First - end), uint64(r.Next - r.First), uint64(r.Failures % Done), uint64(r.RetryAt)} {
+			b = binary.AppendUvarint(b, n)
+		}
+		end = r.Next
+	}
+	return b
+}
+
+// Ranges reads what [AppendRanges] wrote.
+func (d *Decoder) Ranges() []Range {
+	const smallest = 4
+	var ranges []Range
+	var end meta.Offset
+	for range d.Length32(d.Rest() / smallest) {
+		r := Range{First: end + meta.Offset(d.uvarint(uint64(meta.MaxOffset-end)))}
+		r.Next = r.First + meta.Offset(d.uvarint(uint64(meta.MaxOffset-r.First)))
+		r.Failures = cmp.Or(uint16(d.uvarint(Done-1)), Done)
+		r.RetryAt = meta.Micros(d.uvarint(math.MaxInt64))
+		if d.Err() == nil && r.First == r.Next {
+			d.Fail("the range at offset %d is empty", r.First)
+		}
+		if d.Err() != nil {
+			return nil
+		}
+		ranges, end = append(ranges, r), r.Next
+	}
+	return ranges
+}
+
+// uvarint reads an unsigned varint in its shortest form.
+func (d *Decoder) uvarint(most uint64) uint64 {
+	if d.Err() != nil {
+		return 0
+	}
+	v, n := binary.Uvarint(d.buf)
+	if n <= 0 || v > most || n > 1 && d.buf[n-1] == 0 {
+		d.Fail("invalid varint: want a number up to %d in its shortest form", most)
+		return 0
+	}
+	d.Bytes(n)
+	return v
+}
+
+func (d *Decoder) groupName() string {
+	name := d.String16(meta.MaxWideNameLen)
+	if err := meta.ValidateGroup(name); d.Err() == nil && err != nil {
+		d.Fail("%v", err)
+	}
+	return name
+}
+
+// DecodeGroup reads the payload of a [Group] entry.
+func DecodeGroup(b []byte) (GroupPayload, error) {
+	d := Decoder{buf: b}
+	p := d.GroupPayload()
+	return p, d.Finish("group state")
+}
+
+// DecodeQueue reads the payload of a [Queue] entry.
+func DecodeQueue(b []byte) (QueuePayload, error) {
+	d := Decoder{buf: b}
+	p := d.QueuePayload()
+	return p, d.Finish("queue progress")
+}

@@ -1,0 +1,56 @@
+package entry
+
+import (
+	"bytes"
+	"reflect"
+	"testing"
+
+	"github.com/varve-io/varve/infra/golden"
+)
+
+func groupSamples() (stamped, queue GroupPayload, progress QueuePayload) {
+	settings := QueueSettings{LeaseMillis: 30_000, MaxAttempts: 5, MaxUnfinished: 10_000}
+	return GroupPayload{Group: "mailer", Offset: 7, Time: 1e15, Stamp: Stamp{1 << 32, 9}, LeaderEpoch: 3, Metadata: "note"},
+		GroupPayload{Group: "workers", Offset: 2, Queue: settings},
+		QueuePayload{Group: "workers", Settings: settings, Ranges: []Range{{2, 3, 1, 1e15}, {3, 300, Done, 0}, {1 << 40, 1<<40 + 1, 4, 0}}}
+}
+
+func TestGroupEntriesMatchTheirGoldenFiles(t *testing.T) {
+	stamped, queue, progress := groupSamples()
+	for name, want := range map[string]interface{ AppendTo([]byte) []byte }{"group": &stamped, "group-queue": &queue, "queue": &progress} {
+		e := Entry{Header: Header{Kind: Group, Level: Level, Lineage: 1 << 32, Epoch: 2, LSN: 5, Offset: 400, Time: 1e15}, Payload: want.AppendTo(nil)}
+		if name == "queue" {
+			e.Kind = Queue
+		}
+		e, _, err := Decode(golden.File(t, 2, "entry-"+name+".hex", e.Append(nil)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got any
+		if e.Kind == Queue {
+			p, failed := DecodeQueue(e.Payload)
+			got, err = &p, failed
+		} else {
+			p, failed := DecodeGroup(e.Payload)
+			got, err = &p, failed
+		}
+		if err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s decodes to %+v, %v, want %+v", name, got, err, want)
+		}
+	}
+}
+
+func FuzzDecodeGroupPayloads(f *testing.F) {
+	stamped, queue, progress := groupSamples()
+	f.Add(stamped.AppendTo(nil))
+	f.Add(queue.AppendTo(nil))
+	f.Add(progress.AppendTo(nil))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if p, err := DecodeGroup(b); err == nil && !bytes.Equal(p.AppendTo(nil), b) {
+			t.Errorf("%+v does not encode to the bytes that it was decoded from", p)
+		}
+		if p, err := DecodeQueue(b); err == nil && !bytes.Equal(p.AppendTo(nil), b) {
+			t.Errorf("%+v does not encode to the bytes that it was decoded from", p)
+		}
+	})
+}

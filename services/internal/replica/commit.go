@@ -1,0 +1,181 @@
+package replica
+
+import (
+	"fmt"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+)
+
+// CommitDetail holds the parts of a [ProposePosition] that need format level 2.
+type CommitDetail struct {
+	Stamp       entry.Stamp // The commit is refused if the shard holds a higher stamp.
+	Keep        bool        // Only raise the stamp, and keep the position or its absence.
+	Metadata    string
+	LeaderEpoch uint32
+	// Queue, unless it is zero, makes a new group a queue with these settings. It changes nothing
+	// if the group is a queue already.
+	Queue entry.QueueSettings
+}
+
+// StaleStamp is the error of a commit whose stamp is lower than the one that the shard holds.
+type StaleStamp struct {
+	Group       string
+	Given, Held entry.Stamp
+}
+
+func (e *StaleStamp) Error() string {
+	return fmt.Sprintf("group %s: the shard was assigned to another member after this member got it: join the group again", e.Group)
+}
+
+// Is makes the error a [meta.ErrConflict].
+func (e *StaleStamp) Is(kind error) bool { return kind == meta.ErrConflict }
+
+// WrongMode is the error of using a queue as a consumer group, or the other way round.
+type WrongMode struct {
+	Group string
+	Queue bool // Whether the existing group is a queue.
+}
+
+func (e *WrongMode) Error() string {
+	if e.Queue {
+		return fmt.Sprintf("group %s is a queue on this stream, so it cannot commit positions: use another group name, or delete the queue", e.Group)
+	}
+	return fmt.Sprintf("group %s is a consumer group on this stream, so it cannot be a queue: use another group name, or delete the group", e.Group)
+}
+
+// Is makes the error a [meta.ErrConflict].
+func (e *WrongMode) Is(kind error) bool { return kind == meta.ErrConflict }
+
+// Unchanged reports whether a [ProposePosition] would succeed without changing the state.
+func (s *State) Unchanged(p *Propose) bool {
+	held := s.table.position(p.Group)
+	want, err := held.commit(p, s.start, s.next)
+	return err == nil && want == held
+}
+
+// commit returns the position that a proposal asks for in a shard with the given ends. The result
+// equals held if the proposal changes nothing. Its time is 0 if the position itself changes.
+func (held Position) commit(p *Propose, start, next meta.Offset) (Position, error) {
+	var d CommitDetail
+	if p.Detail != nil {
+		d = *p.Detail
+	}
+	creates, stamped := d.Queue.Valid(), d.Stamp != entry.Stamp{}
+	switch {
+	case creates && held.Queue != nil:
+		return held, nil
+	case creates && !held.absent(), held.Queue != nil && (d != CommitDetail{} || !p.Forget && !p.Rewind):
+		return held, &WrongMode{Group: p.Group, Queue: held.Queue != nil}
+	case stamped && d.Stamp.Compare(held.Stamp) < 0:
+		return held, &StaleStamp{Group: p.Group, Given: d.Stamp, Held: held.Stamp}
+	case stamped:
+		held.Stamp = d.Stamp
+	}
+	want := Position{Group: p.Group, Offset: p.Start, Stamp: held.Stamp, Metadata: d.Metadata, LeaderEpoch: d.LeaderEpoch}
+	switch {
+	case d.Keep:
+		return held, nil
+	case p.Forget:
+		want = Position{Group: p.Group, Stamp: d.Stamp, unset: true}
+	case p.Start > next:
+		return held, &meta.OffsetOutOfRange{Asked: p.Start, Start: start, End: next}
+	case creates:
+		want = Position{Group: p.Group, Offset: max(p.Start, start), Queue: Queue{Settings: d.Queue}.measured()}
+	case held.Queue != nil: // A reset forgets what was processed.
+		want.Offset, want.Queue = max(p.Start, start), Queue{Settings: held.Queue.Settings}.measured()
+	}
+	timeless := held
+	timeless.Time = 0
+	switch {
+	case want == timeless:
+		return held, nil // The commit was sent twice.
+	case p.ExpectedOffset != nil && *p.ExpectedOffset != held.Offset:
+		return held, meta.Errorf(meta.ErrConflict, "group %s was moved by another client: %w", p.Group, &meta.ConditionFailed{Expected: *p.ExpectedOffset, Actual: held.Offset})
+	case !p.Forget && !p.Rewind && p.Start < held.Offset:
+		return held, nil // A late commit never moves a group backwards.
+	}
+	return want, nil
+}
+
+// proposePosition checks a commit against the end of the log, and appends it if it changes anything.
+func (r *Replica) proposePosition(p *Propose) {
+	if err := r.validateCommit(p); err != nil {
+		r.refuse(p.ID, err)
+		return
+	}
+	held := r.d.position(p.Group)
+	want, err := held.commit(p, r.d.tail.start, r.d.tail.next)
+	if err == nil {
+		err = r.admit(&held, &want)
+	}
+	switch {
+	case r.closed():
+		r.negative(p.ID, meta.Errorf(meta.ErrUnavailable, "shard %s: %w", r.shard, errClosed), false)
+	case p.Lineage != 0 && p.Lineage != r.d.lineage:
+		r.refuse(p.ID, meta.Errorf(meta.ErrConflict, "group %s has read lineage %s of shard %s, which now has lineage %s", p.Group, meta.Hex(p.Lineage), r.shard, meta.Hex(r.d.lineage)))
+	case err != nil:
+		r.negative(p.ID, err, false)
+	case want == held:
+		r.unchanged(p.ID)
+	case want.extended():
+		g := want.payload()
+		r.command(p, entry.Group, g.AppendTo(nil))
+	default:
+		r.command(p, entry.Position, entry.PositionPayload{Group: p.Group, Forget: want.unset, Offset: want.Offset}.Encode())
+	}
+}
+
+func (r *Replica) validateCommit(p *Propose) error {
+	switch d := p.Detail; {
+	case d == nil:
+	case len(d.Metadata) > entry.MaxMetadata:
+		return meta.Invalidf("the metadata of the position has %d bytes: the maximum is %d", len(d.Metadata), entry.MaxMetadata)
+	case d.Queue != entry.QueueSettings{} && (!d.Queue.Valid() || *d != CommitDetail{Queue: d.Queue} || p.Forget):
+		return meta.Invalidf("a new queue needs all of its settings and nothing else")
+	}
+	return meta.ValidateGroup(p.Group)
+}
+
+// admit returns an error if the shard has no space for a change of a position. A change that does
+// not make the position larger is always admitted.
+//
+// Positions have their own budget, [Limits.Groups]. They also share an archive mark with the
+// producers, which leave them at least groupReserve bytes.
+func (r *Replica) admit(held, want *Position) error {
+	growth := want.size() - held.size()
+	if growth <= 0 {
+		return nil
+	}
+	groups, bytes := r.d.groupsAtEnd()
+	switch bytes += growth; {
+	case held.absent() && groups >= maxGroups:
+		return meta.Errorf(meta.ErrExhausted, "shard %s has reached its limit of group positions: delete groups that are not used any more", r.shard)
+	case bytes > r.cfg.Limits.Groups || bytes > groupReserve && bytes+r.d.producerBytes() > defaultTableHard+groupReserve:
+		return meta.Errorf(meta.ErrExhausted, "shard %s has no space left for the state of its groups (%d bytes): delete groups that are not used any more", r.shard, bytes)
+	}
+	return nil
+}
+
+// groupsAtEnd returns the most groups, and the most bytes of them, that the table has while the
+// pending entries are being committed.
+func (d *Durable) groupsAtEnd() (groups, bytes int) {
+	t := &d.state.table
+	return len(t.positions) + len(d.over.groups), t.groupBytes + d.over.groupBytes
+}
+
+// producerBytes returns the most bytes that the producers take once the pending entries are committed.
+func (d *Durable) producerBytes() int {
+	t := &d.state.table
+	return t.bytes - t.groupBytes + len(d.over.last)*clientSize + d.over.len()*storedSize
+}
+
+// producerLimit returns the size from which a producer that is, or is not, in the table is refused.
+func (r *Replica) producerLimit(known bool) int {
+	_, groups := r.d.groupsAtEnd()
+	limit := min(r.cfg.Limits.TableHard, defaultTableHard+groupReserve-groups)
+	if !known {
+		return min(limit, r.cfg.Limits.TableSoft)
+	}
+	return limit
+}
