@@ -84,8 +84,7 @@ func (d *directory) learn(base string, h http.Header) {
 	}
 	version := h.Get(link.VersionHeader)
 	d.version = cmp.Or(version, d.version)
-	// Brokers advertise plain HTTP, to which a client that was given TLS must not fall back.
-	if version != "" && !slices.ContainsFunc(d.seeds, secure) {
+	if version != "" {
 		d.merge(h.Get(link.BrokersHeader))
 		d.watching = d.watching || d.client.start(d.watch)
 	}
@@ -124,7 +123,7 @@ func (d *directory) merge(list string) {
 		clear(d.brokers)
 	}
 	for id := range brokers {
-		if base, err := baseURL(brokers.Get(id)); err == nil {
+		if base, err := d.brokerURL(brokers.Get(id)); err == nil {
 			d.brokers[id] = base
 		}
 	}

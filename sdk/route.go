@@ -120,7 +120,7 @@ func (r *route) leave(e *Error) {
 func (r *route) failed(ctx context.Context, e *Error) error {
 	r.leave(e)
 	if to := e.Detail.GetNotLeader(); to.GetAddress() != "" {
-		if base, err := baseURL(to.GetAddress()); err == nil {
+		if base, err := r.client.directory.brokerURL(to.GetAddress()); err == nil {
 			r.leader = &redirect{broker: to.GetLeader(), base: base}
 			if r.at != nil && r.at.relays.Load() {
 				r.leader.via = r.at.base

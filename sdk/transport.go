@@ -45,7 +45,7 @@ func newTransports(o Options) transports {
 	if len(o.Connect) == 0 {
 		t.links = newTransport(o)
 		t.links.Protocols.SetHTTP1(true)
-		t.links.DisableKeepAlives = true
+		t.links.DisableKeepAlives, t.links.DialContext = true, o.dialLink
 	}
 	return t
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -24,6 +25,7 @@ type Options struct {
 	Detached bool     // it outlives this process
 	Ready    time.Duration
 	Started  func(pid int) // unless nil, called once there is a process, before it serves
+	TLS      *tls.Config   // If set, the health check uses TLS.
 	// Serves tells whether the server answers at Address; nil asks varve's health service.
 	Serves func(ctx context.Context, address string) bool
 }
@@ -44,7 +46,7 @@ func Start(ctx context.Context, o Options) (*Process, error) {
 		o.Ready = time.Minute
 	}
 	if o.Serves == nil {
-		o.Serves = healthy
+		o.Serves = func(ctx context.Context, address string) bool { return healthy(ctx, address, o.TLS) }
 	}
 	log, err := os.OpenFile(o.Log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -96,15 +98,19 @@ func (p *Process) ready(ctx context.Context, logStart int64) error {
 	}
 }
 
-func healthy(ctx context.Context, address string) bool {
+func healthy(ctx context.Context, address string, config *tls.Config) bool {
+	client, scheme := http.DefaultClient, "http://"
+	if config != nil {
+		client, scheme = &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}, "https://"
+	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+address+"/grpc.health.v1.Health/Check", strings.NewReader("{}"))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, scheme+address+"/grpc.health.v1.Health/Check", strings.NewReader("{}"))
 	if err != nil {
 		return false
 	}
 	request.Header.Set("Content-Type", "application/json")
-	response, err := http.DefaultClient.Do(request)
+	response, err := client.Do(request)
 	if err != nil {
 		return false
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"go.etcd.io/etcd/server/v3/storage/wal"
@@ -47,7 +48,7 @@ func mayGoAlone(ctx context.Context, dir string, peers []string) error {
 	if err == nil {
 		err = ctx.Err() // the survey was cut short
 	}
-	if err == nil && len(runningOnly(answers)) > 0 {
+	if err == nil && (len(runningOnly(answers)) > 0 || slices.ContainsFunc(answers, answer.speaksTLS)) {
 		err = meta.Invalidf("a member of the catalog in %s answers at one of %s: start this member too; or, if the remaining members cannot form a majority, stop them all first", dir, strings.Join(peers, ", "))
 	}
 	return err

@@ -4,6 +4,8 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"log/slog"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -102,16 +104,24 @@ type ballotServer struct {
 }
 
 func serveBallot(n *Network, at url.URL, first ballot) (*ballotServer, error) {
-	info := n.tlsInfo()
-	l, err := transport.NewListener(at.Host, at.Scheme, &info)
+	l, err := n.listenPeers(at)
 	if err != nil {
 		return nil, err
 	}
 	s := &ballotServer{}
 	s.ballot.Store(&first)
 	s.server.Handler, s.server.ReadHeaderTimeout = s, lookTimeout
+	s.server.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)
 	s.serving.Go(func() { _ = s.server.Serve(l) }) // it returns when close is called
 	return s, nil
+}
+
+func (n *Network) listenPeers(at url.URL) (net.Listener, error) {
+	if n.Security != nil {
+		return listenSecure(n.Security, at.Host, peerProtocol)
+	}
+	info := n.tlsInfo()
+	return transport.NewListener(at.Host, at.Scheme, &info)
 }
 
 // ServeHTTP answers every request with the ballot, and with a status after which etcd tries again.

@@ -22,6 +22,11 @@
 // token before they start etcd (see ballot.go). A member of an earlier catalog at the same
 // URLs is therefore rejected by the others, and stops with meta.ErrForeign.
 //
+// # TLS
+//
+// With a [Security] this package opens both ports and all connections itself, so that certificates
+// and CAs can change while etcd runs, and each handshake checks the member's name.
+//
 // # Values
 //
 // A stored value is a checksum and the value:

@@ -85,13 +85,14 @@ func (s *Store) look(ctx context.Context, m *etcdserverpb.Member) catalog.Keeper
 	k.Client = m.ClientURLs[0]
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
-	c, err := clientv3.New(clientv3.Config{Endpoints: m.ClientURLs, TLS: s.tls, Logger: zap.NewNop()})
+	config := secureClient(clientv3.Config{Endpoints: m.ClientURLs, TLS: s.tls, Logger: zap.NewNop()}, s.security, func(string) string { return m.Name })
+	c, err := clientv3.New(config)
 	if err != nil {
 		k.Trouble = err.Error()
 		return k
 	}
 	defer c.Close()
-	switch r, err := c.Status(ctx, k.Client); {
+	switch r, err := c.Status(ctx, config.Endpoints[0]); {
 	case err != nil:
 		k.Trouble = "gives no answer"
 	case r.Header.GetMemberId() != m.ID:
@@ -113,6 +114,9 @@ func (s *Store) AddMember(ctx context.Context, peer string) error {
 	if err := checkURL(peer); err != nil {
 		return meta.Invalidf("a member's URL is %w", err)
 	}
+	if s.security != nil {
+		peer = withScheme(s.security.Scheme(), peer)
+	}
 	all, err := s.Members(ctx)
 	if err != nil {
 		return err
@@ -122,7 +126,7 @@ func (s *Store) AddMember(ctx context.Context, peer string) error {
 	}
 	for _, k := range all {
 		switch {
-		case k.Peer == peer:
+		case hostOf(k.Peer) == hostOf(peer):
 			return meta.Errorf(meta.ErrExists, "the catalog has a member at %s already, %s: remove that member first if its directory is lost", peer, named(k))
 		case k.Joining:
 			return meta.Invalidf("the catalog's member at %s has not joined yet: start its broker and wait for it, or remove it; only one can join at a time", k.Peer)
@@ -162,6 +166,11 @@ func (s *Store) RemoveMember(ctx context.Context, name string, running bool) err
 	all, err := s.Members(ctx)
 	if err != nil {
 		return err
+	}
+	for _, k := range all {
+		if checkURL(name) == nil && hostOf(k.Peer) == hostOf(name) { // The scheme changes with TLS.
+			name = k.Peer
+		}
 	}
 	if err := mayLeave(all, name, running); err != nil {
 		return err
@@ -250,7 +259,7 @@ func (s *Store) seat(ctx context.Context) error {
 
 // clientTLS is how this process speaks to members that want certificates.
 func (n *Network) clientTLS() (*tls.Config, error) {
-	if n == nil || n.CA == "" {
+	if n == nil || n.CA == "" || n.Security != nil {
 		return nil, nil
 	}
 	return n.tlsInfo().ClientConfig()

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -32,6 +33,9 @@ type Network struct {
 	Join          bool              // the others run already, and were told of this member
 	// For https URLs: files in PEM form. Both sides must show a certificate of the CA.
 	Certificate, Key, CA string
+	// Security, if set, makes all connections. The files above then serve only the first requests
+	// of a member that has no files of its own.
+	Security Security
 }
 
 func (n Network) validate(name string) error {
@@ -130,6 +134,9 @@ func startEtcd(opt Options, log *zap.Logger, how beginning, clients, peers url.U
 	c.UnsafeNoFsync = opt.NoSync
 	c.WatchProgressNotifyInterval = progress
 	c.ZapLoggerBuilder = embed.NewZapLoggerBuilder(log)
+	if n.Security != nil {
+		return startSecure(opt, log, c)
+	}
 	e, err := embed.StartEtcd(c)
 	if err != nil {
 		return running{}, err
@@ -150,6 +157,7 @@ func told(listen, peer url.URL) url.URL {
 type ConnectOptions struct {
 	Endpoints []string // of one or more members, "http://10.0.0.1:2379"
 	TLS       *tls.Config
+	Security  Security      // If set, it makes all connections, and TLS must be nil.
 	Prefix    string        // "" means "varve/", as in Options
 	Timeout   time.Duration // until the first answer; 0 means 10 s
 }
@@ -159,41 +167,53 @@ type ConnectOptions struct {
 // operations and catalog.MaxRequestBytes. meta.ErrUnavailable when none answers.
 func Connect(ctx context.Context, opt ConnectOptions) (*Store, error) {
 	set(&opt.Timeout, 10*time.Second)
-	client, err := clientv3.New(clientv3.Config{
+	names := new(sync.Map)
+	expected := func(address string) string {
+		name, _ := names.Load(address)
+		text, _ := name.(string) // Until the members have been listed, any broker is accepted.
+		return text
+	}
+	client, err := clientv3.New(secureClient(clientv3.Config{
 		Endpoints: opt.Endpoints, TLS: opt.TLS, Logger: zap.NewNop(), DialTimeout: opt.Timeout,
 		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 5 * time.Second,
 		MaxCallSendMsgSize: maxRequest,
 		DialOptions:        []grpc.DialOption{grpc.WithDisableServiceConfig()},
-	})
+	}, opt.Security, expected))
 	if err != nil {
 		return nil, meta.Errorf(meta.ErrUnavailable, "catalog at %q: %w", opt.Endpoints, err)
 	}
 	s := newStore(Options{Prefix: opt.Prefix}.withDefaults(), client, &failure{done: make(chan struct{})})
-	s.tls, s.told = opt.TLS, opt.Endpoints
+	s.tls, s.told, s.security, s.names = opt.TLS, opt.Endpoints, opt.Security, names
 	first, cancel := context.WithTimeout(ctx, opt.Timeout)
 	defer cancel()
 	if _, _, _, err := s.Get(first, "cluster"); err != nil {
 		s.Close()
 		return nil, meta.Errorf(meta.ErrUnavailable, "catalog at %q does not answer: %w%s; start its members, or set --catalog-endpoints to their --catalog-listen URLs",
-			opt.Endpoints, err, dialErrors(ctx, opt.Endpoints))
+			opt.Endpoints, err, dialErrors(ctx, opt.Endpoints, opt.Security))
 	}
 	s.wg.Go(s.follow)
 	return s, nil
 }
 
 // dialErrors says why endpoints cannot be reached; etcd's client reports only a timeout.
-func dialErrors(ctx context.Context, endpoints []string) (text string) {
+func dialErrors(ctx context.Context, endpoints []string, security Security) (text string) {
 	for _, e := range endpoints {
-		if u, err := url.Parse(e); err == nil && u.Host != "" {
-			e = u.Host
-		}
-		if c, err := (&net.Dialer{Timeout: lookTimeout}).DialContext(ctx, "tcp", e); err != nil {
+		if c, err := dialOnce(ctx, hostOf(e), security); err != nil {
 			text += "; " + err.Error()
 		} else {
 			_ = c.Close() // nothing was sent
 		}
 	}
 	return text
+}
+
+func dialOnce(ctx context.Context, address string, security Security) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	defer cancel()
+	if security != nil {
+		return security.Dial(ctx, "", address, clientProtocol)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
 // follow looks now and then who the members are, as those that were named may all be
@@ -216,11 +236,16 @@ func (s *Store) heed(all []*etcdserverpb.Member) {
 		return
 	}
 	urls := slices.Clone(s.told)
+	s.names.Clear()
 	for _, m := range all {
 		if !m.IsLearner {
 			urls = append(urls, m.ClientURLs...)
+			for _, u := range m.ClientURLs {
+				s.names.Store(hostOf(u), m.Name)
+			}
 		}
 	}
+	urls = clientEndpoints(s.security, urls)
 	slices.Sort(urls)
 	s.client.SetEndpoints(slices.Compact(urls)...)
 }

@@ -38,6 +38,9 @@ type Store struct {
 	told   []string    // endpoints that a client was given
 	failed *failure
 
+	security Security  // nil if etcd makes its own connections
+	names    *sync.Map // for a client: the members' names by the HOST:PORT of their client ports
+
 	ctx    context.Context // ends with Close, or when etcd fails
 	cancel context.CancelCauseFunc
 	wg     sync.WaitGroup // maintenance and watches
@@ -93,6 +96,7 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 	s := newStore(opt, v3client.New(m.server), f)
 	s.server, s.stop = m.server, m.stop
 	if opt.Network != nil {
+		s.security = opt.Network.Security
 		if s.tls, err = opt.Network.clientTLS(); err == nil {
 			err = s.seat(ctx)
 		}

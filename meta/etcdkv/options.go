@@ -46,7 +46,8 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	set(&o.Name, "varve")
+	o.Network = o.Network.normalized()
+	set(&o.Name, loneName)
 	set(&o.Prefix, "varve/")
 	set(&o.Quota, 4<<30)
 	set(&o.KeepRevisions, 100_000)

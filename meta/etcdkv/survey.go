@@ -2,10 +2,12 @@ package etcdkv
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -32,7 +34,7 @@ const maxAnswer = 1 << 20
 
 // survey asks all URLs in parallel and returns the answers in the order of the URLs.
 func survey(ctx context.Context, n *Network, urls []string) ([]answer, error) {
-	t, err := transport.NewTransport(n.tlsInfo(), lookTimeout)
+	t, err := n.transport()
 	if err != nil {
 		return nil, err
 	}
@@ -57,6 +59,29 @@ func survey(ctx context.Context, n *Network, urls []string) ([]answer, error) {
 	return answers, nil
 }
 
+// idleCloser is a transport whose connections can be closed.
+type idleCloser interface {
+	http.RoundTripper
+	CloseIdleConnections()
+}
+
+func (n *Network) transport() (idleCloser, error) {
+	if n.Security != nil {
+		return newPeerTransport(n.Security, anyMember, lookTimeout, 0), nil
+	}
+	return transport.NewTransport(n.tlsInfo(), lookTimeout)
+}
+
+// errWantsTLS is the answer of a port with TLS to a plaintext request.
+var errWantsTLS = errors.New("it requires TLS: start this broker with --certs-dir")
+
+// speaksTLS reports whether a server answered that the caller could not ask for lack of a certificate.
+func (a answer) speaksTLS() bool {
+	_, unverified := errors.AsType[*tls.CertificateVerificationError](a.err)
+	op, _ := errors.AsType[*net.OpError](a.err)
+	return unverified || op != nil && op.Op == "remote error" || errors.Is(a.err, errWantsTLS)
+}
+
 func askOne(ctx context.Context, client *http.Client, peer string) (a answer, err error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, peer+"/members", nil)
 	if err != nil {
@@ -70,6 +95,11 @@ func askOne(ctx context.Context, client *http.Client, peer string) (a answer, er
 	if text := response.Header.Get(ballotHeader); text != "" {
 		a.ballot = new(ballot)
 		return a, json.Unmarshal([]byte(text), a.ballot)
+	}
+	if response.StatusCode == http.StatusBadRequest {
+		if text, _ := io.ReadAll(io.LimitReader(response.Body, 100)); strings.Contains(string(text), "HTTPS server") {
+			return a, errWantsTLS
+		}
 	}
 	if a.cluster, err = types.IDFromString(response.Header.Get("X-Etcd-Cluster-ID")); err != nil {
 		return a, fmt.Errorf("answers %s and is not the peer port of a catalog member", response.Status)

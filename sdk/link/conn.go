@@ -52,13 +52,13 @@ type Conn struct {
 // newConn makes a link of a connection, whose bytes are read from in.
 func newConn(ctx context.Context, conn net.Conn, in io.Reader, silence, patience time.Duration) *Conn {
 	c := &Conn{conn: conn, made: time.Now(), silence: silence, patience: patience, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1), ended: make(chan struct{})}
-	c.out.unblocked = unblocked(conn)
+	c.conn, c.out.unblocked = adapt(conn)
 	c.in = bufio.NewReaderSize(listening{c, in}, 32<<10)
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	closed := make(chan struct{})
 	context.AfterFunc(c.ctx, func() {
 		defer close(closed)
-		_ = conn.Close()
+		_ = c.conn.Close()
 	})
 	go func() {
 		defer close(c.ended)
@@ -212,7 +212,7 @@ func (c *Conn) Flush() error {
 	o.list = o.buffers(o.list[:0])
 	o.rest, o.spoke = o.list, true
 	c.writing.Store(int64(time.Since(c.made)) + 1)
-	_, err := o.rest.WriteTo(c.conn)
+	err := writeBuffers(c.conn, &o.rest)
 	o.wrote, o.crowded = time.Now(), o.count > 1
 	c.writing.Store(0)
 	if clear(o.list); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -30,6 +31,8 @@ type Options struct {
 	Now      func() time.Time // nil means time.Now
 	Step     func(string)     // is told what the start is waiting for; may be nil
 
+	// Certs secure the catalog's connections. If nil, those that Config names are loaded once.
+	Certs *certs.Source
 	// KV and Bucket replace those that Config names. The caller closes them.
 	KV     catalog.KV
 	Bucket bucket.Bucket
@@ -91,12 +94,17 @@ func (b *Backend) OpenKV(ctx context.Context) (err error) {
 		return nil
 	}
 	cfg := b.opts.Config
+	if b.opts.Certs == nil {
+		if b.opts.Certs, err = LoadCerts(cfg, b.opts.Logger); err != nil {
+			return err
+		}
+	}
 	if err := prepareData(cfg); err != nil {
 		return err
 	}
 	b.opts.Step("waiting for the catalog, which needs more than half of its members")
 	if len(cfg.Catalog.Endpoints) > 0 {
-		b.Etcd, err = etcdkv.Connect(ctx, etcdkv.ConnectOptions{Endpoints: cfg.Catalog.Endpoints, Timeout: time.Minute})
+		b.Etcd, err = etcdkv.Connect(ctx, etcdkv.ConnectOptions{Endpoints: cfg.Catalog.Endpoints, Security: b.security(), Timeout: time.Minute})
 	} else {
 		b.Etcd, err = etcdkv.Open(ctx, b.memberOptions())
 	}
@@ -114,6 +122,9 @@ func (b *Backend) memberOptions() etcdkv.Options {
 	if c := &cfg.Catalog; len(c.Members) > 0 {
 		o.Name = cfg.Broker
 		o.Network = &etcdkv.Network{ListenClients: c.Listen, ListenPeers: cmp.Or(c.Peer, c.Members[cfg.Broker]), Members: c.Members, Join: c.Join}
+		if o.Network.Security = b.security(); o.Network.Security != nil {
+			o.Network.Certificate, o.Network.Key, o.Network.CA = b.opts.Certs.Files()
+		}
 	}
 	return o
 }

@@ -4,6 +4,7 @@ package cli
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"net/http"
@@ -94,7 +95,7 @@ func (l *local) run(ctx context.Context, ready func()) error {
 		})
 	}
 	for i := range l.size {
-		for !answers(ctx, l.address(i)) && ctx.Err() == nil {
+		for !answers(ctx, l.cfg.WithScheme(l.address(i))) && ctx.Err() == nil {
 			sleep(ctx, 50*time.Millisecond)
 		}
 	}
@@ -108,11 +109,15 @@ func (l *local) run(ctx context.Context, ready func()) error {
 
 // answers reports whether the server at an address has started.
 func answers(ctx context.Context, address string) bool {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/healthz", nil)
+	if !strings.Contains(address, "://") {
+		address = "http://" + address
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address+"/healthz", nil)
 	if err != nil {
 		return false
 	}
-	response, err := (&http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}).Do(request)
+	unverified := &tls.Config{InsecureSkipVerify: true} // The request carries no secret.
+	response, err := (&http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: unverified}}).Do(request)
 	if err != nil {
 		return false
 	}

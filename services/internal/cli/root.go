@@ -67,7 +67,7 @@ object storage.`,
 		benchCommand(), probeCommand(),
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), trimCommand(), fenceCommand(),
 		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(),
-		contextCommand(), versionCommand(),
+		certCommand(), contextCommand(), versionCommand(),
 		lsCommand(), rmCommand(), topCommand(),
 	)
 	root.AddCommand(serverCommands()...)

@@ -70,7 +70,9 @@ a failover; it is restarted after a few seconds.`,
 			}
 			ready := func(address string) {
 				server := ""
-				if !isDefaultServer(address) {
+				if cfg.TLS.Required() {
+					server = " --server https://" + address + " --ca FILE --token-file FILE"
+				} else if !isDefaultServer(address) {
 					server = " --server " + address
 				}
 				fmt.Fprintf(cmd.ErrOrStderr(), "varve is ready at %s; try:\n  echo hello | varve append demo/first%s\n  varve read demo/first%s\n", address, server, server)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/run"
 )
 
@@ -46,6 +47,7 @@ type Options struct {
 // examination collects the findings of one run. Its methods are safe for concurrent use.
 type examination struct {
 	Options
+	certs *certs.Source // nil without usable certificates
 
 	mu       sync.Mutex
 	findings []Finding
@@ -63,6 +65,7 @@ func Run(ctx context.Context, o Options) []Finding {
 	}
 	e := &examination{Options: o, clocks: map[string]time.Duration{}}
 	e.checkConfiguration()
+	e.checkCertificates()
 	e.checkDisk()
 	var network sync.WaitGroup
 	network.Go(func() { e.checkBucket(ctx, e.checkServer(ctx)) })

@@ -3,6 +3,7 @@ package doctor
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"sync"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/unit"
 )
 
@@ -23,14 +25,16 @@ const (
 	statusAdvice = `Run "varve cluster status" and read that broker's log.`
 )
 
+var errWantsTLS = errors.New("it requires TLS")
+
 // checkServer examines the running server and the brokers that it knows. It returns the id of
 // its cluster, or "" if no server of this configuration was reached.
 func (e *examination) checkServer(ctx context.Context) string {
 	const check = "server"
 	ctx, cancel := context.WithTimeout(ctx, e.Timeout)
 	defer cancel()
-	addresses := strings.Split(cmp.Or(e.Server, e.Config.Listen), ",")
-	answers := each(addresses, func(address string) readiness { return e.askReadiness(ctx, strings.TrimSpace(address)) })
+	addresses := strings.Split(cmp.Or(e.Server, e.Config.WithScheme(e.Config.Listen)), ",")
+	answers := each(addresses, func(address string) readiness { return e.askReadiness(ctx, "", strings.TrimSpace(address)) })
 	var ready []string
 	for _, answer := range answers {
 		_, noConnection := errors.AsType[*dialError](answer.err)
@@ -39,6 +43,10 @@ func (e *examination) checkServer(ctx context.Context) string {
 			e.ok(check, "no server is running at %s, and the address is free", answer.address)
 		case noConnection:
 			e.add(check, Failed, `Start it ("varve dev" runs one on this machine), or correct --server.`, "no server is running at %s: %v", answer.address, answer.err)
+		case errors.Is(answer.err, errWantsTLS):
+			e.add(check, Failed, "Give the server's --certs-dir, or use --server https://HOST:PORT with --ca.", "the server at %s requires TLS", answer.address)
+		case errors.As(answer.err, new(*tls.CertificateVerificationError)):
+			e.add(check, Failed, "Give its CA with --ca, and use an address that its certificate covers.", "cannot verify the server at %s: %v", answer.address, answer.err)
 		case answer.err != nil:
 			e.add(check, Failed, "Stop the program that uses the port, or choose another port.", "the program at %s does not answer as a Varve server: %v", answer.address, answer.err)
 		case e.Server == "" && !e.hasLog() && len(answer.reasons) == 0:
@@ -84,7 +92,7 @@ func (e *examination) checkCluster(ctx context.Context, servers string) (string,
 		if !b.GetRegistered() || len(b.GetAddresses()) == 0 {
 			return readiness{err: errors.New("it is not registered in the catalog")}
 		}
-		return e.askReadiness(ctx, cmp.Or(e.Config.Reach[b.GetId()], b.GetAddresses()[0]))
+		return e.askReadiness(ctx, b.GetId(), cmp.Or(e.Config.Reach[b.GetId()], b.GetAddresses()[0]))
 	})
 	for i, answer := range answers {
 		if name := "broker " + brokers[i].GetId(); answer.err != nil {
@@ -122,15 +130,19 @@ func (e *examination) checkCatalogPeers(ctx context.Context) {
 		e.ok(check, "the configuration names no other machines")
 		return
 	}
+	names := map[string]string{}
+	for name, member := range others {
+		names[member] = name
+	}
 	failures := each(members, func(member string) error {
+		name, protocol := names[member], certs.HTTP1
+		if name == "" {
+			protocol = certs.HTTP2
+		}
 		if u, err := url.Parse(member); err == nil && u.Host != "" {
 			member = u.Host
 		}
-		conn, err := dial(ctx, "tcp", member)
-		if err != nil {
-			return err
-		}
-		return conn.Close()
+		return e.reachMember(ctx, name, member, protocol)
 	})
 	for i, err := range failures {
 		if err != nil {
@@ -162,11 +174,14 @@ func (e *examination) reportReadiness(check, name string, r readiness) bool {
 	return len(r.reasons) == 0
 }
 
-func (e *examination) askReadiness(ctx context.Context, address string) readiness {
+func (e *examination) askReadiness(ctx context.Context, broker, address string) readiness {
 	r := readiness{address: address}
-	status, body, err := e.get(ctx, address, "/readyz")
+	status, body, err := e.get(ctx, broker, address, "/readyz")
 	if err == nil && status == http.StatusNotFound { // The first release has only /healthz.
-		status, body, err = e.get(ctx, address, "/healthz")
+		status, body, err = e.get(ctx, broker, address, "/healthz")
+	}
+	if status == http.StatusBadRequest && strings.Contains(body, "HTTPS server") {
+		err = errWantsTLS
 	}
 	for line := range strings.Lines(body) {
 		if reason, ok := strings.CutPrefix(strings.TrimSpace(line), "not ready: "); ok {
@@ -182,17 +197,14 @@ func (e *examination) askReadiness(ctx context.Context, address string) readines
 }
 
 // get fetches a page from a broker and notes the broker's clock.
-func (e *examination) get(ctx context.Context, address, path string) (status int, body string, err error) {
-	base := strings.TrimSuffix(address, "/")
-	if !strings.Contains(base, "://") {
-		base = "http://" + base
-	}
+func (e *examination) get(ctx context.Context, broker, address, path string) (status int, body string, err error) {
+	transport, base := e.transport(broker, strings.TrimSuffix(address, "/"))
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, base+path, nil)
 	if err != nil {
 		return 0, "", &dialError{err}
 	}
 	began := e.Now()
-	response, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(request)
+	response, err := transport.RoundTrip(request)
 	if err != nil {
 		return 0, "", err
 	}

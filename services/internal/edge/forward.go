@@ -21,6 +21,9 @@ import (
 // forwardedHeader marks a request that another broker has forwarded.
 const forwardedHeader = "Varve-Forwarded"
 
+// DropBrokerHeaders removes the headers that only a broker may send from a client's request.
+func DropBrokerHeaders(h http.Header) { h.Del(forwardedHeader) }
+
 // forwarder implements api.Forwarder with Connect calls.
 type forwarder struct {
 	client connect.HTTPClient

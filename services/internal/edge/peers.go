@@ -34,7 +34,7 @@ func noGzip() connect.ClientOption { return connect.WithAcceptCompression("gzip"
 
 // FaultyReplicas implements api.Peers.
 func (p *Peers) FaultyReplicas(ctx context.Context, of api.Registration) ([]api.WaitingShard, error) {
-	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...)
+	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
 	client := varvev1connect.NewClusterServiceClient(to, peer.BaseURL, noGzip())
 	r, err := client.ListWaitingShards(ctx, &varvev1.ListWaitingShardsRequest{Own: true})
 	if err != nil {
@@ -51,7 +51,7 @@ func (p *Peers) FaultyReplicas(ctx context.Context, of api.Registration) ([]api.
 
 // BrokerHealth implements api.Peers.
 func (p *Peers) BrokerHealth(ctx context.Context, of api.Registration) (api.BrokerHealth, error) {
-	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...)
+	to := p.dialer.Client(peer.Call, of.ID, of.Addresses...).AsBroker()
 	client := varvev1connect.NewHealthServiceClient(to, peer.BaseURL, noGzip())
 	r, err := client.GetBrokerHealth(ctx, &varvev1.GetBrokerHealthRequest{})
 	report := api.BrokerHealth{Shards: map[meta.ShardID]api.ShardHealth{}}

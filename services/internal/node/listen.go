@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/sys/unix"
 
+	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/run"
 )
@@ -20,14 +21,15 @@ import (
 // ports are a server's listeners: the public one, and that of --admin-listen if it is set.
 type ports struct {
 	cfg       *run.Config
+	certs     *certs.Source // nil without TLS
 	logger    *slog.Logger
 	listeners []net.Listener
 	servers   []*edge.HTTPServer
 }
 
 // listen takes the configured addresses.
-func listen(cfg *run.Config, logger *slog.Logger) (*ports, error) {
-	p := &ports{cfg: cfg, logger: logger}
+func listen(cfg *run.Config, source *certs.Source, logger *slog.Logger) (*ports, error) {
+	p := &ports{cfg: cfg, certs: source, logger: logger}
 	for _, address := range []string{cfg.Listen, cfg.Admin} {
 		if address == "" {
 			continue
@@ -37,11 +39,15 @@ func listen(cfg *run.Config, logger *slog.Logger) (*ports, error) {
 			p.close()
 			return nil, fmt.Errorf("listening on %s: %w; %s", address, err, listenAdvice(err))
 		}
+		if source != nil {
+			// The second port has only health checks and metrics, for probes that have no CA.
+			l = certs.Listen(l, source.ServerConfig(), !cfg.TLS.Required() || len(p.listeners) > 0)
+		}
 		p.listeners = append(p.listeners, l)
 		// A host name such as localhost may resolve to an address that is not a loopback address.
-		if a, ok := l.Addr().(*net.TCPAddr); ok && !cfg.Insecure && !a.IP.IsLoopback() {
+		if a, ok := l.Addr().(*net.TCPAddr); ok && !cfg.MayExpose() && !a.IP.IsLoopback() {
 			p.close()
-			return nil, &run.UsageError{Err: fmt.Errorf("%s resolves to %s, which is reachable from other machines, and anyone there could read and write; pass --insecure to allow that", address, a)}
+			return nil, &run.UsageError{Err: fmt.Errorf("%s resolves to %s, which is reachable from other machines, and anyone there could read and write; turn on TLS and tokens with --certs-dir, or pass --insecure to allow that", address, a)}
 		}
 	}
 	return p, nil
@@ -66,11 +72,17 @@ func (p *ports) accept(group *run.Group, registry *prometheus.Registry) *edge.St
 		mux.Handle("GET /metrics", metrics)
 		mux.Handle("GET /healthz", startup)
 		mux.Handle("GET /readyz", startup)
-		mux.HandleFunc("/debug/pprof/", pprof.Index)
-		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+		profiles := http.NewServeMux()
+		profiles.HandleFunc("/debug/pprof/", pprof.Index)
+		profiles.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+		profiles.HandleFunc("/debug/pprof/profile", pprof.Profile)
+		profiles.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
+		profiles.HandleFunc("/debug/pprof/trace", pprof.Trace)
+		if p.cfg.Insecure {
+			mux.Handle("/debug/pprof/", profiles)
+		} else {
+			mux.Handle("/debug/pprof/", loopbackOnly(profiles))
+		}
 		p.serve(group, p.listeners[1], mux, edge.NewConnLimit(func() int { return adminConns }, nil))
 	}
 	return startup
@@ -78,7 +90,11 @@ func (p *ports) accept(group *run.Group, registry *prometheus.Registry) *edge.St
 
 func (p *ports) serve(group *run.Group, l net.Listener, h http.Handler, limit *edge.ConnLimit) {
 	server := edge.HTTP(h, p.logger)
+	unwrapConns(server)
 	l = limit.Apply(server, l)
+	if p.certs != nil {
+		identifyCallers(server, p.certs)
+	}
 	p.servers = append(p.servers, server)
 	group.Go("http "+l.Addr().String(), func(context.Context) error {
 		if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {

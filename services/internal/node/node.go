@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/backend"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/control"
 	"github.com/varve-io/varve/services/internal/membership"
 	"github.com/varve-io/varve/services/internal/peer"
@@ -64,8 +65,9 @@ type Node struct {
 	Broker   *broker.Broker   // set if Open succeeds
 
 	opts    Options
-	step    func(string) // is told what the start is waiting for
-	stopped bool         // Stop has closed the broker
+	certs   *certs.Source // nil without TLS
+	step    func(string)  // is told what the start is waiting for
+	stopped bool          // Stop has closed the broker
 }
 
 // New returns a node that has opened nothing yet. The caller must call [Node.Close].
@@ -85,7 +87,7 @@ func New(o Options) *Node {
 func (n *Node) Open(ctx context.Context, address string) error {
 	o, cfg := &n.opts, n.opts.Config
 	n.Backend = backend.New(backend.Options{
-		Config: cfg, Logger: o.Logger, Registry: n.Registry, Group: n.Group, Now: o.Now, Step: n.step,
+		Config: cfg, Logger: o.Logger, Registry: n.Registry, Group: n.Group, Now: o.Now, Step: n.step, Certs: n.certs,
 		KV: o.KV, Bucket: o.Bucket, FS: o.FS, Shared: o.KV != nil && o.Transport != nil,
 		TuneCatalog: o.TuneCatalog, TuneStore: o.TuneStore,
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/etcdkv"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/backend"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/health"
@@ -45,14 +46,25 @@ type server struct {
 // or goroutine of the server is left. It needs the real catalog, so o.KV must be nil.
 func Serve(ctx context.Context, o Options, ready func(address string)) (err error) {
 	s := &server{cfg: o.Config, log: o.Logger}
-	// An address in use is the cheapest mistake to detect, so the addresses are taken first.
-	if s.ports, err = listen(s.cfg, s.log); err != nil {
+	source, err := backend.LoadCerts(s.cfg, s.log)
+	if err != nil {
 		return err
 	}
-	s.remote = newRemote(peer.NewDialer(peer.DialOptions{Reach: s.cfg.Reach, DialContext: o.DialContext}))
+	// An address in use is the cheapest mistake to detect, so the addresses are taken first.
+	if s.ports, err = listen(s.cfg, source, s.log); err != nil {
+		return err
+	}
+	s.remote = newRemote(peer.NewDialer(peer.DialOptions{Reach: s.cfg.Reach, DialContext: o.DialContext, Certs: source}))
 	o.Transport = s.transport()
 	s.node = New(o)
 	s.node.Registry.MustRegister(s.remote.failures)
+	if s.node.certs = source; source != nil {
+		s.node.Registry.MustRegister(source)
+		s.node.Group.Go("certificates", source.Run)
+	}
+	if s.cfg.TLS.Permissive {
+		s.log.Warn("--permissive accepts plaintext and requests without a token: remove it when all brokers and clients use TLS and tokens")
+	}
 	defer func() {
 		s.ports.close()
 		err = errors.Join(err, s.node.Close())
@@ -67,7 +79,7 @@ func Serve(ctx context.Context, o Options, ready func(address string)) (err erro
 	}
 	startup := s.ports.accept(s.node.Group, s.node.Registry)
 	s.node.step = startup.Step
-	if err := s.node.Open(ctx, advertised); err != nil {
+	if err := s.node.Open(ctx, s.cfg.WithScheme(advertised)); err != nil {
 		return cmp.Or(context.Cause(ctx), err) // A signal during the start is not a failure.
 	}
 	s.openEdge()
@@ -113,7 +125,10 @@ func (s *server) openEdge() {
 // handler answers the requests of clients and of other brokers.
 func (s *server) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle(s.peers.Service())
+	// A server with TLS and no broker certificate has no other brokers.
+	if s.node.certs.Mutual() || !s.cfg.TLS.Enabled() {
+		mux.Handle(s.peers.Service())
+	}
 	clients := s.edge.Handler()
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		s.calls.Add(1)

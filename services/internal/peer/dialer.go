@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/certs"
 )
 
 // BaseURL is the base of the URLs given to a [Client], which replaces it with the broker's address.
@@ -100,6 +101,11 @@ type DialOptions struct {
 	Reach map[string]string
 	// DialContext replaces the network.
 	DialContext func(ctx context.Context, network, address string) (net.Conn, error)
+	// Certs, if they include a broker's certificate, secure every connection with mutual TLS,
+	// whatever the scheme of the address.
+	Certs *certs.Source
+	// Credential, if set, returns the bearer token for the broker's own calls, or "" for none.
+	Credential func() string
 }
 
 // Dialer opens every connection from this broker to another one. It is safe for concurrent use.
@@ -129,6 +135,7 @@ func NewDialer(o DialOptions) *Dialer {
 // connects only when a request is sent.
 func (d *Dialer) Client(use Use, broker meta.BrokerID, advertised ...string) *Client {
 	c := &Client{dialer: d, key: poolKey{broker, use}, address: d.opts.Reach[string(broker)]}
+	c.own = use == Operation || use == Probe || use == laneLink || use == laneCall
 	if len(advertised) > 0 {
 		c.address = cmp.Or(c.address, advertised[0])
 	}
@@ -159,7 +166,7 @@ func (d *Dialer) pool(key poolKey) *http.Transport {
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(ctx, s.connectTimeout)
 			defer cancel()
-			conn, err := d.opts.DialContext(ctx, network, address)
+			conn, err := d.connect(ctx, key, network, address)
 			if err != nil && !NotSent(err) {
 				err = dialError(err)
 			}
@@ -173,11 +180,31 @@ func (d *Dialer) pool(key poolKey) *http.Transport {
 	return t
 }
 
+// connect opens one connection. The transport takes a connection with mutual TLS for plaintext.
+func (d *Dialer) connect(ctx context.Context, key poolKey, network, address string) (net.Conn, error) {
+	if !d.opts.Certs.Mutual() {
+		return d.opts.DialContext(ctx, network, address)
+	}
+	protocol := certs.HTTP1
+	if key.use.settings().http2 != nil {
+		protocol = certs.HTTP2
+	}
+	return d.opts.Certs.Dial(ctx, d.opts.DialContext, string(key.broker), address, protocol)
+}
+
 // Client sends HTTP requests to one broker, whatever host their URLs name. It follows no redirect.
 type Client struct {
 	dialer  *Dialer
 	key     poolKey
 	address string
+	own     bool // The requests are the broker's own, not a client's.
+}
+
+// AsBroker marks the requests of a [Call] as this broker's own, so that they have a broker's
+// rights. It must not be used for requests that are made for a client. It returns c.
+func (c *Client) AsBroker() *Client {
+	c.own = true
+	return c
 }
 
 // Address returns the address that the client dials, or "" if the broker has none.
@@ -198,7 +225,33 @@ func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 	out, to := *r, *r.URL
 	to.Scheme, to.Host = base.Scheme, base.Host
 	out.URL, out.Host = &to, ""
+	if c.dialer.opts.Certs.Mutual() {
+		if to.Scheme == "https" && to.Port() == "" {
+			to.Host += ":443"
+		}
+		to.Scheme = "http"
+	}
+	out.Header = c.header(r.Header)
 	return c.dialer.pool(c.key).RoundTrip(&out)
+}
+
+// header returns the headers to send, which say whether the request is the broker's own.
+func (c *Client) header(h http.Header) http.Header {
+	if !c.own && h[ownCallHeader] == nil {
+		return h
+	}
+	out := http.Header{}
+	maps.Copy(out, h)
+	delete(out, ownCallHeader)
+	if c.own {
+		out.Set(ownCallHeader, "1")
+		if credential := c.dialer.opts.Credential; credential != nil {
+			if token := credential(); token != "" {
+				out.Set("Authorization", "Bearer "+token)
+			}
+		}
+	}
+	return out
 }
 
 // baseURL parses the address, which may have the forms that clients accept.

@@ -20,6 +20,7 @@
 //
 // The [Dialer] opens every connection to another broker: for the lanes, and for forwarded and
 // relayed requests, health reports, surveys, moves, captures and probes. A caller names the broker
-// and the [Use]. The dialer chooses the address, the network and the time-outs. The connections of
-// the catalog belong to etcd and do not pass through it.
+// and the [Use]. The dialer chooses the address, the network and the time-outs. With certificates
+// it uses mutual TLS and checks that the named broker answers; [Admit] checks the names of callers.
+// The catalog has ports of its own, and its connections use the same handshake of package certs.
 package peer

@@ -69,6 +69,10 @@ func (n *Node) Close() { n.cancel() }
 func (n *Node) Service() (path string, h http.Handler) {
 	path, next := varvev1connect.NewPeerServiceHandler(n, connect.WithCompression("gzip", nil, nil), connect.WithReadMaxBytes(link.MaxFrame))
 	return path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := Admit(r.Context(), ""); err != nil {
+			http.Error(w, err.Error(), http.StatusForbidden)
+			return
+		}
 		if r.URL.Path == linkPath {
 			n.linked(w, r)
 			return
@@ -231,6 +235,9 @@ func (n *Node) hear(ctx context.Context, s stream, first *varvev1.PeerHello) (fr
 		}
 	}
 	hello, err := s.greeting()
+	if err == nil && first == nil { // The dialer has checked the name of a broker that it called.
+		err = Admit(ctx, hello.GetBroker())
+	}
 	if err == nil {
 		from, err = n.meet(hello)
 	}

@@ -59,7 +59,5 @@ func (c *Config) AuthMode() AuthMode {
 	return c.defaultAuth()
 }
 
-func (c *Config) defaultAuth() AuthMode { return AuthOff }
-
 // AuthEnabled reports whether the server checks tokens.
 func (c *Config) AuthEnabled() bool { return c.AuthMode() != AuthOff }

@@ -30,6 +30,7 @@ type Config struct {
 	Listen   string // the one public address
 	Admin    string // address of metrics and profiles; empty: metrics on Listen, no profiles
 	Insecure bool   // the explicit word for listening beyond loopback without TLS and tokens
+	TLS      TLS
 
 	// Objects is the bucket's URL, s3://BUCKET[/PREFIX][?endpoint=URL&region=NAME] or dir:///PATH; empty means
 	// the directory objects under Data. Credentials come from the AWS chain (AWS_ACCESS_KEY_ID, a profile, ...).
@@ -111,6 +112,9 @@ func (c *Config) validate() error {
 	if c.Copies < 1 || c.Copies > 7 {
 		return fmt.Errorf("--replicas is %d: it must be 1 to 7", c.Copies)
 	}
+	if err := c.validateTLS(); err != nil {
+		return err
+	}
 	if err := c.Catalog.validate(c); err != nil {
 		return err
 	}
@@ -164,7 +168,7 @@ func (c *Config) validate() error {
 		if address.value == "" && address.flag == "admin-listen" {
 			continue
 		}
-		if err := checkAddress(address.value, c.Insecure); err != nil {
+		if err := checkAddress(address.value, c.MayExpose()); err != nil {
 			return fmt.Errorf("--%s: %w", address.flag, err)
 		}
 	}
@@ -203,7 +207,7 @@ func (c *Catalog) validate(of *Config) error {
 		if address.flag == "catalog-peers" && c.Peer != "" {
 			continue // where others see it; it listens elsewhere
 		}
-		if err := checkAddress(u.Host, of.Insecure); err != nil {
+		if err := checkAddress(u.Host, of.MayExpose()); err != nil {
 			return fmt.Errorf("--%s: %w", address.flag, err)
 		}
 	}
@@ -222,7 +226,7 @@ func checkAddress(address string, insecure bool) error {
 	if ip := net.ParseIP(host); ip != nil && ip.IsLoopback() {
 		return nil
 	}
-	return fmt.Errorf("%q is reachable from other machines, and anyone there could read and write; add --insecure to allow that", address)
+	return fmt.Errorf("%q is reachable from other machines, and anyone there could read and write; require TLS and tokens (--certs-dir, without --permissive or --auth=off), or add --insecure to allow that", address)
 }
 
 // ObjectsOrDefault is Objects, or the URL of the directory under Data when it is

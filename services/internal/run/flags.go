@@ -33,7 +33,7 @@ type topic struct {
 
 func (c *Config) topics() []topic {
 	return []topic{
-		{"Server", c.bindServer}, {"Token", c.bindAuth}, {"Write-ahead log", c.bindWAL}, {"Archive", c.bindArchive},
+		{"Server", c.bindServer}, {"TLS", c.TLS.bind}, {"Token", c.bindAuth}, {"Write-ahead log", c.bindWAL}, {"Archive", c.bindArchive},
 		{"Cluster", c.bindCluster}, {"Catalog", c.bindCatalog}, {"Logging", c.BindLog},
 	}
 }

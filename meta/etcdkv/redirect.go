@@ -1,0 +1,111 @@
+package etcdkv
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"reflect"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/server/v3/etcdserver"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
+)
+
+// redirectPeers makes a server that has not started yet send all its requests to other members
+// through security. It returns a function that closes their idle connections.
+//
+// etcd has no option for this. Its three HTTP transports are in unexported fields, which are only
+// read here; the redirection itself uses [http.Transport.RegisterProtocol]. If a version of etcd
+// moves the fields, every secure start fails with an error, and so do the tests.
+func redirectPeers(server *etcdserver.EtcdServer, security Security) (closeIdle func(), err error) {
+	raft, err := fieldOf[rafthttp.Transport](server, "r", "transport")
+	if err != nil {
+		return nil, err
+	}
+	name := func(address string) string {
+		for _, m := range server.Cluster().Members() {
+			if slices.ContainsFunc(m.PeerURLs, func(u string) bool { return hostOf(u) == address }) {
+				return brokerOf(m)
+			}
+		}
+		return ""
+	}
+	calls := newPeerTransport(security, name, server.Cfg.PeerDialTimeout()+lookTimeout, 0)
+	streams := newPeerTransport(security, name, server.Cfg.PeerDialTimeout()+lookTimeout, rafthttp.ConnReadTimeout)
+	for _, r := range []struct {
+		owner any
+		field string
+		to    peerTransport
+	}{{server, "peerRt", calls}, {raft, "pipelineRt", calls}, {raft, "streamRt", streams}} {
+		t, err := fieldOf[http.Transport](r.owner, r.field)
+		if err != nil {
+			return nil, err
+		}
+		t.RegisterProtocol("http", r.to)
+		t.RegisterProtocol("https", r.to)
+	}
+	// End the streams that etcd has opened by itself in the meantime.
+	raft.RemoveAllPeers()
+	for _, m := range server.Cluster().Members() {
+		if m.ID != server.MemberID() {
+			raft.AddPeer(m.ID, m.PeerURLs)
+		}
+	}
+	return calls.CloseIdleConnections, nil
+}
+
+// fieldOf follows a path of fields from a pointer to a struct. The last field must be an
+// interface that holds a *T.
+func fieldOf[T any](owner any, path ...string) (*T, error) {
+	v := reflect.ValueOf(owner).Elem()
+	for _, name := range path {
+		if v.Kind() == reflect.Struct {
+			v = v.FieldByName(name)
+		}
+	}
+	if v.Kind() != reflect.Interface || v.IsNil() || v.Elem().Type() != reflect.TypeFor[*T]() {
+		return nil, fmt.Errorf("this build cannot secure the catalog's connections: %T has no %v at %v", owner, reflect.TypeFor[*T](), path)
+	}
+	return (*T)(v.Elem().UnsafePointer()), nil
+}
+
+// peerTransport sends requests to the peer ports of members, whatever the scheme of their URLs.
+type peerTransport struct{ *http.Transport }
+
+// newPeerTransport returns a transport whose connections come from security. If silence is not
+// zero, a connection is used once and fails when nothing arrives for that long.
+func newPeerTransport(security Security, name func(address string) string, dialTimeout, silence time.Duration) peerTransport {
+	return peerTransport{&http.Transport{
+		DisableKeepAlives: silence > 0, MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute,
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+			defer cancel()
+			conn, err := security.Dial(ctx, name(address), address, peerProtocol)
+			if err != nil || silence == 0 {
+				return conn, err
+			}
+			return timedReader{conn, silence}, nil
+		},
+	}}
+}
+
+func (t peerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	out, to := *r, *r.URL
+	to.Scheme, out.URL = "http", &to // The connection has its TLS already.
+	return t.Transport.RoundTrip(&out)
+}
+
+type timedReader struct {
+	net.Conn
+	silence time.Duration
+}
+
+func (c timedReader) Read(p []byte) (int, error) {
+	_ = c.SetReadDeadline(time.Now().Add(c.silence)) // The read reports a closed connection.
+	return c.Conn.Read(p)
+}
+
+// anyMember expects no particular member at an address.
+func anyMember(string) string { return "" }

@@ -1,0 +1,54 @@
+package backend
+
+import (
+	"context"
+	"log/slog"
+	"net"
+
+	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/services/internal/certs"
+	"github.com/varve-io/varve/services/internal/run"
+)
+
+// LoadCerts loads the certificates that a configuration names. It returns nil if it names none.
+func LoadCerts(cfg *run.Config, logger *slog.Logger) (*certs.Source, error) {
+	t := cfg.TLS
+	if t.Dir == "" && t.Cert == "" {
+		return nil, nil
+	}
+	source, err := certs.Load(certs.Options{Dir: t.Dir, Broker: cfg.Broker, Cert: t.Cert, Key: t.Key, Permissive: t.Permissive, Logger: logger})
+	if err != nil {
+		return nil, &run.UsageError{Err: err}
+	}
+	return source, nil
+}
+
+// security returns the security of the catalog's connections, or nil if they are plaintext.
+func (b *Backend) security() etcdkv.Security {
+	if !b.opts.Certs.Mutual() {
+		return nil
+	}
+	return catalogSecurity{b.opts.Certs}
+}
+
+// catalogSecurity implements [etcdkv.Security] with the broker's certificate.
+type catalogSecurity struct{ source *certs.Source }
+
+func (s catalogSecurity) Listen(l net.Listener, protocol string) net.Listener {
+	return certs.Listen(l, s.source.BrokersOnlyConfig(protocol), s.source.Permissive())
+}
+
+func (s catalogSecurity) Dial(ctx context.Context, member, address, protocol string) (net.Conn, error) {
+	return s.source.Dial(ctx, new(net.Dialer).DialContext, member, address, protocol)
+}
+
+func (s catalogSecurity) Admit(conn net.Conn, member string) error {
+	return s.source.Admit(certs.CallerOf(conn), member)
+}
+
+func (s catalogSecurity) Scheme() string {
+	if s.source.Permissive() {
+		return "http"
+	}
+	return "https"
+}

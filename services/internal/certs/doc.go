@@ -1,0 +1,16 @@
+// Package certs owns a broker's certificates: it creates them, loads and reloads them, and makes
+// the TLS connections that use them.
+//
+// A certificate names a broker with the URI varve://broker/NAME. It may name several, or all with
+// varve://broker/*. Between brokers only the CA and this name are checked, never a host or an IP
+// address. A certificate without such a URI is not a broker's, whoever issued it.
+//
+// Clients and brokers share one port. A broker offers an extra ALPN protocol in its handshake. The
+// server then presents its broker certificate and demands one. Other callers get the public
+// certificate and are never asked for one, so that browsers show no prompt.
+//
+// A [Source] replaces its certificate, key and CAs together, and only with files that are complete
+// and consistent. Each handshake uses the newest set. Open connections are not affected.
+//
+// An [Authority] is the directory in which "varve cert" keeps a CA and the brokers' certificates.
+package certs

@@ -1,0 +1,68 @@
+package node
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"strings"
+
+	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/certs"
+	"github.com/varve-io/varve/services/internal/edge"
+	"github.com/varve-io/varve/services/internal/peer"
+)
+
+type connKey struct{}
+
+// identifyCallers makes a server find out who sends each request, before anything else looks at
+// the request. Only brokers may use the peer service or mark a request as forwarded.
+func identifyCallers(server *edge.HTTPServer, source *certs.Source) {
+	server.Protocols.SetHTTP2(true)
+	connContext, next := server.ConnContext, server.Handler
+	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
+		return context.WithValue(connContext(ctx, conn), connKey{}, conn)
+	}
+	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		from := certs.CallerOf(r.Context().Value(connKey{}).(net.Conn))
+		if !from.TLS && !isMonitoring(r.URL.Path) {
+			source.CountPlaintext()
+		}
+		if err := source.Admit(from, ""); err != nil {
+			if strings.HasPrefix(r.URL.Path, "/"+varvev1connect.PeerServiceName+"/") {
+				http.Error(w, err.Error(), http.StatusForbidden)
+				return
+			}
+			edge.DropBrokerHeaders(r.Header)
+		}
+		next.ServeHTTP(w, r.WithContext(peer.WithCaller(r, source, from)))
+	})
+}
+
+func isMonitoring(path string) bool {
+	return path == "/healthz" || path == "/readyz" || path == "/metrics" || strings.HasPrefix(path, "/grpc.health.")
+}
+
+// unwrapConns gives a server's connection hook the socket that lies under TLS.
+func unwrapConns(server *edge.HTTPServer) {
+	connContext := server.ConnContext
+	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
+		for {
+			wrapper, ok := conn.(interface{ NetConn() net.Conn })
+			if !ok {
+				return connContext(ctx, conn)
+			}
+			conn = wrapper.NetConn()
+		}
+	}
+}
+
+// loopbackOnly refuses callers on other machines.
+func loopbackOnly(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if host, _, _ := net.SplitHostPort(r.RemoteAddr); !net.ParseIP(host).IsLoopback() {
+			http.Error(w, "profiles are served only to callers on the server's machine", http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
