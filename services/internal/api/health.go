@@ -16,6 +16,8 @@ type (
 	BrokerHealth = health.Report
 	// ShardHealth is what one broker knows about a problem of one shard.
 	ShardHealth = health.ShardReport
+	// Rebalancing is the work that the controller has left to even out the brokers.
+	Rebalancing = health.Rebalancing
 	// Fault says what is wrong with one replica.
 	Fault = health.Fault
 )

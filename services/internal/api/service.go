@@ -34,6 +34,7 @@ type Options struct {
 
 	CatalogMember func() (health.CatalogMember, bool) // See health.Options.CatalogMember.
 	BucketError   func() error                        // See health.Options.Bucket.
+	Rebalancing   func() Rebalancing                  // See health.Options.Rebalancing.
 }
 
 // Service is the API of one broker. It is safe for concurrent use.
@@ -80,7 +81,7 @@ func New(o Options) *Service {
 	draining, drain := context.WithCancel(context.Background())
 	c := &core{opts: o, broker: o.Broker, catalog: o.Catalog, draining: draining}
 	c.monitor = health.New(health.Options{
-		Broker: o.Broker, Catalog: o.Catalog, CatalogMember: o.CatalogMember, Bucket: o.BucketError,
+		Broker: o.Broker, Catalog: o.Catalog, CatalogMember: o.CatalogMember, Bucket: o.BucketError, Rebalancing: o.Rebalancing,
 		Ask: func(ctx context.Context, of Registration) (BrokerHealth, error) { return o.Peers.BrokerHealth(ctx, of) },
 	})
 	return &Service{

@@ -156,6 +156,7 @@ func (s *state) print(w io.Writer, p palette) {
 	if lag := h.GetArchiveLag().AsDuration().Round(time.Second); lag > 0 {
 		line("archive", "the oldest unarchived record is %s old", unit.RoundDuration(lag))
 	}
+	printRebalancing(w, h.GetRebalancing())
 	line("shards", "%s", styled(countShards(p, h)))
 }
 

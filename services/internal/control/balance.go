@@ -3,141 +3,352 @@ package control
 import (
 	"context"
 	"errors"
+	"fmt"
+	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 )
 
-// Every handover is a short pause for somebody, so few are made, and slowly.
 const (
-	balanceLot   = 20 // handovers in one go
-	balanceEvery = time.Second
+	// settleTime is how long the registrations must be unchanged before replicas move. It lets
+	// brokers that are added together share one plan.
+	settleTime = 10 * time.Second
+	// handoversPerSecond limits moves of leadership, each of which is a short pause for clients.
+	handoversPerSecond = 20
+	// concurrentMoves limits the replicas that are being copied at one time.
+	concurrentMoves = 4
+	// moveAttempts limits the failed steps of one move.
+	moveAttempts = 3
+	// longestPause is the longest time between two checks of an unhealthy cluster.
+	longestPause = 15 * time.Second
 )
 
-// tooMany reports whether a broker leads so many more than its share that evening out
-// is worth the pauses. Hashing alone stays below it.
-func tooMany(led, share int) bool { return led > share+share/4+10 }
-
-// balance evens out who leads, as after a broker was gone and came back.
+// balancer evens out replicas and leaders after the set of brokers has changed.
 //
-//	registrations change -> calm for BalanceAfter -> count -> lot, lot, ... -> rest
+//	idle -> brokers change -> settle -> plan -> batch, batch, ... -> idle
+//	                                      ^       | unhealthy, or a move failed
+//	                                      +-------+
 //
-// Once begun with a broker it goes on down to the broker's share.
-type balance struct {
+// It stores nothing: a new controller plans again from the catalog.
+type balancer struct {
 	*term
-	roll *roll
-	due  time.Time             // zero: at rest
-	led  map[meta.BrokerID]int // by registered brokers that don't drain; nil: not counted yet
-	over []meta.BrokerID       // that lead too many; the first one is handing over
-	last *meta.ShardID         // of its shards, the last that was looked at
+	brokers []brokerState
+	changed time.Time // When brokers last changed.
+	due     time.Time // When to take the next step. It is zero while idle.
+
+	moves   []move
+	planned bool                  // moves is up to date.
+	partial bool                  // The plan left out shards that are being repaired.
+	started bool                  // Moves were made, so the balancer continues below the tolerance.
+	leaders bool                  // Only the leaders are uneven.
+	failed  map[meta.ShardID]bool // Shards that are left out of the plans until the balancer is done.
+	absent  bool                  // A broker that holds replicas is not in service.
+	backoff time.Duration
+	healthy time.Time // Until then, the last health check counts.
 }
 
-func (t *term) balance() *balance {
-	b := &balance{term: t, roll: newRoll(t.Patience, nil)}
-	b.roll.prober = t.Prober
-	return b
+// brokerState is the part of a registration whose change makes a plan obsolete.
+type brokerState struct {
+	member                 meta.Member
+	boot                   meta.BootNonce
+	draining, unresponsive bool
 }
 
-func (b *balance) run(ctx context.Context) error { return b.follow(ctx, "balance", b.step) }
+func (t *term) balance() *balancer { return &balancer{term: t, failed: map[meta.ShardID]bool{}} }
 
-func (b *balance) step(ctx context.Context) (time.Duration, error) {
-	here, err := b.cat.Brokers(ctx)
+func (b *balancer) run(ctx context.Context) error {
+	defer b.Progress.reset()
+	return b.follow(ctx, "balance", b.step)
+}
+
+// step does what is due, and returns the time until the next step.
+func (b *balancer) step(ctx context.Context) (time.Duration, error) {
+	verdict := b.Prober.current()
+	at, err := b.cat.Revision(ctx)
 	if err != nil {
 		return 0, err
 	}
-	now := time.Now()
-	if changed := b.roll.call(now, here); len(changed) > 0 {
-		b.due, b.led = now.Add(b.BalanceAfter), nil
+	here, err := b.cat.Brokers(ctx)
+	if err == nil {
+		err = b.observe(ctx, here)
 	}
-	switch {
-	case b.due.IsZero() || len(here) < 2:
-		return long, nil
-	case now.Before(b.due):
-		return b.due.Sub(now), nil
-	case b.led == nil:
-		if err := b.count(ctx); err != nil {
-			b.led = nil
-			return 0, err
+	if err == nil && !b.due.IsZero() && !time.Now().Before(b.due) {
+		if err = b.advance(ctx, here); err == nil && b.absent {
+			b.awaitChange(ctx, verdict, at)
 		}
 	}
-	if len(b.over) == 0 {
-		b.due = time.Time{}
-		return long, nil
+	if b.due.IsZero() {
+		return long, err
 	}
-	return balanceEvery, b.lot(ctx)
+	return time.Until(b.due), err
 }
 
-// count finds out how many shards each broker leads, and for whom those are too many.
-func (b *balance) count(ctx context.Context) error {
-	b.led, b.over, b.last = make(map[meta.BrokerID]int), nil, nil
-	for _, at := range b.roll.here {
-		if at.Draining || b.Prober.Unresponsive(at.ID) {
-			continue
-		}
-		leads, _, err := b.cat.Load(ctx, at.ID)
-		if err != nil {
-			return err
-		}
-		b.led[at.ID] = leads
-	}
-	for _, at := range b.roll.here {
-		if n, share := b.led[at.ID], b.share(); tooMany(n, share) {
-			b.over = append(b.over, at.ID)
-			b.Logger.Info("moving leadership away from a broker that leads too many shards", "broker", at.ID, "leads", n, "share", share)
-		}
-	}
-	return nil
+// awaitChange waits until a shard's row, a registration or the prober's verdict changes. Nothing
+// else can end the wait for an absent broker, so there is no need to poll.
+func (b *balancer) awaitChange(ctx, verdict context.Context, after catalog.Revision) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		_, _ = b.cat.Changed(ctx, catalog.AreaShards, after) // The next step meets a lasting error again.
+		cancel()
+	})
+	_, _ = b.registered(ctx, verdict, after, long)
+	cancel()
+	watching.Wait()
 }
 
-func (b *balance) share() int {
-	all := 0
-	for _, n := range b.led {
-		all += n
+// observe schedules a plan if the brokers have changed.
+func (b *balancer) observe(ctx context.Context, here []catalog.BrokerRow) error {
+	states := make([]brokerState, len(here))
+	for i, r := range here {
+		states[i] = brokerState{member(r), r.Boot, r.Draining, b.Prober.Unresponsive(r.ID)}
 	}
-	return all / max(len(b.led), 1)
-}
-
-// lot hands over a few shards to members that lead fewer.
-func (b *balance) lot(ctx context.Context) error {
-	from := b.over[0]
-	rows, more, err := b.cat.Held(ctx, from, b.last, pageShards)
+	if slices.Equal(states, b.brokers) {
+		return nil
+	}
+	holders, err := b.cat.Holders(ctx)
 	if err != nil {
 		return err
 	}
-	share := b.share()
-	for left := balanceLot; len(rows) > 0 && left > 0 && b.led[from] > share; rows = rows[1:] {
-		row := rows[0]
-		b.last = &row.ID
-		to, ok := b.heir(row, from, share)
-		if !ok {
-			continue
-		}
-		left--
-		now, err := b.grant(ctx, row, to)
-		switch {
-		case errors.Is(err, meta.ErrNotFound):
-		case err != nil:
-			return err
-		case now.Leader == member(to):
-			b.led[from]--
-			b.led[to.ID]++
-		}
-	}
-	if b.led[from] <= share || len(rows) == 0 && !more {
-		b.over, b.last = b.over[1:], nil
+	b.brokers, b.changed, b.planned, b.backoff, b.healthy = states, time.Now(), false, 0, time.Time{}
+	b.due = b.changed.Add(min(settleTime, b.BalanceAfter))
+	clear(b.failed)
+	b.Progress.set(b.moves, "a broker has just started, stopped or changed")
+	if len(here) < 2 || len(holders) == 0 { // Shards that are placed from now on are spread by their hash.
+		b.finish()
 	}
 	return nil
 }
 
-// heir is the member that leads the fewest shards, if it has less than its share.
-func (b *balance) heir(row catalog.ShardRow, from meta.BrokerID, share int) (to catalog.BrokerRow, ok bool) {
-	for _, at := range b.roll.here {
-		fit := row.Leader.Broker == from && at.ID != from && !at.Draining && !b.Prober.Unresponsive(at.ID) && slices.Contains(row.Members, member(at))
-		if fit && b.led[at.ID] < share && (!ok || b.led[at.ID] < b.led[to.ID]) {
-			to, ok = at, true
+// advance plans if necessary, and makes one batch of moves unless it must wait.
+func (b *balancer) advance(ctx context.Context, here []catalog.BrokerRow) error {
+	obstacle, err := b.absentHolder(ctx, here)
+	b.absent = obstacle != ""
+	// The first plan is made even in a pause, so that the status can say how much is waiting.
+	if err == nil && !b.planned && b.backoff == 0 {
+		err = b.plan(ctx, here)
+	}
+	if balanced := b.planned && len(b.moves) == 0 && !b.partial; err == nil && obstacle == "" && !balanced {
+		obstacle, err = b.checkHealth(ctx)
+	}
+	if err == nil && obstacle == "" && !b.planned {
+		err = b.plan(ctx, here)
+	}
+	if err != nil {
+		return err
+	}
+	switch calm := b.changed.Add(b.BalanceAfter); {
+	case obstacle != "":
+		b.planned = false
+		b.Progress.set(b.moves, obstacle)
+		b.backOff(longestPause)
+	case len(b.moves) == 0 && b.partial:
+		b.planned = false
+		b.Progress.reset()
+		b.backOff(longestRetry)
+	case len(b.moves) == 0:
+		b.finish()
+	case b.leaders && time.Now().Before(calm): // This may be a rolling restart.
+		b.planned, b.due = false, calm
+		b.Progress.set(b.moves, "a broker has recently started, stopped or changed")
+	default:
+		return b.batch(ctx, here)
+	}
+	return nil
+}
+
+func (b *balancer) backOff(longest time.Duration) {
+	b.backoff = min(max(2*b.backoff, time.Second), longest)
+	b.due = time.Now().Add(b.backoff)
+}
+
+// finish makes the balancer idle. If moves have failed, it looks again later.
+func (b *balancer) finish() {
+	if b.started {
+		b.Logger.Info("rebalancing has finished", "skipped_shards", len(b.failed))
+	}
+	b.due, b.moves, b.planned, b.started, b.backoff = time.Time{}, nil, false, false, 0
+	if len(b.failed) > 0 {
+		b.due = time.Now().Add(longestRetry)
+		clear(b.failed)
+	}
+	b.Progress.reset()
+}
+
+// absentHolder describes a broker that holds replicas and is not in service, or returns "".
+func (b *balancer) absentHolder(ctx context.Context, here []catalog.BrokerRow) (string, error) {
+	holders, err := b.cat.Holders(ctx)
+	if err != nil {
+		return "", err
+	}
+	for _, id := range holders {
+		switch i := slices.IndexFunc(here, func(r catalog.BrokerRow) bool { return r.ID == id }); {
+		case i < 0:
+			return fmt.Sprintf("broker %s is down", id), nil
+		case here[i].Draining:
+			return fmt.Sprintf("broker %s is draining", id), nil
+		case b.Prober.Unresponsive(id):
+			return fmt.Sprintf("broker %s does not answer", id), nil
 		}
 	}
-	return to, ok
+	return "", nil
+}
+
+// checkHealth says what is wrong with the cluster, or returns "".
+func (b *balancer) checkHealth(ctx context.Context) (string, error) {
+	began := time.Now()
+	if b.Unhealthy == nil || began.Before(b.healthy) {
+		return "", nil
+	}
+	why, err := b.Unhealthy(ctx)
+	if why == "" && err == nil {
+		// A check reads every shard's row, so a large cluster is checked less often.
+		b.healthy = time.Now().Add(4 * time.Since(began))
+	}
+	return why, err
+}
+
+// plan reads the rows of all shards that have replicas, and replaces the list of moves.
+func (b *balancer) plan(ctx context.Context, here []catalog.BrokerRow) error {
+	l := layout{pinned: b.failed, keepReplicas: b.Mover == nil || b.RebalanceRate <= 0}
+	for _, r := range here {
+		if !r.Draining && !b.Prober.Unresponsive(r.ID) {
+			l.brokers = append(l.brokers, r)
+		}
+		for row, err := range b.cat.EachHeld(ctx, r.ID) {
+			if err != nil {
+				return err
+			}
+			if row.Leader.Broker == r.ID {
+				l.shards = append(l.shards, row)
+			}
+		}
+	}
+	p := planMoves(l)
+	b.moves, b.planned, b.partial, b.leaders = p.moves, true, p.partial, !b.started && !p.unevenReplicas
+	if b.leaders { // The replicas are within the tolerance, so they stay.
+		l.keepReplicas = true
+		if p = planMoves(l); !p.unevenLeaders {
+			p.moves = nil
+		}
+		b.moves = p.moves
+	}
+	return nil
+}
+
+// batch makes about one second's worth of moves, and sets the time of the next batch.
+func (b *balancer) batch(ctx context.Context, here []catalog.BrokerRow) error {
+	if !b.started {
+		b.Logger.Info("rebalancing replicas and leaders", "moves", len(b.moves))
+	}
+	b.started, b.leaders = true, false
+	b.Progress.set(b.moves, "")
+	began := time.Now()
+	n, seconds := batchSize(b.moves, b.RebalanceRate)
+	errs, slots := make([]error, n), make(chan struct{}, concurrentMoves)
+	var running sync.WaitGroup
+	for i, m := range b.moves[:n] {
+		slots <- struct{}{}
+		running.Go(func() {
+			errs[i] = b.execute(ctx, here, m)
+			<-slots
+		})
+	}
+	running.Wait()
+	if err := errors.Join(errs...); final(err) || ctx.Err() != nil {
+		return err
+	}
+	failures := 0
+	for i, m := range b.moves[:n] {
+		if errs[i] == nil {
+			b.Progress.moved(m)
+			continue
+		}
+		b.failed[m.shard], b.planned = true, false
+		if !is(errs[i], errObsolete, meta.ErrNotFound) {
+			failures++
+			b.Progress.failures.Inc()
+			b.Logger.Warn("a move for rebalancing failed; other shards are moved instead", "shard", m.shard.String(), "from", m.from.Broker, "to", m.to.Broker, "error", errs[i])
+		}
+	}
+	b.moves = b.moves[n:]
+	b.Progress.set(b.moves, "")
+	if failures > 0 {
+		b.backOff(longestRetry)
+	} else {
+		b.backoff = 0
+	}
+	if next := began.Add(time.Duration(seconds * float64(time.Second))); next.After(b.due) {
+		b.due = next
+	}
+	return nil
+}
+
+// batchSize returns how many of the first moves make up a batch, and how many seconds the rates
+// allot to them. A batch has each shard once, because its moves run concurrently.
+func batchSize(moves []move, replicasPerSecond float64) (n int, seconds float64) {
+	var replicas, handovers float64
+	shards := map[meta.ShardID]bool{}
+	for _, m := range moves {
+		if shards[m.shard] || handovers == handoversPerSecond || !m.leadership && replicas >= math.Ceil(replicasPerSecond) {
+			break
+		}
+		shards[m.shard] = true
+		if m.leadership {
+			handovers++
+		} else {
+			replicas++
+			seconds = replicas / replicasPerSecond
+		}
+	}
+	return len(shards), max(seconds, handovers/handoversPerSecond)
+}
+
+var errObsolete = errors.New("the shard has changed since the move was planned")
+
+// execute makes one move. It reads the shard's row before every step, so a shard that has begun
+// to hibernate since the plan was made is left alone.
+func (b *balancer) execute(ctx context.Context, here []catalog.BrokerRow, m move) error {
+	registration := func(of meta.Member) (catalog.BrokerRow, error) {
+		if i := slices.IndexFunc(here, func(r catalog.BrokerRow) bool { return member(r) == of }); i >= 0 {
+			return here[i], nil
+		}
+		return catalog.BrokerRow{}, errObsolete
+	}
+	added, failures := false, 0
+	for range 4 + moveAttempts {
+		row, err := b.cat.Shard(ctx, m.shard)
+		if err != nil {
+			return err
+		}
+		var at catalog.BrokerRow
+		switch next, members := m.next(row, added); next {
+		case moveDone:
+			return nil
+		case moveObsolete:
+			return errObsolete
+		case grantReceiver:
+			if at, err = registration(m.to); err == nil {
+				_, err = b.grant(ctx, row, at)
+			}
+		case changeMembers:
+			added = added || len(members) > len(row.Members)
+			if at, err = registration(row.Leader); err == nil {
+				_, err = b.ask(ctx, at, row, members)
+			}
+		}
+		if err == nil {
+			continue
+		}
+		// Only a move with several steps is retried here, because it would leave a second replica.
+		if failures++; !added || failures == moveAttempts || final(err) {
+			return err
+		}
+		pause(ctx, time.Second)
+	}
+	return meta.Errorf(meta.ErrConflict, "shard %s keeps changing during the move", m.shard)
 }

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/run"
@@ -38,9 +40,17 @@ type Options struct {
 	// DrainAfter is how long a broker may drain before its members are moved, so that
 	// a planned restart copies nothing; 0 means 30 s. It hands over what it leads at once.
 	DrainAfter time.Duration
-	// BalanceAfter is how long registrations must not change before leaderships are
-	// evened out; 0 means 1 minute.
+	// BalanceAfter is how long registrations must not change before leaderships alone are
+	// evened out; 0 means 1 minute. Replicas start to move after at most 10 s.
 	BalanceAfter time.Duration
+	// RebalanceRate is the most replicas that are moved per second to even out the brokers.
+	// With 0, only leadership is evened out.
+	RebalanceRate float64
+	// Unhealthy says what is wrong with the cluster, or returns "". Rebalancing pauses while
+	// something is. If it is nil, only the registrations are considered.
+	Unhealthy func(context.Context) (string, error)
+	// Progress receives the state of rebalancing. It may be nil.
+	Progress *Progress
 	// Patience is how long half of the brokers may be gone, all at once, before
 	// they are taken for lost; 0 means 2 s.
 	Patience time.Duration
@@ -67,6 +77,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.BalanceAfter == 0 {
 		o.BalanceAfter = time.Minute
+	}
+	if o.Progress == nil {
+		o.Progress = NewProgress(prometheus.NewRegistry())
 	}
 	if o.Patience == 0 {
 		o.Patience = 2 * time.Second

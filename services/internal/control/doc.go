@@ -23,6 +23,9 @@
 //	draining                          goes to other members    moves after DrainAfter
 //	unresponsive, see [Prober]        goes to other members    stays
 //
+// After the brokers have changed, the balancer evens out replicas and leaders at a bounded
+// rate. The pure function planMoves decides which ones move.
+//
 // # Rules that hold
 //
 //   - Who counts in a shard is its row's members with the storage ids that stand

@@ -25,6 +25,7 @@ func (s *healthService) GetClusterHealth(ctx context.Context, r *varvev1.GetClus
 		HealthyShards: uint64(c.Healthy), OfflineShards: uint64(c.Offline), UnderReplicatedShards: uint64(c.UnderReplicated),
 		UnarchivableShards: uint64(c.Unarchivable), More: c.More, Problems: c.Problems, ArchiveLag: durationpb.New(c.ArchiveLag),
 	}
+	out.Rebalancing = rebalancingOut(c.Rebalancing)
 	for _, shard := range c.Shards {
 		out.Shards = append(out.Shards, &varvev1.UnhealthyShard{
 			Shard: shardNameOut(shard.ID), Offline: shard.Offline, UnderReplicated: shard.UnderReplicated, Unarchivable: shard.Unarchivable, Reasons: shard.Reasons,
@@ -39,6 +40,7 @@ func (s *healthService) GetBrokerHealth(ctx context.Context, _ *varvev1.GetBroke
 		return nil, err
 	}
 	out := &varvev1.GetBrokerHealthResponse{Member: memberOut(r.Member), Problems: r.Problems, ArchiveLag: durationpb.New(r.ArchiveLag)}
+	out.Rebalancing = rebalancingOut(r.Rebalancing)
 	for _, id := range slices.SortedFunc(maps.Keys(r.Shards), meta.ShardID.Compare) {
 		shard := r.Shards[id]
 		out.Shards = append(out.Shards, &varvev1.ShardReport{

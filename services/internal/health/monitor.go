@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -25,6 +26,8 @@ type Options struct {
 	CatalogMember func() (CatalogMember, bool)
 	// Bucket returns an error while the broker must not write to the bucket.
 	Bucket func() error
+	// Rebalancing returns the work that this broker has left as the controller.
+	Rebalancing func() Rebalancing
 }
 
 // CatalogMember describes the catalog member in this process.
@@ -44,6 +47,9 @@ func New(o Options) *Monitor {
 	if o.Bucket == nil {
 		o.Bucket = func() error { return nil }
 	}
+	if o.Rebalancing == nil {
+		o.Rebalancing = func() Rebalancing { return Rebalancing{} }
+	}
 	return &Monitor{o}
 }
 
@@ -55,6 +61,8 @@ type Cluster struct {
 	More       bool    // more shards have a problem than Shards names
 	Problems   []string
 	ArchiveLag time.Duration
+
+	Rebalancing Rebalancing // It is no problem, and does not make the cluster unhealthy.
 }
 
 // Cluster judges every shard that has replicas, and names at most limit unhealthy ones.
@@ -87,6 +95,7 @@ func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) 
 			c.Problems = append(c.Problems, fmt.Sprintf("broker %s: %s", b.ID, p))
 		}
 		c.ArchiveLag = max(c.ArchiveLag, w.report.ArchiveLag)
+		c.Rebalancing = cmp.Or(c.Rebalancing, w.report.Rebalancing)
 		if !b.Draining {
 			usable++
 		}

@@ -18,6 +18,14 @@ type Report struct {
 	Shards     map[meta.ShardID]ShardReport // only shards with a problem
 	Problems   []string                     // of the broker as a whole
 	ArchiveLag time.Duration
+	// Rebalancing is zero unless the broker is the controller.
+	Rebalancing Rebalancing
+}
+
+// Rebalancing is the work that the controller has left to even out the brokers.
+type Rebalancing struct {
+	Replicas, Leaders int    // The moves that are planned and not yet made.
+	Paused            string // Why the moves wait, or "" if they are being made.
 }
 
 // ShardReport is what one broker knows about a problem of one shard.
@@ -36,7 +44,7 @@ type Fault struct {
 // Report returns this broker's report. It visits every shard that the broker holds.
 func (m *Monitor) Report() Report {
 	b := m.opts.Broker
-	r := Report{Shards: map[meta.ShardID]ShardReport{}, Problems: m.problems()}
+	r := Report{Shards: map[meta.ShardID]ShardReport{}, Problems: m.problems(), Rebalancing: m.opts.Rebalancing()}
 	r.Member, _ = b.Identity()
 	for id, why := range b.Ailing() {
 		r.Shards[id] = ShardReport{Faulty: []Fault{{r.Member, why.Error()}}}

@@ -36,6 +36,7 @@ func (n *Node) runController(ctx context.Context, s *catalog.Session, prober *co
 	o := control.Options{
 		Catalog: n.Backend.Catalog, Session: s, Logger: n.opts.Logger, Copies: cfg.Copies,
 		Mover: n.opts.Transport.Mover, Prober: prober, DrainAfter: cfg.Test.DrainAfter, Now: n.opts.Now,
+		RebalanceRate: cfg.RebalanceRate, Unhealthy: n.opts.Transport.Unhealthy, Progress: n.progress,
 	}
 	if cfg.SnapshotEvery > 0 {
 		o.Schedule = &control.Schedule{Every: cfg.SnapshotEvery, Keep: cfg.SnapshotKeep, Take: n.takeSnapshot, Drop: n.Broker.Snapshots().Drop}

@@ -55,6 +55,8 @@ type Transport struct {
 	Survey  func(context.Context, catalog.BrokerRow, meta.ShardID) (*broker.Copy, error)
 	Capture func(context.Context, catalog.BrokerRow, []meta.ShardID) ([]broker.Captured, error)
 	Mover   control.Mover
+
+	Unhealthy func(context.Context) (string, error)
 }
 
 // Node is a broker with its catalog, bucket and log. It runs once. One goroutine calls its methods.
@@ -68,11 +70,14 @@ type Node struct {
 	certs   *certs.Source // nil without TLS
 	step    func(string)  // is told what the start is waiting for
 	stopped bool          // Stop has closed the broker
+
+	progress *control.Progress
 }
 
 // New returns a node that has opened nothing yet. The caller must call [Node.Close].
 func New(o Options) *Node {
 	n := &Node{Group: run.NewGroup(context.Background()), Registry: run.Registry(), opts: o, step: func(string) {}}
+	n.progress = control.NewProgress(n.Registry)
 	if o.FS == nil {
 		n.opts.FS = vfs.OS()
 	}

@@ -39,6 +39,8 @@ type server struct {
 	peers  *peer.Node // set when the broker opens
 	edge   *edge.Server
 	calls  atomic.Int64 // client requests in progress
+
+	monitor atomic.Pointer[health.Monitor] // set when the edge opens
 }
 
 // Serve runs a server until ctx ends, which stops it gracefully, or until a part fails. It calls
@@ -92,7 +94,7 @@ func Serve(ctx context.Context, o Options, ready func(address string)) (err erro
 // transport reaches the other brokers over the network.
 func (s *server) transport() *Transport {
 	return &Transport{
-		Probe: s.remote.probe, Survey: s.remote.survey, Capture: s.remote.capture, Mover: s.remote,
+		Probe: s.remote.probe, Survey: s.remote.survey, Capture: s.remote.capture, Mover: s.remote, Unhealthy: s.unhealthy,
 		Connect: func(self peer.Identity, h peer.Handler, group *run.Group) broker.Network {
 			s.peers = peer.New(peer.Options{Self: self, Handler: h, Group: group, Logger: s.log, Dialer: s.remote.dialer})
 			return s.peers
@@ -106,7 +108,7 @@ func (s *server) openEdge() {
 	peers := edge.NewPeers(s.remote.dialer)
 	o := api.Options{
 		Broker: n.Broker, Catalog: b.Catalog, CatalogMembers: b.Etcd, Peers: peers, Logger: s.log, Now: n.opts.Now,
-		Versioned: b.Bucket.Versioned, BucketError: b.Bucket.Err,
+		Versioned: b.Bucket.Versioned, BucketError: b.Bucket.Err, Rebalancing: n.rebalancing,
 		CatalogMember: func() (health.CatalogMember, bool) {
 			stats, ok := b.Etcd.Stats()
 			return health.CatalogMember(stats), ok
@@ -117,6 +119,7 @@ func (s *server) openEdge() {
 	}
 	service := api.New(o)
 	s.edge = edge.New(edge.Options{Service: service, Peers: peers, Logger: s.log, Registry: n.Registry, Arriving: s.cfg.RequestMemory()})
+	s.monitor.Store(service.Monitor())
 	metrics := health.NewMetrics(service.Monitor())
 	n.Group.Go("health", metrics.Run)
 	n.Registry.MustRegister(metrics)

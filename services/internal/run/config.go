@@ -2,6 +2,7 @@ package run
 
 import (
 	"fmt"
+	"math"
 	"net"
 	"net/url"
 	"path/filepath"
@@ -62,6 +63,8 @@ type Config struct {
 	ShutdownTimeout time.Duration // how long a graceful stop may take
 	LogLevel        string        // debug, info, warn, error
 	LogFormat       string        // text, json
+
+	RebalanceRate float64 // replicas moved per second to even out the brokers; 0: none
 }
 
 // Catalog says where the cluster's catalog is. All empty: in this process alone.
@@ -137,6 +140,9 @@ func (c *Config) validate() error {
 	}
 	if c.UploadConcurrency < 1 || c.UploadConcurrency > 64 {
 		return fmt.Errorf("--upload-concurrency is %d: it must be 1 to 64", c.UploadConcurrency)
+	}
+	if r := c.RebalanceRate; r != 0 && (r < 0.001 || r > 1000 || math.IsNaN(r)) {
+		return fmt.Errorf("--rebalance-rate is %v: it must be 0.001 to 1000, or 0 to move no replicas", r)
 	}
 	if c.SweepGrace < 0 {
 		return fmt.Errorf("--sweep-grace is %v: it must not be negative", unit.Duration(c.SweepGrace))

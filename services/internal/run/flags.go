@@ -91,6 +91,7 @@ func (c *Config) bindCluster(flags *pflag.FlagSet) {
 	flags.StringVar(&c.Zone, "zone", "", "failure domain of this broker, such as a rack or an availability zone; a shard's replicas are spread over zones")
 	flags.StringVar(&c.Advertise, "advertise", "", "HOST:PORT at which clients and other brokers reach this broker (default: --listen, with a wildcard host replaced by this machine's address)")
 	flags.IntVar(&c.Copies, "replicas", 3, "number of replicas of each shard, 1 to 7; a smaller cluster keeps one on each broker")
+	flags.Float64Var(&c.RebalanceRate, "rebalance-rate", 4, "most replicas to move per second to even out the brokers, as after one is added; 0 moves none; use the same value on every broker")
 	flags.StringToStringVar(&c.Reach, "reach", nil, "addresses to use for other brokers in place of those they advertise, as BROKER=HOST:PORT,...")
 }
 

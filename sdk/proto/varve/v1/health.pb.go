@@ -87,7 +87,9 @@ type GetClusterHealthResponse struct {
 	// Problems of whole brokers, one sentence each.
 	Problems []string `protobuf:"bytes,7,rep,name=problems,proto3" json:"problems,omitempty"`
 	// The age of the oldest record that is not archived yet.
-	ArchiveLag    *durationpb.Duration `protobuf:"bytes,8,opt,name=archive_lag,json=archiveLag,proto3" json:"archive_lag,omitempty"`
+	ArchiveLag *durationpb.Duration `protobuf:"bytes,8,opt,name=archive_lag,json=archiveLag,proto3" json:"archive_lag,omitempty"`
+	// The moves that the controller has planned; absent if there are none.
+	Rebalancing   *Rebalancing `protobuf:"bytes,9,opt,name=rebalancing,proto3" json:"rebalancing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -178,6 +180,77 @@ func (x *GetClusterHealthResponse) GetArchiveLag() *durationpb.Duration {
 	return nil
 }
 
+func (x *GetClusterHealthResponse) GetRebalancing() *Rebalancing {
+	if x != nil {
+		return x.Rebalancing
+	}
+	return nil
+}
+
+// The work that the controller has left to even out the brokers.
+type Rebalancing struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Replicas that are still to move.
+	Replicas uint64 `protobuf:"varint,1,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	// Leaders that are still to move.
+	Leaders uint64 `protobuf:"varint,2,opt,name=leaders,proto3" json:"leaders,omitempty"`
+	// Why the moves wait; empty while they are being made.
+	Paused        string `protobuf:"bytes,3,opt,name=paused,proto3" json:"paused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Rebalancing) Reset() {
+	*x = Rebalancing{}
+	mi := &file_varve_v1_health_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rebalancing) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rebalancing) ProtoMessage() {}
+
+func (x *Rebalancing) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_health_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rebalancing.ProtoReflect.Descriptor instead.
+func (*Rebalancing) Descriptor() ([]byte, []int) {
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Rebalancing) GetReplicas() uint64 {
+	if x != nil {
+		return x.Replicas
+	}
+	return 0
+}
+
+func (x *Rebalancing) GetLeaders() uint64 {
+	if x != nil {
+		return x.Leaders
+	}
+	return 0
+}
+
+func (x *Rebalancing) GetPaused() string {
+	if x != nil {
+		return x.Paused
+	}
+	return ""
+}
+
 // A shard with a problem.
 type UnhealthyShard struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -197,7 +270,7 @@ type UnhealthyShard struct {
 
 func (x *UnhealthyShard) Reset() {
 	*x = UnhealthyShard{}
-	mi := &file_varve_v1_health_proto_msgTypes[2]
+	mi := &file_varve_v1_health_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -209,7 +282,7 @@ func (x *UnhealthyShard) String() string {
 func (*UnhealthyShard) ProtoMessage() {}
 
 func (x *UnhealthyShard) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[2]
+	mi := &file_varve_v1_health_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -222,7 +295,7 @@ func (x *UnhealthyShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnhealthyShard.ProtoReflect.Descriptor instead.
 func (*UnhealthyShard) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{2}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *UnhealthyShard) GetShard() *ShardName {
@@ -269,7 +342,7 @@ type GetBrokerHealthRequest struct {
 
 func (x *GetBrokerHealthRequest) Reset() {
 	*x = GetBrokerHealthRequest{}
-	mi := &file_varve_v1_health_proto_msgTypes[3]
+	mi := &file_varve_v1_health_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -281,7 +354,7 @@ func (x *GetBrokerHealthRequest) String() string {
 func (*GetBrokerHealthRequest) ProtoMessage() {}
 
 func (x *GetBrokerHealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[3]
+	mi := &file_varve_v1_health_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -294,7 +367,7 @@ func (x *GetBrokerHealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBrokerHealthRequest.ProtoReflect.Descriptor instead.
 func (*GetBrokerHealthRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{3}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{4}
 }
 
 // What one broker knows about its own health.
@@ -307,14 +380,16 @@ type GetBrokerHealthResponse struct {
 	// Problems of the broker as a whole, one sentence each.
 	Problems []string `protobuf:"bytes,3,rep,name=problems,proto3" json:"problems,omitempty"`
 	// The age of the oldest unarchived record in the shards that the broker leads.
-	ArchiveLag    *durationpb.Duration `protobuf:"bytes,4,opt,name=archive_lag,json=archiveLag,proto3" json:"archive_lag,omitempty"`
+	ArchiveLag *durationpb.Duration `protobuf:"bytes,4,opt,name=archive_lag,json=archiveLag,proto3" json:"archive_lag,omitempty"`
+	// The moves that the broker has planned as the controller; absent if there are none.
+	Rebalancing   *Rebalancing `protobuf:"bytes,5,opt,name=rebalancing,proto3" json:"rebalancing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetBrokerHealthResponse) Reset() {
 	*x = GetBrokerHealthResponse{}
-	mi := &file_varve_v1_health_proto_msgTypes[4]
+	mi := &file_varve_v1_health_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -326,7 +401,7 @@ func (x *GetBrokerHealthResponse) String() string {
 func (*GetBrokerHealthResponse) ProtoMessage() {}
 
 func (x *GetBrokerHealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[4]
+	mi := &file_varve_v1_health_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -339,7 +414,7 @@ func (x *GetBrokerHealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBrokerHealthResponse.ProtoReflect.Descriptor instead.
 func (*GetBrokerHealthResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{4}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetBrokerHealthResponse) GetMember() *ShardMember {
@@ -370,6 +445,13 @@ func (x *GetBrokerHealthResponse) GetArchiveLag() *durationpb.Duration {
 	return nil
 }
 
+func (x *GetBrokerHealthResponse) GetRebalancing() *Rebalancing {
+	if x != nil {
+		return x.Rebalancing
+	}
+	return nil
+}
+
 // What one broker knows about a problem of one shard.
 type ShardReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -387,7 +469,7 @@ type ShardReport struct {
 
 func (x *ShardReport) Reset() {
 	*x = ShardReport{}
-	mi := &file_varve_v1_health_proto_msgTypes[5]
+	mi := &file_varve_v1_health_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -399,7 +481,7 @@ func (x *ShardReport) String() string {
 func (*ShardReport) ProtoMessage() {}
 
 func (x *ShardReport) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[5]
+	mi := &file_varve_v1_health_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -412,7 +494,7 @@ func (x *ShardReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardReport.ProtoReflect.Descriptor instead.
 func (*ShardReport) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{5}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ShardReport) GetShard() *ShardName {
@@ -449,7 +531,7 @@ const file_varve_v1_health_proto_rawDesc = "" +
 	"\n" +
 	"\x15varve/v1/health.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16varve/v1/cluster.proto\"/\n" +
 	"\x17GetClusterHealthRequest\x12\x14\n" +
-	"\x05limit\x18\x01 \x01(\rR\x05limit\"\xef\x02\n" +
+	"\x05limit\x18\x01 \x01(\rR\x05limit\"\xa8\x03\n" +
 	"\x18GetClusterHealthResponse\x12%\n" +
 	"\x0ehealthy_shards\x18\x01 \x01(\x04R\rhealthyShards\x12%\n" +
 	"\x0eoffline_shards\x18\x02 \x01(\x04R\rofflineShards\x126\n" +
@@ -459,20 +541,26 @@ const file_varve_v1_health_proto_rawDesc = "" +
 	"\x04more\x18\x06 \x01(\bR\x04more\x12\x1a\n" +
 	"\bproblems\x18\a \x03(\tR\bproblems\x12:\n" +
 	"\varchive_lag\x18\b \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"archiveLag\"\xbe\x01\n" +
+	"archiveLag\x127\n" +
+	"\vrebalancing\x18\t \x01(\v2\x15.varve.v1.RebalancingR\vrebalancing\"[\n" +
+	"\vRebalancing\x12\x1a\n" +
+	"\breplicas\x18\x01 \x01(\x04R\breplicas\x12\x18\n" +
+	"\aleaders\x18\x02 \x01(\x04R\aleaders\x12\x16\n" +
+	"\x06paused\x18\x03 \x01(\tR\x06paused\"\xbe\x01\n" +
 	"\x0eUnhealthyShard\x12)\n" +
 	"\x05shard\x18\x01 \x01(\v2\x13.varve.v1.ShardNameR\x05shard\x12\x18\n" +
 	"\aoffline\x18\x02 \x01(\bR\aoffline\x12)\n" +
 	"\x10under_replicated\x18\x03 \x01(\bR\x0funderReplicated\x12\"\n" +
 	"\funarchivable\x18\x04 \x01(\bR\funarchivable\x12\x18\n" +
 	"\areasons\x18\x05 \x03(\tR\areasons\"\x18\n" +
-	"\x16GetBrokerHealthRequest\"\xcf\x01\n" +
+	"\x16GetBrokerHealthRequest\"\x88\x02\n" +
 	"\x17GetBrokerHealthResponse\x12-\n" +
 	"\x06member\x18\x01 \x01(\v2\x15.varve.v1.ShardMemberR\x06member\x12-\n" +
 	"\x06shards\x18\x02 \x03(\v2\x15.varve.v1.ShardReportR\x06shards\x12\x1a\n" +
 	"\bproblems\x18\x03 \x03(\tR\bproblems\x12:\n" +
 	"\varchive_lag\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"archiveLag\"\xbd\x01\n" +
+	"archiveLag\x127\n" +
+	"\vrebalancing\x18\x05 \x01(\v2\x15.varve.v1.RebalancingR\vrebalancing\"\xbd\x01\n" +
 	"\vShardReport\x12)\n" +
 	"\x05shard\x18\x01 \x01(\v2\x13.varve.v1.ShardNameR\x05shard\x12-\n" +
 	"\x06faulty\x18\x02 \x03(\v2\x15.varve.v1.MissingCopyR\x06faulty\x12/\n" +
@@ -494,38 +582,41 @@ func file_varve_v1_health_proto_rawDescGZIP() []byte {
 	return file_varve_v1_health_proto_rawDescData
 }
 
-var file_varve_v1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_varve_v1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_varve_v1_health_proto_goTypes = []any{
 	(*GetClusterHealthRequest)(nil),  // 0: varve.v1.GetClusterHealthRequest
 	(*GetClusterHealthResponse)(nil), // 1: varve.v1.GetClusterHealthResponse
-	(*UnhealthyShard)(nil),           // 2: varve.v1.UnhealthyShard
-	(*GetBrokerHealthRequest)(nil),   // 3: varve.v1.GetBrokerHealthRequest
-	(*GetBrokerHealthResponse)(nil),  // 4: varve.v1.GetBrokerHealthResponse
-	(*ShardReport)(nil),              // 5: varve.v1.ShardReport
-	(*durationpb.Duration)(nil),      // 6: google.protobuf.Duration
-	(*ShardName)(nil),                // 7: varve.v1.ShardName
-	(*ShardMember)(nil),              // 8: varve.v1.ShardMember
-	(*MissingCopy)(nil),              // 9: varve.v1.MissingCopy
+	(*Rebalancing)(nil),              // 2: varve.v1.Rebalancing
+	(*UnhealthyShard)(nil),           // 3: varve.v1.UnhealthyShard
+	(*GetBrokerHealthRequest)(nil),   // 4: varve.v1.GetBrokerHealthRequest
+	(*GetBrokerHealthResponse)(nil),  // 5: varve.v1.GetBrokerHealthResponse
+	(*ShardReport)(nil),              // 6: varve.v1.ShardReport
+	(*durationpb.Duration)(nil),      // 7: google.protobuf.Duration
+	(*ShardName)(nil),                // 8: varve.v1.ShardName
+	(*ShardMember)(nil),              // 9: varve.v1.ShardMember
+	(*MissingCopy)(nil),              // 10: varve.v1.MissingCopy
 }
 var file_varve_v1_health_proto_depIdxs = []int32{
-	2,  // 0: varve.v1.GetClusterHealthResponse.shards:type_name -> varve.v1.UnhealthyShard
-	6,  // 1: varve.v1.GetClusterHealthResponse.archive_lag:type_name -> google.protobuf.Duration
-	7,  // 2: varve.v1.UnhealthyShard.shard:type_name -> varve.v1.ShardName
-	8,  // 3: varve.v1.GetBrokerHealthResponse.member:type_name -> varve.v1.ShardMember
-	5,  // 4: varve.v1.GetBrokerHealthResponse.shards:type_name -> varve.v1.ShardReport
-	6,  // 5: varve.v1.GetBrokerHealthResponse.archive_lag:type_name -> google.protobuf.Duration
-	7,  // 6: varve.v1.ShardReport.shard:type_name -> varve.v1.ShardName
-	9,  // 7: varve.v1.ShardReport.faulty:type_name -> varve.v1.MissingCopy
-	9,  // 8: varve.v1.ShardReport.lagging:type_name -> varve.v1.MissingCopy
-	0,  // 9: varve.v1.HealthService.GetClusterHealth:input_type -> varve.v1.GetClusterHealthRequest
-	3,  // 10: varve.v1.HealthService.GetBrokerHealth:input_type -> varve.v1.GetBrokerHealthRequest
-	1,  // 11: varve.v1.HealthService.GetClusterHealth:output_type -> varve.v1.GetClusterHealthResponse
-	4,  // 12: varve.v1.HealthService.GetBrokerHealth:output_type -> varve.v1.GetBrokerHealthResponse
-	11, // [11:13] is the sub-list for method output_type
-	9,  // [9:11] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	3,  // 0: varve.v1.GetClusterHealthResponse.shards:type_name -> varve.v1.UnhealthyShard
+	7,  // 1: varve.v1.GetClusterHealthResponse.archive_lag:type_name -> google.protobuf.Duration
+	2,  // 2: varve.v1.GetClusterHealthResponse.rebalancing:type_name -> varve.v1.Rebalancing
+	8,  // 3: varve.v1.UnhealthyShard.shard:type_name -> varve.v1.ShardName
+	9,  // 4: varve.v1.GetBrokerHealthResponse.member:type_name -> varve.v1.ShardMember
+	6,  // 5: varve.v1.GetBrokerHealthResponse.shards:type_name -> varve.v1.ShardReport
+	7,  // 6: varve.v1.GetBrokerHealthResponse.archive_lag:type_name -> google.protobuf.Duration
+	2,  // 7: varve.v1.GetBrokerHealthResponse.rebalancing:type_name -> varve.v1.Rebalancing
+	8,  // 8: varve.v1.ShardReport.shard:type_name -> varve.v1.ShardName
+	10, // 9: varve.v1.ShardReport.faulty:type_name -> varve.v1.MissingCopy
+	10, // 10: varve.v1.ShardReport.lagging:type_name -> varve.v1.MissingCopy
+	0,  // 11: varve.v1.HealthService.GetClusterHealth:input_type -> varve.v1.GetClusterHealthRequest
+	4,  // 12: varve.v1.HealthService.GetBrokerHealth:input_type -> varve.v1.GetBrokerHealthRequest
+	1,  // 13: varve.v1.HealthService.GetClusterHealth:output_type -> varve.v1.GetClusterHealthResponse
+	5,  // 14: varve.v1.HealthService.GetBrokerHealth:output_type -> varve.v1.GetBrokerHealthResponse
+	13, // [13:15] is the sub-list for method output_type
+	11, // [11:13] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_health_proto_init() }
@@ -540,7 +631,7 @@ func file_varve_v1_health_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_health_proto_rawDesc), len(file_varve_v1_health_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

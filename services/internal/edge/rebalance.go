@@ -1,0 +1,17 @@
+package edge
+
+import (
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/api"
+)
+
+func rebalancingOut(r api.Rebalancing) *varvev1.Rebalancing {
+	if r == (api.Rebalancing{}) {
+		return nil
+	}
+	return &varvev1.Rebalancing{Replicas: uint64(r.Replicas), Leaders: uint64(r.Leaders), Paused: r.Paused}
+}
+
+func rebalancingIn(m *varvev1.Rebalancing) api.Rebalancing {
+	return api.Rebalancing{Replicas: int(m.GetReplicas()), Leaders: int(m.GetLeaders()), Paused: m.GetPaused()}
+}
