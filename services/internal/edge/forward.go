@@ -33,6 +33,7 @@ type forwarder struct {
 // Do implements connect.HTTPClient. It adds the headers of a forwarded request, and recognizes
 // the failures after which the leader certainly did not run the request.
 func (f *forwarder) Do(r *http.Request) (*http.Response, error) {
+	injectTrace(r)
 	r.Header.Set(forwardedHeader, "1")
 	r.Header.Set(link.ClusterHeader, f.hop.Cluster)
 	if token := f.hop.Principal.Token(); token != "" {

@@ -23,6 +23,7 @@ func (w *watcher) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 			out, err = next(ctx, r)
 		}
 		err = wire(err)
+		annotateSpan(ctx, r.Any(), err)
 		w.done(r.Spec().Procedure, start, err)
 		c.answer()
 		return out, err
@@ -48,6 +49,7 @@ func (w *watcher) WrapStreamingHandler(next connect.StreamingHandlerFunc) connec
 			defer late()
 		}
 		err := wire(next(ctx, &guarded{conn, c}))
+		annotateSpan(ctx, nil, err)
 		w.done(conn.Spec().Procedure, start, err)
 		c.answer()
 		return err

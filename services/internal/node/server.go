@@ -79,13 +79,18 @@ func Serve(ctx context.Context, o Options, ready func(address string)) (err erro
 	if s.cfg.UnreachableByPeers(advertised) {
 		s.log.Warn("this broker advertises a loopback address, which other machines cannot reach: set --listen or --advertise", "address", advertised)
 	}
+	tracer, stopTracing, err := s.cfg.Tracer(ctx, o.Version, s.log, s.node.Registry)
+	if err != nil {
+		return err
+	}
+	defer stopTracing()
 	startup := s.ports.accept(s.node.Group, s.node.Registry)
 	s.node.step = startup.Step
 	if err := s.node.Open(ctx, s.cfg.WithScheme(advertised)); err != nil {
 		return cmp.Or(context.Cause(ctx), err) // A signal during the start is not a failure.
 	}
 	s.openEdge()
-	startup.Finish(s.handler())
+	startup.Finish(edge.Traced(tracer, s.handler()))
 	s.log.Info("serving", "address", s.ports.address(), "data", s.cfg.Data, "objects", s.node.Backend.Bucket.Location())
 	ready(s.ports.address())
 	return s.wait(ctx)

@@ -65,6 +65,7 @@ type Config struct {
 	LogFormat       string        // text, json
 
 	RebalanceRate float64 // replicas moved per second to even out the brokers; 0: none
+	OTLPEndpoint  string  // URL of the collector of traces; empty: as the OTEL_ variables say
 }
 
 // Catalog says where the cluster's catalog is. All empty: in this process alone.
