@@ -38,6 +38,7 @@ func dependencies() []dependency {
 		{"redis", debian("redis-server", "redis-server")},
 		{"rabbitmq", debian(cmp.Or(os.Getenv("RABBITMQ_SERVER"), "/usr/lib/rabbitmq/bin/rabbitmq-server"), "rabbitmq-server")},
 		{"seaweedfs", seaweedfs.Install},
+		{"prometheus", debian("promtool", "prometheus")},
 		{"podman", debian("podman", "podman")},
 		{"runc", debian("runc", "runc")},
 		{"ip", debian("ip", "iproute2")},

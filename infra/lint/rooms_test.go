@@ -99,6 +99,7 @@ var rooms = []room{
 	{path: "infra/bareetcd", may: []string{"meta/etcdkv"}},
 	{path: "infra/apt"},
 	{path: "infra/conda"},
+	{path: "infra/deploy/monitoring", tests: []string{"infra/apt", "infra/server"}},
 	{path: "infra/deploy", may: []string{"infra/minio", "infra/server", "infra/store"}, tests: []string{"infra/apt", "infra/conda", "meta/etcdkv"}},
 	{path: "infra/gotest"},
 	{path: "infra/server"},

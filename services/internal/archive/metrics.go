@@ -25,6 +25,9 @@ func newMetrics(r prometheus.Registerer) metrics {
 			Name: "varve_append_throttled_total", Help: "Appends answered with THROTTLED, by cause: unarchivable, backlog, log or replicas.",
 		}, []string{"cause"}),
 	}
+	for _, cause := range []string{"unarchivable", "backlog", "log", "replicas"} {
+		m.throttled.WithLabelValues(cause) // A series that starts at 0 shows its first increase.
+	}
 	r.MustRegister(m.marks, m.bytes, m.merged, m.failures, m.throttled)
 	return m
 }

@@ -88,7 +88,7 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 	if len(a.Batch) > entry.MaxPayload {
 		return meta.Invalidf("batch has %d bytes: the maximum is %d", len(a.Batch), entry.MaxPayload)
 	}
-	size := len(a.Batch)
+	size, level, began := len(a.Batch), a.Level, b.events.latency.now()
 	s, room := b.admitNow(id, a.Via, int64(size))
 	if s == nil {
 		var err error
@@ -111,6 +111,7 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 		if r.Settled && s.others == nil && pool != nil { // else it may be among the recent entries
 			pool.Put(data)
 		}
+		b.events.latency.observe(level, began)
 		b.events.appended(size, int64(r.Next-r.First), r.Duplicate)
 		if !r.Duplicate {
 			b.events.meters.appended(id.Stream, int64(r.Next-r.First), int64(size))

@@ -20,6 +20,7 @@ type events struct {
 
 	peerDrops *peerDrops
 	meters    meters
+	latency   *appendLatency
 
 	appendBatches, appendRecords, appendBytes, duplicates prometheus.Counter
 	refusals                                              *prometheus.CounterVec
@@ -44,7 +45,7 @@ func newEvents(logger *slog.Logger, metrics prometheus.Registerer) *events {
 		return c
 	}
 	e := &events{
-		logger: logger, metrics: metrics, peerDrops: newPeerDrops(logger, metrics),
+		logger: logger, metrics: metrics, peerDrops: newPeerDrops(logger, metrics), latency: newAppendLatency(metrics),
 		appendBatches: count("append_batches_total", "Batches stored."),
 		appendRecords: count("append_records_total", "Records stored."),
 		appendBytes:   count("append_bytes_total", "Bytes of batches stored, as encoded by the clients."),

@@ -81,3 +81,13 @@ func (b *Broker) MeasureRates(ctx context.Context, period time.Duration) (map[me
 	}
 	return one.counts, context.Cause(ctx)
 }
+
+// Leading counts the shards that this broker serves as their leader.
+func (b *Broker) Leading() (n int) {
+	for _, s := range b.shards.all() {
+		if s.serving.Load() {
+			n++
+		}
+	}
+	return n
+}

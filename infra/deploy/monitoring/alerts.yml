@@ -1,0 +1,157 @@
+# Alert rules for Prometheus. Each has cases in alerts_test.yml and an entry in infra/docs/runbook.md.
+groups:
+  - name: varve
+    rules:
+      - alert: VarveBrokerDown
+        expr: up{job=~".*varve.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.instance }} cannot be scraped.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebrokerdown
+      - alert: VarveAllBrokersDown
+        expr: absent(up{job=~".*varve.*"} == 1)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: No broker can be scraped.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveallbrokersdown
+      - alert: VarveBrokerNotReady
+        expr: varve_ready == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.instance }} runs but is not ready.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebrokernotready
+      - alert: VarveCatalogNoLeader
+        expr: varve_catalog_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Broker {{ $labels.instance }} finds no leader of the catalog.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecatalognoleader
+      - alert: VarveCatalogAlmostFull
+        expr: varve_catalog_used_bytes / varve_catalog_quota_bytes > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The catalog on {{ $labels.instance }} uses more than 80% of its quota.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecatalogalmostfull
+      - alert: VarveShardsOffline
+        expr: max by (job, namespace) (varve_shards_offline) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Some shards take no appends.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveshardsoffline
+      - alert: VarveShardsUnderReplicated
+        expr: max by (job, namespace) (varve_shards_under_replicated) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Some shards have too few working replicas.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveshardsunderreplicated
+      - alert: VarveShardsUnarchivable
+        expr: max by (job, namespace) (varve_shards_unarchivable) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Some shards cannot be archived.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveshardsunarchivable
+      - alert: VarveArchiveLagging
+        expr: varve_archive_lag_seconds > 1800
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.instance }} has records that have waited more than 30 minutes to be archived.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvearchivelagging
+      - alert: VarveLogAlmostFull
+        expr: varve_wal_live_bytes / varve_wal_budget_bytes > 0.75
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The write-ahead log of {{ $labels.instance }} is more than 75% full.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvelogalmostfull
+      - alert: VarveAppendsThrottled
+        expr: sum without (cause) (rate(varve_append_throttled_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.instance }} throttles appends for lack of space.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveappendsthrottled
+      - alert: VarveAppendsSlow
+        expr: histogram_quantile(0.99, rate(varve_append_seconds_bucket{ack="quorum"}[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The 99th percentile of append latency on {{ $labels.instance }} is above 500 ms.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveappendsslow
+      - alert: VarveDiskSlow
+        expr: histogram_quantile(0.99, rate(varve_wal_sync_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The 99th percentile of sync time on {{ $labels.instance }} is above 250 ms.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvediskslow
+      - alert: VarveRequestsFailing
+        expr: |-
+          sum without (procedure, code) (rate(varve_rpc_failures_total{code=~"internal|unknown|unavailable|data_loss"}[5m]))
+            / sum without (procedure) (rate(varve_rpc_seconds_count[5m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: More than 5% of the calls to {{ $labels.instance }} fail with a server error.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varverequestsfailing
+      - alert: VarveConnectionsNearLimit
+        expr: varve_client_connections / varve_client_connections_limit > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.instance }} has more than 90% of the client connections that it allows.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveconnectionsnearlimit
+      - alert: VarveDataAlarm
+        expr: |-
+          increase(varve_alarms_total[1h]) > 0
+            or (varve_alarms_total > 0 unless varve_alarms_total offset 1h)
+        labels: {severity: critical}
+        annotations:
+          summary: Broker {{ $labels.instance }} found corrupt or missing data in a shard or its log.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvedataalarm
+      - alert: VarveBucketAlarm
+        expr: |-
+          increase(varve_store_alarms_total[1h]) > 0
+            or (varve_store_alarms_total > 0 unless varve_store_alarms_total offset 1h)
+        labels: {severity: critical}
+        annotations:
+          summary: Broker {{ $labels.instance }} found corrupt or missing data in the bucket.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebucketalarm
+      - alert: VarveExpirySuspended
+        expr: varve_expiry_suspended == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.instance }} does not trust its clock and expires no records by age.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveexpirysuspended
+      - alert: VarveTombstonesUnwritten
+        expr: varve_unwritten_tombstones > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.instance }} cannot record deleted streams in the bucket.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvetombstonesunwritten
+      - alert: VarvePurgeStuck
+        expr: varve_gc_oldest_purge_age_seconds > 900
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.instance }} has not finished removing the objects of a deleted stream.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvepurgestuck
+      - alert: VarveRebalancingStalled
+        expr: |-
+          max by (job, namespace) (varve_rebalance_pending_moves) > 0
+            unless sum by (job, namespace) (increase(varve_rebalance_moves_total[20m])) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: Planned moves of replicas or leaders make no progress.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varverebalancingstalled

@@ -1,0 +1,471 @@
+# Run with: promtool test rules alerts_test.yml
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: VarveBrokerDown fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="varve",instance="b1"}', values: 0x120}
+    alert_rule_test:
+      - alertname: VarveBrokerDown
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 cannot be scraped.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebrokerdown
+  - name: VarveBrokerDown does not fire
+    interval: 1m
+    input_series:
+      - {series: 'up{job="varve",instance="b1"}', values: 1 1 1 0 0 1x100}
+      - {series: 'up{job="other",instance="o"}', values: 0x120}
+    alert_rule_test:
+      - alertname: VarveBrokerDown
+        eval_time: 4m
+        exp_alerts: []
+  - name: VarveAllBrokersDown fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="varve",instance="b1"}', values: 0x120}
+    alert_rule_test:
+      - alertname: VarveAllBrokersDown
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: No broker can be scraped.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveallbrokersdown
+  - name: VarveAllBrokersDown does not fire
+    interval: 1m
+    input_series:
+      - {series: 'up{job="varve",instance="b1"}', values: 0x120}
+      - {series: 'up{job="varve",instance="b2"}', values: 1x120}
+    alert_rule_test:
+      - alertname: VarveAllBrokersDown
+        eval_time: 4m
+        exp_alerts: []
+  - name: VarveBrokerNotReady fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_ready{job="varve",instance="b1"}', values: 0x120}
+    alert_rule_test:
+      - alertname: VarveBrokerNotReady
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 runs but is not ready.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebrokernotready
+  - name: VarveBrokerNotReady does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_ready{job="varve",instance="b1"}', values: 1x120}
+    alert_rule_test:
+      - alertname: VarveBrokerNotReady
+        eval_time: 6m
+        exp_alerts: []
+  - name: VarveCatalogNoLeader fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_catalog_has_leader{job="varve",instance="b1"}', values: 0x120}
+    alert_rule_test:
+      - alertname: VarveCatalogNoLeader
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 finds no leader of the catalog.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecatalognoleader
+  - name: VarveCatalogNoLeader does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_catalog_has_leader{job="varve",instance="b1"}', values: 1x120}
+    alert_rule_test:
+      - alertname: VarveCatalogNoLeader
+        eval_time: 2m
+        exp_alerts: []
+  - name: VarveCatalogAlmostFull fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_catalog_used_bytes{job="varve",instance="b1"}', values: 81x120}
+      - {series: 'varve_catalog_quota_bytes{job="varve",instance="b1"}', values: 100x120}
+    alert_rule_test:
+      - alertname: VarveCatalogAlmostFull
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: The catalog on b1 uses more than 80% of its quota.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecatalogalmostfull
+  - name: VarveCatalogAlmostFull does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_catalog_used_bytes{job="varve",instance="b1"}', values: 79x120}
+      - {series: 'varve_catalog_quota_bytes{job="varve",instance="b1"}', values: 100x120}
+    alert_rule_test:
+      - alertname: VarveCatalogAlmostFull
+        eval_time: 11m
+        exp_alerts: []
+  - name: VarveShardsOffline fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_shards_offline{job="varve",instance="b1"}', values: 2x120}
+      - {series: 'varve_shards_offline{job="varve",instance="b2"}', values: 2x120}
+    alert_rule_test:
+      - alertname: VarveShardsOffline
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: varve}
+            exp_annotations:
+              summary: Some shards take no appends.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveshardsoffline
+  - name: VarveShardsOffline does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_shards_offline{job="varve",instance="b1"}', values: 0 0 3 0x100}
+    alert_rule_test:
+      - alertname: VarveShardsOffline
+        eval_time: 2m
+        exp_alerts: []
+  - name: VarveShardsUnderReplicated fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_shards_under_replicated{job="varve",instance="b1"}', values: 2x120}
+      - {series: 'varve_shards_under_replicated{job="varve",instance="b2"}', values: 2x120}
+    alert_rule_test:
+      - alertname: VarveShardsUnderReplicated
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve}
+            exp_annotations:
+              summary: Some shards have too few working replicas.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveshardsunderreplicated
+  - name: VarveShardsUnderReplicated does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_shards_under_replicated{job="varve",instance="b1"}', values: 0x5 3x100}
+    alert_rule_test:
+      - alertname: VarveShardsUnderReplicated
+        eval_time: 11m
+        exp_alerts: []
+  - name: VarveShardsUnarchivable fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_shards_unarchivable{job="varve",instance="b1"}', values: 2x120}
+      - {series: 'varve_shards_unarchivable{job="varve",instance="b2"}', values: 2x120}
+    alert_rule_test:
+      - alertname: VarveShardsUnarchivable
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve}
+            exp_annotations:
+              summary: Some shards cannot be archived.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveshardsunarchivable
+  - name: VarveShardsUnarchivable does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_shards_unarchivable{job="varve",instance="b1"}', values: 0x3 3x100}
+    alert_rule_test:
+      - alertname: VarveShardsUnarchivable
+        eval_time: 6m
+        exp_alerts: []
+  - name: VarveArchiveLagging fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_archive_lag_seconds{job="varve",instance="b1"}', values: 1900x120}
+    alert_rule_test:
+      - alertname: VarveArchiveLagging
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 has records that have waited more than 30 minutes to be archived.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvearchivelagging
+  - name: VarveArchiveLagging does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_archive_lag_seconds{job="varve",instance="b1"}', values: 600x120}
+    alert_rule_test:
+      - alertname: VarveArchiveLagging
+        eval_time: 6m
+        exp_alerts: []
+  - name: VarveLogAlmostFull fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_wal_live_bytes{job="varve",instance="b1"}', values: 76x120}
+      - {series: 'varve_wal_budget_bytes{job="varve",instance="b1"}', values: 100x120}
+    alert_rule_test:
+      - alertname: VarveLogAlmostFull
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: The write-ahead log of b1 is more than 75% full.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvelogalmostfull
+  - name: VarveLogAlmostFull does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_wal_live_bytes{job="varve",instance="b1"}', values: 74x120}
+      - {series: 'varve_wal_budget_bytes{job="varve",instance="b1"}', values: 100x120}
+    alert_rule_test:
+      - alertname: VarveLogAlmostFull
+        eval_time: 6m
+        exp_alerts: []
+  - name: VarveAppendsThrottled fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_append_throttled_total{job="varve",instance="b1",cause="log"}', values: 0+5x120}
+    alert_rule_test:
+      - alertname: VarveAppendsThrottled
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 throttles appends for lack of space.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveappendsthrottled
+  - name: VarveAppendsThrottled does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_append_throttled_total{job="varve",instance="b1",cause="log"}', values: 0 5x119}
+    alert_rule_test:
+      - alertname: VarveAppendsThrottled
+        eval_time: 15m
+        exp_alerts: []
+  - name: VarveAppendsSlow fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_append_seconds_bucket{job="varve",instance="b1",ack="quorum",le="0.064"}', values: 0+50x120}
+      - {series: 'varve_append_seconds_bucket{job="varve",instance="b1",ack="quorum",le="1.024"}', values: 0+100x120}
+      - {series: 'varve_append_seconds_bucket{job="varve",instance="b1",ack="quorum",le="+Inf"}', values: 0+100x120}
+    alert_rule_test:
+      - alertname: VarveAppendsSlow
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1, ack: quorum}
+            exp_annotations:
+              summary: The 99th percentile of append latency on b1 is above 500 ms.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveappendsslow
+  - name: VarveAppendsSlow does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_append_seconds_bucket{job="varve",instance="b1",ack="quorum",le="0.064"}', values: 0+100x120}
+      - {series: 'varve_append_seconds_bucket{job="varve",instance="b1",ack="quorum",le="1.024"}', values: 0+100x120}
+      - {series: 'varve_append_seconds_bucket{job="varve",instance="b1",ack="quorum",le="+Inf"}', values: 0+100x120}
+    alert_rule_test:
+      - alertname: VarveAppendsSlow
+        eval_time: 15m
+        exp_alerts: []
+  - name: VarveDiskSlow fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_wal_sync_seconds_bucket{job="varve",instance="b1",le="0.0512"}', values: 0+50x120}
+      - {series: 'varve_wal_sync_seconds_bucket{job="varve",instance="b1",le="0.8192"}', values: 0+100x120}
+      - {series: 'varve_wal_sync_seconds_bucket{job="varve",instance="b1",le="+Inf"}', values: 0+100x120}
+    alert_rule_test:
+      - alertname: VarveDiskSlow
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: The 99th percentile of sync time on b1 is above 250 ms.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvediskslow
+  - name: VarveDiskSlow does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_wal_sync_seconds_bucket{job="varve",instance="b1",le="0.0512"}', values: 0+100x120}
+      - {series: 'varve_wal_sync_seconds_bucket{job="varve",instance="b1",le="0.8192"}', values: 0+100x120}
+      - {series: 'varve_wal_sync_seconds_bucket{job="varve",instance="b1",le="+Inf"}', values: 0+100x120}
+    alert_rule_test:
+      - alertname: VarveDiskSlow
+        eval_time: 15m
+        exp_alerts: []
+  - name: VarveRequestsFailing fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_rpc_failures_total{job="varve",instance="b1",procedure="p",code="internal"}', values: 0+10x120}
+      - {series: 'varve_rpc_seconds_count{job="varve",instance="b1",procedure="p"}', values: 0+100x120}
+    alert_rule_test:
+      - alertname: VarveRequestsFailing
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: More than 5% of the calls to b1 fail with a server error.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varverequestsfailing
+  - name: VarveRequestsFailing does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_rpc_failures_total{job="varve",instance="b1",procedure="p",code="not_found"}', values: 0+10x120}
+      - {series: 'varve_rpc_seconds_count{job="varve",instance="b1",procedure="p"}', values: 0+100x120}
+    alert_rule_test:
+      - alertname: VarveRequestsFailing
+        eval_time: 15m
+        exp_alerts: []
+  - name: VarveConnectionsNearLimit fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_client_connections{job="varve",instance="b1"}', values: 95x120}
+      - {series: 'varve_client_connections_limit{job="varve",instance="b1"}', values: 100x120}
+    alert_rule_test:
+      - alertname: VarveConnectionsNearLimit
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 has more than 90% of the client connections that it allows.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveconnectionsnearlimit
+  - name: VarveConnectionsNearLimit does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_client_connections{job="varve",instance="b1"}', values: 50x120}
+      - {series: 'varve_client_connections_limit{job="varve",instance="b1"}', values: 100x120}
+    alert_rule_test:
+      - alertname: VarveConnectionsNearLimit
+        eval_time: 6m
+        exp_alerts: []
+  - name: VarveDataAlarm fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_alarms_total{job="varve",instance="b1"}', values: 0x80 1x40}
+    alert_rule_test:
+      - alertname: VarveDataAlarm
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 found corrupt or missing data in a shard or its log.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvedataalarm
+  - name: VarveDataAlarm does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_alarms_total{job="varve",instance="b1"}', values: 0 1x119}
+    alert_rule_test:
+      - alertname: VarveDataAlarm
+        eval_time: 90m
+        exp_alerts: []
+  - name: VarveDataAlarm fires for an alarm before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'varve_alarms_total{job="varve",instance="b1"}', values: _x80 1x40}
+    alert_rule_test:
+      - alertname: VarveDataAlarm
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 found corrupt or missing data in a shard or its log.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvedataalarm
+  - name: VarveBucketAlarm fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_store_alarms_total{job="varve",instance="b1"}', values: 0x80 1x40}
+    alert_rule_test:
+      - alertname: VarveBucketAlarm
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 found corrupt or missing data in the bucket.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebucketalarm
+  - name: VarveBucketAlarm does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_store_alarms_total{job="varve",instance="b1"}', values: 0 1x119}
+    alert_rule_test:
+      - alertname: VarveBucketAlarm
+        eval_time: 90m
+        exp_alerts: []
+  - name: VarveBucketAlarm fires for an alarm before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'varve_store_alarms_total{job="varve",instance="b1"}', values: _x80 1x40}
+    alert_rule_test:
+      - alertname: VarveBucketAlarm
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 found corrupt or missing data in the bucket.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebucketalarm
+  - name: VarveExpirySuspended fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_expiry_suspended{job="varve",instance="b1"}', values: 1x120}
+    alert_rule_test:
+      - alertname: VarveExpirySuspended
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 does not trust its clock and expires no records by age.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveexpirysuspended
+  - name: VarveExpirySuspended does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_expiry_suspended{job="varve",instance="b1"}', values: 0x120}
+    alert_rule_test:
+      - alertname: VarveExpirySuspended
+        eval_time: 16m
+        exp_alerts: []
+  - name: VarveTombstonesUnwritten fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_unwritten_tombstones{job="varve",instance="b1"}', values: 1x120}
+    alert_rule_test:
+      - alertname: VarveTombstonesUnwritten
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 cannot record deleted streams in the bucket.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvetombstonesunwritten
+  - name: VarveTombstonesUnwritten does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_unwritten_tombstones{job="varve",instance="b1"}', values: 0x120}
+    alert_rule_test:
+      - alertname: VarveTombstonesUnwritten
+        eval_time: 11m
+        exp_alerts: []
+  - name: VarvePurgeStuck fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_gc_oldest_purge_age_seconds{job="varve",instance="b1"}', values: 1000x120}
+    alert_rule_test:
+      - alertname: VarvePurgeStuck
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 has not finished removing the objects of a deleted stream.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvepurgestuck
+  - name: VarvePurgeStuck does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_gc_oldest_purge_age_seconds{job="varve",instance="b1"}', values: 100x120}
+    alert_rule_test:
+      - alertname: VarvePurgeStuck
+        eval_time: 16m
+        exp_alerts: []
+  - name: VarveRebalancingStalled fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_rebalance_pending_moves{job="varve",instance="b1"}', values: 9x120}
+      - {series: 'varve_rebalance_moves_total{job="varve",instance="b1",kind="replica"}', values: 4x120}
+    alert_rule_test:
+      - alertname: VarveRebalancingStalled
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve}
+            exp_annotations:
+              summary: Planned moves of replicas or leaders make no progress.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varverebalancingstalled
+  - name: VarveRebalancingStalled does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_rebalance_pending_moves{job="varve",instance="b1"}', values: 9x120}
+      - {series: 'varve_rebalance_moves_total{job="varve",instance="b1",kind="replica"}', values: 0+1x120}
+    alert_rule_test:
+      - alertname: VarveRebalancingStalled
+        eval_time: 30m
+        exp_alerts: []

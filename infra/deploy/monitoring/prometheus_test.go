@@ -1,0 +1,208 @@
+//go:build system
+
+package monitoring
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/infra/apt"
+	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/server"
+)
+
+// must returns a value, or fails the test: must(f())(t).
+func must[T any](value T, err error) func(*testing.T) T {
+	return func(t *testing.T) T {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return value
+	}
+}
+
+func TestRulesWithPromtool(t *testing.T) {
+	promtool := must(apt.Find("promtool"))(t)
+	for _, args := range [][]string{{"check", "rules", "alerts.yml"}, {"test", "rules", "alerts_test.yml"}} {
+		if out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput(); err != nil {
+			t.Errorf("promtool %v: %v\n%s", args, err, out)
+		}
+	}
+}
+
+// prometheus is the address of a running Prometheus.
+type prometheus string
+
+func startPrometheus(t *testing.T, target string) prometheus {
+	dir, address := t.TempDir(), must(loopback.Hold())(t)
+	config := filepath.Join(dir, "prometheus.yml")
+	text := fmt.Sprintf(`
+global: {scrape_interval: 1s, evaluation_interval: 1s}
+rule_files: [%q]
+scrape_configs: [{job_name: varve, static_configs: [{targets: [%q]}]}]
+`, must(filepath.Abs("alerts.yml"))(t), target)
+	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	p := must(server.Start(t.Context(), server.Options{
+		Binary: must(apt.Find("prometheus"))(t), Address: address, Log: filepath.Join(dir, "log"),
+		Args: []string{"--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", address},
+		Serves: func(ctx context.Context, address string) bool {
+			_, err := prometheus(address).query(ctx, "1 + vector(0)")
+			return err == nil
+		},
+	}))(t)
+	t.Cleanup(p.Kill)
+	return prometheus(address)
+}
+
+type sample struct {
+	Metric map[string]string
+	Value  [2]any
+}
+
+func (p prometheus) query(ctx context.Context, expr string) ([]sample, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+string(p)+"/api/v1/query?query="+url.QueryEscape(expr), nil)
+	if err != nil {
+		return nil, err
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	var body struct {
+		Error string
+		Data  struct{ Result []sample }
+	}
+	if err = errors.Join(json.NewDecoder(response.Body).Decode(&body), response.Body.Close()); body.Error != "" {
+		err = errors.New(body.Error)
+	}
+	return body.Data.Result, err
+}
+
+// expect returns an error unless a query gives a number with all of the labels.
+func (p prometheus) expect(ctx context.Context, expr string, labels []string) error {
+	samples, err := p.query(ctx, expr)
+	if err == nil && !slices.ContainsFunc(samples, func(s sample) bool {
+		return s.Value[1] != "NaN" && !slices.ContainsFunc(labels, func(l string) bool { return s.Metric[l] == "" })
+	}) {
+		err = fmt.Errorf("got %v, want a number with the labels %v", samples, labels)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", expr, err)
+	}
+	return nil
+}
+
+// captures returns the first group of every match.
+func captures(pattern, text string) (all []string) {
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		all = append(all, m[1])
+	}
+	return all
+}
+
+// checkQueries checks that every metric and label of the rules exists, and that every query of the
+// dashboard draws something.
+func checkQueries(t *testing.T, p prometheus, target string) error {
+	var errs []error
+	selector := regexp.MustCompile(`\b(up|(?:varve|process|go)_\w+)\b(\{[^}]*\})?`)
+	for _, r := range rules(t) {
+		for _, m := range selector.FindAllStringSubmatch(r.Expr, -1) {
+			labels := append(captures(`(\w+)[=!]`, m[2]), captures(`\$labels\.(\w+)`, r.Annotations["summary"])...)
+			errs = append(errs, p.expect(t.Context(), m[1], labels))
+		}
+		_, err := p.query(t.Context(), r.Expr)
+		errs = append(errs, err)
+	}
+	var dashboard struct {
+		Templating struct {
+			List []struct{ Type, Query string }
+		}
+		Panels []struct {
+			Type, Title string
+			Targets     []struct {
+				Expr   string
+				Legend string `yaml:"legendFormat"`
+			}
+		}
+	}
+	load(t, "dashboard.json", &dashboard)
+	if len(dashboard.Panels) == 0 {
+		t.Fatal("the dashboard has no panels")
+	}
+	variables := strings.NewReplacer("$job", "varve", "$instance", target, "$__rate_interval", "1m")
+	for _, v := range dashboard.Templating.List {
+		if v.Type == "query" {
+			series, label, _ := strings.Cut(strings.TrimSuffix(strings.TrimPrefix(v.Query, "label_values("), ")"), ", ")
+			errs = append(errs, p.expect(t.Context(), variables.Replace(series), []string{label}))
+		}
+	}
+	for _, panel := range dashboard.Panels {
+		if panel.Type != "row" && len(panel.Targets) == 0 {
+			t.Fatalf("panel %q has no query", panel.Title)
+		}
+		for _, q := range panel.Targets {
+			errs = append(errs, p.expect(t.Context(), variables.Replace(q.Expr), captures(`\{\{(\w+)\}\}`, q.Legend)))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func TestQueriesAgainstARealScrape(t *testing.T) {
+	dir, address, admin := t.TempDir(), must(loopback.Hold())(t), must(loopback.Hold())(t)
+	t.Chdir("../../..")
+	binary := must(server.Build(t.Context(), dir))(t)
+	t.Chdir("infra/deploy/monitoring")
+	varve := func(args string) error {
+		command := exec.CommandContext(t.Context(), binary, strings.Fields(args)...)
+		command.Dir, command.Stdin = dir, strings.NewReader("record\n")
+		command.Env = []string{"HOME=" + dir, "VARVE_SERVER=" + address}
+		if out, err := command.CombinedOutput(); err != nil {
+			return fmt.Errorf("varve %s: %w: %s", args, err, out)
+		}
+		return nil
+	}
+	broker := must(server.Start(t.Context(), server.Options{
+		Binary: binary, Address: address, Log: filepath.Join(dir, "log"),
+		Args: []string{"server", "--data", filepath.Join(dir, "data"), "--listen", address, "--admin-listen", admin, "--wal-budget", "64MiB", "--auto-create"},
+	}))(t)
+	t.Cleanup(broker.Kill)
+	if err := varve("stream create logs"); err != nil {
+		t.Fatal(err)
+	}
+	p := startPrometheus(t, admin)
+
+	// A rate needs two scrapes with traffic between them, and some series begin with their first event.
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
+		if err := errors.Join(varve("append logs"), varve("append logs --ack archive"), varve("read logs")); err != nil {
+			t.Fatal(err)
+		}
+		if varve("stream describe missing") == nil || varve("append logs --expected-offset 0") == nil {
+			t.Fatal("a call that must fail has succeeded")
+		}
+		err := checkQueries(t, p, admin)
+		if err == nil {
+			break
+		}
+		if time.Now().After(deadline) {
+			t.Fatal(err)
+		}
+	}
+	if firing := must(p.query(t.Context(), `ALERTS{alertstate="firing"}`))(t); len(firing) > 0 {
+		t.Errorf("alerts fire for a healthy server: %v", firing)
+	}
+}
