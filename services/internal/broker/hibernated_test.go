@@ -62,7 +62,7 @@ func TestUnreadablePositionsAreAnError(t *testing.T) {
 		commit(alone(n), id, "g", 1)
 		time.Sleep(10 * time.Minute)
 		for _, key := range n.Keys("manifests/") {
-			if err := n.Bucket.Delete(t.Context(), key); err != nil {
+			if err := n.Bucket.Delete(t.Context(), []string{key}); err != nil {
 				t.Fatal(err)
 			}
 		}
