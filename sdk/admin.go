@@ -3,6 +3,7 @@ package sdk
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 
 	"github.com/google/uuid"
@@ -52,6 +53,10 @@ func (c *Client) CreateStream(ctx context.Context, stream string, options ...Cre
 		func(e *endpoint, ctx context.Context, r *varvev1.CreateStreamRequest) (*varvev1.CreateStreamResponse, error) {
 			return e.catalog.CreateStream(ctx, r)
 		})
+	if err == nil && o.Settings.GetCompact() && !r.GetStream().GetSettings().GetCompact() {
+		// The first release ignores settings that it does not know.
+		return nil, &Error{Op: "create " + stream, Err: fmt.Errorf("%w: the stream exists now, but is not compacted: delete it, upgrade every broker and run `varve feature finalize --all`", ErrInvalid)}
+	}
 	return r.GetStream(), err
 }
 

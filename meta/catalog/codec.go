@@ -174,7 +174,7 @@ func decodeNamespace(kv KeyValue) (NamespaceRow, error) {
 // marks and manifests repeat them, opaquely.
 func EncodeStream(s StreamRow) []byte {
 	return encode(streamWire{
-		Level: Level, Namespace: s.Name.Namespace, Name: s.Name.Name, Incarnation: s.Incarnation,
+		Level: s.Config.level(), Namespace: s.Name.Namespace, Name: s.Name.Name, Incarnation: s.Incarnation,
 		Shards: s.Shards, Config: s.Config, Created: s.Created, Request: s.Request,
 	})
 }
@@ -185,7 +185,7 @@ func DecodeStream(b []byte) (StreamRow, error) {
 }
 
 func decodeStream(kv KeyValue) (StreamRow, error) {
-	w, err := decode(kv, Level, func(w *streamWire) uint16 { return w.Level })
+	w, err := decode(kv, compactionLevel, func(w *streamWire) uint16 { return w.Level })
 	if err != nil {
 		return StreamRow{}, err
 	}

@@ -21,6 +21,13 @@ type StreamConfig struct {
 	RetentionAge     time.Duration `json:"retention_age,omitempty"`     // in nanoseconds: 1 min to 100 years
 	RetentionBytes   int64         `json:"retention_bytes,omitempty"`   // 1 MiB and up
 	RetentionRecords int64         `json:"retention_records,omitempty"` // 1 and up
+
+	// Compact keeps only the newest record of each key. It is fixed when the stream is created.
+	// It and the settings below belong to a stream alone, and are never inherited.
+	Compact         bool          `json:"compact,omitempty"`
+	CompactionLag   time.Duration `json:"compaction_lag,omitempty"`   // younger records are not removed: 1 s to 100 years
+	DeleteRetention time.Duration `json:"delete_retention,omitempty"` // how long a null value outlives the older values: 1 s to 100 years
+	IndexBytes      int64         `json:"index_bytes,omitempty"`      // memory for the keys of one shard of a table: 1 KiB to 1 GiB
 }
 
 // NamespaceConfig is a namespace's settings.
@@ -31,8 +38,11 @@ type NamespaceConfig struct {
 	Defaults       StreamConfig `json:"defaults"`
 }
 
-// Over fills c's zero fields from the layer below.
+// Over fills c's zero fields from the layer below. A compacted stream inherits no retention.
 func (c StreamConfig) Over(below StreamConfig) StreamConfig {
+	if c.Compact {
+		c, below = c.compactedOver(below)
+	}
 	if c.SegmentBytes == 0 {
 		c.SegmentBytes = below.SegmentBytes
 	}
@@ -70,6 +80,10 @@ func (c StreamConfig) Validate() error {
 		age.check("retention_age", int64(c.RetentionAge), int64(time.Minute), int64(100*365*day)),
 		size.check("retention_bytes", c.RetentionBytes, 1<<20, math.MaxInt64),
 		count.check("retention_records", c.RetentionRecords, 1, math.MaxInt64),
+		c.validateCompaction(),
+		age.check("compaction_lag", int64(c.CompactionLag), int64(time.Second), int64(100*365*day)),
+		age.check("delete_retention", int64(c.DeleteRetention), int64(time.Second), int64(100*365*day)),
+		size.check("index_bytes", c.IndexBytes, 1<<10, 1<<30),
 	)
 }
 
@@ -77,6 +91,9 @@ func (c StreamConfig) Validate() error {
 func (c NamespaceConfig) Validate() error {
 	if c.Shards > meta.MaxShards {
 		return meta.Invalidf("default_shards %d is too large: the maximum is %d", c.Shards, meta.MaxShards)
+	}
+	if c.Defaults.Compact {
+		return meta.Invalidf("compact cannot be a namespace's default: set it on each stream")
 	}
 	return c.Defaults.Validate()
 }

@@ -3,6 +3,9 @@ package catalog
 // The names of this program's features. A name is stored in catalogs and snapshots, so it
 // never changes. A feature is described in infra/docs/upgrading.md.
 const (
+	// FeatureCompaction allows compacted streams and tables. Format level 1 cannot read their
+	// settings, or an archive whose offsets have gaps.
+	FeatureCompaction = "compaction"
 	// FeatureInternalStreams allows streams in [meta.InternalNamespace], which hold the members of
 	// consumer groups and the dead letters of queues. Format level 1 cannot read their names.
 	FeatureInternalStreams = "internal-streams"
@@ -21,6 +24,7 @@ const (
 // that it needs, for [Options.Features]. The caller may change the map.
 func KnownFeatures() map[string]uint16 {
 	return map[string]uint16{
+		FeatureCompaction:      2,
 		FeatureInternalStreams: 2,
 		FeatureVersionedPeers:  2,
 		FeatureWideNames:       2,

@@ -38,7 +38,7 @@ func (c *Catalog) listUserStreams(ctx context.Context, prefix, after string, lim
 	return append(items[:at], rest...), more, err
 }
 
-// featuresOfNames returns the features that the export's stream names need and that it lacks.
+// featuresOfNames returns the features that the export's streams need and that it lacks.
 func (e Export) featuresOfNames() (missing []string) {
 	need := func(feature string, needed bool) {
 		if needed && !slices.Contains(e.Features, feature) && !slices.Contains(missing, feature) {
@@ -48,6 +48,7 @@ func (e Export) featuresOfNames() (missing []string) {
 	need(FeatureWideNames, e.hasWideName())
 	for _, s := range e.Streams {
 		need(FeatureInternalStreams, s.Name.Internal())
+		need(FeatureCompaction, s.Config.Compact)
 	}
 	for _, t := range e.Tombstones {
 		need(FeatureInternalStreams, t.Stream.Internal())

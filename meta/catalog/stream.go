@@ -31,6 +31,11 @@ func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow,
 	if err := c.requireStreamName(ctx, want.Name); err != nil {
 		return StreamRow{}, false, err
 	}
+	if want.Config.Compact {
+		if err := c.Require(ctx, FeatureCompaction, "creating a compacted stream or a table"); err != nil {
+			return StreamRow{}, false, err
+		}
+	}
 	mine := want.Request
 	if mine == "" {
 		mine = token()
@@ -192,7 +197,7 @@ func (c *Catalog) stream(ctx context.Context, n meta.StreamName) (StreamRow, err
 }
 
 // UpdateStream replaces a stream's settings. at is the revision the caller read;
-// 0 means whatever is there. Errors: meta.ErrNotFound, meta.ErrConflict.
+// 0 means whatever is there. Errors: meta.ErrNotFound, meta.ErrConflict, meta.ErrInvalid.
 func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg StreamConfig, at Revision) (StreamRow, error) {
 	if err := cfg.Validate(); err != nil {
 		return StreamRow{}, err
@@ -201,6 +206,9 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 		row, err := c.Stream(ctx, n)
 		if err != nil || row.Config == cfg {
 			return row, err
+		}
+		if row.Config.Compact != cfg.Compact {
+			return row, meta.Invalidf("compaction cannot be turned on or off for stream %s: create another stream and copy the records", n)
 		}
 		if at != 0 && row.Revision != at {
 			return row, meta.Errorf(meta.ErrConflict, "stream %s was changed by another request: read it again", n)

@@ -210,7 +210,10 @@ func (s Records) batchOf(t *target, r *AppendRequest) (data []byte, err error) {
 // validateBatch checks every property of a batch that readers rely on.
 func (s Records) validateBatch(t *target, data []byte) error {
 	_, err := s.codec.Validate(data, int(t.Effective.MaxRecordBytes))
-	return err
+	if err != nil {
+		return err
+	}
+	return s.requireKeys(t, data)
 }
 
 func (s Records) encode(t *target, records []batch.Record) ([]byte, error) {

@@ -43,6 +43,11 @@ const (
 	ClassTimeout                      // The caller's deadline passed.
 	ClassCanceled                     // The caller canceled the request.
 	ClassCorrupt                      // Stored data fails its checksum.
+	ClassKeyNotFound                  // The table does not have the key.
+	ClassKeyExists                    // The write required that the key is absent.
+	ClassVersionMismatch              // The write required another version of the key.
+	ClassNotCounter                   // The key's value is not a counter.
+	ClassCounterOverflow              // The counter's sum is out of range.
 
 	// NumClasses is the length of a table that is indexed by class.
 	NumClasses

@@ -58,6 +58,11 @@ func TestClassify(t *testing.T) {
 		{err: context.DeadlineExceeded, class: api.ClassTimeout, retryable: true, applied: true},
 		{err: context.Canceled, class: api.ClassCanceled, retryable: true, applied: true},
 		{err: meta.ErrCorrupt, class: api.ClassCorrupt},
+		{err: &api.Failure{Class: api.ClassKeyNotFound}, class: api.ClassKeyNotFound},
+		{err: &api.Failure{Class: api.ClassKeyExists}, class: api.ClassKeyExists},
+		{err: &api.Failure{Class: api.ClassVersionMismatch}, class: api.ClassVersionMismatch},
+		{err: &api.Failure{Class: api.ClassNotCounter}, class: api.ClassNotCounter},
+		{err: &api.Failure{Class: api.ClassCounterOverflow}, class: api.ClassCounterOverflow},
 		{err: api.OutcomeUnknown(&api.Failure{Class: api.ClassConflict, Retryable: true}), class: api.ClassConflict, retryable: true, applied: true},
 	} {
 		covered[c.class] = true

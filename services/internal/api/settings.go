@@ -15,6 +15,10 @@ type StreamSettings struct {
 	MaxRecordBytes, SegmentBytes, ProducersMax *uint64
 	RetentionBytes, RetentionRecords           *uint64
 	SegmentAge, RetentionAge                   *time.Duration
+
+	Compact                        *bool
+	CompactionLag, DeleteRetention *time.Duration
+	IndexBytes                     *uint64
 }
 
 // NamespaceSettings changes the settings of a namespace. A nil field keeps its value.
@@ -39,6 +43,7 @@ func (s *StreamSettings) apply(c StreamConfig) (StreamConfig, error) {
 		{"producers_max", s.ProducersMax, &c.ProducersMax},
 		{"retention_bytes", s.RetentionBytes, &c.RetentionBytes},
 		{"retention_records", s.RetentionRecords, &c.RetentionRecords},
+		{"index_bytes", s.IndexBytes, &c.IndexBytes},
 	} {
 		if f.from == nil {
 			continue
@@ -50,6 +55,9 @@ func (s *StreamSettings) apply(c StreamConfig) (StreamConfig, error) {
 	}
 	setIfGiven(&c.SegmentAge, s.SegmentAge)
 	setIfGiven(&c.RetentionAge, s.RetentionAge)
+	setIfGiven(&c.Compact, s.Compact)
+	setIfGiven(&c.CompactionLag, s.CompactionLag)
+	setIfGiven(&c.DeleteRetention, s.DeleteRetention)
 	return c, c.Validate()
 }
 

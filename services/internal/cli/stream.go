@@ -36,8 +36,11 @@ func streamCreate(r *remote) *cobra.Command {
 		Long: `Create a stream.
 
 A name has 1 to 249 characters of A-Z a-z 0-9 . _ - : @ = +, in parts separated by "/". The
-first part is the namespace. A name without a slash lies in the namespace "default".`,
-		Example: "  varve stream create orders\n  varve stream create logs/web --shards 4 --retention-age 7d",
+first part is the namespace. A name without a slash lies in the namespace "default".
+
+With --compact, the stream keeps the newest record of each key, and a null value deletes its key.
+Every record needs a key. The retention of the namespace does not apply; only the stream's own does.`,
+		Example: "  varve stream create orders\n  varve stream create logs/web --shards 4 --retention-age 7d\n  varve stream create users --compact",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				st, err := c.CreateStream(cmd.Context(), args[0], sdk.CreateOptions{Shards: shards, Settings: s.message(cmd), RequestID: request})
@@ -50,7 +53,9 @@ first part is the namespace. A name without a slash lies in the namespace "defau
 	}
 	cmd.Flags().Uint32Var(&shards, "shards", 0, "number of shards, 1 to 64, which cannot be changed later; 0 uses the namespace's default")
 	cmd.Flags().StringVar(&request, "request-id", "", "any text; repeating the command with the same id succeeds instead of reporting that the stream exists")
+	cmd.Flags().BoolVar(&s.compact, "compact", false, "keep only the newest record of each key; this cannot be changed later")
 	s.bind(cmd, "namespace")
+	s.bindCompaction(cmd)
 	return cmd
 }
 
@@ -70,6 +75,7 @@ func streamUpdate(r *remote) *cobra.Command {
 		},
 	}
 	s.bind(cmd, "namespace")
+	s.bindCompaction(cmd)
 	return cmd
 }
 

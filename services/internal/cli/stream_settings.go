@@ -24,6 +24,10 @@ type settings struct {
 	keepAge     time.Duration
 	keepBytes   run.Bytes
 	keepRecords uint64
+
+	compact              bool
+	lag, deleteRetention time.Duration
+	indexBytes           run.Bytes
 }
 
 // bind adds the flags. A value of 0 takes the setting from inherited: "namespace" or "server".
@@ -36,6 +40,14 @@ func (s *settings) bind(cmd *cobra.Command, inherited string) {
 	f.DurationVar(&s.keepAge, "retention-age", 0, "delete records that are older than this, such as 7d, at least 1m"+zero)
 	run.BytesVar(f, &s.keepBytes, "retention-bytes", 0, "delete a shard's oldest records when it is larger than this, at least 1MiB"+zero)
 	f.Uint64Var(&s.keepRecords, "retention-records", 0, "delete a shard's oldest records when it has more than this many"+zero)
+}
+
+// bindCompaction adds the flags for the settings of a compacted stream.
+func (s *settings) bindCompaction(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.DurationVar(&s.lag, "compaction-lag", 0, "compaction keeps all records that are younger than this, at least 1s; 0 uses 10m")
+	f.DurationVar(&s.deleteRetention, "delete-retention", 0, "compaction keeps a null value this long after it removed the key's older values, at least 1s; 0 uses 1d")
+	run.BytesVar(f, &s.indexBytes, "index-bytes", 0, "memory for the keys of each shard of a table, 1KiB to 1GiB; 0 uses 256MiB")
 }
 
 // message returns the settings whose flags were given.
@@ -52,11 +64,16 @@ func (s *settings) message(cmd *cobra.Command) *varvev1.StreamSettings {
 		}
 		return durationpb.New(d)
 	}
+	var compact *bool
+	if s.compact {
+		compact = &s.compact
+	}
 	return &varvev1.StreamSettings{
 		MaxRecordBytes: number("max-record-bytes", uint64(s.record)), ProducersMax: number("producers-max", s.producers),
 		SegmentBytes: number("segment-bytes", uint64(s.segment)), SegmentAge: duration("segment-age", s.age),
 		RetentionAge: duration("retention-age", s.keepAge), RetentionBytes: number("retention-bytes", uint64(s.keepBytes)),
-		RetentionRecords: number("retention-records", s.keepRecords),
+		RetentionRecords: number("retention-records", s.keepRecords), Compact: compact, IndexBytes: number("index-bytes", uint64(s.indexBytes)),
+		CompactionLag: duration("compaction-lag", s.lag), DeleteRetention: duration("delete-retention", s.deleteRetention),
 	}
 }
 
@@ -73,7 +90,7 @@ func (e settingError) Error() string {
 
 // withFlagNames makes an error about a setting name the flag instead of the API's field.
 func withFlagNames(err error) error {
-	for _, field := range strings.Fields("max_record_bytes segment_bytes segment_age producers_max retention_age retention_bytes retention_records default_shards") {
+	for _, field := range strings.Fields("max_record_bytes segment_bytes segment_age producers_max retention_age retention_bytes retention_records compaction_lag delete_retention index_bytes default_shards") {
 		if strings.Contains(err.Error(), ": "+field+" ") {
 			return settingError{err, field, strings.ReplaceAll(field, "_", "-")}
 		}
@@ -89,6 +106,10 @@ func field(w io.Writer, label, format string, args ...any) {
 // describeSettings writes the settings that are present.
 func describeSettings(w io.Writer, s *varvev1.StreamSettings) {
 	field(w, "retention", "%s", retentionText(s))
+	if s.GetCompact() {
+		field(w, "compaction", "by key, after %s; deletes are kept for %s", unit.Duration(s.GetCompactionLag().AsDuration()), unit.Duration(s.GetDeleteRetention().AsDuration()))
+		field(w, "table index", "up to %s per shard", unit.Size(s.GetIndexBytes()))
+	}
 	if n := s.GetMaxRecordBytes(); n != 0 {
 		field(w, "largest record", "%s", unit.Size(n))
 	}

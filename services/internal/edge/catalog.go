@@ -93,7 +93,13 @@ func streamSettingsIn(m *varvev1.StreamSettings) (out *api.StreamSettings, err e
 	}
 	out = &api.StreamSettings{
 		MaxRecordBytes: m.MaxRecordBytes, SegmentBytes: m.SegmentBytes, ProducersMax: m.ProducersMax,
-		RetentionBytes: m.RetentionBytes, RetentionRecords: m.RetentionRecords,
+		RetentionBytes: m.RetentionBytes, RetentionRecords: m.RetentionRecords, Compact: m.Compact, IndexBytes: m.IndexBytes,
+	}
+	if out.CompactionLag, err = durationIn("compaction_lag", m.GetCompactionLag()); err != nil {
+		return nil, err
+	}
+	if out.DeleteRetention, err = durationIn("delete_retention", m.GetDeleteRetention()); err != nil {
+		return nil, err
 	}
 	if out.SegmentAge, err = durationIn("segment_age", m.GetSegmentAge()); err != nil {
 		return nil, err
@@ -143,6 +149,18 @@ func settingsOut(c api.StreamConfig) *varvev1.StreamSettings {
 	}
 	if c.RetentionRecords != 0 {
 		out.RetentionRecords = proto.Uint64(uint64(c.RetentionRecords))
+	}
+	if c.Compact {
+		out.Compact = proto.Bool(true)
+	}
+	if c.CompactionLag != 0 {
+		out.CompactionLag = durationpb.New(c.CompactionLag)
+	}
+	if c.DeleteRetention != 0 {
+		out.DeleteRetention = durationpb.New(c.DeleteRetention)
+	}
+	if c.IndexBytes != 0 {
+		out.IndexBytes = proto.Uint64(uint64(c.IndexBytes))
 	}
 	return out
 }

@@ -45,6 +45,11 @@ var wireClasses = [api.NumClasses]wireClass{
 	api.ClassTimeout:         {connect.CodeDeadlineExceeded, varvev1.Reason_REASON_UNAVAILABLE},
 	api.ClassCanceled:        {connect.CodeCanceled, varvev1.Reason_REASON_UNAVAILABLE},
 	api.ClassCorrupt:         {connect.CodeDataLoss, varvev1.Reason_REASON_CORRUPT},
+	api.ClassKeyNotFound:     {connect.CodeNotFound, varvev1.Reason_REASON_KEY_NOT_FOUND},
+	api.ClassKeyExists:       {connect.CodeAlreadyExists, varvev1.Reason_REASON_KEY_EXISTS},
+	api.ClassVersionMismatch: {connect.CodeFailedPrecondition, varvev1.Reason_REASON_VERSION_MISMATCH},
+	api.ClassNotCounter:      {connect.CodeFailedPrecondition, varvev1.Reason_REASON_NOT_A_COUNTER},
+	api.ClassCounterOverflow: {connect.CodeOutOfRange, varvev1.Reason_REASON_COUNTER_OVERFLOW},
 }
 
 // wire turns an error into a Connect error with its detail.

@@ -289,8 +289,19 @@ type StreamSettings struct {
 	RetentionBytes *uint64 `protobuf:"varint,6,opt,name=retention_bytes,json=retentionBytes,proto3,oneof" json:"retention_bytes,omitempty"`
 	// Or as many records: 1 and up.
 	RetentionRecords *uint64 `protobuf:"varint,7,opt,name=retention_records,json=retentionRecords,proto3,oneof" json:"retention_records,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Keeps only the newest record of each key, and makes the stream usable as a table. Records
+	// without a key are refused, and no retention is inherited. It cannot be changed later, or be
+	// set on a namespace. It needs the feature "compaction".
+	Compact *bool `protobuf:"varint,8,opt,name=compact,proto3,oneof" json:"compact,omitempty"`
+	// Compaction removes no record that is younger than this: 1 s to 100 years. Default: 10 min.
+	CompactionLag *durationpb.Duration `protobuf:"bytes,9,opt,name=compaction_lag,json=compactionLag,proto3" json:"compaction_lag,omitempty"`
+	// How long a null value stays after the older values of its key were removed: 1 s to 100
+	// years. Default: 1 day.
+	DeleteRetention *durationpb.Duration `protobuf:"bytes,10,opt,name=delete_retention,json=deleteRetention,proto3" json:"delete_retention,omitempty"`
+	// Memory for the keys of each shard of a table: 1 KiB to 1 GiB. Default: 256 MiB.
+	IndexBytes    *uint64 `protobuf:"varint,11,opt,name=index_bytes,json=indexBytes,proto3,oneof" json:"index_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StreamSettings) Reset() {
@@ -368,6 +379,34 @@ func (x *StreamSettings) GetRetentionBytes() uint64 {
 func (x *StreamSettings) GetRetentionRecords() uint64 {
 	if x != nil && x.RetentionRecords != nil {
 		return *x.RetentionRecords
+	}
+	return 0
+}
+
+func (x *StreamSettings) GetCompact() bool {
+	if x != nil && x.Compact != nil {
+		return *x.Compact
+	}
+	return false
+}
+
+func (x *StreamSettings) GetCompactionLag() *durationpb.Duration {
+	if x != nil {
+		return x.CompactionLag
+	}
+	return nil
+}
+
+func (x *StreamSettings) GetDeleteRetention() *durationpb.Duration {
+	if x != nil {
+		return x.DeleteRetention
+	}
+	return nil
+}
+
+func (x *StreamSettings) GetIndexBytes() uint64 {
+	if x != nil && x.IndexBytes != nil {
+		return *x.IndexBytes
 	}
 	return 0
 }
@@ -1505,7 +1544,7 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\teffective\x18\x05 \x01(\v2\x18.varve.v1.StreamSettingsR\teffective\x12;\n" +
 	"\vcreate_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"createTime\x12\x1a\n" +
-	"\brevision\x18\a \x01(\x04R\brevision\"\xd2\x03\n" +
+	"\brevision\x18\a \x01(\x04R\brevision\"\xbb\x05\n" +
 	"\x0eStreamSettings\x12-\n" +
 	"\x10max_record_bytes\x18\x01 \x01(\x04H\x00R\x0emaxRecordBytes\x88\x01\x01\x12(\n" +
 	"\rsegment_bytes\x18\x02 \x01(\x04H\x01R\fsegmentBytes\x88\x01\x01\x12:\n" +
@@ -1514,12 +1553,21 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\rproducers_max\x18\x04 \x01(\x04H\x02R\fproducersMax\x88\x01\x01\x12>\n" +
 	"\rretention_age\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\fretentionAge\x12,\n" +
 	"\x0fretention_bytes\x18\x06 \x01(\x04H\x03R\x0eretentionBytes\x88\x01\x01\x120\n" +
-	"\x11retention_records\x18\a \x01(\x04H\x04R\x10retentionRecords\x88\x01\x01B\x13\n" +
+	"\x11retention_records\x18\a \x01(\x04H\x04R\x10retentionRecords\x88\x01\x01\x12\x1d\n" +
+	"\acompact\x18\b \x01(\bH\x05R\acompact\x88\x01\x01\x12@\n" +
+	"\x0ecompaction_lag\x18\t \x01(\v2\x19.google.protobuf.DurationR\rcompactionLag\x12D\n" +
+	"\x10delete_retention\x18\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\x0fdeleteRetention\x12$\n" +
+	"\vindex_bytes\x18\v \x01(\x04H\x06R\n" +
+	"indexBytes\x88\x01\x01B\x13\n" +
 	"\x11_max_record_bytesB\x10\n" +
 	"\x0e_segment_bytesB\x10\n" +
 	"\x0e_producers_maxB\x12\n" +
 	"\x10_retention_bytesB\x14\n" +
-	"\x12_retention_records\"\x8e\x01\n" +
+	"\x12_retention_recordsB\n" +
+	"\n" +
+	"\b_compactB\x0e\n" +
+	"\f_index_bytes\"\x8e\x01\n" +
 	"\x16CreateNamespaceRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1d\n" +
 	"\n" +
@@ -1652,43 +1700,45 @@ var file_varve_v1_catalog_proto_depIdxs = []int32{
 	24, // 5: varve.v1.Stream.create_time:type_name -> google.protobuf.Timestamp
 	25, // 6: varve.v1.StreamSettings.segment_age:type_name -> google.protobuf.Duration
 	25, // 7: varve.v1.StreamSettings.retention_age:type_name -> google.protobuf.Duration
-	1,  // 8: varve.v1.CreateNamespaceRequest.settings:type_name -> varve.v1.NamespaceSettings
-	0,  // 9: varve.v1.CreateNamespaceResponse.namespace:type_name -> varve.v1.Namespace
-	0,  // 10: varve.v1.GetNamespaceResponse.namespace:type_name -> varve.v1.Namespace
-	0,  // 11: varve.v1.ListNamespacesResponse.namespaces:type_name -> varve.v1.Namespace
-	1,  // 12: varve.v1.UpdateNamespaceRequest.settings:type_name -> varve.v1.NamespaceSettings
-	0,  // 13: varve.v1.UpdateNamespaceResponse.namespace:type_name -> varve.v1.Namespace
-	3,  // 14: varve.v1.CreateStreamRequest.settings:type_name -> varve.v1.StreamSettings
-	2,  // 15: varve.v1.CreateStreamResponse.stream:type_name -> varve.v1.Stream
-	2,  // 16: varve.v1.GetStreamResponse.stream:type_name -> varve.v1.Stream
-	2,  // 17: varve.v1.ListStreamsResponse.streams:type_name -> varve.v1.Stream
-	3,  // 18: varve.v1.UpdateStreamRequest.settings:type_name -> varve.v1.StreamSettings
-	2,  // 19: varve.v1.UpdateStreamResponse.stream:type_name -> varve.v1.Stream
-	4,  // 20: varve.v1.CatalogService.CreateNamespace:input_type -> varve.v1.CreateNamespaceRequest
-	6,  // 21: varve.v1.CatalogService.GetNamespace:input_type -> varve.v1.GetNamespaceRequest
-	8,  // 22: varve.v1.CatalogService.ListNamespaces:input_type -> varve.v1.ListNamespacesRequest
-	10, // 23: varve.v1.CatalogService.UpdateNamespace:input_type -> varve.v1.UpdateNamespaceRequest
-	12, // 24: varve.v1.CatalogService.DeleteNamespace:input_type -> varve.v1.DeleteNamespaceRequest
-	14, // 25: varve.v1.CatalogService.CreateStream:input_type -> varve.v1.CreateStreamRequest
-	16, // 26: varve.v1.CatalogService.GetStream:input_type -> varve.v1.GetStreamRequest
-	18, // 27: varve.v1.CatalogService.ListStreams:input_type -> varve.v1.ListStreamsRequest
-	20, // 28: varve.v1.CatalogService.UpdateStream:input_type -> varve.v1.UpdateStreamRequest
-	22, // 29: varve.v1.CatalogService.DeleteStream:input_type -> varve.v1.DeleteStreamRequest
-	5,  // 30: varve.v1.CatalogService.CreateNamespace:output_type -> varve.v1.CreateNamespaceResponse
-	7,  // 31: varve.v1.CatalogService.GetNamespace:output_type -> varve.v1.GetNamespaceResponse
-	9,  // 32: varve.v1.CatalogService.ListNamespaces:output_type -> varve.v1.ListNamespacesResponse
-	11, // 33: varve.v1.CatalogService.UpdateNamespace:output_type -> varve.v1.UpdateNamespaceResponse
-	13, // 34: varve.v1.CatalogService.DeleteNamespace:output_type -> varve.v1.DeleteNamespaceResponse
-	15, // 35: varve.v1.CatalogService.CreateStream:output_type -> varve.v1.CreateStreamResponse
-	17, // 36: varve.v1.CatalogService.GetStream:output_type -> varve.v1.GetStreamResponse
-	19, // 37: varve.v1.CatalogService.ListStreams:output_type -> varve.v1.ListStreamsResponse
-	21, // 38: varve.v1.CatalogService.UpdateStream:output_type -> varve.v1.UpdateStreamResponse
-	23, // 39: varve.v1.CatalogService.DeleteStream:output_type -> varve.v1.DeleteStreamResponse
-	30, // [30:40] is the sub-list for method output_type
-	20, // [20:30] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	25, // 8: varve.v1.StreamSettings.compaction_lag:type_name -> google.protobuf.Duration
+	25, // 9: varve.v1.StreamSettings.delete_retention:type_name -> google.protobuf.Duration
+	1,  // 10: varve.v1.CreateNamespaceRequest.settings:type_name -> varve.v1.NamespaceSettings
+	0,  // 11: varve.v1.CreateNamespaceResponse.namespace:type_name -> varve.v1.Namespace
+	0,  // 12: varve.v1.GetNamespaceResponse.namespace:type_name -> varve.v1.Namespace
+	0,  // 13: varve.v1.ListNamespacesResponse.namespaces:type_name -> varve.v1.Namespace
+	1,  // 14: varve.v1.UpdateNamespaceRequest.settings:type_name -> varve.v1.NamespaceSettings
+	0,  // 15: varve.v1.UpdateNamespaceResponse.namespace:type_name -> varve.v1.Namespace
+	3,  // 16: varve.v1.CreateStreamRequest.settings:type_name -> varve.v1.StreamSettings
+	2,  // 17: varve.v1.CreateStreamResponse.stream:type_name -> varve.v1.Stream
+	2,  // 18: varve.v1.GetStreamResponse.stream:type_name -> varve.v1.Stream
+	2,  // 19: varve.v1.ListStreamsResponse.streams:type_name -> varve.v1.Stream
+	3,  // 20: varve.v1.UpdateStreamRequest.settings:type_name -> varve.v1.StreamSettings
+	2,  // 21: varve.v1.UpdateStreamResponse.stream:type_name -> varve.v1.Stream
+	4,  // 22: varve.v1.CatalogService.CreateNamespace:input_type -> varve.v1.CreateNamespaceRequest
+	6,  // 23: varve.v1.CatalogService.GetNamespace:input_type -> varve.v1.GetNamespaceRequest
+	8,  // 24: varve.v1.CatalogService.ListNamespaces:input_type -> varve.v1.ListNamespacesRequest
+	10, // 25: varve.v1.CatalogService.UpdateNamespace:input_type -> varve.v1.UpdateNamespaceRequest
+	12, // 26: varve.v1.CatalogService.DeleteNamespace:input_type -> varve.v1.DeleteNamespaceRequest
+	14, // 27: varve.v1.CatalogService.CreateStream:input_type -> varve.v1.CreateStreamRequest
+	16, // 28: varve.v1.CatalogService.GetStream:input_type -> varve.v1.GetStreamRequest
+	18, // 29: varve.v1.CatalogService.ListStreams:input_type -> varve.v1.ListStreamsRequest
+	20, // 30: varve.v1.CatalogService.UpdateStream:input_type -> varve.v1.UpdateStreamRequest
+	22, // 31: varve.v1.CatalogService.DeleteStream:input_type -> varve.v1.DeleteStreamRequest
+	5,  // 32: varve.v1.CatalogService.CreateNamespace:output_type -> varve.v1.CreateNamespaceResponse
+	7,  // 33: varve.v1.CatalogService.GetNamespace:output_type -> varve.v1.GetNamespaceResponse
+	9,  // 34: varve.v1.CatalogService.ListNamespaces:output_type -> varve.v1.ListNamespacesResponse
+	11, // 35: varve.v1.CatalogService.UpdateNamespace:output_type -> varve.v1.UpdateNamespaceResponse
+	13, // 36: varve.v1.CatalogService.DeleteNamespace:output_type -> varve.v1.DeleteNamespaceResponse
+	15, // 37: varve.v1.CatalogService.CreateStream:output_type -> varve.v1.CreateStreamResponse
+	17, // 38: varve.v1.CatalogService.GetStream:output_type -> varve.v1.GetStreamResponse
+	19, // 39: varve.v1.CatalogService.ListStreams:output_type -> varve.v1.ListStreamsResponse
+	21, // 40: varve.v1.CatalogService.UpdateStream:output_type -> varve.v1.UpdateStreamResponse
+	23, // 41: varve.v1.CatalogService.DeleteStream:output_type -> varve.v1.DeleteStreamResponse
+	32, // [32:42] is the sub-list for method output_type
+	22, // [22:32] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_catalog_proto_init() }

@@ -125,6 +125,16 @@ const (
 	Reason_REASON_UNAUTHENTICATED Reason = 20
 	// A defect in the server.
 	Reason_REASON_INTERNAL Reason = 21
+	// The table does not have the key.
+	Reason_REASON_KEY_NOT_FOUND Reason = 40
+	// The write required that the key is absent.
+	Reason_REASON_KEY_EXISTS Reason = 41
+	// The write required a version that the key does not have.
+	Reason_REASON_VERSION_MISMATCH Reason = 42
+	// The key's value is not a decimal 64-bit integer.
+	Reason_REASON_NOT_A_COUNTER Reason = 43
+	// The sum does not fit in a signed 64-bit integer.
+	Reason_REASON_COUNTER_OVERFLOW Reason = 44
 )
 
 // Enum value maps for Reason.
@@ -152,6 +162,11 @@ var (
 		19: "REASON_PERMISSION_DENIED",
 		20: "REASON_UNAUTHENTICATED",
 		21: "REASON_INTERNAL",
+		40: "REASON_KEY_NOT_FOUND",
+		41: "REASON_KEY_EXISTS",
+		42: "REASON_VERSION_MISMATCH",
+		43: "REASON_NOT_A_COUNTER",
+		44: "REASON_COUNTER_OVERFLOW",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED":         0,
@@ -176,6 +191,11 @@ var (
 		"REASON_PERMISSION_DENIED":   19,
 		"REASON_UNAUTHENTICATED":     20,
 		"REASON_INTERNAL":            21,
+		"REASON_KEY_NOT_FOUND":       40,
+		"REASON_KEY_EXISTS":          41,
+		"REASON_VERSION_MISMATCH":    42,
+		"REASON_NOT_A_COUNTER":       43,
+		"REASON_COUNTER_OVERFLOW":    44,
 	}
 )
 
@@ -1043,7 +1063,7 @@ const file_varve_v1_error_proto_rawDesc = "" +
 	"\x13APPLIED_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
 	"APPLIED_NO\x10\x01\x12\x13\n" +
-	"\x0fAPPLIED_UNKNOWN\x10\x02*\xb6\x04\n" +
+	"\x0fAPPLIED_UNKNOWN\x10\x02*\xbb\x05\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REASON_INVALID_ARGUMENT\x10\x01\x12\x14\n" +
@@ -1067,7 +1087,12 @@ const file_varve_v1_error_proto_rawDesc = "" +
 	"\x0fREASON_CONFLICT\x10\x12\x12\x1c\n" +
 	"\x18REASON_PERMISSION_DENIED\x10\x13\x12\x1a\n" +
 	"\x16REASON_UNAUTHENTICATED\x10\x14\x12\x13\n" +
-	"\x0fREASON_INTERNAL\x10\x15B6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\x0fREASON_INTERNAL\x10\x15\x12\x18\n" +
+	"\x14REASON_KEY_NOT_FOUND\x10(\x12\x15\n" +
+	"\x11REASON_KEY_EXISTS\x10)\x12\x1b\n" +
+	"\x17REASON_VERSION_MISMATCH\x10*\x12\x18\n" +
+	"\x14REASON_NOT_A_COUNTER\x10+\x12\x1b\n" +
+	"\x17REASON_COUNTER_OVERFLOW\x10,B6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
 
 var (
 	file_varve_v1_error_proto_rawDescOnce sync.Once

@@ -1,0 +1,54 @@
+package catalog
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// The settings of a compacted stream that has none of its own.
+const (
+	defaultCompactionLag   = 10 * time.Minute
+	defaultDeleteRetention = 24 * time.Hour
+	defaultIndexBytes      = 256 << 20
+)
+
+// compactionLevel is the format level of a stream row that has compaction settings.
+const compactionLevel = 2
+
+// compactedOver is [StreamConfig.Over] for a compacted stream. It inherits no retention, which
+// would delete the only record of a key.
+func (c StreamConfig) compactedOver(below StreamConfig) (_, inherited StreamConfig) {
+	c.CompactionLag = cmp.Or(c.CompactionLag, defaultCompactionLag)
+	c.DeleteRetention = cmp.Or(c.DeleteRetention, defaultDeleteRetention)
+	c.IndexBytes = cmp.Or(c.IndexBytes, defaultIndexBytes)
+	below.RetentionAge, below.RetentionBytes, below.RetentionRecords = 0, 0, 0
+	return c, below
+}
+
+// validateCompaction refuses the settings of a compacted stream on any other stream.
+func (c StreamConfig) validateCompaction() error {
+	var name string
+	switch {
+	case c.Compact:
+		return nil
+	case c.CompactionLag != 0:
+		name = "compaction_lag"
+	case c.DeleteRetention != 0:
+		name = "delete_retention"
+	case c.IndexBytes != 0:
+		name = "index_bytes"
+	default:
+		return nil
+	}
+	return meta.Invalidf("%s applies only to a compacted stream: create one with `varve stream create --compact`", name)
+}
+
+// level returns the format level of a stream row with these settings.
+func (c StreamConfig) level() uint16 {
+	if c.Compact {
+		return compactionLevel
+	}
+	return Level
+}

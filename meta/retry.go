@@ -1,0 +1,11 @@
+package meta
+
+import "time"
+
+// A table recognizes a repeated write by a header of the record that the first attempt stored.
+// Compaction keeps a record with that header for the whole window, whatever the stream's
+// compaction lag is.
+const (
+	RequestHeader = "varve-request"
+	RetryWindow   = 10 * time.Minute
+)

@@ -1,0 +1,56 @@
+package batch
+
+// View is a record whose headers are decoded only on request, so that a scan of an uncompressed
+// batch allocates nothing for each record.
+type View struct {
+	Key, Value []byte // nil is null
+	Offset     int64
+
+	headers []byte // the count of the headers, and the headers
+}
+
+// Header returns the value of the last header with the given name, or nil.
+func (v *View) Header(name string) (value []byte) {
+	s := scanner{buf: v.headers}
+	for range s.length(0, 2) {
+		if key, val := s.bytes(), s.bytes(); string(key) == name {
+			value = val
+		}
+	}
+	return value
+}
+
+// Views calls each with the records of a batch that has passed [Codec.Validate], until each
+// returns false. The View is reused. Its slices alias b or, if the batch is compressed, memory of
+// their own.
+func (c *Codec) Views(b []byte, each func(*View) bool) error {
+	info, err := Parse(b)
+	if err != nil {
+		return err
+	}
+	raw, err := c.unpack(nil, b[HeaderSize:], info.Compression)
+	if err != nil {
+		return err
+	}
+	var v View
+	s := scanner{buf: raw}
+	for i := range info.Count {
+		record := s.bytes()
+		if len(record) < minRecord-1 {
+			return invalidf(nil, "record %d of %d is cut short", i, info.Count)
+		}
+		in := scanner{buf: record[1:]} // The first byte holds the attributes.
+		in.varint()                    // This is the time delta.
+		v.Offset = info.BaseOffset + in.varint()
+		v.Key = in.bytes()
+		v.Value = in.bytes()
+		v.headers = in.buf
+		if in.bad != "" {
+			return invalidf(nil, "record %d of %d: %s", i, info.Count, in.bad)
+		}
+		if !each(&v) {
+			break
+		}
+	}
+	return nil
+}
