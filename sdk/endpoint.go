@@ -44,6 +44,7 @@ type endpoint struct {
 	stats   varvev1connect.StatsServiceClient
 
 	recovery varvev1connect.RecoveryServiceClient
+	tokens   varvev1connect.TokenServiceClient
 
 	mu     sync.Mutex
 	probed *probe // the newest one
@@ -76,6 +77,7 @@ func (c *Client) at(to target) *endpoint {
 	e.stats = varvev1connect.NewStatsServiceClient(calls, to.base, o...)
 	e.health = varvev1connect.NewHealthServiceClient(calls, to.base, o...)
 	e.recovery = varvev1connect.NewRecoveryServiceClient(calls, to.base, o...)
+	e.tokens = varvev1connect.NewTokenServiceClient(calls, to.base, o...)
 	if c.http.links != nil {
 		e.trunk = &trunk{client: c, transport: routed{e, c.http.links.RoundTrip}, url: to.base + link.AppendPath}
 	}

@@ -63,7 +63,7 @@ var rooms = []room{
 
 	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},
 
-	{path: "services/internal/access", may: []string{"meta"}},
+	{path: "services/internal/access", may: []string{"meta", "meta/catalog"}, tests: fakes},
 	{path: "services/internal/api", may: []string{"meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/access", "services/internal/archive", "services/internal/broker", "services/internal/control", "services/internal/health", "services/internal/reader", "services/internal/replica", "services/internal/snapshot"}, tests: slices.Concat(lower, fakes)},
 	{path: "services/internal/edge", may: []string{"meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker", "services/internal/control", "services/internal/health"})},
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
@@ -71,7 +71,7 @@ var rooms = []room{
 
 	{path: "services/internal/backend", may: []string{"services/internal/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "wal/vfs", "services/internal/run"}, tests: fakes},
 	{path: "services/internal/restore", may: slices.Concat(lower, []string{"services/internal/backend", "services/internal/control"}), tests: fakes},
-	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/certs", "meta/etcdkv", "sdk/proto/...", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
+	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/certs", "meta/etcdkv", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/varve", may: []string{"..."}},
 	{path: "services/servicetest", may: []string{"..."}},

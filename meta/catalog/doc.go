@@ -24,6 +24,7 @@
 //	expiries/TIME/NS/NAME/INC/SHARD  a hibernating shard with records that retention lets go then
 //	snapshots/GENERATION-NUMBER-TOKEN  a snapshot and how far it is; its content lies in the bucket
 //	tokens/ID                        a client's token: its hash, scopes, expiry
+//	access/...                       the version of the tokens, and the brokers' public keys
 //	controller (lease)               the election
 //	clock                            the time that a broker with a verified clock reported last
 //	restoring                        the catalog is being filled from a bucket

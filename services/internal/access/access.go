@@ -31,7 +31,7 @@ func (p Principal) Format(f fmt.State, _ rune) {
 // Verb is a kind of operation.
 type Verb string
 
-// The verbs.
+// The verbs. Any scope on an object allows Describe on it.
 const (
 	Describe Verb = "describe" // Get and list namespaces and streams.
 	Read     Verb = "read"     // Read records and check tails.
@@ -39,6 +39,14 @@ const (
 	Consume  Verb = "consume"  // Commit and list the positions of groups.
 	Manage   Verb = "manage"   // Create, change and delete namespaces and streams; trim; fence.
 	Cluster  Verb = "cluster"  // Operate brokers, shards, snapshots and the catalog.
+	Tokens   Verb = "tokens"   // Issue, list, revoke and enable the tokens under one's own.
+)
+
+// The verbs that follow from the kind of a credential. No scope names them, and they have no object.
+const (
+	Self    Verb = "self"    // Describe or revoke one's own token, or obtain a JWT for it.
+	Peer    Verb = "peer"    // Make the calls that are only for brokers.
+	Recover Verb = "recover" // Replace the root token.
 )
 
 // Action is what an operation is about to do, and to which object.
@@ -55,7 +63,7 @@ type Authorizer interface {
 	Authorize(ctx context.Context, p Principal, a Action) error
 }
 
-// AllowAll is the [Authorizer] of a server that listens only on loopback or runs with --insecure.
+// AllowAll is the [Authorizer] of a server without tokens.
 type AllowAll struct{}
 
 // Authorize allows every action.

@@ -33,16 +33,20 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 		{Verb: access.Read, Namespace: "a", Stream: "b"}:     "Records.Read Records.ReadSession Records.CheckTail Records.LocateSegments Records.ReadSegment",
 		{Verb: access.Consume, Namespace: "a", Stream: "b"}:  "Groups.CommitPositions Groups.ListPositions",
 		{Verb: access.Manage, Namespace: "a", Stream: "b"}:   "Records.Trim Records.Fence Streams.Create Streams.Update Streams.Delete",
-		{Verb: access.Describe, Namespace: "a", Stream: "b"}: "Streams.Get Stats.Get Stats.Replicas",
+		{Verb: access.Describe, Namespace: "a", Stream: "b"}: "Streams.Get Stats.Get",
 		{Verb: access.Cluster, Namespace: "a", Stream: "b"}:  "Shards.Describe Shards.Abandon Shards.Move Shards.Repair",
 		{Verb: access.Manage, Namespace: "a"}:                "Namespaces.Create Namespaces.Update Namespaces.Delete",
 		{Verb: access.Describe, Namespace: "a"}:              "Namespaces.Get Streams.List Stats.List",
 		{Verb: access.Describe}:                              "Namespaces.List",
+		{Verb: access.Peer}:                                  "Snapshots.Capture Cluster.BrokerHealth Stats.Replicas",
+		{Verb: access.Tokens}:                                "Tokens.Create Tokens.List Tokens.Enable",
+		{Verb: access.Self}:                                  "Tokens.Get Tokens.Revoke Tokens.IssueJWT",
+		{Verb: access.Recover}:                               "Tokens.ResetRoot",
 		{Verb: access.Cluster}: `Shards.ListWaiting Stats.Rates
-			Snapshots.Create Snapshots.List Snapshots.Get Snapshots.Delete Snapshots.Undelete Snapshots.Capture
+			Snapshots.Create Snapshots.List Snapshots.Get Snapshots.Delete Snapshots.Undelete
 			Cluster.Status Cluster.ListBrokers Cluster.DrainBroker Cluster.ListFeatures Cluster.FinalizeFeature Cluster.Inherit
 			Cluster.ListCatalogMembers Cluster.AddCatalogMember Cluster.RemoveCatalogMember
-			Cluster.Health Cluster.BrokerHealth Cluster.ConfirmClock`,
+			Cluster.Health Cluster.ConfirmClock`,
 	} {
 		for _, name := range strings.Fields(operations) {
 			rules[name] = action
@@ -91,8 +95,6 @@ func setNames(v reflect.Value, name string) {
 		shard := meta.ShardID{Stream: meta.StreamName{Namespace: "a", Name: "b"}, Incarnation: 1}
 		key := tiering.SegmentKey{Shard: shard, Lineage: 1, Epoch: 1, Base: 1, ID: [16]byte{1}}
 		v.FieldByName("Key").SetString(key.String())
-	case v.Type() == reflect.TypeFor[[]meta.ShardID]():
-		v.Set(reflect.ValueOf([]meta.ShardID{{Stream: meta.StreamName{Namespace: "a", Name: "b"}}}))
 	case !v.CanSet():
 	case v.Kind() == reflect.String:
 		v.SetString(name)
@@ -100,23 +102,5 @@ func setNames(v reflect.Value, name string) {
 		for i := range v.NumField() {
 			setNames(v.Field(i), name)
 		}
-	}
-}
-
-// onlyStream allows describing the streams of one name, and nothing else.
-type onlyStream string
-
-func (o onlyStream) Authorize(_ context.Context, _ access.Principal, a access.Action) error {
-	if a.Verb != access.Describe || a.Stream != string(o) {
-		return meta.ErrDenied
-	}
-	return nil
-}
-
-func TestReplicaStatsAuthorizeEveryShard(t *testing.T) {
-	ids := []meta.ShardID{{Stream: meta.StreamName{Namespace: "a", Name: "mine"}}, {Stream: meta.StreamName{Namespace: "a", Name: "other"}}}
-	_, err := api.New(api.Options{Authorizer: onlyStream("mine")}).Stats.Replicas(t.Context(), access.Bearer("token"), ids)
-	if !errors.Is(err, meta.ErrDenied) {
-		t.Errorf("error = %v, want the refusal of the second shard", err)
 	}
 }

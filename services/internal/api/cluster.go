@@ -148,6 +148,7 @@ func (s Cluster) DrainBroker(ctx context.Context, p access.Principal, id meta.Br
 	if err != nil {
 		return Broker{}, err
 	}
+	access.Note(ctx, "object", string(row.ID))
 	controller, err := s.catalog.Controller(ctx)
 	return Broker{Registration: row, Registered: true, Controller: row.ID == controller}, err
 }

@@ -19,6 +19,12 @@
 // [Forwarder], at most once and only if it was certainly not applied here. Sessions are never
 // forwarded: they fail with the leader's address. See [WithoutForwarding].
 //
+// # Credentials
+//
+// A protocol passes each request or connection to [Service.Admit] and each result to [Conclude].
+// The context then ends when the credential does, so an operation that waits needs only to watch
+// its context and return the cause.
+//
 // # Errors
 //
 // Operations return ordinary Go errors. [Classify] turns any of them into a [Failure], which

@@ -35,9 +35,9 @@ func (s Cluster) Health(ctx context.Context, p access.Principal, limit uint32) (
 	return s.monitor.Cluster(ctx, size)
 }
 
-// BrokerHealth returns this broker's report.
+// BrokerHealth returns this broker's report to another broker.
 func (s Cluster) BrokerHealth(ctx context.Context, p access.Principal) (BrokerHealth, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.requireBroker(ctx, p); err != nil {
 		return BrokerHealth{}, err
 	}
 	return s.monitor.Report(), nil

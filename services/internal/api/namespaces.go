@@ -53,7 +53,7 @@ func (s Namespaces) List(ctx context.Context, p access.Principal, r ListRequest)
 	if err != nil {
 		return nil, "", err
 	}
-	return s.catalog.Namespaces(ctx, r.Prefix, r.PageToken, size)
+	return s.visibleNamespaces(ctx, p, r.Prefix, r.PageToken, size)
 }
 
 // UpdateNamespaceRequest changes the settings of a namespace.

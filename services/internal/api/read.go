@@ -88,6 +88,9 @@ func (s Records) read(ctx context.Context, p access.Principal, r *ReadRequest) (
 			break
 		}
 	}
+	if err := access.Revoked(ctx); err != nil {
+		return nil, err
+	}
 	page, _, err = c.next(ctx)
 	return page, c.target.explain(err)
 }

@@ -67,6 +67,9 @@ func (s *readSession) run(ctx context.Context) error {
 		if s.core.draining.Err() != nil {
 			return ErrStopping
 		}
+		if err := access.Revoked(ctx); err != nil {
+			return err
+		}
 		before := s.selection.from
 		page, done, err := s.fetch(ctx)
 		if err != nil {

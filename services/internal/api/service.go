@@ -21,7 +21,8 @@ type Options struct {
 	CatalogMembers CatalogMembers
 	Peers          Peers
 
-	Authorizer access.Authorizer // The default is access.AllowAll.
+	Authority  *access.Authority // Nil if the server does not use tokens.
+	Authorizer access.Authorizer // The default is the Authority, or else access.AllowAll.
 	Logger     *slog.Logger
 	Now        func() time.Time
 	// Throttle is the longest time that an append waits for space in the logs. The default is 30 s.
@@ -50,6 +51,7 @@ type Service struct {
 	Snapshots  Snapshots
 	Cluster    Cluster
 	Stats      Stats
+	Tokens     Tokens
 
 	core  *core
 	drain context.CancelFunc
@@ -66,7 +68,9 @@ type core struct {
 
 // New returns a service. It starts no goroutine.
 func New(o Options) *Service {
-	if o.Authorizer == nil {
+	if o.Authorizer == nil && o.Authority != nil {
+		o.Authorizer = o.Authority
+	} else if o.Authorizer == nil {
 		o.Authorizer = access.AllowAll{}
 	}
 	if o.Logger == nil {
@@ -87,7 +91,8 @@ func New(o Options) *Service {
 	return &Service{
 		Records: Records{core: c, codec: new(batch.Codec)}, Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c},
 		Shards: Shards{c}, Snapshots: Snapshots{c}, Cluster: Cluster{c}, Stats: Stats{c},
-		core: c, drain: drain,
+		Tokens: Tokens{c},
+		core:   c, drain: drain,
 	}
 }
 

@@ -81,6 +81,7 @@ func (s Snapshots) find(ctx context.Context, p access.Principal, id string) (fou
 			return found, meta.Invalidf("two snapshots are called %s: use %s or %s", id, found.ID.Key(), row.ID.Key())
 		}
 		found = row
+		access.Note(ctx, "snapshot", row.ID.String())
 	}
 	if found.State == "" {
 		return found, meta.Errorf(meta.ErrNotFound, "there is no snapshot %.80q: `varve snapshot list` shows the snapshots", id)
@@ -114,6 +115,7 @@ func (s Snapshots) Undelete(ctx context.Context, p access.Principal, r UndeleteR
 	if u.As, err = meta.ParseStreamName(cmp.Or(r.As, r.Stream)); err != nil {
 		return out, err
 	}
+	access.Note(ctx, "object", u.As.String())
 	if r.RequestID == "" || len(r.RequestID) > maxRequestID {
 		return out, meta.Invalidf("an undelete needs a request id of 1 to %d bytes, the same in all of its calls", maxRequestID)
 	}
@@ -133,7 +135,7 @@ type Captured = broker.Captured
 // Capture archives shards that this broker leads, for the broker that is taking a snapshot. It
 // returns one result for each shard, in order.
 func (s Snapshots) Capture(ctx context.Context, p access.Principal, shards []ShardName) ([]Captured, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.requireBroker(ctx, p); err != nil {
 		return nil, err
 	}
 	if len(shards) > maxCapturedShards {

@@ -85,7 +85,7 @@ func (s Stats) List(ctx context.Context, p access.Principal, r ListStreamsReques
 	if err != nil {
 		return nil, "", err
 	}
-	rows, more, err := s.page(ctx, r)
+	rows, more, err := s.page(ctx, p, r)
 	if err != nil {
 		return nil, "", err
 	}
@@ -112,7 +112,7 @@ func (s Stats) List(ctx context.Context, p access.Principal, r ListStreamsReques
 }
 
 // page validates a request and reads its streams from the catalog.
-func (s Stats) page(ctx context.Context, r ListStreamsRequest) (_ []catalog.StreamRow, more bool, _ error) {
+func (s Stats) page(ctx context.Context, p access.Principal, r ListStreamsRequest) (_ []catalog.StreamRow, more bool, _ error) {
 	size, err := listSize("page size", r.PageSize)
 	if err == nil {
 		err = meta.ValidateNamePrefix("prefix", r.Prefix)
@@ -130,7 +130,7 @@ func (s Stats) page(ctx context.Context, r ListStreamsRequest) (_ []catalog.Stre
 			return nil, false, fmt.Errorf("page token: %w", err)
 		}
 	}
-	return s.catalog.AllStreams(ctx, r.Prefix, after, size)
+	return s.visibleStreams(ctx, p, r.Prefix, after, size)
 }
 
 // statsBatch is the shards that one broker is asked about, and where each answer goes.
@@ -191,6 +191,9 @@ func (s Stats) ask(ctx context.Context, p access.Principal, leader meta.BrokerID
 	if leader == s.self().Broker {
 		return s.replicas(ctx, ids)
 	}
+	if s.opts.Authority != nil { // The caller was authorized here, and the call is only for brokers.
+		p = s.brokerPrincipal()
+	}
 	hop := s.statsHop(p, leader)
 	if hop.Address == "" {
 		return unknownStats(len(ids), fmt.Sprintf("its leader, broker %s, is not running", leader))
@@ -211,16 +214,13 @@ func (s Stats) statsHop(p access.Principal, to meta.BrokerID) Hop {
 	return Hop{Broker: to, Address: s.broker.Registry().Address(to), Cluster: s.broker.ClusterName(), Principal: p}
 }
 
-// Replicas returns the figures of this broker's replicas of shards, in order. Another broker calls
-// it for its own caller, who must be allowed to describe the stream of each shard.
+// Replicas returns the figures of this broker's replicas of shards, in order. Only brokers call it.
 func (s Stats) Replicas(ctx context.Context, p access.Principal, ids []meta.ShardID) ([]ShardStats, error) {
+	if err := s.requireBroker(ctx, p); err != nil {
+		return nil, err
+	}
 	if len(ids) > maxStatsShards {
 		return nil, meta.Invalidf("%d shards are too many: the maximum is %d", len(ids), maxStatsShards)
-	}
-	for _, id := range ids {
-		if err := s.authorizeName(ctx, p, access.Describe, id.Stream); err != nil {
-			return nil, err
-		}
 	}
 	return s.replicas(ctx, ids), nil
 }

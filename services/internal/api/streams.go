@@ -80,7 +80,8 @@ type ListStreamsRequest struct {
 	ListRequest
 }
 
-// List returns one page of streams and the token of the next page, which is empty at the end.
+// List returns one page of the streams that the caller may describe, and the token of the next
+// page, which is empty at the end.
 func (s Streams) List(ctx context.Context, p access.Principal, r ListStreamsRequest) ([]Stream, string, error) {
 	if err := s.authorizeNamespace(ctx, p, access.Describe, r.Namespace); err != nil {
 		return nil, "", err
@@ -93,9 +94,17 @@ func (s Streams) List(ctx context.Context, p access.Principal, r ListStreamsRequ
 	if err != nil {
 		return nil, "", err
 	}
-	rows, next, err := s.catalog.Streams(ctx, r.Namespace, r.Prefix, r.PageToken, size)
+	var after meta.StreamName
+	if r.PageToken != "" {
+		after = meta.StreamName{Namespace: r.Namespace, Name: r.PageToken}
+	}
+	rows, more, err := s.visibleStreams(ctx, p, r.Namespace+"/"+r.Prefix, after, size)
 	if err != nil {
 		return nil, "", err
+	}
+	next := ""
+	if more {
+		next = rows[len(rows)-1].Name.Name
 	}
 	out := make([]Stream, len(rows))
 	for i, row := range rows {

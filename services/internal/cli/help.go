@@ -15,7 +15,7 @@ import (
 func groupCommands(root *cobra.Command) {
 	const other = "Other"
 	for _, group := range []struct{ task, commands string }{
-		{"Server", "dev server doctor probe cert"},
+		{"Server", "dev server doctor probe cert token"},
 		{"Record", "append read tail trim fence"},
 		{"Stream", "stream ls rm namespace group"},
 		{"Cluster", "top cluster shard feature clock bench"},

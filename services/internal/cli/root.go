@@ -67,7 +67,7 @@ object storage.`,
 		benchCommand(), probeCommand(),
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), trimCommand(), fenceCommand(),
 		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(),
-		certCommand(), contextCommand(), versionCommand(),
+		certCommand(), tokenCommand(), contextCommand(), versionCommand(),
 		lsCommand(), rmCommand(), topCommand(),
 	)
 	root.AddCommand(serverCommands()...)

@@ -8,7 +8,8 @@
 //
 // # The path of a request
 //
-//	bytes -> router: refuses requests for another cluster, relays those for another broker (relay.go)
+//	bytes -> authenticate: refuses an invalid credential, and ends the request with it (authenticate.go)
+//	      -> router: refuses requests for another cluster, relays those for another broker (relay.go)
 //	      -> guard: checks protocol, encoding and timeout, and reads the principal (guard.go)
 //	      -> body: limits size, arrival time and the memory of all requests (body.go)
 //	      -> codec: marks a message that does not decode (codec.go)

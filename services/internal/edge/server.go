@@ -18,6 +18,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
 )
 
@@ -81,6 +82,7 @@ func New(o Options) *Server {
 var services = []string{
 	varvev1connect.StreamServiceName, varvev1connect.CatalogServiceName, varvev1connect.ClusterServiceName, varvev1connect.GroupServiceName,
 	varvev1connect.HealthServiceName, varvev1connect.RecoveryServiceName, varvev1connect.StatsServiceName,
+	varvev1connect.TokenServiceName,
 }
 
 // Handler serves everything on one port.
@@ -103,6 +105,7 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewHealthServiceHandler(&healthService{s}, options...))
 	mount(varvev1connect.NewRecoveryServiceHandler(&recoveryService{s}, options...))
 	mount(varvev1connect.NewStatsServiceHandler(&statsService{s}, options...))
+	mount(varvev1connect.NewTokenServiceHandler(&tokenService{s}, options...))
 	mount(grpchealth.NewHandler(s.health, options...))
 	reflector := grpcreflect.NewStaticReflector(services...)
 	mount(grpcreflect.NewHandlerV1(reflector, options...))
@@ -115,10 +118,10 @@ func (s *Server) Handler() http.Handler {
 		_, _ = w.Write([]byte("ok\n"))
 	})
 	mux.HandleFunc("GET /readyz", s.readyz)
-	mux.Handle("GET /metrics", s.Metrics())
+	mux.Handle("GET /metrics", Require(s.api.Authority(), access.Cluster, s.Metrics()))
 	mux.HandleFunc("GET "+segments, s.segment)
 	mux.HandleFunc("GET "+link.AppendPath, s.link)
-	return s.guard(mux)
+	return s.authenticate(s.guard(mux))
 }
 
 // Metrics serves the registry in Prometheus's text format.

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+
+	"github.com/varve-io/varve/services/internal/api"
 )
 
 // watcher measures calls, gives every error its detail, and bounds how long a
@@ -22,7 +24,7 @@ func (w *watcher) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		if err = undecodable(r.Any()); err == nil {
 			out, err = next(ctx, r)
 		}
-		err = wire(err)
+		err = wire(api.Conclude(ctx, r.Spec().Procedure, err))
 		annotateSpan(ctx, r.Any(), err)
 		w.done(r.Spec().Procedure, start, err)
 		c.answer()
@@ -48,7 +50,7 @@ func (w *watcher) WrapStreamingHandler(next connect.StreamingHandlerFunc) connec
 			defer stop()
 			defer late()
 		}
-		err := wire(next(ctx, &guarded{conn, c}))
+		err := wire(api.Conclude(ctx, conn.Spec().Procedure, next(ctx, &guarded{conn, c})))
 		annotateSpan(ctx, nil, err)
 		w.done(conn.Spec().Procedure, start, err)
 		c.answer()

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/sys/unix"
 
+	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/run"
@@ -63,9 +64,9 @@ func listenAdvice(err error) string {
 // accept begins to answer on the listeners, before the rest of the server is open: requests
 // on the first, and health checks, metrics and profiles on the second.
 // It returns the handler of the first.
-func (p *ports) accept(group *run.Group, registry *prometheus.Registry) *edge.Startup {
+func (p *ports) accept(group *run.Group, registry *prometheus.Registry, authority *access.Authority) *edge.Startup {
 	metrics := promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
-	startup := edge.NewStartup(metrics)
+	startup := edge.NewStartup(edge.Require(authority, access.Cluster, metrics))
 	p.serve(group, p.listeners[0], startup, edge.NewConnLimit(clientLimit(p.cfg, p.logger), registry))
 	if len(p.listeners) > 1 {
 		mux := http.NewServeMux()
@@ -79,7 +80,7 @@ func (p *ports) accept(group *run.Group, registry *prometheus.Registry) *edge.St
 		profiles.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 		profiles.HandleFunc("/debug/pprof/trace", pprof.Trace)
 		if p.cfg.Insecure {
-			mux.Handle("/debug/pprof/", profiles)
+			mux.Handle("/debug/pprof/", edge.Require(authority, access.Cluster, profiles))
 		} else {
 			mux.Handle("/debug/pprof/", loopbackOnly(profiles))
 		}

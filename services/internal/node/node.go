@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/backend"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/certs"
@@ -66,6 +67,8 @@ type Node struct {
 	Backend  *backend.Backend // set by Open
 	Broker   *broker.Broker   // set if Open succeeds
 
+	Authority *access.Authority // nil without tokens
+
 	opts    Options
 	certs   *certs.Source // nil without TLS
 	step    func(string)  // is told what the start is waiting for
@@ -84,6 +87,7 @@ func New(o Options) *Node {
 	if o.Now == nil {
 		n.opts.Now = o.Config.Clock(n.Group)
 	}
+	n.Authority = n.newAuthority()
 	return n
 }
 
@@ -112,6 +116,9 @@ func (n *Node) Open(ctx context.Context, address string) error {
 				return err
 			}
 		}
+	}
+	if err := n.openAccess(ctx); err != nil {
+		return err
 	}
 	if o.TuneBroker != nil {
 		o.TuneBroker(&options)

@@ -56,7 +56,7 @@ func Serve(ctx context.Context, o Options, ready func(address string)) (err erro
 	if s.ports, err = listen(s.cfg, source, s.log); err != nil {
 		return err
 	}
-	s.remote = newRemote(peer.NewDialer(peer.DialOptions{Reach: s.cfg.Reach, DialContext: o.DialContext, Certs: source}))
+	s.remote = newRemote(peer.NewDialer(peer.DialOptions{Reach: s.cfg.Reach, DialContext: o.DialContext, Certs: source, Credential: s.peerCredential}))
 	o.Transport = s.transport()
 	s.node = New(o)
 	s.node.Registry.MustRegister(s.remote.failures)
@@ -84,7 +84,7 @@ func Serve(ctx context.Context, o Options, ready func(address string)) (err erro
 		return err
 	}
 	defer stopTracing()
-	startup := s.ports.accept(s.node.Group, s.node.Registry)
+	startup := s.ports.accept(s.node.Group, s.node.Registry, s.node.Authority)
 	s.node.step = startup.Step
 	if err := s.node.Open(ctx, s.cfg.WithScheme(advertised)); err != nil {
 		return cmp.Or(context.Cause(ctx), err) // A signal during the start is not a failure.
@@ -112,7 +112,7 @@ func (s *server) openEdge() {
 	n, b := s.node, s.node.Backend
 	peers := edge.NewPeers(s.remote.dialer)
 	o := api.Options{
-		Broker: n.Broker, Catalog: b.Catalog, CatalogMembers: b.Etcd, Peers: peers, Logger: s.log, Now: n.opts.Now,
+		Broker: n.Broker, Catalog: b.Catalog, CatalogMembers: b.Etcd, Authority: n.Authority, Peers: peers, Logger: s.log, Now: n.opts.Now,
 		Versioned: b.Bucket.Versioned, BucketError: b.Bucket.Err, Rebalancing: n.rebalancing,
 		CatalogMember: func() (health.CatalogMember, bool) {
 			stats, ok := b.Etcd.Stats()
@@ -135,7 +135,7 @@ func (s *server) handler() http.Handler {
 	mux := http.NewServeMux()
 	// A server with TLS and no broker certificate has no other brokers.
 	if s.node.certs.Mutual() || !s.cfg.TLS.Enabled() {
-		mux.Handle(s.peers.Service())
+		mux.Handle(s.brokersOnly(s.peers.Service()))
 	}
 	clients := s.edge.Handler()
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {

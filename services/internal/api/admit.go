@@ -1,0 +1,42 @@
+package api
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/services/internal/access"
+)
+
+// Admit checks the credential of a request or a connection. A protocol calls it before it reads
+// the request, runs the operations with the returned context, and calls release at the end.
+//
+// The context is canceled when the credential is revoked or expires, which ends every wait and
+// session. The protocol must then also stop reading from and writing to a client that has stalled.
+func (s *Service) Admit(ctx context.Context, p access.Principal) (_ context.Context, release func(), _ error) {
+	return s.core.opts.Authority.Admit(ctx, p)
+}
+
+// Authority returns the service's [Options.Authority], which is nil if it does not use tokens.
+func (s *Service) Authority() *access.Authority { return s.core.opts.Authority }
+
+// Conclude writes the audit line of an operation that ran with a context from [Service.Admit],
+// and returns the error for the client. If the operation was interrupted because its credential
+// ended, that is the error.
+func Conclude(ctx context.Context, operation string, err error) error {
+	if err != nil {
+		if revoked := access.Revoked(ctx); revoked != nil && Classify(err).MayHaveApplied {
+			err = OutcomeUnknown(revoked)
+		} else if revoked != nil {
+			err = revoked
+		}
+	}
+	access.Audit(ctx, operation, err)
+	return err
+}
+
+// brokerPrincipal returns the caller of the work that this broker does for itself.
+func (c *core) brokerPrincipal() access.Principal { return c.opts.Authority.Broker() }
+
+// requireBroker authorizes an operation that no client's token allows.
+func (c *core) requireBroker(ctx context.Context, p access.Principal) error {
+	return c.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Peer})
+}

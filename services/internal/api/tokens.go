@@ -1,0 +1,84 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/access"
+)
+
+// Tokens holds the operations that issue and revoke credentials. A caller sees only its own token
+// and those issued under it.
+type Tokens struct{ *core }
+
+// authorize authorizes a verb that has no object, and refuses a server without tokens.
+func (s Tokens) authorize(ctx context.Context, p access.Principal, verb access.Verb) error {
+	if err := s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: verb}); err != nil {
+		return err
+	}
+	if s.opts.Authority == nil {
+		return meta.Invalidf("this broker does not use tokens: start it with --auth, or with --auth=optional while clients have none")
+	}
+	return nil
+}
+
+// Create issues a token under the caller's and returns it with its secret.
+func (s Tokens) Create(ctx context.Context, p access.Principal, r access.CreateRequest) (_ access.Token, secret string, _ error) {
+	if err := s.authorize(ctx, p, access.Tokens); err != nil {
+		return access.Token{}, "", err
+	}
+	return s.opts.Authority.Create(ctx, p, r)
+}
+
+// List returns one page of tokens and the page token of the next, which is empty at the end.
+func (s Tokens) List(ctx context.Context, p access.Principal, pageToken string, pageSize uint32) ([]access.Token, string, error) {
+	if err := s.authorize(ctx, p, access.Tokens); err != nil {
+		return nil, "", err
+	}
+	size, err := listSize("page size", pageSize)
+	if err != nil {
+		return nil, "", err
+	}
+	return s.opts.Authority.List(ctx, p, pageToken, size)
+}
+
+// Get describes a token. Any token may describe itself.
+func (s Tokens) Get(ctx context.Context, p access.Principal, id string) (access.Token, error) {
+	if err := s.authorize(ctx, p, access.Self); err != nil {
+		return access.Token{}, err
+	}
+	return s.opts.Authority.Get(ctx, p, id)
+}
+
+// Revoke revokes a token and those issued under it. Any token may revoke itself.
+func (s Tokens) Revoke(ctx context.Context, p access.Principal, id string) (fullID string, revoked int, _ error) {
+	if err := s.authorize(ctx, p, access.Self); err != nil {
+		return "", 0, err
+	}
+	return s.opts.Authority.Revoke(ctx, p, id)
+}
+
+// Enable enables restored tokens and returns their number.
+func (s Tokens) Enable(ctx context.Context, p access.Principal, id string, recursive bool) (int, error) {
+	if err := s.authorize(ctx, p, access.Tokens); err != nil {
+		return 0, err
+	}
+	return s.opts.Authority.Enable(ctx, p, id, recursive)
+}
+
+// IssueJWT signs a JWT that depends on the caller's token.
+func (s Tokens) IssueJWT(ctx context.Context, p access.Principal, scopes []string, lifetime *time.Duration) (access.JWT, error) {
+	if err := s.authorize(ctx, p, access.Self); err != nil {
+		return access.JWT{}, err
+	}
+	return s.opts.Authority.IssueJWT(ctx, p, scopes, lifetime)
+}
+
+// ResetRoot gives the root token a new secret. The caller presents a broker's recovery key.
+func (s Tokens) ResetRoot(ctx context.Context, p access.Principal) (string, error) {
+	if err := s.authorize(ctx, p, access.Recover); err != nil {
+		return "", err
+	}
+	return s.opts.Authority.ResetRoot(ctx)
+}

@@ -1,0 +1,97 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+)
+
+// The lists of this file read only the keys that the caller may see. The length of a page, its
+// page token and the time that it takes therefore say nothing about other names.
+
+// visibleNamespaces is [catalog.Catalog.Namespaces] for the namespaces in which p has a scope.
+func (c *core) visibleNamespaces(ctx context.Context, p access.Principal, prefix, after string, size int) (rows []Namespace, next string, err error) {
+	targets, all, err := c.opts.Authority.Visible(ctx, p)
+	if err != nil {
+		return nil, "", err
+	}
+	if all {
+		return c.catalog.Namespaces(ctx, prefix, after, size)
+	}
+	var names []string
+	for _, t := range targets {
+		if t.Namespace > after && strings.HasPrefix(t.Namespace, prefix) {
+			names = append(names, t.Namespace)
+		}
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		switch row, err := c.catalog.Namespace(ctx, name); {
+		case errors.Is(err, meta.ErrNotFound):
+		case err != nil:
+			return nil, "", err
+		case len(rows) == size:
+			return rows, rows[size-1].Name, nil
+		default:
+			rows = append(rows, row)
+		}
+	}
+	return rows, "", nil
+}
+
+// visibleStreams is [catalog.Catalog.AllStreams] for the streams that p may describe.
+func (c *core) visibleStreams(ctx context.Context, p access.Principal, prefix string, after meta.StreamName, size int) (rows []catalog.StreamRow, more bool, err error) {
+	targets, all, err := c.opts.Authority.Visible(ctx, p)
+	if err != nil {
+		return nil, false, err
+	}
+	if all {
+		return c.catalog.AllStreams(ctx, prefix, after, size)
+	}
+	for _, t := range targets {
+		part, err := c.streamsOf(ctx, t, prefix, after, size+1)
+		if err != nil {
+			return nil, false, err
+		}
+		rows = append(rows, part...)
+		slices.SortFunc(rows, func(a, b catalog.StreamRow) int { return strings.Compare(a.Name.Escaped(), b.Name.Escaped()) })
+		rows = slices.CompactFunc(rows, func(a, b catalog.StreamRow) bool { return a.Name == b.Name })
+		rows = rows[:min(len(rows), size+1)]
+	}
+	return rows[:min(len(rows), size)], len(rows) > size, nil
+}
+
+// streamsOf returns the first streams of a target that follow after and whose full names begin
+// with prefix.
+func (c *core) streamsOf(ctx context.Context, t access.Target, prefix string, after meta.StreamName, limit int) ([]catalog.StreamRow, error) {
+	first, cursor := meta.StreamName{Namespace: t.Namespace, Name: t.Name}, ""
+	if after != (meta.StreamName{}) {
+		cursor = after.Escaped()
+	}
+	switch {
+	case strings.HasPrefix(first.String(), prefix):
+	case t.Extent != access.OneStream && strings.HasPrefix(prefix, first.String()):
+		first.Name = strings.TrimPrefix(prefix, t.Namespace+"/")
+	default:
+		return nil, nil
+	}
+	if cursor < first.Escaped() {
+		after = meta.StreamName{}
+	} else if t.Extent == access.OneStream || !strings.HasPrefix(cursor, first.Escaped()) {
+		return nil, nil
+	}
+	if t.Extent != access.OneStream {
+		rows, _, err := c.catalog.AllStreams(ctx, first.String(), after, limit)
+		return rows, err
+	}
+	row, err := c.catalog.Stream(ctx, first)
+	if errors.Is(err, meta.ErrNotFound) || errors.Is(err, meta.ErrDeleted) {
+		return nil, nil
+	}
+	return []catalog.StreamRow{row}, err
+}

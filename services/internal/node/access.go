@@ -1,0 +1,69 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/edge"
+	"github.com/varve-io/varve/services/internal/run"
+)
+
+// newAuthority returns the node's authority, or nil if the configuration turns tokens off.
+func (n *Node) newAuthority() *access.Authority {
+	cfg := n.opts.Config
+	if !cfg.AuthEnabled() {
+		return nil
+	}
+	return access.New(access.Options{
+		Broker: meta.BrokerID(cfg.Broker), Optional: cfg.AuthMode() == run.AuthOptional,
+		Logger: n.opts.Logger, Metrics: n.Registry, Now: n.opts.Now,
+	})
+}
+
+// suppliedRootToken returns the content of --root-token-file, or "" if the flag is not set.
+func suppliedRootToken(cfg *run.Config) (string, error) {
+	if cfg.Auth.RootTokenFile == "" {
+		return "", nil
+	}
+	if !cfg.AuthEnabled() {
+		return "", &run.UsageError{Err: fmt.Errorf("--root-token-file is set, but tokens are off: add --auth")}
+	}
+	secret, err := access.ReadRootToken(cfg.Auth.RootTokenFile)
+	if err != nil {
+		return "", &run.UsageError{Err: fmt.Errorf("--root-token-file: %w", err)}
+	}
+	return secret, nil
+}
+
+// openAccess reads the tokens and creates the root token. It comes before the broker opens, so
+// that other brokers know this one's credential when it first calls them.
+func (n *Node) openAccess(ctx context.Context) error {
+	cfg := n.opts.Config
+	supplied, err := suppliedRootToken(cfg)
+	if err != nil || n.Authority == nil {
+		return err
+	}
+	n.step("reading the tokens")
+	if err := n.Authority.Open(ctx, n.Backend.Catalog); err != nil {
+		return err
+	}
+	if err := n.Authority.Bootstrap(ctx, cfg.Data, supplied); err != nil {
+		return err
+	}
+	if cfg.AuthMode() == run.AuthOptional {
+		n.opts.Logger.Warn("tokens are optional, so a client without one has full access: restart with --auth=required when every client has a token")
+	}
+	n.Group.Go("tokens", n.Authority.Run)
+	return nil
+}
+
+// brokersOnly makes the handler of a path refuse every credential except a broker's.
+func (s *server) brokersOnly(path string, h http.Handler) (string, http.Handler) {
+	return path, edge.Require(s.node.Authority, access.Peer, h)
+}
+
+// peerCredential returns what this broker presents to other brokers in its own calls.
+func (s *server) peerCredential() string { return s.node.Authority.Broker().Token() }
