@@ -104,7 +104,7 @@ func (b *Backend) OpenKV(ctx context.Context) (err error) {
 	}
 	b.opts.Step("waiting for the catalog, which needs more than half of its members")
 	if len(cfg.Catalog.Endpoints) > 0 {
-		b.Etcd, err = etcdkv.Connect(ctx, etcdkv.ConnectOptions{Endpoints: cfg.Catalog.Endpoints, Security: b.security(), Timeout: time.Minute})
+		b.Etcd, err = etcdkv.Connect(ctx, etcdkv.ConnectOptions{Endpoints: cfg.Catalog.Endpoints, Security: b.security(), Timeout: cfg.Catalog.Wait})
 	} else {
 		b.Etcd, err = etcdkv.Open(ctx, b.memberOptions())
 	}
@@ -120,7 +120,7 @@ func (b *Backend) memberOptions() etcdkv.Options {
 	o.Quota = int64(cfg.Catalog.Quota)
 	// A lone member has no name of its own, so that it can later become one of several.
 	if c := &cfg.Catalog; len(c.Members) > 0 {
-		o.Name = cfg.Broker
+		o.Name, o.StartTimeout = cfg.Broker, c.Wait
 		o.Network = &etcdkv.Network{ListenClients: c.Listen, ListenPeers: cmp.Or(c.Peer, c.Members[cfg.Broker]), Members: c.Members, Join: c.Join}
 		if o.Network.Security = b.security(); o.Network.Security != nil {
 			o.Network.Certificate, o.Network.Key, o.Network.CA = b.opts.Certs.Files()

@@ -124,13 +124,6 @@ func answers(ctx context.Context, address string) bool {
 	return response.Body.Close() == nil && response.StatusCode == http.StatusOK
 }
 
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}
-
 // arguments are those of one broker: what was said on the command line, but for what
 // must be its own.
 func (l *local) arguments(i int) []string {

@@ -75,6 +75,7 @@ type Catalog struct {
 	Members   map[string]string // peer URL of every member by its broker's name, this one included
 	Join      bool              // the members run already and know of this one
 	Endpoints []string          // URLs of members, for a broker that has none
+	Wait      time.Duration     // How long a start waits for a majority of the members.
 	AutoRole  bool              // Members applies if it names this broker, and Endpoints otherwise.
 	Quota     Bytes             // size at which this broker's member refuses new keys; 0 means the default
 }
@@ -133,7 +134,7 @@ func (c *Config) validate() error {
 		value time.Duration
 	}{
 		{"fsync-interval", c.FsyncInterval}, {"segment-age", c.SegmentAge},
-		{"sweep-interval", c.SweepInterval}, {"shutdown-timeout", c.ShutdownTimeout},
+		{"sweep-interval", c.SweepInterval}, {"shutdown-timeout", c.ShutdownTimeout}, {"catalog-wait", c.Catalog.Wait},
 	} {
 		if d.value <= 0 {
 			return fmt.Errorf("--%s is %s: it must be above 0", d.flag, unit.Duration(d.value))

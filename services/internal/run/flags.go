@@ -102,6 +102,7 @@ func (c *Config) bindCatalog(flags *pflag.FlagSet) {
 	flags.StringVar(&c.Catalog.Listen, "catalog-listen", "", "URL on which this member of the catalog serves brokers that are not members; required with --catalog-peers")
 	flags.StringVar(&c.Catalog.Peer, "catalog-peer-listen", "", "URL on which to listen for the other members of the catalog (default: this broker's URL in --catalog-peers)")
 	flags.StringSliceVar(&c.Catalog.Endpoints, "catalog-endpoints", nil, "the --catalog-listen URLs of the catalog's members, for a broker that is not a member")
+	flags.DurationVar(&c.Catalog.Wait, "catalog-wait", time.Minute, "how long a starting broker waits for a majority of the catalog's members before it exits")
 	flags.BoolVar(&c.Catalog.AutoRole, "catalog-auto-role", false, "be a member of the catalog if --catalog-peers names this broker, and use --catalog-endpoints otherwise, so that all brokers can share one configuration")
 	BytesVar(flags, &c.Catalog.Quota, "catalog-quota", 4<<30, "size at which the catalog refuses new streams, 1MiB to 64GiB; tombstones of deleted streams count toward it; use the same value on every member")
 }
