@@ -1,6 +1,6 @@
 # The targets need Go, make and git. Those marked "deps" also need the programs that `make deps` installs.
 # services/docs/contributing.md describes them.
-.PHONY: build run deps test test-short test-system test-upgrade test-seaweedfs check demo stack stack-down chaos disaster explore sim invariants bench race race-all soak clean
+.PHONY: build run deps test test-short test-system test-upgrade test-seaweedfs test-deploy dist image image-minio check demo stack stack-down chaos disaster explore sim invariants bench race race-all soak clean
 
 # The binary is static. Everything else is built the same way to share the build cache. Only the race detector needs cgo.
 export CGO_ENABLED = 0
@@ -9,10 +9,19 @@ soak: export CGO_ENABLED = 1
 build:          # Build bin/varve, with the commit in its version.
 	go build -o bin/varve -ldflags="-X github.com/varve-io/varve/services/internal/cli.commit=$$(git --git-dir=.git describe --always --dirty --abbrev=40 --exclude='*' 2>/dev/null)" ./services/varve
 
+dist:           # Build archives, Debian packages and checksums in bin/dist. Pass flags in ARGS.
+	go run ./infra/deploy/build $(ARGS) dist
+
+image:          # Build the container image localhost/varve:dev with docker or podman. Pass flags in ARGS.
+	go run ./infra/deploy/build $(ARGS) image
+
+image-minio:    # Build the MinIO image of the compose file from source.
+	go run ./infra/deploy/build $(ARGS) minio
+
 run:            # Start a server on this machine and show a short tour.
 	@go build -o bin/tour ./loadtest/tour && exec bin/tour
 
-deps:           # Install a C compiler, FUSE, strace, Redis, RabbitMQ and SeaweedFS if they are missing.
+deps:           # Install the programs that tests need, such as a C compiler, FUSE and podman, if they are missing.
 	go run ./infra/deps
 
 test:           # Run every test that needs only Go, under the race detector, with a real MinIO.
@@ -29,6 +38,9 @@ test-upgrade:   # Check this tree against the last release: stored data, rolling
 
 test-seaweedfs: # Run the object store tests and a restore on SeaweedFS (deps).
 	go test -tags=seaweedfs -count=1 -timeout=20m ./infra/seaweedfs
+
+test-deploy:    # Run the Debian package, the image, the compose file and the Helm chart (deps, root).
+	go test -tags=deploy,system -count=1 -timeout=30m ./infra/deploy
 
 check:          # Check formatting, vet, linters, modules, generated code and import rules.
 	go run ./infra/check

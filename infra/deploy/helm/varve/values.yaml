@@ -1,0 +1,118 @@
+# Replaces the name of every object. The default is the release name, with "-varve" added unless it contains "varve".
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+image:
+  # No image is published. Build one with `make image`, and push it to your registry.
+  repository: localhost/varve
+  tag: dev
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The number of brokers. Before you lower it, run `varve cluster drain` for the brokers that go.
+replicas: 3
+
+catalog:
+  # The first pods are the members of the catalog: 1, 3 or 5. Other pods connect to them.
+  members: 3
+  # An upgrade that changes the members is refused unless this is set, because it can cost the
+  # catalog its majority. Add or remove the members with `varve cluster member` first.
+  allowResize: false
+
+objects:
+  # Required: s3://BUCKET[/PREFIX][?endpoint=URL&region=NAME]. The bucket must exist.
+  url: ""
+  # A Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID and
+  # AWS_SECRET_ACCESS_KEY. Leave it empty to use the identity of the service account.
+  credentialsSecret: ""
+
+tls:
+  # A Secret with ca.crt, tls.crt and tls.key. The default is NAME-tls.
+  secretName: ""
+  certManager:
+    # Have cert-manager write that Secret.
+    enabled: false
+    # The issuer must allow URI names and fill in ca.crt. The default is a new CA for this release.
+    issuerRef: {}
+    # Further names by which clients reach the brokers.
+    dnsNames: []
+    duration: 2160h
+  # An optional Secret with tls.crt and tls.key that clients are shown instead.
+  clientSecretName: ""
+
+auth:
+  # A Secret whose key "token" holds the root token. The default is NAME-root-token.
+  secretName: ""
+  # Have the chart create that Secret. Leave this off with tools that render the chart without
+  # access to the cluster, such as Argo CD: each rendering would replace the root token.
+  generate: false
+
+# Run without TLS and tokens. Anyone who reaches a pod can then read and delete every stream.
+insecure: false
+
+# Further server settings. The keys are the flags of `varve server`, as in "wal-budget: 4GiB".
+config: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+persistence:
+  # The volume holds the log (wal-budget, 1GiB), the cache (cache-disk, 1GiB) and the catalog.
+  size: 20Gi
+  storageClass: ""
+
+resources:
+  requests:
+    cpu: "1"
+    memory: 2Gi
+  limits:
+    memory: 2Gi
+
+zones:
+  # Where a broker learns its zone, over which the replicas of each shard are spread:
+  # label (the pod's label topologyKey), node (each node is a zone) or none.
+  source: label
+  topologyKey: topology.kubernetes.io/zone
+  # DoNotSchedule keeps a pod pending rather than let the zones become uneven.
+  whenUnsatisfiable: ScheduleAnyway
+
+# required: no two brokers share a node. preferred: they may, as on a test cluster with one node.
+antiAffinity: required
+nodeAffinity: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+
+# How long a restarted broker must be ready before a rolling update stops the next one.
+minReadySeconds: 30
+# This must be longer than the server's shutdown-timeout, which is 30s.
+terminationGracePeriodSeconds: 60
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+
+podDisruptionBudget:
+  enabled: true
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+serviceAccount:
+  create: true
+  name: ""
+  annotations: {}
+
+serviceMonitor:
+  # This needs the Prometheus operator.
+  enabled: false
+  interval: 30s
+  labels: {}
