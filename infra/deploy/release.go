@@ -41,7 +41,9 @@ func ParsePlatform(text string) (Platform, error) {
 }
 
 // env returns the variables with which the go command builds a static binary for the platform.
-func (p Platform) env() []string { return []string{"CGO_ENABLED=0", "GOOS=" + p.OS, "GOARCH=" + p.Arch} }
+func (p Platform) env() []string {
+	return []string{"CGO_ENABLED=0", "GOOS=" + p.OS, "GOARCH=" + p.Arch}
+}
 
 func (p Platform) executable() string {
 	if p.OS == "windows" {
