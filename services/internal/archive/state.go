@@ -3,7 +3,6 @@ package archive
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -19,15 +18,19 @@ type State struct {
 	Err error
 }
 
-// States lists, in order, the shards led by this broker that have unarchived records or a
+// States lists, in any order, the shards led by this broker that have unarchived records or a
 // problem with their archive, and every shard that it has found to have lost objects.
 // Its cost is proportional to the number of active shards.
 func (a *Archiver) States() []State {
 	trackers := a.work.all()
-	slices.SortFunc(trackers, func(x, y *Tracker) int { return x.shard.ID().Compare(y.shard.ID()) })
+	seen := make(map[*Tracker]bool, len(trackers))
 	lost := a.losses.errors()
 	var states []State
-	for _, t := range slices.Compact(trackers) {
+	for _, t := range trackers {
+		if seen[t] {
+			continue
+		}
+		seen[t] = true
 		st := t.state()
 		st.Err = cmp.Or(lost[st.Shard], st.Err)
 		if delete(lost, st.Shard); st.Lag > 0 || st.Err != nil {
@@ -37,7 +40,6 @@ func (a *Archiver) States() []State {
 	for id, err := range lost {
 		states = append(states, State{Shard: id, Err: err})
 	}
-	slices.SortFunc(states, func(x, y State) int { return x.Shard.Compare(y.Shard) })
 	return states
 }
 

@@ -13,7 +13,7 @@ import (
 // something that must not happen, or may have lost entries.
 func (b *Broker) Ailing() map[meta.ShardID]error {
 	list := map[meta.ShardID]error{}
-	for _, s := range b.shards.all() {
+	for _, s := range b.shards.unsorted() {
 		if why := s.ails(); why != nil {
 			list[s.id] = why
 		}

@@ -9,7 +9,7 @@ import (
 type clockHost struct{ b *Broker }
 
 func (h clockHost) LastAppendTime() (last meta.Micros) {
-	for _, s := range h.b.shards.all() {
+	for _, s := range h.b.shards.unsorted() {
 		last = max(last, s.view().LastTime)
 	}
 	return last

@@ -27,7 +27,7 @@ func (b *Broker) Condition() Condition {
 // Followers calls visit for each replicated shard that this broker leads or is being
 // elected for. No lock is held during the call.
 func (b *Broker) Followers(visit func(meta.ShardID, []replica.Follower)) {
-	for _, s := range b.shards.all() {
+	for _, s := range b.shards.unsorted() {
 		if followers := s.followers(); len(followers) > 0 {
 			visit(s.id, followers)
 		}
@@ -36,7 +36,7 @@ func (b *Broker) Followers(visit func(meta.ShardID, []replica.Follower)) {
 
 // NotServing counts the shards that this broker holds and does not serve as their leader.
 func (b *Broker) NotServing() (n int) {
-	for _, s := range b.shards.all() {
+	for _, s := range b.shards.unsorted() {
 		if !s.serving.Load() {
 			n++
 		}

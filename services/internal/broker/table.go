@@ -66,13 +66,19 @@ func (t *shardTable) route(id meta.ShardID) (s *shard, exact, obsolete bool) {
 
 // all lists the shards in the order of their ids.
 func (t *shardTable) all() []*shard {
+	list := t.unsorted()
+	slices.SortFunc(list, func(x, y *shard) int { return x.id.Compare(y.id) })
+	return list
+}
+
+// unsorted lists the shards in any order.
+func (t *shardTable) unsorted() []*shard {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	list := make([]*shard, 0, t.count)
 	for _, h := range t.names {
 		list = append(list, h.shards...)
 	}
-	slices.SortFunc(list, func(x, y *shard) int { return x.id.Compare(y.id) })
 	return list
 }
 
