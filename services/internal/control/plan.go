@@ -1,7 +1,6 @@
 package control
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
@@ -42,69 +41,88 @@ type movePlan struct {
 // only exception is the handover that frees a leader's replica to move.
 func planMoves(l layout) movePlan {
 	p := newPlanner(l)
-	held, led := maps.Clone(p.held), maps.Clone(p.led)
+	held, led := slices.Clone(p.held), slices.Clone(p.led)
 	if !l.keepReplicas {
-		p.descend(func(gap int) {
+		descend(held, func(gap int) {
 			// A follower's replica moves without a pause for clients, so those go first.
-			p.repeat(func(row *catalog.ShardRow) bool { return p.moveReplica(row, gap, false) })
-			p.repeat(func(row *catalog.ShardRow) bool { return p.moveReplica(row, gap, true) })
+			p.repeat(func(s *placement) bool { return p.moveReplica(s, gap, false) })
+			p.repeat(func(s *placement) bool { return p.moveReplica(s, gap, true) })
 		})
 	}
-	p.descend(func(gap int) { p.repeat(func(row *catalog.ShardRow) bool { return p.moveLeader(row, gap) }) })
-	for _, b := range l.brokers {
-		p.unevenReplicas = p.unevenReplicas || distance(held[b.ID], p.held[b.ID]) > p.held[b.ID]/10
-		p.unevenLeaders = p.unevenLeaders || distance(led[b.ID], p.led[b.ID]) > max(2, p.led[b.ID]/4)
+	descend(p.led, func(gap int) { p.repeat(func(s *placement) bool { return p.moveLeader(s, gap) }) })
+	for b := range l.brokers {
+		p.unevenReplicas = p.unevenReplicas || distance(held[b], p.held[b]) > p.held[b]/10
+		p.unevenLeaders = p.unevenLeaders || distance(led[b], p.led[b]) > max(2, p.led[b]/4)
 	}
 	return p.movePlan
 }
 
 func distance(a, b int) int { return max(a-b, b-a) }
 
-// planner holds a layout as it will be after the moves that are planned so far.
-type planner struct {
-	movePlan
-	brokers   []catalog.BrokerRow
-	zones     map[meta.Member]string
-	movable   []catalog.ShardRow
-	held, led map[meta.BrokerID]int
-}
-
-func newPlanner(l layout) *planner {
-	p := &planner{brokers: l.brokers, zones: map[meta.Member]string{}, held: map[meta.BrokerID]int{}, led: map[meta.BrokerID]int{}}
-	for _, b := range l.brokers {
-		p.zones[member(b)] = b.Zone
-	}
-	for _, row := range l.shards {
-		if row.State != catalog.ShardServed {
-			continue // It has no replicas, and is placed when it is next used.
-		}
-		movable := !l.pinned[row.ID]
-		p.led[row.Leader.Broker]++
-		for _, m := range row.Members {
-			p.held[m.Broker]++
-			if _, ok := p.zones[m]; !ok {
-				movable, p.partial = false, true
-			}
-		}
-		if movable {
-			row.Members = slices.Clone(row.Members)
-			p.movable = append(p.movable, row)
-		}
-	}
-	return p
-}
-
 // descend calls pass with ever smaller differences in load, down to two. Closing the large gaps
 // first avoids moves between two brokers that both have to give.
-func (p *planner) descend(pass func(gap int)) {
-	for gap := len(p.movable); gap > 2; gap = gap * 2 / 3 {
+func descend(load []int, pass func(gap int)) {
+	if len(load) == 0 {
+		return
+	}
+	for gap := (slices.Max(load) - slices.Min(load)) / 2; gap > 2; gap /= 2 {
 		pass(gap)
 	}
 	pass(2)
 }
 
+// planner holds a layout as it will be after the moves that are planned so far. It goes through
+// all shards many times, so it refers to a broker by its index in brokers.
+type planner struct {
+	movePlan
+	brokers   []catalog.BrokerRow
+	zone      []int // The index of the first broker in the same zone.
+	held, led []int
+	movable   []placement
+}
+
+// A placement says which brokers hold and lead a shard.
+type placement struct {
+	shard   *meta.ShardID
+	members []int
+	leader  int
+}
+
+func newPlanner(l layout) *planner {
+	p := &planner{brokers: l.brokers, held: make([]int, len(l.brokers)), led: make([]int, len(l.brokers))}
+	index := map[meta.Member]int{}
+	for i, b := range l.brokers {
+		index[member(b)] = i
+		p.zone = append(p.zone, slices.IndexFunc(l.brokers, func(o catalog.BrokerRow) bool { return o.Zone == b.Zone }))
+	}
+	for i, row := range l.shards {
+		if row.State != catalog.ShardServed {
+			continue // It has no replicas, and is placed when it is next used.
+		}
+		s := placement{shard: &l.shards[i].ID, members: make([]int, 0, len(row.Members))}
+		for _, m := range row.Members {
+			b, ok := index[m]
+			if !ok {
+				continue
+			}
+			s.members = append(s.members, b)
+			p.held[b]++
+			if m == row.Leader {
+				s.leader = b
+				p.led[b]++
+			}
+		}
+		if len(s.members) < len(row.Members) {
+			p.partial = true
+		} else if !l.pinned[row.ID] {
+			p.movable = append(p.movable, s)
+		}
+	}
+	return p
+}
+
 // repeat applies improve to the movable shards until it changes none.
-func (p *planner) repeat(improve func(*catalog.ShardRow) bool) {
+func (p *planner) repeat(improve func(*placement) bool) {
 	for again := true; again; {
 		again = false
 		for i := range p.movable {
@@ -115,43 +133,43 @@ func (p *planner) repeat(improve func(*catalog.ShardRow) bool) {
 
 // moveReplica plans the best move of one of a shard's replicas, if there is any that improves the
 // spread over zones or closes a difference of at least gap.
-func (p *planner) moveReplica(row *catalog.ShardRow, gap int, leaderToo bool) bool {
-	var best move
-	bestSpread, bestGap := 0, gap-1
-	for _, from := range row.Members {
-		if from == row.Leader && !leaderToo {
+func (p *planner) moveReplica(s *placement, gap int, leaderToo bool) bool {
+	from, to, bestSpread, bestGap := -1, -1, 0, gap-1
+	for _, giver := range s.members {
+		if giver == s.leader && !leaderToo {
 			continue
 		}
-		for _, b := range p.brokers {
-			if _, holds := row.Member(b.ID); holds {
+		shared := p.inZoneOf(giver, s, giver)
+		for receiver, held := range p.held {
+			d := p.held[giver] - held
+			if shared == 0 && d <= bestGap || slices.Contains(s.members, receiver) {
 				continue
 			}
-			spread := p.inZone(row, from, p.zones[from]) - p.inZone(row, from, b.Zone)
-			if d := p.held[from.Broker] - p.held[b.ID]; spread > bestSpread || spread == bestSpread && d > bestGap {
-				best, bestSpread, bestGap = move{shard: row.ID, from: from, to: member(b)}, spread, d
+			if spread := shared - p.inZoneOf(receiver, s, giver); spread > bestSpread || spread == bestSpread && d > bestGap {
+				from, to, bestSpread, bestGap = giver, receiver, spread, d
 			}
 		}
 	}
-	if best == (move{}) {
+	if from < 0 {
 		return false
 	}
-	if best.from == row.Leader && len(row.Members) > 1 {
-		p.handOver(row, p.leastLeading(row))
-	} else if best.from == row.Leader {
-		p.setLeader(row, best.to) // The leadership goes with a shard's only replica.
+	if from == s.leader && len(s.members) > 1 {
+		p.handOver(s, p.leastLeading(s))
+	} else if from == s.leader {
+		p.setLeader(s, to) // The leadership goes with a shard's only replica.
 	}
-	row.Members[slices.Index(row.Members, best.from)] = best.to
-	p.held[best.from.Broker]--
-	p.held[best.to.Broker]++
-	p.moves = append(p.moves, best)
+	s.members[slices.Index(s.members, from)] = to
+	p.held[from]--
+	p.held[to]++
+	p.moves = append(p.moves, move{shard: *s.shard, from: member(p.brokers[from]), to: member(p.brokers[to])})
 	p.unevenReplicas = p.unevenReplicas || bestSpread > 0
 	return true
 }
 
-// inZone counts a shard's replicas in a zone, except one.
-func (p *planner) inZone(row *catalog.ShardRow, except meta.Member, zone string) (n int) {
-	for _, m := range row.Members {
-		if m != except && p.zones[m] == zone {
+// inZoneOf counts a shard's replicas in a broker's zone, except the one on the given member.
+func (p *planner) inZoneOf(broker int, s *placement, except int) (n int) {
+	for _, m := range s.members {
+		if m != except && p.zone[m] == p.zone[broker] {
 			n++
 		}
 	}
@@ -159,37 +177,35 @@ func (p *planner) inZone(row *catalog.ShardRow, except meta.Member, zone string)
 }
 
 // moveLeader plans a handover if a follower leads at least gap shards fewer than the leader.
-func (p *planner) moveLeader(row *catalog.ShardRow, gap int) bool {
-	if len(row.Members) < 2 {
+func (p *planner) moveLeader(s *placement, gap int) bool {
+	to := p.leastLeading(s)
+	if to < 0 || p.led[s.leader]-p.led[to] < gap {
 		return false
 	}
-	to := p.leastLeading(row)
-	if p.led[row.Leader.Broker]-p.led[to.Broker] < gap {
-		return false
-	}
-	p.handOver(row, to)
+	p.handOver(s, to)
 	return true
 }
 
-// leastLeading returns the follower that leads the fewest shards. The shard must have a follower.
-func (p *planner) leastLeading(row *catalog.ShardRow) (best meta.Member) {
-	for _, m := range row.Members {
-		if m != row.Leader && (best.Broker == "" || p.led[m.Broker] < p.led[best.Broker]) {
+// leastLeading returns the follower that leads the fewest shards, or -1 if there is no follower.
+func (p *planner) leastLeading(s *placement) int {
+	best := -1
+	for _, m := range s.members {
+		if m != s.leader && (best < 0 || p.led[m] < p.led[best]) {
 			best = m
 		}
 	}
 	return best
 }
 
-func (p *planner) handOver(row *catalog.ShardRow, to meta.Member) {
-	p.moves = append(p.moves, move{shard: row.ID, from: row.Leader, to: to, leadership: true})
-	p.setLeader(row, to)
+func (p *planner) handOver(s *placement, to int) {
+	p.moves = append(p.moves, move{shard: *s.shard, from: member(p.brokers[s.leader]), to: member(p.brokers[to]), leadership: true})
+	p.setLeader(s, to)
 }
 
-func (p *planner) setLeader(row *catalog.ShardRow, to meta.Member) {
-	p.led[row.Leader.Broker]--
-	p.led[to.Broker]++
-	row.Leader = to
+func (p *planner) setLeader(s *placement, to int) {
+	p.led[s.leader]--
+	p.led[to]++
+	s.leader = to
 }
 
 // An action is what a move needs next, given its shard's row.

@@ -2,7 +2,6 @@ package control
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"testing"
 
@@ -69,9 +68,16 @@ func applyMoves(t rapid.TB, l layout, moves []move) layout {
 }
 
 func loads(l layout) (held, led []int) {
-	p := newPlanner(l)
-	for _, b := range l.brokers {
-		held, led = append(held, p.held[b.ID]), append(led, p.led[b.ID])
+	held, led = make([]int, len(l.brokers)), make([]int, len(l.brokers))
+	for i, b := range l.brokers {
+		for _, row := range l.shards {
+			if slices.Contains(row.Members, member(b)) {
+				held[i]++
+			}
+			if row.Leader == member(b) {
+				led[i]++
+			}
+		}
 	}
 	return held, led
 }
@@ -142,10 +148,21 @@ func TestPlansConverge(t *testing.T) {
 		if p := planMoves(l); len(p.moves) > 0 || p.unevenReplicas || p.unevenLeaders {
 			t.Fatalf("the plan after a finished plan is %+v, want none", p)
 		}
-		if p := newPlanner(l); len(p.movable) == len(l.shards) && !l.keepReplicas && len(slices.Compact(slices.Collect(maps.Values(p.zones)))) == 1 {
+		if p := newPlanner(l); len(p.movable) == len(l.shards) && !l.keepReplicas && slices.Max(p.zone) == 0 {
 			if held, _ := loads(l); slices.Max(held)-slices.Min(held) > 1 {
 				t.Fatalf("the brokers of one zone hold %v, want even counts", held)
 			}
 		}
 	})
+}
+
+func BenchmarkPlan100kShards(b *testing.B) {
+	for name, first := range map[string]int{"balanced": 6, "new broker": 5} {
+		l := placedOn("xxxxxx", first, 100_000, 3)
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				planMoves(l)
+			}
+		})
+	}
 }
