@@ -32,6 +32,8 @@ var rows = []row{
 	{name: "allocations-broker", pkg: "services/internal/broker", benchmark: "Allocations", reach: 0.1, most: true},
 	{name: "allocations-server", pkg: "services/bench", benchmark: "AllocationsServer", reach: 0.25, most: true},
 	{name: "one-append", pkg: "services/bench", benchmark: "OneAppend", reach: 2, most: true},
+	{name: "tls-append", pkg: "services/bench", benchmark: "TLSAppend", reach: 0.75},
+	{name: "token-append", pkg: "services/bench", benchmark: "TokenAppend", reach: 0.97},
 	{name: "quorum-append", pkg: "services/bench", benchmark: "QuorumAppend", reach: 0.7},
 	{name: "quorum-tail", pkg: "services/bench", benchmark: "QuorumTail", reach: 20, most: true},
 	{name: "failover", pkg: "services/bench", benchmark: "Failover", reach: 1, most: true},

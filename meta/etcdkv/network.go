@@ -137,6 +137,9 @@ func startEtcd(opt Options, log *zap.Logger, how beginning, clients, peers url.U
 	if n.Security != nil {
 		return startSecure(opt, log, c)
 	}
+	if peers.Scheme == "http" {
+		return startPlain(c, log)
+	}
 	e, err := embed.StartEtcd(c)
 	if err != nil {
 		return running{}, err

@@ -187,8 +187,22 @@ func startSecure(opt Options, log *zap.Logger, c *embed.Config) (m running, err 
 type connKey struct{}
 
 // newPeerServer serves etcd's peer protocol to callers that are the members they claim to be.
+// Without security it refuses only browsers.
 func newPeerServer(server *etcdserver.EtcdServer, security Security, log *zap.Logger) *http.Server {
 	next := etcdhttp.NewPeerHandler(log, server)
+	admit := func(r *http.Request) error {
+		if fromBrowser(r) {
+			return errors.New("this port is only for the members of the catalog, not for browsers")
+		}
+		if security == nil {
+			return nil
+		}
+		from, err := claimedMember(r)
+		if err != nil {
+			return err
+		}
+		return security.Admit(r.Context().Value(connKey{}).(net.Conn), brokerOf(server.Cluster().Member(from)))
+	}
 	return &http.Server{
 		ReadHeaderTimeout: rafthttp.ConnReadTimeout, ReadTimeout: 5 * time.Minute,
 		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
@@ -196,11 +210,7 @@ func newPeerServer(server *etcdserver.EtcdServer, security Security, log *zap.Lo
 			return context.WithValue(ctx, connKey{}, conn)
 		},
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			from, err := claimedMember(r)
-			if err == nil {
-				err = security.Admit(r.Context().Value(connKey{}).(net.Conn), brokerOf(server.Cluster().Member(from)))
-			}
-			if err != nil {
+			if err := admit(r); err != nil {
 				// etcd takes 403 for its removal from the cluster, and stops.
 				http.Error(w, err.Error(), http.StatusUnauthorized)
 				return
@@ -226,13 +236,21 @@ func claimedMember(r *http.Request) (types.ID, error) {
 	return id, nil
 }
 
-// listenSecure listens on an address. Writes have etcd's usual time limit.
 func listenSecure(security Security, address, protocol string) (net.Listener, error) {
+	l, err := listenTimed(address)
+	if err != nil {
+		return nil, err
+	}
+	return security.Listen(l, protocol), nil
+}
+
+// listenTimed listens on an address. Writes have etcd's usual time limit.
+func listenTimed(address string) (net.Listener, error) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		return nil, fmt.Errorf("listening on %s: %w", address, err)
 	}
-	return security.Listen(timedListener{l.(*net.TCPListener)}, protocol), nil
+	return timedListener{l.(*net.TCPListener)}, nil
 }
 
 type timedListener struct{ *net.TCPListener }

@@ -77,7 +77,7 @@ func Load(o Options) (*Source, error) {
 			Name: "varve_tls_reload_failures_total", Help: "Attempts to load changed certificate files that were unusable. The previous certificates stay in use.",
 		}),
 		plaintext: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "varve_tls_plaintext_requests_total", Help: "Requests that arrived without TLS on a port that also accepts TLS, except health checks and scrapes.",
+			Name: "varve_tls_plaintext_requests_total", Help: "Requests that arrived without TLS, served or refused, except health checks and scrapes.",
 		}),
 		expiry:  prometheus.NewDesc("varve_tls_certificate_expiry_timestamp_seconds", "Unix time at which a certificate in use expires.", []string{"certificate"}, nil),
 		trusted: prometheus.NewDesc("varve_tls_trusted_cas", "Number of CAs that this broker trusts.", nil, nil),

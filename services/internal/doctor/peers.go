@@ -180,7 +180,7 @@ func (e *examination) askReadiness(ctx context.Context, broker, address string) 
 	if err == nil && status == http.StatusNotFound { // The first release has only /healthz.
 		status, body, err = e.get(ctx, broker, address, "/healthz")
 	}
-	if status == http.StatusBadRequest && strings.Contains(body, "HTTPS server") {
+	if status == http.StatusBadRequest && strings.Contains(body, "requires TLS") {
 		err = errWantsTLS
 	}
 	for line := range strings.Lines(body) {

@@ -41,8 +41,8 @@ func listen(cfg *run.Config, source *certs.Source, logger *slog.Logger) (*ports,
 			return nil, fmt.Errorf("listening on %s: %w; %s", address, err, listenAdvice(err))
 		}
 		if source != nil {
-			// The second port has only health checks and metrics, for probes that have no CA.
-			l = certs.Listen(l, source.ServerConfig(), !cfg.TLS.Required() || len(p.listeners) > 0)
+			// Where plaintext is not allowed, it is accepted in order to tell the client so.
+			l = certs.Listen(l, source.ServerConfig(), true)
 		}
 		p.listeners = append(p.listeners, l)
 		// A host name such as localhost may resolve to an address that is not a loopback address.
@@ -94,7 +94,8 @@ func (p *ports) serve(group *run.Group, l net.Listener, h http.Handler, limit *e
 	unwrapConns(server)
 	l = limit.Apply(server, l)
 	if p.certs != nil {
-		identifyCallers(server, p.certs)
+		// The second port has only health checks and metrics, for probes that have no CA.
+		identifyCallers(server, p.certs, p.cfg.TLS.Required() && len(p.servers) == 0)
 	}
 	p.servers = append(p.servers, server)
 	group.Go("http "+l.Addr().String(), func(context.Context) error {

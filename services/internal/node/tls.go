@@ -16,7 +16,7 @@ type connKey struct{}
 
 // identifyCallers makes a server find out who sends each request, before anything else looks at
 // the request. Only brokers may use the peer service or mark a request as forwarded.
-func identifyCallers(server *edge.HTTPServer, source *certs.Source) {
+func identifyCallers(server *edge.HTTPServer, source *certs.Source, requireTLS bool) {
 	server.Protocols.SetHTTP2(true)
 	connContext, next := server.ConnContext, server.Handler
 	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
@@ -26,6 +26,10 @@ func identifyCallers(server *edge.HTTPServer, source *certs.Source) {
 		from := certs.CallerOf(r.Context().Value(connKey{}).(net.Conn))
 		if !from.TLS && !isMonitoring(r.URL.Path) {
 			source.CountPlaintext()
+		}
+		if !from.TLS && requireTLS {
+			edge.RefusePlaintext(w, r)
+			return
 		}
 		if err := source.Admit(from, ""); err != nil {
 			if strings.HasPrefix(r.URL.Path, "/"+varvev1connect.PeerServiceName+"/") {

@@ -1,0 +1,92 @@
+package bench
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/sdk"
+)
+
+// guardedServer starts a server and returns a client. With tokens, the client has a token for one
+// namespace, as an application has.
+func guardedServer(b *testing.B, useTLS, useTokens bool) *sdk.Client {
+	check := func(err error) {
+		b.Helper()
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+	path, err := binary()
+	check(err)
+	varve := func(args ...string) string {
+		command := exec.CommandContext(b.Context(), path, args...)
+		command.Stderr = b.Output()
+		out, err := command.Output()
+		check(err)
+		return strings.TrimSpace(string(out))
+	}
+	address, err := loopback.Hold()
+	check(err)
+	dir, client, flags := b.TempDir(), sdk.Options{}, []string(nil)
+	o := server.Options{Binary: path, Address: address, Log: filepath.Join(dir, "output"), Args: slices.Concat([]string{
+		"server", "--listen", address, "--data", filepath.Join(dir, "data"), "--auto-create", "--log-level", "warn", "--segment-age", "24h", "--segment-size", "4GiB",
+	}, roomy)}
+	if useTLS {
+		varve("cert", "init", "--dir", dir, "--broker", "broker-1="+strings.Split(address, ":")[0])
+		ca, err := os.ReadFile(filepath.Join(dir, "ca.crt"))
+		check(err)
+		client.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
+		client.TLS.RootCAs.AppendCertsFromPEM(ca)
+		o.Args, o.TLS = append(o.Args, "--certs-dir", dir), client.TLS
+		address, flags = "https://"+address, []string{"--ca", filepath.Join(dir, "ca.crt")}
+	}
+	root := filepath.Join(dir, "token")
+	if useTokens {
+		check(os.WriteFile(root, []byte(rand.Text()+rand.Text()), 0o600))
+		o.Args = append(o.Args, "--auth", "--root-token-file", root)
+	}
+	p, err := server.Start(b.Context(), o)
+	check(err)
+	b.Cleanup(p.Kill)
+	if useTokens {
+		flags = append(flags, "--server", address, "--token-file", root)
+		varve(append([]string{"namespace", "create", "bench"}, flags...)...)
+		client.Token = varve(append([]string{"token", "create", "bench", "--scope", "append,manage:bench"}, flags...)...)
+	}
+	c, err := sdk.Dial(address, client)
+	check(err)
+	b.Cleanup(func() { check(c.Close()) })
+	return c
+}
+
+// compareWithPlaintext reports the throughput of four producers with records of 1 KiB, against
+// that of a server without TLS and tokens.
+func compareWithPlaintext(b *testing.B, subject *sdk.Client) {
+	total := 256 << 20
+	if testing.Short() {
+		total = 16 << 20
+	}
+	baseline := guardedServer(b, false, false)
+	for range 5 { // Both logs reuse their files from then on.
+		load(b, subject, total)
+		load(b, baseline, total)
+	}
+	for b.Loop() {
+		report(b, func() float64 { return load(b, subject, total) }, func() float64 { return load(b, baseline, total) })
+	}
+}
+
+// BenchmarkTLSAppend measures the row tls-append: TLS and tokens.
+func BenchmarkTLSAppend(b *testing.B) { compareWithPlaintext(b, guardedServer(b, true, true)) }
+
+// BenchmarkTokenAppend measures the row token-append: tokens without TLS.
+func BenchmarkTokenAppend(b *testing.B) { compareWithPlaintext(b, guardedServer(b, false, true)) }
