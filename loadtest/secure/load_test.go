@@ -33,7 +33,7 @@ type load struct {
 
 func startLoad(t *testing.T, c *sdk.Client, name string) *load {
 	l := &load{t: t, client: c, stream: verify.Stream{Stream: driver.Stream{Name: name, Shards: shards}, Ledgers: make([]verify.Ledger, shards)}}
-	_, err := c.CreateStream(t.Context(), name, sdk.StreamOptions{Shards: shards})
+	_, err := c.CreateStream(t.Context(), name, sdk.CreateOptions{Shards: shards})
 	check(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	l.cancel, l.followed = cancel, l.stream.Audit("the follower")

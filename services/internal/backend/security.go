@@ -35,7 +35,11 @@ func (b *Backend) security() etcdkv.Security {
 type catalogSecurity struct{ source *certs.Source }
 
 func (s catalogSecurity) Listen(l net.Listener, protocol string) net.Listener {
-	return certs.Listen(l, s.source.BrokersOnlyConfig(protocol), s.source.Permissive())
+	plaintext := certs.Drop
+	if s.source.Permissive() {
+		plaintext = certs.Serve
+	}
+	return certs.Listen(l, s.source.BrokersOnlyConfig(protocol), plaintext)
 }
 
 func (s catalogSecurity) Dial(ctx context.Context, member, address, protocol string) (net.Conn, error) {

@@ -14,6 +14,9 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
+// sharedName is the directory of a certificate for several brokers.
+const sharedName = "shared"
+
 // Request describes a certificate.
 type Request struct {
 	Name    string   // of its directory
@@ -21,19 +24,22 @@ type Request struct {
 	Hosts   []string // host names and IP addresses by which clients reach them
 }
 
-// ParseRequest parses NAME=HOST[,HOST]...
+// ParseRequest parses NAME=HOST[,HOST]... The name * stands for every broker.
 func ParseRequest(text string) (Request, error) {
 	name, hosts, _ := strings.Cut(text, "=")
 	if hosts == "" {
 		return Request{}, fmt.Errorf("%.200q is not NAME=HOST[,HOST]..., as in b1=b1.example.com,10.0.0.1", text)
 	}
-	if err := meta.BrokerID(name).Validate(); err != nil {
+	if err := meta.BrokerID(name).Validate(); err != nil && name != anyBroker {
 		return Request{}, err
 	}
-	if !filepath.IsLocal(name) || name == "." || name == CAFile || name == caKeyFile || name == CertFile {
+	if name == "." || name == ".." || name == CAFile || name == caKeyFile || name == CertFile {
 		return Request{}, fmt.Errorf("%q cannot be the name of a broker's directory: choose another name", name)
 	}
 	r := Request{Name: name, Brokers: []string{name}}
+	if name == anyBroker {
+		r.Name = sharedName
+	}
 	for host := range strings.SplitSeq(hosts, ",") {
 		host = strings.ToLower(strings.Trim(host, " []"))
 		if ip := net.ParseIP(host); ip.IsUnspecified() || ip == nil && !isHostName(host) {
@@ -55,7 +61,7 @@ func isHostName(host string) bool {
 
 // Share combines requests into one for a certificate that all their brokers use.
 func Share(requests []Request) Request {
-	all := Request{Name: "shared"}
+	all := Request{Name: sharedName}
 	for _, r := range requests {
 		all.Brokers, all.Hosts = append(all.Brokers, r.Brokers...), append(all.Hosts, r.Hosts...)
 	}

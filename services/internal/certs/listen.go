@@ -26,14 +26,27 @@ const (
 	crowdedLimit = 500 * time.Millisecond
 )
 
-// Listen returns a listener that speaks TLS on the connections of l. With plaintext it also
-// passes on, unchanged, the connections that do not begin with a TLS handshake; they must
-// implement [syscall.Conn]. The caller closes the result, which closes l.
-func Listen(l net.Listener, config *tls.Config, plaintext bool) net.Listener {
-	if !plaintext {
+// Plaintext says what a listener does with connections that do not begin with a TLS handshake.
+type Plaintext int
+
+const (
+	// Drop lets their handshake fail.
+	Drop Plaintext = iota
+	// Explain passes them on, so that the server can refuse their requests with a clear error.
+	// While many connections are silent it works as Drop does, so that they delay no one.
+	Explain
+	// Serve always passes them on.
+	Serve
+)
+
+// Listen returns a listener that speaks TLS on the connections of l. It passes on plaintext
+// connections unchanged; for that they must implement [syscall.Conn]. The caller closes the
+// result, which closes l.
+func Listen(l net.Listener, config *tls.Config, plaintext Plaintext) net.Listener {
+	if plaintext == Drop {
 		return tlsListener{l, config}
 	}
-	m := &mixedListener{Listener: l, config: config, slots: make(chan struct{}, maxUndecided), ready: make(chan accepted)}
+	m := &mixedListener{Listener: l, config: config, mode: plaintext, slots: make(chan struct{}, maxUndecided), ready: make(chan accepted)}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.workers.Go(m.run)
 	return m
@@ -57,6 +70,7 @@ func (l tlsListener) Accept() (net.Conn, error) {
 type mixedListener struct {
 	net.Listener
 	config  *tls.Config
+	mode    Plaintext
 	slots   chan struct{} // one element for each undecided connection
 	ready   chan accepted
 	ctx     context.Context // ends with Close
@@ -74,6 +88,12 @@ func (m *mixedListener) run() {
 		conn, err := m.Listener.Accept()
 		if err != nil {
 			m.deliver(accepted{err: err}) // The caller of Accept decides when to try again.
+			continue
+		}
+		if m.mode == Explain && len(m.slots) == maxUndecided {
+			if !m.deliver(accepted{conn: tls.Server(link.Socket(conn), m.config)}) {
+				_ = conn.Close() // Nothing was written to it.
+			}
 			continue
 		}
 		m.slots <- struct{}{} // Every worker ends when the listener is closed.
@@ -120,7 +140,7 @@ func (m *mixedListener) firstByte(conn net.Conn) (byte, error) {
 			_, _, err := syscall.Recvfrom(int(fd), first[:], syscall.MSG_PEEK)
 			return !errors.Is(err, syscall.EAGAIN) // The server's first read reports other errors.
 		})
-		if !errors.Is(err, os.ErrDeadlineExceeded) || len(m.slots) == maxUndecided || time.Since(began) >= silenceLimit {
+		if !errors.Is(err, os.ErrDeadlineExceeded) || m.mode == Serve && len(m.slots) == maxUndecided || time.Since(began) >= silenceLimit {
 			return first[0], errors.Join(err, conn.SetReadDeadline(time.Time{}))
 		}
 	}

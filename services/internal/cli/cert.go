@@ -81,7 +81,7 @@ func (f *certFlags) bindCAValidity(cmd *cobra.Command) {
 
 func (f *certFlags) bindBrokers(cmd *cobra.Command) {
 	f.bindValidity(cmd)
-	cmd.Flags().StringArrayVar(&f.brokers, "broker", nil, "a broker's name with all host names and IP addresses by which it is reached, as NAME=HOST[,HOST]...; repeat it for each broker")
+	cmd.Flags().StringArrayVar(&f.brokers, "broker", nil, "a broker's name with all host names and IP addresses by which it is reached, as NAME=HOST[,HOST]...; repeat it for each broker; the name * stands for any broker, and a host may begin with *.")
 	cmd.Flags().BoolVar(&f.shared, "shared", false, "create one certificate for all these brokers, in the subdirectory \"shared\"; each of them can then act as the others")
 }
 

@@ -41,8 +41,11 @@ func listen(cfg *run.Config, source *certs.Source, logger *slog.Logger) (*ports,
 			return nil, fmt.Errorf("listening on %s: %w; %s", address, err, listenAdvice(err))
 		}
 		if source != nil {
-			// Where plaintext is not allowed, it is accepted in order to tell the client so.
-			l = certs.Listen(l, source.ServerConfig(), true)
+			plaintext := certs.Serve
+			if p.requiresTLS(len(p.listeners)) {
+				plaintext = certs.Explain
+			}
+			l = certs.Listen(l, source.ServerConfig(), plaintext)
 		}
 		p.listeners = append(p.listeners, l)
 		// A host name such as localhost may resolve to an address that is not a loopback address.
@@ -53,6 +56,10 @@ func listen(cfg *run.Config, source *certs.Source, logger *slog.Logger) (*ports,
 	}
 	return p, nil
 }
+
+// requiresTLS reports whether the listener with an index refuses plaintext. That of
+// --admin-listen never does, because probes and scrapers often have no CA.
+func (p *ports) requiresTLS(index int) bool { return index == 0 && p.cfg.TLS.Required() }
 
 func listenAdvice(err error) string {
 	if errors.Is(err, unix.EADDRINUSE) {
@@ -94,8 +101,7 @@ func (p *ports) serve(group *run.Group, l net.Listener, h http.Handler, limit *e
 	unwrapConns(server)
 	l = limit.Apply(server, l)
 	if p.certs != nil {
-		// The second port has only health checks and metrics, for probes that have no CA.
-		identifyCallers(server, p.certs, p.cfg.TLS.Required() && len(p.servers) == 0)
+		identifyCallers(server, p.certs, p.requiresTLS(len(p.servers)))
 	}
 	p.servers = append(p.servers, server)
 	group.Go("http "+l.Addr().String(), func(context.Context) error {
