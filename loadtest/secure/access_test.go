@@ -4,6 +4,7 @@ package secure
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -15,7 +16,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -88,7 +88,10 @@ func (p port) request(t *testing.T, c caller, out ...any) error {
 		return err
 	}
 	defer func() { _ = response.Body.Close() }()
-	switch status := response.Header.Get("Grpc-Status"); {
+	if p.http2 {
+		_, _ = io.Copy(io.Discard, response.Body) // The status comes last.
+	}
+	switch status := cmp.Or(response.Header.Get("Grpc-Status"), response.Trailer.Get("Grpc-Status")); {
 	case response.StatusCode >= 300 || status == "7" || status == "16": // denied, unauthenticated
 		return errors.New(response.Status + " " + status)
 	case len(out) > 0:
@@ -113,13 +116,19 @@ func (s *site) clientCertificate() *tls.Certificate {
 }
 
 func TestOnlyBrokersReachThePeerServiceAndEtcd(t *testing.T) {
-	s, other := startSecure(t), newSite(t)
+	t.Run("with tokens", func(t *testing.T) { testBrokerPorts(t, true) })
+	t.Run("by certificates alone", func(t *testing.T) { testBrokerPorts(t, false) })
+}
+
+func testBrokerPorts(t *testing.T, tokens bool) {
+	s, other := startSecure(t, map[bool]string{true: "--auth", false: "--auth=off"}[tokens]), newSite(t)
 	broker, foreign := s.pair(1), other.pair(1)
 	// A caller with a broker's files gets through, so the refusals below are not mistakes of the test.
-	key, _ := os.ReadFile(filepath.Join(s.Data(1), "broker-key")) // Without it the requests fail.
+	// With tokens the peer service also wants the broker's own credential, which the root token is not.
 	for _, p := range s.brokerPorts(0) {
-		if err := p.request(t, caller{pair: &broker, asBroker: true, token: strings.TrimSpace(string(key))}); err != nil {
-			t.Errorf("%s refuses a broker: %v", p.name, err)
+		err := p.request(t, caller{pair: &broker, asBroker: true, token: s.token})
+		if want := !tokens || strings.HasPrefix(p.name, "etcd"); (err == nil) != want {
+			t.Errorf("%s with a broker's certificate: %v, want admitted = %v", p.name, err, want)
 		}
 	}
 	for name, c := range map[string]caller{

@@ -63,7 +63,7 @@ func newSite(t *testing.T) *site {
 	t.Cleanup(func() {
 		check(t, s.Close())
 		for i := 0; t.Failed() && i < len(s.Brokers); i++ {
-			lines := slices.DeleteFunc(strings.Split(s.log(i), "\n"), func(line string) bool { return strings.Contains(line, "streaming connection") })
+			lines := slices.DeleteFunc(strings.Split(s.log(i), "\n"), func(line string) bool { return strings.Contains(line, "part=etcd") })
 			t.Logf("%s:\n%s", cluster.Name(i), strings.Join(lines[max(0, len(lines)-25):], "\n"))
 		}
 	})
@@ -76,11 +76,11 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-// startSecure starts a cluster that requires TLS and tokens.
-func startSecure(t *testing.T) *site {
+// startSecure starts a cluster that requires TLS and, unless the flags say otherwise, tokens.
+func startSecure(t *testing.T, flags ...string) *site {
 	s := newSite(t)
 	for i := range s.Brokers {
-		s.configure(i)
+		s.configure(i, flags...)
 	}
 	check(t, s.Start(t.Context()))
 	return s
@@ -89,7 +89,10 @@ func startSecure(t *testing.T) *site {
 // configure gives a broker's next start its certificates, the root token and further flags.
 func (s *site) configure(i int, flags ...string) {
 	o := &s.Brokers[i].Options
-	o.Args = slices.Concat(s.base[i], []string{"--certs-dir", s.certsOf(i), "--root-token-file", filepath.Join(s.dir, "token")}, flags)
+	o.Args = slices.Concat(s.base[i], []string{"--certs-dir", s.certsOf(i)}, flags)
+	if !slices.Contains(flags, "--auth=off") {
+		o.Args = append(o.Args, "--root-token-file", filepath.Join(s.dir, "token"))
+	}
 	o.TLS = &tls.Config{InsecureSkipVerify: true} // for the health check only
 }
 

@@ -86,11 +86,11 @@ func (p *ports) accept(group *run.Group, registry *prometheus.Registry, authorit
 		profiles.HandleFunc("/debug/pprof/profile", pprof.Profile)
 		profiles.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 		profiles.HandleFunc("/debug/pprof/trace", pprof.Trace)
-		if p.cfg.Insecure {
-			mux.Handle("/debug/pprof/", edge.Require(authority, access.Cluster, profiles))
-		} else {
-			mux.Handle("/debug/pprof/", loopbackOnly(profiles))
+		guarded := edge.Require(authority, access.Cluster, profiles)
+		if !p.cfg.Insecure {
+			guarded = loopbackOnly(guarded)
 		}
+		mux.Handle("/debug/pprof/", guarded)
 		p.serve(group, p.listeners[1], mux, edge.NewConnLimit(func() int { return adminConns }, nil))
 	}
 	return startup

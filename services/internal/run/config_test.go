@@ -64,6 +64,9 @@ func TestEveryFlagHasKeyAndVariable(t *testing.T) {
 		if f.Name == "catalog-peers" {
 			with = []string{"--catalog-listen=" + url}
 		}
+		if other, ok := map[string]string{"tls-cert": "--tls-key=k", "tls-key": "--tls-cert=c"}[f.Name]; ok {
+			with = []string{other}
+		}
 		if _, err := load(t, f.Name+": "+value+"\n", nil, with...); err != nil {
 			t.Errorf("in the file: %v", err)
 		}
