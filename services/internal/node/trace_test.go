@@ -22,7 +22,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/services/internal/run"
 )
 
@@ -121,7 +120,7 @@ func TestTracesFollowRequestsAcrossBrokers(t *testing.T) {
 		r.Header.Set("Content-Type", "application/json")
 		r.Header.Set("Cookie", secret)
 		r.Header.Set("Traceparent", "00-"+traceID+"-"+parent+"-01")
-		r.Header.Set(link.RelayHeader, relayTo)
+		r.Header.Set("Varve-Relay", relayTo)
 		response, err := http.DefaultClient.Do(r)
 		if err != nil || response.Body.Close() != nil || response.StatusCode != want {
 			t.Fatalf("append: %+v, %v; want status %d", response, err, want)
