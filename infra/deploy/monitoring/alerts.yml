@@ -155,3 +155,23 @@ groups:
         annotations:
           summary: Planned moves of replicas or leaders make no progress.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varverebalancingstalled
+      - alert: VarveCertificateExpiring
+        expr: varve_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 14 days.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecertificateexpiring
+      - alert: VarveCertificateAboutToExpire
+        expr: varve_tls_certificate_expiry_timestamp_seconds - time() < 2 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 2 days or has expired.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecertificateabouttoexpire
+      - alert: VarveCertificateReloadFailing
+        expr: rate(varve_tls_reload_failures_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.instance }} cannot load its changed certificate files.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecertificatereloadfailing

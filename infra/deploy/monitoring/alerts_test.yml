@@ -469,3 +469,63 @@ tests:
       - alertname: VarveRebalancingStalled
         eval_time: 30m
         exp_alerts: []
+  - name: VarveCertificateExpiring fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_tls_certificate_expiry_timestamp_seconds{job="varve",instance="b1",certificate="broker"}', values: 1123200x120}
+    alert_rule_test:
+      - alertname: VarveCertificateExpiring
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1, certificate: broker}
+            exp_annotations:
+              summary: The broker certificate of b1 expires within 14 days.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecertificateexpiring
+  - name: VarveCertificateExpiring does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_tls_certificate_expiry_timestamp_seconds{job="varve",instance="b1",certificate="broker"}', values: 1296000x120}
+    alert_rule_test:
+      - alertname: VarveCertificateExpiring
+        eval_time: 11m
+        exp_alerts: []
+  - name: VarveCertificateAboutToExpire fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_tls_certificate_expiry_timestamp_seconds{job="varve",instance="b1",certificate="broker"}', values: 86400x120}
+    alert_rule_test:
+      - alertname: VarveCertificateAboutToExpire
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: varve, instance: b1, certificate: broker}
+            exp_annotations:
+              summary: The broker certificate of b1 expires within 2 days or has expired.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecertificateabouttoexpire
+  - name: VarveCertificateAboutToExpire does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_tls_certificate_expiry_timestamp_seconds{job="varve",instance="b1",certificate="broker"}', values: 259200x120}
+    alert_rule_test:
+      - alertname: VarveCertificateAboutToExpire
+        eval_time: 11m
+        exp_alerts: []
+  - name: VarveCertificateReloadFailing fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_tls_reload_failures_total{job="varve",instance="b1"}', values: 0+5x120}
+    alert_rule_test:
+      - alertname: VarveCertificateReloadFailing
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 cannot load its changed certificate files.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecertificatereloadfailing
+  - name: VarveCertificateReloadFailing does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_tls_reload_failures_total{job="varve",instance="b1"}', values: 0 5x119}
+    alert_rule_test:
+      - alertname: VarveCertificateReloadFailing
+        eval_time: 15m
+        exp_alerts: []

@@ -176,9 +176,15 @@ func TestQueriesAgainstARealScrape(t *testing.T) {
 		}
 		return nil
 	}
+	if err := varve("cert init --dir certs --broker broker-1=127.0.0.1"); err != nil {
+		t.Fatal(err)
+	}
 	broker := must(server.Start(t.Context(), server.Options{
 		Binary: binary, Address: address, Log: filepath.Join(dir, "log"),
-		Args: []string{"server", "--data", filepath.Join(dir, "data"), "--listen", address, "--admin-listen", admin, "--wal-budget", "64MiB", "--auto-create"},
+		Args: []string{
+			"server", "--data", filepath.Join(dir, "data"), "--listen", address, "--admin-listen", admin, "--wal-budget", "64MiB", "--auto-create",
+			"--certs-dir", filepath.Join(dir, "certs", "broker-1"), "--permissive",
+		},
 	}))(t)
 	t.Cleanup(broker.Kill)
 	if err := varve("stream create logs"); err != nil {
