@@ -45,9 +45,21 @@ func (c *Codec) Records(b []byte) iter.Seq2[Record, error] {
 	}
 }
 
+// BoundedRecords is [Codec.Records] for the batches of untrusted writers. A header of two bytes
+// takes forty once it is decoded, so a record with more than [MaxHeaders] is an [ErrTooLarge].
+func (c *Codec) BoundedRecords(b []byte) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
+		if err := c.each(b, true, func(r *Record) bool { return yield(*r, nil) }); err != nil {
+			yield(Record{}, err)
+		}
+	}
+}
+
 // Each is [Codec.Records] without a copy of each: it calls each until that says false, with
 // one Record that is filled anew.
-func (c *Codec) Each(b []byte, each func(*Record) bool) error {
+func (c *Codec) Each(b []byte, each func(*Record) bool) error { return c.each(b, false, each) }
+
+func (c *Codec) each(b []byte, bounded bool, each func(*Record) bool) error {
 	info, err := Parse(b)
 	if err != nil {
 		return err
@@ -56,7 +68,7 @@ func (c *Codec) Each(b []byte, each func(*Record) bool) error {
 	if err != nil {
 		return err
 	}
-	return c.scan(raw, &info, true, each)
+	return c.scan(scanner{buf: raw, bounded: bounded}, &info, true, each)
 }
 
 // Validate is [Check] that also goes through the records, decompressing them, so
@@ -83,7 +95,7 @@ func (c *Codec) Validate(b []byte, maxValue int) (Info, error) {
 		*buffer = raw
 	}
 	var large error
-	err = c.scan(raw, &info, false, func(r *Record) bool {
+	err = c.scan(scanner{buf: raw}, &info, false, func(r *Record) bool {
 		if len(r.Value) > maxValue {
 			large = invalidf(ErrTooLarge, "record %d has a value of %d bytes: at most %d", r.Offset-info.BaseOffset, len(r.Value), maxValue)
 		}
@@ -99,19 +111,21 @@ func (c *Codec) Validate(b []byte, maxValue int) (Info, error) {
 }
 
 // scan calls each with every record until it says false. The record is reused.
-func (c *Codec) scan(raw []byte, info *Info, keep bool, each func(*Record) bool) error {
+func (c *Codec) scan(s scanner, info *Info, keep bool, each func(*Record) bool) error {
 	r, ok := c.records.Get().(*Record)
 	if !ok {
 		r = new(Record)
 	}
 	defer c.records.Put(r)
-	s := scanner{buf: raw}
 	latest := info.FirstTime
 	for i := range info.Count {
 		if !s.plain(r, info, i) {
 			s.record(r, info, i, keep)
 		}
 		if s.bad != "" {
+			if s.bad == tooManyHeaders {
+				return invalidf(ErrTooLarge, "record %d of %d has more than %d headers", i, info.Count, MaxHeaders)
+			}
 			return invalidf(nil, "record %d of %d: %s", i, info.Count, s.bad)
 		}
 		latest = max(latest, r.Time)

@@ -18,6 +18,8 @@ const (
 	MaxRaw = 16 << 20
 	// MaxCount is the most records of a batch.
 	MaxCount = 1 << 18
+	// MaxHeaders is the most headers of a record that a server decodes. See [Codec.BoundedRecords].
+	MaxHeaders = 1 << 18
 	// MaxRecord is the largest value of a record in bytes, unless a stream's
 	// settings say otherwise.
 	MaxRecord = 1 << 20

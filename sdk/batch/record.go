@@ -73,7 +73,12 @@ func appendBytes(b, v []byte) []byte {
 type scanner struct {
 	buf []byte
 	bad string // what failed; empty while all is well
+
+	bounded bool // Refuse to decode more than MaxHeaders headers.
 }
+
+// tooManyHeaders is the failure of a bounded scanner.
+const tooManyHeaders = "too many headers"
 
 func (s *scanner) fail(what string) {
 	if s.bad == "" {
@@ -191,6 +196,10 @@ func (s *scanner) record(r *Record, info *Info, index int, keep bool) {
 	}
 	*r = Record{Key: in.bytes(), Value: in.bytes(), Time: t, Offset: info.BaseOffset + int64(index)}
 	headers := in.length(0, 2)
+	if s.bounded && headers > MaxHeaders {
+		s.fail(tooManyHeaders)
+		return
+	}
 	if keep && headers > 0 {
 		r.Headers = make([]Header, headers)
 	}

@@ -16,7 +16,7 @@ import (
 // Records holds the operations on the records of a shard.
 type Records struct {
 	*core
-	codec *batch.Codec
+	codec *batchCodec
 }
 
 // Ack says when an append is acknowledged.

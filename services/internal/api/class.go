@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -111,7 +110,7 @@ func Classify(err error) Failure {
 		if f, ok = classifyTyped(err); !ok {
 			f = classifySentinel(err)
 		}
-		f.Message = strings.ToValidUTF8(err.Error(), "\uFFFD")
+		f.Message = Clip(err.Error())
 	}
 	f.MayHaveApplied = f.MayHaveApplied || IsOutcomeUnknown(err)
 	return f

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/reader"
@@ -15,7 +14,7 @@ import (
 // cursor is the position and the remaining limits of one client's read of one shard.
 type cursor struct {
 	core      *core
-	codec     *batch.Codec
+	codec     *batchCodec
 	target    target
 	id        meta.ShardID
 	reader    *reader.Cursor

@@ -1,6 +1,8 @@
 package api
 
 import (
+	"errors"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
@@ -71,7 +73,7 @@ func (sel *selection) full() bool { return sel.records == 0 || sel.bytes == 0 }
 
 // take adds the selected part of entries to a page and advances the selection. done reports that
 // a limit was reached.
-func (sel *selection) take(codec *batch.Codec, entries []entry.Entry, page *Page) (done bool, err error) {
+func (sel *selection) take(codec *batchCodec, entries []entry.Entry, page *Page) (done bool, err error) {
 	space := decodedBytes
 	for i := range entries {
 		e := &entries[i]
@@ -108,9 +110,16 @@ func (sel *selection) take(codec *batch.Codec, entries []entry.Entry, page *Page
 
 // decode adds the selected records of a batch to a page while they fit into space. A page gets
 // at least one record. decode returns the offset of the first record that it did not take.
-func (sel *selection) decode(codec *batch.Codec, e *entry.Entry, space *int, page *Page) (meta.Offset, error) {
+func (sel *selection) decode(codec *batchCodec, e *entry.Entry, space *int, page *Page) (meta.Offset, error) {
 	at, left := e.Offset, sel.records
-	for r, err := range codec.Records(e.Payload) {
+	compressed := codec.enter(e.Payload)
+	if compressed {
+		defer codec.leave()
+	}
+	for r, err := range codec.BoundedRecords(e.Payload) {
+		if errors.Is(err, batch.ErrTooLarge) {
+			return 0, meta.Invalidf("the batch at offset %d is too large to decode: read it in the format of batches: %w", e.Offset, err)
+		}
 		if err != nil {
 			return 0, corruptBatch(e, err)
 		}
@@ -126,6 +135,9 @@ func (sel *selection) decode(codec *batch.Codec, e *entry.Entry, space *int, pag
 			*space -= cost
 			left--
 			r.Offset = int64(at)
+			if compressed {
+				detach(&r)
+			}
 			page.Records = append(page.Records, Record{r, e.Time})
 		}
 		at++

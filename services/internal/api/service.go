@@ -7,7 +7,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/health"
@@ -89,7 +88,7 @@ func New(o Options) *Service {
 		Ask: func(ctx context.Context, of Registration) (BrokerHealth, error) { return o.Peers.BrokerHealth(ctx, of) },
 	})
 	return &Service{
-		Records: Records{core: c, codec: new(batch.Codec)}, Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c},
+		Records: Records{core: c, codec: newBatchCodec()}, Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c},
 		Shards: Shards{c}, Snapshots: Snapshots{c}, Cluster: Cluster{c}, Stats: Stats{c},
 		Tokens: Tokens{c},
 		core:   c, drain: drain,

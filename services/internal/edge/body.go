@@ -5,11 +5,11 @@ import (
 	"errors"
 	"io"
 	"os"
-	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/budget"
 )
 
 // body reads a request and bounds it. In the protocols with envelopes each message
@@ -32,8 +32,8 @@ type body struct {
 	head     [5]byte
 	have     int   // of head
 	left     int64 // of the message under way
-	held     int64 // bytes booked
-	claimed  int64 // bytes that memory was taken for before they came
+	share    budget.Share
+	claimed  budget.Share // bytes that memory was taken for before they came
 	messages int
 	late     *time.Timer // cuts a body that does not arrive
 }
@@ -51,9 +51,19 @@ func (b *body) read(p []byte) (int, error) {
 	if b.failed != nil {
 		return 0, b.failed
 	}
+	if b.enveloped && b.have == 0 && !b.single {
+		b.release() // An idle session holds nothing of its last message.
+	} else if b.share.Held() > 0 && (b.have > 0 || !b.enveloped) {
+		b.s.arriving.n.Arriving(&b.share, b.cut)
+	}
 	n, err := b.src.Read(p)
 	if n > 0 {
 		if why := b.take(p[:n]); why != nil {
+			return 0, b.fail(why)
+		}
+	}
+	if err != nil || b.enveloped && b.have == 0 {
+		if why := b.s.arriving.n.Arrived(&b.share); why != nil {
 			return 0, b.fail(why)
 		}
 	}
@@ -70,6 +80,9 @@ func (b *body) read(p []byte) (int, error) {
 		return n, b.fail(meta.Invalidf("the request ends inside a message: %w", unexpected(err)))
 	}
 }
+
+// cut makes a read that waits for the client fail.
+func (b *body) cut() { b.late.Reset(0) }
 
 func unexpected(err error) error {
 	if errors.Is(err, io.EOF) {
@@ -98,10 +111,10 @@ func (b *body) whole() bool {
 // take looks at bytes that came.
 func (b *body) take(p []byte) error {
 	if !b.enveloped {
-		if b.held+int64(len(p)) > maxMessage {
+		if b.share.Held()+int64(len(p)) > maxMessage {
 			return tooLarge()
 		}
-		return b.book(len(p))
+		return b.book(int64(len(p)))
 	}
 	for len(p) > 0 {
 		if b.have < len(b.head) {
@@ -119,7 +132,7 @@ func (b *body) take(p []byte) error {
 			}
 		}
 		n := min(b.left, int64(len(p)))
-		if err := b.book(int(n)); err != nil {
+		if err := b.book(n); err != nil {
 			return err
 		}
 		p = p[n:]
@@ -156,34 +169,20 @@ func tooLarge() error {
 	return meta.Invalidf("the request has more than %d bytes: split it into smaller requests", maxMessage)
 }
 
-// book counts bytes against what all requests may hold while they arrive.
-func (b *body) book(n int) error {
-	b.held += int64(n)
-	if b.s.arriving.add(int64(n)) > b.s.opts.Arriving {
-		return &meta.Throttled{RetryAfter: time.Second, Why: "the memory for arriving requests is full"}
-	}
-	return nil
-}
+// book counts bytes against the memory of all requests in flight.
+func (b *body) book(n int64) error { return b.s.arriving.n.Grow(&b.share, n, b.s.opts.Arriving) }
 
 // claim asks for memory for bytes that are still to come. Those who only announce them
 // keep nobody out: without a claim a request is read as any other.
 func (b *body) claim(n int64) bool {
-	if b.s.claimed.add(n) > b.s.opts.Arriving/2 {
-		b.s.claimed.add(-n)
-		return false
-	}
-	b.claimed += n
-	return true
+	return b.s.claimed.n.TryGrow(&b.claimed, n, b.s.opts.Arriving/2)
 }
 
 // release gives back what was booked.
 func (b *body) release() {
-	b.s.arriving.add(-b.held)
-	b.s.claimed.add(-b.claimed)
-	b.held, b.claimed = 0, 0
+	b.s.arriving.n.Release(&b.share)
+	b.s.claimed.n.Release(&b.claimed)
 }
 
 // gauge counts bytes.
-type gauge struct{ n atomic.Int64 }
-
-func (g *gauge) add(n int64) int64 { return g.n.Add(n) }
+type gauge struct{ n budget.Pool }

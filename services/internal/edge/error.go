@@ -81,7 +81,7 @@ func detail(err error) (*varvev1.ErrorDetail, connect.Code) {
 // connectDetail returns the detail that a Connect error has, or makes one for an error of the
 // Connect library. Such an error arises before the operation runs, so nothing was applied.
 func connectDetail(e *connect.Error) *varvev1.ErrorDetail {
-	d := &varvev1.ErrorDetail{Message: e.Message(), Applied: varvev1.Applied_APPLIED_NO}
+	d := &varvev1.ErrorDetail{Message: api.Clip(e.Message()), Applied: varvev1.Applied_APPLIED_NO}
 	for _, more := range e.Details() {
 		if v, err := more.Value(); err == nil {
 			if was, ok := v.(*varvev1.ErrorDetail); ok {

@@ -13,6 +13,7 @@ import (
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -135,15 +136,15 @@ var (
 	streamTypes = append([]string{"application/connect+json", "application/connect+proto"}, grpcTypes...)
 )
 
-// procedures are our calls by their paths.
+// procedures returns the client calls of all services of package varve.v1 by their paths.
 func procedures() map[string]shape {
 	out := map[string]shape{}
-	for _, f := range []protoreflect.FileDescriptor{
-		varvev1.File_varve_v1_stream_proto, varvev1.File_varve_v1_catalog_proto, varvev1.File_varve_v1_cluster_proto, varvev1.File_varve_v1_group_proto,
-		varvev1.File_varve_v1_health_proto, varvev1.File_varve_v1_recovery_proto,
-	} {
+	protoregistry.GlobalFiles.RangeFilesByPackage(varvev1.File_varve_v1_stream_proto.Package(), func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
 			s := f.Services().Get(i)
+			if s.FullName() == varvev1connect.PeerServiceName {
+				continue
+			}
 			for j := range s.Methods().Len() {
 				m := s.Methods().Get(j)
 				sh := shape{!m.IsStreamingClient(), unaryTypes}
@@ -153,7 +154,8 @@ func procedures() map[string]shape {
 				out[fmt.Sprintf("/%s/%s", s.FullName(), m.Name())] = sh
 			}
 		}
-	}
+		return true
+	})
 	return out
 }
 
@@ -170,9 +172,11 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		sh, ours := calls[r.URL.Path]
 		if ours {
 			if status, why := misdirected(r, sh); status != 0 {
-				http.Error(w, why, status)
+				http.Error(w, api.Clip(why), status)
 				return
 			}
+		}
+		if ours || strings.HasPrefix(r.URL.Path, "/grpc.") {
 			if err := headers(r.Header); err != nil {
 				_ = answer.Write(w, r, wire(err))
 				return
@@ -198,12 +202,14 @@ func (s *Server) guard(next http.Handler) http.Handler {
 
 // enveloped reports whether each message has its length in front.
 func enveloped(h http.Header) bool {
-	t := h.Get("Content-Type")
+	t := strings.ToLower(h.Get("Content-Type"))
 	return strings.HasPrefix(t, "application/grpc") || strings.HasPrefix(t, "application/connect+")
 }
 
 // protobuf reports whether an enveloped request's messages are protobuf, not JSON.
-func protobuf(h http.Header) bool { return !strings.Contains(h.Get("Content-Type"), "json") }
+func protobuf(h http.Header) bool {
+	return !strings.Contains(strings.ToLower(h.Get("Content-Type")), "json")
+}
 
 // misdirected says what is wrong with a request that speaks no protocol of ours.
 func misdirected(r *http.Request, sh shape) (int, string) {
@@ -226,6 +232,9 @@ func headers(h http.Header) error {
 		if v := h.Get(name); v != "" && v != "identity" {
 			return meta.Invalidf("%s is %.100q: compressed requests are not supported; compress the batch instead", name, v)
 		}
+	}
+	if v := h.Get("Connect-Protocol-Version"); v != "" && v != "1" {
+		return meta.Invalidf("Connect-Protocol-Version is %.100q: want 1", v)
 	}
 	if v := h.Get("Connect-Timeout-Ms"); v != "" {
 		if _, err := strconv.ParseUint(v, 10, 64); err != nil || len(v) > 10 {

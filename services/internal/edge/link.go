@@ -146,7 +146,7 @@ func (t *trunk) batch(size int) ([]byte, error) {
 	if !t.conn.Arrived() {
 		t.late.Reset(t.s.opts.Upload)
 		defer t.late.Stop()
-		b := &body{src: io.NopCloser(t.conn), s: t.s}
+		b := &body{src: io.NopCloser(t.conn), s: t.s, late: t.late}
 		defer b.release()
 		if !b.claim(int64(size)) {
 			return io.ReadAll(b)

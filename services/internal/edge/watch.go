@@ -21,7 +21,7 @@ func (w *watcher) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		start := time.Now()
 		c := callOf(ctx)
 		c.body.late.Stop() // all of it is here
-		if err = undecodable(r.Any()); err == nil {
+		if err = c.decoded(r.Any()); err == nil {
 			out, err = next(ctx, r)
 		}
 		err = wire(api.Conclude(ctx, r.Spec().Procedure, err))
@@ -71,7 +71,7 @@ func (g *guarded) Receive(m any) error {
 		return err
 	}
 	if err == nil {
-		err = undecodable(m)
+		err = g.c.decoded(m)
 	}
 	return wire(err)
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/browser"
 	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/run"
@@ -24,13 +25,18 @@ type ports struct {
 	cfg       *run.Config
 	certs     *certs.Source // nil without TLS
 	logger    *slog.Logger
+	browsers  *browser.Policy
 	listeners []net.Listener
 	servers   []*edge.HTTPServer
 }
 
 // listen takes the configured addresses.
 func listen(cfg *run.Config, source *certs.Source, logger *slog.Logger) (*ports, error) {
-	p := &ports{cfg: cfg, certs: source, logger: logger}
+	browsers, err := browserPolicy(cfg)
+	if err != nil {
+		return nil, err
+	}
+	p := &ports{cfg: cfg, certs: source, logger: logger, browsers: browsers}
 	for _, address := range []string{cfg.Listen, cfg.Admin} {
 		if address == "" {
 			continue
@@ -97,7 +103,7 @@ func (p *ports) accept(group *run.Group, registry *prometheus.Registry, authorit
 }
 
 func (p *ports) serve(group *run.Group, l net.Listener, h http.Handler, limit *edge.ConnLimit) {
-	server := edge.HTTP(h, p.logger)
+	server := edge.HTTP(p.protect(l, h), p.logger)
 	unwrapConns(server)
 	l = limit.Apply(server, l)
 	if p.certs != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/parse"
 	"github.com/varve-io/varve/services/internal/run"
 )
 
@@ -67,7 +68,7 @@ func (n *Node) Close() { n.cancel() }
 
 // Service is what the broker's port must serve for the others.
 func (n *Node) Service() (path string, h http.Handler) {
-	path, next := varvev1connect.NewPeerServiceHandler(n, connect.WithCompression("gzip", nil, nil), connect.WithReadMaxBytes(link.MaxFrame))
+	path, next := varvev1connect.NewPeerServiceHandler(n, parse.HandlerOption(), connect.WithCompression("gzip", nil, nil), connect.WithReadMaxBytes(link.MaxFrame))
 	return path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := Admit(r.Context(), ""); err != nil {
 			http.Error(w, err.Error(), http.StatusForbidden)

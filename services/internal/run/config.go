@@ -26,6 +26,7 @@ type Config struct {
 	Reach     map[string]string // other brokers' addresses as this one sees them, where that is not what they tell
 	Catalog   Catalog
 	Auth      Auth
+	Browsers  Browsers
 	Test      Test
 
 	Listen   string // the one public address

@@ -1,0 +1,49 @@
+package api
+
+import (
+	"bytes"
+	"runtime"
+
+	"github.com/varve-io/varve/sdk/batch"
+)
+
+// batchCodec is a codec that bounds how many batches are decompressed at once. A batch of a few
+// hundred bytes can expand to batch.MaxRaw. The work waits for nothing, so more slots than
+// processors would gain nothing.
+type batchCodec struct {
+	batch.Codec
+	slots chan struct{}
+}
+
+func newBatchCodec() *batchCodec {
+	return &batchCodec{slots: make(chan struct{}, max(2, runtime.GOMAXPROCS(0)))}
+}
+
+// enter takes a slot if the batch is compressed, and reports whether it did. The caller then
+// calls leave.
+func (c *batchCodec) enter(data []byte) bool {
+	info, _ := batch.Parse(data)
+	if info.Compression == batch.None {
+		return false
+	}
+	c.slots <- struct{}{}
+	return true
+}
+
+func (c *batchCodec) leave() { <-c.slots }
+
+// Validate is [batch.Codec.Validate] within the bound.
+func (c *batchCodec) Validate(data []byte, maxValue int) (batch.Info, error) {
+	if c.enter(data) {
+		defer c.leave()
+	}
+	return c.Codec.Validate(data, maxValue)
+}
+
+// detach copies the bytes of a record, so that it does not keep its whole batch in memory.
+func detach(r *batch.Record) {
+	r.Key, r.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
+	for i := range r.Headers {
+		r.Headers[i].Value = bytes.Clone(r.Headers[i].Value)
+	}
+}

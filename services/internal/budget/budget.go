@@ -1,0 +1,153 @@
+package budget
+
+import (
+	"container/list"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+)
+
+const (
+	// smallBytes is the size up to which a request may use the reserve.
+	smallBytes = 64 << 10
+	// grace is how long a request may take to arrive before it can be cut off for another.
+	grace = 500 * time.Millisecond
+	// patience is how long a request waits for memory, and poll how often it looks.
+	patience, poll = 2 * time.Second, 10 * time.Millisecond
+)
+
+// Pool is the memory of all requests. The zero value is empty. It is safe for concurrent use.
+type Pool struct {
+	used atomic.Int64
+
+	mu       sync.Mutex
+	arriving list.List // Of *Share, oldest first.
+	freeing  int64     // The bytes of shares that are cut off but not yet released.
+	waiting  int64     // The bytes of shares that wait for more.
+}
+
+// Load returns the bytes in use.
+func (p *Pool) Load() int64 { return p.used.Load() }
+
+// Share is the memory of one request, or of the current message of a session. The zero value
+// holds nothing. One goroutine uses it.
+type Share struct {
+	held atomic.Int64
+
+	// These fields are guarded by the pool's mutex, but for listed.
+	listed  bool
+	element *list.Element
+	since   time.Time
+	cut     func()
+	blocked bool
+	freeing int64 // Above 0 once the share is cut off.
+}
+
+// Held returns the bytes that the share holds.
+func (s *Share) Held() int64 { return s.held.Load() }
+
+// Grow adds n bytes to a share of a pool whose size is limit. It waits briefly if the pool is
+// full, and then fails with a *meta.Throttled.
+func (p *Pool) Grow(s *Share, n, limit int64) error {
+	held := s.Held()
+	if held+n > smallBytes {
+		limit -= limit / 8
+	}
+	if p.TryGrow(s, n, limit) {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	// If the waiting requests held everything, none of them could finish.
+	if held+n <= limit && p.waiting+held <= limit/2 {
+		p.waiting, s.blocked = p.waiting+held, true
+		defer func() { p.waiting, s.blocked = p.waiting-held, false }()
+		for began := time.Now(); s.freeing == 0 && time.Since(began) < patience; {
+			p.cutSlowest(limit - n)
+			p.mu.Unlock()
+			time.Sleep(poll)
+			p.mu.Lock()
+			if p.TryGrow(s, n, limit) {
+				return nil
+			}
+		}
+	}
+	return &meta.Throttled{RetryAfter: time.Second, Why: "the broker's memory for requests is full"}
+}
+
+// TryGrow is [Pool.Grow] without the wait and without the reserve. It reports whether the bytes fit.
+func (p *Pool) TryGrow(s *Share, n, limit int64) bool {
+	if p.used.Add(n) > limit {
+		p.used.Add(-n)
+		return false
+	}
+	s.held.Add(n)
+	return true
+}
+
+// cutSlowest cuts off requests until at most target bytes will be in use. The caller holds p.mu.
+func (p *Pool) cutSlowest(target int64) {
+	for e := p.arriving.Front(); e != nil && p.used.Load()-p.freeing > target; {
+		s, next := e.Value.(*Share), e.Next()
+		if time.Since(s.since) < grace {
+			return
+		}
+		if held := s.Held(); !s.blocked && held > 0 {
+			p.arriving.Remove(e)
+			s.element, s.freeing = nil, held
+			p.freeing += held
+			s.cut()
+		}
+		e = next
+	}
+}
+
+// Arriving notes that a request waits for more bytes from its client. Until [Pool.Arrived] or
+// [Pool.Release], the pool may call cut, which must not block and must make that wait fail.
+func (p *Pool) Arriving(s *Share, cut func()) {
+	if s.listed {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s.listed, s.since, s.cut, s.element = true, time.Now(), cut, p.arriving.PushBack(s)
+}
+
+// Arrived ends what [Pool.Arriving] began. It returns a *meta.Throttled if the request was cut off.
+func (p *Pool) Arrived(s *Share) error {
+	if !s.listed {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if s.element != nil {
+		p.arriving.Remove(s.element)
+		s.element = nil
+	}
+	if s.freeing > 0 {
+		return &meta.Throttled{RetryAfter: time.Second, Why: "the request arrived too slowly while the broker's memory for requests was full"}
+	}
+	s.listed = false
+	return nil
+}
+
+// Shrink returns all but n bytes of a share that has arrived.
+func (p *Pool) Shrink(s *Share, n int64) {
+	if held := s.Held(); n < held {
+		s.held.Store(n)
+		p.used.Add(n - held)
+	}
+}
+
+// Release returns all bytes of a share, which can then be used again.
+func (p *Pool) Release(s *Share) {
+	if p.Arrived(s) != nil {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.freeing -= s.freeing
+		s.freeing, s.listed = 0, false
+	}
+	p.Shrink(s, 0)
+}

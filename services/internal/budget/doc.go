@@ -1,0 +1,8 @@
+// Package budget bounds the memory of the requests that a server has in flight.
+//
+// A request takes its bytes from the [Pool] as they arrive, never on the word of a length field.
+// Two rules keep slow senders from occupying the pool. The last eighth is reserved for small
+// requests. And a request that finds the pool full cuts off those that have been arriving longest.
+//
+// A pool has one mutex. The function that cuts off a request is called under it.
+package budget
