@@ -42,6 +42,7 @@ type endpoint struct {
 	groups  varvev1connect.GroupServiceClient
 	health  varvev1connect.HealthServiceClient
 	stats   varvev1connect.StatsServiceClient
+	quotas  varvev1connect.QuotaServiceClient
 
 	recovery varvev1connect.RecoveryServiceClient
 	tokens   varvev1connect.TokenServiceClient
@@ -74,6 +75,7 @@ func (c *Client) at(to target) *endpoint {
 	e.catalog = varvev1connect.NewCatalogServiceClient(calls, to.base, o...)
 	e.cluster = varvev1connect.NewClusterServiceClient(calls, to.base, o...)
 	e.groups = varvev1connect.NewGroupServiceClient(calls, to.base, o...)
+	e.quotas = varvev1connect.NewQuotaServiceClient(calls, to.base, o...)
 	e.stats = varvev1connect.NewStatsServiceClient(calls, to.base, o...)
 	e.health = varvev1connect.NewHealthServiceClient(calls, to.base, o...)
 	e.recovery = varvev1connect.NewRecoveryServiceClient(calls, to.base, o...)

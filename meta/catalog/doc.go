@@ -9,6 +9,8 @@
 //	counters/registrations           raised by every broker registration
 //	counters/snapshots               numbers handed to snapshots
 //	namespaces/NS                    defaults, state
+//	quotas/NS                        limits of a namespace, see Quota
+//	stream-counts/NS                 at least the number of its streams, if they are limited
 //	streams/NS/NAME                  incarnation, shards, configuration, created, request id
 //	tombstones/NS/NAME               deleted through incarnation N; never removed, only goes up
 //	purges/NS/NAME/INCARNATION       a deleted incarnation that the bucket may still hold something of

@@ -19,13 +19,14 @@ type Export struct {
 	Features   []string
 	Tokens     []TokenRow
 	Namespaces []NamespaceRow
+	Quotas     []QuotaRow
 	Streams    []StreamRow
 	Tombstones []meta.Tombstone
 	Shards     []ShardRow
 }
 
 // exportDirs are what an export holds, in the order an import writes it.
-var exportDirs = [...]string{dirFeatures, dirTokens, dirNamespaces, dirTombstones, dirStreams, dirShards}
+var exportDirs = [...]string{dirFeatures, dirTokens, dirNamespaces, dirQuotas, dirTombstones, dirStreams, dirShards}
 
 // Settings reads the catalog at one revision, without streams and shards: those follow by
 // [Catalog.EachStream]. A compaction while it reads makes it start over.
@@ -78,6 +79,8 @@ func (e *Export) add(dir string, kv KeyValue) (err error) {
 		err = push(&e.Tokens, kv, decodeToken)
 	case dirNamespaces:
 		err = push(&e.Namespaces, kv, decodeNamespace)
+	case dirQuotas:
+		err = push(&e.Quotas, kv, decodeQuota)
 	case dirTombstones:
 		err = push(&e.Tombstones, kv, decodeTombstone)
 	case dirStreams:
@@ -128,6 +131,9 @@ func (e Export) Encode() []byte {
 	}
 	for _, n := range e.Namespaces {
 		line(namespaceKey(n.Name), encodeNamespace(n))
+	}
+	for _, q := range e.Quotas {
+		line(quotaKey(q.Namespace), encodeQuota(q))
 	}
 	for _, t := range e.Tombstones {
 		line(tombstoneKey(t.Stream), encodeTombstone(t))

@@ -12,6 +12,9 @@ const (
 	// FeatureGroupState allows stamps and metadata on the positions of groups, and queues. Format
 	// level 1 cannot read the log or the manifests of a shard that has them.
 	FeatureGroupState = "group-state"
+	// FeatureQuotas allows quotas. Format level 1 neither enforces them nor reads a snapshot that
+	// holds one.
+	FeatureQuotas = "quotas"
 	// FeatureVersionedPeers makes brokers refuse peers that speak only the first, unversioned
 	// peer protocol.
 	FeatureVersionedPeers = "versioned-peers"
@@ -26,6 +29,7 @@ func KnownFeatures() map[string]uint16 {
 	return map[string]uint16{
 		FeatureCompaction:      2,
 		FeatureInternalStreams: 2,
+		FeatureQuotas:          2,
 		FeatureVersionedPeers:  2,
 		FeatureWideNames:       2,
 		FeatureGroupState:      2,

@@ -38,6 +38,9 @@ func (c *Catalog) Import(ctx context.Context, e Export) error {
 	for _, n := range e.Namespaces {
 		rows = append(rows, importGroup{ops: []Op{{Key: namespaceKey(n.Name), Value: encodeNamespace(n)}}})
 	}
+	for _, q := range e.Quotas {
+		rows = append(rows, importGroup{ops: []Op{{Key: quotaKey(q.Namespace), Value: encodeQuota(q)}}})
+	}
 	dead := make(map[meta.StreamName]meta.Incarnation, len(e.Tombstones))
 	for _, t := range e.Tombstones {
 		dead[t.Stream] = t.Through

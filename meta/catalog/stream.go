@@ -101,6 +101,10 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	if err != nil {
 		return StreamRow{}, err
 	}
+	reserved, err := c.reserveStream(ctx, want.Name)
+	if err != nil {
+		return StreamRow{}, err
+	}
 	shards := want.Shards
 	if shards == 0 {
 		shards = max(ns.Config.Shards, 1)
@@ -124,8 +128,9 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 			unchanged(tombstoneKey(row.Name), stoneAt, encodeTombstone(stone)),
 			unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns)),
 			unchanged(keyCluster, ckv.Mod, ckv.Value),
+			reserved.If,
 		),
-		Then: ops,
+		Then: append(ops, reserved.Then...),
 	})
 	if err == nil && !r.Applied {
 		err = errRaced

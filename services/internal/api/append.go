@@ -139,6 +139,12 @@ func (s Records) appendTo(ctx context.Context, t *target, r *AppendRequest, prep
 		return AppendResult{}, err
 	}
 	data, err := s.batchOf(t, r)
+	if err == nil { // A refusal must be cheap, so it precedes decompression.
+		err = s.chargeIn(ctx, t.Name.Namespace, len(data))
+	}
+	if err == nil {
+		err = s.validateBatch(t, data)
+	}
 	if err != nil {
 		return AppendResult{}, err
 	}
@@ -192,19 +198,15 @@ func (s Records) throttle(ctx context.Context) (context.Context, context.CancelF
 	return context.WithTimeout(ctx, s.opts.Throttle)
 }
 
-// batchOf returns the validated batch of a request.
-func (s Records) batchOf(t *target, r *AppendRequest) (data []byte, err error) {
+// batchOf returns the encoded batch of a request.
+func (s Records) batchOf(t *target, r *AppendRequest) ([]byte, error) {
 	switch {
 	case r.Batch != nil && len(r.Records) > 0:
 		return nil, meta.Invalidf("both batch and records are set: send one of them")
 	case r.Batch != nil:
-		data = r.Batch
-	default:
-		if data, err = s.encode(t, r.Records); err != nil {
-			return nil, err
-		}
+		return r.Batch, nil
 	}
-	return data, s.validateBatch(t, data)
+	return s.encode(t, r.Records)
 }
 
 // validateBatch checks every property of a batch that readers rely on.

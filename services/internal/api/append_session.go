@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/quota"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -61,6 +62,7 @@ type AppendSession struct {
 	template broker.Append
 	via      broker.Shortcut
 	sink     AppendSink
+	patience time.Duration // The longest delay by a quota before a batch is refused.
 
 	mu             sync.Mutex
 	pending        int           // The number of unanswered batches.
@@ -68,6 +70,8 @@ type AppendSession struct {
 	waiting        []waitingSlot // The backlog. Its goroutine is working on the first entry.
 	stopped        bool
 	stopReason     error
+	timer          *time.Timer     // Delivers the answers that a quota delays; nil before the first.
+	done           <-chan struct{} // Ends those delays.
 }
 
 // slot holds the outcome of one batch until all earlier batches are answered.
@@ -77,6 +81,10 @@ type slot struct {
 	err    error
 	filled bool
 	next   *slot
+
+	tenant *quota.Tenant // Set if the batch was charged to a quota, with size bytes.
+	size   int64
+	due    time.Time // When the quota allows the answer.
 }
 
 type waitingSlot struct {
@@ -87,6 +95,8 @@ type waitingSlot struct {
 // OpenAppendSession opens a session on a shard that this broker leads.
 func (s Records) OpenAppendSession(ctx context.Context, p access.Principal, r AppendSessionRequest, sink AppendSink) (a *AppendSession, err error) {
 	defer s.complete(ctx, &err)
+	ctx, opened := sessionCall(ctx)
+	defer func() { opened(err) }()
 	a, err = s.openAppendSession(ctx, p, r, sink)
 	if s.forgetDeleted(r.Stream, err) {
 		return s.openAppendSession(ctx, p, r, sink)
@@ -108,10 +118,12 @@ func (s Records) openAppendSession(ctx context.Context, p access.Principal, r Ap
 		return nil, t.explain(err)
 	}
 	template := broker.Append{Level: level, FenceToken: r.FenceToken, Patience: s.throttle, Pool: r.Pool}
+	patience := quota.Patience
 	if wait := r.MaxWait; wait > 0 && wait < s.opts.Throttle {
+		patience = min(patience, wait)
 		template.Patience = func(ctx context.Context) (context.Context, context.CancelFunc) { return context.WithTimeout(ctx, wait) }
 	}
-	return &AppendSession{records: s, target: t, id: id, lineage: lineage, template: template, sink: sink}, nil
+	return &AppendSession{records: s, target: t, id: id, lineage: lineage, template: template, sink: sink, patience: patience}, nil
 }
 
 // Binding returns the incarnation and lineage that the session appends to, and the stream's
@@ -201,6 +213,9 @@ func (a *AppendSession) newSlot() *slot {
 // deliver passes the answers that are next in order to the sink. The caller holds a.mu.
 func (a *AppendSession) deliver() {
 	for sl := a.oldest; a.pending > 0 && sl.filled; sl = a.oldest {
+		if sl.tenant != nil && a.delayed(sl) {
+			return
+		}
 		if sl.err != nil {
 			a.sink.Answer(AppendResult{}, a.target.explain(sl.err))
 		} else {
@@ -219,7 +234,10 @@ func (a *AppendSession) deliver() {
 func (a *AppendSession) propose(ctx context.Context, data []byte, expected *meta.Offset, sl *slot, wait bool) bool {
 	next := a.template
 	next.Batch, next.ExpectedOffset, next.NoWait, next.Via = data, expected, !wait, &a.via
-	err := a.records.validateBatch(&a.target, data)
+	err := a.charge(ctx, data, sl, wait)
+	if err == nil {
+		err = a.records.validateBatch(&a.target, data)
+	}
 	switch {
 	case err != nil:
 	case next.Level == replica.None:

@@ -36,13 +36,13 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 		{Verb: access.Describe, Namespace: "a", Stream: "b"}: "Streams.Get Stats.Get",
 		{Verb: access.Cluster, Namespace: "a", Stream: "b"}:  "Shards.Describe Shards.Abandon Shards.Move Shards.Repair",
 		{Verb: access.Manage, Namespace: "a"}:                "Namespaces.Create Namespaces.Update Namespaces.Delete",
-		{Verb: access.Describe, Namespace: "a"}:              "Namespaces.Get Streams.List Stats.List",
+		{Verb: access.Describe, Namespace: "a"}:              "Quotas.Get Namespaces.Get Streams.List Stats.List",
 		{Verb: access.Describe}:                              "Namespaces.List",
 		{Verb: access.Peer}:                                  "Snapshots.Capture Cluster.BrokerHealth Stats.Replicas",
 		{Verb: access.Tokens}:                                "Tokens.Create Tokens.List Tokens.Enable",
 		{Verb: access.Self}:                                  "Tokens.Get Tokens.Revoke Tokens.IssueJWT",
 		{Verb: access.Recover}:                               "Tokens.ResetRoot",
-		{Verb: access.Cluster}: `Shards.ListWaiting Stats.Rates
+		{Verb: access.Cluster}: `Quotas.Set Quotas.List Shards.ListWaiting Stats.Rates
 			Snapshots.Create Snapshots.List Snapshots.Get Snapshots.Delete Snapshots.Undelete
 			Cluster.Status Cluster.ListBrokers Cluster.DrainBroker Cluster.ListFeatures Cluster.FinalizeFeature Cluster.Inherit
 			Cluster.ListCatalogMembers Cluster.AddCatalogMember Cluster.RemoveCatalogMember

@@ -131,6 +131,9 @@ func classifyTyped(err error) (Failure, bool) {
 	if e, ok := errors.AsType[*meta.NotLeader](err); ok {
 		return Failure{Class: ClassNotLeader, Retryable: true, Details: e}, true
 	}
+	if _, ok := errors.AsType[*catalog.QuotaExceeded](err); ok {
+		return Failure{Class: ClassExhausted}, true
+	}
 	if _, ok := errors.AsType[*catalog.Lacking](err); ok {
 		return Failure{Class: ClassFeatureLacking}, true
 	}

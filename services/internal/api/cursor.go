@@ -177,7 +177,7 @@ func (c *cursor) next(ctx context.Context) (page *Page, done bool, err error) {
 		page, err = c.empty()
 		return page, true, err
 	}
-	size := max(c.pageSize, pageBytes)
+	size := min(max(c.pageSize, pageBytes), c.core.pageLimit(c.id.Stream.Namespace))
 	if sel.bytes != unlimited {
 		size = min(size, sel.bytes)
 	}

@@ -27,6 +27,7 @@ func shardEnds(t *target, id meta.ShardID, e broker.Ends) ShardEnds {
 
 // CheckTail returns a shard's ends as its leader has confirmed them.
 func (s Records) CheckTail(ctx context.Context, p access.Principal, r ShardRef) (out ShardEnds, err error) {
+	ctx = lookup(ctx)
 	defer s.complete(ctx, &err)
 	out, err = s.checkTail(ctx, p, r)
 	if s.forgetDeleted(r.Stream, err) {
@@ -52,6 +53,7 @@ type TrimRequest struct {
 
 // Trim moves a shard's start forward.
 func (s Records) Trim(ctx context.Context, p access.Principal, r TrimRequest) (out ShardEnds, err error) {
+	ctx = unthrottled(ctx)
 	defer s.complete(ctx, &err)
 	t, id, err := s.findShard(ctx, p, access.Manage, r.ShardRef)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 // Peers makes this broker's calls to the API of other brokers.
 type Peers interface {
 	StatsPeers
+	QuotaPeers
 	// Forwarder returns the client for one forwarded request.
 	Forwarder(Hop) Forwarder
 	// BrokerHealth gets the health report of another broker.
@@ -64,6 +65,9 @@ func WithoutForwarding(ctx context.Context) context.Context {
 // decides itself which incarnation a name means.
 func orForward[T any](ctx context.Context, c *core, p access.Principal, local T, err error, call func(Forwarder) (T, error)) (T, error) {
 	leader, ok := errors.AsType[*meta.NotLeader](err)
+	if ok {
+		refund(ctx)
+	}
 	if !ok || leader.Address == "" || Classify(err).MayHaveApplied || ctx.Value(noForwardingKey{}) != nil {
 		return local, err
 	}

@@ -84,6 +84,7 @@ func (s Namespaces) Update(ctx context.Context, p access.Principal, r UpdateName
 
 // Delete deletes a namespace that has no streams.
 func (s Namespaces) Delete(ctx context.Context, p access.Principal, name string) error {
+	ctx = unthrottled(ctx)
 	if err := s.authorizeNamespace(ctx, p, access.Manage, name); err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ func (s Records) read(ctx context.Context, p access.Principal, r *ReadRequest) (
 		return nil, err
 	}
 	defer c.reader.Close()
-	page, done, err := c.next(ctx)
+	page, done, err := c.nextCharged(ctx)
 	if err != nil {
 		return nil, c.target.explain(err)
 	}
@@ -91,7 +91,7 @@ func (s Records) read(ctx context.Context, p access.Principal, r *ReadRequest) (
 	if err := access.Revoked(ctx); err != nil {
 		return nil, err
 	}
-	page, _, err = c.next(ctx)
+	page, _, err = c.nextCharged(ctx)
 	return page, c.target.explain(err)
 }
 

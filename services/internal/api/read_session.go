@@ -34,7 +34,7 @@ func (s Records) ReadSession(ctx context.Context, p access.Principal, r ReadSess
 		}
 	}
 	c, err := s.openCursor(ctx, p, &r.ReadRequest)
-	if err != nil {
+	if settle(ctx, err); err != nil {
 		return err
 	}
 	defer c.reader.Close()
@@ -63,9 +63,12 @@ func (s *readSession) run(ctx context.Context) error {
 	if err := s.send(first, false); err != nil {
 		return err
 	}
-	for {
+	for due := s.charge(first); ; {
 		if s.core.draining.Err() != nil {
 			return ErrStopping
+		}
+		if err := s.pauseUntil(ctx, due); err != nil {
+			return err
 		}
 		if err := access.Revoked(ctx); err != nil {
 			return err
@@ -77,6 +80,7 @@ func (s *readSession) run(ctx context.Context) error {
 		}
 		advanced := s.selection.from != before
 		if advanced {
+			due = s.charge(page)
 			if err := s.send(page, false); err != nil {
 				return err
 			}

@@ -42,11 +42,11 @@ func (c *core) authorizeNamespace(ctx context.Context, p access.Principal, verb 
 	if err := meta.ValidateNamespace(namespace); err != nil {
 		return err
 	}
-	return c.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: verb, Namespace: namespace})
+	return c.admit(ctx, p, access.Action{Verb: verb, Namespace: namespace})
 }
 
 func (c *core) authorizeName(ctx context.Context, p access.Principal, verb access.Verb, n meta.StreamName) error {
-	return c.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: verb, Namespace: n.Namespace, Stream: n.Name})
+	return c.admit(ctx, p, access.Action{Verb: verb, Namespace: n.Namespace, Stream: n.Name})
 }
 
 // authorizeStream parses a reference and authorizes verb on it. The incarnation is 0 if the
@@ -96,7 +96,7 @@ func (c *core) resolve(ctx context.Context, verb access.Verb, n meta.StreamName,
 	var err error
 	switch verb {
 	case access.Append, access.Read, access.Consume:
-		st, err = c.broker.Streams().FindOrCreate(ctx, n, want, verb != access.Append)
+		st, err = c.findOrCreate(ctx, n, want, verb != access.Append)
 	default:
 		st, err = c.broker.Streams().Get(ctx, n, want)
 	}

@@ -57,7 +57,7 @@ func (s Records) LocateSegments(ctx context.Context, p access.Principal, r Locat
 	}
 	for _, span := range spans {
 		var url string
-		if s.opts.Presigner != nil && !r.ThroughServer {
+		if s.opts.Presigner != nil && !r.ThroughServer && !s.limitsReads(t.Name.Namespace) {
 			if url, err = s.opts.Presigner.Presign(ctx, span.Segment.Key, urlLifetime); err != nil {
 				return Located{}, meta.Errorf(meta.ErrUnavailable, "%w", err)
 			}
@@ -84,5 +84,5 @@ func (s Records) ReadSegment(ctx context.Context, p access.Principal, r SegmentR
 	if _, _, err := s.authorizeStream(ctx, p, access.Read, StreamRef{Name: key.Shard.Stream.String()}); err != nil {
 		return 0, nil, err
 	}
-	return s.broker.Reads().Blocks(ctx, key, r.First, r.Length)
+	return s.meteredBlocks(ctx, key, r)
 }

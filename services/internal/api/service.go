@@ -51,6 +51,7 @@ type Service struct {
 	Cluster    Cluster
 	Stats      Stats
 	Tokens     Tokens
+	Quotas     Quotas
 
 	core  *core
 	drain context.CancelFunc
@@ -63,6 +64,7 @@ type core struct {
 	catalog  *catalog.Catalog
 	monitor  *health.Monitor
 	draining context.Context
+	quotas   quotas
 }
 
 // New returns a service. It starts no goroutine.
@@ -83,6 +85,7 @@ func New(o Options) *Service {
 	}
 	draining, drain := context.WithCancel(context.Background())
 	c := &core{opts: o, broker: o.Broker, catalog: o.Catalog, draining: draining}
+	c.quotas = newQuotas(c)
 	c.monitor = health.New(health.Options{
 		Broker: o.Broker, Catalog: o.Catalog, CatalogMember: o.CatalogMember, Bucket: o.BucketError, Rebalancing: o.Rebalancing,
 		Ask: func(ctx context.Context, of Registration) (BrokerHealth, error) { return o.Peers.BrokerHealth(ctx, of) },
@@ -91,6 +94,7 @@ func New(o Options) *Service {
 		Records: Records{core: c, codec: newBatchCodec()}, Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c},
 		Shards: Shards{c}, Snapshots: Snapshots{c}, Cluster: Cluster{c}, Stats: Stats{c},
 		Tokens: Tokens{c},
+		Quotas: Quotas{c},
 		core:   c, drain: drain,
 	}
 }

@@ -42,7 +42,7 @@ func (s Streams) Create(ctx context.Context, p access.Principal, r CreateStreamR
 	if err != nil {
 		return Stream{}, err
 	}
-	row, err := s.broker.Streams().Create(ctx, catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID})
+	row, err := s.createStream(ctx, catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID})
 	if err != nil {
 		return Stream{}, err
 	}
@@ -168,6 +168,7 @@ type Deleted struct {
 
 // Delete deletes a stream.
 func (s Streams) Delete(ctx context.Context, p access.Principal, r DeleteStreamRequest) (_ Deleted, err error) {
+	ctx = unthrottled(ctx)
 	defer s.complete(ctx, &err)
 	n, want, err := s.authorizeStream(ctx, p, access.Manage, r.Stream)
 	if err != nil {

@@ -65,6 +65,7 @@ object storage.`,
 	})
 	root.AddCommand(
 		benchCommand(), probeCommand(),
+		quotaCommand(),
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), trimCommand(), fenceCommand(),
 		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(),
 		certCommand(), tokenCommand(), contextCommand(), versionCommand(),

@@ -47,7 +47,7 @@ func NewRestoration(p *tiering.Past, generation uint32, exact bool) *Restoration
 // Part makes the rows of one part of a snapshot. Tokens are disabled until an operator
 // says otherwise. Wants, unless nil, says which streams are asked for.
 func (r *Restoration) Part(e catalog.Export, wants func(meta.StreamName) bool) (catalog.Export, error) {
-	out := catalog.Export{Features: e.Features, Tokens: e.Tokens, Namespaces: e.Namespaces, Tombstones: e.Tombstones}
+	out := catalog.Export{Features: e.Features, Tokens: e.Tokens, Namespaces: e.Namespaces, Quotas: e.Quotas, Tombstones: e.Tombstones}
 	for i := range out.Tokens {
 		out.Tokens[i].Disabled = true
 	}

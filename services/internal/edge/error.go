@@ -2,7 +2,10 @@ package edge
 
 import (
 	"errors"
+	"net/http"
 	"slices"
+	"strconv"
+	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -62,7 +65,15 @@ func wire(err error) error {
 	if more, err := connect.NewErrorDetail(d); err == nil {
 		out.AddDetail(more)
 	}
+	setRetryAfter(out.Meta(), d)
 	return out
+}
+
+// setRetryAfter tells plain HTTP clients how many seconds to wait, if the request was throttled.
+func setRetryAfter(h http.Header, d *varvev1.ErrorDetail) {
+	if wait := d.GetThrottled().GetRetryAfter().AsDuration(); wait > 0 {
+		h.Set("Retry-After", strconv.FormatInt(int64((wait-1)/time.Second)+1, 10))
+	}
 }
 
 // detail returns the detail and the code of an error.

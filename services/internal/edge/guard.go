@@ -30,6 +30,7 @@ type call struct {
 
 	replies   *replies
 	principal access.Principal
+	charges   api.Call
 
 	mu      sync.Mutex
 	control *http.ResponseController // nil once the request is over: it must not be touched then
@@ -189,7 +190,9 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		}
 		c.body.late = time.AfterFunc(s.opts.Upload, c.endReads)
 		defer c.end()
-		ctx := context.WithValue(r.Context(), callKey{}, c)
+		c.charges.Connection = r.RemoteAddr
+		defer c.charges.End()
+		ctx := api.WithCall(context.WithValue(r.Context(), callKey{}, c), &c.charges)
 		if r.Header.Get(forwardedHeader) != "" {
 			ctx = api.WithoutForwarding(ctx)
 		}

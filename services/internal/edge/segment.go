@@ -45,6 +45,7 @@ func (s *Server) segment(w http.ResponseWriter, r *http.Request) {
 	(&watcher{s}).done(segments, start, wire(err))
 	if err != nil {
 		d, code := detail(err)
+		setRetryAfter(w.Header(), d)
 		http.Error(w, d.GetMessage(), status(code))
 	}
 }
@@ -97,6 +98,8 @@ func status(code connect.Code) int {
 		return http.StatusUnauthorized
 	case connect.CodePermissionDenied:
 		return http.StatusForbidden
+	case connect.CodeResourceExhausted:
+		return http.StatusTooManyRequests
 	case connect.CodeNotFound:
 		return http.StatusNotFound
 	case connect.CodeUnavailable, connect.CodeCanceled, connect.CodeDeadlineExceeded:

@@ -125,6 +125,7 @@ func (s *server) openEdge() {
 	service := api.New(o)
 	s.edge = edge.New(edge.Options{Service: service, Peers: peers, Logger: s.log, Registry: n.Registry, Arriving: s.cfg.RequestMemory()})
 	s.monitor.Store(service.Monitor())
+	n.runQuotas(service)
 	metrics := health.NewMetrics(service.Monitor())
 	n.Group.Go("health", metrics.Run)
 	n.Registry.MustRegister(metrics)

@@ -104,7 +104,7 @@ func (w *partWriter) flush(ctx context.Context) error {
 // addSettings writes all rows except those of streams, into parts that hold no stream.
 func (w *partWriter) addSettings(ctx context.Context, e catalog.Export) error {
 	fixed := e
-	fixed.Tokens, fixed.Namespaces, fixed.Tombstones = nil, nil, nil
+	fixed.Tokens, fixed.Namespaces, fixed.Quotas, fixed.Tombstones = nil, nil, nil, nil
 	if err := w.reserve(ctx, len(fixed.Encode())); err != nil {
 		return err
 	}
@@ -120,6 +120,12 @@ func (w *partWriter) addSettings(ctx context.Context, e catalog.Export) error {
 			return err
 		}
 		w.part.Namespaces = append(w.part.Namespaces, n)
+	}
+	for _, q := range e.Quotas {
+		if err := w.reserve(ctx, len(catalog.Export{Quotas: []catalog.QuotaRow{q}}.Encode())); err != nil {
+			return err
+		}
+		w.part.Quotas = append(w.part.Quotas, q)
 	}
 	const maxTombstoneSize = meta.MaxNameLen + meta.MaxWideNameLen + 100
 	for _, t := range e.Tombstones {

@@ -1,0 +1,195 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/varve-io/varve/meta"
+)
+
+const (
+	// dirQuotas holds one row for each namespace that has a quota. The row outlives its namespace,
+	// so that a tenant cannot shed it by creating the namespace again.
+	dirQuotas = "quotas/"
+	// dirStreamCounts holds, for a namespace with a limit on streams, a number that is at least its
+	// number of streams. Creations raise it, and deletions leave it alone.
+	dirStreamCounts = "stream-counts/"
+
+	quotaLevel uint16 = 2
+)
+
+// MaxQuota is the largest value of a limit.
+const MaxQuota = 1 << 60
+
+// Quota holds the limits of a namespace. Zero means no limit.
+type Quota struct {
+	Streams     uint64 `json:"streams,omitempty"`      // In the cluster.
+	StoredBytes uint64 `json:"stored_bytes,omitempty"` // In the cluster.
+	Connections uint64 `json:"connections,omitempty"`  // On each broker.
+	BytesIn     uint64 `json:"bytes_in,omitempty"`     // Per second on each broker, as are the next three.
+	BytesOut    uint64 `json:"bytes_out,omitempty"`
+	Requests    uint64 `json:"requests,omitempty"`
+	Creations   uint64 `json:"creations,omitempty"`
+}
+
+// QuotaRow is a namespace and its quota.
+type QuotaRow struct {
+	Namespace string `json:"namespace"`
+	Quota     Quota  `json:"quota"`
+}
+
+type quotaWire struct {
+	Level uint16 `json:"level"`
+	QuotaRow
+}
+
+func quotaKey(namespace string) string { return dirQuotas + namespace }
+
+func encodeQuota(q QuotaRow) []byte { return encode(quotaWire{quotaLevel, q}) }
+
+func decodeQuota(kv KeyValue) (QuotaRow, error) {
+	w, err := decode(kv, quotaLevel, func(w *quotaWire) uint16 { return w.Level })
+	if err == nil && quotaKey(w.Namespace) != kv.Key {
+		err = misplaced(kv, "the quota of namespace "+w.Namespace)
+	}
+	return w.QuotaRow, err
+}
+
+// QuotaExceeded says that a request would take a namespace over a hard limit. It is a
+// meta.ErrExhausted that does not pass by itself.
+type QuotaExceeded struct {
+	Namespace string
+	Limit     string // Such as "10 streams".
+	Remedy    string // What the tenant can do, such as "delete a stream".
+}
+
+// Error implements error.
+func (e *QuotaExceeded) Error() string {
+	return fmt.Sprintf("namespace %s would exceed its quota of %s: %s, or have the quota raised with `varve quota set`", e.Namespace, e.Limit, e.Remedy)
+}
+
+// Is makes the error a meta.ErrExhausted.
+func (e *QuotaExceeded) Is(kind error) bool { return kind == meta.ErrExhausted }
+
+// Quota returns the quota of a namespace, which is zero if it has none.
+func (c *Catalog) Quota(ctx context.Context, namespace string) (Quota, error) {
+	q, _, err := c.quota(ctx, namespace)
+	return q, err
+}
+
+// quota also returns the comparisons that hold while the quota is unchanged.
+func (c *Catalog) quota(ctx context.Context, namespace string) (Quota, []Compare, error) {
+	kv, found, _, err := c.kv.Get(ctx, quotaKey(namespace))
+	if err != nil || !found {
+		return Quota{}, unchanged(quotaKey(namespace), 0, nil), err
+	}
+	row, err := decodeQuota(kv)
+	return row.Quota, unchanged(kv.Key, kv.Mod, kv.Value), err
+}
+
+// UpdateQuota applies update to the quota of a namespace and returns the result. It may call update
+// more than once. Errors: meta.ErrNotFound, meta.ErrInvalid, [*NotFinalized].
+func (c *Catalog) UpdateQuota(ctx context.Context, namespace string, update func(*Quota)) (Quota, error) {
+	if err := meta.ValidateNamespace(namespace); err != nil {
+		return Quota{}, err
+	}
+	if err := c.Require(ctx, FeatureQuotas, "setting a quota"); err != nil {
+		return Quota{}, err
+	}
+	return change(ctx, c, "set the quota of namespace "+namespace, func() (Quota, error) {
+		old, guards, err := c.quota(ctx, namespace)
+		q := old
+		if update(&q); err == nil && old == (Quota{}) && q != old {
+			_, err = c.Namespace(ctx, namespace)
+		}
+		if err != nil || q == old {
+			return q, err
+		}
+		if most := max(q.Streams, q.StoredBytes, q.Connections, q.BytesIn, q.BytesOut, q.Requests, q.Creations); most > MaxQuota {
+			return q, meta.Invalidf("limit %d is too large: the maximum is %d, and 0 removes a limit", most, uint64(MaxQuota))
+		}
+		write := Op{Key: quotaKey(namespace), Delete: true}
+		if q != (Quota{}) {
+			write = Op{Key: write.Key, Value: encodeQuota(QuotaRow{namespace, q})}
+		}
+		// Creations do not raise the count while there is no limit, so the next one counts again.
+		r, err := c.commit(ctx, Transaction{If: guards, Then: []Op{write, {Key: dirStreamCounts + namespace, Delete: true}}})
+		if err == nil && !r.Applied {
+			err = errRaced
+		}
+		return q, err
+	})
+}
+
+// Quotas returns all quotas by namespace, and the revision at which it read them. A row that does
+// not decode is an error, but the other rows are returned with it.
+func (c *Catalog) Quotas(ctx context.Context) (rows []QuotaRow, at Revision, err error) {
+	items, at, err := readAll(ctx, c.kv, dirQuotas)
+	for _, kv := range items {
+		err = errors.Join(err, push(&rows, kv, decodeQuota))
+	}
+	return rows, at, err
+}
+
+// AwaitQuotas returns when the quotas may have changed after a revision, or when ctx ends. An error
+// means that the watch broke, so a change may have been missed.
+func (c *Catalog) AwaitQuotas(ctx context.Context, after Revision) error {
+	w := c.kv.Watch(ctx, dirQuotas, after+1)
+	defer w.Close()
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case changes, ok := <-w.C():
+			if !ok {
+				return w.Err()
+			}
+			if len(changes.Events) > 0 {
+				return nil
+			}
+		}
+	}
+}
+
+// CountStreams returns the number of streams of a namespace. It reads all of their rows.
+func (c *Catalog) CountStreams(ctx context.Context, namespace string) (uint64, error) {
+	var n uint64
+	for r := (RangeRequest{Prefix: dirStreams + namespace + "/", Limit: 1000}); ; {
+		p, err := c.kv.Range(ctx, r)
+		if n += uint64(len(p.Items)); err != nil || !p.More {
+			return n, err
+		}
+		r.Revision, r.After = p.Revision, p.Items[len(p.Items)-1].Key
+	}
+}
+
+// reserveStream returns what the transaction that creates a stream needs to keep the namespace
+// within its limit. Concurrent creations conflict on the count, so the limit is exact.
+func (c *Catalog) reserveStream(ctx context.Context, name meta.StreamName) (Transaction, error) {
+	q, guards, err := c.quota(ctx, name.Namespace)
+	if err != nil || q.Streams == 0 {
+		return Transaction{If: guards}, err
+	}
+	key, count := dirStreamCounts+name.Namespace, q.Streams
+	kv, found, _, err := c.kv.Get(ctx, key)
+	if err == nil && found {
+		count, err = decodeNumber(kv)
+	}
+	if err == nil && count >= q.Streams {
+		count, err = c.CountStreams(ctx, name.Namespace)
+	}
+	if err != nil {
+		return Transaction{}, err
+	}
+	if count < q.Streams {
+		return Transaction{If: append(guards, unchanged(key, kv.Mod, kv.Value)...), Then: []Op{{Key: key, Value: encodeNumber(count + 1)}}}, nil
+	}
+	switch _, exists, _, err := c.kv.Get(ctx, streamKey(name)); {
+	case err != nil:
+		return Transaction{}, err
+	case exists: // This very name took the last place in the meantime.
+		return Transaction{}, errRaced
+	}
+	return Transaction{}, &QuotaExceeded{name.Namespace, fmt.Sprintf("%d streams", q.Streams), "delete a stream"}
+}

@@ -1,0 +1,87 @@
+package catalog_test
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/infra/golden"
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/memkv"
+)
+
+func limitStreams(t *testing.T, c *catalog.Catalog, n uint64) {
+	t.Helper()
+	if err := c.FinalizeFeature(t.Context(), catalog.FeatureQuotas); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.UpdateQuota(t.Context(), "logs", func(q *catalog.Quota) { q.Streams = n }); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestStreamQuotaIsExact(t *testing.T) {
+	onBoth(t, func(t *testing.T, kv compactor) {
+		c := setUp(t, kv, catalog.Options{Features: catalog.KnownFeatures(), Retry: time.Minute})
+		fill := func(prefix string, want uint64) {
+			t.Helper()
+			var creators sync.WaitGroup
+			for i := range 12 {
+				creators.Go(func() {
+					_, _, err := c.Create(t.Context(), catalog.CreateStream{Name: name(fmt.Sprint(prefix, i))})
+					if _, full := errors.AsType[*catalog.QuotaExceeded](err); err != nil && !full {
+						t.Errorf("error = %v, want none or the quota", err)
+					}
+				})
+			}
+			creators.Wait()
+			if got, err := c.CountStreams(t.Context(), "logs"); got != want || err != nil {
+				t.Fatalf("%d streams (%v), want %d", got, err, want)
+			}
+		}
+		create(t, c, "before")
+		limitStreams(t, c, 5)
+		fill("a", 5)
+		remove(t, c, "before")
+		fill("b", 5)
+		limitStreams(t, c, 0)
+		create(t, c, "unlimited")
+		limitStreams(t, c, 8)
+		fill("c", 8)
+	})
+}
+
+func TestQuotaNeedsItsFeatureAndOutlivesItsNamespace(t *testing.T) {
+	ctx := t.Context()
+	c := setUp(t, memkv.New(memkv.Options{}), catalog.Options{Features: catalog.KnownFeatures()})
+	_, err := c.UpdateQuota(ctx, "logs", func(q *catalog.Quota) { q.Streams = 1 })
+	if _, ok := errors.AsType[*catalog.NotFinalized](err); !ok {
+		t.Fatalf("error = %v, want that the feature is not finalized", err)
+	}
+	limitStreams(t, c, 1)
+	if err := c.DeleteNamespace(ctx, "logs"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.CreateNamespace(ctx, "logs", catalog.NamespaceConfig{}, ""); err != nil {
+		t.Fatal(err)
+	}
+	create(t, c, "a")
+	if _, _, err := c.Create(ctx, catalog.CreateStream{Name: name("b")}); !errors.Is(err, meta.ErrExhausted) {
+		t.Errorf("error = %v, want the quota of the earlier namespace", err)
+	}
+}
+
+func TestQuotaFormat(t *testing.T) {
+	e := catalog.Export{Cluster: clusterRow, Quotas: []catalog.QuotaRow{{
+		Namespace: "logs", Quota: catalog.Quota{Streams: 1, StoredBytes: 2, Connections: 3, BytesIn: 4, BytesOut: 5, Requests: 6, Creations: 7},
+	}}}
+	e.Cluster.Level = 2
+	got, err := catalog.DecodeExport(golden.File(t, 2, "export-quota.hex", e.Encode()))
+	if err != nil || !reflect.DeepEqual(got.Quotas, e.Quotas) {
+		t.Errorf("decoded quotas = %v (%v), want %v", got.Quotas, err, e.Quotas)
+	}
+}

@@ -1,0 +1,203 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/quota"
+)
+
+// This file charges operations to the quota of their namespace.
+//
+// The broker that serves a request charges it. One that forwards a request refunds what it has
+// charged, so nothing depends on a client's claim that its request was forwarded.
+
+type (
+	callKey        struct{}
+	unthrottledKey struct{}
+	lookupKey      struct{}
+)
+
+// Call is one request of a client, as quotas count it.
+type Call = quota.Call
+
+// WithCall returns the context for the operations of one client request. A protocol sets the call's
+// Connection, and calls its End when the request is over. Operations in any other context are the
+// broker's own, and count neither as requests nor as connections.
+func WithCall(ctx context.Context, call *Call) context.Context {
+	return context.WithValue(ctx, callKey{}, call)
+}
+
+// withCall runs f with the call of a context, or with a temporary one.
+func withCall(ctx context.Context, f func(*Call) error) error {
+	call, ok := ctx.Value(callKey{}).(*Call)
+	if !ok {
+		call = new(Call)
+		defer call.End()
+	}
+	return f(call)
+}
+
+// unthrottled marks an operation that counts neither as a request nor as a connection.
+func unthrottled(ctx context.Context) context.Context {
+	return context.WithValue(ctx, unthrottledKey{}, true)
+}
+
+// lookup marks an operation that, like one that describes, does not count as a connection. Clients
+// make such calls in order to trim or delete.
+func lookup(ctx context.Context) context.Context { return context.WithValue(ctx, lookupKey{}, true) }
+
+// admit authorizes an action and charges the request to its namespace, once however many actions
+// the request takes.
+func (c *core) admit(ctx context.Context, p access.Principal, a access.Action) error {
+	if err := c.opts.Authorizer.Authorize(ctx, p, a); err != nil {
+		return err
+	}
+	call, ok := ctx.Value(callKey{}).(*Call)
+	if !ok || a.Verb == access.Cluster {
+		return nil
+	}
+	t := c.quotas.Tenant(a.Namespace)
+	if t != nil && a.Verb == access.Manage {
+		call.Changes(t)
+	}
+	if t != nil && ctx.Value(unthrottledKey{}) != nil {
+		return nil
+	}
+	return call.Admit(ctx, t, a.Verb != access.Describe && ctx.Value(lookupKey{}) == nil)
+}
+
+// refund returns the charges of a request that another broker will serve, or that has no effect.
+func refund(ctx context.Context) {
+	if call, ok := ctx.Value(callKey{}).(*Call); ok {
+		call.Refund()
+	}
+}
+
+// settle makes the charges for opening a session final, unless the client is sent to the leader.
+func settle(ctx context.Context, err error) {
+	if call, ok := ctx.Value(callKey{}).(*Call); ok {
+		if _, redirected := errors.AsType[*meta.NotLeader](err); redirected {
+			call.Refund()
+		}
+		call.Settle()
+	}
+}
+
+// chargeIn charges n bytes that a single call is about to store. It may wait.
+func (c *core) chargeIn(ctx context.Context, namespace string, n int) error {
+	t := c.quotas.Tenant(namespace)
+	if t == nil {
+		return nil
+	}
+	return withCall(ctx, func(call *Call) error {
+		if err := call.Store(ctx, t, int64(n)); err != nil {
+			return err
+		}
+		err := call.Wait(ctx, t, quota.BytesIn, int64(n))
+		if err != nil {
+			call.Refund()
+		}
+		return err
+	})
+}
+
+// admitOut waits until a namespace may read, or fails. Call it before a read, and chargeOut after.
+func (c *core) admitOut(ctx context.Context, namespace string) error {
+	return c.waitOut(ctx, namespace, 0)
+}
+
+// waitOut charges n bytes that a call is about to return. It may wait or fail, so the read must
+// have had no effect.
+func (c *core) waitOut(ctx context.Context, namespace string, n int) error {
+	t := c.quotas.Tenant(namespace)
+	if t == nil {
+		return nil
+	}
+	return withCall(ctx, func(call *Call) error { return call.Wait(ctx, t, quota.BytesOut, int64(n)) })
+}
+
+// chargeOut charges n bytes that were read. A session waits for the returned time before it reads on.
+func (c *core) chargeOut(namespace string, n int) time.Duration {
+	if t := c.quotas.Tenant(namespace); t != nil {
+		return t.Charge(quota.BytesOut, int64(n))
+	}
+	return 0
+}
+
+// pageLimit returns the largest page for a namespace, so that a low rate is not spent in one burst.
+func (c *core) pageLimit(namespace string) int64 {
+	if rate := c.quotas.Tenant(namespace).Limit(quota.BytesOut); rate > 0 {
+		return int64(rate/8) + 1
+	}
+	return scanBytes
+}
+
+// chargeCreation charges the creation of a stream and then calls create.
+func (c *core) chargeCreation(ctx context.Context, namespace string, create func() error) error {
+	t := c.quotas.Tenant(namespace)
+	if t == nil {
+		return create()
+	}
+	// The creation stays charged if the request that caused it is forwarded.
+	call := new(Call)
+	defer call.End()
+	if err := call.Wait(ctx, t, quota.Creations, 1); err != nil {
+		return err
+	}
+	call.Changes(t)
+	err := create()
+	if _, ok := errors.AsType[*catalog.QuotaExceeded](err); ok {
+		t.Refused(quota.Streams)
+	} else if errors.Is(err, meta.ErrExists) {
+		call.Refund()
+	}
+	return err
+}
+
+// createStream creates a stream within the quota of its namespace.
+func (c *core) createStream(ctx context.Context, r catalog.CreateStream) (row catalog.StreamRow, _ error) {
+	err := c.chargeCreation(ctx, r.Name.Namespace, func() (err error) {
+		row, err = c.broker.Streams().Create(ctx, r)
+		return err
+	})
+	return row, err
+}
+
+// findOrCreate looks a stream up for an append or a read, and charges its creation if that is implied.
+func (c *core) findOrCreate(ctx context.Context, n meta.StreamName, want meta.Incarnation, reading bool) (st Stream, err error) {
+	streams := c.broker.Streams()
+	if want != 0 || c.quotas.Tenant(n.Namespace) == nil {
+		return streams.FindOrCreate(ctx, n, want, reading)
+	}
+	if st, err = streams.Get(ctx, n, 0); !errors.Is(err, meta.ErrNotFound) {
+		return st, err
+	}
+	if ns, nsErr := c.catalog.Namespace(ctx, n.Namespace); nsErr == nil && (reading && !ns.Config.CreateOnRead || !reading && !ns.Config.CreateOnAppend) {
+		return st, err
+	}
+	err = c.chargeCreation(ctx, n.Namespace, func() (err error) {
+		st, err = streams.FindOrCreate(ctx, n, 0, reading)
+		return err
+	})
+	return st, err
+}
+
+// pause waits for a time, unless the request ends or the server stops.
+func (c *core) pause(ctx context.Context, d time.Duration) error {
+	if d <= 0 {
+		return nil
+	}
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-c.draining.Done():
+		return ErrStopping
+	}
+}

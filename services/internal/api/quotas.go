@@ -1,0 +1,201 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/quota"
+)
+
+// Quotas holds the operations that set and show quotas. None of them is throttled.
+type Quotas struct{ *core }
+
+type (
+	// Quota holds the limits of a namespace.
+	Quota = catalog.Quota
+	// NamespaceQuota is a namespace and its quota.
+	NamespaceQuota = catalog.QuotaRow
+)
+
+// QuotaPeers is the part of [Peers] that [Quotas] uses.
+type QuotaPeers interface {
+	// QuotaUsage calls [Quotas.Get] on another broker, for that broker alone.
+	QuotaUsage(ctx context.Context, hop Hop, namespace string) (BrokerUsage, error)
+}
+
+// quotas is the state that the operations share.
+type quotas struct {
+	*quota.Registry
+	reports chan struct{} // Holds one element for each call of [Quotas.Get] that is measuring.
+}
+
+func newQuotas(c *core) quotas {
+	return quotas{quota.NewRegistry(c.catalog, c.measure, c.opts.Logger), make(chan struct{}, 4)}
+}
+
+// QuotaRegistry returns the broker's accounts of quotas. The server runs it and exports its metrics.
+func (s *Service) QuotaRegistry() *quota.Registry { return s.core.quotas.Registry }
+
+// SetQuotaRequest changes the quota of a namespace.
+type SetQuotaRequest struct {
+	Namespace string
+	Limits    [quota.NumResources]*uint64 // Nil keeps a limit, and 0 removes it.
+}
+
+// Set changes a quota. A tenant must not raise its own, so Set needs the right to operate the cluster.
+func (s Quotas) Set(ctx context.Context, p access.Principal, r SetQuotaRequest) (Quota, error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return Quota{}, err
+	}
+	q, err := s.catalog.UpdateQuota(ctx, r.Namespace, func(q *Quota) {
+		for i, limit := range r.Limits {
+			if limit != nil {
+				*quota.Resource(i).Of(q) = *limit
+			}
+		}
+	})
+	if err == nil {
+		_, _ = s.quotas.Reload(ctx) // If this fails, the quota applies here when it does on other brokers.
+	}
+	return q, err
+}
+
+// List returns one page of quotas and the token of the next page, which is empty at the end.
+func (s Quotas) List(ctx context.Context, p access.Principal, pageSize uint32, pageToken string) ([]NamespaceQuota, string, error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return nil, "", err
+	}
+	size, err := ListRequest{PageSize: pageSize, PageToken: pageToken}.validate()
+	if err != nil {
+		return nil, "", err
+	}
+	rows, _, err := s.catalog.Quotas(ctx)
+	if rows = slices.DeleteFunc(rows, func(row NamespaceQuota) bool { return row.Namespace <= pageToken }); len(rows) > size {
+		return rows[:size], rows[size-1].Namespace, err
+	}
+	return rows, "", err
+}
+
+// BrokerUsage is what a namespace uses of one broker.
+type BrokerUsage struct {
+	Broker    meta.BrokerID
+	Unknown   string // Why the broker did not report; empty if it did.
+	Resources [quota.NumResources]quota.Usage
+}
+
+// QuotaStatus is a quota and its use.
+type QuotaStatus struct {
+	Quota                Quota
+	Streams, StoredBytes uint64
+	Unmeasured           uint64 // The number of shards that are missing from StoredBytes.
+	Brokers              []BrokerUsage
+}
+
+// Get returns the quota of a namespace and its use. With local, it returns only this broker's usage.
+func (s Quotas) Get(ctx context.Context, p access.Principal, namespace string, local bool) (out QuotaStatus, err error) {
+	ctx = unthrottled(ctx)
+	if err := s.authorizeNamespace(ctx, p, access.Describe, namespace); err != nil {
+		return out, err
+	}
+	out.Brokers = []BrokerUsage{{Broker: s.self().Broker, Resources: s.quotas.Tenant(namespace).Usage()}}
+	if local {
+		return out, nil
+	}
+	if out.Quota, err = s.catalog.Quota(ctx, namespace); err == nil && out.Quota == (Quota{}) {
+		_, err = s.catalog.Namespace(ctx, namespace)
+	}
+	if err != nil {
+		return out, err
+	}
+	// No quota slows this call, so the number of measurements at a time is bounded instead.
+	select {
+	case s.quotas.reports <- struct{}{}:
+		defer func() { <-s.quotas.reports }()
+	case <-ctx.Done():
+		return out, context.Cause(ctx)
+	}
+	m, err := s.measure(ctx, namespace, true)
+	if err != nil {
+		return out, err
+	}
+	out.Streams, out.StoredBytes = m.Streams, m.Bytes
+	for _, size := range m.Shards {
+		if size < 0 {
+			out.Unmeasured++
+		}
+	}
+	out.Brokers = append(out.Brokers, s.askBrokers(ctx, p, namespace)...)
+	slices.SortFunc(out.Brokers, func(a, b BrokerUsage) int { return cmp.Compare(a.Broker, b.Broker) })
+	return out, nil
+}
+
+// askBrokers returns the usage on all other running brokers.
+func (s Quotas) askBrokers(ctx context.Context, p access.Principal, namespace string) (out []BrokerUsage) {
+	ctx, cancel := context.WithTimeout(ctx, statsPeerWait)
+	defer cancel()
+	registered, _ := s.broker.Registry().Watch()
+	for _, b := range registered {
+		if b.ID != s.self().Broker {
+			out = append(out, BrokerUsage{Broker: b.ID})
+		}
+	}
+	var calls sync.WaitGroup
+	for i := range out {
+		calls.Go(func() {
+			usage, err := s.opts.Peers.QuotaUsage(ctx, Stats(s).statsHop(p, out[i].Broker), namespace)
+			if out[i].Resources = usage.Resources; err != nil {
+				out[i].Unknown = Clip(err.Error())
+			}
+		})
+	}
+	calls.Wait()
+	return out
+}
+
+// measuredPage is small enough to read a manifest for each stream within statsWait.
+const measuredPage = 200
+
+// measure implements quota.Measure. It wakes no shard.
+func (c *core) measure(ctx context.Context, namespace string, sizes bool) (m quota.Measurement, err error) {
+	if !sizes {
+		m.Streams, err = c.catalog.CountStreams(ctx, namespace)
+		return m, err
+	}
+	m.Shards = map[meta.ShardID]int64{}
+	for after, more := "", true; more; more = after != "" {
+		var rows []catalog.StreamRow
+		if rows, after, err = c.catalog.Streams(ctx, namespace, "", after, measuredPage); err != nil {
+			return m, err
+		}
+		m.Streams += uint64(len(rows))
+		for len(rows) > 0 {
+			var streams []Stream
+			for shards := uint32(0); len(rows) > 0 && shards+rows[0].Shards <= maxStatsShards; rows = rows[1:] {
+				streams, shards = append(streams, Stream{StreamRow: rows[0]}), shards+rows[0].Shards
+			}
+			stats, err := Stats{c}.collect(ctx, c.brokerPrincipal(), streams)
+			if err != nil {
+				return m, err
+			}
+			addSizes(&m, stats)
+		}
+	}
+	return m, nil
+}
+
+func addSizes(m *quota.Measurement, stats []StreamStats) {
+	for _, st := range stats {
+		for n, shard := range st.Shards {
+			if id := st.Stream.Shard(uint32(n)); !shard.HasBytes {
+				m.Shards[id] = -1
+			} else if shard.Bytes > 0 {
+				m.Shards[id], m.Bytes = int64(shard.Bytes), m.Bytes+shard.Bytes
+			}
+		}
+	}
+}

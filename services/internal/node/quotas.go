@@ -1,0 +1,24 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/varve-io/varve/services/internal/api"
+)
+
+// quotaLoadWait is how long a start waits for the quotas before it serves without them.
+const quotaLoadWait = 2 * time.Second
+
+// runQuotas loads the quotas, keeps them current, and exports their metrics.
+func (n *Node) runQuotas(service *api.Service) {
+	quotas := service.QuotaRegistry()
+	ctx, cancel := context.WithTimeout(n.Group.Context(), quotaLoadWait)
+	defer cancel()
+	_, _ = quotas.Reload(ctx) // Run tries again and counts the failures.
+	n.Registry.MustRegister(quotas)
+	n.Group.Go("quotas", func(ctx context.Context) error {
+		quotas.Run(ctx)
+		return nil
+	})
+}
