@@ -11,7 +11,7 @@ import (
 )
 
 // startPlain starts etcd with a plaintext peer port that refuses web pages, which etcd's own
-// would serve. The client port needs no such check: browsers cannot speak gRPC to it.
+// would serve.
 func startPlain(c *embed.Config, log *zap.Logger) (m running, err error) {
 	peers, err := listenTimed(c.ListenPeerUrls[0].Host)
 	if err != nil {
@@ -23,6 +23,7 @@ func startPlain(c *embed.Config, log *zap.Logger) (m running, err error) {
 		}
 	}()
 	c.ListenPeerUrls = []url.URL{}
+	hideFromPages(c)
 	e, err := embed.StartEtcd(c)
 	if err != nil {
 		return m, err
@@ -40,5 +41,6 @@ func startPlain(c *embed.Config, log *zap.Logger) (m running, err error) {
 // fromBrowser reports whether a request has headers that browsers send and members never do. A
 // page that has rebound its host name sends no Origin with a GET.
 func fromBrowser(r *http.Request) bool {
-	return r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Mode") != "" || strings.HasPrefix(r.UserAgent(), "Mozilla/")
+	return r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Mode") != "" || strings.HasPrefix(r.UserAgent(), "Mozilla/") ||
+		len(r.Header["Accept-Language"]) > 0 // A page can change its user agent, but cannot remove this.
 }
