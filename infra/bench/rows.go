@@ -24,6 +24,7 @@ var rows = []row{
 	{name: "cold-isolation", pkg: "services/bench", benchmark: "ColdIsolation", reach: 1.25, most: true},
 	{name: "cold-idle", pkg: "services/bench", benchmark: "ColdIsolation", metric: "idle", reach: 3, most: true},
 	{name: "cold-share", pkg: "services/bench", benchmark: "ColdIsolation", metric: "share", reach: 0.5},
+	{name: "quota-isolation", pkg: "services/bench", benchmark: "QuotaIsolation", reach: 2, most: true},
 	{name: "cold-scan", pkg: "services/bench", benchmark: "ColdScan", reach: 0.35},
 	{name: "cold-plain", pkg: "services/bench", benchmark: "ColdPlain", reach: 0.6},
 	{name: "cold-presigned", pkg: "services/bench", benchmark: "ColdPresigned", reach: 0.85},

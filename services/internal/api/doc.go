@@ -25,6 +25,11 @@
 // The context then ends when the credential does, so an operation that waits needs only to watch
 // its context and return the cause.
 //
+// # Quotas
+//
+// A protocol gives each request a [Call]; see [WithCall]. The first authorization charges the
+// request to its namespace. charge.go has the calls by which operations charge bytes.
+//
 // # Errors
 //
 // Operations return ordinary Go errors. [Classify] turns any of them into a [Failure], which

@@ -12,7 +12,7 @@
 //	      -> router: refuses requests for another cluster, relays those for another broker (relay.go)
 //	      -> guard: checks protocol, encoding and timeout, and reads the principal (guard.go)
 //	      -> body: limits size, arrival time and the memory of all requests (body.go)
-//	      -> codec: marks a message that does not decode (codec.go)
+//	      -> codec: checks the limits of package parse, and marks a message that does not decode (codec.go)
 //	      -> watcher: records metrics and adds the detail to errors (watch.go)
 //	      -> handler -> api
 //
