@@ -256,18 +256,21 @@ func TestConnectionQuota(t *testing.T) {
 	first.open(2, 0)
 	second.ask(1, "a/b", 0)
 	second.ended(1, varvev1.Reason_REASON_RESOURCE_EXHAUSTED)
-	checkTail := func() error {
-		_, err := w.streams.CheckTail(t.Context(), &varvev1.CheckTailRequest{Stream: "a/b"})
+	read := func() error {
+		_, err := w.streams.Read(t.Context(), &varvev1.ReadRequest{Stream: "a/b"})
 		return err
 	}
-	refused(t, checkTail(), varvev1.Reason_REASON_RESOURCE_EXHAUSTED)
+	refused(t, read(), varvev1.Reason_REASON_RESOURCE_EXHAUSTED)
 	w.put("free/b", "x")
 	if _, err := w.streams.Trim(t.Context(), &varvev1.TrimRequest{Stream: "a/b"}); err != nil {
 		t.Errorf("trim: %v", err)
 	}
+	if _, err := w.streams.CheckTail(t.Context(), &varvev1.CheckTailRequest{Stream: "a/b"}); err != nil {
+		t.Errorf("the lookup that precedes a trim: %v", err)
+	}
 	first.Post(1, link.End, nil)
 	first.Post(2, link.End, nil)
-	w.Eventually("another connection is served", func() bool { return checkTail() == nil })
+	w.Eventually("another connection is served", func() bool { return read() == nil })
 }
 
 // limit runs the quotas of every broker, gives namespace "a" a quota, and returns a client.
