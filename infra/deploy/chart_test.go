@@ -5,6 +5,7 @@ package deploy_test
 import (
 	"fmt"
 	"net/http"
+	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -141,6 +142,20 @@ func testPods(t *testing.T, api *apiServer) {
 	n.podman.run(t, "stop", "--time=120", "varve-3")
 	n.awaitReady(t, 0, 1, 2)
 	h.extend(t, n.varve(2))
+
+	t.Log("A member of the catalog loses its volume, and is replaced as its error says.")
+	n.kill(t, 1)
+	check(t, os.RemoveAll(filepath.Join(n.dir, "varve-1")))
+	n.start(t, 1, 21)
+	logs().await(t, "has lost its files", "varve-1")
+	for _, advice := range regexp.MustCompile("`varve (cluster member [^`]+)`").FindAllStringSubmatch(logs().run(t, "--tail=1", "varve-1"), -1) {
+		n.varve(0).await(t, "", strings.Fields(advice[1])...)
+	}
+	n.kill(t, 1)
+	n.start(t, 1, 22)
+	n.awaitReady(t, 0, 1, 2)
+	n.kill(t, 2)
+	h.extend(t, n.varve(1))
 }
 
 func matches(pattern *regexp.Regexp, text string) error {

@@ -88,9 +88,6 @@ func build(ctx context.Context) error {
 		return err
 	}
 	native := deploy.Platform{OS: runtime.GOOS, Arch: runtime.GOARCH}
-	if _, err := release.Compile(ctx, native, work("bin")); err != nil {
-		return err
-	}
 	return errors.Join(
 		release.Dist(ctx, []deploy.Platform{native}, work("dist"), func(string) {}),
 		release.StageImage(ctx, runtime.GOARCH, "", work("image")),
@@ -149,19 +146,20 @@ network_config_dir = %q
 	for name, value := range map[string]string{
 		"CONTAINERS_CONF": work("containers.conf"), "CONTAINERS_STORAGE_CONF": work("storage.conf"),
 		"XDG_CONFIG_HOME": work("config"), "DOCKER_CONFIG": work("config"), "HELM_CACHE_HOME": work("cache"),
-		"PATH": work("bin") + ":" + os.Getenv("PATH"),
+		"PATH": work("usr", "bin") + ":" + os.Getenv("PATH"),
 	} {
 		if err := os.Setenv(name, value); err != nil {
 			return err
 		}
 	}
 	out, err := exec.CommandContext(ctx, "sh", "-ec", `
+		tar -C "$1" -xf "$1/image/rootfs.tar" usr/bin/varve
 		ip link set lo up
 		ip address add 192.0.2.53/32 dev lo
 		mount --bind "$0" /etc/resolv.conf
 		mount -t tmpfs tmpfs /run
 		mount -t tmpfs tmpfs /dev/shm
-		[ -e /etc/resolv.conf ] || install -D "$0" "$(readlink -m /etc/resolv.conf)"`, work("resolv.conf")).CombinedOutput()
+		[ -e /etc/resolv.conf ] || install -D "$0" "$(readlink -m /etc/resolv.conf)"`, work("resolv.conf"), work()).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("prepare the namespaces: %w\n%s", err, out)
 	}

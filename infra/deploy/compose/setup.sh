@@ -22,4 +22,4 @@ chmod 700 secrets
 chmod -R a+rX secrets/b1 secrets/b2 secrets/b3 secrets/root-token
 
 echo "After \"docker compose up -d\", connect with:"
-echo "  export VARVE_SERVER=localhost:4400 VARVE_CA='$PWD/secrets/ca.crt' VARVE_TOKEN_FILE='$PWD/secrets/root-token'"
+echo "  export VARVE_SERVER=localhost:4400,localhost:4410,localhost:4420 VARVE_CA='$PWD/secrets/ca.crt' VARVE_TOKEN_FILE='$PWD/secrets/root-token'"
