@@ -130,11 +130,16 @@ func TestTheLongestListOfRecordsIsAccepted(t *testing.T) {
 func TestDecodedReadRefusesMillionsOfHeaders(t *testing.T) {
 	w := start(t, settings{})
 	w.make("a/b", 1)
-	if _, err := w.streams.Append(w.Context(), &varvev1.AppendRequest{Stream: "a/b", Batch: encode(t, batch.Zstd, batch.Record{Headers: make([]batch.Header, batch.MaxHeaders+1)})}); err != nil {
+	// The shared codec's compressor may belong to the bubble of another test.
+	data, err := new(batch.Codec).Encode([]batch.Record{{Headers: make([]batch.Header, batch.MaxHeaders+1)}}, batch.Zstd, batch.NoProducer())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := w.streams.Append(w.Context(), &varvev1.AppendRequest{Stream: "a/b", Batch: data}); err != nil {
 		t.Fatal(err)
 	}
 	r := &varvev1.ReadRequest{Stream: "a/b", Start: &varvev1.ReadRequest_FromStart{FromStart: true}}
-	_, err := w.streams.Read(w.Context(), r)
+	_, err = w.streams.Read(w.Context(), r)
 	refused(t, err, varvev1.Reason_REASON_INVALID_ARGUMENT)
 	if r.Format = varvev1.Format_FORMAT_BATCHES; len(w.read(r).GetBatches()) != 1 {
 		t.Error("the batch cannot be read as the error advises")
