@@ -175,3 +175,10 @@ groups:
         annotations:
           summary: Broker {{ $labels.instance }} cannot load its changed certificate files.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecertificatereloadfailing
+      - alert: VarveNamespaceThrottled
+        expr: sum without (outcome) (rate(varve_quota_throttled_total[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A namespace is held back by its {{ $labels.quota }} quota on {{ $labels.instance }}.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvenamespacethrottled

@@ -529,3 +529,23 @@ tests:
       - alertname: VarveCertificateReloadFailing
         eval_time: 15m
         exp_alerts: []
+  - name: VarveNamespaceThrottled fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_quota_throttled_total{job="varve",instance="b1",namespace="logs",quota="bytes_in",outcome="delayed"}', values: 0+5x120}
+    alert_rule_test:
+      - alertname: VarveNamespaceThrottled
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1, namespace: logs, quota: bytes_in}
+            exp_annotations:
+              summary: A namespace is held back by its bytes_in quota on b1.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvenamespacethrottled
+  - name: VarveNamespaceThrottled does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_quota_throttled_total{job="varve",instance="b1",namespace="logs",quota="bytes_in",outcome="delayed"}', values: 0 5x119}
+    alert_rule_test:
+      - alertname: VarveNamespaceThrottled
+        eval_time: 20m
+        exp_alerts: []

@@ -187,7 +187,7 @@ func TestQueriesAgainstARealScrape(t *testing.T) {
 		},
 	}))(t)
 	t.Cleanup(broker.Kill)
-	if err := varve("stream create logs"); err != nil {
+	if err := errors.Join(varve("stream create logs"), varve("quota set default --streams 10")); err != nil {
 		t.Fatal(err)
 	}
 	p := startPrometheus(t, admin)
