@@ -1,0 +1,143 @@
+package group
+
+// plan says which member each shard of a group should end up with. Members are indexes into
+// Group.Members.
+type plan struct {
+	g       *Group
+	load    []int // The number of shards for each member.
+	streams []streamPlan
+}
+
+type streamPlan struct {
+	readers []int       // The members that subscribe to the stream.
+	target  []int       // The member for each shard, or -1.
+	load    map[int]int // The number of this stream's shards for each member.
+}
+
+// assign grants the free shards and revokes as few others as it takes to balance the group. It is
+// balanced when no member has two shards more than another member that could take one of them.
+//
+// The plan starts from where the shards are already going. Each step lowers the sum of the squared
+// loads, so a group whose members stay the same stops moving.
+func (g *Group) assign() {
+	p := newPlan(g)
+	for i := range p.streams {
+		s := &p.streams[i]
+		for shard, member := range s.target {
+			if member < 0 && len(s.readers) > 0 {
+				least, _ := p.extremes(s)
+				p.move(s, shard, least)
+			}
+		}
+	}
+	for p.improve() {
+	}
+	p.carryOut()
+}
+
+func newPlan(g *Group) *plan {
+	p := &plan{g: g, load: make([]int, len(g.Members)), streams: make([]streamPlan, len(g.Streams))}
+	index := make(map[string]int, len(g.Members))
+	for i, m := range g.Members {
+		index[m.ID] = i
+		for _, name := range m.Streams {
+			at, _ := g.findStream(name)
+			p.streams[at].readers = append(p.streams[at].readers, i)
+		}
+	}
+	for i, stream := range g.Streams {
+		s := &p.streams[i]
+		s.target, s.load = make([]int, len(stream.Shards)), map[int]int{}
+		for shard, slot := range stream.Shards {
+			s.target[shard] = -1
+			id := slot.Owner
+			if slot.Next != "" {
+				id = slot.Next
+			}
+			if member, ok := index[id]; ok && g.Members[member].reads(stream.Name) {
+				p.move(s, shard, member)
+			}
+		}
+	}
+	return p
+}
+
+func (p *plan) move(s *streamPlan, shard, to int) {
+	if from := s.target[shard]; from >= 0 {
+		p.load[from]--
+		s.load[from]--
+	}
+	s.target[shard] = to
+	p.load[to]++
+	s.load[to]++
+}
+
+// extremes returns the least loaded reader of a stream, and the most loaded one that has a shard
+// of it. Ties are broken by the load in this stream. Either is -1 if there is none.
+func (p *plan) extremes(s *streamPlan) (least, most int) {
+	less := func(a, b int) bool { return p.load[a] < p.load[b] || p.load[a] == p.load[b] && s.load[a] < s.load[b] }
+	least, most = -1, -1
+	for _, member := range s.readers {
+		if least < 0 || less(member, least) {
+			least = member
+		}
+		if (most < 0 || less(most, member)) && s.load[member] > 0 {
+			most = member
+		}
+	}
+	return least, most
+}
+
+// improve moves one shard across the largest difference in load, and reports whether there was one.
+func (p *plan) improve() bool {
+	best, from, to, bestGap, bestSkew := -1, 0, 0, 0, 0
+	for i := range p.streams {
+		s := &p.streams[i]
+		least, most := p.extremes(s)
+		if most < 0 {
+			continue
+		}
+		gap, skew := p.load[most]-p.load[least], s.load[most]-s.load[least]
+		if gap >= 2 && (gap > bestGap || gap == bestGap && skew > bestSkew) {
+			best, from, to, bestGap, bestSkew = i, most, least, gap, skew
+		}
+	}
+	if best < 0 {
+		return false
+	}
+	s, chosen := &p.streams[best], -1
+	for shard, member := range s.target {
+		if member != from {
+			continue
+		}
+		chosen = shard
+		if slot := p.g.Streams[best].Shards[shard]; slot.Owner != p.g.Members[from].ID || slot.Next != "" {
+			break // This shard is moving anyway, so redirecting it interrupts nobody.
+		}
+	}
+	p.move(s, chosen, to)
+	return true
+}
+
+// carryOut writes the plan into the group's slots.
+func (p *plan) carryOut() {
+	g := p.g
+	for i, s := range p.streams {
+		for shard, member := range s.target {
+			slot := &g.Streams[i].Shards[shard]
+			if member < 0 {
+				*slot = Slot{}
+				continue
+			}
+			switch to := &g.Members[member]; {
+			case slot.Owner == "":
+				*slot, to.Generation = Slot{Owner: to.ID, Generation: g.Generation}, g.Generation
+			case slot.Next != "":
+				slot.Next = to.ID
+			case slot.Owner != to.ID:
+				slot.Next = to.ID
+				g.touch(slot.Owner)
+			}
+		}
+	}
+}

@@ -1,0 +1,54 @@
+// Package group is the coordinator of consumer groups. It decides which member of a group owns
+// which shard. Positions are not kept here: they are in the log of the shard that they belong to.
+//
+// # Parts
+//
+//   - machine is a state machine without I/O, clock or goroutine. It turns a request into the next
+//     version of a [Group], and applies versions that are durable.
+//   - partition drives one machine over one shard of a [Log], which is an internal stream of
+//     [Partitions] shards. A group lives in the partition that [Name.Partition] gives, and the
+//     broker that leads that shard is its coordinator.
+//   - [Coordinator] has the operations, and holds the partitions of one broker.
+//
+// # The log
+//
+// A record holds one whole group, or its deletion, or nothing. The generation of a group is the
+// offset of the record that last changed it, plus one. A partition whose log has grown to several
+// times the size of its groups appends all of them again and trims the records before.
+//
+// Every append names the offset that it expects. A broker that loads groups with members first
+// appends an empty record, which makes the appends of all earlier coordinators fail, and which
+// they notice at their next request. The next offset therefore identifies the coordinator.
+//
+// # Moving a shard
+//
+//	free --grant--> owned --revoke--> revoked --release--> free
+//	                  |                  |
+//	                  +------------------+--the owner leaves or expires--> free
+//
+// Each grant has a generation of its own, which stays the same while other shards move.
+//
+// # Invariants
+//
+//   - A shard has at most one owner. A member may process its shards until one session timeout
+//     after it sent its last successful heartbeat, and is never expired earlier: a heartbeat is
+//     answered only after the log has confirmed the coordinator, and a new coordinator starts
+//     every session again.
+//   - A change is durable before it is applied, so nobody hears of one that a failover could
+//     undo. Heartbeats are not stored.
+//   - The stamp of a commit is the log's lineage and the generation of the grant. Neither goes
+//     back, even if the group is deleted or the cluster is restored.
+//   - A subscription is to one incarnation of a stream, and ends with it. Members of an earlier
+//     lineage of the log are dropped.
+//
+// # Other protocols
+//
+// A group records the protocol of its members, and an empty group may change it. Another protocol
+// adds its state to [Group] and its transitions to machine, and shares everything else.
+//
+// # Locks
+//
+// Each partition has one lock, which is held while a change is appended. No other lock of this
+// package exists. The only goroutines are those of [Coordinator.Run], which do nothing while
+// there are no members.
+package group

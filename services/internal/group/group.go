@@ -1,0 +1,233 @@
+package group
+
+import (
+	"cmp"
+	"errors"
+	"hash/fnv"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// Partitions is the number of shards of the coordinators' log. It is part of the stored format.
+const Partitions = 16
+
+// The errors of this package that package meta has no kind for.
+var (
+	// ErrUnknownMember says that a member has left or expired. It owns nothing and must join again.
+	ErrUnknownMember = errors.New("unknown member")
+	// ErrNotAssigned says that a member does not own a shard in the generation that it names.
+	ErrNotAssigned = errors.New("shard is not assigned to the member")
+	// ErrInUse says that the group's members, or its mode, rule out the operation.
+	ErrInUse = errors.New("group is in use")
+)
+
+// Name is a group's name within its namespace.
+type Name struct {
+	Namespace string `json:"namespace"`
+	Group     string `json:"group"`
+}
+
+// ParseName parses "namespace/group". A name without a slash is in the default namespace.
+func ParseName(s string) (Name, error) {
+	namespace, group, ok := strings.Cut(s, "/")
+	if !ok {
+		namespace, group = meta.DefaultNamespace, s
+	}
+	return Name{namespace, group}, cmp.Or(meta.ValidateNamespace(namespace), meta.ValidateGroup(group))
+}
+
+// String returns "namespace/group".
+func (n Name) String() string { return n.Namespace + "/" + n.Group }
+
+// Compare orders names by namespace, then by group.
+func (n Name) Compare(o Name) int {
+	return cmp.Or(strings.Compare(n.Namespace, o.Namespace), strings.Compare(n.Group, o.Group))
+}
+
+// Partition returns the shard of the log that holds the group. It is part of the stored format.
+func (n Name) Partition() uint32 {
+	h := fnv.New32a()
+	_, _ = h.Write([]byte(n.String())) // A hash never fails.
+	sum := h.Sum32()
+	return (sum ^ sum>>16) % Partitions
+}
+
+// Stream returns the full name of a stream in the group's namespace.
+func (n Name) Stream(name string) meta.StreamName {
+	return meta.StreamName{Namespace: n.Namespace, Name: name}
+}
+
+// Protocol says how the members of a group talk to their coordinator.
+type Protocol string
+
+// Native is the protocol in which the coordinator assigns the shards.
+const Native Protocol = "native"
+
+// Group is one version of a group. A version that the coordinator has returned is never changed.
+type Group struct {
+	Name       Name     `json:"name"`
+	Protocol   Protocol `json:"protocol,omitempty"`
+	Generation uint64   `json:"generation"`
+	// Streams has the streams that members read now or have read before, by name. A group without
+	// streams does not exist.
+	Streams []Stream `json:"streams,omitempty"`
+	Members []Member `json:"members,omitempty"` // In the order in which they joined.
+}
+
+// Stream is one incarnation of a stream, with the owners of its shards.
+type Stream struct {
+	Name        string           `json:"name"` // Within the group's namespace.
+	Incarnation meta.Incarnation `json:"incarnation"`
+	Shards      []Slot           `json:"shards"`
+}
+
+// Slot says who owns a shard. The zero value is a shard without an owner.
+type Slot struct {
+	Owner      string `json:"owner,omitempty"`
+	Generation uint64 `json:"generation,omitempty"` // In which the shard was granted to Owner.
+	// Next is set if the shard is revoked. It is the member that gets the shard when Owner has
+	// released it. A revocation is never withdrawn, so Next may be Owner.
+	Next string `json:"next,omitempty"`
+}
+
+// Member is a member of a group.
+type Member struct {
+	ID         string   `json:"id"`
+	Client     string   `json:"client,omitempty"` // A description for people.
+	Streams    []string `json:"streams"`          // Sorted, and never empty.
+	Generation uint64   `json:"generation"`       // In which its assignment last changed.
+	// SessionTimeout is how long the member stays without a heartbeat, and ReleaseTimeout how long
+	// it may take to release a revoked shard.
+	SessionTimeout time.Duration `json:"session_timeout"`
+	ReleaseTimeout time.Duration `json:"release_timeout"`
+}
+
+// Grant is a member's ownership of one shard.
+type Grant struct {
+	Stream     string // Within the group's namespace.
+	Shard      uint32
+	Generation uint64
+}
+
+// Assignment is what a member owns.
+type Assignment struct {
+	Member
+	Incarnations []meta.Incarnation // Of Member.Streams.
+	Assigned     []Grant
+	Revoked      []Grant // The member still owns these, and must release them.
+}
+
+// Assignment returns what a member owns, and whether the group has that member.
+func (g *Group) Assignment(id string) (Assignment, bool) {
+	m := g.member(id)
+	if m == nil {
+		return Assignment{}, false
+	}
+	a := Assignment{Member: *m}
+	for _, name := range m.Streams {
+		s := g.stream(name)
+		a.Incarnations = append(a.Incarnations, s.Incarnation)
+		for shard, slot := range s.Shards {
+			switch grant := (Grant{name, uint32(shard), slot.Generation}); {
+			case slot.Owner != id:
+			case slot.Next == "":
+				a.Assigned = append(a.Assigned, grant)
+			default:
+				a.Revoked = append(a.Revoked, grant)
+			}
+		}
+	}
+	return a, true
+}
+
+// RequireIdle returns an [ErrInUse] if a member reads the stream.
+func (g *Group) RequireIdle(stream string) error {
+	if i := slices.IndexFunc(g.Members, func(m Member) bool { return m.reads(stream) }); i >= 0 {
+		return meta.Errorf(ErrInUse, "group %s has members that read stream %s: stop them first; a member that has crashed is removed after its session timeout of %s",
+			g.Name, g.Name.Stream(stream), g.Members[i].SessionTimeout)
+	}
+	return nil
+}
+
+func (m *Member) reads(stream string) bool {
+	_, found := slices.BinarySearch(m.Streams, stream)
+	return found
+}
+
+// member returns nil if there is no such member. The group may be nil.
+func (g *Group) member(id string) *Member {
+	for i := 0; g != nil && i < len(g.Members); i++ {
+		if g.Members[i].ID == id {
+			return &g.Members[i]
+		}
+	}
+	return nil
+}
+
+func (g *Group) findStream(name string) (int, bool) {
+	return slices.BinarySearchFunc(g.Streams, name, func(s Stream, name string) int { return strings.Compare(s.Name, name) })
+}
+
+// stream returns nil if there is no such stream.
+func (g *Group) stream(name string) *Stream {
+	if i, found := g.findStream(name); found {
+		return &g.Streams[i]
+	}
+	return nil
+}
+
+// slot returns the slot of a grant if the member still owns it, and nil otherwise.
+func (g *Group) slot(member string, grant Grant) *Slot {
+	s := g.stream(grant.Stream)
+	if s == nil || int(grant.Shard) >= len(s.Shards) {
+		return nil
+	}
+	if slot := &s.Shards[grant.Shard]; slot.Owner == member && slot.Generation == grant.Generation {
+		return slot
+	}
+	return nil
+}
+
+// successor returns a version of the group that may be changed.
+func (g *Group) successor(generation uint64) *Group {
+	next := *g
+	next.Generation, next.Streams, next.Members = generation, slices.Clone(g.Streams), slices.Clone(g.Members)
+	for i := range next.Streams {
+		next.Streams[i].Shards = slices.Clone(next.Streams[i].Shards)
+	}
+	return &next
+}
+
+// touch records that a member's assignment changes in this version.
+func (g *Group) touch(id string) {
+	if m := g.member(id); m != nil {
+		m.Generation = g.Generation
+	}
+}
+
+// removeMember removes a member and frees its shards.
+func (g *Group) removeMember(id string) {
+	g.Members = slices.DeleteFunc(g.Members, func(m Member) bool { return m.ID == id })
+	for _, s := range g.Streams {
+		for i := range s.Shards {
+			if slot := &s.Shards[i]; slot.Owner == id {
+				slot.Owner, slot.Generation = "", 0
+			}
+		}
+	}
+}
+
+// removeStream removes a stream, the subscriptions to it, and the members that read nothing else.
+func (g *Group) removeStream(name string) {
+	g.Streams = slices.DeleteFunc(g.Streams, func(s Stream) bool { return s.Name == name })
+	for i := range g.Members {
+		if m := &g.Members[i]; m.reads(name) {
+			m.Streams = slices.DeleteFunc(slices.Clone(m.Streams), func(s string) bool { return s == name })
+			m.Generation = g.Generation
+		}
+	}
+	g.Members = slices.DeleteFunc(g.Members, func(m Member) bool { return len(m.Streams) == 0 })
+}

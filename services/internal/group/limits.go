@@ -1,0 +1,83 @@
+package group
+
+import (
+	"cmp"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// The timeouts of a member that names none.
+const (
+	DefaultSessionTimeout = 15 * time.Second
+	DefaultReleaseTimeout = 5 * time.Minute
+)
+
+// The limits of one group. They keep its record below 3 MiB.
+const (
+	MaxStreams       = 256
+	maxMembers       = 1000
+	maxShards        = 4096
+	maxSubscriptions = 4096 // Pairs of a member and a stream.
+	maxMemberID      = 64
+	maxClient        = 128
+
+	minTimeout        = time.Second
+	maxSessionTimeout = 30 * time.Minute
+	maxReleaseTimeout = 24 * time.Hour
+
+	// maxGroups bounds the groups of one namespace in one partition.
+	maxGroups = 1024
+)
+
+// ValidateMemberID checks the id of a member. The error is a [meta.ErrInvalid].
+func ValidateMemberID(id string) error {
+	if len(id) > maxMemberID || meta.ValidateGroup(id) != nil {
+		return meta.Invalidf("the member id is missing or not valid: use 1 to %d characters of A-Z a-z 0-9 . _ - : @ = +", maxMemberID)
+	}
+	return nil
+}
+
+// normalize checks a request to join, and fills in the default timeouts.
+func (j *Join) normalize() error {
+	j.SessionTimeout = cmp.Or(j.SessionTimeout, DefaultSessionTimeout)
+	j.ReleaseTimeout = cmp.Or(j.ReleaseTimeout, DefaultReleaseTimeout)
+	switch {
+	case len(j.Streams) == 0 || len(j.Streams) > MaxStreams:
+		return meta.Invalidf("a member cannot read %d streams: name 1 to %d", len(j.Streams), MaxStreams)
+	case len(j.Client) > maxClient || !utf8.ValidString(j.Client) || strings.ContainsFunc(j.Client, unicode.IsControl):
+		return meta.Invalidf("the client's name is not valid: use at most %d bytes of text without control characters", maxClient)
+	case j.SessionTimeout < minTimeout || j.SessionTimeout > maxSessionTimeout:
+		return meta.Invalidf("session timeout %s is out of range: use 1s to 30m", j.SessionTimeout)
+	case j.ReleaseTimeout < minTimeout || j.ReleaseTimeout > maxReleaseTimeout:
+		return meta.Invalidf("release timeout %s is out of range: use 1s to 24h", j.ReleaseTimeout)
+	}
+	return ValidateMemberID(j.Member)
+}
+
+// checkLimits refuses a version that a joining member has made too large.
+func (g *Group) checkLimits() error {
+	shards, subscriptions := 0, 0
+	for _, s := range g.Streams {
+		shards += len(s.Shards)
+	}
+	for _, m := range g.Members {
+		subscriptions += len(m.Streams)
+	}
+	check := func(what string, n, most int, advice string) error {
+		if n > most {
+			return meta.Invalidf("group %s would have %d %s, and the maximum is %d: %s", g.Name, n, what, most, advice)
+		}
+		return nil
+	}
+	const fewerStreams = "use another group, or delete this one in the streams that it no longer reads"
+	return cmp.Or(
+		check("members", len(g.Members), maxMembers, "stop some members"),
+		check("streams", len(g.Streams), MaxStreams, fewerStreams),
+		check("shards", shards, maxShards, fewerStreams),
+		check("subscriptions of a member to a stream", subscriptions, maxSubscriptions, "use fewer members or streams"),
+	)
+}
