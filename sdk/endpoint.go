@@ -47,6 +47,8 @@ type endpoint struct {
 	recovery varvev1connect.RecoveryServiceClient
 	tokens   varvev1connect.TokenServiceClient
 
+	consumers varvev1connect.ConsumerServiceClient
+
 	mu     sync.Mutex
 	probed *probe // the newest one
 }
@@ -76,6 +78,7 @@ func (c *Client) at(to target) *endpoint {
 	e.cluster = varvev1connect.NewClusterServiceClient(calls, to.base, o...)
 	e.groups = varvev1connect.NewGroupServiceClient(calls, to.base, o...)
 	e.quotas = varvev1connect.NewQuotaServiceClient(calls, to.base, o...)
+	e.consumers = varvev1connect.NewConsumerServiceClient(calls, to.base, o...)
 	e.stats = varvev1connect.NewStatsServiceClient(calls, to.base, o...)
 	e.health = varvev1connect.NewHealthServiceClient(calls, to.base, o...)
 	e.recovery = varvev1connect.NewRecoveryServiceClient(calls, to.base, o...)

@@ -90,6 +90,12 @@ func sentinelOf(r varvev1.Reason) error {
 		return ErrUnauthenticated
 	case varvev1.Reason_REASON_INTERNAL:
 		return ErrInternal
+	case varvev1.Reason_REASON_UNKNOWN_MEMBER:
+		return ErrUnknownMember
+	case varvev1.Reason_REASON_NOT_ASSIGNED:
+		return ErrNotAssigned
+	case varvev1.Reason_REASON_GROUP_IN_USE:
+		return ErrGroupInUse
 	}
 	return nil
 }

@@ -52,6 +52,9 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 			rules[name] = action
 		}
 	}
+	for _, name := range strings.Fields("Join Heartbeat Leave Commit StampCommits Progress Describe Delete List") {
+		rules["Consumers."+name] = access.Action{Verb: access.Describe, Namespace: "a"} // Each stream is authorized next.
+	}
 	d, caller := new(denier), access.Bearer("token")
 	service := reflect.ValueOf(api.New(api.Options{Authorizer: d})).Elem()
 	for i := range service.NumField() {
@@ -95,6 +98,9 @@ func setNames(v reflect.Value, name string) {
 		shard := meta.ShardID{Stream: meta.StreamName{Namespace: "a", Name: "b"}, Incarnation: 1}
 		key := tiering.SegmentKey{Shard: shard, Lineage: 1, Epoch: 1, Base: 1, ID: [16]byte{1}}
 		v.FieldByName("Key").SetString(key.String())
+	case v.Type() == reflect.TypeFor[api.GroupRef](), v.Type() == reflect.TypeFor[api.MemberCommitRequest](),
+		v.Type() == reflect.TypeFor[api.StampRequest](), v.Type() == reflect.TypeFor[api.ProgressRequest]():
+		v.FieldByName("Group").SetString(name + "/g")
 	case !v.CanSet():
 	case v.Kind() == reflect.String:
 		v.SetString(name)

@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/group"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -42,6 +43,9 @@ const (
 	ClassTimeout                      // The caller's deadline passed.
 	ClassCanceled                     // The caller canceled the request.
 	ClassCorrupt                      // Stored data fails its checksum.
+	ClassUnknownMember                // The member has left its consumer group or has expired.
+	ClassNotAssigned                  // The member does not own the shard.
+	ClassGroupInUse                   // The group's members, or its mode, rule out the request.
 	ClassKeyNotFound                  // The table does not have the key.
 	ClassKeyExists                    // The write required that the key is absent.
 	ClassVersionMismatch              // The write required another version of the key.
@@ -86,6 +90,9 @@ var sentinels = []struct {
 	{meta.ErrFenced, ClassFenceToken, false},
 	{meta.ErrProducerFence, ClassProducerFenced, false},
 	{meta.ErrUnknownWriter, ClassUnknownProducer, false},
+	{group.ErrUnknownMember, ClassUnknownMember, false},
+	{group.ErrNotAssigned, ClassNotAssigned, false},
+	{group.ErrInUse, ClassGroupInUse, false},
 	{meta.ErrConflict, ClassConflict, true},
 	{meta.ErrExhausted, ClassExhausted, true},
 	{meta.ErrCorrupt, ClassCorrupt, false},

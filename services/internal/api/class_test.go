@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/group"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -36,6 +37,9 @@ func TestClassify(t *testing.T) {
 		{err: &meta.OffsetOutOfRange{}, class: api.ClassOutOfRange, figures: true},
 		{err: &api.Rewound{}, class: api.ClassRewound, figures: true},
 		{err: &meta.ConditionFailed{}, class: api.ClassConditionFailed, figures: true},
+		{err: group.ErrUnknownMember, class: api.ClassUnknownMember},
+		{err: group.ErrNotAssigned, class: api.ClassNotAssigned},
+		{err: group.ErrInUse, class: api.ClassGroupInUse},
 		{err: meta.ErrFenced, class: api.ClassFenceToken},
 		{err: &meta.ProducerFenced{}, class: api.ClassProducerFenced, figures: true},
 		{err: &meta.SequenceGap{}, class: api.ClassSequenceGap, figures: true},

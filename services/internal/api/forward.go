@@ -35,6 +35,7 @@ type Hop struct {
 // An error wraps [ErrNotDelivered] if the leader certainly did not receive the request. It wraps
 // a [*Failure] otherwise.
 type Forwarder interface {
+	ConsumerForwarder
 	// Append is given an encoded batch and a shard, never plain records.
 	Append(context.Context, AppendRequest) (AppendResult, error)
 	Read(context.Context, ReadRequest) (*Page, error)

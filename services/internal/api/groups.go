@@ -52,7 +52,7 @@ func (s Groups) CommitPositions(ctx context.Context, p access.Principal, r Commi
 		return nil, err
 	}
 	for i, c := range r.Commits {
-		positions, err := s.commit(ctx, &t, &r, c)
+		positions, err := s.commit(ctx, p, &t, &r, c)
 		positions, err = orForward(ctx, s.core, p, positions, err, func(leader Forwarder) ([]Position, error) {
 			one := r
 			one.Commits = r.Commits[i : i+1]
@@ -92,11 +92,14 @@ func (r *CommitRequest) validate(t *target) error {
 	return nil
 }
 
-func (s Groups) commit(ctx context.Context, t *target, r *CommitRequest, c Commit) ([]Position, error) {
+func (s Groups) commit(ctx context.Context, p access.Principal, t *target, r *CommitRequest, c Commit) ([]Position, error) {
 	id := t.Shard(c.Shard)
 	commit := broker.Commit{Group: r.Group, Rewind: r.Rewind, Forget: c.Forget, Expected: c.Expected, Lineage: c.Lineage}
 	if c.Offset != nil {
 		commit.Offset = *c.Offset
+	}
+	if err := s.admitOutsideCommit(ctx, p, id, &commit); err != nil {
+		return nil, s.explainCommand(t, err)
 	}
 	stored, err := s.broker.Commit(ctx, id, commit)
 	if err != nil && c.Lineage != 0 && stored.Lineage != 0 && stored.Lineage != c.Lineage {

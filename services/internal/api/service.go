@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/group"
 	"github.com/varve-io/varve/services/internal/health"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -44,6 +45,7 @@ type Options struct {
 type Service struct {
 	Records    Records
 	Groups     Groups
+	Consumers  Consumers
 	Namespaces Namespaces
 	Streams    Streams
 	Shards     Shards
@@ -59,6 +61,8 @@ type Service struct {
 
 // core is the state and the steps that all operations share.
 type core struct {
+	coordinator *group.Coordinator
+
 	opts     Options
 	broker   *broker.Broker
 	catalog  *catalog.Catalog
@@ -90,7 +94,10 @@ func New(o Options) *Service {
 		Broker: o.Broker, Catalog: o.Catalog, CatalogMember: o.CatalogMember, Bucket: o.BucketError, Rebalancing: o.Rebalancing,
 		Ask: func(ctx context.Context, of Registration) (BrokerHealth, error) { return o.Peers.BrokerHealth(ctx, of) },
 	})
+	c.coordinator = newCoordinator(c)
 	return &Service{
+		Consumers: Consumers{c},
+
 		Records: Records{core: c, codec: newBatchCodec()}, Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c},
 		Shards: Shards{c}, Snapshots: Snapshots{c}, Cluster: Cluster{c}, Stats: Stats{c},
 		Tokens: Tokens{c},

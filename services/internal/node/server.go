@@ -123,6 +123,8 @@ func (s *server) openEdge() {
 		o.Presigner = b.Bucket.Presigner
 	}
 	service := api.New(o)
+	n.Group.Go("groups", service.RunGroups)
+	n.Registry.MustRegister(service.GroupMetrics()...)
 	s.edge = edge.New(edge.Options{Service: service, Peers: peers, Logger: s.log, Registry: n.Registry, Arriving: s.cfg.RequestMemory()})
 	s.monitor.Store(service.Monitor())
 	n.runQuotas(service)

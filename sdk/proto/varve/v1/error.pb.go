@@ -135,6 +135,12 @@ const (
 	Reason_REASON_NOT_A_COUNTER Reason = 43
 	// The sum does not fit in a signed 64-bit integer.
 	Reason_REASON_COUNTER_OVERFLOW Reason = 44
+	// The member has left its consumer group or has expired. It must join again.
+	Reason_REASON_UNKNOWN_MEMBER Reason = 30
+	// The member does not own the shard in the generation that it named.
+	Reason_REASON_NOT_ASSIGNED Reason = 31
+	// The consumer group has members, or is a work queue, which rules out the request.
+	Reason_REASON_GROUP_IN_USE Reason = 32
 )
 
 // Enum value maps for Reason.
@@ -167,6 +173,9 @@ var (
 		42: "REASON_VERSION_MISMATCH",
 		43: "REASON_NOT_A_COUNTER",
 		44: "REASON_COUNTER_OVERFLOW",
+		30: "REASON_UNKNOWN_MEMBER",
+		31: "REASON_NOT_ASSIGNED",
+		32: "REASON_GROUP_IN_USE",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED":         0,
@@ -196,6 +205,9 @@ var (
 		"REASON_VERSION_MISMATCH":    42,
 		"REASON_NOT_A_COUNTER":       43,
 		"REASON_COUNTER_OVERFLOW":    44,
+		"REASON_UNKNOWN_MEMBER":      30,
+		"REASON_NOT_ASSIGNED":        31,
+		"REASON_GROUP_IN_USE":        32,
 	}
 )
 
@@ -1063,7 +1075,7 @@ const file_varve_v1_error_proto_rawDesc = "" +
 	"\x13APPLIED_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
 	"APPLIED_NO\x10\x01\x12\x13\n" +
-	"\x0fAPPLIED_UNKNOWN\x10\x02*\xbb\x05\n" +
+	"\x0fAPPLIED_UNKNOWN\x10\x02*\x88\x06\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REASON_INVALID_ARGUMENT\x10\x01\x12\x14\n" +
@@ -1092,7 +1104,10 @@ const file_varve_v1_error_proto_rawDesc = "" +
 	"\x11REASON_KEY_EXISTS\x10)\x12\x1b\n" +
 	"\x17REASON_VERSION_MISMATCH\x10*\x12\x18\n" +
 	"\x14REASON_NOT_A_COUNTER\x10+\x12\x1b\n" +
-	"\x17REASON_COUNTER_OVERFLOW\x10,B6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\x17REASON_COUNTER_OVERFLOW\x10,\x12\x19\n" +
+	"\x15REASON_UNKNOWN_MEMBER\x10\x1e\x12\x17\n" +
+	"\x13REASON_NOT_ASSIGNED\x10\x1f\x12\x17\n" +
+	"\x13REASON_GROUP_IN_USE\x10 B6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
 
 var (
 	file_varve_v1_error_proto_rawDescOnce sync.Once

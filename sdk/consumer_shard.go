@@ -1,0 +1,180 @@
+package sdk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+// grant identifies one ownership of a shard. A shard that comes back to a member has another.
+type grant struct {
+	stream     string
+	number     uint32
+	generation uint64
+}
+
+func grantOf(g *varvev1.ShardGrant) grant {
+	return grant{g.GetStream(), g.GetShard(), g.GetGeneration()}
+}
+
+type shardState uint8
+
+const (
+	opening    shardState = iota // The start position is being established.
+	delivering                   // OnAssigned has been called.
+	givenUp                      // No more records are delivered.
+)
+
+// ownedShard is a shard while a member owns it.
+type ownedShard struct {
+	grant
+	member      *member
+	incarnation uint64
+	granted     time.Time
+	cancel      context.CancelFunc // Stops the reading goroutine. It is nil if there never was one.
+	announced   chan struct{}      // Closed when the state becomes delivering.
+	spare       chan []Record      // Buffers whose records have been delivered.
+
+	// The ranging goroutine changes state while it holds the member's lock, which also guards
+	// open and failure.
+	state   shardState
+	open    bool
+	failure error // Why reading has stopped.
+
+	processed atomic.Uint64 // The offset after the last record that the caller has finished.
+	lineage   atomic.Uint64 // Of that record, or of a later one.
+	committed atomic.Uint64
+}
+
+// shardBatch is the records of one stored batch.
+type shardBatch struct {
+	shard   *ownedShard
+	records []Record
+}
+
+// send sends commits for shards of this shard's stream.
+func (s *ownedShard) send(ctx context.Context, commits ...*varvev1.ShardCommit) ([]*varvev1.ShardProgress, error) {
+	g := s.member.group
+	op := fmt.Sprintf("commit for group %s in %s", g.name, s.stream)
+	r, err := call(ctx, g.client, op, always,
+		&varvev1.CommitShardsRequest{Group: g.name, Member: s.member.id, Stream: s.stream, Incarnation: &s.incarnation, Commits: commits},
+		func(e *endpoint, ctx context.Context, r *varvev1.CommitShardsRequest) (*varvev1.CommitShardsResponse, error) {
+			return e.consumers.CommitShards(ctx, r)
+		})
+	if e, ok := errors.AsType[*Error](err); ok && e.Is(ErrUnknownMember) {
+		e.Err = errors.Join(e.Err, ErrNotAssigned) // A former member owns no shard.
+	}
+	if err == nil && len(r.GetShards()) != len(commits) {
+		err = &Error{Op: op, Err: fmt.Errorf("%w: the server answered %d of %d commits", ErrInternal, len(r.GetShards()), len(commits))}
+	}
+	return r.GetShards(), err
+}
+
+// read is the goroutine of a shard. It sends batches to the member until ctx ends or it fails.
+func (s *ownedShard) read(ctx context.Context) {
+	m := s.member
+	from, err := s.start(ctx)
+	if err == nil {
+		m.mu.Lock()
+		s.open = true
+		m.mu.Unlock()
+		m.notify()
+		err = s.follow(ctx, from)
+	}
+	if ctx.Err() == nil {
+		m.mu.Lock()
+		s.failure = err
+		m.mu.Unlock()
+		m.notify()
+	}
+}
+
+// start shuts out the shard's earlier owners and returns the group's position. If the group has
+// none, it commits one, so that the next owner does not begin at a later tail.
+func (s *ownedShard) start(ctx context.Context) (Position, error) {
+	commit := &varvev1.ShardCommit{Shard: s.number, Generation: s.generation}
+	progress, err := s.send(ctx, commit)
+	if err != nil {
+		return Position{}, err
+	}
+	if p := progress[0]; p.Offset == nil {
+		commit.Offset, commit.Lineage = new(p.GetStartOffset()), p.GetLineage()
+		if start := s.member.group.options.Start; start != nil {
+			r := s.reader(start, Clamp())
+			r.opened = func(*varvev1.ReadResponse) error { return errStop }
+			if err := stopped(r.run(ctx)); err != nil {
+				return Position{}, err
+			}
+			commit.Offset, commit.Lineage = &r.next, r.lineage
+		}
+		if progress, err = s.send(ctx, commit); err != nil {
+			return Position{}, err
+		}
+	}
+	p := progress[0]
+	return Position{Shard: s.number, Offset: min(p.GetOffset(), p.GetTail()), Incarnation: s.incarnation, Lineage: p.GetLineage()}, nil
+}
+
+func (s *ownedShard) reader(options ...ReadOption) *reader {
+	o := &reading{stream: s.stream, clock: &readClock{began: s.granted}}
+	for _, option := range options {
+		option(o)
+	}
+	o.incarnation = s.incarnation
+	return &reader{client: s.member.group.client, o: o, shard: s.number}
+}
+
+// follow reads from a position for ever. It skips records that have been trimmed, and reports that.
+func (s *ownedShard) follow(ctx context.Context, from Position) error {
+	for {
+		r := s.reader(FromPosition(from), Follow())
+		s.connect(ctx, r)
+		err := r.run(ctx)
+		if r.resolved {
+			from.Offset, from.Lineage = r.next, r.lineage
+		}
+		e, ok := errors.AsType[*Error](err)
+		if !ok || e.Detail.GetOffsetOutOfRange().GetStart() <= from.Offset {
+			return err
+		}
+		start, g := e.Detail.GetOffsetOutOfRange().GetStart(), s.member.group
+		e.Detail.Message = fmt.Sprintf("the records at offsets %d to %d were trimmed before group %s read them; it continues at offset %d", from.Offset, start-1, g.name, start)
+		g.options.OnError(e)
+		from.Offset = start
+	}
+}
+
+// connect makes a reader pass its batches to the member. The reader decodes the next batch while
+// the caller works on the previous one.
+func (s *ownedShard) connect(ctx context.Context, r *reader) {
+	var records []Record
+	r.each = func(record *Record) error {
+		records = append(records, *record)
+		return nil
+	}
+	r.after = func() error {
+		if len(records) == 0 {
+			return nil
+		}
+		select {
+		case <-s.announced:
+		case <-ctx.Done():
+			return errStop
+		}
+		select {
+		case s.member.batches <- shardBatch{s, records}:
+		case <-ctx.Done():
+			return errStop
+		}
+		select {
+		case records = <-s.spare:
+		default:
+			records = make([]Record, 0, len(records))
+		}
+		return nil
+	}
+}

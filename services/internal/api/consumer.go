@@ -1,0 +1,270 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/group"
+)
+
+const (
+	maxHeartbeatWait = 30 * time.Second
+	// modeCheckTimeout bounds how long a join looks for a queue of the same name.
+	modeCheckTimeout = time.Second
+)
+
+// Consumers holds the operations on consumer groups with members. Each needs the verb consume on
+// every stream that it touches, and runs on the group's coordinator or on a shard's leader.
+type Consumers struct{ *core }
+
+// ConsumerForwarder is the part of [Forwarder] that [Consumers] uses.
+type ConsumerForwarder interface {
+	JoinGroup(context.Context, JoinRequest) (Member, error)
+	Heartbeat(context.Context, HeartbeatRequest) (Member, error)
+	LeaveGroup(context.Context, MemberRef) error
+	StampCommits(context.Context, StampRequest) ([]Stamp, error)
+	CommitShards(context.Context, MemberCommitRequest) ([]Progress, error)
+	GetProgress(context.Context, ProgressRequest) ([]Progress, error)
+	DescribeGroup(context.Context, GroupRef) (ConsumerGroup, error)
+	ListGroups(context.Context, ListGroupsRequest) ([]ConsumerGroup, error)
+	DeleteGroup(context.Context, GroupRef) (positions int, _ error)
+}
+
+// RunGroups expires the members of the groups that this broker coordinates, until ctx ends.
+func (s *Service) RunGroups(ctx context.Context) error {
+	s.core.coordinator.Run(ctx)
+	return nil
+}
+
+// GroupMetrics returns the metrics of consumer groups, for the caller to register.
+func (s *Service) GroupMetrics() []prometheus.Collector {
+	return append(s.core.coordinator.Metrics(), newLagMetric(s.core.broker))
+}
+
+// Stamp orders the commits of a shard's successive owners.
+type Stamp = entry.Stamp
+
+// GroupRef names a group, and streams in its namespace, as the client wrote them.
+type GroupRef struct {
+	Group   string // "namespace/group", or "group" in the default namespace.
+	Streams []string
+}
+
+// MemberRef names a member, with the streams that it joined with.
+type MemberRef struct {
+	GroupRef
+	Member string
+}
+
+// Grant is a member's ownership of a shard. The stream's name includes its namespace.
+type Grant group.Grant
+
+// Member is a member of a group and the shards that it owns. Stream names include the namespace.
+type Member struct {
+	ID, Client        string
+	Generation        uint64 // In which the assignment last changed.
+	SessionTimeout    time.Duration
+	Streams           []string
+	Incarnations      []meta.Incarnation // Of Streams.
+	Assigned, Revoked []Grant
+}
+
+// memberOf converts an assignment, and leaves out the streams that are not visible.
+func memberOf(name group.Name, a group.Assignment, visible func(stream string) bool) Member {
+	m := Member{ID: a.ID, Client: a.Client, Generation: a.Generation, SessionTimeout: a.SessionTimeout}
+	for i, stream := range a.Streams {
+		if visible(stream) {
+			m.Streams, m.Incarnations = append(m.Streams, name.Stream(stream).String()), append(m.Incarnations, a.Incarnations[i])
+		}
+	}
+	convert := func(grants []group.Grant) (out []Grant) {
+		for _, g := range grants {
+			if visible(g.Stream) {
+				out = append(out, Grant{name.Stream(g.Stream).String(), g.Shard, g.Generation})
+			}
+		}
+		return out
+	}
+	m.Assigned, m.Revoked = convert(a.Assigned), convert(a.Revoked)
+	return m
+}
+
+func anyStream(string) bool { return true }
+
+// authorizeGroup parses and authorizes a reference. It returns the names of the streams within
+// the group's namespace.
+func (c *core) authorizeGroup(ctx context.Context, p access.Principal, ref GroupRef) (name group.Name, streams []string, err error) {
+	if name, err = group.ParseName(ref.Group); err != nil {
+		return name, nil, err
+	}
+	if err := c.authorizeNamespace(ctx, p, access.Describe, name.Namespace); err != nil {
+		return name, nil, err
+	}
+	if len(ref.Streams) > group.MaxStreams {
+		return name, nil, meta.Invalidf("the request names %d streams: the maximum is %d", len(ref.Streams), group.MaxStreams)
+	}
+	for _, text := range ref.Streams {
+		stream, _, err := c.authorizeStream(ctx, p, access.Consume, StreamRef{Name: text})
+		if err != nil {
+			return name, nil, err
+		}
+		if stream.Namespace != name.Namespace {
+			return name, nil, meta.Invalidf("group %s cannot read stream %s, which is in another namespace: use the group %s/%s", name, stream, stream.Namespace, name.Group)
+		}
+		streams = append(streams, stream.Name)
+	}
+	return name, streams, nil
+}
+
+func (c *core) authorizeMember(ctx context.Context, p access.Principal, ref MemberRef) (group.Caller, error) {
+	name, streams, err := c.authorizeGroup(ctx, p, ref.GroupRef)
+	if err == nil && len(streams) == 0 {
+		err = meta.Invalidf("the request names no streams: name those that the member reads")
+	}
+	return group.Caller{Group: name, Member: ref.Member, Streams: streams}, cmp.Or(err, group.ValidateMemberID(ref.Member))
+}
+
+// resolveFresh is resolve, except that a name without an incarnation is not taken from the cache.
+// A group stays with the incarnation that it finds.
+func (c *core) resolveFresh(ctx context.Context, verb access.Verb, name meta.StreamName, want meta.Incarnation) (target, error) {
+	if want == 0 {
+		c.broker.Streams().Forget(name)
+	}
+	return c.resolve(ctx, verb, name, want)
+}
+
+// withForwarding undoes [WithoutForwarding], for a step of a forwarded operation that has a
+// leader of its own. Such a step never calls the operation again, so no loop can form.
+func withForwarding(ctx context.Context) context.Context {
+	return context.WithValue(ctx, noForwardingKey{}, nil)
+}
+
+// JoinRequest adds a member to a group. The broker chooses an id if it has none.
+type JoinRequest struct {
+	MemberRef
+	Incarnations []meta.Incarnation // If not empty, the incarnation that each stream must have.
+	Client       string
+	// Zero timeouts select the defaults.
+	SessionTimeout, ReleaseTimeout time.Duration
+}
+
+// Join adds a member to a group, which it creates if necessary.
+func (s Consumers) Join(ctx context.Context, p access.Principal, r JoinRequest) (out Member, err error) {
+	defer s.complete(ctx, &err)
+	r.Member = cmp.Or(r.Member, strings.ToLower(rand.Text()))
+	caller, err := s.authorizeMember(ctx, p, r.MemberRef)
+	if err != nil {
+		return out, err
+	}
+	if n := len(r.Incarnations); n != 0 && n != len(r.Streams) {
+		return out, meta.Invalidf("the request has %d incarnations for %d streams: give one for each stream, or none", n, len(r.Streams))
+	}
+	const operation = "joining a consumer group"
+	if err := cmp.Or(
+		s.catalog.Require(ctx, catalog.FeatureInternalStreams, operation),
+		s.catalog.Require(ctx, catalog.FeatureGroupState, operation),
+		s.catalog.RequireName(ctx, "group", caller.Group.Group),
+	); err != nil {
+		return out, err
+	}
+	join := group.Join{Group: caller.Group, Member: r.Member, Client: r.Client, SessionTimeout: r.SessionTimeout, ReleaseTimeout: r.ReleaseTimeout}
+	var targets []target
+	for i, stream := range caller.Streams {
+		var want meta.Incarnation
+		if len(r.Incarnations) > 0 {
+			want = r.Incarnations[i]
+		}
+		s.broker.Streams().Forget(caller.Group.Stream(stream)) // A member must not join a deleted stream.
+		t, err := s.resolve(ctx, access.Consume, caller.Group.Stream(stream), want)
+		if err != nil {
+			return out, err
+		}
+		targets = append(targets, t)
+		join.Streams = append(join.Streams, group.StreamState{Name: stream, Incarnation: t.Incarnation, Shards: t.Shards})
+	}
+	if ctx.Value(noForwardingKey{}) == nil { // Otherwise the first broker has checked.
+		if err := s.refuseQueues(ctx, p, caller.Group, targets); err != nil {
+			return out, err
+		}
+	}
+	a, err := s.coordinator.Join(ctx, join)
+	return orForward(ctx, s.core, p, memberOf(caller.Group, a, anyStream), err, func(to Forwarder) (Member, error) { return to.JoinGroup(ctx, r) })
+}
+
+// refuseQueues fails if the group is a queue on one of the streams. A shard that does not answer
+// in time is passed over, because it refuses the member's commits itself.
+func (s Consumers) refuseQueues(ctx context.Context, p access.Principal, name group.Name, targets []target) error {
+	ctx, cancel := context.WithTimeout(ctx, modeCheckTimeout)
+	defer cancel()
+	for _, shard := range s.progressOfAll(ctx, p, name, targets) {
+		if shard.Queue {
+			return meta.Errorf(group.ErrInUse, "group %s is a queue on stream %s, so it cannot have members there: use another group name, or delete the group", name, shard.Stream)
+		}
+	}
+	return nil
+}
+
+// HeartbeatRequest keeps a member in its group.
+type HeartbeatRequest struct {
+	MemberRef
+	Released []Grant
+	// The answer is delayed for up to Wait while the member's assignment has this generation.
+	Generation uint64
+	Wait       time.Duration
+}
+
+// Heartbeat renews a member's session and returns its assignment.
+func (s Consumers) Heartbeat(ctx context.Context, p access.Principal, r HeartbeatRequest) (out Member, err error) {
+	defer s.complete(ctx, &err)
+	caller, err := s.authorizeMember(ctx, p, r.MemberRef)
+	if err != nil {
+		return out, err
+	}
+	if r.Wait < 0 {
+		return out, meta.Invalidf("wait %s is negative", r.Wait)
+	}
+	beat := group.Heartbeat{Caller: caller, Generation: r.Generation, Wait: min(r.Wait, maxHeartbeatWait)}
+	for _, g := range r.Released {
+		stream, err := meta.ParseStreamName(g.Stream)
+		if err != nil {
+			return out, err
+		}
+		if stream.Namespace == caller.Group.Namespace {
+			beat.Released = append(beat.Released, group.Grant{Stream: stream.Name, Shard: g.Shard, Generation: g.Generation})
+		}
+	}
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.draining, cancel)()
+	a, err := s.coordinator.Heartbeat(waiting, beat)
+	out, err = orForward(ctx, s.core, p, memberOf(caller.Group, a, anyStream), err, func(to Forwarder) (Member, error) { return to.Heartbeat(waiting, r) })
+	switch {
+	case ctx.Err() != nil:
+		return Member{}, context.Cause(ctx)
+	case s.draining.Err() != nil:
+		return Member{}, OutcomeUnknown(ErrStopping)
+	}
+	return out, err
+}
+
+// Leave removes a member from its group. It is no error if the member is gone already.
+func (s Consumers) Leave(ctx context.Context, p access.Principal, r MemberRef) (err error) {
+	defer s.complete(ctx, &err)
+	caller, err := s.authorizeMember(ctx, p, r)
+	if err != nil {
+		return err
+	}
+	_, err = orForward(ctx, s.core, p, struct{}{}, s.coordinator.Leave(ctx, caller), func(to Forwarder) (struct{}, error) {
+		return struct{}{}, to.LeaveGroup(ctx, r)
+	})
+	return err
+}

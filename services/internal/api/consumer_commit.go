@@ -1,0 +1,306 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+const (
+	// progressWorkers is the number of shards that one request commits or reads at a time.
+	progressWorkers = 64
+	// progressTimeout is how long a description waits for one shard.
+	progressTimeout = 5 * time.Second
+)
+
+// Progress is how far a group has read one shard.
+type Progress struct {
+	Stream      string // With its namespace.
+	Incarnation meta.Incarnation
+	Shard       uint32
+	Lineage     meta.Lineage
+	Offset      *meta.Offset // Nil if the group has no position.
+	CommitTime  meta.Micros
+	Start, Tail meta.Offset
+	Lag         uint64
+	Metadata    string
+	LeaderEpoch uint32
+	Queue       bool
+	// Unknown is set only in a description. It says why the shard could not be read.
+	Unknown string
+}
+
+func progressOf(id meta.ShardID, stored broker.Positions) Progress {
+	out := Progress{
+		Stream: id.Stream.String(), Incarnation: id.Incarnation, Shard: id.Shard, Lineage: stored.Lineage,
+		Start: stored.Start, Tail: stored.Tail, Lag: uint64(stored.Tail - stored.Start),
+	}
+	if len(stored.Groups) > 0 {
+		g := &stored.Groups[0]
+		out.Offset, out.CommitTime, out.Metadata, out.LeaderEpoch = &g.Offset, g.Time, g.Metadata, g.LeaderEpoch
+		out.Lag, out.Queue = g.Unfinished(stored.Start, stored.Tail), g.Queue != nil
+	}
+	return out
+}
+
+// inParallel calls f for 0 to n-1. A failure does not stop the other calls. It returns their
+// results in order, and the first error.
+func inParallel[T any](n int, f func(i int) (T, error)) ([]T, error) {
+	out := make([]T, n)
+	var calls errgroup.Group
+	calls.SetLimit(progressWorkers)
+	for i := range n {
+		calls.Go(func() (err error) {
+			out[i], err = f(i)
+			return err
+		})
+	}
+	return out, calls.Wait()
+}
+
+// onlyResult returns the result of a forwarded request for one shard.
+func onlyResult[T any](results []T, err error) (one T, _ error) {
+	if err != nil {
+		return one, err
+	}
+	if len(results) != 1 {
+		return one, errors.New("another broker did not return exactly one result for one shard")
+	}
+	return results[0], nil
+}
+
+// ref names the target's incarnation, for a request to another broker.
+func (t *target) ref() StreamRef {
+	return StreamRef{Name: t.Name.String(), Incarnation: new(t.Incarnation)}
+}
+
+// findGroupStream authorizes a request on one stream of a group, and resolves that stream.
+func (c *core) findGroupStream(ctx context.Context, p access.Principal, groupName string, ref StreamRef) (group.Name, target, error) {
+	name, streams, err := c.authorizeGroup(ctx, p, GroupRef{groupName, []string{ref.Name}})
+	if err != nil {
+		return name, target{}, err
+	}
+	want, err := ref.incarnation()
+	if err != nil {
+		return name, target{}, err
+	}
+	t, err := c.resolveFresh(ctx, access.Describe, name.Stream(streams[0]), want)
+	return name, t, err
+}
+
+// checkShards refuses a list with a shard that does not exist or that appears twice.
+func (t *target) checkShards(shards []uint32) error {
+	for i, shard := range shards {
+		if _, err := t.shard(shard); err != nil {
+			return err
+		}
+		if slices.Contains(shards[:i], shard) {
+			return meta.Invalidf("the request names shard %d of stream %s twice", shard, t.Name)
+		}
+	}
+	return nil
+}
+
+// MemberCommitRequest stores a member's positions in shards of one stream.
+type MemberCommitRequest struct {
+	Group, Member string
+	Stream        StreamRef
+	Rewind        bool // Allow positions to move backwards. Otherwise such a commit changes nothing.
+	Commits       []MemberCommit
+}
+
+// MemberCommit is a member's position in one shard.
+type MemberCommit struct {
+	Shard      uint32
+	Generation uint64 // Of the member's grant.
+	// Offset is the next offset to read. If it is nil, the commit only shuts out earlier owners.
+	Offset      *meta.Offset
+	Lineage     meta.Lineage // The lineage that Offset belongs to; 0 for any.
+	Metadata    string
+	LeaderEpoch uint32
+}
+
+// Commit has the coordinator check and stamp all commits, and then stores each on its shard's
+// leader. It returns the group's progress in each shard.
+func (s Consumers) Commit(ctx context.Context, p access.Principal, r MemberCommitRequest) (out []Progress, err error) {
+	defer s.complete(ctx, &err)
+	name, t, err := s.findGroupStream(ctx, p, r.Group, r.Stream)
+	if err != nil {
+		return nil, err
+	}
+	check := StampRequest{Group: r.Group, Member: r.Member, Stream: t.Name.String(), Incarnation: t.Incarnation}
+	var shards []uint32
+	for _, c := range r.Commits {
+		if c.Offset != nil {
+			err = cmp.Or(err, validateOffset(*c.Offset))
+		}
+		if len(c.Metadata) > entry.MaxMetadata {
+			err = meta.Invalidf("the metadata for shard %d has %d bytes: the maximum is %d", c.Shard, len(c.Metadata), entry.MaxMetadata)
+		}
+		shards, check.Grants = append(shards, c.Shard), append(check.Grants, Grant{check.Stream, c.Shard, c.Generation})
+	}
+	if len(shards) == 0 {
+		err = meta.Invalidf("the request has no commits")
+	}
+	if err := cmp.Or(err, group.ValidateMemberID(r.Member), t.checkShards(shards)); err != nil {
+		return nil, err
+	}
+	stamps, err := s.StampCommits(withForwarding(ctx), p, check)
+	if err != nil {
+		return nil, err
+	}
+	out, err = inParallel(len(r.Commits), func(i int) (Progress, error) {
+		progress, err := s.commitStamped(ctx, &t, name, r.Rewind, r.Commits[i], stamps[i])
+		// The leader gets its own stamp, so that no request ever carries one.
+		return orForward(ctx, s.core, p, progress, err, func(leader Forwarder) (Progress, error) {
+			one := r
+			one.Stream, one.Commits = t.ref(), r.Commits[i:i+1]
+			return onlyResult(leader.CommitShards(ctx, one))
+		})
+	})
+	if err != nil && len(r.Commits) > 1 {
+		err = OutcomeUnknown(err)
+	}
+	return out, err
+}
+
+func (s Consumers) commitStamped(ctx context.Context, t *target, name group.Name, rewind bool, c MemberCommit, stamp Stamp) (Progress, error) {
+	id := t.Shard(c.Shard)
+	commit := broker.Commit{Group: name.Group, Stamp: stamp, Keep: true}
+	if c.Offset != nil {
+		commit = broker.Commit{
+			Group: name.Group, Stamp: stamp, Offset: *c.Offset, Rewind: rewind, Lineage: c.Lineage, Metadata: c.Metadata, LeaderEpoch: c.LeaderEpoch,
+		}
+	}
+	stored, err := s.broker.Commit(ctx, id, commit)
+	if _, stale := errors.AsType[*replica.StaleStamp](err); stale {
+		err = meta.Errorf(group.ErrNotAssigned, "shard %d of stream %s has a later owner in group %s: stop processing it", c.Shard, t.Name, name)
+	} else if mode, wrong := errors.AsType[*replica.WrongMode](err); wrong {
+		err = meta.Errorf(group.ErrInUse, "stream %s: %s", t.Name, mode.Error())
+	} else if err != nil && commit.Lineage != 0 && stored.Lineage != 0 && stored.Lineage != commit.Lineage {
+		err = s.withCut(ctx, id, &Rewound{Asked: commit.Lineage, Current: stored.Lineage})
+	}
+	return progressOf(id, stored), s.explainCommand(t, err)
+}
+
+// StampRequest asks a group's coordinator to check commits to one stream.
+type StampRequest struct {
+	Group       string
+	Member      string // Empty for a commit from outside the group.
+	Stream      string
+	Incarnation meta.Incarnation
+	Grants      []Grant
+}
+
+// StampCommits returns a stamp for each grant that a member owns, or a single one for a commit
+// from outside the group. It changes nothing.
+func (s Consumers) StampCommits(ctx context.Context, p access.Principal, r StampRequest) (stamps []Stamp, err error) {
+	defer s.complete(ctx, &err)
+	name, streams, err := s.authorizeGroup(ctx, p, GroupRef{r.Group, []string{r.Stream}})
+	if err != nil {
+		return nil, err
+	}
+	commit, want := group.Commit{Group: name, Member: r.Member, Stream: streams[0], Incarnation: r.Incarnation}, 1
+	if r.Member != "" {
+		if err := group.ValidateMemberID(r.Member); err != nil {
+			return nil, err
+		}
+		want = len(r.Grants)
+	}
+	for _, g := range r.Grants {
+		commit.Grants = append(commit.Grants, group.Grant{Shard: g.Shard, Generation: g.Generation})
+	}
+	stamps, err = s.coordinator.Stamps(ctx, commit)
+	stamps, err = orForward(ctx, s.core, p, stamps, err, func(to Forwarder) ([]Stamp, error) { return to.StampCommits(ctx, r) })
+	if err == nil && len(stamps) != want {
+		err = errors.New("the group's coordinator did not return one stamp for each commit")
+	}
+	return stamps, err
+}
+
+// admitOutsideCommit refuses a commit without a member while members read the stream. Only a
+// position that a member has stamped is worth a call to the coordinator, so a group that never
+// had members does not depend on one.
+func (c *core) admitOutsideCommit(ctx context.Context, p access.Principal, id meta.ShardID, commit *broker.Commit) error {
+	if !c.catalog.Enabled(catalog.FeatureGroupState) {
+		return nil
+	}
+	stored, err := c.broker.Positions(ctx, id, commit.Group)
+	if err != nil || len(stored.Groups) == 0 || stored.Groups[0].Stamp == (Stamp{}) {
+		return err
+	}
+	stamps, err := Consumers{c}.StampCommits(withForwarding(ctx), p, StampRequest{
+		Group: id.Stream.Namespace + "/" + commit.Group, Stream: id.Stream.String(), Incarnation: id.Incarnation,
+	})
+	if err == nil && !commit.Forget && commit.Offset != stored.Groups[0].Offset {
+		commit.Stamp = stamps[0] // A delayed commit of a former member cannot undo a reset.
+	}
+	return err
+}
+
+// ProgressRequest asks how far a group has read a stream.
+type ProgressRequest struct {
+	Group  string
+	Stream StreamRef
+	Shards []uint32 // Empty selects all.
+}
+
+// Progress returns a group's positions and lag. It fails if a shard cannot be read, and wakes none.
+func (s Consumers) Progress(ctx context.Context, p access.Principal, r ProgressRequest) (_ []Progress, err error) {
+	defer s.complete(ctx, &err)
+	name, t, err := s.findGroupStream(ctx, p, r.Group, r.Stream)
+	if err != nil {
+		return nil, err
+	}
+	if err := t.checkShards(r.Shards); err != nil {
+		return nil, err
+	}
+	if len(r.Shards) == 0 {
+		for shard := range t.Shards {
+			r.Shards = append(r.Shards, shard)
+		}
+	}
+	return inParallel(len(r.Shards), func(i int) (Progress, error) { return s.progress(ctx, p, name, &t, r.Shards[i]) })
+}
+
+func (s Consumers) progress(ctx context.Context, p access.Principal, name group.Name, t *target, shard uint32) (Progress, error) {
+	id := t.Shard(shard)
+	stored, err := s.broker.Positions(ctx, id, name.Group)
+	return orForward(ctx, s.core, p, progressOf(id, stored), t.explain(err), func(leader Forwarder) (Progress, error) {
+		return onlyResult(leader.GetProgress(ctx, ProgressRequest{Group: name.String(), Stream: t.ref(), Shards: []uint32{shard}}))
+	})
+}
+
+// progressOfAll reads every shard of the streams, and marks those that fail as unknown.
+func (s Consumers) progressOfAll(ctx context.Context, p access.Principal, name group.Name, targets []target) []Progress {
+	var owners []*target
+	var shards []uint32
+	for i := range targets {
+		for shard := range targets[i].Shards {
+			owners, shards = append(owners, &targets[i]), append(shards, shard)
+		}
+	}
+	out, _ := inParallel(len(shards), func(i int) (Progress, error) { // No call returns an error.
+		ctx, cancel := context.WithTimeout(withForwarding(ctx), progressTimeout)
+		defer cancel()
+		t := owners[i]
+		progress, err := s.progress(ctx, p, name, t, shards[i])
+		if err != nil {
+			progress = Progress{Stream: t.Name.String(), Incarnation: t.Incarnation, Shard: shards[i], Unknown: Classify(err).Message}
+		}
+		return progress, nil
+	})
+	return out
+}

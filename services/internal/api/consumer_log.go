@@ -1,0 +1,144 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/group"
+)
+
+// groupLogName is the name of the internal stream that holds the consumer groups.
+const groupLogName = "groups"
+
+// groupLog implements [group.Log] and [group.Catalog] on a broker.
+type groupLog struct {
+	broker *broker.Broker
+	codec  batch.Codec
+	// row is set once the stream is known. It is never deleted, so heartbeats need no catalog.
+	row atomic.Pointer[catalog.StreamRow]
+}
+
+func newCoordinator(c *core) *group.Coordinator {
+	log := &groupLog{broker: c.broker}
+	return group.New(group.Options{Log: log, Catalog: log, Logger: c.opts.Logger})
+}
+
+// find sets row, and creates the stream first if it is missing and create is set.
+func (l *groupLog) find(ctx context.Context, create bool) error {
+	name := meta.InternalStream(groupLogName)
+	st, err := l.broker.Streams().Load(ctx, name)
+	if create && errors.Is(err, meta.ErrNotFound) {
+		_, err = l.broker.Streams().Create(ctx, catalog.CreateStream{Name: name, Shards: group.Partitions})
+		if err == nil || errors.Is(err, meta.ErrExists) {
+			st, err = l.broker.Streams().Load(ctx, name)
+		}
+	}
+	if err == nil {
+		l.row.Store(&st.StreamRow)
+	}
+	return err
+}
+
+func (l *groupLog) shard(n uint32) meta.ShardID { return l.row.Load().Shard(n) }
+
+// Ends implements [group.Log].
+func (l *groupLog) Ends(ctx context.Context, shard uint32, use bool) (group.Ends, error) {
+	if l.row.Load() == nil {
+		if err := l.find(ctx, use); !use && errors.Is(err, meta.ErrNotFound) {
+			return group.Ends{}, nil
+		} else if err != nil {
+			return group.Ends{}, err
+		}
+	}
+	read := l.broker.Ends
+	if use {
+		read = l.broker.CheckTail
+	}
+	ends, err := read(ctx, l.shard(shard))
+	return group.Ends{Lineage: ends.Lineage, Start: ends.Start, Tail: ends.Tail}, err
+}
+
+// Read implements [group.Log].
+func (l *groupLog) Read(ctx context.Context, shard uint32, ends group.Ends, each func([]byte) error) error {
+	if ends.Start == ends.Tail {
+		return nil
+	}
+	cursor, err := l.broker.Reads().OpenAt(ctx, l.shard(shard), ends.Start)
+	if err != nil {
+		return err
+	}
+	defer cursor.Close()
+	for next := ends.Start; next < ends.Tail; {
+		page, err := cursor.Read(ctx, next, scanBytes)
+		_, trimmed := errors.AsType[*meta.OffsetOutOfRange](err)
+		if trimmed || err == nil && len(page.Entries) == 0 {
+			return meta.Errorf(meta.ErrUnavailable, "the log of the groups changed while it was read: try again")
+		}
+		for i := 0; err == nil && i < len(page.Entries); i++ {
+			var failed error
+			err = l.codec.Each(page.Entries[i].Payload, func(r *batch.Record) bool {
+				if at := meta.Offset(r.Offset); next <= at && at < ends.Tail {
+					failed = each(r.Value)
+				}
+				return failed == nil
+			})
+			err = errors.Join(err, failed)
+		}
+		if err != nil {
+			return err
+		}
+		next = page.Next
+	}
+	return nil
+}
+
+// Append implements [group.Log].
+func (l *groupLog) Append(ctx context.Context, shard uint32, at meta.Offset, values [][]byte) (meta.Lineage, error) {
+	records, now := make([]batch.Record, len(values)), time.Now().UnixMilli()
+	for i, value := range values {
+		records[i] = batch.Record{Value: value, Time: now}
+	}
+	data, err := l.codec.Encode(records, batch.LZ4, batch.NoProducer())
+	if err != nil {
+		return 0, err
+	}
+	var lineage meta.Lineage
+	done := make(chan error, 1)
+	err = l.broker.Append(ctx, l.shard(shard), broker.Append{Batch: data, ExpectedOffset: &at}, func(r broker.Result, err error) {
+		lineage = r.Lineage
+		done <- err
+	})
+	if err != nil {
+		return 0, err
+	}
+	select {
+	case err := <-done:
+		return lineage, err
+	case <-ctx.Done():
+		return 0, meta.Errorf(meta.ErrUnknown, "shard %s: timed out: %w", l.shard(shard), context.Cause(ctx))
+	}
+}
+
+// Trim implements [group.Log].
+func (l *groupLog) Trim(ctx context.Context, shard uint32, before meta.Offset) error {
+	_, err := l.broker.Trim(ctx, l.shard(shard), before)
+	return err
+}
+
+// Shards implements [group.Catalog].
+func (l *groupLog) Shards(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation, fresh bool) (uint32, error) {
+	if fresh {
+		l.broker.Streams().Forget(name)
+	}
+	st, err := l.broker.Streams().Get(ctx, name, incarnation)
+	if errors.Is(err, meta.ErrNotFound) || errors.Is(err, meta.ErrDeleted) {
+		return 0, nil
+	}
+	return st.Shards, err
+}
