@@ -53,8 +53,8 @@ func (s Consumers) consumable(ctx context.Context, p access.Principal, g *group.
 	return streams, nil
 }
 
-// selection is a group and the streams that a request about it selects.
-type selection struct {
+// groupSelection is a group and the streams that a request about it selects.
+type groupSelection struct {
 	name    group.Name
 	group   *group.Group // Nil if the coordinator does not know it.
 	streams []string
@@ -63,7 +63,7 @@ type selection struct {
 
 // selectGroup runs on the group's coordinator. A request that names no streams selects those of
 // the group that the caller may consume.
-func (s Consumers) selectGroup(ctx context.Context, p access.Principal, r GroupRef) (out selection, err error) {
+func (s Consumers) selectGroup(ctx context.Context, p access.Principal, r GroupRef) (out groupSelection, err error) {
 	if out.name, out.streams, err = s.authorizeGroup(ctx, p, r); err != nil {
 		return out, err
 	}
@@ -88,7 +88,7 @@ func (s Consumers) selectGroup(ctx context.Context, p access.Principal, r GroupR
 }
 
 // requireExists fails unless the coordinator or one of the shards may know the group.
-func (sel *selection) requireExists(shards []Progress) error {
+func (sel *groupSelection) requireExists(shards []Progress) error {
 	switch {
 	case sel.group != nil && slices.ContainsFunc(sel.group.Streams, func(s group.Stream) bool { return slices.Contains(sel.streams, s.Name) }),
 		slices.ContainsFunc(shards, func(p Progress) bool { return p.Offset != nil || p.Unknown != "" }):

@@ -19,9 +19,13 @@ func groupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "group",
 		Short: "List, describe, reset and delete consumer groups",
-		Long: `A consumer group stores a read position for each shard of a stream, so that
-"varve read --group" continues where it stopped. These commands apply to all shards.`,
-		Example: `  varve group list logs/app
+		Long: `A consumer group stores a read position for each shard of a stream, and shares the shards
+among its members ("varve consume"). A group belongs to the namespace of its streams.
+
+With a stream and a group, these commands apply to that stream. With only [NAMESPACE/]GROUP,
+they apply to all streams that the group's members have read.`,
+		Example: `  varve group list
+  varve group describe logs/indexer
   varve group reset logs/app indexer --to earliest`,
 		RunE: needVerb,
 	}
@@ -39,6 +43,9 @@ type place struct {
 	Behind    uint64    `json:"behind"`
 	Trimmed   uint64    `json:"trimmed"`
 	Committed time.Time `json:"committed"`
+	Stream    string    `json:"stream,omitempty"` // Only where the command covers several.
+	Member    string    `json:"member,omitempty"` // The shard's owner.
+	Members   int       `json:"members,omitempty"`
 }
 
 // shardsOf are the shards of a stream as it is now.
@@ -71,12 +78,22 @@ func positions(ctx context.Context, c *sdk.Client, stream, group string) (all []
 }
 
 func groupList(r *remote) *cobra.Command {
-	return &cobra.Command{
-		Use:     "list [NAMESPACE/]STREAM",
-		Short:   "List a stream's groups and how many records each is behind",
-		Example: "  varve group list logs/app",
-		Args:    cobra.ExactArgs(1),
+	var namespace string
+	cmd := &cobra.Command{
+		Use:   "list [[NAMESPACE/]STREAM]",
+		Short: "List groups with their members and how many records each is behind",
+		Long: `List the groups that have or had members, with their lag in all streams together. With a
+stream, list every group that has a position in it.`,
+		Example: `  varve group list
+  varve group list logs/app`,
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return r.call(cmd, func(c *sdk.Client) error { return r.listAllGroups(cmd, c, namespace) })
+			}
+			if cmd.Flags().Changed("namespace") {
+				return usage("--namespace cannot be used with a stream: write NAMESPACE/STREAM")
+			}
 			stream := qualifyStream(args[0])
 			return r.call(cmd, func(c *sdk.Client) error {
 				all, err := positions(cmd.Context(), c, stream, "")
@@ -98,26 +115,32 @@ func groupList(r *remote) *cobra.Command {
 				if len(groups) == 0 && !r.json {
 					printLine(cmd.ErrOrStderr(), "varve: %s has no groups", stream)
 				}
-				return r.places(cmd, groups)
+				return r.places(cmd, withMemberCounts(cmd, c, stream, groups))
 			})
 		},
 	}
+	cmd.Flags().StringVar(&namespace, "namespace", "", "list only the groups of this namespace")
+	return cmd
 }
 
 func groupDescribe(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use:     "describe [NAMESPACE/]STREAM GROUP",
-		Short:   "Show a group's position in each shard",
-		Example: "  varve group describe logs/app indexer",
-		Args:    cobra.ExactArgs(2),
+		Use:   "describe [[NAMESPACE/]STREAM] GROUP",
+		Short: "Show a group's members, and its position, lag and owner in each shard",
+		Example: `  varve group describe logs/indexer
+  varve group describe logs/app indexer`,
+		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				return r.call(cmd, func(c *sdk.Client) error { return r.describeWholeGroup(cmd, c, args[0]) })
+			}
 			stream := qualifyStream(args[0])
 			return r.call(cmd, func(c *sdk.Client) error {
 				all, err := positions(cmd.Context(), c, stream, args[1])
 				if err != nil {
 					return err
 				}
-				return r.places(cmd, each(all))
+				return r.places(cmd, withOwners(cmd, c, stream, args[1], each(all)))
 			})
 		},
 	}
@@ -150,10 +173,19 @@ func (r *remote) places(cmd *cobra.Command, all []place) error {
 
 func (p *place) line(w io.Writer) {
 	text := escape(p.Group)
+	if p.Stream != "" {
+		text += "\t" + escape(p.Stream)
+	}
 	if p.Shard != nil {
 		text += fmt.Sprintf("\tshard %d\tnext offset %d", *p.Shard, *p.Offset)
 	}
 	text += fmt.Sprintf("\t%d behind\tcommitted %s", p.Behind, p.Committed.Format(time.RFC3339))
+	if p.Member != "" {
+		text += "\tmember " + escape(p.Member)
+	}
+	if p.Members > 0 {
+		text += "\t" + unit.Count(p.Members, "member")
+	}
 	if p.Trimmed > 0 {
 		text += fmt.Sprintf("\t%d trimmed before the group read them", p.Trimmed)
 	}
@@ -164,17 +196,16 @@ func groupReset(r *remote) *cobra.Command {
 	var to string
 	shard := -1
 	cmd := &cobra.Command{
-		Use:   "reset [NAMESPACE/]STREAM GROUP --to POSITION",
+		Use:   "reset [[NAMESPACE/]STREAM] GROUP --to POSITION",
 		Short: "Move a group to another position",
-		Long: `Move a group to another position in all shards, or in the one that --shard names. Stop the
-group's readers first. A group that does not exist is created.`,
+		Long: `Move a group to another position in all shards, or in the one that --shard names. This is
+refused while the group has members. Given a stream, a group that does not exist is created.`,
 		Example: `  varve group reset logs/app indexer --to earliest
   varve group reset logs/app indexer --to "1h ago"
   varve group reset logs/app indexer --shard 3 --to 1200`,
-		Args:        cobra.ExactArgs(2),
+		Args:        cobra.RangeArgs(1, 2),
 		Annotations: ifInterrupted("the group may have moved in only some shards; run the command again"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			stream := qualifyStream(args[0])
 			if to == "" {
 				return usage("--to is missing: give earliest, latest, an offset, -N or a time")
 			}
@@ -183,35 +214,56 @@ group's readers first. A group that does not exist is created.`,
 				return err
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
-				shards, err := shardsOf(cmd.Context(), c, stream)
+				streams, group, err := streamsToReset(cmd.Context(), c, args)
 				if err != nil {
 					return err
 				}
-				if cmd.Flags().Changed("shard") {
-					if shard < 0 || shard >= len(shards) {
-						return usage("--shard %d does not exist: %s has %s, numbered from 0", shard, stream, unit.Count(len(shards), "shard"))
-					}
-					shards = shards[shard : shard+1]
-				}
-				places := make([]sdk.Position, len(shards)) // all are found before the group moves anywhere
-				for i, s := range shards {
-					if places[i], err = begins(cmd.Context(), c, s, from); err != nil {
+				targets := make([][]sdk.Position, len(streams)) // All are found before the group moves anywhere.
+				for i, stream := range streams {
+					if targets[i], err = resetTargets(cmd, c, stream, shard, from); err != nil {
 						return err
 					}
 				}
-				moved := make([]sdk.GroupPosition, len(places))
-				for i, at := range places {
-					if moved[i], err = c.CommitPosition(cmd.Context(), stream, args[1], at, sdk.CommitOptions{Rewind: true}); err != nil {
-						return err
+				var moved []place
+				for i, stream := range streams {
+					for _, at := range targets[i] {
+						p, err := c.CommitPosition(cmd.Context(), stream, group, at, sdk.CommitOptions{Rewind: true})
+						if err != nil {
+							return err
+						}
+						if moved = append(moved, each([]sdk.GroupPosition{p})...); len(args) == 1 {
+							moved[len(moved)-1].Stream = stream
+						}
 					}
 				}
-				return r.places(cmd, each(moved))
+				return r.places(cmd, moved)
 			})
 		},
 	}
 	cmd.Flags().StringVar(&to, "to", "", "new position of the group: earliest, latest, an offset, -N for N records before the end, or a time such as "+unit.TimeForms+"; a time without a zone is local")
 	cmd.Flags().IntVar(&shard, "shard", -1, "number of the only shard in which to move the group; without this flag, it moves in all shards")
 	return cmd
+}
+
+// resetTargets returns where a reset moves a group in each shard of a stream, or in that of --shard.
+func resetTargets(cmd *cobra.Command, c *sdk.Client, stream string, shard int, to sdk.ReadOption) ([]sdk.Position, error) {
+	shards, err := shardsOf(cmd.Context(), c, stream)
+	if err != nil {
+		return nil, err
+	}
+	if cmd.Flags().Changed("shard") {
+		if shard < 0 || shard >= len(shards) {
+			return nil, usage("--shard %d does not exist: %s has %s, numbered from 0", shard, stream, unit.Count(len(shards), "shard"))
+		}
+		shards = shards[shard : shard+1]
+	}
+	targets := make([]sdk.Position, len(shards))
+	for i, s := range shards {
+		if targets[i], err = begins(cmd.Context(), c, s, to); err != nil {
+			return nil, err
+		}
+	}
+	return targets, nil
 }
 
 // begins is where a read of a shard would begin.
@@ -232,29 +284,49 @@ func begins(ctx context.Context, c *sdk.Client, s sdk.Shard, from sdk.ReadOption
 
 func groupDelete(r *remote) *cobra.Command {
 	return &cobra.Command{
-		Use:         "delete [NAMESPACE/]STREAM GROUP",
-		Short:       "Delete a group's positions in all shards",
-		Example:     "  varve group delete logs/app indexer",
-		Args:        cobra.ExactArgs(2),
+		Use:   "delete [[NAMESPACE/]STREAM] GROUP",
+		Short: "Delete a group and its positions",
+		Long:  "Delete a group in one stream, or in all of its streams. This is refused while the group has members.",
+		Example: `  varve group delete logs/indexer
+  varve group delete logs/app indexer`,
+		Args:        cobra.RangeArgs(1, 2),
 		Annotations: ifInterrupted("the group may remain in some shards; run the command again"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			stream := qualifyStream(args[0])
-			return r.call(cmd, func(c *sdk.Client) error {
-				all, err := positions(cmd.Context(), c, stream, args[1])
+			return r.call(cmd, func(c *sdk.Client) (err error) {
+				group, where, shards := args[len(args)-1], "", 0
+				if len(args) == 1 {
+					shards, err = c.DeleteGroup(cmd.Context(), group)
+				} else {
+					where = " of " + qualifyStream(args[0])
+					shards, err = deleteGroupIn(cmd.Context(), c, qualifyStream(args[0]), group)
+				}
 				if err != nil {
 					return err
 				}
-				for _, p := range all {
-					if err := c.ForgetPosition(cmd.Context(), sdk.Shard{Stream: stream, Number: p.Next.Shard, Incarnation: p.Next.Incarnation}, args[1]); err != nil {
-						return err
-					}
-				}
 				if r.json {
-					return printJSON(cmd.OutOrStdout(), map[string]any{"group": args[1], "shards": len(all)})
+					return printJSON(cmd.OutOrStdout(), map[string]any{"group": group, "shards": shards})
 				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "deleted group %s of %s\n", escape(args[1]), escape(stream))
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "deleted group %s\n", escape(group+where))
 				return err
 			})
 		},
 	}
+}
+
+// deleteGroupIn deletes a group in one stream. For a group that never had members, it uses only
+// calls that brokers of the first release have too.
+func deleteGroupIn(ctx context.Context, c *sdk.Client, stream, group string) (shards int, _ error) {
+	if g, _ := coordinated(ctx, c, stream, group); g != nil { // After a failure, each shard still refuses for itself.
+		return c.DeleteGroup(ctx, group, stream)
+	}
+	all, err := positions(ctx, c, stream, group)
+	if err != nil {
+		return 0, err
+	}
+	for _, p := range all {
+		if err := c.ForgetPosition(ctx, sdk.Shard{Stream: stream, Number: p.Next.Shard, Incarnation: p.Next.Incarnation}, group); err != nil {
+			return 0, err
+		}
+	}
+	return len(all), nil
 }

@@ -66,7 +66,7 @@ object storage.`,
 	root.AddCommand(
 		benchCommand(), probeCommand(),
 		quotaCommand(),
-		streamCommand(), appendCommand(), readCommand(), tailCommand(), trimCommand(), fenceCommand(),
+		streamCommand(), appendCommand(), readCommand(), tailCommand(), consumeCommand(), trimCommand(), fenceCommand(),
 		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(),
 		certCommand(), tokenCommand(), contextCommand(), versionCommand(),
 		lsCommand(), rmCommand(), topCommand(),

@@ -100,7 +100,10 @@ func (c *cluster) open(n *servicetest.Node) {
 	l := c.ports[string(n.ID)].Listen()
 	go func() {
 		defer close(f.served)
+		var groups sync.WaitGroup
+		groups.Go(func() { _ = f.api.RunGroups(f.api.Draining()) })
 		_ = f.server.Serve(l)
+		groups.Wait()
 	}()
 	c.edges[n] = f
 }
