@@ -13,8 +13,12 @@ import (
 	"github.com/varve-io/varve/services/internal/group"
 )
 
-// groupLogName is the name of the internal stream that holds the consumer groups.
-const groupLogName = "groups"
+const (
+	// groupLogName is the name of the internal stream that holds the consumer groups.
+	groupLogName = "groups"
+	// compressGroupsFrom is the size from which the record of a group is worth compressing.
+	compressGroupsFrom = 16 << 10
+)
 
 // groupLog implements [group.Log] and [group.Catalog] on a broker.
 type groupLog struct {
@@ -104,7 +108,11 @@ func (l *groupLog) Append(ctx context.Context, shard uint32, at meta.Offset, val
 	for i, value := range values {
 		records[i] = batch.Record{Value: value, Time: now}
 	}
-	data, err := l.codec.Encode(records, batch.LZ4, batch.NoProducer())
+	compression := batch.None
+	if len(values[0]) > compressGroupsFrom {
+		compression = batch.Zstd
+	}
+	data, err := l.codec.Encode(records, compression, batch.NoProducer())
 	if err != nil {
 		return 0, err
 	}

@@ -398,7 +398,7 @@ func TestRecreatedStreamHasNoPositionOrMemberOfTheOldOne(t *testing.T) {
 		client, link := c.dial(allBrokers), &cuttableLink{cluster: c}
 		only := startWorker(t, client, "n/jobs", sdk.GroupOptions{}, nil)
 		both := startWorker(t, client, "n/jobs", sdk.GroupOptions{MoreStreams: []string{"n/other"}}, nil)
-		startWorker(t, c.dialWith(allBrokers, sdk.Options{DialContext: link.dial}), "n/jobs", sdk.GroupOptions{SessionTimeout: 30 * time.Minute}, nil)
+		silent := startWorker(t, c.dialWith(allBrokers, sdk.Options{DialContext: link.dial}), "n/jobs", sdk.GroupOptions{SessionTimeout: 30 * time.Minute}, nil)
 		time.Sleep(5 * time.Second)
 		link.cut(true) // This member stays silent, but does not expire.
 		defer link.cut(false)
@@ -423,7 +423,7 @@ func TestRecreatedStreamHasNoPositionOrMemberOfTheOldOne(t *testing.T) {
 		c.addJobs(again, 3)
 		c.addJobs(other, 1)
 		time.Sleep(30 * time.Second)
-		wantHandled(t, 31, only, both)
+		wantHandled(t, 31, only, both, silent)
 		for _, w := range []*worker{only, both} {
 			w.with(func() {
 				if len(w.errs) != 1 || !errors.Is(w.errs[0], sdk.ErrStreamDeleted) {

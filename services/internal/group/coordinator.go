@@ -179,11 +179,17 @@ func (c *Coordinator) observe(ctx context.Context, g *Group, changes []StreamSta
 
 // current returns a group without its deleted streams, or nil if that leaves none.
 func (c *Coordinator) current(ctx context.Context, g *Group) (*Group, error) {
-	changes, err := c.streamChanges(ctx, g, true)
-	if err != nil {
-		return nil, err
+	for g != nil { // It is repeated only if another request changes the streams in between.
+		changes, err := c.streamChanges(ctx, g, true)
+		if err != nil || len(changes) == 0 {
+			return g, err
+		}
+		before := g
+		if g, err = c.observe(ctx, g, changes); err != nil || g == before {
+			return g, err
+		}
 	}
-	return c.observe(ctx, g, changes)
+	return nil, nil
 }
 
 // Leave removes a member, whose shards go to the others at once. It can be repeated.

@@ -35,6 +35,7 @@ const (
 // takes effect when it is appended at offset next and passed to apply. Only timers change before.
 type machine struct {
 	lineage meta.Lineage
+	newest  meta.Lineage // Of the records so far.
 	next    meta.Offset
 	groups  map[Name]*Group
 	timers  map[Name]map[string]*timers // For the groups that have members, by member.
@@ -63,7 +64,8 @@ func (m *machine) apply(now time.Time, r record, size int) {
 	m.next++
 	m.logBytes += size
 	g := r.Group
-	if g == nil {
+	// A record of an earlier lineage than one before it is from a coordinator that missed a rewind.
+	if m.newest = max(m.newest, r.Lineage); g == nil || r.Lineage < m.newest {
 		return
 	}
 	if r.Lineage != m.lineage && m.mutation != keepMembersAcrossLineages {
