@@ -224,6 +224,7 @@ type HeartbeatRequest struct {
 
 // Heartbeat renews a member's session and returns its assignment.
 func (s Consumers) Heartbeat(ctx context.Context, p access.Principal, r HeartbeatRequest) (out Member, err error) {
+	ctx = unthrottled(ctx) // A namespace that is over its quota must not also lose its members.
 	defer s.complete(ctx, &err)
 	caller, err := s.authorizeMember(ctx, p, r.MemberRef)
 	if err != nil {
@@ -258,6 +259,7 @@ func (s Consumers) Heartbeat(ctx context.Context, p access.Principal, r Heartbea
 
 // Leave removes a member from its group. It is no error if the member is gone already.
 func (s Consumers) Leave(ctx context.Context, p access.Principal, r MemberRef) (err error) {
+	ctx = unthrottled(ctx)
 	defer s.complete(ctx, &err)
 	caller, err := s.authorizeMember(ctx, p, r)
 	if err != nil {

@@ -116,6 +116,7 @@ func (s Consumers) Describe(ctx context.Context, p access.Principal, r GroupRef)
 // It is refused while a member reads one of the streams. After a failure it can be repeated,
 // because the coordinator forgets the streams last.
 func (s Consumers) Delete(ctx context.Context, p access.Principal, r GroupRef) (positions int, err error) {
+	ctx = unthrottled(ctx)
 	defer s.complete(ctx, &err)
 	sel, err := s.selectGroup(ctx, p, r)
 	if err != nil {

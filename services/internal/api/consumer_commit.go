@@ -207,6 +207,7 @@ type StampRequest struct {
 // StampCommits returns a stamp for each grant that a member owns, or a single one for a commit
 // from outside the group. It changes nothing.
 func (s Consumers) StampCommits(ctx context.Context, p access.Principal, r StampRequest) (stamps []Stamp, err error) {
+	ctx = unthrottled(ctx) // The commit itself is charged.
 	defer s.complete(ctx, &err)
 	name, streams, err := s.authorizeGroup(ctx, p, GroupRef{r.Group, []string{r.Stream}})
 	if err != nil {

@@ -13,8 +13,7 @@ import (
 
 // printRestoredJSON prints one line for each restored shard.
 func printRestoredJSON(out io.Writer, p *restore.Plan) error {
-	for i := range p.Archive.Shards {
-		s := &p.Archive.Shards[i]
+	for _, s := range p.UserShards() {
 		line := map[string]any{
 			"stream": s.Shard.Stream.String(), "shard": s.Shard.Shard, "incarnation": s.Shard.Incarnation,
 			"start_offset": s.StartOffset, "next_offset": s.NextOffset, "segments": s.SegmentCount, "bytes": s.Bytes,
@@ -34,8 +33,7 @@ func printRestored(out io.Writer, p *restore.Plan, chosen bool) error {
 	return printText(out, func(w io.Writer) {
 		printLine(w, "STREAM\tSHARD\tRECORDS\tFIRST OFFSET\tNEXT OFFSET\tSNAPSHOT OFFSET\tSEGMENTS\tSIZE")
 		bytes := uint64(0)
-		for i := range p.Archive.Shards {
-			s := &p.Archive.Shards[i]
+		for _, s := range p.UserShards() {
 			bytes += s.Bytes
 			known := "-"
 			if at, ok := p.Restoration.Known[s.Shard]; ok {
@@ -45,7 +43,7 @@ func printRestored(out io.Writer, p *restore.Plan, chosen bool) error {
 				s.NextOffset-min(s.StartOffset, s.NextOffset), s.StartOffset, s.NextOffset, known, s.SegmentCount, unit.RoundSize(s.Bytes))
 		}
 		printLine(w, "%s, %s with records, %s; %s not restored", unit.Count(p.Streams, "stream"),
-			unit.Count(len(p.Archive.Shards), "shard"), unit.RoundSize(bytes), unit.Count(len(p.Archive.Tombstones), "deleted stream"))
+			unit.Count(len(p.UserShards()), "shard"), unit.RoundSize(bytes), unit.Count(p.DeletedStreams(), "deleted stream"))
 		for _, s := range p.Snapshots {
 			use := ""
 			if s == p.Snapshot {
