@@ -59,7 +59,6 @@ func guardedServer(b *testing.B, useTLS, useTokens bool) *sdk.Client {
 	b.Cleanup(p.Kill)
 	if useTokens {
 		flags = append(flags, "--server", address, "--token-file", root)
-		varve(append([]string{"namespace", "create", "bench"}, flags...)...)
 		client.Token = varve(append([]string{"token", "create", "bench", "--scope", "append,manage:bench"}, flags...)...)
 	}
 	c, err := sdk.Dial(address, client)
@@ -71,10 +70,7 @@ func guardedServer(b *testing.B, useTLS, useTokens bool) *sdk.Client {
 // compareWithPlaintext reports the throughput of four producers with records of 1 KiB, against
 // that of a server without TLS and tokens.
 func compareWithPlaintext(b *testing.B, subject *sdk.Client) {
-	total := 256 << 20
-	if testing.Short() {
-		total = 16 << 20
-	}
+	const total = 256 << 20
 	baseline := guardedServer(b, false, false)
 	for range 5 { // Both logs reuse their files from then on.
 		load(b, subject, total)

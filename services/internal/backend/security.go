@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta/etcdkv"
 	"github.com/varve-io/varve/services/internal/certs"
+	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/run"
 )
 
@@ -28,11 +29,14 @@ func (b *Backend) security() etcdkv.Security {
 	if !b.opts.Certs.Mutual() {
 		return nil
 	}
-	return catalogSecurity{b.opts.Certs}
+	return catalogSecurity{b.opts.Certs, peer.NewDialer(peer.DialOptions{Certs: b.opts.Certs})}
 }
 
 // catalogSecurity implements [etcdkv.Security] with the broker's certificate.
-type catalogSecurity struct{ source *certs.Source }
+type catalogSecurity struct {
+	source *certs.Source
+	dialer *peer.Dialer
+}
 
 func (s catalogSecurity) Listen(l net.Listener, protocol string) net.Listener {
 	plaintext := certs.Drop
@@ -43,7 +47,7 @@ func (s catalogSecurity) Listen(l net.Listener, protocol string) net.Listener {
 }
 
 func (s catalogSecurity) Dial(ctx context.Context, member, address, protocol string) (net.Conn, error) {
-	return s.source.Dial(ctx, new(net.Dialer).DialContext, member, address, protocol)
+	return s.dialer.DialCatalog(ctx, member, address, protocol)
 }
 
 func (s catalogSecurity) Admit(conn net.Conn, member string) error {

@@ -192,6 +192,12 @@ func (d *Dialer) connect(ctx context.Context, key poolKey, network, address stri
 	return d.opts.Certs.Dial(ctx, d.opts.DialContext, string(key.broker), address, protocol)
 }
 
+// DialCatalog opens a connection with mutual TLS to a port of the catalog. An empty name accepts
+// any broker. The dialer must have a broker's certificate.
+func (d *Dialer) DialCatalog(ctx context.Context, broker, address, protocol string) (net.Conn, error) {
+	return d.opts.Certs.Dial(ctx, d.opts.DialContext, broker, address, protocol)
+}
+
 // Client sends HTTP requests to one broker, whatever host their URLs name. It follows no redirect.
 type Client struct {
 	dialer  *Dialer

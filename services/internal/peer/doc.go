@@ -22,5 +22,5 @@
 // relayed requests, health reports, surveys, moves, captures and probes. A caller names the broker
 // and the [Use]. The dialer chooses the address, the network and the time-outs. With certificates
 // it uses mutual TLS and checks that the named broker answers; [Admit] checks the names of callers.
-// The catalog has ports of its own, and its connections use the same handshake of package certs.
+// The catalog's connections use [Dialer.DialCatalog] then; in plaintext etcd opens them itself.
 package peer

@@ -56,7 +56,7 @@ func TestEveryFlagHasKeyAndVariable(t *testing.T) {
 	const url = "http://127.0.0.1:1"
 	some := map[string]string{
 		"objects": "dir:///bucket", "catalog-listen": url, "catalog-peer-listen": url, "catalog-endpoints": url,
-		"catalog-peers": "broker-1=" + url, "reach": "broker-2=127.0.0.1:1", "test-features": "merge=1",
+		"catalog-peers": "broker-1=" + url, "reach": "broker-2=127.0.0.1:1", "test-features": "merge=1", "auth": "off",
 	}
 	flags.VisitAll(func(f *pflag.Flag) {
 		value := cmp.Or(some[f.Name], f.DefValue, "127.0.0.1:1")
