@@ -43,6 +43,7 @@ type endpoint struct {
 	health  varvev1connect.HealthServiceClient
 	stats   varvev1connect.StatsServiceClient
 	quotas  varvev1connect.QuotaServiceClient
+	tables  varvev1connect.TableServiceClient
 
 	recovery varvev1connect.RecoveryServiceClient
 	tokens   varvev1connect.TokenServiceClient
@@ -80,6 +81,7 @@ func (c *Client) at(to target) *endpoint {
 	e.quotas = varvev1connect.NewQuotaServiceClient(calls, to.base, o...)
 	e.consumers = varvev1connect.NewConsumerServiceClient(calls, to.base, o...)
 	e.stats = varvev1connect.NewStatsServiceClient(calls, to.base, o...)
+	e.tables = varvev1connect.NewTableServiceClient(calls, to.base, o...)
 	e.health = varvev1connect.NewHealthServiceClient(calls, to.base, o...)
 	e.recovery = varvev1connect.NewRecoveryServiceClient(calls, to.base, o...)
 	e.tokens = varvev1connect.NewTokenServiceClient(calls, to.base, o...)

@@ -80,6 +80,16 @@ func sentinelOf(r varvev1.Reason) error {
 		return ErrExhausted
 	case varvev1.Reason_REASON_UNAVAILABLE:
 		return ErrUnavailable
+	case varvev1.Reason_REASON_KEY_NOT_FOUND:
+		return ErrKeyNotFound
+	case varvev1.Reason_REASON_KEY_EXISTS:
+		return ErrKeyExists
+	case varvev1.Reason_REASON_VERSION_MISMATCH:
+		return ErrVersionMismatch
+	case varvev1.Reason_REASON_NOT_A_COUNTER:
+		return ErrNotCounter
+	case varvev1.Reason_REASON_COUNTER_OVERFLOW:
+		return ErrCounterOverflow
 	case varvev1.Reason_REASON_CORRUPT:
 		return ErrCorrupt
 	case varvev1.Reason_REASON_CONFLICT:

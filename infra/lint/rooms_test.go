@@ -68,8 +68,9 @@ var rooms = []room{
 	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},
 
 	{path: "services/internal/group", may: []string{"meta", "meta/entry"}},
+	{path: "services/internal/table", may: []string{"meta", "meta/catalog", "sdk/batch", "services/internal/reader"}, tests: []string{"meta/entry"}},
 	{path: "services/internal/access", may: []string{"meta", "meta/catalog"}, tests: fakes},
-	{path: "services/internal/api", may: []string{"services/internal/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/access", "services/internal/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/health", "services/internal/reader", "services/internal/replica", "services/internal/snapshot"}, tests: slices.Concat(lower, fakes)},
+	{path: "services/internal/api", may: []string{"services/internal/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/access", "services/internal/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/health", "services/internal/reader", "services/internal/replica", "services/internal/snapshot", "services/internal/table"}, tests: slices.Concat(lower, fakes)},
 	{path: "services/internal/edge", may: []string{"services/internal/budget", "services/internal/parse", "services/internal/quota", "meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker", "services/internal/control", "services/internal/health"})},
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/record", may: []string{"sdk", "sdk/batch", "sdk/proto/..."}},

@@ -7,6 +7,14 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 )
 
+// Views is [batch.Codec.Views] within the bound.
+func (c *batchCodec) Views(data []byte, each func(*batch.View) bool) error {
+	if c.enter(data) {
+		defer c.leave()
+	}
+	return c.Codec.Views(data, each)
+}
+
 // requireKeys refuses a batch for a compacted stream if one of its records has no key.
 func (s Records) requireKeys(t *target, data []byte) error {
 	if !t.Config.Compact {

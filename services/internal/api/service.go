@@ -27,6 +27,8 @@ type Options struct {
 	Now        func() time.Time
 	// Throttle is the longest time that an append waits for space in the logs. The default is 30 s.
 	Throttle time.Duration
+	// TableMemory limits the keys of all tables that this broker leads. Zero means no limit.
+	TableMemory int64
 	// Presigner lets clients fetch archived records from the bucket. If it is nil, they fetch
 	// them from this broker.
 	Presigner bucket.Presigner
@@ -46,6 +48,7 @@ type Service struct {
 	Records    Records
 	Groups     Groups
 	Consumers  Consumers
+	Tables     Tables
 	Namespaces Namespaces
 	Streams    Streams
 	Shards     Shards
@@ -100,6 +103,7 @@ func New(o Options) *Service {
 
 		Records: Records{core: c, codec: newBatchCodec()}, Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c},
 		Shards: Shards{c}, Snapshots: Snapshots{c}, Cluster: Cluster{c}, Stats: Stats{c},
+		Tables: newTables(c),
 		Tokens: Tokens{c},
 		Quotas: Quotas{c},
 		core:   c, drain: drain,

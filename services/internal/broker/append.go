@@ -30,6 +30,8 @@ type Append struct {
 	Pool *batch.Pool
 	// Via, unless nil, spares looking the shard up.
 	Via *Shortcut
+
+	term *Term // The term that makes this append; its hold does not apply to it.
 }
 
 // Shortcut remembers where appends to one shard go. The zero value is ready; not safe for
@@ -89,6 +91,9 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 		return meta.Invalidf("batch has %d bytes: the maximum is %d", len(a.Batch), entry.MaxPayload)
 	}
 	size, level, began := len(a.Batch), a.Level, b.events.latency.now()
+	if err := b.terms.await(ctx, id, &a); err != nil {
+		return err
+	}
 	s, room := b.admitNow(id, a.Via, int64(size))
 	if s == nil {
 		var err error

@@ -22,6 +22,9 @@ func newCollector(b *Broker) *gc.Collector {
 
 // noteServing records whether the replica serves, and tells the collector of a new epoch. s.mu is held.
 func (s *shard) noteServing(st *replica.Status) {
+	if !st.Serving {
+		s.endTerm()
+	}
 	if was := s.serving.Swap(st.Serving); was || !st.Serving {
 		return
 	}

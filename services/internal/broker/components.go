@@ -30,6 +30,7 @@ type components struct {
 	upkeep      *upkeep.Checkpointer
 	eraser      *upkeep.Eraser
 	housekeeper *upkeep.Housekeeper
+	terms       terms
 	hibernated  hibernatedStates
 }
 

@@ -320,6 +320,7 @@ func (s *shard) finish(why error) {
 	s.gone = why
 	s.archive.End()
 	s.serving.Store(false)
+	s.endTerm()
 	for id, done := range s.wait.all() {
 		done(replica.Answer{ID: id, Err: why, Applied: replica.AppliedUnknown})
 	}

@@ -80,9 +80,9 @@ func completeArgument(cmd *cobra.Command, args []string, typed string) ([]string
 		return nil, cobra.ShellCompDirectiveFilterDirs
 	case strings.Contains(word, "FILE"), strings.Contains(word, "WORKLOAD"):
 		return nil, cobra.ShellCompDirectiveDefault
-	case strings.Contains(word, "STREAM") && cmd.Name() == "create":
+	case (strings.Contains(word, "STREAM") || strings.Contains(word, "TABLE")) && cmd.Name() == "create":
 		names = namespacePrefixes
-	case strings.Contains(word, "STREAM"):
+	case strings.Contains(word, "STREAM"), strings.Contains(word, "TABLE"):
 		names = streamNames
 	case strings.Contains(word, "NAMESPACE") && cmd.Name() != "create":
 		names = namespaceNames

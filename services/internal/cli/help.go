@@ -16,7 +16,7 @@ func groupCommands(root *cobra.Command) {
 	const other = "Other"
 	for _, group := range []struct{ task, commands string }{
 		{"Server", "dev server doctor probe cert token"},
-		{"Record", "append read tail consume trim fence"},
+		{"Record", "append read tail consume trim fence kv"},
 		{"Stream", "stream ls rm namespace quota group"},
 		{"Cluster", "top cluster shard feature clock bench"},
 		{"Backup and Recovery", "snapshot restore fsck wal segment"},

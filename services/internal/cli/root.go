@@ -69,6 +69,7 @@ object storage.`,
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), consumeCommand(), trimCommand(), fenceCommand(),
 		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(),
 		certCommand(), tokenCommand(), contextCommand(), versionCommand(),
+		kvCommand(),
 		lsCommand(), rmCommand(), topCommand(),
 	)
 	root.AddCommand(serverCommands()...)

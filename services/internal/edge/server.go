@@ -83,7 +83,7 @@ var services = []string{
 	varvev1connect.QuotaServiceName,
 	varvev1connect.ConsumerServiceName,
 	varvev1connect.StreamServiceName, varvev1connect.CatalogServiceName, varvev1connect.ClusterServiceName, varvev1connect.GroupServiceName,
-	varvev1connect.HealthServiceName, varvev1connect.RecoveryServiceName, varvev1connect.StatsServiceName,
+	varvev1connect.HealthServiceName, varvev1connect.RecoveryServiceName, varvev1connect.StatsServiceName, varvev1connect.TableServiceName,
 	varvev1connect.TokenServiceName,
 }
 
@@ -104,6 +104,7 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewGroupServiceHandler(&groupService{s}, options...))
 	mount(varvev1connect.NewQuotaServiceHandler(&quotaService{s}, options...))
 	mount(varvev1connect.NewConsumerServiceHandler(&consumerService{s}, options...))
+	mount(varvev1connect.NewTableServiceHandler(&tableService{s}, options...))
 	mount(varvev1connect.NewCatalogServiceHandler(&catalogService{s}, options...))
 	mount(varvev1connect.NewClusterServiceHandler(&clusterService{s}, options...))
 	mount(varvev1connect.NewHealthServiceHandler(&healthService{s}, options...))

@@ -122,9 +122,11 @@ func (s *server) openEdge() {
 	if s.cfg.DirectReads {
 		o.Presigner = b.Bucket.Presigner
 	}
+	o.TableMemory = int64(s.cfg.MemoryLimit / 8)
 	service := api.New(o)
 	n.Group.Go("groups", service.RunGroups)
 	n.Registry.MustRegister(service.GroupMetrics()...)
+	n.Registry.MustRegister(service.TableMetrics()...)
 	s.edge = edge.New(edge.Options{Service: service, Peers: peers, Logger: s.log, Registry: n.Registry, Arriving: s.cfg.RequestMemory()})
 	s.monitor.Store(service.Monitor())
 	n.runQuotas(service)

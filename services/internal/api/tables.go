@@ -1,0 +1,201 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/quota"
+	"github.com/varve-io/varve/services/internal/table"
+)
+
+// Tables holds the operations on the keys of tables. A table is a compacted stream.
+type Tables struct {
+	*core
+	tables *table.Service
+}
+
+// The types of package table that protocols need.
+type (
+	KeyOp      = table.Op
+	KeyOpKind  = table.Kind
+	KeyResult  = table.Result
+	TableEntry = table.Entry
+)
+
+// maxKeyOps bounds the operations of one [KeysRequest].
+const maxKeyOps = 1000
+
+// TableForwarder is the part of a [Forwarder] that runs table operations on a shard's leader.
+type TableForwarder interface {
+	ExecuteKeys(context.Context, KeysRequest) ([]KeyResult, error)
+	ListKeys(context.Context, ListKeysRequest) (KeyPage, error)
+	WatchKeys(context.Context, WatchRequest) (WatchPage, error)
+}
+
+func newTables(c *core) Tables {
+	return Tables{c, table.New(table.Options{Host: tableHost{c.broker}, Memory: c.opts.TableMemory, Now: c.opts.Now, Views: newBatchCodec().Views})}
+}
+
+// TableMetrics returns the metrics of the tables that this broker leads.
+func (s *Service) TableMetrics() []prometheus.Collector { return s.Tables.tables.Collectors() }
+
+// tableHost implements [table.Host].
+type tableHost struct{ broker *broker.Broker }
+
+func (h tableHost) Lead(ctx context.Context, id meta.ShardID) (table.Shard, error) {
+	term, err := h.broker.Term(ctx, id)
+	return tableShard{term}, err
+}
+
+func (h tableHost) EarliestTime() (meta.Micros, bool) { return h.broker.Clock().EarliestTime() }
+
+// tableShard implements [table.Shard].
+type tableShard struct{ *broker.Term }
+
+func (s tableShard) Open(ctx context.Context) (table.Cursor, error) { return s.Term.Open(ctx) }
+
+// KeysRequest runs operations on keys of one shard. They are either all gets or all writes.
+type KeysRequest struct {
+	Table StreamRef
+	Ops   []KeyOp
+	// Redirect makes the request fail with [ClassNotLeader] instead of being forwarded.
+	Redirect bool
+}
+
+func (r *KeysRequest) only(kind table.Kind) bool {
+	return !slices.ContainsFunc(r.Ops, func(op KeyOp) bool { return op.Kind != kind })
+}
+
+// Execute returns one result for each operation. Gets need the verb read, and writes the verb
+// append. An add needs both, because it returns the counter.
+func (s Tables) Execute(ctx context.Context, p access.Principal, r KeysRequest) (results []KeyResult, err error) {
+	defer s.complete(ctx, &err)
+	verb := access.Append
+	if r.only(table.Get) {
+		verb = access.Read
+	}
+	n, want, err := s.authorizeStream(ctx, p, verb, r.Table)
+	if err == nil && slices.ContainsFunc(r.Ops, func(op KeyOp) bool { return op.Kind == table.Add }) {
+		err = s.authorizeName(ctx, p, access.Read, n)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if len(r.Ops) == 0 || len(r.Ops) > maxKeyOps {
+		return nil, meta.Invalidf("the batch has %d operations: use 1 to %d", len(r.Ops), maxKeyOps)
+	}
+	if r.Redirect {
+		ctx = WithoutForwarding(ctx)
+	}
+	return onTable(ctx, s, n, want, func(t *target) ([]KeyResult, error) {
+		if err := s.admitKeys(ctx, n.Namespace, &r); err != nil {
+			return nil, err
+		}
+		results, err := s.tables.Execute(ctx, t.tableShard(batch.ShardOf(r.Ops[0].Key, int(t.Shards))), r.Ops)
+		size := 0
+		for i := range results {
+			results[i].Err, size = classifyTable(results[i].Err), size+len(results[i].Value)
+		}
+		if tenant := s.quotas.Tenant(n.Namespace); tenant != nil && err == nil {
+			tenant.Charge(quota.BytesOut, int64(size))
+			tenant.Charge(quota.Requests, int64(len(results)-1)) // Each operation counts as a request.
+		}
+		return orForwardTable(ctx, s, p, results, err, func(leader TableForwarder) ([]KeyResult, error) { return leader.ExecuteKeys(ctx, r) })
+	})
+}
+
+// admitKeys waits until the namespace's quota allows the operations. Deletes are accepted at the
+// limit of stored bytes, because compaction then frees space.
+func (s Tables) admitKeys(ctx context.Context, namespace string, r *KeysRequest) error {
+	tenant := s.quotas.Tenant(namespace)
+	if tenant == nil || r.only(table.Get) {
+		return s.admitOut(ctx, namespace)
+	}
+	size := 0
+	for i := range r.Ops {
+		size += len(r.Ops[i].Key) + len(r.Ops[i].Value)
+	}
+	if r.only(table.Delete) {
+		return withCall(ctx, func(call *Call) error { return call.Wait(ctx, tenant, quota.BytesIn, int64(size)) })
+	}
+	return s.chargeIn(ctx, namespace, size)
+}
+
+// chargeEntries charges entries that this broker has read.
+func (s Tables) chargeEntries(namespace string, entries []TableEntry) {
+	size := 0
+	for _, e := range entries {
+		size += len(e.Key) + len(e.Value)
+	}
+	s.chargeOut(namespace, size)
+}
+
+// onTable resolves a table for an authorized caller and runs an operation on it. It never creates
+// a stream. If the caller names no incarnation and the cached one was deleted, it tries once more.
+func onTable[T any](ctx context.Context, s Tables, n meta.StreamName, want meta.Incarnation, run func(*target) (T, error)) (out T, err error) {
+	for retried := false; ; retried = true {
+		t, err := s.resolve(ctx, access.Describe, n, want)
+		if err != nil {
+			return out, err
+		}
+		if !t.Config.Compact {
+			err = meta.Invalidf("stream %s is not a table, because it is not compacted: create a table with `varve kv create`", n)
+		} else if out, err = run(&t); err == nil || !deletedAndNotApplied(err) {
+			return out, t.explain(classifyTable(err))
+		}
+		if want != 0 || retried {
+			return out, t.explain(err)
+		}
+		s.broker.Streams().Forget(n)
+	}
+}
+
+func (t *target) tableShard(n uint32) *table.Config {
+	return &table.Config{ID: t.Shard(n), Shards: t.Shards, StreamConfig: t.Effective}
+}
+
+// pinned returns a reference to exactly this incarnation.
+func (t *target) pinned() StreamRef {
+	return StreamRef{Name: t.Name.String(), Incarnation: new(t.Incarnation)}
+}
+
+// orForwardTable is [orForward] for a table operation.
+func orForwardTable[T any](ctx context.Context, s Tables, p access.Principal, local T, err error, call func(TableForwarder) (T, error)) (T, error) {
+	return orForward(ctx, s.core, p, local, err, func(f Forwarder) (T, error) {
+		leader, ok := f.(TableForwarder)
+		if !ok {
+			return local, ErrNotDelivered
+		}
+		return call(leader)
+	})
+}
+
+var tableClasses = []struct {
+	is    error
+	class Class
+}{
+	{table.ErrKeyNotFound, ClassKeyNotFound},
+	{table.ErrKeyExists, ClassKeyExists},
+	{table.ErrVersionMismatch, ClassVersionMismatch},
+	{table.ErrNotCounter, ClassNotCounter},
+	{table.ErrOverflow, ClassCounterOverflow},
+	{table.ErrFull, ClassExhausted},
+}
+
+// classifyTable turns the refusals of package table into failures that are not retried, and
+// returns other errors unchanged.
+func classifyTable(err error) error {
+	for _, c := range tableClasses {
+		if errors.Is(err, c.is) {
+			return &Failure{Class: c.class, Message: err.Error(), MayHaveApplied: IsOutcomeUnknown(err)}
+		}
+	}
+	return err
+}

@@ -1,0 +1,310 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/unit"
+)
+
+const (
+	ttlHeader = "varve-ttl"
+	// scanBytes is the size of the pages in which the log is read.
+	scanBytes = 1 << 20
+	// overflowPause is how long a shard whose keys do not fit is refused without another attempt.
+	overflowPause = 30 * time.Second
+)
+
+// leader is the table of one shard during one term.
+type leader struct {
+	service *Service
+	shard   Shard
+	number  uint64
+	config  atomic.Pointer[Config]
+
+	// turn holds a token while a goroutine applies records, or decides writes and so needs the
+	// index to stay as it is. The fields of state change only with both the turn and mu.
+	turn chan struct{}
+
+	mu sync.Mutex
+	state
+	closed   bool
+	overflow overflow
+	counted  struct{ keys, bytes int64 } // The share of this index in the service's totals.
+	writer   writer
+}
+
+// state is what follows from the records below next.
+type state struct {
+	index   index
+	answers answers
+	next    meta.Offset
+	start   meta.Offset // The shard's first offset.
+	// lostBelow is the first offset after the last trim that may have removed keys.
+	lostBelow meta.Offset
+
+	built   bool    // The index has reached the end of the log at some time.
+	current instant // When it last had, or else when the build began.
+	doubted bool    // Some deadlines are too late, because the clock was in doubt.
+}
+
+// overflow records that plain appends have stored far more keys than the index may hold.
+type overflow struct {
+	err   error
+	until instant
+	limit int64
+	start meta.Offset
+}
+
+func (l *leader) version(offset meta.Offset) string {
+	id := l.config.Load().ID
+	return Version{id.Incarnation, l.shard.Lineage(), id.Shard, offset}.String()
+}
+
+func (l *leader) errEnded() error {
+	return meta.Errorf(meta.ErrUnavailable, "shard %s: its leader has changed: try again", l.config.Load().ID)
+}
+
+func (l *leader) close() {
+	l.turn <- struct{}{} // Whoever has the turn stops soon, because the term has ended.
+	defer l.endTurn()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.closed = true
+	l.reset(0)
+}
+
+func (l *leader) takeTurn(ctx context.Context) error {
+	select {
+	case l.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return meta.Errorf(meta.ErrUnavailable, "shard %s: timed out waiting for the table's index: %w", l.config.Load().ID, context.Cause(ctx))
+	}
+}
+
+func (l *leader) endTurn() { <-l.turn }
+
+// reset empties the index, so that it is built again. The caller has the turn and holds l.mu.
+func (l *leader) reset(start meta.Offset) {
+	l.state = state{next: start, start: start, lostBelow: start, current: l.service.now()}
+	l.changed()
+}
+
+// changed updates the totals and the expiry timer. The caller holds l.mu.
+func (l *leader) changed() {
+	l.service.bytes.Add(l.index.bytes - l.counted.bytes)
+	l.service.metrics.keys.Add(float64(l.index.count - l.counted.keys))
+	l.counted.keys, l.counted.bytes = l.index.count, l.index.bytes
+	l.scheduleExpiry()
+}
+
+// inspect calls f under l.mu, with an index that covers everything that this broker knew to be
+// committed when inspect was called.
+func (l *leader) inspect(ctx context.Context, f func()) error {
+	ends := l.shard.Ends()
+	l.mu.Lock()
+	if l.built && l.next >= ends.Tail && l.start >= ends.Start && !l.clockAccepted() {
+		defer l.mu.Unlock()
+		f()
+		return nil
+	}
+	l.mu.Unlock()
+	if err := l.takeTurn(ctx); err != nil {
+		return err
+	}
+	defer l.endTurn()
+	if err := l.catchUp(ctx); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f()
+	return nil
+}
+
+// clockAccepted reports whether the deadlines can now be computed better than they were.
+func (l *leader) clockAccepted() bool {
+	if !l.doubted {
+		return false
+	}
+	_, verified := l.service.opts.Host.EarliestTime()
+	return verified
+}
+
+// catchUp applies the committed records that the index lacks. The caller has the turn. The
+// progress of a call that fails is kept.
+func (l *leader) catchUp(ctx context.Context) error {
+	c, ends, began := l.config.Load(), l.shard.Ends(), l.service.now()
+	l.mu.Lock()
+	closed, o := l.closed, l.overflow
+	if l.current == 0 || l.next < ends.Start || l.clockAccepted() {
+		l.reset(ends.Start)
+	} else if l.start < ends.Start {
+		if l.start = ends.Start; l.index.trim(ends.Start) {
+			l.lostBelow = ends.Start
+			l.changed()
+		}
+	}
+	l.mu.Unlock()
+	if closed {
+		return l.errEnded()
+	}
+	if began < o.until && o.limit == c.IndexBytes && o.start == ends.Start {
+		return o.err
+	}
+	if l.next < ends.Tail {
+		if err := l.applyLog(ctx, ends.Tail); err != nil {
+			return err
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.built {
+		l.built = true
+		l.service.metrics.builds.Observe(time.Duration(l.service.now() - l.current).Seconds())
+		l.scheduleExpiry()
+	}
+	l.current = began
+	return nil
+}
+
+// applyLog applies the records up to at least the given tail. The caller has the turn.
+func (l *leader) applyLog(ctx context.Context, tail meta.Offset) error {
+	ctx, cancel := l.bounded(ctx)
+	defer cancel()
+	cursor, err := l.shard.Open(ctx)
+	if err != nil {
+		return err
+	}
+	defer cursor.Close()
+	// Compaction may have removed deletes that an index this old has not seen.
+	stale := l.next > l.start && time.Duration(l.service.now()-l.current) >= l.config.Load().DeleteRetention
+	for l.next < tail {
+		page, err := cursor.Read(ctx, l.next, scanBytes)
+		if err == nil && (ctx.Err() != nil || page.Next <= l.next) {
+			err = l.errEnded()
+		}
+		if err != nil {
+			return l.readFailed(err)
+		}
+		l.mu.Lock()
+		gap := false
+		for _, e := range page.Entries {
+			gap = gap || e.Offset > l.next
+			if err = l.apply(e.Payload, e.Time); err != nil {
+				break
+			}
+		}
+		if err == nil {
+			gap, l.next = gap || l.next < page.Next, page.Next
+		}
+		if gap && stale {
+			stale = false
+			l.reset(l.start)
+		}
+		l.mu.Unlock()
+		cursor.Release()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// bounded returns a context that also ends with the term.
+func (l *leader) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(l.shard.Context(), cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
+}
+
+// readFailed makes the error of a read retryable if the shard has changed during the read.
+func (l *leader) readFailed(err error) error {
+	if _, trimmed := errors.AsType[*meta.OffsetOutOfRange](err); trimmed {
+		return meta.Errorf(meta.ErrUnavailable, "shard %s was trimmed while its table was read: try again", l.config.Load().ID)
+	}
+	if l.shard.Context().Err() != nil && !errors.Is(err, meta.ErrDeleted) {
+		return l.errEnded()
+	}
+	return err
+}
+
+// age returns how long ago, at least, a record was appended.
+func (l *leader) age(appended meta.Micros) (_ instant, verified bool) {
+	now, verified := l.service.opts.Host.EarliestTime()
+	return instant(min(max(now-appended, 0), meta.Micros(maxTTL.Microseconds()))) * instant(time.Microsecond), verified
+}
+
+// deadlineOf returns when a record of the given age expires, or 0 if it does not.
+func deadlineOf(r *batch.View, now, age instant) instant {
+	ms, ok := parseDecimal(r.Header(ttlHeader))
+	if !ok || ms == 0 || ms > uint64(maxTTL.Milliseconds()) {
+		return 0
+	}
+	return max(now+instant(ms)*instant(time.Millisecond)-age, 1)
+}
+
+// apply applies the records of a committed batch from l.next on. The caller has the turn and
+// holds l.mu.
+func (l *leader) apply(data []byte, appended meta.Micros) error {
+	c, now := l.config.Load(), l.service.now()
+	age, verified := l.age(appended)
+	forget := now + instant(requestLifetime) - age
+	err := l.service.opts.Views(data, func(r *batch.View) bool {
+		offset := meta.Offset(r.Offset)
+		if offset < l.next {
+			return true
+		}
+		l.next = offset + 1
+		switch {
+		case !c.holds(r.Key):
+			l.service.metrics.ignored.Inc()
+			return true
+		case r.Value == nil:
+			l.index.delete(r.Key)
+		default:
+			deadline := deadlineOf(r, now, age)
+			l.doubted = l.doubted || deadline > now && !verified
+			l.index.put(r.Key, location{offset, len(r.Value), deadline})
+		}
+		if forget > now {
+			if req, ok := parseRequest(r.Header(meta.RequestHeader)); ok {
+				sum, _ := parseCounter(r.Value) // Only the answer to an add uses it.
+				l.answers.remember(req.id, answer{content: req.content, sequence: req.sequence, offset: offset, sum: sum, forget: forget}, now)
+			}
+		}
+		return true
+	})
+	l.changed()
+	if err != nil {
+		return meta.Errorf(meta.ErrCorrupt, "shard %s: the batch at offset %d: %v", c.ID, l.next, err)
+	}
+	return l.checkOverflow(c, now)
+}
+
+// checkOverflow gives up an index that plain appends have grown to twice a limit.
+func (l *leader) checkOverflow(c *Config, now instant) error {
+	const margin = 1 << 20
+	var err error
+	switch all := l.service.opts.Memory; {
+	case l.index.bytes > 2*c.IndexBytes+margin:
+		err = meta.Errorf(ErrFull, "shard %d of table %s has more keys than fit in twice its index of %s: raise the limit with `varve stream update --index-bytes`, or trim the stream",
+			c.ID.Shard, c.ID.Stream, unit.Size(uint64(c.IndexBytes)))
+	case all > 0 && l.service.bytes.Load() > 2*all && l.index.bytes > margin:
+		err = meta.Errorf(ErrFull, "the keys of shard %d of table %s do not fit in the memory of its leader: give the broker more memory, or add brokers", c.ID.Shard, c.ID.Stream)
+	default:
+		return nil
+	}
+	l.overflow = overflow{err, now + instant(overflowPause), c.IndexBytes, l.start}
+	l.reset(l.start)
+	return err
+}

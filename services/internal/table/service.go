@@ -1,0 +1,161 @@
+package table
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/reader"
+)
+
+// Host is the broker as a [Service] sees it.
+type Host interface {
+	// Lead makes this broker the leader of a shard. It returns equal values throughout a term.
+	// The error is a [meta.NotLeader] if another broker leads the shard.
+	Lead(ctx context.Context, id meta.ShardID) (Shard, error)
+	// EarliestTime returns a time that has certainly come, and reports whether the wall clock is verified.
+	EarliestTime() (_ meta.Micros, verified bool)
+}
+
+// Shard is a shard during one term of this broker's leadership.
+type Shard interface {
+	// Context ends with the term.
+	Context() context.Context
+	// Lineage returns the shard's lineage.
+	Lineage() meta.Lineage
+	// Go runs f in a goroutine that the broker owns.
+	Go(f func())
+
+	// Confirm checks with a majority of the replicas that the term has not ended.
+	Confirm(ctx context.Context) error
+	// Ends returns the committed ends that this broker knows.
+	Ends() reader.Ends
+	// Open returns a cursor on the committed records.
+	Open(ctx context.Context) (Cursor, error)
+	// Wait returns when the shard has a record at the offset, or when ctx ends.
+	Wait(ctx context.Context, offset meta.Offset) error
+
+	// Append stores a batch if expected is the next offset, and otherwise fails with a
+	// [meta.ConditionFailed]. It calls proposed once the batch has its place in the log.
+	Append(ctx context.Context, batch []byte, expected meta.Offset, proposed func()) (appendTime meta.Micros, err error)
+	// Drain returns when the entries that are in the log now are committed.
+	Drain(ctx context.Context) error
+	// Hold makes other appends wait until release is first called.
+	Hold() (release func())
+}
+
+// Cursor is the part of a [reader.Cursor] that a table uses.
+type Cursor interface {
+	Read(ctx context.Context, from meta.Offset, maxBytes int) (reader.Page, error)
+	Release()
+	Close()
+}
+
+// Config describes one shard of a table.
+type Config struct {
+	ID                   meta.ShardID
+	Shards               uint32
+	catalog.StreamConfig // The settings that are in effect.
+}
+
+// holds reports whether a key can be part of the shard's table.
+func (c *Config) holds(key []byte) bool {
+	return len(key) > 0 && len(key) <= MaxKey && (c.Shards == 1 || batch.ShardOf(key, int(c.Shards)) == c.ID.Shard)
+}
+
+// Options configure a [Service]. Only Memory is optional.
+type Options struct {
+	Host Host
+	Now  func() time.Time // Gives the create time of records.
+	// Views is [batch.Codec.Views], which the caller may bound in its use of memory.
+	Views func(data []byte, each func(*batch.View) bool) error
+	// Memory limits the keys of all indexes together, as [Config.IndexBytes] does for one. Zero
+	// means no limit.
+	Memory int64
+}
+
+// Service runs the operations on the table shards that one broker leads. It is safe for concurrent use.
+type Service struct {
+	opts    Options
+	began   time.Time
+	codec   batch.Codec
+	cache   cache
+	metrics metrics
+	bytes   atomic.Int64 // The cost of the keys in all indexes.
+
+	mu      sync.Mutex
+	leaders map[Shard]*leader
+	created uint64 // The number of leaders so far.
+}
+
+// New returns a service. It starts no goroutine.
+func New(o Options) *Service {
+	s := &Service{opts: o, began: time.Now(), leaders: map[Shard]*leader{}}
+	s.metrics.init(s)
+	return s
+}
+
+func (s *Service) now() instant { return instant(time.Since(s.began)) + 1 }
+
+// lead returns the state of a shard's current term.
+func (s *Service) lead(ctx context.Context, c *Config) (*leader, error) {
+	shard, err := s.opts.Host.Lead(ctx, c.ID)
+	if err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.leaders[shard]
+	if l == nil {
+		s.created++
+		l = &leader{service: s, shard: shard, number: s.created, turn: make(chan struct{}, 1)}
+		s.leaders[shard] = l
+		context.AfterFunc(shard.Context(), func() { s.drop(l) })
+	}
+	l.config.Store(c)
+	return l, nil
+}
+
+// drop frees the memory of a term that has ended.
+func (s *Service) drop(l *leader) {
+	s.mu.Lock()
+	delete(s.leaders, l.shard)
+	last := len(s.leaders) == 0
+	s.mu.Unlock()
+	l.close()
+	if last {
+		s.cache.clear()
+	}
+}
+
+// Execute runs operations on keys of one shard, and returns one result for each. They must be all
+// gets or all writes. An error means that no operation has a result, and writes may have been
+// applied only if the error says so.
+func (s *Service) Execute(ctx context.Context, c *Config, ops []Op) ([]Result, error) {
+	gets := ops[0].Kind == Get
+	if slices.ContainsFunc(ops, func(op Op) bool { return (op.Kind == Get) != gets }) {
+		return nil, meta.Invalidf("the batch has both gets and writes: send them separately")
+	}
+	results := make([]Result, len(ops))
+	for i := range ops {
+		results[i].Err = ops[i].validate(c)
+	}
+	if slices.ContainsFunc(results, func(r Result) bool { return r.Err == nil }) {
+		l, err := s.lead(ctx, c)
+		if err == nil && gets {
+			err = l.get(ctx, ops, results)
+		} else if err == nil {
+			err = l.write(ctx, ops, results)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	s.metrics.count(ops, results)
+	return results, nil
+}
