@@ -1,0 +1,80 @@
+package example_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"time"
+
+	"github.com/varve-io/varve/sdk"
+)
+
+// This example uses a table for a lock, a counter and a list.
+func ExampleTable() {
+	ctx := context.Background()
+	client, stop := connect()
+	defer stop()
+
+	table, err := client.CreateTable(ctx, "jobs")
+	if err != nil {
+		log.Fatal(err)
+	}
+	version, err := table.Put(ctx, "lock", []byte("host-1"), sdk.IfAbsent(), sdk.TTL(time.Hour))
+	if err != nil {
+		log.Fatal(err)
+	}
+	if _, err := table.Put(ctx, "lock", []byte("host-2"), sdk.IfAbsent()); errors.Is(err, sdk.ErrKeyExists) {
+		fmt.Println("the lock is taken")
+	}
+	if _, err := table.Add(ctx, "runs", 1); err != nil {
+		log.Fatal(err)
+	}
+	// The version makes sure that this does not release a lock that has expired and was taken again.
+	if err := table.Delete(ctx, "lock", sdk.IfVersion(version)); err != nil {
+		log.Fatal(err)
+	}
+	for entry, err := range table.List(ctx, "") {
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Printf("%s = %s\n", entry.Key, entry.Value)
+	}
+	// Output:
+	// the lock is taken
+	// runs = 1
+}
+
+// This example keeps a copy of a table in a map. A real program would go on after the first
+// WatchSynced, to receive the changes.
+func ExampleTable_Watch() {
+	ctx := context.Background()
+	client, stop := connect()
+	defer stop()
+
+	table, err := client.CreateTable(ctx, "config")
+	if err != nil {
+		log.Fatal(err)
+	}
+	if _, err := table.Put(ctx, "color", []byte("green")); err != nil {
+		log.Fatal(err)
+	}
+	config := map[string]string{}
+	for event, err := range table.Watch(ctx, sdk.WatchOptions{Current: true}) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		switch event.Kind {
+		case sdk.WatchPut:
+			config[event.Key] = string(event.Value)
+		case sdk.WatchDelete:
+			delete(config, event.Key)
+		case sdk.WatchReset:
+			clear(config)
+		case sdk.WatchSynced:
+			fmt.Println(config)
+			return
+		}
+	}
+	// Output: map[color:green]
+}
