@@ -1,0 +1,293 @@
+package cli_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/dynamicpb"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/link"
+	"github.com/varve-io/varve/tiering"
+)
+
+// callRules says what each call needs when it names the namespace a and the stream a/b. A new call
+// needs its name in one of these lines. Any scope on an object allows describing it.
+func callRules() [][2]string {
+	return [][2]string{
+		{"append:a/b", "Append AppendSession"},
+		{"read:a/b", "Read ReadSession LocateSegments CheckTail"},
+		{"consume:a/b", "CommitPositions ListPositions"},
+		{"manage:a/b", "Trim Fence CreateStream UpdateStream DeleteStream"},
+		{"manage:a", "CreateNamespace UpdateNamespace DeleteNamespace"},
+		{"describe:a/b", "GetStream GetStreamStats"},
+		{"describe:a", "GetNamespace ListStreams ListStreamStats"},
+		{"tokens:*", "CreateToken ListTokens EnableToken GetToken RevokeToken"},
+		{"cluster:*", "DescribeShard AbandonShard MoveShard ListWaitingShards RepairShard"},
+		{"cluster:*", "ClusterStatus ListBrokers DrainBroker ListFeatures FinalizeFeature Inherit"},
+		{"cluster:*", "ListCatalogMembers AddCatalogMember RemoveCatalogMember"},
+		{"cluster:*", "CreateSnapshot ListSnapshots DeleteSnapshot UndeleteStream"},
+		{"cluster:*", "GetClusterHealth ConfirmClock MeasureRates"},
+		{anyToken, "ListNamespaces CreateJwt"},
+		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats ResetRootToken"},
+	}
+}
+
+// The rules that are not scopes.
+const (
+	anyToken = "any token"
+	noClient = "no client's token"
+	everyone = "no token"
+)
+
+// exampleRequest returns a request whose name fields hold the objects of [callRules].
+func exampleRequest(d protoreflect.MessageDescriptor) *dynamicpb.Message {
+	values := map[protoreflect.Name]string{"stream": "a/b", "streams": "a/b", "namespace": "a", "group": "g", "queue": "g", "id": "root.other"}
+	m := dynamicpb.NewMessage(d)
+	for i := range d.Fields().Len() {
+		switch f := d.Fields().Get(i); {
+		case f.Kind() == protoreflect.StringKind && values[f.Name()] != "" && f.IsList():
+			m.Mutable(f).List().Append(protoreflect.ValueOfString(values[f.Name()]))
+		case f.Kind() == protoreflect.StringKind && values[f.Name()] != "":
+			m.Set(f, protoreflect.ValueOfString(values[f.Name()]))
+		case f.Message() != nil && (f.Name() == "open" || f.Name() == "read"):
+			m.Set(f, protoreflect.ValueOfMessage(exampleRequest(f.Message())))
+		}
+	}
+	return m
+}
+
+// An attempt makes one request with a token. It returns the code of a refusal, or 0 for any other
+// outcome, and the refusal's text.
+type attempt func(token string) (connect.Code, string)
+
+func h2cClient(t *testing.T) *http.Client {
+	transport := &http.Transport{Protocols: new(http.Protocols)}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	t.Cleanup(transport.CloseIdleConnections)
+	return &http.Client{Transport: transport}
+}
+
+// callAttempt uses gRPC, in which all kinds of call look alike.
+func callAttempt(t *testing.T, client *http.Client, address string, m protoreflect.MethodDescriptor) attempt {
+	url := "http://" + address + "/" + string(m.Parent().FullName()) + "/" + string(m.Name())
+	return func(token string) (connect.Code, string) {
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		stream := connect.NewClient[dynamicpb.Message, emptypb.Empty](client, url, connect.WithGRPC()).CallBidiStream(ctx)
+		defer func() { _ = stream.CloseResponse() }()
+		if token != "" {
+			stream.RequestHeader().Set("Authorization", "Bearer "+token)
+		}
+		_, _ = stream.Send(exampleRequest(m.Input())), stream.CloseRequest() // Receive reports a failure.
+		_, err := stream.Receive()
+		if code := connect.CodeOf(err); code == connect.CodeUnauthenticated || code == connect.CodePermissionDenied || code == connect.CodeUnimplemented {
+			return code, err.Error()
+		}
+		return 0, ""
+	}
+}
+
+func routeAttempt(t *testing.T, address, path string, header http.Header) attempt {
+	return func(token string) (connect.Code, string) {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address+path, nil)
+		noErrors(t, err)
+		if maps.Copy(r.Header, header); token != "" {
+			r.Header.Set("Authorization", "Bearer "+token)
+		}
+		response, err := http.DefaultClient.Do(r)
+		noErrors(t, err)
+		defer func() { _ = response.Body.Close() }()
+		code := map[int]connect.Code{http.StatusUnauthorized: connect.CodeUnauthenticated, http.StatusForbidden: connect.CodePermissionDenied}[response.StatusCode]
+		if code == 0 {
+			return 0, ""
+		}
+		text, _ := io.ReadAll(response.Body)
+		return code, string(text)
+	}
+}
+
+// scopesFor returns a scope that satisfies a rule, and sets of scopes that come close.
+func scopesFor(rule string) (right string, wrong []string) {
+	verb, target, _ := strings.Cut(rule, ":")
+	otherVerbs := strings.Join(slices.DeleteFunc(strings.Fields("read append consume manage tokens cluster"), func(v string) bool { return v == verb }), ",") + ":*"
+	const nearStream, nearNamespace = "all:a/bc all:a/b/* all:ab all:b/b", "all:ab all:b/a"
+	switch {
+	case rule == anyToken || rule == everyone:
+		return "read:elsewhere", nil
+	case rule == noClient:
+		return "", []string{"all:*"}
+	case rule == "describe:a":
+		return "append:a/b", []string{nearNamespace}
+	case verb == "describe":
+		return "append:a/b", []string{nearStream}
+	case verb == "tokens":
+		return rule, []string{otherVerbs}
+	case target == "a":
+		return rule, []string{otherVerbs, nearNamespace + " all:a/*"}
+	case target == "*":
+		return rule, []string{otherVerbs, "all:a"}
+	}
+	return rule, []string{otherVerbs, nearStream}
+}
+
+func TestEveryCallAndRouteHasAnAccessRule(t *testing.T) {
+	s := startWithTokens(t)
+	type entry struct {
+		name, rule string
+		try        attempt
+	}
+	rules, client := map[string]string{}, h2cClient(t)
+	for _, line := range callRules() {
+		for name := range strings.FieldsSeq(line[1]) {
+			rules[name] = line[0]
+		}
+	}
+	var entries []entry
+	unused := maps.Clone(rules)
+	for file := range protoregistry.GlobalFiles.RangeFiles {
+		for i := 0; file.Package() == "varve.v1" && i < file.Services().Len(); i++ {
+			for j, methods := 0, file.Services().Get(i).Methods(); j < methods.Len(); j++ {
+				m := methods.Get(j)
+				if rules[string(m.Name())] == "" {
+					t.Errorf("%s has no line in callRules", m.FullName())
+					continue
+				}
+				delete(unused, string(m.Name()))
+				entries = append(entries, entry{string(m.FullName()), rules[string(m.Name())], callAttempt(t, client, s.address, m)})
+			}
+		}
+	}
+	if len(unused) > 0 {
+		t.Errorf("rules without a call: %v", unused)
+	}
+	upgrade := http.Header{"Connection": {"Upgrade"}, "Upgrade": {"varve-link/1"}, "Varve-Silence-Ms": {"20000"}}
+	segment := tiering.SegmentKey{Shard: meta.ShardID{Stream: meta.StreamName{Namespace: "a", Name: "b"}, Incarnation: 1}, Lineage: 1, Epoch: 1, Base: 1, ID: [16]byte{1}}
+	for _, route := range []struct {
+		path, rule string
+		header     http.Header
+	}{
+		{"/healthz", everyone, nil},
+		{"/readyz", everyone, nil},
+		{"/grpc.health.v1.Health/Check", everyone, nil},
+		{"/metrics", "cluster:*", nil},
+		{"/" + segment.String(), "read:a/b", http.Header{"Range": {"bytes=0-9"}}},
+		{link.AppendPath, anyToken, upgrade}, // The link's sessions are checked below.
+		{"/varve.v1.PeerService/link", noClient, upgrade},
+		{"/varve.v1.PeerService/probe", noClient, nil},
+		{"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", anyToken, nil},
+		{"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", anyToken, nil},
+		{link.BrokersPath, anyToken, http.Header{link.RelayHeader: {"other"}}},
+		{"/a/route/that/is/added/later", anyToken, nil},
+	} {
+		entries = append(entries, entry{"GET " + route.path, route.rule, routeAttempt(t, s.address, route.path, route.header)})
+	}
+	entries = append(entries, entry{"a session on a link", "append:a/b", linkAttempt(t, s.address)})
+	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.name, b.name) })
+
+	invalid := invalidTokens(t, s)
+	tokens := map[string]string{}
+	tokenFor := func(scopes string) string {
+		if tokens[scopes] == "" {
+			tokens[scopes] = s.issue(s.root, "", scopes, 0)
+		}
+		return tokens[scopes]
+	}
+	refusals := func() (texts []string) {
+		for _, e := range entries {
+			_, wrong := scopesFor(e.rule)
+			for _, scopes := range wrong {
+				code, text := e.try(tokenFor(scopes))
+				if texts = append(texts, text); code != connect.CodePermissionDenied {
+					t.Errorf("%s with %s: code = %v, want permission_denied", e.name, scopes, code)
+				}
+			}
+		}
+		return texts
+	}
+	before := refusals()
+	_, err := s.dial(s.root).CreateStream(t.Context(), "a/b")
+	noErrors(t, err)
+	s.issue(s.root, "other", "read:a", 0)
+	if after := refusals(); !slices.Equal(before, after) {
+		t.Errorf("refusals reveal that the objects exist:\nbefore: %q\nafter:  %q", before, after)
+	}
+	for _, e := range entries {
+		for kind, token := range invalid {
+			if code, text := e.try(token); (code == connect.CodeUnauthenticated) == (e.rule == everyone) || token != "" && strings.Contains(text, token) {
+				t.Errorf("%s, which needs %s, with %s: code = %v, %s", e.name, e.rule, kind, code, text)
+			}
+		}
+		if right, _ := scopesFor(e.rule); right != "" {
+			if code, text := e.try(tokenFor(right)); code != 0 {
+				t.Errorf("%s with %s was refused: %s", e.name, right, text)
+			}
+		}
+	}
+	s.stop()
+	checkAuditLog(t, s, rules, append(slices.Collect(maps.Values(tokens)), slices.Collect(maps.Values(invalid))...))
+}
+
+// invalidTokens returns credentials that had every right, or never had any.
+func invalidTokens(t *testing.T, s *tokenServer) map[string]string {
+	revoked := s.issue(s.root, "revoked", "all:*", 0)
+	invalid := map[string]string{
+		"no token": "", "an unknown token": "varve_tok_unknown", "a revoked token": revoked,
+		"a token under a revoked one": s.issue(revoked, "", "all:*", 0), "the JWT of a revoked token": s.jwt(revoked, 0),
+		"an expired JWT": s.jwt(s.root, time.Second), "an expired token": s.issue(s.root, "expired", "all:*", time.Second),
+	}
+	root := s.dial(s.root)
+	_, err := root.RevokeToken(t.Context(), "revoked")
+	noErrors(t, err)
+	for {
+		token, err := root.Token(t.Context(), "expired")
+		if noErrors(t, err); token.GetExpired() {
+			return invalid
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+}
+
+// checkAuditLog checks that the log names a token for every administrative call, and no secret.
+func checkAuditLog(t *testing.T, s *tokenServer, rules map[string]string, secrets []string) {
+	log := s.err.String()
+	for name, rule := range rules {
+		verb, _, _ := strings.Cut(rule, ":")
+		if logged := strings.Contains(log, "/"+name+" token=root."); !logged && (verb == "manage" || verb == "cluster" || verb == "tokens") || logged && verb == "append" {
+			t.Errorf("%s, which needs %s, has an audit line = %t", name, rule, logged)
+		}
+	}
+	has(t, log, "DeleteStream token=root.", " object=a/b outcome=denied", " object=a/b outcome=ok", "RevokeToken token=root revoked=root.revoked outcome=ok")
+	for _, secret := range append(secrets, s.root) {
+		if secret != "" && strings.Contains(log, secret) {
+			t.Errorf("the log contains the secret %s", secret)
+		}
+	}
+}
+
+// linkAttempt opens an append session on a link.
+func linkAttempt(t *testing.T, address string) attempt {
+	return func(token string) (connect.Code, string) {
+		conn, refusal, err := openLinkSession(t, address, token)
+		if errors.Is(err, link.ErrRefused) && strings.Contains(err.Error(), "401") {
+			return connect.CodeUnauthenticated, ""
+		}
+		noErrors(t, err)
+		conn.Close()
+		if strings.HasSuffix(refusal.GetReason().String(), "PERMISSION_DENIED") {
+			return connect.CodePermissionDenied, refusal.GetMessage()
+		}
+		return 0, ""
+	}
+}
