@@ -6,10 +6,8 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 )
 
 // The prefixes by which people and secret scanners recognize a credential.
@@ -54,21 +52,6 @@ func (d digest) String() string { return hex.EncodeToString(d[:]) }
 type index [sha256.Size / 2]byte
 
 func (d digest) index() index { return index(d[:len(index{})]) }
-
-// ReadRootToken reads a root token that an operator supplies. No error quotes the file's content.
-func ReadRootToken(path string) (string, error) {
-	const shortest, longest = 32, 512
-	data, err := os.ReadFile(path)
-	if failure, ok := errors.AsType[*os.PathError](err); ok {
-		// The path is not quoted, because it may be a token that was given in its place.
-		return "", fmt.Errorf("cannot read the file: %w", failure.Err)
-	}
-	secret := strings.TrimSpace(string(data))
-	if len(secret) < shortest || len(secret) > longest || strings.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return "", fmt.Errorf("%s must hold one word of %d to %d ASCII characters: write it with \"varve token generate\"", path, shortest, longest)
-	}
-	return secret, nil
-}
 
 // WriteSecret atomically replaces a file with one that holds a secret and has mode 0600.
 func WriteSecret(path, secret string) error {

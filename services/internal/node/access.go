@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 
 	"github.com/varve-io/varve/meta"
@@ -23,26 +22,11 @@ func (n *Node) newAuthority() *access.Authority {
 	})
 }
 
-// suppliedRootToken returns the content of --root-token-file, or "" if the flag is not set.
-func suppliedRootToken(cfg *run.Config) (string, error) {
-	if cfg.Auth.RootTokenFile == "" {
-		return "", nil
-	}
-	if !cfg.AuthEnabled() {
-		return "", &run.UsageError{Err: fmt.Errorf("--root-token-file is set, but tokens are off: add --auth")}
-	}
-	secret, err := access.ReadRootToken(cfg.Auth.RootTokenFile)
-	if err != nil {
-		return "", &run.UsageError{Err: fmt.Errorf("--root-token-file: %w", err)}
-	}
-	return secret, nil
-}
-
 // openAccess reads the tokens and creates the root token. It comes before the broker opens, so
 // that other brokers know this one's credential when it first calls them.
 func (n *Node) openAccess(ctx context.Context) error {
 	cfg := n.opts.Config
-	supplied, err := suppliedRootToken(cfg)
+	supplied, err := cfg.SuppliedRootToken()
 	if err != nil || n.Authority == nil {
 		return err
 	}

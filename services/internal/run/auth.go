@@ -2,6 +2,8 @@ package run
 
 import (
 	"errors"
+	"fmt"
+	"os"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -61,3 +63,26 @@ func (c *Config) AuthMode() AuthMode {
 
 // AuthEnabled reports whether the server checks tokens.
 func (c *Config) AuthEnabled() bool { return c.AuthMode() != AuthOff }
+
+// SuppliedRootToken returns the content of --root-token-file, or "" if the flag is not set. No
+// error quotes the content.
+func (c *Config) SuppliedRootToken() (string, error) {
+	const shortest, longest = 32, 512
+	path := c.Auth.RootTokenFile
+	if path == "" {
+		return "", nil
+	}
+	if !c.AuthEnabled() {
+		return "", errors.New("--root-token-file is set, but tokens are off: add --auth")
+	}
+	data, err := os.ReadFile(path)
+	if failure, ok := errors.AsType[*os.PathError](err); ok {
+		// The path is not quoted, because it may be a token that was given in its place.
+		return "", fmt.Errorf("cannot read --root-token-file: %w", failure.Err)
+	}
+	secret := strings.TrimSpace(string(data))
+	if len(secret) < shortest || len(secret) > longest || strings.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return "", fmt.Errorf("--root-token-file %s must hold one word of %d to %d ASCII characters: write it with \"varve token generate\"", path, shortest, longest)
+	}
+	return secret, nil
+}

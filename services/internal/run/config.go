@@ -124,6 +124,9 @@ func (c *Config) validate() error {
 	if err := c.Catalog.validate(c); err != nil {
 		return err
 	}
+	if _, err := c.SuppliedRootToken(); err != nil {
+		return err
+	}
 	if err := checkAdvertise(c.Advertise); err != nil {
 		return err
 	}
