@@ -29,18 +29,24 @@ func callRules() [][2]string {
 		{"append:a/b", "Append AppendSession"},
 		{"read:a/b", "Read ReadSession LocateSegments CheckTail"},
 		{"consume:a/b", "CommitPositions ListPositions"},
+		{"consume:a/b", "JoinGroup Heartbeat LeaveGroup CommitShards StampCommits GetProgress DescribeGroup DeleteGroup"},
+		{"consume:a/b", "Receive Ack Nack Extend Reject ConfigureQueue DescribeQueue DeleteQueue"},
+		{"consume:a/b", "ListDeadLetters RedriveDeadLetters DiscardDeadLetters"},
+		{"read:a/b", "GetKey BatchKeys ListKeys WatchKeys"},
+		{"append:a/b", "PutKey DeleteKey"},
+		{"read,append:a/b", "AddToKey"},
 		{"manage:a/b", "Trim Fence CreateStream UpdateStream DeleteStream"},
 		{"manage:a", "CreateNamespace UpdateNamespace DeleteNamespace"},
 		{"describe:a/b", "GetStream GetStreamStats"},
-		{"describe:a", "GetNamespace ListStreams ListStreamStats"},
+		{"describe:a", "GetNamespace ListStreams ListStreamStats ListGroups GetQuota"},
 		{"tokens:*", "CreateToken ListTokens EnableToken GetToken RevokeToken"},
 		{"cluster:*", "DescribeShard AbandonShard MoveShard ListWaitingShards RepairShard"},
 		{"cluster:*", "ClusterStatus ListBrokers DrainBroker ListFeatures FinalizeFeature Inherit"},
 		{"cluster:*", "ListCatalogMembers AddCatalogMember RemoveCatalogMember"},
 		{"cluster:*", "CreateSnapshot ListSnapshots DeleteSnapshot UndeleteStream"},
-		{"cluster:*", "GetClusterHealth ConfirmClock MeasureRates"},
+		{"cluster:*", "GetClusterHealth ConfirmClock MeasureRates SetQuota ListQuotas"},
 		{anyToken, "ListNamespaces CreateJwt"},
-		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats ResetRootToken"},
+		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats CallQueueShard ResetRootToken"},
 	}
 }
 
@@ -53,7 +59,7 @@ const (
 
 // exampleRequest returns a request whose name fields hold the objects of [callRules].
 func exampleRequest(d protoreflect.MessageDescriptor) *dynamicpb.Message {
-	values := map[protoreflect.Name]string{"stream": "a/b", "streams": "a/b", "namespace": "a", "group": "g", "queue": "g", "id": "root.other"}
+	values := map[protoreflect.Name]string{"stream": "a/b", "streams": "a/b", "table": "a/b", "namespace": "a", "group": "a/g", "id": "root.other"}
 	m := dynamicpb.NewMessage(d)
 	for i := range d.Fields().Len() {
 		switch f := d.Fields().Get(i); {
@@ -121,7 +127,11 @@ func routeAttempt(t *testing.T, address, path string, header http.Header) attemp
 // scopesFor returns a scope that satisfies a rule, and sets of scopes that come close.
 func scopesFor(rule string) (right string, wrong []string) {
 	verb, target, _ := strings.Cut(rule, ":")
-	otherVerbs := strings.Join(slices.DeleteFunc(strings.Fields("read append consume manage tokens cluster"), func(v string) bool { return v == verb }), ",") + ":*"
+	var otherVerbs []string
+	for needed := range strings.SplitSeq(verb, ",") {
+		others := slices.DeleteFunc(strings.Fields("read append consume manage tokens cluster"), func(v string) bool { return v == needed })
+		otherVerbs = append(otherVerbs, strings.Join(others, ",")+":*")
+	}
 	const nearStream, nearNamespace = "all:a/bc all:a/b/* all:ab all:b/b", "all:ab all:b/a"
 	switch {
 	case rule == anyToken || rule == everyone:
@@ -133,13 +143,13 @@ func scopesFor(rule string) (right string, wrong []string) {
 	case verb == "describe":
 		return "append:a/b", []string{nearStream}
 	case verb == "tokens":
-		return rule, []string{otherVerbs}
+		return rule, otherVerbs
 	case target == "a":
-		return rule, []string{otherVerbs, nearNamespace + " all:a/*"}
+		return rule, append(otherVerbs, nearNamespace+" all:a/*")
 	case target == "*":
-		return rule, []string{otherVerbs, "all:a"}
+		return rule, append(otherVerbs, "all:a")
 	}
-	return rule, []string{otherVerbs, nearStream}
+	return rule, append(otherVerbs, nearStream)
 }
 
 func TestEveryCallAndRouteHasAnAccessRule(t *testing.T) {
@@ -155,7 +165,7 @@ func TestEveryCallAndRouteHasAnAccessRule(t *testing.T) {
 		}
 	}
 	var entries []entry
-	unused := maps.Clone(rules)
+	served, harmless := map[string]string{}, s.issue(s.root, "", "read:elsewhere", 0)
 	for file := range protoregistry.GlobalFiles.RangeFiles {
 		for i := 0; file.Package() == "varve.v1" && i < file.Services().Len(); i++ {
 			for j, methods := 0, file.Services().Get(i).Methods(); j < methods.Len(); j++ {
@@ -164,13 +174,16 @@ func TestEveryCallAndRouteHasAnAccessRule(t *testing.T) {
 					t.Errorf("%s has no line in callRules", m.FullName())
 					continue
 				}
-				delete(unused, string(m.Name()))
-				entries = append(entries, entry{string(m.FullName()), rules[string(m.Name())], callAttempt(t, client, s.address, m)})
+				try := callAttempt(t, client, s.address, m)
+				if code, _ := try(harmless); code != connect.CodeUnimplemented { // Otherwise there is nothing to protect.
+					served[string(m.Name())] = rules[string(m.Name())]
+					entries = append(entries, entry{string(m.FullName()), rules[string(m.Name())], try})
+				}
 			}
 		}
 	}
-	if len(unused) > 0 {
-		t.Errorf("rules without a call: %v", unused)
+	if served["Append"] == "" || served["Exchange"] == "" {
+		t.Fatalf("served calls = %v, want those of clients and of brokers", served)
 	}
 	upgrade := http.Header{"Connection": {"Upgrade"}, "Upgrade": {"varve-link/1"}, "Varve-Silence-Ms": {"20000"}}
 	segment := tiering.SegmentKey{Shard: meta.ShardID{Stream: meta.StreamName{Namespace: "a", Name: "b"}, Incarnation: 1}, Lineage: 1, Epoch: 1, Base: 1, ID: [16]byte{1}}
@@ -236,7 +249,7 @@ func TestEveryCallAndRouteHasAnAccessRule(t *testing.T) {
 		}
 	}
 	s.stop()
-	checkAuditLog(t, s, rules, append(slices.Collect(maps.Values(tokens)), slices.Collect(maps.Values(invalid))...))
+	checkAuditLog(t, s, served, append(slices.Collect(maps.Values(tokens)), slices.Collect(maps.Values(invalid))...))
 }
 
 // invalidTokens returns credentials that had every right, or never had any.

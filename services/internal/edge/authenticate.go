@@ -15,9 +15,13 @@ import (
 	"github.com/varve-io/varve/services/internal/access"
 )
 
-// revokedGrace is how long a client may take to accept the error that ends its call after a
-// revocation. Then the call is cut, because a stalled client would keep it open.
-const revokedGrace = time.Second
+// maxOpenBody bounds the body of a request that needs no credential, so that such requests cannot
+// use up the memory for arriving requests.
+const maxOpenBody = 1 << 10
+
+// refusalGrace is how long a client may take to accept a refusal, or the error that ends its call
+// after a revocation. Then the call is cut, because a stalled client would keep it open.
+const refusalGrace = time.Second
 
 // authenticate refuses a request without a valid credential before its body is read, and ends the
 // request when the credential ends. Every path needs a credential unless [Server.open] says
@@ -31,7 +35,9 @@ func (s *Server) authenticate(next http.Handler) http.Handler {
 		p := principalIn(r.Header)
 		if s.open(r, p, cluster) {
 			r.Header.Del(link.VersionHeader) // It asks for the addresses of the brokers.
-			next.ServeHTTP(w, r)
+			limited := *r
+			limited.Body = http.MaxBytesReader(w, r.Body, maxOpenBody)
+			next.ServeHTTP(w, &limited)
 			return
 		}
 		ctx, release, err := s.api.Admit(r.Context(), p)
@@ -44,7 +50,7 @@ func (s *Server) authenticate(next http.Handler) http.Handler {
 		defer c.end()
 		defer context.AfterFunc(ctx, func() {
 			if access.Revoked(ctx) != nil {
-				time.AfterFunc(revokedGrace, func() { c.endReads(); c.endWrites() }) // They do nothing once the call is over.
+				time.AfterFunc(refusalGrace, func() { c.endReads(); c.endWrites() }) // They do nothing once the call is over.
 			}
 		})()
 		next.ServeHTTP(w, r.WithContext(ctx))
@@ -87,6 +93,9 @@ func Require(authority *access.Authority, verb access.Verb, next http.Handler) h
 
 // refuseCaller answers with an error of the authority, in the protocol of the request.
 func refuseCaller(w http.ResponseWriter, r *http.Request, err error) {
+	if r.ProtoMajor == 1 && r.ContentLength != 0 { // The server discards the body, and must not wait long for it.
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(refusalGrace))
+	}
 	if errors.Is(err, meta.ErrUnauthenticated) {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="varve"`)
 	}
