@@ -34,6 +34,12 @@ func sessionCall(ctx context.Context) (_ context.Context, opened func(error)) {
 	}
 }
 
+// InFlight returns the number of unanswered batches to announce to the client. It is below
+// [MaxInFlight] for a namespace that is over its rate.
+func (a *AppendSession) InFlight() uint32 {
+	return uint32(a.records.quotas.Tenant(a.id.Stream.Namespace).InFlight(MaxInFlight))
+}
+
 // charge charges a batch once. It returns broker.ErrWouldWait if it must wait and may not.
 func (a *AppendSession) charge(ctx context.Context, data []byte, sl *slot, wait bool) (err error) {
 	t := a.records.quotas.Tenant(a.id.Stream.Namespace)

@@ -116,8 +116,8 @@ func TestProducerOverItsRateLosesNothingAndStallsNobody(t *testing.T) {
 				if got := w.values("a/b"); !slices.Equal(got, values) {
 					t.Errorf("the stream has %d records, want all %d once and in order", len(got), records)
 				}
-				if u := usageOf(t, client, "bytes_in"); u.GetDelayed() == 0 {
-					t.Errorf("usage = %v, want delayed batches", u)
+				if u := usageOf(t, client, "bytes_in"); u.GetDelayed() == 0 || u.GetRefused() > 2*records {
+					t.Errorf("usage = %v, want delayed batches, and few that are sent in vain", u)
 				}
 			})
 		})

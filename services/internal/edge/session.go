@@ -72,7 +72,7 @@ func (s *Server) openSession(ctx context.Context, p access.Principal, r *varvev1
 	}
 	incarnation, lineage, shards := session.Binding()
 	return session, &varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Opened{Opened: &varvev1.AppendSessionOpened{
-		Incarnation: uint64(incarnation), Lineage: uint64(lineage), Shards: shards, MaxInFlight: api.MaxInFlight,
+		Incarnation: uint64(incarnation), Lineage: uint64(lineage), Shards: shards, MaxInFlight: session.InFlight(),
 	}}}, nil
 }
 

@@ -50,9 +50,10 @@ const averaged = 5 * time.Second
 // meter is the state of one resource.
 type meter struct {
 	Usage
-	limit   uint64
-	balance float64   // Tokens of a rate. It is negative in debt.
-	updated time.Time // Of balance and Current.
+	limit     uint64
+	balance   float64   // Tokens of a rate. It is negative in debt.
+	updated   time.Time // Of balance and Current.
+	refusedAt time.Time // When a request was last refused for this rate.
 }
 
 // advance brings a rate up to date.
@@ -166,6 +167,7 @@ func (t *Tenant) reserve(r Resource, n int64, patience time.Duration) (time.Dura
 func (t *Tenant) throttled(r Resource, delay time.Duration) error {
 	m := &t.meters[r]
 	m.Refused++
+	m.refusedAt = time.Now()
 	limit := fmt.Sprintf("%d %s", m.limit, r)
 	switch r {
 	case BytesIn:
@@ -216,6 +218,24 @@ func (t *Tenant) Batch(n int64, patience time.Duration, repeatable bool) (time.D
 	requests.take(1, forRequests)
 	requests.count(1)
 	return max(forBytes, forRequests), nil
+}
+
+// InFlight returns how many unanswered batches a new append session should allow itself, at most
+// the given number. A client sends all of them again after a refusal, so a namespace that was
+// refused lately gets only as many as its rates can take. The tenant may be nil.
+func (t *Tenant) InFlight(most uint64) uint64 {
+	if t == nil {
+		return most
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	// A batch of the usual size is a quarter of a megabyte, so both allow a quarter of a second.
+	for r, perBatch := range map[Resource]uint64{BytesIn: 1 << 20, Requests: 4} {
+		if m := &t.meters[r]; m.limit > 0 && time.Since(m.refusedAt) < time.Minute {
+			most = min(most, max(1, m.limit/perBatch))
+		}
+	}
+	return most
 }
 
 // connect counts a call on a connection.
