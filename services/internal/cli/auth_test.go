@@ -2,8 +2,10 @@ package cli_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -233,6 +235,41 @@ func TestClusterWithTokens(t *testing.T) {
 		}
 		if time.Now().After(end) {
 			t.Fatalf("a broker without a catalog still accepts tokens: %v", err)
+		}
+	}
+}
+
+func TestRevocationCutsAReaderThatHasStalled(t *testing.T) {
+	s := startWithTokens(t)
+	root, token := s.dial(s.root), s.issue(s.root, "reader", "read:a", 0)
+	for range 32 { // More than the connection's buffers hold.
+		value := make([]byte, 512<<10)
+		_, _ = rand.Read(value) // It never fails.
+		_, err := root.Append(t.Context(), "a/b", []sdk.Record{{Value: value}})
+		noErrors(t, err)
+	}
+	streams := varvev1connect.NewStreamServiceClient(withToken{next: h2cClient(t).Transport, token: token}, "http://"+s.address)
+	session, err := streams.ReadSession(t.Context(), &varvev1.ReadSessionRequest{Read: &varvev1.ReadRequest{
+		Stream: "a/b", Follow: true, Start: &varvev1.ReadRequest_FromStart{FromStart: true},
+	}})
+	if noErrors(t, err); !session.Receive() {
+		t.Fatal(session.Err())
+	}
+	defer func() { _ = session.Close() }()
+	_, err = root.RevokeToken(t.Context(), "reader")
+	noErrors(t, err)
+	// The write timeout of a minute would end the session too, so the wait is shorter than that.
+	const want = `varve_rpc_failures_total{code="unauthenticated",procedure="/varve.v1.StreamService/ReadSession"} 1`
+	metrics := &http.Client{Transport: withToken{next: http.DefaultTransport, token: s.root}}
+	for end := time.Now().Add(45 * time.Second); ; time.Sleep(100 * time.Millisecond) {
+		response, err := metrics.Get("http://" + s.address + "/metrics")
+		noErrors(t, err)
+		text, err := io.ReadAll(response.Body)
+		if noErrors(t, err, response.Body.Close()); strings.Contains(string(text), want) {
+			return
+		}
+		if time.Now().After(end) {
+			t.Fatalf("the metrics never showed %s", want)
 		}
 	}
 }

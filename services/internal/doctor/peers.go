@@ -60,7 +60,9 @@ func (e *examination) checkServer(ctx context.Context) string {
 		return ""
 	}
 	cluster, err := e.checkCluster(ctx, strings.Join(ready, ","))
-	if err != nil {
+	if errors.Is(err, sdk.ErrDenied) || errors.Is(err, sdk.ErrUnauthenticated) {
+		e.add(check, Warning, "Give a token with the verb cluster, with --token-file or VARVE_TOKEN.", "the shards and brokers were not checked: %v", err)
+	} else if err != nil {
 		e.add(check, Failed, statusAdvice, "cannot get the state of the cluster: %v", err)
 	}
 	return cluster
