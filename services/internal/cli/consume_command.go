@@ -64,11 +64,19 @@ record is not committed and varve exits 1, so the shard's next owner gets the sa
 }
 
 func (f *consumeFlags) check(cmd *cobra.Command) error {
-	if err := loadExclusive(cmd, [2]string{"template", "format"}, [2]string{"template", "json"}, [2]string{"template", "key-separator"},
-		[2]string{"exec", "format"}, [2]string{"exec", "template"}, [2]string{"exec", "key-separator"}, [2]string{"exec", "delimiter"}); err != nil {
+	flags := cmd.Flags()
+	for _, name := range []string{"format", "template", "key-separator", "delimiter"} {
+		if flags.Changed(name) && flags.Changed("exec") {
+			return usage("--%s cannot be used with --exec, whose command gets the value as it is", name)
+		}
+	}
+	if flags.Changed("format") && !flags.Changed("json") {
+		flags.Lookup("json").Changed = true // The command line takes precedence over VARVE_JSON.
+	}
+	if err := loadExclusive(cmd, [2]string{"template", "format"}, [2]string{"template", "json"}, [2]string{"template", "key-separator"}); err != nil {
 		return err
 	}
-	switch changed := cmd.Flags().Changed; {
+	switch changed := flags.Changed; {
 	case f.group == "":
 		return usage("--group is missing: name the consumer group, or use \"varve read\" to read without one")
 	case changed("exec") && strings.TrimSpace(f.exec) == "":
