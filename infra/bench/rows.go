@@ -28,6 +28,8 @@ var rows = []row{
 	{name: "cold-scan", pkg: "services/bench", benchmark: "ColdScan", reach: 0.35},
 	{name: "cold-plain", pkg: "services/bench", benchmark: "ColdPlain", reach: 0.6},
 	{name: "cold-presigned", pkg: "services/bench", benchmark: "ColdPresigned", reach: 0.85},
+	{name: "group-read", pkg: "services/bench", benchmark: "GroupRead", reach: 0.9},
+	{name: "group-pause", pkg: "services/bench", benchmark: "GroupPause", reach: 2, most: true},
 	{name: "recovery", pkg: "services/bench", benchmark: "Recovery", reach: 0.5},
 	{name: "idle-memory", pkg: "services/internal/broker", benchmark: "IdleStream", reach: 2048, most: true},
 	{name: "allocations-broker", pkg: "services/internal/broker", benchmark: "Allocations", reach: 0.1, most: true},

@@ -32,7 +32,9 @@
 // wait, three that append on condition of the tail that they saw, one that numbers its own
 // batches and sends each until it is answered, two that follow. In the end everything is read
 // back, the last numbered batches are sent once more and must get their first answers, and
-// package check judges the history.
+// package check judges the history. While brokers are stopped, paused or cut off, three members
+// of a consumer group also keep joining and leaving: no shard may have two owners, and no record
+// may be skipped or delivered after its commit.
 //
 //	clients --> network --> brokers --> disks that forget
 //	               ^           +------> MinIO

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,6 +23,7 @@ const (
 // groupLoad is a producer, and members of one consumer group that keep leaving and joining.
 type groupLoad struct {
 	stream  string
+	name    string
 	admin   *sdk.Client
 	stop    context.CancelFunc // Stops the producer.
 	leave   context.CancelFunc // Stops the members.
@@ -32,11 +34,15 @@ type groupLoad struct {
 	history groupHistory
 }
 
-// startGroupLoad starts the load on a new stream. Its clients are closed with l.
-func startGroupLoad(ctx context.Context, l *Load, scenario string) (*groupLoad, error) {
-	g := &groupLoad{stream: namespace + "/" + scenario + "/group", admin: l.client()}
+// startGroupLoad starts the load on a new stream, in the scenarios that stop, pause or cut off
+// brokers. The caller must call finish before it closes l, which owns the clients.
+func startGroupLoad(ctx context.Context, l *Load, scenario string) (finish func(context.Context) error) {
+	if !slices.Contains([]string{"kill", "pause", "partition", "power", "blackout", "clock", "rolling"}, scenario) {
+		return func(context.Context) error { return nil }
+	}
+	g := &groupLoad{stream: namespace + "/" + scenario + "/group", name: scenario, admin: l.client()}
 	if _, err := g.admin.CreateStream(ctx, g.stream, sdk.CreateOptions{Shards: groupShards}); err != nil {
-		return nil, err
+		return func(context.Context) error { return err }
 	}
 	var writing, reading context.Context
 	writing, g.stop = context.WithCancel(context.Background())
@@ -54,18 +60,18 @@ func startGroupLoad(ctx context.Context, l *Load, scenario string) (*groupLoad, 
 		g.reading.Go(func() {
 			for reading.Err() == nil {
 				stay, cancel := context.WithTimeout(reading, time.Second+time.Duration(random.Int64N(int64(10*time.Second))))
-				g.member(stay, client, scenario)
+				g.member(stay, client)
 				cancel()
 			}
 		})
 	}
-	return g, nil
+	return g.finish
 }
 
 // member is one member until ctx ends. Half of its records are committed at once.
-func (g *groupLoad) member(ctx context.Context, client *sdk.Client, name string) {
+func (g *groupLoad) member(ctx context.Context, client *sdk.Client) {
 	tenures := map[uint32]int{}
-	group := client.Group(g.stream, name, sdk.GroupOptions{
+	group := client.Group(g.stream, g.name, sdk.GroupOptions{
 		SessionTimeout: groupSession,
 		OnAssigned: func(_ context.Context, shards []sdk.Shard) {
 			for _, s := range shards {
@@ -94,12 +100,12 @@ func (g *groupLoad) record(f func(*groupHistory)) {
 }
 
 // finish waits until the group has committed every record, and returns what was wrong.
-func (g *groupLoad) finish(ctx context.Context, name string) error {
+func (g *groupLoad) finish(ctx context.Context) error {
 	g.stop()
 	g.writing.Wait()
 	ctx, cancel := context.WithTimeout(ctx, cluster.Patience)
 	defer cancel()
-	tails, err := g.drained(ctx, name)
+	tails, err := g.drained(ctx)
 	g.leave()
 	g.reading.Wait()
 	if err = errors.Join(err, g.history.verdict(tails)); err != nil {
@@ -109,9 +115,9 @@ func (g *groupLoad) finish(ctx context.Context, name string) error {
 }
 
 // drained returns the next offset of each shard once the group has no lag.
-func (g *groupLoad) drained(ctx context.Context, name string) ([]uint64, error) {
+func (g *groupLoad) drained(ctx context.Context) ([]uint64, error) {
 	for {
-		described, err := g.admin.DescribeGroup(ctx, name, g.stream)
+		described, err := g.admin.DescribeGroup(ctx, g.name, g.stream)
 		if err != nil {
 			return nil, err
 		}

@@ -163,7 +163,10 @@ func (p *Play) second(ctx context.Context) error {
 func (p *Play) third(ctx context.Context) error {
 	old, client := p.sides[len(p.sides)-1], p.load.client
 	defer client.Close()
-	var err error
+	err := leaveGroupBehind(ctx, old.Servers)
+	if err != nil {
+		return err
+	}
 	if p.moment, err = p.snapshot(ctx); err != nil {
 		return err
 	}
@@ -203,6 +206,7 @@ func (p *Play) third(ctx context.Context) error {
 	p.again(ctx)
 	p.judge(ctx, r)
 	p.names(ctx)
+	p.check(groupRestored(ctx, p.load.client), "a consumer group has its position, and none of its members")
 	p.apart(ctx, old, c, r, begin)
 	return old.Close()
 }
@@ -224,6 +228,7 @@ func (p *Play) fourth(ctx context.Context) error {
 		return err
 	}
 	r.gone = nil // as asked
+	p.check(groupRestored(ctx, p.load.client), "a consumer group has its position, and none of its members")
 	p.check(p.moment.same(r.ends), "each stream ends where it did when the snapshot was taken")
 	p.judge(ctx, r)
 	p.names(ctx)

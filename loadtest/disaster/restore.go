@@ -57,7 +57,9 @@ func ends(out string) (map[check.Log]uint64, error) {
 		if err := json.Unmarshal(lines.Bytes(), &s); err != nil {
 			return nil, fmt.Errorf("%q: %w", lines.Text(), err)
 		}
-		all[check.Log{Stream: s.Stream, Incarnation: s.Incarnation, Shard: s.Shard}] = s.Next
+		if s.Stream != groupStream {
+			all[check.Log{Stream: s.Stream, Incarnation: s.Incarnation, Shard: s.Shard}] = s.Next
+		}
 	}
 	return all, nil
 }

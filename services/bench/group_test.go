@@ -69,7 +69,7 @@ func BenchmarkGroupPause(b *testing.B) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	defer cancel()
-	producer := p.client(b).Producer(stream, sdk.ProducerOptions{Partitioner: sdk.ByRecordShard()})
+	producer := p.client(b).Producer(stream, sdk.ProducerOptions{Partitioner: sdk.ByRecordShard})
 	background.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
 			for shard := range uint32(shards) {

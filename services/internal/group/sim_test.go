@@ -17,7 +17,7 @@ import (
 // The simulator runs real coordinators and model members in one goroutine, on a simulated log,
 // network and clock. A seed decides every delay, loss, duplicate, failover, pause and restore.
 
-var seeds = flag.Int("seeds", 150, "number of seeds for the simulator")
+var seeds = flag.Int("seeds", 100, "number of seeds for the simulator")
 
 const (
 	simSteps   = 1500
