@@ -53,9 +53,14 @@ func TestTestsThatNeedTheSystemHaveItsTag(t *testing.T) {
 	tagged := regexp.MustCompile(`(?m)^//go:build (.* && )?system\b`)
 	for _, name := range files(t) {
 		if strings.HasSuffix(name, "_test.go") {
-			if text := readFile(t, name); needsSystem.MatchString(text) && !tagged.MatchString(text) {
+			if text := readFile(t, name); needsSystem.MatchString(text) && !tagged.MatchString(text) && !onlyBenchmarks(text) {
 				t.Errorf("%s needs FUSE, strace or another server: give it the build tag system", name)
 			}
 		}
 	}
+}
+
+// onlyBenchmarks reports whether a test file has benchmarks and no tests. `make test` runs none of it.
+func onlyBenchmarks(text string) bool {
+	return strings.Contains(text, "\nfunc Benchmark") && !strings.Contains(text, "\nfunc Test") && !strings.Contains(text, "\nfunc Fuzz")
 }
