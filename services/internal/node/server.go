@@ -48,6 +48,9 @@ type server struct {
 // or goroutine of the server is left. It needs the real catalog, so o.KV must be nil.
 func Serve(ctx context.Context, o Options, ready func(address string)) (err error) {
 	s := &server{cfg: o.Config, log: o.Logger}
+	if _, err := s.cfg.SuppliedRootToken(); err != nil {
+		return &run.UsageError{Err: err}
+	}
 	source, err := backend.LoadCerts(s.cfg, s.log)
 	if err != nil {
 		return err

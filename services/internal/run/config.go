@@ -124,9 +124,6 @@ func (c *Config) validate() error {
 	if err := c.Catalog.validate(c); err != nil {
 		return err
 	}
-	if _, err := c.SuppliedRootToken(); err != nil {
-		return err
-	}
 	if err := checkAdvertise(c.Advertise); err != nil {
 		return err
 	}
