@@ -40,6 +40,7 @@ type endpoint struct {
 	catalog varvev1connect.CatalogServiceClient
 	cluster varvev1connect.ClusterServiceClient
 	groups  varvev1connect.GroupServiceClient
+	queues  varvev1connect.QueueServiceClient
 	health  varvev1connect.HealthServiceClient
 	stats   varvev1connect.StatsServiceClient
 	quotas  varvev1connect.QuotaServiceClient
@@ -80,6 +81,7 @@ func (c *Client) at(to target) *endpoint {
 	e.groups = varvev1connect.NewGroupServiceClient(calls, to.base, o...)
 	e.quotas = varvev1connect.NewQuotaServiceClient(calls, to.base, o...)
 	e.consumers = varvev1connect.NewConsumerServiceClient(calls, to.base, o...)
+	e.queues = varvev1connect.NewQueueServiceClient(calls, to.base, o...)
 	e.stats = varvev1connect.NewStatsServiceClient(calls, to.base, o...)
 	e.tables = varvev1connect.NewTableServiceClient(calls, to.base, o...)
 	e.health = varvev1connect.NewHealthServiceClient(calls, to.base, o...)

@@ -92,6 +92,8 @@ func sentinelOf(r varvev1.Reason) error {
 		return ErrCounterOverflow
 	case varvev1.Reason_REASON_CORRUPT:
 		return ErrCorrupt
+	case varvev1.Reason_REASON_STALE_RECEIPT:
+		return ErrStaleReceipt
 	case varvev1.Reason_REASON_CONFLICT:
 		return ErrConflict
 	case varvev1.Reason_REASON_PERMISSION_DENIED:

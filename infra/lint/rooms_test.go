@@ -62,7 +62,8 @@ var rooms = []room{
 	{path: "services/internal/credit", may: []string{"meta", "meta/catalog"}},
 	{path: "services/internal/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}},
 	{path: "services/internal/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/archive", "services/internal/replica", "services/internal/run"}},
-	{path: "services/internal/broker", may: slices.Concat(lower, []string{"services/internal/archive", "services/internal/credit", "services/internal/gc", "services/internal/repair", "services/internal/ttlcache", "services/internal/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
+	{path: "services/internal/queue", may: []string{"meta", "meta/entry", "sdk/batch", "services/internal/replica", "services/internal/ttlcache"}},
+	{path: "services/internal/broker", may: slices.Concat(lower, []string{"services/internal/queue", "services/internal/archive", "services/internal/credit", "services/internal/gc", "services/internal/repair", "services/internal/ttlcache", "services/internal/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
 	{path: "services/internal/control", may: lower, tests: fakes},
 
 	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},
@@ -70,7 +71,7 @@ var rooms = []room{
 	{path: "services/internal/group", may: []string{"meta", "meta/entry"}},
 	{path: "services/internal/table", may: []string{"meta", "meta/catalog", "sdk/batch", "services/internal/reader"}, tests: []string{"meta/entry"}},
 	{path: "services/internal/access", may: []string{"meta", "meta/catalog"}, tests: fakes},
-	{path: "services/internal/api", may: []string{"services/internal/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/access", "services/internal/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/health", "services/internal/reader", "services/internal/replica", "services/internal/snapshot", "services/internal/table"}, tests: slices.Concat(lower, fakes)},
+	{path: "services/internal/api", may: []string{"services/internal/ttlcache", "services/internal/queue", "services/internal/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/access", "services/internal/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/health", "services/internal/reader", "services/internal/replica", "services/internal/snapshot", "services/internal/table"}, tests: slices.Concat(lower, fakes)},
 	{path: "services/internal/edge", may: []string{"services/internal/budget", "services/internal/parse", "services/internal/quota", "meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/health"})},
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/record", may: []string{"sdk", "sdk/batch", "sdk/proto/..."}},

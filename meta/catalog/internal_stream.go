@@ -48,6 +48,7 @@ func (e Export) featuresOfNames() (missing []string) {
 	need(FeatureWideNames, e.hasWideName())
 	for _, s := range e.Streams {
 		need(FeatureInternalStreams, s.Name.Internal())
+		need(FeatureGroupState, s.Name.Internal()) // Groups and queues, which own these streams, use both.
 		need(FeatureCompaction, s.Config.Compact)
 	}
 	for _, t := range e.Tombstones {

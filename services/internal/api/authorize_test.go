@@ -55,6 +55,10 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 	for _, name := range strings.Fields("Join Heartbeat Leave Commit StampCommits Progress Describe Delete List") {
 		rules["Consumers."+name] = access.Action{Verb: access.Describe, Namespace: "a"} // Each stream is authorized next.
 	}
+	for _, name := range strings.Fields("Receive Settle Configure Describe Delete ListDeadLetters ResolveDeadLetters") {
+		rules["Queues."+name] = access.Action{Verb: access.Consume, Namespace: "a", Stream: "b"}
+	}
+	rules["Queues.CallShard"] = access.Action{Verb: access.Peer}
 	d, caller := new(denier), access.Bearer("token")
 	service := reflect.ValueOf(api.New(api.Options{Authorizer: d})).Elem()
 	for i := range service.NumField() {

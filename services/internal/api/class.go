@@ -10,6 +10,8 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -51,6 +53,7 @@ const (
 	ClassVersionMismatch              // The write required another version of the key.
 	ClassNotCounter                   // The key's value is not a counter.
 	ClassCounterOverflow              // The counter's sum is out of range.
+	ClassStaleReceipt                 // The lease that a queue's receipt names has ended.
 
 	// NumClasses is the length of a table that is indexed by class.
 	NumClasses
@@ -84,6 +87,8 @@ var sentinels = []struct {
 }{
 	{meta.ErrUnauthenticated, ClassUnauthenticated, false},
 	{meta.ErrDenied, ClassDenied, false},
+	{replica.ErrWrongMode, ClassGroupInUse, false},
+	{queue.ErrStaleReceipt, ClassStaleReceipt, false},
 	{meta.ErrDeleted, ClassDeleted, false},
 	{meta.ErrNotFound, ClassNotFound, false},
 	{meta.ErrExists, ClassExists, false},

@@ -27,6 +27,7 @@ func TestClassify(t *testing.T) {
 		{err: errors.New("unexpected"), class: api.ClassInternal, applied: true},
 		{err: meta.ErrInvalid, class: api.ClassInvalid},
 		{err: batch.ErrInvalid, class: api.ClassInvalid},
+		{err: &api.Failure{Class: api.ClassStaleReceipt}, class: api.ClassStaleReceipt},
 		{err: meta.ErrUnauthenticated, class: api.ClassUnauthenticated},
 		{err: meta.ErrDenied, class: api.ClassDenied},
 		{err: meta.ErrNotFound, class: api.ClassNotFound},

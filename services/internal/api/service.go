@@ -50,6 +50,7 @@ type Service struct {
 	Consumers  Consumers
 	Tables     Tables
 	Namespaces Namespaces
+	Queues     Queues
 	Streams    Streams
 	Shards     Shards
 	Snapshots  Snapshots
@@ -105,6 +106,7 @@ func New(o Options) *Service {
 		Shards: Shards{c}, Snapshots: Snapshots{c}, Cluster: Cluster{c}, Stats: Stats{c},
 		Tables: newTables(c),
 		Tokens: Tokens{c},
+		Queues: newQueues(c),
 		Quotas: Quotas{c},
 		core:   c, drain: drain,
 	}

@@ -37,6 +37,9 @@ func (b *Broker) Delete(ctx context.Context, n meta.StreamName, incarnation meta
 	} else {
 		safe = true
 	}
+	if err := b.deleteDeadLetters(putCtx, n, gone.Stream.Incarnation); err != nil {
+		b.opts.Logger.Warn("the dead letters of a deleted stream remain until its purge", "stream", n.String(), "error", err)
+	}
 	b.purgeSoon()
 	return gone, safe, nil
 }
@@ -44,6 +47,9 @@ func (b *Broker) Delete(ctx context.Context, n meta.StreamName, incarnation meta
 // PurgeWhole has also removed what snapshots keep of a name's deleted streams.
 func (b *Broker) PurgeWhole(ctx context.Context, n meta.StreamName) error {
 	defer b.purgeSoon()
+	if err := b.purgeDeadLetters(ctx, n); err != nil {
+		return err
+	}
 	return b.opts.Catalog.PurgeWhole(ctx, n)
 }
 

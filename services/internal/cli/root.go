@@ -65,7 +65,7 @@ object storage.`,
 	})
 	root.AddCommand(
 		benchCommand(), probeCommand(),
-		quotaCommand(),
+		quotaCommand(), queueCommand(),
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), consumeCommand(), trimCommand(), fenceCommand(),
 		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(),
 		certCommand(), tokenCommand(), contextCommand(), versionCommand(),

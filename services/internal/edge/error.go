@@ -47,6 +47,7 @@ var wireClasses = [api.NumClasses]wireClass{
 	api.ClassUnavailable:     {connect.CodeUnavailable, varvev1.Reason_REASON_UNAVAILABLE},
 	api.ClassTimeout:         {connect.CodeDeadlineExceeded, varvev1.Reason_REASON_UNAVAILABLE},
 	api.ClassCanceled:        {connect.CodeCanceled, varvev1.Reason_REASON_UNAVAILABLE},
+	api.ClassStaleReceipt:    {connect.CodeFailedPrecondition, varvev1.Reason_REASON_STALE_RECEIPT},
 	api.ClassCorrupt:         {connect.CodeDataLoss, varvev1.Reason_REASON_CORRUPT},
 	api.ClassUnknownMember:   {connect.CodeFailedPrecondition, varvev1.Reason_REASON_UNKNOWN_MEMBER},
 	api.ClassNotAssigned:     {connect.CodeFailedPrecondition, varvev1.Reason_REASON_NOT_ASSIGNED},

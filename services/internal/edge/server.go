@@ -73,7 +73,7 @@ func New(o Options) *Server {
 		Name: "varve_rpc_failures_total", Help: "Calls that ended in an error.",
 	}, []string{"procedure", "code"})
 	if o.Registry != nil {
-		o.Registry.MustRegister(s.calls, s.failed)
+		o.Registry.MustRegister(s.calls, s.failed, s.api.QueueMetrics())
 	}
 	s.health = grpchealth.NewStaticChecker(services...)
 	return s
@@ -82,6 +82,7 @@ func New(o Options) *Server {
 var services = []string{
 	varvev1connect.QuotaServiceName,
 	varvev1connect.ConsumerServiceName,
+	varvev1connect.QueueServiceName,
 	varvev1connect.StreamServiceName, varvev1connect.CatalogServiceName, varvev1connect.ClusterServiceName, varvev1connect.GroupServiceName,
 	varvev1connect.HealthServiceName, varvev1connect.RecoveryServiceName, varvev1connect.StatsServiceName, varvev1connect.TableServiceName,
 	varvev1connect.TokenServiceName,
@@ -105,6 +106,8 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewQuotaServiceHandler(&quotaService{s}, options...))
 	mount(varvev1connect.NewConsumerServiceHandler(&consumerService{s}, options...))
 	mount(varvev1connect.NewTableServiceHandler(&tableService{s}, options...))
+	mount(varvev1connect.NewQueueServiceHandler(&queueService{s}, options...))
+	mount(varvev1connect.NewQueuePeerServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewCatalogServiceHandler(&catalogService{s}, options...))
 	mount(varvev1connect.NewClusterServiceHandler(&clusterService{s}, options...))
 	mount(varvev1connect.NewHealthServiceHandler(&healthService{s}, options...))

@@ -57,6 +57,9 @@ type Options struct {
 	Now      func() time.Time // the wall clock; it only schedules audits
 	Logger   *slog.Logger
 	Metrics  prometheus.Registerer
+
+	// DeleteDependents, if set, deletes the internal streams of a deleted incarnation before its purge.
+	DeleteDependents func(context.Context, meta.StreamName, meta.Incarnation) error
 }
 
 const (

@@ -147,6 +147,13 @@ func (p *purger) purge(ctx context.Context, row catalog.PurgeRow) (keptBy []cata
 	if p.opts.Host.MayUpload(row.Stream, row.Incarnation) {
 		return nil, ErrWait
 	}
+	if deleteDependents := p.opts.DeleteDependents; deleteDependents != nil {
+		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+		defer cancel()
+		if err := deleteDependents(ctx, row.Stream, row.Incarnation); err != nil {
+			return nil, err
+		}
+	}
 	total, keptBy, err := p.sweep(ctx, row)
 	if err != nil || total.Kept > 0 {
 		return keptBy, err

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/varve-io/varve/meta"
@@ -44,8 +45,11 @@ func (e *WrongMode) Error() string {
 	return fmt.Sprintf("group %s is a consumer group on this stream, so it cannot be a queue: use another group name, or delete the group", e.Group)
 }
 
-// Is makes the error a [meta.ErrConflict].
-func (e *WrongMode) Is(kind error) bool { return kind == meta.ErrConflict }
+// ErrWrongMode matches every [WrongMode].
+var ErrWrongMode = errors.New("a group cannot be both a queue and a consumer group")
+
+// Is makes the error an [ErrWrongMode].
+func (e *WrongMode) Is(kind error) bool { return kind == ErrWrongMode }
 
 // Unchanged reports whether a [ProposePosition] would succeed without changing the state.
 func (s *State) Unchanged(p *Propose) bool {

@@ -141,6 +141,8 @@ const (
 	Reason_REASON_NOT_ASSIGNED Reason = 31
 	// The consumer group has members, or is a work queue, which rules out the request.
 	Reason_REASON_GROUP_IN_USE Reason = 32
+	// The lease that a queue's receipt names has ended.
+	Reason_REASON_STALE_RECEIPT Reason = 50
 )
 
 // Enum value maps for Reason.
@@ -176,6 +178,7 @@ var (
 		30: "REASON_UNKNOWN_MEMBER",
 		31: "REASON_NOT_ASSIGNED",
 		32: "REASON_GROUP_IN_USE",
+		50: "REASON_STALE_RECEIPT",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED":         0,
@@ -208,6 +211,7 @@ var (
 		"REASON_UNKNOWN_MEMBER":      30,
 		"REASON_NOT_ASSIGNED":        31,
 		"REASON_GROUP_IN_USE":        32,
+		"REASON_STALE_RECEIPT":       50,
 	}
 )
 
@@ -1075,7 +1079,7 @@ const file_varve_v1_error_proto_rawDesc = "" +
 	"\x13APPLIED_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
 	"APPLIED_NO\x10\x01\x12\x13\n" +
-	"\x0fAPPLIED_UNKNOWN\x10\x02*\x88\x06\n" +
+	"\x0fAPPLIED_UNKNOWN\x10\x02*\xa2\x06\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REASON_INVALID_ARGUMENT\x10\x01\x12\x14\n" +
@@ -1107,7 +1111,8 @@ const file_varve_v1_error_proto_rawDesc = "" +
 	"\x17REASON_COUNTER_OVERFLOW\x10,\x12\x19\n" +
 	"\x15REASON_UNKNOWN_MEMBER\x10\x1e\x12\x17\n" +
 	"\x13REASON_NOT_ASSIGNED\x10\x1f\x12\x17\n" +
-	"\x13REASON_GROUP_IN_USE\x10 B6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\x13REASON_GROUP_IN_USE\x10 \x12\x18\n" +
+	"\x14REASON_STALE_RECEIPT\x102B6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
 
 var (
 	file_varve_v1_error_proto_rawDescOnce sync.Once

@@ -1,0 +1,56 @@
+package example_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+
+	"github.com/varve-io/varve/sdk"
+)
+
+// Any number of workers share the records of a stream. A record that cannot be processed becomes a
+// dead letter, which can be redriven once its cause is fixed.
+func Example_queue() {
+	ctx := context.Background()
+	client, stop := connect()
+	defer stop()
+	createStream(client, "emails", 1)
+	appendTo(client, "emails", 0, "ada@example.com", "no address")
+
+	queue := client.Queue("emails", "senders")
+	err := queue.Work(ctx, func(_ context.Context, job *sdk.Job) error {
+		if string(job.Value) == "no address" {
+			return sdk.Reject(errors.New("invalid address")) // Any other error means another attempt.
+		}
+		fmt.Printf("sent to %s in attempt %d\n", job.Value, job.Attempt)
+		return nil
+	}, sdk.WorkOptions{Limit: 2}) // Without a limit, Work runs until ctx ends.
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	for letter, err := range queue.DeadLetters(ctx) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Printf("dead letter from offset %d: %s\n", letter.Offset, letter.Reason)
+	}
+	if _, err := queue.RedriveAll(ctx); err != nil {
+		log.Fatal(err)
+	}
+
+	// Receive gives full control over each job.
+	jobs, err := queue.Receive(ctx, 10, 0)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Printf("redriven: %s\n", jobs[0].Value)
+	if err := queue.Ack(ctx, jobs...); err != nil {
+		log.Fatal(err)
+	}
+	// Output:
+	// sent to ada@example.com in attempt 1
+	// dead letter from offset 1: invalid address
+	// redriven: no address
+}

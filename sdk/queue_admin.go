@@ -1,0 +1,146 @@
+package sdk
+
+import (
+	"context"
+	"iter"
+	"math"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+// QueueSettings are the settings of a queue.
+type QueueSettings struct {
+	// Lease is how long a worker may hold a job without extending it: 100 ms to 12 h, by default 30 s.
+	Lease time.Duration
+	// MaxAttempts is the number of failed attempts after which a record becomes a dead letter: 1 to
+	// 1000, by default 5.
+	MaxAttempts int
+	// MaxUnfinished limits the records of a shard that were delivered and are not finished: 1 to
+	// 100,000, by default 10,000. At the limit, new records wait.
+	MaxUnfinished int
+}
+
+// Configure creates the queue or changes its settings. A zero field keeps its value. It returns
+// all settings.
+func (q *Queue) Configure(ctx context.Context, s QueueSettings) (QueueSettings, error) {
+	op := q.op("configure")
+	if min(s.MaxAttempts, s.MaxUnfinished) < 0 {
+		return QueueSettings{}, invalidf(op, "the limits on attempts and on unfinished records must not be negative")
+	}
+	settings := &varvev1.QueueSettings{
+		Lease: durationpb.New(s.Lease), MaxAttempts: uint32(min(s.MaxAttempts, math.MaxInt32)), MaxUnfinished: uint32(min(s.MaxUnfinished, math.MaxInt32)),
+	}
+	r, err := call(ctx, q.client, op, always, &varvev1.ConfigureQueueRequest{Stream: q.stream, Group: q.group, Settings: settings},
+		func(e *endpoint, ctx context.Context, r *varvev1.ConfigureQueueRequest) (*varvev1.ConfigureQueueResponse, error) {
+			return e.queues.ConfigureQueue(ctx, r)
+		})
+	settings = r.GetSettings()
+	return QueueSettings{Lease: settings.GetLease().AsDuration(), MaxAttempts: int(settings.GetMaxAttempts()), MaxUnfinished: int(settings.GetMaxUnfinished())}, err
+}
+
+// Describe returns the queue's settings and progress. The error is [ErrNotFound] if the queue does
+// not exist.
+func (q *Queue) Describe(ctx context.Context) (*varvev1.DescribeQueueResponse, error) {
+	return call(ctx, q.client, q.op("describe"), always, &varvev1.DescribeQueueRequest{Stream: q.stream, Group: q.group},
+		func(e *endpoint, ctx context.Context, r *varvev1.DescribeQueueRequest) (*varvev1.DescribeQueueResponse, error) {
+			return e.queues.DescribeQueue(ctx, r)
+		})
+}
+
+// Delete deletes the queue and its dead letters. Stop its workers first: they would create it
+// again, and process the stream from its first record.
+func (q *Queue) Delete(ctx context.Context) error {
+	_, err := call(ctx, q.client, q.op("delete"), certain, &varvev1.DeleteQueueRequest{Stream: q.stream, Group: q.group},
+		func(e *endpoint, ctx context.Context, r *varvev1.DeleteQueueRequest) (*varvev1.DeleteQueueResponse, error) {
+			return e.queues.DeleteQueue(ctx, r)
+		})
+	return err
+}
+
+// DeadLetter is a record that was rejected or had no attempts left.
+type DeadLetter struct {
+	ID       uint64 // Names the letter within its queue.
+	Record          // The original, with its place in the stream.
+	Attempts int
+	Reason   string // Of the last failure.
+	DeadTime time.Time
+	// Omitted says that key, value and headers are missing: the record was too large to copy, and
+	// the stream no longer has it.
+	Omitted bool
+}
+
+// DeadLetters yields the queue's dead letters, oldest first. An error ends the sequence.
+func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
+	return q.DeadLettersFrom(ctx, 0)
+}
+
+// DeadLettersFrom is [Queue.DeadLetters] from an id on.
+func (q *Queue) DeadLettersFrom(ctx context.Context, id uint64) iter.Seq2[DeadLetter, error] {
+	return func(yield func(DeadLetter, error) bool) {
+		request := &varvev1.ListDeadLettersRequest{Stream: q.stream, Group: q.group, FromId: id, MaxLetters: maxJobs}
+		for {
+			r, err := call(ctx, q.client, q.op("list the dead letters of"), always, request,
+				func(e *endpoint, ctx context.Context, r *varvev1.ListDeadLettersRequest) (*varvev1.ListDeadLettersResponse, error) {
+					return e.queues.ListDeadLetters(ctx, r)
+				})
+			if err != nil {
+				yield(DeadLetter{}, err)
+				return
+			}
+			for _, l := range r.GetLetters() {
+				letter := DeadLetter{
+					ID: l.GetId(), Record: queuedRecord(l.GetRecord(), l.GetShard(), r.GetIncarnation()),
+					Attempts: int(l.GetAttempts()), Reason: l.GetReason(), DeadTime: l.GetDeadTime().AsTime(), Omitted: l.GetOmitted(),
+				}
+				if !yield(letter, nil) {
+					return
+				}
+			}
+			if r.NextId == nil {
+				return
+			}
+			request.FromId, request.Incarnation = r.GetNextId(), optional(r.GetIncarnation())
+		}
+	}
+}
+
+// Redrive returns up to 1000 dead letters to this queue, with all their attempts. No other group
+// sees them again. If an id does not exist, the error is [ErrNotFound] and nothing changes.
+func (q *Queue) Redrive(ctx context.Context, ids ...uint64) (int, error) {
+	return q.redrive(ctx, &varvev1.RedriveDeadLettersRequest{Stream: q.stream, Group: q.group, Ids: ids})
+}
+
+// RedriveAll redrives the dead letters that exist when it begins, and returns their number.
+func (q *Queue) RedriveAll(ctx context.Context) (int, error) {
+	return q.redrive(ctx, &varvev1.RedriveDeadLettersRequest{Stream: q.stream, Group: q.group, All: true})
+}
+
+func (q *Queue) redrive(ctx context.Context, request *varvev1.RedriveDeadLettersRequest) (int, error) {
+	r, err := call(ctx, q.client, q.op("redrive dead letters of"), certain, request,
+		func(e *endpoint, ctx context.Context, r *varvev1.RedriveDeadLettersRequest) (*varvev1.RedriveDeadLettersResponse, error) {
+			return e.queues.RedriveDeadLetters(ctx, r)
+		})
+	return int(r.GetCount()), err
+}
+
+// Discard deletes up to 1000 dead letters. If an id does not exist, the error is [ErrNotFound] and
+// nothing changes.
+func (q *Queue) Discard(ctx context.Context, ids ...uint64) (int, error) {
+	return q.discard(ctx, &varvev1.DiscardDeadLettersRequest{Stream: q.stream, Group: q.group, Ids: ids})
+}
+
+// DiscardAll deletes the dead letters that exist when it begins, and returns their number.
+func (q *Queue) DiscardAll(ctx context.Context) (int, error) {
+	return q.discard(ctx, &varvev1.DiscardDeadLettersRequest{Stream: q.stream, Group: q.group, All: true})
+}
+
+func (q *Queue) discard(ctx context.Context, request *varvev1.DiscardDeadLettersRequest) (int, error) {
+	r, err := call(ctx, q.client, q.op("discard dead letters of"), certain, request,
+		func(e *endpoint, ctx context.Context, r *varvev1.DiscardDeadLettersRequest) (*varvev1.DiscardDeadLettersResponse, error) {
+			return e.queues.DiscardDeadLetters(ctx, r)
+		})
+	return int(r.GetCount()), err
+}

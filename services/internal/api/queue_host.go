@@ -1,0 +1,221 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/ttlcache"
+)
+
+// QueueForwarder is a [Forwarder] that can reach the queues of another broker.
+type QueueForwarder interface {
+	CallQueueShard(context.Context, QueueCall) (QueueReply, error)
+}
+
+// queueHost implements [queue.Host].
+type queueHost struct {
+	*core
+	service *queue.Service
+	codec   *batchCodec
+	// leaders saves a broker without a replica of a shard from reading the catalog for every call.
+	leaders *ttlcache.Cache[meta.ShardID, *meta.NotLeader]
+}
+
+func newQueues(c *core) Queues {
+	h := &queueHost{core: c, codec: newBatchCodec(), leaders: ttlcache.New[meta.ShardID, *meta.NotLeader](time.Second, 10_000)}
+	h.service = queue.New(c.draining, h, c.opts.Logger)
+	return Queues{c, h.service}
+}
+
+func (h *queueHost) Go(name string, task func(context.Context)) { h.broker.GoQueue(name, task) }
+
+func (h *queueHost) Lead(ctx context.Context, id meta.ShardID) (queue.Shard, error) {
+	return h.broker.LeadQueue(ctx, id)
+}
+
+func (h *queueHost) Peek(ctx context.Context, id meta.ShardID, group string) (queue.State, error) {
+	stored, err := h.broker.Positions(ctx, id, group)
+	st := queue.State{Start: stored.Start, Tail: stored.Tail}
+	if len(stored.Groups) > 0 {
+		st.Position = stored.Groups[0]
+	}
+	return st, err
+}
+
+func (h *queueHost) Create(ctx context.Context, id meta.ShardID, group string, s entry.QueueSettings) error {
+	_, err := h.broker.Commit(ctx, id, broker.Commit{Group: group, Queue: s})
+	return err
+}
+
+func (h *queueHost) Forget(ctx context.Context, id meta.ShardID, group string) error {
+	_, err := h.broker.Commit(ctx, id, broker.Commit{Group: group, Forget: true})
+	return err
+}
+
+func (h *queueHost) Trim(ctx context.Context, id meta.ShardID, before meta.Offset) error {
+	_, err := h.broker.Trim(ctx, id, before)
+	return err
+}
+
+func (h *queueHost) Read(ctx context.Context, id meta.ShardID, from meta.Offset, maxBytes int) (records []queue.Record, next meta.Offset, err error) {
+	cursor, err := h.broker.Reads().Open(ctx, id)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer cursor.Close()
+	page, err := cursor.Read(ctx, from, maxBytes)
+	if err != nil {
+		return nil, 0, err
+	}
+	// Compressed batches may hold far more than maxBytes, so decoding has a limit of its own.
+	space := max(4*maxBytes, 256<<10)
+	for i := range page.Entries {
+		e := &page.Entries[i]
+		if next, err = h.decode(id, e, from, &space, &records); err != nil && next <= from {
+			return nil, 0, corruptBatch(e, err)
+		} else if err != nil || space <= 0 { // The records before an error can still be delivered.
+			return records, next, nil
+		}
+	}
+	return records, page.Next, nil
+}
+
+// decode appends the records of a batch from an offset on while there is space. It returns the
+// offset of the first record that it did not take.
+func (h *queueHost) decode(id meta.ShardID, e *entry.Entry, from meta.Offset, space *int, records *[]queue.Record) (meta.Offset, error) {
+	compressed := h.codec.enter(e.Payload)
+	if compressed {
+		defer h.codec.leave()
+	}
+	all := h.codec.BoundedRecords
+	if id.Stream.Internal() { // A dead letter has one header more than its record.
+		all = h.codec.Records
+	}
+	at := e.Offset
+	for r, err := range all(e.Payload) {
+		if err != nil || *space <= 0 {
+			return at, err
+		}
+		if at >= from {
+			if r.Offset = int64(at); compressed {
+				detach(&r)
+			}
+			record := queue.Record{Record: r, Shard: id.Shard, AppendTime: e.Time}
+			*records, *space = append(*records, record), *space-record.Size()
+		}
+		at++
+	}
+	return at, nil
+}
+
+func (h *queueHost) Append(ctx context.Context, id meta.ShardID, data []byte) error {
+	if _, err := batch.Check(data); err != nil {
+		return err
+	}
+	answered := make(chan error, 1)
+	if err := h.broker.Append(ctx, id, broker.Append{Batch: data}, func(_ broker.Result, err error) { answered <- err }); err != nil {
+		return err
+	}
+	select {
+	case err := <-answered:
+		return err
+	case <-ctx.Done():
+		return meta.Errorf(meta.ErrUnknown, "the dead letters were not acknowledged in time: %w", context.Cause(ctx))
+	}
+}
+
+func (h *queueHost) Route(ctx context.Context, c queue.Call) (reply queue.Reply, err error) {
+	const attempts = 3 // The leader may change, and the first one that is tried may come from the cache.
+	for range attempts {
+		leader, cached := h.leaders.Get(c.Shard)
+		if !cached {
+			if reply, err = h.service.Serve(ctx, c); !refusedByFollower(err) {
+				break
+			}
+			if leader, _ = errors.AsType[*meta.NotLeader](err); leader == nil || leader.Leader == "" {
+				break
+			}
+			h.leaders.Put(c.Shard, leader)
+		}
+		if reply, err = h.forward(ctx, leader, c); err == nil {
+			break
+		}
+		h.leaders.Delete(c.Shard)
+		if errors.Is(err, ErrNotDelivered) {
+			err = meta.Errorf(meta.ErrUnavailable, "shard %s: its leader, broker %s, cannot be reached: try again", c.Shard, leader.Leader)
+		} else if !refusedByFollower(err) {
+			break
+		}
+	}
+	if err == nil {
+		return reply, nil
+	}
+	switch f := Classify(err); f.Class {
+	case ClassDeleted, ClassNotFound:
+		h.broker.Streams().Forget(c.Shard.Stream)
+		err = meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", c.Shard.Stream, c.Shard.Incarnation)
+	case ClassNotLeader: // The client must not be sent to the leader of one shard.
+		if err = meta.Errorf(meta.ErrUnavailable, "shard %s is changing its leader: try again", c.Shard); f.MayHaveApplied {
+			err = OutcomeUnknown(err)
+		}
+	}
+	return queue.Reply{}, err
+}
+
+// refusedByFollower reports whether a call had no effect because it did not reach the leader.
+func refusedByFollower(err error) bool {
+	if err == nil {
+		return false
+	}
+	f := Classify(err)
+	return f.Class == ClassNotLeader && !f.MayHaveApplied
+}
+
+func (h *queueHost) forward(ctx context.Context, to *meta.NotLeader, c queue.Call) (queue.Reply, error) {
+	hop := Hop{Broker: to.Leader, Address: cmp.Or(h.broker.Registry().Address(to.Leader), to.Address), Cluster: h.broker.ClusterName(), Principal: h.brokerPrincipal()}
+	if leader, ok := h.opts.Peers.Forwarder(hop).(QueueForwarder); ok && hop.Address != "" {
+		return leader.CallQueueShard(ctx, c)
+	}
+	return queue.Reply{}, ErrNotDelivered
+}
+
+func (h *queueHost) DeadLetters(ctx context.Context, q queue.Ref, create bool) (meta.ShardID, error) {
+	name := meta.DeadLetterStream(q.Stream, q.Incarnation, q.Group)
+	st, err := h.broker.Streams().Get(ctx, name, 0)
+	if !create || !errors.Is(err, meta.ErrNotFound) {
+		return st.Shard(0), err
+	}
+	// Letters are uploaded at once. A restore would lose a letter that is not in the bucket if the
+	// source's entry that marks the record dead is.
+	row, _, err := h.catalog.Create(ctx, catalog.CreateStream{Name: name, Shards: queue.InternalShards, Config: catalog.StreamConfig{SegmentAge: time.Second}})
+	if errors.Is(err, meta.ErrExists) {
+		row, err = h.catalog.Stream(ctx, name)
+	}
+	if err != nil {
+		return meta.ShardID{}, err
+	}
+	// A delete of the source that came first has not seen the new stream.
+	source, err := h.catalog.Stream(ctx, q.Stream)
+	if errors.Is(err, meta.ErrNotFound) || err == nil && source.Incarnation != q.Incarnation {
+		err = errors.Join(meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", q.Stream, q.Incarnation), h.DeleteDeadLetters(context.WithoutCancel(ctx), q))
+	}
+	return row.Shard(0), err
+}
+
+func (h *queueHost) DeleteDeadLetters(ctx context.Context, q queue.Ref) error {
+	ctx, cancel := context.WithTimeout(ctx, h.opts.Throttle)
+	defer cancel()
+	_, _, err := h.broker.Delete(ctx, meta.DeadLetterStream(q.Stream, q.Incarnation, q.Group), 0)
+	if errors.Is(err, meta.ErrNotFound) {
+		return nil
+	}
+	return err
+}

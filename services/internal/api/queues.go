@@ -1,0 +1,303 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/queue"
+)
+
+// Queues holds the operations on work queues and their dead letters.
+type Queues struct {
+	*core
+	service *queue.Service
+}
+
+// The types of package queue that protocols need.
+type (
+	QueueSettings    = queue.Settings    // The settings of a queue.
+	QueueDescription = queue.Description // The state of a queue.
+	QueueShard       = queue.ShardStatus // The state of a queue in one shard.
+	QueueRecord      = queue.Record      // A record with its place in the stream.
+	QueueAction      = queue.Action      // What a worker does with a leased record.
+	QueueOp          = queue.Op          // An operation between brokers.
+	QueueCall        = queue.Call        // A request between brokers.
+	QueueReply       = queue.Reply       // A reply between brokers.
+	Delivery         = queue.Delivery    // A leased record.
+	DeadLetter       = queue.Letter      // A record that was rejected or has no attempts left.
+)
+
+// The actions on a leased record.
+const (
+	QueueAck     = queue.Ack
+	QueueNack    = queue.Nack
+	QueueExtend  = queue.Extend
+	QueueReject  = queue.Reject
+	QueueRelease = queue.Release
+)
+
+// ParseReceipt reads the receipt of a [Delivery] from a queue.
+func ParseReceipt(text string, stream meta.StreamName, group string) (queue.Receipt, error) {
+	return queue.ParseReceipt(text, stream, group)
+}
+
+// QueueMetrics returns the metrics of the queues on this broker.
+func (s *Service) QueueMetrics() prometheus.Collector { return s.Queues.service }
+
+// QueueRef names a queue in a request.
+type QueueRef struct {
+	Stream StreamRef
+	Group  string
+}
+
+// onQueue authorizes a request and runs an operation on its queue. If the name of a deleted stream
+// has passed to another one and the operation changed nothing, it runs again on that stream.
+func (s Queues) onQueue(ctx context.Context, p access.Principal, r QueueRef, validate func() error, run func(queue.Ref) error) (err error) {
+	defer s.complete(ctx, &err)
+	name, want, err := s.authorizeStream(ctx, p, access.Consume, r.Stream)
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(meta.ValidateGroup(r.Group), validate()); err != nil {
+		return err
+	}
+	for _, feature := range []string{catalog.FeatureGroupState, catalog.FeatureInternalStreams} {
+		if err := s.catalog.Require(ctx, feature, "a queue"); err != nil {
+			return err
+		}
+	}
+	for first := true; ; first = false {
+		t, err := s.resolve(ctx, access.Consume, name, want)
+		if err != nil {
+			return err
+		}
+		err = t.explain(run(queue.Ref{Stream: t.Name, Incarnation: t.Incarnation, Shards: t.Shards, Group: r.Group}))
+		if err == nil || !first || IsOutcomeUnknown(err) || !s.forgetDeleted(r.Stream, err) {
+			return err
+		}
+	}
+}
+
+func nothingToValidate() error { return nil }
+
+// ReceiveRequest leases records of a queue.
+type ReceiveRequest struct {
+	QueueRef
+	MaxRecords uint32 // The default is 1.
+	Wait       time.Duration
+}
+
+// Received is the result of [Queues.Receive].
+type Received struct {
+	Stream      meta.StreamName
+	Incarnation meta.Incarnation
+	Deliveries  []Delivery
+}
+
+// Receive leases records from any shard, and creates the queue if it does not exist.
+func (s Queues) Receive(ctx context.Context, p access.Principal, r ReceiveRequest) (out Received, err error) {
+	validate := func() error {
+		if r.Wait < 0 || r.Wait > queue.MaxWait {
+			return meta.Invalidf("a wait of %s is out of range: use 0 to %s", r.Wait, queue.MaxWait)
+		}
+		return validateCount("records", int(r.MaxRecords))
+	}
+	if d, ok := ctx.Deadline(); ok && r.Wait <= queue.MaxWait { // The caller gets an empty response, not a timeout.
+		r.Wait = min(r.Wait, max(time.Until(d)*9/10, 0))
+	}
+	err = s.onQueue(ctx, p, r.QueueRef, validate, func(q queue.Ref) (err error) {
+		if err := s.admitOut(ctx, q.Stream.Namespace); err != nil {
+			return err
+		}
+		out = Received{Stream: q.Stream, Incarnation: q.Incarnation}
+		out.Deliveries, err = s.service.Receive(ctx, q, int(max(r.MaxRecords, 1)), r.Wait)
+		bytes := 0
+		for i := range out.Deliveries {
+			bytes += out.Deliveries[i].Bytes()
+		}
+		s.chargeOut(q.Stream.Namespace, bytes)
+		return err
+	})
+	return out, err
+}
+
+func validateCount(of string, n int) error {
+	if n > queue.MaxRecords {
+		return meta.Invalidf("%d %s are too many for one request: the maximum is %d", n, of, queue.MaxRecords)
+	}
+	return nil
+}
+
+// SettleRequest applies an action to leased records.
+type SettleRequest struct {
+	QueueRef
+	Action   QueueAction
+	Receipts []string
+	Duration time.Duration // The delay of QueueNack, or the lease of QueueExtend.
+	Reason   string
+}
+
+func validateSettlement(action QueueAction, d time.Duration, reason string) error {
+	switch {
+	case action < QueueAck || action > QueueRelease:
+		return meta.Invalidf("action %d is not valid for a receipt", action)
+	case len(reason) > queue.MaxReason || !utf8.ValidString(reason):
+		return meta.Invalidf("the reason has %d bytes: use at most %d bytes of UTF-8", len(reason), queue.MaxReason)
+	case action == QueueExtend:
+		return QueueSettings{Lease: d}.Validate()
+	case action != QueueNack && d != 0:
+		return meta.Invalidf("only a failed attempt can have a delay")
+	case d < 0 || d > queue.MaxDelay:
+		return meta.Invalidf("a delay of %s is out of range: use 0 to %s", d, queue.MaxDelay)
+	}
+	return nil
+}
+
+// Settle acknowledges, fails, extends, rejects or releases leased records. It returns the outcome
+// of each receipt. If all of them failed, it returns an error instead. A malformed receipt fails
+// the whole request before anything is changed.
+func (s Queues) Settle(ctx context.Context, p access.Principal, r SettleRequest) (outcomes []error, err error) {
+	ctx = unthrottled(ctx) // A throttled worker would lose its leases and repeat the work.
+	validate := func() error {
+		if len(r.Receipts) == 0 {
+			return meta.Invalidf("the request has no receipts: pass the receipt of each delivery")
+		}
+		return cmp.Or(validateCount("receipts", len(r.Receipts)), validateSettlement(r.Action, r.Duration, r.Reason))
+	}
+	err = s.onQueue(ctx, p, r.QueueRef, validate, func(q queue.Ref) (err error) {
+		how := queue.Settlement{Action: r.Action, Duration: r.Duration, Reason: r.Reason, Receipts: make([]queue.Receipt, len(r.Receipts))}
+		for i, text := range r.Receipts {
+			if how.Receipts[i], err = queue.ParseReceipt(text, q.Stream, q.Group); err != nil {
+				return err
+			}
+			if how.Receipts[i].Incarnation > q.Incarnation { // This broker has the name's previous stream in its cache.
+				return meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", q.Stream, q.Incarnation)
+			}
+		}
+		if outcomes = s.service.Settle(ctx, q, how); slices.Contains(outcomes, nil) {
+			return nil
+		}
+		// An error after which a retry may help matters more than a stale receipt.
+		i := slices.IndexFunc(outcomes, func(err error) bool { return !errors.Is(err, queue.ErrStaleReceipt) })
+		if slices.ContainsFunc(outcomes, IsOutcomeUnknown) {
+			return OutcomeUnknown(outcomes[i])
+		}
+		return outcomes[max(i, 0)]
+	})
+	return outcomes, err
+}
+
+// ConfigureQueueRequest creates a queue or changes its settings.
+type ConfigureQueueRequest struct {
+	QueueRef
+	Settings QueueSettings
+}
+
+// Configure changes the settings that are not zero, and returns all settings.
+func (s Queues) Configure(ctx context.Context, p access.Principal, r ConfigureQueueRequest) (out QueueSettings, err error) {
+	err = s.onQueue(ctx, p, r.QueueRef, r.Settings.Validate, func(q queue.Ref) (err error) {
+		out, err = s.service.Configure(ctx, q, r.Settings)
+		return err
+	})
+	return out, err
+}
+
+// Describe returns a queue's settings and progress. It wakes no shard.
+func (s Queues) Describe(ctx context.Context, p access.Principal, r QueueRef) (out QueueDescription, err error) {
+	err = s.onQueue(ctx, p, r, nothingToValidate, func(q queue.Ref) (err error) {
+		out, err = s.service.Inspect(ctx, q)
+		return err
+	})
+	return out, err
+}
+
+// Delete deletes a queue and its dead letters.
+func (s Queues) Delete(ctx context.Context, p access.Principal, r QueueRef) error {
+	return s.onQueue(ctx, p, r, nothingToValidate, func(q queue.Ref) error { return s.service.Delete(ctx, q) })
+}
+
+// DeadLettersRequest asks for a page of dead letters.
+type DeadLettersRequest struct {
+	QueueRef
+	From  meta.Offset
+	Limit uint32 // The default is 100.
+}
+
+// DeadLetters is a page of dead letters.
+type DeadLetters struct {
+	Incarnation meta.Incarnation
+	Letters     []DeadLetter
+	Next        *meta.Offset // Nil after the last page.
+}
+
+// ListDeadLetters returns dead letters with their records, oldest first.
+func (s Queues) ListDeadLetters(ctx context.Context, p access.Principal, r DeadLettersRequest) (out DeadLetters, err error) {
+	validate := func() error { return validateCount("dead letters", int(r.Limit)) }
+	err = s.onQueue(ctx, p, r.QueueRef, validate, func(q queue.Ref) (err error) {
+		if err := s.admitOut(ctx, q.Stream.Namespace); err != nil {
+			return err
+		}
+		out.Incarnation = q.Incarnation
+		out.Letters, out.Next, err = s.service.Letters(ctx, q, r.From, int(cmp.Or(r.Limit, 100)))
+		for i := range out.Letters {
+			s.chargeOut(q.Stream.Namespace, out.Letters[i].Bytes())
+		}
+		return err
+	})
+	return out, err
+}
+
+// ResolveRequest redrives or discards dead letters. It sets either IDs or All.
+type ResolveRequest struct {
+	QueueRef
+	Discard bool
+	IDs     []meta.Offset
+	All     bool
+}
+
+// ResolveDeadLetters redrives or discards dead letters, and returns their number.
+func (s Queues) ResolveDeadLetters(ctx context.Context, p access.Principal, r ResolveRequest) (count uint64, err error) {
+	validate := func() error {
+		if r.All == (len(r.IDs) > 0) {
+			return meta.Invalidf("select the dead letters either by their ids or with all")
+		}
+		return validateCount("dead letters", len(r.IDs))
+	}
+	op := queue.OpRedrive
+	if r.Discard {
+		op = queue.OpDiscard
+	}
+	err = s.onQueue(ctx, p, r.QueueRef, validate, func(q queue.Ref) (err error) {
+		count, err = s.service.Resolve(ctx, q, op, r.IDs)
+		return err
+	})
+	return count, err
+}
+
+// CallShard runs another broker's call on a shard that this broker leads.
+func (s Queues) CallShard(ctx context.Context, p access.Principal, c QueueCall) (reply QueueReply, err error) {
+	defer s.complete(ctx, &err)
+	if err := s.requireBroker(ctx, p); err != nil {
+		return reply, err
+	}
+	err = cmp.Or(meta.ValidateGroup(c.Queue.Group), c.Settings.Validate(), validateCount("records", c.Limit))
+	if how := &c.Settlement; c.Op == queue.OpSettle {
+		err = cmp.Or(err, validateSettlement(how.Action, how.Duration, how.Reason))
+	}
+	if c.Op >= queue.OpAppend && !c.Shard.Stream.Internal() {
+		err = meta.Invalidf("queue operation %d is not valid for a shard of stream %s", c.Op, c.Shard.Stream)
+	}
+	if err != nil {
+		return reply, err
+	}
+	return s.service.Serve(ctx, c)
+}

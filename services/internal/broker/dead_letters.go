@@ -1,0 +1,54 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+)
+
+// deleteDeadLetters deletes the dead-letter streams of a deleted incarnation. [Broker.Delete] calls
+// it. The purge of the incarnation calls it again, so a crash in between leaves nothing behind.
+func (b *Broker) deleteDeadLetters(ctx context.Context, source meta.StreamName, incarnation meta.Incarnation) error {
+	if source.Internal() || !b.opts.Catalog.Enabled(catalog.FeatureInternalStreams) {
+		return nil
+	}
+	for after := ""; ; {
+		rows, next, err := b.opts.Catalog.Streams(ctx, meta.InternalNamespace, meta.DeadLetterPrefix(source, incarnation), after, 0)
+		if err != nil {
+			return fmt.Errorf("listing the dead-letter streams: %w", err)
+		}
+		for _, row := range rows {
+			if _, _, err := b.Delete(ctx, row.Name, row.Incarnation); err != nil && !errors.Is(err, meta.ErrNotFound) {
+				return fmt.Errorf("deleting a dead-letter stream: %w", err)
+			}
+		}
+		if after = next; next == "" {
+			return nil
+		}
+	}
+}
+
+// purgeDeadLetters makes the purges of a name's dead-letter streams remove what snapshots keep.
+func (b *Broker) purgeDeadLetters(ctx context.Context, source meta.StreamName) error {
+	if !b.opts.Catalog.Enabled(catalog.FeatureInternalStreams) {
+		return nil
+	}
+	rows, _, err := b.opts.Catalog.OpenPurges(ctx)
+	for _, row := range rows {
+		if err == nil && row.Stream == source { // The delete may have failed to remove them.
+			err = b.deleteDeadLetters(ctx, source, row.Incarnation)
+		}
+	}
+	if err == nil {
+		rows, _, err = b.opts.Catalog.OpenPurges(ctx)
+	}
+	for _, row := range rows {
+		if err == nil && row.Stream.BelongsTo(source) {
+			err = b.opts.Catalog.PurgeWhole(ctx, row.Stream)
+		}
+	}
+	return err
+}

@@ -1,0 +1,129 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/varve-io/varve/sdk"
+)
+
+// maxConcurrency bounds the number of commands that one worker runs at once.
+const maxConcurrency = 1000
+
+type workFlags struct {
+	queueFlags
+	settings   sdk.QueueSettings
+	options    sdk.WorkOptions
+	exec       string
+	rejectCode int
+	retryDelay time.Duration
+
+	warning sync.Mutex
+}
+
+func queueWork() *cobra.Command {
+	f := &workFlags{}
+	cmd := &cobra.Command{
+		Use:   "work [NAMESPACE/]STREAM --group GROUP --exec COMMAND",
+		Short: "Run a command for each record of a queue",
+		Long: `Receive records from a queue and run a command for each. Start any number of workers to share
+the records, also those of one shard. The queue is created if it does not exist.
+
+A record is acknowledged when the command exits 0. Otherwise the attempt has failed: the record is
+delivered again after a delay, and becomes a dead letter when it has no attempts left. The lease is
+extended while the command runs. The worker runs until SIGINT or SIGTERM. It then waits for its
+commands and exits 0.
+
+` + execHelp + `
+  VARVE_RECORD_ATTEMPT     1 plus the number of failed attempts`,
+		Example: `  varve queue work jobs --group workers --exec ./handle-job
+  varve queue work jobs --group workers --exec 'gzip > "$VARVE_RECORD_SHARD-$VARVE_RECORD_OFFSET.gz"' --concurrency 8 --wait 5s`,
+		Args: cobra.ExactArgs(1),
+		RunE: f.run,
+	}
+	f.bind(cmd)
+	f.bindGroup(cmd)
+	bindQueueSettings(cmd, &f.settings)
+	flags := cmd.Flags()
+	flags.StringVar(&f.exec, "exec", "", "shell command to run for each record, with the value on its standard input")
+	flags.IntVar(&f.options.Concurrency, "concurrency", 1, "number of commands to run at once")
+	flags.IntVarP(&f.options.Limit, "limit", "n", 0, "stop after this many attempts; 0 means no limit")
+	flags.DurationVar(&f.options.Idle, "wait", 0, "stop when no record arrives for this long; 0 waits without limit")
+	flags.DurationVar(&f.retryDelay, "retry-delay", 250*time.Millisecond, "delay after a record's first failed attempt; it doubles with each further attempt, up to 256 times this value and at most 24h")
+	flags.IntVar(&f.rejectCode, "reject-code", 0, "exit code with which the command makes its record a dead letter at once; 0 means none")
+	return cmd
+}
+
+func (f *workFlags) run(cmd *cobra.Command, args []string) error {
+	const longestDelay = 24 * time.Hour
+	if err := f.checkGroup(cmd, args[0]); err != nil {
+		return err
+	}
+	switch o := &f.options; {
+	case strings.TrimSpace(f.exec) == "":
+		return usage("--exec is missing or empty: give the command that processes a record")
+	case o.Concurrency < 1 || o.Concurrency > maxConcurrency:
+		return usage("--concurrency is %d: use 1 to %d", o.Concurrency, maxConcurrency)
+	case o.Limit < 0 || o.Idle < 0:
+		return usage("--limit and --wait must not be negative")
+	case f.retryDelay < 0 || f.retryDelay > longestDelay:
+		return usage("--retry-delay is out of range: use 0 to 24h")
+	case f.rejectCode < 0 || f.rejectCode > 255:
+		return usage("--reject-code is %d: use an exit code from 1 to 255", f.rejectCode)
+	}
+	if err := checkQueueSettings(cmd, f.settings); err != nil {
+		return err
+	}
+	stream := qualifyStream(args[0])
+	f.options.RetryDelay = func(attempt int) time.Duration { return min(f.retryDelay<<min(attempt-1, 8), longestDelay) }
+	f.options.Settled = func(j *sdk.Job, err error) {
+		if err != nil {
+			f.warn(cmd, j, "may be delivered again: "+err.Error())
+		}
+	}
+	return f.calls(cmd, func(c *sdk.Client) error {
+		q := c.Queue(stream, f.group)
+		if f.settings != (sdk.QueueSettings{}) {
+			if _, err := q.Configure(cmd.Context(), f.settings); err != nil {
+				return err
+			}
+		}
+		return q.Work(cmd.Context(), func(_ context.Context, j *sdk.Job) error { return f.execute(cmd, stream, j) }, f.options)
+	})
+}
+
+// execute runs the command for a job. Neither a signal to varve nor a lost lease interrupts it.
+func (f *workFlags) execute(cmd *cobra.Command, stream string, j *sdk.Job) error {
+	ctx := cmd.Context()
+	err := runForRecord(cmd, context.WithoutCancel(ctx), f.exec, stream, &j.Record, fmt.Sprint(recordEnvPrefix, "ATTEMPT=", j.Attempt))
+	if err == nil {
+		return nil
+	}
+	exit, ran := errors.AsType[*exec.ExitError](err)
+	if ran && f.rejectCode != 0 && exit.ExitCode() == f.rejectCode {
+		f.warn(cmd, j, "was rejected: "+err.Error())
+		return sdk.Reject(err)
+	}
+	if ran && (exit.ExitCode() < 0 || exit.ExitCode() > 128) {
+		select { // Ctrl-C also reaches the command, which may exit before varve has seen the signal.
+		case <-ctx.Done():
+			return err // Work does not count the attempt.
+		case <-time.After(signalDelay):
+		}
+	}
+	f.warn(cmd, j, fmt.Sprintf("failed in attempt %d: %v", j.Attempt, err))
+	return err
+}
+
+func (f *workFlags) warn(cmd *cobra.Command, j *sdk.Job, text string) {
+	f.warning.Lock()
+	defer f.warning.Unlock()
+	printLine(cmd.ErrOrStderr(), "varve: offset %d in shard %d %s", j.Offset, j.Shard, text)
+}

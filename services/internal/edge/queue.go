@@ -1,0 +1,157 @@
+package edge
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/api"
+)
+
+// queueService serves QueueService and QueuePeerService.
+type queueService struct{ *Server }
+
+// queueRequest is a message that names a queue.
+type queueRequest interface {
+	streamRequest
+	GetGroup() string
+}
+
+func queueRefIn(r queueRequest, incarnation *uint64) api.QueueRef {
+	return api.QueueRef{Stream: streamRefIn(r, incarnation), Group: r.GetGroup()}
+}
+
+// Durations are converted with AsDuration, which saturates, and the operations check their range.
+
+func (s *queueService) Receive(ctx context.Context, r *varvev1.ReceiveRequest) (*varvev1.ReceiveResponse, error) {
+	got, err := s.api.Queues.Receive(ctx, principalOf(ctx), api.ReceiveRequest{
+		QueueRef: queueRefIn(r, r.Incarnation), MaxRecords: r.GetMaxRecords(), Wait: r.GetWait().AsDuration(),
+	})
+	return &varvev1.ReceiveResponse{Deliveries: deliveriesOut(got.Deliveries, got.Stream, r.GetGroup()), Incarnation: uint64(got.Incarnation)}, err
+}
+
+func (s *queueService) settle(ctx context.Context, r interface {
+	queueRequest
+	GetReceipts() []string
+}, request api.SettleRequest,
+) (refused []*varvev1.RefusedReceipt, err error) {
+	request.QueueRef, request.Receipts = queueRefIn(r, nil), r.GetReceipts()
+	outcomes, err := s.api.Queues.Settle(ctx, principalOf(ctx), request)
+	for i, outcome := range outcomes {
+		if outcome != nil && err == nil {
+			d, _ := detail(outcome)
+			refused = append(refused, &varvev1.RefusedReceipt{Index: uint32(i), Error: d})
+		}
+	}
+	return refused, err
+}
+
+func (s *queueService) Ack(ctx context.Context, r *varvev1.AckRequest) (*varvev1.AckResponse, error) {
+	refused, err := s.settle(ctx, r, api.SettleRequest{Action: api.QueueAck})
+	return &varvev1.AckResponse{Refused: refused}, err
+}
+
+func (s *queueService) Nack(ctx context.Context, r *varvev1.NackRequest) (*varvev1.NackResponse, error) {
+	request := api.SettleRequest{Action: api.QueueNack, Duration: r.GetDelay().AsDuration(), Reason: r.GetReason()}
+	if r.GetRelease() {
+		request.Action = api.QueueRelease
+	}
+	refused, err := s.settle(ctx, r, request)
+	return &varvev1.NackResponse{Refused: refused}, err
+}
+
+func (s *queueService) Extend(ctx context.Context, r *varvev1.ExtendRequest) (*varvev1.ExtendResponse, error) {
+	refused, err := s.settle(ctx, r, api.SettleRequest{Action: api.QueueExtend, Duration: r.GetLease().AsDuration()})
+	return &varvev1.ExtendResponse{Refused: refused}, err
+}
+
+func (s *queueService) Reject(ctx context.Context, r *varvev1.RejectRequest) (*varvev1.RejectResponse, error) {
+	refused, err := s.settle(ctx, r, api.SettleRequest{Action: api.QueueReject, Reason: r.GetReason()})
+	return &varvev1.RejectResponse{Refused: refused}, err
+}
+
+func (s *queueService) ConfigureQueue(ctx context.Context, r *varvev1.ConfigureQueueRequest) (*varvev1.ConfigureQueueResponse, error) {
+	settings, err := s.api.Queues.Configure(ctx, principalOf(ctx), api.ConfigureQueueRequest{
+		QueueRef: queueRefIn(r, r.Incarnation), Settings: queueSettingsIn(r.GetSettings()),
+	})
+	return &varvev1.ConfigureQueueResponse{Settings: queueSettingsOut(settings)}, err
+}
+
+func (s *queueService) DescribeQueue(ctx context.Context, r *varvev1.DescribeQueueRequest) (*varvev1.DescribeQueueResponse, error) {
+	d, err := s.api.Queues.Describe(ctx, principalOf(ctx), queueRefIn(r, r.Incarnation))
+	return &varvev1.DescribeQueueResponse{
+		Settings: queueSettingsOut(d.Settings), Shards: each(d.Shards, queueShardOut), Redriven: queueShardOut(d.Redriven),
+		DeadLetters: d.DeadLetters, Incarnation: uint64(d.Incarnation),
+	}, err
+}
+
+func (s *queueService) DeleteQueue(ctx context.Context, r *varvev1.DeleteQueueRequest) (*varvev1.DeleteQueueResponse, error) {
+	return &varvev1.DeleteQueueResponse{}, s.api.Queues.Delete(ctx, principalOf(ctx), queueRefIn(r, r.Incarnation))
+}
+
+func (s *queueService) ListDeadLetters(ctx context.Context, r *varvev1.ListDeadLettersRequest) (*varvev1.ListDeadLettersResponse, error) {
+	page, err := s.api.Queues.ListDeadLetters(ctx, principalOf(ctx), api.DeadLettersRequest{
+		QueueRef: queueRefIn(r, r.Incarnation), From: meta.Offset(r.GetFromId()), Limit: r.GetMaxLetters(),
+	})
+	return &varvev1.ListDeadLettersResponse{Letters: each(page.Letters, deadLetterOut), NextId: (*uint64)(page.Next), Incarnation: uint64(page.Incarnation)}, err
+}
+
+func (s *queueService) RedriveDeadLetters(ctx context.Context, r *varvev1.RedriveDeadLettersRequest) (*varvev1.RedriveDeadLettersResponse, error) {
+	count, err := s.api.Queues.ResolveDeadLetters(ctx, principalOf(ctx), api.ResolveRequest{
+		QueueRef: queueRefIn(r, r.Incarnation), IDs: letterIDsIn(r.GetIds()), All: r.GetAll(),
+	})
+	return &varvev1.RedriveDeadLettersResponse{Count: count}, err
+}
+
+func (s *queueService) DiscardDeadLetters(ctx context.Context, r *varvev1.DiscardDeadLettersRequest) (*varvev1.DiscardDeadLettersResponse, error) {
+	count, err := s.api.Queues.ResolveDeadLetters(ctx, principalOf(ctx), api.ResolveRequest{
+		QueueRef: queueRefIn(r, r.Incarnation), IDs: letterIDsIn(r.GetIds()), All: r.GetAll(), Discard: true,
+	})
+	return &varvev1.DiscardDeadLettersResponse{Count: count}, err
+}
+
+func letterIDsIn(ids []uint64) []meta.Offset {
+	return each(ids, func(id uint64) meta.Offset { return meta.Offset(id) })
+}
+
+func queueSettingsIn(m *varvev1.QueueSettings) api.QueueSettings {
+	return api.QueueSettings{Lease: m.GetLease().AsDuration(), MaxAttempts: m.GetMaxAttempts(), MaxUnfinished: m.GetMaxUnfinished()}
+}
+
+func queueSettingsOut(s api.QueueSettings) *varvev1.QueueSettings {
+	return &varvev1.QueueSettings{Lease: durationpb.New(s.Lease), MaxAttempts: s.MaxAttempts, MaxUnfinished: s.MaxUnfinished}
+}
+
+func queueShardOut(s api.QueueShard) *varvev1.QueueShard {
+	return &varvev1.QueueShard{
+		Shard: s.Shard, Position: uint64(s.Position), StartOffset: uint64(s.Start), Tail: uint64(s.Tail),
+		Backlog: s.Unfinished, Leased: s.Leased, Delayed: s.Delayed, Dying: s.Dying, Removed: s.Removed, AtLimit: s.AtLimit,
+	}
+}
+
+func queueRecordOut(r *api.QueueRecord) *varvev1.Record {
+	return &varvev1.Record{
+		Key: r.Key, Value: r.Value, Headers: each(r.Headers, headerOut), Offset: new(uint64(r.Offset)),
+		AppendTime: timeOut(r.AppendTime), CreateTime: timestamppb.New(batch.PortableTime(r.Time)),
+	}
+}
+
+func deliveriesOut(deliveries []api.Delivery, stream meta.StreamName, group string) []*varvev1.Delivery {
+	return each(deliveries, func(d api.Delivery) *varvev1.Delivery {
+		return &varvev1.Delivery{
+			Record: queueRecordOut(&d.Record), Shard: d.Shard, Receipt: d.Receipt.Encode(stream, group),
+			Attempt: uint32(d.Receipt.Attempt), Lease: durationpb.New(d.Lease), Redriven: d.Receipt.Redriven,
+		}
+	})
+}
+
+func deadLetterOut(l api.DeadLetter) *varvev1.DeadLetter {
+	return &varvev1.DeadLetter{
+		Id: uint64(l.ID), Record: queueRecordOut(&l.Record), Shard: l.Shard, Attempts: uint32(l.Attempts), Reason: l.Reason,
+		DeadTime: timeOut(l.Time), Omitted: l.Omitted,
+	}
+}

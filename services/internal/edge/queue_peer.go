@@ -1,0 +1,95 @@
+package edge
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/peer"
+)
+
+// This file has both ends of QueuePeerService.
+
+func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueShardRequest) (*varvev1.CallQueueShardResponse, error) {
+	name, _ := meta.ParseStreamName(r.GetStream()) // The catalog has no shard with an invalid name.
+	c := api.QueueCall{
+		Op: api.QueueOp(r.GetOp()), Shard: meta.ShardID{Stream: name, Incarnation: meta.Incarnation(r.GetIncarnation()), Shard: r.GetShard()},
+		Settings: queueSettingsIn(r.GetSettings()), Wait: r.GetWait().AsDuration(), Limit: int(r.GetLimit()),
+		Batch: r.GetBatch(), From: meta.Offset(r.GetFrom()), Until: meta.Offset(r.GetUntil()), IDs: letterIDsIn(r.GetIds()),
+	}
+	q, how := &c.Queue, &c.Settlement
+	q.Stream, q.Incarnation, q.Group = name, c.Shard.Incarnation, r.GetGroup()
+	if internal := r.GetInternalIncarnation(); internal != 0 {
+		c.Shard.Stream, c.Shard.Incarnation = meta.DeadLetterStream(name, q.Incarnation, q.Group), meta.Incarnation(internal)
+	}
+	how.Action, how.Duration, how.Reason = api.QueueAction(r.GetAction()), r.GetDuration().AsDuration(), r.GetReason()
+	for _, text := range r.GetReceipts() {
+		receipt, _ := api.ParseReceipt(text, name, q.Group) // A malformed receipt is zero, and so it is stale.
+		how.Receipts = append(how.Receipts, receipt)
+	}
+	reply, err := s.api.Queues.CallShard(ctx, principalOf(ctx), c)
+	return &varvev1.CallQueueShardResponse{
+		Missing: reply.Missing, ConsumerGroup: reply.ConsumerGroup, Ready: reply.Ready, Deliveries: deliveriesOut(reply.Deliveries, name, q.Group),
+		Stale: each(reply.Stale, func(i int) uint32 { return uint32(i) }), Letters: each(reply.Letters, deadLetterOut),
+		Count: reply.Count, Next: uint64(reply.Next), Status: queueShardOut(reply.Status), Settings: queueSettingsOut(reply.Status.Settings),
+	}, err
+}
+
+// CallQueueShard implements api.QueueForwarder.
+func (f *forwarder) CallQueueShard(ctx context.Context, c api.QueueCall) (api.QueueReply, error) {
+	q, how := &c.Queue, &c.Settlement
+	m := &varvev1.CallQueueShardRequest{
+		Op: uint32(c.Op), Stream: q.Stream.String(), Incarnation: uint64(q.Incarnation), Group: q.Group, Shard: c.Shard.Shard,
+		Settings: queueSettingsOut(c.Settings), Wait: durationpb.New(c.Wait), Limit: uint32(c.Limit),
+		Action: uint32(how.Action), Duration: durationpb.New(how.Duration), Reason: how.Reason,
+		Batch: c.Batch, From: uint64(c.From), Until: uint64(c.Until), Ids: each(c.IDs, func(id meta.Offset) uint64 { return uint64(id) }),
+	}
+	if c.Shard.Stream.Internal() {
+		m.InternalIncarnation = uint64(c.Shard.Incarnation)
+	}
+	for _, r := range how.Receipts {
+		m.Receipts = append(m.Receipts, r.Encode(q.Stream, q.Group))
+	}
+	out, err := varvev1connect.NewQueuePeerServiceClient(f, peer.BaseURL, noGzip()).CallQueueShard(ctx, m)
+	if err != nil {
+		return api.QueueReply{}, leaderErrorIn(err)
+	}
+	reply := api.QueueReply{
+		Missing: out.GetMissing(), ConsumerGroup: out.GetConsumerGroup(), Ready: out.GetReady(),
+		Stale: each(out.GetStale(), func(i uint32) int { return int(i) }), Letters: each(out.GetLetters(), deadLetterIn),
+		Count: out.GetCount(), Next: meta.Offset(out.GetNext()), Status: queueShardIn(out.GetStatus(), out.GetSettings()),
+	}
+	for _, d := range out.GetDeliveries() {
+		receipt, err := api.ParseReceipt(d.GetReceipt(), q.Stream, q.Group)
+		if err != nil {
+			return api.QueueReply{}, err
+		}
+		reply.Deliveries = append(reply.Deliveries, api.Delivery{Record: queueRecordIn(d.GetRecord(), d.GetShard()), Receipt: receipt, Lease: d.GetLease().AsDuration()})
+	}
+	return reply, nil
+}
+
+func queueRecordIn(r *varvev1.Record, shard uint32) api.QueueRecord {
+	return api.QueueRecord{Shard: shard, AppendTime: timeIn(r.GetAppendTime()), Record: batch.Record{
+		Key: r.GetKey(), Value: r.GetValue(), Headers: each(r.GetHeaders(), headerIn), Time: r.GetCreateTime().AsTime().UnixMilli(), Offset: int64(r.GetOffset()),
+	}}
+}
+
+func deadLetterIn(m *varvev1.DeadLetter) api.DeadLetter {
+	return api.DeadLetter{
+		ID: meta.Offset(m.GetId()), Record: queueRecordIn(m.GetRecord(), m.GetShard()), Attempts: uint16(m.GetAttempts()), Reason: m.GetReason(),
+		Time: timeIn(m.GetDeadTime()), Omitted: m.GetOmitted(),
+	}
+}
+
+func queueShardIn(m *varvev1.QueueShard, settings *varvev1.QueueSettings) api.QueueShard {
+	return api.QueueShard{
+		Shard: m.GetShard(), Settings: queueSettingsIn(settings), Position: meta.Offset(m.GetPosition()), Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()),
+		Unfinished: m.GetBacklog(), Leased: m.GetLeased(), Delayed: m.GetDelayed(), Dying: m.GetDying(), Removed: m.GetRemoved(), AtLimit: m.GetAtLimit(),
+	}
+}

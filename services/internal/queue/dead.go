@@ -1,0 +1,243 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+)
+
+// This file has a lane's work on dead letters: storing them, and on the lane of the letters'
+// shard also listing, redriving and discarding them.
+
+const (
+	// retryLetters is the pause after a failure to store dead letters.
+	retryLetters = 500 * time.Millisecond
+	// trimEvery is how often the finished records of the redriven shard are trimmed.
+	trimEvery = 5 * time.Second
+)
+
+// storeLetters moves the dying records to the dead-letter stream whenever it is woken, until the
+// lane ends. It also trims the shard of redriven records.
+func (l *lane) storeLetters(ctx context.Context, wake chan struct{}) {
+	var trim <-chan time.Time
+	if l.id.Stream.Internal() {
+		ticker := time.NewTicker(trimEvery)
+		defer ticker.Stop()
+		trim = ticker.C
+	}
+	for failing := false; ; {
+		select {
+		case <-wake:
+		case <-trim:
+			l.trimFinished(ctx)
+			continue
+		case <-ctx.Done():
+			return
+		}
+		err := l.storeSomeLetters(ctx)
+		if err != nil && ctx.Err() == nil {
+			l.service.metrics.failedLetters.Inc()
+			if !failing {
+				l.service.log.Warn("storing dead letters failed; trying again", "stream", l.queue.Stream.String(), "group", l.queue.Group, "error", err)
+			}
+			sleep(ctx, retryLetters)
+		}
+		failing = err != nil
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+// storeSomeLetters appends about a page of dying records to the dead-letter stream, and then lets
+// the machine mark them done.
+func (l *lane) storeSomeLetters(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	l.mu.Lock()
+	var dying []slot
+	for _, offset := range l.machine.dying[:min(len(l.machine.dying), MaxRecords)] {
+		dying = append(dying, *l.machine.slots[offset])
+	}
+	l.mu.Unlock()
+	var letters []Letter
+	var p page
+	var err error
+	for i, space := 0, pageBytes; i < len(dying); i++ {
+		s := &dying[i]
+		if space > 0 && !p.covers(s.offset) {
+			if p, err = l.service.read(ctx, l.queue, l.id, s.offset, 1); isTrimmed(err) {
+				return l.noteTrim(s.offset, err)
+			}
+		}
+		if space <= 0 || err != nil {
+			dying = dying[:i]
+			break
+		}
+		if found, _ := p.find(s.offset); found != nil {
+			letter := *found
+			letter.Attempts, letter.Reason = s.failures&^rejected, s.explain()
+			letters, space = append(letters, letter), space-letter.Size()
+		}
+	}
+	if len(dying) == 0 {
+		return err
+	}
+	if err := l.service.appendLetters(ctx, l.queue, lettersShard, letters); err != nil {
+		return err
+	}
+	l.service.metrics.letters.WithLabelValues("stored").Add(float64(len(letters)))
+	l.mu.Lock()
+	defer l.unlock()
+	for i := range dying {
+		l.machine.letterStored(dying[i].offset)
+	}
+	return nil
+}
+
+// explain returns the reason of a dying record.
+func (s *slot) explain() string {
+	if s.failures&rejected != 0 {
+		return cmp.Or(s.reason, "rejected")
+	}
+	return cmp.Or(s.reason, fmt.Sprintf("attempt %d failed", s.failures))
+}
+
+// appendLetters appends to one shard of a queue's internal stream.
+func (s *Service) appendLetters(ctx context.Context, q Ref, shard uint32, letters []Letter) error {
+	for len(letters) > 0 {
+		id, err := s.host.DeadLetters(ctx, q, true)
+		if err != nil {
+			return err
+		}
+		data, n, err := encodeLetters(&s.codec, letters)
+		if err != nil {
+			return err
+		}
+		id.Shard, letters = shard, letters[n:]
+		if _, err := s.host.Route(ctx, Call{Op: OpAppend, Queue: q, Shard: id, Batch: data}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// trimFinished deletes the records of an internal shard that lie below the queue's position. After
+// a failure they stay until the next call.
+func (l *lane) trimFinished(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	if st, _, err := l.shard.State(l.queue.Group); err == nil && st.Position.Offset > st.Start {
+		if err := l.service.host.Trim(ctx, l.id, st.Position.Offset); err != nil {
+			l.service.metrics.failedStores.Inc()
+		}
+	}
+}
+
+// nextUnfinished returns the first offset from an offset on that is not done.
+func (st *State) nextUnfinished(from meta.Offset) meta.Offset {
+	from = max(from, st.Start, st.Position.Offset)
+	ranges := st.Position.Queue.Ranges
+	i, _ := slices.BinarySearchFunc(ranges, from+1, func(r entry.Range, o meta.Offset) int { return cmp.Compare(r.Next, o) })
+	if i < len(ranges) && ranges[i].First <= from && ranges[i].Failures == entry.Done {
+		return ranges[i].Next
+	}
+	return from
+}
+
+// list returns about a page of the letters between two ids, and the id at which to continue.
+func (l *lane) list(ctx context.Context, st *State, from, until meta.Offset, limit int) (letters []Letter, next meta.Offset, err error) {
+	var p page
+	until, space := min(until, st.Tail), pageBytes
+	for next = st.nextUnfinished(from); next < until && len(letters) < limit && space > 0; next = st.nextUnfinished(next) {
+		if !p.covers(next) {
+			if p, err = l.service.read(ctx, l.queue, l.id, next, int(min(until-next, MaxRecords))*1024); err != nil {
+				return nil, 0, err
+			}
+		}
+		var found *Letter
+		if found, next = p.find(next); found != nil {
+			letters, space = append(letters, *found), space-found.Size()
+		}
+	}
+	return letters, next, nil
+}
+
+// serveLetters implements [OpList], [OpRedrive] and [OpDiscard]. They run one at a time, so two
+// callers never redrive the same letter.
+func (l *lane) serveLetters(ctx context.Context, c *Call) (reply Reply, err error) {
+	if err := l.takeTurn(ctx); err != nil {
+		return reply, err
+	}
+	defer l.endTurn()
+	st, err := l.confirm(ctx)
+	if err != nil {
+		return reply, err
+	}
+	if c.Op == OpList {
+		reply.Letters, reply.Next, err = l.list(ctx, &st, c.From, c.Until, c.Limit)
+		return reply, err
+	}
+	var chosen []entry.Range
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(c.IDs))) {
+		if id >= st.Tail || st.nextUnfinished(id) != id {
+			return Reply{Missing: true, Next: id}, nil
+		}
+		if last := len(chosen) - 1; last >= 0 && chosen[last].Next == id {
+			chosen[last].Next++
+		} else {
+			chosen = append(chosen, entry.Range{First: id, Next: id + 1, Failures: entry.Done})
+		}
+	}
+	if reply.Next = min(c.Until, st.Tail); len(c.IDs) == 0 && c.From < reply.Next {
+		chosen = []entry.Range{{First: c.From, Next: reply.Next, Failures: entry.Done}}
+	}
+	event := "discarded"
+	if c.Op == OpRedrive {
+		event = "redriven"
+		if err := l.redrive(ctx, &st, chosen, len(c.IDs) == 0); err != nil {
+			return reply, meta.Errorf(meta.ErrUnknown, "%s: some dead letters may have been redriven, and are still listed: %v", l.queue, err)
+		}
+	}
+	if len(chosen) == 0 {
+		return reply, nil
+	}
+	// The letters are gone from the list only after the redriven shard has them.
+	if err := l.shard.Store(ctx, st.Term, &entry.QueuePayload{Group: l.queue.Group, Ranges: chosen}); err != nil {
+		return reply, meta.Errorf(meta.ErrUnknown, "%s: the dead letters may have been %s: %v", l.queue, event, err)
+	}
+	for _, r := range chosen {
+		reply.Count, reply.Next = reply.Count+st.Position.Unfinished(max(r.First, st.Start), r.Next), r.Next
+	}
+	l.service.metrics.letters.WithLabelValues(event).Add(float64(reply.Count))
+	return reply, nil
+}
+
+// redrive appends the letters in the ranges to the redriven shard. With onePage, it shortens the
+// only range to the first page of letters.
+func (l *lane) redrive(ctx context.Context, st *State, ranges []entry.Range, onePage bool) error {
+	for i := range ranges {
+		for r, from := &ranges[i], ranges[i].First; from < r.Next; {
+			letters, next, err := l.list(ctx, st, from, r.Next, MaxRecords)
+			if err == nil {
+				err = l.service.appendLetters(ctx, l.queue, redrivenShard, letters)
+			}
+			if err != nil {
+				return err
+			}
+			if from = next; onePage {
+				r.Next = min(r.Next, next)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,196 @@
+package queue
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// letterWait is how long a worker's answer waits for its record to become a dead letter. The
+// failure is stored by then, so the answer is true whether or not the wait succeeds.
+const letterWait = 5 * time.Second
+
+func (l *lane) takeTurn(ctx context.Context) error {
+	select {
+	case l.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (l *lane) endTurn() { <-l.turn }
+
+// take implements [OpTake].
+func (l *lane) take(ctx context.Context, limit int) ([]Delivery, error) {
+	if err := l.takeTurn(ctx); err != nil {
+		return nil, err
+	}
+	var out []Delivery
+	var err error
+	for space := pageBytes; err == nil; {
+		var missing *page
+		var offset meta.Offset
+		if missing, offset, err = l.leaseFromPages(&out, limit, &space); missing == nil {
+			break
+		}
+		size := pageBytes
+		if missing == &l.retry {
+			size = 1 // Retries are usually far apart.
+		}
+		if *missing, err = l.service.read(ctx, l.queue, l.id, offset, size); isTrimmed(err) {
+			err = l.noteTrim(offset, err)
+		}
+	}
+	l.endTurn()
+	if len(out) == 0 {
+		return nil, err
+	}
+	// A failed read does not hold up the records that were leased before it.
+	if _, err = l.confirm(ctx); err == nil {
+		err = context.Cause(ctx)
+	}
+	if err != nil {
+		l.release(out)
+		return nil, err
+	}
+	l.service.metrics.delivered.Add(float64(len(out)))
+	return out, nil
+}
+
+// noteTrim handles a read of an offset that is out of range. It returns nil if the offset was
+// trimmed, which the machine now knows.
+func (l *lane) noteTrim(offset meta.Offset, cause error) error {
+	l.mu.Lock()
+	defer l.unlock()
+	st, _, err := l.refresh()
+	if err == nil && st.Start <= offset {
+		err = meta.Errorf(meta.ErrUnavailable, "%s: reading shard %d: %v", l.queue, l.id.Shard, cause)
+	}
+	return err
+}
+
+// leaseFromPages leases records until a limit is reached or none is available. If it needs a
+// record that is in neither page, it returns the page to read and the record's offset.
+func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (*page, meta.Offset, error) {
+	l.mu.Lock()
+	defer l.unlock()
+	st, _, err := l.refresh()
+	m, now := l.machine, l.now()
+	for err == nil && len(*out) < limit && *space > 0 {
+		offset, ok := m.peek(now, st.Tail)
+		if !ok {
+			break
+		}
+		p := &l.fresh
+		if offset < m.cursor && !p.covers(offset) {
+			p = &l.retry
+		}
+		if !p.covers(offset) {
+			return p, offset, nil
+		}
+		letter, next := p.find(offset)
+		if letter == nil || letter.Omitted {
+			if letter != nil {
+				l.service.metrics.removed.Inc()
+			}
+			m.skip(next)
+			continue
+		}
+		r := m.lease(now)
+		r.Incarnation, r.Shard, r.Redriven = l.queue.Incarnation, l.id.Shard, l.id.Stream.Internal()
+		*out = append(*out, Delivery{Record: letter.Record, Receipt: r, Lease: settingsOf(m.settings).Lease})
+		*space -= letter.Size()
+	}
+	return nil, 0, err
+}
+
+// release takes back leases that no worker has received.
+func (l *lane) release(deliveries []Delivery) {
+	l.mu.Lock()
+	defer l.unlock()
+	for i := range deliveries {
+		l.machine.settle(l.now(), deliveries[i].Receipt, &Settlement{Action: Release})
+	}
+	l.notify()
+}
+
+// wait implements [OpWait].
+func (l *lane) wait(ctx context.Context, limit time.Duration) (ready bool, _ error) {
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	for {
+		l.mu.Lock()
+		st, committed, err := l.refresh()
+		if err == nil {
+			_, ready = l.machine.peek(l.now(), st.Tail)
+		}
+		changed := l.changes()
+		l.unlock()
+		if ready || err != nil {
+			return ready, err
+		}
+		select {
+		case <-committed:
+		case <-changed:
+		case <-timer.C:
+			return false, nil
+		case <-l.service.draining.Done():
+			return false, errStopping
+		case <-ctx.Done():
+			return false, context.Cause(ctx)
+		}
+	}
+}
+
+// settle implements [OpSettle]. It returns the indexes of the stale receipts.
+func (l *lane) settle(ctx context.Context, how *Settlement) (stale []int, err error) {
+	var last ticket
+	var doomed []meta.Offset
+	l.mu.Lock()
+	m, now := l.machine, l.now()
+	if err := l.err; err != nil {
+		l.mu.Unlock()
+		return nil, err
+	}
+	for i, r := range how.Receipts {
+		t, ok := m.settle(now, r, how)
+		last = max(last, t)
+		if !ok {
+			stale = append(stale, i)
+		} else if how.Action == Reject || how.Action == Nack && r.Attempt >= m.settings.MaxAttempts {
+			doomed = append(doomed, r.Offset)
+		}
+	}
+	if how.Action == Release {
+		l.notify()
+	}
+	l.unlock()
+	if len(stale) == len(how.Receipts) { // They may be valid with a new leader that this one has not heard of.
+		_, err = l.confirm(ctx)
+	} else {
+		err = l.awaitTicket(ctx, last)
+	}
+	if err != nil {
+		return nil, err
+	}
+	l.service.metrics.settled(how.Action, len(how.Receipts)-len(stale), len(stale))
+	if len(doomed) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, letterWait)
+		defer cancel()
+		_ = l.await(ctx, func() bool { // See letterWait.
+			return !slices.ContainsFunc(doomed, func(o meta.Offset) bool { return m.slots[o] != nil })
+		})
+	}
+	return stale, nil
+}
+
+// configure implements [OpConfigure] for an existing queue.
+func (l *lane) configure(ctx context.Context, s Settings) error {
+	l.mu.Lock()
+	t := l.machine.configure(s.stored())
+	l.unlock()
+	return l.awaitTicket(ctx, t)
+}

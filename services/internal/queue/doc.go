@@ -1,0 +1,38 @@
+// Package queue hands the records of a stream to any number of workers, one record at a time.
+//
+// A queue is a group in queue mode. The leader of each shard runs a [machine] for it, a state
+// machine without I/O or clocks that a [lane] drives. A [Service] owns the lanes of one broker.
+// It also implements the operations on a whole queue, as a [Call] to the leader of each shard.
+//
+// # The states of a record
+//
+//	available --lease--> leased --ack--> storing --> done
+//	    ^                  |
+//	    |                  +--nack, expiry, reject--> storing --+--> delayed --> available
+//	    +-----release------+                                    +--> dying --letter stored--> storing --> done
+//
+// Done records and failed attempts are entries in the shard's log (see [replica.Queue]). A record
+// stays in the state storing until its entry is committed, and the worker is answered only then.
+// Everything that arrives while one entry is being committed goes into the next one.
+//
+// Leases are only in memory. A lane belongs to one [Term] and ends with it, so an election, a
+// restore and a reset end all leases. A lane confirms its term after it has leased records and
+// before it returns them: a deposed leader must not deliver a record that its successor has finished.
+//
+// # Dead letters
+//
+// Each queue has an internal stream, [meta.DeadLetterStream], with two shards. Shard 0 holds the
+// dead letters, and its queue state says which of them were redriven or discarded. Shard 1 holds
+// the redriven records, and workers receive from it as from a shard of the source. A record always
+// is appended to its next place before it is marked done in the previous one.
+//
+// # Idle queues
+//
+// A lane exists only while it has callers, leases or work, and for a few seconds afterwards. It
+// keeps its shard from hibernating.
+//
+// # Locks
+//
+// The order is lane.turn, Service.mu, lane.mu, and then the shard's lock inside [Shard.State].
+// Only lane.turn is held during I/O. The lock of a poller is never held together with another.
+package queue

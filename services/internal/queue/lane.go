@@ -1,0 +1,230 @@
+package queue
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+const (
+	// storeTimeout bounds the commit of one entry, and one attempt to store dead letters.
+	storeTimeout = 30 * time.Second
+	// checkEvery is how often a lane looks for the end of its term and for idleness.
+	checkEvery = time.Second
+	// tickSpacing is the least time between two searches for expired leases.
+	tickSpacing = 10 * time.Millisecond
+	// linger is how long a lane without callers and leases is kept.
+	linger = 10 * time.Second
+	// lingerDying replaces linger while dead letters cannot be stored. The next lane tries again.
+	lingerDying = 10 * time.Minute
+)
+
+// lane drives the machine of one queue in one shard. Its goroutine writes the entries and ends
+// leases and delays.
+type lane struct {
+	service *Service
+	queue   Ref
+	id      meta.ShardID
+	shard   Shard
+	began   time.Time
+
+	work  chan struct{} // Wakes the goroutine.
+	ended chan struct{} // Closed when the lane has left the service and writes nothing more.
+
+	turn         chan struct{} // A lock that a context can interrupt. It guards the pages.
+	fresh, retry page          // The last reads at the cursor and below it.
+
+	mu      sync.Mutex
+	machine *machine
+	changed chan struct{} // Closed when the machine has changed. Nil while no caller waits.
+	err     error         // Why the lane has stopped.
+	users   int
+	used    time.Time
+	wakeAt  meta.Micros // When the goroutine runs next at the latest.
+	removed uint64      // The last count of trimmed records that was reported.
+}
+
+// now is the wall time at the lane's start plus the monotonic time since, so that a jump of the
+// clock ends no lease.
+func (l *lane) now() meta.Micros {
+	return meta.MicrosOf(l.began) + meta.Micros(time.Since(l.began)/time.Microsecond)
+}
+
+// refresh gives the machine the shard's start offset and the time, and stops the lane if its term
+// is over. l.mu is held.
+func (l *lane) refresh() (State, <-chan struct{}, error) {
+	st, committed, err := l.shard.State(l.queue.Group)
+	if err == nil && st.Term != l.machine.term {
+		err = replica.ErrQueueChanged
+	}
+	if err != nil {
+		l.stop(err)
+	}
+	if l.err != nil {
+		return st, nil, l.err
+	}
+	l.machine.trim(st.Start)
+	if removed := st.Position.Queue.Removed; removed > l.removed {
+		l.service.metrics.removed.Add(float64(removed - l.removed))
+		l.service.log.Warn("records were trimmed before a queue finished them; raise the stream's retention or add workers",
+			"stream", l.queue.Stream.String(), "shard", l.id.Shard, "group", l.queue.Group, "records", removed-l.removed)
+		l.removed = removed
+	}
+	return st, committed, nil
+}
+
+// stop makes the lane refuse all calls and end. l.mu is held.
+func (l *lane) stop(why error) {
+	if l.err == nil {
+		l.err = why
+		l.notify()
+		poke(l.work)
+	}
+}
+
+// notify wakes the callers that wait for a change. l.mu is held.
+func (l *lane) notify() {
+	if l.changed != nil {
+		close(l.changed)
+		l.changed = nil
+	}
+}
+
+// changes returns the channel that notify closes. l.mu is held.
+func (l *lane) changes() <-chan struct{} {
+	if l.changed == nil {
+		l.changed = make(chan struct{})
+	}
+	return l.changed
+}
+
+// unlock releases l.mu, and wakes the goroutine if the machine needs it.
+func (l *lane) unlock() {
+	if m := l.machine; m.next.needed || m.due < l.wakeAt || len(m.dying) > 0 {
+		poke(l.work)
+	}
+	l.mu.Unlock()
+}
+
+func poke(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// await waits until done, which runs under l.mu, returns true.
+func (l *lane) await(ctx context.Context, done func() bool) error {
+	for {
+		l.mu.Lock()
+		ok, err, changed := done(), l.err, l.changes()
+		l.mu.Unlock()
+		if ok {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// awaitTicket waits until an entry is committed.
+func (l *lane) awaitTicket(ctx context.Context, t ticket) error {
+	if err := l.await(ctx, func() bool { return l.machine.stored >= t }); err != nil {
+		return meta.Errorf(meta.ErrUnknown, "%s: the change may not be stored: %v", l.queue, err)
+	}
+	return nil
+}
+
+// confirm returns the state after a majority has confirmed that the lane's term goes on.
+func (l *lane) confirm(ctx context.Context) (State, error) {
+	if err := l.shard.Confirm(ctx); err != nil {
+		return State{}, err
+	}
+	l.mu.Lock()
+	defer l.unlock()
+	st, _, err := l.refresh()
+	return st, err
+}
+
+// run is the lane's goroutine.
+func (l *lane) run(ctx context.Context) {
+	var burial sync.WaitGroup
+	ctx, cancel := context.WithCancel(ctx)
+	dying := make(chan struct{}, 1)
+	burial.Go(func() { l.storeLetters(ctx, dying) })
+	timer := time.NewTimer(0)
+	for {
+		select {
+		case <-l.work:
+		case <-timer.C:
+		case <-ctx.Done():
+			l.mu.Lock()
+			l.stop(errStopping)
+			l.mu.Unlock()
+		}
+		sleep, err := l.step(ctx, dying)
+		if err != nil {
+			break
+		}
+		timer.Reset(sleep)
+	}
+	cancel()
+	l.service.remove(l)
+	burial.Wait()
+	l.shard.Close()
+}
+
+var errStopping = meta.Errorf(meta.ErrUnavailable, "the broker is stopping: try again or use another broker")
+
+// step ends what is due and writes at most one entry. It returns how long the goroutine may sleep.
+func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if _, _, err := l.refresh(); err != nil {
+		return 0, err
+	}
+	m := l.machine
+	if now := l.now(); now >= m.due {
+		l.service.metrics.expired.Add(float64(m.tick(now)))
+		l.notify()
+	}
+	if progress := m.flush(); progress != nil {
+		progress.Group = l.queue.Group
+		l.mu.Unlock()
+		bounded, cancel := context.WithTimeout(ctx, storeTimeout)
+		err := l.shard.Store(bounded, m.term, progress)
+		cancel()
+		l.mu.Lock()
+		if err != nil {
+			l.service.metrics.failedStores.Inc()
+			l.stop(err)
+			return 0, err
+		}
+		m.committed(l.now())
+		l.notify()
+		poke(l.work) // More may have arrived, and the entry may have counted trimmed records.
+		return checkEvery, nil
+	}
+	keep := linger
+	if len(m.dying) > 0 {
+		keep = lingerDying
+		poke(dying)
+	}
+	if l.users > 0 || m.leases > 0 {
+		l.used = time.Now()
+	} else if time.Since(l.used) >= keep {
+		l.stop(replica.ErrQueueChanged)
+		return 0, l.err
+	}
+	now := l.now()
+	l.wakeAt = min(m.due, now+meta.Micros(checkEvery/time.Microsecond))
+	return max(time.Duration(l.wakeAt-now)*time.Microsecond, tickSpacing), nil
+}

@@ -1,0 +1,214 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+// This file has the operations that create, describe and delete a whole queue.
+
+// result is the outcome of a call on one shard.
+type result struct {
+	Reply
+	err error
+}
+
+// callAll makes a call on several shards at once. Each has its own time limit.
+func (s *Service) callAll(ctx context.Context, c Call, shards []meta.ShardID) []result {
+	results := make([]result, len(shards))
+	var calls sync.WaitGroup
+	for i, id := range shards {
+		calls.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, 2*shardTimeout)
+			defer cancel()
+			c := c
+			c.Shard = id
+			results[i].Reply, results[i].err = s.host.Route(ctx, c)
+		})
+	}
+	calls.Wait()
+	return results
+}
+
+func firstError(results []result) (err error) {
+	for i := range results {
+		err = cmp.Or(err, results[i].err)
+	}
+	return err
+}
+
+func (q Ref) sourceShards() []meta.ShardID {
+	ids := make([]meta.ShardID, q.Shards)
+	for i := range ids {
+		ids[i] = q.shard(uint32(i))
+	}
+	return ids
+}
+
+// survey returns the status of every shard of the source, and the queue's settings. The settings
+// are zero if the queue does not exist. If it exists, the errors of single shards are in the results.
+func (s *Service) survey(ctx context.Context, q Ref) ([]result, Settings, error) {
+	results := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, q.sourceShards())
+	var settings Settings
+	for i := range results {
+		if r := &results[i]; r.ConsumerGroup {
+			return nil, Settings{}, &replica.WrongMode{Group: q.Group}
+		} else if isGone(r.err) {
+			return nil, Settings{}, r.err
+		} else {
+			settings = cmp.Or(settings, r.Status.Settings)
+		}
+	}
+	if settings == (Settings{}) {
+		return results, settings, firstError(results)
+	}
+	return results, settings, nil
+}
+
+// existing is survey for a queue that must exist.
+func (s *Service) existing(ctx context.Context, q Ref) ([]result, Settings, error) {
+	results, settings, err := s.survey(ctx, q)
+	if err == nil && settings == (Settings{}) {
+		err = q.notFound()
+	}
+	return results, settings, err
+}
+
+// create creates the queue in the shards that lack it, and returns the shards that workers receive from.
+func (s *Service) create(ctx context.Context, q Ref) ([]meta.ShardID, error) {
+	results, settings, err := s.survey(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	redriven, err := s.createMissing(ctx, q, results, settings)
+	if redriven == (meta.ShardID{}) || isGone(err) {
+		return nil, err
+	}
+	return append(q.sourceShards(), redriven), nil // A shard that failed is created when it answers again.
+}
+
+// createMissing creates the queue in the shards of a survey that lack it, and in the redriven
+// shard. It returns that shard if the queue can be used, even if single shards have failed.
+func (s *Service) createMissing(ctx context.Context, q Ref, results []result, settings Settings) (meta.ShardID, error) {
+	var missing []meta.ShardID
+	for i := range results {
+		if results[i].Missing {
+			missing = append(missing, q.shard(uint32(i)))
+		}
+	}
+	c := Call{Op: OpCreate, Queue: q, Settings: settings}
+	created := s.callAll(ctx, c, missing)
+	if slices.ContainsFunc(created, func(r result) bool { return r.ConsumerGroup }) {
+		// A consumer group has members but no position yet, which a survey does not show.
+		var undo []meta.ShardID
+		for i, r := range created {
+			if r.err == nil && !r.ConsumerGroup {
+				undo = append(undo, missing[i])
+			}
+		}
+		return meta.ShardID{}, errors.Join(&replica.WrongMode{Group: q.Group}, firstError(s.callAll(ctx, Call{Op: OpForget, Queue: q}, undo)))
+	}
+	if len(missing) == len(results) && !slices.ContainsFunc(created, func(r result) bool { return r.err == nil }) {
+		return meta.ShardID{}, firstError(created)
+	}
+	redriven, err := s.host.DeadLetters(ctx, q, true)
+	if err != nil {
+		return meta.ShardID{}, err
+	}
+	redriven.Shard = redrivenShard
+	if err = s.callAll(ctx, c, []meta.ShardID{redriven})[0].err; isGone(err) {
+		return meta.ShardID{}, errReopen
+	}
+	return redriven, cmp.Or(firstError(created), err)
+}
+
+// Configure creates a queue, or changes the settings that are not zero. It returns all settings.
+func (s *Service) Configure(ctx context.Context, q Ref, change Settings) (Settings, error) {
+	results, current, err := s.survey(ctx, q)
+	if err = cmp.Or(err, firstError(results)); err != nil {
+		return Settings{}, err
+	}
+	settings := settingsOf(change.over(current).stored())
+	redriven, err := s.createMissing(ctx, q, results, settings)
+	if err != nil {
+		return Settings{}, err
+	}
+	shards := append(q.sourceShards(), redriven)
+	var differing []meta.ShardID
+	for i, r := range s.callAll(ctx, Call{Op: OpStatus, Queue: q}, shards) {
+		if r.Status.Settings != settings {
+			differing = append(differing, shards[i])
+		}
+	}
+	if err := firstError(s.callAll(ctx, Call{Op: OpConfigure, Queue: q, Settings: settings}, differing)); err != nil {
+		return Settings{}, meta.Errorf(meta.ErrUnknown, "%s: some shards may still have the old settings; try again: %v", q, err)
+	}
+	return settings, nil
+}
+
+// Description is the state of a queue.
+type Description struct {
+	Incarnation meta.Incarnation
+	Settings    Settings
+	Shards      []ShardStatus
+	Redriven    ShardStatus // The records that were redriven and are not finished yet.
+	DeadLetters uint64
+}
+
+// Inspect describes a queue without waking its shards. It fails if any shard cannot be read.
+func (s *Service) Inspect(ctx context.Context, q Ref) (Description, error) {
+	results, settings, err := s.existing(ctx, q)
+	if err = cmp.Or(err, firstError(results)); err != nil {
+		return Description{}, err
+	}
+	d := Description{Incarnation: q.Incarnation, Settings: settings}
+	for i := range results {
+		d.Shards = append(d.Shards, results[i].Status)
+	}
+	_, internal, err := s.internalStatus(ctx, q)
+	d.DeadLetters, d.Redriven = internal[lettersShard].Unfinished, internal[redrivenShard]
+	return d, err
+}
+
+// internalStatus returns the letters' shard and the status of both internal shards. They are zero
+// if the queue has no internal stream.
+func (s *Service) internalStatus(ctx context.Context, q Ref) (letters meta.ShardID, status [InternalShards]ShardStatus, err error) {
+	for range 2 { // The first attempt may use a cached stream that has been deleted.
+		if letters, err = s.host.DeadLetters(ctx, q, false); err != nil {
+			break
+		}
+		redriven := letters
+		redriven.Shard = redrivenShard
+		results := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, []meta.ShardID{letters, redriven})
+		if err = firstError(results); !isGone(err) {
+			return letters, [...]ShardStatus{results[0].Status, results[1].Status}, err
+		}
+	}
+	if isGone(err) {
+		err = nil
+	}
+	return meta.ShardID{}, status, err
+}
+
+// Delete deletes a queue and its dead letters.
+func (s *Service) Delete(ctx context.Context, q Ref) error {
+	results, _, err := s.existing(ctx, q)
+	if err = cmp.Or(err, firstError(results)); err != nil {
+		return err
+	}
+	s.pollers.Delete(q)
+	// The letters go first: after a failure the queue must still exist, so that it can be deleted again.
+	if err := s.host.DeleteDeadLetters(ctx, q); err != nil {
+		return err
+	}
+	if err := firstError(s.callAll(ctx, Call{Op: OpForget, Queue: q}, q.sourceShards())); err != nil {
+		return meta.Errorf(meta.ErrUnknown, "%s is partly deleted; try again: %v", q, err)
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// page holds the records of a shard from one offset up to another. Records of the source stream
+// are held as letters too, whose ID is their offset.
+type page struct {
+	first, next meta.Offset
+	letters     []Letter
+}
+
+func (p *page) covers(offset meta.Offset) bool { return p.first <= offset && offset < p.next }
+
+// find returns the record at an offset that the page covers. If there is none, it returns nil and
+// the offset after the gap.
+func (p *page) find(offset meta.Offset) (*Letter, meta.Offset) {
+	i, found := slices.BinarySearchFunc(p.letters, offset, func(l Letter, o meta.Offset) int { return cmp.Compare(l.ID, o) })
+	switch {
+	case found:
+		return &p.letters[i], offset + 1
+	case i < len(p.letters):
+		return nil, p.letters[i].ID
+	}
+	return nil, p.next
+}
+
+// read returns a page that covers an offset below the tail of a shard that this broker leads.
+func (s *Service) read(ctx context.Context, q Ref, id meta.ShardID, from meta.Offset, maxBytes int) (page, error) {
+	records, next, err := s.host.Read(ctx, id, from, maxBytes)
+	if err != nil {
+		return page{}, err
+	}
+	if next <= from {
+		return page{}, meta.Errorf(meta.ErrUnavailable, "shard %s does not have offset %d yet: try again", id, from)
+	}
+	p := page{first: from, next: next, letters: make([]Letter, len(records))}
+	for i, r := range records {
+		l := &p.letters[i]
+		if !id.Stream.Internal() {
+			*l = Letter{ID: meta.Offset(r.Offset), Record: r}
+			continue
+		}
+		if *l, err = decodeLetter(r); err != nil {
+			return page{}, err
+		}
+		if l.Omitted { // The record is large, so it ends the page.
+			p.next, p.letters = l.ID+1, p.letters[:i+1]
+			return p, s.readOmitted(ctx, q, l)
+		}
+	}
+	return p, nil
+}
+
+// readOmitted fills in a letter from the source stream, if that still has the record.
+func (s *Service) readOmitted(ctx context.Context, q Ref, l *Letter) error {
+	reply, err := s.host.Route(ctx, Call{Op: OpFetch, Queue: q, Shard: q.shard(l.Shard), From: meta.Offset(l.Offset)})
+	if err == nil && len(reply.Letters) == 1 && reply.Letters[0].AppendTime == l.AppendTime {
+		l.Record, l.Omitted = reply.Letters[0].Record, false
+	}
+	return err
+}
+
+// fetch implements [OpFetch].
+func (s *Service) fetch(ctx context.Context, c *Call) (Reply, error) {
+	p, err := s.read(ctx, c.Queue, c.Shard, c.From, 1)
+	if isTrimmed(err) {
+		return Reply{}, nil
+	} else if err != nil {
+		return Reply{}, err
+	}
+	if l, _ := p.find(c.From); l != nil {
+		return Reply{Letters: []Letter{*l}}, nil
+	}
+	return Reply{}, nil
+}
+
+func isTrimmed(err error) bool {
+	_, ok := errors.AsType[*meta.OffsetOutOfRange](err)
+	return ok
+}

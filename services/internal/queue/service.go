@@ -1,0 +1,141 @@
+package queue
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/ttlcache"
+)
+
+// Service is the part of all queues that one broker runs. It is safe for concurrent use. It is
+// also a prometheus.Collector.
+type Service struct {
+	host     Host
+	log      *slog.Logger
+	draining context.Context
+	metrics  *metrics
+	codec    batch.Codec
+
+	mu      sync.Mutex
+	lanes   map[laneKey]*lane
+	pollers *ttlcache.Cache[Ref, *poller]
+}
+
+type laneKey struct {
+	shard meta.ShardID
+	group string
+}
+
+// New returns a service. It starts goroutines only for queues that are in use. Waiting calls end
+// when draining does.
+func New(draining context.Context, host Host, log *slog.Logger) *Service {
+	return &Service{
+		host: host, log: log, draining: draining, metrics: newMetrics(),
+		lanes: map[laneKey]*lane{}, pollers: ttlcache.New[Ref, *poller](time.Minute, 10_000),
+	}
+}
+
+func (s *Service) find(id meta.ShardID, group string) *lane {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.lanes[laneKey{id, group}]
+}
+
+func (s *Service) allLanes() []*lane {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Values(s.lanes))
+}
+
+// acquire returns the lane of a queue in a shard for the current term, or nil if the shard does not
+// have the queue. The caller must leave the lane.
+func (s *Service) acquire(ctx context.Context, q Ref, id meta.ShardID) (*lane, error) {
+	const attempts = 3
+	for range attempts {
+		l := s.find(id, q.Group)
+		if l == nil {
+			var err error
+			if l, err = s.open(ctx, q, id); l == nil {
+				return nil, err
+			}
+		}
+		if l.enter() {
+			return l, nil
+		}
+		select {
+		case <-l.ended:
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+	return nil, replica.ErrQueueChanged
+}
+
+// open starts a lane, unless another caller has done so.
+func (s *Service) open(ctx context.Context, q Ref, id meta.ShardID) (l *lane, err error) {
+	shard, err := s.host.Lead(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if l == nil || l.shard != shard {
+			shard.Close()
+		}
+	}()
+	if err := shard.Confirm(ctx); err != nil { // A deposed leader might not know that the queue exists.
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := laneKey{id, q.Group}
+	if l := s.lanes[key]; l != nil {
+		return l, nil
+	}
+	// The state is read under s.mu, so it has everything that an earlier lane has acknowledged.
+	st, _, err := shard.State(q.Group)
+	if err != nil || st.Position.Queue == nil {
+		return nil, err
+	}
+	l = &lane{
+		service: s, queue: q, id: id, shard: shard, began: time.Now(), used: time.Now(), removed: st.Position.Queue.Removed,
+		work: make(chan struct{}, 1), ended: make(chan struct{}), turn: make(chan struct{}, 1),
+		machine: newMachine(st, rand.Uint64N(1<<55)),
+	}
+	s.lanes[key] = l
+	s.host.Go("queue", l.run)
+	return l, nil
+}
+
+// remove takes a lane that has stopped out of the service.
+func (s *Service) remove(l *lane) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.lanes, laneKey{l.id, l.queue.Group})
+	close(l.ended)
+}
+
+// enter counts a caller, unless the lane has stopped.
+func (l *lane) enter() bool {
+	l.mu.Lock()
+	defer l.unlock()
+	if _, _, err := l.refresh(); err != nil {
+		return false
+	}
+	l.users++
+	return true
+}
+
+func (l *lane) leave() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.users--
+	l.used = time.Now()
+}

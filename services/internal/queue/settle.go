@@ -1,0 +1,120 @@
+package queue
+
+import (
+	"context"
+	"sync"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// Settle applies an action to leases in any shards of a queue. It returns the outcome of each
+// receipt: nil, [ErrStaleReceipt], or the error of its shard.
+func (s *Service) Settle(ctx context.Context, q Ref, how Settlement) []error {
+	outcomes := make([]error, len(how.Receipts))
+	byShard := map[Receipt][]int{} // The key has only the fields that name a shard.
+	for i, r := range how.Receipts {
+		if r.Incarnation != q.Incarnation || !r.Redriven && r.Shard >= q.Shards {
+			outcomes[i] = ErrStaleReceipt
+			continue
+		}
+		key := Receipt{Shard: r.Shard, Redriven: r.Redriven}
+		byShard[key] = append(byShard[key], i)
+	}
+	var calls sync.WaitGroup
+	for key, indexes := range byShard {
+		calls.Go(func() {
+			part := how
+			part.Receipts = make([]Receipt, len(indexes))
+			for n, i := range indexes {
+				part.Receipts[n] = how.Receipts[i]
+			}
+			stale, err := s.settleShard(ctx, q, key, part)
+			for _, i := range indexes {
+				outcomes[i] = err
+			}
+			for _, n := range stale {
+				outcomes[indexes[n]] = ErrStaleReceipt
+			}
+		})
+	}
+	calls.Wait()
+	return outcomes
+}
+
+func (s *Service) settleShard(ctx context.Context, q Ref, key Receipt, how Settlement) (stale []int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, letterWait+shardTimeout)
+	defer cancel()
+	var reply Reply
+	id := q.shard(key.Shard)
+	if key.Redriven {
+		id, err = s.host.DeadLetters(ctx, q, false)
+		id.Shard = redrivenShard
+	}
+	if err == nil {
+		reply, err = s.host.Route(ctx, Call{Op: OpSettle, Queue: q, Shard: id, Settlement: how})
+	}
+	switch {
+	case reply.Missing:
+		return nil, q.notFound()
+	case key.Redriven && isGone(err):
+		return nil, ErrStaleReceipt
+	case err != nil && ctx.Err() != nil:
+		return nil, meta.Errorf(meta.ErrUnknown, "%s: shard %s did not answer in time: %v", q, id, err)
+	}
+	return reply.Stale, err
+}
+
+// letters returns the shard and the status of the dead letters of a queue that must exist.
+func (s *Service) letters(ctx context.Context, q Ref) (meta.ShardID, ShardStatus, error) {
+	if _, _, err := s.existing(ctx, q); err != nil {
+		return meta.ShardID{}, ShardStatus{}, err
+	}
+	id, status, err := s.internalStatus(ctx, q)
+	return id, status[lettersShard], err
+}
+
+// Letters returns up to limit dead letters from an id on, oldest first. If more may follow, it
+// also returns the id at which to continue.
+func (s *Service) Letters(ctx context.Context, q Ref, from meta.Offset, limit int) (letters []Letter, next *meta.Offset, err error) {
+	id, status, err := s.letters(ctx, q)
+	if err != nil || status.Unfinished == 0 || from >= status.Tail {
+		return nil, nil, err
+	}
+	reply, err := s.host.Route(ctx, Call{Op: OpList, Queue: q, Shard: id, From: from, Until: status.Tail, Limit: limit})
+	if err == nil && reply.Next < status.Tail {
+		next = &reply.Next
+	}
+	return reply.Letters, next, err
+}
+
+// Resolve redrives or discards dead letters; op is [OpRedrive] or [OpDiscard]. Without ids it takes
+// the letters that exist when it begins. If an id does not exist, it changes nothing. It returns
+// the number of letters.
+func (s *Service) Resolve(ctx context.Context, q Ref, op Op, ids []meta.Offset) (count uint64, err error) {
+	id, status, err := s.letters(ctx, q)
+	if err != nil {
+		return 0, err
+	}
+	noLetter := func(id meta.Offset) error {
+		return meta.Errorf(meta.ErrNotFound, "%s has no dead letter %d: it may have been redriven or discarded; list the dead letters to see their ids", q, id)
+	}
+	if status.Unfinished == 0 && len(ids) > 0 {
+		return 0, noLetter(ids[0])
+	}
+	for from := status.Position; status.Unfinished > 0 && from < status.Tail; {
+		reply, err := s.host.Route(ctx, Call{Op: op, Queue: q, Shard: id, IDs: ids, From: from, Until: status.Tail})
+		switch {
+		case err != nil && count > 0:
+			return count, meta.Errorf(meta.ErrUnknown, "%s: stopped after %d dead letters: %v", q, count, err)
+		case err != nil:
+			return 0, err
+		case reply.Missing:
+			return count, noLetter(reply.Next)
+		}
+		if count += reply.Count; len(ids) > 0 {
+			break
+		}
+		from = max(reply.Next, from+1)
+	}
+	return count, nil
+}

@@ -1,0 +1,310 @@
+package queue
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+// simulation drives a machine through a seeded history of appends, gaps, trims, workers, lost
+// entries and elections. The log is the replica's own fold. The checks use only what workers were
+// told and what was stored.
+type simulation struct {
+	random    *rand.Rand
+	mutations mutations
+	settings  entry.QueueSettings
+	now       meta.Micros
+
+	state   State // What is committed.
+	machine *machine
+	entry   *entry.QueuePayload // Proposed and not committed.
+	answers []simAnswer         // Waiting for their tickets.
+
+	records []simRecord
+	leases  []*simLease // All that workers still remember, also those that have ended.
+	trace   []string
+}
+
+type simRecord struct {
+	gap, letter bool
+	acked       bool        // An ack was answered.
+	ackSent     bool        // An ack was accepted, and may or may not be stored.
+	failures    uint16      // The highest attempt whose failure was answered.
+	notBefore   meta.Micros // From the last answered nack.
+	holder      *simLease
+}
+
+type simLease struct {
+	Receipt
+	until   meta.Micros
+	settled Action
+}
+
+type simAnswer struct {
+	ticket ticket
+	give   func()
+}
+
+type violation string
+
+func (s *simulation) check(ok bool, format string, args ...any) {
+	if !ok {
+		panic(violation(fmt.Sprintf(format, args...)))
+	}
+}
+
+// simulate runs one history, and returns its trace and the rule that was broken, if any.
+func simulate(seed uint64, m mutations) (trace []string, broken violation) {
+	s := &simulation{random: rand.New(rand.NewPCG(seed, 0)), mutations: m, now: 1e9}
+	s.settings = entry.QueueSettings{LeaseMillis: 1000, MaxAttempts: uint16(1 + s.random.IntN(4)), MaxUnfinished: uint32(2 + s.random.IntN(12))}
+	s.state.Position = replica.Position{Group: "g", Queue: &replica.Queue{Settings: s.settings}}
+	defer func() {
+		if r := recover(); r != nil {
+			v, ok := r.(violation)
+			if !ok {
+				panic(r)
+			}
+			trace, broken = s.trace, v
+		}
+	}()
+	s.elect()
+	steps := []struct {
+		weight int
+		run    func()
+	}{{8, s.append}, {25, s.receive}, {30, s.settle}, {12, s.propose}, {12, s.commit}, {6, s.storeLetter}, {6, s.passTime}, {2, s.elect}, {1, s.trim}}
+	for range 600 {
+		for i, n := 0, s.random.IntN(102); n >= 0; i++ {
+			if n -= steps[i].weight; n < 0 {
+				steps[i].run()
+			}
+		}
+		s.giveAnswers()
+	}
+	s.finish()
+	return s.trace, ""
+}
+
+func (s *simulation) append() {
+	for gap, n := s.random.IntN(8) == 0, 1+s.random.IntN(3); n > 0; n-- {
+		s.records = append(s.records, simRecord{gap: gap})
+	}
+	s.state.Tail = meta.Offset(len(s.records))
+}
+
+func (s *simulation) trim() {
+	s.state.Start = min(s.state.Tail, max(s.state.Start, s.state.Position.Offset)+meta.Offset(s.random.IntN(12)))
+	s.machine.trim(s.state.Start)
+}
+
+func (s *simulation) passTime() {
+	s.now += meta.Micros(s.random.IntN(500_000))
+	if s.random.IntN(4) > 0 { // The driver may be late.
+		s.machine.tick(s.now)
+	}
+}
+
+// elect starts a new term. The entry in flight may or may not have reached the log.
+func (s *simulation) elect() {
+	if s.entry != nil && s.random.IntN(2) == 0 {
+		s.apply()
+	}
+	s.state.Epoch++
+	s.entry, s.answers = nil, nil
+	s.machine = newMachine(s.state, 0) // The serials repeat, so only the epoch tells the terms apart.
+	s.machine.mutations = s.mutations
+	s.machine.trim(s.state.Start)
+}
+
+func (s *simulation) live(l *simLease) bool {
+	return l != nil && l.Epoch == s.state.Epoch && l.settled == 0 && s.now < l.until
+}
+
+func (s *simulation) receive() {
+	offset, ok := s.machine.peek(s.now, s.state.Tail)
+	if !ok {
+		return
+	}
+	r := &s.records[offset]
+	if r.gap {
+		next := offset + 1
+		for next < s.state.Tail && s.records[next].gap {
+			next++
+		}
+		s.machine.skip(next)
+		return
+	}
+	l := &simLease{Receipt: s.machine.lease(s.now), until: s.now + 1e6}
+	s.trace = append(s.trace, fmt.Sprint(l.Receipt))
+	s.check(offset >= s.state.Start, "Q6: offset %d is delivered although it was trimmed", offset)
+	s.check(!r.acked, "Q1: offset %d is delivered after its ack", offset)
+	s.check(l.Attempt > r.failures, "Q1: offset %d is delivered as attempt %d after %d failures", offset, l.Attempt, r.failures)
+	s.check(s.now >= r.notBefore, "Q1: offset %d is delivered during its delay", offset)
+	s.check(!s.live(r.holder), "Q2: offset %d has two leases", offset)
+	s.check(l.Attempt <= s.settings.MaxAttempts, "Q4: offset %d is delivered as attempt %d", offset, l.Attempt)
+	r.holder, s.leases = l, append(s.leases, l)
+	unfinished := 0
+	for o := max(s.state.Start, s.state.Position.Offset); o < s.state.Tail; o++ {
+		if h := s.records[o].holder; h != nil && h.Epoch == s.state.Epoch && !s.storedDone(o) {
+			unfinished++
+		}
+	}
+	s.check(unfinished <= int(s.settings.MaxUnfinished), "Q3: %d records are unfinished", unfinished)
+}
+
+func (s *simulation) storedDone(o meta.Offset) bool { return s.state.Position.Unfinished(o, o+1) == 0 }
+
+func (s *simulation) settle() {
+	if s.leases = s.leases[max(len(s.leases)-10, 0):]; len(s.leases) > 0 {
+		action := []Action{Ack, Ack, Ack, Nack, Nack, Extend, Extend, Reject, Release}[s.random.IntN(9)]
+		s.settleLease(s.leases[s.random.IntN(len(s.leases))], Settlement{Action: action, Duration: time.Duration(s.random.IntN(3)) * time.Second})
+	}
+}
+
+// settleLease settles one lease.
+func (s *simulation) settleLease(l *simLease, how Settlement) {
+	live, repeated := s.live(l), l.settled == how.Action && l.Epoch == s.state.Epoch
+	t, ok := s.machine.settle(s.now, l.Receipt, &how)
+	s.check(ok == (live || repeated), "Q2: action %d on %+v is accepted: %t, want %t", how.Action, l, ok, !ok)
+	if !ok {
+		return
+	}
+	if how.Action == Extend {
+		l.until = s.now + meta.Micros(max(how.Duration, time.Second)/time.Microsecond)
+		return
+	}
+	l.settled = how.Action
+	offset, retryAt := l.Offset, s.now+meta.Micros(how.Duration/time.Microsecond)
+	s.records[offset].ackSent = s.records[offset].ackSent || how.Action == Ack
+	s.answers = append(s.answers, simAnswer{t, func() {
+		switch r := &s.records[offset]; how.Action {
+		case Ack:
+			r.acked = true
+		case Reject:
+			r.failures = MaxAttempts
+		case Nack:
+			if r.failures = max(r.failures, l.Attempt); live {
+				r.notBefore = retryAt
+			}
+		}
+	}})
+}
+
+func (s *simulation) giveAnswers() {
+	s.answers = slices.DeleteFunc(s.answers, func(a simAnswer) bool {
+		if a.ticket <= s.machine.stored {
+			a.give()
+		}
+		return a.ticket <= s.machine.stored
+	})
+}
+
+func (s *simulation) propose() {
+	if e := s.machine.flush(); e != nil {
+		e.Group = "g"
+		decoded, err := entry.DecodeQueue(e.AppendTo(nil))
+		s.check(err == nil && s.entry == nil, "the entry %+v is invalid or the second in flight: %v", e, err)
+		s.entry = &decoded
+	}
+}
+
+func (s *simulation) commit() {
+	if s.entry != nil {
+		s.apply()
+		s.machine.committed(s.now)
+	}
+}
+
+// apply folds the entry in flight into the log.
+func (s *simulation) apply() {
+	for _, r := range s.entry.Ranges {
+		for o := r.First; o < r.Next && r.Failures == entry.Done; o++ {
+			record := s.records[o]
+			s.check(record.gap || record.ackSent || record.letter || o >= s.state.Start, "Q6: trimmed offset %d is marked done", o)
+			s.check(record.gap || record.ackSent || record.letter, "Q4: offset %d is marked done without an ack or a dead letter", o)
+		}
+	}
+	s.state.Position = s.state.Position.WithProgress(s.entry, s.state.Start, s.state.Tail, s.now)
+	s.entry = nil
+}
+
+// storeLetter appends a dead letter. The machine may not learn of it.
+func (s *simulation) storeLetter() {
+	if dying := s.machine.dying; len(dying) > 0 {
+		offset := dying[s.random.IntN(len(dying))]
+		s.check(!s.records[offset].acked, "Q1: offset %d becomes a dead letter after its ack", offset)
+		if s.records[offset].letter = true; s.random.IntN(4) > 0 {
+			s.machine.letterStored(offset)
+		}
+	}
+}
+
+// finish lets healthy workers work off the queue, and accounts for every record.
+func (s *simulation) finish() {
+	for round := 0; s.state.Position.Offset < s.state.Tail; round++ {
+		s.check(round < 20*len(s.records)+100, "the queue is stuck at offset %d of %d", s.state.Position.Offset, s.state.Tail)
+		s.leases = nil
+		s.receive()
+		for _, l := range s.leases {
+			s.settleLease(l, Settlement{Action: Ack})
+		}
+		s.storeLetter()
+		s.passTime()
+		s.propose()
+		s.commit()
+		s.giveAnswers()
+	}
+	var lost, most uint64
+	for _, r := range s.records[:s.state.Start] {
+		if most++; !r.gap && !r.ackSent && !r.letter {
+			lost++
+		}
+	}
+	removed := s.state.Position.Queue.Removed
+	s.check(lost <= removed && removed <= most, "Q6: %d records count as removed, want %d to %d", removed, lost, most)
+}
+
+const seeds = 300
+
+// Rows: Q1, Q2, Q3, Q4, Q6
+func TestSimulation(t *testing.T) {
+	for seed := range uint64(seeds) {
+		trace, broken := simulate(seed, mutations{})
+		if broken != "" {
+			t.Fatalf("seed %d: %s", seed, broken)
+		}
+		if seed < 10 {
+			if again, _ := simulate(seed, mutations{}); len(trace) == 0 || !slices.Equal(trace, again) {
+				t.Fatalf("seed %d delivers nothing, or not the same twice", seed)
+			}
+		}
+	}
+}
+
+// Rows: Q1, Q2, Q3, Q4, Q6
+func TestSimulationCatchesEveryMutation(t *testing.T) {
+	cases := map[mutations]string{
+		{answerEarly: true}: "Q1", {forgetDone: true}: "Q1", {forgetFailures: true}: "Q1", {ignoreDelay: true}: "Q1",
+		{anyReceipt: true}: "Q2", {expireEarly: true}: "Q2", {noBound: true}: "Q3", {markFirst: true}: "Q4", {hideRemoved: true}: "Q6",
+	}
+	if n := reflect.TypeFor[mutations]().NumField(); len(cases) != n {
+		t.Fatalf("%d cases for %d mutations", len(cases), n)
+	}
+	for m, rule := range cases {
+		caught := false
+		for seed := uint64(0); seed < seeds && !caught; seed++ {
+			_, broken := simulate(seed, m)
+			caught = strings.HasPrefix(string(broken), rule)
+		}
+		if !caught {
+			t.Errorf("no seed shows that %+v breaks %s", m, rule)
+		}
+	}
+}

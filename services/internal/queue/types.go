@@ -1,0 +1,190 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+// The limits of requests and settings.
+const (
+	MaxRecords    = 1000 // The most records, receipts or dead letters in one request.
+	MaxReason     = 1024 // The longest reason of a failure, in bytes.
+	MaxWait       = time.Minute
+	MaxDelay      = 7 * 24 * time.Hour
+	MinLease      = 100 * time.Millisecond
+	MaxLease      = 12 * time.Hour
+	MaxAttempts   = 1000
+	MaxUnfinished = 100_000
+
+	// pageBytes is the size at which a read of a shard, a response and a batch of letters end.
+	pageBytes = 1 << 20
+)
+
+// Ref names a queue: a group on one incarnation of a stream.
+type Ref struct {
+	Stream      meta.StreamName
+	Incarnation meta.Incarnation
+	Shards      uint32
+	Group       string
+}
+
+func (q Ref) String() string { return fmt.Sprintf("queue %s on stream %s", q.Group, q.Stream) }
+
+func (q Ref) shard(n uint32) meta.ShardID {
+	return meta.ShardID{Stream: q.Stream, Incarnation: q.Incarnation, Shard: n}
+}
+
+func (q Ref) notFound() error {
+	return meta.Errorf(meta.ErrNotFound, "stream %s has no queue %q: a queue is created when it is configured or a worker first receives from it", q.Stream, q.Group)
+}
+
+// The shards of a queue's internal stream.
+const (
+	lettersShard  = 0
+	redrivenShard = 1
+	// InternalShards is the number of shards that [Host.DeadLetters] creates.
+	InternalShards = 2
+)
+
+// Settings are the settings of a queue. In a request, a zero field keeps its current value.
+type Settings struct {
+	Lease         time.Duration
+	MaxAttempts   uint32
+	MaxUnfinished uint32 // For each shard.
+}
+
+// Validate checks the fields that are not zero.
+func (s Settings) Validate() error {
+	switch {
+	case s.Lease != 0 && (s.Lease < MinLease || s.Lease > MaxLease):
+		return meta.Invalidf("a lease of %s is out of range: use %s to %s", s.Lease, MinLease, MaxLease)
+	case s.MaxAttempts > MaxAttempts:
+		return meta.Invalidf("%d attempts are too many: use 1 to %d", s.MaxAttempts, MaxAttempts)
+	case s.MaxUnfinished > MaxUnfinished:
+		return meta.Invalidf("a limit of %d unfinished records is too high: use 1 to %d", s.MaxUnfinished, MaxUnfinished)
+	}
+	return nil
+}
+
+// over fills the zero fields from base, and those that are still zero with the defaults.
+func (s Settings) over(base Settings) Settings {
+	return Settings{
+		Lease:       cmp.Or(s.Lease, base.Lease, 30*time.Second),
+		MaxAttempts: cmp.Or(s.MaxAttempts, base.MaxAttempts, 5), MaxUnfinished: cmp.Or(s.MaxUnfinished, base.MaxUnfinished, 10_000),
+	}
+}
+
+func (s Settings) stored() entry.QueueSettings {
+	s = s.over(Settings{})
+	return entry.QueueSettings{LeaseMillis: uint32(s.Lease.Milliseconds()), MaxAttempts: uint16(s.MaxAttempts), MaxUnfinished: s.MaxUnfinished}
+}
+
+func settingsOf(s entry.QueueSettings) Settings {
+	return Settings{Lease: time.Duration(s.LeaseMillis) * time.Millisecond, MaxAttempts: uint32(s.MaxAttempts), MaxUnfinished: s.MaxUnfinished}
+}
+
+// Record is a record with its place in the source stream.
+type Record struct {
+	batch.Record
+	Shard      uint32
+	AppendTime meta.Micros
+}
+
+// Size returns about how much memory the record takes.
+func (r *Record) Size() int { return 128 + 40*len(r.Headers) + r.Bytes() }
+
+// Bytes returns the length of the key, the value and the headers.
+func (r *Record) Bytes() int {
+	n := len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		n += len(h.Key) + len(h.Value)
+	}
+	return n
+}
+
+// Delivery is a leased record.
+type Delivery struct {
+	Record
+	Receipt Receipt
+	Lease   time.Duration
+}
+
+// Action is what a worker does with a leased record.
+type Action uint8
+
+// The actions. The numbers are sent between brokers.
+const (
+	Ack     Action = iota + 1 // The record is done.
+	Nack                      // The attempt failed. The record is delivered again after the duration.
+	Extend                    // The lease ends after the duration, or after the queue's lease if that is 0.
+	Reject                    // The record becomes a dead letter at once.
+	Release                   // The worker did not start on the record, so the attempt does not count.
+)
+
+// Settlement applies one action to some leases.
+type Settlement struct {
+	Action   Action
+	Duration time.Duration
+	Reason   string // For Nack and Reject.
+	Receipts []Receipt
+}
+
+// Term is the period for which a lane's memory is valid.
+type Term struct {
+	Lineage    meta.Lineage
+	Epoch      meta.Epoch
+	Generation meta.LSN // See [replica.Queue.Generation]. It is 0 if the group is not a queue.
+}
+
+// State is the committed state of a group in one shard.
+type State struct {
+	Term
+	Position    replica.Position // The zero value if the group has no position.
+	Start, Tail meta.Offset
+}
+
+// Shard is a shard that this broker leads. It does not hibernate until it is closed.
+type Shard interface {
+	// State returns a group's state, and a channel that is closed at the next commit. It does not
+	// block. It fails if the broker knows that it no longer leads the shard.
+	State(group string) (State, <-chan struct{}, error)
+	// Confirm returns nil if a majority of the replicas confirms the leadership after the call began.
+	Confirm(ctx context.Context) error
+	// Store commits a queue's progress, unless the term is over.
+	Store(ctx context.Context, term Term, progress *entry.QueuePayload) error
+	Close()
+}
+
+// Host is the broker and its cluster. The methods that take a shard fail with a
+// [meta.NotLeader] if another broker leads it.
+type Host interface {
+	Lead(ctx context.Context, id meta.ShardID) (Shard, error)
+	// Peek returns a group's state without its term. It does not wake a hibernating shard.
+	Peek(ctx context.Context, id meta.ShardID, group string) (State, error)
+	// Create makes a new group a queue, and does nothing if the group is a queue already. The error
+	// is a [replica.WrongMode] if it is a consumer group.
+	Create(ctx context.Context, id meta.ShardID, group string, s entry.QueueSettings) error
+	Forget(ctx context.Context, id meta.ShardID, group string) error
+	// Read returns records from an offset on, and the offset at which to continue. Offsets in
+	// between that have no record were removed by compaction.
+	Read(ctx context.Context, id meta.ShardID, from meta.Offset, maxBytes int) ([]Record, meta.Offset, error)
+	Append(ctx context.Context, id meta.ShardID, batch []byte) error
+	Trim(ctx context.Context, id meta.ShardID, before meta.Offset) error
+
+	// Route runs [Service.Serve] on the leader of the call's shard. An error that says that the
+	// shard's stream is gone matches [meta.ErrNotFound] or [meta.ErrDeleted].
+	Route(ctx context.Context, c Call) (Reply, error)
+	// DeadLetters returns shard 0 of a queue's internal stream. Unless create is set, a missing
+	// stream is a [meta.ErrNotFound].
+	DeadLetters(ctx context.Context, q Ref, create bool) (meta.ShardID, error)
+	DeleteDeadLetters(ctx context.Context, q Ref) error
+	// Go runs a task until it returns. The task's context ends when the broker stops.
+	Go(name string, task func(context.Context))
+}
