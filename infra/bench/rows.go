@@ -45,6 +45,7 @@ var rows = []row{
 	{name: "table-puts", pkg: "loadtest/peers/race", benchmark: "Table", metric: "puts", reach: 2},
 	{name: "table-gets", pkg: "loadtest/peers/race", benchmark: "Table", metric: "gets", reach: 1},
 	{name: "table-failover", pkg: "services/bench", benchmark: "TableFailover", reach: 2, most: true},
+	{name: "queue-acks", pkg: "loadtest/peers/race", benchmark: "Queue", reach: 3},
 	{name: "idle-cpu", pkg: "services/bench", benchmark: "IdleCPU", reach: 3, most: true},
 	{name: "wake", pkg: "services/bench", benchmark: "Wake", reach: 1, most: true},
 	{name: "restore", pkg: "services/bench", benchmark: "Restore", reach: 1.5, most: true},

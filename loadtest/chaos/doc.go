@@ -34,7 +34,8 @@
 // back, the last numbered batches are sent once more and must get their first answers, and
 // package check judges the history. While brokers are stopped, paused or cut off, three members
 // of a consumer group also keep joining and leaving: no shard may have two owners, and no record
-// may be skipped or delivered after its commit.
+// may be skipped or delivered after its commit. Workers share a queue in the same scenarios: every
+// job must end done or as a dead letter, and none may be delivered after its ack.
 //
 //	clients --> network --> brokers --> disks that forget
 //	               ^           +------> MinIO

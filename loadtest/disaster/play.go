@@ -163,7 +163,7 @@ func (p *Play) second(ctx context.Context) error {
 func (p *Play) third(ctx context.Context) error {
 	old, client := p.sides[len(p.sides)-1], p.load.client
 	defer client.Close()
-	err := leaveGroupBehind(ctx, old.Servers)
+	err := errors.Join(leaveGroupBehind(ctx, old.Servers), leaveQueueBehind(ctx, old.Servers))
 	if err != nil {
 		return err
 	}
@@ -207,6 +207,7 @@ func (p *Play) third(ctx context.Context) error {
 	p.judge(ctx, r)
 	p.names(ctx)
 	p.check(groupRestored(ctx, p.load.client), "a consumer group has its position, and none of its members")
+	p.check(queueRestored(ctx, p.load.client), "a queue has its unfinished records and its dead letter, and nothing of a deleted stream")
 	p.apart(ctx, old, c, r, begin)
 	return old.Close()
 }
@@ -229,6 +230,7 @@ func (p *Play) fourth(ctx context.Context) error {
 	}
 	r.gone = nil // as asked
 	p.check(groupRestored(ctx, p.load.client), "a consumer group has its position, and none of its members")
+	p.check(queueRestored(ctx, p.load.client), "a queue has its unfinished records and its dead letter, and nothing of a deleted stream")
 	p.check(p.moment.same(r.ends), "each stream ends where it did when the snapshot was taken")
 	p.judge(ctx, r)
 	p.names(ctx)
