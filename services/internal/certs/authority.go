@@ -45,6 +45,11 @@ func NewAuthority(dir string, validFor time.Duration) (*Authority, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
+	if names, err := issuedIn(dir); err != nil {
+		return nil, err
+	} else if len(names) > 0 {
+		return nil, fmt.Errorf("%s already holds the certificate %s of another CA: choose another directory", dir, filepath.Join(names[0], CertFile))
+	}
 	a := &Authority{dir: dir}
 	return a, a.addCA(validFor)
 }

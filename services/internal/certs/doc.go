@@ -10,7 +10,8 @@
 // certificate and are never asked for one, so that browsers show no prompt.
 //
 // A [Source] replaces its certificate, key and CAs together, and only with files that are complete
-// and consistent. Each handshake uses the newest set. Open connections are not affected.
+// and consistent. Each handshake uses the newest set. Open connections continue, except those
+// between brokers that were made under a CA which is no longer trusted.
 //
 // An [Authority] is the directory in which "varve cert" keeps a CA and the brokers' certificates.
 package certs

@@ -33,7 +33,7 @@ func (s *Source) ServerConfig() *tls.Config {
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &s.clientFacing().pair, nil },
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			if s.Mutual() && slices.Contains(hello.SupportedProtos, brokerProtocol) {
-				return s.acceptBroker(protocols), nil
+				return s.acceptBroker(hello.Conn, protocols), nil
 			}
 			return nil, nil
 		},
@@ -42,24 +42,31 @@ func (s *Source) ServerConfig() *tls.Config {
 
 // BrokersOnlyConfig returns the configuration of a port that completes a handshake only with brokers.
 func (s *Source) BrokersOnlyConfig(protocol string) *tls.Config {
-	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.acceptBroker([]string{protocol}), nil }}
+	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		return s.acceptBroker(hello.Conn, []string{protocol}), nil
+	}}
 }
 
-func (s *Source) acceptBroker(protocols []string) *tls.Config {
-	config := s.mutualConfig("", x509.ExtKeyUsageClientAuth)
+func (s *Source) acceptBroker(conn net.Conn, protocols []string) *tls.Config {
+	config := s.mutualConfig(conn, "", x509.ExtKeyUsageClientAuth)
 	config.NextProtos, config.ClientAuth = protocols, tls.RequireAnyClientCert
 	return config
 }
 
 // mutualConfig returns the settings for one handshake with a broker, or with any if the name is empty.
-func (s *Source) mutualConfig(broker string, theirUsage x509.ExtKeyUsage) *tls.Config {
+func (s *Source) mutualConfig(conn net.Conn, broker string, theirUsage x509.ExtKeyUsage) *tls.Config {
 	c := s.broker.current.Load()
+	watched := &trustedConn{conn: conn, usage: theirUsage, checked: c}
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{c.pair},
 		SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
 		InsecureSkipVerify: true, // VerifyConnection checks the chain, and the broker's name in place of the host.
 		VerifyConnection: func(state tls.ConnectionState) error {
-			_, err := verify(state.PeerCertificates, c.pool, broker, theirUsage, time.Now())
+			watched.chain, watched.at = state.PeerCertificates, time.Now()
+			_, err := verify(watched.chain, c.pool, broker, theirUsage, watched.at)
+			if err == nil {
+				s.watch(watched)
+			}
 			return err
 		},
 	}
@@ -75,7 +82,7 @@ func (s *Source) Dial(ctx context.Context, dial DialFunc, broker, address, proto
 	if err != nil {
 		return nil, err
 	}
-	config := s.mutualConfig(broker, x509.ExtKeyUsageServerAuth)
+	config := s.mutualConfig(raw, broker, x509.ExtKeyUsageServerAuth)
 	config.NextProtos = []string{protocol, brokerProtocol}
 	config.ServerName, _, _ = net.SplitHostPort(address) // A proxy may route by it.
 	conn := tls.Client(link.Socket(raw), config)

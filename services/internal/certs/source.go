@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -37,6 +38,8 @@ type Source struct {
 	opts           Options
 	broker, public *slot // nil if not configured
 
+	conns sync.Map // Its keys are weak pointers to each trustedConn.
+
 	failures, plaintext prometheus.Counter
 	expiry, trusted     *prometheus.Desc
 }
@@ -46,6 +49,7 @@ type slot struct {
 	paths   []string
 	parse   func([]file, time.Time) (*credentials, error)
 	current atomic.Pointer[credentials]
+	loads   atomic.Uint64
 
 	// Only Source.Run uses these fields.
 	failures int // consecutive failed reloads
@@ -63,6 +67,7 @@ func (s *slot) load() (changed bool, err error) {
 		return false, err
 	}
 	s.current.Store(c)
+	s.loads.Add(1)
 	return true, nil
 }
 
@@ -165,6 +170,7 @@ func (s *Source) Run(ctx context.Context) error {
 		case <-reload.C:
 			s.reload(s.broker)
 			s.reload(s.public)
+			s.closeUntrusted(time.Now())
 		case <-remind.C:
 			remind.Reset(24 * time.Hour)
 			for _, e := range s.Expiries() {

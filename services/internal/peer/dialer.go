@@ -112,8 +112,9 @@ type DialOptions struct {
 type Dialer struct {
 	opts DialOptions
 
-	mu    sync.Mutex // No other lock is taken while mu is held.
-	pools map[poolKey]*http.Transport
+	mu      sync.Mutex // No other lock is taken while mu is held.
+	pools   map[poolKey]*http.Transport
+	version uint64 // The version of the certificates with which the pools began.
 }
 
 // poolKey includes the broker, so that a connection that was opened for one broker is never used
@@ -154,8 +155,17 @@ func (d *Dialer) CloseIdleConnections() {
 
 // pool returns the connections to one broker for one use.
 func (d *Dialer) pool(key poolKey) *http.Transport {
+	var outdated map[poolKey]*http.Transport
+	defer func() {
+		for _, t := range outdated {
+			t.CloseIdleConnections() // The others end after their requests, by idleTimeout at the latest.
+		}
+	}()
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if version := d.opts.Certs.Version(); version != d.version {
+		outdated, d.pools, d.version = d.pools, map[poolKey]*http.Transport{}, version
+	}
 	if t := d.pools[key]; t != nil {
 		return t
 	}
