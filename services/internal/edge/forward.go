@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strings"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -23,6 +24,17 @@ const forwardedHeader = "Varve-Forwarded"
 
 // DropBrokerHeaders removes the headers that only a broker may send from a client's request.
 func DropBrokerHeaders(h http.Header) { h.Del(forwardedHeader) }
+
+// ActsAsBroker reports whether a request presents a broker's credential or is for the peer service.
+func ActsAsBroker(r *http.Request) bool {
+	return principalIn(r.Header).ClaimsBroker() || strings.HasPrefix(r.URL.Path, "/"+varvev1connect.PeerServiceName+"/")
+}
+
+// IsBrokerCall reports whether a path is that of a call in a client's service that only brokers may make.
+func IsBrokerCall(path string) bool {
+	return path == varvev1connect.ClusterServiceCaptureShardsProcedure || path == varvev1connect.HealthServiceGetBrokerHealthProcedure ||
+		path == varvev1connect.StatsServiceGetReplicaStatsProcedure
+}
 
 // forwarder implements api.Forwarder with Connect calls.
 type forwarder struct {

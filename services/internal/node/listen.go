@@ -107,7 +107,9 @@ func (p *ports) serve(group *run.Group, l net.Listener, h http.Handler, limit *e
 	unwrapConns(server)
 	l = limit.Apply(server, l)
 	if p.certs != nil {
-		identifyCallers(server, p.certs, p.requiresTLS(len(p.servers)))
+		identifyCallers(server, p.certs, p.requiresTLS(len(p.servers)), p.cfg.AuthMode() == run.AuthRequired)
+	} else if p.cfg.TLS.Proxy {
+		onlyClients(server)
 	}
 	p.servers = append(p.servers, server)
 	group.Go("http "+l.Addr().String(), func(context.Context) error {

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/peer"
@@ -15,8 +14,10 @@ import (
 type connKey struct{}
 
 // identifyCallers makes a server find out who sends each request, before anything else looks at
-// the request. Only brokers may use the peer service or mark a request as forwarded.
-func identifyCallers(server *edge.HTTPServer, source *certs.Source, requireTLS bool) {
+// the request. Only brokers may use the peer service, present a broker's credential or mark a
+// request as forwarded. Where tokens are required, the other calls of brokers need that credential;
+// elsewhere they are refused here.
+func identifyCallers(server *edge.HTTPServer, source *certs.Source, requireTLS, requireTokens bool) {
 	server.Protocols.SetHTTP2(true)
 	connContext, next := server.ConnContext, server.Handler
 	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
@@ -32,13 +33,22 @@ func identifyCallers(server *edge.HTTPServer, source *certs.Source, requireTLS b
 			return
 		}
 		if err := source.Admit(from, ""); err != nil {
-			if strings.HasPrefix(r.URL.Path, "/"+varvev1connect.PeerServiceName+"/") {
+			if edge.ActsAsBroker(r) || !requireTokens && edge.IsBrokerCall(r.URL.Path) {
 				http.Error(w, err.Error(), http.StatusForbidden)
 				return
 			}
 			edge.DropBrokerHeaders(r.Header)
 		}
 		next.ServeHTTP(w, r.WithContext(peer.WithCaller(r, source, from)))
+	})
+}
+
+// onlyClients makes a server that has no other brokers treat no request as forwarded.
+func onlyClients(server *edge.HTTPServer) {
+	next := server.Handler
+	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		edge.DropBrokerHeaders(r.Header)
+		next.ServeHTTP(w, r)
 	})
 }
 
