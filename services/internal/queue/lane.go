@@ -196,6 +196,9 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 		l.service.metrics.expired.Add(float64(m.tick(now)))
 		l.notify()
 	}
+	if len(m.dying) > 0 { // This comes before the entry, because a busy queue always has one to write.
+		poke(dying)
+	}
 	if progress := m.flush(); progress != nil {
 		progress.Group = l.queue.Group
 		l.mu.Unlock()
@@ -216,7 +219,6 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 	keep := linger
 	if len(m.dying) > 0 {
 		keep = lingerDying
-		poke(dying)
 	}
 	if l.users > 0 || m.leases > 0 {
 		l.used = time.Now()
