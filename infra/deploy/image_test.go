@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 // podman returns the podman command. When the test ends, all containers are removed, and their logs
@@ -45,6 +46,7 @@ func (h *history) extend(t *testing.T, varve command) {
 	for i := range 1000 {
 		fmt.Fprintf(&more, "record %d.%d\n", len(h.text), i)
 	}
+	defer noteSlow(t, time.Now(), varve.with("append and read"))
 	_, err := varve.try(more.String(), "append", "logs/app")
 	check(t, err)
 	h.text += more.String()

@@ -202,6 +202,7 @@ func (c command) try(input string, args ...string) (string, error) {
 // run is try for a command that must succeed.
 func (c command) run(t *testing.T, args ...string) string {
 	t.Helper()
+	defer noteSlow(t, time.Now(), c.with(args...))
 	out, err := c.try("", args...)
 	check(t, err)
 	return strings.TrimSpace(out)
@@ -220,6 +221,7 @@ func (c command) refuses(t *testing.T, want string, args ...string) {
 // await repeats the command until it succeeds and prints want.
 func (c command) await(t *testing.T, want string, args ...string) {
 	t.Helper()
+	defer noteSlow(t, time.Now(), c.with(args...))
 	eventually(t, func() error {
 		out, err := c.try("", args...)
 		if err == nil && !strings.Contains(out, want) {
@@ -227,6 +229,13 @@ func (c command) await(t *testing.T, want string, args ...string) {
 		}
 		return err
 	})
+}
+
+// noteSlow logs a step that took long, which shows where a slow run spent its time.
+func noteSlow(t *testing.T, began time.Time, c command) {
+	if took := time.Since(began); took > 3*time.Second {
+		t.Logf("%v: %.120s", took.Round(time.Second), strings.Join(c, " "))
+	}
 }
 
 // background starts the command, and ends it with the test.
