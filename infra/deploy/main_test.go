@@ -8,11 +8,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -38,12 +40,40 @@ func TestMain(m *testing.M) {
 	if os.Getenv(workVariable) == "" {
 		err = runIsolated(context.Background())
 	} else if err = prepareNamespaces(context.Background()); err == nil {
-		os.Exit(m.Run())
+		err = runWithResolver(m)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
+}
+
+// runWithResolver runs the tests beside a DNS server that knows no name. Podman's own server answers
+// for running containers, and passes all other queries to this one.
+func runWithResolver(m *testing.M) error {
+	conn, err := net.ListenPacket("udp", "192.0.2.53:53")
+	if err != nil {
+		return err
+	}
+	var resolver sync.WaitGroup
+	resolver.Go(func() {
+		for message := make([]byte, 1500); ; {
+			n, from, err := conn.ReadFrom(message)
+			if err != nil {
+				return
+			}
+			// The answer is the query with the flags of a recursive response, and the code NXDOMAIN.
+			message[2], message[3] = 0x81, 0x83
+			_, _ = conn.WriteTo(message[:n], from)
+		}
+	})
+	code := m.Run()
+	err = conn.Close()
+	resolver.Wait()
+	if code != 0 {
+		return errors.New("the deployment tests failed")
+	}
+	return err
 }
 
 // work returns a path in the directory of the built files.
@@ -135,8 +165,7 @@ events_logger = "file"
 network_backend = "netavark"
 network_config_dir = %q
 `, work("networks")),
-		"storage.conf": fmt.Sprintf("[storage]\ndriver = \"overlay\"\ngraphroot = %q\nrunroot = \"/run/storage\"\n", work("storage")),
-		// Queries for unknown names end at an address of this namespace, where nothing listens.
+		"storage.conf":       fmt.Sprintf("[storage]\ndriver = \"overlay\"\ngraphroot = %q\nrunroot = \"/run/storage\"\n", work("storage")),
 		"resolv.conf":        "nameserver 192.0.2.53\n",
 		"config/config.json": "{}",
 	})
