@@ -40,6 +40,7 @@ type Share struct {
 	listed  bool
 	element *list.Element
 	since   time.Time
+	waited  time.Duration // For memory, since then. The client is not to blame for it.
 	cut     func()
 	blocked bool
 	freeing int64 // Above 0 once the share is cut off.
@@ -63,8 +64,9 @@ func (p *Pool) Grow(s *Share, n, limit int64) error {
 	// If the waiting requests held everything, none of them could finish.
 	if held+n <= limit && p.waiting+held <= limit/2 {
 		p.waiting, s.blocked = p.waiting+held, true
-		defer func() { p.waiting, s.blocked = p.waiting-held, false }()
-		for began := time.Now(); s.freeing == 0 && time.Since(began) < patience; {
+		began := time.Now()
+		defer func() { p.waiting, s.blocked, s.waited = p.waiting-held, false, s.waited+time.Since(began) }()
+		for s.freeing == 0 && time.Since(began) < patience {
 			p.cutSlowest(limit - n)
 			p.mu.Unlock()
 			time.Sleep(poll)
@@ -91,10 +93,11 @@ func (p *Pool) TryGrow(s *Share, n, limit int64) bool {
 func (p *Pool) cutSlowest(target int64) {
 	for e := p.arriving.Front(); e != nil && p.used.Load()-p.freeing > target; {
 		s, next := e.Value.(*Share), e.Next()
-		if time.Since(s.since) < grace {
+		age := time.Since(s.since)
+		if age < grace {
 			return
 		}
-		if held := s.Held(); !s.blocked && held > 0 {
+		if held := s.Held(); !s.blocked && held > 0 && age-s.waited >= grace {
 			p.arriving.Remove(e)
 			s.element, s.freeing = nil, held
 			p.freeing += held
@@ -112,7 +115,7 @@ func (p *Pool) Arriving(s *Share, cut func()) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s.listed, s.since, s.cut, s.element = true, time.Now(), cut, p.arriving.PushBack(s)
+	s.listed, s.since, s.waited, s.cut, s.element = true, time.Now(), 0, cut, p.arriving.PushBack(s)
 }
 
 // Arrived ends what [Pool.Arriving] began. It returns a *meta.Throttled if the request was cut off.

@@ -58,3 +58,23 @@ func TestRequestsThatHaveArrivedAreKept(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitingForMemoryDoesNotMakeASenderSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p budget.Pool
+		var running, sender budget.Share
+		if err := errors.Join(p.Grow(&running, 5<<20, limit), p.Grow(&sender, 2<<20, limit)); err != nil {
+			t.Fatal(err)
+		}
+		var cut time.Time
+		p.Arriving(&sender, func() { cut = time.Now() })
+		time.AfterFunc(time.Second, func() { p.Shrink(&running, 4<<20) })
+		if err := p.Grow(&sender, 1<<20, limit); err != nil {
+			t.Fatal(err)
+		}
+		resumed := time.Now()
+		if err := p.Grow(new(budget.Share), 1<<20, limit); err == nil || cut.Sub(resumed) < 500*time.Millisecond {
+			t.Errorf("error %v, and the sender was cut off %v after its wait, want half a second", err, cut.Sub(resumed))
+		}
+	})
+}
