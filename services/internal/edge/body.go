@@ -51,9 +51,9 @@ func (b *body) read(p []byte) (int, error) {
 	if b.failed != nil {
 		return 0, b.failed
 	}
-	if b.enveloped && b.have == 0 && !b.single {
+	if b.betweenMessages() {
 		b.release() // An idle session holds nothing of its last message.
-	} else if b.share.Held() > 0 && (b.have > 0 || !b.enveloped) {
+	} else if b.share.Held() > 0 {
 		b.s.arriving.n.Arriving(&b.share, b.cut)
 	}
 	n, err := b.src.Read(p)
@@ -62,7 +62,10 @@ func (b *body) read(p []byte) (int, error) {
 			return 0, b.fail(why)
 		}
 	}
-	if err != nil || b.enveloped && b.have == 0 {
+	if err != nil && b.single {
+		b.late.Stop()
+	}
+	if err != nil || b.betweenMessages() {
 		if why := b.s.arriving.n.Arrived(&b.share); why != nil {
 			return 0, b.fail(why)
 		}
@@ -80,6 +83,10 @@ func (b *body) read(p []byte) (int, error) {
 		return n, b.fail(meta.Invalidf("the request ends inside a message: %w", unexpected(err)))
 	}
 }
+
+// betweenMessages reports whether a session waits for its next message. A call with a single
+// message has not arrived until its body ends, because it does not run before that.
+func (b *body) betweenMessages() bool { return b.enveloped && !b.single && b.have == 0 }
 
 // cut makes a read that waits for the client fail.
 func (b *body) cut() { b.late.Reset(0) }
@@ -118,7 +125,7 @@ func (b *body) take(p []byte) error {
 	}
 	for len(p) > 0 {
 		if b.have < len(b.head) {
-			if b.have == 0 {
+			if b.have == 0 && !b.single {
 				b.begin()
 			}
 			n := copy(b.head[b.have:], p)
@@ -139,7 +146,9 @@ func (b *body) take(p []byte) error {
 		if b.left -= n; b.left == 0 {
 			b.have = 0
 			b.messages++
-			b.late.Stop()
+			if !b.single {
+				b.late.Stop()
+			}
 		}
 	}
 	return nil

@@ -168,6 +168,9 @@ func TestIdleClientsCannotOccupyTheMemoryForRequests(t *testing.T) {
 		"stalled messages": func(ctx context.Context, w *world) {
 			send(ctx, w, appendPath, "application/grpc", envelope(padding)[:size], false)
 		},
+		"bodies that do not end after their message": func(ctx context.Context, w *world) {
+			send(ctx, w, appendPath, "application/grpc", envelope(padding), false)
+		},
 		"padded waiting reads": func(ctx context.Context, w *world) {
 			send(ctx, w, "/varve.v1.StreamService/Read", "application/json", []byte(`{"stream":"a/idle","wait":"3600s"}`+strings.Repeat(" ", size)), true)
 		},
