@@ -47,8 +47,7 @@ func unthrottled(ctx context.Context) context.Context {
 	return context.WithValue(ctx, unthrottledKey{}, true)
 }
 
-// lookup marks an operation that, like one that describes, does not count as a connection. Clients
-// make such calls in order to trim or delete.
+// lookup marks an operation that, like one that describes, is a lookup to [quota.Call.Admit].
 func lookup(ctx context.Context) context.Context { return context.WithValue(ctx, lookupKey{}, true) }
 
 // admit authorizes an action and charges the request to its namespace, once however many actions
@@ -68,7 +67,7 @@ func (c *core) admit(ctx context.Context, p access.Principal, a access.Action) e
 	if t != nil && ctx.Value(unthrottledKey{}) != nil {
 		return nil
 	}
-	return call.Admit(ctx, t, a.Verb != access.Describe && ctx.Value(lookupKey{}) == nil)
+	return call.Admit(ctx, t, a.Verb == access.Describe || ctx.Value(lookupKey{}) != nil)
 }
 
 // refund returns the charges of a request that another broker will serve, or that has no effect.

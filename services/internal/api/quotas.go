@@ -167,12 +167,21 @@ func (c *core) measure(ctx context.Context, namespace string, sizes bool) (m quo
 		return m, err
 	}
 	m.Shards = map[meta.ShardID]int64{}
+	if m.Streams, err = c.measureStreams(ctx, namespace, "", &m); err == nil {
+		// Dead letters are copies of records, and outlast a trim of their stream.
+		_, err = c.measureStreams(ctx, meta.InternalNamespace, meta.InternalPrefixOf(meta.StreamName{Namespace: namespace}), &m)
+	}
+	return m, err
+}
+
+// measureStreams adds the sizes of the streams with a prefix to m, and returns their number.
+func (c *core) measureStreams(ctx context.Context, namespace, prefix string, m *quota.Measurement) (count uint64, err error) {
 	for after, more := "", true; more; more = after != "" {
 		var rows []catalog.StreamRow
-		if rows, after, err = c.catalog.Streams(ctx, namespace, "", after, measuredPage); err != nil {
-			return m, err
+		if rows, after, err = c.catalog.Streams(ctx, namespace, prefix, after, measuredPage); err != nil {
+			return count, err
 		}
-		m.Streams += uint64(len(rows))
+		count += uint64(len(rows))
 		for len(rows) > 0 {
 			var streams []Stream
 			for shards := uint32(0); len(rows) > 0 && shards+rows[0].Shards <= maxStatsShards; rows = rows[1:] {
@@ -180,12 +189,12 @@ func (c *core) measure(ctx context.Context, namespace string, sizes bool) (m quo
 			}
 			stats, err := Stats{c}.collect(ctx, c.brokerPrincipal(), streams)
 			if err != nil {
-				return m, err
+				return count, err
 			}
-			addSizes(&m, stats)
+			addSizes(m, stats)
 		}
 	}
-	return m, nil
+	return count, nil
 }
 
 func addSizes(m *quota.Measurement, stats []StreamStats) {

@@ -12,11 +12,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/servicetest"
 )
@@ -333,6 +336,60 @@ func TestStoredBytesAreLimitedAcrossBrokers(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		if _, err := p.Append(t.Context(), record); err != nil {
 			t.Errorf("after a trim on another broker: %v", err)
+		}
+	})
+}
+
+func TestLookupsGoAheadOfOtherRequests(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		w.limit(t, api.Options{}, &sdk.Quota{RequestsPerSecond: new(uint64(5))})
+		var flood sync.WaitGroup
+		defer flood.Wait()
+		for range 30 {
+			flood.Go(func() {
+				_, _ = w.streams.Append(t.Context(), &varvev1.AppendRequest{Stream: "a/b", Records: []*varvev1.Record{{}}})
+			})
+		}
+		synctest.Wait()
+		began := time.Now()
+		for i := range 30 {
+			if _, err := w.streams.CheckTail(t.Context(), &varvev1.CheckTailRequest{Stream: "a/b"}); err != nil {
+				t.Fatalf("lookup %d: %v", i, err)
+			}
+		}
+		if took := time.Since(began); took < 4*time.Second {
+			t.Errorf("30 lookups took %v, want them to keep the rate", took)
+		}
+	})
+}
+
+func TestDeadLettersCountAsStoredBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		c.ledBy(c.Nodes[0], "a/b")
+		b := c.Nodes[1].Broker
+		row, err := b.Streams().Create(t.Context(), catalog.CreateStream{Name: meta.InternalStreamOf(meta.StreamName{Namespace: "a", Name: "b"}, "dead")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		letter, stored := one(t, strings.Repeat("x", 2000)).GetBatch(), make(chan error, 1)
+		for err = errors.New("not tried"); err != nil; time.Sleep(100 * time.Millisecond) {
+			if other, ok := errors.AsType[*meta.NotLeader](err); ok && other.Leader != "" {
+				b = c.Nodes[slices.IndexFunc(c.Nodes, func(n *servicetest.Node) bool { return n.ID == other.Leader })].Broker
+			}
+			if err = b.Append(t.Context(), row.Shard(0), broker.Append{Batch: slices.Clone(letter)}, func(_ broker.Result, err error) { stored <- err }); err == nil {
+				err = <-stored
+			}
+			if err != nil && api.Classify(err).Class != api.ClassNotLeader {
+				t.Fatal(err)
+			}
+		}
+		c.limit(&sdk.Quota{StoredBytes: new(uint64(1000))})
+		for _, n := range c.Nodes {
+			status, err := varvev1connect.NewQuotaServiceClient(c.http(), "http://"+string(n.ID)+":1").GetQuota(t.Context(), &varvev1.GetQuotaRequest{Namespace: "a"})
+			if err != nil || status.GetStoredBytes() < 2000 || status.GetStreams() != 1 {
+				t.Errorf("broker %s: status %v, error %v, want one stream and the bytes of the letter", n.ID, status, err)
+			}
 		}
 	})
 }

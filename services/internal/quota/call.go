@@ -25,11 +25,14 @@ type charge struct {
 	tenant   *Tenant
 	resource Resource
 	n        int64
+	lookup   bool // The request waits only for other lookups.
 }
 
-// Admit charges the call as one request and, if connect is set, counts its connection. Only the
-// first use has an effect.
-func (c *Call) Admit(ctx context.Context, t *Tenant, connect bool) error {
+// Admit charges the call as one request and counts its connection. Only the first use has an effect.
+//
+// Clients make lookups in order to trim or delete, so other requests must not crowd them out. A
+// lookup counts as no connection, and goes ahead of the other requests.
+func (c *Call) Admit(ctx context.Context, t *Tenant, lookup bool) error {
 	c.mu.Lock()
 	first := !c.admitted
 	c.admitted = true
@@ -37,7 +40,7 @@ func (c *Call) Admit(ctx context.Context, t *Tenant, connect bool) error {
 	if !first || t == nil {
 		return nil
 	}
-	if connect {
+	if !lookup {
 		if err := t.connect(c.Connection); err != nil {
 			return err
 		}
@@ -45,21 +48,25 @@ func (c *Call) Admit(ctx context.Context, t *Tenant, connect bool) error {
 		c.connected = t
 		c.mu.Unlock()
 	}
-	return c.Wait(ctx, t, Requests, 1)
+	return c.wait(ctx, charge{t, Requests, 1, lookup})
 }
 
 // Wait takes n of a rate and waits for its turn. If that would take longer than [Patience] or half
 // the time to the deadline, it fails at once with a *meta.Throttled.
 func (c *Call) Wait(ctx context.Context, t *Tenant, r Resource, n int64) error {
-	patience := Patience
+	return c.wait(ctx, charge{tenant: t, resource: r, n: n})
+}
+
+func (c *Call) wait(ctx context.Context, ch charge) error {
+	t, patience := ch.tenant, Patience
 	if deadline, ok := ctx.Deadline(); ok {
 		patience = max(0, min(patience, time.Until(deadline)/2))
 	}
-	delay, err := t.reserve(r, n, patience)
+	delay, err := t.reserve(ch, patience)
 	if err != nil {
 		return err
 	}
-	c.add(charge{t, r, n})
+	c.add(ch)
 	if delay > 0 {
 		select {
 		case <-time.After(delay):
@@ -75,7 +82,7 @@ func (c *Call) Wait(ctx context.Context, t *Tenant, r Resource, n int64) error {
 func (c *Call) Store(ctx context.Context, t *Tenant, n int64) error {
 	err := t.Store(ctx, n)
 	if err == nil {
-		c.add(charge{t, StoredBytes, n})
+		c.add(charge{tenant: t, resource: StoredBytes, n: n})
 	}
 	return err
 }
@@ -100,7 +107,7 @@ func (c *Call) Refund() {
 		if ch.resource == StoredBytes {
 			ch.tenant.unstore(ch.n)
 		} else {
-			ch.tenant.meters[ch.resource].take(-ch.n, 0)
+			ch.tenant.take(ch, -ch.n, 0)
 		}
 	})
 }

@@ -65,6 +65,14 @@ func (m *meter) advance() {
 	m.updated = now
 }
 
+// setRate changes the limit of a rate. One that had no limit starts full.
+func (m *meter) setRate(limit uint64) {
+	if m.advance(); m.limit == 0 {
+		m.balance = float64(limit)
+	}
+	m.limit = limit
+}
+
 // delay returns the time until a rate has one token.
 func (m *meter) delay() time.Duration {
 	if m.advance(); m.limit == 0 || m.balance >= 1 {
@@ -94,6 +102,7 @@ type Tenant struct {
 
 	mu          sync.Mutex
 	meters      [NumResources]meter
+	lookups     meter          // Paces lookups at the rate of requests, apart from all other requests.
 	connections map[string]int // The number of calls in progress on each connection.
 	storage     storage
 }
@@ -105,14 +114,13 @@ func (t *Tenant) setQuota(q catalog.Quota) {
 		t.storage.forget() // Appends are not added up while there is no limit.
 	}
 	for r := range NumResources {
-		m, limit := &t.meters[r], *r.Of(&q)
-		if r >= BytesIn {
-			if m.advance(); m.limit == 0 {
-				m.balance = float64(limit)
-			}
+		if m, limit := &t.meters[r], *r.Of(&q); r >= BytesIn {
+			m.setRate(limit)
+		} else {
+			m.limit = limit
 		}
-		m.limit = limit
 	}
+	t.lookups.setRate(q.Requests)
 }
 
 // Limit returns the limit on a resource, or 0 if there is none. The tenant may be nil.
@@ -150,17 +158,28 @@ func (t *Tenant) Refused(r Resource) {
 	t.meters[r].Refused++
 }
 
-// reserve takes n of a rate and returns how long the caller must wait before it proceeds. If that
-// is longer than patience, it takes nothing and returns a *meta.Throttled.
-func (t *Tenant) reserve(r Resource, n int64, patience time.Duration) (time.Duration, error) {
+// reserve takes a charge and returns how long the caller must wait before it proceeds. If that is
+// longer than patience, it takes nothing and returns a *meta.Throttled.
+func (t *Tenant) reserve(ch charge, patience time.Duration) (time.Duration, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delay := t.meters[r].delay()
-	if delay > patience {
-		return 0, t.throttled(r, delay)
+	delay := t.meters[ch.resource].delay()
+	if ch.lookup {
+		delay = t.lookups.delay()
 	}
-	t.meters[r].take(n, delay)
+	if delay > patience {
+		return 0, t.throttled(ch.resource, delay)
+	}
+	t.take(ch, ch.n, delay)
 	return delay, nil
+}
+
+// take takes n from the rates that a charge counts toward. The caller holds t.mu.
+func (t *Tenant) take(ch charge, n int64, delay time.Duration) {
+	t.meters[ch.resource].take(n, delay)
+	if ch.lookup {
+		t.lookups.take(n, 0)
+	}
 }
 
 // throttled counts a refusal and returns its error. The caller holds t.mu.
