@@ -108,7 +108,7 @@ func (p *Policy) refusal(port Port, r *http.Request) string {
 	}
 	// Beyond loopback, programs reach the server under names that it cannot know. With TLS,
 	// the browser compares the name with the certificate.
-	if !port.Tokens && r.TLS == nil && (port.Loopback || isBrowserRead(r)) && !p.allowHost(hostName(r.Host)) {
+	if !port.Tokens && r.TLS == nil && (isBrowserRead(r) || port.Loopback && mayReadData(r)) && !p.allowHost(hostName(r.Host)) {
 		return fmt.Sprintf("host %.50q is not allowed: use localhost or an IP address, or add the name to the server's --allowed-hosts", r.Host)
 	}
 	return ""
@@ -121,9 +121,20 @@ func isBrowserRead(r *http.Request) bool {
 		(len(r.Header["Accept-Language"]) > 0 || strings.HasPrefix(r.UserAgent(), "Mozilla/"))
 }
 
-// allowHost allows the listed names, and hosts that public DNS cannot rebind.
+// mayReadData reports whether a request may fetch user data. Browsers send an Origin header with
+// all other methods, so the host that those name does not matter.
+func mayReadData(r *http.Request) bool {
+	switch r.URL.Path {
+	case "/healthz", "/readyz", link.BrokersPath, link.AppendPath:
+		return false
+	}
+	return r.Method == http.MethodGet || r.Method == http.MethodHead
+}
+
+// allowHost allows the listed names, and hosts that public DNS cannot rebind. The domain "internal"
+// is reserved for private use; containers reach their machine as host.docker.internal.
 func (p *Policy) allowHost(host string) bool {
-	if _, err := netip.ParseAddr(host); err == nil || !strings.Contains(host, ".") || isLocalhost(host) {
+	if _, err := netip.ParseAddr(host); err == nil || !strings.Contains(host, ".") || isLocalhost(host) || strings.HasSuffix(host, ".internal") {
 		return true
 	}
 	return slices.ContainsFunc(p.hosts, func(pattern string) bool { return matchHost(pattern, host) })

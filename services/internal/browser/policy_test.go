@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/services/internal/browser"
 )
 
@@ -74,7 +75,11 @@ func TestHosts(t *testing.T) {
 		{loopback, "GET", "a.svc.example", nil, true},
 		{loopback, "GET", "b1.example:1", nil, true},
 		{loopback, "GET", "evil.example:4400", nil, false},
-		{loopback, "POST", "evil.example", nil, false},
+		{loopback, "GET", "host.docker.internal:4400", nil, true},
+		{loopback, "GET", "internal.evil.example", nil, false},
+		{loopback, "POST", "any.example", nil, true},
+		{loopback, "POST", "evil.example", []string{"Origin", "http://evil.example"}, false},
+		{loopback, "POST", "evil.example", []string{"Origin", "null"}, false},
 		{loopback, "GET", "127.0.0.1.evil.example", nil, false},
 		{loopback, "GET", "localhost", []string{"Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "image"}, false},
 		{loopback, "GET", "localhost", []string{"Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "document"}, true},
@@ -109,6 +114,23 @@ func TestInvalidFlags(t *testing.T) {
 	} {
 		if _, err := browser.New(o); err == nil || !strings.HasPrefix(err.Error(), "--allowed-") {
 			t.Errorf("%+v: error = %v, want one that names the flag", o, err)
+		}
+	}
+}
+
+func TestProgramsNeedNoAllowedHostForRoutesWithoutData(t *testing.T) {
+	p, err := browser.New(browser.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := p.Protect(browser.Port{Loopback: true}, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	for _, path := range []string{"/healthz", "/readyz", link.BrokersPath, link.AppendPath} {
+		for agent, want := range map[string]int{"curl/8": http.StatusOK, "Mozilla/5.0": http.StatusForbidden} {
+			r, w := httptest.NewRequest(http.MethodGet, "http://proxy.example"+path, nil), httptest.NewRecorder()
+			r.Header.Set("User-Agent", agent)
+			if h.ServeHTTP(w, r); w.Code != want {
+				t.Errorf("%s for %s: status %d, want %d", path, agent, w.Code, want)
+			}
 		}
 	}
 }

@@ -57,7 +57,11 @@ func TestWebPagesCannotUseALocalServer(t *testing.T) {
 		{"GET", base + "/metrics", nil},
 		{"GET", "http://" + admin + "/debug/pprof/cmdline", nil},
 	} {
-		for _, page := range [][]string{{"Origin", "http://page.example"}, {"Origin", "null"}, {"Host", "page.example:4400"}} {
+		rebound := []string{"Host", "page.example:4400", "Accept-Language", "en"}
+		if route.method != "GET" {
+			rebound = append(rebound, "Origin", "http://page.example:4400")
+		}
+		for _, page := range [][]string{{"Origin", "http://page.example"}, {"Origin", "null"}, rebound} {
 			var body io.Reader
 			if route.method == "POST" {
 				body = strings.NewReader(`{"stream":"a/b"}`)
