@@ -48,9 +48,12 @@ func (n Name) Compare(o Name) int {
 }
 
 // Partition returns the shard of the log that holds the group. It is part of the stored format.
+//
+// It does not depend on the namespace. An undelete can copy a stream, with the stamps of its
+// groups, into another namespace, and only stamps of one partition can be compared.
 func (n Name) Partition() uint32 {
 	h := fnv.New32a()
-	_, _ = h.Write([]byte(n.String())) // A hash never fails.
+	_, _ = h.Write([]byte(n.Group)) // A hash never fails.
 	sum := h.Sum32()
 	return (sum ^ sum>>16) % Partitions
 }

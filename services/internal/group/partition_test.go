@@ -20,7 +20,7 @@ import (
 func calmWorld() (*world, *Coordinator, Name) {
 	w := &world{rng: rand.New(rand.NewPCG(0, 0)), calm: true, log: simLog{lineage: 1}, truth: newTruth(), streams: map[string]StreamState{"a": {"a", 1, 12}}}
 	w.restart(0)
-	return w, w.brokers[0], Name{"n", "g48"}
+	return w, w.brokers[0], Name{"n", "g6"}
 }
 
 func (w *world) joinRequest(name Name, member string) Join {
@@ -144,8 +144,8 @@ func TestStoredFormat(t *testing.T) {
 	if got, err := decodeRecord(stored); err != nil || !reflect.DeepEqual(got, want) || string(want.encode())+"\n" != string(stored) {
 		t.Errorf("the stored record decodes to %+v, %v, and is now encoded as %s", got, err, want.encode())
 	}
-	if got := []uint32{Name{"n", "g48"}.Partition(), want.Group.Name.Partition()}; !slices.Equal(got, []uint32{0, 6}) {
-		t.Errorf("partitions = %v, want [0 6]", got)
+	if got := []uint32{Name{"n", "g6"}.Partition(), want.Group.Name.Partition()}; !slices.Equal(got, []uint32{0, 4}) {
+		t.Errorf("partitions = %v, want [0 4]", got)
 	}
 }
 
