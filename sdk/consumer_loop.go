@@ -18,6 +18,8 @@ const (
 	// failurePause is how long a member keeps a shard that it cannot read, before it releases the
 	// shard so that the group grants it again.
 	failurePause = 5 * time.Second
+	// After two checks of the lease within fastRun, the next fastRunRecords records need none.
+	fastRun, fastRunRecords = 100 * time.Microsecond, 32
 )
 
 // This file has the part of a member that runs in the goroutine that ranges over the records.
@@ -34,63 +36,77 @@ func (m *member) run(ctx context.Context, yield func(GroupRecord, error) bool) e
 	defer context.AfterFunc(ctx, m.notify)()
 	m.notify()
 
-	var batch shardBatch
-	var next int // In batch.
 	for {
-		if ctx.Err() != nil {
-			return &Error{Op: m.group.op(), Applied: AppliedNo, Err: context.Cause(ctx)}
-		}
-		if m.attention.Swap(false) {
-			if err := m.reconcile(ctx, yield); err != nil {
-				return err
-			}
-			continue
-		}
-		var arriving chan shardBatch
-		switch {
-		case next == len(batch.records) || batch.shard.state != delivering:
-			batch.recycle()
-			batch, next, arriving = shardBatch{}, 0, m.batches
-		case m.leased():
-			n, more := m.deliver(ctx, batch.shard, batch.records[next:], yield)
-			if next += n; !more {
-				return errStop
-			}
-			continue
+		if err := m.attend(ctx, yield); err != nil {
+			return err
 		}
 		select {
-		case batch = <-arriving:
+		case b := <-m.batches:
+			if err := m.deliver(ctx, b, yield); err != nil {
+				return err
+			}
 		case <-m.wake:
 		}
 	}
 }
 
-// deliver yields records until something needs attention. It returns how many were processed, and
-// whether the caller wants more.
-func (m *member) deliver(ctx context.Context, s *ownedShard, records []Record, yield func(GroupRecord, error) bool) (n int, more bool) {
-	s.lineage.Store(records[0].Lineage)
-	for i := range records {
-		if !yield(GroupRecord{records[i], s.stream, s}, nil) {
-			return i, false
+// attend acts on what has changed. It returns an error if the member has to end.
+func (m *member) attend(ctx context.Context, yield func(GroupRecord, error) bool) error {
+	for ctx.Err() == nil {
+		if !m.attention.Swap(false) {
+			return nil
 		}
-		s.processed.Store(records[i].Offset + 1)
-		if m.attention.Load() || ctx.Err() != nil || !m.leased() {
-			return i + 1, true
+		if err := m.reconcile(ctx, yield); err != nil {
+			return err
 		}
 	}
-	return len(records), true
+	return &Error{Op: m.group.op(), Applied: AppliedNo, Err: context.Cause(ctx)}
 }
 
-// recycle gives the batch's buffer back to its shard.
-func (b shardBatch) recycle() {
-	if b.shard == nil {
-		return
+// awaitLease is attend that also waits while the session may have ended. It reports whether a
+// record of the shard may be delivered then.
+func (m *member) awaitLease(ctx context.Context, s *ownedShard, yield func(GroupRecord, error) bool) (bool, error) {
+	for {
+		if err := m.attend(ctx, yield); err != nil || s.state != delivering {
+			return false, err
+		}
+		if m.leased() {
+			return true, nil
+		}
+		<-m.wake
 	}
-	clear(b.records) // An idle shard must not keep the last batch in memory.
-	select {
-	case b.shard.spare <- b.records[:0]:
-	default:
+}
+
+// deliver yields the records of a batch for as long as the member owns its shard.
+func (m *member) deliver(ctx context.Context, b shardBatch, yield func(GroupRecord, error) bool) (ended error) {
+	s, unchecked := b.shard, 0
+	var checked time.Duration
+	err := b.records(func(r *Record) error {
+		if unchecked--; unchecked < 0 || m.attention.Load() || ctx.Err() != nil {
+			var owned bool
+			if owned, ended = m.awaitLease(ctx, s, yield); !owned {
+				return errStop
+			}
+			s.lineage.Store(b.lineage)
+			// Reading the clock costs as much as decoding a small record, so a fast caller skips
+			// that for some records. If it slows down meanwhile, a timer ends the lease.
+			now := time.Since(m.began)
+			if unchecked = 0; checked != 0 && now-checked < fastRun {
+				unchecked = fastRunRecords
+			}
+			checked = now
+		}
+		if !yield(GroupRecord{*r, s.stream, s}, nil) {
+			ended = errStop
+			return errStop
+		}
+		s.processed.Store(r.Offset + 1)
+		return nil
+	})
+	if stopped(err) != nil {
+		s.fail(err)
 	}
+	return ended
 }
 
 // changes is what reconcile has to do, outside the member's lock.
@@ -201,7 +217,7 @@ func (m *member) plan(a *varvev1.GroupMember) (c changes) {
 }
 
 func (m *member) newShard(id grant, incarnation uint64, read bool) *ownedShard {
-	s := &ownedShard{grant: id, member: m, incarnation: incarnation, granted: time.Now(), announced: make(chan struct{}), spare: make(chan []Record, 2)}
+	s := &ownedShard{grant: id, member: m, incarnation: incarnation, granted: time.Now(), announced: make(chan struct{})}
 	if read {
 		var ctx context.Context
 		ctx, s.cancel = context.WithCancel(m.ctx)

@@ -118,6 +118,9 @@ func (m *member) heartbeat(ctx context.Context, r *varvev1.HeartbeatRequest) (_ 
 // keepAlive sends heartbeats until the member ends. Each waits at the coordinator for a change of
 // the assignment, so that a shard moves without delay.
 func (m *member) keepAlive(generation uint64) {
+	leaseLeft := func() time.Duration { return time.Duration(m.lease.Load()) - time.Since(m.began) }
+	lapse := time.AfterFunc(leaseLeft(), m.notify)
+	defer lapse.Stop()
 	for m.ctx.Err() == nil {
 		// The bound keeps a broker that hangs, or a long backoff, from using up the session.
 		ctx, cancel := context.WithTimeout(m.ctx, max(m.session/4, time.Second))
@@ -131,6 +134,7 @@ func (m *member) keepAlive(generation uint64) {
 		if m.ended = err; err == nil {
 			m.assignment, generation = assignment, assignment.GetGeneration()
 			m.lease.Store(int64(sent + m.session))
+			lapse.Reset(leaseLeft())
 		}
 		m.mu.Unlock()
 		m.notify()

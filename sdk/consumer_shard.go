@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
@@ -37,7 +38,6 @@ type ownedShard struct {
 	granted     time.Time
 	cancel      context.CancelFunc // Stops the reading goroutine. It is nil if there never was one.
 	announced   chan struct{}      // Closed when the state becomes delivering.
-	spare       chan []Record      // Buffers whose records have been delivered.
 
 	// The ranging goroutine changes state while it holds the member's lock, which also guards
 	// open and failure.
@@ -53,7 +53,8 @@ type ownedShard struct {
 // shardBatch is the records of one stored batch.
 type shardBatch struct {
 	shard   *ownedShard
-	records []Record
+	lineage uint64
+	records func(each func(*Record) error) error // Stops at the first error, and returns it.
 }
 
 // send sends commits for shards of this shard's stream.
@@ -86,11 +87,18 @@ func (s *ownedShard) read(ctx context.Context) {
 		err = s.follow(ctx, from)
 	}
 	if ctx.Err() == nil {
-		m.mu.Lock()
-		s.failure = err
-		m.mu.Unlock()
-		m.notify()
+		s.fail(err)
 	}
+}
+
+// fail makes the member give up the shard, for the first reason that it is given.
+func (s *ownedShard) fail(err error) {
+	s.member.mu.Lock()
+	if s.failure == nil && s.state != givenUp {
+		s.failure = err
+	}
+	s.member.mu.Unlock()
+	s.member.notify()
 }
 
 // start shuts out the shard's earlier owners and returns the group's position. If the group has
@@ -148,33 +156,43 @@ func (s *ownedShard) follow(ctx context.Context, from Position) error {
 	}
 }
 
-// connect makes a reader pass its batches to the member. The reader decodes the next batch while
-// the caller works on the previous one.
+// connect makes a reader pass its batches to the member. A compressed batch is decoded here, in
+// parallel with other shards. Any other is decoded as it is delivered, which saves a copy.
 func (s *ownedShard) connect(ctx context.Context, r *reader) {
-	var records []Record
-	r.each = func(record *Record) error {
-		records = append(records, *record)
-		return nil
-	}
-	r.after = func() error {
-		if len(records) == 0 {
-			return nil
-		}
+	pass := func(records func(each func(*Record) error) error) error {
 		select {
 		case <-s.announced:
 		case <-ctx.Done():
 			return errStop
 		}
 		select {
-		case s.member.batches <- shardBatch{s, records}:
+		case s.member.batches <- shardBatch{s, r.lineage, records}:
+			return nil
 		case <-ctx.Done():
 			return errStop
 		}
-		select {
-		case records = <-s.spare:
-		default:
-			records = make([]Record, 0, len(records))
-		}
+	}
+	r.whole = func(info batch.Info, at time.Time, data []byte) error {
+		decoder := &reader{client: r.client, o: r.o, shard: r.shard, incarnation: r.incarnation, lineage: r.lineage, next: r.next}
+		return pass(func(each func(*Record) error) error {
+			decoder.each = each
+			_, err := decoder.records(&info, at, data)
+			return err
+		})
+	}
+	var decoded []Record
+	r.each = func(record *Record) error {
+		decoded = append(decoded, *record)
 		return nil
+	}
+	r.after = func() error {
+		records := decoded
+		decoded = make([]Record, 0, len(records))
+		return pass(func(each func(*Record) error) (err error) {
+			for i := 0; i < len(records) && err == nil; i++ {
+				err = each(&records[i])
+			}
+			return err
+		})
 	}
 }

@@ -30,6 +30,8 @@ type reader struct {
 	opened func(*varvev1.ReadResponse) error // on the first page, if not nil
 	each   func(*Record) error
 	after  func() error // each batch, if not nil
+	// whole, if not nil, is given each uncompressed batch in place of its records.
+	whole func(info batch.Info, at time.Time, data []byte) error
 
 	resolved    bool // by a first page
 	next        uint64
@@ -308,6 +310,11 @@ func (r *reader) records(info *batch.Info, at time.Time, data []byte) (done bool
 	}
 	if end <= r.next {
 		return false, nil // all of it came before
+	}
+	if r.whole != nil && info.Compression == batch.None {
+		err := r.whole(*info, at, data)
+		r.next = end
+		return err != nil, err
 	}
 	out, made := &r.record, info.FirstTime
 	*out = Record{Time: time.UnixMilli(made), Shard: r.shard, AppendTime: at, Incarnation: r.incarnation, Lineage: r.lineage}

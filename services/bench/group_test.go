@@ -14,7 +14,7 @@ import (
 // records of a stream, from before it joins, against a plain read. It is the lower of the ratios
 // for one shard and for four.
 func BenchmarkGroupRead(b *testing.B) {
-	const records, size = 2_000_000, 100
+	const records, size = 1_000_000, 100
 	c := startServer(b, b.TempDir(), nil).client(b)
 	for b.Loop() {
 		var figures []float64

@@ -2,6 +2,7 @@ package edge_test
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/broker"
@@ -69,5 +71,26 @@ func TestQueueCannotHaveMembers(t *testing.T) {
 		if len(w.errs) != 1 || !errors.Is(w.errs[0], sdk.ErrGroupInUse) || len(w.hooks) > 0 {
 			t.Errorf("the worker got the errors %v and the hooks %q, want one ErrGroupInUse and none", w.errs, w.hooks)
 		}
+	})
+}
+
+// Compressed batches take another path through the member than plain ones.
+func TestGroupResumesInsideACompressedBatch(t *testing.T) {
+	groupCluster(t, func(t *testing.T, c *cluster) {
+		jobs, client := c.createJobs("jobs", 1), c.dial(allBrokers)
+		for _, compression := range []batch.Compression{batch.Zstd, batch.None, batch.Zstd} {
+			records := slices.Repeat([]batch.Record{{Value: make([]byte, 100), Time: 1}}, 100)
+			if _, err := c.Send(t.Context(), jobs.Shard(0), broker.Append{Batch: encode(t, compression, records...)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var workers []*worker
+		for range 5 {
+			w := startWorker(t, client, "n/jobs", sdk.GroupOptions{}, taking(time.Second))
+			time.Sleep(70 * time.Second)
+			w.stop()
+			workers = append(workers, w)
+		}
+		wantHandled(t, 300, workers...)
 	})
 }
