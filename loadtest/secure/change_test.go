@@ -96,6 +96,11 @@ func TestRotationUnderLoad(t *testing.T) {
 		}
 	}
 
+	s.await("the connections of the retired CA are closed", func() bool {
+		return strings.Contains(s.log(0)+s.log(1)+s.log(2), "made under a retired CA")
+	})
+	s.progress(second)
+
 	// Broker 1 has run since before the new CA existed. Each restart makes it connect again, and
 	// while the second broker is down, the catalog and the shards depend on those connections.
 	s.restart(2, second)
