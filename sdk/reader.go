@@ -313,7 +313,7 @@ func (r *reader) records(info *batch.Info, at time.Time, data []byte) (done bool
 	}
 	if r.whole != nil && info.Compression == batch.None {
 		err := r.whole(*info, at, data)
-		r.next = end
+		r.next, r.bytes = end, r.bytes+uint64(len(data))
 		return err != nil, err
 	}
 	out, made := &r.record, info.FirstTime
