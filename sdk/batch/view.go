@@ -10,7 +10,14 @@ type View struct {
 }
 
 // Header returns the value of the last header with the given name, or nil.
-func (v *View) Header(name string) (value []byte) {
+func (v *View) Header(name string) []byte {
+	if len(v.headers) <= 1 {
+		return nil
+	}
+	return v.header(name)
+}
+
+func (v *View) header(name string) (value []byte) {
 	s := scanner{buf: v.headers}
 	for range s.length(0, 2) {
 		if key, val := s.bytes(), s.bytes(); string(key) == name {
@@ -18,6 +25,25 @@ func (v *View) Header(name string) (value []byte) {
 		}
 	}
 	return value
+}
+
+// takeShort takes the next record if all its numbers are short, which is the usual case.
+// Otherwise it takes nothing and returns false.
+func (v *View) takeShort(s *scanner, base int64) bool {
+	b := s.buf
+	size, from := short(b, 0)
+	_, at := short(b, from+1)
+	place, at := short(b, at)
+	key, keyAt := short(b, at)
+	value, valueAt := short(b, keyAt+key>>1)
+	headersAt, end := valueAt+value>>1, from+size>>1
+	if end > uint(len(b)) || headersAt >= end || (size|place|key|value)&1 != 0 {
+		return false
+	}
+	keyEnd := keyAt + key>>1
+	v.Key, v.Value, v.headers = b[keyAt:keyEnd:keyEnd], b[valueAt:headersAt:headersAt], b[headersAt:end]
+	v.Offset, s.buf = base+int64(place>>1), b[end:]
+	return true
 }
 
 // Views calls each with the records of a batch that has passed [Codec.Validate], until each
@@ -35,6 +61,12 @@ func (c *Codec) Views(b []byte, each func(*View) bool) error {
 	var v View
 	s := scanner{buf: raw}
 	for i := range info.Count {
+		if v.takeShort(&s, info.BaseOffset) {
+			if !each(&v) {
+				break
+			}
+			continue
+		}
 		record := s.bytes()
 		if len(record) < minRecord-1 {
 			return invalidf(nil, "record %d of %d is cut short", i, info.Count)

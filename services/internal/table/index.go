@@ -5,10 +5,12 @@ import (
 	"hash/maphash"
 	"iter"
 	"math/bits"
+	"runtime"
 	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
 )
 
 // instant is a time on the monotonic clock, counted from the creation of the [Service]. It is
@@ -17,6 +19,9 @@ type instant time.Duration
 
 // keyOverhead is the memory that the index counts for a key beside its bytes.
 const keyOverhead = 64
+
+// maxReservedKeys bounds the space for keys that is reserved on an estimate.
+const maxReservedKeys = 64 << 20
 
 func keyCost(key []byte) int64 { return int64(len(key)) + keyOverhead }
 
@@ -109,7 +114,7 @@ func (x *index) get(key []byte) (location, bool) {
 
 func (x *index) put(key []byte, l location) {
 	if len(x.items) >= len(x.slots)/4*3 {
-		x.grow()
+		x.reserve(2 * len(x.items))
 	}
 	hash := maphash.Bytes(x.seed, key)
 	slot := x.probe(key, hash)
@@ -131,18 +136,43 @@ func (x *index) put(key []byte, l location) {
 		x.waste -= keyCost(key)
 	}
 	it.offset, it.size = l.offset, uint32(l.size)
-	x.setDeadline(n, l.deadline)
+	if l.deadline != 0 || it.expiry != 0 {
+		x.setDeadline(n, l.deadline)
+	}
 }
 
-// grow doubles the slots. It needs no key, because the slots hold the bits that place them.
-func (x *index) grow() {
-	old := x.slots
+// prefetch loads the slots of some records' keys into the processor's cache. The loads overlap,
+// whereas each put would wait for its own.
+func (x *index) prefetch(records []batch.View) {
+	if len(x.slots) < 1<<15 {
+		return
+	}
+	var hashes [applyGroup]uint64
+	for i := range records {
+		hashes[i] = maphash.Bytes(x.seed, records[i].Key)
+	}
+	var sum uint64
+	for _, hash := range hashes[:len(records)] {
+		sum += x.slots[hash>>x.shift]
+	}
+	runtime.KeepAlive(sum)
+}
+
+// reserve makes space for a number of items. It reads no key, because the slots hold the bits that
+// place them.
+func (x *index) reserve(items int) {
+	old, shift := x.slots, bits.Len(uint(max(items*4/3, 8)-1))
 	if old == nil {
 		x.seed = maphash.MakeSeed()
 	}
-	x.slots = make([]uint64, max(2*len(old), 8))
-	x.shift = uint(64 - bits.TrailingZeros(uint(len(x.slots))))
-	x.items = slices.Grow(x.items, len(x.slots)/4*3-len(x.items))
+	if n := len(x.items); n > 0 && items > cap(x.items) {
+		x.keys = append(make([]byte, 0, min((len(x.keys)/n+1)*items, len(x.keys)+maxReservedKeys)), x.keys...)
+		x.items = append(make([]item, 0, items), x.items...)
+	}
+	if 1<<shift <= len(old) {
+		return
+	}
+	x.slots, x.shift = make([]uint64, 1<<shift), uint(64-shift)
 	mask := uint64(len(x.slots) - 1)
 	for _, slot := range old {
 		if slot == 0 {
@@ -184,13 +214,24 @@ func (x *index) trim(start meta.Offset) bool {
 	return x.count < before
 }
 
-// vacuum frees the memory of deleted keys once they take a third of the index. Slices of keys that
-// were returned earlier stay valid.
+// vacuum frees the memory of deleted keys once they take a third of the index.
 func (x *index) vacuum() {
-	if x.waste < x.bytes/2+16<<10 {
-		return
+	if x.waste >= x.bytes/2+16<<10 {
+		x.rewrite()
 	}
+}
+
+// shrink frees memory that was reserved for far more keys than came.
+func (x *index) shrink() {
+	if cap(x.items) > 3*len(x.items)+1024 {
+		x.rewrite()
+	}
+}
+
+// rewrite copies the present keys to new memory. Slices of keys that were returned earlier stay valid.
+func (x *index) rewrite() {
 	var fresh index
+	fresh.reserve(int(x.count))
 	keep := func(n uint32) {
 		if x.items[n].present {
 			fresh.put(x.key(n), x.location(n))

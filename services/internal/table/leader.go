@@ -8,16 +8,13 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/unit"
 )
 
 const (
-	ttlHeader = "varve-ttl"
 	// scanBytes is the size of the pages in which the log is read.
 	scanBytes = 1 << 20
-	// overflowPause is how long a shard whose keys do not fit is refused without another attempt.
-	overflowPause = 30 * time.Second
+	// sampleKeys is the number of keys from which a build estimates how many will follow.
+	sampleKeys = 8192
 )
 
 // leader is the table of one shard during one term.
@@ -167,6 +164,7 @@ func (l *leader) catchUp(ctx context.Context) error {
 	defer l.mu.Unlock()
 	if !l.built {
 		l.built = true
+		l.index.shrink()
 		l.service.metrics.builds.Observe(time.Duration(l.service.now() - l.current).Seconds())
 		l.scheduleExpiry()
 	}
@@ -185,6 +183,7 @@ func (l *leader) applyLog(ctx context.Context, tail meta.Offset) error {
 	defer cursor.Close()
 	// Compaction may have removed deletes that an index this old has not seen.
 	stale := l.next > l.start && time.Duration(l.service.now()-l.current) >= l.config.Load().DeleteRetention
+	reserved := l.built
 	for l.next < tail {
 		page, err := cursor.Read(ctx, l.next, scanBytes)
 		if err == nil && (ctx.Err() != nil || page.Next <= l.next) {
@@ -204,6 +203,10 @@ func (l *leader) applyLog(ctx context.Context, tail meta.Offset) error {
 		if err == nil {
 			gap, l.next = gap || l.next < page.Next, page.Next
 		}
+		if !reserved && len(l.index.items) >= sampleKeys && l.next < tail {
+			reserved = true
+			l.reserveFor(tail)
+		}
 		if gap && stale {
 			stale = false
 			l.reset(l.start)
@@ -215,6 +218,17 @@ func (l *leader) applyLog(ctx context.Context, tail meta.Offset) error {
 		}
 	}
 	return nil
+}
+
+// reserveFor sizes the index as if the rest of the log had the same share of new keys, which spares
+// a build most of its copying. The caller has the turn and holds l.mu.
+func (l *leader) reserveFor(tail meta.Offset) {
+	x, limit := &l.index, l.config.Load().IndexBytes
+	if all := l.service.opts.Memory; all > 0 {
+		limit = min(limit, all-l.service.bytes.Load())
+	}
+	factor := min(float64(tail-l.start)/float64(l.next-l.start), float64(limit)/float64(x.bytes+x.waste))
+	x.reserve(int(1.05 * max(factor, 0) * float64(len(x.items))))
 }
 
 // bounded returns a context that also ends with the term.
@@ -235,76 +249,5 @@ func (l *leader) readFailed(err error) error {
 	if l.shard.Context().Err() != nil && !errors.Is(err, meta.ErrDeleted) {
 		return l.errEnded()
 	}
-	return err
-}
-
-// age returns how long ago, at least, a record was appended.
-func (l *leader) age(appended meta.Micros) (_ instant, verified bool) {
-	now, verified := l.service.opts.Host.EarliestTime()
-	return instant(min(max(now-appended, 0), meta.Micros(maxTTL.Microseconds()))) * instant(time.Microsecond), verified
-}
-
-// deadlineOf returns when a record of the given age expires, or 0 if it does not.
-func deadlineOf(r *batch.View, now, age instant) instant {
-	ms, ok := parseDecimal(r.Header(ttlHeader))
-	if !ok || ms == 0 || ms > uint64(maxTTL.Milliseconds()) {
-		return 0
-	}
-	return max(now+instant(ms)*instant(time.Millisecond)-age, 1)
-}
-
-// apply applies the records of a committed batch from l.next on. The caller has the turn and
-// holds l.mu.
-func (l *leader) apply(data []byte, appended meta.Micros) error {
-	c, now := l.config.Load(), l.service.now()
-	age, verified := l.age(appended)
-	forget := now + instant(requestLifetime) - age
-	err := l.service.opts.Views(data, func(r *batch.View) bool {
-		offset := meta.Offset(r.Offset)
-		if offset < l.next {
-			return true
-		}
-		l.next = offset + 1
-		switch {
-		case !c.holds(r.Key):
-			l.service.metrics.ignored.Inc()
-			return true
-		case r.Value == nil:
-			l.index.delete(r.Key)
-		default:
-			deadline := deadlineOf(r, now, age)
-			l.doubted = l.doubted || deadline > now && !verified
-			l.index.put(r.Key, location{offset, len(r.Value), deadline})
-		}
-		if forget > now {
-			if req, ok := parseRequest(r.Header(meta.RequestHeader)); ok {
-				sum, _ := parseCounter(r.Value) // Only the answer to an add uses it.
-				l.answers.remember(req.id, answer{content: req.content, sequence: req.sequence, offset: offset, sum: sum, forget: forget}, now)
-			}
-		}
-		return true
-	})
-	l.changed()
-	if err != nil {
-		return meta.Errorf(meta.ErrCorrupt, "shard %s: the batch at offset %d: %v", c.ID, l.next, err)
-	}
-	return l.checkOverflow(c, now)
-}
-
-// checkOverflow gives up an index that plain appends have grown to twice a limit.
-func (l *leader) checkOverflow(c *Config, now instant) error {
-	const margin = 1 << 20
-	var err error
-	switch all := l.service.opts.Memory; {
-	case l.index.bytes > 2*c.IndexBytes+margin:
-		err = meta.Errorf(ErrFull, "shard %d of table %s has more keys than fit in twice its index of %s: raise the limit with `varve stream update --index-bytes`, or trim the stream",
-			c.ID.Shard, c.ID.Stream, unit.Size(uint64(c.IndexBytes)))
-	case all > 0 && l.service.bytes.Load() > 2*all && l.index.bytes > margin:
-		err = meta.Errorf(ErrFull, "the keys of shard %d of table %s do not fit in the memory of its leader: give the broker more memory, or add brokers", c.ID.Shard, c.ID.Stream)
-	default:
-		return nil
-	}
-	l.overflow = overflow{err, now + instant(overflowPause), c.IndexBytes, l.start}
-	l.reset(l.start)
 	return err
 }
