@@ -62,10 +62,11 @@ func (c *Cluster) Run(ctx context.Context, s Scenario, seed uint64, beat time.Du
 	stage.load = load
 	finishGroup := startGroupLoad(ctx, load, s.name)
 	finishQueue := startQueueLoad(ctx, load, s.name)
+	finishTable := startTableLoad(ctx, load, s.name)
 	err = errors.Join(stage.rest(ctx), s.run(stage, ctx))
 	c.Network.Heal() // it may have broken off
 	err = errors.Join(err, c.Serving(ctx))
-	err = errors.Join(err, finishGroup(ctx), finishQueue(ctx))
+	err = errors.Join(err, finishGroup(ctx), finishQueue(ctx), finishTable(ctx))
 	h, unfinished := load.Finish(ctx)
 	r.Report, r.Pause, r.Err = check.Check(&h), longestPause(&h), errors.Join(err, unfinished)
 	return r

@@ -133,6 +133,7 @@ func (s *Sent) compare(read check.Read, of *stream) (sum []byte, err error) {
 
 // names checks that a deleted stream is gone, and that another one of its name is empty.
 func (p *Play) names(ctx context.Context) {
+	p.checkTable(ctx)
 	for _, s := range p.load.streams {
 		if s.incarnation != 0 {
 			continue

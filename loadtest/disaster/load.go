@@ -48,6 +48,7 @@ type Load struct {
 	streams []*stream
 	log     check.Log // of the client that numbers its batches
 	numbers *cluster.Retrier
+	table   check.Log
 
 	ones int // records appended one by one
 

@@ -81,5 +81,5 @@ func (l *Load) logs() (all []check.Log) {
 			}
 		}
 	}
-	return append(all, l.log)
+	return append(all, l.log, l.table)
 }

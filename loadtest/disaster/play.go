@@ -37,6 +37,8 @@ type Play struct {
 	sides  []*Side
 	moment *Moment
 	wrong  int // checks that did not hold
+
+	oldVersion sdk.Version // of a table that was deleted
 }
 
 // Side is a cluster, and what stands between it and the object store.
@@ -117,6 +119,9 @@ func (p *Play) first(ctx context.Context) error {
 		return err
 	}
 	if err := errors.Join(c.Start(ctx), p.load.create(ctx, c.Servers, p.random)); err != nil {
+		return err
+	}
+	if p.oldVersion, err = p.fillTable(ctx, c); err != nil {
 		return err
 	}
 	leg := p.load.run(false)
