@@ -44,11 +44,15 @@ func TestACompactedStreamRefusesRecordsWithoutAKey(t *testing.T) {
 			t.Fatal(err)
 		}
 		keyed, keyless := batch.Record{Key: []byte{}, Value: []byte("kept")}, batch.Record{Value: make([]byte, 1000)}
+		compressed, err := new(batch.Codec).Encode([]batch.Record{keyed, keyless}, batch.Zstd, batch.NoProducer()) // A shared compressor would outlive the bubble.
+		if err != nil {
+			t.Fatal(err)
+		}
 		for _, r := range []*varvev1.AppendRequest{
 			{Records: []*varvev1.Record{{Key: []byte("k")}, {}}},
 			{Records: []*varvev1.Record{{}}, Ack: varvev1.Ack_ACK_NONE},
 			{Batch: encode(t, batch.None, keyed, keyless)},
-			{Batch: encode(t, batch.Zstd, keyed, keyless)},
+			{Batch: compressed},
 		} {
 			r.Stream = "a/b"
 			_, err := w.streams.Append(ctx, r)
