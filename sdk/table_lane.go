@@ -221,8 +221,8 @@ func (l *keyLane) send(ctx context.Context, t *Table, incarnation uint64, f *key
 func (l *keyLane) land(f *keyFlight, results []*varvev1.KeyResult, e *Error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if reason := &l.failure.reason; e == nil || *reason == nil || weight(e) >= weight(*reason) {
-		*reason = e
+	if old := l.failure.reason; e == nil || e.Retryable && (old == nil || weight(e) >= weight(old)) {
+		l.failure.reason = e
 	}
 	var again []*keyCall
 	for i, c := range f.calls {

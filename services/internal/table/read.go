@@ -57,16 +57,25 @@ func (l *leader) read(ctx context.Context, values bool, lookup func(*selection, 
 		if !errors.Is(err, errRemoved) || attempt == readAttempts {
 			return s.entries, err
 		}
-		if attempt == readAttempts-1 { // The index has missed a delete that compaction then removed.
-			if err := l.takeTurn(ctx); err != nil {
+		if attempt == readAttempts-1 {
+			if err := l.discard(ctx); err != nil {
 				return nil, err
 			}
-			l.mu.Lock()
-			l.reset(l.start)
-			l.mu.Unlock()
-			l.endTurn()
 		}
 	}
+}
+
+// discard empties an index that keeps pointing to a record which is gone. Such an index has missed
+// a delete that compaction then removed.
+func (l *leader) discard(ctx context.Context) error {
+	if err := l.takeTurn(ctx); err != nil {
+		return err
+	}
+	defer l.endTurn()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.reset(l.start)
+	return nil
 }
 
 // deleteExpired makes the expiry of keys durable. A shard that is fenced or has no space accepts

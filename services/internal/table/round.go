@@ -228,7 +228,7 @@ func (r *round) add(key []byte, old pending, value []byte, ttl time.Duration, re
 	if ttl > 0 {
 		p.deadline = r.now + instant(ttl)
 		at := len(text)
-		text = strconv.AppendInt(text, max(ttl.Milliseconds(), 1), 10)
+		text = strconv.AppendInt(text, (ttl + time.Millisecond - 1).Milliseconds(), 10)
 		headers = append(headers, batch.Header{Key: ttlHeader, Value: text[at:]})
 	}
 	r.scratch, r.keys[string(key)] = text, p
@@ -253,7 +253,14 @@ func (r *round) finish(data []byte, appended meta.Micros) {
 				l.answers.remember(*o.id, o.answer, r.now)
 			}
 		}
-		for _, p := range r.keys {
+		for key, p := range r.keys {
+			// The header has only whole milliseconds. A counter that took its deadline from there
+			// at every add would drift.
+			if p.deadline != 0 {
+				if n, ok := l.index.find([]byte(key)); ok && l.index.items[n].offset == p.offset {
+					l.index.setDeadline(n, p.deadline)
+				}
+			}
 			if p.replaced != nil {
 				s.cache.forget(valueID{l.number, *p.replaced})
 			}
@@ -261,6 +268,7 @@ func (r *round) finish(data []byte, appended meta.Micros) {
 				s.cache.put(valueID{l.number, p.offset}, p.value)
 			}
 		}
+		l.scheduleExpiry()
 	}
 	l.mu.Unlock()
 	l.endTurn()

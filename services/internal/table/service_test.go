@@ -270,3 +270,30 @@ func BenchmarkBuildIndex(b *testing.B) {
 		s.run(get("key-000000000007"))
 	}
 }
+
+// The header holds whole milliseconds, so an expiry that is copied by each add could drift.
+func TestV3_AddsDoNotMoveAnExpiry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, began := newFakeShard(t), time.Now()
+		add := table.Op{Kind: table.Add, Key: []byte("n"), Delta: 1}
+		s.run(table.Op{Kind: table.Put, Key: add.Key, Value: []byte("0"), TTL: time.Second})
+		for range 1000 {
+			time.Sleep(300 * time.Microsecond)
+			s.run(add)
+		}
+		if got, want := s.run(get("n"))[0].TTL, time.Second-time.Since(began); got != want {
+			t.Errorf("the counter has %v left, want %v", got, want)
+		}
+	})
+}
+
+func TestAnAddRepairsAnIndexThatMissedADelete(t *testing.T) {
+	s := newFakeShard(t)
+	s.append(batch.Record{Key: []byte("n"), Value: []byte("5")})
+	s.run(put("other", "v"))
+	s.append(batch.Record{Key: []byte("n")})
+	s.compact(0, 2)
+	if got := s.run(table.Op{Kind: table.Add, Key: []byte("n"), Delta: 1})[0]; got.Sum != 1 {
+		t.Errorf("add = %+v, want the sum 1", got)
+	}
+}

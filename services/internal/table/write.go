@@ -12,8 +12,8 @@ import (
 const (
 	// roundBytes is the size at which a round takes no more writes.
 	roundBytes = 1 << 20
-	// roundAttempts bounds how often a round is decided. From the second attempt on, only appends
-	// that had been admitted before can still come first.
+	// roundAttempts bounds how often a round is decided. Once other appends are held, only
+	// those that had been admitted before can still come first.
 	roundAttempts = 16
 	// roundTimeout bounds each wait of a round for space in the log, for a value or for a majority.
 	roundTimeout = 20 * time.Second
@@ -190,12 +190,19 @@ func (l *leader) take() (spans []span, expiring bool) {
 
 // commit decides writes, stores their records and sets their results.
 func (l *leader) commit(spans []span) error {
-	for attempt := range roundAttempts {
-		err := l.attempt(spans, attempt > 0)
-		if _, overtaken := errors.AsType[*meta.ConditionFailed](err); !overtaken && !errors.Is(err, errRemoved) {
+	overtaken, removed := false, 0
+	for range roundAttempts {
+		err := l.attempt(spans, overtaken)
+		switch _, overtaken = errors.AsType[*meta.ConditionFailed](err); {
+		case overtaken:
+			l.service.metrics.conflicts.Inc()
+		case !errors.Is(err, errRemoved):
 			return err
+		default:
+			if removed++; removed == 2 && l.discard(l.shard.Context()) != nil {
+				return l.errEnded()
+			}
 		}
-		l.service.metrics.conflicts.Inc()
 	}
 	return meta.Errorf(meta.ErrUnavailable, "shard %s: plain appends came before a write %d times: try again", l.config.Load().ID, roundAttempts)
 }
