@@ -168,11 +168,16 @@ func TestV1_HistoriesAreLinearizableAcrossFailoverAndPlainAppends(t *testing.T) 
 
 func TestV1_ADeposedLeaderGivesNoStaleAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
-		kv := createTable(t, c.dial("a:1"), sdk.CreateOptions{})
+		c := startCluster(t, func(i int, o *servicetest.Options) {
+			if i == 2 { // This broker learns late that it was deposed.
+				o.KV = slowKV{o.KV, 3 * time.Second}
+			}
+		})
+		kv, old := createTable(t, c.dial("a:1"), sdk.CreateOptions{}), c.Nodes[2]
 		kv.put("k", "old")
 		id := c.tableShard()
-		old := c.Leader(id)
+		c.Lead(old, id)
+		kv.holds("k=old")
 		others := c.Without(old).Nodes
 		for _, n := range others {
 			c.Peers.Cut(n.ID, old.ID)
