@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -31,7 +30,8 @@ type keyLane struct {
 	running bool
 	failure route // Holds the reason why requests have failed since the last success.
 
-	route *route // Only the lane's goroutine uses it.
+	route    *route         // Only the lane's goroutine uses it.
+	resuming sync.WaitGroup // Counts the callers that were answered and have not run since.
 }
 
 // keyCall is an operation whose caller is waiting, or was. It is guarded by the lane's lock until
@@ -88,6 +88,7 @@ func (l *keyLane) do(ctx context.Context, t *Table, incarnation uint64, op *varv
 		}
 		select {
 		case <-c.done:
+			l.resuming.Done()
 		case <-ctx.Done():
 			return nil, l.abandon(ctx, t, c)
 		}
@@ -136,6 +137,11 @@ func (l *keyLane) abandon(ctx context.Context, t *Table, c *keyCall) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c.abandoned = true
+	select {
+	case <-c.done:
+		l.resuming.Done()
+	default:
+	}
 	l.queue = slices.DeleteFunc(l.queue, func(queued *keyCall) bool { return queued == c })
 	if f := c.flight; f != nil {
 		if f.waiting--; f.waiting == 0 {
@@ -162,7 +168,9 @@ func (l *keyLane) run(t *Table, incarnation uint64) {
 		}
 		l.send(ctx, t, incarnation, f)
 		cancel()
-		runtime.Gosched() // The callers that were just answered can then join the next request.
+		// Busy callers send their next operations at once. Without this wait they would fall into
+		// two groups that take turns, and each request would carry half as much.
+		l.resuming.Wait()
 	}
 }
 
@@ -242,6 +250,7 @@ func (l *keyLane) land(f *keyFlight, results []*varvev1.KeyResult, e *Error) {
 		default:
 			c.result = results[i]
 		}
+		l.resuming.Add(1)
 		close(c.done)
 	}
 	l.queue = slices.Insert(l.queue, 0, again...)

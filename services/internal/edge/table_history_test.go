@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"connectrpc.com/connect"
 	"github.com/anishathalye/porcupine"
 
 	"github.com/varve-io/varve/sdk"
@@ -210,12 +211,17 @@ func TestV1_ADeposedLeaderGivesNoStaleAnswer(t *testing.T) {
 func TestV2_ACounterEqualsItsAcknowledgedAdds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t)
-		var unknown atomic.Int64
-		client := c.dialWith("a:1,b:1,c:1", sdk.Options{DialContext: c.connect, Events: sdk.Events{Retry: func(err error, _ time.Duration) {
-			if sdk.AppliedOf(err) == sdk.AppliedUnknown {
-				unknown.Add(1)
+		var answers atomic.Int64
+		loseAnswers := connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
+			return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
+				response, err := next(ctx, r)
+				if err == nil && answers.Add(1)%5 == 0 {
+					return nil, connect.NewError(connect.CodeUnavailable, errors.New("the answer was lost"))
+				}
+				return response, err
 			}
-		}}})
+		})
+		client := c.dialWith("a:1,b:1,c:1", sdk.Options{DialContext: c.connect, Connect: []connect.ClientOption{connect.WithInterceptors(loseAnswers)}})
 		kv := createTable(t, client, sdk.CreateOptions{})
 		var acknowledged atomic.Int64
 		var sums sync.Map
@@ -227,9 +233,6 @@ func TestV2_ACounterEqualsItsAcknowledgedAdds(t *testing.T) {
 			acknowledged.Add(1)
 		})
 		kv.holds(fmt.Sprint("n=", acknowledged.Load()))
-		if unknown.Load() == 0 {
-			t.Error("no add was repeated after an unknown outcome, want some")
-		}
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -160,6 +161,40 @@ func TestTableRefusalsAreTypedAndChangeNothing(t *testing.T) {
 			t.Errorf("the stream has %d records (error %v), want the 6 of the successful writes", tail.Next, err)
 		}
 		kv.holds("empty=", "k=text", "max=9223372036854775807", "min=-9223372036854775808", "zero=0")
+	})
+}
+
+func TestTableCallsEndWithTheirContextOrClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		client := c.dial("a:1")
+		kv := createTable(t, client, sdk.CreateOptions{})
+		kv.add("n", 1, 1)
+		leader := c.Leader(c.tableShard())
+		var release []func()
+		for _, n := range c.Without(leader).Nodes {
+			release = append(release, c.Peers.Hold(n.ID, leader.ID))
+		}
+		var callers sync.WaitGroup
+		for i, want := range []sdk.Applied{sdk.AppliedUnknown, sdk.AppliedNo} { // The second add waits for the first.
+			callers.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(2-i)*100*time.Millisecond)
+				defer cancel()
+				if _, err := kv.Add(ctx, "n", 10<<i); !errors.Is(err, context.DeadlineExceeded) || sdk.AppliedOf(err) != want {
+					t.Errorf("add %d: error = %v, want the deadline with applied %v", i, err, want)
+				}
+			})
+			synctest.Wait()
+		}
+		callers.Wait()
+		for _, f := range release {
+			f()
+		}
+		kv.add("n", 1, 12)
+		if err := client.Close(); err != nil {
+			t.Fatal(err)
+		}
+		wantRefusal(t, sdk.ErrClosed)(kv.Get(t.Context(), "n"))
 	})
 }
 
