@@ -135,7 +135,13 @@ func testPods(t *testing.T, api *apiServer) {
 	n.awaitReady(t, 3, 0, 1, 2)
 	h.extend(t, n.varve(3))
 	holds := regexp.MustCompile(`varve-3 at .* holds [1-9]`)
-	eventually(t, func() error { return matches(holds, n.varve(0).run(t, "cluster", "status")) })
+	eventually(t, func() error {
+		status, err := n.varve(0).try("", "cluster", "status")
+		if err == nil && !holds.MatchString(status) {
+			err = fmt.Errorf("the new broker holds no replica:\n%s", status)
+		}
+		return err
+	})
 
 	t.Log("The fourth broker is drained and removed.")
 	n.varve(0).run(t, "cluster", "drain", "varve-3")
@@ -156,11 +162,4 @@ func testPods(t *testing.T, api *apiServer) {
 	n.awaitReady(t, 0, 1, 2)
 	n.kill(t, 2)
 	h.extend(t, n.varve(1))
-}
-
-func matches(pattern *regexp.Regexp, text string) error {
-	if !pattern.MatchString(text) {
-		return fmt.Errorf("got %q, want a match of %s", text, pattern)
-	}
-	return nil
 }
