@@ -222,6 +222,7 @@ func (s Queues) Describe(ctx context.Context, p access.Principal, r QueueRef) (o
 
 // Delete deletes a queue and its dead letters.
 func (s Queues) Delete(ctx context.Context, p access.Principal, r QueueRef) error {
+	ctx = unthrottled(ctx)
 	return s.onQueue(ctx, p, r, nothingToValidate, func(q queue.Ref) error { return s.service.Delete(ctx, q) })
 }
 
@@ -274,7 +275,7 @@ func (s Queues) ResolveDeadLetters(ctx context.Context, p access.Principal, r Re
 	}
 	op := queue.OpRedrive
 	if r.Discard {
-		op = queue.OpDiscard
+		ctx, op = unthrottled(ctx), queue.OpDiscard
 	}
 	err = s.onQueue(ctx, p, r.QueueRef, validate, func(q queue.Ref) (err error) {
 		count, err = s.service.Resolve(ctx, q, op, r.IDs)

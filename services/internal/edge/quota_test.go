@@ -393,3 +393,20 @@ func TestDeadLettersCountAsStoredBytes(t *testing.T) {
 		}
 	})
 }
+
+func TestDeletingQueuesAndDeadLettersIsNotCharged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		c.ledBy(c.Nodes[0], "a/b")
+		client := c.limit(&sdk.Quota{RequestsPerSecond: new(uint64(1))})
+		queues := varvev1connect.NewQueueServiceClient(c.http(), "http://a:1")
+		if _, err := queues.Receive(t.Context(), &varvev1.ReceiveRequest{Stream: "a/b", Group: "g"}); err != nil {
+			t.Fatal(err)
+		}
+		_, discardErr := queues.DiscardDeadLetters(t.Context(), &varvev1.DiscardDeadLettersRequest{Stream: "a/b", Group: "g", All: true})
+		_, deleteErr := queues.DeleteQueue(t.Context(), &varvev1.DeleteQueueRequest{Stream: "a/b", Group: "g"})
+		if err, u := errors.Join(discardErr, deleteErr), usageOf(t, client, "requests"); err != nil || u.GetTotal() != 1 {
+			t.Errorf("error %v, usage %v, want only the receive to count", err, u)
+		}
+	})
+}
