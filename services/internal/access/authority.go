@@ -111,7 +111,7 @@ func (a *Authority) Authorize(ctx context.Context, p Principal, action Action) e
 	}
 	// An operator must be able to examine a cluster whose catalog is down, and the brokers must
 	// go on replicating. The cluster operations that change something need the catalog anyway.
-	if who.kind != kindPeer && action.Verb != Cluster && time.Since(*a.confirmed.Load()) > staleAfter {
+	if who.kind != kindPeer && action.Verb != Cluster && time.Since(*a.confirmed.Load()) > staleAfter && !continuing(ctx) {
 		if err := a.syncForCaller(ctx); err != nil {
 			return err
 		}

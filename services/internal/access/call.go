@@ -58,6 +58,16 @@ func (a *Authority) Admit(ctx context.Context, p Principal) (_ context.Context, 
 	}, nil
 }
 
+type continuingKey struct{}
+
+// Continuing marks an operation that only keeps an open session alive. Like the session, it is
+// allowed on a broker that cannot reach the catalog. It must not read or change records.
+func Continuing(ctx context.Context) context.Context {
+	return context.WithValue(ctx, continuingKey{}, true)
+}
+
+func continuing(ctx context.Context) bool { return ctx.Value(continuingKey{}) != nil }
+
 // endInvalidCalls cancels the calls whose credentials are no longer valid.
 func (a *Authority) endInvalidCalls() {
 	now := a.opts.Now()

@@ -226,7 +226,7 @@ type HeartbeatRequest struct {
 func (s Consumers) Heartbeat(ctx context.Context, p access.Principal, r HeartbeatRequest) (out Member, err error) {
 	ctx = unthrottled(ctx) // A namespace that is over its quota must not also lose its members.
 	defer s.complete(ctx, &err)
-	caller, err := s.authorizeMember(ctx, p, r.MemberRef)
+	caller, err := s.authorizeMember(access.Continuing(ctx), p, r.MemberRef)
 	if err != nil {
 		return out, err
 	}

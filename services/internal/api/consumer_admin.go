@@ -43,7 +43,8 @@ func viewOf(name group.Name, g *group.Group, streams []string) ConsumerGroup {
 // consumable returns the streams of a group that the caller may consume. The group may be nil.
 func (s Consumers) consumable(ctx context.Context, p access.Principal, g *group.Group) (streams []string, _ error) {
 	for i := 0; g != nil && i < len(g.Streams); i++ {
-		err := s.authorizeName(ctx, p, access.Consume, g.Name.Stream(g.Streams[i].Name))
+		// This charges no quota, so a namespace that is over its own cannot fail a list of all groups.
+		err := s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Consume, Namespace: g.Name.Namespace, Stream: g.Streams[i].Name})
 		if err == nil {
 			streams = append(streams, g.Streams[i].Name)
 		} else if !errors.Is(err, meta.ErrDenied) {
@@ -217,11 +218,15 @@ func (s Consumers) List(ctx context.Context, p access.Principal, r ListGroupsReq
 }
 
 func (s Consumers) listPartition(ctx context.Context, p access.Principal, r ListGroupsRequest, after group.Name, size int) (out []ConsumerGroup, _ error) {
-	match := func(n group.Name) bool {
-		return (r.Namespace == "" || n.Namespace == r.Namespace) && n.Compare(after) > 0
+	visible, err := s.namespaceFilter(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	match := func(n group.Name) bool { // Each match costs reads of the catalog.
+		return (r.Namespace == "" || n.Namespace == r.Namespace) && n.Compare(after) > 0 && visible(n.Namespace)
 	}
 	var refused error
-	err := s.coordinator.List(ctx, *r.Partition, match, func(g *group.Group) bool {
+	err = s.coordinator.List(ctx, *r.Partition, match, func(g *group.Group) bool {
 		var streams []string
 		if streams, refused = s.consumable(ctx, p, g); len(streams) > 0 {
 			out = append(out, viewOf(g.Name, g, streams))

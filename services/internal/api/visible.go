@@ -44,6 +44,14 @@ func (c *core) visibleNamespaces(ctx context.Context, p access.Principal, prefix
 	return rows, "", nil
 }
 
+// namespaceFilter returns a function that reports whether p has a scope in a namespace.
+func (c *core) namespaceFilter(ctx context.Context, p access.Principal) (func(namespace string) bool, error) {
+	targets, all, err := c.opts.Authority.Visible(ctx, p)
+	return func(namespace string) bool {
+		return all || slices.ContainsFunc(targets, func(t access.Target) bool { return t.Namespace == namespace })
+	}, err
+}
+
 // visibleStreams is [catalog.Catalog.AllStreams] for the streams that p may describe.
 func (c *core) visibleStreams(ctx context.Context, p access.Principal, prefix string, after meta.StreamName, size int) (rows []catalog.StreamRow, more bool, err error) {
 	targets, all, err := c.opts.Authority.Visible(ctx, p)

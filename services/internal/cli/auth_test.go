@@ -136,6 +136,9 @@ func openSessions(t *testing.T, c *cluster, token string) map[string]func() erro
 		go func() { done <- wait() }()
 		waits[name] = func() error { return <-done }
 	}
+	for name, wait := range longPolls(ctx, t, c, token) {
+		background(name, func() error { return refused(wait()) })
+	}
 	read := &varvev1.ReadRequest{Stream: "a/b", Wait: durationpb.New(time.Hour)}
 	for i := range c.servers {
 		background(fmt.Sprint("a waiting read on broker ", i), func() error { _, err := streams(i, "").Read(ctx, read); return refused(err) })
@@ -224,6 +227,7 @@ func TestClusterWithTokens(t *testing.T) {
 	}
 
 	// Without the catalog, the last broker cannot learn of a revocation.
+	member := s.issue(s.root, "member", "consume:a/b", 0)
 	c.kill(1)
 	c.kill(2)
 	streams := varvev1connect.NewStreamServiceClient(withToken{next: h2cClient(t).Transport, token: reader}, "http://"+s.address)
@@ -236,6 +240,14 @@ func TestClusterWithTokens(t *testing.T) {
 		if time.Now().After(end) {
 			t.Fatalf("a broker without a catalog still accepts tokens: %v", err)
 		}
+	}
+	// A heartbeat continues a session, so it gets as far as the coordinator, which has no quorum here.
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+	defer cancel()
+	consumers := varvev1connect.NewConsumerServiceClient(withToken{next: h2cClient(t).Transport, token: member}, "http://"+s.address)
+	_, err := consumers.Heartbeat(ctx, &varvev1.HeartbeatRequest{Group: "a/g", Streams: []string{"a/b"}, Member: "m"})
+	if err != nil && strings.Contains(err.Error(), "token") {
+		t.Errorf("a broker without a catalog refused the token of a heartbeat: %v", err)
 	}
 }
 
