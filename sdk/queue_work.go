@@ -3,6 +3,7 @@ package sdk
 import (
 	"context"
 	"errors"
+	"math"
 	"sync"
 	"time"
 
@@ -13,6 +14,8 @@ const (
 	// prefetchFor is how much work a worker leases ahead, measured in its handlers' time. Slow jobs
 	// are therefore not leased ahead at all, and other workers can take them.
 	prefetchFor = 20 * time.Millisecond
+	// receiveGrace is how long a worker that stops waits for a receive that is in flight.
+	receiveGrace = 200 * time.Millisecond
 	// stopGrace is how long a worker that stops may take to settle a job.
 	stopGrace = 10 * time.Second
 	// maxUnacked is the number of finished jobs, beyond those of one request, at which handlers
@@ -162,8 +165,14 @@ func (w *worker) demand() (jobs int, idle time.Duration) {
 
 // fetch leases jobs for the handlers until the work ends.
 func (w *worker) fetch(ctx context.Context) error {
+	// A receive may still finish after ctx has ended, so that its jobs are released and do not expire.
+	receiving, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	timer := time.AfterFunc(math.MaxInt64, cancel)
+	defer timer.Stop()
+	defer context.AfterFunc(ctx, func() { timer.Reset(receiveGrace) })()
 	var incarnation uint64
-	for total := 0; w.Limit <= 0 || total < w.Limit; {
+	for total := 0; ctx.Err() == nil && (w.Limit <= 0 || total < w.Limit); {
 		limit, idle := w.demand()
 		if limit <= 0 {
 			select {
@@ -180,7 +189,7 @@ func (w *worker) fetch(ctx context.Context) error {
 		if w.Limit > 0 {
 			limit = min(limit, w.Limit-total)
 		}
-		jobs, err := w.queue.receive(ctx, limit, wait, &incarnation)
+		jobs, err := w.queue.receive(receiving, limit, wait, &incarnation)
 		if err != nil {
 			return err
 		}

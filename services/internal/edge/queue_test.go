@@ -499,6 +499,34 @@ func TestStoppedWorkerReturnsItsJobs(t *testing.T) {
 	})
 }
 
+func TestWorkersThatStopUnderLoadLeaveNoLease(t *testing.T) {
+	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
+		w.add(0, slices.Repeat([]string{"job"}, 3000)...)
+		for _, n := range w.Nodes {
+			queue := w.dial(string(n.ID)).Queue(jobsStream, "workers")
+			ctx, stop := context.WithCancel(w.ctx)
+			var workers sync.WaitGroup
+			for range 8 {
+				workers.Go(func() {
+					if err := queue.Work(ctx, func(ctx context.Context, j *sdk.Job) error {
+						if j.Offset%100 == 99 {
+							stop()
+						}
+						return ctx.Err()
+					}); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			workers.Wait()
+			stop()
+			if s := w.describe().GetShards()[0]; s.GetLeased() != 0 {
+				t.Fatalf("the workers on %s left %d leases", n.ID, s.GetLeased())
+			}
+		}
+	})
+}
+
 func TestQueueWithPlainJSON(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		w.make(jobsStream, 1)

@@ -58,6 +58,14 @@ func (s *Service) Receive(ctx context.Context, q Ref, limit int, wait time.Durat
 		}
 		s.pollers.Delete(q)
 	}
+	if len(out) > 0 && ctx.Err() != nil { // The caller is gone, so its leases must not be left to expire.
+		how := Settlement{Action: Release}
+		for i := range out {
+			how.Receipts = append(how.Receipts, out[i].Receipt)
+		}
+		s.Settle(context.WithoutCancel(ctx), q, how)
+		return nil, context.Cause(ctx)
+	}
 	return out, err
 }
 
@@ -176,9 +184,13 @@ func (s *Service) watch(ctx context.Context, q Ref, p *poller, i int) {
 }
 
 func (s *Service) take(ctx context.Context, q Ref, p *poller, i, limit int) ([]Delivery, error) {
-	reply, err := s.poll(ctx, Call{Op: OpTake, Queue: q, Shard: p.shards[i], Limit: limit})
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	// The call is not canceled with ctx: its reply is needed to release the records.
+	reply, err := s.poll(context.WithoutCancel(ctx), Call{Op: OpTake, Queue: q, Shard: p.shards[i], Limit: limit})
 	switch {
-	case len(reply.Deliveries) > 0 || ctx.Err() != nil:
+	case len(reply.Deliveries) > 0:
 	case err == nil || final(err):
 		p.move(i, hasWork, unknown)
 	default: // The shard reports records that it cannot deliver, so it must not be asked again at once.
