@@ -65,6 +65,7 @@ func TestPurgeRemovesDeadLettersThatASnapshotKeeps(t *testing.T) {
 		n, id := w.Nodes[0], w.shard(0)
 		_, err := w.client.CreateSnapshot(w.ctx)
 		w.ok(err)
+		time.Sleep(time.Minute) // The snapshot is taken in the background.
 		n.Delete(id)
 		time.Sleep(10 * time.Minute)
 		letters := "streams/" + meta.InternalNamespace + "/"
