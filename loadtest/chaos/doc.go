@@ -37,8 +37,8 @@
 // may be skipped or delivered after its commit. Workers share a queue in the same scenarios: every
 // job must end done or as a dead letter, and none may be delivered after its ack.
 //
-// Five more clients use a key-value table. The history of each key must be linearizable, and a
-// counter must equal its acknowledged adds.
+// Under kills, pauses, partitions, power cuts, clock jumps and restarts, five more clients use a
+// table. The history of each key must be linearizable, and a counter must equal its acknowledged adds.
 //
 //	clients --> network --> brokers --> disks that forget
 //	               ^           +------> MinIO

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -78,8 +78,11 @@ type tableLoad struct {
 // startTableLoad creates a scenario's table and starts its clients. The returned function stops
 // them and returns the violations.
 func startTableLoad(ctx context.Context, load *Load, scenario string) (finish func(context.Context) error) {
+	if !slices.Contains([]string{"kill", "pause", "partition", "power", "blackout", "clock", "rolling"}, scenario) {
+		return func(context.Context) error { return nil }
+	}
 	l := &tableLoad{
-		name: namespace + "/" + strings.ToLower(scenario) + "/table", began: time.Now(), client: load.client(),
+		name: namespace + "/" + scenario + "/table", began: time.Now(), client: load.client(),
 		histories: map[string][]porcupine.Operation{}, sums: map[int64]int{},
 	}
 	var err error
