@@ -75,7 +75,7 @@ func (r *reader) ask(ctx context.Context, e *endpoint, from uint64) *varvev1.Loc
 	defer cancel()
 	found, err := e.scans.LocateSegments(ctx, &varvev1.LocateSegmentsRequest{
 		Stream: fullName(r.o.stream), Incarnation: &r.incarnation, Lineage: &r.lineage, Shard: r.shard, Offset: from,
-		ThroughServer: time.Now().UnixNano() < r.client.storeAway.Load(),
+		ThroughServer: time.Now().UnixNano() < r.client.storeAway.Load(), AllowGaps: true,
 	})
 	if err != nil || len(found.GetSpans()) == 0 || found.GetNextOffset() <= from {
 		return nil
@@ -151,7 +151,7 @@ func (r *reader) take(h *haul) (done bool, err error) {
 		}
 		for i := range batches {
 			b := &batches[i]
-			if uint64(b.BaseOffset) > r.next {
+			if uint64(b.BaseOffset) > r.next && !h.gaps {
 				return false, fmt.Errorf("expected offset %d, but found a batch at offset %d", r.next, b.BaseOffset)
 			}
 			if done, err := r.records(&b.Info, time.UnixMicro(b.AppendTime).UTC(), b.Data); done {

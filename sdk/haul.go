@@ -27,6 +27,7 @@ type haul struct {
 	http    connect.HTTPClient
 	url     string
 	store   bool // it comes from the object store
+	gaps    bool // compaction has removed the records that it lacks
 	first   uint64
 	parts   []part
 	buffers *batch.Pool
@@ -61,7 +62,7 @@ func served(span *varvev1.SegmentSpan) bool { return strings.HasPrefix(span.GetU
 // hauls cuts what was found into ranges.
 func (c *Client) hauls(e *endpoint, found *varvev1.LocateSegmentsResponse) (list []*haul) {
 	for _, span := range found.GetSpans() {
-		like := haul{http: c.http.store, url: span.GetUrl(), store: true, first: span.GetFirstByte(), buffers: &c.buffers, silent: max(3*c.options.Heartbeat, c.options.ConnectTimeout)}
+		like := haul{http: c.http.store, url: span.GetUrl(), store: true, gaps: span.GetGaps(), first: span.GetFirstByte(), buffers: &c.buffers, silent: max(3*c.options.Heartbeat, c.options.ConnectTimeout)}
 		ranges := aligned
 		if served(span) {
 			like.http, like.url, like.store, ranges = e.plain, e.base+like.url, false, wholeBlocks

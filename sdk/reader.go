@@ -110,7 +110,7 @@ func (r *reader) retry(ctx context.Context, route *route, e *Error) error {
 func (r *reader) request() *varvev1.ReadSessionRequest {
 	q := &varvev1.ReadRequest{
 		Stream: fullName(r.o.stream), Shard: r.shard, Follow: r.o.follow, Clamp: r.o.clamp,
-		Incarnation: optional(r.o.incarnation), Lineage: optional(r.o.lineage), Format: varvev1.Format_FORMAT_BATCHES,
+		Incarnation: optional(r.o.incarnation), Lineage: optional(r.o.lineage), Format: varvev1.Format_FORMAT_BATCHES, AllowGaps: true,
 	}
 	if r.incarnation != 0 {
 		q.Incarnation = &r.incarnation
@@ -242,6 +242,9 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 			ErrStreamDeleted, p.GetIncarnation(), p.GetLineage(), r.incarnation, r.lineage)}
 	}
 	for _, b := range p.GetBatches() {
+		if p.GetGaps() && p.GetOffset() <= r.next {
+			r.next = max(r.next, b.GetBaseOffset())
+		}
 		if done, err := r.batch(b); done || err != nil {
 			return done, err
 		}

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/segment"
 )
 
 // auditRequests is how many requests an audit sends at once.
@@ -24,7 +25,8 @@ type Audit struct {
 	// placeholder is back, so that segments had to be found by a listing.
 	Relisted bool
 
-	missing map[string]bool
+	missing     map[string]bool
+	compactions map[string]*segment.Compaction // of the compacted segments that a listing found, by key
 }
 
 // Lost returns the runs of offsets, from start on, whose segments are missing.
@@ -92,7 +94,7 @@ type auditor struct {
 }
 
 func (s *Store) newAuditor(ctx context.Context, m *Manifest, base Inheritance) (*auditor, error) {
-	a := &auditor{Audit: Audit{missing: map[string]bool{}}, s: s, m: m, base: base, listed: map[string]int64{}}
+	a := &auditor{Audit: Audit{missing: map[string]bool{}, compactions: map[string]*segment.Compaction{}}, s: s, m: m, base: base, listed: map[string]int64{}}
 	for info, err := range s.bucket.List(ctx, segmentPrefix(m.Shard), "") {
 		if err != nil {
 			return nil, err

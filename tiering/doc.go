@@ -44,6 +44,9 @@
 //	mark 77: [1,9) [9,12) [12,15) [15,21)        mark 80: [1,9) [9,21)
 //	                `------+-------'                              `- one object, made of three
 //
+// A compaction mark does the same with a segment that holds only some of the records
+// ([Store.UploadCompacted]), also for segments in index objects ([Store.Next]).
+//
 // Segments wholly below the start offset are omitted. The first manifest of a
 // lineage names its parent in the lineage before.
 //

@@ -258,7 +258,7 @@ func (l *look) segment(ctx context.Context, r *meta.SegmentRef) error {
 		l.fault(FaultCorrupt, r.Key, "%v", err)
 		return nil
 	}
-	if is := refOf(rep.Index, r); is != *r || rep.Records != uint64(r.NextOffset-r.FirstOffset) {
+	if is := refOf(rep.Index, r); is != *r || rep.Records != recordsOf(rep.Index) {
 		l.fault(FaultCorrupt, r.Key, "it holds %d records and is %+v: its manifest wants %+v", rep.Records, is, *r)
 	}
 	return nil

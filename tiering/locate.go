@@ -30,14 +30,34 @@ const mostSpans = 8
 // Locate returns where the records from an offset on lie, for those who fetch them
 // themselves: whole segments until there are most bytes, but no more than three times that.
 // None and no error: nothing archived lies
-// there.
+// there. The spans end before the first one that compaction may have left a gap in.
 func (s *Store) Locate(ctx context.Context, m *Manifest, from meta.Offset, most int64) (spans []Span, err error) {
+	all, err := s.LocateAll(ctx, m, from, most)
+	for i := 0; i < len(all) && !all[i].Gaps; i++ {
+		spans = append(spans, all[i].Span)
+	}
+	return spans, err
+}
+
+// Located is a span of a shard that may be compacted.
+type Located struct {
+	Span
+	// Gaps says that compaction may have removed records before or between the blocks' batches.
+	Gaps bool
+}
+
+// LocateAll is [Store.Locate] for those who can read across gaps.
+func (s *Store) LocateAll(ctx context.Context, m *Manifest, from meta.Offset, most int64) (spans []Located, err error) {
 	var failed error
+	gaps := false    // The previous segment ended in a gap.
 	over := 2 * most // so that a segment of the usual size is not cut: its rest would be a request of its own
 	err = s.from(ctx, m, aboveOffset(from), func(ref *meta.SegmentRef) bool {
 		var x *segment.Index
 		if x, failed = s.index(ctx, ref); failed != nil {
 			return false
+		}
+		if x.Compaction != nil && ref.FirstOffset > from {
+			return false // Records are missing for another reason than compaction.
 		}
 		first := x.ByOffset(from)
 		last := first
@@ -46,7 +66,10 @@ func (s *Store) Locate(ctx context.Context, m *Manifest, from meta.Offset, most 
 			from = x.Blocks[last].NextOffset
 		}
 		if last > first {
-			spans = append(spans, Span{ref, x.Blocks[first:last]})
+			spans = append(spans, Located{Span{ref, x.Blocks[first:last]}, gaps || x.Compaction != nil})
+		}
+		if gaps = x.Compaction != nil && (last == first || from < ref.NextOffset); last == len(x.Blocks) {
+			from = max(from, ref.NextOffset)
 		}
 		return most > 0 && len(spans) < mostSpans
 	})

@@ -37,6 +37,8 @@ type Manifest struct {
 
 	Older    []IndexRef        // index objects, oldest first
 	Segments []meta.SegmentRef // the newest, oldest first, at most 1,024
+
+	Compaction *entry.Compaction // nil until the first compaction mark
 }
 
 // IndexRef names an index object and what the segments below it cover.
@@ -102,6 +104,8 @@ func (m *Manifest) validate() error {
 		return bad("archived end %d is greater than the LSN of its archive mark", m.ArchivedEnd)
 	case m.NextOffset > meta.MaxOffset || m.StartOffset > m.NextOffset:
 		return bad("start offset %d, next %d", m.StartOffset, m.NextOffset)
+	case m.Compaction != nil && (!m.Compaction.Valid() || m.Compaction.Goal > m.NextOffset):
+		return bad("the offsets of its compaction are out of order")
 	case len(m.Segments) > width || len(m.Older) > width*(maxDepth+1):
 		return bad("%d segments and %d index objects", len(m.Segments), len(m.Older))
 	}

@@ -86,7 +86,7 @@ func (c *smallSegments) remove(e *list.Element) []byte {
 func (s *Store) writeAndKeep(ctx context.Context, out io.Writer, sealed *Sealed) (meta.SegmentRef, error) {
 	tee := &smallTee{out: out}
 	ref, err := s.write(ctx, tee, sealed)
-	if err == nil && !tee.large && ref.FirstOffset > 0 && s.small.budget > 0 {
+	if err == nil && !tee.large && ref.FirstOffset > 0 && sealed.compaction == nil && s.small.budget > 0 {
 		s.small.put(smallIDOf(sealed.Identity.Shard, &ref), tee.data)
 	}
 	return ref, err

@@ -37,6 +37,10 @@ func Next(shard meta.ShardID, parent *Manifest, head entry.Header, mark *entry.M
 }
 
 func next(shard meta.ShardID, parent *Manifest, head entry.Header, mark *entry.MarkPayload, vector meta.Vector, width int) (*Step, error) {
+	return nextWith(shard, parent, head, mark, vector, width, nil)
+}
+
+func nextWith(shard meta.ShardID, parent *Manifest, head entry.Header, mark *entry.MarkPayload, vector meta.Vector, width int, load indexLoader) (*Step, error) {
 	m := &Manifest{
 		Shard: shard, Lineage: head.Lineage, Mark: head.LSN, Epoch: head.Epoch, Level: mark.Level,
 		ArchivedEnd: mark.End, StartOffset: mark.StartOffset, Row: readBytes(mark.Row), State: readBytes(mark.State),
@@ -44,22 +48,26 @@ func next(shard meta.ShardID, parent *Manifest, head entry.Header, mark *entry.M
 	if err := m.inherit(parent, mark); err != nil {
 		return nil, err
 	}
-	take := m.take
-	if len(mark.Inputs) > 0 {
-		take = m.replace
+	step := &Step{Manifest: m}
+	var err error
+	switch {
+	case mark.Compaction != nil:
+		err = step.compact(mark, load)
+	case len(mark.Inputs) > 0:
+		err = m.replace(mark)
+	default:
+		err = m.take(mark)
 	}
-	if err := take(mark); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	// A range without a segment ends at most where reading starts.
 	m.NextOffset = max(m.NextOffset, m.StartOffset)
-	var err error
 	if m.Vector, err = covering(vector, mark.End, shard); err != nil {
 		return nil, err
 	}
 	m.Older = slices.DeleteFunc(m.Older, func(x IndexRef) bool { return !m.live(x.NextOffset) })
 	m.Segments = slices.DeleteFunc(m.Segments, func(s meta.SegmentRef) bool { return !m.live(s.NextOffset) })
-	step := &Step{Manifest: m}
 	if err := step.roll(width); err != nil {
 		return nil, err
 	}
@@ -93,7 +101,7 @@ func (m *Manifest) inherit(parent *Manifest, mark *entry.MarkPayload) error {
 	case mark.StartOffset < parent.StartOffset:
 		return meta.Errorf(meta.ErrCorrupt, "mark at LSN %d of %s moves the start offset back from %d to %d", m.Mark, m.Shard, parent.StartOffset, mark.StartOffset)
 	}
-	m.Parent, m.NextOffset = parent.ID(), parent.NextOffset
+	m.Parent, m.NextOffset, m.Compaction = parent.ID(), parent.NextOffset, parent.Compaction
 	m.Older, m.Segments = slices.Clone(parent.Older), slices.Clone(parent.Segments)
 	return nil
 }

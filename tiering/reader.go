@@ -28,6 +28,11 @@ type Reader struct {
 		ref   string
 		index *segment.Index
 	}
+	resume struct { // the entries before byte at of this block end at or below the offset
+		key    cacheKey
+		at     int
+		offset meta.Offset
+	}
 	lent   []piece     // the blocks of the last page
 	next   meta.Offset // where the last page ended: a read from there is a scan; 0 before the first
 	scan   *scan
@@ -77,7 +82,7 @@ type Page struct {
 	// records below it are to be left out. Bytes are shared and read-only.
 	Entries []entry.Entry
 	From    meta.Offset // first offset that the page answers for
-	Next    meta.Offset // where to go on
+	Next    meta.Offset // where to go on; compaction has removed the offsets below it that no entry has
 	End     bool        // nothing archived lies at Next: go on in the log
 }
 
@@ -92,11 +97,32 @@ type Page struct {
 // the download goes on for a few seconds: the same read again finds it. An object in
 // an archived storage class is an [ErrUnreadable].
 func (r *Reader) Read(ctx context.Context, from meta.Offset, maxBytes int) (Page, error) {
+	return r.read(ctx, from, &pageLimit{maxBytes: maxBytes})
+}
+
+// ReadRun is [Reader.Read], but the page ends at the first gap that compaction has left, and Next
+// lies after that gap. The page has no entries if the offset lies in a gap.
+func (r *Reader) ReadRun(ctx context.Context, from meta.Offset, maxBytes int) (Page, error) {
+	return r.read(ctx, from, &pageLimit{maxBytes: maxBytes, dense: true})
+}
+
+// pageLimit says where a page ends.
+type pageLimit struct {
+	size, maxBytes int
+	dense          bool // The page ends at a gap.
+}
+
+// skip moves the page's end over a gap, and reports whether that ends the page.
+func (l *pageLimit) skip(p *Page, to meta.Offset) (full bool) {
+	p.Next = to
+	return l.dense
+}
+
+func (r *Reader) read(ctx context.Context, from meta.Offset, limit *pageLimit) (Page, error) {
 	p := Page{From: from, Next: from}
 	r.lent = nil
-	size := 0
 	gone := "" // the object last found missing
-	for size < maxBytes || len(p.Entries) == 0 {
+	for limit.size < limit.maxBytes || len(p.Entries) == 0 {
 		m := r.m.Load()
 		if p.Next < m.StartOffset {
 			return r.finish(p, &meta.OffsetOutOfRange{Asked: p.Next, Start: m.StartOffset, End: m.NextOffset})
@@ -108,7 +134,7 @@ func (r *Reader) Read(ctx context.Context, from meta.Offset, maxBytes int) (Page
 		}
 		full := false
 		if err == nil {
-			full, err = r.take(ctx, ref, &p, &size, maxBytes)
+			full, err = r.take(ctx, ref, &p, limit)
 		}
 		if lost := lostObject(err, ref); lost != nil {
 			err = r.refresh(ctx, m, lost, &gone)
@@ -135,12 +161,16 @@ func (r *Reader) finish(p Page, err error) (Page, error) {
 
 // take adds one block's batches to the page. It reports that the page is full
 // when the next batch does not fit.
-func (r *Reader) take(ctx context.Context, ref *meta.SegmentRef, p *Page, size *int, maxBytes int) (full bool, err error) {
+func (r *Reader) take(ctx context.Context, ref *meta.SegmentRef, p *Page, limit *pageLimit) (full bool, err error) {
 	x, err := r.index(ctx, ref)
 	if err != nil {
 		return false, err
 	}
 	i := x.ByOffset(p.Next)
+	compacted := x.Compaction != nil && ref.FirstOffset <= p.Next
+	if compacted && i == len(x.Blocks) {
+		return limit.skip(p, ref.NextOffset), nil
+	}
 	if i == len(x.Blocks) {
 		err := meta.Errorf(meta.ErrCorrupt, "its index ends at offset %d, before %d", x.NextOffset, ref.NextOffset)
 		return false, r.s.name(err, ref, ref.IndexAt, ref.IndexLen, p.Next, ref.NextOffset)
@@ -157,23 +187,31 @@ func (r *Reader) take(ctx context.Context, ref *meta.SegmentRef, p *Page, size *
 		return false, err
 	}
 	before := p.Next
-	for e, err := range segment.Entries(data) {
+	// A block with many gaps is read in many pages, which must not each walk it from its start.
+	if key := r.s.cacheKey(ref.Key, k.At); r.resume.key != key || r.resume.offset > p.Next {
+		r.resume.key, r.resume.at, r.resume.offset = key, 0, 0
+	}
+	for e, err := range segment.Entries(data[r.resume.at:]) {
 		var end meta.Offset
 		if err == nil {
 			end, err = segment.NextOffset(&e)
 		}
+		if err == nil && e.Offset > p.Next && !compacted {
+			err = meta.Errorf(meta.ErrCorrupt, "offsets %d to %d are missing, and compaction has not removed them", p.Next, e.Offset-1)
+			return false, r.s.name(err, ref, k.At, int64(k.Len), p.Next, e.Offset)
+		}
 		if err != nil {
 			return false, r.s.name(err, ref, k.At, int64(k.Len), p.Next, k.NextOffset)
 		}
-		if end <= p.Next {
-			continue
+		if end > p.Next {
+			if e.Offset > p.Next && limit.skip(p, e.Offset) || len(p.Entries) > 0 && limit.size+e.Size() > limit.maxBytes {
+				return true, nil
+			}
+			p.Entries = append(p.Entries, e)
+			p.Next = end
+			limit.size += e.Size()
 		}
-		if len(p.Entries) > 0 && *size+e.Size() > maxBytes {
-			return true, nil
-		}
-		p.Entries = append(p.Entries, e)
-		p.Next = end
-		*size += e.Size()
+		r.resume.at, r.resume.offset = r.resume.at+e.Size(), end
 	}
 	if p.Next == before {
 		err := meta.Errorf(meta.ErrCorrupt, "its index says that the block ends at offset %d, but the block has no records at or after offset %d", k.NextOffset, before)
@@ -316,6 +354,9 @@ func (r *Reader) findTime(ctx context.Context, m *Manifest, t meta.Micros) (at m
 	x, err := r.index(ctx, ref)
 	if err != nil {
 		return 0, false, lostObject(err, ref), err
+	}
+	if x.Compaction != nil && x.ByTime(t) == len(x.Blocks) {
+		return ref.NextOffset, true, nil, nil // The records from that time on were removed.
 	}
 	k := &x.Blocks[min(x.ByTime(t), len(x.Blocks)-1)]
 	data, err := r.block(ctx, ref, k)

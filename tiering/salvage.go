@@ -51,7 +51,7 @@ func (a *auditor) relist(ctx context.Context, lost *IndexRef) error {
 			FirstTime: time, LastTime: time, FirstEpoch: a.m.Epoch, LastEpoch: a.m.Epoch,
 		})
 	}
-	for _, ref := range bestCover(found, at) {
+	for _, ref := range a.generations(found).bestCover(found, at) {
 		fill(ref.FirstOffset, ref.FirstLSN, ref.FirstTime)
 		a.Segments = append(a.Segments, ref)
 		at, lsn, last = ref.NextOffset, ref.NextLSN, ref.LastTime
@@ -82,23 +82,27 @@ func (a *auditor) reappeared(ref *meta.SegmentRef) bool {
 // describeAll reads the footers of the listed segments that may belong to a lost list.
 func (a *auditor) describeAll(ctx context.Context, lost *IndexRef) ([]meta.SegmentRef, error) {
 	var keys []SegmentKey
-	begins := map[meta.Lineage]meta.LSN{} // the first LSN that each lineage is known to have written
+	written := map[meta.Lineage][]SegmentKey{}
 	for key := range a.listed {
 		k, err := ParseSegmentKey(key)
 		if err != nil || k.Lineage > a.m.Lineage {
 			continue
 		}
-		begins[k.Lineage] = min(cmp.Or(begins[k.Lineage], k.Base), k.Base)
+		written[k.Lineage] = append(written[k.Lineage], k)
 		if k.Base >= lost.FirstLSN && k.Base < lost.NextLSN && !a.s.wasGivenUp(key) {
 			keys = append(keys, k)
 		}
 	}
-	refs := make([]meta.SegmentRef, len(keys))
+	begins, err := a.begins(ctx, written)
+	if err != nil {
+		return nil, err
+	}
+	refs, compactions := make([]meta.SegmentRef, len(keys)), make([]*segment.Compaction, len(keys))
 	requests, ctx := errgroup.WithContext(ctx)
 	requests.SetLimit(auditRequests)
 	for i, k := range keys {
 		requests.Go(func() (err error) {
-			if refs[i], err = a.s.describe(ctx, k.String()); missing(err) {
+			if refs[i], compactions[i], err = a.s.describe(ctx, k.String()); missing(err) {
 				return nil
 			}
 			return err
@@ -110,8 +114,13 @@ func (a *auditor) describeAll(ctx context.Context, lost *IndexRef) ([]meta.Segme
 	var found []meta.SegmentRef
 	for i, ref := range refs {
 		belongs := a.m.live(ref.NextOffset) && ref.NextLSN <= lost.NextLSN && ref.NextOffset <= lost.NextOffset
+		needs := ref.NextOffset // A compacted segment also needs the records that replaced the removed ones.
+		if c := compactions[i]; c != nil {
+			a.compactions[ref.Key], needs = c, max(needs, c.Horizon)
+		}
+		belongs = belongs && needs <= a.m.NextOffset
 		if own := keys[i].Lineage; own <= a.base.Lineage && a.base.Lineage < a.m.Lineage {
-			belongs = belongs && ref.NextOffset <= a.base.Next
+			belongs = belongs && needs <= a.base.Next
 		}
 		for later, begin := range begins {
 			belongs = belongs && (later <= keys[i].Lineage || ref.NextLSN <= begin)
@@ -124,15 +133,15 @@ func (a *auditor) describeAll(ctx context.Context, lost *IndexRef) ([]meta.Segme
 }
 
 // describe makes the reference to a segment from the object alone.
-func (s *Store) describe(ctx context.Context, key string) (meta.SegmentRef, error) {
+func (s *Store) describe(ctx context.Context, key string) (meta.SegmentRef, *segment.Compaction, error) {
 	info, err := s.bucket.Head(ctx, key)
 	if err != nil {
-		return meta.SegmentRef{}, err
+		return meta.SegmentRef{}, nil, err
 	}
 	object := &objectReader{ctx, s, key, info.Size}
 	x, err := segment.ReadIndex(object, info.Size)
 	if err != nil {
-		return meta.SegmentRef{}, fmt.Errorf("reading the index of %s: %w", key, err)
+		return meta.SegmentRef{}, nil, fmt.Errorf("reading the index of %s: %w", key, err)
 	}
 	at := x.StateAt + int64(x.StateLen)
 	ref := meta.SegmentRef{
@@ -141,7 +150,7 @@ func (s *Store) describe(ctx context.Context, key string) (meta.SegmentRef, erro
 		FirstTime: x.FirstTime, LastTime: x.LastTime, FirstEpoch: x.FirstEpoch, LastEpoch: x.LastEpoch,
 	}
 	if err := isThat(x, &ref); err != nil {
-		return meta.SegmentRef{}, fmt.Errorf("object %s: %w", key, err)
+		return meta.SegmentRef{}, nil, fmt.Errorf("object %s: %w", key, err)
 	}
 	if !info.Checked {
 		ref.CRC = 0
@@ -149,22 +158,29 @@ func (s *Store) describe(ctx context.Context, key string) (meta.SegmentRef, erro
 		for at := int64(0); at < info.Size; at += int64(len(block)) {
 			block = block[:min(int64(len(block)), info.Size-at)]
 			if _, err := object.ReadAt(block, at); err != nil {
-				return meta.SegmentRef{}, err
+				return meta.SegmentRef{}, nil, err
 			}
 			ref.CRC = crc.Update(ref.CRC, block)
 		}
 	}
-	return ref, nil
+	return ref, x.Compaction, nil
 }
 
 // bestCover chooses segments that do not overlap and hold the most records from start on, in
 // the fewest objects. That prefers a merged segment to its inputs.
 func bestCover(refs []meta.SegmentRef, start meta.Offset) []meta.SegmentRef {
+	return generations(nil).bestCover(refs, start)
+}
+
+// bestCover is [bestCover], but prefers later generations of compaction to fewer objects, so that
+// no deleted key comes back.
+func (g generations) bestCover(refs []meta.SegmentRef, start meta.Offset) []meta.SegmentRef {
 	slices.SortFunc(refs, func(x, y meta.SegmentRef) int {
 		return cmp.Or(cmp.Compare(x.NextOffset, y.NextOffset), cmp.Compare(y.Key, x.Key))
 	})
 	type cover struct {
 		records meta.Offset
+		recency float64 // the sum of the generations of its offsets
 		objects int
 		last    int // the index of its last segment, plus 1
 		rest    int // the cover that this segment extends
@@ -172,8 +188,9 @@ func bestCover(refs []meta.SegmentRef, start meta.Offset) []meta.SegmentRef {
 	best := make([]cover, len(refs)+1) // best[i] uses only refs[:i]
 	for i, ref := range refs {
 		rest := sort.Search(i, func(j int) bool { return refs[j].NextOffset > ref.FirstOffset })
-		with := cover{best[rest].records + ref.NextOffset - max(ref.FirstOffset, start), best[rest].objects + 1, i + 1, rest}
-		if best[i+1] = best[i]; with.records > best[i].records || with.records == best[i].records && with.objects < best[i].objects {
+		n := ref.NextOffset - max(ref.FirstOffset, start)
+		with := cover{best[rest].records + n, best[rest].recency + float64(n)*float64(g[ref.Key]), best[rest].objects + 1, i + 1, rest}
+		if best[i+1] = best[i]; cmp.Or(cmp.Compare(with.records, best[i].records), cmp.Compare(with.recency, best[i].recency), best[i].objects-with.objects) > 0 {
 			best[i+1] = with
 		}
 	}
@@ -202,7 +219,7 @@ func (s *Store) RebuildManifest(ctx context.Context, old *Manifest, a *Audit) (*
 	m := *old
 	step := &Step{Manifest: &m}
 	if a.Relisted {
-		m.Older = nil
+		m.Older, m.Compaction = nil, a.compactionOf(old)
 		m.Segments = slices.DeleteFunc(slices.Clone(a.Segments), func(r meta.SegmentRef) bool { return !m.live(r.NextOffset) })
 	}
 	for len(m.Segments) > width {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
 )
 
 // This file holds how the objects spell their fields. Incarnations and lineages
@@ -153,6 +154,21 @@ type manifestText struct {
 	State       []byte        `json:"state"`
 	Older       []indexText   `json:"older"`
 	Segments    []segmentText `json:"segments"`
+
+	Compaction *compactionText `json:"compaction,omitempty"`
+}
+
+type compactionText struct {
+	Clean   meta.Offset   `json:"clean"`
+	Goal    meta.Offset   `json:"goal"`
+	Records uint64        `json:"records"`
+	Last    meta.Offset   `json:"last"`
+	Deletes []deletesText `json:"deletes,omitempty"`
+}
+
+type deletesText struct {
+	Below meta.Offset `json:"below"`
+	Since meta.Micros `json:"since"`
 }
 
 type manifestJSON struct{ m *Manifest }
@@ -172,6 +188,12 @@ func (j *manifestJSON) MarshalJSON() ([]byte, error) {
 	for i, p := range m.Vector {
 		t.Vector[i] = pairText(p)
 	}
+	if c := m.Compaction; c != nil {
+		t.Compaction = &compactionText{Clean: c.Clean, Goal: c.Goal, Records: c.Records, Last: c.Last}
+		for _, d := range c.Deletes {
+			t.Compaction.Deletes = append(t.Compaction.Deletes, deletesText(d))
+		}
+	}
 	return json.Marshal(&t)
 }
 
@@ -187,6 +209,12 @@ func (j *manifestJSON) UnmarshalJSON(b []byte) error {
 	}
 	if t.Parent != nil {
 		j.m.Parent = t.Parent.id()
+	}
+	if c := t.Compaction; c != nil {
+		j.m.Compaction = &entry.Compaction{Clean: c.Clean, Goal: c.Goal, Records: c.Records, Last: c.Last}
+		for _, d := range c.Deletes {
+			j.m.Compaction.Deletes = append(j.m.Compaction.Deletes, entry.Deletes(d))
+		}
 	}
 	for _, p := range t.Vector {
 		j.m.Vector = append(j.m.Vector, meta.EpochStart(p))

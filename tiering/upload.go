@@ -28,6 +28,8 @@ type Sealed struct {
 	Entries func(ctx context.Context) iter.Seq2[entry.Entry, error]
 	// Parallel is passed on as [bucket.PutOptions.Parallel].
 	Parallel bool
+
+	compaction *segment.Compaction // nil unless the segment is a compacted one
 }
 
 // upload is one attempt in flight, so that a deleted stream can end it.
@@ -219,7 +221,7 @@ func (s *Store) write(ctx context.Context, out io.Writer, sealed *Sealed) (meta.
 		}
 		return &sourceError{err}
 	}
-	w, err := segment.NewWriter(pipe, sealed.Identity, sealed.Vector, segment.Options{BlockSize: s.opt.BlockSize})
+	w, err := segment.NewWriter(pipe, sealed.Identity, sealed.Vector, segment.Options{BlockSize: s.opt.BlockSize, Compaction: sealed.compaction})
 	if err != nil {
 		return meta.SegmentRef{}, wrap(err)
 	}

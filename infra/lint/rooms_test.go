@@ -58,7 +58,8 @@ var rooms = []room{
 	{path: "services/internal/reader", may: []string{"meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/ttlcache"}, tests: slices.Concat(lower, fakes)},
 
 	{path: "services/internal/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: slices.Concat(lower, fakes)},
-	{path: "services/internal/archive", may: slices.Concat(lower, []string{"services/internal/clock", "services/internal/gc"}), tests: fakes},
+	{path: "services/internal/compaction", may: []string{"meta", "meta/entry", "sdk/batch", "tiering"}, tests: slices.Concat(lower, fakes)},
+	{path: "services/internal/archive", may: slices.Concat(lower, []string{"services/internal/clock", "services/internal/compaction", "services/internal/gc"}), tests: fakes},
 	{path: "services/internal/credit", may: []string{"meta", "meta/catalog"}},
 	{path: "services/internal/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}},
 	{path: "services/internal/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/archive", "services/internal/replica", "services/internal/run"}},

@@ -45,6 +45,7 @@ type TrimPayload struct{ Start meta.Offset }
 //	  0  nothing
 //	  1  segment
 //	  2  segment | u32 count | count x (u16 length, key)
+//	  3  see [Compaction]
 type MarkPayload struct {
 	Start, End  meta.LSN         // archived end before and after; equal in a mark that only moves the start offset
 	Parent      meta.LSN         // LSN of the mark whose manifest this one continues; 0 for the first
@@ -54,6 +55,7 @@ type MarkPayload struct {
 	State       []byte           // shard state folded up to exactly End-1; opaque here
 	Segment     *meta.SegmentRef // nil when there is none
 	Inputs      []string         // keys of the segments that Segment replaces, neighbours in the parent manifest; 2 to MaxInputs, or none
+	Compaction  *Compaction      // nil unless this is a compaction mark
 }
 
 // MaxInputs bounds how many segments one merge replaces.
@@ -120,6 +122,9 @@ func (p MarkPayload) Encode() []byte {
 	b = le.AppendUint16(b, p.Level)
 	b = append(le.AppendUint32(b, uint32(len(p.Row))), p.Row...)
 	b = append(le.AppendUint32(b, uint32(len(p.State))), p.State...)
+	if p.Compaction != nil {
+		return p.appendCompaction(b)
+	}
 	if p.Segment == nil {
 		return append(b, 0)
 	}
@@ -209,6 +214,10 @@ func DecodeMark(b []byte) (MarkPayload, error) {
 	p.Row = d.Bytes(d.Length32(MaxPayload))
 	p.State = d.Bytes(d.Length32(MaxPayload))
 	what := d.U8()
+	if what == compactionFollows {
+		err := p.decodeCompaction(&d)
+		return p, err
+	}
 	if what > 2 {
 		d.Fail("invalid segment flag %d", what)
 	}

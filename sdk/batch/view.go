@@ -5,7 +5,9 @@ package batch
 type View struct {
 	Key, Value []byte // nil is null
 	Offset     int64
+	Time       int64 // create time, ms since 1970
 
+	encoded []byte // the key, the value and the headers
 	headers []byte // the count of the headers, and the headers
 }
 
@@ -72,8 +74,9 @@ func (c *Codec) Views(b []byte, each func(*View) bool) error {
 			return invalidf(nil, "record %d of %d is cut short", i, info.Count)
 		}
 		in := scanner{buf: record[1:]} // The first byte holds the attributes.
-		in.varint()                    // This is the time delta.
+		v.Time = info.FirstTime + in.varint()
 		v.Offset = info.BaseOffset + in.varint()
+		v.encoded = in.buf
 		v.Key = in.bytes()
 		v.Value = in.bytes()
 		v.headers = in.buf

@@ -38,6 +38,13 @@
 // commands are left out and the range covers them. A batch's offsets come from
 // its entry and from the last offset delta of its Kafka header (KIP-98, byte 23).
 //
+// # Compacted segments
+//
+// A compacted segment ([Compaction]) has version 2. Its ranges are those of the segments that it
+// replaces, and it may have no block. Its index ends with three more fields:
+//
+//	u64 mark | u64 horizon | u64 records
+//
 // # Two requests
 //
 // The last [TailSize] bytes hold the whole index of any segment of ordinary size

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// Version is the layout this build writes and reads.
+	// Version is the layout of a segment that is not compacted.
 	Version = 1
 	// DefaultBlockSize is where a block ends, in bytes, unless the options say otherwise.
 	DefaultBlockSize = 1 << 20
@@ -120,11 +120,11 @@ func decodeBlock(d *entry.Decoder) Block {
 	}
 }
 
-func encodeHeader(id *Identity) []byte {
+func encodeHeader(id *Identity, version uint16) []byte {
 	le := binary.LittleEndian
 	body := id.append(nil)
 	b := append(make([]byte, 0, fixedHeader+len(body)+4), headMagic...)
-	b = le.AppendUint16(b, Version)
+	b = le.AppendUint16(b, version)
 	b = le.AppendUint16(b, id.Level)
 	b = le.AppendUint32(b, uint32(len(body)))
 	b = append(b, body...)
@@ -136,8 +136,8 @@ func headerLen(b []byte) (int, error) {
 	if len(b) < fixedHeader || string(b[:8]) != headMagic {
 		return 0, meta.Errorf(meta.ErrCorrupt, "object does not begin with the magic of a segment")
 	}
-	if v := binary.LittleEndian.Uint16(b[8:]); v != Version {
-		return 0, meta.Errorf(meta.ErrFormatLevel, "segment has version %d: this build reads %d; start a newer build", v, Version)
+	if err := checkVersion(binary.LittleEndian.Uint16(b[8:])); err != nil {
+		return 0, err
 	}
 	n := binary.LittleEndian.Uint32(b[12:])
 	if n > maxIdentity {

@@ -20,6 +20,9 @@ type Index struct {
 	FirstEpoch, LastEpoch   meta.Epoch
 	Blocks                  []Block
 
+	Compaction *Compaction // nil unless the segment is compacted
+	Records    uint64      // how many records a compacted segment holds; 0 for any other
+
 	StateAt  int64
 	StateLen uint32
 	StateCRC uint32
@@ -66,8 +69,11 @@ func (x *Index) encode(at int64) []byte {
 	for i := range x.Blocks {
 		b = x.Blocks[i].append(b)
 	}
+	if x.Compaction != nil {
+		b = x.appendCompaction(b)
+	}
 	f := append(make([]byte, 0, FooterSize), tailMagic...)
-	f = le.AppendUint16(f, Version)
+	f = le.AppendUint16(f, x.version())
 	f = le.AppendUint16(f, x.Level)
 	f = le.AppendUint32(f, crc.Sum(b))
 	f = le.AppendUint64(f, uint64(at))
@@ -93,8 +99,8 @@ func ParseTail(tail []byte, size int64) (*Index, error) {
 	if string(f[:8]) != tailMagic {
 		return nil, meta.Errorf(meta.ErrCorrupt, "object does not end with the magic of a segment")
 	}
-	if v := le.Uint16(f[8:]); v != Version {
-		return nil, meta.Errorf(meta.ErrFormatLevel, "segment has version %d: this build reads %d; start a newer build", v, Version)
+	if err := checkVersion(le.Uint16(f[8:])); err != nil {
+		return nil, err
 	}
 	if got, want := crc.Sum(f[:60]), le.Uint32(f[60:]); got != want {
 		return nil, meta.Errorf(meta.ErrCorrupt, "segment footer checksum mismatch: got %08x, want %08x", got, want)
@@ -115,6 +121,9 @@ func ParseTail(tail []byte, size int64) (*Index, error) {
 		return nil, meta.Errorf(meta.ErrCorrupt, "segment footer places a state of %d bytes at %d: the index is at %d", x.StateLen, le.Uint64(f[32:]), at)
 	}
 	x.StateAt = int64(le.Uint64(f[32:]))
+	if le.Uint16(f[8:]) == compactedVersion {
+		x.Compaction = new(Compaction)
+	}
 	if err := x.decode(body, le.Uint16(f[10:])); err != nil {
 		return nil, err
 	}
@@ -142,6 +151,9 @@ func (x *Index) decode(b []byte, level uint16) (err error) {
 		x.Blocks[i].At = at
 		at += int64(x.Blocks[i].Len)
 	}
+	if x.Compaction != nil {
+		x.decodeCompaction(d)
+	}
 	if d.Err() == nil && at != x.StateAt {
 		d.Fail("blocks end at %d: the state is at %d", at, x.StateAt)
 	}
@@ -157,18 +169,24 @@ func (x *Index) validate() error {
 		return bad("%w", err)
 	}
 	n := len(x.Blocks)
-	if n == 0 || x.FirstEpoch == 0 || x.LastEpoch < x.FirstEpoch || x.LastEpoch > x.Epoch || x.NextOffset > meta.MaxOffset {
+	if n == 0 && x.Compaction == nil || x.FirstEpoch == 0 || x.LastEpoch < x.FirstEpoch || x.LastEpoch > x.Epoch || x.NextOffset > meta.MaxOffset {
 		return bad("%d blocks, epochs %d to %d written in %d, next offset %d", n, x.FirstEpoch, x.LastEpoch, x.Epoch, x.NextOffset)
 	}
-	prev := Block{LastLSN: x.FirstLSN - 1, NextOffset: x.FirstOffset, LastTime: x.FirstTime}
+	prev := Block{LastLSN: x.FirstLSN - x.lsnStep(), NextOffset: x.FirstOffset, LastTime: x.FirstTime}
 	for i, k := range x.Blocks {
 		if k.Len == 0 || k.Len > maxBlock || k.Entries == 0 ||
-			k.FirstLSN <= prev.LastLSN || k.LastLSN < k.FirstLSN || k.LastLSN >= x.NextLSN ||
+			k.FirstLSN < prev.LastLSN+x.lsnStep() || k.FirstLSN == 0 || k.LastLSN < k.FirstLSN || k.LastLSN >= x.NextLSN ||
 			k.FirstOffset < prev.NextOffset || k.NextOffset <= k.FirstOffset ||
 			k.FirstTime < prev.LastTime || k.LastTime < k.FirstTime {
 			return bad("block %d is not contiguous with its predecessor", i)
 		}
 		prev = k
+	}
+	if x.Compaction != nil {
+		if x.NextOffset <= x.FirstOffset || prev.NextOffset > x.NextOffset || prev.LastTime > x.LastTime || x.Records > uint64(x.NextOffset-x.FirstOffset) {
+			return bad("the blocks exceed the range of the compacted segment")
+		}
+		return nil
 	}
 	if x.Blocks[0].FirstOffset != x.FirstOffset || x.Blocks[0].FirstTime != x.FirstTime ||
 		prev.NextOffset != x.NextOffset || prev.LastTime != x.LastTime {

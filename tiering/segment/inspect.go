@@ -38,6 +38,9 @@ func Inspect(r io.ReaderAt, size int64) (*Report, error) {
 	for i := range x.Blocks {
 		rep.block(r, i, fault)
 	}
+	if x.Compaction != nil && len(rep.Faults) == 0 && rep.Records != x.Records {
+		fault(meta.Errorf(meta.ErrCorrupt, "the compacted segment holds %d records: the index says %d", rep.Records, x.Records))
+	}
 	if rep.State, err = ReadState(r, x); err != nil {
 		fault(err)
 	}
@@ -55,7 +58,8 @@ func (rep *Report) block(r io.ReaderAt, i int, fault func(error)) {
 		fault(err)
 	}
 	var n uint32
-	last, next := k.FirstLSN-1, k.FirstOffset
+	step := rep.Index.lsnStep()
+	last, next := k.FirstLSN-step, k.FirstOffset
 	for len(data) > 0 {
 		e, size, err := entry.Decode(data)
 		if err != nil {
@@ -63,7 +67,7 @@ func (rep *Report) block(r io.ReaderAt, i int, fault func(error)) {
 			return
 		}
 		end, err := NextOffset(&e)
-		if err != nil || e.LSN <= last || e.Offset < next {
+		if err != nil || e.LSN < last+step || e.Offset < next {
 			fault(meta.Errorf(meta.ErrCorrupt, "block %d: entry LSN %d offset %d does not follow LSN %d offset %d (%v)", i, e.LSN, e.Offset, last, next, err))
 			return
 		}
@@ -142,6 +146,9 @@ func (rep *Report) WriteTo(out io.Writer) (int64, error) {
 	w := tabwriter.NewWriter(count, 0, 4, 2, ' ', 0)
 	fmt.Fprintf(w, "shard\t%s\nlineage\t%s\nwritten in epoch\t%d\nformat level\t%d\nbytes\t%d\n", x.Shard, meta.Hex(x.Lineage), x.Epoch, x.Level, x.Size)
 	fmt.Fprintf(w, "LSN\t%d to %d\noffset\t%d to %d (%d records)\n", x.FirstLSN, x.NextLSN-1, x.FirstOffset, x.NextOffset-1, rep.Records)
+	if x.Compaction != nil {
+		fmt.Fprintf(w, "compacted\t%d records removed\n", uint64(x.NextOffset-x.FirstOffset)-x.Records)
+	}
 	fmt.Fprintf(w, "append time\t%s to %s\nepochs\t%d to %d\nstate\t%d bytes\n", x.FirstTime.Time(), x.LastTime.Time(), x.FirstEpoch, x.LastEpoch, x.StateLen)
 	fmt.Fprintf(w, "\nblock\tat\tbytes\tcrc\tentries\tfirst LSN\tfirst offset\tfirst append time\n")
 	for i, k := range x.Blocks {

@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"cmp"
 	"encoding/binary"
 	"io"
 
@@ -12,6 +13,8 @@ import (
 // Options shape a [Writer]. The zero value is what production uses.
 type Options struct {
 	BlockSize int // bytes after which a block ends; 0 means [DefaultBlockSize]
+	// Compaction, unless it is nil, makes the segment a compacted one.
+	Compaction *Compaction
 }
 
 func (o Options) withDefaults() Options {
@@ -56,14 +59,14 @@ func NewWriter(out io.Writer, id Identity, vector meta.Vector, o Options) (*Writ
 	if err := vector.Validate(); err != nil {
 		return nil, err
 	}
-	w := &Writer{out: out, opt: o, last: id.FirstLSN - 1}
-	w.ix.Identity = id
+	w := &Writer{out: out, opt: o, ix: Index{Identity: id, Compaction: o.Compaction}}
+	w.last = id.FirstLSN - w.ix.lsnStep()
 	for _, p := range vector {
 		if p.LSN < id.NextLSN {
 			w.ix.Vector = append(w.ix.Vector, p)
 		}
 	}
-	head := encodeHeader(&id)
+	head := encodeHeader(&id, w.ix.version())
 	w.ix.headerLen = uint32(len(head))
 	w.write(head)
 	return w, w.err
@@ -117,6 +120,7 @@ func (w *Writer) Add(e entry.Entry) error {
 	w.put(&e)
 	w.cur.Len += uint32(e.Size())
 	w.cur.Entries++
+	w.ix.Records += uint64(next - e.Offset)
 	w.cur.LastLSN, w.cur.NextOffset, w.cur.LastTime = e.LSN, next, e.Time
 	w.ix.NextOffset, w.ix.LastTime, w.ix.LastEpoch = next, e.Time, e.Epoch
 	return w.err
@@ -125,7 +129,7 @@ func (w *Writer) Add(e entry.Entry) error {
 func (w *Writer) check(e *entry.Entry) error {
 	id := &w.ix.Identity
 	switch {
-	case e.LSN <= w.last || e.LSN >= id.NextLSN:
+	case e.LSN < w.last+w.ix.lsnStep() || e.LSN >= id.NextLSN:
 		return meta.Errorf(meta.ErrCorrupt, "segment of %s: LSN %d after %d in range [%d, %d)", id.Shard, e.LSN, w.last, id.FirstLSN, id.NextLSN)
 	case e.Epoch < w.ix.LastEpoch || e.Epoch > id.Epoch || e.Epoch == 0:
 		return meta.Errorf(meta.ErrCorrupt, "segment of %s: LSN %d has epoch %d after %d, written in %d", id.Shard, e.LSN, e.Epoch, w.ix.LastEpoch, id.Epoch)
@@ -173,7 +177,7 @@ func (w *Writer) flush() {
 // the reference of what was written, without a key. A range without a batch makes
 // no segment: that is a [meta.ErrInvalid], and a mark without one is what to use.
 func (w *Writer) Finish(state []byte) (meta.SegmentRef, error) {
-	if w.err == nil && w.ix.FirstEpoch == 0 {
+	if w.err == nil && w.ix.FirstEpoch == 0 && w.ix.Compaction == nil {
 		w.err = meta.Invalidf("segment of %s: no batch in LSN range [%d, %d)", w.ix.Shard, w.ix.FirstLSN, w.ix.NextLSN)
 	}
 	if w.err == nil && len(state) > MaxState {
@@ -182,7 +186,14 @@ func (w *Writer) Finish(state []byte) (meta.SegmentRef, error) {
 	if w.err != nil {
 		return meta.SegmentRef{}, w.err
 	}
-	w.flush()
+	if w.cur.Len > 0 {
+		w.flush()
+	}
+	if w.ix.Compaction != nil {
+		if w.err = cmp.Or(w.err, w.ix.cover()); w.err != nil {
+			return meta.SegmentRef{}, w.err
+		}
+	}
 	w.ix.StateAt, w.ix.StateLen, w.ix.StateCRC = w.size, uint32(len(state)), crc.Sum(state)
 	w.write(state)
 	tail := w.ix.encode(w.size)

@@ -279,7 +279,12 @@ func (s Consumers) Progress(ctx context.Context, p access.Principal, r ProgressR
 func (s Consumers) progress(ctx context.Context, p access.Principal, name group.Name, t *target, shard uint32) (Progress, error) {
 	id := t.Shard(shard)
 	stored, err := s.broker.Positions(ctx, id, name.Group)
-	return orForward(ctx, s.core, p, progressOf(id, stored), t.explain(err), func(leader Forwarder) (Progress, error) {
+	progress := progressOf(id, stored)
+	if t.Config.Compact && progress.Lag > 0 && len(stored.Groups) > 0 {
+		gap := s.broker.Reads().TrailingGap(ctx, id) // No record lets a consumer commit these offsets.
+		progress.Lag -= stored.Groups[0].Unfinished(max(stored.Start, gap.First), min(stored.Tail, gap.Next))
+	}
+	return orForward(ctx, s.core, p, progress, t.explain(err), func(leader Forwarder) (Progress, error) {
 		return onlyResult(leader.GetProgress(ctx, ProgressRequest{Group: name.String(), Stream: t.ref(), Shards: []uint32{shard}}))
 	})
 }

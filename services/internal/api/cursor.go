@@ -22,6 +22,7 @@ type cursor struct {
 	lineage   meta.Lineage // The lineage that every page must have; 0 for any.
 	clamp     bool         // Skip forward if the position has been trimmed.
 	relative  bool         // Nothing has been read yet, and the client did not name an offset.
+	gaps      bool         // A page may span gaps.
 	pageSize  int64        // The size of the next page, if that is above pageBytes.
 }
 
@@ -43,7 +44,7 @@ func (s Records) openCursorOnce(ctx context.Context, p access.Principal, r *Read
 	if err != nil {
 		return nil, err
 	}
-	c := &cursor{core: s.core, codec: s.codec, target: t, id: id, selection: newSelection(r), clamp: r.Clamp}
+	c := &cursor{core: s.core, codec: s.codec, target: t, id: id, selection: newSelection(r), clamp: r.Clamp, gaps: r.AllowGaps && t.Config.Compact}
 	switch r.Start.Origin {
 	case FromOffset:
 		c.reader, err = s.broker.Reads().OpenAt(ctx, id, min(r.Start.Offset, meta.MaxOffset))
@@ -86,6 +87,10 @@ func (c *cursor) seek(ctx context.Context, r *ReadRequest) error {
 		*from, err = c.reader.FindTime(ctx, ceilMicros(r.Start.Time))
 		return err
 	case BeforeTail:
+		if c.target.Config.Compact {
+			*from, err = c.reader.FindLast(ctx, r.Start.Count)
+			return err
+		}
 		*from = ends.Tail - min(meta.Offset(r.Start.Count), ends.Tail-ends.Start)
 	case FromStart:
 		*from = ends.Start
@@ -162,7 +167,7 @@ func (c *cursor) empty() (*Page, error) {
 func (c *cursor) newPage(e broker.Ends) *Page {
 	page := &Page{
 		Incarnation: c.id.Incarnation, Lineage: e.Lineage, Shard: c.id.Shard, Shards: c.target.Shards,
-		Offset: c.selection.from, Next: c.selection.from, Start: e.Start,
+		Offset: c.selection.from, Next: c.selection.from, Start: e.Start, Gaps: c.gaps,
 	}
 	if !e.Open {
 		page.Tail, page.TailKnown = e.Tail, true
@@ -181,10 +186,14 @@ func (c *cursor) next(ctx context.Context) (page *Page, done bool, err error) {
 	if sel.bytes != unlimited {
 		size = min(size, sel.bytes)
 	}
-	stored, err := c.reader.Read(ctx, sel.from, int(size))
+	read := c.reader.ReadRun
+	if c.gaps {
+		read = c.reader.Read
+	}
+	stored, err := read(ctx, sel.from, int(size))
 	if outside, ok := errors.AsType[*meta.OffsetOutOfRange](err); ok && sel.from < outside.Start && (c.clamp || c.relative) {
 		sel.from = outside.Start // The shard was trimmed after the position was found.
-		stored, err = c.reader.Read(ctx, sel.from, int(size))
+		stored, err = read(ctx, sel.from, int(size))
 	}
 	if err == nil {
 		err = c.sameLineage(stored.Ends)
@@ -195,5 +204,8 @@ func (c *cursor) next(ctx context.Context) (page *Page, done bool, err error) {
 	c.relative = false
 	page = c.newPage(stored.Ends)
 	done, err = sel.take(c.codec, stored.Entries, page)
+	if n := len(stored.Entries); err == nil && (n == 0 || sel.from == reader.NextOffset(stored.Entries[n-1])) {
+		sel.from, page.Next = stored.Next, stored.Next // A gap may follow the last batch.
+	}
 	return page, done, err
 }

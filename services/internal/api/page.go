@@ -17,6 +17,7 @@ type Page struct {
 
 	Offset meta.Offset // Where this page was read from.
 	Next   meta.Offset // Where the next page starts.
+	Gaps   bool        // Compaction may have removed records before or between those of the page.
 
 	Start, Tail meta.Offset
 	TailKnown   bool // False if only the archive was read. Tail is not set then.

@@ -39,6 +39,8 @@ type ReadRequest struct {
 	Clamp bool
 	// Batches returns the stored batches instead of decoded records.
 	Batches bool
+	// AllowGaps lets a page span the gaps that compaction has left. Otherwise it ends at each.
+	AllowGaps bool
 
 	MaxRecords *uint64
 	MaxBytes   *uint64    // Counts stored bytes.
@@ -66,6 +68,9 @@ func (s Records) read(ctx context.Context, p access.Principal, r *ReadRequest) (
 	}
 	defer c.reader.Close()
 	page, done, err := c.nextCharged(ctx)
+	for err == nil && !done && page.Next > page.Offset && len(page.Batches)+len(page.Records) == 0 {
+		page, done, err = c.nextCharged(ctx) // The read began in a gap.
+	}
 	if err != nil {
 		return nil, c.target.explain(err)
 	}

@@ -18,6 +18,8 @@ type LocateRequest struct {
 	Lineage *meta.Lineage
 	// ThroughServer asks for no URLs, because the client cannot reach the bucket.
 	ThroughServer bool
+	// AllowGaps also returns the spans in which compaction has left gaps.
+	AllowGaps bool
 }
 
 // Located lists the blocks of segments that hold the records from an offset on.
@@ -31,7 +33,7 @@ type Located struct {
 
 // Span is a run of consecutive blocks of one segment.
 type Span struct {
-	tiering.Span
+	tiering.Located
 	// URL is the segment's presigned URL. If it is empty, the client reads the segment by its key
 	// with [Records.ReadSegment].
 	URL string
@@ -56,6 +58,9 @@ func (s Records) LocateSegments(ctx context.Context, p access.Principal, r Locat
 		return out, nil
 	}
 	for _, span := range spans {
+		if span.Gaps && !r.AllowGaps {
+			break
+		}
 		var url string
 		if s.opts.Presigner != nil && !r.ThroughServer && !s.limitsReads(t.Name.Namespace) {
 			if url, err = s.opts.Presigner.Presign(ctx, span.Segment.Key, urlLifetime); err != nil {

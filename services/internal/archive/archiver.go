@@ -27,6 +27,8 @@ type Archiver struct {
 	wake      chan struct{} // wakes the scheduler
 	merges    chan *Tracker // shards that wait for the merger
 	claimedAt atomic.Int64  // wall time of the last successful check of the claim, in ns; 0 if none
+
+	compactions compactQueue
 }
 
 // New returns an archiver. It accepts trackers at once, and uploads nothing until [Archiver.Start].
@@ -38,6 +40,7 @@ func New(opts Options) *Archiver {
 	a.pool.init(opts.Group, opts.Concurrency)
 	a.gate.a, a.gate.probeUp = a, make(chan struct{}, 1)
 	a.losses.a, a.losses.byShard = a, map[meta.ShardID]loss{}
+	a.compactions.ready = make(chan struct{}, 1)
 	a.uploaders.count = map[meta.ShardID]int{}
 	return a
 }
@@ -51,6 +54,9 @@ func (a *Archiver) Start() {
 	group.Go("archive", scheduler{a}.run)
 	group.Go("lost objects", a.losses.recheck)
 	group.Go("merger", a.runMerges)
+	for range compactors {
+		group.Go("compactor", a.runCompactions)
+	}
 }
 
 // Gate returns the gate that appends must pass.
@@ -69,7 +75,7 @@ func (a *Archiver) Tick() {
 	a.expireUntil(a.clock.now())
 }
 
-// Uploading reports whether a round or a merge runs for a shard of an incarnation, including
+// Uploading reports whether a round, a merge or a compaction runs for a shard of an incarnation, including
 // shards that have ended.
 func (a *Archiver) Uploading(name meta.StreamName, incarnation meta.Incarnation) bool {
 	return a.uploaders.any(name, incarnation)
@@ -101,7 +107,7 @@ func (a *Archiver) readStream(ctx context.Context, name meta.StreamName) (catalo
 	return a.opts.Host.ReadStream(ctx, name)
 }
 
-// uploaders counts the rounds and merges that run for each shard.
+// uploaders counts the rounds, merges and compactions that run for each shard.
 type uploaders struct {
 	mu    sync.Mutex
 	count map[meta.ShardID]int

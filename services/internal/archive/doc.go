@@ -1,5 +1,5 @@
 // Package archive decides when and what a broker uploads to the bucket. It also merges small
-// segments, applies retention, hibernates unused shards, detects lost objects and repairs
+// segments, schedules compaction, applies retention, hibernates unused shards, detects lost objects and repairs
 // the shards that have lost them.
 //
 // # Parts
@@ -21,7 +21,7 @@
 //   - A manifest is cached in the tracker before it is confirmed, so readers and garbage
 //     collection find it before the log drops the entries that it covers.
 //   - An archive mark is appended only in the epoch in which its segment was uploaded.
-//   - After [Tracker.End] no round or merge starts, and those that run are cancelled.
+//   - After [Tracker.End] no round, merge or compaction starts, and those that run are cancelled.
 //     [Archiver.Uploading] reports them until they have returned.
 //   - Periodic work is proportional to the number of active shards.
 //
@@ -29,7 +29,7 @@
 //
 // The package sees a shard only through [Shard], whose methods return copies. The order is:
 //
-//	the shard's lock -> Tracker.mu -> one of: the work list, the timers, the upload pool
+//	the shard's lock -> Tracker.mu -> one of: the work list, the timers, the upload pool, the compaction queue
 //
 // All other locks are leaves. No method of [Shard] or [Host] is called with a lock of this
 // package held, so the shard may call a tracker's notification methods under its own lock.

@@ -51,8 +51,8 @@ func (t *Tracker) idleFired(idle bool, now moment) {
 		return
 	}
 	t.a.timers.addIdle(t, now)
-	// A merge that is under way needs a mark, which a hibernating shard cannot append.
-	if merging := t.merge != nil && t.has(flagServing); idle && !merging {
+	// A merge or a compaction needs a mark, which a hibernating shard cannot append.
+	if merging := t.snapshotLocked().merging && t.has(flagServing); idle && !merging {
 		t.set(flagRetire, true)
 		t.enlistLocked()
 	}
@@ -112,7 +112,7 @@ func (r *round) hibernateClosed(ctx context.Context) (catalog.ShardRow, error) {
 		return row, meta.Errorf(meta.ErrConflict, "shard %s changed while it was being hibernated", r.id)
 	}
 	base := catalog.Base{Through: st.Last, Lineage: m.Lineage, Mark: m.Mark, Next: st.Next}
-	expiry, err := r.nextExpiry(ctx, m, st.StartOffset)
+	expiry, err := r.wakeTime(ctx, m, st.StartOffset)
 	if err != nil {
 		return row, err
 	}

@@ -112,8 +112,9 @@ func (t *Tracker) cacheManifest(m *tiering.Manifest) {
 // Manifest returns a manifest that covers everything that the log has dropped, or nil if
 // nothing is archived. The cached one is outdated once another leader has archived more.
 func (t *Tracker) Manifest(ctx context.Context) (*tiering.Manifest, error) {
-	droppable := t.shard.Status().Visible.Droppable
-	if m := t.cachedManifest(); m != nil && m.ArchivedEnd >= droppable {
+	st := t.shard.Status()
+	// A compaction does not move the archived end, but an older manifest may show a deleted key.
+	if m := t.cachedManifest(); m != nil && m.ArchivedEnd >= st.Visible.Droppable && (!st.Config.Compact || m.Mark >= st.ConfirmedMark) {
 		return m, nil
 	}
 	return t.Refetch(ctx)

@@ -46,7 +46,7 @@ func (t *Tracker) planMerge(cancel func()) *merge {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m := t.manifest
-	if pressed || !t.has(flagServing) || t.has(flagRetire) || t.merge != nil || m == nil || m.Lineage != st.Row.Lineage {
+	if pressed || !t.has(flagServing) || t.has(flagRetire) || t.snapshotLocked().merging || m == nil || m.Lineage != st.Row.Lineage {
 		return nil
 	}
 	inputs := m.Mergeable(st.Config.SegmentBytes, retentionOf(st.Config))

@@ -10,6 +10,8 @@ import (
 type metrics struct {
 	marks, bytes, merged, failures prometheus.Counter
 	throttled                      *prometheus.CounterVec
+
+	compactions, compactionFailures, compactedRecords, compactedBytes prometheus.Counter
 }
 
 func newMetrics(r prometheus.Registerer) metrics {
@@ -24,19 +26,29 @@ func newMetrics(r prometheus.Registerer) metrics {
 		throttled: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "varve_append_throttled_total", Help: "Appends answered with THROTTLED, by cause: unarchivable, backlog, log or replicas.",
 		}, []string{"cause"}),
+
+		compactions:        counter("varve_compaction_runs_total", "Compactions of a shard that were completed."),
+		compactionFailures: counter("varve_compaction_failures_total", "Compactions of a shard that failed and are retried."),
+		compactedRecords:   counter("varve_compaction_removed_records_total", "Records that compaction removed."),
+		compactedBytes:     counter("varve_compaction_written_bytes_total", "Bytes of compacted segments in written manifests."),
 	}
 	for _, cause := range []string{"unarchivable", "backlog", "log", "replicas"} {
 		m.throttled.WithLabelValues(cause) // A series that starts at 0 shows its first increase.
 	}
-	r.MustRegister(m.marks, m.bytes, m.merged, m.failures, m.throttled)
+	r.MustRegister(m.marks, m.bytes, m.merged, m.failures, m.throttled, m.compactions, m.compactionFailures, m.compactedRecords, m.compactedBytes)
 	return m
 }
 
 // confirmed counts a mark whose manifest was written and confirmed.
 func (m *metrics) confirmed(p *entry.MarkPayload) {
 	m.marks.Inc()
-	m.merged.Add(float64(len(p.Inputs)))
-	if p.Segment != nil && len(p.Inputs) == 0 {
+	switch {
+	case p.Segment == nil:
+	case p.Compaction != nil:
+		m.compactedBytes.Add(float64(p.Segment.Size))
+	case len(p.Inputs) > 0:
+		m.merged.Add(float64(len(p.Inputs)))
+	default:
 		m.bytes.Add(float64(p.Segment.Size))
 	}
 }

@@ -37,6 +37,9 @@ func retentionOf(c catalog.StreamConfig) tiering.Retention {
 
 func retains(c catalog.StreamConfig) bool { return retentionOf(c) != tiering.Retention{} }
 
+// removesRecords reports whether a stream's shards have work that becomes due with time alone.
+func removesRecords(c catalog.StreamConfig) bool { return retains(c) || c.Compact }
+
 // ExpireAll makes every shard that has a retention timer due now.
 func (a *Archiver) ExpireAll() { a.expireUntil(a.clock.now() + moment(maxExpiryWait)) }
 
@@ -62,10 +65,10 @@ func (a *Archiver) WakeExpired(ctx context.Context) error {
 	return err
 }
 
-// ApplySettings wakes the hibernating shards of a stream whose new settings have a retention.
+// ApplySettings wakes the hibernating shards of a stream that has a retention or is compacted.
 // A shard that cannot be woken now applies them when it is next used.
 func (a *Archiver) ApplySettings(ctx context.Context, stream catalog.StreamRow, effective catalog.StreamConfig) {
-	if !retains(effective) {
+	if !removesRecords(effective) {
 		return
 	}
 	if effective.RetentionAge > 0 {

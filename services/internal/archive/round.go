@@ -10,12 +10,11 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/gc"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
 // round moves a shard's committed tail into the bucket, and then does the shard's other work:
-// it marks a finished merge, applies retention and hibernates the shard.
+// it marks merges and compactions, applies retention and hibernates the shard.
 type round struct {
 	a     *Archiver
 	t     *Tracker
@@ -69,9 +68,11 @@ func (r *round) work(ctx context.Context) error {
 	if err := r.markMerge(ctx); err != nil {
 		return err
 	}
+	r.markCompaction(ctx)
 	r.applyRetention(ctx)
 	r.checkOldest(ctx)
 	if _, lost := r.a.losses.get(r.id); !lost {
+		r.scheduleCompaction(ctx)
 		r.queueMerge()
 	}
 	return r.hibernate(ctx)
@@ -138,7 +139,7 @@ func (r *round) settleMark(ctx context.Context, ref replica.MarkRef, vector meta
 	// A mark that had no manifest at an abandon gets it in the new lineage, because readers
 	// ignore later manifests of the old one.
 	head.Lineage = row.Lineage
-	step, err := tiering.Next(r.id, parent, head, &p, vector)
+	step, err := r.a.opts.Store.Next(ctx, r.id, parent, head, &p, vector)
 	if err != nil {
 		return err
 	}

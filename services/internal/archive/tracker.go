@@ -24,6 +24,7 @@ type Tracker struct {
 	trackerState
 	round    *roundState       // nil unless a round is booked or the last one did not succeed
 	merge    *merge            // nil unless a merge is under way
+	compact  *compactState     // nil unless the stream is compacted and the shard has been led here
 	manifest *tiering.Manifest // the newest written manifest, if it is known
 	expires  moment            // when retention is due next; 0 means never
 	checked  moment            // when the oldest segment was last looked for in the bucket
@@ -43,10 +44,10 @@ type flags uint16
 const (
 	flagServing flags = 1 << iota // the replica leads and answers
 	flagEnded                     // the shard has ended
-	flagRetains                   // the stream has a retention
+	flagRetains                   // the stream has a retention or is compacted
 	flagPaused                    // a repair keeps rounds from starting
 	flagRetire                    // the next round should hibernate the shard
-	flagExpire                    // the next round should apply retention
+	flagExpire                    // the next round should apply retention and plan compaction
 	flagListed                    // the tracker is among the work list's active ones
 	flagChanged                   // the tracker is among the work list's changed ones
 )
@@ -66,7 +67,7 @@ func (t *Tracker) Init(a *Archiver, shard Shard) {
 	st := shard.Status()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.set(flagRetains, retains(st.Config))
+	t.set(flagRetains, removesRecords(st.Config))
 	if st.Commit >= st.ArchivedEnd && st.Commit > 0 || unarchived(&st.View) {
 		t.markDirtyLocked()
 	}
@@ -113,7 +114,9 @@ func (t *Tracker) RoleChanged(st *replica.Status) {
 	if st.Serving && !t.has(flagServing) && unarchived(&st.View) {
 		t.markDirtyLocked()
 	}
-	t.set(flagServing, st.Serving && !t.has(flagEnded))
+	if t.set(flagServing, st.Serving && !t.has(flagEnded)); !st.Serving {
+		t.stopCompactionLocked()
+	}
 }
 
 // Configured reports that the stream's settings were read.
@@ -121,8 +124,9 @@ func (t *Tracker) Configured(before, now catalog.StreamConfig) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.read = t.a.clock.now()
-	t.set(flagRetains, retains(now))
-	if retentionOf(now) != retentionOf(before) && t.has(flagServing) {
+	t.set(flagRetains, removesRecords(now))
+	changed := retentionOf(now) != retentionOf(before) || now.CompactionLag != before.CompactionLag || now.DeleteRetention != before.DeleteRetention
+	if changed && t.has(flagServing) {
 		t.expireLocked()
 	}
 }
@@ -140,6 +144,7 @@ func (t *Tracker) End() {
 	if t.merge != nil {
 		t.merge.cancel()
 	}
+	t.stopCompactionLocked()
 }
 
 // Busy reports whether a round is queued or running.
@@ -230,8 +235,9 @@ func (t *Tracker) markChangedLocked() {
 type snapshot struct {
 	trackerState
 	round      roundState // zero if the tracker has none
-	merging    bool
-	mergeReady bool
+	merging    bool       // a merge or a compaction is under way
+	mergeReady bool       // it waits for a mark
+	compacting bool
 }
 
 func (t *Tracker) snapshot() snapshot {
@@ -242,6 +248,9 @@ func (t *Tracker) snapshot() snapshot {
 
 func (t *Tracker) snapshotLocked() snapshot {
 	s := snapshot{trackerState: t.trackerState, merging: t.merge != nil, mergeReady: t.merge.ready()}
+	if c := t.compact; c != nil && c.active {
+		s.compacting, s.merging, s.mergeReady = true, true, s.mergeReady || c.request != nil && t.has(flagServing)
+	}
 	if t.round != nil {
 		s.round = *t.round
 	}

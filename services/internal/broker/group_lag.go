@@ -10,8 +10,9 @@ import (
 func (b *Broker) GroupLags(visit func(stream meta.StreamName, group string, lag uint64)) {
 	for _, s := range b.shards.led() {
 		positions, seen := s.knownPositions()
-		for i := range positions {
-			visit(s.id.Stream, positions[i].Group, positions[i].Unfinished(seen.Start, seen.Offset))
+		gap := s.archive.TrailingGap()
+		for _, p := range positions {
+			visit(s.id.Stream, p.Group, p.Unfinished(seen.Start, seen.Offset)-p.Unfinished(max(seen.Start, gap.First), min(seen.Offset, gap.Next)))
 		}
 	}
 }

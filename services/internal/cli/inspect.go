@@ -207,6 +207,7 @@ func printSegment(w io.Writer, r *segment.Report, asJSON bool) error {
 	x := r.Index
 	return printJSON(w, map[string]any{
 		"shard": x.Shard.String(), "lineage": meta.Hex(x.Lineage), "epoch": x.Epoch, "first_lsn": x.FirstLSN, "next_lsn": x.NextLSN,
-		"first_offset": x.FirstOffset, "next_offset": x.NextOffset, "blocks": len(x.Blocks), "records": r.Records, "state_bytes": len(r.State), "faults": faults,
+		"first_offset": x.FirstOffset, "next_offset": x.NextOffset, "blocks": len(x.Blocks), "records": r.Records, "compacted": x.Compaction != nil,
+		"state_bytes": len(r.State), "faults": faults,
 	})
 }

@@ -29,7 +29,7 @@ func TestForwardedMessagesAreUnchanged(t *testing.T) {
 	for _, r := range []*varvev1.ReadRequest{
 		{},
 		{Start: &varvev1.ReadRequest_FromStart{FromStart: true}, Format: varvev1.Format_FORMAT_BATCHES, MaxRecords: new(uint64(0))},
-		{Start: &varvev1.ReadRequest_Offset{}, Incarnation: new(uint64(1)), Lineage: new(uint64(2)), Clamp: true},
+		{Start: &varvev1.ReadRequest_Offset{}, Incarnation: new(uint64(1)), Lineage: new(uint64(2)), Clamp: true, AllowGaps: true},
 		{Start: &varvev1.ReadRequest_Time{Time: at}, Until: later, MaxBytes: new(uint64(3))},
 		{Start: &varvev1.ReadRequest_BeforeTail{BeforeTail: 4}, Shard: 5},
 	} {

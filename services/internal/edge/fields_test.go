@@ -149,14 +149,14 @@ func checkFields(t *testing.T, server string) {
 			untold = []string{"tail"}
 		}
 		time.Sleep(10 * time.Second) // until every broker has the newest manifest
-		all.but("spans.first_byte", "spans.blocks.first_offset")(streams.LocateSegments(ctx, locate))
+		all.but("spans.first_byte", "spans.blocks.first_offset", "spans.gaps")(streams.LocateSegments(ctx, locate))
 		at := func(offset uint64) *varvev1.ReadRequest {
 			return &varvev1.ReadRequest{Stream: name, Shard: shard, Start: &varvev1.ReadRequest_Offset{Offset: offset}}
 		}
 		r := at(newest.GetFirstOffset())
-		all.but(append(untold, "batches")...)(streams.Read(ctx, r))
+		all.but(append(untold, "batches", "gaps")...)(streams.Read(ctx, r))
 		r.Format = varvev1.Format_FORMAT_BATCHES
-		all.but(append(untold, "records")...)(streams.Read(ctx, r))
+		all.but(append(untold, "records", "gaps")...)(streams.Read(ctx, r))
 		all.refusal()(streams.Read(ctx, at(1)))
 		tail, err := streams.CheckTail(ctx, &varvev1.CheckTailRequest{Stream: name, Shard: shard})
 		all.but()(tail, err)
@@ -198,7 +198,7 @@ func checkSessionFields(all fieldChecker, streams varvev1connect.StreamServiceCl
 	}
 	for _, absent := range []string{"heartbeat", ""} {
 		reads.Receive()
-		all.but("page.batches", "page.records", absent)(reads.Msg(), reads.Err())
+		all.but("page.batches", "page.records", "page.gaps", absent)(reads.Msg(), reads.Err())
 	}
 	for ack, absent := range map[varvev1.Ack][]string{
 		varvev1.Ack_ACK_QUORUM: nil,

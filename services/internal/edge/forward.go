@@ -118,6 +118,7 @@ func (f *forwarder) Read(ctx context.Context, r api.ReadRequest) (*api.Page, err
 func readRequestOut(r api.ReadRequest) *varvev1.ReadRequest {
 	m := &varvev1.ReadRequest{
 		Shard: r.Shard, Lineage: (*uint64)(r.Lineage), Clamp: r.Clamp, MaxRecords: r.MaxRecords, MaxBytes: r.MaxBytes, Wait: durationpb.New(r.Wait),
+		AllowGaps: r.AllowGaps,
 	}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	if r.Batches {
@@ -143,7 +144,7 @@ func readRequestOut(r api.ReadRequest) *varvev1.ReadRequest {
 func pageIn(m *varvev1.ReadResponse) *api.Page {
 	return &api.Page{
 		Incarnation: meta.Incarnation(m.GetIncarnation()), Lineage: meta.Lineage(m.GetLineage()), Shard: m.GetShard(), Shards: m.GetShards(),
-		Offset: meta.Offset(m.GetOffset()), Next: meta.Offset(m.GetNextOffset()),
+		Offset: meta.Offset(m.GetOffset()), Next: meta.Offset(m.GetNextOffset()), Gaps: m.GetGaps(),
 		Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()), TailKnown: m.Tail != nil,
 		Batches: each(m.GetBatches(), func(b *varvev1.StoredBatch) api.StoredBatch {
 			return api.StoredBatch{Base: meta.Offset(b.GetBaseOffset()), Count: b.GetCount(), AppendTime: timeIn(b.GetAppendTime()), Data: b.GetData()}

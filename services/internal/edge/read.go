@@ -48,7 +48,7 @@ func (s *streamService) ReadSession(ctx context.Context, r *varvev1.ReadSessionR
 func readRequestIn(r *varvev1.ReadRequest) (api.ReadRequest, error) {
 	out := api.ReadRequest{
 		ShardRef: shardRefIn(r, r.Incarnation), Lineage: (*meta.Lineage)(r.Lineage), Clamp: r.GetClamp(),
-		MaxRecords: r.MaxRecords, MaxBytes: r.MaxBytes, Follow: r.GetFollow(),
+		MaxRecords: r.MaxRecords, MaxBytes: r.MaxBytes, Follow: r.GetFollow(), AllowGaps: r.GetAllowGaps(),
 	}
 	switch r.GetFormat() {
 	case varvev1.Format_FORMAT_UNSPECIFIED, varvev1.Format_FORMAT_RECORDS:
@@ -85,7 +85,7 @@ func readRequestIn(r *varvev1.ReadRequest) (api.ReadRequest, error) {
 
 func pageOut(p *api.Page) *varvev1.ReadResponse {
 	out := &varvev1.ReadResponse{
-		Offset: uint64(p.Offset), NextOffset: uint64(p.Next), StartOffset: uint64(p.Start),
+		Offset: uint64(p.Offset), NextOffset: uint64(p.Next), StartOffset: uint64(p.Start), Gaps: p.Gaps,
 		Incarnation: uint64(p.Incarnation), Lineage: uint64(p.Lineage), Shard: p.Shard, Shards: p.Shards,
 	}
 	if p.TailKnown {

@@ -22,6 +22,7 @@ const segments = "/streams/"
 func (s *streamService) LocateSegments(ctx context.Context, r *varvev1.LocateSegmentsRequest) (*varvev1.LocateSegmentsResponse, error) {
 	located, err := s.api.Records.LocateSegments(ctx, principalOf(ctx), api.LocateRequest{
 		ShardRef: shardRefIn(r, r.Incarnation), Offset: meta.Offset(r.GetOffset()), Lineage: (*meta.Lineage)(r.Lineage), ThroughServer: r.GetThroughServer(),
+		AllowGaps: r.GetAllowGaps(),
 	})
 	return &varvev1.LocateSegmentsResponse{
 		Spans: each(located.Spans, spanOut), NextOffset: uint64(located.Next), ValidFor: durationpb.New(located.ValidFor),
@@ -30,7 +31,7 @@ func (s *streamService) LocateSegments(ctx context.Context, r *varvev1.LocateSeg
 }
 
 func spanOut(span api.Span) *varvev1.SegmentSpan {
-	out := &varvev1.SegmentSpan{Url: cmp.Or(span.URL, "/"+span.Segment.Key), FirstByte: uint64(span.Blocks[0].At)}
+	out := &varvev1.SegmentSpan{Url: cmp.Or(span.URL, "/"+span.Segment.Key), FirstByte: uint64(span.Blocks[0].At), Gaps: span.Gaps}
 	for i := range span.Blocks {
 		k := &span.Blocks[i]
 		out.Blocks = append(out.Blocks, &varvev1.SegmentBlock{Length: k.Len, Crc32C: k.CRC, FirstOffset: uint64(k.FirstOffset), NextOffset: uint64(k.NextOffset)})

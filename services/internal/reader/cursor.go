@@ -20,7 +20,8 @@ type Ends struct {
 	Open bool
 }
 
-// Page is a run of committed batches of one shard, without a gap.
+// Page is a run of committed batches of one shard. Compaction has removed the records below Next
+// that it lacks.
 type Page struct {
 	// Entries are whole batches, as stored. They are shared and must not be changed. The first
 	// one may begin below the requested offset.
@@ -68,14 +69,27 @@ func (c *Cursor) attach(ctx context.Context) error {
 }
 
 // Read returns the batches from an offset on: at least one if there is one, and then up to
-// about maxBytes. At the tail the page is empty.
+// about maxBytes. At the tail the page is empty. It may also be empty if the offset lies in a gap,
+// and Next is then above the offset.
 //
 // The error is a [meta.OffsetOutOfRange] for an offset outside the shard, a [meta.NotLeader] or
 // [meta.NoQuorum] if the archive ends and this broker cannot lead, a [meta.ErrDeleted] once the
 // stream is deleted, and a [meta.ErrCorrupt] that names the object or file that fails verification.
 func (c *Cursor) Read(ctx context.Context, from meta.Offset, maxBytes int) (Page, error) {
+	return c.read(ctx, from, maxBytes, (*tiering.Reader).Read)
+}
+
+// ReadRun is [Cursor.Read], but the entries begin at the offset and have no gap between them.
+func (c *Cursor) ReadRun(ctx context.Context, from meta.Offset, maxBytes int) (Page, error) {
+	return c.read(ctx, from, maxBytes, (*tiering.Reader).ReadRun)
+}
+
+// archiveRead is a method that reads a page of the archive.
+type archiveRead func(*tiering.Reader, context.Context, meta.Offset, int) (tiering.Page, error)
+
+func (c *Cursor) read(ctx context.Context, from meta.Offset, maxBytes int, read archiveRead) (Page, error) {
 	if !c.attached.Load() {
-		p, done, err := c.readDetached(ctx, from, maxBytes)
+		p, done, err := c.readDetached(ctx, from, maxBytes, read)
 		if err != nil || done {
 			return p, err
 		}
@@ -95,12 +109,10 @@ func (c *Cursor) Read(ctx context.Context, from meta.Offset, maxBytes int) (Page
 		case from == st.Tail:
 			return p, nil
 		}
-		entries, cold, err := c.fetch(ctx, &st, from, maxBytes)
-		if err != nil {
+		if err := c.fetch(ctx, &st, &p, maxBytes, read); err != nil {
 			return p, err
 		}
-		if len(entries) > 0 {
-			p.Entries, p.Next, p.Cold = entries, NextOffset(entries[len(entries)-1]), cold
+		if p.Next > from {
 			c.service.count(&p)
 			return p, nil
 		}
@@ -108,11 +120,14 @@ func (c *Cursor) Read(ctx context.Context, from meta.Offset, maxBytes int) (Page
 	return Page{}, meta.Errorf(meta.ErrCorrupt, "shard %s: offset %d is below the tail but neither in the log nor in the bucket; `varve shard describe` shows what each holds", c.id, from)
 }
 
-// fetch reads from the first source that has the offset: the log, the memory or the archive.
-func (c *Cursor) fetch(ctx context.Context, st *State, from meta.Offset, maxBytes int) (entries []entry.Entry, cold bool, err error) {
-	if entries, err = c.log.read(st, from, maxBytes); err != nil {
+// fetch fills an empty page from the first source that has its offset: the log, the memory or the
+// archive. It leaves the page as it is if none has.
+func (c *Cursor) fetch(ctx context.Context, st *State, page *Page, maxBytes int, read archiveRead) error {
+	from := page.Next
+	entries, err := c.log.read(st, from, maxBytes)
+	if err != nil {
 		if entries, err = c.avoidDamage(st, from, err); err != nil {
-			return nil, false, err
+			return err
 		}
 	}
 	if len(entries) == 0 {
@@ -120,22 +135,24 @@ func (c *Cursor) fetch(ctx context.Context, st *State, from meta.Offset, maxByte
 	}
 	if len(entries) > 0 {
 		c.closeArchive()
-		return entries, false, nil
+		page.Entries, page.Next = entries, NextOffset(entries[len(entries)-1])
+		return nil
 	}
 
 	var p tiering.Page
 	archive, err := c.openArchive(ctx)
 	if archive != nil {
-		p, err = archive.Read(ctx, from, maxBytes)
+		p, err = read(archive, ctx, from, maxBytes)
 	}
-	if err == nil && len(p.Entries) > 0 {
-		return p.Entries, true, nil
+	if err == nil && p.Next > from {
+		page.Entries, page.Next, page.Cold = p.Entries, p.Next, true
+		return nil
 	}
 	err = c.shard.ExplainArchiveError(ctx, from, err)
 	if _, trimmed := errors.AsType[*meta.OffsetOutOfRange](err); trimmed {
-		return nil, true, nil // The next attempt sees the shard's new start.
+		return nil // The next attempt sees the shard's new start.
 	}
-	return nil, true, err
+	return err
 }
 
 // avoidDamage handles a failed read of the log. The log cannot tell whether an offset lies in
@@ -157,7 +174,7 @@ func (c *Cursor) avoidDamage(st *State, from meta.Offset, cause error) ([]entry.
 
 // readDetached reads the archive without a leader. It is not done if only the leader knows
 // what follows the offset.
-func (c *Cursor) readDetached(ctx context.Context, from meta.Offset, maxBytes int) (p Page, done bool, err error) {
+func (c *Cursor) readDetached(ctx context.Context, from meta.Offset, maxBytes int, read archiveRead) (p Page, done bool, err error) {
 	v, err := c.service.view(ctx, c.id)
 	if err != nil || v.manifest == nil { // The shard began again without an archive, or has no other replica now.
 		return p, false, err
@@ -166,12 +183,12 @@ func (c *Cursor) readDetached(ctx context.Context, from meta.Offset, maxBytes in
 	if v != c.view.Swap(v) {
 		archive.Update(v.manifest)
 	}
-	got, err := archive.Read(ctx, from, maxBytes)
+	got, err := read(archive, ctx, from, maxBytes)
 	p = Page{Entries: got.Entries, Next: got.Next, Ends: c.archiveEnds(archive), Cold: true}
 	switch {
 	case err != nil:
 		return p, true, c.service.opts.Host.ExplainArchiveError(ctx, c.id, from, err)
-	case len(p.Entries) > 0:
+	case p.Next > from:
 		c.service.count(&p)
 		return p, true, nil
 	}
@@ -204,6 +221,26 @@ func (c *Cursor) closeArchive() {
 			c.archive.Store(nil)
 		}
 	}
+}
+
+// FindLast returns the offset from which the shard has its last n records, without counting the
+// offsets that compaction has removed. The offset is never below the shard's start.
+func (c *Cursor) FindLast(ctx context.Context, n uint64) (meta.Offset, error) {
+	if err := c.attach(ctx); err != nil {
+		return 0, err
+	}
+	st := c.shard.State()
+	at := st.Tail - meta.Offset(min(n, uint64(st.Tail-st.Start)))
+	if st.Err != nil || at >= st.Archived {
+		return at, st.Err
+	}
+	archive, err := c.openArchive(ctx) // It keeps the segments from being deleted.
+	if archive == nil {
+		return at, err
+	}
+	m := archive.Manifest()
+	at, err = c.service.opts.Store.FindLast(ctx, m, max(st.Tail, m.NextOffset), n)
+	return max(at, st.Start), err
 }
 
 // Wait blocks until the shard's tail or start is above an offset, the broker stops taking

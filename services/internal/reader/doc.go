@@ -18,7 +18,7 @@
 //
 // # Invariants
 //
-//   - A page holds only committed batches, in order and without a gap.
+//   - A page holds only committed batches, in order. Its only gaps are those that compaction has left.
 //   - A detached cursor may see an older state than the leader: it lacks the records that are not
 //     archived yet, and it notices a trim or a delete up to five seconds late.
 //   - A page stays valid until [Cursor.Release] is called.

@@ -12,12 +12,12 @@ import (
 // from an offset on, for a client that downloads them itself. It returns none if there are no
 // such records or they cannot be found now; a [Cursor] then reports the reason. Of the ends, only
 // Start and Lineage are reliable.
-func (s *Service) Locate(ctx context.Context, id meta.ShardID, from meta.Offset, maxBytes int64) ([]tiering.Span, Ends, error) {
+func (s *Service) Locate(ctx context.Context, id meta.ShardID, from meta.Offset, maxBytes int64) ([]tiering.Located, Ends, error) {
 	m, ends, err := s.manifest(ctx, id)
-	if err != nil || m == nil || from < ends.Start {
+	if err != nil || m == nil || from < max(ends.Start, m.StartOffset) {
 		return nil, ends, err
 	}
-	spans, err := s.opts.Store.Locate(ctx, m, from, maxBytes)
+	spans, err := s.opts.Store.LocateAll(ctx, m, from, maxBytes)
 	if err != nil {
 		s.opts.Logger.Debug("locating archived records failed", "shard", id.String(), "offset", from, "error", err)
 	}
@@ -42,6 +42,18 @@ func (s *Service) Blocks(ctx context.Context, key tiering.SegmentKey, at, length
 		return 0, nil, meta.Errorf(meta.ErrNotFound, "the records at byte %d of %s were trimmed", at, key)
 	}
 	return span.Segment.Size, s.opts.Store.Blocks(ctx, span), nil
+}
+
+// TrailingGap returns the [tiering.Manifest.TrailingGap] of a shard, without waking it. The range
+// is empty if the manifest cannot be read now.
+func (s *Service) TrailingGap(ctx context.Context, id meta.ShardID) tiering.OffsetRange {
+	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
+	defer cancel()
+	m, _, err := s.manifest(ctx, id)
+	if err != nil {
+		s.opts.Logger.Debug("reading a manifest failed", "shard", id.String(), "error", err)
+	}
+	return m.TrailingGap()
 }
 
 // manifest returns the newest manifest of a shard that this broker knows, and the shard's ends.

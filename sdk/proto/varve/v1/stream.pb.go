@@ -629,7 +629,10 @@ type ReadRequest struct {
 	// instead of REASON_OFFSET_OUT_OF_RANGE.
 	Clamp bool `protobuf:"varint,15,opt,name=clamp,proto3" json:"clamp,omitempty"`
 	// What comes back.
-	Format        Format `protobuf:"varint,16,opt,name=format,proto3,enum=varve.v1.Format" json:"format,omitempty"`
+	Format Format `protobuf:"varint,16,opt,name=format,proto3,enum=varve.v1.Format" json:"format,omitempty"`
+	// Let a page of a compacted stream span the gaps in its offsets. Otherwise a page
+	// ends at each gap, and its next_offset lies after the gap.
+	AllowGaps     bool `protobuf:"varint,17,opt,name=allow_gaps,json=allowGaps,proto3" json:"allow_gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -793,6 +796,13 @@ func (x *ReadRequest) GetFormat() Format {
 	return Format_FORMAT_UNSPECIFIED
 }
 
+func (x *ReadRequest) GetAllowGaps() bool {
+	if x != nil {
+		return x.AllowGaps
+	}
+	return false
+}
+
 type isReadRequest_Start interface {
 	isReadRequest_Start()
 }
@@ -832,7 +842,7 @@ func (*ReadRequest_FromStart) isReadRequest_Start() {}
 
 func (*ReadRequest_FromTail) isReadRequest_Start() {}
 
-// A run of records, without a gap.
+// A run of records. It has no gap unless "gaps" is set.
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// With FORMAT_BATCHES.
@@ -857,7 +867,10 @@ type ReadResponse struct {
 	Shards uint32 `protobuf:"varint,9,opt,name=shards,proto3" json:"shards,omitempty"`
 	// Where this page begins. The first batch may begin below it: the reader drops
 	// those records.
-	Offset        uint64 `protobuf:"varint,10,opt,name=offset,proto3" json:"offset,omitempty"`
+	Offset uint64 `protobuf:"varint,10,opt,name=offset,proto3" json:"offset,omitempty"`
+	// Compaction may have removed records before or between those of this page. It is
+	// set only for a request with allow_gaps.
+	Gaps          bool `protobuf:"varint,11,opt,name=gaps,proto3" json:"gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -960,6 +973,13 @@ func (x *ReadResponse) GetOffset() uint64 {
 		return x.Offset
 	}
 	return 0
+}
+
+func (x *ReadResponse) GetGaps() bool {
+	if x != nil {
+		return x.Gaps
+	}
+	return false
 }
 
 // Opens a reading session.
@@ -1088,6 +1108,8 @@ type LocateSegmentsRequest struct {
 	Offset uint64 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Name no URL of the object store, which the client can't reach, but this server's own.
 	ThroughServer bool `protobuf:"varint,6,opt,name=through_server,json=throughServer,proto3" json:"through_server,omitempty"`
+	// Also return the spans in which compaction has left gaps.
+	AllowGaps     bool `protobuf:"varint,7,opt,name=allow_gaps,json=allowGaps,proto3" json:"allow_gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1160,6 +1182,13 @@ func (x *LocateSegmentsRequest) GetOffset() uint64 {
 func (x *LocateSegmentsRequest) GetThroughServer() bool {
 	if x != nil {
 		return x.ThroughServer
+	}
+	return false
+}
+
+func (x *LocateSegmentsRequest) GetAllowGaps() bool {
+	if x != nil {
+		return x.AllowGaps
 	}
 	return false
 }
@@ -1256,7 +1285,9 @@ type SegmentSpan struct {
 	// Where the first block begins in the object.
 	FirstByte uint64 `protobuf:"varint,2,opt,name=first_byte,json=firstByte,proto3" json:"first_byte,omitempty"`
 	// The blocks.
-	Blocks        []*SegmentBlock `protobuf:"bytes,3,rep,name=blocks,proto3" json:"blocks,omitempty"`
+	Blocks []*SegmentBlock `protobuf:"bytes,3,rep,name=blocks,proto3" json:"blocks,omitempty"`
+	// Compaction may have removed records before or between the batches of these blocks.
+	Gaps          bool `protobuf:"varint,4,opt,name=gaps,proto3" json:"gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1310,6 +1341,13 @@ func (x *SegmentSpan) GetBlocks() []*SegmentBlock {
 		return x.Blocks
 	}
 	return nil
+}
+
+func (x *SegmentSpan) GetGaps() bool {
+	if x != nil {
+		return x.Gaps
+	}
+	return false
 }
 
 // A run of stored entries: the unit of a range, and of checks.
@@ -1916,7 +1954,7 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\x04R\alineage\x12\x16\n" +
 	"\x06shards\x18\x03 \x01(\rR\x06shards\x12\"\n" +
-	"\rmax_in_flight\x18\x04 \x01(\rR\vmaxInFlight\"\xf4\x04\n" +
+	"\rmax_in_flight\x18\x04 \x01(\rR\vmaxInFlight\"\x93\x05\n" +
 	"\vReadRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x01R\vincarnation\x88\x01\x01\x12\x1d\n" +
@@ -1937,14 +1975,16 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x04wait\x18\r \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x16\n" +
 	"\x06follow\x18\x0e \x01(\bR\x06follow\x12\x14\n" +
 	"\x05clamp\x18\x0f \x01(\bR\x05clamp\x12(\n" +
-	"\x06format\x18\x10 \x01(\x0e2\x10.varve.v1.FormatR\x06formatB\a\n" +
+	"\x06format\x18\x10 \x01(\x0e2\x10.varve.v1.FormatR\x06format\x12\x1d\n" +
+	"\n" +
+	"allow_gaps\x18\x11 \x01(\bR\tallowGapsB\a\n" +
 	"\x05startB\x0e\n" +
 	"\f_incarnationB\n" +
 	"\n" +
 	"\b_lineageB\x0e\n" +
 	"\f_max_recordsB\f\n" +
 	"\n" +
-	"_max_bytes\"\xd3\x02\n" +
+	"_max_bytes\"\xe7\x02\n" +
 	"\fReadResponse\x12/\n" +
 	"\abatches\x18\x01 \x03(\v2\x15.varve.v1.StoredBatchR\abatches\x12*\n" +
 	"\arecords\x18\x02 \x03(\v2\x10.varve.v1.RecordR\arecords\x12\x1f\n" +
@@ -1957,21 +1997,24 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x05shard\x18\b \x01(\rR\x05shard\x12\x16\n" +
 	"\x06shards\x18\t \x01(\rR\x06shards\x12\x16\n" +
 	"\x06offset\x18\n" +
-	" \x01(\x04R\x06offsetB\a\n" +
+	" \x01(\x04R\x06offset\x12\x12\n" +
+	"\x04gaps\x18\v \x01(\bR\x04gapsB\a\n" +
 	"\x05_tail\"x\n" +
 	"\x12ReadSessionRequest\x12)\n" +
 	"\x04read\x18\x01 \x01(\v2\x15.varve.v1.ReadRequestR\x04read\x127\n" +
 	"\theartbeat\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\theartbeat\"_\n" +
 	"\x13ReadSessionResponse\x12*\n" +
 	"\x04page\x18\x01 \x01(\v2\x16.varve.v1.ReadResponseR\x04page\x12\x1c\n" +
-	"\theartbeat\x18\x02 \x01(\bR\theartbeat\"\xe6\x01\n" +
+	"\theartbeat\x18\x02 \x01(\bR\theartbeat\"\x85\x02\n" +
 	"\x15LocateSegmentsRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x1d\n" +
 	"\alineage\x18\x03 \x01(\x04H\x01R\alineage\x88\x01\x01\x12\x14\n" +
 	"\x05shard\x18\x04 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x05 \x01(\x04R\x06offset\x12%\n" +
-	"\x0ethrough_server\x18\x06 \x01(\bR\rthroughServerB\x0e\n" +
+	"\x0ethrough_server\x18\x06 \x01(\bR\rthroughServer\x12\x1d\n" +
+	"\n" +
+	"allow_gaps\x18\a \x01(\bR\tallowGapsB\x0e\n" +
 	"\f_incarnationB\n" +
 	"\n" +
 	"\b_lineage\"\xda\x01\n" +
@@ -1981,12 +2024,13 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"nextOffset\x126\n" +
 	"\tvalid_for\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\bvalidFor\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x18\n" +
-	"\alineage\x18\x05 \x01(\x04R\alineage\"n\n" +
+	"\alineage\x18\x05 \x01(\x04R\alineage\"\x82\x01\n" +
 	"\vSegmentSpan\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x1d\n" +
 	"\n" +
 	"first_byte\x18\x02 \x01(\x04R\tfirstByte\x12.\n" +
-	"\x06blocks\x18\x03 \x03(\v2\x16.varve.v1.SegmentBlockR\x06blocks\"\x82\x01\n" +
+	"\x06blocks\x18\x03 \x03(\v2\x16.varve.v1.SegmentBlockR\x06blocks\x12\x12\n" +
+	"\x04gaps\x18\x04 \x01(\bR\x04gaps\"\x82\x01\n" +
 	"\fSegmentBlock\x12\x16\n" +
 	"\x06length\x18\x01 \x01(\rR\x06length\x12\x16\n" +
 	"\x06crc32c\x18\x02 \x01(\aR\x06crc32c\x12!\n" +

@@ -1,0 +1,286 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/clock"
+	"github.com/varve-io/varve/services/internal/compaction"
+	"github.com/varve-io/varve/tiering"
+)
+
+// A shard of a compacted stream is examined at the end of each round:
+//
+//	not due -> set the shard's retention timer, or its wake-up time if it hibernates
+//	due     -> a compactor runs a [compaction.Job], while rounds go on
+//	        -> rounds append its marks (compact_mark.go) -> the inputs are deleted like those of a merge
+//
+// From when it is queued until its job ends, the shard neither merges nor hibernates. A job ends
+// with the leadership. Its outputs without a mark are garbage, and the next leader plans again.
+
+const (
+	// compactors is how many shards are compacted at once. It bounds the memory for keys.
+	compactors = 2
+	// The delay after a failed job doubles from minCompactDelay to maxExpiryWait.
+	minCompactDelay = time.Second
+)
+
+// compactState is the compaction state of a shard. The tracker's lock guards it.
+type compactState struct {
+	active  bool           // The shard is queued, or its job runs.
+	cancel  func()         // It ends the running job, and is nil if none runs.
+	request *commitRequest // These changes wait for a round.
+
+	failures int
+	retryAt  moment
+	window   bool // The shard has records that have to stay for [meta.RetryWindow].
+
+	// Records with append times in the future are as old as the observation of that.
+	future futureStamps
+	old    meta.Offset // The records below it are older than the lag by observation.
+}
+
+// compactQueue holds the shards that wait for a compactor.
+type compactQueue struct {
+	codec batch.Codec
+	ready chan struct{}
+
+	mu      sync.Mutex
+	waiting []*Tracker
+}
+
+func (q *compactQueue) push(t *Tracker) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.waiting = append(q.waiting, t)
+	signal(q.ready)
+}
+
+func (q *compactQueue) pop() (t *Tracker) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.waiting) > 0 {
+		t, q.waiting[0], q.waiting = q.waiting[0], nil, q.waiting[1:]
+	}
+	if len(q.waiting) > 0 {
+		signal(q.ready)
+	}
+	return t
+}
+
+// planCompaction returns the shard's manifest and a job for it, whose plan may not be due yet.
+// The job is nil if nothing is archived.
+func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering.Manifest, *compaction.Job, error) {
+	st, opts := t.shard.Status(), &t.a.opts
+	m, err := t.ConfirmedManifest(ctx)
+	if err != nil || m == nil {
+		return nil, nil, err
+	}
+	lists, err := opts.Store.SegmentLists(ctx, m)
+	if err != nil {
+		return nil, nil, err
+	}
+	segments := slices.Concat(lists...)
+	job := &compaction.Job{
+		Store: opts.Store, Codec: &t.a.compactions.codec, Epoch: st.Row.Epoch, Now: opts.Clock.VerifiedTime,
+		Policy: compaction.Policy{
+			Lag: st.Config.CompactionLag, DeleteRetention: st.Config.DeleteRetention,
+			SegmentBytes: st.Config.SegmentBytes, Retention: retentionOf(st.Config),
+		},
+	}
+	t.mu.Lock()
+	c := t.compactStateLocked()
+	if c.window {
+		job.Policy.Lag = max(job.Policy.Lag, meta.RetryWindow)
+	}
+	again := c.observe(segments, job.Policy.Lag, now, t.a.clock.now())
+	old := c.old
+	t.mu.Unlock()
+	job.Plan = compaction.NewPlan(m, segments, job.Policy, now, old)
+	if at := now + meta.Micros(again.Microseconds()) + 1; again > 0 && at < job.Plan.Due {
+		job.Plan.Due = at
+	}
+	return m, job, nil
+}
+
+func (t *Tracker) compactStateLocked() *compactState {
+	if t.compact == nil {
+		t.compact = &compactState{}
+	}
+	return t.compact
+}
+
+// observe notes records whose append times lie in the future, and returns how long it takes until
+// they are older than the lag, or 0 if there are none.
+func (c *compactState) observe(segments []meta.SegmentRef, lag time.Duration, now meta.Micros, at moment) time.Duration {
+	if c.future.below > c.old && c.future.seenAt.age(at) >= lag {
+		c.old = c.future.below
+	}
+	if n := len(segments); c.future.below == c.old && n > 0 && segments[n-1].LastTime > now+meta.Micros(clock.Tolerance.Microseconds()) {
+		c.future = futureStamps{below: max(c.old, segments[n-1].NextOffset), seenAt: at}
+	}
+	if c.future.below == c.old {
+		return 0
+	}
+	return lag - c.future.seenAt.age(at)
+}
+
+// compactionDue returns the time and when the shard's next job is due, which is 0 for never.
+// While the clock is in doubt, no job is due and the time is that of the wall clock.
+func (t *Tracker) compactionDue(ctx context.Context) (now, due meta.Micros, err error) {
+	now, suspended := t.a.opts.Clock.VerifiedTime()
+	if suspended != nil {
+		now = meta.MicrosOf(t.a.opts.Now())
+	}
+	_, job, err := t.planCompaction(ctx, now)
+	if job == nil || job.Plan.Due == 0 {
+		return now, 0, err
+	}
+	t.mu.Lock()
+	wait := time.Duration(t.compact.retryAt - t.a.clock.now())
+	t.mu.Unlock()
+	if suspended != nil {
+		wait = maxExpiryWait // ExpireAll ends the wait when the clock is verified.
+	}
+	if wait > 0 {
+		return now, max(job.Plan.Due, now+meta.Micros(wait.Microseconds())+1), nil
+	}
+	return now, job.Plan.Due, nil
+}
+
+// scheduleCompaction queues the shard if it is due, and otherwise sets its timer. A failure does
+// not fail the round, because new records can be archived whether or not old ones are compacted.
+func (r *round) scheduleCompaction(ctx context.Context) {
+	t := r.t
+	if s := t.snapshot(); !r.shard.Status().Config.Compact || s.compacting {
+		return
+	}
+	r.a.opts.Clock.NoteAging(r.id.Stream)
+	now, due, err := t.compactionDue(ctx)
+	switch {
+	case err != nil:
+		t.compactionEnded(err)
+	case due == 0:
+	case due > now:
+		t.expireAfter(time.Duration(min(due-now, meta.Micros(maxExpiryWait.Microseconds()))) * time.Microsecond)
+	case !t.queueCompaction():
+		t.expireAfter(minCompactDelay)
+	}
+}
+
+// queueCompaction hands the shard to a compactor, unless a merge is under way.
+func (t *Tracker) queueCompaction() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.merge != nil || !t.has(flagServing) {
+		return false
+	}
+	t.compact.active = true
+	t.a.compactions.push(t)
+	return true
+}
+
+// runCompactions is the goroutine of a compactor.
+func (a *Archiver) runCompactions(ctx context.Context) error {
+	for {
+		select {
+		case <-a.compactions.ready:
+		case <-ctx.Done():
+			return nil
+		}
+		t := a.compactions.pop()
+		if t == nil {
+			continue
+		}
+		id := t.shard.ID()
+		a.uploaders.add(id, 1) // This comes first, so a purge sees every job that may begin.
+		err := t.runCompaction(ctx)
+		a.uploaders.add(id, -1)
+		if s := t.snapshot(); s.has(flagEnded) {
+			a.opts.Host.PurgeSoon() // The purge waits until the shard's uploads have ended.
+		}
+		t.compactionEnded(err)
+	}
+}
+
+// runCompaction plans again, because the shard may have waited for long, and runs the job.
+func (t *Tracker) runCompaction(ctx context.Context) error {
+	// An upload is tried only once, so that a shard that fails does not keep its compactor.
+	ctx, cancel := context.WithCancel(tiering.Supervised(ctx, new(atomic.Uint64)))
+	defer cancel()
+	t.mu.Lock()
+	serving := t.has(flagServing)
+	t.compact.cancel = cancel
+	t.mu.Unlock()
+	now, suspended := t.a.opts.Clock.VerifiedTime()
+	if !serving || suspended != nil {
+		return nil
+	}
+	m, job, err := t.planCompaction(ctx, now)
+	if job == nil || job.Plan.Due == 0 || job.Plan.Due > now {
+		return err
+	}
+	job.Commit = func(ctx context.Context, changes []compaction.Change) (*tiering.Manifest, error) {
+		return t.commitChanges(ctx, job.Epoch, changes)
+	}
+	if err := job.Run(ctx, m); err != nil {
+		return fmt.Errorf("compact up to offset %d: %w", job.Plan.End, err)
+	}
+	t.a.metrics.compactions.Inc()
+	return nil
+}
+
+// compactionEnded records the outcome of a job, and has a round plan the next one.
+func (t *Tracker) compactionEnded(err error) {
+	a, id := t.a, t.shard.ID()
+	t.mu.Lock()
+	c := t.compactStateLocked()
+	c.active, c.cancel = false, nil
+	var delay time.Duration
+	switch {
+	case err == nil, !t.has(flagServing), a.opts.Group.Context().Err() != nil:
+		c.failures = 0
+	case errors.Is(err, compaction.ErrRetryWindow):
+		c.window = true
+	default:
+		delay = min(minCompactDelay<<min(c.failures, 12), maxExpiryWait)
+		c.failures, c.retryAt = c.failures+1, a.clock.now()+moment(delay)
+	}
+	if t.markChangedLocked(); delay == 0 {
+		t.expireLocked()
+	}
+	t.mu.Unlock()
+	if delay > 0 {
+		a.metrics.compactionFailures.Inc()
+		a.opts.Logger.Warn("compaction failed; the older records stay until it succeeds", "shard", id.String(), "error", err, "again in", delay)
+		t.expireAfter(delay)
+	}
+}
+
+// TrailingGap returns the [tiering.Manifest.TrailingGap] of the cached manifest.
+func (t *Tracker) TrailingGap() tiering.OffsetRange { return t.cachedManifest().TrailingGap() }
+
+// stopCompactionLocked ends the shard's job, if one runs.
+func (t *Tracker) stopCompactionLocked() {
+	if t.compact != nil && t.compact.cancel != nil {
+		t.compact.cancel()
+	}
+}
+
+// wakeTime returns when a hibernating shard has to be woken for retention or compaction, or 0.
+func (r *round) wakeTime(ctx context.Context, m *tiering.Manifest, start meta.Offset) (meta.Micros, error) {
+	expiry, err := r.nextExpiry(ctx, m, start)
+	if err != nil || !r.shard.Status().Config.Compact {
+		return expiry, err
+	}
+	_, due, err := r.t.compactionDue(ctx)
+	return min(cmp.Or(expiry, due), cmp.Or(due, expiry)), err
+}

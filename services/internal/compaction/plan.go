@@ -1,0 +1,111 @@
+package compaction
+
+import (
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/tiering"
+)
+
+// Policy is the settings of a stream that concern compaction.
+type Policy struct {
+	Lag             time.Duration // Younger records are neither removed nor remove others.
+	DeleteRetention time.Duration
+	SegmentBytes    int64
+	Retention       tiering.Retention
+}
+
+// Plan is what compaction has to do for a shard at one instant.
+type Plan struct {
+	// Due is when a job has something to do, or 0 if it has nothing until more is archived.
+	Due meta.Micros
+	// End is the offset below which the records are older than the lag.
+	End meta.Offset
+	// Goal is the new value of [entry.Compaction.Goal].
+	Goal meta.Offset
+	// Expired is the offset below which null values have outlived the delete retention.
+	Expired meta.Offset
+}
+
+// stateOf returns the compaction state of a manifest.
+func stateOf(m *tiering.Manifest) entry.Compaction {
+	if m.Compaction == nil {
+		return entry.Compaction{}
+	}
+	return *m.Compaction
+}
+
+// NewPlan plans the compaction of a manifest, whose segments are given. The records below old are
+// known to be older than the lag, whatever their append times say.
+//
+// A job is due when the new records that are older than the lag make up about half of the shard.
+// Its goal is then the end of the archive, so another job follows when the last of the present
+// records is old enough. A job is also due when null values have outlived the delete retention.
+func NewPlan(m *tiering.Manifest, segments []meta.SegmentRef, policy Policy, now meta.Micros, old meta.Offset) Plan {
+	state := stateOf(m)
+	p := Plan{End: state.Clean, Goal: state.Goal}
+	dueAt := func(t meta.Micros) {
+		if p.Due == 0 || t < p.Due {
+			p.Due = t
+		}
+	}
+	var clean, dirty int64
+	for i := range segments {
+		s := &segments[i]
+		if s.NextOffset <= state.Clean {
+			clean += s.Size
+			continue
+		}
+		ripe := s.LastTime + meta.Micros(policy.Lag.Microseconds()) + 1
+		if s.NextOffset <= old {
+			ripe = min(ripe, now)
+		}
+		if ripe <= now {
+			p.End = s.NextOffset
+		}
+		if s.FirstOffset < state.Goal && state.Goal <= s.NextOffset {
+			dueAt(ripe)
+		}
+		if dirty += s.Size; aboutHalf(clean, dirty, state.Records, uint64(s.NextOffset-state.Clean)) {
+			if dueAt(ripe); ripe <= now && s.NextOffset > state.Goal {
+				p.Goal = m.NextOffset
+			}
+		}
+	}
+	p.Goal = max(p.Goal, p.End)
+	for _, d := range state.Deletes {
+		at := d.Since + meta.Micros(policy.DeleteRetention.Microseconds()) + 1
+		if dueAt(at); at > now {
+			break
+		}
+		p.Expired = d.Below
+	}
+	return p
+}
+
+// aboutHalf reports whether the new records are worth a pass over all. Deletes are much smaller
+// than the values that they remove, so their number counts too unless they are a tiny part.
+func aboutHalf(cleanBytes, newBytes int64, cleanRecords, newRecords uint64) bool {
+	return 5*newBytes >= 4*cleanBytes || newRecords >= cleanRecords && 16*newBytes >= cleanBytes
+}
+
+// withDeletes adds an element to a list of deletes. If the list is full, the two elements that
+// are closest in time become one with the later time, which only keeps null values longer.
+func withDeletes(list []entry.Deletes, d entry.Deletes) []entry.Deletes {
+	if n := len(list); n > 0 {
+		d.Since = max(d.Since, list[n-1].Since)
+	}
+	list = append(slices.Clone(list), d)
+	if len(list) <= entry.MaxDeletes {
+		return list
+	}
+	closest := 0
+	for i := range len(list) - 1 {
+		if list[i+1].Since-list[i].Since <= list[closest+1].Since-list[closest].Since {
+			closest = i
+		}
+	}
+	return slices.Delete(list, closest, closest+1)
+}

@@ -1,0 +1,228 @@
+package compaction
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"hash/maphash"
+	"iter"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/tiering"
+)
+
+const (
+	// maxPart is the uncompressed size at which a part of a split batch ends.
+	maxPart = 1 << 20
+	// minCompressed is the size below which compressing a part gains too little.
+	minCompressed = 256
+	// maxHeld is the size up to which the output is kept in memory. An upload walks it two or
+	// three times, and a larger one is made again each time.
+	maxHeld = 16 << 20
+	// share is the part of a stream's retention that one output may hold, because retention
+	// removes whole segments.
+	share = 8
+)
+
+// digest identifies a set of records, each with its offset and times.
+type digest struct{ records, sum uint64 }
+
+func (d *digest) add(seed maphash.Seed, e *entry.Entry, r *batch.View) {
+	var fields [32]byte
+	for i, n := range [...]uint64{uint64(r.Offset), uint64(r.Time), uint64(e.Time), maphash.Bytes(seed, r.Encoded())} {
+		binary.LittleEndian.PutUint64(fields[8*i:], n)
+	}
+	d.records++
+	d.sum += maphash.Bytes(seed, fields[:])
+}
+
+// group is neighbouring segments that become one, and what survives of them.
+type group struct {
+	inputs    []meta.SegmentRef
+	survivors digest
+	bytes     int64 // This is an estimate of their stored size.
+	removed   uint64
+}
+
+// changes reports whether the group's output would differ from its input.
+func (g *group) changes() bool { return g.removed > 0 || len(g.inputs) > 1 }
+
+// accepts reports whether the following segment, which is a group of its own, may join.
+func (g *group) accepts(next *group, p Policy) bool {
+	first, last, s := &g.inputs[0], &g.inputs[len(g.inputs)-1], &next.inputs[0]
+	bytes, keep := g.bytes+next.bytes, p.Retention
+	return len(g.inputs) < entry.MaxInputs && bytes <= p.SegmentBytes &&
+		last.NextOffset == s.FirstOffset && last.NextLSN <= s.FirstLSN && last.LastEpoch <= s.FirstEpoch && last.LastTime <= s.FirstTime &&
+		(keep.Bytes == 0 || uint64(bytes) <= keep.Bytes/share) &&
+		(keep.Records == 0 || uint64(s.NextOffset-first.FirstOffset) <= keep.Records/share) &&
+		(keep.Age == 0 || int64(s.LastTime-first.FirstTime) <= keep.Age.Microseconds()/share)
+}
+
+func (g *group) add(next *group) {
+	g.inputs = append(g.inputs, next.inputs...)
+	g.survivors = digest{g.survivors.records + next.survivors.records, g.survivors.sum + next.survivors.sum}
+	g.bytes += next.bytes
+	g.removed += next.removed
+}
+
+// rewrite uploads the survivors of a group as one segment and verifies it.
+func (p *pass) rewrite(ctx context.Context, g *group) (meta.SegmentRef, error) {
+	out, err := p.Store.UploadCompacted(ctx, p.manifest, tiering.Compacted{
+		Inputs: g.inputs, Epoch: p.Epoch, Horizon: p.filter.end, Entries: p.survivors(g.inputs),
+	})
+	if err != nil {
+		return out, err
+	}
+	if err := p.verify(ctx, &out, g.survivors); err != nil {
+		p.Store.GiveUp(out.Key)
+		return out, fmt.Errorf("verify compacted segment %s, whose inputs stay in use: %w", out.Key, err)
+	}
+	return out, nil
+}
+
+// verify reads a segment back from the bucket and compares its records with a digest.
+func (p *pass) verify(ctx context.Context, ref *meta.SegmentRef, want digest) error {
+	var got digest
+	for e, err := range p.Store.Entries(ctx, ref) {
+		if err == nil {
+			_, err = p.Codec.Validate(e.Payload, batch.MaxRaw)
+		}
+		if err == nil {
+			err = p.Codec.Views(e.Payload, func(r *batch.View) bool {
+				got.add(p.seed, &e, r)
+				return true
+			})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if got != want {
+		return meta.Errorf(meta.ErrCorrupt, "got %d records with digest %x, want %d with digest %x", got.records, got.sum, want.records, want.sum)
+	}
+	return nil
+}
+
+// survivors returns a function that starts a walk over the surviving batches of some segments.
+func (p *pass) survivors(inputs []meta.SegmentRef) func(context.Context) iter.Seq2[entry.Entry, error] {
+	var held []entry.Entry // This is the whole output, once a walk has found it to be small.
+	return func(ctx context.Context) iter.Seq2[entry.Entry, error] {
+		return func(yield func(entry.Entry, error) bool) {
+			if held != nil {
+				for _, e := range held {
+					if !yield(e, nil) {
+						return
+					}
+				}
+				return
+			}
+			made, size := []entry.Entry{}, 0
+			for e, err := range p.filtered(ctx, inputs) {
+				if !yield(e, err) || err != nil {
+					return
+				}
+				if size += e.Size() + entry.HeaderSize; size > maxHeld {
+					made = nil
+					continue
+				}
+				e.Payload = append([]byte(nil), e.Payload...) // It must not keep its whole block in memory.
+				made = append(made, e)
+			}
+			held = made
+		}
+	}
+}
+
+// filtered reads segments and returns their surviving batches.
+func (p *pass) filtered(ctx context.Context, inputs []meta.SegmentRef) iter.Seq2[entry.Entry, error] {
+	return func(yield func(entry.Entry, error) bool) {
+		for i := range inputs {
+			for e, err := range p.Store.Entries(ctx, &inputs[i]) {
+				more := false
+				if err == nil {
+					more, err = split(p.Codec, e, p.filter.keeps, func(part entry.Entry) bool { return yield(part, nil) })
+				}
+				if err != nil {
+					yield(entry.Entry{}, err)
+				}
+				if err != nil || !more {
+					return
+				}
+			}
+		}
+	}
+}
+
+// split yields the records of a batch that keep accepts, as batches without gaps. It yields the
+// batch itself if all of them survive. It reports whether yield wants more.
+func split(codec *batch.Codec, e entry.Entry, keep func(*batch.View) bool, yield func(entry.Entry) bool) (more bool, err error) {
+	info, err := batch.Parse(e.Payload)
+	if err != nil {
+		return false, err
+	}
+	whole := true
+	if err := codec.Views(e.Payload, func(r *batch.View) bool { whole = keep(r); return whole }); err != nil {
+		return false, err
+	}
+	if whole {
+		return yield(e), nil
+	}
+	s := splitter{codec: codec, source: e, info: info, yield: yield}
+	if err := codec.Views(e.Payload, func(r *batch.View) bool {
+		if keep(r) {
+			s.add(r)
+		} else {
+			s.flush()
+		}
+		return !s.stopped
+	}); err != nil {
+		return false, err
+	}
+	s.flush()
+	return !s.stopped, s.err
+}
+
+// splitter builds the parts of one batch.
+type splitter struct {
+	codec  *batch.Codec
+	source entry.Entry
+	info   batch.Info
+	yield  func(entry.Entry) bool
+
+	builder batch.Builder
+	base    int64 // This is the offset of the builder's first record.
+	stopped bool
+	err     error
+}
+
+func (s *splitter) add(r *batch.View) {
+	// Adding fails if the create times of two records are too far apart for one batch.
+	if s.builder.Count() > 0 && s.builder.Size()+len(r.Encoded()) <= maxPart && s.builder.AddView(r) == nil {
+		return
+	}
+	if s.flush(); !s.stopped {
+		s.base, s.err = r.Offset, s.builder.AddView(r)
+		s.stopped = s.err != nil
+	}
+}
+
+func (s *splitter) flush() {
+	if s.stopped || s.builder.Count() == 0 {
+		return
+	}
+	compression, producer := batch.None, s.info.Producer
+	if s.info.Compression != batch.None && s.builder.Size() >= minCompressed {
+		compression = batch.Zstd
+	}
+	if producer.Idempotent() {
+		producer.Sequence = batch.NextSequence(producer.Sequence, int(s.base-s.info.BaseOffset))
+	}
+	part := entry.Entry{Header: s.source.Header}
+	part.Offset = meta.Offset(s.base)
+	if part.Payload, s.err = s.codec.Seal(&s.builder, compression, producer); s.err == nil {
+		batch.SetBase(part.Payload, s.base, s.info.LeaderEpoch)
+	}
+	s.stopped = s.err != nil || !s.yield(part)
+}
