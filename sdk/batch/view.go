@@ -31,10 +31,10 @@ func (v *View) header(name string) (value []byte) {
 
 // takeShort takes the next record if all its numbers are short, which is the usual case.
 // Otherwise it takes nothing and returns false.
-func (v *View) takeShort(s *scanner, base int64) bool {
+func (v *View) takeShort(s *scanner, info *Info) bool {
 	b := s.buf
 	size, from := short(b, 0)
-	_, at := short(b, from+1)
+	delta, at := short(b, from+1)
 	place, at := short(b, at)
 	key, keyAt := short(b, at)
 	value, valueAt := short(b, keyAt+key>>1)
@@ -44,7 +44,8 @@ func (v *View) takeShort(s *scanner, base int64) bool {
 	}
 	keyEnd := keyAt + key>>1
 	v.Key, v.Value, v.headers = b[keyAt:keyEnd:keyEnd], b[valueAt:headersAt:headersAt], b[headersAt:end]
-	v.Offset, s.buf = base+int64(place>>1), b[end:]
+	v.Time, v.encoded = info.FirstTime+(int64(delta>>1)^-int64(delta&1)), b[at:end]
+	v.Offset, s.buf = info.BaseOffset+int64(place>>1), b[end:]
 	return true
 }
 
@@ -63,7 +64,7 @@ func (c *Codec) Views(b []byte, each func(*View) bool) error {
 	var v View
 	s := scanner{buf: raw}
 	for i := range info.Count {
-		if v.takeShort(&s, info.BaseOffset) {
+		if v.takeShort(&s, &info) {
 			if !each(&v) {
 				break
 			}

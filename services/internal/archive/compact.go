@@ -249,7 +249,7 @@ func (t *Tracker) compactionEnded(err error) {
 	case err == nil, !t.has(flagServing), a.opts.Group.Context().Err() != nil:
 		c.failures = 0
 	case errors.Is(err, compaction.ErrRetryWindow):
-		c.window = true
+		c.window, c.old, c.future = true, 0, futureStamps{} // The observation was made with the shorter lag.
 	default:
 		delay = min(minCompactDelay<<min(c.failures, 12), maxExpiryWait)
 		c.failures, c.retryAt = c.failures+1, a.clock.now()+moment(delay)

@@ -235,7 +235,7 @@ func (m *model) check() {
 
 func randomBatch(rng *rand.Rand) (records []batch.Record) {
 	for range 1 + rng.IntN(8) {
-		r := batch.Record{Key: []byte(strings.Repeat("k", rng.IntN(25))), Time: rng.Int64N(1 << 40)}
+		r := batch.Record{Key: []byte(strings.Repeat("k", rng.IntN(25))), Time: rng.Int64N(1 << (1 + rng.IntN(24)))}
 		if rng.IntN(4) > 0 {
 			r.Value = []byte(strings.Repeat(fmt.Sprint(rng.IntN(10)), 100*rng.IntN(3)))
 		}

@@ -30,8 +30,11 @@ const (
 type digest struct{ records, sum uint64 }
 
 func (d *digest) add(seed maphash.Seed, e *entry.Entry, r *batch.View) {
-	var fields [32]byte
-	for i, n := range [...]uint64{uint64(r.Offset), uint64(r.Time), uint64(e.Time), maphash.Bytes(seed, r.Encoded())} {
+	// The rewrite copies the encoded bytes, so the key and the value are an independent check of those.
+	var fields [48]byte
+	for i, n := range [...]uint64{
+		uint64(r.Offset), uint64(r.Time), uint64(e.Time), maphash.Bytes(seed, r.Encoded()), maphash.Bytes(seed, r.Key), maphash.Bytes(seed, r.Value),
+	} {
 		binary.LittleEndian.PutUint64(fields[8*i:], n)
 	}
 	d.records++
