@@ -57,7 +57,7 @@ func ends(out string) (map[check.Log]uint64, error) {
 		if err := json.Unmarshal(lines.Bytes(), &s); err != nil {
 			return nil, fmt.Errorf("%q: %w", lines.Text(), err)
 		}
-		if s.Stream != groupStream {
+		if s.Stream != groupStream && s.Stream != queueStream { // These have checks of their own.
 			all[check.Log{Stream: s.Stream, Incarnation: s.Incarnation, Shard: s.Shard}] = s.Next
 		}
 	}
