@@ -1,6 +1,7 @@
 package table
 
 import (
+	"math"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -9,7 +10,8 @@ import (
 )
 
 const (
-	ttlHeader = "varve-ttl"
+	ttlHeader  = "varve-ttl"
+	timeHeader = "varve-time"
 	// applyGroup is the number of records whose slots in the index are loaded together.
 	applyGroup = 32
 	// overflowPause is how long a shard whose keys do not fit is refused without another attempt.
@@ -22,13 +24,24 @@ func (l *leader) age(appended meta.Micros) (_ instant, verified bool) {
 	return instant(min(max(now-appended, 0), meta.Micros(maxTTL.Microseconds()))) * instant(time.Microsecond), verified
 }
 
-// deadlineOf returns when a record of the given age expires, or 0 if it does not.
-func deadlineOf(r *batch.View, now, age instant) instant {
+// ageOf returns the age of a record whose batch has the given age. The record is older if its
+// append time was in the future when it was written.
+func (l *leader) ageOf(r *batch.View, batchAge instant) instant {
+	ms, ok := parseDecimal(r.Header(timeHeader))
+	if !ok || ms > math.MaxInt64/1000 {
+		return batchAge
+	}
+	age, _ := l.age(meta.Micros(ms * 1000))
+	return max(age, batchAge)
+}
+
+// deadlineOf returns when a record whose batch has the given age expires, or 0 if it does not.
+func (l *leader) deadlineOf(r *batch.View, now, batchAge instant) instant {
 	ms, ok := parseDecimal(r.Header(ttlHeader))
 	if !ok || ms == 0 || ms > uint64(maxTTL.Milliseconds()) {
 		return 0
 	}
-	return max(now+instant(ms)*instant(time.Millisecond)-age, 1)
+	return max(now+instant(ms)*instant(time.Millisecond)-l.ageOf(r, batchAge), 1)
 }
 
 // apply applies the records of a committed batch from l.next on. The caller has the turn and
@@ -83,7 +96,7 @@ func (a *applier) record(r *batch.View) {
 	case r.Value == nil:
 		a.index.delete(r.Key)
 	default:
-		deadline := deadlineOf(r, a.now, a.batchAge)
+		deadline := a.deadlineOf(r, a.now, a.batchAge)
 		a.doubted = a.doubted || deadline > a.now && !a.verified
 		a.index.put(r.Key, location{offset, len(r.Value), deadline})
 	}
@@ -91,9 +104,10 @@ func (a *applier) record(r *batch.View) {
 		return
 	}
 	if header := r.Header(meta.RequestHeader); header != nil {
-		if req, ok := parseRequest(header); ok {
+		age := a.ageOf(r, a.batchAge)
+		if req, ok := parseRequest(header); ok && age < instant(requestLifetime) {
 			sum, _ := parseCounter(r.Value) // Only the answer to an add uses it.
-			forget := a.now + instant(requestLifetime) - a.batchAge
+			forget := a.now + instant(requestLifetime) - age
 			a.answers.remember(req.id, answer{content: req.content, sequence: req.sequence, offset: offset, sum: sum, forget: forget}, a.now)
 		}
 	}
@@ -109,6 +123,9 @@ func (l *leader) checkOverflow(c *Config, now instant) error {
 			c.ID.Shard, c.ID.Stream, unit.Size(uint64(c.IndexBytes)))
 	case all > 0 && l.service.bytes.Load() > 2*all && l.index.bytes > margin:
 		err = meta.Errorf(ErrFull, "the keys of shard %d of table %s do not fit in the memory of its leader: give the broker more memory, or add brokers", c.ID.Shard, c.ID.Stream)
+	case l.requestsExceed(2):
+		err = meta.Errorf(ErrFull, "the request ids of the last minutes in shard %d of table %s do not fit in the memory of its leader: wait, and append no records with the header %s",
+			c.ID.Shard, c.ID.Stream, meta.RequestHeader)
 	default:
 		return nil
 	}

@@ -17,10 +17,12 @@
 // # Records
 //
 // A put is a record with the key and the value, and a delete has a null value. A counter's record
-// holds the new sum in decimal. Two headers are interpreted:
+// holds the new sum in decimal. Three headers are interpreted:
 //
 //	varve-ttl      the key's lifetime in milliseconds, counted from the record's append time
 //	varve-request  the request that wrote the record, by which a retry is recognized (request.go)
+//	varve-time     the time of the write in milliseconds since 1970, which replaces an append time
+//	               that a wrong clock has left in the future
 //
 // A record is not part of the table if its key is empty, is longer than [MaxKey], or hashes to
 // another shard.

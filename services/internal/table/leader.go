@@ -15,6 +15,8 @@ const (
 	scanBytes = 1 << 20
 	// sampleKeys is the number of keys from which a build estimates how many will follow.
 	sampleKeys = 8192
+	// maxReserved bounds what all builds reserve on such estimates, if the broker has no memory limit.
+	maxReserved = 1 << 30
 )
 
 // leader is the table of one shard during one term.
@@ -32,7 +34,7 @@ type leader struct {
 	state
 	closed   bool
 	overflow overflow
-	counted  struct{ keys, bytes int64 } // The share of this index in the service's totals.
+	counted  struct{ keys, bytes, requests int64 } // The share of this index in the service's totals.
 	writer   writer
 }
 
@@ -97,7 +99,9 @@ func (l *leader) reset(start meta.Offset) {
 func (l *leader) changed() {
 	l.service.bytes.Add(l.index.bytes - l.counted.bytes)
 	l.service.metrics.keys.Add(float64(l.index.count - l.counted.keys))
-	l.counted.keys, l.counted.bytes = l.index.count, l.index.bytes
+	requests := int64(len(l.answers.byID))
+	l.service.requests.Add(requests - l.counted.requests)
+	l.counted.keys, l.counted.bytes, l.counted.requests = l.index.count, l.index.bytes, requests
 	l.scheduleExpiry()
 }
 
@@ -106,7 +110,7 @@ func (l *leader) changed() {
 func (l *leader) inspect(ctx context.Context, f func()) error {
 	ends := l.shard.Ends()
 	l.mu.Lock()
-	if l.built && l.next >= ends.Tail && l.start >= ends.Start && !l.clockAccepted() {
+	if l.built && l.next >= ends.Tail && l.start >= ends.Start && !l.clockAccepted() && !l.answers.needPruning(l.service.now()) {
 		defer l.mu.Unlock()
 		f()
 		return nil
@@ -148,6 +152,10 @@ func (l *leader) catchUp(ctx context.Context) error {
 			l.changed()
 		}
 	}
+	if l.answers.needPruning(began) {
+		l.answers.prune(began)
+		l.changed()
+	}
 	l.mu.Unlock()
 	if closed {
 		return l.errEnded()
@@ -183,7 +191,8 @@ func (l *leader) applyLog(ctx context.Context, tail meta.Offset) error {
 	defer cursor.Close()
 	// Compaction may have removed deletes that an index this old has not seen.
 	stale := l.next > l.start && time.Duration(l.service.now()-l.current) >= l.config.Load().DeleteRetention
-	reserved := l.built
+	reserved, share := l.built, int64(0)
+	defer func() { l.release(share, tail) }()
 	for l.next < tail {
 		page, err := cursor.Read(ctx, l.next, scanBytes)
 		if err == nil && (ctx.Err() != nil || page.Next <= l.next) {
@@ -204,8 +213,7 @@ func (l *leader) applyLog(ctx context.Context, tail meta.Offset) error {
 			gap, l.next = gap || l.next < page.Next, page.Next
 		}
 		if !reserved && len(l.index.items) >= sampleKeys && l.next < tail {
-			reserved = true
-			l.reserveFor(tail)
+			reserved, share = true, l.reserveFor(tail)
 		}
 		if gap && stale {
 			stale = false
@@ -221,14 +229,39 @@ func (l *leader) applyLog(ctx context.Context, tail meta.Offset) error {
 }
 
 // reserveFor sizes the index as if the rest of the log had the same share of new keys, which spares
-// a build most of its copying. The caller has the turn and holds l.mu.
-func (l *leader) reserveFor(tail meta.Offset) {
-	x, limit := &l.index, l.config.Load().IndexBytes
-	if all := l.service.opts.Memory; all > 0 {
-		limit = min(limit, all-l.service.bytes.Load())
+// a build most of its copying. It returns its share of what all builds together may reserve. The
+// caller has the turn and holds l.mu.
+func (l *leader) reserveFor(tail meta.Offset) (share int64) {
+	x, s, free := &l.index, l.service, int64(maxReserved)
+	if s.opts.Memory > 0 {
+		free = s.opts.Memory - s.bytes.Load()
 	}
+	limit := min(l.config.Load().IndexBytes, free-s.reserved.Load())
 	factor := min(float64(tail-l.start)/float64(l.next-l.start), float64(limit)/float64(x.bytes+x.waste))
-	x.reserve(int(1.05 * max(factor, 0) * float64(len(x.items))))
+	if factor <= 1 {
+		return 0
+	}
+	share = int64(factor * float64(x.bytes+x.waste))
+	if s.reserved.Add(share) > free { // Another build came first.
+		s.reserved.Add(-share)
+		return 0
+	}
+	x.reserve(int(1.05 * factor * float64(len(x.items))))
+	return share
+}
+
+// release returns the share that a build has reserved, and frees the space if the build has stopped
+// before the tail. The caller has the turn.
+func (l *leader) release(share int64, tail meta.Offset) {
+	if share == 0 {
+		return
+	}
+	if l.next < tail {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.index.shrink()
+	}
+	l.service.reserved.Add(-share)
 }
 
 // bounded returns a context that also ends with the term.

@@ -25,10 +25,16 @@ type request struct {
 type requestID [16]byte
 
 const (
-	// requestLifetime allows for the difference between the clocks of two leaders.
-	requestLifetime = meta.RetryWindow + 2*time.Minute
+	// clockTolerance is how far the verified clocks of two leaders may differ.
+	clockTolerance  = 2 * time.Minute
+	requestLifetime = meta.RetryWindow + clockTolerance
 	// maxRequests bounds the request ids that a shard remembers.
 	maxRequests = 500_000
+	// minRequests is how many ids a shard may remember although the broker's limit is reached, so
+	// that one table cannot stop the writes to others.
+	minRequests = 4096
+	// requestCost is the memory that an id counts for.
+	requestCost = 128
 	// pruneInterval is the least time between two searches for expired requests.
 	pruneInterval = 10 * time.Second
 )
@@ -116,12 +122,16 @@ func (a *answers) remember(id requestID, next answer, now instant) {
 	a.byID[id] = next
 }
 
-// full reports whether a new id must be refused.
-func (a *answers) full(now instant) bool {
-	if len(a.byID) >= maxRequests && now-a.pruned >= instant(pruneInterval) {
-		a.prune(now)
-	}
-	return len(a.byID) >= maxRequests
+// needPruning reports whether enough ids may have expired to be worth a search.
+func (a *answers) needPruning(now instant) bool {
+	return len(a.byID) >= minRequests && now-a.pruned >= instant(pruneInterval)
+}
+
+// requestsExceed reports whether the broker's shards remember a multiple of the ids that its
+// memory allows, and this shard has its part in that. The caller has the turn or holds l.mu.
+func (l *leader) requestsExceed(factor int64) bool {
+	all := l.service.opts.Memory
+	return all > 0 && int64(len(l.answers.byID)) >= factor*minRequests && l.service.requests.Load()*requestCost >= factor*all
 }
 
 func (a *answers) prune(now instant) {
@@ -130,5 +140,8 @@ func (a *answers) prune(now instant) {
 		if old.forget <= now {
 			delete(a.byID, id)
 		}
+	}
+	if len(a.byID) == 0 {
+		a.byID = nil // A map does not shrink.
 	}
 }

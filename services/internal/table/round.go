@@ -19,6 +19,8 @@ type round struct {
 	now    instant
 	wall   int64 // The create time of the records.
 	first  meta.Offset
+	// dated is the time of the writes in milliseconds, if their append time will be in the future.
+	dated int64
 
 	records  batch.Builder
 	keys     map[string]pending
@@ -46,10 +48,16 @@ type outcome struct {
 // newRound starts a round at the end of the index. The caller has the turn until it has decided
 // all writes.
 func newRound(l *leader) *round {
-	return &round{
+	r := &round{
 		l: l, config: l.config.Load(), now: l.service.now(), wall: l.service.opts.Now().UnixMilli(), first: l.next,
 		keys: map[string]pending{}, answers: map[requestID]answer{},
 	}
+	// Append times never go back, so they stay wrong after a clock that was ahead is corrected.
+	now, verified := l.service.opts.Host.EarliestTime()
+	if verified && l.shard.Ends().LastTime > now+meta.Micros(clockTolerance.Microseconds()) {
+		r.dated = int64(now)/1000 + 1
+	}
+	return r
 }
 
 // decide decides one write. An error fails the whole round.
@@ -87,9 +95,7 @@ func (r *round) recall(op *Op, req *request) (answer, bool) {
 	}
 	switch {
 	case !known:
-		r.l.mu.Lock()
-		defer r.l.mu.Unlock()
-		if r.l.answers.full(r.now) {
+		if len(r.l.answers.byID) >= maxRequests || r.l.requestsExceed(1) {
 			return answer{refusal: &meta.Throttled{RetryAfter: pruneInterval, Why: "the shard remembers too many request ids"}}, true
 		}
 		return answer{}, false
@@ -231,6 +237,11 @@ func (r *round) add(key []byte, old pending, value []byte, ttl time.Duration, re
 		text = strconv.AppendInt(text, (ttl + time.Millisecond - 1).Milliseconds(), 10)
 		headers = append(headers, batch.Header{Key: ttlHeader, Value: text[at:]})
 	}
+	if r.dated != 0 && len(headers) > 0 {
+		at := len(text)
+		text = strconv.AppendInt(text, r.dated, 10)
+		headers = append(headers, batch.Header{Key: timeHeader, Value: text[at:]})
+	}
 	r.scratch, r.keys[string(key)] = text, p
 	return p, r.records.Add(&batch.Record{Key: key, Value: value, Headers: headers, Time: r.wall})
 }
@@ -268,7 +279,7 @@ func (r *round) finish(data []byte, appended meta.Micros) {
 				s.cache.put(valueID{l.number, p.offset}, p.value)
 			}
 		}
-		l.scheduleExpiry()
+		l.changed()
 	}
 	l.mu.Unlock()
 	l.endTurn()

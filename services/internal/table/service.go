@@ -74,8 +74,8 @@ type Options struct {
 	Now  func() time.Time // Gives the create time of records.
 	// Views is [batch.Codec.Views], which the caller may bound in its use of memory.
 	Views func(data []byte, each func(*batch.View) bool) error
-	// Memory limits the keys of all indexes together, as [Config.IndexBytes] does for one. Zero
-	// means no limit.
+	// Memory limits the keys of all indexes together, as [Config.IndexBytes] does for one. The
+	// request ids of all shards may take as much again. Zero means no limit.
 	Memory int64
 }
 
@@ -87,6 +87,10 @@ type Service struct {
 	cache   cache
 	metrics metrics
 	bytes   atomic.Int64 // The cost of the keys in all indexes.
+	// requests counts the ids that all shards remember.
+	requests atomic.Int64
+	// reserved is the cost of the keys for which builds have made space on an estimate.
+	reserved atomic.Int64
 
 	mu      sync.Mutex
 	leaders map[Shard]*leader

@@ -182,7 +182,7 @@ func (l *leader) changes(ctx context.Context, w *Watch, tail meta.Offset) (event
 					return false
 				case offset == w.Next:
 					if w.Next++; w.matches(r.Key) && c.holds(r.Key) {
-						ttl := location{deadline: deadlineOf(r, now, age)}.remaining(now)
+						ttl := location{deadline: l.deadlineOf(r, now, age)}.remaining(now)
 						events = append(events, Entry{Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value), Version: l.version(offset), TTL: ttl})
 						size += len(r.Key) + len(r.Value) + recordOverhead
 					}

@@ -38,6 +38,9 @@ type writer struct {
 	timer     *time.Timer
 	due       instant // When the timer fires, or 0 if it is stopped.
 	notBefore instant // The earliest time for the timer.
+	// fencedPause is the last pause after a fence refused the deletion of expired keys. It doubles,
+	// because each attempt keeps the shard from hibernating.
+	fencedPause instant
 }
 
 // write runs the writes that have no result yet. After an error, the caller must not use results.
@@ -125,8 +128,14 @@ func (l *leader) runWriter() {
 			l.service.metrics.failures.Inc()
 		}
 		l.mu.Lock()
-		if expiring && err != nil {
-			l.writer.notBefore = l.service.now() + instant(expiryRetry)
+		switch w, now := &l.writer, l.service.now(); {
+		case expiring && errors.Is(err, meta.ErrFenced):
+			w.fencedPause = max(2*w.fencedPause, instant(expiryRetry))
+			w.notBefore = now + w.fencedPause
+		case expiring && err != nil:
+			w.notBefore = now + instant(expiryRetry)
+		case err == nil && w.fencedPause != 0:
+			w.fencedPause, w.notBefore = 0, now
 		}
 		for _, s := range spans {
 			switch {
