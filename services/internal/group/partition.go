@@ -259,6 +259,9 @@ func (p *partition) await(ctx context.Context, last *Group, member string, gener
 // expire removes the members whose sessions have ended. Stalled is for how long this broker has
 // not been running, which does not count against them.
 func (p *partition) expire(ctx context.Context, stalled time.Duration) {
+	// Heartbeats wait for the lock and the log too, so a session that ends during that wait is left
+	// to the next call, which counts the wait as stalled.
+	began := p.c.now()
 	if p.acquire(ctx) != nil {
 		return
 	}
@@ -269,13 +272,13 @@ func (p *partition) expire(ctx context.Context, stalled time.Duration) {
 		if stalled > 0 {
 			m.postpone(stalled)
 		}
-		due = m.due(p.c.now())
+		due = m.due(began)
 	}
 	p.release()
 	for _, name := range due {
 		var expired []string
 		_, err := p.step(ctx, name, false, func(m *machine) (next *Group, _ error) {
-			next, expired = m.expire(p.c.now(), name)
+			next, expired = m.expire(began, name)
 			return next, nil
 		})
 		if err != nil {
