@@ -109,10 +109,21 @@ func (c *Coordinator) Join(ctx context.Context, j Join) (Assignment, error) {
 		return Assignment{}, err
 	}
 	var next *Group
-	g, err := c.partition(j.Group).step(ctx, j.Group, true, func(m *machine) (_ *Group, err error) {
-		next, err = m.join(c.now(), j)
-		return next, err
-	})
+	var refused error
+	join := func(m *machine) (*Group, error) {
+		next, refused = m.join(c.now(), j)
+		return next, refused
+	}
+	p := c.partition(j.Group)
+	g, err := p.step(ctx, j.Group, true, join)
+	if errors.Is(refused, meta.ErrInvalid) || errors.Is(refused, meta.ErrDeleted) {
+		// A group without members keeps its deleted streams until it is read, and they may be the
+		// cause. Listing removes them: from this group or, if it is new, from those of its namespace.
+		affected := func(n Name) bool { return n == j.Group || g == nil && n.Namespace == j.Group.Namespace }
+		if err = c.List(ctx, p.shard, affected, func(*Group) bool { return true }); err == nil {
+			g, err = p.step(ctx, j.Group, true, join)
+		}
+	}
 	if err != nil {
 		return Assignment{}, err
 	}
