@@ -55,10 +55,10 @@ type GroupOptions struct {
 	// OnLost is called for shards that the member no longer owns, because it has expired or their
 	// stream was deleted. Commits for them fail. If OnLost is nil, OnRevoked is called instead.
 	OnLost func(ctx context.Context, shards []Shard)
-	// OnError is told of problems that the member recovers from: a failed automatic commit, its
-	// own expiry ([ErrUnknownMember]), and records that were trimmed before the group read them
-	// ([ErrOffsetOutOfRange]). Unlike the other hooks it may run in any goroutine, and it must not
-	// block.
+	// OnError is told of problems that the member recovers from: a failed automatic commit, a shard
+	// that it cannot open yet, its own expiry ([ErrUnknownMember]), and records that were trimmed
+	// before the group read them ([ErrOffsetOutOfRange]). Unlike the other hooks it may run in any
+	// goroutine, and it must not block.
 	OnError func(error)
 }
 

@@ -11,6 +11,9 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
+// The first and the longest time between two reports of a shard that cannot be opened.
+const firstCommitWait, maxFirstCommitWait = 10 * time.Second, 5 * time.Minute
+
 // grant identifies one ownership of a shard. A shard that comes back to a member has another.
 type grant struct {
 	stream     string
@@ -105,7 +108,7 @@ func (s *ownedShard) fail(err error) {
 // none, it commits one, so that the next owner does not begin at a later tail.
 func (s *ownedShard) start(ctx context.Context) (Position, error) {
 	commit := &varvev1.ShardCommit{Shard: s.number, Generation: s.generation}
-	progress, err := s.send(ctx, commit)
+	progress, err := s.sendFirst(ctx, commit)
 	if err != nil {
 		return Position{}, err
 	}
@@ -119,12 +122,27 @@ func (s *ownedShard) start(ctx context.Context) (Position, error) {
 			}
 			commit.Offset, commit.Lineage = &r.next, r.lineage
 		}
-		if progress, err = s.send(ctx, commit); err != nil {
+		if progress, err = s.sendFirst(ctx, commit); err != nil {
 			return Position{}, err
 		}
 	}
 	p := progress[0]
 	return Position{Shard: s.number, Offset: min(p.GetOffset(), p.GetTail()), Incarnation: s.incarnation, Lineage: p.GetLineage()}, nil
+}
+
+// sendFirst sends a commit without which the shard cannot be read. It is retried until ctx ends, so
+// the reason of a long wait, such as a shard without space for the position, goes to OnError.
+func (s *ownedShard) sendFirst(ctx context.Context, commit *varvev1.ShardCommit) ([]*varvev1.ShardProgress, error) {
+	for wait := firstCommitWait; ; wait = min(2*wait, maxFirstCommitWait) {
+		bounded, cancel := context.WithTimeout(ctx, wait)
+		progress, err := s.send(bounded, commit)
+		timedOut := bounded.Err() != nil || errors.Is(err, context.DeadlineExceeded)
+		cancel()
+		if err == nil || !timedOut || ctx.Err() != nil {
+			return progress, err
+		}
+		s.member.group.options.OnError(err)
+	}
 }
 
 func (s *ownedShard) reader(options ...ReadOption) *reader {
