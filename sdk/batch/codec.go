@@ -46,10 +46,19 @@ func (c *Codec) Records(b []byte) iter.Seq2[Record, error] {
 }
 
 // BoundedRecords is [Codec.Records] for the batches of untrusted writers. A header of two bytes
-// takes forty once it is decoded, so a record with more than [MaxHeaders] is an [ErrTooLarge].
+// takes forty once it is decoded, so a record with more than [MaxHeaders] is yielded without its
+// headers and with [ErrTooManyHeaders]. After that error, and no other, the iteration continues.
 func (c *Codec) BoundedRecords(b []byte) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		if err := c.each(b, true, func(r *Record) bool { return yield(*r, nil) }); err != nil {
+		var dropped bool
+		err := c.each(b, &dropped, func(r *Record) bool {
+			if dropped {
+				dropped = false
+				return yield(*r, ErrTooManyHeaders)
+			}
+			return yield(*r, nil)
+		})
+		if err != nil {
 			yield(Record{}, err)
 		}
 	}
@@ -57,9 +66,9 @@ func (c *Codec) BoundedRecords(b []byte) iter.Seq2[Record, error] {
 
 // Each is [Codec.Records] without a copy of each: it calls each until that says false, with
 // one Record that is filled anew.
-func (c *Codec) Each(b []byte, each func(*Record) bool) error { return c.each(b, false, each) }
+func (c *Codec) Each(b []byte, each func(*Record) bool) error { return c.each(b, nil, each) }
 
-func (c *Codec) each(b []byte, bounded bool, each func(*Record) bool) error {
+func (c *Codec) each(b []byte, dropped *bool, each func(*Record) bool) error {
 	info, err := Parse(b)
 	if err != nil {
 		return err
@@ -68,7 +77,7 @@ func (c *Codec) each(b []byte, bounded bool, each func(*Record) bool) error {
 	if err != nil {
 		return err
 	}
-	return c.scan(scanner{buf: raw, bounded: bounded}, &info, true, each)
+	return c.scan(scanner{buf: raw, dropped: dropped}, &info, true, each)
 }
 
 // Validate is [Check] that also goes through the records, decompressing them, so
@@ -123,9 +132,6 @@ func (c *Codec) scan(s scanner, info *Info, keep bool, each func(*Record) bool) 
 			s.record(r, info, i, keep)
 		}
 		if s.bad != "" {
-			if s.bad == tooManyHeaders {
-				return invalidf(ErrTooLarge, "record %d of %d has more than %d headers", i, info.Count, MaxHeaders)
-			}
 			return invalidf(nil, "record %d of %d: %s", i, info.Count, s.bad)
 		}
 		latest = max(latest, r.Time)

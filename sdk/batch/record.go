@@ -74,11 +74,12 @@ type scanner struct {
 	buf []byte
 	bad string // what failed; empty while all is well
 
-	bounded bool // Refuse to decode more than MaxHeaders headers.
+	// If dropped is not nil, a record with more than MaxHeaders headers keeps none, and sets it.
+	dropped *bool
 }
 
-// tooManyHeaders is the failure of a bounded scanner.
-const tooManyHeaders = "too many headers"
+// ErrTooManyHeaders is the [ErrTooLarge] of one record. See [Codec.BoundedRecords].
+var ErrTooManyHeaders = invalidf(ErrTooLarge, "a record has more than %d headers", MaxHeaders)
 
 func (s *scanner) fail(what string) {
 	if s.bad == "" {
@@ -196,9 +197,8 @@ func (s *scanner) record(r *Record, info *Info, index int, keep bool) {
 	}
 	*r = Record{Key: in.bytes(), Value: in.bytes(), Time: t, Offset: info.BaseOffset + int64(index)}
 	headers := in.length(0, 2)
-	if s.bounded && headers > MaxHeaders {
-		s.fail(tooManyHeaders)
-		return
+	if s.dropped != nil && headers > MaxHeaders {
+		*s.dropped, keep = true, false
 	}
 	if keep && headers > 0 {
 		r.Headers = make([]Header, headers)

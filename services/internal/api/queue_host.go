@@ -101,6 +101,10 @@ func (h *queueHost) decode(id meta.ShardID, e *entry.Entry, from meta.Offset, sp
 	}
 	at := e.Offset
 	for r, err := range all(e.Payload) {
+		dropped := errors.Is(err, batch.ErrTooManyHeaders)
+		if dropped {
+			err = nil
+		}
 		if err != nil || *space <= 0 {
 			return at, err
 		}
@@ -108,7 +112,7 @@ func (h *queueHost) decode(id meta.ShardID, e *entry.Entry, from meta.Offset, sp
 			if r.Offset = int64(at); compressed {
 				detach(&r)
 			}
-			record := queue.Record{Record: r, Shard: id.Shard, AppendTime: e.Time}
+			record := queue.Record{Record: r, Shard: id.Shard, AppendTime: e.Time, HeadersDropped: dropped}
 			*records, *space = append(*records, record), *space-record.Size()
 		}
 		at++

@@ -100,6 +100,10 @@ func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (*page, me
 			continue
 		}
 		r := m.lease(now)
+		if letter.HeadersDropped {
+			m.settle(now, r, &Settlement{Action: Reject, Reason: "the record has too many headers to be delivered; its dead letter has none"})
+			continue
+		}
 		r.Incarnation, r.Shard, r.Redriven = l.queue.Incarnation, l.id.Shard, l.id.Stream.Internal()
 		*out = append(*out, Delivery{Record: letter.Record, Receipt: r, Lease: settingsOf(m.settings).Lease})
 		*space -= letter.Size()

@@ -95,6 +95,9 @@ type Record struct {
 	batch.Record
 	Shard      uint32
 	AppendTime meta.Micros
+	// HeadersDropped says that the record has too many headers to be decoded. It is not delivered,
+	// and becomes a dead letter without them.
+	HeadersDropped bool
 }
 
 // Size returns about how much memory the record takes.
