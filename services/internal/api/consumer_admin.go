@@ -140,6 +140,13 @@ func (s Consumers) Delete(ctx context.Context, p access.Principal, r GroupRef) (
 			positions++
 		}
 	}
+	for _, t := range sel.targets { // Dead letters go first, so that a repeated call still finds their queue.
+		if slices.ContainsFunc(shards, func(p Progress) bool { return p.Queue && p.Stream == t.Name.String() }) {
+			if err := s.deleteDeadLetters(ctx, t.Name, t.Incarnation, sel.name.Group); err != nil {
+				return 0, OutcomeUnknown(err)
+			}
+		}
+	}
 	// A shard without a position may still hold a stamp. One that holds neither stays asleep.
 	_, err = inParallel(len(shards), func(i int) ([]Position, error) {
 		return Groups(s).CommitPositions(withForwarding(ctx), p, CommitRequest{

@@ -215,9 +215,14 @@ func (h *queueHost) DeadLetters(ctx context.Context, q queue.Ref, create bool) (
 }
 
 func (h *queueHost) DeleteDeadLetters(ctx context.Context, q queue.Ref) error {
-	ctx, cancel := context.WithTimeout(ctx, h.opts.Throttle)
+	return h.deleteDeadLetters(ctx, q.Stream, q.Incarnation, q.Group)
+}
+
+// deleteDeadLetters deletes the internal stream of a queue, if it has one.
+func (c *core) deleteDeadLetters(ctx context.Context, source meta.StreamName, incarnation meta.Incarnation, group string) error {
+	ctx, cancel := context.WithTimeout(ctx, c.opts.Throttle)
 	defer cancel()
-	_, _, err := h.broker.Delete(ctx, meta.DeadLetterStream(q.Stream, q.Incarnation, q.Group), 0)
+	_, _, err := c.broker.Delete(ctx, meta.DeadLetterStream(source, incarnation, group), 0)
 	if errors.Is(err, meta.ErrNotFound) {
 		return nil
 	}
