@@ -54,6 +54,7 @@ func (s *queueShard) State(group string) (queue.State, <-chan struct{}, error) {
 	}
 	v := s.durable.View()
 	st := queue.State{Term: queue.Term{Lineage: s.durable.Lineage(), Epoch: v.LastEpoch}, Start: v.StartOffset, Tail: v.Committed}
+	st.Crowded = s.durable.GroupsCrowded()
 	for _, st.Position = range s.durable.Positions(group) {
 		if q := st.Position.Queue; q != nil {
 			st.Generation = q.Generation

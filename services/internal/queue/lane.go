@@ -67,6 +67,7 @@ func (l *lane) refresh() (State, <-chan struct{}, error) {
 		return st, nil, l.err
 	}
 	l.machine.trim(st.Start)
+	l.machine.crowded = st.Crowded
 	if removed := st.Position.Queue.Removed; removed > l.removed {
 		l.service.metrics.removed.Add(float64(removed - l.removed))
 		l.service.log.Warn("records were trimmed before a queue finished them; raise the stream's retention or add workers",

@@ -20,6 +20,10 @@ const never = meta.Micros(math.MaxInt64)
 // are repeated.
 const remembered = 1 << 14
 
+// crowdedLimit is the limit on unfinished records in a shard that has little space left for the state
+// of its groups. A shard without space refuses whole entries, and so also acknowledgements.
+const crowdedLimit = 100
+
 type slotState uint8
 
 // The states of an unfinished record. See the package's documentation.
@@ -64,6 +68,7 @@ type machine struct {
 	term     Term
 	settings entry.QueueSettings
 	start    meta.Offset // The shard's start offset.
+	crowded  bool        // See [State.Crowded].
 
 	cursor meta.Offset   // Each record below the cursor is finished or has a slot.
 	ahead  []entry.Range // What earlier terms have stored of the records from the cursor on.
@@ -135,7 +140,12 @@ func (m *machine) peek(now meta.Micros, tail meta.Offset) (meta.Offset, bool) {
 
 // full reports whether the limit on unfinished records stops the delivery of new ones.
 func (m *machine) full() bool {
-	return len(m.slots) >= int(m.settings.MaxUnfinished) && !m.mutations.noBound
+	limit := int(m.settings.MaxUnfinished)
+	// The records that earlier terms have stored take space already, and finishing them frees it.
+	if last := len(m.ahead) - 1; m.crowded && (last < 0 || m.ahead[last].Next <= m.cursor) {
+		limit = min(limit, crowdedLimit)
+	}
+	return len(m.slots) >= limit && !m.mutations.noBound
 }
 
 // open gives the record at the cursor a slot.

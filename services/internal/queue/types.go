@@ -151,6 +151,7 @@ type State struct {
 	Term
 	Position    replica.Position // The zero value if the group has no position.
 	Start, Tail meta.Offset
+	Crowded     bool // The shard has little space left for the state of its groups.
 }
 
 // Shard is a shard that this broker leads. It does not hibernate until it is closed.

@@ -161,6 +161,13 @@ func (r *Replica) admit(held, want *Position) error {
 	return nil
 }
 
+// GroupsCrowded reports whether the groups have used three quarters of the space that the default
+// limits give them.
+func (d *Durable) GroupsCrowded() bool {
+	limit := min(defaultGroups, max(groupReserve, defaultTableHard+groupReserve-d.producerBytes()))
+	return d.state.table.groupBytes > limit/4*3
+}
+
 // groupsAtEnd returns the most groups, and the most bytes of them, that the table has while the
 // pending entries are being committed.
 func (d *Durable) groupsAtEnd() (groups, bytes int) {
