@@ -442,7 +442,7 @@ func TestWorkersShareJobsThroughAnyBroker(t *testing.T) {
 			workers.Go(func() {
 				err := q.Work(w.ctx, func(ctx context.Context, j *sdk.Job) error {
 					time.Sleep(100 * time.Millisecond)
-					if j.Offset == 7 {
+					if string(j.Value) == "0-7" { // A slow job in each shard could occupy all handlers of one worker.
 						time.Sleep(20 * time.Second) // Ten leases.
 					}
 					mu.Lock()
