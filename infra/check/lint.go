@@ -59,6 +59,10 @@ func lintSince(linter, commit string) (wrong string) {
 	for r, dirs := range runs {
 		run := exec.Command(linter, append([]string{"run", "--no-config", "--default=standard", "--new-from-rev=" + commit, "--build-tags=" + r.tags,
 			"--max-issues-per-linter=0", "--max-same-issues=0", "--allow-serial-runners"}, slices.Sorted(maps.Keys(dirs))...)...)
+		if r.goos == "windows" {
+			// Only the client commands build there. Tests do not, and helpers of the server look unused.
+			run.Args = append(run.Args, "--tests=false", "--disable=unused")
+		}
 		run.Dir = r.module
 		run.Env = slices.Concat(run.Environ(), withoutRenames(), []string{"GOOS=" + r.goos, "GOARCH=" + r.goarch})
 		if out, err := run.CombinedOutput(); err != nil {

@@ -138,18 +138,18 @@ func (who *identity) allows(a Action) bool {
 // deny returns the error for an action that is not allowed. It depends only on the request and
 // the credential, so it reveals nothing about what exists.
 func (a *Authority) deny(who *identity, action Action) error {
-	switch {
-	case action.Verb == Peer:
+	switch action.Verb {
+	case Peer:
 		return a.denied("%s is not allowed to make this call: only brokers are", who)
-	case action.Verb == Recover:
+	case Recover:
 		return a.denied("%s cannot replace the root token: run \"varve token root --data DIR\" on a broker's machine", who)
-	case action.Verb == Self:
+	case Self:
 		return a.denied("%s is not a token: use a token for this call", who)
-	case action.Verb == Describe:
+	case Describe:
 		return a.denied("%s has no scope that includes %s: use a token that has one", who, action.target())
-	case action.Verb == Tokens:
+	case Tokens:
 		return a.denied("%s is not allowed to manage tokens: use a token with the verb tokens", who)
-	case action.Verb == Cluster:
+	case Cluster:
 		action = Action{Verb: Cluster}
 	}
 	return a.denied("%s is not allowed to do this: use a token with the scope %s:%s", who, action.Verb, action.target())

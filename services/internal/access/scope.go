@@ -133,7 +133,10 @@ func parseScope(text string) (s scope, err error) {
 
 // allVerbs returns the verbs that can apply to a target.
 func allVerbs(t Target) verbSet {
-	all := verbSet(1<<len(grantable()) - 1)
+	var all verbSet
+	for _, v := range grantable() {
+		all |= v.bit()
+	}
 	if t.Extent != Everything {
 		all &^= Cluster.bit()
 	}
