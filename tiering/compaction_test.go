@@ -193,3 +193,32 @@ func TestCompactionMatchesItsGoldenFiles(t *testing.T) {
 		want.Segment, want.Inputs = nil, nil
 	}
 }
+
+// A snapshot's manifest shares index objects with the newest manifest, and with the one before it.
+func TestFsckFollowsTheIndexObjectsOfASnapshot(t *testing.T) {
+	w := newWorld(t)
+	w.width = 2
+	refs := w.segmentsOf(7)
+	pins := []Pin{{w.shard, w.manifest.ID()}}
+	snap := &Snapshot{ID: meta.SnapshotID{Generation: 1, Number: 1}, Cluster: cluster}
+	if err := cmp.Or(w.s.PutPart(t.Context(), snap, []byte("rows, sum!"), "a/a/"), w.s.PutSnapshot(t.Context(), snap)); err != nil {
+		t.Fatal(err)
+	}
+	w.compact(refs[:2], 1)
+	o := w.objects()
+	check := func() *FsckReport {
+		t.Helper()
+		report, err := Fsck(t.Context(), o, FsckOptions{Dir: t.TempDir(), Pins: func([]byte) ([]Pin, error) { return pins, nil }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return report
+	}
+	if r := check(); len(r.Findings) > 0 || slices.Contains(r.Loose, refs[0].Key) {
+		t.Errorf("fsck found %v and the unused objects %q, want no fault and nothing of the snapshot", r.Findings, r.Loose)
+	}
+	delete(o, refs[0].Key)
+	if r := check(); len(r.Findings) != 1 || r.Findings[0].Fault != FaultMissing || r.Findings[0].Key != refs[0].Key {
+		t.Errorf("fsck found %v, want only that the snapshot's segment %s is missing", r.Findings, refs[0].Key)
+	}
+}

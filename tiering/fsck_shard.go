@@ -24,6 +24,8 @@ type look struct {
 	named   map[string]bool  // by the newest two manifests, those of snapshots, or one of these
 	checked map[string]bool  // manifests of which all that they name was looked at
 
+	indexes map[string]*indexObject // those that were read; nil for a damaged one
+
 	found     []Finding
 	blind     bool // a list could not be read: what nothing names may be named there
 	segments  int
@@ -185,29 +187,18 @@ func (l *look) manifest(ctx context.Context, m *Manifest, refs []meta.SegmentRef
 func (l *look) lists(ctx context.Context, m *Manifest, older []IndexRef) (out []meta.SegmentRef, err error) {
 	for i := range older {
 		r := &older[i]
-		if l.named[r.Key] {
-			continue // by the manifest after this one
+		x, read := l.indexes[r.Key] // Manifests share index objects.
+		if !read {
+			if x, err = l.index(ctx, m, r); err != nil {
+				return nil, err
+			}
+			if l.indexes == nil {
+				l.indexes = map[string]*indexObject{}
+			}
+			l.indexes[r.Key], l.named[r.Key] = x, true
 		}
-		l.named[r.Key] = true
-		b, err := l.load(ctx, r.Key)
-		if errors.Is(err, bucket.ErrNotExist) {
+		if x == nil {
 			l.blind = true
-			l.fault(FaultMissing, r.Key, "%s references it", m.Key())
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		x, err := decodeIndexObject(b)
-		switch {
-		case int64(len(b)) != r.Size || crc.Sum(b) != r.CRC:
-			err = fmt.Errorf("checksum mismatch: got %d bytes with checksum %08x, but %s records %d bytes with checksum %08x", len(b), crc.Sum(b), m.Key(), r.Size, r.CRC)
-		case err == nil && (x.Shard != m.Shard || x.Depth != r.Depth):
-			err = fmt.Errorf("it belongs to shard %s and has depth %d", x.Shard, x.Depth)
-		}
-		if err != nil {
-			l.blind = true
-			l.fault(FaultCorrupt, r.Key, "%v", err)
 			continue
 		}
 		below, err := l.lists(ctx, m, x.Indexes)
@@ -217,6 +208,30 @@ func (l *look) lists(ctx context.Context, m *Manifest, older []IndexRef) (out []
 		out = append(append(out, below...), x.Segments...)
 	}
 	return out, nil
+}
+
+// index reads an index object. If that is missing or damaged, it records the fault and returns nil.
+func (l *look) index(ctx context.Context, m *Manifest, r *IndexRef) (*indexObject, error) {
+	b, err := l.load(ctx, r.Key)
+	if errors.Is(err, bucket.ErrNotExist) {
+		l.fault(FaultMissing, r.Key, "%s references it", m.Key())
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	x, err := decodeIndexObject(b)
+	switch {
+	case int64(len(b)) != r.Size || crc.Sum(b) != r.CRC:
+		err = fmt.Errorf("checksum mismatch: got %d bytes with checksum %08x, but %s records %d bytes with checksum %08x", len(b), crc.Sum(b), m.Key(), r.Size, r.CRC)
+	case err == nil && (x.Shard != m.Shard || x.Depth != r.Depth):
+		err = fmt.Errorf("it belongs to shard %s and has depth %d", x.Shard, x.Depth)
+	}
+	if err != nil {
+		l.fault(FaultCorrupt, r.Key, "%v", err)
+		return nil, nil
+	}
+	return x, nil
 }
 
 // segment checks one segment to its last byte, or its size alone.
