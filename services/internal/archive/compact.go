@@ -46,6 +46,7 @@ type compactState struct {
 	// Records with append times in the future are as old as the observation of that.
 	future futureStamps
 	old    meta.Offset // The records below it are older than the lag by observation.
+	awake  moment      // Until then the shard does not hibernate, which would lose the observation.
 }
 
 // compactQueue holds the shards that wait for a compactor.
@@ -107,6 +108,9 @@ func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering
 	job.Plan = compaction.NewPlan(m, segments, job.Policy, now, old)
 	if at := now + meta.Micros(again.Microseconds()) + 1; again > 0 && at < job.Plan.Due {
 		job.Plan.Due = at
+		t.mu.Lock()
+		c.awake = t.a.clock.now() + moment(again)
+		t.mu.Unlock()
 	}
 	return m, job, nil
 }
@@ -263,6 +267,14 @@ func (t *Tracker) compactionEnded(err error) {
 		a.opts.Logger.Warn("compaction failed; the older records stay until it succeeds", "shard", id.String(), "error", err, "again in", delay)
 		t.expireAfter(delay)
 	}
+}
+
+// observing reports whether the shard waits for records with append times in the future to become
+// older than the lag.
+func (t *Tracker) observing() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.compact != nil && t.a.clock.now() < t.compact.awake
 }
 
 // TrailingGap returns the [tiering.Manifest.TrailingGap] of the cached manifest.

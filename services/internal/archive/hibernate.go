@@ -65,6 +65,9 @@ func (r *round) hibernate(ctx context.Context) error {
 	}
 	// The flag keeps merges from starting. Nothing would delete the output of such a merge.
 	defer r.t.setFlags(flagRetire, false)
+	if r.t.observing() {
+		return nil
+	}
 	tail := r.shard.Status().Next
 	for left := r.backlog(); left > 0; {
 		if err := r.archive(ctx); err != nil {

@@ -159,3 +159,22 @@ func TestAClockJumpCompactsNothing(t *testing.T) {
 		}
 	})
 }
+
+// Rows: K5
+func TestAnIdleShardWithAppendTimesInTheFutureIsCompacted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := &skewedClock{}
+		c := servicetest.StartCluster(t, 1, servicetest.Options{Sleep: 10 * time.Second, Purge: 10 * time.Second, Now: clock.now})
+		id := c.Nodes[0].CreateWith("a/b", compactAfterAMinute)
+		clock.set(12 * month)
+		sendKeyed(t, c, id, 1, "a1", "a2")
+		clock.set(0)
+		time.Sleep(30 * time.Minute)
+		if row := state(t, c.Nodes[0], id); row.State != catalog.ShardHibernating || row.NextExpiry != 0 {
+			t.Errorf("the shard is %v and wakes at %d, want it to hibernate for good", row.State, row.NextExpiry)
+		}
+		if got := survivors(t, c, id); !slices.Equal(got, []string{"a2"}) {
+			t.Errorf("values = %q, want the last", got)
+		}
+	})
+}
