@@ -93,33 +93,39 @@ func (r *reader) rewind(ctx context.Context, e *endpoint) error {
 	at := t.GetTail()
 	since := r.o.clock.began.Add(clockOffset(info.ResponseHeader().Get("Date"), sent, time.Now()) + time.Microsecond)
 	if last := t.GetLastAppendTime(); at > t.GetStartOffset() && (last == nil || !last.AsTime().Before(since)) {
-		found, err := r.offsetAt(ctx, e, since)
+		found, err := r.startOf(ctx, e, &varvev1.ReadRequest{Start: &varvev1.ReadRequest_Time{Time: timestamppb.New(since)}})
 		if err != nil {
 			return err
 		}
-		at = min(at, found)
+		at = min(at, found.GetNextOffset())
 	}
-	if n := r.o.last; n != nil {
+	if n := r.o.last; n != nil && r.gaps && *n < at {
+		// Only the server can count records across gaps. Those that arrive meanwhile move its answer.
+		found, err := r.startOf(ctx, e, &varvev1.ReadRequest{Start: &varvev1.ReadRequest_BeforeTail{BeforeTail: *n + t.GetTail() - at}})
+		if err != nil {
+			return err
+		}
+		arrived := max(found.GetTail(), t.GetTail()) - t.GetTail()
+		at = min(at-*n, found.GetNextOffset()-min(found.GetNextOffset(), arrived))
+	} else if n != nil {
 		at -= min(at, *n)
 	}
 	r.late = false
 	return r.bind(&varvev1.ReadResponse{Incarnation: t.GetIncarnation(), Lineage: t.GetLineage(), Shards: t.GetShards()}, max(at, t.GetStartOffset()))
 }
 
-// offsetAt returns the offset of the first record that was appended at or after a time.
-func (r *reader) offsetAt(ctx context.Context, e *endpoint, t time.Time) (uint64, error) {
-	stream, err := e.scans.ReadSession(ctx, &varvev1.ReadSessionRequest{Read: &varvev1.ReadRequest{
-		Stream: fullName(r.o.stream), Incarnation: &r.incarnation, Shard: r.shard, MaxRecords: proto.Uint64(0),
-		Start: &varvev1.ReadRequest_Time{Time: timestamppb.New(t)},
-	}, Heartbeat: durationpb.New(r.heartbeat())})
+// startOf returns the first page of a read of the reader's shard, which says where that read begins.
+func (r *reader) startOf(ctx context.Context, e *endpoint, q *varvev1.ReadRequest) (*varvev1.ReadResponse, error) {
+	q.Stream, q.Incarnation, q.Shard, q.MaxRecords = fullName(r.o.stream), &r.incarnation, r.shard, proto.Uint64(0)
+	stream, err := e.scans.ReadSession(ctx, &varvev1.ReadSessionRequest{Read: q, Heartbeat: durationpb.New(r.heartbeat())})
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	defer func() { _ = stream.Close() }()
 	if !stream.Receive() {
-		return 0, errors.Join(errNoFirstPage, stream.Err())
+		return nil, errors.Join(errNoFirstPage, stream.Err())
 	}
-	return stream.Msg().GetPage().GetNextOffset(), nil
+	return stream.Msg().GetPage(), nil
 }
 
 // clockOffset is how far a server's clock is ahead of ours, by the Date header of a response.

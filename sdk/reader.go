@@ -41,6 +41,7 @@ type reader struct {
 	count       uint64 // records so far
 	bytes       uint64 // of batches so far
 	late        bool   // it opened late, and has yet to find where the tail was before
+	gaps        bool   // the shard that opened late may have gaps
 	record      Record // that each gets
 	direct      direct
 	heard       time.Time // when the server last answered
@@ -227,7 +228,7 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 	}
 	if !r.resolved {
 		if r.openedLate(p) {
-			r.late, r.incarnation = true, p.GetIncarnation()
+			r.late, r.gaps, r.incarnation = true, p.GetGaps(), p.GetIncarnation()
 			return false, nil
 		}
 		if err := r.bind(p, r.firstOf(p)); err != nil {

@@ -265,11 +265,16 @@ func (r *recordReader) readStream(ctx context.Context) error {
 	if r.until != nil && r.until.Kind == unit.FromEnd {
 		asking, cancel := r.bounded(ctx)
 		defer cancel()
-		tail, err := r.client.CheckTail(asking, sdk.Shard{Stream: r.name, Number: uint32(max(r.flags.shard, 0))})
+		shard := sdk.Shard{Stream: r.name, Number: uint32(max(r.flags.shard, 0))}
+		tail, err := r.client.CheckTail(asking, shard)
 		if err != nil {
 			return err
 		}
-		r.until = &unit.Position{Kind: unit.AtOffset, N: tail.Next - min(tail.Next, r.until.N)}
+		end, err := offsetOfLast(asking, r.client, shard, tail, r.until.N)
+		if err != nil {
+			return err
+		}
+		r.until = &unit.Position{Kind: unit.AtOffset, N: end}
 	}
 	if r.flags.group != "" {
 		return r.consume(ctx)

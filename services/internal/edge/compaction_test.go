@@ -3,6 +3,7 @@ package edge_test
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -258,5 +259,23 @@ func TestASnapshotKeepsItsViewOfACompactedStream(t *testing.T) {
 			time.Sleep(10 * time.Minute)
 			c.same(name+" after its own compaction", c.offsets(name), 1, 4)
 		}
+	})
+}
+
+// Rows: K3
+func TestAReadThatOpensLateCountsTheLastRecordsAcrossGaps(t *testing.T) {
+	withCompacted(t, servicetest.Options{}, func(t *testing.T, c compacted) {
+		c.withGaps()
+		var err error
+		c.sdk, err = sdk.Dial(c.url, sdk.Options{DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+			select {
+			case <-time.After(600 * time.Millisecond):
+			case <-ctx.Done():
+			}
+			return c.dial(ctx, network, address)
+		}})
+		c.must(err)
+		defer func() { _ = c.sdk.Close() }()
+		c.same("the last three", c.offsetsFrom("a/b", sdk.FromLast(3)), 3, 5, 8)
 	})
 }
