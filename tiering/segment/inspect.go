@@ -147,7 +147,7 @@ func (rep *Report) WriteTo(out io.Writer) (int64, error) {
 	fmt.Fprintf(w, "shard\t%s\nlineage\t%s\nwritten in epoch\t%d\nformat level\t%d\nbytes\t%d\n", x.Shard, meta.Hex(x.Lineage), x.Epoch, x.Level, x.Size)
 	fmt.Fprintf(w, "LSN\t%d to %d\noffset\t%d to %d (%d records)\n", x.FirstLSN, x.NextLSN-1, x.FirstOffset, x.NextOffset-1, rep.Records)
 	if x.Compaction != nil {
-		fmt.Fprintf(w, "compacted\t%d records removed\n", uint64(x.NextOffset-x.FirstOffset)-x.Records)
+		_, _ = fmt.Fprintf(w, "compacted\t%d records removed\n", uint64(x.NextOffset-x.FirstOffset)-x.Records)
 	}
 	fmt.Fprintf(w, "append time\t%s to %s\nepochs\t%d to %d\nstate\t%d bytes\n", x.FirstTime.Time(), x.LastTime.Time(), x.FirstEpoch, x.LastEpoch, x.StateLen)
 	fmt.Fprintf(w, "\nblock\tat\tbytes\tcrc\tentries\tfirst LSN\tfirst offset\tfirst append time\n")

@@ -120,6 +120,8 @@ func (g *Gate) check(t *Tracker) (_ *meta.Throttled, cause string) {
 	why := ""
 	switch {
 	case tail < capacity/64 && g.recovering(s.round.failedAt):
+	case tail < capacity/64 && stalled && !failing && !g.acceptedSince(moment(s.round.task.yieldedAt.Load())):
+		signal(g.probeUp) // This may be the beginning of an outage.
 	case failing && s.round.err != nil:
 		cause, why = "unarchivable", fmt.Sprintf("shard %d cannot be archived and has used its share of the log: %v", shard, s.round.err)
 	case failing, stalled && (level == logCritical || tail >= capacity/64):
@@ -218,6 +220,9 @@ func (g *Gate) accepting() bool {
 	at := moment(g.acceptedAt.Load())
 	return at != 0 && at.age(g.a.clock.now()) < probeEvery
 }
+
+// acceptedSince reports whether the bucket has accepted a write after a moment other than 0.
+func (g *Gate) acceptedSince(at moment) bool { return at != 0 && moment(g.acceptedAt.Load()) > at }
 
 // bucketAccepted notes a successful write, which ends an outage.
 func (g *Gate) bucketAccepted() {

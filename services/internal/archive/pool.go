@@ -51,8 +51,9 @@ type uploadTask struct {
 	overdue  func(idle time.Duration) // Called during a long stall; may be nil.
 	yielded  func()                   // Called when the task stalls or ends; may be nil.
 
-	progress atomic.Uint64
-	stalled  atomic.Bool
+	progress  atomic.Uint64
+	stalled   atomic.Bool
+	yieldedAt atomic.Int64 // the moment at which yielded was last called, for the gate
 
 	// The pool's lock guards the rest.
 	index      int // in the queue, or -1

@@ -41,7 +41,11 @@ func (t *Tracker) submitRound(now moment, tail int64, urgent bool) bool {
 		t.round = &roundState{}
 	}
 	failures := t.round.failures
-	task := &uploadTask{lane: laneSmall, rank: now, failures: failures, yielded: t.a.gate.reconsider}
+	task := &uploadTask{lane: laneSmall, rank: now, failures: failures}
+	task.yielded = func() {
+		task.yieldedAt.Store(int64(t.a.clock.now()))
+		t.a.gate.reconsider()
+	}
 	task.run = newRound(t, task).run
 	task.overdue = func(idle time.Duration) { t.roundOverdue(task, idle) }
 	switch {

@@ -193,6 +193,28 @@ func TestSmallStreamIsNotThrottledAfterAnOutage(t *testing.T) {
 	})
 }
 
+// It takes seconds to tell an outage from a stream whose own uploads hang. A stream that uses
+// little of the log is not throttled meanwhile.
+func TestSmallStreamIsNotThrottledWhenAnOutageBegins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := servicetest.Start(t, servicetest.Options{FileSize: 256 << 10, Budget: 4 << 20})
+		large, slow := n.Create("logs/large"), n.Create("logs/slow")
+		n.Archive(slow, "before")
+		n.Faults.Inject(fault.Fault{Op: fault.Put, Times: -1, Delay: time.Hour})
+		if err := appendWithin(n, slow, replica.Archive, 100*time.Millisecond, "first"); err == nil {
+			t.Fatal("a record was archived during the outage")
+		}
+		for appendWithin(n, large, replica.Quorum, 10*time.Millisecond, strings.Repeat("x", 16<<10)) == nil {
+		}
+		for i := range 50 {
+			if err := appendWithin(n, slow, replica.Quorum, 50*time.Millisecond, "more"); err != nil {
+				t.Fatalf("append %d in the outage: %v", i, err)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
+}
+
 // A session has no deadline. Its producer must still hear the reason before it gives up.
 func TestIdempotentSessionHearsWhyItIsThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
