@@ -16,7 +16,10 @@ import (
 // This file has both ends of QueuePeerService.
 
 func (s *queueService) CallQueueShard(ctx context.Context, r *varvev1.CallQueueShardRequest) (*varvev1.CallQueueShardResponse, error) {
-	name, _ := meta.ParseStreamName(r.GetStream()) // The catalog has no shard with an invalid name.
+	name, err := meta.ParseStreamName(r.GetStream())
+	if err != nil {
+		name = meta.StreamName{} // The call is authorized first, and then finds no shard.
+	}
 	c := api.QueueCall{
 		Op: api.QueueOp(r.GetOp()), Shard: meta.ShardID{Stream: name, Incarnation: meta.Incarnation(r.GetIncarnation()), Shard: r.GetShard()},
 		Settings: queueSettingsIn(r.GetSettings()), Wait: r.GetWait().AsDuration(), Limit: int(r.GetLimit()),

@@ -259,11 +259,10 @@ func refused(t testing.TB, err error, want varvev1.Reason) *varvev1.ErrorDetail 
 	return d
 }
 
-var codec batch.Codec
-
 func encode(t testing.TB, c batch.Compression, records ...batch.Record) []byte {
 	t.Helper()
-	b, err := codec.Encode(records, c, batch.NoProducer())
+	// A shared codec's compressor would belong to the synctest bubble that used it first.
+	b, err := new(batch.Codec).Encode(records, c, batch.NoProducer())
 	if err != nil {
 		t.Fatal(err)
 	}
