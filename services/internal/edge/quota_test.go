@@ -227,6 +227,7 @@ func TestEveryWayToReadKeepsTheRate(t *testing.T) {
 				for _, v := range paddedNumbers(20, 50<<10) {
 					w.archive("a/b", v)
 				}
+				time.Sleep(30 * time.Second) // A merge would replace segments that were located before it.
 				began := time.Now()
 				read(t, w, client)
 				if u := usageOf(t, client, "bytes_out"); u.GetTotal() < 10*rate || time.Since(began) < 7*time.Second || time.Since(began) > 20*time.Second {
