@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,9 +19,9 @@ import (
 func TestSnapshotsOnSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, control.Options{})
-		fail := 0
+		var fail atomic.Int32
 		take := func(ctx context.Context, scheduled bool) error {
-			if fail--; fail == 0 {
+			if fail.Add(-1) == 0 {
 				return meta.Errorf(meta.ErrUnavailable, "the bucket is away")
 			}
 			row, err := w.cat.BeginSnapshot(ctx, "b1", 7, scheduled)
@@ -63,7 +64,7 @@ func TestSnapshotsOnSchedule(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(100 * time.Minute)
-		fail = 1 // and then the controller goes
+		fail.Store(1) // and then the controller goes
 		nodes[slices.IndexFunc(nodes, func(n *node) bool { id, _ := w.cat.Controller(t.Context()); return n.row.ID == id })].stop()
 		time.Sleep(23 * time.Minute)
 		n, others, last := rows()
