@@ -28,6 +28,9 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 )
 
+// segmentSize guards etcd's global wal.SegmentSizeBytes while members of one process start together.
+var segmentSize sync.Mutex
+
 // Store is the catalog's store on an embedded etcd member, or on ones elsewhere.
 type Store struct {
 	opt    Options
@@ -83,9 +86,11 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 			return nil, damaged(opt.Dir, err)
 		}
 	}
+	segmentSize.Lock()
 	if opt.SegmentBytes != 0 && wal.SegmentSizeBytes != opt.SegmentBytes {
 		wal.SegmentSizeBytes = opt.SegmentBytes
 	}
+	segmentSize.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, opt.StartTimeout)
 	defer cancel()
 	f := &failure{done: make(chan struct{})}

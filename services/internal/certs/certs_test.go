@@ -1,7 +1,6 @@
 package certs
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -144,19 +143,22 @@ func TestReloadFollowsLinksAndKeepsTheLastGoodFiles(t *testing.T) {
 		for _, name := range []string{CAFile, CertFile, KeyFile} {
 			check(t, os.Symlink(filepath.Join("..data", name), filepath.Join(dir, name)))
 		}
-		var log bytes.Buffer
+		log, err := os.Create(filepath.Join(a.dir, "log")) // Unlike a buffer, a file can be read while it is written.
+		check(t, err)
+		defer func() { check(t, log.Close()) }()
 		s := load(t, Options{
-			Dir: dir, Broker: "a", Cert: filepath.Join(dir, CertFile), Key: filepath.Join(dir, KeyFile), Logger: slog.New(slog.NewTextHandler(&log, nil)),
+			Dir: dir, Broker: "a", Cert: filepath.Join(dir, CertFile), Key: filepath.Join(dir, KeyFile), Logger: slog.New(slog.NewTextHandler(log, nil)),
 		})
 		check(t, prometheus.NewPedanticRegistry().Register(s))
 		go func() { _ = s.Run(t.Context()) }()
 		first, oldKey := s.ClientFacing(), read(t, dir, KeyFile)
 
-		_, err := a.Renew(nil, 500*time.Hour)
+		_, err = a.Renew(nil, 500*time.Hour)
 		check(t, err)
 		publish("..2", oldKey)
-		if !s.ClientFacing().Equal(first) || strings.Count(log.String(), "cannot reload") != 2 || !strings.Contains(log.String(), "expires soon") {
-			t.Errorf("want the old certificate, and one report for each of the two mismatched pairs; log:\n%s", &log)
+		logged := string(read(t, a.dir, "log"))
+		if !s.ClientFacing().Equal(first) || strings.Count(logged, "cannot reload") != 2 || !strings.Contains(logged, "expires soon") {
+			t.Errorf("want the old certificate, and one report for each of the two mismatched pairs; log:\n%s", logged)
 		}
 		publish("..3", nil)
 		for _, e := range s.Expiries() {
