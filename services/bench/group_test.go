@@ -57,7 +57,7 @@ func timeRecords[R any](b *testing.B, n int, records func(func(R, error) bool)) 
 
 // BenchmarkGroupPause is the row group-pause: the longest time without a record in a shard that
 // stays with its member while another member joins and leaves, against the longest in an equally
-// long time in which nobody does. Every shard gets a record each millisecond.
+// long time in which no member does. Every shard gets a record each millisecond.
 func BenchmarkGroupPause(b *testing.B) {
 	const stream, shards, rounds, window = "bench/pause", 4, 21, 300 * time.Millisecond
 	p := startServer(b, b.TempDir(), nil)

@@ -120,6 +120,7 @@ func (g *Gate) check(t *Tracker) (_ *meta.Throttled, cause string) {
 	why := ""
 	switch {
 	case tail < capacity/64 && g.recovering(s.round.failedAt):
+		// The outage explains the failure, so the append may pass.
 	case tail < capacity/64 && stalled && !failing && !g.acceptedSince(moment(s.round.task.yieldedAt.Load())):
 		signal(g.probeUp) // This may be the beginning of an outage.
 	case failing && s.round.err != nil:

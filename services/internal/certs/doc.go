@@ -3,7 +3,7 @@
 //
 // A certificate names a broker with the URI varve://broker/NAME. It may name several, or all with
 // varve://broker/*. Between brokers only the CA and this name are checked, never a host or an IP
-// address. A certificate without such a URI is not a broker's, whoever issued it.
+// address. A certificate without such a URI is not a broker's, regardless of its issuer.
 //
 // Clients and brokers share one port. A broker offers an extra ALPN protocol in its handshake. The
 // server then presents its broker certificate and demands one. Other callers get the public

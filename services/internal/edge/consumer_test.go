@@ -312,7 +312,7 @@ func TestMemberThatDoesNotReleaseIsRemoved(t *testing.T) {
 		c.addJobs(c.createJobs("jobs", 2), 5)
 		client, resume := c.dial(allBrokers), make(chan struct{})
 		stuck := startWorker(t, client, "n/jobs", sdk.GroupOptions{ReleaseTimeout: time.Minute}, func(*worker, sdk.GroupRecord) { <-resume })
-		time.Sleep(10 * time.Minute) // A slow record alone removes nobody.
+		time.Sleep(10 * time.Minute) // A slow record alone removes no member.
 		other := startWorker(t, client, "n/jobs", sdk.GroupOptions{}, nil)
 		time.Sleep(55 * time.Second)
 		wantHandled(t, 0, other)

@@ -112,7 +112,7 @@ func (p *plan) improve() bool {
 		}
 		chosen = shard
 		if slot := p.g.Streams[best].Shards[shard]; slot.Owner != p.g.Members[from].ID || slot.Next != "" {
-			break // This shard is moving anyway, so redirecting it interrupts nobody.
+			break // This shard is moving anyway, so redirecting it interrupts no member.
 		}
 	}
 	p.move(s, chosen, to)

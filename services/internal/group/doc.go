@@ -34,7 +34,7 @@
 //     after it sent its last successful heartbeat, and is never expired earlier: a heartbeat is
 //     answered only after the log has confirmed the coordinator, and a new coordinator starts
 //     every session again.
-//   - A change is durable before it is applied, so nobody hears of one that a failover could
+//   - A change is durable before it is applied, so no member learns of one that a failover could
 //     undo. Heartbeats are not stored.
 //   - The stamp of a commit is the log's lineage and the generation of the grant. Neither goes
 //     back, even if the group is deleted or the cluster is restored.

@@ -76,7 +76,7 @@ func (w *world) stored(value []byte) {
 }
 
 // checkOwners checks that the log gives a shard to each member that may be processing it. The log
-// has one owner for a shard, so no two members may. It also shows that nobody expires early.
+// has one owner for a shard, so no two members may. It also shows that no member expires early.
 func (w *world) checkOwners() {
 	for _, m := range w.members {
 		if m.lineage != w.log.lineage || !w.now.Before(m.lease) {
