@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/run"
@@ -17,9 +15,9 @@ import (
 )
 
 const (
-	// concurrentCaptures is for how many shards one call waits at a time.
-	concurrentCaptures = 16
-	// flushTimeout bounds the wait for one shard's records to be archived.
+	// concurrentCaptures is for how many shards one call waits at a time. Their small tails share packs.
+	concurrentCaptures = 500
+	// flushTimeout ends the wait when no shard's records have been archived for this long.
 	flushTimeout = 2 * time.Minute
 	// manifestTimeout bounds the read of the shard's manifest afterwards.
 	manifestTimeout = 5 * time.Second
@@ -40,18 +38,30 @@ type Captured struct {
 // Capture archives the committed records of shards that this broker leads, and returns for each
 // shard, in the order of ids, the row that names its manifest.
 func (s *Service) Capture(ctx context.Context, ids []meta.ShardID) []Captured {
+	out := make([]Captured, 0, len(ids))
+	for chunk := range slices.Chunk(ids, concurrentCaptures) {
+		out = append(out, s.captureTogether(ctx, chunk)...)
+	}
+	return out
+}
+
+// captureTogether captures all shards at once. Large tails queue for the archiver's upload slots,
+// so the timeout begins again whenever a shard is done.
+func (s *Service) captureTogether(ctx context.Context, ids []meta.ShardID) []Captured {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stalled := time.AfterFunc(flushTimeout, func() { cancel(context.DeadlineExceeded) })
+	defer stalled.Stop()
 	out := make([]Captured, len(ids))
-	var group errgroup.Group
-	group.SetLimit(concurrentCaptures)
+	var captures sync.WaitGroup
 	for i, id := range ids {
-		group.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, flushTimeout)
-			defer cancel()
-			out[i].Row, out[i].Err = s.captureShard(ctx, id)
-			return nil
+		captures.Go(func() {
+			if out[i].Row, out[i].Err = s.captureShard(ctx, id); out[i].Err == nil {
+				stalled.Reset(flushTimeout)
+			}
 		})
 	}
-	_ = group.Wait() // Each result has its own error.
+	captures.Wait()
 	return out
 }
 

@@ -39,6 +39,52 @@ func (s *Service) Pins(ctx context.Context, snapshots []catalog.SnapshotRow, nam
 	return pins, nil
 }
 
+// AllPins lists the marks that the given snapshots keep of all shards, each once. It reads every
+// part of those snapshots, and fails as [Service.Pins] does.
+func (s *Service) AllPins(ctx context.Context, snapshots []catalog.SnapshotRow) ([]tiering.Pin, error) {
+	var pins []tiering.Pin
+	seen := map[tiering.Pin]bool{}
+	for _, row := range snapshots {
+		err := s.eachShard(ctx, row.ID, func(shard *catalog.ShardRow) {
+			if pin := (tiering.Pin{Shard: shard.ID, ID: manifestID(shard.Base)}); !shard.Base.IsZero() && !seen[pin] {
+				pins, seen[pin] = append(pins, pin), true
+			}
+		})
+		if err != nil && !s.stillKept(ctx, row.ID) {
+			return nil, ErrDeleting
+		}
+		if err != nil {
+			return nil, fmt.Errorf("snapshot %s: %w", row.ID, err)
+		}
+	}
+	return pins, nil
+}
+
+// eachShard calls visit with the row of every shard in a snapshot.
+func (s *Service) eachShard(ctx context.Context, id meta.SnapshotID, visit func(*catalog.ShardRow)) error {
+	snap, err := s.descriptor(ctx, id)
+	if err != nil {
+		return err
+	}
+	for i := range snap.Parts {
+		if snap.Parts[i].First == "" {
+			continue // It holds only settings.
+		}
+		part, err := s.opts.Store.Part(ctx, snap, i)
+		if err != nil {
+			return err
+		}
+		export, err := catalog.DecodeExport(part)
+		if err != nil {
+			return fmt.Errorf("part %d: %w", i, err)
+		}
+		for j := range export.Shards {
+			visit(&export.Shards[j])
+		}
+	}
+	return nil
+}
+
 // stillKept is false only if the catalog says that a snapshot has been deleted.
 func (s *Service) stillKept(ctx context.Context, id meta.SnapshotID) bool {
 	rows, err := s.opts.Catalog.Snapshots(ctx)
@@ -47,18 +93,26 @@ func (s *Service) stillKept(ctx context.Context, id meta.SnapshotID) bool {
 
 // findStream returns a stream's rows in a snapshot. They are zero if the snapshot lacks the stream.
 func (s *Service) findStream(ctx context.Context, id meta.SnapshotID, name meta.StreamName) (found catalog.StreamShards, err error) {
-	snap := s.descriptors.get(id)
-	if snap == nil {
-		if snap, err = s.opts.Store.LoadSnapshot(ctx, id); err != nil {
-			return found, err
-		}
-		s.descriptors.put(id, snap)
+	snap, err := s.descriptor(ctx, id)
+	if err != nil {
+		return found, err
 	}
 	part, err := s.opts.Store.PartAt(ctx, snap, catalog.Place(name))
 	if err == nil && part != nil {
 		found, _, err = catalog.FindInExport(part, name)
 	}
 	return found, err
+}
+
+func (s *Service) descriptor(ctx context.Context, id meta.SnapshotID) (*tiering.Snapshot, error) {
+	if snap := s.descriptors.get(id); snap != nil {
+		return snap, nil
+	}
+	snap, err := s.opts.Store.LoadSnapshot(ctx, id)
+	if err == nil {
+		s.descriptors.put(id, snap)
+	}
+	return snap, err
 }
 
 // descriptorCache holds the descriptors that have been read. A descriptor never changes.
