@@ -98,7 +98,7 @@ func (t *Tenant) tryStore(n int64) (measured <-chan struct{}, _ error) {
 			t.startMeasurement()
 		}
 		return nil, nil
-	case s.outdated || age > s.interval():
+	case s.outdated || s.running != nil || age > s.interval():
 		if t.startMeasurement(); s.running != nil {
 			return s.running, ErrMeasuring
 		}
