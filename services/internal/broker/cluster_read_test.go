@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -74,13 +75,20 @@ func outlive(t *testing.T, cut bool) {
 			c.Peers.Heal(n.ID, old.ID)
 			c.Peers.Heal(old.ID, n.ID)
 		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
 		for at := meta.Offset(0); at < meta.Offset(len(want)); {
-			p, err := r.Read(t.Context(), at, 1<<20)
+			p, err := r.Read(ctx, at, 1<<20)
 			if err != nil {
 				t.Fatalf("after %d of %d records: %v", at, len(want), err)
 			}
-			if len(p.Entries) == 0 {
-				_ = r.Wait(t.Context(), at) // the next read says what is wrong
+			// Wait fails at once on a follower. Without the sleep, the simulated clock would stand
+			// still, and the leader would never retransmit what this replica has missed.
+			if len(p.Entries) == 0 && r.Wait(ctx, at) != nil {
+				time.Sleep(10 * time.Millisecond)
+			}
+			if ctx.Err() != nil {
+				t.Fatalf("the reader got %d of %d records in a minute", at, len(want))
 			}
 			for _, e := range p.Entries {
 				if !strings.Contains(string(e.Payload), want[e.Offset]) {
