@@ -15,6 +15,9 @@ const (
 	// FeatureQuotas allows quotas. Format level 1 neither enforces them nor reads a snapshot that
 	// holds one.
 	FeatureQuotas = "quotas"
+	// FeatureSharedObjects allows the records of many shards in one object. Format level 1 cannot
+	// read the archive marks of such shards, and would restore them without those records.
+	FeatureSharedObjects = "shared-objects"
 	// FeatureVersionedPeers makes brokers refuse peers that speak only the first, unversioned
 	// peer protocol.
 	FeatureVersionedPeers = "versioned-peers"
@@ -33,5 +36,6 @@ func KnownFeatures() map[string]uint16 {
 		FeatureVersionedPeers:  2,
 		FeatureWideNames:       2,
 		FeatureGroupState:      2,
+		FeatureSharedObjects:   2,
 	}
 }

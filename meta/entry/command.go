@@ -46,6 +46,7 @@ type TrimPayload struct{ Start meta.Offset }
 //	  1  segment
 //	  2  segment | u32 count | count x (u16 length, key)
 //	  3  see [Compaction]
+//	  4  see [Slice]
 type MarkPayload struct {
 	Start, End  meta.LSN         // archived end before and after; equal in a mark that only moves the start offset
 	Parent      meta.LSN         // LSN of the mark whose manifest this one continues; 0 for the first
@@ -56,6 +57,7 @@ type MarkPayload struct {
 	Segment     *meta.SegmentRef // nil when there is none
 	Inputs      []string         // keys of the segments that Segment replaces, neighbours in the parent manifest; 2 to MaxInputs, or none
 	Compaction  *Compaction      // nil unless this is a compaction mark
+	Slice       *Slice           // nil unless this is a slice mark
 }
 
 // MaxInputs bounds how many segments one merge replaces.
@@ -122,6 +124,9 @@ func (p MarkPayload) Encode() []byte {
 	b = le.AppendUint16(b, p.Level)
 	b = append(le.AppendUint32(b, uint32(len(p.Row))), p.Row...)
 	b = append(le.AppendUint32(b, uint32(len(p.State))), p.State...)
+	if p.Slice != nil {
+		return p.appendSlice(b)
+	}
 	if p.Compaction != nil {
 		return p.appendCompaction(b)
 	}
@@ -216,6 +221,10 @@ func DecodeMark(b []byte) (MarkPayload, error) {
 	what := d.U8()
 	if what == compactionFollows {
 		err := p.decodeCompaction(&d)
+		return p, err
+	}
+	if what == sliceFollows {
+		err := p.decodeSlice(&d)
 		return p, err
 	}
 	if what > 2 {

@@ -59,6 +59,10 @@ type Options struct {
 	// NoFeatures starts a new cluster with no feature finalized, like one that was just upgraded.
 	NoFeatures bool
 
+	// SharedBelow is the flag --shared-below. Unlike a server's, it is 0 by default, so every tail
+	// gets its own segment.
+	SharedBelow int64
+
 	Advertise string // address that it registers; default its id
 
 	// Peers connects the node with others that share its KV and Bucket; nil: it is alone.
@@ -186,6 +190,7 @@ func (n *Node) nodeOptions() node.Options {
 		Broker: string(n.ID), Data: n.Dir, Runtime: n.Run, Zone: n.Zone, Copies: n.Copies, Test: run.Test{BootID: n.BootID},
 		Fsync: "commit", WALBudget: run.Bytes(n.Budget), WALFileSize: run.Bytes(n.FileSize),
 		CacheMemory: 8 << 20, SweepInterval: n.Purge, SweepGrace: -1, HibernateAfter: n.Sleep, AutoCreate: !n.Strict,
+		SharedBelow: run.Bytes(n.SharedBelow),
 	}
 	if n.Mode == wal.Periodic {
 		cfg.Fsync = "periodic"

@@ -35,7 +35,7 @@ func (n *Node) brokerOptions(cluster meta.ClusterID, address string) broker.Opti
 		Hibernate:  cfg.HibernateAfter,
 		Logger:     n.opts.Logger, Metrics: n.Registry, Now: n.opts.Now,
 
-		UploadConcurrency: cfg.UploadConcurrency, StoreTime: n.Backend.Bucket.Time,
+		UploadConcurrency: cfg.UploadConcurrency, SharedBelow: int64(cfg.SharedBelow), StoreTime: n.Backend.Bucket.Time,
 	}
 }
 

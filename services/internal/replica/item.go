@@ -30,7 +30,7 @@ type command struct {
 	progress *entry.QueuePayload // Queue
 
 	from, end, parent meta.LSN    // Mark
-	next              meta.Offset // Mark: end of its segment's offsets; 0 without a segment
+	next              meta.Offset // Mark: end of the offsets of its segment or slice; 0 with neither
 	mark              meta.LSN    // Confirm
 }
 
@@ -56,10 +56,7 @@ func itemOf(e *entry.Entry) (item, error) {
 	case entry.Mark:
 		var p entry.MarkPayload
 		p, err = entry.DecodeMark(e.Payload)
-		it.cmd = &command{start: p.StartOffset, from: p.Start, end: p.End, parent: p.Parent}
-		if p.Segment != nil {
-			it.cmd.next = p.Segment.NextOffset
-		}
+		it.cmd = &command{start: p.StartOffset, from: p.Start, end: p.End, parent: p.Parent, next: p.NextOffset()}
 	case entry.Confirm:
 		var p entry.ConfirmPayload
 		p, err = entry.DecodeConfirm(e.Payload)

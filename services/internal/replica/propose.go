@@ -224,8 +224,8 @@ func (r *Replica) proposeMark(p *Propose) {
 		r.refuse(p.ID, meta.Invalidf("archive mark of %d bytes can't be read: %w", len(p.Bytes), err))
 	case m.End > r.d.state.lsn+1:
 		r.refuse(p.ID, meta.Invalidf("archive mark ends at LSN %d: only committed entries can be archived, up to %d", m.End, r.d.state.lsn))
-	case m.Segment != nil && m.Segment.NextOffset > r.d.state.next:
-		r.refuse(p.ID, meta.Invalidf("archive mark's segment ends at offset %d: only committed entries can be archived, up to %d", m.Segment.NextOffset, r.d.state.next))
+	case m.NextOffset() > r.d.state.next:
+		r.refuse(p.ID, meta.Invalidf("archive mark's records end at offset %d: only committed entries can be archived, up to %d", m.NextOffset(), r.d.state.next))
 	case len(r.d.state.marks)+r.d.over.len() >= r.cfg.Limits.Marks && r.openMarks() >= r.cfg.Limits.Marks:
 		r.refuse(p.ID, meta.Errorf(meta.ErrExhausted, "%d archive marks wait for their manifests: put those first", r.openMarks()))
 	case p.Epoch != 0 && p.Epoch != r.epoch:

@@ -52,7 +52,8 @@ type Config struct {
 	SweepInterval time.Duration // between two looks for garbage in the bucket
 	SweepGrace    time.Duration // how long running reads keep a retired object
 
-	UploadConcurrency int // large segments that are uploaded at once
+	UploadConcurrency int   // large segments that are uploaded at once
+	SharedBelow       Bytes // Smaller tails are uploaded in shared objects. Zero means none are.
 
 	HibernateAfter time.Duration // a shard that nobody used for so long lies in the bucket alone; 0: never
 	SnapshotEvery  time.Duration // between two snapshots that are taken by themselves; 0: none are
@@ -93,6 +94,9 @@ type Test struct {
 
 // minWALBudget holds the fewest log files, each of which holds the largest frame.
 const minWALBudget Bytes = 64 << 20
+
+// maxSharedBelow is the default and the upper limit of --shared-below.
+const maxSharedBelow Bytes = 8 << 20
 
 // The limits of --catalog-quota. The upper one catches a mistyped unit.
 const (
@@ -161,6 +165,9 @@ func (c *Config) validate() error {
 	}
 	if c.SegmentSize < 1<<20 {
 		return fmt.Errorf("--segment-size is %v: it must be at least 1MiB", c.SegmentSize)
+	}
+	if c.SharedBelow > maxSharedBelow {
+		return fmt.Errorf("--shared-below is %v: it must be at most %v", c.SharedBelow, maxSharedBelow)
 	}
 	if c.MemoryLimit != 0 && c.MemoryLimit < minMemoryLimit {
 		return fmt.Errorf("--memory-limit is %v: it must be at least %v", c.MemoryLimit, minMemoryLimit)

@@ -77,6 +77,7 @@ func (c *Config) bindArchive(flags *pflag.FlagSet) {
 	flags.StringVar(&c.AdoptBucket, "adopt-bucket", "", "use a bucket that lacks this cluster's claim; the value is the one-time code from the start-up error")
 	BytesVar(flags, &c.SegmentSize, "segment-size", 64<<20, "upload a shard's records as one segment when they reach this size, unless the stream sets its own")
 	flags.DurationVar(&c.SegmentAge, "segment-age", 10*time.Minute, "upload a shard's records at the latest this long after they were appended, unless the stream sets its own")
+	BytesVar(flags, &c.SharedBelow, "shared-below", maxSharedBelow, "upload a shard's records in an object shared with other shards if they are smaller than this, at most 8MiB; 0 gives every upload its own segment")
 	flags.IntVar(&c.UploadConcurrency, "upload-concurrency", 8, "number of large segments to upload at the same time, 1 to 64")
 	BytesVar(flags, &c.CacheMemory, "cache-memory", 128<<20, "memory for caching archived records; the default is lowered to an eighth of --memory-limit")
 	BytesVar(flags, &c.CacheDisk, "cache-disk", 1<<30, "disk space in --data for caching archived records that are read repeatedly; 0 or a dir: bucket turns this cache off")
