@@ -90,6 +90,10 @@ func (s *Store) Claims(ctx context.Context) ([]Claim, error) {
 		if err != nil {
 			return nil, err
 		}
+		if generation, ok := ParseMarkerKey(info.Key); ok {
+			s.sawMarker(generation)
+			continue
+		}
 		keys = append(keys, info.Key)
 	}
 	out := make([]Claim, 0, len(keys))

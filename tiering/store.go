@@ -127,6 +127,7 @@ type Store struct {
 	passage passage
 	deletes deleter
 	small   smallSegments
+	marked  atomic.Uint32 // the newest generation whose level marker was seen
 
 	mu      sync.Mutex // guards what follows; never held over a request
 	claim   claimState

@@ -10,16 +10,17 @@ type Area uint8
 
 // The areas.
 const (
-	AreaBrokers    Area = iota + 1 // registrations
-	AreaShards                     // assignments of every shard
-	AreaStreams                    // streams of every namespace
-	AreaNamespaces                 // namespaces and their settings
-	AreaController                 // the election
-	areaFeatures                   // finalized features
+	AreaBrokers      Area = iota + 1 // registrations
+	AreaShards                       // assignments of every shard
+	AreaStreams                      // streams of every namespace
+	AreaNamespaces                   // namespaces and their settings
+	AreaController                   // the election
+	areaFeatures                     // finalized features
+	areaPackRequests                 // requests for a round of the compactor
 )
 
 func (a Area) prefix() string {
-	return [...]string{"", dirBrokers, dirShards, dirStreams, dirNamespaces, keyController, dirFeatures}[a]
+	return [...]string{"", dirBrokers, dirShards, dirStreams, dirNamespaces, keyController, dirFeatures, keyPackWanted}[a]
 }
 
 // Revision is the catalog's revision now. Read it before the rows that [Catalog.Changed]

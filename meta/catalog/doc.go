@@ -25,6 +25,10 @@
 //	features/NAME                    finalized at level
 //	expiries/TIME/NS/NAME/INC/SHARD  a hibernating shard with records that retention lets go then
 //	snapshots/GENERATION-NUMBER-TOKEN  a snapshot and how far it is; its content lies in the bucket
+//	packs/root                       the committed root of the index of packs, see PackRoot
+//	packs/cuts/SHARD/LINEAGE         an abandon that the index does not hold yet, see PackCut
+//	packs/purges/NS/NAME/INCARNATION a deleted incarnation that packs may hold, see PackPurge
+//	packs/cut-added, packs/wanted    rewritten with every cut, and to ask for a round of the compactor
 //	tokens/ID                        a client's token: its hash, scopes, expiry
 //	access/...                       the version of the tokens, and the brokers' public keys
 //	controller (lease)               the election

@@ -199,6 +199,12 @@ type Abandonment struct {
 	// Shared is the offset below which the next lineage is proven to have the same records as
 	// the row's. See [Catalog.Cuts].
 	Shared meta.Offset
+	// Root is set if packs may hold slices of the shard. It is [Catalog.PackRoot] as it was read
+	// before the bucket was. The abandon then adds a [PackCut], and is a meta.ErrConflict if
+	// another root has been committed since, because that one may lack the mark.
+	Root *PackRoot
+	// Continues is the mark that the cut names.
+	Continues Base
 }
 
 // Abandoned is the row that re-forms a shard: next lineage, next epoch, one
@@ -234,7 +240,11 @@ func (c *Catalog) Abandon(ctx context.Context, row ShardRow, a Abandonment) (Sha
 	if err != nil {
 		return ShardRow{}, err
 	}
-	return c.writeShard(ctx, row, next, false, putCuts(next, cuts))
+	guarded, ops, err := c.withPackCut(next, a)
+	if err != nil {
+		return ShardRow{}, err
+	}
+	return guarded.writeShard(ctx, row, next, false, append(ops, putCuts(next, cuts))...)
 }
 
 // Filled ends [ShardFilling]: the shard sleeps, and goes on from a base. Errors as in Grant.

@@ -187,7 +187,11 @@ func (c *Catalog) PurgeWhole(ctx context.Context, n meta.StreamName) error {
 		}
 		return struct{}{}, nil
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	// A purge writes its note for the compactor before it finishes, so one of the two is found.
+	return c.purgePacksWhole(ctx, n)
 }
 
 // PurgeDone says that nothing of a deleted incarnation is left in the bucket and

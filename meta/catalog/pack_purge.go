@@ -1,0 +1,125 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// dirPackPurges holds packs/purges/NS/NAME/INCARNATION, a packPurgeWire.
+const dirPackPurges = "packs/purges/"
+
+// PackPurge notes a deleted incarnation of which packs may hold slices. It stays until the
+// compactor has deleted those packs and no snapshot names the incarnation, so a slice that is
+// uploaded late still finds Whole set.
+type PackPurge struct {
+	Purge
+	Since    meta.Micros // when it was noted, or when Whole was set
+	Revision Revision    // of the last write; not stored
+}
+
+type packPurgeWire struct {
+	Level uint16      `json:"level"`
+	Whole bool        `json:"whole"`
+	Since meta.Micros `json:"since"`
+}
+
+func packPurgeKey(p Purge) string {
+	return dirPackPurges + p.Stream.Escaped() + "/" + meta.Hex(p.Incarnation)
+}
+
+func encodePackPurge(p PackPurge) []byte { return encode(packPurgeWire{packLevel, p.Whole, p.Since}) }
+
+func decodePackPurge(kv KeyValue) (PackPurge, error) {
+	w, err := decode(kv, packLevel, func(w *packPurgeWire) uint16 { return w.Level })
+	if err != nil {
+		return PackPurge{}, err
+	}
+	p := PackPurge{Purge: Purge{Whole: w.Whole}, Since: w.Since, Revision: kv.Mod}
+	rest := strings.TrimPrefix(kv.Key, dirPackPurges)
+	at := strings.LastIndexByte(rest, '/')
+	if at < 0 || w.Level != packLevel {
+		return PackPurge{}, corrupt(kv, errors.New("want level 2 and a key that ends in NAMESPACE/NAME/INCARNATION"))
+	}
+	if p.Stream, err = meta.UnescapeStreamName(rest[:at]); err == nil {
+		p.Incarnation, err = meta.ParseHex[meta.Incarnation](rest[at+1:])
+	}
+	if err != nil {
+		return PackPurge{}, corrupt(kv, err)
+	}
+	return p, nil
+}
+
+// PackPurges lists all notes.
+func (c *Catalog) PackPurges(ctx context.Context) ([]PackPurge, error) { return c.packPurges(ctx, "") }
+
+func (c *Catalog) packPurges(ctx context.Context, prefix string) (notes []PackPurge, err error) {
+	items, _, err := readAll(ctx, c.kv, dirPackPurges+prefix)
+	for i := 0; i < len(items) && err == nil; i++ {
+		err = push(&notes, items[i], decodePackPurge)
+	}
+	return notes, err
+}
+
+// NotePackPurge writes the note of a deleted incarnation. If the note exists, it can only set
+// Whole. Setting Whole asks the compactor for a round.
+func (c *Catalog) NotePackPurge(ctx context.Context, p Purge) error {
+	key := packPurgeKey(p)
+	_, err := change(ctx, c, "note the purge of "+p.Stream.String(), func() (struct{}, error) {
+		kv, found, _, err := c.kv.Get(ctx, key)
+		if err != nil {
+			return struct{}{}, err
+		}
+		if found {
+			if was, err := decodePackPurge(kv); err != nil || was.Whole || !p.Whole {
+				return struct{}{}, err
+			}
+		}
+		ops := []Op{{Key: key, Value: encodePackPurge(PackPurge{Purge: p, Since: meta.MicrosOf(c.opt.Now())})}}
+		if p.Whole {
+			ops = append(ops, requestPackRound())
+		}
+		r, err := c.commit(ctx, Transaction{If: unchanged(key, kv.Mod, kv.Value), Then: ops})
+		if err == nil && !r.Applied {
+			err = errRaced
+		}
+		return struct{}{}, err
+	})
+	return err
+}
+
+// EndPackPurges removes notes. It leaves a note that was changed since it was read, and may then
+// leave others too.
+func (c *Catalog) EndPackPurges(ctx context.Context, notes []PackPurge) error {
+	for some := range slices.Chunk(notes, MaxOps/8) {
+		var t Transaction
+		for _, p := range some {
+			key := packPurgeKey(p.Purge)
+			t.If = append(t.If, unchanged(key, p.Revision, encodePackPurge(p))...)
+			t.Then = append(t.Then, Op{Key: key, Delete: true})
+		}
+		if _, err := c.commit(ctx, t); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// purgePacksWhole sets Whole in the notes of a name and of its internal streams.
+func (c *Catalog) purgePacksWhole(ctx context.Context, n meta.StreamName) error {
+	own, err := c.packPurges(ctx, n.Escaped()+"/")
+	if err != nil {
+		return err
+	}
+	internal, err := c.packPurges(ctx, meta.InternalNamespace+"/")
+	for _, p := range slices.Concat(own, internal) {
+		if err == nil && !p.Whole && (p.Stream == n || p.Stream.BelongsTo(n)) {
+			p.Whole = true
+			err = c.NotePackPurge(ctx, p.Purge)
+		}
+	}
+	return err
+}

@@ -1,0 +1,137 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// These keys exist only once the cluster has written packs. Snapshots do not include them.
+const (
+	keyPackRoot   = "packs/root"   // a packRootWire
+	keyPackWanted = "packs/wanted" // rewritten to ask the compactor for a round
+
+	// packLevel is the format level of the keys below packs/.
+	packLevel uint16 = 2
+)
+
+// PackRoot names the committed root of the index of packs. The zero value says that there is none.
+type PackRoot struct {
+	Generation uint32
+	Number     uint64
+	// Upload is the key under which the root was uploaded before its commit. It is empty for
+	// the first root of a generation, which is published directly.
+	Upload   string
+	Revision Revision // of the last write; not stored
+}
+
+// IsZero reports whether no root is named.
+func (r PackRoot) IsZero() bool { return r.Generation == 0 }
+
+type packRootWire struct {
+	Level      uint16 `json:"level"`
+	Generation uint32 `json:"generation"`
+	Number     uint64 `json:"number"`
+	Upload     string `json:"upload,omitempty"`
+}
+
+func encodePackRoot(r PackRoot) []byte {
+	return encode(packRootWire{packLevel, r.Generation, r.Number, r.Upload})
+}
+
+func decodePackRoot(kv KeyValue) (PackRoot, error) {
+	w, err := decode(kv, packLevel, func(w *packRootWire) uint16 { return w.Level })
+	if err != nil {
+		return PackRoot{}, err
+	}
+	if w.Generation == 0 || w.Level != packLevel {
+		return PackRoot{}, corrupt(kv, errors.New("the generation or the level is out of range"))
+	}
+	return PackRoot{w.Generation, w.Number, w.Upload, kv.Mod}, nil
+}
+
+func (r PackRoot) unchanged() []Compare { return unchanged(keyPackRoot, r.Revision, encodePackRoot(r)) }
+
+// PackRoot reads the committed root. It is zero if there is none.
+func (c *Catalog) PackRoot(ctx context.Context) (PackRoot, error) {
+	kv, found, _, err := c.kv.Get(ctx, keyPackRoot)
+	if err != nil || !found {
+		return PackRoot{}, err
+	}
+	return decodePackRoot(kv)
+}
+
+// InitPackRoot names the first root of a generation, which must be published already. It changes
+// nothing if the catalog names a root, so it can be repeated.
+func (c *Catalog) InitPackRoot(ctx context.Context, generation uint32, number uint64) error {
+	if generation == 0 {
+		return meta.Invalidf("the first root needs a generation")
+	}
+	_, err := c.putOnce(ctx, keyPackRoot, string(encodePackRoot(PackRoot{Generation: generation, Number: number})))
+	return err
+}
+
+// PackState is the part of the catalog that a round of the compactor depends on.
+type PackState struct {
+	Root      PackRoot
+	Cuts      []PackCut     // that no root is known to hold yet
+	Snapshots []SnapshotRow // all of them, in any state
+
+	guards []Compare // fail once a snapshot has begun or a cut has been added
+}
+
+// PackState reads the state for a round. If the catalog names no root, it reads nothing else.
+func (c *Catalog) PackState(ctx context.Context) (s PackState, err error) {
+	if s.Root, err = c.PackRoot(ctx); err != nil || s.Root.IsZero() {
+		return s, err
+	}
+	// The guards are read before the lists, so whatever a list lacks makes the commit fail.
+	for _, key := range []string{keySnapshots, keyPackCutAdded} {
+		kv, _, _, err := c.kv.Get(ctx, key)
+		if err != nil {
+			return s, err
+		}
+		s.guards = append(s.guards, unchanged(key, kv.Mod, kv.Value)...)
+	}
+	if s.Cuts, err = c.PackCuts(ctx); err == nil {
+		s.Snapshots, err = c.Snapshots(ctx)
+	}
+	return s, err
+}
+
+// CommitPackRoot makes the root that was uploaded under the given key the successor of s.Root.
+// A [meta.ErrConflict] says that another root was committed, a snapshot began or a cut was added
+// since s was read. After any error the root may still have been committed: the next
+// [Catalog.PackState] shows which root holds.
+func (c *Catalog) CommitPackRoot(ctx context.Context, s PackState, upload string) (PackRoot, error) {
+	if s.Root.IsZero() || len(s.guards) == 0 || upload == "" {
+		return PackRoot{}, meta.Invalidf("the commit of a root needs the state that it was computed from and the key of its upload")
+	}
+	next := PackRoot{Generation: s.Root.Generation, Number: s.Root.Number + 1, Upload: upload}
+	r, err := c.commit(ctx, Transaction{
+		If:   append(s.Root.unchanged(), s.guards...),
+		Then: []Op{{Key: keyPackRoot, Value: encodePackRoot(next)}},
+	})
+	if err != nil {
+		return PackRoot{}, err
+	}
+	if !r.Applied {
+		return PackRoot{}, meta.Errorf(meta.ErrConflict, "root %d was not committed: another root, a snapshot or an abandon came first", next.Number)
+	}
+	next.Revision = r.Revision
+	return next, nil
+}
+
+// RequestPackRound asks the compactor to start a round soon.
+func (c *Catalog) RequestPackRound(ctx context.Context) error {
+	_, err := c.commit(ctx, Transaction{Then: []Op{requestPackRound()}})
+	return err
+}
+
+func requestPackRound() Op { return Op{Key: keyPackWanted, Value: encodeNumber(0)} }
+
+// AwaitPackRequest waits for a [Catalog.RequestPackRound] after a revision, as [Catalog.Changed] does.
+func (c *Catalog) AwaitPackRequest(ctx context.Context, after Revision) (Revision, error) {
+	return c.Changed(ctx, areaPackRequests, after)
+}
