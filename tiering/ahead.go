@@ -31,6 +31,19 @@ type scan struct {
 	cancel    context.CancelFunc
 }
 
+// enter returns how many blocks to fetch ahead of a block. That is none unless the block is new
+// to the scan.
+func (s *scan) enter(block cacheKey) (window int) {
+	if s.block == block {
+		return 0
+	}
+	s.block = block
+	if s.lost.Swap(false) {
+		s.window = -requestBlocks
+	}
+	return s.window
+}
+
 // grow is for a reader that had to wait.
 func (s *scan) grow(most int) {
 	if s.window < 0 {

@@ -23,8 +23,9 @@ type cacheKey struct {
 // Read-only.
 type piece struct {
 	bytes []byte
-	index any           // *segment.Index or *indexObject; nil for a block
+	index any           // what the bytes decode to; nil for a block
 	users *atomic.Int32 // of a block: the cache, and each who got it and has not released it
+	cost  int64         // the memory of an index that is cached without its bytes, and never on disk
 }
 
 func newBlock(b []byte) piece { return piece{bytes: b, users: new(atomic.Int32)} }
@@ -48,7 +49,7 @@ func (p piece) size() int64 {
 	if p.index == nil {
 		return blockCost(len(p.bytes))
 	}
-	return 256 + 3*int64(len(p.bytes))
+	return 256 + 3*int64(len(p.bytes)) + p.cost
 }
 
 // blockCost is what a cached block of that many bytes takes.
@@ -114,7 +115,7 @@ func (c *cache) get(ctx context.Context, key cacheKey, load func(context.Context
 		}
 		c.stopWaiting(f, err == nil)
 	}
-	if err == nil {
+	if err == nil && p.cost == 0 {
 		c.disk.Asked(key.file(), p.bytes)
 	}
 	return p, f != nil, err
@@ -132,6 +133,14 @@ func (c *cache) stopWaiting(f *flight, taken bool) {
 		}
 	default:
 		f.waiters--
+	}
+}
+
+// put caches a piece that was not downloaded, unless it is there or on its way.
+func (c *cache) put(key cacheKey, p piece) {
+	_, f, _ := c.start(key, func(context.Context) (piece, error) { return p, nil })
+	if f != nil {
+		c.stopWaiting(f, false)
 	}
 }
 

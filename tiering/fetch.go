@@ -76,6 +76,11 @@ func (s *Store) fetch(ctx context.Context, key string, at, n int64, check func([
 	if b := s.kept(key, at, n, check); b != nil {
 		return b, nil
 	}
+	return s.download(ctx, key, at, n, check)
+}
+
+// download is fetch without the disk's cache.
+func (s *Store) download(ctx context.Context, key string, at, n int64, check func([]byte) error) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.opt.FetchFor)
 	defer cancel()
 	op := func() (b []byte, err error) {

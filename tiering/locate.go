@@ -30,7 +30,8 @@ const mostSpans = 8
 // Locate returns where the records from an offset on lie, for those who fetch them
 // themselves: whole segments until there are most bytes, but no more than three times that.
 // None and no error: nothing archived lies
-// there. The spans end before the first one that compaction may have left a gap in.
+// there. The spans end before the first one that compaction may have left a gap in, and before
+// records that lie in packs: those hold other shards' records, so no client may address them.
 func (s *Store) Locate(ctx context.Context, m *Manifest, from meta.Offset, most int64) (spans []Span, err error) {
 	all, err := s.LocateAll(ctx, m, from, most)
 	for i := 0; i < len(all) && !all[i].Gaps; i++ {
@@ -52,6 +53,9 @@ func (s *Store) LocateAll(ctx context.Context, m *Manifest, from meta.Offset, mo
 	gaps := false    // The previous segment ended in a gap.
 	over := 2 * most // so that a segment of the usual size is not cut: its rest would be a request of its own
 	err = s.from(ctx, m, aboveOffset(from), func(ref *meta.SegmentRef) bool {
+		if m.packedWithin(from, ref.FirstOffset) {
+			return false
+		}
 		var x *segment.Index
 		if x, failed = s.index(ctx, ref); failed != nil {
 			return false

@@ -22,7 +22,7 @@ type Manifest struct {
 	Lineage meta.Lineage
 	Mark    meta.LSN   // LSN of the mark it was built from
 	Epoch   meta.Epoch // of that mark
-	Parent  ManifestID // the manifest it continues, of another lineage for the first of its own; zero for the very first
+	Parent  ManifestID // the manifest it continues, of another lineage for the first of its own; zero for the very first. That of a stored manifest is never a derived one
 	Level   uint16     // format level
 
 	ArchivedEnd meta.LSN    // all below is in segments, or below the start offset
@@ -39,6 +39,16 @@ type Manifest struct {
 	Segments []meta.SegmentRef // the newest, oldest first, at most 1,024
 
 	Compaction *entry.Compaction // nil until the first compaction mark
+
+	// Packed lists the readable offsets that lie in packs and not in segments, oldest first.
+	Packed []PackedRange
+	// Derived is set if the mark has a slice. Such a manifest is never stored: see [Derive].
+	Derived bool
+	// Stored names the manifest object whose segments a derived manifest lists. It is zero if there
+	// is none, and in a manifest that is not derived. See [Manifest.StoredID].
+	Stored ManifestID
+
+	storedNext meta.Offset // the next offset of Stored
 }
 
 // IndexRef names an index object and what the segments below it cover.
@@ -123,6 +133,9 @@ func (m *Manifest) validate() error {
 	if n := len(m.Segments); n > 0 && m.Segments[n-1].NextLSN > m.ArchivedEnd {
 		return bad("its last segment ends at LSN %d, above the archived end %d", m.Segments[n-1].NextLSN, m.ArchivedEnd)
 	}
+	if err := m.checkPacked(); err != nil {
+		return bad("%w", err)
+	}
 	return nil
 }
 
@@ -190,6 +203,9 @@ func searchIndexes(refs []IndexRef, pass func(ends) bool) int {
 
 // Encode returns the object's bytes; the same manifest always gives the same.
 func (m *Manifest) Encode() ([]byte, error) {
+	if m.Derived {
+		return nil, meta.Invalidf("mark %d of %s has a slice: its manifest is derived and cannot be stored", m.Mark, m.Shard)
+	}
 	if err := m.validate(); err != nil {
 		return nil, err
 	}

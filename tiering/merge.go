@@ -23,7 +23,7 @@ const (
 // 8, each smaller than an eighth of a full segment of that many bytes, which all of them
 // together don't exceed. Retention lets whole segments go, so that none is made that
 // holds more than an eighth of what the stream keeps. Those in index objects, and those
-// of an earlier lineage or below the goal of compaction, stay as they are. It returns nil when there is nothing to do.
+// of an earlier lineage, below the goal of compaction or before a packed range, stay as they are. It returns nil when there is nothing to do.
 func (m *Manifest) Mergeable(full int64, keep Retention) []meta.SegmentRef {
 	if keep.Bytes > 0 {
 		full = min(full, int64(keep.Bytes/mergeShare))
@@ -34,7 +34,7 @@ func (m *Manifest) Mergeable(full int64, keep Retention) []meta.SegmentRef {
 	for i := end - 1; i >= 0 && end-i <= entry.MaxInputs; i-- {
 		s := &m.Segments[i]
 		k, err := ParseSegmentKey(s.Key)
-		if err != nil || k.Lineage != m.Lineage || s.FirstOffset < m.compactionGoal() || s.Size >= full/mergeShare || i+1 < end && !apart(s, &m.Segments[i+1]) {
+		if err != nil || k.Lineage != m.Lineage || s.FirstOffset < m.compactionGoal() || s.Size >= full/mergeShare || i+1 < end && (!apart(s, &m.Segments[i+1]) || m.packedWithin(s.NextOffset, m.Segments[i+1].FirstOffset)) {
 			break
 		}
 		n := uint64(s.NextOffset - s.FirstOffset)

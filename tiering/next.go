@@ -32,6 +32,9 @@ func (s *Step) Key() string { return s.Manifest.Key() }
 // Errors are [meta.ErrInvalid] for a parent that is not the one named and
 // [meta.ErrCorrupt] for a mark that does not continue it. Nothing aliases the
 // arguments but Row and State, which must stay unchanged.
+//
+// The parent may be a derived manifest. A slice mark yields a derived manifest, and a step
+// that has nothing to store.
 func Next(shard meta.ShardID, parent *Manifest, head entry.Header, mark *entry.MarkPayload, vector meta.Vector) (*Step, error) {
 	return next(shard, parent, head, mark, vector, width)
 }
@@ -47,6 +50,9 @@ func nextWith(shard meta.ShardID, parent *Manifest, head entry.Header, mark *ent
 	}
 	if err := m.inherit(parent, mark); err != nil {
 		return nil, err
+	}
+	if mark.Slice != nil {
+		return nextSlice(shard, parent, head, mark, vector)
 	}
 	step := &Step{Manifest: m}
 	var err error
@@ -66,8 +72,7 @@ func nextWith(shard meta.ShardID, parent *Manifest, head entry.Header, mark *ent
 	if m.Vector, err = covering(vector, mark.End, shard); err != nil {
 		return nil, err
 	}
-	m.Older = slices.DeleteFunc(m.Older, func(x IndexRef) bool { return !m.live(x.NextOffset) })
-	m.Segments = slices.DeleteFunc(m.Segments, func(s meta.SegmentRef) bool { return !m.live(s.NextOffset) })
+	m.dropTrimmed()
 	if err := step.roll(width); err != nil {
 		return nil, err
 	}
@@ -77,6 +82,13 @@ func nextWith(shard meta.ShardID, parent *Manifest, head entry.Header, mark *ent
 	}
 	step.objects = append(step.objects, object{m.Key(), b})
 	return step, nil
+}
+
+// dropTrimmed removes what lies below the start offset from the lists, which m must own.
+func (m *Manifest) dropTrimmed() {
+	m.Older = slices.DeleteFunc(m.Older, func(x IndexRef) bool { return !m.live(x.NextOffset) })
+	m.Segments = slices.DeleteFunc(m.Segments, func(s meta.SegmentRef) bool { return !m.live(s.NextOffset) })
+	m.Packed = clipPacked(m.Packed, m.StartOffset, m.NextOffset)
 }
 
 // inherit takes over what the parent lists, after checking that it is the one
@@ -101,8 +113,9 @@ func (m *Manifest) inherit(parent *Manifest, mark *entry.MarkPayload) error {
 	case mark.StartOffset < parent.StartOffset:
 		return meta.Errorf(meta.ErrCorrupt, "mark at LSN %d of %s moves the start offset back from %d to %d", m.Mark, m.Shard, parent.StartOffset, mark.StartOffset)
 	}
-	m.Parent, m.NextOffset, m.Compaction = parent.ID(), parent.NextOffset, parent.Compaction
+	m.Parent, m.NextOffset, m.Compaction = parent.StoredID(), parent.NextOffset, parent.Compaction
 	m.Older, m.Segments = slices.Clone(parent.Older), slices.Clone(parent.Segments)
+	m.Packed = joinPacked(parent.Packed)
 	return nil
 }
 

@@ -99,8 +99,21 @@ func (s *Store) PutManifest(ctx context.Context, step *Step) error {
 
 // LoadManifest reads one manifest and checks that it is the one asked for. A
 // missing one is a [bucket.ErrNotExist]; one that does not verify a
-// [*DamagedError] that names it.
+// [*DamagedError] that names it. For a mark that has a slice, it returns the derived manifest.
 func (s *Store) LoadManifest(ctx context.Context, shard meta.ShardID, id ManifestID) (*Manifest, error) {
+	m, absent := s.LoadStored(ctx, shard, id)
+	if !missing(absent) {
+		return m, absent
+	}
+	m, err := s.LoadDerived(ctx, shard, id)
+	if errors.Is(err, errNoSlice) {
+		return nil, absent
+	}
+	return m, err
+}
+
+// LoadStored is [Store.LoadManifest] for manifest objects only. It never looks into packs.
+func (s *Store) LoadStored(ctx context.Context, shard meta.ShardID, id ManifestID) (*Manifest, error) {
 	key := ManifestKey(shard, id)
 	b, err := s.load(ctx, key)
 	if err != nil {
@@ -118,7 +131,7 @@ func (s *Store) LoadManifest(ctx context.Context, shard meta.ShardID, id Manifes
 
 // Newest returns a shard's newest written manifest of its own lineage; when there
 // is none yet, the one its row is based on, if base names one; else nil. Other
-// lineages are not believed, however new.
+// lineages are not believed, however new. The manifest is a derived one if the newest mark has a slice.
 func (s *Store) Newest(ctx context.Context, shard meta.ShardID, lineage meta.Lineage, base ManifestID) (*Manifest, error) {
 	var had ManifestID
 	for {
@@ -126,13 +139,20 @@ func (s *Store) Newest(ctx context.Context, shard meta.ShardID, lineage meta.Lin
 		if err != nil {
 			return nil, err
 		}
-		if id.IsZero() {
-			id = base
+		slice, err := s.newestSlice(ctx, shard, lineage)
+		if err != nil {
+			return nil, err
+		}
+		load := s.LoadStored
+		if slice.Mark > id.Mark {
+			id, load = slice, s.LoadDerived
+		} else if id.IsZero() {
+			id, load = base, s.LoadManifest
 		}
 		if id.IsZero() {
 			return nil, nil
 		}
-		m, err := s.LoadManifest(ctx, shard, id)
+		m, err := load(ctx, shard, id)
 		if !missing(err) || id == had {
 			return m, err
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -32,6 +33,10 @@ type Reader struct {
 		key    cacheKey
 		at     int
 		offset meta.Offset
+	}
+	packed struct { // the slices that hold the offsets of this manifest from the last read on
+		manifest *Manifest
+		extents  []pack.Extent
 	}
 	lent   []piece     // the blocks of the last page
 	next   meta.Offset // where the last page ended: a read from there is a scan; 0 before the first
@@ -127,14 +132,20 @@ func (r *Reader) read(ctx context.Context, from meta.Offset, limit *pageLimit) (
 		if p.Next < m.StartOffset {
 			return r.finish(p, &meta.OffsetOutOfRange{Asked: p.Next, Start: m.StartOffset, End: m.NextOffset})
 		}
-		ref, err := r.s.find(ctx, m, aboveOffset(p.Next))
-		if err == nil && ref == nil {
-			p.End = true
-			break
+		var ref *meta.SegmentRef
+		var err error
+		if !m.packedWithin(p.Next, p.Next+1) {
+			ref, err = r.s.find(ctx, m, aboveOffset(p.Next))
 		}
 		full := false
-		if err == nil {
+		switch {
+		case err != nil:
+		case ref != nil && !m.packedWithin(p.Next, ref.FirstOffset):
 			full, err = r.take(ctx, ref, &p, limit)
+		case m.packedWithin(p.Next, m.NextOffset):
+			full, err = r.takePacked(ctx, m, &p, limit)
+		default:
+			p.End, full = true, true
 		}
 		if lost := lostObject(err, ref); lost != nil {
 			err = r.refresh(ctx, m, lost, &gone)
@@ -176,22 +187,39 @@ func (r *Reader) take(ctx context.Context, ref *meta.SegmentRef, p *Page, limit 
 		return false, r.s.name(err, ref, ref.IndexAt, ref.IndexLen, p.Next, ref.NextOffset)
 	}
 	k := &x.Blocks[i]
-	if len(p.Entries) > 0 || r.next > 0 && p.From == r.next {
+	if r.scanning(p) {
 		r.ahead(ref, x, i)
-	} else if r.scan.window != 0 {
-		r.s.cache.end(r.scan)
-		r.scan = new(scan)
 	}
 	data, err := r.block(ctx, ref, k)
 	if err != nil {
 		return false, err
 	}
+	return r.takeBlock(ref, k, r.s.cacheKey(ref.Key, k.At), data, compacted, p, limit)
+}
+
+// scanning reports whether a page continues a scan, and ends the scan if it does not.
+func (r *Reader) scanning(p *Page) bool {
+	if len(p.Entries) > 0 || r.next > 0 && p.From == r.next {
+		return true
+	}
+	if r.scan.window != 0 {
+		r.s.cache.end(r.scan)
+		r.scan = new(scan)
+	}
+	return false
+}
+
+// takeBlock adds the batches of a verified block to the page, up to k.NextOffset.
+func (r *Reader) takeBlock(ref *meta.SegmentRef, k *segment.Block, key cacheKey, data []byte, compacted bool, p *Page, limit *pageLimit) (full bool, err error) {
 	before := p.Next
 	// A block with many gaps is read in many pages, which must not each walk it from its start.
-	if key := r.s.cacheKey(ref.Key, k.At); r.resume.key != key || r.resume.offset > p.Next {
+	if r.resume.key != key || r.resume.offset > p.Next {
 		r.resume.key, r.resume.at, r.resume.offset = key, 0, 0
 	}
 	for e, err := range segment.Entries(data[r.resume.at:]) {
+		if p.Next >= k.NextOffset { // A slice may continue with records that are not this manifest's.
+			break
+		}
 		var end meta.Offset
 		if err == nil {
 			end, err = segment.NextOffset(&e)
@@ -223,15 +251,7 @@ func (r *Reader) take(ctx context.Context, ref *meta.SegmentRef, p *Page, limit 
 // ahead looks ahead of a scan that is in a block. It does so once a block, so that what
 // others push out of the cache meanwhile is not fetched again with every page.
 func (r *Reader) ahead(ref *meta.SegmentRef, x *segment.Index, i int) {
-	at := r.s.cacheKey(ref.Key, x.Blocks[i].At)
-	if r.scan.block == at {
-		return
-	}
-	r.scan.block = at
-	if r.scan.lost.Swap(false) {
-		r.scan.window = -requestBlocks
-	}
-	window := r.scan.window
+	window := r.scan.enter(r.s.cacheKey(ref.Key, x.Blocks[i].At))
 	if window <= 0 {
 		return
 	}
@@ -254,14 +274,18 @@ func (r *Reader) index(ctx context.Context, ref *meta.SegmentRef) (*segment.Inde
 }
 
 func (r *Reader) block(ctx context.Context, ref *meta.SegmentRef, k *segment.Block) ([]byte, error) {
-	key := r.s.cacheKey(ref.Key, k.At)
+	return r.borrow(r.s.cacheKey(ref.Key, k.At), func() (piece, bool, error) { return r.s.block(ctx, ref, k) })
+}
+
+// borrow returns a block for the current page: the one that the reader holds, or else that of get.
+func (r *Reader) borrow(key cacheKey, get func() (p piece, waited bool, err error)) ([]byte, error) {
 	p := r.held.block
 	if p.bytes != nil && r.held.key == key {
 		p.use(1)
 	} else {
 		var waited bool
 		var err error
-		if p, waited, err = r.s.block(ctx, ref, k); waited {
+		if p, waited, err = get(); waited {
 			r.scan.grow(r.s.opt.ReadAhead)
 		}
 		if err != nil {
@@ -304,6 +328,9 @@ func lostObject(err error, ref *meta.SegmentRef) *missingError {
 // refresh gets the newest manifest after an object was found missing. The second
 // time in one read that the same object is named is an error: it is not there.
 func (r *Reader) refresh(ctx context.Context, had *Manifest, lost *missingError, gone *string) error {
+	if *gone == lost.key && lost.key == pack.Folder {
+		return r.s.hole(had.Shard, lost.first, lost.next)
+	}
 	if *gone == lost.key {
 		return r.s.damaged(&DamagedError{
 			Key: lost.key, First: lost.first, Next: lost.next,
@@ -345,8 +372,15 @@ func (r *Reader) FindTime(ctx context.Context, t meta.Micros) (at meta.Offset, f
 
 func (r *Reader) findTime(ctx context.Context, m *Manifest, t meta.Micros) (at meta.Offset, found bool, lost *missingError, err error) {
 	ref, err := r.s.find(ctx, m, func(e ends) bool { return e.time >= t && m.live(e.offset) })
-	if err != nil || ref == nil {
-		return 0, false, lostObject(err, nil), err
+	if err == nil && (ref == nil || ref.FirstTime >= t) { // The packed records just before it may be late enough too.
+		end := m.NextOffset
+		if ref != nil {
+			end = ref.FirstOffset
+		}
+		at, found, err = r.findPackedTime(ctx, m, t, end)
+	}
+	if err != nil || found || ref == nil {
+		return at, found, lostObject(err, nil), err
 	}
 	if ref.FirstTime >= t {
 		return max(ref.FirstOffset, m.StartOffset), true, nil, nil

@@ -156,6 +156,12 @@ type manifestText struct {
 	Segments    []segmentText `json:"segments"`
 
 	Compaction *compactionText `json:"compaction,omitempty"`
+	Packed     []packedText    `json:"packed,omitempty"`
+}
+
+type packedText struct {
+	Lineage hexNumber      `json:"lineage"`
+	Offset  [2]meta.Offset `json:"offset"`
 }
 
 type compactionText struct {
@@ -194,6 +200,9 @@ func (j *manifestJSON) MarshalJSON() ([]byte, error) {
 			t.Compaction.Deletes = append(t.Compaction.Deletes, deletesText(d))
 		}
 	}
+	for _, r := range m.Packed {
+		t.Packed = append(t.Packed, packedText{hexNumber(r.Lineage), [2]meta.Offset{r.First, r.Next}})
+	}
 	return json.Marshal(&t)
 }
 
@@ -215,6 +224,9 @@ func (j *manifestJSON) UnmarshalJSON(b []byte) error {
 		for _, d := range c.Deletes {
 			j.m.Compaction.Deletes = append(j.m.Compaction.Deletes, entry.Deletes(d))
 		}
+	}
+	for _, r := range t.Packed {
+		j.m.Packed = append(j.m.Packed, PackedRange{meta.Lineage(r.Lineage), r.Offset[0], r.Offset[1]})
 	}
 	for _, p := range t.Vector {
 		j.m.Vector = append(j.m.Vector, meta.EpochStart(p))

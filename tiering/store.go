@@ -127,6 +127,7 @@ type Store struct {
 	passage passage
 	deletes deleter
 	small   smallSegments
+	packs   packViews
 	marked  atomic.Uint32 // the newest generation whose level marker was seen
 
 	mu      sync.Mutex // guards what follows; never held over a request
@@ -158,6 +159,7 @@ func New(o Options) (*Store, error) {
 	disk := diskcache.Open(diskcache.Options{Dir: o.DiskDir, Limit: o.DiskBytes, Free: o.DiskFree, Now: o.Now})
 	s.pace, s.slow = newPace(), newSlowSlots(o.Downloads)
 	s.deletes.checking, s.deletes.limit = make(chan struct{}, 1), deleteBatch
+	s.packs.refreshing = make(chan struct{}, 1)
 	s.small.budget = o.CacheBytes / smallShare
 	s.cache = newCache(o.CacheBytes, disk, &s.count)
 	return s, nil
@@ -187,7 +189,7 @@ type Stats struct {
 	Damaged                uint64 // reads that did not verify
 	CacheHits, CacheMisses uint64
 	Evictions              uint64
-	Uploads, UploadBytes   uint64 // segments, whole and verified
+	Uploads, UploadBytes   uint64 // segments and packs, whole and verified
 	UploadRetries          uint64
 	UploadsGivenUp         uint64
 	Manifests              uint64 // put, or found there already

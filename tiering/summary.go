@@ -11,7 +11,7 @@ import (
 type Summary struct {
 	Start, Next meta.Offset
 	ArchivedEnd meta.LSN
-	Bytes       uint64      // of the segments that hold a readable record
+	Bytes       uint64      // of the segments and slices that hold a readable record
 	LastAppend  meta.Micros // of the newest archived record; 0 if there is none
 }
 
@@ -62,6 +62,17 @@ func (s *Store) Summarize(ctx context.Context, shard meta.ShardID, id ManifestID
 		}
 		if sum, err = s.summarize(ctx, known); err != nil {
 			return Summary{}, err
+		}
+		extents, complete, err := s.findExtents(ctx, known, known.StartOffset, known.NextOffset)
+		if err != nil {
+			return Summary{}, err
+		}
+		for _, x := range extents {
+			run := runOf(x)
+			sum.Bytes, sum.LastAppend = sum.Bytes+uint64(run.Size), max(sum.LastAppend, run.LastTime)
+		}
+		if !complete { // The missing slices may appear.
+			return sum, nil
 		}
 	}
 	s.summaries.put(key, sum)

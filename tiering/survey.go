@@ -12,7 +12,7 @@ import (
 
 // Segments lists the segments of a manifest that hold a record at or above an
 // offset (and above the start offset), oldest first, reading index objects as they
-// come. A pair with an error is the last.
+// come. A pair with an error is the last. It skips packed records; [Store.Runs] does not.
 func (s *Store) Segments(ctx context.Context, m *Manifest, from meta.Offset) iter.Seq2[meta.SegmentRef, error] {
 	return func(yield func(meta.SegmentRef, error) bool) {
 		at := max(from, m.StartOffset)
@@ -38,7 +38,7 @@ type Retention struct {
 }
 
 // Retained returns the start offset that a retention asks for as of now, never
-// below the manifest's and never above the last archived segment's end. Segments
+// below the manifest's and never above the last archived segment's end. Segments and slices
 // go whole: one goes by age when its last append time is older, and by bytes or
 // records when what is left without it is still as much as the limit. It moves
 // nothing: a trim through the log does.
@@ -51,8 +51,15 @@ func (s *Store) Retained(ctx context.Context, m *Manifest, keep Retention, now m
 	for i := range m.Segments {
 		bytes += uint64(m.Segments[i].Size)
 	}
+	extents, _, err := s.findExtents(ctx, m, start, m.NextOffset)
+	if err != nil {
+		return start, err
+	}
+	for _, x := range extents {
+		bytes += uint64(runOf(x).Size)
+	}
 	records := uint64(m.NextOffset - start)
-	for ref, err := range s.Segments(ctx, m, start) {
+	for ref, err := range s.runs(ctx, m, start, extents) {
 		if err != nil {
 			return m.StartOffset, err
 		}

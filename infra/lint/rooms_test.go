@@ -33,12 +33,13 @@ var rooms = []room{
 	{path: "wal", may: []string{"meta", "meta/entry", "wal/frame", "wal/vfs/..."}, tests: []string{"sdk/batch"}},
 	{path: "meta/catalog", may: []string{"meta", "meta/entry"}, tests: []string{"meta/memkv", "meta/etcdkv"}},
 	{path: "tiering/segment", may: []string{"meta", "meta/entry", "sdk/batch"}},
+	{path: "tiering/pack", may: []string{"meta", "meta/entry", "tiering/segment"}, tests: []string{"sdk/batch"}},
 	{path: "sdk", may: []string{"sdk/proto/...", "sdk/batch", "sdk/link"}},
 	{path: "sdk/example", tests: []string{"sdk/...", "services/servicetest"}},
 
 	{path: "meta/etcdkv", may: []string{"meta", "meta/catalog/..."}, tests: []string{"infra/disk"}},
 	{path: "meta/memkv", may: []string{"meta", "meta/catalog/..."}},
-	{path: "tiering", may: []string{"meta", "meta/entry", "sdk/batch", "tiering/bucket", "tiering/segment"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
+	{path: "tiering", may: []string{"meta", "meta/entry", "sdk/batch", "tiering/bucket", "tiering/pack/...", "tiering/segment"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
 	{path: "tiering/witness", may: []string{"tiering/bucket", "tiering/bucket/s3"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
 	{path: "services/internal/certs", may: []string{"meta", "sdk/link"}},
 	{path: "services/internal/peer", may: []string{"services/internal/parse", "services/internal/certs", "meta", "meta/entry", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/run"}},
@@ -129,7 +130,7 @@ var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket
 // lower is what broker and control may import: every room under them but the
 // adapters, which main wires in.
 var lower = []string{
-	"meta", "meta/entry", "meta/catalog", "wal", "wal/vfs", "sdk/batch", "tiering", "tiering/bucket", "tiering/segment",
+	"meta", "meta/entry", "meta/catalog", "wal", "wal/vfs", "sdk/batch", "tiering", "tiering/bucket", "tiering/pack/...", "tiering/segment",
 	"services/internal/replica", "services/internal/peer", "services/internal/run",
 	"services/internal/streamcache", "services/internal/membership", "services/internal/clock", "services/internal/snapshot", "services/internal/reader",
 }

@@ -26,8 +26,7 @@ type Root struct {
 	Generation uint32      `json:"generation"`
 	Number     uint64      `json:"number"` // counts from 1 in each generation
 	ID         uuid.UUID   `json:"id"`     // tells apart the drafts of one number
-	Level      uint16      `json:"level"`
-	Time       meta.Micros `json:"time"` // when it was made
+	Time       meta.Micros `json:"time"`   // when it was made
 
 	Parts  []PartRef `json:"parts,omitempty"`  // ordered by shard, without overlap
 	Packs  []Ref     `json:"packs,omitempty"`  // the indexed packs that are kept, ordered by [Key.Compare]
@@ -131,9 +130,6 @@ func DecodeRoot(b []byte) (*Root, error) {
 	r := new(Root)
 	if err := json.Unmarshal(doc.Body, r); err != nil {
 		return nil, meta.Errorf(meta.ErrCorrupt, "root: %v", err)
-	}
-	if err := checkLevel(r.Level); err != nil {
-		return nil, err
 	}
 	again, err := r.Encode()
 	if err != nil {

@@ -1,0 +1,249 @@
+package tiering
+
+import (
+	"context"
+	"sort"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/pack"
+	"github.com/varve-io/varve/tiering/segment"
+)
+
+// takePacked is [Reader.take] for an offset that lies in a pack.
+func (r *Reader) takePacked(ctx context.Context, m *Manifest, p *Page, limit *pageLimit) (full bool, err error) {
+	err = r.atOffset(ctx, m, p.Next, func(extents []pack.Extent) error {
+		b := sliceBlock{extents[0].Entry, blockOf(extents[0].Entry, p.Next)}
+		if r.scanning(p) {
+			if window := r.scan.enter(b.key()); window > 0 {
+				r.s.packedAhead(r.scan, following(extents, b.i, 1+window))
+			}
+		}
+		data, err := r.sliceBlock(ctx, b)
+		if err == nil {
+			k := b.bounds()
+			k.NextOffset = min(k.NextOffset, extents[0].Next)
+			full, err = r.takeBlock(b.object(), &k, b.key(), data, false, p, limit)
+		}
+		return err
+	})
+	return full, err
+}
+
+// atOffset calls use with extents of a manifest of which the first holds an offset. If that slice
+// has moved or is unreadable, it tries the others that hold the offset.
+func (r *Reader) atOffset(ctx context.Context, m *Manifest, offset meta.Offset, use func([]pack.Extent) error) error {
+	if known := r.packed.extents; r.packed.manifest == m {
+		known = known[sort.Search(len(known), func(i int) bool { return known[i].Next > offset }):]
+		if len(known) > 0 && known[0].First <= offset {
+			if err := use(known); !unusable(err) {
+				return err
+			}
+		}
+	}
+	return r.s.search(ctx, m.Shard, func(entries []pack.Entry) (err error) {
+		for {
+			extents, hole := m.resolve(entries, offset, m.NextOffset)
+			if len(extents) == 0 || extents[0].First > offset {
+				if err != nil {
+					return err
+				}
+				if hole.First != offset || hole.Next == 0 { // The manifest itself lists nothing for the offset.
+					hole = OffsetRange{offset, clipPacked(m.Packed, offset, m.NextOffset)[0].First}
+				}
+				return noSlice(hole)
+			}
+			r.packed.manifest, r.packed.extents = m, extents
+			if err = use(extents); !unusable(err) {
+				return err
+			}
+			// The entry stays, without its records, because it may link its lineage to an earlier one.
+			r.packed.manifest, extents[0].NextOffset = nil, extents[0].FirstOffset
+		}
+	})
+}
+
+// findPackedTime is [Reader.FindTime] among the packed records that directly precede an offset.
+func (r *Reader) findPackedTime(ctx context.Context, m *Manifest, t meta.Micros, end meta.Offset) (at meta.Offset, found bool, err error) {
+	first := end
+	for i := len(m.Packed) - 1; i >= 0; i-- {
+		if m.Packed[i].Next == first {
+			first = m.Packed[i].First
+		}
+	}
+	if first == end {
+		return 0, false, nil
+	}
+	// Append times only grow, so the answer lies after every slice that ends before t. Offsets that
+	// are missing before such a slice do not matter.
+	at = first
+	if err := r.s.search(ctx, m.Shard, func(entries []pack.Entry) error {
+		extents, _ := m.resolve(entries, at, end)
+		for _, x := range extents {
+			if x.LastTime >= t {
+				if x.FirstTime < t && x.First == x.FirstOffset {
+					at = x.First
+				}
+				if at < x.First {
+					return noSlice(OffsetRange{at, x.First})
+				}
+				return nil
+			}
+			at = x.Next
+		}
+		if at < end {
+			return noSlice(OffsetRange{at, end})
+		}
+		return nil
+	}); err != nil {
+		return 0, false, err
+	}
+	for !found && at < end && err == nil {
+		err = r.atOffset(ctx, m, at, func(extents []pack.Extent) error {
+			next, err := r.timeIn(ctx, extents[0], t)
+			if err == nil {
+				at, found = max(at, next), next < extents[0].Next
+			}
+			return err
+		})
+	}
+	return at, found, err
+}
+
+// timeIn returns the offset of a slice's first batch that was not appended before t, or the end of
+// the extent if that is lower.
+func (r *Reader) timeIn(ctx context.Context, x pack.Extent, t meta.Micros) (meta.Offset, error) {
+	b := sliceBlock{x.Entry, sort.Search(len(x.Blocks), func(i int) bool { return x.Blocks[i].LastTime >= t })}
+	if x.FirstTime >= t || b.i < blockOf(x.Entry, x.First) {
+		return x.First, nil
+	}
+	if b.i > blockOf(x.Entry, x.Next-1) {
+		return x.Next, nil
+	}
+	data, err := r.sliceBlock(ctx, b)
+	if err != nil {
+		return 0, err
+	}
+	for e, err := range segment.Entries(data) {
+		if err != nil {
+			return 0, r.s.damagedBlock(b, err)
+		}
+		if e.Time >= t {
+			return min(e.Offset, x.Next), nil
+		}
+	}
+	return 0, r.s.damagedBlock(b, meta.Errorf(meta.ErrCorrupt, "its header says that the block reaches append time %d", x.Blocks[b.i].LastTime))
+}
+
+// sliceBlock is one block of a slice.
+type sliceBlock struct {
+	e *pack.Entry
+	i int
+}
+
+// key places the block among the cached objects of its own incarnation, so that deleting the
+// stream removes it from memory and disk.
+func (b sliceBlock) key() cacheKey {
+	return cacheKey{segmentPrefix(b.e.Shard) + strings.ReplaceAll(b.e.Pack.String(), "/", "-"), b.e.BlockAt(b.i)}
+}
+
+func (b sliceBlock) object() *meta.SegmentRef { return &meta.SegmentRef{Key: b.e.Pack.String()} }
+
+func (b sliceBlock) bounds() segment.Block {
+	k := b.e.Blocks[b.i]
+	return segment.Block{At: b.e.BlockAt(b.i), Len: k.Len, FirstOffset: b.e.BlockOffset(b.i), NextOffset: k.NextOffset}
+}
+
+func (b sliceBlock) verify(data []byte) error { return b.e.VerifyBlock(b.i, data) }
+
+// following returns up to n blocks of extents, from a block of the first one on. It copies the
+// entries, because downloads outlive the search that owns them.
+func following(extents []pack.Extent, i, n int) (blocks []sliceBlock) {
+	for j, x := range extents {
+		if j > 0 {
+			i = blockOf(x.Entry, x.First)
+		}
+		for e := *x.Entry; i < len(e.Blocks) && e.BlockOffset(i) < x.Next; i++ {
+			if blocks = append(blocks, sliceBlock{&e, i}); len(blocks) == n {
+				return blocks
+			}
+		}
+	}
+	return blocks
+}
+
+func (r *Reader) sliceBlock(ctx context.Context, b sliceBlock) ([]byte, error) {
+	key := b.key()
+	return r.borrow(key, func() (piece, bool, error) {
+		e := *b.e
+		return r.s.cache.get(ctx, key, func(ctx context.Context) (piece, error) { return r.s.loadSliceBlock(ctx, sliceBlock{&e, b.i}) })
+	})
+}
+
+func (s *Store) loadSliceBlock(ctx context.Context, b sliceBlock) (piece, error) {
+	k := b.bounds()
+	if data := s.cache.disk.Get(b.key().file(), int64(k.Len), b.verify); data != nil {
+		return newBlock(data), nil
+	}
+	data, err := s.download(ctx, b.e.Pack.String(), k.At, int64(k.Len), b.verify)
+	if missing(err) {
+		err = &missingError{b.e.Pack.String(), b.e.FirstOffset, b.e.NextOffset, err}
+	}
+	return newBlock(data), s.damagedBlock(b, err)
+}
+
+func (s *Store) damagedBlock(b sliceBlock, err error) error {
+	k := b.bounds()
+	return s.name(err, b.object(), k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
+}
+
+// maxSkipped is how many bytes of states and headers a request downloads between two blocks
+// rather than be split in two.
+const maxSkipped = 64 << 10
+
+// packedAhead is [Store.ahead] for the blocks of slices. Blocks that lie close together in one
+// pack share a request, and the others are fetched in parallel.
+func (s *Store) packedAhead(by *scan, blocks []sliceBlock) {
+	parts := make([]part, len(blocks))
+	for i, b := range blocks {
+		parts[i] = part{b.key(), blockCost(int(b.e.Blocks[b.i].Len))}
+	}
+	near := func(i int) bool {
+		skipped := parts[i].key.at - parts[i-1].key.at - int64(blocks[i-1].bounds().Len)
+		return blocks[i].e.Pack == blocks[i-1].e.Pack && skipped >= 0 && skipped <= maxSkipped && !s.cache.disk.Knows(parts[i].key.file())
+	}
+	s.cache.prefetch(by, parts, true, func(ctx context.Context, from, to int, give func(int, piece)) {
+		for from < to && ctx.Err() == nil {
+			end := from + 1
+			for end < to && near(end) {
+				end++
+			}
+			if end-from > 1 {
+				s.packedRun(ctx, blocks[from:end], func(i int, data []byte) { give(from+i, newBlock(data)) })
+			}
+			from = end
+		}
+	}, func(ctx context.Context, i int) (piece, error) { return s.loadSliceBlock(ctx, blocks[i]) })
+}
+
+// packedRun downloads ascending blocks of one pack with one request. It gives only those that verify.
+func (s *Store) packedRun(ctx context.Context, blocks []sliceBlock, give func(i int, data []byte)) {
+	var lengths []int64
+	var block []int // for each length, its block, or -1 for bytes in between
+	start := blocks[0].bounds().At
+	at := start
+	for i, b := range blocks {
+		k := b.bounds()
+		if k.At > at {
+			lengths, block = append(lengths, k.At-at), append(block, -1)
+		}
+		lengths, block, at = append(lengths, int64(k.Len)), append(block, i), k.At+int64(k.Len)
+	}
+	// A block that is not given is downloaded by itself, which reports the error.
+	_ = s.parts(ctx, blocks[0].e.Pack.String(), start, lengths, bucket.Fresh, func(j int, data []byte) {
+		if i := block[j]; i >= 0 && blocks[i].verify(data) == nil {
+			give(i, data)
+		}
+	})
+}

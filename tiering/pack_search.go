@@ -1,0 +1,243 @@
+package tiering
+
+import (
+	"context"
+	"errors"
+	"hash/fnv"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/pack"
+)
+
+// skipUnreadable is how long searches leave out a pack that is damaged or refused.
+const skipUnreadable = time.Minute
+
+// errNoSlice says that no known slice has what a search wants.
+var errNoSlice = meta.Errorf(bucket.ErrNotExist, "no slice in the bucket holds it")
+
+// uploadedPack is a pack that is not indexed yet. Its directory lives in the cache, which may
+// evict it. Only a filter of four bytes for each slice is always kept.
+type uploadedPack struct {
+	pack.Ref
+	shards     atomic.Pointer[[]uint32]  // the sorted hashes of its shards; nil until the directory is read
+	unreadable atomic.Pointer[time.Time] // when it was last found damaged or refused
+	gone       atomic.Bool               // it was found missing
+}
+
+func shardHash(id meta.ShardID) uint32 {
+	h := fnv.New32a()
+	_, _ = h.Write([]byte(id.Stream.Namespace + "/" + id.Stream.Name)) // A hash never fails.
+	return h.Sum32() + id.Shard
+}
+
+func (u *uploadedPack) learn(directory []pack.Entry) {
+	hashes := make([]uint32, len(directory))
+	for i := range directory {
+		hashes[i] = shardHash(directory[i].Shard)
+	}
+	slices.Sort(hashes)
+	u.shards.Store(&hashes)
+}
+
+func (u *uploadedPack) mayHold(hash uint32) bool {
+	hashes := u.shards.Load()
+	if hashes == nil {
+		return true
+	}
+	_, found := slices.BinarySearch(*hashes, hash)
+	return found
+}
+
+// directory returns the entries of an uploaded pack. If its directory is damaged they are those
+// that its slices' own headers yield. An unreadable pack has none, so that it fails only the
+// searches that need it.
+func (s *Store) directory(ctx context.Context, u *uploadedPack) ([]pack.Entry, error) {
+	scanned := cacheKey{u.Key.String(), -2}
+	at := u.unreadable.Load()
+	recent := at != nil && s.opt.Now().Sub(*at) < skipUnreadable
+	if recent && u.shards.Load() == nil {
+		return nil, nil
+	}
+	var entries []pack.Entry
+	var err error
+	if !recent {
+		entries, err = s.LoadDirectory(ctx, u.Ref)
+	}
+	damaged := errors.Is(err, meta.ErrCorrupt)
+	if unreadableObject(err) {
+		now := s.opt.Now()
+		defer u.unreadable.Store(&now) // Concurrent searches must not skip the pack during the scan.
+	}
+	if recent || damaged {
+		entries, err = s.cachedEntries(ctx, scanned, func(ctx context.Context) ([]pack.Entry, error) {
+			entries, _, err := s.ScanPack(ctx, u.Ref)
+			return entries, err
+		})
+	}
+	switch {
+	case unreadableObject(err):
+		u.shards.Store(nil)
+		return nil, nil
+	case err == nil && (u.shards.Load() == nil || at != nil && !recent):
+		u.learn(entries)
+	}
+	if err == nil && !recent && !damaged {
+		u.unreadable.Store(nil)
+	}
+	return entries, err
+}
+
+// uploadedEntries returns a shard's entries in the view's unindexed packs. Gone says that one of
+// those packs no longer exists. The entries of the readable packs are returned even with an error.
+func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.ShardID) (_ []pack.Entry, gone bool, err error) {
+	hash := shardHash(shard)
+	var packs []*uploadedPack
+	for _, u := range v.uploads {
+		if u.mayHold(hash) {
+			packs = append(packs, u)
+		}
+	}
+	found := make([][]pack.Entry, len(packs))
+	var vanished atomic.Bool
+	var loads errgroup.Group
+	loads.SetLimit(s.opt.Downloads)
+	for i, u := range packs {
+		load := func() error {
+			entries, err := s.directory(ctx, u)
+			found[i] = slices.Clone(pack.Of(entries, shard)) // A copy lets the cache evict the directory.
+			if u.gone.Store(missing(err)); missing(err) {
+				vanished.Store(true)
+				return nil
+			}
+			return err
+		}
+		if !s.cache.has(directoryKey(u.Key)) {
+			loads.Go(load)
+		} else if failed := load(); err == nil {
+			err = failed
+		}
+	}
+	if failed := loads.Wait(); err == nil {
+		err = failed
+	}
+	return slices.Concat(found...), vanished.Load(), err
+}
+
+// Slices returns all entries of a shard, sorted, from a view of the bucket that is read during the
+// call. They include duplicates, trimmed slices and other lineages. A pack that is damaged or
+// refused is left out; an index part or root that is so is an error.
+//
+// Concurrent calls share their requests. A bucket without packs costs one listing.
+func (s *Store) Slices(ctx context.Context, shard meta.ShardID) ([]pack.Entry, error) {
+	var previous *packView
+	for attempt := 1; ; attempt++ {
+		v, err := s.freshView(ctx)
+		if err != nil {
+			return nil, err
+		}
+		indexed, indexErr := s.viewEntries(ctx, v, shard)
+		uploaded, gone, err := s.uploadedEntries(ctx, v, shard)
+		if (gone || missing(indexErr)) && (previous == nil || previous.id != v.id) {
+			if previous = v; attempt < refreshAttempts {
+				continue
+			}
+			err = meta.Errorf(meta.ErrUnavailable, "the packs of %s are being rewritten; try again", shard)
+		}
+		if err = errors.Join(s.lostPart(v, shard, indexErr), err); err != nil {
+			return nil, err
+		}
+		entries := slices.Concat(indexed, uploaded)
+		pack.Sort(entries)
+		return entries, nil
+	}
+}
+
+func (s *Store) viewEntries(ctx context.Context, v *packView, shard meta.ShardID) ([]pack.Entry, error) {
+	if v.rootErr != nil {
+		return nil, v.rootErr
+	}
+	return s.indexEntries(ctx, v.root, shard)
+}
+
+// lostPart turns the absence of a current index part into a corruption. It must not look like the
+// absence of a slice, which callers take to mean that the slice was superseded.
+func (s *Store) lostPart(v *packView, shard meta.ShardID, err error) error {
+	if !missing(err) {
+		return err
+	}
+	return s.damaged(&DamagedError{
+		Key: v.root.PartOf(shard).Key.String(),
+		Err: meta.Errorf(meta.ErrCorrupt, "it is missing from %s, although root %s references it", s.bucket.Location(), v.root.Published()),
+	})
+}
+
+// unusable reports whether other entries of the shard might succeed where these have failed.
+func unusable(err error) bool { return missing(err) || unreadableObject(err) }
+
+// search calls use with more and more of a shard's entries, for as long as its error is unusable:
+// with those of the index, with those of the unindexed packs too, and then with the same of a fresh
+// view. Use returns errNoSlice if the entries lack what it wants. It may keep and change the slice.
+func (s *Store) search(ctx context.Context, shard meta.ShardID, use func([]pack.Entry) error) (err error) {
+	if v := s.packs.current.Load(); v != nil {
+		if done, _, err := s.searchView(ctx, v, shard, use); done {
+			return err
+		}
+	}
+	var previous *packView
+	for range refreshAttempts {
+		v, err := s.freshView(ctx)
+		if err != nil {
+			return err
+		}
+		done, stale, err := s.searchView(ctx, v, shard, use)
+		if done {
+			return err
+		}
+		if !stale || previous != nil && previous.id == v.id {
+			if part, ok := errors.AsType[*partError](err); ok {
+				return s.lostPart(v, shard, part.err)
+			}
+			return err
+		}
+		previous = v
+	}
+	return meta.Errorf(meta.ErrUnavailable, "the packs of %s are being rewritten; try again", shard)
+}
+
+// partError says that a search failed, and that the index could not be read.
+type partError struct{ err error }
+
+func (e *partError) Error() string { return e.err.Error() }
+
+// searchView is one round of search. Done says that no other view would help. Stale says that an
+// object of the view is missing, which a newer root would explain.
+func (s *Store) searchView(ctx context.Context, v *packView, shard meta.ShardID, use func([]pack.Entry) error) (done, stale bool, err error) {
+	indexed, indexErr := s.viewEntries(ctx, v, shard)
+	if indexErr != nil && !unusable(indexErr) {
+		return true, false, indexErr
+	}
+	if err = use(slices.Clone(indexed)); !unusable(err) {
+		return true, false, err
+	}
+	uploaded, gone, uploadErr := s.uploadedEntries(ctx, v, shard)
+	if len(uploaded) > 0 {
+		if err = use(slices.Concat(indexed, uploaded)); !unusable(err) {
+			return true, false, err
+		}
+	}
+	absent := errors.Is(err, errNoSlice)
+	stale = gone || missing(indexErr) || missing(err) && !absent
+	switch {
+	case uploadErr != nil:
+		return true, false, uploadErr
+	case indexErr != nil && absent:
+		err = &partError{indexErr}
+	}
+	return false, stale, err
+}
