@@ -9,6 +9,7 @@
 //	claims/<generation>-<cluster id>.json
 //	manifests/<namespace>/<name>/<incarnation>/<shard>/<lineage>-<mark LSN>.json
 //	manifests/<namespace>/<name>/<incarnation>/<shard>/<lineage>-<mark LSN>-<depth>.index.json
+//	packs/<generation>/... and roots/<generation>-<number>: see package pack
 //	snapshots/<generation>-<number>-<token>/<n>.part, and snapshot.json behind them
 //	streams/<namespace>/<name>/<incarnation>/<shard>/<lineage>-<epoch>-<base LSN>-<uuid>.seg
 //	tombstones/<namespace>/<name>/<incarnation>.json
@@ -49,6 +50,18 @@
 //
 // Segments wholly below the start offset are omitted. The first manifest of a
 // lineage names its parent in the lineage before.
+//
+// # Shared objects
+//
+// A mark may have a slice in a pack instead of a segment and a manifest. Its manifest is then
+// derived ([Derive]) from the slice's header and the newest stored manifest, and lists the offsets
+// in between as [Manifest.Packed]. [Store.LoadManifest], [Store.Newest] and [Next] handle both
+// kinds. Code that reasons about objects uses [Manifest.StoredID] and [Store.LoadStored].
+//
+// Manifests name offsets, never packs. To find a slice, a store keeps one view for all shards: the
+// newest root, and the uploaded packs which that root has not indexed. A search tries the index, then
+// those packs' directories, then a fresh view. An offset that is still missing is an error. A damaged
+// slice is replaced by a duplicate if there is one, and affects no other slice of its pack.
 //
 // # Snapshots
 //

@@ -35,13 +35,6 @@ func (s *Store) hole(shard meta.ShardID, first, next meta.Offset) error {
 	})
 }
 
-// findExtents returns the extents of the manifest's packed offsets within [first, next), and
-// whether they hold all of those.
-func (s *Store) findExtents(ctx context.Context, m *Manifest, first, next meta.Offset) (extents []pack.Extent, complete bool, err error) {
-	extents, hole, err := s.Extents(ctx, m, OffsetRange{first, next})
-	return extents, err == nil && hole == OffsetRange{}, err
-}
-
 // Extents returns the slices that hold a manifest's packed offsets within a range, oldest first.
 // Hole is the first run of those offsets that no slice holds even in a fresh view of the bucket, or
 // the zero range. Extents sends no request if the range has no packed offsets, and does not check

@@ -37,7 +37,7 @@ func (s *Store) UploadPack(ctx context.Context, content []*pack.Slice) (pack.Ref
 	}
 	s.count.uploads.Add(1)
 	s.count.uploadBytes.Add(uint64(len(data)))
-	ref := pack.Ref{Key: key, Size: int64(len(data)), Slices: len(directory)}
+	ref := pack.Ref{Key: key, Size: int64(len(data)), Slices: len(directory), Time: meta.Micros(key.Number)}
 	s.addUpload(ref, directory)
 	return ref, nil
 }
@@ -55,7 +55,7 @@ func (s *Store) PutPack(ctx context.Context, key pack.Key, content []*pack.Slice
 	if err != nil {
 		return pack.Ref{}, nil, err
 	}
-	return pack.Ref{Key: key, Size: int64(len(data)), Slices: len(directory)}, directory, nil
+	return pack.Ref{Key: key, Size: int64(len(data)), Slices: len(directory), Time: meta.Micros(s.opt.Now().UnixMicro())}, directory, nil
 }
 
 // PutParts stores sorted entries as index parts of at most [pack.PartSize], under new keys for the

@@ -13,7 +13,8 @@ import (
 
 // takePacked is [Reader.take] for an offset that lies in a pack.
 func (r *Reader) takePacked(ctx context.Context, m *Manifest, p *Page, limit *pageLimit) (full bool, err error) {
-	err = r.atOffset(ctx, m, p.Next, func(extents []pack.Extent) error {
+	from := p.Next
+	err = r.atOffset(ctx, m, from, func(extents []pack.Extent) error {
 		b := sliceBlock{extents[0].Entry, blockOf(extents[0].Entry, p.Next)}
 		if r.scanning(p) {
 			if window := r.scan.enter(b.key()); window > 0 {
@@ -25,6 +26,9 @@ func (r *Reader) takePacked(ctx context.Context, m *Manifest, p *Page, limit *pa
 			k := b.bounds()
 			k.NextOffset = min(k.NextOffset, extents[0].Next)
 			full, err = r.takeBlock(b.object(), &k, b.key(), data, false, p, limit)
+		}
+		if p.Next > from { // The next call meets an error again, at its own offset.
+			return nil
 		}
 		return err
 	})

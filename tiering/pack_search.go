@@ -15,7 +15,7 @@ import (
 	"github.com/varve-io/varve/tiering/pack"
 )
 
-// skipUnreadable is how long searches leave out a pack that is damaged or refused.
+// skipUnreadable is how long searches do not ask again for a directory that is damaged or refused.
 const skipUnreadable = time.Minute
 
 // errNoSlice says that no known slice has what a search wants.
@@ -25,9 +25,15 @@ var errNoSlice = meta.Errorf(bucket.ErrNotExist, "no slice in the bucket holds i
 // evict it. Only a filter of four bytes for each slice is always kept.
 type uploadedPack struct {
 	pack.Ref
-	shards     atomic.Pointer[[]uint32]  // the sorted hashes of its shards; nil until the directory is read
-	unreadable atomic.Pointer[time.Time] // when it was last found damaged or refused
-	gone       atomic.Bool               // it was found missing
+	shards  atomic.Pointer[[]uint32]    // the sorted hashes of its shards; nil until the directory is read
+	failure atomic.Pointer[packFailure] // nil unless it was found damaged or refused
+	gone    atomic.Bool                 // it was found missing
+}
+
+// packFailure is a failed read of a directory, and the entries that could be recovered.
+type packFailure struct {
+	at      time.Time
+	entries []pack.Entry
 }
 
 func shardHash(id meta.ShardID) uint32 {
@@ -58,39 +64,30 @@ func (u *uploadedPack) mayHold(hash uint32) bool {
 // that its slices' own headers yield. An unreadable pack has none, so that it fails only the
 // searches that need it.
 func (s *Store) directory(ctx context.Context, u *uploadedPack) ([]pack.Entry, error) {
-	scanned := cacheKey{u.Key.String(), -2}
-	at := u.unreadable.Load()
-	recent := at != nil && s.opt.Now().Sub(*at) < skipUnreadable
-	if recent && u.shards.Load() == nil {
-		return nil, nil
+	now := s.opt.Now()
+	if f := u.failure.Load(); f != nil && now.Sub(f.at) < skipUnreadable {
+		return f.entries, nil
 	}
-	var entries []pack.Entry
-	var err error
-	if !recent {
-		entries, err = s.LoadDirectory(ctx, u.Ref)
+	entries, err := s.LoadDirectory(ctx, u.Ref)
+	if err == nil && u.shards.Load() == nil {
+		u.learn(entries)
 	}
-	damaged := errors.Is(err, meta.ErrCorrupt)
-	if unreadableObject(err) {
-		now := s.opt.Now()
-		defer u.unreadable.Store(&now) // Concurrent searches must not skip the pack during the scan.
+	if !unreadableObject(err) {
+		return entries, err
 	}
-	if recent || damaged {
-		entries, err = s.cachedEntries(ctx, scanned, func(ctx context.Context) ([]pack.Entry, error) {
+	if errors.Is(err, meta.ErrCorrupt) {
+		// Concurrent searches share the download. The key changes so that a repair is noticed.
+		key := cacheKey{u.Key.String(), -2 - now.UnixNano()/int64(skipUnreadable)}
+		entries, err = s.cachedEntries(ctx, key, func(ctx context.Context) ([]pack.Entry, error) {
 			entries, _, err := s.ScanPack(ctx, u.Ref)
 			return entries, err
 		})
+		if err != nil && !unreadableObject(err) {
+			return nil, err
+		}
 	}
-	switch {
-	case unreadableObject(err):
-		u.shards.Store(nil)
-		return nil, nil
-	case err == nil && (u.shards.Load() == nil || at != nil && !recent):
-		u.learn(entries)
-	}
-	if err == nil && !recent && !damaged {
-		u.unreadable.Store(nil)
-	}
-	return entries, err
+	u.failure.Store(&packFailure{now, entries})
+	return entries, nil
 }
 
 // uploadedEntries returns a shard's entries in the view's unindexed packs. Gone says that one of

@@ -58,6 +58,8 @@ func (s *Store) freshView(ctx context.Context) (*packView, error) {
 	if old != nil {
 		v.id, v.root, v.sound = old.id, old.root, old.sound
 	}
+	ctx, cancel := context.WithTimeout(ctx, s.opt.FetchFor)
+	defer cancel()
 	listed, err := s.readView(ctx, v)
 	if err != nil {
 		return nil, err
@@ -80,11 +82,14 @@ func (s *Store) readView(ctx context.Context, v *packView) ([]pack.Ref, error) {
 	list := !v.sound || v.id.Generation != s.Generation()
 	for range refreshAttempts {
 		id, err := s.newestRoot(ctx, v.id, list)
-		if err == nil && id.Number == 0 {
+		if err != nil {
+			return nil, err
+		}
+		if id.Number == 0 {
 			*v = packView{refresh: v.refresh, root: new(pack.Root)}
 			return nil, nil
 		}
-		if err == nil && (id != v.id || !v.sound) {
+		if id != v.id || !v.sound {
 			err = s.readRoot(ctx, v, id)
 		}
 		if list = missing(err); list {

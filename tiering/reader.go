@@ -322,6 +322,9 @@ func lostObject(err error, ref *meta.SegmentRef) *missingError {
 	if errors.As(err, &lost) {
 		return lost
 	}
+	if ref == nil {
+		return nil
+	}
 	return &missingError{ref.Key, ref.FirstOffset, ref.NextOffset, err}
 }
 

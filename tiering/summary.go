@@ -63,7 +63,7 @@ func (s *Store) Summarize(ctx context.Context, shard meta.ShardID, id ManifestID
 		if sum, err = s.summarize(ctx, known); err != nil {
 			return Summary{}, err
 		}
-		extents, complete, err := s.findExtents(ctx, known, known.StartOffset, known.NextOffset)
+		extents, hole, err := s.Extents(ctx, known, OffsetRange{known.StartOffset, known.NextOffset})
 		if err != nil {
 			return Summary{}, err
 		}
@@ -71,7 +71,7 @@ func (s *Store) Summarize(ctx context.Context, shard meta.ShardID, id ManifestID
 			run := runOf(x)
 			sum.Bytes, sum.LastAppend = sum.Bytes+uint64(run.Size), max(sum.LastAppend, run.LastTime)
 		}
-		if !complete { // The missing slices may appear.
+		if hole != (OffsetRange{}) { // The missing slices may appear.
 			return sum, nil
 		}
 	}

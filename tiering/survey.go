@@ -51,7 +51,7 @@ func (s *Store) Retained(ctx context.Context, m *Manifest, keep Retention, now m
 	for i := range m.Segments {
 		bytes += uint64(m.Segments[i].Size)
 	}
-	extents, _, err := s.findExtents(ctx, m, start, m.NextOffset)
+	extents, _, err := s.Extents(ctx, m, OffsetRange{start, m.NextOffset})
 	if err != nil {
 		return start, err
 	}

@@ -8,8 +8,8 @@
 //	roots/<generation>-<number>                          the published copy of a committed root
 //
 // A [Slice] holds consecutive batches of one shard and the shard's state at their end. A pack holds
-// slices and a directory of their headers. The index holds the directory entries that are still
-// needed, sorted by shard and divided into parts. A [Root] lists the parts.
+// slices and a directory of their headers. The index holds the directory entries of all packs that
+// it keeps, needed or not, sorted by shard and divided into parts. A [Root] lists the parts.
 //
 // # Layout
 //

@@ -39,7 +39,7 @@ type Header struct {
 	// FirstMark and Mark are the LSNs of the first and the last mark. They differ only in a
 	// joined slice, and are 0 in a cut.
 	FirstMark, Mark meta.LSN
-	Parent          MarkID // the mark that FirstMark continues; zero for the shard's first
+	Parent          MarkID // the mark that FirstMark continues; zero for the shard's first, and see [Join]
 	Stored          MarkID // the newest mark before Mark that has a manifest; zero if none has
 
 	Epoch  meta.Epoch      // of Mark

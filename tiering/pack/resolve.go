@@ -14,20 +14,24 @@ type Extent struct {
 }
 
 // Origin returns the mark that a lineage continues and the offset at which it does, from the
-// entries of one shard. The lineage's first slice tells both, and so does its cut. Found is false
-// if the entries have neither, or the lineage continues nothing.
+// entries of one shard. The lineage's first slice tells both. Without it the cut does, although the
+// replica that survived an abandon may have continued from another mark. Found is false if the
+// entries have neither, or the lineage continues nothing.
 func Origin(entries []Entry, lineage meta.Lineage) (parent MarkID, next meta.Offset, found bool) {
+	var link *Entry
 	for i := range entries {
 		e := &entries[i]
 		if e.Lineage != lineage || e.Parent.IsZero() || e.Parent.Lineage == lineage {
 			continue
 		}
-		// A rewrite that drops records raises a slice's first offset, so the lowest one counts.
-		if !found || e.FirstOffset < next {
-			parent, next, found = e.Parent, e.FirstOffset, true
+		if link == nil || link.IsCut() && !e.IsCut() || link.IsCut() == e.IsCut() && e.FirstOffset < link.FirstOffset {
+			link = e
 		}
 	}
-	return parent, next, found
+	if link == nil {
+		return MarkID{}, 0, false
+	}
+	return link.Parent, link.FirstOffset, true
 }
 
 // Resolve returns the slices that hold the offsets [first, next) of a lineage's history, from the

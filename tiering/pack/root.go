@@ -38,6 +38,8 @@ type Ref struct {
 	Key    Key   `json:"key"`
 	Size   int64 `json:"size"`
 	Slices int   `json:"slices,omitempty"` // the entries of its directory; 0 in a listing
+	// Time is when the pack was written; 0 in a listing.
+	Time meta.Micros `json:"time,omitempty"`
 }
 
 // Published returns the name under which the root is published.

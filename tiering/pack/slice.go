@@ -120,6 +120,9 @@ func (s *Slice) Batches() iter.Seq2[entry.Entry, error] { return segment.Entries
 // Join makes one slice of one or more slices of a shard and lineage, oldest first. It keeps the
 // batches that end above an offset, which must be consecutive, and the last slice's state if
 // keepState is set. Errors are those of [NewSlice].
+//
+// If it drops the first records of a lineage, the slice loses its parent. [Origin] would otherwise
+// let the earlier lineage's discarded records stand in for them.
 func Join(inputs []*Slice, from meta.Offset, keepState bool) (*Slice, error) {
 	if len(inputs) == 0 {
 		return nil, meta.Invalidf("no slices to join")
@@ -136,7 +139,7 @@ func Join(inputs []*Slice, from meta.Offset, keepState bool) (*Slice, error) {
 	if !keepState {
 		h.Stateless, state = true, nil
 	}
-	return NewSlice(h, func(yield func(entry.Entry, error) bool) {
+	joined, err := NewSlice(h, func(yield func(entry.Entry, error) bool) {
 		for _, s := range inputs {
 			for e, err := range s.Batches() {
 				var next meta.Offset
@@ -149,4 +152,8 @@ func Join(inputs []*Slice, from meta.Offset, keepState bool) (*Slice, error) {
 			}
 		}
 	}, state)
+	if err == nil && joined.FirstOffset != first.FirstOffset && h.Parent.Lineage != h.Lineage {
+		joined.Parent = MarkID{}
+	}
+	return joined, err
 }

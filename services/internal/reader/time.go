@@ -56,7 +56,8 @@ func (c *Cursor) searchTime(ctx context.Context, st *State, t meta.Micros) (at m
 	if st.ArchivedEnd > 1 {
 		found := false
 		archive, err := c.openArchive(ctx)
-		if archive != nil {
+		// The times of packed records are not in the manifest, so a search among them needs the bucket.
+		if archive != nil && (len(archive.Manifest().Packed) == 0 || !c.logPrecedes(st, t)) {
 			at, found, err = archive.FindTime(ctx, t)
 		}
 		if err != nil {
@@ -88,4 +89,19 @@ func (c *Cursor) searchTime(ctx context.Context, st *State, t meta.Micros) (at m
 		return 0, false, err
 	}
 	return clamp(entries[0].Offset), false, nil
+}
+
+// logPrecedes reports whether the log has a committed batch that was appended before t. All records
+// that the log has dropped are then before t too.
+func (c *Cursor) logPrecedes(st *State, t meta.Micros) bool {
+	if st.Number == 0 {
+		return false
+	}
+	log := c.service.opts.Log
+	oldest, found, err := log.FindTime(st.Number, 0)
+	if err != nil || !found || oldest > st.Commit {
+		return false
+	}
+	first, found, err := log.FindTime(st.Number, t)
+	return err == nil && (!found || first > oldest)
 }
