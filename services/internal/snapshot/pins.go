@@ -39,14 +39,21 @@ func (s *Service) Pins(ctx context.Context, snapshots []catalog.SnapshotRow, nam
 	return pins, nil
 }
 
+// Mark is an archive mark that a snapshot keeps.
+type Mark struct {
+	Shard meta.ShardID
+	ID    tiering.ManifestID
+	Next  meta.Offset // the offset after its last record
+}
+
 // AllPins lists the marks that the given snapshots keep of all shards, each once. It reads every
 // part of those snapshots, and fails as [Service.Pins] does.
-func (s *Service) AllPins(ctx context.Context, snapshots []catalog.SnapshotRow) ([]tiering.Pin, error) {
-	var pins []tiering.Pin
-	seen := map[tiering.Pin]bool{}
+func (s *Service) AllPins(ctx context.Context, snapshots []catalog.SnapshotRow) ([]Mark, error) {
+	var pins []Mark
+	seen := map[Mark]bool{}
 	for _, row := range snapshots {
 		err := s.eachShard(ctx, row.ID, func(shard *catalog.ShardRow) {
-			if pin := (tiering.Pin{Shard: shard.ID, ID: manifestID(shard.Base)}); !shard.Base.IsZero() && !seen[pin] {
+			if pin := (Mark{shard.ID, manifestID(shard.Base), shard.Base.Next}); !shard.Base.IsZero() && !seen[pin] {
 				pins, seen[pin] = append(pins, pin), true
 			}
 		})
