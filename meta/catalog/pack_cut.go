@@ -89,5 +89,5 @@ func (c *Catalog) withPackCut(next ShardRow, a Abandonment) (*Catalog, []Op, err
 	guarded := *c
 	guarded.given = slices.Concat(c.given, a.Root.unchanged())
 	cut := PackCut{Shard: next.ID, Lineage: next.Lineage, Continues: a.Continues}
-	return &guarded, []Op{{Key: cut.key(), Value: encodePackCut(cut)}, {Key: keyPackCutAdded, Value: []byte(cut.key())}, requestPackRound()}, nil
+	return &guarded, []Op{{Key: cut.key(), Value: encodePackCut(cut)}, {Key: keyPackCutAdded, Value: []byte(cut.key())}}, nil
 }

@@ -131,7 +131,15 @@ func (c *Catalog) RequestPackRound(ctx context.Context) error {
 
 func requestPackRound() Op { return Op{Key: keyPackWanted, Value: encodeNumber(0)} }
 
-// AwaitPackRequest waits for a [Catalog.RequestPackRound] after a revision, as [Catalog.Changed] does.
-func (c *Catalog) AwaitPackRequest(ctx context.Context, after Revision) (Revision, error) {
-	return c.Changed(ctx, areaPackRequests, after)
+// AwaitPackRequest waits for a [Catalog.RequestPackRound] after a revision, and returns the revision
+// to pass next. Like [Catalog.Changed] it may return without one, and does so at once for revision 0.
+func (c *Catalog) AwaitPackRequest(ctx context.Context, after Revision) (next Revision, requested bool, err error) {
+	if _, err := c.Changed(ctx, areaPackRequests, after); err != nil {
+		return after, false, err
+	}
+	kv, _, now, err := c.kv.Get(ctx, keyPackWanted)
+	if err != nil {
+		return after, false, err
+	}
+	return now, after != 0 && kv.Mod > after, nil
 }

@@ -40,6 +40,9 @@ type Ref struct {
 	Slices int   `json:"slices,omitempty"` // the entries of its directory; 0 in a listing
 	// Time is when the pack was written; 0 in a listing.
 	Time meta.Micros `json:"time,omitempty"`
+	// Partial says that the directory is damaged and the pack may hold more slices than the index
+	// has of it. Such a pack is never deleted.
+	Partial bool `json:"partial,omitempty"`
 }
 
 // Published returns the name under which the root is published.
