@@ -58,10 +58,14 @@ func (f Findings) Blocks(g Garbage) bool {
 // and reads only the index objects in which the two manifests differ.
 func (s *Store) Retired(ctx context.Context, parent, next *Manifest) (Findings, error) {
 	found := Findings{Newest: next.ID(), Previous: next.Parent}
+	parent, err := s.storedOf(ctx, parent)
+	if err != nil {
+		return Findings{}, err
+	}
 	if parent == nil {
 		return found, nil
 	}
-	err := s.diff(ctx, parent, next, func(k SegmentKey) error {
+	err = s.diff(ctx, parent, next, func(k SegmentKey) error {
 		found.Garbage = append(found.Garbage, Garbage{Key: k.String(), Lineage: k.Lineage, Manifest: parent.ID()})
 		return nil
 	})

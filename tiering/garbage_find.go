@@ -68,7 +68,10 @@ func (f *finder) run(ctx context.Context) error {
 	if m != nil && (m.Shard != f.req.Shard || m.Lineage > f.req.Lineage) {
 		return meta.Invalidf("garbage collection of %s in lineage %s: got manifest %s", f.req.Shard, meta.Hex(f.req.Lineage), m.Key())
 	}
-	f.keep = f.s.Protection(f.auth.Pins)
+	if m, err = f.s.storedOf(ctx, m); err != nil {
+		return err
+	}
+	f.auth.Manifest, f.keep = m, f.s.Protection(f.auth.Pins)
 	if err := f.listManifests(ctx, last); err != nil {
 		return err
 	}
@@ -144,7 +147,7 @@ func (f *finder) loadCurrent(ctx context.Context) error {
 		}
 	}
 	if !latest.IsZero() {
-		m, err := f.s.LoadManifest(ctx, f.req.Shard, latest)
+		m, err := f.s.LoadStored(ctx, f.req.Shard, latest)
 		if missing(err) {
 			return meta.Errorf(meta.ErrUnavailable, "manifest %s is listed but is not in the bucket", ManifestKey(f.req.Shard, latest))
 		}
@@ -173,22 +176,26 @@ func (f *finder) readOlder(ctx context.Context) ([]ManifestID, error) {
 	if !m.Parent.IsZero() && !slices.Contains(ids, m.Parent) {
 		ids = append(ids, m.Parent)
 	}
+	var failed error
 	ids = slices.DeleteFunc(ids, func(id ManifestID) bool {
-		if !older(id, m.ID()) || !superseded(m.Shard, id).Deletable(f.req.Lineage, f.req.Nobodys) {
+		if failed != nil || !older(id, m.ID()) || !superseded(m.Shard, id).Deletable(f.req.Lineage, f.req.Nobodys) {
 			return true
 		}
-		pinned := slices.Contains(f.auth.Pins, Pin{m.Shard, id})
-		if pinned {
+		var pinned bool // A snapshot may name a slice whose segments this manifest lists.
+		if pinned, failed = f.keep.Pinned(ctx, ManifestKey(m.Shard, id)); pinned {
 			f.out.Kept++
 		}
 		return pinned
 	})
+	if failed != nil {
+		return nil, failed
+	}
 	for chunk := range slices.Chunk(ids, maxOld) {
 		loaded := make([]*Manifest, len(chunk))
 		var loading errgroup.Group
 		for i, id := range chunk {
 			loading.Go(func() (err error) {
-				if loaded[i], err = f.s.LoadManifest(ctx, m.Shard, id); missingOrCorrupt(err) {
+				if loaded[i], err = f.s.LoadStored(ctx, m.Shard, id); missingOrCorrupt(err) {
 					return nil // It is superseded, so this only finds less garbage.
 				}
 				return err

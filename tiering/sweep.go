@@ -19,7 +19,8 @@ type Authority struct {
 	Through meta.Epoch
 	// Manifest is the newest written one that the log confirms; nil when there is
 	// none, and then nothing counts as retired. The row's base, from an earlier
-	// lineage, protects what it names and retires nothing.
+	// lineage, protects what it names and retires nothing. A derived manifest stands
+	// for the manifest object under it.
 	//
 	// Load it by the name that the log gives. Never take it from [Store.Newest]:
 	// a listing that omits it would make all its segments look like garbage.

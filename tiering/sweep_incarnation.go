@@ -118,7 +118,7 @@ func (p *purge) folder(ctx context.Context, folder string) (after string, err er
 func (p *purge) named(ctx context.Context, manifests map[meta.ShardID]ManifestID) error {
 	var keys []string
 	for shard, id := range manifests {
-		m, err := p.s.LoadManifest(ctx, shard, id)
+		m, err := p.s.LoadStored(ctx, shard, id)
 		if missingOrCorrupt(err) {
 			continue
 		}
