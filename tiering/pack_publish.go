@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
 )
@@ -29,7 +28,7 @@ func (s *Store) PreparePacks(ctx context.Context) error {
 	}
 	if !slices.ContainsFunc(roots, func(id pack.RootID) bool { return id.Generation == generation }) {
 		// No root is deleted while the marker is absent.
-		err = s.PublishRoot(ctx, &pack.Root{Generation: generation, Number: 1, Level: entry.Level}, func(ctx context.Context) error {
+		err = s.PublishRoot(ctx, &pack.Root{Generation: generation, Number: 1}, func(ctx context.Context) error {
 			_, err := s.bucket.Head(ctx, MarkerKey(generation))
 			if err == nil {
 				return errMarked
