@@ -151,7 +151,7 @@ func (h history) keepStart(id pack.MarkID) meta.Offset {
 	l := h.find(id.Lineage)
 	var best *slot
 	for _, s := range l.slots {
-		if !s.IsCut() && s.Mark <= id.Mark && (best == nil || s.Mark > best.Mark || s.Mark == best.Mark && best.Stateless && !s.Stateless) {
+		if !s.IsCut() && s.Mark <= id.Mark && (best == nil || s.Mark > best.Mark || s.Mark == id.Mark && best.Stateless && !s.Stateless) {
 			best = s
 		}
 	}
