@@ -50,7 +50,7 @@ func inWorld(t *testing.T, test func(*testing.T, *world)) {
 
 // pass makes one pass of the scheduler and lets the rounds that it books begin.
 func (w *world) pass() {
-	scheduler{w.Archiver}.pass(w.t.Context())
+	scheduler{w.Archiver}.pass()
 	synctest.Wait()
 }
 

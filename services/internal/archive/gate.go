@@ -65,8 +65,8 @@ func (g *Gate) measure() {
 			capacity = min(capacity, int64(float64(own)*float64(row.Capacity)/float64(limit)))
 		}
 	}
-	level := logLow
-	switch live := log.Status().Live; {
+	level, live := logLow, log.Status().Live
+	switch {
 	case capacity == 0:
 	case live >= capacity*5/8:
 		level = logCritical
@@ -74,7 +74,10 @@ func (g *Gate) measure() {
 		level = logHigh
 	}
 	g.capacity.Store(capacity)
-	g.measureAt.Store(log.Appended() + capacity/64 + 1)
+	appended := log.Appended()
+	if grown := appended >= g.measureAt.Swap(appended+capacity/64+1); grown && live >= capacity/smallShare && g.a.sharedBelow() > 0 {
+		g.a.Wake() // Small tails may have exceeded their share.
+	}
 	switch before := logUsage(g.level.Swap(int32(level))); {
 	case level < before:
 		g.wake()

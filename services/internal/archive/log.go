@@ -88,8 +88,8 @@ func (l shardLog) oldestUnarchived(ctx context.Context) moment {
 func (t *Tracker) Salvageable(ctx context.Context, corrupt meta.LSN) bool {
 	rep, log := t.shard.Replica(), t.log()
 	for _, m := range rep.Pending {
-		if _, _, err := log.readMark(ctx, m.LSN); err != nil {
-			return false // No later range can be archived without this mark's manifest.
+		if _, p, err := log.readMark(ctx, m.LSN); err != nil || p.Slice != nil && corrupt < p.End {
+			return false // No later range can be archived without this mark's manifest or slice.
 		}
 	}
 	for e, err := range log.entries(ctx, max(rep.ArchivedEnd, rep.Start), min(corrupt, rep.Last+1)) {

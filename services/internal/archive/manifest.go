@@ -117,6 +117,12 @@ func (t *Tracker) Manifest(ctx context.Context) (*tiering.Manifest, error) {
 	if m := t.cachedManifest(); m != nil && m.ArchivedEnd >= st.Visible.Droppable && (!st.Config.Compact || m.Mark >= st.ConfirmedMark) {
 		return m, nil
 	}
+	if m, err := t.derive(ctx, st.ConfirmedMark, t.cachedManifest()); err == nil && m != nil && m.ArchivedEnd >= st.Visible.Droppable {
+		return t.cacheNewer(m)
+	}
+	if s := t.snapshot(); s.has(flagServing) && st.ArchivedEnd == 1 && st.Row.Base.IsZero() && t.a.sharedBelow() > 0 {
+		return nil, nil // The leader's log has no mark, which saves a listing for each new stream.
+	}
 	return t.Refetch(ctx)
 }
 
@@ -128,6 +134,11 @@ func (t *Tracker) Refetch(ctx context.Context) (*tiering.Manifest, error) {
 	if err != nil || m == nil {
 		return nil, err
 	}
+	return t.cacheNewer(m)
+}
+
+// cacheNewer caches a manifest unless a later one is cached, and returns the cached one.
+func (t *Tracker) cacheNewer(m *tiering.Manifest) (*tiering.Manifest, error) {
 	t.mu.Lock()
 	ended := t.has(flagEnded)
 	if !ended && (t.manifest == nil || !precedes(m.ID(), t.manifest.ID())) {
@@ -157,7 +168,10 @@ func (t *Tracker) confirmedManifest(ctx context.Context, row Placement) (*tierin
 	if mark == 0 && next == 0 {
 		return nil, nil
 	}
-	m, err := t.a.opts.Store.LoadManifest(ctx, id, tiering.ManifestID{Lineage: row.Lineage, Mark: mark})
+	m, err := t.derive(ctx, mark, t.cachedManifest())
+	if err == nil && (m == nil || m.NextOffset < next) {
+		m, err = t.a.opts.Store.LoadManifest(ctx, id, tiering.ManifestID{Lineage: row.Lineage, Mark: mark})
+	}
 	if errors.Is(err, bucket.ErrNotExist) && !row.Base.IsZero() && row.Base.Lineage < row.Lineage {
 		// The mark may be of the lineage before. The two can have marks at the same LSN, so the offsets must fit too.
 		earlier, failed := t.a.ancestor(ctx, id, ManifestID(row.Base), mark)
@@ -197,10 +211,15 @@ func (t *Tracker) loadParent(ctx context.Context, ref replica.MarkRef, known *ti
 	}
 	id, row := t.shard.ID(), t.shard.Status().Row
 	based := !row.Base.IsZero() && row.Base.Lineage < row.Lineage
-	if ref.Parent < ref.LSN || !based {
-		own := tiering.ManifestID{Lineage: row.Lineage, Mark: ref.Parent}
-		if known != nil && known.ID() == own {
-			return known, nil
+	own := tiering.ManifestID{Lineage: row.Lineage, Mark: ref.Parent}
+	inherited := based && ref.Parent >= ref.LSN
+	if !inherited && known != nil && known.ID() == own {
+		return known, nil
+	}
+	// Looking in the bucket for a mark that does not exist would take a listing of the packs.
+	if !inherited && (!based || ref.Parent != row.Base.Mark || t.log().mayBeMark(ref.Parent)) {
+		if m, err := t.derive(ctx, ref.Parent, known); err != nil || m != nil {
+			return m, err
 		}
 		m, err := t.a.opts.Store.LoadManifest(ctx, id, own)
 		if !errors.Is(err, bucket.ErrNotExist) || !based {

@@ -9,6 +9,7 @@ import (
 // metrics have no labels for streams, because such a series would outlive its stream.
 type metrics struct {
 	marks, bytes, merged, failures prometheus.Counter
+	packs, slices, packBytes       prometheus.Counter
 	throttled                      *prometheus.CounterVec
 
 	compactions, compactionFailures, compactedRecords, compactedBytes prometheus.Counter
@@ -19,10 +20,13 @@ func newMetrics(r prometheus.Registerer) metrics {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
 	m := metrics{
-		marks:    counter("varve_archive_marks_total", "Archive marks whose manifest was written."),
-		bytes:    counter("varve_archive_bytes_total", "Bytes of new segments in written manifests."),
-		merged:   counter("varve_archive_merged_total", "Small segments that were merged into larger ones."),
-		failures: counter("varve_archive_failures_total", "Archive rounds that failed and are retried."),
+		marks:     counter("varve_archive_marks_total", "Archive marks whose manifest or slice was written."),
+		bytes:     counter("varve_archive_bytes_total", "Bytes of new segments in written manifests."),
+		merged:    counter("varve_archive_merged_total", "Small segments that were merged into larger ones."),
+		failures:  counter("varve_archive_failures_total", "Archive rounds that failed and are retried."),
+		packs:     counter("varve_archive_packs_total", "Packs that this broker uploaded for the shards that it leads."),
+		slices:    counter("varve_archive_slices_total", "Slices in those packs."),
+		packBytes: counter("varve_archive_pack_bytes_total", "Bytes of records and states in those packs."),
 		throttled: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "varve_append_throttled_total", Help: "Appends answered with THROTTLED, by cause: unarchivable, backlog, log or replicas.",
 		}, []string{"cause"}),
@@ -36,6 +40,7 @@ func newMetrics(r prometheus.Registerer) metrics {
 		m.throttled.WithLabelValues(cause) // A series that starts at 0 shows its first increase.
 	}
 	r.MustRegister(m.marks, m.bytes, m.merged, m.failures, m.throttled, m.compactions, m.compactionFailures, m.compactedRecords, m.compactedBytes)
+	r.MustRegister(m.packs, m.slices, m.packBytes)
 	return m
 }
 

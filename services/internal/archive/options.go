@@ -17,7 +17,8 @@ import (
 	"github.com/varve-io/varve/wal"
 )
 
-// Options configure an [Archiver]. All fields but Hibernate and MergeUnlisted are required.
+// Options configure an [Archiver]. Hibernate, SharedBelow, Backlogged, Uploaded and MergeUnlisted
+// are optional.
 type Options struct {
 	Host      Host
 	Log       Log
@@ -33,6 +34,13 @@ type Options struct {
 
 	Concurrency int           // how many large segments are uploaded at once
 	Hibernate   time.Duration // how long a shard is unused before it hibernates; 0 means never
+
+	// SharedBelow returns the size below which a tail goes into a pack, or 0 if none may.
+	SharedBelow func() int64
+	// Backlogged reports whether so many packs wait to be indexed that small tails should get
+	// their own segments. Uploaded is called after each upload of a pack. Neither may block.
+	Backlogged func() bool
+	Uploaded   func()
 
 	Now     func() time.Time // the wall clock
 	Logger  *slog.Logger
@@ -55,6 +63,9 @@ type Host interface {
 	Brokers() []catalog.BrokerRow
 	// FollowersFull reports whether another broker has said that its log is nearly full.
 	FollowersFull() bool
+	// AwaitMarkRoom waits until the log has space for a mark of the given size, and for
+	// confirmations besides.
+	AwaitMarkRoom(ctx context.Context, bytes int64) error
 	// PurgeSoon has the objects of deleted streams looked for without delay.
 	PurgeSoon()
 	// Alarm reports a fault that needs an operator.

@@ -25,8 +25,14 @@ const (
 	laneLargeRetry
 	laneSmallRetry
 	laneMerge
+	lanePack    // uploads of packs
+	laneSlice   // shared rounds until their slice is with the packer
+	laneConfirm // shared rounds after the upload of their pack
 	laneCount
 )
+
+// uploads reports whether a lane's tasks hold connections and buffers. The others mostly wait for the log.
+func (id laneID) uploads() bool { return id < laneSlice }
 
 const (
 	// stallAfter is how long a task may go without progress before it loses its slots.
@@ -38,11 +44,14 @@ const (
 	// protectedStalled is how many of the oldest stalled tasks are never cancelled, so that
 	// some work completes on a store that is slow for everything.
 	protectedStalled = 32
+	// sliceSlots is how many shared rounds commit their marks, and how many their confirmations,
+	// at once. They share the log's syncs.
+	sliceSlots = 512
 )
 
 var errEvicted = errors.New("the upload made no progress and was cancelled to make way for others")
 
-// uploadTask is one archive round or one merge.
+// uploadTask is an archive round or a part of one, a merge, or the upload of a pack.
 type uploadTask struct {
 	lane     laneID
 	rank     moment // Lower ranks leave the queue first.
@@ -89,7 +98,7 @@ func (p *uploadPool) init(group *run.Group, concurrency int) {
 	for id, capacity := range [laneCount]int{
 		laneLarge: concurrency, laneSmall: 4 * concurrency,
 		laneLargeRetry: (concurrency + 1) / 2, laneSmallRetry: 2 * concurrency,
-		laneMerge: 1,
+		laneMerge: 1, lanePack: concurrency, laneSlice: sliceSlots, laneConfirm: sliceSlots,
 	} {
 		p.lanes[id].capacity = capacity
 	}
@@ -210,7 +219,9 @@ func (p *uploadPool) inspect(now time.Time) (callbacks []func(), running bool) {
 			p.resume(t)
 		case idle >= stallAfter && !t.stalled.Swap(true):
 			p.lanes[t.lane].used -= t.slots
-			p.stalled = append(p.stalled, t)
+			if t.lane.uploads() {
+				p.stalled = append(p.stalled, t)
+			}
 			if t.yielded != nil {
 				callbacks = append(callbacks, t.yielded)
 			}

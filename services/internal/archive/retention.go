@@ -13,7 +13,7 @@ import (
 	"github.com/varve-io/varve/tiering"
 )
 
-// Retention removes whole segments, oldest first:
+// Retention removes whole segments and slices, oldest first:
 //
 //	a new manifest, a new leader, or the timer of the oldest segment
 //	  -> find the segments beyond the stream's retention -> append a trim
@@ -167,10 +167,16 @@ func (r *round) trimExpired(ctx context.Context) error {
 		return err
 	}
 	if keep.Age > 0 {
-		to = max(to, r.t.expiredByObservation(m, keep.Age, now))
+		last, err := r.lastAppend(ctx, m)
+		if err != nil {
+			return err
+		}
+		to = max(to, r.t.expiredByObservation(m.NextOffset, last, keep.Age, now))
 	}
 	if to > start {
-		if _, err := r.shard.Propose(ctx, &replica.Propose{Kind: replica.ProposeTrim, Start: to}, trimBytes); err != nil {
+		// A trim of slices alone waits for the shard's next pack. Each would cost an upload otherwise.
+		trim := &replica.Propose{Kind: replica.ProposeTrim, Start: to, Passive: r.shared && !trimsSegment(m, to)}
+		if _, err := r.shard.Propose(ctx, trim, trimBytes); err != nil {
 			return err
 		}
 	}
@@ -182,14 +188,25 @@ func (r *round) trimExpired(ctx context.Context) error {
 	return err
 }
 
-// nextExpiry returns when the oldest segment with records from an offset on expires, or 0 for never.
+// nextExpiry returns when the oldest segment or slice with records from an offset on expires, or 0 for never.
 func (r *round) nextExpiry(ctx context.Context, m *tiering.Manifest, from meta.Offset) (meta.Micros, error) {
 	age := r.shard.Status().Config.RetentionAge
 	if age == 0 {
 		return 0, nil
 	}
-	for ref, err := range r.a.opts.Store.Segments(ctx, m, from) {
+	for ref, err := range r.a.opts.Store.Runs(ctx, m, from) {
 		return ref.LastTime + meta.Micros(age.Microseconds()) + 1, err
+	}
+	return 0, nil
+}
+
+// lastAppend returns the append time of the newest archived record, or 0 if all are trimmed.
+func (r *round) lastAppend(ctx context.Context, m *tiering.Manifest) (meta.Micros, error) {
+	if m.NextOffset == m.StartOffset {
+		return 0, nil
+	}
+	for ref, err := range r.a.opts.Store.Runs(ctx, m, m.NextOffset-1) {
+		return ref.LastTime, err
 	}
 	return 0, nil
 }
@@ -203,8 +220,8 @@ type futureStamps struct {
 }
 
 // expiredByObservation returns the offset below which records are older than age whatever
-// their append times say, or 0.
-func (t *Tracker) expiredByObservation(m *tiering.Manifest, age time.Duration, now meta.Micros) (below meta.Offset) {
+// their append times say, or 0. The archive ends at offset next, with a record appended at last.
+func (t *Tracker) expiredByObservation(next meta.Offset, last meta.Micros, age time.Duration, now meta.Micros) (below meta.Offset) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	known, ok := t.a.future.Load(t)
@@ -212,9 +229,8 @@ func (t *Tracker) expiredByObservation(m *tiering.Manifest, age time.Duration, n
 		below, ok = f.below, false
 		t.a.future.Delete(t)
 	}
-	n := len(m.Segments)
-	if !ok && !t.has(flagEnded) && n > 0 && m.NextOffset > below && m.Segments[n-1].LastTime > now+meta.Micros(clock.Tolerance.Microseconds()) {
-		t.a.future.Store(t, futureStamps{below: m.NextOffset, seenAt: t.a.clock.now()})
+	if !ok && !t.has(flagEnded) && next > below && last > now+meta.Micros(clock.Tolerance.Microseconds()) {
+		t.a.future.Store(t, futureStamps{below: next, seenAt: t.a.clock.now()})
 	}
 	return below
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/gc"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
@@ -21,25 +22,49 @@ type round struct {
 	shard Shard
 	id    meta.ShardID // set when the round runs
 	task  *uploadTask
+
+	hurried  bool // a client or the log waits for the round
+	shared   bool // the packer has admitted the round, so a small tail goes into a pack
+	skipTail bool // the tail is not due, and waits for the pack of the others
+
+	sliceState
 }
 
-func newRound(t *Tracker, task *uploadTask) *round {
-	return &round{a: t.a, t: t, shard: t.shard, task: task}
-}
+func newRound(t *Tracker) *round { return &round{a: t.a, t: t, shard: t.shard} }
 
-// run runs the round and records its outcome.
+// run runs the round and records its outcome. A shared round ends in [round.resume] instead if
+// it has a slice to upload.
 func (r *round) run(ctx context.Context) {
-	a := r.a
 	r.id = r.shard.ID()
-	var err error
-	a.uploaders.add(r.id, 1) // This comes first, so a purge sees every round that may begin.
-	working, cancel := context.WithCancel(ctx)
-	if r.t.beginRound(cancel) {
-		err = r.work(working)
+	r.a.uploaders.add(r.id, 1) // This comes first, so a purge sees every round that may begin.
+	err := r.cancellable(ctx, r.work)
+	if errors.Is(err, errParked) {
+		r.a.packer.add(r.parked)
+		return
 	}
-	cancel()
+	r.end(ctx, err)
+}
+
+// cancellable runs a part of the round, unless the shard has ended, and until it does.
+func (r *round) cancellable(ctx context.Context, work func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if !r.t.beginRound(cancel) {
+		return nil
+	}
+	return work(ctx)
+}
+
+// end records the round's outcome.
+func (r *round) end(ctx context.Context, err error) {
+	a := r.a
 	a.uploaders.add(r.id, -1)
-	if a.opts.Group.Context().Err() != nil {
+	if r.shared && ledElsewhere(err) {
+		r.t.leaveToLeader() // The new leader uploads the slice of an unconfirmed mark again.
+		err = nil
+	}
+	deferred := errors.Is(err, errDeferred)
+	if deferred || a.opts.Group.Context().Err() != nil {
 		err = nil
 	}
 	var oldest moment
@@ -49,7 +74,10 @@ func (r *round) run(ctx context.Context) {
 	if ended := r.t.endRound(err, oldest); ended {
 		a.opts.Host.PurgeSoon() // The purge waits until the shard's uploads have ended.
 	}
-	a.Wake()
+	// Thousands of shared rounds end together, and most leave nothing for the scheduler.
+	if s := r.t.snapshot(); !r.shared || deferred || a.shared.blocked.Load() || s.wanted != 0 || s.has(flagRetire|flagExpire) || s.mergeReady {
+		a.Wake()
+	}
 	a.opts.Log.Reclaim()
 }
 
@@ -60,11 +88,20 @@ func (r *round) work(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	if err := r.archive(ctx); errors.Is(err, bucket.ErrNotExist) {
-		return cmp.Or(r.t.confirmLoss(ctx, 0), err)
-	} else if err != nil {
-		return err
+	if !r.skipTail {
+		r.mayPark = r.shared
+		err := r.archive(ctx)
+		if r.mayPark = false; errors.Is(err, bucket.ErrNotExist) {
+			return cmp.Or(r.t.confirmLoss(ctx, 0), err)
+		} else if err != nil {
+			return err
+		}
 	}
+	return r.maintain(ctx)
+}
+
+// maintain does the shard's work other than archiving its tail.
+func (r *round) maintain(ctx context.Context) error {
 	if err := r.markMerge(ctx); err != nil {
 		return err
 	}
@@ -85,6 +122,11 @@ func (r *round) archive(ctx context.Context) error {
 	}
 	if err := r.settle(ctx); err != nil {
 		return err
+	}
+	if r.shared {
+		if err := r.archiveSlice(ctx); !errors.Is(err, errOwnSegment) {
+			return err
+		}
 	}
 	// The mark carries the stream's row. While the catalog is unreachable, it is the one last read.
 	stream, config, err := r.a.readStream(ctx, r.id.Stream)
@@ -113,7 +155,7 @@ func (r *round) appendMark(ctx context.Context, p *entry.MarkPayload, epoch meta
 	return err
 }
 
-// settle writes and confirms the manifest of every applied mark that has none, in order.
+// settle stores and confirms the manifest or the slice of every unconfirmed mark, in order.
 func (r *round) settle(ctx context.Context) error {
 	for {
 		rep := r.shard.Replica()
@@ -139,6 +181,9 @@ func (r *round) settleMark(ctx context.Context, ref replica.MarkRef, vector meta
 	// A mark that had no manifest at an abandon gets it in the new lineage, because readers
 	// ignore later manifests of the old one.
 	head.Lineage = row.Lineage
+	if p.Slice != nil {
+		return r.settleSlice(ctx, parent, head, &p, vector)
+	}
 	step, err := r.a.opts.Store.Next(ctx, r.id, parent, head, &p, vector)
 	if err != nil {
 		return err
@@ -151,11 +196,19 @@ func (r *round) settleMark(ctx context.Context, ref replica.MarkRef, vector meta
 	}
 	r.t.cacheManifest(step.Manifest) // The confirmation lets the log drop the entries.
 	r.a.opts.Collector.ManifestWritten(ctx, gc.Term{Lineage: step.Manifest.Lineage, Epoch: row.Epoch}, parent, step.Manifest)
-	confirm := entry.ConfirmPayload{Mark: ref.LSN}.Encode()
-	if _, err := r.shard.Propose(ctx, &replica.Propose{Kind: replica.ProposeConfirm, LSN: ref.LSN}, int64(len(confirm))); err != nil {
+	if err := r.repeatTrim(ctx, parent, step.Manifest); err != nil {
 		return err
 	}
-	r.a.metrics.confirmed(&p)
+	return r.confirm(ctx, step.Manifest, &p)
+}
+
+// confirm commits that the manifest or the slice of a mark is in the bucket. The manifest is cached.
+func (r *round) confirm(ctx context.Context, m *tiering.Manifest, p *entry.MarkPayload) error {
+	confirm := entry.ConfirmPayload{Mark: m.Mark}.Encode()
+	if _, err := r.shard.Propose(ctx, &replica.Propose{Kind: replica.ProposeConfirm, LSN: m.Mark, Lineage: m.Lineage}, int64(len(confirm))); err != nil {
+		return err
+	}
+	r.a.metrics.confirmed(p)
 	r.a.opts.Logger.Debug("archived", "shard", r.id.String(), "from", p.Start, "to", p.End)
 	return nil
 }

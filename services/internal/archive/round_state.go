@@ -3,6 +3,7 @@ package archive
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -31,7 +32,7 @@ type roundState struct {
 
 // submitRound hands a round to the upload pool, unless the shard has ended or been paused since
 // the scheduler looked at it.
-func (t *Tracker) submitRound(now moment, tail int64, urgent bool) bool {
+func (t *Tracker) submitRound(r *round, now moment, tail int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.has(flagEnded | flagPaused) {
@@ -41,14 +42,11 @@ func (t *Tracker) submitRound(now moment, tail int64, urgent bool) bool {
 		t.round = &roundState{}
 	}
 	failures := t.round.failures
-	task := &uploadTask{lane: laneSmall, rank: now, failures: failures}
-	task.yielded = func() {
-		task.yieldedAt.Store(int64(t.a.clock.now()))
-		t.a.gate.reconsider()
-	}
-	task.run = newRound(t, task).run
-	task.overdue = func(idle time.Duration) { t.roundOverdue(task, idle) }
+	task := r.newTask(laneSmall, r.run)
+	task.rank, task.failures = now, failures
 	switch {
+	case r.shared:
+		task.lane = laneSlice
 	case failures > 0 && tail >= largeTail:
 		task.lane = laneLargeRetry
 	case failures > 0:
@@ -58,12 +56,40 @@ func (t *Tracker) submitRound(now moment, tail int64, urgent bool) bool {
 	}
 	if failures > 0 {
 		task.rank += moment(retryDelay(failures))
-	} else if !urgent {
+	} else if !r.hurried {
 		task.rank += moment(routineDelay)
 	}
 	t.round.task = task
 	t.a.pool.submit(task)
 	return true
+}
+
+// newTask returns a task whose stalls and end the gate hears of.
+func (a *Archiver) newTask(lane laneID, run func(context.Context), stalled func()) *uploadTask {
+	task := &uploadTask{lane: lane, rank: a.clock.now(), run: run, index: -1}
+	task.yielded = func() {
+		task.yieldedAt.Store(int64(a.clock.now()))
+		if task.stalled.Load() {
+			stalled()
+		}
+		a.gate.reconsider()
+	}
+	return task
+}
+
+// newTask returns the task for the round, or for its next part.
+func (r *round) newTask(lane laneID, run func(context.Context)) *uploadTask {
+	task := r.a.newTask(lane, run, r.stalled)
+	task.overdue = func(idle time.Duration) { r.t.roundOverdue(task, idle) }
+	r.task = task
+	return task
+}
+
+// continueIn records the task on which the shard's round now depends.
+func (t *Tracker) continueIn(task *uploadTask) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.round.task = task
 }
 
 // beginRound registers the function that cancels the round. It returns false if the shard has ended.
@@ -83,6 +109,8 @@ func (t *Tracker) endRound(err error, oldest moment) (ended bool) {
 	r, now := t.round, a.clock.now()
 	r.task, r.cancel = nil, nil
 	t.markChangedLocked()
+	_, inPack := errors.AsType[*packError](err)
+	a.packer.release(t, inPack && t.has(flagServing))
 	switch {
 	case t.has(flagEnded), err == nil && t.has(flagServing):
 		t.round = nil
@@ -98,8 +126,10 @@ func (t *Tracker) endRound(err error, oldest moment) (ended bool) {
 		if r.failures > 1 || r.err != nil {
 			r.err = err
 		}
-		a.metrics.failures.Inc()
-		a.opts.Logger.Warn("archiving failed; the data stays in the log", "shard", id.String(), "error", err, "again in", delay)
+		if !inPack { // The packer reports that once for all shards.
+			a.metrics.failures.Inc()
+			a.opts.Logger.Warn("archiving failed; the data stays in the log", "shard", id.String(), "error", err, "again in", delay)
+		}
 		if delay < scheduleEvery {
 			time.AfterFunc(delay, a.Wake)
 		}
@@ -116,9 +146,11 @@ func (t *Tracker) roundOverdue(task *uploadTask, idle time.Duration) {
 	if r == nil || r.task != task {
 		return
 	}
-	t.a.metrics.failures.Inc()
-	if r.err == nil {
-		t.a.opts.Logger.Warn("archiving makes no progress; the data stays in the log", "shard", id.String(), "for", idle.Round(time.Second))
+	if task.lane != lanePack { // The packer reports that once for all shards.
+		t.a.metrics.failures.Inc()
+		if r.err == nil {
+			t.a.opts.Logger.Warn("archiving makes no progress; the data stays in the log", "shard", id.String(), "for", idle.Round(time.Second))
+		}
 	}
 	if r.failures == 0 || r.err == nil {
 		r.err = fmt.Errorf("no progress for %v: the object store does not answer, or keeps failing the request", idle.Round(time.Second))
@@ -130,7 +162,7 @@ func (t *Tracker) leaveToLeader() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.dirty = 0
-	t.set(flagRetire|flagExpire, false)
+	t.set(flagRetire|flagExpire|flagEarly, false)
 }
 
 // sealed records that the running round covers the entries below end. Later entries count as
@@ -143,6 +175,7 @@ func (t *Tracker) sealed(end meta.LSN) (wanted bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	wanted = t.wanted != 0
+	t.set(flagEarly, false)
 	t.round.oldest = cmp.Or(t.round.oldest, t.dirty)
 	if t.wanted < end {
 		t.wanted = 0

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/services/internal/replica"
@@ -17,14 +18,17 @@ const (
 	// routineDelay is how long urgent rounds may overtake a round that nothing waits for.
 	routineDelay = 30 * time.Second
 	// settingsAge is how long a stream's settings are used before they are read again, and
-	// maxSettingsReads is how many streams are read in one pass.
+	// maxSettingsReads is how many streams may wait for that.
 	settingsAge      = time.Minute
 	maxSettingsReads = 16
+	// A pass that takes long is followed by a pause of passPause times its length, up to
+	// maxPassPause. Otherwise thousands of busy shards would keep the scheduler running.
+	passPause, maxPassPause = 8, 20 * time.Millisecond
 )
 
 // scheduler decides which shards are archived next: those whose tail is large, old or waited
 // for, those with a mark that has no manifest, and, when the log runs short of space, those
-// with the largest tails.
+// with the largest tails. Small tails have further rules; see [sharedSchedule].
 //
 // A shard that has not been used since the start is led for this purpose if it holds
 // unarchived records. Otherwise an idle stream would keep its space in the log for ever.
@@ -40,30 +44,36 @@ func (s scheduler) run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		s.pass(ctx)
+		began := time.Now()
+		s.pass()
+		if pause := passPause * time.Since(began); pause > time.Millisecond {
+			sleep(ctx, min(pause, maxPassPause))
+		}
 	}
 }
 
 // pass books a round for each candidate that is due.
-func (s scheduler) pass(ctx context.Context) {
+func (s scheduler) pass() {
 	a, log := s.a, s.a.opts.Log
+	defer a.packer.hold()() // The slices of one pass share their packs.
 	a.gate.measure()
 	st := log.Status()
 	pressed := log.RefreshPressure(st)
 	followersFull := a.opts.Host.FollowersFull() // The shards led here fill their logs.
-	candidates, largest := a.work.next(), 0
-	if pressed || followersFull || a.gate.usage() == logCritical {
+	short := pressed || followersFull || a.gate.usage() == logCritical
+	s.admitWaiting()
+	candidates, largest := slices.Concat(s.relieve(st.Live, short), a.shared.takeDue(a.clock.now()), a.work.next()), 0
+	if short {
 		tails := s.byTail()
 		candidates, largest = append(tails, candidates...), len(tails)
 	}
 	left, capacity, _ := log.Room()
-	booked, reads := 0, 0
+	booked := 0
 	excess := st.Live - st.Limit/4 // Copying forward cannot deal with this part.
 	minEarly := int64(0)           // Smaller tails are not sealed early.
 	for i, t := range candidates {
-		if reads < maxSettingsReads && t.settingsDue() {
-			reads++
-			_, _, _ = a.readStream(ctx, t.shard.ID().Stream) // The previous settings stay in effect.
+		if len(a.stale) < cap(a.stale) && t.settingsDue() {
+			a.stale <- t.shard.ID().Stream
 		}
 		early := i < largest && (booked < minPressed || booked < maxPressed && excess > 0)
 		tail, due, failing := s.book(t, early, minEarly)
@@ -99,27 +109,51 @@ func (s scheduler) book(t *Tracker, early bool, minEarly int64) (tail int64, due
 	c := candidate{now: a.clock.now(), snapshot: t.snapshot()} // The tracker is read before the shard.
 	st := t.shard.Status()
 	tail, failing = a.opts.Log.Tail(st.Number).Bytes, c.failing(&st.View)
-	c.urgent = early && tail >= minEarly || c.wanted != 0 && c.wanted <= st.Commit
+	shared, awaited := a.shares(&st, tail), c.wanted != 0 && c.wanted <= st.Commit
+	if shared && c.has(flagServing) {
+		early = false // relieve selects those tails.
+	}
+	c.urgent = early && tail >= minEarly || awaited || c.has(flagEarly)
 	if c.busy() {
 		if c.urgent {
 			a.pool.promote(c.round.task, c.now)
 		}
 		return tail, false, failing
 	}
-	c.replica, c.segmentAge = t.shard.Replica(), st.Config.SegmentAge
 	c.urgent = c.urgent || tail >= a.gate.segmentBytes(st.Config.SegmentBytes)
-	c.recovered = a.gate.recoveredSince(c.round.failedAt)
-	return tail, c.due() && t.submitRound(c.now, tail, c.urgent), failing
+	c.deadline = c.dirty + moment(st.Config.SegmentAge)
+	if shared && c.dirty != 0 {
+		c.deadline = alignedDeadline(c.dirty, st.Config.SegmentAge)
+		a.shared.remind(t, c.deadline, c.now)
+	}
+	if !c.tailDue(&st.View) && !c.has(flagRetire|flagExpire) && !c.mergeReady {
+		return tail, false, failing
+	}
+	c.replica, c.recovered = t.shard.Replica(), a.gate.recoveredSince(c.round.failedAt)
+	if !c.due() {
+		return tail, false, failing
+	}
+	r := newRound(t)
+	if r.hurried = c.urgent; !shared {
+		return tail, t.submitRound(r, c.now, tail), failing
+	}
+	r.skipTail = c.replica.Serving && !c.tailDue(&st.View) && (c.dirty == 0 || !c.has(flagRetire))
+	return tail, s.bookShared(r, &c, tail, awaited), failing
 }
 
 // candidate is everything that decides whether a shard without a round is due for one.
 type candidate struct {
 	snapshot
-	replica    Replica
-	now        moment
-	segmentAge time.Duration
-	urgent     bool // the tail is a full segment, a client waits for it, or the log needs its space
-	recovered  bool // an outage of the bucket has ended since the last round failed
+	replica   Replica
+	now       moment
+	deadline  moment // at which the tail is due because of its age
+	urgent    bool   // the tail is a full segment, a client waits for it, or the log needs its space
+	recovered bool   // an outage of the bucket has ended since the last round failed
+}
+
+// tailDue reports whether the shard has an unconfirmed mark, or a tail that should not wait any longer.
+func (c *candidate) tailDue(v *replica.View) bool {
+	return v.Marks > 0 || c.dirty != 0 && (c.urgent || c.failing(v) || c.now >= c.deadline)
 }
 
 func (c *candidate) due() bool {
@@ -136,7 +170,7 @@ func (c *candidate) due() bool {
 	}
 	// There is nothing to seal while all new entries are still on their way to the disk.
 	sealable := r.Commit >= r.ArchivedEnd && (r.Committed > r.Archived || r.Last == r.Commit)
-	return c.dirty != 0 && (sealable || !r.Serving) && (c.urgent || c.failing(&r.View) || c.dirty.age(c.now) >= c.segmentAge)
+	return (sealable || !r.Serving) && c.tailDue(&r.View)
 }
 
 // settingsDue reports whether the shard has something to archive and its stream's settings

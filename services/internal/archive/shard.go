@@ -17,6 +17,8 @@ type Shard interface {
 	ID() meta.ShardID
 	// Status returns the shard's state. It does not allocate.
 	Status() Status
+	// StreamRow returns the stream's row as it was last read, or false if it never was.
+	StreamRow() (catalog.StreamRow, bool)
 	// Replica returns the replica's role and history. It costs more than Status.
 	Replica() Replica
 	// Seal returns the committed range that no archive mark covers, and the log's epochs.

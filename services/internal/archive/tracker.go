@@ -48,6 +48,7 @@ const (
 	flagPaused                    // a repair keeps rounds from starting
 	flagRetire                    // the next round should hibernate the shard
 	flagExpire                    // the next round should apply retention and plan compaction
+	flagEarly                     // the log needs the space of the shard's small tail
 	flagListed                    // the tracker is among the work list's active ones
 	flagChanged                   // the tracker is among the work list's changed ones
 )
@@ -90,7 +91,7 @@ func (t *Tracker) Proposed(p *replica.Propose, before, last, committed meta.LSN)
 		t.appends++
 		t.markDirtyLocked()
 	}
-	if p.Level == replica.Archive && t.dirty != 0 || grew && p.Kind == replica.ProposeTrim {
+	if p.Level == replica.Archive && t.dirty != 0 || grew && p.Kind == replica.ProposeTrim && !p.Passive {
 		if t.wanted = max(t.wanted, last); t.wanted <= committed {
 			t.markChangedLocked()
 			t.a.Wake()
@@ -116,6 +117,8 @@ func (t *Tracker) RoleChanged(st *replica.Status) {
 	}
 	if t.set(flagServing, st.Serving && !t.has(flagEnded)); !st.Serving {
 		t.stopCompactionLocked()
+		t.set(flagEarly, false)
+		t.dischargeLocked()
 	}
 }
 
@@ -138,6 +141,7 @@ func (t *Tracker) End() {
 	t.set(flagEnded, true)
 	t.set(flagServing, false)
 	t.a.future.Delete(t)
+	t.dischargeLocked()
 	if t.round != nil && t.round.cancel != nil {
 		t.round.cancel()
 	}
@@ -199,6 +203,14 @@ func (t *Tracker) Flush(ctx context.Context) (committed meta.LSN, err error) {
 }
 
 func (t *Tracker) busyLocked() bool { return t.round != nil && t.round.task != nil }
+
+// dischargeLocked ends the charge for a mark whose pack has failed, once it is no longer this
+// broker's to confirm. A round that is booked does that when it ends.
+func (t *Tracker) dischargeLocked() {
+	if t.round != nil && t.round.task == nil {
+		t.a.packer.release(t, false)
+	}
+}
 
 func (t *Tracker) wantLocked(lsn meta.LSN) {
 	t.wanted = max(t.wanted, lsn)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/upkeep"
@@ -20,6 +21,12 @@ func newArchiver(b *Broker) *archive.Archiver {
 		Host: archiveHost{b}, Log: archiveLog{b.log, b.upkeep}, Clock: b.wallClock, Collector: b.gc,
 		Catalog: o.Catalog, Store: o.Store, Group: o.Group, Buffers: &b.buffers, Self: b.self, Boot: b.boot,
 		Concurrency: o.UploadConcurrency, Hibernate: o.Hibernate,
+		SharedBelow: func() int64 {
+			if o.SharedBelow == 0 || !o.Catalog.Enabled(catalog.FeatureSharedObjects) {
+				return 0
+			}
+			return o.SharedBelow
+		},
 		Now: o.Now, Logger: o.Logger, Metrics: b.events.metrics, MergeUnlisted: o.Twins.MergeGone,
 	})
 }
@@ -45,6 +52,16 @@ func (h archiveHost) Brokers() []catalog.BrokerRow     { return h.b.registry.All
 func (h archiveHost) FollowersFull() bool              { return h.b.credit.AnyFull() }
 func (h archiveHost) PurgeSoon()                       { h.b.purgeSoon() }
 func (h archiveHost) Alarm(id meta.ShardID, err error) { h.b.events.alarm(id, err) }
+
+// AwaitMarkRoom leaves half of what clients' commands must leave. If it left as much, those could
+// keep out every mark.
+func (h archiveHost) AwaitMarkRoom(ctx context.Context, bytes int64) error {
+	release, err := h.b.log.ReserveCommand(ctx, min(bytes+entry.HeaderSize+h.b.markRoom()/2, h.b.log.MaxReserve()))
+	if err == nil {
+		release()
+	}
+	return err
+}
 
 func (h archiveHost) Tracker(id meta.ShardID) *archive.Tracker {
 	s := h.b.shards.find(id)
@@ -90,6 +107,12 @@ func (s archiveShard) Status() archive.Status {
 		st.Stream = &s.stream.StreamRow
 	}
 	return st
+}
+
+func (s archiveShard) StreamRow() (catalog.StreamRow, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.settings.row(s.id)
 }
 
 func (s archiveShard) Replica() archive.Replica {

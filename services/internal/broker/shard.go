@@ -4,7 +4,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-	"unique"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -36,14 +35,14 @@ type shard struct {
 	asleep   *replica.Asleep  // what it left when it went to sleep; nil: it was never used, or is awake
 	next     uint64           // proposal id
 	wait     proposals
-	seen     replica.Committed                   // what readers may see
-	start    meta.LSN                            // of what the log holds, as of the last drop
-	moved    chan struct{}                       // closed when seen moves or the shard goes; nil while nobody waits
-	gone     error                               // why the shard is no more; nil while it is
-	row      placing                             // of the newest row that was read
-	settings unique.Handle[catalog.StreamConfig] // in effect, as last read; zero before the first leadership
-	stream   *Stream                             // all that was read; nil at rest
-	alarm    error                               // the last alarm
+	seen     replica.Committed // what readers may see
+	start    meta.LSN          // of what the log holds, as of the last drop
+	moved    chan struct{}     // closed when seen moves or the shard goes; nil while nobody waits
+	gone     error             // why the shard is no more; nil while it is
+	row      placing           // of the newest row that was read
+	settings streamFacts       // as last read; zero before the first leadership
+	stream   *Stream           // all that was read; nil at rest
+	alarm    error             // the last alarm
 
 	corruption *corruption // nil unless entries in the log are unreadable
 
@@ -72,7 +71,7 @@ func (s *shard) heed(st *Stream) {
 		return
 	}
 	s.archive.Configured(s.config(), st.Effective)
-	s.settings = unique.Make(st.Effective)
+	s.settings = factsOf(st)
 	if s.awake != nil {
 		s.stream = st
 	}
@@ -80,10 +79,10 @@ func (s *shard) heed(st *Stream) {
 
 // config is what holds for the shard's stream. s.mu is held.
 func (s *shard) config() catalog.StreamConfig {
-	if s.settings == (unique.Handle[catalog.StreamConfig]{}) {
+	if !s.settings.known() {
 		return s.b.opts.Defaults
 	}
-	return s.settings.Value()
+	return s.settings.common.Value().effective
 }
 
 func newShard(b *Broker, id meta.ShardID, number wal.ShardNumber, d *replica.Durable) *shard {
@@ -288,7 +287,7 @@ func (s *shard) propose(p *replica.Propose, pool *batch.Pool, done func(replica.
 	s.next++
 	p.ID, p.Now = s.next, s.stamp(p.Kind)
 	s.wait.add(p.ID, done)
-	p.Producers = int(s.config().ProducersMax)
+	p.Producers, p.Crowded = int(s.config().ProducersMax), s.b.archiver.StatesCrowded()
 	before := s.durable.Last()
 	var memory *batch.Shared
 	if s.others != nil && pool != nil {

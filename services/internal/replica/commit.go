@@ -113,6 +113,9 @@ func (r *Replica) proposePosition(p *Propose) {
 	if err == nil {
 		err = r.admit(&held, &want)
 	}
+	if err == nil && p.Crowded && held.absent() && !want.absent() {
+		err = r.crowded("group")
+	}
 	switch {
 	case r.closed():
 		r.negative(p.ID, meta.Errorf(meta.ErrUnavailable, "shard %s: %w", r.shard, errClosed), false)

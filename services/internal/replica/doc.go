@@ -136,7 +136,8 @@
 // that has to end earlier is sealed with [Refold]: the archiver reads the entries
 // of the range anyway, and the fold is a pure function of them. A mark applies
 // only if its start is the archived end and its parent the newest applied mark, as
-// of its place in the log. The confirmation moves the droppable LSN.
+// of its place in the log. The confirmation moves the droppable LSN. The fold treats a
+// mark with a slice like one with a segment: both give the offset at which their records end.
 //
 // After a base, the archived end is where the log begins.
 //

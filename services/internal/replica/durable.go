@@ -220,5 +220,6 @@ func (d *Durable) View() View {
 		Next: d.tail.next, Committed: d.state.next, StartOffset: d.state.start, LastTime: d.tail.time,
 		ArchivedEnd: d.state.archived, Archived: d.state.archivedOff, Droppable: d.first(), Marks: len(d.state.marks),
 		Producers: len(d.state.table.clients), Placed: max(d.state.table.placed, d.tail.told), Token: d.tail.token != "", Strict: d.tail.strict,
+		StateBytes: d.state.table.bytes,
 	}
 }

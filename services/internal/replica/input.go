@@ -138,7 +138,12 @@ type Propose struct {
 	Level          Level        // Batch
 	Producers      int          // Batch: most producers in the client table, for one that is not in it; 0: bounded by bytes alone
 
-	Passive bool // CheckTail: for the driver, which does not count it as a use of the shard
+	// Passive is for the driver. It does not count such a CheckTail as a use of the shard, and does
+	// not archive such a Trim ahead of time.
+	Passive bool
+	// Crowded refuses a Batch of a new producer and a Position of a new group, because the states of
+	// the broker's shards take too much of its log.
+	Crowded bool
 
 	Token  string      // Fence
 	Strict bool        // Fence
@@ -149,7 +154,7 @@ type Propose struct {
 	Group   string        // Position
 	Rewind  bool          // Position: also where that is further back
 	Forget  bool          // Position: the group has none any more
-	Lineage meta.Lineage  // Position: refuse in another one, where offsets may mean other records; 0: whichever it is
+	Lineage meta.Lineage  // Position, Confirm: refuse in another one, where offsets may mean other records; 0: whichever it is
 	Detail  *CommitDetail // Position: may be nil
 
 	Members []meta.Member // Members: the whole set that is wanted; this copy stays in it

@@ -97,6 +97,9 @@ func (r *Replica) proposeBatch(p *Propose) {
 	if h.producer >= 0 {
 		err = r.room(&v, p.Producers)
 	}
+	if err == nil && p.Crowded && h.producer >= 0 && !v.known {
+		err = r.crowded("producer")
+	}
 	if err == nil && r.d.tail.next+meta.Offset(h.count) > meta.MaxOffset {
 		err = meta.Errorf(meta.ErrExhausted, "shard %s has no offsets left", r.shard)
 	}
@@ -117,6 +120,11 @@ func (r *Replica) proposeBatch(p *Propose) {
 	} else {
 		r.wait(w)
 	}
+}
+
+// crowded is the error for a new producer or group under [Propose.Crowded].
+func (r *Replica) crowded(what string) error {
+	return meta.Errorf(meta.ErrExhausted, "shard %s takes no new %s, because the producers and groups of its broker's shards fill a quarter of the log: raise --wal-budget, add brokers, or use fewer producers and groups", r.shard, what)
 }
 
 // judged answers a batch that the client table decides: a duplicate, once its
@@ -249,6 +257,10 @@ func (r *Replica) openMarks() int {
 
 func (r *Replica) proposeConfirm(p *Propose) {
 	s := &r.d.state
+	if p.Lineage != 0 && p.Lineage != r.d.lineage {
+		r.refuse(p.ID, meta.Errorf(meta.ErrConflict, "the mark at LSN %d was stored in lineage %s: the shard now has lineage %s", p.LSN, meta.Hex(p.Lineage), meta.Hex(r.d.lineage)))
+		return
+	}
 	if p.LSN <= s.confirmed && p.LSN != 0 {
 		r.unchanged(p.ID)
 		return
