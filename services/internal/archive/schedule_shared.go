@@ -26,10 +26,13 @@ const (
 // the next multiple of its segment age, or earlier if the log needs its space, and then waits for
 // the packer to admit it. Only the scheduler uses the fields that are not atomic.
 type sharedSchedule struct {
-	deadlines        map[moment]map[*Tracker]struct{}
-	awaited, routine waitList // due, but not admitted; clients wait for the first kind
-	scannedAt        moment
-	scannedBytes     int64 // Log.Appended at that time
+	deadlines map[moment]map[*Tracker]struct{}
+	// These shards are due but not admitted: those with an unconfirmed mark, for whose space the
+	// others may wait, those that a client waits for, and the rest.
+	marked, awaited, routine waitList
+
+	scannedAt    moment
+	scannedBytes int64 // Log.Appended at that time
 
 	blocked atomic.Bool // a shard waits for admission
 	crowded atomic.Bool // the states exceed their share of the log
@@ -94,20 +97,19 @@ func (s *sharedSchedule) takeDue(now moment) (due []*Tracker) {
 // admits it. Otherwise the shard waits in line.
 func (s scheduler) bookShared(r *round, c *candidate, tail int64, awaited bool) (booked bool) {
 	a, t, line := s.a, r.t, &s.a.shared.routine
-	if awaited {
+	marked := c.replica.Marks > 0
+	if marked {
+		line = &a.shared.marked
+	} else if awaited {
 		line = &a.shared.awaited
 	}
 	want := charge{memory: tail + markOverhead, mark: markOverhead + int64(c.replica.StateBytes)}
 	if r.skipTail && !c.has(flagRetire) {
 		want = charge{}
 	}
-	// An unconfirmed mark does not wait in line, because those in the line may wait for its space.
-	marked := c.replica.Marks > 0
-	r.shared = (marked || want == charge{} || line.allows(t)) && a.packer.admit(t, want, marked, awaited)
+	r.shared = (want == charge{} || line.allows(t)) && a.packer.admit(t, want, marked, awaited)
 	if !r.shared && (marked || !a.packer.unusable()) {
-		if !marked {
-			line.push(t)
-		}
+		line.push(t)
 		a.shared.blocked.Store(true)
 		return false
 	}
@@ -121,14 +123,14 @@ func (s scheduler) bookShared(r *round, c *candidate, tail int64, awaited bool) 
 // admitWaiting books the shards that wait in line, until one is not admitted.
 func (s scheduler) admitWaiting() {
 	shared := &s.a.shared
-	for _, line := range []*waitList{&shared.awaited, &shared.routine} {
+	for _, line := range []*waitList{&shared.marked, &shared.awaited, &shared.routine} {
 		for line.stuck = false; len(line.order) > 0; line.pop() {
 			if s.book(line.order[0], false, 0); line.stuck {
 				break
 			}
 		}
 	}
-	shared.blocked.Store(len(shared.awaited.order)+len(shared.routine.order) > 0)
+	shared.blocked.Store(len(shared.marked.order)+len(shared.awaited.order)+len(shared.routine.order) > 0)
 }
 
 // waitList is a queue of distinct trackers.
