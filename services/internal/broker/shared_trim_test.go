@@ -113,7 +113,7 @@ func alternate(t *testing.T, r *rand.Rand) {
 			time.Sleep(time.Second)
 			wantTrimCarried(t, n, id, start)
 		case op == 9:
-			takeSnapshot(t, n)
+			take(t, n)
 			snapshots = append(snapshots, kept{newestInBucket(t, n, id).ID(), start, slices.Clone(values)})
 		case op == 10:
 			time.Sleep(3 * time.Minute)
