@@ -218,8 +218,11 @@ func (r *round) resume(confirm func(context.Context) error) {
 // compactor learns of trims from slices alone. The mark precedes the confirmation of m, so a leader
 // that takes over at any point finds one of the two unconfirmed.
 func (r *round) repeatTrim(ctx context.Context, parent, m *tiering.Manifest) error {
-	if parent == nil || !trimsPacked(parent, m.StartOffset) || r.shard.Replica().LastMark != m.Mark {
+	if s := r.t.snapshot(); !s.has(flagOwesSlice) && (parent == nil || !trimsPacked(parent, m.StartOffset)) {
 		return nil
+	}
+	if r.shard.Replica().LastMark != m.Mark {
+		return nil // An earlier attempt has appended the mark. No other may follow an unconfirmed one.
 	}
 	mark := &entry.MarkPayload{
 		Start: m.ArchivedEnd, End: m.ArchivedEnd, Parent: m.Mark, StartOffset: m.StartOffset,
@@ -228,8 +231,9 @@ func (r *round) repeatTrim(ctx context.Context, parent, m *tiering.Manifest) err
 	ctx, cancel := context.WithTimeout(ctx, repeatTimeout)
 	defer cancel()
 	_, err := r.appendSliceMark(ctx, mark, 0)
-	if _, full := errors.AsType[*meta.Throttled](err); full {
-		return nil // Only the confirmation frees space. The shard's next slice carries the trim.
+	_, full := errors.AsType[*meta.Throttled](err)
+	if r.t.setFlags(flagOwesSlice, full); full {
+		return nil // Only the confirmation frees space. The shard's next mark tries again.
 	}
 	return err
 }

@@ -388,7 +388,7 @@ func walkCluster(t *testing.T, seed uint64, steps int) {
 		age, nap = time.Duration(1+w.r.IntN(9))*time.Second, time.Duration(3+w.r.IntN(48))*time.Second
 	}
 	w.c = servicetest.StartCluster(t, 3+int(seed%2), servicetest.Options{World: servicetest.World{KV: w.kv}, Mode: mode, FileSize: 256 << 10, Budget: 16 << 20, Purge: time.Minute, Sleep: nap,
-		Defaults: catalog.StreamConfig{SegmentAge: age},
+		Defaults: catalog.StreamConfig{SegmentAge: age}, SharedBelow: walkSharedBelow(seed),
 	}, w.cuts.wrap, func(i int, o *servicetest.Options) {
 		o.Logger = j.logger().With("node", string(rune('a'+i)))
 		o.Now = func() time.Time { return time.Now().Add(time.Duration(w.clocks[i].Load())) }

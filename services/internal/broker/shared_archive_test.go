@@ -21,6 +21,7 @@ import (
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/pack"
+	"github.com/varve-io/varve/wal"
 )
 
 // sliceAge is the segment age of the tests of packs, and sliceLimit their --shared-below.
@@ -413,6 +414,24 @@ func TestS14_AShardWithoutAQuorumDelaysNoOther(t *testing.T) {
 		follower.Restart(nil)
 		time.Sleep(time.Minute)
 		wantArchived(t, c.Leader(stuck), stuck)
+	})
+}
+
+// A shard whose log is corrupt gets no slice mark for records that cannot be read.
+//
+// Rows: S14
+func TestS14_AnUnreadableShardIsLeftOutOfThePack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := servicetest.Start(t, slicing(servicetest.Options{}))
+		sound, corrupt := n.Create("logs/sound"), n.Create("logs/corrupt")
+		n.Append(sound, "0")
+		numbered(n.Append, corrupt)
+		flipFact(t, n, wal.FactFrame, 100)
+		time.Sleep(2 * sliceAge)
+		wantArchived(t, n, sound)
+		if v := viewOf(t, n, corrupt); v.Marks != 0 || v.Archived == 0 || v.Archived >= v.Next {
+			t.Errorf("the corrupt shard has the view %+v, want the records before the damage archived and no open mark", v)
+		}
 	})
 }
 

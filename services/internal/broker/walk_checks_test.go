@@ -228,10 +228,20 @@ func (w *walk) purged() {
 				w.t.Errorf("%s names %s: %v", dir, x.Key, err)
 			}
 		}
+		end := m.NextOffset
+		if w.n.SharedBelow > 0 { // Slices may follow the manifest.
+			entries, err := w.n.Store.Slices(ctx, m.Shard)
+			if err != nil {
+				w.t.Errorf("the slices of %s: %v", m.Shard, err)
+			}
+			for _, e := range entries {
+				end = max(end, e.NextOffset)
+			}
+		}
 		for _, k := range w.sorted() {
 			for _, s := range k.all {
-				if k.id == m.Shard && k.life == live && s.acked && !s.lost && s.archived && s.result.Next > m.NextOffset {
-					w.t.Errorf("%s ends at %d, and %d was acknowledged at level archive", dir, m.NextOffset, s.result.Next)
+				if k.id == m.Shard && k.life == live && s.acked && !s.lost && s.archived && s.result.Next > end {
+					w.t.Errorf("%s ends at %d, and %d was acknowledged at level archive", dir, end, s.result.Next)
 				}
 			}
 		}

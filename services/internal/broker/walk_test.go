@@ -77,6 +77,7 @@ func newWalk(t *testing.T, seed uint64) *walk {
 	if seed%2 == 1 {
 		o.Mode = wal.Periodic
 	}
+	o.SharedBelow = walkSharedBelow(seed)
 	w.n = servicetest.Start(t, o)
 	return w
 }
