@@ -38,7 +38,7 @@ func TestAnUploadPausesOnlyWhileItIsFarAheadOfAppends(t *testing.T) {
 
 func TestNoUploadPausesWhileAnotherWaitsForASlot(t *testing.T) {
 	w := newWorld(t)
-	r := newRound(&w.shard().tracker, nil)
+	r := newRound(&w.shard().tracker)
 	for _, crowded := range []bool{false, true} {
 		if w.pool.crowded.Store(crowded); r.urgent() != crowded {
 			t.Errorf("urgent = %t, want %t, which is whether another upload waits", !crowded, crowded)
