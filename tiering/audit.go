@@ -1,12 +1,15 @@
 package tiering
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -18,27 +21,35 @@ type OffsetRange struct{ First, Next meta.Offset }
 
 // Audit says which of a shard's archived records the bucket still has.
 type Audit struct {
-	// Segments cover the archived offsets without a gap. A run of offsets for which no segment
+	// Segments and Packed cover the archived offsets without a gap. A run of offsets for which no segment
 	// is known any more has a placeholder, whose key names no object.
 	Segments []meta.SegmentRef
+	Packed   []PackedRange
 	// Relisted is true if the manifest or an index object is missing, or the segment of a
 	// placeholder is back, so that segments had to be found by a listing.
 	Relisted bool
 
+	holes       []OffsetRange // the offsets of Packed that no pack holds
 	missing     map[string]bool
 	compactions map[string]*segment.Compaction // of the compacted segments that a listing found, by key
 }
 
-// Lost returns the runs of offsets, from start on, whose segments are missing.
+// Lost returns the runs of offsets, from start on, whose segments or slices are missing.
 func (a *Audit) Lost(start meta.Offset) (lost []OffsetRange) {
+	all := slices.Clone(a.holes)
 	for i := range a.Segments {
-		ref := &a.Segments[i]
+		if ref := &a.Segments[i]; a.missing[ref.Key] {
+			all = append(all, OffsetRange{ref.FirstOffset, ref.NextOffset})
+		}
+	}
+	slices.SortStableFunc(all, func(x, y OffsetRange) int { return cmp.Compare(x.Next, y.Next) })
+	for _, r := range all {
 		switch n := len(lost); {
-		case !a.missing[ref.Key] || ref.NextOffset <= start:
-		case n > 0 && lost[n-1].Next >= ref.FirstOffset:
-			lost[n-1].Next = ref.NextOffset
+		case r.Next <= start:
+		case n > 0 && lost[n-1].Next >= r.First:
+			lost[n-1].Next = r.Next
 		default:
-			lost = append(lost, OffsetRange{max(ref.FirstOffset, start), ref.NextOffset})
+			lost = append(lost, OffsetRange{max(r.First, start), r.Next})
 		}
 	}
 	return lost
@@ -91,6 +102,8 @@ type auditor struct {
 	m      *Manifest
 	base   Inheritance
 	listed map[string]int64 // the sizes of the shard's segments, by key
+	// entries are the shard's slices. They stand in for segments that a listing does not find.
+	entries []pack.Entry
 }
 
 func (s *Store) newAuditor(ctx context.Context, m *Manifest, base Inheritance) (*auditor, error) {
@@ -101,7 +114,9 @@ func (s *Store) newAuditor(ctx context.Context, m *Manifest, base Inheritance) (
 		}
 		a.listed[info.Key] = info.Size
 	}
-	return a, nil
+	var err error
+	a.entries, err = s.Slices(ctx, m.Shard)
+	return a, err
 }
 
 func (a *auditor) add(ctx context.Context, refs []meta.SegmentRef) error {
@@ -146,7 +161,12 @@ func (a *auditor) indexes(ctx context.Context, refs []IndexRef) error {
 }
 
 // finish asks for each segment that the listing did not show, because an omission proves nothing.
-func (a *auditor) finish(ctx context.Context) (*Audit, error) {
+func (a *auditor) finish(ctx context.Context) (_ *Audit, err error) {
+	a.Packed = slices.Concat(a.Packed, a.m.Packed)
+	slices.SortFunc(a.Packed, func(x, y PackedRange) int { return cmp.Compare(x.First, y.First) })
+	if a.holes, _, err = a.s.missingSlices(ctx, a.m.Shard, a.Packed); err != nil {
+		return nil, err
+	}
 	gone := make([]bool, len(a.Segments))
 	requests, ctx := errgroup.WithContext(ctx)
 	requests.SetLimit(auditRequests)
@@ -176,7 +196,12 @@ func (a *auditor) finish(ctx context.Context) (*Audit, error) {
 
 // MissingAt returns the key of the object that holds, or lists, the first record of a manifest
 // at or after an offset, if the store reports that object as not found. Otherwise it returns "".
+// For a packed record that no directory lists, the key is the folder of the packs.
 func (s *Store) MissingAt(ctx context.Context, m *Manifest, offset meta.Offset) (key string, err error) {
+	if at := max(offset, m.StartOffset); m.packedWithin(at, at+1) {
+		_, key, err = s.missingSlices(ctx, m.Shard, clipPacked(m.Packed, at, at+1))
+		return key, err
+	}
 	ref, err := s.find(ctx, m, aboveOffset(max(offset, m.StartOffset)))
 	if index, ok := errors.AsType[*missingError](err); ok {
 		return index.key, nil

@@ -30,7 +30,7 @@ type Inheritance struct {
 	Next    meta.Offset
 }
 
-// relist finds the segments for the range of a lost list, and adds placeholders for the rest.
+// relist finds the segments and slices for the range of a lost list, and adds placeholders for the rest.
 // Every segment of a lineage holds committed entries only, so it does not matter whether the
 // lost list named that very object.
 func (a *auditor) relist(ctx context.Context, lost *IndexRef) error {
@@ -41,15 +41,19 @@ func (a *auditor) relist(ctx context.Context, lost *IndexRef) error {
 	}
 	at, lsn, last := max(lost.FirstOffset, a.m.StartOffset), lost.FirstLSN, lost.FirstTime
 	fill := func(next meta.Offset, nextLSN meta.LSN, time meta.Micros) {
-		if next <= at {
-			return
+		gaps, packed := a.unlisted(at, next)
+		a.Packed = append(a.Packed, packed...)
+		for i, gap := range gaps {
+			// The LSNs of a gap between slices are not known. Each placeholder ends where the next
+			// segment begins, and has a key of its own.
+			base := min(lsn+meta.LSN(i), nextLSN-1)
+			key := SegmentKey{Shard: a.m.Shard, Lineage: a.m.Lineage, Epoch: a.m.Epoch, Base: base}.String()
+			a.missing[key] = true
+			a.Segments = append(a.Segments, meta.SegmentRef{
+				Key: key, Size: placeholderSize, IndexLen: 1, FirstLSN: base, NextLSN: nextLSN, FirstOffset: gap.First, NextOffset: gap.Next,
+				FirstTime: time, LastTime: time, FirstEpoch: a.m.Epoch, LastEpoch: a.m.Epoch,
+			})
 		}
-		key := SegmentKey{Shard: a.m.Shard, Lineage: a.m.Lineage, Epoch: a.m.Epoch, Base: lsn}.String()
-		a.missing[key] = true
-		a.Segments = append(a.Segments, meta.SegmentRef{
-			Key: key, Size: placeholderSize, IndexLen: 1, FirstLSN: lsn, NextLSN: nextLSN, FirstOffset: at, NextOffset: next,
-			FirstTime: time, LastTime: time, FirstEpoch: a.m.Epoch, LastEpoch: a.m.Epoch,
-		})
 	}
 	for _, ref := range a.generations(found).bestCover(found, at) {
 		fill(ref.FirstOffset, ref.FirstLSN, ref.FirstTime)
@@ -66,7 +70,7 @@ func standsFor(ref *meta.SegmentRef, base meta.LSN) bool {
 	return ref.Size == placeholderSize && ref.FirstLSN <= base && base < ref.NextLSN
 }
 
-// reappeared reports whether the listing shows a segment for which a reference is a placeholder.
+// reappeared reports whether the listing shows a segment or a slice for which a reference is a placeholder.
 func (a *auditor) reappeared(ref *meta.SegmentRef) bool {
 	if ref.Size != placeholderSize {
 		return false
@@ -76,7 +80,8 @@ func (a *auditor) reappeared(ref *meta.SegmentRef) bool {
 			return true
 		}
 	}
-	return false
+	_, packed := a.unlisted(max(ref.FirstOffset, a.m.StartOffset), ref.NextOffset)
+	return len(packed) > 0
 }
 
 // describeAll reads the footers of the listed segments that may belong to a lost list.
@@ -217,8 +222,12 @@ func (s *Store) SegmentState(ctx context.Context, ref *meta.SegmentRef) ([]byte,
 // caller must have another manifest written after it, which supersedes every cached one.
 func (s *Store) RebuildManifest(ctx context.Context, old *Manifest, a *Audit) (*Manifest, error) {
 	m := *old
+	if m.Derived { // The stored manifest takes precedence over the slice of its mark.
+		m.Parent, m.Derived, m.Stored, m.storedNext = m.Stored, false, ManifestID{}, 0
+	}
 	step := &Step{Manifest: &m}
 	if a.Relisted {
+		m.Packed = joinPacked(clipPacked(a.Packed, m.StartOffset, m.NextOffset))
 		m.Older, m.Compaction = nil, a.compactionOf(old)
 		m.Segments = slices.DeleteFunc(slices.Clone(a.Segments), func(r meta.SegmentRef) bool { return !m.live(r.NextOffset) })
 	}

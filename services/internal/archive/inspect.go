@@ -110,7 +110,7 @@ func (a *Archiver) inspectBase(ctx context.Context, row catalog.ShardRow, curren
 	}
 	last := in.audit.LastIntact()
 	if current == nil {
-		if current, err = a.survivingState(ctx, row, last); err != nil {
+		if current, in.stateLost, err = a.survivingState(ctx, row, last); err != nil {
 			return nil, err
 		}
 	}
@@ -123,23 +123,39 @@ func (a *Archiver) inspectBase(ctx context.Context, row catalog.ShardRow, curren
 	return in, nil
 }
 
-// survivingState returns the later of the states in a segment and in the newest manifest before
-// the row's base, or nil if there is neither.
-func (a *Archiver) survivingState(ctx context.Context, row catalog.ShardRow, last *meta.SegmentRef) (*replica.State, error) {
-	m, err := a.opts.Store.Newest(ctx, row.ID, row.Base.Lineage, tiering.ManifestID{})
-	switch {
-	case err != nil && !errors.Is(err, bucket.ErrNotExist):
-		return nil, err
-	case m != nil && m.Mark < row.Base.Mark && (last == nil || m.ArchivedEnd >= last.NextLSN):
-		return replica.DecodeState(m.State)
-	case last == nil:
-		return nil, nil
-	}
-	state, err := a.opts.Store.SegmentState(ctx, last)
+// survivingState returns the latest of the states in a segment, in a slice and in the newest
+// manifest before the row's base, or nil if there is none. Outdated is false if it is the base's own.
+func (a *Archiver) survivingState(ctx context.Context, row catalog.ShardRow, last *meta.SegmentRef) (_ *replica.State, outdated bool, err error) {
+	store, base := a.opts.Store, ManifestID(row.Base)
+	var end meta.LSN
+	slice, state, err := store.SliceState(ctx, row.ID, base)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	return replica.DecodeState(state)
+	if outdated = slice == nil || slice.Mark != base.Mark; slice != nil {
+		end = slice.NextLSN
+	}
+	m, err := store.Newest(ctx, row.ID, base.Lineage, tiering.ManifestID{})
+	if err != nil && !errors.Is(err, bucket.ErrNotExist) {
+		return nil, false, err
+	}
+	if m != nil && m.Mark < base.Mark && m.ArchivedEnd > end {
+		state, end = m.State, m.ArchivedEnd
+	}
+	if last != nil && last.NextLSN > end {
+		later, err := store.SegmentState(ctx, last)
+		if err != nil {
+			return nil, false, err
+		}
+		if len(later) > 0 { // A segment that an undelete has made of slices may have none.
+			state = later
+		}
+	}
+	if len(state) == 0 {
+		return nil, true, nil
+	}
+	decoded, err := replica.DecodeState(state)
+	return decoded, outdated, err
 }
 
 // setState fills in the fields of a manifest that follow from the state at its end.
