@@ -8,7 +8,8 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
-// Pin is a manifest that a snapshot keeps, with all that it names.
+// Pin is a manifest that a snapshot keeps, with all that it names. If the mark has a slice, the
+// pin also keeps the stored manifest that the slice follows.
 type Pin struct {
 	Shard meta.ShardID
 	ID    ManifestID
@@ -44,14 +45,17 @@ func (p *Protection) Pinned(ctx context.Context, key string) (bool, error) {
 	if !ok {
 		return false, nil
 	}
-	if o.kind == GarbageManifest {
-		return slices.Contains(p.pins, Pin{o.shard, o.since}), nil
+	if o.kind == GarbageManifest && slices.Contains(p.pins, Pin{o.shard, o.since}) {
+		return true, nil
 	}
 	for _, pin := range slices.Backward(p.pins) { // The newest snapshot is the likeliest to name it.
 		if pin.Shard != o.shard || older(pin.ID, o.since) {
 			continue
 		}
 		named, err := p.pinNames(ctx, pin, o)
+		if missingOrCorrupt(err) && o.kind == GarbageManifest && !p.s.HasPacks() {
+			continue // Only a slice could need another manifest.
+		}
 		if missingOrCorrupt(err) {
 			err = meta.Errorf(meta.ErrCorrupt, "a snapshot needs manifest %s, so no segment that it may reference is deleted; restore the manifest or delete the snapshot: %w", ManifestKey(pin.Shard, pin.ID), err)
 		}
@@ -69,6 +73,9 @@ func (p *Protection) pinNames(ctx context.Context, pin Pin, o objectKey) (bool, 
 			return false, err
 		}
 		p.loaded[pin] = m
+	}
+	if o.kind == GarbageManifest {
+		return p.loaded[pin].StoredID() == o.since, nil
 	}
 	return p.names(ctx, p.loaded[pin], o)
 }

@@ -19,6 +19,7 @@ type Transplant struct {
 	Lineage meta.Lineage // of the copy; not below that of the original
 	Row     []byte       // of its stream, as in a manifest
 	Copied  func(bytes int64)
+	Keep    Retention // of its stream; it bounds the segments that are made of packed records
 }
 
 // Transplant copies a shard, as a manifest has it, into another one: its segments are
@@ -26,23 +27,21 @@ type Transplant struct {
 // from the manifest of the returned step, which is for [Store.PutManifest] once all shards
 // of the stream are there: a bucket has the whole stream or none of it. Each copy of the
 // same writes the same objects, so that one that was interrupted anywhere can be made again.
+// Packed records become segments too, so the copy needs no pack.
 func (s *Store) Transplant(ctx context.Context, m *Manifest, o Transplant) (*Step, error) {
-	if done, err := s.LoadManifest(ctx, o.To, ManifestID{o.Lineage, m.Mark}); !missing(err) {
+	if done, err := s.LoadStored(ctx, o.To, ManifestID{o.Lineage, m.Mark}); !missing(err) {
 		return &Step{Manifest: done}, err
 	}
 	out := *m
 	out.Shard, out.Lineage, out.Parent, out.Row = o.To, o.Lineage, ManifestID{}, readBytes(o.Row)
-	out.Older, out.Segments = nil, nil
+	out.Older, out.Segments, out.Packed = nil, nil, nil
+	out.Derived, out.Stored, out.storedNext = false, ManifestID{}, 0
 	step := &Step{Manifest: &out}
-	for ref, err := range s.Segments(ctx, m, m.StartOffset) {
+	for ref, err := range s.replantAll(ctx, m, o) {
 		if err != nil {
 			return nil, err
 		}
-		copied, err := s.replant(ctx, &ref, o)
-		if err != nil {
-			return nil, err
-		}
-		out.Segments = append(out.Segments, copied)
+		out.Segments = append(out.Segments, ref)
 		out.Mark = ref.NextLSN - 1 // each index object has a key of its own
 		if err := step.roll(width); err != nil {
 			return nil, err

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -109,7 +110,25 @@ func surveyReplicas(ctx context.Context, b *Broker, d Description) []repair.Copy
 // members could still elect a leader. With dryRun it only says what would happen. Where
 // another broker has the furthest copy the error is a [meta.NotLeader] that names it:
 // that one must be asked.
-func (b *Broker) Abandon(ctx context.Context, id meta.ShardID, lost []meta.StorageID, dryRun bool) (Abandoned, error) {
+func (b *Broker) Abandon(ctx context.Context, id meta.ShardID, lost []meta.StorageID, dryRun bool) (a Abandoned, err error) {
+	for range abandonAttempts {
+		if a, err = b.abandon(ctx, id, lost, dryRun); !errors.Is(err, errRootChanged) {
+			break
+		}
+	}
+	return a, err
+}
+
+// abandonAttempts is how often an abandon starts again because the compactor was faster.
+const abandonAttempts = 3
+
+var errRootChanged = meta.Errorf(meta.ErrConflict, "the compactor has committed a round meanwhile: try again")
+
+func (b *Broker) abandon(ctx context.Context, id meta.ShardID, lost []meta.StorageID, dryRun bool) (Abandoned, error) {
+	root, err := b.opts.Catalog.PackRoot(ctx)
+	if err != nil {
+		return Abandoned{}, err
+	}
 	d, err := b.describe(ctx, id, leadTimeout)
 	if err != nil {
 		return Abandoned{}, err
@@ -138,7 +157,7 @@ func (b *Broker) Abandon(ctx context.Context, id meta.ShardID, lost []meta.Stora
 	case FromBucket:
 		a.KeptLSN, a.Next = base.Through, d.Archive.NextOffset
 	}
-	next := catalog.Abandonment{Survivor: b.self, Boot: b.boot, Base: base, Shared: repair.SharedEnd(d.Row, b.self, held, base)}
+	next := b.abandonment(d.Row, root, held, d.Archive)
 	row, err := catalog.Abandoned(d.Row, next)
 	if err != nil {
 		return Abandoned{}, err
@@ -151,6 +170,9 @@ func (b *Broker) Abandon(ctx context.Context, id meta.ShardID, lost []meta.Stora
 		s.discardCorrupt()
 	}
 	if row, err = b.opts.Catalog.Abandon(ctx, d.Row, next); err != nil {
+		if now, failed := b.opts.Catalog.PackRoot(ctx); errors.Is(err, meta.ErrConflict) && failed == nil && now != root {
+			err = errRootChanged
+		}
 		return Abandoned{}, err
 	}
 	a.New = row.Lineage
@@ -166,6 +188,37 @@ func (b *Broker) Abandon(ctx context.Context, id meta.ShardID, lost []meta.Stora
 		err = s.lead(ctx)
 	}
 	return a, err
+}
+
+// succeed re-forms the shard under this directory's new storage id, from the
+// furthest of its copy and the bucket: an acknowledged record may have reached the
+// bucket and not the disk.
+func (s *shard) succeed(ctx context.Context, row catalog.ShardRow) (catalog.ShardRow, error) {
+	root, err := s.b.opts.Catalog.PackRoot(ctx)
+	if err != nil {
+		return row, err
+	}
+	manifest, err := s.archive.CompleteManifest(ctx, row)
+	if err != nil {
+		return row, err
+	}
+	var held replica.Status
+	if local := s.b.shards.find(s.id); local != nil { // s itself may not be in the table yet.
+		held = local.survivor(manifest)
+	}
+	return s.b.opts.Catalog.Abandon(ctx, row, s.b.abandonment(row, root, held, manifest))
+}
+
+// abandonment describes the lineage that continues from the local replica and the newest manifest.
+// If the cluster has packs, it includes a cut. The root must have been read before the manifest, so
+// that the abandon fails if a round may have dropped the manifest's slice in between.
+func (b *Broker) abandonment(row catalog.ShardRow, root catalog.PackRoot, held replica.Status, manifest *tiering.Manifest) catalog.Abandonment {
+	_, base := repair.ChooseSource(held, manifest)
+	a := catalog.Abandonment{Survivor: b.self, Boot: b.boot, Base: base, Shared: repair.SharedEnd(row, b.self, held, base)}
+	if !root.IsZero() || b.opts.Store.HasPacks() || manifest != nil && (manifest.Derived || len(manifest.Packed) > 0) {
+		a.Root, a.Continues = &root, cmp.Or(base, row.Base)
+	}
+	return a
 }
 
 // Waits reports whether an error is a shard that waits for copies.

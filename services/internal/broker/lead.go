@@ -9,7 +9,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/repair"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -321,22 +320,6 @@ func (s *shard) needsEpoch(row catalog.ShardRow) bool {
 	defer s.mu.Unlock()
 	st := s.core().Status()
 	return st.NeedsEpoch && st.Epoch == row.Epoch
-}
-
-// succeed re-forms the shard under this directory's new storage id, from the
-// furthest of its copy and the bucket: an acknowledged record may have reached the
-// bucket and not the disk.
-func (s *shard) succeed(ctx context.Context, row catalog.ShardRow) (catalog.ShardRow, error) {
-	manifest, err := s.archive.CompleteManifest(ctx, row)
-	if err != nil {
-		return row, err
-	}
-	var held replica.Status
-	if local := s.b.shards.find(s.id); local != nil { // s itself may not be in the table yet.
-		held = local.survivor(manifest)
-	}
-	_, base := repair.ChooseSource(held, manifest)
-	return s.b.opts.Catalog.Abandon(ctx, row, catalog.Abandonment{Survivor: s.b.self, Boot: s.b.boot, Base: base, Shared: repair.SharedEnd(row, s.b.self, held, base)})
 }
 
 // noQuorum names the copies that the shard waits for.

@@ -76,13 +76,26 @@ func (s *Service) captureShard(ctx context.Context, id meta.ShardID) (catalog.Sh
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), manifestTimeout)
 	defer cancel()
 	m, err := shard.ConfirmedManifest(ctx)
+	if row.Lineage = shard.Lineage(); m != nil && (m.Derived || len(m.Packed) > 0) && (flushErr != nil || m.Lineage < row.Lineage) {
+		m, err = s.keptManifest(ctx, id)
+	}
 	if err = errors.Join(flushErr, err); m == nil {
-		row.Lineage = shard.Lineage()
 		return row, err
 	}
 	row = catalog.Asleep(id, m.Lineage, m.Epoch, baseOf(m))
 	row.Committed = max(row.Committed, committed)
 	return row, err
+}
+
+// keptManifest returns the manifest of a shard's newest mark in the bucket. The compactor keeps the
+// slices of that mark, but may have dropped those of a confirmed mark which an unconfirmed slice or
+// a cut has superseded.
+func (s *Service) keptManifest(ctx context.Context, id meta.ShardID) (*tiering.Manifest, error) {
+	row, err := s.opts.Catalog.Shard(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return s.opts.Host.NewestManifest(ctx, row)
 }
 
 // captureStreams replaces the row of each served shard with the row that its leader captures.

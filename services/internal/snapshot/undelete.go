@@ -28,7 +28,7 @@ type Undelete struct {
 // Undeleted is the progress of a copy.
 type Undeleted struct {
 	Incarnation   meta.Incarnation
-	Copied, Total uint64 // bytes of segments; Copied counts only this broker's work
+	Copied, Total uint64 // bytes of archived records; Copied counts only this broker's work
 	Done          bool
 }
 
@@ -67,7 +67,8 @@ func (s *Service) Undelete(ctx context.Context, u Undelete) (Undeleted, error) {
 	case <-ctx.Done():
 		return out, meta.Errorf(meta.ErrUnavailable, "stream %s is still being copied: repeat the request to see its progress", u.Stream)
 	}
-	out.Copied, out.Total = job.copied.Load(), job.total.Load()
+	out.Total = job.total.Load()
+	out.Copied = min(job.copied.Load(), out.Total) // Segments are larger than the slices that they are made of.
 	return out, err
 }
 
@@ -150,12 +151,30 @@ func (s *Service) loadManifests(ctx context.Context, source catalog.StreamShards
 			continue
 		}
 		m, err := s.opts.Store.LoadManifest(ctx, shard.ID, manifestID(shard.Base))
+		if err == nil {
+			_, err = s.size(ctx, m)
+		}
 		if err != nil {
 			return nil, err
 		}
 		manifests[i] = m
 	}
 	return manifests, nil
+}
+
+// size returns the bytes of a manifest's records. It fails if packed records are missing.
+func (s *Service) size(ctx context.Context, m *tiering.Manifest) (bytes uint64, _ error) {
+	if len(m.Packed) == 0 {
+		_, bytes = m.Count()
+		return bytes, nil
+	}
+	for run, err := range s.opts.Store.Runs(ctx, m, m.StartOffset) {
+		if err != nil {
+			return 0, err
+		}
+		bytes += uint64(run.Size)
+	}
+	return bytes, nil
 }
 
 // copyStream copies the segments that the target still lacks, and then publishes its shards.
@@ -166,7 +185,10 @@ func (s *Service) copyStream(ctx context.Context, job *copyJob, target catalog.S
 	}
 	for _, m := range manifests {
 		if m != nil {
-			_, bytes := m.Count()
+			bytes, err := s.size(ctx, m)
+			if err != nil {
+				return err
+			}
 			job.total.Add(bytes)
 		}
 	}
@@ -179,6 +201,7 @@ func (s *Service) copyStream(ctx context.Context, job *copyJob, target catalog.S
 		if m := manifests[i]; m != nil && to.State == catalog.ShardFilling {
 			steps[i], err = s.opts.Store.Transplant(ctx, m, tiering.Transplant{
 				To: to.ID, Lineage: max(to.Lineage, m.Lineage), Row: catalog.EncodeStream(target), Copied: func(n int64) { job.copied.Add(uint64(n)) },
+				Keep: tiering.Retention{Age: target.Config.RetentionAge, Bytes: uint64(target.Config.RetentionBytes), Records: uint64(target.Config.RetentionRecords)},
 			})
 			if err != nil {
 				return err
