@@ -18,7 +18,7 @@ type Copying struct {
 
 // Copy copies to another store's bucket what a restore needs: tombstones, the manifests of
 // a past and all that they name. What is there already is left alone, so an interrupted
-// copy goes on.
+// copy goes on. Slices are left to [Store.CopySlices].
 //
 // Nothing keeps the objects of a living cluster from being swept meanwhile, but a snapshot.
 func (s *Store) Copy(ctx context.Context, to *Store, c Copying) error {
@@ -47,7 +47,7 @@ func (s *Store) Copy(ctx context.Context, to *Store, c Copying) error {
 		}
 	}
 	for i := range c.Past.Shards {
-		if err := s.copyShard(each, c.Past.Shards[i].Shard, c.Past.Shards[i].ID(), one); err != nil {
+		if err := s.copyShard(each, &c.Past.Shards[i].Manifest, one); err != nil {
 			copying.Go(func() error { return err })
 			break
 		}
@@ -55,12 +55,18 @@ func (s *Store) Copy(ctx context.Context, to *Store, c Copying) error {
 	return copying.Wait()
 }
 
-// copyShard hands on all objects of a manifest, and itself as the last.
-func (s *Store) copyShard(ctx context.Context, shard meta.ShardID, id ManifestID, one func(string, int64)) error {
-	m, err := s.LoadManifest(ctx, shard, id)
+// copyShard hands on all objects of a shard's stored manifest, and that manifest as the last.
+func (s *Store) copyShard(ctx context.Context, shard *Manifest, one func(string, int64)) error {
+	if shard.StoredID().IsZero() {
+		return nil
+	}
+	m, err := s.LoadStored(ctx, shard.Shard, shard.StoredID())
 	if err != nil {
 		return err
 	}
+	// A later slice may have trimmed some of it, and those objects may be gone.
+	m.StartOffset = shard.StartOffset
+	m.dropTrimmed()
 	for ref, err := range s.Segments(ctx, m, m.StartOffset) {
 		if err != nil {
 			return err

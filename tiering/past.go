@@ -1,10 +1,10 @@
 package tiering
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 	"sync"
@@ -33,13 +33,25 @@ type Past struct {
 	// Beyond are the shards that only came after a cut, and Moved how many went on after it.
 	Beyond []meta.ShardID
 	Moved  int
+
+	// Packs is nil if the bucket has no shared objects. The fields below are then empty.
+	Packs *Packs
+	// Empty are the shards that continue without records: an earlier restore began them anew, or
+	// all of their marks are lost.
+	Empty []meta.ShardID
+	// Losses are the gaps in Shards, and the objects that could hide one.
+	Losses []Loss
 }
 
 // PastShard is a [Manifest] without its lists, and what they add up to.
 type PastShard struct {
 	Manifest
-	SegmentCount, Bytes uint64
-	Oldest              meta.Micros // no segment's last record is older; 0: there is none
+	SegmentCount, Bytes uint64      // Bytes includes the records in slices
+	Oldest              meta.Micros // no segment's or slice's last record is older; 0: there is none
+
+	segmentBytes  uint64 // Bytes and Oldest without the slices
+	segmentOldest meta.Micros
+	sound         bool // it is the mark that was asked for, with its stored manifest
 }
 
 // PastOptions narrow a [Store.Past].
@@ -59,6 +71,13 @@ type PastOptions struct {
 	// Written, unless nil, names a manifest that a shard is known to have had, or returns the
 	// zero one. If the listing shows only older ones, that manifest is asked for by name.
 	Written func(meta.ShardID) ManifestID
+	// Expected has marks that shards are known to have had. In a bucket with shared objects, one
+	// that is newer than all that is found of its shard is a loss.
+	Expected map[meta.ShardID]ManifestID
+	// Deleted are tombstones that count even if the listing omits them.
+	Deleted []meta.Tombstone
+	// AcceptLoss reads the directories of all packs if the newest root is missing or damaged.
+	AcceptLoss bool
 }
 
 // Past reads what the prefix holds: tombstones by one listing, manifests by another, and
@@ -68,27 +87,33 @@ type PastOptions struct {
 // Of a shard's manifests the one of the highest lineage counts, and in that of the
 // highest mark, unless a cut says otherwise. One that is missing or doesn't verify is an
 // error that names it; all of those are reported together.
-func (s *Store) Past(ctx context.Context, o PastOptions) (*Past, error) {
+//
+// Slices count like manifests, and their headers say all that is needed. Whatever is missing in a
+// bucket with shared objects is reported in [Past.Losses], and the caller must not ignore those.
+func (s *Store) Past(ctx context.Context, o PastOptions) (_ *Past, err error) {
 	p := &Past{}
-	dead := map[meta.StreamName]meta.Incarnation{}
-	for t, err := range s.Tombstones(ctx) {
+	if o.Known == nil {
+		o.Known = new(Past)
+	}
+	// The manifests are listed first, so that a running cluster has stored all slices that they list.
+	var listed []ManifestInfo
+	for info, err := range s.Manifests(ctx) {
 		if err != nil {
 			return nil, err
 		}
-		p.Floor = max(p.Floor, t.Through+1)
-		p.Deleted = append(p.Deleted, t)
-		dead[t.Stream] = max(dead[t.Stream], t.Through)
+		listed = append(listed, info)
 	}
-	slices.SortStableFunc(p.Deleted, func(a, b meta.Tombstone) int { return compareFolders(a.Stream, b.Stream) })
-	for i, t := range p.Deleted {
-		if i+1 == len(p.Deleted) || p.Deleted[i+1].Stream != t.Stream {
-			p.Tombstones = append(p.Tombstones, t)
-		}
-	}
-	newest, err := p.newest(s.Manifests(ctx), func(id meta.ShardID) bool { return id.Incarnation <= dead[id.Stream] }, o)
-	if err != nil {
+	if p.Packs, err = s.readPacks(ctx, o.Known.Packs, o.AcceptLoss); err != nil {
 		return nil, err
 	}
+	if err := s.readTombstones(ctx, p, o); err != nil {
+		return nil, err
+	}
+	dead := map[meta.StreamName]meta.Incarnation{}
+	for _, t := range p.Tombstones {
+		p.Floor, dead[t.Stream] = max(p.Floor, t.Through+1), t.Through
+	}
+	newest := p.newest(withMarks(listed, p.Packs.newestMarks(o.Expected)), func(id meta.ShardID) bool { return id.Incarnation <= dead[id.Stream] }, o)
 	for i, info := range newest {
 		if o.Written == nil {
 			break
@@ -101,16 +126,44 @@ func (s *Store) Past(ctx context.Context, o PastOptions) (*Past, error) {
 			}
 		}
 	}
+	p.Packs.followCuts(newest)
 	for i, info := range newest {
 		if o.Cut == nil {
 			break
 		}
 		if id, _ := o.Cut(info.Shard); !id.IsZero() && id != info.ID {
-			newest[i].ID = id
+			newest[i] = ManifestInfo{Shard: info.Shard, ID: id}
 			p.Moved++
 		}
 	}
 	return p, s.readAll(ctx, p, newest, o)
+}
+
+// readTombstones fills in p.Deleted and p.Tombstones. Packs hold a deleted stream's slices for
+// hours, so a bucket that has any is listed twice.
+func (s *Store) readTombstones(ctx context.Context, p *Past, o PastOptions) error {
+	listings := 1
+	if p.Packs != nil {
+		listings, p.Deleted = 2, slices.Concat(o.Deleted, o.Known.Deleted)
+	}
+	for range listings {
+		for t, err := range s.Tombstones(ctx) {
+			if err != nil {
+				return err
+			}
+			p.Deleted = append(p.Deleted, t)
+		}
+	}
+	slices.SortFunc(p.Deleted, func(a, b meta.Tombstone) int {
+		return cmp.Or(compareFolders(a.Stream, b.Stream), cmp.Compare(a.Through, b.Through))
+	})
+	p.Deleted = slices.Compact(p.Deleted)
+	for i, t := range p.Deleted {
+		if i+1 == len(p.Deleted) || p.Deleted[i+1].Stream != t.Stream {
+			p.Tombstones = append(p.Tombstones, t)
+		}
+	}
+	return nil
 }
 
 // readAll reads the manifests that count. Those of an earlier look are the same still: no
@@ -119,32 +172,31 @@ func (s *Store) readAll(ctx context.Context, p *Past, newest []ManifestInfo, o P
 	// A refusal is likely to meet every manifest, so the first one ends the reading.
 	ctx, refused := context.WithCancelCause(ctx)
 	defer refused(nil)
-	known := map[string]*PastShard{}
-	if o.Known != nil {
-		for i := range o.Known.Shards {
-			known[o.Known.Shards[i].Key()] = &o.Known.Shards[i]
+	known := map[Pin]*PastShard{}
+	for i := range o.Known.Shards {
+		if was := &o.Known.Shards[i]; was.sound {
+			known[Pin{was.Shard, was.ID()}] = was
 		}
 	}
 	p.Shards = make([]PastShard, len(newest))
-	failed := make([]error, len(newest))
+	failed, losses := make([]error, len(newest)), make([][]Loss, len(newest))
 	read := func(i int) {
-		info := newest[i]
-		if was := known[ManifestKey(info.Shard, info.ID)]; was != nil {
-			p.Shards[i] = *was
-			return
+		info, shard := newest[i], &p.Shards[i]
+		if was := known[Pin{info.Shard, info.ID}]; was != nil {
+			*shard = *was
+		} else if !info.ID.IsZero() {
+			var err error
+			if *shard, losses[i], err = s.readShard(ctx, p.Packs, info); err != nil {
+				if failed[i] = fmt.Errorf("stream %s: %w", info.Shard.Stream, err); errors.Is(err, bucket.ErrRefused) {
+					refused(failed[i])
+				}
+				return
+			}
+			if shard.sound = len(losses[i]) == 0; o.Read != nil {
+				o.Read(1)
+			}
 		}
-		m, err := s.LoadManifest(ctx, info.Shard, info.ID)
-		if errors.Is(err, bucket.ErrRefused) {
-			refused(fmt.Errorf("stream %s: %w", info.Shard.Stream, err))
-		}
-		if err != nil {
-			failed[i] = fmt.Errorf("stream %s: %w", info.Shard.Stream, err)
-			return
-		}
-		p.Shards[i] = slim(m)
-		if o.Read != nil {
-			o.Read(1)
-		}
+		losses[i] = append(losses[i], p.Packs.countSlices(shard)...)
 	}
 	// Few goroutines for all of them: growing the stack that a request needs costs as much
 	// as the request.
@@ -161,18 +213,19 @@ func (s *Store) readAll(ctx context.Context, p *Past, newest []ManifestInfo, o P
 	if err := context.Cause(ctx); err != nil {
 		return meta.Errorf(meta.ErrUnavailable, "read manifests: %w", err)
 	}
+	if p.Losses = slices.Concat(losses...); p.Packs != nil {
+		p.Losses = slices.Concat(p.Packs.losses, p.Losses)
+		p.dropEmpty(newest)
+	}
 	return errors.Join(failed...)
 }
 
 // newest picks one manifest a shard from a listing in which those of a shard stand
 // together, oldest first. The result is in the byte order of keys, whatever the listing's.
-func (p *Past) newest(all iter.Seq2[ManifestInfo, error], dead func(meta.ShardID) bool, o PastOptions) ([]ManifestInfo, error) {
+func (p *Past) newest(all []ManifestInfo, dead func(meta.ShardID) bool, o PastOptions) []ManifestInfo {
 	var list []ManifestInfo
 	var last meta.ShardID
-	for info, err := range all {
-		if err != nil {
-			return nil, err
-		}
+	for _, info := range all {
 		id := info.Shard
 		p.Floor = max(p.Floor, id.Incarnation+1)
 		if o.Include != nil && !o.Include(id.Stream) || o.Left != nil && o.Left(id, info.ID) {
@@ -203,7 +256,7 @@ func (p *Past) newest(all iter.Seq2[ManifestInfo, error], dead func(meta.ShardID
 		}
 		live = append(live, info)
 	}
-	return live, nil
+	return live
 }
 
 // compareFolders orders streams by the bytes of their keys.
@@ -236,6 +289,7 @@ func slim(m *Manifest) PastShard {
 	} else if len(m.Segments) > 0 {
 		out.Oldest = m.Segments[0].LastTime
 	}
+	out.segmentBytes, out.segmentOldest = out.Bytes, out.Oldest
 	out.State, out.Older, out.Segments = nil, nil, nil
 	return out
 }

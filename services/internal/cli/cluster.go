@@ -35,7 +35,9 @@ func clusterInherit(r *remote) *cobra.Command {
 		Long: `Confirm that the cluster from which this one was restored is permanently shut down.
 
 Until you do, this cluster deletes no object that the original cluster wrote, even after a
-trim or when retention expires, because readers of the original cluster may still need it.`,
+trim or when retention expires, because readers of the original cluster may still need it.
+Packs hold many streams each, so the records of a deleted stream also stay in the original
+cluster's packs until then, even with --purge.`,
 		Example: "  varve cluster inherit --yes",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

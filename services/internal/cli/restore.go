@@ -38,7 +38,11 @@ deleting objects. With --into, the objects are copied to another bucket instead,
 cluster is not affected.
 
 Acknowledged records that had not been archived are lost. The output shows the next offset of
-each shard.`,
+each shard.
+
+If archived records of small streams are missing from the bucket, the restore stops and lists
+them. Put the objects back, or run it again with --accept-loss. Reading a missing offset then
+stays an error; see "varve stream repair".`,
 		Example: `  varve restore --from s3://my-bucket/varve --data /var/lib/varve --dry-run
   varve restore --config varve.yaml --snapshot 1-42 --include logs`,
 		Args:        cobra.NoArgs,
@@ -86,6 +90,9 @@ each shard.`,
 			if len(o.Include) > 0 && plan.Streams == 0 {
 				warnf(cmd.ErrOrStderr(), "--include matches no stream in the bucket")
 			}
+			for _, loss := range plan.Archive.Losses {
+				warnf(cmd.ErrOrStderr(), "lost: %s", loss)
+			}
 			if asJSON {
 				return printRestoredJSON(out, plan)
 			}
@@ -99,6 +106,7 @@ each shard.`,
 	cmd.Flags().StringVar(&o.Snapshot, "snapshot", "", "id of the snapshot to return to (default: restore all archived records)")
 	cmd.Flags().StringArrayVar(&o.Include, "include", nil, "restore only this NAMESPACE or [NAMESPACE/]STREAM; a name without a slash selects both the namespace and the stream in \"default\"; may be repeated")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be restored, and change nothing")
+	cmd.Flags().BoolVar(&o.AcceptLoss, "accept-loss", false, "restore what is left if archived records are missing from the bucket")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print one line of JSON for each restored shard")
 	run.MarkBuckets(cmd.Flags(), "from", "into")
 	return reportInterruption(cmd)

@@ -20,6 +20,7 @@ type Restoration struct {
 	at      map[meta.ShardID]int                 // in past.Shards
 	newest  map[meta.StreamName]meta.Incarnation // of those
 	dead    map[meta.StreamName]meta.Incarnation // deleted through
+	empty   map[meta.ShardID]bool                // past.Empty
 	done    map[meta.StreamName]bool             // of those in past.Shards: the snapshot had them
 	Known   map[meta.ShardID]meta.Offset         // where the snapshot had each shard of past.Shards end
 	Dropped int                                  // streams of the snapshot that were deleted since
@@ -32,7 +33,10 @@ func NewRestoration(p *tiering.Past, generation uint32, exact bool) *Restoration
 	r := &Restoration{
 		past: p, lineage: meta.NewLineage(generation, 0), exact: exact, at: map[meta.ShardID]int{}, newest: map[meta.StreamName]meta.Incarnation{},
 		dead: map[meta.StreamName]meta.Incarnation{}, done: map[meta.StreamName]bool{}, Known: map[meta.ShardID]meta.Offset{},
-		named: map[string]*catalog.NamespaceRow{}, told: map[string]catalog.StreamConfig{},
+		named: map[string]*catalog.NamespaceRow{}, told: map[string]catalog.StreamConfig{}, empty: map[meta.ShardID]bool{},
+	}
+	for _, id := range p.Empty {
+		r.empty[id] = true
 	}
 	for i := range p.Shards {
 		id := p.Shards[i].Shard
@@ -70,7 +74,7 @@ func (r *Restoration) Part(e catalog.Export, wants func(meta.StreamName) bool) (
 		moved := false
 		for _, row := range own {
 			i, ok := r.at[row.ID]
-			if !ok && !row.Base.IsZero() {
+			if !ok && !row.Base.IsZero() && !r.empty[row.ID] {
 				return out, meta.Errorf(meta.ErrCorrupt, "shard %s had manifest %s when the snapshot was taken, but the bucket has no manifest of that shard", row.ID,
 					tiering.ManifestKey(row.ID, tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark}))
 			}

@@ -108,5 +108,8 @@ func (r *restorer) fillCatalog(ctx context.Context, plan *Plan) error {
 	if err := cat.RestoreFeatures(ctx, catalog.KnownFeatures()); err != nil {
 		return err
 	}
+	if err := r.publishCuts(ctx, plan); err != nil {
+		return err
+	}
 	return cat.Restored(ctx)
 }

@@ -9,13 +9,17 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/pack"
 )
 
 // This file has the checks that keep a restore from acting on what one listing omits.
 
-// usedGeneration returns the highest generation of the snapshots and, if no claim was found, of
-// the manifests. The new cluster's must be higher, or it would take the old objects for its own.
+// usedGeneration returns the highest generation of the snapshots, the roots and, if no claim was
+// found, the manifests. The new cluster's must be higher, or it would take the old objects for its own.
 func usedGeneration(ctx context.Context, source *tiering.Store, snaps []*tiering.Snapshot, claimed bool) (used uint32, err error) {
+	if used, err = source.PackGeneration(ctx); err != nil {
+		return 0, err
+	}
 	for _, s := range snaps {
 		used = max(used, s.ID.Generation)
 	}
@@ -33,21 +37,15 @@ func usedGeneration(ctx context.Context, source *tiering.Store, snaps []*tiering
 
 // checkGeneration fails if another cluster has written in the new cluster's generation or a later one.
 func (p *Plan) checkGeneration(generation uint32) error {
+	if packs := p.Archive.Packs; packs != nil && packs.Root.Compare(pack.RootID{Generation: generation, Number: tiering.FirstRoot}) > 0 {
+		return meta.Errorf(meta.ErrForeign, "root %s was written by a cluster whose claim the bucket did not list: start again with an empty data directory", packs.Root)
+	}
 	for i := range p.Archive.Shards {
 		if m := &p.Archive.Shards[i]; m.Lineage.Generation() >= generation {
 			return meta.Errorf(meta.ErrForeign, "manifest %s was written by a cluster whose claim the bucket did not list: start again with an empty data directory", m.Key())
 		}
 	}
 	return nil
-}
-
-// written returns the manifest that the snapshot has of each shard.
-func (p *Plan) written(ctx context.Context) (func(meta.ShardID) tiering.ManifestID, error) {
-	cut, err := p.shardEnds(ctx)
-	return func(id meta.ShardID) tiering.ManifestID {
-		m, _ := cut(id)
-		return m
-	}, err
 }
 
 // snapshotRows returns a row for each snapshot that any listing has shown. A snapshot is to be

@@ -8,6 +8,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/control"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/pack"
 )
 
 // Plan is what a restore found in the bucket and takes into the new cluster.
@@ -19,6 +20,7 @@ type Plan struct {
 	Streams     int                  // how many streams the rows describe
 
 	store *tiering.Store
+	cuts  []pack.Header // one for each shard row, if the bucket has shared objects
 }
 
 // Bytes returns the size of the archived records of all shards.
@@ -36,7 +38,7 @@ func (r *restorer) plan(ctx context.Context, s *tiering.Store, generation uint32
 	if p.Snapshots, err = s.Snapshots(ctx); err != nil {
 		return nil, err
 	}
-	o := tiering.PastOptions{Include: r.includes, Known: r.ahead}
+	o := tiering.PastOptions{Include: r.includes, Known: r.ahead, AcceptLoss: r.AcceptLoss}
 	if r.Snapshot == "" && len(p.Snapshots) > 0 {
 		p.Snapshot = p.Snapshots[len(p.Snapshots)-1]
 	}
@@ -46,19 +48,29 @@ func (r *restorer) plan(ctx context.Context, s *tiering.Store, generation uint32
 			return nil, errNoSnapshot(r.Snapshot, p.Snapshots)
 		}
 		p.Snapshot = p.Snapshots[i]
-		if o.Cut, err = p.shardEnds(ctx); err != nil {
+	}
+	if p.Snapshot != nil {
+		if o.Expected, o.Deleted, err = p.shardEnds(ctx); err != nil {
 			return nil, err
 		}
-	}
-	if o.Cut == nil && p.Snapshot != nil {
-		if o.Written, err = p.written(ctx); err != nil {
-			return nil, err
+		if r.Snapshot == "" {
+			o.Written = func(id meta.ShardID) tiering.ManifestID { return o.Expected[id] }
+		} else {
+			o.Cut = func(id meta.ShardID) (tiering.ManifestID, bool) {
+				end, ok := o.Expected[id]
+				return end, ok
+			}
 		}
 	}
 	if o.Left, err = p.superseded(ctx); err != nil {
 		return nil, err
 	}
-	if p.Archive, err = s.Past(ctx, o); err != nil {
+	if p.Archive, err = s.Past(ctx, o); err == nil && len(p.Archive.Losses) > 0 {
+		// A cluster that still runs may have superseded and deleted what was just listed.
+		o.Known = p.Archive
+		p.Archive, err = s.Past(ctx, o)
+	}
+	if err != nil {
 		return nil, err
 	}
 	p.Restoration = control.NewRestoration(p.Archive, generation, r.Snapshot != "")
@@ -75,6 +87,10 @@ func (p *Plan) rows(ctx context.Context, include func(meta.StreamName) bool, put
 		}
 		if err != nil {
 			return err
+		}
+		for i := 0; i < len(e.Shards) && p.Archive.Packs != nil; i++ {
+			row := &e.Shards[i]
+			p.cuts = append(p.cuts, pack.Cut(row.ID, row.Lineage, pack.MarkID{Lineage: row.Base.Lineage, Mark: row.Base.Mark}, row.Base.Next))
 		}
 		return put(e)
 	}

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,6 +15,7 @@ import (
 	"github.com/varve-io/varve/services/internal/backend"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
 )
 
 // Options say what to restore, and where. Config, Logger and From are required.
@@ -34,6 +34,13 @@ type Options struct {
 	Include []string
 	// DryRun only reads the bucket.
 	DryRun bool
+	// AcceptLoss restores what is left if archived records are missing from the bucket.
+	AcceptLoss bool
+
+	// KV, Bucket and SourceBucket, if set, replace the catalog and the bucket that Config names,
+	// and the bucket that From names. The caller closes them.
+	KV                   catalog.KV
+	Bucket, SourceBucket bucket.Bucket
 
 	// Copying, if set, is called before objects are copied. It returns a function that is told
 	// how many of the total bytes are done, and one that is called when the copy has ended.
@@ -62,7 +69,7 @@ func Run(ctx context.Context, o Options) (_ *Plan, err error) {
 	group := run.NewGroup(context.WithoutCancel(ctx))
 	now := o.Config.Clock(group)
 	r := &restorer{Options: o, target: backend.New(backend.Options{
-		Config: o.Config, Logger: o.Logger, Registry: prometheus.NewRegistry(), Group: group, Now: now, ShortLog: true,
+		Config: o.Config, Logger: o.Logger, Registry: prometheus.NewRegistry(), Group: group, Now: now, ShortLog: true, KV: o.KV, Bucket: o.Bucket,
 	})}
 	defer func() {
 		group.Stop()
@@ -75,6 +82,9 @@ func Run(ctx context.Context, o Options) (_ *Plan, err error) {
 	defer closeSource()
 	if o.DryRun {
 		plan, err := r.plan(ctx, r.source, 1)
+		if err == nil {
+			err = r.checkLosses(plan)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -87,12 +97,15 @@ func Run(ctx context.Context, o Options) (_ *Plan, err error) {
 	if err := r.claim(ctx, cluster); err != nil {
 		return nil, err
 	}
+	var plan *Plan
 	if o.Copy {
-		if err := r.copyObjects(ctx); err != nil {
-			return nil, err
-		}
+		plan, err = r.copyObjects(ctx, cluster.Generation)
+	} else {
+		plan, err = r.plan(ctx, r.target.Store, cluster.Generation)
 	}
-	plan, err := r.plan(ctx, r.target.Store, cluster.Generation)
+	if err == nil {
+		err = r.checkLosses(plan)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -135,22 +148,4 @@ func (r *restorer) claim(ctx context.Context, cluster catalog.Cluster) error {
 	}
 	run.Sleep(ctx, claimed.Wait-time.Since(began))
 	return context.Cause(ctx)
-}
-
-// copyObjects copies the objects that are to be restored into the new cluster's bucket.
-func (r *restorer) copyObjects(ctx context.Context) error {
-	plan, err := r.plan(ctx, r.source, 1)
-	if err != nil {
-		return err
-	}
-	total, progress := plan.Bytes(), func(int64) {}
-	if r.Copying != nil {
-		var end func()
-		progress, end = r.Copying(plan, total)
-		defer end()
-	}
-	var done atomic.Int64
-	return r.source.Copy(ctx, r.target.Store, tiering.Copying{
-		Past: plan.Archive, Snapshot: plan.Snapshot, Copied: func(n int64) { progress(min(done.Add(n), total)) },
-	})
 }

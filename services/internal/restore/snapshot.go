@@ -10,11 +10,12 @@ import (
 	"github.com/varve-io/varve/tiering"
 )
 
-// shardEnds returns the manifest at which the snapshot ends each shard. A shard that the snapshot
-// did not capture gets the zero id, which stands for its newest manifest.
-func (p *Plan) shardEnds(ctx context.Context) (func(meta.ShardID) (tiering.ManifestID, bool), error) {
-	ends := map[meta.ShardID]tiering.ManifestID{}
-	err := p.parts(ctx, func(e catalog.Export) error {
+// shardEnds returns the mark at which the snapshot ends each shard, and the snapshot's tombstones.
+// A shard that the snapshot did not capture gets the zero id, which stands for its newest mark.
+func (p *Plan) shardEnds(ctx context.Context) (ends map[meta.ShardID]tiering.ManifestID, deleted []meta.Tombstone, err error) {
+	ends = map[meta.ShardID]tiering.ManifestID{}
+	err = p.parts(ctx, func(e catalog.Export) error {
+		deleted = append(deleted, e.Tombstones...)
 		for _, row := range e.Shards {
 			if !row.Base.IsZero() {
 				ends[row.ID] = tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark}
@@ -25,10 +26,7 @@ func (p *Plan) shardEnds(ctx context.Context) (func(meta.ShardID) (tiering.Manif
 	for _, m := range p.Snapshot.Missing {
 		ends[m.Shard] = tiering.ManifestID{}
 	}
-	return func(id meta.ShardID) (tiering.ManifestID, bool) {
-		end, ok := ends[id]
-		return end, ok
-	}, err
+	return ends, deleted, err
 }
 
 // superseded returns a function that reports the manifests that the snapshot's cluster did not take

@@ -18,16 +18,20 @@ import (
 func (r *restorer) openSource(ctx context.Context, now func() time.Time) (done func(), err error) {
 	cfg := *r.Config
 	cfg.Objects = r.From
-	b, err := backend.ReadBucket(ctx, &cfg)
-	if err != nil {
-		return nil, err
+	b := r.SourceBucket
+	if b == nil {
+		if b, err = backend.ReadBucket(ctx, &cfg); err != nil {
+			return nil, err
+		}
 	}
 	if r.source, err = tiering.New(tiering.Options{Bucket: b, Cluster: randomClusterID(), Now: now}); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
 	done = func() {
 		_ = r.source.Close() // Nothing was written there.
-		_ = b.Close()
+		if r.SourceBucket == nil {
+			_ = b.Close()
+		}
 	}
 	if err := r.checkSource(ctx, r.source, b.Location()); err != nil {
 		done()
@@ -46,7 +50,7 @@ func (r *restorer) checkSource(ctx context.Context, source *tiering.Store, locat
 		return err
 	}
 	if len(claims)+len(snaps) == 0 { // A lifecycle rule may have removed the claims.
-		past, err := source.Past(ctx, tiering.PastOptions{})
+		past, err := source.Past(ctx, tiering.PastOptions{AcceptLoss: r.AcceptLoss})
 		if err != nil {
 			return err
 		}

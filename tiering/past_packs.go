@@ -1,0 +1,243 @@
+package tiering
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/pack"
+	"github.com/varve-io/varve/tiering/pack/plan"
+)
+
+// Packs is every slice that a restore takes over: those in the index of the newest root, and
+// those in the uploads that this root has not indexed.
+type Packs struct {
+	Root    pack.RootID  // zero if no root was readable, or the packs are a copy
+	Refs    []pack.Ref   // in the order of their keys
+	Entries []pack.Entry // the whole directories of those packs, sorted
+
+	losses []Loss
+	// What has been read and verified, for a later look at the same bucket.
+	root        *pack.Root
+	index       []pack.Entry
+	directories map[pack.Key][]pack.Entry
+}
+
+// ErrPacksMoved says that a running cluster has rewritten packs since they were listed. Reading
+// the bucket again finds their slices.
+var ErrPacksMoved = meta.Errorf(meta.ErrUnavailable, "the cluster that owns the bucket is rewriting its packs: try again")
+
+// of returns a shard's entries. The receiver may be nil.
+func (p *Packs) of(shard meta.ShardID) []pack.Entry {
+	if p == nil {
+		return nil
+	}
+	return pack.Of(p.Entries, shard)
+}
+
+// readPacks reads the index and the directories of the waiting uploads. It returns nil if the
+// bucket has no shared objects. Known may be nil.
+func (s *Store) readPacks(ctx context.Context, known *Packs, acceptLoss bool) (p *Packs, err error) {
+	if known == nil {
+		known = new(Packs)
+	}
+	for range refreshAttempts {
+		root, lost, err := s.rootToRestore(ctx, known.root)
+		switch {
+		case err != nil:
+			return nil, err
+		case lost != nil && !acceptLoss:
+			return nil, fmt.Errorf("%w; if the root is lost for good, restore with --accept-loss, which reads the directories of all packs instead", lost)
+		case lost != nil:
+			return s.packsWithoutRoot(ctx, known, lost)
+		case root == nil:
+			return nil, nil
+		}
+		if p, err = s.packsOf(ctx, root, known); err != nil {
+			return nil, err
+		}
+		// A root is deleted before the objects that later roots discard. If it is still there,
+		// no upload was deleted before it could be listed.
+		if present, err := s.HasRoot(ctx, p.Root); present || err != nil {
+			return p, err
+		}
+		known = p
+	}
+	return nil, ErrPacksMoved
+}
+
+// rootToRestore returns the newest root, or nil if the bucket never had one. Lost says why a root
+// that must exist cannot be read.
+func (s *Store) rootToRestore(ctx context.Context, known *pack.Root) (root *pack.Root, lost, err error) {
+	var listed []pack.RootID
+	var markers []uint32
+	for attempt := 1; ; attempt++ {
+		moreMarkers, markerErr := s.Markers(ctx)
+		moreRoots, rootErr := s.ListRoots(ctx)
+		if err := errors.Join(markerErr, rootErr); err != nil {
+			return nil, nil, err
+		}
+		listed, markers = append(listed, moreRoots...), append(markers, moreMarkers...)
+		var failed error
+		id, err := plan.NewestRoot(listed, markers, func(id pack.RootID) (present bool, _ error) {
+			present, failed = s.HasRoot(ctx, id)
+			return present, failed
+		})
+		switch {
+		case failed != nil:
+			return nil, nil, failed
+		case err == nil && id.Number == 0:
+			return nil, nil, nil
+		case err == nil && known != nil && known.Published() == id:
+			return known, nil, nil
+		case err == nil:
+			if root, err = s.LoadRoot(ctx, id); !missingOrCorrupt(err) {
+				return root, nil, err
+			}
+		}
+		if attempt == refreshAttempts || errors.Is(err, meta.ErrCorrupt) {
+			return nil, err, nil
+		}
+	}
+}
+
+// packsOf reads a root's index and the uploads of its generation.
+func (s *Store) packsOf(ctx context.Context, root *pack.Root, known *Packs) (*Packs, error) {
+	p := &Packs{Root: root.Published(), root: root}
+	waiting, err := s.listTwice(ctx, pack.Prefix(root.Generation, pack.Uploaded))
+	if err != nil {
+		return nil, err
+	}
+	waiting = slices.DeleteFunc(waiting, func(r pack.Ref) bool { return root.Knows(r.Key) })
+	if known.root == root && known.index != nil {
+		p.index = known.index
+	} else if p.index, err = s.loadIndex(ctx, root); err != nil && !missingOrCorrupt(err) {
+		return nil, err
+	}
+	if err != nil { // The directories have everything that the index had.
+		return p, s.addDirectories(ctx, p, slices.Concat(root.Packs, waiting), known)
+	}
+	p.Refs, p.Entries = slices.Clone(root.Packs), slices.Clip(p.index)
+	for _, ref := range root.Packs {
+		if ref.Partial {
+			p.losses = append(p.losses, unknownSlices(ref.Key, "its directory is damaged"))
+		}
+	}
+	return p, s.addDirectories(ctx, p, waiting, known)
+}
+
+// packsWithoutRoot reads the directories of all packs. Duplicates and discarded slices among them
+// are harmless, because the cuts lie in packs too.
+func (s *Store) packsWithoutRoot(ctx context.Context, known *Packs, cause error) (*Packs, error) {
+	refs, err := s.listTwice(ctx, pack.Folder)
+	if err != nil {
+		return nil, err
+	}
+	p := &Packs{losses: []Loss{{Why: fmt.Sprintf("only the packs that the bucket lists were read: %v", cause)}}}
+	return p, s.addDirectories(ctx, p, refs, known)
+}
+
+// listTwice returns the packs that either of two listings shows.
+func (s *Store) listTwice(ctx context.Context, prefix string) (refs []pack.Ref, err error) {
+	for range 2 {
+		listed, err := s.ListPacks(ctx, prefix)
+		if err != nil {
+			return nil, err
+		}
+		refs = append(refs, slices.DeleteFunc(listed, func(r pack.Ref) bool { return !r.Key.Kind.IsPack() })...)
+	}
+	sortRefs(refs)
+	return slices.CompactFunc(refs, func(a, b pack.Ref) bool { return a.Key == b.Key }), nil
+}
+
+func sortRefs(refs []pack.Ref) {
+	slices.SortFunc(refs, func(a, b pack.Ref) int { return a.Key.Compare(b.Key) })
+}
+
+func (s *Store) loadIndex(ctx context.Context, root *pack.Root) ([]pack.Entry, error) {
+	parts := make([][]pack.Entry, len(root.Parts))
+	loads, ctx := errgroup.WithContext(ctx)
+	loads.SetLimit(s.opt.Downloads)
+	for i, ref := range root.Parts {
+		loads.Go(func() (err error) {
+			parts[i], err = s.LoadPart(ctx, ref)
+			return err
+		})
+	}
+	if err := loads.Wait(); err != nil {
+		return nil, err
+	}
+	return slices.Concat(parts...), nil
+}
+
+// addDirectories adds packs and their slices to p. A pack of which slices are unknown is a loss.
+func (s *Store) addDirectories(ctx context.Context, p *Packs, refs []pack.Ref, known *Packs) error {
+	found, damage := make([][]pack.Entry, len(refs)), make([]error, len(refs))
+	loads, ctx := errgroup.WithContext(ctx)
+	loads.SetLimit(s.opt.Downloads)
+	for i, ref := range refs {
+		if found[i] = known.directories[ref.Key]; found[i] == nil {
+			loads.Go(func() (err error) {
+				found[i], damage[i], err = s.recoverDirectory(ctx, ref)
+				return err
+			})
+		}
+	}
+	if err := loads.Wait(); err != nil {
+		return err
+	}
+	p.directories = map[pack.Key][]pack.Entry{}
+	for i, ref := range refs {
+		if damage[i] == nil {
+			p.directories[ref.Key] = found[i]
+		} else {
+			p.losses = append(p.losses, unknownSlices(ref.Key, damage[i].Error()))
+		}
+		ref.Partial = damage[i] != nil && !missing(damage[i])
+		p.add(ref, found[i])
+	}
+	p.sort()
+	return nil
+}
+
+func unknownSlices(key pack.Key, why string) Loss {
+	return Loss{Why: fmt.Sprintf("pack %s may hold the newest records of any stream: %s", key, why)}
+}
+
+// recoverDirectory returns the slices of a pack that can be found. Damage is nil if those are all.
+func (s *Store) recoverDirectory(ctx context.Context, ref pack.Ref) (entries []pack.Entry, damage, err error) {
+	entries, damage = s.LoadDirectory(ctx, ref)
+	switch {
+	case missing(damage):
+		return nil, damage, nil
+	case !errors.Is(damage, meta.ErrCorrupt):
+		return entries, nil, damage
+	}
+	entries, complete, err := s.ScanPack(ctx, ref)
+	if complete {
+		return entries, nil, nil
+	}
+	if missingOrCorrupt(err) {
+		err = nil
+	}
+	return entries, damage, err
+}
+
+// add adds a pack unless it is known to have no slices. The caller sorts p afterwards.
+func (p *Packs) add(ref pack.Ref, directory []pack.Entry) {
+	if ref.Time == 0 && ref.Key.Kind == pack.Uploaded {
+		ref.Time = meta.Micros(ref.Key.Number)
+	}
+	if ref.Slices = len(directory); ref.Slices > 0 || ref.Partial {
+		p.Refs, p.Entries = append(p.Refs, ref), append(p.Entries, directory...)
+	}
+}
+
+func (p *Packs) sort() {
+	sortRefs(p.Refs)
+	pack.Sort(p.Entries)
+}
