@@ -63,7 +63,7 @@ func (c *Catalog) PackCuts(ctx context.Context) (cuts []PackCut, err error) {
 	return cuts, err
 }
 
-// ClearPackCuts removes cuts that a published root holds.
+// ClearPackCuts removes cuts that a published root holds, or does not need.
 func (c *Catalog) ClearPackCuts(ctx context.Context, cuts []PackCut) error {
 	for some := range slices.Chunk(cuts, MaxOps/2) {
 		var t Transaction
