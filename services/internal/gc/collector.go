@@ -60,6 +60,8 @@ type Options struct {
 
 	// DeleteDependents, if set, deletes the internal streams of a deleted incarnation before its purge.
 	DeleteDependents func(context.Context, meta.StreamName, meta.Incarnation) error
+	// PurgePacks, if set, hands a purge to the compactor, which removes the incarnation's slices.
+	PurgePacks func(context.Context, catalog.Purge) error
 }
 
 const (
@@ -203,6 +205,9 @@ func forEach[T any](ctx context.Context, limit int, list []T, f func(T)) {
 type holds struct {
 	snapshots []catalog.SnapshotRow
 	inherited meta.Lineage // objects of this lineage and later ones stay, except a shard's own
+
+	// listed is false for the shards that a listing has just shown to have no objects of their own.
+	listed map[meta.ShardID]bool
 }
 
 func readHolds(ctx context.Context, cat *catalog.Catalog) (h holds, err error) {

@@ -19,11 +19,16 @@
 // An audit writes a note for every shard once a month. It finds what a listing omitted and what
 // an older release left behind.
 //
+// In a bucket with packs, most shards have no objects of their own. One listing of all streams
+// then precedes the scans that are due together, and the shards that it does not show are skipped.
+// Slices are removed by package compactor.
+//
 // # Deleted streams
 //
 // Purges are listed in the catalog and divided among the registered brokers. Writing tombstones,
 // purging and collecting live shards have separate workers, so none of them waits for another.
-// A finished purge is checked again by further listings until the grace is over.
+// A finished purge is checked again by further listings until the grace is over. Each purge
+// leaves a note for the compactor before it deletes anything.
 //
 // # Invariants
 //

@@ -154,6 +154,13 @@ func (p *purger) purge(ctx context.Context, row catalog.PurgeRow) (keptBy []cata
 			return nil, err
 		}
 	}
+	if purgePacks := p.opts.PurgePacks; purgePacks != nil {
+		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+		defer cancel()
+		if err := purgePacks(ctx, row.Purge); err != nil {
+			return nil, err
+		}
+	}
 	total, keptBy, err := p.sweep(ctx, row)
 	if err != nil || total.Kept > 0 {
 		return keptBy, err

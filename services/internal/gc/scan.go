@@ -18,6 +18,9 @@ const (
 	// scanGroup is how many scans share one read of the snapshots. A scan uses them only to leave
 	// pinned objects out of the queue; they are read again before anything is deleted.
 	scanGroup = 256
+	// keysPerScan is how many keys a listing of all shards may read for each scan that it can save.
+	// That is half a request, and a scan takes at least two.
+	keysPerScan = 500
 )
 
 // role is what this broker may do about a shard's garbage.
@@ -53,12 +56,15 @@ func (c *Collector) runScans(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for some := range slices.Chunk(c.queue.dueScans(time.Now()), scanGroup) {
+		due := c.queue.dueScans(time.Now())
+		listed := c.listTogether(ctx, due)
+		for some := range slices.Chunk(due, scanGroup) {
 			keep, err := readHolds(ctx, c.opts.Catalog)
 			if err != nil {
 				c.report.failed(ctx, opScan, err)
 				break
 			}
+			keep.listed = listed
 			forEach(ctx, parallel, some, func(r scanRequest) {
 				if err := c.scan(ctx, r, keep); err != nil {
 					c.queue.scanFailed(r, time.Now(), c.opts.Interval)
@@ -68,6 +74,23 @@ func (c *Collector) runScans(ctx context.Context) {
 			poke(c.deleteUp)
 		}
 	}
+}
+
+// listTogether finds out with one listing which of the shards have objects of their own, so that
+// those with only slices cost no request each. It returns nil if that would not save requests.
+func (c *Collector) listTogether(ctx context.Context, due []scanRequest) map[meta.ShardID]bool {
+	if len(due) < 2 || !c.opts.Store.HasPacks() {
+		return nil
+	}
+	shards := make([]meta.ShardID, len(due))
+	for i, r := range due {
+		shards[i] = r.shard
+	}
+	listing, cancel := context.WithTimeout(ctx, pageTimeout)
+	defer cancel()
+	listed, err := c.opts.Store.WithObjects(listing, shards, len(due)*keysPerScan)
+	c.report.failed(ctx, opScan, err)
+	return listed
 }
 
 // scan queues a shard's garbage, if that is this broker's task.
@@ -159,6 +182,9 @@ func (c *Collector) enqueue(r scanRequest, row catalog.ShardRow) func(tiering.Fi
 
 // list hands on the garbage of each page of a shard's objects.
 func (c *Collector) list(ctx context.Context, row catalog.ShardRow, keep holds, each func(tiering.Findings), authority func(context.Context) (tiering.Authority, error)) error {
+	if has, known := keep.listed[row.ID]; known && !has {
+		return nil
+	}
 	req := tiering.SweepRequest{Shard: row.ID, Lineage: row.Lineage, Nobodys: keep.inherited, Authority: func(ctx context.Context) (tiering.Authority, error) {
 		a, err := authority(ctx)
 		if err == nil {
