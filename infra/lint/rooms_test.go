@@ -59,13 +59,14 @@ var rooms = []room{
 	{path: "services/internal/reader", may: []string{"meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/ttlcache"}, tests: slices.Concat(lower, fakes)},
 
 	{path: "services/internal/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: slices.Concat(lower, fakes)},
+	{path: "services/internal/compactor", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "tiering/pack/..."}, tests: slices.Concat(lower, fakes)},
 	{path: "services/internal/compaction", may: []string{"meta", "meta/entry", "sdk/batch", "tiering"}, tests: slices.Concat(lower, fakes)},
 	{path: "services/internal/archive", may: slices.Concat(lower, []string{"services/internal/clock", "services/internal/compaction", "services/internal/gc"}), tests: fakes},
 	{path: "services/internal/credit", may: []string{"meta", "meta/catalog"}},
 	{path: "services/internal/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}},
 	{path: "services/internal/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/archive", "services/internal/replica", "services/internal/run"}},
 	{path: "services/internal/queue", may: []string{"meta", "meta/entry", "sdk/batch", "services/internal/replica", "services/internal/ttlcache"}},
-	{path: "services/internal/broker", may: slices.Concat(lower, []string{"services/internal/queue", "services/internal/archive", "services/internal/credit", "services/internal/gc", "services/internal/repair", "services/internal/ttlcache", "services/internal/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
+	{path: "services/internal/broker", may: slices.Concat(lower, []string{"services/internal/queue", "services/internal/archive", "services/internal/compactor", "services/internal/credit", "services/internal/gc", "services/internal/repair", "services/internal/ttlcache", "services/internal/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
 	{path: "services/internal/control", may: lower, tests: fakes},
 
 	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},

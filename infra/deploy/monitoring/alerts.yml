@@ -146,6 +146,13 @@ groups:
         annotations:
           summary: Broker {{ $labels.instance }} has not finished removing the objects of a deleted stream.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvepurgestuck
+      - alert: VarveCompactorProblem
+        expr: varve_compactor_problems > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.instance }} cannot index, rewrite or delete some packs.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecompactorproblem
       - alert: VarveRebalancingStalled
         expr: |-
           max by (job, namespace) (varve_rebalance_pending_moves) > 0

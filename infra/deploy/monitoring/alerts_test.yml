@@ -407,6 +407,26 @@ tests:
       - alertname: VarveExpirySuspended
         eval_time: 16m
         exp_alerts: []
+  - name: VarveCompactorProblem fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_compactor_problems{job="varve",instance="b1"}', values: 1x120}
+    alert_rule_test:
+      - alertname: VarveCompactorProblem
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 cannot index, rewrite or delete some packs.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecompactorproblem
+  - name: VarveCompactorProblem does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_compactor_problems{job="varve",instance="b1"}', values: 1x10 0x110}
+    alert_rule_test:
+      - alertname: VarveCompactorProblem
+        eval_time: 16m
+        exp_alerts: []
   - name: VarveTombstonesUnwritten fires
     interval: 1m
     input_series:

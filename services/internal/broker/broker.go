@@ -128,6 +128,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	b.archiver.Start()
 	b.opts.Group.Go("housekeeping", b.housekeeper.Run)
 	b.opts.Group.Go("garbage collection", b.gc.Run)
+	b.opts.Group.Go("compactor", b.compactor.Run)
 	b.opts.Group.Go("watch", func(ctx context.Context) error { return b.watch.run(ctx, view) })
 	b.opts.Group.Go("storage", b.guard)
 	b.eraser.Start()

@@ -16,7 +16,7 @@ func newCollector(b *Broker) *gc.Collector {
 	o := &b.opts
 	return gc.New(gc.Options{
 		Host: gcHost{b}, Catalog: o.Catalog, Store: o.Store, Broker: b.self.Broker, Boot: b.boot,
-		Interval: o.Purge, Now: o.Now, Logger: o.Logger, Metrics: o.Metrics, DeleteDependents: b.deleteDeadLetters,
+		Interval: o.Purge, Now: o.Now, Logger: o.Logger, Metrics: o.Metrics, DeleteDependents: b.deleteDeadLetters, PurgePacks: b.compactor.Purge,
 	})
 }
 

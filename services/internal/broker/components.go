@@ -4,6 +4,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/clock"
+	"github.com/varve-io/varve/services/internal/compactor"
 	"github.com/varve-io/varve/services/internal/credit"
 	"github.com/varve-io/varve/services/internal/gc"
 	"github.com/varve-io/varve/services/internal/membership"
@@ -25,6 +26,7 @@ type components struct {
 	snapshots   *snapshot.Service
 	archiver    *archive.Archiver
 	gc          *gc.Collector
+	compactor   *compactor.Compactor
 	credit      *credit.Ledger
 	repairs     *repair.Runner
 	upkeep      *upkeep.Checkpointer
@@ -76,6 +78,7 @@ func (c *components) build(b *Broker) {
 		Broker: b.self.Broker, Boot: b.boot, CaptureOn: captureOn(cluster.Capture),
 	})
 	c.hibernated = newHibernatedStates()
+	c.compactor = newCompactor(b)
 	c.gc = newCollector(b)
 	c.archiver = newArchiver(b)
 	c.credit = credit.New(creditHost{b}, o.Log.Budget, o.Now)

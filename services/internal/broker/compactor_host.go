@@ -1,0 +1,50 @@
+package broker
+
+import (
+	"context"
+	"errors"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/compactor"
+	"github.com/varve-io/varve/services/internal/snapshot"
+	"github.com/varve-io/varve/tiering/pack"
+	"github.com/varve-io/varve/tiering/pack/plan"
+)
+
+// collectionsPerCompaction is how many rounds of garbage collection pass between two of the compactor.
+const collectionsPerCompaction = 10
+
+func newCompactor(b *Broker) *compactor.Compactor {
+	o, host := &b.opts, compactorHost{b}
+	return compactor.New(compactor.Options{
+		Catalog: o.Catalog, Store: o.Store, Elected: host.elected, Pins: host.pins, Interval: collectionsPerCompaction * o.Purge,
+		Now: o.Now, Logger: o.Logger, Defaults: o.Defaults, Metrics: o.Metrics,
+	})
+}
+
+// Compactor returns the part of the broker that indexes, rewrites and deletes packs.
+func (c *components) Compactor() *compactor.Compactor { return c.compactor }
+
+// compactorHost is the broker as the compactor sees it.
+type compactorHost struct{ b *Broker }
+
+func (h compactorHost) elected(ctx context.Context) (bool, error) {
+	if h.b.opts.Cluster == nil {
+		return true, nil
+	}
+	controller, err := h.b.opts.Catalog.Controller(ctx)
+	return controller == h.b.self.Broker, err
+}
+
+func (h compactorHost) pins(ctx context.Context, snapshots []catalog.SnapshotRow) (map[meta.ShardID][]plan.Pin, error) {
+	marks, err := h.b.snapshots.AllPins(ctx, snapshots)
+	if errors.Is(err, snapshot.ErrDeleting) {
+		return nil, compactor.ErrWait
+	}
+	pins := map[meta.ShardID][]plan.Pin{}
+	for _, m := range marks {
+		pins[m.Shard] = append(pins[m.Shard], plan.Pin{ID: pack.MarkID(m.ID), Next: m.Next})
+	}
+	return pins, err
+}

@@ -1,0 +1,139 @@
+package compactor
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sort"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/pack"
+)
+
+// partsAtOnce is how many index parts are downloaded at once.
+const partsAtOnce = 4
+
+// index is the index of the root with which a round begins.
+type index struct {
+	entries []pack.Entry   // every slice of the root's packs
+	parts   [][]pack.Entry // what each of the root's parts holds; nil if it could not be read
+}
+
+// loadIndex reads the root's parts. Where they do not have all slices of a pack, it takes those from
+// the pack's directory. It fails if that is not possible: a root that lacks slices would hide them
+// from readers and from a restore, whereas a damaged part is an error.
+func (r *round) loadIndex(ctx context.Context) (*index, error) {
+	x := &index{parts: make([][]pack.Entry, len(r.root.Parts))}
+	failures := make([]error, len(x.parts))
+	if err := forEach(ctx, partsAtOnce, len(x.parts), func(i int) {
+		if x.parts[i], failures[i] = r.opts.Store.LoadPart(ctx, r.root.Parts[i]); failures[i] != nil {
+			x.parts[i] = nil
+		}
+	}); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(failures...); err != nil {
+		if moved := r.stillNamed(r.named)(ctx); moved != nil {
+			return nil, moved
+		}
+		if errors.Is(err, meta.ErrFormatLevel) {
+			return nil, haltError{err}
+		}
+	}
+	x.entries = slices.Concat(x.parts...)
+	for i, at := 0, 0; i < len(x.parts); i++ { // The two lists share their memory.
+		if n := len(x.parts[i]); n > 0 {
+			x.parts[i], at = x.entries[at:at+n:at+n], at+n
+		}
+	}
+	if err := r.completeIndex(ctx, x); err != nil {
+		return nil, err
+	}
+	for i, err := range failures {
+		if err != nil {
+			r.report.repaired(r.root.Parts[i].Key.String(), err)
+		}
+	}
+	return x, nil
+}
+
+// completeIndex reads the directories of the packs that the index lacks slices of. It also tries
+// those that were damaged again, because an operator may have put the pack back or removed it.
+func (r *round) completeIndex(ctx context.Context, x *index) error {
+	indexed := map[pack.Key]int{}
+	for i := range x.entries {
+		indexed[x.entries[i].Pack]++
+	}
+	r.packs, r.unreadable = make(map[pack.Key]pack.Ref, len(r.root.Packs)), map[pack.Key]error{}
+	var doubted []pack.Ref
+	for _, ref := range r.root.Packs {
+		if r.packs[ref.Key] = ref; indexed[ref.Key] != ref.Slices || ref.Partial {
+			doubted = append(doubted, ref)
+		}
+	}
+	directories, err := r.readDirectories(ctx, doubted, func(ref pack.Ref) bool { return indexed[ref.Key] != ref.Slices })
+	if err != nil {
+		return err
+	}
+	replaced := map[pack.Key][]pack.Entry{}
+	for i, d := range directories {
+		was := doubted[i]
+		switch incomplete := indexed[was.Key] != was.Slices; {
+		case d.err == nil && (!d.ref.Partial || was.Partial && len(d.entries) >= was.Slices):
+			r.packs[was.Key], replaced[was.Key] = d.ref, d.entries
+		case !incomplete:
+			if errors.Is(d.err, errGone) {
+				r.unreadable[was.Key] = d.err
+			}
+		case d.err == nil || lost(d.err):
+			return halt("an index part is missing or damaged, and cannot be rebuilt because pack %s is too: put either back, for example from the bucket's old versions", was.Key)
+		default:
+			return d.err
+		}
+	}
+	if len(replaced) > 0 {
+		x.entries = slices.DeleteFunc(slices.Clone(x.entries), func(e pack.Entry) bool { return replaced[e.Pack] != nil })
+		for _, key := range slices.SortedFunc(maps.Keys(replaced), pack.Key.Compare) {
+			x.entries = append(x.entries, replaced[key]...)
+		}
+	}
+	return nil
+}
+
+// storeIndex returns the parts of a sorted index. It keeps those of the root that are unchanged,
+// and adds the others to garbage. Neighbouring parts that changed are divided anew.
+func (r *round) storeIndex(ctx context.Context, x *index, entries []pack.Entry, garbage map[pack.Key]bool) (parts []pack.PartRef, _ error) {
+	from := 0 // the entries before this one are in parts
+	flush := func(to int) error {
+		written, err := r.opts.Store.PutParts(ctx, r.root.Number+1, entries[from:to])
+		parts = append(parts, written...)
+		return err
+	}
+	// A part also takes the new shards between itself and the next, so that they make no tiny part.
+	begin := func(i int) int {
+		if i == 0 || i == len(r.root.Parts) {
+			return min(i, 1) * len(entries)
+		}
+		return sort.Search(len(entries), func(j int) bool { return entries[j].Shard.Compare(r.root.Parts[i].First) >= 0 })
+	}
+	for i, part := range r.root.Parts {
+		first, end := begin(i), begin(i+1)
+		if x.parts[i] == nil || !slices.EqualFunc(x.parts[i], entries[first:end], sameSlice) {
+			if !r.foreign(part.Key) {
+				garbage[part.Key] = true
+			}
+			continue
+		}
+		if err := flush(first); err != nil {
+			return nil, err
+		}
+		parts, from = append(parts, part), end
+	}
+	if err := flush(len(entries)); err != nil {
+		return nil, err
+	}
+	return parts, nil
+}
+
+func sameSlice(a, b pack.Entry) bool { return a.Pack == b.Pack && a.At == b.At }
