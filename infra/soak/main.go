@@ -50,6 +50,7 @@ var inFull = [][]string{
 	{"-run=^TestW[23]_", "./wal", "-whole"},
 	{"-run=Walk", "./services/internal/broker", "-cluster-walks=100", "-node-walks=100"},
 	{"-run=^TestExplore", "./services/internal/replica/explore", "-reach=2"},
+	{"-run=^TestExplore", "./tiering/pack/plan", "-long"},
 	{"-run=^TestIdleStreams", "./services/internal/cli", "-streams=1000000"},
 	{"-run=^TestSim", "./services/internal/replica/sim", "-seeds=100000"},
 }

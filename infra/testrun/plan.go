@@ -13,7 +13,7 @@ import (
 // they start no goroutines. The detector would slow the simulations tenfold, and it changes
 // the allocation counts that the other packages assert.
 var sequential = []string{
-	"meta", "meta/entry", "tiering/segment",
+	"meta", "meta/entry", "tiering/segment", "tiering/pack/plan",
 	"services/internal/replica", "services/internal/replica/explore", "services/internal/replica/sim",
 }
 

@@ -35,7 +35,8 @@
 //   - A root is published only while the catalog names it. It is deleted in the order of [Deletions].
 //   - A deletion follows the publication of the root that lists it, and a check of the claim.
 //   - A stream counts as deleted only once its tombstone is in the bucket.
-//   - A snapshot or a cut names no mark older than the newest that a committed round has seen.
+//   - A snapshot or a cut names no mark older than the newest that a committed round has seen. So
+//     they search the bucket only once the catalog's root is published.
 //   - A generation publishes a root, then its level marker, and only then uploads or serves. The
 //     first root of a restored cluster has a cut for every shard.
 //

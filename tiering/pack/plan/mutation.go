@@ -10,9 +10,7 @@ const (
 	ignoreFrozen
 	ignoreCutMark
 	dropLinks
-	dropUnlinked
 	trustAbandonCut
-	joinKeptMarks
 	trustIndex
 	forgetUnneeded
 	preferFound

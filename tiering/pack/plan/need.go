@@ -157,7 +157,7 @@ func (h history) keepStart(id pack.MarkID) meta.Offset {
 	}
 	switch {
 	case best != nil:
-		best.needed, best.final = true, h.off != joinKeptMarks
+		best.needed, best.final = true, true
 		l.from = min(l.from, best.StartOffset)
 		best.state = best.state || best.Mark == id.Mark && !best.Stateless
 		return best.StartOffset
@@ -193,8 +193,9 @@ func (h history) keepRecords(l *lineage, r Range) {
 	}
 	// The cut of an abandon is no upper bound. The replica that continues may have confirmed later
 	// marks, and a manifest may list their records. The cut may also have been lost with the
-	// catalog. So the earlier lineages of the generation keep these offsets too.
-	unlinked := l.cut == nil && l.opening == nil && h.off != dropUnlinked
+	// catalog. So the earlier lineages of the generation keep these offsets too, and all earlier
+	// lineages do if nothing says which of them this one continues.
+	unlinked := l.cut == nil && l.opening == nil
 	for _, earlier := range h.lineages {
 		abandoned := earlier.id.Generation() == l.id.Generation() && h.off != trustAbandonCut
 		if earlier.id < l.id && (abandoned || unlinked) {
