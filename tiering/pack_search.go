@@ -3,6 +3,7 @@ package tiering
 import (
 	"context"
 	"errors"
+	"fmt"
 	"hash/fnv"
 	"slices"
 	"sync/atomic"
@@ -15,11 +16,17 @@ import (
 	"github.com/varve-io/varve/tiering/pack"
 )
 
-// skipUnreadable is how long searches do not ask again for a directory that is damaged or refused.
-const skipUnreadable = time.Minute
+// How long searches do not ask again for a directory that is damaged, or that the bucket refuses.
+const (
+	skipDamaged = time.Minute
+	skipRefused = 5 * time.Second
+)
 
 // errNoSlice says that no known slice has what a search wants.
 var errNoSlice = meta.Errorf(bucket.ErrNotExist, "no slice in the bucket holds it")
+
+// errRefusedUpload says that a search failed, and that one of the unindexed packs was refused.
+var errRefusedUpload = errors.New("a pack that is not indexed yet cannot be searched")
 
 // uploadedPack is a pack that is not indexed yet. Its directory lives in the cache, which may
 // evict it. Only a filter of four bytes for each slice is always kept.
@@ -32,8 +39,9 @@ type uploadedPack struct {
 
 // packFailure is a failed read of a directory, and the entries that could be recovered.
 type packFailure struct {
-	at      time.Time
+	until   time.Time
 	entries []pack.Entry
+	refusal error // nil if the pack is damaged
 }
 
 func shardHash(id meta.ShardID) uint32 {
@@ -61,12 +69,11 @@ func (u *uploadedPack) mayHold(hash uint32) bool {
 }
 
 // directory returns the entries of an uploaded pack. If its directory is damaged they are those
-// that its slices' own headers yield. An unreadable pack has none, so that it fails only the
-// searches that need it.
+// that its slices' own headers yield.
 func (s *Store) directory(ctx context.Context, u *uploadedPack) ([]pack.Entry, error) {
 	now := s.opt.Now()
-	if f := u.failure.Load(); f != nil && now.Sub(f.at) < skipUnreadable {
-		return f.entries, nil
+	if f := u.failure.Load(); f != nil && now.Before(f.until) {
+		return f.entries, f.refusal
 	}
 	entries, err := s.LoadDirectory(ctx, u.Ref)
 	if err == nil && u.shards.Load() == nil {
@@ -77,7 +84,7 @@ func (s *Store) directory(ctx context.Context, u *uploadedPack) ([]pack.Entry, e
 	}
 	if errors.Is(err, meta.ErrCorrupt) {
 		// Concurrent searches share the download. The key changes so that a repair is noticed.
-		key := cacheKey{u.Key.String(), -2 - now.UnixNano()/int64(skipUnreadable)}
+		key := cacheKey{u.Key.String(), -2 - now.UnixNano()/int64(skipDamaged)}
 		entries, err = s.cachedEntries(ctx, key, func(ctx context.Context) ([]pack.Entry, error) {
 			entries, _, err := s.ScanPack(ctx, u.Ref)
 			return entries, err
@@ -86,12 +93,17 @@ func (s *Store) directory(ctx context.Context, u *uploadedPack) ([]pack.Entry, e
 			return nil, err
 		}
 	}
-	u.failure.Store(&packFailure{now, entries})
-	return entries, nil
+	f := &packFailure{until: now.Add(skipDamaged), entries: entries}
+	if errors.Is(err, bucket.ErrRefused) {
+		f.until, f.refusal = s.opt.Now().Add(skipRefused), err
+	}
+	u.failure.Store(f)
+	return entries, f.refusal
 }
 
 // uploadedEntries returns a shard's entries in the view's unindexed packs. Gone says that one of
-// those packs no longer exists. The entries of the readable packs are returned even with an error.
+// those packs no longer exists. The entries of the readable packs are returned even with an error,
+// which is a [bucket.ErrRefused] only if nothing else has failed.
 func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.ShardID) (_ []pack.Entry, gone bool, err error) {
 	hash := shardHash(shard)
 	var packs []*uploadedPack
@@ -102,6 +114,7 @@ func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.Sha
 	}
 	found := make([][]pack.Entry, len(packs))
 	var vanished atomic.Bool
+	var refusal atomic.Pointer[error]
 	var loads errgroup.Group
 	loads.SetLimit(s.opt.Downloads)
 	for i, u := range packs {
@@ -110,6 +123,10 @@ func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.Sha
 			found[i] = slices.Clone(pack.Of(entries, shard)) // A copy lets the cache evict the directory.
 			if u.gone.Store(missing(err)); missing(err) {
 				vanished.Store(true)
+				return nil
+			}
+			if errors.Is(err, bucket.ErrRefused) {
+				refusal.Store(&err)
 				return nil
 			}
 			return err
@@ -122,6 +139,9 @@ func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.Sha
 	}
 	if failed := loads.Wait(); err == nil {
 		err = failed
+	}
+	if refused := refusal.Load(); err == nil && refused != nil {
+		err = *refused
 	}
 	return slices.Concat(found...), vanished.Load(), err
 }
@@ -140,6 +160,9 @@ func (s *Store) Slices(ctx context.Context, shard meta.ShardID) ([]pack.Entry, e
 		}
 		indexed, indexErr := s.viewEntries(ctx, v, shard)
 		uploaded, gone, err := s.uploadedEntries(ctx, v, shard)
+		if errors.Is(err, bucket.ErrRefused) {
+			err = nil
+		}
 		if (gone || missing(indexErr)) && (previous == nil || previous.id != v.id) {
 			if previous = v; attempt < refreshAttempts {
 				continue
@@ -231,10 +254,12 @@ func (s *Store) searchView(ctx context.Context, v *packView, shard meta.ShardID,
 	absent := errors.Is(err, errNoSlice)
 	stale = gone || missing(indexErr) || missing(err) && !absent
 	switch {
-	case uploadErr != nil:
+	case uploadErr != nil && !errors.Is(uploadErr, bucket.ErrRefused):
 		return true, false, uploadErr
 	case indexErr != nil && absent:
 		err = &partError{indexErr}
+	case uploadErr != nil && absent:
+		err = fmt.Errorf("%w: %w", errRefusedUpload, uploadErr)
 	}
 	return false, stale, err
 }

@@ -109,6 +109,9 @@ func (s *Store) LoadManifest(ctx context.Context, shard meta.ShardID, id Manifes
 	if errors.Is(err, errNoSlice) {
 		return nil, absent
 	}
+	if errors.Is(err, errRefusedUpload) { // One refused pack must not stop the shards whose manifest was superseded.
+		return nil, errors.Join(absent, err)
+	}
 	return m, err
 }
 

@@ -345,6 +345,9 @@ func (r *Reader) refresh(ctx context.Context, had *Manifest, lost *missingError,
 	if err != nil {
 		return meta.Errorf(meta.ErrUnavailable, "object %s is gone and the newest manifest cannot be read: %w", lost.key, err)
 	}
+	if m != nil && within(lost.key, pack.Folder) && m.Lineage == had.Lineage && m.Mark < had.Mark {
+		return nil // The newest slice is the missing one. The older manifest would hide that.
+	}
 	if m == nil {
 		return meta.Errorf(meta.ErrNotFound, "object %s is gone and so is every manifest of %s", lost.key, had.Shard)
 	}

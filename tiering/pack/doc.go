@@ -13,7 +13,8 @@
 //
 // # Layout
 //
-// Numbers are little-endian and checksums are CRC32C. A root is one line of JSON, like a manifest.
+// Numbers are little-endian and checksums are CRC32C. A root is one line of JSON, like a manifest,
+// but its checksum covers the digits of the version before the body.
 //
 //	pack    "VARVEPAK" | slice ... | page ... | table | footer
 //	part    page ... | table | footer

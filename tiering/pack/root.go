@@ -102,7 +102,7 @@ func (r *Root) Encode() ([]byte, error) {
 	if err == nil {
 		err = r.validate()
 	}
-	b := fmt.Appendf(nil, `{"magic":%q,"version":%d,"crc32c":"%08x","body":%s}`+"\n", rootMagic, version, crc.Sum(body), body)
+	b := fmt.Appendf(nil, `{"magic":%q,"version":%d,"crc32c":"%08x","body":%s}`+"\n", rootMagic, version, rootChecksum(version, body), body)
 	if err == nil && len(b) > MaxRoot {
 		err = fmt.Errorf("it has %d bytes, and the limit is %d", len(b), MaxRoot)
 	}
@@ -110,6 +110,11 @@ func (r *Root) Encode() ([]byte, error) {
 		return nil, meta.Invalidf("root %s: %v", r.Published(), err)
 	}
 	return b, nil
+}
+
+// rootChecksum covers the version, so that a damaged one is not taken for a later format.
+func rootChecksum(version int, body []byte) uint32 {
+	return crc.Update(crc.Sum(fmt.Append(nil, version)), body)
 }
 
 // DecodeRoot is the strict inverse of [Root.Encode]. Errors are [meta.ErrCorrupt] or
@@ -124,7 +129,7 @@ func DecodeRoot(b []byte) (*Root, error) {
 	if err := json.Unmarshal(b, &doc); err != nil {
 		return nil, meta.Errorf(meta.ErrCorrupt, "root: %v", err)
 	}
-	switch got := fmt.Sprintf("%08x", crc.Sum(doc.Body)); {
+	switch got := fmt.Sprintf("%08x", rootChecksum(doc.Version, doc.Body)); {
 	case doc.Magic != rootMagic:
 		return nil, meta.Errorf(meta.ErrCorrupt, "not a root: its magic is %.40q", doc.Magic)
 	case got != doc.CRC:
