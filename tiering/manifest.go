@@ -47,8 +47,8 @@ type Manifest struct {
 	// Stored names the manifest object whose segments a derived manifest lists. It is zero if there
 	// is none, and in a manifest that is not derived. See [Manifest.StoredID].
 	Stored ManifestID
-
-	storedNext meta.Offset // the next offset of Stored
+	// StoredNext is the next offset of Stored.
+	StoredNext meta.Offset
 }
 
 // IndexRef names an index object and what the segments below it cover.

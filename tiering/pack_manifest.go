@@ -128,18 +128,18 @@ func Derive(base *Manifest, h *pack.Header, state []byte) (*Manifest, error) {
 	if base == nil {
 		base = &Manifest{Shard: h.Shard}
 	}
-	if m.storedNext = base.NextOffset; base.Derived {
-		m.storedNext = base.storedNext
+	if m.StoredNext = base.NextOffset; base.Derived {
+		m.StoredNext = base.StoredNext
 	}
 	switch {
 	case base.Shard != m.Shard || base.StoredID() != m.Stored:
 		return nil, meta.Invalidf("the slice of mark %d of %s follows the manifest of mark %d: got that of mark %d of %s", m.Mark, m.Shard, m.Stored.Mark, base.StoredID().Mark, base.Shard)
-	case m.storedNext > m.NextOffset || base.StartOffset > m.StartOffset:
+	case m.StoredNext > m.NextOffset || base.StartOffset > m.StartOffset:
 		return nil, meta.Errorf(meta.ErrCorrupt, "the slice of mark %d of %s has the offsets [%d, %d), which do not follow [%d, %d) at mark %d",
 			m.Mark, m.Shard, m.StartOffset, m.NextOffset, base.StartOffset, base.NextOffset, base.Mark)
 	}
 	m.Older, m.Segments, m.Compaction = slices.Clone(base.Older), slices.Clone(base.Segments), base.Compaction
-	m.Packed = append(clipPacked(base.Packed, 0, m.storedNext), PackedRange{m.Lineage, m.storedNext, m.NextOffset})
+	m.Packed = append(clipPacked(base.Packed, 0, m.StoredNext), PackedRange{m.Lineage, m.StoredNext, m.NextOffset})
 	m.dropTrimmed()
 	if err := m.validate(); err != nil {
 		return nil, err

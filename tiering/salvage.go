@@ -223,7 +223,7 @@ func (s *Store) SegmentState(ctx context.Context, ref *meta.SegmentRef) ([]byte,
 func (s *Store) RebuildManifest(ctx context.Context, old *Manifest, a *Audit) (*Manifest, error) {
 	m := *old
 	if m.Derived { // The stored manifest takes precedence over the slice of its mark.
-		m.Parent, m.Derived, m.Stored, m.storedNext = m.Stored, false, ManifestID{}, 0
+		m.Parent, m.Derived, m.Stored, m.StoredNext = m.Stored, false, ManifestID{}, 0
 	}
 	step := &Step{Manifest: &m}
 	if a.Relisted {

@@ -35,7 +35,7 @@ func (s *Store) Transplant(ctx context.Context, m *Manifest, o Transplant) (*Ste
 	out := *m
 	out.Shard, out.Lineage, out.Parent, out.Row = o.To, o.Lineage, ManifestID{}, readBytes(o.Row)
 	out.Older, out.Segments, out.Packed = nil, nil, nil
-	out.Derived, out.Stored, out.storedNext = false, ManifestID{}, 0
+	out.Derived, out.Stored, out.StoredNext = false, ManifestID{}, 0
 	step := &Step{Manifest: &out}
 	for ref, err := range s.replantAll(ctx, m, o) {
 		if err != nil {
