@@ -81,11 +81,11 @@ func (l *requestLog) take() (packs int, others []fault.Call) {
 
 func viewOf(t *testing.T, n *servicetest.Node, id meta.ShardID) replica.View {
 	t.Helper()
-	d, err := n.Broker.Describe(t.Context(), id)
-	if err != nil {
-		t.Fatal(err)
+	v, held := n.Broker.ReplicaView(id)
+	if !held {
+		t.Fatalf("broker %s has no replica of %s", n.ID, id)
 	}
-	return d.Copy.View
+	return v
 }
 
 // wantArchived fails the test unless a node's logs of the shards hold nothing that the bucket lacks.
