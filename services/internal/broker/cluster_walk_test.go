@@ -253,6 +253,7 @@ func (w *clusterWalk) powerCut() {
 		return // that is an operator's case
 	}
 	w.note("power cut")
+	synctest.Wait() // Otherwise an append could be acknowledged after the disks are copied.
 	w.boots++
 	disks := map[*servicetest.Node]*vfs.Mem{}
 	for _, n := range w.c.Nodes {
