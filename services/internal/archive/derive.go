@@ -47,6 +47,17 @@ func (t *Tracker) derive(ctx context.Context, mark meta.LSN, known *tiering.Mani
 	return tiering.Derive(known, &h, slices.Clone(p.State))
 }
 
+// forgetDerived drops the cached manifest if it follows from the log alone. An idle shard that has
+// only slices then keeps no second copy of its state.
+func (t *Tracker) forgetDerived() {
+	st := t.shard.Status()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if m := t.manifest; m != nil && m.Derived && m.Stored.IsZero() && m.Lineage == st.Lineage && m.Mark == st.ConfirmedMark && m.Mark >= st.Start {
+		t.manifest = nil
+	}
+}
+
 // confirmedIn returns the lineage of the entry, up to an LSN, that confirms a mark.
 func (l shardLog) confirmedIn(ctx context.Context, mark, through meta.LSN) (meta.Lineage, bool) {
 	for e, err := range l.entries(ctx, mark+1, through+1) {

@@ -25,7 +25,8 @@
 // # Invariants
 //
 //   - A manifest is cached in the tracker before it is confirmed, so readers and garbage
-//     collection find it before the log drops the entries that it covers.
+//     collection find it before the log drops the entries that it covers. That of a slice mark
+//     may be dropped afterwards, because it can be derived from the mark's entry.
 //   - An archive mark is appended only in the epoch in which its segment was uploaded.
 //   - A slice is uploaded only after its mark has committed, and marks are confirmed in order.
 //   - Unconfirmed slice marks take a bounded share of the smallest log.

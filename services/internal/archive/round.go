@@ -70,6 +70,8 @@ func (r *round) end(ctx context.Context, err error) {
 	var oldest moment
 	if err != nil {
 		oldest = r.t.log().oldestUnarchived(context.WithoutCancel(ctx))
+	} else if r.shared {
+		r.t.forgetDerived()
 	}
 	if ended := r.t.endRound(err, oldest); ended {
 		a.opts.Host.PurgeSoon() // The purge waits until the shard's uploads have ended.

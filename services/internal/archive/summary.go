@@ -16,5 +16,9 @@ func (t *Tracker) Summary(ctx context.Context, written tiering.ManifestID, base 
 	if written.Mark == base.Mark {
 		written = ManifestID(base)
 	}
-	return t.a.opts.Store.Summarize(ctx, t.shard.ID(), written, t.cachedManifest())
+	known := t.cachedManifest()
+	if known == nil && t.a.sharedBelow() > 0 {
+		known, _ = t.derive(ctx, written.Mark, nil) // Summarize asks the bucket if that fails.
+	}
+	return t.a.opts.Store.Summarize(ctx, t.shard.ID(), written, known)
 }

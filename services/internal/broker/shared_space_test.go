@@ -87,7 +87,7 @@ func TestS3_MarksLeaveSpaceForConfirmations(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		for _, id := range ids {
 			wantArchived(t, c.Leader(id), id)
-			if r := c.Archive(id, "after"); r.First != next[id] {
+			if r := c.Leader(id).Archive(id, "after"); r.First != next[id] {
 				t.Errorf("%s continues at offset %d, want %d", id, r.First, next[id])
 			}
 			want(t, c.Read(id, next[id]-1), value, "after")
