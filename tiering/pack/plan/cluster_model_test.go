@@ -18,7 +18,8 @@ func (x *explorer) actions(w *world) {
 			x.compactorActions(w, ci)
 		}
 	}
-	x.bucketActions(w)
+	x.duplicateActions(w)
+	x.damageActions(w)
 	x.restoreActions(w)
 	if w.clusters[0].generation != 0 {
 		x.snapshotActions(w)
@@ -70,7 +71,7 @@ func (x *explorer) upload(w *world, m *mark) *object {
 	return o
 }
 
-func (x *explorer) bucketActions(w *world) {
+func (x *explorer) duplicateActions(w *world) {
 	for _, e := range w.events {
 		if e.upload == nil || w.left.Duplicates == 0 {
 			continue
@@ -89,13 +90,18 @@ func (x *explorer) bucketActions(w *world) {
 		key.ID[0] = byte(w.left.Duplicates)
 		again("under a new key", newObject(key, e.upload.entries[0]))
 	}
-	// Damage that the compactor cannot know of before it deletes a duplicate is a loss by any rule.
-	if c := &w.clusters[0]; w.left.Damages > 0 && c.generation != 0 && c.rounds[0].step == idle && c.rounds[1].step == idle && len(c.root.Delete) == 0 {
+}
+
+// damageActions damages a slice that has a duplicate. Damage to the only copy is a loss by any
+// rule, and so is damage that the compactor cannot know of before it deletes the duplicate.
+func (x *explorer) damageActions(w *world) {
+	if c := &w.clusters[0]; w.left.Damages > 0 && c.generation != 0 && c.rounds[0].step == idle && c.rounds[1].step == idle && len(c.root.Delete) == 0 && c.abandon.root == nil {
 		for _, o := range w.objects {
 			damaged := *o
 			damaged.damaged = true
 			after := *w
-			if after.put(&damaged); o.key.Kind.IsPack() && after.checkReads() == nil {
+			after.left.Damages--
+			if after.put(&damaged); o.key.Kind.IsPack() && after.checkReads() == nil && x.checkRestores(&after) == nil {
 				x.try(w, "a slice is damaged in "+o.key.String(), func(w *world) error {
 					w.left.Damages--
 					w.put(&damaged)

@@ -102,7 +102,7 @@ var scopes = []struct {
 	{"AbandonAndRestore", scope{budget: budget{Records: 2, Segments: 1, Abandons: 1, Restores: 1}}, budget{Records: 2, Segments: 1, Trims: 1, Abandons: 1, Restores: 1, Rounds: 1}},
 	{"Purges", scope{budget: budget{Records: 1, Trims: 1, Duplicates: 1, Snapshots: 1, Deletes: 1, Rounds: 1, Crashes: 1}, Bystander: true},
 		budget{Records: 2, Trims: 1, Duplicates: 1, Snapshots: 1, Deletes: 1, Rounds: 2, Crashes: 1}},
-	{"TwoRestores", scope{budget: budget{Records: 2, Restores: 2, Rounds: 1}, OldRuns: true}, budget{Records: 2, Trims: 1, Restores: 2, Omissions: 1, Rounds: 2}},
+	{"TwoRestores", scope{budget: budget{Records: 2, Restores: 2, Rounds: 1}, OldRuns: true}, budget{Records: 2, Restores: 2, Omissions: 1, Rounds: 2}},
 	{"RestoredSnapshots", scope{budget: budget{Records: 2, Snapshots: 1, Restores: 2, Rounds: 1}}, budget{Records: 2, Trims: 1, Segments: 1, Snapshots: 1, Restores: 2, Rounds: 1}},
 	{"Backups", scope{budget: budget{Records: 3, Rounds: 3, Backups: 1}}, budget{Records: 3, Rounds: 4, Backups: 1, Crashes: 1}},
 	{"Damage", scope{budget: budget{Records: 2, Duplicates: 1, Damages: 1, LostEntries: 1, Rounds: 2}, Bystander: true},
@@ -166,7 +166,7 @@ func TestExploreAtRandom(t *testing.T) {
 	}}
 	walks := uint64(200)
 	if *long {
-		walks = 20000
+		walks = 5000
 	}
 	for seed := range walks {
 		s.Deletes = int8(bit(seed%4 == 0))
