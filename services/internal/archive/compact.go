@@ -24,7 +24,8 @@ import (
 //	        -> rounds append its marks (compact_mark.go) -> the inputs are deleted like those of a merge
 //
 // From when it is queued until its job ends, the shard neither merges nor hibernates. A job ends
-// with the leadership. Its outputs without a mark are garbage, and the next leader plans again.
+// with the leadership, and when a repair begins. Its outputs without a mark are garbage, and a
+// later round plans again.
 
 const (
 	// compactors is how many shards are compacted at once. It bounds the memory for keys.
@@ -221,11 +222,14 @@ func (t *Tracker) runCompaction(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(tiering.Supervised(ctx, new(atomic.Uint64)))
 	defer cancel()
 	t.mu.Lock()
-	serving := t.has(flagServing)
+	allowed := t.has(flagServing) && !t.has(flagPaused)
 	t.compact.cancel = cancel
 	t.mu.Unlock()
+	if !allowed {
+		return nil
+	}
 	now, suspended := t.a.opts.Clock.VerifiedTime()
-	if !serving || suspended != nil {
+	if suspended != nil {
 		return nil
 	}
 	m, job, err := t.planCompaction(ctx, now)
@@ -250,7 +254,7 @@ func (t *Tracker) compactionEnded(err error) {
 	c.active, c.cancel = false, nil
 	var delay time.Duration
 	switch {
-	case err == nil, !t.has(flagServing), a.opts.Group.Context().Err() != nil:
+	case err == nil, !t.has(flagServing), t.has(flagPaused), a.opts.Group.Context().Err() != nil:
 		c.failures = 0
 	case errors.Is(err, compaction.ErrRetryWindow):
 		c.window, c.old, c.future = true, 0, futureStamps{} // The observation was made with the shorter lag.
@@ -285,6 +289,13 @@ func (t *Tracker) stopCompactionLocked() {
 	if t.compact != nil && t.compact.cancel != nil {
 		t.compact.cancel()
 	}
+}
+
+// compactionRuns reports whether a job has begun and not ended.
+func (t *Tracker) compactionRuns() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.compact != nil && t.compact.cancel != nil
 }
 
 // wakeTime returns when a hibernating shard has to be woken for retention or compaction, or 0.

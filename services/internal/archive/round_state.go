@@ -202,10 +202,12 @@ func (t *Tracker) rangeArchived(last moment, more, cut bool) {
 
 // pauseRounds waits for the shard's round to end and books no other until resume is called.
 // The manifest then stays the same, and garbage collection deletes nothing that it names.
+// It also ends a compaction job, whose plan would not hold for a rebuilt manifest.
 func (t *Tracker) pauseRounds(ctx context.Context) (resume func(), err error) {
 	t.mu.Lock()
 	paused := t.has(flagPaused)
 	t.set(flagPaused, true)
+	t.stopCompactionLocked()
 	t.mu.Unlock()
 	if paused {
 		return nil, meta.Errorf(meta.ErrConflict, "shard %s is being repaired by another request: try again", t.shard.ID())
@@ -216,7 +218,7 @@ func (t *Tracker) pauseRounds(ctx context.Context) (resume func(), err error) {
 		t.set(flagPaused, false)
 		t.markChangedLocked()
 	}
-	for t.Busy() {
+	for t.Busy() || t.compactionRuns() {
 		if sleep(ctx, 10*time.Millisecond); ctx.Err() != nil {
 			resume()
 			return nil, meta.Errorf(meta.ErrUnavailable, "shard %s: an upload has not ended in time: check the object store and try again", t.shard.ID())
