@@ -42,7 +42,7 @@ type compactState struct {
 
 	failures int
 	retryAt  moment
-	window   bool // The shard has records that have to stay for [meta.RetryWindow].
+	window   bool // The shard has records that have to stay for [meta.RequestLifetime].
 
 	// Records with append times in the future are as old as the observation of that.
 	future futureStamps
@@ -101,7 +101,7 @@ func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering
 	t.mu.Lock()
 	c := t.compactStateLocked()
 	if c.window {
-		job.Policy.Lag = max(job.Policy.Lag, meta.RetryWindow)
+		job.Policy.Lag = max(job.Policy.Lag, meta.RequestLifetime)
 	}
 	again := c.observe(segments, job.Policy.Lag, now, t.a.clock.now())
 	old := c.old

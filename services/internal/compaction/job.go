@@ -21,7 +21,7 @@ const (
 )
 
 // ErrRetryWindow says that a job has met a record by which a table recognizes a repeated write.
-// The job has to be planned again with a lag of at least [meta.RetryWindow].
+// The job has to be planned again with a lag of at least [meta.RequestLifetime].
 var ErrRetryWindow = errors.New("a record is younger than the retry window of tables")
 
 // Change is the content of one compaction mark.
@@ -135,7 +135,7 @@ func (p *pass) collect(ctx context.Context, segments []meta.SegmentRef) error {
 			if err != nil {
 				return err
 			}
-			inWindow := p.Policy.Lag < meta.RetryWindow && e.Time+meta.Micros(meta.RetryWindow.Microseconds()) >= now
+			inWindow := p.Policy.Lag < meta.RequestLifetime && e.Time+meta.Micros(meta.RequestLifetime.Microseconds()) >= now
 			var needed, full bool
 			err = p.Codec.Views(e.Payload, func(r *batch.View) bool {
 				if meta.Offset(r.Offset) >= clean {

@@ -351,7 +351,7 @@ func TestARecordOfATableStaysForTheRetryWindow(t *testing.T) {
 	s := newShard(t, new(batch.Codec))
 	s.archive(batch.None, []batch.Record{{Key: []byte("a"), Headers: []batch.Header{{Key: meta.RequestHeader, Value: []byte("id")}}}})
 	s.put("a=2")
-	s.now += 599 * second
+	s.now += 719 * second // The clock is 2 minutes ahead of the one that gave the append time.
 	if err := s.compact(); !errors.Is(err, ErrRetryWindow) {
 		t.Errorf("error = %v, want %v", err, ErrRetryWindow)
 	}

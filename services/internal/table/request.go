@@ -26,8 +26,8 @@ type requestID [16]byte
 
 const (
 	// clockTolerance is how far the verified clocks of two leaders may differ.
-	clockTolerance  = 2 * time.Minute
-	requestLifetime = meta.RetryWindow + clockTolerance
+	clockTolerance  = meta.RequestLifetime - meta.RetryWindow
+	requestLifetime = meta.RequestLifetime
 	// maxRequests bounds the request ids that a shard remembers.
 	maxRequests = 500_000
 	// minRequests is how many ids a shard may remember although the broker's limit is reached, so
