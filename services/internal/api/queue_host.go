@@ -60,6 +60,10 @@ func (h *queueHost) Forget(ctx context.Context, id meta.ShardID, group string) e
 	return err
 }
 
+func (h *queueHost) Archive(ctx context.Context, id meta.ShardID) error {
+	return h.broker.ArchiveLetters(ctx, id)
+}
+
 func (h *queueHost) Trim(ctx context.Context, id meta.ShardID, before meta.Offset) error {
 	_, err := h.broker.Trim(ctx, id, before)
 	return err
@@ -197,9 +201,7 @@ func (h *queueHost) DeadLetters(ctx context.Context, q queue.Ref, create bool) (
 	if !create || !errors.Is(err, meta.ErrNotFound) {
 		return st.Shard(0), err
 	}
-	// Letters are uploaded at once. A restore would lose a letter that is not in the bucket if the
-	// source's entry that marks the record dead is.
-	row, _, err := h.catalog.Create(ctx, catalog.CreateStream{Name: name, Shards: queue.InternalShards, Config: catalog.StreamConfig{SegmentAge: time.Second}})
+	row, _, err := h.catalog.Create(ctx, catalog.CreateStream{Name: name, Shards: queue.InternalShards})
 	if errors.Is(err, meta.ErrExists) {
 		row, err = h.catalog.Stream(ctx, name)
 	}

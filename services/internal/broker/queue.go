@@ -24,6 +24,20 @@ func (b *Broker) LeadQueue(ctx context.Context, id meta.ShardID) (queue.Shard, e
 	return q, nil
 }
 
+// ArchiveLetters implements [queue.Host.Archive].
+func (b *Broker) ArchiveLetters(ctx context.Context, id meta.ShardID) error {
+	s, err := b.shard(ctx, id)
+	if err != nil {
+		return err
+	}
+	// A deposed leader might not know of the newest records.
+	if _, _, err := s.command(ctx, &replica.Propose{Kind: replica.CheckTail}, 0); err != nil {
+		return err
+	}
+	_, err = s.archive.Flush(ctx)
+	return err
+}
+
 // GoQueue runs a task of a queue among the broker's goroutines.
 func (b *Broker) GoQueue(name string, task func(context.Context)) {
 	b.opts.Group.Go(name, func(ctx context.Context) error {

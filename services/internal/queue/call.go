@@ -28,6 +28,7 @@ const (
 	OpList                    // Returns up to Limit Letters between From and Until, and Next.
 	OpRedrive                 // Redrives IDs, or else some letters between From and Until. Returns Count and Next.
 	OpDiscard                 // As OpRedrive, but discards the letters.
+	OpArchive                 // Waits until the records of an internal shard are in the bucket.
 )
 
 // Call is a request to the leader of one shard of a queue.
@@ -88,6 +89,8 @@ func (s *Service) Serve(ctx context.Context, c Call) (Reply, error) {
 		return s.fetch(ctx, &c)
 	case OpAppend:
 		return Reply{}, s.host.Append(ctx, c.Shard, c.Batch)
+	case OpArchive:
+		return Reply{}, s.host.Archive(ctx, c.Shard)
 	case OpCreate, OpConfigure, OpList, OpRedrive, OpDiscard:
 		err := s.host.Create(ctx, c.Shard, group, c.Settings.stored())
 		if _, wrong := errors.AsType[*replica.WrongMode](err); wrong {

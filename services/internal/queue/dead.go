@@ -30,6 +30,7 @@ func (l *lane) storeLetters(ctx context.Context, wake chan struct{}) {
 		defer ticker.Stop()
 		trim = ticker.C
 	}
+	var appended appendedLetters // They are kept after a failure, so that a retry does not repeat them.
 	for failing := false; ; {
 		select {
 		case <-wake:
@@ -39,7 +40,13 @@ func (l *lane) storeLetters(ctx context.Context, wake chan struct{}) {
 		case <-ctx.Done():
 			return
 		}
-		err := l.storeSomeLetters(ctx)
+		var err error
+		if len(appended.offsets) == 0 {
+			appended, err = l.appendSomeLetters(ctx)
+		}
+		if len(appended.offsets) > 0 {
+			err = l.markDead(ctx, &appended)
+		}
 		if err != nil && ctx.Err() == nil {
 			l.service.metrics.failedLetters.Inc()
 			if !failing {
@@ -58,9 +65,14 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// storeSomeLetters appends about a page of dying records to the dead-letter stream, and then lets
-// the machine mark them done.
-func (l *lane) storeSomeLetters(ctx context.Context) error {
+// appendedLetters are dying records whose letters may not be in the bucket yet.
+type appendedLetters struct {
+	shard   meta.ShardID // It is zero if none of the records needed a letter.
+	offsets []meta.Offset
+}
+
+// appendSomeLetters appends about a page of dying records to the dead-letter stream.
+func (l *lane) appendSomeLetters(ctx context.Context) (out appendedLetters, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	l.mu.Lock()
@@ -71,12 +83,11 @@ func (l *lane) storeSomeLetters(ctx context.Context) error {
 	l.mu.Unlock()
 	var letters []Letter
 	var p page
-	var err error
 	for i, space := 0, pageBytes; i < len(dying); i++ {
 		s := &dying[i]
 		if space > 0 && !p.covers(s.offset) {
 			if p, err = l.service.read(ctx, l.queue, l.id, s.offset, 1); isTrimmed(err) {
-				return l.noteTrim(s.offset, err)
+				return out, l.noteTrim(s.offset, err)
 			}
 		}
 		if space <= 0 || err != nil {
@@ -90,17 +101,30 @@ func (l *lane) storeSomeLetters(ctx context.Context) error {
 		}
 	}
 	if len(dying) == 0 {
-		return err
+		return out, err
 	}
-	if err := l.service.appendLetters(ctx, l.queue, lettersShard, letters); err != nil {
-		return err
+	if out.shard, err = l.service.appendLetters(ctx, l.queue, lettersShard, letters); err != nil {
+		return out, err
 	}
 	l.service.metrics.letters.WithLabelValues("stored").Add(float64(len(letters)))
+	for i := range dying {
+		out.offsets = append(out.offsets, dying[i].offset)
+	}
+	return out, nil
+}
+
+// markDead waits until letters are in the bucket, lets the machine mark their records done, and
+// empties a.
+func (l *lane) markDead(ctx context.Context, a *appendedLetters) error {
+	if err := l.service.archiveLetters(ctx, l.queue, a.shard); err != nil && !isGone(err) {
+		return err
+	}
 	l.mu.Lock()
 	defer l.unlock()
-	for i := range dying {
-		l.machine.letterStored(dying[i].offset)
+	for _, offset := range a.offsets {
+		l.machine.letterStored(offset)
 	}
+	a.offsets = nil
 	return nil
 }
 
@@ -112,23 +136,35 @@ func (s *slot) explain() string {
 	return cmp.Or(s.reason, fmt.Sprintf("attempt %d failed", s.failures))
 }
 
-// appendLetters appends to one shard of a queue's internal stream.
-func (s *Service) appendLetters(ctx context.Context, q Ref, shard uint32, letters []Letter) error {
+// appendLetters appends to one shard of a queue's internal stream. It returns that shard, or zero
+// if there are no letters.
+func (s *Service) appendLetters(ctx context.Context, q Ref, shard uint32, letters []Letter) (id meta.ShardID, err error) {
 	for len(letters) > 0 {
-		id, err := s.host.DeadLetters(ctx, q, true)
-		if err != nil {
-			return err
+		if id, err = s.host.DeadLetters(ctx, q, true); err != nil {
+			return id, err
 		}
 		data, n, err := encodeLetters(&s.codec, letters)
 		if err != nil {
-			return err
+			return id, err
 		}
 		id.Shard, letters = shard, letters[n:]
 		if _, err := s.host.Route(ctx, Call{Op: OpAppend, Queue: q, Shard: id, Batch: data}); err != nil {
-			return err
+			return id, err
 		}
 	}
-	return nil
+	return id, nil
+}
+
+// archiveLetters waits until the letters of an internal shard are in the bucket. Shards are archived
+// independently, so a restore could otherwise find a record done in one and missing from the next.
+func (s *Service) archiveLetters(ctx context.Context, q Ref, id meta.ShardID) error {
+	if id == (meta.ShardID{}) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	_, err := s.host.Route(ctx, Call{Op: OpArchive, Queue: q, Shard: id})
+	return err
 }
 
 // trimFinished deletes the records of an internal shard that lie below the queue's position. After
@@ -222,14 +258,15 @@ func (l *lane) serveLetters(ctx context.Context, c *Call) (reply Reply, err erro
 	return reply, nil
 }
 
-// redrive appends the letters in the ranges to the redriven shard. With onePage, it shortens the
-// only range to the first page of letters.
+// redrive appends the letters in the ranges to the redriven shard, and waits until they are in the
+// bucket. With onePage, it shortens the only range to the first page of letters.
 func (l *lane) redrive(ctx context.Context, st *State, ranges []entry.Range, onePage bool) error {
+	var target meta.ShardID
 	for i := range ranges {
 		for r, from := &ranges[i], ranges[i].First; from < r.Next; {
 			letters, next, err := l.list(ctx, st, from, r.Next, MaxRecords)
-			if err == nil {
-				err = l.service.appendLetters(ctx, l.queue, redrivenShard, letters)
+			if err == nil && len(letters) > 0 {
+				target, err = l.service.appendLetters(ctx, l.queue, redrivenShard, letters)
 			}
 			if err != nil {
 				return err
@@ -239,5 +276,5 @@ func (l *lane) redrive(ctx context.Context, st *State, ranges []entry.Range, one
 			}
 		}
 	}
-	return nil
+	return l.service.archiveLetters(ctx, l.queue, target)
 }

@@ -24,7 +24,7 @@
 // Each queue has an internal stream, [meta.DeadLetterStream], with two shards. Shard 0 holds the
 // dead letters, and its queue state says which of them were redriven or discarded. Shard 1 holds
 // the redriven records, and workers receive from it as from a shard of the source. A record always
-// is appended to its next place before it is marked done in the previous one.
+// is appended to its next place, and archived there, before it is marked done in the previous one.
 //
 // # Idle queues
 //

@@ -180,6 +180,8 @@ type Host interface {
 	// between that have no record were removed by compaction.
 	Read(ctx context.Context, id meta.ShardID, from meta.Offset, maxBytes int) ([]Record, meta.Offset, error)
 	Append(ctx context.Context, id meta.ShardID, batch []byte) error
+	// Archive returns when the records that were committed before the call are in the bucket.
+	Archive(ctx context.Context, id meta.ShardID) error
 	Trim(ctx context.Context, id meta.ShardID, before meta.Offset) error
 
 	// Route runs [Service.Serve] on the leader of the call's shard. An error that says that the
