@@ -39,7 +39,8 @@
 //   - The stamp of a commit is the log's lineage and the generation of the grant. Neither goes
 //     back, even if the group is deleted or the cluster is restored.
 //   - A subscription is to one incarnation of a stream, and ends with it. Members of an earlier
-//     lineage of the log are dropped.
+//     lineage of the log are dropped. After an abandon, their shards stay without a new owner for
+//     the longest of their session timeouts.
 //
 // # Other protocols
 //

@@ -204,6 +204,35 @@ func (g *Group) successor(generation uint64) *Group {
 	return &next
 }
 
+// formerMembers is the id of a member that stands for those from before an abandon. No client can
+// use it, because it is not a valid id.
+const formerMembers = "(former members)"
+
+// afterRewind returns the group without its members. Later versions may have been lost, so its owners
+// prove nothing. After an abandon, unlike after a restore, the members may still be processing any
+// shard. One member then takes their place, and owns all shards until it expires.
+func (g *Group) afterRewind(abandoned bool) *Group {
+	next := g.successor(g.Generation)
+	next.Members = nil
+	var slot Slot
+	if abandoned && len(g.Members) > 0 {
+		former := Member{ID: formerMembers, Generation: g.Generation, ReleaseTimeout: DefaultReleaseTimeout}
+		for _, m := range g.Members {
+			former.SessionTimeout = max(former.SessionTimeout, m.SessionTimeout)
+		}
+		for _, s := range g.Streams {
+			former.Streams = append(former.Streams, s.Name)
+		}
+		next.Members, slot = []Member{former}, Slot{Owner: former.ID, Generation: g.Generation}
+	}
+	for _, s := range next.Streams {
+		for i := range s.Shards {
+			s.Shards[i] = slot
+		}
+	}
+	return next
+}
+
 // touch records that a member's assignment changes in this version.
 func (g *Group) touch(id string) {
 	if m := g.member(id); m != nil {

@@ -26,6 +26,7 @@ const (
 	stampWithoutLineage
 	countGenerationsPerGroup
 	keepMembersAcrossLineages
+	grantAtOnceAfterAbandon
 	keepDeletedStreams
 )
 
@@ -69,12 +70,8 @@ func (m *machine) apply(now time.Time, r record, size int) {
 		return
 	}
 	if r.Lineage != m.lineage && m.mutation != keepMembersAcrossLineages {
-		// Later records may have been lost, so these owners prove nothing.
-		g = g.successor(g.Generation)
-		g.Members = nil
-		for _, s := range g.Streams {
-			clear(s.Shards)
-		}
+		abandoned := r.Lineage.Generation() == m.lineage.Generation() && m.mutation != grantAtOnceAfterAbandon
+		g = g.afterRewind(abandoned)
 	}
 	m.liveBytes -= m.sizes[g.Name]
 	if len(g.Streams) == 0 {

@@ -62,6 +62,30 @@ func TestJoinAndLeaveMoveTheFewestShards(t *testing.T) {
 	}
 }
 
+// Rows: G1, G6
+func TestShardsWaitForTheFormerMembersOnlyAfterAnAbandon(t *testing.T) {
+	for lineage, wait := range map[meta.Lineage]time.Duration{2: time.Minute, meta.NewLineage(1, 0): 0} {
+		w, c, name := calmWorld()
+		old, next := w.joinRequest(name, "old"), w.joinRequest(name, "next")
+		old.SessionTimeout, next.SessionTimeout = time.Minute, maxSessionTimeout
+		if _, err := c.Join(t.Context(), old); err != nil {
+			t.Fatal(err)
+		}
+		w.log.lineage = lineage
+		for _, elapsed := range []time.Duration{0, time.Minute, time.Minute + time.Second} {
+			w.now = time.Time{}.Add(elapsed)
+			c.partitions[0].expire(t.Context(), 0)
+			want := 12
+			if wait > 0 && elapsed <= wait {
+				want = 0
+			}
+			if a, err := c.Join(t.Context(), next); err != nil || len(a.Assigned) != want {
+				t.Errorf("lineage %x, after %s: a new member has %d shards (error %v), want %d", lineage, elapsed, len(a.Assigned), err, want)
+			}
+		}
+	}
+}
+
 func TestLogStaysBounded(t *testing.T) {
 	w, c, name := calmWorld()
 	w.groups = []Name{name}

@@ -87,12 +87,29 @@ func (v logView) Trim(_ context.Context, _ uint32, before meta.Offset) error {
 	return nil
 }
 
-// restore takes the log back to an earlier record, in a new lineage.
+// restore takes the log back to an earlier record, in a new lineage. Half of the time that is the
+// lineage of an abandon.
 func (w *world) restore() {
 	l := &w.log
 	if keep := len(l.values) - w.rng.IntN(min(len(l.values), 20)+1); keep < len(l.values) {
 		l.start, l.values, l.starts = l.starts[keep], slices.Clip(l.values[:keep]), slices.Clip(l.starts[:keep])
 	}
-	l.lineage++
+	abandoned := w.rng.IntN(2) == 0
+	for _, m := range w.members {
+		m.protected = abandoned && l.newest(m.group).member(m.id) != nil && m.lineage == l.lineage
+	}
+	if l.lineage++; !abandoned {
+		l.lineage = meta.NewLineage(l.lineage.Generation()+1, 0)
+	}
 	clear(w.versions)
+}
+
+// newest returns the last version of a group that was stored in the current lineage, or nil.
+func (l *simLog) newest(name Name) (g *Group) {
+	for _, value := range l.values[l.start:] {
+		if r, _ := decodeRecord(value); r.Group != nil && r.Group.Name == name && r.Lineage == l.lineage { // stored has reported any error.
+			g = r.Group
+		}
+	}
+	return g
 }

@@ -26,6 +26,7 @@ type simMember struct {
 
 	active, revoked, released []Grant // Revoked shards are still active.
 	silentUntil, stuckUntil   time.Time
+	protected                 bool // The log was abandoned, and has kept the member's join.
 }
 
 func (m *simMember) incarnation(stream string) meta.Incarnation {

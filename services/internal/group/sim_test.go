@@ -15,7 +15,7 @@ import (
 )
 
 // The simulator runs real coordinators and model members in one goroutine, on a simulated log,
-// network and clock. A seed decides every delay, loss, duplicate, failover, pause and restore.
+// network and clock. A seed decides every delay, loss, duplicate, failover, pause, restore and abandon.
 
 var seeds = flag.Int("seeds", 100, "number of seeds for the simulator")
 
@@ -38,7 +38,7 @@ func TestSimulator(t *testing.T) {
 func TestSimulatorCatchesEveryMutation(t *testing.T) {
 	rules := map[mutation]string{
 		grantBeforeRelease: "G1", releaseAnyGrant: "G1", expireSlowMemberAtOnce: "G1", answerWithoutConfirming: "G1", serveWithoutAnnouncing: "G1",
-		expireOnLoad: "G1", answerBeforeDurable: "G2", trimBeforeRewriting: "G2",
+		expireOnLoad: "G1", grantAtOnceAfterAbandon: "G1", answerBeforeDurable: "G2", trimBeforeRewriting: "G2",
 		stampWithoutChecking: "G3", stampWithoutLineage: "G3", countGenerationsPerGroup: "G3",
 		keepMembersAcrossLineages: "G6", keepDeletedStreams: "G6",
 	}

@@ -79,12 +79,28 @@ func (w *world) stored(value []byte) {
 // has one owner for a shard, so no two members may. It also shows that no member expires early.
 func (w *world) checkOwners() {
 	for _, m := range w.members {
+		if m.protected && w.now.Before(m.lease) {
+			w.checkAfterAbandon(m)
+		}
 		if m.lineage != w.log.lineage || !w.now.Before(m.lease) {
 			continue
 		}
 		for _, grant := range m.active {
 			if g := w.versions[m.group]; m.incarnation(grant.Stream) == w.streams[grant.Stream].Incarnation && (g == nil || g.slot(m.id, grant) == nil) {
 				w.violate("G1: shard %v was taken from member %s, which has neither released it nor timed out", grant, m.id)
+			}
+		}
+	}
+}
+
+// checkAfterAbandon checks that no shard of a member of the previous lineage has a new owner.
+func (w *world) checkAfterAbandon(m *simMember) {
+	g := w.versions[m.group]
+	for i := 0; g != nil && i < len(m.active); i++ {
+		grant := m.active[i]
+		if s := g.stream(grant.Stream); s != nil && s.Incarnation == m.incarnation(s.Name) && s.Incarnation == w.streams[s.Name].Incarnation {
+			if owner := s.Shards[grant.Shard].Owner; owner != "" && owner != formerMembers && owner != m.id {
+				w.violate("G1: after an abandon, shard %v of member %s went to %s within its session", grant, m.id, owner)
 			}
 		}
 	}
