@@ -23,6 +23,8 @@ const (
 	progressWorkers = 64
 	// progressTimeout is how long a description waits for one shard.
 	progressTimeout = 5 * time.Second
+	// maxRechecks is how often a commit gets a new stamp after [broker.ErrCheckAgain].
+	maxRechecks = 3
 )
 
 // Progress is how far a group has read one shard.
@@ -157,12 +159,22 @@ func (s Consumers) Commit(ctx context.Context, p access.Principal, r MemberCommi
 	if err := cmp.Or(err, group.ValidateMemberID(r.Member), t.checkShards(shards)); err != nil {
 		return nil, err
 	}
+	checked := s.broker.BeginCheck()
 	stamps, err := s.StampCommits(withForwarding(ctx), p, check)
 	if err != nil {
 		return nil, err
 	}
 	out, err = inParallel(len(r.Commits), func(i int) (Progress, error) {
-		progress, err := s.commitStamped(ctx, &t, name, r.Rewind, r.Commits[i], stamps[i])
+		progress, err := s.commitStamped(ctx, &t, name, r.Rewind, r.Commits[i], stamps[i], checked)
+		for n := 0; n < maxRechecks && errors.Is(err, broker.ErrCheckAgain); n++ {
+			one, checked := check, s.broker.BeginCheck()
+			one.Grants = check.Grants[i : i+1]
+			stamp, refused := onlyResult(s.StampCommits(withForwarding(ctx), p, one))
+			if refused != nil {
+				return Progress{}, refused
+			}
+			progress, err = s.commitStamped(ctx, &t, name, r.Rewind, r.Commits[i], stamp, checked)
+		}
 		// The leader gets its own stamp, so that no request ever carries one.
 		return orForward(ctx, s.core, p, progress, err, func(leader Forwarder) (Progress, error) {
 			one := r
@@ -176,7 +188,7 @@ func (s Consumers) Commit(ctx context.Context, p access.Principal, r MemberCommi
 	return out, err
 }
 
-func (s Consumers) commitStamped(ctx context.Context, t *target, name group.Name, rewind bool, c MemberCommit, stamp Stamp) (Progress, error) {
+func (s Consumers) commitStamped(ctx context.Context, t *target, name group.Name, rewind bool, c MemberCommit, stamp Stamp, checked uint64) (Progress, error) {
 	id := t.Shard(c.Shard)
 	commit := broker.Commit{Group: name.Group, Stamp: stamp, Keep: true}
 	if c.Offset != nil {
@@ -184,6 +196,7 @@ func (s Consumers) commitStamped(ctx context.Context, t *target, name group.Name
 			Group: name.Group, Stamp: stamp, Offset: *c.Offset, Rewind: rewind, Lineage: c.Lineage, Metadata: c.Metadata, LeaderEpoch: c.LeaderEpoch,
 		}
 	}
+	commit.Checked = checked
 	stored, err := s.broker.Commit(ctx, id, commit)
 	if _, stale := errors.AsType[*replica.StaleStamp](err); stale {
 		err = meta.Errorf(group.ErrNotAssigned, "shard %d of stream %s has a later owner in group %s: stop processing it", c.Shard, t.Name, name)

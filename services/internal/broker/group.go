@@ -24,13 +24,15 @@ type Commit struct {
 	Metadata    string
 	LeaderEpoch uint32
 	Queue       entry.QueueSettings
+	// Checked, if not zero, is a result of [Broker.BeginCheck] from before the stamp was requested.
+	Checked uint64
 }
 
 func (c *Commit) proposal() *replica.Propose {
 	p := &replica.Propose{
 		Kind: replica.ProposePosition, Group: c.Group, Start: c.Offset, Forget: c.Forget, Rewind: c.Rewind, ExpectedOffset: c.Expected, Lineage: c.Lineage,
 	}
-	d := replica.CommitDetail{Stamp: c.Stamp, Keep: c.Keep, Metadata: c.Metadata, LeaderEpoch: c.LeaderEpoch, Queue: c.Queue}
+	d := replica.CommitDetail{Stamp: c.Stamp, Keep: c.Keep, Metadata: c.Metadata, LeaderEpoch: c.LeaderEpoch, Queue: c.Queue, Checked: c.Checked}
 	if d != (replica.CommitDetail{}) {
 		p.Detail = &d
 	}

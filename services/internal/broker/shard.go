@@ -284,6 +284,10 @@ func (s *shard) propose(p *replica.Propose, pool *batch.Pool, done func(replica.
 		done(replica.Answer{Err: err})
 		return
 	}
+	if err := s.refuseOutdated(p); err != nil {
+		done(replica.Answer{Err: err})
+		return
+	}
 	s.next++
 	p.ID, p.Now = s.next, s.stamp(p.Kind)
 	s.wait.add(p.ID, done)

@@ -19,12 +19,17 @@ type Term struct {
 	ctx     context.Context
 	end     context.CancelFunc
 	held    atomic.Pointer[chan struct{}] // Set while other appends must wait, and closed afterwards.
+	// undisturbed is the last event that was the term's creation or the deletion of a group. The
+	// shard's lock guards it.
+	undisturbed uint64
 }
 
 // terms holds the terms that a caller has asked for. Other shards have none.
 type terms struct {
 	open sync.Map     // From meta.ShardID to *Term. An entry changes only under its shard's lock.
 	held atomic.Int32 // The number of terms that are holding appends.
+	// events numbers the creations of terms, the deletions of groups and the checks of commits.
+	events atomic.Uint64
 }
 
 // Term makes this broker lead a shard, and returns the current term.
@@ -41,9 +46,13 @@ func (b *Broker) Term(ctx context.Context, id meta.ShardID) (*Term, error) {
 
 // term returns the shard's current term, which it creates at the first call.
 func (s *shard) term() (*Term, error) {
-	b, id := s.b, s.id
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.termLocked()
+}
+
+func (s *shard) termLocked() (*Term, error) {
+	b, id := s.b, s.id
 	if s.gone != nil {
 		return nil, s.gone
 	}
@@ -56,7 +65,7 @@ func (s *shard) term() (*Term, error) {
 		}
 		t.end()
 	}
-	t := &Term{s: s, lineage: s.row.Lineage}
+	t := &Term{s: s, lineage: s.row.Lineage, undisturbed: b.terms.events.Add(1)}
 	t.ctx, t.end = context.WithCancel(b.opts.Group.Context())
 	b.terms.open.Store(id, t)
 	return t, nil

@@ -17,6 +17,8 @@ type CommitDetail struct {
 	// Queue, unless it is zero, makes a new group a queue with these settings. It changes nothing
 	// if the group is a queue already.
 	Queue entry.QueueSettings
+
+	Checked uint64 // It is for the driver, which refuses the commit if its stamp may be out of date.
 }
 
 // StaleStamp is the error of a commit whose stamp is lower than the one that the shard holds.
