@@ -27,7 +27,7 @@ type Options struct {
 	Now        func() time.Time
 	// Throttle is the longest time that an append waits for space in the logs. The default is 30 s.
 	Throttle time.Duration
-	// TableMemory limits the keys of all tables that this broker leads. Zero means no limit.
+	// TableMemory limits the keys of the tables that this broker leads; see [table.Options]. Zero means no limit.
 	TableMemory int64
 	// Presigner lets clients fetch archived records from the bucket. If it is nil, they fetch
 	// them from this broker.

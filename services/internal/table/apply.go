@@ -117,13 +117,13 @@ func (a *applier) record(r *batch.View) {
 func (l *leader) checkOverflow(c *Config, now instant) error {
 	const margin = 1 << 20
 	var err error
-	switch all := l.service.opts.Memory; {
+	switch {
 	case l.index.bytes > 2*c.IndexBytes+margin:
 		err = meta.Errorf(ErrFull, "shard %d of table %s has more keys than fit in twice its index of %s: raise the limit with `varve stream update --index-bytes`, or trim the stream",
 			c.ID.Shard, c.ID.Stream, unit.Size(uint64(c.IndexBytes)))
-	case all > 0 && l.service.bytes.Load() > 2*all && l.index.bytes > margin:
+	case l.index.bytes > margin && l.service.keyPool.overflows(l.namespace):
 		err = meta.Errorf(ErrFull, "the keys of shard %d of table %s do not fit in the memory of its leader: give the broker more memory, or add brokers", c.ID.Shard, c.ID.Stream)
-	case l.requestsExceed(2):
+	case len(l.answers.byID) >= 2*minRequests && l.service.requestPool.overflows(l.namespace):
 		err = meta.Errorf(ErrFull, "the request ids of the last minutes in shard %d of table %s do not fit in the memory of its leader: wait, and append no records with the header %s",
 			c.ID.Shard, c.ID.Stream, meta.RequestHeader)
 	default:

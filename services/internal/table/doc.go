@@ -39,6 +39,6 @@
 //
 // # Locks
 //
-// The order is leader.turn, leader.mu, cache.mu. Service.mu is held alone. Only turn is held
-// during I/O.
+// The order is leader.turn, leader.mu, and then cache.mu or pool.mu. Service.mu is held alone. Only
+// turn is held during I/O.
 package table

@@ -21,10 +21,11 @@ const (
 
 // leader is the table of one shard during one term.
 type leader struct {
-	service *Service
-	shard   Shard
-	number  uint64
-	config  atomic.Pointer[Config]
+	service   *Service
+	shard     Shard
+	namespace string
+	number    uint64
+	config    atomic.Pointer[Config]
 
 	// turn holds a token while a goroutine applies records, or decides writes and so needs the
 	// index to stay as it is. The fields of state change only with both the turn and mu.
@@ -100,7 +101,8 @@ func (l *leader) changed() {
 	l.service.bytes.Add(l.index.bytes - l.counted.bytes)
 	l.service.metrics.keys.Add(float64(l.index.count - l.counted.keys))
 	requests := int64(len(l.answers.byID))
-	l.service.requests.Add(requests - l.counted.requests)
+	l.service.keyPool.add(l.namespace, l.index.bytes-l.counted.bytes)
+	l.service.requestPool.add(l.namespace, (requests-l.counted.requests)*requestCost)
 	l.counted.keys, l.counted.bytes, l.counted.requests = l.index.count, l.index.bytes, requests
 	l.scheduleExpiry()
 }

@@ -66,6 +66,37 @@ func TestRequestIDsCountTowardTheMemoryLimit(t *testing.T) {
 	})
 }
 
+// Rows: V6
+func TestANamespaceLeavesMemoryForTheTablesOfOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const memory = 6 << 20
+		greedy, other := newFakeShard(t), newFakeShard(t)
+		other.config.ID.Stream.Namespace = "other"
+		share(memory, []*fakeShard{greedy, other}, greedy, other)
+		// grow appends keys until the index is given up, or has the given number.
+		grow := func(s *fakeShard, keys int) (n int) {
+			for ; n < keys; n += 2000 {
+				s.append(keyRecords(n, n+2000)...)
+				if _, err := s.service.Execute(t.Context(), new(s.config), []table.Op{get("absent")}); err != nil {
+					break
+				}
+			}
+			return n
+		}
+		put := func(s *fakeShard) error { return s.run(table.Op{Kind: table.Put, Key: []byte("new")})[0].Err }
+		const nearlyTwice, overTheMargin = 156_000, 18_000
+		if n := grow(greedy, nearlyTwice); n != nearlyTwice || !errors.Is(put(greedy), table.ErrFull) {
+			t.Fatalf("the first namespace has %d keys, want %d and no space for a put", n, nearlyTwice)
+		}
+		if n := grow(other, overTheMargin); n != overTheMargin {
+			t.Fatalf("the index of the second namespace was given up at %d keys, want %d", n, overTheMargin)
+		}
+		if err := put(other); err != nil {
+			t.Errorf("a put in the second namespace: %v", err)
+		}
+	})
+}
+
 func TestPlainAppendsCannotAddRequestIDsWithoutBound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newFakeShard(t)

@@ -127,11 +127,10 @@ func (a *answers) needPruning(now instant) bool {
 	return len(a.byID) >= minRequests && now-a.pruned >= instant(pruneInterval)
 }
 
-// requestsExceed reports whether the broker's shards remember a multiple of the ids that its
-// memory allows, and this shard has its part in that. The caller has the turn or holds l.mu.
-func (l *leader) requestsExceed(factor int64) bool {
-	all := l.service.opts.Memory
-	return all > 0 && int64(len(l.answers.byID)) >= factor*minRequests && l.service.requests.Load()*requestCost >= factor*all
+// admitsRequest reports whether the shard may remember another id. The caller has the turn.
+func (l *leader) admitsRequest() bool {
+	n := len(l.answers.byID)
+	return n < minRequests || n < maxRequests && l.service.requestPool.admits(l.namespace, requestCost)
 }
 
 func (a *answers) prune(now instant) {

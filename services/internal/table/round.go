@@ -95,7 +95,7 @@ func (r *round) recall(op *Op, req *request) (answer, bool) {
 	}
 	switch {
 	case !known:
-		if len(r.l.answers.byID) >= maxRequests || r.l.requestsExceed(1) {
+		if !r.l.admitsRequest() {
 			return answer{refusal: &meta.Throttled{RetryAfter: pruneInterval, Why: "the shard remembers too many request ids"}}, true
 		}
 		return answer{}, false
@@ -167,8 +167,7 @@ func (r *round) perform(ctx context.Context, op *Op, req *request) (a answer, er
 
 // check returns the reason to refuse a write on a key with the given state, or nil.
 func (r *round) check(op *Op, offset meta.Offset, present bool) error {
-	c, all := r.config, r.l.service.opts.Memory
-	growth := r.growth + keyCost(op.Key)
+	c, growth := r.config, r.growth+keyCost(op.Key)
 	switch {
 	case op.IfAbsent && present:
 		return meta.Errorf(ErrKeyExists, "key %s exists already, with version %s", quote(op.Key), r.l.version(offset))
@@ -181,9 +180,9 @@ func (r *round) check(op *Op, offset meta.Offset, present bool) error {
 	case r.l.index.bytes+growth > c.IndexBytes:
 		return meta.Errorf(ErrFull, "table %s is full: the keys of shard %d have reached the limit of %s; delete keys, or raise the limit with `varve stream update --index-bytes`",
 			c.ID.Stream, c.ID.Shard, unit.Size(uint64(c.IndexBytes)))
-	case all > 0 && r.l.service.bytes.Load()+growth > all:
-		return meta.Errorf(ErrFull, "table %s is full: the keys of all tables on its leader have reached the limit of %s; delete keys, give the broker more memory, or add brokers",
-			c.ID.Stream, unit.Size(uint64(all)))
+	case !r.l.service.keyPool.admits(r.l.namespace, growth):
+		return meta.Errorf(ErrFull, "table %s is full: the keys of its namespace have used their part of the %s that its leader has for tables; delete keys, give the broker more memory, or add brokers",
+			c.ID.Stream, unit.Size(uint64(r.l.service.opts.Memory)))
 	}
 	return nil
 }

@@ -74,8 +74,8 @@ type Options struct {
 	Now  func() time.Time // Gives the create time of records.
 	// Views is [batch.Codec.Views], which the caller may bound in its use of memory.
 	Views func(data []byte, each func(*batch.View) bool) error
-	// Memory limits the keys of all indexes together, as [Config.IndexBytes] does for one. The
-	// request ids of all shards may take as much again. Zero means no limit.
+	// Memory limits the keys of all indexes of a namespace, as [Config.IndexBytes] does for one. The
+	// request ids may take as much again. Namespaces share both limits as a [pool]. Zero means no limit.
 	Memory int64
 }
 
@@ -87,8 +87,8 @@ type Service struct {
 	cache   cache
 	metrics metrics
 	bytes   atomic.Int64 // The cost of the keys in all indexes.
-	// requests counts the ids that all shards remember.
-	requests atomic.Int64
+	// These hold the cost of the keys, and of the request ids that shards remember.
+	keyPool, requestPool pool
 	// reserved is the cost of the keys for which builds have made space on an estimate.
 	reserved atomic.Int64
 
@@ -100,6 +100,7 @@ type Service struct {
 // New returns a service. It starts no goroutine.
 func New(o Options) *Service {
 	s := &Service{opts: o, began: time.Now(), leaders: map[Shard]*leader{}}
+	s.keyPool.limit, s.requestPool.limit = o.Memory, o.Memory
 	s.metrics.init(s)
 	return s
 }
@@ -117,7 +118,7 @@ func (s *Service) lead(ctx context.Context, c *Config) (*leader, error) {
 	l := s.leaders[shard]
 	if l == nil {
 		s.created++
-		l = &leader{service: s, shard: shard, number: s.created, turn: make(chan struct{}, 1)}
+		l = &leader{service: s, shard: shard, namespace: c.ID.Stream.Namespace, number: s.created, turn: make(chan struct{}, 1)}
 		s.leaders[shard] = l
 		context.AfterFunc(shard.Context(), func() { s.drop(l) })
 	}
