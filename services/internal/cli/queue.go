@@ -137,7 +137,9 @@ func describeBacklog(s *varvev1.QueueShard) string {
 	if n := s.GetRemoved(); n > 0 {
 		text += fmt.Sprintf("; %d trimmed before they were finished", n)
 	}
-	if s.GetAtLimit() {
+	if s.GetLowOnSpace() {
+		text += "; delivery waits because the shard has little space left for the state of its groups and queues: finish some records, or delete groups that are not used"
+	} else if s.GetAtLimit() {
 		text += "; delivery waits at the limit of unfinished records: finish some, or raise --max-unfinished"
 	}
 	return text

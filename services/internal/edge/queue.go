@@ -129,7 +129,7 @@ func queueSettingsOut(s api.QueueSettings) *varvev1.QueueSettings {
 func queueShardOut(s api.QueueShard) *varvev1.QueueShard {
 	return &varvev1.QueueShard{
 		Shard: s.Shard, Position: uint64(s.Position), StartOffset: uint64(s.Start), Tail: uint64(s.Tail),
-		Backlog: s.Unfinished, Leased: s.Leased, Delayed: s.Delayed, Dying: s.Dying, Removed: s.Removed, AtLimit: s.AtLimit,
+		Backlog: s.Unfinished, Leased: s.Leased, Delayed: s.Delayed, Dying: s.Dying, Removed: s.Removed, AtLimit: s.AtLimit, LowOnSpace: s.LowOnSpace,
 	}
 }
 

@@ -94,5 +94,6 @@ func queueShardIn(m *varvev1.QueueShard, settings *varvev1.QueueSettings) api.Qu
 	return api.QueueShard{
 		Shard: m.GetShard(), Settings: queueSettingsIn(settings), Position: meta.Offset(m.GetPosition()), Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()),
 		Unfinished: m.GetBacklog(), Leased: m.GetLeased(), Delayed: m.GetDelayed(), Dying: m.GetDying(), Removed: m.GetRemoved(), AtLimit: m.GetAtLimit(),
+		LowOnSpace: m.GetLowOnSpace(),
 	}
 }

@@ -22,8 +22,12 @@ func TestQueueWaitsBeforeItsShardHasNoSpaceForGroups(t *testing.T) {
 		}
 		repeat := func(n int) string { return strings.TrimSpace(strings.Repeat("a#1 ", n)) }
 		jobs := w.expect(repeat(100))
-		if s := w.describe().GetShards()[0]; !s.GetAtLimit() {
-			t.Errorf("the shard is %v, want it at its limit", s)
+		for _, server := range []string{"a", "b", "c"} {
+			d, err := w.dial(server).Queue(jobsStream, "workers").Describe(w.ctx)
+			w.ok(err)
+			if s := d.GetShards()[0]; !s.GetAtLimit() || !s.GetLowOnSpace() {
+				t.Errorf("broker %s: the shard is %v, want it at its limit for lack of space", server, s)
+			}
 		}
 		w.ok(w.Ack(w.ctx, jobs[:10]...))
 		w.expect(repeat(10))

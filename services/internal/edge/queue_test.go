@@ -241,7 +241,7 @@ func TestQueueLimitAndTrimmedRecords(t *testing.T) {
 		w.configure(sdk.QueueSettings{MaxUnfinished: 2})
 		w.add(0, "a", "b", "c", "d", "e", "f")
 		jobs := w.expect("a#1 b#1")
-		if s := w.describe().GetShards()[0]; !s.GetAtLimit() || s.GetLeased() != 2 || s.GetBacklog() != 6 {
+		if s := w.describe().GetShards()[0]; !s.GetAtLimit() || s.GetLowOnSpace() || s.GetLeased() != 2 || s.GetBacklog() != 6 {
 			t.Errorf("the shard is %v, want it at its limit", s)
 		}
 		w.ok(jobs[1].Ack(w.ctx))

@@ -74,7 +74,8 @@ type ShardStatus struct {
 	Delayed     uint64
 	Dying       uint64 // Records that wait to be stored as dead letters.
 	Removed     uint64 // Records that were trimmed before they were finished.
-	AtLimit     bool   // New records wait because of Settings.MaxUnfinished.
+	AtLimit     bool   // New records wait because too many are unfinished.
+	LowOnSpace  bool   // They would wait even with a higher Settings.MaxUnfinished; see [State.Crowded].
 }
 
 // Serve runs a call on this broker. The error is a [meta.NotLeader] if another broker leads the shard.
@@ -150,6 +151,7 @@ func (s *Service) status(ctx context.Context, c *Call) (Reply, error) {
 		l.mu.Lock()
 		if _, _, err := l.refresh(); err == nil {
 			out.Leased, out.AtLimit = uint64(l.machine.leases), l.machine.full()
+			out.LowOnSpace = out.AtLimit && l.machine.crowded && len(l.machine.slots) >= crowdedLimit
 		}
 		l.unlock()
 	}

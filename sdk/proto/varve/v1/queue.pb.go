@@ -1142,8 +1142,11 @@ type QueueShard struct {
 	Dying uint64 `protobuf:"varint,8,opt,name=dying,proto3" json:"dying,omitempty"`
 	// The records that retention or a trim removed before they were finished.
 	Removed uint64 `protobuf:"varint,9,opt,name=removed,proto3" json:"removed,omitempty"`
-	// Whether new records wait because max_unfinished records are unfinished.
-	AtLimit       bool `protobuf:"varint,10,opt,name=at_limit,json=atLimit,proto3" json:"at_limit,omitempty"`
+	// Whether new records wait because too many records are unfinished.
+	AtLimit bool `protobuf:"varint,10,opt,name=at_limit,json=atLimit,proto3" json:"at_limit,omitempty"`
+	// Whether they would wait even with a higher max_unfinished, because the shard has little space
+	// left for the state of its groups and queues.
+	LowOnSpace    bool `protobuf:"varint,11,opt,name=low_on_space,json=lowOnSpace,proto3" json:"low_on_space,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1244,6 +1247,13 @@ func (x *QueueShard) GetRemoved() uint64 {
 func (x *QueueShard) GetAtLimit() bool {
 	if x != nil {
 		return x.AtLimit
+	}
+	return false
+}
+
+func (x *QueueShard) GetLowOnSpace() bool {
+	if x != nil {
+		return x.LowOnSpace
 	}
 	return false
 }
@@ -1931,7 +1941,7 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\x06shards\x18\x02 \x03(\v2\x14.varve.v1.QueueShardR\x06shards\x120\n" +
 	"\bredriven\x18\x03 \x01(\v2\x14.varve.v1.QueueShardR\bredriven\x12!\n" +
 	"\fdead_letters\x18\x04 \x01(\x04R\vdeadLetters\x12 \n" +
-	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\"\x8c\x02\n" +
+	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\"\xae\x02\n" +
 	"\n" +
 	"QueueShard\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x1a\n" +
@@ -1944,7 +1954,9 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\x05dying\x18\b \x01(\x04R\x05dying\x12\x18\n" +
 	"\aremoved\x18\t \x01(\x04R\aremoved\x12\x19\n" +
 	"\bat_limit\x18\n" +
-	" \x01(\bR\aatLimit\"y\n" +
+	" \x01(\bR\aatLimit\x12 \n" +
+	"\flow_on_space\x18\v \x01(\bR\n" +
+	"lowOnSpace\"y\n" +
 	"\x12DeleteQueueRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
