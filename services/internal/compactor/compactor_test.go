@@ -18,7 +18,7 @@ import (
 
 func (p *process) bucketRequests() int64 { return p.faults.Count(fault.Any) }
 
-func TestRoundsJoinPacksAndThenCostOneListing(t *testing.T) {
+func TestRoundsJoinPacksAndThenCostTwoRequests(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.archive(8, w.create("a"), w.create("b"))
 		p := w.start()
@@ -31,13 +31,16 @@ func TestRoundsJoinPacksAndThenCostOneListing(t *testing.T) {
 		}
 		p.faults.ResetCounts()
 		time.Sleep(10 * interval)
-		if all, lists := p.bucketRequests(), p.faults.Count(fault.List); all != 10 || lists != 10 {
-			w.Errorf("ten rounds without work sent %d requests, of which %d listings; want 10 listings", all, lists)
+		if all, lists := p.bucketRequests(), p.faults.Count(fault.List); all != 20 || lists != 10 {
+			w.Errorf("ten rounds without work sent %d requests, of which %d listings; want 20 and 10", all, lists)
 		}
 		time.Sleep(2 * auditRounds * interval)
 		if n := p.faults.Count(fault.Put) + p.faults.Count(fault.Delete); n > 0 {
 			w.Errorf("two days without work sent %d writes, want none", n)
 		}
+		w.must(w.bucket.Delete(w.Context(), w.keys(pack.RootFolder)))
+		time.Sleep(interval)
+		w.checkAll()
 		p.wantProblem("")
 	})
 }

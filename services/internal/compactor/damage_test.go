@@ -44,8 +44,8 @@ func TestADamagedSliceIsReadOnlyOnceADay(t *testing.T) {
 		time.Sleep(3 * interval)
 		p.faults.ResetCounts()
 		time.Sleep(10 * interval)
-		if n := p.bucketRequests() - p.faults.Count(fault.List); n > 0 {
-			w.Errorf("%d requests besides listings, want none", n)
+		if n := p.faults.Count(fault.Get) + p.faults.Count(fault.Put); n > 0 {
+			w.Errorf("%d reads and writes, want none", n)
 		}
 		p.wantProblem(bad.Key.String())
 	})

@@ -17,8 +17,8 @@
 //  6. After the grace, delete the earlier drafts, the earlier roots, and then what the root lists.
 //
 // A round can end after any request. The next one finds its packs and treats them as duplicates.
-// A round without work writes nothing, and after one of those a round costs one listing until
-// something changes. The index is in memory only during a round.
+// A round without work writes nothing, and until something changes it only lists the packs and
+// asks for the root. The index is in memory only during a round.
 //
 // # Damage
 //

@@ -52,7 +52,10 @@ func (r *round) run(ctx context.Context) error {
 		return err
 	}
 	if r.idle() {
-		return nil
+		// Readers, abandons and a restore all depend on the published copy.
+		if published, err := r.opts.Store.HasRoot(ctx, r.root.Published()); published || err != nil {
+			return err
+		}
 	}
 	if err := r.opts.Store.CheckClaim(ctx); err != nil {
 		return err

@@ -415,6 +415,7 @@ func (p *process) run() {
 	var running sync.WaitGroup
 	running.Go(func() { _ = p.Run(p.w.Context()) })
 	p.w.Cleanup(running.Wait)
+	time.Sleep(100 * time.Millisecond) // The test's steps then never coincide with a round.
 }
 
 // cycle runs a round and, after the grace, its deletes.
