@@ -125,7 +125,7 @@ const abandonAttempts = 3
 var errRootChanged = meta.Errorf(meta.ErrConflict, "the compactor has committed a round meanwhile: try again")
 
 func (b *Broker) abandon(ctx context.Context, id meta.ShardID, lost []meta.StorageID, dryRun bool) (Abandoned, error) {
-	root, err := b.opts.Catalog.PackRoot(ctx)
+	root, err := b.publishedRoot(ctx)
 	if err != nil {
 		return Abandoned{}, err
 	}
@@ -194,7 +194,7 @@ func (b *Broker) abandon(ctx context.Context, id meta.ShardID, lost []meta.Stora
 // furthest of its copy and the bucket: an acknowledged record may have reached the
 // bucket and not the disk.
 func (s *shard) succeed(ctx context.Context, row catalog.ShardRow) (catalog.ShardRow, error) {
-	root, err := s.b.opts.Catalog.PackRoot(ctx)
+	root, err := s.b.publishedRoot(ctx)
 	if err != nil {
 		return row, err
 	}

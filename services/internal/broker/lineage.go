@@ -3,11 +3,14 @@ package broker
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/pack"
 )
 
 // Continues reports whether a cursor, an offset in an earlier lineage, is valid in the current
@@ -25,6 +28,31 @@ func (b *Broker) Continues(ctx context.Context, id meta.ShardID, earlier, curren
 	}
 	cuts, err := b.opts.Catalog.Cuts(ctx, row)
 	return slices.ContainsFunc(cuts, func(c catalog.Cut) bool { return c.Lineage == earlier && at <= c.Next }), err
+}
+
+// publishWait is how long a broker waits for the compactor to publish the catalog's root.
+const publishWait = 10 * time.Second
+
+// publishedRoot returns the catalog's root of the packs once it is in the bucket. Until then a look
+// at the bucket can find a mark whose slice that root has already dropped.
+func (b *Broker) publishedRoot(ctx context.Context) (catalog.PackRoot, error) {
+	for waited := time.Duration(0); ; waited += time.Second {
+		root, err := b.opts.Catalog.PackRoot(ctx)
+		if err != nil || root.IsZero() {
+			return root, err
+		}
+		id := pack.RootID{Generation: root.Generation, Number: root.Number}
+		if published, err := b.opts.Store.HasRoot(ctx, id); published || err != nil {
+			return root, err
+		}
+		if waited >= publishWait {
+			return root, meta.Errorf(meta.ErrUnavailable, "the compactor has not published root %s: try again, and see `varve cluster status`", id)
+		}
+		if waited == 0 {
+			_ = b.opts.Catalog.RequestPackRound(ctx) // A scheduled round publishes it too.
+		}
+		run.Sleep(ctx, time.Second)
+	}
 }
 
 // survivor returns the status of the replica that the shard's next lineage could go on from.

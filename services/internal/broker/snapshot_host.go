@@ -52,6 +52,9 @@ func (h snapshotHost) Lead(ctx context.Context, id meta.ShardID) (snapshot.Shard
 }
 
 func (h snapshotHost) NewestManifest(ctx context.Context, row catalog.ShardRow) (*tiering.Manifest, error) {
+	if _, err := h.b.publishedRoot(ctx); err != nil {
+		return nil, err
+	}
 	return h.b.archiver.Newest(ctx, row)
 }
 
