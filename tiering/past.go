@@ -34,7 +34,7 @@ type Past struct {
 	Beyond []meta.ShardID
 	Moved  int
 
-	// Packs is nil if the bucket has no shared objects. The fields below are then empty.
+	// Packs is nil if the bucket has no shared objects.
 	Packs *Packs
 	// Empty are the shards that continue without records: an earlier restore began them anew, or
 	// all of their marks are lost.
@@ -48,10 +48,6 @@ type PastShard struct {
 	Manifest
 	SegmentCount, Bytes uint64      // Bytes includes the records in slices
 	Oldest              meta.Micros // no segment's or slice's last record is older; 0: there is none
-
-	segmentBytes  uint64 // Bytes and Oldest without the slices
-	segmentOldest meta.Micros
-	sound         bool // it is the mark that was asked for, with its stored manifest
 }
 
 // PastOptions narrow a [Store.Past].
@@ -173,30 +169,32 @@ func (s *Store) readAll(ctx context.Context, p *Past, newest []ManifestInfo, o P
 	ctx, refused := context.WithCancelCause(ctx)
 	defer refused(nil)
 	known := map[Pin]*PastShard{}
-	for i := range o.Known.Shards {
-		if was := &o.Known.Shards[i]; was.sound {
-			known[Pin{was.Shard, was.ID()}] = was
-		}
+	earlier := o.Known.Shards
+	if o.Known.Packs != nil {
+		earlier = o.Known.Packs.shards
+	}
+	for i := range earlier {
+		known[Pin{earlier[i].Shard, earlier[i].ID()}] = &earlier[i]
 	}
 	p.Shards = make([]PastShard, len(newest))
 	failed, losses := make([]error, len(newest)), make([][]Loss, len(newest))
 	read := func(i int) {
-		info, shard := newest[i], &p.Shards[i]
+		info := newest[i]
 		if was := known[Pin{info.Shard, info.ID}]; was != nil {
-			*shard = *was
-		} else if !info.ID.IsZero() {
-			var err error
-			if *shard, losses[i], err = s.readShard(ctx, p.Packs, info); err != nil {
-				if failed[i] = fmt.Errorf("stream %s: %w", info.Shard.Stream, err); errors.Is(err, bucket.ErrRefused) {
-					refused(failed[i])
-				}
-				return
-			}
-			if shard.sound = len(losses[i]) == 0; o.Read != nil {
-				o.Read(1)
-			}
+			p.Shards[i] = *was
+			return
 		}
-		losses[i] = append(losses[i], p.Packs.countSlices(shard)...)
+		if info.ID.IsZero() {
+			return
+		}
+		var err error
+		if p.Shards[i], losses[i], err = s.readShard(ctx, p.Packs, info); err != nil {
+			if failed[i] = fmt.Errorf("stream %s: %w", info.Shard.Stream, err); errors.Is(err, bucket.ErrRefused) {
+				refused(failed[i])
+			}
+		} else if o.Read != nil {
+			o.Read(1)
+		}
 	}
 	// Few goroutines for all of them: growing the stack that a request needs costs as much
 	// as the request.
@@ -213,10 +211,7 @@ func (s *Store) readAll(ctx context.Context, p *Past, newest []ManifestInfo, o P
 	if err := context.Cause(ctx); err != nil {
 		return meta.Errorf(meta.ErrUnavailable, "read manifests: %w", err)
 	}
-	if p.Losses = slices.Concat(losses...); p.Packs != nil {
-		p.Losses = slices.Concat(p.Packs.losses, p.Losses)
-		p.dropEmpty(newest)
-	}
+	p.addSlices(newest, losses)
 	return errors.Join(failed...)
 }
 
@@ -289,7 +284,6 @@ func slim(m *Manifest) PastShard {
 	} else if len(m.Segments) > 0 {
 		out.Oldest = m.Segments[0].LastTime
 	}
-	out.segmentBytes, out.segmentOldest = out.Bytes, out.Oldest
 	out.State, out.Older, out.Segments = nil, nil, nil
 	return out
 }

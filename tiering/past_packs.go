@@ -20,23 +20,35 @@ type Packs struct {
 	Refs    []pack.Ref   // in the order of their keys
 	Entries []pack.Entry // the whole directories of those packs, sorted
 
-	losses []Loss
+	losses  []Loss
+	missing map[pack.Key]bool // indexed packs that the bucket lacks; they stay indexed, and may be put back
 	// What has been read and verified, for a later look at the same bucket.
 	root        *pack.Root
 	index       []pack.Entry
 	directories map[pack.Key][]pack.Entry
+	shards      []PastShard // those that took a request, without their slices' size and age
 }
 
 // ErrPacksMoved says that a running cluster has rewritten packs since they were listed. Reading
 // the bucket again finds their slices.
 var ErrPacksMoved = meta.Errorf(meta.ErrUnavailable, "the cluster that owns the bucket is rewriting its packs: try again")
 
-// of returns a shard's entries. The receiver may be nil.
+// of returns a shard's entries. Those in missing packs have neither records nor a state, but still
+// link its lineages. The receiver may be nil.
 func (p *Packs) of(shard meta.ShardID) []pack.Entry {
 	if p == nil {
 		return nil
 	}
-	return pack.Of(p.Entries, shard)
+	entries := pack.Of(p.Entries, shard)
+	if len(p.missing) > 0 {
+		entries = slices.Clone(entries)
+		for i := range entries {
+			if e := &entries[i]; p.missing[e.Pack] {
+				e.NextOffset, e.Stateless = e.FirstOffset, true
+			}
+		}
+	}
+	return entries
 }
 
 // readPacks reads the index and the directories of the waiting uploads. It returns nil if the
@@ -127,7 +139,30 @@ func (s *Store) packsOf(ctx context.Context, root *pack.Root, known *Packs) (*Pa
 			p.losses = append(p.losses, unknownSlices(ref.Key, "its directory is damaged"))
 		}
 	}
+	if p.missing, err = s.missingIndexed(ctx, root); err != nil {
+		return nil, err
+	}
 	return p, s.addDirectories(ctx, p, waiting, known)
+}
+
+// missingIndexed returns the packs of a root that a listing omits and a request does not find.
+func (s *Store) missingIndexed(ctx context.Context, root *pack.Root) (map[pack.Key]bool, error) {
+	listed, err := s.ListPacks(ctx, pack.Folder)
+	if err != nil {
+		return nil, err
+	}
+	var unlisted []pack.Key
+	for _, ref := range root.Packs {
+		if _, found := slices.BinarySearchFunc(listed, ref.Key, func(r pack.Ref, k pack.Key) int { return r.Key.Compare(k) }); !found {
+			unlisted = append(unlisted, ref.Key)
+		}
+	}
+	gone, err := s.missingPacks(ctx, unlisted)
+	missing := map[pack.Key]bool{}
+	for _, key := range gone {
+		missing[key] = true
+	}
+	return missing, err
 }
 
 // packsWithoutRoot reads the directories of all packs. Duplicates and discarded slices among them

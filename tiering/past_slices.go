@@ -157,7 +157,6 @@ func (s *Store) deriveWithoutState(ctx context.Context, slice *pack.Entry) (_ *M
 // countSlices adds a shard's packed records to its size and age, and returns the gaps among them.
 func (p *Packs) countSlices(shard *PastShard) (losses []Loss) {
 	entries := p.of(shard.Shard)
-	shard.Bytes, shard.Oldest = shard.segmentBytes, shard.segmentOldest
 	extents, _ := shard.resolve(entries, shard.StartOffset, shard.NextOffset)
 	for _, x := range extents {
 		run := runOf(x)
@@ -173,12 +172,20 @@ func (p *Packs) countSlices(shard *PastShard) (losses []Loss) {
 	return losses
 }
 
-// dropEmpty moves the shards that continue from no mark from p.Shards to p.Empty.
-func (p *Past) dropEmpty(newest []ManifestInfo) {
+// addSlices completes p.Shards, which were read for the given marks with the given losses. It adds
+// what their slices hold, and moves those that continue from no mark to p.Empty.
+func (p *Past) addSlices(marks []ManifestInfo, losses [][]Loss) {
+	if p.Packs != nil {
+		p.Losses = slices.Clone(p.Packs.losses)
+	}
 	for i := range p.Shards {
-		if p.Shards[i].Mark == 0 {
-			p.Empty = append(p.Empty, newest[i].Shard)
+		shard := &p.Shards[i]
+		if shard.Mark == 0 {
+			p.Empty = append(p.Empty, marks[i].Shard)
+		} else if p.Packs != nil && len(losses[i]) == 0 && !shard.StoredID().IsZero() {
+			p.Packs.shards = append(p.Packs.shards, *shard)
 		}
+		p.Losses = append(append(p.Losses, losses[i]...), p.Packs.countSlices(shard)...)
 	}
 	p.Shards = slices.DeleteFunc(p.Shards, func(s PastShard) bool { return s.Mark == 0 })
 }
