@@ -42,7 +42,7 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 		{Verb: access.Tokens}:                                "Tokens.Create Tokens.List Tokens.Enable",
 		{Verb: access.Self}:                                  "Tokens.Get Tokens.Revoke Tokens.IssueJWT",
 		{Verb: access.Recover}:                               "Tokens.ResetRoot",
-		{Verb: access.Cluster}: `Quotas.Set Quotas.List Shards.ListWaiting Stats.Rates
+		{Verb: access.Cluster}: `Quotas.Set Quotas.List Shards.ListWaiting Stats.Rates Usage.Requests Usage.Measure
 			Snapshots.Create Snapshots.List Snapshots.Get Snapshots.Delete Snapshots.Undelete
 			Cluster.Status Cluster.ListBrokers Cluster.DrainBroker Cluster.ListFeatures Cluster.FinalizeFeature Cluster.Inherit
 			Cluster.ListCatalogMembers Cluster.AddCatalogMember Cluster.RemoveCatalogMember

@@ -13,6 +13,7 @@ import (
 type Peers interface {
 	StatsPeers
 	QuotaPeers
+	UsagePeers
 	// Forwarder returns the client for one forwarded request.
 	Forwarder(Hop) Forwarder
 	// BrokerHealth gets the health report of another broker.

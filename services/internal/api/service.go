@@ -34,6 +34,9 @@ type Options struct {
 	Presigner bucket.Presigner
 	// Versioned is the bucket, if its store can keep old versions of objects.
 	Versioned bucket.Versioned
+	// BucketRequests and ListBucket are required by [Usage].
+	BucketRequests func() BucketRequests
+	ListBucket     BucketLister
 
 	CatalogMember func() (health.CatalogMember, bool) // See health.Options.CatalogMember.
 	BucketError   func() error                        // See health.Options.Bucket.
@@ -58,6 +61,7 @@ type Service struct {
 	Stats      Stats
 	Tokens     Tokens
 	Quotas     Quotas
+	Usage      Usage
 
 	core  *core
 	drain context.CancelFunc
@@ -108,6 +112,7 @@ func New(o Options) *Service {
 		Tokens: Tokens{c},
 		Queues: newQueues(c),
 		Quotas: Quotas{c},
+		Usage:  Usage{c},
 		core:   c, drain: drain,
 	}
 }

@@ -22,13 +22,15 @@ type Bucket struct {
 	Time      func(context.Context) (time.Time, error)
 
 	gate     *gate
+	meter    *metered
 	claimErr atomic.Pointer[error] // why the gate was last found or left closed
 	alarms   prometheus.Counter
 	logger   *slog.Logger
 }
 
 func newBucket(raw bucket.Bucket, logger *slog.Logger, registry prometheus.Registerer) *Bucket {
-	b := &Bucket{gate: &gate{Bucket: meter(raw, registry)}, logger: logger}
+	m := meter(raw, registry)
+	b := &Bucket{gate: &gate{Bucket: m}, meter: m, logger: logger}
 	b.Presigner, _ = raw.(bucket.Presigner)
 	b.Versioned, _ = b.Presigner.(bucket.Versioned)
 	if c, ok := raw.(bucket.Clock); ok {

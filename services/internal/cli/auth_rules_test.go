@@ -44,7 +44,7 @@ func callRules() [][2]string {
 		{"cluster:*", "ClusterStatus ListBrokers DrainBroker ListFeatures FinalizeFeature Inherit"},
 		{"cluster:*", "ListCatalogMembers AddCatalogMember RemoveCatalogMember"},
 		{"cluster:*", "CreateSnapshot ListSnapshots DeleteSnapshot UndeleteStream"},
-		{"cluster:*", "GetClusterHealth ConfirmClock MeasureRates SetQuota ListQuotas"},
+		{"cluster:*", "GetClusterHealth ConfirmClock MeasureRates GetBucketRequests MeasureBucket SetQuota ListQuotas"},
 		{anyToken, "ListNamespaces CreateJwt"},
 		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats CallQueueShard ResetRootToken"},
 	}

@@ -23,7 +23,7 @@ func clusterCommand() *cobra.Command {
 		RunE: needVerb,
 	}
 	r.bindCall(cmd)
-	cmd.AddCommand(clusterStatus(r), clusterBrokers(r), clusterDrain(r), clusterInherit(r), memberCommand(r))
+	cmd.AddCommand(clusterStatus(r), clusterBrokers(r), clusterCost(r), clusterDrain(r), clusterInherit(r), memberCommand(r))
 	return reportInterruption(cmd)
 }
 

@@ -85,7 +85,7 @@ var services = []string{
 	varvev1connect.QueueServiceName,
 	varvev1connect.StreamServiceName, varvev1connect.CatalogServiceName, varvev1connect.ClusterServiceName, varvev1connect.GroupServiceName,
 	varvev1connect.HealthServiceName, varvev1connect.RecoveryServiceName, varvev1connect.StatsServiceName, varvev1connect.TableServiceName,
-	varvev1connect.TokenServiceName,
+	varvev1connect.TokenServiceName, varvev1connect.UsageServiceName,
 }
 
 // Handler serves everything on one port.
@@ -114,6 +114,7 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewRecoveryServiceHandler(&recoveryService{s}, options...))
 	mount(varvev1connect.NewStatsServiceHandler(&statsService{s}, options...))
 	mount(varvev1connect.NewTokenServiceHandler(&tokenService{s}, options...))
+	mount(varvev1connect.NewUsageServiceHandler(&usageService{s}, options...))
 	mount(grpchealth.NewHandler(s.health, options...))
 	reflector := grpcreflect.NewStaticReflector(services...)
 	mount(grpcreflect.NewHandlerV1(reflector, options...))

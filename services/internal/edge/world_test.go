@@ -97,6 +97,8 @@ func newServer(n *servicetest.Node, a api.Options, e edge.Options) (*api.Service
 	}
 	e.Logger = slog.New(slog.DiscardHandler)
 	a.Broker, a.Catalog, a.CatalogMembers, a.Peers, a.Logger = n.Broker, n.Catalog, alone{}, e.Peers, e.Logger
+	a.ListBucket = n.Faults.List
+	a.BucketRequests = func() api.BucketRequests { return api.BucketRequests{Puts: uint64(n.Faults.Count(fault.Put))} }
 	e.Service = api.New(a)
 	return e.Service, edge.New(e)
 }

@@ -117,6 +117,7 @@ func (s *server) openEdge() {
 	o := api.Options{
 		Broker: n.Broker, Catalog: b.Catalog, CatalogMembers: b.Etcd, Authority: n.Authority, Peers: peers, Logger: s.log, Now: n.opts.Now,
 		Versioned: b.Bucket.Versioned, BucketError: b.Bucket.Err, Rebalancing: n.rebalancing,
+		BucketRequests: func() api.BucketRequests { return api.BucketRequests(b.Bucket.Requests()) }, ListBucket: b.Bucket.List,
 		CatalogMember: func() (health.CatalogMember, bool) {
 			stats, ok := b.Etcd.Stats()
 			return health.CatalogMember(stats), ok

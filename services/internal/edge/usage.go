@@ -1,0 +1,68 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/peer"
+)
+
+// usageService answers UsageService.
+type usageService struct{ *Server }
+
+func (s *usageService) GetBucketRequests(ctx context.Context, r *varvev1.GetBucketRequestsRequest) (*varvev1.GetBucketRequestsResponse, error) {
+	list, err := s.api.Usage.Requests(ctx, principalOf(ctx), r.GetLocal())
+	if err != nil {
+		return nil, err
+	}
+	return &varvev1.GetBucketRequestsResponse{Brokers: each(list, bucketRequestsOut)}, nil
+}
+
+func (s *usageService) MeasureBucket(ctx context.Context, r *varvev1.MeasureBucketRequest) (*varvev1.MeasureBucketResponse, error) {
+	folders, next, err := s.api.Usage.Measure(ctx, principalOf(ctx), r.GetPageToken())
+	if err != nil {
+		return nil, err
+	}
+	return &varvev1.MeasureBucketResponse{NextPageToken: next, Folders: each(folders, func(f api.BucketFolder) *varvev1.BucketFolder {
+		return &varvev1.BucketFolder{Name: f.Name, Objects: f.Objects, Bytes: f.Bytes}
+	})}, nil
+}
+
+// BucketRequests implements api.Peers.
+func (p *Peers) BucketRequests(ctx context.Context, hop api.Hop) (api.BucketRequests, error) {
+	client := varvev1connect.NewUsageServiceClient(&forwarder{p.dialer.Client(peer.Call, hop.Broker, hop.Address), hop}, peer.BaseURL, noGzip())
+	r, err := client.GetBucketRequests(ctx, &varvev1.GetBucketRequestsRequest{Local: true})
+	switch {
+	case connect.CodeOf(err) == connect.CodeUnimplemented:
+		return api.BucketRequests{}, errors.New("it runs a release that does not report its requests")
+	case err != nil:
+		return api.BucketRequests{}, err
+	case len(r.GetBrokers()) != 1:
+		return api.BucketRequests{}, fmt.Errorf("it returned %d results, want 1", len(r.GetBrokers()))
+	}
+	m := r.GetBrokers()[0]
+	return api.BucketRequests{
+		Start: m.GetStartTime().AsTime(), Period: m.GetPeriod().AsDuration(),
+		Puts: m.GetPuts(), Gets: m.GetGets(), Heads: m.GetHeads(), Lists: m.GetLists(), Deletes: m.GetDeletes(),
+		ReadBytes: m.GetReadBytes(), WrittenBytes: m.GetWrittenBytes(),
+	}, nil
+}
+
+func bucketRequestsOut(r api.BrokerRequests) *varvev1.BucketRequests {
+	if r.Unknown != "" {
+		return &varvev1.BucketRequests{Broker: r.Broker, UnknownReason: r.Unknown}
+	}
+	return &varvev1.BucketRequests{
+		Broker: r.Broker, StartTime: timestamppb.New(r.Start), Period: durationpb.New(r.Period),
+		Puts: r.Puts, Gets: r.Gets, Heads: r.Heads, Lists: r.Lists, Deletes: r.Deletes,
+		ReadBytes: r.ReadBytes, WrittenBytes: r.WrittenBytes,
+	}
+}
