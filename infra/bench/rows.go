@@ -54,6 +54,14 @@ var rows = []row{
 	{name: "archive-throttled", pkg: "services/bench", benchmark: "ArchiveThrottled", reach: 0.7},
 	{name: "fresh-copy", pkg: "services/bench", benchmark: "FreshCopy", reach: 1.1, most: true},
 	{name: "purge", pkg: "services/bench", benchmark: "Purge", reach: 50},
+	{name: "shared-puts", pkg: "services/bench", benchmark: "SharedPuts", reach: 20, most: true},
+	{name: "shared-growth", pkg: "services/bench", benchmark: "SharedGrowth", reach: 2, most: true},
+	{name: "shared-stall", pkg: "services/bench", benchmark: "SharedBusy", metric: "stall", reach: 1, most: true},
+	{name: "shared-rate", pkg: "services/bench", benchmark: "SharedBusy", reach: 0.8},
+	{name: "shared-ack-puts", pkg: "services/bench", benchmark: "SharedArchiveAck", metric: "puts", reach: 11, most: true},
+	{name: "shared-ack-p99", pkg: "services/bench", benchmark: "SharedArchiveAck", reach: 3, most: true},
+	{name: "shared-year", pkg: "services/bench", benchmark: "SharedYear", reach: 60, most: true},
+	{name: "shared-restore", pkg: "services/bench", benchmark: "SharedRestore", reach: 1000, most: true},
 }
 
 func (r row) ok(figure float64) bool {
