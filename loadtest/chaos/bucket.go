@@ -68,12 +68,12 @@ func (s *Stage) refusedUploads(ctx context.Context) error {
 	return awaitHealthy(ctx, s.load.admin)
 }
 
-// omittedKeys makes listings leave out manifests, and then segments, for longer than the grace of
+// omittedKeys makes listings leave out manifests, segments, packs and roots in turn, for longer than the grace of
 // garbage collection. Brokers are killed meanwhile, because an unclean end makes them list.
 func (s *Stage) omittedKeys(ctx context.Context) error {
 	const grace = 5*time.Second + 2*2*time.Second // --sweep-grace, and two rounds of --sweep-interval
 	defer s.front.Disturb(front.Trouble{})
-	for _, folder := range []string{"manifests/", "streams/"} {
+	for _, folder := range []string{"manifests/", "streams/", "packs/", "roots/"} {
 		began := time.Now()
 		s.front.Disturb(front.Trouble{Omit: folder})
 		if err := errors.Join(eachBroker((*Stage).kill)(s, ctx), cluster.Sleep(ctx, grace)); err != nil {

@@ -16,17 +16,22 @@ type Cluster struct {
 	store   *minio.Server
 	front   *front.Front // between the brokers and the store
 	objects string       // the URL of the bucket, past the proxy
+	small   *smallStreams
 }
 
-// NewCluster brings everything up.
-func NewCluster(ctx context.Context, s cluster.Setting) (*Cluster, error) {
+// sharedBelow is so low that the busy streams get their own segments, and change to packs and back
+// when a fault slows them down.
+const sharedBelow = "VARVE_SHARED_BELOW=16KiB"
+
+// NewCluster brings everything up, and creates the given number of small streams.
+func NewCluster(ctx context.Context, s cluster.Setting, small int) (*Cluster, error) {
 	const bucket, prefix = "varve", "chaos"
 	store, err := minio.Start(ctx, minio.Options{Dir: filepath.Join(s.Dir, "minio")})
 	if err != nil {
 		return nil, err
 	}
 	c := &Cluster{store: store, objects: store.URL(bucket, prefix)}
-	s.Env = store.Env()
+	s.Env = append(store.Env(), sharedBelow)
 	if err = store.MakeBucket(ctx, bucket); err == nil {
 		c.front, err = front.New(store.Endpoint(), bucket, prefix)
 	}
@@ -39,6 +44,9 @@ func NewCluster(ctx context.Context, s cluster.Setting) (*Cluster, error) {
 	if err == nil {
 		err = c.Start(ctx)
 	}
+	if err == nil {
+		c.small, err = newSmallStreams(ctx, c.Servers, small)
+	}
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
@@ -47,8 +55,11 @@ func NewCluster(ctx context.Context, s cluster.Setting) (*Cluster, error) {
 
 // Close ends everything. The directory stays.
 func (c *Cluster) Close() (err error) {
+	if c.small != nil {
+		err = c.small.client.Close()
+	}
 	if c.Cluster != nil {
-		err = c.Cluster.Close()
+		err = errors.Join(err, c.Cluster.Close())
 	}
 	if c.front != nil {
 		err = errors.Join(err, c.front.Close())

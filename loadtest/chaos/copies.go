@@ -26,6 +26,9 @@ func (s *Stage) cast(ctx context.Context) (leader int, others []int, err error) 
 	if err := s.whole(ctx); err != nil {
 		return 0, nil, err
 	}
+	if err := awaitHealthy(ctx, s.load.admin); err != nil { // This covers the small streams.
+		return 0, nil, err
+	}
 	d, err := s.load.admin.DescribeShard(ctx, s.strictShard())
 	if err != nil {
 		return 0, nil, err

@@ -1,7 +1,7 @@
 // Command chaos is `make chaos`: real brokers under load, and everything that can happen
 // to them, one scenario after the other.
 //
-//	usage: go run ./loadtest/chaos [-brokers 3] [-only kill,power] [-beat 2s] [-seed N]
+//	usage: go run ./loadtest/chaos [-brokers 3] [-only kill,power] [-beat 2s] [-small 2000] [-seed N]
 //
 //	kill       SIGKILL of each broker            fsync      it fails on each, then a power cut
 //	pause      SIGSTOP of each                   store      the object store is away
@@ -12,7 +12,7 @@
 //
 //	corrupt      a bit is flipped in a running leader's log: the replica is rebuilt from the others
 //	uploads      the store refuses the segments of three streams: only those are throttled
-//	listings     listings omit manifests, then segments, while brokers are killed: nothing is deleted
+//	listings     listings omit manifests, segments, packs and roots while brokers are killed: nothing is deleted
 //	start-clock  brokers start with a clock 30 days ahead: no fresh record expires
 //	old-broker   a broker of the lost cluster boots beside the restored one: it is kept out
 //
@@ -39,6 +39,10 @@
 //
 // Under kills, pauses, partitions, power cuts, clock jumps and restarts, five more clients use a
 // table. The history of each key must be linearizable, and a counter must equal its acknowledged adds.
+//
+// Beside them, 2,000 small streams get a record now and then, and some are deleted and created
+// again. They are archived in packs and last for all scenarios. After each scenario every one of
+// them is read and checked, and `varve fsck` checks the bucket.
 //
 //	clients --> network --> brokers --> disks that forget
 //	               ^           +------> MinIO

@@ -25,9 +25,10 @@ func main() {
 	varve := flag.String("varve", "", "the binary to run (default: built from this tree)")
 	fsync := flag.String("fsync", "commit", "of the brokers: commit or periodic")
 	times := flag.Int("times", 1, "how often to run the scenarios, each time on a new cluster and with the next seed")
+	small := flag.Int("small", 2000, "number of small streams beside the busy ones")
 	flag.Parse()
 	chosen, err := choose(*only, *brokers)
-	if err != nil || flag.NArg() > 0 || *brokers < 1 || *times < 1 {
+	if err != nil || flag.NArg() > 0 || *brokers < 1 || *times < 1 || *small < 0 {
 		fmt.Fprintln(os.Stderr, "chaos:", err)
 		flag.Usage()
 		os.Exit(2)
@@ -36,7 +37,7 @@ func main() {
 	defer stop()
 	for i := range *times {
 		fmt.Printf("run %d of %d: seed %d, %d brokers\n", i+1, *times, *seed+uint64(i), *brokers)
-		ok, err := run(ctx, cluster.Setting{Programs: cluster.Programs{Varve: *varve}, Dir: *dir, Brokers: *brokers, Fsync: *fsync}, chosen, *seed+uint64(i), *beat)
+		ok, err := run(ctx, cluster.Setting{Programs: cluster.Programs{Varve: *varve}, Dir: *dir, Brokers: *brokers, Fsync: *fsync}, chosen, *small, *seed+uint64(i), *beat)
 		if err != nil {
 			fmt.Fprintln(os.Stderr, "chaos:", err)
 		}
@@ -64,7 +65,7 @@ func choose(names string, brokers int) (chosen []Scenario, err error) {
 
 // run runs one scenario after the other and prints the table. Those that need brokers that
 // acknowledge before they sync have a cluster of their own.
-func run(ctx context.Context, s cluster.Setting, chosen []Scenario, seed uint64, beat time.Duration) (ok bool, err error) {
+func run(ctx context.Context, s cluster.Setting, chosen []Scenario, small int, seed uint64, beat time.Duration) (ok bool, err error) {
 	if s.Dir, err = cluster.Emptied(s.Dir); err != nil {
 		return false, err
 	}
@@ -83,7 +84,7 @@ func run(ctx context.Context, s cluster.Setting, chosen []Scenario, seed uint64,
 		if on.Dir = filepath.Join(s.Dir, "commit"); periodic {
 			on.Dir, on.Fsync = filepath.Join(s.Dir, "periodic"), "periodic"
 		}
-		results, err := play(ctx, on, part, seed, beat)
+		results, err := play(ctx, on, part, small, seed, beat)
 		if err != nil {
 			return false, err
 		}
@@ -102,9 +103,9 @@ func run(ctx context.Context, s cluster.Setting, chosen []Scenario, seed uint64,
 }
 
 // play runs scenarios on one cluster.
-func play(ctx context.Context, on cluster.Setting, part []Scenario, seed uint64, beat time.Duration) (all []Result, err error) {
+func play(ctx context.Context, on cluster.Setting, part []Scenario, small int, seed uint64, beat time.Duration) (all []Result, err error) {
 	fmt.Printf("starting a cluster with --fsync %s\n", on.Fsync)
-	c, err := NewCluster(ctx, on)
+	c, err := NewCluster(ctx, on, small)
 	if err != nil {
 		return nil, err
 	}

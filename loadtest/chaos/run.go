@@ -52,6 +52,9 @@ func (c *Cluster) Run(ctx context.Context, s Scenario, seed uint64, beat time.Du
 	if s.alone != nil {
 		h, givenUp, err := s.alone(stage, ctx)
 		r.Report, r.GivenUp, r.Err = check.Check(&h), givenUp, err
+		if !s.periodic && err == nil { // The other scenario leaves every shard waiting for an abandon.
+			r.Err = stage.audit(ctx, &r.Report)
+		}
 		return r
 	}
 	load, err := NewLoad(ctx, c.Servers, strings.ToLower(s.name), seed)
@@ -63,12 +66,17 @@ func (c *Cluster) Run(ctx context.Context, s Scenario, seed uint64, beat time.Du
 	finishGroup := startGroupLoad(ctx, load, s.name)
 	finishQueue := startQueueLoad(ctx, load, s.name)
 	finishTable := startTableLoad(ctx, load, s.name)
+	// A shard that is created while a broker is cut off has two replicas, and would not survive
+	// the scenarios that lose unsynced writes.
+	stopSmall := c.small.write(ctx, seed, !s.periodic)
 	err = errors.Join(stage.rest(ctx), s.run(stage, ctx))
 	c.Network.Heal() // it may have broken off
 	err = errors.Join(err, c.Serving(ctx))
+	stopSmall()
 	err = errors.Join(err, finishGroup(ctx), finishQueue(ctx), finishTable(ctx))
 	h, unfinished := load.Finish(ctx)
 	r.Report, r.Pause, r.Err = check.Check(&h), longestPause(&h), errors.Join(err, unfinished)
+	r.Err = errors.Join(r.Err, stage.audit(ctx, &r.Report))
 	return r
 }
 
