@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -121,10 +122,14 @@ func segmentCommand() *cobra.Command {
 	var asJSON bool
 	inspect := &cobra.Command{
 		Use:   "inspect FILE|KEY",
-		Short: "Verify an archived segment and print its contents",
+		Short: "Verify an archived segment or pack and print its contents",
 		Long: `Verify an archived segment and print its contents. The argument is a file, or with --objects
-the key of an object in the bucket. The exit code is 1 if the segment is corrupt.`,
+the key of an object in the bucket. The exit code is 1 if the object is corrupt.
+
+The command also reads the objects that small streams share: a pack, a part of the index, or a
+root. It lists the slices of a pack or a part, and the objects that a root names.`,
 		Example: `  varve segment inspect ./downloaded.seg
+  varve segment inspect ./downloaded.pack --json
   varve segment inspect --objects s3://my-bucket/varve KEY`,
 		Args:        cobra.ExactArgs(1),
 		Annotations: ifInterrupted("the segment was not completely verified"),
@@ -132,9 +137,24 @@ the key of an object in the bucket. The exit code is 1 if the segment is corrupt
 			if err := load(cmd, ""); err != nil {
 				return err
 			}
-			report, err := inspectSegment(cmd, &cfg, args[0])
-			if err := errors.Join(err, context.Cause(cmd.Context())); err != nil {
+			var report *segment.Report
+			var shared *sharedReport
+			err := withObject(cmd, &cfg, args[0], func(r io.ReaderAt, size int64) error {
+				kind, err := sharedKind(args[0], r, size)
+				if err == nil && kind != 0 {
+					shared, err = inspectShared(kind, r, size)
+				} else if err == nil {
+					report, err = segment.Inspect(r, size)
+				}
+				return err
+			})
+			switch err := errors.Join(err, context.Cause(cmd.Context())); {
+			case err != nil:
 				return fmt.Errorf("segment %s: %w", args[0], err)
+			case shared != nil && asJSON:
+				return cmp.Or(printJSON(cmd.OutOrStdout(), shared), shared.err())
+			case shared != nil:
+				return cmp.Or(printText(cmd.OutOrStdout(), shared.print), shared.err())
 			}
 			if err := printSegment(cmd.OutOrStdout(), report, asJSON); err != nil {
 				return err
@@ -155,33 +175,34 @@ the key of an object in the bucket. The exit code is 1 if the segment is corrupt
 	return reportInterruption(cmd)
 }
 
-func inspectSegment(cmd *cobra.Command, cfg *run.Config, name string) (*segment.Report, error) {
+// withObject calls use with a file, or with an object of the bucket that cfg names.
+func withObject(cmd *cobra.Command, cfg *run.Config, name string, use func(r io.ReaderAt, size int64) error) error {
 	if cfg.Objects == "" {
 		path, err := pathArgument(cmd, name)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		f, err := os.Open(path)
 		if err != nil {
-			return nil, usage("%w", err)
+			return usage("%w", err)
 		}
 		defer f.Close()
 		info, err := f.Stat()
 		if err != nil {
-			return nil, err
+			return err
 		}
-		return segment.Inspect(f, info.Size())
+		return use(f, info.Size())
 	}
 	b, err := backend.ReadBucket(cmd.Context(), cfg)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer b.Close()
 	info, err := b.Head(cmd.Context(), name)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return segment.Inspect(readerAt(func(p []byte, at int64) (int, error) {
+	return use(readerAt(func(p []byte, at int64) (int, error) {
 		data, err := b.Get(cmd.Context(), name, at, int64(len(p)))
 		n := copy(p, data)
 		if err == nil && n < len(p) {
