@@ -62,7 +62,7 @@ func newAudit(t *testing.T, o objects) *audit {
 // needs are the objects that a manifest can't be read without, and what is wrong there.
 func needs(t *testing.T, m *Manifest, o objects) (map[string]bool, []Finding) {
 	t.Helper()
-	l := &look{fsck: &fsck{src: o}, home: home{id: m.Shard}, sizes: map[string]int64{}, named: map[string]bool{m.Key(): true}, checked: map[string]bool{}}
+	l := &look{fsck: &fsck{src: o}, home: home{id: m.Shard}, sizes: map[string]int64{}, named: map[string]bool{m.Key(): true}, loaded: map[ManifestID]*Manifest{}}
 	for key, b := range o {
 		l.sizes[key] = int64(len(b))
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/pack"
 )
 
 // Source reads a prefix for [Fsck]: by a client of its own, so that what is wrong with
@@ -32,9 +33,9 @@ type Fault string
 // What can be wrong with a prefix.
 const (
 	FaultClaim   Fault = "claim"   // nobody owns the prefix for sure
-	FaultMissing Fault = "missing" // an object that a manifest names is not there
+	FaultMissing Fault = "missing" // an object that a manifest, a root or the index names is not there
 	FaultCorrupt Fault = "corrupt" // an object is not what it should be
-	FaultGap     Fault = "gap"     // offsets that no segment holds
+	FaultGap     Fault = "gap"     // offsets that no segment or slice holds
 	FaultOverlap Fault = "overlap" // offsets that two segments hold
 	FaultOrphan  Fault = "orphan"  // an object that nothing names, and nobody will sweep by itself
 	FaultDeleted Fault = "deleted" // an object of a deleted stream: garbage for sure
@@ -60,11 +61,16 @@ type FsckReport struct {
 	Loose     []string  `json:"loose,omitempty"` // unnamed so far: uploads under way, or garbage that the shard's leader sweeps
 	LooseSize int64     `json:"loose_bytes"`
 	Findings  []Finding `json:"findings"` // by key
+
+	Packs  int `json:"packs"`  // that are indexed, or wait for the index
+	Slices int `json:"slices"` // in those
+	// DeletedSlices belong to deleted streams. They stay until the compactor rewrites their packs.
+	DeletedSlices int `json:"deleted_slices"`
 }
 
 // FsckOptions say how closely to look. The zero value is useful.
 type FsckOptions struct {
-	Quick  bool // believe sizes; read no segment
+	Quick  bool // believe sizes; read no segment, and no pack that is indexed
 	Shards int  // looked at at once; default 8
 	Dir    string
 	// Known, unless nil, says which creation of a name the catalog has, 0 for none.
@@ -77,7 +83,7 @@ type FsckOptions struct {
 	Snapshots []string
 }
 
-// Fsck holds every object of a prefix against what manifests and tombstones say. It
+// Fsck holds every object of a prefix against what manifests, roots and tombstones say. It
 // changes nothing, and may run beside a living cluster: what looks wrong and has moved
 // meanwhile is looked at again. An error says that it could not go through.
 func Fsck(ctx context.Context, src Source, o FsckOptions) (*FsckReport, error) {
@@ -85,35 +91,52 @@ func Fsck(ctx context.Context, src Source, o FsckOptions) (*FsckReport, error) {
 		o.Shards = 8
 	}
 	f := &fsck{src: src, o: o, dead: map[meta.StreamName]meta.Incarnation{}, pins: map[meta.ShardID][]ManifestID{}, listed: map[meta.SnapshotID]bool{}}
-	for _, check := range []func(context.Context) error{f.claims, f.tombstones, f.snapshots} {
+	f.packChecks = map[pack.Key]*packCheck{}
+	for _, check := range []func(context.Context) error{f.claims, f.tombstones, f.snapshots, f.surveyPacks, f.shards, f.recheck, f.confirmGarbage} {
 		if err := check(ctx); err != nil {
 			return nil, err
 		}
 	}
-	looking, each := errgroup.WithContext(ctx)
-	looking.SetLimit(o.Shards)
-	for h, err := range f.homes(each) {
-		if err != nil {
-			return nil, cmp.Or(looking.Wait(), err) // A failed shard cancels the listing.
-		}
-		looking.Go(func() error {
-			if o.Seen != nil {
-				defer o.Seen(1)
-			}
-			return f.shard(each, h)
-		})
-	}
-	if err := looking.Wait(); err != nil {
-		return nil, err
-	}
-	if err := f.confirmGarbage(ctx); err != nil {
-		return nil, err
-	}
+	f.reportPacks()
 	r := &f.report
 	r.Deleted = len(f.dead)
 	slices.Sort(r.Loose)
-	slices.SortFunc(r.Findings, func(a, b Finding) int { return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Detail, b.Detail)) })
+	sortFindings(r.Findings)
 	return r, nil
+}
+
+// shards looks at every shard that has objects of its own or slices.
+func (f *fsck) shards(ctx context.Context) error {
+	looking, each := errgroup.WithContext(ctx)
+	looking.SetLimit(f.o.Shards)
+	start := func(h home) {
+		looking.Go(func() error {
+			if f.o.Seen != nil {
+				defer f.o.Seen(1)
+			}
+			l, err := f.settled(each, h)
+			if err == nil {
+				f.conclude(l, false)
+			}
+			return err
+		})
+	}
+	started := map[meta.ShardID]bool{} // of the shards that have slices
+	for h, err := range f.homes(each) {
+		if err != nil {
+			return cmp.Or(looking.Wait(), err) // A failed shard cancels the listing.
+		}
+		if len(pack.Of(f.shared.entries, h.id)) > 0 {
+			started[h.id] = true
+		}
+		start(h)
+	}
+	for _, id := range f.shared.shards() {
+		if !started[id] {
+			start(home{id: id})
+		}
+	}
+	return looking.Wait()
 }
 
 type fsck struct {
@@ -124,8 +147,13 @@ type fsck struct {
 	listed map[meta.SnapshotID]bool      // snapshots of which any object was listed
 	unsure bool                          // whether those are all
 
-	mu     sync.Mutex // guards report
-	report FsckReport
+	markers    []uint32                // the generations that have a level marker
+	shared     *packSurvey             // the latest
+	packChecks map[pack.Key]*packCheck // by any survey
+
+	mu       sync.Mutex // guards what follows
+	report   FsckReport
+	doubtful []*look // see [fsck.recheck]
 }
 
 func (f *fsck) find(list ...Finding) {
@@ -160,6 +188,12 @@ func (f *fsck) claims(ctx context.Context) error {
 		b, err := f.load(ctx, info.Key)
 		if err != nil {
 			return err
+		}
+		if generation, ok := ParseMarkerKey(info.Key); ok {
+			if err := f.marker(info.Key, generation, b); err != nil {
+				return err
+			}
+			continue
 		}
 		c, err := decodeClaim(b)
 		if err == nil && claimKey(c.Generation, c.Cluster) != info.Key {
@@ -293,33 +327,35 @@ func (f *fsck) folders(ctx context.Context, top string) iter.Seq2[folder, error]
 	}
 }
 
-// shard looks at a shard until what it finds stands still.
-func (f *fsck) shard(ctx context.Context, h home) error {
-	const most = 5
+// settled looks at a shard until what it finds stands still.
+func (f *fsck) settled(ctx context.Context, h home) (*look, error) {
 	for try := 1; ; try++ {
-		l := &look{fsck: f, home: h, named: map[string]bool{}, checked: map[string]bool{}}
-		if err := l.run(ctx); err != nil {
-			return err
+		l := &look{fsck: f, home: h, slices: pack.Of(f.shared.entries, h.id), named: map[string]bool{}, loaded: map[ManifestID]*Manifest{}}
+		if err := l.run(ctx); err != nil || len(l.found) == 0 || try == fsckTries {
+			return l, err
 		}
-		if len(l.found) > 0 && try < most {
-			now, err := f.again(ctx, h.id)
-			if err != nil {
-				return err
-			}
-			if !slices.Equal(now.manifests, h.manifests) || !slices.Equal(now.segments, h.segments) {
-				h = now
-				continue
-			}
+		now, err := f.again(ctx, h.id)
+		if err != nil || slices.Equal(now.manifests, h.manifests) && slices.Equal(now.segments, h.segments) {
+			return l, err
 		}
-		f.find(l.found...)
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.report.Shards++
-		f.report.Segments += l.segments
-		f.report.Loose = append(f.report.Loose, l.loose...)
-		f.report.LooseSize += l.looseSize
-		return nil
+		h = now
 	}
+}
+
+// conclude adds a look to the report. Unless it is final, one that may have met a fault in packs is
+// left to [fsck.recheck].
+func (f *fsck) conclude(l *look, final bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !final && (len(l.slices) > 0 || l.hasPacked) && slices.ContainsFunc(l.found, func(x Finding) bool { return x.Fault != FaultDeleted && x.Fault != FaultOrphan }) {
+		f.doubtful = append(f.doubtful, l)
+		return
+	}
+	f.report.Findings = append(f.report.Findings, l.found...)
+	f.report.Shards++
+	f.report.Segments += l.segments
+	f.report.Loose = append(f.report.Loose, l.loose...)
+	f.report.LooseSize += l.looseSize
 }
 
 func (f *fsck) again(ctx context.Context, id meta.ShardID) (home, error) {

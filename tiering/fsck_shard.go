@@ -2,17 +2,20 @@ package tiering
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/google/uuid"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -20,9 +23,12 @@ import (
 type look struct {
 	*fsck
 	home
-	sizes   map[string]int64 // of segments
-	named   map[string]bool  // by the newest two manifests, those of snapshots, or one of these
-	checked map[string]bool  // manifests of which all that they name was looked at
+	sizes  map[string]int64         // of segments
+	named  map[string]bool          // by the newest two manifests, those of snapshots, or one of these
+	loaded map[ManifestID]*Manifest // manifests whose segments were checked; nil for one that cannot be read
+
+	slices    []pack.Entry
+	hasPacked bool // a manifest lists packed offsets
 
 	indexes map[string]*indexObject // those that were read; nil for a damaged one
 
@@ -34,7 +40,9 @@ type look struct {
 }
 
 func (l *look) fault(kind Fault, key, format string, args ...any) {
-	l.found = append(l.found, Finding{Fault: kind, Key: key, Detail: fmt.Sprintf(format, args...)})
+	if x := (Finding{Fault: kind, Key: key, Detail: fmt.Sprintf(format, args...)}); !slices.Contains(l.found, x) {
+		l.found = append(l.found, x)
+	}
 }
 
 func (l *look) run(ctx context.Context) error {
@@ -62,6 +70,9 @@ func (l *look) run(ctx context.Context) error {
 		}
 	}
 	newest, err := l.written(ctx)
+	if err == nil {
+		err = l.current(ctx, newest)
+	}
 	if err == nil {
 		err = l.kept(ctx)
 	}
@@ -94,7 +105,7 @@ func (l *look) written(ctx context.Context) (newest *Manifest, err error) {
 			err = fmt.Errorf("it is manifest %s", m.Key())
 		}
 		if err != nil {
-			l.named[info.Key], l.blind = true, true
+			l.named[info.Key], l.blind, l.loaded[file.ID] = true, true, nil
 			l.fault(FaultCorrupt, info.Key, "%v", err)
 			continue
 		}
@@ -117,56 +128,67 @@ func (l *look) written(ctx context.Context) (newest *Manifest, err error) {
 	return newest, nil
 }
 
-// kept checks the manifests that snapshots keep.
+// kept checks the marks that snapshots keep.
 func (l *look) kept(ctx context.Context) error {
 	for _, id := range l.pins[l.id] {
-		key := ManifestKey(l.id, id)
-		if l.checked[key] {
-			continue
-		}
-		b, err := l.load(ctx, key)
-		if errors.Is(err, bucket.ErrNotExist) {
-			l.blind = true
-			l.fault(FaultMissing, key, "a snapshot references it")
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		l.named[key] = true
-		m, err := DecodeManifest(b)
-		if err != nil {
-			l.blind = true
-			l.fault(FaultCorrupt, key, "a snapshot references it: %v", err)
-			continue
-		}
-		older, err := l.lists(ctx, m, m.Older)
-		if err != nil {
-			return err
-		}
-		if err := l.manifest(ctx, m, append(older, m.Segments...)); err != nil {
+		if err := l.mark(ctx, id, "a snapshot references it"); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// stored reads a manifest and checks its segments, once. If it is missing or damaged, stored
+// records the fault with the reason why it is needed, and returns nil.
+func (l *look) stored(ctx context.Context, id ManifestID, reason string) (*Manifest, error) {
+	if m, ok := l.loaded[id]; ok {
+		return m, nil
+	}
+	l.loaded[id] = nil
+	key := ManifestKey(l.id, id)
+	b, err := l.load(ctx, key)
+	if errors.Is(err, bucket.ErrNotExist) {
+		l.blind = true
+		l.fault(FaultMissing, key, "%s", reason)
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	l.named[key] = true
+	m, err := DecodeManifest(b)
+	if err == nil && m.Key() != key {
+		err = fmt.Errorf("it is manifest %s", m.Key())
+	}
+	if err != nil {
+		l.blind = true
+		l.fault(FaultCorrupt, key, "%s: %v", reason, err)
+		return nil, nil
+	}
+	older, err := l.lists(ctx, m, m.Older)
+	if err != nil {
+		return nil, err
+	}
+	return m, l.manifest(ctx, m, append(older, m.Segments...))
+}
+
 // manifest checks that all that can be read is there, once.
 func (l *look) manifest(ctx context.Context, m *Manifest, refs []meta.SegmentRef) error {
-	l.checked[m.Key()] = true
+	l.loaded[m.ID()], l.hasPacked = m, l.hasPacked || len(m.Packed) > 0
+	refs = runsOf(m, refs)
 	at := m.StartOffset
 	for i := range refs {
 		r := &refs[i]
 		if r.NextOffset <= m.StartOffset {
 			continue
 		}
-		seen := l.named[r.Key]
+		seen := l.named[r.Key] || r.Key == "" // Slices are checked by [look.packed].
 		l.named[r.Key] = true
 		switch {
 		case r.FirstOffset > at:
 			l.fault(FaultGap, m.Key(), "offsets %d to %d are in no segment", at, r.FirstOffset-1)
 		case r.FirstOffset < at && at > m.StartOffset:
-			l.fault(FaultOverlap, r.Key, "the segment begins at offset %d, but the previous segment ends at %d", r.FirstOffset, at)
+			l.fault(FaultOverlap, cmp.Or(r.Key, m.Key()), "the segment begins at offset %d, but the previous segment ends at %d", r.FirstOffset, at)
 		}
 		at = r.NextOffset
 		if seen {

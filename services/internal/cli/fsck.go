@@ -26,14 +26,16 @@ func fsckCommand() *cobra.Command {
 	var json, repair bool
 	cmd := &cobra.Command{
 		Use:   "fsck",
-		Short: "Check a bucket's objects against its manifests",
-		Long: `Check every object of a bucket against the manifests. The check uses a different S3 client than
-the server, and finds the endpoint, region, credentials and CA in the same way. It is safe to
-run while brokers are running. Each fault is listed, and the exit code is 1 if there are any.
+		Short: "Check a bucket's objects against its manifests and its index",
+		Long: `Check every object of a bucket against the manifests and the index of the packs. The check uses
+a different S3 client than the server, and finds the endpoint, region, credentials and CA in the
+same way. It is safe to run while brokers are running. Each fault is listed, and the exit code
+is 1 if there are any.
 
 --repair deletes the objects of deleted streams, and nothing else. If the cluster is running,
 also give --server, so that the catalog can say which snapshots still need such objects.
-Without --server, fsck relies on two listings of the bucket.`,
+Without --server, fsck relies on two listings of the bucket. It never deletes a pack: only the
+brokers remove a deleted stream from those.`,
 		Example: `  varve fsck --from s3://my-bucket/varve
   varve fsck --from dir:///var/lib/varve/objects --server 127.0.0.1:4400 --repair`,
 		Args:        cobra.NoArgs,
@@ -81,8 +83,8 @@ Without --server, fsck relies on two listings of the bucket.`,
 	flags := cmd.Flags()
 	flags.StringVar(&from, "from", "", "URL of the bucket to check: s3://BUCKET[/PREFIX][?endpoint=URL] or dir:///PATH")
 	flags.StringVarP(&server, "server", "s", "", "address of a server whose catalog is compared with the bucket (default: no comparison)")
-	flags.BoolVar(&o.Quick, "quick", false, "check only the sizes of segments, without downloading them")
-	flags.IntVar(&o.Shards, "parallel", 8, "number of shards to check at the same time")
+	flags.BoolVar(&o.Quick, "quick", false, "check only the sizes of segments and indexed packs, without downloading them")
+	flags.IntVar(&o.Shards, "parallel", 8, "number of shards or packs to check at the same time")
 	flags.StringVar(&o.Dir, "temp", "", "directory for downloaded segments, one for each parallel check (default: the system's temporary directory)")
 	flags.BoolVar(&json, "json", false, "print the report as JSON")
 	flags.BoolVar(&repair, "repair", false, "delete the objects of deleted streams from the bucket")
@@ -149,6 +151,9 @@ func printFsck(out io.Writer, r *tiering.FsckReport) error {
 		}
 		printLine(w, "%s, %s: %s, %s, %s, %s", unit.Count(r.Objects, "object"), unit.RoundSize(r.Bytes),
 			unit.Count(r.Shards, "shard"), unit.Count(r.Segments, "segment"), unit.Count(r.Deleted, "tombstone"), unit.Count(r.Snapshots, "snapshot"))
+		if r.Packs > 0 {
+			printLine(w, "%s with %s, %d of them of deleted streams", unit.Count(r.Packs, "pack"), unit.Count(r.Slices, "slice"), r.DeletedSlices)
+		}
 		printLine(w, "%s, %s: uploads in progress, or garbage that brokers will delete", unit.Count(len(r.Loose), "unreferenced object"), unit.RoundSize(r.LooseSize))
 		paint := colors(out).green
 		if len(r.Findings) > 0 {

@@ -155,7 +155,6 @@ func (r *sharedReport) print(w io.Writer) {
 func printRoot(w io.Writer, r *pack.Root) {
 	field(w, "generation", "%d", r.Generation)
 	field(w, "number", "%d", r.Number)
-	field(w, "format level", "%d", r.Level)
 	if r.Time != 0 {
 		field(w, "written", "%s", r.Time.Time().UTC().Format(time.RFC3339))
 	}
