@@ -38,8 +38,9 @@ func (o objects) Read(_ context.Context, key string, to io.Writer) error {
 
 // audit is what [Fsck] says of a whole prefix.
 type audit struct {
-	faults []string
-	loose  []string // no manifest in use names them
+	faults  []string
+	loose   []string // no manifest in use names them
+	deleted int      // slices of deleted streams
 }
 
 func newAudit(t *testing.T, o objects) *audit {
@@ -48,7 +49,7 @@ func newAudit(t *testing.T, o objects) *audit {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &audit{loose: r.Loose}
+	a := &audit{loose: r.Loose, deleted: r.DeletedSlices}
 	for _, f := range r.Findings {
 		if f.Fault == FaultOrphan || f.Fault == FaultDeleted {
 			a.loose = append(a.loose, f.Key)

@@ -44,7 +44,7 @@ func (r *real) left(c *miniogo.Client) (keys, uploads []string) {
 func TestN5_NothingIsLeftOfDeletedStreams(t *testing.T) {
 	r, client := newReal(t)
 	clock := filepath.Join(t.TempDir(), "clock")
-	r.more = []string{"--test-clock", clock}
+	r.more = []string{"--test-clock", clock, "--shared-below", "0"}
 	r.start()
 	defer func() { r.kill() }()
 	r.run("", "namespace", "create", "logs")

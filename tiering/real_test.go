@@ -16,6 +16,7 @@ import (
 
 	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/infra/minio"
+	"github.com/varve-io/varve/tiering/pack"
 )
 
 // real is the varve binary with its server and MinIO, as processes of their own.
@@ -132,7 +133,13 @@ func lines(stream string, from, to int) string {
 // manifest true to the last byte, nothing that no manifest names once the sweeps are
 // through, and nothing of the deleted incarnation. All that was acknowledged reads.
 func TestT1_ARealServersBucketUnderAudit(t *testing.T) {
+	t.Run("segments", func(t *testing.T) { auditRealServer(t, "0") })
+	t.Run("packs", func(t *testing.T) { auditRealServer(t, "8MiB") })
+}
+
+func auditRealServer(t *testing.T, sharedBelow string) {
 	r, client := newReal(t)
+	r.more = []string{"--shared-below", sharedBelow}
 	ctx := r.ctx
 	r.start()
 	defer func() { r.kill() }()
@@ -183,7 +190,7 @@ func TestT1_ARealServersBucketUnderAudit(t *testing.T) {
 			t.Fatalf("%q", a.faults)
 		}
 		before = a.faults
-		return len(a.faults)+len(a.loose) == 0
+		return len(a.faults)+len(a.loose)+a.deleted == 0
 	})
 	// Bytes, not objects: how many of those there are hangs on what was merged.
 	incarnations, missing := make(map[string]bool), kept
@@ -191,6 +198,12 @@ func TestT1_ARealServersBucketUnderAudit(t *testing.T) {
 		if k, err := ParseSegmentKey(key); err == nil {
 			incarnations[fmt.Sprint(k.Shard)] = true
 			missing -= len(object)
+		}
+		if k, err := pack.ParseKey(key); err == nil && k.Kind.IsPack() {
+			for _, e := range pack.Inspect(k, object).Entries {
+				incarnations[fmt.Sprint(e.Shard)] = true
+				missing -= int(e.RecordBytes())
+			}
 		}
 	}
 	if len(incarnations) != len(streams) || missing > 0 {

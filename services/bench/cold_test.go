@@ -37,7 +37,7 @@ func coldScan(b *testing.B, served bool, atOnce int, length int64, args []string
 		b.Fatal(err)
 	}
 	dir, env := b.TempDir(), []string{"AWS_ACCESS_KEY_ID=benchmark", "AWS_SECRET_ACCESS_KEY=benchmark"}
-	args = append(args, "--objects", "s3://"+name+"?endpoint="+store.Endpoint()+"&region="+minio.Region, "--segment-size", "64MiB", "--cache-memory", "64MiB", "--cache-disk", "0")
+	args = append(args, "--objects", "s3://"+name+"?endpoint="+store.Endpoint()+"&region="+minio.Region, "--segment-size", "64MiB", "--cache-memory", "64MiB", "--cache-disk", "0", "--shared-below", "0")
 	p := startServer(b, dir, env, args...)
 	produce(b, p.client(b), "bench/cold", total/size, size, sdk.ProducerOptions{})
 	last := p.client(b).Producer("bench/cold", sdk.ProducerOptions{Ack: sdk.AckArchive})

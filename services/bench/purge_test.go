@@ -13,11 +13,12 @@ import (
 
 // purge: how many archived streams one broker deletes and purges a second, when every request
 // to the store takes 30 ms more. The time runs from the first delete until the last purge is finished.
+// Each stream has its own segment and manifest, as a large one does.
 func BenchmarkPurge(b *testing.B) {
 	const streams, clients, patience = 1000, 32, 10 * time.Minute
 	for b.Loop() {
 		o := newObjects(b)
-		p := startServer(b, b.TempDir(), o.Env(), "--objects", o.url, "--snapshot-every", "0")
+		p := startServer(b, b.TempDir(), o.Env(), "--objects", o.url, "--snapshot-every", "0", "--shared-below", "0")
 		c := p.client(b)
 		each := func(f func(stream string) error) {
 			var calls errgroup.Group
