@@ -97,11 +97,16 @@ func SliceHeader(shard meta.ShardID, head entry.Header, mark *entry.MarkPayload,
 // omit trimmed batches, and may be nil if no other batch is left. If a readable record is missing,
 // the error is a [meta.ErrCorrupt]. The slice aliases the mark's row and state.
 func NewSlice(shard meta.ShardID, head entry.Header, mark *entry.MarkPayload, vector meta.Vector, entries iter.Seq2[entry.Entry, error]) (*pack.Slice, error) {
+	return NewSliceIn(nil, shard, head, mark, vector, entries)
+}
+
+// NewSliceIn is [NewSlice] with the memory of [pack.NewSliceIn].
+func NewSliceIn(room []byte, shard meta.ShardID, head entry.Header, mark *entry.MarkPayload, vector meta.Vector, entries iter.Seq2[entry.Entry, error]) (*pack.Slice, error) {
 	h, err := SliceHeader(shard, head, mark, vector)
 	if err != nil {
 		return nil, err
 	}
-	s, err := pack.NewSlice(h, entries, mark.State)
+	s, err := pack.NewSliceIn(room, h, entries, mark.State)
 	if err == nil && (s.FirstOffset < h.FirstOffset || s.FirstOffset > max(h.FirstOffset, h.StartOffset)) {
 		return nil, meta.Errorf(meta.ErrCorrupt, "mark at LSN %d of %s archives from offset %d, but its batches begin at %d", h.Mark, shard, h.FirstOffset, s.FirstOffset)
 	}

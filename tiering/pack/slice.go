@@ -24,7 +24,12 @@ type Slice struct {
 // NewSlice sets FirstOffset, FirstTime and LastTime, and FirstMark if that is 0. The batches are
 // copied, but the state and the row are not.
 func NewSlice(h Header, entries iter.Seq2[entry.Entry, error], state []byte) (*Slice, error) {
-	s := &Slice{Entry: Entry{Header: h}}
+	return NewSliceIn(nil, h, entries, state)
+}
+
+// NewSliceIn is [NewSlice], but copies the batches into room if they fit its capacity.
+func NewSliceIn(room []byte, h Header, entries iter.Seq2[entry.Entry, error], state []byte) (*Slice, error) {
+	s := &Slice{Entry: Entry{Header: h}, Records: room[:0]}
 	s.FirstOffset, s.FirstTime, s.LastTime = h.NextOffset, 0, 0
 	if s.FirstMark == 0 {
 		s.FirstMark = s.Mark

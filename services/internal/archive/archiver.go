@@ -21,15 +21,15 @@ type Archiver struct {
 	pool      uploadPool
 	packer    packer
 	shared    sharedSchedule
+	stale     staleSettings
 	uploaders uploaders
 	gate      Gate
 	losses    Losses
 	future    sync.Map // *Tracker to futureStamps; few shards have any, so they are not in the tracker
 
-	wake      chan struct{}        // wakes the scheduler
-	merges    chan *Tracker        // shards that wait for the merger
-	stale     chan meta.StreamName // streams whose settings are to be read again
-	claimedAt atomic.Int64         // wall time of the last successful check of the claim, in ns; 0 if none
+	wake      chan struct{} // wakes the scheduler
+	merges    chan *Tracker // shards that wait for the merger
+	claimedAt atomic.Int64  // wall time of the last successful check of the claim, in ns; 0 if none
 
 	compactions compactQueue
 }
@@ -39,10 +39,10 @@ func New(opts Options) *Archiver {
 	a := &Archiver{
 		opts: opts, clock: monotonic{time.Now()}, metrics: newMetrics(opts.Metrics),
 		wake: make(chan struct{}, 1), merges: make(chan *Tracker, maxQueuedMerges),
-		stale: make(chan meta.StreamName, maxSettingsReads),
 	}
 	a.pool.init(opts.Group, opts.Concurrency)
 	a.packer.init(a)
+	a.stale.ready = make(chan struct{}, 1)
 	a.gate.a, a.gate.probeUp = a, make(chan struct{}, 1)
 	a.losses.a, a.losses.byShard = a, map[meta.ShardID]loss{}
 	a.compactions.ready = make(chan struct{}, 1)
@@ -112,19 +112,6 @@ func (a *Archiver) readStream(ctx context.Context, name meta.StreamName) (catalo
 	ctx, cancel := context.WithTimeout(ctx, settingsTimeout)
 	defer cancel()
 	return a.opts.Host.ReadStream(ctx, name)
-}
-
-// refreshSettings reads the settings that the scheduler has found to be old. The scheduler does not
-// wait for that, so an outage of the catalog does not delay it.
-func (a *Archiver) refreshSettings(ctx context.Context) error {
-	for {
-		select {
-		case name := <-a.stale:
-			_, _, _ = a.readStream(ctx, name) // The previous settings stay in effect.
-		case <-ctx.Done():
-			return nil
-		}
-	}
 }
 
 // uploaders counts the rounds, merges and compactions that run for each shard.

@@ -58,7 +58,7 @@ type openPack struct {
 // packMember is a slice on its way to the bucket.
 type packMember struct {
 	t       *Tracker
-	slice   *pack.Slice // The packer sets it to nil when it is done with it.
+	slice   *pack.Slice // The packer takes it over, and gives its records' memory to the pool.
 	awaited bool        // a client waits for it
 	parked  bool        // its round has no task of its own meanwhile
 	done    func(error) // It is called once, and must not block.
@@ -217,7 +217,7 @@ func (p *packer) flushIfDue() time.Duration {
 func (p *packer) flushLocked(now moment) {
 	u := &packUpload{p: p, members: p.open.members}
 	p.open, p.flushedAt = openPack{}, now
-	u.task = p.a.newTask(lanePack, u.run, func() {})
+	u.task = p.a.newTask(lanePack, u.run)
 	u.task.overdue = u.overdue
 	p.a.pool.submit(u.task)
 }
@@ -256,7 +256,6 @@ func (u *packUpload) run(ctx context.Context) {
 		if s := m.t.snapshot(); !s.has(flagEnded) { // The stream may have been deleted.
 			content = append(content, m.slice)
 		}
-		m.slice = nil
 	}
 	var err error
 	if len(content) > 0 {
@@ -271,6 +270,8 @@ func (u *packUpload) run(ctx context.Context) {
 		err = &packError{err}
 	}
 	for _, m := range u.members {
+		a.opts.Buffers.Put(m.slice.Records)
+		m.slice = nil
 		m.done(err)
 	}
 }

@@ -65,13 +65,10 @@ func (t *Tracker) submitRound(r *round, now moment, tail int64) bool {
 }
 
 // newTask returns a task whose stalls and end the gate hears of.
-func (a *Archiver) newTask(lane laneID, run func(context.Context), stalled func()) *uploadTask {
+func (a *Archiver) newTask(lane laneID, run func(context.Context)) *uploadTask {
 	task := &uploadTask{lane: lane, rank: a.clock.now(), run: run, index: -1}
 	task.yielded = func() {
 		task.yieldedAt.Store(int64(a.clock.now()))
-		if task.stalled.Load() {
-			stalled()
-		}
 		a.gate.reconsider()
 	}
 	return task
@@ -79,8 +76,11 @@ func (a *Archiver) newTask(lane laneID, run func(context.Context), stalled func(
 
 // newTask returns the task for the round, or for its next part.
 func (r *round) newTask(lane laneID, run func(context.Context)) *uploadTask {
-	task := r.a.newTask(lane, run, r.stalled)
-	task.overdue = func(idle time.Duration) { r.t.roundOverdue(task, idle) }
+	task := r.a.newTask(lane, run)
+	task.overdue = func(idle time.Duration) {
+		r.t.roundOverdue(task, idle)
+		r.dismiss()
+	}
 	r.task = task
 	return task
 }

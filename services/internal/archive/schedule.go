@@ -17,10 +17,6 @@ const (
 	minPressed, maxPressed = 2, 512
 	// routineDelay is how long urgent rounds may overtake a round that nothing waits for.
 	routineDelay = 30 * time.Second
-	// settingsAge is how long a stream's settings are used before they are read again, and
-	// maxSettingsReads is how many streams may wait for that.
-	settingsAge      = time.Minute
-	maxSettingsReads = 16
 	// A pass that takes long is followed by a pause of passPause times its length, up to
 	// maxPassPause. Otherwise thousands of busy shards would keep the scheduler running.
 	passPause, maxPassPause = 8, 20 * time.Millisecond
@@ -62,7 +58,8 @@ func (s scheduler) pass() {
 	followersFull := a.opts.Host.FollowersFull() // The shards led here fill their logs.
 	short := pressed || followersFull || a.gate.usage() == logCritical
 	s.admitWaiting()
-	candidates, largest := slices.Concat(s.relieve(st.Live, short), a.shared.takeDue(a.clock.now()), a.work.next()), 0
+	now := a.clock.now()
+	candidates, largest := slices.Concat(s.relieve(st.Live, short), a.shared.takeDue(now), a.work.next()), 0
 	if short {
 		tails := s.byTail()
 		candidates, largest = append(tails, candidates...), len(tails)
@@ -72,9 +69,7 @@ func (s scheduler) pass() {
 	excess := st.Live - st.Limit/4 // Copying forward cannot deal with this part.
 	minEarly := int64(0)           // Smaller tails are not sealed early.
 	for i, t := range candidates {
-		if len(a.stale) < cap(a.stale) && t.settingsDue() {
-			a.stale <- t.shard.ID().Stream
-		}
+		t.queueIfStale(now)
 		early := i < largest && (booked < minPressed || booked < maxPressed && excess > 0)
 		tail, due, failing := s.book(t, early, minEarly)
 		switch {
@@ -171,17 +166,4 @@ func (c *candidate) due() bool {
 	// There is nothing to seal while all new entries are still on their way to the disk.
 	sealable := r.Commit >= r.ArchivedEnd && (r.Committed > r.Archived || r.Last == r.Commit)
 	return (sealable || !r.Serving) && c.tailDue(&r.View)
-}
-
-// settingsDue reports whether the shard has something to archive and its stream's settings
-// should be read again. It counts them as read, so that a failure is not retried at once.
-func (t *Tracker) settingsDue() bool {
-	now := t.a.clock.now()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.read == 0 || t.dirty == 0 || t.read.age(now) < settingsAge {
-		return false
-	}
-	t.read = now
-	return true
 }

@@ -3,7 +3,6 @@ package archive
 import (
 	"context"
 	"errors"
-	"iter"
 	"sync/atomic"
 	"time"
 
@@ -45,9 +44,9 @@ type sliceState struct {
 	held      atomic.Pointer[pack.Slice] // while its mark is being committed
 }
 
-// stalled takes the admission from a round that waits for a quorum or for space in the log, so that
+// dismiss takes the admission from a round that has long waited for a quorum or for space in the log, so that
 // it does not hold up the others. A mark that waits for a full follower still counts.
-func (r *round) stalled() {
+func (r *round) dismiss() {
 	if r.shared {
 		r.dismissed.Store(true)
 		r.held.Store(nil)
@@ -64,6 +63,10 @@ func (r *round) archiveSlice(ctx context.Context) error {
 	seal, vector, ok := r.shard.Seal()
 	if !ok {
 		return nil
+	}
+	// The followers may have committed entries that do not count towards the tail here yet.
+	if err := r.shard.AwaitLogged(ctx, seal.End-1); err != nil {
+		return err
 	}
 	if !known || !r.a.shares(&st, r.a.opts.Log.Tail(st.Number).Bytes) || r.shard.Replica().Corruption != nil {
 		return errOwnSegment
@@ -82,9 +85,6 @@ func (r *round) archiveSlice(ctx context.Context) error {
 		if trimsSegment(parent, seal.StartOffset) {
 			return errOwnSegment
 		}
-	}
-	if err := r.shard.AwaitLogged(ctx, seal.End-1); err != nil {
-		return err
 	}
 	if r.mayPark && r.dismissed.Load() {
 		return errDeferred
@@ -144,11 +144,12 @@ func (r *round) appendSliceMark(ctx context.Context, mark *entry.MarkPayload, ep
 
 // readSlice makes the slice of a mark from the log.
 func (r *round) readSlice(ctx context.Context, head entry.Header, mark *entry.MarkPayload, vector meta.Vector) (*pack.Slice, error) {
-	var entries iter.Seq2[entry.Entry, error]
-	if mark.Slice.NextOffset > max(mark.Slice.FirstOffset, mark.StartOffset) {
-		entries = r.t.log().entries(ctx, mark.Start, mark.End)
+	if mark.Slice.NextOffset <= max(mark.Slice.FirstOffset, mark.StartOffset) {
+		return tiering.NewSlice(r.id, head, mark, vector, nil)
 	}
-	return tiering.NewSlice(r.id, head, mark, vector, entries)
+	// The tail includes the range. It is much larger only if the mark has long been unconfirmed.
+	room := r.a.opts.Buffers.Get(int(min(r.a.opts.Log.Tail(r.shard.Status().Number).Bytes, packBytes/2)))
+	return tiering.NewSliceIn(room, r.id, head, mark, vector, r.t.log().entries(ctx, mark.Start, mark.End))
 }
 
 // settleSlice stores and confirms the slice of a committed mark.

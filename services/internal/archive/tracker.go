@@ -50,6 +50,7 @@ const (
 	flagExpire                      // the next round should apply retention and plan compaction
 	flagEarly                       // the log needs the space of the shard's small tail
 	flagOwesSlice                   // the log had no space for the slice that repeats a trim
+	flagStale                       // the tracker is queued to have its stream's settings read
 	flagListed                      // the tracker is among the work list's active ones
 	flagChanged                     // the tracker is among the work list's changed ones
 )

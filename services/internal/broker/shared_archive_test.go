@@ -36,6 +36,13 @@ func slicing(o servicetest.Options) servicetest.Options {
 	return o
 }
 
+// startSlicing starts a node with packs. Its compactor has found none, and so waits for a whole interval.
+func startSlicing(t *testing.T, o servicetest.Options) *servicetest.Node {
+	n := servicetest.Start(t, slicing(o))
+	synctest.Wait()
+	return n
+}
+
 // leaderPackPut matches the upload of a leader's pack.
 func leaderPackPut(c fault.Call) bool {
 	key, err := pack.ParseKey(c.Key)
@@ -111,7 +118,7 @@ func newestInBucket(t *testing.T, n *servicetest.Node, id meta.ShardID) *tiering
 // Rows: S4
 func TestSlowStreamsShareOnePackPerSegmentAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, slicing(servicetest.Options{}))
+		n := startSlicing(t, servicetest.Options{})
 		ids := manyStreams(n, 200, catalog.StreamConfig{})
 		n.Archive(n.Create("users/first"), "This upload publishes the root.")
 		time.Sleep(sliceAge + 2*time.Second)
@@ -170,7 +177,7 @@ func TestSomeTailsKeepTheirOwnSegments(t *testing.T) {
 
 func TestAppendsThatWaitForTheBucketShareTenPacksASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, slicing(servicetest.Options{}))
+		n := startSlicing(t, servicetest.Options{})
 		ids := manyStreams(n, 20, catalog.StreamConfig{})
 		n.Archive(ids[0], "This upload publishes the root.")
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Times: -1, Delay: 30 * time.Millisecond})
@@ -214,7 +221,7 @@ func (k *unreachableKV) Get(ctx context.Context, key string) (catalog.KeyValue, 
 func TestS4_SlicesNeedNoReadOfCatalogOrBucket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		kv := &unreachableKV{KV: memkv.New(memkv.Options{})}
-		n := servicetest.Start(t, slicing(servicetest.Options{World: servicetest.World{KV: kv}}))
+		n := startSlicing(t, servicetest.Options{World: servicetest.World{KV: kv}})
 		ids := manyStreams(n, 20, catalog.StreamConfig{SegmentAge: 2 * time.Minute})
 		for _, id := range ids[:10] {
 			n.Archive(id, "before the restart")
@@ -236,6 +243,27 @@ func TestS4_SlicesNeedNoReadOfCatalogOrBucket(t *testing.T) {
 			if got := newestInBucket(t, n, id).Row; err != nil || !slices.Equal(got, catalog.EncodeStream(row)) {
 				t.Errorf("the slice has the row %s, want %s (%v)", got, catalog.EncodeStream(row), err)
 			}
+		}
+	})
+}
+
+// Settings that were changed through another broker reach every shard with a backlog, not only the
+// first ones that the scheduler examines.
+func TestChangedSettingsReachTheSlicesOfAllStreams(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startSlicing(t, servicetest.Options{})
+		ids := manyStreams(n, 100, catalog.StreamConfig{SegmentAge: time.Hour})
+		changed := catalog.StreamConfig{SegmentAge: 65 * time.Second}
+		for _, id := range ids {
+			n.Append(id, "0")
+			if _, err := n.Catalog.UpdateStream(t.Context(), id.Stream, changed, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(changed.SegmentAge + time.Second)
+		wantArchived(t, n, ids...)
+		if row, err := catalog.DecodeStream(newestInBucket(t, n, ids[99]).Row); err != nil || row.Config != changed {
+			t.Errorf("the slice has the settings %+v (%v), want %+v", row.Config, err, changed)
 		}
 	})
 }
@@ -357,7 +385,7 @@ func TestLeadershipChangesForSomeShardsOfAPack(t *testing.T) {
 func TestRefusedPacksAreReportedAndRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log journal
-		n := servicetest.Start(t, slicing(servicetest.Options{Logger: log.logger()}))
+		n := startSlicing(t, servicetest.Options{Logger: log.logger()})
 		ids := manyStreams(n, 5, catalog.StreamConfig{})
 		allow := n.Faults.Inject(fault.Fault{Match: leaderPackPut, Times: -1})
 		for _, id := range ids {
@@ -411,6 +439,7 @@ func TestS14_AShardWithoutAQuorumDelaysNoOther(t *testing.T) {
 		if entries, err := n.Store.Slices(t.Context(), stuck); err != nil || len(entries) > 0 {
 			t.Errorf("the uncommitted mark has %d slices (%v), want none", len(entries), err)
 		}
+		time.Sleep(sliceAge) // The waiting round loses its admission and its slice.
 		follower.Restart(nil)
 		time.Sleep(time.Minute)
 		wantArchived(t, c.Leader(stuck), stuck)
@@ -422,7 +451,7 @@ func TestS14_AShardWithoutAQuorumDelaysNoOther(t *testing.T) {
 // Rows: S14
 func TestS14_AnUnreadableShardIsLeftOutOfThePack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, slicing(servicetest.Options{}))
+		n := startSlicing(t, servicetest.Options{})
 		sound, corrupt := n.Create("logs/sound"), n.Create("logs/corrupt")
 		n.Append(sound, "0")
 		numbered(n.Append, corrupt)
@@ -438,7 +467,7 @@ func TestS14_AnUnreadableShardIsLeftOutOfThePack(t *testing.T) {
 func TestSmallTailsAreArchivedBeforeTheyFillTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const budget = 16 << 20
-		n := servicetest.Start(t, slicing(servicetest.Options{Budget: budget, SharedBelow: 8 << 20, Defaults: catalog.StreamConfig{SegmentAge: time.Hour}}))
+		n := startSlicing(t, servicetest.Options{Budget: budget, SharedBelow: 8 << 20, Defaults: catalog.StreamConfig{SegmentAge: time.Hour}})
 		ids := manyStreams(n, 50, catalog.StreamConfig{})
 		value, rounds := strings.Repeat("x", 8<<10), budget*3/2/(8<<10)/50
 		var most int64

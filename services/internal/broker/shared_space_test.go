@@ -98,7 +98,7 @@ func TestS3_MarksLeaveSpaceForConfirmations(t *testing.T) {
 func TestNewProducersAndGroupsAreRefusedWhileStatesFillTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const budget, producers = 2 << 20, 500
-		n := servicetest.Start(t, slicing(servicetest.Options{Budget: budget, FileSize: 256 << 10, SharedBelow: 8 << 20}))
+		n := startSlicing(t, servicetest.Options{Budget: budget, FileSize: 256 << 10, SharedBelow: 8 << 20})
 		var ids []meta.ShardID
 		var refused error
 		for states := 0; refused == nil; states += viewOf(t, n, ids[len(ids)-1]).StateBytes {

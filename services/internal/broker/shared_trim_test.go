@@ -51,7 +51,7 @@ func wantTrimCarried(t *testing.T, n *servicetest.Node, id meta.ShardID, start m
 // The broker stops between the manifest of a large tail and the slice that repeats its trim.
 func TestATrimOfPackedRecordsReachesASlice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, slicing(servicetest.Options{}))
+		n := startSlicing(t, servicetest.Options{})
 		id, large := n.Create("logs/app"), strings.Repeat("x", sliceLimit)
 		n.Archive(id, "0")
 		allow := n.Faults.Inject(fault.Fault{Match: leaderPackPut, Times: -1})
@@ -86,7 +86,7 @@ func TestAShardAlternatesBetweenSegmentsAndSlices(t *testing.T) {
 
 func alternate(t *testing.T, r *rand.Rand) {
 	const limit = 4 << 10
-	n := servicetest.Start(t, slicing(servicetest.Options{SharedBelow: limit, Sleep: time.Minute, Purge: 5 * time.Second}))
+	n := startSlicing(t, servicetest.Options{SharedBelow: limit, Sleep: time.Minute, Purge: 5 * time.Second})
 	id := n.Create("logs/app")
 	values, start := []string{"first"}, meta.Offset(0)
 	n.Archive(id, values[0])
@@ -153,7 +153,7 @@ func alternate(t *testing.T, r *rand.Rand) {
 func TestRetentionTrimsSlicesWithoutUploadsOfItsOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const age = time.Minute
-		n := servicetest.Start(t, slicing(servicetest.Options{Defaults: catalog.StreamConfig{SegmentAge: age}}))
+		n := startSlicing(t, servicetest.Options{Defaults: catalog.StreamConfig{SegmentAge: age}})
 		ids := manyStreams(n, 20, catalog.StreamConfig{RetentionAge: 2 * age})
 		requests := logRequests(n)
 		for _, id := range ids { // Each stream's record expires in another second.
@@ -178,7 +178,7 @@ func TestRetentionTrimsSlicesWithoutUploadsOfItsOwn(t *testing.T) {
 
 func TestRetentionWakesAShardThatHibernatesInAPack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, slicing(servicetest.Options{Sleep: time.Minute, Purge: 10 * time.Second}))
+		n := startSlicing(t, servicetest.Options{Sleep: time.Minute, Purge: 10 * time.Second})
 		id := n.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 5 * time.Minute})
 		n.Append(id, "old")
 		time.Sleep(4 * time.Minute)
