@@ -52,9 +52,10 @@ const (
 
 // Compactor is one broker's part in the compaction of packs. It is safe for concurrent use.
 type Compactor struct {
-	opts    Options
-	report  *reporter
-	backlog *backlog
+	opts     Options
+	report   *reporter
+	backlog  *backlog
+	hadPacks bool // the generation had its level marker when the broker started
 
 	wanted chan struct{} // a round has been requested
 	look   chan struct{} // the schedule may have changed
@@ -78,6 +79,7 @@ type memory struct {
 // New returns a compactor. It does nothing until [Compactor.Run] is called.
 func New(opts Options) *Compactor {
 	c := &Compactor{opts: opts, wanted: make(chan struct{}, 1), look: make(chan struct{}, 1), turn: make(chan struct{}, 1)}
+	c.hadPacks = opts.Store.HasPacks()
 	c.report = newReporter(opts)
 	c.backlog = newBacklog(opts, c.report)
 	return c
@@ -90,6 +92,9 @@ func (c *Compactor) Run(ctx context.Context) error {
 	loops.Go(func() { c.backlog.run(ctx) })
 	loops.Go(func() { c.watch(ctx) })
 	s := schedule{interval: c.opts.Interval}
+	if !c.hadPacks { // Otherwise the last process may have left a purge, so a round is due at once.
+		s.succeeded(time.Now())
+	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
