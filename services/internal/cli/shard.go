@@ -87,7 +87,12 @@ func describeShard(w io.Writer, p palette, s sdk.Shard, d *varvev1.DescribeShard
 	if a := d.GetArchive(); a != nil {
 		printLine(w, "bucket\t%s", describeRecords(a.GetStartOffset(), a.GetNextOffset()))
 		printLine(w, "\tsegments %d, size %s, archived below LSN %d", a.GetSegments(), unit.RoundSize(a.GetBytes()), a.GetEndLsn())
-		printLine(w, "\tmanifest %s", a.GetManifest())
+		if n := a.GetPackedRecords(); n > 0 {
+			printLine(w, "\t%s in packs", unit.Count(n, "record"))
+		}
+		if key := a.GetManifest(); key != "" {
+			printLine(w, "\tmanifest %s", key)
+		}
 	}
 }
 

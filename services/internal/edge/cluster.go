@@ -5,6 +5,7 @@ import (
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/tiering"
 )
 
 // clusterService serves ClusterService.
@@ -36,8 +37,14 @@ func (s *clusterService) DescribeShard(ctx context.Context, r *varvev1.DescribeS
 	if m := d.Archive; m != nil {
 		segments, bytes := m.Count()
 		out.Archive = &varvev1.ShardArchive{
-			Manifest: m.Key(), EndLsn: uint64(m.ArchivedEnd), StartOffset: uint64(m.StartOffset), NextOffset: uint64(m.NextOffset),
+			EndLsn: uint64(m.ArchivedEnd), StartOffset: uint64(m.StartOffset), NextOffset: uint64(m.NextOffset),
 			Segments: segments, Bytes: bytes,
+		}
+		if stored := m.StoredID(); stored != (tiering.ManifestID{}) {
+			out.Archive.Manifest = tiering.ManifestKey(m.Shard, stored)
+		}
+		for _, r := range m.Packed {
+			out.Archive.PackedRecords += uint64(max(r.Next, m.StartOffset) - max(r.First, m.StartOffset))
 		}
 	}
 	return out, nil

@@ -1360,7 +1360,8 @@ func (x *ShardCopy) GetLastEpoch() uint64 {
 // What the bucket holds of a shard.
 type ShardArchive struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Key of the manifest, below the cluster's prefix.
+	// Key of the newest manifest, below the cluster's prefix. It is empty if the shard has only been
+	// archived in packs.
 	Manifest string `protobuf:"bytes,1,opt,name=manifest,proto3" json:"manifest,omitempty"`
 	// All below this LSN is archived.
 	EndLsn uint64 `protobuf:"varint,2,opt,name=end_lsn,json=endLsn,proto3" json:"end_lsn,omitempty"`
@@ -1371,7 +1372,9 @@ type ShardArchive struct {
 	// Segments named.
 	Segments uint64 `protobuf:"varint,5,opt,name=segments,proto3" json:"segments,omitempty"`
 	// Their bytes.
-	Bytes         uint64 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Bytes uint64 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// The readable records that are in packs, which shards share, and not in those segments.
+	PackedRecords uint64 `protobuf:"varint,7,opt,name=packed_records,json=packedRecords,proto3" json:"packed_records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1444,6 +1447,13 @@ func (x *ShardArchive) GetSegments() uint64 {
 func (x *ShardArchive) GetBytes() uint64 {
 	if x != nil {
 		return x.Bytes
+	}
+	return 0
+}
+
+func (x *ShardArchive) GetPackedRecords() uint64 {
+	if x != nil {
+		return x.PackedRecords
 	}
 	return 0
 }
@@ -3279,7 +3289,7 @@ const file_varve_v1_cluster_proto_rawDesc = "" +
 	"\x05alarm\x18\r \x01(\tR\x05alarm\x12\x18\n" +
 	"\alineage\x18\x0e \x01(\x04R\alineage\x12\x1d\n" +
 	"\n" +
-	"last_epoch\x18\x0f \x01(\x04R\tlastEpoch\"\xb9\x01\n" +
+	"last_epoch\x18\x0f \x01(\x04R\tlastEpoch\"\xe0\x01\n" +
 	"\fShardArchive\x12\x1a\n" +
 	"\bmanifest\x18\x01 \x01(\tR\bmanifest\x12\x17\n" +
 	"\aend_lsn\x18\x02 \x01(\x04R\x06endLsn\x12!\n" +
@@ -3287,7 +3297,8 @@ const file_varve_v1_cluster_proto_rawDesc = "" +
 	"\vnext_offset\x18\x04 \x01(\x04R\n" +
 	"nextOffset\x12\x1a\n" +
 	"\bsegments\x18\x05 \x01(\x04R\bsegments\x12\x14\n" +
-	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\"\x91\x01\n" +
+	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\x12%\n" +
+	"\x0epacked_records\x18\a \x01(\x04R\rpackedRecords\"\x91\x01\n" +
 	"\x10MoveShardRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
