@@ -119,6 +119,7 @@ func (s *Stage) start(ctx context.Context) error {
 		Args: []string{
 			"server", "--config", config, "--data", s.data(), "--listen", s.address, "--objects", s.store.URL(bucket, prefix),
 			"--wal-budget", fmt.Sprint(s.budget), "--segment-size", fmt.Sprint(s.budget / 16),
+			"--shared-below", "0", // The checks read manifests and segments without the server's code.
 		},
 		Env:     s.credentials(),
 		Address: s.address,

@@ -17,7 +17,9 @@ import (
 const (
 	stream = "tour/log"
 	first  = "first\nsecond\nthird\n"
-	second = "live 1\nlive 2\n"
+	second = "live 1\n" + lastRecord + "\n"
+
+	lastRecord = "live 2"
 )
 
 func (t *Tour) steps(ctx context.Context) error {
@@ -71,11 +73,11 @@ func (t *Tour) tail(ctx context.Context) error {
 
 // tier waits until the records are in an object.
 func (t *Tour) tier(ctx context.Context) error {
-	say("Older records are archived in object storage: a directory here, a bucket in production.")
+	say("Older records are archived in object storage: a directory here, a bucket in production. Small streams share objects, called packs.")
 	objects := filepath.Join(t.data, "objects")
-	fmt.Printf("$ find %s -name '*.seg'\n", objects)
+	fmt.Printf("$ grep -rl --include '*.pack' '%s' %s\n", lastRecord, objects)
 	for begin := time.Now(); time.Since(begin) < 2*time.Minute; {
-		if found := segments(objects); len(found) > 0 {
+		if found := packs(objects); len(found) > 0 {
 			fmt.Print(indent(strings.Join(found, "\n")))
 			return nil
 		}
@@ -88,12 +90,14 @@ func (t *Tour) tier(ctx context.Context) error {
 	return fmt.Errorf("no record was archived within two minutes: see %s", t.log())
 }
 
-// segments lists the sealed objects of the tour's stream.
-func segments(objects string) []string {
+// packs lists the packs that hold the tour's last record.
+func packs(objects string) []string {
 	var found []string
 	_ = filepath.WalkDir(objects, func(path string, d fs.DirEntry, err error) error {
-		if err == nil && strings.HasSuffix(path, ".seg") && strings.Contains(path, "/"+stream+"/") {
-			found = append(found, path)
+		if err == nil && strings.HasSuffix(path, ".pack") {
+			if data, err := os.ReadFile(path); err == nil && bytes.Contains(data, []byte(lastRecord)) {
+				found = append(found, path)
+			}
 		}
 		return nil // what went away meanwhile is not there
 	})

@@ -8,8 +8,13 @@ import (
 )
 
 func TestRepairOfAStreamOfSeveralShards(t *testing.T) {
+	t.Run("segments", func(t *testing.T) { repairAfterRemoving(t, "0", "streams/logs", "manifests/logs") })
+	t.Run("packs", func(t *testing.T) { repairAfterRemoving(t, "8MiB", "packs/*/*/*.pack") })
+}
+
+func repairAfterRemoving(t *testing.T, sharedBelow string, patterns ...string) {
 	data := t.TempDir()
-	s := dev(t, "--data", data)
+	s := dev(t, "--data", data, "--shared-below", sharedBelow)
 	good(t, s.address, "", "stream", "create", "logs/app", "--shards", "2")
 	appendToBoth := func() {
 		for _, key := range []string{"a", "b", "c", "d", "e", "f"} {
@@ -19,12 +24,14 @@ func TestRepairOfAStreamOfSeveralShards(t *testing.T) {
 	appendToBoth()
 	has(t, good(t, s.address, "", "stream", "repair", "logs/app"), "shard 0: nothing is missing", "shard 1: nothing is missing")
 	s.stop()
-	for _, folder := range []string{"streams", "manifests"} {
-		if err := os.RemoveAll(filepath.Join(data, "objects", folder, "logs")); err != nil {
-			t.Fatal(err)
+	for _, pattern := range patterns {
+		paths, err := filepath.Glob(filepath.Join(data, "objects", pattern))
+		noErrors(t, err)
+		for _, path := range paths {
+			noErrors(t, os.RemoveAll(path))
 		}
 	}
-	s = dev(t, "--data", data)
+	s = dev(t, "--data", data, "--shared-below", sharedBelow)
 	refuses(t, s.address, "varve stream repair logs/app", "read", "logs/app")
 	refuses(t, s.address, "unarchivable", "cluster", "status", "--check")
 	has(t, good(t, s.address, "", "stream", "repair", "logs/app"), "shard 0: would give up", "shard 1: would give up", "add --yes")

@@ -190,7 +190,7 @@ func TestConfigurationMistakes(t *testing.T) {
 // nothing.
 func TestInspect(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
-	s := dev(t, "--data", data)
+	s := dev(t, "--data", data, "--shared-below", "0")
 	good(t, s.address, strings.Repeat("some text\n", 1000), "append", "a/b", "--ack", "archive")
 	s.stop()
 	for _, args := range [][]string{{"wal", "inspect", data}, {"wal", "inspect", data, "--summary"}, {"wal", "inspect", data, "--json"}} {

@@ -162,8 +162,8 @@ func TestUnusualPathsInEveryCommand(t *testing.T) {
 	for _, name := range []string{"wal", "checkpoints", "catalog", "objects"} {
 		noErrors(t, os.Symlink("../"+name, filepath.Join(data, name)))
 	}
-	for _, want := range []string{"x\n", "x\nx\n"} {
-		s := dev(t, "--data", data+"/")
+	for i, want := range []string{"x\n", "x\nx\n"} { // One record goes into a segment, and one into a pack.
+		s := dev(t, "--data", data+"/", "--shared-below", []string{"0", "8MiB"}[i])
 		good(t, s.address, "x\n", "append", "a/b", "--ack", "archive")
 		wantRecords(t, s, "a/b", want)
 		s.stop()

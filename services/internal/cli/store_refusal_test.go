@@ -57,13 +57,19 @@ func refusingStore(t *testing.T) (endpoint string, rule *atomic.Pointer[storeRef
 }
 
 func TestStoreRefusalsEndCommandsWithAdvice(t *testing.T) {
+	t.Run("segments", func(t *testing.T) { meetStoreRefusals(t, "0", "/streams/", "/manifests/") })
+	t.Run("packs", func(t *testing.T) { meetStoreRefusals(t, "8MiB", "/packs/", "/roots/") })
+}
+
+// meetStoreRefusals takes the folders of the objects that hold records, and of those that list them.
+func meetStoreRefusals(t *testing.T, sharedBelow, records, lists string) {
 	endpoint, rule := refusingStore(t)
 	objects, dir := "s3://varve/p?endpoint="+endpoint, t.TempDir()
 	listen, err := loopback.Hold()
 	if err != nil {
 		t.Fatal(err)
 	}
-	serve := []string{"server", "--listen", listen, "--data", filepath.Join(dir, "data"), "--objects", objects, "--auto-create", "--wal-budget", "64MiB"}
+	serve := []string{"server", "--listen", listen, "--data", filepath.Join(dir, "data"), "--objects", objects, "--auto-create", "--wal-budget", "64MiB", "--shared-below", sharedBelow}
 	restore := []string{"restore", "--from", objects, "--data", filepath.Join(dir, "restored")}
 	fsck, read := []string{"fsck", "--from", objects}, []string{"read", "logs/app", "--server", listen, "--from", "start"}
 	fails := func(refusal storeRefusal, advice string, args []string) {
@@ -85,16 +91,16 @@ func TestStoreRefusalsEndCommandsWithAdvice(t *testing.T) {
 	good(t, listen, "one\n", "append", "logs/app", "--ack", "archive")
 	s.stop()
 
-	archived := storeRefusal{"GET", "/streams/", 403, "InvalidObjectState"}
+	archived := storeRefusal{"GET", records, 403, "InvalidObjectState"}
 	fails(archived, "restore the object", fsck)
 	fails(storeRefusal{"", "", 403, "AccessDenied"}, "check the credentials", fsck)
-	fails(storeRefusal{"GET", "/manifests/", 403, "InvalidObjectState"}, "restore the object", restore)
+	fails(storeRefusal{"GET", lists, 403, "InvalidObjectState"}, "restore the object", restore)
 	good(t, "", "", restore...)
 
 	// A restored stream is in the bucket alone.
 	serve[4] = restore[4]
 	begin(t, "", nil, serve...).says("msg=serving ")
-	fails(storeRefusal{"GET", "/manifests/", 403, "InvalidObjectState"}, "restore the object", read)
+	fails(storeRefusal{"GET", lists, 403, "InvalidObjectState"}, "restore the object", read)
 	fails(archived, "restore the object", read)
 	if got := good(t, listen, "", read...); got != "one\n" {
 		t.Errorf("read after the object was restored = %q, want one record", got)
