@@ -449,8 +449,8 @@ func FuzzKeys(f *testing.F) {
 
 // FuzzDocuments feeds bodies behind a right checksum to every decoder.
 func FuzzDocuments(f *testing.F) {
-	for _, name := range []string{"manifest.json", "index.json", "tombstone.json", "claim.json"} {
-		b, err := os.ReadFile(filepath.Join("testdata", "level-1", name))
+	for _, name := range []string{"level-1/manifest.json", "level-1/index.json", "level-1/tombstone.json", "level-1/claim.json", "level-2/packed-manifest.json"} {
+		b, err := os.ReadFile(filepath.Join("testdata", name))
 		if err != nil {
 			f.Fatal(err)
 		}
