@@ -5,7 +5,7 @@
 //	          release opens them again afterwards
 //	restore   this tree restores a bucket that the release wrote, and the release can run the result
 //	rolling   three brokers are upgraded, rolled back and upgraded again under verified load; after
-//	          the finalization the release is refused
+//	          the finalization the release is refused, as a broker and for a restore of packs
 //	commands  the release's commands and SDK work against this tree, and no exit code, JSON field
 //	          or metric is gone or changed
 //	flags     no command or flag is gone or changed

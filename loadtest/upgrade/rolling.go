@@ -66,6 +66,7 @@ func checkRolling(ctx context.Context, b builds, dir string) (err error) {
 		{"upgrade broker-3 again", replace(2, b.head, stopped)},
 		{"upgrade broker-2 again", replace(1, b.head, stopped)},
 		{"upgrade broker-1 again", replace(0, b.head, stopped)},
+		{"nothing needs format level 2 yet", func(context.Context) error { return hasPacks(dir, false) }},
 		{"finalize", r.finalize},
 		{"the release is refused", func(ctx context.Context) error { return r.releaseIsRefused(ctx, objects, dir) }},
 		{"verify the load", r.load.verify},
@@ -175,10 +176,38 @@ func (r *rolling) releaseIsRefused(ctx context.Context, objects, dir string) err
 	if err := r.replace(ctx, 0, r.head, stopped); err != nil {
 		return err
 	}
+	// The only snapshot has level 1, so the level marker alone keeps the release from restoring stale records.
+	if err := r.operator.all(ctx, "stream create load/small", "packed | append load/small --ack archive"); err != nil {
+		return err
+	}
+	if err := hasPacks(dir, true); err != nil {
+		return err
+	}
+	restored := filepath.Join(dir, "restored")
+	if err := old.run(ctx, "restore --from", objects, "--data", restored).refusal("shared-objects"); err != nil {
+		return err
+	}
+	if _, err := os.Stat(restored); err == nil {
+		return fmt.Errorf("the release has created %s although it refused the restore", restored)
+	}
 	if err := r.operator.all(ctx, "snapshot create"); err != nil {
 		return err
 	}
-	return old.run(ctx, "restore --from", objects, "--data", filepath.Join(dir, "restored")).refusal("restore with a later release")
+	if err := old.run(ctx, "restore --dry-run --from", objects, "--data", restored).refusal("shared-objects"); err != nil {
+		return err
+	}
+	return cli{binary: r.head}.run(ctx, "restore --dry-run --from", objects, "--data", restored).failure()
+}
+
+// hasPacks checks whether the bucket has a pack, a root and a level marker. It must have all or none.
+func hasPacks(dir string, want bool) error {
+	for _, pattern := range []string{"packs/*/*/*.pack", "roots/*", "claims/*shared-objects*"} {
+		found, err := filepath.Glob(filepath.Join(dir, "bucket", pattern))
+		if err != nil || len(found) > 0 != want {
+			return errors.Join(err, fmt.Errorf("the bucket has %d objects %s: want any: %t", len(found), pattern, want))
+		}
+	}
+	return nil
 }
 
 // noMessageWasDropped searches the logs for either build's warning about a peer's message.
