@@ -34,21 +34,29 @@ var segmentKey = regexp.MustCompile(`"key":"(streams/[^"]+)"`)
 // newest finds the newest manifest of a stream of one shard, and the segments that it names:
 // others may be garbage.
 func (p *Play) newest(ctx context.Context, name string) (manifest string, segments []string, err error) {
-	c, err := p.store.Client()
-	if err != nil {
+	if manifest, err = p.lastKey(ctx, "manifests/"+name+"/"); err != nil {
 		return "", nil, err
-	}
-	for o := range c.ListObjects(ctx, bucket, miniogo.ListObjectsOptions{Prefix: prefix + "/manifests/" + namespace + "/" + name + "/", Recursive: true}) {
-		if o.Err != nil {
-			return "", nil, o.Err
-		}
-		manifest = max(manifest, strings.TrimPrefix(o.Key, prefix+"/"))
 	}
 	data, _, err := p.object(ctx, manifest)
 	for _, found := range segmentKey.FindAllSubmatch(data, -1) {
 		segments = append(segments, string(found[1]))
 	}
 	return manifest, segments, err
+}
+
+// lastKey returns the highest key in a folder.
+func (p *Play) lastKey(ctx context.Context, folder string) (key string, err error) {
+	c, err := p.store.Client()
+	if err != nil {
+		return "", err
+	}
+	for o := range c.ListObjects(ctx, bucket, miniogo.ListObjectsOptions{Prefix: prefix + "/" + folder, Recursive: true}) {
+		if o.Err != nil {
+			return "", o.Err
+		}
+		key = max(key, strings.TrimPrefix(o.Key, prefix+"/"))
+	}
+	return key, nil
 }
 
 // flip changes one byte, as rot does, of the first of some objects that holds a text: there,
@@ -94,7 +102,7 @@ func names(err error, key string) error {
 // damages checks that a restore refuses what it can't verify, and that a look at the whole
 // bucket finds any byte that is wrong.
 func (p *Play) damages(ctx context.Context, c *Side) error {
-	manifest, segments, err := p.newest(ctx, "ledger")
+	manifest, segments, err := p.newest(ctx, smallName(0))
 	if err != nil {
 		return err
 	}
@@ -113,5 +121,23 @@ func (p *Play) damages(ctx context.Context, c *Side) error {
 	}
 	found, said, err := p.run(ctx, c, "fsck", "--from", p.store.URL(bucket, prefix))
 	p.check(names(errors.Join(err, errors.New(found+said)), segment), "one byte of a segment is flipped: fsck says which object")
+	if err := heal(); err != nil {
+		return err
+	}
+	return p.damageRoot(ctx, c)
+}
+
+// damageRoot checks that a restore refuses a damaged root, although an earlier one may be sound.
+func (p *Play) damageRoot(ctx context.Context, c *Side) error {
+	newest, err := p.lastKey(ctx, "roots/")
+	if err != nil {
+		return err
+	}
+	_, heal, err := p.flip(ctx, "generation", newest)
+	if err != nil {
+		return err
+	}
+	_, _, err = p.varve(ctx, c, "restore", "--dry-run")
+	p.check(names(err, newest), "one byte of the newest root is flipped: the restore refuses, and says which object")
 	return heal()
 }

@@ -14,7 +14,7 @@ import (
 // The short form, on one object store.
 func TestT8_EverythingButTheBucketIsGone(t *testing.T) {
 	t.Chdir("../..")
-	s := Setting{Dir: t.TempDir(), Beat: time.Second, Seed: 1}
+	s := Setting{Dir: t.TempDir(), Beat: time.Second, Seed: 1, Small: 200}
 	if err := s.Build(t.Context(), t.TempDir()); err != nil {
 		t.Fatal(err)
 	}

@@ -1,7 +1,7 @@
 // Command disaster is `make disaster`: all machines of a cluster are gone, and another one
 // goes on from the bucket alone.
 //
-//	usage: go run ./loadtest/disaster [-store minio,versity] [-beat 4s] [-seed N]
+//	usage: go run ./loadtest/disaster [-store minio,versity] [-beat 4s] [-small 2000] [-seed N]
 //
 //	first     three brokers under load; streams are trimmed, deleted and made again; the
 //	          power of all fails at once, and every data directory is lost
@@ -10,6 +10,9 @@
 //	third     restored from the same bucket while the second one still runs: neither harms
 //	          the other
 //	fourth    restored as a snapshot of the second one has it
+//
+// Beside the busy streams there are thousands of small ones, whose records share packs, and a few
+// whose large records get segments. Some are trimmed, deleted and created again.
 //
 // Each cluster has processes, disks and ports of its own, and reaches the object store
 // through a front of its own, which keeps a log of what was asked of it.

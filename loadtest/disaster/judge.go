@@ -174,7 +174,8 @@ func (p *Play) apart(ctx context.Context, old, now *Side, r *Restored, begin tim
 		err = errors.Join(err, fmt.Errorf("%d requests", n))
 	}
 	p.check(err, "the old cluster deletes nothing any more; it had sent %d such requests before", len(front.Only(before, "DELETE", "")))
-	p.check(p.believed(ctx, now), "the old cluster wrote %d more manifests; another restore would go on where the new one ends", len(front.Only(since, "PUT", "manifests/")))
+	p.check(p.believed(ctx, now), "the old cluster wrote %d more manifests and packs; another restore would go on where the new one ends",
+		len(front.Only(since, "PUT", "manifests/"))+len(front.Only(since, "PUT", "packs/")))
 }
 
 // believed waits until a restore would find all that the cluster has, and nothing else.

@@ -21,6 +21,7 @@ import (
 func main() {
 	stores := flag.String("store", "minio,versity", "object stores to run on, one after the other, with commas between")
 	beat := flag.Duration("beat", 4*time.Second, "how long each part of the load lasts")
+	small := flag.Int("small", 2000, "how many small streams there are beside the busy ones")
 	seed := flag.Uint64("seed", rand.Uint64(), "of everything that is random")
 	dir := flag.String("dir", ".stack/disaster", "where logs are kept while it runs, and after a failure")
 	varve := flag.String("varve", "", "the binary to run (default: built from this tree)")
@@ -34,7 +35,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	fmt.Printf("seed %d\n", *seed)
-	ok, err := all(ctx, programs, Setting{Programs: cluster.Programs{Varve: *varve}, Dir: *dir, Beat: *beat, Seed: *seed})
+	ok, err := all(ctx, programs, Setting{Programs: cluster.Programs{Varve: *varve}, Dir: *dir, Beat: *beat, Seed: *seed, Small: max(*small, largeStreams+mixedStreams)})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "disaster:", err)
 	}

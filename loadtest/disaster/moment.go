@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/loadtest/check"
@@ -14,11 +15,12 @@ import (
 type Moment struct {
 	id           string
 	ends, starts map[check.Log]uint64
+	small        smallStreams
 }
 
 // snapshot takes one while nobody appends.
 func (p *Play) snapshot(ctx context.Context) (*Moment, error) {
-	m := &Moment{ends: map[check.Log]uint64{}, starts: map[check.Log]uint64{}}
+	m := &Moment{ends: map[check.Log]uint64{}, starts: map[check.Log]uint64{}, small: slices.Clone(p.small)}
 	for _, log := range p.load.logs() {
 		tail, err := p.load.client.CheckTail(ctx, sdk.Shard{Stream: log.Stream, Incarnation: log.Incarnation, Number: log.Shard})
 		if err != nil {

@@ -22,9 +22,10 @@ const bucket, prefix = "varve", "disaster"
 // Setting says how a disaster is played.
 type Setting struct {
 	cluster.Programs
-	Dir  string
-	Beat time.Duration
-	Seed uint64
+	Dir   string
+	Beat  time.Duration
+	Seed  uint64
+	Small int // how many small streams there are
 }
 
 // Play is one run, on one object store.
@@ -34,6 +35,7 @@ type Play struct {
 	store  *store.Server
 	random *rand.Rand
 	load   *Load
+	small  smallStreams
 	sides  []*Side
 	moment *Moment
 	wrong  int // checks that did not hold
@@ -49,7 +51,7 @@ type Side struct {
 
 // Run plays it all and reports whether every check held. The error says that it broke off.
 func Run(ctx context.Context, on store.Program, s Setting, out io.Writer) (ok bool, err error) {
-	p := &Play{Setting: s, out: out, random: rand.New(rand.NewPCG(s.Seed, 0)), load: newLoad()}
+	p := &Play{Setting: s, out: out, random: rand.New(rand.NewPCG(s.Seed, 0)), load: newLoad(), small: make(smallStreams, s.Small)}
 	if p.store, err = store.Start(ctx, on, store.Options{Dir: filepath.Join(s.Dir, "objects")}); err != nil {
 		return false, err
 	}
@@ -103,6 +105,7 @@ func (p *Play) side(ctx context.Context, name string) (*Side, error) {
 	}
 	c, err := cluster.New(ctx, cluster.Setting{
 		Programs: p.Programs, Dir: filepath.Join(p.Dir, name), Brokers: 3, Fsync: "commit", Objects: objects, Env: p.store.Env(),
+		Flags: []string{"--shared-below", fmt.Sprint(sharedBelow)},
 	})
 	if err != nil {
 		return nil, errors.Join(err, before.Close())
@@ -124,8 +127,11 @@ func (p *Play) first(ctx context.Context) error {
 	if p.oldVersion, err = p.fillTable(ctx, c); err != nil {
 		return err
 	}
+	if err := p.fillSmall(ctx, "first", 0); err != nil {
+		return err
+	}
 	leg := p.load.run(false)
-	err = errors.Join(p.rest(ctx), p.load.meet(ctx), p.rest(ctx), cluster.Blackout(c.Brokers, disk.Nothing, p.random.Uint64))
+	err = errors.Join(p.rest(ctx), p.load.meet(ctx), p.small.write(ctx, p.load.client, "last"), p.rest(ctx), cluster.Blackout(c.Brokers, disk.Nothing, p.random.Uint64))
 	err = errors.Join(err, abort(p.load.client)) // The brokers are down, so no append can finish.
 	p.load.past.Add(leg.end())
 	return errors.Join(err, c.Close())
@@ -140,7 +146,7 @@ func (p *Play) second(ctx context.Context) error {
 	if err := p.damages(ctx, c); err != nil {
 		return err
 	}
-	_, segments, err := p.newest(ctx, "ledger")
+	_, segments, err := p.newest(ctx, smallName(0))
 	if err != nil {
 		return err
 	}
@@ -152,7 +158,7 @@ func (p *Play) second(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = cluster.ReadAll(ctx, p.load.client, namespace+"/ledger")
+	_, err = cluster.ReadAll(ctx, p.load.client, smallName(0))
 	p.check(names(err, segment), "one byte of a segment is flipped: the reader is told which object")
 	if err := heal(); err != nil {
 		return err
@@ -160,6 +166,7 @@ func (p *Play) second(ctx context.Context) error {
 	p.again(ctx)
 	p.judge(ctx, r)
 	p.names(ctx)
+	p.checkSmall(ctx)
 	return nil
 }
 
@@ -176,7 +183,7 @@ func (p *Play) third(ctx context.Context) error {
 		return err
 	}
 	leg, begin := p.load.run(false), time.Now()
-	err = errors.Join(p.rest(ctx), p.load.meet(ctx), p.rest(ctx))
+	err = errors.Join(p.rest(ctx), p.load.meet(ctx), p.fillSmall(ctx, "second", 1), p.rest(ctx))
 	p.load.past.Add(leg.end())
 	if err != nil {
 		return err
@@ -192,7 +199,7 @@ func (p *Play) third(ctx context.Context) error {
 	}
 	trimmed := time.Now() // so that the old one has something to delete
 	err = trimAll(ctx, client, namespace+"/trimmed")
-	if err = errors.Join(err, p.rest(ctx)); err != nil {
+	if err = errors.Join(err, p.small.pollute(ctx, client), p.rest(ctx)); err != nil {
 		return err
 	}
 	h := noise.end()
@@ -213,6 +220,7 @@ func (p *Play) third(ctx context.Context) error {
 	p.names(ctx)
 	p.check(groupRestored(ctx, p.load.client), "a consumer group has its position, and none of its members")
 	p.check(queueRestored(ctx, p.load.client), "a queue has its unfinished records and its dead letter, and nothing of a deleted stream")
+	p.checkSmall(ctx)
 	p.apart(ctx, old, c, r, begin)
 	return old.Close()
 }
@@ -229,6 +237,7 @@ func (p *Play) fourth(ctx context.Context) error {
 		return err
 	}
 	p.load.back(p.moment)
+	p.small = p.small.backTo(p.moment.small)
 	r, err := p.restore(ctx, c, "--snapshot", p.moment.id)
 	if err != nil {
 		return err
@@ -239,6 +248,7 @@ func (p *Play) fourth(ctx context.Context) error {
 	p.check(p.moment.same(r.ends), "each stream ends where it did when the snapshot was taken")
 	p.judge(ctx, r)
 	p.names(ctx)
+	p.checkSmall(ctx)
 	return nil
 }
 

@@ -57,12 +57,15 @@ func ends(out string) (map[check.Log]uint64, error) {
 		if err := json.Unmarshal(lines.Bytes(), &s); err != nil {
 			return nil, fmt.Errorf("%q: %w", lines.Text(), err)
 		}
-		if s.Stream != groupStream && s.Stream != queueStream { // These have checks of their own.
+		if s.Stream != groupStream && s.Stream != queueStream && !strings.HasPrefix(s.Stream, smallNamespace+"/") { // These have checks of their own.
 			all[check.Log{Stream: s.Stream, Incarnation: s.Incarnation, Shard: s.Shard}] = s.Next
 		}
 	}
 	return all, nil
 }
+
+// restoreWrites matches claims, roots, and the packs and index parts of a first root.
+var restoreWrites = regexp.MustCompile(`^(claims/|roots/|packs/[0-9a-f]+/(rewritten|index)/0*1-)`)
 
 var waited = regexp.MustCompile(` wait=(\S+)`)
 
@@ -122,19 +125,20 @@ func (p *Play) restore(ctx context.Context, c *Side, more ...string) (*Restored,
 }
 
 // quiet checks that nothing is copied: until the first record was read, nothing is written
-// to the object store but the claim, and before it was asked for no segment is read.
+// to the object store but the claim and the first root with its cuts, and before it was asked for
+// no segment is read.
 func (p *Play) quiet(f *front.Front, begin, asked, read time.Time) {
 	count, wrong := map[string]int{}, []error(nil)
 	for _, r := range f.Between(begin, read) {
 		count[r.Verb]++
-		if r.Verb == "COPY" || r.Verb == "POST" || r.Verb == "PUT" && !strings.HasPrefix(r.Key, "claims/") {
+		if r.Verb == "COPY" || r.Verb == "POST" || r.Verb == "PUT" && !restoreWrites.MatchString(r.Key) {
 			wrong = append(wrong, fmt.Errorf("%s %s", r.Verb, r.Key))
 		}
 	}
 	for _, r := range front.Only(f.Between(begin, asked), "GET", "streams/") {
 		wrong = append(wrong, fmt.Errorf("GET %s", r.Key))
 	}
-	p.check(errors.Join(wrong...), "until then the object store saw %d LIST, %d GET and HEAD, and %d PUT, the claim", count["LIST"], count["GET"]+count["HEAD"], count["PUT"])
+	p.check(errors.Join(wrong...), "until then the object store saw %d LIST, %d GET and HEAD, and %d PUT, the claim and the first root", count["LIST"], count["GET"]+count["HEAD"], count["PUT"])
 }
 
 // cut takes back what clients were told of records that are not in the restored cluster:
