@@ -65,8 +65,13 @@ const MaxInputs = 64
 
 // ConfirmPayload says that the manifest of the mark at that LSN is in the bucket.
 //
-//	u64 mark
-type ConfirmPayload struct{ Mark meta.LSN }
+//	u64 mark | u8 1, only with SliceDue
+type ConfirmPayload struct {
+	Mark meta.LSN
+	// SliceDue says that the manifest trims records in packs, and that no slice mark repeats the trim
+	// yet. It is of format level 2.
+	SliceDue bool
+}
 
 // PositionPayload commits a group's position: the next offset that it wants. With
 // Forget the group has none any more, and Offset is 0.
@@ -101,7 +106,11 @@ func (p TrimPayload) Encode() []byte {
 
 // Encode returns the payload's bytes.
 func (p ConfirmPayload) Encode() []byte {
-	return binary.LittleEndian.AppendUint64(nil, uint64(p.Mark))
+	b := binary.LittleEndian.AppendUint64(nil, uint64(p.Mark))
+	if p.SliceDue {
+		b = append(b, 1)
+	}
+	return b
 }
 
 // Encode returns the payload's bytes.
@@ -193,6 +202,9 @@ func DecodeTrim(b []byte) (TrimPayload, error) {
 func DecodeConfirm(b []byte) (ConfirmPayload, error) {
 	d := Decoder{buf: b}
 	p := ConfirmPayload{Mark: meta.LSN(d.U64())}
+	if d.Rest() == 1 && b[len(b)-1] == 1 {
+		p.SliceDue = d.Bool()
+	}
 	return p, d.Finish("manifest confirmation")
 }
 

@@ -29,6 +29,18 @@ func TestSliceMarkMatchesItsGoldenFile(t *testing.T) {
 	}
 }
 
+func TestConfirmationWithADueSliceMatchesItsGoldenFile(t *testing.T) {
+	want := ConfirmPayload{Mark: 91, SliceDue: true}
+	e := Entry{Header: Header{Kind: Confirm, Level: Level, Lineage: 1<<32 | 1, Epoch: 2, LSN: 92, Offset: 400, Time: 1e15}, Payload: want.Encode()}
+	e, _, err := Decode(golden.File(t, 2, "entry-confirm-slice-due.hex", e.Append(nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := DecodeConfirm(e.Payload); err != nil || got != want {
+		t.Errorf("the confirmation decodes to %+v, %v, want %+v", got, err, want)
+	}
+}
+
 func TestInconsistentSliceMarksAreRefused(t *testing.T) {
 	for name, change := range map[string]func(*MarkPayload){
 		"LSNs that go back":             func(p *MarkPayload) { p.End = 4 },
@@ -45,6 +57,15 @@ func TestInconsistentSliceMarksAreRefused(t *testing.T) {
 			t.Errorf("%s: error = %v, want ErrCorrupt", name, err)
 		}
 	}
+}
+
+func FuzzDecodeConfirm(f *testing.F) {
+	f.Add(ConfirmPayload{Mark: 91, SliceDue: true}.Encode())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if p, err := DecodeConfirm(b); err == nil && !bytes.Equal(p.Encode(), b) {
+			t.Errorf("%+v does not encode to the bytes that it was decoded from", p)
+		}
+	})
 }
 
 func FuzzDecodeSliceMark(f *testing.F) {

@@ -25,7 +25,7 @@ func (t *Tracker) derive(ctx context.Context, mark meta.LSN, known *tiering.Mani
 	}
 	if head.Lineage != st.Lineage {
 		// A mark that was unconfirmed at an abandon is stored in the new lineage, and so may its parent be.
-		stored, ok := log.confirmedIn(ctx, mark, st.Commit)
+		stored, _, ok := log.confirmation(ctx, mark, st.Commit)
 		if !ok || stored != head.Lineage && p.Slice.ManifestMark == p.Parent && p.Parent != 0 {
 			return nil, nil
 		}
@@ -58,17 +58,17 @@ func (t *Tracker) forgetDerived() {
 	}
 }
 
-// confirmedIn returns the lineage of the entry, up to an LSN, that confirms a mark.
-func (l shardLog) confirmedIn(ctx context.Context, mark, through meta.LSN) (meta.Lineage, bool) {
+// confirmation returns the lineage and the payload of the entry, up to an LSN, that confirms a mark.
+func (l shardLog) confirmation(ctx context.Context, mark, through meta.LSN) (meta.Lineage, entry.ConfirmPayload, bool) {
 	for e, err := range l.entries(ctx, mark+1, through+1) {
 		if err != nil || e.Kind != entry.Confirm {
 			continue
 		}
 		if p, err := entry.DecodeConfirm(e.Payload); err == nil && p.Mark == mark {
-			return e.Lineage, true
+			return e.Lineage, p, true
 		}
 	}
-	return 0, false
+	return 0, entry.ConfirmPayload{}, false
 }
 
 // mayBeMark reports whether the entry at an LSN is an archive mark, or cannot be read.

@@ -111,7 +111,7 @@ func (r *round) hibernateClosed(ctx context.Context) (catalog.ShardRow, error) {
 		return row, err
 	}
 	st, m := r.shard.Replica(), r.t.cachedManifest()
-	if m == nil || st.Marks > 0 || !st.Serving || st.Epoch != row.Epoch || st.Commit != st.Last {
+	if m == nil || unarchived(&st.View) || !st.Serving || st.Epoch != row.Epoch || st.Commit != st.Last {
 		return row, meta.Errorf(meta.ErrConflict, "shard %s changed while it was being hibernated", r.id)
 	}
 	base := catalog.Base{Through: st.Last, Lineage: m.Lineage, Mark: m.Mark, Next: st.Next}

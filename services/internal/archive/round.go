@@ -198,18 +198,20 @@ func (r *round) settleMark(ctx context.Context, ref replica.MarkRef, vector meta
 	}
 	r.t.cacheManifest(step.Manifest) // The confirmation lets the log drop the entries.
 	r.a.opts.Collector.ManifestWritten(ctx, gc.Term{Lineage: step.Manifest.Lineage, Epoch: row.Epoch}, parent, step.Manifest)
-	if err := r.repeatTrim(ctx, parent, step.Manifest); err != nil {
+	sliceDue, err := r.repeatTrim(ctx, parent, step.Manifest)
+	if err != nil {
 		return err
 	}
-	return r.confirm(ctx, step.Manifest, &p)
+	return r.confirm(ctx, step.Manifest, &p, sliceDue)
 }
 
 // confirm commits that the manifest or the slice of a mark is in the bucket. The manifest is cached.
-func (r *round) confirm(ctx context.Context, m *tiering.Manifest, p *entry.MarkPayload) error {
-	confirm := entry.ConfirmPayload{Mark: m.Mark}.Encode()
-	if _, err := r.shard.Propose(ctx, &replica.Propose{Kind: replica.ProposeConfirm, LSN: m.Mark, Lineage: m.Lineage}, int64(len(confirm))); err != nil {
+func (r *round) confirm(ctx context.Context, m *tiering.Manifest, p *entry.MarkPayload, sliceDue bool) error {
+	confirm := entry.ConfirmPayload{Mark: m.Mark, SliceDue: sliceDue}.Encode()
+	if _, err := r.shard.Propose(ctx, &replica.Propose{Kind: replica.ProposeConfirm, LSN: m.Mark, Lineage: m.Lineage, SliceDue: sliceDue}, int64(len(confirm))); err != nil {
 		return err
 	}
+	r.t.setFlags(flagOwesSlice, sliceDue)
 	r.a.metrics.confirmed(p)
 	r.a.opts.Logger.Debug("archived", "shard", r.id.String(), "from", p.Start, "to", p.End)
 	return nil

@@ -28,7 +28,7 @@ import (
 var (
 	errOwnSegment = errors.New("the tail needs its own segment and manifest")
 	errParked     = errors.New("the round continues after the upload of its pack")
-	errDeferred   = errors.New("the round has stalled, and must be admitted again")
+	errDeferred   = errors.New("the round cannot go on, and must be admitted again")
 )
 
 // repeatTimeout bounds how long the mark of [round.repeatTrim] delays a confirmation.
@@ -176,7 +176,7 @@ func (r *round) storeSlice(ctx context.Context, m *tiering.Manifest, mark *entry
 			return uploadErr
 		}
 		r.t.cacheManifest(m) // The confirmation lets the log drop the entries.
-		if err := r.confirm(ctx, m, mark); err != nil {
+		if err := r.confirm(ctx, m, mark, false); err != nil {
 			return err
 		}
 		r.t.rangeArchived(0, false, false)
@@ -218,12 +218,15 @@ func (r *round) resume(confirm func(context.Context) error) {
 // repeatTrim appends a slice mark without records if manifest m trims records in packs, because the
 // compactor learns of trims from slices alone. The mark precedes the confirmation of m, so a leader
 // that takes over at any point finds one of the two unconfirmed.
-func (r *round) repeatTrim(ctx context.Context, parent, m *tiering.Manifest) error {
-	if s := r.t.snapshot(); !s.has(flagOwesSlice) && (parent == nil || !trimsPacked(parent, m.StartOffset)) {
-		return nil
+//
+// If the log has no space for the mark, sliceDue is true. The confirmation must then say so, and the
+// shard's next mark carries the trim.
+func (r *round) repeatTrim(ctx context.Context, parent, m *tiering.Manifest) (sliceDue bool, err error) {
+	if parent == nil || !trimsPacked(parent, m.StartOffset) && !r.owesSlice(ctx, parent, m.Mark) {
+		return false, nil
 	}
 	if r.shard.Replica().LastMark != m.Mark {
-		return nil // An earlier attempt has appended the mark. No other may follow an unconfirmed one.
+		return false, nil // An earlier attempt has appended the mark. No other may follow an unconfirmed one.
 	}
 	mark := &entry.MarkPayload{
 		Start: m.ArchivedEnd, End: m.ArchivedEnd, Parent: m.Mark, StartOffset: m.StartOffset,
@@ -231,12 +234,26 @@ func (r *round) repeatTrim(ctx context.Context, parent, m *tiering.Manifest) err
 	}
 	ctx, cancel := context.WithTimeout(ctx, repeatTimeout)
 	defer cancel()
-	_, err := r.appendSliceMark(ctx, mark, 0)
-	_, full := errors.AsType[*meta.Throttled](err)
-	if r.t.setFlags(flagOwesSlice, full); full {
-		return nil // Only the confirmation frees space. The shard's next mark tries again.
+	_, err = r.appendSliceMark(ctx, mark, 0)
+	if _, full := errors.AsType[*meta.Throttled](err); full { // Only the confirmation frees space.
+		r.t.setFlags(flagOwesSlice, true)
+		r.t.Request(0)
+		return true, nil
 	}
-	return err
+	return false, err
+}
+
+// owesSlice reports whether the confirmation of a manifest, which precedes the given LSN, says that a
+// slice is due. It reads the log only if another leadership may have appended that confirmation.
+func (r *round) owesSlice(ctx context.Context, m *tiering.Manifest, before meta.LSN) bool {
+	if m.Derived || m.StartOffset == 0 {
+		return false
+	}
+	if st, s := r.shard.Status(), r.t.snapshot(); m.Lineage == st.Row.Lineage && m.Epoch == st.Row.Epoch {
+		return s.has(flagOwesSlice)
+	}
+	_, p, _ := r.t.log().confirmation(ctx, m.Mark, before)
+	return p.SliceDue
 }
 
 // trimsSegment reports whether a start offset lies beyond a segment that a manifest lists. It also

@@ -1,6 +1,9 @@
 package broker
 
 import (
+	"context"
+	"time"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta"
@@ -27,4 +30,24 @@ func (b *Broker) MetricSum(name string) (sum float64) {
 		}
 	}
 	return sum
+}
+
+// ReserveAllBut reserves the log's space for commands, except for once to twice the given size.
+func (b *Broker) ReserveAllBut(ctx context.Context, bytes int64) (release func()) {
+	ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	defer cancel()
+	var held []func()
+	for {
+		r, err := b.log.ReserveCommand(ctx, bytes)
+		if err != nil {
+			break
+		}
+		held = append(held, r)
+	}
+	held[0]()
+	return func() {
+		for _, r := range held {
+			r()
+		}
+	}
 }

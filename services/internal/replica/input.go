@@ -144,6 +144,8 @@ type Propose struct {
 	// Crowded refuses a Batch of a new producer and a Position of a new group, because the states of
 	// the broker's shards take too much of its log.
 	Crowded bool
+	// SliceDue is [entry.ConfirmPayload.SliceDue] for a Confirm.
+	SliceDue bool
 
 	Token  string      // Fence
 	Strict bool        // Fence

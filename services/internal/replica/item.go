@@ -25,6 +25,7 @@ type command struct {
 	start  meta.Offset // Trim; Mark: start offset as of its end; Position: the offset
 	group  string      // Position, Group, Queue
 	forget bool        // Position
+	due    bool        // Confirm: a slice is due; like [point.told], it is not encoded
 
 	state    *entry.GroupPayload // Group
 	progress *entry.QueuePayload // Queue
@@ -60,7 +61,7 @@ func itemOf(e *entry.Entry) (item, error) {
 	case entry.Confirm:
 		var p entry.ConfirmPayload
 		p, err = entry.DecodeConfirm(e.Payload)
-		it.cmd = &command{mark: p.Mark}
+		it.cmd = &command{mark: p.Mark, due: p.SliceDue}
 	case entry.Position:
 		var p entry.PositionPayload
 		p, err = entry.DecodePosition(e.Payload)

@@ -267,7 +267,7 @@ func (r *Replica) proposeConfirm(p *Propose) {
 	}
 	for i := range s.marks {
 		if s.marks[i].LSN == p.LSN {
-			r.command(p, entry.Confirm, entry.ConfirmPayload{Mark: p.LSN}.Encode())
+			r.command(p, entry.Confirm, entry.ConfirmPayload{Mark: p.LSN, SliceDue: p.SliceDue}.Encode())
 			return
 		}
 	}

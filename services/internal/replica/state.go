@@ -55,6 +55,10 @@ func (p *point) apply(it *item) (effect bool) {
 		p.start, p.told = max(p.start, min(it.cmd.start, p.next)), it.lsn
 	case entry.Position, entry.Group, entry.Queue:
 		p.told = it.lsn
+	case entry.Confirm:
+		if it.cmd.due { // The trim counts as unarchived until a slice carries it too.
+			p.told = it.lsn
+		}
 	case entry.Close:
 		p.closed = it.epoch
 	case entry.Mark:
