@@ -88,7 +88,9 @@ func (a *Archiver) ancestor(ctx context.Context, shard meta.ShardID, base tierin
 		if err != nil || m.Mark == mark {
 			return m, err
 		}
-		if id = m.Parent; id.IsZero() || m.Mark < mark {
+		if m.Derived && m.Stored.Mark == mark { // The slices in between may have been joined.
+			id = m.Stored
+		} else if id = m.Parent; id.IsZero() || m.Mark < mark {
 			return nil, meta.Errorf(meta.ErrCorrupt, "shard %s: no manifest of mark %d leads to the one of mark %d, on which its lineage is based", shard, mark, base.Mark)
 		}
 	}

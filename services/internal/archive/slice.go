@@ -71,6 +71,11 @@ func (r *round) archiveSlice(ctx context.Context) error {
 	if !known || !r.a.shares(&st, r.a.opts.Log.Tail(st.Number).Bytes) || r.shard.Replica().Corruption != nil {
 		return errOwnSegment
 	}
+	// A former leader's mark may have committed since the round settled the others. The confirmation
+	// of a later mark would cover it, although its slice is not in the bucket.
+	if len(r.shard.Replica().Pending) > 0 {
+		return errDeferred
+	}
 	parent, err := r.t.loadParent(ctx, replica.MarkRef{LSN: seal.End, Parent: seal.Parent}, r.t.cachedManifest())
 	if err != nil {
 		return err
