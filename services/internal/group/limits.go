@@ -60,12 +60,14 @@ func (j *Join) normalize() error {
 
 // checkLimits refuses a version that a joining member has made too large.
 func (g *Group) checkLimits() error {
-	shards, subscriptions := 0, 0
+	shards, members, subscriptions := 0, 0, 0
 	for _, s := range g.Streams {
 		shards += len(s.Shards)
 	}
 	for _, m := range g.Members {
-		subscriptions += len(m.Streams)
+		if m.ID != formerMembers { // All those for which it stands must be able to join again.
+			members, subscriptions = members+1, subscriptions+len(m.Streams)
+		}
 	}
 	check := func(what string, n, most int, advice string) error {
 		if n > most {
@@ -75,7 +77,7 @@ func (g *Group) checkLimits() error {
 	}
 	const fewerStreams = "use another group, or delete this one in the streams that it no longer reads"
 	return cmp.Or(
-		check("members", len(g.Members), maxMembers, "stop some members"),
+		check("members", members, maxMembers, "stop some members"),
 		check("streams", len(g.Streams), MaxStreams, fewerStreams),
 		check("shards", shards, maxShards, fewerStreams),
 		check("subscriptions of a member to a stream", subscriptions, maxSubscriptions, "use fewer members or streams"),

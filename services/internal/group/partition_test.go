@@ -86,6 +86,27 @@ func TestShardsWaitForTheFormerMembersOnlyAfterAnAbandon(t *testing.T) {
 	}
 }
 
+// Rows: G6
+func TestAGroupAtItsLimitJoinsAgainAfterAnAbandon(t *testing.T) {
+	g := &Group{}
+	var names []string
+	for i := range MaxStreams {
+		names = append(names, fmt.Sprintf("%03d", i))
+		g.Streams = append(g.Streams, Stream{Name: names[i], Shards: make([]Slot, 1)})
+	}
+	for members, streams := range map[int][]string{maxMembers: names[:1], maxSubscriptions / MaxStreams: names} {
+		g.Members = make([]Member, members)
+		for i := range g.Members {
+			g.Members[i] = Member{ID: fmt.Sprint(i), Streams: streams}
+		}
+		next := g.afterRewind(true)
+		next.Members = append(next.Members, g.Members...)
+		if err := next.checkLimits(); err != nil {
+			t.Errorf("%d members join again: %v", members, err)
+		}
+	}
+}
+
 func TestLogStaysBounded(t *testing.T) {
 	w, c, name := calmWorld()
 	w.groups = []Name{name}
