@@ -8,8 +8,10 @@ import "sync"
 type pool struct {
 	limit int64 // Zero means no limit.
 
-	mu    sync.Mutex
-	used  map[string]int64
+	mu   sync.Mutex
+	used map[string]int64
+	// total counts each namespace for at most twice the limit. Small indexes are never given up, so
+	// one that has many of them can use more, and must not make the others overflow.
 	total int64
 	// capped counts each namespace for at most the limit, so that one whose plain appends have
 	// exceeded it does not take the part of the others.
@@ -27,7 +29,7 @@ func (p *pool) add(namespace string, bytes int64) {
 		p.used = map[string]int64{}
 	}
 	own := p.used[namespace]
-	p.total += bytes
+	p.total += min(own+bytes, 2*p.limit) - min(own, 2*p.limit)
 	p.capped += min(own+bytes, p.limit) - min(own, p.limit)
 	if p.used[namespace] = own + bytes; own+bytes == 0 {
 		delete(p.used, namespace)
@@ -53,5 +55,5 @@ func (p *pool) overflows(namespace string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	own := p.used[namespace]
-	return own+(p.total-own)*3/4 > 2*p.limit
+	return own+(p.total-min(own, 2*p.limit))*3/4 > 2*p.limit
 }
