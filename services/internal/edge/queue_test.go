@@ -323,6 +323,7 @@ func TestLargestRecordAndManyLetters(t *testing.T) {
 		w.add(0, slices.Repeat([]string{"small"}, 2500)...)
 		w.add(0, string(large))
 		w.ok(w.Work(w.ctx, func(context.Context, *sdk.Job) error { return errors.New("no") }, sdk.WorkOptions{Concurrency: 200, Limit: 2501}))
+		w.awaitEmpty()
 		if n := len(w.letters()); n != 2501 {
 			t.Fatalf("%d dead letters, want 2501", n)
 		}

@@ -8,9 +8,15 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
-// letterWait is how long a worker's answer waits for its record to become a dead letter. The
-// failure is stored by then, so the answer is true whether or not the wait succeeds.
-const letterWait = 5 * time.Second
+const (
+	// letterWait is how long the answers to workers wait for their records to become dead letters. The
+	// failure is stored by then, so an answer is true whether or not the wait succeeds. A series of
+	// answers shares this time. Otherwise a worker would pay for one upload with each reject, and its
+	// other leases would expire while the bucket is unavailable.
+	letterWait = 5 * time.Second
+	// seriesGap is the time without such an answer after which a new series begins.
+	seriesGap = time.Minute
+)
 
 func (l *lane) takeTurn(ctx context.Context) error {
 	select {
@@ -182,13 +188,28 @@ func (l *lane) settle(ctx context.Context, how *Settlement) (stale []int, err er
 	}
 	l.service.metrics.settled(how.Action, len(how.Receipts)-len(stale), len(stale))
 	if len(doomed) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, letterWait)
-		defer cancel()
-		_ = l.await(ctx, func() bool { // See letterWait.
-			return !slices.ContainsFunc(doomed, func(o meta.Offset) bool { return m.slots[o] != nil })
-		})
+		l.awaitLetters(ctx, doomed)
 	}
 	return stale, nil
+}
+
+// awaitLetters waits until records have become dead letters, or until [letterWait] is used up.
+func (l *lane) awaitLetters(ctx context.Context, offsets []meta.Offset) {
+	began := time.Now()
+	l.mu.Lock()
+	if began.Sub(l.lastWait) >= seriesGap {
+		l.waited = 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, letterWait-l.waited)
+	l.mu.Unlock()
+	defer cancel()
+	_ = l.await(ctx, func() bool {
+		return !slices.ContainsFunc(offsets, func(o meta.Offset) bool { return l.machine.slots[o] != nil })
+	})
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.waited += min(time.Since(began), time.Since(l.lastWait)) // Waits that overlap count once.
+	l.lastWait = time.Now()
 }
 
 // configure implements [OpConfigure] for an existing queue.

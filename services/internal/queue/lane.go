@@ -45,6 +45,9 @@ type lane struct {
 	used    time.Time
 	wakeAt  meta.Micros // When the goroutine runs next at the latest.
 	removed uint64      // The last count of trimmed records that was reported.
+
+	waited   time.Duration // How much of letterWait the current series of answers has used.
+	lastWait time.Time     // When the last of those waits ended.
 }
 
 // now is the wall time at the lane's start plus the monotonic time since, so that a jump of the

@@ -101,6 +101,16 @@ func (s *Service) Resolve(ctx context.Context, q Ref, op Op, ids []meta.Offset) 
 	if status.Unfinished == 0 && len(ids) > 0 {
 		return 0, noLetter(ids[0])
 	}
+	if op == OpRedrive && status.Unfinished > 0 {
+		// Workers get a copy even if its upload fails. This keeps each retry from adding another.
+		target := id
+		target.Shard = redrivenShard
+		if err := s.archiveLetters(ctx, q, target); isGone(err) {
+			return 0, err
+		} else if err != nil {
+			return 0, meta.Errorf(meta.ErrUnavailable, "%s: nothing was redriven, because the queue cannot be archived: check the object store and try again: %v", q, err)
+		}
+	}
 	for from := status.Position; status.Unfinished > 0 && from < status.Tail; {
 		reply, err := s.host.Route(ctx, Call{Op: op, Queue: q, Shard: id, IDs: ids, From: from, Until: status.Tail})
 		switch {
