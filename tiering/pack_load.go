@@ -45,10 +45,14 @@ func (s *Store) ListRoots(ctx context.Context) (ids []pack.RootID, err error) {
 
 // HasRoot asks by key whether a root is published.
 func (s *Store) HasRoot(ctx context.Context, id pack.RootID) (bool, error) {
+	return s.hasObject(ctx, id.String())
+}
+
+func (s *Store) hasObject(ctx context.Context, key string) (bool, error) {
 	_, err := retry(ctx, s, s.opt.FetchFor, func() (struct{}, error) {
 		ctx, cancel := context.WithTimeout(ctx, s.opt.GetTimeout)
 		defer cancel()
-		_, err := s.bucket.Head(ctx, id.String())
+		_, err := s.bucket.Head(ctx, key)
 		return struct{}{}, err
 	}, untilRefused(), s.countGetRetry)
 	if missing(err) {

@@ -494,9 +494,22 @@ func TestAMissingSliceIsNotReplacedByADiscardedOne(t *testing.T) {
 	w.wantDamage(0, pack.Folder, OffsetRange{4, 6})
 }
 
+func TestAStoreNoticesTheFirstPackOfAnotherBroker(t *testing.T) {
+	w := &packedShard{world: newWorld(t)}
+	reading := w.open()
+	w.b.ResetCounts()
+	if entries, err := reading.Slices(t.Context(), w.shard); err != nil || len(entries) != 0 || w.b.Count(fault.List) != 0 {
+		t.Errorf("without packs: %d entries and %d listings (error %v), want none", len(entries), w.b.Count(fault.List), err)
+	}
+	w.check(w.s.PreparePacks(t.Context()))
+	w.share(1)
+	if entries, err := reading.Slices(t.Context(), w.shard); err != nil || len(entries) != 1 {
+		t.Errorf("after the first pack: %d entries (error %v), want 1", len(entries), err)
+	}
+}
+
 func TestAnOmittedRootIsFoundByItsKey(t *testing.T) {
 	w := newPackedShard(t)
-	w.check(w.s.PutMarker(t.Context()))
 	upload := w.share(1)
 	w.restartOmitting(w.root.Published())
 	w.checkManifest()

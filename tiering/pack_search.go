@@ -150,7 +150,7 @@ func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.Sha
 // call. They include duplicates, trimmed slices and other lineages. A pack that is damaged or
 // refused is left out; an index part or root that is so is an error.
 //
-// Concurrent calls share their requests. A bucket without packs costs one listing.
+// Concurrent calls share their requests. A bucket without packs costs one request.
 func (s *Store) Slices(ctx context.Context, shard meta.ShardID) ([]pack.Entry, error) {
 	var previous *packView
 	for attempt := 1; ; attempt++ {

@@ -21,6 +21,7 @@ type packedShard struct {
 func newPackedShard(t *testing.T, opts ...func(*Options)) *packedShard {
 	w := &packedShard{world: newWorld(t, opts...), root: &pack.Root{Generation: 1}}
 	w.publishIndex(nil)
+	w.check(w.s.PutMarker(t.Context()))
 	return w
 }
 

@@ -123,6 +123,14 @@ func (s *Store) newestRoot(ctx context.Context, known pack.RootID, list bool) (i
 	if !list {
 		return known, nil
 	}
+	// The marker precedes the first pack, and asking for it costs less than a listing. A later
+	// generation may have inherited packs before it has a marker.
+	if known.Number == 0 && s.Generation() == 1 && !s.HasPacks() {
+		if marked, err := s.hasObject(ctx, MarkerKey(1)); !marked {
+			return id, err
+		}
+		s.sawMarker(1)
+	}
 	ids, err := s.ListRoots(ctx)
 	if err != nil {
 		return id, err
