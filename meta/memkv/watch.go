@@ -2,6 +2,7 @@ package memkv
 
 import (
 	"context"
+	"sort"
 	"strings"
 	"sync"
 
@@ -14,6 +15,7 @@ type watch struct {
 	s      *Store
 	prefix string
 	next   catalog.Revision // first revision not delivered yet; owned by the pump
+	quiet  catalog.Revision // the revisions from next up to this one have no event of the prefix
 	c      chan catalog.Changes
 	woken  chan struct{}
 	done   chan struct{}
@@ -124,11 +126,16 @@ func (w *watch) collect() (catalog.Changes, error) {
 		return catalog.Changes{}, catalog.ErrFuture
 	}
 	ch := catalog.Changes{Revision: w.s.revision}
-	for _, e := range w.s.log {
-		if e.KV.Mod >= w.next && strings.HasPrefix(e.KV.Key, w.prefix) {
+	from := max(w.next, w.quiet+1)
+	first := sort.Search(len(w.s.log), func(i int) bool { return w.s.log[i].KV.Mod >= from })
+	for _, e := range w.s.log[first:] {
+		if strings.HasPrefix(e.KV.Key, w.prefix) {
 			e.KV = clone(e.KV)
 			ch.Events = append(ch.Events, e)
 		}
+	}
+	if len(ch.Events) == 0 {
+		w.quiet = w.s.revision
 	}
 	return ch, nil
 }
