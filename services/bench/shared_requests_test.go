@@ -19,7 +19,7 @@ import (
 
 // slowRounds gives each stream one record in each of ten segment ages. It returns the PUTs during
 // each of them, and all requests until the last records are archived, compacted and collected.
-func slowRounds(b *testing.B, streams int) (puts []int64, all int64) {
+func slowRounds(b *testing.B, streams int, spread time.Duration) (puts []int64, all int64) {
 	const rounds = 10
 	simulate(b, func(t *testing.T) {
 		s := newSimulation(t, node.DefaultConfig())
@@ -28,7 +28,7 @@ func slowRounds(b *testing.B, streams int) (puts []int64, all int64) {
 		for round := range rounds + 3 {
 			before := s.requests(fault.Put)
 			if round < rounds {
-				s.round(streams, round, age)
+				s.round(streams, round, age, spread)
 			} else {
 				time.Sleep(age)
 			}
@@ -60,7 +60,7 @@ func (s *simulation) storedBytes() (sum int64) {
 // including those of compaction.
 func BenchmarkSharedPuts(b *testing.B) {
 	for b.Loop() {
-		puts, _ := slowRounds(b, 1000)
+		puts, _ := slowRounds(b, 1000, node.DefaultConfig().SegmentAge)
 		figure(b, float64(slices.Max(puts)))
 	}
 }
@@ -68,8 +68,8 @@ func BenchmarkSharedPuts(b *testing.B) {
 // shared-growth: all requests for ten such rounds of 10,000 streams, against those of 1,000.
 func BenchmarkSharedGrowth(b *testing.B) {
 	for b.Loop() {
-		_, few := slowRounds(b, 1000)
-		_, many := slowRounds(b, 10_000)
+		_, few := slowRounds(b, 1000, 10*time.Second)
+		_, many := slowRounds(b, 10_000, 10*time.Second)
 		figure(b, float64(many)/float64(few))
 	}
 }
@@ -89,7 +89,7 @@ func BenchmarkSharedYear(b *testing.B) {
 			}
 			s := newSimulation(t, c)
 			for hour := range hours {
-				s.round(streams, hour, time.Hour/faster)
+				s.round(streams, hour, time.Hour/faster, time.Minute/faster)
 			}
 			// The shards hibernate, so that no record can come from the log.
 			time.Sleep(time.Minute)
@@ -107,7 +107,7 @@ func BenchmarkSharedYear(b *testing.B) {
 }
 
 // shared-restore: the GETs and HEADs of `varve restore` for 100,000 streams of one record. A
-// simulated broker writes them and is killed as soon as they are archived, before the last are
+// simulated broker writes them and is killed as soon as they are archived, before they are
 // indexed. The restore is the real command, with MinIO.
 func BenchmarkSharedRestore(b *testing.B) {
 	const streams = 100_000
@@ -115,8 +115,8 @@ func BenchmarkSharedRestore(b *testing.B) {
 		stored := map[string][]byte{}
 		simulate(b, func(t *testing.T) {
 			s := newSimulation(t, node.DefaultConfig())
-			s.round(streams, 0, s.config.SegmentAge)
-			time.Sleep(s.config.SegmentAge)
+			s.round(streams, 0, s.config.SegmentAge, 10*time.Second)
+			time.Sleep(30 * time.Second)
 			s.kill()
 			for info, err := range s.objects.List(t.Context(), "", "") {
 				if err == nil {
@@ -147,6 +147,16 @@ func BenchmarkSharedRestore(b *testing.B) {
 		count := countVerbs(o.front.Between(began, time.Now()))
 		b.Logf("%d objects restored in %.1f s with %v", len(stored), time.Since(began).Seconds(), count)
 		c := startServer(b, dir, o.Env(), "--objects", o.url).client(b)
+		restored := 0
+		for _, err := range c.Streams(b.Context(), "bench", "") {
+			if err != nil {
+				b.Fatal(err)
+			}
+			restored++
+		}
+		if restored != streams {
+			b.Fatalf("%d streams were restored, want %d", restored, streams)
+		}
 		for i := streams - 1; i >= 0; i -= streams / 100 {
 			var got []string
 			for r, err := range c.Read(b.Context(), smallName(i).String(), sdk.FromStart()) {

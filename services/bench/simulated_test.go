@@ -81,6 +81,8 @@ func newSimulation(t *testing.T, config *run.Config) *simulation {
 	s.counted.Inject(fault.Fault{Times: -1, Delay: storeDelay})
 	s.start()
 	t.Cleanup(s.kill)
+	// Rounds end shortly before a multiple of the segment age, when small tails are archived.
+	time.Sleep(time.Until(time.Now().Truncate(config.SegmentAge).Add(config.SegmentAge * 99 / 100)))
 	return s
 }
 
@@ -136,14 +138,15 @@ func smallName(stream int) meta.StreamName {
 // smallValue is a record of 200 bytes.
 func smallValue(stream, round int) string { return fmt.Sprintf("%0100d%0100d", stream, round) }
 
-// round appends one record to each stream, evenly spread over a period, and returns when that has
-// passed. The first append creates a stream.
-func (s *simulation) round(streams, round int, period time.Duration) {
+// round lets a period pass and appends one record to each stream, evenly spread over its last part.
+// The first append creates a stream. A short spread is faster to simulate, because the broker looks
+// at each shard with unarchived records once a second.
+func (s *simulation) round(streams, round int, period, spread time.Duration) {
 	var appends errgroup.Group
 	appends.SetLimit(1000)
 	began := time.Now()
 	for i := range streams {
-		time.Sleep(time.Until(began.Add(period / time.Duration(streams) * time.Duration(i))))
+		time.Sleep(time.Until(began.Add(period - spread + spread/time.Duration(streams)*time.Duration(i))))
 		appends.Go(func() error {
 			stream, err := s.Broker.Streams().FindOrCreate(s.t.Context(), smallName(i), 0, false)
 			if err == nil {
