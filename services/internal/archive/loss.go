@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/pack"
 )
 
 const (
@@ -31,7 +33,11 @@ type lossError struct {
 }
 
 func (e *lossError) Error() string {
-	return fmt.Sprintf("object %s is missing from the bucket: check the bucket's lifecycle rules, then put the object back or run `varve stream repair %s`", e.key, e.shard.Stream)
+	what := "object " + e.key
+	if e.key == pack.Folder { // Nothing records which pack had the shard's slice.
+		what = "an object under " + pack.Folder
+	}
+	return fmt.Sprintf("%s is missing from the bucket: check the bucket's lifecycle rules, then put the object back or run `varve stream repair %s`", what, e.shard.Stream)
 }
 
 func (e *lossError) Unwrap() error { return meta.ErrCorrupt }
@@ -157,13 +163,35 @@ func (l *Losses) lookForObject(ctx context.Context, id meta.ShardID, what suspic
 			return "", nil
 		}
 		if m, err = l.a.opts.Store.LoadManifest(ctx, id, needed); errors.Is(err, bucket.ErrNotExist) {
-			return tiering.ManifestKey(id, needed), nil
+			return l.missingUnder(ctx, id, needed)
 		}
 	}
 	if err != nil {
 		return "", err
 	}
 	return l.a.opts.Store.MissingAt(ctx, m, what.offset)
+}
+
+// missingUnder returns the key to report for a mark that cannot be loaded. A slice mark has no
+// manifest object of its own: it lacks its pack, or the object that it names.
+func (l *Losses) missingUnder(ctx context.Context, id meta.ShardID, mark tiering.ManifestID) (string, error) {
+	var slice *entry.Slice
+	if t := l.a.opts.Host.Tracker(id); t != nil {
+		if _, p, err := t.log().readMark(ctx, mark.Mark); err == nil {
+			slice = p.Slice
+		}
+	}
+	if slice == nil {
+		return tiering.ManifestKey(id, mark), nil
+	}
+	if stored := (tiering.ManifestID{Lineage: slice.ManifestLineage, Mark: slice.ManifestMark}); !stored.IsZero() {
+		if _, err := l.a.opts.Store.LoadStored(ctx, id, stored); errors.Is(err, bucket.ErrNotExist) {
+			return tiering.ManifestKey(id, stored), nil
+		} else if err != nil {
+			return "", err
+		}
+	}
+	return pack.Folder, nil
 }
 
 // recheck forgets a loss once its object is back, or a repair, a trim or a delete on any

@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -462,6 +463,35 @@ func TestS14_AnUnreadableShardIsLeftOutOfThePack(t *testing.T) {
 			t.Errorf("the corrupt shard has the view %+v, want the records before the damage archived and no open mark", v)
 		}
 	})
+}
+
+func TestALossUnderASliceMarkNamesWhatIsMissing(t *testing.T) {
+	for _, folder := range []string{pack.Folder, "manifests/"} {
+		t.Run(folder, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := startSlicing(t, servicetest.Options{})
+				id := n.Create("logs/app")
+				n.Archive(id, strings.Repeat("x", sliceLimit))
+				n.Archive(id, "packed")
+				lost := n.Keys(folder)
+				if err := errors.Join(n.Stop(), n.Bucket.Delete(t.Context(), lost)); err != nil {
+					t.Fatal(err)
+				}
+				n.Restart(nil)
+				if _, err := n.TryRead(t.Context(), id, 1); err == nil {
+					t.Fatal("the read succeeded, want an error")
+				}
+				named := lost[0]
+				if folder == pack.Folder {
+					named = "an object under " + folder
+				}
+				states := n.Broker.Archiver().States()
+				if len(states) != 1 || !strings.Contains(fmt.Sprint(states[0].Err), named+" is missing") {
+					t.Errorf("states = %+v, want one that says that %s is missing", states, named)
+				}
+			})
+		})
+	}
 }
 
 func TestSmallTailsAreArchivedBeforeTheyFillTheLog(t *testing.T) {
