@@ -120,7 +120,7 @@ func (p *repair) rebuildBase(ctx context.Context, noLeader error) (Repaired, err
 	if !p.apply {
 		return in.report(in.manifest.StartOffset, row.Base.Next), nil
 	}
-	if _, err := a.opts.Store.RebuildManifest(ctx, in.manifest, in.audit); err != nil {
+	if _, err := p.rebuild(ctx, in); err != nil {
 		return Repaired{}, err
 	}
 	a.opts.Logger.Warn("a shard's base manifest was rebuilt", "shard", p.id.String(), "state lost", in.stateLost)
@@ -161,7 +161,7 @@ func (p *repair) run(ctx context.Context) (Repaired, error) {
 		return r, nil
 	}
 	if in.rebuild {
-		m, err := p.a.opts.Store.RebuildManifest(ctx, in.manifest, in.audit)
+		m, err := p.rebuild(ctx, in)
 		if err != nil {
 			return Repaired{}, err
 		}
@@ -172,6 +172,12 @@ func (p *repair) run(ctx context.Context) (Repaired, error) {
 	}
 	r.Applied = true
 	return r, nil
+}
+
+// rebuild writes an inspected manifest again, and keeps the shard's next mark from being a slice.
+func (p *repair) rebuild(ctx context.Context, in *inspection) (*tiering.Manifest, error) {
+	p.t.setFlags(flagOwesManifest, true)
+	return p.a.opts.Store.RebuildManifest(ctx, in.manifest, in.audit)
 }
 
 // finish has a new manifest written and updates what the broker knows to be lost.

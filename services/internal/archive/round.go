@@ -197,6 +197,7 @@ func (r *round) settleMark(ctx context.Context, ref replica.MarkRef, vector meta
 		return err
 	}
 	r.t.cacheManifest(step.Manifest) // The confirmation lets the log drop the entries.
+	r.t.setFlags(flagOwesManifest, false)
 	r.a.opts.Collector.ManifestWritten(ctx, gc.Term{Lineage: step.Manifest.Lineage, Epoch: row.Epoch}, parent, step.Manifest)
 	sliceDue, err := r.repeatTrim(ctx, parent, step.Manifest)
 	if err != nil {

@@ -71,6 +71,10 @@ func (r *round) archiveSlice(ctx context.Context) error {
 	if !known || !r.a.shares(&st, r.a.opts.Log.Tail(st.Number).Bytes) || r.shard.Replica().Corruption != nil {
 		return errOwnSegment
 	}
+	// A slice would name the rebuilt manifest, of which other brokers may have cached the old content.
+	if s := r.t.snapshot(); s.has(flagOwesManifest) {
+		return errOwnSegment
+	}
 	// A former leader's mark may have committed since the round settled the others. The confirmation
 	// of a later mark would cover it, although its slice is not in the bucket.
 	if len(r.shard.Replica().Pending) > 0 {

@@ -42,17 +42,18 @@ type trackerState struct {
 type flags uint16
 
 const (
-	flagServing   flags = 1 << iota // the replica leads and answers
-	flagEnded                       // the shard has ended
-	flagRetains                     // the stream has a retention or is compacted
-	flagPaused                      // a repair keeps rounds from starting
-	flagRetire                      // the next round should hibernate the shard
-	flagExpire                      // the next round should apply retention and plan compaction
-	flagEarly                       // the log needs the space of the shard's small tail
-	flagOwesSlice                   // the log had no space for the slice that repeats a trim
-	flagStale                       // the tracker is queued to have its stream's settings read
-	flagListed                      // the tracker is among the work list's active ones
-	flagChanged                     // the tracker is among the work list's changed ones
+	flagServing      flags = 1 << iota // the replica leads and answers
+	flagEnded                          // the shard has ended
+	flagRetains                        // the stream has a retention or is compacted
+	flagPaused                         // a repair keeps rounds from starting
+	flagRetire                         // the next round should hibernate the shard
+	flagExpire                         // the next round should apply retention and plan compaction
+	flagEarly                          // the log needs the space of the shard's small tail
+	flagOwesSlice                      // the log had no space for the slice that repeats a trim
+	flagOwesManifest                   // a repair has rebuilt a manifest, and no later one has been written
+	flagStale                          // the tracker is queued to have its stream's settings read
+	flagListed                         // the tracker is among the work list's active ones
+	flagChanged                        // the tracker is among the work list's changed ones
 )
 
 // has reports whether any of the flags is set.

@@ -126,3 +126,33 @@ func TestRepairGivesUpNothingThatARefusedPackMayHold(t *testing.T) {
 		wantRecords(t, n, id, 0, want...)
 	})
 }
+
+// A rebuilt manifest has new content under an old key. A slice that followed it would name that key,
+// and a broker that has cached the old content would continue from it.
+func TestARebuiltManifestIsSupersededByAManifest(t *testing.T) {
+	for name, idle := range map[string]time.Duration{"served": 0, "hibernating": 30 * time.Minute} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := startWith(t, servicetest.Options{Sleep: 10 * time.Minute, Purge: 24 * time.Hour})
+				id := n.Create("logs/app")
+				want := archiveEach(n, id, "packed", large("own segment"))
+				time.Sleep(idle)
+				n.Kill()
+				remove(t, n.Bucket, n.Keys("manifests/")...)
+				restart(n)
+				if got, err := n.Broker.Archiver().Repair(n.Context(), id, true); err != nil || !got.ManifestRebuilt {
+					t.Fatalf("repair = %+v, %v, want a rebuilt manifest", got, err)
+				}
+				repaired := n.Keys("manifests/")
+				if len(repaired) != 2 {
+					t.Fatalf("manifests = %v, want the rebuilt one and a later one", repaired)
+				}
+				want = append(want, archiveEach(n, id, "packed again")...)
+				if got := n.Keys("manifests/"); !slices.Equal(got, repaired) {
+					t.Errorf("manifests after a small append = %v, want %v", got, repaired)
+				}
+				wantRecords(t, n, id, 0, want...)
+			})
+		})
+	}
+}
