@@ -1,6 +1,7 @@
 package tiering
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"unsafe"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
@@ -139,9 +141,15 @@ func (s *Store) ScanPack(ctx context.Context, ref pack.Ref) (entries []pack.Entr
 }
 
 // LoadPack returns the bytes of a whole pack, unverified. [pack.Entry.In] verifies each slice by
-// itself, so that a damaged one spoils no other.
+// itself, so that a damaged one spoils no other. Of an object that is larger than any pack, it
+// returns only as much as a pack can have.
 func (s *Store) LoadPack(ctx context.Context, ref pack.Ref) ([]byte, error) {
-	return s.readPacked(ctx, ref.Key, 0, ref.Size, func([]byte) error { return nil })
+	if ref.Size == 0 { // An empty range is read without a request, which would hide a removal.
+		if present, err := s.hasObject(ctx, ref.Key.String()); !present {
+			return nil, cmp.Or(err, meta.Errorf(bucket.ErrNotExist, "pack %s does not exist", ref.Key))
+		}
+	}
+	return s.readPacked(ctx, ref.Key, 0, min(ref.Size, pack.MaxBytes), func([]byte) error { return nil })
 }
 
 // LoadSlice reads and verifies one slice with at most one request.

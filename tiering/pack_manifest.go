@@ -212,8 +212,8 @@ func (s *Store) sliceState(ctx context.Context, e *pack.Entry) ([]byte, error) {
 }
 
 // newestSlice returns the newest mark of a lineage that has a slice, or the zero id.
-func (s *Store) newestSlice(ctx context.Context, shard meta.ShardID, lineage meta.Lineage) (id ManifestID, err error) {
-	entries, err := s.Slices(ctx, shard)
+func (s *Store) newestSlice(ctx context.Context, shard meta.ShardID, lineage meta.Lineage, want completeness) (id ManifestID, err error) {
+	entries, err := s.findSlices(ctx, shard, want)
 	for i := range entries {
 		if e := &entries[i]; e.Lineage == lineage && !e.Stateless && e.Mark > id.Mark {
 			id = ManifestID(e.ID())

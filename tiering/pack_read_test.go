@@ -410,8 +410,8 @@ func TestAbsentManifestsBesideUnreadableObjects(t *testing.T) {
 	w.neighbour("other")
 	w.b.Inject(fault.Fault{Op: fault.Get, Key: w.uploadSlices().Key.String(), Before: bucket.ErrDenied, Times: -1})
 	w.checkManifest()
-	if _, err := w.s.LoadManifest(t.Context(), w.shard, ManifestID{w.lin, 1}); !errors.Is(err, bucket.ErrNotExist) || !errors.Is(err, bucket.ErrRefused) {
-		t.Errorf("with a refused upload: error = %v, want both the absence and the refusal", err)
+	if _, err := w.s.LoadManifest(t.Context(), w.shard, ManifestID{w.lin, 1}); !MayBeAbsent(err) || !errors.Is(err, bucket.ErrRefused) || errors.Is(err, meta.ErrNotFound) {
+		t.Errorf("with a refused upload: error = %v, want a refusal that leaves the absence open", err)
 	}
 
 	w.remove(w.root.Parts[0].Key.String())

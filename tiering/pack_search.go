@@ -41,7 +41,20 @@ type uploadedPack struct {
 type packFailure struct {
 	until   time.Time
 	entries []pack.Entry
-	refusal error // nil if the pack is damaged
+	err     error // why the pack may have further slices; nil if all were recovered
+}
+
+// hides reports whether the pack may have slices of a shard that were not recovered. The recovered
+// ones are the first in the pack, which is sorted by shard.
+func (f *packFailure) hides(shard meta.ShardID) bool {
+	n := len(f.entries)
+	return f.err != nil && (n == 0 || f.entries[n-1].Shard.Compare(shard) <= 0)
+}
+
+// scannedPack is the result of [Store.ScanPack] in the cache.
+type scannedPack struct {
+	entries  []pack.Entry
+	complete bool
 }
 
 func shardHash(id meta.ShardID) uint32 {
@@ -69,42 +82,57 @@ func (u *uploadedPack) mayHold(hash uint32) bool {
 }
 
 // directory returns the entries of an uploaded pack. If its directory is damaged they are those
-// that its slices' own headers yield.
-func (s *Store) directory(ctx context.Context, u *uploadedPack) ([]pack.Entry, error) {
+// that its slices' own headers yield. The failure is nil unless it is damaged or refused.
+func (s *Store) directory(ctx context.Context, u *uploadedPack) ([]pack.Entry, *packFailure, error) {
 	now := s.opt.Now()
 	if f := u.failure.Load(); f != nil && now.Before(f.until) {
-		return f.entries, f.refusal
+		return f.entries, f, nil
 	}
 	entries, err := s.LoadDirectory(ctx, u.Ref)
 	if err == nil && u.shards.Load() == nil {
 		u.learn(entries)
 	}
 	if !unreadableObject(err) {
-		return entries, err
+		return entries, nil, err
 	}
+	f := &packFailure{until: now.Add(skipDamaged), err: err}
 	if errors.Is(err, meta.ErrCorrupt) {
 		// Concurrent searches share the download. The key changes so that a repair is noticed.
 		key := cacheKey{u.Key.String(), -2 - now.UnixNano()/int64(skipDamaged)}
-		entries, err = s.cachedEntries(ctx, key, func(ctx context.Context) ([]pack.Entry, error) {
-			entries, _, err := s.ScanPack(ctx, u.Ref)
-			return entries, err
+		p, _, err := s.cache.get(ctx, key, func(ctx context.Context) (piece, error) {
+			entries, complete, err := s.ScanPack(ctx, u.Ref)
+			return piece{index: scannedPack{entries, complete}, cost: entriesPiece(entries).cost}, err
 		})
-		if err != nil && !unreadableObject(err) {
-			return nil, err
+		switch scanned, _ := p.index.(scannedPack); {
+		case unreadableObject(err):
+			f.err = err
+		case err != nil:
+			return nil, nil, err
+		case scanned.complete:
+			f.entries, f.err = scanned.entries, nil
+		default:
+			f.entries = scanned.entries
 		}
 	}
-	f := &packFailure{until: now.Add(skipDamaged), entries: entries}
-	if errors.Is(err, bucket.ErrRefused) {
-		f.until, f.refusal = s.opt.Now().Add(skipRefused), err
+	if errors.Is(f.err, bucket.ErrRefused) {
+		f.until = s.opt.Now().Add(skipRefused)
 	}
 	u.failure.Store(f)
-	return entries, f.refusal
+	return f.entries, f, nil
 }
+
+// completeness says what a search does about an unindexed pack that hides slices.
+type completeness bool
+
+const (
+	readableSlices completeness = false // It leaves them out.
+	allSlices      completeness = true  // It fails.
+)
 
 // uploadedEntries returns a shard's entries in the view's unindexed packs. Gone says that one of
 // those packs no longer exists. The entries of the readable packs are returned even with an error,
-// which is a [bucket.ErrRefused] only if nothing else has failed.
-func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.ShardID) (_ []pack.Entry, gone bool, err error) {
+// which is a [bucket.ErrRefused] only if nothing else has failed or all slices are wanted.
+func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.ShardID, want completeness) (_ []pack.Entry, gone bool, err error) {
 	hash := shardHash(shard)
 	var packs []*uploadedPack
 	for _, u := range v.uploads {
@@ -119,17 +147,22 @@ func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.Sha
 	loads.SetLimit(s.opt.Downloads)
 	for i, u := range packs {
 		load := func() error {
-			entries, err := s.directory(ctx, u)
+			entries, failure, err := s.directory(ctx, u)
 			found[i] = slices.Clone(pack.Of(entries, shard)) // A copy lets the cache evict the directory.
 			if u.gone.Store(missing(err)); missing(err) {
 				vanished.Store(true)
 				return nil
 			}
-			if errors.Is(err, bucket.ErrRefused) {
-				refusal.Store(&err)
-				return nil
+			if failure == nil || !failure.hides(shard) {
+				return err
 			}
-			return err
+			if want == allSlices {
+				return fmt.Errorf("pack %s may hold archived records of %s; make it readable, or remove it to give up its records: %w", u.Key, shard, failure.err)
+			}
+			if errors.Is(failure.err, bucket.ErrRefused) {
+				refusal.Store(&failure.err)
+			}
+			return nil
 		}
 		if !s.cache.has(directoryKey(u.Key)) {
 			loads.Go(load)
@@ -152,6 +185,10 @@ func (s *Store) uploadedEntries(ctx context.Context, v *packView, shard meta.Sha
 //
 // Concurrent calls share their requests. A bucket without packs costs one request.
 func (s *Store) Slices(ctx context.Context, shard meta.ShardID) ([]pack.Entry, error) {
+	return s.findSlices(ctx, shard, readableSlices)
+}
+
+func (s *Store) findSlices(ctx context.Context, shard meta.ShardID, want completeness) ([]pack.Entry, error) {
 	var previous *packView
 	for attempt := 1; ; attempt++ {
 		v, err := s.freshView(ctx)
@@ -159,8 +196,8 @@ func (s *Store) Slices(ctx context.Context, shard meta.ShardID) ([]pack.Entry, e
 			return nil, err
 		}
 		indexed, indexErr := s.viewEntries(ctx, v, shard)
-		uploaded, gone, err := s.uploadedEntries(ctx, v, shard)
-		if errors.Is(err, bucket.ErrRefused) {
+		uploaded, gone, err := s.uploadedEntries(ctx, v, shard, want)
+		if want == readableSlices && errors.Is(err, bucket.ErrRefused) {
 			err = nil
 		}
 		if (gone || missing(indexErr)) && (previous == nil || previous.id != v.id) {
@@ -245,7 +282,7 @@ func (s *Store) searchView(ctx context.Context, v *packView, shard meta.ShardID,
 	if err = use(slices.Clone(indexed)); !unusable(err) {
 		return true, false, err
 	}
-	uploaded, gone, uploadErr := s.uploadedEntries(ctx, v, shard)
+	uploaded, gone, uploadErr := s.uploadedEntries(ctx, v, shard, readableSlices)
 	if len(uploaded) > 0 {
 		if err = use(slices.Concat(indexed, uploaded)); !unusable(err) {
 			return true, false, err

@@ -109,11 +109,13 @@ func (s *Store) LoadManifest(ctx context.Context, shard meta.ShardID, id Manifes
 	if errors.Is(err, errNoSlice) {
 		return nil, absent
 	}
-	if errors.Is(err, errRefusedUpload) { // One refused pack must not stop the shards whose manifest was superseded.
-		return nil, errors.Join(absent, err)
-	}
 	return m, err
 }
+
+// MayBeAbsent reports whether a manifest does not exist, or could only be in an unindexed pack that
+// the bucket refuses. It is for callers that can go on with another manifest, so that one refused
+// pack does not stop every shard whose manifest was superseded.
+func MayBeAbsent(err error) bool { return missing(err) || errors.Is(err, errRefusedUpload) }
 
 // LoadStored is [Store.LoadManifest] for manifest objects only. It never looks into packs.
 func (s *Store) LoadStored(ctx context.Context, shard meta.ShardID, id ManifestID) (*Manifest, error) {
@@ -135,14 +137,26 @@ func (s *Store) LoadStored(ctx context.Context, shard meta.ShardID, id ManifestI
 // Newest returns a shard's newest written manifest of its own lineage; when there
 // is none yet, the one its row is based on, if base names one; else nil. Other
 // lineages are not believed, however new. The manifest is a derived one if the newest mark has a slice.
+//
+// It leaves out the packs that [Store.Slices] does, so the shard may have a later mark.
 func (s *Store) Newest(ctx context.Context, shard meta.ShardID, lineage meta.Lineage, base ManifestID) (*Manifest, error) {
+	return s.newest(ctx, shard, lineage, base, readableSlices)
+}
+
+// CompleteNewest is [Store.Newest] for callers that give up whatever follows the manifest. It fails
+// if an unindexed pack that is refused or damaged may hold a slice of the shard.
+func (s *Store) CompleteNewest(ctx context.Context, shard meta.ShardID, lineage meta.Lineage, base ManifestID) (*Manifest, error) {
+	return s.newest(ctx, shard, lineage, base, allSlices)
+}
+
+func (s *Store) newest(ctx context.Context, shard meta.ShardID, lineage meta.Lineage, base ManifestID, want completeness) (*Manifest, error) {
 	var had ManifestID
 	for {
 		id, err := s.newestID(ctx, shard, lineage)
 		if err != nil {
 			return nil, err
 		}
-		slice, err := s.newestSlice(ctx, shard, lineage)
+		slice, err := s.newestSlice(ctx, shard, lineage, want)
 		if err != nil {
 			return nil, err
 		}

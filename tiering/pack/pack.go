@@ -11,9 +11,10 @@ import (
 )
 
 const (
-	// MaxSize bounds the sum of [Entry.Size] over a pack's slices. With its magic and footer, a
-	// pack has at most 64 MiB.
-	MaxSize = 64<<20 - len(packMagic) - FooterSize
+	// MaxBytes bounds the size of a pack.
+	MaxBytes = 64 << 20
+	// MaxSize bounds the sum of [Entry.Size] over a pack's slices.
+	MaxSize = MaxBytes - len(packMagic) - FooterSize
 	// TailSize is how many bytes to read from the end of a pack in order to find its directory.
 	TailSize = 512 << 10
 

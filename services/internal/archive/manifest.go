@@ -10,7 +10,6 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
-	"github.com/varve-io/varve/tiering/bucket"
 )
 
 // ManifestID returns the id of the manifest that a base names, or the zero id for no base.
@@ -29,14 +28,23 @@ func precedes(a, b tiering.ManifestID) bool {
 
 // Newest returns the newest manifest of a row's lineage, or nil if nothing is archived.
 func (a *Archiver) Newest(ctx context.Context, row catalog.ShardRow) (*tiering.Manifest, error) {
-	return a.newest(ctx, row.ID, row.Lineage, ManifestID(row.Base))
+	return a.newest(ctx, a.opts.Store.Newest, row.ID, row.Lineage, ManifestID(row.Base))
 }
 
-// newest is [tiering.Store.Newest], but does not depend on the listing for the manifests that
+// CompleteNewest is [Archiver.Newest] for a mark that a new lineage or a snapshot will name. It
+// fails if a pack that cannot be read may hold a later one.
+func (a *Archiver) CompleteNewest(ctx context.Context, row catalog.ShardRow) (*tiering.Manifest, error) {
+	return a.newest(ctx, a.opts.Store.CompleteNewest, row.ID, row.Lineage, ManifestID(row.Base))
+}
+
+// listNewest is [tiering.Store.Newest] or [tiering.Store.CompleteNewest].
+type listNewest func(context.Context, meta.ShardID, meta.Lineage, tiering.ManifestID) (*tiering.Manifest, error)
+
+// newest calls list, but does not depend on the listing for the manifests that
 // the row's base and this broker's replica name. It asks for those by key if they are newer.
-func (a *Archiver) newest(ctx context.Context, id meta.ShardID, lineage meta.Lineage, base tiering.ManifestID) (*tiering.Manifest, error) {
-	listed, err := a.opts.Store.Newest(ctx, id, lineage, base)
-	if err != nil && !errors.Is(err, bucket.ErrNotExist) {
+func (a *Archiver) newest(ctx context.Context, list listNewest, id meta.ShardID, lineage meta.Lineage, base tiering.ManifestID) (*tiering.Manifest, error) {
+	listed, err := list(ctx, id, lineage, base)
+	if err != nil && !tiering.MayBeAbsent(err) {
 		return nil, err
 	}
 	var known []tiering.ManifestID // newest first
@@ -50,7 +58,7 @@ func (a *Archiver) newest(ctx context.Context, id meta.ShardID, lineage meta.Lin
 		if k.Mark == 0 || k == tried || listed != nil && !precedes(listed.ID(), k) {
 			continue
 		}
-		if m, err := a.opts.Store.LoadManifest(ctx, id, k); !errors.Is(err, bucket.ErrNotExist) {
+		if m, err := a.opts.Store.LoadManifest(ctx, id, k); !tiering.MayBeAbsent(err) {
 			return m, err
 		}
 		tried = k
@@ -65,11 +73,11 @@ func (a *Archiver) Base(ctx context.Context, row catalog.ShardRow) (*replica.Bas
 	if err == nil {
 		return &replica.Base{Lineage: row.Lineage, LSN: row.Base.Through, Mark: row.Base.Mark, State: m.State}, nil
 	}
-	if !errors.Is(err, bucket.ErrNotExist) {
+	if !tiering.MayBeAbsent(err) {
 		return nil, err
 	}
 	later, failed := a.Newest(ctx, row)
-	if failed != nil && !errors.Is(failed, bucket.ErrNotExist) {
+	if failed != nil && !tiering.MayBeAbsent(failed) {
 		return nil, failed
 	}
 	// A manifest that is older than the base would hand out its offsets a second time.
@@ -132,7 +140,7 @@ func (t *Tracker) Manifest(ctx context.Context) (*tiering.Manifest, error) {
 // object that their manifest names is gone.
 func (t *Tracker) Refetch(ctx context.Context) (*tiering.Manifest, error) {
 	st := t.shard.Status()
-	m, err := t.a.newest(ctx, t.shard.ID(), cmp.Or(st.Lineage, st.Row.Lineage), ManifestID(st.Row.Base))
+	m, err := t.a.newest(ctx, t.a.opts.Store.Newest, t.shard.ID(), cmp.Or(st.Lineage, st.Row.Lineage), ManifestID(st.Row.Base))
 	if err != nil || m == nil {
 		return nil, err
 	}
@@ -174,7 +182,7 @@ func (t *Tracker) confirmedManifest(ctx context.Context, row Placement) (*tierin
 	if err == nil && (m == nil || m.NextOffset < next) {
 		m, err = t.a.opts.Store.LoadManifest(ctx, id, tiering.ManifestID{Lineage: row.Lineage, Mark: mark})
 	}
-	if errors.Is(err, bucket.ErrNotExist) && !row.Base.IsZero() && row.Base.Lineage < row.Lineage {
+	if tiering.MayBeAbsent(err) && !row.Base.IsZero() && row.Base.Lineage < row.Lineage {
 		// The mark may be of the lineage before. The two can have marks at the same LSN, so the offsets must fit too.
 		earlier, failed := t.a.ancestor(ctx, id, ManifestID(row.Base), mark)
 		switch {
@@ -194,7 +202,7 @@ func (t *Tracker) confirmedManifest(ctx context.Context, row Placement) (*tierin
 // the log knows to be archived. A lineage that began from such a manifest would never look for
 // the right one, so only an operator may begin it.
 func (t *Tracker) CompleteManifest(ctx context.Context, row catalog.ShardRow) (*tiering.Manifest, error) {
-	m, err := t.a.Newest(ctx, row)
+	m, err := t.a.CompleteNewest(ctx, row)
 	rep := t.shard.Replica()
 	if err != nil || rep.Lineage != row.Lineage || rep.WrittenNext == 0 || m != nil && m.NextOffset >= rep.WrittenNext {
 		return m, err
@@ -224,7 +232,7 @@ func (t *Tracker) loadParent(ctx context.Context, ref replica.MarkRef, known *ti
 			return m, err
 		}
 		m, err := t.a.opts.Store.LoadManifest(ctx, id, own)
-		if !errors.Is(err, bucket.ErrNotExist) || !based {
+		if !tiering.MayBeAbsent(err) || !based {
 			return m, err
 		}
 	}

@@ -28,10 +28,10 @@ type Description struct {
 // Describe looks at a shard and changes nothing. If only the object store fails, or takes
 // longer than a few seconds, the rest of the description is returned with the error.
 func (b *Broker) Describe(ctx context.Context, id meta.ShardID) (Description, error) {
-	return b.describe(ctx, id, describeTimeout)
+	return b.describe(ctx, id, describeTimeout, b.archiver.Newest)
 }
 
-func (b *Broker) describe(ctx context.Context, id meta.ShardID, storeTimeout time.Duration) (Description, error) {
+func (b *Broker) describe(ctx context.Context, id meta.ShardID, storeTimeout time.Duration, newest func(context.Context, catalog.ShardRow) (*tiering.Manifest, error)) (Description, error) {
 	row, err := b.opts.Catalog.Shard(ctx, id)
 	if err != nil {
 		return Description{}, err
@@ -47,7 +47,7 @@ func (b *Broker) describe(ctx context.Context, id meta.ShardID, storeTimeout tim
 	}
 	looking, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	if d.Archive, err = b.archiver.Newest(looking, row); err != nil {
+	if d.Archive, err = newest(looking, row); err != nil {
 		return d, fmt.Errorf("shard %s: reading its manifest from the object store: %w", id, err)
 	}
 	return d, nil
@@ -129,7 +129,7 @@ func (b *Broker) abandon(ctx context.Context, id meta.ShardID, lost []meta.Stora
 	if err != nil {
 		return Abandoned{}, err
 	}
-	d, err := b.describe(ctx, id, leadTimeout)
+	d, err := b.describe(ctx, id, leadTimeout, b.archiver.CompleteNewest)
 	if err != nil {
 		return Abandoned{}, err
 	}

@@ -55,7 +55,7 @@ func (h snapshotHost) NewestManifest(ctx context.Context, row catalog.ShardRow) 
 	if _, err := h.b.publishedRoot(ctx); err != nil {
 		return nil, err
 	}
-	return h.b.archiver.Newest(ctx, row)
+	return h.b.archiver.CompleteNewest(ctx, row)
 }
 
 func (h snapshotHost) CreateStream(ctx context.Context, req catalog.CreateStream) (catalog.StreamRow, error) {

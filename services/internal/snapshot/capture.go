@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
 )
 
 const (
@@ -58,6 +59,8 @@ func (s *Service) captureTogether(ctx context.Context, ids []meta.ShardID) []Cap
 		captures.Go(func() {
 			if out[i].Row, out[i].Err = s.captureShard(ctx, id); out[i].Err == nil {
 				stalled.Reset(flushTimeout)
+			} else if errors.Is(out[i].Err, bucket.ErrNotExist) { // It is a meta.ErrNotFound too, but the stream exists.
+				out[i].Err = meta.Errorf(meta.ErrUnavailable, "%v", out[i].Err)
 			}
 		})
 	}

@@ -1,0 +1,75 @@
+package tiering
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/bucket/fault"
+	"github.com/varve-io/varve/tiering/pack"
+)
+
+// Rows: S10, S14
+func TestCompleteNewestFailsIfAPackMayHideAMark(t *testing.T) {
+	for name, c := range map[string]struct {
+		spoil func(w *packedShard, key pack.Key, before, after int64)
+		want  error
+	}{
+		"refused": {func(w *packedShard, key pack.Key, _, _ int64) {
+			w.b.Inject(fault.Fault{Op: fault.Get, Key: key.String(), Before: bucket.ErrDenied, Times: -1})
+		}, bucket.ErrRefused},
+		"empty": {func(w *packedShard, key pack.Key, _, _ int64) {
+			w.overwrite(key.String(), func([]byte) []byte { return nil })
+		}, meta.ErrCorrupt},
+		"cut off before the slice": {func(w *packedShard, key pack.Key, before, _ int64) {
+			w.overwrite(key.String(), func(b []byte) []byte { return b[:before] })
+		}, meta.ErrCorrupt},
+		"cut off in a later shard": {func(w *packedShard, key pack.Key, _, after int64) {
+			w.overwrite(key.String(), func(b []byte) []byte { return b[:after] })
+		}, nil},
+		"damaged directory only": {func(w *packedShard, key pack.Key, _, _ int64) { w.flip(key, -pack.FooterSize-1) }, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newPackedShard(t)
+			w.share(1)
+			w.neighbour("a")
+			w.neighbour("z")
+			ref := w.share(1)
+			directory, err := w.s.LoadDirectory(t.Context(), ref)
+			if err != nil || directory[1].Shard != w.shard {
+				t.Fatalf("directory = %+v (error %v), want the shard between its neighbours", directory, err)
+			}
+			c.spoil(w, ref.Key, directory[0].At, directory[2].At)
+			w.restart()
+			for range 2 { // The second call finds the failure remembered.
+				m, err := w.s.CompleteNewest(t.Context(), w.shard, w.lin, ManifestID{})
+				if !errors.Is(err, c.want) || err == nil && m.NextOffset != 4 || err != nil && !strings.Contains(err.Error(), ref.Key.String()) {
+					t.Fatalf("CompleteNewest = %+v (error %v), want the next offset 4 or the error %v with the pack's key", m, err, c.want)
+				}
+			}
+			if _, _, err := w.s.SliceState(t.Context(), w.shard, w.manifest.ID()); !errors.Is(err, c.want) {
+				t.Errorf("SliceState: error = %v, want %v", err, c.want)
+			}
+			if !errors.Is(c.want, meta.ErrCorrupt) {
+				return
+			}
+			w.remove(ref.Key.String())
+			w.clock.advance(skipDamaged)
+			if m, err := w.s.CompleteNewest(t.Context(), w.shard, w.lin, ManifestID{}); err != nil || m.NextOffset != 2 {
+				t.Errorf("without the pack: CompleteNewest = %+v (error %v), want the next offset 2", m, err)
+			}
+		})
+	}
+}
+
+func TestLoadPackAsksForNoMoreThanAPackCanHave(t *testing.T) {
+	w := newPackedShard(t)
+	ref := w.share(1)
+	ref.Size = 5 << 30
+	w.b.Inject(fault.Fault{Op: fault.Get, Match: func(c fault.Call) bool { return c.Length > pack.MaxBytes }, Before: bucket.ErrDenied, Times: -1})
+	if _, err := w.s.LoadPack(t.Context(), ref); !errors.Is(err, meta.ErrCorrupt) {
+		t.Errorf("error = %v, want corruption from a request for at most %d bytes", err, pack.MaxBytes)
+	}
+}
