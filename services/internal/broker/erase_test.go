@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal/vfs"
@@ -93,7 +94,8 @@ func TestDeletedRecordsAreErasedFromEveryCache(t *testing.T) {
 		return found
 	}
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 1, servicetest.Options{})
+		// The writer is the controller, so its setting decides whether the reader gets a replica.
+		c := servicetest.StartCluster(t, 1, servicetest.Options{Copies: 1})
 		writer := c.Nodes[0]
 		id, other := writer.Create("logs/app"), writer.Create("logs/other")
 		writer.Archive(id, "secret.")
@@ -105,9 +107,14 @@ func TestDeletedRecordsAreErasedFromEveryCache(t *testing.T) {
 			},
 		})
 		for range 2 {
-			_, _ = reader.TryRead(t.Context(), id, 0) // ends with the name of the leader
-			_, _ = reader.TryRead(t.Context(), other, 0)
+			for shard, value := range map[meta.ShardID]string{id: "secret.", other: "kept."} {
+				got, _ := reader.TryRead(t.Context(), shard, 0) // ends with the name of the leader
+				want(t, got, value)
+			}
 			time.Sleep(30 * time.Second)
+		}
+		if row, err := writer.Catalog.Shard(t.Context(), id); err != nil || len(row.Members) != 1 {
+			t.Fatalf("members = %v (error %v), want only the writer", row.Members, err)
 		}
 		if !cached("secret.") {
 			t.Fatal("the reader has not cached the records")
