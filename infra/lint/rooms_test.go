@@ -79,7 +79,7 @@ var rooms = []room{
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/record", may: []string{"sdk", "sdk/batch", "sdk/proto/..."}},
 
-	{path: "services/internal/backend", may: []string{"services/internal/peer", "services/internal/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "wal/vfs", "services/internal/run"}, tests: fakes},
+	{path: "services/internal/backend", may: []string{"services/internal/peer", "services/internal/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "tiering/pack", "wal/vfs", "services/internal/run"}, tests: fakes},
 	{path: "services/internal/restore", may: slices.Concat(lower, []string{"services/internal/backend", "services/internal/control"}), tests: slices.Concat(fakes, []string{"services/internal/archive", "services/internal/broker"})},
 	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/browser", "services/internal/certs", "meta/etcdkv", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},

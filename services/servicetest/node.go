@@ -63,6 +63,9 @@ type Options struct {
 	// gets its own segment.
 	SharedBelow int64
 
+	// AdoptBucket is the flag --adopt-bucket.
+	AdoptBucket string
+
 	Advertise string // address that it registers; default its id
 
 	// Peers connects the node with others that share its KV and Bucket; nil: it is alone.
@@ -190,7 +193,7 @@ func (n *Node) nodeOptions() node.Options {
 		Broker: string(n.ID), Data: n.Dir, Runtime: n.Run, Zone: n.Zone, Copies: n.Copies, Test: run.Test{BootID: n.BootID},
 		Fsync: "commit", WALBudget: run.Bytes(n.Budget), WALFileSize: run.Bytes(n.FileSize),
 		CacheMemory: 8 << 20, SweepInterval: n.Purge, SweepGrace: -1, HibernateAfter: n.Sleep, AutoCreate: !n.Strict,
-		SharedBelow: run.Bytes(n.SharedBelow),
+		SharedBelow: run.Bytes(n.SharedBelow), AdoptBucket: n.AdoptBucket,
 	}
 	if n.Mode == wal.Periodic {
 		cfg.Fsync = "periodic"

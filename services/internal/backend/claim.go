@@ -81,7 +81,7 @@ func (c *claim) write(ctx context.Context) error {
 
 // attach verifies the bucket of a cluster that has claimed one. If the bucket does not answer,
 // the broker starts without it and verifies it in the background.
-func (c *claim) attach(ctx context.Context, state catalog.BucketState) error {
+func (c *claim) attach(ctx context.Context, cat *catalog.Catalog, state catalog.BucketState) error {
 	c.bucket.gate.unverified.Store(true)
 	waitCtx, cancel := context.WithTimeout(ctx, claimWait)
 	defer cancel()
@@ -90,10 +90,9 @@ func (c *claim) attach(ctx context.Context, state catalog.BucketState) error {
 		if err = refuseUnclaimed(c.opts.Config.AdoptBucket, c.bucket.Location(), c.cluster, state); err == nil {
 			c.bucket.alarms.Inc()
 			c.opts.Logger.Error("alarm: adopting a bucket without this cluster's claim; archived records that it does not hold cannot be read", "objects", c.bucket.Location())
-			if err = c.write(ctx); err != nil {
+			if err = c.adopt(ctx, cat); err != nil {
 				return fmt.Errorf("adopting bucket %s: %w", c.bucket.Location(), err)
 			}
-			c.bucket.Admit()
 		}
 	}
 	switch {

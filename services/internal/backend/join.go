@@ -83,7 +83,7 @@ func (b *Backend) joinOnce(ctx context.Context) (waitingFor string, err error) {
 			return "", err
 		}
 	}
-	return "", c.attach(ctx, state)
+	return "", c.attach(ctx, cat, state)
 }
 
 // readCatalog opens the catalog and reads the rows that a start depends on.

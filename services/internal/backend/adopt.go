@@ -1,0 +1,92 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/tiering/pack"
+)
+
+// adopt makes a bucket without a claim this cluster's. The claim is written last, so that a start
+// which ends earlier is repeated with the same code.
+func (c *claim) adopt(ctx context.Context, cat *catalog.Catalog) error {
+	ctx, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	c.bucket.Admit()
+	err := c.adoptPacks(ctx, cat)
+	for errors.Is(err, meta.ErrConflict) && ctx.Err() == nil { // Other brokers may be adopting it too.
+		time.Sleep(startPoll)
+		err = c.adoptPacks(ctx, cat)
+	}
+	if err != nil {
+		return err
+	}
+	return c.write(ctx)
+}
+
+// adoptPacks gives the bucket of a cluster that has written packs a root and its level marker. The
+// marker is lost with the claim, and without it a repair would give up the records in packs.
+func (c *claim) adoptPacks(ctx context.Context, cat *catalog.Catalog) error {
+	state, err := cat.PackState(ctx)
+	if err != nil {
+		return err
+	}
+	roots, err := c.store.ListRoots(ctx)
+	if err != nil {
+		return err
+	}
+	// The first root is published before the catalog names it.
+	if state.Root.IsZero() && !slices.ContainsFunc(roots, func(id pack.RootID) bool { return id.Generation == c.cluster.Generation }) {
+		return nil
+	}
+	if len(roots) == 0 {
+		if err := c.replaceLostRoot(ctx, cat, state); err != nil {
+			return err
+		}
+	}
+	return c.store.PutMarker(ctx)
+}
+
+// replaceLostRoot commits an empty successor of the catalog's root, unless the bucket has any
+// remains of an index. Those belong to a root that can be put back or that is later than the
+// catalog's, and the compactor halts in both cases.
+//
+// Uploaded packs are no such remains: brokers upload until they notice that the claim is gone. The
+// next round indexes them. The numbers of the roots continue, so a root that is put back afterwards
+// is not taken for the newest.
+func (c *claim) replaceLostRoot(ctx context.Context, cat *catalog.Catalog, state catalog.PackState) error {
+	refs, err := c.store.ListPacks(ctx, pack.Folder)
+	if err != nil || slices.ContainsFunc(refs, func(r pack.Ref) bool { return r.Key.Kind == pack.Part || r.Key.Kind == pack.Rewritten }) {
+		return err
+	}
+	lost := state.Root
+	for _, number := range []uint64{lost.Number, lost.Number + 1} { // The listing may be stale.
+		if found, err := c.store.HasRoot(ctx, pack.RootID{Generation: lost.Generation, Number: number}); found || err != nil {
+			return err
+		}
+	}
+	draft, err := c.store.NewPackKey(pack.Draft, lost.Number+1)
+	if err != nil {
+		return err
+	}
+	root := &pack.Root{Generation: draft.Generation, Number: draft.Number, ID: draft.ID, Time: meta.MicrosOf(time.Now())}
+	if err := c.store.PutDraft(ctx, root); err != nil {
+		return err
+	}
+	named, err := cat.CommitPackRoot(ctx, state, draft.String())
+	if err != nil {
+		return err
+	}
+	c.opts.Logger.Warn("the index of the packs is lost: starting an empty one", "root", root.Published().String())
+	return c.store.PublishRoot(ctx, root, func(ctx context.Context) error {
+		now, err := cat.PackRoot(ctx)
+		if err == nil && now != named {
+			err = meta.Errorf(meta.ErrConflict, "another broker has committed a root")
+		}
+		return err
+	})
+}
