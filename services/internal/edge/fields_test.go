@@ -168,7 +168,7 @@ func checkFields(t *testing.T, server string) {
 		r.Lineage = n(1)
 		all.refusal("rewound.offset")(streams.Read(ctx, r))
 		if state == "awake" {
-			all.but("missing", "copy.stranger", "copy.waiting", "copy.alarm")(clusters.DescribeShard(ctx, &varvev1.DescribeShardRequest{Stream: name, Shard: shard}))
+			all.but("missing", "copy.stranger", "copy.waiting", "copy.alarm", "archive.packed_records")(clusters.DescribeShard(ctx, &varvev1.DescribeShardRequest{Stream: name, Shard: shard}))
 			checkSessionFields(all, streams, server == "b", name, shard)
 		}
 	}
