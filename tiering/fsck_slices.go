@@ -18,7 +18,7 @@ func (l *look) current(ctx context.Context, newest *Manifest) error {
 		return nil
 	}
 	var stored []pack.MarkID
-	for _, info := range l.home.manifests {
+	for _, info := range l.manifests {
 		if file, err := parseManifestKey(info.Key); err == nil && file.Depth < 0 {
 			stored = append(stored, pack.MarkID(file.ID))
 		}

@@ -87,7 +87,7 @@ func TestTheManifestBeforeAJoinedBaseIsFound(t *testing.T) {
 	w, ctx := newWorld(t), t.Context()
 	store, err := tiering.New(tiering.Options{Bucket: mem.New("test"), Cluster: meta.ClusterID{1}})
 	must(err)
-	defer store.Close()
+	defer func() { _ = store.Close() }()
 	_, err = store.Claim(ctx, tiering.ClaimOptions{Level: 1})
 	must(err)
 	must(store.PreparePacks(ctx))

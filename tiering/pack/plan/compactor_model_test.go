@@ -67,10 +67,10 @@ func (x *explorer) compactorActions(w *world, ci int) {
 }
 
 func (v variant) String() string {
-	switch {
-	case v == variant{outputs: allOutputs}:
+	switch v {
+	case variant{outputs: allOutputs}:
 		return "plans and rewrites"
-	case v == variant{}:
+	case variant{}:
 		return "plans"
 	}
 	return fmt.Sprintf("plans with at most %d outputs, without pack %d-%d and entry %d", v.outputs, v.omit.Number, v.omit.ID[0], v.lostEntry)
