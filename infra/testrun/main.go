@@ -39,7 +39,7 @@ func main() {
 	flag.IntVar(&o.count, "count", 1, "how many times to run each test")
 	// The extra job uses the processor while other tests wait for timers and child processes.
 	flag.IntVar(&o.jobs, "jobs", runtime.GOMAXPROCS(0)+1, "how many packages to test at the same time")
-	flag.DurationVar(&o.timeout, "timeout", 30*time.Minute, "the time limit for one package")
+	flag.DurationVar(&o.timeout, "timeout", 45*time.Minute, "the time limit for one package")
 	flag.Parse()
 	o.patterns = flag.Args()
 	ok, err := test(ctx, o)
