@@ -22,7 +22,7 @@ const beat = 300 * time.Millisecond
 func start(t *testing.T, s cluster.Setting) *Cluster {
 	t.Helper()
 	s.Dir, s.Programs = t.TempDir(), programs
-	c, err := NewCluster(t.Context(), s, 32)
+	c, err := NewCluster(t.Context(), s)
 	if err != nil {
 		t.Fatal(err)
 	}

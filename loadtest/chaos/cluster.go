@@ -23,8 +23,13 @@ type Cluster struct {
 // when a fault slows them down.
 const sharedBelow = "VARVE_SHARED_BELOW=16KiB"
 
-// NewCluster brings everything up, and creates the given number of small streams.
-func NewCluster(ctx context.Context, s cluster.Setting, small int) (*Cluster, error) {
+// NewCluster brings everything up, with few small streams.
+func NewCluster(ctx context.Context, s cluster.Setting) (*Cluster, error) {
+	return newCluster(ctx, s, 32)
+}
+
+// newCluster brings everything up, and creates the given number of small streams.
+func newCluster(ctx context.Context, s cluster.Setting, small int) (*Cluster, error) {
 	const bucket, prefix = "varve", "chaos"
 	store, err := minio.Start(ctx, minio.Options{Dir: filepath.Join(s.Dir, "minio")})
 	if err != nil {

@@ -105,7 +105,7 @@ func run(ctx context.Context, s cluster.Setting, chosen []Scenario, small int, s
 // play runs scenarios on one cluster.
 func play(ctx context.Context, on cluster.Setting, part []Scenario, small int, seed uint64, beat time.Duration) (all []Result, err error) {
 	fmt.Printf("starting a cluster with --fsync %s\n", on.Fsync)
-	c, err := NewCluster(ctx, on, small)
+	c, err := newCluster(ctx, on, small)
 	if err != nil {
 		return nil, err
 	}
