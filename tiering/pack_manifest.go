@@ -29,6 +29,14 @@ func (m *Manifest) StoredID() ManifestID {
 	return m.ID()
 }
 
+// StoredKey returns the key of the object that [Manifest.StoredID] names, or "" if there is none.
+func (m *Manifest) StoredKey() string {
+	if id := m.StoredID(); !id.IsZero() {
+		return ManifestKey(m.Shard, id)
+	}
+	return ""
+}
+
 // packedWithin reports whether any offset of [first, next) is packed.
 func (m *Manifest) packedWithin(first, next meta.Offset) bool {
 	i := sort.Search(len(m.Packed), func(i int) bool { return m.Packed[i].Next > first })

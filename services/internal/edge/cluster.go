@@ -5,7 +5,6 @@ import (
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/tiering"
 )
 
 // clusterService serves ClusterService.
@@ -38,10 +37,7 @@ func (s *clusterService) DescribeShard(ctx context.Context, r *varvev1.DescribeS
 		segments, bytes := m.Count()
 		out.Archive = &varvev1.ShardArchive{
 			EndLsn: uint64(m.ArchivedEnd), StartOffset: uint64(m.StartOffset), NextOffset: uint64(m.NextOffset),
-			Segments: segments, Bytes: bytes,
-		}
-		if stored := m.StoredID(); stored != (tiering.ManifestID{}) {
-			out.Archive.Manifest = tiering.ManifestKey(m.Shard, stored)
+			Manifest: m.StoredKey(), Segments: segments, Bytes: bytes,
 		}
 		for _, r := range m.Packed {
 			out.Archive.PackedRecords += uint64(max(r.Next, m.StartOffset) - max(r.First, m.StartOffset))
