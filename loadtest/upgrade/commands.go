@@ -129,7 +129,8 @@ func play(ctx context.Context, b builds, client, server, dir string) (transcript
 				return err
 			}
 		}
-		if err := t.record(ctx, c, "fsck --server", s.address, "--from", s.objects()); err != nil {
+		// The objects of the deleted streams are findings until the server has removed them.
+		if err := eventually(ctx, func() error { return t.record(ctx, c, "fsck --server", s.address, "--from", s.objects()) }); err != nil {
 			return err
 		}
 		if _, err := output(ctx, b.client, s.address, "sdk"); err != nil {
@@ -146,7 +147,16 @@ func play(ctx context.Context, b builds, client, server, dir string) (transcript
 	}
 	// Only the binary that wrote the files has to understand them.
 	c.binary = server
-	segment, err := findSegment(filepath.Join(s.bucket, "streams", "sdk", "records"))
+	var ownSegments []string // By default this tree archives so few records in a pack.
+	if server != b.old {
+		ownSegments = []string{"--shared-below", "0"}
+	}
+	if err := s.serve(ctx, server, stopped, func(c cli) error {
+		return c.all(ctx, "stream create app/segment", "a | append app/segment --ack archive")
+	}, ownSegments...); err != nil {
+		return t, err
+	}
+	segment, err := findSegment(filepath.Join(s.bucket, "streams", "app", "segment"))
 	if err != nil {
 		return t, err
 	}

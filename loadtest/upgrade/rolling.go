@@ -183,13 +183,13 @@ func (r *rolling) releaseIsRefused(ctx context.Context, objects, dir string) err
 	if err := hasPacks(dir, true); err != nil {
 		return err
 	}
-	restored := filepath.Join(dir, "restored")
-	if err := old.run(ctx, "restore --from", objects, "--data", restored).refusal("shared-objects"); err != nil {
+	if err := old.run(ctx, "restore --from", objects, "--data", filepath.Join(dir, "refused")).refusal("shared-objects"); err != nil {
 		return err
 	}
-	if _, err := os.Stat(restored); err == nil {
-		return fmt.Errorf("the release has created %s although it refused the restore", restored)
+	if claims, err := filepath.Glob(filepath.Join(dir, "bucket", "claims", "0000000000000002-*")); err != nil || len(claims) > 0 {
+		return errors.Join(err, fmt.Errorf("the release has claimed the bucket although it refused the restore: %v", claims))
 	}
+	restored := filepath.Join(dir, "restored")
 	if err := r.operator.all(ctx, "snapshot create"); err != nil {
 		return err
 	}
