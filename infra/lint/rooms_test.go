@@ -55,7 +55,7 @@ var rooms = []room{
 	{path: "services/internal/streamcache", may: []string{"meta", "meta/catalog", "services/internal/ttlcache"}, tests: fakes},
 	{path: "services/internal/membership", may: []string{"meta", "meta/catalog", "services/internal/run"}, tests: fakes},
 	{path: "services/internal/clock", may: []string{"meta", "meta/catalog", "services/internal/run", "services/internal/streamcache"}, tests: fakes},
-	{path: "services/internal/snapshot", may: []string{"meta", "meta/catalog", "tiering", "services/internal/run"}, tests: slices.Concat(lower, fakes)},
+	{path: "services/internal/snapshot", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: slices.Concat(lower, fakes)},
 	{path: "services/internal/reader", may: []string{"meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/ttlcache"}, tests: slices.Concat(lower, fakes)},
 
 	{path: "services/internal/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: slices.Concat(lower, fakes)},
