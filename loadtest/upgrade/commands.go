@@ -85,6 +85,10 @@ func checkCommands(ctx context.Context, b builds, dir string) error {
 	if err != nil {
 		return fmt.Errorf("the release's commands against the release: %w", err)
 	}
+	// This tree keeps app/s in packs, and JSON omits empty values. They are compared for app/segment.
+	for _, field := range []string{"segments", "bytes", "manifest"} {
+		delete(want.commands, "shard describe app/s: field [].archive."+field)
+	}
 	var errs []error
 	for name, client := range map[string]string{"old-commands": b.old, "new-commands": b.head} {
 		got, err := play(ctx, b, client, b.head, filepath.Join(dir, name))
@@ -130,7 +134,10 @@ func play(ctx context.Context, b builds, client, server, dir string) (transcript
 			}
 		}
 		// The objects of the deleted streams are findings until the server has removed them.
-		if err := eventually(ctx, func() error { return t.record(ctx, c, "fsck --server", s.address, "--from", s.objects()) }); err != nil {
+		// Fsck reads the bucket, so it must be of the build that wrote it.
+		if err := eventually(ctx, func() error {
+			return t.record(ctx, cli{server, s.address}, "fsck --server", s.address, "--from", s.objects())
+		}); err != nil {
 			return err
 		}
 		if _, err := output(ctx, b.client, s.address, "sdk"); err != nil {
@@ -151,8 +158,12 @@ func play(ctx context.Context, b builds, client, server, dir string) (transcript
 	if server != b.old {
 		ownSegments = []string{"--shared-below", "0"}
 	}
-	if err := s.serve(ctx, server, stopped, func(c cli) error {
-		return c.all(ctx, "stream create app/segment", "a | append app/segment --ack archive")
+	if err := s.serve(ctx, server, stopped, func(cli) error {
+		c := cli{client, s.address}
+		if err := c.all(ctx, "stream create app/segment", "a | append app/segment --ack archive"); err != nil {
+			return err
+		}
+		return t.record(ctx, c, "shard describe app/segment")
 	}, ownSegments...); err != nil {
 		return t, err
 	}

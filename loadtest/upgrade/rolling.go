@@ -193,10 +193,10 @@ func (r *rolling) releaseIsRefused(ctx context.Context, objects, dir string) err
 	if err := r.operator.all(ctx, "snapshot create"); err != nil {
 		return err
 	}
-	if err := old.run(ctx, "restore --dry-run --from", objects, "--data", restored).refusal("shared-objects"); err != nil {
+	if err := old.run(ctx, "restore --from", objects, "--data", restored).refusal("shared-objects"); err != nil {
 		return err
 	}
-	return cli{binary: r.head}.run(ctx, "restore --dry-run --from", objects, "--data", restored).failure()
+	return cli{binary: r.head}.run(ctx, "restore --dry-run --from", objects).failure()
 }
 
 // hasPacks checks whether the bucket has a pack, a root and a level marker. It must have all or none.
