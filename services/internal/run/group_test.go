@@ -3,7 +3,9 @@ package run
 import (
 	"context"
 	"errors"
+	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -49,4 +51,28 @@ func TestGroupTaskMayEndAlone(t *testing.T) {
 			t.Errorf("after Stop: %v, the task ran to its end: %v", err, stopped)
 		}
 	})
+}
+
+// A request that is still being served can start a task while the server waits for the last one.
+func TestGroupTakesTasksWhileItIsWaitedFor(t *testing.T) {
+	for range 2000 {
+		g := NewGroup(t.Context())
+		var ran sync.WaitGroup
+		ran.Add(20)
+		go func() {
+			for range 20 {
+				g.Go("late", func(context.Context) error {
+					ran.Done()
+					return nil
+				})
+				runtime.Gosched()
+			}
+		}()
+		for range 20 {
+			if err := g.Wait(); err != nil {
+				t.Fatalf("Wait = %v, want nil", err)
+			}
+		}
+		ran.Wait()
+	}
 }
