@@ -128,7 +128,8 @@ func TestUnarchivableStreamsOfSeveralLeadersLeaveSpaceForOthers(t *testing.T) {
 			id := n.Create(fmt.Sprintf("logs/bad%d", i))
 			c.Append(id, "first")
 			c.Lead(n, id)
-			fill(n, id)
+			// Appends take no simulated time, so they could fill the logs before an upload has run.
+			fillPaced(n, id, synctest.Wait)
 		}
 		good := c.Nodes[0].Create("logs/good")
 		c.Append(good, "first")

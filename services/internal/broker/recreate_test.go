@@ -73,7 +73,13 @@ func TestN2_TwinRevisionNotClock(t *testing.T) {
 	if err := run(catalog.Twins{}); err != nil {
 		t.Fatal(err)
 	}
-	caught(t, run(catalog.Twins{RevisionNotClock: true}))
+	// The mutation shows only if both creations get the same revision, and the broker's own writes
+	// to the catalog can come in between.
+	var err error
+	for attempt := 0; attempt < 10 && err == nil; attempt++ {
+		err = run(catalog.Twins{RevisionNotClock: true})
+	}
+	caught(t, err)
 }
 
 // caught wants the one run of a twin to have gone wrong.

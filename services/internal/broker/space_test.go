@@ -22,7 +22,14 @@ import (
 // fill appends to a stream until the log has no room, and returns what was stored.
 func fill(n *servicetest.Node, id meta.ShardID) (stored []string) {
 	n.T.Helper()
+	return fillPaced(n, id, func() {})
+}
+
+// fillPaced is fill, and calls pause before each append.
+func fillPaced(n *servicetest.Node, id meta.ShardID, pause func()) (stored []string) {
+	n.T.Helper()
 	for i := range 1000 {
+		pause()
 		v := fmt.Sprintf("%d %s", i, strings.Repeat("x", 8<<10))
 		ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 		_, err := n.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), v)})
