@@ -159,7 +159,15 @@ func scriptSignal(ts *testscript.TestScript, args []string) {
 	if !ok {
 		ts.Fatalf("unknown signal %q", args[1])
 	}
-	ts.Check(scriptProcessNamed(ts, args[0]).cmd.Process.Signal(signal))
+	process := scriptProcessNamed(ts, args[0]).cmd.Process
+	ts.Check(process.Signal(signal))
+	// A process that was sent STOP can still answer a request until all its threads have stopped.
+	for signal == syscall.SIGSTOP {
+		if _, err := syscall.Wait4(process.Pid, nil, syscall.WUNTRACED, nil); err != syscall.EINTR {
+			ts.Check(err)
+			break
+		}
+	}
 }
 
 // scriptFinish waits for a process. The exit code of a process that a signal killed is -1.
