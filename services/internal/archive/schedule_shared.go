@@ -196,7 +196,7 @@ func (s scheduler) relieve(live int64, short bool) (due []*Tracker) {
 }
 
 // smallTails returns the small tails that are worth archiving and that this broker leads, oldest
-// first. It also returns the size of such tails whoever leads them, and that of all states.
+// first. It also returns the size of such tails with any leader, and that of all states.
 func (s scheduler) smallTails() (led []smallTail, all, states int64) {
 	for _, tail := range s.a.opts.Log.Tails() {
 		t := s.a.opts.Host.Tracker(tail.ID)
