@@ -36,7 +36,7 @@ type Past struct {
 
 	// Packs is nil if the bucket has no shared objects.
 	Packs *Packs
-	// Empty are the shards that continue without records: an earlier restore began them anew, or
+	// Empty are the shards that continue without records: an earlier restore left them empty, or
 	// all of their marks are lost.
 	Empty []meta.ShardID
 	// Losses are the gaps in Shards, and the objects that could hide one.

@@ -37,7 +37,7 @@ type shard struct {
 	wait     proposals
 	seen     replica.Committed // what readers may see
 	start    meta.LSN          // of what the log holds, as of the last drop
-	moved    chan struct{}     // closed when seen moves or the shard goes; nil while nobody waits
+	moved    chan struct{}     // closed when seen changes or the shard ends; nil while no caller waits
 	gone     error             // why the shard is no more; nil while it is
 	row      placing           // of the newest row that was read
 	settings streamFacts       // as last read; zero before the first leadership

@@ -102,7 +102,7 @@ func (r *round) completeIndex(ctx context.Context, x *index) error {
 }
 
 // storeIndex returns the parts of a sorted index. It keeps those of the root that are unchanged,
-// and adds the others to garbage. Neighbouring parts that changed are divided anew.
+// and adds the others to garbage. Neighbouring parts that changed are merged and split again.
 func (r *round) storeIndex(ctx context.Context, x *index, entries []pack.Entry, garbage map[pack.Key]bool) (parts []pack.PartRef, _ error) {
 	from := 0 // the entries before this one are in parts
 	flush := func(to int) error {
