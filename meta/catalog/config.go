@@ -28,6 +28,12 @@ type StreamConfig struct {
 	CompactionLag   time.Duration `json:"compaction_lag,omitempty"`   // younger records are not removed: 1 s to 100 years
 	DeleteRetention time.Duration `json:"delete_retention,omitempty"` // how long a null value outlives the older values: 1 s to 100 years
 	IndexBytes      int64         `json:"index_bytes,omitempty"`      // memory for the keys of one shard of a table: 1 KiB to 1 GiB
+
+	// The settings below are made through the Kafka protocol and need [FeatureKafka]. They belong to a stream alone.
+	UnlimitedAge   bool       `json:"unlimited_age,omitempty"`   // no retention by age or by count is inherited
+	UnlimitedBytes bool       `json:"unlimited_bytes,omitempty"` // no retention by size or by count is inherited
+	MaxBatchBytes  int64      `json:"max_batch_bytes,omitempty"` // see [StreamConfig.BatchLimit]: 1 B to 4 MiB
+	Properties     Properties `json:"properties,omitempty"`
 }
 
 // NamespaceConfig is a namespace's settings.
@@ -43,6 +49,7 @@ func (c StreamConfig) Over(below StreamConfig) StreamConfig {
 	if c.Compact {
 		c, below = c.compactedOver(below)
 	}
+	below = c.inheritable(below)
 	if c.SegmentBytes == 0 {
 		c.SegmentBytes = below.SegmentBytes
 	}
@@ -84,6 +91,8 @@ func (c StreamConfig) Validate() error {
 		age.check("compaction_lag", int64(c.CompactionLag), int64(time.Second), int64(100*365*day)),
 		age.check("delete_retention", int64(c.DeleteRetention), int64(time.Second), int64(100*365*day)),
 		size.check("index_bytes", c.IndexBytes, 1<<10, 1<<30),
+		size.check("max_batch_bytes", c.MaxBatchBytes, 1, maxBatchLimit),
+		c.validateTopic(),
 	)
 }
 
@@ -94,6 +103,9 @@ func (c NamespaceConfig) Validate() error {
 	}
 	if c.Defaults.Compact {
 		return meta.Invalidf("compact cannot be a namespace's default: set it on each stream")
+	}
+	if c.Defaults.hasTopicSettings() {
+		return meta.Invalidf("the settings of a Kafka topic cannot be a namespace's defaults: set them on each topic")
 	}
 	return c.Defaults.Validate()
 }

@@ -36,6 +36,9 @@ func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow,
 			return StreamRow{}, false, err
 		}
 	}
+	if err := c.requireTopicSettings(ctx, want.Config); err != nil {
+		return StreamRow{}, false, err
+	}
 	mine := want.Request
 	if mine == "" {
 		mine = token()
@@ -205,6 +208,9 @@ func (c *Catalog) stream(ctx context.Context, n meta.StreamName) (StreamRow, err
 // 0 means whatever is there. Errors: meta.ErrNotFound, meta.ErrConflict, meta.ErrInvalid.
 func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg StreamConfig, at Revision) (StreamRow, error) {
 	if err := cfg.Validate(); err != nil {
+		return StreamRow{}, err
+	}
+	if err := c.requireTopicSettings(ctx, cfg); err != nil {
 		return StreamRow{}, err
 	}
 	return change(ctx, c, "update stream "+n.String(), func() (StreamRow, error) {

@@ -55,6 +55,9 @@ func (s *StreamSettings) apply(c StreamConfig) (StreamConfig, error) {
 	}
 	setIfGiven(&c.SegmentAge, s.SegmentAge)
 	setIfGiven(&c.RetentionAge, s.RetentionAge)
+	// A retention that is given replaces an unlimited one. So does 0, which means inherited.
+	c.UnlimitedAge = c.UnlimitedAge && s.RetentionAge == nil
+	c.UnlimitedBytes = c.UnlimitedBytes && s.RetentionBytes == nil
 	setIfGiven(&c.Compact, s.Compact)
 	setIfGiven(&c.CompactionLag, s.CompactionLag)
 	setIfGiven(&c.DeleteRetention, s.DeleteRetention)

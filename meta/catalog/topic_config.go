@@ -1,0 +1,96 @@
+package catalog
+
+import (
+	"context"
+	"net/url"
+
+	"github.com/varve-io/varve/meta"
+)
+
+const (
+	// defaultBatchLimit is Kafka's default for max.message.bytes: 1 MiB and the 12 bytes that
+	// precede the part of a batch which its length field counts.
+	defaultBatchLimit = 1<<20 + 12
+	// maxBatchLimit is the size of the largest batch that a shard stores.
+	maxBatchLimit = 4 << 20
+	// maxProperties is small because every archive mark and manifest repeats the stream's row.
+	maxProperties = 4 << 10
+)
+
+// Properties holds the configs of a Kafka topic as its clients have set them. The catalog stores
+// them and gives them no meaning; the other fields of a [StreamConfig] say what is in effect.
+//
+// The text is a URL query with sorted, distinct names, so that equal sets compare as equal.
+type Properties string
+
+// NewProperties encodes a set of names and values.
+func NewProperties(m map[string]string) Properties {
+	values := make(url.Values, len(m))
+	for name, value := range m {
+		values.Set(name, value)
+	}
+	return Properties(values.Encode())
+}
+
+// Map returns the names and values in a new map. It omits pairs that are malformed.
+func (p Properties) Map() map[string]string {
+	values, _ := url.ParseQuery(string(p)) // StreamConfig.Validate refuses malformed pairs.
+	m := make(map[string]string, len(values))
+	for name := range values {
+		m[name] = values.Get(name)
+	}
+	return m
+}
+
+// BatchLimit returns the size of the largest batch that a Kafka client may append to a stream with
+// these effective settings. Without MaxBatchBytes it is Kafka's default, or more if the stream
+// allows larger values.
+func (c StreamConfig) BatchLimit() int {
+	if c.MaxBatchBytes != 0 {
+		return int(c.MaxBatchBytes)
+	}
+	return int(min(max(c.MaxRecordBytes, defaultBatchLimit), maxBatchLimit))
+}
+
+// inheritable returns the settings of the layer below as they apply to c. An unlimited retention
+// also excludes an inherited retention by count, which a Kafka client can neither see nor lift.
+// An inherited limit on values does not refuse a value that fits into the stream's own batch limit.
+func (c StreamConfig) inheritable(below StreamConfig) StreamConfig {
+	if c.UnlimitedAge {
+		below.RetentionAge, below.RetentionRecords = 0, 0
+	}
+	if c.UnlimitedBytes {
+		below.RetentionBytes, below.RetentionRecords = 0, 0
+	}
+	if below.MaxRecordBytes != 0 {
+		below.MaxRecordBytes = max(below.MaxRecordBytes, c.MaxBatchBytes)
+	}
+	return below
+}
+
+// hasTopicSettings reports whether c has a setting that needs [FeatureKafka].
+func (c StreamConfig) hasTopicSettings() bool {
+	return c.UnlimitedAge || c.UnlimitedBytes || c.MaxBatchBytes != 0 || c.Properties != ""
+}
+
+func (c StreamConfig) validateTopic() error {
+	switch {
+	case c.UnlimitedAge && c.RetentionAge != 0:
+		return meta.Invalidf("retention_age cannot be both set and unlimited")
+	case c.UnlimitedBytes && c.RetentionBytes != 0:
+		return meta.Invalidf("retention_bytes cannot be both set and unlimited")
+	case len(c.Properties) > maxProperties:
+		return meta.Invalidf("the topic's configs have %d bytes: the maximum is %d", len(c.Properties), maxProperties)
+	case NewProperties(c.Properties.Map()) != c.Properties:
+		return meta.Invalidf("properties are not a URL query with sorted, distinct names")
+	}
+	return nil
+}
+
+// requireTopicSettings returns a [*NotFinalized] if the cluster cannot store these settings yet.
+func (c *Catalog) requireTopicSettings(ctx context.Context, cfg StreamConfig) error {
+	if !cfg.hasTopicSettings() {
+		return nil
+	}
+	return c.Require(ctx, FeatureKafka, "storing the configs of a Kafka topic")
+}
