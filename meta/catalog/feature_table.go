@@ -12,6 +12,9 @@ const (
 	// FeatureGroupState allows stamps and metadata on the positions of groups, and queues. Format
 	// level 1 cannot read the log or the manifests of a shard that has them.
 	FeatureGroupState = "group-state"
+	// FeatureKafka allows the Kafka protocol. Format level 1 cannot read the state of its producers
+	// and groups, or the settings that only topics have.
+	FeatureKafka = "kafka"
 	// FeatureQuotas allows quotas. Format level 1 neither enforces them nor reads a snapshot that
 	// holds one.
 	FeatureQuotas = "quotas"
@@ -32,6 +35,7 @@ func KnownFeatures() map[string]uint16 {
 	return map[string]uint16{
 		FeatureCompaction:      2,
 		FeatureInternalStreams: 2,
+		FeatureKafka:           2,
 		FeatureQuotas:          2,
 		FeatureVersionedPeers:  2,
 		FeatureWideNames:       2,

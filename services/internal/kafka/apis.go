@@ -1,0 +1,51 @@
+package kafka
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// apiTable lists the APIs that the server implements and advertises.
+func apiTable() []route {
+	return []route{
+		// Connections and the cluster.
+		serial(0, 4, (*Server).apiVersions),
+
+		// Producers.
+
+		// Consumers.
+
+		// Groups.
+
+		// Administration.
+	}
+}
+
+// route is an API, the versions of it that are advertised, and its handler.
+type route struct {
+	key      kmsg.Key
+	min, max int16
+	// Exactly one of run and submit is set.
+	run    func(*Server, context.Context, *call, kmsg.Request) kmsg.Response
+	submit func(*Server, context.Context, *call, kmsg.Request) func() kmsg.Response
+}
+
+// serial returns the route of a handler that runs alone on its connection. The server sets the
+// version and the throttle time of the response.
+func serial[R kmsg.Request](min, max int16, handler func(*Server, context.Context, *call, R) kmsg.Response) route {
+	var request R
+	return route{key: kmsg.Key(request.Key()), min: min, max: max, run: func(s *Server, ctx context.Context, c *call, r kmsg.Request) kmsg.Response {
+		return handler(s, ctx, c, r.(R))
+	}}
+}
+
+// pipelined returns the route of a handler that only starts its work. The function that it returns
+// waits for the response, or returns nil if none is to be sent. That function is always called,
+// once, on another goroutine, while later requests are submitted. The context lasts until it returns.
+func pipelined[R kmsg.Request](min, max int16, handler func(*Server, context.Context, *call, R) func() kmsg.Response) route {
+	var request R
+	return route{key: kmsg.Key(request.Key()), min: min, max: max, submit: func(s *Server, ctx context.Context, c *call, r kmsg.Request) func() kmsg.Response {
+		return handler(s, ctx, c, r.(R))
+	}}
+}
