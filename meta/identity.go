@@ -7,9 +7,13 @@ import (
 	"fmt"
 )
 
-// MaxShards is the most shards a stream may have, so that its creation and its
-// deletion each stay one catalog transaction.
+// MaxShards is the most shards that a stream may have at format level 1, and the most that a
+// namespace may give its streams by default.
 const MaxShards = 64
+
+// ShardLimit is the most shards that a stream may have once the feature "many-shards" is
+// finalized. Its creation, growth and deletion each stay one catalog transaction.
+const ShardLimit = 256
 
 // ShardID is a shard's whole identity: comparable, usable as a map key.
 type ShardID struct {

@@ -143,7 +143,7 @@ func parseShardFolder(key, folder string) (meta.ShardID, string, error) {
 		return meta.ShardID{}, "", bad
 	}
 	shard, err := meta.ParseHex[uint64](parts[1])
-	if err != nil || shard >= meta.MaxShards {
+	if err != nil || shard >= meta.ShardLimit {
 		return meta.ShardID{}, "", bad
 	}
 	return meta.ShardID{Stream: name, Incarnation: inc, Shard: uint32(shard)}, parts[2], nil

@@ -108,7 +108,7 @@ func (m *Manifest) validate() error {
 		return bad("%w", err)
 	}
 	switch {
-	case m.Shard.Incarnation == 0 || m.Shard.Shard >= meta.MaxShards || m.Mark == 0 || m.ArchivedEnd == 0:
+	case m.Shard.Incarnation == 0 || m.Shard.Shard >= meta.ShardLimit || m.Mark == 0 || m.ArchivedEnd == 0:
 		return bad("incarnation, shard, mark or archived end is out of range")
 	case m.ArchivedEnd > m.Mark:
 		return bad("archived end %d is greater than the LSN of its archive mark", m.ArchivedEnd)

@@ -174,7 +174,7 @@ func decodeNamespace(kv KeyValue) (NamespaceRow, error) {
 // marks and manifests repeat them, opaquely.
 func EncodeStream(s StreamRow) []byte {
 	return encode(streamWire{
-		Level: s.Config.level(), Namespace: s.Name.Namespace, Name: s.Name.Name, Incarnation: s.Incarnation,
+		Level: max(s.Config.level(), shardsLevel(s.Shards)), Namespace: s.Name.Namespace, Name: s.Name.Name, Incarnation: s.Incarnation,
 		Shards: s.Shards, Config: s.Config, Created: s.Created, Request: s.Request,
 	})
 }
@@ -196,7 +196,7 @@ func decodeStream(kv KeyValue) (StreamRow, error) {
 	if err := s.Name.Validate(); err != nil {
 		return StreamRow{}, corrupt(kv, err)
 	}
-	if s.Incarnation == 0 || s.Shards == 0 || s.Shards > meta.MaxShards {
+	if s.Incarnation == 0 || s.Shards == 0 || s.Shards > meta.ShardLimit {
 		return StreamRow{}, meta.Errorf(meta.ErrCorrupt, "catalog key %q has incarnation %d and %d shards", kv.Key, s.Incarnation, s.Shards)
 	}
 	if strings.HasPrefix(kv.Key, dirStreams) && streamKey(s.Name) != kv.Key {

@@ -2,6 +2,8 @@ package catalog
 
 import (
 	"context"
+	"path"
+	"strings"
 
 	"github.com/varve-io/varve/meta"
 )
@@ -72,11 +74,32 @@ func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow) (Deleted, error
 		guards = append(guards, unchanged(kv.Key, kv.Mod, kv.Value)...)
 		ops = append(ops, rewrite(&s, nil, c.opt.Twins.DropSilently)...)
 	}
+	if len(ops) > MaxOps {
+		ops = deleteByPrefix(ops, row)
+	}
 	r, err := c.commit(ctx, Transaction{If: guards, Then: ops})
 	if err == nil && !r.Applied {
 		err = errRaced
 	}
 	return d, err
+}
+
+// deleteByPrefix shortens the operations that delete a large stream. Those in the stream's folders
+// under shards/, cuts/ and each by-broker/ID/ become one operation for each folder.
+func deleteByPrefix(ops []Op, row StreamRow) (short []Op) {
+	own := strings.TrimPrefix(incarnationDir(row), dirShards)
+	seen := map[string]bool{}
+	for _, op := range ops {
+		folder, _ := path.Split(op.Key)
+		switch {
+		case !strings.HasSuffix(folder, "/"+own), strings.HasPrefix(folder, dirExpiries):
+			short = append(short, op)
+		case !seen[folder]:
+			seen[folder] = true
+			short = append(short, Op{Key: folder, Delete: true, Prefix: true})
+		}
+	}
+	return short
 }
 
 // Tombstones lists the tombstones of a namespace's names, after the name `after`,

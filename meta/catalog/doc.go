@@ -12,6 +12,7 @@
 //	quotas/NS                        limits of a namespace, see Quota
 //	stream-counts/NS                 at least the number of its streams, if they are limited
 //	streams/NS/NAME                  incarnation, shards, configuration, created, request id
+//	grown                            rewritten whenever a stream gains shards
 //	tombstones/NS/NAME               deleted through incarnation N; never removed, only goes up
 //	purges/NS/NAME/INCARNATION       a deleted incarnation that the bucket may still hold something of
 //	purge-checks/NS/NAME/INCARNATION a finished purge whose objects are to be listed again
@@ -61,6 +62,8 @@
 //     one transaction that also compares the tombstone it read.
 //   - A delete removes the stream, its shards and their by-broker copies, and
 //     raises the tombstone, in one transaction.
+//   - A stream has a row for each of its shards at every revision. It gains shards
+//     in one transaction, and never loses one.
 //   - A row is one JSON object, fields in a fixed order, its level inside. Reading
 //     refuses unknown fields and whatever does not encode back to the same bytes.
 //   - A row that does not decode is an error that names its key; it is never

@@ -15,6 +15,9 @@ const (
 	// FeatureKafka allows the Kafka protocol. Format level 1 cannot read the state of its producers
 	// and groups, or the settings that only topics have.
 	FeatureKafka = "kafka"
+	// FeatureManyShards allows streams to gain shards, and to have more than [meta.MaxShards].
+	// Format level 1 cannot read such a stream, and would restore a grown one without its new shards.
+	FeatureManyShards = "many-shards"
 	// FeatureQuotas allows quotas. Format level 1 neither enforces them nor reads a snapshot that
 	// holds one.
 	FeatureQuotas = "quotas"
@@ -36,6 +39,7 @@ func KnownFeatures() map[string]uint16 {
 		FeatureCompaction:      2,
 		FeatureInternalStreams: 2,
 		FeatureKafka:           2,
+		FeatureManyShards:      2,
 		FeatureQuotas:          2,
 		FeatureVersionedPeers:  2,
 		FeatureWideNames:       2,

@@ -50,6 +50,7 @@ func (e Export) featuresOfNames() (missing []string) {
 		need(FeatureInternalStreams, s.Name.Internal())
 		need(FeatureGroupState, s.Name.Internal()) // Groups and queues, which own these streams, use both.
 		need(FeatureCompaction, s.Config.Compact)
+		need(FeatureManyShards, s.Shards > meta.MaxShards)
 		need(FeatureKafka, s.Config.hasTopicSettings())
 	}
 	for _, t := range e.Tombstones {

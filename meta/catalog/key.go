@@ -63,8 +63,8 @@ func parseShardKey(s string) (id meta.ShardID, err error) {
 	if err != nil {
 		return id, err
 	}
-	if n >= meta.MaxShards {
-		return id, meta.Invalidf("shard number %d: at most %d", n, meta.MaxShards-1)
+	if n >= meta.ShardLimit {
+		return id, meta.Invalidf("shard number %d: at most %d", n, meta.ShardLimit-1)
 	}
 	id.Shard = uint32(n)
 	return id, nil

@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -113,6 +114,9 @@ type Op struct {
 	Value  []byte
 	Lease  LeaseID
 	Delete bool
+	// Prefix, with Delete, deletes every key that begins with Key. No other operation of the
+	// transaction may have such a key.
+	Prefix bool
 }
 
 // Transaction is a conditional write.
@@ -174,6 +178,24 @@ func CheckTransaction(t Transaction) error {
 	}
 	if size > MaxRequestBytes {
 		return meta.Invalidf("transaction of %d bytes: at most %d", size, MaxRequestBytes)
+	}
+	return checkPrefixes(t.Then)
+}
+
+// checkPrefixes refuses an operation on a prefix that is no delete, or that covers another's key.
+func checkPrefixes(ops []Op) error {
+	for i, op := range ops {
+		if !op.Prefix {
+			continue
+		}
+		if !op.Delete {
+			return meta.Invalidf("transaction writes to prefix %q: a prefix can only be deleted", op.Key)
+		}
+		for j, other := range ops {
+			if i != j && strings.HasPrefix(other.Key, op.Key) {
+				return meta.Invalidf("transaction writes key %q twice", other.Key)
+			}
+		}
 	}
 	return nil
 }

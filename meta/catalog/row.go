@@ -30,7 +30,7 @@ type NamespaceRow struct {
 type StreamRow struct {
 	Name        meta.StreamName
 	Incarnation meta.Incarnation
-	Shards      uint32 // 1 to meta.MaxShards
+	Shards      uint32 // 1 to meta.ShardLimit
 	Config      StreamConfig
 	Created     meta.Micros
 	Request     string   // id of the request that created it

@@ -31,6 +31,9 @@ func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow,
 	if err := c.requireStreamName(ctx, want.Name); err != nil {
 		return StreamRow{}, false, err
 	}
+	if err := c.requireShards(ctx, want.Shards); err != nil {
+		return StreamRow{}, false, err
+	}
 	if want.Config.Compact {
 		if err := c.Require(ctx, FeatureCompaction, "creating a compacted stream or a table"); err != nil {
 			return StreamRow{}, false, err
@@ -69,8 +72,8 @@ func (w CreateStream) validate() error {
 	if err := w.Name.Validate(); err != nil {
 		return err
 	}
-	if w.Shards > meta.MaxShards {
-		return meta.Invalidf("stream %s cannot have %d shards: the maximum is %d", w.Name, w.Shards, meta.MaxShards)
+	if w.Shards > meta.ShardLimit {
+		return meta.Invalidf("stream %s cannot have %d shards: the maximum is %d", w.Name, w.Shards, meta.ShardLimit)
 	}
 	if len(w.Request) > meta.MaxNameLen {
 		return meta.Invalidf("request id is too long (%d bytes): the maximum is %d", len(w.Request), meta.MaxNameLen)

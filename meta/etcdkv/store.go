@@ -170,6 +170,10 @@ func (s *Store) ops(ops []catalog.Op) []clientv3.Op {
 	out := make([]clientv3.Op, 0, len(ops))
 	for _, op := range ops {
 		key := s.opt.Prefix + op.Key
+		if op.Prefix {
+			out = append(out, clientv3.OpDelete(key, clientv3.WithPrefix()))
+			continue
+		}
 		if op.Delete {
 			out = append(out, clientv3.OpDelete(key))
 			continue

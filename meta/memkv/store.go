@@ -185,8 +185,23 @@ func (s *Store) apply(t catalog.Transaction) (catalog.Result, error) {
 			return catalog.Result{}, catalog.ErrLease
 		}
 	}
-	s.write(t.Then)
+	s.write(s.expand(t.Then))
 	return catalog.Result{Applied: true, Revision: s.revision}, nil
+}
+
+// expand replaces each delete of a prefix with the deletes of its keys.
+func (s *Store) expand(ops []catalog.Op) []catalog.Op {
+	out := make([]catalog.Op, 0, len(ops))
+	for _, op := range ops {
+		if !op.Prefix {
+			out = append(out, op)
+			continue
+		}
+		for _, key := range s.sortedKeys(op.Key) {
+			out = append(out, catalog.Op{Key: key, Delete: true})
+		}
+	}
+	return out
 }
 
 func (s *Store) holds(cs []catalog.Compare) bool {

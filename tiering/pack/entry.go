@@ -82,7 +82,7 @@ func (h *Header) validate() error {
 		return err
 	}
 	switch {
-	case h.Shard.Incarnation == 0 || h.Shard.Shard >= meta.MaxShards:
+	case h.Shard.Incarnation == 0 || h.Shard.Shard >= meta.ShardLimit:
 		return errors.New("its incarnation or shard number is out of range")
 	case h.FirstOffset > h.NextOffset || h.NextOffset > meta.MaxOffset || h.StartOffset > h.NextOffset:
 		return fmt.Errorf("it holds offsets [%d, %d) with start offset %d", h.FirstOffset, h.NextOffset, h.StartOffset)

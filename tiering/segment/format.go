@@ -47,8 +47,8 @@ func (id *Identity) Validate() error {
 		return err
 	}
 	switch {
-	case id.Shard.Incarnation == 0 || id.Shard.Shard >= meta.MaxShards:
-		return meta.Invalidf("segment of %s: incarnation 0 or shard above %d", id.Shard, meta.MaxShards-1)
+	case id.Shard.Incarnation == 0 || id.Shard.Shard >= meta.ShardLimit:
+		return meta.Invalidf("segment of %s: incarnation 0 or shard above %d", id.Shard, meta.ShardLimit-1)
 	case id.Epoch == 0:
 		return meta.Invalidf("segment of %s: epoch 0 is not valid", id.Shard)
 	case id.FirstLSN == 0 || id.NextLSN <= id.FirstLSN:

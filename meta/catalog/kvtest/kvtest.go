@@ -35,6 +35,7 @@ func Run(t *testing.T, open func(t *testing.T) Harness) {
 		{"prefixes do not overlap", prefixes},
 		{"compacted and future reads", pastAndFuture},
 		{"big transaction", bigTransaction},
+		{"delete of a prefix", deletePrefix},
 		{"watch in order", watchOrder},
 		{"watch from the past", watchPast},
 		{"watch compacted", watchCompacted},
@@ -142,10 +143,12 @@ func refusals(t *testing.T, h Harness) {
 		many[i] = put(fmt.Sprint("k", i), "")
 	}
 	for name, ops := range map[string][]catalog.Op{
-		"too many":  many,
-		"too big":   {{Key: "k", Value: make([]byte, catalog.MaxRequestBytes+1)}},
-		"twice":     {put("k", "1"), del("k")},
-		"empty key": {put("", "1")},
+		"too many":                  many,
+		"too big":                   {{Key: "k", Value: make([]byte, catalog.MaxRequestBytes+1)}},
+		"twice":                     {put("k", "1"), del("k")},
+		"empty key":                 {put("", "1")},
+		"put into a deleted prefix": {put("k", "1"), {Key: "p/", Delete: true, Prefix: true}, put("p/1", "1")},
+		"put of a prefix":           {{Key: "k", Prefix: true}},
 	} {
 		if _, err := h.KV.Commit(t.Context(), catalog.Transaction{Then: ops}); !errors.Is(err, meta.ErrInvalid) {
 			t.Errorf("%s: %v, want ErrInvalid", name, err)
@@ -234,6 +237,20 @@ func bigTransaction(t *testing.T, h Harness) {
 	}
 	if res, err = h.KV.Commit(t.Context(), tx); err != nil || res.Applied || len(res.Found) != catalog.MaxOps {
 		t.Errorf("the same again: applied %v, found %d, %v", res.Applied, len(res.Found), err)
+	}
+}
+
+func deletePrefix(t *testing.T, h Harness) {
+	before := commit(t, h, put("s/a", ""), put("s/a/1", ""), put("s/a/2", ""), put("s/a0", ""))
+	w := h.KV.Watch(t.Context(), "s/", before+1)
+	defer w.Close()
+	commit(t, h, catalog.Op{Key: "s/a/", Delete: true, Prefix: true})
+	p, err := h.KV.Range(t.Context(), catalog.RangeRequest{Prefix: "s/"})
+	if err != nil || len(p.Items) != 2 || p.Items[0].Key != "s/a" || p.Items[1].Key != "s/a0" {
+		t.Errorf("keys after the delete = %+v, %v, want s/a and s/a0", p.Items, err)
+	}
+	if ch := <-w.C(); len(ch.Events) != 2 || !ch.Events[0].Deleted || !ch.Events[1].Deleted {
+		t.Errorf("changes = %+v, want both deletes together", ch)
 	}
 }
 

@@ -68,6 +68,7 @@ type AppendResult struct {
 	Shard       uint32
 	Lineage     meta.Lineage
 	Tail        meta.Offset
+	Shards      uint32 // The stream's number of shards. Only a session sets it.
 
 	// HasOffsets reports whether First, Next and Time are set. They are not with [AckNone], or
 	// if OffsetUnknown is true.
@@ -133,6 +134,11 @@ func (s Records) appendTo(ctx context.Context, t *target, r *AppendRequest, prep
 	level, err := r.Ack.level()
 	if err != nil {
 		return AppendResult{}, err
+	}
+	if r.Shard != nil {
+		if err := s.cover(ctx, t, *r.Shard); err != nil {
+			return AppendResult{}, err
+		}
 	}
 	id, err := chooseShard(t, r)
 	if err != nil {

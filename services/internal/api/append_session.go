@@ -25,6 +25,8 @@ type AppendSessionRequest struct {
 	MaxWait time.Duration
 	// Pool, if set, receives the memory of each batch once the broker no longer needs it.
 	Pool *batch.Pool
+	// MaxShards, unless 0, refuses a stream with more shards.
+	MaxShards uint32
 }
 
 // AppendSink receives the answers of a session. Its methods are called one at a time, possibly
@@ -62,6 +64,7 @@ type AppendSession struct {
 	template broker.Append
 	via      broker.Shortcut
 	sink     AppendSink
+	count    shardCount    // Used by whichever goroutine proposes.
 	patience time.Duration // The longest delay by a quota before a batch is refused.
 
 	mu             sync.Mutex
@@ -81,6 +84,7 @@ type slot struct {
 	err    error
 	filled bool
 	next   *slot
+	shards uint32 // Of the stream, when the batch was proposed.
 
 	tenant *quota.Tenant // Set if the batch was charged to a quota, with size bytes.
 	size   int64
@@ -110,6 +114,9 @@ func (s Records) openAppendSession(ctx context.Context, p access.Principal, r Ap
 		return nil, err
 	}
 	t, id, err := s.findShard(ctx, p, access.Append, r.ShardRef)
+	if err == nil {
+		err = checkClientLimit(&t.Stream, r.MaxShards)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +130,9 @@ func (s Records) openAppendSession(ctx context.Context, p access.Principal, r Ap
 		patience = min(patience, wait)
 		template.Patience = func(ctx context.Context) (context.Context, context.CancelFunc) { return context.WithTimeout(ctx, wait) }
 	}
-	return &AppendSession{records: s, target: t, id: id, lineage: lineage, template: template, sink: sink, patience: patience}, nil
+	a := &AppendSession{records: s, target: t, id: id, lineage: lineage, template: template, sink: sink, patience: patience}
+	a.count = shardCount{core: s.core, stream: &a.target.Stream}
+	return a, nil
 }
 
 // Binding returns the incarnation and lineage that the session appends to, and the stream's
@@ -219,7 +228,9 @@ func (a *AppendSession) deliver() {
 		if sl.err != nil {
 			a.sink.Answer(AppendResult{}, a.target.explain(sl.err))
 		} else {
-			a.sink.Answer(appendResult(a.id, a.template.Level, sl.result), nil)
+			result := appendResult(a.id, a.template.Level, sl.result)
+			result.Shards = sl.shards
+			a.sink.Answer(result, nil)
 		}
 		sl.filled, a.oldest = false, sl.next
 		a.pending--
@@ -232,6 +243,13 @@ func (a *AppendSession) deliver() {
 // propose validates a batch and gives it to the broker, which fills the slot now or later. If the
 // batch would have to wait and wait is false, propose does nothing and returns false.
 func (a *AppendSession) propose(ctx context.Context, data []byte, expected *meta.Offset, sl *slot, wait bool) bool {
+	if a.count.outdated() {
+		if !wait {
+			return false
+		}
+		a.count.refresh(ctx)
+	}
+	sl.shards = a.count.stream.Shards
 	next := a.template
 	next.Batch, next.ExpectedOffset, next.NoWait, next.Via = data, expected, !wait, &a.via
 	err := a.charge(ctx, data, sl, wait)

@@ -32,7 +32,7 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 		{Verb: access.Append, Namespace: "a", Stream: "b"}:   "Records.Append Records.OpenAppendSession",
 		{Verb: access.Read, Namespace: "a", Stream: "b"}:     "Records.Read Records.ReadSession Records.CheckTail Records.LocateSegments Records.ReadSegment Tables.Execute Tables.List Tables.Watch",
 		{Verb: access.Consume, Namespace: "a", Stream: "b"}:  "Groups.CommitPositions Groups.ListPositions",
-		{Verb: access.Manage, Namespace: "a", Stream: "b"}:   "Records.Trim Records.Fence Streams.Create Streams.Update Streams.Delete",
+		{Verb: access.Manage, Namespace: "a", Stream: "b"}:   "Records.Trim Records.Fence Streams.Create Streams.Update Streams.Grow Streams.Delete",
 		{Verb: access.Describe, Namespace: "a", Stream: "b"}: "Streams.Get Stats.Get",
 		{Verb: access.Cluster, Namespace: "a", Stream: "b"}:  "Shards.Describe Shards.Abandon Shards.Move Shards.Repair",
 		{Verb: access.Manage, Namespace: "a"}:                "Namespaces.Create Namespaces.Update Namespaces.Delete",

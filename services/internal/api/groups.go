@@ -48,6 +48,13 @@ func (s Groups) CommitPositions(ctx context.Context, p access.Principal, r Commi
 	if err != nil {
 		return nil, err
 	}
+	var highest uint32
+	for _, c := range r.Commits {
+		highest = max(highest, c.Shard)
+	}
+	if err := s.cover(ctx, &t, highest); err != nil {
+		return nil, err
+	}
 	if err := r.validate(&t); err != nil {
 		return nil, err
 	}

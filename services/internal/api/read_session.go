@@ -16,6 +16,10 @@ type ReadSessionRequest struct {
 	// ExactLineage fails with [ClassRewound] whenever ReadRequest.Lineage is not the shard's,
 	// even if the offset is still valid. It is for clients that cannot handle a change of lineage.
 	ExactLineage bool
+	// MaxShards, unless 0, refuses a stream with more shards.
+	MaxShards uint32
+	// FixedShards says that the client does not notice when the stream gains shards.
+	FixedShards bool
 }
 
 // PageSink receives the messages of a read session. A heartbeat is a page without records. The
@@ -27,7 +31,7 @@ type PageSink func(page *Page, heartbeat bool) error
 // waits for records or for the bucket.
 func (s Records) ReadSession(ctx context.Context, p access.Principal, r ReadSessionRequest, send PageSink) (err error) {
 	defer s.complete(ctx, &err)
-	session := readSession{send: send, interval: defaultHeartbeat, wait: r.Wait, follow: r.Follow}
+	session := readSession{interval: defaultHeartbeat, wait: r.Wait, follow: r.Follow}
 	if r.Heartbeat != nil {
 		if session.interval = *r.Heartbeat; session.interval < minHeartbeat || session.interval > maxHeartbeat {
 			return meta.Invalidf("heartbeat %v is out of range: use %v to %v", session.interval, minHeartbeat, maxHeartbeat)
@@ -41,7 +45,10 @@ func (s Records) ReadSession(ctx context.Context, p access.Principal, r ReadSess
 	if r.ExactLineage && c.lineage != 0 && c.lineage != *r.Lineage {
 		return s.withCut(ctx, c.id, &Rewound{Asked: *r.Lineage, Current: c.lineage})
 	}
-	session.cursor = c
+	if err := checkClientLimit(&c.target.Stream, r.MaxShards); err != nil {
+		return err
+	}
+	session.cursor, session.send = c, c.reportGrowth(ctx, &r, send)
 	return c.target.explain(session.run(ctx))
 }
 

@@ -82,6 +82,9 @@ func (c *core) findStream(ctx context.Context, p access.Principal, verb access.V
 // findShard authorizes a request and resolves its shard.
 func (c *core) findShard(ctx context.Context, p access.Principal, verb access.Verb, ref ShardRef) (target, meta.ShardID, error) {
 	t, err := c.findStream(ctx, p, verb, ref.Stream)
+	if err == nil {
+		err = c.cover(ctx, &t, ref.Shard)
+	}
 	if err != nil {
 		return t, meta.ShardID{}, err
 	}

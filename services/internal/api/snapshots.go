@@ -147,8 +147,8 @@ func (s Snapshots) Capture(ctx context.Context, p access.Principal, shards []Sha
 		if err != nil {
 			return nil, err
 		}
-		if shard.Shard >= meta.MaxShards {
-			return nil, meta.Invalidf("shard %d is too large: the maximum is %d", shard.Shard, meta.MaxShards-1)
+		if shard.Shard >= meta.ShardLimit {
+			return nil, meta.Invalidf("shard %d is too large: the maximum is %d", shard.Shard, meta.ShardLimit-1)
 		}
 		ids[i] = meta.ShardID{Stream: n, Incarnation: shard.Incarnation, Shard: shard.Shard}
 	}

@@ -159,7 +159,7 @@ func (s Stats) collect(ctx context.Context, p access.Principal, streams []Stream
 	var hibernatingTo []*ShardStats
 	for i, st := range streams {
 		out[i] = StreamStats{st, unknownStats(int(st.Shards), "the stream was deleted")}
-		for _, row := range rows[i] {
+		for _, row := range rows[i][:min(len(rows[i]), int(st.Shards))] { // The stream may have grown since it was read.
 			switch to := &out[i].Shards[row.ID.Shard]; row.State {
 			case catalog.ShardCreated:
 				*to = ShardStats{HasOffsets: true, HasBytes: true}

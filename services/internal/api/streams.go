@@ -35,8 +35,8 @@ func (s Streams) Create(ctx context.Context, p access.Principal, r CreateStreamR
 	if err := validateRequestID(r.RequestID); err != nil {
 		return Stream{}, err
 	}
-	if r.Shards > meta.MaxShards {
-		return Stream{}, meta.Invalidf("stream %s cannot have %d shards: use 1 to %d", n, r.Shards, meta.MaxShards)
+	if r.Shards > meta.ShardLimit {
+		return Stream{}, meta.Invalidf("stream %s cannot have %d shards: use 1 to %d", n, r.Shards, meta.ShardLimit)
 	}
 	config, err := r.Settings.apply(StreamConfig{})
 	if err != nil {

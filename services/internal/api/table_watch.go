@@ -19,7 +19,7 @@ import (
 const (
 	maxWatchWait = time.Minute
 	// maxWatchCursor fits the longest key for each shard.
-	maxWatchCursor = meta.MaxShards * 2 * table.MaxKey
+	maxWatchCursor = meta.ShardLimit * 2 * table.MaxKey
 )
 
 // WatchRequest asks for the next events of a table. Without Current, AfterVersion and Cursor, the
@@ -82,7 +82,7 @@ func parseWatchCursor(s string) (c watchCursor, err error) {
 		return c, errCursor()
 	}
 	text, err := base64.RawURLEncoding.DecodeString(s)
-	if err != nil || json.Unmarshal(text, &c) != nil || len(c.Shards) == 0 || len(c.Shards) > meta.MaxShards {
+	if err != nil || json.Unmarshal(text, &c) != nil || len(c.Shards) == 0 || len(c.Shards) > meta.ShardLimit {
 		return c, errCursor()
 	}
 	return c, nil

@@ -14,7 +14,7 @@ type Stream = streamcache.Stream
 
 // applySettings gives the shards of a stream its newest settings.
 func (b *Broker) applySettings(st *Stream) {
-	for _, s := range b.shards.matching(st.Name, func(s *shard) bool { return s.id.Incarnation == st.Incarnation }) {
+	for _, s := range b.shards.matching(st.Name, func(s *shard) bool { return s.id.Incarnation == st.Incarnation && s.id.Shard < st.Shards }) {
 		s.configure(st)
 	}
 }

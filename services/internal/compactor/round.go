@@ -276,7 +276,7 @@ func (r *round) keptPacks(result plan.Result, garbage map[pack.Key]bool) (kept [
 func (r *round) countUnowned(ctx context.Context, index []pack.Entry) error {
 	unowned := map[meta.ShardID]bool{}
 	for i := range index {
-		if id := index[i].Shard; !r.purges.deleted[incarnationOf(id)] {
+		if id := index[i].Shard; !index[i].IsCut() && !r.purges.deleted[incarnationOf(id)] {
 			unowned[id] = true
 		}
 	}

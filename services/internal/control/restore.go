@@ -18,6 +18,7 @@ type Restoration struct {
 	lineage meta.Lineage
 	exact   bool                                 // streams are as the snapshot has them, also where the bucket knows more
 	at      map[meta.ShardID]int                 // in past.Shards
+	first   map[meta.StreamName]int              // where the shards of each stream begin in past.Shards
 	newest  map[meta.StreamName]meta.Incarnation // of those
 	dead    map[meta.StreamName]meta.Incarnation // deleted through
 	empty   map[meta.ShardID]bool                // past.Empty
@@ -34,6 +35,7 @@ func NewRestoration(p *tiering.Past, generation uint32, exact bool) *Restoration
 		past: p, lineage: meta.NewLineage(generation, 0), exact: exact, at: map[meta.ShardID]int{}, newest: map[meta.StreamName]meta.Incarnation{},
 		dead: map[meta.StreamName]meta.Incarnation{}, done: map[meta.StreamName]bool{}, Known: map[meta.ShardID]meta.Offset{},
 		named: map[string]*catalog.NamespaceRow{}, told: map[string]catalog.StreamConfig{}, empty: map[meta.ShardID]bool{},
+		first: map[meta.StreamName]int{},
 	}
 	for _, id := range p.Empty {
 		r.empty[id] = true
@@ -41,6 +43,9 @@ func NewRestoration(p *tiering.Past, generation uint32, exact bool) *Restoration
 	for i := range p.Shards {
 		id := p.Shards[i].Shard
 		r.at[id], r.newest[id.Stream] = i, id.Incarnation
+		if i == 0 || p.Shards[i-1].Shard.Stream != id.Stream {
+			r.first[id.Stream] = i
+		}
 	}
 	for _, t := range p.Tombstones {
 		r.dead[t.Stream] = t.Through
@@ -60,7 +65,7 @@ func (r *Restoration) Part(e catalog.Export, wants func(meta.StreamName) bool) (
 	}
 	shards := e.Shards
 	for _, s := range e.Streams {
-		own := shards[:s.Shards]
+		own := shards[:s.Shards:s.Shards]
 		shards = shards[s.Shards:]
 		switch {
 		case wants != nil && !wants(s.Name):
@@ -70,6 +75,13 @@ func (r *Restoration) Part(e catalog.Export, wants func(meta.StreamName) bool) (
 			continue
 		case s.Incarnation < r.newest[s.Name]:
 			continue // another creation has its name
+		}
+		count := s.Shards
+		if !r.exact {
+			count = r.shardCount(s)
+		}
+		for n := s.Shards; n < count; n++ {
+			own = append(own, catalog.ShardRow{ID: s.Shard(n)})
 		}
 		moved := false
 		for _, row := range own {
@@ -93,9 +105,29 @@ func (r *Restoration) Part(e catalog.Export, wants func(meta.StreamName) bool) (
 			}
 			out.Shards = append(out.Shards, r.sleeping(m, s))
 		}
+		s.Shards = count
 		out.Streams = append(out.Streams, s)
 	}
 	return out, nil
+}
+
+// shardCount returns the number of shards with which a stream is restored. The stream may have
+// grown after the given row was written, and a shard's manifest has the number of the time at
+// which it was written, so the highest number counts.
+func (r *Restoration) shardCount(s catalog.StreamRow) uint32 {
+	count, all := s.Shards, r.past.Shards
+	first, ok := r.first[s.Name]
+	if !ok {
+		return count
+	}
+	for i := first; i < len(all) && all[i].Shard.Stream == s.Name && all[i].Shard.Incarnation == s.Incarnation; i++ {
+		count = max(count, all[i].Shard.Shard+1)
+		// A row that cannot be read is reported where its settings are needed.
+		if row, err := streamOf(&all[i].Manifest); err == nil {
+			count = max(count, row.Shards)
+		}
+	}
+	return count
 }
 
 // Rest makes the rows of the streams that only the bucket knows, and of all deleted names.
@@ -114,6 +146,7 @@ func (r *Restoration) Rest() (catalog.Export, error) {
 		if err != nil {
 			return e, err
 		}
+		stream.Shards = r.shardCount(stream)
 		e.Streams = append(e.Streams, stream)
 		r.name(stream)
 		for n := range stream.Shards {
@@ -123,9 +156,6 @@ func (r *Restoration) Rest() (catalog.Export, error) {
 				i++
 			}
 			e.Shards = append(e.Shards, row)
-		}
-		if i < len(all) && all[i].Shard.Stream == stream.Name {
-			return e, meta.Errorf(meta.ErrCorrupt, "manifest %s: the shard number is out of range for stream %s, whose shard count is %d", all[i].Key(), stream.Name, stream.Shards)
 		}
 	}
 	for _, n := range r.named {

@@ -19,8 +19,9 @@ type Plan struct {
 	Restoration *control.Restoration // turns the snapshot and the manifests into catalog rows
 	Streams     int                  // how many streams the rows describe
 
-	store *tiering.Store
-	cuts  []pack.Header // one for each shard row, if the bucket has shared objects
+	store   *tiering.Store
+	lineage meta.Lineage  // of the new cluster's shards
+	cuts    []pack.Header // one for each shard row and each removed shard, if the bucket has shared objects
 }
 
 // Bytes returns the size of the archived records of all shards.
@@ -33,7 +34,7 @@ func (p *Plan) Bytes() (total int64) {
 
 // plan reads a bucket, and chooses the snapshot and the manifest of each shard.
 func (r *restorer) plan(ctx context.Context, s *tiering.Store, generation uint32) (*Plan, error) {
-	p := &Plan{store: s}
+	p := &Plan{store: s, lineage: meta.NewLineage(generation, 0)}
 	var err error
 	if p.Snapshots, err = s.Snapshots(ctx); err != nil {
 		return nil, err
@@ -79,7 +80,9 @@ func (r *restorer) plan(ctx context.Context, s *tiering.Store, generation uint32
 
 // rows makes the new catalog's rows and passes them to put in batches.
 func (p *Plan) rows(ctx context.Context, include func(meta.StreamName) bool, put func(catalog.Export) error) error {
+	counts := shardCounts{}
 	take := func(e catalog.Export, err error) error {
+		counts.add(e.Streams)
 		for _, s := range e.Streams {
 			if !s.Name.Internal() {
 				p.Streams++
@@ -97,5 +100,9 @@ func (p *Plan) rows(ctx context.Context, include func(meta.StreamName) bool, put
 	if err := p.parts(ctx, func(e catalog.Export) error { return take(p.Restoration.Part(e, include)) }); err != nil {
 		return err
 	}
-	return take(p.Restoration.Rest())
+	if err := take(p.Restoration.Rest()); err != nil {
+		return err
+	}
+	p.cutRemovedShards(counts)
+	return nil
 }

@@ -31,14 +31,17 @@ func (p *Plan) shardEnds(ctx context.Context) (ends map[meta.ShardID]tiering.Man
 
 // superseded returns a function that reports the manifests that the snapshot's cluster did not take
 // over when it was restored itself: those of earlier generations, except the one from which each
-// shard continued. The function is nil if that cluster was never restored.
+// shard continued. A shard that its stream did not have in the snapshot continued from none.
+// The function is nil if that cluster was never restored.
 func (p *Plan) superseded(ctx context.Context) (func(meta.ShardID, tiering.ManifestID) bool, error) {
 	if p.Snapshot == nil || p.Snapshot.ID.Generation == 1 {
 		return nil, nil
 	}
 	own := meta.NewLineage(p.Snapshot.ID.Generation, 0)
 	bases := map[meta.ShardID]tiering.ManifestID{}
+	counts := shardCounts{}
 	err := p.parts(ctx, func(e catalog.Export) error {
+		counts.add(e.Streams)
 		for _, row := range e.Shards {
 			if row.Base.Lineage < own {
 				bases[row.ID] = tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark}
@@ -48,7 +51,7 @@ func (p *Plan) superseded(ctx context.Context) (func(meta.ShardID, tiering.Manif
 	})
 	return func(id meta.ShardID, m tiering.ManifestID) bool {
 		from, known := bases[id]
-		return known && m.Lineage < own && m != from
+		return (known || counts.exceeds(id)) && m.Lineage < own && m != from
 	}, err
 }
 

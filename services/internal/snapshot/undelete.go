@@ -196,6 +196,7 @@ func (s *Service) copyStream(ctx context.Context, job *copyJob, target catalog.S
 	if err != nil {
 		return err
 	}
+	shards = shards[:min(len(shards), len(manifests))] // Another broker may have finished the copy, and the stream grown since.
 	steps := make([]*tiering.Step, len(shards))
 	for i, to := range shards {
 		if m := manifests[i]; m != nil && to.State == catalog.ShardFilling {

@@ -3,6 +3,7 @@ package streamcache
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -20,6 +21,8 @@ type Stream struct {
 	catalog.StreamRow
 	Effective catalog.StreamConfig
 	Namespace catalog.NamespaceConfig
+
+	growths uint64 // The cache's count before the row was read.
 }
 
 // Options configure a [Cache]. Catalog is required.
@@ -36,8 +39,9 @@ type Options struct {
 
 // Cache resolves stream names. It is safe for concurrent use.
 type Cache struct {
-	opts Options
-	rows *ttlcache.Cache[meta.StreamName, *Stream]
+	opts    Options
+	rows    *ttlcache.Cache[meta.StreamName, *Stream]
+	growths atomic.Uint64 // The number of calls of Grown.
 }
 
 // New returns an empty cache.
@@ -48,7 +52,7 @@ func New(opts Options) *Cache {
 // Get returns the stream with the given name. If incarnation is not 0 and the name belongs to
 // another incarnation, the error is a [meta.ErrDeleted].
 func (c *Cache) Get(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation) (Stream, error) {
-	if cached, ok := c.rows.Get(name); ok && (incarnation == 0 || cached.Incarnation == incarnation) {
+	if cached, ok := c.rows.Get(name); ok && !c.MayHaveGrown(cached) && (incarnation == 0 || cached.Incarnation == incarnation) {
 		return *cached, nil
 	}
 	s, err := c.Load(ctx, name)
@@ -60,6 +64,7 @@ func (c *Cache) Get(ctx context.Context, name meta.StreamName, incarnation meta.
 
 // Load reads a stream from the catalog and replaces the cached row.
 func (c *Cache) Load(ctx context.Context, name meta.StreamName) (Stream, error) {
+	growths := c.growths.Load()
 	row, err := c.opts.Catalog.Stream(ctx, name)
 	if err != nil {
 		c.rows.Delete(name)
@@ -70,6 +75,7 @@ func (c *Cache) Load(ctx context.Context, name meta.StreamName) (Stream, error) 
 		return Stream{}, err
 	}
 	s := c.Effective(row, ns.Config)
+	s.growths = growths
 	c.rows.Put(name, &s)
 	if c.opts.Loaded != nil {
 		c.opts.Loaded(&s)
@@ -130,6 +136,13 @@ func (c *Cache) createNamespace(ctx context.Context, name string) (catalog.Names
 
 // Forget drops the cached row of a stream. Call it after the row has changed.
 func (c *Cache) Forget(name meta.StreamName) { c.rows.Delete(name) }
+
+// Grown tells the cache that some stream has gained shards. No row whose reading began before the
+// call is served from the cache afterwards.
+func (c *Cache) Grown() { c.growths.Add(1) }
+
+// MayHaveGrown reports whether [Cache.Grown] has been called since a stream was read.
+func (c *Cache) MayHaveGrown(s *Stream) bool { return s.growths != c.growths.Load() }
 
 // Prune frees the memory of expired rows. The owner of the cache calls it periodically.
 func (c *Cache) Prune() { c.rows.Prune() }

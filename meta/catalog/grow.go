@@ -1,0 +1,138 @@
+package catalog
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+)
+
+const (
+	// keyGrown is rewritten whenever a stream gains shards, so that brokers have one key to watch.
+	keyGrown = "grown"
+
+	manyShardsLevel uint16 = 2
+)
+
+// shardsLevel returns the format level of a stream row with that many shards.
+func shardsLevel(shards uint32) uint16 {
+	if shards > meta.MaxShards {
+		return manyShardsLevel
+	}
+	return Level
+}
+
+// requireShards returns a [*NotFinalized] if the cluster cannot store that many shards yet.
+func (c *Catalog) requireShards(ctx context.Context, shards uint32) error {
+	if shards <= meta.MaxShards {
+		return nil
+	}
+	return c.Require(ctx, FeatureManyShards, fmt.Sprintf("a stream of more than %d shards", meta.MaxShards))
+}
+
+// GrowStream describes how many shards a stream is to have.
+type GrowStream struct {
+	Name        meta.StreamName
+	Incarnation meta.Incarnation // Zero means the stream that has the name now.
+	Shards      uint32           // The new total.
+	DryRun      bool             // Check the request, and return the row that it would write.
+}
+
+// Grow adds empty shards to a stream in one transaction. It changes nothing if the stream has that
+// number already, so it can be repeated. Errors: meta.ErrNotFound, meta.ErrInvalid, [*NotFinalized].
+func (c *Catalog) Grow(ctx context.Context, want GrowStream) (StreamRow, error) {
+	if want.Shards == 0 || want.Shards > meta.ShardLimit {
+		return StreamRow{}, meta.Invalidf("stream %s cannot have %d shards: use 1 to %d", want.Name, want.Shards, meta.ShardLimit)
+	}
+	unknown := false // An attempt may have been applied.
+	return change(ctx, c, "add shards to stream "+want.Name.String(), func() (StreamRow, error) {
+		row, err := c.Stream(ctx, want.Name)
+		switch {
+		case err != nil:
+			return row, err
+		case want.Incarnation != 0 && row.Incarnation != want.Incarnation:
+			gone := meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted, and the name now belongs to incarnation %d", row.Name, want.Incarnation, row.Incarnation)
+			return StreamRow{}, meta.Errorf(meta.ErrNotFound, "%w", gone)
+		case row.Shards == want.Shards, unknown && row.Shards > want.Shards:
+			return row, nil
+		}
+		want.Incarnation = row.Incarnation // A retry never reaches a later stream of the name.
+		if err := c.checkGrowth(ctx, row, want.Shards); err != nil {
+			return StreamRow{}, err
+		}
+		if want.DryRun {
+			row.Shards = want.Shards
+			return row, nil
+		}
+		row, err = c.growOnce(ctx, row, want.Shards)
+		unknown = unknown || isUnknown(err)
+		return row, err
+	})
+}
+
+// checkGrowth returns the reason why a stream cannot get that number of shards, or nil.
+func (c *Catalog) checkGrowth(ctx context.Context, row StreamRow, shards uint32) error {
+	switch {
+	case shards < row.Shards:
+		return meta.Invalidf("stream %s has %d shards, and shards cannot be removed: ask for more than %d", row.Name, row.Shards, row.Shards)
+	case row.Config.Compact:
+		return meta.Invalidf("stream %s is compacted and cannot gain shards, because its keys would move away from their values: create another stream and copy the records", row.Name)
+	}
+	if err := c.Require(ctx, FeatureManyShards, "adding shards to a stream"); err != nil {
+		return err
+	}
+	// A shard never returns to this state, so the transaction need not compare the rows.
+	rows, err := c.Shards(ctx, row)
+	if slices.ContainsFunc(rows, func(s ShardRow) bool { return s.State == ShardFilling }) {
+		return meta.Invalidf("stream %s is being copied from a snapshot: add shards when `varve stream undelete` has finished", row.Name)
+	}
+	return err
+}
+
+// growOnce tries the transaction once. A delete compares the stream's row too, so it cannot leave
+// the new shards behind.
+func (c *Catalog) growOnce(ctx context.Context, row StreamRow, shards uint32) (StreamRow, error) {
+	cluster, err := c.Cluster(ctx)
+	if err != nil {
+		return StreamRow{}, err
+	}
+	next := row
+	next.Shards = shards
+	ops := []Op{{Key: streamKey(row.Name), Value: EncodeStream(next)}, {Key: keyGrown, Value: encodeNumber(uint64(manyShardsLevel))}}
+	for n := row.Shards; n < shards; n++ {
+		s := ShardRow{ID: row.Shard(n), State: ShardCreated, Lineage: meta.NewLineage(max(cluster.Generation, 1), 0)}
+		ops = append(ops, rewrite(nil, &s, false)...)
+	}
+	r, err := c.commit(ctx, Transaction{If: unchanged(streamKey(row.Name), row.Revision, EncodeStream(row)), Then: ops})
+	if err == nil && !r.Applied {
+		err = errRaced
+	}
+	next.Revision = r.Revision
+	return next, err
+}
+
+// FollowGrowth calls grown after any stream has gained shards, until ctx ends. One call may stand
+// for several changes. It passes each failure to read the catalog to failed, and tries again a
+// second later.
+func (c *Catalog) FollowGrowth(ctx context.Context, grown func(), failed func(error)) {
+	var reported Revision
+	for ctx.Err() == nil {
+		kv, _, at, err := c.kv.Get(ctx, keyGrown)
+		if err == nil {
+			if kv.Mod != reported {
+				reported = kv.Mod
+				grown()
+			}
+			_, err = c.Changed(ctx, areaGrowth, at)
+		}
+		if err != nil && ctx.Err() == nil {
+			failed(err)
+			select {
+			case <-time.After(time.Second):
+			case <-ctx.Done():
+			}
+		}
+	}
+}

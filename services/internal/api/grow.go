@@ -1,0 +1,110 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+)
+
+// GrowStreamRequest adds shards to a stream.
+type GrowStreamRequest struct {
+	Stream StreamRef
+	Shards uint32 // The new total.
+	DryRun bool   // Check the request, and change nothing.
+}
+
+// Grow adds empty shards to a stream. It succeeds without a change if the stream has that number
+// of shards already.
+func (s Streams) Grow(ctx context.Context, p access.Principal, r GrowStreamRequest) (_ Stream, err error) {
+	defer s.complete(ctx, &err)
+	n, want, err := s.authorizeStream(ctx, p, access.Manage, r.Stream)
+	if err != nil {
+		return Stream{}, err
+	}
+	row, err := s.catalog.Grow(ctx, catalog.GrowStream{Name: n, Incarnation: want, Shards: r.Shards, DryRun: r.DryRun})
+	if err != nil {
+		return Stream{}, nameDeleted(n, want, err)
+	}
+	return s.refresh(ctx, row)
+}
+
+// cover reads a stream again if its cached row lacks a shard, because the stream may have gained
+// it a moment ago. Without the catalog it cannot say that the shard does not exist, and fails.
+func (c *core) cover(ctx context.Context, t *target, shard uint32) error {
+	if shard < t.Shards || shard >= meta.ShardLimit || t.Config.Compact || !c.catalog.Enabled(catalog.FeatureManyShards) {
+		return nil
+	}
+	c.broker.Streams().Forget(t.Name)
+	st, err := c.broker.Streams().Get(ctx, t.Name, t.Incarnation)
+	if err == nil {
+		t.Stream = st
+	}
+	return t.explain(err)
+}
+
+// checkClientLimit refuses a stream that has more shards than a client can use. The client would
+// otherwise use only some of them. A limit of 0 means none.
+func checkClientLimit(t *Stream, limit uint32) error {
+	if limit == 0 || t.Shards <= limit {
+		return nil
+	}
+	return meta.Invalidf("stream %s has %d shards, but this client supports only %d: upgrade the SDK or the varve command; any other client must set max_shards when it opens a session",
+		t.Name, t.Shards, limit)
+}
+
+const (
+	// recountTimeout is how long a session waits for the catalog, and recountPause how long it
+	// works with the old number of shards after that has failed.
+	recountTimeout = time.Second
+	recountPause   = 10 * time.Second
+)
+
+// shardCount keeps the number of a stream's shards current during a session. It reads the catalog
+// only after some stream has grown. It is not safe for concurrent use.
+type shardCount struct {
+	core    *core
+	stream  *Stream // Replaced, but never changed.
+	retryAt time.Time
+}
+
+// outdated reports whether it is time for [shardCount.refresh].
+func (c *shardCount) outdated() bool {
+	return c.core.broker.Streams().MayHaveGrown(c.stream) && !time.Now().Before(c.retryAt)
+}
+
+// refresh reads the stream again, and keeps the old row if that fails.
+func (c *shardCount) refresh(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, recountTimeout)
+	defer cancel()
+	if st, err := c.core.broker.Streams().Get(ctx, c.stream.Name, c.stream.Incarnation); err == nil {
+		c.stream = &st
+	} else {
+		c.retryAt = time.Now().Add(recountPause)
+	}
+}
+
+// reportGrowth returns a sink that puts the current number of shards into each page of a session.
+//
+// A client with fixed shards would not read the new ones, so its session of shard 0 ends with an
+// error. Every read of a whole stream includes that shard.
+func (c *cursor) reportGrowth(ctx context.Context, r *ReadSessionRequest, send PageSink) PageSink {
+	count, opened := shardCount{core: c.core, stream: &c.target.Stream}, c.target.Shards
+	return func(page *Page, heartbeat bool) error {
+		if count.outdated() {
+			count.refresh(ctx)
+		}
+		if page.Shards = count.stream.Shards; page.Shards > opened {
+			if r.FixedShards && page.Shard == 0 {
+				return meta.Invalidf("stream %s grew from %d to %d shards, and this client does not add shards to a running read: start the read again, or upgrade the client",
+					count.stream.Name, opened, page.Shards)
+			}
+			if err := checkClientLimit(count.stream, r.MaxShards); err != nil {
+				return err
+			}
+		}
+		return send(page, heartbeat)
+	}
+}
