@@ -22,6 +22,7 @@
 //	by-broker/ID/NS/NAME/INC/SHARD   the same row again, one copy for each member's broker
 //	cuts/NS/NAME/INCARNATION/SHARD   how far a shard shares its records with earlier lineages, see Cut
 //	brokers/ID (lease)               a running broker's registration
+//	kafka-brokers/NUMBER             the number and address by which Kafka clients know a broker
 //	copies/STORAGE-ID                start count, boot nonce, synced position
 //	features/NAME                    finalized at level
 //	expiries/TIME/NS/NAME/INC/SHARD  a hibernating shard with records that retention lets go then

@@ -162,3 +162,6 @@ func Audit(ctx context.Context, operation string, err error) {
 	attrs = append(append(attrs, details...), slog.String("outcome", outcome))
 	c.authority.opts.Logger.LogAttrs(ctx, slog.LevelInfo, "audit", attrs...)
 }
+
+// Required reports whether every caller needs a credential. It is false for a nil Authority.
+func (a *Authority) Required() bool { return a != nil && !a.opts.Optional }

@@ -11,6 +11,10 @@ func apiTable() []route {
 	return []route{
 		// Connections and the cluster.
 		serial(0, 4, (*Server).apiVersions),
+		serial(0, 1, (*Server).saslHandshake),
+		serial(0, 2, (*Server).saslAuthenticate),
+		serial(0, 12, (*Server).metadata),
+		serial(0, 1, (*Server).describeCluster),
 
 		// Producers.
 
@@ -26,6 +30,7 @@ func apiTable() []route {
 type route struct {
 	key      kmsg.Key
 	min, max int16
+	shape    []field
 	// Exactly one of run and submit is set.
 	run    func(*Server, context.Context, *call, kmsg.Request) kmsg.Response
 	submit func(*Server, context.Context, *call, kmsg.Request) func() kmsg.Response

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"math"
 	"sync"
 	"time"
 
@@ -10,7 +11,7 @@ import (
 	"github.com/varve-io/varve/services/internal/budget"
 )
 
-// call is one request. Its methods are safe for concurrent use.
+// call is one request. Its methods, except grow, are safe for concurrent use.
 type call struct {
 	principal access.Principal
 	namespace string // The only namespace that the connection sees.
@@ -18,22 +19,24 @@ type call struct {
 	host      string // The client's address, without the port.
 	conn      *conn
 
-	quota api.Call
+	quota  api.Call
+	topics topicIndex
 
-	mu       sync.Mutex
-	memory   budget.Share
-	failure  error // The first error that was turned into a code.
-	class    api.Class
-	throttle time.Duration
-	hangUp   error
+	mu          sync.Mutex
+	memory      budget.Share
+	released    bool  // The request is over, and must take no more memory.
+	failure     error // The first error that was turned into a code.
+	failureCode int16
+	throttle    time.Duration
+	hangUp      error
 }
 
 // note records an error that the response reports.
-func (c *call) note(err error, f api.Failure) {
+func (c *call) note(err error, f api.Failure, code int16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.failure == nil || f.Class == api.ClassInternal {
-		c.failure, c.class = err, f.Class
+		c.failure, c.failureCode = err, code
 	}
 	c.throttle = max(c.throttle, f.RetryAfter)
 }
@@ -55,10 +58,32 @@ func (c *call) closeAfter(reason error) {
 // reserve takes n bytes from the server's memory for requests, until the response is written. It
 // does not wait, and reports whether the bytes fit.
 func (c *call) reserve(n int64) bool {
-	o := &c.conn.server.opts
+	s := c.conn.server
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return o.Memory.TryGrow(&c.memory, n, o.MemoryLimit-o.MemoryLimit/8)
+	return !c.released && s.memory.TryGrow(&c.memory, n, s.opts.MemoryLimit-s.opts.MemoryLimit/8)
+}
+
+// grow is reserve that waits briefly for memory. Its error closes the connection. It must not run
+// concurrently with itself or with reserve.
+func (c *call) grow(n int64) error {
+	s := c.conn.server
+	if err := s.memory.Grow(&c.memory, n, s.opts.MemoryLimit); err != nil {
+		return closef(reasonMemory, "%v", err)
+	}
+	return nil
+}
+
+// sending notes that the request holds only an encoded response of n bytes. If other requests need
+// the memory while the client is slow to read, cut is called.
+func (c *call) sending(n int64, cut func()) {
+	pool := &c.conn.server.memory
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.released = true
+	pool.Shrink(&c.memory, n)
+	pool.TryGrow(&c.memory, n-c.memory.Held(), math.MaxInt64)
+	pool.Arriving(&c.memory, cut)
 }
 
 // attachment is state that handlers keep for as long as a connection lasts.

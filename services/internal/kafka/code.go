@@ -130,14 +130,19 @@ func (c *call) code(err error, special codes) int16 {
 		return CodeNone
 	}
 	f := api.Classify(err)
-	c.note(err, f)
+	code := codeOf(err, f.Class, special)
+	c.note(err, f, code)
+	return code
+}
+
+func codeOf(err error, class api.Class, special codes) int16 {
 	if r, ok := errors.AsType[*refusal](err); ok {
 		return r.code
 	}
-	if code, ok := special[f.Class]; ok {
+	if code, ok := special[class]; ok {
 		return code
 	}
-	if code := topicCodes[f.Class]; code != CodeNone {
+	if code := topicCodes[class]; code != CodeNone {
 		return code
 	}
 	return CodeUnknownServerError

@@ -15,5 +15,5 @@
 //
 // # Locks
 //
-// Server.mu and call.mu are leaves.
+// The order is call.mu, then the lock of the memory pool. Server.mu is taken under neither.
 package kafka

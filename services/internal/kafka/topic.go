@@ -1,9 +1,13 @@
 package kafka
 
 import (
+	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"strings"
+	"sync"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
@@ -39,4 +43,43 @@ func topicID(name meta.StreamName, incarnation meta.Incarnation) (id [16]byte) {
 	// Kafka's tools print ids in base64, and would take a leading "-" for the start of a flag.
 	id[0] &= 0x7f
 	return id
+}
+
+var errUnknownTopicID = refuse(CodeUnknownTopicID, "no topic has this id")
+
+// topicIndex maps the ids of the topics that a caller may describe to their names.
+type topicIndex struct {
+	once  sync.Once
+	names map[[16]byte]meta.StreamName
+	err   error
+}
+
+// findTopicID returns the stream that has a topic id. It lists the topics once for each request.
+func (s *Server) findTopicID(ctx context.Context, c *call, id [16]byte) (meta.StreamName, meta.Incarnation, error) {
+	index := &c.topics
+	index.once.Do(func() {
+		rows, err := s.api.Streams.ListFlat(ctx, c.principal, c.namespace, maxListedPartitions)
+		index.names, index.err = make(map[[16]byte]meta.StreamName, len(rows)), err
+		for _, row := range rows {
+			index.names[topicID(row.Name, row.Incarnation)] = row.Name
+		}
+	})
+	name, ok := index.names[id]
+	if !ok {
+		return name, 0, cmp.Or(index.err, errUnknownTopicID)
+	}
+	return name, meta.Incarnation(binary.BigEndian.Uint64(id[8:])), nil
+}
+
+// topicByID is findTopicID for a caller that needs the stream's settings.
+func (s *Server) topicByID(ctx context.Context, c *call, id [16]byte) (api.Stream, error) {
+	name, incarnation, err := s.findTopicID(ctx, c, id)
+	if err != nil {
+		return api.Stream{}, err
+	}
+	st, err := s.api.Streams.Get(ctx, c.principal, name.String())
+	if errors.Is(err, meta.ErrNotFound) || err == nil && st.Incarnation != incarnation {
+		return api.Stream{}, errUnknownTopicID
+	}
+	return st, err
 }

@@ -1,0 +1,25 @@
+package broker
+
+import (
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+)
+
+// Locate returns the broker that leads the shard of a row, or that would lead it after a request,
+// and the members that it has or would get. The leader is empty if no member runs. Locate does no
+// I/O and opens no shard.
+func (b *Broker) Locate(row catalog.ShardRow) (leader meta.BrokerID, members []meta.Member) {
+	if b.opts.Cluster == nil {
+		return b.self.Broker, []meta.Member{b.self}
+	}
+	switch t, to, formed := b.placer.place(row); t {
+	case form:
+		return to.ID, formed
+	case follow:
+		leader = row.Leader.Broker
+	case keep, grant, succeed:
+		leader = to.ID
+	case noQuorum:
+	}
+	return leader, row.Members
+}

@@ -1,0 +1,172 @@
+package kafka
+
+import (
+	"encoding/binary"
+	"io"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	// maxRequest is the size of the largest request, as in Kafka. A server with little memory
+	// accepts less.
+	maxRequest = 100 << 20
+	// maxLoginRequest is the same limit for a client that has yet to log in.
+	maxLoginRequest = 32 << 10
+	// A frame's buffer starts with at most firstBuffer bytes, and grows by bufferGrowth whenever it
+	// is full. A client therefore cannot take much memory by only announcing a size.
+	firstBuffer, bufferGrowth = 32 << 10, 16
+	// elementBytes is the memory that is charged for each element of a request. It covers the
+	// decoded element and its counterpart in the response.
+	elementBytes = 192
+)
+
+// header is the start of a request.
+type header struct {
+	key         kmsg.Key
+	version     int16
+	correlation int32
+	bare        bool // The frame is a SASL message without a header, and so is its response.
+}
+
+// read reads and decodes the next request, and fills in x.
+func (c *conn) read(x *exchange) (kmsg.Request, error) {
+	frame, err := c.readFrame(x)
+	if err != nil {
+		return nil, err
+	}
+	x.arrived = time.Now()
+	c.inFlight.Add(1)
+	if c.login.bare {
+		x.route, x.header = c.server.routes[kmsg.SASLAuthenticate], header{key: kmsg.SASLAuthenticate, bare: true}
+		return &kmsg.SASLAuthenticateRequest{SASLAuthBytes: frame}, nil
+	}
+	return c.server.decode(x, frame)
+}
+
+func (c *conn) readFrame(x *exchange) ([]byte, error) {
+	s := c.server
+	prefix, err := c.in.Peek(4)
+	if err != nil {
+		return nil, err
+	}
+	size, limit := int64(binary.BigEndian.Uint32(prefix)), min(maxRequest, s.opts.MemoryLimit/2)
+	if c.mustLogIn() {
+		limit = maxLoginRequest
+	}
+	if size > limit {
+		return nil, closef(reasonTooLarge, "the request has %d bytes, and the limit is %d; the client may be speaking TLS or HTTP to a port that does not", size, limit)
+	}
+	_, _ = c.in.Discard(4) // They are buffered.
+	weight := min(size, s.opts.MemoryLimit/windowShare)
+	if err := c.window.Acquire(c.ctx, weight); err != nil {
+		return nil, err
+	}
+	x.weight = weight
+	share := &x.call.memory
+	if size > int64(c.in.Buffered()) {
+		cut := func() { c.abort(errSlowRequest) }
+		defer time.AfterFunc(transferTimeout, cut).Stop()
+		s.memory.Arriving(share, cut)
+	}
+	var frame []byte
+	for have := int64(0); have < size; have = int64(len(frame)) {
+		next := size
+		for next > max(firstBuffer, have*bufferGrowth) {
+			next = (next + bufferGrowth - 1) / bufferGrowth
+		}
+		if err := x.call.grow(next - have); err != nil {
+			return nil, err
+		}
+		frame = append(make([]byte, 0, next), frame...)[:next]
+		if _, err := io.ReadFull(c.in, frame[have:]); err != nil {
+			return nil, err
+		}
+	}
+	if s.memory.Arrived(share) != nil {
+		return nil, errSlowRequest
+	}
+	return frame, nil
+}
+
+// decode decodes a frame, and sets the header, the route and the client id of x.
+func (s *Server) decode(x *exchange, frame []byte) (kmsg.Request, error) {
+	if len(frame) < 8 {
+		return nil, errMalformed
+	}
+	h := header{
+		key: kmsg.Key(binary.BigEndian.Uint16(frame)), version: int16(binary.BigEndian.Uint16(frame[2:])),
+		correlation: int32(binary.BigEndian.Uint32(frame[4:])),
+	}
+	x.header, x.route = h, s.routes[h.key]
+	if x.route == nil || h.version < x.route.min || h.version > x.route.max {
+		if h.key != kmsg.ApiVersions {
+			return nil, closef(reasonUnsupported, "version %d of API %d (%s) is not supported", h.version, h.key, h.key.Name())
+		}
+		x.header.version = 0 // Every client can read the refusal in this version.
+		return &kmsg.ApiVersionsRequest{Version: h.version}, nil
+	}
+	request := h.key.Request()
+	request.SetVersion(h.version)
+	scan := scanner{rest: frame[8:], version: h.version}
+	x.call.clientID = string(scan.bytes(2)) // It has a fixed-size length in all versions.
+	scan.flexible = request.IsFlexible()
+	scan.tags()
+	body := scan.rest
+	if scan.object(x.route.shape); scan.err != nil {
+		return nil, scan.err
+	}
+	if err := x.call.grow(int64(scan.elements*elementBytes + scan.text)); err != nil {
+		return nil, err
+	}
+	if request.ReadFrom(body) != nil {
+		return nil, errMalformed
+	}
+	return request, nil
+}
+
+// write sends a response. A failure closes the connection.
+func (c *conn) write(x *exchange, response kmsg.Response, throttle time.Duration) {
+	response.SetVersion(x.header.version)
+	if r, ok := response.(kmsg.SetThrottleResponse); ok && throttle > 0 {
+		r.SetThrottle(int32((throttle + time.Millisecond - 1) / time.Millisecond))
+	}
+	frame := make([]byte, 4, 256+recordBytes(response))
+	if x.header.bare {
+		login := response.(*kmsg.SASLAuthenticateResponse)
+		if login.ErrorCode != CodeNone {
+			return // The closed connection is the refusal.
+		}
+		frame = append(frame, login.SASLAuthBytes...)
+	} else {
+		frame = binary.BigEndian.AppendUint32(frame, uint32(x.header.correlation))
+		if response.IsFlexible() && x.header.key != kmsg.ApiVersions {
+			frame = append(frame, 0) // The header has no tagged fields.
+		}
+		frame = response.AppendTo(frame)
+	}
+	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
+	cut := func() { c.abort(errSlowResponse) }
+	defer time.AfterFunc(transferTimeout, cut).Stop()
+	if len(frame) > firstBuffer {
+		x.call.sending(int64(len(frame)), cut)
+	}
+	if _, err := c.socket.Write(frame); err != nil {
+		c.abort(err)
+	}
+}
+
+// recordBytes returns at least the encoded size of the topics of a Fetch response, so that records
+// are copied only once.
+func recordBytes(response kmsg.Response) (n int) {
+	if fetch, ok := response.(*kmsg.FetchResponse); ok {
+		for _, topic := range fetch.Topics {
+			n += len(topic.Topic) + 8
+			for i := range topic.Partitions {
+				n += len(topic.Partitions[i].RecordBatches) + 80
+			}
+		}
+	}
+	return n
+}
