@@ -49,6 +49,9 @@ func newLocal(cmd *cobra.Command, cfg *run.Config, size int) (*local, error) {
 	if err != nil || first == 0 || size < 1 || size > 9 {
 		return nil, &run.UsageError{Err: fmt.Errorf("--brokers must be between 1 and 9, and needs a --listen address with a port number other than 0")}
 	}
+	if strings.HasSuffix(cfg.Kafka.Listen, ":0") {
+		return nil, &run.UsageError{Err: fmt.Errorf("--brokers needs a --kafka-listen address with a port number other than 0")}
+	}
 	objects, err := cfg.ObjectsOrDefault()
 	return &local{cmd, cfg, host, first, size, objects}, err
 }
@@ -142,6 +145,9 @@ func (l *local) arguments(i int) []string {
 		if first, _ := strconv.Atoi(port); first != 0 {
 			own["admin-listen"] = net.JoinHostPort(host, strconv.Itoa(first+i))
 		}
+	}
+	if k := l.cfg.Kafka; k.Listen != "" {
+		own["kafka-listen"], own["kafka-advertise"] = shiftPort(k.Listen, i), shiftPort(k.Advertise, i)
 	}
 	if l.cfg.Objects == "" {
 		own["objects"] = l.objects

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -34,7 +35,7 @@ without starting a server.`,
 			if err := load(cmd, file); err != nil {
 				return err
 			}
-			return start(cmd, &cfg, func(address string) {})
+			return start(cmd, &cfg, func(string) {}, nil)
 		},
 	}
 	cfg.Bind(cmd.Flags())
@@ -51,6 +52,7 @@ func devCommand() *cobra.Command {
 		Short: "Run a server for development, with nothing to configure",
 		Long: `Run a server for development. One process holds the catalog and one broker, and keeps all
 data, including the archive, in ./varve-data. The first append creates a stream and its namespace.
+On its default address it also serves Kafka clients on 127.0.0.1:9092, if that port is free.
 
 With --brokers 3, three broker processes keep three replicas of every shard. Kill one to watch
 a failover; it is restarted after a few seconds.`,
@@ -68,6 +70,8 @@ a failover; it is restarted after a few seconds.`,
 				defer os.RemoveAll(dir)
 				cfg.Data = filepath.Join(dir, "data")
 			}
+			busy := offerKafka(cmd.Flags(), &cfg, devKafkaAddress, brokers)
+			kafka := cmp.Or(cfg.Kafka.Advertise, cfg.Kafka.Listen)
 			ready := func(address string) {
 				server := ""
 				if cfg.TLS.Required() {
@@ -76,9 +80,14 @@ a failover; it is restarted after a few seconds.`,
 					server = " --server " + address
 				}
 				fmt.Fprintf(cmd.ErrOrStderr(), "varve is ready at %s; try:\n  echo hello | varve append demo/first%s\n  varve read demo/first%s\n", address, server, server)
+				if kafka != "" {
+					printLine(cmd.ErrOrStderr(), "Kafka clients can connect to %s", kafka)
+				} else if busy != "" {
+					printLine(cmd.ErrOrStderr(), "Kafka clients are not served, because %s is in use; choose another port with --kafka-listen", busy)
+				}
 			}
 			if brokers == 1 {
-				return start(cmd, &cfg, ready)
+				return start(cmd, &cfg, ready, func(address string) { kafka = address })
 			}
 			several, err := newLocal(cmd, &cfg, brokers)
 			if err == nil {
@@ -100,7 +109,7 @@ a failover; it is restarted after a few seconds.`,
 	return cmd
 }
 
-func start(cmd *cobra.Command, cfg *run.Config, ready func(string)) error {
+func start(cmd *cobra.Command, cfg *run.Config, ready, kafkaReady func(string)) error {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
@@ -114,5 +123,5 @@ func start(cmd *cobra.Command, cfg *run.Config, ready func(string)) error {
 	run.PaceCollector()
 	cfg.ApplyLimits(cmd.Flags(), logger)
 	unix.Umask(0o077) // whatever a part makes below the data directory is private to the user
-	return node.Serve(cmd.Context(), node.Options{Config: cfg, Logger: logger, Version: thisBuild().String()}, ready)
+	return node.Serve(cmd.Context(), node.Options{Config: cfg, Logger: logger, Version: thisBuild().String(), KafkaReady: kafkaReady}, ready)
 }

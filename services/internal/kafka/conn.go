@@ -108,6 +108,9 @@ func (c *conn) stop() {
 // report counts and logs the first reason for which the broker closes the connection. Other errors
 // say that the client has gone.
 func (c *conn) report(why error) {
+	if _, ok := errors.AsType[tls.RecordHeaderError](why); ok {
+		why = closef(reasonMalformed, "this port requires TLS: set the client's security.protocol to SASL_SSL")
+	}
 	if reason, ok := errors.AsType[*closure](why); ok {
 		c.reported.Do(func() {
 			c.server.metrics.closed.WithLabelValues(reason.reason).Inc()
@@ -123,12 +126,6 @@ func (c *conn) serve() {
 	defer c.server.forget(c)
 	defer c.abort(nil)
 	defer context.AfterFunc(c.ctx, func() { c.abort(nil) })()
-	if check := c.server.opts.CheckTransport; check != nil {
-		if err := check(c.socket); err != nil {
-			c.report(closef(reasonUnauthenticated, "%v", err))
-			return
-		}
-	}
 	c.in = bufio.NewReader(c.socket)
 	c.loginTimer = time.AfterFunc(loginTimeout, func() { c.abort(errSlowLogin) })
 	defer c.loginTimer.Stop()

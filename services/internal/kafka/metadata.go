@@ -168,7 +168,7 @@ func (s *Server) locate(ctx context.Context, c *call, topic *locatedTopic, creat
 // replica counts as in sync while its broker runs.
 func (s *Server) describePartition(n int32, at api.ShardLocation, live []endpoint) kmsg.MetadataResponseTopicPartition {
 	p := kmsg.MetadataResponseTopicPartition{Partition: n, ErrorCode: CodeLeaderNotAvailable, Leader: -1, LeaderEpoch: -1}
-	if at.Epoch != 0 {
+	if at.Lineage != 0 { // A leader that is only likely is shown with the last epoch that was granted.
 		p.LeaderEpoch = int32(meta.LeaderEpochOf(at.Lineage, at.Epoch))
 	}
 	for _, name := range at.Replicas {

@@ -37,8 +37,6 @@ type Options struct {
 	MemoryLimit int64
 	// MaxConnections returns the limit on open connections. If it is nil, there is none.
 	MaxConnections func() int
-	// CheckTransport, if set, may refuse a new connection.
-	CheckTransport func(net.Conn) error
 
 	Logger   *slog.Logger
 	Registry prometheus.Registerer // May be nil.

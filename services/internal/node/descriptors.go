@@ -28,6 +28,9 @@ const (
 func clientConns(cfg *run.Config, openFiles int) int {
 	fileSize := cmp.Or(cfg.WALFileSize, min(cfg.WALBudget/16, 64<<20))
 	left := openFiles - int(cfg.WALBudget/max(fileSize, 1)) - fixedDescriptors - openFiles/4
+	if cfg.Kafka.Listen != "" {
+		left /= 2 // The Kafka listener allows as many again.
+	}
 	return max(left-edge.SpareConns(left), minClientConns)
 }
 

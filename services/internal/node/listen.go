@@ -20,7 +20,8 @@ import (
 	"github.com/varve-io/varve/services/internal/run"
 )
 
-// ports are a server's listeners: the public one, and that of --admin-listen if it is set.
+// ports are a server's listeners: the public one, and those of --admin-listen and --kafka-listen
+// if they are set.
 type ports struct {
 	cfg       *run.Config
 	certs     *certs.Source // nil without TLS
@@ -28,6 +29,8 @@ type ports struct {
 	browsers  *browser.Policy
 	listeners []net.Listener
 	servers   []*edge.HTTPServer
+	kafka     *kafkaPort // nil without --kafka-listen
+	limit     func() int // The connections that the public listener allows, and as many for Kafka.
 }
 
 // listen takes the configured addresses.
@@ -41,10 +44,10 @@ func listen(cfg *run.Config, source *certs.Source, logger *slog.Logger) (*ports,
 		if address == "" {
 			continue
 		}
-		l, err := net.Listen("tcp", address)
+		l, err := bind(cfg, address)
 		if err != nil {
 			p.close()
-			return nil, fmt.Errorf("listening on %s: %w; %s", address, err, listenAdvice(err))
+			return nil, err
 		}
 		if source != nil {
 			plaintext := certs.Serve
@@ -54,13 +57,30 @@ func listen(cfg *run.Config, source *certs.Source, logger *slog.Logger) (*ports,
 			l = certs.Listen(l, source.ServerConfig(), plaintext)
 		}
 		p.listeners = append(p.listeners, l)
-		// A host name such as localhost may resolve to an address that is not a loopback address.
-		if a, ok := l.Addr().(*net.TCPAddr); ok && !cfg.MayExpose() && !a.IP.IsLoopback() {
+	}
+	if cfg.Kafka.Listen != "" {
+		l, err := bind(cfg, cfg.Kafka.Listen)
+		if err != nil {
 			p.close()
-			return nil, &run.UsageError{Err: fmt.Errorf("%s resolves to %s, which is reachable from other machines, and anyone there could read and write; turn on TLS and tokens with --certs-dir, or pass --insecure to allow that", address, a)}
+			return nil, fmt.Errorf("--kafka-listen: %w", err)
 		}
+		p.kafka = newKafkaPort(l.(*net.TCPListener))
 	}
 	return p, nil
+}
+
+// bind listens on an address, unless that would open the server to other machines by accident.
+func bind(cfg *run.Config, address string) (net.Listener, error) {
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, fmt.Errorf("listening on %s: %w; %s", address, err, listenAdvice(err))
+	}
+	// A host name such as localhost may resolve to an address that is not a loopback address.
+	if a, ok := l.Addr().(*net.TCPAddr); ok && !cfg.MayExpose() && !a.IP.IsLoopback() {
+		_ = l.Close()
+		return nil, &run.UsageError{Err: fmt.Errorf("%s resolves to %s, which is reachable from other machines, and anyone there could read and write; turn on TLS and tokens with --certs-dir, or pass --insecure to allow that", address, a)}
+	}
+	return l, nil
 }
 
 // requiresTLS reports whether the listener with an index refuses plaintext. That of
@@ -80,7 +100,8 @@ func listenAdvice(err error) string {
 func (p *ports) accept(group *run.Group, registry *prometheus.Registry, authority *access.Authority) *edge.Startup {
 	metrics := promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 	startup := edge.NewStartup(edge.Require(authority, access.Cluster, metrics))
-	p.serve(group, p.listeners[0], startup, edge.NewConnLimit(clientLimit(p.cfg, p.logger), registry))
+	p.limit = clientLimit(p.cfg, p.logger)
+	p.serve(group, p.listeners[0], startup, edge.NewConnLimit(p.limit, registry))
 	if len(p.listeners) > 1 {
 		mux := http.NewServeMux()
 		mux.Handle("GET /metrics", metrics)
@@ -135,6 +156,7 @@ func (p *ports) shutdown(ctx context.Context) {
 
 // close closes all listeners and connections at once.
 func (p *ports) close() {
+	p.kafka.close()
 	for _, s := range p.servers {
 		_ = s.Close()
 	}

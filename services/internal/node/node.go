@@ -42,6 +42,10 @@ type Options struct {
 	// DialContext replaces the network over which [Serve] connects to other brokers.
 	DialContext func(ctx context.Context, network, address string) (net.Conn, error)
 
+	// KafkaReady, if set, is called with the advertised address of the Kafka listener, if there is
+	// one, before [Serve] calls ready.
+	KafkaReady func(address string)
+
 	// TuneCatalog, TuneStore and TuneBroker may change options for which Config has no setting.
 	TuneCatalog func(*catalog.Options)
 	TuneStore   func(*tiering.Options)

@@ -92,7 +92,17 @@ func Serve(ctx context.Context, o Options, ready func(address string)) (err erro
 	if err := s.node.Open(ctx, s.cfg.WithScheme(advertised)); err != nil {
 		return cmp.Or(context.Cause(ctx), err) // A signal during the start is not a failure.
 	}
-	s.openEdge()
+	service := s.openEdge()
+	if s.ports.kafka != nil {
+		address, err := s.serveKafka(service, advertised)
+		if err != nil {
+			return err
+		}
+		s.log.Info("serving Kafka clients", "address", s.ports.kafka.listener.Addr().String(), "advertised", address)
+		if o.KafkaReady != nil {
+			o.KafkaReady(address)
+		}
+	}
 	startup.Finish(edge.Traced(tracer, s.handler()))
 	s.log.Info("serving", "address", s.ports.address(), "data", s.cfg.Data, "objects", s.node.Backend.Bucket.Location())
 	ready(s.ports.address())
@@ -111,7 +121,7 @@ func (s *server) transport() *Transport {
 }
 
 // openEdge builds the client protocols and the health metrics on the open node.
-func (s *server) openEdge() {
+func (s *server) openEdge() *api.Service {
 	n, b := s.node, s.node.Backend
 	peers := edge.NewPeers(s.remote.dialer)
 	o := api.Options{
@@ -137,6 +147,7 @@ func (s *server) openEdge() {
 	metrics := health.NewMetrics(service.Monitor())
 	n.Group.Go("health", metrics.Run)
 	n.Registry.MustRegister(metrics)
+	return service
 }
 
 // handler answers the requests of clients and of other brokers.
@@ -203,6 +214,7 @@ func (s *server) drain(wait time.Duration) {
 	s.edge.Drain()
 	closing.Go(func() {
 		// Requests in progress may still need the other brokers.
+		s.ports.kafka.await(ctx)
 		for s.calls.Load() > 0 && ctx.Err() == nil {
 			time.Sleep(5 * time.Millisecond)
 		}

@@ -27,6 +27,7 @@ type Config struct {
 	Catalog   Catalog
 	Auth      Auth
 	Browsers  Browsers
+	Kafka     Kafka
 	Test      Test
 
 	Listen   string // the one public address
@@ -126,6 +127,9 @@ func (c *Config) validate() error {
 		return err
 	}
 	if err := c.Catalog.validate(c); err != nil {
+		return err
+	}
+	if err := c.validateKafka(); err != nil {
 		return err
 	}
 	if err := checkAdvertise(c.Advertise); err != nil {

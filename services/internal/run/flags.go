@@ -34,7 +34,7 @@ type topic struct {
 func (c *Config) topics() []topic {
 	return []topic{
 		{"Server", c.bindServer}, {"TLS", c.TLS.bind}, {"Token", c.bindAuth}, {"Write-ahead log", c.bindWAL}, {"Archive", c.bindArchive},
-		{"Browser", c.Browsers.bind},
+		{"Browser", c.Browsers.bind}, {"Kafka", c.Kafka.bind},
 		{"Cluster", c.bindCluster}, {"Catalog", c.bindCatalog}, {"Logging", c.BindLog},
 	}
 }

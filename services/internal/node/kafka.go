@@ -1,0 +1,124 @@
+package node
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"os"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/certs"
+	"github.com/varve-io/varve/services/internal/kafka"
+)
+
+// kafkaPort is the listener of --kafka-listen.
+type kafkaPort struct {
+	listener *net.TCPListener
+	refusing sync.WaitGroup
+
+	// These fields are set when the port begins to serve.
+	cut    context.CancelFunc // Closes all connections.
+	served chan struct{}      // Closed when no connection is left.
+}
+
+// newKafkaPort closes every connection until the port serves, so that clients do not wait for a
+// broker that is starting.
+func newKafkaPort(l *net.TCPListener) *kafkaPort {
+	k := &kafkaPort{listener: l}
+	k.refusing.Go(func() {
+		for {
+			conn, err := l.Accept()
+			switch {
+			case err == nil:
+				_ = conn.Close()
+			case errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed):
+				return
+			default:
+				time.Sleep(50 * time.Millisecond)
+			}
+		}
+	})
+	return k
+}
+
+// serveKafka begins to answer Kafka clients, and returns the address that they are told.
+func (s *server) serveKafka(service *api.Service, advertised string) (string, error) {
+	k := s.ports.kafka
+	host, port, err := s.cfg.KafkaAdvertised(k.listener.Addr().String(), advertised)
+	if err != nil {
+		return "", err
+	}
+	if err := k.listener.SetDeadline(time.Now()); err != nil {
+		return "", err
+	}
+	k.refusing.Wait()
+	if err := k.listener.SetDeadline(time.Time{}); err != nil {
+		return "", err
+	}
+	server := kafka.New(kafka.Options{
+		Service: service, Host: host, Port: port, Namespace: s.cfg.Kafka.Namespace,
+		MemoryLimit: s.cfg.RequestMemory(), MaxConnections: s.ports.limit, Logger: s.log, Registry: s.node.Registry,
+	})
+	l := s.ports.secureKafka()
+	ctx, cut := context.WithCancel(s.node.Group.Context())
+	k.cut, k.served = cut, make(chan struct{})
+	s.node.Group.Go("kafka", func(context.Context) error {
+		defer close(k.served)
+		return server.Serve(ctx, l)
+	})
+	return net.JoinHostPort(host, strconv.Itoa(int(port))), nil
+}
+
+// secureKafka returns the Kafka listener with the TLS rules of the main port.
+func (p *ports) secureKafka() net.Listener {
+	if p.certs == nil {
+		return p.kafka.listener
+	}
+	config := p.certs.ServerConfig()
+	config.NextProtos, config.GetConfigForClient = nil, nil // No broker connects to this port.
+	if p.cfg.TLS.Required() {
+		return certs.Listen(p.kafka.listener, config, certs.Drop)
+	}
+	return plaintextCounter{certs.Listen(p.kafka.listener, config, certs.Serve), p.certs}
+}
+
+// plaintextCounter counts the connections without TLS, which tells an operator when --permissive can go.
+type plaintextCounter struct {
+	net.Listener
+	source *certs.Source
+}
+
+func (l plaintextCounter) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if _, secure := conn.(*tls.Conn); err == nil && !secure {
+		l.source.CountPlaintext()
+	}
+	return conn, err
+}
+
+// await waits until the port has answered its last request or ctx ends. k may be nil.
+func (k *kafkaPort) await(ctx context.Context) {
+	if k != nil && k.served != nil {
+		select {
+		case <-k.served:
+		case <-ctx.Done():
+			k.cut()
+		}
+	}
+}
+
+// close closes the listener and all connections at once. k may be nil.
+func (k *kafkaPort) close() {
+	if k == nil {
+		return
+	}
+	if k.cut != nil {
+		k.cut()
+	}
+	_ = k.listener.Close()
+	k.refusing.Wait()
+}

@@ -1,0 +1,79 @@
+package run
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// Kafka holds the settings of the Kafka listener.
+type Kafka struct {
+	Listen    string // Empty turns the listener off.
+	Advertise string
+	Namespace string
+}
+
+func (k *Kafka) bind(flags *pflag.FlagSet) {
+	flags.StringVar(&k.Listen, "kafka-listen", "", "HOST:PORT on which to serve Kafka clients; set it on every broker (default: off, but \"varve dev\" on its default address uses 127.0.0.1:9092 if that is free)")
+	flags.StringVar(&k.Advertise, "kafka-advertise", "", "HOST:PORT at which Kafka clients reach this broker (default: --kafka-listen, with the host of --advertise if it listens on all addresses or on the host of --listen)")
+	flags.StringVar(&k.Namespace, "kafka-namespace", meta.DefaultNamespace, "namespace whose streams Kafka clients see as topics, unless their token has scopes only in another")
+}
+
+func (c *Config) validateKafka() error {
+	k := c.Kafka
+	if k.Listen == "" {
+		if k.Advertise != "" {
+			return errors.New("--kafka-advertise is set, but the Kafka listener is off: add --kafka-listen")
+		}
+		return nil
+	}
+	if err := checkAddress(k.Listen, c.MayExpose()); err != nil {
+		return fmt.Errorf("--kafka-listen: %w", err)
+	}
+	if err := meta.ValidateNamespace(k.Namespace); err != nil {
+		return fmt.Errorf("--kafka-namespace: %w", err)
+	}
+	if host, port := splitAddress(k.Advertise); k.Advertise != "" && (wildcard(host) || port == 0) {
+		return fmt.Errorf("--kafka-advertise %q cannot be dialled: give a host name or an address, and a port, as in broker-1.example.com:9092", k.Advertise)
+	}
+	return nil
+}
+
+// KafkaAdvertised returns the address that Kafka clients are told. bound is the address of the Kafka
+// listener, and advertised the result of [Config.Advertised].
+func (c *Config) KafkaAdvertised(bound, advertised string) (host string, port uint16, err error) {
+	if c.Kafka.Advertise != "" {
+		host, port = splitAddress(c.Kafka.Advertise)
+		return host, port, nil
+	}
+	_, port = splitAddress(bound)
+	host, _ = splitAddress(c.Kafka.Listen)
+	if main, _ := splitAddress(c.Listen); wildcard(host) || host == main {
+		if _, rest, ok := strings.Cut(advertised, "://"); ok {
+			advertised, _, _ = strings.Cut(rest, "/")
+		}
+		if host, _ = splitAddress(advertised); host == "" && !strings.HasPrefix(advertised, ":") {
+			host = strings.Trim(advertised, "[]") // It has no port.
+		}
+	}
+	if wildcard(host) {
+		host, err = os.Hostname()
+	}
+	return host, port, err
+}
+
+// splitAddress returns zero values for the parts of HOST:PORT that are not valid.
+func splitAddress(address string) (host string, port uint16) {
+	host, text, _ := net.SplitHostPort(address)
+	if n, err := strconv.ParseUint(text, 10, 16); err == nil {
+		port = uint16(n)
+	}
+	return host, port
+}
