@@ -33,6 +33,7 @@ type settings struct {
 	tokens  bool // Connections must log in; see world.token.
 	api     func(*api.Options)
 	kafka   func(*kafka.Options)
+	server  func(*kafka.Server)
 }
 
 // world is a cluster whose brokers serve Kafka and Connect on networks in memory. The namespace
@@ -109,6 +110,9 @@ func (w *world) openFront(n *servicetest.Node) {
 		w.settings.kafka(&k)
 	}
 	f.kafka = kafka.New(k)
+	if w.settings.server != nil {
+		w.settings.server(f.kafka)
+	}
 	connect := edge.New(edge.Options{Service: f.api, Peers: peers, Logger: logger})
 	web := edge.HTTP(connect.Handler(), logger)
 	webPort, kafkaPort := w.ports[n.Advertise].Listen(), w.ports[string(n.ID)+":9092"].Listen()

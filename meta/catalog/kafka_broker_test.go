@@ -1,0 +1,33 @@
+package catalog_test
+
+import (
+	"testing"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/memkv"
+)
+
+func TestKafkaBrokersGetUniqueAndStableNumbers(t *testing.T) {
+	kv := memkv.New(memkv.Options{})
+	c := setUp(t, kv, catalog.Options{Features: catalog.KnownFeatures()})
+	if _, err := c.AnnounceKafkaBroker(t.Context(), catalog.KafkaBroker{Broker: "a"}); err == nil {
+		t.Fatal("a broker was announced before the feature was finalized")
+	}
+	if err := c.FinalizeFeature(t.Context(), catalog.FeatureKafka); err != nil {
+		t.Fatal(err)
+	}
+	for i, tc := range []struct {
+		name meta.BrokerID
+		want int32
+	}{{"broker-2", 2}, {"varve-0", 0}, {"a", 1}, {"other-2", 3}, {"node-99999999999", 4}, {"a", 1}, {"other-2", 3}} {
+		kv.Inject(memkv.LoseAnswer)
+		row, err := c.AnnounceKafkaBroker(t.Context(), catalog.KafkaBroker{Broker: tc.name, Host: "h", Port: uint16(i)})
+		if err != nil || row.Number != tc.want {
+			t.Fatalf("number of %s = %d, %v; want %d", tc.name, row.Number, err, tc.want)
+		}
+	}
+	if rows, err := c.KafkaBrokers(t.Context()); err != nil || len(rows) != 5 || rows[1].Port != 5 {
+		t.Errorf("rows = %+v, %v; want five, with the last address of each", rows, err)
+	}
+}
