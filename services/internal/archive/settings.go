@@ -2,8 +2,13 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 )
 
 const (
@@ -11,12 +16,15 @@ const (
 	settingsAge = time.Minute
 	// settingsPause is the time between two such reads.
 	settingsPause = time.Second / 64
+	// settingsConfirmed is how long settings count as current for removing records.
+	settingsConfirmed = time.Second
 )
 
 // staleSettings queues the shards whose stream's settings are to be read again. Neither the scheduler
 // nor a shared round waits for the catalog, so its outage delays neither.
 type staleSettings struct {
-	ready chan struct{}
+	ready   chan struct{}
+	retryAt atomic.Int64 // the moment before which [round.confirmedSettings] does not read the catalog
 
 	mu    sync.Mutex
 	queue []*Tracker
@@ -74,4 +82,20 @@ func (a *Archiver) refreshSettings(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// confirmedSettings returns the settings by which records may be removed now. It reads them again,
+// because an idle shard is not told when another broker has lengthened its retention. While the
+// catalog is unreachable the previous settings stay in effect, and one failure spares all shards
+// the wait for settingsAge.
+func (r *round) confirmedSettings(ctx context.Context) catalog.StreamConfig {
+	r.t.mu.Lock()
+	read := r.t.read
+	r.t.mu.Unlock()
+	if now := r.a.clock.now(); read.age(now) >= settingsConfirmed && int64(now) >= r.a.stale.retryAt.Load() {
+		if _, _, err := r.a.readStream(ctx, r.id.Stream); err != nil && ctx.Err() == nil && !errors.Is(err, meta.ErrNotFound) {
+			r.a.stale.retryAt.Store(int64(r.a.clock.now() + moment(settingsAge)))
+		}
+	}
+	return r.shard.Status().Config
 }
