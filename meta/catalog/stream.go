@@ -25,21 +25,7 @@ type CreateStream struct {
 // before. Errors: meta.ErrExists, meta.ErrNotFound (the namespace),
 // meta.ErrInvalid.
 func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow, created bool, err error) {
-	if err := want.validate(); err != nil {
-		return StreamRow{}, false, err
-	}
-	if err := c.requireStreamName(ctx, want.Name); err != nil {
-		return StreamRow{}, false, err
-	}
-	if err := c.requireShards(ctx, want.Shards); err != nil {
-		return StreamRow{}, false, err
-	}
-	if want.Config.Compact {
-		if err := c.Require(ctx, FeatureCompaction, "creating a compacted stream or a table"); err != nil {
-			return StreamRow{}, false, err
-		}
-	}
-	if err := c.requireTopicSettings(ctx, want.Config); err != nil {
+	if err := c.CheckCreate(ctx, want); err != nil {
 		return StreamRow{}, false, err
 	}
 	mine := want.Request
@@ -66,6 +52,26 @@ func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow,
 		return row, err
 	})
 	return row, created && err == nil, err
+}
+
+// CheckCreate checks a request for [Catalog.Create] against the limits and the finalized features.
+// It does not look at existing streams or namespaces. Errors: meta.ErrInvalid, [*NotFinalized].
+func (c *Catalog) CheckCreate(ctx context.Context, want CreateStream) error {
+	if err := want.validate(); err != nil {
+		return err
+	}
+	if err := c.requireStreamName(ctx, want.Name); err != nil {
+		return err
+	}
+	if err := c.requireShards(ctx, want.Shards); err != nil {
+		return err
+	}
+	if want.Config.Compact {
+		if err := c.Require(ctx, FeatureCompaction, "creating a compacted stream or a table"); err != nil {
+			return err
+		}
+	}
+	return c.requireTopicSettings(ctx, want.Config)
 }
 
 func (w CreateStream) validate() error {

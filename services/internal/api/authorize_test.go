@@ -58,6 +58,8 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 	for _, name := range strings.Fields("Receive Settle Configure Describe Delete ListDeadLetters ResolveDeadLetters") {
 		rules["Queues."+name] = access.Action{Verb: access.Consume, Namespace: "a", Stream: "b"}
 	}
+	rules["Streams.CreateConfigured"], rules["Streams.Reconfigure"] = rules["Streams.Create"], rules["Streams.Update"]
+	rules["Streams.Defaults"] = rules["Namespaces.Get"]
 	rules["Queues.CallShard"] = access.Action{Verb: access.Peer}
 	d, caller := new(denier), access.Bearer("token")
 	service := reflect.ValueOf(api.New(api.Options{Authorizer: d})).Elem()

@@ -23,3 +23,11 @@ func (b *Broker) Locate(row catalog.ShardRow) (leader meta.BrokerID, members []m
 	}
 	return leader, row.Members
 }
+
+// ReplicationFactor returns the number of replicas that a new shard gets now.
+func (b *Broker) ReplicationFactor() int {
+	if b.opts.Cluster == nil {
+		return 1
+	}
+	return max(min(b.opts.Cluster.Copies, len(b.registry.All())), 1)
+}

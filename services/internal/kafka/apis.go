@@ -23,6 +23,14 @@ func apiTable() []route {
 		// Groups.
 
 		// Administration.
+		serial(0, 7, (*Server).createTopics),
+		serial(0, 6, (*Server).deleteTopics),
+		serial(0, 3, (*Server).createPartitions),
+		serial(0, 2, (*Server).deleteRecords),
+		serial(0, 4, (*Server).describeConfigs),
+		serial(0, 2, (*Server).alterConfigs),
+		serial(0, 1, (*Server).incrementalAlterConfigs),
+		serial(0, 4, (*Server).describeLogDirs),
 	}
 }
 

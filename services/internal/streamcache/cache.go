@@ -124,6 +124,15 @@ func (c *Cache) Create(ctx context.Context, req catalog.CreateStream) (catalog.S
 	return row, err
 }
 
+// Namespace returns the settings of the namespace in which [Cache.Create] would create a stream.
+func (c *Cache) Namespace(ctx context.Context, name string) (catalog.NamespaceConfig, error) {
+	row, err := c.opts.Catalog.Namespace(ctx, name)
+	if errors.Is(err, meta.ErrNotFound) && c.opts.AutoCreate {
+		return catalog.NamespaceConfig{CreateOnAppend: true}, nil
+	}
+	return row.Config, err
+}
+
 // createNamespace creates a namespace in which an append creates its stream. If another caller
 // has created the namespace in the meantime, it returns that one.
 func (c *Cache) createNamespace(ctx context.Context, name string) (catalog.NamespaceRow, error) {

@@ -1,0 +1,124 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+)
+
+// This file has the operations for protocols that compute a stream's whole [StreamConfig]
+// instead of changing single settings.
+
+// maxReconfigures bounds the attempts of [Streams.Reconfigure]. Each one that fails has lost to a
+// request that succeeded.
+const maxReconfigures = 32
+
+// CreateConfiguredRequest creates a stream with a complete configuration.
+type CreateConfiguredRequest struct {
+	Name   string
+	Shards uint32 // Zero selects the namespace's default.
+	Config StreamConfig
+	DryRun bool // Check the request, except against quotas, and create nothing.
+}
+
+// CreateConfigured creates a stream. After a dry run, the stream that it returns has no incarnation.
+func (s Streams) CreateConfigured(ctx context.Context, p access.Principal, r CreateConfiguredRequest) (Stream, error) {
+	n, _, err := s.authorizeStream(ctx, p, access.Manage, StreamRef{Name: r.Name})
+	if err != nil {
+		return Stream{}, err
+	}
+	want := catalog.CreateStream{Name: n, Shards: r.Shards, Config: r.Config}
+	if r.DryRun {
+		return s.previewStream(ctx, want)
+	}
+	row, err := s.createStream(ctx, want)
+	if err != nil {
+		return Stream{}, err
+	}
+	return s.refresh(ctx, row)
+}
+
+// previewStream returns the stream that a request would create.
+func (s Streams) previewStream(ctx context.Context, want catalog.CreateStream) (Stream, error) {
+	if err := s.catalog.CheckCreate(ctx, want); err != nil {
+		return Stream{}, err
+	}
+	if _, err := s.catalog.Stream(ctx, want.Name); err == nil {
+		return Stream{}, meta.Errorf(meta.ErrExists, "stream %s exists already", want.Name)
+	} else if !errors.Is(err, meta.ErrNotFound) {
+		return Stream{}, err
+	}
+	ns, err := s.broker.Streams().Namespace(ctx, want.Name.Namespace)
+	if err != nil {
+		return Stream{}, err
+	}
+	row := catalog.StreamRow{Name: want.Name, Shards: cmp.Or(want.Shards, ns.Shards, 1), Config: want.Config}
+	return s.broker.Streams().Effective(row, ns), nil
+}
+
+// ReconfigureRequest replaces the configuration of a stream.
+type ReconfigureRequest struct {
+	Name string
+	// Change computes the new configuration from the current one. It is called again if
+	// another request changes the stream in the meantime. Its error is returned as it is.
+	Change func(StreamConfig) (StreamConfig, error)
+	DryRun bool // Check the new configuration, and store nothing.
+}
+
+// Reconfigure replaces the configuration of a stream. Concurrent calls lose none of each other's changes.
+func (s Streams) Reconfigure(ctx context.Context, p access.Principal, r ReconfigureRequest) (err error) {
+	defer s.complete(ctx, &err)
+	n, _, err := s.authorizeStream(ctx, p, access.Manage, StreamRef{Name: r.Name})
+	if err != nil {
+		return err
+	}
+	for range maxReconfigures {
+		if err = s.reconfigure(ctx, n, r); !errors.Is(err, meta.ErrConflict) {
+			break
+		}
+	}
+	return nameDeleted(n, 0, err)
+}
+
+func (s Streams) reconfigure(ctx context.Context, n meta.StreamName, r ReconfigureRequest) error {
+	st, err := s.broker.Streams().Load(ctx, n)
+	if err != nil {
+		return err
+	}
+	config, err := r.Change(st.Config)
+	if err != nil {
+		return err
+	}
+	if r.DryRun {
+		return config.Validate()
+	}
+	if _, err := s.catalog.UpdateStream(ctx, n, config, st.Revision); err != nil {
+		return err
+	}
+	if st, err = s.broker.Streams().Load(ctx, n); err != nil { // This also tells the shards of this broker.
+		return err
+	}
+	s.broker.Archiver().ApplySettings(ctx, st.StreamRow, st.Effective)
+	return nil
+}
+
+// Defaults returns the settings that a new stream in a namespace would inherit from it. The
+// namespace need not exist if the server creates it with its first stream.
+func (s Streams) Defaults(ctx context.Context, p access.Principal, namespace string) (catalog.NamespaceConfig, error) {
+	if err := s.authorizeNamespace(ctx, p, access.Describe, namespace); err != nil {
+		return catalog.NamespaceConfig{}, err
+	}
+	return s.broker.Streams().Namespace(ctx, namespace)
+}
+
+// StreamDefaults returns the settings that apply where neither a stream nor its namespace has any.
+func (s *Service) StreamDefaults() StreamConfig {
+	return s.core.broker.Streams().Effective(catalog.StreamRow{}, catalog.NamespaceConfig{}).Effective
+}
+
+// ReplicationFactor returns the number of replicas that a new shard gets now.
+func (s *Service) ReplicationFactor() int { return s.core.broker.ReplicationFactor() }

@@ -1,0 +1,155 @@
+package kafka
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/varve-io/varve/services/internal/api"
+)
+
+// configResource is an object that has configs.
+type configResource struct {
+	kind kmsg.ConfigResourceType
+	name string
+}
+
+// configEdit is the changes that a request makes to one resource.
+type configEdit struct {
+	configResource
+	changes []configChange
+	replace bool // The configs that changes does not name return to their defaults.
+}
+
+// configChange changes one config. The zero operation sets it.
+type configChange struct {
+	name  string
+	op    kmsg.IncrementalAlterConfigOp
+	value *string
+}
+
+func (s *Server) alterConfigs(ctx context.Context, c *call, r *kmsg.AlterConfigsRequest) kmsg.Response {
+	edits := make([]configEdit, len(r.Resources))
+	for i, resource := range r.Resources {
+		edits[i] = configEdit{configResource: configResource{resource.ResourceType, resource.ResourceName}, replace: true}
+		for _, config := range resource.Configs {
+			edits[i].changes = append(edits[i].changes, configChange{name: config.Name, value: config.Value})
+		}
+	}
+	response := kmsg.NewPtrAlterConfigsResponse()
+	response.Resources = s.editConfigs(ctx, c, "kafka.AlterConfigs", edits, r.ValidateOnly)
+	return response
+}
+
+func (s *Server) incrementalAlterConfigs(ctx context.Context, c *call, r *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
+	edits := make([]configEdit, len(r.Resources))
+	for i, resource := range r.Resources {
+		edits[i].configResource = configResource{resource.ResourceType, resource.ResourceName}
+		for _, config := range resource.Configs {
+			edits[i].changes = append(edits[i].changes, configChange{config.Name, config.Op, config.Value})
+		}
+	}
+	response := kmsg.NewPtrIncrementalAlterConfigsResponse()
+	for _, out := range s.editConfigs(ctx, c, "kafka.IncrementalAlterConfigs", edits, r.ValidateOnly) {
+		response.Resources = append(response.Resources, kmsg.IncrementalAlterConfigsResponseResource(out))
+	}
+	return response
+}
+
+// editConfigs applies each edit wholly or not at all.
+func (s *Server) editConfigs(ctx context.Context, c *call, operation string, edits []configEdit, dryRun bool) []kmsg.AlterConfigsResponseResource {
+	ctx, cancel := adminContext(ctx, 0)
+	defer cancel()
+	edits, repeated := withoutRepeats(edits, func(e configEdit) configResource { return e.configResource })
+	out, special := make([]kmsg.AlterConfigsResponseResource, len(edits)), adminCodes(CodeInvalidConfig)
+	c.administer(len(edits), func(i int) {
+		e, err := &edits[i], repeated[i]
+		if err == nil {
+			err = s.editResource(ctx, c, e, dryRun)
+		}
+		err = api.Conclude(ctx, operation, err)
+		out[i] = kmsg.AlterConfigsResponseResource{ResourceType: e.kind, ResourceName: e.name, ErrorCode: c.code(err, special), ErrorMessage: message(err)}
+	})
+	return out
+}
+
+func (s *Server) editResource(ctx context.Context, c *call, e *configEdit, dryRun bool) error {
+	if e.kind != kmsg.ConfigResourceTypeTopic {
+		return refuse(CodeInvalidRequest, "only the configs of topics can be changed: set their defaults with `varve namespace update`")
+	}
+	ref, err := c.stream(e.name)
+	if err != nil {
+		return refuse(CodeUnknownTopicOrPartition, "%v", err)
+	}
+	if names, _ := withoutRepeats(e.changes, func(ch configChange) string { return ch.name }); len(names) < len(e.changes) {
+		return refuse(CodeInvalidRequest, "the request names a config of topic %s more than once", e.name)
+	}
+	return s.api.Streams.Reconfigure(ctx, c.principal, api.ReconfigureRequest{Name: ref.Name, Change: e.apply, DryRun: dryRun})
+}
+
+// apply returns the settings of a topic's stream after the edit.
+func (e *configEdit) apply(c api.StreamConfig) (api.StreamConfig, error) {
+	configs := topicConfigs{}
+	if !e.replace {
+		configs = configsOf(c)
+	}
+	for _, ch := range e.changes {
+		if ch.value == nil && ch.op != kmsg.IncrementalAlterConfigOpDelete {
+			return c, refuse(CodeInvalidRequest, "config %.200q has no value", ch.name)
+		}
+		if err := configs.change(ch); err != nil {
+			return c, err
+		}
+	}
+	switch compact := configs.policy().compact; {
+	case compact && !c.Compact:
+		return c, refuse(CodeInvalidConfig, "compaction cannot be turned on for topic %s: create another topic with cleanup.policy=compact and copy the records", e.name)
+	case !compact && c.Compact:
+		return c, refuse(CodeInvalidConfig, "compaction cannot be turned off for topic %s: keep compact in its cleanup.policy", e.name)
+	}
+	return configs.applyTo(c), nil
+}
+
+// change checks and makes one change.
+func (t topicConfigs) change(ch configChange) error {
+	if ch.op == kmsg.IncrementalAlterConfigOpDelete {
+		delete(t, ch.name)
+		return nil
+	}
+	k, err := findConfigKey(ch.name)
+	if err != nil {
+		return err
+	}
+	if ch.value == nil {
+		return refuse(CodeInvalidConfig, "config %s has no value", k.name)
+	}
+	text, err := k.canonical(*ch.value)
+	if err == nil && ch.op != kmsg.IncrementalAlterConfigOpSet {
+		text, err = t.combine(k, ch.op, text)
+	}
+	if err == nil {
+		t[k.name] = text
+	}
+	return err
+}
+
+// combine returns the value of a list after items are appended to it or subtracted from it.
+func (t topicConfigs) combine(k *configKey, op kmsg.IncrementalAlterConfigOp, items string) (string, error) {
+	if op != kmsg.IncrementalAlterConfigOpAppend && op != kmsg.IncrementalAlterConfigOpSubtract {
+		return "", refuse(CodeInvalidRequest, "operation %d on config %s is not known", op, k.name)
+	}
+	if k.kind != kmsg.ConfigTypeList {
+		return "", refuse(CodeInvalidConfig, "config %s is not a list: it can only be set or deleted", k.name)
+	}
+	current, ok := t[k.name]
+	if !ok {
+		current = *k.fallback
+	}
+	if op == kmsg.IncrementalAlterConfigOpAppend {
+		return k.canonical(current + "," + items)
+	}
+	removed := splitList(items)
+	return strings.Join(slices.DeleteFunc(splitList(current), func(item string) bool { return slices.Contains(removed, item) }), ","), nil
+}

@@ -1,0 +1,99 @@
+package kafka
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/api"
+)
+
+func (s *Server) createTopics(ctx context.Context, c *call, r *kmsg.CreateTopicsRequest) kmsg.Response {
+	ctx, cancel := adminContext(ctx, r.TimeoutMillis)
+	defer cancel()
+	special := adminCodes(CodeInvalidConfig)
+	if r.Version >= 6 {
+		special[api.ClassThrottled] = CodeThrottlingQuotaExceeded
+	}
+	response := kmsg.NewPtrCreateTopicsResponse()
+	topics, repeated := withoutRepeats(r.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
+	for i, t := range topics { // In order, so that a quota refuses the last ones.
+		st, err := api.Stream{}, repeated[i]
+		if err == nil {
+			st, err = s.createTopic(ctx, c, &t, r.ValidateOnly)
+		}
+		err = api.Conclude(ctx, "kafka.CreateTopics", err)
+		out := kmsg.NewCreateTopicsResponseTopic()
+		out.Topic, out.ErrorCode, out.ErrorMessage = t.Topic, c.code(err, special), message(err)
+		if err == nil && r.Version >= 5 {
+			s.describeCreated(c, st, &out)
+		}
+		response.Topics = append(response.Topics, out)
+	}
+	return response
+}
+
+func (s *Server) createTopic(ctx context.Context, c *call, t *kmsg.CreateTopicsRequestTopic, dryRun bool) (api.Stream, error) {
+	ref, err := c.stream(t.Topic)
+	if err != nil {
+		return api.Stream{}, err
+	}
+	partitions, err := requestedPartitions(t)
+	if err != nil {
+		return api.Stream{}, err
+	}
+	configs := topicConfigs{}
+	for _, config := range t.Configs {
+		if err := configs.change(configChange{name: config.Name, value: config.Value}); err != nil {
+			return api.Stream{}, err
+		}
+	}
+	return s.api.Streams.CreateConfigured(ctx, c.principal, api.CreateConfiguredRequest{
+		Name: ref.Name, Shards: partitions, Config: configs.applyTo(api.StreamConfig{}), DryRun: dryRun,
+	})
+}
+
+// requestedPartitions returns the number of partitions of a new topic, or 0 for the default. The
+// cluster places replicas itself, so the replication factor and the named brokers are only checked.
+func requestedPartitions(t *kmsg.CreateTopicsRequestTopic) (uint32, error) {
+	count := int(t.NumPartitions)
+	if len(t.ReplicaAssignment) > 0 {
+		if t.NumPartitions != -1 || t.ReplicationFactor != -1 {
+			return 0, refuse(CodeInvalidRequest, "with a replica assignment, the number of partitions and the replication factor must be -1")
+		}
+		count = len(t.ReplicaAssignment)
+		seen := make([]bool, count)
+		for _, a := range t.ReplicaAssignment {
+			if a.Partition < 0 || int(a.Partition) >= count || seen[a.Partition] || len(a.Replicas) == 0 {
+				return 0, refuse(CodeInvalidReplicaAssignment, "the replica assignment must name brokers once for each partition from 0 to %d", count-1)
+			}
+			seen[a.Partition] = true
+		}
+	}
+	switch {
+	case t.ReplicationFactor == 0 || t.ReplicationFactor < -1:
+		return 0, refuse(CodeInvalidReplicationFactor, "replication factor %d is not valid: use 1 or more, or -1 for the default", t.ReplicationFactor)
+	case count == -1:
+		return 0, nil
+	case count < 1 || count > meta.ShardLimit:
+		return 0, refuse(CodeInvalidPartitions, "a topic cannot have %d partitions: use 1 to %d, or -1 for the default", count, meta.ShardLimit)
+	}
+	return uint32(count), nil
+}
+
+// describeCreated adds the properties of a new topic to its response.
+func (s *Server) describeCreated(c *call, st api.Stream, out *kmsg.CreateTopicsResponseTopic) {
+	if st.Incarnation != 0 {
+		out.TopicID = topicID(st.Name, st.Incarnation)
+	}
+	out.NumPartitions, out.ReplicationFactor = int32(st.Shards), int16(s.api.ReplicationFactor())
+	configs := s.configDefaults(st.Namespace).ofTopic(st.Config)
+	if err := reserveConfigs(c, configs, false); err != nil {
+		out.ConfigErrorCode = c.code(err, nil)
+		return
+	}
+	for _, config := range configs {
+		out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: config.Name, Value: config.Value, Source: int8(config.Source)})
+	}
+}
