@@ -46,9 +46,9 @@ func (c *call) administer(n int, f func(i int)) {
 	_ = g.Wait() // No call returns an error.
 }
 
-// withoutRepeats returns the first of the items that have the same key, in order, and for each an error
+// refuseRepeats returns the first of the items that have the same key, in order, and for each an error
 // if there were several. Kafka applies none of them, because their order is not defined.
-func withoutRepeats[T any, K comparable](items []T, key func(T) K) (firsts []T, repeated []error) {
+func refuseRepeats[T any, K comparable](items []T, key func(T) K) (firsts []T, repeated []error) {
 	at := map[K]int{}
 	for _, item := range items {
 		if i, ok := at[key(item)]; !ok {

@@ -62,7 +62,7 @@ func (s *Server) incrementalAlterConfigs(ctx context.Context, c *call, r *kmsg.I
 func (s *Server) editConfigs(ctx context.Context, c *call, operation string, edits []configEdit, dryRun bool) []kmsg.AlterConfigsResponseResource {
 	ctx, cancel := adminContext(ctx, 0)
 	defer cancel()
-	edits, repeated := withoutRepeats(edits, func(e configEdit) configResource { return e.configResource })
+	edits, repeated := refuseRepeats(edits, func(e configEdit) configResource { return e.configResource })
 	out, special := make([]kmsg.AlterConfigsResponseResource, len(edits)), adminCodes(CodeInvalidConfig)
 	c.administer(len(edits), func(i int) {
 		e, err := &edits[i], repeated[i]
@@ -83,7 +83,7 @@ func (s *Server) editResource(ctx context.Context, c *call, e *configEdit, dryRu
 	if err != nil {
 		return refuse(CodeUnknownTopicOrPartition, "%v", err)
 	}
-	if names, _ := withoutRepeats(e.changes, func(ch configChange) string { return ch.name }); len(names) < len(e.changes) {
+	if names, _ := refuseRepeats(e.changes, func(ch configChange) string { return ch.name }); len(names) < len(e.changes) {
 		return refuse(CodeInvalidRequest, "the request names a config of topic %s more than once", e.name)
 	}
 	return s.api.Streams.Reconfigure(ctx, c.principal, api.ReconfigureRequest{Name: ref.Name, Change: e.apply, DryRun: dryRun})

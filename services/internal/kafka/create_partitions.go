@@ -16,7 +16,7 @@ func (s *Server) createPartitions(ctx context.Context, c *call, r *kmsg.CreatePa
 		special[api.ClassThrottled] = CodeThrottlingQuotaExceeded
 	}
 	response := kmsg.NewPtrCreatePartitionsResponse()
-	topics, repeated := withoutRepeats(r.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
+	topics, repeated := refuseRepeats(r.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	for i, t := range topics {
 		err := repeated[i]
 		if err == nil {

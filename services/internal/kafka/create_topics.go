@@ -17,7 +17,7 @@ func (s *Server) createTopics(ctx context.Context, c *call, r *kmsg.CreateTopics
 		special[api.ClassThrottled] = CodeThrottlingQuotaExceeded
 	}
 	response := kmsg.NewPtrCreateTopicsResponse()
-	topics, repeated := withoutRepeats(r.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
+	topics, repeated := refuseRepeats(r.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	for i, t := range topics { // In order, so that a quota refuses the last ones.
 		st, err := api.Stream{}, repeated[i]
 		if err == nil {

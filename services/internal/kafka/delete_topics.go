@@ -18,7 +18,7 @@ func (s *Server) deleteTopics(ctx context.Context, c *call, r *kmsg.DeleteTopics
 		name string
 		id   [16]byte
 	}
-	topics, repeated := withoutRepeats(r.Topics, func(t kmsg.DeleteTopicsRequestTopic) identity {
+	topics, repeated := refuseRepeats(r.Topics, func(t kmsg.DeleteTopicsRequestTopic) identity {
 		if t.Topic == nil {
 			return identity{id: t.TopicID}
 		}
