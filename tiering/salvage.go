@@ -289,6 +289,10 @@ func (s *Store) RestoreSegment(ctx context.Context, mark *entry.MarkPayload, vec
 		Vector:   vector, State: mark.State, Entries: entries,
 	}
 	made, err := s.write(ctx, io.Discard, sealed)
+	if err == nil && made.Size < ref.Size { // The mark does not say whether the index had create times.
+		sealed.createTimes = true
+		made, err = s.write(ctx, io.Discard, sealed)
+	}
 	if err != nil {
 		return false, err
 	}

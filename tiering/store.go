@@ -30,6 +30,9 @@ type Options struct {
 	DiskFree  func() (uint64, error) // bytes still free on that disk
 
 	BlockSize int // of segments written; default segment.DefaultBlockSize
+	// IndexCreateTimes reports whether new segments may record their create times, which format
+	// level 1 cannot read. If it is nil, they do not.
+	IndexCreateTimes func() bool
 
 	GetTimeout    time.Duration // of one request that reads, or puts a small object; default 30 s
 	FetchFor      time.Duration // how long a download is tried in all; default 2 min

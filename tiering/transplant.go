@@ -78,7 +78,7 @@ func (s *Store) replant(ctx context.Context, ref *meta.SegmentRef, o Transplant)
 	}
 	id := x.Identity
 	id.Shard, id.Lineage = o.To, o.Lineage
-	return s.UploadSegment(ctx, Sealed{ID: uuid.NewSHA1(uuid.Nil, []byte(ref.Key)), Identity: id, Vector: x.Vector, State: state, compaction: x.Compaction, Entries: func(ctx context.Context) iter.Seq2[entry.Entry, error] {
+	return s.UploadSegment(ctx, Sealed{ID: uuid.NewSHA1(uuid.Nil, []byte(ref.Key)), Identity: id, Vector: x.Vector, State: state, compaction: x.Compaction, createTimes: x.CreateTimes != nil, Entries: func(ctx context.Context) iter.Seq2[entry.Entry, error] {
 		return s.stored(ctx, ref, x)
 	}})
 }

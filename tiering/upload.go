@@ -29,7 +29,8 @@ type Sealed struct {
 	// Parallel is passed on as [bucket.PutOptions.Parallel].
 	Parallel bool
 
-	compaction *segment.Compaction // nil unless the segment is a compacted one
+	compaction  *segment.Compaction // nil unless the segment is a compacted one
+	createTimes bool                // see [segment.Options.CreateTimes]
 }
 
 // upload is one attempt in flight, so that a deleted stream can end it.
@@ -69,6 +70,9 @@ func (s *Store) UploadSegment(ctx context.Context, sealed Sealed) (meta.SegmentR
 		s.mu.Unlock()
 	}()
 
+	if sealed.ID == uuid.Nil { // An object with a given id must get the same bytes before and after an upgrade.
+		sealed.createTimes = s.opt.IndexCreateTimes != nil && s.opt.IndexCreateTimes()
+	}
 	var key string
 	var made meta.SegmentRef
 	op := func() (meta.SegmentRef, error) {
@@ -221,7 +225,7 @@ func (s *Store) write(ctx context.Context, out io.Writer, sealed *Sealed) (meta.
 		}
 		return &sourceError{err}
 	}
-	w, err := segment.NewWriter(pipe, sealed.Identity, sealed.Vector, segment.Options{BlockSize: s.opt.BlockSize, Compaction: sealed.compaction})
+	w, err := segment.NewWriter(pipe, sealed.Identity, sealed.Vector, segment.Options{BlockSize: s.opt.BlockSize, Compaction: sealed.compaction, CreateTimes: sealed.createTimes})
 	if err != nil {
 		return meta.SegmentRef{}, wrap(err)
 	}

@@ -33,7 +33,7 @@ func (x *Index) version() uint16 {
 
 func checkVersion(v uint16) error {
 	if v != Version && v != compactedVersion {
-		return meta.Errorf(meta.ErrFormatLevel, "segment has version %d: this build reads up to %d; start a newer build", v, compactedVersion)
+		return meta.Errorf(meta.ErrFormatLevel, "segment has version %d: this build reads up to %d; start a newer build", v, compactedVersion+withCreateTimes)
 	}
 	return nil
 }

@@ -45,6 +45,12 @@
 //
 //	u64 mark | u64 horizon | u64 records
 //
+// # Create times
+//
+// The index of a segment with several blocks may end with the largest create time of each block,
+// as one i64 of milliseconds for each. The version in the footer is then 3, or 4 if the segment is
+// compacted. The version in the header stays 1 or 2.
+//
 // # Two requests
 //
 // The last [TailSize] bytes hold the whole index of any segment of ordinary size

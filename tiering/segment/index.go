@@ -23,6 +23,10 @@ type Index struct {
 	Compaction *Compaction // nil unless the segment is compacted
 	Records    uint64      // how many records a compacted segment holds; 0 for any other
 
+	// CreateTimes has the largest create time of each block, in milliseconds. It is nil if the
+	// segment does not record them.
+	CreateTimes []int64
+
 	StateAt  int64
 	StateLen uint32
 	StateCRC uint32
@@ -72,8 +76,11 @@ func (x *Index) encode(at int64) []byte {
 	if x.Compaction != nil {
 		b = x.appendCompaction(b)
 	}
+	for _, t := range x.CreateTimes {
+		b = le.AppendUint64(b, uint64(t))
+	}
 	f := append(make([]byte, 0, FooterSize), tailMagic...)
-	f = le.AppendUint16(f, x.version())
+	f = le.AppendUint16(f, x.footerVersion())
 	f = le.AppendUint16(f, x.Level)
 	f = le.AppendUint32(f, crc.Sum(b))
 	f = le.AppendUint64(f, uint64(at))
@@ -99,7 +106,8 @@ func ParseTail(tail []byte, size int64) (*Index, error) {
 	if string(f[:8]) != tailMagic {
 		return nil, meta.Errorf(meta.ErrCorrupt, "object does not end with the magic of a segment")
 	}
-	if err := checkVersion(le.Uint16(f[8:])); err != nil {
+	version, createTimes := splitVersion(le.Uint16(f[8:]))
+	if err := checkVersion(version); err != nil {
 		return nil, err
 	}
 	if got, want := crc.Sum(f[:60]), le.Uint32(f[60:]); got != want {
@@ -121,8 +129,11 @@ func ParseTail(tail []byte, size int64) (*Index, error) {
 		return nil, meta.Errorf(meta.ErrCorrupt, "segment footer places a state of %d bytes at %d: the index is at %d", x.StateLen, le.Uint64(f[32:]), at)
 	}
 	x.StateAt = int64(le.Uint64(f[32:]))
-	if le.Uint16(f[8:]) == compactedVersion {
+	if version == compactedVersion {
 		x.Compaction = new(Compaction)
+	}
+	if createTimes {
+		x.CreateTimes = []int64{}
 	}
 	if err := x.decode(body, le.Uint16(f[10:])); err != nil {
 		return nil, err
@@ -153,6 +164,9 @@ func (x *Index) decode(b []byte, level uint16) (err error) {
 	}
 	if x.Compaction != nil {
 		x.decodeCompaction(d)
+	}
+	if x.CreateTimes != nil {
+		x.decodeCreateTimes(d)
 	}
 	if d.Err() == nil && at != x.StateAt {
 		d.Fail("blocks end at %d: the state is at %d", at, x.StateAt)

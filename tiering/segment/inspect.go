@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"math"
 	"text/tabwriter"
 
 	"github.com/varve-io/varve/meta"
@@ -59,7 +60,7 @@ func (rep *Report) block(r io.ReaderAt, i int, fault func(error)) {
 	}
 	var n uint32
 	step := rep.Index.lsnStep()
-	last, next := k.FirstLSN-step, k.FirstOffset
+	last, next, created := k.FirstLSN-step, k.FirstOffset, int64(math.MinInt64)
 	for len(data) > 0 {
 		e, size, err := entry.Decode(data)
 		if err != nil {
@@ -72,7 +73,10 @@ func (rep *Report) block(r io.ReaderAt, i int, fault func(error)) {
 			return
 		}
 		rep.Records += uint64(end - e.Offset)
-		last, next, n, data = e.LSN, end, n+1, data[size:]
+		last, next, n, data, created = e.LSN, end, n+1, data[size:], max(created, largestCreateTime(&e))
+	}
+	if times := rep.Index.CreateTimes; times != nil && times[i] != created {
+		fault(meta.Errorf(meta.ErrCorrupt, "block %d has the largest create time %d: the index says %d", i, created, times[i]))
 	}
 	if n != k.Entries || last != k.LastLSN || next != k.NextOffset {
 		fault(meta.Errorf(meta.ErrCorrupt, "block %d ends at LSN %d offset %d after %d entries: the index says %d, %d, %d", i, last, next, n, k.LastLSN, k.NextOffset, k.Entries))

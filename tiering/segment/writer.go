@@ -15,6 +15,8 @@ type Options struct {
 	BlockSize int // bytes after which a block ends; 0 means [DefaultBlockSize]
 	// Compaction, unless it is nil, makes the segment a compacted one.
 	Compaction *Compaction
+	// CreateTimes adds [Index.CreateTimes] to a segment of more than one block.
+	CreateTimes bool
 }
 
 func (o Options) withDefaults() Options {
@@ -117,6 +119,9 @@ func (w *Writer) Add(e entry.Entry) error {
 	if w.ix.FirstEpoch == 0 {
 		w.ix.FirstOffset, w.ix.FirstTime, w.ix.FirstEpoch = e.Offset, e.Time, e.Epoch
 	}
+	if w.opt.CreateTimes {
+		w.noteCreateTime(&e)
+	}
 	w.put(&e)
 	w.cur.Len += uint32(e.Size())
 	w.cur.Entries++
@@ -188,6 +193,9 @@ func (w *Writer) Finish(state []byte) (meta.SegmentRef, error) {
 	}
 	if w.cur.Len > 0 {
 		w.flush()
+	}
+	if len(w.ix.Blocks) < 2 {
+		w.ix.CreateTimes = nil // Reading the block costs one request, as reading the index does.
 	}
 	if w.ix.Compaction != nil {
 		if w.err = cmp.Or(w.err, w.ix.cover()); w.err != nil {

@@ -178,6 +178,7 @@ func (b *Backend) NewStore(id meta.ClusterID) (*tiering.Store, error) {
 			return vfs.OS().Free(cfg.Data)
 		},
 		Events: b.Bucket.events(), Now: b.opts.Now,
+		IndexCreateTimes: func() bool { return b.Catalog != nil && b.Catalog.Enabled(catalog.FeatureKafka) },
 	}
 	if strings.HasPrefix(b.Bucket.Location(), "dir:") {
 		o.DiskBytes = 0 // The bucket is on a local disk already.
