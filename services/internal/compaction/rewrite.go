@@ -216,7 +216,8 @@ func (s *splitter) flush() {
 		return
 	}
 	compression, producer := batch.None, s.info.Producer
-	if s.info.Compression != batch.None && s.builder.Size() >= minCompressed {
+	// Only Zstd can be written, and a client that reads the other codecs may lack it.
+	if s.info.Compression == batch.Zstd && s.builder.Size() >= minCompressed {
 		compression = batch.Zstd
 	}
 	if producer.Idempotent() {
