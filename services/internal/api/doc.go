@@ -38,7 +38,9 @@
 //
 // # Locks
 //
-// The only lock is that of an [AppendSession]. The broker takes it while holding a shard's lock,
+// The lock of a [Fetcher] is held for a whole fetch, and is taken before any other.
+//
+// An [AppendSession] has a lock. The broker takes it while holding a shard's lock,
 // so the broker is never called under it. The lock order is shard, session, then any lock of the
 // session's [AppendSink].
 package api

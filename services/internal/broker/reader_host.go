@@ -46,6 +46,14 @@ func (h readerHost) ConfirmLeader(ctx context.Context, id meta.ShardID) error {
 	return err
 }
 
+func (h readerHost) ConfirmPassively(ctx context.Context, id meta.ShardID) error {
+	_, err := h.b.Ends(ctx, id)
+	if failure, ok := err.(*Failure); ok {
+		return failure.Err // A confirmation changes nothing, so its outcome is never unknown.
+	}
+	return err
+}
+
 func (h readerHost) LeadsAlone(row catalog.ShardRow) bool {
 	return len(row.Members) == 1 && judge(row, h.b.self, h.b.descends, h.b.boot) != noQuorum
 }
@@ -91,6 +99,7 @@ func (s *readerShard) state(use bool) reader.State {
 		Ends: Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: v.LastTime, Lineage: s.durable.Lineage()},
 		Err:  s.err(), Number: s.number, Last: v.Last, Commit: s.seen.LSN, Droppable: s.seen.Droppable,
 		Archived: v.Archived, ArchivedEnd: v.ArchivedEnd, PendingMarks: v.Marks != 0,
+		Epoch: s.durable.Promise(), Next: v.Next,
 	}
 }
 

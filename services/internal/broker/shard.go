@@ -148,6 +148,7 @@ func (s *shard) step(in replica.Input) {
 		st := s.awake.Status()
 		s.archive.RoleChanged(&st)
 		s.noteServing(&st)
+		s.b.cursors.Changed(s.id)
 		s.b.events.role(s.id, st)
 		if s.attempt != nil {
 			s.attempt.changed()
@@ -255,6 +256,7 @@ func (s *shard) committed(c replica.Committed) {
 
 // wake lets every waiting reader look again. s.mu is held.
 func (s *shard) wake() {
+	s.b.cursors.Changed(s.id)
 	if s.moved != nil {
 		close(s.moved)
 		s.moved = nil

@@ -142,6 +142,7 @@ func (w *catalogWatch) bury(t meta.Tombstone) {
 	b := w.b
 	b.streams.Forget(t.Stream)
 	b.shards.markDeleted(t)
+	b.cursors.Deleted(t.Stream)
 	dead := b.shards.matching(t.Stream, func(s *shard) bool { return t.Covers(s.id.Incarnation) })
 	for _, s := range dead {
 		s.bury(meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", s.id.Stream, s.id.Incarnation))

@@ -19,6 +19,9 @@ func apiTable() []route {
 		// Producers.
 
 		// Consumers.
+		serial(4, 12, (*Server).fetch),
+		serial(1, 7, (*Server).listOffsets),
+		serial(2, 4, (*Server).offsetForLeaderEpoch),
 
 		// Groups.
 

@@ -56,16 +56,18 @@ func (c *Cursor) attach(ctx context.Context) error {
 	if c.attached.Load() {
 		return nil
 	}
-	opts := &c.service.opts
-	shard, err := opts.Host.Lead(ctx, c.id)
-	if err != nil {
-		return err
+	shard, err := c.service.opts.Host.Lead(ctx, c.id)
+	if err == nil {
+		c.attachTo(shard)
 	}
+	return err
+}
+
+func (c *Cursor) attachTo(shard Shard) {
 	c.shard = shard
-	c.log.init(opts.Log, opts.Buffers)
+	c.log.init(c.service.opts.Log, c.service.opts.Buffers)
 	c.attached.Store(true)
 	c.closeArchive()
-	return nil
 }
 
 // Read returns the batches from an offset on: at least one if there is one, and then up to

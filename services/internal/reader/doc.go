@@ -16,6 +16,11 @@
 // hibernating shard. An attached cursor reads all three sources on the leader. If another
 // broker leads the shard, attaching fails with an error that names that broker.
 //
+// A [Passive] is for clients that poll. It reads through an attached cursor while this broker leads
+// the shard, and from the archive while the shard hibernates, which it never wakes. It separates the
+// calls that may wait for the network from those that do not, and reports changes on a channel, so
+// that one goroutine can follow many shards.
+//
 // # Invariants
 //
 //   - A page holds only committed batches, in order. Its only gaps are those that compaction has left.
@@ -26,5 +31,6 @@
 // # Locks
 //
 // The package sees the broker through [Host] and a replica through [Shard], and never takes a
-// shard's lock. Its only lock is that of the manifest cache, which is a leaf. It starts no goroutine.
+// shard's lock. Its own locks, those of the caches and of the watchers, are leaves. It starts no
+// goroutine.
 package reader

@@ -19,6 +19,8 @@ type Host interface {
 	Replica(id meta.ShardID) Shard
 	// ConfirmLeader checks with a majority of the replicas that this broker leads a shard.
 	ConfirmLeader(ctx context.Context, id meta.ShardID) error
+	// ConfirmPassively is ConfirmLeader that does not postpone the shard's hibernation.
+	ConfirmPassively(ctx context.Context, id meta.ShardID) error
 	// LeadsAlone reports whether this broker can lead a shard without any other broker.
 	LeadsAlone(row catalog.ShardRow) bool
 	// Stopping reports whether the broker has stopped taking requests.
@@ -67,6 +69,9 @@ type State struct {
 	Ends
 	// Err says why the replica cannot be read any more. It is nil while it can.
 	Err error
+
+	Epoch meta.Epoch  // the highest epoch that the replica has promised; a leader's own
+	Next  meta.Offset // the offset after the replica's last record, committed or not
 
 	Number    wal.ShardNumber // the shard's number in the log; 0 if the log has nothing of it
 	Last      meta.LSN        // the replica's last entry

@@ -33,6 +33,9 @@ type Options struct {
 type Service struct {
 	opts           Options
 	views          *ttlcache.Cache[meta.ShardID, *view]
+	starts         *ttlcache.Cache[shardBase, meta.Offset]
+	timeMaps       *ttlcache.Cache[shardLineage, timeMap]
+	watchers       watchers
 	bytes, records *prometheus.CounterVec
 }
 
@@ -46,10 +49,12 @@ func New(opts Options) *Service {
 		return c
 	}
 	return &Service{
-		opts:    opts,
-		views:   ttlcache.New[meta.ShardID, *view](viewTTL, maxViews),
-		bytes:   counter("varve_read_bytes_total", "Bytes of batches read, by source: log or bucket."),
-		records: counter("varve_read_records_total", "Records read, by source: log or bucket."),
+		opts:     opts,
+		views:    ttlcache.New[meta.ShardID, *view](viewTTL, maxViews),
+		starts:   ttlcache.New[shardBase, meta.Offset](summaryTTL, maxStarts),
+		timeMaps: ttlcache.New[shardLineage, timeMap](summaryTTL, maxTimeMaps),
+		bytes:    counter("varve_read_bytes_total", "Bytes of batches read, by source: log or bucket."),
+		records:  counter("varve_read_records_total", "Records read, by source: log or bucket."),
 	}
 }
 
@@ -102,8 +107,12 @@ func needsLeader(replica Shard, from meta.Offset) bool {
 	return st.Last > 0 && from >= st.Archived
 }
 
-// Prune frees the memory of cached manifests that have expired. The broker calls it periodically.
-func (s *Service) Prune() { s.views.Prune() }
+// Prune frees the memory of cache entries that have expired. The broker calls it periodically.
+func (s *Service) Prune() {
+	s.views.Prune()
+	s.starts.Prune()
+	s.timeMaps.Prune()
+}
 
 // count adds a page to the metrics.
 func (s *Service) count(p *Page) {

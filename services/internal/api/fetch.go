@@ -1,0 +1,427 @@
+package api
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/reader"
+)
+
+const (
+	// maxFetchBytes bounds the batches of one fetch.
+	maxFetchBytes = 16 << 20
+	// A fetch that could be answered still waits for the jobs that it has asked for itself: up to
+	// briefGrace if it has something to report, and otherwise up to longGrace.
+	briefGrace, longGrace = 100 * time.Millisecond, 500 * time.Millisecond
+)
+
+// FetchRequest reads shards of one namespace.
+type FetchRequest struct {
+	Namespace string
+	Shards    []FetchShard // Earlier shards are served first.
+	// The fetch returns when it has MinBytes, when a limit is reached, when a shard fails, or after Wait.
+	MinBytes int
+	Wait     time.Duration
+	// MaxBytes limits the batches of all shards together. The first batch of a fetch exceeds the
+	// limits if it has to, so that a client always makes progress.
+	MaxBytes int
+	// Reserve, unless it is nil, is asked before the result grows by n bytes.
+	Reserve func(n int) bool
+}
+
+// FetchShard is the part of a fetch that concerns one shard.
+type FetchShard struct {
+	Stream   string // The name within the namespace.
+	Shard    uint32
+	Offset   meta.Offset
+	MaxBytes int
+	Believed meta.LeaderEpoch // See [OffsetRequest].
+}
+
+// FetchResult is the result of a fetch.
+type FetchResult struct {
+	Shards   []FetchedShard // In the order of the request.
+	Throttle time.Duration  // How long the client must pause to keep to its namespace's quota.
+}
+
+// FetchedShard is what a fetch has read of one shard. If Err is set, nothing else is valid.
+type FetchedShard struct {
+	Err error
+	reader.Head
+	// Batches holds whole batches, one after the other. The first may begin below the requested
+	// offset. Their headers have the leader epoch by which a client identifies its position.
+	Batches []byte
+	// GapEnd is set if there are no batches because compaction has removed all records from the
+	// requested offset up to this one.
+	GapEnd meta.Offset
+}
+
+// fetch is one call of [Fetcher.Fetch].
+type fetch struct {
+	*Fetcher
+	request *FetchRequest
+	results []FetchedShard
+	slots   []fetchSlot
+
+	size, maxBytes    int
+	full              bool // Nothing more may be read.
+	urgent            bool // A shard has failed, or has more records than this fetch can deliver.
+	locates, readings int  // The jobs that this call has asked for and that have not finished.
+}
+
+// fetchSlot is the progress of one shard of a fetch.
+type fetchSlot struct {
+	shard   *fetchedShard
+	next    meta.Offset
+	changes uint64 // The shard's changes when it was last examined.
+	due     bool   // It must be examined even without a change.
+	done    bool
+	located bool // It was located during this fetch.
+	awaited *int // The count of the fetch that includes its job, or nil.
+}
+
+// Fetch returns the batches of several shards that this broker leads or that hibernate. It waits on
+// one channel and one timer, however many shards it has. Each shard needs the verb read.
+func (f *Fetcher) Fetch(ctx context.Context, p access.Principal, r FetchRequest) FetchResult {
+	f.mu.Lock()
+	defer f.idle.Reset(keepUnused)
+	defer f.mu.Unlock()
+	f.idle.Stop()
+	f.calls++
+
+	c := &fetch{
+		Fetcher: f, request: &r, results: make([]FetchedShard, len(r.Shards)), slots: make([]fetchSlot, len(r.Shards)),
+		maxBytes: min(r.MaxBytes, maxFetchBytes),
+	}
+	c.authorize(ctx, p)
+	f.tidy(len(f.shards) > len(r.Shards)+maxUnused)
+	throttle := c.admit(ctx)
+	c.run(ctx)
+	c.conclude(access.Revoked(ctx))
+	if c.size > 0 {
+		throttle = f.core.chargeOut(r.Namespace, c.size)
+	}
+	return FetchResult{Shards: c.results, Throttle: throttle}
+}
+
+// authorize gives each shard that the caller may read its slot.
+func (c *fetch) authorize(ctx context.Context, p access.Principal) {
+	var name meta.StreamName
+	var err error
+	now := time.Now()
+	for i, r := range c.request.Shards {
+		if i == 0 || r.Stream != name.Name {
+			name = meta.StreamName{Namespace: c.request.Namespace, Name: r.Stream}
+			_, _, err = c.core.authorizeStream(ctx, p, access.Read, StreamRef{Name: name.String()})
+		}
+		if err != nil {
+			c.fail(i, err)
+			continue
+		}
+		s := c.shard(shardName{name, r.Shard})
+		if s.call == c.calls {
+			c.fail(i, meta.Invalidf("the request names shard %d of stream %s twice", r.Shard, name))
+			continue
+		}
+		s.call, s.slot, s.used, s.offset, s.moved = c.calls, i, now, r.Offset, s.offset != r.Offset
+		if s.moved && s.running && s.queued == &c.reading {
+			s.cancel()
+		}
+		c.slots[i] = fetchSlot{shard: s, next: r.Offset, due: true}
+	}
+}
+
+// admit applies the namespace's rate of bytes out. Above it, the fetch reads nothing, and admit
+// returns the time until it may.
+func (c *fetch) admit(ctx context.Context) time.Duration {
+	namespace := c.request.Namespace
+	if !c.core.limitsReads(namespace) || !slices.ContainsFunc(c.slots, func(s fetchSlot) bool { return s.shard != nil }) {
+		return 0
+	}
+	c.maxBytes = min(c.maxBytes, int(c.core.pageLimit(namespace)))
+	if err := c.core.admitOut(ctx, namespace); err != nil {
+		c.full = true
+		return Classify(err).RetryAfter
+	}
+	return 0
+}
+
+// run examines the shards until the fetch can be answered.
+func (c *fetch) run(ctx context.Context) {
+	began := time.Now()
+	timer := time.NewTimer(c.request.Wait)
+	defer timer.Stop()
+	for {
+		c.examine(c.locateIfNeeded)
+		// Reading waits briefly for the shards that are being located, so that the order of the request
+		// decides which shards get the bytes.
+		waited := time.Since(began)
+		wait := briefGrace
+		if c.locates == 0 || waited >= briefGrace {
+			c.examine(c.serve)
+			wait = c.patience()
+		}
+		c.startJobs()
+		if waited >= wait {
+			return
+		}
+		timer.Reset(wait - waited)
+		select {
+		case <-c.changed:
+		case s := <-c.finished:
+			for c.take(s); len(c.finished) > 0; {
+				c.take(<-c.finished)
+			}
+		case <-timer.C:
+		case <-ctx.Done():
+			return
+		case <-c.core.draining.Done():
+			return
+		}
+	}
+}
+
+// patience returns how long the fetch may last in its present state.
+func (c *fetch) patience() time.Duration {
+	wait, grace := c.request.Wait, longGrace
+	if c.urgent || c.size > 0 {
+		grace = briefGrace
+	}
+	if c.urgent || c.size >= c.request.MinBytes || c.size > 0 && c.full || len(c.slots) == 0 {
+		wait = 0
+	}
+	if c.locates > 0 || c.readings > 0 && !c.full {
+		return max(wait, grace)
+	}
+	return wait
+}
+
+// examine calls step for each shard that may have news, in the order of the request.
+func (c *fetch) examine(step func(i int)) {
+	for i := range c.slots {
+		slot := &c.slots[i]
+		if s := slot.shard; !slot.done && s.queued == nil && (slot.due || s.reader.Changes() != slot.changes) {
+			step(i)
+		}
+	}
+}
+
+// locateIfNeeded asks for a job if a shard cannot be served from what the fetcher knows.
+func (c *fetch) locateIfNeeded(i int) { c.head(i) }
+
+// head returns the head of a shard that can be served. Otherwise it fails the shard or asks for a job.
+func (c *fetch) head(i int) (head reader.Head, ok bool) {
+	slot, r := &c.slots[i], &c.request.Shards[i]
+	s := slot.shard
+	if err := s.err; err != nil {
+		s.err, s.headKnown = nil, false
+		c.dropPage(s)
+		c.fail(i, err)
+		return head, false
+	}
+	freshness := reader.Unknown
+	if slot.due = true; s.reader != nil {
+		slot.changes = s.reader.Changes()
+		head, freshness = s.reader.Head()
+	}
+	err := checkLeaderEpoch(r.Believed, head.LeaderEpoch())
+	if err == nil && (slot.next > head.Next || head.StartKnown && slot.next < head.Start) {
+		err = &meta.OffsetOutOfRange{Asked: slot.next, Start: head.Start, End: head.Tail}
+	}
+	switch {
+	case len(c.results[i].Batches) > 0 && (freshness != reader.Current || err != nil):
+		slot.done, c.urgent = true, true
+	case freshness == reader.Unknown:
+		// A shard that is being woken keeps its head meanwhile, which spares the client an error.
+		s.headKnown = s.headKnown && s.reader != nil && s.reader.Asleep()
+		c.await(slot, &c.locating, &c.locates)
+	case err != nil && !slot.located: // A refusal must not rest on old knowledge.
+		s.headKnown = false
+		c.await(slot, &c.locating, &c.locates)
+	case err != nil:
+		c.dropPage(s)
+		c.fail(i, err)
+	case freshness == reader.Aged && !slot.located && s.page != nil:
+		c.await(slot, &c.locating, &c.locates)
+	case freshness == reader.Aged && !slot.located && slot.next >= head.Tail:
+		c.locating.enqueue(s)
+	default:
+		s.head, s.headKnown = head, true
+		return head, true
+	}
+	return head, false
+}
+
+// serve adds what can be had without waiting to the result of a shard.
+func (c *fetch) serve(i int) {
+	head, ok := c.head(i)
+	if !ok {
+		return
+	}
+	slot := &c.slots[i]
+	s := slot.shard
+	slot.due = false
+	if p := s.page; p != nil && (p.id != s.reader.ID() || p.from != slot.next || p.err == nil && p.Lineage != head.Lineage) {
+		c.dropPage(s)
+	}
+	if slot.next >= head.Tail {
+		c.dropPage(s)
+		s.reader.CloseArchive()
+	}
+	for !c.full && !slot.done && slot.next < head.Tail {
+		if s.page != nil {
+			c.deliverPage(i, head)
+			continue
+		}
+		page := s.reader.ReadLocal(slot.next, c.space(i))
+		switch {
+		case len(page.Entries) > 0:
+			c.deliver(i, head, page.Entries)
+			s.reader.Release()
+		case len(c.results[i].Batches) > 0: // The rest is in the bucket, and the next fetch asks for it.
+			slot.done, c.urgent = true, true
+		default:
+			c.await(slot, &c.reading, &c.readings)
+			return
+		}
+	}
+}
+
+// deliverPage uses the result of a job. What does not fit is kept for the next fetch.
+func (c *fetch) deliverPage(i int, head reader.Head) {
+	slot := &c.slots[i]
+	s, page := slot.shard, slot.shard.page
+	if page.err != nil {
+		c.dropPage(s)
+		c.fail(i, page.err)
+		return
+	}
+	page.Entries = page.Entries[c.deliver(i, head, page.Entries):]
+	if page.from = slot.next; len(page.Entries) > 0 {
+		return
+	}
+	s.reader.Release()
+	c.dropPage(s)
+	if slot.next = page.Next; len(c.results[i].Batches) == 0 && slot.next >= head.Tail {
+		c.results[i].GapEnd, slot.done, c.urgent = slot.next, true, true
+	}
+}
+
+// space returns how many more bytes a shard may get. It is at least 1, so that a read finds a batch.
+func (c *fetch) space(i int) int {
+	return max(1, min(c.request.Shards[i].MaxBytes-len(c.results[i].Batches), c.maxBytes-c.size))
+}
+
+// deliver adds the leading entries that fit to a shard's result, and returns their number. If that
+// is not all of them, the shard gets no more in this fetch, so that its result has no hole.
+func (c *fetch) deliver(i int, head reader.Head, entries []entry.Entry) int {
+	slot, result := &c.slots[i], &c.results[i]
+	n, size := 0, 0
+	for ; n < len(entries); n++ {
+		more := size + len(entries[n].Payload)
+		if more > c.space(i) && (c.size > 0 || n > 0) {
+			c.full = c.size+more > c.maxBytes
+			break
+		}
+		size = more
+	}
+	if reserve := c.request.Reserve; n > 0 && reserve != nil && !reserve(size) {
+		c.full = true
+		if n, size = 1, len(entries[0].Payload); !reserve(size) {
+			return 0 // The fetch waits, because an empty answer at once would only bring the client back.
+		}
+	}
+	result.Batches = slices.Grow(result.Batches, size)
+	for _, e := range entries[:n] {
+		at := len(result.Batches)
+		result.Batches = append(result.Batches, e.Payload...)
+		batch.SetBase(result.Batches[at:], int64(e.Offset), int32(servedEpoch(&e.Header, head.Lineage)))
+		slot.next = reader.NextOffset(e)
+	}
+	head.Tail = max(head.Tail, slot.next) // The read may have seen a later tail.
+	result.Head = head
+	c.size += size
+	c.full = c.full || c.size > 0 && c.size >= c.maxBytes
+	if n < len(entries) || n > 0 && len(result.Batches) >= c.request.Shards[i].MaxBytes {
+		slot.done, c.urgent = true, true
+	}
+	return n
+}
+
+// servedEpoch returns the leader epoch with which a batch is served. A client identifies its
+// position by the epoch of its last batch, and a position is valid in the lineage in which it was
+// read. A batch of an earlier lineage therefore gets the first epoch of the current one.
+func servedEpoch(h *entry.Header, current meta.Lineage) meta.LeaderEpoch {
+	if h.Lineage != current {
+		return meta.LeaderEpochOf(current, 0)
+	}
+	return meta.LeaderEpochOf(current, h.Epoch)
+}
+
+// await asks for a job for which the fetch waits a little, even if it could be answered.
+func (c *fetch) await(slot *fetchSlot, l *jobLane, count *int) {
+	l.enqueue(slot.shard)
+	slot.awaited = count
+	*count++
+}
+
+func (c *fetch) startJobs() {
+	for s := c.locating.next(); s != nil; s = c.locating.next() {
+		c.slots[s.slot].located = true
+		c.start(s, c.locate)
+	}
+	for !c.full {
+		s := c.reading.next()
+		if s == nil {
+			return
+		}
+		s.page = &fetchedPage{from: c.slots[s.slot].next, maxBytes: max(1, min(c.request.Shards[s.slot].MaxBytes, c.maxBytes, batch.MaxBatch))}
+		c.start(s, c.read)
+	}
+}
+
+// take receives a shard from its job.
+func (c *fetch) take(s *fetchedShard) {
+	c.finish(s)
+	if s.call != c.calls {
+		c.dropPage(s)
+		return
+	}
+	slot := &c.slots[s.slot]
+	if slot.due = true; slot.awaited != nil {
+		*slot.awaited--
+		slot.awaited = nil
+	}
+}
+
+// fail ends a shard's part in the fetch. Batches that were read before are still delivered, and the
+// next fetch meets the failure.
+func (c *fetch) fail(i int, err error) {
+	if len(c.results[i].Batches) == 0 {
+		c.results[i].Err = err
+	}
+	c.slots[i].done, c.urgent = true, true
+}
+
+var errLocating = meta.Errorf(meta.ErrUnavailable, "the shard's leader is not known yet: try again")
+
+// conclude completes the results. If the caller's credential has ended, they carry only that.
+func (c *fetch) conclude(revoked error) {
+	for i, slot := range c.slots {
+		result := &c.results[i]
+		switch {
+		case revoked != nil:
+			*result = FetchedShard{Err: revoked}
+		case result.Err != nil, len(result.Batches) > 0:
+		case slot.shard.headKnown:
+			result.Head = slot.shard.head
+		default:
+			result.Err = errLocating
+		}
+	}
+}

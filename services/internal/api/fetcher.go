@@ -1,0 +1,230 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/reader"
+)
+
+const (
+	// maxLocating and maxReading bound the jobs of one fetcher. A page that was read counts until
+	// it is delivered.
+	maxLocating, maxReading = 64, 16
+	// jobTimeout bounds one job.
+	jobTimeout = 20 * time.Second
+	// keepUnused is how long a fetcher keeps its place in a shard that is not asked for.
+	keepUnused = 30 * time.Second
+	// maxUnused is how many such shards it keeps at most.
+	maxUnused = 4096
+)
+
+// Fetcher reads many shards for one client, in a series of calls of [Fetcher.Fetch].
+//
+// The goroutine of a call reads what is in this broker's log. Everything that may wait for the
+// network is a job on another goroutine: locating a shard, and reading a page from the bucket. A job
+// may outlast its call, and the next call takes its result. A slow bucket or an election therefore
+// delays only the shards that need it.
+type Fetcher struct {
+	core     *core
+	ctx      context.Context // Ends the jobs.
+	cancel   context.CancelFunc
+	changed  chan struct{}      // Holds a token if a shard may have changed.
+	finished chan *fetchedShard // Has room for every running job.
+
+	mu                sync.Mutex // Held for a whole call.
+	shards            map[shardName]*fetchedShard
+	locating, reading jobLane
+	calls             uint64
+	swept             time.Time
+	idle              *time.Timer
+}
+
+// jobLane limits one kind of job. Shards get their turn in order, also over several calls.
+type jobLane struct {
+	queue   []*fetchedShard
+	running int
+	free    int
+}
+
+// fetchedShard is a fetcher's place in one shard.
+type fetchedShard struct {
+	name shardName
+	call uint64 // The last call that asked for the shard.
+	slot int    // Its position in that call's request.
+	used time.Time
+	// offset is the offset that the call asked for, and moved says that the call before asked for another.
+	offset meta.Offset
+	moved  bool
+	// head is the last head that was seen. It is what a call reports while a job runs.
+	head      reader.Head
+	headKnown bool
+
+	queued  *jobLane // The lane in which the shard waits or runs, or nil.
+	running bool
+	cancel  context.CancelFunc // Ends the running job.
+
+	// The following fields belong to the job while one runs.
+	reader *reader.Passive
+	err    error // The failure of the last job that located the shard.
+	page   *fetchedPage
+}
+
+// fetchedPage is a job's read of a page, and then its result.
+type fetchedPage struct {
+	id       meta.ShardID
+	from     meta.Offset
+	maxBytes int
+	reader.Page
+	err error
+}
+
+// NewFetcher returns a fetcher, which the caller must close.
+func (s *Service) NewFetcher() *Fetcher {
+	f := &Fetcher{
+		core: s.core, changed: make(chan struct{}, 1), finished: make(chan *fetchedShard, maxLocating+maxReading),
+		shards: map[shardName]*fetchedShard{}, locating: jobLane{free: maxLocating}, reading: jobLane{free: maxReading}, swept: time.Now(),
+	}
+	f.ctx, f.cancel = context.WithCancel(context.Background())
+	// Open shards keep objects from being deleted, so a client that stops fetching loses them.
+	f.idle = time.AfterFunc(keepUnused, func() {
+		if f.mu.TryLock() { // Otherwise a call has begun, which sets the timer again.
+			defer f.mu.Unlock()
+			f.calls++
+			f.tidy(true)
+		}
+	})
+	return f
+}
+
+// Close ends the jobs and waits for them. No call may be running.
+func (f *Fetcher) Close() {
+	f.idle.Stop()
+	f.cancel()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for f.locating.running+f.reading.running > 0 {
+		f.finish(<-f.finished)
+	}
+	f.calls++
+	f.tidy(true)
+}
+
+// shard returns the place in a shard, which it creates at the first use.
+func (f *Fetcher) shard(name shardName) *fetchedShard {
+	s := f.shards[name]
+	if s == nil {
+		s = &fetchedShard{name: name}
+		f.shards[name] = s
+	}
+	return s
+}
+
+// tidy takes the results of finished jobs, and frees what the current call does not ask for. With
+// all, it closes every such shard, and otherwise those that were not used for some time.
+func (f *Fetcher) tidy(all bool) {
+	for len(f.finished) > 0 {
+		f.finish(<-f.finished)
+	}
+	for _, l := range [...]*jobLane{&f.locating, &f.reading} {
+		l.queue = slices.DeleteFunc(l.queue, func(s *fetchedShard) bool {
+			if s.call != f.calls || s.moved && l == &f.reading {
+				s.queued = nil
+			}
+			return s.queued == nil
+		})
+	}
+	now := time.Now()
+	if !all && f.reading.free > 0 && now.Sub(f.swept) < keepUnused {
+		return
+	}
+	f.swept = now
+	for name, s := range f.shards {
+		if s.call == f.calls || s.running {
+			continue
+		}
+		if f.dropPage(s); all || now.Sub(s.used) >= keepUnused {
+			s.closeReader()
+			delete(f.shards, name)
+		}
+	}
+}
+
+func (s *fetchedShard) closeReader() {
+	if s.reader != nil {
+		s.reader.Close()
+		s.reader = nil
+	}
+}
+
+// dropPage frees the result of a read.
+func (f *Fetcher) dropPage(s *fetchedShard) {
+	if s.page != nil {
+		s.page = nil
+		f.reading.free++
+	}
+}
+
+// enqueue makes a shard wait for a job.
+func (l *jobLane) enqueue(s *fetchedShard) {
+	s.queued, l.queue = l, append(l.queue, s)
+}
+
+// next returns the shard whose job may start now, or nil.
+func (l *jobLane) next() *fetchedShard {
+	if l.free == 0 || len(l.queue) == 0 {
+		return nil
+	}
+	s := l.queue[0]
+	l.queue[0], l.queue = nil, l.queue[1:]
+	l.free--
+	l.running++
+	s.running = true
+	return s
+}
+
+// start runs a job. The fetcher waits for it by receiving from f.finished.
+func (f *Fetcher) start(s *fetchedShard, job func(context.Context, *fetchedShard)) {
+	ctx, cancel := context.WithTimeout(f.ctx, jobTimeout)
+	s.cancel = cancel
+	go func() {
+		job(ctx, s)
+		cancel()
+		f.finished <- s
+	}()
+}
+
+// finish takes a shard back from its job.
+func (f *Fetcher) finish(s *fetchedShard) {
+	if s.queued.running--; s.queued == &f.locating {
+		f.locating.free++
+	}
+	s.queued, s.running, s.cancel = nil, false, nil
+}
+
+// locate is the job that finds a shard, also after its stream was created again.
+func (f *Fetcher) locate(ctx context.Context, s *fetchedShard) {
+	if s.reader != nil {
+		if _, s.err = s.reader.Locate(ctx); !errors.Is(s.err, meta.ErrDeleted) {
+			return
+		}
+		s.closeReader()
+	}
+	s.reader, _, s.err = f.core.locate(ctx, s.name, 0, f.changed)
+}
+
+// read is the job that reads a page which is not in the log.
+func (f *Fetcher) read(ctx context.Context, s *fetchedShard) {
+	if s.reader.Asleep() { // Only the catalog knows that the stream has not been deleted or trimmed.
+		if head, err := s.reader.Locate(ctx); err != nil || s.page.from >= head.Tail {
+			return // The call finds that the head has changed, and drops the page.
+		}
+	}
+	p := s.page
+	p.id = s.reader.ID()
+	p.Page, p.err = s.reader.Read(ctx, p.from, p.maxBytes)
+}

@@ -1,0 +1,164 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/reader"
+)
+
+// The operations of this file and of [Fetcher] serve clients that poll and that find the leaders
+// themselves. They are never forwarded, create no stream, and wake no hibernating shard.
+
+// The errors for a request that names the leader epoch which its client believes to be current. An
+// earlier epoch of the same lineage is no error, because that lineage has lost no record since.
+var (
+	// ErrLineageEnded says that the shard was restored or abandoned since that epoch. The client must
+	// check its position with [OffsetEpochEnd].
+	ErrLineageEnded = meta.Errorf(meta.ErrUnavailable, "the leader epoch belongs to an earlier lineage of the shard: check the position and try again")
+	// ErrEpochAhead says that the shard has not reached that epoch.
+	ErrEpochAhead = meta.Errorf(meta.ErrUnavailable, "the leader epoch is higher than the shard's: refresh it and try again")
+)
+
+func checkLeaderEpoch(believed, current meta.LeaderEpoch) error {
+	switch {
+	case believed > current:
+		return ErrEpochAhead
+	case believed >= 0 && believed.Lineage() != current.Lineage():
+		return ErrLineageEnded
+	}
+	return nil
+}
+
+// OffsetKind says which offset of a shard is wanted.
+type OffsetKind uint8
+
+// The kinds of offsets.
+const (
+	OffsetTail           OffsetKind = iota // The offset after the last record.
+	OffsetStart                            // The first offset that can be read.
+	OffsetCreated                          // The first record whose create time is not before Time.
+	OffsetLargestCreated                   // The first record that has the largest create time.
+	// OffsetEpochEnd is the offset below which the shard still has the records that a client may have
+	// read in the leader epoch Of. It is the tail unless the shard was restored or abandoned since.
+	OffsetEpochEnd
+)
+
+// OffsetRequest looks up one offset.
+type OffsetRequest struct {
+	ShardRef
+	Kind OffsetKind
+	Time int64            // In milliseconds.
+	Of   meta.LeaderEpoch // See OffsetEpochEnd.
+	// Believed is the leader epoch that the client knows, or [meta.NoLeaderEpoch].
+	Believed meta.LeaderEpoch
+}
+
+// FoundOffset is the result of a look-up.
+type FoundOffset struct {
+	Found  bool // False if no record matches, or if the shard never had the leader epoch.
+	Offset meta.Offset
+	Time   int64            // The record's create time, for the kinds that find a record.
+	Epoch  meta.LeaderEpoch // The shard's current leader epoch.
+}
+
+// FindOffset looks up an offset of a shard that this broker leads or that hibernates. The result
+// covers all records that were committed before the call.
+func (s Records) FindOffset(ctx context.Context, p access.Principal, r OffsetRequest) (out FoundOffset, err error) {
+	ctx = lookup(ctx)
+	defer s.complete(ctx, &err)
+	name, incarnation, err := s.authorizeStream(ctx, p, access.Read, r.Stream)
+	if err != nil {
+		return out, err
+	}
+	shard, head, err := s.locate(ctx, shardName{name, r.Shard}, incarnation, nil)
+	if err != nil {
+		return out, err
+	}
+	defer shard.Close()
+	out.Epoch = head.LeaderEpoch()
+	if err := checkLeaderEpoch(r.Believed, out.Epoch); err != nil {
+		return out, err
+	}
+	var record *reader.Created
+	switch r.Kind {
+	case OffsetTail:
+		out.Offset, out.Found = head.Tail, true
+	case OffsetStart:
+		out.Offset, err = shard.Start(ctx)
+		out.Found = true
+	case OffsetCreated:
+		record, err = shard.FindCreated(ctx, s.codec, head, r.Time)
+	case OffsetLargestCreated:
+		record, err = shard.FindLargestCreated(ctx, s.codec, head)
+	case OffsetEpochEnd:
+		if out.Found = r.Of >= 0 && r.Of <= out.Epoch; out.Found {
+			out.Offset, err = s.epochEnd(ctx, shard, head, r.Of)
+		}
+	default:
+		err = meta.Invalidf("offset kind %d is not known", r.Kind)
+	}
+	if record != nil {
+		out.Found, out.Offset, out.Time = true, record.Offset, record.Time
+	}
+	return out, err
+}
+
+// epochEnd implements [OffsetEpochEnd].
+func (c *core) epochEnd(ctx context.Context, shard *reader.Passive, head reader.Head, of meta.LeaderEpoch) (meta.Offset, error) {
+	lineage := of.Lineage()
+	if lineage == head.LeaderEpoch().Lineage() {
+		return head.Tail, nil
+	}
+	row, err := c.catalog.Shard(ctx, shard.ID())
+	if err != nil {
+		return 0, err
+	}
+	if row.Lineage != head.Lineage {
+		return 0, meta.Errorf(meta.ErrUnavailable, "shard %s is changing its lineage: try again", row.ID)
+	}
+	cuts, err := c.catalog.Cuts(ctx, row)
+	if err != nil {
+		return 0, err
+	}
+	if i := slices.IndexFunc(cuts, func(cut catalog.Cut) bool { return cut.Lineage == lineage }); i >= 0 {
+		return cuts[i].Next, nil
+	}
+	// A restore keeps only the cut that it makes itself. The records still show the earlier ones.
+	return shard.FindLineageEnd(ctx, lineage, head.Tail)
+}
+
+// shardName names a shard of the stream that has a name now.
+type shardName struct {
+	stream meta.StreamName
+	shard  uint32
+}
+
+// locate resolves the name of a shard for an authorized caller, and returns a located reader, which
+// the caller closes. See [reader.Service.Passive] for changed.
+func (c *core) locate(ctx context.Context, n shardName, incarnation meta.Incarnation, changed chan<- struct{}) (*reader.Passive, reader.Head, error) {
+	streams := c.broker.Streams()
+	for cached := true; ; cached = false {
+		st, err := streams.Get(ctx, n.stream, incarnation)
+		if err != nil {
+			return nil, reader.Head{}, err
+		}
+		var head reader.Head
+		if n.shard < st.Shards {
+			shard := c.broker.Reads().Passive(st.Shard(n.shard), changed)
+			if head, err = shard.Locate(ctx); err == nil {
+				return shard, head, nil
+			}
+			shard.Close()
+		}
+		if !cached || err != nil && !errors.Is(err, meta.ErrDeleted) {
+			return nil, head, cmp.Or(err, meta.Errorf(meta.ErrNotFound, "stream %s has no shard %d", n.stream, n.shard))
+		}
+		streams.Forget(n.stream) // The stream may have grown, or have been created again.
+	}
+}

@@ -1,0 +1,138 @@
+package kafka
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/api"
+)
+
+const (
+	// lookupTimeout bounds the look-ups of one request. It is below the clients' request timeouts.
+	lookupTimeout = 15 * time.Second
+	// lookupsAtOnce is how many partitions of one request are looked up concurrently.
+	lookupsAtOnce = 16
+)
+
+// The timestamps of ListOffsets that are no times.
+const (
+	timestampLatest   = -1
+	timestampEarliest = -2
+	timestampLargest  = -3 // From version 7.
+)
+
+// offsetLookup is the look-up for one partition of a request, and then its result.
+type offsetLookup struct {
+	request api.OffsetRequest
+	api.FoundOffset
+	err error
+}
+
+func (c *call) newLookup(topic string, partition, believed int32) offsetLookup {
+	stream, err := c.stream(topic)
+	return offsetLookup{err: err, request: api.OffsetRequest{
+		ShardRef: api.ShardRef{Stream: stream, Shard: uint32(partition)}, Believed: meta.LeaderEpoch(believed),
+	}}
+}
+
+// lookUpOffsets runs the look-ups that have not failed yet.
+func (s *Server) lookUpOffsets(ctx context.Context, c *call, lookups []offsetLookup) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	var taken atomic.Int64
+	work := func() {
+		for i := taken.Add(1) - 1; i < int64(len(lookups)); i = taken.Add(1) - 1 {
+			if l := &lookups[i]; l.err == nil {
+				l.FoundOffset, l.err = s.api.Records.FindOffset(ctx, c.principal, l.request)
+			}
+		}
+	}
+	var workers sync.WaitGroup
+	for range min(len(lookups), lookupsAtOnce) - 1 {
+		workers.Go(work)
+	}
+	work()
+	workers.Wait()
+}
+
+func (s *Server) listOffsets(ctx context.Context, c *call, r *kmsg.ListOffsetsRequest) kmsg.Response {
+	var lookups []offsetLookup
+	named := map[api.ShardRef]int{}
+	for _, t := range r.Topics {
+		for _, p := range t.Partitions {
+			l := c.newLookup(t.Topic, p.Partition, p.CurrentLeaderEpoch)
+			switch {
+			case p.Timestamp >= 0:
+				l.request.Kind, l.request.Time = api.OffsetCreated, p.Timestamp
+			case p.Timestamp == timestampLatest:
+				l.request.Kind = api.OffsetTail
+			case p.Timestamp == timestampEarliest:
+				l.request.Kind = api.OffsetStart
+			case p.Timestamp == timestampLargest && r.Version >= 7:
+				l.request.Kind = api.OffsetLargestCreated
+			default:
+				l.err = refuse(CodeUnsupportedVersion, "ListOffsets version %d does not have the timestamp %d", r.Version, p.Timestamp)
+			}
+			named[l.request.ShardRef]++
+			lookups = append(lookups, l)
+		}
+	}
+	for i := range lookups {
+		if l := &lookups[i]; l.err == nil && named[l.request.ShardRef] > 1 {
+			l.err = meta.Invalidf("the request names shard %d of stream %s twice", l.request.Shard, l.request.Stream.Name)
+		}
+	}
+	s.lookUpOffsets(ctx, c, lookups)
+
+	out := kmsg.NewPtrListOffsetsResponse()
+	for _, t := range r.Topics {
+		topic := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			l := &lookups[0]
+			lookups = lookups[1:]
+			partition := kmsg.ListOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: c.readCode(l.err), Timestamp: -1, Offset: -1, LeaderEpoch: -1}
+			if l.err == nil && l.Found {
+				partition.Offset, partition.LeaderEpoch = int64(l.Offset), int32(l.Epoch)
+				if p.Timestamp >= 0 || p.Timestamp == timestampLargest {
+					partition.Timestamp = l.Time
+				}
+			}
+			topic.Partitions = append(topic.Partitions, partition)
+		}
+		out.Topics = append(out.Topics, topic)
+	}
+	return out
+}
+
+func (s *Server) offsetForLeaderEpoch(ctx context.Context, c *call, r *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {
+	var lookups []offsetLookup
+	for _, t := range r.Topics {
+		for _, p := range t.Partitions {
+			l := c.newLookup(t.Topic, p.Partition, p.CurrentLeaderEpoch)
+			l.request.Kind, l.request.Of = api.OffsetEpochEnd, meta.LeaderEpoch(p.LeaderEpoch)
+			lookups = append(lookups, l)
+		}
+	}
+	s.lookUpOffsets(ctx, c, lookups)
+
+	out := kmsg.NewPtrOffsetForLeaderEpochResponse()
+	for _, t := range r.Topics {
+		topic := kmsg.OffsetForLeaderEpochResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			l := &lookups[0]
+			lookups = lookups[1:]
+			partition := kmsg.OffsetForLeaderEpochResponseTopicPartition{Partition: p.Partition, ErrorCode: c.readCode(l.err), LeaderEpoch: -1, EndOffset: -1}
+			if l.err == nil && l.Found {
+				partition.LeaderEpoch, partition.EndOffset = p.LeaderEpoch, int64(l.Offset)
+			}
+			topic.Partitions = append(topic.Partitions, partition)
+		}
+		out.Topics = append(out.Topics, topic)
+	}
+	return out
+}

@@ -1,0 +1,338 @@
+package reader
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/tiering"
+)
+
+const (
+	// summaryTTL is how long facts that cannot become wrong are cached.
+	summaryTTL = time.Hour
+	// maxStarts bounds the cached start offsets of hibernating shards.
+	maxStarts = 100_000
+)
+
+// shardBase names the unchanging content of a hibernating shard.
+type shardBase struct {
+	id   meta.ShardID
+	base catalog.Base
+}
+
+// Head is the position of a shard.
+type Head struct {
+	Lineage meta.Lineage
+	Epoch   meta.Epoch
+
+	Start      meta.Offset
+	StartKnown bool        // The start of a hibernating shard is in the bucket; see [Passive.Start].
+	Tail       meta.Offset // The offset after the last committed record.
+	Next       meta.Offset // The offset after the last record, committed or not.
+}
+
+// LeaderEpoch returns the shard's leader epoch.
+func (h Head) LeaderEpoch() meta.LeaderEpoch { return meta.LeaderEpochOf(h.Lineage, h.Epoch) }
+
+// Freshness says how far a [Head] can be trusted.
+type Freshness uint8
+
+// The degrees of freshness.
+const (
+	Unknown Freshness = iota // The head is not valid. Call [Passive.Locate].
+	Aged                     // The shard hibernated some seconds ago. Another broker may have woken it.
+	Current
+)
+
+// Passive reads a shard that this broker leads or that hibernates. It holds no goroutine, but it
+// must be closed. Only [Passive.Changes] may be called concurrently with other methods.
+type Passive struct {
+	service *Service
+	id      meta.ShardID
+
+	changed chan<- struct{}
+	changes atomic.Uint64
+
+	// After a successful Locate, exactly one of these two is set.
+	leader *Cursor
+	asleep *hibernation
+}
+
+// hibernation is a shard without replicas, as its row described it.
+type hibernation struct {
+	shardBase
+	head    Head
+	read    time.Time // The time at which the row was read,
+	changes uint64    // and the value of Passive.changes before that.
+	archive *tiering.Reader
+}
+
+// Passive returns a reader that has not located its shard yet. Unless changed is nil, the reader
+// sends on it, without blocking, whenever [Passive.Changes] grows.
+func (s *Service) Passive(id meta.ShardID, changed chan<- struct{}) *Passive {
+	p := &Passive{service: s, id: id, changed: changed}
+	if changed != nil {
+		s.watchers.add(p)
+	}
+	return p
+}
+
+// ID returns the shard's id.
+func (p *Passive) ID() meta.ShardID { return p.id }
+
+// Changes counts the events on this broker that may have changed the shard's head.
+func (p *Passive) Changes() uint64 { return p.changes.Load() }
+
+// Locate returns a head that covers everything that was committed before the call. It needs the
+// catalog or a majority of the replicas, but not the bucket. The error is a [meta.NotLeader] if
+// another broker leads the shard.
+func (p *Passive) Locate(ctx context.Context) (Head, error) {
+	head, err := p.locate(ctx)
+	if err != nil {
+		p.detach()
+	}
+	return head, err
+}
+
+func (p *Passive) locate(ctx context.Context) (Head, error) {
+	opts := &p.service.opts
+	if replica := opts.Host.Replica(p.id); replica == nil || !replica.Serving() {
+		changes := p.changes.Load()
+		row, err := opts.Catalog.Shard(ctx, p.id)
+		if err != nil {
+			return Head{}, err
+		}
+		if row.State == catalog.ShardHibernating || row.State == catalog.ShardCreated {
+			p.noteAsleep(row, changes)
+			return p.asleep.head, nil
+		}
+	}
+	if err := opts.Host.ConfirmPassively(ctx, p.id); err != nil {
+		return Head{}, err
+	}
+	p.detach()
+	replica := opts.Host.Replica(p.id)
+	if replica == nil || !replica.Serving() {
+		return Head{}, p.errMoved()
+	}
+	p.leader = &Cursor{service: p.service, id: p.id}
+	p.leader.attachTo(replica)
+	st := replica.State()
+	return headOf(&st), st.Err
+}
+
+func (p *Passive) errMoved() error {
+	return meta.Errorf(meta.ErrUnavailable, "shard %s has just been woken, moved or hibernated: try again", p.id)
+}
+
+func headOf(st *State) Head {
+	return Head{Lineage: st.Lineage, Epoch: st.Epoch, Start: st.Start, StartKnown: true, Tail: st.Tail, Next: st.Next}
+}
+
+// noteAsleep records a row that has no replicas.
+func (p *Passive) noteAsleep(row catalog.ShardRow, changes uint64) {
+	key := shardBase{p.id, row.Base}
+	if p.asleep == nil || p.asleep.shardBase != key {
+		p.detach()
+		p.asleep = &hibernation{shardBase: key}
+		p.asleep.head.Start, p.asleep.head.StartKnown = p.service.starts.Get(key)
+	}
+	h := p.asleep
+	h.read, h.changes = time.Now(), changes
+	h.head.Lineage, h.head.Epoch, h.head.Tail, h.head.Next = row.Lineage, row.Epoch, row.Base.Next, row.Base.Next
+	h.head.StartKnown = h.head.StartKnown || row.Base.Next == 0
+}
+
+// Head returns the shard's head as far as this broker knows it without I/O. It counts as a use of
+// the shard, which postpones its hibernation.
+func (p *Passive) Head() (Head, Freshness) {
+	switch h := p.asleep; {
+	case p.leader != nil:
+		if st := p.leader.shard.Use(); st.Err == nil && p.leader.shard.Serving() {
+			return headOf(&st), Current
+		}
+	case h == nil || h.changes != p.changes.Load():
+	case time.Since(h.read) >= viewTTL:
+		return h.head, Aged
+	default:
+		return h.head, Current
+	}
+	return Head{}, Unknown
+}
+
+// Start returns the start offset of a located shard. If the shard hibernates, the first call on
+// this broker reads its manifest.
+func (p *Passive) Start(ctx context.Context) (meta.Offset, error) {
+	if p.leader != nil {
+		st := p.leader.shard.State()
+		return st.Start, st.Err
+	}
+	if !p.asleep.head.StartKnown {
+		if _, err := p.openArchive(ctx); err != nil {
+			return 0, err
+		}
+	}
+	return p.asleep.head.Start, nil
+}
+
+// ReadLocal is [Cursor.Read] on a located shard, for an offset that is at most the tail. It waits
+// only for the disk. If the page is empty below the tail, call [Passive.Read].
+func (p *Passive) ReadLocal(from meta.Offset, maxBytes int) Page {
+	page := Page{Next: from}
+	c := p.leader
+	if c == nil {
+		return page
+	}
+	st := c.shard.State()
+	if page.Ends = st.Ends; st.Err != nil || from < st.Start || from >= st.Tail {
+		return page
+	}
+	c.log.buffers.Forgive()
+	entries, err := c.log.read(&st, from, maxBytes)
+	if err == nil && len(entries) == 0 {
+		entries = c.shard.Unwritten(from, st.Commit)
+	}
+	if err == nil && len(entries) > 0 {
+		c.closeArchive()
+		page.Entries, page.Next = entries, NextOffset(entries[len(entries)-1])
+		p.service.count(&page)
+	}
+	return page
+}
+
+// Read is [Cursor.Read] on a located shard, for an offset below the tail. The page always ends
+// above the offset.
+func (p *Passive) Read(ctx context.Context, from meta.Offset, maxBytes int) (page Page, err error) {
+	if p.leader != nil {
+		page, err = p.leader.Read(ctx, from, maxBytes)
+	} else {
+		page, err = p.readAsleep(ctx, from, maxBytes)
+	}
+	if err == nil && page.Next <= from {
+		err = meta.Errorf(meta.ErrCorrupt, "shard %s: offset %d is below the tail but not in the bucket; `varve shard describe` shows what the bucket holds", p.id, from)
+	}
+	if err != nil {
+		p.CloseArchive()
+	}
+	return page, err
+}
+
+func (p *Passive) readAsleep(ctx context.Context, from meta.Offset, maxBytes int) (Page, error) {
+	archive, err := p.openArchive(ctx)
+	if err != nil {
+		return Page{}, err
+	}
+	got, err := archive.Read(ctx, from, maxBytes)
+	if err != nil {
+		return Page{}, p.service.opts.Host.ExplainArchiveError(ctx, p.id, from, err)
+	}
+	head := &p.asleep.head
+	page := Page{Entries: got.Entries, Next: got.Next, Ends: Ends{Start: head.Start, Tail: head.Tail, Lineage: head.Lineage}, Cold: true}
+	p.service.count(&page)
+	return page, nil
+}
+
+// Asleep reports whether the shard had no replicas when it was located.
+func (p *Passive) Asleep() bool { return p.asleep != nil }
+
+// openArchive returns a reader of the archive of a located shard. It is nil if this broker leads
+// the shard and nothing is archived.
+func (p *Passive) openArchive(ctx context.Context) (*tiering.Reader, error) {
+	if p.leader != nil {
+		return p.leader.openArchive(ctx)
+	}
+	h := p.asleep
+	if h.archive == nil {
+		m, err := p.loadBase(ctx)
+		if err != nil {
+			return nil, err
+		}
+		h.archive = p.service.opts.Store.NewReader(m, p.reloadBase)
+		h.head.Start, h.head.StartKnown = m.StartOffset, true
+		p.service.starts.Put(h.shardBase, m.StartOffset)
+	}
+	return h.archive, nil
+}
+
+// loadBase reads the manifest of the hibernating shard.
+func (p *Passive) loadBase(ctx context.Context) (*tiering.Manifest, error) {
+	base := p.asleep.base
+	m, err := p.service.opts.Store.LoadManifest(ctx, p.id, tiering.ManifestID{Lineage: base.Lineage, Mark: base.Mark})
+	if tiering.MayBeAbsent(err) {
+		if moved := p.checkBase(ctx); moved != nil {
+			return nil, moved
+		}
+		return nil, meta.Errorf(meta.ErrCorrupt, "shard %s hibernates, but its manifest cannot be found: %v", p.id, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	slim := *m
+	slim.State, slim.Row = nil, nil
+	return &slim, nil
+}
+
+// reloadBase is called when an object of the hibernating shard is missing.
+func (p *Passive) reloadBase(ctx context.Context) (*tiering.Manifest, error) {
+	if err := p.checkBase(ctx); err != nil {
+		return nil, err
+	}
+	return p.loadBase(ctx)
+}
+
+// checkBase fails if the shard has been woken or deleted since it was located.
+func (p *Passive) checkBase(ctx context.Context) error {
+	row, err := p.service.opts.Catalog.Shard(ctx, p.id)
+	if err == nil && (row.State != catalog.ShardHibernating || row.Base != p.asleep.base) {
+		return p.errMoved()
+	}
+	return err
+}
+
+// Release is [Cursor.Release].
+func (p *Passive) Release() {
+	if p.leader != nil {
+		p.leader.Release()
+	} else if p.asleep != nil && p.asleep.archive != nil {
+		p.asleep.archive.Release()
+	}
+}
+
+// CloseArchive lets the objects that were read be deleted again. Call it when the reader has reached
+// the tail. Its pages stay valid.
+func (p *Passive) CloseArchive() {
+	if p.leader != nil {
+		p.leader.closeArchive()
+	} else if h := p.asleep; h != nil && h.archive != nil {
+		h.archive.Close()
+		h.archive = nil
+	}
+}
+
+// detach forgets where the shard is.
+func (p *Passive) detach() {
+	p.CloseArchive()
+	p.leader, p.asleep = nil, nil
+}
+
+// Close ends the reader. Its pages stay valid.
+func (p *Passive) Close() {
+	p.detach()
+	if p.changed != nil {
+		p.service.watchers.remove(p)
+	}
+}
+
+// readRetained is Read for a search, which continues at the new start if the shard is trimmed
+// meanwhile. The page is then empty.
+func (p *Passive) readRetained(ctx context.Context, from meta.Offset, maxBytes int) (Page, error) {
+	page, err := p.Read(ctx, from, maxBytes)
+	if outside, ok := errors.AsType[*meta.OffsetOutOfRange](err); ok && from < outside.Start {
+		return Page{Next: outside.Start}, nil
+	}
+	return page, err
+}
