@@ -1,0 +1,230 @@
+package kafka_test
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket/fault"
+)
+
+// listOffsetsOf returns a request for the first partition of each topic.
+func listOffsetsOf(timestamp int64, topics ...string) *kmsg.ListOffsetsRequest {
+	r := &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1}
+	for _, topic := range topics {
+		r.Topics = append(r.Topics, kmsg.ListOffsetsRequestTopic{
+			Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: timestamp, CurrentLeaderEpoch: -1}},
+		})
+	}
+	return r
+}
+
+func (c *client) listOffset(topic string, timestamp int64) kmsg.ListOffsetsResponseTopicPartition {
+	c.t.Helper()
+	return do[*kmsg.ListOffsetsResponse](c, listOffsetsOf(timestamp, topic)).Topics[0].Partitions[0]
+}
+
+func (c *client) wantListed(topic string, timestamp, offset, created int64) {
+	c.t.Helper()
+	if got := c.listOffset(topic, timestamp); got.ErrorCode != 0 || got.Offset != offset || got.Timestamp != created {
+		c.t.Fatalf("look-up of timestamp %d = %+v, want offset %d and timestamp %d", timestamp, got, offset, created)
+	}
+}
+
+// Case 25. The answers are compared with a linear search, wherever the records are stored.
+func TestListOffsetsFindsTheFirstRecordByCreateTime(t *testing.T) {
+	for name, tune := range map[string]func(*settings){
+		"indexed segments": func(s *settings) { s.node.Tiering = func(o *tiering.Options) { o.BlockSize = 400 } },
+		"older segments": func(s *settings) {
+			s.node.Tiering = func(o *tiering.Options) { o.BlockSize, o.IndexCreateTimes = 400, nil }
+		},
+		"packs": func(s *settings) { s.node.SharedBelow = 1 << 20 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := hibernating()
+			tune(&s)
+			bubble(t, s, func(t *testing.T, w *world) {
+				id, random := w.createTopic("orders", 1).Shard(0), rand.New(rand.NewPCG(1, 2))
+				var times []int64
+				start := 0
+				add := func(batches int, last replica.Level) {
+					for i := range batches {
+						records := make([]batch.Record, 1+random.IntN(4))
+						for k := range records {
+							// The times tend to rise, and a few are far ahead.
+							records[k].Time = int64(len(times) + random.IntN(30) + 400*(random.IntN(150)/149))
+							times = append(times, records[k].Time)
+						}
+						level := replica.Quorum
+						if i == batches-1 {
+							level = last
+						}
+						w.storeRecords(id, level, records...)
+					}
+				}
+				check := func() {
+					t.Helper()
+					c := w.dial(w.Nodes[0])
+					defer c.close()
+					live := times[start:]
+					c.wantListed("orders", -1, int64(len(times)), -1)
+					c.wantListed("orders", -2, int64(start), -1)
+					for range 12 {
+						asked := int64(random.IntN(len(times) + 50))
+						if i := slices.IndexFunc(live, func(created int64) bool { return created >= asked }); i >= 0 {
+							c.wantListed("orders", asked, int64(start+i), live[i])
+						} else {
+							c.wantListed("orders", asked, -1, -1)
+						}
+					}
+					if len(live) == 0 {
+						c.wantListed("orders", -3, -1, -1)
+						return
+					}
+					largest := slices.Max(live)
+					c.wantListed("orders", -3, int64(start+slices.Index(live, largest)), largest)
+					c.wantListed("orders", largest+1, -1, -1)
+				}
+				trim := func(before int) {
+					start = before
+					w.trimShard(id, meta.Offset(before))
+				}
+
+				check()
+				add(10, replica.Quorum)
+				check()
+				for range 3 {
+					add(100, replica.Archive)
+				}
+				add(10, replica.Quorum)
+				check()
+				trim(slices.Index(times, slices.Max(times[:200])) + 1)
+				check()
+				wantAsleep := w.awaitHibernation(id)
+				check()
+				w.kill(w.Nodes[0])
+				w.revive(w.Nodes[0])
+				check()
+				wantAsleep()
+				trim(len(times) - 40)
+				add(5, replica.Quorum)
+				check()
+				trim(len(times))
+				check()
+			})
+		})
+	}
+}
+
+func TestALookUpByTimeReadsIndexesInsteadOfRecords(t *testing.T) {
+	s := hibernating()
+	s.node.Tiering = func(o *tiering.Options) { o.BlockSize, o.ReadAhead, o.CacheBytes = 1000, -1, -1 }
+	bubble(t, s, func(t *testing.T, w *world) {
+		const segments, blocks = 3, 50
+		id := w.createTopic("orders", 1).Shard(0)
+		for i := range int64(segments * blocks) {
+			level := replica.Quorum
+			if i%blocks == blocks-1 {
+				level = replica.Archive
+			}
+			w.storeRecords(id, level, batch.Record{Time: i, Value: make([]byte, 1000)})
+		}
+		w.awaitHibernation(id)
+		c, faults := w.dial(w.Nodes[0]), w.Nodes[0].Faults
+		for _, want := range []int64{segments, 0} {
+			faults.ResetCounts()
+			c.wantListed("orders", 1000, -1, -1)
+			if got := faults.Count(fault.Get); got != want {
+				t.Errorf("the look-up read %d ranges of segments, want %d", got, want)
+			}
+		}
+	})
+}
+
+func TestListOffsetsRefusesWhatItCannotAnswer(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		w.createTopic("orders", 1)
+		c := w.dial(w.Nodes[0])
+		old, beyond := listOffsetsOf(-3, "orders"), listOffsetsOf(-1, "orders")
+		old.Version, beyond.Topics[0].Partitions[0].Partition = 6, 1
+		for r, want := range map[*kmsg.ListOffsetsRequest]int16{
+			old:                                   kafka.CodeUnsupportedVersion,
+			listOffsetsOf(-4, "orders"):           kafka.CodeUnsupportedVersion,
+			listOffsetsOf(-1, "orders", "orders"): kafka.CodeInvalidRequest,
+			beyond:                                kafka.CodeUnknownTopicOrPartition,
+			listOffsetsOf(-1, "missing", "a/b"):   kafka.CodeUnknownTopicOrPartition,
+		} {
+			for _, topic := range do[*kmsg.ListOffsetsResponse](c, r).Topics {
+				if got := topic.Partitions[0]; got.ErrorCode != want || got.Offset != -1 {
+					t.Errorf("answer to %+v = %+v, want code %d and offset -1", r, got, want)
+				}
+			}
+		}
+		if got := do[*kmsg.ListOffsetsResponse](c, listOffsetsOf(-1)); len(got.Topics) != 0 {
+			t.Errorf("answer to an empty request = %+v, want no topic", got)
+		}
+	})
+}
+
+func TestPollingWakesNoTopicAndKeepsNoneAwake(t *testing.T) {
+	bubble(t, hibernating(), func(t *testing.T, w *world) {
+		var names []string
+		var ids []meta.ShardID
+		tails := fetchOf("")
+		tails.Topics = nil
+		for i := range *pollingTopics {
+			names = append(names, fmt.Sprint("topic-", i))
+			ids = append(ids, w.createTopic(names[i], 1).Shard(0))
+			w.Append(ids[i], "a", "b")
+			tails.Topics = append(tails.Topics, fetchOf(names[i], 2).Topics[0])
+		}
+		c, faults := w.dial(w.Nodes[0]), w.Nodes[0].Faults
+		poll := func(timestamp, want int64) {
+			t.Helper()
+			for _, topic := range do[*kmsg.ListOffsetsResponse](c, listOffsetsOf(timestamp, names...)).Topics {
+				if got := topic.Partitions[0]; got.ErrorCode != 0 || got.Offset != want {
+					t.Fatalf("look-up of %d in %s = %+v, want offset %d", timestamp, topic.Topic, got, want)
+				}
+			}
+		}
+		polled := make(chan struct{})
+		go func() { // Hibernation may refuse one of these look-ups, which a monitor repeats.
+			defer close(polled)
+			for range 6 {
+				for _, name := range names {
+					_, _ = w.service(w.Nodes[0]).Records.FindOffset(t.Context(), w.root, api.OffsetRequest{
+						ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "default/" + name}}, Believed: meta.NoLeaderEpoch,
+					})
+				}
+				time.Sleep(41 * time.Second)
+			}
+		}()
+		wantAsleep := w.awaitHibernation(ids...)
+		<-polled
+
+		// Only the first look-up of the earliest offset needs the bucket.
+		poll(-2, 0)
+		faults.Outage(errors.New("the bucket is down"))
+		poll(-2, 0)
+		poll(-1, 2)
+		for range 2 {
+			wantFetched(t, c.fetch(fetchWaiting(tails)), make([]string, len(names))...)
+		}
+		faults.Clear()
+		wantAsleep()
+	})
+}
+
+var pollingTopics = flag.Int("polled-topics", 80, "the number of hibernating topics that are polled")
