@@ -54,7 +54,7 @@ func (s *Server) lookUpOffsets(ctx context.Context, c *call, lookups []offsetLoo
 	}
 	var workers sync.WaitGroup
 	for range min(len(lookups), lookupsAtOnce) - 1 {
-		workers.Go(work)
+		workers.Go(func() { c.conn.contain(work) })
 	}
 	work()
 	workers.Wait()
