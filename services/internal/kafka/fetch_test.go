@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,6 +22,7 @@ import (
 	"github.com/varve-io/varve/services/internal/quota"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
@@ -366,6 +369,59 @@ func TestFetchReadsTheBucketAndThenTheLogWithoutAHole(t *testing.T) {
 			wantFetched(t, from(5), "5:5 6:6")
 		})
 	}
+}
+
+// The records move from the log to the bucket, and the partitions hibernate and wake, while a
+// consumer with changing limits follows them and sometimes seeks back.
+func TestFetchFollowsPartitionsWhereverTheirRecordsMove(t *testing.T) {
+	s := settings{node: servicetest.Options{Sleep: 5 * time.Second}}
+	s.node.Tiering = func(o *tiering.Options) { o.BlockSize, o.CacheBytes = 1000, -1 }
+	bubble(t, s, func(t *testing.T, w *world) {
+		const partitions, records = 4, 60
+		st := w.createTopic("orders", partitions)
+		w.Nodes[0].Faults.Inject(fault.Fault{Op: fault.Get, Times: -1, Delay: 300 * time.Millisecond})
+		var producers sync.WaitGroup
+		defer producers.Wait()
+		for p := range uint32(partitions) {
+			producers.Go(func() {
+				random := rand.New(rand.NewPCG(uint64(p), 1))
+				for i := range int32(records) {
+					data := servicetest.Batch(batch.Producer{ID: 1, Sequence: i}, fetchPadded(fmt.Sprint(p, "-", i), random.IntN(600)))
+					if _, err := w.Send(t.Context(), st.Shard(p), broker.Append{Batch: data, Level: replica.Quorum}); err != nil {
+						t.Errorf("appending record %d to partition %d: %v", i, p, err)
+						return
+					}
+					time.Sleep([]time.Duration{0, 0, 0, 0, 0, 50 * time.Millisecond, time.Second, 14 * time.Second}[random.IntN(8)])
+				}
+			})
+		}
+		c, random, offsets := w.dial(w.Nodes[0]), rand.New(rand.NewPCG(7, 7)), make([]int64, partitions)
+		var codec batch.Codec
+		for round := 0; slices.Min(offsets) < records; round++ {
+			if round == 5000 {
+				t.Fatalf("the consumer is stuck at the offsets %v", offsets)
+			}
+			if p := random.IntN(20 * partitions); p < partitions {
+				offsets[p] = max(0, offsets[p]-random.Int64N(20))
+			}
+			r := fetchOf("orders", offsets...)
+			r.MaxWaitMillis, r.MinBytes, r.MaxBytes = random.Int32N(3000), random.Int32N(1000), random.Int32N(4000)
+			for p, got := range c.fetch(r) {
+				if got.ErrorCode != 0 && got.ErrorCode != kafka.CodeNotLeaderOrFollower {
+					t.Fatalf("partition %d at offset %d has code %d, want none or a retriable one", p, offsets[p], got.ErrorCode)
+				}
+				for _, data := range fetchedBatches(got) {
+					for record, err := range codec.Records(data) {
+						value := strings.TrimRight(string(record.Value), ".")
+						if err != nil || record.Offset != offsets[p] || value != fmt.Sprint(p, "-", offsets[p]) || got.HighWatermark <= record.Offset {
+							t.Fatalf("partition %d has %q at offset %d below %d (%v), want the record of offset %d", p, value, record.Offset, got.HighWatermark, err, offsets[p])
+						}
+						offsets[p]++
+					}
+				}
+			}
+		}
+	})
 }
 
 func TestFetchNeverReturnsRecordsOfADeletedTopic(t *testing.T) {

@@ -125,12 +125,12 @@ func TestNoConsumerRewindsAfterAFailoverOrHibernation(t *testing.T) {
 func TestAConsumerBeyondTheCutOfARestoreIsTold(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		id := w.createTopic("orders", 1).Shard(0)
-		w.Archive(id, "a", "b")
+		w.Nodes[0].Archive(id, "a", "b")
 		snapshot := w.snapshotForRestore()
 		for range 3 { // The old cluster gets ahead in epochs.
 			w.kill(w.Nodes[0])
 			w.revive(w.Nodes[0])
-			w.Append(id, "lost")
+			w.Nodes[0].Append(id, "lost")
 		}
 		c := w.dial(w.Nodes[0])
 		behind, beyond := c.epochAfterReading(0), c.epochAfterReading(4)
@@ -145,7 +145,7 @@ func TestAConsumerBeyondTheCutOfARestoreIsTold(t *testing.T) {
 			c.wantEpochEnd(behind, 2)
 		}
 		check()
-		w.Append(id, "c", "d", "e", "f") // The consumer's offset now names another record.
+		w.Nodes[0].Append(id, "c", "d", "e", "f") // The consumer's offset now names another record.
 		check()
 		wantFetched(t, c.fetchInEpoch(restored, 2), "2:c 3:d 4:e 5:f")
 		c.wantEpochEnd(c.epochAfterReading(0), 6)
@@ -169,9 +169,9 @@ func TestTheCutsOfEarlierRestoresAreFoundInTheRecords(t *testing.T) {
 		kept := int64(0)
 		for _, cut := range cuts {
 			for ; kept < cut; kept++ {
-				w.Archive(id, "kept")
+				w.Nodes[0].Archive(id, "kept")
 			}
-			w.Append(id, "lost")
+			w.Nodes[0].Append(id, "lost")
 			epochs = append(epochs, w.dial(w.Nodes[0]).epochAfterReading(kept))
 			w = w.restoredFromBucket("")
 			c := w.dial(w.Nodes[0])

@@ -190,7 +190,7 @@ func TestPollingWakesNoTopicAndKeepsNoneAwake(t *testing.T) {
 			w.Append(ids[i], "a", "b")
 			tails.Topics = append(tails.Topics, fetchOf(names[i], 2).Topics[0])
 		}
-		c, faults := w.dial(w.Nodes[0]), w.Nodes[0].Faults
+		var c *client
 		poll := func(timestamp, want int64) {
 			t.Helper()
 			for _, topic := range do[*kmsg.ListOffsetsResponse](c, listOffsetsOf(timestamp, names...)).Topics {
@@ -213,6 +213,8 @@ func TestPollingWakesNoTopicAndKeepsNoneAwake(t *testing.T) {
 		}()
 		wantAsleep := w.awaitHibernation(ids...)
 		<-polled
+		c = w.dial(w.Nodes[0])
+		faults := w.Nodes[0].Faults
 
 		// Only the first look-up of the earliest offset needs the bucket.
 		poll(-2, 0)
