@@ -16,10 +16,11 @@
 // leader epoch lie outside the checksum: the shard's leader writes them in place
 // ([SetBase]), all else is the client's.
 //
-// We are stricter than Kafka where that costs no client anything: at least one
+// A stored batch is stricter than Kafka's format: at least one
 // record, offset deltas 0, 1, 2 and so on, no transactions and no control batches,
 // create times only, shortest varints, nothing left over. So each sequence of
-// records has one uncompressed encoding.
+// records has one uncompressed encoding. [Codec.Normalize] brings the batches of Kafka
+// clients into this form.
 //
 // Every length is checked against what is there before anything is allocated or
 // skipped. A batch has at most [MaxBatch] bytes, [MaxRaw] once decompressed, and
