@@ -44,9 +44,13 @@ const (
 	Queue Kind = 10 // adds acknowledgements and failed attempts to a queue
 )
 
+// Evict makes a shard forget its longest silent producers. It belongs to level 2, and is written only
+// after the feature "kafka" is finalized.
+const Evict Kind = 11
+
 var kindNames = [...]string{
 	Batch: "batch", Open: "open", Fence: "fence", Trim: "trim", Mark: "mark", Confirm: "confirm", Close: "close", Position: "position",
-	Group: "group", Queue: "queue",
+	Group: "group", Queue: "queue", Evict: "evict",
 }
 
 // Known reports whether this build can apply entries of that kind.

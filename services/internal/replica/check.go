@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/varve-io/varve/meta"
 )
@@ -21,7 +22,7 @@ type verdict struct {
 
 // judge holds a batch against what its producer sent before: first what is pending
 // above the commit mark, newest first, then the table.
-func (d *Durable) judge(b *batchHeader) verdict {
+func (d *Durable) judge(b *batchHeader, p *Propose) verdict {
 	c := d.state.table.find(b.producer)
 	at := d.over.last[b.producer]
 	var next int32
@@ -39,17 +40,25 @@ func (d *Durable) judge(b *batchHeader) verdict {
 			v.grows = len(c.batches) < window
 			return v
 		}
-	case b.seq == 0:
+	case p.Relaxed && p.Follows:
+		gap := &meta.SequenceGap{Producer: b.producer, ProducerEpoch: b.epoch, Got: b.seq}
+		return verdict{err: fmt.Errorf("an earlier batch was not stored: %w", gap)}
+	case b.seq == 0 || p.Relaxed:
 		return verdict{grows: true}
 	default:
-		gap := &meta.SequenceGap{Producer: b.producer, ProducerEpoch: b.epoch, Got: b.seq, UnknownApplied: true}
-		return verdict{err: meta.Errorf(meta.ErrUnknownWriter, "producer %d is not known here, it may have been forgotten: %w; begin a new session", b.producer, gap), unknown: true}
+		return b.unknownProducer()
 	}
-	return d.behind(b, c, at, next)
+	return d.behind(b, c, at, next, p.Relaxed)
+}
+
+// unknownProducer is the verdict on a batch that may have been stored and forgotten.
+func (b *batchHeader) unknownProducer() verdict {
+	gap := &meta.SequenceGap{Producer: b.producer, ProducerEpoch: b.epoch, Got: b.seq, UnknownApplied: true}
+	return verdict{err: meta.Errorf(meta.ErrUnknownWriter, "producer %d is not known here, it may have been forgotten: %w; begin a new session", b.producer, gap), unknown: true}
 }
 
 // behind looks for a batch that lies behind its producer's next sequence.
-func (d *Durable) behind(b *batchHeader, c *client, at meta.LSN, next int32) verdict {
+func (d *Durable) behind(b *batchHeader, c *client, at meta.LSN, next int32, relaxed bool) verdict {
 	seen, oldest := 0, int32(-1)
 	for at != 0 {
 		it := d.over.at(at)
@@ -58,7 +67,7 @@ func (d *Durable) behind(b *batchHeader, c *client, at meta.LSN, next int32) ver
 		}
 		s := stored{it.batch.seq, it.batch.count, it.batch.crc, it.offset, it.time}
 		if b.within(&s) {
-			return b.repeats(&s, it.lsn)
+			return b.repeats(&s, it.lsn, next, relaxed)
 		}
 		seen, oldest, at = seen+1, s.seq, it.prev
 	}
@@ -66,15 +75,27 @@ func (d *Durable) behind(b *batchHeader, c *client, at meta.LSN, next int32) ver
 		for i := len(c.batches) - 1; i >= 0; i-- {
 			s := &c.batches[i]
 			if b.within(s) {
-				return b.repeats(s, 0)
+				return b.repeats(s, 0, next, relaxed)
 			}
 			seen, oldest = seen+1, s.seq
 		}
 	}
-	if oldest == 0 && seen < window { // nothing was ever forgotten: it never came
-		return verdict{known: true, err: &meta.SequenceGap{Producer: b.producer, ProducerEpoch: b.epoch, Got: b.seq, Want: next}}
+	switch {
+	case oldest == 0 && seen < window: // nothing was ever forgotten: it never came
+		return b.gap(next)
+	case relaxed && (d.twins == nil || !d.twins.AssumeForgotten):
+		// The producer may have begun at any sequence, so nothing shows that this batch was stored.
+		return b.gap(next)
+	case !relaxed && seen < window:
+		// The window began in mid-sequence: the producer was forgotten in between, or began relaxed.
+		return b.unknownProducer()
 	}
 	return verdict{known: true, duplicate: true, forgotten: true}
+}
+
+// gap is the verdict on a batch of a known producer that is neither the next nor a duplicate.
+func (b *batchHeader) gap(next int32) verdict {
+	return verdict{known: true, err: &meta.SequenceGap{Producer: b.producer, ProducerEpoch: b.epoch, Got: b.seq, Want: next}}
 }
 
 // against compares with a producer's newest epoch and next sequence. The verdict
@@ -92,16 +113,21 @@ func (b *batchHeader) against(epoch int16, next int32) verdict {
 	if back := seqBack(b.seq, next); b.epoch == epoch && back <= 1<<30 {
 		return verdict{}
 	}
-	return verdict{known: true, err: &meta.SequenceGap{Producer: b.producer, ProducerEpoch: b.epoch, Got: b.seq, Want: next}}
+	return b.gap(next)
 }
 
 // within reports whether the batch begins in the sequences of a stored one.
 func (b *batchHeader) within(s *stored) bool { return uint32(b.seq-s.seq)&0x7fffffff < uint32(s.count) }
 
 // repeats is the verdict on a batch that begins within a stored one: the same
-// batch again, or sequences that are used for other content.
-func (b *batchHeader) repeats(s *stored, lsn meta.LSN) verdict {
-	if b.seq != s.seq || b.count != s.count || b.crc != s.crc {
+// batch again, or sequences that are used for other content. A relaxed retry may
+// have another checksum, because some clients give its records new times.
+func (b *batchHeader) repeats(s *stored, lsn meta.LSN, next int32, relaxed bool) verdict {
+	same := b.seq == s.seq && b.count == s.count
+	if relaxed && !same {
+		return b.gap(next)
+	}
+	if !relaxed && (!same || b.crc != s.crc) {
 		return verdict{known: true, lsn: lsn, err: meta.Errorf(meta.ErrInvalid,
 			"producer %d epoch %d reuses sequence %d for other content: it was stored with %d records and checksum %08x at offset %d; begin a new session",
 			b.producer, b.epoch, b.seq, s.count, s.crc, s.offset)}

@@ -267,6 +267,8 @@ func (it *item) append(b []byte) []byte {
 		b = it.cmd.state.AppendTo(b)
 	case entry.Queue:
 		b = it.cmd.progress.AppendTo(b)
+	case entry.Evict:
+		b = it.cmd.keep.AppendTo(b)
 	}
 	return b
 }
@@ -299,6 +301,8 @@ func decodeItem(d *entry.Decoder) item {
 	case entry.Queue:
 		p := d.QueuePayload()
 		it.cmd = &command{group: p.Group, progress: &p}
+	case entry.Evict:
+		it.cmd = &command{keep: d.EvictPayload()}
 	default:
 		d.Fail("pending entry has unknown kind %d", it.kind)
 	}

@@ -117,4 +117,5 @@ type Twins struct {
 	ForgetStranger   bool // E28: a copy that begins afresh is no stranger
 	CountLeaving     bool // E33: a newcomer counts though its broker may still forget the copy
 	LevelAtMark      bool // E27: the next members need what is known to be committed, not the opening entry
+	AssumeForgotten  bool // C3: a relaxed batch from before the remembered ones counts as a duplicate
 }

@@ -110,11 +110,22 @@
 // is bounded in bytes, so that it fits an archive mark: from Limits.TableSoft on,
 // producers that are not in it are refused; from TableHard on, also those whose
 // window still grows; a proposal may name a stream's own bound on the number of
-// producers. Nobody is evicted early. Silent producers leave after
+// producers. Only a relaxed batch evicts. Silent producers leave after
 // Config.Expiry of log age, which counts each step between append times as at most
 // 60 s; expiry is looked at 128 times in that period, at batches and commands alike,
 // so that it is a function of the log alone. The expiry is stored when the shard is
 // formed.
+//
+// A proposal that is [Propose.Relaxed] follows Kafka's rules instead:
+//
+//   - A retry matches on epoch, first sequence and count, whatever its checksum.
+//   - An unknown producer may begin at any sequence. A batch from before the remembered ones may
+//     therefore never have been stored, and is refused as a gap.
+//   - A full table refuses no producer. The leader first appends an [entry.Evict], which every
+//     replica folds alike: the producers whose last batch has the lowest offset leave. Relaxed
+//     batches keep a sixteenth of the table free for producers that cannot evict.
+//
+// The rules decide only what the leader appends. The fold does not know which rules a batch met.
 //
 // # Positions of groups
 //
@@ -170,7 +181,7 @@
 //	  mark     u64 start | u64 end | u64 parent | u64 start offset | u64 next offset
 //	  confirm  u64 mark
 //	  position u16 length, group | u8 forget | u64 offset
-//	  group, queue: the entry's payload
+//	  group, queue, evict: the entry's payload
 //	  open, close: nothing
 //
 // State record:

@@ -138,6 +138,13 @@ type Propose struct {
 	Level          Level        // Batch
 	Producers      int          // Batch: most producers in the client table, for one that is not in it; 0: bounded by bytes alone
 
+	// Relaxed judges a Batch by Kafka's rules for producers; see the package's documentation. It needs
+	// format level 2, because it may append an [entry.Evict].
+	Relaxed bool
+	// Follows says that an earlier batch of a Relaxed producer may not have been stored. If the
+	// producer is unknown, this batch is refused instead of becoming its first.
+	Follows bool
+
 	// Passive is for the driver. It does not count such a CheckTail as a use of the shard, and does
 	// not archive such a Trim ahead of time.
 	Passive bool

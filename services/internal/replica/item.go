@@ -29,6 +29,7 @@ type command struct {
 
 	state    *entry.GroupPayload // Group
 	progress *entry.QueuePayload // Queue
+	keep     entry.EvictPayload  // Evict
 
 	from, end, parent meta.LSN    // Mark
 	next              meta.Offset // Mark: end of the offsets of its segment or slice; 0 with neither
@@ -74,6 +75,9 @@ func itemOf(e *entry.Entry) (item, error) {
 		var p entry.QueuePayload
 		p, err = entry.DecodeQueue(e.Payload)
 		it.cmd = &command{group: p.Group, progress: &p}
+	case entry.Evict:
+		it.cmd = &command{}
+		it.cmd.keep, err = entry.DecodeEvict(e.Payload)
 	case entry.Close:
 		if len(e.Payload) > 0 {
 			err = meta.Errorf(meta.ErrCorrupt, "close entry has a payload of %d bytes", len(e.Payload))

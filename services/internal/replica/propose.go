@@ -79,7 +79,7 @@ func (r *Replica) proposeBatch(p *Propose) {
 				return
 			}
 		}
-		if v = r.d.judge(&h); v.duplicate || v.err != nil && !r.closed() {
+		if v = r.d.judge(&h, p); v.duplicate || v.err != nil && !r.closed() {
 			r.judged(p, &h, &v)
 			return
 		}
@@ -94,7 +94,7 @@ func (r *Replica) proposeBatch(p *Propose) {
 		r.negative(p.ID, err, false)
 		return
 	}
-	if h.producer >= 0 {
+	if h.producer >= 0 && !p.Relaxed {
 		err = r.room(&v, p.Producers)
 	}
 	if err == nil && p.Crowded && h.producer >= 0 && !v.known {
@@ -106,6 +106,14 @@ func (r *Replica) proposeBatch(p *Propose) {
 	if err != nil {
 		r.negative(p.ID, err, false)
 		return
+	}
+	if p.Relaxed {
+		if keep, full := r.eviction(&v, p.Producers); full {
+			if r.appendEntry(entry.Evict, keep.AppendTo(nil), p.Now, false); r.role != Leading {
+				r.refuse(p.ID, r.why)
+				return
+			}
+		}
 	}
 	e := r.appendEntry(entry.Batch, p.Bytes, p.Now, false)
 	if r.role != Leading {

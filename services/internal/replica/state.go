@@ -129,6 +129,8 @@ func (s *State) apply(it *item) {
 		s.confirm(it.cmd.mark)
 	case entry.Position, entry.Group, entry.Queue:
 		s.table.place(it, s.start)
+	case entry.Evict:
+		s.table.evict(it.cmd.keep)
 	case entry.Batch:
 		if b := &it.batch; b.producer >= 0 {
 			s.table.store(b.producer, b.epoch, s.age, stored{seq: b.seq, count: b.count, crc: b.crc, offset: it.offset, time: it.time})

@@ -31,6 +31,7 @@ var unseen = map[string]string{
 	"PromiseUnwritten": "a copy loses power between its answer and the sync, and then meets the leader of before ahead of the one that it promised",
 	"TrustCursor":      "a copy is lost between its acknowledgement and the leader's own sync, and no other has the entry",
 	"LateAnswers":      "as TrustCursor, with a promise of the lost copy that is still under way",
+	"AssumeForgotten":  "the simulated producers use the strict rules",
 }
 
 // Each rule of the core is needed: switched off, a run breaks.

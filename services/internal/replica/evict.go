@@ -1,0 +1,66 @@
+package replica
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/varve-io/varve/meta/entry"
+)
+
+// strictShare is the part of the producer table, as a divisor, that relaxed producers leave free.
+// Other producers never evict, so they would otherwise be refused until the relaxed ones expire.
+const strictShare = 16
+
+// eviction returns the entry that must precede a relaxed batch, or false if the table has space.
+// most bounds the number of producers, unless it is 0.
+//
+// The entry names sizes and not producers. It therefore holds whatever is pending before it, and
+// evicts nothing if the estimate here was too high.
+func (r *Replica) eviction(v *verdict, most int) (entry.EvictPayload, bool) {
+	if !v.grows {
+		return entry.EvictPayload{}, false
+	}
+	limit := r.producerLimit(v.known)
+	bytes := max(0, limit-limit/strictShare-clientSize-storedSize)
+	keep := entry.EvictPayload{Producers: math.MaxUint32, Bytes: uint32(bytes)}
+	full := r.d.producerBytes() > bytes
+	if !v.known && most > 0 {
+		most -= most / strictShare
+		keep.Producers = uint32(most - 1)
+		full = full || len(r.d.state.table.clients)+len(r.d.over.last) >= most && r.producers() >= most
+	}
+	return keep, full
+}
+
+// evict forgets the producers whose last batch is the oldest, until the table has the given size.
+func (t *table) evict(keep entry.EvictPayload) {
+	count := len(t.clients)
+	fits := func() bool {
+		return int64(count) <= int64(keep.Producers) && int64(t.bytes-t.groupBytes) <= int64(keep.Bytes)
+	}
+	if fits() {
+		return
+	}
+	// One is nearly always enough, and is found without sorting.
+	oldest := slices.MinFunc(t.clients, bySilence)
+	i, _ := t.search(oldest.id)
+	t.clients = slices.Delete(t.clients, i, i+1)
+	if count, t.bytes = count-1, t.bytes-oldest.size(); fits() {
+		return
+	}
+	for _, oldest = range slices.SortedFunc(slices.Values(t.clients), bySilence) {
+		if count, t.bytes = count-1, t.bytes-oldest.size(); fits() {
+			break
+		}
+	}
+	t.clients = slices.DeleteFunc(t.clients, func(c *client) bool { return bySilence(c, oldest) <= 0 })
+}
+
+// bySilence orders producers by the offset of their last batch, which depends on no clock.
+func bySilence(a, b *client) int {
+	if order := cmp.Compare(a.batches[len(a.batches)-1].offset, b.batches[len(b.batches)-1].offset); order != 0 {
+		return order
+	}
+	return cmp.Compare(a.id, b.id)
+}
