@@ -28,10 +28,26 @@ type Append struct {
 	NoWait bool
 	// Pool, unless nil, may be given the memory of Batch, up to its capacity, once nothing needs it.
 	Pool *batch.Pool
+	// Memory, unless nil, is the buffer that Batch lies in. The broker holds it for as long as it
+	// needs the batch. Set at most one of Pool and Memory.
+	Memory *batch.Shared
 	// Via, unless nil, spares looking the shard up.
 	Via *Shortcut
+	// Relaxed and Follows are those of [replica.Propose]. Relaxed needs catalog.FeatureKafka.
+	Relaxed, Follows bool
+	// Guard, unless nil, may refuse the batch at the last moment. It is called under the shard's lock,
+	// after the answers of all earlier leaderships, and must not block.
+	Guard func() error
 
 	term *Term // The term that makes this append; its hold does not apply to it.
+}
+
+// logBytes returns the most bytes that the append adds to the log, without the header of its entry.
+func (a *Append) logBytes() int64 {
+	if a.Relaxed {
+		return int64(len(a.Batch)) + entry.HeaderSize + entry.EvictSize
+	}
+	return int64(len(a.Batch))
 }
 
 // Shortcut remembers where appends to one shard go. The zero value is ready; not safe for
@@ -61,6 +77,7 @@ var ErrWouldWait = errors.New("the append would have to wait")
 type Result struct {
 	First, Next   meta.Offset
 	Time          meta.Micros // append time; a duplicate's first one
+	Start         meta.Offset // start offset when the answer left
 	Tail          meta.Offset // committed end when the answer left
 	Lineage       meta.Lineage
 	Duplicate     bool // stored before; the figures are the first answer's
@@ -94,7 +111,7 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 	if err := b.terms.await(ctx, id, &a); err != nil {
 		return err
 	}
-	s, room := b.admitNow(id, a.Via, int64(size))
+	s, room := b.admitNow(id, a.Via, a.logBytes())
 	if s == nil {
 		var err error
 		if s, room, err = b.admit(ctx, id, a); err != nil {
@@ -103,10 +120,10 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 	}
 	defer room.release() // by then the log counts the write itself
 	credit, pool, data := room.credit, a.Pool, a.Batch
-	s.propose(&replica.Propose{
-		Kind: replica.ProposeBatch, Bytes: a.Batch,
+	s.proposeBatch(&a, &replica.Propose{
+		Kind: replica.ProposeBatch, Bytes: a.Batch, Relaxed: a.Relaxed, Follows: a.Follows,
 		ExpectedOffset: a.ExpectedOffset, FenceToken: a.FenceToken, Level: a.Level,
-	}, pool, func(r replica.Answer) {
+	}, func(r replica.Answer) {
 		b.credit.Release(credit)
 		if r.Err != nil {
 			b.events.refused(r.Err)
@@ -122,11 +139,34 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 			b.events.meters.appended(id.Stream, int64(r.Next-r.First), int64(size))
 		}
 		done(Result{
-			First: r.First, Next: r.Next, Time: r.Time, Tail: r.Tail, Lineage: s.row.Lineage,
+			First: r.First, Next: r.Next, Time: r.Time, Start: r.Start, Tail: r.Tail, Lineage: s.row.Lineage,
 			Duplicate: r.Duplicate, OffsetUnknown: r.OffsetUnknown,
 		}, nil)
 	})
 	return nil
+}
+
+// proposeBatch is [shard.propose] with the guard and the memory of an append.
+func (s *shard) proposeBatch(a *Append, p *replica.Propose, done func(replica.Answer)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if a.Guard != nil {
+		if err := a.Guard(); err != nil {
+			done(replica.Answer{Err: err})
+			return
+		}
+	}
+	if a.Memory == nil || s.others != nil { // The recent entries hold the memory of a replicated shard.
+		s.proposeLocked(p, a.Pool, a.Memory, done)
+		return
+	}
+	memory := a.Memory.Hold()
+	s.proposeLocked(p, nil, nil, func(r replica.Answer) {
+		if r.Err == nil && r.Settled && s.others == nil { // Otherwise the log may still read it.
+			memory.Release()
+		}
+		done(r)
+	})
 }
 
 // room is what a batch was admitted with.
@@ -177,7 +217,7 @@ func (b *Broker) admit(ctx context.Context, id meta.ShardID, a Append) (s *shard
 		defer cancel()
 		ctx = limited
 	}
-	r, err := s.awaitRoom(ctx, int64(len(a.Batch)))
+	r, err := s.awaitRoom(ctx, a.logBytes())
 	if err != nil {
 		return nil, room{}, fmt.Errorf("stream %s: %w", id.Stream, err)
 	}

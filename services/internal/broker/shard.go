@@ -278,6 +278,12 @@ func (s *shard) changes() <-chan struct{} {
 func (s *shard) propose(p *replica.Propose, pool *batch.Pool, done func(replica.Answer)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.proposeLocked(p, pool, nil, done)
+}
+
+// proposeLocked is propose for a caller that holds s.mu. The bytes may lie in shared instead of a
+// buffer of their own.
+func (s *shard) proposeLocked(p *replica.Propose, pool *batch.Pool, shared *batch.Shared, done func(replica.Answer)) {
 	if s.gone != nil {
 		done(replica.Answer{Err: s.gone})
 		return
@@ -298,6 +304,8 @@ func (s *shard) propose(p *replica.Propose, pool *batch.Pool, done func(replica.
 	var memory *batch.Shared
 	if s.others != nil && pool != nil {
 		memory = pool.Share(p.Bytes)
+	} else if s.others != nil {
+		memory = shared.Hold()
 	}
 	s.stepWith(p, memory)
 	switch p.Kind {

@@ -17,6 +17,8 @@ func apiTable() []route {
 		serial(0, 1, (*Server).describeCluster),
 
 		// Producers.
+		pipelined(0, 12, (*Server).produce),
+		serial(0, 4, (*Server).initProducerID),
 
 		// Consumers.
 		serial(4, 12, (*Server).fetch),

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/budget"
@@ -18,6 +19,10 @@ type call struct {
 	clientID  string
 	host      string // The client's address, without the port.
 	conn      *conn
+
+	// frame, unless nil, is the buffer of a Produce request, which is reused after the response.
+	frame     *batch.Shared
+	frameSize int
 
 	quota  api.Call
 	topics topicIndex

@@ -289,6 +289,7 @@ func (c *conn) release(x *exchange) {
 	c.server.memory.Release(&x.call.memory)
 	x.call.released = true
 	x.call.mu.Unlock()
+	x.call.frame.Release()
 	c.window.Release(x.weight)
 	if !x.arrived.IsZero() {
 		c.idleSince.Store(int64(time.Since(c.opened)))

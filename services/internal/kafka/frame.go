@@ -36,7 +36,7 @@ func (c *conn) read(x *exchange) (kmsg.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	x.arrived = time.Now()
+	x.arrived, x.call.frameSize = time.Now(), len(frame)
 	c.inFlight.Add(1)
 	if c.login.bare {
 		x.route, x.header = c.server.routes[kmsg.SASLAuthenticate], header{key: kmsg.SASLAuthenticate, bare: true}
@@ -79,7 +79,12 @@ func (c *conn) readFrame(x *exchange) ([]byte, error) {
 		if err := x.call.grow(next - have); err != nil {
 			return nil, err
 		}
-		frame = append(make([]byte, 0, next), frame...)[:next]
+		if next == size && c.isProduce(frame, size) {
+			frame = append(s.frames.Borrow(int(size))[:0], frame...)[:size]
+			x.call.frame = s.frames.Share(frame)
+		} else {
+			frame = append(make([]byte, 0, next), frame...)[:next]
+		}
 		if _, err := io.ReadFull(c.in, frame[have:]); err != nil {
 			return nil, err
 		}
@@ -88,6 +93,15 @@ func (c *conn) readFrame(x *exchange) ([]byte, error) {
 		return nil, errSlowRequest
 	}
 	return frame, nil
+}
+
+// isProduce reports whether a frame is known to be a Produce request. arrived is what has been read
+// of it so far.
+func (c *conn) isProduce(arrived []byte, size int64) bool {
+	if len(arrived) == 0 && size >= 2 {
+		arrived, _ = c.in.Peek(min(2, c.in.Buffered())) // They are buffered.
+	}
+	return !c.login.bare && len(arrived) >= 2 && kmsg.Key(binary.BigEndian.Uint16(arrived)) == kmsg.Produce
 }
 
 // decode decodes a frame, and sets the header, the route and the client id of x.

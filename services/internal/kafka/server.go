@@ -17,6 +17,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/budget"
 )
@@ -49,6 +50,7 @@ type Server struct {
 	opts    Options
 	routes  map[kmsg.Key]*route
 	memory  budget.Pool
+	frames  batch.Pool // Reusable memory for Produce requests.
 	metrics metrics
 	known   atomic.Pointer[map[meta.BrokerID]api.KafkaBroker] // What the brokers have announced.
 	warning *rate.Limiter                                     // Limits the log lines that clients can cause.

@@ -1,0 +1,192 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/quota"
+	"github.com/varve-io/varve/services/internal/replica"
+)
+
+// submitLeadWait is how long Submit waits for a shard's election. It is short, because the client's
+// batches for other shards wait too. The election goes on without the request.
+const submitLeadWait = 5 * time.Second
+
+// SubmitRequest appends one batch under Kafka's rules. The operation owns Batch.
+type SubmitRequest struct {
+	ShardRef
+	Batch []byte // In any form that [batch.Codec.Normalize] accepts.
+	// Memory, unless nil, is the buffer that Batch lies in. The caller holds it until done is called or
+	// it stops waiting, and the broker for as long as it needs the batch.
+	Memory *batch.Shared
+	// Ack is [AckLeader] or [AckQuorum]. A batch with a producer id always waits for a quorum.
+	Ack Ack
+	// Follows says that an earlier batch of the same producer may not have been stored. A shard that
+	// does not know the producer then refuses this batch.
+	Follows bool
+	// Guard, unless nil, can refuse the batch just before it enters the log. It is called under the
+	// shard's lock.
+	Guard func() error
+	// Go, unless nil, runs the part of the operation that decompresses or waits. The batch then has
+	// its place in the shard's order only when that function has returned.
+	Go func(func())
+}
+
+// SubmitResult says where a batch was stored.
+type SubmitResult struct {
+	First meta.Offset // Of the batch; for a retry, of its first copy.
+	Start meta.Offset // Of the shard.
+}
+
+// Submit passes a batch to a shard that this broker leads, and does not wait for the acknowledgement.
+// It neither creates the stream nor forwards the request. Unlike [Records.Append], it corrects odd
+// encodings and judges the producer by the rules of [replica.Propose.Relaxed].
+//
+// Unless Submit returns an error, it calls done once, possibly under the shard's lock. The caller
+// should slow the client down by the returned time, which the namespace's quota asks for.
+func (s Records) Submit(ctx context.Context, p access.Principal, r SubmitRequest, done func(SubmitResult, error)) (time.Duration, error) {
+	n, want, err := s.authorizeStream(ctx, p, access.Append, r.Stream)
+	if err != nil {
+		return 0, err
+	}
+	sub := &submission{records: s, request: r, size: int64(len(r.Batch)), done: done}
+	if err := sub.locate(ctx, n, want); err != nil {
+		return 0, err
+	}
+	delay, err := sub.charge(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if r.Go == nil || !isCompressed(r.Batch) {
+		if err := sub.append(ctx, r.Go == nil); !errors.Is(err, broker.ErrWouldWait) {
+			sub.fail(err)
+			return delay, nil
+		}
+	}
+	r.Go(func() { sub.fail(sub.append(ctx, true)) })
+	return delay, nil
+}
+
+// isCompressed looks at a batch that may not be valid yet.
+func isCompressed(data []byte) bool {
+	const lowAttributes = 22
+	return len(data) >= batch.HeaderSize && batch.Compression(data[lowAttributes]&7) != batch.None
+}
+
+// submission is one call of [Records.Submit].
+type submission struct {
+	records Records
+	request SubmitRequest
+	done    func(SubmitResult, error)
+
+	target target
+	id     meta.ShardID
+	tenant *quota.Tenant // Nil without a quota.
+	size   int64         // Of the batch as it was sent.
+	next   broker.Append // Its Batch is set once the batch has been validated.
+}
+
+// locate finds the shard, and refuses a batch that exceeds the stream's limit.
+func (s *submission) locate(ctx context.Context, n meta.StreamName, want meta.Incarnation) (err error) {
+	t, shard := &s.target, s.request.Shard
+	if err := s.records.catalog.Require(ctx, catalog.FeatureKafka, "an append under Kafka's rules"); err != nil {
+		return err
+	}
+	if t.Stream, err = s.records.broker.Streams().Get(ctx, n, want); err != nil {
+		return err
+	}
+	if err := s.records.cover(ctx, t, shard); err != nil {
+		return err
+	}
+	if s.id, err = t.shard(shard); err != nil {
+		return meta.Errorf(meta.ErrNotFound, "%v", err)
+	}
+	if limit := t.Effective.BatchLimit(); s.size > int64(limit) {
+		return meta.Errorf(meta.ErrInvalid, "%w: it has %d bytes, and max.message.bytes of stream %s is %d", batch.ErrTooLarge, s.size, n, limit)
+	}
+	return nil
+}
+
+// charge charges the tenant directly. A refund of the request's call would include its other batches.
+func (s *submission) charge(ctx context.Context) (time.Duration, error) {
+	if s.tenant = s.records.quotas.Tenant(s.id.Stream.Namespace); s.tenant == nil {
+		return 0, nil
+	}
+	if err := s.tenant.Store(ctx, s.size); err != nil {
+		return 0, err
+	}
+	delay, err := s.tenant.Debit(s.size)
+	if err != nil {
+		s.tenant.Unstore(s.size)
+	}
+	return delay, err
+}
+
+// prepare validates the batch and fills in next.
+func (s *submission) prepare() error {
+	r, codec := &s.request, s.records.codec
+	compressed := isCompressed(r.Batch)
+	if compressed {
+		codec.slots <- struct{}{}
+	}
+	data, info, err := codec.Normalize(r.Batch, int(s.target.Effective.MaxRecordBytes))
+	if compressed {
+		codec.leave()
+	}
+	if err == nil {
+		err = s.records.requireKeys(&s.target, data)
+	}
+	if err != nil {
+		return err
+	}
+	s.next = broker.Append{Batch: data, Memory: r.Memory, Level: replica.Quorum, Relaxed: true, Follows: r.Follows, Guard: r.Guard}
+	if r.Ack == AckLeader && !info.Producer.Idempotent() {
+		s.next.Level = replica.Leader
+	}
+	return nil
+}
+
+// append gives the batch to the broker. Unless wait is set, it may return broker.ErrWouldWait.
+func (s *submission) append(ctx context.Context, wait bool) error {
+	if s.next.Batch == nil {
+		if err := s.prepare(); err != nil {
+			return err
+		}
+	}
+	b := s.records.broker
+	s.next.NoWait = true
+	if err := b.Append(ctx, s.id, s.next, s.answer); !wait || !errors.Is(err, broker.ErrWouldWait) {
+		return err
+	}
+	electing, cancel := context.WithTimeout(ctx, submitLeadWait)
+	defer cancel()
+	if _, err := b.Lead(electing, s.id); err != nil {
+		return fmt.Errorf("stream %s: %w", s.id.Stream, err)
+	}
+	s.next.NoWait, s.next.Patience = false, s.records.throttle
+	return b.Append(ctx, s.id, s.next, s.answer)
+}
+
+// fail reports an error of append, if there is one.
+func (s *submission) fail(err error) {
+	if err != nil {
+		s.answer(broker.Result{}, err)
+	}
+}
+
+func (s *submission) answer(r broker.Result, err error) {
+	if s.tenant != nil && (r.Duplicate || err != nil && !IsOutcomeUnknown(err)) {
+		s.tenant.Unstore(s.size)
+	}
+	if err != nil {
+		err = s.records.explainCommand(&s.target, err)
+	}
+	s.done(SubmitResult{First: r.First, Start: r.Start}, err)
+}

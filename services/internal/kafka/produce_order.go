@@ -1,0 +1,169 @@
+package kafka
+
+import (
+	"maps"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/api"
+)
+
+// A client sends further batches before it learns that one was refused. If they were stored, its
+// retry would come after them. This file refuses them too.
+//
+// A batch without a producer id has nothing that shows its order, so it is refused from the refusal
+// of an earlier batch until the response that reports it. Sequence numbers order the other batches,
+// except at a shard that does not know the producer yet and would let it begin anywhere.
+
+const (
+	// refusalDelay delays the report of a refused batch without a producer id, so that the batches
+	// which the client has already sent arrive before it.
+	refusalDelay = 10 * time.Millisecond
+	// unstoredFor is how long a producer's unstored batch is remembered. The client may have sent it
+	// to another broker since.
+	unstoredFor = time.Minute
+	// The numbers of lanes at which idle ones are first removed, and at which all idle ones are.
+	fewLanes, manyLanes = 1024, 16384
+)
+
+// lanes orders the batches of one connection. Its lock is taken under the locks of shards.
+type lanes struct {
+	mu      sync.Mutex
+	all     map[topicPartition]*lane
+	pruneAt int
+}
+
+type topicPartition struct {
+	topic     string
+	partition int32
+}
+
+// lane is the batches of one connection for one partition.
+type lane struct {
+	open       int // Batches that no response has reported yet.
+	submitting int // Those of them that may not have reached the shard.
+
+	refusals int   // Open batches that failed for a reason of their own.
+	refusal  error // The latest such reason.
+
+	// The first batch of the latest producer that is not known to be stored, and when it came.
+	unstored   batch.Producer
+	unstoredAt time.Time // Zero if there is none.
+}
+
+// ticket is the place of one batch in its lane. The lock of its lanes guards it.
+type ticket struct {
+	lanes    *lanes
+	lane     *lane
+	producer batch.Producer
+	follows  bool // See [api.SubmitRequest.Follows].
+
+	behind    bool      // It was refused because of an earlier batch.
+	refusedAt time.Time // Set if it counts among the lane's refusals.
+	reported  bool
+}
+
+func (*lanes) close() {}
+
+// enter gives a batch the next place in its lane. It reports whether an earlier batch of the lane
+// may still be on its way to the shard.
+func (ls *lanes) enter(t *ticket, key topicPartition, p batch.Producer) (busy bool) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	l := ls.all[key]
+	if l == nil {
+		ls.prune()
+		l = new(lane)
+		ls.all[key] = l
+	}
+	*t = ticket{lanes: ls, lane: l, producer: p}
+	if p.Idempotent() {
+		now, ahead := time.Now(), (p.Sequence-l.unstored.Sequence)&math.MaxInt32
+		if t.follows = l.awaits(p) && now.Sub(l.unstoredAt) < unstoredFor && ahead > 0 && ahead < 1<<30; !t.follows {
+			l.unstored, l.unstoredAt = p, now
+		}
+	}
+	l.open++
+	l.submitting++
+	return l.submitting > 1
+}
+
+// awaits reports whether the lane remembers an unstored batch of p's id and epoch.
+func (l *lane) awaits(p batch.Producer) bool {
+	return !l.unstoredAt.IsZero() && l.unstored.ID == p.ID && l.unstored.Epoch == p.Epoch
+}
+
+// prune bounds the number of lanes. The caller holds ls.mu.
+func (ls *lanes) prune() {
+	if len(ls.all) < max(ls.pruneAt, fewLanes) {
+		return
+	}
+	crowded := len(ls.all) >= manyLanes
+	maps.DeleteFunc(ls.all, func(_ topicPartition, l *lane) bool {
+		return l.open == 0 && (crowded || time.Since(l.unstoredAt) >= unstoredFor)
+	})
+	ls.pruneAt = 2 * len(ls.all)
+}
+
+// guard returns an error if the batch is behind a refused one.
+func (t *ticket) guard() error {
+	t.lanes.mu.Lock()
+	defer t.lanes.mu.Unlock()
+	l := t.lane
+	if l.refusals == 0 {
+		return nil
+	}
+	earlier := api.Classify(l.refusal)
+	if t.producer.Idempotent() && !earlier.Retryable {
+		return nil // The shard's answer tells the client more.
+	}
+	t.behind = true
+	return meta.Errorf(meta.ErrUnavailable, "the batch was not stored, because an earlier one for this partition failed: %s", earlier.Message)
+}
+
+// submitted notes that the batch has reached its shard or has failed.
+func (t *ticket) submitted() {
+	t.lanes.mu.Lock()
+	defer t.lanes.mu.Unlock()
+	t.lane.submitting--
+}
+
+// finish notes the outcome of the batch.
+func (t *ticket) finish(err error) {
+	t.lanes.mu.Lock()
+	defer t.lanes.mu.Unlock()
+	switch l := t.lane; {
+	case err == nil && l.awaits(t.producer):
+		l.unstoredAt = time.Time{}
+	case err != nil && !t.behind && !t.reported:
+		// A batch that is only behind refuses no others, or a client that always has a request in
+		// flight would never get one through.
+		l.refusals, l.refusal, t.refusedAt = l.refusals+1, err, time.Now()
+	}
+}
+
+// delay returns how long the response must still wait before it reports the batch.
+func (t *ticket) delay() time.Duration {
+	t.lanes.mu.Lock()
+	defer t.lanes.mu.Unlock()
+	if t.refusedAt.IsZero() || t.producer.Idempotent() {
+		return 0
+	}
+	return refusalDelay - time.Since(t.refusedAt)
+}
+
+// report notes that the client is about to learn the outcome, so that a retry may come next.
+func (t *ticket) report() {
+	t.lanes.mu.Lock()
+	defer t.lanes.mu.Unlock()
+	l := t.lane
+	l.open, t.reported = l.open-1, true
+	if !t.refusedAt.IsZero() {
+		if l.refusals--; l.refusals == 0 {
+			l.refusal = nil
+		}
+	}
+}
