@@ -19,7 +19,7 @@ func (e *examination) checkConfiguration() {
 	const check = "configuration"
 	cfg := e.Config
 	e.ok(check, "the settings are valid: broker %s, fsync %s, log budget %v, catalog quota %v", cfg.Broker, cfg.Fsync, cfg.WALBudget, cfg.Catalog.Quota)
-	for _, address := range []string{cfg.Listen, cfg.Admin} {
+	for _, address := range []string{cfg.Listen, cfg.Admin, cfg.Kafka.Listen} {
 		if err := checkLocalHost(address); err != nil {
 			e.add(check, Failed, "Listen on an address of this machine. --advertise sets the address that clients and other brokers are given.", "cannot listen on %s: %v", address, err)
 		}

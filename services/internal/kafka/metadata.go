@@ -19,6 +19,9 @@ const (
 	maxListedPartitions = 100_000
 	// listedPartitionBytes is the memory that is charged for each partition of such a list.
 	listedPartitionBytes = 256
+	// maxListings is how many long lists of topics are read at once. The memory of a list can be
+	// charged only after it is read.
+	maxListings = 4
 	// metadataTimeout bounds the reads of the catalog for one request, and metadataReaders is how
 	// many run at once.
 	metadataTimeout, metadataReaders = 15 * time.Second, 16
@@ -83,6 +86,10 @@ func newLocatedTopic(at api.StreamLocation) locatedTopic {
 }
 
 func (s *Server) locateAll(ctx context.Context, c *call) ([]locatedTopic, error) {
+	if err := s.listing.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer s.listing.Release(1)
 	all, err := s.api.Streams.LocateFlat(ctx, c.principal, c.namespace, maxListedPartitions)
 	if err != nil {
 		return nil, err
@@ -97,6 +104,12 @@ func (s *Server) locateAll(ctx context.Context, c *call) ([]locatedTopic, error)
 // locateEach locates the topics that a request names, each once.
 func (s *Server) locateEach(ctx context.Context, c *call, r *kmsg.MetadataRequest) ([]locatedTopic, error) {
 	topics := s.requestedTopics(ctx, c, r.Topics)
+	if len(topics) > metadataReaders {
+		if err := s.listing.Acquire(ctx, 1); err != nil {
+			return nil, err
+		}
+		defer s.listing.Release(1)
+	}
 	readers, ctx := errgroup.WithContext(ctx)
 	readers.SetLimit(metadataReaders)
 	var partitions atomic.Int64

@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"github.com/varve-io/varve/meta"
@@ -52,6 +53,7 @@ type Server struct {
 	memory  budget.Pool
 	frames  batch.Pool // Reusable memory for Produce requests.
 	metrics metrics
+	listing *semaphore.Weighted                               // See maxListings.
 	known   atomic.Pointer[map[meta.BrokerID]api.KafkaBroker] // What the brokers have announced.
 	warning *rate.Limiter                                     // Limits the log lines that clients can cause.
 
@@ -71,6 +73,7 @@ func New(o Options) *Server {
 	s := &Server{
 		api: o.Service, log: cmp.Or(o.Logger, slog.Default()), opts: o,
 		routes: map[kmsg.Key]*route{}, conns: map[*conn]struct{}{}, warning: rate.NewLimiter(1, 10),
+		listing: semaphore.NewWeighted(maxListings),
 	}
 	s.known.Store(new(map[meta.BrokerID]api.KafkaBroker))
 	for _, r := range apiTable() {

@@ -58,6 +58,10 @@ type topicIndex struct {
 func (s *Server) findTopicID(ctx context.Context, c *call, id [16]byte) (meta.StreamName, meta.Incarnation, error) {
 	index := &c.topics
 	index.once.Do(func() {
+		if index.err = s.listing.Acquire(ctx, 1); index.err != nil {
+			return
+		}
+		defer s.listing.Release(1)
 		rows, err := s.api.Streams.ListFlat(ctx, c.principal, c.namespace, maxListedPartitions)
 		index.names, index.err = make(map[[16]byte]meta.StreamName, len(rows)), err
 		for _, row := range rows {

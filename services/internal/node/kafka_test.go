@@ -89,16 +89,21 @@ func TestTheKafkaPortFollowsTheRulesForTLSAndTokens(t *testing.T) {
 			root, err := os.ReadFile(filepath.Join(cfg.Data, "root-token"))
 			check(err)
 			token := strings.TrimSpace(string(root))
-			if got, err := kafkaBroker(address, trust, token); err != nil || got != address {
-				t.Errorf("permissive = %t: broker = %q, %v; want %s", permissive, got, err, address)
+			for _, client := range []struct {
+				trust  *tls.Config
+				token  string
+				served bool
+			}{{trust, token, true}, {nil, token, permissive}, {trust, "", permissive}} {
+				got, err := kafkaBroker(address, client.trust, client.token)
+				// A broker that is slow to reach its catalog closes connections for a while.
+				for end := time.Now().Add(time.Minute); err != nil && client.served && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+					got, err = kafkaBroker(address, client.trust, client.token)
+				}
+				if (got == address) != client.served {
+					t.Errorf("permissive = %t, TLS = %t, token = %t: broker = %q, %v; want served = %t", permissive, client.trust != nil, client.token != "", got, err, client.served)
+				}
 			}
-			if _, err := kafkaBroker(address, nil, token); (err == nil) != permissive {
-				t.Errorf("permissive = %t, in plaintext: error = %v", permissive, err)
-			}
-			if _, err := kafkaBroker(address, trust, ""); (err == nil) != permissive {
-				t.Errorf("permissive = %t, without a token: error = %v", permissive, err)
-			}
-			idle, err = tls.Dial("tcp", address, trust)
+			idle, err = net.Dial("tcp", address)
 			check(err)
 		}))
 		if _, err := idle.Read(make([]byte, 1)); err == nil {
