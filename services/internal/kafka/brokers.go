@@ -114,7 +114,7 @@ func (m *membership) check(ctx context.Context) {
 	s.setOpen(m.announced.Broker != "")
 	if err != nil && m.announced.Broker == "" && ctx.Err() == nil && err.Error() != m.reported {
 		m.reported = err.Error()
-		s.log.Warn("the Kafka listener closes all connections for now", "error", err)
+		s.log.Warn("the Kafka listener cannot serve clients yet, and closes their connections", "error", err)
 	}
 }
 
