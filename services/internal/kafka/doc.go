@@ -16,4 +16,5 @@
 // # Locks
 //
 // The order is call.mu, then the lock of the memory pool. Server.mu is taken under neither.
+// The lock of a connection's lanes is taken under the locks of shards, and no other is taken under it.
 package kafka

@@ -78,7 +78,7 @@ func (s *Server) produce(ctx context.Context, c *call, r *kmsg.ProduceRequest) f
 		case <-p.answered:
 		case <-ctx.Done():
 		}
-		return p.respond()
+		return p.respond(ctx)
 	}
 }
 
@@ -184,13 +184,15 @@ func (p *production) check(compression batch.Compression) error {
 }
 
 // respond returns the response, or nil if the client expects none.
-func (p *production) respond() kmsg.Response {
+func (p *production) respond(ctx context.Context) kmsg.Response {
 	if p.request.Acks == 0 {
 		p.dropOrClose()
 		return nil
 	}
 	for i := range p.batches {
-		time.Sleep(p.batches[i].delay())
+		for b := &p.batches[i]; b.delay() > 0 && ctx.Err() == nil; {
+			time.Sleep(b.delay())
+		}
 	}
 	response := &kmsg.ProduceResponse{Topics: make([]kmsg.ProduceResponseTopic, len(p.request.Topics))}
 	partitions, next := make([]kmsg.ProduceResponseTopicPartition, len(p.batches)), 0

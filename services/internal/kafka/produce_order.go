@@ -14,13 +14,13 @@ import (
 // A client sends further batches before it learns that one was refused. If they were stored, its
 // retry would come after them. This file refuses them too.
 //
-// A batch without a producer id has nothing that shows its order, so it is refused from the refusal
-// of an earlier batch until the response that reports it. Sequence numbers order the other batches,
+// A batch without a producer id has nothing that shows its order, so it is refused if it arrives
+// before the response that reports an earlier refusal. Sequence numbers order the other batches,
 // except at a shard that does not know the producer yet and would let it begin anywhere.
 
 const (
-	// refusalDelay delays the report of a refused batch without a producer id, so that the batches
-	// which the client has already sent arrive before it.
+	// refusalDelay is for how long no batch must have been submitted before the refusal of one without
+	// a producer id is reported. The batches that the client has already sent then arrive before it.
 	refusalDelay = 10 * time.Millisecond
 	// unstoredFor is how long a producer's unstored batch is remembered. The client may have sent it
 	// to another broker since.
@@ -34,6 +34,9 @@ type lanes struct {
 	mu      sync.Mutex
 	all     map[topicPartition]*lane
 	pruneAt int
+
+	submitting int       // The sum over all lanes.
+	activeAt   time.Time // When a batch was last submitted or refused.
 }
 
 type topicPartition struct {
@@ -46,8 +49,9 @@ type lane struct {
 	open       int // Batches that no response has reported yet.
 	submitting int // Those of them that may not have reached the shard.
 
-	refusals int   // Open batches that failed for a reason of their own.
-	refusal  error // The latest such reason.
+	refusals uint64 // Batches that have failed for a reason of their own.
+	told     uint64 // Those of them that a response has reported.
+	refusal  error  // The latest such reason.
 
 	// The first batch of the latest producer that is not known to be stored, and when it came.
 	unstored   batch.Producer
@@ -59,11 +63,12 @@ type ticket struct {
 	lanes    *lanes
 	lane     *lane
 	producer batch.Producer
-	follows  bool // See [api.SubmitRequest.Follows].
+	follows  bool   // See [api.SubmitRequest.Follows].
+	told     uint64 // The lane's value when the batch arrived.
 
-	behind    bool      // It was refused because of an earlier batch.
-	refusedAt time.Time // Set if it counts among the lane's refusals.
-	reported  bool
+	behind   bool // It was refused because of an earlier batch.
+	refused  bool // It counts among the lane's refusals.
+	reported bool
 }
 
 func (*lanes) close() {}
@@ -79,7 +84,7 @@ func (ls *lanes) enter(t *ticket, key topicPartition, p batch.Producer) (busy bo
 		l = new(lane)
 		ls.all[key] = l
 	}
-	*t = ticket{lanes: ls, lane: l, producer: p}
+	*t = ticket{lanes: ls, lane: l, producer: p, told: l.told}
 	if p.Idempotent() {
 		now, ahead := time.Now(), (p.Sequence-l.unstored.Sequence)&math.MaxInt32
 		if t.follows = l.awaits(p) && now.Sub(l.unstoredAt) < unstoredFor && ahead > 0 && ahead < 1<<30; !t.follows {
@@ -88,6 +93,7 @@ func (ls *lanes) enter(t *ticket, key topicPartition, p batch.Producer) (busy bo
 	}
 	l.open++
 	l.submitting++
+	ls.submitting++
 	return l.submitting > 1
 }
 
@@ -113,7 +119,7 @@ func (t *ticket) guard() error {
 	t.lanes.mu.Lock()
 	defer t.lanes.mu.Unlock()
 	l := t.lane
-	if l.refusals == 0 {
+	if l.refusals == t.told {
 		return nil
 	}
 	earlier := api.Classify(l.refusal)
@@ -129,6 +135,8 @@ func (t *ticket) submitted() {
 	t.lanes.mu.Lock()
 	defer t.lanes.mu.Unlock()
 	t.lane.submitting--
+	t.lanes.submitting--
+	t.lanes.activeAt = time.Now()
 }
 
 // finish notes the outcome of the batch.
@@ -141,29 +149,30 @@ func (t *ticket) finish(err error) {
 	case err != nil && !t.behind && !t.reported:
 		// A batch that is only behind refuses no others, or a client that always has a request in
 		// flight would never get one through.
-		l.refusals, l.refusal, t.refusedAt = l.refusals+1, err, time.Now()
+		l.refusals, l.refusal, t.refused, t.lanes.activeAt = l.refusals+1, err, true, time.Now()
 	}
 }
 
-// delay returns how long the response must still wait before it reports the batch.
+// delay returns how long the response must wait before it asks again whether it may report the
+// batch. The waits end, because a connection reads only so many requests ahead of its responses.
 func (t *ticket) delay() time.Duration {
 	t.lanes.mu.Lock()
 	defer t.lanes.mu.Unlock()
-	if t.refusedAt.IsZero() || t.producer.Idempotent() {
+	switch {
+	case !t.refused || t.producer.Idempotent():
 		return 0
+	case t.lanes.submitting > 0: // The connection is not being read.
+		return refusalDelay
 	}
-	return refusalDelay - time.Since(t.refusedAt)
+	return refusalDelay - time.Since(t.lanes.activeAt)
 }
 
 // report notes that the client is about to learn the outcome, so that a retry may come next.
 func (t *ticket) report() {
 	t.lanes.mu.Lock()
 	defer t.lanes.mu.Unlock()
-	l := t.lane
-	l.open, t.reported = l.open-1, true
-	if !t.refusedAt.IsZero() {
-		if l.refusals--; l.refusals == 0 {
-			l.refusal = nil
-		}
+	t.lane.open, t.reported = t.lane.open-1, true
+	if t.refused {
+		t.lane.told++
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -397,7 +398,7 @@ func TestProduceRetryWindowSurvivesFailoverCompactionAndHibernation(t *testing.T
 	bubble(t, settings{brokers: 3, node: servicetest.Options{Sleep: 5 * time.Minute}}, func(t *testing.T, w *world) {
 		id := w.produceTopic(api.StreamSettings{Compact: new(true), CompactionLag: new(time.Minute), ProducersMax: new(uint64(2))})
 		lead := func() *client {
-			if _, err := w.Cluster.Send(t.Context(), id, broker.Append{Batch: produceAs(3, 0, 0, "other")}); err != nil {
+			if _, err := w.Send(t.Context(), id, broker.Append{Batch: produceAs(3, 0, 0, "other")}); err != nil {
 				t.Fatal(err)
 			}
 			return w.dial(w.Leader(id))
@@ -481,6 +482,59 @@ func TestProduceRefusesTheBatchesBehindARefusedOne(t *testing.T) {
 		c.produceOne(produceAs(1, 0, 7, "d"), producedAt(3))
 		c.produceOne(produceAs(1, 0, 8, "e"), producedAt(4))
 		w.wantStoredValues(st.Shard(0), "a b c d e")
+	})
+}
+
+// When the first batch is refused, the second is waiting for the shard and the third is not read yet.
+func TestProduceRefusesAWaitingBatchBehindARefusedOne(t *testing.T) {
+	bubble(t, settings{brokers: 3}, func(t *testing.T, w *world) {
+		id, leader := w.produceTopic(api.StreamSettings{}), w.Nodes[0]
+		release, c := w.produceWithoutFollowers(id), w.dial(leader)
+		var fencing sync.WaitGroup
+		fence := func(token string) {
+			fencing.Go(func() {
+				if _, err := leader.Broker.Fence(t.Context(), id, token, token != ""); err != nil {
+					t.Error(err)
+				}
+			})
+			synctest.Wait()
+		}
+		fence("other")
+		c.send(produceTo("t", producePlain("a")))
+		synctest.Wait()
+		fence("")
+		term, err := leader.Broker.Term(t.Context(), id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resume := term.Hold()
+		c.send(produceTo("t", producePlain("b")))
+		synctest.Wait()
+		release()
+		fencing.Wait()
+		time.AfterFunc(time.Second, resume)
+		c.send(produceTo("t", producePlain("c")))
+		c.wantProduced(produceFailed(kafka.CodePolicyViolation))
+		c.wantProduced(produceFailed(kafka.CodeNotLeaderOrFollower))
+		c.wantProduced(produceFailed(kafka.CodeNotLeaderOrFollower))
+		c.produceOne(producePlain("a"), producedAt(1))
+	})
+}
+
+func TestProduceRetriesAndEvictionsSurviveARestore(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		id, c := w.produceTopic(api.StreamSettings{ProducersMax: new(uint64(2))}), w.dial(w.Nodes[0])
+		for producer := range int64(3) {
+			c.produceOne(produceAs(producer, 0, 5, "a"), producedAt(producer))
+		}
+		snapshot := w.snapshotForRestore()
+		c.produceOne(produceAs(2, 0, 6, "lost"), producedAt(3))
+		w = w.restoredFromBucket(snapshot)
+		c = w.dial(w.Nodes[0])
+		c.produceOne(produceAs(1, 0, 5, "a"), producedAt(1))
+		c.produceOne(produceAs(2, 0, 6, "b"), producedAt(3))
+		c.produceOne(produceAs(0, 0, 9, "c"), producedAt(4))
+		w.wantStoredValues(id, "a a a b c")
 	})
 }
 
