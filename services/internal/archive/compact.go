@@ -176,11 +176,8 @@ func (r *round) scheduleCompaction(ctx context.Context) {
 	case due == 0:
 	case due > now:
 		t.expireAfter(time.Duration(min(due-now, meta.Micros(maxExpiryWait.Microseconds()))) * time.Microsecond)
-	default:
-		r.confirmedSettings(ctx) // The job plans again, with these.
-		if !t.queueCompaction() {
-			t.expireAfter(minCompactDelay)
-		}
+	case !t.queueCompaction():
+		t.expireAfter(minCompactDelay)
 	}
 }
 

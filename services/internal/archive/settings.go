@@ -85,9 +85,9 @@ func (a *Archiver) refreshSettings(ctx context.Context) error {
 }
 
 // confirmedSettings returns the settings by which records may be removed now. It reads them again,
-// because an idle shard is not told when another broker has lengthened its retention. While the
-// catalog is unreachable the previous settings stay in effect, and one failure spares all shards
-// the wait for settingsAge.
+// because a shared round does not, and another broker may have lengthened the retention. If that
+// fails, the previous settings stay in effect, and no shard waits for the catalog again until
+// settingsAge has passed.
 func (r *round) confirmedSettings(ctx context.Context) catalog.StreamConfig {
 	r.t.mu.Lock()
 	read := r.t.read
