@@ -276,3 +276,18 @@ func TestAClientOverItsRateGetsAThrottleTime(t *testing.T) {
 		}
 	})
 }
+
+func TestAWaitingFetchEndsWhenItsClientGoes(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		w.createTopic("orders", 1)
+		c, request := w.dial(w.Nodes[0]), fetchOf("orders", 0)
+		request.MinBytes, request.MaxWaitMillis = 1, 20_000
+		c.send(request)
+		time.Sleep(time.Second)
+		if c.answered() {
+			t.Fatal("the fetch did not wait")
+		}
+		c.close()
+		w.wantNoMemoryHeld()
+	})
+}

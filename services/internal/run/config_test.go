@@ -64,7 +64,7 @@ func TestEveryFlagHasKeyAndVariable(t *testing.T) {
 		if f.Name == "catalog-peers" {
 			with = []string{"--catalog-listen=" + url}
 		}
-		if other, ok := map[string]string{"tls-cert": "--tls-key=k", "tls-key": "--tls-cert=c"}[f.Name]; ok {
+		if other, ok := map[string]string{"tls-cert": "--tls-key=k", "tls-key": "--tls-cert=c", "kafka-advertise": "--kafka-listen=127.0.0.1:2"}[f.Name]; ok {
 			with = []string{other}
 		}
 		if _, err := load(t, f.Name+": "+value+"\n", nil, with...); err != nil {
