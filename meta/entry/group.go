@@ -56,8 +56,10 @@ func (d *Decoder) QueueSettings() QueueSettings {
 // GroupPayload replaces everything that a shard keeps of a group. If Queue is set, the group is a
 // queue in which no record from Offset on has been processed.
 //
-//	u16 length, group | u8 unset | u64 offset | u64 time | u64 x 2 stamp | u32 leader epoch |
-//	u16 length, metadata | queue settings
+//	u16 length, group | u8 flags | u64 offset | u64 time | u64 x 2 stamp | u32 leader epoch |
+//	u16 length, metadata | queue settings | with flag 2: u64 sequence | with flag 4: u64 ahead
+//
+// Flag 1 is Unset. Flags 2 and 4 need the feature "kafka", and are set if their field is not zero.
 type GroupPayload struct {
 	Group       string
 	Unset       bool // The group has a stamp but no position.
@@ -67,31 +69,69 @@ type GroupPayload struct {
 	LeaderEpoch uint32
 	Metadata    string
 	Queue       QueueSettings
+	// Sequence orders the commits that have the same stamp.
+	Sequence uint64
+	// Ahead is the offset that was committed, if that was beyond the tail. Offset is then the tail.
+	Ahead meta.Offset
+}
+
+// The flags of a [GroupPayload].
+const (
+	groupUnset = 1 << iota
+	groupHasSequence
+	groupHasAhead
+)
+
+func (p *GroupPayload) flags() (flags uint8) {
+	if p.Unset {
+		flags |= groupUnset
+	}
+	if p.Sequence != 0 {
+		flags |= groupHasSequence
+	}
+	if p.Ahead != 0 {
+		flags |= groupHasAhead
+	}
+	return flags
 }
 
 // AppendTo encodes the payload at the end of b.
 func (p *GroupPayload) AppendTo(b []byte) []byte {
 	le := binary.LittleEndian
-	b = append(AppendString16(b, p.Group), 0)
-	if p.Unset {
-		b[len(b)-1] = 1
-	}
+	b = append(AppendString16(b, p.Group), p.flags())
 	for _, n := range [...]uint64{uint64(p.Offset), uint64(p.Time), p.Stamp.Lineage, p.Stamp.Generation} {
 		b = le.AppendUint64(b, n)
 	}
 	b = AppendString16(le.AppendUint32(b, p.LeaderEpoch), p.Metadata)
-	return p.Queue.AppendTo(b)
+	b = p.Queue.AppendTo(b)
+	for _, n := range [...]uint64{p.Sequence, uint64(p.Ahead)} {
+		if n != 0 {
+			b = le.AppendUint64(b, n)
+		}
+	}
+	return b
 }
 
 // GroupPayload reads what [GroupPayload.AppendTo] wrote.
 func (d *Decoder) GroupPayload() GroupPayload {
+	name, flags := d.groupName(), d.U8()
 	p := GroupPayload{
-		Group: d.groupName(), Unset: d.Bool(), Offset: meta.Offset(d.U64()), Time: meta.Micros(d.U64()),
+		Group: name, Unset: flags&groupUnset != 0, Offset: meta.Offset(d.U64()), Time: meta.Micros(d.U64()),
 		Stamp: Stamp{d.U64(), d.U64()}, LeaderEpoch: d.U32(), Metadata: d.String16(MaxMetadata), Queue: d.QueueSettings(),
+	}
+	if flags&groupHasSequence != 0 {
+		p.Sequence = d.U64()
+	}
+	if flags&groupHasAhead != 0 {
+		p.Ahead = meta.Offset(d.U64())
 	}
 	stamped, queue := p.Stamp != Stamp{}, p.Queue != QueueSettings{}
 	if d.Err() == nil && (p.Offset > meta.MaxOffset || p.Unset && (!stamped || p.Offset != 0) || stamped && queue) {
 		d.Fail("the state of group %s is inconsistent", p.Group)
+	}
+	if d.Err() == nil && (flags != p.flags() || p.Sequence != 0 && !stamped ||
+		p.Ahead != 0 && (!stamped || p.Unset || p.Ahead <= p.Offset || p.Ahead > meta.MaxOffset)) {
+		d.Fail("the state of group %s does not match its flags %#x", p.Group, flags)
 	}
 	return p
 }

@@ -45,6 +45,7 @@ func FuzzDecodeGroupPayloads(f *testing.F) {
 	f.Add(stamped.AppendTo(nil))
 	f.Add(queue.AppendTo(nil))
 	f.Add(progress.AppendTo(nil))
+	f.Add(new(sequencedSample()).AppendTo(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if p, err := DecodeGroup(b); err == nil && !bytes.Equal(p.AppendTo(nil), b) {
 			t.Errorf("%+v does not encode to the bytes that it was decoded from", p)
@@ -53,4 +54,27 @@ func FuzzDecodeGroupPayloads(f *testing.F) {
 			t.Errorf("%+v does not encode to the bytes that it was decoded from", p)
 		}
 	})
+}
+
+func sequencedSample() GroupPayload {
+	return GroupPayload{Group: "Mailer", Offset: 7, Stamp: Stamp{1 << 32, 9}, LeaderEpoch: 3, Metadata: "note", Sequence: 5, Ahead: 1000}
+}
+
+func TestSequencedGroupEntryMatchesItsGoldenFile(t *testing.T) {
+	want := sequencedSample()
+	if got, err := DecodeGroup(golden.File(t, 2, "payload-group-sequenced.hex", want.AppendTo(nil))); err != nil || got != want {
+		t.Errorf("the payload decodes to %+v, %v, want %+v", got, err, want)
+	}
+	for name, change := range map[string]func(*GroupPayload){
+		"no stamp":              func(p *GroupPayload) { p.Stamp = Stamp{} },
+		"ahead of nothing":      func(p *GroupPayload) { p.Unset, p.Offset = true, 0 },
+		"ahead at the offset":   func(p *GroupPayload) { p.Ahead = p.Offset },
+		"ahead beyond the most": func(p *GroupPayload) { p.Ahead = 1 << 63 },
+	} {
+		bad := want
+		change(&bad)
+		if _, err := DecodeGroup(bad.AppendTo(nil)); err == nil {
+			t.Errorf("a payload with %s is accepted", name)
+		}
+	}
 }

@@ -26,6 +26,8 @@ type Commit struct {
 	Queue       entry.QueueSettings
 	// Checked, if not zero, is a result of [Broker.BeginCheck] from before the stamp was requested.
 	Checked uint64
+	// Sequence and Since need [catalog.FeatureKafka].
+	Sequence, Since uint64
 }
 
 func (c *Commit) proposal() *replica.Propose {
@@ -33,6 +35,7 @@ func (c *Commit) proposal() *replica.Propose {
 		Kind: replica.ProposePosition, Group: c.Group, Start: c.Offset, Forget: c.Forget, Rewind: c.Rewind, ExpectedOffset: c.Expected, Lineage: c.Lineage,
 	}
 	d := replica.CommitDetail{Stamp: c.Stamp, Keep: c.Keep, Metadata: c.Metadata, LeaderEpoch: c.LeaderEpoch, Queue: c.Queue, Checked: c.Checked}
+	d.Sequence, d.Since = c.Sequence, c.Since
 	if d != (replica.CommitDetail{}) {
 		p.Detail = &d
 	}
@@ -54,6 +57,11 @@ func (b *Broker) Commit(ctx context.Context, id meta.ShardID, c Commit) (Positio
 	proposal := c.proposal()
 	if proposal.Detail != nil {
 		if err := b.opts.Catalog.Require(ctx, catalog.FeatureGroupState, "a consumer group with members, or a queue,"); err != nil {
+			return Positions{}, err
+		}
+	}
+	if c.Sequence != 0 {
+		if err := b.opts.Catalog.Require(ctx, catalog.FeatureKafka, "a commit of a Kafka client"); err != nil {
 			return Positions{}, err
 		}
 	}

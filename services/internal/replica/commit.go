@@ -18,6 +18,11 @@ type CommitDetail struct {
 	// if the group is a queue already.
 	Queue entry.QueueSettings
 
+	// Sequence, unless it is zero, orders commits that have the same stamp. Such a commit stores its
+	// offset whether that is behind the position or beyond the tail. If it changes only the stamp,
+	// it is stored only where the shard's stamp is from before the generation Since.
+	Sequence, Since uint64
+
 	Checked uint64 // It is for the driver, which refuses the commit if its stamp may be out of date.
 }
 
@@ -73,12 +78,15 @@ func (held Position) commit(p *Propose, start, next meta.Offset) (Position, erro
 		return held, nil
 	case creates && !held.absent(), held.Queue != nil && (d != CommitDetail{} || !p.Forget && !p.Rewind):
 		return held, &WrongMode{Group: p.Group, Queue: held.Queue != nil}
-	case stamped && d.Stamp.Compare(held.Stamp) < 0:
+	case stamped && d.Stamp.Compare(held.Stamp) < 0, d.Sequence != 0 && d.Stamp == held.Stamp && d.Sequence < held.sequence:
 		return held, &StaleStamp{Group: p.Group, Given: d.Stamp, Held: held.Stamp}
-	case stamped:
-		held.Stamp = d.Stamp
+	case d.Sequence != 0:
+		return held.commitInSequence(p, next), nil
+	case stamped && d.Stamp != held.Stamp:
+		held.Stamp, held.sequence = d.Stamp, 0
 	}
-	want := Position{Group: p.Group, Offset: p.Start, Stamp: held.Stamp, Metadata: d.Metadata, LeaderEpoch: d.LeaderEpoch}
+	at := min(held.Committed(), next)
+	want := Position{Group: p.Group, Offset: p.Start, Stamp: held.Stamp, sequence: held.sequence, Metadata: d.Metadata, LeaderEpoch: d.LeaderEpoch}
 	switch {
 	case d.Keep:
 		return held, nil
@@ -96,12 +104,31 @@ func (held Position) commit(p *Propose, start, next meta.Offset) (Position, erro
 	switch {
 	case want == timeless:
 		return held, nil // The commit was sent twice.
-	case p.ExpectedOffset != nil && *p.ExpectedOffset != held.Offset:
-		return held, meta.Errorf(meta.ErrConflict, "group %s was moved by another client: %w", p.Group, &meta.ConditionFailed{Expected: *p.ExpectedOffset, Actual: held.Offset})
-	case !p.Forget && !p.Rewind && p.Start < held.Offset:
+	case p.ExpectedOffset != nil && *p.ExpectedOffset != at:
+		return held, meta.Errorf(meta.ErrConflict, "group %s was moved by another client: %w", p.Group, &meta.ConditionFailed{Expected: *p.ExpectedOffset, Actual: at})
+	case !p.Forget && !p.Rewind && p.Start < at:
 		return held, nil // A late commit never moves a group backwards.
 	}
 	return want, nil
+}
+
+// commitInSequence is commit for a proposal that has a sequence and is not stale.
+func (held Position) commitInSequence(p *Propose, next meta.Offset) Position {
+	d := p.Detail
+	want := Position{Group: p.Group, Stamp: d.Stamp, sequence: d.Sequence}
+	switch same := !held.unset && held.Committed() == p.Start && held.Metadata == d.Metadata && held.LeaderEpoch == d.LeaderEpoch; {
+	case p.Forget && held.unset:
+		return held
+	case p.Forget:
+		want.unset = true
+		return want
+	case same && held.Stamp.Compare(entry.Stamp{Lineage: d.Stamp.Lineage, Generation: d.Since}) >= 0:
+		return held
+	case p.Start > next:
+		want.ahead = p.Start
+	}
+	want.Offset, want.Metadata, want.LeaderEpoch = min(p.Start, next), d.Metadata, d.LeaderEpoch
+	return want
 }
 
 // proposePosition checks a commit against the end of the log, and appends it if it changes anything.
@@ -140,6 +167,8 @@ func (r *Replica) validateCommit(p *Propose) error {
 	case d == nil:
 	case len(d.Metadata) > entry.MaxMetadata:
 		return meta.Invalidf("the metadata of the position has %d bytes: the maximum is %d", len(d.Metadata), entry.MaxMetadata)
+	case d.Sequence != 0 && (d.Stamp == entry.Stamp{} || p.Start > meta.MaxOffset):
+		return meta.Invalidf("a commit with a sequence needs a stamp and a valid offset")
 	case d.Queue != entry.QueueSettings{} && (!d.Queue.Valid() || *d != CommitDetail{Queue: d.Queue} || p.Forget):
 		return meta.Invalidf("a new queue needs all of its settings and nothing else")
 	}

@@ -23,7 +23,13 @@ type Position struct {
 	LeaderEpoch uint32
 	Queue       *Queue // Nil unless the group is a queue.
 	unset       bool   // The group has no position. It is kept only for its stamp.
+
+	sequence uint64      // Orders the commits that have the same stamp.
+	ahead    meta.Offset // The committed offset if it was beyond the tail, and otherwise 0.
 }
+
+// Committed returns the offset that was committed. Unlike Offset, it may be beyond the tail.
+func (p *Position) Committed() meta.Offset { return max(p.Offset, p.ahead) }
 
 // maxGroups is the most groups that a shard keeps positions of.
 const maxGroups = 4096
@@ -50,7 +56,7 @@ func (p *Position) size() int {
 	case p.Queue != nil:
 		return extendedSize + len(p.Group) + len(p.Metadata) + p.Queue.size
 	case p.extended():
-		return extendedSize + len(p.Group) + len(p.Metadata)
+		return extendedSize + len(p.Group) + len(p.Metadata) + 8*int(bit(p.sequence != 0)+bit(p.ahead != 0))
 	}
 	return positionSize + len(p.Group)
 }
@@ -58,6 +64,7 @@ func (p *Position) size() int {
 func (p *Position) payload() entry.GroupPayload {
 	g := entry.GroupPayload{
 		Group: p.Group, Unset: p.unset, Offset: p.Offset, Time: p.Time, Stamp: p.Stamp, LeaderEpoch: p.LeaderEpoch, Metadata: p.Metadata,
+		Sequence: p.sequence, Ahead: p.ahead,
 	}
 	if p.Queue != nil {
 		g.Queue = p.Queue.Settings
@@ -69,6 +76,7 @@ func (p *Position) payload() entry.GroupPayload {
 func positionOf(g *entry.GroupPayload, lsn meta.LSN) Position {
 	p := Position{
 		Group: g.Group, unset: g.Unset, Offset: g.Offset, Time: g.Time, Stamp: g.Stamp, LeaderEpoch: g.LeaderEpoch, Metadata: g.Metadata,
+		sequence: g.Sequence, ahead: g.Ahead,
 	}
 	if g.Queue.Valid() {
 		p.Queue = Queue{Settings: g.Queue, Generation: lsn}.measured()
@@ -103,6 +111,7 @@ func (s *State) Positions(group string) []Position {
 	var list []Position
 	for _, p := range all {
 		if !p.unset {
+			p.Offset = min(p.Committed(), s.next)
 			list = append(list, p)
 		}
 	}
