@@ -12,9 +12,9 @@
 //
 // # The log
 //
-// A record holds one whole group, or its deletion, or nothing. The generation of a group is the
-// offset of the record that last changed it, plus one. A partition whose log has grown to several
-// times the size of its groups appends all of them again and trims the records before.
+// A record holds one whole group as JSON, or its deletion, or nothing. The generation of a group
+// is the offset of the record that last changed it, plus one. A partition whose log has grown to
+// several times the size of its groups appends all of them again and trims the records before.
 //
 // Every append names the offset that it expects. A broker that loads groups with members first
 // appends an empty record, which makes the appends of all earlier coordinators fail, and which
@@ -28,7 +28,7 @@
 //
 // Each grant has a generation of its own, which stays the same while other shards move.
 //
-// # Invariants
+// # Invariants of the native protocol
 //
 //   - A shard has at most one owner. A member may process its shards until one session timeout
 //     after it sent its last successful heartbeat, and is never expired earlier: a heartbeat is
@@ -42,10 +42,25 @@
 //     lineage of the log are dropped. After an abandon, their shards stay without a new owner for
 //     the longest of their session timeouts.
 //
-// # Other protocols
+// # The classic protocol
 //
-// A group records the protocol of its members, and an empty group may change it. Another protocol
-// adds its state to [Group] and its transitions to machine, and shares everything else.
+// A group records the protocol of its members, and an empty group may change it. In the classic
+// protocol, which Kafka clients use, the members join in rounds and one of them assigns the work.
+// Their payloads are opaque.
+//
+//	empty --join--> joining --all have joined--> syncing --the leader assigns--> stable
+//	                   ^                            |                              |
+//	                   +----------------------------+--a member joins, leaves or expires
+//
+// The end of a round, an assignment and the removal or replacement of a member are stored before
+// they are answered. The requests that a round collects are not, so a round costs two records
+// whatever the number of members. After a failover the waiting members send them again.
+//
+// The coordinator does not know who owns a shard, so any member of the current generation may
+// commit to any. Each commit gets a [Ticket] of the log's lineage, its next offset and a counter. A
+// coordinator appends a record before its first ticket, so tickets only grow, and they can be
+// compared with the stamps of the native protocol. Members of an earlier lineage are dropped
+// without a wait.
 //
 // # Locks
 //

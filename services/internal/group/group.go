@@ -66,19 +66,27 @@ func (n Name) Stream(name string) meta.StreamName {
 // Protocol says how the members of a group talk to their coordinator.
 type Protocol string
 
-// Native is the protocol in which the coordinator assigns the shards.
-const Native Protocol = "native"
+// The protocols.
+const (
+	Native  Protocol = "native"  // The coordinator assigns the shards.
+	Classic Protocol = "classic" // One member assigns the work, as in Kafka.
+)
 
 // Group is one version of a group. A version that the coordinator has returned is never changed.
 type Group struct {
 	Name       Name     `json:"name"`
 	Protocol   Protocol `json:"protocol,omitempty"`
 	Generation uint64   `json:"generation"`
-	// Streams has the streams that members read now or have read before, by name. A group without
-	// streams does not exist.
+	// Streams has, by name, the streams that native members read now or have read before, and those
+	// to which classic clients have committed.
 	Streams []Stream `json:"streams,omitempty"`
 	Members []Member `json:"members,omitempty"` // In the order in which they joined.
+	// Classic is set if that is the protocol. Members is then empty, and no shard has an owner.
+	Classic *ClassicState `json:"classic,omitempty"`
 }
+
+// exists reports whether the version is not a deletion.
+func (g *Group) exists() bool { return len(g.Streams) > 0 || g.Classic != nil }
 
 // Stream is one incarnation of a stream, with the owners of its shards.
 type Stream struct {
@@ -146,11 +154,37 @@ func (g *Group) Assignment(id string) (Assignment, bool) {
 	return a, true
 }
 
+// StreamNames returns the group's streams and those that its classic members subscribe to, sorted.
+func (g *Group) StreamNames() []string {
+	names, _ := Subscriptions(g.ClassicMembers())
+	for _, s := range g.Streams {
+		names = append(names, s.Name)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// Incarnation returns the incarnation of one of the group's streams, or 0 if it has no such stream.
+func (g *Group) Incarnation(stream string) meta.Incarnation {
+	if s := g.stream(stream); s != nil {
+		return s.Incarnation
+	}
+	return 0
+}
+
 // RequireIdle returns an [ErrInUse] if a member reads the stream.
 func (g *Group) RequireIdle(stream string) error {
-	if i := slices.IndexFunc(g.Members, func(m Member) bool { return m.reads(stream) }); i >= 0 {
+	inUse := func(timeout time.Duration) error {
 		return meta.Errorf(ErrInUse, "group %s has members that read stream %s: stop them first; a member that has crashed is removed after its session timeout of %s",
-			g.Name, g.Name.Stream(stream), g.Members[i].SessionTimeout)
+			g.Name, g.Name.Stream(stream), timeout)
+	}
+	if i := slices.IndexFunc(g.Members, func(m Member) bool { return m.reads(stream) }); i >= 0 {
+		return inUse(g.Members[i].SessionTimeout)
+	}
+	for _, m := range g.ClassicMembers() {
+		if m.Streams == nil || slices.Contains(m.Streams, stream) {
+			return inUse(m.SessionTimeout)
+		}
 	}
 	return nil
 }
@@ -201,6 +235,10 @@ func (g *Group) successor(generation uint64) *Group {
 	for i := range next.Streams {
 		next.Streams[i].Shards = slices.Clone(next.Streams[i].Shards)
 	}
+	if g.Classic != nil {
+		next.Classic = new(*g.Classic)
+		next.Classic.Members = slices.Clone(g.Classic.Members)
+	}
 	return &next
 }
 
@@ -214,6 +252,9 @@ const formerMembers = "(former members)"
 func (g *Group) afterRewind(abandoned bool) *Group {
 	next := g.successor(g.Generation)
 	next.Members = nil
+	if len(next.ClassicMembers()) > 0 {
+		next.Classic.empty()
+	}
 	var slot Slot
 	if abandoned && len(g.Members) > 0 {
 		former := Member{ID: formerMembers, Generation: g.Generation, ReleaseTimeout: DefaultReleaseTimeout}

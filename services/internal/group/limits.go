@@ -33,6 +33,8 @@ const (
 	maxGroups = 1024
 )
 
+var errTooManyGroups = meta.Invalidf("too many groups")
+
 // ValidateMemberID checks the id of a member. The error is a [meta.ErrInvalid].
 func ValidateMemberID(id string) error {
 	if len(id) > maxMemberID || meta.ValidateGroup(id) != nil {

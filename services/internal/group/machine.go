@@ -40,6 +40,12 @@ type machine struct {
 	next    meta.Offset
 	groups  map[Name]*Group
 	timers  map[Name]map[string]*timers // For the groups that have members, by member.
+	classic map[Name]*classicGroup      // For the groups that have or expect classic members.
+
+	// announced is set once this machine has appended a record. From then on no other coordinator
+	// gives out tickets at its offsets. sequence counts the tickets at the offset next.
+	announced bool
+	sequence  uint64
 
 	sizes               map[Name]int // Of each group's newest record.
 	liveBytes, logBytes int          // The sum of sizes, and the size of all records.
@@ -57,12 +63,13 @@ func newMachine(lineage meta.Lineage, start meta.Offset, mutation mutation) *mac
 	return &machine{
 		lineage: lineage, next: start, mutation: mutation,
 		groups: map[Name]*Group{}, timers: map[Name]map[string]*timers{}, sizes: map[Name]int{},
+		classic: map[Name]*classicGroup{},
 	}
 }
 
 // apply takes the record at offset next, whose value has the given size.
 func (m *machine) apply(now time.Time, r record, size int) {
-	m.next++
+	m.next, m.sequence = m.next+1, 0
 	m.logBytes += size
 	g := r.Group
 	// A record of an earlier lineage than one before it is from a coordinator that missed a rewind.
@@ -74,7 +81,7 @@ func (m *machine) apply(now time.Time, r record, size int) {
 		g = g.afterRewind(abandoned)
 	}
 	m.liveBytes -= m.sizes[g.Name]
-	if len(g.Streams) == 0 {
+	if !g.exists() {
 		delete(m.groups, g.Name)
 		delete(m.sizes, g.Name)
 	} else {
@@ -82,6 +89,7 @@ func (m *machine) apply(now time.Time, r record, size int) {
 		m.liveBytes += size
 	}
 	m.setTimers(now, g)
+	m.setClassicTimers(now, g)
 }
 
 func (m *machine) setTimers(now time.Time, g *Group) {
@@ -117,10 +125,17 @@ func (m *machine) restartTimers(now time.Time) {
 		clear(m.timers[name])
 		m.setTimers(now, m.groups[name])
 	}
+	for _, name := range slices.Collect(maps.Keys(m.classic)) {
+		delete(m.classic, name)
+		m.setClassicTimers(now, m.groups[name])
+	}
 }
 
 // postpone moves every deadline.
 func (m *machine) postpone(by time.Duration) {
+	for _, c := range m.classic {
+		c.postpone(by)
+	}
 	for _, members := range m.timers {
 		for _, t := range members {
 			t.session = t.session.Add(by)
@@ -131,7 +146,11 @@ func (m *machine) postpone(by time.Duration) {
 	}
 }
 
+// members counts the members, and the clients that are joining.
 func (m *machine) members() (n int) {
+	for _, c := range m.classic {
+		n += c.size()
+	}
 	for _, members := range m.timers {
 		n += len(members)
 	}
@@ -191,11 +210,11 @@ func (m *machine) join(now time.Time, j Join) (*Group, error) {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	g := m.edit(j.Group)
-	if len(g.Members) > 0 && g.Protocol != Native {
-		return nil, meta.Errorf(ErrInUse, "the members of group %s use the %s protocol: stop them first, or use another group", g.Name, g.Protocol)
+	if m.classic[j.Group] != nil {
+		return nil, meta.Errorf(ErrInUse, "the members of group %s are Kafka clients: stop them first, or use another group", g.Name)
 	}
-	if len(g.Streams) == 0 && m.groupsIn(g.Name.Namespace) >= maxGroups {
-		return nil, meta.Invalidf("namespace %s has too many groups to create %s: list them and delete those that are no longer used", g.Name.Namespace, g.Name)
+	if err := m.admitGroup(j.Group); err != nil {
+		return nil, err
 	}
 	for _, s := range j.Streams {
 		if err := m.addStream(g, s); err != nil {
@@ -208,7 +227,7 @@ func (m *machine) join(now time.Time, j Join) (*Group, error) {
 		}
 		return nil, m.renew(now, g.Name, known)
 	}
-	g.Protocol = Native
+	g.Protocol, g.Classic = Native, nil
 	g.Members = append(g.Members, Member{
 		ID: j.Member, Client: j.Client, Streams: names, Generation: g.Generation, SessionTimeout: j.SessionTimeout, ReleaseTimeout: j.ReleaseTimeout,
 	})
@@ -221,13 +240,26 @@ func (m *machine) join(now time.Time, j Join) (*Group, error) {
 	return m.finish(g), nil
 }
 
-func (m *machine) groupsIn(namespace string) (n int) {
-	for name := range m.groups {
-		if name.Namespace == namespace {
+// admitGroup refuses a new group in a namespace that has too many.
+func (m *machine) admitGroup(name Name) error {
+	if m.groups[name] != nil || m.classic[name] != nil {
+		return nil
+	}
+	n := 0
+	for other := range m.groups {
+		if other.Namespace == name.Namespace {
 			n++
 		}
 	}
-	return n
+	for other := range m.classic {
+		if other.Namespace == name.Namespace && m.groups[other] == nil {
+			n++
+		}
+	}
+	if n >= maxGroups {
+		return meta.Errorf(errTooManyGroups, "namespace %s has too many groups to create %s: list them and delete those that are no longer used", name.Namespace, name)
+	}
+	return nil
 }
 
 // addStream adds a stream to an edited group, in place of an earlier incarnation.
@@ -327,8 +359,13 @@ func (m *machine) leave(c Caller) (*Group, error) {
 	return m.finish(g), nil
 }
 
-// due returns the groups in which a session has ended, in order.
+// due returns the groups in which a deadline has passed, in order.
 func (m *machine) due(now time.Time) (names []Name) {
+	for name, c := range m.classic {
+		if c.due(now) {
+			names = append(names, name)
+		}
+	}
 	for name, members := range m.timers {
 		for _, t := range members {
 			if now.After(t.session) {
@@ -343,6 +380,9 @@ func (m *machine) due(now time.Time) (names []Name) {
 
 // expire removes the members of a group whose sessions have ended.
 func (m *machine) expire(now time.Time, name Name) (_ *Group, expired []string) {
+	if m.classic[name] != nil {
+		return m.expireClassic(now, name)
+	}
 	for id, t := range m.timers[name] {
 		if now.After(t.session) {
 			expired = append(expired, id)
@@ -388,7 +428,9 @@ func (m *machine) forget(name Name, streams []string) (*Group, error) {
 		}
 		g.removeStream(stream)
 	}
-	if len(g.Streams) == before {
+	if len(g.Streams) == 0 && g.Classic != nil && m.classic[name] == nil {
+		g.Classic = nil
+	} else if len(g.Streams) == before {
 		return nil, nil
 	}
 	return g, nil
@@ -415,7 +457,7 @@ func (m *machine) stamps(c Commit) (stamps []entry.Stamp, _ error) {
 	}
 	if c.Member == "" {
 		if g != nil {
-			if s := g.stream(c.Stream); s != nil && s.Incarnation == c.Incarnation {
+			if s := g.stream(c.Stream); g.Classic != nil || s != nil && s.Incarnation == c.Incarnation {
 				if err := g.RequireIdle(c.Stream); err != nil {
 					return nil, err
 				}

@@ -95,8 +95,21 @@ func (p *partition) step(ctx context.Context, name Name, use bool, transition fu
 		}
 	}
 	m := p.machine
+	before := m.classic[name].summary()
 	next, err := transition(m)
+	if errors.Is(err, errNotAnnounced) {
+		if err := p.append(ctx, nil); err != nil {
+			return nil, p.fail("announcing the coordinator", err)
+		}
+		next, err = transition(m)
+	}
 	if err != nil || next == nil {
+		if after := m.classic[name].summary(); after != before { // A part that is not stored has changed.
+			p.count()
+			if after.round != before.round {
+				p.notify(name)
+			}
+		}
 		return m.groups[name], err
 	}
 	if err := p.append(ctx, next); err != nil {
@@ -132,7 +145,7 @@ func (p *partition) load(ctx context.Context) error {
 		return err
 	}
 	p.machine = m
-	if len(m.timers) > 0 && m.mutation != serveWithoutAnnouncing {
+	if m.members() > 0 && m.mutation != serveWithoutAnnouncing {
 		if err := p.append(ctx, nil); err != nil {
 			return err
 		}
@@ -183,6 +196,7 @@ func (p *partition) append(ctx context.Context, versions ...*Group) error {
 		return err
 	}
 	now := p.c.now()
+	m.announced = true
 	for i, g := range versions {
 		m.apply(now, record{m.lineage, g}, len(values[i]))
 	}
@@ -228,6 +242,14 @@ func (p *partition) notify(name Name) {
 	}
 }
 
+// watch returns a channel that is closed when a group changes. The lock is held.
+func (p *partition) watch(name Name) <-chan struct{} {
+	if p.changed[name] == nil {
+		p.changed[name] = make(chan struct{})
+	}
+	return p.changed[name]
+}
+
 // await returns a group once the generation of a member differs from the given one, or when ctx
 // ends. It returns last if it learns nothing newer.
 func (p *partition) await(ctx context.Context, last *Group, member string, generation uint64) *Group {
@@ -242,10 +264,7 @@ func (p *partition) await(ctx context.Context, last *Group, member string, gener
 			p.release()
 			break
 		}
-		if p.changed[name] == nil {
-			p.changed[name] = make(chan struct{})
-		}
-		changed := p.changed[name]
+		changed := p.watch(name)
 		p.release()
 		select {
 		case <-changed:

@@ -200,6 +200,7 @@ func FuzzDecodeRecord(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(stored)
+	f.Add(classicSample().encode())
 	f.Add([]byte(`{"lineage":1,"group":{"members":[{"id":"m","streams":["missing"]}]}}`))
 	f.Fuzz(func(t *testing.T, value []byte) {
 		r, err := decodeRecord(value)

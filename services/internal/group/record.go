@@ -9,14 +9,14 @@ import (
 )
 
 // record is the value of one record of the log, as JSON. A record without a group only announces a
-// new coordinator. A group without streams is a deletion.
+// new coordinator. A group with neither streams nor a classic state is a deletion.
 type record struct {
 	Lineage meta.Lineage `json:"lineage"` // Of the log, when the record was written.
 	Group   *Group       `json:"group,omitempty"`
 }
 
 func (r record) encode() []byte {
-	value, _ := json.Marshal(r) // It holds only strings and integers.
+	value, _ := json.Marshal(r) // It holds only strings, bytes and integers.
 	return value
 }
 
@@ -39,6 +39,9 @@ func decodeRecord(value []byte) (r record, err error) {
 				return r, fmt.Errorf("a member of group %s reads a stream that the group does not have", g.Name)
 			}
 		}
+	}
+	if g.Classic != nil && (len(g.Members) > 0 || !g.Classic.consistent()) {
+		return r, fmt.Errorf("the classic state of group %s is inconsistent", g.Name)
 	}
 	return r, nil
 }
