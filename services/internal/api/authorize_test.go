@@ -60,6 +60,10 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 	}
 	rules["Streams.CreateConfigured"], rules["Streams.Reconfigure"] = rules["Streams.Create"], rules["Streams.Update"]
 	rules["Streams.Defaults"] = rules["Namespaces.Get"]
+	for _, name := range strings.Fields("Locate Join Sync Heartbeat Leave Commit Positions DeletePositions Describe List Delete") {
+		rules["Classic."+name] = access.Action{Verb: access.Describe, Namespace: "a"} // Each stream is authorized next.
+	}
+	rules["Classic.CallShard"] = access.Action{Verb: access.Peer}
 	rules["Queues.CallShard"] = access.Action{Verb: access.Peer}
 	d, caller := new(denier), access.Bearer("token")
 	service := reflect.ValueOf(api.New(api.Options{Authorizer: d})).Elem()

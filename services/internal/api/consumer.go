@@ -37,6 +37,7 @@ type ConsumerForwarder interface {
 	DescribeGroup(context.Context, GroupRef) (ConsumerGroup, error)
 	ListGroups(context.Context, ListGroupsRequest) ([]ConsumerGroup, error)
 	DeleteGroup(context.Context, GroupRef) (positions int, _ error)
+	CallGroupShard(context.Context, GroupShardCall) (StoredPosition, error)
 }
 
 // RunGroups expires the members of the groups that this broker coordinates, until ctx ends.

@@ -21,8 +21,9 @@ type ConsumerGroup struct {
 	Shards     []Progress // Only in a description.
 }
 
-// viewOf returns the part of a group that concerns the given streams. The group may be nil.
-func viewOf(name group.Name, g *group.Group, streams []string) ConsumerGroup {
+// viewOf returns the part of a group that concerns the given streams. With whole, it also has the
+// classic members that read none of them. The group may be nil.
+func viewOf(name group.Name, g *group.Group, streams []string, whole bool) ConsumerGroup {
 	out := ConsumerGroup{Name: name.String()}
 	for _, stream := range streams {
 		out.Streams = append(out.Streams, name.Stream(stream).String())
@@ -37,21 +38,60 @@ func viewOf(name group.Name, g *group.Group, streams []string) ConsumerGroup {
 			out.Members = append(out.Members, member)
 		}
 	}
+	for _, m := range g.ClassicMembers() {
+		if member := classicMemberOf(g, &m, streams); whole || len(member.Streams) > 0 {
+			out.Members = append(out.Members, member)
+		}
+	}
 	return out
 }
 
-// consumable returns the streams of a group that the caller may consume. The group may be nil.
-func (s Consumers) consumable(ctx context.Context, p access.Principal, g *group.Group) (streams []string, _ error) {
-	for i := 0; g != nil && i < len(g.Streams); i++ {
-		// This charges no quota, so a namespace that is over its own cannot fail a list of all groups.
-		err := s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Consume, Namespace: g.Name.Namespace, Stream: g.Streams[i].Name})
-		if err == nil {
-			streams = append(streams, g.Streams[i].Name)
-		} else if !errors.Is(err, meta.ErrDenied) {
-			return nil, err
+// classicMemberOf converts a member, as far as it reads the given streams, which are sorted.
+func classicMemberOf(g *group.Group, m *group.ClassicMember, streams []string) Member {
+	out := Member{ID: m.ID, Client: fmt.Sprintf("Kafka client %s at %s", m.Client, m.Host), Generation: g.Generation, SessionTimeout: m.SessionTimeout}
+	for _, name := range m.Streams {
+		if _, visible := slices.BinarySearch(streams, name); !visible {
+			continue
+		}
+		full := g.Name.Stream(name).String()
+		out.Streams, out.Incarnations = append(out.Streams, full), append(out.Incarnations, g.Incarnation(name))
+		for _, shard := range m.Share.Shards[name] {
+			out.Assigned = append(out.Assigned, Grant{full, shard, g.Generation})
 		}
 	}
-	return streams, nil
+	return out
+}
+
+// mayConsume reports whether the caller may consume a stream or, if the name is empty, the whole
+// namespace. It charges no quota, so a namespace that is over its own cannot fail a list of all groups.
+func (c *core) mayConsume(ctx context.Context, p access.Principal, namespace, stream string) (bool, error) {
+	err := c.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Consume, Namespace: namespace, Stream: stream})
+	if errors.Is(err, meta.ErrDenied) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// consumable returns the streams of a group that the caller may consume, sorted. A classic group
+// need not have any, so whole reports whether it is one and the caller may consume its namespace.
+// The group may be nil.
+func (c *core) consumable(ctx context.Context, p access.Principal, g *group.Group) (streams []string, whole bool, err error) {
+	if g == nil {
+		return nil, false, nil
+	}
+	if g.Classic != nil {
+		if whole, err = c.mayConsume(ctx, p, g.Name.Namespace, ""); err != nil {
+			return nil, false, err
+		}
+	}
+	for _, name := range g.StreamNames() {
+		if ok, err := c.mayConsume(ctx, p, g.Name.Namespace, name); err != nil {
+			return nil, false, err
+		} else if ok {
+			streams = append(streams, name)
+		}
+	}
+	return streams, whole, nil
 }
 
 // groupSelection is a group and the streams that a request about it selects.
@@ -59,7 +99,8 @@ type groupSelection struct {
 	name    group.Name
 	group   *group.Group // Nil if the coordinator does not know it.
 	streams []string
-	targets []target // Of streams.
+	targets []target // Of those streams that exist.
+	whole   bool     // The request selects all of a classic group.
 }
 
 // selectGroup runs on the group's coordinator. A request that names no streams selects those of
@@ -71,8 +112,9 @@ func (s Consumers) selectGroup(ctx context.Context, p access.Principal, r GroupR
 	if out.group, err = s.coordinator.Get(ctx, out.name); err != nil {
 		return out, err
 	}
-	if len(out.streams) == 0 {
-		if out.streams, err = s.consumable(ctx, p, out.group); err != nil {
+	named := len(out.streams) > 0
+	if !named {
+		if out.streams, out.whole, err = s.consumable(ctx, p, out.group); err != nil {
 			return out, err
 		}
 	}
@@ -80,7 +122,9 @@ func (s Consumers) selectGroup(ctx context.Context, p access.Principal, r GroupR
 	out.streams = slices.Compact(out.streams)
 	for _, stream := range out.streams {
 		t, err := s.resolveFresh(ctx, access.Describe, out.name.Stream(stream), 0)
-		if err != nil {
+		if errors.Is(err, meta.ErrNotFound) && !named && out.group.Classic != nil {
+			continue // A classic member may subscribe to a stream that does not exist.
+		} else if err != nil {
 			return out, err
 		}
 		out.targets = append(out.targets, t)
@@ -91,7 +135,7 @@ func (s Consumers) selectGroup(ctx context.Context, p access.Principal, r GroupR
 // requireExists fails unless the coordinator or one of the shards may know the group.
 func (sel *groupSelection) requireExists(shards []Progress) error {
 	switch {
-	case sel.group != nil && slices.ContainsFunc(sel.group.Streams, func(s group.Stream) bool { return slices.Contains(sel.streams, s.Name) }),
+	case sel.whole, sel.group != nil && slices.ContainsFunc(sel.group.StreamNames(), func(s string) bool { return slices.Contains(sel.streams, s) }),
 		slices.ContainsFunc(shards, func(p Progress) bool { return p.Offset != nil || p.Unknown != "" }):
 		return nil
 	case len(sel.streams) == 0:
@@ -108,9 +152,13 @@ func (s Consumers) Describe(ctx context.Context, p access.Principal, r GroupRef)
 	if err != nil {
 		return orForward(ctx, s.core, p, out, err, func(to Forwarder) (ConsumerGroup, error) { return to.DescribeGroup(ctx, r) })
 	}
-	out = viewOf(sel.name, sel.group, sel.streams)
+	out = viewOf(sel.name, sel.group, sel.streams, sel.whole)
 	out.Shards = s.progressOfAll(ctx, p, sel.name, sel.targets)
 	return out, sel.requireExists(out.Shards)
+}
+
+func errHasMembers(name group.Name) error {
+	return meta.Errorf(group.ErrInUse, "group %s has members: stop them first; a member that has crashed is removed after its session timeout", name)
 }
 
 // Delete deletes a group in the selected streams, and returns the number of positions that it had.
@@ -127,6 +175,12 @@ func (s Consumers) Delete(ctx context.Context, p access.Principal, r GroupRef) (
 		if err := sel.group.RequireIdle(sel.streams[i]); err != nil {
 			return 0, err
 		}
+	}
+	if sel.whole && len(sel.group.ClassicMembers()) > 0 {
+		return 0, errHasMembers(sel.name)
+	}
+	if err := s.commits.await(ctx, sel.name); err != nil {
+		return 0, err
 	}
 	shards := s.progressOfAll(ctx, p, sel.name, sel.targets)
 	if err := sel.requireExists(shards); err != nil {
@@ -235,8 +289,9 @@ func (s Consumers) listPartition(ctx context.Context, p access.Principal, r List
 	var refused error
 	err = s.coordinator.List(ctx, *r.Partition, match, func(g *group.Group) bool {
 		var streams []string
-		if streams, refused = s.consumable(ctx, p, g); len(streams) > 0 {
-			out = append(out, viewOf(g.Name, g, streams))
+		var whole bool
+		if streams, whole, refused = s.consumable(ctx, p, g); whole || len(streams) > 0 {
+			out = append(out, viewOf(g.Name, g, streams, whole))
 		}
 		return refused == nil && len(out) < size
 	})

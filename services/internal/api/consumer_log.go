@@ -29,8 +29,8 @@ type groupLog struct {
 }
 
 func newCoordinator(c *core) *group.Coordinator {
-	log := &groupLog{broker: c.broker}
-	return group.New(group.Options{Log: log, Catalog: log, Logger: c.opts.Logger})
+	c.groupLog = &groupLog{broker: c.broker}
+	return group.New(group.Options{Log: c.groupLog, Catalog: c.groupLog, Logger: c.opts.Logger})
 }
 
 // find sets row, and creates the stream first if it is missing and create is set.
@@ -50,6 +50,17 @@ func (l *groupLog) find(ctx context.Context, create bool) error {
 }
 
 func (l *groupLog) shard(n uint32) meta.ShardID { return l.row.Load().Shard(n) }
+
+// leader returns the broker that coordinates the groups of a shard, or would if it were used. It
+// wakes no shard. Without create, it fails with [meta.ErrNotFound] if the stream does not exist.
+func (l *groupLog) leader(ctx context.Context, shard uint32, create bool) (meta.BrokerID, error) {
+	if l.row.Load() == nil {
+		if err := l.find(ctx, create); err != nil {
+			return "", err
+		}
+	}
+	return l.broker.FindLeader(ctx, l.shard(shard))
+}
 
 // Ends implements [group.Log].
 func (l *groupLog) Ends(ctx context.Context, shard uint32, use bool) (group.Ends, error) {

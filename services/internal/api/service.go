@@ -51,6 +51,7 @@ type Service struct {
 	Records    Records
 	Groups     Groups
 	Consumers  Consumers
+	Classic    Classic
 	Tables     Tables
 	Namespaces Namespaces
 	Queues     Queues
@@ -70,6 +71,8 @@ type Service struct {
 // core is the state and the steps that all operations share.
 type core struct {
 	coordinator *group.Coordinator
+	groupLog    *groupLog
+	commits     commitsInFlight
 
 	opts     Options
 	broker   *broker.Broker
@@ -105,6 +108,7 @@ func New(o Options) *Service {
 	c.coordinator = newCoordinator(c)
 	return &Service{
 		Consumers: Consumers{c},
+		Classic:   Classic{c},
 
 		Records: Records{core: c, codec: newBatchCodec()}, Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c},
 		Shards: Shards{c}, Snapshots: Snapshots{c}, Cluster: Cluster{c}, Stats: Stats{c},

@@ -46,7 +46,7 @@ func callRules() [][2]string {
 		{"cluster:*", "CreateSnapshot ListSnapshots DeleteSnapshot UndeleteStream"},
 		{"cluster:*", "GetClusterHealth ConfirmClock MeasureRates GetBucketRequests MeasureBucket SetQuota ListQuotas"},
 		{anyToken, "ListNamespaces CreateJwt"},
-		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats CallQueueShard ResetRootToken"},
+		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats CallQueueShard CallGroupShard ResetRootToken"},
 	}
 }
 

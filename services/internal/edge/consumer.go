@@ -12,7 +12,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 )
 
-// consumerService serves ConsumerService.
+// consumerService serves ConsumerService and GroupPeerService.
 type consumerService struct{ *Server }
 
 // durationOrZero is durationIn for a field whose absence means zero.

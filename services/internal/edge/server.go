@@ -105,6 +105,7 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewGroupServiceHandler(&groupService{s}, options...))
 	mount(varvev1connect.NewQuotaServiceHandler(&quotaService{s}, options...))
 	mount(varvev1connect.NewConsumerServiceHandler(&consumerService{s}, options...))
+	mount(varvev1connect.NewGroupPeerServiceHandler(&consumerService{s}, options...))
 	mount(varvev1connect.NewTableServiceHandler(&tableService{s}, options...))
 	mount(varvev1connect.NewQueueServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewQueuePeerServiceHandler(&queueService{s}, options...))

@@ -26,6 +26,17 @@ func apiTable() []route {
 		serial(2, 4, (*Server).offsetForLeaderEpoch),
 
 		// Groups.
+		serial(0, 4, (*Server).findCoordinator),
+		serial(0, 9, (*Server).joinGroup),
+		serial(0, 5, (*Server).syncGroup),
+		serial(0, 4, (*Server).heartbeat),
+		serial(0, 5, (*Server).leaveGroup),
+		serial(2, 9, (*Server).offsetCommit),
+		serial(1, 9, (*Server).offsetFetch),
+		serial(0, 0, (*Server).offsetDelete),
+		serial(0, 5, (*Server).describeGroups),
+		serial(0, 5, (*Server).listGroups),
+		serial(0, 2, (*Server).deleteGroups),
 
 		// Administration.
 		serial(0, 7, (*Server).createTopics),

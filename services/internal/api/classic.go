@@ -1,0 +1,224 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/group"
+)
+
+// coordinatorTimeout bounds a step on the coordinator that does not wait for other members.
+const coordinatorTimeout = 10 * time.Second
+
+// Classic holds the operations on groups in which one member assigns the work. They run only on
+// the group's coordinator, and fail with [ClassNotLeader] elsewhere.
+//
+// Members see each other's subscriptions, and any of them may assign the work of all. So a caller
+// needs the verb consume on the streams of all members to join or describe a group. Where those
+// are not known, it needs the verb on the namespace.
+type Classic struct{ *core }
+
+// The types of the classic protocol. Stream names in them are within the group's namespace.
+type (
+	GroupName     = group.Name
+	ClassicJoin   = group.ClassicJoin // The operation sets its Guard.
+	ClassicSync   = group.ClassicSync // The operation sets its Guard.
+	ClassicCaller = group.ClassicCaller
+	ClassicMember = group.ClassicMember
+	Offer         = group.Offer
+	Share         = group.Share
+	Joined        = group.Joined
+	Synced        = group.Synced
+	Leaver        = group.Leaver
+	Ticket        = group.Ticket
+	GroupPhase    = group.Phase
+)
+
+// The phases and limits of a classic group.
+const (
+	GroupEmpty   = group.Empty
+	GroupJoining = group.Joining
+	GroupSyncing = group.Syncing
+	GroupStable  = group.Stable
+
+	MaxOffers         = group.MaxOffers
+	MaxClassicStreams = group.MaxClassicStreams
+)
+
+// The errors of the classic protocol that their class does not tell apart.
+var (
+	ErrMemberIDRequired   = group.ErrMemberIDRequired
+	ErrRebalancing        = group.ErrRebalancing
+	ErrInstanceFenced     = group.ErrFenced
+	ErrInconsistentOffers = group.ErrInconsistent
+	ErrSessionTimeout     = group.ErrSessionTimeout
+	ErrGroupFull          = group.ErrFull
+	ErrNoGroup            = group.ErrNoGroup
+	ErrGroupName          = meta.Invalidf("the group's name is not valid")
+	ErrMetadataTooLarge   = meta.Invalidf("the metadata of a position is too large")
+)
+
+// authorizeClassic lets a caller name a group. It allows nothing on the group.
+func (s Classic) authorizeClassic(ctx context.Context, p access.Principal, name GroupName) error {
+	if err := s.authorizeNamespace(ctx, p, access.Describe, name.Namespace); err != nil {
+		return err
+	}
+	if err := meta.ValidateGroup(name.Group); err != nil {
+		return meta.Errorf(ErrGroupName, "%w", err)
+	}
+	return nil
+}
+
+// requireFeatures must succeed before anything of a classic group is stored.
+func (s Classic) requireFeatures(ctx context.Context, name GroupName) error {
+	const operation = "a consumer group of Kafka clients"
+	return cmp.Or(
+		s.catalog.Require(ctx, catalog.FeatureKafka, operation),
+		s.catalog.Require(ctx, catalog.FeatureInternalStreams, operation),
+		s.catalog.Require(ctx, catalog.FeatureGroupState, operation),
+		s.catalog.RequireName(ctx, "group", name.Group),
+	)
+}
+
+// guard returns the check of a caller that has passed authorizeClassic. Its refusal names no
+// stream, because the streams may be those of other members.
+func (s Classic) guard(ctx context.Context, p access.Principal, name GroupName) group.Guard {
+	ctx = access.Continuing(ctx) // The authorizer then answers from memory.
+	return func(members []ClassicMember) error {
+		allowed, err := s.mayConsume(ctx, p, name.Namespace, "")
+		if allowed || err != nil {
+			return err
+		}
+		streams, known := group.Subscriptions(members)
+		allowed = known && len(streams) > 0
+		for i := 0; allowed && i < len(streams); i++ {
+			allowed, err = s.mayConsume(ctx, p, name.Namespace, streams[i])
+		}
+		if allowed || err != nil {
+			return err
+		}
+		return meta.Errorf(meta.ErrDenied, "group %s needs a token that may consume every stream of its members, or the whole namespace if they name none", name)
+	}
+}
+
+// memberGuard is guard for a request that affects only the member that it names. A member without
+// streams has been admitted through those of the others.
+func (s Classic) memberGuard(ctx context.Context, p access.Principal, name GroupName) group.Guard {
+	guard := s.guard(ctx, p, name)
+	return func(members []ClassicMember) error {
+		if m := members[0]; len(members) == 1 && m.Streams != nil && len(m.Streams) == 0 {
+			return nil
+		}
+		return guard(members)
+	}
+}
+
+// untilDrained returns a context for a request that waits for other members.
+func (s Classic) untilDrained(ctx context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(s.draining, func() { cancel(ErrStopping) })
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
+}
+
+// Coordinator is the broker that serves a group, or the reason why none is known.
+type Coordinator struct {
+	Broker meta.BrokerID
+	Err    error
+}
+
+// Locate returns the coordinator of each group, whether it exists or not. It wakes no shard.
+func (s Classic) Locate(ctx context.Context, p access.Principal, namespace string, groups []string) ([]Coordinator, error) {
+	ctx = unthrottled(ctx) // A member that cannot find its coordinator expires.
+	if err := s.authorizeNamespace(ctx, p, access.Describe, namespace); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+	if err := s.catalog.Require(ctx, catalog.FeatureInternalStreams, "a consumer group"); err != nil {
+		return nil, err
+	}
+	var wanted [group.Partitions]bool
+	for _, name := range groups {
+		wanted[GroupName{Group: name}.Partition()] = true
+	}
+	found, _ := inParallel(group.Partitions, func(i int) (c Coordinator, _ error) { // No call returns an error.
+		if wanted[i] {
+			c.Broker, c.Err = s.groupLog.leader(ctx, uint32(i), true)
+		}
+		return c, nil
+	})
+	out := make([]Coordinator, len(groups))
+	for i, name := range groups {
+		out[i] = found[GroupName{Group: name}.Partition()]
+	}
+	return out, nil
+}
+
+// Join returns when the member has a place in a generation of the group, which it creates if
+// necessary. With [ErrMemberIDRequired] the result has the id to use.
+func (s Classic) Join(ctx context.Context, p access.Principal, r ClassicJoin) (Joined, error) {
+	if r.Member.ID != "" {
+		ctx = unthrottled(ctx) // A namespace that is over its quota must not also lose its members.
+	}
+	if err := s.authorizeClassic(ctx, p, r.Group); err != nil {
+		return Joined{}, err
+	}
+	if err := s.requireFeatures(ctx, r.Group); err != nil {
+		return Joined{}, err
+	}
+	for _, name := range r.Member.Streams {
+		if err := r.Group.Stream(name).Validate(); err != nil {
+			return Joined{}, err
+		}
+	}
+	r.Guard = s.guard(ctx, p, r.Group)
+	ctx, done := s.untilDrained(ctx)
+	defer done()
+	return s.coordinator.JoinClassic(ctx, r)
+}
+
+// Sync returns a member's share once the leader's assignment is durable.
+func (s Classic) Sync(ctx context.Context, p access.Principal, r ClassicSync) (Synced, error) {
+	ctx = unthrottled(ctx)
+	if err := s.authorizeClassic(ctx, p, r.Group); err != nil {
+		return Synced{}, err
+	}
+	r.Guard = s.memberGuard(ctx, p, r.Group)
+	ctx, done := s.untilDrained(ctx)
+	defer done()
+	return s.coordinator.SyncClassic(ctx, r)
+}
+
+// Heartbeat renews a member's session.
+func (s Classic) Heartbeat(ctx context.Context, p access.Principal, r ClassicCaller) error {
+	ctx, cancel := context.WithTimeout(access.Continuing(unthrottled(ctx)), coordinatorTimeout)
+	defer cancel()
+	if err := s.authorizeClassic(ctx, p, r.Group); err != nil {
+		return err
+	}
+	return s.coordinator.HeartbeatClassic(ctx, r, s.memberGuard(ctx, p, r.Group))
+}
+
+// Leave removes members. It returns for each of them nil, or why it was not removed.
+func (s Classic) Leave(ctx context.Context, p access.Principal, name GroupName, leavers []Leaver) ([]error, error) {
+	ctx, cancel := context.WithTimeout(unthrottled(ctx), coordinatorTimeout)
+	defer cancel()
+	if err := s.authorizeClassic(ctx, p, name); err != nil {
+		return nil, err
+	}
+	// An instance id, unlike a member id, can be guessed.
+	byID, byInstance := s.memberGuard(ctx, p, name), s.guard(ctx, p, name)
+	for _, l := range leavers {
+		if l.Member == "" {
+			return s.coordinator.LeaveClassic(ctx, name, leavers, byInstance)
+		}
+	}
+	return s.coordinator.LeaveClassic(ctx, name, leavers, byID)
+}

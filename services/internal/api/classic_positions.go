@@ -1,0 +1,252 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/group"
+)
+
+// ClassicPosition is a group's position in one shard of a request. An operation passes over one
+// that has an error already, and sets the error of each that it cannot serve.
+type ClassicPosition struct {
+	Stream string // Within the group's namespace.
+	Shard  uint32
+	StoredPosition
+	Err error
+
+	id meta.ShardID
+}
+
+// isGone reports whether an error says that a stream or a shard does not exist.
+func isGone(err error) bool {
+	if err == nil {
+		return false
+	}
+	class := Classify(err).Class
+	return class == ClassNotFound || class == ClassDeleted
+}
+
+// resolvePositions authorizes each position and finds its shard. It returns the streams that it found.
+func (s Classic) resolvePositions(ctx context.Context, p access.Principal, name GroupName, positions []ClassicPosition, fresh bool) (streams []group.StreamState) {
+	var names []string
+	byStream := map[string][]*ClassicPosition{}
+	for i := range positions {
+		if at := &positions[i]; at.Err == nil {
+			if byStream[at.Stream] == nil {
+				names = append(names, at.Stream)
+			}
+			byStream[at.Stream] = append(byStream[at.Stream], at)
+		}
+	}
+	streams, _ = inParallel(len(names), func(i int) (state group.StreamState, _ error) { // No call returns an error.
+		wanted := byStream[names[i]]
+		t, err := s.findPositions(ctx, p, name.Stream(names[i]), wanted, fresh)
+		for _, at := range wanted {
+			if at.Err = err; err == nil && at.Shard >= t.Shards {
+				at.Err = meta.Errorf(meta.ErrNotFound, "stream %s has no shard %d", t.Name, at.Shard)
+			} else if err == nil {
+				at.id, state = t.Shard(at.Shard), group.StreamState{Name: at.Stream, Incarnation: t.Incarnation, Shards: t.Shards}
+			}
+		}
+		return state, nil
+	})
+	return slices.DeleteFunc(streams, func(s group.StreamState) bool { return s.Name == "" })
+}
+
+func (s Classic) findPositions(ctx context.Context, p access.Principal, name meta.StreamName, wanted []*ClassicPosition, fresh bool) (target, error) {
+	if err := name.Validate(); err != nil {
+		return target{}, err
+	}
+	if err := s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Consume, Namespace: name.Namespace, Stream: name.Name}); err != nil {
+		return target{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, groupShardTimeout)
+	defer cancel()
+	if !fresh {
+		t, err := s.resolve(ctx, access.Describe, name, 0)
+		if err != nil || !slices.ContainsFunc(wanted, func(at *ClassicPosition) bool { return at.Shard >= t.Shards }) {
+			return t, err
+		}
+	}
+	return s.resolveFresh(ctx, access.Describe, name, 0)
+}
+
+// callAll runs a call for each shard that has no error yet. Where a shard is named twice, the last
+// position counts.
+func (s Classic) callAll(ctx context.Context, name GroupName, t Ticket, positions []ClassicPosition) {
+	var calls []*ClassicPosition
+	last := map[meta.ShardID]*ClassicPosition{}
+	for i := range slices.Backward(positions) {
+		if at := &positions[i]; at.Err == nil && last[at.id] == nil {
+			last[at.id], calls = at, append(calls, at)
+		}
+	}
+	_, _ = inParallel(len(calls), func(i int) (struct{}, error) { // No call returns an error.
+		at := calls[i]
+		stored, err := s.callLeader(ctx, GroupShardCall{Shard: at.id, Group: name.Group, Ticket: t, Position: at.StoredPosition})
+		if at.Err = err; t.Sequence == 0 {
+			at.StoredPosition = stored
+		}
+		return struct{}{}, nil
+	})
+	for i := range positions {
+		if at := &positions[i]; at.Err == nil {
+			*at = *last[at.id]
+		}
+	}
+}
+
+// Commit stores positions, or removes those that have no offset. They may be behind the current
+// ones, or beyond the tail. Of two commits that the coordinator has allowed, the earlier one never
+// replaces the later. If the result is an error, it applies to the positions that have none.
+func (s Classic) Commit(ctx context.Context, p access.Principal, caller ClassicCaller, positions []ClassicPosition) error {
+	if err := s.authorizeClassic(ctx, p, caller.Group); err != nil {
+		return err
+	}
+	if err := s.requireFeatures(ctx, caller.Group); err != nil {
+		return err
+	}
+	for i := range positions {
+		if at := &positions[i]; at.Err == nil && len(at.Metadata) > entry.MaxMetadata {
+			at.Err = meta.Errorf(ErrMetadataTooLarge, "the metadata for shard %d has %d bytes: the maximum is %d", at.Shard, len(at.Metadata), entry.MaxMetadata)
+		}
+	}
+	earlier, end := s.commits.begin(caller.Group, caller.Member)
+	defer end()
+	// A client that gives up must not end the wait for a commit that is still under way.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), coordinatorTimeout)
+	defer cancel()
+	if err := awaitAll(ctx, earlier); err != nil {
+		return err
+	}
+	// The cache may have a stream that was deleted, and its name may be in use again.
+	err := s.commit(ctx, p, caller, positions, false)
+	if errors.Is(err, meta.ErrDeleted) {
+		err = s.commit(ctx, p, caller, positions, true)
+	}
+	var places []int
+	var again []ClassicPosition
+	for i, at := range positions {
+		if at.id != (meta.ShardID{}) && isGone(at.Err) {
+			at.Err = nil
+			places, again = append(places, i), append(again, at)
+		}
+	}
+	if err == nil && len(again) > 0 && s.commit(ctx, p, caller, again, true) == nil {
+		for i, place := range places {
+			positions[place] = again[i]
+		}
+	}
+	return err
+}
+
+func (s Classic) commit(ctx context.Context, p access.Principal, caller ClassicCaller, positions []ClassicPosition, fresh bool) error {
+	streams := s.resolvePositions(ctx, p, caller.Group, positions, fresh)
+	if len(streams) == 0 {
+		return nil
+	}
+	t, err := s.coordinator.CommitClassic(ctx, group.ClassicCommit{ClassicCaller: caller, Streams: streams})
+	if err == nil {
+		s.callAll(ctx, caller.Group, t, positions)
+	}
+	return err
+}
+
+// Positions fills in a group's positions. A stream or a shard that does not exist has none, and a
+// position has an error only if the caller may not consume it. If a shard cannot be read, the
+// operation fails. It wakes no shard.
+//
+// With all, it ignores the list and returns the positions in the streams that the coordinator
+// knows of the group, as far as the caller may consume them.
+func (s Classic) Positions(ctx context.Context, p access.Principal, name GroupName, positions []ClassicPosition, all bool) ([]ClassicPosition, error) {
+	if err := s.authorizeClassic(ctx, p, name); err != nil {
+		return nil, err
+	}
+	if err := s.commits.await(ctx, name); err != nil {
+		return nil, err
+	}
+	g, err := s.view(ctx, name)
+	if err == nil && all {
+		positions, err = s.allShards(ctx, p, g)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.resolvePositions(ctx, p, name, positions, !all)
+	s.callAll(ctx, name, Ticket{}, positions)
+	for i := range positions {
+		if at := &positions[i]; isGone(at.Err) {
+			at.Err = nil
+		} else if at.Err != nil && Classify(at.Err).Class == ClassNotLeader { // This broker is still the coordinator.
+			return nil, meta.Errorf(meta.ErrUnavailable, "shard %s: %v", at.id, at.Err)
+		} else if at.Err != nil && !errors.Is(at.Err, meta.ErrDenied) {
+			return nil, at.Err
+		}
+	}
+	if all {
+		positions = slices.DeleteFunc(positions, func(at ClassicPosition) bool { return at.Offset == nil })
+	}
+	return positions, nil
+}
+
+// allShards lists the shards of a group's streams that the caller may consume. The group may be nil.
+func (s Classic) allShards(ctx context.Context, p access.Principal, g *group.Group) (positions []ClassicPosition, _ error) {
+	names, _, err := s.consumable(ctx, p, g)
+	if err != nil {
+		return nil, err
+	}
+	targets, err := inParallel(len(names), func(i int) (target, error) {
+		t, err := s.findPositions(ctx, p, g.Name.Stream(names[i]), nil, true)
+		if isGone(err) {
+			return target{}, nil
+		}
+		return t, err
+	})
+	for i, t := range targets {
+		for shard := range t.Shards {
+			positions = append(positions, ClassicPosition{Stream: names[i], Shard: shard})
+		}
+	}
+	return positions, err
+}
+
+// DeletePositions removes positions of a group. Those in a stream that a member reads get an error
+// of [ClassGroupInUse], and so does the operation if that is not known of all members.
+func (s Classic) DeletePositions(ctx context.Context, p access.Principal, name GroupName, positions []ClassicPosition) error {
+	if _, err := s.Describe(ctx, p, name); err != nil {
+		return err
+	}
+	if err := s.requireFeatures(ctx, name); err != nil {
+		return err
+	}
+	_, end := s.commits.begin(name, "")
+	defer end()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), coordinatorTimeout)
+	defer cancel()
+	streams := s.resolvePositions(ctx, p, name, positions, true)
+	inUse := map[string]error{}
+	t, err := s.coordinator.TicketIf(ctx, name, func(g *group.Group) error {
+		if _, known := group.Subscriptions(g.ClassicMembers()); !known {
+			return errHasMembers(name)
+		}
+		for _, stream := range streams {
+			inUse[stream.Name] = g.RequireIdle(stream.Name)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for i := range positions {
+		if at := &positions[i]; at.Err == nil {
+			at.StoredPosition, at.Err = StoredPosition{}, inUse[at.Stream]
+		}
+	}
+	s.callAll(ctx, name, t, positions)
+	return nil
+}

@@ -1,0 +1,90 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/broker"
+)
+
+const (
+	// groupShardTimeout is how long the coordinator tries to read or store one position.
+	groupShardTimeout = 5 * time.Second
+	// groupShardPause is the time between two such attempts.
+	groupShardPause = 100 * time.Millisecond
+)
+
+// StoredPosition is a group's position in a shard, as it was committed.
+type StoredPosition struct {
+	Offset      *meta.Offset // It may be beyond the tail. Nil means no position.
+	Metadata    string
+	LeaderEpoch uint32
+}
+
+// GroupShardCall reads a group's position in a shard or, if it has a ticket, replaces it.
+type GroupShardCall struct {
+	Shard    meta.ShardID
+	Group    string
+	Ticket   Ticket
+	Position StoredPosition
+}
+
+// CallShard runs a coordinator's call on the shard's leader. Only brokers may make it, because a
+// ticket is not checked again.
+func (s Classic) CallShard(ctx context.Context, p access.Principal, c GroupShardCall) (_ StoredPosition, err error) {
+	if err := s.requireBroker(ctx, p); err != nil {
+		return StoredPosition{}, err
+	}
+	if err := cmp.Or(c.Shard.Stream.Validate(), meta.ValidateGroup(c.Group)); err != nil {
+		return StoredPosition{}, err
+	}
+	defer s.complete(ctx, &err)
+	return s.callLocal(ctx, c)
+}
+
+func (s Classic) callLocal(ctx context.Context, c GroupShardCall) (out StoredPosition, err error) {
+	var stored broker.Positions
+	if t := c.Ticket; t.Sequence == 0 {
+		stored, err = s.broker.Positions(ctx, c.Shard, c.Group)
+	} else {
+		commit := broker.Commit{Group: c.Group, Stamp: t.Stamp, Sequence: t.Sequence, Since: t.Since, Forget: true}
+		if p := c.Position; p.Offset != nil {
+			commit.Forget, commit.Offset, commit.Metadata, commit.LeaderEpoch = false, *p.Offset, p.Metadata, p.LeaderEpoch
+		}
+		stored, err = s.broker.Commit(ctx, c.Shard, commit)
+	}
+	if len(stored.Groups) > 0 {
+		g := &stored.Groups[0]
+		out = StoredPosition{Offset: new(g.Committed()), Metadata: g.Metadata, LeaderEpoch: g.LeaderEpoch}
+	}
+	return out, nameDeleted(c.Shard.Stream, c.Shard.Incarnation, err)
+}
+
+// callLeader runs a call that is authorized on the shard's leader, and outlasts a change of that
+// leader. A repeated change is safe, because it has the same ticket.
+func (s Classic) callLeader(ctx context.Context, c GroupShardCall) (StoredPosition, error) {
+	// The request was charged once, and must not be refunded because one of its shards is elsewhere.
+	ctx, cancel := context.WithTimeout(context.WithValue(withForwarding(ctx), callKey{}, nil), groupShardTimeout)
+	defer cancel()
+	for unknown := false; ; {
+		out, err := s.callLocal(ctx, c)
+		out, err = orForward(ctx, s.core, s.brokerPrincipal(), out, err, func(to Forwarder) (StoredPosition, error) { return to.CallGroupShard(ctx, c) })
+		if err == nil {
+			return out, nil
+		}
+		f := Classify(err)
+		unknown = unknown || f.MayHaveApplied
+		if passing := f.Class == ClassNotLeader || f.Class == ClassUnavailable || f.Class == ClassNoQuorum; !passing || s.pause(ctx, groupShardPause) != nil {
+			if f.Class == ClassDeleted || errors.Is(err, meta.ErrNotFound) {
+				s.broker.Streams().Forget(c.Shard.Stream)
+			} else if unknown && c.Ticket.Sequence != 0 {
+				err = OutcomeUnknown(err)
+			}
+			return StoredPosition{}, err
+		}
+	}
+}
