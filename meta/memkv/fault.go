@@ -105,6 +105,7 @@ func (s *Store) Backup() Backup {
 func (s *Store) Rewind(b Backup) {
 	s.mu.Lock()
 	s.revision, s.keys, s.log = b.revision, maps.Clone(b.keys), slices.Clone(b.log)
+	s.order = orderOf(s.keys)
 	s.compacted = min(s.compacted, s.revision)
 	s.mu.Unlock()
 	s.DropWatches()

@@ -73,7 +73,7 @@ func (s *Store) expire() {
 func (s *Store) endLease(id catalog.LeaseID) {
 	delete(s.leases, id)
 	var ops []catalog.Op
-	for _, key := range s.sortedKeys("") {
+	for key := range s.order.keys("", "") {
 		if kv, found := s.at(key, s.revision); found && kv.Lease == id {
 			ops = append(ops, catalog.Op{Key: key, Delete: true})
 		}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -28,6 +27,7 @@ type Store struct {
 	revision  catalog.Revision
 	compacted catalog.Revision // reads and watches below it are refused
 	keys      map[string][]version
+	order     order
 	log       []catalog.Event // in order of revision
 	leases    map[catalog.LeaseID]*lease
 	lastLease catalog.LeaseID
@@ -129,7 +129,7 @@ func (s *Store) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page
 		limit = catalog.MaxPage
 	}
 	page := catalog.Page{Revision: at}
-	for _, key := range s.sortedKeys(r.Prefix) {
+	for key := range s.order.keys(r.Prefix, r.After) {
 		if r.After != "" && key <= r.After {
 			continue
 		}
@@ -144,17 +144,6 @@ func (s *Store) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page
 		page.Items = append(page.Items, clone(kv))
 	}
 	return page, nil
-}
-
-func (s *Store) sortedKeys(prefix string) []string {
-	var keys []string
-	for k := range s.keys {
-		if strings.HasPrefix(k, prefix) {
-			keys = append(keys, k)
-		}
-	}
-	slices.Sort(keys)
-	return keys
 }
 
 // Commit implements catalog.KV.
@@ -216,7 +205,7 @@ func (s *Store) holds(cs []catalog.Compare) bool {
 		case catalog.ComparePresent:
 			ok = found
 		case catalog.CompareEmpty:
-			ok = !slices.ContainsFunc(s.sortedKeys(c.Key), func(k string) bool {
+			ok = !slices.ContainsFunc(slices.Collect(s.order.keys(c.Key, "")), func(k string) bool {
 				_, there := s.at(k, s.revision)
 				return there
 			})
@@ -248,6 +237,9 @@ func (s *Store) write(ops []catalog.Op) {
 		if found {
 			kv.Created = old.Created
 		}
+		if len(s.keys[op.Key]) == 0 {
+			s.order.add(op.Key)
+		}
 		s.keys[op.Key] = append(s.keys[op.Key], version{kv: kv})
 		s.log = append(s.log, catalog.Event{KV: kv})
 		changed = true
@@ -277,6 +269,7 @@ func (s *Store) Compact(at catalog.Revision) {
 		}
 		s.keys[key] = vs
 	}
+	s.order = orderOf(s.keys)
 	s.log = slices.DeleteFunc(s.log, func(e catalog.Event) bool { return e.KV.Mod < at })
 	s.wake()
 }
