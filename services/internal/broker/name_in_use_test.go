@@ -2,12 +2,15 @@ package broker_test
 
 import (
 	"errors"
+	"maps"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/wal/vfs"
@@ -44,18 +47,25 @@ func TestNameOfARunningBrokerIsRefused(t *testing.T) {
 func TestBrokerDoesNotRegisterInAnotherClustersCatalog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := servicetest.StartCluster(t, 1, servicetest.Options{}).Nodes[0]
-		page, err := n.KV.Range(t.Context(), catalog.RangeRequest{})
-		if err != nil {
+		other := memkv.New(memkv.Options{})
+		if _, err := catalog.Initialize(t.Context(), other, catalog.Cluster{ID: meta.ClusterID{9}, Generation: 2, Level: n.Catalog.Level()}); err != nil {
 			t.Fatal(err)
 		}
-		var wipe catalog.Transaction
-		for _, kv := range page.Items {
-			wipe.Then = append(wipe.Then, catalog.Op{Key: kv.Key, Delete: true})
+		// One transaction replaces the content, because the broker would write into an empty catalog.
+		ops := map[string]catalog.Op{}
+		for _, kv := range []catalog.KV{n.KV, other} {
+			page, err := kv.Range(t.Context(), catalog.RangeRequest{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, row := range page.Items {
+				ops[row.Key] = catalog.Op{Key: row.Key, Delete: true}
+				if kv == other {
+					ops[row.Key] = catalog.Op{Key: row.Key, Value: row.Value}
+				}
+			}
 		}
-		if _, err := n.KV.Commit(t.Context(), wipe); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := catalog.Initialize(t.Context(), n.KV, catalog.Cluster{ID: meta.ClusterID{9}, Generation: 2, Level: n.Catalog.Level()}); err != nil {
+		if _, err := n.KV.Commit(t.Context(), catalog.Transaction{Then: slices.Collect(maps.Values(ops))}); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.Wait(); !errors.Is(err, meta.ErrForeign) {
