@@ -112,6 +112,7 @@ func TestBrokersShareNoConnection(t *testing.T) {
 			if err := get(t.Context(), c); err != nil {
 				t.Fatal(err)
 			}
+			synctest.Wait() // The transport pools a new connection in the background.
 		}
 		if got := dials.Load(); got != 2 {
 			t.Errorf("connections for two brokers at one address = %d, want 2", got)
