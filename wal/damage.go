@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/wal/frame"
@@ -51,6 +52,8 @@ func (l *Log) Verify(ctx context.Context, n ShardNumber) (*Damage, error) {
 		entries, err := l.readOn(n, from, maxExtent, c)
 		var d *Damage
 		switch {
+		case errors.Is(err, fs.ErrClosed):
+			return nil, ErrClosed
 		case errors.As(err, &d):
 			return d, nil
 		case len(entries) > 0:

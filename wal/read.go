@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"sort"
 
 	"github.com/varve-io/varve/meta"
@@ -204,7 +205,11 @@ func (l *Log) readOnce(n ShardNumber, from meta.LSN, most int, c *Cursor) ([]ent
 	return entries, nil
 }
 
+// damaged reports a failed read, unless it failed because the log has closed its files.
 func (l *Log) damaged(n ShardNumber, err error) error {
+	if errors.Is(err, fs.ErrClosed) {
+		return meta.Errorf(meta.ErrUnavailable, "reading shard %d: %w", n, ErrClosed)
+	}
 	err = fmt.Errorf("reading shard %d: %w", n, err)
 	if f := l.opts.Events.Damaged; f != nil {
 		f(n, err)
