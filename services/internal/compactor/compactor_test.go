@@ -318,6 +318,32 @@ func TestAShardWithNeitherRowNorTombstoneIsKept(t *testing.T) {
 	})
 }
 
+func TestAStreamThatIsDeletedDuringARoundIsErasedAndNotUnowned(t *testing.T) {
+	for n, reached := int64(1), true; reached && !t.Failed(); n++ {
+		reached = false
+		inWorld(t, func(w *world) {
+			kept, deleted := w.create("kept"), w.create("deleted")
+			w.archive(1, kept, deleted)
+			p := w.start()
+			p.at(n, func() {
+				reached = true
+				w.delete(deleted, true)
+				w.create("deleted")
+			})
+			w.must(p.Round(w.Context()))
+			if p.before.Store(nil); !reached {
+				return
+			}
+			if got := value(p.report.unowned); got != 0 {
+				w.Errorf("deleted before request %d: unowned shards = %v, want 0", n, got)
+			}
+			p.converge()
+			w.check(kept)
+			w.wantErased(deleted)
+		})
+	}
+}
+
 // Rows: S8
 func TestAClusterThatLostItsClaimDeletesNothing(t *testing.T) {
 	inWorld(t, func(w *world) {

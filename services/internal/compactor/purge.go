@@ -46,13 +46,18 @@ type finished struct {
 	root uint64
 }
 
-// fates decides which of the round's shards are deleted.
-func (r *round) fates(ctx context.Context, tombstones []meta.Tombstone, in plan.Input) (func(meta.ShardID) plan.Fate, error) {
+// deletedThrough returns the last deleted incarnation of each name.
+func deletedThrough(tombstones []meta.Tombstone) map[meta.StreamName]meta.Incarnation {
 	through := make(map[meta.StreamName]meta.Incarnation, len(tombstones))
 	for _, t := range tombstones {
 		through[t.Stream] = t.Through
 	}
-	covered := map[incarnation]bool{}
+	return through
+}
+
+// fates decides which of the round's shards are deleted.
+func (r *round) fates(ctx context.Context, tombstones []meta.Tombstone, in plan.Input) (func(meta.ShardID) plan.Fate, error) {
+	through, covered := deletedThrough(tombstones), map[incarnation]bool{}
 	for _, entries := range [][]pack.Entry{in.Index, in.Found} {
 		for i := range entries {
 			if id := entries[i].Shard; id.Incarnation <= through[id.Stream] {

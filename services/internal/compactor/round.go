@@ -293,6 +293,16 @@ func (r *round) countUnowned(ctx context.Context, index []pack.Entry) error {
 		}
 		after = &rows[len(rows)-1].ID
 	}
+	if len(unowned) > 0 {
+		// Streams may have been deleted during the round. One transaction replaces a stream's rows
+		// with its tombstone, so the tombstones are read after the rows.
+		settings, err := r.opts.Catalog.Settings(ctx)
+		if err != nil {
+			return err
+		}
+		through := deletedThrough(settings.Tombstones)
+		maps.DeleteFunc(unowned, func(id meta.ShardID, _ bool) bool { return id.Incarnation <= through[id.Stream] })
+	}
 	r.report.unowned.Set(float64(len(unowned)))
 	if len(unowned) > 0 {
 		r.opts.Logger.Warn("packs hold records of shards that the catalog does not know, such as streams that a restore left out; they are kept",
