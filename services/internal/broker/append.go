@@ -231,21 +231,19 @@ func (s *shard) awaitRoom(ctx context.Context, bytes int64) (room, error) {
 	if err := g.Await(ctx, &s.archive); err != nil {
 		return room{}, err
 	}
-	own, err := s.b.log.Reserve(ctx, bytes+entry.HeaderSize)
-	if full, ok := errors.AsType[*meta.Throttled](err); ok {
-		return room{}, g.Throttled(ctx, "log", full)
-	} else if err != nil {
+	own, err := s.b.awaitLog(ctx, bytes)
+	if err != nil {
 		return room{}, err
 	}
-	for {
-		credit, wait := s.share(bytes)
-		if wait == nil {
-			return room{own, credit}, nil
-		}
+	credit, wait := s.share(bytes)
+	if wait == nil {
+		return room{own, credit}, nil
+	}
+	own() // The followers may be waiting for this log to take the entries of their own shards.
+	for ; wait != nil; credit, wait = s.share(bytes) {
 		select {
 		case <-wait:
 		case <-ctx.Done():
-			own()
 			why := "the logs of the shard's other replicas are full"
 			if !s.b.credit.AnyFull() {
 				why = "the shard's other replicas have not acknowledged earlier appends yet"
@@ -253,6 +251,20 @@ func (s *shard) awaitRoom(ctx context.Context, bytes int64) (room, error) {
 			return room{}, g.Throttled(ctx, "replicas", &meta.Throttled{RetryAfter: archive.RetryAfter, Why: why})
 		}
 	}
+	if own, err = s.b.awaitLog(ctx, bytes); err != nil {
+		s.b.credit.Release(credit)
+		return room{}, err
+	}
+	return room{own, credit}, nil
+}
+
+// awaitLog reserves space for a batch in this broker's log.
+func (b *Broker) awaitLog(ctx context.Context, bytes int64) (release func(), err error) {
+	release, err = b.log.Reserve(ctx, bytes+entry.HeaderSize)
+	if full, ok := errors.AsType[*meta.Throttled](err); ok {
+		return nil, b.archiver.Gate().Throttled(ctx, "log", full)
+	}
+	return release, err
 }
 
 // throttleLimit is how long an append waits for space before it is answered with the reason;
@@ -299,11 +311,11 @@ func (s *shard) commandAnd(ctx context.Context, p *replica.Propose, bytes int64,
 	answered := make(chan replica.Answer, 1)
 	var lineage meta.Lineage
 	s.propose(p, nil, func(a replica.Answer) {
-		release()
 		lineage = s.row.Lineage
 		look()
 		answered <- a
 	})
+	release() // The log now counts the write itself, and other leaders may need the space.
 	select {
 	case a := <-answered:
 		if a.Err != nil {
@@ -321,13 +333,20 @@ func (s *shard) commandAnd(ctx context.Context, p *replica.Propose, bytes int64,
 // full log must not use up what archiving needs to make room.
 func (s *shard) reserve(ctx context.Context, kind replica.ProposeKind, bytes int64) (release func(), err error) {
 	if kind == replica.ProposeFence || kind == replica.ProposeTrim || kind == replica.ProposePosition || kind == replica.ProposeProgress {
-		spare, err := s.b.log.ReserveCommand(ctx, bytes+s.b.markRoom())
-		if err != nil {
-			return nil, err
-		}
-		spare() // held on to, it would be in the way of those who make room
+		return s.b.reserveBesideMark(ctx, bytes)
 	}
 	return s.b.log.ReserveCommand(ctx, bytes)
+}
+
+// reserveBesideMark reserves space for a command once the log has space for a mark as well. It
+// does not keep the mark's space, which would be in the way of archiving and of other leaders.
+func (b *Broker) reserveBesideMark(ctx context.Context, bytes int64) (release func(), err error) {
+	spare, err := b.log.ReserveCommand(ctx, bytes+b.markRoom())
+	if err != nil {
+		return nil, err
+	}
+	spare()
+	return b.log.ReserveCommand(ctx, bytes)
 }
 
 // CheckTail says where a shard begins and ends; linearizable.

@@ -129,7 +129,7 @@ func (s *shard) tryEpoch(ctx context.Context, a *attempt) (served bool, err erro
 		return false, err
 	}
 	// Promise, opening entry and base are written out of the room for commands.
-	release, err := s.b.log.ReserveCommand(ctx, s.openingBytes(assignment))
+	release, err := s.reserveOpening(ctx, assignment)
 	if err != nil {
 		return false, err
 	}
@@ -144,22 +144,27 @@ func (s *shard) tryEpoch(ctx context.Context, a *attempt) (served bool, err erro
 	s.step(assignment)
 	s.heed(&stream)
 	s.mu.Unlock()
+	if len(row.Members) > 1 {
+		// The remaining writes follow messages, which reserve their own space. Brokers that kept
+		// space while they wait for a quorum could leave none for each other's shards.
+		release()
+	}
 	return s.opened(ctx, a, row)
 }
 
-// openingBytes is the room that taking an epoch needs in the log. It is only taken
+// reserveOpening takes the room that taking an epoch needs in the log. It is only taken
 // while there is room for a mark besides: many shards that are opened while the log
 // is full must not use up what archiving needs to make room. An archiver that opens
 // a shard is let in without that.
-func (s *shard) openingBytes(a *replica.Assignment) int64 {
-	n := int64(2048)
+func (s *shard) reserveOpening(ctx context.Context, a *replica.Assignment) (release func(), err error) {
+	n := int64(2048 + entry.HeaderSize)
 	if a.Base != nil {
 		n += int64(len(a.Base.State))
 	}
-	if !s.archive.Busy() {
-		n += s.b.markRoom()
+	if s.archive.Busy() {
+		return s.b.log.ReserveCommand(ctx, n)
 	}
-	return n
+	return s.b.reserveBesideMark(ctx, n)
 }
 
 // markRoom is what is left free in the log for a mark by all that is not archiving.

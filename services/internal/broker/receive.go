@@ -208,12 +208,11 @@ func (in *inbox) follow(ctx context.Context, row catalog.ShardRow, by *replica.M
 
 // tellRow gives the shard's copy its row.
 func (s *shard) tellRow(ctx context.Context, row catalog.ShardRow) error {
-	b := s.b
 	a, err := s.assignment(ctx, row)
 	if err != nil {
 		return err
 	}
-	release, err := b.log.ReserveCommand(ctx, s.openingBytes(a)+entry.HeaderSize)
+	release, err := s.reserveOpening(ctx, a)
 	if err != nil {
 		return err
 	}

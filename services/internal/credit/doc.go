@@ -7,5 +7,8 @@
 // flight than its share of that quarter. It sends nothing to a full broker that the quorum can do
 // without, because other shards may need the space.
 //
+// A leader holds no reservation in its own log while it waits for other brokers, because they may
+// be waiting for that log to take the entries of the shards that they lead.
+//
 // The lock of a [Ledger] may be taken under a shard's lock. Only [Host.Reaches] is called under it.
 package credit

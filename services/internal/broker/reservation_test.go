@@ -1,0 +1,119 @@
+package broker_test
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/servicetest"
+)
+
+// A broker follows the brokers that follow it. If it kept space in its log reserved while it waits
+// for them, they could all wait for each other.
+
+// together starts count calls of f, runs meanwhile once all of them are blocked, and reports the
+// calls that fail or take more than a minute.
+func together(t *testing.T, count int, f func(ctx context.Context, i int) error, meanwhile func()) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var calls sync.WaitGroup
+	var failed atomic.Int64
+	var last atomic.Pointer[error]
+	for i := range count {
+		calls.Go(func() {
+			if err := f(ctx, i); err != nil {
+				failed.Add(1)
+				last.Store(&err)
+			}
+		})
+	}
+	synctest.Wait()
+	meanwhile()
+	calls.Wait()
+	if n := failed.Load(); n > 0 {
+		t.Errorf("%d of %d calls failed, for example with: %v", n, count, *last.Load())
+	}
+}
+
+func TestManyShardsOpenAtOnceAfterARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trio(t, slicing(servicetest.Options{Budget: 6 << 20, FileSize: 1 << 20}))
+		ids := manyStreams(c.Nodes[0], 144, catalog.StreamConfig{})
+		for _, id := range ids {
+			c.Append(id, "first")
+		}
+		time.Sleep(2 * sliceAge)
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+		for _, n := range c.Nodes {
+			n.Restart(nil)
+		}
+		time.Sleep(2 * time.Second)
+		together(t, len(ids), func(ctx context.Context, i int) error {
+			_, err := c.Send(ctx, ids[i], broker.Append{Batch: servicetest.Batch(batch.Producer{ID: 1 << 30}, "second"), Level: replica.Archive})
+			return err
+		}, func() {})
+	})
+}
+
+func TestWaitingForAQuorumReservesNoSpace(t *testing.T) {
+	for _, waiting := range []string{"command", "opening"} {
+		t.Run(waiting, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := servicetest.StartCluster(t, 2, servicetest.Options{Copies: 2})
+				time.Sleep(2 * time.Second)
+				n := c.Nodes[0]
+				ids := manyStreams(n, 4, catalog.StreamConfig{})
+				for _, id := range ids {
+					c.Append(id, "first")
+					c.Lead(n, id)
+				}
+				if waiting == "opening" {
+					n.Kill()
+					n.Restart(nil)
+				}
+				time.Sleep(time.Second)
+				cut(c, n, true)
+				together(t, len(ids), func(ctx context.Context, i int) error {
+					return c.Do(ctx, func(b *broker.Broker) error {
+						_, err := b.Fence(ctx, ids[i], "token", false)
+						return err
+					})
+				}, func() {
+					if got := n.Broker.Log().Status().Reserved; got != 0 {
+						t.Errorf("bytes reserved while the follower is unreachable = %d, want 0", got)
+					}
+					cut(c, n, false)
+				})
+			})
+		})
+	}
+}
+
+func TestAppendsThatWaitForFollowersLeaveSpaceForOtherLeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := servicetest.StartCluster(t, 2, servicetest.Options{Copies: 2, Budget: 2 << 20, FileSize: 256 << 10})
+		time.Sleep(2 * time.Second)
+		ids := manyStreams(c.Nodes[0], 2, catalog.StreamConfig{})
+		for i, id := range ids {
+			c.Append(id, "first")
+			c.Lead(c.Nodes[i], id)
+		}
+		cut(c, c.Nodes[0], true)
+		value := strings.Repeat("x", 16<<10)
+		together(t, 160, func(ctx context.Context, i int) error {
+			_, err := c.Nodes[i%2].Send(ctx, ids[i%2], broker.Append{Batch: servicetest.Batch(batch.NoProducer(), value)})
+			return err
+		}, func() { cut(c, c.Nodes[0], false) })
+	})
+}
