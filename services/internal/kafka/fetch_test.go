@@ -551,3 +551,28 @@ func TestAFetchTakesOnlyTheMemoryThatItIsGiven(t *testing.T) {
 		}
 	})
 }
+
+func TestAPausedConsumerDoesNotKeepTrimmedSegments(t *testing.T) {
+	s := hibernating()
+	s.node.Purge = time.Minute
+	bubble(t, s, func(t *testing.T, w *world) {
+		n, id := w.Nodes[0], w.createTopic("orders", 1).Shard(0)
+		w.Append(id, "a")
+		w.Append(id, "b")
+		w.awaitHibernation(id)
+		f := w.service(n).NewFetcher()
+		defer f.Close()
+		got := f.Fetch(t.Context(), w.root, api.FetchRequest{
+			Namespace: "default", Shards: []api.FetchShard{{Stream: "orders", Believed: meta.NoLeaderEpoch}},
+		}).Shards[0]
+		wantFetched(t, []fetchAnswer{{RecordBatches: got.Batches}}, "0:a")
+
+		w.trimShard(id, 2)
+		time.Sleep(30 * time.Minute)
+		for _, key := range n.Keys("") {
+			if _, err := tiering.ParseSegmentKey(key); err == nil {
+				t.Errorf("the bucket still has %s, want the trimmed segment to be deleted", key)
+			}
+		}
+	})
+}
