@@ -186,7 +186,7 @@ func (s *Store) expand(ops []catalog.Op) []catalog.Op {
 			out = append(out, op)
 			continue
 		}
-		for _, key := range s.sortedKeys(op.Key) {
+		for key := range s.order.keys(op.Key, "") {
 			out = append(out, catalog.Op{Key: key, Delete: true})
 		}
 	}
