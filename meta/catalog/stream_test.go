@@ -190,7 +190,7 @@ func TestCreateIsIdempotent(t *testing.T) {
 	})
 }
 
-// The largest stream is created, assigned and deleted in one transaction each.
+// The largest stream of format level 1 is created, assigned and deleted in one transaction each.
 func TestSixtyFourShards(t *testing.T) {
 	onBoth(t, func(t *testing.T, kv compactor) {
 		c := setUp(t, kv, catalog.Options{})
