@@ -25,7 +25,7 @@ type (
 
 // CreateOptions say what to create.
 type CreateOptions struct {
-	// Shards of a stream, 1 to 64; 0: as its namespace says.
+	// Shards of a stream, 1 to 256; 0: as its namespace says.
 	Shards uint32
 	// Settings of a stream; nil: none of its own.
 	Settings *StreamSettings

@@ -43,6 +43,7 @@ type endpoint struct {
 	queues  varvev1connect.QueueServiceClient
 	health  varvev1connect.HealthServiceClient
 	stats   varvev1connect.StatsServiceClient
+	growth  varvev1connect.GrowthServiceClient
 	usage   varvev1connect.UsageServiceClient
 	quotas  varvev1connect.QuotaServiceClient
 	tables  varvev1connect.TableServiceClient
@@ -84,6 +85,7 @@ func (c *Client) at(to target) *endpoint {
 	e.consumers = varvev1connect.NewConsumerServiceClient(calls, to.base, o...)
 	e.queues = varvev1connect.NewQueueServiceClient(calls, to.base, o...)
 	e.stats = varvev1connect.NewStatsServiceClient(calls, to.base, o...)
+	e.growth = varvev1connect.NewGrowthServiceClient(calls, to.base, o...)
 	e.usage = varvev1connect.NewUsageServiceClient(calls, to.base, o...)
 	e.tables = varvev1connect.NewTableServiceClient(calls, to.base, o...)
 	e.health = varvev1connect.NewHealthServiceClient(calls, to.base, o...)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk/batch"
-	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
 // errRetired says that a lane takes no more records: the stream has another number
@@ -51,7 +50,7 @@ type lane struct {
 	id       int64
 	epoch    int16
 	sequence int32 // of the next batch to seal
-	shards   uint32
+	layout   *layout
 	known    uint64 // incarnation that the last session was bound to; 0: whichever has the name
 
 	trouble atomic.Pointer[Error] // why it retries; nil since the last success
@@ -110,10 +109,10 @@ func (c *Client) recycle(k *chunk) {
 // Returned is link.Lender's.
 func (c *chunk) Returned() { c.lent.Add(-1) }
 
-func newLane(p *Producer, shard uint32, opened *varvev1.AppendSessionOpened) *lane {
+func newLane(p *Producer, shard uint32, of *layout) *lane {
 	return &lane{
 		p: p, shard: shard, wake: make(chan struct{}, 1), id: randomID(),
-		shards: max(1, opened.GetShards()), known: opened.GetIncarnation(),
+		layout: of, known: of.incarnation,
 	}
 }
 

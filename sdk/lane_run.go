@@ -81,10 +81,10 @@ func (l *lane) attempt(ctx context.Context, route *route) *Error {
 	}
 	defer s.close()
 	l.known = s.opened.GetIncarnation()
-	if n := max(1, s.opened.GetShards()); n != l.shards {
-		// Recreated with another number of shards: our keys go elsewhere now.
+	if err := l.p.checkLayout(l, s.opened); err != nil {
+		// Recreated or restored with another number of shards: our keys go elsewhere now.
 		l.p.forget(l)
-		l.failAll(&Error{Op: l.p.op(), Err: fmt.Errorf("%w: it had %d shards and has %d now", ErrStreamDeleted, l.shards, n)})
+		l.failAll(&Error{Op: l.p.op(), Err: err})
 		return nil
 	}
 	if e = l.pump(ctx, s, route); e != nil {
@@ -215,6 +215,7 @@ func (l *lane) answer(ctx context.Context, s *session, a *varvev1.AppendSessionR
 		}
 		return e
 	}
+	l.noteShards(s, a.GetShards())
 	if !l.stored(head, a.GetResult()) {
 		return &Error{Op: l.p.op(), Retryable: true, Err: fmt.Errorf("the server's response does not match the batch (record count %d): %v", head.count, a)}
 	}

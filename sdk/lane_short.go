@@ -60,7 +60,12 @@ func (l *lane) finishNow(s *session, answer []byte, memory *reply) bool {
 		return false
 	}
 	defer l.hands.Unlock()
-	if c := l.only(); l.open != s || c == nil || !l.stored(c, memory.resultOf(answer)) {
+	c := l.only()
+	if l.open != s || c == nil {
+		return false
+	}
+	result := memory.resultOf(answer)
+	if l.noteShards(s, memory.message.GetShards()); !l.stored(c, result) {
 		return false
 	}
 	l.answered = time.Now()

@@ -121,6 +121,9 @@ const (
 // When an append fails for good, those accepted after it for the same shard and
 // not yet acknowledged fail too, with [ErrAborted]: nothing is stored behind a gap
 // that the caller does not know of. Appends after that start afresh.
+//
+// When the stream gains shards, the producer learns of it with an acknowledgement, and divides
+// later records among all shards.
 type Producer struct {
 	client *Client
 	stream string
@@ -134,6 +137,7 @@ type Producer struct {
 	mu       sync.Mutex
 	closed   bool
 	lanes    []*lane // by shard; nil until the number of shards is known
+	layout   *layout // of lanes
 	opening  chan struct{}
 	all      []*lane // of this and of earlier numbers of shards
 	sticky   uint32  // shard of the last record whose key did not decide it
@@ -196,11 +200,16 @@ func (p *Producer) AppendAsync(ctx context.Context, r Record, done func(Position
 		return &Error{Op: p.op(), Applied: AppliedNo, Err: fmt.Errorf("stopped waiting for space in the producer's buffer: %w", p.explain(context.Cause(ctx)))}
 	}
 	var since time.Time
-	for {
+	for recounted := false; ; {
 		lanes, err := p.open(ctx, &since)
 		var l *lane
 		if err == nil {
-			l, err = p.choose(lanes, &r)
+			// Unless the number of shards was just asked for, the stream may have gained this one.
+			if l, err = p.choose(lanes, &r); err != nil && since.IsZero() && !recounted {
+				p.recount(ctx, lanes[0])
+				recounted = true
+				continue
+			}
 		}
 		if err == nil {
 			if err = l.add(&e, cost, since, done); err == nil {
@@ -277,19 +286,9 @@ func (p *Producer) open(ctx context.Context, since *time.Time) ([]*lane, error) 
 }
 
 func (p *Producer) makeLanes(opened *varvev1.AppendSessionOpened) {
-	n := min(max(1, opened.GetShards()), 64)
-	for i := range n {
-		l := newLane(p, i, opened)
-		p.done.Add(1)
-		if p.client.start(func() { defer p.done.Done(); l.run(p.ctx) }) {
-			p.lanes = append(p.lanes, l)
-		} else {
-			p.done.Done()
-			p.closed = true // so is the client
-		}
-	}
-	p.all = append(p.all, p.lanes...)
-	p.sticky = rand.Uint32N(n)
+	p.layout = &layout{incarnation: opened.GetIncarnation(), generation: generationOf(opened.GetLineage())}
+	p.addLanes(p.layout, max(1, opened.GetShards()))
+	p.sticky = rand.Uint32N(p.layout.shards)
 }
 
 // ask opens a session for nothing but to learn the number of shards.
@@ -328,7 +327,7 @@ func (p *Producer) forget(l *lane) {
 		for _, other := range p.lanes {
 			other.retire()
 		}
-		p.lanes = nil
+		p.lanes, p.layout = nil, nil
 	}
 }
 

@@ -165,6 +165,8 @@ func (r *reading) from(start func(*varvev1.ReadRequest)) {
 // Read yields the records of a stream. Those of one shard arrive in order, and those of
 // different shards are interleaved. It starts at the tail and stops at the tail unless told otherwise.
 //
+// A read of all shards also reads those that the stream gains meanwhile.
+//
 // Restarts, broken and half-open connections are gone through: it goes on behind the
 // last record that was yielded. It stays with the incarnation that it found: when
 // that is deleted or recreated the read ends with [ErrStreamDeleted], when its history

@@ -55,15 +55,24 @@ func (m *merge) run() error {
 		}
 		return nil
 	}
-	if err := first.run(m.ctx); shards < 2 || err != nil && !errors.Is(err, errStop) {
+	var grownTo uint32
+	first.counted = func(now uint32) error {
+		if now > shards && !m.o.offset && m.o.untilOffset == nil { // An offset belongs to one shard.
+			grownTo = now
+			return errStop
+		}
+		return nil
+	}
+	if err := first.run(m.ctx); max(shards, grownTo) < 2 || err != nil && !errors.Is(err, errStop) {
 		return stopped(err)
 	}
-	if len(chosen) == 0 {
-		for i := range min(shards, 64) {
+	whole := len(chosen) == 0
+	if whole {
+		for i := range min(shards, maxShards) {
 			chosen = append(chosen, i)
 		}
 	}
-	return m.all(chosen, first)
+	return m.all(chosen, first, whole, grownTo)
 }
 
 // reader returns a reader for one shard, which starts at the shard's saved position if it has one.
@@ -126,47 +135,25 @@ func (m *merge) batch(records []Record) error {
 }
 
 // all reads each of the shards in its own goroutine, which holds one batch at a time. The
-// first shard continues where the reader first has opened it.
-func (m *merge) all(shards []uint32, first *reader) error {
+// first shard continues where the reader first has opened it. A read of the whole stream adds the
+// shards up to grownTo, and those that the stream gains later.
+func (m *merge) all(shards []uint32, first *reader, whole bool, grownTo uint32) error {
 	ctx, cancel := context.WithCancelCause(m.ctx)
 	type end struct{ err error }
-	batches, ends := make(chan []Record), make(chan end, len(shards))
-	running := 0
+	batches, ends, grown := make(chan []Record), make(chan end, max(len(shards), maxShards)), make(chan uint32)
+	running, count := 0, uint32(len(shards))
 	// A caller may take its first record to mean that every shard is being followed.
 	opened, unopened := make(chan struct{}, len(shards)), len(shards)-1
 	together := time.NewTimer(openTogether - time.Since(m.o.clock.began))
 	defer together.Stop()
 	var taken chan []Record // batches, once records may be delivered
-	if !m.o.relative || !m.o.follow && m.o.wait == 0 {
+	if !m.o.relative || !m.o.follow && m.o.wait == 0 || unopened == 0 {
 		taken = batches
 	}
-	for i, shard := range shards {
-		r := m.reader(shard)
-		var records []Record
-		usual := 0 // records in a batch
-		r.each = func(rec *Record) error {
-			if records == nil {
-				records = make([]Record, 0, usual)
-			}
-			records = append(records, *rec)
-			return nil
-		}
-		r.after = func() error {
-			whole := records
-			records, usual = nil, len(whole)
-			select {
-			case batches <- whole:
-				return nil
-			case <-ctx.Done():
-				return errStop
-			}
-		}
-		r.opened = func(*varvev1.ReadResponse) error {
-			opened <- struct{}{}
-			return nil
-		}
-		if i == 0 {
-			r.resolved, r.next, r.incarnation, r.lineage = true, first.next, first.incarnation, first.lineage
+	start := func(r *reader) {
+		r.sendBatches(ctx, batches)
+		if whole {
+			r.sendGrowth(ctx, count, grown)
 		}
 		r.incarnation = first.incarnation // all of one incarnation
 		if m.client.start(func() { ends <- end{r.run(ctx)} }) {
@@ -175,6 +162,24 @@ func (m *merge) all(shards []uint32, first *reader) error {
 			cancel(ErrClosed)
 		}
 	}
+	grow := func(to uint32) {
+		for count < min(to, maxShards) {
+			count++
+			start(&reader{client: m.client, o: m.o.forNewShard(), shard: count - 1})
+		}
+	}
+	for i, shard := range shards {
+		r := m.reader(shard)
+		r.opened = func(*varvev1.ReadResponse) error {
+			opened <- struct{}{}
+			return nil
+		}
+		if i == 0 {
+			r.resolved, r.next, r.lineage, r.bytes = true, first.next, first.lineage, first.bytes
+		}
+		start(r)
+	}
+	grow(grownTo)
 	var failed error
 	for running > 0 {
 		select {
@@ -182,6 +187,8 @@ func (m *merge) all(shards []uint32, first *reader) error {
 			if unopened--; unopened == 0 {
 				taken = batches
 			}
+		case to := <-grown:
+			grow(to)
 		case <-together.C:
 			taken = batches
 		case records := <-taken:
@@ -203,4 +210,43 @@ func (m *merge) all(shards []uint32, first *reader) error {
 	}
 	cancel(nil)
 	return stopped(failed)
+}
+
+// sendBatches makes a reader send the records of each batch to a channel, until ctx ends.
+func (r *reader) sendBatches(ctx context.Context, batches chan<- []Record) {
+	var records []Record
+	usual := 0 // records in a batch
+	r.each = func(rec *Record) error {
+		if records == nil {
+			records = make([]Record, 0, usual)
+		}
+		records = append(records, *rec)
+		return nil
+	}
+	r.after = func() error {
+		whole := records
+		records, usual = nil, len(whole)
+		return sendOrStop(ctx, batches, whole)
+	}
+}
+
+// sendGrowth makes a reader send the stream's number of shards to a channel whenever it exceeds
+// the known one, until ctx ends.
+func (r *reader) sendGrowth(ctx context.Context, known uint32, grown chan<- uint32) {
+	r.counted = func(shards uint32) error {
+		if shards <= known {
+			return nil
+		}
+		known = shards
+		return sendOrStop(ctx, grown, shards)
+	}
+}
+
+func sendOrStop[T any](ctx context.Context, to chan<- T, v T) error {
+	select {
+	case to <- v:
+		return nil
+	case <-ctx.Done():
+		return errStop
+	}
 }

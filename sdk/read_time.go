@@ -117,7 +117,7 @@ func (r *reader) rewind(ctx context.Context, e *endpoint) error {
 // startOf returns the first page of a read of the reader's shard, which says where that read begins.
 func (r *reader) startOf(ctx context.Context, e *endpoint, q *varvev1.ReadRequest) (*varvev1.ReadResponse, error) {
 	q.Stream, q.Incarnation, q.Shard, q.MaxRecords = fullName(r.o.stream), &r.incarnation, r.shard, proto.Uint64(0)
-	stream, err := e.scans.ReadSession(ctx, &varvev1.ReadSessionRequest{Read: q, Heartbeat: durationpb.New(r.heartbeat())})
+	stream, err := e.scans.ReadSession(ctx, &varvev1.ReadSessionRequest{Read: q, Heartbeat: durationpb.New(r.heartbeat()), MaxShards: maxShards})
 	if err != nil {
 		return nil, err
 	}

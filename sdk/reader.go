@@ -28,8 +28,10 @@ type reader struct {
 	o      *reading
 	shard  uint32
 	opened func(*varvev1.ReadResponse) error // on the first page, if not nil
-	each   func(*Record) error
-	after  func() error // each batch, if not nil
+	// counted, if not nil, is given the stream's number of shards before each page is taken.
+	counted func(shards uint32) error
+	each    func(*Record) error
+	after   func() error // each batch, if not nil
 	// whole, if not nil, is given each uncompressed batch in place of its records.
 	whole func(info batch.Info, at time.Time, data []byte) error
 
@@ -138,7 +140,7 @@ func (r *reader) request() *varvev1.ReadSessionRequest {
 	if r.o.wait > 0 {
 		q.Wait = durationpb.New(r.waitLeft())
 	}
-	return &varvev1.ReadSessionRequest{Read: q, Heartbeat: durationpb.New(r.heartbeat())}
+	return &varvev1.ReadSessionRequest{Read: q, Heartbeat: durationpb.New(r.heartbeat()), MaxShards: maxShards}
 }
 
 var errNoFirstPage = errors.New("the server ended the session without sending a response")
@@ -241,6 +243,11 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 	if p.GetIncarnation() != r.incarnation || p.GetLineage() != r.lineage {
 		return true, &Error{Op: r.op(), Applied: AppliedNo, Err: fmt.Errorf("%w: got records of incarnation %d, lineage %d; want incarnation %d, lineage %d",
 			ErrStreamDeleted, p.GetIncarnation(), p.GetLineage(), r.incarnation, r.lineage)}
+	}
+	if r.counted != nil {
+		if err := r.counted(p.GetShards()); err != nil {
+			return true, err
+		}
 	}
 	for _, b := range p.GetBatches() {
 		if p.GetGaps() && p.GetOffset() <= r.next {

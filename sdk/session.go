@@ -46,7 +46,7 @@ func (p *Producer) dial(ctx context.Context, route *route, deadline time.Time, s
 	stop := e.watch(route.patience(opening), fail)
 	defer stop()
 	s := &session{cancel: cancel, answers: make(chan *varvev1.AppendSessionResponse, maxInFlight+1)}
-	open := &varvev1.AppendSessionOpen{Stream: fullName(p.stream), Incarnation: optional(incarnation), Shard: shard, FenceToken: p.o.FenceToken, Ack: p.o.Ack}
+	open := &varvev1.AppendSessionOpen{Stream: fullName(p.stream), Incarnation: optional(incarnation), Shard: shard, FenceToken: p.o.FenceToken, Ack: p.o.Ack, MaxShards: maxShards}
 	if t := p.o.DeliveryTimeout; t > 0 { // A throttled producer hears the reason before it gives up.
 		open.MaxWait = durationpb.New(t - t/4)
 	}

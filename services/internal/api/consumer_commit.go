@@ -156,6 +156,9 @@ func (s Consumers) Commit(ctx context.Context, p access.Principal, r MemberCommi
 	if len(shards) == 0 {
 		err = meta.Invalidf("the request has no commits")
 	}
+	if err == nil {
+		err = s.cover(ctx, &t, slices.Max(shards))
+	}
 	if err := cmp.Or(err, group.ValidateMemberID(r.Member), t.checkShards(shards)); err != nil {
 		return nil, err
 	}
@@ -278,7 +281,10 @@ func (s Consumers) Progress(ctx context.Context, p access.Principal, r ProgressR
 	if err != nil {
 		return nil, err
 	}
-	if err := t.checkShards(r.Shards); err != nil {
+	if len(r.Shards) > 0 {
+		err = s.cover(ctx, &t, slices.Max(r.Shards))
+	}
+	if err := cmp.Or(err, t.checkShards(r.Shards)); err != nil {
 		return nil, err
 	}
 	if len(r.Shards) == 0 {

@@ -35,7 +35,7 @@ func callRules() [][2]string {
 		{"read:a/b", "GetKey BatchKeys ListKeys WatchKeys"},
 		{"append:a/b", "PutKey DeleteKey"},
 		{"read,append:a/b", "AddToKey"},
-		{"manage:a/b", "Trim Fence CreateStream UpdateStream DeleteStream"},
+		{"manage:a/b", "Trim Fence CreateStream UpdateStream GrowStream DeleteStream"},
 		{"manage:a", "CreateNamespace UpdateNamespace DeleteNamespace"},
 		{"describe:a/b", "GetStream GetStreamStats"},
 		{"describe:a", "GetNamespace ListStreams ListStreamStats ListGroups GetQuota"},

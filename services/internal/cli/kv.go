@@ -67,7 +67,7 @@ func kvCreate(r *remote) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Uint32Var(&o.Shards, "shards", 0, "number of shards, 1 to 64, which cannot be changed later; 0 uses the namespace's default")
+	cmd.Flags().Uint32Var(&o.Shards, "shards", 0, "number of shards, 1 to 256, which cannot be changed later; 0 uses the namespace's default")
 	cmd.Flags().StringVar(&o.RequestID, "request-id", "", "any text; repeating the command with the same id succeeds instead of reporting that the table exists")
 	s.bind(cmd, "namespace")
 	s.bindCompaction(cmd)

@@ -208,7 +208,7 @@ func TestMistakes(t *testing.T) {
 		{1, "default", []string{"read", "m"}},
 		{1, "", []string{"stream", "describe", "none/none"}},
 		{1, "expected", []string{"append", "m/s", "--expected-offset", "7"}},
-		{1, "hard", []string{"stream", "create", "m/many", "--shards", "65"}},
+		{1, "hard", []string{"stream", "create", "m/many", "--shards", "257"}},
 	} {
 		r := varve(t, s.address, "x\n", c.args...)
 		if r.code != c.code || !strings.Contains(r.err, c.says) || !strings.HasPrefix(r.err, "varve: ") {

@@ -51,7 +51,7 @@ Every record needs a key. The retention of the namespace does not apply; only th
 			})
 		},
 	}
-	cmd.Flags().Uint32Var(&shards, "shards", 0, "number of shards, 1 to 64, which cannot be changed later; 0 uses the namespace's default")
+	cmd.Flags().Uint32Var(&shards, "shards", 0, "number of shards, 1 to 256; 0 uses the namespace's default")
 	cmd.Flags().StringVar(&request, "request-id", "", "any text; repeating the command with the same id succeeds instead of reporting that the stream exists")
 	cmd.Flags().BoolVar(&s.compact, "compact", false, "keep only the newest record of each key; this cannot be changed later")
 	s.bind(cmd, "namespace")
@@ -61,12 +61,21 @@ Every record needs a key. The retention of the namespace does not apply; only th
 
 func streamUpdate(r *remote) *cobra.Command {
 	var s settings
+	var shards uint32
 	cmd := &cobra.Command{
-		Use: "update [NAMESPACE/]STREAM", Short: "Change a stream's settings", Args: cobra.ExactArgs(1),
-		Example: "  varve stream update orders --retention-age 30d",
+		Use: "update [NAMESPACE/]STREAM", Short: "Change a stream's settings, or add shards", Args: cobra.ExactArgs(1),
+		Long: `Change a stream's settings, or add shards.
+
+With --shards, no record moves, but most keys go to other shards afterwards. Shards cannot be
+removed, and a compacted stream cannot gain any.`,
+		Example: "  varve stream update orders --retention-age 30d\n  varve stream update orders --shards 8",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				st, err := c.UpdateStream(cmd.Context(), args[0], s.message(cmd), 0, 0)
+				// The shards come last, because they cannot be taken back if a setting is refused.
+				if err == nil && cmd.Flags().Changed("shards") {
+					st, err = c.GrowStream(cmd.Context(), args[0], shards, st.GetIncarnation())
+				}
 				if err != nil {
 					return withFlagNames(err)
 				}
@@ -74,6 +83,7 @@ func streamUpdate(r *remote) *cobra.Command {
 			})
 		},
 	}
+	cmd.Flags().Uint32Var(&shards, "shards", 0, "add shards until the stream has this number, at most 256")
 	s.bind(cmd, "namespace")
 	s.bindCompaction(cmd)
 	return cmd

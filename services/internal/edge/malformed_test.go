@@ -264,8 +264,8 @@ func TestC6_ArgumentsOutOfRange(t *testing.T) {
 			_, err := w.streams.Fence(ctx, &varvev1.FenceRequest{Stream: "a/b", Strict: true})
 			return err
 		},
-		"65 shards": func() error {
-			_, err := w.catalog.CreateStream(ctx, &varvev1.CreateStreamRequest{Stream: "a/c", Shards: 65})
+		"257 shards": func() error {
+			_, err := w.catalog.CreateStream(ctx, &varvev1.CreateStreamRequest{Stream: "a/c", Shards: 257})
 			return err
 		},
 		"long request id": func() error {

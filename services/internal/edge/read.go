@@ -40,6 +40,10 @@ func (s *streamService) ReadSession(ctx context.Context, r *varvev1.ReadSessionR
 	// for batches, sets a heartbeat and does not send link.LineageHeader.
 	info, _ := connect.CallInfoForHandlerContext(ctx)
 	request.ExactLineage = request.Batches && request.Heartbeat != nil && info.RequestHeader().Get(link.LineageHeader) == ""
+	// That SDK also reads at most 64 shards, and counts them only once.
+	if request.MaxShards = r.GetMaxShards(); request.MaxShards == 0 && request.Batches && request.Heartbeat != nil {
+		request.MaxShards, request.FixedShards = meta.MaxShards, true
+	}
 	return s.api.Records.ReadSession(ctx, principalOf(ctx), request, func(page *api.Page, heartbeat bool) error {
 		return out.Send(&varvev1.ReadSessionResponse{Page: pageOut(page), Heartbeat: heartbeat})
 	})

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -66,12 +67,13 @@ func (s *streamService) AppendSession(ctx context.Context, stream *appendStream)
 func (s *Server) openSession(ctx context.Context, p access.Principal, r *varvev1.AppendSessionOpen, sink api.AppendSink) (*api.AppendSession, *varvev1.AppendSessionResponse, error) {
 	session, err := s.api.Records.OpenAppendSession(ctx, p, api.AppendSessionRequest{
 		ShardRef: shardRefIn(r, r.Incarnation), Ack: api.Ack(r.GetAck()), FenceToken: r.FenceToken, MaxWait: r.GetMaxWait().AsDuration(), Pool: &s.batches,
+		MaxShards: cmp.Or(r.GetMaxShards(), meta.MaxShards),
 	}, sink)
 	if err != nil {
 		return nil, nil, err
 	}
 	incarnation, lineage, shards := session.Binding()
-	return session, &varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Opened{Opened: &varvev1.AppendSessionOpened{
+	return session, &varvev1.AppendSessionResponse{Shards: shards, Answer: &varvev1.AppendSessionResponse_Opened{Opened: &varvev1.AppendSessionOpened{
 		Incarnation: uint64(incarnation), Lineage: uint64(lineage), Shards: shards, MaxInFlight: session.InFlight(),
 	}}}, nil
 }
@@ -162,6 +164,7 @@ type reply struct {
 
 // set returns the message for an answer. It is valid until the next call.
 func (r *reply) set(result api.AppendResult, err error) *varvev1.AppendSessionResponse {
+	r.message.Shards = result.Shards
 	if err != nil {
 		d, _ := detail(err)
 		r.message.Answer = &varvev1.AppendSessionResponse_Error{Error: d}

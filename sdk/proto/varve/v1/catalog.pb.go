@@ -177,7 +177,7 @@ type Stream struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Numbers this creation of the name; never used again.
 	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// 1 to 64; fixed.
+	// 1 to 256. GrowthService adds shards.
 	Shards uint32 `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"`
 	// What was set for this stream.
 	Settings *StreamSettings `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`
@@ -933,7 +933,7 @@ type CreateStreamRequest struct {
 	Stream string `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
 	// Chosen by the caller, at most 128 bytes; makes repeating safe. Empty: none.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// 1 to 64. 0: the namespace's default.
+	// 1 to 256; more than 64 need the feature "many-shards". 0: the namespace's default.
 	Shards uint32 `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"`
 	// Its settings.
 	Settings      *StreamSettings `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`

@@ -336,7 +336,10 @@ type AppendSessionOpen struct {
 	Ack Ack `protobuf:"varint,5,opt,name=ack,proto3,enum=varve.v1.Ack" json:"ack,omitempty"`
 	// How long a batch may wait for space in the logs before it is refused with the reason.
 	// The server's own limit of 30 s applies if this is unset or longer.
-	MaxWait       *durationpb.Duration `protobuf:"bytes,6,opt,name=max_wait,json=maxWait,proto3" json:"max_wait,omitempty"`
+	MaxWait *durationpb.Duration `protobuf:"bytes,6,opt,name=max_wait,json=maxWait,proto3" json:"max_wait,omitempty"`
+	// The most shards that the client supports; 0 means 64. A larger stream is refused, so that a
+	// client does not divide its keys among only some of the shards.
+	MaxShards     uint32 `protobuf:"varint,7,opt,name=max_shards,json=maxShards,proto3" json:"max_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -413,6 +416,13 @@ func (x *AppendSessionOpen) GetMaxWait() *durationpb.Duration {
 	return nil
 }
 
+func (x *AppendSessionOpen) GetMaxShards() uint32 {
+	if x != nil {
+		return x.MaxShards
+	}
+	return 0
+}
+
 // One answer in a session.
 type AppendSessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -423,7 +433,9 @@ type AppendSessionResponse struct {
 	//	*AppendSessionResponse_Opened
 	//	*AppendSessionResponse_Result
 	//	*AppendSessionResponse_Error
-	Answer        isAppendSessionResponse_Answer `protobuf_oneof:"answer"`
+	Answer isAppendSessionResponse_Answer `protobuf_oneof:"answer"`
+	// The stream's number of shards, which can grow during the session. Not set with an error.
+	Shards        uint32 `protobuf:"varint,4,opt,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -490,6 +502,13 @@ func (x *AppendSessionResponse) GetError() *ErrorDetail {
 		}
 	}
 	return nil
+}
+
+func (x *AppendSessionResponse) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
 }
 
 type isAppendSessionResponse_Answer interface {
@@ -988,7 +1007,11 @@ type ReadSessionRequest struct {
 	// What to read.
 	Read *ReadRequest `protobuf:"bytes,1,opt,name=read,proto3" json:"read,omitempty"`
 	// Send a heartbeat after so long without anything else: 1 s to 60 s. Absent: 5 s.
-	Heartbeat     *durationpb.Duration `protobuf:"bytes,2,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
+	Heartbeat *durationpb.Duration `protobuf:"bytes,2,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
+	// The most shards that the client supports. A larger stream is refused. If this is 0, a session
+	// that asks for batches and sets a heartbeat is taken for one of the first Go SDK: its limit is
+	// 64, and on shard 0 it ends with an error when the stream gains shards.
+	MaxShards     uint32 `protobuf:"varint,3,opt,name=max_shards,json=maxShards,proto3" json:"max_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1035,6 +1058,13 @@ func (x *ReadSessionRequest) GetHeartbeat() *durationpb.Duration {
 		return x.Heartbeat
 	}
 	return nil
+}
+
+func (x *ReadSessionRequest) GetMaxShards() uint32 {
+	if x != nil {
+		return x.MaxShards
+	}
+	return 0
 }
 
 // One page of a session.
@@ -1934,7 +1964,7 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x04open\x18\x01 \x01(\v2\x1b.varve.v1.AppendSessionOpenR\x04open\x12\x14\n" +
 	"\x05batch\x18\x02 \x01(\fR\x05batch\x12,\n" +
 	"\x0fexpected_offset\x18\x03 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01B\x12\n" +
-	"\x10_expected_offset\"\x85\x02\n" +
+	"\x10_expected_offset\"\xa4\x02\n" +
 	"\x11AppendSessionOpen\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
@@ -1942,13 +1972,16 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\vfence_token\x18\x04 \x01(\tH\x01R\n" +
 	"fenceToken\x88\x01\x01\x12\x1f\n" +
 	"\x03ack\x18\x05 \x01(\x0e2\r.varve.v1.AckR\x03ack\x124\n" +
-	"\bmax_wait\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\amaxWaitB\x0e\n" +
+	"\bmax_wait\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x12\x1d\n" +
+	"\n" +
+	"max_shards\x18\a \x01(\rR\tmaxShardsB\x0e\n" +
 	"\f_incarnationB\x0e\n" +
-	"\f_fence_token\"\xbd\x01\n" +
+	"\f_fence_token\"\xd5\x01\n" +
 	"\x15AppendSessionResponse\x127\n" +
 	"\x06opened\x18\x01 \x01(\v2\x1d.varve.v1.AppendSessionOpenedH\x00R\x06opened\x122\n" +
 	"\x06result\x18\x02 \x01(\v2\x18.varve.v1.AppendResponseH\x00R\x06result\x12-\n" +
-	"\x05error\x18\x03 \x01(\v2\x15.varve.v1.ErrorDetailH\x00R\x05errorB\b\n" +
+	"\x05error\x18\x03 \x01(\v2\x15.varve.v1.ErrorDetailH\x00R\x05error\x12\x16\n" +
+	"\x06shards\x18\x04 \x01(\rR\x06shardsB\b\n" +
 	"\x06answer\"\x8d\x01\n" +
 	"\x13AppendSessionOpened\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x18\n" +
@@ -1999,10 +2032,12 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x06offset\x18\n" +
 	" \x01(\x04R\x06offset\x12\x12\n" +
 	"\x04gaps\x18\v \x01(\bR\x04gapsB\a\n" +
-	"\x05_tail\"x\n" +
+	"\x05_tail\"\x97\x01\n" +
 	"\x12ReadSessionRequest\x12)\n" +
 	"\x04read\x18\x01 \x01(\v2\x15.varve.v1.ReadRequestR\x04read\x127\n" +
-	"\theartbeat\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\theartbeat\"_\n" +
+	"\theartbeat\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\theartbeat\x12\x1d\n" +
+	"\n" +
+	"max_shards\x18\x03 \x01(\rR\tmaxShards\"_\n" +
 	"\x13ReadSessionResponse\x12*\n" +
 	"\x04page\x18\x01 \x01(\v2\x16.varve.v1.ReadResponseR\x04page\x12\x1c\n" +
 	"\theartbeat\x18\x02 \x01(\bR\theartbeat\"\x85\x02\n" +
