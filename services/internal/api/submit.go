@@ -130,10 +130,13 @@ func (s *submission) charge(ctx context.Context) (time.Duration, error) {
 }
 
 // prepare validates the batch and fills in next.
-func (s *submission) prepare() error {
+func (s *submission) prepare(ctx context.Context) error {
 	r, codec := &s.request, s.records.codec
 	compressed := isCompressed(r.Batch)
 	if compressed {
+		if err := ctx.Err(); err != nil { // A request may hold enough small batches for minutes of work.
+			return fmt.Errorf("the request ended before the batch was decompressed: %w", err)
+		}
 		codec.slots <- struct{}{}
 	}
 	data, info, err := codec.Normalize(r.Batch, int(s.target.Effective.MaxRecordBytes))
@@ -156,7 +159,7 @@ func (s *submission) prepare() error {
 // append gives the batch to the broker. Unless wait is set, it may return broker.ErrWouldWait.
 func (s *submission) append(ctx context.Context, wait bool) error {
 	if s.next.Batch == nil {
-		if err := s.prepare(); err != nil {
+		if err := s.prepare(ctx); err != nil {
 			return err
 		}
 	}

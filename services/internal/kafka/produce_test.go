@@ -521,6 +521,27 @@ func TestProduceRefusesAWaitingBatchBehindARefusedOne(t *testing.T) {
 	})
 }
 
+// A request can hold many small batches that each expand to 16 MiB. Only its timeout bounds that work.
+func TestProduceDecompressesNothingAfterItsTimeout(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		st, c := w.createTopic("t", 2), w.dial(w.Nodes[0])
+		term, err := w.Nodes[0].Broker.Term(t.Context(), st.Shard(0))
+		if err != nil {
+			t.Fatal(err)
+		}
+		resume := term.Hold()
+		r := produceTo("t", producePlain("a"), producePlain("b"), produceBatch(batch.NoProducer(), nil, "late", produceGzip))
+		r.TimeoutMillis, r.Topics[0].Partitions[1].Partition, r.Topics[0].Partitions[2].Partition = 1000, 0, 1
+		w.Append(st.Shard(1), "first")
+		if p := do[*kmsg.ProduceResponse](c, r).Topics[0].Partitions[2]; p.ErrorCode != kafka.CodeRequestTimedOut {
+			t.Errorf("the last batch got code %d, want REQUEST_TIMED_OUT", p.ErrorCode)
+		}
+		resume()
+		w.Append(st.Shard(1), "last")
+		w.wantStoredValues(st.Shard(1), "first last")
+	})
+}
+
 func TestProduceRetriesAndEvictionsSurviveARestore(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		id, c := w.produceTopic(api.StreamSettings{ProducersMax: new(uint64(2))}), w.dial(w.Nodes[0])
