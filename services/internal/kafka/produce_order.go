@@ -23,7 +23,7 @@ const (
 	// a producer id is reported. The batches that the client has already sent then arrive before it.
 	refusalDelay = 10 * time.Millisecond
 	// unstoredFor is how long a producer's unstored batch is remembered. The client may have sent it
-	// to another broker since.
+	// to another broker since. It is measured with [lanes.now].
 	unstoredFor = time.Minute
 	// The numbers of lanes at which idle ones are first removed, and at which all idle ones are.
 	fewLanes, manyLanes = 1024, 16384
@@ -37,6 +37,18 @@ type lanes struct {
 
 	submitting int       // The sum over all lanes.
 	activeAt   time.Time // When a batch was last submitted or refused.
+
+	pausedAt time.Time     // When submitting last rose from 0.
+	paused   time.Duration // For how long it was above 0 before that.
+}
+
+// now is a clock that stands still while batches are being submitted. The connection is not read
+// then, so its next batch may have been sent long before it arrives. The caller holds ls.mu.
+func (ls *lanes) now() time.Time {
+	if ls.submitting > 0 {
+		return ls.pausedAt.Add(-ls.paused)
+	}
+	return time.Now().Add(-ls.paused)
 }
 
 type topicPartition struct {
@@ -85,15 +97,17 @@ func (ls *lanes) enter(t *ticket, key topicPartition, p batch.Producer) (busy bo
 		ls.all[key] = l
 	}
 	*t = ticket{lanes: ls, lane: l, producer: p, told: l.told}
+	if ls.submitting++; ls.submitting == 1 {
+		ls.pausedAt = time.Now()
+	}
 	if p.Idempotent() {
-		now, ahead := time.Now(), (p.Sequence-l.unstored.Sequence)&math.MaxInt32
+		now, ahead := ls.now(), (p.Sequence-l.unstored.Sequence)&math.MaxInt32
 		if t.follows = l.awaits(p) && now.Sub(l.unstoredAt) < unstoredFor && ahead > 0 && ahead < 1<<30; !t.follows {
 			l.unstored, l.unstoredAt = p, now
 		}
 	}
 	l.open++
 	l.submitting++
-	ls.submitting++
 	return l.submitting > 1
 }
 
@@ -107,9 +121,9 @@ func (ls *lanes) prune() {
 	if len(ls.all) < max(ls.pruneAt, fewLanes) {
 		return
 	}
-	crowded := len(ls.all) >= manyLanes
+	crowded, now := len(ls.all) >= manyLanes, ls.now()
 	maps.DeleteFunc(ls.all, func(_ topicPartition, l *lane) bool {
-		return l.open == 0 && (crowded || time.Since(l.unstoredAt) >= unstoredFor)
+		return l.open == 0 && (crowded || now.Sub(l.unstoredAt) >= unstoredFor)
 	})
 	ls.pruneAt = 2 * len(ls.all)
 }
@@ -135,8 +149,11 @@ func (t *ticket) submitted() {
 	t.lanes.mu.Lock()
 	defer t.lanes.mu.Unlock()
 	t.lane.submitting--
-	t.lanes.submitting--
-	t.lanes.activeAt = time.Now()
+	ls := t.lanes
+	ls.activeAt = time.Now()
+	if ls.submitting--; ls.submitting == 0 {
+		ls.paused += ls.activeAt.Sub(ls.pausedAt)
+	}
 }
 
 // finish notes the outcome of the batch.

@@ -542,6 +542,26 @@ func TestProduceDecompressesNothingAfterItsTimeout(t *testing.T) {
 	})
 }
 
+// The client has sent its first batches at once, and the broker reads each only after the one before it has timed out.
+func TestProduceKeepsTheOrderOfANewProducerThroughALongWait(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		id, c := w.produceTopic(api.StreamSettings{}), w.dial(w.Nodes[0])
+		term, err := w.Nodes[0].Broker.Term(t.Context(), id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resume := term.Hold()
+		c.produceOne(produceAs(1, 0, 0, "a"), produceFailed(kafka.CodeNotLeaderOrFollower))
+		c.produceOne(produceAs(1, 0, 1, "b"), produceFailed(kafka.CodeNotLeaderOrFollower))
+		resume()
+		c.produceOne(produceAs(1, 0, 2, "c"), produceFailed(kafka.CodeOutOfOrderSequenceNumber))
+		for i, value := range []string{"a", "b", "c"} {
+			c.produceOne(produceAs(1, 0, int32(i), value), producedAt(int64(i)))
+		}
+		w.wantStoredValues(id, "a b c")
+	})
+}
+
 func TestProduceRetriesAndEvictionsSurviveARestore(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		id, c := w.produceTopic(api.StreamSettings{ProducersMax: new(uint64(2))}), w.dial(w.Nodes[0])
