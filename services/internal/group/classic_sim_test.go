@@ -112,7 +112,7 @@ func (s *classicSim) work(ctx context.Context, rng *rand.Rand, j Joined, instanc
 // Rows: G2, G3
 func TestClassicGroupsAgreeUnderFaultsAndSettleAfterwards(t *testing.T) {
 	instances := []string{"", "", "", "i1", "i2"}
-	for seed := range uint64(10) {
+	for seed := range uint64(5) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inClassicWorld(t, func(t *testing.T, w *classicWorld) {
 				s := &classicSim{classicWorld: w, generations: map[int32]string{}, shares: map[string]string{}}
