@@ -16,6 +16,8 @@ type Call struct {
 
 	mu        sync.Mutex
 	admitted  bool
+	decided   chan struct{} // Closed when the first Admit with a tenant has set refusal.
+	refusal   error
 	connected *Tenant
 	changed   *Tenant
 	charges   []charge
@@ -29,17 +31,30 @@ type charge struct {
 }
 
 // Admit charges the call as one request and counts its connection. Only the first use has an effect.
+// Later ones wait for it and share its result, so that no part of a refused request is served.
 //
 // Clients make lookups in order to trim or delete, so other requests must not crowd them out. A
 // lookup counts as no connection, and goes ahead of the other requests.
 func (c *Call) Admit(ctx context.Context, t *Tenant, lookup bool) error {
 	c.mu.Lock()
 	first := !c.admitted
-	c.admitted = true
+	if c.admitted = true; first && t != nil {
+		c.decided = make(chan struct{})
+	}
+	decided := c.decided
 	c.mu.Unlock()
-	if !first || t == nil {
+	if decided == nil {
 		return nil
 	}
+	if first {
+		c.refusal = c.admit(ctx, t, lookup)
+		close(decided)
+	}
+	<-decided // The first use waits for at most Patience.
+	return c.refusal
+}
+
+func (c *Call) admit(ctx context.Context, t *Tenant, lookup bool) error {
 	if !lookup {
 		if err := t.connect(c.Connection); err != nil {
 			return err
