@@ -58,6 +58,16 @@ func (a *Authority) Admit(ctx context.Context, p Principal) (_ context.Context, 
 	}, nil
 }
 
+// Separately returns a context with an audit line of its own, for one of several operations that a
+// call runs at the same time.
+func Separately(ctx context.Context) context.Context {
+	c, _ := ctx.Value(callKey{}).(*call)
+	if c == nil {
+		return ctx
+	}
+	return context.WithValue(ctx, callKey{}, &call{authority: c.authority, principal: c.principal, who: c.who})
+}
+
 type continuingKey struct{}
 
 // Continuing marks an operation that only keeps an open session alive. Like the session, it is

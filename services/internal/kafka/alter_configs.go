@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
 )
 
@@ -65,7 +66,7 @@ func (s *Server) editConfigs(ctx context.Context, c *call, operation string, edi
 	edits, repeated := refuseRepeats(edits, func(e configEdit) configResource { return e.configResource })
 	out, special := make([]kmsg.AlterConfigsResponseResource, len(edits)), adminCodes(CodeInvalidConfig)
 	c.administer(len(edits), func(i int) {
-		e, err := &edits[i], repeated[i]
+		ctx, e, err := access.Separately(ctx), &edits[i], repeated[i]
 		if err == nil {
 			err = s.editResource(ctx, c, e, dryRun)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
 )
 
@@ -24,7 +25,7 @@ func (s *Server) deleteRecords(ctx context.Context, c *call, r *kmsg.DeleteRecor
 		}
 		out := make([]kmsg.DeleteRecordsResponseTopicPartition, len(t.Partitions))
 		c.administer(len(out), func(i int) {
-			p, err := t.Partitions[i], topicErr
+			ctx, p, err := access.Separately(ctx), t.Partitions[i], topicErr
 			out[i].Partition, out[i].LowWatermark = p.Partition, -1
 			if err == nil {
 				var ends api.ShardEnds

@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
 )
 
@@ -27,6 +28,7 @@ func (s *Server) deleteTopics(ctx context.Context, c *call, r *kmsg.DeleteTopics
 	response := kmsg.NewPtrDeleteTopicsResponse()
 	response.Topics = make([]kmsg.DeleteTopicsResponseTopic, len(topics))
 	c.administer(len(topics), func(i int) {
+		ctx := access.Separately(ctx)
 		out, err, special := &response.Topics[i], repeated[i], adminCodes(CodeInvalidRequest)
 		out.Topic, out.TopicID = topics[i].Topic, topics[i].TopicID
 		if out.Topic == nil {
