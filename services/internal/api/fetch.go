@@ -103,6 +103,7 @@ func (f *Fetcher) Fetch(ctx context.Context, p access.Principal, r FetchRequest)
 	throttle := c.admit(ctx)
 	c.run(ctx)
 	c.conclude(access.Revoked(ctx))
+	f.forgetUnlocated()
 	if c.size > 0 {
 		throttle = f.core.chargeOut(r.Namespace, c.size)
 	}

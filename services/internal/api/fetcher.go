@@ -114,6 +114,13 @@ func (f *Fetcher) Close() {
 	f.tidy(true)
 }
 
+// Len returns the number of shards in which the fetcher keeps its place.
+func (f *Fetcher) Len() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.shards)
+}
+
 // shard returns the place in a shard, which it creates at the first use.
 func (f *Fetcher) shard(name shardName) *fetchedShard {
 	s := f.shards[name]
@@ -152,6 +159,26 @@ func (f *Fetcher) tidy(all bool) {
 			delete(f.shards, name)
 		}
 	}
+}
+
+// forgetUnlocated bounds what stays in memory of the shards that a call has not found, which need not
+// exist. The first maxUnused of those that wait for a job keep their turn.
+func (f *Fetcher) forgetUnlocated() {
+	queue := f.locating.queue
+	if len(queue) <= maxUnused {
+		return
+	}
+	for _, s := range queue[maxUnused:] {
+		s.queued = nil
+	}
+	f.locating.queue = slices.Clone(queue[:maxUnused])
+	kept := map[shardName]*fetchedShard{} // A map does not shrink.
+	for name, s := range f.shards {
+		if s.queued != nil || s.reader != nil || s.page != nil {
+			kept[name] = s
+		}
+	}
+	f.shards = kept
 }
 
 func (s *fetchedShard) closeReader() {

@@ -79,15 +79,15 @@ func (c *call) grow(n int64) error {
 	return nil
 }
 
-// sending notes that the request holds only an encoded response of n bytes. If other requests need
-// the memory while the client is slow to read, cut is called.
+// sending notes that the request holds only n bytes, its frame and its encoded response. If other
+// requests need the memory while the client is slow to read, cut is called.
 func (c *call) sending(n int64, cut func()) {
 	pool := &c.conn.server.memory
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.released = true
-	pool.Shrink(&c.memory, n)
-	pool.TryGrow(&c.memory, n-c.memory.Held(), math.MaxInt64)
+	pool.Release(&c.memory)
+	pool.TryGrow(&c.memory, n, math.MaxInt64)
 	pool.Arriving(&c.memory, cut)
 }
 

@@ -201,11 +201,16 @@ func (c *conn) next(queue chan<- *exchange) error {
 	defer cancel()
 	x.done = make(chan struct{})
 	x.respond = func() kmsg.Response { return x.route.run(c.server, ctx, x.call, request) }
-	queued = true
-	queue <- x
 	// These requests wait for long, and are pointless once the client has gone. Others take effect
 	// even if the client does not wait for the response.
-	if key := x.route.key; key == kmsg.Fetch || key == kmsg.JoinGroup || key == kmsg.SyncGroup {
+	key := x.route.key
+	waits := key == kmsg.Fetch || key == kmsg.JoinGroup || key == kmsg.SyncGroup
+	if key == kmsg.Fetch || waits && x.call.memory.Held() > firstBuffer {
+		c.server.memory.Arriving(&x.call.memory, cancel) // It is answered early if others need its memory.
+	}
+	queued = true
+	queue <- x
+	if waits {
 		if _, err = c.in.Peek(1); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			cancel()
 		}
@@ -239,6 +244,7 @@ func (c *conn) respondAll(queue <-chan *exchange) {
 				return
 			}
 			response := x.respond()
+			x.respond = nil // It refers to the request, and the reader may keep x until the next one.
 			throttle, hangUp := c.conclude(x)
 			if response != nil && !silent {
 				c.write(x, response, throttle)

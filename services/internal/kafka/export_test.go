@@ -17,3 +17,11 @@ func (s *Server) ReplaceProduce(submit func(*kmsg.ProduceRequest) func() kmsg.Re
 
 // Memory returns the bytes that requests hold.
 func (s *Server) Memory() int64 { return s.memory.Load() }
+
+// ObserveFetch makes a server that does not serve yet show each Fetch to observe.
+func (s *Server) ObserveFetch(observe func(*kmsg.FetchRequest)) {
+	s.routes[kmsg.Fetch].run = func(s *Server, ctx context.Context, c *call, r kmsg.Request) kmsg.Response {
+		observe(r.(*kmsg.FetchRequest))
+		return s.fetch(ctx, c, r.(*kmsg.FetchRequest))
+	}
+}

@@ -14,6 +14,9 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 )
 
+// maxFetchWait bounds the time for which a waiting Fetch holds memory.
+const maxFetchWait = time.Minute
+
 // readCodes is the mapping for consumers. Java's poll throws on a timeout, and retries NOT_LEADER.
 var readCodes = codes{
 	api.ClassTimeout:   CodeNotLeaderOrFollower,
@@ -49,7 +52,8 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 		return out
 	}
 	request := api.FetchRequest{
-		Namespace: c.namespace, MinBytes: int(r.MinBytes), MaxBytes: int(r.MaxBytes), Wait: time.Duration(r.MaxWaitMillis) * time.Millisecond,
+		Namespace: c.namespace, MinBytes: int(r.MinBytes), MaxBytes: int(r.MaxBytes),
+		Wait:    min(time.Duration(r.MaxWaitMillis)*time.Millisecond, maxFetchWait),
 		Reserve: func(n int) bool { return c.reserve(2 * int64(n)) }, // The response is encoded into a copy.
 	}
 	invalid := make([]error, len(r.Topics))

@@ -163,9 +163,7 @@ func (c *conn) write(x *exchange, response kmsg.Response, throttle time.Duration
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
 	cut := func() { c.abort(errSlowResponse) }
 	defer time.AfterFunc(transferTimeout, cut).Stop()
-	if len(frame) > firstBuffer {
-		x.call.sending(int64(len(frame)), cut)
-	}
+	x.call.sending(int64(len(frame)+x.call.frameSize), cut)
 	if _, err := c.socket.Write(frame); err != nil {
 		c.abort(err)
 	}

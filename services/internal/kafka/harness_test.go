@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"io"
@@ -30,7 +31,8 @@ import (
 type settings struct {
 	brokers int
 	node    servicetest.Options
-	tokens  bool // Connections must log in; see world.token.
+	tokens  bool         // Connections must log in; see world.token.
+	logger  *slog.Logger // Of the protocols. The default discards.
 	api     func(*api.Options)
 	kafka   func(*kafka.Options)
 	server  func(*kafka.Server)
@@ -91,7 +93,7 @@ func (w *world) connect(ctx context.Context, network, address string) (net.Conn,
 func (w *world) openFront(n *servicetest.Node) {
 	w.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	logger, f := slog.New(slog.DiscardHandler), &front{registry: prometheus.NewRegistry()}
+	logger, f := cmp.Or(w.settings.logger, slog.New(slog.DiscardHandler)), &front{registry: prometheus.NewRegistry()}
 	var tasks sync.WaitGroup
 	var authority *access.Authority
 	if w.settings.tokens {

@@ -13,6 +13,12 @@ import (
 // with one partition each.
 const maxElements = 250_000
 
+// maxString is the length of the longest string, as in Kafka.
+const maxString = math.MaxInt16
+
+// replicaStateTag is the only tag that kmsg decodes into an object, which has tags of its own.
+const replicaStateTag = 1
+
 // shapes describes the layout of each request, in the versions that the server accepts.
 //
 // Package kmsg allocates an array as soon as it has read the length, which it only compares with
@@ -112,7 +118,10 @@ func (s *scanner) fields(fields []field) {
 		switch f := &fields[i]; {
 		case s.version < f.min || s.version > f.max:
 		case f.kind == 's':
-			s.text += len(s.bytes(2))
+			n := len(s.bytes(2))
+			if s.text += n; n > maxString {
+				s.err = closef(reasonTooLarge, "the request has a string of more than %d bytes", maxString)
+			}
 		case f.kind == 'b':
 			s.bytes(4)
 		case f.kind == '[' || f.kind == '(':
@@ -135,8 +144,10 @@ func (s *scanner) tags() {
 	n := s.uvarint()
 	for s.count(n); n > 0 && s.err == nil; n-- {
 		s.count(1) // A tag counts twice, because it is decoded into a map.
-		s.uvarint()
-		s.take(s.uvarint())
+		key := s.uvarint()
+		if value := s.take(s.uvarint()); key == replicaStateTag {
+			s.count(len(value))
+		}
 	}
 }
 

@@ -31,7 +31,10 @@ func (c *call) streamName(topic string) (meta.StreamName, error) {
 // stream is streamName in the form that operations take.
 func (c *call) stream(topic string) (api.StreamRef, error) {
 	name, err := c.streamName(topic)
-	return api.StreamRef{Name: name.String()}, err
+	if err != nil {
+		return api.StreamRef{}, err // A name of any length must not be copied for each partition.
+	}
+	return api.StreamRef{Name: name.String()}, nil
 }
 
 // topicID returns the id of a topic: its incarnation and a hash of its name. The id survives a
