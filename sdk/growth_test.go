@@ -38,3 +38,32 @@ func TestAProducerGivesUpShardsOnlyAfterARestore(t *testing.T) {
 		}
 	})
 }
+
+// A producer may never open a session of a remaining shard, which would tell it the new number.
+func TestAProducerLeavesAShardThatTheStreamHasLost(t *testing.T) {
+	for what, shrink := range map[string]func(*fake, *fakeStream){
+		"restored":  func(f *fake, s *fakeStream) { f.set(func() { s.shards = s.shards[:1] }) },
+		"recreated": func(f *fake, s *fakeStream) { f.make(s.name, 1) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, f := within(t), fakeOn(t, &loopback.Network{})
+			s := f.make("ns/s", 4)
+			p := dial(t, f, Options{}).Producer("ns/s", ProducerOptions{IdleTimeout: time.Second})
+			r := Record{Key: []byte("k")}
+			for shardOf(&r, 4) == 0 {
+				r.Key = append(r.Key, 'k')
+			}
+			if _, err := p.Append(ctx, r); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(10 * time.Second) // The session ends.
+			shrink(f, s)
+			if _, err := p.Append(ctx, r); !errors.Is(err, ErrInvalid) || AppliedOf(err) != AppliedNo {
+				t.Fatalf("first append to the %s stream: error = %v, want ErrInvalid and no doubt", what, err)
+			}
+			if at, err := p.Append(ctx, r); err != nil || at.Shard != 0 {
+				t.Errorf("second append to the %s stream = shard %d, error %v, want shard 0", what, at.Shard, err)
+			}
+		})
+	}
+}

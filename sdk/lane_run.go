@@ -77,6 +77,9 @@ func (l *lane) attempt(ctx context.Context, route *route) *Error {
 	}
 	s, e := l.p.dial(ctx, route, l.deadline(), l.shard, incarnation)
 	if e != nil {
+		if e.Is(ErrInvalid) { // The stream may have been recreated or restored without this shard.
+			l.p.forget(l)
+		}
 		return e
 	}
 	defer s.close()
