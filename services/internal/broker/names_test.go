@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -365,15 +366,15 @@ func TestB37_AppendsInFlightWhenTheStreamIsDeleted(t *testing.T) {
 //
 // Rows: B37, N8
 func TestB37_DeleteWhileAShardIsOpened(t *testing.T) {
-	kv := &hookedKV{KV: memkv.New(memkv.Options{}), after: func(string) {}}
+	var remove atomic.Pointer[func()] // The broker reads the catalog in the background from its start.
+	kv := &hookedKV{KV: memkv.New(memkv.Options{}), after: func(key string) {
+		if f := remove.Load(); f != nil && strings.HasPrefix(key, "shards/") {
+			(*f)()
+		}
+	}}
 	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}})
 	id := n.Create("logs/app")
-	var once sync.Once
-	kv.after = func(key string) {
-		if strings.HasPrefix(key, "shards/") {
-			once.Do(func() { n.Delete(id) })
-		}
-	}
+	remove.Store(new(sync.OnceFunc(func() { n.Delete(id) })))
 	_, err := send(n, id, servicetest.Batch(batch.NoProducer(), "x"))
 	isErr(t, err, meta.ErrDeleted)
 	if held := n.Broker.Held(id.Stream); len(held) != 0 {
