@@ -333,20 +333,13 @@ func (s *shard) commandAnd(ctx context.Context, p *replica.Propose, bytes int64,
 // full log must not use up what archiving needs to make room.
 func (s *shard) reserve(ctx context.Context, kind replica.ProposeKind, bytes int64) (release func(), err error) {
 	if kind == replica.ProposeFence || kind == replica.ProposeTrim || kind == replica.ProposePosition || kind == replica.ProposeProgress {
-		return s.b.reserveBesideMark(ctx, bytes)
+		spare, err := s.b.log.ReserveCommand(ctx, bytes+s.b.markRoom())
+		if err != nil {
+			return nil, err
+		}
+		spare() // held on to, it would be in the way of those who make room
 	}
 	return s.b.log.ReserveCommand(ctx, bytes)
-}
-
-// reserveBesideMark reserves space for a command once the log has space for a mark as well. It
-// does not keep the mark's space, which would be in the way of archiving and of other leaders.
-func (b *Broker) reserveBesideMark(ctx context.Context, bytes int64) (release func(), err error) {
-	spare, err := b.log.ReserveCommand(ctx, bytes+b.markRoom())
-	if err != nil {
-		return nil, err
-	}
-	spare()
-	return b.log.ReserveCommand(ctx, bytes)
 }
 
 // CheckTail says where a shard begins and ends; linearizable.

@@ -161,10 +161,10 @@ func (s *shard) reserveOpening(ctx context.Context, a *replica.Assignment) (rele
 	if a.Base != nil {
 		n += int64(len(a.Base.State))
 	}
-	if s.archive.Busy() {
-		return s.b.log.ReserveCommand(ctx, n)
+	if !s.archive.Busy() {
+		n += s.b.markRoom() // In one reservation, or several large bases could pass the same check.
 	}
-	return s.b.reserveBesideMark(ctx, n)
+	return s.b.log.ReserveCommand(ctx, n)
 }
 
 // markRoom is what is left free in the log for a mark by all that is not archiving.

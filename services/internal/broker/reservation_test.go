@@ -117,3 +117,50 @@ func TestAppendsThatWaitForFollowersLeaveSpaceForOtherLeaders(t *testing.T) {
 		}, func() { cut(c, c.Nodes[0], false) })
 	})
 }
+
+// Openings that wait for a full log all wake up together. The space for a mark must not admit more
+// than one of them.
+func TestWaitingOpeningsDoNotShareTheSpaceForAMark(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := servicetest.StartCluster(t, 1, servicetest.Options{Budget: 6 << 20, FileSize: 1 << 20}).Nodes[0].Broker
+		const base = 64 << 10
+		release, err := b.ReserveOpening(t.Context(), base) // The log adjusts its slack to this size.
+		if err != nil {
+			t.Fatal(err)
+		}
+		release()
+		var filling []func()
+		full, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		for full.Err() == nil {
+			if release, err := b.Log().ReserveCommand(full, base/4); err == nil {
+				filling = append(filling, release)
+			}
+		}
+
+		ctx, end := context.WithCancel(t.Context())
+		var openings sync.WaitGroup
+		var admitted atomic.Int32
+		for range 32 {
+			openings.Go(func() {
+				if release, err := b.ReserveOpening(ctx, base); err == nil {
+					admitted.Add(1)
+					<-ctx.Done()
+					release()
+				}
+			})
+		}
+		for synctest.Wait(); admitted.Load() == 0 && len(filling) > 0; synctest.Wait() {
+			filling[0]()
+			filling = filling[1:]
+		}
+		if got := admitted.Load(); got != 1 {
+			t.Errorf("%d openings were admitted into the space for one opening and a mark, want 1", got)
+		}
+		end()
+		openings.Wait()
+		for _, release := range filling {
+			release()
+		}
+	})
+}
