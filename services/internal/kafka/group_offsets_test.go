@@ -13,8 +13,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/servicetest"
 )
@@ -135,6 +137,18 @@ func TestEachPartitionOfACommitGetsItsOwnCode(t *testing.T) {
 				t.Errorf("OffsetFetch of the topics %#v returns %d, want %d", topics, len(r.Topics), want)
 			}
 		}
+	})
+}
+
+func TestAQueueRefusesCommits(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		topic := w.createTopic("t", 1)
+		queue := broker.Commit{Group: "g", Queue: entry.QueueSettings{LeaseMillis: 1000, MaxAttempts: 1, MaxUnfinished: 1}}
+		if _, err := w.Nodes[0].Broker.Commit(t.Context(), topic.Shard(0), queue); err != nil {
+			t.Fatal(err)
+		}
+		m := w.groupClient("g", "")
+		m.wantCommit(m.commitRequest("t", 0, 1), kafka.CodeInvalidGroupID)
 	})
 }
 
