@@ -88,7 +88,11 @@ func TestRestoreLearnsOfAGrowthFromAnOldShard(t *testing.T) {
 		n.Archive(id, value("before"))
 		takeSnapshot(t, n)
 		grow(t, n, id, 4)
-		time.Sleep(time.Minute)
+		synctest.Wait()
+		// A client's append looks the stream up, and that gives its shards the new row.
+		if _, err := n.Broker.Streams().Get(t.Context(), id.Stream, 0); err != nil {
+			t.Fatal(err)
+		}
 		n.Archive(id, value("after"))
 		n.Kill()
 		n, _ = restored(t, options(t, n.Bucket))
