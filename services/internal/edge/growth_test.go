@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -309,4 +310,35 @@ func TestAQueueDeliversTheShardsThatAStreamGains(t *testing.T) {
 			t.Errorf("description = %v, %v, want three shards", d, err)
 		}
 	})
+}
+
+// growsOnRange calls a function once, just before the rows of a stream's shards are listed.
+type growsOnRange struct {
+	catalog.KV
+	grow *atomic.Pointer[func()]
+}
+
+func (g growsOnRange) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+	if strings.HasPrefix(r.Prefix, "shards/n/s/") {
+		if grow := g.grow.Swap(nil); grow != nil {
+			(*grow)()
+		}
+	}
+	return g.KV.Range(ctx, r)
+}
+
+func TestStatsOfAStreamThatGrowsWhileTheyAreRead(t *testing.T) {
+	var grow atomic.Pointer[func()]
+	groupCluster(t, func(t *testing.T, c *cluster) {
+		row := c.createJobs("s", 1)
+		grow.Store(new(func() {
+			if _, err := c.Nodes[0].Catalog.Grow(t.Context(), catalog.GrowStream{Name: row.Name, Shards: 4}); err != nil {
+				t.Error(err)
+			}
+		}))
+		stats, err := varvev1connect.NewStatsServiceClient(c.http(), "http://a").GetStreamStats(t.Context(), &varvev1.GetStreamStatsRequest{Stream: "n/s"})
+		if err != nil || grow.Load() != nil || len(stats.GetStats().GetShards()) != 1 {
+			t.Errorf("stats = %v, %v, want those of the one shard that the stream had at first", stats, err)
+		}
+	}, func(_ int, o *servicetest.Options) { o.KV = growsOnRange{o.KV, &grow} })
 }
