@@ -140,6 +140,13 @@ func (m *machine) admitMember(j *ClassicJoin) (member ClassicMember, former stri
 	if err := checkRoster(j.Group, others, &member, invited); err != nil {
 		return member, "", err
 	}
+	// A static member that has restarted is stored at once, beside the offers from before the round.
+	stored := g.ClassicMembers()
+	if at := indexOf(stored, former); at >= 0 && former != member.ID {
+		if err := checkRoster(j.Group, slices.Concat(stored[:at], stored[at+1:]), &member, 0); err != nil {
+			return member, "", err
+		}
+	}
 	return member, former, m.admitGroup(j.Group)
 }
 

@@ -17,6 +17,9 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
+// maxAppend is the size of the largest batch.
+const maxAppend = 4 << 20
+
 // sharedLog is one shard of the log for brokers that run concurrently.
 type sharedLog struct {
 	mu      sync.Mutex
@@ -71,6 +74,8 @@ func (v sharedLogView) Append(_ context.Context, _ uint32, at meta.Offset, value
 		return 0, &meta.NotLeader{}
 	case int(at) != len(v.values):
 		return 0, &meta.ConditionFailed{}
+	case len(slices.Concat(values...)) > maxAppend:
+		return 0, meta.Invalidf("the batch is too large")
 	case v.fault != nil:
 		fails, stored = v.fault()
 	}
@@ -479,6 +484,32 @@ func TestAnUnusedGroupMakesSpaceForANewOne(t *testing.T) {
 			w.name.Group = fmt.Sprint("new", i)
 		}
 		w.join(w.request("")).want(errTooManyGroups)
+	})
+}
+
+func TestTheLargestGroupIsRewrittenBesideOthers(t *testing.T) {
+	inClassicWorld(t, func(t *testing.T, w *classicWorld) {
+		for i, size := range []int{appendBytes - 1000, maxOffersBytes + maxSharesBytes + maxStreamsBytes} {
+			g := &Group{Name: Name{"n", fmt.Sprint("g", i)}, Protocol: Classic, Classic: &ClassicState{Phase: Empty, Type: strings.Repeat("x", size)}}
+			w.log.with(func() { w.log.values = append(w.log.values, record{1, g}.encode()) })
+		}
+		p := w.coordinator().partition(w.name)
+		_, err := p.step(t.Context(), w.name, false, func(*machine) (*Group, error) { return nil, p.rewrite(t.Context()) })
+		if err != nil || w.log.records() != 4 {
+			t.Errorf("the log has %d records after the rewrite (error %v), want 4", w.log.records(), err)
+		}
+	})
+}
+
+func TestAStaticMemberThatRestartsInARoundMustFitBesideTheStoredMembers(t *testing.T) {
+	inClassicWorld(t, func(t *testing.T, w *classicWorld) {
+		large, static := w.request(""), w.request("")
+		large.Member.Offers[0].Metadata, static.Member.Instance = make([]byte, maxOffersBytes/2), "i"
+		members := w.form(large, static, w.request(""))
+		shrunk := w.join(w.request(members[0].Member)) // Its large offer stays stored until the round ends.
+		static.Member.Offers = large.Member.Offers
+		w.join(static).want(ErrFull)
+		shrunk.want(nil)
 	})
 }
 

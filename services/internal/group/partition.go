@@ -38,7 +38,7 @@ const (
 	// The log is rewritten when it is rewriteFactor times as large as its groups, and at least
 	// defaultRewriteBytes large.
 	rewriteFactor, defaultRewriteBytes = 4, 256 << 10
-	// appendBytes is the size at which a rewrite begins another append.
+	// appendBytes is the most that a rewrite appends at once. A larger group is appended alone.
 	appendBytes = 512 << 10
 )
 
@@ -212,8 +212,8 @@ func (p *partition) rewrite(ctx context.Context) error {
 		_ = p.c.opts.Log.Trim(ctx, p.shard, first)
 	}
 	for groups := m.sorted(); len(groups) > 0; {
-		n := 0
-		for size := 0; n < len(groups) && size < appendBytes; n++ {
+		n := 1
+		for size := m.sizes[groups[0].Name]; n < len(groups) && size+m.sizes[groups[n].Name] <= appendBytes; n++ {
 			size += m.sizes[groups[n].Name]
 		}
 		if err := p.append(ctx, groups[:n]...); err != nil {
