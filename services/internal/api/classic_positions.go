@@ -180,11 +180,17 @@ func (s Classic) Positions(ctx context.Context, p access.Principal, name GroupNa
 	s.resolvePositions(ctx, p, name, positions, !all)
 	s.callAll(ctx, name, Ticket{}, positions)
 	for i := range positions {
-		if at := &positions[i]; isGone(at.Err) {
-			at.Err = nil
-		} else if at.Err != nil && Classify(at.Err).Class == ClassNotLeader { // This broker is still the coordinator.
+		at := &positions[i]
+		if at.Err == nil {
+			continue
+		}
+		switch class := Classify(at.Err).Class; {
+		case class == ClassNotLeader, // This broker is still the coordinator.
+			class == ClassNotFound && at.id != meta.ShardID{}: // The shard exists, so the bucket may lack its state.
 			return nil, meta.Errorf(meta.ErrUnavailable, "shard %s: %v", at.id, at.Err)
-		} else if at.Err != nil && !errors.Is(at.Err, meta.ErrDenied) {
+		case isGone(at.Err):
+			at.Err = nil
+		case !errors.Is(at.Err, meta.ErrDenied):
 			return nil, at.Err
 		}
 	}

@@ -326,6 +326,8 @@ func TestAPartitionThatCannotBeReadIsAnErrorAndNotAMissingPosition(t *testing.T)
 		r := m.positionRequest("t", 0)
 		r.Version = 1 // It has no code for the whole response.
 		m.wantCode("OffsetFetch", do[*kmsg.OffsetFetchResponse](m.client, r).Topics[0].Partitions[0].ErrorCode, kafka.CodeCoordinatorLoadInProgress)
+		holdNext(func(func() error) error { return meta.Errorf(meta.ErrNotFound, "no such object") })
+		m.wantCode("OffsetFetch without the shard's state", m.position("t", 0).ErrorCode, kafka.CodeCoordinatorLoadInProgress)
 		holdNext(func(func() error) error { return meta.ErrUnavailable })
 		m.wantPosition("t", 0, 1) // The coordinator tries again.
 	})
