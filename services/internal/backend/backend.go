@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -58,6 +59,9 @@ type Backend struct {
 	Store   *tiering.Store
 
 	opts Options
+	// joined is Catalog for the Store. It is allocated separately, so that a Store does not keep the
+	// whole server in memory.
+	joined *atomic.Pointer[catalog.Catalog]
 }
 
 // New returns a backend that has opened nothing yet.
@@ -68,7 +72,7 @@ func New(o Options) *Backend {
 	if o.Step == nil {
 		o.Step = func(string) {}
 	}
-	return &Backend{KV: o.KV, opts: o}
+	return &Backend{joined: new(atomic.Pointer[catalog.Catalog]), KV: o.KV, opts: o}
 }
 
 // Open opens the catalog and the bucket and joins their cluster, or creates one if both are
@@ -166,7 +170,7 @@ func Features(cfg *run.Config) map[string]uint16 {
 // NewStore returns a store on the bucket for a cluster. The caller closes it, unless it
 // assigns it to the Store field.
 func (b *Backend) NewStore(id meta.ClusterID) (*tiering.Store, error) {
-	cfg := b.opts.Config
+	cfg, joined := b.opts.Config, b.joined
 	cache := filepath.Join(cfg.Data, "cache")
 	o := tiering.Options{
 		Bucket: b.Bucket.gate, Cluster: id, CacheBytes: int64(cfg.CacheMemory), Grace: cfg.SweepGrace,
@@ -178,7 +182,10 @@ func (b *Backend) NewStore(id meta.ClusterID) (*tiering.Store, error) {
 			return vfs.OS().Free(cfg.Data)
 		},
 		Events: b.Bucket.events(), Now: b.opts.Now,
-		IndexCreateTimes: func() bool { return b.Catalog != nil && b.Catalog.Enabled(catalog.FeatureKafka) },
+		IndexCreateTimes: func() bool {
+			cat := joined.Load()
+			return cat != nil && cat.Enabled(catalog.FeatureKafka)
+		},
 	}
 	if strings.HasPrefix(b.Bucket.Location(), "dir:") {
 		o.DiskBytes = 0 // The bucket is on a local disk already.

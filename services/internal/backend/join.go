@@ -70,6 +70,7 @@ func (b *Backend) joinOnce(ctx context.Context) (waitingFor string, err error) {
 		return "waiting for a restore into this catalog to finish", errRestoring
 	}
 	b.Catalog = cat
+	b.joined.Store(cat)
 	if b.Store == nil {
 		if b.Store, err = b.NewStore(cluster.ID); err != nil {
 			return "", err
