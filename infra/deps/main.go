@@ -1,5 +1,5 @@
 // Command deps is `make deps`. It installs the programs that the race detector,
-// `make test-system`, `make test-seaweedfs` and `make test-deploy` need, and leaves installed programs alone.
+// `make test-system`, `make test-seaweedfs`, `make test-deploy` and `make test-kafka` need, and leaves installed programs alone.
 //
 //	usage: go run ./infra/deps [PROGRAM]...
 //
@@ -49,6 +49,11 @@ func dependencies() []dependency {
 		{"helm", conda.Helm().Install},
 		{"kube-apiserver", conda.APIServer().Install},
 		{"docker-compose", conda.Compose().Install},
+		{"kcat", debian("kcat", "kcat")},
+		{"jdk", debian("javac", "default-jdk-headless")},
+		{"maven", debian("mvn", "maven")},
+		{"npm", debian("npm", "npm")},
+		{"pip", debian("pip3", "python3-pip")},
 	}
 }
 

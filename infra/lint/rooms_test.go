@@ -100,6 +100,7 @@ var rooms = []room{
 	{path: "loadtest/tour", may: []string{"infra/server"}},
 	{path: "loadtest/fsynctrace", may: []string{"sdk", "infra/apt", "infra/loopback", "infra/server"}},
 	{path: "loadtest/peers", may: []string{"infra/apt", "infra/loopback", "infra/server", "infra/store", "loadtest/driver"}, tests: []string{"loadtest/..."}},
+	{path: "loadtest/peers/kafka", tests: []string{"sdk", "infra/apt", "infra/server"}},
 	{path: "loadtest/peers/race", may: []string{"infra/server", "loadtest/...", "wal/vfs"}, tests: []string{"sdk/..."}},
 	{path: "infra", may: []string{"infra/apt", "infra/conda", "infra/minio", "infra/versity", "infra/store", "infra/gotest", "infra/seaweedfs", "infra/server"}},
 	{path: "infra/store", may: []string{"infra/loopback"}, tests: []string{"infra/minio", "infra/versity"}},

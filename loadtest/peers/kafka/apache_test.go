@@ -1,0 +1,57 @@
+//go:build kafka && system
+
+package kafka
+
+import (
+	"context"
+	"net"
+	"os/exec"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// differences has Varve's answer to each step of the script in which it differs from Apache Kafka.
+// services/docs/kafka.md describes each of them.
+var differences = map[string]string{
+	"the default retention": "OK, retention.ms=-1 from DEFAULT_CONFIG",
+}
+
+// TestAgainstApacheKafka sends the same requests to an Apache Kafka broker and to Varve.
+func TestAgainstApacheKafka(t *testing.T) {
+	reference := runScript(t, startApacheKafka(t))
+	answers := runScript(t, startCluster(t, 1).bootstrap)
+	check(t, equal("number of answers", len(answers), len(reference)))
+	for i, got := range answers {
+		kafka := reference[i].text
+		want, differs := differences[got.step]
+		switch {
+		case !differs && got.text != kafka:
+			t.Errorf("%s:\nVarve: %s\nKafka: %s", got.step, got.text, kafka)
+		case differs && (got.text != want || want == kafka):
+			t.Errorf("%s:\nVarve: %s\nKafka: %s\nwant Varve to differ, with: %s", got.step, got.text, kafka, want)
+		default:
+			t.Logf("%s: %s", got.step, got.text)
+		}
+	}
+}
+
+// startApacheKafka starts a broker that is its own controller, and returns its address.
+func startApacheKafka(t *testing.T) string {
+	address, controller := freeAddress(t), freeAddress(t)
+	config := properties(t, "process.roles=broker,controller", "node.id=1", "log.dirs="+t.TempDir(),
+		"listeners=PLAINTEXT://"+address+",CONTROLLER://"+controller, "controller.listener.names=CONTROLLER", "controller.quorum.voters=1@"+controller,
+		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0", "log.cleaner.dedupe.buffer.size=4194304")
+	output(t, exec.CommandContext(bounded(t), find(t, "java"), javaArgs(t, "kafka.tools.StorageTool", "format", "--cluster-id", "dmFydmUtdGVzdC1rYWZrYQ", "--config", config)...))
+	startJava(t, "kafka", func(ctx context.Context) bool {
+		conn, err := net.Dial("tcp", address)
+		if err != nil || conn.Close() != nil {
+			return false
+		}
+		cl, err := kgo.NewClient(kgo.SeedBrokers(address))
+		check(t, err)
+		defer cl.Close()
+		return cl.Ping(ctx) == nil
+	}, "kafka.Kafka", config)
+	return address
+}
