@@ -233,24 +233,6 @@ func (w *world) dialAddress(host string, port int32) *client {
 	return newClient(w.t, conn)
 }
 
-// dialLeader connects to the broker that Metadata names as the leader of a partition.
-func (w *world) dialLeader(topic string, partition int32) *client {
-	w.t.Helper()
-	c := w.dial(w.running())
-	defer c.close()
-	if w.settings.tokens {
-		c.login(w.root.Token())
-	}
-	m := do[*kmsg.MetadataResponse](c, &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}})
-	for _, b := range m.Brokers {
-		if p := m.Topics[0].Partitions; int(partition) < len(p) && p[partition].Leader == b.NodeID {
-			return w.dialAddress(b.Host, b.Port)
-		}
-	}
-	w.t.Fatalf("partition %d of %s has no leader: %+v", partition, topic, m)
-	return nil
-}
-
 func newClient(t *testing.T, conn net.Conn) *client {
 	c := &client{t: t, conn: conn, frames: make(chan []byte, 4096)}
 	t.Cleanup(c.close)

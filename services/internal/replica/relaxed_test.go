@@ -223,9 +223,10 @@ func TestRelaxedProducersUnderFaults(t *testing.T) {
 				t.Fatalf("the state at LSN %d does not decode to itself: %v", e.LSN, err)
 			}
 			fold = &Refold{s: *state} // As after a hibernation or a restore.
-			if e.Kind == entry.Evict {
+			switch e.Kind {
+			case entry.Evict:
 				evictions++
-			} else if e.Kind == entry.Batch {
+			case entry.Batch:
 				batches[e.Offset] = e.Payload
 			}
 		}
