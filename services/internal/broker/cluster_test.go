@@ -354,7 +354,9 @@ func TestE17_ALeaderThatIsCutOff(t *testing.T) {
 		if !errors.As(err, &failure) || !failure.Unknown || ctx.Err() != nil {
 			t.Errorf("after %v the old leader says %v", time.Since(began), err)
 		}
-		if _, err := old.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "refused")}); !errors.Is(err, meta.ErrUnavailable) {
+		// Its watches are not cut, so it may also have heard that it no longer leads.
+		_, err = old.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "refused")})
+		if !errors.Is(err, meta.ErrUnavailable) && !errors.As(err, new(*meta.NotLeader)) {
 			t.Errorf("later it says %v", err)
 		}
 		others := c.Without(old)

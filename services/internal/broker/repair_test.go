@@ -358,6 +358,7 @@ func TestRepairWhileTheLeaderRuns(t *testing.T) {
 			t.Errorf("repair = %+v, want offsets 0 to 2 given up and the next offset 5", r)
 		}
 		want(t, c.Read(id, 3), "3", "4")
+		synctest.Wait() // The replaced manifest is deleted in the background.
 		examine(t, c.Nodes[0])
 	})
 }
