@@ -16,12 +16,23 @@ import (
 // acknowledged: none knows what it lost. A shard waits for copies that are no more, and
 // says so, until an operator gives them up; the loss is what he is told, to the record.
 func (s *Stage) allStrangers(ctx context.Context) (h check.History, givenUp int, err error) {
+	// A flush between the last append and the power cut leaves nothing to lose.
+	for try := range 5 {
+		h, givenUp, err = s.cutUnsynced(ctx, fmt.Sprint(namespace, "/strangers-", try))
+		if report := check.Check(&h); givenUp > 0 || err != nil || !report.OK() {
+			return h, givenUp, err
+		}
+	}
+	return h, 0, errors.New("five power cuts took nothing")
+}
+
+// cutUnsynced writes a new stream, cuts the power of all brokers and abandons the stream's shard.
+func (s *Stage) cutUnsynced(ctx context.Context, stream string) (h check.History, givenUp int, err error) {
 	c, err := cluster.Dial(s.Servers)
 	if err != nil {
 		return h, 0, err
 	}
 	defer c.Close()
-	const stream = namespace + "/strangers"
 	if _, err := c.CreateNamespace(ctx, namespace, nil, ""); err != nil && !errors.Is(err, sdk.ErrExists) {
 		return h, 0, err
 	}
@@ -63,9 +74,6 @@ func (s *Stage) allStrangers(ctx context.Context) (h check.History, givenUp int,
 		if a.Offset >= told.GetNextOffset() {
 			givenUp++
 		}
-	}
-	if givenUp == 0 {
-		err = errors.Join(err, errors.New("the power cut took nothing"))
 	}
 	return h, givenUp, err
 }
