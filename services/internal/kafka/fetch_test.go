@@ -156,7 +156,6 @@ func (w *world) awaitHibernation(ids ...meta.ShardID) (wantAsleep func()) {
 	}
 }
 
-// Cases 17 and 19.
 func TestFetchReturnsWholeBatchesAndNeverNullRecords(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		st := w.createTopic("orders", 6)
@@ -186,7 +185,6 @@ func TestFetchReturnsWholeBatchesAndNeverNullRecords(t *testing.T) {
 	})
 }
 
-// Cases 18 and 20.
 func TestFetchLimitsDropOnlyFromTheEndOfEachPartition(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		st := w.createTopic("orders", 3)
@@ -217,7 +215,6 @@ func TestFetchLimitsDropOnlyFromTheEndOfEachPartition(t *testing.T) {
 	})
 }
 
-// Case 23.
 func TestFetchWaitsForRecordsOrForTheWholeTime(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		st := w.createTopic("orders", 3)
@@ -266,7 +263,6 @@ func TestFetchWaitsForRecordsOrForTheWholeTime(t *testing.T) {
 	})
 }
 
-// Case 21.
 func TestFetchTakesTheEndsFromTheCurrentLeader(t *testing.T) {
 	bubble(t, settings{brokers: 3}, func(t *testing.T, w *world) {
 		id := w.createTopic("orders", 1).Shard(0)
@@ -296,7 +292,6 @@ func TestFetchTakesTheEndsFromTheCurrentLeader(t *testing.T) {
 	})
 }
 
-// Case 22.
 func TestASlowBucketDelaysOnlyThePartitionsThatNeedIt(t *testing.T) {
 	bubble(t, hibernating(), func(t *testing.T, w *world) {
 		const cold = 20 // More than a connection reads at once.
@@ -446,7 +441,6 @@ func TestFetchNeverReturnsRecordsOfADeletedTopic(t *testing.T) {
 	}
 }
 
-// Case 30.
 func TestFetchReachesTheEndOfACompactedPartition(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		id := w.Nodes[0].CreateWith("default/state", catalog.StreamConfig{Compact: true, CompactionLag: time.Second, DeleteRetention: time.Second})

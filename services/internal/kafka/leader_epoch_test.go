@@ -88,7 +88,6 @@ func (w *world) snapshotForRestore() string {
 	return row.ID.String()
 }
 
-// Case 24.
 func TestNoConsumerRewindsAfterAFailoverOrHibernation(t *testing.T) {
 	s := hibernating()
 	s.brokers = 3

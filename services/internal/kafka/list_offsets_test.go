@@ -43,7 +43,7 @@ func (c *client) wantListed(topic string, timestamp, offset, created int64) {
 	}
 }
 
-// Case 25. The answers are compared with a linear search, wherever the records are stored.
+// The answers are compared with a linear search, wherever the records are stored.
 func TestListOffsetsFindsTheFirstRecordByCreateTime(t *testing.T) {
 	for name, tune := range map[string]func(*settings){
 		"indexed segments": func(s *settings) { s.node.Tiering = func(o *tiering.Options) { o.BlockSize = 400 } },
