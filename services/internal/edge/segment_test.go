@@ -49,6 +49,12 @@ func (w *world) past(name string, segments int) (records int) {
 	return records
 }
 
+// unmerged makes the segments of [world.past] too large to be merged, so that each is one range.
+func unmerged(o servicetest.Options) servicetest.Options {
+	o.Defaults.SegmentBytes = 4 << 20
+	return o
+}
+
 // whole reads a stream with the SDK, and wants every record once.
 func (w *world) whole(name string, records int, o ...sdk.ReadOption) {
 	w.t.Helper()
@@ -97,7 +103,7 @@ func TestC2_LongReadsFetchFromTheServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := start(t, settings{node: servicetest.Options{World: servicetest.World{Bucket: store}}})
+	w := start(t, settings{node: unmerged(servicetest.Options{World: servicetest.World{Bucket: store}})})
 	records := w.past("a/b", 12)
 	w.whole("a/b", records, sdk.Relayed())
 	if n := w.direct(); n != 0 {
@@ -115,7 +121,7 @@ func TestC2_LongReadsFetchFromTheServer(t *testing.T) {
 //
 // Rows: C2, T5
 func TestC2_DirectReadsFallBack(t *testing.T) {
-	w := start(t, settings{node: uncached()})
+	w := start(t, settings{node: unmerged(uncached())})
 	records := w.past("a/b", 16)
 	refuse := func(status int) func(http.ResponseWriter) {
 		return func(rw http.ResponseWriter) { rw.WriteHeader(status) }
@@ -320,7 +326,7 @@ func (nowhere) Presign(_ context.Context, key string, _ time.Duration) (string, 
 
 // Rows: T11. Where the store can't be reached from a client, the server gives the blocks.
 func TestT11_TheStoreIsOutOfReach(t *testing.T) {
-	w := start(t, settings{api: api.Options{Presigner: nowhere{}}})
+	w := start(t, settings{node: unmerged(servicetest.Options{}), api: api.Options{Presigner: nowhere{}}})
 	w.whole("a/b", w.past("a/b", 48))
 	if w.direct() < 4 {
 		t.Errorf("%d ranges came from the server", w.direct())
