@@ -149,8 +149,11 @@ func TestLeasesDroppedAtOnceMoveNothing(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		before := w.rows()
+		// No controller may see some of the leases end before the others.
 		for _, n := range nodes {
 			n.stop()
+		}
+		for _, n := range nodes {
 			if err := n.session.End(t.Context()); err != nil {
 				t.Fatal(err)
 			}
