@@ -134,7 +134,13 @@ func TestE25_AGrantByAnOldReading(t *testing.T) {
 	if err := staleController(t, catalog.Twins{}); err != nil {
 		t.Fatal(err)
 	}
-	caught(t, staleController(t, catalog.Twins{GrantUnguarded: true}))
+	// The cluster's own controller is unguarded too. If its grant comes last, it restores the new
+	// members and nothing is lost, so the mutation gets several runs.
+	var err error
+	for run := 0; run < 10 && err == nil; run++ {
+		err = staleController(t, catalog.Twins{GrantUnguarded: true})
+	}
+	caught(t, err)
 }
 
 // fromRegistrations grants an epoch while a member's broker runs with an empty disk.
