@@ -134,13 +134,7 @@ func TestE25_AGrantByAnOldReading(t *testing.T) {
 	if err := staleController(t, catalog.Twins{}); err != nil {
 		t.Fatal(err)
 	}
-	// The cluster's own controller is unguarded too. If its grant comes last, it restores the new
-	// members and nothing is lost, so the mutation gets several runs.
-	var err error
-	for run := 0; run < 10 && err == nil; run++ {
-		err = staleController(t, catalog.Twins{GrantUnguarded: true})
-	}
-	caught(t, err)
+	caughtInSomeRun(t, func() error { return staleController(t, catalog.Twins{GrantUnguarded: true}) })
 }
 
 // fromRegistrations grants an epoch while a member's broker runs with an empty disk.
@@ -174,7 +168,7 @@ func TestE25_MembersAreNotRegistrations(t *testing.T) {
 	if err := fromRegistrations(t, catalog.Twins{}); err != nil {
 		t.Fatal(err)
 	}
-	caught(t, fromRegistrations(t, catalog.Twins{GrantFromRegistrations: true}))
+	caughtInSomeRun(t, func() error { return fromRegistrations(t, catalog.Twins{GrantFromRegistrations: true}) })
 }
 
 // lateChange loses the answer to a change of members, which is carried out much later, if
@@ -207,7 +201,7 @@ func TestE26_AChangeThatLandsLate(t *testing.T) {
 	if err := lateChange(t, catalog.Twins{}); err != nil {
 		t.Fatal(err)
 	}
-	caught(t, lateChange(t, catalog.Twins{AbortOnRead: true}))
+	caughtInSomeRun(t, func() error { return lateChange(t, catalog.Twins{AbortOnRead: true}) })
 }
 
 // oldKV shows one broker an older catalog, as a member of the store does that came back

@@ -77,7 +77,7 @@ func TestD9_AnswersOfALostCopy(t *testing.T) {
 	if err := lateAnswers(t, replica.Twins{}); err != nil {
 		t.Fatal(err)
 	}
-	caught(t, lateAnswers(t, replica.Twins{LateAnswers: true}))
+	caughtInSomeRun(t, func() error { return lateAnswers(t, replica.Twins{LateAnswers: true}) })
 }
 
 // wipedLeader loses a leader's disk, and the one other broker that has the last record is
@@ -116,7 +116,7 @@ func TestD12_AWipedLeaderDoesNotCount(t *testing.T) {
 	if err := wipedLeader(t, replica.Twins{}); err != nil {
 		t.Fatal(err)
 	}
-	caught(t, wipedLeader(t, replica.Twins{AnyStorage: true}))
+	caughtInSomeRun(t, func() error { return wipedLeader(t, replica.Twins{AnyStorage: true}) })
 }
 
 // slowPromise loses a leader while one of the two others can't bring anything to its disk.
@@ -167,7 +167,7 @@ func TestE20_APromiseThatIsNotOnDisk(t *testing.T) {
 	if err := slowPromise(t, replica.Twins{}); err != nil {
 		t.Fatal(err)
 	}
-	caught(t, slowPromise(t, replica.Twins{PromiseUnwritten: true}))
+	caughtInSomeRun(t, func() error { return slowPromise(t, replica.Twins{PromiseUnwritten: true}) })
 }
 
 // brokenLog rots one follower's log and loses the leader.
@@ -206,7 +206,7 @@ func TestE28_ABrokenLogDoesNotCount(t *testing.T) {
 	if err := brokenLog(t, replica.Twins{}); err != nil {
 		t.Fatal(err)
 	}
-	caught(t, brokenLog(t, replica.Twins{CountStrangers: true}))
+	caughtInSomeRun(t, func() error { return brokenLog(t, replica.Twins{CountStrangers: true}) })
 }
 
 // An operator gives up two brokers that still run, out of reach of the catalog and of the

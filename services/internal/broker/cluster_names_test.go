@@ -191,7 +191,7 @@ func TestN6_AFollowerSleepsThroughARecreate(t *testing.T) {
 	if err := slept(t, servicetest.Options{}, broker.Twins{}); err != nil {
 		t.Fatal(err)
 	}
-	caught(t, slept(t, servicetest.Options{}, broker.Twins{OpenFirst: true}))
+	caughtInSomeRun(t, func() error { return slept(t, servicetest.Options{}, broker.Twins{OpenFirst: true}) })
 }
 
 // told has others delete a stream, and reports what its holders have of it then. The one
@@ -236,7 +236,7 @@ func TestN8_EveryHolderIsTold(t *testing.T) {
 	if err := told(t, catalog.Twins{}); err != nil {
 		t.Fatal(err)
 	}
-	caught(t, told(t, catalog.Twins{DropSilently: true}))
+	caughtInSomeRun(t, func() error { return told(t, catalog.Twins{DropSilently: true}) })
 }
 
 // equalEpochs recreates a stream whose holder can't be told so, and reports whether that
@@ -296,5 +296,5 @@ func TestN10_N11_ACopyOfTheOldStreamDoesNotCount(t *testing.T) {
 	if err := equalEpochs(t, replica.Twins{}); err != nil {
 		t.Fatal(err)
 	}
-	caught(t, equalEpochs(t, replica.Twins{MatchByName: true}))
+	caughtInSomeRun(t, func() error { return equalEpochs(t, replica.Twins{MatchByName: true}) })
 }

@@ -103,7 +103,7 @@ func TestW11_UncommittedAndCheckpointed(t *testing.T) {
 	if err := overlay(t, replica.Twins{}); err != nil {
 		t.Fatal(err)
 	}
-	caught(t, overlay(t, replica.Twins{FoldOverlay: true}))
+	caughtInSomeRun(t, func() error { return overlay(t, replica.Twins{FoldOverlay: true}) })
 }
 
 // Rows: C2, B21, B22. Leaders change in quick succession, with one record each, and then

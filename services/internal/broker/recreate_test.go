@@ -91,6 +91,20 @@ func caught(t *testing.T, err error) {
 	t.Logf("caught by the first run: %v", err)
 }
 
+// caughtInSomeRun wants a mutation of a cluster to go wrong in one of several runs. The brokers'
+// goroutines run in any order, and a few orders hide the damage. For example, the controller's grant
+// can come last and repair a row.
+func caughtInSomeRun(t *testing.T, run func() error) {
+	t.Helper()
+	for i := range 10 {
+		if err := run(); err != nil {
+			t.Logf("caught by run %d: %v", i+1, err)
+			return
+		}
+	}
+	t.Fatal("not caught in 10 runs")
+}
+
 // sleeper runs a node over a delete and a recreate that happen while it is down, and
 // reports what it keeps of the old incarnation.
 func sleeper(t *testing.T, twins broker.Twins) error {
