@@ -228,6 +228,8 @@ func (s *Service) publish(ctx context.Context, shards []catalog.ShardRow, steps 
 		lineage, epoch, base := meta.Lineage(0), meta.Epoch(0), catalog.Base{}
 		if step := steps[i]; step != nil {
 			lineage, epoch, base = step.Manifest.Lineage, step.Manifest.Epoch, baseOf(step.Manifest)
+			// The copy stays in the manifest's lineage, so its own marks must come after that one.
+			base.Through = max(base.Through, base.Mark)
 		}
 		// A conflict means that another broker got the same request and has finished first.
 		if _, err := s.opts.Catalog.Filled(ctx, to, lineage, epoch, base); err != nil && !errors.Is(err, meta.ErrConflict) {
