@@ -18,12 +18,12 @@ import (
 func (s *Stage) allStrangers(ctx context.Context) (h check.History, givenUp int, err error) {
 	// A flush between the last append and the power cut leaves nothing to lose.
 	for try := range 5 {
-		h, givenUp, err = s.cutUnsynced(ctx, fmt.Sprint(namespace, "/strangers-", try))
+		h, givenUp, err = s.cutUnsynced(ctx, fmt.Sprint(namespace, "/unsynced-", try))
 		if report := check.Check(&h); givenUp > 0 || err != nil || !report.OK() {
 			return h, givenUp, err
 		}
 	}
-	return h, 0, errors.New("five power cuts took nothing")
+	return h, 0, errors.New("no acknowledged record was lost in five power cuts, so the scenario tested nothing")
 }
 
 // cutUnsynced writes a new stream, cuts the power of all brokers and abandons the stream's shard.
