@@ -23,6 +23,12 @@ import (
 	"github.com/varve-io/varve/tiering/pack"
 )
 
+// delayGets gives downloads a latency. Read-ahead grows only while a reader waits, so without one
+// the number of requests depends on the order in which goroutines run. It needs a synctest bubble.
+func (w *packedShard) delayGets() {
+	w.b.Inject(fault.Fault{Op: fault.Get, Times: -1, Delay: 10 * time.Millisecond})
+}
+
 func (w *packedShard) gets() int64 { return w.b.Count(fault.Get) + w.b.Count(fault.Load) }
 
 // checkManifest compares the leader's manifest with the one that the bucket yields.
@@ -258,6 +264,7 @@ func TestRequestsForPackedRecords(t *testing.T) {
 		step("a read in another page", 2, readFirst(others[599]))
 		step("a read in a cached page", 1, readFirst(others[598]))
 		w.b.ResetCounts()
+		w.delayGets()
 		got, err := readAll(t.Context(), w.reader(), 0, 1<<20)
 		w.check(err)
 		sameEntries(t, got, w.archived(0))
@@ -274,24 +281,27 @@ func TestRequestsForPackedRecords(t *testing.T) {
 
 // The layout is the worst that joining eight at a time leaves: seven slices of each size.
 func TestAYearOfHourlyRecordsTakesAtMost60GETs(t *testing.T) {
-	w := newPackedShard(t)
-	for _, hours := range []int{4096, 512, 64, 8, 1} {
-		for i := 0; i < 7 && (hours < 4096 || i < 1); i++ {
-			w.share(hours)
+	synctest.Test(t, func(t *testing.T) {
+		w := newPackedShard(t)
+		for _, hours := range []int{4096, 512, 64, 8, 1} {
+			for i := 0; i < 7 && (hours < 4096 || i < 1); i++ {
+				w.share(hours)
+			}
 		}
-	}
-	w.indexUploads()
-	w.share(8760 - int(w.next/2))
-	w.restart()
-	m, err := w.s.LoadManifest(t.Context(), w.shard, w.manifest.ID())
-	w.check(err)
-	w.manifest = m
-	got, err := readAll(t.Context(), w.reader(), 0, 1<<20)
-	w.check(err)
-	sameEntries(t, got, w.archived(0))
-	if len(got) != 8760 || w.gets() > 60 {
-		t.Errorf("%d batches took %d GETs, want 8760 with at most 60", len(got), w.gets())
-	}
+		w.indexUploads()
+		w.share(8760 - int(w.next/2))
+		w.restart()
+		m, err := w.s.LoadManifest(t.Context(), w.shard, w.manifest.ID())
+		w.check(err)
+		w.manifest = m
+		w.delayGets()
+		got, err := readAll(t.Context(), w.reader(), 0, 1<<20)
+		w.check(err)
+		sameEntries(t, got, w.archived(0))
+		if synctest.Wait(); len(got) != 8760 || w.gets() > 60 {
+			t.Errorf("%d batches took %d GETs, want 8760 with at most 60", len(got), w.gets())
+		}
+	})
 }
 
 func TestConcurrentCallersShareARefresh(t *testing.T) {
