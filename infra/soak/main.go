@@ -37,7 +37,10 @@ func main() {
 	for _, workload := range []string{"mixed", "many-streams", "cold-scan", "faults"} {
 		run("run", "./loadtest", workload)
 	}
-	run("test", "-race", "-tags=system", "-shuffle=on", fmt.Sprintf("-count=%d", *count), "-timeout=2h", "./...")
+	// With several processors, the race detector can crash in a synctest bubble (https://go.dev/issue/78156).
+	for _, mode := range [][]string{{"test", "-race", "-cpu=1"}, {"test"}} {
+		run(append(mode, "-tags=system", "-shuffle=on", fmt.Sprintf("-count=%d", *count), "-timeout=10h", "./...")...)
+	}
 	run("-C", "loadtest/peers", "test", "-tags=system", "-count=1", "-timeout=2h", "-v", "./race", "-whole")
 	if failed {
 		os.Exit(1)

@@ -80,8 +80,9 @@ func test(ctx context.Context, o options) (bool, error) {
 // runJobs starts the jobs in order, o.jobs at a time, and counts the outcomes of their tests.
 func runJobs(ctx context.Context, jobs []job, o options) (map[gotest.Outcome]int, error) {
 	var (
-		mu     sync.Mutex // Guards counts and standard output.
+		mu     sync.Mutex // Guards counts, recap and standard output.
 		counts = map[gotest.Outcome]int{}
+		recap  strings.Builder
 		pool   errgroup.Group
 	)
 	pool.SetLimit(o.jobs)
@@ -92,6 +93,7 @@ func runJobs(ctx context.Context, jobs []job, o options) (map[gotest.Outcome]int
 				mu.Lock()
 				defer mu.Unlock()
 				printPackage(&report, p, j.race)
+				recap.WriteString(summarizeFailures(&report, p))
 			}, j.args(o)...)
 			mu.Lock()
 			defer mu.Unlock()
@@ -102,6 +104,7 @@ func runJobs(ctx context.Context, jobs []job, o options) (map[gotest.Outcome]int
 		})
 	}
 	err := pool.Wait()
+	fmt.Print(recap.String())
 	return counts, err
 }
 
@@ -125,4 +128,21 @@ func printPackage(report *gotest.Report, p gotest.Package, race bool) {
 	if p.Outcome == gotest.Failed && (len(p.Failed) == 0 || strings.Contains(p.Output, "panic:") || strings.Contains(p.Output, "DATA RACE")) {
 		fmt.Print(p.Output)
 	}
+}
+
+// summarizeFailures returns the name and the first lines of each failure of a package. They are
+// repeated at the end of a run, because a crash prints its cause before thousands of lines of stacks.
+func summarizeFailures(report *gotest.Report, p gotest.Package) string {
+	start := func(output string) string {
+		lines := strings.SplitAfter(output, "\n")
+		return strings.Join(lines[:min(len(lines), 20)], "")
+	}
+	if p.Outcome == gotest.Failed && len(p.Failed) == 0 {
+		return fmt.Sprintf("\nfailed: %s\n%s", p.Path, start(p.Output))
+	}
+	var summary strings.Builder
+	for _, test := range p.Failed {
+		fmt.Fprintf(&summary, "\nfailed: %s %s\n%s", p.Path, test.Test, start(report.Output[test]))
+	}
+	return summary.String()
 }

@@ -31,6 +31,14 @@ var slow = []string{
 	"services/internal/edge", "services/internal/node", "services/internal/replica/explore", "services/internal/restore",
 }
 
+// oneProcessor reports whether p must run with GOMAXPROCS=1 under the race detector. All timers of
+// a synctest bubble share one race context, so the runtime can crash when two threads fire timers
+// at once (https://go.dev/issue/78156). The detector finds races on one processor too.
+func oneProcessor(p pkg) bool {
+	// The only bubble of cli never has two timers that are due.
+	return slices.Contains(slices.Concat(p.TestImports, p.XTestImports), "testing/synctest") && p.name() != "services/internal/cli"
+}
+
 // A job is one run of go test on one package.
 type job struct {
 	pkg
@@ -88,6 +96,9 @@ func (j job) args(o options) []string {
 		// The race detector needs cgo, but programs that the tests build do not. Without cgo
 		// they are static, like the released binary, and share the build cache with it.
 		args = append(args, "-exec=env CGO_ENABLED=0")
+		if oneProcessor(j.pkg) {
+			args = append(args, "-cpu=1")
+		}
 	}
 	if o.run != "" {
 		args = append(args, "-run="+o.run)

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/varve-io/varve/infra/gotest"
 )
 
 func TestPlan(t *testing.T) {
@@ -40,6 +42,31 @@ func TestPlan(t *testing.T) {
 		}
 		if got := strings.Join(names, " "); got != c.want {
 			t.Errorf("%s: jobs = %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestSynctestRunsOnOneProcessorUnderTheRaceDetector(t *testing.T) {
+	plain, bubbles := pkg{ImportPath: module + "/a"}, pkg{ImportPath: module + "/b", XTestImports: []string{"testing/synctest"}}
+	for _, c := range []struct {
+		job  job
+		want bool
+	}{{job{bubbles, true}, true}, {job{bubbles, false}, false}, {job{plain, true}, false}} {
+		if args := c.job.args(options{}); slices.Contains(args, "-cpu=1") != c.want {
+			t.Errorf("arguments = %q, want -cpu=1 among them: %t", args, c.want)
+		}
+	}
+}
+
+func TestSummaryKeepsTheCauseOfACrash(t *testing.T) {
+	name, crash := gotest.Name{Package: "a", Test: "TestOne"}, "SIGSEGV\n"+strings.Repeat("stack\n", 1000)
+	report := &gotest.Report{Output: map[gotest.Name]string{name: crash}}
+	for want, p := range map[string]gotest.Package{
+		"\nfailed: a TestOne\nSIGSEGV\n": {Path: "a", Outcome: gotest.Failed, Failed: []gotest.Name{name}},
+		"\nfailed: a\nSIGSEGV\n":         {Path: "a", Outcome: gotest.Failed, Output: crash},
+	} {
+		if got := summarizeFailures(report, p); got != want+strings.Repeat("stack\n", 19) {
+			t.Errorf("summary = %q, want %q and 19 more lines", got, want)
 		}
 	}
 }
