@@ -49,6 +49,7 @@ var rooms = []room{
 
 	{path: "services/internal/ttlcache"},
 	{path: "services/internal/browser", may: []string{"sdk/link"}},
+	{path: "services/internal/console"},
 	{path: "services/internal/quota", may: []string{"meta", "meta/catalog", "services/internal/unit"}, tests: fakes},
 	{path: "services/internal/budget", may: []string{"meta"}},
 	{path: "services/internal/parse", may: []string{"sdk/batch"}, tests: []string{"sdk/proto/..."}},
@@ -82,7 +83,7 @@ var rooms = []room{
 
 	{path: "services/internal/backend", may: []string{"services/internal/peer", "services/internal/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "tiering/pack", "wal/vfs", "services/internal/run"}, tests: fakes},
 	{path: "services/internal/restore", may: slices.Concat(lower, []string{"services/internal/backend", "services/internal/control"}), tests: slices.Concat(fakes, []string{"services/internal/archive", "services/internal/broker"})},
-	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/browser", "services/internal/certs", "meta/etcdkv", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/kafka", "services/internal/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
+	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/browser", "services/internal/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/kafka", "services/internal/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/varve", may: []string{"..."}},
 	{path: "services/servicetest", may: []string{"..."}},

@@ -16,6 +16,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/backend"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/console"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/health"
 	"github.com/varve-io/varve/services/internal/peer"
@@ -157,6 +158,7 @@ func (s *server) handler() http.Handler {
 	if s.node.certs.Mutual() || !s.cfg.TLS.Enabled() {
 		mux.Handle(s.brokersOnly(s.peers.Service()))
 	}
+	console.Register(mux)
 	clients := s.edge.Handler()
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		s.calls.Add(1)

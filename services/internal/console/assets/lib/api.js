@@ -1,0 +1,82 @@
+// @ts-check
+// The client of the public Connect API. Messages are protobuf JSON: 64-bit integers are strings,
+// bytes are base64, and a field with its zero value is absent unless it is declared optional.
+
+const tokenKey = "varve.token";
+
+/** The failure of a call. */
+export class ApiError extends Error {
+  /**
+   * @param {string} code A Connect code such as "not_found", or "unreachable" if no answer came.
+   * @param {string} message
+   * @param {any} [detail] The varve.v1.ErrorDetail, if the server sent one.
+   */
+  constructor(code, message, detail = {}) {
+    super(message);
+    this.code = code;
+    this.detail = detail;
+  }
+}
+
+/**
+ * Reports whether an error is an ApiError with one of the codes.
+ * @param {unknown} error
+ * @param {string[]} codes
+ */
+export function hasCode(error, ...codes) {
+  return error instanceof ApiError && codes.includes(error.code);
+}
+
+/** The token of this browser tab. It emits "refused" when the server asks for a valid one. */
+export const session = Object.assign(new EventTarget(), {
+  token: () => sessionStorage.getItem(tokenKey) ?? "",
+  signIn: (/** @type {string} */ token) => sessionStorage.setItem(tokenKey, token),
+  signOut: () => sessionStorage.removeItem(tokenKey),
+});
+
+/**
+ * Makes a unary call.
+ * @param {string} method Such as "CatalogService/GetStream".
+ * @param {object} [request]
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<any>}
+ */
+export async function call(method, request = {}, signal) {
+  const token = session.token();
+  /** @type {Record<string, string>} */
+  const headers = { "Content-Type": "application/json", "Connect-Protocol-Version": "1" };
+  if (token) headers.Authorization = `Bearer ${token}`;
+  let response, body;
+  try {
+    response = await fetch(`varve.v1.${method}`, { method: "POST", headers, body: JSON.stringify(request), signal, redirect: "error" });
+    body = await response.text();
+  } catch {
+    signal?.throwIfAborted();
+    throw new ApiError("unreachable", "The broker does not answer. Check that it is running and that you can reach it.");
+  }
+  if (response.ok) return JSON.parse(body);
+  const error = decodeError(response.status, body);
+  if (error.code === "unauthenticated" && token === session.token()) session.dispatchEvent(new Event("refused"));
+  throw error;
+}
+
+/** Returns an id that makes it safe to repeat a request. */
+export function requestId() {
+  return Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
+}
+
+/**
+ * @param {number} status
+ * @param {string} body
+ */
+function decodeError(status, body) {
+  try {
+    const { code, message, details } = JSON.parse(body);
+    if (typeof code === "string") return new ApiError(code, message || code, details?.[0]?.debug);
+  } catch {
+    // A proxy, or the server's check of the page's origin, answers with plain text.
+  }
+  /** @type {Record<number, string>} */
+  const codes = { 401: "unauthenticated", 404: "unimplemented", 502: "unavailable", 503: "unavailable", 504: "unavailable" };
+  return new ApiError(codes[status] ?? "unknown", `${body.trim().slice(0, 300)} (HTTP ${status})`);
+}
