@@ -428,10 +428,13 @@ func TestFilesThatSomebodyWaitsForAreNotRemoved(t *testing.T) {
 }
 
 // A copy forward takes no room that producers were promised.
-func TestACopyTakesNoPromisedRoom(t *testing.T) {
+func TestACopyTakesNoPromisedRoom(t *testing.T) { synctest.Test(t, testACopyTakesNoPromisedRoom) }
+
+func testACopyTakesNoPromisedRoom(t *testing.T) {
 	r := open(t, testOptions(vfs.NewMem(1)))
 	n := r.bind(1)
 	r.add(n, 1, 10)
+	synctest.Wait() // A file that is still being prepared would add free space.
 	l := r.log
 	l.mu.Lock()
 	room := l.space.physical(l.space.slack) - l.space.queued
