@@ -20,6 +20,7 @@ func TestW4_FencesOnAFullLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := servicetest.Start(t, servicetest.Options{FileSize: 256 << 10, Budget: 6 * 256 << 10})
 		id := n.Create("logs/app")
+		began := time.Now()
 		n.Faults.Outage(bucket.ErrUnavailable)
 		stored := fill(n, id)
 		token := strings.Repeat("x", entry.MaxToken)
@@ -37,7 +38,8 @@ func TestW4_FencesOnAFullLog(t *testing.T) {
 			}
 		}
 		n.Faults.Outage(nil)
-		time.Sleep(10 * time.Second) // less than a checkpoint takes to come by itself
+		// The delay before the next upload grows with the outage, whose length varies between runs.
+		time.Sleep(max(10*time.Second, time.Since(began)*3/2)) // less than a checkpoint takes to come by itself
 		synctest.Wait()
 		if m := n.Keys("manifests/"); len(m) == 0 {
 			t.Fatal("nothing is archived: the fences took the room of the mark")
