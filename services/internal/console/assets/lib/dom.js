@@ -2,7 +2,7 @@
 // Builds elements. Strings always become text nodes, never markup.
 
 /** @typedef {Node | string | number | bigint | boolean | null | undefined} Leaf */
-/** @typedef {Leaf | readonly (Leaf | readonly (Leaf | readonly Leaf[])[])[]} Child */
+/** @typedef {Leaf | {readonly [index: number]: Child, flatMap: unknown}} Child A leaf, or an array of children. */
 /** @typedef {Record<string, string | number | boolean | null | undefined | ((event: any) => unknown)>} Attributes */
 
 /**

@@ -149,7 +149,8 @@ export function confirmDialog({ title, message, action, typed, submit }) {
 /** @param {string} title @param {Child} body */
 function open(title, body) {
   const id = uniqueId();
-  const dialog = h("dialog", { "aria-labelledby": id, onclose: () => dialog.remove() }, h("h2", { id }, title), body);
+  const dialog = h("dialog", { "aria-labelledby": id }, h("h2", { id }, title), body);
+  dialog.addEventListener("close", () => dialog.remove());
   document.body.append(dialog);
   dialog.showModal();
   return dialog;

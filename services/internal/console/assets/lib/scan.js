@@ -1,0 +1,131 @@
+// @ts-check
+// Lists objects that the API can find only through their streams, such as queues and tables.
+
+import { call } from "./api.js";
+import { fill, h } from "./dom.js";
+import { search } from "./form.js";
+import { plural } from "./format.js";
+import { remember } from "./router.js";
+import { table } from "./table.js";
+import { button, failure, loading } from "./ui.js";
+
+/** @typedef {import("./dom.js").Child} Child */
+
+/**
+ * @template T
+ * @typedef {object} Scan
+ * @property {string} section The page that shows the list.
+ * @property {string} label
+ * @property {import("./table.js").Column<T>[]} columns
+ * @property {(stream: any) => T[] | Promise<T[]>} examine Returns the rows of a varve.v1.Stream.
+ * @property {number} batch How many streams to examine at once.
+ * @property {Child} none Shown if no stream has a row.
+ */
+
+// A scan pauses after this many more rows or requests for streams, so its cost does not depend on
+// the size of the cluster.
+const rowsPerStep = 50;
+const batchesPerStep = 20;
+
+/**
+ * Returns a search field for the names of streams, and a table of what these streams hold.
+ * @template T
+ * @param {import("./router.js").Page} page
+ * @param {Scan<T>} scan
+ */
+export function scannedTable({ params, signal }, scan) {
+  const results = h("div", { class: "stack" });
+  let superseded = new AbortController();
+  const start = (/** @type {string} */ prefix) => {
+    superseded.abort();
+    superseded = new AbortController();
+    fill(results, runScan(prefix, scan, AbortSignal.any([signal, superseded.signal])));
+  };
+  const first = params.get("prefix") ?? "";
+  start(first);
+  return [h("div", { class: "toolbar" }, search("Stream name begins with", first, (prefix) => {
+    remember(scan.section, { prefix });
+    start(prefix.trim());
+  })), results];
+}
+
+/**
+ * @template T
+ * @param {string} prefix
+ * @param {Scan<T>} scan
+ * @param {AbortSignal} signal
+ */
+function runScan(prefix, { label, columns, examine, batch, none }, signal) {
+  const found = h("div", { class: "stack", tabindex: -1 });
+  const footer = h("div", { class: "stack" });
+  /** @type {T[]} */
+  let rows = [];
+  let examined = 0;
+  let batches = streamBatches(prefix, batch, signal);
+
+  async function step() {
+    fill(footer, loading());
+    try {
+      const enough = rows.length + rowsPerStep;
+      for (let i = 0; i < batchesPerStep && rows.length < enough; i++) {
+        const { done, value } = await batches.next();
+        if (done) {
+          fill(footer, rows.length === 0 && (prefix ? h("div", { class: "empty" }, `No stream whose name begins with "${prefix}" has any.`) : none));
+          return;
+        }
+        const more = (await Promise.all(value.map(examine))).flat();
+        signal.throwIfAborted();
+        examined += value.length;
+        rows.push(...more);
+        if (more.length > 0) fill(found, table(label, columns, rows));
+      }
+      fill(footer, h("div", { class: "pager" },
+        h("span", { class: "muted" }, `Found ${rows.length} in the first ${plural(examined, "stream")}.`), button("Search further", proceed, { kind: "small" })));
+    } catch (error) {
+      if (!signal.aborted) fill(footer, failure(error, restart));
+    }
+  }
+
+  function proceed() {
+    found.focus({ preventScroll: true }); // The button that has the focus is about to be removed.
+    return step();
+  }
+
+  function restart() {
+    [rows, examined, batches] = [[], 0, streamBatches(prefix, batch, signal)];
+    fill(found);
+    return proceed();
+  }
+
+  void step();
+  return [found, footer];
+}
+
+/**
+ * Yields the streams whose names begin with a prefix, one response at a time. A prefix with a
+ * slash begins with a namespace. Any other applies to the names within every namespace.
+ * @param {string} text
+ * @param {number} pageSize
+ * @param {AbortSignal} signal
+ * @returns {AsyncGenerator<any[], void>}
+ */
+async function* streamBatches(text, pageSize, signal) {
+  const slash = text.indexOf("/");
+  const [only, prefix] = [text.slice(0, Math.max(slash, 0)), text.slice(slash + 1)];
+  for await (const { namespaces = [] } of pages("CatalogService/ListNamespaces", { prefix: only }, signal)) {
+    for (const { name: namespace } of namespaces) {
+      if (only && namespace !== only) return; // Names are sorted, so an exact match comes first.
+      for await (const { streams = [] } of pages("CatalogService/ListStreams", { namespace, prefix, pageSize }, signal)) yield streams;
+    }
+  }
+}
+
+/** Yields every response of a list. @param {string} method @param {object} request @param {AbortSignal} signal */
+async function* pages(method, request, signal) {
+  let pageToken = "";
+  do {
+    const response = await call(method, { ...request, pageToken }, signal);
+    yield response;
+    pageToken = response.nextPageToken;
+  } while (pageToken);
+}

@@ -1,0 +1,168 @@
+// @ts-check
+// Work queues: the list, the queues of one stream, and one queue.
+
+import { call, hasCode } from "../lib/api.js";
+import { fill, h } from "../lib/dom.js";
+import { confirmDialog, formDialog } from "../lib/form.js";
+import { count, duration, exactDuration, parseCount, parseDuration, plural } from "../lib/format.js";
+import { readersOf, total } from "../lib/progress.js";
+import { go, href } from "../lib/router.js";
+import { scannedTable } from "../lib/scan.js";
+import { table } from "../lib/table.js";
+import { badge, button, card, command, describe, empty, facts, figures, header, load, notice, toast } from "../lib/ui.js";
+import { deadLetters } from "./dead-letters.js";
+
+/** @typedef {import("../lib/router.js").Page} Page */
+/** @typedef {{stream: string, group: string, incarnation?: string}} Queue The fields that name a queue in a request. */
+
+const every = 5000;
+
+/** @type {import("../lib/table.js").Column<any>[]} */
+const columns = [
+  { title: "Queue", cell: (q) => (q.error ? h("span", { class: "wrap" }, badge("unknown", "warn"), " ", q.error)
+    : h("a", { href: href("queues", { stream: q.stream, group: q.group }) }, q.group)) },
+  { title: "Stream", cell: (q) => h("a", { class: "wrap", href: href("streams", { stream: q.stream }) }, q.stream) },
+  { title: "Backlog", numeric: true, cell: (q) => !q.error && count(total(q.parts, "backlog")) },
+  { title: "Leased", numeric: true, optional: true, cell: (q) => !q.error && count(total(q.parts, "leased")) },
+  { title: "Dead letters", numeric: true, cell: (q) => !q.error && (q.deadLetters ? badge(count(q.deadLetters), "bad") : 0) },
+];
+
+/** @param {Page} page */
+export default function (page) {
+  const [stream, group] = [page.params.get("stream"), page.params.get("group")];
+  if (!stream) return showAll(page);
+  return group ? showQueue(page, { stream, group }) : showQueuesOfStream(page, stream);
+}
+
+/** @param {Page} page */
+function showAll(page) {
+  fill(page.root,
+    header("Queues", { summary: "A queue hands single records of a stream to any number of workers.", actions: createButton("") }),
+    scannedTable(page, {
+      section: "queues", label: "Queues", columns, batch: 10,
+      none: empty("No queues", "Create one here, or start a worker, which creates its queue.", command("varve queue work STREAM --group NAME --exec COMMAND")),
+      // One stream that cannot be read must not hide the queues of the others.
+      examine: ({ name }) => queuesOf(name, page.signal).catch((error) =>
+        (hasCode(error, "permission_denied", "not_found") ? [] : [{ stream: name, error: describe(error) }])),
+    }));
+}
+
+/** @param {Page} page @param {string} name */
+async function showQueuesOfStream({ root, signal }, name) {
+  const stream = (await call("CatalogService/GetStream", { stream: name }, signal)).stream.name;
+  fill(root,
+    header(`Queues of ${stream}`, { parent: ["Queues", href("queues")], actions: createButton(stream) }),
+    load(signal, async () => table("Queues", columns, await queuesOf(stream, signal),
+      empty("This stream has no queue", command(`varve queue work ${stream} --group NAME --exec COMMAND`))), { every }));
+}
+
+/** A queue has a position in every shard, so the first one is enough. @param {string} stream @param {AbortSignal} signal */
+async function queuesOf(stream, signal) {
+  const names = await readersOf(stream, 1, "queue", signal);
+  return Promise.all(names.map((group) => describeQueue({ stream, group }, signal)));
+}
+
+/** Returns a queue's state. Its parts are the shards and the redriven letters. @param {Queue} queue @param {AbortSignal} signal */
+async function describeQueue(queue, signal) {
+  const state = await call("QueueService/DescribeQueue", queue, signal);
+  return { ...queue, ...state, parts: [...state.shards, state.redriven ?? {}] };
+}
+
+/** @param {Page} page @param {Queue} name */
+async function showQueue({ root, signal }, name) {
+  let state = await describeQueue(name, signal);
+  // The actions must not reach a new stream of the same name.
+  const queue = { ...name, incarnation: state.incarnation };
+  let fresh = true;
+  const summary = load(signal, async () => {
+    if (!fresh) state = await describeQueue(queue, signal);
+    fresh = false;
+    return progress(state);
+  }, { every });
+  fill(root,
+    header(queue.group, {
+      parent: ["Queues", href("queues")],
+      summary: h("span", { class: "wrap" }, "A queue of ", h("a", { href: href("streams", { stream: queue.stream }) }, queue.stream)),
+      actions: [
+        button("Edit settings", async () => (await editSettings(queue, state.settings)) && summary.refresh()),
+        button("Delete queue", () => deleteQueue(queue), { kind: "danger" }),
+      ],
+    }),
+    summary,
+    deadLetters(queue, signal, summary.refresh));
+}
+
+/** @param {any} state */
+function progress({ parts, shards, redriven, settings, deadLetters }) {
+  const [removed, dying] = [total(parts, "removed"), total(parts, "dying")];
+  const has = (/** @type {string} */ flag) => parts.some((/** @type {any} */ p) => p[flag]);
+  /** @param {string} title @param {string} field @param {boolean} [optional] */
+  const counter = (title, field, optional) => ({ title, numeric: true, optional, cell: (/** @type {any} */ s) => count(s[field] ?? 0) });
+  return [
+    has("atLimit") && notice("warn", "New records wait, because too many are unfinished. ",
+      has("lowOnSpace") ? "A shard has little space left for its groups and queues: delete those that are unused." : "Add workers, or raise the limit in the settings."),
+    removed > 0n && notice("warn", `Retention or a trim removed ${plural(removed, "unfinished record")}.`),
+    figures([
+      ["Backlog", count(total(parts, "backlog")), redriven?.backlog && `${count(redriven.backlog)} redriven`],
+      ["Leased", count(total(parts, "leased"))],
+      ["Delayed", count(total(parts, "delayed"))],
+      ["Dead letters", count(deadLetters ?? 0), dying > 0n && `${count(dying)} more being stored`],
+    ]),
+    h("div", { class: "columns" },
+      card("Shards", table("Shards", [
+        { title: "Shard", cell: (/** @type {any} */ s) => [h("span", {}, s.shard ?? 0), s.atLimit && badge("at limit", "warn")] },
+        counter("Finished below", "position"), counter("Next offset", "tail", true), counter("Backlog", "backlog"), counter("Leased", "leased"),
+      ], shards)),
+      card("Settings", facts([
+        ["Lease", duration(settings.lease)], ["Attempts", count(settings.maxAttempts)], ["Unfinished records per shard", count(settings.maxUnfinished)],
+      ]))),
+  ];
+}
+
+/** @param {any} [settings] @returns {import("../lib/form.js").Field[]} */
+function settingsFields(settings = {}) {
+  return [
+    { name: "lease", label: "Lease", half: true, placeholder: "30s", value: exactDuration(settings.lease), parse: parseDuration, hint: "How long to wait for a silent worker." },
+    { name: "maxAttempts", label: "Attempts", half: true, placeholder: "5", value: String(settings.maxAttempts ?? ""), parse: parseCount, hint: "Then a record becomes a dead letter." },
+    { name: "maxUnfinished", label: "Unfinished records per shard", placeholder: "10000", value: String(settings.maxUnfinished ?? ""), parse: parseCount, hint: "At this limit new records wait." },
+  ];
+}
+
+/** @param {string} stream */
+function createButton(stream) {
+  return button("Create queue", () => formDialog({
+    title: "Create queue",
+    intro: "The queue starts at the stream's first record.",
+    fields: [
+      { name: "stream", label: "Stream", value: stream, placeholder: "namespace/name", required: true },
+      { name: "group", label: "Name", required: true },
+    ],
+    advanced: settingsFields(),
+    action: "Create",
+    async submit({ stream, group, ...settings }) {
+      await call("QueueService/ConfigureQueue", { stream, group, settings });
+      go("queues", { stream, group });
+    },
+  }), { kind: "primary" });
+}
+
+/** @param {Queue} queue @param {any} current */
+function editSettings(queue, current) {
+  return formDialog({
+    title: "Edit settings", intro: "The settings apply to all workers of the queue.", fields: settingsFields(current), action: "Save",
+    submit: (settings) => call("QueueService/ConfigureQueue", { ...queue, settings }),
+  });
+}
+
+/** @param {Queue} queue */
+async function deleteQueue(queue) {
+  const deleted = await confirmDialog({
+    title: "Delete queue",
+    message: "This deletes the queue's progress and its dead letters. The records stay. Stop the workers first, or they create the queue again.",
+    action: "Delete", typed: queue.group,
+    submit: () => call("QueueService/DeleteQueue", queue),
+  });
+  if (!deleted) return;
+  toast(`Deleted the queue ${queue.group}.`);
+  go("queues");
+}

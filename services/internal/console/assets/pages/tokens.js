@@ -1,0 +1,107 @@
+// @ts-check
+// Access tokens: the caller's own, and those issued under it.
+
+import { call, session } from "../lib/api.js";
+import { fill, h } from "../lib/dom.js";
+import { confirmDialog, formDialog, showDialog } from "../lib/form.js";
+import { parseDuration, plural } from "../lib/format.js";
+import { pagedTable } from "../lib/table.js";
+import { badge, button, command, empty, header, notice, toast, when } from "../lib/ui.js";
+
+const summary = "A token allows verbs on namespaces or streams. You see your own token and those issued under it.";
+
+/** @param {import("../lib/router.js").Page} page */
+export default async function ({ root, signal, reload }) {
+  if (!session.token()) {
+    await call("CatalogService/ListNamespaces", { pageSize: 1 }, signal); // If the cluster needs a token, this opens the sign-in form.
+    fill(root, header("Tokens"), empty("This cluster does not require tokens",
+      "Everyone who can connect has full access. To require tokens, start the brokers with:", command("varve server --auth")));
+    return;
+  }
+  /** @type {string} */
+  const own = (await call("TokenService/GetToken", {}, signal)).token.id;
+
+  async function create() {
+    const created = await createToken();
+    if (created) await Promise.all([showSecret(created), list.refresh()]);
+  }
+
+  async function enable(/** @type {string} */ id) {
+    await call("TokenService/EnableToken", { id });
+    toast(`Enabled the token ${id}.`);
+    await list.refresh();
+  }
+
+  const revoke = (/** @type {string} */ id) => confirmDialog({
+    title: `Revoke ${id}`,
+    message: `The token and all tokens issued under it stop working within 5 seconds. This cannot be undone.${id === own ? " It is your own token, so you will be signed out." : ""}`,
+    action: "Revoke",
+    async submit() {
+      const { revoked } = await call("TokenService/RevokeToken", { id });
+      toast(`Revoked ${plural(revoked, "token")}.`);
+      if (id !== own) return list.refresh();
+      session.signOut();
+      reload();
+    },
+  });
+
+  /** @type {ReturnType<typeof pagedTable>} */
+  const list = pagedTable(signal, {
+    label: "Tokens",
+    none: empty("No tokens"),
+    async fetch(pageToken) {
+      const { tokens, nextPageToken } = await call("TokenService/ListTokens", { pageSize: 50, pageToken }, signal);
+      return { rows: tokens, next: nextPageToken };
+    },
+    columns: [
+      { title: "Token", cell: (/** @type {any} */ t) => [h("strong", { class: "wrap" }, t.id),
+        t.id === own && badge("Yours", "info"), t.expired && badge("Expired", "bad"), t.disabled && badge("Disabled", "warn")] },
+      { title: "Scopes", cell: (t) => h("div", { class: "lines" }, t.scopes?.map((/** @type {string} */ scope) => h("code", {}, scope))) },
+      { title: "Created", optional: true, cell: (t) => when(t.createTime) },
+      { title: "Expires", optional: true, cell: (t) => (t.expireTime ? when(t.expireTime) : "never") },
+      { title: "Actions", actions: true, cell: (t) => [
+        t.disabled && button("Enable", () => enable(t.id), { kind: "small", name: `Enable ${t.id}` }),
+        t.id !== "root" && button("Revoke", () => revoke(t.id), { kind: "small danger", name: `Revoke ${t.id}` }),
+      ] },
+    ],
+  });
+  fill(root, header("Tokens", { summary, actions: button("Create token", create, { kind: "primary" }) }), list);
+}
+
+/** Returns the varve.v1.CreateTokenResponse, or undefined if the user cancels. */
+function createToken() {
+  /** @type {any} */
+  let request;
+  return formDialog({
+    title: "Create token",
+    intro: "The token cannot allow more or last longer than yours.",
+    fields: [
+      { name: "name", label: "Name", half: true, hint: "Up to 32 of a-z 0-9 _ -" },
+      { name: "ttl", label: "Expires in", half: true, placeholder: "90d", parse: parseDuration, hint: "If it is empty, the token expires with yours." },
+      { name: "scopes", label: "Scopes", type: "textarea", required: true, placeholder: "read,append:logs/app\nconsume:jobs/*", parse: (text) => text.trim().split(/\s+/),
+        hint: "One VERBS:TARGET on each line. The verbs are read, append, consume, manage, tokens, cluster and all. A target is a namespace, a stream, a prefix with *, or * alone." },
+    ],
+    action: "Create",
+    submit: (values) => (request = call("TokenService/CreateToken", values)),
+  }).then(() => request?.catch(() => undefined)); // A token that is issued after the dialog was closed must still be shown.
+}
+
+/** @param {{token: {id: string}, secret: string}} created */
+function showSecret({ token, secret }) {
+  const text = h("pre", { class: "value secret", tabindex: 0 }, secret);
+  const status = h("span", { class: "muted", role: "status" });
+  async function copy() {
+    getSelection()?.selectAllChildren(text);
+    try {
+      await navigator.clipboard.writeText(secret);
+      fill(status, "Copied.");
+    } catch { // The browser has refused, or offers no clipboard to a page without TLS.
+      fill(status, "The secret is selected. Copy it with the keyboard.");
+    }
+  }
+  return showDialog(`Created ${token.id}`, [
+    notice("warn", "Copy the secret now. It is not stored, so it cannot be shown again."),
+    text,
+    h("div", { class: "actions" }, button("Copy", copy), status),
+  ]);
+}
