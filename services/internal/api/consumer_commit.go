@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
@@ -55,21 +53,6 @@ func progressOf(id meta.ShardID, stored broker.Positions) Progress {
 		out.Lag, out.Queue = g.Unfinished(stored.Start, stored.Tail), g.Queue != nil
 	}
 	return out
-}
-
-// inParallel calls f for 0 to n-1. A failure does not stop the other calls. It returns their
-// results in order, and the first error.
-func inParallel[T any](n int, f func(i int) (T, error)) ([]T, error) {
-	out := make([]T, n)
-	var calls errgroup.Group
-	calls.SetLimit(progressWorkers)
-	for i := range n {
-		calls.Go(func() (err error) {
-			out[i], err = f(i)
-			return err
-		})
-	}
-	return out, calls.Wait()
 }
 
 // onlyResult returns the result of a forwarded request for one shard.

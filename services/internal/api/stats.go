@@ -3,10 +3,7 @@ package api
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -142,7 +139,7 @@ type statsBatch struct {
 // collect gets the figures of streams. It makes one call to each broker that leads a shard.
 func (s Stats) collect(ctx context.Context, p access.Principal, streams []Stream) ([]StreamStats, error) {
 	rows := make([][]catalog.ShardRow, len(streams))
-	var reads errgroup.Group
+	var reads workers
 	reads.SetLimit(statsWorkers)
 	for i, st := range streams {
 		reads.Go(func() (err error) {
@@ -173,16 +170,17 @@ func (s Stats) collect(ctx context.Context, p access.Principal, streams []Stream
 			}
 		}
 	}
-	var calls sync.WaitGroup
+	var calls workers
 	for leader, batch := range leaders {
-		calls.Go(func() {
+		calls.Go(func() error {
 			for i, st := range s.ask(ctx, p, leader, batch.ids) {
 				*batch.to[i] = st
 			}
+			return nil
 		})
 	}
 	eachBounded(ctx, len(hibernating), func(ctx context.Context, i int) { *hibernatingTo[i] = s.broker.HibernatingStats(ctx, hibernating[i]) })
-	calls.Wait()
+	_ = calls.Wait() // No call returns an error.
 	return out, nil
 }
 
@@ -235,7 +233,7 @@ func (s Stats) replicas(ctx context.Context, ids []meta.ShardID) []ShardStats {
 func eachBounded(ctx context.Context, n int, f func(context.Context, int)) {
 	ctx, cancel := context.WithTimeout(ctx, statsWait)
 	defer cancel()
-	var g errgroup.Group
+	var g workers
 	g.SetLimit(statsWorkers)
 	for i := range n {
 		g.Go(func() error { f(ctx, i); return nil })
