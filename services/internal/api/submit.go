@@ -125,6 +125,8 @@ func (s *submission) charge(ctx context.Context) (time.Duration, error) {
 	delay, err := s.tenant.Debit(s.size)
 	if err != nil {
 		s.tenant.Unstore(s.size)
+	} else if call, ok := ctx.Value(callKey{}).(*Call); ok {
+		delay = max(delay, call.Batch(s.tenant))
 	}
 	return delay, err
 }

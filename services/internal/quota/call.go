@@ -16,6 +16,7 @@ type Call struct {
 
 	mu        sync.Mutex
 	admitted  bool
+	appended  bool
 	decided   chan struct{} // Closed when the first Admit with a tenant has set refusal.
 	refusal   error
 	connected *Tenant
@@ -91,6 +92,19 @@ func (c *Call) wait(ctx context.Context, ch charge) error {
 		}
 	}
 	return nil
+}
+
+// Batch counts one of several batches of the call as a request, as in an append session. [Call.Admit]
+// has counted the first. The client should be slowed down by the returned time.
+func (c *Call) Batch(t *Tenant) time.Duration {
+	c.mu.Lock()
+	first := !c.appended
+	c.appended = true
+	c.mu.Unlock()
+	if first {
+		return 0
+	}
+	return t.Charge(Requests, 1)
 }
 
 // Store is [Tenant.Store] that [Call.Refund] undoes.
