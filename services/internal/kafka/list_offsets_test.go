@@ -190,6 +190,16 @@ func TestPollingWakesNoTopicAndKeepsNoneAwake(t *testing.T) {
 			w.Append(ids[i], "a", "b")
 			tails.Topics = append(tails.Topics, fetchOf(names[i], 2).Topics[0])
 		}
+		// Each group has positions in 50 topics.
+		groups := map[string][]string{}
+		for topics := range slices.Chunk(names, 50) {
+			m := w.groupClient(fmt.Sprint("group-", len(groups)), "")
+			for _, topic := range topics {
+				m.commit(topic, 0, 1)
+			}
+			groups[m.group] = topics
+			m.close()
+		}
 		var c *client
 		poll := func(timestamp, want int64) {
 			t.Helper()
@@ -216,6 +226,8 @@ func TestPollingWakesNoTopicAndKeepsNoneAwake(t *testing.T) {
 		c = w.dial(w.Nodes[0])
 		faults := w.Nodes[0].Faults
 
+		c.monitorGroups(names, groups)
+
 		// Only the first look-up of the earliest offset needs the bucket.
 		poll(-2, 0)
 		faults.Outage(errors.New("the bucket is down"))
@@ -227,6 +239,47 @@ func TestPollingWakesNoTopicAndKeepsNoneAwake(t *testing.T) {
 		faults.Clear()
 		wantAsleep()
 	})
+}
+
+// monitorGroups sends what a lag monitor sends before it asks for the ends of the partitions. Each
+// group must have the position 1 in its topics.
+func (c *client) monitorGroups(topics []string, groups map[string][]string) {
+	c.t.Helper()
+	for _, r := range []*kmsg.MetadataRequest{{Version: 12}, metadataOf(topics...)} {
+		got := do[*kmsg.MetadataResponse](c, r).Topics
+		if len(got) != len(topics) {
+			c.t.Fatalf("Metadata has %d topics, want %d", len(got), len(topics))
+		}
+		for _, topic := range got {
+			if topic.ErrorCode != 0 || topic.Partitions[0].ErrorCode != 0 || topic.Partitions[0].Leader < 0 {
+				c.t.Fatalf("metadata of %s = %+v, want a leader", *topic.Topic, topic)
+			}
+		}
+	}
+	var names []string
+	for _, g := range do[*kmsg.ListGroupsResponse](c, &kmsg.ListGroupsRequest{Version: 5}).Groups {
+		names = append(names, g.Group)
+	}
+	located := do[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: names}).Coordinators
+	described := do[*kmsg.DescribeGroupsResponse](c, &kmsg.DescribeGroupsRequest{Version: 5, Groups: names}).Groups
+	if len(names) != len(groups) || len(located) != len(groups) || len(described) != len(groups) {
+		c.t.Fatalf("%d groups are listed, %d located and %d described, want %d", len(names), len(located), len(described), len(groups))
+	}
+	for i, name := range names {
+		if located[i].ErrorCode != 0 || described[i].State != "Empty" {
+			c.t.Fatalf("group %s = %+v on %+v, want an empty group with a coordinator", name, described[i], located[i])
+		}
+		all, named := kmsg.OffsetFetchRequestGroup{Group: name}, kmsg.OffsetFetchRequestGroup{Group: name}
+		for _, topic := range groups[name] {
+			named.Topics = append(named.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: topic, Partitions: []int32{0}})
+		}
+		for _, asked := range []kmsg.OffsetFetchRequestGroup{all, named} {
+			got := do[*kmsg.OffsetFetchResponse](c, &kmsg.OffsetFetchRequest{Version: 9, Groups: []kmsg.OffsetFetchRequestGroup{asked}}).Groups[0]
+			if len(got.Topics) != len(groups[name]) || slices.ContainsFunc(got.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool { return t.Partitions[0].Offset != 1 }) {
+				c.t.Fatalf("positions of %s = %+v, want 1 in each of %d topics", name, got, len(groups[name]))
+			}
+		}
+	}
 }
 
 var pollingTopics = flag.Int("polled-topics", 80, "the number of hibernating topics that are polled")
