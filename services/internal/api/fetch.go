@@ -30,7 +30,8 @@ type FetchRequest struct {
 	// MaxBytes limits the batches of all shards together. The first batch of a fetch exceeds the
 	// limits if it has to, so that a client always makes progress.
 	MaxBytes int
-	// Reserve, unless it is nil, is asked before the result grows by n bytes.
+	// Reserve, unless it is nil, is asked before the result grows by n bytes. It cannot refuse a first
+	// batch that was read ahead.
 	Reserve func(n int) bool
 }
 
@@ -70,6 +71,7 @@ type fetch struct {
 
 	size, maxBytes    int
 	full              bool // Nothing more may be read.
+	starved           bool // It is full for lack of memory.
 	urgent            bool // A shard has failed, or has more records than this fetch can deliver.
 	locates, readings int  // The jobs that this call has asked for and that have not finished.
 }
@@ -89,10 +91,9 @@ type fetchSlot struct {
 // one channel and one timer, however many shards it has. Each shard needs the verb read.
 func (f *Fetcher) Fetch(ctx context.Context, p access.Principal, r FetchRequest) FetchResult {
 	f.mu.Lock()
-	defer f.idle.Reset(keepUnused)
 	defer f.mu.Unlock()
-	f.idle.Stop()
-	f.calls++
+	f.resume()
+	defer f.pause()
 
 	c := &fetch{
 		Fetcher: f, request: &r, results: make([]FetchedShard, len(r.Shards)), slots: make([]fetchSlot, len(r.Shards)),
@@ -102,6 +103,9 @@ func (f *Fetcher) Fetch(ctx context.Context, p access.Principal, r FetchRequest)
 	f.tidy(len(f.shards) > len(r.Shards)+maxUnused)
 	throttle := c.admit(ctx)
 	c.run(ctx)
+	if c.starved && c.size == 0 {
+		c.dropPages() // Those of shards that the client no longer asks for may be in the way.
+	}
 	c.conclude(access.Revoked(ctx))
 	f.forgetUnlocated()
 	if c.size > 0 {
@@ -162,12 +166,13 @@ func (c *fetch) run(ctx context.Context) {
 		// Reading waits briefly for the shards that are being located, so that the order of the request
 		// decides which shards get the bytes.
 		waited := time.Since(began)
-		wait := briefGrace
-		if c.locates == 0 || waited >= briefGrace {
+		wait, serving := briefGrace, c.locates == 0 || waited >= briefGrace
+		if serving {
 			c.examine(c.serve)
+		}
+		if c.startJobs(); serving {
 			wait = c.patience()
 		}
-		c.startJobs()
 		if waited >= wait {
 			return
 		}
@@ -189,6 +194,9 @@ func (c *fetch) run(ctx context.Context) {
 
 // patience returns how long the fetch may last in its present state.
 func (c *fetch) patience() time.Duration {
+	if c.starved && c.size == 0 {
+		return briefGrace // The client's next fetch tries again. An answer at once would make it spin.
+	}
 	wait, grace := c.request.Wait, longGrace
 	if c.urgent || c.size > 0 {
 		grace = briefGrace
@@ -306,7 +314,6 @@ func (c *fetch) deliverPage(i int, head reader.Head) {
 	if page.from = slot.next; len(page.Entries) > 0 {
 		return
 	}
-	s.reader.Release()
 	c.dropPage(s)
 	if slot.next = page.Next; len(c.results[i].Batches) == 0 && slot.next >= head.Tail {
 		c.results[i].GapEnd, slot.done, c.urgent = slot.next, true, true
@@ -332,9 +339,10 @@ func (c *fetch) deliver(i int, head reader.Head, entries []entry.Entry) int {
 		size = more
 	}
 	if reserve := c.request.Reserve; n > 0 && reserve != nil && !reserve(size) {
-		c.full = true
-		if n, size = 1, len(entries[0].Payload); !reserve(size) {
-			return 0 // The fetch waits, because an empty answer at once would only bring the client back.
+		c.full, c.starved = true, true
+		// A page is charged already. If its delivery needed more memory, pages could block each other.
+		if n, size = 1, len(entries[0].Payload); !reserve(size) && (c.size > 0 || slot.shard.page == nil) {
+			return 0
 		}
 	}
 	result.Batches = slices.Grow(result.Batches, size)
@@ -372,17 +380,29 @@ func (c *fetch) await(slot *fetchSlot, l *jobLane, count *int) {
 }
 
 func (c *fetch) startJobs() {
-	for s := c.locating.next(); s != nil; s = c.locating.next() {
+	for c.locating.ready() {
+		s := c.locating.next()
 		c.slots[s.slot].located = true
 		c.start(s, c.locate)
 	}
-	for !c.full {
-		s := c.reading.next()
-		if s == nil {
+	for !c.full && c.reading.ready() {
+		s := c.reading.queue[0]
+		s.page = c.newPage(c.slots[s.slot].next, max(1, min(c.request.Shards[s.slot].MaxBytes, c.maxBytes, batch.MaxBatch)))
+		if s.page == nil {
+			c.starved = c.reading.running == 0 // Otherwise the end of a job brings another attempt.
+			c.full = c.starved
 			return
 		}
-		s.page = &fetchedPage{from: c.slots[s.slot].next, maxBytes: max(1, min(c.request.Shards[s.slot].MaxBytes, c.maxBytes, batch.MaxBatch))}
-		c.start(s, c.read)
+		c.start(c.reading.next(), c.read)
+	}
+}
+
+// dropPages frees the pages that have been read.
+func (c *fetch) dropPages() {
+	for _, s := range c.shards {
+		if !s.running {
+			c.dropPage(s)
+		}
 	}
 }
 

@@ -3,11 +3,13 @@ package api
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/budget"
 	"github.com/varve-io/varve/services/internal/reader"
 )
 
@@ -21,7 +23,20 @@ const (
 	keepUnused = 30 * time.Second
 	// maxUnused is how many such shards it keeps at most.
 	maxUnused = 4096
+	// minPageCharge is the least memory that is charged for a page, which keeps its whole block alive.
+	minPageCharge = 1 << 20
 )
+
+// FetcherOptions configure a [Fetcher]. The zero value limits no memory and contains no panic.
+type FetcherOptions struct {
+	// Memory is charged for each page from the start of its read until its delivery. Between two
+	// calls, the pool can take that memory back.
+	Memory      *budget.Pool
+	MemoryLimit int64
+	// Contain runs the fetcher's work on other goroutines. If it recovers from a panic, it must end
+	// the context of the current call and discard its result.
+	Contain func(func())
+}
 
 // Fetcher reads many shards for one client, in a series of calls of [Fetcher.Fetch].
 //
@@ -31,14 +46,14 @@ const (
 // delays only the shards that need it.
 type Fetcher struct {
 	core     *core
-	ctx      context.Context // Ends the jobs.
-	cancel   context.CancelFunc
+	opts     FetcherOptions
 	changed  chan struct{}      // Holds a token if a shard may have changed.
 	finished chan *fetchedShard // Has room for every running job.
 
 	mu                sync.Mutex // Held for a whole call.
 	shards            map[shardName]*fetchedShard
 	locating, reading jobLane
+	memory            budget.Share // Of all pages.
 	calls             uint64
 	swept             time.Time
 	idle              *time.Timer
@@ -79,23 +94,28 @@ type fetchedPage struct {
 	id       meta.ShardID
 	from     meta.Offset
 	maxBytes int
+	charged  int64
 	reader.Page
 	err error
 }
 
 // NewFetcher returns a fetcher, which the caller must close.
-func (s *Service) NewFetcher() *Fetcher {
+func (s *Service) NewFetcher(o FetcherOptions) *Fetcher {
+	if o.Memory == nil {
+		o.Memory, o.MemoryLimit = new(budget.Pool), math.MaxInt64
+	}
+	if o.Contain == nil {
+		o.Contain = func(f func()) { f() }
+	}
 	f := &Fetcher{
-		core: s.core, changed: make(chan struct{}, 1), finished: make(chan *fetchedShard, maxLocating+maxReading),
+		core: s.core, opts: o, changed: make(chan struct{}, 1), finished: make(chan *fetchedShard, maxLocating+maxReading),
 		shards: map[shardName]*fetchedShard{}, locating: jobLane{free: maxLocating}, reading: jobLane{free: maxReading}, swept: time.Now(),
 	}
-	f.ctx, f.cancel = context.WithCancel(context.Background())
 	// Open shards keep objects from being deleted, so a client that stops fetching loses them.
 	f.idle = time.AfterFunc(keepUnused, func() {
 		if f.mu.TryLock() { // Otherwise a call has begun, which sets the timer again.
 			defer f.mu.Unlock()
-			f.calls++
-			f.tidy(true)
+			o.Contain(f.forgetAll)
 		}
 	})
 	return f
@@ -103,10 +123,37 @@ func (s *Service) NewFetcher() *Fetcher {
 
 // Close ends the jobs and waits for them. No call may be running.
 func (f *Fetcher) Close() {
-	f.idle.Stop()
-	f.cancel()
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	defer f.idle.Stop()
+	f.forgetAll()
+}
+
+// resume begins a call.
+func (f *Fetcher) resume() {
+	if f.opts.Memory.Arrived(&f.memory) != nil {
+		f.forgetAll()
+	}
+	f.idle.Stop()
+	f.calls++
+}
+
+// pause ends a call. The pages wait for the next one, unless other clients need their memory.
+func (f *Fetcher) pause() {
+	f.idle.Reset(keepUnused)
+	if f.memory.Held() > 0 {
+		f.opts.Memory.Arriving(&f.memory, func() { f.idle.Reset(0) })
+	}
+}
+
+// forgetAll ends the jobs, closes all shards and frees all pages.
+func (f *Fetcher) forgetAll() {
+	defer f.opts.Memory.Release(&f.memory)
+	for _, s := range f.shards {
+		if s.running {
+			s.cancel()
+		}
+	}
 	for f.locating.running+f.reading.running > 0 {
 		f.finish(<-f.finished)
 	}
@@ -188,12 +235,30 @@ func (s *fetchedShard) closeReader() {
 	}
 }
 
+// newPage returns a page that is charged to the pool, or nil if it does not fit. Pages leave space
+// for the responses that deliver them, and a fetcher's further pages for the first ones of others.
+func (f *Fetcher) newPage(from meta.Offset, maxBytes int) *fetchedPage {
+	charge, limit := max(int64(maxBytes), minPageCharge), f.opts.MemoryLimit/2
+	if f.memory.Held() == 0 {
+		limit += limit / 2
+	}
+	if !f.opts.Memory.GrowOrReclaim(&f.memory, charge, limit) {
+		return nil
+	}
+	return &fetchedPage{from: from, maxBytes: maxBytes, charged: charge}
+}
+
 // dropPage frees the result of a read.
 func (f *Fetcher) dropPage(s *fetchedShard) {
-	if s.page != nil {
-		s.page = nil
-		f.reading.free++
+	if s.page == nil {
+		return
 	}
+	if s.reader != nil {
+		s.reader.Release()
+	}
+	f.opts.Memory.Shrink(&f.memory, f.memory.Held()-s.page.charged)
+	s.page = nil
+	f.reading.free++
 }
 
 // enqueue makes a shard wait for a job.
@@ -201,11 +266,11 @@ func (l *jobLane) enqueue(s *fetchedShard) {
 	s.queued, l.queue = l, append(l.queue, s)
 }
 
-// next returns the shard whose job may start now, or nil.
+// ready reports whether the job of the first shard in the queue may start.
+func (l *jobLane) ready() bool { return l.free > 0 && len(l.queue) > 0 }
+
+// next takes that shard from the queue.
 func (l *jobLane) next() *fetchedShard {
-	if l.free == 0 || len(l.queue) == 0 {
-		return nil
-	}
 	s := l.queue[0]
 	l.queue[0], l.queue = nil, l.queue[1:]
 	l.free--
@@ -216,10 +281,10 @@ func (l *jobLane) next() *fetchedShard {
 
 // start runs a job. The fetcher waits for it by receiving from f.finished.
 func (f *Fetcher) start(s *fetchedShard, job func(context.Context, *fetchedShard)) {
-	ctx, cancel := context.WithTimeout(f.ctx, jobTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), jobTimeout)
 	s.cancel = cancel
 	go func() {
-		job(ctx, s)
+		f.opts.Contain(func() { job(ctx, s) })
 		cancel()
 		f.finished <- s
 	}()
@@ -229,6 +294,10 @@ func (f *Fetcher) start(s *fetchedShard, job func(context.Context, *fetchedShard
 func (f *Fetcher) finish(s *fetchedShard) {
 	if s.queued.running--; s.queued == &f.locating {
 		f.locating.free++
+	} else if p := s.page; len(p.Entries) > 0 { // The first batch may exceed the page's limit.
+		excess := max(0, int64(len(p.Entries[0].Payload))-p.charged)
+		f.opts.Memory.TryGrow(&f.memory, excess, math.MaxInt64)
+		p.charged += excess
 	}
 	s.queued, s.running, s.cancel = nil, false, nil
 }

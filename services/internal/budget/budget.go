@@ -34,7 +34,8 @@ func (p *Pool) Load() int64 { return p.used.Load() }
 // Share is the memory of one request, or of the current message of a session. The zero value
 // holds nothing. One goroutine uses it.
 type Share struct {
-	held atomic.Int64
+	held     atomic.Int64
+	advanced atomic.Int64 // The time from since to the last call of Advance.
 
 	// These fields are guarded by the pool's mutex, but for listed.
 	listed  bool
@@ -48,6 +49,9 @@ type Share struct {
 
 // Held returns the bytes that the share holds.
 func (s *Share) Held() int64 { return s.held.Load() }
+
+// Advance notes that the client has sent or accepted more bytes. See [Pool.GrowOrReclaim].
+func (s *Share) Advance() { s.advanced.Store(int64(time.Since(s.since))) }
 
 // Grow adds n bytes to a share of a pool whose size is limit. It waits briefly if the pool is
 // full, and then fails with a *meta.Throttled.
@@ -67,7 +71,7 @@ func (p *Pool) Grow(s *Share, n, limit int64) error {
 		began := time.Now()
 		defer func() { p.waiting, s.blocked, s.waited = p.waiting-held, false, s.waited+time.Since(began) }()
 		for s.freeing == 0 && time.Since(began) < patience {
-			p.cutSlowest(limit - n)
+			p.cutSlowest(limit-n, false)
 			p.mu.Unlock()
 			time.Sleep(poll)
 			p.mu.Lock()
@@ -89,15 +93,31 @@ func (p *Pool) TryGrow(s *Share, n, limit int64) bool {
 	return true
 }
 
+// GrowOrReclaim is [Pool.TryGrow] for a caller that will try again. If the bytes do not fit, it cuts
+// off requests that have stalled. It spares those that advance, because many clients on one slow
+// network would otherwise cut each other off, and none would finish.
+func (p *Pool) GrowOrReclaim(s *Share, n, limit int64) bool {
+	if p.TryGrow(s, n, limit) {
+		return true
+	}
+	if s.Held()+n <= limit {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.cutSlowest(limit-n, true)
+	}
+	return false
+}
+
 // cutSlowest cuts off requests until at most target bytes will be in use. The caller holds p.mu.
-func (p *Pool) cutSlowest(target int64) {
+func (p *Pool) cutSlowest(target int64, onlyStalled bool) {
 	for e := p.arriving.Front(); e != nil && p.used.Load()-p.freeing > target; {
 		s, next := e.Value.(*Share), e.Next()
 		age := time.Since(s.since)
 		if age < grace {
 			return
 		}
-		if held := s.Held(); !s.blocked && held > 0 && age-s.waited >= grace {
+		spared := onlyStalled && age-time.Duration(s.advanced.Load()) < grace
+		if held := s.Held(); !spared && !s.blocked && held > 0 && age-s.waited >= grace {
 			p.arriving.Remove(e)
 			s.element, s.freeing = nil, held
 			p.freeing += held
@@ -116,6 +136,7 @@ func (p *Pool) Arriving(s *Share, cut func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s.listed, s.since, s.waited, s.cut, s.element = true, time.Now(), 0, cut, p.arriving.PushBack(s)
+	s.advanced.Store(0)
 }
 
 // Arrived ends what [Pool.Arriving] began. It returns a *meta.Throttled if the request was cut off.

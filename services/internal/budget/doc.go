@@ -3,6 +3,7 @@
 // A request takes its bytes from the [Pool] as they arrive, never on the word of a length field.
 // Two rules keep slow senders from occupying the pool. The last eighth is reserved for small
 // requests. And a request that finds the pool full cuts off those that have been arriving longest.
+// Work that can be repeated, such as a read, cuts off only the clients that have stalled.
 //
 // A pool has one mutex. The function that cuts off a request is called under it.
 package budget

@@ -61,12 +61,12 @@ func (c *call) closeAfter(reason error) {
 }
 
 // reserve takes n bytes from the server's memory for requests, until the response is written. It
-// does not wait, and reports whether the bytes fit.
+// does not wait, and reports whether the bytes fit. If not, it frees the memory of stalled clients.
 func (c *call) reserve(n int64) bool {
 	s := c.conn.server
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.released && s.memory.TryGrow(&c.memory, n, s.opts.MemoryLimit-s.opts.MemoryLimit/8)
+	return !c.released && s.memory.GrowOrReclaim(&c.memory, n, s.opts.MemoryLimit-s.opts.MemoryLimit/8)
 }
 
 // grow is reserve that waits briefly for memory. Its error closes the connection. It must not run

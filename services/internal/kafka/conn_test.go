@@ -3,12 +3,16 @@ package kafka_test
 import (
 	"context"
 	"encoding/binary"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
@@ -222,6 +226,39 @@ func TestAPanicClosesOnlyItsConnection(t *testing.T) {
 	}, func(t *testing.T, w *world) {
 		other := w.dial(w.Nodes[0])
 		for i, r := range []kmsg.Request{metadataOf("defect"), &kmsg.ProduceRequest{Version: 9, Acks: 1}, &kmsg.ProduceRequest{Version: 9, Acks: -1}} {
+			c := w.dial(w.Nodes[0])
+			c.send(r)
+			c.wantClosed()
+			other.wantServed()
+			if got := w.closedFor("panic"); got != i+1 {
+				t.Errorf("%d connections were closed after a panic, want %d", got, i+1)
+			}
+		}
+		w.wantNoMemoryHeld()
+	})
+}
+
+// panickingKV panics when a key of the stream "defect" is read, once it is armed.
+type panickingKV struct {
+	catalog.KV
+	armed atomic.Bool
+}
+
+func (kv *panickingKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+	if kv.armed.Load() && strings.Contains(key, "defect") {
+		panic("injected")
+	}
+	return kv.KV.Get(ctx, key)
+}
+
+func TestAPanicInAWorkerClosesOnlyItsConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		kv, s := &panickingKV{KV: memkv.New(memkv.Options{})}, settings{}
+		s.node.KV = kv
+		w := startWorld(t, s)
+		other := w.groupClient("g", "")
+		kv.armed.Store(true)
+		for i, r := range []kmsg.Request{fetchWaiting(fetchOf("defect", 0)), other.positionRequest("defect", 0)} {
 			c := w.dial(w.Nodes[0])
 			c.send(r)
 			c.wantClosed()

@@ -531,7 +531,7 @@ func TestAFetchTakesOnlyTheMemoryThatItIsGiven(t *testing.T) {
 		id := w.createTopic("orders", 1).Shard(0)
 		w.Append(id, fetchPadded("a", 1000))
 		w.Append(id, fetchPadded("b", 1000))
-		f := w.service(w.Nodes[0]).NewFetcher()
+		f := w.service(w.Nodes[0]).NewFetcher(api.FetcherOptions{})
 		defer f.Close()
 		for memory, want := range map[int]string{500: "", 1500: "0:a", 2500: "0:a 1:b"} {
 			got := f.Fetch(t.Context(), w.root, api.FetchRequest{
@@ -554,7 +554,7 @@ func TestAPausedConsumerDoesNotKeepTrimmedSegments(t *testing.T) {
 		w.Append(id, "a")
 		w.Append(id, "b")
 		w.awaitHibernation(id)
-		f := w.service(n).NewFetcher()
+		f := w.service(n).NewFetcher(api.FetcherOptions{})
 		defer f.Close()
 		got := f.Fetch(t.Context(), w.root, api.FetchRequest{
 			Namespace: "default", Shards: []api.FetchShard{{Stream: "orders", Believed: meta.NoLeaderEpoch}},

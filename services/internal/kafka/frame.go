@@ -3,6 +3,7 @@ package kafka
 import (
 	"encoding/binary"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -20,6 +21,11 @@ const (
 	// elementBytes is the memory that is charged for each element of a request. It covers the
 	// decoded element and its counterpart in the response.
 	elementBytes = 192
+	// payloadFactor times its size is charged in addition for a JoinGroup or SyncGroup request. Its
+	// handler copies the payloads and decodes the topics in them, and keeps both while it waits.
+	payloadFactor = 8
+	// transferStep is how much a client must send or accept to show that it has not stalled.
+	transferStep = 64 << 10
 )
 
 // header is the start of a request.
@@ -85,8 +91,11 @@ func (c *conn) readFrame(x *exchange) ([]byte, error) {
 		} else {
 			frame = append(make([]byte, 0, next), frame...)[:next]
 		}
-		if _, err := io.ReadFull(c.in, frame[have:]); err != nil {
-			return nil, err
+		for part := range slices.Chunk(frame[have:], transferStep) {
+			if _, err := io.ReadFull(c.in, part); err != nil {
+				return nil, err
+			}
+			share.Advance()
 		}
 	}
 	if s.memory.Arrived(share) != nil {
@@ -131,7 +140,11 @@ func (s *Server) decode(x *exchange, frame []byte) (kmsg.Request, error) {
 	if scan.object(x.route.shape); scan.err != nil {
 		return nil, scan.err
 	}
-	if err := x.call.grow(int64(scan.elements*elementBytes + scan.text)); err != nil {
+	decoded := int64(scan.elements*elementBytes + scan.text)
+	if h.key == kmsg.JoinGroup || h.key == kmsg.SyncGroup {
+		decoded += payloadFactor * int64(len(frame))
+	}
+	if err := x.call.grow(decoded); err != nil {
 		return nil, err
 	}
 	if request.ReadFrom(body) != nil {
@@ -164,8 +177,12 @@ func (c *conn) write(x *exchange, response kmsg.Response, throttle time.Duration
 	cut := func() { c.abort(errSlowResponse) }
 	defer time.AfterFunc(transferTimeout, cut).Stop()
 	x.call.sending(int64(len(frame)+x.call.frameSize), cut)
-	if _, err := c.socket.Write(frame); err != nil {
-		c.abort(err)
+	for part := range slices.Chunk(frame, transferStep) {
+		if _, err := c.socket.Write(part); err != nil {
+			c.abort(err)
+			return
+		}
+		x.call.memory.Advance()
 	}
 }
 

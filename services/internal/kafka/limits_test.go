@@ -42,6 +42,38 @@ func TestAQuotaRefusesEveryPartOfARequest(t *testing.T) {
 	})
 }
 
+func TestEachProducedBatchCountsTowardTheRateOfRequests(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		w.createTopic("orders", 8)
+		set := api.SetQuotaRequest{Namespace: "default"}
+		set.Limits[quota.Requests] = new(uint64(4))
+		if _, err := w.service(w.Nodes[0]).Quotas.Set(t.Context(), w.root, set); err != nil {
+			t.Fatal(err)
+		}
+		c := w.dial(w.Nodes[0])
+		for _, n := range []int{3, 8} {
+			time.Sleep(10 * time.Second)
+			var batches [][]byte
+			for range n {
+				batches = append(batches, producePlain("a"))
+			}
+			r := do[*kmsg.ProduceResponse](c, produceTo("orders", batches...))
+			if throttled := r.ThrottleMillis > 0; throttled != (n > 4) {
+				t.Errorf("throttle time after %d batches = %d ms, want one only above the rate of 4", n, r.ThrottleMillis)
+			}
+			for _, p := range r.Topics[0].Partitions {
+				if p.ErrorCode != kafka.CodeNone {
+					t.Errorf("partition %d has code %d, want its batch to be stored", p.Partition, p.ErrorCode)
+				}
+			}
+		}
+		time.Sleep(10 * time.Second)
+		if r := do[*kmsg.FetchResponse](c, fetchOf("orders", make([]int64, 8)...)); r.ThrottleMillis > 0 {
+			t.Errorf("throttle time of a fetch of 8 partitions = %d ms, want it to count once", r.ThrottleMillis)
+		}
+	})
+}
+
 // slowAuthorizer makes the concurrent parts of a request overlap.
 type slowAuthorizer struct{ access.Authorizer }
 
@@ -216,7 +248,7 @@ func TestAnIdleConnectionDoesNotKeepItsLastFetch(t *testing.T) {
 
 func TestAFetcherForgetsMostShardsThatItHasNotFound(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
-		f, r := w.service(w.Nodes[0]).NewFetcher(), api.FetchRequest{Namespace: "default"}
+		f, r := w.service(w.Nodes[0]).NewFetcher(api.FetcherOptions{}), api.FetchRequest{Namespace: "default"}
 		defer f.Close()
 		for i := range 20_000 {
 			r.Shards = append(r.Shards, api.FetchShard{Stream: fmt.Sprint("missing-", i)})
