@@ -27,7 +27,11 @@ type NamedRate struct {
 type Rates struct {
 	Streams []NamedRate // Those that were appended to, busiest first.
 	Brokers []NamedRate // By name.
+	Latency Latencies   // Of the batches that a quorum acknowledged.
 }
+
+// Latencies is a histogram of the latencies of appends.
+type Latencies = broker.Latencies
 
 // RatesRequest describes a measurement.
 type RatesRequest struct {
@@ -82,7 +86,9 @@ func (s Stats) Rates(ctx context.Context, p access.Principal, r RatesRequest) (R
 }
 
 func (s Stats) localRates(ctx context.Context, period time.Duration) (out Rates, _ error) {
+	before := s.broker.QuorumLatencies()
 	streams, err := s.broker.MeasureRates(ctx, period)
+	out.Latency = s.broker.QuorumLatencies().Since(before)
 	var total broker.Rate
 	for name, r := range streams {
 		total = total.Plus(r)
@@ -95,7 +101,11 @@ func (s Stats) localRates(ctx context.Context, period time.Duration) (out Rates,
 // mergeRates sums each stream over the brokers and keeps the busiest.
 func mergeRates(parts []Rates, limit int) (out Rates) {
 	at := map[string]int{}
+	out.Latency = Latencies{}
 	for _, part := range parts {
+		for bound, n := range part.Latency {
+			out.Latency[bound] += n
+		}
 		out.Brokers = append(out.Brokers, part.Brokers...)
 		for _, r := range part.Streams {
 			if i, ok := at[r.Name]; ok {

@@ -3,6 +3,8 @@ package edge
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"time"
 
 	"connectrpc.com/connect"
@@ -47,7 +49,7 @@ func (s *statsService) MeasureRates(ctx context.Context, r *varvev1.MeasureRates
 	if err != nil {
 		return nil, err
 	}
-	return &varvev1.MeasureRatesResponse{Streams: each(rates.Streams, rateOut), Brokers: each(rates.Brokers, rateOut)}, nil
+	return &varvev1.MeasureRatesResponse{Streams: each(rates.Streams, rateOut), Brokers: each(rates.Brokers, rateOut), Latency: latencyOut(rates.Latency)}, nil
 }
 
 func (s *statsService) GetReplicaStats(ctx context.Context, r *varvev1.GetReplicaStatsRequest) (*varvev1.GetReplicaStatsResponse, error) {
@@ -79,7 +81,7 @@ func (p *Peers) ReplicaStats(ctx context.Context, hop api.Hop, shards []meta.Sha
 func (p *Peers) LocalRates(ctx context.Context, hop api.Hop, period time.Duration) (api.Rates, error) {
 	const most = 1000
 	r, err := p.stats(hop).MeasureRates(ctx, &varvev1.MeasureRatesRequest{Period: durationpb.New(period), Limit: most, Local: true})
-	return api.Rates{Streams: each(r.GetStreams(), rateIn), Brokers: each(r.GetBrokers(), rateIn)}, explainStats(err)
+	return api.Rates{Streams: each(r.GetStreams(), rateIn), Brokers: each(r.GetBrokers(), rateIn), Latency: latencyIn(r.GetLatency())}, explainStats(err)
 }
 
 func (p *Peers) stats(hop api.Hop) varvev1connect.StatsServiceClient {
@@ -133,4 +135,18 @@ func rateOut(r api.NamedRate) *varvev1.Rate {
 
 func rateIn(m *varvev1.Rate) api.NamedRate {
 	return api.NamedRate{Name: m.GetName(), Records: m.GetRecordsPerSecond(), Bytes: m.GetBytesPerSecond(), Unknown: m.GetUnknownReason()}
+}
+
+func latencyOut(l api.Latencies) []*varvev1.LatencyRange {
+	return each(slices.Sorted(maps.Keys(l)), func(bound time.Duration) *varvev1.LatencyRange {
+		return &varvev1.LatencyRange{Max: durationpb.New(bound), Batches: l[bound]}
+	})
+}
+
+func latencyIn(ranges []*varvev1.LatencyRange) api.Latencies {
+	out := api.Latencies{}
+	for _, r := range ranges {
+		out[r.GetMax().AsDuration()] += r.GetBatches()
+	}
+	return out
 }

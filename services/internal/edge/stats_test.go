@@ -58,6 +58,38 @@ func TestStatsOfAShardLedElsewhere(t *testing.T) {
 	})
 }
 
+func TestLatenciesOfAPeriodAreSummedOverBrokers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		client := c.dial(string(c.Nodes[0].ID) + ":4400")
+		here, elsewhere := c.ledBy(c.Nodes[0], "n/here"), c.ledBy(c.Nodes[1], "n/elsewhere")
+		c.Append(here, "before the period")
+		measured := make(chan *sdk.Rates)
+		go func() {
+			rates, err := client.MeasureRates(t.Context(), 30*time.Second, 0)
+			if err != nil {
+				t.Error(err)
+			}
+			measured <- rates
+		}()
+		time.Sleep(time.Second)
+		c.Append(here, "a")
+		c.Append(elsewhere, "b")
+		c.Append(elsewhere, "c")
+		ranges := (<-measured).GetLatency()
+		batches, below := uint64(0), time.Duration(0)
+		for _, r := range ranges {
+			if r.GetBatches() == 0 || r.GetMax().AsDuration() <= below {
+				t.Errorf("latency = %v, want ascending ranges, none of them empty", ranges)
+			}
+			batches, below = batches+r.GetBatches(), r.GetMax().AsDuration()
+		}
+		if batches != 3 {
+			t.Errorf("latency = %v, want the 3 batches of the period", ranges)
+		}
+	})
+}
+
 func TestStatsNeitherWakeAShardNorKeepItAwake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, func(_ int, o *servicetest.Options) { o.Sleep = 5 * time.Second })

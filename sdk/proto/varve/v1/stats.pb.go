@@ -533,7 +533,10 @@ type MeasureRatesResponse struct {
 	// The streams that were appended to, busiest first.
 	Streams []*Rate `protobuf:"bytes,1,rep,name=streams,proto3" json:"streams,omitempty"`
 	// The registered brokers by name, each with the appends to the shards that it leads.
-	Brokers       []*Rate `protobuf:"bytes,2,rep,name=brokers,proto3" json:"brokers,omitempty"`
+	Brokers []*Rate `protobuf:"bytes,2,rep,name=brokers,proto3" json:"brokers,omitempty"`
+	// A histogram of the time from the arrival of a batch at its leader to its acknowledgement by a
+	// quorum, over all brokers that reported. It is in ascending order and omits empty ranges.
+	Latency       []*LatencyRange `protobuf:"bytes,3,rep,name=latency,proto3" json:"latency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -582,6 +585,69 @@ func (x *MeasureRatesResponse) GetBrokers() []*Rate {
 	return nil
 }
 
+func (x *MeasureRatesResponse) GetLatency() []*LatencyRange {
+	if x != nil {
+		return x.Latency
+	}
+	return nil
+}
+
+// One range of a histogram of latencies.
+type LatencyRange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The range's upper bound, from 125 µs to about 33 s. The lower bound is half of it, except
+	// that the first range begins at zero. The last range also counts all slower batches.
+	Max *durationpb.Duration `protobuf:"bytes,1,opt,name=max,proto3" json:"max,omitempty"`
+	// The number of batches in the range.
+	Batches       uint64 `protobuf:"varint,2,opt,name=batches,proto3" json:"batches,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LatencyRange) Reset() {
+	*x = LatencyRange{}
+	mi := &file_varve_v1_stats_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LatencyRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LatencyRange) ProtoMessage() {}
+
+func (x *LatencyRange) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_stats_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LatencyRange.ProtoReflect.Descriptor instead.
+func (*LatencyRange) Descriptor() ([]byte, []int) {
+	return file_varve_v1_stats_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *LatencyRange) GetMax() *durationpb.Duration {
+	if x != nil {
+		return x.Max
+	}
+	return nil
+}
+
+func (x *LatencyRange) GetBatches() uint64 {
+	if x != nil {
+		return x.Batches
+	}
+	return 0
+}
+
 // The append rate of a stream or a broker.
 type Rate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -599,7 +665,7 @@ type Rate struct {
 
 func (x *Rate) Reset() {
 	*x = Rate{}
-	mi := &file_varve_v1_stats_proto_msgTypes[9]
+	mi := &file_varve_v1_stats_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -611,7 +677,7 @@ func (x *Rate) String() string {
 func (*Rate) ProtoMessage() {}
 
 func (x *Rate) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stats_proto_msgTypes[9]
+	mi := &file_varve_v1_stats_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -624,7 +690,7 @@ func (x *Rate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rate.ProtoReflect.Descriptor instead.
 func (*Rate) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stats_proto_rawDescGZIP(), []int{9}
+	return file_varve_v1_stats_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Rate) GetName() string {
@@ -666,7 +732,7 @@ type GetReplicaStatsRequest struct {
 
 func (x *GetReplicaStatsRequest) Reset() {
 	*x = GetReplicaStatsRequest{}
-	mi := &file_varve_v1_stats_proto_msgTypes[10]
+	mi := &file_varve_v1_stats_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -678,7 +744,7 @@ func (x *GetReplicaStatsRequest) String() string {
 func (*GetReplicaStatsRequest) ProtoMessage() {}
 
 func (x *GetReplicaStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stats_proto_msgTypes[10]
+	mi := &file_varve_v1_stats_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -691,7 +757,7 @@ func (x *GetReplicaStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicaStatsRequest.ProtoReflect.Descriptor instead.
 func (*GetReplicaStatsRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stats_proto_rawDescGZIP(), []int{10}
+	return file_varve_v1_stats_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetReplicaStatsRequest) GetShards() []*ShardName {
@@ -712,7 +778,7 @@ type GetReplicaStatsResponse struct {
 
 func (x *GetReplicaStatsResponse) Reset() {
 	*x = GetReplicaStatsResponse{}
-	mi := &file_varve_v1_stats_proto_msgTypes[11]
+	mi := &file_varve_v1_stats_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -724,7 +790,7 @@ func (x *GetReplicaStatsResponse) String() string {
 func (*GetReplicaStatsResponse) ProtoMessage() {}
 
 func (x *GetReplicaStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stats_proto_msgTypes[11]
+	mi := &file_varve_v1_stats_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -737,7 +803,7 @@ func (x *GetReplicaStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicaStatsResponse.ProtoReflect.Descriptor instead.
 func (*GetReplicaStatsResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stats_proto_rawDescGZIP(), []int{11}
+	return file_varve_v1_stats_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetReplicaStatsResponse) GetShards() []*ShardStats {
@@ -790,10 +856,14 @@ const file_varve_v1_stats_proto_rawDesc = "" +
 	"\x13MeasureRatesRequest\x121\n" +
 	"\x06period\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06period\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x14\n" +
-	"\x05local\x18\x03 \x01(\bR\x05local\"j\n" +
+	"\x05local\x18\x03 \x01(\bR\x05local\"\x9c\x01\n" +
 	"\x14MeasureRatesResponse\x12(\n" +
 	"\astreams\x18\x01 \x03(\v2\x0e.varve.v1.RateR\astreams\x12(\n" +
-	"\abrokers\x18\x02 \x03(\v2\x0e.varve.v1.RateR\abrokers\"\xcf\x01\n" +
+	"\abrokers\x18\x02 \x03(\v2\x0e.varve.v1.RateR\abrokers\x120\n" +
+	"\alatency\x18\x03 \x03(\v2\x16.varve.v1.LatencyRangeR\alatency\"U\n" +
+	"\fLatencyRange\x12+\n" +
+	"\x03max\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x03max\x12\x18\n" +
+	"\abatches\x18\x02 \x01(\x04R\abatches\"\xcf\x01\n" +
 	"\x04Rate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
 	"\x12records_per_second\x18\x02 \x01(\x01H\x00R\x10recordsPerSecond\x88\x01\x01\x12-\n" +
@@ -823,7 +893,7 @@ func file_varve_v1_stats_proto_rawDescGZIP() []byte {
 	return file_varve_v1_stats_proto_rawDescData
 }
 
-var file_varve_v1_stats_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_varve_v1_stats_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_varve_v1_stats_proto_goTypes = []any{
 	(*Contents)(nil),                // 0: varve.v1.Contents
 	(*ShardStats)(nil),              // 1: varve.v1.ShardStats
@@ -834,40 +904,43 @@ var file_varve_v1_stats_proto_goTypes = []any{
 	(*ListStreamStatsResponse)(nil), // 6: varve.v1.ListStreamStatsResponse
 	(*MeasureRatesRequest)(nil),     // 7: varve.v1.MeasureRatesRequest
 	(*MeasureRatesResponse)(nil),    // 8: varve.v1.MeasureRatesResponse
-	(*Rate)(nil),                    // 9: varve.v1.Rate
-	(*GetReplicaStatsRequest)(nil),  // 10: varve.v1.GetReplicaStatsRequest
-	(*GetReplicaStatsResponse)(nil), // 11: varve.v1.GetReplicaStatsResponse
-	(*timestamppb.Timestamp)(nil),   // 12: google.protobuf.Timestamp
-	(*Stream)(nil),                  // 13: varve.v1.Stream
-	(*durationpb.Duration)(nil),     // 14: google.protobuf.Duration
-	(*ShardName)(nil),               // 15: varve.v1.ShardName
+	(*LatencyRange)(nil),            // 9: varve.v1.LatencyRange
+	(*Rate)(nil),                    // 10: varve.v1.Rate
+	(*GetReplicaStatsRequest)(nil),  // 11: varve.v1.GetReplicaStatsRequest
+	(*GetReplicaStatsResponse)(nil), // 12: varve.v1.GetReplicaStatsResponse
+	(*timestamppb.Timestamp)(nil),   // 13: google.protobuf.Timestamp
+	(*Stream)(nil),                  // 14: varve.v1.Stream
+	(*durationpb.Duration)(nil),     // 15: google.protobuf.Duration
+	(*ShardName)(nil),               // 16: varve.v1.ShardName
 }
 var file_varve_v1_stats_proto_depIdxs = []int32{
-	12, // 0: varve.v1.Contents.last_append_time:type_name -> google.protobuf.Timestamp
+	13, // 0: varve.v1.Contents.last_append_time:type_name -> google.protobuf.Timestamp
 	0,  // 1: varve.v1.ShardStats.contents:type_name -> varve.v1.Contents
-	13, // 2: varve.v1.StreamStats.stream:type_name -> varve.v1.Stream
+	14, // 2: varve.v1.StreamStats.stream:type_name -> varve.v1.Stream
 	0,  // 3: varve.v1.StreamStats.contents:type_name -> varve.v1.Contents
 	1,  // 4: varve.v1.StreamStats.shards:type_name -> varve.v1.ShardStats
 	2,  // 5: varve.v1.GetStreamStatsResponse.stats:type_name -> varve.v1.StreamStats
 	2,  // 6: varve.v1.ListStreamStatsResponse.streams:type_name -> varve.v1.StreamStats
-	14, // 7: varve.v1.MeasureRatesRequest.period:type_name -> google.protobuf.Duration
-	9,  // 8: varve.v1.MeasureRatesResponse.streams:type_name -> varve.v1.Rate
-	9,  // 9: varve.v1.MeasureRatesResponse.brokers:type_name -> varve.v1.Rate
-	15, // 10: varve.v1.GetReplicaStatsRequest.shards:type_name -> varve.v1.ShardName
-	1,  // 11: varve.v1.GetReplicaStatsResponse.shards:type_name -> varve.v1.ShardStats
-	3,  // 12: varve.v1.StatsService.GetStreamStats:input_type -> varve.v1.GetStreamStatsRequest
-	5,  // 13: varve.v1.StatsService.ListStreamStats:input_type -> varve.v1.ListStreamStatsRequest
-	7,  // 14: varve.v1.StatsService.MeasureRates:input_type -> varve.v1.MeasureRatesRequest
-	10, // 15: varve.v1.StatsService.GetReplicaStats:input_type -> varve.v1.GetReplicaStatsRequest
-	4,  // 16: varve.v1.StatsService.GetStreamStats:output_type -> varve.v1.GetStreamStatsResponse
-	6,  // 17: varve.v1.StatsService.ListStreamStats:output_type -> varve.v1.ListStreamStatsResponse
-	8,  // 18: varve.v1.StatsService.MeasureRates:output_type -> varve.v1.MeasureRatesResponse
-	11, // 19: varve.v1.StatsService.GetReplicaStats:output_type -> varve.v1.GetReplicaStatsResponse
-	16, // [16:20] is the sub-list for method output_type
-	12, // [12:16] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	15, // 7: varve.v1.MeasureRatesRequest.period:type_name -> google.protobuf.Duration
+	10, // 8: varve.v1.MeasureRatesResponse.streams:type_name -> varve.v1.Rate
+	10, // 9: varve.v1.MeasureRatesResponse.brokers:type_name -> varve.v1.Rate
+	9,  // 10: varve.v1.MeasureRatesResponse.latency:type_name -> varve.v1.LatencyRange
+	15, // 11: varve.v1.LatencyRange.max:type_name -> google.protobuf.Duration
+	16, // 12: varve.v1.GetReplicaStatsRequest.shards:type_name -> varve.v1.ShardName
+	1,  // 13: varve.v1.GetReplicaStatsResponse.shards:type_name -> varve.v1.ShardStats
+	3,  // 14: varve.v1.StatsService.GetStreamStats:input_type -> varve.v1.GetStreamStatsRequest
+	5,  // 15: varve.v1.StatsService.ListStreamStats:input_type -> varve.v1.ListStreamStatsRequest
+	7,  // 16: varve.v1.StatsService.MeasureRates:input_type -> varve.v1.MeasureRatesRequest
+	11, // 17: varve.v1.StatsService.GetReplicaStats:input_type -> varve.v1.GetReplicaStatsRequest
+	4,  // 18: varve.v1.StatsService.GetStreamStats:output_type -> varve.v1.GetStreamStatsResponse
+	6,  // 19: varve.v1.StatsService.ListStreamStats:output_type -> varve.v1.ListStreamStatsResponse
+	8,  // 20: varve.v1.StatsService.MeasureRates:output_type -> varve.v1.MeasureRatesResponse
+	12, // 21: varve.v1.StatsService.GetReplicaStats:output_type -> varve.v1.GetReplicaStatsResponse
+	18, // [18:22] is the sub-list for method output_type
+	14, // [14:18] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_stats_proto_init() }
@@ -879,14 +952,14 @@ func file_varve_v1_stats_proto_init() {
 	file_varve_v1_cluster_proto_init()
 	file_varve_v1_stats_proto_msgTypes[0].OneofWrappers = []any{}
 	file_varve_v1_stats_proto_msgTypes[1].OneofWrappers = []any{}
-	file_varve_v1_stats_proto_msgTypes[9].OneofWrappers = []any{}
+	file_varve_v1_stats_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_stats_proto_rawDesc), len(file_varve_v1_stats_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
