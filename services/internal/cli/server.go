@@ -80,6 +80,7 @@ a failover; it is restarted after a few seconds.`,
 					server = " --server " + address
 				}
 				fmt.Fprintf(cmd.ErrOrStderr(), "varve is ready at %s; try:\n  echo hello | varve append demo/first%s\n  varve read demo/first%s\n", address, server, server)
+				printLine(cmd.ErrOrStderr(), "The web console is at %s", consoleURL(address, cfg.TLS.Required()))
 				if kafka != "" {
 					printLine(cmd.ErrOrStderr(), "Kafka clients can connect to %s", kafka)
 				} else if busy != "" {

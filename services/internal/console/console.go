@@ -53,7 +53,7 @@ func serve(w http.ResponseWriter, r *http.Request, name string) {
 	h.Set("Content-Type", contentType)
 	h.Set("Content-Security-Policy", policy)
 	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Referrer-Policy", "no-referrer")
+	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	// Browsers revalidate each file, so that an upgrade leaves no old module in use.
 	h.Set("Cache-Control", "no-cache")

@@ -1,0 +1,100 @@
+// @ts-check
+// The state of the cluster in one line, its problems, and what to do about them.
+
+import { call } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import { count, duration, plural, seconds, sentence } from "../../lib/format.js";
+import { href } from "../../lib/router.js";
+import { card, command, figures } from "../../lib/ui.js";
+
+/** @typedef {import("../../lib/dom.js").Child} Child */
+/** @typedef {{tone: "bad" | "warn", title: string, details: Child[], advice: Child}} Problem */
+
+const namedShards = 5;
+
+/** @param {AbortSignal} signal */
+export async function health(signal) {
+  const catalog = await call("ClusterService/ListCatalogMembers", {}, signal);
+  if (catalog.stopped) return report(catalogProblems(catalog), ""); // The other calls need the catalog.
+  const [cluster, state] = await Promise.all([call("ClusterService/ClusterStatus", {}, signal), call("HealthService/GetClusterHealth", {}, signal)]);
+  const running = cluster.brokers?.length ?? 0;
+  const all = running + (cluster.missing?.length ?? 0);
+  const moves = state.rebalancing;
+  return [
+    report([...shardProblems(state), ...brokerProblems(cluster, state), ...catalogProblems(catalog)],
+      `${plural(running, "broker")} running, and no shard has a problem.`),
+    figures([
+      ["Brokers running", h("a", { href: href("brokers") }, `${running} of ${all}`), cluster.draining ? `${cluster.draining.length} draining` : cluster.controller && `Controller: ${cluster.controller}`],
+      ["Healthy shards", count(state.healthyShards ?? 0), "Not counting hibernating ones"],
+      ["Archive lag", duration(Math.round(seconds(state.archiveLag))), "Oldest record not in the bucket"],
+      moves ? ["Rebalancing", plural(Number(moves.replicas ?? 0) + Number(moves.leaders ?? 0), "move"), moves.paused ? `Paused: ${moves.paused}` : "In progress"]
+        : ["Catalog", plural(catalog.members?.length, "member"), catalog.spare ? `Survives the loss of ${catalog.spare}` : "No member may fail"],
+    ]),
+  ];
+}
+
+/** @param {Problem[]} problems @param {string} otherwise */
+function report(problems, otherwise) {
+  const tone = problems.some((p) => p.tone === "bad") ? "bad" : problems.length > 0 ? "warn" : "good";
+  return [
+    h("p", { class: `notice verdict ${tone}`, role: "status", "aria-label": "Health" },
+      h("strong", {}, { good: "Healthy.", warn: "Degraded.", bad: "Unhealthy." }[tone]), " ", problems.map((p) => `${p.title}.`).join(" ") || otherwise),
+    problems.length > 0 && card("What is wrong", problems.map((p) => h("div", { class: `problem ${p.tone}` },
+      h("h3", {}, p.title),
+      p.details.length > 0 && h("ul", {}, p.details.map((d) => h("li", {}, d))),
+      h("p", {}, h("strong", {}, "What to do: "), p.advice)))),
+  ];
+}
+
+/** @param {any} state @returns {Problem[]} */
+function shardProblems(state) {
+  /** @type {[flag: string, word: string, tone: "bad" | "warn", advice: Child][]} */
+  const kinds = [
+    ["offline", "offline", "bad", ["Start the missing brokers with their data directories. Only if their data is lost for good, run ",
+      command("varve shard abandon"), ", which can give up acknowledged records."]],
+    ["unarchivable", "unarchivable", "bad",
+      "Correct the bucket's credentials, policy or network, and archiving resumes. Until then records stay in the log, and producers are throttled when it fills."],
+    ["underReplicated", "under-replicated", "warn",
+      "Do not restart another broker now. Start the broker that is down, or check the disk and network of the one that is behind. Replicas are rebuilt automatically."],
+  ];
+  return kinds.flatMap(([flag, word, tone, advice]) => {
+    const total = Number(state[`${flag}Shards`] ?? 0);
+    if (total === 0) return [];
+    /** @type {any[]} */
+    const named = (state.shards ?? []).filter((/** @type {any} */ s) => s[flag]).slice(0, namedShards);
+    /** @type {Child[]} */
+    const details = named.map((s) => [
+      h("a", { href: href("streams", { stream: s.shard.stream, view: "shards" }) }, s.shard.stream), ` shard ${s.shard.shard ?? 0}: ${(s.reasons ?? []).join("; ")}`]);
+    if (total > named.length) details.push([`${count(total - named.length)} more; see `, command("varve cluster status")]);
+    return [{ tone, title: `${plural(total, "shard")} ${total === 1 ? "is" : "are"} ${word}`, details, advice }];
+  });
+}
+
+/** @param {any} cluster @param {any} state @returns {Problem[]} */
+function brokerProblems(cluster, state) {
+  /** @type {Problem[]} */
+  const problems = [];
+  const { missing } = cluster;
+  if (missing) {
+    problems.push({ tone: "warn", title: missing.length === 1 ? `Broker ${missing[0]} is down` : `Brokers ${missing.join(", ")} are down`, details: [],
+      advice: "Read the end of the broker's log, and start it again. If it stays down and enough brokers are left, they take over its replicas." });
+  }
+  if (state.problems) {
+    problems.push({ tone: "warn", title: `The brokers report ${plural(state.problems.length, "problem")}`, details: state.problems.map(sentence),
+      advice: ["Read the log of each broker that is named, and run ", command("varve doctor"), " on its machine."] });
+  }
+  return problems;
+}
+
+/** @param {any} catalog @returns {Problem[]} */
+function catalogProblems(catalog) {
+  /** @type {any[]} */
+  const failed = (catalog.members ?? []).filter((/** @type {any} */ m) => m.trouble);
+  if (failed.length === 0 && !catalog.stopped) return [];
+  return [{
+    tone: catalog.stopped ? "bad" : "warn",
+    title: catalog.stopped ? "The catalog has no quorum" : `The catalog has ${plural(failed.length, "unhealthy member")}`,
+    details: failed.map((m) => `${m.name || m.peer}: ${m.trouble}`),
+    advice: "Start the members that are down. While half or more are down, streams cannot be created and replicated shards stop.",
+  }];
+}

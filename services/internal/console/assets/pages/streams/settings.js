@@ -1,0 +1,29 @@
+// @ts-check
+
+import { h } from "../../lib/dom.js";
+import { absent, time } from "../../lib/format.js";
+import { href } from "../../lib/router.js";
+import { table } from "../../lib/table.js";
+import { badge, button, card, facts } from "../../lib/ui.js";
+import { editStream } from "./edit.js";
+import { describeSettings } from "./fields.js";
+
+/** @param {import("../../lib/router.js").Page} page @param {import("./stats.js").Stream} stream */
+export function settings({ reload }, stream) {
+  const namespace = stream.name.split("/")[0];
+  return [
+    card("Stream", facts([
+      ["Namespace", h("a", { href: href("streams", { q: `${namespace}/` }) }, namespace)],
+      ["Created", time(stream.createTime)],
+      ["Incarnation", stream.incarnation],
+      ["Compacted", stream.effective?.compact ? "yes" : "no"],
+    ])),
+    card("Settings", table("Settings", [
+      { title: "Setting", cell: (s) => s.label },
+      { title: "Value", cell: (s) => s.effective || absent },
+      { title: "Source", cell: (s) => (s.own ? badge("this stream", "info") : h("span", { class: "muted" }, "inherited")) },
+      { title: "Meaning", optional: true, cell: (s) => h("span", { class: "muted" }, s.hint) },
+    ], describeSettings(stream.settings, stream.effective)),
+    button("Edit settings", async () => (await editStream(stream)) && reload(), { kind: "small" })),
+  ];
+}
