@@ -37,6 +37,7 @@ func apiTable() []route {
 		serial(0, 5, (*Server).describeGroups),
 		serial(0, 5, (*Server).listGroups),
 		serial(0, 2, (*Server).deleteGroups),
+		serial(0, 1, (*Server).consumerGroupHeartbeat),
 
 		// Administration.
 		serial(0, 7, (*Server).createTopics),

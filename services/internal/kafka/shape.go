@@ -57,6 +57,7 @@ var shapes = map[kmsg.Key]string{
 	kmsg.IncrementalAlterConfigs: "[ 1 s [ s 1 s ] ] 1",
 	kmsg.OffsetDelete:            "s [ s [ 4 ] ]",
 	kmsg.DescribeCluster:         "1 1@1+",
+	kmsg.ConsumerGroupHeartbeat:  "s s 4 s s 4 ( s ) s@1+ s [ 16 ( 4 ) ]",
 }
 
 // field is one field of a shape.
