@@ -35,6 +35,7 @@ func testVariants(t *testing.T, api *apiServer) {
 			"extraVolumeMounts": [{"name": "ca", "mountPath": "/ca"}], "persistence": {"storageClass": "fast"}, "nodeSelector": {"disk": "ssd"},
 			"zones": {"source": "node", "whenUnsatisfiable": "DoNotSchedule"}, "tolerations": [{"operator": "Exists"}], "podLabels": {"a": "b"},
 			"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "a", "operator": "Exists"}]}]}},
+			"kafka": {"enabled": true, "advertise": "$(POD_NAME).example.com:443"},
 			"podAnnotations": {"a": "b"}, "service": {"type": "LoadBalancer", "annotations": {"a": "b"}}, "serviceAccount": {"name": "other", "annotations": {"a": "b"}}}`,
 	} {
 		api.createNamespace(t, namespace)
@@ -63,12 +64,13 @@ func testVariants(t *testing.T, api *apiServer) {
 
 func testBadValues(t *testing.T, api *apiServer) {
 	for values, want := range map[string]string{
-		"objects.url=":       "objects.url is missing",
-		"objects.url=bucket": "/objects/url",
-		"replicas=2":         "the catalog has 3 members",
-		"catalog.members=2":  "/catalog/members",
-		"replicaCount=3":     "replicaCount",
-		"config.listen=:1":   "listen",
+		"objects.url=":        "objects.url is missing",
+		"objects.url=bucket":  "/objects/url",
+		"replicas=2":          "the catalog has 3 members",
+		"catalog.members=2":   "/catalog/members",
+		"replicaCount=3":      "replicaCount",
+		"config.listen=:1":    "listen",
+		"kafka.advertise=a:1": "put $(POD_NAME) into it",
 	} {
 		api.helm.refuses(t, want, "template", "varve", chart, "--set=objects.url=s3://bucket", "--set="+values)
 	}
@@ -88,7 +90,8 @@ func testPods(t *testing.T, api *apiServer) {
 	n.podman.run(t, "run", "--detach", "--name=minio", "--network=pods", "--ip="+podNetwork+"2", "--env=HOME=/tmp", "--env=MINIO_UPDATE=off", "--env=MINIO_BROWSER=off",
 		"--env=MINIO_ROOT_USER=varve", "--env=MINIO_ROOT_PASSWORD=password", minioImage, "server", "--quiet", "/data")
 	helm := api.helm.with("--namespace=streams")
-	helm.run(t, "install", "varve", chart, "--set-string=objects.url=s3://varve/pods?endpoint=http://minio:9000&region=us-east-1", "--set=objects.credentialsSecret=s3")
+	helm.run(t, "install", "varve", chart, "--set-string=objects.url=s3://varve/pods?endpoint=http://minio:9000&region=us-east-1", "--set=objects.credentialsSecret=s3",
+		"--set=kafka.enabled=true")
 
 	// The node assumes these two settings, without which no first pod would become ready.
 	var headless struct {
@@ -107,6 +110,7 @@ func testPods(t *testing.T, api *apiServer) {
 	n.varve(1).await(t, "ok", "probe")
 	n.start(t, 0, 10)
 	n.awaitReady(t, 0, 1, 2)
+	logs().await(t, "advertised=varve-1.varve-headless.streams.svc.cluster.local:9092", "varve-1")
 	n.varve(0).refuses(t, "token", "stream", "list", "--token-file=")
 	h := newHistory(t, n.varve(0))
 	n.varve(0).run(t, "stream", "create", "logs/wide", "--shards=8")

@@ -42,6 +42,11 @@ func TestComposeClusterSurvivesTheLossOfABroker(t *testing.T) {
 	healthy()
 	anonymous.refuses(t, "token", "varve", "stream", "list")
 	command{"varve"}.refuses(t, "", "stream", "list", "--server=http://localhost:4400")
+	kcat := command{"kcat", "-F", os.DevNull, "-X", "security.protocol=SASL_SSL", "-X", "ssl.ca.location=" + filepath.Join(dir, "secrets/ca.crt"),
+		"-X", "sasl.mechanism=PLAIN", "-X", "sasl.username=any", "-X", "sasl.password=" + command{"cat"}.run(t, filepath.Join(dir, "secrets/root-token"))}
+	for _, address := range []string{"localhost:9092", "localhost:9093", "localhost:9094"} {
+		kcat.await(t, " at "+address+" (controller)", "-L", "-b", address) // A broker names itself as the controller.
+	}
 	h := newHistory(t, at("4400"))
 	at("4400").run(t, "snapshot", "create") // This proves that the brokers can write to MinIO.
 

@@ -85,7 +85,7 @@ func runIsolated(ctx context.Context) error {
 	if os.Getuid() != 0 {
 		return errors.New("the deployment tests create namespaces and containers: run them as root")
 	}
-	for _, program := range []string{"podman", "runc", "ip", "curl", "systemd-analyze"} {
+	for _, program := range []string{"podman", "runc", "ip", "curl", "kcat", "systemd-analyze"} {
 		if _, err := apt.Find(program); err != nil {
 			return err
 		}

@@ -19,6 +19,7 @@ x-broker: &broker
     VARVE_CATALOG_PEERS: b1=https://b1:4500,b2=https://b2:4500,b3=https://b3:4500
     VARVE_CATALOG_PEER_LISTEN: https://0.0.0.0:4500
     VARVE_CATALOG_LISTEN: https://0.0.0.0:4600
+    VARVE_KAFKA_LISTEN: 0.0.0.0:9092
     VARVE_CERTS_DIR: /etc/varve/certs
     VARVE_ROOT_TOKEN_FILE: /etc/varve/root-token
     VARVE_OBJECTS: s3://varve/cluster?endpoint=http://minio:9000&region=us-east-1
@@ -29,24 +30,24 @@ x-broker: &broker
 services:
   b1:
     <<: *broker
-    command: [server, --broker=b1]
-    ports: ["127.0.0.1:4400:4400", "127.0.0.1:4401:4401"]
+    command: [server, --broker=b1, "--kafka-advertise=localhost:9092"]
+    ports: ["127.0.0.1:4400:4400", "127.0.0.1:4401:4401", "127.0.0.1:9092:9092"]
     volumes:
       - b1:/var/lib/varve
       - ./secrets/b1:/etc/varve/certs:ro,z
       - ./secrets/root-token:/etc/varve/root-token:ro,z
   b2:
     <<: *broker
-    command: [server, --broker=b2]
-    ports: ["127.0.0.1:4410:4400", "127.0.0.1:4411:4401"]
+    command: [server, --broker=b2, "--kafka-advertise=localhost:9093"]
+    ports: ["127.0.0.1:4410:4400", "127.0.0.1:4411:4401", "127.0.0.1:9093:9092"]
     volumes:
       - b2:/var/lib/varve
       - ./secrets/b2:/etc/varve/certs:ro,z
       - ./secrets/root-token:/etc/varve/root-token:ro,z
   b3:
     <<: *broker
-    command: [server, --broker=b3]
-    ports: ["127.0.0.1:4420:4400", "127.0.0.1:4421:4401"]
+    command: [server, --broker=b3, "--kafka-advertise=localhost:9094"]
+    ports: ["127.0.0.1:4420:4400", "127.0.0.1:4421:4401", "127.0.0.1:9094:9092"]
     volumes:
       - b3:/var/lib/varve
       - ./secrets/b3:/etc/varve/certs:ro,z

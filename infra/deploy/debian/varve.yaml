@@ -5,6 +5,9 @@ runtime-dir: /run/varve
 listen: 127.0.0.1:4400
 admin-listen: 127.0.0.1:4401
 
+# To serve Kafka clients, set this on every broker.
+# kafka-listen: 127.0.0.1:9092
+
 # For a cluster, set these before the first start, and listen on 0.0.0.0.
 # broker: b1
 # zone: rack-1

@@ -10,7 +10,7 @@ ENV PATH=/usr/bin \
     VARVE_ADMIN_LISTEN=0.0.0.0:4401
 USER 65532:65532
 VOLUME /var/lib/varve
-EXPOSE 4400 4401 4500 4600
+EXPOSE 4400 4401 4500 4600 9092
 HEALTHCHECK --interval=10s --timeout=5s --start-period=2m CMD ["/usr/bin/varve", "probe"]
 ENTRYPOINT ["/usr/bin/varve"]
 CMD ["server"]

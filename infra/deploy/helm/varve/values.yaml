@@ -50,6 +50,13 @@ auth:
 # Run without TLS and tokens. Anyone who reaches a pod can then read and delete every stream.
 insecure: false
 
+kafka:
+  # Serve Kafka clients on port 9092, with the same TLS and tokens.
+  enabled: false
+  # The HOST:PORT at which Kafka clients reach one pod, as in "$(POD_NAME).kafka.example.com:9092".
+  # The default is the pod's own DNS name, which works inside the Kubernetes cluster.
+  advertise: ""
+
 # Further server settings. The keys are the flags of `varve server`, as in "wal-budget: 4GiB".
 config: {}
 extraEnv: []

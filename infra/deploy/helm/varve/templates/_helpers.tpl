@@ -58,6 +58,10 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 - --catalog-endpoints={{ join "," $endpoints }}
 - --catalog-peer-listen=http://0.0.0.0:4500
 - --catalog-listen=http://0.0.0.0:4600
+{{- if .Values.kafka.enabled }}
+- --kafka-listen=0.0.0.0:9092
+- {{ .Values.kafka.advertise | default (printf "$(POD_NAME).%s:9092" $domain) | printf "--kafka-advertise=%s" | quote }}
+{{- end }}
 {{- if .Values.insecure }}
 - --insecure
 {{- else }}
@@ -73,12 +77,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end }}
 {{- end -}}
 
-{{/* Refuses values with which the catalog would have no majority. Zero replicas stop the cluster. */}}
+{{/* Refuses values with which the catalog would have no majority, or pods would share a Kafka address. Zero replicas stop the cluster. */}}
 {{- define "varve.check" -}}
 {{- $members := int .Values.catalog.members -}}
 {{- $replicas := int .Values.replicas -}}
 {{- if and (gt $replicas 0) (lt $replicas $members) -}}
 {{- fail (printf "replicas is %d, but the catalog has %d members: raise replicas, or set catalog.members for a new cluster" $replicas $members) -}}
+{{- end -}}
+{{- if and (gt $replicas 1) .Values.kafka.advertise (not (contains "$(" .Values.kafka.advertise)) -}}
+{{- fail "kafka.advertise is the same for all pods, but Kafka clients connect to each: put $(POD_NAME) into it" -}}
 {{- end -}}
 {{- $before := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "varve.name" .) | dig "metadata" "annotations" "varve.io/catalog-members" (toString $members) -}}
 {{- if and (ne $before (toString $members)) (not .Values.catalog.allowResize) -}}

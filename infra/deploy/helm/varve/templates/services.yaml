@@ -13,6 +13,9 @@ spec:
   selector: {{- include "varve.selector" . | nindent 4 }}
   ports:
     - {name: client, port: 4400, targetPort: client}
+    {{- if .Values.kafka.enabled }}
+    - {name: kafka, port: 9092, targetPort: kafka}
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service
@@ -32,3 +35,6 @@ spec:
     - {name: admin, port: 4401, targetPort: admin}
     - {name: catalog-peer, port: 4500, targetPort: catalog-peer}
     - {name: catalog, port: 4600, targetPort: catalog}
+    {{- if .Values.kafka.enabled }}
+    - {name: kafka, port: 9092, targetPort: kafka}
+    {{- end }}

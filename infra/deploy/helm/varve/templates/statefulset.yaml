@@ -105,6 +105,9 @@ spec:
             - {name: admin, containerPort: 4401}
             - {name: catalog-peer, containerPort: 4500}
             - {name: catalog, containerPort: 4600}
+            {{- if .Values.kafka.enabled }}
+            - {name: kafka, containerPort: 9092}
+            {{- end }}
           # A start may wait for the other brokers for as long as --catalog-wait, and then recover a large log.
           startupProbe:
             httpGet: {path: /healthz, port: admin}
