@@ -19,8 +19,9 @@ var differences = map[string]string{
 
 // TestAgainstApacheKafka sends the same requests to an Apache Kafka broker and to Varve.
 func TestAgainstApacheKafka(t *testing.T) {
+	t.Parallel()
 	reference := runScript(t, startApacheKafka(t))
-	answers := runScript(t, startCluster(t, 1).bootstrap)
+	answers := runScript(t, startCluster(t, 1, nil, autoCreate...).bootstrap)
 	check(t, equal("number of answers", len(answers), len(reference)))
 	for i, got := range answers {
 		kafka := reference[i].text
@@ -41,7 +42,8 @@ func startApacheKafka(t *testing.T) string {
 	address, controller := freeAddress(t), freeAddress(t)
 	config := properties(t, "process.roles=broker,controller", "node.id=1", "log.dirs="+t.TempDir(),
 		"listeners=PLAINTEXT://"+address+",CONTROLLER://"+controller, "controller.listener.names=CONTROLLER", "controller.quorum.voters=1@"+controller,
-		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0", "log.cleaner.dedupe.buffer.size=4194304")
+		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0", "log.cleaner.dedupe.buffer.size=4194304",
+		"broker.session.timeout.ms=180000", "initial.broker.registration.timeout.ms=180000")
 	output(t, exec.CommandContext(bounded(t), find(t, "java"), javaArgs(t, "kafka.tools.StorageTool", "format", "--cluster-id", "dmFydmUtdGVzdC1rYWZrYQ", "--config", config)...))
 	startJava(t, "kafka", func(ctx context.Context) bool {
 		conn, err := net.Dial("tcp", address)

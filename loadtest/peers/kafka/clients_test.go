@@ -16,25 +16,25 @@ import (
 
 const oneDay, twoDays = "86400000", "172800000"
 
-func TestFranzGo(t *testing.T)        { testClient(t, franzDriver) }
-func TestSarama(t *testing.T)         { testClient(t, saramaDriver) }
-func TestConfluentKafka(t *testing.T) { testClient(t, external(pythonDriver)) }
-func TestKafkaJS(t *testing.T)        { testClient(t, external(nodeDriver)) }
-func TestJava(t *testing.T)           { testClient(t, external(javaDriver)) }
-
-func testClient(t *testing.T, start func(t *testing.T, bootstrap string) driver) {
-	onEachCluster(t, func(t *testing.T, c *cluster) {
-		d := start(t, c.bootstrap)
-		t.Run("records", func(t *testing.T) { testRecords(t, c, d) })
-		t.Run("group", func(t *testing.T) { testGroup(t, c, d) })
-		t.Run("admin", func(t *testing.T) { testAdmin(t, c, d) })
-	})
+func TestClients(t *testing.T) {
+	t.Parallel()
+	for _, cl := range allClients {
+		t.Run(cl.name, func(t *testing.T) {
+			onEachCluster(t, nil, func(t *testing.T, c *cluster) {
+				d := cl.start(t, c.bootstrap)
+				t.Run("records", func(t *testing.T) { testRecords(t, c, d) })
+				t.Run("group", func(t *testing.T) { testGroup(t, c, d) })
+				t.Run("admin", func(t *testing.T) { testAdmin(t, c, d) })
+			})
+		})
+	}
 }
 
-// create creates a topic with a client, and waits until the client sees it.
-func create(t *testing.T, d driver, name string, partitions int32) *topic {
+// create creates a topic with a client, and waits until all brokers and the client see it.
+func create(t *testing.T, c *cluster, d driver, name string, partitions int32) *topic {
 	t.Helper()
 	d.do(t, request{Op: "create", Topic: name, Count: partitions, Retention: oneDay})
+	c.awaitTopic(t, name, partitions)
 	awaitDescription(t, d, name, response{Count: partitions, Retention: oneDay})
 	return newTopic(name, int(partitions))
 }
@@ -61,10 +61,18 @@ func awaitRecords(t *testing.T, d driver, member string, want []record) {
 	check(t, equal("records that member "+member+" has read", byPartition(got), byPartition(want)))
 }
 
+// readAll reads a topic in a new group, and compares its records.
+func readAll(t *testing.T, d driver, group, topic string, want []record) {
+	t.Helper()
+	d.do(t, request{Op: "join", Member: "reader", Group: group, Topic: topic})
+	awaitRecords(t, d, "reader", want)
+	d.do(t, request{Op: "leave", Member: "reader"})
+}
+
 // testRecords writes with every codec and with the SDK, reads with the client, the SDK and the
 // CLI, and looks up offsets by time.
 func testRecords(t *testing.T, c *cluster, d driver) {
-	m := create(t, d, "Records.v1", 2)
+	m := create(t, c, d, "Records.v1", 2)
 	for _, codec := range codecs {
 		m.produce(t, d, codec)
 	}
@@ -75,10 +83,14 @@ func testRecords(t *testing.T, c *cluster, d driver) {
 	want := byPartition(m.records)
 	check(t, equal("records that the SDK reads", readWithSDK(t, c, m.name), want))
 	check(t, equal("records that the CLI reads", readWithCLI(t, c, m.name), want))
-	d.do(t, request{Op: "join", Member: "reader", Group: "readers", Topic: m.name})
-	awaitRecords(t, d, "reader", want)
-	d.do(t, request{Op: "leave", Member: "reader"})
+	readAll(t, d, "readers", m.name, want)
+	checkSeeks(t, d, m)
+}
 
+// checkSeeks looks up offsets by time in partition 1 of a topic that has seven rounds of records.
+func checkSeeks(t *testing.T, d driver, m *topic) {
+	t.Helper()
+	want := byPartition(m.records)
 	// The times lie before all records, between two batches, and inside the batch of each codec.
 	for _, after := range []int64{-1, 21, 4090, 4091, 8021, 12021, 16021, 24090} {
 		first := slices.IndexFunc(want, func(r record) bool { return r.Partition == 1 && r.Time >= m.start+after })
@@ -113,7 +125,7 @@ func awaitShares(t *testing.T, m *topic, assigned func(member string) []int32, m
 // be read exactly once, by the owner of its partition.
 func testGroup(t *testing.T, c *cluster, d driver) {
 	const group = "Billing"
-	m := create(t, d, "orders", 4)
+	m := create(t, c, d, "orders", 4)
 	read := map[string][]record{}
 	round := func(members ...string) {
 		t.Helper()
@@ -124,9 +136,7 @@ func testGroup(t *testing.T, c *cluster, d driver) {
 			awaitRecords(t, d, name, read[name])
 		}
 		awaitPositions(t, c, m.name, group, m.ends)
-		described, err := c.sdk.DescribeGroup(bounded(t), stream(group))
-		check(t, err)
-		check(t, equal("number of members that the SDK reports", len(described.GetMembers()), len(members)))
+		awaitMembers(t, c, group, len(members))
 	}
 	d.do(t, request{Op: "join", Member: "a", Group: group, Topic: m.name})
 	round("a")
@@ -135,6 +145,7 @@ func testGroup(t *testing.T, c *cluster, d driver) {
 	d.do(t, request{Op: "leave", Member: "a"})
 	round("b")
 	d.do(t, request{Op: "leave", Member: "b"})
+	awaitMembers(t, c, group, 0)
 	check(t, equal("positions that the client reports", d.do(t, request{Op: "positions", Group: group, Topic: m.name, Count: 4}).Offsets, m.ends))
 
 	// The CLI continues from the client's positions, and the client from the CLI's.
@@ -147,6 +158,7 @@ func testGroup(t *testing.T, c *cluster, d driver) {
 	d.do(t, request{Op: "join", Member: "c", Group: group, Topic: m.name})
 	round("c")
 	d.do(t, request{Op: "leave", Member: "c"})
+	awaitMembers(t, c, group, 0)
 
 	awaitListed(t, d, "groups", group, true)
 	d.do(t, request{Op: "delete-group", Group: group})
@@ -156,17 +168,26 @@ func testGroup(t *testing.T, c *cluster, d driver) {
 	check(t, equal("number of positions of the deleted group", len(positions), 0))
 }
 
+// awaitMembers polls because a client may close before the coordinator has removed its member.
+func awaitMembers(t *testing.T, c *cluster, group string, want int) {
+	t.Helper()
+	eventually(t, func() error {
+		described, err := c.sdk.DescribeGroup(bounded(t), stream(group))
+		return errors.Join(err, equal("number of members that the SDK reports", len(described.GetMembers()), want))
+	})
+}
+
 func awaitListed(t *testing.T, d driver, list, name string, want bool) {
 	t.Helper()
 	eventually(t, func() error {
-		names := d.do(t, request{Op: list}).Names
-		return equal(fmt.Sprintf("the %s %q include %s", list, names, name), slices.Contains(names, name), want)
+		got, err := d(bounded(t), request{Op: list}) // Not every client retries while a coordinator loads.
+		return errors.Join(err, equal(fmt.Sprintf("the %s %q include %s", list, got.Names, name), slices.Contains(got.Names, name), want))
 	})
 }
 
 // testAdmin takes a topic through every change, and checks each with the SDK.
 func testAdmin(t *testing.T, c *cluster, d driver) {
-	m := create(t, d, "audit_log", 1)
+	m := create(t, c, d, "audit_log", 1)
 	awaitListed(t, d, "topics", m.name, true)
 	if _, err := d(bounded(t), request{Op: "create", Topic: m.name, Count: 1, Retention: oneDay}); err == nil || !strings.Contains(strings.ToLower(err.Error()), "exists") {
 		t.Errorf("creating the topic again: got error %v, want one that says that it exists", err)
@@ -174,6 +195,7 @@ func testAdmin(t *testing.T, c *cluster, d driver) {
 
 	d.do(t, request{Op: "configure", Topic: m.name, Retention: twoDays})
 	d.do(t, request{Op: "grow", Topic: m.name, Count: 3})
+	c.awaitTopic(t, m.name, 3)
 	awaitDescription(t, d, m.name, response{Count: 3, Retention: twoDays})
 	s, err := c.sdk.GetStream(bounded(t), stream(m.name))
 	check(t, err)
@@ -191,8 +213,9 @@ func testAdmin(t *testing.T, c *cluster, d driver) {
 	d.do(t, request{Op: "leave", Member: "auditor"})
 
 	d.do(t, request{Op: "delete", Topic: m.name})
+	c.awaitTopic(t, m.name, 0)
 	awaitListed(t, d, "topics", m.name, false)
-	m = create(t, d, m.name, 3)
+	m = create(t, c, d, m.name, 3)
 	check(t, equal("records of the new topic", readWithSDK(t, c, m.name), nil))
 	positions := d.do(t, request{Op: "positions", Group: "auditors", Topic: m.name, Count: 3}).Offsets
 	if len(positions) != 3 || slices.Max(positions) >= 0 {

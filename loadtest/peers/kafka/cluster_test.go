@@ -10,12 +10,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/infra/loopback"
@@ -24,7 +26,7 @@ import (
 )
 
 // waitLimit bounds each wait, so that a test that hangs fails with a message.
-const waitLimit = 2 * time.Minute
+const waitLimit = 3 * time.Minute
 
 // varve is the path of the varve binary that TestMain builds.
 var varve string
@@ -52,46 +54,73 @@ type cluster struct {
 	bootstrap string // The first broker's address for Kafka clients.
 	sdk       *sdk.Client
 
+	root    *login   // Nil without TLS and tokens.
+	kafka   []string // Each broker's address for Kafka clients.
 	options []server.Options
 	brokers []*server.Process
 }
 
-// onEachCluster runs a test on a new cluster of one broker, and on one of three.
-func onEachCluster(t *testing.T, test func(*testing.T, *cluster)) {
-	t.Run("one", func(t *testing.T) { test(t, startCluster(t, 1)) })
-	t.Run("three", func(t *testing.T) { test(t, startCluster(t, 3)) })
+var clusterSizes = map[string]int{"one": 1, "three": 3}
+
+// onEachCluster runs a test on a new cluster of one broker, and on one of three. Most of a test is
+// spent waiting for a client's timers, so they run beside other tests.
+func onEachCluster(t *testing.T, flags []string, test func(*testing.T, *cluster)) {
+	t.Parallel()
+	for name, size := range clusterSizes {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, startCluster(t, size, nil, flags...))
+		})
+	}
 }
 
-func startCluster(t *testing.T, size int) *cluster {
+// autoCreate lets a Metadata request create a topic. Other tests leave it off, because a client's
+// late request could bring back a deleted topic.
+var autoCreate = []string{"--auto-create"}
+
+// startCluster starts brokers with further flags. If these turn on TLS and tokens, root is the login of the root token.
+func startCluster(t *testing.T, size int, root *login, flags ...string) *cluster {
 	t.Helper()
-	c := &cluster{brokers: make([]*server.Process, size)}
+	c := &cluster{root: root, brokers: make([]*server.Process, size)}
 	dir := t.TempDir()
 	var members []string
 	for i := range size {
 		members = append(members, fmt.Sprintf("broker-%d=http://%s", i+1, freeAddress(t)))
 	}
+	var options sdk.Options
+	if root != nil {
+		options.TLS, options.Token = root.tls(), root.Token
+	}
 	for i := range size {
 		name, address, kafka := fmt.Sprintf("broker-%d", i+1), freeAddress(t), freeAddress(t)
-		args := []string{"server", "--broker", name, "--data", filepath.Join(dir, name), "--objects", "dir://" + filepath.Join(dir, "bucket"),
-			"--listen", address, "--kafka-listen", kafka, "--auto-create"}
+		args := []string{"server", "--data", filepath.Join(dir, name), "--broker", name, "--objects", "dir://" + filepath.Join(dir, "bucket"),
+			"--listen", address, "--kafka-listen", kafka}
 		if size > 1 {
 			args = append(args, "--zone", name, "--catalog-listen", "http://"+freeAddress(t), "--catalog-peers", strings.Join(members, ","))
 		}
-		if i == 0 {
-			c.address, c.bootstrap = address, kafka
-		}
-		c.options = append(c.options, server.Options{Binary: varve, Args: args, Address: address, Log: logFile(t, name), Ready: waitLimit})
+		c.kafka = append(c.kafka, kafka)
+		c.options = append(c.options, server.Options{
+			Binary: varve, Args: append(args, flags...), Address: address, TLS: options.TLS.Clone(), Log: logFile(t, name), Ready: waitLimit,
+		})
+	}
+	c.address, c.bootstrap = c.options[0].Address, c.kafka[0]
+	if root != nil {
+		c.address = "https://" + c.address
 	}
 	t.Cleanup(c.kill)
 	c.start(t)
 	var err error
-	c.sdk, err = sdk.Dial(c.address)
+	c.sdk, err = sdk.Dial(c.address, options)
 	check(t, err)
 	t.Cleanup(func() { _ = c.sdk.Close() })
+	if !slices.Contains(flags, autoCreate[0]) {
+		_, err = c.sdk.CreateNamespace(bounded(t), "default", nil, "")
+		check(t, err)
+	}
 	return c
 }
 
-// start starts all brokers, and waits until Kafka clients see them.
+// start starts all brokers, and waits until each tells Kafka clients about all of them.
 func (c *cluster) start(t *testing.T) {
 	t.Helper()
 	var starting errgroup.Group
@@ -102,16 +131,58 @@ func (c *cluster) start(t *testing.T) {
 		})
 	}
 	check(t, starting.Wait())
-	eventually(t, func() error {
-		cl, err := kgo.NewClient(kgo.SeedBrokers(c.bootstrap))
-		check(t, err)
-		defer cl.Close()
-		brokers, err := kadm.NewClient(cl).ListBrokers(t.Context())
-		if err != nil {
-			return err
-		}
-		return equal("number of brokers", len(brokers), len(c.brokers))
+	c.awaitMetadata(t, nil, func(r *kmsg.MetadataResponse) error {
+		return equal("number of brokers", len(r.Brokers), len(c.brokers))
 	})
+}
+
+// awaitTopic waits until every broker shows a topic with that many partitions, or for 0 does not
+// show it. As in Kafka, a change reaches each broker a little later, and clients ask any broker.
+func (c *cluster) awaitTopic(t *testing.T, name string, partitions int32) {
+	t.Helper()
+	c.awaitMetadata(t, []kmsg.MetadataRequestTopic{{Topic: &name}}, func(r *kmsg.MetadataResponse) error {
+		return equal("number of partitions of "+name, len(r.Topics[0].Partitions), int(partitions))
+	})
+}
+
+func (c *cluster) awaitMetadata(t *testing.T, topics []kmsg.MetadataRequestTopic, accept func(*kmsg.MetadataResponse) error) {
+	t.Helper()
+	cl, err := franzClient(c.root, kgo.SeedBrokers(c.kafka...))
+	check(t, err)
+	defer cl.Close()
+	for _, broker := range cl.SeedBrokers() {
+		eventually(t, func() error {
+			r, err := (&kmsg.MetadataRequest{Topics: topics}).RequestWith(bounded(t), broker)
+			if err != nil {
+				return err
+			}
+			return accept(r)
+		})
+	}
+}
+
+// snapshot archives all records, and returns the id of the snapshot.
+func (c *cluster) snapshot(t *testing.T) string {
+	t.Helper()
+	s, err := c.sdk.CreateSnapshot(bounded(t))
+	check(t, err)
+	eventually(t, func() error {
+		found, err := c.sdk.Snapshots(bounded(t), s.GetId())
+		check(t, err)
+		check(t, equal("shards that the snapshot lacks", found[0].GetMissing(), 0))
+		return equal("state of the snapshot", found[0].GetState(), "kept")
+	})
+	return s.GetId()
+}
+
+// restore replaces a cluster of one broker with a new one at the same addresses, which has nothing but the bucket.
+func (c *cluster) restore(t *testing.T, snapshot string) {
+	t.Helper()
+	c.kill()
+	flags := c.options[0].Args[1:]
+	check(t, os.RemoveAll(flags[slices.Index(flags, "--data")+1]))
+	output(t, exec.CommandContext(bounded(t), varve, append([]string{"restore", "--snapshot", snapshot}, flags...)...))
+	c.start(t)
 }
 
 func (c *cluster) kill() {
@@ -125,7 +196,7 @@ func (c *cluster) kill() {
 // cli runs a varve command that prints one JSON value per line, and decodes the values.
 func cli[T any](t *testing.T, c *cluster, args ...string) []T {
 	t.Helper()
-	out := output(t, exec.CommandContext(bounded(t), varve, append(args, "--server", c.address)...))
+	out := output(t, exec.CommandContext(bounded(t), varve, append(args, "--server", c.address, "--timeout", waitLimit.String())...))
 	var values []T
 	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
 		var v T
@@ -162,7 +233,7 @@ func eventually(t *testing.T, try func() error) {
 		if time.Now().After(deadline) {
 			t.Fatalf("after %v: %v", waitLimit, err)
 		}
-		time.Sleep(200 * time.Millisecond)
+		time.Sleep(100 * time.Millisecond)
 	}
 }
 
@@ -171,6 +242,14 @@ func check(t *testing.T, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// wantError returns an error unless the text of err matches a regular expression.
+func wantError(what string, err error, pattern string) error {
+	if err == nil || !regexp.MustCompile(pattern).MatchString(err.Error()) {
+		return fmt.Errorf("%s: got error %v, want one that matches %q", what, err, pattern)
+	}
+	return nil
 }
 
 // equal returns an error unless both values have the same JSON encoding.

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -22,7 +23,7 @@ import (
 // worker has stopped and the brokers have crashed, a new worker must find the connectors and their
 // offsets in Varve, and copy only the new lines.
 func TestConnect(t *testing.T) {
-	onEachCluster(t, func(t *testing.T, c *cluster) {
+	onEachCluster(t, autoCreate, func(t *testing.T, c *cluster) {
 		dir, api := t.TempDir(), "http://"+freeAddress(t)
 		source, sink := filepath.Join(dir, "source.txt"), filepath.Join(dir, "sink.txt")
 		config := properties(t, "bootstrap.servers="+c.bootstrap, "group.id=connect", "listeners="+api, "plugin.discovery=service_load",
@@ -80,6 +81,10 @@ func TestConnect(t *testing.T) {
 		stopJava(t, worker)
 		c.kill()
 		c.start(t)
+		// The source's producer is not idempotent, so an election during its write could repeat lines.
+		eventually(t, func() error {
+			return exec.CommandContext(bounded(t), varve, "cluster", "status", "--check", "--server", c.address).Run()
+		})
 		write()
 		start()
 		awaitCopy()

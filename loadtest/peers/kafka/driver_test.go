@@ -4,6 +4,8 @@ package kafka
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -32,6 +34,14 @@ import (
 //	groups        return the Names of all groups
 //	positions     return the Offsets of Group in the first Count partitions of Topic; negative if none
 //	delete-group  delete Group
+//
+// The drivers of the Java client, librdkafka and franz-go also have these:
+//
+//	read          return the next Count Records that Member reads from partition 0 of Topic, without a group and without a reset policy
+//	transaction   begin a transaction
+//	acls          list the ACLs
+//
+// Their join uses the group.protocol in Protocol, if that is set.
 type request struct {
 	Op        string   `json:"op"`
 	Topic     string   `json:"topic"`
@@ -44,7 +54,20 @@ type request struct {
 	Offset    int64    `json:"offset"`
 	Time      int64    `json:"time"`
 	Records   []record `json:"records"`
+	Protocol  string   `json:"protocol"`
+	Login     *login   `json:"login"` // Nil for plaintext without SASL.
 }
+
+// A login is what a client needs for TLS and SASL.
+type login struct {
+	CA        string `json:"ca"`        // The path of a PEM file.
+	Mechanism string `json:"mechanism"` // PLAIN or OAUTHBEARER.
+	Token     string `json:"token"`
+
+	roots *x509.CertPool // The certificates of CA.
+}
+
+func (l *login) tls() *tls.Config { return &tls.Config{RootCAs: l.roots} }
 
 type response struct {
 	Error     string   `json:"error"` // Only from a driver in another process.
@@ -67,6 +90,35 @@ func (d driver) do(t *testing.T, r request) response {
 		t.Fatalf("%s (topic %q, group %q, member %q, codec %q): %v", r.Op, r.Topic, r.Group, r.Member, r.Codec, err)
 	}
 	return got
+}
+
+// as returns a driver whose clients log in.
+func (d driver) as(l login) driver {
+	return func(ctx context.Context, r request) (response, error) {
+		r.Login = &l
+		return d(ctx, r)
+	}
+}
+
+// A client is a Kafka client with the function that starts its driver.
+type client struct {
+	name  string
+	start func(t *testing.T, bootstrap string) driver
+}
+
+// allClients has the clients with a driver. The first three have all operations.
+var allClients = []client{
+	{"Java", external(javaDriver)}, {"librdkafka", external(pythonDriver)}, {"franz-go", franzDriver},
+	{"sarama", saramaDriver}, {"kafkajs", external(nodeDriver)},
+}
+
+var mainClients = allClients[:3]
+
+// withEach runs a subtest for each client, one after the other. The subtest gets the client's name.
+func withEach(t *testing.T, clients []client, c *cluster, test func(t *testing.T, name string, d driver)) {
+	for _, cl := range clients {
+		t.Run(cl.name, func(t *testing.T) { test(t, cl.name, cl.start(t, c.bootstrap)) })
+	}
 }
 
 // external starts a driver in another process, with the bootstrap address as its last argument.

@@ -13,26 +13,73 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 )
 
 func franzDriver(t *testing.T, bootstrap string) driver {
-	join := func(r request) (*member, error) { return franzJoin(bootstrap, r) }
-	return inProcess(t, join, func(ctx context.Context, r request) (response, error) {
-		if r.Op == "produce" {
-			return franzProduce(ctx, bootstrap, r)
+	readers := map[string]*kgo.Client{}
+	t.Cleanup(func() {
+		for _, cl := range readers {
+			cl.Close()
 		}
-		cl, err := kgo.NewClient(kgo.SeedBrokers(bootstrap))
+	})
+	seeds := kgo.SeedBrokers(bootstrap)
+	join := func(r request) (*member, error) { return franzJoin(seeds, r) }
+	return inProcess(t, join, func(ctx context.Context, r request) (response, error) {
+		options := []kgo.Opt{seeds}
+		switch r.Op {
+		case "produce":
+			return franzProduce(ctx, seeds, r)
+		case "read":
+			if readers[r.Member] == nil {
+				cl, err := franzClient(r.Login, seeds, kgo.ConsumeTopics(r.Topic))
+				if err != nil {
+					return response{}, err
+				}
+				readers[r.Member] = cl
+			}
+			return franzRead(ctx, readers[r.Member], int(r.Count))
+		case "transaction":
+			options = append(options, kgo.TransactionalID("payments"))
+		}
+		cl, err := franzClient(r.Login, options...)
 		if err != nil {
 			return response{}, err
 		}
 		defer cl.Close()
+		if r.Op == "transaction" {
+			return response{}, cl.BeginTransaction()
+		}
 		return franzAdminister(ctx, kadm.NewClient(cl), r)
 	})
 }
 
-func franzProduce(ctx context.Context, bootstrap string, r request) (got response, _ error) {
+func franzClient(l *login, options ...kgo.Opt) (*kgo.Client, error) {
+	if l != nil {
+		mechanism := plain.Auth{User: "any", Pass: l.Token}.AsMechanism()
+		if l.Mechanism == "OAUTHBEARER" {
+			mechanism = oauth.Auth{Token: l.Token}.AsMechanism()
+		}
+		options = append(options, kgo.DialTLSConfig(l.tls()), kgo.SASL(mechanism))
+	}
+	return kgo.NewClient(options...)
+}
+
+func franzRead(ctx context.Context, cl *kgo.Client, count int) (got response, _ error) {
+	for len(got.Records) < count {
+		fetches := cl.PollRecords(ctx, count-len(got.Records))
+		fetches.EachRecord(func(r *kgo.Record) { got.Records = append(got.Records, fromFranz(r)) })
+		if err := fetches.Err(); err != nil {
+			return got, err
+		}
+	}
+	return got, nil
+}
+
+func franzProduce(ctx context.Context, seeds kgo.Opt, r request) (got response, _ error) {
 	codec := []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()}[slices.Index(codecs, r.Codec)]
-	cl, err := kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.ProducerBatchCompression(codec), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	cl, err := franzClient(r.Login, seeds, kgo.ProducerBatchCompression(codec), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		return got, err
 	}
@@ -52,12 +99,16 @@ func franzProduce(ctx context.Context, bootstrap string, r request) (got respons
 	return got, err
 }
 
-func franzJoin(bootstrap string, r request) (*member, error) {
+func franzJoin(seeds kgo.Opt, r request) (*member, error) {
 	m := &member{}
 	revoke := func(_ context.Context, _ *kgo.Client, p map[string][]int32) { m.revoke(p[r.Topic]) }
-	cl, err := kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.ConsumerGroup(r.Group), kgo.ConsumeTopics(r.Topic),
+	options := []kgo.Opt{seeds, kgo.ConsumerGroup(r.Group), kgo.ConsumeTopics(r.Topic),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, p map[string][]int32) { m.assign(p[r.Topic]) }),
-		kgo.OnPartitionsRevoked(revoke), kgo.OnPartitionsLost(revoke))
+		kgo.OnPartitionsRevoked(revoke), kgo.OnPartitionsLost(revoke)}
+	if r.Protocol == "consumer" {
+		options = append(options, kgo.ServerSideBalancer())
+	}
+	cl, err := franzClient(r.Login, options...)
 	if err != nil {
 		return nil, err
 	}
@@ -143,6 +194,12 @@ func franzAdminister(ctx context.Context, admin *kadm.Client, r request) (got re
 		return got, errors.Join(err, offsets.Error())
 	case "delete-group":
 		_, err = admin.DeleteGroup(ctx, r.Group)
+	case "acls":
+		acls, err := admin.DescribeACLs(ctx, kadm.NewACLs().Topics().ResourcePatternType(kadm.ACLPatternAny).Allow().AllowHosts().Operations())
+		if err != nil {
+			return got, err
+		}
+		return got, acls[0].Err
 	default:
 		err = fmt.Errorf("unknown operation %q", r.Op)
 	}

@@ -4,6 +4,7 @@ package kafka
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -20,15 +21,19 @@ import (
 
 // kcat has tests of its own, because it can neither set a record's time nor administer topics.
 func TestKcat(t *testing.T) {
-	onEachCluster(t, func(t *testing.T, c *cluster) {
+	onEachCluster(t, autoCreate, func(t *testing.T, c *cluster) {
 		t.Run("records", func(t *testing.T) { testKcatRecords(t, c) })
 		t.Run("group", func(t *testing.T) { testKcatGroup(t, c) })
 	})
 }
 
+// kcatArgs replaces the user's configuration, and the 5 seconds that kcat waits for metadata.
+func kcatArgs(c *cluster, args ...string) []string {
+	return append([]string{"-F", os.DevNull, "-m", fmt.Sprint(waitLimit.Seconds()), "-b", c.bootstrap}, args...)
+}
+
 func kcat(t *testing.T, c *cluster, input string, args ...string) *exec.Cmd {
-	// The file /dev/null replaces the user's configuration.
-	command := exec.CommandContext(bounded(t), find(t, "kcat"), append([]string{"-F", os.DevNull, "-b", c.bootstrap}, args...)...)
+	command := exec.CommandContext(bounded(t), find(t, "kcat"), kcatArgs(c, args...)...)
 	command.Stdin = strings.NewReader(input)
 	return command
 }
@@ -63,6 +68,7 @@ func testKcatRecords(t *testing.T, c *cluster) {
 		want = append(want, record{Offset: int64(len(want)), Key: new("a"), Value: new("one"), Headers: headers},
 			record{Offset: int64(len(want) + 1), Key: new("b"), Value: new("two"), Headers: headers})
 	}
+	c.awaitTopic(t, name, 1)
 	checkCodecs(t, c, name, len(want))
 	got := kcatRecords(t, output(t, kcat(t, c, "", "-C", "-t", name, "-e", "-J")))
 	for i := range min(len(got), len(want)) {
@@ -92,7 +98,8 @@ type kcatMember struct {
 }
 
 func startKcatMember(t *testing.T, c *cluster, group, topic string) *kcatMember {
-	m := &kcatMember{kcat(t, c, "", "-G", group, "-J", "-u", "-X", "auto.offset.reset=earliest", topic), logFile(t, "records"), logFile(t, "kcat")}
+	args := kcatArgs(c, "-G", group, "-J", "-u", "-X", "auto.offset.reset=earliest", topic)
+	m := &kcatMember{exec.CommandContext(t.Context(), find(t, "kcat"), args...), logFile(t, "records"), logFile(t, "kcat")}
 	out, err := os.Create(m.out)
 	check(t, err)
 	defer func() { _ = out.Close() }()
@@ -121,13 +128,14 @@ func (m *kcatMember) assigned(t *testing.T) (partitions []int32) {
 }
 
 func (m *kcatMember) leave(t *testing.T) {
+	defer context.AfterFunc(bounded(t), func() { _ = m.command.Process.Kill() })()
 	check(t, m.command.Process.Signal(syscall.SIGINT))
 	check(t, m.command.Wait())
 }
 
 func testKcatGroup(t *testing.T, c *cluster) {
 	const group = "Billing"
-	m := create(t, franzDriver(t, c.bootstrap), "orders", 4)
+	m := create(t, c, franzDriver(t, c.bootstrap), "orders", 4)
 	running := map[string]*kcatMember{}
 	read := map[string][]record{}
 	round := func(members ...string) {

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -20,16 +21,25 @@ import (
 	"github.com/varve-io/varve/infra/server"
 )
 
-// install runs a package manager in a new directory that holds a copy of its manifest, and
-// returns the directory. The directory is cached under the manifest's checksum.
-func install(t *testing.T, manifest, program string, args ...string) string {
+// installing makes parallel tests wait for one installation instead of repeating it.
+var installing sync.Mutex
+
+// cached returns a directory in the user's cache that is named after the checksum of some files of
+// testdata. If it is missing, cached copies the files into a new one and calls fill.
+func cached(t *testing.T, files []string, fill func(dir string)) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("testdata", manifest))
-	check(t, err)
+	installing.Lock()
+	defer installing.Unlock()
+	sum, texts := sha256.New(), map[string][]byte{}
+	for _, name := range files {
+		text, err := os.ReadFile(filepath.Join("testdata", name))
+		check(t, err)
+		sum.Write(text)
+		texts[filepath.Base(name)] = text
+	}
 	cache, err := os.UserCacheDir()
 	check(t, err)
-	sum := sha256.Sum256(text)
-	dir := filepath.Join(cache, "varve", "kafka", fmt.Sprintf("%s-%x", filepath.Dir(manifest), sum[:6]))
+	dir := filepath.Join(cache, "varve", "kafka", fmt.Sprintf("%s-%x", filepath.Dir(files[0]), sum.Sum(nil)[:6]))
 	if _, err := os.Stat(dir); err == nil {
 		return dir
 	}
@@ -38,14 +48,32 @@ func install(t *testing.T, manifest, program string, args ...string) string {
 	work, err := os.MkdirTemp(filepath.Dir(dir), "install-")
 	check(t, err)
 	defer func() { _ = os.RemoveAll(work) }()
-	check(t, os.WriteFile(filepath.Join(work, filepath.Base(manifest)), text, 0o600))
-	command := exec.CommandContext(t.Context(), find(t, program), args...)
-	command.Dir = work
-	output(t, command)
+	for name, text := range texts {
+		check(t, os.WriteFile(filepath.Join(work, name), text, 0o600))
+	}
+	fill(work)
 	if err := os.Rename(work, dir); !os.IsExist(err) { // Another run may have finished first.
 		check(t, err)
 	}
 	return dir
+}
+
+// install runs a package manager on its manifest, and returns the directory. It tries three
+// times, because one of many downloads can fail.
+func install(t *testing.T, manifest, program string, args ...string) string {
+	t.Helper()
+	return cached(t, []string{manifest}, func(dir string) {
+		for attempt := 1; ; attempt++ {
+			command := exec.CommandContext(t.Context(), find(t, program), args...)
+			command.Dir = dir
+			out, err := command.CombinedOutput()
+			if err == nil {
+				return
+			} else if attempt == 3 {
+				t.Fatalf("%s: %v\n%s", command, err, lastBytes(out))
+			}
+		}
+	})
 }
 
 func pythonDriver(t *testing.T) *exec.Cmd {
@@ -63,15 +91,22 @@ func nodeDriver(t *testing.T) *exec.Cmd {
 }
 
 func javaDriver(t *testing.T) *exec.Cmd {
-	return exec.Command(find(t, "java"), javaArgs(t, "testdata/java/Driver.java")...)
+	return exec.Command(find(t, "java"), javaArgs(t, "Driver")...)
 }
 
-// javaArgs returns the arguments of a JVM that has Apache Kafka on its class path and starts quickly.
+// javaArgs returns the arguments of a JVM that starts quickly, and has Apache Kafka and the
+// programs of testdata on its class path.
 func javaArgs(t *testing.T, args ...string) []string {
 	t.Helper()
-	dir := install(t, "java/pom.xml", "mvn", "--batch-mode", "--quiet", "dependency:copy-dependencies", "-DoutputDirectory=lib")
-	return slices.Concat([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xmx512m",
-		"-Djava.io.tmpdir=" + t.TempDir(), "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", filepath.Join(dir, "lib", "*")}, args)
+	jars := filepath.Join(install(t, "java/pom.xml", "mvn", "--batch-mode", "--quiet", "--update-snapshots", "dependency:copy-dependencies", "-DoutputDirectory=lib"), "lib", "*")
+	classes := cached(t, []string{"java/pom.xml", "java/Driver.java", "java/WordCount.java"}, func(dir string) {
+		command := exec.CommandContext(t.Context(), find(t, "javac"), "--release", "17", "-proc:none", "-cp", jars, "Driver.java", "WordCount.java")
+		command.Dir = dir
+		output(t, command)
+	})
+	return slices.Concat([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xms128m", "-Xmx512m",
+		"-Xlog:disable", "-Xlog:all=warning:stderr", // Standard output carries a driver's responses.
+		"-Djava.io.tmpdir=" + t.TempDir(), "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", classes + ":" + jars}, args)
 }
 
 // startJava starts a JVM and waits until ready returns true. The JVM is killed when the test ends.

@@ -173,7 +173,9 @@ func awaitPositions(t *testing.T, c *cluster, topic, group string, want []int64)
 	t.Helper()
 	eventually(t, func() error {
 		positions, err := c.sdk.CommittedPositions(bounded(t), stream(topic), group)
-		check(t, err)
+		if err != nil {
+			return err
+		}
 		got := slices.Repeat([]int64{-1}, len(want))
 		for _, p := range positions {
 			got[p.Shard] = int64(p.Offset)

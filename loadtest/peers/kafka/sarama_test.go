@@ -22,7 +22,7 @@ func saramaDriver(t *testing.T, bootstrap string) driver {
 		if r.Op == "produce" {
 			return saramaProduce(brokers, r)
 		}
-		client, err := sarama.NewClient(brokers, sarama.NewConfig())
+		client, err := sarama.NewClient(brokers, saramaConfig(r.Login))
 		if err != nil {
 			return response{}, err
 		}
@@ -31,8 +31,25 @@ func saramaDriver(t *testing.T, bootstrap string) driver {
 	})
 }
 
-func saramaProduce(brokers []string, r request) (got response, _ error) {
+func saramaConfig(l *login) *sarama.Config {
 	config := sarama.NewConfig()
+	if l != nil {
+		config.Net.TLS.Enable, config.Net.TLS.Config = true, l.tls()
+		sasl := &config.Net.SASL
+		sasl.Enable, sasl.Mechanism = true, sarama.SASLMechanism(l.Mechanism)
+		sasl.User, sasl.Password, sasl.TokenProvider = "any", l.Token, saramaToken(l.Token)
+	}
+	return config
+}
+
+type saramaToken string
+
+func (s saramaToken) Token() (*sarama.AccessToken, error) {
+	return &sarama.AccessToken{Token: string(s)}, nil
+}
+
+func saramaProduce(brokers []string, r request) (got response, _ error) {
+	config := saramaConfig(r.Login)
 	config.Producer.Return.Successes = true // SyncProducer requires it.
 	config.Producer.Partitioner = sarama.NewManualPartitioner
 	config.Producer.Compression = sarama.CompressionCodec(slices.Index(codecs, r.Codec))
@@ -60,7 +77,7 @@ func saramaProduce(brokers []string, r request) (got response, _ error) {
 }
 
 func saramaJoin(brokers []string, r request) (*member, error) {
-	config := sarama.NewConfig()
+	config := saramaConfig(r.Login)
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	group, err := sarama.NewConsumerGroup(brokers, r.Group, config)
 	if err != nil {

@@ -176,6 +176,8 @@ func (s *script) members() {
 	joined, text = join(joined.MemberID, "custom", 60000)
 	s.note("join", text)
 	member, generation := joined.MemberID, joined.Generation
+	// Apache Kafka answers a join before it has stored the new group, and describes only stored groups.
+	s.await("OK, CompletingRebalance", func() string { return s.describeGroup("M") })
 	s.note("describe before the assignment", s.describeGroup("M"))
 	s.note("commit before the assignment", s.commit("M", member, generation, "t", 1, ""))
 	synced := send[*kmsg.SyncGroupResponse](s, &kmsg.SyncGroupRequest{Version: 5, Group: "M", MemberID: member, Generation: generation, ProtocolType: new("custom"), Protocol: new("p"),

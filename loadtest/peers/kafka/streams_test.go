@@ -15,10 +15,10 @@ import (
 // TestStreams runs a Kafka Streams word count twice. The second run has an empty state directory,
 // so its counts are right only if it restores those of the first run from the changelog.
 func TestStreams(t *testing.T) {
-	onEachCluster(t, func(t *testing.T, c *cluster) {
+	onEachCluster(t, nil, func(t *testing.T, c *cluster) {
 		admin := franzDriver(t, c.bootstrap)
-		create(t, admin, "text", 2)
-		create(t, admin, "counts", 2)
+		create(t, c, admin, "text", 2)
+		create(t, c, admin, "counts", 2)
 		want := map[string]int{}
 		ends := make([]int64, 2)
 		run := func(lines ...string) *server.Process {
@@ -30,7 +30,7 @@ func TestStreams(t *testing.T) {
 					want[word]++
 				}
 			}
-			app := startJava(t, "streams", func(context.Context) bool { return true }, "testdata/java/WordCount.java", c.bootstrap, t.TempDir())
+			app := startJava(t, "streams", func(context.Context) bool { return true }, "WordCount", c.bootstrap, t.TempDir())
 			eventually(t, func() error {
 				select {
 				case <-app.Done():

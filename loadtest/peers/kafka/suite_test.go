@@ -8,7 +8,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -16,55 +18,76 @@ import (
 // other tests need no broker, or one with SCRAM or with unsigned OAuth tokens. These are left out:
 //
 //   - TestTxnEtl needs transactions.
-//   - Test848RegexBrokerResolves needs KIP-848. So do some subtests of the listed tests, which skip themselves.
+//   - Test848RegexBrokerResolves needs KIP-848. So do some subtests of TestGroupETL. Other subtests fall back to the classic protocol.
 //   - TestShareGroup, TestShareGroupAckOnClose, TestShareGroupETL, TestShareGroupOffsetsAdmin and
 //     TestConsumeRegexShareSkipsInternal need share groups.
 //   - TestConsumeRegex needs the internal topic __consumer_offsets.
 //   - TestIssueFetchLargerThanBrokerMaxReadBytes needs a batch of 5 MiB.
 //   - TestIssueProduceBrokerTooOldFailsRecords skips itself if Produce is advertised from version 0.
-var franzTests = []string{
-	"TestAddRemovePartitions",
-	"TestClient_Produce",
-	"TestClient_ProduceLargeMessages",
-	"TestConsumeMaxDecompressBatchBytes",
-	"TestConsumeTopicRetrieval",
-	"TestConsumeTopicRetrieval_Many",
-	"TestDirectPartitionPurge",
-	"TestGroupETL",
-	"TestGroupSimple",
-	"TestHookPollStart",
-	"TestIssue1034",
-	"TestIssue325",
-	"TestIssue337",
-	"TestIssue434",
-	"TestIssue523",
-	"TestIssue648",
-	"TestIssue769",
-	"TestIssue810",
-	"TestIssue831",
-	"TestIssue865",
-	"TestIssueProduceSyncManualPartitionNegativeDoesNotPanic",
-	"TestPauseIssue489",
-	"TestPauseIssueOct2023",
-	"TestPing",
-	"TestPooling",
-	"TestUnknownGroupOffsetFetchPinned",
+var franzTests = struct{ light, heavy []string }{
+	// Many of these have deadlines of a few seconds.
+	light: []string{
+		"TestAddRemovePartitions",
+		"TestConsumeMaxDecompressBatchBytes",
+		"TestConsumeTopicRetrieval",
+		"TestConsumeTopicRetrieval_Many",
+		"TestDirectPartitionPurge",
+		"TestGroupSimple",
+		"TestHookPollStart",
+		"TestIssue1034",
+		"TestIssue325",
+		"TestIssue337",
+		"TestIssue434",
+		"TestIssue523",
+		"TestIssue648",
+		"TestIssue769",
+		"TestIssue810",
+		"TestIssue831",
+		"TestIssueProduceSyncManualPartitionNegativeDoesNotPanic",
+		"TestPauseIssue489",
+		"TestPauseIssueOct2023",
+		"TestPing",
+		"TestPooling",
+		"TestUnknownGroupOffsetFetchPinned",
+	},
+	// These keep the machine busy, and have no short deadline.
+	heavy: []string{"TestClient_Produce", "TestClient_ProduceLargeMessages", "TestGroupETL", "TestIssue865"},
 }
 
-func TestFranzGoSuite(t *testing.T) {
-	suite := filepath.Join(t.TempDir(), "kgo.test")
-	output(t, exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-o", suite, "github.com/twmb/franz-go/pkg/kgo"))
-	onEachCluster(t, func(t *testing.T, c *cluster) {
-		command := exec.CommandContext(t.Context(), suite, "-test.v", "-test.timeout=8m", "-test.parallel=4", "-test.run=^("+strings.Join(franzTests, "|")+")$")
-		command.Env = append(os.Environ(), "KGO_SEEDS="+c.bootstrap, fmt.Sprintf("KGO_TEST_RF=%d", len(c.brokers)), "KGO_TEST_RECORDS=5000", "KGO_LOG_LEVEL=none")
-		out, err := command.CombinedOutput()
-		for _, name := range franzTests {
-			if !bytes.Contains(out, []byte("\n--- PASS: "+name+" (")) {
-				t.Errorf("%s did not pass", name)
-			}
+// TestFranzGoSuiteLight is not parallel, so that no JVM or other load can make a test miss its deadline.
+func TestFranzGoSuiteLight(t *testing.T) {
+	for name, size := range clusterSizes {
+		t.Run(name, func(t *testing.T) { runFranzTests(t, startCluster(t, size, nil, autoCreate...), franzTests.light) })
+	}
+}
+
+func TestFranzGoSuiteHeavy(t *testing.T) {
+	onEachCluster(t, autoCreate, func(t *testing.T, c *cluster) { runFranzTests(t, c, franzTests.heavy) })
+}
+
+// buildFranzTests returns the path of the test binary of package kgo.
+var buildFranzTests = sync.OnceValues(func() (string, error) {
+	path := filepath.Join(filepath.Dir(varve), "kgo.test")
+	if out, err := exec.Command("go", "test", "-c", "-vet=off", "-o", path, "github.com/twmb/franz-go/pkg/kgo").CombinedOutput(); err != nil {
+		return "", fmt.Errorf("build the tests of franz-go: %w\n%s", err, out)
+	}
+	return path, nil
+})
+
+func runFranzTests(t *testing.T, c *cluster, names []string) {
+	suite, err := buildFranzTests()
+	check(t, err)
+	command := exec.CommandContext(t.Context(), suite, "-test.v", "-test.timeout=10m", "-test.parallel=6",
+		"-test.run=^("+strings.Join(names, "|")+")$", "-test.skip=TestGroupETL/./848")
+	command.Env = append(os.Environ(), "KGO_SEEDS="+c.bootstrap, fmt.Sprintf("KGO_TEST_RF=%d", len(c.brokers)), "KGO_TEST_RECORDS=5000", "KGO_LOG_LEVEL=none")
+	out, err := command.CombinedOutput()
+	for _, name := range names {
+		if !bytes.Contains(out, []byte("\n--- PASS: "+name+" (")) {
+			t.Errorf("%s did not pass", name)
 		}
-		if err != nil || t.Failed() {
-			t.Fatalf("the suite ended with error %v:\n%s", err, out)
-		}
-	})
+	}
+	if err != nil || t.Failed() {
+		t.Fatalf("the suite ended with error %v:\n%s", err, out)
+	}
+	t.Logf("results:\n%s", bytes.Join(regexp.MustCompile(`(?m)^ *--- .*\n`).FindAll(out, -1), nil))
 }

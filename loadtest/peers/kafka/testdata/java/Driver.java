@@ -7,13 +7,23 @@ import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Future;
+import javax.security.auth.callback.Callback;
+import javax.security.auth.callback.UnsupportedCallbackException;
+import javax.security.auth.login.AppConfigurationEntry;
 import org.apache.kafka.clients.admin.*;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.acl.AclBindingFilter;
 import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.security.auth.AuthenticateCallbackHandler;
+import org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule;
+import org.apache.kafka.common.security.oauthbearer.OAuthBearerToken;
+import org.apache.kafka.common.security.oauthbearer.OAuthBearerTokenCallback;
+import org.apache.kafka.common.security.plain.PlainLoginModule;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
@@ -21,11 +31,13 @@ import org.apache.kafka.common.serialization.StringSerializer;
 public class Driver {
   record Message(int partition, long offset, long time, String key, String value, List<List<String>> headers) {}
 
-  record Request(String op, String topic, String group, String member, String codec, String retention,
-      int count, int partition, long offset, long time, List<Message> records) {}
+  record Login(String ca, String mechanism, String token) {}
 
-  static final String SERVERS = "bootstrap.servers";
+  record Request(String op, String topic, String group, String member, String codec, String retention,
+      int count, int partition, long offset, long time, List<Message> records, String protocol, Login login) {}
+
   static final Map<String, Member> members = new HashMap<>();
+  static final Map<String, KafkaConsumer<String, String>> readers = new HashMap<>();
   static String bootstrap;
 
   public static void main(String[] args) throws Exception {
@@ -61,25 +73,98 @@ public class Driver {
         leaver.leaving = true;
         leaver.join();
         return Map.of("error", leaver.error);
+      case "read":
+        return read(r);
+      case "transaction":
+        try (var producer = producer(r, Map.of("transactional.id", "payments"))) {
+          producer.initTransactions();
+          return Map.of();
+        }
       case "seek":
-        try (var consumer = consumer(Map.of(SERVERS, bootstrap))) {
+        try (var consumer = consumer(r, Map.of())) {
           var partition = new TopicPartition(r.topic, r.partition);
           return Map.of("offsets", List.of(consumer.offsetsForTimes(Map.of(partition, r.time)).get(partition).offset()));
         }
       default:
-        try (var admin = Admin.create(Map.<String, Object>of(SERVERS, bootstrap))) {
+        try (var admin = Admin.create(config(r, Map.of()))) {
           return administer(admin, r);
         }
     }
   }
 
-  static KafkaConsumer<String, String> consumer(Map<String, Object> config) {
-    return new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
+  static Map<String, Object> config(Request r, Map<String, String> settings) {
+    var config = new HashMap<String, Object>(settings);
+    config.put("bootstrap.servers", bootstrap);
+    if (r.login != null) {
+      Class<?> module = PlainLoginModule.class;
+      if (r.login.mechanism.equals("OAUTHBEARER")) {
+        module = OAuthBearerLoginModule.class;
+        config.put("sasl.login.callback.handler.class", Bearer.class);
+      }
+      config.putAll(Map.of("security.protocol", "SASL_SSL", "ssl.truststore.type", "PEM", "ssl.truststore.location", r.login.ca,
+          "sasl.mechanism", r.login.mechanism,
+          "sasl.jaas.config", "%s required username=\"any\" password=\"%s\";".formatted(module.getName(), r.login.token)));
+    }
+    return config;
+  }
+
+  /** Presents the password of the JAAS configuration as a bearer token. */
+  public static class Bearer implements AuthenticateCallbackHandler {
+    record Token(String value, Set<String> scope, long lifetimeMs, String principalName, Long startTimeMs) implements OAuthBearerToken {}
+
+    String token;
+
+    @Override
+    public void configure(Map<String, ?> configs, String mechanism, List<AppConfigurationEntry> entries) {
+      token = (String) entries.get(0).getOptions().get("password");
+    }
+
+    @Override
+    public void handle(Callback[] callbacks) throws UnsupportedCallbackException {
+      for (var callback : callbacks) {
+        if (!(callback instanceof OAuthBearerTokenCallback wanted)) {
+          throw new UnsupportedCallbackException(callback);
+        }
+        long now = System.currentTimeMillis();
+        wanted.token(new Token(token, Set.of(), now + Duration.ofHours(1).toMillis(), "any", now));
+      }
+    }
+
+    @Override
+    public void close() {}
+  }
+
+  static KafkaConsumer<String, String> consumer(Request r, Map<String, String> settings) {
+    return new KafkaConsumer<>(config(r, settings), new StringDeserializer(), new StringDeserializer());
+  }
+
+  static KafkaProducer<String, String> producer(Request r, Map<String, String> settings) {
+    return new KafkaProducer<>(config(r, settings), new StringSerializer(), new StringSerializer());
+  }
+
+  static Message decode(ConsumerRecord<String, String> m) {
+    var headers = new ArrayList<List<String>>();
+    m.headers().forEach(h -> headers.add(List.of(h.key(), new String(h.value(), UTF_8))));
+    return new Message(m.partition(), m.offset(), m.timestamp(), m.key(), m.value(), headers);
+  }
+
+  static Map<String, ?> read(Request r) {
+    var reader = readers.computeIfAbsent(r.member, name -> {
+      var consumer = consumer(r, Map.of("auto.offset.reset", "none", "max.poll.records", "1"));
+      var partition = new TopicPartition(r.topic, 0);
+      consumer.assign(List.of(partition));
+      consumer.seek(partition, 0);
+      return consumer;
+    });
+    var records = new ArrayList<Message>();
+    while (records.size() < r.count) {
+      reader.poll(Duration.ofMillis(100)).forEach(m -> records.add(decode(m)));
+    }
+    return Map.of("records", records);
   }
 
   static Map<String, ?> produce(Request r) throws Exception {
-    Map<String, Object> config = Map.of(SERVERS, bootstrap, "compression.type", r.codec);
-    try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
+    try (var producer = producer(r, Map.of("compression.type", r.codec))) {
       var acks = new ArrayList<Future<RecordMetadata>>();
       for (var m : r.records) {
         var out = new ProducerRecord<>(r.topic, m.partition, m.time, m.key, m.value);
@@ -129,6 +214,7 @@ public class Driver {
       case "trim" -> admin.deleteRecords(Map.of(new TopicPartition(r.topic, r.partition), RecordsToDelete.beforeOffset(r.offset))).all().get();
       case "delete" -> admin.deleteTopics(List.of(r.topic)).all().get();
       case "delete-group" -> admin.deleteConsumerGroups(List.of(r.group)).all().get();
+      case "acls" -> admin.describeAcls(AclBindingFilter.ANY).values().get();
       default -> throw new IllegalArgumentException("unknown operation " + r.op);
     }
     return Map.of();
@@ -147,16 +233,16 @@ public class Driver {
 
     @Override
     public void run() {
-      try (var consumer = consumer(Map.of(SERVERS, bootstrap, "group.id", request.group, "auto.offset.reset", "earliest"))) {
+      var settings = new HashMap<>(Map.of("group.id", request.group, "auto.offset.reset", "earliest"));
+      if (!request.protocol.isEmpty()) {
+        settings.put("group.protocol", request.protocol);
+      }
+      try (var consumer = consumer(request, settings)) {
         consumer.subscribe(List.of(request.topic));
         while (!leaving) {
           var polled = consumer.poll(Duration.ofMillis(100));
           assigned = consumer.assignment().stream().map(TopicPartition::partition).toList();
-          for (var m : polled) {
-            var headers = new ArrayList<List<String>>();
-            m.headers().forEach(h -> headers.add(List.of(h.key(), new String(h.value(), UTF_8))));
-            records.add(new Message(m.partition(), m.offset(), m.timestamp(), m.key(), m.value(), headers));
-          }
+          polled.forEach(m -> records.add(decode(m)));
           if (!polled.isEmpty()) {
             consumer.commitSync();
           }

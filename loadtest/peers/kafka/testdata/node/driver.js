@@ -1,4 +1,5 @@
 // Drives kafkajs. driver_test.go describes the requests and responses.
+const fs = require('node:fs')
 const readline = require('node:readline')
 const { Kafka, CompressionCodecs, CompressionTypes, ConfigResourceTypes } = require('kafkajs')
 const lz4 = require('lz4js')
@@ -17,9 +18,21 @@ const codecs = ['none', 'gzip', 'snappy', 'lz4', 'zstd']
 // Standard output carries the responses, so the client logs to standard error.
 console.log = console.info = console.error
 
-const kafka = new Kafka({ brokers: [process.argv[2]] })
 const members = new Map()
 const text = data => (data === null ? null : data.toString())
+
+function connect(login) {
+  // The default of one second is too short for a busy machine.
+  const config = { brokers: [process.argv[2]], connectionTimeout: 30000 }
+  if (login) {
+    config.ssl = { ca: [fs.readFileSync(login.ca)] }
+    config.sasl =
+      login.mechanism === 'PLAIN'
+        ? { mechanism: 'plain', username: 'any', password: login.token }
+        : { mechanism: 'oauthbearer', oauthBearerProvider: async () => ({ value: login.token }) }
+  }
+  return new Kafka(config)
+}
 
 async function using(client, work) {
   await client.connect()
@@ -43,8 +56,8 @@ async function produce(producer, { topic, codec, records }) {
   return { offsets: records.map(r => next[r.partition]++) }
 }
 
-async function join({ member, group, topic }) {
-  const consumer = kafka.consumer({ groupId: group })
+async function join({ member, group, topic, login }) {
+  const consumer = connect(login).consumer({ groupId: group })
   const state = { assigned: [], records: [], error: '' }
   members.set(member, { consumer, state })
   consumer.on(consumer.events.GROUP_JOIN, e => (state.assigned = e.payload.memberAssignment[topic] ?? []))
@@ -116,7 +129,7 @@ async function administer(admin, r) {
 async function handle(r) {
   switch (r.op) {
     case 'produce':
-      return using(kafka.producer(), producer => produce(producer, r))
+      return using(connect(r.login).producer(), producer => produce(producer, r))
     case 'join':
       return join(r)
     case 'state':
@@ -124,7 +137,7 @@ async function handle(r) {
     case 'leave':
       return members.get(r.member).consumer.disconnect()
     default:
-      return using(kafka.admin(), admin => administer(admin, r))
+      return using(connect(r.login).admin(), admin => administer(admin, r))
   }
 }
 

@@ -3,9 +3,20 @@
 import json
 import sys
 import threading
+import time
 
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
+from confluent_kafka import (
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    KafkaError,
+    KafkaException,
+    Producer,
+    TopicPartition,
+)
 from confluent_kafka.admin import (
+    AclBindingFilter,
+    AclOperation,
+    AclPermissionType,
     AdminClient,
     AlterConfigOpType,
     ConfigEntry,
@@ -13,21 +24,55 @@ from confluent_kafka.admin import (
     NewPartitions,
     NewTopic,
     OffsetSpec,
+    ResourcePatternType,
+    ResourceType,
 )
 
-CONFIG = {"bootstrap.servers": sys.argv[1]}
-members = {}
+members, readers = {}, {}
+
+
+def on_error(error):
+    """Makes poll raise a refused login, which the client would otherwise retry without end."""
+    if error.code() == KafkaError._AUTHENTICATION:
+        raise KafkaException(error)
+
+
+def config(r):
+    settings = {"bootstrap.servers": sys.argv[1], "error_cb": on_error}
+    if login := r["login"]:
+        settings |= {"security.protocol": "SASL_SSL", "ssl.ca.location": login["ca"], "sasl.mechanism": login["mechanism"]}
+        if login["mechanism"] == "PLAIN":
+            settings |= {"sasl.username": "any", "sasl.password": login["token"]}
+        else:
+            settings["oauth_cb"] = lambda _: (login["token"], time.time() + 3600)
+    return settings
 
 
 def text(data):
     return None if data is None else data.decode()
 
 
+def decode(m):
+    if m.error():
+        raise KafkaException(m.error())
+    return {
+        "partition": m.partition(),
+        "offset": m.offset(),
+        "time": m.timestamp()[1],
+        "key": text(m.key()),
+        "value": text(m.value()),
+        "headers": [[k, text(v)] for k, v in m.headers()],
+    }
+
+
 class Member(threading.Thread):
-    def __init__(self, group, topic):
+    def __init__(self, r):
         super().__init__(daemon=True)
-        self.consumer = Consumer({**CONFIG, "group.id": group, "auto.offset.reset": "earliest"})
-        self.consumer.subscribe([topic])
+        settings = {"group.id": r["group"], "auto.offset.reset": "earliest"}
+        if r["protocol"]:
+            settings["group.protocol"] = r["protocol"]
+        self.consumer = Consumer(config(r) | settings)
+        self.consumer.subscribe([r["topic"]])
         self.assigned, self.records, self.error = [], [], ""
         self.leaving = threading.Event()
 
@@ -40,27 +85,24 @@ class Member(threading.Thread):
             self.error = str(e)
 
     def poll(self):
-        messages = self.consumer.consume(100, timeout=0.1)
+        message = self.consumer.poll(0.1)
+        if message is not None:
+            self.records.append(decode(message))
+            # A commit without a message fails if the automatic one has just left nothing to commit.
+            self.consumer.commit(message, asynchronous=False)
         self.assigned = [p.partition for p in self.consumer.assignment()]
-        for m in messages:
-            if m.error():
-                raise KafkaException(m.error())
-            self.records.append(
-                {
-                    "partition": m.partition(),
-                    "offset": m.offset(),
-                    "time": m.timestamp()[1],
-                    "key": text(m.key()),
-                    "value": text(m.value()),
-                    "headers": [[k, text(v)] for k, v in m.headers()],
-                }
-            )
-        if messages:
-            self.consumer.commit(asynchronous=False)
+
+
+def read(r):
+    if r["member"] not in readers:
+        settings = {"group.id": "unused", "enable.auto.commit": False, "auto.offset.reset": "error"}
+        readers[r["member"]] = Consumer(config(r) | settings)
+        readers[r["member"]].assign([TopicPartition(r["topic"], 0, 0)])
+    return {"records": [decode(readers[r["member"]].poll()) for _ in range(r["count"])]}
 
 
 def produce(r):
-    producer = Producer({**CONFIG, "compression.type": r["codec"]})
+    producer = Producer(config(r) | {"compression.type": r["codec"]})
     reports = {}
     for i, record in enumerate(r["records"]):
         producer.produce(
@@ -84,16 +126,24 @@ def result(futures):
     return future.result()
 
 
+def topics(admin):
+    while True:
+        try:
+            return admin.list_topics(timeout=1).topics
+        except KafkaException:
+            admin.poll(0)
+
+
 def administer(admin, r):
     op, topic = r["op"], r["topic"]
     if op == "seek":
         spec = {TopicPartition(topic, r["partition"]): OffsetSpec.for_timestamp(r["time"])}
         return {"offsets": [result(admin.list_offsets(spec)).offset]}
     if op == "describe":
-        config = result(admin.describe_configs([ConfigResource("topic", topic)]))
-        return {"count": len(admin.list_topics().topics[topic].partitions), "retention": config["retention.ms"].value}
+        configs = result(admin.describe_configs([ConfigResource("topic", topic)]))
+        return {"count": len(topics(admin)[topic].partitions), "retention": configs["retention.ms"].value}
     if op == "topics":
-        return {"names": list(admin.list_topics().topics)}
+        return {"names": list(topics(admin))}
     if op == "groups":
         listed = admin.list_consumer_groups().result()
         if listed.errors:
@@ -116,6 +166,9 @@ def administer(admin, r):
         result(admin.delete_topics([topic]))
     elif op == "delete-group":
         result(admin.delete_consumer_groups([r["group"]]))
+    elif op == "acls":
+        every = AclBindingFilter(ResourceType.ANY, None, ResourcePatternType.ANY, None, None, AclOperation.ANY, AclPermissionType.ANY)
+        admin.describe_acls(every).result()
     else:
         raise ValueError(f"unknown operation {op}")
     return {}
@@ -125,8 +178,13 @@ def handle(r):
     op, name = r["op"], r["member"]
     if op == "produce":
         return produce(r)
+    if op == "read":
+        return read(r)
+    if op == "transaction":
+        Producer(config(r) | {"transactional.id": "payments"}).init_transactions()
+        return {}
     if op == "join":
-        members[name] = Member(r["group"], r["topic"])
+        members[name] = Member(r)
         members[name].start()
         return {}
     if op == "state":
@@ -137,7 +195,7 @@ def handle(r):
         m.leaving.set()
         m.join()
         return {"error": m.error}
-    return administer(AdminClient(CONFIG), r)
+    return administer(AdminClient(config(r)), r)
 
 
 for line in sys.stdin:

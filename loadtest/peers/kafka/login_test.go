@@ -1,0 +1,65 @@
+//go:build kafka && system
+
+package kafka
+
+import (
+	"crypto/x509"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// startSecureCluster starts three brokers with TLS and tokens.
+func startSecureCluster(t *testing.T) *cluster {
+	t.Helper()
+	dir := t.TempDir()
+	certs, tokenFile := filepath.Join(dir, "certs"), filepath.Join(dir, "root-token")
+	output(t, exec.CommandContext(bounded(t), varve, "cert", "init", "--dir", certs,
+		"--broker", "broker-1=127.0.0.1", "--broker", "broker-2=127.0.0.1", "--broker", "broker-3=127.0.0.1"))
+	root := &login{CA: filepath.Join(certs, "ca.crt"), Mechanism: "PLAIN", Token: generateToken(t), roots: x509.NewCertPool()}
+	check(t, os.WriteFile(tokenFile, []byte(root.Token), 0o600))
+	ca, err := os.ReadFile(root.CA)
+	check(t, err)
+	root.roots.AppendCertsFromPEM(ca)
+	return startCluster(t, 3, root, "--certs-dir", certs, "--root-token-file", tokenFile)
+}
+
+func generateToken(t *testing.T) string {
+	return strings.TrimSpace(string(output(t, exec.CommandContext(bounded(t), varve, "token", "generate"))))
+}
+
+// TestLogin uses TLS with each SASL mechanism. A token works until it is revoked, and the refusal
+// of a wrong or revoked token reaches the application with the broker's reason.
+func TestLogin(t *testing.T) {
+	t.Parallel()
+	c := startSecureCluster(t)
+	withEach(t, allClients, c, func(t *testing.T, name string, d driver) {
+		for _, mechanism := range []string{"PLAIN", "OAUTHBEARER"} {
+			as := func(token string) driver {
+				l := *c.root
+				l.Mechanism, l.Token = mechanism, token
+				return d.as(l)
+			}
+			refused := func(token string) error {
+				_, err := as(token)(bounded(t), request{Op: "topics"})
+				return wantError(mechanism, err, "the token is")
+			}
+			name := strings.ToLower(fmt.Sprintf("%s-%s", name, mechanism))
+			issued, err := c.sdk.CreateToken(bounded(t), name, []string{"read,append,consume,manage:" + stream(name)}, 0)
+			check(t, err)
+			user := as(issued.GetSecret())
+			m := create(t, c, user, name, 3)
+			m.produce(t, user, "none")
+			readAll(t, user, name, m.name, m.records)
+			check(t, equal("topics that the token sees", user.do(t, request{Op: "topics"}).Names, []string{m.name}))
+
+			check(t, refused(generateToken(t)))
+			_, err = c.sdk.RevokeToken(bounded(t), name)
+			check(t, err)
+			eventually(t, func() error { return refused(issued.GetSecret()) })
+		}
+	})
+}
