@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 )
 
@@ -12,12 +13,34 @@ import (
 // Other producers never evict, so they would otherwise be refused until the relaxed ones expire.
 const strictShare = 16
 
+// Under [Propose.Crowded], a new relaxed producer takes the place of one that has been silent for
+// crowdedSilence. That is half the time for which Kafka's Java client retries a batch. A table may
+// still grow to crowdedMinimum, because a new shard has no producer to replace.
+const (
+	crowdedSilence meta.Micros = 60_000_000
+	crowdedMinimum             = 16
+)
+
+// crowdedLimit returns the number of producers that the table may have under [Propose.Crowded].
+func (r *Replica) crowdedLimit() int { return max(len(r.d.state.table.clients), crowdedMinimum) }
+
+// activeProducers counts the producers that have a batch pending, or one younger than crowdedSilence.
+func (r *Replica) activeProducers(now meta.Micros) int {
+	n := len(r.d.over.last)
+	for _, c := range r.d.state.table.clients {
+		if r.d.over.last[c.id] == 0 && now-c.batches[len(c.batches)-1].time < crowdedSilence {
+			n++
+		}
+	}
+	return n
+}
+
 // eviction returns the entry that must precede a relaxed batch, or false if the table has space.
-// most bounds the number of producers, unless it is 0.
+// most bounds the number of producers, unless it is 0, and so does [Replica.crowdedLimit] if crowded.
 //
 // The entry names sizes and not producers. It therefore holds whatever is pending before it, and
 // evicts nothing if the estimate here was too high.
-func (r *Replica) eviction(v *verdict, most int) (entry.EvictPayload, bool) {
+func (r *Replica) eviction(v *verdict, most int, crowded bool) (entry.EvictPayload, bool) {
 	if !v.grows {
 		return entry.EvictPayload{}, false
 	}
@@ -25,8 +48,10 @@ func (r *Replica) eviction(v *verdict, most int) (entry.EvictPayload, bool) {
 	bytes := max(0, limit-limit/strictShare-clientSize-storedSize)
 	keep := entry.EvictPayload{Producers: math.MaxUint32, Bytes: uint32(bytes)}
 	full := r.d.producerBytes() > bytes
+	if most -= most / strictShare; crowded {
+		most = min(cmp.Or(most, math.MaxInt32), r.crowdedLimit())
+	}
 	if !v.known && most > 0 {
-		most -= most / strictShare
 		keep.Producers = uint32(most - 1)
 		full = full || len(r.d.state.table.clients)+len(r.d.over.last) >= most && r.producers() >= most
 	}

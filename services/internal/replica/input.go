@@ -149,7 +149,7 @@ type Propose struct {
 	// not archive such a Trim ahead of time.
 	Passive bool
 	// Crowded refuses a Batch of a new producer and a Position of a new group, because the states of
-	// the broker's shards take too much of its log.
+	// the broker's shards take too much of its log. A Relaxed producer replaces a silent one if it can.
 	Crowded bool
 	// SliceDue is [entry.ConfirmPayload.SliceDue] for a Confirm.
 	SliceDue bool

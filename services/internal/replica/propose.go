@@ -97,7 +97,8 @@ func (r *Replica) proposeBatch(p *Propose) {
 	if h.producer >= 0 && !p.Relaxed {
 		err = r.room(&v, p.Producers)
 	}
-	if err == nil && p.Crowded && h.producer >= 0 && !v.known {
+	crowded := p.Crowded && h.producer >= 0 && !v.known
+	if err == nil && crowded && (!p.Relaxed || r.activeProducers(p.Now) >= r.crowdedLimit()) {
 		err = r.crowded("producer")
 	}
 	if err == nil && r.d.tail.next+meta.Offset(h.count) > meta.MaxOffset {
@@ -108,7 +109,7 @@ func (r *Replica) proposeBatch(p *Propose) {
 		return
 	}
 	if p.Relaxed {
-		if keep, full := r.eviction(&v, p.Producers); full {
+		if keep, full := r.eviction(&v, p.Producers, crowded); full {
 			if r.appendEntry(entry.Evict, keep.AppendTo(nil), p.Now, false); r.role != Leading {
 				r.refuse(p.ID, r.why)
 				return

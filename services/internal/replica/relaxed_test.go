@@ -139,6 +139,46 @@ func TestEvictionTakesTheLongestSilent(t *testing.T) {
 	}
 }
 
+func TestACrowdedShardReplacesOnlySilentProducers(t *testing.T) {
+	for _, commitEach := range []bool{true, false} {
+		w, nodes := three(t, Twins{})
+		n, start, sequences := nodes[0], meta.MicrosOf(time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC)), map[int64]int32{}
+		// send proposes a batch of each producer, some seconds after the start.
+		send := func(second meta.Micros, relaxed bool, want string, producers ...int64) {
+			t.Helper()
+			var ids []uint64
+			for _, id := range producers {
+				ids = append(ids, n.propose(Propose{Kind: ProposeBatch, Bytes: idem(id, 0, sequences[id], "a"), Relaxed: relaxed, Crowded: true, Now: start + second*1e6}))
+				if commitEach {
+					w.run()
+				}
+			}
+			w.run()
+			for i, id := range ids {
+				if got := outcomeOf(n.answer(id)); !strings.HasPrefix(got, want) {
+					t.Fatalf("committing each %v: producer %d after %d s: got %s, want %s", commitEach, producers[i], second, got, want)
+				} else if want == "stored" {
+					sequences[producers[i]]++
+				}
+			}
+		}
+		var first []int64
+		for id := range int64(crowdedMinimum) {
+			first = append(first, id)
+		}
+		send(0, true, "stored", first...)
+		send(59, true, "stored", first[2:]...)
+		send(59, true, "full", 100)
+		send(60, false, "full", 100)
+		send(60, true, "stored", 100, 101)
+		send(60, true, "full", 102)
+		if got, want := n.producerIDs(), append(first[2:], 100, 101); !slices.Equal(got, want) {
+			t.Errorf("committing each %v: producers = %v, want %v", commitEach, got, want)
+		}
+		w.same()
+	}
+}
+
 func TestRelaxedProducersLeaveSpaceForOthers(t *testing.T) {
 	w, n := lone(t, Twins{})
 	for id := range int64(50) {
