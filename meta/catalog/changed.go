@@ -17,11 +17,10 @@ const (
 	AreaController                   // the election
 	areaFeatures                     // finalized features
 	areaPackRequests                 // requests for a round of the compactor
-	areaGrowth                       // streams that gain shards
 )
 
 func (a Area) prefix() string {
-	return [...]string{"", dirBrokers, dirShards, dirStreams, dirNamespaces, keyController, dirFeatures, keyPackWanted, keyGrown}[a]
+	return [...]string{"", dirBrokers, dirShards, dirStreams, dirNamespaces, keyController, dirFeatures, keyPackWanted}[a]
 }
 
 // Revision is the catalog's revision now. Read it before the rows that [Catalog.Changed]

@@ -12,7 +12,7 @@
 //	quotas/NS                        limits of a namespace, see Quota
 //	stream-counts/NS                 at least the number of its streams, if they are limited
 //	streams/NS/NAME                  incarnation, shards, configuration, created, request id
-//	grown                            rewritten whenever a stream gains shards
+//	grown                            the row of the stream that gained shards last
 //	tombstones/NS/NAME               deleted through incarnation N; never removed, only goes up
 //	purges/NS/NAME/INCARNATION       a deleted incarnation that the bucket may still hold something of
 //	purge-checks/NS/NAME/INCARNATION a finished purge whose objects are to be listed again

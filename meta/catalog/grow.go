@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// keyGrown is rewritten whenever a stream gains shards, so that brokers have one key to watch.
+	// keyGrown has the row of the stream that gained shards last, so that brokers have one key to watch.
 	keyGrown = "grown"
 
 	manyShardsLevel uint16 = 2
@@ -100,7 +100,7 @@ func (c *Catalog) growOnce(ctx context.Context, row StreamRow, shards uint32) (S
 	}
 	next := row
 	next.Shards = shards
-	ops := []Op{{Key: streamKey(row.Name), Value: EncodeStream(next)}, {Key: keyGrown, Value: encodeNumber(uint64(manyShardsLevel))}}
+	ops := []Op{{Key: streamKey(row.Name), Value: EncodeStream(next)}, {Key: keyGrown, Value: EncodeStream(next)}}
 	for n := row.Shards; n < shards; n++ {
 		s := ShardRow{ID: row.Shard(n), State: ShardCreated, Lineage: meta.NewLineage(max(cluster.Generation, 1), 0)}
 		ops = append(ops, rewrite(nil, &s, false)...)
@@ -113,21 +113,32 @@ func (c *Catalog) growOnce(ctx context.Context, row StreamRow, shards uint32) (S
 	return next, err
 }
 
-// FollowGrowth calls grown after any stream has gained shards, until ctx ends. One call may stand
-// for several changes. It passes each failure to read the catalog to failed, and tries again a
-// second later.
-func (c *Catalog) FollowGrowth(ctx context.Context, grown func(), failed func(error)) {
+// FollowGrowth calls grown with the name of each stream that gains shards, until ctx ends. The zero
+// name stands for any streams whose growth it may have missed. It passes each failure to read the
+// catalog to failed, and tries again a second later.
+func (c *Catalog) FollowGrowth(ctx context.Context, grown func(meta.StreamName), failed func(error)) {
 	var reported Revision
 	for ctx.Err() == nil {
 		kv, _, at, err := c.kv.Get(ctx, keyGrown)
 		if err == nil {
 			if kv.Mod != reported {
 				reported = kv.Mod
-				grown()
+				grown(meta.StreamName{})
 			}
-			_, err = c.Changed(ctx, areaGrowth, at)
+			w := c.kv.Watch(ctx, keyGrown, at+1)
+			for changes := range w.C() {
+				for _, e := range changes.Events {
+					row, err := DecodeStream(e.KV.Value)
+					if reported = e.KV.Mod; err != nil {
+						row = StreamRow{}
+					}
+					grown(row.Name)
+				}
+			}
+			err = w.Err()
+			w.Close()
 		}
-		if err != nil && ctx.Err() == nil {
+		if ctx.Err() == nil {
 			failed(err)
 			select {
 			case <-time.After(time.Second):

@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/varve-io/varve/infra/golden"
 	"github.com/varve-io/varve/meta"
@@ -210,25 +211,31 @@ func TestGrowWithALostAnswer(t *testing.T) {
 	}
 }
 
-func TestFollowGrowthReportsOnlyGrowth(t *testing.T) {
+func TestFollowGrowthNamesTheStreamUnlessItMissedTheChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := growingCatalog(t, memkv.New(memkv.Options{}))
+		kv := memkv.New(memkv.Options{})
+		c, calls := growingCatalog(t, kv), make(chan meta.StreamName, 10)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		var calls atomic.Int32
-		go c.FollowGrowth(ctx, func() { calls.Add(1) }, func(err error) { t.Error(err) })
+		go c.FollowGrowth(ctx, func(n meta.StreamName) { calls <- n }, func(error) {})
 		for i, step := range []struct {
 			do   func()
-			want int32
+			want []meta.StreamName
 		}{
-			{func() { create(t, c, "a") }, 0},
-			{func() { growTo(t, c, "a", 2) }, 1},
-			{func() { growTo(t, c, "a", 3) }, 2},
-			{func() { remove(t, c, "a") }, 2},
+			{func() { create(t, c, "a"); create(t, c, "b") }, nil},
+			{func() { growTo(t, c, "a", 2); growTo(t, c, "b", 2) }, []meta.StreamName{name("a"), name("b")}},
+			{func() { kv.DropWatches() }, nil},
+			{func() { kv.DropWatches(); synctest.Wait(); growTo(t, c, "a", 3) }, []meta.StreamName{{}}},
+			{func() { remove(t, c, "a") }, nil},
 		} {
 			step.do()
-			if synctest.Wait(); calls.Load() != step.want {
-				t.Errorf("calls after step %d = %d, want %d", i, calls.Load(), step.want)
+			time.Sleep(2 * time.Second)
+			var got []meta.StreamName
+			for len(calls) > 0 {
+				got = append(got, <-calls)
+			}
+			if !slices.Equal(got, step.want) {
+				t.Errorf("calls in step %d = %v, want %v", i, got, step.want)
 			}
 		}
 	})

@@ -63,7 +63,7 @@ const (
 )
 
 // shardCount keeps the number of a stream's shards current during a session. It reads the catalog
-// only after some stream has grown. It is not safe for concurrent use.
+// only if the stream may have grown. It is not safe for concurrent use.
 type shardCount struct {
 	core    *core
 	stream  *Stream // Replaced, but never changed.

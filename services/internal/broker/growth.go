@@ -2,7 +2,7 @@ package broker
 
 import "context"
 
-// followGrowth makes the cached rows of streams expire whenever a stream gains shards.
+// followGrowth makes the cached row of a stream expire when the stream gains shards.
 func (b *Broker) followGrowth(ctx context.Context) error {
 	b.opts.Catalog.FollowGrowth(ctx, b.streams.Grown, func(err error) {
 		// The registration reports a catalog that cannot be reached.

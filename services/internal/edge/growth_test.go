@@ -342,3 +342,19 @@ func TestStatsOfAStreamThatGrowsWhileTheyAreRead(t *testing.T) {
 		}
 	}, func(_ int, o *servicetest.Options) { o.KV = growsOnRange{o.KV, &grow} })
 }
+
+func TestAGrowthExpiresOnlyItsStreamInTheCaches(t *testing.T) {
+	groupCluster(t, func(t *testing.T, c *cluster) {
+		row, cache := c.createJobs("s", 1), c.Nodes[2].Broker.Streams()
+		grown, err := cache.Load(t.Context(), row.Name)
+		other, otherErr := cache.Load(t.Context(), c.createJobs("other", 1).Name)
+		if err != nil || otherErr != nil {
+			t.Fatal(err, otherErr)
+		}
+		c.grow(row, 2)
+		time.Sleep(time.Second)
+		if a, b := cache.MayHaveGrown(&grown), cache.MayHaveGrown(&other); !a || b {
+			t.Errorf("expired: the grown stream %t and another %t, want true and false", a, b)
+		}
+	})
+}

@@ -3,6 +3,7 @@ package streamcache
 import (
 	"context"
 	"errors"
+	"hash/crc32"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,9 @@ import (
 const (
 	rowTTL  = 5 * time.Second
 	maxRows = 100_000
+
+	// growthSlots is the number of counters of growth. Streams share them by the hash of their name.
+	growthSlots = 1024
 )
 
 // Stream is a stream's row together with the settings that apply to it.
@@ -22,7 +26,8 @@ type Stream struct {
 	Effective catalog.StreamConfig
 	Namespace catalog.NamespaceConfig
 
-	growths uint64 // The cache's count before the row was read.
+	slot    uint32 // The index of its counter of growth.
+	growths uint32 // That counter before the row was read.
 }
 
 // Options configure a [Cache]. Catalog is required.
@@ -41,7 +46,7 @@ type Options struct {
 type Cache struct {
 	opts    Options
 	rows    *ttlcache.Cache[meta.StreamName, *Stream]
-	growths atomic.Uint64 // The number of calls of Grown.
+	growths [growthSlots]atomic.Uint32 // The calls of Grown.
 }
 
 // New returns an empty cache.
@@ -64,7 +69,7 @@ func (c *Cache) Get(ctx context.Context, name meta.StreamName, incarnation meta.
 
 // Load reads a stream from the catalog and replaces the cached row.
 func (c *Cache) Load(ctx context.Context, name meta.StreamName) (Stream, error) {
-	growths := c.growths.Load()
+	growths := c.growths[slotOf(name)].Load()
 	row, err := c.opts.Catalog.Stream(ctx, name)
 	if err != nil {
 		c.rows.Delete(name)
@@ -85,7 +90,7 @@ func (c *Cache) Load(ctx context.Context, name meta.StreamName) (Stream, error) 
 
 // Effective completes a stream's settings with those of its namespace and of the server.
 func (c *Cache) Effective(row catalog.StreamRow, ns catalog.NamespaceConfig) Stream {
-	return Stream{StreamRow: row, Namespace: ns, Effective: row.Config.Over(ns.Defaults).Over(c.opts.Defaults)}
+	return Stream{StreamRow: row, Namespace: ns, Effective: row.Config.Over(ns.Defaults).Over(c.opts.Defaults), slot: slotOf(row.Name)}
 }
 
 // FindOrCreate is [Cache.Get] for an append or, if reading is set, for a read. It creates a
@@ -146,12 +151,25 @@ func (c *Cache) createNamespace(ctx context.Context, name string) (catalog.Names
 // Forget drops the cached row of a stream. Call it after the row has changed.
 func (c *Cache) Forget(name meta.StreamName) { c.rows.Delete(name) }
 
-// Grown tells the cache that some stream has gained shards. No row whose reading began before the
-// call is served from the cache afterwards.
-func (c *Cache) Grown() { c.growths.Add(1) }
+// Grown tells the cache that a stream has gained shards, or with the zero name that any may have.
+// No row of it whose reading began before the call is served from the cache afterwards.
+func (c *Cache) Grown(name meta.StreamName) {
+	if name != (meta.StreamName{}) {
+		c.growths[slotOf(name)].Add(1)
+		return
+	}
+	for i := range c.growths {
+		c.growths[i].Add(1)
+	}
+}
 
-// MayHaveGrown reports whether [Cache.Grown] has been called since a stream was read.
-func (c *Cache) MayHaveGrown(s *Stream) bool { return s.growths != c.growths.Load() }
+// MayHaveGrown reports whether [Cache.Grown] has been called, since a stream was read, for it or
+// for one that shares its counter.
+func (c *Cache) MayHaveGrown(s *Stream) bool { return s.growths != c.growths[s.slot].Load() }
+
+func slotOf(name meta.StreamName) uint32 {
+	return crc32.ChecksumIEEE([]byte(name.String())) % growthSlots
+}
 
 // Prune frees the memory of expired rows. The owner of the cache calls it periodically.
 func (c *Cache) Prune() { c.rows.Prune() }
