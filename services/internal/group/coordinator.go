@@ -155,7 +155,10 @@ func (c *Coordinator) Heartbeat(ctx context.Context, h Heartbeat) (Assignment, e
 	lookup, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	changes, _ := c.streamChanges(lookup, g, false)
-	if g, err = c.observe(ctx, g, changes); err != nil {
+	if g, err = c.observe(ctx, g, changes); err == nil {
+		err = g.checkGrowth(g.member(h.Member), changes)
+	}
+	if err != nil {
 		return Assignment{}, err
 	}
 	if m := g.member(h.Member); m != nil && h.Wait > 0 {

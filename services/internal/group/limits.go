@@ -60,12 +60,41 @@ func (j *Join) normalize() error {
 	return ValidateMemberID(j.Member)
 }
 
+const fewerStreams = "use another group, or delete this one in the streams that it no longer reads"
+
+func (g *Group) shards() (n int) {
+	for _, s := range g.Streams {
+		n += len(s.Shards)
+	}
+	return n
+}
+
+// fits reports whether the shards of a group are within the limit of its protocol.
+func (g *Group) fits() bool {
+	if g.Classic != nil {
+		return g.checkStreams() == nil
+	}
+	return g.shards() <= maxShards
+}
+
+// checkGrowth refuses a member, which may be nil, of a stream whose new shards the group could not
+// take. Their records would otherwise stay unread without an error.
+func (g *Group) checkGrowth(m *Member, observed []StreamState) error {
+	for _, state := range observed {
+		if m == nil || !m.reads(state.Name) {
+			continue
+		}
+		if s := g.stream(state.Name); s.Incarnation == state.Incarnation && int(state.Shards) > len(s.Shards) {
+			return meta.Invalidf("stream %s has grown to %d shards, so group %s would have %d shards, and the maximum is %d: %s",
+				g.Name.Stream(s.Name), state.Shards, g.Name, g.shards()+int(state.Shards)-len(s.Shards), maxShards, fewerStreams)
+		}
+	}
+	return nil
+}
+
 // checkLimits refuses a version that a joining member has made too large.
 func (g *Group) checkLimits() error {
-	shards, members, subscriptions := 0, 0, 0
-	for _, s := range g.Streams {
-		shards += len(s.Shards)
-	}
+	members, subscriptions := 0, 0
 	for _, m := range g.Members {
 		if m.ID != formerMembers { // All those for which it stands must be able to join again.
 			members, subscriptions = members+1, subscriptions+len(m.Streams)
@@ -77,11 +106,10 @@ func (g *Group) checkLimits() error {
 		}
 		return nil
 	}
-	const fewerStreams = "use another group, or delete this one in the streams that it no longer reads"
 	return cmp.Or(
 		check("members", members, maxMembers, "stop some members"),
 		check("streams", len(g.Streams), MaxStreams, fewerStreams),
-		check("shards", shards, maxShards, fewerStreams),
+		check("shards", g.shards(), maxShards, fewerStreams),
 		check("subscriptions of a member to a stream", subscriptions, maxSubscriptions, "use fewer members or streams"),
 	)
 }

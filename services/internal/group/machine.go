@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -262,11 +263,15 @@ func (m *machine) admitGroup(name Name) error {
 	return nil
 }
 
-// addStream adds a stream to an edited group, in place of an earlier incarnation.
+// addStream adds a stream to an edited group, in place of an earlier incarnation, or adds the
+// shards that it has gained.
 func (m *machine) addStream(g *Group, s StreamState) error {
 	switch known := g.stream(s.Name); {
 	case known == nil:
-	case known.Incarnation == s.Incarnation, m.mutation == keepDeletedStreams:
+	case known.Incarnation == s.Incarnation:
+		known.Shards = append(known.Shards, make([]Slot, max(0, int(s.Shards)-len(known.Shards)))...)
+		return nil
+	case m.mutation == keepDeletedStreams:
 		return nil
 	case known.Incarnation > s.Incarnation:
 		return meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", g.Name.Stream(s.Name), s.Incarnation)
@@ -398,18 +403,23 @@ func (m *machine) expire(now time.Time, name Name) (_ *Group, expired []string) 
 	return m.finish(g), expired
 }
 
-// observe removes the streams that are deleted, and adds the shards that others have gained.
+// observe removes the streams that are deleted, and adds the shards that others have gained
+// if they fit into the group's record. Deletions come first, because they make space.
 func (m *machine) observe(name Name, states []StreamState) *Group {
 	g, changed := m.edit(name), false
-	for _, state := range states {
+	for _, state := range slices.SortedFunc(slices.Values(states), func(a, b StreamState) int { return cmp.Compare(a.Shards, b.Shards) }) {
 		switch s := g.stream(state.Name); {
 		case s == nil || s.Incarnation != state.Incarnation:
 		case state.Shards == 0 && m.mutation != keepDeletedStreams:
 			g.removeStream(state.Name)
 			changed = true
 		case int(state.Shards) > len(s.Shards):
-			s.Shards = append(s.Shards, make([]Slot, int(state.Shards)-len(s.Shards))...)
-			changed = true
+			before := s.Shards
+			if s.Shards = append(before, make([]Slot, int(state.Shards)-len(before))...); g.fits() {
+				changed = true
+			} else {
+				s.Shards = before
+			}
 		}
 	}
 	if !changed {
