@@ -176,6 +176,7 @@ func (r *round) scheduleCompaction(ctx context.Context) {
 	case due == 0:
 	case due > now:
 		t.expireAfter(time.Duration(min(due-now, meta.Micros(maxExpiryWait.Microseconds()))) * time.Microsecond)
+	case !r.confirmSettings(ctx):
 	case !t.queueCompaction():
 		t.expireAfter(minCompactDelay)
 	}

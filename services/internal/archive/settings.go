@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 )
 
 const (
@@ -24,7 +23,7 @@ const (
 // nor a shared round waits for the catalog, so its outage delays neither.
 type staleSettings struct {
 	ready   chan struct{}
-	retryAt atomic.Int64 // the moment before which [round.confirmedSettings] does not read the catalog
+	retryAt atomic.Int64 // the moment before which [round.confirmSettings] does not read the catalog
 
 	mu    sync.Mutex
 	queue []*Tracker
@@ -55,7 +54,7 @@ func (t *Tracker) queueIfStale(now moment) {
 }
 
 // dequeueStale reports whether a queued shard still needs its settings read. It counts them as read,
-// so that a failure is not retried at once.
+// so that a failure is not retried at once, but not as confirmed.
 func (t *Tracker) dequeueStale(now moment) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -63,7 +62,7 @@ func (t *Tracker) dequeueStale(now moment) bool {
 	if t.has(flagEnded) || t.read.age(now) < settingsAge {
 		return false
 	}
-	t.read = now
+	t.read = now - moment(settingsConfirmed)
 	return true
 }
 
@@ -84,18 +83,28 @@ func (a *Archiver) refreshSettings(ctx context.Context) error {
 	}
 }
 
-// confirmedSettings returns the settings by which records may be removed now. It reads them again,
-// because a shared round does not, and another broker may have lengthened the retention. If that
-// fails, the previous settings stay in effect, and no shard waits for the catalog again until
-// settingsAge has passed.
-func (r *round) confirmedSettings(ctx context.Context) catalog.StreamConfig {
+// confirmSettings reports whether the shard's settings are current, so that records may be removed
+// by them. It reads them again, because a shared round does not, and another broker may have
+// lengthened the retention. If that fails, the shard tries again later, and no shard waits for the
+// catalog until settingsAge has passed.
+func (r *round) confirmSettings(ctx context.Context) bool {
 	r.t.mu.Lock()
 	read := r.t.read
 	r.t.mu.Unlock()
-	if now := r.a.clock.now(); read.age(now) >= settingsConfirmed && int64(now) >= r.a.stale.retryAt.Load() {
-		if _, _, err := r.a.readStream(ctx, r.id.Stream); err != nil && ctx.Err() == nil && !errors.Is(err, meta.ErrNotFound) {
+	now := r.a.clock.now()
+	if read.age(now) < settingsConfirmed {
+		return true
+	}
+	if int64(now) >= r.a.stale.retryAt.Load() {
+		_, _, err := r.a.readStream(ctx, r.id.Stream)
+		if err == nil {
+			return true
+		}
+		if ctx.Err() == nil && !errors.Is(err, meta.ErrNotFound) {
 			r.a.stale.retryAt.Store(int64(r.a.clock.now() + moment(settingsAge)))
+			r.a.opts.Logger.Warn("removing expired records is delayed, because a stream's settings cannot be read", "shard", r.id.String(), "error", err)
 		}
 	}
-	return r.shard.Status().Config
+	r.t.expireAfter(settingsAge)
+	return false
 }
