@@ -263,6 +263,19 @@ func TestFetchWaitsForRecordsOrForTheWholeTime(t *testing.T) {
 	})
 }
 
+func TestAnEmptyFetchIsNotAnsweredEarly(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		w.Append(w.createTopic("orders", 2).Shard(0), "a")
+		c, r := w.dial(w.Nodes[0]), fetchOf("orders", 1, 0)
+		r.MaxWaitMillis = 500
+		c.send(r)
+		if time.Sleep(499 * time.Millisecond); c.answered() {
+			t.Error("the fetch was answered before its wait had passed")
+		}
+		wantFetched(t, c.fetched(), "", "")
+	})
+}
+
 func TestFetchTakesTheEndsFromTheCurrentLeader(t *testing.T) {
 	bubble(t, settings{brokers: 3}, func(t *testing.T, w *world) {
 		id := w.createTopic("orders", 1).Shard(0)

@@ -42,6 +42,8 @@ func groupProtocolType(g *api.ClassicGroup) string {
 }
 
 func (s *Server) describeGroups(ctx context.Context, c *call, r *kmsg.DescribeGroupsRequest) kmsg.Response {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
 	out := &kmsg.DescribeGroupsResponse{}
 	for _, name := range withoutRepeats(r.Groups, itself) {
 		answer := kmsg.DescribeGroupsResponseGroup{Group: name, AuthorizedOperations: math.MinInt32}

@@ -81,6 +81,8 @@ func (s *Server) offsetCommit(ctx context.Context, c *call, r *kmsg.OffsetCommit
 }
 
 func (s *Server) offsetFetch(ctx context.Context, c *call, r *kmsg.OffsetFetchRequest) kmsg.Response {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
 	out := &kmsg.OffsetFetchResponse{}
 	if r.Version >= 8 {
 		for _, g := range withoutRepeats(r.Groups, func(g kmsg.OffsetFetchRequestGroup) string { return g.Group }) {

@@ -109,6 +109,22 @@ func TestARebalanceEndsAsSoonAsTheRemainingMembersHaveJoined(t *testing.T) {
 	}
 }
 
+func TestAMemberThatJoinsInARebalanceIsPartOfIt(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		a, b, c := w.groupClient("g", ""), w.groupClient("g", ""), w.groupClient("g", "")
+		formGroup("t", a)
+		for _, m := range []*groupClient{b, c, a} {
+			m.beginJoin(m.joinRequest(9, "t"))
+		}
+		if !a.answered() || !b.answered() || !c.answered() {
+			t.Fatal("the rebalance waits although all members have joined")
+		}
+		if j := a.endJoin(); len(j.Members) != 3 || j.Generation != 2 || b.endJoin().Generation != 2 || c.endJoin().Generation != 2 {
+			t.Errorf("the leader got %+v, want generation 2 with all three members", j)
+		}
+	})
+}
+
 func TestJoinGroupVersionZeroRebalancesWithinTheSessionTimeout(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		a, b := w.groupClient("g", ""), w.groupClient("g", "")

@@ -164,6 +164,21 @@ func TestATopicIDChangesWhenTheTopicIsCreatedAgain(t *testing.T) {
 	})
 }
 
+func TestARestoreKeepsTopicIDsAndAZoneIsARack(t *testing.T) {
+	bubble(t, settings{node: servicetest.Options{Zone: "north"}}, func(t *testing.T, w *world) {
+		w.Nodes[0].Archive(w.createTopic("orders", 1).Shard(0), "a")
+		before := adminMetadata(w.dial(w.Nodes[0]), "orders").TopicID
+		w = w.restoredFromBucket(w.snapshotForRestore())
+		got := do[*kmsg.MetadataResponse](w.dial(w.Nodes[0]), metadataOf("orders"))
+		if id := got.Topics[0].TopicID; id != before || id == [16]byte{} {
+			t.Errorf("topic id after the restore = %x, want %x", id, before)
+		}
+		if rack := adminText(got.Brokers[0].Rack); rack != "north" {
+			t.Errorf("rack = %s, want north", rack)
+		}
+	})
+}
+
 // smallPages makes every listing of a catalog take many pages.
 type smallPages struct{ catalog.KV }
 

@@ -442,6 +442,11 @@ func TestProduceEnforcesTheLimitsOfTheTopic(t *testing.T) {
 		c.produceOne(keyed("b", nil), producedAt(0))
 		w.wantStoredValues(id, "b")
 		c.produceOne(keyed(half+" "+half, produceGzip), producedAt(1)) // The limit applies to the compressed size.
+
+		small := producePlain(strings.Repeat("x", 2000))
+		adminCreate(c, adminTopic("small", 2, fmt.Sprint("max.message.bytes=", len(small))))
+		c.send(produceTo("small", small, producePlain(strings.Repeat("x", 2001))))
+		c.wantProduced(producedAt(0), produceFailed(kafka.CodeMessageTooLarge))
 	})
 }
 

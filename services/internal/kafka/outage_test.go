@@ -1,0 +1,188 @@
+package kafka_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/memkv"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/servicetest"
+)
+
+// stalling is a catalog that can stop answering reads of the topics whose name has "slow" in it.
+type stalling struct {
+	catalog.KV
+	stalled atomic.Bool
+}
+
+func (s *stalling) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+	if s.stalled.Load() && strings.HasPrefix(key, "streams/") && strings.Contains(key, "slow") {
+		<-ctx.Done()
+		return catalog.KeyValue{}, false, 0, ctx.Err()
+	}
+	return s.KV.Get(ctx, key)
+}
+
+func withStallingCatalog(t *testing.T, f func(t *testing.T, w *world, stalled *atomic.Bool)) {
+	kv := &stalling{KV: memkv.New(memkv.Options{})}
+	bubble(t, settings{node: servicetest.Options{World: servicetest.World{KV: kv}}}, func(t *testing.T, w *world) { f(t, w, &kv.stalled) })
+}
+
+// changeUnnoticed changes a topic's settings as another broker would.
+func (w *world) changeUnnoticed(id meta.ShardID, config catalog.StreamConfig) {
+	w.t.Helper()
+	if _, err := w.Nodes[0].Catalog.UpdateStream(w.t.Context(), id.Stream, config, 0); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func TestASlowOffsetFetchGetsARetriableCodeBeforeTheClientGivesUp(t *testing.T) {
+	withStallingCatalog(t, func(t *testing.T, w *world, stalled *atomic.Bool) {
+		w.createTopic("slow", 1)
+		m, r := w.groupClient("g0", ""), &kmsg.OffsetFetchRequest{Version: 8}
+		m.commit("slow", 0, 1)
+		for i := range 20 {
+			r.Groups = append(r.Groups, kmsg.OffsetFetchRequestGroup{Group: fmt.Sprint("g", i), Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "slow", Partitions: []int32{0}}}})
+		}
+		stalled.Store(true)
+		m.send(r)
+		if time.Sleep(29 * time.Second); !m.answered() {
+			t.Error("OffsetFetch has no answer when a client's request times out")
+		}
+		groups := receive[*kmsg.OffsetFetchResponse](m.client).Groups
+		if len(groups) != len(r.Groups) {
+			t.Fatalf("got %d groups, want %d", len(groups), len(r.Groups))
+		}
+		for _, g := range groups {
+			if p := g.Topics[0].Partitions[0]; g.ErrorCode != kafka.CodeCoordinatorLoadInProgress || p.ErrorCode != g.ErrorCode || p.Offset != -1 {
+				t.Errorf("answer = %+v, want COORDINATOR_LOAD_IN_PROGRESS and offset -1", g)
+			}
+		}
+		stalled.Store(false)
+		m.wantPosition("slow", 0, 1)
+	})
+}
+
+func TestRetentionWaitsUntilItsSettingsCanBeRead(t *testing.T) {
+	withStallingCatalog(t, func(t *testing.T, w *world, stalled *atomic.Bool) {
+		for _, topic := range []string{"slow-lengthened", "slow-unchanged"} {
+			adminCreate(w.dial(w.Nodes[0]), adminTopic(topic, 1, "retention.ms=120000"))
+			w.Archive(adminMustStream(w, topic).Shard(0), "a")
+		}
+		time.Sleep(90 * time.Second)
+		w.changeUnnoticed(adminMustStream(w, "slow-lengthened").Shard(0), catalog.StreamConfig{UnlimitedAge: true})
+		stalled.Store(true)
+		time.Sleep(3 * time.Minute)
+		stalled.Store(false)
+		time.Sleep(3 * time.Minute)
+		if lengthened, unchanged := adminStart(w, "slow-lengthened"), adminStart(w, "slow-unchanged"); lengthened != 0 || unchanged != 1 {
+			t.Errorf("the topics start at %d and %d, want 0 and 1", lengthened, unchanged)
+		}
+	})
+}
+
+func TestCompactionWaitsUntilItsSettingsCanBeRead(t *testing.T) {
+	withStallingCatalog(t, func(t *testing.T, w *world, stalled *atomic.Bool) {
+		var ids []meta.ShardID
+		for _, name := range []string{"default/slow-lengthened", "default/slow-unchanged"} {
+			id := w.Nodes[0].CreateWith(name, catalog.StreamConfig{Compact: true, CompactionLag: 2 * time.Minute})
+			for _, value := range []string{"old", "new"} {
+				w.storeRecords(id, replica.Archive, batch.Record{Key: []byte("key"), Value: []byte(value)})
+			}
+			ids = append(ids, id)
+		}
+		time.Sleep(90 * time.Second)
+		w.changeUnnoticed(ids[0], catalog.StreamConfig{Compact: true, CompactionLag: 24 * time.Hour})
+		stalled.Store(true)
+		time.Sleep(10 * time.Minute)
+		stalled.Store(false)
+		time.Sleep(10 * time.Minute)
+		c := w.dial(w.Nodes[0])
+		wantFetched(t, c.fetch(fetchOf("slow-lengthened", 0)), "0:old 1:new")
+		wantFetched(t, c.fetch(fetchOf("slow-unchanged", 0)), "1:new")
+	})
+}
+
+func TestABrokerThatIsNotYetAMemberClosesItsConnections(t *testing.T) {
+	kv := &severable{KV: memkv.New(memkv.Options{})}
+	bubble(t, settings{node: servicetest.Options{World: servicetest.World{KV: kv}}}, func(t *testing.T, w *world) {
+		w.closeFront(w.Nodes[0])
+		kv.cut.Store(true)
+		time.Sleep(time.Minute)
+		w.openFront(w.Nodes[0])
+		for range 3 {
+			w.dial(w.Nodes[0]).wantClosed()
+			time.Sleep(time.Second)
+		}
+		kv.cut.Store(false)
+		time.Sleep(time.Minute)
+		w.dial(w.Nodes[0]).wantServed()
+	})
+}
+
+// The questions are asked throughout the failover, and not only after it.
+func TestAFailoverNeverNamesADepartedCoordinatorOrShortensAnEpoch(t *testing.T) {
+	bubble(t, settings{brokers: 3}, func(t *testing.T, w *world) {
+		id, m := w.createTopic("orders", 1).Shard(0), w.groupClient("g", "")
+		formGroup("orders", m)
+		w.Append(id, "a")
+		w.Lead(m.coordinator, id)
+		w.Append(id, "b")
+		epoch := m.epochAfterReading(1)
+		var clients []*client
+		for _, n := range w.Without(m.coordinator).Nodes {
+			clients = append(clients, w.dial(n))
+		}
+		w.kill(m.coordinator)
+		named, ended := false, false
+		for i := 0; !named || !ended; i++ {
+			if time.Sleep(50 * time.Millisecond); i == 2000 {
+				t.Fatalf("a coordinator was named: %t, and the end of the epoch: %t, want both", named, ended)
+			}
+			for _, c := range clients {
+				switch got := c.epochEnd("orders", epoch); {
+				case got.ErrorCode == kafka.CodeNone && got.EndOffset == 2:
+					ended = true
+				case got.ErrorCode != kafka.CodeNotLeaderOrFollower:
+					t.Fatalf("end of the epoch = %+v, want offset 2 or NOT_LEADER_OR_FOLLOWER", got)
+				}
+				listed := brokerIDs(c)
+				r := do[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: "g"})
+				if _, live := listed[r.Host]; r.ErrorCode == kafka.CodeNone && live {
+					named = named || r.Host != string(m.coordinator.ID)
+				} else if r.ErrorCode != kafka.CodeCoordinatorNotAvailable {
+					t.Fatalf("FindCoordinator = %+v, want one of %v or COORDINATOR_NOT_AVAILABLE", r, listed)
+				}
+			}
+		}
+	})
+}
+
+func TestARestartedBrokerReportsNoOldEnd(t *testing.T) {
+	bubble(t, settings{brokers: 3}, func(t *testing.T, w *world) {
+		id := w.createTopic("orders", 1).Shard(0)
+		w.Append(id, "a")
+		old := w.Leader(id)
+		w.dial(old).wantListed("orders", -1, 1, -1)
+		w.kill(old)
+		w.Append(id, "b")
+		w.revive(old)
+		c := w.dial(old)
+		if got := c.listOffset("orders", -1); got.ErrorCode != kafka.CodeNotLeaderOrFollower && got.Offset != 2 {
+			t.Errorf("latest offset after the restart = %+v, want 2 or NOT_LEADER_OR_FOLLOWER", got)
+		}
+		w.Lead(old, id)
+		c.wantListed("orders", -1, 2, -1)
+		wantFetched(t, c.fetch(fetchOf("orders", 1)), "1:b")
+	})
+}
