@@ -105,7 +105,7 @@ func (c NamespaceConfig) Validate() error {
 		return meta.Invalidf("compact cannot be a namespace's default: set it on each stream")
 	}
 	if c.Defaults.hasTopicSettings() {
-		return meta.Invalidf("the settings of a Kafka topic cannot be a namespace's defaults: set them on each topic")
+		return meta.Invalidf("an unlimited retention and the settings of a Kafka topic cannot be a namespace's defaults: set them on each stream")
 	}
 	return c.Defaults.Validate()
 }

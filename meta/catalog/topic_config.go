@@ -92,5 +92,5 @@ func (c *Catalog) requireTopicSettings(ctx context.Context, cfg StreamConfig) er
 	if !cfg.hasTopicSettings() {
 		return nil
 	}
-	return c.Require(ctx, FeatureKafka, "storing the configs of a Kafka topic")
+	return c.Require(ctx, FeatureKafka, "storing an unlimited retention or the configs of a Kafka topic")
 }

@@ -15,6 +15,7 @@ type StreamSettings struct {
 	MaxRecordBytes, SegmentBytes, ProducersMax *uint64
 	RetentionBytes, RetentionRecords           *uint64
 	SegmentAge, RetentionAge                   *time.Duration
+	UnlimitedAge, UnlimitedBytes               *bool
 
 	Compact                        *bool
 	CompactionLag, DeleteRetention *time.Duration
@@ -32,6 +33,13 @@ type NamespaceSettings struct {
 func (s *StreamSettings) apply(c StreamConfig) (StreamConfig, error) {
 	if s == nil {
 		return c, nil
+	}
+	// An unlimited retention replaces a stored limit. Together with a given one it is invalid.
+	if s.UnlimitedAge != nil && *s.UnlimitedAge {
+		c.RetentionAge = 0
+	}
+	if s.UnlimitedBytes != nil && *s.UnlimitedBytes {
+		c.RetentionBytes = 0
 	}
 	for _, f := range []struct {
 		name string
@@ -58,6 +66,8 @@ func (s *StreamSettings) apply(c StreamConfig) (StreamConfig, error) {
 	// A retention that is given replaces an unlimited one. So does 0, which means inherited.
 	c.UnlimitedAge = c.UnlimitedAge && s.RetentionAge == nil
 	c.UnlimitedBytes = c.UnlimitedBytes && s.RetentionBytes == nil
+	setIfGiven(&c.UnlimitedAge, s.UnlimitedAge)
+	setIfGiven(&c.UnlimitedBytes, s.UnlimitedBytes)
 	setIfGiven(&c.Compact, s.Compact)
 	setIfGiven(&c.CompactionLag, s.CompactionLag)
 	setIfGiven(&c.DeleteRetention, s.DeleteRetention)

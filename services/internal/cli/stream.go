@@ -44,6 +44,9 @@ Every record needs a key. The retention of the namespace does not apply; only th
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				st, err := c.CreateStream(cmd.Context(), args[0], sdk.CreateOptions{Shards: shards, Settings: s.message(cmd), RequestID: request})
+				if err == nil {
+					err = s.checkUnlimited(st)
+				}
 				if err != nil {
 					return withFlagNames(err)
 				}
@@ -55,6 +58,7 @@ Every record needs a key. The retention of the namespace does not apply; only th
 	cmd.Flags().StringVar(&request, "request-id", "", "any text; repeating the command with the same id succeeds instead of reporting that the stream exists")
 	cmd.Flags().BoolVar(&s.compact, "compact", false, "keep only the newest record of each key; this cannot be changed later")
 	s.bind(cmd, "namespace")
+	s.bindUnlimited(cmd)
 	s.bindCompaction(cmd)
 	return cmd
 }
@@ -72,6 +76,9 @@ removed, and a compacted stream cannot gain any.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				st, err := c.UpdateStream(cmd.Context(), args[0], s.message(cmd), 0, 0)
+				if err == nil {
+					err = s.checkUnlimited(st)
+				}
 				// The shards come last, because they cannot be taken back if a setting is refused.
 				if err == nil && cmd.Flags().Changed("shards") {
 					st, err = c.GrowStream(cmd.Context(), args[0], shards, st.GetIncarnation())
@@ -85,6 +92,7 @@ removed, and a compacted stream cannot gain any.`,
 	}
 	cmd.Flags().Uint32Var(&shards, "shards", 0, "add shards until the stream has this number, at most 256")
 	s.bind(cmd, "namespace")
+	s.bindUnlimited(cmd)
 	s.bindCompaction(cmd)
 	return cmd
 }

@@ -24,6 +24,7 @@ type settings struct {
 	keepAge     time.Duration
 	keepBytes   run.Bytes
 	keepRecords uint64
+	keepAll     bool
 
 	compact              bool
 	lag, deleteRetention time.Duration
@@ -50,6 +51,19 @@ func (s *settings) bindCompaction(cmd *cobra.Command) {
 	run.BytesVar(f, &s.indexBytes, "index-bytes", 0, "memory for the keys of each shard of a table, 1KiB to 1GiB; 0 uses 256MiB")
 }
 
+// bindUnlimited adds the flag for an unlimited retention, which only a stream can have.
+func (s *settings) bindUnlimited(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&s.keepAll, "retention-unlimited", false, "keep all records, whatever the retention of the namespace or the server")
+}
+
+// checkUnlimited returns an error if a server of the first release has ignored --retention-unlimited.
+func (s *settings) checkUnlimited(st *varvev1.Stream) error {
+	if s.keepAll && !st.GetSettings().GetUnlimitedAge() {
+		return fmt.Errorf("the server ignored --retention-unlimited, so stream %s inherits its retention: upgrade every broker and run `varve feature finalize --all`", st.GetName())
+	}
+	return nil
+}
+
 // message returns the settings whose flags were given.
 func (s *settings) message(cmd *cobra.Command) *varvev1.StreamSettings {
 	number := func(flag string, n uint64) *uint64 {
@@ -68,13 +82,20 @@ func (s *settings) message(cmd *cobra.Command) *varvev1.StreamSettings {
 	if s.compact {
 		compact = &s.compact
 	}
-	return &varvev1.StreamSettings{
+	m := &varvev1.StreamSettings{
 		MaxRecordBytes: number("max-record-bytes", uint64(s.record)), ProducersMax: number("producers-max", s.producers),
 		SegmentBytes: number("segment-bytes", uint64(s.segment)), SegmentAge: duration("segment-age", s.age),
 		RetentionAge: duration("retention-age", s.keepAge), RetentionBytes: number("retention-bytes", uint64(s.keepBytes)),
 		RetentionRecords: number("retention-records", s.keepRecords), Compact: compact, IndexBytes: number("index-bytes", uint64(s.indexBytes)),
 		CompactionLag: duration("compaction-lag", s.lag), DeleteRetention: duration("delete-retention", s.deleteRetention),
 	}
+	if cmd.Flags().Changed("retention-unlimited") {
+		m.UnlimitedAge, m.UnlimitedBytes = &s.keepAll, &s.keepAll
+	}
+	if s.keepAll && m.RetentionRecords == nil {
+		m.RetentionRecords = proto.Uint64(0)
+	}
+	return m
 }
 
 // settingError is a server's error with a setting called by its flag.

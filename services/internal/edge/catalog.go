@@ -94,6 +94,7 @@ func streamSettingsIn(m *varvev1.StreamSettings) (out *api.StreamSettings, err e
 	out = &api.StreamSettings{
 		MaxRecordBytes: m.MaxRecordBytes, SegmentBytes: m.SegmentBytes, ProducersMax: m.ProducersMax,
 		RetentionBytes: m.RetentionBytes, RetentionRecords: m.RetentionRecords, Compact: m.Compact, IndexBytes: m.IndexBytes,
+		UnlimitedAge: m.UnlimitedAge, UnlimitedBytes: m.UnlimitedBytes,
 	}
 	if out.CompactionLag, err = durationIn("compaction_lag", m.GetCompactionLag()); err != nil {
 		return nil, err
@@ -149,6 +150,12 @@ func settingsOut(c api.StreamConfig) *varvev1.StreamSettings {
 	}
 	if c.RetentionRecords != 0 {
 		out.RetentionRecords = proto.Uint64(uint64(c.RetentionRecords))
+	}
+	if c.UnlimitedAge {
+		out.UnlimitedAge = proto.Bool(true)
+	}
+	if c.UnlimitedBytes {
+		out.UnlimitedBytes = proto.Bool(true)
 	}
 	if c.Compact {
 		out.Compact = proto.Bool(true)

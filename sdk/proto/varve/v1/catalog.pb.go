@@ -299,9 +299,14 @@ type StreamSettings struct {
 	// years. Default: 1 day.
 	DeleteRetention *durationpb.Duration `protobuf:"bytes,10,opt,name=delete_retention,json=deleteRetention,proto3" json:"delete_retention,omitempty"`
 	// Memory for the keys of each shard of a table: 1 KiB to 1 GiB. Default: 256 MiB.
-	IndexBytes    *uint64 `protobuf:"varint,11,opt,name=index_bytes,json=indexBytes,proto3,oneof" json:"index_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	IndexBytes *uint64 `protobuf:"varint,11,opt,name=index_bytes,json=indexBytes,proto3,oneof" json:"index_bytes,omitempty"`
+	// The stream has no retention_age, and inherits neither that nor retention_records. Setting
+	// retention_age ends this. It cannot be set on a namespace, and needs the feature "kafka".
+	UnlimitedAge *bool `protobuf:"varint,12,opt,name=unlimited_age,json=unlimitedAge,proto3,oneof" json:"unlimited_age,omitempty"`
+	// The same for retention_bytes.
+	UnlimitedBytes *bool `protobuf:"varint,13,opt,name=unlimited_bytes,json=unlimitedBytes,proto3,oneof" json:"unlimited_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StreamSettings) Reset() {
@@ -409,6 +414,20 @@ func (x *StreamSettings) GetIndexBytes() uint64 {
 		return *x.IndexBytes
 	}
 	return 0
+}
+
+func (x *StreamSettings) GetUnlimitedAge() bool {
+	if x != nil && x.UnlimitedAge != nil {
+		return *x.UnlimitedAge
+	}
+	return false
+}
+
+func (x *StreamSettings) GetUnlimitedBytes() bool {
+	if x != nil && x.UnlimitedBytes != nil {
+		return *x.UnlimitedBytes
+	}
+	return false
 }
 
 // Makes a namespace.
@@ -1544,7 +1563,7 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\teffective\x18\x05 \x01(\v2\x18.varve.v1.StreamSettingsR\teffective\x12;\n" +
 	"\vcreate_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"createTime\x12\x1a\n" +
-	"\brevision\x18\a \x01(\x04R\brevision\"\xbb\x05\n" +
+	"\brevision\x18\a \x01(\x04R\brevision\"\xb9\x06\n" +
 	"\x0eStreamSettings\x12-\n" +
 	"\x10max_record_bytes\x18\x01 \x01(\x04H\x00R\x0emaxRecordBytes\x88\x01\x01\x12(\n" +
 	"\rsegment_bytes\x18\x02 \x01(\x04H\x01R\fsegmentBytes\x88\x01\x01\x12:\n" +
@@ -1559,7 +1578,9 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\x10delete_retention\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\x0fdeleteRetention\x12$\n" +
 	"\vindex_bytes\x18\v \x01(\x04H\x06R\n" +
-	"indexBytes\x88\x01\x01B\x13\n" +
+	"indexBytes\x88\x01\x01\x12(\n" +
+	"\runlimited_age\x18\f \x01(\bH\aR\funlimitedAge\x88\x01\x01\x12,\n" +
+	"\x0funlimited_bytes\x18\r \x01(\bH\bR\x0eunlimitedBytes\x88\x01\x01B\x13\n" +
 	"\x11_max_record_bytesB\x10\n" +
 	"\x0e_segment_bytesB\x10\n" +
 	"\x0e_producers_maxB\x12\n" +
@@ -1567,7 +1588,9 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\x12_retention_recordsB\n" +
 	"\n" +
 	"\b_compactB\x0e\n" +
-	"\f_index_bytes\"\x8e\x01\n" +
+	"\f_index_bytesB\x10\n" +
+	"\x0e_unlimited_ageB\x12\n" +
+	"\x10_unlimited_bytes\"\x8e\x01\n" +
 	"\x16CreateNamespaceRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1d\n" +
 	"\n" +
