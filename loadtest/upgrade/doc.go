@@ -8,6 +8,8 @@
 //	          the finalization the release is refused, as a broker and for a restore of packs
 //	commands  the release's commands and SDK work against this tree, and no exit code, JSON field
 //	          or metric is gone or changed
+//	shards    the release's commands and SDK work, or fail clearly, on a stream that grows or has
+//	          more than 64 shards
 //	flags     no command or flag is gone or changed
 //	go-api    no exported Go name is gone or changed (apidiff)
 //	protobuf  no protobuf definition is gone or changed (buf breaking)

@@ -47,7 +47,7 @@ func main() {
 func choose(names string) ([]step, error) {
 	all := []step{
 		{"open", checkOpen}, {"restore", checkRestore}, {"rolling", checkRolling},
-		{"commands", checkCommands}, {"flags", checkFlags}, {"go-api", checkGoAPI}, {"protobuf", checkProtobuf},
+		{"commands", checkCommands}, {"shards", checkShards}, {"flags", checkFlags}, {"go-api", checkGoAPI}, {"protobuf", checkProtobuf},
 	}
 	if names == "" {
 		return all, nil
