@@ -25,6 +25,8 @@ const themeKey = "varve.theme";
 const main = h("main", { tabindex: -1 });
 const navigation = h("nav", { "aria-label": "Main" });
 const account = h("div", { class: "account" });
+const systemDark = matchMedia("(prefers-color-scheme: dark)");
+const themeButton = button("", switchTheme, { kind: "small" });
 let leave = new AbortController();
 
 /** Ends the current page and returns the element for the next. */
@@ -44,8 +46,7 @@ async function show() {
   const section = sections.find((s) => s.name === (name || "overview"));
   fill(navigation, sections.map((s) => h("a", { href: href(s.name), "aria-current": s === section && "page" },
     svg("svg", { viewBox: "0 0 20 20", "aria-hidden": "true" }, svg("path", { d: s.icon })), s.label)));
-  navigation.querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "nearest" });
-  fill(account, themeButton(), session.token() && button("Sign out", signOut, { kind: "small" }));
+  fill(account, themeButton, session.token() && button("Sign out", signOut, { kind: "small" }));
   if (!section) {
     fill(root, header("Page not found"), empty("The console has no such page", h("a", { href: href("overview") }, "Go to the overview")));
     return;
@@ -68,7 +69,7 @@ function askForToken() {
   if (main.querySelector(".sign-in")) return;
   const expired = session.token() !== "";
   session.signOut();
-  fill(account, themeButton());
+  fill(account, themeButton);
   const token = field({ name: "token", label: "Token", type: "password", required: true, hint: "It is kept in this tab until you close it or sign out.", parse(text) {
     if (!/^[!-~]+$/.test(text.trim())) throw new Error("A token has only letters, digits and punctuation.");
     return text.trim();
@@ -98,14 +99,18 @@ function askForToken() {
   token.control.focus();
 }
 
-function themeButton() {
-  const other = () => ((document.documentElement.dataset.theme ?? (matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light")) === "dark" ? "light" : "dark");
-  const label = () => (other() === "dark" ? "Dark theme" : "Light theme");
-  const element = button(label(), () => {
-    localStorage.setItem(themeKey, (document.documentElement.dataset.theme = other()));
-    fill(element, label());
-  }, { kind: "small" });
-  return element;
+function isDark() {
+  return (document.documentElement.dataset.theme ?? (systemDark.matches ? "dark" : "light")) === "dark";
+}
+
+function switchTheme() {
+  document.documentElement.dataset.theme = isDark() ? "light" : "dark";
+  localStorage.setItem(themeKey, document.documentElement.dataset.theme);
+  labelTheme();
+}
+
+function labelTheme() {
+  fill(themeButton, isDark() ? "Light theme" : "Dark theme");
 }
 
 /** Moves the focus to the page's search field when the user presses "/". @param {KeyboardEvent} event */
@@ -118,6 +123,8 @@ function shortcut(event) {
 
 const theme = localStorage.getItem(themeKey);
 if (theme) document.documentElement.dataset.theme = theme;
+labelTheme();
+systemDark.addEventListener("change", labelTheme);
 fill(document.body,
   h("button", { type: "button", class: "skip", onclick: () => main.focus() }, "Skip to content"),
   h("header", { class: "sidebar" },

@@ -39,9 +39,9 @@ export default async function streams(page) {
     ["Settings", href("streams", { stream, view: "settings" })],
   ];
   const related = h("span", { class: "related" },
-    h("a", { href: href("groups", { stream }) }, "Its groups"),
-    h("a", { href: href("queues", { stream }) }, "Its queues"),
-    stats.stream.effective?.compact && h("a", { href: href("tables", { stream }) }, "Its keys"));
+    h("a", { href: href("groups", { stream }) }, "View groups"),
+    h("a", { href: href("queues", { stream }) }, "View queues"),
+    stats.stream.effective?.compact && h("a", { href: href("tables", { stream }) }, "View keys"));
   fill(page.root,
     header(stream, { parent, summary: line, actions: [related, button("Delete stream", () => deleteStream(stats), { kind: "danger" })] }),
     view === "shards" ? [tabs(links, "Shards"), shards(page, stats, updated)]

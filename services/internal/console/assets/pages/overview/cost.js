@@ -9,6 +9,7 @@ import { table } from "../../lib/table.js";
 import { button, card, load } from "../../lib/ui.js";
 
 const month = 30 * 86400;
+const representative = 3600;
 const pricesKey = "varve.prices";
 const sizeLifetime = 10 * 60000;
 
@@ -44,6 +45,7 @@ export function cost(signal) {
     /** @type {{brokers: Record<string, string>[]}} */
     const { brokers } = await call("UsageService/GetBucketRequests", {}, signal);
     const counted = brokers.filter((b) => seconds(b.period) > 0);
+    const shortest = Math.min(...counted.map((b) => seconds(b.period)));
     const prices = savedPrices();
     const rows = [
       { label: "Storage", amount: `${stored.next ? "over " : ""}${size(stored.bytes)}`, cost: (stored.bytes / 2 ** 30) * (prices.storage ?? storagePrice) },
@@ -61,7 +63,8 @@ export function cost(signal) {
         { title: "Cost", numeric: true, cell: (r) => money(r.cost) },
       ], rows),
       h("p", { class: "note" },
-        `Projected from the requests since each broker started (at least ${duration(Math.min(...counted.map((b) => seconds(b.period))))}). Data transfer is not included. `,
+        `Projected from the requests since each broker started (${duration(shortest)} or more ago), without data transfer. `,
+        shortest < representative && "So short a time may not be representative. ",
         brokers.map((b) => b.unknownReason && `Broker ${b.broker} did not report. `),
         stored.next && [`Only the first ${plural(stored.objects, "object")} are counted. `, button("Count the rest", measureRest, { kind: "small" })]),
     ];

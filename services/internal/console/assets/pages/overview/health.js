@@ -28,7 +28,7 @@ export async function health(signal) {
       ["Healthy shards", count(state.healthyShards ?? 0), "Not counting hibernating ones"],
       ["Archive lag", duration(Math.round(seconds(state.archiveLag))), "Oldest record not in the bucket"],
       moves ? ["Rebalancing", plural(Number(moves.replicas ?? 0) + Number(moves.leaders ?? 0), "move"), moves.paused ? `Paused: ${moves.paused}` : "In progress"]
-        : ["Catalog", plural(catalog.members?.length, "member"), catalog.spare ? `Survives the loss of ${catalog.spare}` : "No member may fail"],
+        : ["Catalog", plural(catalog.members?.length, "member"), catalog.spare ? `Survives the loss of ${catalog.spare}` : "Survives no loss of a member"],
     ]),
   ];
 }

@@ -24,7 +24,7 @@ let samples = [];
 export function traffic(signal) {
   const records = chart("Records appended per second", ["Records"], (n) => `${compact(n)}/s`);
   const bytes = chart("Bytes appended per second", ["Bytes"], (n) => `${size(n)}/s`, 1024);
-  const latency = chart("Append latency", ["Median", "99th percentile"], duration);
+  const latency = chart("Append latency", ["p50", "p99"], duration);
   const trouble = h("div", { class: "stack" });
   const streams = h("div", { class: "stack" }, loading());
 

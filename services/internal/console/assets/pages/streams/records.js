@@ -61,7 +61,7 @@ export function records({ params, signal }, { stream }, updated) {
     show();
   }, { kind: "primary" });
   queueMicrotask(show); // An invalid field takes the focus, so it must be in the document.
-  return [h("div", { class: "query" }, form, h("div", { class: "actions" }, toggle, append)), results];
+  return [h("div", { class: "query" }, form.element, h("div", { class: "actions" }, toggle, append)), results];
 }
 
 /** @param {import("./stats.js").Stream} stream @param {URLSearchParams} params @param {() => void} submit */
@@ -105,14 +105,14 @@ function queryForm(stream, params, submit) {
     });
   }
   arrange();
-  const form = h("form", { class: "toolbar", novalidate: true, "aria-label": "Query", onsubmit(event) {
+  const element = h("form", { class: "toolbar", novalidate: true, "aria-label": "Query", onsubmit(event) {
     event.preventDefault();
     submit();
   } }, start, offset, at, shard, filter, h("button", { type: "submit" }, "Read"));
-  return Object.assign(form, { read, shard: () => shard.control.value, newest() {
+  return { element, read, shard: () => shard.control.value, newest() {
     start.control.value = "newest";
     arrange();
-  } });
+  } };
 }
 
 /** @typedef {import("./reader.js").Source & {query: Query, results: HTMLElement, updated: (latest: Stats) => void}} View */

@@ -14,7 +14,7 @@ const maxHeaders = 200;
 
 /** @param {import("./stats.js").Stream} stream @param {StoredRecord[]} records */
 export function recordTable(stream, records) {
-  const columns = [["Offset", "offset"], ["Shard", "shard optional"], ["Appended", "appended optional"], ["Key", "record-key"], ["Value", ""]];
+  const columns = [["Offset", "offset"], ["Shard", "shard"], ["Appended", "appended"], ["Key", "record-key"], ["Value", ""]];
 
   function row(/** @type {StoredRecord} */ r) {
     /** @type {HTMLElement | undefined} */
@@ -24,8 +24,7 @@ export function recordTable(stream, records) {
     const element = h("tr", { class: "record", onclick() {
       if (getSelection()?.type === "Range" && element.contains(getSelection()?.anchorNode ?? null)) return;
       opened?.remove();
-      const colspan = [...element.cells].filter((c) => c.offsetParent).length;
-      opened = opened ? undefined : h("tr", { class: "opened" }, h("td", { colspan }, details(stream, r)));
+      opened = opened ? undefined : h("tr", { class: "opened" }, h("td", { colspan: columns.length }, details(stream, r)));
       if (opened) element.after(opened);
       toggle.ariaExpanded = String(Boolean(opened));
     } }, cells.map((cell, i) => h("td", { class: columns[i][1] }, cell)));
