@@ -92,7 +92,7 @@ func TestEveryFileIsServedUnderThePolicyAndRevalidated(t *testing.T) {
 
 // There is no bundler that would notice a missing module.
 func TestEveryReferenceNamesAnEmbeddedFile(t *testing.T) {
-	reference := regexp.MustCompile(`(?m)(?:^import .*|^\} from |\bimport\(|\bsrc=|\bhref=)"([^"]+)"`)
+	reference := regexp.MustCompile(`(?m)(?:^import [^"]*|^\} from |\bimport\(|\bsrc=|\bhref=)"([^"]+)"`)
 	all, found := files(t), 0
 	for target, content := range all {
 		for _, m := range reference.FindAllStringSubmatch(content, -1) {

@@ -4,7 +4,7 @@
 import { call, hasCode, session } from "./lib/api.js";
 import { fill, h, svg } from "./lib/dom.js";
 import { field, InvalidField } from "./lib/form.js";
-import { current, href } from "./lib/router.js";
+import { enter, href } from "./lib/router.js";
 import { button, describe, empty, failure, header, loading } from "./lib/ui.js";
 
 /** @typedef {{default: (page: import("./lib/router.js").Page) => unknown}} PageModule */
@@ -42,7 +42,7 @@ function clear() {
 async function show() {
   const root = clear();
   const { signal } = leave;
-  const { section: name, params } = current();
+  const { section: name, params } = enter();
   const section = sections.find((s) => s.name === (name || "overview"));
   fill(navigation, sections.map((s) => h("a", { href: href(s.name), "aria-current": s === section && "page" },
     svg("svg", { viewBox: "0 0 20 20", "aria-hidden": "true" }, svg("path", { d: s.icon })), s.label)));

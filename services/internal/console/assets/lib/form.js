@@ -2,7 +2,7 @@
 // Form fields and dialogs.
 
 import { fill, h, uniqueId } from "./dom.js";
-import { describe } from "./ui.js";
+import { describe, toast } from "./ui.js";
 
 /** @typedef {import("./dom.js").Child} Child */
 
@@ -115,7 +115,8 @@ export function formDialog({ title, intro, fields = [], advanced = [], action, d
       await submit(Object.fromEntries([...shown, ...folded].map((f) => [f.key, f.read()])));
       dialog.close("done");
     } catch (error) {
-      if (!(error instanceof InvalidField)) fill(problem, h("div", { class: "notice bad", role: "alert" }, describe(error)));
+      if (!dialog.open) toast(describe(error), "bad");
+      else if (!(error instanceof InvalidField)) fill(problem, h("div", { class: "notice bad", role: "alert" }, withLabels(describe(error), [...fields, ...advanced])));
     } finally {
       send.ariaBusy = null;
     }
@@ -144,6 +145,12 @@ export function confirmDialog({ title, message, action, typed, submit }) {
   };
   const fields = typed ? [{ name: "typed", label: "Type the name to confirm", hint: typed, required: true, parse }] : [];
   return formDialog({ title, intro: message, fields, action, danger: true, submit });
+}
+
+/** Replaces the API's names of fields in a message, such as retention_age, with their labels. @param {string} message @param {Field[]} fields */
+function withLabels(message, fields) {
+  return message.replace(/(?<=^| )[a-z]+(_[a-z]+)+(?= )/g, (word) =>
+    fields.find((f) => f.name.toLowerCase() === word.replaceAll("_", ""))?.label ?? word);
 }
 
 /** @param {string} title @param {Child} body */

@@ -12,6 +12,8 @@
  * @property {() => void} reload Builds the page again.
  */
 
+let entered = "";
+
 /** Returns the location of a page. Empty parameters are left out. @param {string} section @param {Parameters} [params] */
 export function href(section, params = {}) {
   const query = new URLSearchParams();
@@ -29,11 +31,14 @@ export function go(section, params) {
 
 /** Changes the location without building the page again. @param {string} section @param {Parameters} [params] */
 export function remember(section, params) {
+  if (location.hash !== entered) return; // The user has left, and the next page is about to open.
   history.replaceState(null, "", href(section, params));
+  entered = location.hash;
 }
 
-/** Returns the current location. */
-export function current() {
+/** Returns the location of the page that is to be shown now. */
+export function enter() {
+  entered = location.hash;
   const [, section = "", query = ""] = /^#\/([^?]*)\??(.*)$/.exec(location.hash) ?? [];
   return { section, params: new URLSearchParams(query) };
 }

@@ -39,7 +39,7 @@ export function createStream(prefix) {
 export function editStream({ name, incarnation, revision, settings, effective }) {
   return formDialog({
     title: "Edit settings",
-    intro: "An empty field takes its value from the namespace or the server. A lower retention deletes records for good.",
+    intro: "An empty field takes its value from the namespace or the server; a retention age or size of \"unlimited\" inherits none. A lower retention deletes records for good.",
     fields: settingFields(settings, effective),
     action: "Save",
     async submit(values) {

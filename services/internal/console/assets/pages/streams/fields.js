@@ -5,16 +5,19 @@ import { count, exactDuration, exactSize, parseCount, parseDuration, parseSize, 
 
 /** @typedef {import("./stats.js").Settings} Settings */
 
+/** The text for a retention that has no limit and inherits none. */
+const unlimited = "unlimited";
+
 const kinds = {
   size: { text: exactSize, parse: parseSize, zero: "0" },
   duration: { text: exactDuration, parse: parseDuration, zero: "0s" },
   count: { text: (/** @type {string | undefined} */ n) => (n === undefined ? "" : count(n)), parse: parseCount, zero: "0" },
 };
 
-/** @type {{name: string, label: string, kind: keyof kinds, hint: string, compacted?: boolean}[]} */
+/** @type {{name: string, label: string, kind: keyof kinds, hint: string, compacted?: boolean, unlimited?: string}[]} */
 const all = [
-  { name: "retentionAge", label: "Retention age", kind: "duration", hint: "Older records are deleted." },
-  { name: "retentionBytes", label: "Retention size", kind: "size", hint: "A larger shard loses its oldest records." },
+  { name: "retentionAge", label: "Retention age", kind: "duration", hint: "Older records are deleted.", unlimited: "unlimitedAge" },
+  { name: "retentionBytes", label: "Retention size", kind: "size", hint: "A larger shard loses its oldest records.", unlimited: "unlimitedBytes" },
   { name: "retentionRecords", label: "Retention records", kind: "count", hint: "A longer shard loses its oldest records." },
   { name: "maxRecordBytes", label: "Largest record", kind: "size", hint: "Larger values are refused." },
   { name: "segmentBytes", label: "Segment size", kind: "size", hint: "Records are uploaded at this size." },
@@ -29,14 +32,16 @@ const all = [
 export function describeSettings(own = {}, effective = {}) {
   return all.filter((s) => effective.compact || !s.compacted).map((s) => {
     const text = (/** @type {string | undefined} */ value) => (value === kinds[s.kind].zero ? "" : kinds[s.kind].text(value));
-    return { ...s, own: text(own[s.name]), effective: text(effective[s.name]) || (s.name.startsWith("retention") ? "unlimited" : "") };
+    return { ...s, own: s.unlimited && own[s.unlimited] ? unlimited : text(own[s.name]),
+      effective: text(effective[s.name]) || (s.name.startsWith("retention") ? unlimited : "") };
   });
 }
 
 /** @param {Settings} [own] @param {Settings} [effective] @returns {import("../../lib/form.js").Field[]} */
 export function settingFields(own, effective) {
   return describeSettings(own, effective).map((s) => ({
-    name: s.name, label: s.label, hint: s.hint, half: true, parse: kinds[s.kind].parse, value: s.own,
+    name: s.name, label: s.label, hint: s.hint, half: true, value: s.own,
+    parse: (text) => (s.unlimited && text.trim() === unlimited ? unlimited : kinds[s.kind].parse(text)),
     placeholder: (effective && !s.own && s.effective) || "inherited",
   }));
 }
@@ -46,7 +51,8 @@ export function changedSettings(values, own = {}) {
   return Object.fromEntries(all.filter((s) => s.name in values).flatMap((s) => {
     const { zero } = kinds[s.kind];
     const value = values[s.name] ?? zero;
-    return value === (own[s.name] ?? zero) ? [] : [[s.name, value]];
+    if (value === (s.unlimited && own[s.unlimited] ? unlimited : own[s.name] ?? zero)) return [];
+    return [value === unlimited ? [s.unlimited, true] : [s.name, value]];
   }));
 }
 

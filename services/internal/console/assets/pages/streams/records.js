@@ -70,7 +70,9 @@ function queryForm(stream, params, submit) {
   const start = field({ name: "start", label: "Start", type: "select", options: [["newest", "Newest"], ["oldest", "Oldest"], ["offset", "At an offset"], ["time", "At a time"]],
     value: params.has("offset") ? "offset" : given ? "time" : params.get("from") === "oldest" ? "oldest" : "newest" });
   const offset = field({ name: "offset", label: "Offset", required: true, value: params.get("offset") ?? "0", parse: parseCount });
-  const at = field({ name: "time", label: "Time", type: "datetime-local", required: true, value: time(given || Date.now() - 3600000).replace(" ", "T"), parse: (t) => new Date(t).toISOString() });
+  // The field shows whole seconds. While it is unchanged, the location's milliseconds apply.
+  const at = field({ name: "time", label: "Time", type: "datetime-local", required: true, value: time(given || Date.now() - 3600000).replace(" ", "T"),
+    parse: (t) => new Date(given && time(Date.parse(t)) === time(given) ? given : t).toISOString() });
   const options = shardOptions(stream);
   const shard = field({ name: "shard", label: "Shard", type: "select", options: [["", "All shards"], ...options], value: options.find(([n]) => n === params.get("shard"))?.[0] });
   const filter = field({ name: "filter", label: "Filter", placeholder: "Text in key, value or headers", value: params.get("filter") ?? "" });
