@@ -44,7 +44,7 @@ func TestComposeClusterSurvivesTheLossOfABroker(t *testing.T) {
 	command{"varve"}.refuses(t, "", "stream", "list", "--server=http://localhost:4400")
 	kcat := command{"kcat", "-F", os.DevNull, "-X", "security.protocol=SASL_SSL", "-X", "ssl.ca.location=" + filepath.Join(dir, "secrets/ca.crt"),
 		"-X", "sasl.mechanism=PLAIN", "-X", "sasl.username=any", "-X", "sasl.password=" + command{"cat"}.run(t, filepath.Join(dir, "secrets/root-token"))}
-	for _, address := range []string{"localhost:9092", "localhost:9093", "localhost:9094"} {
+	for _, address := range []string{"127.0.0.1:9092", "127.0.0.1:9093", "127.0.0.1:9094"} {
 		kcat.await(t, " at "+address+" (controller)", "-L", "-b", address) // A broker names itself as the controller.
 	}
 	h := newHistory(t, at("4400"))

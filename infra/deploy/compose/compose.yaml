@@ -30,7 +30,7 @@ x-broker: &broker
 services:
   b1:
     <<: *broker
-    command: [server, --broker=b1, "--kafka-advertise=localhost:9092"]
+    command: [server, --broker=b1, "--kafka-advertise=127.0.0.1:9092"]
     ports: ["127.0.0.1:4400:4400", "127.0.0.1:4401:4401", "127.0.0.1:9092:9092"]
     volumes:
       - b1:/var/lib/varve
@@ -38,7 +38,7 @@ services:
       - ./secrets/root-token:/etc/varve/root-token:ro,z
   b2:
     <<: *broker
-    command: [server, --broker=b2, "--kafka-advertise=localhost:9093"]
+    command: [server, --broker=b2, "--kafka-advertise=127.0.0.1:9093"]
     ports: ["127.0.0.1:4410:4400", "127.0.0.1:4411:4401", "127.0.0.1:9093:9092"]
     volumes:
       - b2:/var/lib/varve
@@ -46,7 +46,7 @@ services:
       - ./secrets/root-token:/etc/varve/root-token:ro,z
   b3:
     <<: *broker
-    command: [server, --broker=b3, "--kafka-advertise=localhost:9094"]
+    command: [server, --broker=b3, "--kafka-advertise=127.0.0.1:9094"]
     ports: ["127.0.0.1:4420:4400", "127.0.0.1:4421:4401", "127.0.0.1:9094:9092"]
     volumes:
       - b3:/var/lib/varve

@@ -31,7 +31,9 @@ func TestDev(t *testing.T) {
 				varve read orders
 
 				varve read orders --template '{{.Offset}}={{.Value}}'
-				kcat -b localhost:PORT -C -t orders -e -m 120 -f '%o=%s\n'
+				# On many machines localhost is also ::1.
+				if grep -qs '^0*1 ' /proc/net/if_inet6; then host=[::1]; else host=localhost; fi
+				kcat -b "$host:PORT" -C -t orders -e -m 120 -f '%o=%s\n'
 				until kcat -b localhost:PORT -L -m 120 | grep -q ' COUNT brokers'; do sleep 0.05; done
 				kcat -b localhost:PORT -L -m 120 | grep -o 'broker [0-9] at [0-9.:]*'`))
 			check(t, equal("output", got, "1\n2\n3\n"+strings.Repeat("0=1\n1=2\n2=3\n", 2)+tc.brokers))

@@ -3,12 +3,8 @@ package node
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"net"
-	"os"
 	"strconv"
-	"sync"
-	"time"
 
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/certs"
@@ -17,32 +13,11 @@ import (
 
 // kafkaPort is the listener of --kafka-listen.
 type kafkaPort struct {
-	listener *net.TCPListener
-	refusing sync.WaitGroup
+	listener *kafkaListener
 
 	// These fields are set when the port begins to serve.
 	cut    context.CancelFunc // Closes all connections.
 	served chan struct{}      // Closed when no connection is left.
-}
-
-// newKafkaPort closes every connection until the port serves, so that clients do not wait for a
-// broker that is starting.
-func newKafkaPort(l *net.TCPListener) *kafkaPort {
-	k := &kafkaPort{listener: l}
-	k.refusing.Go(func() {
-		for {
-			conn, err := l.Accept()
-			switch {
-			case err == nil:
-				_ = conn.Close()
-			case errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed):
-				return
-			default:
-				time.Sleep(50 * time.Millisecond)
-			}
-		}
-	})
-	return k
 }
 
 // serveKafka begins to answer Kafka clients, and returns the address that they are told.
@@ -52,13 +27,7 @@ func (s *server) serveKafka(service *api.Service, advertised string) (string, er
 	if err != nil {
 		return "", err
 	}
-	if err := k.listener.SetDeadline(time.Now()); err != nil {
-		return "", err
-	}
-	k.refusing.Wait()
-	if err := k.listener.SetDeadline(time.Time{}); err != nil {
-		return "", err
-	}
+	k.listener.serving.Store(true)
 	server := kafka.New(kafka.Options{
 		Service: service, Host: host, Port: port, Namespace: s.cfg.Kafka.Namespace,
 		MemoryLimit: s.cfg.RequestMemory(), MaxConnections: s.ports.limit, Logger: s.log, Registry: s.node.Registry,
@@ -120,5 +89,4 @@ func (k *kafkaPort) close() {
 		k.cut()
 	}
 	_ = k.listener.Close()
-	k.refusing.Wait()
 }

@@ -119,7 +119,7 @@ func TestTheKafkaPortClosesConnectionsWhileTheServerStarts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer newKafkaPort(l).close()
+	defer (&kafkaPort{listener: newKafkaListener([]net.Listener{l})}).close()
 	if broker, err := kafkaBroker(l.Addr().String(), nil, ""); err == nil {
 		t.Errorf("broker = %s, want a closed connection", broker)
 	}

@@ -64,7 +64,7 @@ func listen(cfg *run.Config, source *certs.Source, logger *slog.Logger) (*ports,
 			p.close()
 			return nil, fmt.Errorf("--kafka-listen: %w", err)
 		}
-		p.kafka = newKafkaPort(l.(*net.TCPListener))
+		p.kafka = &kafkaPort{listener: newKafkaListener(withIPv6Loopback(l))}
 	}
 	return p, nil
 }
