@@ -7,7 +7,8 @@
 //
 // The files in testdata pin the versions of the Java, Python and Node.js clients. The tests
 // install them with mvn, pip and npm into varve/kafka in the user's cache directory. Those three
-// programs and kcat come from `make deps`. Every server listens on 127.0.0.1 only.
+// programs and kcat come from `make deps`. Every server listens on loopback only. TestDev uses the
+// default ports in a network namespace, so it needs root or unprivileged user namespaces.
 //
 // Applications do not need this package; they use package sdk.
 package kafka
