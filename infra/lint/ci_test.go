@@ -21,7 +21,7 @@ func readFile(t *testing.T, name string) string {
 func TestCIRunsEveryTestTarget(t *testing.T) {
 	want := []string{"deps", "check", "test", "sim"}
 	for _, m := range regexp.MustCompile(`(?m)^(test-[\w-]+):`).FindAllStringSubmatch(readFile(t, "Makefile"), -1) {
-		if m[1] != "test-short" && m[1] != "test-kafka" && !slices.Contains(want, m[1]) {
+		if m[1] != "test-short" && !slices.Contains(want, m[1]) {
 			want = append(want, m[1])
 		}
 	}
