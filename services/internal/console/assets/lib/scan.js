@@ -7,7 +7,7 @@ import { search } from "./form.js";
 import { plural } from "./format.js";
 import { remember } from "./router.js";
 import { table } from "./table.js";
-import { button, failure, loading } from "./ui.js";
+import { button, empty, failure, loading } from "./ui.js";
 
 /** @typedef {import("./dom.js").Child} Child */
 
@@ -22,10 +22,11 @@ import { button, failure, loading } from "./ui.js";
  * @property {Child} none Shown if no stream has a row.
  */
 
-// A scan pauses after this many more rows or requests for streams, so its cost does not depend on
-// the size of the cluster.
+// A scan pauses at these limits, so that its cost does not depend on the size of the cluster.
+// A namespace takes at least one request, however few streams it has.
 const rowsPerStep = 50;
-const batchesPerStep = 20;
+const fullBatchesPerStep = 20;
+const requestsPerStep = 100;
 
 /**
  * Returns a search field for the names of streams, and a table of what these streams hold.
@@ -66,11 +67,11 @@ function runScan(prefix, { label, columns, examine, batch, none }, signal) {
   async function step() {
     fill(footer, loading());
     try {
-      const enough = rows.length + rowsPerStep;
-      for (let i = 0; i < batchesPerStep && rows.length < enough; i++) {
+      const [maxRows, maxStreams] = [rows.length + rowsPerStep, examined + fullBatchesPerStep * batch];
+      for (let i = 0; i < requestsPerStep && rows.length < maxRows && examined < maxStreams; i++) {
         const { done, value } = await batches.next();
         if (done) {
-          fill(footer, rows.length === 0 && (prefix ? h("div", { class: "empty" }, `No stream whose name begins with "${prefix}" has any.`) : none));
+          fill(footer, rows.length === 0 && (prefix ? empty(`No ${label.toLowerCase()} match`, "The search matches the beginning of the stream's name, with or without its namespace.") : none));
           return;
         }
         const more = (await Promise.all(value.map(examine))).flat();

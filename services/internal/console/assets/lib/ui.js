@@ -144,7 +144,7 @@ export function load(signal, render, { every } = {}) {
     (getSelection()?.type === "Range" && element.contains(getSelection()?.anchorNode ?? null));
 
   async function update(background = false) {
-    const run = ++latest;
+    const run = background ? latest : ++latest; // A poll may be dropped, so it must not supersede a refresh.
     const content = await render().catch((error) => {
       denied = hasCode(error, "permission_denied", "unauthenticated");
       return failure(error, () => update());

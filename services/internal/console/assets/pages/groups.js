@@ -7,7 +7,7 @@ import { fill, h } from "../lib/dom.js";
 import { confirmDialog } from "../lib/form.js";
 import { absent, count, duration, plural } from "../lib/format.js";
 import { namespaceOf, readersOf, total } from "../lib/progress.js";
-import { go, href } from "../lib/router.js";
+import { go, href, remember } from "../lib/router.js";
 import { pagedTable, table } from "../lib/table.js";
 import { badge, button, card, command, empty, figures, header, load, notice, toast, when } from "../lib/ui.js";
 
@@ -24,22 +24,30 @@ export default function (page) {
 
 /** @param {Page} page */
 async function showAll({ root, params, signal }) {
-  const namespace = params.get("namespace") ?? "";
+  const first = params.get("namespace") ?? "";
   const { namespaces = [] } = await call("CatalogService/ListNamespaces", { pageSize: 1000 }, signal);
-  const names = new Set(["", ...namespaces.map((/** @type {any} */ n) => n.name), namespace]);
-  const filter = h("select", { "aria-label": "Namespace", onchange: (event) => go("groups", { namespace: event.target.value }) },
-    [...names].map((name) => h("option", { value: name, selected: name === namespace }, name || "All namespaces")));
+  const names = new Set(["", ...namespaces.map((/** @type {any} */ n) => n.name), first]);
+  const results = h("div", { class: "stack" }, groupList(first, signal));
+  const filter = h("select", { "aria-label": "Namespace", onchange: ({ target: { value: namespace } }) => {
+    remember("groups", { namespace });
+    fill(results, groupList(namespace, signal));
+  } }, [...names].map((name) => h("option", { value: name, selected: name === first }, name || "All namespaces")));
   fill(root,
     header("Groups", { summary: "A consumer group shares the shards of its streams among its members." }),
     names.size > 2 && h("div", { class: "toolbar" }, filter),
-    pagedTable(signal, {
-      label: "Groups", columns: columns(null), every,
-      none: empty("No consumer groups", "The first member creates its group. Kafka consumers appear here too.", command("varve consume STREAM --group NAME")),
-      async fetch(pageToken) {
-        const { groups = [], nextPageToken } = await call("ConsumerService/ListGroups", { namespace, pageSize: 25, pageToken }, signal);
-        return { rows: await describeAll(groups.map((/** @type {any} */ g) => g.name), null, signal), next: nextPageToken };
-      },
-    }));
+    results);
+}
+
+/** @param {string} namespace Empty for all. @param {AbortSignal} signal */
+function groupList(namespace, signal) {
+  return pagedTable(signal, {
+    label: "Groups", columns: columns(null), every,
+    none: empty("No consumer groups", "The first member creates its group. Kafka consumers appear here too.", command("varve consume STREAM --group NAME")),
+    async fetch(pageToken) {
+      const { groups = [], nextPageToken } = await call("ConsumerService/ListGroups", { namespace, pageSize: 25, pageToken }, signal);
+      return { rows: await describeAll(groups.map((/** @type {any} */ g) => g.name), null, signal), next: nextPageToken };
+    },
+  });
 }
 
 /** This list also has the groups that never had members. @param {Page} page @param {string} name */
