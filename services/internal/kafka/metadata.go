@@ -201,7 +201,7 @@ func (s *Server) describePartition(n int32, at api.ShardLocation, live []endpoin
 	return p
 }
 
-// clusterID is the cluster's name without its generation, so that a restore does not change it.
+// clusterID is the cluster's name without its generation. A restore makes a cluster with a new id.
 func (s *Server) clusterID() string {
 	id, _, _ := strings.Cut(s.api.ClusterName(), ".")
 	return id
