@@ -23,7 +23,7 @@ func checkShards(ctx context.Context, b builds, dir string) error {
 	old := cli{b.old, s.address}
 	var connected, reconnecting *running
 	err = s.serve(ctx, b.head, killed, func(c cli) (err error) {
-		if err := c.all(ctx, "stream create large --shards 65", "stream create growing --shards 2"); err != nil {
+		if err := c.all(ctx, "namespace create default", "stream create large --shards 65", "stream create growing --shards 2"); err != nil {
 			return err
 		}
 		const advice = "supports only 64: upgrade"
