@@ -17,6 +17,7 @@ type Cluster struct {
 	front   *front.Front // between the brokers and the store
 	objects string       // the URL of the bucket, past the proxy
 	small   *smallStreams
+	dir     string // of the logs
 }
 
 // sharedBelow is so low that the busy streams get their own segments, and change to packs and back
@@ -35,7 +36,8 @@ func newCluster(ctx context.Context, s cluster.Setting, small int) (*Cluster, er
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{store: store, objects: store.URL(bucket, prefix)}
+	c := &Cluster{store: store, objects: store.URL(bucket, prefix), dir: s.Dir}
+	s.KafkaNamespace = namespace
 	s.Env = append(store.Env(), sharedBelow)
 	if err = store.MakeBucket(ctx, bucket); err == nil {
 		c.front, err = front.New(store.Endpoint(), bucket, prefix)

@@ -40,6 +40,10 @@
 // Under kills, pauses, partitions, power cuts, clock jumps and restarts, five more clients use a
 // table. The history of each key must be linearizable, and a counter must equal its acknowledged adds.
 //
+// The same scenarios have Kafka clients, which run in the program loadtest/peers/kafkaload: two
+// idempotent producers, three members of a group, and a monitor of its positions. No acknowledged
+// record may be lost, duplicated or reordered, and no committed position may go back.
+//
 // Beside them, 2,000 small streams get a record now and then, and some are deleted and created
 // again. They are archived in packs and last for all scenarios. After each scenario every one of
 // them is read and checked, and `varve fsck` checks the bucket.

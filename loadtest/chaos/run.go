@@ -17,9 +17,10 @@ import (
 type Result struct {
 	check.Report
 	Scenario string
-	Pause    Pause // the longest
-	GivenUp  int   // acknowledged records that an abandon said to be lost
-	Err      error // the scenario broke off, or the cluster did not come back
+	Pause    Pause  // the longest
+	GivenUp  int    // acknowledged records that an abandon said to be lost
+	Kafka    string // how much the Kafka clients did, if the scenario has them
+	Err      error  // the scenario broke off, or the cluster did not come back
 }
 
 // OK reports whether everything that must be zero is, and nothing is lost but what was
@@ -34,6 +35,9 @@ func (r *Result) OK() bool {
 func (r *Result) Print(w io.Writer) {
 	if r.Pause.long() > 0 {
 		fmt.Fprintln(w, " ", r.Pause)
+	}
+	if r.Kafka != "" {
+		_, _ = fmt.Fprintln(w, "  Kafka clients:", r.Kafka)
 	}
 	if !r.OK() { // else what was found is what an abandon gave up
 		for _, what := range r.Examples {
@@ -57,9 +61,15 @@ func (c *Cluster) Run(ctx context.Context, s Scenario, seed uint64, beat time.Du
 		}
 		return r
 	}
-	load, err := NewLoad(ctx, c.Servers, strings.ToLower(s.name), seed)
+	kafka, err := c.startKafkaLoad(ctx, s.name, seed)
 	if err != nil {
 		r.Err = err
+		return r
+	}
+	load, err := NewLoad(ctx, c.Servers, strings.ToLower(s.name), seed)
+	if err != nil {
+		r.Kafka, r.Err = kafka.finish(ctx)
+		r.Err = errors.Join(err, r.Err)
 		return r
 	}
 	stage.load = load
@@ -75,7 +85,8 @@ func (c *Cluster) Run(ctx context.Context, s Scenario, seed uint64, beat time.Du
 	stopSmall()
 	err = errors.Join(err, finishGroup(ctx), finishQueue(ctx), finishTable(ctx))
 	h, unfinished := load.Finish(ctx)
-	r.Report, r.Pause, r.Err = check.Check(&h), longestPause(&h), errors.Join(err, unfinished)
+	r.Kafka, r.Err = kafka.finish(ctx)
+	r.Report, r.Pause, r.Err = check.Check(&h), longestPause(&h), errors.Join(err, unfinished, r.Err)
 	r.Err = errors.Join(r.Err, stage.audit(ctx, &r.Report))
 	return r
 }

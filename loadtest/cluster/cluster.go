@@ -61,6 +61,9 @@ type Setting struct {
 	Objects string   // the bucket's URL
 	Env     []string // credentials for it
 
+	// KafkaNamespace, unless empty, gives each broker a Kafka port that serves this namespace.
+	KafkaNamespace string
+
 	// Defaults leaves brokers their own settings, in place of Fsync and of sizes so small that
 	// everything happens within seconds.
 	Defaults bool
@@ -74,6 +77,8 @@ type Cluster struct {
 	Brokers []*Broker
 	Network *Network
 	Servers string // the addresses of all, for clients
+	// KafkaServers has the addresses of the Kafka ports, if the setting asks for them.
+	KafkaServers string
 
 	setting Setting
 }
@@ -142,11 +147,11 @@ func (c *Cluster) path(format string, args ...any) string {
 
 // place is where a broker is reached: listen is its own, the others are what the rest
 // is told. A broker alone has no network before it.
-type place struct{ listen, public, member, peers, catalog string }
+type place struct{ listen, public, member, peers, catalog, kafkaListen, kafkaPublic string }
 
 func (c *Cluster) places() ([]place, error) {
 	all := make([]place, c.setting.Brokers)
-	var servers []string
+	var servers, kafkaServers []string
 	for i := range all {
 		p := &all[i]
 		var errs [5]error
@@ -162,9 +167,25 @@ func (c *Cluster) places() ([]place, error) {
 			return nil, err
 		}
 		servers = append(servers, p.public)
+		if c.setting.KafkaNamespace != "" {
+			if err := c.placeKafka(i, p); err != nil {
+				return nil, err
+			}
+			kafkaServers = append(kafkaServers, p.kafkaPublic)
+		}
 	}
-	c.Servers = strings.Join(servers, ",")
+	c.Servers, c.KafkaServers = strings.Join(servers, ","), strings.Join(kafkaServers, ",")
 	return all, nil
+}
+
+// placeKafka gives a broker a Kafka port, which is behind the network if its main port is.
+func (c *Cluster) placeKafka(i int, p *place) (err error) {
+	p.kafkaListen, err = loopback.Hold()
+	p.kafkaPublic = p.kafkaListen
+	if err == nil && p.public != p.listen {
+		p.kafkaPublic, err = c.Network.Front(i, p.kafkaListen)
+	}
+	return err
 }
 
 // args is the command line of a broker.
@@ -176,6 +197,9 @@ func (c *Cluster) args(i int, places []place) []string {
 	if !c.setting.Defaults {
 		args = append(args, "--fsync", c.setting.Fsync, "--fsync-interval", "1s",
 			"--wal-budget", "64MiB", "--segment-size", "1MiB", "--segment-age", "1s", "--sweep-interval", "2s", "--sweep-grace", "5s")
+	}
+	if p := places[i]; p.kafkaListen != "" {
+		args = append(args, "--kafka-listen", p.kafkaListen, "--kafka-advertise", p.kafkaPublic, "--kafka-namespace", c.setting.KafkaNamespace)
 	}
 	if len(places) == 1 {
 		return args
