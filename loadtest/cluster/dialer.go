@@ -13,7 +13,11 @@ import (
 // given, and returns its index; client when it is none of them. All brokers come from
 // the same address, so the kernel is asked whose socket it is (proc(5), net/tcp).
 func ownerOf(c net.Conn, pids []int) int {
-	inode := socketOf(c.RemoteAddr().(*net.TCPAddr).Port, c.LocalAddr().(*net.TCPAddr).Port)
+	from, to := c.RemoteAddr().(*net.TCPAddr), c.LocalAddr().(*net.TCPAddr)
+	inode := lookUpSocket(from, to)
+	if inode == "" {
+		inode = socketOf(from.Port, to.Port)
+	}
 	if inode == "" {
 		return client
 	}
