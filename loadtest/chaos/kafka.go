@@ -26,6 +26,7 @@ var kafkaScenarios = []string{"kill", "pause", "partition", "power", "blackout",
 // kafkaLoad is a process of loadtest/peers/kafkaload, which has the Kafka clients.
 type kafkaLoad struct {
 	stream  string
+	files   string // The path of the log and of the history, without their extensions.
 	admin   *sdk.Client
 	process *exec.Cmd
 	input   io.Closer
@@ -43,20 +44,20 @@ func (c *Cluster) startKafkaLoad(ctx context.Context, scenario string, seed uint
 	if out, err := exec.CommandContext(ctx, "go", "-C", "loadtest/peers", "build", "-o", program, "./kafkaload").CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("building the Kafka clients: %w\n%s", err, out)
 	}
-	k := &kafkaLoad{stream: namespace + "/" + topic, admin: c.small.client}
+	k := &kafkaLoad{stream: namespace + "/" + topic, files: filepath.Join(c.dir, topic), admin: c.small.client}
 	if _, err := k.admin.CreateStream(ctx, k.stream, sdk.CreateOptions{Shards: kafkaPartitions}); err != nil {
 		return nil, err
 	}
 	k.process = exec.CommandContext(ctx, program,
 		"-brokers", c.KafkaServers, "-topic", topic, "-partitions", fmt.Sprint(kafkaPartitions), "-seed", fmt.Sprint(seed))
-	if err := k.start(filepath.Join(c.dir, topic+".log")); err != nil {
+	if err := k.start(); err != nil {
 		return nil, fmt.Errorf("starting the Kafka clients: %w", err)
 	}
 	return k, nil
 }
 
-func (k *kafkaLoad) start(logFile string) error {
-	log, err := os.Create(logFile)
+func (k *kafkaLoad) start() error {
+	log, err := os.Create(k.files + ".log")
 	if err != nil {
 		return err
 	}
@@ -74,7 +75,7 @@ func (k *kafkaLoad) start(logFile string) error {
 	}
 	k.output = bufio.NewReader(output)
 	if _, err := k.output.ReadString('\n'); err != nil {
-		return fmt.Errorf("they did not become ready, see %s: %w", logFile, errors.Join(err, k.process.Wait()))
+		return fmt.Errorf("they did not become ready, see %s: %w", log.Name(), errors.Join(err, k.process.Wait()))
 	}
 	return nil
 }
@@ -85,14 +86,25 @@ func (k *kafkaLoad) finish(ctx context.Context) (summary string, err error) {
 	if k == nil {
 		return "", nil
 	}
-	var h kafkacheck.History
-	if err = errors.Join(k.input.Close(), json.NewDecoder(k.output).Decode(&h), k.process.Wait()); err == nil {
-		summary, err = h.Summary(), k.check(ctx, &h)
+	h, err := k.history()
+	if err == nil {
+		summary, err = h.Summary(), k.check(ctx, h)
 	}
 	if err != nil {
 		return summary, fmt.Errorf("the Kafka clients: %w", err)
 	}
 	return summary, nil
+}
+
+// history ends the process, and keeps a copy of its history for the analysis of a failure.
+func (k *kafkaLoad) history() (*kafkacheck.History, error) {
+	closed := k.input.Close()
+	text, err := io.ReadAll(k.output)
+	if err := errors.Join(closed, err, k.process.Wait()); err != nil {
+		return nil, err
+	}
+	var h kafkacheck.History
+	return &h, errors.Join(json.Unmarshal(text, &h), os.WriteFile(k.files+".json", text, 0o600))
 }
 
 func (k *kafkaLoad) check(ctx context.Context, h *kafkacheck.History) error {

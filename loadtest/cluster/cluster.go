@@ -147,7 +147,7 @@ func (c *Cluster) path(format string, args ...any) string {
 
 // place is where a broker is reached: listen is its own, the others are what the rest
 // is told. A broker alone has no network before it.
-type place struct{ listen, public, member, peers, catalog, kafkaListen, kafkaPublic string }
+type place struct{ listen, public, member, peers, catalog, kafka string }
 
 func (c *Cluster) places() ([]place, error) {
 	all := make([]place, c.setting.Brokers)
@@ -168,24 +168,16 @@ func (c *Cluster) places() ([]place, error) {
 		}
 		servers = append(servers, p.public)
 		if c.setting.KafkaNamespace != "" {
-			if err := c.placeKafka(i, p); err != nil {
+			// Only clients use this port, and the network cuts off no client, so it needs no front.
+			var err error
+			if p.kafka, err = loopback.Hold(); err != nil {
 				return nil, err
 			}
-			kafkaServers = append(kafkaServers, p.kafkaPublic)
+			kafkaServers = append(kafkaServers, p.kafka)
 		}
 	}
 	c.Servers, c.KafkaServers = strings.Join(servers, ","), strings.Join(kafkaServers, ",")
 	return all, nil
-}
-
-// placeKafka gives a broker a Kafka port, which is behind the network if its main port is.
-func (c *Cluster) placeKafka(i int, p *place) (err error) {
-	p.kafkaListen, err = loopback.Hold()
-	p.kafkaPublic = p.kafkaListen
-	if err == nil && p.public != p.listen {
-		p.kafkaPublic, err = c.Network.Front(i, p.kafkaListen)
-	}
-	return err
 }
 
 // args is the command line of a broker.
@@ -198,8 +190,8 @@ func (c *Cluster) args(i int, places []place) []string {
 		args = append(args, "--fsync", c.setting.Fsync, "--fsync-interval", "1s",
 			"--wal-budget", "64MiB", "--segment-size", "1MiB", "--segment-age", "1s", "--sweep-interval", "2s", "--sweep-grace", "5s")
 	}
-	if p := places[i]; p.kafkaListen != "" {
-		args = append(args, "--kafka-listen", p.kafkaListen, "--kafka-advertise", p.kafkaPublic, "--kafka-namespace", c.setting.KafkaNamespace)
+	if places[i].kafka != "" {
+		args = append(args, "--kafka-listen", places[i].kafka, "--kafka-namespace", c.setting.KafkaNamespace)
 	}
 	if len(places) == 1 {
 		return args
