@@ -60,7 +60,7 @@ func startGroupLoad(ctx context.Context, l *Load, scenario string) (finish func(
 		g.reading.Go(func() {
 			for reading.Err() == nil {
 				stay, cancel := context.WithTimeout(reading, time.Second+time.Duration(random.Int64N(int64(10*time.Second))))
-				g.member(stay, client)
+				g.member(stay, writing, client)
 				cancel()
 			}
 		})
@@ -68,8 +68,9 @@ func startGroupLoad(ctx context.Context, l *Load, scenario string) (finish func(
 	return g.finish
 }
 
-// member is one member until ctx ends. Half of its records are committed at once.
-func (g *groupLoad) member(ctx context.Context, client *sdk.Client) {
+// member is one member until ctx ends. Until writing ends, half of its records are committed at
+// once. A slow machine builds up a backlog that way, which automatic commits then clear in time.
+func (g *groupLoad) member(ctx, writing context.Context, client *sdk.Client) {
 	tenures := map[uint32]int{}
 	group := client.Group(g.stream, g.name, sdk.GroupOptions{
 		SessionTimeout: groupSession,
@@ -87,7 +88,7 @@ func (g *groupLoad) member(ctx context.Context, client *sdk.Client) {
 			return
 		}
 		g.record(func(h *groupHistory) { h.delivered(r.Shard, tenures[r.Shard], r.Offset) })
-		if r.Offset%2 == 0 && group.Commit(ctx, r) == nil {
+		if r.Offset%2 == 0 && writing.Err() == nil && group.Commit(ctx, r) == nil {
 			g.record(func(h *groupHistory) { h.committed(r.Shard, r.Offset+1) })
 		}
 	}
