@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -62,8 +63,7 @@ func (m *member) run(ctx context.Context, name string) error {
 	for {
 		fetches := client.PollFetches(ctx)
 		fetches.EachError(func(_ string, partition int32, err error) {
-			// The client joins again after an error of its group session.
-			if _, ok := errors.AsType[*kgo.ErrGroupSession](err); !ok && ctx.Err() == nil {
+			if !expected(err) {
 				m.report(fmt.Errorf("%s could not read partition %d: %w", name, partition, err))
 			}
 		})
@@ -75,6 +75,19 @@ func (m *member) run(ctx context.Context, name string) error {
 			return nil
 		}
 	}
+}
+
+// expected reports whether a fault may cause an error of a poll. The client recovers from the loss
+// of its group session and from errors of the network, such as a connection that a starting broker closes.
+func expected(err error) bool {
+	if _, ok := errors.AsType[*kgo.ErrGroupSession](err); ok {
+		return true
+	}
+	if code, ok := errors.AsType[*kerr.Error](err); ok {
+		return code.Retriable
+	}
+	_, lost := errors.AsType[*kgo.ErrDataLoss](err)
+	return !lost
 }
 
 func (m *member) onAssigned(_ context.Context, client *kgo.Client, added map[string][]int32) {
