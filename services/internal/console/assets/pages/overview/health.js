@@ -11,9 +11,21 @@ import { card, command, figures } from "../../lib/ui.js";
 /** @typedef {{tone: "bad" | "warn", title: string, details: Child[], advice: Child}} Problem */
 
 const namedShards = 5;
+const maxWait = 15;
+
+/** Gives up on a slow answer, so that an earlier "Healthy" does not stay on the screen. @param {AbortSignal} signal */
+export async function health(signal) {
+  const deadline = AbortSignal.timeout(maxWait * 1000);
+  try {
+    return await examine(AbortSignal.any([signal, deadline]));
+  } catch (error) {
+    if (!deadline.aborted) throw error;
+    throw new Error(`The health is unknown, because the broker did not answer within ${maxWait} seconds. Open the console of another broker.`, { cause: error });
+  }
+}
 
 /** @param {AbortSignal} signal */
-export async function health(signal) {
+async function examine(signal) {
   const catalog = await call("ClusterService/ListCatalogMembers", {}, signal);
   if (catalog.stopped) return report(catalogProblems(catalog), ""); // The other calls need the catalog.
   const [cluster, state] = await Promise.all([call("ClusterService/ClusterStatus", {}, signal), call("HealthService/GetClusterHealth", {}, signal)]);

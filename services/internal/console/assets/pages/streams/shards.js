@@ -39,7 +39,7 @@ export function shards({ signal, reload }, { stream }, updated) {
     { title: "Offsets", cell: offsets },
     { title: "Records", numeric: true, optional: true, cell: (r) => count(r.contents.records) },
     { title: "Size", numeric: true, optional: true, cell: (r) => size(r.contents.bytes) },
-    { title: "Leader", optional: true, cell: (r) => r.description?.leader?.broker ?? absent },
+    { title: "Leader", optional: true, cell: (r) => h("span", { class: "name" }, r.description?.leader?.broker ?? absent) },
     { title: "Replicas", optional: true, cell: replicas },
   ];
   const list = pagedTable(signal, {
@@ -77,8 +77,11 @@ function state({ description: d, hibernating, contents }) {
 function replicas({ description: d }) {
   /** @type {Map<string, string>} */
   const faults = new Map(d?.missing?.map((/** @type {any} */ m) => [m.member.broker, m.reason]));
-  return d?.members?.map((/** @type {{broker: string}} */ { broker }) =>
-    (faults.has(broker) ? badge(`${broker}: ${faults.get(broker)}`, "bad") : badge(broker))) ?? absent;
+  if (!d?.members) return absent;
+  return [
+    h("div", { class: "badges" }, d.members.map((/** @type {{broker: string}} */ { broker }) => badge(broker, faults.has(broker) ? "bad" : "plain"))),
+    [...faults].map(([broker, reason]) => h("div", { class: "note" }, `${broker}: ${reason}`)),
+  ];
 }
 
 /** @param {Row} row */
