@@ -91,8 +91,10 @@ function brokerProblems(cluster, state) {
     problems.push({ tone: "warn", title: missing.length === 1 ? `Broker ${missing[0]} is down` : `Brokers ${missing.join(", ")} are down`, details: [],
       advice: "Read the end of the broker's log, and start it again. If it stays down and enough brokers are left, they take over its replicas." });
   }
-  if (state.problems) {
-    problems.push({ tone: "warn", title: `The brokers report ${plural(state.problems.length, "problem")}`, details: state.problems.map(sentence),
+  /** @type {string[]} */
+  const others = (state.problems ?? []).filter((/** @type {string} */ p) => !missing?.some((/** @type {string} */ id) => p.startsWith(`broker ${id} is down`)));
+  if (others.length > 0) {
+    problems.push({ tone: "warn", title: `The brokers report ${plural(others.length, "problem")}`, details: others.map(sentence),
       advice: ["Read the log of each broker that is named, and run ", command("varve doctor"), " on its machine."] });
   }
   return problems;
