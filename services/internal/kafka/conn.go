@@ -91,6 +91,9 @@ func (c *conn) idle() time.Duration {
 // abort closes the connection at once and ends its requests. It does not block.
 func (c *conn) abort(why error) {
 	c.report(why)
+	if errors.Is(why, errNotMember) || errors.Is(why, errConnectionLimit) {
+		ResetOnClose(c.socket)
+	}
 	c.cancel()
 	socket := c.socket
 	if secure, ok := socket.(*tls.Conn); ok {

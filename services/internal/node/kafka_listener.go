@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/varve-io/varve/services/internal/kafka"
 )
 
 // withIPv6Loopback returns l, and for 127.0.0.1 also a listener on the same port of ::1 if that is
@@ -21,7 +23,7 @@ func withIPv6Loopback(l net.Listener) []net.Listener {
 	return []net.Listener{l}
 }
 
-// kafkaListener accepts the connections of several sockets. Until serving is set it closes each,
+// kafkaListener accepts the connections of several sockets. Until serving is set it resets each,
 // so that clients do not wait for a broker that is starting.
 type kafkaListener struct {
 	serving atomic.Bool
@@ -60,6 +62,7 @@ func (l *kafkaListener) acceptFrom(socket net.Listener) {
 			}
 		}
 		if err == nil {
+			kafka.ResetOnClose(conn)
 			_ = conn.Close()
 		} else { // The process may have run out of file descriptors.
 			time.Sleep(50 * time.Millisecond)

@@ -2,8 +2,8 @@ package node
 
 import (
 	"errors"
-	"io"
 	"net"
+	"syscall"
 	"testing"
 )
 
@@ -29,8 +29,13 @@ func TestTheKafkaListenerAcceptsOnEverySocketOnceItServes(t *testing.T) {
 		return conn
 	}
 	for _, socket := range sockets {
-		if _, err := dial(socket).Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-			t.Errorf("read before the port serves: error = %v, want EOF", err)
+		conn, err := net.Dial("tcp", socket.Addr().String())
+		if err == nil { // The reset can arrive before Dial returns.
+			_, err = conn.Read(make([]byte, 1))
+			check(conn.Close())
+		}
+		if !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("connection before the port serves: error = %v, want a reset", err)
 		}
 	}
 
