@@ -1,6 +1,6 @@
 # The targets need Go, make and git. Those marked "deps" also need the programs that `make deps` installs.
 # services/docs/contributing.md describes them.
-.PHONY: build run deps test test-short test-system test-upgrade test-seaweedfs test-deploy test-kafka dist image image-minio check demo stack stack-down chaos disaster explore sim invariants bench race race-all soak clean
+.PHONY: build run deps test test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka dist image image-minio check demo stack stack-down chaos disaster explore sim invariants bench race race-all soak clean
 
 # The binary is static. Everything else is built the same way to share the build cache. Only the race detector needs cgo.
 export CGO_ENABLED = 0
@@ -41,6 +41,9 @@ test-seaweedfs: # Run the object store tests and a restore on SeaweedFS (deps).
 
 test-deploy:    # Run the Debian package, the image, the compose file and the Helm chart (deps, root).
 	go test -tags=deploy,system -count=1 -timeout=30m ./infra/deploy
+
+test-console:   # Drive the web console in Chromium against three brokers, and lint all JavaScript (deps).
+	go test -tags=web,system -count=1 -timeout=40m -run='^Test(Console|Lint)' ./loadtest/web
 
 test-kafka:     # Run real Kafka clients, Kafka Connect and Kafka Streams against the binary (deps).
 	go -C loadtest/peers test -tags=kafka,system -count=1 -timeout=40m ./kafka

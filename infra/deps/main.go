@@ -1,5 +1,6 @@
 // Command deps is `make deps`. It installs the programs that the race detector,
-// `make test-system`, `make test-seaweedfs`, `make test-deploy` and `make test-kafka` need, and leaves installed programs alone.
+// `make test-system`, `make test-seaweedfs`, `make test-deploy`, `make test-console` and `make test-kafka` need,
+// and leaves installed programs alone.
 //
 //	usage: go run ./infra/deps [PROGRAM]...
 //

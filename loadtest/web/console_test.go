@@ -1,0 +1,40 @@
+//go:build web && system
+
+package web
+
+import (
+	"os/exec"
+	"testing"
+)
+
+// TestConsoleTypes checks the console's source against the types in its JSDoc comments.
+func TestConsoleTypes(t *testing.T) {
+	p := newProject(t, "lint")
+	command := p.node(t, nil, p.program("tsc"), "--noEmit", "--allowJs", "--checkJs", "--strict", "--skipLibCheck",
+		"--target", "es2023", "--module", "esnext", "--moduleResolution", "bundler")
+	command.Args = append(command.Args, sourceFiles(t, "services/internal/console/*.js")...)
+	command.Dir = "../.."
+	run(t, command)
+}
+
+// TestConsolePages drives every page on a cluster with TLS and tokens. Each script has its own namespace.
+func TestConsolePages(t *testing.T) {
+	p := newProject(t, "console")
+	c := startCluster(t, clusterOptions{size: 3, secure: true, kafka: true, flags: []string{"--auto-create", "--snapshot-every=0"}})
+	run(t, p.node(t, c, "ready.js"))
+	run(t, exec.CommandContext(t.Context(), varve, "stream", "create", "default/topic", "--server", c.brokers[0].URL, "--ca", c.caFile, "--token", c.token))
+	joinKafkaGroup(t, c, "kafka-readers", "topic", "<img src=x onerror=alert(1)>")
+
+	// The last script kills a broker.
+	for _, script := range []string{"driver", "streams", "records", "groups", "queues", "tables", "access", "keyboard", "cluster", "layout", "failure"} {
+		t.Run(script, func(t *testing.T) { run(t, p.node(t, c, script+".test.js")) })
+	}
+}
+
+// TestConsoleIdleCluster drives the console on a cluster without tokens, whose streams hibernate.
+func TestConsoleIdleCluster(t *testing.T) {
+	p := newProject(t, "console")
+	c := startCluster(t, clusterOptions{size: 3, flags: []string{"--auto-create", "--snapshot-every=0", "--hibernate-after=3s"}})
+	run(t, p.node(t, c, "ready.js"))
+	run(t, p.node(t, c, "idle.test.js"))
+}

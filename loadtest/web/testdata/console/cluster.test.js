@@ -1,0 +1,50 @@
+import assert from "node:assert/strict";
+import { brokers, call, eventually } from "../cluster.mjs";
+import { api, append, createStream } from "./data.js";
+import { suite } from "./driver.js";
+
+suite("cluster", async (scenario) => {
+  await scenario("the overview shows health, traffic and cost", async (ui) => {
+    const stream = "cluster/busy";
+    await createStream(stream);
+    await ui.open("overview");
+    await ui.role("status", "Health").filter({ hasText: "Healthy. 3 brokers running" }).waitFor();
+    await ui.fact("Brokers running", "3 of 3");
+    await ui.text("a month, at Amazon S3 Standard prices");
+    await eventually(async () => {
+      await append(stream, ["traffic"]);
+      assert.ok((await ui.readTable("Busiest streams", ["Stream"])).flat().includes(stream), `${stream} is among the busiest streams`);
+    });
+  });
+
+  await scenario("brokers, replicas and catalog members are listed", async (ui) => {
+    await createStream("cluster/replicated", { records: ["a"] });
+    await ui.open("brokers");
+    await ui.rows("Brokers", ["Zone", "State", "Address"], brokers.map((b) => [b.name, "Up", b.url]));
+    await ui.rows("Catalog members", ["State"], [["Healthy"], ["Healthy"], ["Healthy"]]);
+    await ui.field("Stream").fill("cluster/replicated");
+    await eventually(async () => {
+      await ui.click("Show replicas");
+      await ui.role("table", "Replicas").or(ui.role("alert")).first().waitFor();
+      const [[leader, replicas]] = await ui.readTable("Replicas", ["Leader", "Replicas"]);
+      assert.match(leader, /^broker-\d$/);
+      assert.deepEqual(replicas.match(/broker-\d/g).sort(), brokers.map((b) => b.name));
+    });
+  }, { broker: brokers[2] });
+
+  await scenario("a snapshot is taken, described and deleted", async (ui) => {
+    await ui.open("snapshots");
+    await ui.text("No snapshots");
+    await ui.click("Take snapshot");
+    await ui.text("Complete");
+    const [{ id, streams }] = (await api("ClusterService/ListSnapshots")).snapshots;
+    await ui.click(`Details of snapshot ${id}`);
+    await ui.heading(`Snapshot ${id}`);
+    await ui.fact("Streams", streams);
+    await ui.finish("Close");
+    await ui.click(`Delete snapshot ${id}`);
+    await ui.finish("Delete");
+    await ui.role("button", `Delete snapshot ${id}`).waitFor({ state: "detached" });
+    await eventually(async () => assert.notEqual((await call("ClusterService/ListSnapshots")).snapshots?.[0].state, "kept"));
+  });
+});

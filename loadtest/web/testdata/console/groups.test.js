@@ -1,0 +1,50 @@
+import { api, append, createStream, hostile, joinGroup, oddName, refused, shownBidi } from "./data.js";
+import { suite } from "./driver.js";
+
+suite("groups", async (scenario) => {
+  const [stream, group] = ["groups/orders", `groups/${oddName}`];
+  await createStream(stream, { shards: 2, records: ["a", "b", "c", "d", "e"] });
+  await append(stream, ["f"], 1);
+  await joinGroup(group, stream, { member: "member-1", client: `${hostile.markup} ${hostile.bidi}`, offset: 2 });
+
+  await scenario("a group shows its lag and members, and is deleted once they have left", async (ui) => {
+    await ui.open("groups");
+    await ui.field("Namespace").selectOption("groups");
+    await ui.rows("Groups", ["Group", "State", "Members", "Lag"], [[group, "Active", "1", "4"]]);
+    await ui.click(group, "link");
+    await ui.rows("Members", ["Member", "Client", "Shards"], [["member-1", `${hostile.markup} ${shownBidi}`, "2"]]);
+    await ui.rows("Positions", ["Shard", "Position", "Next offset", "Lag", "Owner"], [["0", "2", "5", "3", "member-1"], ["1", "–", "1", "1", "member-1"]]);
+    await append(stream, ["g", "h"]);
+    await ui.fact("Lag", "6");
+
+    ui.expectFailure(400, "DeleteGroup");
+    await ui.click("Delete group");
+    await ui.submit("Delete");
+    await ui.role("alert").filter({ hasText: "members" }).waitFor();
+    await api("ConsumerService/LeaveGroup", { group, streams: [stream], member: "member-1" });
+    ui.expectFailure(404, "DescribeGroup"); // A refresh may follow the delete.
+    await ui.finish("Delete");
+    await ui.heading("Groups");
+    await refused("not_found", "ConsumerService/DescribeGroup", { group });
+  });
+
+  await scenario("a Kafka group shows its member", async (ui) => {
+    await ui.open("groups", { namespace: "default" });
+    await ui.rows("Groups", ["Group", "State", "Streams"], [["default/kafka-readers", "ActiveKafka", "default/topic"]]);
+    await ui.click("default/kafka-readers", "link");
+    await ui.text("Kafka client <img src=x onerror=alert(1)> at");
+    await ui.rows("Members", ["Shards"], [["1"]]);
+  });
+
+  await scenario("a stream lists its groups without members, but not its queues", async (ui) => {
+    const stream = "groups/audit";
+    await createStream(stream, { shards: 2 });
+    await append(stream, ["a", "b", "c"], 1);
+    await api("GroupService/CommitPositions", { stream, group: "reader", commits: [{ shard: 1, offset: 1 }] });
+    await api("QueueService/ConfigureQueue", { stream, group: "workers" });
+    await ui.open("groups", { stream });
+    await ui.rows("Groups", ["Group", "State", "Lag"], [["groups/reader", "No members", "2"]]);
+    await ui.click("groups/reader", "link");
+    await ui.rows("Positions", ["Shard", "Position"], [["0", "–"], ["1", "1"]]);
+  });
+});

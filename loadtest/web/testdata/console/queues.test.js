@@ -1,0 +1,78 @@
+import assert from "node:assert/strict";
+import { api, base64, binary, createQueue, createStream, hostile, oddName, receive, refused, shownBidi } from "./data.js";
+import { suite } from "./driver.js";
+
+suite("queues", async (scenario) => {
+  await scenario("dead letters are shown, redriven and discarded", async (ui) => {
+    const queue = { stream: "queues/jobs", group: oddName };
+    await createStream(queue.stream, { records: [[hostile.url, hostile.markup, { [hostile.quotes]: hostile.bidi }], binary, "third", "fourth"] });
+    await api("GroupService/CommitPositions", { stream: queue.stream, group: "not-a-queue", commits: [{ offset: 1 }] });
+    await createQueue(queue, 4, hostile.quotes);
+
+    await ui.open("queues", { prefix: "queues/jo" });
+    await ui.rows("Queues", ["Queue", "Stream", "Backlog", "Dead letters"], [[oddName, queue.stream, "0", "4"]]);
+    await ui.click(oddName, "link");
+    const { letters } = await api("QueueService/ListDeadLetters", queue);
+    const id = (offset) => letters.find((l) => l.record.offset === String(offset)).id ?? "0";
+    await ui.text("binary, 7 B: 00 ff fe 3c 62 3e 80");
+
+    await ui.click(`View letter ${id(0)}`);
+    await ui.rows("Headers", ["Header", "Value"], [[hostile.quotes, shownBidi]]);
+    assert.deepEqual(await ui.page.locator("dialog pre").allTextContents(), [hostile.quotes, hostile.url, hostile.markup, shownBidi]);
+    await ui.checkMarkup();
+    await ui.finish("Close");
+
+    await ui.click(`Redrive letter ${id(0)}`);
+    await ui.fact("Dead letters", "3");
+    await ui.rows("Dead letters", ["Attempts"], [["1"], ["1"], ["1"]]);
+    const [again] = await receive(queue, 1);
+    assert.deepEqual([again.redriven, again.record.value], [true, base64(hostile.markup)]);
+
+    await ui.click(`Discard letter ${id(1)}`);
+    await ui.finish("Discard");
+    await ui.fact("Dead letters", "2");
+    await ui.click("Redrive all");
+    await ui.finish("Redrive");
+    await ui.text("No dead letters");
+    assert.deepEqual((await receive(queue, 2)).map((d) => d.record.value).sort(), [base64("fourth"), base64("third")].sort());
+  });
+
+  await scenario("dead letters have pages, and are discarded together", async (ui) => {
+    const queue = { stream: "queues/many", group: "workers" };
+    await createStream(queue.stream, { records: Array(27).fill("job") });
+    await createQueue(queue, 27, "broken");
+    await ui.open("queues", queue);
+    await ui.rows("Dead letters", ["Reason"], Array(25).fill(["broken"]));
+    await ui.click("Next");
+    await ui.rows("Dead letters", ["Reason"], Array(2).fill(["broken"]));
+    await ui.click("Discard all");
+    await ui.finish("Discard");
+    await ui.fact("Dead letters", "0");
+    await ui.fact("Backlog", "0");
+  });
+
+  await scenario("a queue is created, changed and deleted", async (ui) => {
+    const queue = { stream: "queues/mail", group: "senders" };
+    await createStream(queue.stream, { records: ["a", "b"] });
+    await ui.open("queues", { stream: queue.stream });
+    await ui.text("This stream has no queue");
+    await ui.click("Create queue");
+    await ui.finish("Create", { Name: queue.group });
+    await ui.fact("Backlog", "2");
+
+    await ui.click("Edit settings");
+    await ui.submit("Save", { Lease: "soon" });
+    await ui.text("Enter a duration");
+    await ui.finish("Save", { Lease: "2m", Attempts: "7" });
+    await ui.fact("Lease", "2m");
+    assert.deepEqual((await api("QueueService/DescribeQueue", queue)).settings, { lease: "120s", maxAttempts: 7, maxUnfinished: 10000 });
+
+    // A refresh may follow the delete.
+    ui.expectFailure(404, "DescribeQueue");
+    ui.expectFailure(404, "ListDeadLetters");
+    await ui.click("Delete queue");
+    await ui.finish("Delete", { "Type the name to confirm": queue.group });
+    await ui.heading("Queues");
+    await refused("not_found", "QueueService/DescribeQueue", queue);
+  });
+});
