@@ -86,6 +86,7 @@ export function showDialog(title, body) {
   const close = h("button", { type: "button", autofocus: true, onclick: () => dialog.close() }, "Close");
   const dialog = open(title, h("div", { class: "stack" }, body, h("div", { class: "actions" }, close)));
   dialog.classList.add("wide");
+  dialog.scrollTop = 0; // The focus on the last button has scrolled a long dialog to its end.
   return new Promise((resolve) => dialog.addEventListener("close", () => resolve()));
 }
 

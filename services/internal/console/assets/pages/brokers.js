@@ -16,7 +16,8 @@ const every = 10_000;
 
 /** @param {Page} page */
 export default async function ({ root, params, signal }) {
-  await call("ClusterService/ClusterStatus", {}, signal); // A token without the verb "cluster" gets one refusal, not one in each part.
+  // A token without the verb "cluster" gets one refusal, not one in each part. This call also works while the catalog has stopped.
+  await call("ClusterService/ListCatalogMembers", {}, signal);
   const brokers = load(signal, async () => {
     const response = await call("ClusterService/ListBrokers", { countShards: true }, signal);
     return brokerList(response.brokers ?? [], () => brokers.refresh());
@@ -39,7 +40,7 @@ function brokerList(brokers, changed) {
       ["Leaders", count(total(brokers, "leads"))], ["Replicas", count(total(brokers, "holds")), "Hibernating shards have none."],
     ]),
     table("Brokers", [
-      { title: "Broker", cell: (/** @type {any} */ b) => [h("strong", { class: "wrap" }, b.id), b.controller && badge("Controller", "info")] },
+      { title: "Broker", cell: (/** @type {any} */ b) => h("div", { class: "badges" }, h("strong", {}, b.id), b.controller && badge("Controller", "info")) },
       { title: "State", cell: state },
       { title: "Zone", optional: true, cell: (b) => h("span", { class: "wrap" }, b.zone ?? absent) },
       { title: "Address", optional: true, cell: (b) => h("code", { class: "wrap" }, b.addresses?.[0] ?? absent) },
@@ -86,7 +87,7 @@ function replicaLookup(first, signal) {
   const result = h("div", { class: "stack" });
   const show = (/** @type {string | undefined} */ stream) => fill(result, stream && load(signal, () => replicas(stream, signal)));
   show(first);
-  return [h("form", { class: "toolbar", onsubmit: (event) => {
+  return [h("form", { class: "toolbar lookup", onsubmit: (event) => {
     event.preventDefault();
     const stream = name.read()?.trim();
     remember("brokers", { stream });
@@ -101,10 +102,10 @@ async function replicas(stream, signal) {
   const rows = await Promise.all(Array.from({ length: shards }, (_, shard) => describe(shard)));
   return table("Replicas", [
     { title: "Shard", cell: (s) => s.shard },
-    { title: "Leader", cell: (s) => s.leader?.broker ?? absent },
+    { title: "Leader", cell: (s) => h("span", { class: "id" }, s.leader?.broker ?? absent) },
     { title: "Replicas", cell: ({ state, members = [], missing = [] }) => {
       if (state !== "served") return h("span", { class: "muted" }, state === "hibernating" ? "None: the shard is hibernating." : "None: the shard has not been used.");
-      return h("div", { class: "actions" }, members.map((/** @type {any} */ { broker }) => {
+      return h("div", { class: "badges" }, members.map((/** @type {any} */ { broker }) => {
         const reason = missing.find((/** @type {any} */ m) => m.member.broker === broker)?.reason;
         return reason ? h("span", { class: "wrap" }, badge(broker, "bad"), " ", reason) : badge(broker, "good");
       }));
@@ -120,7 +121,7 @@ function catalog({ members = [], spare = 0, stopped }) {
     stopped ? notice("bad", "The catalog has stopped, because too few of its members are healthy. Start the others.")
       : h("p", { class: "muted" }, spare > 0 ? `The catalog keeps working if it loses ${plural(spare, "member")}.` : "The catalog stops if it loses a member."),
     table("Catalog members", [
-      { title: "Member", cell: (/** @type {any} */ m) => [h("strong", { class: "wrap" }, m.name ?? "not started"), m.leader && badge("Leader", "info")] },
+      { title: "Member", cell: (/** @type {any} */ m) => h("div", { class: "badges" }, h("strong", {}, m.name ?? "not started"), m.leader && badge("Leader", "info")) },
       { title: "State", cell: state },
       { title: "Peer address", optional: true, cell: (m) => h("code", { class: "wrap" }, m.peer ?? absent) },
       { title: "Size", numeric: true, cell: (m) => size(m.bytes) },

@@ -40,8 +40,8 @@ export function deadLetters(queue, signal, changed) {
     },
     columns: [
       { title: "Id", cell: (/** @type {any} */ l) => l.id },
-      { title: "Value", cell: (l) => (l.omitted ? h("span", { class: "muted" }, "not kept") : preview(l.record.value)) },
-      { title: "Reason", optional: true, cell: (l) => h("span", { class: "preview short" }, visible(l.reason ?? absent)) },
+      { title: "Value", cell: (l) => h("div", { class: "elastic" }, l.omitted ? h("span", { class: "muted" }, "not kept") : preview(l.record.value)) },
+      { title: "Reason", optional: true, cell: (l) => h("div", { class: "elastic" }, h("span", { class: "preview" }, visible(l.reason ?? absent))) },
       { title: "Attempts", numeric: true, optional: true, cell: (l) => l.attempts },
       { title: "Failed", optional: true, cell: (l) => when(l.deadTime) },
       { title: "Actions", actions: true, cell: (l) => [
@@ -73,7 +73,7 @@ function showLetter(stream, { id, record, shard, attempts, reason, deadTime, omi
       part("Value", view(record.value)),
       record.headers && table("Headers", [
         { title: "Header", cell: (/** @type {any} */ header) => h("code", { class: "wrap" }, visible(header.key ?? "")) },
-        { title: "Value", cell: (header) => preview(header.value) },
+        { title: "Value", cell: (header) => view(header.value) },
       ], record.headers.slice(0, 1000)),
     ],
   ]);

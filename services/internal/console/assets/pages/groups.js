@@ -91,10 +91,9 @@ function columns(stream) {
 /** @param {any} group */
 function state({ members }) {
   if (members.length === 0) return badge("No members");
-  return [
+  return h("div", { class: "badges" },
     members.some((/** @type {any} */ m) => m.revoked) ? badge("Rebalancing", "warn") : badge("Active", "good"),
-    members.some((/** @type {any} */ m) => m.client?.startsWith("Kafka client ")) && badge("Kafka", "info"),
-  ];
+    members.some((/** @type {any} */ m) => m.client?.startsWith("Kafka client ")) && badge("Kafka", "info"));
 }
 
 /** @param {any} group */

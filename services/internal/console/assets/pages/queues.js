@@ -20,8 +20,8 @@ const every = 5000;
 /** @type {import("../lib/table.js").Column<any>[]} */
 const columns = [
   { title: "Queue", cell: (q) => (q.error ? h("span", { class: "wrap" }, badge("unknown", "warn"), " ", q.error)
-    : h("a", { href: href("queues", { stream: q.stream, group: q.group }) }, q.group)) },
-  { title: "Stream", cell: (q) => h("a", { class: "wrap", href: href("streams", { stream: q.stream }) }, q.stream) },
+    : h("a", { href: href("queues", { stream: q.stream, group: q.group }), "data-stream": q.stream }, q.group)) },
+  { title: "Stream", optional: true, cell: (q) => h("a", { class: "wrap", href: href("streams", { stream: q.stream }) }, q.stream) },
   { title: "Backlog", numeric: true, cell: (q) => !q.error && count(total(q.parts, "backlog")) },
   { title: "Leased", numeric: true, optional: true, cell: (q) => !q.error && count(total(q.parts, "leased")) },
   { title: "Dead letters", numeric: true, cell: (q) => !q.error && (q.deadLetters ? badge(count(q.deadLetters), "bad") : 0) },

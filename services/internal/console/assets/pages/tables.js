@@ -94,8 +94,8 @@ function keyList(table, prefix, signal) {
       return { rows: entries.map((/** @type {any} */ e) => ({ value: "", ...e })), next: nextPageToken };
     },
     columns: [
-      { title: "Key", cell: (/** @type {Entry} */ e) => h("div", { class: "short" }, preview(e.key)) },
-      { title: "Value", optional: true, cell: (e) => preview(e.value) },
+      { title: "Key", cell: (/** @type {Entry} */ e) => h("div", { class: "elastic" }, preview(e.key)) },
+      { title: "Value", optional: true, cell: (e) => h("div", { class: "elastic" }, preview(e.value)) },
       { title: "Expires in", numeric: true, optional: true, cell: (e) => duration(e.ttl) },
       { title: "Actions", actions: true, cell: (e) => [
         rowButton("View", e, () => showEntry(e)),

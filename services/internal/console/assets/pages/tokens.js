@@ -54,8 +54,8 @@ export default async function ({ root, signal, reload }) {
       return { rows: tokens, next: nextPageToken };
     },
     columns: [
-      { title: "Token", cell: (/** @type {any} */ t) => [h("strong", { class: "wrap" }, t.id),
-        t.id === own && badge("Yours", "info"), t.expired && badge("Expired", "bad"), t.disabled && badge("Disabled", "warn")] },
+      { title: "Token", cell: (/** @type {any} */ t) => h("div", { class: "badges" }, h("strong", { class: "wrap" }, t.id),
+        t.id === own && badge("Yours", "info"), t.expired && badge("Expired", "bad"), t.disabled && badge("Disabled", "warn")) },
       { title: "Scopes", cell: (t) => h("div", { class: "lines" }, t.scopes?.map((/** @type {string} */ scope) => h("code", {}, scope))) },
       { title: "Created", optional: true, cell: (t) => when(t.createTime) },
       { title: "Expires", optional: true, cell: (t) => (t.expireTime ? when(t.expireTime) : "never") },
