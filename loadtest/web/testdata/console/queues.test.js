@@ -22,6 +22,12 @@ suite("queues", async (scenario) => {
     await ui.checkMarkup();
     await ui.finish("Close");
 
+    // The second half of a double click changes nothing, so this letter is still there at the end.
+    await ui.role("button", `Redrive letter ${id(2)}`).dispatchEvent("click", { detail: 2 });
+    await ui.click(`Discard letter ${id(2)}`);
+    await ui.role("button", "Discard").dispatchEvent("click", { detail: 2 });
+    await ui.finish("Cancel");
+
     await ui.click(`Redrive letter ${id(0)}`);
     await ui.fact("Dead letters", "3");
     await ui.rows("Dead letters", ["Attempts"], [["1"], ["1"], ["1"]]);
@@ -63,9 +69,10 @@ suite("queues", async (scenario) => {
     await ui.click("Edit settings");
     await ui.submit("Save", { Lease: "soon" });
     await ui.text("Enter a duration");
+    await api("QueueService/ConfigureQueue", { ...queue, settings: { maxUnfinished: 500 } }); // The open form must not undo this.
     await ui.finish("Save", { Lease: "2m", Attempts: "7" });
     await ui.fact("Lease", "2m");
-    assert.deepEqual((await api("QueueService/DescribeQueue", queue)).settings, { lease: "120s", maxAttempts: 7, maxUnfinished: 10000 });
+    assert.deepEqual((await api("QueueService/DescribeQueue", queue)).settings, { lease: "120s", maxAttempts: 7, maxUnfinished: 500 });
 
     // A refresh may follow the delete.
     ui.expectFailure(404, "DescribeQueue");

@@ -105,7 +105,8 @@ export function showDialog(title, body) {
 export function formDialog({ title, intro, fields = [], advanced = [], action, danger, submit }) {
   const [shown, folded] = [fields.map(field), advanced.map(field)];
   const problem = h("div", { class: "stack" });
-  const send = h("button", { type: "submit", class: danger ? "primary danger" : "primary" }, action);
+  // A double click must neither confirm the dialog that it has opened, nor repeat a request that has failed.
+  const send = h("button", { type: "submit", class: danger ? "primary danger" : "primary", onclick: (event) => event.detail > 1 && event.preventDefault() }, action);
   const cancel = h("button", { type: "button", autofocus: fields.length === 0, onclick: () => dialog.close() }, "Cancel");
   const form = h("form", { class: "stack", novalidate: true, onsubmit: async (event) => {
     event.preventDefault();

@@ -34,11 +34,13 @@ export function card(title, body, actions) {
  * Returns a button. It ignores clicks while its action runs, and reports the action's failure.
  * @param {string} label
  * @param {() => unknown} action
- * @param {{kind?: "primary" | "danger" | "small" | "small danger", name?: string, disabled?: boolean}} [options] name replaces the label as the accessible name.
+ * @param {{kind?: "primary" | "danger" | "small" | "small danger", name?: string, disabled?: boolean, single?: boolean}} [options]
+ *   name replaces the label as the accessible name. single ignores the second half of a double click,
+ *   which can hit the button that has taken the place of the one that was meant.
  */
-export function button(label, action, { kind, name, disabled } = {}) {
-  const element = h("button", { type: "button", class: kind, "aria-label": name, disabled, onclick: async () => {
-    if (element.ariaBusy) return;
+export function button(label, action, { kind, name, disabled, single } = {}) {
+  const element = h("button", { type: "button", class: kind, "aria-label": name, disabled, onclick: async (event) => {
+    if (element.ariaBusy || (single && event.detail > 1)) return;
     element.ariaBusy = "true";
     try {
       await action();

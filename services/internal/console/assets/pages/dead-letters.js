@@ -46,7 +46,7 @@ export function deadLetters(queue, signal, changed) {
       { title: "Failed", optional: true, cell: (l) => when(l.deadTime) },
       { title: "Actions", actions: true, cell: (l) => [
         button("View", () => showLetter(queue.stream, l), { kind: "small", name: `View letter ${l.id}` }),
-        button("Redrive", () => resolve("Redrive", { ids: [l.id] }), { kind: "small", name: `Redrive letter ${l.id}` }),
+        button("Redrive", () => resolve("Redrive", { ids: [l.id] }), { kind: "small", name: `Redrive letter ${l.id}`, single: true }),
         button("Discard", () => discard(`This deletes letter ${l.id}. Its record is not delivered again.`, { ids: [l.id] }), { kind: "small danger", name: `Discard letter ${l.id}` }),
       ] },
     ],

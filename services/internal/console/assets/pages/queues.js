@@ -146,10 +146,11 @@ function createButton(stream) {
   }), { kind: "primary" });
 }
 
-/** @param {Queue} queue @param {any} current */
+/** Sends only the fields that the user has changed, because another client may have set the others since. @param {Queue} queue @param {any} current */
 function editSettings(queue, current) {
+  const fields = settingsFields(current).map((f) => ({ ...f, parse: (/** @type {string} */ text) => (text === f.value ? undefined : f.parse?.(text)) }));
   return formDialog({
-    title: "Edit settings", intro: "The settings apply to all workers of the queue.", fields: settingsFields(current), action: "Save",
+    title: "Edit settings", intro: "The settings apply to all workers of the queue.", fields, action: "Save",
     submit: (settings) => call("QueueService/ConfigureQueue", { ...queue, settings }),
   });
 }

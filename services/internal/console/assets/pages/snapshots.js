@@ -49,7 +49,7 @@ export default function ({ root, signal }) {
   fill(root,
     header("Snapshots", {
       summary: "A snapshot records the whole cluster in the bucket, so that you can restore it or bring back a deleted stream.",
-      actions: button("Take snapshot", create, { kind: "primary" }),
+      actions: button("Take snapshot", create, { kind: "primary", single: true }),
     }),
     list);
 }
