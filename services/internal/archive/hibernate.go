@@ -65,7 +65,7 @@ func (r *round) hibernate(ctx context.Context) error {
 	}
 	// The flag keeps merges from starting. Nothing would delete the output of such a merge.
 	defer r.t.setFlags(flagRetire, false)
-	if r.t.observing() {
+	if r.t.observing() || r.delayed { // Nothing would wake the shard for a retention by size.
 		return nil
 	}
 	tail := r.shard.Status().Next

@@ -26,6 +26,7 @@ type round struct {
 	hurried  bool // a client or the log waits for the round
 	shared   bool // the packer has admitted the round, so a small tail goes into a pack
 	skipTail bool // the tail is not due, and waits for the pack of the others
+	delayed  bool // records wait to be removed, because the settings could not be confirmed
 
 	sliceState
 }

@@ -105,6 +105,7 @@ func (r *round) confirmSettings(ctx context.Context) bool {
 			r.a.opts.Logger.Warn("removing expired records is delayed, because a stream's settings cannot be read", "shard", r.id.String(), "error", err)
 		}
 	}
+	r.delayed = true
 	r.t.expireAfter(settingsAge)
 	return false
 }

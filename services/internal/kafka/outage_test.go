@@ -91,6 +91,24 @@ func TestRetentionWaitsUntilItsSettingsCanBeRead(t *testing.T) {
 	})
 }
 
+// No timer wakes a hibernating shard for a retention by size or by count.
+func TestAShardDoesNotHibernateWithADelayedTrim(t *testing.T) {
+	kv, s := &stalling{KV: memkv.New(memkv.Options{})}, hibernating()
+	s.node.KV, s.node.SharedBelow = kv, 1<<20 // A shared round archives without the settings.
+	bubble(t, s, func(t *testing.T, w *world) {
+		id := w.Nodes[0].CreateWith("default/slow", catalog.StreamConfig{RetentionRecords: 1})
+		w.Nodes[0].Archive(id, "a")
+		w.Nodes[0].Append(id, "b")
+		kv.stalled.Store(true)
+		time.Sleep(5 * time.Minute)
+		kv.stalled.Store(false)
+		w.awaitHibernation(id)
+		if start := adminStart(w, "slow"); start != 1 {
+			t.Errorf("the topic starts at %d, want 1", start)
+		}
+	})
+}
+
 func TestCompactionWaitsUntilItsSettingsCanBeRead(t *testing.T) {
 	withStallingCatalog(t, func(t *testing.T, w *world, stalled *atomic.Bool) {
 		var ids []meta.ShardID
