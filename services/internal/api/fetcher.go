@@ -238,11 +238,11 @@ func (s *fetchedShard) closeReader() {
 // newPage returns a page that is charged to the pool, or nil if it does not fit. Pages leave space
 // for the responses that deliver them, and a fetcher's further pages for the first ones of others.
 func (f *Fetcher) newPage(from meta.Offset, maxBytes int) *fetchedPage {
-	charge, limit := max(int64(maxBytes), minPageCharge), f.opts.MemoryLimit/2
-	if f.memory.Held() == 0 {
-		limit += limit / 2
+	charge, limit, grow := max(int64(maxBytes), minPageCharge), f.opts.MemoryLimit/2, f.opts.Memory.TryGrow
+	if f.memory.Held() == 0 { // Only the first page is needed for progress, and worth cutting off a client.
+		limit, grow = limit+limit/2, f.opts.Memory.GrowOrReclaim
 	}
-	if !f.opts.Memory.GrowOrReclaim(&f.memory, charge, limit) {
+	if !grow(&f.memory, charge, limit) {
 		return nil
 	}
 	return &fetchedPage{from: from, maxBytes: maxBytes, charged: charge}

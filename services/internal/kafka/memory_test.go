@@ -149,3 +149,20 @@ func TestAWaitingJoinIsChargedForItsCopyAndGivesWay(t *testing.T) {
 		w.wantNoMemoryHeld()
 	})
 }
+
+// A client that processes records between two polls does not read its next response meanwhile.
+func TestFurtherReadAheadCutsOffNoClient(t *testing.T) {
+	bubble(t, withMemory(hibernating(), 9<<19), func(t *testing.T, w *world) {
+		st := w.createTopic("old", 2)
+		w.Append(st.Shard(0), "a")
+		w.Append(st.Shard(1), "b")
+		w.awaitHibernation(st.Shard(0), st.Shard(1))
+		w.Append(w.createTopic("orders", 1).Shard(0), fetchPadded("a", 400<<10))
+		w.sendOnly(fetchWaiting(fetchOf("orders", 0)))
+		time.Sleep(time.Second)
+		wantFetched(t, w.dial(w.Nodes[0]).fetch(fetchOf("old", 0, 0)), "0:a", "0:b")
+		if got := w.closedFor("slow"); got != 0 {
+			t.Errorf("%d slow connections were closed with half of the memory free, want 0", got)
+		}
+	})
+}
