@@ -34,6 +34,12 @@ type StreamConfig struct {
 	UnlimitedBytes bool       `json:"unlimited_bytes,omitempty"` // no retention by size or by count is inherited
 	MaxBatchBytes  int64      `json:"max_batch_bytes,omitempty"` // see [StreamConfig.BatchLimit]: 1 B to 4 MiB
 	Properties     Properties `json:"properties,omitempty"`
+
+	// The fields below need [FeatureHTTP]. They belong to a stream alone, and [Catalog.UpdateStream] keeps them.
+	ContentType string        `json:"content_type,omitempty"` // the media type of the records: at most 256 bytes
+	TTL         time.Duration `json:"ttl,omitempty"`          // delete the stream when it is unused for this long: 1 ms to 100 years
+	ExpiresAt   meta.Micros   `json:"expires_at,omitempty"`   // delete the stream at this time
+	Closed      bool          `json:"closed,omitempty"`       // every shard is closed; see [Catalog.NoteClosed]
 }
 
 // NamespaceConfig is a namespace's settings.

@@ -6,6 +6,9 @@ const (
 	// FeatureCompaction allows compacted streams and tables. Format level 1 cannot read their
 	// settings, or an archive whose offsets have gaps.
 	FeatureCompaction = "compaction"
+	// FeatureHTTP allows content types, closing, expiry, and producers that name themselves. Format
+	// level 1 cannot read the row, the log or the manifests of a stream that uses them.
+	FeatureHTTP = "http-streams"
 	// FeatureInternalStreams allows streams in [meta.InternalNamespace], which hold the members of
 	// consumer groups and the dead letters of queues. Format level 1 cannot read their names.
 	FeatureInternalStreams = "internal-streams"
@@ -37,6 +40,7 @@ const (
 func KnownFeatures() map[string]uint16 {
 	return map[string]uint16{
 		FeatureCompaction:      2,
+		FeatureHTTP:            2,
 		FeatureInternalStreams: 2,
 		FeatureKafka:           2,
 		FeatureManyShards:      2,

@@ -60,6 +60,18 @@ type AppendRequest struct {
 	Ack            Ack
 	ExpectedOffset *meta.Offset // If set, the append fails unless this is the next offset.
 	FenceToken     *string      // If set, the append fails unless this is the shard's token.
+
+	// The following fields need catalog.FeatureHTTP and a quorum. They take effect if and only if
+	// the records are stored.
+	Writer    *Writer // If set, the request can be repeated safely.
+	StreamSeq string  // If set, the append fails unless this is greater than the shard's last one.
+	Close     bool    // Closes the shard. The request may then have no records.
+}
+
+// Writer is a producer that names itself and numbers its requests from 0 in each epoch.
+type Writer struct {
+	ID         string
+	Epoch, Seq uint64
 }
 
 // AppendResult says where a batch was stored.
@@ -78,6 +90,9 @@ type AppendResult struct {
 
 	Duplicate     bool // The batch was stored before, and the figures are those of the first time.
 	OffsetUnknown bool // The batch was stored so long ago that its offsets are forgotten.
+
+	Closed    bool   // The shard is closed, and Tail is final.
+	WriterSeq uint64 // The highest sequence that the shard has accepted from the request's writer.
 }
 
 func appendResult(id meta.ShardID, level replica.Level, r broker.Result) AppendResult {

@@ -54,6 +54,8 @@ const (
 	ClassNotCounter                   // The key's value is not a counter.
 	ClassCounterOverflow              // The counter's sum is out of range.
 	ClassStaleReceipt                 // The lease that a queue's receipt names has ended.
+	ClassClosed                       // The shard is closed and takes no more records.
+	ClassWriterRefused                // The append's writer or stream sequence does not follow.
 
 	// NumClasses is the length of a table that is indexed by class.
 	NumClasses
@@ -72,7 +74,8 @@ type Failure struct {
 	RetryAfter time.Duration
 	// Details holds the figures of the failure, if it has any. It is a *meta.NotLeader with the
 	// leader and its address, or a *meta.OffsetOutOfRange, *meta.ConditionFailed,
-	// *meta.SequenceGap, *meta.ProducerFenced, *meta.NoQuorum, [*StreamDeleted] or [*Rewound].
+	// *meta.SequenceGap, *meta.ProducerFenced, *meta.NoQuorum, *meta.StreamClosed,
+	// *meta.WriterRefused, [*StreamDeleted] or [*Rewound].
 	Details error
 }
 
@@ -171,6 +174,12 @@ func classifyTyped(err error) (Failure, bool) {
 	}
 	if e, ok := errors.AsType[*meta.ProducerFenced](err); ok {
 		return Failure{Class: ClassProducerFenced, Details: e}, true
+	}
+	if e, ok := errors.AsType[*meta.StreamClosed](err); ok {
+		return Failure{Class: ClassClosed, Details: e}, true
+	}
+	if e, ok := errors.AsType[*meta.WriterRefused](err); ok {
+		return Failure{Class: ClassWriterRefused, Details: e}, true
 	}
 	if e, ok := errors.AsType[*meta.NoQuorum](err); ok {
 		return Failure{Class: ClassNoQuorum, Retryable: true, Details: e}, true

@@ -28,6 +28,8 @@ func TestClassify(t *testing.T) {
 		{err: meta.ErrInvalid, class: api.ClassInvalid},
 		{err: batch.ErrInvalid, class: api.ClassInvalid},
 		{err: &api.Failure{Class: api.ClassStaleReceipt}, class: api.ClassStaleReceipt},
+		{err: &api.Failure{Class: api.ClassClosed}, class: api.ClassClosed},
+		{err: &api.Failure{Class: api.ClassWriterRefused}, class: api.ClassWriterRefused},
 		{err: meta.ErrUnauthenticated, class: api.ClassUnauthenticated},
 		{err: meta.ErrDenied, class: api.ClassDenied},
 		{err: meta.ErrNotFound, class: api.ClassNotFound},

@@ -15,6 +15,7 @@ type ShardEnds struct {
 	Shard, Shards uint32
 	Start, Tail   meta.Offset
 	LastAppend    meta.Micros // Zero if no record was ever appended.
+	Closed        bool        // The shard is closed, and Tail is final.
 }
 
 func shardEnds(t *target, id meta.ShardID, e broker.Ends) ShardEnds {

@@ -21,10 +21,14 @@ type Page struct {
 
 	Start, Tail meta.Offset
 	TailKnown   bool // False if only the archive was read. Tail is not set then.
+	Closed      bool // The shard is closed, and Tail is final.
 
 	Batches []StoredBatch // Set if the request asked for batches. The first may begin below Offset.
 	Records []Record      // Set otherwise.
 }
+
+// Final reports whether the page reaches the end of a closed shard.
+func (p *Page) Final() bool { return p.Closed && p.Next >= p.Tail }
 
 // StoredBatch is a batch as it is stored.
 type StoredBatch struct {

@@ -24,6 +24,11 @@ type CreateStreamRequest struct {
 	Shards    uint32 // Zero selects the namespace's default.
 	Settings  *StreamSettings
 	RequestID string // A repeated request with the same id succeeds again.
+
+	// See [catalog.StreamConfig] for the following fields.
+	ContentType string
+	TTL         time.Duration
+	ExpiresAt   meta.Micros
 }
 
 // Create creates a stream.

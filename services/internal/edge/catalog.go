@@ -50,7 +50,11 @@ func (s *catalogService) CreateStream(ctx context.Context, r *varvev1.CreateStre
 	if err != nil {
 		return nil, err
 	}
-	st, err := s.api.Streams.Create(ctx, principalOf(ctx), api.CreateStreamRequest{Name: r.GetStream(), Shards: r.GetShards(), Settings: settings, RequestID: r.GetRequestId()})
+	request := api.CreateStreamRequest{Name: r.GetStream(), Shards: r.GetShards(), Settings: settings, RequestID: r.GetRequestId(), ContentType: r.GetContentType()}
+	if request.TTL, request.ExpiresAt, err = expiryIn(r); err != nil {
+		return nil, err
+	}
+	st, err := s.api.Streams.Create(ctx, principalOf(ctx), request)
 	return &varvev1.CreateStreamResponse{Stream: streamOut(st)}, err
 }
 
@@ -119,11 +123,13 @@ func namespaceOut(r api.Namespace) *varvev1.Namespace {
 }
 
 func streamOut(s api.Stream) *varvev1.Stream {
-	return &varvev1.Stream{
+	out := &varvev1.Stream{
 		Name: s.Name.String(), Incarnation: uint64(s.Incarnation), Shards: s.Shards,
 		Settings: settingsOut(s.Config), Effective: settingsOut(s.Effective),
-		CreateTime: timeOut(s.Created), Revision: uint64(s.Revision),
+		CreateTime: timeOut(s.Created), Revision: uint64(s.Revision), ContentType: s.Config.ContentType, Closed: s.Config.Closed,
 	}
+	out.Ttl, out.ExpireTime = expiryOut(s)
+	return out
 }
 
 // settingsOut omits the settings that are not set.

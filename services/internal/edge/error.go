@@ -57,6 +57,8 @@ var wireClasses = [api.NumClasses]wireClass{
 	api.ClassVersionMismatch: {connect.CodeFailedPrecondition, varvev1.Reason_REASON_VERSION_MISMATCH},
 	api.ClassNotCounter:      {connect.CodeFailedPrecondition, varvev1.Reason_REASON_NOT_A_COUNTER},
 	api.ClassCounterOverflow: {connect.CodeOutOfRange, varvev1.Reason_REASON_COUNTER_OVERFLOW},
+	api.ClassClosed:          {connect.CodeFailedPrecondition, varvev1.Reason_REASON_STREAM_CLOSED},
+	api.ClassWriterRefused:   {connect.CodeFailedPrecondition, varvev1.Reason_REASON_WRITER_REFUSED},
 }
 
 // wire turns an error into a Connect error with its detail.
@@ -141,6 +143,11 @@ func failureOut(f api.Failure) *varvev1.ErrorDetail {
 			ProducerId: e.Producer, Epoch: int32(e.Epoch), Current: int32(e.Current)}}
 	case *meta.NoQuorum:
 		d.Figures = &varvev1.ErrorDetail_NoQuorum{NoQuorum: &varvev1.NoQuorum{Waiting: e.Waiting}}
+	case *meta.StreamClosed:
+		d.Figures = &varvev1.ErrorDetail_StreamClosed{StreamClosed: &varvev1.StreamClosed{Tail: uint64(e.Tail), Lineage: uint64(e.Lineage)}}
+	case *meta.WriterRefused:
+		d.Figures = &varvev1.ErrorDetail_WriterRefused{WriterRefused: &varvev1.WriterRefused{
+			Rule: varvev1.WriterRule(e.Reason), Epoch: e.Epoch, Expected: e.Expected}}
 	case *api.StreamDeleted:
 		d.Figures = &varvev1.ErrorDetail_StreamDeleted{StreamDeleted: &varvev1.StreamDeleted{
 			Stream: e.Stream.String(), Incarnation: uint64(e.Asked), Current: uint64(e.Current)}}
@@ -173,6 +180,10 @@ func failureIn(d *varvev1.ErrorDetail, code connect.Code) *api.Failure {
 		f.Details = &meta.ProducerFenced{Producer: e.GetProducerId(), Epoch: int16(e.GetEpoch()), Current: int16(e.GetCurrent())}
 	} else if e := d.GetNoQuorum(); e != nil {
 		f.Details = &meta.NoQuorum{Waiting: e.GetWaiting()}
+	} else if e := d.GetStreamClosed(); e != nil {
+		f.Details = &meta.StreamClosed{Tail: meta.Offset(e.GetTail()), Lineage: meta.Lineage(e.GetLineage())}
+	} else if e := d.GetWriterRefused(); e != nil {
+		f.Details = &meta.WriterRefused{Reason: meta.WriterRule(e.GetRule()), Epoch: e.GetEpoch(), Expected: e.GetExpected()}
 	} else if e := d.GetStreamDeleted(); e != nil {
 		name, _ := meta.ParseStreamName(e.GetStream()) // The other broker has parsed it before.
 		f.Details = &api.StreamDeleted{Stream: name, Asked: meta.Incarnation(e.GetIncarnation()), Current: meta.Incarnation(e.GetCurrent())}

@@ -32,6 +32,8 @@ func TestFailuresSurviveForwarding(t *testing.T) {
 		&meta.ConditionFailed{Expected: 1, Actual: 2},
 		&meta.SequenceGap{Producer: 1, ProducerEpoch: 2, Got: 3, Want: 4, UnknownApplied: true},
 		&meta.ProducerFenced{Producer: 1, Epoch: 2, Current: 3},
+		&meta.StreamClosed{Tail: 1, Lineage: 2},
+		&meta.WriterRefused{Reason: meta.WriterGap, Epoch: 1, Expected: 2},
 		&meta.NoQuorum{Waiting: []string{"b: down"}},
 		&meta.Throttled{RetryAfter: time.Second},
 		&api.StreamDeleted{Stream: meta.StreamName{Namespace: "a", Name: "b"}, Asked: 1, Current: 2},

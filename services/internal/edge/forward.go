@@ -99,11 +99,15 @@ func streamRefOut(r api.StreamRef) (string, *uint64) {
 func (f *forwarder) Append(ctx context.Context, r api.AppendRequest) (api.AppendResult, error) {
 	m := &varvev1.AppendRequest{Shard: r.Shard, Batch: r.Batch, Ack: varvev1.Ack(r.Ack), ExpectedOffset: (*uint64)(r.ExpectedOffset), FenceToken: r.FenceToken}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
+	m.Close, m.StreamSeq = r.Close, []byte(r.StreamSeq)
+	if w := r.Writer; w != nil {
+		m.Writer = &varvev1.Writer{Id: []byte(w.ID), Epoch: w.Epoch, Sequence: w.Seq}
+	}
 	out, err := f.streams().Append(ctx, m)
 	return api.AppendResult{
 		Incarnation: meta.Incarnation(out.GetIncarnation()), Shard: out.GetShard(), Lineage: meta.Lineage(out.GetLineage()), Tail: meta.Offset(out.GetTail()),
 		HasOffsets: out.GetAppendTime() != nil, First: meta.Offset(out.GetFirstOffset()), Next: meta.Offset(out.GetNextOffset()), Time: timeIn(out.GetAppendTime()),
-		Duplicate: out.GetDuplicate(), OffsetUnknown: out.GetOffsetUnknown(),
+		Duplicate: out.GetDuplicate(), OffsetUnknown: out.GetOffsetUnknown(), Closed: out.GetClosed(), WriterSeq: out.GetWriterSequence(),
 	}, leaderErrorIn(err)
 }
 
@@ -145,7 +149,7 @@ func pageIn(m *varvev1.ReadResponse) *api.Page {
 	return &api.Page{
 		Incarnation: meta.Incarnation(m.GetIncarnation()), Lineage: meta.Lineage(m.GetLineage()), Shard: m.GetShard(), Shards: m.GetShards(),
 		Offset: meta.Offset(m.GetOffset()), Next: meta.Offset(m.GetNextOffset()), Gaps: m.GetGaps(),
-		Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()), TailKnown: m.Tail != nil,
+		Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()), TailKnown: m.Tail != nil, Closed: m.GetClosed(),
 		Batches: each(m.GetBatches(), func(b *varvev1.StoredBatch) api.StoredBatch {
 			return api.StoredBatch{Base: meta.Offset(b.GetBaseOffset()), Count: b.GetCount(), AppendTime: timeIn(b.GetAppendTime()), Data: b.GetData()}
 		}),
@@ -178,7 +182,9 @@ func (f *forwarder) CheckTail(ctx context.Context, r api.ShardRef) (api.ShardEnd
 	m := &varvev1.CheckTailRequest{Shard: r.Shard}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	out, err := f.streams().CheckTail(ctx, m)
-	return endsIn(out, r.Shard), leaderErrorIn(err)
+	ends := endsIn(out, r.Shard)
+	ends.Closed = out.GetClosed()
+	return ends, leaderErrorIn(err)
 }
 
 func (f *forwarder) Trim(ctx context.Context, r api.TrimRequest) (api.ShardEnds, error) {

@@ -89,7 +89,7 @@ func readRequestIn(r *varvev1.ReadRequest) (api.ReadRequest, error) {
 
 func pageOut(p *api.Page) *varvev1.ReadResponse {
 	out := &varvev1.ReadResponse{
-		Offset: uint64(p.Offset), NextOffset: uint64(p.Next), StartOffset: uint64(p.Start), Gaps: p.Gaps,
+		Offset: uint64(p.Offset), NextOffset: uint64(p.Next), StartOffset: uint64(p.Start), Gaps: p.Gaps, Closed: p.Closed,
 		Incarnation: uint64(p.Incarnation), Lineage: uint64(p.Lineage), Shard: p.Shard, Shards: p.Shards,
 	}
 	if p.TailKnown {

@@ -18,7 +18,10 @@ type streamService struct{ *Server }
 func (s *streamService) Append(ctx context.Context, r *varvev1.AppendRequest) (*varvev1.AppendResponse, error) {
 	request := api.AppendRequest{
 		Stream: streamRefIn(r, r.Incarnation), Shard: r.Shard, Batch: r.Batch, Ack: api.Ack(r.GetAck()),
-		ExpectedOffset: (*meta.Offset)(r.ExpectedOffset), FenceToken: r.FenceToken,
+		ExpectedOffset: (*meta.Offset)(r.ExpectedOffset), FenceToken: r.FenceToken, StreamSeq: string(r.GetStreamSeq()), Close: r.GetClose(),
+	}
+	if w := r.GetWriter(); w != nil {
+		request.Writer = &api.Writer{ID: string(w.GetId()), Epoch: w.GetEpoch(), Seq: w.GetSequence()}
 	}
 	var err error
 	if request.Records, err = newRecordsIn(r.GetRecords()); err != nil {
@@ -63,7 +66,7 @@ func headerIn(h *varvev1.Header) batch.Header { return batch.Header{Key: h.GetKe
 // memory of the append time.
 func appendResultOut(out *varvev1.AppendResponse, at *timestamppb.Timestamp, r api.AppendResult) {
 	out.Tail, out.Incarnation, out.Lineage, out.Shard = uint64(r.Tail), uint64(r.Incarnation), uint64(r.Lineage), r.Shard
-	out.Duplicate, out.OffsetUnknown = r.Duplicate, r.OffsetUnknown
+	out.Duplicate, out.OffsetUnknown, out.Closed, out.WriterSequence = r.Duplicate, r.OffsetUnknown, r.Closed, r.WriterSeq
 	out.FirstOffset, out.NextOffset, out.AppendTime = uint64(r.First), uint64(r.Next), nil
 	if r.HasOffsets {
 		t := r.Time.Time()
@@ -79,7 +82,7 @@ func (s *streamService) CheckTail(ctx context.Context, r *varvev1.CheckTailReque
 	}
 	return &varvev1.CheckTailResponse{
 		StartOffset: uint64(e.Start), Tail: uint64(e.Tail), Incarnation: uint64(e.Incarnation), Lineage: uint64(e.Lineage),
-		Shard: e.Shard, Shards: e.Shards, LastAppendTime: lastAppendOut(e),
+		Shard: e.Shard, Shards: e.Shards, LastAppendTime: lastAppendOut(e), Closed: e.Closed,
 	}, nil
 }
 

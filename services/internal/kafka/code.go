@@ -106,6 +106,7 @@ var topicCodes = [api.NumClasses]int16{
 	api.ClassUnknownMember:   CodeUnknownMemberID,
 	api.ClassNotAssigned:     CodeIllegalGeneration,
 	api.ClassGroupInUse:      CodeNonEmptyGroup,
+	api.ClassClosed:          CodePolicyViolation,
 }
 
 // refusal is an invalid request for which the protocol has a code of its own.

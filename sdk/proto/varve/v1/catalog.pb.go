@@ -186,7 +186,15 @@ type Stream struct {
 	// When it was made.
 	CreateTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Changes with each update.
-	Revision      uint64 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision uint64 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The media type of the records; empty if none was given.
+	ContentType string `protobuf:"bytes,8,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	// The stream is deleted when it has not been read or appended to for this long.
+	Ttl *durationpb.Duration `protobuf:"bytes,9,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// The stream is deleted at this time.
+	ExpireTime *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
+	// Every shard is closed.
+	Closed        bool `protobuf:"varint,11,opt,name=closed,proto3" json:"closed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -268,6 +276,34 @@ func (x *Stream) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *Stream) GetContentType() string {
+	if x != nil {
+		return x.ContentType
+	}
+	return ""
+}
+
+func (x *Stream) GetTtl() *durationpb.Duration {
+	if x != nil {
+		return x.Ttl
+	}
+	return nil
+}
+
+func (x *Stream) GetExpireTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExpireTime
+	}
+	return nil
+}
+
+func (x *Stream) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
 }
 
 // Settings of a stream. What is absent is taken from the namespace, then from the
@@ -936,7 +972,14 @@ type CreateStreamRequest struct {
 	// 1 to 256; more than 64 need the feature "many-shards". 0: the namespace's default.
 	Shards uint32 `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"`
 	// Its settings.
-	Settings      *StreamSettings `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`
+	Settings *StreamSettings `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`
+	// The media type of the records, for HTTP clients. At most 256 bytes. This field and the next two
+	// need the feature "http-streams", and cannot be changed later.
+	ContentType string `protobuf:"bytes,5,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	// Deletes the stream when it has not been read or appended to for this long: 1 ms to 100 years.
+	Ttl *durationpb.Duration `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// Deletes the stream at this time. Set at most one of ttl and expire_time.
+	ExpireTime    *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -995,6 +1038,27 @@ func (x *CreateStreamRequest) GetShards() uint32 {
 func (x *CreateStreamRequest) GetSettings() *StreamSettings {
 	if x != nil {
 		return x.Settings
+	}
+	return nil
+}
+
+func (x *CreateStreamRequest) GetContentType() string {
+	if x != nil {
+		return x.ContentType
+	}
+	return ""
+}
+
+func (x *CreateStreamRequest) GetTtl() *durationpb.Duration {
+	if x != nil {
+		return x.Ttl
+	}
+	return nil
+}
+
+func (x *CreateStreamRequest) GetExpireTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExpireTime
 	}
 	return nil
 }
@@ -1535,7 +1599,7 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\astreams\x18\x04 \x01(\v2\x18.varve.v1.StreamSettingsR\astreamsB\x13\n" +
 	"\x11_create_on_appendB\x11\n" +
 	"\x0f_create_on_readB\x11\n" +
-	"\x0f_default_shards\"\x9d\x02\n" +
+	"\x0f_default_shards\"\xc2\x03\n" +
 	"\x06Stream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x16\n" +
@@ -1544,7 +1608,13 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\teffective\x18\x05 \x01(\v2\x18.varve.v1.StreamSettingsR\teffective\x12;\n" +
 	"\vcreate_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"createTime\x12\x1a\n" +
-	"\brevision\x18\a \x01(\x04R\brevision\"\xbb\x05\n" +
+	"\brevision\x18\a \x01(\x04R\brevision\x12!\n" +
+	"\fcontent_type\x18\b \x01(\tR\vcontentType\x12+\n" +
+	"\x03ttl\x18\t \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12;\n" +
+	"\vexpire_time\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"expireTime\x12\x16\n" +
+	"\x06closed\x18\v \x01(\bR\x06closed\"\xbb\x05\n" +
 	"\x0eStreamSettings\x12-\n" +
 	"\x10max_record_bytes\x18\x01 \x01(\x04H\x00R\x0emaxRecordBytes\x88\x01\x01\x12(\n" +
 	"\rsegment_bytes\x18\x02 \x01(\x04H\x01R\fsegmentBytes\x88\x01\x01\x12:\n" +
@@ -1598,13 +1668,17 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\tnamespace\x18\x01 \x01(\v2\x13.varve.v1.NamespaceR\tnamespace\"6\n" +
 	"\x16DeleteNamespaceRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\"\x19\n" +
-	"\x17DeleteNamespaceResponse\"\x9a\x01\n" +
+	"\x17DeleteNamespaceResponse\"\xa7\x02\n" +
 	"\x13CreateStreamRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tR\trequestId\x12\x16\n" +
 	"\x06shards\x18\x03 \x01(\rR\x06shards\x124\n" +
-	"\bsettings\x18\x04 \x01(\v2\x18.varve.v1.StreamSettingsR\bsettings\"@\n" +
+	"\bsettings\x18\x04 \x01(\v2\x18.varve.v1.StreamSettingsR\bsettings\x12!\n" +
+	"\fcontent_type\x18\x05 \x01(\tR\vcontentType\x12+\n" +
+	"\x03ttl\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12;\n" +
+	"\vexpire_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"expireTime\"@\n" +
 	"\x14CreateStreamResponse\x12(\n" +
 	"\x06stream\x18\x01 \x01(\v2\x10.varve.v1.StreamR\x06stream\"*\n" +
 	"\x10GetStreamRequest\x12\x16\n" +
@@ -1698,47 +1772,51 @@ var file_varve_v1_catalog_proto_depIdxs = []int32{
 	3,  // 3: varve.v1.Stream.settings:type_name -> varve.v1.StreamSettings
 	3,  // 4: varve.v1.Stream.effective:type_name -> varve.v1.StreamSettings
 	24, // 5: varve.v1.Stream.create_time:type_name -> google.protobuf.Timestamp
-	25, // 6: varve.v1.StreamSettings.segment_age:type_name -> google.protobuf.Duration
-	25, // 7: varve.v1.StreamSettings.retention_age:type_name -> google.protobuf.Duration
-	25, // 8: varve.v1.StreamSettings.compaction_lag:type_name -> google.protobuf.Duration
-	25, // 9: varve.v1.StreamSettings.delete_retention:type_name -> google.protobuf.Duration
-	1,  // 10: varve.v1.CreateNamespaceRequest.settings:type_name -> varve.v1.NamespaceSettings
-	0,  // 11: varve.v1.CreateNamespaceResponse.namespace:type_name -> varve.v1.Namespace
-	0,  // 12: varve.v1.GetNamespaceResponse.namespace:type_name -> varve.v1.Namespace
-	0,  // 13: varve.v1.ListNamespacesResponse.namespaces:type_name -> varve.v1.Namespace
-	1,  // 14: varve.v1.UpdateNamespaceRequest.settings:type_name -> varve.v1.NamespaceSettings
-	0,  // 15: varve.v1.UpdateNamespaceResponse.namespace:type_name -> varve.v1.Namespace
-	3,  // 16: varve.v1.CreateStreamRequest.settings:type_name -> varve.v1.StreamSettings
-	2,  // 17: varve.v1.CreateStreamResponse.stream:type_name -> varve.v1.Stream
-	2,  // 18: varve.v1.GetStreamResponse.stream:type_name -> varve.v1.Stream
-	2,  // 19: varve.v1.ListStreamsResponse.streams:type_name -> varve.v1.Stream
-	3,  // 20: varve.v1.UpdateStreamRequest.settings:type_name -> varve.v1.StreamSettings
-	2,  // 21: varve.v1.UpdateStreamResponse.stream:type_name -> varve.v1.Stream
-	4,  // 22: varve.v1.CatalogService.CreateNamespace:input_type -> varve.v1.CreateNamespaceRequest
-	6,  // 23: varve.v1.CatalogService.GetNamespace:input_type -> varve.v1.GetNamespaceRequest
-	8,  // 24: varve.v1.CatalogService.ListNamespaces:input_type -> varve.v1.ListNamespacesRequest
-	10, // 25: varve.v1.CatalogService.UpdateNamespace:input_type -> varve.v1.UpdateNamespaceRequest
-	12, // 26: varve.v1.CatalogService.DeleteNamespace:input_type -> varve.v1.DeleteNamespaceRequest
-	14, // 27: varve.v1.CatalogService.CreateStream:input_type -> varve.v1.CreateStreamRequest
-	16, // 28: varve.v1.CatalogService.GetStream:input_type -> varve.v1.GetStreamRequest
-	18, // 29: varve.v1.CatalogService.ListStreams:input_type -> varve.v1.ListStreamsRequest
-	20, // 30: varve.v1.CatalogService.UpdateStream:input_type -> varve.v1.UpdateStreamRequest
-	22, // 31: varve.v1.CatalogService.DeleteStream:input_type -> varve.v1.DeleteStreamRequest
-	5,  // 32: varve.v1.CatalogService.CreateNamespace:output_type -> varve.v1.CreateNamespaceResponse
-	7,  // 33: varve.v1.CatalogService.GetNamespace:output_type -> varve.v1.GetNamespaceResponse
-	9,  // 34: varve.v1.CatalogService.ListNamespaces:output_type -> varve.v1.ListNamespacesResponse
-	11, // 35: varve.v1.CatalogService.UpdateNamespace:output_type -> varve.v1.UpdateNamespaceResponse
-	13, // 36: varve.v1.CatalogService.DeleteNamespace:output_type -> varve.v1.DeleteNamespaceResponse
-	15, // 37: varve.v1.CatalogService.CreateStream:output_type -> varve.v1.CreateStreamResponse
-	17, // 38: varve.v1.CatalogService.GetStream:output_type -> varve.v1.GetStreamResponse
-	19, // 39: varve.v1.CatalogService.ListStreams:output_type -> varve.v1.ListStreamsResponse
-	21, // 40: varve.v1.CatalogService.UpdateStream:output_type -> varve.v1.UpdateStreamResponse
-	23, // 41: varve.v1.CatalogService.DeleteStream:output_type -> varve.v1.DeleteStreamResponse
-	32, // [32:42] is the sub-list for method output_type
-	22, // [22:32] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	25, // 6: varve.v1.Stream.ttl:type_name -> google.protobuf.Duration
+	24, // 7: varve.v1.Stream.expire_time:type_name -> google.protobuf.Timestamp
+	25, // 8: varve.v1.StreamSettings.segment_age:type_name -> google.protobuf.Duration
+	25, // 9: varve.v1.StreamSettings.retention_age:type_name -> google.protobuf.Duration
+	25, // 10: varve.v1.StreamSettings.compaction_lag:type_name -> google.protobuf.Duration
+	25, // 11: varve.v1.StreamSettings.delete_retention:type_name -> google.protobuf.Duration
+	1,  // 12: varve.v1.CreateNamespaceRequest.settings:type_name -> varve.v1.NamespaceSettings
+	0,  // 13: varve.v1.CreateNamespaceResponse.namespace:type_name -> varve.v1.Namespace
+	0,  // 14: varve.v1.GetNamespaceResponse.namespace:type_name -> varve.v1.Namespace
+	0,  // 15: varve.v1.ListNamespacesResponse.namespaces:type_name -> varve.v1.Namespace
+	1,  // 16: varve.v1.UpdateNamespaceRequest.settings:type_name -> varve.v1.NamespaceSettings
+	0,  // 17: varve.v1.UpdateNamespaceResponse.namespace:type_name -> varve.v1.Namespace
+	3,  // 18: varve.v1.CreateStreamRequest.settings:type_name -> varve.v1.StreamSettings
+	25, // 19: varve.v1.CreateStreamRequest.ttl:type_name -> google.protobuf.Duration
+	24, // 20: varve.v1.CreateStreamRequest.expire_time:type_name -> google.protobuf.Timestamp
+	2,  // 21: varve.v1.CreateStreamResponse.stream:type_name -> varve.v1.Stream
+	2,  // 22: varve.v1.GetStreamResponse.stream:type_name -> varve.v1.Stream
+	2,  // 23: varve.v1.ListStreamsResponse.streams:type_name -> varve.v1.Stream
+	3,  // 24: varve.v1.UpdateStreamRequest.settings:type_name -> varve.v1.StreamSettings
+	2,  // 25: varve.v1.UpdateStreamResponse.stream:type_name -> varve.v1.Stream
+	4,  // 26: varve.v1.CatalogService.CreateNamespace:input_type -> varve.v1.CreateNamespaceRequest
+	6,  // 27: varve.v1.CatalogService.GetNamespace:input_type -> varve.v1.GetNamespaceRequest
+	8,  // 28: varve.v1.CatalogService.ListNamespaces:input_type -> varve.v1.ListNamespacesRequest
+	10, // 29: varve.v1.CatalogService.UpdateNamespace:input_type -> varve.v1.UpdateNamespaceRequest
+	12, // 30: varve.v1.CatalogService.DeleteNamespace:input_type -> varve.v1.DeleteNamespaceRequest
+	14, // 31: varve.v1.CatalogService.CreateStream:input_type -> varve.v1.CreateStreamRequest
+	16, // 32: varve.v1.CatalogService.GetStream:input_type -> varve.v1.GetStreamRequest
+	18, // 33: varve.v1.CatalogService.ListStreams:input_type -> varve.v1.ListStreamsRequest
+	20, // 34: varve.v1.CatalogService.UpdateStream:input_type -> varve.v1.UpdateStreamRequest
+	22, // 35: varve.v1.CatalogService.DeleteStream:input_type -> varve.v1.DeleteStreamRequest
+	5,  // 36: varve.v1.CatalogService.CreateNamespace:output_type -> varve.v1.CreateNamespaceResponse
+	7,  // 37: varve.v1.CatalogService.GetNamespace:output_type -> varve.v1.GetNamespaceResponse
+	9,  // 38: varve.v1.CatalogService.ListNamespaces:output_type -> varve.v1.ListNamespacesResponse
+	11, // 39: varve.v1.CatalogService.UpdateNamespace:output_type -> varve.v1.UpdateNamespaceResponse
+	13, // 40: varve.v1.CatalogService.DeleteNamespace:output_type -> varve.v1.DeleteNamespaceResponse
+	15, // 41: varve.v1.CatalogService.CreateStream:output_type -> varve.v1.CreateStreamResponse
+	17, // 42: varve.v1.CatalogService.GetStream:output_type -> varve.v1.GetStreamResponse
+	19, // 43: varve.v1.CatalogService.ListStreams:output_type -> varve.v1.ListStreamsResponse
+	21, // 44: varve.v1.CatalogService.UpdateStream:output_type -> varve.v1.UpdateStreamResponse
+	23, // 45: varve.v1.CatalogService.DeleteStream:output_type -> varve.v1.DeleteStreamResponse
+	36, // [36:46] is the sub-list for method output_type
+	26, // [26:36] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_catalog_proto_init() }

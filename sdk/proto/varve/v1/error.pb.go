@@ -143,6 +143,10 @@ const (
 	Reason_REASON_GROUP_IN_USE Reason = 32
 	// The lease that a queue's receipt names has ended.
 	Reason_REASON_STALE_RECEIPT Reason = 50
+	// The shard is closed and takes no more records.
+	Reason_REASON_STREAM_CLOSED Reason = 60
+	// The append's writer or stream_seq does not follow what the shard has accepted.
+	Reason_REASON_WRITER_REFUSED Reason = 61
 )
 
 // Enum value maps for Reason.
@@ -179,6 +183,8 @@ var (
 		31: "REASON_NOT_ASSIGNED",
 		32: "REASON_GROUP_IN_USE",
 		50: "REASON_STALE_RECEIPT",
+		60: "REASON_STREAM_CLOSED",
+		61: "REASON_WRITER_REFUSED",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED":         0,
@@ -212,6 +218,8 @@ var (
 		"REASON_NOT_ASSIGNED":        31,
 		"REASON_GROUP_IN_USE":        32,
 		"REASON_STALE_RECEIPT":       50,
+		"REASON_STREAM_CLOSED":       60,
+		"REASON_WRITER_REFUSED":      61,
 	}
 )
 
@@ -242,6 +250,67 @@ func (Reason) EnumDescriptor() ([]byte, []int) {
 	return file_varve_v1_error_proto_rawDescGZIP(), []int{1}
 }
 
+// The rule that an append with a writer or a stream_seq broke.
+type WriterRule int32
+
+const (
+	// Not set.
+	WriterRule_WRITER_RULE_UNSPECIFIED WriterRule = 0
+	// The writer has a higher epoch.
+	WriterRule_WRITER_RULE_STALE_EPOCH WriterRule = 1
+	// An earlier request is missing.
+	WriterRule_WRITER_RULE_GAP WriterRule = 2
+	// A new epoch does not start at sequence 0.
+	WriterRule_WRITER_RULE_EPOCH_START WriterRule = 3
+	// The stream_seq is not greater than the last one.
+	WriterRule_WRITER_RULE_STREAM_SEQ WriterRule = 4
+)
+
+// Enum value maps for WriterRule.
+var (
+	WriterRule_name = map[int32]string{
+		0: "WRITER_RULE_UNSPECIFIED",
+		1: "WRITER_RULE_STALE_EPOCH",
+		2: "WRITER_RULE_GAP",
+		3: "WRITER_RULE_EPOCH_START",
+		4: "WRITER_RULE_STREAM_SEQ",
+	}
+	WriterRule_value = map[string]int32{
+		"WRITER_RULE_UNSPECIFIED": 0,
+		"WRITER_RULE_STALE_EPOCH": 1,
+		"WRITER_RULE_GAP":         2,
+		"WRITER_RULE_EPOCH_START": 3,
+		"WRITER_RULE_STREAM_SEQ":  4,
+	}
+)
+
+func (x WriterRule) Enum() *WriterRule {
+	p := new(WriterRule)
+	*p = x
+	return p
+}
+
+func (x WriterRule) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (WriterRule) Descriptor() protoreflect.EnumDescriptor {
+	return file_varve_v1_error_proto_enumTypes[2].Descriptor()
+}
+
+func (WriterRule) Type() protoreflect.EnumType {
+	return &file_varve_v1_error_proto_enumTypes[2]
+}
+
+func (x WriterRule) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use WriterRule.Descriptor instead.
+func (WriterRule) EnumDescriptor() ([]byte, []int) {
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{2}
+}
+
 // What went wrong, for programs. It is a detail of each Connect error, and it is
 // the error of one append within a session.
 type ErrorDetail struct {
@@ -268,6 +337,8 @@ type ErrorDetail struct {
 	//	*ErrorDetail_NoQuorum
 	//	*ErrorDetail_Throttled
 	//	*ErrorDetail_Rewound
+	//	*ErrorDetail_StreamClosed
+	//	*ErrorDetail_WriterRefused
 	Figures       isErrorDetail_Figures `protobuf_oneof:"figures"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -419,6 +490,24 @@ func (x *ErrorDetail) GetRewound() *Rewound {
 	return nil
 }
 
+func (x *ErrorDetail) GetStreamClosed() *StreamClosed {
+	if x != nil {
+		if x, ok := x.Figures.(*ErrorDetail_StreamClosed); ok {
+			return x.StreamClosed
+		}
+	}
+	return nil
+}
+
+func (x *ErrorDetail) GetWriterRefused() *WriterRefused {
+	if x != nil {
+		if x, ok := x.Figures.(*ErrorDetail_WriterRefused); ok {
+			return x.WriterRefused
+		}
+	}
+	return nil
+}
+
 type isErrorDetail_Figures interface {
 	isErrorDetail_Figures()
 }
@@ -468,6 +557,16 @@ type ErrorDetail_Rewound struct {
 	Rewound *Rewound `protobuf:"bytes,18,opt,name=rewound,proto3,oneof"`
 }
 
+type ErrorDetail_StreamClosed struct {
+	// For REASON_STREAM_CLOSED.
+	StreamClosed *StreamClosed `protobuf:"bytes,19,opt,name=stream_closed,json=streamClosed,proto3,oneof"`
+}
+
+type ErrorDetail_WriterRefused struct {
+	// For REASON_WRITER_REFUSED.
+	WriterRefused *WriterRefused `protobuf:"bytes,20,opt,name=writer_refused,json=writerRefused,proto3,oneof"`
+}
+
 func (*ErrorDetail_NotLeader) isErrorDetail_Figures() {}
 
 func (*ErrorDetail_OffsetOutOfRange) isErrorDetail_Figures() {}
@@ -485,6 +584,10 @@ func (*ErrorDetail_NoQuorum) isErrorDetail_Figures() {}
 func (*ErrorDetail_Throttled) isErrorDetail_Figures() {}
 
 func (*ErrorDetail_Rewound) isErrorDetail_Figures() {}
+
+func (*ErrorDetail_StreamClosed) isErrorDetail_Figures() {}
+
+func (*ErrorDetail_WriterRefused) isErrorDetail_Figures() {}
 
 // Who leads instead.
 type NotLeader struct {
@@ -1018,11 +1121,130 @@ func (x *Rewound) GetOffset() uint64 {
 	return 0
 }
 
+// Where a closed shard ends.
+type StreamClosed struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The offset after the last record.
+	Tail uint64 `protobuf:"varint,1,opt,name=tail,proto3" json:"tail,omitempty"`
+	// The shard's lineage.
+	Lineage       uint64 `protobuf:"varint,2,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamClosed) Reset() {
+	*x = StreamClosed{}
+	mi := &file_varve_v1_error_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamClosed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamClosed) ProtoMessage() {}
+
+func (x *StreamClosed) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_error_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamClosed.ProtoReflect.Descriptor instead.
+func (*StreamClosed) Descriptor() ([]byte, []int) {
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *StreamClosed) GetTail() uint64 {
+	if x != nil {
+		return x.Tail
+	}
+	return 0
+}
+
+func (x *StreamClosed) GetLineage() uint64 {
+	if x != nil {
+		return x.Lineage
+	}
+	return 0
+}
+
+// What the shard expects of a writer.
+type WriterRefused struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why the append was refused.
+	Rule WriterRule `protobuf:"varint,1,opt,name=rule,proto3,enum=varve.v1.WriterRule" json:"rule,omitempty"`
+	// The writer's current epoch.
+	Epoch uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The writer's next sequence.
+	Expected      uint64 `protobuf:"varint,3,opt,name=expected,proto3" json:"expected,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriterRefused) Reset() {
+	*x = WriterRefused{}
+	mi := &file_varve_v1_error_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriterRefused) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriterRefused) ProtoMessage() {}
+
+func (x *WriterRefused) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_error_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriterRefused.ProtoReflect.Descriptor instead.
+func (*WriterRefused) Descriptor() ([]byte, []int) {
+	return file_varve_v1_error_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *WriterRefused) GetRule() WriterRule {
+	if x != nil {
+		return x.Rule
+	}
+	return WriterRule_WRITER_RULE_UNSPECIFIED
+}
+
+func (x *WriterRefused) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *WriterRefused) GetExpected() uint64 {
+	if x != nil {
+		return x.Expected
+	}
+	return 0
+}
+
 var File_varve_v1_error_proto protoreflect.FileDescriptor
 
 const file_varve_v1_error_proto_rawDesc = "" +
 	"\n" +
-	"\x14varve/v1/error.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\"\xcc\x05\n" +
+	"\x14varve/v1/error.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\"\xcd\x06\n" +
 	"\vErrorDetail\x12(\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x10.varve.v1.ReasonR\x06reason\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12+\n" +
@@ -1038,7 +1260,9 @@ const file_varve_v1_error_proto_rawDesc = "" +
 	"\x0estream_deleted\x18\x0f \x01(\v2\x17.varve.v1.StreamDeletedH\x00R\rstreamDeleted\x121\n" +
 	"\tno_quorum\x18\x10 \x01(\v2\x12.varve.v1.NoQuorumH\x00R\bnoQuorum\x123\n" +
 	"\tthrottled\x18\x11 \x01(\v2\x13.varve.v1.ThrottledH\x00R\tthrottled\x12-\n" +
-	"\arewound\x18\x12 \x01(\v2\x11.varve.v1.RewoundH\x00R\arewoundB\t\n" +
+	"\arewound\x18\x12 \x01(\v2\x11.varve.v1.RewoundH\x00R\arewound\x12=\n" +
+	"\rstream_closed\x18\x13 \x01(\v2\x16.varve.v1.StreamClosedH\x00R\fstreamClosed\x12@\n" +
+	"\x0ewriter_refused\x18\x14 \x01(\v2\x17.varve.v1.WriterRefusedH\x00R\rwriterRefusedB\t\n" +
 	"\afigures\"=\n" +
 	"\tNotLeader\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x18\n" +
@@ -1074,12 +1298,19 @@ const file_varve_v1_error_proto_rawDesc = "" +
 	"\x05asked\x18\x01 \x01(\x04R\x05asked\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\x04R\alineage\x12\x1b\n" +
 	"\x06offset\x18\x03 \x01(\x04H\x00R\x06offset\x88\x01\x01B\t\n" +
-	"\a_offset*G\n" +
+	"\a_offset\"<\n" +
+	"\fStreamClosed\x12\x12\n" +
+	"\x04tail\x18\x01 \x01(\x04R\x04tail\x12\x18\n" +
+	"\alineage\x18\x02 \x01(\x04R\alineage\"k\n" +
+	"\rWriterRefused\x12(\n" +
+	"\x04rule\x18\x01 \x01(\x0e2\x14.varve.v1.WriterRuleR\x04rule\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
+	"\bexpected\x18\x03 \x01(\x04R\bexpected*G\n" +
 	"\aApplied\x12\x17\n" +
 	"\x13APPLIED_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
 	"APPLIED_NO\x10\x01\x12\x13\n" +
-	"\x0fAPPLIED_UNKNOWN\x10\x02*\xa2\x06\n" +
+	"\x0fAPPLIED_UNKNOWN\x10\x02*\xd7\x06\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REASON_INVALID_ARGUMENT\x10\x01\x12\x14\n" +
@@ -1112,7 +1343,16 @@ const file_varve_v1_error_proto_rawDesc = "" +
 	"\x15REASON_UNKNOWN_MEMBER\x10\x1e\x12\x17\n" +
 	"\x13REASON_NOT_ASSIGNED\x10\x1f\x12\x17\n" +
 	"\x13REASON_GROUP_IN_USE\x10 \x12\x18\n" +
-	"\x14REASON_STALE_RECEIPT\x102B6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
+	"\x14REASON_STALE_RECEIPT\x102\x12\x18\n" +
+	"\x14REASON_STREAM_CLOSED\x10<\x12\x19\n" +
+	"\x15REASON_WRITER_REFUSED\x10=*\x94\x01\n" +
+	"\n" +
+	"WriterRule\x12\x1b\n" +
+	"\x17WRITER_RULE_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17WRITER_RULE_STALE_EPOCH\x10\x01\x12\x13\n" +
+	"\x0fWRITER_RULE_GAP\x10\x02\x12\x1b\n" +
+	"\x17WRITER_RULE_EPOCH_START\x10\x03\x12\x1a\n" +
+	"\x16WRITER_RULE_STREAM_SEQ\x10\x04B6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
 
 var (
 	file_varve_v1_error_proto_rawDescOnce sync.Once
@@ -1126,41 +1366,47 @@ func file_varve_v1_error_proto_rawDescGZIP() []byte {
 	return file_varve_v1_error_proto_rawDescData
 }
 
-var file_varve_v1_error_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_varve_v1_error_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_varve_v1_error_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_varve_v1_error_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_varve_v1_error_proto_goTypes = []any{
 	(Applied)(0),                // 0: varve.v1.Applied
 	(Reason)(0),                 // 1: varve.v1.Reason
-	(*ErrorDetail)(nil),         // 2: varve.v1.ErrorDetail
-	(*NotLeader)(nil),           // 3: varve.v1.NotLeader
-	(*OffsetOutOfRange)(nil),    // 4: varve.v1.OffsetOutOfRange
-	(*ConditionFailed)(nil),     // 5: varve.v1.ConditionFailed
-	(*ProducerFenced)(nil),      // 6: varve.v1.ProducerFenced
-	(*SequenceGap)(nil),         // 7: varve.v1.SequenceGap
-	(*StreamDeleted)(nil),       // 8: varve.v1.StreamDeleted
-	(*NoQuorum)(nil),            // 9: varve.v1.NoQuorum
-	(*Throttled)(nil),           // 10: varve.v1.Throttled
-	(*Rewound)(nil),             // 11: varve.v1.Rewound
-	(*durationpb.Duration)(nil), // 12: google.protobuf.Duration
+	(WriterRule)(0),             // 2: varve.v1.WriterRule
+	(*ErrorDetail)(nil),         // 3: varve.v1.ErrorDetail
+	(*NotLeader)(nil),           // 4: varve.v1.NotLeader
+	(*OffsetOutOfRange)(nil),    // 5: varve.v1.OffsetOutOfRange
+	(*ConditionFailed)(nil),     // 6: varve.v1.ConditionFailed
+	(*ProducerFenced)(nil),      // 7: varve.v1.ProducerFenced
+	(*SequenceGap)(nil),         // 8: varve.v1.SequenceGap
+	(*StreamDeleted)(nil),       // 9: varve.v1.StreamDeleted
+	(*NoQuorum)(nil),            // 10: varve.v1.NoQuorum
+	(*Throttled)(nil),           // 11: varve.v1.Throttled
+	(*Rewound)(nil),             // 12: varve.v1.Rewound
+	(*StreamClosed)(nil),        // 13: varve.v1.StreamClosed
+	(*WriterRefused)(nil),       // 14: varve.v1.WriterRefused
+	(*durationpb.Duration)(nil), // 15: google.protobuf.Duration
 }
 var file_varve_v1_error_proto_depIdxs = []int32{
 	1,  // 0: varve.v1.ErrorDetail.reason:type_name -> varve.v1.Reason
 	0,  // 1: varve.v1.ErrorDetail.applied:type_name -> varve.v1.Applied
-	3,  // 2: varve.v1.ErrorDetail.not_leader:type_name -> varve.v1.NotLeader
-	4,  // 3: varve.v1.ErrorDetail.offset_out_of_range:type_name -> varve.v1.OffsetOutOfRange
-	5,  // 4: varve.v1.ErrorDetail.condition_failed:type_name -> varve.v1.ConditionFailed
-	6,  // 5: varve.v1.ErrorDetail.producer_fenced:type_name -> varve.v1.ProducerFenced
-	7,  // 6: varve.v1.ErrorDetail.sequence_gap:type_name -> varve.v1.SequenceGap
-	8,  // 7: varve.v1.ErrorDetail.stream_deleted:type_name -> varve.v1.StreamDeleted
-	9,  // 8: varve.v1.ErrorDetail.no_quorum:type_name -> varve.v1.NoQuorum
-	10, // 9: varve.v1.ErrorDetail.throttled:type_name -> varve.v1.Throttled
-	11, // 10: varve.v1.ErrorDetail.rewound:type_name -> varve.v1.Rewound
-	12, // 11: varve.v1.Throttled.retry_after:type_name -> google.protobuf.Duration
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	4,  // 2: varve.v1.ErrorDetail.not_leader:type_name -> varve.v1.NotLeader
+	5,  // 3: varve.v1.ErrorDetail.offset_out_of_range:type_name -> varve.v1.OffsetOutOfRange
+	6,  // 4: varve.v1.ErrorDetail.condition_failed:type_name -> varve.v1.ConditionFailed
+	7,  // 5: varve.v1.ErrorDetail.producer_fenced:type_name -> varve.v1.ProducerFenced
+	8,  // 6: varve.v1.ErrorDetail.sequence_gap:type_name -> varve.v1.SequenceGap
+	9,  // 7: varve.v1.ErrorDetail.stream_deleted:type_name -> varve.v1.StreamDeleted
+	10, // 8: varve.v1.ErrorDetail.no_quorum:type_name -> varve.v1.NoQuorum
+	11, // 9: varve.v1.ErrorDetail.throttled:type_name -> varve.v1.Throttled
+	12, // 10: varve.v1.ErrorDetail.rewound:type_name -> varve.v1.Rewound
+	13, // 11: varve.v1.ErrorDetail.stream_closed:type_name -> varve.v1.StreamClosed
+	14, // 12: varve.v1.ErrorDetail.writer_refused:type_name -> varve.v1.WriterRefused
+	15, // 13: varve.v1.Throttled.retry_after:type_name -> google.protobuf.Duration
+	2,  // 14: varve.v1.WriterRefused.rule:type_name -> varve.v1.WriterRule
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_error_proto_init() }
@@ -1178,6 +1424,8 @@ func file_varve_v1_error_proto_init() {
 		(*ErrorDetail_NoQuorum)(nil),
 		(*ErrorDetail_Throttled)(nil),
 		(*ErrorDetail_Rewound)(nil),
+		(*ErrorDetail_StreamClosed)(nil),
+		(*ErrorDetail_WriterRefused)(nil),
 	}
 	file_varve_v1_error_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
@@ -1185,8 +1433,8 @@ func file_varve_v1_error_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_error_proto_rawDesc), len(file_varve_v1_error_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   10,
+			NumEnums:      3,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -46,7 +46,15 @@ type AppendRequest struct {
 	// Append only if this is the shard's fence token.
 	FenceToken *string `protobuf:"bytes,7,opt,name=fence_token,json=fenceToken,proto3,oneof" json:"fence_token,omitempty"`
 	// What to wait for.
-	Ack           Ack `protobuf:"varint,8,opt,name=ack,proto3,enum=varve.v1.Ack" json:"ack,omitempty"`
+	Ack Ack `protobuf:"varint,8,opt,name=ack,proto3,enum=varve.v1.Ack" json:"ack,omitempty"`
+	// Closes the shard together with this append, which may then have no records. This field and the
+	// next two need the feature "http-streams" and ACK_QUORUM or ACK_ARCHIVE. Sessions do not have them.
+	Close bool `protobuf:"varint,9,opt,name=close,proto3" json:"close,omitempty"`
+	// Makes it safe to repeat the request.
+	Writer *Writer `protobuf:"bytes,10,opt,name=writer,proto3" json:"writer,omitempty"`
+	// Append only if this is greater, byte by byte, than the last one that the shard accepted. At most
+	// 256 bytes. Empty: no such condition.
+	StreamSeq     []byte `protobuf:"bytes,11,opt,name=stream_seq,json=streamSeq,proto3" json:"stream_seq,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -137,6 +145,27 @@ func (x *AppendRequest) GetAck() Ack {
 	return Ack_ACK_UNSPECIFIED
 }
 
+func (x *AppendRequest) GetClose() bool {
+	if x != nil {
+		return x.Close
+	}
+	return false
+}
+
+func (x *AppendRequest) GetWriter() *Writer {
+	if x != nil {
+		return x.Writer
+	}
+	return nil
+}
+
+func (x *AppendRequest) GetStreamSeq() []byte {
+	if x != nil {
+		return x.StreamSeq
+	}
+	return nil
+}
+
 // Where the records are.
 type AppendResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -160,8 +189,12 @@ type AppendResponse struct {
 	Duplicate bool `protobuf:"varint,8,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	// With duplicate: stored so long ago that the offsets are no longer known.
 	OffsetUnknown bool `protobuf:"varint,9,opt,name=offset_unknown,json=offsetUnknown,proto3" json:"offset_unknown,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The shard is closed, and tail is final.
+	Closed bool `protobuf:"varint,10,opt,name=closed,proto3" json:"closed,omitempty"`
+	// For a request with a writer: the highest sequence that the shard has accepted in its epoch.
+	WriterSequence uint64 `protobuf:"varint,11,opt,name=writer_sequence,json=writerSequence,proto3" json:"writer_sequence,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AppendResponse) Reset() {
@@ -255,6 +288,20 @@ func (x *AppendResponse) GetOffsetUnknown() bool {
 		return x.OffsetUnknown
 	}
 	return false
+}
+
+func (x *AppendResponse) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
+}
+
+func (x *AppendResponse) GetWriterSequence() uint64 {
+	if x != nil {
+		return x.WriterSequence
+	}
+	return 0
 }
 
 // Opens a session, or carries one batch.
@@ -889,7 +936,9 @@ type ReadResponse struct {
 	Offset uint64 `protobuf:"varint,10,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Compaction may have removed records before or between those of this page. It is
 	// set only for a request with allow_gaps.
-	Gaps          bool `protobuf:"varint,11,opt,name=gaps,proto3" json:"gaps,omitempty"`
+	Gaps bool `protobuf:"varint,11,opt,name=gaps,proto3" json:"gaps,omitempty"`
+	// The shard is closed, and tail is final. The reader is at the end when next_offset is tail.
+	Closed        bool `protobuf:"varint,12,opt,name=closed,proto3" json:"closed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -997,6 +1046,13 @@ func (x *ReadResponse) GetOffset() uint64 {
 func (x *ReadResponse) GetGaps() bool {
 	if x != nil {
 		return x.Gaps
+	}
+	return false
+}
+
+func (x *ReadResponse) GetClosed() bool {
+	if x != nil {
+		return x.Closed
 	}
 	return false
 }
@@ -1534,7 +1590,9 @@ type CheckTailResponse struct {
 	// The shard.
 	Shard uint32 `protobuf:"varint,6,opt,name=shard,proto3" json:"shard,omitempty"`
 	// Number of shards of the stream.
-	Shards        uint32 `protobuf:"varint,7,opt,name=shards,proto3" json:"shards,omitempty"`
+	Shards uint32 `protobuf:"varint,7,opt,name=shards,proto3" json:"shards,omitempty"`
+	// The shard is closed, and tail is final.
+	Closed        bool `protobuf:"varint,8,opt,name=closed,proto3" json:"closed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1616,6 +1674,13 @@ func (x *CheckTailResponse) GetShards() uint32 {
 		return x.Shards
 	}
 	return 0
+}
+
+func (x *CheckTailResponse) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
 }
 
 // Drops a shard's records below an offset.
@@ -1928,11 +1993,75 @@ func (x *FenceResponse) GetLineage() uint64 {
 	return 0
 }
 
+// A producer that names itself and numbers its requests, as in the Durable Streams protocol.
+type Writer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Not empty.
+	Id []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// A higher epoch refuses all requests of lower ones.
+	Epoch uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The number of the request. It starts at 0 in each epoch.
+	Sequence      uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Writer) Reset() {
+	*x = Writer{}
+	mi := &file_varve_v1_stream_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Writer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Writer) ProtoMessage() {}
+
+func (x *Writer) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_stream_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Writer.ProtoReflect.Descriptor instead.
+func (*Writer) Descriptor() ([]byte, []int) {
+	return file_varve_v1_stream_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Writer) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *Writer) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Writer) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
 var File_varve_v1_stream_proto protoreflect.FileDescriptor
 
 const file_varve_v1_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x15varve/v1/stream.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/error.proto\x1a\x15varve/v1/record.proto\"\xed\x02\n" +
+	"\x15varve/v1/stream.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/error.proto\x1a\x15varve/v1/record.proto\"\xcc\x03\n" +
 	"\rAppendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x19\n" +
@@ -1942,12 +2071,17 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x0fexpected_offset\x18\x06 \x01(\x04H\x03R\x0eexpectedOffset\x88\x01\x01\x12$\n" +
 	"\vfence_token\x18\a \x01(\tH\x04R\n" +
 	"fenceToken\x88\x01\x01\x12\x1f\n" +
-	"\x03ack\x18\b \x01(\x0e2\r.varve.v1.AckR\x03ackB\x0e\n" +
+	"\x03ack\x18\b \x01(\x0e2\r.varve.v1.AckR\x03ack\x12\x14\n" +
+	"\x05close\x18\t \x01(\bR\x05close\x12(\n" +
+	"\x06writer\x18\n" +
+	" \x01(\v2\x10.varve.v1.WriterR\x06writer\x12\x1d\n" +
+	"\n" +
+	"stream_seq\x18\v \x01(\fR\tstreamSeqB\x0e\n" +
 	"\f_incarnationB\b\n" +
 	"\x06_shardB\b\n" +
 	"\x06_batchB\x12\n" +
 	"\x10_expected_offsetB\x0e\n" +
-	"\f_fence_token\"\xbc\x02\n" +
+	"\f_fence_token\"\xfd\x02\n" +
 	"\x0eAppendResponse\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
@@ -1959,7 +2093,10 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\alineage\x18\x06 \x01(\x04R\alineage\x12\x14\n" +
 	"\x05shard\x18\a \x01(\rR\x05shard\x12\x1c\n" +
 	"\tduplicate\x18\b \x01(\bR\tduplicate\x12%\n" +
-	"\x0eoffset_unknown\x18\t \x01(\bR\roffsetUnknown\"\x9f\x01\n" +
+	"\x0eoffset_unknown\x18\t \x01(\bR\roffsetUnknown\x12\x16\n" +
+	"\x06closed\x18\n" +
+	" \x01(\bR\x06closed\x12'\n" +
+	"\x0fwriter_sequence\x18\v \x01(\x04R\x0ewriterSequence\"\x9f\x01\n" +
 	"\x14AppendSessionRequest\x12/\n" +
 	"\x04open\x18\x01 \x01(\v2\x1b.varve.v1.AppendSessionOpenR\x04open\x12\x14\n" +
 	"\x05batch\x18\x02 \x01(\fR\x05batch\x12,\n" +
@@ -2017,7 +2154,7 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\b_lineageB\x0e\n" +
 	"\f_max_recordsB\f\n" +
 	"\n" +
-	"_max_bytes\"\xe7\x02\n" +
+	"_max_bytes\"\xff\x02\n" +
 	"\fReadResponse\x12/\n" +
 	"\abatches\x18\x01 \x03(\v2\x15.varve.v1.StoredBatchR\abatches\x12*\n" +
 	"\arecords\x18\x02 \x03(\v2\x10.varve.v1.RecordR\arecords\x12\x1f\n" +
@@ -2031,7 +2168,8 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x06shards\x18\t \x01(\rR\x06shards\x12\x16\n" +
 	"\x06offset\x18\n" +
 	" \x01(\x04R\x06offset\x12\x12\n" +
-	"\x04gaps\x18\v \x01(\bR\x04gapsB\a\n" +
+	"\x04gaps\x18\v \x01(\bR\x04gaps\x12\x16\n" +
+	"\x06closed\x18\f \x01(\bR\x06closedB\a\n" +
 	"\x05_tail\"\x97\x01\n" +
 	"\x12ReadSessionRequest\x12)\n" +
 	"\x04read\x18\x01 \x01(\v2\x15.varve.v1.ReadRequestR\x04read\x127\n" +
@@ -2076,7 +2214,7 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05shard\x18\x03 \x01(\rR\x05shardB\x0e\n" +
-	"\f_incarnation\"\xfa\x01\n" +
+	"\f_incarnation\"\x92\x02\n" +
 	"\x11CheckTailResponse\x12!\n" +
 	"\fstart_offset\x18\x01 \x01(\x04R\vstartOffset\x12\x12\n" +
 	"\x04tail\x18\x02 \x01(\x04R\x04tail\x12D\n" +
@@ -2084,7 +2222,8 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\alineage\x18\x05 \x01(\x04R\alineage\x12\x14\n" +
 	"\x05shard\x18\x06 \x01(\rR\x05shard\x12\x16\n" +
-	"\x06shards\x18\a \x01(\rR\x06shards\"\x8a\x01\n" +
+	"\x06shards\x18\a \x01(\rR\x06shards\x12\x16\n" +
+	"\x06closed\x18\b \x01(\bR\x06closed\"\x8a\x01\n" +
 	"\vTrimRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
@@ -2108,7 +2247,11 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\rFenceResponse\x12\x12\n" +
 	"\x04tail\x18\x01 \x01(\x04R\x04tail\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +
-	"\alineage\x18\x03 \x01(\x04R\alineage2\xb3\x04\n" +
+	"\alineage\x18\x03 \x01(\x04R\alineage\"J\n" +
+	"\x06Writer\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence2\xb3\x04\n" +
 	"\rStreamService\x12;\n" +
 	"\x06Append\x12\x17.varve.v1.AppendRequest\x1a\x18.varve.v1.AppendResponse\x12T\n" +
 	"\rAppendSession\x12\x1e.varve.v1.AppendSessionRequest\x1a\x1f.varve.v1.AppendSessionResponse(\x010\x01\x125\n" +
@@ -2131,7 +2274,7 @@ func file_varve_v1_stream_proto_rawDescGZIP() []byte {
 	return file_varve_v1_stream_proto_rawDescData
 }
 
-var file_varve_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_varve_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_varve_v1_stream_proto_goTypes = []any{
 	(*AppendRequest)(nil),          // 0: varve.v1.AppendRequest
 	(*AppendResponse)(nil),         // 1: varve.v1.AppendResponse
@@ -2153,59 +2296,61 @@ var file_varve_v1_stream_proto_goTypes = []any{
 	(*TrimResponse)(nil),           // 17: varve.v1.TrimResponse
 	(*FenceRequest)(nil),           // 18: varve.v1.FenceRequest
 	(*FenceResponse)(nil),          // 19: varve.v1.FenceResponse
-	(*Record)(nil),                 // 20: varve.v1.Record
-	(Ack)(0),                       // 21: varve.v1.Ack
-	(*timestamppb.Timestamp)(nil),  // 22: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),    // 23: google.protobuf.Duration
-	(*ErrorDetail)(nil),            // 24: varve.v1.ErrorDetail
-	(Format)(0),                    // 25: varve.v1.Format
-	(*StoredBatch)(nil),            // 26: varve.v1.StoredBatch
+	(*Writer)(nil),                 // 20: varve.v1.Writer
+	(*Record)(nil),                 // 21: varve.v1.Record
+	(Ack)(0),                       // 22: varve.v1.Ack
+	(*timestamppb.Timestamp)(nil),  // 23: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),    // 24: google.protobuf.Duration
+	(*ErrorDetail)(nil),            // 25: varve.v1.ErrorDetail
+	(Format)(0),                    // 26: varve.v1.Format
+	(*StoredBatch)(nil),            // 27: varve.v1.StoredBatch
 }
 var file_varve_v1_stream_proto_depIdxs = []int32{
-	20, // 0: varve.v1.AppendRequest.records:type_name -> varve.v1.Record
-	21, // 1: varve.v1.AppendRequest.ack:type_name -> varve.v1.Ack
-	22, // 2: varve.v1.AppendResponse.append_time:type_name -> google.protobuf.Timestamp
-	3,  // 3: varve.v1.AppendSessionRequest.open:type_name -> varve.v1.AppendSessionOpen
-	21, // 4: varve.v1.AppendSessionOpen.ack:type_name -> varve.v1.Ack
-	23, // 5: varve.v1.AppendSessionOpen.max_wait:type_name -> google.protobuf.Duration
-	5,  // 6: varve.v1.AppendSessionResponse.opened:type_name -> varve.v1.AppendSessionOpened
-	1,  // 7: varve.v1.AppendSessionResponse.result:type_name -> varve.v1.AppendResponse
-	24, // 8: varve.v1.AppendSessionResponse.error:type_name -> varve.v1.ErrorDetail
-	22, // 9: varve.v1.ReadRequest.time:type_name -> google.protobuf.Timestamp
-	22, // 10: varve.v1.ReadRequest.until:type_name -> google.protobuf.Timestamp
-	23, // 11: varve.v1.ReadRequest.wait:type_name -> google.protobuf.Duration
-	25, // 12: varve.v1.ReadRequest.format:type_name -> varve.v1.Format
-	26, // 13: varve.v1.ReadResponse.batches:type_name -> varve.v1.StoredBatch
-	20, // 14: varve.v1.ReadResponse.records:type_name -> varve.v1.Record
-	6,  // 15: varve.v1.ReadSessionRequest.read:type_name -> varve.v1.ReadRequest
-	23, // 16: varve.v1.ReadSessionRequest.heartbeat:type_name -> google.protobuf.Duration
-	7,  // 17: varve.v1.ReadSessionResponse.page:type_name -> varve.v1.ReadResponse
-	12, // 18: varve.v1.LocateSegmentsResponse.spans:type_name -> varve.v1.SegmentSpan
-	23, // 19: varve.v1.LocateSegmentsResponse.valid_for:type_name -> google.protobuf.Duration
-	13, // 20: varve.v1.SegmentSpan.blocks:type_name -> varve.v1.SegmentBlock
-	22, // 21: varve.v1.CheckTailResponse.last_append_time:type_name -> google.protobuf.Timestamp
-	22, // 22: varve.v1.TrimResponse.last_append_time:type_name -> google.protobuf.Timestamp
-	0,  // 23: varve.v1.StreamService.Append:input_type -> varve.v1.AppendRequest
-	2,  // 24: varve.v1.StreamService.AppendSession:input_type -> varve.v1.AppendSessionRequest
-	6,  // 25: varve.v1.StreamService.Read:input_type -> varve.v1.ReadRequest
-	8,  // 26: varve.v1.StreamService.ReadSession:input_type -> varve.v1.ReadSessionRequest
-	10, // 27: varve.v1.StreamService.LocateSegments:input_type -> varve.v1.LocateSegmentsRequest
-	14, // 28: varve.v1.StreamService.CheckTail:input_type -> varve.v1.CheckTailRequest
-	16, // 29: varve.v1.StreamService.Trim:input_type -> varve.v1.TrimRequest
-	18, // 30: varve.v1.StreamService.Fence:input_type -> varve.v1.FenceRequest
-	1,  // 31: varve.v1.StreamService.Append:output_type -> varve.v1.AppendResponse
-	4,  // 32: varve.v1.StreamService.AppendSession:output_type -> varve.v1.AppendSessionResponse
-	7,  // 33: varve.v1.StreamService.Read:output_type -> varve.v1.ReadResponse
-	9,  // 34: varve.v1.StreamService.ReadSession:output_type -> varve.v1.ReadSessionResponse
-	11, // 35: varve.v1.StreamService.LocateSegments:output_type -> varve.v1.LocateSegmentsResponse
-	15, // 36: varve.v1.StreamService.CheckTail:output_type -> varve.v1.CheckTailResponse
-	17, // 37: varve.v1.StreamService.Trim:output_type -> varve.v1.TrimResponse
-	19, // 38: varve.v1.StreamService.Fence:output_type -> varve.v1.FenceResponse
-	31, // [31:39] is the sub-list for method output_type
-	23, // [23:31] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	21, // 0: varve.v1.AppendRequest.records:type_name -> varve.v1.Record
+	22, // 1: varve.v1.AppendRequest.ack:type_name -> varve.v1.Ack
+	20, // 2: varve.v1.AppendRequest.writer:type_name -> varve.v1.Writer
+	23, // 3: varve.v1.AppendResponse.append_time:type_name -> google.protobuf.Timestamp
+	3,  // 4: varve.v1.AppendSessionRequest.open:type_name -> varve.v1.AppendSessionOpen
+	22, // 5: varve.v1.AppendSessionOpen.ack:type_name -> varve.v1.Ack
+	24, // 6: varve.v1.AppendSessionOpen.max_wait:type_name -> google.protobuf.Duration
+	5,  // 7: varve.v1.AppendSessionResponse.opened:type_name -> varve.v1.AppendSessionOpened
+	1,  // 8: varve.v1.AppendSessionResponse.result:type_name -> varve.v1.AppendResponse
+	25, // 9: varve.v1.AppendSessionResponse.error:type_name -> varve.v1.ErrorDetail
+	23, // 10: varve.v1.ReadRequest.time:type_name -> google.protobuf.Timestamp
+	23, // 11: varve.v1.ReadRequest.until:type_name -> google.protobuf.Timestamp
+	24, // 12: varve.v1.ReadRequest.wait:type_name -> google.protobuf.Duration
+	26, // 13: varve.v1.ReadRequest.format:type_name -> varve.v1.Format
+	27, // 14: varve.v1.ReadResponse.batches:type_name -> varve.v1.StoredBatch
+	21, // 15: varve.v1.ReadResponse.records:type_name -> varve.v1.Record
+	6,  // 16: varve.v1.ReadSessionRequest.read:type_name -> varve.v1.ReadRequest
+	24, // 17: varve.v1.ReadSessionRequest.heartbeat:type_name -> google.protobuf.Duration
+	7,  // 18: varve.v1.ReadSessionResponse.page:type_name -> varve.v1.ReadResponse
+	12, // 19: varve.v1.LocateSegmentsResponse.spans:type_name -> varve.v1.SegmentSpan
+	24, // 20: varve.v1.LocateSegmentsResponse.valid_for:type_name -> google.protobuf.Duration
+	13, // 21: varve.v1.SegmentSpan.blocks:type_name -> varve.v1.SegmentBlock
+	23, // 22: varve.v1.CheckTailResponse.last_append_time:type_name -> google.protobuf.Timestamp
+	23, // 23: varve.v1.TrimResponse.last_append_time:type_name -> google.protobuf.Timestamp
+	0,  // 24: varve.v1.StreamService.Append:input_type -> varve.v1.AppendRequest
+	2,  // 25: varve.v1.StreamService.AppendSession:input_type -> varve.v1.AppendSessionRequest
+	6,  // 26: varve.v1.StreamService.Read:input_type -> varve.v1.ReadRequest
+	8,  // 27: varve.v1.StreamService.ReadSession:input_type -> varve.v1.ReadSessionRequest
+	10, // 28: varve.v1.StreamService.LocateSegments:input_type -> varve.v1.LocateSegmentsRequest
+	14, // 29: varve.v1.StreamService.CheckTail:input_type -> varve.v1.CheckTailRequest
+	16, // 30: varve.v1.StreamService.Trim:input_type -> varve.v1.TrimRequest
+	18, // 31: varve.v1.StreamService.Fence:input_type -> varve.v1.FenceRequest
+	1,  // 32: varve.v1.StreamService.Append:output_type -> varve.v1.AppendResponse
+	4,  // 33: varve.v1.StreamService.AppendSession:output_type -> varve.v1.AppendSessionResponse
+	7,  // 34: varve.v1.StreamService.Read:output_type -> varve.v1.ReadResponse
+	9,  // 35: varve.v1.StreamService.ReadSession:output_type -> varve.v1.ReadSessionResponse
+	11, // 36: varve.v1.StreamService.LocateSegments:output_type -> varve.v1.LocateSegmentsResponse
+	15, // 37: varve.v1.StreamService.CheckTail:output_type -> varve.v1.CheckTailResponse
+	17, // 38: varve.v1.StreamService.Trim:output_type -> varve.v1.TrimResponse
+	19, // 39: varve.v1.StreamService.Fence:output_type -> varve.v1.FenceResponse
+	32, // [32:40] is the sub-list for method output_type
+	24, // [24:32] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_stream_proto_init() }
@@ -2241,7 +2386,7 @@ func file_varve_v1_stream_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_stream_proto_rawDesc), len(file_varve_v1_stream_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
