@@ -52,7 +52,9 @@ func dependencies() []dependency {
 		{"kcat", debian("kcat", "kcat")},
 		{"jdk", debian("javac", "default-jdk-headless")},
 		{"maven", debian("mvn", "maven")},
+		{"node", debian("node", "nodejs")},
 		{"npm", debian("npm", "npm")},
+		{"chromium", debian("chromium", "chromium", "fonts-dejavu-core")},
 		{"pip", debian("pip3", "python3-pip")},
 	}
 }

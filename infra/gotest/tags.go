@@ -5,4 +5,4 @@ package gotest
 const SystemTag = "system"
 
 // AllTags is the value of the go command's -tags flag that selects every test in the tree.
-const AllTags = SystemTag + ",seaweedfs,deploy,kafka"
+const AllTags = SystemTag + ",seaweedfs,deploy,kafka,web"

@@ -98,6 +98,7 @@ var rooms = []room{
 	{path: "loadtest/upgrade", may: []string{"sdk/...", "infra/gotest", "infra/loopback", "infra/server", "loadtest/check", "loadtest/cluster"}},
 	{path: "loadtest/secure", tests: []string{"sdk/...", "loadtest/cluster", "loadtest/driver", "loadtest/verify"}},
 	{path: "loadtest/tour", may: []string{"infra/server"}},
+	{path: "loadtest/web", tests: []string{"infra/apt", "infra/server"}},
 	{path: "loadtest/fsynctrace", may: []string{"sdk", "infra/apt", "infra/loopback", "infra/server"}},
 	{path: "loadtest/peers", may: []string{"infra/apt", "infra/loopback", "infra/server", "infra/store", "loadtest/driver"}, tests: []string{"loadtest/..."}},
 	{path: "loadtest/peers/kafka", tests: []string{"sdk", "infra/apt", "infra/server"}},

@@ -1,0 +1,195 @@
+//go:build web && system
+
+package web
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/infra/server"
+)
+
+// startLimit bounds the start of a broker.
+const startLimit = 3 * time.Minute
+
+// varve is the path of the varve binary that TestMain builds.
+var varve string
+
+func TestMain(m *testing.M) {
+	dir, err := os.MkdirTemp("", "varve-web-")
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	varve = filepath.Join(dir, "varve")
+	code := 1
+	if out, err := exec.Command("go", "-C", "../..", "build", "-o", varve, "./services/varve").CombinedOutput(); err != nil {
+		fmt.Fprintf(os.Stderr, "build varve: %v\n%s", err, out)
+	} else {
+		code = m.Run()
+	}
+	_ = os.RemoveAll(dir)
+	os.Exit(code)
+}
+
+// clusterOptions describes a cluster to start.
+type clusterOptions struct {
+	size   int
+	secure bool     // The brokers require TLS and tokens.
+	kafka  bool     // The brokers also serve Kafka clients.
+	flags  []string // Further flags for each broker.
+}
+
+// A cluster is a set of varve processes. They are killed when the test ends.
+type cluster struct {
+	brokers []*broker
+
+	// These fields are set only in a secure cluster.
+	token  string // The root token.
+	caFile string
+	tls    *tls.Config // Trusts the CA.
+}
+
+// A broker is one process of a cluster. Scripts see its exported fields.
+type broker struct {
+	Name string `json:"name"`
+	URL  string `json:"url"`
+	PID  int    `json:"pid"`
+	// KeyHash is the SHA-256 of the public key in the broker's certificate, in base64.
+	KeyHash string `json:"keyHash,omitempty"`
+
+	kafka   string // The address for Kafka clients.
+	options server.Options
+	process *server.Process
+}
+
+func startCluster(t *testing.T, o clusterOptions) *cluster {
+	t.Helper()
+	c, dir := &cluster{}, t.TempDir()
+	var members []string
+	for i := range o.size {
+		b := &broker{Name: fmt.Sprintf("broker-%d", i+1)}
+		address := freeAddress(t)
+		b.URL = "http://" + address
+		b.options = server.Options{Binary: varve, Address: address, Log: logFile(t, b.Name), Ready: startLimit, Args: slices.Concat([]string{
+			"server", "--broker", b.Name, "--listen", address, "--catalog-wait", startLimit.String(),
+			"--data", filepath.Join(dir, b.Name), "--objects", "dir://" + filepath.Join(dir, "bucket"),
+		}, o.flags)}
+		if o.kafka {
+			b.kafka = freeAddress(t)
+			b.addFlags("--kafka-listen", b.kafka)
+		}
+		c.brokers = append(c.brokers, b)
+		members = append(members, b.Name+"=http://"+freeAddress(t))
+	}
+	if o.size > 1 {
+		for _, b := range c.brokers {
+			b.addFlags("--zone", b.Name, "--catalog-listen", "http://"+freeAddress(t), "--catalog-peers", strings.Join(members, ","))
+		}
+	}
+	if o.secure {
+		c.secure(t, dir)
+	}
+	t.Cleanup(func() {
+		for _, b := range c.brokers {
+			b.kill()
+		}
+	})
+	var starting errgroup.Group
+	for _, b := range c.brokers {
+		starting.Go(func() error { return b.start(t) })
+	}
+	check(t, starting.Wait())
+	return c
+}
+
+// secure creates certificates and a root token in dir, and configures the brokers to use them.
+func (c *cluster) secure(t *testing.T, dir string) {
+	t.Helper()
+	certs, tokenFile := filepath.Join(dir, "certs"), filepath.Join(dir, "token")
+	c.token, c.caFile = rand.Text()+rand.Text(), filepath.Join(certs, "ca.crt")
+	check(t, os.WriteFile(tokenFile, []byte(c.token), 0o600))
+	args := []string{"cert", "init", "--dir", certs}
+	for _, b := range c.brokers {
+		args = append(args, "--broker", b.Name+"=127.0.0.1")
+	}
+	run(t, exec.CommandContext(t.Context(), varve, args...))
+
+	ca, err := os.ReadFile(c.caFile)
+	check(t, err)
+	c.tls = &tls.Config{RootCAs: x509.NewCertPool()}
+	c.tls.RootCAs.AppendCertsFromPEM(ca)
+	for _, b := range c.brokers {
+		own := filepath.Join(certs, b.Name)
+		pair, err := tls.LoadX509KeyPair(filepath.Join(own, "tls.crt"), filepath.Join(own, "tls.key"))
+		check(t, err)
+		hash := sha256.Sum256(pair.Leaf.RawSubjectPublicKeyInfo)
+		b.KeyHash = base64.StdEncoding.EncodeToString(hash[:])
+		b.URL, b.options.TLS = "https://"+b.options.Address, c.tls
+		b.addFlags("--certs-dir", own, "--root-token-file", tokenFile)
+	}
+}
+
+func (b *broker) addFlags(flags ...string) { b.options.Args = append(b.options.Args, flags...) }
+
+// start starts the broker's process, and waits until it serves.
+func (b *broker) start(t *testing.T) (err error) {
+	if b.process, err = server.Start(t.Context(), b.options); err == nil {
+		b.PID = b.process.PID()
+	}
+	return err
+}
+
+// kill ends the broker's process as a crash would.
+func (b *broker) kill() {
+	if b.process != nil {
+		b.process.Kill()
+	}
+}
+
+func freeAddress(t *testing.T) string {
+	t.Helper()
+	address, err := loopback.Hold()
+	check(t, err)
+	return address
+}
+
+// logFile returns the path for a log, whose end is printed if the test fails.
+func logFile(t *testing.T, name string) string {
+	path := filepath.Join(t.TempDir(), name+".log")
+	t.Cleanup(func() {
+		if text, _ := os.ReadFile(path); t.Failed() && len(text) > 0 {
+			t.Logf("log of %s:\n%s", name, text[max(0, len(text)-4000):])
+		}
+	})
+	return path
+}
+
+// run runs a command that must succeed.
+func run(t *testing.T, command *exec.Cmd) {
+	t.Helper()
+	if out, err := command.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", command, err, out)
+	}
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
