@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -134,4 +135,14 @@ func (cache *jwtCache) verify(s *state, text string, d digest) *identity {
 	}
 	cache.verified[d] = who
 	return who
+}
+
+// IsReadOnlyJWT reports whether the credential that [Authority.Admit] checked for ctx is a JWT that
+// allows nothing but reading. Only such a credential may be part of a URL.
+func IsReadOnlyJWT(ctx context.Context) bool {
+	c, _ := ctx.Value(callKey{}).(*call)
+	if c == nil || c.who == nil || c.who.kind != kindJWT {
+		return false
+	}
+	return !slices.ContainsFunc(c.who.scopes, func(s scope) bool { return s.verbs != Read.bit() })
 }

@@ -22,12 +22,15 @@ type Options struct {
 	Hosts []string
 	// Addresses are the server's own addresses, as HOST:PORT. Their hosts are allowed.
 	Addresses []string
+	// Exposed are the response headers that pages may read, in addition to those of Connect.
+	Exposed []string
 }
 
 // Policy decides which requests may come from a web page. It is safe for concurrent use.
 type Policy struct {
 	origins origins
 	hosts   []string
+	exposed []string
 }
 
 // New validates the options. An error names the flag that is wrong.
@@ -36,7 +39,7 @@ func New(o Options) (*Policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Policy{origins: allowed}
+	p := &Policy{origins: allowed, exposed: o.Exposed}
 	for _, h := range o.Hosts {
 		h = strings.TrimSpace(h)
 		if h != "*" && (h == "" || strings.ContainsAny(strings.TrimPrefix(h, "*."), "*/@ ")) {
@@ -65,7 +68,7 @@ func (p *Policy) Protect(port Port, next http.Handler) http.Handler {
 		AllowOriginFunc: func(string) bool { return true }, // Only allowed origins get this far.
 		AllowedMethods:  append(connectcors.AllowedMethods(), http.MethodHead, http.MethodPut, http.MethodPatch, http.MethodDelete),
 		AllowedHeaders:  []string{"*"},
-		ExposedHeaders: append(connectcors.ExposedHeaders(), "Content-Range", "Retry-After",
+		ExposedHeaders: append(slices.Concat(connectcors.ExposedHeaders(), p.exposed), "Content-Range", "Retry-After",
 			link.ClusterHeader, link.BrokerHeader, link.BrokersHeader, link.VersionHeader, link.UndeliveredHeader),
 		AllowPrivateNetwork: true,
 		MaxAge:              7200,

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/varve-io/varve/meta"
@@ -32,6 +31,8 @@ const shedAfter = 500 * time.Millisecond
 //
 // Connections are not wrapped, because links write to the socket directly.
 type ConnLimit struct {
+	Refuse Refuser // Set it before the first request.
+
 	limit         func() int
 	shed, refused prometheus.Counter
 
@@ -122,7 +123,7 @@ func (c *ConnLimit) Apply(s *HTTPServer, l net.Listener) net.Listener {
 		if !served {
 			c.refused.Inc()
 			err := meta.Errorf(meta.ErrUnavailable, "the broker has reached its limit of %d client connections: try again, or raise its limit on open files", c.limit())
-			_ = connect.NewErrorWriter(codecs()...).Write(w, r, wire(err)) // the client has gone
+			c.Refuse.write(w, r, err)
 			return
 		}
 		defer c.end(t, kind)

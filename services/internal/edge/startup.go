@@ -5,8 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"github.com/varve-io/varve/meta"
 )
 
@@ -17,6 +15,8 @@ const startupWait = 3 * time.Second
 // Startup is the handler of a server's port from the first moment of its start. Until
 // [Startup.Finish] it tells health checks what the start is waiting for, and holds calls back.
 type Startup struct {
+	Refuse Refuser // Set it before the first request.
+
 	metrics http.Handler
 	step    atomic.Pointer[string]
 	done    chan struct{}
@@ -71,7 +71,7 @@ func (s *Startup) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.next.ServeHTTP(w, r)
 	case <-timeout:
 		err := meta.Errorf(meta.ErrUnavailable, "the broker is starting (%s): try again, or use another broker", *s.step.Load())
-		_ = connect.NewErrorWriter(codecs()...).Write(w, r, wire(err)) // the client has gone
+		s.Refuse.write(w, r, err)
 	case <-r.Context().Done():
 		panic(http.ErrAbortHandler) // closes the connection; returning would answer 200
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/varve-io/varve/services/internal/browser"
+	"github.com/varve-io/varve/services/internal/rest"
 	"github.com/varve-io/varve/services/internal/run"
 )
 
@@ -12,6 +13,7 @@ import (
 func browserPolicy(cfg *run.Config) (*browser.Policy, error) {
 	policy, err := browser.New(browser.Options{
 		Origins: cfg.Browsers.AllowedOrigins, Hosts: cfg.Browsers.AllowedHosts, Addresses: []string{cfg.Listen, cfg.Admin, cfg.Advertise},
+		Exposed: rest.ResponseHeaders(),
 	})
 	if err != nil {
 		return nil, &run.UsageError{Err: err}

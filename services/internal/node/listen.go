@@ -17,6 +17,7 @@ import (
 	"github.com/varve-io/varve/services/internal/browser"
 	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/edge"
+	"github.com/varve-io/varve/services/internal/rest"
 	"github.com/varve-io/varve/services/internal/run"
 )
 
@@ -101,7 +102,9 @@ func (p *ports) accept(group *run.Group, registry *prometheus.Registry, authorit
 	metrics := promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 	startup := edge.NewStartup(edge.Require(authority, access.Cluster, metrics))
 	p.limit = clientLimit(p.cfg, p.logger)
-	p.serve(group, p.listeners[0], startup, edge.NewConnLimit(p.limit, registry))
+	limit := edge.NewConnLimit(p.limit, registry)
+	startup.Refuse, limit.Refuse = rest.Refuse, rest.Refuse
+	p.serve(group, p.listeners[0], startup, limit)
 	if len(p.listeners) > 1 {
 		mux := http.NewServeMux()
 		mux.Handle("GET /metrics", metrics)

@@ -19,6 +19,7 @@ import (
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/health"
 	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/rest"
 	"github.com/varve-io/varve/services/internal/run"
 )
 
@@ -38,6 +39,7 @@ type server struct {
 	remote *remote
 	peers  *peer.Node // set when the broker opens
 	edge   *edge.Server
+	rest   *rest.Server
 	calls  atomic.Int64 // client requests in progress
 
 	monitor atomic.Pointer[health.Monitor] // set when the edge opens
@@ -103,7 +105,7 @@ func Serve(ctx context.Context, o Options, ready func(address string)) (err erro
 			o.KafkaReady(address)
 		}
 	}
-	startup.Finish(edge.Traced(tracer, s.handler()))
+	startup.Finish(s.withStreams(edge.Traced(tracer, s.handler())))
 	s.log.Info("serving", "address", s.ports.address(), "data", s.cfg.Data, "objects", s.node.Backend.Bucket.Location())
 	ready(s.ports.address())
 	return s.wait(ctx)
@@ -142,6 +144,7 @@ func (s *server) openEdge() *api.Service {
 	n.Registry.MustRegister(service.GroupMetrics()...)
 	n.Registry.MustRegister(service.TableMetrics()...)
 	s.edge = edge.New(edge.Options{Service: service, Peers: peers, Logger: s.log, Registry: n.Registry, Arriving: s.cfg.RequestMemory()})
+	s.rest = rest.New(rest.Options{Service: service, Logger: s.log, Registry: n.Registry, Memory: s.edge.Memory(), MemoryLimit: s.cfg.RequestMemory()})
 	s.monitor.Store(service.Monitor())
 	n.runQuotas(service)
 	metrics := health.NewMetrics(service.Monitor())
@@ -164,6 +167,20 @@ func (s *server) handler() http.Handler {
 		clients.ServeHTTP(w, r)
 	})
 	return mux
+}
+
+// withStreams serves the URLs of streams, and passes other requests to next. A ServeMux would
+// redirect a name such as "a//b" to another stream.
+func (s *server) withStreams(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !rest.Serves(r) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		s.calls.Add(1)
+		defer s.calls.Add(-1)
+		s.rest.ServeHTTP(w, r)
+	})
 }
 
 // wait returns when the server has stopped, because ctx ended or because a part failed.

@@ -1,0 +1,44 @@
+package rest
+
+import (
+	"time"
+
+	"github.com/varve-io/varve/sdk/batch"
+)
+
+// The limits that clients can meet. services/docs/http.md lists them.
+const (
+	maxBody     = batch.MaxBatch
+	maxMessages = batch.MaxCount // In one JSON array.
+	// maxDiscarded is how much of a body that is too large is read, so that its sender gets the
+	// response instead of a reset connection.
+	maxDiscarded = 32 << 20
+	// maxNumber is the largest number in a header: the largest integer that JavaScript holds exactly.
+	maxNumber = 1<<53 - 1
+	maxTTL    = 100 * 365 * 24 * time.Hour
+
+	uploadLimit = time.Minute // For a request's body to arrive.
+	writeLimit  = time.Minute // For a client to accept one chunk.
+	// revokedGrace is how long a stalled client keeps its connection after its credential has ended.
+	revokedGrace = time.Second
+
+	longPollWait  = 20 * time.Second // For records.
+	longPollLimit = 24 * time.Second // For the whole request, whatever it waits for.
+	heartbeat     = 15 * time.Second
+
+	// A request waits for a new leader for requestPatience, and an open SSE response for livePatience.
+	requestPatience    = 15 * time.Second
+	livePatience       = time.Minute
+	minPause, maxPause = 10 * time.Millisecond, 250 * time.Millisecond
+
+	// A chunk takes further pages until it has chunkBytes or chunkPages.
+	chunkBytes = 256 << 10
+	chunkPages = 4
+
+	// A feed keeps its newest chunk, and older ones up to feedBytes, for about feedWait. That is also
+	// how long one of its reads waits at the tail.
+	feedBytes = 1 << 20
+	feedWait  = 5 * time.Second
+	// feedReadLimit ends a read that was forwarded to a leader that no longer answers.
+	feedReadLimit = feedWait + 10*time.Second
+)

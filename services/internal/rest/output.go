@@ -1,0 +1,69 @@
+package rest
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/varve-io/varve/services/internal/access"
+)
+
+// output writes the body of a response. It disconnects a client that does not accept the data in
+// time, or that has stalled when its credential ends.
+//
+// A deadline is set only once it has passed, because HTTP/2 ends a stream at its deadline even while
+// nothing is being written.
+type output struct {
+	w       http.ResponseWriter
+	stalled *time.Timer
+	unwatch func() bool // Nil without tokens.
+
+	mu     sync.Mutex
+	closed bool // The response must not be touched any more.
+}
+
+func (x *exchange) newOutput() *output {
+	o := &output{w: x.w}
+	o.stalled = time.AfterFunc(writeLimit, o.cut)
+	if ctx := x.ctx; x.server.api.Authority() != nil {
+		o.unwatch = context.AfterFunc(ctx, func() {
+			if access.Revoked(ctx) != nil {
+				time.AfterFunc(revokedGrace, o.cut)
+			}
+		})
+	}
+	return o
+}
+
+func (o *output) write(flush bool, parts ...[]byte) error {
+	o.stalled.Reset(writeLimit)
+	defer o.stalled.Stop()
+	for _, part := range parts {
+		if _, err := o.w.Write(part); err != nil {
+			return err
+		}
+	}
+	if flush {
+		return http.NewResponseController(o.w).Flush()
+	}
+	return nil
+}
+
+func (o *output) cut() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.closed {
+		_ = http.NewResponseController(o.w).SetWriteDeadline(time.Unix(1, 0))
+	}
+}
+
+func (o *output) close() {
+	o.stalled.Stop()
+	if o.unwatch != nil {
+		o.unwatch()
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.closed = true
+}

@@ -1,0 +1,166 @@
+package rest
+
+import (
+	"errors"
+	"time"
+
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/api"
+)
+
+// reader is the position of one GET request in its shard.
+type reader struct {
+	x           *exchange
+	source      source
+	contentType string
+	at          position
+	atTail      bool  // The last chunk reached the tail.
+	feed        *feed // Nil until the reader has waited at the tail.
+}
+
+// open checks a GET request that starts at an offset, and reads its first chunk without waiting.
+// The caller closes the reader.
+func (r *reader) open(offset string, sse bool) (c *chunk, err error) {
+	x := r.x
+	var from position
+	if offset != "-1" && offset != "now" {
+		if from, err = parsePosition("offset", offset); err != nil {
+			return nil, err
+		}
+		x.incarnation = &from.incarnation
+	}
+	lookup := api.LookupRequest{Verb: access.Read, Create: func() (string, error) { return "", nil }}
+	err = x.withStream(lookup, func(st *api.Stream) error {
+		shard, err := x.shard(st.Shards)
+		if err != nil {
+			return err
+		}
+		r.source, r.contentType = source{st.Shard(shard), formatOf(st, x.query.records), sse}, contentTypeOf(st)
+		if x.query.records {
+			r.contentType = typeJSON
+		}
+		request := r.source.request(api.Start{Origin: api.FromStart})
+		switch offset {
+		case "-1":
+		case "now":
+			request.Start, request.MaxRecords = api.Start{Origin: api.FromTail}, new(uint64(0))
+		default:
+			if err := from.checkShard(shard); err != nil {
+				return err
+			}
+			request = r.source.requestAt(from)
+		}
+		c, err = r.readOwn(request, requestPatience)
+		return err
+	})
+	return c, err
+}
+
+func (r *reader) close() {
+	if r.feed != nil {
+		r.x.server.feeds.leave(r.feed)
+		r.feed = nil
+	}
+}
+
+// readOwn reads a chunk for this reader alone.
+func (r *reader) readOwn(request api.ReadRequest, patience time.Duration) (c *chunk, err error) {
+	x := r.x
+	err = x.server.retry(x.ctx, patience, true, func() (err error) {
+		c, err = x.server.readChunk(x.ctx, x.principal, r.source, request)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	x.charges.Settle() // A live request would otherwise collect charges for as long as it lasts.
+	if !c.empty() {
+		x.server.metrics.reads.own.Inc()
+	}
+	if c.next.lineage != r.at.lineage {
+		r.close() // The feed belongs to the old lineage.
+	}
+	return c, r.advance(c)
+}
+
+// advance moves the reader past a chunk, unless the stream has gained shards that the client would miss.
+func (r *reader) advance(c *chunk) error {
+	_, err := r.x.shard(c.shards)
+	if err == nil {
+		r.at, r.atTail = c.next, c.upToDate
+	}
+	return err
+}
+
+// next returns the next chunk that is not empty, or nil if the timeout comes first.
+func (r *reader) next(timeout <-chan time.Time) (*chunk, error) {
+	x := r.x
+	for x.ctx.Err() == nil {
+		if r.feed == nil && r.atTail {
+			r.feed = x.server.feeds.join(r.source, r.at)
+		}
+		var o offer
+		if r.feed != nil {
+			o = r.feed.offer(r.at.offset)
+		}
+		switch {
+		case o.chunk != nil:
+			return o.chunk, r.take(o.chunk)
+		case o.changed != nil:
+			select {
+			case <-o.changed:
+			case <-x.ctx.Done():
+			case <-timeout:
+				return nil, nil
+			}
+		default:
+			if c, err := r.catchUp(o); err != nil || c != nil {
+				return c, err
+			}
+		}
+	}
+	return nil, x.ctx.Err()
+}
+
+// take accepts a chunk of the feed, at the rate that the namespace's quota allows.
+func (r *reader) take(c *chunk) error {
+	if c.taken.Swap(true) {
+		if err := r.x.server.api.Records.ChargeCopy(r.x.ctx, r.source.id.Stream.Namespace, c.size); err != nil {
+			return err
+		}
+	}
+	return r.advance(c)
+}
+
+// catchUp reads what the feed does not offer. It returns nil if there are no records.
+func (r *reader) catchUp(o offer) (*chunk, error) {
+	x := r.x
+	if x.server.api.Draining().Err() != nil {
+		return nil, api.ErrStopping
+	}
+	if o.err != nil {
+		if r.close(); !errors.Is(o.err, errFeedOver) && isOutage(api.Classify(o.err).Class) {
+			return nil, o.err // The feed has already waited for as long as the reader would.
+		}
+	}
+	request, lineage := r.source.requestAt(r.at), r.at.lineage
+	if o.missing > 0 { // The reader can then go on with the feed's next chunk.
+		request.MaxRecords = &o.missing
+	}
+	c, err := r.readOwn(request, livePatience)
+	pause := maxPause
+	switch {
+	case err == nil && !c.empty():
+		return c, nil
+	case err == nil && c.next.lineage != lineage:
+		return nil, nil
+	case err != nil:
+		f := api.Classify(err)
+		if f.Class != api.ClassThrottled {
+			return nil, err
+		}
+		pause = max(pause, f.RetryAfter)
+	}
+	x.server.sleep(x.ctx, pause) // The feed disagrees with this read, or the namespace is over its rate.
+	return nil, nil
+}

@@ -1,0 +1,124 @@
+package rest
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net/http"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/budget"
+)
+
+// prefix is the path below which the streams lie.
+const prefix = "/v1/stream/"
+
+// Options configure a [Server]. Service is required.
+type Options struct {
+	Service  *api.Service
+	Logger   *slog.Logger
+	Registry prometheus.Registerer // May be nil.
+
+	// Memory is the pool for request bodies, which other protocols may share. The default is a new one.
+	Memory *budget.Pool
+	// MemoryLimit is the size of that pool. The default is 256 MiB.
+	MemoryLimit int64
+}
+
+// Server answers the requests for which [Serves] is true. It expects the checks and the response
+// headers of package browser in front of it.
+type Server struct {
+	opts    Options
+	api     *api.Service
+	feeds   feeds
+	metrics metrics
+}
+
+// New returns a server. Its goroutines end with its requests.
+func New(o Options) *Server {
+	o.Logger = cmp.Or(o.Logger, slog.Default())
+	o.Memory = cmp.Or(o.Memory, new(budget.Pool))
+	o.MemoryLimit = cmp.Or(o.MemoryLimit, 256<<20)
+	s := &Server{opts: o, api: o.Service, metrics: newMetrics(o.Registry)}
+	s.feeds = feeds{server: s, running: map[feedKey]*feed{}}
+	return s
+}
+
+// Serves reports whether a request is for a [Server].
+func Serves(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, prefix) }
+
+// ServeHTTP implements http.Handler.
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	began := time.Now()
+	x := &exchange{server: s, w: w, r: r, ctx: r.Context(), name: strings.TrimPrefix(r.URL.Path, prefix)}
+	defer s.logPanic()
+	defer x.end()
+	if r.ContentLength != 0 { // This also bounds the wait for the body of a refused request.
+		_ = http.NewResponseController(w).SetReadDeadline(began.Add(uploadLimit))
+	}
+	w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")
+
+	op, err := x.parse()
+	if err == nil {
+		err = x.admit()
+	}
+	if err == nil {
+		err = api.Conclude(x.ctx, op.auditName(), x.run(op))
+	}
+	if err != nil {
+		s.metrics.failed(op, x.fail(err))
+	}
+	s.metrics.seconds[op].Observe(time.Since(began).Seconds())
+}
+
+// logPanic reports a defect, which net/http would log only at the debug level, and aborts the response.
+func (s *Server) logPanic() {
+	if p := recover(); p != nil {
+		s.opts.Logger.Error("an HTTP handler panicked", "panic", p, "stack", string(debug.Stack()))
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// retry calls attempt until it succeeds, or fails in a way that a new leader does not cure, or has
+// failed for the given time. Unless the operation is idempotent, an attempt that may have been applied
+// is the last.
+func (s *Server) retry(ctx context.Context, patience time.Duration, idempotent bool, attempt func() error) error {
+	err := attempt()
+	if err == nil {
+		return nil
+	}
+	deadline, unknown := time.Now().Add(patience), false
+	for pause := minPause; err != nil; pause = min(2*pause, maxPause) {
+		f := api.Classify(err)
+		unknown = unknown || f.MayHaveApplied
+		if !isOutage(f.Class) || unknown && !idempotent || time.Now().After(deadline) || !s.sleep(ctx, pause) {
+			if unknown {
+				return api.OutcomeUnknown(err)
+			}
+			return err
+		}
+		s.metrics.retries.Inc()
+		err = attempt()
+	}
+	return nil
+}
+
+func isOutage(c api.Class) bool {
+	return c == api.ClassNotLeader || c == api.ClassNoQuorum || c == api.ClassUnavailable
+}
+
+// sleep waits, and reports false if ctx ended or the server began to stop.
+func (s *Server) sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+	case <-s.api.Draining().Done():
+	}
+	return false
+}
