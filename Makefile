@@ -1,6 +1,6 @@
 # The targets need Go, make and git. Those marked "deps" also need the programs that `make deps` installs.
 # services/docs/contributing.md describes them.
-.PHONY: build run deps test test-short test-system test-upgrade test-seaweedfs test-deploy test-kafka dist image image-minio check demo stack stack-down chaos disaster explore sim invariants bench race race-all soak clean
+.PHONY: build run deps test test-short test-system test-upgrade test-seaweedfs test-deploy test-kafka test-http dist image image-minio check demo stack stack-down chaos disaster explore sim invariants bench race race-all soak clean
 
 # The binary is static. Everything else is built the same way to share the build cache. Only the race detector needs cgo.
 export CGO_ENABLED = 0
@@ -44,6 +44,9 @@ test-deploy:    # Run the Debian package, the image, the compose file and the He
 
 test-kafka:     # Run real Kafka clients, Kafka Connect and Kafka Streams against the binary (deps).
 	go -C loadtest/peers test -tags=kafka,system -count=1 -timeout=40m ./kafka
+
+test-http:      # Run the Durable Streams conformance suite, its client and Chromium against the binary (deps).
+	go test -tags=web,system -count=1 -timeout=40m -run='^TestHTTP' ./loadtest/web
 
 check:          # Check formatting, vet, linters, modules, generated code and import rules.
 	go run ./infra/check
