@@ -83,7 +83,7 @@ func TestOnlyAReadOnlyJWTMayBeInTheURL(t *testing.T) {
 func TestRevocationEndsOnlyTheReadersOfThatToken(t *testing.T) {
 	bubble(t, settings{brokers: 3, tokens: true}, func(t *testing.T, w *world, a *front) {
 		root := bearer(w.root.Token())
-		a.want(201, "PUT s", "", asText, root)
+		a.want(201, "PUT s", "first", asText, root)
 		w.Lead(w.Nodes[1], w.shard("s"))
 		id, secret := w.token("read:default/s")
 		target := "s?offset=now&token=" + w.jwt(secret)

@@ -47,7 +47,7 @@ func TestAnOffsetOfADeletedStreamIsGone(t *testing.T) {
 
 func TestOffsetsAcrossAnAbandon(t *testing.T) {
 	bubble(t, settings{brokers: 3}, func(t *testing.T, w *world, a *front) {
-		a.want(201, "PUT s", "", asText)
+		a.want(201, "PUT s", "first", asText)
 		id := w.shard("s")
 		w.Lead(w.Nodes[1], id)
 		kept := a.want(204, "POST s", "kept", asText, "Varve-Ack: archive").next()

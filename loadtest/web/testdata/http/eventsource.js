@@ -94,7 +94,7 @@ describe("EventSource", () => {
   });
 
   it("gets every record once while the leader is killed", async () => {
-    await send([201], "PUT", urlOf("failover"));
+    await send([201], "PUT", urlOf("failover"), { body: '"first"' });
     const leader = await eventually(async () => {
       const shard = await call("ClusterService/DescribeShard", { stream: "failover" });
       assert.equal(shard.members.length, brokers.length);
@@ -106,10 +106,10 @@ describe("EventSource", () => {
     const onLeader = await follow(urlOf("failover", await balance(() => target)));
     const onSurvivor = await follow(urlOf("failover", survivors[0]));
 
-    const want = [];
+    const want = ["first"];
     const append = async (count) => {
       for (let i = 0; i < count; i++) {
-        const n = want.length;
+        const n = want.length - 1;
         const headers = { "Producer-Id": "writer", "Producer-Epoch": "0", "Producer-Seq": String(n) };
         await eventually(() => send([200, 204], "POST", urlOf("failover", survivors[n % 2]), { headers, body: String(n) }));
         want.push(n);
@@ -119,7 +119,7 @@ describe("EventSource", () => {
     await onLeader.has(want);
     await onSurvivor.has(want);
     const appending = append(80);
-    await onLeader.page.waitForFunction(() => window.records.length > 20, null, { polling: 1, timeout: waitLimit });
+    await onLeader.page.waitForFunction(() => window.records.length > 21, null, { polling: 1, timeout: waitLimit });
     target = survivors[1];
     process.kill(leader.pid, "SIGKILL");
     await appending;
