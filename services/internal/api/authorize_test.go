@@ -60,6 +60,7 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 	}
 	rules["Streams.CreateConfigured"], rules["Streams.Reconfigure"] = rules["Streams.Create"], rules["Streams.Update"]
 	rules["Streams.Defaults"] = rules["Namespaces.Get"]
+	rules["Streams.Lookup"], rules["Records.CheckLineage"] = rules["Records.Read"], rules["Records.Append"]
 	for _, name := range strings.Fields("Locate Join Sync Heartbeat Leave Commit Positions DeletePositions Describe List Delete") {
 		rules["Classic."+name] = access.Action{Verb: access.Describe, Namespace: "a"} // Each stream is authorized next.
 	}
@@ -112,6 +113,8 @@ func setNames(v reflect.Value, name string) {
 		v.Type() == reflect.TypeFor[api.StampRequest](), v.Type() == reflect.TypeFor[api.ProgressRequest]():
 		v.FieldByName("Group").SetString(name + "/g")
 	case !v.CanSet():
+	case v.Type() == reflect.TypeFor[access.Verb]():
+		v.SetString(string(access.Read))
 	case v.Kind() == reflect.String:
 		v.SetString(name)
 	case v.Kind() == reflect.Struct:

@@ -77,6 +77,6 @@ func (p *Page) ChargedBytes() int { return p.size() }
 
 // ChargeCopy charges a namespace for records that were read once and go to one more authorized
 // reader. It waits for as long as the rate of bytes out requires.
-func (s Records) ChargeCopy(ctx context.Context, namespace string, bytes int) error {
-	return s.pause(ctx, s.chargeOut(namespace, bytes))
+func (s *Service) ChargeCopy(ctx context.Context, namespace string, bytes int) error {
+	return s.core.pause(ctx, s.core.chargeOut(namespace, bytes))
 }

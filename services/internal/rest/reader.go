@@ -125,7 +125,7 @@ func (r *reader) next(timeout <-chan time.Time) (*chunk, error) {
 // take accepts a chunk of the feed, at the rate that the namespace's quota allows.
 func (r *reader) take(c *chunk) error {
 	if c.taken.Swap(true) {
-		if err := r.x.server.api.Records.ChargeCopy(r.x.ctx, r.source.id.Stream.Namespace, c.size); err != nil {
+		if err := r.x.server.api.ChargeCopy(r.x.ctx, r.source.id.Stream.Namespace, c.size); err != nil {
 			return err
 		}
 	}
