@@ -134,6 +134,7 @@ func (x *exchange) fail(err error) int {
 	r := responseTo(err, x.r.Method, x.incarnation != nil)
 	if r.status == http.StatusInternalServerError {
 		x.server.opts.Logger.Error("an HTTP request failed", "method", x.r.Method, "error", err)
+		r.message = "the server failed to serve the request: see its log"
 	}
 	if x.streaming { // The client reconnects, and gets the status then.
 		out := x.newOutput()

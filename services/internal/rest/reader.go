@@ -1,7 +1,8 @@
 package rest
 
 import (
-	"errors"
+	"fmt"
+	"runtime/debug"
 	"time"
 
 	"github.com/varve-io/varve/services/internal/access"
@@ -114,7 +115,7 @@ func (r *reader) next(timeout <-chan time.Time) (*chunk, error) {
 				return nil, nil
 			}
 		default:
-			if c, err := r.catchUp(o); err != nil || c != nil {
+			if c, err := onOwnStack(func() (*chunk, error) { return r.catchUp(o) }); err != nil || c != nil {
 				return c, err
 			}
 		}
@@ -139,7 +140,7 @@ func (r *reader) catchUp(o offer) (*chunk, error) {
 		return nil, api.ErrStopping
 	}
 	if o.err != nil {
-		if r.close(); !errors.Is(o.err, errFeedOver) && isOutage(api.Classify(o.err).Class) {
+		if r.close(); isOutage(api.Classify(o.err).Class) {
 			return nil, o.err // The feed has already waited for as long as the reader would.
 		}
 	}
@@ -163,4 +164,21 @@ func (r *reader) catchUp(o offer) (*chunk, error) {
 	}
 	x.server.sleep(x.ctx, pause) // The feed disagrees with this read, or the namespace is over its rate.
 	return nil, nil
+}
+
+// onOwnStack runs a read in another goroutine and waits for it. A read would double the stack of the
+// request's goroutine, which is a quarter of the memory of an idle reader, and the stack would not shrink.
+func onOwnStack(read func() (*chunk, error)) (c *chunk, err error) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer func() { // As in any handler, a defect must not end the process.
+			if p := recover(); p != nil {
+				err = fmt.Errorf("a read panicked: %v\n%s", p, debug.Stack())
+			}
+		}()
+		c, err = read()
+	}()
+	<-done
+	return c, err
 }

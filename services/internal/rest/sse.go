@@ -18,7 +18,7 @@ func (x *exchange) follow() error {
 	}
 	r := &reader{x: x}
 	defer r.close()
-	c, err := r.open(offset, true)
+	c, err := onOwnStack(func() (*chunk, error) { return r.open(offset, true) })
 	if r.contentType != "" && r.source.format == formatBinary {
 		x.w.Header().Set(headerSSEEncoding, "base64")
 	}
