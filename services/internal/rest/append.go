@@ -32,7 +32,7 @@ func (x *exchange) append() error {
 			if err := checkContentType(a.contentType); err != nil {
 				return "", err
 			}
-			_, err := x.records(a.contentType, body, nil)
+			_, err := x.recordsToAppend(a.contentType, body, nil)
 			return a.contentType, err
 		}
 	}
@@ -90,13 +90,18 @@ func (x *exchange) appendRequest(st *api.Stream, a *appendHeaders, body []byte) 
 	if want := st.Config.ContentType; want != "" && want != a.contentType && mediaType(want) != mediaType(a.contentType) {
 		return r, x.wrongContentType(st, a.contentType)
 	}
-	if r.Records, err = x.records(st.Config.ContentType, body, a.key); err != nil {
+	if r.Records, err = x.recordsToAppend(st.Config.ContentType, body, a.key); err != nil {
 		return r, err
 	}
-	if len(r.Records) == 0 {
-		return r, invalid("the JSON array is empty: append at least one value")
-	}
 	return r, checkSizes(st, r.Records)
+}
+
+func (x *exchange) recordsToAppend(contentType string, body, key []byte) ([]batch.Record, error) {
+	records, err := x.records(contentType, body, key)
+	if err == nil && len(records) == 0 {
+		err = invalid("the JSON array is empty: append at least one value")
+	}
+	return records, err
 }
 
 // wrongContentType returns the error for an append of another type than the stream's. The protocol

@@ -159,6 +159,22 @@ func TestEveryReaderAtTheTailIsCharged(t *testing.T) {
 	})
 }
 
+// A read of the archive does not know the tail, so only a later read can tell.
+func TestAReaderOfTheArchiveLearnsThatItIsUpToDate(t *testing.T) {
+	bubble(t, settings{node: servicetest.Options{Sleep: time.Minute}}, func(t *testing.T, _ *world, a *front) {
+		value := strings.Repeat("x", 300<<10)
+		a.want(201, "PUT s", value, asText)
+		time.Sleep(4 * time.Minute)
+		s := a.follow("s?offset=-1")
+		s.wantData(value)
+		for name, control := s.event(); !strings.Contains(control, `"upToDate":true`); name, control = s.event() {
+			if name != "control" {
+				t.Fatalf("got the event %q, want a control event with upToDate", name)
+			}
+		}
+	})
+}
+
 func TestALongPollEndsAndWakesAStream(t *testing.T) {
 	bubble(t, settings{node: servicetest.Options{Sleep: time.Minute}}, func(t *testing.T, w *world, a *front) {
 		tail := a.want(201, "PUT s", "a", asText).next()

@@ -93,7 +93,7 @@ func (r *reader) advance(c *chunk) error {
 	return err
 }
 
-// next returns the next chunk that is not empty, or nil if the timeout comes first.
+// next returns the next chunk that has news for the client, or nil if the timeout comes first.
 func (r *reader) next(timeout <-chan time.Time) (*chunk, error) {
 	x := r.x
 	for x.ctx.Err() == nil {
@@ -133,7 +133,7 @@ func (r *reader) take(c *chunk) error {
 	return r.advance(c)
 }
 
-// catchUp reads what the feed does not offer. It returns nil if there are no records.
+// catchUp reads what the feed does not offer. It returns nil if there is no news.
 func (r *reader) catchUp(o offer) (*chunk, error) {
 	x := r.x
 	if x.server.api.Draining().Err() != nil {
@@ -144,16 +144,16 @@ func (r *reader) catchUp(o offer) (*chunk, error) {
 			return nil, o.err // The feed has already waited for as long as the reader would.
 		}
 	}
-	request, lineage := r.source.requestAt(r.at), r.at.lineage
+	request, before, wasAtTail := r.source.requestAt(r.at), r.at, r.atTail
 	if o.missing > 0 { // The reader can then go on with the feed's next chunk.
 		request.MaxRecords = &o.missing
 	}
 	c, err := r.readOwn(request, livePatience)
 	pause := maxPause
 	switch {
-	case err == nil && !c.empty():
+	case err == nil && (!c.empty() || c.upToDate && !wasAtTail):
 		return c, nil
-	case err == nil && c.next.lineage != lineage:
+	case err == nil && c.next != before:
 		return nil, nil
 	case err != nil:
 		f := api.Classify(err)

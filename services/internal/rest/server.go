@@ -71,7 +71,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		err = api.Conclude(x.ctx, op.auditName(), x.run(op))
 	}
 	if err != nil {
-		s.metrics.failed(op, x.fail(err))
+		if status := x.fail(err); r.Method != http.MethodGet || r.Context().Err() == nil { // A reader may leave at any time.
+			s.metrics.failed(op, status)
+		}
 	}
 	s.metrics.seconds[op].Observe(time.Since(began).Seconds())
 }

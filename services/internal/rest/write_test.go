@@ -77,6 +77,7 @@ func TestAnAppendCreatesItsStreamWhereTheNamespaceAllowsIt(t *testing.T) {
 		check(t, err)
 		a.want(404, "POST s", "1", asJSON)
 		a.want(400, "POST auto/s", "{", asJSON)
+		a.want(400, "POST auto/s", "[]", asJSON)
 		a.want(404, "POST auto/s", "", "Stream-Closed: true")
 		a.want(404, "GET auto/s", "")
 		a.want(204, "POST auto/s", "[1,2]", asJSON)
