@@ -5,8 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"time"
 
 	"github.com/google/uuid"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
@@ -32,6 +36,14 @@ type CreateOptions struct {
 	// RequestID makes repeating the call safe, also later and by another process.
 	// Empty: a random one, which makes this call's own retries safe.
 	RequestID string
+
+	// ContentType is the media type that HTTP clients see. It and the following options of a stream
+	// need the feature "http-streams", and cannot be changed later.
+	ContentType string
+	// TTL, unless 0, deletes the stream when it has not been read or appended to for so long.
+	TTL time.Duration
+	// ExpiresAt, unless zero, deletes the stream at that time. Set at most one of TTL and ExpiresAt.
+	ExpiresAt time.Time
 }
 
 func (o CreateOptions) id() string {
@@ -48,14 +60,23 @@ func (c *Client) CreateStream(ctx context.Context, stream string, options ...Cre
 	if len(options) > 0 {
 		o = options[0]
 	}
-	r, err := call(ctx, c, "create "+stream, always,
-		&varvev1.CreateStreamRequest{Stream: fullName(stream), RequestId: o.id(), Shards: o.Shards, Settings: o.Settings},
+	request := &varvev1.CreateStreamRequest{Stream: fullName(stream), RequestId: o.id(), Shards: o.Shards, Settings: o.Settings, ContentType: o.ContentType}
+	if o.TTL != 0 {
+		request.Ttl = durationpb.New(o.TTL)
+	}
+	if !o.ExpiresAt.IsZero() {
+		request.ExpireTime = timestamppb.New(o.ExpiresAt)
+	}
+	r, err := call(ctx, c, "create "+stream, always, request,
 		func(e *endpoint, ctx context.Context, r *varvev1.CreateStreamRequest) (*varvev1.CreateStreamResponse, error) {
 			return e.catalog.CreateStream(ctx, r)
 		})
 	if err == nil && o.Settings.GetCompact() && !r.GetStream().GetSettings().GetCompact() {
 		// The first release ignores settings that it does not know.
 		return nil, &Error{Op: "create " + stream, Err: fmt.Errorf("%w: the stream exists now, but is not compacted: delete it, upgrade every broker and run `varve feature finalize --all`", ErrInvalid)}
+	}
+	if st := r.GetStream(); err == nil && (o.ContentType != "" && st.GetContentType() == "" || o.TTL != 0 && st.GetTtl() == nil || request.ExpireTime != nil && st.GetExpireTime() == nil) {
+		return nil, &Error{Op: "create " + stream, Err: fmt.Errorf("%w: the stream exists now, but without its content type or expiry: delete it, upgrade every broker and run `varve feature finalize --all`", ErrInvalid)}
 	}
 	return r.GetStream(), err
 }

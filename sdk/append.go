@@ -2,6 +2,7 @@ package sdk
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -28,6 +29,9 @@ type AppendOptions struct {
 	// recognizes it then. It takes a place in the shard's table of producers for a
 	// while: for many appends use a [Producer].
 	Idempotent bool
+	// Close closes the shard atomically with the append; see [Client.CloseStream]. A stream of
+	// several shards needs Shard.
+	Close bool
 }
 
 // Appended says where the records of one append are, next to one another.
@@ -50,7 +54,7 @@ func (c *Client) Append(ctx context.Context, stream string, records []Record, op
 	op := "append to " + stream
 	request := &varvev1.AppendRequest{
 		Stream: fullName(stream), Incarnation: optional(o.Incarnation), Shard: o.Shard,
-		ExpectedOffset: o.ExpectedOffset, FenceToken: o.FenceToken, Ack: o.Ack,
+		ExpectedOffset: o.ExpectedOffset, FenceToken: o.FenceToken, Ack: o.Ack, Close: o.Close,
 	}
 	switch {
 	case len(records) == 0:
@@ -75,6 +79,9 @@ func (c *Client) Append(ctx context.Context, stream string, records []Record, op
 		})
 	if err != nil {
 		return Appended{}, err
+	}
+	if o.Close && !r.GetClosed() { // The first release ignores the option.
+		return Appended{}, &Error{Op: op, Err: fmt.Errorf("%w: the records are stored, but the shard is not closed: upgrade every broker and run `varve feature finalize --all`", ErrInvalid)}
 	}
 	return Appended{
 		Position: positionOf(r, r.GetOffsetUnknown() || o.Ack == AckNone),

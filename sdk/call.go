@@ -116,6 +116,7 @@ type Tail struct {
 	Incarnation uint64
 	Lineage     uint64
 	Shards      uint32 // of the stream
+	Closed      bool   // the shard takes no more records; only [Client.CheckTail] sets it
 }
 
 // CheckTail asks where a shard begins and ends. The answer is linearizable: it holds
@@ -130,7 +131,7 @@ func (c *Client) CheckTail(ctx context.Context, s Shard) (Tail, error) {
 		return Tail{}, err
 	}
 	t := tailOf(r)
-	t.Shards = max(1, t.Shards)
+	t.Shards, t.Closed = max(1, t.Shards), r.GetClosed()
 	return t, nil
 }
 

@@ -44,6 +44,7 @@ type endpoint struct {
 	health  varvev1connect.HealthServiceClient
 	stats   varvev1connect.StatsServiceClient
 	growth  varvev1connect.GrowthServiceClient
+	closing varvev1connect.ClosingServiceClient
 	usage   varvev1connect.UsageServiceClient
 	quotas  varvev1connect.QuotaServiceClient
 	tables  varvev1connect.TableServiceClient
@@ -86,6 +87,7 @@ func (c *Client) at(to target) *endpoint {
 	e.queues = varvev1connect.NewQueueServiceClient(calls, to.base, o...)
 	e.stats = varvev1connect.NewStatsServiceClient(calls, to.base, o...)
 	e.growth = varvev1connect.NewGrowthServiceClient(calls, to.base, o...)
+	e.closing = varvev1connect.NewClosingServiceClient(calls, to.base, o...)
 	e.usage = varvev1connect.NewUsageServiceClient(calls, to.base, o...)
 	e.tables = varvev1connect.NewTableServiceClient(calls, to.base, o...)
 	e.health = varvev1connect.NewHealthServiceClient(calls, to.base, o...)

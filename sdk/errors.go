@@ -37,6 +37,9 @@ var (
 	ErrUnauthenticated  = errors.New("unauthenticated")
 	ErrInternal         = errors.New("internal error")
 
+	// ErrStreamClosed is for an append to a shard that was closed; see [Client.CloseStream].
+	ErrStreamClosed = errors.New("stream is closed")
+
 	// ErrClosed is for calls after Close, and for what Close could not deliver.
 	ErrClosed = errors.New("client or producer is closed")
 	// ErrAborted is for an append that was given up because one before it failed;
@@ -56,6 +59,8 @@ func sentinelOf(r varvev1.Reason) error {
 		return ErrExists
 	case varvev1.Reason_REASON_STREAM_DELETED:
 		return ErrStreamDeleted
+	case varvev1.Reason_REASON_STREAM_CLOSED:
+		return ErrStreamClosed
 	case varvev1.Reason_REASON_NOT_LEADER:
 		return ErrNotLeader
 	case varvev1.Reason_REASON_NO_QUORUM:
@@ -68,7 +73,7 @@ func sentinelOf(r varvev1.Reason) error {
 		return ErrFenceToken
 	case varvev1.Reason_REASON_PRODUCER_FENCED:
 		return ErrProducerFenced
-	case varvev1.Reason_REASON_SEQUENCE_GAP:
+	case varvev1.Reason_REASON_SEQUENCE_GAP, varvev1.Reason_REASON_WRITER_REFUSED:
 		return ErrSequenceGap
 	case varvev1.Reason_REASON_UNKNOWN_PRODUCER:
 		return ErrUnknownProducer

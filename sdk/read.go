@@ -38,6 +38,7 @@ type reading struct {
 	clamp       bool
 	relayed     bool
 	reuse       bool
+	finite      bool // end after the last record of a closed shard
 	bad         error
 }
 
@@ -140,7 +141,7 @@ func Wait(d time.Duration) ReadOption {
 	}
 }
 
-// Follow stays at the tail for ever.
+// Follow stays at the tail until the stream is closed.
 func Follow() ReadOption { return func(r *reading) { r.follow = true } }
 
 // Clamp takes the tail for a start beyond it, and the start for one below it,
@@ -166,6 +167,7 @@ func (r *reading) from(start func(*varvev1.ReadRequest)) {
 // different shards are interleaved. It starts at the tail and stops at the tail unless told otherwise.
 //
 // A read of all shards also reads those that the stream gains meanwhile.
+// It ends without an error after the last record of a closed stream.
 //
 // Restarts, broken and half-open connections are gone through: it goes on behind the
 // last record that was yielded. It stays with the incarnation that it found: when
@@ -175,7 +177,7 @@ func (r *reading) from(start func(*varvev1.ReadRequest)) {
 // bytes are shared with the others of their batch.
 func (c *Client) Read(ctx context.Context, stream string, options ...ReadOption) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		o := reading{stream: stream, clock: &readClock{began: time.Now()}}
+		o := reading{stream: stream, finite: true, clock: &readClock{began: time.Now()}}
 		for _, option := range options {
 			option(&o)
 		}
@@ -200,7 +202,7 @@ func (c *Client) Read(ctx context.Context, stream string, options ...ReadOption)
 	}
 }
 
-// Tail yields what is appended from now on, for ever.
+// Tail yields what is appended from now on, until the stream is closed.
 func (c *Client) Tail(ctx context.Context, stream string, options ...ReadOption) iter.Seq2[Record, error] {
 	return c.Read(ctx, stream, append([]ReadOption{FromTail(), Follow()}, options...)...)
 }

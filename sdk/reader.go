@@ -114,6 +114,7 @@ func (r *reader) request() *varvev1.ReadSessionRequest {
 	q := &varvev1.ReadRequest{
 		Stream: fullName(r.o.stream), Shard: r.shard, Follow: r.o.follow, Clamp: r.o.clamp,
 		Incarnation: optional(r.o.incarnation), Lineage: optional(r.o.lineage), Format: varvev1.Format_FORMAT_BATCHES, AllowGaps: true,
+		StopWhenClosed: r.o.finite,
 	}
 	if r.incarnation != 0 {
 		q.Incarnation = &r.incarnation
@@ -260,7 +261,7 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 	}
 	// Batches that were asked for may have no record for us; commands take no offset.
 	r.next = max(r.next, p.GetNextOffset())
-	return r.atEnd(r.next), nil
+	return r.atEnd(r.next) || r.o.finite && p.GetClosed() && r.next >= p.GetTail(), nil
 }
 
 // atEnd reports whether an offset is at or after the read's [UntilOffset].

@@ -54,6 +54,7 @@ var rooms = []room{
 	{path: "services/internal/parse", may: []string{"sdk/batch"}, tests: []string{"sdk/proto/..."}},
 	{path: "services/internal/streamcache", may: []string{"meta", "meta/catalog", "services/internal/ttlcache"}, tests: fakes},
 	{path: "services/internal/membership", may: []string{"meta", "meta/catalog", "services/internal/run"}, tests: fakes},
+	{path: "services/internal/expiry", may: []string{"meta", "meta/catalog", "services/internal/ttlcache"}, tests: fakes},
 	{path: "services/internal/clock", may: []string{"meta", "meta/catalog", "services/internal/run", "services/internal/streamcache"}, tests: fakes},
 	{path: "services/internal/snapshot", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: slices.Concat(lower, fakes)},
 	{path: "services/internal/reader", may: []string{"meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/ttlcache"}, tests: slices.Concat(lower, fakes)},
@@ -66,7 +67,7 @@ var rooms = []room{
 	{path: "services/internal/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}},
 	{path: "services/internal/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/archive", "services/internal/replica", "services/internal/run"}},
 	{path: "services/internal/queue", may: []string{"meta", "meta/entry", "sdk/batch", "services/internal/replica", "services/internal/ttlcache"}},
-	{path: "services/internal/broker", may: slices.Concat(lower, []string{"services/internal/queue", "services/internal/archive", "services/internal/compactor", "services/internal/credit", "services/internal/gc", "services/internal/repair", "services/internal/ttlcache", "services/internal/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
+	{path: "services/internal/broker", may: slices.Concat(lower, []string{"services/internal/expiry", "services/internal/queue", "services/internal/archive", "services/internal/compactor", "services/internal/credit", "services/internal/gc", "services/internal/repair", "services/internal/ttlcache", "services/internal/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
 	{path: "services/internal/control", may: lower, tests: fakes},
 
 	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},

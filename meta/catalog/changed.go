@@ -18,10 +18,11 @@ const (
 	areaFeatures                     // finalized features
 	areaPackRequests                 // requests for a round of the compactor
 	areaGrowth                       // streams that gain shards
+	areaDeadlines                    // streams that expire
 )
 
 func (a Area) prefix() string {
-	return [...]string{"", dirBrokers, dirShards, dirStreams, dirNamespaces, keyController, dirFeatures, keyPackWanted, keyGrown}[a]
+	return [...]string{"", dirBrokers, dirShards, dirStreams, dirNamespaces, keyController, dirFeatures, keyPackWanted, keyGrown, dirDeadlines}[a]
 }
 
 // Revision is the catalog's revision now. Read it before the rows that [Catalog.Changed]

@@ -14,7 +14,7 @@ const (
 	defaultIndexBytes      = 256 << 20
 )
 
-// compactionLevel is the format level of a stream row that has compaction settings or those of a Kafka topic.
+// compactionLevel is the format level of a stream row that has the settings of compaction, Kafka or HTTP.
 const compactionLevel = 2
 
 // compactedOver is [StreamConfig.Over] for a compacted stream. It inherits no retention, which
@@ -47,7 +47,7 @@ func (c StreamConfig) validateCompaction() error {
 
 // level returns the format level of a stream row with these settings.
 func (c StreamConfig) level() uint16 {
-	if c.Compact || c.hasTopicSettings() {
+	if c.Compact || c.hasTopicSettings() || c.hasHTTPSettings() {
 		return compactionLevel
 	}
 	return Level

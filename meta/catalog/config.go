@@ -99,6 +99,7 @@ func (c StreamConfig) Validate() error {
 		size.check("index_bytes", c.IndexBytes, 1<<10, 1<<30),
 		size.check("max_batch_bytes", c.MaxBatchBytes, 1, maxBatchLimit),
 		c.validateTopic(),
+		c.validateHTTP(),
 	)
 }
 
@@ -112,6 +113,9 @@ func (c NamespaceConfig) Validate() error {
 	}
 	if c.Defaults.hasTopicSettings() {
 		return meta.Invalidf("the settings of a Kafka topic cannot be a namespace's defaults: set them on each topic")
+	}
+	if c.Defaults.hasHTTPSettings() {
+		return meta.Invalidf("a content type or an expiry cannot be a namespace's default: set it on each stream")
 	}
 	return c.Defaults.Validate()
 }

@@ -20,6 +20,14 @@ type Deleted struct {
 // means; 0 means whichever has the name. Errors: meta.ErrNotFound;
 // meta.ErrDeleted (a NotFound too) when that incarnation is gone already.
 func (c *Catalog) Delete(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation) (Deleted, error) {
+	return c.delete(ctx, n, incarnation, func(*Deleted, meta.Micros) error { return nil })
+}
+
+// deleteCheck may refuse a delete. It is given the rows and the deadline, 0 for none, that the
+// transaction compares.
+type deleteCheck func(d *Deleted, deadline meta.Micros) error
+
+func (c *Catalog) delete(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation, check deleteCheck) (Deleted, error) {
 	var mine *Deleted // an attempt whose outcome is unknown
 	return change(ctx, c, "delete stream "+n.String(), func() (Deleted, error) {
 		row, err := c.Stream(ctx, n)
@@ -37,7 +45,7 @@ func (c *Catalog) Delete(ctx context.Context, n meta.StreamName, incarnation met
 			return Deleted{}, meta.Errorf(meta.ErrNotFound, "%w", gone)
 		}
 		incarnation = row.Incarnation // a retry never reaches a later creation
-		d, err := c.deleteOnce(ctx, row)
+		d, err := c.deleteOnce(ctx, row, check)
 		if isUnknown(err) {
 			mine = &d
 		}
@@ -47,7 +55,7 @@ func (c *Catalog) Delete(ctx context.Context, n meta.StreamName, incarnation met
 
 // deleteOnce tries the transaction once. It compares every shard row it removes,
 // so that a grant under way cannot leave a member's by-broker copy behind.
-func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow) (Deleted, error) {
+func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow, check deleteCheck) (Deleted, error) {
 	stone, stoneAt, _, err := c.tombstone(ctx, row.Name)
 	if err != nil {
 		return Deleted{}, err
@@ -73,6 +81,18 @@ func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow) (Deleted, error
 		d.Shards = append(d.Shards, s)
 		guards = append(guards, unchanged(kv.Key, kv.Mod, kv.Value)...)
 		ops = append(ops, rewrite(&s, nil, c.opt.Twins.DropSilently)...)
+	}
+	var deadline Deadline
+	if row.Config.Expires() {
+		var same []Compare
+		if deadline, same, err = c.readDeadline(ctx, row); err == nil {
+			guards, ops = append(guards, same...), append(ops, deadline.remove()...)
+		} else if !isNotFound(err) { // If the stream is gone, the comparison of its row fails.
+			return Deleted{}, err
+		}
+	}
+	if err := check(&d, deadline.At); err != nil {
+		return Deleted{}, err
 	}
 	if len(ops) > MaxOps {
 		ops = deleteByPrefix(ops, row)

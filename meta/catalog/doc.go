@@ -13,6 +13,8 @@
 //	stream-counts/NS                 at least the number of its streams, if they are limited
 //	streams/NS/NAME                  incarnation, shards, configuration, created, request id
 //	grown                            rewritten whenever a stream gains shards
+//	lifetimes/NS/NAME/INCARNATION    when a stream with a TTL or a time of expiry is deleted, see Deadline
+//	deadlines/TIME/NS/NAME/INC       the same, in the order of time
 //	tombstones/NS/NAME               deleted through incarnation N; never removed, only goes up
 //	purges/NS/NAME/INCARNATION       a deleted incarnation that the bucket may still hold something of
 //	purge-checks/NS/NAME/INCARNATION a finished purge whose objects are to be listed again

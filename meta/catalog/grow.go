@@ -77,6 +77,8 @@ func (c *Catalog) checkGrowth(ctx context.Context, row StreamRow, shards uint32)
 	switch {
 	case shards < row.Shards:
 		return meta.Invalidf("stream %s has %d shards, and shards cannot be removed: ask for more than %d", row.Name, row.Shards, row.Shards)
+	case row.Config.Closed:
+		return meta.Invalidf("stream %s is closed and cannot gain shards: create another stream", row.Name)
 	case row.Config.Compact:
 		return meta.Invalidf("stream %s is compacted and cannot gain shards, because its keys would move away from their values: create another stream and copy the records", row.Name)
 	}

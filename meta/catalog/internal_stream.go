@@ -52,6 +52,7 @@ func (e Export) featuresOfNames() (missing []string) {
 		need(FeatureCompaction, s.Config.Compact)
 		need(FeatureManyShards, s.Shards > meta.MaxShards)
 		need(FeatureKafka, s.Config.hasTopicSettings())
+		need(FeatureHTTP, s.Config.hasHTTPSettings())
 	}
 	for _, t := range e.Tombstones {
 		need(FeatureInternalStreams, t.Stream.Internal())

@@ -71,6 +71,9 @@ func (c *Catalog) CheckCreate(ctx context.Context, want CreateStream) error {
 			return err
 		}
 	}
+	if err := c.requireHTTPSettings(ctx, want.Config); err != nil {
+		return err
+	}
 	return c.requireTopicSettings(ctx, want.Config)
 }
 
@@ -126,7 +129,10 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 		Name: want.Name, Incarnation: c.incarnation(clock, now, stone.Through, cluster.Floor),
 		Shards: shards, Config: want.Config, Created: clock, Request: request,
 	}
-	ops, state := []Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}, ShardCreated
+	if want.Filling && row.Config.ExpiresAt <= clock {
+		row.Config.ExpiresAt = 0 // Otherwise an expired stream could not be undeleted.
+	}
+	ops, state := append([]Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}, firstDeadline(row)...), ShardCreated
 	if want.Filling {
 		state = ShardFilling
 	}
@@ -224,6 +230,7 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 	}
 	return change(ctx, c, "update stream "+n.String(), func() (StreamRow, error) {
 		row, err := c.Stream(ctx, n)
+		cfg := cfg.keepHTTPSettings(row.Config)
 		if err != nil || row.Config == cfg {
 			return row, err
 		}

@@ -48,9 +48,13 @@ const (
 // after the feature "kafka" is finalized.
 const Evict Kind = 11
 
+// Note records a writer's request, a stream sequence or the final close of a shard; see [NotePayload].
+// It belongs to level 2, and is written only after the feature "http-streams" is finalized.
+const Note Kind = 12
+
 var kindNames = [...]string{
 	Batch: "batch", Open: "open", Fence: "fence", Trim: "trim", Mark: "mark", Confirm: "confirm", Close: "close", Position: "position",
-	Group: "group", Queue: "queue", Evict: "evict",
+	Group: "group", Queue: "queue", Evict: "evict", Note: "note",
 }
 
 // Known reports whether this build can apply entries of that kind.

@@ -98,7 +98,7 @@ type AppendResult struct {
 func appendResult(id meta.ShardID, level replica.Level, r broker.Result) AppendResult {
 	out := AppendResult{
 		Incarnation: id.Incarnation, Shard: id.Shard, Lineage: r.Lineage, Tail: r.Tail,
-		Duplicate: r.Duplicate, OffsetUnknown: r.OffsetUnknown,
+		Duplicate: r.Duplicate, OffsetUnknown: r.OffsetUnknown, Closed: r.Closed, WriterSeq: r.WriterSeq,
 	}
 	if level != replica.None && !r.OffsetUnknown {
 		out.HasOffsets, out.First, out.Next, out.Time = true, r.First, r.Next, r.Time
@@ -124,6 +124,9 @@ func (s Records) Append(ctx context.Context, p access.Principal, r AppendRequest
 		out, err = s.appendTo(ctx, &t, &r, &prepared)
 	}
 	if err == nil {
+		if r.Close && out.Closed {
+			s.noteClosed(ctx, &t)
+		}
 		return out, nil
 	}
 	return orForward(ctx, s.core, p, out, t.explain(err), func(leader Forwarder) (AppendResult, error) {
@@ -159,19 +162,17 @@ func (s Records) appendTo(ctx context.Context, t *target, r *AppendRequest, prep
 	if err != nil {
 		return AppendResult{}, err
 	}
-	data, err := s.batchOf(t, r)
-	if err == nil { // A refusal must be cheap, so it precedes decompression.
-		err = s.chargeIn(ctx, t.Name.Namespace, len(data))
-	}
-	if err == nil {
-		err = s.validateBatch(t, data)
+	var data []byte
+	note, err := s.noteOf(ctx, r)
+	if err == nil && !r.onlyCloses() {
+		data, err = s.admitBatch(ctx, t, r)
 	}
 	if err != nil {
 		return AppendResult{}, err
 	}
 	*prepared = preparedAppend{id.Shard, data}
 
-	a := broker.Append{Batch: data, Level: level, FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset}
+	a := broker.Append{Batch: data, Note: note, Level: level, FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset}
 	waitCtx, cancel := s.throttle(ctx)
 	defer cancel()
 	if level == replica.None {
@@ -219,6 +220,18 @@ func (s Records) throttle(ctx context.Context) (context.Context, context.CancelF
 	return context.WithTimeout(ctx, s.opts.Throttle)
 }
 
+// admitBatch returns the encoded batch of a request after charging and validating it.
+func (s Records) admitBatch(ctx context.Context, t *target, r *AppendRequest) ([]byte, error) {
+	data, err := s.batchOf(t, r)
+	if err == nil { // A refusal must be cheap, so it precedes decompression.
+		err = s.chargeIn(ctx, t.Name.Namespace, len(data))
+	}
+	if err == nil {
+		err = s.validateBatch(t, data)
+	}
+	return data, err
+}
+
 // batchOf returns the encoded batch of a request.
 func (s Records) batchOf(t *target, r *AppendRequest) ([]byte, error) {
 	switch {
@@ -263,6 +276,8 @@ func chooseShard(t *target, r *AppendRequest) (meta.ShardID, error) {
 		return t.shard(*r.Shard)
 	case t.Shards == 1:
 		return t.shard(0)
+	case r.Close || r.Writer != nil || r.StreamSeq != "":
+		return meta.ShardID{}, meta.Invalidf("stream %s has %d shards: an append that closes, or has a writer or a stream sequence, must name its shard", t.Name, t.Shards)
 	case r.Batch != nil:
 		return meta.ShardID{}, meta.Invalidf("stream %s has %d shards: an encoded batch must name its shard", t.Name, t.Shards)
 	}

@@ -249,10 +249,16 @@ func (a *AppendSession) propose(ctx context.Context, data []byte, expected *meta
 		}
 		a.count.refresh(ctx)
 	}
+	if !wait && a.records.broker.Expiry().Due(&a.target.StreamRow) {
+		return false
+	}
 	sl.shards = a.count.stream.Shards
 	next := a.template
 	next.Batch, next.ExpectedOffset, next.NoWait, next.Via = data, expected, !wait, &a.via
 	err := a.charge(ctx, data, sl, wait)
+	if err == nil && wait {
+		err = a.records.use(ctx, &a.target)
+	}
 	if err == nil {
 		err = a.records.validateBatch(&a.target, data)
 	}

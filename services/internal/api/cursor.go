@@ -24,6 +24,8 @@ type cursor struct {
 	relative  bool         // Nothing has been read yet, and the client did not name an offset.
 	gaps      bool         // A page may span gaps.
 	pageSize  int64        // The size of the next page, if that is above pageBytes.
+
+	ignoreClose bool // See [ReadRequest.IgnoreClose].
 }
 
 // openCursor authorizes and validates a read and finds its start. The caller closes the reader.
@@ -45,6 +47,7 @@ func (s Records) openCursorOnce(ctx context.Context, p access.Principal, r *Read
 		return nil, err
 	}
 	c := &cursor{core: s.core, codec: s.codec, target: t, id: id, selection: newSelection(r), clamp: r.Clamp, gaps: r.AllowGaps && t.Config.Compact}
+	c.ignoreClose = r.IgnoreClose
 	switch r.Start.Origin {
 	case FromOffset:
 		c.reader, err = s.broker.Reads().OpenAt(ctx, id, min(r.Start.Offset, meta.MaxOffset))
@@ -170,12 +173,13 @@ func (c *cursor) newPage(e broker.Ends) *Page {
 		Offset: c.selection.from, Next: c.selection.from, Start: e.Start, Gaps: c.gaps,
 	}
 	if !e.Open {
-		page.Tail, page.TailKnown = e.Tail, true
+		page.Tail, page.TailKnown, page.Closed = e.Tail, true, e.Closed
 	}
 	return page
 }
 
-// next reads the next page, which is empty at the tail. done reports that a limit was reached.
+// next reads the next page, which is empty at the tail. done reports that a limit or the end of a
+// closed shard was reached.
 func (c *cursor) next(ctx context.Context) (page *Page, done bool, err error) {
 	sel := &c.selection
 	if sel.full() {
@@ -207,5 +211,5 @@ func (c *cursor) next(ctx context.Context) (page *Page, done bool, err error) {
 	if n := len(stored.Entries); err == nil && (n == 0 || sel.from == reader.NextOffset(stored.Entries[n-1])) {
 		sel.from, page.Next = stored.Next, stored.Next // A gap may follow the last batch.
 	}
-	return page, done, err
+	return page, done || page.Final() && !c.ignoreClose, err
 }

@@ -19,7 +19,7 @@ type ShardEnds struct {
 }
 
 func shardEnds(t *target, id meta.ShardID, e broker.Ends) ShardEnds {
-	out := ShardEnds{Incarnation: id.Incarnation, Lineage: e.Lineage, Shard: id.Shard, Shards: t.Shards, Start: e.Start, Tail: e.Tail}
+	out := ShardEnds{Incarnation: id.Incarnation, Lineage: e.Lineage, Shard: id.Shard, Shards: t.Shards, Start: e.Start, Tail: e.Tail, Closed: e.Closed}
 	if e.Tail > 0 {
 		out.LastAppend = e.LastTime
 	}

@@ -230,6 +230,9 @@ func (c *fetch) head(i int) (head reader.Head, ok bool) {
 		slot.changes = s.reader.Changes()
 		head, freshness = s.reader.Head()
 	}
+	if s.expiring != nil && !slot.located && c.core.broker.Expiry().Due(s.expiring) {
+		freshness = reader.Unknown // The job that locates the shard renews its stream.
+	}
 	err := checkLeaderEpoch(r.Believed, head.LeaderEpoch())
 	if err == nil && (slot.next > head.Next || head.StartKnown && slot.next < head.Start) {
 		err = &meta.OffsetOutOfRange{Asked: slot.next, Start: head.Start, End: head.Tail}

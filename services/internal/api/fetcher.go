@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/reader"
 )
 
@@ -69,9 +70,10 @@ type fetchedShard struct {
 	cancel  context.CancelFunc // Ends the running job.
 
 	// The following fields belong to the job while one runs.
-	reader *reader.Passive
-	err    error // The failure of the last job that located the shard.
-	page   *fetchedPage
+	reader   *reader.Passive
+	err      error // The failure of the last job that located the shard.
+	page     *fetchedPage
+	expiring *catalog.StreamRow // The reader's stream, if that expires.
 }
 
 // fetchedPage is a job's read of a page, and then its result.
@@ -235,6 +237,7 @@ func (f *Fetcher) finish(s *fetchedShard) {
 
 // locate is the job that finds a shard, also after its stream was created again.
 func (f *Fetcher) locate(ctx context.Context, s *fetchedShard) {
+	defer f.renew(ctx, s)
 	if s.reader != nil {
 		if _, s.err = s.reader.Locate(ctx); !errors.Is(s.err, meta.ErrDeleted) {
 			return
@@ -242,6 +245,18 @@ func (f *Fetcher) locate(ctx context.Context, s *fetchedShard) {
 		s.closeReader()
 	}
 	s.reader, _, s.err = f.core.locate(ctx, s.name, 0, f.changed)
+	if s.expiring = nil; s.err == nil {
+		if st, err := f.core.broker.Streams().Get(ctx, s.name.stream, s.reader.ID().Incarnation); err == nil && st.Config.Expires() {
+			s.expiring = new(st.StreamRow)
+		}
+	}
+}
+
+// renew renews the TTL of a located shard's stream.
+func (f *Fetcher) renew(ctx context.Context, s *fetchedShard) {
+	if s.err == nil && s.expiring != nil {
+		s.err = f.core.checkExpiry(ctx, s.expiring, true)
+	}
 }
 
 // read is the job that reads a page which is not in the log.

@@ -39,7 +39,7 @@ func (s Streams) Locate(ctx context.Context, p access.Principal, r LocateStreamR
 	if err != nil {
 		return StreamLocation{}, err
 	}
-	row, err := s.catalog.Stream(ctx, n)
+	row, err := s.currentRow(ctx, n)
 	if r.Create && errors.Is(err, meta.ErrNotFound) {
 		row, err = s.createOnUse(ctx, p, n, err)
 	}

@@ -48,6 +48,9 @@ type ReadRequest struct {
 
 	Wait   time.Duration // How long to wait at the tail for more records.
 	Follow bool          // Wait at the tail without a limit. Only sessions can follow.
+	// IgnoreClose waits at the end of a closed shard as at any tail. It is for clients that would
+	// otherwise ask again at once.
+	IgnoreClose bool
 }
 
 // Read returns one page. At the tail it waits up to r.Wait for the first record.
@@ -81,10 +84,7 @@ func (s Records) read(ctx context.Context, p access.Principal, r *ReadRequest) (
 	waitCtx, cancel := context.WithTimeout(ctx, r.Wait)
 	defer cancel()
 	for waitCtx.Err() == nil && s.draining.Err() == nil {
-		step, stop := context.WithTimeout(waitCtx, defaultHeartbeat) // Each step checks the leadership.
-		err := c.reader.Wait(step, c.selection.from)
-		woken := step.Err() == nil
-		stop()
+		woken, err := c.wait(waitCtx, defaultHeartbeat) // Each step checks the leadership.
 		if err != nil {
 			r.resumeAt(page, r.Wait-time.Since(began))
 			return nil, c.target.explain(err)

@@ -27,8 +27,8 @@ type ReadSessionRequest struct {
 type PageSink func(page *Page, heartbeat bool) error
 
 // ReadSession sends an empty page with the start position, and then pages of records until it
-// reaches a limit, or the tail if the request does not wait. It sends heartbeats whenever it
-// waits for records or for the bucket.
+// reaches a limit, the end of a closed shard, or the tail if the request does not wait. It sends
+// heartbeats whenever it waits for records or for the bucket.
 func (s Records) ReadSession(ctx context.Context, p access.Principal, r ReadSessionRequest, send PageSink) (err error) {
 	defer s.complete(ctx, &err)
 	session := readSession{interval: defaultHeartbeat, wait: r.Wait, follow: r.Follow}
@@ -80,13 +80,16 @@ func (s *readSession) run(ctx context.Context) error {
 		if err := access.Revoked(ctx); err != nil {
 			return err
 		}
+		if err := s.core.use(ctx, &s.target); err != nil {
+			return err
+		}
 		before := s.selection.from
 		page, done, err := s.fetch(ctx)
 		if err != nil {
 			return err
 		}
 		advanced := s.selection.from != before
-		if advanced {
+		if advanced || done && page.Final() {
 			due = s.charge(page)
 			if err := s.send(page, false); err != nil {
 				return err
@@ -159,10 +162,7 @@ func (s *readSession) waitAtTail(ctx context.Context) (more bool, err error) {
 			}
 			pause = min(pause, left)
 		}
-		waitCtx, cancel := context.WithTimeout(ctx, pause)
-		err := s.reader.Wait(waitCtx, s.selection.from)
-		timedOut := waitCtx.Err() != nil
-		cancel()
+		woken, err := s.cursor.wait(ctx, pause)
 		switch {
 		case err != nil:
 			return false, err
@@ -170,7 +170,7 @@ func (s *readSession) waitAtTail(ctx context.Context) (more bool, err error) {
 			return false, context.Cause(ctx)
 		case s.core.draining.Err() != nil:
 			return false, ErrStopping
-		case !timedOut:
+		case woken:
 			return true, nil
 		case pause == s.interval:
 			if err := s.heartbeat(); err != nil {

@@ -93,16 +93,9 @@ func (c *core) findShard(ctx context.Context, p access.Principal, verb access.Ve
 }
 
 // resolve looks up a stream for an authorized caller. Appends and reads create a missing stream
-// if its namespace allows that.
+// if its namespace allows that, and renew its TTL.
 func (c *core) resolve(ctx context.Context, verb access.Verb, n meta.StreamName, want meta.Incarnation) (target, error) {
-	var st broker.Stream
-	var err error
-	switch verb {
-	case access.Append, access.Read, access.Consume:
-		st, err = c.findOrCreate(ctx, n, want, verb != access.Append)
-	default:
-		st, err = c.broker.Streams().Get(ctx, n, want)
-	}
+	st, err := c.findUnexpired(ctx, verb, n, want)
 	if want != 0 && errors.Is(err, meta.ErrDeleted) {
 		gone := &StreamDeleted{Stream: n, Asked: want, err: err}
 		if now, err := c.broker.Streams().Get(ctx, n, 0); err == nil {

@@ -47,6 +47,7 @@ func (s Streams) Create(ctx context.Context, p access.Principal, r CreateStreamR
 	if err != nil {
 		return Stream{}, err
 	}
+	config.ContentType, config.TTL, config.ExpiresAt = r.ContentType, r.TTL, r.ExpiresAt
 	row, err := s.createStream(ctx, catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID})
 	if err != nil {
 		return Stream{}, err
@@ -72,7 +73,7 @@ func (s Streams) Get(ctx context.Context, p access.Principal, name string) (_ St
 	if err != nil {
 		return Stream{}, err
 	}
-	row, err := s.catalog.Stream(ctx, n)
+	row, err := s.currentRow(ctx, n)
 	if err != nil {
 		return Stream{}, nameDeleted(n, 0, err)
 	}
@@ -132,7 +133,7 @@ func (s Streams) Update(ctx context.Context, p access.Principal, r UpdateStreamR
 	if err != nil {
 		return Stream{}, err
 	}
-	row, err := s.catalog.Stream(ctx, n)
+	row, err := s.currentRow(ctx, n)
 	if err != nil {
 		return Stream{}, nameDeleted(n, want, err)
 	}

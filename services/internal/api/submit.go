@@ -102,6 +102,9 @@ func (s *submission) locate(ctx context.Context, n meta.StreamName, want meta.In
 	if t.Stream, err = s.records.broker.Streams().Get(ctx, n, want); err != nil {
 		return err
 	}
+	if err := s.records.use(ctx, t); err != nil {
+		return err
+	}
 	if err := s.records.cover(ctx, t, shard); err != nil {
 		return err
 	}

@@ -142,6 +142,9 @@ func (s Tables) chargeEntries(namespace string, entries []TableEntry) {
 func onTable[T any](ctx context.Context, s Tables, n meta.StreamName, want meta.Incarnation, run func(*target) (T, error)) (out T, err error) {
 	for retried := false; ; retried = true {
 		t, err := s.resolve(ctx, access.Describe, n, want)
+		if err == nil {
+			err = s.use(ctx, &t)
+		}
 		if err != nil {
 			return out, err
 		}

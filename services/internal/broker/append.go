@@ -35,6 +35,9 @@ type Append struct {
 	Via *Shortcut
 	// Relaxed and Follows are those of [replica.Propose]. Relaxed needs catalog.FeatureKafka.
 	Relaxed, Follows bool
+	// Note, unless nil, is stored atomically with the batch. It needs catalog.FeatureHTTP. If it closes
+	// the shard, Batch may be empty.
+	Note *entry.NotePayload
 	// Guard, unless nil, may refuse the batch at the last moment. It is called under the shard's lock,
 	// after the answers of all earlier leaderships, and must not block.
 	Guard func() error
@@ -44,10 +47,21 @@ type Append struct {
 
 // logBytes returns the most bytes that the append adds to the log, without the header of its entry.
 func (a *Append) logBytes() int64 {
+	n := int64(len(a.Batch))
 	if a.Relaxed {
-		return int64(len(a.Batch)) + entry.HeaderSize + entry.EvictSize
+		n += entry.HeaderSize + entry.EvictSize
 	}
-	return int64(len(a.Batch))
+	if a.Note != nil {
+		n += entry.HeaderSize + int64(a.Note.Size())
+	}
+	return n
+}
+
+func (a *Append) kind() replica.ProposeKind {
+	if a.Note != nil && len(a.Batch) == 0 {
+		return replica.ProposeNote
+	}
+	return replica.ProposeBatch
 }
 
 // Shortcut remembers where appends to one shard go. The zero value is ready; not safe for
@@ -80,8 +94,10 @@ type Result struct {
 	Start         meta.Offset // start offset when the answer left
 	Tail          meta.Offset // committed end when the answer left
 	Lineage       meta.Lineage
-	Duplicate     bool // stored before; the figures are the first answer's
-	OffsetUnknown bool // stored before, so long ago that the offsets are forgotten
+	Duplicate     bool   // stored before; the figures are the first answer's
+	OffsetUnknown bool   // stored before, so long ago that the offsets are forgotten
+	Closed        bool   // the shard takes no more records, so Tail is final
+	WriterSeq     uint64 // the highest sequence of the writer that the note names
 }
 
 // mayApply reports whether what ended in an error may have been applied, or may yet be.
@@ -121,7 +137,7 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 	defer room.release() // by then the log counts the write itself
 	credit, pool, data := room.credit, a.Pool, a.Batch
 	s.proposeBatch(&a, &replica.Propose{
-		Kind: replica.ProposeBatch, Bytes: a.Batch, Relaxed: a.Relaxed, Follows: a.Follows,
+		Kind: a.kind(), Bytes: a.Batch, Note: a.Note, Relaxed: a.Relaxed, Follows: a.Follows,
 		ExpectedOffset: a.ExpectedOffset, FenceToken: a.FenceToken, Level: a.Level,
 	}, func(r replica.Answer) {
 		b.credit.Release(credit)
@@ -140,7 +156,7 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 		}
 		done(Result{
 			First: r.First, Next: r.Next, Time: r.Time, Start: r.Start, Tail: r.Tail, Lineage: s.row.Lineage,
-			Duplicate: r.Duplicate, OffsetUnknown: r.OffsetUnknown,
+			Duplicate: r.Duplicate, OffsetUnknown: r.OffsetUnknown, Closed: r.Closed, WriterSeq: r.WriterSeq,
 		}, nil)
 	})
 	return nil
@@ -348,7 +364,7 @@ func (b *Broker) CheckTail(ctx context.Context, id meta.ShardID) (Ends, error) {
 	if err != nil {
 		return Ends{}, err
 	}
-	return Ends{Start: a.Start, Tail: a.Tail, LastTime: a.Time, Lineage: lineage}, nil
+	return Ends{Start: a.Start, Tail: a.Tail, LastTime: a.Time, Lineage: lineage, Closed: a.Closed}, nil
 }
 
 // Trim moves a shard's start offset up to an offset; lower is a no-op, beyond
@@ -358,7 +374,7 @@ func (b *Broker) Trim(ctx context.Context, id meta.ShardID, before meta.Offset) 
 	if err != nil {
 		return Ends{}, err
 	}
-	return Ends{Start: a.Start, Tail: a.Tail, LastTime: a.Time, Lineage: lineage}, nil
+	return Ends{Start: a.Start, Tail: a.Tail, LastTime: a.Time, Lineage: lineage, Closed: a.Closed}, nil
 }
 
 // Fence sets a shard's fence token; an empty one takes it away. With strict,
@@ -374,7 +390,7 @@ func (b *Broker) Fence(ctx context.Context, id meta.ShardID, token string, stric
 	if err != nil {
 		return Ends{}, err
 	}
-	return Ends{Start: a.Start, Tail: a.Tail, LastTime: a.Time, Lineage: lineage}, nil
+	return Ends{Start: a.Start, Tail: a.Tail, LastTime: a.Time, Lineage: lineage, Closed: a.Closed}, nil
 }
 
 // Lead makes this broker lead a shard, or says why it can't, and returns the

@@ -125,6 +125,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	}
 	b.opts.Group.Go("features", b.followFeatures)
 	b.opts.Group.Go("growth", b.followGrowth)
+	b.opts.Group.Go("expiry", b.expiry.Run)
 	b.opts.Group.Go("upkeep", func(ctx context.Context) error { return b.upkeep.Run(ctx, b.log) })
 	b.archiver.Start()
 	b.opts.Group.Go("housekeeping", b.housekeeper.Run)

@@ -6,6 +6,7 @@ import (
 	"github.com/varve-io/varve/services/internal/clock"
 	"github.com/varve-io/varve/services/internal/compactor"
 	"github.com/varve-io/varve/services/internal/credit"
+	"github.com/varve-io/varve/services/internal/expiry"
 	"github.com/varve-io/varve/services/internal/gc"
 	"github.com/varve-io/varve/services/internal/membership"
 	"github.com/varve-io/varve/services/internal/reader"
@@ -23,6 +24,7 @@ type components struct {
 	registry    *membership.Registry
 	wallClock   *clock.Guard
 	cursors     *reader.Service
+	expiry      *expiry.Service
 	snapshots   *snapshot.Service
 	archiver    *archive.Archiver
 	gc          *gc.Collector
@@ -77,6 +79,7 @@ func (c *components) build(b *Broker) {
 		Host: snapshotHost{b}, Group: o.Group, Catalog: o.Catalog, Store: o.Store, Logger: o.Logger,
 		Broker: b.self.Broker, Boot: b.boot, CaptureOn: captureOn(cluster.Capture),
 	})
+	c.expiry = newExpiry(b)
 	c.hibernated = newHibernatedStates()
 	c.compactor = newCompactor(b)
 	c.gc = newCollector(b)

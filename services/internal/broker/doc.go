@@ -23,7 +23,7 @@
 //   - busy lists the shards that have periodic work, so that idle shards cost no time.
 //
 // All other work is in the packages archive, reader, snapshot, gc, repair, upkeep, credit, clock,
-// membership and streamcache. Each declares the interface through which it sees the broker, and
+// expiry, membership and streamcache. Each declares the interface through which it sees the broker, and
 // an adapter here implements it. The group that is passed to [Open] owns every goroutine.
 //
 // # Lock order

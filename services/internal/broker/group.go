@@ -99,7 +99,7 @@ func (b *Broker) Ends(ctx context.Context, id meta.ShardID) (Ends, error) {
 	if err != nil {
 		return Ends{}, err
 	}
-	return Ends{Start: a.Start, Tail: a.Tail, LastTime: a.Time, Lineage: lineage}, nil
+	return Ends{Start: a.Start, Tail: a.Tail, LastTime: a.Time, Lineage: lineage, Closed: a.Closed}, nil
 }
 
 func (b *Broker) positions(ctx context.Context, id meta.ShardID, group string, p *replica.Propose, bytes int64) (Positions, error) {
@@ -122,5 +122,5 @@ func (b *Broker) positions(ctx context.Context, id meta.ShardID, group string, p
 	if err != nil {
 		return Positions{Ends: Ends{Lineage: lineage}}, err
 	}
-	return Positions{Ends{Start: a.Start, Tail: a.Tail, LastTime: a.Time, Lineage: lineage}, groups}, nil
+	return Positions{Ends{Start: a.Start, Tail: a.Tail, LastTime: a.Time, Lineage: lineage, Closed: a.Closed}, groups}, nil
 }

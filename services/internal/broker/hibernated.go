@@ -50,7 +50,7 @@ func (b *Broker) hibernatedState(ctx context.Context, id meta.ShardID) (*replica
 		state = state.WithoutProducers()
 		b.hibernated.Put(key, state)
 	}
-	return state, Ends{Start: state.StartOffset(), Tail: state.NextOffset(), LastTime: state.LastTime(), Lineage: row.Lineage}, nil
+	return state, Ends{Start: state.StartOffset(), Tail: state.NextOffset(), LastTime: state.LastTime(), Lineage: row.Lineage, Closed: state.Closed()}, nil
 }
 
 // mayHibernate reports whether the shard's row is worth reading. It is not if this replica leads the

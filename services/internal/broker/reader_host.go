@@ -7,6 +7,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/reader"
+	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal"
 )
@@ -16,7 +17,7 @@ type Ends = reader.Ends
 
 // ends returns the committed ends of the shard. s.mu is held.
 func (s *shard) ends() Ends {
-	return Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: s.durable.View().LastTime, Lineage: s.durable.Lineage()}
+	return Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: s.durable.View().LastTime, Lineage: s.durable.Lineage(), Closed: s.seen.Closed}
 }
 
 // readerHost implements [reader.Host].
@@ -64,6 +65,8 @@ func (h readerHost) NewestManifest(ctx context.Context, row catalog.ShardRow) (*
 	return h.b.archiver.Newest(ctx, row)
 }
 
+func (readerHost) Closed(m *tiering.Manifest) bool { return replica.EncodesClosed(m.State) }
+
 func (h readerHost) ExplainArchiveError(ctx context.Context, id meta.ShardID, from meta.Offset, err error) error {
 	return h.b.archiver.Losses().ExplainRead(ctx, id, from, err)
 }
@@ -96,7 +99,7 @@ func (s *readerShard) state(use bool) reader.State {
 	s.asked = s.asked || use
 	v := s.durable.View()
 	return reader.State{
-		Ends: Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: v.LastTime, Lineage: s.durable.Lineage()},
+		Ends: Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: v.LastTime, Lineage: s.durable.Lineage(), Closed: s.seen.Closed},
 		Err:  s.err(), Number: s.number, Last: v.Last, Commit: s.seen.LSN, Droppable: s.seen.Droppable,
 		Archived: v.Archived, ArchivedEnd: v.ArchivedEnd, PendingMarks: v.Marks != 0,
 		Epoch: s.durable.Promise(), Next: v.Next,
@@ -111,11 +114,11 @@ func (s *readerShard) err() error {
 	return s.gone
 }
 
-func (s *readerShard) Wait(ctx context.Context, above meta.Offset) error {
+func (s *readerShard) Wait(ctx context.Context, above meta.Offset, orClosed bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for ended := false; !ended; {
-		if err := s.err(); err != nil || s.seen.Offset > above || s.seen.Start > above {
+		if err := s.err(); err != nil || s.seen.Offset > above || s.seen.Start > above || orClosed && s.seen.Closed {
 			return err
 		}
 		moved := s.changes()

@@ -88,7 +88,7 @@ func (s *shard) config() catalog.StreamConfig {
 func newShard(b *Broker, id meta.ShardID, number wal.ShardNumber, d *replica.Durable) *shard {
 	s := &shard{b: b, id: id, number: number, durable: d, held: b.moment()}
 	v := d.View()
-	s.seen = replica.Committed{LSN: v.Commit, Offset: v.Committed, Start: v.StartOffset, Droppable: v.Droppable}
+	s.seen = replica.Committed{LSN: v.Commit, Offset: v.Committed, Start: v.StartOffset, Droppable: v.Droppable, Closed: d.Closed()}
 	s.archive.Init(b.archiver, archiveShard{s})
 	return s
 }
@@ -311,7 +311,7 @@ func (s *shard) proposeLocked(p *replica.Propose, pool *batch.Pool, shared *batc
 	switch p.Kind {
 	case replica.CheckTail:
 		s.asked = s.asked || !p.Passive
-	case replica.ProposeBatch, replica.ProposeFence, replica.ProposeTrim, replica.ProposePosition, replica.ProposeProgress:
+	case replica.ProposeBatch, replica.ProposeNote, replica.ProposeFence, replica.ProposeTrim, replica.ProposePosition, replica.ProposeProgress:
 		s.asked = s.asked || p.Kind != replica.ProposePosition || s.durable.Last() > before
 		s.archive.Proposed(p, before, s.durable.Last(), s.seen.LSN) // Marks and confirmations alone need no mark.
 	}

@@ -27,6 +27,12 @@ func (b *Broker) Delete(ctx context.Context, n meta.StreamName, incarnation meta
 	if err != nil {
 		return gone, false, err
 	}
+	return gone, b.completeDelete(ctx, gone), nil
+}
+
+// completeDelete does the rest of a delete that the catalog has recorded.
+func (b *Broker) completeDelete(ctx context.Context, gone catalog.Deleted) (safe bool) {
+	n := gone.Stream.Name
 	b.streams.Forget(n)
 	b.watch.bury(gone.Tombstone)
 	putCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tombstoneTimeout)
@@ -41,7 +47,7 @@ func (b *Broker) Delete(ctx context.Context, n meta.StreamName, incarnation meta
 		b.opts.Logger.Warn("the dead letters of a deleted stream remain until its purge", "stream", n.String(), "error", err)
 	}
 	b.purgeSoon()
-	return gone, safe, nil
+	return safe
 }
 
 // PurgeWhole has also removed what snapshots keep of a name's deleted streams.

@@ -218,5 +218,5 @@ func (t *Term) Open(ctx context.Context) (*reader.Cursor, error) {
 
 // Wait is [reader.Shard.Wait].
 func (t *Term) Wait(ctx context.Context, above meta.Offset) error {
-	return t.s.forReader().Wait(ctx, above)
+	return t.s.forReader().Wait(ctx, above, false)
 }

@@ -26,7 +26,7 @@ import (
 // needs its name in one of these lines. Any scope on an object allows describing it.
 func callRules() [][2]string {
 	return [][2]string{
-		{"append:a/b", "Append AppendSession"},
+		{"append:a/b", "Append AppendSession CloseStream"},
 		{"read:a/b", "Read ReadSession LocateSegments CheckTail"},
 		{"consume:a/b", "CommitPositions ListPositions"},
 		{"consume:a/b", "JoinGroup Heartbeat LeaveGroup CommitShards StampCommits GetProgress DescribeGroup DeleteGroup"},

@@ -71,7 +71,7 @@ records. Use --limit 3 to consume three records, or --no-commit to only look at 
 	flags := cmd.Flags()
 	flags.StringVar(&f.group, "group", "", "start at this group's position (at --from if it has none), and commit every record that is written to standard output")
 	flags.BoolVar(&f.noCommit, "no-commit", false, "start at the position of --group, but do not change it")
-	flags.BoolVarP(&f.follow, "follow", "f", false, "keep printing new records until interrupted")
+	flags.BoolVarP(&f.follow, "follow", "f", false, "keep printing new records until interrupted, or until the stream is closed")
 	flags.DurationVar(&f.waitForRecords, "wait", 0, "at the end of a stream, wait for new records, and stop reading it when none arrives for this long")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "show no progress and no summary on a terminal")
 	return cmd

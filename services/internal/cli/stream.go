@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,9 +14,9 @@ import (
 
 func streamCommand() *cobra.Command {
 	r := &remote{}
-	cmd := &cobra.Command{Use: "stream", Short: "Create, list, describe, update and delete streams", RunE: needVerb}
+	cmd := &cobra.Command{Use: "stream", Short: "Create, list, describe, update, close and delete streams", RunE: needVerb}
 	r.bindCall(cmd)
-	cmd.AddCommand(streamCreate(r), streamList(r), streamDescribe(r), streamUpdate(r), streamDelete(r), streamUndelete(r), streamRepair(r))
+	cmd.AddCommand(streamCreate(r), streamList(r), streamDescribe(r), streamUpdate(r), streamClose(r), streamDelete(r), streamUndelete(r), streamRepair(r))
 	return cmd
 }
 
@@ -31,6 +32,7 @@ func streamCreate(r *remote) *cobra.Command {
 	var shards uint32
 	var s settings
 	var request string
+	var life lifetime
 	cmd := &cobra.Command{
 		Use: "create [NAMESPACE/]STREAM", Short: "Create a stream", Args: cobra.ExactArgs(1),
 		Long: `Create a stream.
@@ -39,11 +41,17 @@ A name has 1 to 249 characters of A-Z a-z 0-9 . _ - : @ = +, in parts separated 
 first part is the namespace. A name without a slash lies in the namespace "default".
 
 With --compact, the stream keeps the newest record of each key, and a null value deletes its key.
-Every record needs a key. The retention of the namespace does not apply; only the stream's own does.`,
-		Example: "  varve stream create orders\n  varve stream create logs/web --shards 4 --retention-age 7d\n  varve stream create users --compact",
+Every record needs a key. The retention of the namespace does not apply; only the stream's own does.
+
+With --ttl or --expires-at, the stream deletes itself with all its records.`,
+		Example: "  varve stream create orders\n  varve stream create logs/web --shards 4 --retention-age 7d\n  varve stream create users --compact\n  varve stream create chat/room-1 --ttl 1d",
 		RunE: func(cmd *cobra.Command, args []string) error {
+			options := sdk.CreateOptions{Shards: shards, Settings: s.message(cmd), RequestID: request}
+			if err := life.apply(&options, time.Now()); err != nil {
+				return err
+			}
 			return r.call(cmd, func(c *sdk.Client) error {
-				st, err := c.CreateStream(cmd.Context(), args[0], sdk.CreateOptions{Shards: shards, Settings: s.message(cmd), RequestID: request})
+				st, err := c.CreateStream(cmd.Context(), args[0], options)
 				if err != nil {
 					return withFlagNames(err)
 				}
@@ -54,6 +62,7 @@ Every record needs a key. The retention of the namespace does not apply; only th
 	cmd.Flags().Uint32Var(&shards, "shards", 0, "number of shards, 1 to 256; 0 uses the namespace's default")
 	cmd.Flags().StringVar(&request, "request-id", "", "any text; repeating the command with the same id succeeds instead of reporting that the stream exists")
 	cmd.Flags().BoolVar(&s.compact, "compact", false, "keep only the newest record of each key; this cannot be changed later")
+	life.bind(cmd)
 	s.bind(cmd, "namespace")
 	s.bindCompaction(cmd)
 	return cmd

@@ -234,6 +234,7 @@ func describeStream(w io.Writer, st *sdk.Stream) {
 	field(w, "incarnation", "%d", st.GetIncarnation())
 	field(w, "shards", "%d", st.GetShards())
 	field(w, "created", "%s", st.GetCreateTime().AsTime().Format(time.RFC3339))
+	describeLifetime(w, st)
 	describeSettings(w, st.GetEffective())
 }
 

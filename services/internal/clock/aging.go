@@ -44,7 +44,7 @@ func (a *agingStream) check(ctx context.Context, now instant) {
 	ctx, cancel := context.WithTimeout(ctx, searchAgingTimeout)
 	defer cancel()
 	if known != nil && *known != (meta.StreamName{}) {
-		if st, err := a.streams.Load(ctx, *known); !errors.Is(err, meta.ErrNotFound) && (err != nil || st.Effective.RetentionAge > 0 || st.Effective.Compact) {
+		if st, err := a.streams.Load(ctx, *known); !errors.Is(err, meta.ErrNotFound) && (err != nil || st.Effective.RetentionAge > 0 || st.Effective.Compact || st.Config.Expires()) {
 			return
 		}
 	}
@@ -80,7 +80,7 @@ func (a *agingStream) findIn(ctx context.Context, ns catalog.NamespaceRow) (*met
 			return nil, err
 		}
 		for _, row := range rows {
-			if a.streams.Effective(row, ns.Config).Effective.RetentionAge > 0 || row.Config.Compact {
+			if a.streams.Effective(row, ns.Config).Effective.RetentionAge > 0 || row.Config.Compact || row.Config.Expires() {
 				return &row.Name, nil
 			}
 		}

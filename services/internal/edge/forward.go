@@ -122,7 +122,7 @@ func (f *forwarder) Read(ctx context.Context, r api.ReadRequest) (*api.Page, err
 func readRequestOut(r api.ReadRequest) *varvev1.ReadRequest {
 	m := &varvev1.ReadRequest{
 		Shard: r.Shard, Lineage: (*uint64)(r.Lineage), Clamp: r.Clamp, MaxRecords: r.MaxRecords, MaxBytes: r.MaxBytes, Wait: durationpb.New(r.Wait),
-		AllowGaps: r.AllowGaps,
+		AllowGaps: r.AllowGaps, StopWhenClosed: !r.IgnoreClose,
 	}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	if r.Batches {

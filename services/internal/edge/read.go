@@ -52,7 +52,7 @@ func (s *streamService) ReadSession(ctx context.Context, r *varvev1.ReadSessionR
 func readRequestIn(r *varvev1.ReadRequest) (api.ReadRequest, error) {
 	out := api.ReadRequest{
 		ShardRef: shardRefIn(r, r.Incarnation), Lineage: (*meta.Lineage)(r.Lineage), Clamp: r.GetClamp(),
-		MaxRecords: r.MaxRecords, MaxBytes: r.MaxBytes, Follow: r.GetFollow(), AllowGaps: r.GetAllowGaps(),
+		MaxRecords: r.MaxRecords, MaxBytes: r.MaxBytes, Follow: r.GetFollow(), AllowGaps: r.GetAllowGaps(), IgnoreClose: !r.GetStopWhenClosed(),
 	}
 	switch r.GetFormat() {
 	case varvev1.Format_FORMAT_UNSPECIFIED, varvev1.Format_FORMAT_RECORDS:

@@ -18,6 +18,8 @@ type Ends struct {
 	Lineage     meta.Lineage
 	// Open is set if Tail is only the end of the archive, so that the shard may have more records.
 	Open bool
+	// Closed is set if the shard takes no more records, so that Tail is final.
+	Closed bool
 }
 
 // Page is a run of committed batches of one shard. Compaction has removed the records below Next
@@ -249,6 +251,15 @@ func (c *Cursor) FindLast(ctx context.Context, n uint64) (meta.Offset, error) {
 // requests, or ctx ends. In each case it returns nil, and the caller reads again. It wakes a
 // hibernating shard. An error says that the shard is deleted or that another broker leads it.
 func (c *Cursor) Wait(ctx context.Context, above meta.Offset) error {
+	return c.wait(ctx, above, false)
+}
+
+// WaitOrClosed is [Cursor.Wait] that also returns when the shard is closed.
+func (c *Cursor) WaitOrClosed(ctx context.Context, above meta.Offset) error {
+	return c.wait(ctx, above, true)
+}
+
+func (c *Cursor) wait(ctx context.Context, above meta.Offset, orClosed bool) error {
 	if err := c.attach(ctx); err != nil {
 		return err
 	}
@@ -256,7 +267,7 @@ func (c *Cursor) Wait(ctx context.Context, above meta.Offset) error {
 	if err := c.shard.Lead(ctx); err != nil && ctx.Err() == nil {
 		return err
 	}
-	return c.shard.Wait(ctx, above)
+	return c.shard.Wait(ctx, above, orClosed)
 }
 
 // Ends returns the shard's ends as this cursor can see them now.
@@ -270,8 +281,9 @@ func (c *Cursor) Ends() (Ends, error) {
 }
 
 func (c *Cursor) archiveEnds(archive *tiering.Reader) Ends {
-	m := archive.Manifest()
-	return Ends{Start: m.StartOffset, Tail: m.NextOffset, Lineage: c.view.Load().lineage, Open: true}
+	m, v := archive.Manifest(), c.view.Load()
+	closed := v.closed && m.NextOffset == v.manifest.NextOffset
+	return Ends{Start: m.StartOffset, Tail: m.NextOffset, Lineage: v.lineage, Open: !closed, Closed: closed}
 }
 
 // Confirmed is [Cursor.Ends], confirmed by a majority of the replicas. Call it before refusing

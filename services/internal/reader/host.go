@@ -28,6 +28,8 @@ type Host interface {
 
 	// NewestManifest finds a shard's newest manifest in the bucket. It is nil if there is none.
 	NewestManifest(ctx context.Context, row catalog.ShardRow) (*tiering.Manifest, error)
+	// Closed reports whether a manifest's state says that the shard takes no more records.
+	Closed(*tiering.Manifest) bool
 	// ExplainArchiveError returns the error to report for a detached read that has failed.
 	ExplainArchiveError(ctx context.Context, id meta.ShardID, from meta.Offset, err error) error
 }
@@ -42,8 +44,8 @@ type Shard interface {
 	State() State
 	// Use is State for a read by a client, which postpones the shard's hibernation.
 	Use() State
-	// Wait implements [Cursor.Wait]. The shard does not hibernate during the call.
-	Wait(ctx context.Context, above meta.Offset) error
+	// Wait implements [Cursor.Wait] and [Cursor.WaitOrClosed]. The shard does not hibernate during the call.
+	Wait(ctx context.Context, above meta.Offset, orClosed bool) error
 
 	// Unwritten returns the batches from an offset on, up to the commit LSN, that the replica
 	// has in memory because its own log does not have them yet.

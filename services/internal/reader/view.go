@@ -23,6 +23,7 @@ const (
 type view struct {
 	lineage     meta.Lineage
 	hibernating bool
+	closed      bool // The manifest has the last record that the shard will ever have.
 	// manifest is the newest manifest of the lineage, without the replica's state. It is nil if
 	// nothing is archived, or if this broker can lead the shard alone.
 	manifest *tiering.Manifest
@@ -52,6 +53,7 @@ func (s *Service) view(ctx context.Context, id meta.ShardID) (*view, error) {
 		return nil, err
 	}
 	if v.manifest != nil {
+		v.closed = s.opts.Host.Closed(v.manifest)
 		slim := *v.manifest
 		slim.State, slim.Row = nil, nil
 		v.manifest = &slim

@@ -49,6 +49,8 @@ type table struct {
 	bytes     int      // encoded size of all
 
 	groupBytes int // the part of bytes that the positions take
+
+	writerList *[]writer // nil without writers, which bytes does not count
 }
 
 func (t *table) search(id int64) (int, bool) {
@@ -106,5 +108,6 @@ func (t *table) clone() table {
 		k.batches = slices.Clone(c.batches)
 		n.clients[i] = &k
 	}
+	n.setWriters(slices.Clone(t.writers()))
 	return n
 }

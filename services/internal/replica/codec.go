@@ -14,8 +14,10 @@ const (
 	withPositions = 2 // the version of a state that holds positions of groups
 	// withGroupState is the version of a state in which a position has a field of format level 2.
 	withGroupState = 3
-	maxOverlay     = 1 << 24
-	smallestItem   = 1 + 8 + 8
+	// withNotes is the version of a state that notes have changed. The version of its positions follows the producers.
+	withNotes    = 4
+	maxOverlay   = 1 << 24
+	smallestItem = 1 + 8 + 8
 )
 
 // Encode is the state's bytes, as they stand in archive marks and manifests. See
@@ -29,7 +31,11 @@ func (s *State) append(b []byte) []byte {
 	le := binary.LittleEndian
 	b = append(b, stateMagic...)
 	version := s.table.positionsVersion()
-	b = le.AppendUint16(b, version)
+	if s.hasNotes() {
+		b = le.AppendUint16(b, withNotes)
+	} else {
+		b = le.AppendUint16(b, version)
+	}
 	for _, n := range [...]uint64{
 		uint64(s.lsn), uint64(s.epoch), uint64(s.next), uint64(s.start), uint64(s.time), s.age, s.expiry, uint64(s.closed),
 		uint64(s.archived), uint64(s.archivedOff), uint64(s.mark), uint64(s.confirmed), uint64(s.droppable), uint64(s.confirmedOff),
@@ -48,6 +54,9 @@ func (s *State) append(b []byte) []byte {
 	b = le.AppendUint32(b, uint32(len(s.table.clients)))
 	for _, c := range s.table.clients {
 		b = c.append(b)
+	}
+	if s.hasNotes() {
+		b = le.AppendUint16(s.appendNotes(b), version)
 	}
 	if version >= withPositions {
 		b = s.table.appendPositions(b, version)
@@ -86,8 +95,8 @@ func decodeState(d *entry.Decoder) *State {
 		d.Fail("begins with %q: want %q", m, stateMagic)
 	}
 	version := d.U16()
-	if d.Err() == nil && (version < formatVersion || version > withGroupState) {
-		d.Fail("has version %d: this build reads up to %d", version, withGroupState)
+	if d.Err() == nil && (version < formatVersion || version > withNotes) {
+		d.Fail("has version %d: this build reads up to %d", version, withNotes)
 	}
 	s.lsn, s.epoch = meta.LSN(d.U64()), meta.Epoch(d.U64())
 	s.next, s.start = meta.Offset(d.U64()), meta.Offset(d.U64())
@@ -110,6 +119,12 @@ func decodeState(d *entry.Decoder) *State {
 		s.table.clients = make([]*client, 0, n)
 		for range n {
 			s.table.clients = append(s.table.clients, decodeClient(d))
+		}
+	}
+	if version == withNotes {
+		s.decodeNotes(d)
+		if version = d.U16(); version < formatVersion || version > withGroupState {
+			d.Fail("the group positions have version %d: this build reads up to %d", version, withGroupState)
 		}
 	}
 	if version >= withPositions {
@@ -269,6 +284,8 @@ func (it *item) append(b []byte) []byte {
 		b = it.cmd.progress.AppendTo(b)
 	case entry.Evict:
 		b = it.cmd.keep.AppendTo(b)
+	case entry.Note:
+		b = it.cmd.note.AppendTo(b)
 	}
 	return b
 }
@@ -303,6 +320,8 @@ func decodeItem(d *entry.Decoder) item {
 		it.cmd = &command{group: p.Group, progress: &p}
 	case entry.Evict:
 		it.cmd = &command{keep: d.EvictPayload()}
+	case entry.Note:
+		it.cmd = &command{note: d.NotePayload()}
 	default:
 		d.Fail("pending entry has unknown kind %d", it.kind)
 	}

@@ -94,8 +94,8 @@
 //
 // # Answers
 //
-// Checks run in this order, at the end of the log: duplicate, fence token, expected
-// offset. An answer leaves once all that it was computed from is committed, in an
+// Checks run in this order, at the end of the log: duplicate, final close and note, fence token,
+// expected offset. An answer leaves once all that it was computed from is committed, in an
 // epoch whose opening entry is; a refusal and a CheckTail of several members also
 // after a round of confirmations that began after they came. Neither is given after the
 // epoch's close, since the shard may have woken elsewhere. Refusals that depend
@@ -127,6 +127,18 @@
 //
 // The rules decide only what the leader appends. The fold does not know which rules a batch met.
 //
+// # Notes
+//
+// An [entry.Note] carries what an append changes besides the records: the request of a writer (a
+// producer of the Durable Streams protocol), the stream sequence, and the final close of the shard.
+// The leader appends the note and its batch in one step. The note takes effect only when the very
+// next entry is a batch. If the batch is lost with its leader, the next entry opens an epoch and the
+// note is void. The two are therefore atomic wherever the log is cut, and a batch keeps its format.
+// A final close without records is a note that takes effect by itself.
+//
+// The state has the epoch and the last sequence of the 2048 writers that appended last. After the
+// final close, only batches are refused: trims, positions and marks go on.
+//
 // # Positions of groups
 //
 // How far each group has read stands in the same table: the next offset that it wants,
@@ -156,7 +168,7 @@
 //
 // All numbers are little-endian. State, in archive marks, manifests and checkpoints:
 //
-//	"vST1" | u16 version: 3 with a position of level 2, else 2 with positions, else 1
+//	"vST1" | u16 version: 4 with notes, else 3 with a position of level 2, else 2 with positions, else 1
 //	u64 LSN | u64 epoch | u64 next offset | u64 start offset | u64 append time (us)
 //	u64 log age (us) | u64 expiry (us) | u64 closed epoch
 //	u64 archived end | u64 archived offset | u64 newest mark
@@ -169,6 +181,9 @@
 //	version 2: u64 LSN of the newest | u32 count | count x (u16 length, group | u64 offset | u64 time), by group
 //	version 3: the same, but each position is u8 0 | the form of version 2, or
 //	  u8 1 | entry.GroupPayload | for a queue: u64 generation | u64 removed | entry.AppendRanges
+//	version 4: notes | u16 version that the state would have without them | the positions of that version
+//	notes: u8 waiting | if so, entry.NotePayload | u16 length, stream sequence | u64 LSN of the final close
+//	  entry.Writer that closed | u32 count | count x (entry.Writer | u64 LSN), by id
 //
 // Durable, a shard's section in a checkpoint:
 //
@@ -181,7 +196,7 @@
 //	  mark     u64 start | u64 end | u64 parent | u64 start offset | u64 next offset
 //	  confirm  u64 mark
 //	  position u16 length, group | u8 forget | u64 offset
-//	  group, queue, evict: the entry's payload
+//	  group, queue, evict, note: the entry's payload
 //	  open, close: nothing
 //
 // State record:

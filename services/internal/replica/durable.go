@@ -125,6 +125,8 @@ func (d *Durable) fits(e *entry.Entry, it *item) error {
 		return meta.Errorf(meta.ErrCorrupt, "entry LSN %d has epoch %d: this replica promised only epoch %d", e.LSN, e.Epoch, d.promise)
 	case e.Epoch < t.epoch, e.Epoch > t.epoch && e.Kind != entry.Open, e.Epoch == t.epoch && e.Kind == entry.Open:
 		return meta.Errorf(meta.ErrCorrupt, "%s entry LSN %d has epoch %d after epoch %d", e.Kind, e.LSN, e.Epoch, t.epoch)
+	case e.Kind == entry.Batch && t.final():
+		return meta.Errorf(meta.ErrCorrupt, "batch LSN %d follows the final close at LSN %d", e.LSN, t.notes.closedAt)
 	case e.Epoch == t.closed && e.Kind != entry.Mark && e.Kind != entry.Confirm:
 		return meta.Errorf(meta.ErrCorrupt, "%s entry LSN %d follows the close of epoch %d", e.Kind, e.LSN, e.Epoch)
 	}
@@ -219,7 +221,7 @@ func (d *Durable) View() View {
 		Start: d.start, Last: d.tail.lsn, LastEpoch: d.tail.epoch, Commit: d.state.lsn,
 		Next: d.tail.next, Committed: d.state.next, StartOffset: d.state.start, LastTime: d.tail.time,
 		ArchivedEnd: d.state.archived, Archived: d.state.archivedOff, Droppable: d.first(), Marks: len(d.state.marks),
-		Producers: len(d.state.table.clients), Placed: max(d.state.table.placed, d.tail.told), Token: d.tail.token != "", Strict: d.tail.strict,
-		StateBytes: d.state.table.bytes,
+		Producers: len(d.state.table.clients), Placed: max(d.state.table.placed, d.tail.told, d.tail.noted().closedAt), Token: d.tail.token != "", Strict: d.tail.strict,
+		StateBytes: d.state.table.bytes + writerSize*len(d.state.table.writers()),
 	}
 }

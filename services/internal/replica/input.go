@@ -1,6 +1,9 @@
 package replica
 
-import "github.com/varve-io/varve/meta"
+import (
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/entry"
+)
 
 // Input is one thing that happened to a replica: [*Assignment], [*Message],
 // [Written], [Failed], [Tick], [Connected], [*Propose], [Outcome] or [Resign].
@@ -108,6 +111,7 @@ const (
 	ProposeMembers                         // make Members the replica set: one added, removed or replaced
 	ProposePosition                        // set the position of Group to Start, or Forget it
 	ProposeProgress                        // append the entry.QueuePayload in Bytes, if Lineage, Epoch and the queue's generation, LSN, are current
+	ProposeNote                            // close the shard for good with Note, and without a batch
 )
 
 // Level is when an append is answered.
@@ -137,6 +141,10 @@ type Propose struct {
 	FenceToken     *string      // Batch, Fence, Trim: refuse unless the token is this one
 	Level          Level        // Batch
 	Producers      int          // Batch: most producers in the client table, for one that is not in it; 0: bounded by bytes alone
+
+	// Note, unless nil, is checked and stored atomically with a Batch. It needs format level 2. The
+	// replica ignores its WithBatch. A [ProposeNote] also takes the conditions and the level of a Batch.
+	Note *entry.NotePayload
 
 	// Relaxed judges a Batch by Kafka's rules for producers; see the package's documentation. It needs
 	// format level 2, because it may append an [entry.Evict].

@@ -16,6 +16,9 @@ type item struct {
 	batch  batchHeader
 	prev   meta.LSN // the previous pending entry of the same producer or group; 0: none
 	cmd    *command // nil for batches, opening entries and close
+	// note is the note that takes effect with this entry: its own, or for a batch that of the entry
+	// before. [point.apply] sets it.
+	note *entry.NotePayload
 }
 
 // command is what a command's payload says.
@@ -30,6 +33,7 @@ type command struct {
 	state    *entry.GroupPayload // Group
 	progress *entry.QueuePayload // Queue
 	keep     entry.EvictPayload  // Evict
+	note     *entry.NotePayload  // Note
 
 	from, end, parent meta.LSN    // Mark
 	next              meta.Offset // Mark: end of the offsets of its segment or slice; 0 with neither
@@ -78,6 +82,9 @@ func itemOf(e *entry.Entry) (item, error) {
 	case entry.Evict:
 		it.cmd = &command{}
 		it.cmd.keep, err = entry.DecodeEvict(e.Payload)
+	case entry.Note:
+		it.cmd = &command{}
+		it.cmd.note, err = entry.DecodeNote(e.Payload)
 	case entry.Close:
 		if len(e.Payload) > 0 {
 			err = meta.Errorf(meta.ErrCorrupt, "close entry has a payload of %d bytes", len(e.Payload))
@@ -114,9 +121,10 @@ func (it *item) groupGrowth() int {
 
 // overlay holds the items above the commit mark, in order.
 type overlay struct {
-	queue  fifo[item]
-	last   map[int64]meta.LSN  // each producer's last pending batch
-	groups map[string]meta.LSN // each group's last pending entry
+	queue   fifo[item]
+	last    map[int64]meta.LSN          // each producer's last pending batch
+	groups  map[string]meta.LSN         // each group's last pending entry
+	writers map[entry.WriterID]meta.LSN // each writer's last pending request
 
 	groupBytes int // the sum of groupGrowth over the items
 }
@@ -149,6 +157,12 @@ func (o *overlay) push(it item) {
 		o.groups[it.cmd.group] = it.lsn
 		o.groupBytes += it.groupGrowth()
 	}
+	if it.ofWriter() {
+		if o.writers == nil {
+			o.writers = map[entry.WriterID]meta.LSN{}
+		}
+		o.writers[it.note.Writer.ID] = it.lsn
+	}
 	o.queue.push(it)
 }
 
@@ -163,6 +177,9 @@ func (o *overlay) pop() item {
 		if o.groups[it.cmd.group] == it.lsn {
 			delete(o.groups, it.cmd.group)
 		}
+	}
+	if it.ofWriter() && o.writers[it.note.Writer.ID] == it.lsn {
+		delete(o.writers, it.note.Writer.ID)
 	}
 	return it
 }

@@ -122,7 +122,7 @@ func (s *State) Positions(group string) []Position {
 // offsets and positions.
 func (s *State) WithoutProducers() *State {
 	n := *s
-	n.table.clients, n.table.bytes = nil, n.table.groupBytes
+	n.table.clients, n.table.writerList, n.table.bytes = nil, nil, n.table.groupBytes
 	return &n
 }
 

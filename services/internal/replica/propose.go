@@ -26,6 +26,8 @@ func (r *Replica) propose(p *Propose) {
 	switch p.Kind {
 	case ProposeBatch:
 		r.proposeBatch(p)
+	case ProposeNote:
+		r.proposeNote(p)
 	case ProposeFence:
 		r.proposeFence(p)
 	case ProposeTrim:
@@ -53,8 +55,8 @@ func (r *Replica) propose(p *Propose) {
 	}
 }
 
-// proposeBatch checks duplicate, then fence token, then expected offset, all at
-// the end of the log, and appends.
+// proposeBatch checks duplicate, the final close and the note, fence token, then expected offset,
+// all at the end of the log, and appends.
 func (r *Replica) proposeBatch(p *Propose) {
 	h, err := parseBatch(p.Bytes)
 	if err == nil && len(p.Bytes) > entry.MaxPayload {
@@ -79,10 +81,13 @@ func (r *Replica) proposeBatch(p *Propose) {
 				return
 			}
 		}
-		if v = r.d.judge(&h, p); v.duplicate || v.err != nil && !r.closed() {
+		if v = r.d.judge(&h, p); v.duplicate || v.err != nil && !r.closed() && !r.d.tail.final() {
 			r.judged(p, &h, &v)
 			return
 		}
+	}
+	if !r.admitNote(p) {
+		return
 	}
 	switch {
 	case r.closed():
@@ -115,6 +120,13 @@ func (r *Replica) proposeBatch(p *Propose) {
 			}
 		}
 	}
+	var writerSeq uint64
+	if p.Note != nil {
+		if _, ok := r.appendNote(p, true); !ok {
+			return
+		}
+		writerSeq = p.Note.Writer.Seq
+	}
 	e := r.appendEntry(entry.Batch, p.Bytes, p.Now, false)
 	if r.role != Leading {
 		r.refuse(p.ID, r.why)
@@ -122,7 +134,7 @@ func (r *Replica) proposeBatch(p *Propose) {
 	}
 	next := e.Offset + meta.Offset(h.count)
 	w := waiter{lsn: e.LSN, appended: true, archive: p.Level == Archive, offset: next}
-	w.answer = Answer{ID: p.ID, Applied: AppliedYes, LSN: e.LSN, First: e.Offset, Next: next, Time: e.Time}
+	w.answer = Answer{ID: p.ID, Applied: AppliedYes, LSN: e.LSN, First: e.Offset, Next: next, Time: e.Time, WriterSeq: writerSeq}
 	if hint {
 		r.hints.push(w)
 	} else {

@@ -15,6 +15,7 @@ type waiter struct {
 	archive  bool
 	appended bool // something of it stands in the log
 	stored   bool // a duplicate: something of it stood in the log before
+	closes   bool // with archive: the final close must be in the bucket too
 }
 
 // queues hold the answers by what they wait for. Each is in the order of LSNs, so
@@ -24,7 +25,7 @@ type queues struct {
 	confirming fifo[waiter] // lsn and round
 	hints      fifo[waiter] // lsn durable here
 	archiving  []waiter
-	covered    meta.Offset // confirmedOff as of the last look at archiving
+	covered    meta.LSN // the droppable LSN as of the last look at archiving
 }
 
 // waiting reports whether any answer does.
@@ -105,23 +106,30 @@ func (r *Replica) release() {
 	}
 	for w := r.committing.first(); w != nil && w.lsn <= at; w = r.committing.first() {
 		done := r.committing.pop()
-		if done.archive && done.offset > r.d.state.confirmedOff {
+		if done.archive && !r.archived(&done) {
 			r.archiving = append(r.archiving, done)
 			continue
 		}
 		r.deliver(done.answer)
 	}
 	r.releaseConfirmed(at)
-	if len(r.archiving) > 0 && r.covered != r.d.state.confirmedOff {
-		r.covered = r.d.state.confirmedOff
+	if len(r.archiving) > 0 && r.covered != r.d.state.droppable {
+		r.covered = r.d.state.droppable
 		r.archiving = slices.DeleteFunc(r.archiving, func(w waiter) bool {
-			if w.offset > r.covered {
+			if !r.archived(&w) {
 				return false
 			}
 			r.deliver(w.answer)
 			return true
 		})
 	}
+}
+
+// archived reports whether a written manifest covers the records of an answer. An answer that
+// reports a final close without records also waits for the entry of that close.
+func (r *Replica) archived(w *waiter) bool {
+	s := &r.d.state
+	return w.offset <= s.confirmedOff && (!w.closes || s.noted().closedAt < s.droppable)
 }
 
 // releaseConfirmed lets go the answers that need a round of confirmations, and
@@ -144,6 +152,7 @@ func (r *Replica) releaseConfirmed(at meta.LSN) {
 
 func (r *Replica) deliver(a Answer) {
 	a.Start, a.Tail, a.Settled = r.d.state.start, r.d.state.next, !r.shared
+	a.Closed = r.d.state.final()
 	if a.Time == 0 && a.Err == nil && !a.Duplicate { // it appended no entry: the shard's newest time
 		a.Time = r.d.state.time
 	}

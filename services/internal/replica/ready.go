@@ -40,6 +40,7 @@ type Committed struct {
 	Start  meta.Offset // the start offset
 	// Droppable: nothing below this LSN is needed from the WAL any more.
 	Droppable meta.LSN
+	Closed    bool // the shard takes no more records, so Offset is final
 }
 
 // Write goes to the WAL in order. The driver answers with [Written].
@@ -92,6 +93,8 @@ type Answer struct {
 	First, Next meta.Offset // Batch: of its first record, and after its last
 	Time        meta.Micros // append time
 	Start, Tail meta.Offset // start offset and committed end when the answer left
+	Closed      bool        // the shard takes no more records, so Tail is final
+	WriterSeq   uint64      // the highest sequence of the writer that the proposal names
 
 	// Settled says that nothing needs the proposal's bytes any more: they are in this
 	// copy's log, and there is no other copy that they may be on their way to.

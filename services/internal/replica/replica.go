@@ -141,7 +141,7 @@ func (r *Replica) begin() {
 		r.out = new(Scratch)
 	}
 	if r.queues == nil {
-		r.queues = &queues{covered: r.d.state.confirmedOff}
+		r.queues = &queues{covered: r.d.state.droppable}
 	}
 	clear(r.out.records)
 	r.out.records = r.out.records[:0]
@@ -168,7 +168,7 @@ func (r *Replica) finish() Ready {
 
 func (r *Replica) readable() Committed {
 	s := &r.d.state
-	return Committed{LSN: s.lsn, Offset: s.next, Start: s.start, Droppable: r.d.first()}
+	return Committed{LSN: s.lsn, Offset: s.next, Start: s.start, Droppable: r.d.first(), Closed: s.final()}
 }
 
 // progress moves a tenure through its states as far as it goes, then the commit

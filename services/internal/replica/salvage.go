@@ -21,6 +21,7 @@ func SalvageState(from *State, lsn, mark meta.LSN, next meta.Offset, lastTime me
 	if from != nil {
 		s = from.clone()
 	}
+	s.salvageNotes(lsn, next)
 	if s.lsn > lsn || s.time < lastTime {
 		s.time = lastTime
 	}

@@ -31,6 +31,7 @@ type point struct {
 	token  string
 	strict bool
 	closed meta.Epoch // the epoch that was closed last
+	notes  *notes     // nil unless a note has set something
 
 	archived    meta.LSN    // archived end
 	archivedOff meta.Offset // everything below is archived
@@ -48,6 +49,7 @@ func (p *point) apply(it *item) (effect bool) {
 	}
 	p.lsn, p.epoch, p.time = it.lsn, it.epoch, it.time
 	p.next += it.records()
+	p.applyNotes(it)
 	switch it.kind {
 	case entry.Fence:
 		p.token, p.strict = it.cmd.token, it.cmd.strict
@@ -135,6 +137,9 @@ func (s *State) apply(it *item) {
 		if b := &it.batch; b.producer >= 0 {
 			s.table.store(b.producer, b.epoch, s.age, stored{seq: b.seq, count: b.count, crc: b.crc, offset: it.offset, time: it.time})
 		}
+	}
+	if it.ofWriter() {
+		s.table.storeWriter(writer{it.note.Writer, it.lsn})
 	}
 	if step := max(s.expiry/sweeps, 1); before/step != s.age/step {
 		s.table.expire(s.age, s.expiry)

@@ -362,6 +362,7 @@ func BenchmarkPipeline(b *testing.B) {
 }
 
 func FuzzDecodeState(f *testing.F) {
+	f.Add(withPendingClose(f).r.d.state.Encode())
 	f.Add(rich(f).r.d.state.Encode())
 	f.Add(rich(f, "indexer", "mailer").r.d.state.Encode())
 	s := newState(5)
@@ -374,6 +375,7 @@ func FuzzDecodeState(f *testing.F) {
 }
 
 func FuzzDecodeDurable(f *testing.F) {
+	f.Add(withPendingClose(f).r.d.Encode())
 	f.Add(rich(f).r.d.Encode())
 	f.Add(rich(f, "indexer", "mailer").r.d.Encode())
 	f.Add(NewDurable().Encode())
@@ -398,7 +400,7 @@ func FuzzApplyRecord(f *testing.F) {
 			t.Fatal(err)
 		}
 		r := Record{Kind: RecordKind(kind), LSN: meta.LSN(lsn), Data: data}
-		r.Entry = entry.Entry{Header: entry.Header{Kind: entry.Kind(lsn % 10), Level: 1, Epoch: d.tail.epoch, LSN: d.tail.lsn + 1, Offset: d.tail.next, Time: d.tail.time}, Payload: payload}
+		r.Entry = entry.Entry{Header: entry.Header{Kind: entry.Kind(lsn % 13), Level: 1, Epoch: d.tail.epoch, LSN: d.tail.lsn + 1, Offset: d.tail.next, Time: d.tail.time}, Payload: payload}
 		if d.Apply(&r) != nil {
 			return
 		}

@@ -698,9 +698,11 @@ type ReadRequest struct {
 	Format Format `protobuf:"varint,16,opt,name=format,proto3,enum=varve.v1.Format" json:"format,omitempty"`
 	// Let a page of a compacted stream span the gaps in its offsets. Otherwise a page
 	// ends at each gap, and its next_offset lies after the gap.
-	AllowGaps     bool `protobuf:"varint,17,opt,name=allow_gaps,json=allowGaps,proto3" json:"allow_gaps,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AllowGaps bool `protobuf:"varint,17,opt,name=allow_gaps,json=allowGaps,proto3" json:"allow_gaps,omitempty"`
+	// Do not wait at the end of a closed shard. A session then ends after a page that says so.
+	StopWhenClosed bool `protobuf:"varint,18,opt,name=stop_when_closed,json=stopWhenClosed,proto3" json:"stop_when_closed,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
@@ -865,6 +867,13 @@ func (x *ReadRequest) GetFormat() Format {
 func (x *ReadRequest) GetAllowGaps() bool {
 	if x != nil {
 		return x.AllowGaps
+	}
+	return false
+}
+
+func (x *ReadRequest) GetStopWhenClosed() bool {
+	if x != nil {
+		return x.StopWhenClosed
 	}
 	return false
 }
@@ -2124,7 +2133,7 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\x04R\alineage\x12\x16\n" +
 	"\x06shards\x18\x03 \x01(\rR\x06shards\x12\"\n" +
-	"\rmax_in_flight\x18\x04 \x01(\rR\vmaxInFlight\"\x93\x05\n" +
+	"\rmax_in_flight\x18\x04 \x01(\rR\vmaxInFlight\"\xbd\x05\n" +
 	"\vReadRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x01R\vincarnation\x88\x01\x01\x12\x1d\n" +
@@ -2147,7 +2156,8 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x05clamp\x18\x0f \x01(\bR\x05clamp\x12(\n" +
 	"\x06format\x18\x10 \x01(\x0e2\x10.varve.v1.FormatR\x06format\x12\x1d\n" +
 	"\n" +
-	"allow_gaps\x18\x11 \x01(\bR\tallowGapsB\a\n" +
+	"allow_gaps\x18\x11 \x01(\bR\tallowGaps\x12(\n" +
+	"\x10stop_when_closed\x18\x12 \x01(\bR\x0estopWhenClosedB\a\n" +
 	"\x05startB\x0e\n" +
 	"\f_incarnationB\n" +
 	"\n" +

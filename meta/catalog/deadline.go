@@ -1,0 +1,138 @@
+package catalog
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// A stream that expires has one key in each of these folders, written in one transaction. Neither
+// is exported, so a restore starts each TTL again.
+const (
+	dirLifetimes = "lifetimes/" // The deadline, by stream.
+	dirDeadlines = "deadlines/" // The stream, by deadline.
+)
+
+// Deadline is the time at which one incarnation of a stream is deleted.
+type Deadline struct {
+	At          meta.Micros // Zero for a TTL that has not started; see [Catalog.Postpone].
+	Name        meta.StreamName
+	Incarnation meta.Incarnation
+}
+
+func (d Deadline) stream() string      { return d.Name.Escaped() + "/" + meta.Hex(d.Incarnation) }
+func (d Deadline) lifetimeKey() string { return dirLifetimes + d.stream() }
+func (d Deadline) indexKey() string    { return dirDeadlines + meta.Hex(uint64(d.At)) + "/" + d.stream() }
+
+func (d Deadline) put() []Op {
+	return []Op{{Key: d.lifetimeKey(), Value: encodeNumber(uint64(d.At))}, {Key: d.indexKey(), Value: encodeNumber(uint64(compactionLevel))}}
+}
+
+func (d Deadline) remove() []Op {
+	return []Op{{Key: d.lifetimeKey(), Delete: true}, {Key: d.indexKey(), Delete: true}}
+}
+
+// firstDeadline returns the operations that give a new or restored stream its deadline, if it expires.
+func firstDeadline(row StreamRow) []Op {
+	if !row.Config.Expires() {
+		return nil
+	}
+	return Deadline{row.Config.ExpiresAt, row.Name, row.Incarnation}.put()
+}
+
+func parseDeadline(key string) (d Deadline, err error) {
+	parts := strings.Split(strings.TrimPrefix(key, dirDeadlines), "/")
+	if len(parts) != 4 {
+		return d, meta.Invalidf("want TIME/NAMESPACE/NAME/INCARNATION")
+	}
+	at, err := meta.ParseHex[uint64](parts[0])
+	if err != nil {
+		return d, err
+	}
+	if d.At = meta.Micros(at); d.At < 0 {
+		return d, meta.Invalidf("time %s is out of range", parts[0])
+	}
+	if d.Name, err = meta.UnescapeStreamName(parts[1] + "/" + parts[2]); err != nil {
+		return d, err
+	}
+	d.Incarnation, err = meta.ParseHex[meta.Incarnation](parts[3])
+	return d, err
+}
+
+// readDeadline returns a stream's deadline and the comparisons that hold while it is unchanged.
+func (c *Catalog) readDeadline(ctx context.Context, row StreamRow) (Deadline, []Compare, error) {
+	d := Deadline{Name: row.Name, Incarnation: row.Incarnation}
+	kv, found, _, err := c.kv.Get(ctx, d.lifetimeKey())
+	if err != nil {
+		return d, nil, err
+	}
+	if !found {
+		return d, nil, errIncarnationGone(row.Name, row.Incarnation)
+	}
+	at, err := decodeNumber(kv)
+	d.At = meta.Micros(at)
+	return d, unchanged(kv.Key, kv.Mod, kv.Value), err
+}
+
+// Deadline returns the deadline of a stream that expires. Errors: meta.ErrDeleted.
+func (c *Catalog) Deadline(ctx context.Context, row StreamRow) (meta.Micros, error) {
+	d, _, err := c.readDeadline(ctx, row)
+	return d.At, err
+}
+
+// Postpone moves the deadline of a stream with a TTL to a later time, and returns the deadline. It
+// never moves one back. Errors: meta.ErrDeleted.
+func (c *Catalog) Postpone(ctx context.Context, row StreamRow, to meta.Micros) (meta.Micros, error) {
+	return change(ctx, c, "renew stream "+row.Name.String(), func() (meta.Micros, error) {
+		old, guards, err := c.readDeadline(ctx, row)
+		if err != nil || old.At >= to {
+			return old.At, err
+		}
+		ops := append(Deadline{to, row.Name, row.Incarnation}.put(), Op{Key: old.indexKey(), Delete: true})
+		r, err := c.commit(ctx, Transaction{If: guards, Then: ops})
+		if err == nil && !r.Applied {
+			err = errRaced
+		}
+		return to, err
+	})
+}
+
+// Deadlines returns up to limit deadlines in the order of time, and the revision at which it read
+// them. It starts after the given one, or at the earliest if that is the zero value.
+func (c *Catalog) Deadlines(ctx context.Context, after Deadline, limit int) ([]Deadline, Revision, error) {
+	r := RangeRequest{Prefix: dirDeadlines, Limit: limit}
+	if after != (Deadline{}) {
+		r.After = after.indexKey()
+	}
+	page, err := c.kv.Range(ctx, r)
+	if err != nil {
+		return nil, 0, err
+	}
+	out := make([]Deadline, len(page.Items))
+	for i, kv := range page.Items {
+		if out[i], err = parseDeadline(kv.Key); err != nil {
+			return nil, 0, corrupt(kv, err)
+		}
+	}
+	return out, page.Revision, nil
+}
+
+// AwaitDeadlines is [Catalog.Changed] for the result of [Catalog.Deadlines].
+func (c *Catalog) AwaitDeadlines(ctx context.Context, after Revision) error {
+	_, err := c.Changed(ctx, areaDeadlines, after)
+	return err
+}
+
+// Expire is [Catalog.Delete] for a stream whose deadline is not after now. The error is a
+// meta.ErrConflict if the deadline has been postponed, or if an undelete is filling a stream with a TTL.
+func (c *Catalog) Expire(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation, now meta.Micros) (Deleted, error) {
+	return c.delete(ctx, n, incarnation, func(d *Deleted, deadline meta.Micros) error {
+		filling := slices.ContainsFunc(d.Shards, func(s ShardRow) bool { return s.State == ShardFilling })
+		if deadline == 0 || deadline > now || filling && d.Stream.Config.TTL != 0 {
+			return meta.Errorf(meta.ErrConflict, "stream %s has not expired", n)
+		}
+		return nil
+	})
+}

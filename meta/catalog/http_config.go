@@ -1,0 +1,77 @@
+package catalog
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+)
+
+const (
+	maxContentType = 256
+	// maxDeadline is the end of the year 9999, the last time that RFC 3339 can express.
+	maxDeadline meta.Micros = 253402300800e6 - 1
+)
+
+// Expires reports whether a stream with these settings deletes itself.
+func (c StreamConfig) Expires() bool { return c.TTL != 0 || c.ExpiresAt != 0 }
+
+// hasHTTPSettings reports whether c has a field that needs [FeatureHTTP].
+func (c StreamConfig) hasHTTPSettings() bool { return c.ContentType != "" || c.Expires() || c.Closed }
+
+// keepHTTPSettings returns c with the fields of old that an update cannot change.
+func (c StreamConfig) keepHTTPSettings(old StreamConfig) StreamConfig {
+	c.ContentType, c.TTL, c.ExpiresAt, c.Closed = old.ContentType, old.TTL, old.ExpiresAt, old.Closed
+	return c
+}
+
+func (c StreamConfig) validateHTTP() error {
+	switch {
+	case len(c.ContentType) > maxContentType || strings.ContainsFunc(c.ContentType, func(r rune) bool { return r < ' ' || r > '~' }):
+		return meta.Invalidf("content_type is not valid: use at most %d printable ASCII characters", maxContentType)
+	case c.TTL != 0 && c.ExpiresAt != 0:
+		return meta.Invalidf("a stream cannot have both a TTL and a time of expiry: set one of them")
+	case c.ExpiresAt < 0 || c.ExpiresAt > maxDeadline:
+		return meta.Invalidf("the time of expiry is out of range: use the years 1970 to 9999")
+	}
+	return quantity{formatAge, "short", "long"}.check("ttl", int64(c.TTL), int64(time.Millisecond), int64(100*365*day))
+}
+
+// requireHTTPSettings returns a [*NotFinalized] if the cluster cannot store these settings yet.
+func (c *Catalog) requireHTTPSettings(ctx context.Context, cfg StreamConfig) error {
+	if !cfg.hasHTTPSettings() {
+		return nil
+	}
+	return c.Require(ctx, FeatureHTTP, "a stream with a content type, a TTL or a time of expiry")
+}
+
+// NoteClosed records that the caller has closed every shard of a stream, which can then gain no
+// more. It returns the stream's current row. That is not closed if the stream has gained shards
+// since seen was read. Errors: meta.ErrNotFound, [*NotFinalized].
+func (c *Catalog) NoteClosed(ctx context.Context, seen StreamRow) (StreamRow, error) {
+	if err := c.Require(ctx, FeatureHTTP, "closing a stream"); err != nil {
+		return StreamRow{}, err
+	}
+	return change(ctx, c, "close stream "+seen.Name.String(), func() (StreamRow, error) {
+		row, err := c.Stream(ctx, seen.Name)
+		if err == nil && row.Incarnation != seen.Incarnation {
+			return StreamRow{}, errIncarnationGone(seen.Name, seen.Incarnation)
+		}
+		if err != nil || row.Config.Closed || row.Shards != seen.Shards {
+			return row, err
+		}
+		read := unchanged(streamKey(row.Name), row.Revision, EncodeStream(row))
+		row.Config.Closed = true
+		r, err := c.commit(ctx, Transaction{If: read, Then: []Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}})
+		if err == nil && !r.Applied {
+			err = errRaced
+		}
+		row.Revision = r.Revision
+		return row, err
+	})
+}
+
+func errIncarnationGone(n meta.StreamName, incarnation meta.Incarnation) error {
+	return meta.Errorf(meta.ErrNotFound, "%w", meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", n, incarnation))
+}

@@ -1,0 +1,26 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/expiry"
+)
+
+func newExpiry(b *Broker) *expiry.Service {
+	return expiry.New(expiry.Options{
+		Catalog: b.opts.Catalog, Clock: b.wallClock, Logger: b.opts.Logger,
+		Deleted: func(ctx context.Context, gone catalog.Deleted) { b.completeDelete(ctx, gone) },
+		Rank: func() (rank int) {
+			for _, other := range b.registry.All() {
+				if other.ID < b.self.Broker {
+					rank++
+				}
+			}
+			return rank
+		},
+	})
+}
+
+// Expiry renews and deletes the streams that have a TTL or a time of expiry.
+func (c *components) Expiry() *expiry.Service { return c.expiry }

@@ -1,0 +1,112 @@
+package edge_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/servicetest"
+)
+
+func (c *cluster) createExpiring(name string, o sdk.CreateOptions) meta.ShardID {
+	c.t.Helper()
+	st, err := c.dial("a").CreateStream(c.t.Context(), "n/"+name, o)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	id := meta.ShardID{Stream: meta.StreamName{Namespace: "n", Name: name}, Incarnation: meta.Incarnation(st.GetIncarnation())}
+	c.Append(id, "first")
+	return id
+}
+
+// wantInCatalog looks at the catalog itself, because a request would delete an expired stream.
+func (c *cluster) wantInCatalog(id meta.ShardID, want bool) {
+	c.t.Helper()
+	if _, err := c.Nodes[0].Catalog.Stream(c.t.Context(), id.Stream); (err == nil) != want {
+		c.t.Errorf("stream %s in the catalog: error %v, want it present: %v", id.Stream, err, want)
+	}
+}
+
+func TestEveryKindOfUseKeepsAStreamWithATTL(t *testing.T) {
+	groupCluster(t, func(t *testing.T, c *cluster) {
+		const ttl = 3 * time.Second
+		ctx, client := growthContext(t), c.dial(allBrokers)
+		ids := map[string]meta.ShardID{}
+		for _, name := range []string{"appended", "produced", "read", "followed", "fetched", "described"} {
+			ids[name] = c.createExpiring(name, sdk.CreateOptions{TTL: ttl})
+		}
+		following, stop := context.WithCancel(ctx)
+		defer stop()
+		go func() { _, _ = followed(following, client, "n/followed") }()
+		producer, fetcher := client.Producer("n/produced", sdk.ProducerOptions{}), c.edges[c.Leader(ids["fetched"])].api.NewFetcher()
+		defer fetcher.Close()
+		for range 10 {
+			_, appended := client.Append(ctx, "n/appended", []sdk.Record{{}})
+			_, produced := producer.Append(ctx, sdk.Record{})
+			_, read := c.edges[c.Nodes[1]].api.Records.Read(ctx, access.Principal{}, api.ReadRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "n/read"}}})
+			fetcher.Fetch(ctx, access.Principal{}, api.FetchRequest{Namespace: "n", Shards: []api.FetchShard{{Stream: "fetched", MaxBytes: 1 << 20}}, MaxBytes: 1 << 20})
+			if err := errors.Join(appended, produced, read); err != nil {
+				t.Fatal(err)
+			}
+			_, _ = client.GetStream(ctx, "n/described") // These two fail once the stream has expired.
+			_, _ = client.CheckTail(ctx, sdk.Shard{Stream: "n/described"})
+			time.Sleep(2 * time.Second)
+		}
+		for name, id := range ids {
+			c.wantInCatalog(id, name != "described")
+		}
+		stop()
+		time.Sleep(3 * ttl)
+		for _, id := range ids {
+			c.wantInCatalog(id, false)
+		}
+	})
+}
+
+func TestAStreamIsGoneAtItsDeadlineAndItsSuccessorStays(t *testing.T) {
+	groupCluster(t, func(t *testing.T, c *cluster) {
+		ctx, deadline := t.Context(), time.Now().Add(time.Minute)
+		replaced, read := c.createExpiring("replaced", sdk.CreateOptions{ExpiresAt: deadline}), c.createExpiring("read", sdk.CreateOptions{ExpiresAt: deadline})
+		sleeper := c.createExpiring("sleeper", sdk.CreateOptions{TTL: 20 * time.Minute})
+		time.Sleep(time.Until(deadline) - time.Second)
+		for _, want := range []error{nil, sdk.ErrStreamDeleted} {
+			for _, n := range c.Nodes {
+				if _, err := c.dial(string(n.ID)).CheckTail(ctx, sdk.Shard{Stream: "n/read"}); !errors.Is(err, want) {
+					t.Errorf("CheckTail on broker %s = %v, want %v", n.ID, err, want)
+				}
+			}
+			time.Sleep(time.Until(deadline))
+		}
+		c.createExpiring("replaced", sdk.CreateOptions{})
+		time.Sleep(10 * time.Minute)
+		c.wantHibernating(sleeper)
+		time.Sleep(12 * time.Minute)
+		c.wantInCatalog(sleeper, false)
+		c.wantInCatalog(read, false)
+		c.wantInCatalog(replaced, true)
+	}, hibernatesAfterAMinute)
+}
+
+func TestAClockThatJumpsExpiresNoStream(t *testing.T) {
+	var jump atomic.Int64
+	groupCluster(t, func(t *testing.T, c *cluster) {
+		ids := []meta.ShardID{c.createExpiring("a", sdk.CreateOptions{TTL: time.Hour}), c.createExpiring("b", sdk.CreateOptions{ExpiresAt: time.Now().Add(time.Hour)})}
+		jump.Store(int64(48 * time.Hour))
+		for range 3 {
+			for _, id := range ids {
+				if _, err := c.dial("a").GetStream(t.Context(), id.Stream.String()); err != nil {
+					t.Error(err)
+				}
+			}
+			time.Sleep(time.Minute)
+		}
+	}, func(_ int, o *servicetest.Options) {
+		o.Now = func() time.Time { return time.Now().Add(time.Duration(jump.Load())) }
+	})
+}

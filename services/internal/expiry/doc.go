@@ -1,0 +1,23 @@
+// Package expiry deletes the streams whose TTL or time of expiry has passed.
+//
+// The catalog has one deadline for each such stream, and an index of them by time. Nothing here
+// involves a shard, so a stream expires while it hibernates.
+//
+//   - A request calls [Service.Use] or [Service.Check]. Either deletes a stream that is past its
+//     deadline, so no request sees an expired stream.
+//   - Use keeps the deadline of a TTL at least the TTL ahead. It adds a margin when it writes, so
+//     most uses need no I/O.
+//   - [Service.Run] deletes the streams that no request asks for. It reads only the front of the
+//     index, and is idle while that is empty.
+//
+// # Invariants
+//
+//   - A deadline only moves forward, so a cached one is a lower bound.
+//   - The delete compares the incarnation and the deadline. A renewal on any broker either prevents
+//     it or learns of it.
+//   - A stream is deleted only by a verified clock.
+//
+// # Locks
+//
+// A stream's turn is held during catalog calls. Only the lock of the cache is taken under it.
+package expiry

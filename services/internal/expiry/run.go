@@ -1,0 +1,124 @@
+package expiry
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+)
+
+const (
+	// pageSize is the number of deadlines that are read, and of streams that are deleted, at a time.
+	pageSize = 16
+	// stagger is how much later each broker acts than the one before, so that one broker usually
+	// does all the work.
+	stagger = 3 * time.Second
+	// minPause and maxPause bound the time between two rounds while any stream has a deadline.
+	minPause = time.Second
+	maxPause = time.Minute
+	// recoveryPause lets the brokers record their uses after the catalog was unavailable.
+	recoveryPause = 5 * time.Second
+	deleteTimeout = 30 * time.Second
+)
+
+// Run deletes expired streams until ctx ends.
+func (s *Service) Run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		wait, revision, err := s.round(ctx)
+		if err == nil {
+			err = s.await(ctx, revision, wait)
+		}
+		for err != nil && ctx.Err() == nil {
+			// The broker's registration reports a catalog that cannot be reached.
+			s.opts.Logger.Debug("looking for expired streams failed; trying again", "error", err)
+			sleep(ctx, recoveryPause)
+			if _, _, err = s.page(ctx, catalog.Deadline{}); err == nil {
+				sleep(ctx, recoveryPause)
+			}
+		}
+		sleep(ctx, minPause)
+		s.known.Prune()
+	}
+	return nil
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+func (s *Service) page(ctx context.Context, after catalog.Deadline) ([]catalog.Deadline, catalog.Revision, error) {
+	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
+	defer cancel()
+	return s.opts.Catalog.Deadlines(ctx, after, pageSize)
+}
+
+// await waits for a change of any deadline, but no longer than limit unless that is 0.
+func (s *Service) await(ctx context.Context, after catalog.Revision, limit time.Duration) error {
+	if limit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, limit)
+		defer cancel()
+	}
+	if err := s.opts.Catalog.AwaitDeadlines(ctx, after); ctx.Err() == nil {
+		return err
+	}
+	return nil
+}
+
+// round settles every deadline that is due. It returns how long to wait for the next one, which
+// is 0 if there is none, and the revision of its first read.
+func (s *Service) round(ctx context.Context) (wait time.Duration, first catalog.Revision, failed error) {
+	for after := (catalog.Deadline{}); ; {
+		page, revision, err := s.page(ctx, after)
+		if first == 0 {
+			first = revision
+		}
+		if err != nil || len(page) == 0 {
+			return wait, first, errors.Join(err, failed)
+		}
+		s.opts.Clock.NoteAging(page[0].Name)
+		now, doubt := s.opts.Clock.VerifiedTime()
+		if doubt != nil {
+			return maxPause, first, failed
+		}
+		now -= micros(time.Duration(s.opts.Rank()) * stagger)
+		due := 0
+		for due < len(page) && page[due].At <= now {
+			due++
+		}
+		if err := s.settleAll(ctx, page[:due]); err != nil {
+			failed = err
+		}
+		if due < len(page) {
+			return time.Duration(min(page[due].At-now, micros(maxPause))) * time.Microsecond, first, failed
+		}
+		wait = maxPause // A deadline stays if the clock has come into doubt meanwhile.
+		after = page[due-1]
+	}
+}
+
+func (s *Service) settleAll(ctx context.Context, due []catalog.Deadline) error {
+	ctx, cancel := context.WithTimeout(ctx, deleteTimeout)
+	defer cancel()
+	errs := make([]error, len(due))
+	var wg sync.WaitGroup
+	for i, d := range due {
+		wg.Go(func() {
+			row, err := s.opts.Catalog.Stream(ctx, d.Name)
+			if err == nil && row.Incarnation == d.Incarnation {
+				err = s.settle(ctx, &row, false)
+			}
+			if !errors.Is(err, meta.ErrNotFound) {
+				errs[i] = err
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}

@@ -1,0 +1,201 @@
+package expiry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/memkv"
+)
+
+// world is a catalog whose calls are counted and can fail, and a clock that can be in doubt.
+type world struct {
+	catalog.KV
+	t       *testing.T
+	catalog *catalog.Catalog
+
+	reads, writes, deleted atomic.Int64
+	down, doubted          atomic.Bool
+}
+
+func (w *world) count(n *atomic.Int64) error {
+	if n.Add(1); w.down.Load() {
+		return meta.ErrUnavailable
+	}
+	return nil
+}
+
+func (w *world) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+	if err := w.count(&w.reads); err != nil {
+		return catalog.KeyValue{}, false, 0, err
+	}
+	return w.KV.Get(ctx, key)
+}
+
+func (w *world) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+	if err := w.count(&w.reads); err != nil {
+		return catalog.Page{}, err
+	}
+	return w.KV.Range(ctx, r)
+}
+
+func (w *world) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+	if err := w.count(&w.writes); err != nil {
+		return catalog.Result{}, err
+	}
+	return w.KV.Commit(ctx, t)
+}
+
+func (w *world) AppendTime([]meta.BrokerID) meta.Micros { return meta.MicrosOf(time.Now()) }
+func (w *world) NoteAging(meta.StreamName)              {}
+
+func (w *world) VerifiedTime() (meta.Micros, error) {
+	if w.doubted.Load() {
+		return 0, errors.New("the clock has jumped")
+	}
+	return w.AppendTime(nil), nil
+}
+
+func inWorld(t *testing.T, test func(*testing.T, *world)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{KV: memkv.New(memkv.Options{}), t: t}
+		_, err := catalog.InitializeWithFeatures(t.Context(), w, catalog.Cluster{ID: meta.ClusterID{1}, Generation: 1, Level: 1}, catalog.KnownFeatures())
+		if err == nil {
+			w.catalog, err = catalog.Open(t.Context(), w, catalog.Options{Features: catalog.KnownFeatures()})
+		}
+		if err == nil {
+			_, err = w.catalog.CreateNamespace(t.Context(), "n", catalog.NamespaceConfig{}, "")
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		test(t, w)
+	})
+}
+
+func (w *world) broker(rank int) *Service {
+	return New(Options{
+		Catalog: w.catalog, Clock: w, Logger: slog.New(slog.DiscardHandler),
+		Deleted: func(context.Context, catalog.Deleted) { w.deleted.Add(1) }, Rank: func() int { return rank },
+	})
+}
+
+func (w *world) running(rank int) *Service {
+	s := w.broker(rank)
+	var wg sync.WaitGroup
+	wg.Go(func() { _ = s.Run(w.t.Context()) })
+	w.t.Cleanup(wg.Wait)
+	return s
+}
+
+func (w *world) create(name string, config catalog.StreamConfig) *catalog.StreamRow {
+	w.t.Helper()
+	row, _, err := w.catalog.Create(w.t.Context(), catalog.CreateStream{Name: meta.StreamName{Namespace: "n", Name: name}, Config: config})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return &row
+}
+
+func (w *world) wantDeleted(after time.Duration, want int64) {
+	w.t.Helper()
+	time.Sleep(after)
+	synctest.Wait()
+	if got := w.deleted.Load(); got != want {
+		w.t.Fatalf("%d streams have expired, want %d", got, want)
+	}
+}
+
+func in(d time.Duration) catalog.StreamConfig {
+	return catalog.StreamConfig{ExpiresAt: meta.MicrosOf(time.Now().Add(d))}
+}
+
+func TestAUseOnAnyBrokerRenewsATTLAndACheckDoesNot(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		const ttl = 100 * time.Second
+		brokers, row := []*Service{w.broker(0), w.broker(1)}, w.create("s", catalog.StreamConfig{TTL: ttl})
+		before := w.writes.Load()
+		for i := range 300 {
+			time.Sleep(time.Second)
+			if err := errors.Join(brokers[i/100%2].Use(t.Context(), row), brokers[0].Check(t.Context(), row)); err != nil {
+				t.Fatalf("after %d seconds of use: %v", i, err)
+			}
+		}
+		if writes := w.writes.Load() - before; writes > 60 {
+			t.Errorf("300 uses in 300 seconds made %d writes, want at most one in 5 seconds", writes)
+		}
+		time.Sleep(ttl)
+		if err := brokers[1].Check(t.Context(), row); err != nil {
+			t.Errorf("a TTL after the last use: %v, want the stream alive", err)
+		}
+		time.Sleep(ttl / 10)
+		for _, s := range brokers {
+			if err := s.Use(t.Context(), row); !errors.Is(err, meta.ErrDeleted) {
+				t.Errorf("a use after the margin = %v, want the stream deleted", err)
+			}
+		}
+		w.wantDeleted(0, 1)
+	})
+}
+
+func TestRunDeletesUnusedStreamsAndIsIdleWithoutThem(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.running(1) // The first broker is down.
+		w.running(2)
+		w.create("plain", catalog.StreamConfig{})
+		w.create("late", in(time.Hour))
+		w.create("unused", catalog.StreamConfig{TTL: 10 * time.Minute})
+		for i := range 3 * pageSize {
+			w.create(fmt.Sprint("s", i), in(time.Minute))
+		}
+		w.wantDeleted(time.Minute-time.Second, 0)
+		w.wantDeleted(10*time.Second, 3*pageSize)
+		w.wantDeleted(8*time.Minute, 3*pageSize)
+		w.wantDeleted(3*time.Minute, 3*pageSize+1)
+		w.wantDeleted(time.Hour, 3*pageSize+2)
+		before := w.reads.Load()
+		if w.wantDeleted(24*time.Hour, 3*pageSize+2); w.reads.Load() != before {
+			t.Errorf("%d reads of the catalog in a day without deadlines, want none", w.reads.Load()-before)
+		}
+	})
+}
+
+func TestNothingExpiresWhileTheClockIsInDoubt(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		s, rows := w.running(0), []*catalog.StreamRow{w.create("a", in(time.Minute)), w.create("b", catalog.StreamConfig{TTL: time.Minute})}
+		time.Sleep(10 * time.Second)
+		w.doubted.Store(true)
+		time.Sleep(time.Hour)
+		for _, row := range rows {
+			if err := s.Check(t.Context(), row); err != nil {
+				t.Errorf("Check(%s) = %v, want the stream alive", row.Name, err)
+			}
+		}
+		w.wantDeleted(0, 0)
+		w.doubted.Store(false)
+		w.wantDeleted(2*maxPause, 2)
+	})
+}
+
+func TestAStreamInUseOutlivesAnOutageOfTheCatalog(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.running(0)
+		user, row := w.running(1), w.create("s", catalog.StreamConfig{TTL: 10 * time.Second})
+		for i := range 90 {
+			w.down.Store(i >= 5 && i < 60)
+			if err := user.Use(t.Context(), row); err != nil {
+				t.Fatalf("use %d: %v", i, err)
+			}
+			w.wantDeleted(time.Second, 0)
+		}
+		w.wantDeleted(20*time.Second, 1)
+	})
+}
