@@ -161,7 +161,7 @@ func TestUnderstood(t *testing.T) {
 		"batch":                        {Header{Kind: Batch, Level: 1}, ""},
 		"level 0":                      {Header{Kind: Close}, ""},
 		"the next level":               {Header{Kind: Batch, Level: Level + 1, LSN: 7}, "LSN 7 has format level 2"},
-		"a new kind":                   {Header{Kind: Note + 1, Level: 1, LSN: 7}, "unknown kind 12"},
+		"a new kind":                   {Header{Kind: Note + 1, Level: 1, LSN: 7}, "unknown kind 13"},
 		"kind 0":                       {Header{Level: 1}, "unknown kind 0"},
 		"a new kind of the next level": {Header{Kind: 200, Level: Level + 1}, "format level"},
 	} {

@@ -51,7 +51,11 @@ func TestRestoreAndUndeleteKeepWritersClosingAndTheTTL(t *testing.T) {
 		n.Kill()
 		time.Sleep(2 * config.TTL) // The TTL starts again in the new cluster.
 		n, _ = restored(t, options(t, n.Bucket))
-		time.Sleep(time.Minute)
+		// A bucket in memory has no clock by which the new cluster could verify its own.
+		if _, err := n.Broker.Clock().Confirm(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Minute)
 		check("after a restore")
 
 		snapshot := takeSnapshot(t, n)
