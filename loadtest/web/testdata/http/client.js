@@ -25,7 +25,7 @@ describe("the JavaScript client", () => {
       assert.deepEqual(await response.json(), want);
     }
     assert.equal((await handle.head()).streamClosed, true);
-    await assert.rejects(handle.append("1"), { code: "STREAM_CLOSED" });
+    await assert.rejects(handle.append("1"), { status: 409 });
   });
 
   for (const live of ["sse", "long-poll"]) {
