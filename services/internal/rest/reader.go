@@ -115,7 +115,12 @@ func (r *reader) next(timeout <-chan time.Time) (*chunk, error) {
 				return nil, nil
 			}
 		default:
-			if c, err := onOwnStack(func() (*chunk, error) { return r.catchUp(o) }); err != nil || c != nil {
+			var c *chunk
+			err := onOwnStack(func() (err error) {
+				c, err = r.catchUp(o)
+				return err
+			})
+			if err != nil || c != nil {
 				return c, err
 			}
 		}
@@ -166,19 +171,19 @@ func (r *reader) catchUp(o offer) (*chunk, error) {
 	return nil, nil
 }
 
-// onOwnStack runs a read in another goroutine and waits for it. A read would double the stack of the
-// request's goroutine, which is a quarter of the memory of an idle reader, and the stack would not shrink.
-func onOwnStack(read func() (*chunk, error)) (c *chunk, err error) {
+// onOwnStack runs a step in another goroutine and waits for it. Reading records or writing headers would
+// double the stack of the request's goroutine, which is a quarter of the memory of an idle reader.
+func onOwnStack(step func() error) (err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		defer func() { // As in any handler, a defect must not end the process.
 			if p := recover(); p != nil {
-				err = fmt.Errorf("a read panicked: %v\n%s", p, debug.Stack())
+				err = fmt.Errorf("a reader panicked: %v\n%s", p, debug.Stack())
 			}
 		}()
-		c, err = read()
+		err = step()
 	}()
 	<-done
-	return c, err
+	return err
 }

@@ -9,58 +9,77 @@ import (
 	"time"
 )
 
+// eventStream is a response of server-sent events.
+type eventStream struct {
+	reader
+	out     *output // Nil until the response begins.
+	cursor  uint64
+	control []byte // The memory for control events.
+	over    bool   // The stream is closed, or the client has gone or stalled.
+}
+
 // follow answers a GET request with server-sent events.
 func (x *exchange) follow() error {
+	s := &eventStream{reader: reader{x: x}, cursor: nextCursor(x.query.cursor, time.Now())}
+	defer s.close()
+	if err := onOwnStack(s.begin); err != nil {
+		return err
+	}
+	idle := time.NewTicker(heartbeat)
+	defer idle.Stop()
+	for !s.over {
+		switch c, err := s.next(idle.C); {
+		case err != nil:
+			return err
+		case c == nil:
+			s.over = s.out.write(true, []byte(":\n\n")) != nil
+		default:
+			s.send(c)
+		}
+	}
+	return nil
+}
+
+// begin checks the request, and sends the headers and the first chunk.
+func (s *eventStream) begin() error {
+	x, h := s.x, s.x.w.Header()
 	resumed := x.r.Header.Get("Last-Event-Id")
 	offset := cmp.Or(resumed, x.query.offset)
 	if offset == "" {
 		return missingOffset()
 	}
-	r := &reader{x: x}
-	defer r.close()
-	c, err := onOwnStack(func() (*chunk, error) { return r.open(offset, true) })
-	if r.contentType != "" && r.source.format == formatBinary {
-		x.w.Header().Set(headerSSEEncoding, "base64")
+	c, err := s.open(offset, true)
+	if s.contentType != "" && s.source.format == formatBinary {
+		h.Set(headerSSEEncoding, "base64")
 	}
 	if err != nil {
 		return err
 	}
 	if resumed != "" && c.closed && c.records == 0 { // This stops an EventSource.
 		x.setEnd(c.next, true)
-		x.w.Header().Set("Cache-Control", "no-store")
+		h.Set("Cache-Control", "no-store")
 		x.w.WriteHeader(http.StatusNoContent)
+		s.over = true
 		return nil
 	}
-	setSSEHeaders(x.w.Header())
-	x.streaming, x.incarnation = true, &r.source.id.Incarnation
-	return x.sendEvents(r, c)
+	setSSEHeaders(h)
+	x.streaming, x.incarnation, s.out = true, &s.source.id.Incarnation, x.newOutput()
+	s.send(c)
+	return nil
 }
 
-// sendEvents sends a chunk and those that follow it. A client that has gone or stalled is no error.
-func (x *exchange) sendEvents(r *reader, c *chunk) (err error) {
-	out := x.newOutput()
-	defer out.close()
-	idle := time.NewTicker(heartbeat)
-	defer idle.Stop()
-	cursor := nextCursor(x.query.cursor, time.Now())
-	var control []byte
-	for {
-		if c == nil {
-			err = out.write(true, []byte(":\n\n"))
-		} else {
-			cursor = max(cursor, currentCursor(c.added))
-			control = appendControlEvent(control[:0], c, cursor)
-			err = out.write(!c.followed.Load(), c.data, control)
-		}
-		if err != nil || c != nil && c.closed {
-			return nil
-		}
-		if c, err = r.next(idle.C); x.r.Context().Err() != nil {
-			return nil
-		} else if err != nil {
-			return err
-		}
+// send writes the events of a chunk. It flushes them unless the next chunk is ready.
+func (s *eventStream) send(c *chunk) {
+	s.cursor = max(s.cursor, currentCursor(c.added))
+	s.control = appendControlEvent(s.control[:0], c, s.cursor)
+	s.over = s.out.write(!c.followed.Load(), c.data, s.control) != nil || c.closed
+}
+
+func (s *eventStream) close() {
+	if s.out != nil {
+		s.out.close()
 	}
+	s.reader.close()
 }
 
 func setSSEHeaders(h http.Header) {
