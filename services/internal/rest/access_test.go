@@ -109,6 +109,16 @@ func TestRevocationEndsOnlyTheReadersOfThatToken(t *testing.T) {
 	})
 }
 
+func TestABrowserCannotRunAStreamAsCode(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, _ *world, a *front) {
+		a.want(201, "PUT s", "run()", "Content-Type: text/javascript")
+		for _, destination := range []string{"script", "style", "serviceworker"} {
+			a.want(403, "GET s", "", "Sec-Fetch-Dest: "+destination)
+		}
+		a.wantBody("s", "run()", "Sec-Fetch-Dest: empty")
+	})
+}
+
 func TestAQuotaRefusesWithRetryAfter(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world, a *front) {
 		a.want(201, "PUT s", "", asText)

@@ -70,6 +70,11 @@ func (x *exchange) parse() (op operation, err error) {
 	if x.name == "__ds" || strings.HasPrefix(x.name, "__ds/") {
 		return opOther, refuse(http.StatusNotImplemented, "subscriptions are not supported: follow a stream with live=sse, or use a consumer group")
 	}
+	switch x.r.Header.Get("Sec-Fetch-Dest") {
+	case "script", "style", "worker", "sharedworker", "serviceworker", "audioworklet", "paintworklet", "xslt":
+		// The console trusts the code of its own origin, which the streams share.
+		return opOther, refuse(http.StatusForbidden, "a browser may not run a stream as a script or a style sheet: read it with fetch or EventSource")
+	}
 	switch x.r.Method {
 	case http.MethodPut:
 		return opCreate, nil
