@@ -75,6 +75,27 @@ func (c *core) use(ctx context.Context, t *target) error {
 	return t.explain(c.checkExpiry(ctx, new(t.StreamRow), true))
 }
 
+// keepInUse renews the TTL of a stream until stop is called.
+func (c *core) keepInUse(ctx context.Context, t *target) (stop func()) {
+	if t.Config.TTL == 0 {
+		return func() {}
+	}
+	row, done := t.StreamRow, make(chan struct{})
+	go func() {
+		tick := time.NewTicker(c.broker.Expiry().Interval(&row))
+		defer tick.Stop()
+		for {
+			select {
+			case <-done:
+				return
+			case <-tick.C:
+				_ = c.checkExpiry(ctx, &row, true) // The operation learns of a delete from its shards.
+			}
+		}
+	}()
+	return func() { close(done) }
+}
+
 // wait waits for a record after the cursor's position, or for the close of the shard, for at most
 // limit. It keeps the stream from expiring meanwhile. woken is false if the time ran out or ctx ended.
 func (c *cursor) wait(ctx context.Context, limit time.Duration) (woken bool, err error) {

@@ -80,7 +80,9 @@ func (s Queues) onQueue(ctx context.Context, p access.Principal, r QueueRef, val
 		if err != nil {
 			return err
 		}
+		stop := s.keepInUse(ctx, &t) // A receive may wait for longer than the TTL.
 		err = t.explain(run(queue.Ref{Stream: t.Name, Incarnation: t.Incarnation, Shards: t.Shards, Group: r.Group}))
+		stop()
 		if err == nil || !first || IsOutcomeUnknown(err) || !s.forgetDeleted(r.Stream, err) {
 			return err
 		}

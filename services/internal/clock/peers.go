@@ -70,6 +70,21 @@ func (p *peerClocks) agrees(now reading, others []meta.BrokerID) bool {
 	})
 }
 
+// Lead returns how far this clock is ahead of the slowest of the other brokers' clocks, from 0 to
+// [Tolerance]. It includes the delay of that broker's last report.
+func (g *Guard) Lead() (lead time.Duration) {
+	origins, now := g.peers.origins.Load(), g.read()
+	if origins == nil {
+		return 0
+	}
+	for _, id := range g.otherBrokers() {
+		if origin, ok := (*origins)[id]; ok {
+			lead = max(lead, now.jumpSince(reading{wall: meta.Micros(origin)}))
+		}
+	}
+	return min(lead, Tolerance)
+}
+
 // Observe records the wall time that another broker has just reported.
 func (g *Guard) Observe(id meta.BrokerID, wall meta.Micros) { g.peers.observe(id, wall, g.instant()) }
 

@@ -110,3 +110,40 @@ func TestAClockThatJumpsExpiresNoStream(t *testing.T) {
 		o.Now = func() time.Time { return time.Now().Add(time.Duration(jump.Load())) }
 	})
 }
+
+func TestAWaitingReceiveKeepsAStreamWithATTL(t *testing.T) {
+	groupCluster(t, func(t *testing.T, c *cluster) {
+		id := c.createExpiring("s", sdk.CreateOptions{TTL: 10 * time.Second})
+		r := api.ReceiveRequest{QueueRef: api.QueueRef{Stream: api.StreamRef{Name: "n/s"}, Group: "g"}, Wait: 20 * time.Second}
+		for _, want := range []int{1, 0} {
+			if got, err := c.edges[c.Nodes[0]].api.Queues.Receive(t.Context(), access.Principal{}, r); err != nil || len(got.Deliveries) != want {
+				t.Fatalf("Receive = %d records, %v, want %d", len(got.Deliveries), err, want)
+			}
+		}
+		c.wantInCatalog(id, true)
+	})
+}
+
+// Half a minute is too little for any broker to doubt its clock.
+func TestAStreamInUseOutlivesABrokerWhoseClockIsAhead(t *testing.T) {
+	groupCluster(t, func(t *testing.T, c *cluster) {
+		time.Sleep(30 * time.Second) // The brokers report their clocks to each other.
+		ctx, slow := t.Context(), c.edges[c.Nodes[1]].api
+		st, err := slow.Streams.Create(ctx, access.Principal{}, api.CreateStreamRequest{Name: "n/s", TTL: 10 * time.Second})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 10 {
+			time.Sleep(3 * time.Second)
+			if _, err := slow.Records.Read(ctx, access.Principal{}, api.ReadRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "n/s"}}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(2 * time.Minute)
+		c.wantInCatalog(st.Shard(0), false)
+	}, func(i int, o *servicetest.Options) {
+		if i == 0 {
+			o.Now = func() time.Time { return time.Now().Add(30 * time.Second) }
+		}
+	})
+}

@@ -15,9 +15,12 @@
 //   - A deadline only moves forward, so a cached one is a lower bound.
 //   - The delete compares the incarnation and the deadline. A renewal on any broker either prevents
 //     it or learns of it.
-//   - A stream is deleted only by a verified clock.
+//   - A stream is deleted only by a verified clock. A TTL must have ended by the slowest broker's clock too.
+//   - After a broker has seen an outage of the catalog or a step of its clock, it ends no TTL until
+//     the brokers have had time to record their uses.
 //
 // # Locks
 //
-// A stream's turn is held during catalog calls. Only the lock of the cache is taken under it.
+// A stream's turn is held during catalog calls. The cache, the hold and the missed uses each have
+// a mutex, which may be taken under it. The clock is read under that of the hold.
 package expiry

@@ -19,13 +19,16 @@ const (
 	// minPause and maxPause bound the time between two rounds while any stream has a deadline.
 	minPause = time.Second
 	maxPause = time.Minute
-	// recoveryPause lets the brokers record their uses after the catalog was unavailable.
+	// recoveryPause is the time between two attempts while the catalog is unavailable.
 	recoveryPause = 5 * time.Second
 	deleteTimeout = 30 * time.Second
 )
 
 // Run deletes expired streams until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { s.recordMissed(ctx) })
 	for ctx.Err() == nil {
 		wait, revision, err := s.round(ctx)
 		if err == nil {
@@ -35,9 +38,7 @@ func (s *Service) Run(ctx context.Context) error {
 			// The broker's registration reports a catalog that cannot be reached.
 			s.opts.Logger.Debug("looking for expired streams failed; trying again", "error", err)
 			sleep(ctx, recoveryPause)
-			if _, _, err = s.page(ctx, catalog.Deadline{}); err == nil {
-				sleep(ctx, recoveryPause)
-			}
+			_, _, err = s.page(ctx, catalog.Deadline{})
 		}
 		sleep(ctx, minPause)
 		s.known.Prune()
@@ -55,7 +56,9 @@ func sleep(ctx context.Context, d time.Duration) {
 func (s *Service) page(ctx context.Context, after catalog.Deadline) ([]catalog.Deadline, catalog.Revision, error) {
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
-	return s.opts.Catalog.Deadlines(ctx, after, pageSize)
+	page, revision, err := s.opts.Catalog.Deadlines(ctx, after, pageSize)
+	s.hold.noteCatalog(err == nil || errors.Is(err, meta.ErrCorrupt))
+	return page, revision, err
 }
 
 // await waits for a change of any deadline, but no longer than limit unless that is 0.
@@ -83,11 +86,11 @@ func (s *Service) round(ctx context.Context) (wait time.Duration, first catalog.
 			return wait, first, errors.Join(err, failed)
 		}
 		s.opts.Clock.NoteAging(page[0].Name)
-		now, doubt := s.opts.Clock.VerifiedTime()
+		now, doubt := s.hold.verifiedTime(s.opts.Clock)
 		if doubt != nil {
 			return maxPause, first, failed
 		}
-		now -= micros(time.Duration(s.opts.Rank()) * stagger)
+		now -= micros(time.Duration(s.opts.Rank())*stagger + s.opts.Clock.Lead())
 		due := 0
 		for due < len(page) && page[due].At <= now {
 			due++

@@ -31,6 +31,8 @@ type Clock interface {
 	AppendTime([]meta.BrokerID) meta.Micros
 	// VerifiedTime returns the time, or the reason why the clock is in doubt.
 	VerifiedTime() (meta.Micros, error)
+	// Lead returns how far this clock is ahead of the slowest of the other brokers' clocks.
+	Lead() time.Duration
 	// NoteAging says that a clock in doubt would hold up the expiry of a stream.
 	NoteAging(meta.StreamName)
 }
@@ -52,6 +54,9 @@ type Service struct {
 	known *ttlcache.Cache[incarnation, knowledge]
 	seed  maphash.Seed
 	turns [64]chan struct{} // Concurrent requests for one stream make one renewal.
+
+	hold   hold
+	missed missedUses
 }
 
 type incarnation struct {
@@ -63,14 +68,15 @@ func keyOf(row *catalog.StreamRow) incarnation { return incarnation{row.Name, ro
 
 // knowledge is what this broker knows about a stream with a TTL.
 type knowledge struct {
-	deadline   meta.Micros // The catalog has this one or a later one.
-	unrecorded meta.Micros // The time of a use that the catalog failed to record, or 0.
-	retryAt    time.Time   // The catalog is not asked before this time.
+	deadline meta.Micros // The catalog has this one or a later one.
+	retryAt  time.Time   // After a failure, requests do not ask the catalog before this time.
+	missed   bool        // A use has failed too. Until then, a use does not wait for retryAt.
 }
 
 // New returns a service. The caller runs [Service.Run].
 func New(opts Options) *Service {
 	s := &Service{opts: opts, known: ttlcache.New[incarnation, knowledge](cacheTTL, maxStreams), seed: maphash.MakeSeed()}
+	s.missed.added, s.missed.rows = make(chan struct{}, 1), map[incarnation]*catalog.StreamRow{}
 	for i := range s.turns {
 		s.turns[i] = make(chan struct{}, 1)
 	}
@@ -102,7 +108,7 @@ func (s *Service) due(row *catalog.StreamRow, use bool) bool {
 	if use {
 		now += micros(ttl + margin(ttl)/2)
 	}
-	return k.deadline <= now && !time.Now().Before(k.retryAt)
+	return k.deadline <= now && (use && !k.missed || !time.Now().Before(k.retryAt))
 }
 
 // Use is [Service.Check] for a read or an append, which also renews a TTL.
@@ -156,21 +162,27 @@ func (s *Service) settleTTL(ctx context.Context, row *catalog.StreamRow, use boo
 	select {
 	case turn <- struct{}{}:
 		defer func() { <-turn }()
-		if !s.due(row, use) {
+		if !s.missed.has(key) && !s.due(row, use) {
 			return nil, nil
 		}
 	case <-ctx.Done(): // The calls below fail at once, and the use is remembered.
 	}
 	k, _ := s.known.Get(key)
-	deadline, gone, err := s.renewOrExpire(ctx, row, use, k.unrecorded)
+	missed := s.missed.has(key)
+	deadline, gone, err := s.renewOrExpire(ctx, row, use, missed)
 	switch {
 	case gone != nil || errors.Is(err, meta.ErrDeleted):
 		s.known.Delete(key)
+		s.missed.remove(key)
 	case err == nil:
 		s.known.Put(key, knowledge{deadline: deadline})
+		if missed {
+			s.missed.remove(key)
+		}
 	default:
-		if k.retryAt = time.Now().Add(catalogPause); use {
-			k.unrecorded = s.opts.Clock.AppendTime(nil)
+		s.hold.noteCatalog(errors.Is(err, meta.ErrCorrupt)) // One bad row must not hold all streams.
+		if k.retryAt, k.missed = time.Now().Add(catalogPause), use || missed; k.missed {
+			s.missed.add(row)
 		}
 		s.known.Put(key, k)
 	}
@@ -178,23 +190,32 @@ func (s *Service) settleTTL(ctx context.Context, row *catalog.StreamRow, use boo
 }
 
 // renewOrExpire returns the deadline of a stream with a TTL, or else the stream that it has deleted.
-func (s *Service) renewOrExpire(ctx context.Context, row *catalog.StreamRow, use bool, unrecorded meta.Micros) (meta.Micros, *catalog.Deleted, error) {
+// missed says that an earlier use is not recorded.
+func (s *Service) renewOrExpire(ctx context.Context, row *catalog.StreamRow, use, missed bool) (meta.Micros, *catalog.Deleted, error) {
 	deadline, err := s.opts.Catalog.Deadline(ctx, *row)
 	if err != nil {
 		return 0, nil, err
 	}
+	s.hold.noteCatalog(true)
 	ttl := row.Config.TTL
-	life, now := micros(ttl+margin(ttl)), s.opts.Clock.AppendTime(nil)
-	renew := deadline == 0 || unrecorded != 0 && now < unrecorded+life || use && deadline <= now+micros(ttl+margin(ttl)/2)
-	if verified, doubt := s.opts.Clock.VerifiedTime(); doubt == nil && deadline != 0 && verified >= max(deadline, unrecorded+life) {
-		gone, err := s.expire(ctx, row, verified)
-		if !errors.Is(err, meta.ErrConflict) {
-			return 0, gone, err
+	life, now := ttl+margin(ttl), s.opts.Clock.AppendTime(nil)
+	renew := deadline == 0 || missed || use && deadline <= now+micros(ttl+margin(ttl)/2)
+	verified, doubt := s.hold.verifiedTime(s.opts.Clock)
+	verified -= micros(s.opts.Clock.Lead()) // The deadline may be from the broker with the slowest clock.
+	if doubt == nil && deadline != 0 && !missed && verified >= deadline {
+		if left := s.hold.left(life); left == 0 {
+			gone, err := s.expire(ctx, row, verified)
+			if !errors.Is(err, meta.ErrConflict) {
+				return 0, gone, err
+			}
+			// Another broker has just renewed the stream, or an undelete is filling it.
+		} else if !use {
+			life = left // The other brokers may not know of the hold.
 		}
-		renew = true // Another broker has just renewed the stream, or an undelete is filling it.
+		renew = true
 	}
 	if renew {
-		deadline, err = s.opts.Catalog.Postpone(ctx, *row, now+life)
+		deadline, err = s.opts.Catalog.Postpone(ctx, *row, now+micros(life))
 	}
 	return deadline, nil, err
 }

@@ -24,6 +24,7 @@ type world struct {
 
 	reads, writes, deleted atomic.Int64
 	down, doubted          atomic.Bool
+	stepped                atomic.Int64 // How far all clocks have been set forward.
 }
 
 func (w *world) count(n *atomic.Int64) error {
@@ -54,8 +55,12 @@ func (w *world) Commit(ctx context.Context, t catalog.Transaction) (catalog.Resu
 	return w.KV.Commit(ctx, t)
 }
 
-func (w *world) AppendTime([]meta.BrokerID) meta.Micros { return meta.MicrosOf(time.Now()) }
-func (w *world) NoteAging(meta.StreamName)              {}
+func (w *world) AppendTime([]meta.BrokerID) meta.Micros {
+	return meta.MicrosOf(time.Now().Add(time.Duration(w.stepped.Load())))
+}
+
+func (w *world) NoteAging(meta.StreamName) {}
+func (w *world) Lead() time.Duration       { return 0 }
 
 func (w *world) VerifiedTime() (meta.Micros, error) {
 	if w.doubted.Load() {
@@ -197,5 +202,56 @@ func TestAStreamInUseOutlivesAnOutageOfTheCatalog(t *testing.T) {
 			w.wantDeleted(time.Second, 0)
 		}
 		w.wantDeleted(20*time.Second, 1)
+	})
+}
+
+// The clock guard accepts a small step at once, and a large one if the object store agrees.
+func TestAStreamInUseOutlivesAStepOfAVerifiedClock(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.running(0)
+		user, row := w.running(1), w.create("s", catalog.StreamConfig{TTL: 30 * time.Second})
+		for i := range 10 {
+			if err := user.Use(t.Context(), row); err != nil {
+				t.Fatalf("use %d: %v", i, err)
+			}
+			w.wantDeleted(5*time.Second, 0)
+			w.stepped.Add(int64(90 * time.Second))
+			w.wantDeleted(time.Duration(i%2)*20*time.Second, 0)
+		}
+		w.wantDeleted(2*time.Minute, 1)
+	})
+}
+
+func TestTheFirstRequestAfterAnOutageDeletesNoStreamThatIsUsedElsewhere(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		user, other, row := w.broker(0), w.running(1), w.create("s", catalog.StreamConfig{TTL: 10 * time.Second})
+		for i := range 60 {
+			w.down.Store(i >= 5)
+			if err := user.Use(t.Context(), row); err != nil {
+				t.Fatalf("use %d: %v", i, err)
+			}
+			time.Sleep(time.Second)
+		}
+		w.down.Store(false)
+		if err := other.Check(t.Context(), row); err != nil {
+			t.Errorf("a second after the last use: %v, want the stream alive", err)
+		}
+		w.wantDeleted(time.Minute, 1)
+	})
+}
+
+func TestAUseDuringAnOutageIsRecordedLater(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		const ttl = 24 * time.Hour
+		s, row := w.running(0), w.create("s", catalog.StreamConfig{TTL: ttl})
+		time.Sleep(ttl - time.Hour)
+		w.down.Store(true)
+		if err := errors.Join(s.Check(t.Context(), row), s.Use(t.Context(), row)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Minute)
+		w.down.Store(false)
+		w.wantDeleted(ttl-time.Hour, 0)
+		w.wantDeleted(5*time.Hour, 1)
 	})
 }
