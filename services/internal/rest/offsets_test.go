@@ -3,6 +3,7 @@ package rest_test
 import (
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -37,6 +38,7 @@ func TestAnOffsetOfADeletedStreamIsGone(t *testing.T) {
 
 		a.want(201, "PUT s", "1", asJSON)
 		w.fronts[1].want(204, "POST s", "[2,3]", asJSON)
+		synctest.Wait() // The brokers learn of the delete through a watch.
 		w.fronts[2].wantBody("s", "[1,2,3]", "If-None-Match: "+tag)
 		for i, f := range w.fronts {
 			readers[i].wantEnd()
