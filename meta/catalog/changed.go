@@ -17,10 +17,11 @@ const (
 	AreaController                   // the election
 	areaFeatures                     // finalized features
 	areaPackRequests                 // requests for a round of the compactor
+	areaDeadlines                    // streams that expire
 )
 
 func (a Area) prefix() string {
-	return [...]string{"", dirBrokers, dirShards, dirStreams, dirNamespaces, keyController, dirFeatures, keyPackWanted}[a]
+	return [...]string{"", dirBrokers, dirShards, dirStreams, dirNamespaces, keyController, dirFeatures, keyPackWanted, dirDeadlines}[a]
 }
 
 // Revision is the catalog's revision now. Read it before the rows that [Catalog.Changed]

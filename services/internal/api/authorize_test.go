@@ -29,7 +29,7 @@ func (d *denier) Authorize(_ context.Context, p access.Principal, a access.Actio
 func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 	rules := map[string]access.Action{}
 	for action, operations := range map[access.Action]string{
-		{Verb: access.Append, Namespace: "a", Stream: "b"}:   "Records.Append Records.OpenAppendSession Records.Submit",
+		{Verb: access.Append, Namespace: "a", Stream: "b"}:   "Records.Append Records.CloseStream Records.OpenAppendSession Records.Submit",
 		{Verb: access.Read, Namespace: "a", Stream: "b"}:     "Records.Read Records.FindOffset Records.ReadSession Records.CheckTail Records.LocateSegments Records.ReadSegment Tables.Execute Tables.List Tables.Watch",
 		{Verb: access.Consume, Namespace: "a", Stream: "b"}:  "Groups.CommitPositions Groups.ListPositions",
 		{Verb: access.Manage, Namespace: "a", Stream: "b"}:   "Records.Trim Records.Fence Streams.Create Streams.Update Streams.Grow Streams.Delete",
@@ -60,6 +60,7 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 	}
 	rules["Streams.CreateConfigured"], rules["Streams.Reconfigure"] = rules["Streams.Create"], rules["Streams.Update"]
 	rules["Streams.Defaults"] = rules["Namespaces.Get"]
+	rules["Streams.Lookup"], rules["Records.CheckLineage"] = rules["Records.Read"], rules["Records.Append"]
 	for _, name := range strings.Fields("Locate Join Sync Heartbeat Leave Commit Positions DeletePositions Describe List Delete") {
 		rules["Classic."+name] = access.Action{Verb: access.Describe, Namespace: "a"} // Each stream is authorized next.
 	}
@@ -112,6 +113,8 @@ func setNames(v reflect.Value, name string) {
 		v.Type() == reflect.TypeFor[api.StampRequest](), v.Type() == reflect.TypeFor[api.ProgressRequest]():
 		v.FieldByName("Group").SetString(name + "/g")
 	case !v.CanSet():
+	case v.Type() == reflect.TypeFor[access.Verb]():
+		v.SetString(string(access.Read))
 	case v.Kind() == reflect.String:
 		v.SetString(name)
 	case v.Kind() == reflect.Struct:

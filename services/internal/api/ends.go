@@ -15,10 +15,11 @@ type ShardEnds struct {
 	Shard, Shards uint32
 	Start, Tail   meta.Offset
 	LastAppend    meta.Micros // Zero if no record was ever appended.
+	Closed        bool        // The shard is closed, and Tail is final.
 }
 
 func shardEnds(t *target, id meta.ShardID, e broker.Ends) ShardEnds {
-	out := ShardEnds{Incarnation: id.Incarnation, Lineage: e.Lineage, Shard: id.Shard, Shards: t.Shards, Start: e.Start, Tail: e.Tail}
+	out := ShardEnds{Incarnation: id.Incarnation, Lineage: e.Lineage, Shard: id.Shard, Shards: t.Shards, Start: e.Start, Tail: e.Tail, Closed: e.Closed}
 	if e.Tail > 0 {
 		out.LastAppend = e.LastTime
 	}
