@@ -44,7 +44,7 @@ func TestEveryKindOfUseKeepsAStreamWithATTL(t *testing.T) {
 		following, stop := context.WithCancel(ctx)
 		defer stop()
 		go func() { _, _ = followed(following, client, "n/followed") }()
-		producer, fetcher := client.Producer("n/produced", sdk.ProducerOptions{}), c.edges[c.Leader(ids["fetched"])].api.NewFetcher()
+		producer, fetcher := client.Producer("n/produced", sdk.ProducerOptions{}), c.edges[c.Leader(ids["fetched"])].api.NewFetcher(api.FetcherOptions{})
 		defer fetcher.Close()
 		for range 10 {
 			_, appended := client.Append(ctx, "n/appended", []sdk.Record{{}})
