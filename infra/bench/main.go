@@ -56,7 +56,7 @@ func main() {
 
 // run runs a row's benchmark in a process of its own, and returns what it printed.
 func run(ctx context.Context, r row, said io.Writer) (string, error) {
-	command := exec.CommandContext(ctx, "go", "test", "-run=^$", "-bench=^Benchmark"+r.benchmark+"$", "-benchtime=1x", "-timeout=1h", "-v", ".")
+	command := exec.CommandContext(ctx, "go", "test", "-tags="+r.tags, "-run=^$", "-bench=^Benchmark"+r.benchmark+"$", "-benchtime=1x", "-timeout=1h", "-v", ".")
 	command.Dir = r.pkg // The package may belong to another module.
 	var out bytes.Buffer
 	command.Stdout, command.Stderr = io.MultiWriter(&out, said), io.MultiWriter(&out, said)

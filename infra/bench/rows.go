@@ -11,6 +11,7 @@ import (
 type row struct {
 	name      string
 	pkg       string // below the module
+	tags      string // The build tags that the benchmark needs.
 	benchmark string
 	metric    string // that the benchmark reports; "figure" if empty
 	reach     float64
@@ -62,6 +63,11 @@ var rows = []row{
 	{name: "shared-ack-p99", pkg: "services/bench", benchmark: "SharedArchiveAck", reach: 3, most: true},
 	{name: "shared-year", pkg: "services/bench", benchmark: "SharedYear", reach: 60, most: true},
 	{name: "shared-restore", pkg: "services/bench", benchmark: "SharedRestore", reach: 1000, most: true},
+	{name: "http-append", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPAppend", reach: 0.5},
+	{name: "http-sse-memory", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPIdleReader", reach: 32, most: true},
+	// These rows come last because they need Node.js.
+	{name: "http-reference", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPReference", reach: 3},
+	{name: "http-sse-p99", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPDelivery", reach: 1, most: true},
 }
 
 func (r row) ok(figure float64) bool {

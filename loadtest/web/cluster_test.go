@@ -30,6 +30,10 @@ const startLimit = 3 * time.Minute
 var varve string
 
 func TestMain(m *testing.M) {
+	if address := os.Getenv(bareAddressVariable); address != "" {
+		fmt.Fprintln(os.Stderr, serveBare(address))
+		os.Exit(1)
+	}
 	dir, err := os.MkdirTemp("", "varve-web-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -77,7 +81,7 @@ type broker struct {
 	process *server.Process
 }
 
-func startCluster(t *testing.T, o clusterOptions) *cluster {
+func startCluster(t testing.TB, o clusterOptions) *cluster {
 	t.Helper()
 	c, dir := &cluster{}, t.TempDir()
 	var members []string
@@ -118,7 +122,7 @@ func startCluster(t *testing.T, o clusterOptions) *cluster {
 }
 
 // secure creates certificates and a root token in dir, and configures the brokers to use them.
-func (c *cluster) secure(t *testing.T, dir string) {
+func (c *cluster) secure(t testing.TB, dir string) {
 	t.Helper()
 	certs, tokenFile := filepath.Join(dir, "certs"), filepath.Join(dir, "token")
 	c.token, c.caFile = rand.Text()+rand.Text(), filepath.Join(certs, "ca.crt")
@@ -147,7 +151,7 @@ func (c *cluster) secure(t *testing.T, dir string) {
 func (b *broker) addFlags(flags ...string) { b.options.Args = append(b.options.Args, flags...) }
 
 // start starts the broker's process, and waits until it serves.
-func (b *broker) start(t *testing.T) (err error) {
+func (b *broker) start(t testing.TB) (err error) {
 	if b.process, err = server.Start(t.Context(), b.options); err == nil {
 		b.PID = b.process.PID()
 	}
@@ -161,7 +165,7 @@ func (b *broker) kill() {
 	}
 }
 
-func freeAddress(t *testing.T) string {
+func freeAddress(t testing.TB) string {
 	t.Helper()
 	address, err := loopback.Hold()
 	check(t, err)
@@ -169,7 +173,7 @@ func freeAddress(t *testing.T) string {
 }
 
 // logFile returns the path for a log, whose end is printed if the test fails.
-func logFile(t *testing.T, name string) string {
+func logFile(t testing.TB, name string) string {
 	path := filepath.Join(t.TempDir(), name+".log")
 	t.Cleanup(func() {
 		if text, _ := os.ReadFile(path); t.Failed() && len(text) > 0 {
@@ -180,14 +184,14 @@ func logFile(t *testing.T, name string) string {
 }
 
 // run runs a command that must succeed.
-func run(t *testing.T, command *exec.Cmd) {
+func run(t testing.TB, command *exec.Cmd) {
 	t.Helper()
 	if out, err := command.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", command, err, out)
 	}
 }
 
-func check(t *testing.T, err error) {
+func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

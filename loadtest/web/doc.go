@@ -10,6 +10,9 @@
 //
 //	npm install --package-lock-only --omit-lockfile-registry-resolved
 //
+// The benchmarks of streams over HTTP are here too, because they compare Varve with the protocol's
+// reference server, which needs Node.js. `make bench` runs them.
+//
 // Every server listens on 127.0.0.1 only, and Chromium resolves no other name.
 //
 // Applications do not need this package; they use package sdk.

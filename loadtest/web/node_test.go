@@ -26,7 +26,7 @@ type project struct {
 	dir  string // The copy of the folder, where scripts run.
 }
 
-func newProject(t *testing.T, folder string) project {
+func newProject(t testing.TB, folder string) project {
 	t.Helper()
 	root := t.TempDir()
 	check(t, os.CopyFS(root, os.DirFS("testdata")))
@@ -36,7 +36,7 @@ func newProject(t *testing.T, folder string) project {
 
 // install runs `npm ci` for a folder of testdata, and returns the directory that holds the
 // result. The directory is cached under the checksum of the manifest and the lock file.
-func install(t *testing.T, folder string) string {
+func install(t testing.TB, folder string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
 	check(t, err)
@@ -75,7 +75,7 @@ func (p project) program(name string) string {
 
 // node returns a command that runs Node.js in the project's folder. The script finds the cluster,
 // which may be nil, through cluster.mjs.
-func (p project) node(t *testing.T, c *cluster, args ...string) *exec.Cmd {
+func (p project) node(t testing.TB, c *cluster, args ...string) *exec.Cmd {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), scriptLimit)
 	t.Cleanup(cancel)
@@ -93,7 +93,7 @@ func (p project) node(t *testing.T, c *cluster, args ...string) *exec.Cmd {
 	return command
 }
 
-func find(t *testing.T, program string) string {
+func find(t testing.TB, program string) string {
 	t.Helper()
 	path, err := apt.Find(program)
 	check(t, err)

@@ -1,0 +1,10 @@
+// Runs the reference server of the Durable Streams protocol with its default settings.
+//
+//   node server.js HOST PORT [DIRECTORY]
+//
+// Without a directory, the server keeps its streams in memory.
+
+import { DurableStreamTestServer } from "@durable-streams/server";
+
+const [host, port, dataDir] = process.argv.slice(2);
+await new DurableStreamTestServer({ host, port: Number(port), dataDir }).start();
