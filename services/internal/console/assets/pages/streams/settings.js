@@ -1,7 +1,7 @@
 // @ts-check
 
 import { h } from "../../lib/dom.js";
-import { absent, time } from "../../lib/format.js";
+import { absent, duration, time } from "../../lib/format.js";
 import { href } from "../../lib/router.js";
 import { table } from "../../lib/table.js";
 import { badge, button, card, facts } from "../../lib/ui.js";
@@ -17,6 +17,10 @@ export function settings({ reload }, stream) {
       ["Created", time(stream.createTime)],
       ["Incarnation", stream.incarnation],
       ["Compacted", stream.effective?.compact ? "yes" : "no"],
+      ["Closed", stream.closed ? "yes" : "no"],
+      !!stream.contentType && ["Content type", stream.contentType],
+      !!stream.ttl && ["Deleted when unused for", duration(stream.ttl)],
+      !!stream.expireTime && ["Deleted at", time(stream.expireTime)],
     ])),
     card("Settings", table("Settings", [
       { title: "Setting", cell: (s) => s.label },

@@ -6,7 +6,8 @@ import { plural, size } from "../../lib/format.js";
 import { when } from "../../lib/ui.js";
 
 /** @typedef {Record<string, any>} Settings */
-/** @typedef {{name: string, incarnation: string, shards: number, settings?: Settings, effective?: Settings, createTime: string, revision: string}} Stream */
+/** @typedef {{name: string, incarnation: string, shards: number, settings?: Settings, effective?: Settings, createTime: string, revision: string,
+ *   contentType?: string, ttl?: string, expireTime?: string, closed?: boolean}} Stream */
 /** @typedef {{records?: string, bytes?: string, lastAppendTime?: string, unknownReason?: string}} Contents */
 /** @typedef {{shard?: number, contents: Contents, firstOffset?: string, nextOffset?: string, hibernating?: boolean}} ShardStats */
 /** @typedef {{stream: Stream, contents: Contents, shards: ShardStats[]}} Stats */
