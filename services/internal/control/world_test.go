@@ -113,8 +113,9 @@ func (n *node) control(cat *catalog.Catalog) {
 	renewing := n.stop
 	n.stop = func() { cancel(); renewing() }
 	n.w.t.Cleanup(cancel)
+	controller := control.New(opt) // It copies the session, which drain changes.
 	n.w.tasks.Go(func() {
-		if err := control.New(opt).Run(ctx); err != nil && !errors.Is(err, catalog.ErrLease) {
+		if err := controller.Run(ctx); err != nil && !errors.Is(err, catalog.ErrLease) {
 			n.w.t.Errorf("controller on %s: %v", n.row.ID, err)
 		}
 	})
