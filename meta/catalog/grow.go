@@ -127,24 +127,40 @@ func (c *Catalog) FollowGrowth(ctx context.Context, grown func(meta.StreamName),
 				reported = kv.Mod
 				grown(meta.StreamName{})
 			}
-			w := c.kv.Watch(ctx, keyGrown, at+1)
-			for changes := range w.C() {
-				for _, e := range changes.Events {
-					row, err := DecodeStream(e.KV.Value)
-					if reported = e.KV.Mod; err != nil {
-						row = StreamRow{}
-					}
-					grown(row.Name)
-				}
-			}
-			err = w.Err()
-			w.Close()
+			err = c.watchGrowth(ctx, at+1, func(name meta.StreamName, at Revision) {
+				reported = at
+				grown(name)
+			})
 		}
 		if ctx.Err() == nil {
 			failed(err)
 			select {
 			case <-time.After(time.Second):
 			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+// watchGrowth reports each growth from a revision on, until the watch or ctx ends. A row that
+// cannot be decoded is reported with the zero name.
+func (c *Catalog) watchGrowth(ctx context.Context, from Revision, grown func(meta.StreamName, Revision)) error {
+	w := c.kv.Watch(ctx, keyGrown, from)
+	defer w.Close()
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case changes, ok := <-w.C():
+			if !ok {
+				return w.Err()
+			}
+			for _, e := range changes.Events {
+				row, err := DecodeStream(e.KV.Value)
+				if err != nil {
+					row = StreamRow{}
+				}
+				grown(row.Name, e.KV.Mod)
 			}
 		}
 	}
