@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"math"
 	"math/rand/v2"
 	"time"
@@ -173,10 +174,8 @@ func (s Records) appendTo(ctx context.Context, t *target, r *AppendRequest, prep
 	*prepared = preparedAppend{id.Shard, data}
 
 	a := broker.Append{Batch: data, Note: note, Level: level, FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset}
-	waitCtx, cancel := s.throttle(ctx)
-	defer cancel()
 	if level == replica.None {
-		result, err := s.appendUnacknowledged(waitCtx, id, a)
+		result, err := s.appendUnacknowledged(ctx, id, a)
 		return appendResult(id, level, result), err
 	}
 	type outcome struct {
@@ -184,7 +183,7 @@ func (s Records) appendTo(ctx context.Context, t *target, r *AppendRequest, prep
 		err    error
 	}
 	answered := make(chan outcome, 1)
-	if err := s.broker.Append(waitCtx, id, a, func(r broker.Result, err error) { answered <- outcome{r, err} }); err != nil {
+	if err := s.propose(ctx, id, a, func(r broker.Result, err error) { answered <- outcome{r, err} }); err != nil {
 		return AppendResult{}, err
 	}
 	select {
@@ -198,7 +197,7 @@ func (s Records) appendTo(ctx context.Context, t *target, r *AppendRequest, prep
 // appendUnacknowledged appends with [AckNone]. It reports only refusals that are known at once.
 func (s Records) appendUnacknowledged(ctx context.Context, id meta.ShardID, a broker.Append) (broker.Result, error) {
 	refused := make(chan error, 1)
-	err := s.broker.Append(ctx, id, a, func(_ broker.Result, err error) { refused <- err })
+	err := s.propose(ctx, id, a, func(_ broker.Result, err error) { refused <- err })
 	select {
 	case err = <-refused:
 	default:
@@ -208,6 +207,18 @@ func (s Records) appendUnacknowledged(ctx context.Context, id meta.ShardID, a br
 	}
 	ends := s.broker.KnownEnds(id)
 	return broker.Result{Tail: ends.Tail, Lineage: ends.Lineage}, nil
+}
+
+// propose gives a batch to the broker. Few appends have to wait, and only those pay for a timer.
+func (s Records) propose(ctx context.Context, id meta.ShardID, a broker.Append, done func(broker.Result, error)) error {
+	a.NoWait = true
+	if err := s.broker.Append(ctx, id, a, done); !errors.Is(err, broker.ErrWouldWait) {
+		return err
+	}
+	ctx, cancel := s.throttle(ctx)
+	defer cancel()
+	a.NoWait = false
+	return s.broker.Append(ctx, id, a, done)
 }
 
 // throttle bounds the wait for space in the logs. The wait ends shortly before the caller's
