@@ -34,14 +34,32 @@ export const session = Object.assign(new EventTarget(), {
   signOut: () => sessionStorage.removeItem(tokenKey),
 });
 
+/** The methods that change nothing, and the milliseconds for which they are repeated. */
+const readOnly = /\/(Get|List|Describe|Read|ClusterStatus)/;
+const retryFor = 5000;
+
 /**
- * Makes a unary call.
+ * Makes a unary call. One that changes nothing is repeated while the server is unavailable, as it
+ * is for a moment during an election or while a shard begins to hibernate.
  * @param {string} method Such as "CatalogService/GetStream".
  * @param {object} [request]
  * @param {AbortSignal} [signal]
  * @returns {Promise<any>}
  */
 export async function call(method, request = {}, signal) {
+  const deadline = performance.now() + retryFor;
+  for (let delay = 100; ; delay = Math.min(2 * delay, 1000)) {
+    try {
+      return await callOnce(method, request, signal);
+    } catch (error) {
+      if (!hasCode(error, "unavailable") || !readOnly.test(method) || performance.now() > deadline) throw error;
+    }
+    await new Promise((resolve) => setTimeout(resolve, delay));
+  }
+}
+
+/** @param {string} method @param {object} request @param {AbortSignal} [signal] */
+async function callOnce(method, request, signal) {
   const token = session.token();
   /** @type {Record<string, string>} */
   const headers = { "Content-Type": "application/json", "Connect-Protocol-Version": "1" };
