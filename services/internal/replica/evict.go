@@ -18,7 +18,7 @@ const strictShare = 16
 // still grow to crowdedMinimum, because a new shard has no producer to replace.
 const (
 	crowdedSilence meta.Micros = 60_000_000
-	crowdedMinimum             = 16
+	crowdedMinimum int         = 16
 )
 
 // crowdedLimit returns the number of producers that the table may have under [Propose.Crowded].
