@@ -30,7 +30,7 @@ func unset(m protoreflect.Message, prefix string) (names []string) {
 		f := fields.Get(i)
 		name, oneof := prefix+string(f.Name()), f.ContainingOneof()
 		switch {
-		case slices.Contains(compactionSettings, f.Name()):
+		case slices.Contains(compactionSettings, f.Name()), slices.Contains(lifetimeFields, f.Name()):
 		case !m.Has(f) && oneof != nil && m.WhichOneof(oneof) != nil:
 		case !m.Has(f):
 			names = append(names, name)
