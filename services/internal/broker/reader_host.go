@@ -17,7 +17,7 @@ type Ends = reader.Ends
 
 // ends returns the committed ends of the shard. s.mu is held.
 func (s *shard) ends() Ends {
-	return Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: s.durable.View().LastTime, Lineage: s.durable.Lineage(), Closed: s.seen.Closed}
+	return Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: s.durable.View().LastTime, Lineage: s.durable.Lineage(), Closed: s.closed}
 }
 
 // readerHost implements [reader.Host].
@@ -99,7 +99,7 @@ func (s *readerShard) state(use bool) reader.State {
 	s.asked = s.asked || use
 	v := s.durable.View()
 	return reader.State{
-		Ends: Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: v.LastTime, Lineage: s.durable.Lineage(), Closed: s.seen.Closed},
+		Ends: Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: v.LastTime, Lineage: s.durable.Lineage(), Closed: s.closed},
 		Err:  s.err(), Number: s.number, Last: v.Last, Commit: s.seen.LSN, Droppable: s.seen.Droppable,
 		Archived: v.Archived, ArchivedEnd: v.ArchivedEnd, PendingMarks: v.Marks != 0,
 		Epoch: s.durable.Promise(), Next: v.Next,
@@ -118,7 +118,7 @@ func (s *readerShard) Wait(ctx context.Context, above meta.Offset, orClosed bool
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for ended := false; !ended; {
-		if err := s.err(); err != nil || s.seen.Offset > above || s.seen.Start > above || orClosed && s.seen.Closed {
+		if err := s.err(); err != nil || s.seen.Offset > above || s.seen.Start > above || orClosed && s.closed {
 			return err
 		}
 		moved := s.changes()

@@ -51,6 +51,7 @@ type shard struct {
 	synced  uint64   // the core's newest write that is durable
 	mention mention  // in the broker's lists of shards with something to do
 	asked   bool     // a client used it since it was looked at last
+	closed  bool     // the shard takes no more records, so seen.Offset is final
 	surplus bool     // the log holds entries beyond the state's end; see beforeRecord
 	held    moment   // since when
 
@@ -88,7 +89,8 @@ func (s *shard) config() catalog.StreamConfig {
 func newShard(b *Broker, id meta.ShardID, number wal.ShardNumber, d *replica.Durable) *shard {
 	s := &shard{b: b, id: id, number: number, durable: d, held: b.moment()}
 	v := d.View()
-	s.seen = replica.Committed{LSN: v.Commit, Offset: v.Committed, Start: v.StartOffset, Droppable: v.Droppable, Closed: d.Closed()}
+	s.seen = replica.Committed{LSN: v.Commit, Offset: v.Committed, Start: v.StartOffset, Droppable: v.Droppable}
+	s.closed = d.Closed()
 	s.archive.Init(b.archiver, archiveShard{s})
 	return s
 }
@@ -245,7 +247,7 @@ func (s *shard) written(seq uint64, err error) {
 // committed moves what readers may see. s.mu is held.
 func (s *shard) committed(c replica.Committed) {
 	before := s.seen.LSN
-	s.seen = c
+	s.seen, s.closed = c, s.durable.Closed()
 	s.wake()
 	s.archive.Committed(before, c.LSN)
 	if below := s.b.droppable(s, c); below > 1 && below != s.start && s.number != 0 {

@@ -206,7 +206,7 @@ func (d *Durable) GroupsCrowded() bool {
 // pending entries are being committed.
 func (d *Durable) groupsAtEnd() (groups, bytes int) {
 	t := &d.state.table
-	return len(t.positions) + len(d.over.groups), t.groupBytes + d.over.groupBytes
+	return len(t.positions) + len(d.over.byName().groups), t.groupBytes + d.over.byName().groupBytes
 }
 
 // producerBytes returns the most bytes that the producers take once the pending entries are committed.

@@ -121,12 +121,25 @@ func (it *item) groupGrowth() int {
 
 // overlay holds the items above the commit mark, in order.
 type overlay struct {
-	queue   fifo[item]
-	last    map[int64]meta.LSN          // each producer's last pending batch
+	queue fifo[item]
+	last  map[int64]meta.LSN // each producer's last pending batch
+	named *pendingByName     // nil until a group or a writer has an item, which keeps an idle shard small
+}
+
+// pendingByName indexes the items of groups and writers.
+type pendingByName struct {
 	groups  map[string]meta.LSN         // each group's last pending entry
 	writers map[entry.WriterID]meta.LSN // each writer's last pending request
 
 	groupBytes int // the sum of groupGrowth over the items
+}
+
+// byName returns the index for reading. Its maps may be nil.
+func (o *overlay) byName() pendingByName {
+	if o.named == nil {
+		return pendingByName{}
+	}
+	return *o.named
 }
 
 func (o *overlay) items() []item { return o.queue.all() }
@@ -149,19 +162,16 @@ func (o *overlay) push(it item) {
 		it.prev = o.last[it.batch.producer]
 		o.last[it.batch.producer] = it.lsn
 	}
+	if o.named == nil && (it.ofGroup() || it.ofWriter()) {
+		o.named = &pendingByName{groups: map[string]meta.LSN{}, writers: map[entry.WriterID]meta.LSN{}}
+	}
 	if it.ofGroup() {
-		if o.groups == nil {
-			o.groups = map[string]meta.LSN{}
-		}
-		it.prev = o.groups[it.cmd.group]
-		o.groups[it.cmd.group] = it.lsn
-		o.groupBytes += it.groupGrowth()
+		it.prev = o.named.groups[it.cmd.group]
+		o.named.groups[it.cmd.group] = it.lsn
+		o.named.groupBytes += it.groupGrowth()
 	}
 	if it.ofWriter() {
-		if o.writers == nil {
-			o.writers = map[entry.WriterID]meta.LSN{}
-		}
-		o.writers[it.note.Writer.ID] = it.lsn
+		o.named.writers[it.note.Writer.ID] = it.lsn
 	}
 	o.queue.push(it)
 }
@@ -173,13 +183,13 @@ func (o *overlay) pop() item {
 		delete(o.last, it.batch.producer)
 	}
 	if it.ofGroup() {
-		o.groupBytes -= it.groupGrowth()
-		if o.groups[it.cmd.group] == it.lsn {
-			delete(o.groups, it.cmd.group)
+		o.named.groupBytes -= it.groupGrowth()
+		if o.named.groups[it.cmd.group] == it.lsn {
+			delete(o.named.groups, it.cmd.group)
 		}
 	}
-	if it.ofWriter() && o.writers[it.note.Writer.ID] == it.lsn {
-		delete(o.writers, it.note.Writer.ID)
+	if it.ofWriter() && o.named.writers[it.note.Writer.ID] == it.lsn {
+		delete(o.named.writers, it.note.Writer.ID)
 	}
 	return it
 }

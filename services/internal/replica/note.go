@@ -130,7 +130,7 @@ func (t *table) storeWriter(w writer) {
 
 // lastRequest returns a writer's last request at the end of the log.
 func (d *Durable) lastRequest(id entry.WriterID) (entry.Writer, bool) {
-	if it := d.over.at(d.over.writers[id]); it != nil {
+	if it := d.over.at(d.over.byName().writers[id]); it != nil {
 		return it.note.Writer, true
 	}
 	list := d.state.table.writers()

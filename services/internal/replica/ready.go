@@ -40,7 +40,6 @@ type Committed struct {
 	Start  meta.Offset // the start offset
 	// Droppable: nothing below this LSN is needed from the WAL any more.
 	Droppable meta.LSN
-	Closed    bool // the shard takes no more records, so Offset is final
 }
 
 // Write goes to the WAL in order. The driver answers with [Written].

@@ -168,7 +168,7 @@ func (r *Replica) finish() Ready {
 
 func (r *Replica) readable() Committed {
 	s := &r.d.state
-	return Committed{LSN: s.lsn, Offset: s.next, Start: s.start, Droppable: r.d.first(), Closed: s.final()}
+	return Committed{LSN: s.lsn, Offset: s.next, Start: s.start, Droppable: r.d.first()}
 }
 
 // progress moves a tenure through its states as far as it goes, then the commit
