@@ -87,8 +87,6 @@ func TestT6_BoundedMemory(t *testing.T) {
 	// Earlier tests leave garbage, and the collector's goal follows the heap that they needed.
 	runtime.GC()
 	runtime.GC() // The second collection empties the pools.
-	var before runtime.MemStats
-	runtime.ReadMemStats(&before)
 	var peak atomic.Uint64
 	var wg sync.WaitGroup
 	for i := range 6 {
@@ -106,8 +104,8 @@ func TestT6_BoundedMemory(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if got := peak.Load(); got > before.HeapAlloc+120<<20 {
-		t.Errorf("180 MiB went through a heap of %d MiB, which had %d MiB before", got>>20, before.HeapAlloc>>20)
+	if got := peak.Load(); got > 120<<20 {
+		t.Errorf("180 MiB went through a heap of %d MiB", got>>20)
 	}
 	if len(b.buffers) != 3 {
 		t.Errorf("%d of 3 buffers came back", len(b.buffers))
