@@ -167,7 +167,9 @@ func (t *table) countGroupBytes(n int) {
 }
 
 // position returns a group's position at the end of the log.
-func (d *Durable) position(group string) Position { return d.positionAt(group, d.over.byName().groups[group]) }
+func (d *Durable) position(group string) Position {
+	return d.positionAt(group, d.over.byName().groups[group])
+}
 
 // positionAt returns a group's position after its entry at lsn. If that entry is committed, or lsn
 // is 0, it returns the committed position.
