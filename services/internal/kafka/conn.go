@@ -94,7 +94,7 @@ func (c *conn) abort(why error) {
 	if errors.Is(why, errNotMember) || errors.Is(why, errConnectionLimit) {
 		ResetOnClose(c.socket)
 	}
-	c.cancel()
+	defer c.cancel() // Last, so that a request that it ends cannot be answered.
 	socket := c.socket
 	if secure, ok := socket.(*tls.Conn); ok {
 		socket = secure.NetConn() // Closing the TLS layer would wait for the client.
