@@ -349,7 +349,7 @@ func TestRepairAfterAFailedWake(t *testing.T) {
 
 func TestRepairWhileTheLeaderRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{})
+		c := trio(t, collecting())
 		id := c.Nodes[0].Create("logs/app")
 		segments := fourSegments(c, id)
 		c.Append(id, "4")
@@ -358,7 +358,7 @@ func TestRepairWhileTheLeaderRuns(t *testing.T) {
 			t.Errorf("repair = %+v, want offsets 0 to 2 given up and the next offset 5", r)
 		}
 		want(t, c.Read(id, 3), "3", "4")
-		synctest.Wait() // The replaced manifest is deleted in the background.
+		time.Sleep(3 * gcGrace) // If the leader misses the replaced manifest, garbage collection deletes it.
 		examine(t, c.Nodes[0])
 	})
 }
