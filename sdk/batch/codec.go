@@ -82,7 +82,8 @@ func (c *Codec) each(b []byte, dropped *bool, each func(*Record) bool) error {
 
 // Validate is [Check] that also goes through the records, decompressing them, so
 // that what passes can be read by everyone. maxValue bounds a record's value in
-// bytes; 0 means [MaxRecord].
+// bytes; 0 means [MaxRecord]. Every stored batch passes. For a new batch, see
+// [Codec.ValidateAppend].
 func (c *Codec) Validate(b []byte, maxValue int) (Info, error) {
 	info, err := Check(b)
 	if err != nil {
@@ -112,6 +113,20 @@ func (c *Codec) Validate(b []byte, maxValue int) (Info, error) {
 	})
 	if err == nil {
 		err = large
+	}
+	if err != nil {
+		return Info{}, err
+	}
+	return info, nil
+}
+
+// ValidateAppend is [Codec.Validate] for a batch that is not stored yet. It also refuses an LZ4 frame
+// that has a wrong checksum ([ErrChecksum]) or otherwise violates the frame format. Do not use it on
+// stored batches, because release 1d48396 accepted such frames.
+func (c *Codec) ValidateAppend(b []byte, maxValue int) (Info, error) {
+	info, err := c.Validate(b, maxValue)
+	if err == nil && info.Compression == LZ4 {
+		err = verifyLZ4(b[HeaderSize:])
 	}
 	if err != nil {
 		return Info{}, err

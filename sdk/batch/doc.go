@@ -28,6 +28,7 @@
 // values: nil is null.
 //
 // Functions and [Codec] are safe for concurrent use, [Builder] is not. The package
-// imports nothing of ours. LZ4 frames are read by lz4.go; the other codecs come
-// from klauspost/compress.
+// imports nothing of ours. LZ4 comes from pierrec/lz4, and the other codecs from
+// klauspost/compress. The checksums inside LZ4 frames are verified only on append
+// ([Codec.ValidateAppend]); after that, the batch's own checksum covers the frames.
 package batch

@@ -3,8 +3,6 @@ package batch
 import (
 	"bytes"
 	"encoding/binary"
-	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 
@@ -56,24 +54,6 @@ func FuzzBatch(f *testing.F) {
 			if info.Compression == None && !bytes.Equal(again, b) {
 				t.Fatalf("encodes to\n%x, was\n%x", again, b)
 			}
-		}
-	})
-}
-
-func FuzzLZ4(f *testing.F) {
-	files, _ := filepath.Glob("testdata/lz4-*.bin")
-	for _, name := range files {
-		b, err := os.ReadFile(name)
-		if err != nil {
-			f.Fatal(err)
-		}
-		f.Add(b[:2000])
-	}
-	f.Add([]byte{0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82, 5, 0, 0, 0, 0x10, 'a', 1, 0, 0, 0, 0, 0, 0})
-	f.Fuzz(func(t *testing.T, b []byte) {
-		const most = 1 << 20
-		if out, err := unlz4(nil, b, most); err == nil && len(out) > most {
-			t.Fatalf("%d bytes: at most %d", len(out), most)
 		}
 	})
 }

@@ -16,7 +16,7 @@ const transactionalBit, controlBit = 1 << 4, 1 << 5
 // ErrTransactional is the [ErrInvalid] of [Codec.Normalize] for a batch of a transaction.
 var ErrTransactional = invalidf(nil, "transactions are not supported")
 
-// Normalize is [Codec.Validate] for a batch from a Kafka client. It accepts the variations that
+// Normalize is [Codec.ValidateAppend] for a batch from a Kafka client. It accepts the variations that
 // Kafka accepts, and returns a batch with the same records that passes Validate.
 //
 // It corrects the header of b in place: a producer without an id or an epoch becomes [NoProducer],
@@ -54,6 +54,11 @@ func (c *Codec) Normalize(b []byte, maxValue int) ([]byte, Info, error) {
 			return nil, Info{}, err
 		}
 		*buffer = raw
+	}
+	if info.Compression == LZ4 {
+		if err := verifyLZ4(b[HeaderSize:]); err != nil {
+			return nil, Info{}, err
+		}
 	}
 	if latest, ok := latestTime(raw, &info, maxValue); ok {
 		be.PutUint64(b[35:], uint64(latest))

@@ -256,7 +256,7 @@ func (s Records) batchOf(t *target, r *AppendRequest) ([]byte, error) {
 
 // validateBatch checks every property of a batch that readers rely on.
 func (s Records) validateBatch(t *target, data []byte) error {
-	_, err := s.codec.Validate(data, int(t.Effective.MaxRecordBytes))
+	_, err := s.codec.ValidateAppend(data, int(t.Effective.MaxRecordBytes))
 	if err != nil {
 		return err
 	}

@@ -32,12 +32,12 @@ func (c *batchCodec) enter(data []byte) bool {
 
 func (c *batchCodec) leave() { <-c.slots }
 
-// Validate is [batch.Codec.Validate] within the bound.
-func (c *batchCodec) Validate(data []byte, maxValue int) (batch.Info, error) {
+// ValidateAppend is [batch.Codec.ValidateAppend] within the bound.
+func (c *batchCodec) ValidateAppend(data []byte, maxValue int) (batch.Info, error) {
 	if c.enter(data) {
 		defer c.leave()
 	}
-	return c.Codec.Validate(data, maxValue)
+	return c.Codec.ValidateAppend(data, maxValue)
 }
 
 // detach copies the bytes of a record, so that it does not keep its whole batch in memory.

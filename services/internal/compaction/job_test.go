@@ -48,6 +48,7 @@ type shard struct {
 	manifest *tiering.Manifest
 	history  []record // This is every record that was appended, by offset.
 	marked   func() error
+	repack   func([]byte) []byte // If set, it replaces each batch before it is archived.
 }
 
 var (
@@ -98,6 +99,9 @@ func (s *shard) archive(compression batch.Compression, batches ...[]batch.Record
 		var err error
 		e.Payload, err = s.codec.Encode(records, compression, batch.NoProducer())
 		s.must(err)
+		if s.repack != nil {
+			e.Payload = s.repack(e.Payload)
+		}
 		batch.SetBase(e.Payload, int64(e.Offset), 1)
 		entries = append(entries, e)
 		for _, r := range records {

@@ -64,6 +64,13 @@ func produceGzip(b *kmsg.RecordBatch) {
 	b.Attributes, b.Records = int16(batch.Gzip), packed.Bytes()
 }
 
+// produceBadLZ4 puts the records into an LZ4 frame whose header checksum wrongly covers the magic
+// number. Kafka clients wrote such frames only in message format v0 (KIP-57).
+func produceBadLZ4(b *kmsg.RecordBatch) {
+	head := binary.LittleEndian.AppendUint32([]byte{0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x1a}, 1<<31|uint32(len(b.Records)))
+	b.Attributes, b.Records = int16(batch.LZ4), slices.Concat(head, b.Records, make([]byte, 4))
+}
+
 // produceTo returns a request with acks=all that has one batch for each of the first partitions.
 func produceTo(topic string, batches ...[]byte) *kmsg.ProduceRequest {
 	r := &kmsg.ProduceRequest{Version: 12, Acks: -1, TimeoutMillis: 30_000, Topics: []kmsg.ProduceRequestTopic{{Topic: topic}}}
@@ -226,6 +233,7 @@ func TestProduceRefusalsHaveTheirCodeAndNoOffset(t *testing.T) {
 			{"an unknown codec", attributes(7), nil, kafka.CodeUnsupportedCompressionType},
 			{"records that are not gzip", attributes(1), nil, kafka.CodeInvalidRecord},
 			{"a flipped bit", produceDamaged(producePlain("a")), nil, kafka.CodeCorruptMessage},
+			{"a wrong LZ4 checksum", produceBatch(batch.NoProducer(), nil, "a", produceBadLZ4), nil, kafka.CodeCorruptMessage},
 			{"no batch", nil, nil, kafka.CodeInvalidRecord},
 			{"an empty batch", producePlain(""), nil, kafka.CodeInvalidRecord},
 			{"two batches", append(producePlain("a"), producePlain("b")...), nil, kafka.CodeInvalidRecord},
