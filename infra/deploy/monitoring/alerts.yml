@@ -97,13 +97,19 @@ groups:
         expr: |-
           sum without (procedure, code) (rate(varve_rpc_failures_total{code=~"internal|unknown|unavailable|data_loss"}[5m]))
             / sum without (procedure) (rate(varve_rpc_seconds_count[5m])) > 0.05
+          or sum without (api, code) (rate(varve_kafka_request_failures_total{code=~"-1|5|6|15|56"}[5m]))
+            / sum without (api) (rate(varve_kafka_request_seconds_count[5m])) > 0.05
+          or sum without (operation, status) (rate(varve_http_request_failures_total{status=~"500|503|504"}[5m]))
+            / sum without (operation) (rate(varve_http_request_seconds_count[5m])) > 0.05
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: More than 5% of the calls to {{ $labels.instance }} fail with a server error.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varverequestsfailing
       - alert: VarveConnectionsNearLimit
-        expr: varve_client_connections / varve_client_connections_limit > 0.9
+        expr: |-
+          varve_client_connections / varve_client_connections_limit > 0.9
+            or varve_kafka_connections / varve_client_connections_limit > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:

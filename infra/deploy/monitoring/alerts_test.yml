@@ -301,6 +301,59 @@ tests:
       - alertname: VarveRequestsFailing
         eval_time: 15m
         exp_alerts: []
+  - name: VarveRequestsFailing fires for Kafka beside many successful calls
+    interval: 1m
+    input_series:
+      - {series: 'varve_kafka_request_failures_total{job="varve",instance="b1",api="Produce",code="-1"}', values: 0+10x120}
+      - {series: 'varve_kafka_request_seconds_count{job="varve",instance="b1",api="Produce"}', values: 0+100x120}
+      - {series: 'varve_rpc_seconds_count{job="varve",instance="b1",procedure="p"}', values: 0+10000x120}
+    alert_rule_test:
+      - alertname: VarveRequestsFailing
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: More than 5% of the calls to b1 fail with a server error.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varverequestsfailing
+  - name: VarveRequestsFailing fires for HTTP streams
+    interval: 1m
+    input_series:
+      - {series: 'varve_http_request_failures_total{job="varve",instance="b1",operation="append",status="503"}', values: 0+10x120}
+      - {series: 'varve_http_request_seconds_count{job="varve",instance="b1",operation="append"}', values: 0+100x120}
+    alert_rule_test:
+      - alertname: VarveRequestsFailing
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: More than 5% of the calls to b1 fail with a server error.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varverequestsfailing
+  - name: VarveRequestsFailing fires once for two protocols
+    interval: 1m
+    input_series:
+      - {series: 'varve_kafka_request_failures_total{job="varve",instance="b1",api="Produce",code="56"}', values: 0+10x120}
+      - {series: 'varve_kafka_request_seconds_count{job="varve",instance="b1",api="Produce"}', values: 0+100x120}
+      - {series: 'varve_http_request_failures_total{job="varve",instance="b1",operation="append",status="500"}', values: 0+10x120}
+      - {series: 'varve_http_request_seconds_count{job="varve",instance="b1",operation="append"}', values: 0+100x120}
+    alert_rule_test:
+      - alertname: VarveRequestsFailing
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: More than 5% of the calls to b1 fail with a server error.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varverequestsfailing
+  - name: VarveRequestsFailing does not fire for mistakes of Kafka and HTTP clients
+    interval: 1m
+    input_series:
+      - {series: 'varve_kafka_request_failures_total{job="varve",instance="b1",api="Produce",code="1"}', values: 0+10x120}
+      - {series: 'varve_kafka_request_seconds_count{job="varve",instance="b1",api="Produce"}', values: 0+100x120}
+      - {series: 'varve_http_request_failures_total{job="varve",instance="b1",operation="append",status="404"}', values: 0+10x120}
+      - {series: 'varve_http_request_seconds_count{job="varve",instance="b1",operation="append"}', values: 0+100x120}
+    alert_rule_test:
+      - alertname: VarveRequestsFailing
+        eval_time: 15m
+        exp_alerts: []
   - name: VarveConnectionsNearLimit fires
     interval: 1m
     input_series:
@@ -318,6 +371,30 @@ tests:
     interval: 1m
     input_series:
       - {series: 'varve_client_connections{job="varve",instance="b1"}', values: 50x120}
+      - {series: 'varve_client_connections_limit{job="varve",instance="b1"}', values: 100x120}
+    alert_rule_test:
+      - alertname: VarveConnectionsNearLimit
+        eval_time: 6m
+        exp_alerts: []
+  - name: VarveConnectionsNearLimit fires for Kafka
+    interval: 1m
+    input_series:
+      - {series: 'varve_client_connections{job="varve",instance="b1"}', values: 5x120}
+      - {series: 'varve_kafka_connections{job="varve",instance="b1"}', values: 95x120}
+      - {series: 'varve_client_connections_limit{job="varve",instance="b1"}', values: 100x120}
+    alert_rule_test:
+      - alertname: VarveConnectionsNearLimit
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: Broker b1 has more than 90% of the client connections that it allows.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveconnectionsnearlimit
+  - name: VarveConnectionsNearLimit does not add up the two kinds
+    interval: 1m
+    input_series:
+      - {series: 'varve_client_connections{job="varve",instance="b1"}', values: 60x120}
+      - {series: 'varve_kafka_connections{job="varve",instance="b1"}', values: 60x120}
       - {series: 'varve_client_connections_limit{job="varve",instance="b1"}', values: 100x120}
     alert_rule_test:
       - alertname: VarveConnectionsNearLimit

@@ -7,6 +7,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -162,7 +164,31 @@ func checkQueries(t *testing.T, p prometheus, target string) error {
 	return errors.Join(errs...)
 }
 
+// failKafkaRequest asks for the metadata of a topic with an invalid name, and waits for the answer.
+func failKafkaRequest(address string) error {
+	conn, err := net.Dial("tcp", address)
+	if err != nil {
+		return err
+	}
+	// The size, Metadata version 1, a correlation id, an empty client id, and the one topic "!".
+	const request = "\x00\x00\x00\x11" + "\x00\x03\x00\x01" + "\x00\x00\x00\x01" + "\x00\x00" + "\x00\x00\x00\x01\x00\x01!"
+	if _, err = io.WriteString(conn, request); err == nil {
+		_, err = conn.Read(make([]byte, 1))
+	}
+	return errors.Join(err, conn.Close())
+}
+
+// failHTTPRequest asks for a stream that does not exist.
+func failHTTPRequest(address string) error {
+	response, err := http.Head("http://" + address + "/v1/stream/absent/stream")
+	if err != nil {
+		return err
+	}
+	return response.Body.Close()
+}
+
 func TestQueriesAgainstARealScrape(t *testing.T) {
+	kafka := must(loopback.Hold())(t)
 	dir, address, admin := t.TempDir(), must(loopback.Hold())(t), must(loopback.Hold())(t)
 	t.Chdir("../../..")
 	binary := must(server.Build(t.Context(), dir))(t)
@@ -183,7 +209,7 @@ func TestQueriesAgainstARealScrape(t *testing.T) {
 		Binary: binary, Address: address, Log: filepath.Join(dir, "log"),
 		Args: []string{
 			"server", "--data", filepath.Join(dir, "data"), "--listen", address, "--admin-listen", admin, "--wal-budget", "64MiB", "--auto-create",
-			"--certs-dir", filepath.Join(dir, "certs", "broker-1"), "--permissive",
+			"--certs-dir", filepath.Join(dir, "certs", "broker-1"), "--permissive", "--kafka-listen", kafka,
 		},
 	}))(t)
 	t.Cleanup(broker.Kill)
@@ -194,7 +220,7 @@ func TestQueriesAgainstARealScrape(t *testing.T) {
 
 	// A rate needs two scrapes with traffic between them, and some series begin with their first event.
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
-		if err := errors.Join(varve("append logs"), varve("append logs --ack archive"), varve("read logs")); err != nil {
+		if err := errors.Join(varve("append logs"), varve("append logs --ack archive"), varve("read logs"), failKafkaRequest(kafka), failHTTPRequest(address)); err != nil {
 			t.Fatal(err)
 		}
 		if varve("stream describe missing") == nil || varve("append logs --expected-offset 0") == nil {
