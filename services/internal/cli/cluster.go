@@ -44,7 +44,13 @@ cluster's packs until then, even with --purge.`,
 			if !yes {
 				return usage("if the original cluster still runs, its readers may lose records: add --yes to confirm that it is permanently shut down")
 			}
-			return r.call(cmd, func(c *sdk.Client) error { return c.Inherit(cmd.Context()) })
+			return r.call(cmd, func(c *sdk.Client) error {
+				if err := c.Inherit(cmd.Context()); err != nil {
+					return err
+				}
+				printLine(cmd.ErrOrStderr(), "this cluster may now delete the objects of the original cluster")
+				return nil
+			})
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that the original cluster is permanently shut down")

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"io"
 	"strings"
 
@@ -75,14 +76,8 @@ To replace a member that lost its data directory, remove the member first.`,
 					return err
 				}
 				return r.print(cmd, &varvev1.AddCatalogMemberResponse{Members: all}, func(w io.Writer) {
-					peers := []string{name + "=" + peer}
-					for _, m := range all {
-						if m.GetPeer() != peer {
-							peers = append(peers, m.GetName()+"="+m.GetPeer())
-						}
-					}
 					printLine(w, "the catalog expects %s at %s; start that broker with", name, peer)
-					printLine(w, "  --broker %s --catalog-join --catalog-listen http://HOST:PORT --catalog-peers %s", name, strings.Join(peers, ","))
+					printLine(w, "  %s", joinFlags(name, peer, all))
 					if len(all)%2 == 0 {
 						printLine(w, "%d members tolerate no more failures than %d: an odd number is better", len(all), len(all)-1)
 					}
@@ -92,6 +87,18 @@ To replace a member that lost its data directory, remove the member first.`,
 	}
 	cmd.Flags().StringVar(&broker, "broker", "", "name of the member's broker, if the argument is only a URL")
 	return cmd
+}
+
+// joinFlags returns the flags with which the broker of a new member joins the catalog.
+func joinFlags(name, peer string, members []*sdk.CatalogMember) string {
+	peers := []string{name + "=" + peer}
+	for _, m := range members {
+		if m.GetPeer() != peer {
+			peers = append(peers, m.GetName()+"="+m.GetPeer())
+		}
+	}
+	scheme, _, _ := strings.Cut(peer, "://")
+	return fmt.Sprintf("--broker %s --catalog-join --catalog-listen %s://HOST:PORT --catalog-peers %s", name, scheme, strings.Join(peers, ","))
 }
 
 func memberRemove(r *remote) *cobra.Command {

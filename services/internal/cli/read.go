@@ -82,8 +82,8 @@ func tailCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "tail [NAMESPACE/]STREAM",
 		Short: "Print records as they are appended",
-		Long: `Print records as they are appended. The command runs until SIGINT or SIGTERM, and then
-exits 0.
+		Long: `Print records as they are appended. The command runs until SIGINT or SIGTERM, or until it has
+printed the last record of a closed stream, and then exits 0.
 
 ` + readHelp,
 		Example: `  varve tail logs/app -n 10

@@ -25,7 +25,7 @@ func (e *examination) checkConfiguration() {
 		}
 	}
 	if cfg.Insecure {
-		e.add(check, Warning, "Allow only trusted machines to reach the server's ports.", "--insecure gives full access to anyone who can connect")
+		e.add(check, Warning, "Allow only trusted machines to reach the server's ports.", "--insecure allows unencrypted traffic and, unless tokens are required, gives full access to anyone who can connect")
 	}
 	if advertised, err := cfg.Advertised(cfg.Listen); err != nil {
 		e.add(check, Failed, "Set --advertise to this machine's address.", "%v", err)

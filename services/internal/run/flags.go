@@ -57,7 +57,7 @@ func (c *Config) bindServer(flags *pflag.FlagSet) {
 	flags.StringVar(&c.Data, "data", "varve-data", "directory for the write-ahead log, the catalog and the cache")
 	flags.StringVar(&c.Listen, "listen", "127.0.0.1:4400", "HOST:PORT on which to serve clients and other brokers")
 	flags.StringVar(&c.Admin, "admin-listen", "", "HOST:PORT on which to serve metrics and profiles (default: metrics on --listen, no profiles)")
-	flags.BoolVar(&c.Insecure, "insecure", false, "allow listening on addresses other than loopback, although anyone who can connect has full access")
+	flags.BoolVar(&c.Insecure, "insecure", false, "allow listening on addresses other than loopback, although traffic may be unencrypted and, unless --auth requires tokens, anyone who can connect has full access")
 	flags.StringVar(&c.OTLPEndpoint, "otlp-endpoint", "", "URL of an OpenTelemetry collector to send traces to, such as http://localhost:4318 (default: $OTEL_EXPORTER_OTLP_ENDPOINT, or no traces)")
 	flags.BoolVar(&c.AutoCreate, "auto-create", false, "create a missing stream on its first append, and a missing namespace with its first stream")
 	BytesVar(flags, &c.MemoryLimit, "memory-limit", 0, "memory that the server may use, at least 128MiB; caches, request buffers and garbage collection are sized to fit (default: the limit of its container or systemd unit)")
