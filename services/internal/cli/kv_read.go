@@ -119,6 +119,9 @@ func kvList(r *remote) *cobra.Command {
 				return err
 			}
 			return r.onTable(cmd, args[0], func(t *sdk.Table) error {
+				if len(args) == 1 {
+					prefix = prefixFlag // The environment has been read by now.
+				}
 				list := t.List
 				if keysOnly {
 					list = t.Keys
@@ -176,6 +179,9 @@ replace all earlier ones. With --json, the event "synced" follows the current va
 				}
 			}
 			return r.onTable(cmd, args[0], func(t *sdk.Table) error {
+				if o.Key != "" {
+					o.Prefix = "" // The argument takes precedence over VARVE_PREFIX.
+				}
 				if o.Current = from == "current"; !o.Current && from != "now" {
 					o.After = sdk.Version(from)
 				}

@@ -101,6 +101,7 @@ func quotaSet(r *remote) *cobra.Command {
 		Use: "set NAMESPACE", Short: "Change the limits of a namespace", Args: cobra.ExactArgs(1),
 		Long:    "Change the limits of a namespace. Limits that are not given stay as they are; 0 or none removes one.\nWith tokens, this needs the verb cluster.",
 		Example: "  varve quota set logs --streams 100 --stored-bytes 50GiB --bytes-in 10MiB",
+		PreRunE: loadFirst,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if limitsText(q) == "" {
 				return usage("no limit is given: set one, as in --streams 100; see varve quota set --help")

@@ -57,6 +57,7 @@ object storage.`,
 			return usage("there is no command %q%s; see varve --help", args[0], like)
 		},
 	}
+	root.PersistentPreRun = warnOfIgnoredVariables
 	root.SetIn(in)
 	root.SetOut(out)
 	root.SetErr(errs)
@@ -123,7 +124,7 @@ func load(cmd *cobra.Command, path string) error {
 	if warning != "" {
 		warnf(cmd.ErrOrStderr(), "--config: %s", warning)
 	}
-	if err := run.Load(cmd.Flags(), os.LookupEnv, path); err != nil {
+	if err := run.Load(cmd.Flags(), environment(cmd), path); err != nil {
 		return err
 	}
 	if err := applyContext(cmd, true); err != nil {

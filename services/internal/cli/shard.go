@@ -108,6 +108,7 @@ during the move. Archived records are not copied.`,
 		Example:     "  varve shard move logs/app --shard 1 --from b1 --to b4",
 		Args:        cobra.ExactArgs(1),
 		Annotations: ifInterrupted("the move may still complete; check it with \"varve shard describe\""),
+		PreRunE:     loadFirst,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if from == "" && to == "" {
 				return usage("give --from, --to or both")

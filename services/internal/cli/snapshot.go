@@ -154,6 +154,7 @@ delete and replace the existing stream with --replace.`,
   varve stream undelete logs/app --snapshot 1-42 --as logs/app-recovered`,
 		Args:        cobra.ExactArgs(1),
 		Annotations: ifInterrupted("the stream may be incomplete; run the same command again to finish the recovery"),
+		PreRunE:     loadFirst,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if snapshot == "" {
 				return usage("--snapshot is missing: \"varve snapshot list\" shows the ids")

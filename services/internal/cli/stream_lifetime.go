@@ -70,6 +70,7 @@ func streamClose(r *remote) *cobra.Command {
 The records stay, and readers that follow the stream end after the last one. A closed stream
 cannot be opened again. If the command fails, some shards may be closed: repeat it.`,
 		Example: "  varve stream close jobs/42 --yes",
+		PreRunE: loadFirst,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !yes {
 				return usage("closing %s cannot be undone: add --yes to confirm", args[0])

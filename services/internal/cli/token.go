@@ -59,6 +59,7 @@ cannot allow more or last longer than yours, and yours needs the verb tokens on 
   varve token create team-a --scope all:team-a --scope 'read:shared/prices/*'`,
 		Args:        cobra.MaximumNArgs(1),
 		Annotations: ifInterrupted("the token may have been created; check with \"varve token list\""),
+		PreRunE:     loadFirst,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(scopes) == 0 {
 				return usage("--scope is missing: say what the token allows, as in --scope read,append:logs")
