@@ -172,6 +172,9 @@ func (s Records) appendTo(ctx context.Context, t *target, r *AppendRequest, prep
 		return AppendResult{}, err
 	}
 	*prepared = preparedAppend{id.Shard, data}
+	if err := s.useToAppend(ctx, t, id); err != nil {
+		return AppendResult{}, err
+	}
 
 	a := broker.Append{Batch: data, Note: note, Level: level, FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset}
 	if level == replica.None {

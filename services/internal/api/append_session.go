@@ -249,7 +249,7 @@ func (a *AppendSession) propose(ctx context.Context, data []byte, expected *meta
 		}
 		a.count.refresh(ctx)
 	}
-	if !wait && a.records.broker.Expiry().Due(&a.target.StreamRow) {
+	if expiry, row := a.records.broker.Expiry(), &a.target.StreamRow; !wait && (expiry.Due(row) || expiry.CheckAppend(row) != nil) {
 		return false
 	}
 	sl.shards = a.count.stream.Shards
@@ -257,7 +257,7 @@ func (a *AppendSession) propose(ctx context.Context, data []byte, expected *meta
 	next.Batch, next.ExpectedOffset, next.NoWait, next.Via = data, expected, !wait, &a.via
 	err := a.charge(ctx, data, sl, wait)
 	if err == nil && wait {
-		err = a.records.use(ctx, &a.target)
+		err = a.records.useToAppend(ctx, &a.target, a.id)
 	}
 	if err == nil {
 		err = a.records.validateBatch(&a.target, data)

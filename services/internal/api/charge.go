@@ -47,7 +47,8 @@ func unthrottled(ctx context.Context) context.Context {
 	return context.WithValue(ctx, unthrottledKey{}, true)
 }
 
-// lookup marks an operation that, like one that describes, is a lookup to [quota.Call.Admit].
+// lookup marks an operation that, like one that describes, is a lookup to [quota.Call.Admit] and
+// renews no TTL.
 func lookup(ctx context.Context) context.Context { return context.WithValue(ctx, lookupKey{}, true) }
 
 // admit authorizes an action and charges the request to its namespace, once however many actions

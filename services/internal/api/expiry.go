@@ -75,9 +75,23 @@ func (c *core) use(ctx context.Context, t *target) error {
 	return t.explain(c.checkExpiry(ctx, new(t.StreamRow), true))
 }
 
+// useToAppend is use for a request that stores records. It fails if they could expire early.
+func (c *core) useToAppend(ctx context.Context, t *target, id meta.ShardID) error {
+	if err := c.use(ctx, t); err != nil {
+		return err
+	}
+	refusal := c.broker.Expiry().CheckAppend(&t.StreamRow)
+	if refusal != nil {
+		if _, err := c.broker.Lead(ctx, id); refusedByFollower(err) {
+			return err // The leader may still reach the catalog.
+		}
+	}
+	return refusal
+}
+
 // keepInUse renews the TTL of a stream until stop is called.
 func (c *core) keepInUse(ctx context.Context, t *target) (stop func()) {
-	if t.Config.TTL == 0 {
+	if t.Config.TTL == 0 || ctx.Value(lookupKey{}) != nil {
 		return func() {}
 	}
 	row, done := t.StreamRow, make(chan struct{})

@@ -238,8 +238,12 @@ func (c *fetch) head(i int) (head reader.Head, ok bool) {
 		slot.changes = s.reader.Changes()
 		head, freshness = s.reader.Head()
 	}
-	if s.expiring != nil && !slot.located && c.core.broker.Expiry().Due(s.expiring) {
-		freshness = reader.Unknown // The job that locates the shard renews its stream.
+	if s.expiring != nil {
+		expiry := c.core.broker.Expiry()
+		c.request.Wait = min(c.request.Wait, expiry.Interval(s.expiring)) // The next fetch renews the TTL in time.
+		if !slot.located && expiry.Due(s.expiring) {
+			freshness = reader.Unknown // The job that locates the shard renews its stream.
+		}
 	}
 	err := checkLeaderEpoch(r.Believed, head.LeaderEpoch())
 	if err == nil && (slot.next > head.Next || head.StartKnown && slot.next < head.Start) {

@@ -213,8 +213,9 @@ func (s Queues) Configure(ctx context.Context, p access.Principal, r ConfigureQu
 	return out, err
 }
 
-// Describe returns a queue's settings and progress. It wakes no shard.
+// Describe returns a queue's settings and progress. It wakes no shard and renews no TTL.
 func (s Queues) Describe(ctx context.Context, p access.Principal, r QueueRef) (out QueueDescription, err error) {
+	ctx = lookup(ctx)
 	err = s.onQueue(ctx, p, r, nothingToValidate, func(q queue.Ref) (err error) {
 		out, err = s.service.Inspect(ctx, q)
 		return err

@@ -48,6 +48,7 @@ func (s Records) ReadSession(ctx context.Context, p access.Principal, r ReadSess
 	if err := checkClientLimit(&c.target.Stream, r.MaxShards); err != nil {
 		return err
 	}
+	defer s.keepInUse(ctx, &c.target)() // The client or the bucket may take longer than the TTL for a page.
 	session.cursor, session.send = c, c.reportGrowth(ctx, &r, send)
 	return c.target.explain(session.run(ctx))
 }

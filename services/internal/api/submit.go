@@ -105,6 +105,9 @@ func (s *submission) locate(ctx context.Context, n meta.StreamName, want meta.In
 	if err := s.records.use(ctx, t); err != nil {
 		return err
 	}
+	if err := s.records.broker.Expiry().CheckAppend(&t.StreamRow); err != nil {
+		return err
+	}
 	if err := s.records.cover(ctx, t, shard); err != nil {
 		return err
 	}

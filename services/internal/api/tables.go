@@ -98,7 +98,15 @@ func (s Tables) Execute(ctx context.Context, p access.Principal, r KeysRequest) 
 		if err := s.admitKeys(ctx, n.Namespace, &r); err != nil {
 			return nil, err
 		}
-		results, err := s.tables.Execute(ctx, t.tableShard(batch.ShardOf(r.Ops[0].Key, int(t.Shards))), r.Ops)
+		var results []KeyResult
+		var err error
+		shard := t.tableShard(batch.ShardOf(r.Ops[0].Key, int(t.Shards)))
+		if verb == access.Append {
+			err = s.useToAppend(ctx, t, shard.ID)
+		}
+		if err == nil {
+			results, err = s.tables.Execute(ctx, shard, r.Ops)
+		}
 		size := 0
 		for i := range results {
 			results[i].Err, size = classifyTable(results[i].Err), size+len(results[i].Value)

@@ -3,14 +3,18 @@ package edge_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/table"
 	"github.com/varve-io/varve/services/servicetest"
 )
 
@@ -54,7 +58,8 @@ func TestEveryKindOfUseKeepsAStreamWithATTL(t *testing.T) {
 			if err := errors.Join(appended, produced, read); err != nil {
 				t.Fatal(err)
 			}
-			_, _ = client.GetStream(ctx, "n/described") // These two fail once the stream has expired.
+			_, _ = client.GetStream(ctx, "n/described") // These three fail once the stream has expired.
+			_, _ = client.Queue("n/described", "g").Describe(ctx)
 			_, _ = client.CheckTail(ctx, sdk.Shard{Stream: "n/described"})
 			time.Sleep(2 * time.Second)
 		}
@@ -146,4 +151,104 @@ func TestAStreamInUseOutlivesABrokerWhoseClockIsAhead(t *testing.T) {
 			o.Now = func() time.Time { return time.Now().Add(30 * time.Second) }
 		}
 	})
+}
+
+func TestASlowReadSessionAndALongFetchKeepAStreamWithATTL(t *testing.T) {
+	groupCluster(t, func(t *testing.T, c *cluster) {
+		const ttl = 3 * time.Second
+		ctx, id := t.Context(), c.createExpiring("s", sdk.CreateOptions{TTL: ttl})
+		service := c.edges[c.Leader(id)].api
+		var r api.ReadSessionRequest
+		r.Stream.Name, r.Start.Origin = "n/s", api.FromStart
+		if err := service.Records.ReadSession(ctx, access.Principal{}, r, func(*api.Page, bool) error { time.Sleep(5 * ttl); return nil }); err != nil {
+			t.Fatalf("a session whose client takes 5 TTLs for a page: %v", err)
+		}
+		fetcher := service.NewFetcher(api.FetcherOptions{})
+		defer fetcher.Close()
+		for end := time.Now().Add(5 * ttl); time.Now().Before(end); {
+			shards := []api.FetchShard{{Stream: "s", Offset: 1, MaxBytes: 1 << 20}}
+			fetcher.Fetch(ctx, access.Principal{}, api.FetchRequest{Namespace: "n", Shards: shards, MinBytes: 1, MaxBytes: 1 << 20, Wait: 5 * ttl})
+		}
+		c.wantInCatalog(id, true)
+	})
+}
+
+// answers is the sink of an append session.
+type answers chan error
+
+func (a answers) Answer(_ api.AppendResult, err error) { a <- err }
+func (a answers) End(error)                            {}
+
+// eagerBacklog holds any batch at once.
+type eagerBacklog struct{}
+
+func (eagerBacklog) Hold(context.Context, []byte) error { return nil }
+func (eagerBacklog) Release([]byte)                     {}
+func (eagerBacklog) Go(f func())                        { go f() }
+
+// The shards have one replica each, so the broker that is cut off stays their leader.
+func TestABrokerThatCannotRenewATTLAcknowledgesNoRecordThatWouldExpireEarly(t *testing.T) {
+	var lost [3]atomic.Bool
+	groupCluster(t, func(t *testing.T, c *cluster) {
+		const ttl = 10 * time.Second
+		ctx, p, ref := t.Context(), access.Principal{}, api.StreamRef{Name: "n/s"}
+		id := c.Nodes[0].CreateWith("n/s", catalog.StreamConfig{TTL: ttl, Compact: true})
+		c.Append(id, "first")
+		leader := slices.Index(c.Nodes, c.Leader(id))
+		service, answered := c.edges[c.Nodes[leader]].api, make(answers, 1)
+		session, err := service.Records.OpenAppendSession(ctx, p, api.AppendSessionRequest{ShardRef: api.ShardRef{Stream: ref}}, answered)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer session.Stop(nil)
+		record := func() []byte {
+			data, err := new(batch.Codec).Encode([]batch.Record{{Key: []byte("k")}}, batch.None, batch.NoProducer())
+			if err != nil {
+				t.Fatal(err)
+			}
+			return data
+		}
+		answer := func(err error) error {
+			if err != nil {
+				return err
+			}
+			return <-answered
+		}
+		appendThrough := func(service *api.Service) error {
+			_, err := service.Records.Append(ctx, p, api.AppendRequest{Stream: ref, Batch: record()})
+			return err
+		}
+		wantAll := func(want error) {
+			t.Helper()
+			_, put := service.Tables.Execute(ctx, p, api.KeysRequest{Table: ref, Ops: []api.KeyOp{{Kind: table.Put, Key: []byte("k"), Value: []byte("v")}}})
+			results := map[string]error{"put": put, "append": appendThrough(service)}
+			results["session"] = answer(session.Submit(ctx, record(), nil))
+			results["link"] = answer(session.Enqueue(ctx, record(), eagerBacklog{}))
+			submit := api.SubmitRequest{ShardRef: api.ShardRef{Stream: ref}, Batch: record(), Ack: api.AckQuorum}
+			_, err := service.Records.Submit(ctx, p, submit, func(_ api.SubmitResult, err error) { answered <- err })
+			results["Kafka"] = answer(err)
+			for how, err := range results {
+				if !errors.Is(err, want) || err != nil && api.IsOutcomeUnknown(err) {
+					t.Errorf("%s = %v, want %v", how, err, want)
+				}
+			}
+		}
+		wantAll(nil)
+
+		lost[leader].Store(true)
+		time.Sleep(2 * time.Second)
+		wantAll(meta.ErrUnavailable)
+		if _, err := service.Records.Read(ctx, p, api.ReadRequest{ShardRef: api.ShardRef{Stream: ref}}); err != nil {
+			t.Errorf("a read: %v", err)
+		}
+
+		other := (leader + 1) % 3
+		lost[leader].Store(false)
+		lost[other].Store(true)
+		time.Sleep(2 * time.Second)
+		wantAll(nil)
+		if err := appendThrough(c.edges[c.Nodes[other]].api); err != nil {
+			t.Errorf("an append through another broker that is cut off = %v, want it forwarded", err)
+		}
+	}, func(i int, o *servicetest.Options) { o.KV, o.Copies = lostKV{o.KV, &lost[i]}, 1 })
 }

@@ -15,6 +15,8 @@
 //   - A deadline only moves forward, so a cached one is a lower bound.
 //   - The delete compares the incarnation and the deadline. A renewal on any broker either prevents
 //     it or learns of it.
+//   - An append is accepted only while the recorded deadline is at least the TTL ahead; see
+//     [Service.CheckAppend]. A read is served also if its use cannot be recorded.
 //   - A stream is deleted only by a verified clock. A TTL must have ended by the slowest broker's clock too.
 //   - After a broker has seen an outage of the catalog or a step of its clock, it ends no TTL until
 //     the brokers have had time to record their uses.

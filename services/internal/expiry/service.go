@@ -116,6 +116,22 @@ func (s *Service) Use(ctx context.Context, row *catalog.StreamRow) error {
 	return s.admit(ctx, row, true)
 }
 
+// CheckAppend fails with meta.ErrUnavailable unless the catalog is known to keep a stream for its
+// whole TTL from now. It does no I/O, so it must follow [Service.Use].
+//
+// A broker cannot tell an outage of the catalog from its own isolation, during which another broker
+// would end the TTL and delete the new records early.
+func (s *Service) CheckAppend(row *catalog.StreamRow) error {
+	if row.Config.TTL == 0 {
+		return nil
+	}
+	// The deadline of a stream that is appended to stays in the cache, to be known during an outage.
+	if k, _ := s.known.Keep(keyOf(row)); k.deadline >= s.opts.Clock.AppendTime(nil)+micros(row.Config.TTL) {
+		return nil
+	}
+	return meta.Errorf(meta.ErrUnavailable, "the TTL of stream %s cannot be renewed, because this broker does not reach the catalog: try again", row.Name)
+}
+
 // Check deletes a stream if it has expired. Its only error is a meta.ErrDeleted. While the catalog
 // fails, a stream with a TTL counts as alive.
 func (s *Service) Check(ctx context.Context, row *catalog.StreamRow) error {

@@ -255,3 +255,32 @@ func TestAUseDuringAnOutageIsRecordedLater(t *testing.T) {
 		w.wantDeleted(5*time.Hour, 1)
 	})
 }
+
+func TestAppendsGoOnDuringAnOutageOnlyWhileTheDeadlineIsATTLAhead(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		const ttl = 100 * cacheTTL
+		s, row := w.running(0), w.create("s", catalog.StreamConfig{TTL: ttl})
+		admit := func(row *catalog.StreamRow) error { return errors.Join(s.Use(t.Context(), row), s.CheckAppend(row)) }
+		for elapsed := time.Duration(0); elapsed < 2*margin(ttl); elapsed += cacheTTL / 2 {
+			var want error
+			if elapsed > margin(ttl) {
+				want = meta.ErrUnavailable
+			}
+			if err := admit(row); !errors.Is(err, want) {
+				t.Fatalf("an append %v after the last renewal = %v, want %v", elapsed, err, want)
+			}
+			w.down.Store(true)
+			time.Sleep(cacheTTL / 2)
+		}
+		for _, config := range []catalog.StreamConfig{{}, in(time.Hour)} {
+			if err := admit(&catalog.StreamRow{Config: config}); err != nil {
+				t.Errorf("an append to a stream with the settings %+v: %v", config, err)
+			}
+		}
+		w.down.Store(false)
+		time.Sleep(2 * catalogPause)
+		if err := admit(row); err != nil {
+			t.Errorf("an append after the outage: %v", err)
+		}
+	})
+}

@@ -30,6 +30,21 @@ func (c *Cache[K, V]) Get(key K) (value V, ok bool) {
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.get(key, now)
+}
+
+// Keep is [Cache.Get], and starts the TTL of the entry again.
+func (c *Cache[K, V]) Keep(key K) (value V, ok bool) {
+	now := time.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if value, ok = c.get(key, now); ok {
+		c.put(key, value, now)
+	}
+	return value, ok
+}
+
+func (c *Cache[K, V]) get(key K, now time.Time) (value V, ok bool) {
 	it, ok := c.current[key]
 	if !ok {
 		it, ok = c.previous[key]
@@ -46,6 +61,10 @@ func (c *Cache[K, V]) Put(key K, value V) {
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.put(key, value, now)
+}
+
+func (c *Cache[K, V]) put(key K, value V, now time.Time) {
 	c.rotate(now)
 	if len(c.current) >= c.capacity || c.current == nil {
 		c.current = make(map[K]item[V])
