@@ -53,16 +53,26 @@ func (c *Catalog) NoteClosed(ctx context.Context, seen StreamRow) (StreamRow, er
 	if err := c.Require(ctx, FeatureHTTP, "closing a stream"); err != nil {
 		return StreamRow{}, err
 	}
-	return change(ctx, c, "close stream "+seen.Name.String(), func() (StreamRow, error) {
+	return c.setClosed(ctx, seen, true)
+}
+
+// NoteOpen undoes [Catalog.NoteClosed] after a shard has lost its close. Errors: meta.ErrNotFound.
+func (c *Catalog) NoteOpen(ctx context.Context, seen StreamRow) error {
+	_, err := c.setClosed(ctx, seen, false)
+	return err
+}
+
+func (c *Catalog) setClosed(ctx context.Context, seen StreamRow, closed bool) (StreamRow, error) {
+	return change(ctx, c, "record the closure of stream "+seen.Name.String(), func() (StreamRow, error) {
 		row, err := c.Stream(ctx, seen.Name)
 		if err == nil && row.Incarnation != seen.Incarnation {
 			return StreamRow{}, errIncarnationGone(seen.Name, seen.Incarnation)
 		}
-		if err != nil || row.Config.Closed || row.Shards != seen.Shards {
+		if err != nil || row.Config.Closed == closed || row.Shards != seen.Shards {
 			return row, err
 		}
 		read := unchanged(streamKey(row.Name), row.Revision, EncodeStream(row))
-		row.Config.Closed = true
+		row.Config.Closed = closed
 		r, err := c.commit(ctx, Transaction{If: read, Then: []Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}})
 		if err == nil && !r.Applied {
 			err = errRaced

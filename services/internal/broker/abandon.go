@@ -187,7 +187,25 @@ func (b *Broker) abandon(ctx context.Context, id meta.ShardID, lost []meta.Stora
 	if Waits(err) { // an attempt that was under way went by the old row
 		err = s.lead(ctx)
 	}
+	if err == nil {
+		if failed := b.noteLostClose(ctx, id); failed != nil {
+			b.opts.Logger.Warn("checking whether an abandon has lost the close of a shard failed", "shard", id.String(), "error", failed)
+		}
+	}
 	return a, err
+}
+
+// noteLostClose corrects the row of a closed stream if one of its shards takes records again.
+func (b *Broker) noteLostClose(ctx context.Context, id meta.ShardID) error {
+	row, err := b.opts.Catalog.Stream(ctx, id.Stream)
+	if err != nil || row.Incarnation != id.Incarnation || !row.Config.Closed {
+		return err
+	}
+	if ends, err := b.CheckTail(ctx, id); err != nil || ends.Closed {
+		return err
+	}
+	defer b.streams.Forget(id.Stream)
+	return b.opts.Catalog.NoteOpen(ctx, row)
 }
 
 // succeed re-forms the shard under this directory's new storage id, from the

@@ -5,6 +5,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/tiering"
 )
@@ -66,6 +67,12 @@ func (h snapshotHost) DeleteStream(ctx context.Context, name meta.StreamName, in
 	_, _, err := h.b.Delete(ctx, name, incarnation)
 	return err
 }
+
+func (h snapshotHost) RenewTTL(ctx context.Context, row catalog.StreamRow) error {
+	return h.b.expiry.Use(ctx, &row)
+}
+
+func (snapshotHost) Closed(m *tiering.Manifest) bool { return replica.EncodesClosed(m.State) }
 
 func (h snapshotHost) FindBroker(id meta.BrokerID) (catalog.BrokerRow, bool) {
 	return h.b.registry.Find(id)

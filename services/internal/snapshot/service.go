@@ -22,6 +22,10 @@ type Host interface {
 	CreateStream(ctx context.Context, req catalog.CreateStream) (catalog.StreamRow, error)
 	// DeleteStream deletes one incarnation of a stream.
 	DeleteStream(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation) error
+	// RenewTTL counts as a use of a stream.
+	RenewTTL(ctx context.Context, row catalog.StreamRow) error
+	// Closed reports whether a manifest's shard takes no more records.
+	Closed(m *tiering.Manifest) bool
 	// FindBroker returns a broker's registration.
 	FindBroker(id meta.BrokerID) (catalog.BrokerRow, bool)
 	// CleanSoon schedules a call of [Service.Clean] and a garbage collection.

@@ -115,7 +115,15 @@ func (s *Service) createTarget(ctx context.Context, u Undelete, source catalog.S
 	case !errors.Is(err, meta.ErrNotFound):
 		return existing, err
 	}
-	return s.opts.Host.CreateStream(ctx, catalog.CreateStream{Name: u.As, Shards: source.Stream.Shards, Config: source.Stream.Config, Request: u.Request, Filling: true})
+	config := source.Stream.Config
+	if config.Closed { // A shard that the snapshot could not reach may lack its close.
+		manifests, err := s.loadManifests(ctx, source)
+		if err != nil {
+			return existing, err
+		}
+		config.Closed = !slices.ContainsFunc(manifests, func(m *tiering.Manifest) bool { return m == nil || !s.opts.Host.Closed(m) })
+	}
+	return s.opts.Host.CreateStream(ctx, catalog.CreateStream{Name: u.As, Shards: source.Stream.Shards, Config: config, Request: u.Request, Filling: true})
 }
 
 // startCopy starts copying into a stream, or returns the job that is doing so on this broker.
@@ -209,17 +217,21 @@ func (s *Service) copyStream(ctx context.Context, job *copyJob, target catalog.S
 			}
 		}
 	}
-	return s.publish(ctx, shards, steps)
+	return s.publish(ctx, target, shards, steps)
 }
 
 // publish writes the manifests of all copied shards, and then points the shards' rows at them.
-func (s *Service) publish(ctx context.Context, shards []catalog.ShardRow, steps []*tiering.Step) error {
+func (s *Service) publish(ctx context.Context, target catalog.StreamRow, shards []catalog.ShardRow, steps []*tiering.Step) error {
 	for _, step := range steps {
 		if step != nil {
 			if err := s.opts.Store.PutManifest(ctx, step); err != nil {
 				return err
 			}
 		}
+	}
+	// A TTL cannot end while a shard is being filled, so the time of the copy does not count.
+	if err := s.opts.Host.RenewTTL(ctx, target); err != nil {
+		return err
 	}
 	for i, to := range shards {
 		if to.State != catalog.ShardFilling {
