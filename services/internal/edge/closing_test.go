@@ -223,3 +223,62 @@ func TestClosingNeedsItsFeatureAndTheFenceToken(t *testing.T) {
 		}
 	}, func(_ int, o *servicetest.Options) { o.NoFeatures = true })
 }
+
+func TestAQueueFinishesTheJobsOfAClosedStream(t *testing.T) {
+	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
+		w.add(0, "a", "b", "c")
+		_, err := w.client.CloseStream(w.ctx, jobsStream)
+		w.ok(err)
+		jobs := w.expect("a#1 b#1 c#1")
+		w.ok(errors.Join(jobs[0].Ack(w.ctx), jobs[1].Reject(w.ctx, ""), jobs[2].Ack(w.ctx)))
+		time.Sleep(10 * time.Minute)
+		w.wantHibernating(w.shard(0))
+		redrive := api.ResolveRequest{QueueRef: api.QueueRef{Stream: api.StreamRef{Name: jobsStream}, Group: "workers"}, All: true}
+		_, err = w.edges[w.Nodes[0]].api.Queues.ResolveDeadLetters(w.ctx, access.Principal{}, redrive)
+		w.ok(err)
+		w.ok(w.expect("b#1")[0].Ack(w.ctx))
+		if jobs, err := w.Receive(w.ctx, 1, 10*time.Second); err != nil || len(jobs) > 0 {
+			t.Errorf("a receive at the end = %v, %v, want neither a job nor an error", jobs, err)
+		}
+	}, hibernatesAfterAMinute)
+}
+
+func TestAGroupCommitsTheEndOfAClosedStreamAndStays(t *testing.T) {
+	groupCluster(t, func(t *testing.T, c *cluster) {
+		c.addJobs(c.createJobs("jobs", 2), 10)
+		client := c.dial(allBrokers)
+		workers := []*worker{startWorker(t, client, "n/jobs", sdk.GroupOptions{}, taking(time.Second))}
+		time.Sleep(5 * time.Second)
+		if _, err := client.CloseStream(t.Context(), "n/jobs"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		workers = append(workers, startWorker(t, client, "n/jobs", sdk.GroupOptions{}, nil))
+		time.Sleep(time.Minute)
+		wantHandled(t, 20, workers...)
+		if g, lag := describeGroup(t, client); len(g.GetMembers()) != 2 || lag != 0 {
+			t.Errorf("the group has %d members and a lag of %d, want 2 and 0", len(g.GetMembers()), lag)
+		}
+		for i, w := range workers {
+			w.with(func() {
+				if len(w.owned) != 1 || len(w.errs)+len(w.problems) > 0 {
+					t.Errorf("worker %d has %d shards and the errors %v, %v, want 1 and none", i, len(w.owned), w.errs, w.problems)
+				}
+			})
+		}
+	})
+}
+
+func TestCompactionGoesOnInAClosedStreamAndKeepsItClosed(t *testing.T) {
+	withCompacted(t, servicetest.Options{Sleep: 10 * time.Second, Purge: time.Minute}, func(t *testing.T, c compacted) {
+		c.set("a/b", "a=1", "x=1", "a=2", "x")
+		_, err := c.sdk.CloseStream(t.Context(), "a/b")
+		c.must(err)
+		time.Sleep(70 * time.Minute)
+		// The last record is gone, so the reader must cross a gap to reach the end.
+		c.same("a reader that follows", c.offsets("a/b", sdk.Follow()), 2)
+		if _, err := c.sdk.Append(t.Context(), "a/b", []sdk.Record{{Key: []byte("a")}}); !errors.Is(err, sdk.ErrStreamClosed) {
+			t.Errorf("an append after the compaction = %v, want the stream closed", err)
+		}
+	})
+}
