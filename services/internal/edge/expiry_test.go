@@ -167,7 +167,10 @@ func TestASlowReadSessionAndALongFetchKeepAStreamWithATTL(t *testing.T) {
 		defer fetcher.Close()
 		for end := time.Now().Add(5 * ttl); time.Now().Before(end); {
 			shards := []api.FetchShard{{Stream: "s", Offset: 1, MaxBytes: 1 << 20}}
-			fetcher.Fetch(ctx, access.Principal{}, api.FetchRequest{Namespace: "n", Shards: shards, MinBytes: 1, MaxBytes: 1 << 20, Wait: 5 * ttl})
+			got := fetcher.Fetch(ctx, access.Principal{}, api.FetchRequest{Namespace: "n", Shards: shards, MinBytes: 1, MaxBytes: 1 << 20, Wait: 5 * ttl})
+			if err := got.Shards[0].Err; err != nil {
+				t.Fatalf("a fetch that may wait for 5 TTLs: %v", err)
+			}
 		}
 		c.wantInCatalog(id, true)
 	})
