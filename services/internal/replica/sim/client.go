@@ -185,6 +185,10 @@ func (w *world) answered(c *held, a *replica.Answer) {
 		q.op.acked = true
 		w.report.Acked++
 		t.tail = max(t.tail, a.Next)
+	case replica.ProposeNote:
+		if t.closeAcked = true; t.closedAt == 0 || !a.Closed || a.Tail != t.next {
+			w.violation("a close is answered with %+v, but the committed close is at LSN %d, and the tail is %d", a, t.closedAt, t.next)
+		}
 	case replica.CheckTail:
 		t.tells(q, a.Tail)
 	case replica.ProposePosition:
@@ -219,6 +223,10 @@ func (w *world) refused(t *truth, q *question, a *replica.Answer) {
 			w.violation("%s, committed before it was asked: %v: %v", o.name, q.stored, a.Err)
 		}
 		t.tells(q, condition.Actual)
+	case errors.As(a.Err, new(*meta.StreamClosed)):
+		if o.refused = true; t.closedAt == 0 {
+			w.violation("%s is refused before a close is committed: %v", o.name, a.Err)
+		}
 	case errors.Is(a.Err, meta.ErrFenced): // a token that was replaced never comes back
 		if o.refused = true; t.token == *o.token || q.stored {
 			w.violation("%s, committed before it was asked: %v, the token is %q: %v", o.name, q.stored, t.token, a.Err)

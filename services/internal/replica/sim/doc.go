@@ -35,6 +35,9 @@
 //
 // From then on an epoch is granted only where a broker would grant one.
 //
+// At the end the shard is closed for good while clients write and its leader crashes. No batch is
+// committed after the close, and no batch is refused for a close that is not committed.
+//
 // No run lets so many hosts lose their disks that no majority of whole members is
 // left: what a quorum acknowledged survives any single fault, not every one.
 package sim

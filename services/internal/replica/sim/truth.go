@@ -25,6 +25,9 @@ type truth struct {
 	led   []leadership
 	token string
 
+	closedAt   meta.LSN // The entry that closed the shard for good, or 0.
+	closeAcked bool
+
 	members []meta.Member // as the catalog had them last
 	whole   map[meta.StorageID]*vouched
 
@@ -187,6 +190,10 @@ func (t *truth) learn(e *entry.Entry, f fact) {
 		if p, err := entry.DecodeFence(e.Payload); err == nil {
 			t.token = p.Token
 		}
+	case entry.Note:
+		if p, err := entry.DecodeNote(e.Payload); err == nil && p.Close && t.closedAt == 0 {
+			t.closedAt = e.LSN
+		}
 	case entry.Mark:
 		t.archive(e)
 	case entry.Confirm:
@@ -207,6 +214,8 @@ func (t *truth) store(e *entry.Entry) {
 		t.w.violation("%s: LSN %d holds a batch that nobody sent to it", t.shard, e.LSN)
 	case o.lsn != 0:
 		t.w.violation("%s is stored at LSN %d and again at %d", o.name, o.lsn, e.LSN)
+	case t.closedAt != 0:
+		t.w.violation("%s is stored at LSN %d, after the close at LSN %d", o.name, e.LSN, t.closedAt)
 	case o.refused:
 		t.w.violation("%s was refused, and is committed at LSN %d", o.name, e.LSN)
 	case o.expected != nil && *o.expected != e.Offset || o.token != nil && *o.token != t.token:

@@ -105,6 +105,7 @@ func Run(o Options) (r Report, err error) {
 	w.build()
 	w.until(chaos)
 	w.heal()
+	w.closeShard()
 	return w.report, nil
 }
 
