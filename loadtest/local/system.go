@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,12 +21,19 @@ import (
 	"github.com/varve-io/varve/loadtest/workload"
 )
 
+// namespace holds the streams of every protocol.
+const namespace = "bench"
+
 // Options say what runs, and where.
 type Options struct {
 	// Programs that are needed and not named are built, which works in the module's root only.
 	Programs cluster.Programs
 	// Dir is on the disk to be measured. The cluster gets a new directory in it.
 	Dir string
+	// BucketDir, unless empty, holds the bucket in place of Dir. It gets a new directory too.
+	BucketDir string
+	// Kafka gives each broker a Kafka port. Cluster.KafkaServers has their addresses.
+	Kafka bool
 }
 
 // System is a running cluster: a [driver.System], [driver.Meter] and [driver.Injector].
@@ -35,6 +43,7 @@ type System struct {
 
 	setting cluster.Setting
 	seed    uint64
+	bucket  string        // the new directory in Options.BucketDir, if there is one
 	store   *minio.Server // nil when the bucket is a directory
 	front   *front.Front  // nil unless a fault needs it
 }
@@ -51,6 +60,14 @@ func Start(ctx context.Context, o Options, w workload.Workload) (*System, error)
 	}}
 	for _, name := range slices.Sorted(maps.Keys(w.Cluster.Flags)) {
 		s.setting.Flags = append(s.setting.Flags, "--"+name+"="+w.Cluster.Flags[name])
+	}
+	if o.Kafka {
+		s.setting.KafkaNamespace = namespace
+	}
+	if o.BucketDir != "" {
+		if s.bucket, err = os.MkdirTemp(o.BucketDir, "varve-bucket-"); err != nil {
+			return nil, fmt.Errorf("make a directory for the bucket: %w", err)
+		}
 	}
 	if err := s.start(ctx, o.Dir, &w); err != nil {
 		return nil, errors.Join(fmt.Errorf("start a cluster: %w", err), s.Close())
@@ -73,7 +90,7 @@ func (s *System) start(ctx context.Context, parent string, w *workload.Workload)
 	}
 	ctx, cancel := context.WithTimeout(ctx, cluster.Patience)
 	defer cancel()
-	s.Target, err = varve.Open(ctx, s.Cluster.Servers, "bench")
+	s.Target, err = varve.Open(ctx, s.Cluster.Servers, namespace)
 	return err
 }
 
@@ -94,7 +111,7 @@ func (s *System) prepare(ctx context.Context, parent string) (err error) {
 	return err
 }
 
-func (s *System) objects() string { return filepath.Join(s.setting.Dir, "objects") }
+func (s *System) objects() string { return filepath.Join(cmp.Or(s.bucket, s.setting.Dir), "objects") }
 
 func (s *System) startStore(ctx context.Context, w *workload.Workload) (err error) {
 	const bucket, prefix = "varve", "load"
@@ -127,6 +144,9 @@ func (s *System) Describe() driver.Description {
 	}
 	if s.store != nil {
 		d.Settings["object store"] = "MinIO"
+	}
+	if s.bucket != "" {
+		d.Settings["object store"] += " in " + filepath.Dir(s.bucket)
 	}
 	if s.front != nil {
 		d.Settings["object store"] += ", through a proxy in the runner"
@@ -181,5 +201,5 @@ func (s *System) Stop() (dir string, err error) {
 // Close is [driver.System]'s.
 func (s *System) Close() error {
 	dir, err := s.Stop()
-	return errors.Join(err, os.RemoveAll(dir))
+	return errors.Join(err, os.RemoveAll(dir), os.RemoveAll(s.bucket))
 }

@@ -5,7 +5,7 @@
 // run in the test process. Each of the others runs a driver from testdata, which reads one JSON
 // request per line and writes one JSON response per line, so all clients pass the same tests.
 //
-// The files in testdata pin the versions of the Java, Python and Node.js clients. The tests
+// The files in testdata and package apache pin the versions of the other clients. The tests
 // install them with mvn, pip and npm into varve/kafka in the user's cache directory. Those three
 // programs and kcat come from `make deps`. Every server listens on loopback only. TestDev uses the
 // default ports in a network namespace, so it needs root or unprivileged user namespaces.

@@ -5,75 +5,39 @@ package kafka
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
 	"github.com/varve-io/varve/infra/apt"
 	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/loadtest/peers/internal/apache"
+	"github.com/varve-io/varve/loadtest/peers/internal/cache"
 )
 
-// installing makes parallel tests wait for one installation instead of repeating it.
-var installing sync.Mutex
-
-// cached returns a directory in the user's cache that is named after the checksum of some files of
-// testdata. If it is missing, cached copies the files into a new one and calls fill.
-func cached(t *testing.T, files []string, fill func(dir string)) string {
+// testdata reads files of testdata, and returns them by their base names.
+func testdata(t *testing.T, names ...string) map[string][]byte {
 	t.Helper()
-	installing.Lock()
-	defer installing.Unlock()
-	sum, texts := sha256.New(), map[string][]byte{}
-	for _, name := range files {
+	files := map[string][]byte{}
+	for _, name := range names {
 		text, err := os.ReadFile(filepath.Join("testdata", name))
 		check(t, err)
-		sum.Write(text)
-		texts[filepath.Base(name)] = text
+		files[filepath.Base(name)] = text
 	}
-	cache, err := os.UserCacheDir()
-	check(t, err)
-	dir := filepath.Join(cache, "varve", "kafka", fmt.Sprintf("%s-%x", filepath.Dir(files[0]), sum.Sum(nil)[:6]))
-	if _, err := os.Stat(dir); err == nil {
-		return dir
-	}
-	// The rename at the end keeps an interrupted installation out of the cache.
-	check(t, os.MkdirAll(filepath.Dir(dir), 0o700))
-	work, err := os.MkdirTemp(filepath.Dir(dir), "install-")
-	check(t, err)
-	defer func() { _ = os.RemoveAll(work) }()
-	for name, text := range texts {
-		check(t, os.WriteFile(filepath.Join(work, name), text, 0o600))
-	}
-	fill(work)
-	if err := os.Rename(work, dir); !os.IsExist(err) { // Another run may have finished first.
-		check(t, err)
-	}
-	return dir
+	return files
 }
 
-// install runs a package manager on its manifest, and returns the directory. It tries three
-// times, because one of many downloads can fail.
-func install(t *testing.T, manifest, program string, args ...string) string {
+// install runs a package manager on its manifest, and returns the directory.
+func install(t *testing.T, manifest string, command ...string) string {
 	t.Helper()
-	return cached(t, []string{manifest}, func(dir string) {
-		for attempt := 1; ; attempt++ {
-			command := exec.CommandContext(t.Context(), find(t, program), args...)
-			command.Dir = dir
-			out, err := command.CombinedOutput()
-			if err == nil {
-				return
-			} else if attempt == 3 {
-				t.Fatalf("%s: %v\n%s", command, err, lastBytes(out))
-			}
-		}
-	})
+	dir, err := cache.Install(t.Context(), filepath.Dir(manifest), testdata(t, manifest), command...)
+	check(t, err)
+	return dir
 }
 
 func pythonDriver(t *testing.T) *exec.Cmd {
@@ -98,12 +62,11 @@ func javaDriver(t *testing.T) *exec.Cmd {
 // programs of testdata on its class path.
 func javaArgs(t *testing.T, args ...string) []string {
 	t.Helper()
-	jars := filepath.Join(install(t, "java/pom.xml", "mvn", "--batch-mode", "--quiet", "--update-snapshots", "dependency:copy-dependencies", "-DoutputDirectory=lib"), "lib", "*")
-	classes := cached(t, []string{"java/pom.xml", "java/Driver.java", "java/WordCount.java"}, func(dir string) {
-		command := exec.CommandContext(t.Context(), find(t, "javac"), "--release", "17", "-proc:none", "-cp", jars, "Driver.java", "WordCount.java")
-		command.Dir = dir
-		output(t, command)
-	})
+	jars, err := apache.Jars(t.Context())
+	check(t, err)
+	classes, err := cache.Install(t.Context(), "classes", testdata(t, "java/Driver.java", "java/WordCount.java"),
+		"javac", "--release", "17", "-proc:none", "-cp", jars, "Driver.java", "WordCount.java")
+	check(t, err)
 	return slices.Concat([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xms128m", "-Xmx512m",
 		"-Xlog:disable", "-Xlog:all=warning:stderr", // Standard output carries a driver's responses.
 		"-Djava.io.tmpdir=" + t.TempDir(), "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", classes + ":" + jars}, args)

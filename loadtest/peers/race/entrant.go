@@ -8,6 +8,7 @@ import (
 	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/local"
 	"github.com/varve-io/varve/loadtest/peers"
+	"github.com/varve-io/varve/loadtest/peers/internal/apache"
 	"github.com/varve-io/varve/loadtest/peers/nats"
 	"github.com/varve-io/varve/loadtest/peers/rabbitmq"
 	"github.com/varve-io/varve/loadtest/peers/redis"
@@ -20,10 +21,14 @@ type entrant struct {
 	fsync      bool            // before each acknowledgement; else the system's default
 	publishing nats.Publishing // of NATS
 	ownTool    bool            // `nats bench` makes the load, in place of our runner
+	viaKafka   bool            // Varve's clients use the Kafka protocol
 }
 
 var (
 	varve           = entrant{system: "varve", fsync: true}
+	varveKafka      = entrant{system: "varve", fsync: true, viaKafka: true}
+	kafkaAlways     = entrant{system: "kafka", fsync: true}
+	kafkaDefault    = entrant{system: "kafka"}
 	bareDisk        = entrant{system: "bare-disk"} // no system: see diskRate
 	natsAlways      = entrant{system: "nats", fsync: true, publishing: nats.Async}
 	natsDefault     = entrant{system: "nats", publishing: nats.Async}
@@ -45,6 +50,8 @@ func (e entrant) String() string {
 	name := e.system + "-default"
 	if e == varve || e == bareDisk {
 		return e.system
+	} else if e == varveKafka {
+		return "varve-kafka"
 	} else if e.fsync {
 		name = e.system + "-always"
 	}
@@ -58,11 +65,21 @@ func (e entrant) String() string {
 }
 
 // start starts an entrant's servers for a workload.
-func (r *race) start(ctx context.Context, e entrant, w workload.Workload) (driver.System, error) {
+func (r *race) start(ctx context.Context, e entry, w workload.Workload) (driver.System, error) {
 	o := peers.Options{Dir: r.path("servers"), Nodes: w.Cluster.Nodes, Fsync: e.fsync}
 	switch e.system {
 	case "varve":
-		return local.Start(ctx, local.Options{Programs: cluster.Programs{Varve: r.varve}, Dir: o.Dir}, w)
+		options := local.Options{Programs: cluster.Programs{Varve: r.varve}, Dir: o.Dir, Kafka: e.viaKafka}
+		if e.trial.isKafka() {
+			options.BucketDir = r.tmpfs
+		}
+		s, err := local.Start(ctx, options, w)
+		if err == nil && e.viaKafka {
+			return throughKafka(s), nil
+		}
+		return s, err
+	case "kafka":
+		return apache.Start(ctx, o)
 	case "nats":
 		return nats.Start(ctx, o, e.publishing)
 	case "redis":

@@ -32,7 +32,10 @@ func (e entry) String() string {
 // pacemakers are the entries whose rates a paced heat is derived from.
 func (h heat) pacemakers() []entry {
 	flatOut := heat{trial: append1KiB, nodes: h.nodes}
-	return []entry{{flatOut, varve}, {flatOut, h.pacer}}
+	if h.trial.isKafka() {
+		flatOut.trial = topicAppend
+	}
+	return []entry{{flatOut, h.trial.ours()}, {flatOut, h.pacer}}
 }
 
 // plan lists the entries that rows need, each once, by heat, in an order that they can run in.

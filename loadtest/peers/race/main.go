@@ -19,10 +19,10 @@ type options struct {
 	all, alone, list bool
 	only             regexp.Regexp
 	rounds           int
-	duration         time.Duration
+	duration, warmup time.Duration
 	scale, rate      float64
 	varve, store     string
-	dir              string
+	dir, tmpfs       string
 }
 
 func parse(args []string) (o options, err error) {
@@ -33,13 +33,15 @@ func parse(args []string) (o options, err error) {
 	f.BoolVar(&o.alone, "alone", false, "run Varve's side only, and print its own figures")
 	f.IntVar(&o.rounds, "rounds", 3, "runs of each system, of which the median counts")
 	f.DurationVar(&o.duration, "duration", 10*time.Second, "measured in each run, after a warm-up of a fifth of it")
-	f.Float64Var(&o.scale, "scale", 1, "part of the 10,000 streams and of the 1 GiB that is used")
+	f.DurationVar(&o.warmup, "jvm-warmup", 30*time.Second, "load on Kafka's JVMs before each run")
+	f.Float64Var(&o.scale, "scale", 1, "part of the 10,000 streams, of the 5,000 partitions and of the 1 GiB that is used")
 	f.Float64Var(&o.rate, "rate", 0, "records a second in the paced rows (default half of the slower system's highest)")
 	f.StringVar(&o.varve, "varve", "", "a varve `binary` (default built from the tree)")
 	f.StringVar(&o.store, "store", "dir", "Varve's object store: dir or minio")
 	f.StringVar(&o.dir, "dir", ".stack/race", "for reports, and for the servers' data while they run")
+	f.StringVar(&o.tmpfs, "tmpfs", "/dev/shm", "`directory` in memory for Varve's bucket in the rows against Kafka")
 	_ = f.Parse(args) // it exits on an error
-	if f.NArg() > 0 || o.rounds < 1 || o.duration <= 0 || o.scale <= 0 || o.rate < 0 {
+	if f.NArg() > 0 || o.rounds < 1 || o.duration <= 0 || o.warmup <= 0 || o.scale <= 0 || o.rate < 0 {
 		return o, errors.New("there are only flags, and their numbers must be positive; see -help")
 	}
 	return o, nil

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"runtime/debug"
 	"syscall"
 	"time"
@@ -30,7 +31,8 @@ func (r *race) measure(ctx context.Context, e entry, round int) (_ figures, err 
 	if e.entrant == bareDisk {
 		return r.diskRate(ctx, w)
 	}
-	system, err := r.start(ctx, e.entrant, w)
+	launched := time.Now()
+	system, err := r.start(ctx, e, w)
 	if err != nil {
 		return nil, err
 	}
@@ -49,16 +51,34 @@ func (r *race) measure(ctx context.Context, e entry, round int) (_ figures, err 
 	if e.trial == idle {
 		return r.idleMemory(ctx, e, system)
 	}
+	ctx, cancel := context.WithTimeout(ctx, runLimit+r.warmup+w.Warmup+w.Duration)
+	defer cancel()
+	if e.trial == topicStart {
+		return firstAck(ctx, system, launched)
+	}
+	if e.system == "kafka" {
+		if err := r.warmUp(ctx, system, e.nodes); err != nil {
+			return nil, fmt.Errorf("warm up: %w", err)
+		}
+	}
+	if e.trial == topicJava {
+		return r.javaRate(ctx, system)
+	}
 	return r.load(ctx, e, round, system, w)
 }
 
 // load runs a workload. It gives figures only if every acknowledged record was verified.
 func (r *race) load(ctx context.Context, e entry, round int, system driver.System, w workload.Workload) (figures, error) {
 	var down time.Duration
-	ctx, cancel := context.WithTimeout(ctx, runLimit+w.Warmup+w.Duration)
-	defer cancel()
 	o := runner.Options{Keep: true, Progress: r.heartbeat()} // the streams go with the servers
-	if e.trial == restart {
+	switch e.trial {
+	case topicFailover:
+		r.killLeader(ctx, &o, system, round%partitionCount)
+	case manyPartitions:
+		o.BeforeVerify = func(ctx context.Context, topics []driver.Stream) error {
+			return allWritten(ctx, brokersOf(system), topics)
+		}
+	case restart:
 		o.BeforeVerify = func(ctx context.Context, streams []driver.Stream) (err error) {
 			down, err = crash(ctx, system, e.nodes, streams[0])
 			return err
@@ -81,7 +101,7 @@ func (r *race) load(ctx context.Context, e entry, round int, system driver.Syste
 		return nil, err
 	case !result.Verdict.OK():
 		return nil, errors.New(result.Verdict.String())
-	case e.entrant == varve && result.Verdict.Refused+result.Verdict.Unknown+result.Loads[0].Missed > 0:
+	case e.system == varve.system && result.Verdict.Refused+result.Verdict.Unknown+result.Loads[0].Missed > 0:
 		return nil, errors.New("not every record was acknowledged, and figures without those would flatter Varve")
 	}
 	r.say("%d acknowledged, %d verified, %d unknown", result.Verdict.Acked, result.Verdict.Verified, result.Verdict.Unknown)
@@ -106,10 +126,11 @@ func figuresOf(result *runner.Result) figures {
 	f := figures{
 		appendRate: l.Appended.RecordsPerSecond, readRate: l.Consumed.RecordsPerSecond + l.Scanned.RecordsPerSecond,
 		ackP50: l.Ack.P50.Seconds(), ackP99: l.Ack.P99.Seconds(), ackP999: l.Ack.P999.Seconds(),
-		readP99: l.EndToEnd.P99.Seconds(), readP999: l.EndToEnd.P999.Seconds(),
+		pause: l.Ack.Max.Seconds(), readP99: l.EndToEnd.P99.Seconds(), readP999: l.EndToEnd.P999.Seconds(),
 	}
 	for _, p := range result.Processes {
 		f[memory] += float64(p.PeakMemory)
+		f[processor] += p.CPUSeconds / (float64(l.Appended.Bytes+l.Consumed.Bytes+l.Scanned.Bytes) / (1 << 30))
 		f[anonymous] += float64(p.PeakAnonymous)
 		f[diskBytes] += float64(p.DataBytes) / float64(result.Verdict.Acked)
 	}

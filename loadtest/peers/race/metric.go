@@ -22,6 +22,8 @@ const (
 	readP99    metric = "e2e-p99"   // seconds, end to end
 	readP999   metric = "e2e-p99.9" // seconds, end to end
 	downtime   metric = "time"      // seconds
+	pause      metric = "pause"     // seconds, the longest wait for an acknowledgement
+	processor  metric = "cpu"       // seconds of all servers for each GiB that clients appended or read
 	memory     metric = "memory"    // resident bytes, of all processes together
 	anonymous  metric = "anonymous" // the same, without pages of files
 	diskBytes  metric = "disk"      // bytes a record, of all copies together
@@ -35,6 +37,8 @@ func (m metric) spell(v float64) string {
 		return humanize.SIWithDigits(v, 2, "/s")
 	case memory, anonymous:
 		return fmt.Sprintf("%.1f MiB", v/(1<<20))
+	case processor:
+		return fmt.Sprintf("%.2f s/GiB", v)
 	case diskBytes:
 		return fmt.Sprintf("%.0f B", v)
 	}

@@ -62,9 +62,9 @@ func TestVerdicts(t *testing.T) {
 	}{
 		{rate, side{values: []float64{100, 150, 90}}, steady(10), "10.00 x (100 /s ±30% : 10 /s ±0%) >= 10 x ok"},
 		{rate, side{values: []float64{99, 900, 99}}, steady(10), ">= 10 x short"},
-		{latency, steady(1), steady(2), "0.50 x (1s ±0% : 2s ±0%) <= 0.5 x ok"},
-		{latency, steady(2), steady(3), "<= 0.5 x short"},
-		{latency, steady(0), steady(3), "not run (no figure of varve) <= 0.5 x short"},
+		{latency, steady(1), steady(2), "0.50 x (1s ±0% : 2s ±0%) <= 0.55 x ok"},
+		{latency, steady(2), steady(3), "<= 0.55 x short"},
+		{latency, steady(0), steady(3), "not run (no figure of varve) <= 0.55 x short"},
 		{rate, lost, steady(1), "not run (no figure of varve) >= 10 x short"},
 		{rate, steady(1), lost, "not run (no figure of nats-always) >= 10 x short"},
 		{rate, steady(1), stopped, "1 /s ±0% : stopped at 7 >= 10 x ok"},
@@ -132,7 +132,7 @@ func TestAnInterruptedRaceIsShort(t *testing.T) {
 		}
 		return figures{appendRate: 1}, nil
 	})
-	if strings.Count(got, " short") != len(natsRows()) {
+	if strings.Count(got, " short") != len(kafkaRows())+len(natsRows()) {
 		t.Errorf("not every row is short: %s", got)
 	}
 }

@@ -20,27 +20,46 @@ type row struct {
 // traceRow is the name of the one row that compares nothing.
 const traceRow = "acks-before-fsync"
 
-// natsRows are the rows of `make race`.
+// kafkaRows are the rows against Apache Kafka.
+func kafkaRows() []row {
+	return []row{
+		{topicAppend, appendRate, 3, kafkaAlways, 2},
+		{topicAppend, appendRate, 3, kafkaDefault, 1},
+		{topicAppend, appendRate, 3, varve, 0.8},
+		{topicAppend, processor, 3, kafkaAlways, 0.7},
+		{topicAppend, processor, 3, kafkaDefault, 0.7},
+		{topicAppend, memory, 3, kafkaDefault, 0.25},
+		{topicPaced, ackP99, 3, kafkaAlways, 0.5},
+		{topicCatchUp, readRate, 3, kafkaDefault, 1},
+		{topicCatchUp, processor, 3, kafkaDefault, 1},
+		{manyPartitions, appendRate, 3, kafkaDefault, 2},
+		{topicStart, downtime, 3, kafkaDefault, 0.25},
+		{topicFailover, pause, 3, kafkaDefault, 0.5},
+		{topicJava, appendRate, 3, kafkaAlways, 0},
+		{topicJava, appendRate, 3, kafkaDefault, 0},
+	}
+}
+
+// natsRows are the rows against NATS and the bare disk.
 func natsRows() []row {
 	rows := []row{
 		{append1KiB, appendRate, 1, natsAlways, 30},
-		{append1KiB, appendRate, 1, natsDefault, 3},
+		{append1KiB, appendRate, 1, natsDefault, 0},
 		{append1KiB, appendRate, 3, natsAlways, 4},
-		{append1KiB, appendRate, 3, natsDefault, 3},
-		{synchronous, ackP50, 3, natsAlways, 0.5},
+		{append1KiB, appendRate, 3, natsDefault, 0},
+		{synchronous, ackP50, 3, natsAlways, 0.55},
 		{synchronous, ackP99, 3, natsAlways, 0.8},
 		{paced, ackP99, 3, natsAlways, 0.3},
 		{manyStreams, appendRate, 1, natsAlways, 10},
-		{manyAsync, appendRate, 1, natsAlways, 10},
 		{catchUp, readRate, 1, natsDefault, 2},
 		{fanOut100, readRate, 1, natsDefault, 1.3},
 		{idle, memory, 1, natsDefault, 2},
-		{append1KiB, memory, 1, natsDefault, 1},
+		{append1KiB, memory, 1, natsDefault, 0},
 		{append1KiB, anonymous, 1, natsDefault, 1},
 		{append1KiB, memory, 3, natsDefault, 1},
 		{manyStreams, memory, 1, natsAlways, 1},
-		{append1KiB, appendRate, 1, bareDisk, 0},
-		{append1KiB, appendRate, 3, bareDisk, 0},
+		{append1KiB, appendRate, 1, bareDisk, 0.8},
+		{append1KiB, appendRate, 3, bareDisk, 0.8},
 	}
 	throughput := slices.Clone(rows[:4])
 	for _, p := range []nats.Publishing{nats.Atomic, nats.Fast} {
@@ -88,14 +107,14 @@ func furtherRows() (rows []row) {
 
 // chosen are the rows that the flags ask for, each name once.
 func chosen(o options) (rows []row) {
-	all := natsRows()
+	all := append(kafkaRows(), natsRows()...)
 	if o.all {
 		all = append(all, furtherRows()...)
 	}
 	for _, r := range all {
 		matches := o.only.MatchString(r.name())
 		if o.alone {
-			r.rival, r.reach = varve, 0
+			r.rival, r.reach = r.trial.ours(), 0
 			matches = matches || o.only.MatchString(r.name())
 		}
 		if matches && !slices.ContainsFunc(rows, func(other row) bool { return other.name() == r.name() }) {
@@ -118,7 +137,7 @@ func (r row) entries() (ours, theirs entry) {
 	if r.trial.isPaced() {
 		h.pacer = r.rival
 	}
-	ours, theirs = entry{h, varve}, entry{h, r.rival}
+	ours, theirs = entry{h, r.trial.ours()}, entry{h, r.rival}
 	if r.rival.ownTool {
 		ours.entrant = r.rival
 		ours.ownTool = false

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"time"
 
 	"github.com/varve-io/varve/loadtest/workload"
@@ -21,8 +22,16 @@ const (
 	catchUp     trial = "catch-up"
 	restart     trial = "restart"
 	manyStreams trial = "streams"
-	manyAsync   trial = "streams-async"
 	idle        trial = "idle"
+
+	// These trials compare with Apache Kafka.
+	topicAppend    trial = "topic-append"
+	topicPaced     trial = "topic-paced"
+	topicCatchUp   trial = "topic-catch-up"
+	topicStart     trial = "topic-start"
+	topicFailover  trial = "topic-failover"
+	topicJava      trial = "topic-java"
+	manyPartitions trial = "topic-partitions"
 )
 
 const (
@@ -33,10 +42,24 @@ const (
 	// deliveries is how many records all readers of a fan-out get together, for each second
 	// of the duration. The run lasts until they have them.
 	deliveries = 300_000
+
+	partitionCount = 12
+	keyCount       = 1 << 30 // enough for an even spread over any number of partitions
 )
 
-// isPaced reports whether the trial runs at half of the rate that append1KiB has shown.
-func (t trial) isPaced() bool { return t == paced || t == tailed }
+// isPaced reports whether the trial runs at half of the rate that append1KiB or topicAppend has shown.
+func (t trial) isPaced() bool { return t == paced || t == tailed || t == topicPaced }
+
+// isKafka reports whether the trial belongs to the comparison with Apache Kafka.
+func (t trial) isKafka() bool { return strings.HasPrefix(string(t), "topic-") }
+
+// ours is the entrant that the trial compares with the others.
+func (t trial) ours() entrant {
+	if t.isKafka() {
+		return varveKafka
+	}
+	return varve
+}
 
 // workload is the trial on so many nodes; rate, in records a second, is for the paced ones.
 func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
@@ -50,6 +73,10 @@ func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 		load.Producers, load.InFlight, load.Consumers = 1, 256, readers
 		load.Records = max(1, uint64(deliveries*o.duration.Seconds())/uint64(readers))
 	}
+	if t.isKafka() {
+		// The default window of 32 MiB is also the default buffer of Kafka's Java producer.
+		load.Shards, load.InFlight = partitionCount, 0
+	}
 	switch t {
 	case append100B:
 		load.Size = workload.Fixed(100)
@@ -57,7 +84,7 @@ func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 		load.Size, load.InFlight = workload.Fixed(64<<10), 32
 	case synchronous:
 		load.Producers, load.InFlight = 1, 1
-	case paced:
+	case paced, topicPaced:
 		load.Rate = rate
 	case tailed:
 		load.Rate, load.Consumers = rate, 1
@@ -65,21 +92,21 @@ func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 		fanOut(10)
 	case fanOut100:
 		fanOut(100)
-	case catchUp:
+	case catchUp, topicCatchUp:
 		w.Warmup, w.Duration = 0, 0
 		load.Producers, load.Scanners, load.Preload = 0, 1, workload.Bytes(o.scale*(1<<30))
 	case restart:
 		w.Warmup, w.Duration = 0, 0
 		load.Records = max(producers, uint64(o.scale*(1<<18)))
-	case manyStreams, manyAsync:
+	case topicFailover:
+		load.Producers, load.Rate, load.Keys.Count = 1, 1000, keyCount
+	case manyPartitions:
+		w.Warmup += time.Duration(o.scale * float64(8*time.Second))
+		w.Connections = producers
+		load.Streams, load.Shards, load.Producers, load.Keys.Count = max(1, int(o.scale*100)), 50, 1, keyCount
+	case manyStreams:
 		w.Warmup += time.Duration(o.scale * float64(8*time.Second)) // the first record of each stream is slow
-		// As with the peers, all of it may stay on the disk. With less, this measures how fast ten thousand
-		// small objects are made.
-		w.Cluster.Flags = map[string]string{"wal-budget": "16GiB"}
 		load.Streams, load.Producers, load.InFlight = max(1, int(o.scale*10_000)), 1, 1
-		if t == manyAsync {
-			load.InFlight = 4 // with more, a peer takes all of the warm-up for the first ones
-		}
 	}
 	w.Loads = []workload.Load{load}
 	return w
