@@ -11,10 +11,7 @@ var table = crc32.MakeTable(crc32.Castagnoli)
 func Sum(b []byte) uint32 { return Update(0, b) }
 
 // Update is the checksum of what has the checksum sum, and b behind it.
-func Update(sum uint32, b []byte) uint32 {
-	sum, b = fold(sum, b)
-	return crc32.Update(sum, table, b)
-}
+func Update(sum uint32, b []byte) uint32 { return crc32.Update(sum, table, b) }
 
 // New is a running checksum.
 func New() hash.Hash32 { return crc32.New(table) }
