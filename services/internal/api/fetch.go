@@ -33,6 +33,8 @@ type FetchRequest struct {
 	// Reserve, unless it is nil, is asked before the result grows by n bytes. It cannot refuse a first
 	// batch that was read ahead.
 	Reserve func(n int) bool
+	// Buffers, unless it is nil, provides the memory of the result's batches. The caller may put it back.
+	Buffers *batch.Pool
 }
 
 // FetchShard is the part of a fetch that concerns one shard.
@@ -352,7 +354,7 @@ func (c *fetch) deliver(i int, head reader.Head, entries []entry.Entry) int {
 			return 0
 		}
 	}
-	result.Batches = slices.Grow(result.Batches, size)
+	result.Batches = c.grow(result.Batches, size)
 	for _, e := range entries[:n] {
 		at := len(result.Batches)
 		result.Batches = append(result.Batches, e.Payload...)
@@ -367,6 +369,16 @@ func (c *fetch) deliver(i int, head reader.Head, entries []entry.Entry) int {
 		slot.done, c.urgent = true, true
 	}
 	return n
+}
+
+// grow returns the batches of a shard in a buffer that has space for n more bytes.
+func (c *fetch) grow(batches []byte, n int) []byte {
+	pool := c.request.Buffers
+	if pool == nil || n <= cap(batches)-len(batches) {
+		return slices.Grow(batches, n)
+	}
+	defer pool.Put(batches)
+	return append(pool.Get(len(batches) + max(n, len(batches)/2))[:0], batches...)
 }
 
 // servedEpoch returns the leader epoch with which a batch is served. A client identifies its

@@ -23,6 +23,8 @@ type call struct {
 	// frame, unless nil, is the buffer of a Produce request, which is reused after the response.
 	frame     *batch.Shared
 	frameSize int
+	// fetched has the batches of a Fetch response, whose buffers are also reused.
+	fetched []api.FetchedShard
 
 	quota  api.Call
 	topics topicIndex

@@ -299,6 +299,10 @@ func (c *conn) release(x *exchange) {
 	x.call.released = true
 	x.call.mu.Unlock()
 	x.call.frame.Release()
+	for i := range x.call.fetched {
+		c.server.frames.Put(x.call.fetched[i].Batches)
+	}
+	x.call.fetched = nil
 	c.window.Release(x.weight)
 	if !x.arrived.IsZero() {
 		c.idleSince.Store(int64(time.Since(c.opened)))

@@ -54,7 +54,8 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 	request := api.FetchRequest{
 		Namespace: c.namespace, MinBytes: int(r.MinBytes), MaxBytes: int(r.MaxBytes),
 		Wait:    min(time.Duration(r.MaxWaitMillis)*time.Millisecond, maxFetchWait),
-		Reserve: func(n int) bool { return c.reserve(2 * int64(n)) }, // The response is encoded into a copy.
+		Reserve: func(n int) bool { return c.reserve(2 * int64(n)) }, // Buffers have spare capacity, and small ones are copied.
+		Buffers: &s.frames,
 	}
 	invalid := make([]error, len(r.Topics))
 	for i, t := range r.Topics {
@@ -75,6 +76,7 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 	})
 	result := fetcher.Fetch(ctx, c.principal, request)
 	c.slowDown(result.Throttle)
+	c.fetched = result.Shards
 
 	shards := result.Shards
 	for i, t := range r.Topics {

@@ -159,43 +159,40 @@ func (c *conn) write(x *exchange, response kmsg.Response, throttle time.Duration
 	if r, ok := response.(kmsg.SetThrottleResponse); ok && throttle > 0 {
 		r.SetThrottle(int32((throttle + time.Millisecond - 1) / time.Millisecond))
 	}
-	frame := make([]byte, 4, 256+recordBytes(response))
-	if x.header.bare {
-		login := response.(*kmsg.SASLAuthenticateResponse)
-		if login.ErrorCode != CodeNone {
-			return // The closed connection is the refusal.
-		}
-		frame = append(frame, login.SASLAuthBytes...)
-	} else {
-		frame = binary.BigEndian.AppendUint32(frame, uint32(x.header.correlation))
-		if response.IsFlexible() && x.header.key != kmsg.ApiVersions {
-			frame = append(frame, 0) // The header has no tagged fields.
-		}
-		frame = response.AppendTo(frame)
+	if x.header.bare && response.(*kmsg.SASLAuthenticateResponse).ErrorCode != CodeNone {
+		return // The closed connection is the refusal.
 	}
-	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
+	parts, size := encode(x.header, response), 0
+	for _, part := range parts {
+		size += len(part)
+	}
+	binary.BigEndian.PutUint32(parts[0], uint32(size-4))
 	cut := func() { c.abort(errSlowResponse) }
 	defer time.AfterFunc(transferTimeout, cut).Stop()
-	x.call.sending(int64(len(frame)+x.call.frameSize), cut)
-	for part := range slices.Chunk(frame, transferStep) {
-		if _, err := c.socket.Write(part); err != nil {
-			c.abort(err)
-			return
+	x.call.sending(int64(size+x.call.frameSize), cut)
+	for _, part := range parts {
+		for step := range slices.Chunk(part, transferStep) {
+			if _, err := c.socket.Write(step); err != nil {
+				c.abort(err)
+				return
+			}
+			x.call.memory.Advance()
 		}
-		x.call.memory.Advance()
 	}
 }
 
-// recordBytes returns at least the encoded size of the topics of a Fetch response, so that records
-// are copied only once.
-func recordBytes(response kmsg.Response) (n int) {
-	if fetch, ok := response.(*kmsg.FetchResponse); ok {
-		for _, topic := range fetch.Topics {
-			n += len(topic.Topic) + 8
-			for i := range topic.Partitions {
-				n += len(topic.Partitions[i].RecordBatches) + 80
-			}
-		}
+// encode returns the parts of a response's frame. Its first four bytes are left for the size.
+func encode(h header, response kmsg.Response) [][]byte {
+	frame := make([]byte, 4, 256)
+	if h.bare {
+		return [][]byte{append(frame, response.(*kmsg.SASLAuthenticateResponse).SASLAuthBytes...)}
 	}
-	return n
+	frame = binary.BigEndian.AppendUint32(frame, uint32(h.correlation))
+	if response.IsFlexible() && h.key != kmsg.ApiVersions {
+		frame = append(frame, 0) // The header has no tagged fields.
+	}
+	if fetch, ok := response.(*kmsg.FetchResponse); ok {
+		return appendFetch(frame, fetch)
+	}
+	return [][]byte{response.AppendTo(frame)}
 }

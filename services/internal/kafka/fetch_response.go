@@ -1,0 +1,65 @@
+package kafka
+
+import (
+	"encoding/binary"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// appendFetch appends a Fetch response to b, and returns the result in parts. Unlike kmsg, it leaves
+// large runs of batches where they are. It encodes no aborted transactions and no tagged fields,
+// because the server sends none.
+func appendFetch(b []byte, r *kmsg.FetchResponse) (parts [][]byte) {
+	be, flexible := binary.BigEndian, r.IsFlexible()
+	length := func(n int) { // -1 is null.
+		if flexible {
+			b = binary.AppendUvarint(b, uint64(n+1))
+		} else {
+			b = be.AppendUint32(b, uint32(n))
+		}
+	}
+	endObject := func() {
+		if flexible {
+			b = append(b, 0)
+		}
+	}
+	b = be.AppendUint32(b, uint32(r.ThrottleMillis))
+	if r.Version >= 7 {
+		b = be.AppendUint32(be.AppendUint16(b, uint16(r.ErrorCode)), uint32(r.SessionID))
+	}
+	length(len(r.Topics))
+	for _, topic := range r.Topics {
+		if flexible {
+			length(len(topic.Topic))
+		} else {
+			b = be.AppendUint16(b, uint16(len(topic.Topic)))
+		}
+		b = append(b, topic.Topic...)
+		length(len(topic.Partitions))
+		for i := range topic.Partitions {
+			p := &topic.Partitions[i]
+			b = be.AppendUint16(be.AppendUint32(b, uint32(p.Partition)), uint16(p.ErrorCode))
+			b = be.AppendUint64(be.AppendUint64(b, uint64(p.HighWatermark)), uint64(p.LastStableOffset))
+			if r.Version >= 5 {
+				b = be.AppendUint64(b, uint64(p.LogStartOffset))
+			}
+			if p.AbortedTransactions == nil {
+				length(-1)
+			} else {
+				length(0)
+			}
+			if r.Version >= 11 {
+				b = be.AppendUint32(b, uint32(p.PreferredReadReplica))
+			}
+			if length(len(p.RecordBatches)); len(p.RecordBatches) < transferStep {
+				b = append(b, p.RecordBatches...)
+			} else {
+				parts, b = append(parts, b, p.RecordBatches), b[len(b):]
+			}
+			endObject()
+		}
+		endObject()
+	}
+	endObject()
+	return append(parts, b)
+}
