@@ -15,6 +15,7 @@ import (
 
 	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/peers"
+	"github.com/varve-io/varve/loadtest/peers/internal/apache"
 	"github.com/varve-io/varve/loadtest/peers/nats"
 	"github.com/varve-io/varve/loadtest/peers/rabbitmq"
 	"github.com/varve-io/varve/loadtest/peers/redis"
@@ -36,6 +37,10 @@ func startRabbitMQ(ctx context.Context, o peers.Options) (driver.System, error) 
 	return rabbitmq.Start(ctx, o)
 }
 
+func startKafka(ctx context.Context, o peers.Options) (driver.System, error) {
+	return apache.Start(ctx, o)
+}
+
 func TestConformance(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -47,6 +52,7 @@ func TestConformance(t *testing.T) {
 		{"nats-async", startNATS(nats.Async), 3, false},
 		{"nats-atomic", startNATS(nats.Atomic), 3, true},
 		{"nats-fast", startNATS(nats.Fast), 1, false},
+		{"kafka", startKafka, 1, true},
 		{"redis", startRedis, 1, true},
 		{"redis", startRedis, 3, false},
 		{"rabbitmq", startRabbitMQ, 3, false},

@@ -91,6 +91,9 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	if err := r.print(out, table); err != nil {
 		return err
 	}
+	if err := os.WriteFile(r.path("chart.svg"), r.chart(rows), 0o600); err != nil {
+		return err
+	}
 	if !table.OK() {
 		return errShort
 	}

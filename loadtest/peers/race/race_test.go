@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/xml"
 	"errors"
 	"fmt"
 	"io"
@@ -134,5 +135,28 @@ func TestAnInterruptedRaceIsShort(t *testing.T) {
 	})
 	if strings.Count(got, " short") != len(kafkaRows())+len(natsRows()) {
 		t.Errorf("not every row is short: %s", got)
+	}
+}
+
+func TestChartPointsRightWhereVarveIsBetter(t *testing.T) {
+	var measured *race
+	pretend(t.Context(), t, func(r *race, e entry, _ int) (figures, error) {
+		if measured = r; e.entrant == varveKafka {
+			return figures{readRate: 4, processor: 4}, nil
+		}
+		return figures{readRate: 1, processor: 1}, nil
+	}, "-only=^topic-catch-up")
+	chart := measured.chart(kafkaRows())
+	var svg struct {
+		Bars []struct {
+			X     int    `xml:"x,attr"`
+			Width string `xml:"width,attr"`
+		} `xml:"rect"`
+	}
+	if err := xml.Unmarshal(chart, &svg); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := fmt.Sprint(svg.Bars[1:]), "[{520 112} {408 112}]"; got != want {
+		t.Errorf("bars for four times the rate and four times the processor time = %s, want %s", got, want)
 	}
 }

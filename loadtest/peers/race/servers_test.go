@@ -19,7 +19,7 @@ func TestShortRace(t *testing.T) {
 	if *whole {
 		only, duration = "", "2s"
 	}
-	args := []string{"-all", "-only", only, "-rounds=1", "-duration", duration, "-scale=0.002", "-dir", t.TempDir()}
+	args := []string{"-all", "-only", only, "-rounds=1", "-duration", duration, "-jvm-warmup", duration, "-scale=0.002", "-dir", t.TempDir()}
 	var names, table strings.Builder
 	if err := run(t.Context(), append(args, "-list"), &names, t.Output()); err != nil {
 		t.Fatal(err)
@@ -31,5 +31,15 @@ func TestShortRace(t *testing.T) {
 	want := len(strings.Fields(strings.ReplaceAll(names.String(), traceRow, "")))
 	if got := strings.Count(table.String(), " x ("); got != want {
 		t.Errorf("%d of %d rows have a ratio", got, want)
+	}
+}
+
+// TestVarveThroughKafka runs two trials of the comparison with Kafka on Varve alone, which needs no JVM.
+func TestVarveThroughKafka(t *testing.T) {
+	t.Chdir("../../..")
+	var table strings.Builder
+	args := []string{"-alone", "-only=^topic-(catch-up/read|start)", "-rounds=1", "-scale=0.002", "-dir", t.TempDir(), "-tmpfs", t.TempDir()}
+	if err := run(t.Context(), args, &table, t.Output()); err != nil {
+		t.Fatalf("%v\n%s", err, &table)
 	}
 }

@@ -84,7 +84,11 @@ func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 		load.Size, load.InFlight = workload.Fixed(64<<10), 32
 	case synchronous:
 		load.Producers, load.InFlight = 1, 1
-	case paced, topicPaced:
+	case paced:
+		load.Rate = rate
+	case topicAppend, topicPaced:
+		// Varve's log grows to its budget and archiving begins, and Kafka's kernel begins to write back.
+		w.Warmup += time.Duration(o.scale * float64(8*time.Second))
 		load.Rate = rate
 	case tailed:
 		load.Rate, load.Consumers = rate, 1
