@@ -21,7 +21,7 @@ type target struct{ goos, goarch, tags string }
 // targets lists the builds in which a file may be linted. The first one that includes the file is used.
 var targets = []target{
 	{runtime.GOOS, runtime.GOARCH, gotest.AllTags},
-	{runtime.GOOS, runtime.GOARCH, "race,purego"},
+	{runtime.GOOS, runtime.GOARCH, "race"},
 	{"linux", "amd64", gotest.AllTags},
 	{"darwin", "arm64", gotest.AllTags},
 	{"windows", "amd64", gotest.AllTags},
