@@ -3,10 +3,12 @@ package api
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/reader"
 )
 
 // This file has the operations for protocols that must know a stream before they can decode a
@@ -70,6 +72,21 @@ func (s Records) CheckLineage(ctx context.Context, p access.Principal, r ShardRe
 		err = &Rewound{Asked: lineage, Current: row.Lineage}
 	}
 	return row.Lineage, t.explain(err)
+}
+
+// Watch reports the changes of a shard that this broker leads.
+type Watch = reader.Watch
+
+// Watch lets an authorized reader wait at the tail without a goroutine. It returns nil unless this
+// broker leads the shard. The function changed may be called under the shard's lock, and must not block.
+// The reader must also read at least once in every [Streams.RenewalInterval].
+func (s Records) Watch(id meta.ShardID, changed func()) *Watch {
+	return s.broker.Reads().Watch(id, changed)
+}
+
+// RenewalInterval returns how often a stream must be read so that its TTL does not pass.
+func (s Streams) RenewalInterval(st *Stream) time.Duration {
+	return s.broker.Expiry().Interval(&st.StreamRow)
 }
 
 // ChargedBytes returns the bytes that a read of the page is charged.

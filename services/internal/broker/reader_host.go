@@ -87,6 +87,12 @@ func (s *shard) forReader() *readerShard {
 
 func (s *readerShard) Serving() bool { return s.serving.Load() }
 
+func (s *readerShard) AddReaders(n int32) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.readers += n
+}
+
 func (s *readerShard) Lead(ctx context.Context) error { return s.lead(ctx) }
 
 func (s *readerShard) State() reader.State { return s.state(false) }

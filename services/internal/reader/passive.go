@@ -54,7 +54,7 @@ type Passive struct {
 	service *Service
 	id      meta.ShardID
 
-	changed chan<- struct{}
+	watcher *watcher // Nil if the reader reports no changes.
 	changes atomic.Uint64
 
 	// After a successful Locate, exactly one of these two is set.
@@ -74,9 +74,16 @@ type hibernation struct {
 // Passive returns a reader that has not located its shard yet. Unless changed is nil, the reader
 // sends on it, without blocking, whenever [Passive.Changes] grows.
 func (s *Service) Passive(id meta.ShardID, changed chan<- struct{}) *Passive {
-	p := &Passive{service: s, id: id, changed: changed}
+	p := &Passive{service: s, id: id}
 	if changed != nil {
-		s.watchers.add(p)
+		p.watcher = &watcher{id, func() {
+			p.changes.Add(1)
+			select {
+			case changed <- struct{}{}:
+			default:
+			}
+		}}
+		s.watchers.add(p.watcher)
 	}
 	return p
 }
@@ -322,8 +329,8 @@ func (p *Passive) detach() {
 // Close ends the reader. Its pages stay valid.
 func (p *Passive) Close() {
 	p.detach()
-	if p.changed != nil {
-		p.service.watchers.remove(p)
+	if p.watcher != nil {
+		p.service.watchers.remove(p.watcher)
 	}
 }
 

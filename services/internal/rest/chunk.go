@@ -16,6 +16,8 @@ type source struct {
 	id     meta.ShardID
 	format format
 	sse    bool
+	// renewal is how often a reader must read to keep the stream from expiring.
+	renewal time.Duration
 }
 
 // chunk is a run of records, encoded for a response. Only its atomic fields change once it is shared.

@@ -13,9 +13,10 @@
 //
 // # Live readers
 //
-// A reader first reads for itself. At the tail it joins the feed of its shard, a goroutine that reads
-// and encodes each new run of records once for all readers. A feed keeps a bounded number of bytes and
-// never waits for a reader. A reader that falls behind reads for itself again.
+// A reader first reads for itself. At the tail it joins the feed of its shard, which reads and
+// encodes each new run of records once for all readers. A feed keeps a bounded number of bytes and
+// never waits for a reader. A reader that falls behind reads for itself again. On the shard's leader,
+// an idle feed has no goroutine. On another broker it waits in a forwarded read.
 //
 // A feed reads with the broker's own credential. A reader joins only after a read with its own has
 // succeeded, and its context ends when that credential does.

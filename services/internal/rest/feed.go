@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sort"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -30,12 +31,28 @@ type feeds struct {
 	running map[feedKey]*feed
 }
 
-// feed reads the tail of one shard for all its live readers.
+// The states of a feed.
+const (
+	feedParked  int32 = iota // It has no goroutine.
+	feedRunning              // It has one, or has ended.
+	feedDue                  // It has one, which must read again before it parks.
+)
+
+// feed reads the tail of one shard for all its live readers. On the shard's leader an idle feed parks:
+// its goroutine ends, because the stack that a read needs is half as large as the rest of a reader.
 type feed struct {
+	server  *Server
 	key     feedKey
+	ctx     context.Context
 	stop    context.CancelFunc
 	done    chan struct{}
 	readers int // Guarded by feeds.mu.
+	state   atomic.Int32
+
+	// These fields belong to the feed's goroutine.
+	watch *api.Watch  // Nil unless this broker leads the shard.
+	timer *time.Timer // Wakes a parked feed.
+	at    position
 
 	mu      sync.RWMutex
 	chunks  []*chunk // Consecutive, oldest first.
@@ -52,17 +69,12 @@ func (fs *feeds) join(src source, at position) *feed {
 	defer fs.mu.Unlock()
 	f := fs.running[key]
 	if f == nil {
-		ctx, stop := context.WithCancel(context.Background())
-		f = &feed{key: key, stop: stop, done: make(chan struct{}), next: at.offset, changed: make(chan struct{})}
+		f = &feed{server: fs.server, key: key, done: make(chan struct{}), at: at, next: at.offset, changed: make(chan struct{})}
+		f.ctx, f.stop = context.WithCancel(context.Background())
+		f.state.Store(feedRunning)
+		f.timer = time.AfterFunc(feedWait, f.wake)
 		fs.running[key] = f
-		go func() {
-			defer close(f.done)
-			err := f.run(ctx, fs.server, at)
-			fs.mu.Lock()
-			fs.remove(f) // First, so that a reader who sees the end joins a new feed.
-			fs.mu.Unlock()
-			f.end(err)
-		}()
+		go f.run()
 	}
 	f.readers++
 	fs.server.metrics.readers.Inc()
@@ -81,7 +93,17 @@ func (fs *feeds) leave(f *feed) {
 	fs.mu.Unlock()
 	if last {
 		f.stop()
+		f.wake()
 		<-f.done
+	}
+}
+
+// wakeAll makes the parked feeds notice that the server is stopping.
+func (fs *feeds) wakeAll() {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	for _, f := range fs.running {
+		f.wake()
 	}
 }
 
@@ -92,55 +114,93 @@ func (fs *feeds) remove(f *feed) {
 	}
 }
 
-// run adds chunks until it cannot go on, and returns why.
-func (f *feed) run(ctx context.Context, s *Server, at position) error {
+// wake makes the feed read again. It does not block.
+func (f *feed) wake() {
+	if f.state.Swap(feedDue) == feedParked {
+		go f.run()
+	}
+}
+
+// run adds chunks until the feed parks or ends.
+func (f *feed) run() {
 	for {
-		var c *chunk
-		began := time.Now()
-		err := s.retry(ctx, livePatience, true, func() (err error) {
-			c, err = f.read(ctx, s, at)
-			return err
-		})
-		var pause time.Duration
-		switch {
-		case err != nil:
-			failure := api.Classify(err)
-			if failure.Class != api.ClassThrottled {
-				return err
-			}
-			pause = max(failure.RetryAfter, maxPause) // A live reader is slowed, but never refused.
-		case c.next.lineage != at.lineage:
-			return errFeedOver
-		case c.empty():
-			f.forget()
-			pause = maxPause - time.Since(began) // A leader that is stopping does not wait.
-		default:
-			s.metrics.reads.shared.Inc()
-			if f.add(c); c.closed {
-				return errFeedOver
-			}
-			at = c.next
+		f.state.Store(feedRunning)
+		idle, err := f.step()
+		if err != nil {
+			f.end(err)
+			return
 		}
-		if pause > 0 {
-			s.sleep(ctx, pause)
-		}
-		if ctx.Err() != nil || s.api.Draining().Err() != nil {
-			return api.ErrStopping
+		if idle {
+			f.timer.Reset(min(feedWait, f.key.renewal))
+			if f.state.CompareAndSwap(feedRunning, feedParked) {
+				return
+			}
 		}
 	}
 }
 
-// read waits for the records at a position.
-func (f *feed) read(ctx context.Context, s *Server, at position) (*chunk, error) {
-	limited, cancel := context.WithTimeout(ctx, feedReadLimit)
-	defer cancel()
-	r := f.key.requestAt(at)
+// step reads once. It reports whether the feed is at the tail, and will be woken by the next change.
+func (f *feed) step() (idle bool, err error) {
+	s := f.server
+	if f.ctx.Err() != nil || s.api.Draining().Err() != nil {
+		return false, api.ErrStopping
+	}
+	var c *chunk
+	began := time.Now()
+	err = s.retry(f.ctx, livePatience, true, func() (err error) {
+		c, err = f.read()
+		return err
+	})
+	switch {
+	case err != nil:
+		failure := api.Classify(err)
+		if failure.Class != api.ClassThrottled {
+			return false, err
+		}
+		s.sleep(f.ctx, max(failure.RetryAfter, maxPause)) // A live reader is slowed, but never refused.
+		return false, nil
+	case c.next.lineage != f.at.lineage:
+		return false, errFeedOver
+	case c.empty():
+		f.forget()
+		if pause := maxPause - time.Since(began); f.watch == nil && pause > 0 {
+			s.sleep(f.ctx, pause) // A leader that is stopping does not wait.
+		}
+	default:
+		s.metrics.reads.shared.Inc()
+		if f.add(c); c.closed {
+			return false, errFeedOver
+		}
+		f.at = c.next
+	}
+	return (c.empty() || c.upToDate) && f.watch != nil && f.watch.Serving(), nil
+}
+
+// read returns the next records. It waits for them unless the feed has a watch.
+func (f *feed) read() (*chunk, error) {
+	s, r := f.server, f.key.requestAt(f.at)
+	if f.watch == nil || !f.watch.Serving() {
+		f.closeWatch()
+		f.watch = s.api.Records.Watch(f.key.id, f.wake)
+	}
+	if f.watch != nil {
+		return s.readChunk(api.WithoutForwarding(f.ctx), s.api.Authority().Broker(), f.key.source, r)
+	}
 	r.Wait = feedWait
+	limited, cancel := context.WithTimeout(f.ctx, feedReadLimit)
+	defer cancel()
 	c, err := s.readChunk(limited, s.api.Authority().Broker(), f.key.source, r)
 	if err != nil && limited.Err() != nil {
 		return nil, meta.Errorf(meta.ErrUnavailable, "the leader of shard %s did not answer in time", f.key.id)
 	}
 	return c, err
+}
+
+func (f *feed) closeWatch() {
+	if f.watch != nil {
+		f.watch.Close()
+		f.watch = nil
+	}
 }
 
 func (f *feed) add(c *chunk) {
@@ -164,10 +224,20 @@ func (f *feed) add(c *chunk) {
 func (f *feed) forget() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.chunks, f.bytes = nil, 0
+	if n := len(f.chunks); n > 0 && time.Since(f.chunks[n-1].added) >= feedWait {
+		f.chunks, f.bytes = nil, 0
+	}
 }
 
+// end tells the readers why the feed cannot go on.
 func (f *feed) end(err error) {
+	defer close(f.done)
+	f.closeWatch()
+	f.timer.Stop()
+	fs := &f.server.feeds
+	fs.mu.Lock()
+	fs.remove(f) // First, so that a reader who sees the end joins a new feed.
+	fs.mu.Unlock()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.err = err

@@ -36,6 +36,7 @@ const (
 type settings struct {
 	brokers int
 	tokens  bool
+	memory  int64 // The limit of each broker's pool.
 	node    servicetest.Options
 }
 
@@ -47,6 +48,7 @@ type world struct {
 	ports  map[string]*loopback.Network // By address.
 	fronts []*front                     // In the order of the nodes.
 	root   access.Principal             // It has every right.
+	memory int64
 }
 
 // front is the protocols of one node.
@@ -72,7 +74,7 @@ func bubble(t *testing.T, s settings, f func(t *testing.T, w *world, a *front)) 
 
 func startWorld(t *testing.T, s settings) *world {
 	t.Helper()
-	w := &world{t: t, ports: map[string]*loopback.Network{}}
+	w := &world{t: t, ports: map[string]*loopback.Network{}, memory: s.memory}
 	w.Cluster = servicetest.StartCluster(t, max(s.brokers, 1), s.node, func(_ int, o *servicetest.Options) {
 		o.Advertise = string(o.ID) + ":7000"
 		w.ports[o.Advertise] = &loopback.Network{}
@@ -112,7 +114,7 @@ func (w *world) openFront(n *servicetest.Node) *front {
 	connect := edge.New(edge.Options{Service: f.api, Peers: peers, Logger: logger})
 	mux := http.NewServeMux()
 	mux.Handle("/", connect.Handler())
-	f.rest = rest.New(rest.Options{Service: f.api, Logger: logger, Registry: f.registry, Memory: &f.memory})
+	f.rest = rest.New(rest.Options{Service: f.api, Logger: logger, Registry: f.registry, Memory: &f.memory, MemoryLimit: w.memory})
 	mux.Handle("/v1/stream/", f.rest)
 	web, port := edge.HTTP(mux, logger), w.ports[n.Advertise].Listen()
 	tasks.Go(func() { f.api.QuotaRegistry().Run(ctx) })
@@ -127,6 +129,15 @@ func (w *world) openFront(n *servicetest.Node) *front {
 	})
 	w.t.Cleanup(f.stop)
 	return f
+}
+
+// useHTTP2 makes all further requests share one HTTP/2 connection.
+func (f *front) useHTTP2() {
+	f.client.CloseIdleConnections()
+	transport := &http.Transport{DialContext: f.client.Transport.(*http.Transport).DialContext, Protocols: new(http.Protocols)}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	transport.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 16 << 10} // A reader that does not read soon stalls.
+	f.client.Transport = transport
 }
 
 // kill ends a broker as a crash would.

@@ -36,7 +36,7 @@ const (
 	chunkPages = 4
 
 	// A feed keeps its newest chunk, and older ones up to feedBytes, for about feedWait. That is also
-	// how long one of its reads waits at the tail.
+	// how long it waits at the tail before it reads again.
 	feedBytes = 1 << 20
 	feedWait  = 5 * time.Second
 	// feedReadLimit ends a read that was forwarded to a leader that no longer answers.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"runtime/pprof"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -103,6 +104,68 @@ func TestReadersAtTheTailShareOneRead(t *testing.T) {
 		}
 		if shared, own := a.metric("varve_http_chunks_total", "shared"), a.metric("varve_http_chunks_total", "own"); shared != 3 || own != 0 {
 			t.Errorf("3 appends were encoded %v times for all readers and %v times for one, want 3 and 0", shared, own)
+		}
+	})
+}
+
+func TestAnIdleFeedKeepsItsStreamWithoutAGoroutine(t *testing.T) {
+	bubble(t, settings{node: servicetest.Options{Sleep: time.Second}}, func(t *testing.T, w *world, a *front) {
+		a.want(201, "PUT s", "a", asText, "Stream-TTL: 2")
+		s, id := a.follow("s?offset=-1"), w.shard("s")
+		s.wantData("a")
+		s.event()
+		before, err := a.node.Catalog.Shard(t.Context(), id)
+		check(t, err)
+		for range 8 {
+			if name, _ := s.event(); name != ":" {
+				t.Fatalf("an idle stream sent the event %q, want a heartbeat", name)
+			}
+		}
+		if after, err := a.node.Catalog.Shard(t.Context(), id); err != nil || after.Epoch != before.Epoch || after.State != before.State {
+			t.Errorf("the shard is %s in epoch %d (%v), want it to stay %s in epoch %d", after.State, after.Epoch, err, before.State, before.Epoch)
+		}
+		synctest.Wait()
+		var stacks strings.Builder
+		check(t, pprof.Lookup("goroutine").WriteTo(&stacks, 1))
+		if all := stacks.String(); !strings.Contains(all, "rest.(*reader).next") || strings.Contains(all, "rest.(*feed).") {
+			t.Errorf("want a goroutine for the reader and none for its feed:\n%s", all)
+		}
+
+		began := time.Now() // The clock is virtual.
+		a.want(204, "POST s", "b", asText)
+		s.wantData("b")
+		a.want(204, "DELETE s", "")
+		if s.wantEnd(); time.Since(began) > 500*time.Millisecond {
+			t.Errorf("the reader learned of an append and a delete after %v, want no wait for a timer", time.Since(began))
+		}
+	})
+}
+
+func TestEventsOverHTTP2(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, _ *world, a *front) {
+		a.useHTTP2()
+		if response := a.send("PUT s", "", asText); response.ProtoMajor != 2 || response.StatusCode != http.StatusCreated {
+			t.Fatalf("PUT got status %d over %s, want 201 over HTTP/2", response.StatusCode, response.Proto)
+		}
+		s := a.follow("s?offset=now")
+		a.follow("s?offset=now") // This reader never reads, and shares the connection.
+		value := strings.Repeat("x", 100<<10)
+		a.want(204, "POST s", value, asText)
+		s.wantData(value)
+		s.event()
+		for range 10 { // This is longer than any limit for a write or an upload.
+			if name, _ := s.event(); name != ":" {
+				t.Fatalf("an idle stream sent the event %q, want a heartbeat", name)
+			}
+		}
+		if got := a.metric("varve_http_live_readers", ""); got != 1 {
+			t.Errorf("%v readers are connected, want the one that reads", got)
+		}
+		resumed := a.follow("s?offset=-1", "Last-Event-ID: "+s.lastID)
+		a.want(204, "POST s", "last", asText, "Stream-Closed: true")
+		for _, r := range []*eventSource{s, resumed} {
+			r.wantData("last")
+			r.wantEnd()
 		}
 	})
 }

@@ -36,7 +36,8 @@ func (r *reader) open(offset string, sse bool) (c *chunk, err error) {
 		if err != nil {
 			return err
 		}
-		r.source, r.contentType = source{st.Shard(shard), formatOf(st, x.query.records), sse}, contentTypeOf(st)
+		r.source = source{st.Shard(shard), formatOf(st, x.query.records), sse, x.server.api.Streams.RenewalInterval(st)}
+		r.contentType = contentTypeOf(st)
 		if x.query.records {
 			r.contentType = typeJSON
 		}

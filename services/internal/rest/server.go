@@ -46,6 +46,7 @@ func New(o Options) *Server {
 	o.MemoryLimit = cmp.Or(o.MemoryLimit, 256<<20)
 	s := &Server{opts: o, api: o.Service, metrics: newMetrics(o.Registry)}
 	s.feeds = feeds{server: s, running: map[feedKey]*feed{}}
+	context.AfterFunc(s.api.Draining(), s.feeds.wakeAll)
 	return s
 }
 

@@ -9,6 +9,9 @@ import (
 	"time"
 )
 
+// controlBytes is enough for any control event.
+const controlBytes = 224
+
 // eventStream is a response of server-sent events.
 type eventStream struct {
 	reader
@@ -64,6 +67,7 @@ func (s *eventStream) begin() error {
 	}
 	setSSEHeaders(h)
 	x.streaming, x.incarnation, s.out = true, &s.source.id.Incarnation, x.newOutput()
+	s.control = make([]byte, 0, controlBytes)
 	s.send(c)
 	return nil
 }
