@@ -21,7 +21,14 @@
 // A feed reads with the broker's own credential. A reader joins only after a read with its own has
 // succeeded, and its context ends when that credential does.
 //
+// # Memory
+//
+// A chunk is charged to the server's pool while a feed keeps it and while a client receives it. A reader
+// that waits for memory holds no chunk. It disconnects the clients that have stalled, but not those that
+// advance.
+//
 // # Locks
 //
 // The set of feeds, each feed and each response have a mutex. None is held while another is taken.
+// A feed is woken under its shard's lock, and takes no lock for that.
 package rest

@@ -10,13 +10,11 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/budget"
 )
 
 // errFeedOver says that the shard is closed or has begun another lineage.
 var errFeedOver = errors.New("the feed is over")
-
-// chunkMemory is the approximate memory that a chunk needs beside its data.
-const chunkMemory = 256
 
 type feedKey struct {
 	source
@@ -55,8 +53,8 @@ type feed struct {
 	at    position
 
 	mu      sync.RWMutex
-	chunks  []*chunk // Consecutive, oldest first.
-	bytes   int
+	chunks  []*chunk      // Consecutive, oldest first.
+	memory  budget.Share  // Of the chunks.
 	next    meta.Offset   // Where the next chunk will begin.
 	err     error         // Why the feed has ended.
 	changed chan struct{} // Closed and replaced when a chunk is added or the feed ends.
@@ -95,6 +93,7 @@ func (fs *feeds) leave(f *feed) {
 		f.stop()
 		f.wake()
 		<-f.done
+		f.dropChunks()
 	}
 }
 
@@ -210,12 +209,8 @@ func (f *feed) add(c *chunk) {
 	if n := len(f.chunks); n > 0 {
 		f.chunks[n-1].followed.Store(true)
 	}
-	f.chunks, f.next = append(f.chunks, c), c.next.offset
-	f.bytes += cap(c.data) + chunkMemory
-	for len(f.chunks) > 1 && (f.bytes > feedBytes || c.added.Sub(f.chunks[0].added) > feedWait) {
-		f.bytes -= cap(f.chunks[0].data) + chunkMemory
-		f.chunks[0], f.chunks = nil, f.chunks[1:]
-	}
+	f.next = c.next.offset
+	f.keep(c)
 	close(f.changed)
 	f.changed = make(chan struct{})
 }
@@ -225,7 +220,7 @@ func (f *feed) forget() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if n := len(f.chunks); n > 0 && time.Since(f.chunks[n-1].added) >= feedWait {
-		f.chunks, f.bytes = nil, 0
+		f.dropChunks()
 	}
 }
 

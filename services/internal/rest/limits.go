@@ -31,6 +31,11 @@ const (
 	livePatience       = time.Minute
 	minPause, maxPause = 10 * time.Millisecond, 250 * time.Millisecond
 
+	// A reader waits for memory for memoryPatience, and looks for it every memoryPoll.
+	memoryPatience, memoryPoll = 2 * time.Second, 20 * time.Millisecond
+	// writeStep is the unit in which a client's progress is noted.
+	writeStep = 32 << 10
+
 	// A chunk takes further pages until it has chunkBytes or chunkPages.
 	chunkBytes = 256 << 10
 	chunkPages = 4

@@ -3,6 +3,7 @@ package rest
 import (
 	"context"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -10,12 +11,12 @@ import (
 )
 
 // output writes the body of a response. It disconnects a client that does not accept the data in
-// time, or that has stalled when its credential ends.
+// time, or that has stalled when its credential ends or when others need its memory.
 //
 // A deadline is set only once it has passed, because HTTP/2 ends a stream at its deadline even while
 // nothing is being written.
 type output struct {
-	w       http.ResponseWriter
+	x       *exchange
 	stalled *time.Timer
 	unwatch func() bool // Nil without tokens.
 
@@ -24,7 +25,7 @@ type output struct {
 }
 
 func (x *exchange) newOutput() *output {
-	o := &output{w: x.w}
+	o := &output{x: x}
 	o.stalled = time.AfterFunc(writeLimit, o.cut)
 	if ctx := x.ctx; x.server.api.Authority() != nil {
 		o.unwatch = context.AfterFunc(ctx, func() {
@@ -36,16 +37,28 @@ func (x *exchange) newOutput() *output {
 	return o
 }
 
+// write sends a chunk, and then frees its memory.
 func (o *output) write(flush bool, parts ...[]byte) error {
 	o.stalled.Reset(writeLimit)
 	defer o.stalled.Stop()
+	pool, share := o.x.server.opts.Memory, &o.x.memory
+	charged := share.Held() > 0
+	if charged {
+		pool.Arriving(share, func() { o.stalled.Reset(0) }) // Unlike o.cut, this never blocks.
+		defer pool.Release(share)
+	}
 	for _, part := range parts {
-		if _, err := o.w.Write(part); err != nil {
-			return err
+		for step := range slices.Chunk(part, writeStep) {
+			if _, err := o.x.w.Write(step); err != nil {
+				return err
+			}
+			if charged {
+				share.Advance()
+			}
 		}
 	}
 	if flush {
-		return http.NewResponseController(o.w).Flush()
+		return http.NewResponseController(o.x.w).Flush()
 	}
 	return nil
 }
@@ -54,7 +67,7 @@ func (o *output) cut() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.closed {
-		_ = http.NewResponseController(o.w).SetWriteDeadline(time.Unix(1, 0))
+		_ = http.NewResponseController(o.x.w).SetWriteDeadline(time.Unix(1, 0))
 	}
 }
 

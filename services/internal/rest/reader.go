@@ -68,9 +68,12 @@ func (r *reader) close() {
 // readOwn reads a chunk for this reader alone.
 func (r *reader) readOwn(request api.ReadRequest, patience time.Duration) (c *chunk, err error) {
 	x := r.x
-	err = x.server.retry(x.ctx, patience, true, func() (err error) {
-		c, err = x.server.readChunk(x.ctx, x.principal, r.source, request)
-		return err
+	c, err = x.readHeld(func() (c *chunk, err error) {
+		err = x.server.retry(x.ctx, patience, true, func() (err error) {
+			c, err = x.server.readChunk(x.ctx, x.principal, r.source, request)
+			return err
+		})
+		return c, err
 	})
 	if err != nil {
 		return nil, err
@@ -105,9 +108,13 @@ func (r *reader) next(timeout <-chan time.Time) (*chunk, error) {
 		if r.feed != nil {
 			o = r.feed.offer(r.at.offset)
 		}
+		if c := o.chunk; c != nil {
+			if taken, err := r.take(c); taken || err != nil {
+				return c, err
+			}
+			o = offer{missing: uint64(c.next.offset - c.from)}
+		}
 		switch {
-		case o.chunk != nil:
-			return o.chunk, r.take(o.chunk)
 		case o.changed != nil:
 			select {
 			case <-o.changed:
@@ -129,14 +136,18 @@ func (r *reader) next(timeout <-chan time.Time) (*chunk, error) {
 	return nil, x.ctx.Err()
 }
 
-// take accepts a chunk of the feed, at the rate that the namespace's quota allows.
-func (r *reader) take(c *chunk) error {
+// take accepts a chunk of the feed, at the rate that the namespace's quota allows. It reports false if
+// there is no memory. A chunk is charged to each reader, because a slow one keeps it after the feed.
+func (r *reader) take(c *chunk) (bool, error) {
 	if c.taken.Swap(true) {
 		if err := r.x.server.api.ChargeCopy(r.x.ctx, r.source.id.Stream.Namespace, c.size); err != nil {
-			return err
+			return false, err
 		}
 	}
-	return r.advance(c)
+	if !r.x.hold(cap(c.data)) {
+		return false, nil
+	}
+	return true, r.advance(c)
 }
 
 // catchUp reads what the feed does not offer. It returns nil if there is no news.
@@ -168,7 +179,7 @@ func (r *reader) catchUp(o offer) (*chunk, error) {
 		}
 		pause = max(pause, f.RetryAfter)
 	}
-	x.server.sleep(x.ctx, pause) // The feed disagrees with this read, or the namespace is over its rate.
+	x.server.sleep(x.ctx, pause) // The feed disagrees with this read, the namespace is over its rate, or memory is short.
 	return nil, nil
 }
 

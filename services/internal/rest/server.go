@@ -24,7 +24,7 @@ type Options struct {
 	Logger   *slog.Logger
 	Registry prometheus.Registerer // May be nil.
 
-	// Memory is the pool for request bodies, which other protocols may share. The default is a new one.
+	// Memory is the pool for the bodies of requests and responses, which other protocols may share. The default is a new one.
 	Memory *budget.Pool
 	// MemoryLimit is the size of that pool. The default is 256 MiB.
 	MemoryLimit int64
