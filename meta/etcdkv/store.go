@@ -92,7 +92,7 @@ func (s *Store) Range(ctx context.Context, q catalog.RangeRequest) (catalog.Page
 	if limit <= 0 || limit > catalog.MaxPage {
 		limit = catalog.MaxPage
 	}
-	r, err := s.client.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(int64(limit)), clientv3.WithRev(int64(q.Revision)))
+	r, err := s.firstKeys(ctx, from, end, int64(limit), int64(q.Revision))
 	if err != nil {
 		return catalog.Page{}, translate(err, meta.ErrUnavailable)
 	}

@@ -1,0 +1,31 @@
+package etcdkv
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/meta/catalog"
+)
+
+func TestAPageDoesNotVisitTheRestOfItsRange(t *testing.T) {
+	s, err := Open(t.Context(), Options{Dir: t.TempDir(), NoSync: true, SegmentBytes: 256 << 10, Tick: 10 * time.Millisecond})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	var fill catalog.Transaction
+	for i := range 100 {
+		fill.Then = append(fill.Then, catalog.Op{Key: fmt.Sprint("a/", i)})
+	}
+	if _, err := s.Commit(t.Context(), fill); err != nil {
+		t.Fatal(err)
+	}
+	r, err := s.firstKeys(t.Context(), s.opt.Prefix+"a/", s.opt.Prefix+"a0", 10, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(r.Kvs) != 10 || !r.More || r.Count > 11 {
+		t.Errorf("got %d keys (more: %t) after visiting %d, want 10 and more after visiting at most 11", len(r.Kvs), r.More, r.Count)
+	}
+}
