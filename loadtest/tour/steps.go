@@ -29,7 +29,8 @@ func (t *Tour) steps(ctx context.Context) error {
 		}
 	}
 	say("More: bin/varve --help, README.md, and with curl:")
-	fmt.Printf("  curl -d '{\"stream\":\"%s\",\"records\":[{\"value\":\"aGVsbG8=\"}]}' -H 'Content-Type: application/json' %s/varve.v1.StreamService/Append\n", stream, t.listen)
+	url := t.listen + "/v1/stream/" + stream
+	fmt.Printf("  curl %s -H 'Content-Type: text/plain' -d hello\n  curl '%s?format=records'\n", url, url)
 	return nil
 }
 
