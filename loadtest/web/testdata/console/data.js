@@ -1,6 +1,7 @@
 // Creates the objects that the tests look at, through the API.
 
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { call, eventually } from "../cluster.mjs";
 
 /** Texts that must be shown as text. */
@@ -23,8 +24,12 @@ export const longName = "W".repeat(249);
 
 export const base64 = (data) => Buffer.from(data).toString("base64");
 
-/** Like call, but it tries again while the cluster is unavailable, as it is during an election. */
+/**
+ * Like call, but it tries again while the cluster is unavailable, as it is during an election. An append
+ * gets a writer of its own, so that a second attempt does not store its records again.
+ */
 export async function api(method, request, options) {
+  if (method === "StreamService/Append") request = { ...request, writer: { id: base64(randomUUID()) } };
   const { response, error } = await eventually(() => call(method, request, options).then((response) => ({ response }), (error) => {
     if (error.code === "unavailable") throw error;
     return { error };
@@ -38,12 +43,13 @@ export function refused(code, method, request, options) {
   return eventually(() => assert.rejects(call(method, request, options), { code }));
 }
 
-/** Appends records, each given as a value or as [key, value, headers]. */
-export function append(stream, records, shard = 0) {
-  return api("StreamService/Append", { stream, shard, records: records.map((record) => {
+/** Appends records, each given as a value or as [key, value, headers]. They were stored at or before the result's appendTime. */
+export async function append(stream, records, shard = 0) {
+  const { appendTime = new Date().toISOString() } = await api("StreamService/Append", { stream, shard, records: records.map((record) => {
     const [key, value, headers = {}] = Array.isArray(record) ? record : [undefined, record];
     return { key: key && base64(key), value: base64(value), headers: Object.entries(headers).map(([key, value]) => ({ key, value: base64(value) })) };
   }) });
+  return { appendTime }; // The answer to a second attempt may lack the time.
 }
 
 export async function createStream(stream, { records, ...request } = {}) {
