@@ -18,6 +18,9 @@ import (
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 )
 
+// plainStreams is the path of the streams that package rest serves.
+const plainStreams = "/v1/stream/"
+
 // Traced gives each call, session and link a span, which continues the trace that the request's
 // traceparent header names. With a nil tracer it returns next itself.
 //
@@ -32,6 +35,8 @@ func Traced(tracer trace.Tracer, next http.Handler) http.Handler {
 		name, ok := names[r.URL.Path]
 		if strings.HasPrefix(r.URL.Path, segments) {
 			name, ok = "GET "+segments, true
+		} else if strings.HasPrefix(r.URL.Path, plainStreams) {
+			name, ok = names[r.Method+" "+plainStreams]
 		}
 		if !ok {
 			next.ServeHTTP(w, r)
@@ -51,6 +56,9 @@ func Traced(tracer trace.Tracer, next http.Handler) http.Handler {
 // spanNames maps the paths that are traced to the names of their spans.
 func spanNames() map[string]string {
 	names := map[string]string{link.AppendPath: "GET " + link.AppendPath}
+	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodDelete} {
+		names[method+" "+plainStreams] = method + " " + plainStreams
+	}
 	protoregistry.GlobalFiles.RangeFilesByPackage("varve.v1", func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
 			s := f.Services().Get(i)

@@ -106,7 +106,7 @@ func Serve(ctx context.Context, o Options, ready func(address string)) (err erro
 			o.KafkaReady(address)
 		}
 	}
-	startup.Finish(s.withStreams(edge.Traced(tracer, s.handler())))
+	startup.Finish(edge.Traced(tracer, s.withStreams(s.handler())))
 	s.log.Info("serving", "address", s.ports.address(), "data", s.cfg.Data, "objects", s.node.Backend.Bucket.Location())
 	ready(s.ports.address())
 	return s.wait(ctx)

@@ -130,6 +130,13 @@ func TestTracesFollowRequestsAcrossBrokers(t *testing.T) {
 	post(forwarded, "", "default/traced", http.StatusOK)
 	post(relayed, leader, "default/traced", http.StatusOK)
 	post(refused, "", "not a name "+secret, http.StatusBadRequest)
+	const plain = "4444444444444444"
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+follower+"/v1/stream/traced?x="+secret, strings.NewReader(secret))
+	r.RequestURI, r.Close = "", true
+	r.Header.Set("Traceparent", "00-"+traceID+"-"+plain+"-01")
+	if response, err := http.DefaultClient.Do(r); err != nil || response.Body.Close() != nil || response.StatusCode != http.StatusBadRequest {
+		t.Fatalf("append without a content type: %+v, %v; want status 400", response, err)
+	}
 	c.stops[1]() // A server sends its last spans when it stops.
 	c.stops[0]()
 
@@ -143,6 +150,9 @@ func TestTracesFollowRequestsAcrossBrokers(t *testing.T) {
 	}
 	if s := byParent[refused]; !strings.Contains(s.String(), "invalid_argument") {
 		t.Errorf("span of a refused call = %v, want its error code", s)
+	}
+	if s := byParent[plain]; s.GetName() != "POST /v1/stream/" || !strings.Contains(s.String(), "default/traced") || !strings.Contains(s.String(), "http.response.status_code") {
+		t.Errorf("span of a refused request over plain HTTP = %v, want its method, stream and status", s)
 	}
 	if bytes.Contains(raw, []byte(secret)) || bytes.Contains(raw, []byte(encoded)) {
 		t.Error("a span contains a record, a header, a URL or an error message")

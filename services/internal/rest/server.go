@@ -71,11 +71,14 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = api.Conclude(x.ctx, op.auditName(), x.run(op))
 	}
+	failure := 0
 	if err != nil {
 		if status := x.fail(err); r.Method != http.MethodGet || r.Context().Err() == nil { // A reader may leave at any time.
+			failure = status
 			s.metrics.failed(op, status)
 		}
 	}
+	x.annotateSpan(failure)
 	s.metrics.seconds[op].Observe(time.Since(began).Seconds())
 }
 
