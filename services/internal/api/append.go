@@ -114,24 +114,43 @@ func (s Records) Append(ctx context.Context, p access.Principal, r AppendRequest
 	if err != nil {
 		return out, err
 	}
+	return s.appendOrForward(ctx, p, &t, &r)
+}
+
+// AppendFound is [Records.Append] to a stream that [Streams.Lookup] has just returned. It saves
+// resolving r.Stream, which must name that stream and its incarnation.
+func (s Records) AppendFound(ctx context.Context, p access.Principal, st Stream, r AppendRequest) (out AppendResult, err error) {
+	defer s.complete(ctx, &err)
+	t := target{st}
+	if err := s.authorizeName(ctx, p, access.Append, t.Name); err != nil {
+		return out, err
+	}
+	if err := s.use(ctx, &t); err != nil {
+		return out, err
+	}
+	return s.appendOrForward(ctx, p, &t, &r)
+}
+
+// appendOrForward appends for an authorized caller, here or on the shard's leader.
+func (s Records) appendOrForward(ctx context.Context, p access.Principal, t *target, r *AppendRequest) (AppendResult, error) {
 	var prepared preparedAppend
-	out, err = s.appendTo(ctx, &t, &r, &prepared)
+	out, err := s.appendTo(ctx, t, r, &prepared)
 	if err != nil && r.Stream.Incarnation == nil && deletedAndNotApplied(err) {
 		// The caller means whichever stream has the name, so look it up again, once.
 		s.broker.Streams().Forget(t.Name)
-		if t, err = s.resolve(ctx, access.Append, t.Name, 0); err != nil {
+		if *t, err = s.resolve(ctx, access.Append, t.Name, 0); err != nil {
 			return out, err
 		}
-		out, err = s.appendTo(ctx, &t, &r, &prepared)
+		out, err = s.appendTo(ctx, t, r, &prepared)
 	}
 	if err == nil {
 		if r.Close && out.Closed {
-			s.noteClosed(ctx, &t)
+			s.noteClosed(ctx, t)
 		}
 		return out, nil
 	}
 	return orForward(ctx, s.core, p, out, t.explain(err), func(leader Forwarder) (AppendResult, error) {
-		onward := r
+		onward := *r
 		onward.Shard, onward.Batch, onward.Records = new(prepared.shard), prepared.batch, nil
 		return leader.Append(ctx, onward)
 	})

@@ -29,7 +29,7 @@ func (d *denier) Authorize(_ context.Context, p access.Principal, a access.Actio
 func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 	rules := map[string]access.Action{}
 	for action, operations := range map[access.Action]string{
-		{Verb: access.Append, Namespace: "a", Stream: "b"}:   "Records.Append Records.CloseStream Records.OpenAppendSession Records.Submit",
+		{Verb: access.Append, Namespace: "a", Stream: "b"}:   "Records.Append Records.AppendFound Records.CloseStream Records.OpenAppendSession Records.Submit",
 		{Verb: access.Read, Namespace: "a", Stream: "b"}:     "Records.Read Records.FindOffset Records.ReadSession Records.CheckTail Records.LocateSegments Records.ReadSegment Tables.Execute Tables.List Tables.Watch",
 		{Verb: access.Consume, Namespace: "a", Stream: "b"}:  "Groups.CommitPositions Groups.ListPositions",
 		{Verb: access.Manage, Namespace: "a", Stream: "b"}:   "Records.Trim Records.Fence Streams.Create Streams.Update Streams.Grow Streams.Delete",
@@ -112,6 +112,8 @@ func setNames(v reflect.Value, name string) {
 	case v.Type() == reflect.TypeFor[api.GroupRef](), v.Type() == reflect.TypeFor[api.MemberCommitRequest](),
 		v.Type() == reflect.TypeFor[api.StampRequest](), v.Type() == reflect.TypeFor[api.ProgressRequest]():
 		v.FieldByName("Group").SetString(name + "/g")
+	case v.Type() == reflect.TypeFor[api.Stream]():
+		v.FieldByName("Name").Set(reflect.ValueOf(meta.StreamName{Namespace: "a", Name: "b"}))
 	case !v.CanSet():
 	case v.Type() == reflect.TypeFor[access.Verb]():
 		v.SetString(string(access.Read))

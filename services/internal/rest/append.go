@@ -27,16 +27,16 @@ func (x *exchange) append() error {
 		x.incarnation = &a.expected.incarnation
 	}
 	lookup := api.LookupRequest{Verb: access.Append}
-	if len(body) > 0 {
+	if contentType := a.contentType; len(body) > 0 {
 		lookup.Create = func() (string, error) { // A request that will be refused must not create the stream.
-			if err := checkContentType(a.contentType); err != nil {
+			if err := checkContentType(contentType); err != nil {
 				return "", err
 			}
-			_, err := x.recordsToAppend(a.contentType, body, nil)
-			return a.contentType, err
+			_, err := x.recordsToAppend(contentType, body, nil)
+			return contentType, err
 		}
 	}
-	return x.withStream(lookup, func(st *api.Stream) error { return x.appendTo(st, &a, body) })
+	return x.withStream(lookup, func(st api.Stream) error { return x.appendTo(&st, &a, body) })
 }
 
 func (x *exchange) appendTo(st *api.Stream, a *appendHeaders, body []byte) error {
@@ -56,7 +56,7 @@ func (x *exchange) appendTo(st *api.Stream, a *appendHeaders, body []byte) error
 		}
 		r.ExpectedOffset = &e.offset
 	}
-	result, err := x.store(r)
+	result, err := x.store(st, r)
 	if err != nil {
 		x.explainRefusedAppend(api.Classify(err).Details, end, a.writer)
 		return err
@@ -77,7 +77,7 @@ func (x *exchange) appendTo(st *api.Stream, a *appendHeaders, body []byte) error
 // appendRequest checks a request against its stream.
 func (x *exchange) appendRequest(st *api.Stream, a *appendHeaders, body []byte) (r api.AppendRequest, err error) {
 	r = api.AppendRequest{
-		Stream: api.StreamRef{Name: x.name, Incarnation: &st.Incarnation},
+		Stream: api.StreamRef{Name: x.name, Incarnation: new(st.Incarnation)},
 		Ack:    a.ack, FenceToken: a.fenceToken, Writer: a.writer, StreamSeq: a.streamSeq, Close: a.close,
 	}
 	shard, err := x.shard(st.Shards)
@@ -118,10 +118,10 @@ func (x *exchange) wrongContentType(st *api.Stream, given string) error {
 }
 
 // store appends, also through a change of leader.
-func (x *exchange) store(r api.AppendRequest) (result api.AppendResult, err error) {
+func (x *exchange) store(st *api.Stream, r api.AppendRequest) (result api.AppendResult, err error) {
 	idempotent := r.Writer != nil || len(r.Records) == 0
 	err = x.server.retry(x.ctx, requestPatience, idempotent, func() (err error) {
-		if result, err = x.server.api.Records.Append(x.ctx, x.principal, r); err != nil && isOutage(api.Classify(err).Class) {
+		if result, err = x.server.api.Records.AppendFound(x.ctx, x.principal, *st, r); err != nil && isOutage(api.Classify(err).Class) {
 			x.charges.Refund() // The next attempt is charged again.
 		}
 		return err

@@ -15,7 +15,7 @@ const firstRead = 8 << 10
 // until the request ends.
 func (x *exchange) readBody() ([]byte, error) {
 	r, pool := x.r, x.server.opts.Memory
-	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
+	if encoding := first(r.Header, "Content-Encoding"); encoding != "" && encoding != "identity" {
 		return nil, refuse(http.StatusUnsupportedMediaType, "Content-Encoding %.40q is not supported: send the body without compression", encoding)
 	}
 	if r.ContentLength == 0 {

@@ -70,7 +70,7 @@ func (x *exchange) parse() (op operation, err error) {
 	if x.name == "__ds" || strings.HasPrefix(x.name, "__ds/") {
 		return opOther, refuse(http.StatusNotImplemented, "subscriptions are not supported: follow a stream with live=sse, or use a consumer group")
 	}
-	switch x.r.Header.Get("Sec-Fetch-Dest") {
+	switch first(x.r.Header, "Sec-Fetch-Dest") {
 	case "script", "style", "worker", "sharedworker", "serviceworker", "audioworklet", "paintworklet", "xslt":
 		// The console trusts the code of its own origin, which the streams share.
 		return opOther, refuse(http.StatusForbidden, "a browser may not run a stream as a script or a style sheet: read it with fetch or EventSource")
@@ -93,7 +93,7 @@ func (x *exchange) parse() (op operation, err error) {
 
 // admit checks the request's credential, and prepares the context for its operations.
 func (x *exchange) admit() error {
-	if scheme, token, _ := strings.Cut(x.r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
+	if scheme, token, _ := strings.Cut(first(x.r.Header, "Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
 		x.principal = access.Bearer(strings.TrimSpace(token))
 	}
 	inURL := x.principal.Token() == "" && x.query.token != ""
@@ -151,13 +151,13 @@ func (x *exchange) lookup(r api.LookupRequest) (st api.Stream, err error) {
 
 // withStream calls f with the request's stream. The cached stream may have been replaced through
 // another broker, so f is called again with the catalog's if its error may be due to that.
-func (x *exchange) withStream(r api.LookupRequest, f func(*api.Stream) error) error {
+func (x *exchange) withStream(r api.LookupRequest, f func(api.Stream) error) error {
 	for {
 		st, err := x.lookup(r)
 		if err != nil {
 			return err
 		}
-		if err = f(&st); err == nil || r.Fresh || !mayBeStale(err) {
+		if err = f(st); err == nil || r.Fresh || !mayBeStale(err) {
 			return err
 		}
 		r.Fresh = true
@@ -197,7 +197,7 @@ func (x *exchange) ends(p access.Principal, st *api.Stream) (ends api.ShardEnds,
 	if err != nil {
 		return ends, err
 	}
-	ref := api.ShardRef{Stream: api.StreamRef{Name: x.name, Incarnation: &st.Incarnation}, Shard: shard}
+	ref := api.ShardRef{Stream: api.StreamRef{Name: x.name, Incarnation: new(st.Incarnation)}, Shard: shard}
 	err = x.server.retry(x.ctx, requestPatience, true, func() (err error) {
 		ends, err = x.server.api.Records.CheckTail(x.ctx, p, ref)
 		return err
@@ -214,7 +214,7 @@ func (x *exchange) endsForWriter(st *api.Stream) (api.ShardEnds, error) {
 // setEnd says where a stream or a response ends, and whether the stream is closed there.
 func (x *exchange) setEnd(next position, closed bool) {
 	h := x.w.Header()
-	h.Set(headerNextOffset, next.String())
+	h[headerNextOffset] = []string{next.String()}
 	if closed {
 		h.Set(headerClosed, "true")
 	}

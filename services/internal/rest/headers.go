@@ -77,7 +77,15 @@ func single(h http.Header, name string) (string, bool) {
 	return strings.Join(values, ", "), len(values) > 0
 }
 
-func wantsClosed(h http.Header) bool { return strings.EqualFold(h.Get(headerClosed), "true") }
+// first is [http.Header.Get] for a name that is spelled as net/http stores it, which saves checking that.
+func first(h http.Header, name string) string {
+	if values := h[name]; len(values) > 0 {
+		return values[0]
+	}
+	return ""
+}
+
+func wantsClosed(h http.Header) bool { return strings.EqualFold(first(h, headerClosed), "true") }
 
 // createHeaders is what the headers of a PUT request ask for.
 type createHeaders struct {
@@ -133,7 +141,7 @@ type appendHeaders struct {
 }
 
 func parseAppendHeaders(h http.Header) (a appendHeaders, err error) {
-	a = appendHeaders{contentType: h.Get("Content-Type"), close: wantsClosed(h)}
+	a = appendHeaders{contentType: first(h, "Content-Type"), close: wantsClosed(h)}
 	if a.writer, err = parseWriter(h); err != nil {
 		return a, err
 	}
@@ -184,7 +192,7 @@ func parseWriter(h http.Header) (_ *api.Writer, err error) {
 	return w, nil
 }
 
-func setNumber(h http.Header, name string, n uint64) { h.Set(name, strconv.FormatUint(n, 10)) }
+func setNumber(h http.Header, name string, n uint64) { h[name] = []string{strconv.FormatUint(n, 10)} }
 
 // matchesETag reports whether an If-None-Match header names a tag.
 func matchesETag(h http.Header, tag string) bool {

@@ -67,12 +67,12 @@ func (x *exchange) firstChunk(r *reader, wait bool) (*chunk, error) {
 	defer func() { x.ctx = whole }()
 	defer r.close()
 
-	first, err := r.open(offset, false)
-	if err != nil || !first.empty() {
-		return first, err
+	opened, err := r.open(offset, false)
+	if err != nil || !opened.empty() {
+		return opened, err
 	}
 	c, err := r.next(timeout.C)
-	return cmp.Or(c, first), err
+	return cmp.Or(c, opened), err
 }
 
 func missingOffset() error {

@@ -31,13 +31,13 @@ func (r *reader) open(offset string, sse bool) (c *chunk, err error) {
 		x.incarnation = &from.incarnation
 	}
 	lookup := api.LookupRequest{Verb: access.Read, Create: func() (string, error) { return "", nil }}
-	err = x.withStream(lookup, func(st *api.Stream) error {
+	err = x.withStream(lookup, func(st api.Stream) error {
 		shard, err := x.shard(st.Shards)
 		if err != nil {
 			return err
 		}
-		r.source = source{st.Shard(shard), formatOf(st, x.query.records), sse, x.server.api.Streams.RenewalInterval(st)}
-		r.contentType = contentTypeOf(st)
+		r.source = source{st.Shard(shard), formatOf(&st, x.query.records), sse, x.server.api.Streams.RenewalInterval(&st)}
+		r.contentType = contentTypeOf(&st)
 		if x.query.records {
 			r.contentType = typeJSON
 		}

@@ -62,7 +62,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.ContentLength != 0 { // This also bounds the wait for the body of a refused request.
 		_ = http.NewResponseController(w).SetReadDeadline(began.Add(uploadLimit))
 	}
-	w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")
+	w.Header()["Cross-Origin-Resource-Policy"] = []string{"same-origin"}
 
 	op, err := x.parse()
 	if err == nil {

@@ -101,7 +101,7 @@ func (x *exchange) storeInitial(st *api.Stream, c *creation) error {
 	if err := checkSizes(st, c.records); err != nil {
 		return err
 	}
-	_, err := x.store(api.AppendRequest{
+	_, err := x.store(st, api.AppendRequest{
 		Stream: api.StreamRef{Name: x.name, Incarnation: &st.Incarnation}, Shard: new(uint32(0)),
 		Records: c.records, Close: c.closed, Writer: &api.Writer{ID: creatorID},
 	})
@@ -155,10 +155,10 @@ func (x *exchange) discardIfRefused(err error, st *api.Stream) {
 
 // describe answers HEAD.
 func (x *exchange) describe() error {
-	return x.withStream(api.LookupRequest{Verb: access.Read}, func(st *api.Stream) error {
-		ends, err := x.ends(x.principal, st)
+	return x.withStream(api.LookupRequest{Verb: access.Read}, func(st api.Stream) error {
+		ends, err := x.ends(x.principal, &st)
 		if err == nil {
-			x.writeDescription(http.StatusOK, st, ends)
+			x.writeDescription(http.StatusOK, &st, ends)
 		}
 		return err
 	})
