@@ -79,14 +79,14 @@ type Watch = reader.Watch
 
 // Watch lets an authorized reader wait at the tail without a goroutine. It returns nil unless this
 // broker leads the shard. The function changed may be called under the shard's lock, and must not block.
-// The reader must also read at least once in every [Streams.RenewalInterval].
-func (s Records) Watch(id meta.ShardID, changed func()) *Watch {
-	return s.broker.Reads().Watch(id, changed)
+// The reader must also read at least once in every [Service.RenewalInterval].
+func (s *Service) Watch(id meta.ShardID, changed func()) *Watch {
+	return s.core.broker.Reads().Watch(id, changed)
 }
 
 // RenewalInterval returns how often a stream must be read so that its TTL does not pass.
-func (s Streams) RenewalInterval(st *Stream) time.Duration {
-	return s.broker.Expiry().Interval(&st.StreamRow)
+func (s *Service) RenewalInterval(st *Stream) time.Duration {
+	return s.core.broker.Expiry().Interval(&st.StreamRow)
 }
 
 // ChargedBytes returns the bytes that a read of the page is charged.

@@ -180,7 +180,7 @@ func (f *feed) read() (*chunk, error) {
 	s, r := f.server, f.key.requestAt(f.at)
 	if f.watch == nil || !f.watch.Serving() {
 		f.closeWatch()
-		f.watch = s.api.Records.Watch(f.key.id, f.wake)
+		f.watch = s.api.Watch(f.key.id, f.wake)
 	}
 	if f.watch != nil {
 		return s.readChunk(api.WithoutForwarding(f.ctx), s.api.Authority().Broker(), f.key.source, r)

@@ -36,7 +36,7 @@ func (r *reader) open(offset string, sse bool) (c *chunk, err error) {
 		if err != nil {
 			return err
 		}
-		r.source = source{st.Shard(shard), formatOf(&st, x.query.records), sse, x.server.api.Streams.RenewalInterval(&st)}
+		r.source = source{st.Shard(shard), formatOf(&st, x.query.records), sse, x.server.api.RenewalInterval(&st)}
 		r.contentType = contentTypeOf(&st)
 		if x.query.records {
 			r.contentType = typeJSON
