@@ -12,9 +12,9 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/table"
 	"github.com/varve-io/varve/services/servicetest"
 )
 
@@ -223,7 +223,7 @@ func TestABrokerThatCannotRenewATTLAcknowledgesNoRecordThatWouldExpireEarly(t *t
 		}
 		wantAll := func(want error) {
 			t.Helper()
-			_, put := service.Tables.Execute(ctx, p, api.KeysRequest{Table: ref, Ops: []api.KeyOp{{Kind: table.Put, Key: []byte("k"), Value: []byte("v")}}})
+			_, put := service.Tables.Execute(ctx, p, api.KeysRequest{Table: ref, Ops: []api.KeyOp{{Kind: api.KeyOpKind(varvev1.KeyOperationKind_KEY_OPERATION_KIND_PUT), Key: []byte("k"), Value: []byte("v")}}})
 			results := map[string]error{"put": put, "append": appendThrough(service)}
 			results["session"] = answer(session.Submit(ctx, record(), nil))
 			results["link"] = answer(session.Enqueue(ctx, record(), eagerBacklog{}))
