@@ -3,6 +3,7 @@ package cli
 import (
 	"os"
 	"slices"
+	"strconv"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -12,18 +13,25 @@ import (
 
 // commandLineOnly lists, by command, the flags that are never read from the environment. The key
 // "" applies to every command. An exported variable outlives the command that it was meant for, so
-// it must not confirm or widen an action that cannot be undone. The flags --broker and
-// --segment-age are here because their variables configure a server.
+// new flags that confirm or widen an irreversible action belong here. Flags that a release took
+// from the environment do not, except --broker, whose variable configures a server.
 var commandLineOnly = map[string][]string{
-	"":                         {"yes", "purge", "force", "replace", "repair", "accept-loss", "running", "lost", "all", "all-shards"},
+	"":                         {"yes", "force", "accept-loss", "all", "all-shards"},
 	"varve stream create":      {"compact", "ttl", "expires-at"},
-	"varve stream update":      {"shards", "retention-age", "retention-bytes", "retention-records", "retention-unlimited", "compaction-lag", "delete-retention"},
-	"varve namespace create":   {"segment-age"},
-	"varve namespace update":   {"segment-age", "retention-age", "retention-bytes", "retention-records"},
+	"varve stream update":      {"shards", "retention-unlimited", "compaction-lag", "delete-retention"},
+	"varve stream undelete":    {"snapshot"},
+	"varve namespace create":   namespaceSettingFlags,
+	"varve namespace update":   namespaceSettingFlags,
+	"varve group reset":        {"to"},
 	"varve kv put":             {"ttl"},
 	"varve kv add":             {"ttl"},
-	"varve shard abandon":      {"broker"},
+	"varve shard abandon":      {"broker", "dry-run"},
 	"varve cluster member add": {"broker"},
+}
+
+var namespaceSettingFlags = []string{
+	"create-on-append", "create-on-read", "default-shards", "max-record-bytes", "segment-bytes", "segment-age", "producers-max",
+	"retention-age", "retention-bytes", "retention-records",
 }
 
 // ignoresVariable reports whether a variable belongs to a flag in commandLineOnly.
@@ -53,3 +61,14 @@ func warnOfIgnoredVariables(cmd *cobra.Command, _ []string) {
 
 // loadFirst is the PreRunE of a command that reads its flags before remote.call has loaded them.
 func loadFirst(cmd *cobra.Command, _ []string) error { return load(cmd, "") }
+
+// warnIfEnabledByVariable returns a PreRun that warns if the environment turns on a destructive
+// boolean flag. Effect says what the command does because of it.
+func warnIfEnabledByVariable(flag, effect string) func(*cobra.Command, []string) {
+	return func(cmd *cobra.Command, _ []string) {
+		variable := run.EnvName(flag)
+		if on, _ := strconv.ParseBool(os.Getenv(variable)); on && !cmd.Flags().Changed(flag) {
+			warnf(cmd.ErrOrStderr(), "%s is set and acts as --%s: %s", variable, flag, effect)
+		}
+	}
+}

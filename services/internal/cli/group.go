@@ -205,7 +205,6 @@ refused while the group has members. Given a stream, a group that does not exist
   varve group reset logs/app indexer --shard 3 --to 1200`,
 		Args:        cobra.RangeArgs(1, 2),
 		Annotations: ifInterrupted("the group may have moved in only some shards; run the command again"),
-		PreRunE:     loadFirst,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if to == "" {
 				return usage("--to is missing: give earliest, latest, an offset, -N or a time")

@@ -27,7 +27,6 @@ func namespaceWrite(r *remote, verb string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: verb + " NAMESPACE", Short: map[string]string{"create": "Create a namespace", "update": "Change a namespace's settings"}[verb], Args: cobra.ExactArgs(1),
 		Example: "  varve namespace " + verb + " logs --create-on-append --retention-age 7d",
-		PreRunE: loadFirst,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			set := &sdk.NamespaceSettings{Streams: s.message(cmd)}
 			changed := cmd.Flags().Changed

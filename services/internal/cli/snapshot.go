@@ -154,7 +154,7 @@ delete and replace the existing stream with --replace.`,
   varve stream undelete logs/app --snapshot 1-42 --as logs/app-recovered`,
 		Args:        cobra.ExactArgs(1),
 		Annotations: ifInterrupted("the stream may be incomplete; run the same command again to finish the recovery"),
-		PreRunE:     loadFirst,
+		PreRun:      warnIfEnabledByVariable("replace", "an existing stream of that name is deleted"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if snapshot == "" {
 				return usage("--snapshot is missing: \"varve snapshot list\" shows the ids")
@@ -162,8 +162,8 @@ delete and replace the existing stream with --replace.`,
 			if replace && !yes {
 				return usage("--replace deletes the existing stream and its records: add --yes to confirm")
 			}
-			stream, as := qualifyStream(args[0]), qualifyStream(as)
 			return r.calls(cmd, func(c *sdk.Client) error {
+				stream, as := qualifyStream(args[0]), qualifyStream(as)
 				u := &sdk.Undelete{Stream: stream, Snapshot: snapshot, As: as, Replace: replace, RequestId: uuid.NewString()}
 				if !replace { // Repeating the command resumes an interrupted copy.
 					u.RequestId = uuid.NewSHA1(uuid.NameSpaceURL, []byte("varve undelete "+snapshot+" "+stream+" "+as)).String()

@@ -133,6 +133,7 @@ With --purge those are deleted too. The records are erased from the brokers' dis
 minute on every running broker, and within a minute of its start on one that was down.
 A bucket with versioning keeps deleted objects as old versions; --purge warns of that if the
 server is permitted to read the bucket's versioning state.`,
+		PreRun: warnIfEnabledByVariable("purge", "the records that snapshots keep are deleted too, permanently"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !yes {
 				return usage("deleting %s removes all its records, except those that snapshots keep: add --yes to confirm", args[0])
