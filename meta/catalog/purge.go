@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -192,6 +193,29 @@ func (c *Catalog) PurgeWhole(ctx context.Context, n meta.StreamName) error {
 	}
 	// A purge writes its note for the compactor before it finishes, so one of the two is found.
 	return c.purgePacksWhole(ctx, n)
+}
+
+// PurgeState reports whether the purge of an incarnation is open, and whether it overrides
+// snapshots. The latter is known for as long as the purge, its check or its note for the
+// compactor exists.
+func (c *Catalog) PurgeState(ctx context.Context, n meta.StreamName, i meta.Incarnation) (open, whole bool, err error) {
+	var at Revision // A purge moves between its two keys, so both are read at one revision.
+	for _, dir := range []string{dirPurges, dirPurgeChecks} {
+		items, read, err := readOnce(ctx, c.kv, dir+n.Escaped()+"/"+meta.Hex(i), at)
+		if err != nil {
+			return false, false, err
+		}
+		at = cmp.Or(at, read)
+		for _, kv := range items {
+			row, err := decodePurge(dir, kv)
+			if err != nil {
+				return false, false, err
+			}
+			open, whole = open || dir == dirPurges, whole || row.Whole
+		}
+	}
+	notes, err := c.packPurges(ctx, n.Escaped()+"/"+meta.Hex(i))
+	return open, whole || slices.ContainsFunc(notes, func(p PackPurge) bool { return p.Whole }), err
 }
 
 // PurgeDone says that nothing of a deleted incarnation is left in the bucket and

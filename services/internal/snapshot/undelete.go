@@ -34,7 +34,8 @@ type Undeleted struct {
 
 // Undelete copies a stream out of a snapshot into a new incarnation, with the records, offsets,
 // producers and group positions that the snapshot has. The copy runs in the background. Repeating
-// the call reports its progress, and resumes it if a broker's stop has interrupted it.
+// the call reports its progress, and resumes it if a broker's stop has interrupted it. A purged
+// incarnation is refused with [meta.ErrNotFound].
 func (s *Service) Undelete(ctx context.Context, u Undelete) (Undeleted, error) {
 	if err := s.keep(ctx, u.Snapshot); err != nil {
 		return Undeleted{}, err
@@ -99,9 +100,13 @@ func filling(shards []catalog.ShardRow) bool {
 // createTarget creates the stream to copy into, or finds the one that an earlier call has created.
 func (s *Service) createTarget(ctx context.Context, u Undelete, source catalog.StreamShards) (catalog.StreamRow, error) {
 	existing, err := s.opts.Catalog.Stream(ctx, u.As)
-	switch {
-	case err == nil && existing.Request == u.Request:
+	if err == nil && existing.Request == u.Request {
 		return existing, nil
+	}
+	if err := s.refusePurged(ctx, source); err != nil {
+		return existing, err
+	}
+	switch {
 	case err == nil && !u.Replace:
 		return existing, meta.Errorf(meta.ErrExists, "stream %s exists: give the copy another name with --as, or replace the stream with --replace", u.As)
 	case err == nil:
@@ -139,7 +144,12 @@ func (s *Service) startCopy(target catalog.StreamRow, source catalog.StreamShard
 		if job.err = s.copyStream(ctx, job, target, source); job.err == nil || ctx.Err() != nil {
 			return nil
 		}
-		s.opts.Logger.Warn("copying a stream out of a snapshot failed; repeat the undelete to resume it", "stream", target.Name.String(), "error", job.err)
+		if err := s.refusePurged(ctx, source); errors.Is(err, errPurged) {
+			job.err = errors.Join(err, s.discard(ctx, target))
+			s.opts.Logger.Warn("copying a stream out of a snapshot was ended by a purge", "stream", target.Name.String(), "error", job.err)
+		} else {
+			s.opts.Logger.Warn("copying a stream out of a snapshot failed; repeat the undelete to resume it", "stream", target.Name.String(), "error", job.err)
+		}
 		if _, err := s.opts.Catalog.Shard(ctx, key); errors.Is(err, meta.ErrNotFound) {
 			// The target was deleted, and may have been purged before the last object was copied.
 			_ = s.opts.Catalog.PurgeAgain(ctx, []meta.Tombstone{{Stream: target.Name, Through: target.Incarnation}})
@@ -187,6 +197,9 @@ func (s *Service) size(ctx context.Context, m *tiering.Manifest) (bytes uint64, 
 
 // copyStream copies the segments that the target still lacks, and then publishes its shards.
 func (s *Service) copyStream(ctx context.Context, job *copyJob, target catalog.StreamRow, source catalog.StreamShards) error {
+	if err := s.refusePurged(ctx, source); err != nil {
+		return err
+	}
 	manifests, err := s.loadManifests(ctx, source)
 	if err != nil {
 		return err
@@ -217,11 +230,11 @@ func (s *Service) copyStream(ctx context.Context, job *copyJob, target catalog.S
 			}
 		}
 	}
-	return s.publish(ctx, target, shards, steps)
+	return s.publish(ctx, source, target, shards, steps)
 }
 
 // publish writes the manifests of all copied shards, and then points the shards' rows at them.
-func (s *Service) publish(ctx context.Context, target catalog.StreamRow, shards []catalog.ShardRow, steps []*tiering.Step) error {
+func (s *Service) publish(ctx context.Context, source catalog.StreamShards, target catalog.StreamRow, shards []catalog.ShardRow, steps []*tiering.Step) error {
 	for _, step := range steps {
 		if step != nil {
 			if err := s.opts.Store.PutManifest(ctx, step); err != nil {
@@ -231,6 +244,9 @@ func (s *Service) publish(ctx context.Context, target catalog.StreamRow, shards 
 	}
 	// A TTL cannot end while a shard is being filled, so the time of the copy does not count.
 	if err := s.opts.Host.RenewTTL(ctx, target); err != nil {
+		return err
+	}
+	if err := s.refusePurged(ctx, source); err != nil { // The purge may have arrived during the copy.
 		return err
 	}
 	for i, to := range shards {

@@ -1,0 +1,87 @@
+package broker_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/tiering/bucket/fault"
+)
+
+func wantPurgedError(t *testing.T, when string, err error) {
+	t.Helper()
+	if !errors.Is(err, meta.ErrNotFound) || !strings.Contains(err.Error(), "was purged") {
+		t.Fatalf("undelete %s: error = %v, want one that says that the stream was purged", when, err)
+	}
+}
+
+func TestUndeleteIsRefusedInEveryPhaseOfAPurge(t *testing.T) {
+	for name, options := range map[string]servicetest.Options{"packs": compacting(), "segments": {Purge: 10 * time.Second, NoFeatures: true}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := servicetest.Start(t, options)
+				id, live := n.Create("logs/app"), n.Create("logs/live")
+				n.Append(id, "secret")
+				n.Append(live, "kept")
+				time.Sleep(time.Minute)
+				snap := take(t, n)
+				n.Delete(id)
+				time.Sleep(time.Minute)
+				deletes := n.Faults.Hold(fault.Fault{Op: fault.Delete, Times: -1})
+				if err := n.Broker.PurgeWhole(t.Context(), id.Stream); err != nil {
+					t.Fatal(err)
+				}
+				refused := func(when string) {
+					t.Helper()
+					_, err := undelete(t, n, snap, "logs/app", "logs/live", true)
+					wantPurgedError(t, when+", with replace", err)
+					want(t, n.Read(live, 0), "kept")
+					_, err = undelete(t, n, snap, "logs/app", "logs/app", false)
+					wantPurgedError(t, when, err)
+					if _, err := n.Catalog.Stream(t.Context(), id.Stream); !errors.Is(err, meta.ErrNotFound) {
+						t.Fatalf("%s: looking up the purged stream: %v, want not found", when, err)
+					}
+				}
+				refused("while the purge is open")
+				deletes.Release()
+				for wait := time.Second; wait < 2*time.Hour; wait *= 4 {
+					time.Sleep(wait)
+					refused("after another " + wait.String())
+				}
+				if checks, err := n.Catalog.PurgeChecks(t.Context()); err != nil || len(checks) > 0 {
+					t.Errorf("checks = %v, %v; want the last undelete to have found none", checks, err)
+				}
+			})
+		})
+	}
+}
+
+func TestAPurgeEndsAnUndeleteThatIsCopying(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := servicetest.Start(t, servicetest.Options{Purge: 10 * time.Second})
+		id := n.Create("logs/app")
+		n.Archive(id, "secret")
+		snap := take(t, n)
+		n.Delete(id)
+		hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: "manifests/logs/copy", Times: 1})
+		result := make(chan error, 1)
+		go func() {
+			_, err := undelete(t, n, snap, "logs/app", "logs/copy", false)
+			result <- err
+		}()
+		<-hold.Arrived()
+		if err := n.Broker.PurgeWhole(t.Context(), id.Stream); err != nil {
+			t.Fatal(err)
+		}
+		hold.Release()
+		wantPurgedError(t, "during the purge", <-result)
+		time.Sleep(time.Minute)
+		if found := objectsHolding(t, n, "secret"); len(found) > 0 {
+			t.Errorf("the bucket still holds the records in %v", found)
+		}
+	})
+}
