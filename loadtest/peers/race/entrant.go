@@ -74,8 +74,8 @@ func (r *race) start(ctx context.Context, e entry, w workload.Workload) (driver.
 			options.BucketDir = r.tmpfs
 		}
 		s, err := local.Start(ctx, options, w)
-		if err == nil && e.viaKafka {
-			return throughKafka(s), nil
+		if err == nil && e.trial.isKafka() {
+			return againstKafka(s), nil
 		}
 		return s, err
 	case "kafka":

@@ -20,7 +20,7 @@ import (
 
 // varveThroughKafka is a Varve cluster whose clients use the Kafka protocol.
 type varveThroughKafka struct {
-	*local.System
+	driver.System
 	franz.Brokers
 }
 
@@ -34,7 +34,11 @@ func (v varveThroughKafka) Describe() driver.Description {
 	return d
 }
 
-func throughKafka(s *local.System) varveThroughKafka {
+// againstKafka hides a cluster's metrics from the runner, which does not scrape Kafka either.
+func againstKafka(s *local.System) driver.System {
+	if s.Cluster.KafkaServers == "" {
+		return struct{ driver.System }{s}
+	}
 	return varveThroughKafka{s, strings.Split(s.Cluster.KafkaServers, ",")}
 }
 

@@ -107,6 +107,7 @@ func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 	case manyPartitions:
 		w.Warmup += time.Duration(o.scale * float64(8*time.Second))
 		w.Connections = producers
+		load.Preload = 1 << 20 // Varve makes a partition's replicas at its first append, and Kafka with the topic.
 		load.Streams, load.Shards, load.Producers, load.Keys.Count = max(1, int(o.scale*100)), 50, 1, keyCount
 	case manyStreams:
 		w.Warmup += time.Duration(o.scale * float64(8*time.Second)) // the first record of each stream is slow
