@@ -1,10 +1,12 @@
 package rest
 
 import (
+	"cmp"
 	"math"
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/api"
 )
 
 // This file charges the chunks that are being sent to the server's pool. Each kind of use stops at a
@@ -60,10 +62,22 @@ func (x *exchange) readHeld(read func() (*chunk, error)) (*chunk, error) {
 			return c, nil
 		}
 		x.charges.Refund() // The next read is charged again.
-		for held := false; !held; held = x.hold(size) {
-			if time.Now().After(deadline) || !x.server.sleep(x.ctx, memoryPoll) {
-				return nil, errNoMemory
-			}
+		if err := x.awaitMemory(size, deadline); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// awaitMemory repeats a hold that has failed. It returns errNoMemory at the deadline.
+func (x *exchange) awaitMemory(size int, deadline time.Time) error {
+	for {
+		switch {
+		case time.Now().After(deadline):
+			return errNoMemory
+		case !x.server.sleep(x.ctx, memoryPoll):
+			return cmp.Or[error](x.ctx.Err(), api.ErrStopping)
+		case x.hold(size):
+			return nil
 		}
 	}
 }

@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/varve-io/varve/services/internal/budget"
 )
 
 const poolBytes = 2 << 20
@@ -94,5 +97,61 @@ func TestAReaderThatAdvancesKeepsItsMemory(t *testing.T) {
 			t.Errorf("the slow reader received %d bytes, want %d", got, len(value))
 		}
 		a.wantBody("s", value)
+	})
+}
+
+func TestReadersThatWaitForMemoryStillShareOneRead(t *testing.T) {
+	bubble(t, settings{memory: poolBytes}, func(t *testing.T, _ *world, a *front) {
+		value := strings.Repeat("x", 200<<10)
+		a.want(201, "PUT s", "", asText)
+		var readers []*eventSource
+		for range 20 { // The pool has space for fewer than half of them.
+			s := a.follow("s?offset=now")
+			s.event()
+			readers = append(readers, s)
+		}
+		synctest.Wait()
+		a.want(204, "POST s", value, asText)
+		a.wantHeld(poolBytes/2, poolBytes*3/4)
+		var reading sync.WaitGroup
+		for _, s := range readers {
+			reading.Go(func() {
+				if name, data := s.event(); data != value {
+					t.Errorf("got the event %q with %d bytes, want the %d bytes of data", name, len(data), len(value))
+				}
+				s.event()
+			})
+		}
+		reading.Wait()
+		if own := a.metric("varve_http_chunks_total", "own"); own != 0 {
+			t.Errorf("%v readers read for themselves, want all to use the chunk of the feed", own)
+		}
+	})
+}
+
+func TestWithoutMemoryALongPollIsRefusedAndAnEventStreamWaits(t *testing.T) {
+	bubble(t, settings{memory: poolBytes}, func(t *testing.T, _ *world, a *front) {
+		value, tail := strings.Repeat("x", 100<<10), a.want(201, "PUT s", "", asText).next()
+		s := a.follow("s?offset=now")
+		s.event()
+		var others budget.Share
+		a.memory.TryGrow(&others, poolBytes*3/4, poolBytes)
+		defer time.AfterFunc(time.Minute, func() { a.memory.Release(&others) }).Stop()
+		failed := make(chan error, 1)
+		time.AfterFunc(time.Second, func() {
+			response, err := a.client.Post("http://"+a.node.Advertise+"/v1/stream/s", "text/plain", strings.NewReader(value))
+			if err == nil {
+				err = response.Body.Close()
+			}
+			failed <- err
+		})
+		a.want(429, "GET s?live=long-poll&offset="+tail, "")
+		check(t, <-failed)
+		for range 2 {
+			if name, _ := s.event(); name != ":" {
+				t.Fatalf("a reader without memory got the event %q, want a heartbeat", name)
+			}
+		}
+		s.wantData(value)
 	})
 }

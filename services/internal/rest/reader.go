@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"time"
@@ -15,8 +16,9 @@ type reader struct {
 	source      source
 	contentType string
 	at          position
-	atTail      bool  // The last chunk reached the tail.
-	feed        *feed // Nil until the reader has waited at the tail.
+	paid        position // The end of the last chunk of the feed that the quota was charged for.
+	atTail      bool     // The last chunk reached the tail.
+	feed        *feed    // Nil until the reader has waited at the tail.
 }
 
 // open checks a GET request that starts at an offset, and reads its first chunk without waiting.
@@ -108,13 +110,14 @@ func (r *reader) next(timeout <-chan time.Time) (*chunk, error) {
 		if r.feed != nil {
 			o = r.feed.offer(r.at.offset)
 		}
-		if c := o.chunk; c != nil {
-			if taken, err := r.take(c); taken || err != nil {
-				return c, err
-			}
-			o = offer{missing: uint64(c.next.offset - c.from)}
-		}
+		var err error
 		switch {
+		case o.chunk != nil:
+			if taken, err := r.take(o.chunk); taken || err != nil {
+				return o.chunk, err
+			}
+			// Reading the records again would take more memory than the feed's chunk.
+			err = x.awaitMemory(cap(o.chunk.data), time.Now().Add(memoryPatience))
 		case o.changed != nil:
 			select {
 			case <-o.changed:
@@ -124,13 +127,23 @@ func (r *reader) next(timeout <-chan time.Time) (*chunk, error) {
 			}
 		default:
 			var c *chunk
-			err := onOwnStack(func() (err error) {
+			err = onOwnStack(func() (err error) {
 				c, err = r.catchUp(o)
 				return err
 			})
-			if err != nil || c != nil {
+			if c != nil {
 				return c, err
 			}
+		}
+		switch {
+		case r.source.sse && errors.Is(err, errNoMemory): // The response stays open, and needs its heartbeats.
+			select {
+			case <-timeout:
+				return nil, nil
+			default:
+			}
+		case err != nil:
+			return nil, err
 		}
 	}
 	return nil, x.ctx.Err()
@@ -139,11 +152,12 @@ func (r *reader) next(timeout <-chan time.Time) (*chunk, error) {
 // take accepts a chunk of the feed, at the rate that the namespace's quota allows. It reports false if
 // there is no memory. A chunk is charged to each reader, because a slow one keeps it after the feed.
 func (r *reader) take(c *chunk) (bool, error) {
-	if c.taken.Swap(true) {
+	if r.paid != c.next && c.taken.Swap(true) {
 		if err := r.x.server.api.ChargeCopy(r.x.ctx, r.source.id.Stream.Namespace, c.size); err != nil {
 			return false, err
 		}
 	}
+	r.paid = c.next
 	if !r.x.hold(cap(c.data)) {
 		return false, nil
 	}
@@ -174,12 +188,12 @@ func (r *reader) catchUp(o offer) (*chunk, error) {
 		return nil, nil
 	case err != nil:
 		f := api.Classify(err)
-		if f.Class != api.ClassThrottled {
+		if f.Class != api.ClassThrottled || errors.Is(err, errNoMemory) {
 			return nil, err
 		}
 		pause = max(pause, f.RetryAfter)
 	}
-	x.server.sleep(x.ctx, pause) // The feed disagrees with this read, the namespace is over its rate, or memory is short.
+	x.server.sleep(x.ctx, pause) // The feed disagrees with this read, or the namespace is over its rate.
 	return nil, nil
 }
 
