@@ -104,10 +104,13 @@ func (s *Service) due(row *catalog.StreamRow, use bool) bool {
 	if ttl == 0 {
 		return now >= row.Config.ExpiresAt
 	}
-	k, _ := s.known.Get(keyOf(row))
+	get := s.known.Get
 	if use {
+		// The deadline of a stream in use stays in the cache, for CheckAppend and during an outage.
+		get = s.known.Keep
 		now += micros(ttl + margin(ttl)/2)
 	}
+	k, _ := get(keyOf(row))
 	return k.deadline <= now && (use && !k.missed || !time.Now().Before(k.retryAt))
 }
 
@@ -125,8 +128,7 @@ func (s *Service) CheckAppend(row *catalog.StreamRow) error {
 	if row.Config.TTL == 0 {
 		return nil
 	}
-	// The deadline of a stream that is appended to stays in the cache, to be known during an outage.
-	if k, _ := s.known.Keep(keyOf(row)); k.deadline >= s.opts.Clock.AppendTime(nil)+micros(row.Config.TTL) {
+	if k, _ := s.known.Get(keyOf(row)); k.deadline >= s.opts.Clock.AppendTime(nil)+micros(row.Config.TTL) {
 		return nil
 	}
 	return meta.Errorf(meta.ErrUnavailable, "the TTL of stream %s cannot be renewed, because this broker does not reach the catalog: try again", row.Name)

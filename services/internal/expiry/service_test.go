@@ -284,3 +284,18 @@ func TestAppendsGoOnDuringAnOutageOnlyWhileTheDeadlineIsATTLAhead(t *testing.T) 
 		}
 	})
 }
+
+func TestAnAppendIsAdmittedAtTheMomentWhenItsDeadlineWouldLeaveTheCache(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		s, row := w.broker(0), w.create("s", catalog.StreamConfig{TTL: 100 * cacheTTL})
+		for _, pause := range []time.Duration{cacheTTL - time.Millisecond, 2 * time.Millisecond} {
+			if err := s.Use(t.Context(), row); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(pause)
+		}
+		if err := s.CheckAppend(row); err != nil {
+			t.Errorf("an append just after a use, with a healthy catalog: %v", err)
+		}
+	})
+}
