@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -83,5 +85,36 @@ func TestAPurgeEndsAnUndeleteThatIsCopying(t *testing.T) {
 		if found := objectsHolding(t, n, "secret"); len(found) > 0 {
 			t.Errorf("the bucket still holds the records in %v", found)
 		}
+	})
+}
+
+func TestAPurgeLeavesACopyThatHasTakenRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, n := t.Context(), servicetest.Start(t, servicetest.Options{Purge: 10 * time.Second})
+		id := n.Create("logs/app")
+		n.Archive(id, "secret")
+		u := snapshot.Undelete{Snapshot: take(t, n).ID, Stream: id.Stream, As: meta.StreamName{Namespace: "logs", Name: "copy"}, Request: "once"}
+		n.Delete(id)
+
+		// An undelete was interrupted after it had opened the first of two shards.
+		target, _, err := n.Catalog.Create(ctx, catalog.CreateStream{Name: u.As, Shards: 2, Request: u.Request, Filling: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		first, err := n.Catalog.Shard(ctx, target.Shard(0))
+		if err == nil {
+			_, err = n.Catalog.Filled(ctx, first, 0, 0, catalog.Base{})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.Append(target.Shard(0), "acknowledged")
+
+		if err := n.Broker.PurgeWhole(ctx, id.Stream); err != nil {
+			t.Fatal(err)
+		}
+		_, err = n.Broker.Snapshots().Undelete(ctx, u)
+		wantPurgedError(t, "after the purge", err)
+		want(t, n.Read(target.Shard(0), 0), "acknowledged")
 	})
 }

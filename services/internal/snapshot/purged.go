@@ -40,10 +40,10 @@ func (s *Service) purgeFinished(ctx context.Context, source catalog.StreamShards
 	return false, err
 }
 
-// discard deletes an incomplete copy. It leaves one that another broker has completed.
+// discard deletes an incomplete copy, unless any shard is open: that one may have taken new records.
 func (s *Service) discard(ctx context.Context, target catalog.StreamRow) error {
 	shards, err := s.opts.Catalog.Shards(ctx, target)
-	if err == nil && filling(shards) {
+	if err == nil && !slices.ContainsFunc(shards, func(row catalog.ShardRow) bool { return row.State != catalog.ShardFilling }) {
 		err = s.opts.Host.DeleteStream(ctx, target.Name, target.Incarnation)
 	}
 	if errors.Is(err, meta.ErrNotFound) {
