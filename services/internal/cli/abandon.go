@@ -46,6 +46,7 @@ Without --yes, or with --dry-run, the command only shows what would be lost.`,
   varve shard abandon logs/app --shard 1 --broker b2 --broker b3 --yes`,
 		Args:        cobra.MaximumNArgs(1),
 		Annotations: ifInterrupted("some shards may still be offline; run the command again to continue"),
+		PreRun:      warnOfBrokerVariable,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a.cmd, a.dryRun = cmd, dryRun || !yes
 			if len(args) == 1 {

@@ -3,7 +3,6 @@ package cli
 import (
 	"os"
 	"slices"
-	"strconv"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -14,7 +13,7 @@ import (
 // commandLineOnly lists, by command, the flags that are never read from the environment. The key
 // "" applies to every command. An exported variable outlives the command that it was meant for, so
 // new flags that confirm or widen an irreversible action belong here. Flags that a release took
-// from the environment do not, except --broker, whose variable configures a server.
+// from the environment do not.
 var commandLineOnly = map[string][]string{
 	"":                         {"yes", "force", "accept-loss", "all", "all-shards"},
 	"varve stream create":      {"compact", "ttl", "expires-at"},
@@ -25,7 +24,7 @@ var commandLineOnly = map[string][]string{
 	"varve group reset":        {"to"},
 	"varve kv put":             {"ttl"},
 	"varve kv add":             {"ttl"},
-	"varve shard abandon":      {"broker", "dry-run"},
+	"varve shard abandon":      {"dry-run"},
 	"varve cluster member add": {"broker"},
 }
 
@@ -67,8 +66,16 @@ func loadFirst(cmd *cobra.Command, _ []string) error { return load(cmd, "") }
 func warnIfEnabledByVariable(flag, effect string) func(*cobra.Command, []string) {
 	return func(cmd *cobra.Command, _ []string) {
 		variable := run.EnvName(flag)
-		if on, _ := strconv.ParseBool(os.Getenv(variable)); on && !cmd.Flags().Changed(flag) {
+		if on, _ := run.ParseBool(os.Getenv(variable)); on && !cmd.Flags().Changed(flag) {
 			warnf(cmd.ErrOrStderr(), "%s is set and acts as --%s: %s", variable, flag, effect)
 		}
+	}
+}
+
+// warnOfBrokerVariable is the PreRun of "shard abandon". The variable may be meant for a server.
+func warnOfBrokerVariable(cmd *cobra.Command, args []string) {
+	variable := run.EnvName("broker")
+	if name := os.Getenv(variable); name != "" && len(args) == 1 && !cmd.Flags().Changed("broker") {
+		warnf(cmd.ErrOrStderr(), "%s is set and acts as --broker: a missing replica on broker %s counts as permanently lost", variable, name)
 	}
 }

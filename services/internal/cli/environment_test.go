@@ -42,3 +42,32 @@ func TestCommandLineOnlyFlagsIgnoreTheEnvironment(t *testing.T) {
 		t.Errorf("commandLineOnly names flags that do not exist: %v", unseen)
 	}
 }
+
+func TestReleasedDestructiveFlagsComeFromTheEnvironmentWithAWarning(t *testing.T) {
+	for _, c := range []struct{ command, flag, value, want string }{
+		{"shard abandon", "broker", "b2", "[b2]"},
+		{"stream delete", "purge", "yes", "true"},
+		{"stream undelete", "replace", "on", "true"},
+	} {
+		t.Run(c.command, func(t *testing.T) {
+			variable := run.EnvName(c.flag)
+			t.Setenv("VARVE_SERVER", defaultServer) // No saved context is read, and no command is run.
+			t.Setenv(variable, c.value)
+			var stderr strings.Builder
+			cmd, _, err := Root(strings.NewReader(""), io.Discard, &stderr).Find(strings.Fields(c.command))
+			if err != nil {
+				t.Fatal(err)
+			}
+			cmd.PreRun(cmd, []string{"logs/app"})
+			if !strings.Contains(stderr.String(), variable+" is set") {
+				t.Errorf("standard error = %q, want a warning that names %s", stderr.String(), variable)
+			}
+			if err := load(cmd, ""); err != nil {
+				t.Fatal(err)
+			}
+			if got := cmd.Flags().Lookup(c.flag).Value.String(); got != c.want {
+				t.Errorf("--%s = %s, want %s", c.flag, got, c.want)
+			}
+		})
+	}
+}

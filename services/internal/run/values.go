@@ -66,14 +66,15 @@ func reprintDuration(text string) string {
 type boolValue struct{ pflag.Value }
 
 func (v boolValue) Set(text string) error {
-	value, err := parseBool(text)
+	value, err := ParseBool(text)
 	if err != nil {
 		return err
 	}
 	return v.Value.Set(strconv.FormatBool(value))
 }
 
-func parseBool(text string) (bool, error) {
+// ParseBool parses the value of a boolean flag.
+func ParseBool(text string) (bool, error) {
 	switch strings.ToLower(strings.TrimSpace(text)) {
 	case "true", "t", "1", "yes", "y", "on", "enabled":
 		return true, nil
