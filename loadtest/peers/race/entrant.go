@@ -79,6 +79,9 @@ func (r *race) start(ctx context.Context, e entry, w workload.Workload) (driver.
 		}
 		return s, err
 	case "kafka":
+		if e.trial.needsWarmJVM() {
+			return r.warmKafka(ctx, o)
+		}
 		return apache.Start(ctx, o)
 	case "nats":
 		return nats.Start(ctx, o, e.publishing)

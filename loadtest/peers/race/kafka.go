@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/varve-io/varve/loadtest/cluster"
@@ -15,7 +14,6 @@ import (
 	"github.com/varve-io/varve/loadtest/peers/internal/apache"
 	"github.com/varve-io/varve/loadtest/peers/internal/franz"
 	"github.com/varve-io/varve/loadtest/runner"
-	"github.com/varve-io/varve/loadtest/workload"
 )
 
 // varveThroughKafka is a Varve cluster whose clients use the Kafka protocol.
@@ -47,21 +45,12 @@ func brokersOf(system driver.System) franz.Brokers {
 	switch s := system.(type) {
 	case *apache.System:
 		return s.Brokers
+	case warmKafka:
+		return s.Brokers
 	case varveThroughKafka:
 		return s.Brokers
 	}
 	return nil
-}
-
-// warmUp gives the JVMs time to compile their paths for appends and reads. Small batches at a low
-// rate make many calls, leave processor time to the compiler, and write little.
-func (r *race) warmUp(ctx context.Context, system driver.System, nodes int) error {
-	w := workload.Workload{Name: "warm-up", Duration: r.warmup, Timeout: 2 * time.Minute, Cluster: workload.Cluster{Nodes: nodes}, Loads: []workload.Load{{
-		Shards: partitionCount, Producers: producers, Consumers: 1, Rate: 5000, Keys: workload.Keys{Count: keyCount},
-	}}}
-	_, err := runner.Run(ctx, system, w, runner.Options{})
-	syscall.Sync()
-	return err
 }
 
 // firstAck returns the time from the launch of new servers until a new topic has acknowledged a record.

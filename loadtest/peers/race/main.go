@@ -33,7 +33,7 @@ func parse(args []string) (o options, err error) {
 	f.BoolVar(&o.alone, "alone", false, "run Varve's side only, and print its own figures")
 	f.IntVar(&o.rounds, "rounds", 3, "runs of each system, of which the median counts")
 	f.DurationVar(&o.duration, "duration", 10*time.Second, "measured in each run, after a warm-up of a fifth of it")
-	f.DurationVar(&o.warmup, "jvm-warmup", 30*time.Second, "load on Kafka's JVMs before each run")
+	f.DurationVar(&o.warmup, "jvm-warmup", 4*time.Minute, "load on Kafka's JVMs before their first run")
 	f.Float64Var(&o.scale, "scale", 1, "part of the 10,000 streams, of the 5,000 partitions and of the 1 GiB that is used")
 	f.Float64Var(&o.rate, "rate", 0, "records a second in the paced rows (default half of the slower system's highest)")
 	f.StringVar(&o.varve, "varve", "", "a varve `binary` (default built from the tree)")
@@ -84,6 +84,9 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 		return err
 	}
 	r.runHeats(ctx, plan(rows, o), r.measure)
+	if err := r.stopKafka(); err != nil {
+		return err
+	}
 	table := r.table(rows)
 	if traced {
 		r.trace(ctx, table)

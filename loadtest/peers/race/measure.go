@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"runtime/debug"
 	"syscall"
 	"time"
@@ -18,11 +17,16 @@ import (
 // runLimit bounds what a run does besides its timed part: creating streams, restarts, reading back.
 const runLimit = 10 * time.Minute
 
-// measure runs an entry once, on servers of its own.
+// measure runs an entry once, on servers of its own or on the warm Kafka cluster.
 func (r *race) measure(ctx context.Context, e entry, round int) (_ figures, err error) {
 	rate, err := r.pace(e.heat)
 	if err != nil {
 		return nil, err
+	}
+	if !e.trial.needsWarmJVM() {
+		if err := r.stopKafka(); err != nil {
+			return nil, err
+		}
 	}
 	// No run pays for the garbage or the unwritten pages of the one before.
 	debug.FreeOSMemory()
@@ -51,15 +55,10 @@ func (r *race) measure(ctx context.Context, e entry, round int) (_ figures, err 
 	if e.trial == idle {
 		return r.idleMemory(ctx, e, system)
 	}
-	ctx, cancel := context.WithTimeout(ctx, runLimit+r.warmup+w.Warmup+w.Duration)
+	ctx, cancel := context.WithTimeout(ctx, runLimit+w.Warmup+w.Duration)
 	defer cancel()
 	if e.trial == topicStart {
 		return firstAck(ctx, system, launched)
-	}
-	if e.system == "kafka" {
-		if err := r.warmUp(ctx, system, e.nodes); err != nil {
-			return nil, fmt.Errorf("warm up: %w", err)
-		}
 	}
 	if e.trial == topicJava {
 		return r.javaRate(ctx, system)

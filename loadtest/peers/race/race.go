@@ -17,6 +17,7 @@ import (
 	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/loadtest/driver"
 	"github.com/varve-io/varve/loadtest/fsynctrace"
+	"github.com/varve-io/varve/loadtest/peers/internal/apache"
 	"github.com/varve-io/varve/loadtest/report"
 	"github.com/varve-io/varve/loadtest/runner"
 )
@@ -29,6 +30,8 @@ type race struct {
 
 	home     string   // its own directory, under the flag's
 	settings []string // a line for each way in which an entrant was started
+
+	kafka *apache.System // the cluster that was warmed up; nil while there is none
 }
 
 func (r *race) prepare(ctx context.Context) (err error) {

@@ -32,11 +32,11 @@ func kafkaRows() []row {
 		{topicPaced, ackP99, 3, kafkaAlways, 0.5},
 		{topicCatchUp, readRate, 3, kafkaDefault, 1},
 		{topicCatchUp, processor, 3, kafkaDefault, 1},
+		{topicJava, appendRate, 3, kafkaAlways, 0},
+		{topicJava, appendRate, 3, kafkaDefault, 0},
 		{manyPartitions, appendRate, 3, kafkaDefault, 2},
 		{topicStart, downtime, 3, kafkaDefault, 0.25},
 		{topicFailover, pause, 3, kafkaDefault, 0.5},
-		{topicJava, appendRate, 3, kafkaAlways, 0},
-		{topicJava, appendRate, 3, kafkaDefault, 0},
 	}
 }
 

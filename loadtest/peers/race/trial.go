@@ -53,6 +53,9 @@ func (t trial) isPaced() bool { return t == paced || t == tailed || t == topicPa
 // isKafka reports whether the trial belongs to the comparison with Apache Kafka.
 func (t trial) isKafka() bool { return strings.HasPrefix(string(t), "topic-") }
 
+// needsWarmJVM reports whether the trial measures Kafka's speed, and not its start or its timeouts.
+func (t trial) needsWarmJVM() bool { return t.isKafka() && t != topicStart && t != topicFailover }
+
 // ours is the entrant that the trial compares with the others.
 func (t trial) ours() entrant {
 	if t.isKafka() {

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/infra/server"
@@ -26,13 +28,51 @@ type System struct {
 	Launched time.Time
 }
 
-// Start returns when every node answers clients. With o.Fsync, each replica syncs every batch.
+// Start returns when every node answers clients.
 func Start(ctx context.Context, o peers.Options) (*System, error) {
 	s := &System{Servers: peers.Servers{Options: o}}
 	if err := s.start(ctx); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
+}
+
+// Describe implements [driver.Target].
+func (s *System) Describe() driver.Description {
+	settings := map[string]string{"jvm": strings.Join(slices.Concat(brokerOptions, commonOptions), " "), "client": franz.Version()}
+	if s.Fsync {
+		settings["flush.messages"] = "1"
+	}
+	return driver.Description{Name: "Apache Kafka", Version: version(), Settings: settings}
+}
+
+// Connect implements [driver.Target]. While s.Fsync is set, the client creates topics whose replicas
+// sync every batch.
+func (s *System) Connect(context.Context) (driver.Client, error) {
+	if s.Fsync {
+		return s.ConnectWith(map[string]*string{"flush.messages": new("1")})
+	}
+	return s.ConnectWith(nil)
+}
+
+// Clear deletes all topics, and waits until their files are gone.
+func (s *System) Clear(ctx context.Context) error {
+	if err := s.DeleteTopics(ctx); err != nil {
+		return err
+	}
+	_, err := backoff.Retry(ctx, func() (any, error) {
+		for _, node := range s.Processes() {
+			entries, err := os.ReadDir(node.Dir)
+			if err != nil {
+				return nil, err
+			}
+			if i := slices.IndexFunc(entries, func(e os.DirEntry) bool { return e.IsDir() && !strings.HasPrefix(e.Name(), "__") }); i >= 0 {
+				return nil, fmt.Errorf("%s still has the partition %s", node.Name, entries[i].Name())
+			}
+		}
+		return nil, nil
+	}, backoff.WithBackOff(backoff.NewConstantBackOff(500*time.Millisecond)), backoff.WithMaxElapsedTime(10*time.Minute))
+	return err
 }
 
 func (s *System) start(ctx context.Context) error {
@@ -42,16 +82,9 @@ func (s *System) start(ctx context.Context) error {
 	}
 	s.Brokers = free[:s.Nodes]
 	controllers := free[s.Nodes:]
-	var voters, settings []string
+	var voters []string
 	for i, address := range controllers {
 		voters = append(voters, fmt.Sprintf("%d@%s", i+1, address))
-	}
-	s.Description = driver.Description{Name: "Apache Kafka", Version: version(), Settings: map[string]string{
-		"jvm": strings.Join(slices.Concat(brokerOptions, commonOptions), " "), "client": franz.Version(),
-	}}
-	if s.Fsync {
-		settings = append(settings, "log.flush.interval.messages=1") // The default of the topic setting flush.messages.
-		s.Description.Settings["flush.messages"] = "1"
 	}
 	var formats errgroup.Group
 	for i, address := range s.Brokers {
@@ -59,10 +92,12 @@ func (s *System) start(ctx context.Context) error {
 		line, err := java(ctx, brokerOptions, "kafka.Kafka", s.Path(name, configFile))
 		if err == nil {
 			err = s.Add(name, server.Options{Binary: line[0], Args: line[1:], Address: address, Serves: franz.Serves}, map[string]string{
-				configFile: strings.Join(append(settings,
-					"process.roles=broker,controller", fmt.Sprint("node.id=", i+1), "log.dirs="+s.Path(name, "data"),
-					"listeners=PLAINTEXT://"+address+",CONTROLLER://"+controllers[i], "controller.listener.names=CONTROLLER",
-					"controller.quorum.voters="+strings.Join(voters, ",")), "\n"),
+				configFile: strings.Join([]string{
+					"process.roles=broker,controller", fmt.Sprint("node.id=", i+1), "log.dirs=" + s.Path(name, "data"),
+					"listeners=PLAINTEXT://" + address + ",CONTROLLER://" + controllers[i], "controller.listener.names=CONTROLLER",
+					"controller.quorum.voters=" + strings.Join(voters, ","),
+					"log.segment.delete.delay.ms=1000", // Clear would wait a minute for the default.
+				}, "\n"),
 			})
 		}
 		if err != nil {

@@ -23,12 +23,31 @@ func (b Brokers) open(options ...kgo.Opt) (*kgo.Client, error) {
 }
 
 // Connect implements [driver.Target].
-func (b Brokers) Connect(context.Context) (driver.Client, error) {
+func (b Brokers) Connect(context.Context) (driver.Client, error) { return b.ConnectWith(nil) }
+
+// ConnectWith returns a client that creates topics with the given settings.
+func (b Brokers) ConnectWith(configs map[string]*string) (driver.Client, error) {
 	cl, err := b.open()
 	if err != nil {
 		return nil, err
 	}
-	return &client{brokers: b, kgo: cl, admin: kadm.NewClient(cl)}, nil
+	return &client{brokers: b, kgo: cl, admin: kadm.NewClient(cl), configs: configs}, nil
+}
+
+// DeleteTopics deletes all topics of the cluster.
+func (b Brokers) DeleteTopics(ctx context.Context) error {
+	cl, err := b.open()
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	admin := kadm.NewClient(cl)
+	topics, err := admin.ListTopics(ctx)
+	if err != nil {
+		return err
+	}
+	deleted, err := admin.DeleteTopics(ctx, topics.Names()...)
+	return errors.Join(err, deleted.Error())
 }
 
 // Leader returns the node that leads a partition of the cluster's only topic.

@@ -20,6 +20,7 @@ type client struct {
 	brokers Brokers
 	kgo     *kgo.Client
 	admin   *kadm.Client
+	configs map[string]*string
 	ids     sync.Map // The id that each topic had when its last producer was opened.
 }
 
@@ -36,7 +37,7 @@ func poll[T any](ctx context.Context, step func() (T, error)) (T, error) {
 
 func (c *client) Create(ctx context.Context, s driver.Stream) error {
 	_, err := poll(ctx, func() (any, error) {
-		_, err := c.admin.CreateTopic(ctx, int32(s.Shards), int16(len(c.brokers)), nil, s.Name)
+		_, err := c.admin.CreateTopic(ctx, int32(s.Shards), int16(len(c.brokers)), c.configs, s.Name)
 		switch {
 		case err == nil, errors.Is(err, kerr.TopicAlreadyExists): // An attempt that timed out has created it.
 			return nil, nil
