@@ -76,6 +76,9 @@ func (l *Log) movable() (found []candidate, done func()) {
 // probably the beginning of a busy shard's next segment, and gone in a moment.
 const tinyTails = 256 << 10
 
+// largeTail is the size from which a shard's tail makes a segment that is worth its requests.
+const largeTail = 16 << 20
+
 // candidate is one extent to be copied forward.
 type candidate struct {
 	span
@@ -90,15 +93,33 @@ func (l *Log) sparse(skip map[*logFile]bool) map[*logFile]bool {
 		share, young = 2, 0
 	}
 	left := min(s.keptForCopy(s.admitted), copyable(s.physical(s.admitted)-s.queued-s.reserved))
-	chosen := map[*logFile]bool{}
+	chosen, busy := map[*logFile]bool{}, l.heldByLargeTails()
 	for _, f := range slices.SortedStableFunc(slices.Values(l.index.files), func(a, b *logFile) int { return cmp.Compare(a.live, b.live) }) {
-		if f == s.current || skip[f] || f.live == 0 || f.live > min(f.size/share, left) || f.live > tinyTails && s.at < f.end()+young {
+		if f == s.current || skip[f] || busy[f] || f.live == 0 || f.live > min(f.size/share, left) || f.live > tinyTails && s.at < f.end()+young {
 			continue
 		}
 		chosen[f] = true
 		left -= f.live
 	}
 	return chosen
+}
+
+// heldByLargeTails returns the files that hold entries of a shard with at least largeTail live
+// bytes. Archiving frees them without a copy, and the pressure at half of the limit makes it
+// begin. If the log fills up nevertheless, no file is returned. Called with the mutex.
+func (l *Log) heldByLargeTails() map[*logFile]bool {
+	if l.used() >= l.limit()/4*3 {
+		return nil
+	}
+	held := map[*logFile]bool{}
+	for _, s := range l.index.byNumber {
+		if s.live >= largeTail {
+			for _, e := range s.extents {
+				held[l.index.file(e.Position)] = true
+			}
+		}
+	}
+	return held
 }
 
 // copyable is how many live bytes fit into that much room, with a header more for each entry:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path"
 	"slices"
 	"sort"
@@ -25,6 +26,16 @@ const (
 // dead frames, free files, and what an earlier use left in the unwritten part of a file.
 // It needs no free space in the log and runs beside appends, reads and checkpoints.
 func (l *Log) Erase(ctx context.Context, capture func(yield func(ShardNumber, []byte) bool)) error {
+	return l.erase(ctx, capture, false)
+}
+
+// EraseForgotten is [Log.Erase] that leaves out what was written after the last frame of a
+// forgotten shard. A busy log has overwritten much of itself by then.
+func (l *Log) EraseForgotten(ctx context.Context, capture func(yield func(ShardNumber, []byte) bool)) error {
+	return l.erase(ctx, capture, true)
+}
+
+func (l *Log) erase(ctx context.Context, capture func(yield func(ShardNumber, []byte) bool), onlyForgotten bool) error {
 	// The forgotten shards' last frames must lie before the checkpoint's replay position.
 	if err := l.settle(ctx); err != nil {
 		return err
@@ -39,13 +50,16 @@ func (l *Log) Erase(ctx context.Context, capture func(yield func(ShardNumber, []
 	if err := l.folder.fs.SyncDir(l.checkpoints.dir); err != nil {
 		return fmt.Errorf("syncing the removal of old checkpoints: %w", err)
 	}
-	e := &eraser{l: l, replay: c.mark.replay, buf: make([]byte, eraseStep)}
+	e := &eraser{l: l, replay: c.mark.replay, spareFrom: math.MaxUint64, buf: make([]byte, eraseStep)}
 	for _, s := range c.sections {
 		e.keep = append(e.keep, s.Extents...)
 	}
 	e.keep = disjoint(e.keep)
 	l.mu.Lock()
 	files := slices.Concat(l.index.files, l.space.free, l.space.stale, []*logFile{l.space.next, l.space.preparing})
+	if onlyForgotten {
+		e.spareFrom = l.forgottenBelow
+	}
 	l.mu.Unlock()
 	for _, f := range files {
 		if f == nil {
@@ -80,6 +94,17 @@ type eraser struct {
 	replay Position
 	keep   []Extent // sorted and disjoint
 	buf    []byte
+
+	spareFrom Position // What was written at this position or later need not be erased.
+}
+
+// spares reports whether all of a range of a file was written at spareFrom or later. That stays
+// true when the file is used again.
+func (e *eraser) spares(f *logFile, at, n int64) bool {
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	from := f.writtenFrom + Position(at)
+	return from >= e.spareFrom && from+Position(n) <= f.written
 }
 
 // file erases one file. It uses a descriptor of its own, so that the file may be removed
@@ -99,7 +124,9 @@ func (e *eraser) file(ctx context.Context, f *logFile) error {
 			return err
 		}
 		b := e.buf[:min(eraseStep, f.size-at)]
-		if n, _ := out.ReadAt(b, at); n < len(b) {
+		if e.spares(f, at, int64(len(b))) {
+			b = nil
+		} else if n, _ := out.ReadAt(b, at); n < len(b) {
 			for i := range b { // unreadable bytes are not known to be zero
 				b[i] = 1
 			}

@@ -37,6 +37,8 @@ type logFile struct {
 	// before the log's mutex.
 	writing sync.Mutex
 	written Position // end of the last group that was written to the file; guarded by writing
+	// writtenFrom is the file's first position when that group was written; guarded by writing.
+	writtenFrom Position
 }
 
 func (f *logFile) first() Position { return Position(f.header.First) }

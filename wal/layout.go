@@ -178,7 +178,7 @@ func (w *writer) finishGroup(next uint64) error {
 	size := w.size
 	w.file.writing.Lock()
 	err := w.file.f.WriteAll(w.buffers(), w.file.offset(w.start))
-	w.file.written = w.start + Position(w.size)
+	w.file.written, w.file.writtenFrom = w.start+Position(w.size), w.file.first()
 	w.file.writing.Unlock()
 	w.giveBack()
 	if err != nil {

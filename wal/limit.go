@@ -13,6 +13,9 @@ func (l *Log) Gauge() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := &l.space
+	if s.surplus() {
+		l.kick()
+	}
 	if err != nil || s.making > 0 || s.full != nil && free <= s.leftFree { // a quota does not show in what is free
 		return
 	}

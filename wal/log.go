@@ -45,17 +45,19 @@ type Log struct {
 
 // state is what the log's mutex guards. No disk is touched under it.
 type state struct {
-	index    *index
-	queue    queue
-	space    space
-	closed   bool     // no more appends
-	killed   bool     // nothing is written any more
-	err      error    // what poisoned the log
-	end      Position // of the last group, as applied
-	synced   Position
-	changed  chan struct{} // closed when something that somebody waits for may have come
-	waiters  int           // who wait for changed
-	assisted bool          // a long sync is under way
+	index  *index
+	queue  queue
+	space  space
+	closed bool     // no more appends
+	killed bool     // nothing is written any more
+	err    error    // what poisoned the log
+	end    Position // of the last group, as applied
+	synced Position
+	// forgottenBelow is above every frame of a forgotten shard.
+	forgottenBelow Position
+	changed        chan struct{} // closed when something that somebody waits for may have come
+	waiters        int           // who wait for changed
+	assisted       bool          // a long sync is under way
 }
 
 // broadcast wakes everyone who waits for room or for a file. Called with the mutex.
@@ -77,6 +79,8 @@ type Tail struct {
 	Shard ShardNumber
 	ID    meta.ShardID
 	Bytes int64 // of its live frames
+	// Behind is how far the log has grown since its oldest live frame was written.
+	Behind int64
 }
 
 // Status is a moment's figures.
@@ -160,7 +164,7 @@ func (l *Log) Tails() []Tail {
 	tails := make([]Tail, 0, len(l.index.byNumber))
 	for _, s := range l.index.byNumber {
 		if s.live > 0 {
-			tails = append(tails, Tail{Shard: s.number, ID: s.id, Bytes: s.live})
+			tails = append(tails, Tail{Shard: s.number, ID: s.id, Bytes: s.live, Behind: l.behind(s)})
 		}
 	}
 	l.mu.Unlock()
@@ -347,4 +351,13 @@ func (l *Log) kick() {
 	case l.prepares <- struct{}{}:
 	default:
 	}
+}
+
+// behind is [Tail.Behind]. Called with the mutex.
+func (l *Log) behind(s *shard) int64 {
+	oldest := l.end
+	for i := range s.extents { // A copy forward can move any of them.
+		oldest = min(oldest, s.extents[i].Position)
+	}
+	return int64(l.end - oldest)
 }

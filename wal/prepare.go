@@ -57,7 +57,7 @@ func (l *Log) chore() func() {
 		s.made++
 		number := s.made
 		return func() { l.grow(number) }
-	case len(s.free) > 0 && (s.asking == 0 && len(s.free) > max(minFiles, s.most/2) || all > l.budget && l.regularFiles() > workingFiles) && l.unpromised() >= 2*s.fresh(s.slack):
+	case len(s.free) > 0 && (s.asking == 0 && s.surplus() && time.Since(s.needed) >= keepSurplus || all > l.budget && l.regularFiles() > workingFiles) && l.unpromised() >= 2*s.fresh(s.slack):
 		f := s.free[len(s.free)-1]
 		s.free = s.free[:len(s.free)-1]
 		return func() { _ = l.folder.remove(f) } // what stays is found at the next start
@@ -65,6 +65,13 @@ func (l *Log) chore() func() {
 	s.wanted = false
 	return nil
 }
+
+// keepSurplus is how long surplus files stay after they were last needed. A busy log would have to
+// write them again, and on some file systems their removal holds up every sync for a second.
+const keepSurplus = time.Minute
+
+// surplus reports whether more than half of the budget is in free files.
+func (s *space) surplus() bool { return len(s.free) > max(minFiles, s.most/2) }
 
 // low says that a file should be made ahead of need. Called with the mutex.
 func (l *Log) low() bool {

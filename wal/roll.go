@@ -1,6 +1,10 @@
 package wal
 
-import "github.com/varve-io/varve/wal/frame"
+import (
+	"time"
+
+	"github.com/varve-io/varve/wal/frame"
+)
 
 // roll ends the current file with a group that names the next one, syncs it, and
 // goes on there. The next file's header is on disk already, so that a file that
@@ -94,6 +98,9 @@ func (l *Log) rolled(next *logFile, at Position) {
 	l.mu.Lock()
 	l.space.current, l.space.next, l.space.at = next, nil, at
 	l.index.files = append(l.index.files, next)
+	if !l.space.surplus() {
+		l.space.needed = time.Now()
+	}
 	used, limit := l.used(), l.limit()
 	l.mu.Unlock()
 	l.kick()

@@ -37,6 +37,7 @@ type space struct {
 	queued    int64      // taken by writes that are not applied yet
 	preparing *logFile   // on its way to be next
 	making    int        // files that are being made
+	needed    time.Time  // when a file was last begun without a surplus of free ones
 	made      uint64     // last file number used
 	wanted    bool       // a reservation asks for another file
 	attempts  uint64     // how often the preparer tried to make a wanted file

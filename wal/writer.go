@@ -345,6 +345,9 @@ func (w *writer) acknowledge(up *laidOut) error {
 			o.section.capture(o.shard)
 			continue
 		}
+		if o.shard.forgotten { // A copy forward may follow the shard's Forget.
+			l.forgottenBelow = up.end
+		}
 		if _, err := l.index.apply(o.shard, o.placed); err != nil {
 			l.mu.Unlock()
 			return err

@@ -56,10 +56,11 @@ func (s scheduler) pass() {
 	st := log.Status()
 	pressed := log.RefreshPressure(st)
 	followersFull := a.opts.Host.FollowersFull() // The shards led here fill their logs.
-	short := pressed || followersFull || a.gate.usage() == logCritical
+	critical := followersFull || a.gate.usage() == logCritical
+	short := pressed || critical
 	s.admitWaiting()
 	now := a.clock.now()
-	candidates, largest := slices.Concat(s.relieve(st.Live, short), a.shared.takeDue(now), a.work.next()), 0
+	candidates, largest := slices.Concat(s.relieve(st.Live, short, critical), a.shared.takeDue(now), a.work.next()), 0
 	if short {
 		tails := s.byTail()
 		candidates, largest = append(tails, candidates...), len(tails)

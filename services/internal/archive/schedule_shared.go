@@ -166,12 +166,14 @@ type smallTail struct {
 	t     *Tracker
 	dirty moment
 	bytes int64
+	// recent says that it lies in the newest quarter of the log, where archiving frees no old file.
+	recent bool
 }
 
-// relieve makes the oldest small tails due if small tails exceed their share of the log, and all of
-// them if a log is short of space. It returns their shards. It looks at every shard, so it does that
-// only after the log has grown.
-func (s scheduler) relieve(live int64, short bool) (due []*Tracker) {
+// relieve makes the oldest small tails due if small tails exceed their share of the log. If a log is
+// short of space, it adds all but the recent ones, and if that is critical, those too. It returns their
+// shards. It looks at every shard, so it does that only after the log has grown.
+func (s scheduler) relieve(live int64, short, critical bool) (due []*Tracker) {
 	a, shared, capacity := s.a, &s.a.shared, s.a.gate.capacity.Load()
 	if a.sharedBelow() == 0 || !short && (capacity == 0 || live < capacity/smallShare) {
 		shared.crowded.Store(false)
@@ -185,12 +187,12 @@ func (s scheduler) relieve(live int64, short bool) (due []*Tracker) {
 	shared.scannedAt, shared.scannedBytes = now, appended
 	tails, all, states := s.smallTails()
 	shared.crowded.Store(capacity > 0 && states >= capacity/stateShare)
-	if !short {
-		tails = oldestTails(tails, all, capacity/smallShare)
-	}
-	for _, tail := range tails {
-		tail.t.setFlags(flagEarly, true)
-		due = append(due, tail.t)
+	oldest := len(oldestTails(tails, all, capacity/smallShare))
+	for i, tail := range tails {
+		if i < oldest || short && !tail.recent || critical {
+			tail.t.setFlags(flagEarly, true)
+			due = append(due, tail.t)
+		}
 	}
 	return due
 }
@@ -213,7 +215,7 @@ func (s scheduler) smallTails() (led []smallTail, all, states int64) {
 			continue
 		}
 		if all += records; snap.has(flagServing) && snap.dirty != 0 {
-			led = append(led, smallTail{t, snap.dirty, records})
+			led = append(led, smallTail{t, snap.dirty, records, tail.Behind < s.a.gate.capacity.Load()/4})
 		}
 	}
 	slices.SortFunc(led, func(x, y smallTail) int { return cmp.Compare(x.dirty, y.dirty) })
@@ -223,7 +225,7 @@ func (s scheduler) smallTails() (led []smallTail, all, states int64) {
 // oldestTails returns as many of the led tails as must go to bring all small tails from beyond their
 // share down to three quarters of it. The other leaders do their part of that.
 func oldestTails(led []smallTail, all, share int64) []smallTail {
-	if all < share {
+	if all < share || share == 0 {
 		return nil
 	}
 	var own int64

@@ -158,7 +158,7 @@ func (s *shard) healed() {
 	s.archive.RetryNow()
 	s.b.opts.Logger.Info("the corrupt entries have left the log", "shard", s.id.String())
 	s.b.upkeep.Request()
-	s.b.eraser.Request()
+	s.b.eraser.RequestWhole()
 }
 
 // holdsSurplus reports whether going on from the replica's state would destroy entries.

@@ -26,6 +26,7 @@ const (
 type Eraser struct {
 	opts     EraserOptions
 	wanted   atomic.Uint64 // counts the requests to erase the log files
+	whole    atomic.Bool   // one of them is about more than forgotten shards
 	failures prometheus.Counter
 }
 
@@ -55,8 +56,14 @@ func (e *Eraser) Start() {
 	e.opts.Group.Go("erase cache", e.eraseCache)
 }
 
-// Request notes that the log files hold records that must be overwritten.
+// Request notes that the log files hold the records of a forgotten shard.
 func (e *Eraser) Request() { e.wanted.Add(1) }
+
+// RequestWhole asks to overwrite everything that the log does not need, such as corrupt entries.
+func (e *Eraser) RequestWhole() {
+	e.whole.Store(true)
+	e.Request()
+}
 
 // eraseLog overwrites the records of forgotten shards in the log files. That includes shards
 // that moved away or hibernate: this broker will not hear when they are deleted. Nothing
@@ -71,7 +78,12 @@ func (e *Eraser) eraseLog(ctx context.Context) error {
 		if wanted == erased {
 			continue
 		}
-		if err := e.opts.Log.Erase(ctx, e.opts.Host.Capture); err != nil {
+		erase, whole := e.opts.Log.EraseForgotten, e.whole.Swap(false)
+		if whole {
+			erase = e.opts.Log.Erase
+		}
+		if err := erase(ctx, e.opts.Host.Capture); err != nil {
+			e.whole.CompareAndSwap(false, whole)
 			e.eraseFailed(ctx, "log", err)
 			continue
 		}
