@@ -42,8 +42,9 @@ type Broker struct {
 
 	writes  sync.Pool     // of *queued
 	scratch sync.Pool     // of *replica.Scratch
-	buffers batch.Pool    // for reads from the log
+	buffers batch.Pool    // see Buffers
 	begun   atomic.Uint64 // numbers the instances of replicas
+	grants  chan struct{} // has a token for each election that uses the catalog
 
 	closing atomic.Bool
 	drained context.Context // ends when closing is set
@@ -59,7 +60,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 		return nil, err
 	}
 	b := &Broker{
-		opts: opts, began: time.Now(), broken: make(chan error, 1),
+		opts: opts, began: time.Now(), broken: make(chan error, 1), grants: make(chan struct{}, maxGrants),
 		shards: shardTable{ignoreIncarnation: opts.Twins.StateByName, names: map[meta.StreamName]*heldName{}, pins: map[meta.StreamName]int{}},
 	}
 	b.watch = catalogWatch{b}

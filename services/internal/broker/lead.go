@@ -113,11 +113,7 @@ func (s *shard) acquire(ctx context.Context, a *attempt) error {
 }
 
 func (s *shard) tryEpoch(ctx context.Context, a *attempt) (served bool, err error) {
-	row, err := s.grant(ctx)
-	if err != nil {
-		return false, err
-	}
-	stream, err := s.b.streams.Load(ctx, s.id.Stream)
+	row, stream, err := s.grantInTurn(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -150,6 +146,24 @@ func (s *shard) tryEpoch(ctx context.Context, a *attempt) (served bool, err erro
 		release()
 	}
 	return s.opened(ctx, a, row)
+}
+
+// maxGrants is how many elections of a broker use the catalog at the same time. Thousands at once
+// would all be slow, and time out after most of their work.
+const maxGrants = 128
+
+// grantInTurn is grant for an election, which waits for its turn. It also reads the shard's stream.
+func (s *shard) grantInTurn(ctx context.Context) (row catalog.ShardRow, stream Stream, err error) {
+	select {
+	case s.b.grants <- struct{}{}:
+		defer func() { <-s.b.grants }()
+	case <-ctx.Done():
+		return row, stream, meta.Errorf(meta.ErrUnavailable, "shard %s: timed out behind the elections of other shards: %w", s.id, context.Cause(ctx))
+	}
+	if row, err = s.grant(ctx); err == nil {
+		stream, err = s.b.streams.Load(ctx, s.id.Stream)
+	}
+	return row, stream, err
 }
 
 // reserveOpening takes the room that taking an epoch needs in the log. It is only taken
