@@ -30,10 +30,12 @@ func (p *Pool) Get(n int) []byte { return p.get(n, 0) }
 
 // Borrow is [Pool.Get] for memory that comes back soon. For 16 to 256 KiB, a busy producer's batches,
 // a buffer of up to twice the size serves before a new one is made: else each class would keep as
-// many as it ever needed at once.
+// many as it ever needed at once. A larger request may get one and a half times its size.
 func (p *Pool) Borrow(n int) []byte {
 	if n > 16<<10 && n <= 256<<10 {
 		return p.get(n, steps-1)
+	} else if n > 256<<10 {
+		return p.get(n, steps/2-1)
 	}
 	return p.get(n, 0)
 }
@@ -44,7 +46,7 @@ func (p *Pool) get(n, above int) []byte {
 		return make([]byte, n)
 	}
 	c := class(n-1) + 1
-	for larger := c; larger <= c+above; larger++ {
+	for larger := c; larger <= min(c+above, len(p.classes)-1); larger++ {
 		if first, ok := p.classes[larger].Get().(*byte); ok {
 			return unsafe.Slice(first, classSize(larger))[:n]
 		}

@@ -35,7 +35,7 @@ func (o *outbox) deliver(ctx context.Context) error {
 		case j := <-o.reads:
 			var memory []*batch.Shared
 			list, err := b.log.ReadOn(j.number, j.first, letterBytes, &wal.Cursor{Room: func(n int) []byte {
-				buf := b.buffers.Get(n)
+				buf := b.buffers.Borrow(n)
 				memory = append(memory, b.buffers.Share(buf))
 				return buf
 			}})

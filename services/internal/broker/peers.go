@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/replica"
 )
@@ -22,6 +23,13 @@ func (in *inbox) OldestProtocol() peer.Protocol {
 	}
 	return peer.Unversioned
 }
+
+// Buffers implements [peer.Lender].
+func (in *inbox) Buffers() *batch.Pool { return in.b.Buffers() }
+
+// Buffers returns the pool for batches on their way to and from the log. Protocols share it with
+// replication, because a broker that takes fewer appends usually receives more from other leaders.
+func (b *Broker) Buffers() *batch.Pool { return &b.buffers }
 
 // The reasons for dropping a peer's message.
 const (

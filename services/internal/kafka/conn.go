@@ -33,6 +33,8 @@ const (
 	// windowShare is the fraction of the server's memory that the requests of one connection may
 	// hold before it stops reading.
 	windowShare = 16
+	// maxWindow bounds that amount. More adds no throughput, and every replica would hold it too.
+	maxWindow = 4 << 20
 )
 
 // conn is one client connection.
@@ -74,11 +76,14 @@ type exchange struct {
 }
 
 func newConn(ctx context.Context, s *Server, socket net.Conn, id string) *conn {
-	c := &conn{server: s, socket: socket, id: id, opened: time.Now(), window: semaphore.NewWeighted(s.opts.MemoryLimit / windowShare)}
+	c := &conn{server: s, socket: socket, id: id, opened: time.Now(), window: semaphore.NewWeighted(s.window())}
 	c.host, _, _ = net.SplitHostPort(socket.RemoteAddr().String())
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	return c
 }
+
+// window returns how many bytes of requests a connection may have in flight.
+func (s *Server) window() int64 { return min(s.opts.MemoryLimit/windowShare, maxWindow) }
 
 // idle returns for how long the connection has been without a request.
 func (c *conn) idle() time.Duration {
@@ -300,7 +305,7 @@ func (c *conn) release(x *exchange) {
 	x.call.mu.Unlock()
 	x.call.frame.Release()
 	for i := range x.call.fetched {
-		c.server.frames.Put(x.call.fetched[i].Batches)
+		c.server.opts.Buffers.Put(x.call.fetched[i].Batches)
 	}
 	x.call.fetched = nil
 	c.window.Release(x.weight)

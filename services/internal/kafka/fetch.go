@@ -55,7 +55,7 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 		Namespace: c.namespace, MinBytes: int(r.MinBytes), MaxBytes: int(r.MaxBytes),
 		Wait:    min(time.Duration(r.MaxWaitMillis)*time.Millisecond, maxFetchWait),
 		Reserve: func(n int) bool { return c.reserve(2 * int64(n)) }, // Buffers have spare capacity, and small ones are copied.
-		Buffers: &s.frames,
+		Buffers: s.opts.Buffers,
 	}
 	invalid := make([]error, len(r.Topics))
 	for i, t := range r.Topics {

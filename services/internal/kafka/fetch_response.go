@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -23,7 +24,7 @@ func appendFetch(b []byte, r *kmsg.FetchResponse) (parts [][]byte) {
 			b = append(b, 0)
 		}
 	}
-	b = be.AppendUint32(b, uint32(r.ThrottleMillis))
+	b = be.AppendUint32(slices.Grow(b, copiedBytes(r)), uint32(r.ThrottleMillis))
 	if r.Version >= 7 {
 		b = be.AppendUint32(be.AppendUint16(b, uint16(r.ErrorCode)), uint32(r.SessionID))
 	}
@@ -62,4 +63,18 @@ func appendFetch(b []byte, r *kmsg.FetchResponse) (parts [][]byte) {
 	}
 	endObject()
 	return append(parts, b)
+}
+
+// copiedBytes returns at least the size of the response without its large runs of batches.
+func copiedBytes(r *kmsg.FetchResponse) int {
+	n := 32
+	for _, topic := range r.Topics {
+		n += len(topic.Topic) + 16
+		for i := range topic.Partitions {
+			if n += 48; len(topic.Partitions[i].RecordBatches) < transferStep {
+				n += len(topic.Partitions[i].RecordBatches)
+			}
+		}
+	}
+	return n
 }

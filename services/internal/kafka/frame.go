@@ -65,7 +65,7 @@ func (c *conn) readFrame(x *exchange) ([]byte, error) {
 		return nil, closef(reasonTooLarge, "the request has %d bytes, and the limit is %d; the client may be speaking TLS or HTTP to a port that does not", size, limit)
 	}
 	_, _ = c.in.Discard(4) // They are buffered.
-	weight := min(size, s.opts.MemoryLimit/windowShare)
+	weight := min(size, s.window())
 	if err := c.window.Acquire(c.ctx, weight); err != nil {
 		return nil, err
 	}
@@ -86,16 +86,17 @@ func (c *conn) readFrame(x *exchange) ([]byte, error) {
 			return nil, err
 		}
 		if next == size && c.isProduce(frame, size) {
-			frame = append(s.frames.Borrow(int(size))[:0], frame...)[:size]
-			x.call.frame = s.frames.Share(frame)
+			frame = append(s.opts.Buffers.Borrow(int(size))[:0], frame...)[:size]
+			x.call.frame = s.opts.Buffers.Share(frame)
 		} else {
 			frame = append(make([]byte, 0, next), frame...)[:next]
 		}
-		for part := range slices.Chunk(frame[have:], transferStep) {
-			if _, err := io.ReadFull(c.in, part); err != nil {
+		for rest := frame[have:]; len(rest) > 0; share.Advance() {
+			n, err := io.ReadAtLeast(c.in, rest, min(len(rest), transferStep))
+			if err != nil {
 				return nil, err
 			}
-			share.Advance()
+			rest = rest[n:]
 		}
 	}
 	if s.memory.Arrived(share) != nil {
@@ -169,6 +170,13 @@ func (c *conn) write(x *exchange, response kmsg.Response, throttle time.Duration
 	binary.BigEndian.PutUint32(parts[0], uint32(size-4))
 	cut := func() { c.abort(errSlowResponse) }
 	defer time.AfterFunc(transferTimeout, cut).Stop()
+	for i := range x.call.fetched { // Small runs of batches are also in the frame, and large ones have spare capacity.
+		if batches := x.call.fetched[i].Batches; len(batches) < transferStep {
+			size += cap(batches)
+		} else {
+			size += cap(batches) - len(batches)
+		}
+	}
 	x.call.sending(int64(size+x.call.frameSize), cut)
 	for _, part := range parts {
 		for step := range slices.Chunk(part, transferStep) {

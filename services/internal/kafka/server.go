@@ -39,6 +39,8 @@ type Options struct {
 	MemoryLimit int64
 	// MaxConnections returns the limit on open connections. If it is nil, there is none.
 	MaxConnections func() int
+	// Buffers is the reusable memory for Produce requests and Fetch responses. It may be nil.
+	Buffers *batch.Pool
 
 	Logger   *slog.Logger
 	Registry prometheus.Registerer // May be nil.
@@ -51,7 +53,6 @@ type Server struct {
 	opts    Options
 	routes  map[kmsg.Key]*route
 	memory  budget.Pool
-	frames  batch.Pool // Reusable memory for Produce requests.
 	metrics metrics
 	listing *semaphore.Weighted                               // See maxListings.
 	known   atomic.Pointer[map[meta.BrokerID]api.KafkaBroker] // What the brokers have announced.
@@ -67,6 +68,7 @@ type Server struct {
 func New(o Options) *Server {
 	o.Namespace = cmp.Or(o.Namespace, meta.DefaultNamespace)
 	o.MemoryLimit = cmp.Or(o.MemoryLimit, 256<<20)
+	o.Buffers = cmp.Or(o.Buffers, new(batch.Pool))
 	if o.MaxConnections == nil {
 		o.MaxConnections = func() int { return math.MaxInt }
 	}

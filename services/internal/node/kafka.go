@@ -29,7 +29,7 @@ func (s *server) serveKafka(service *api.Service, advertised string) (string, er
 	}
 	k.listener.serving.Store(true)
 	server := kafka.New(kafka.Options{
-		Service: service, Host: host, Port: port, Namespace: s.cfg.Kafka.Namespace,
+		Service: service, Host: host, Port: port, Namespace: s.cfg.Kafka.Namespace, Buffers: s.node.Broker.Buffers(),
 		MemoryLimit: s.cfg.RequestMemory(), MaxConnections: s.ports.limit, Logger: s.log, Registry: s.node.Registry,
 	})
 	l := s.ports.secureKafka()

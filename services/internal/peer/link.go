@@ -132,7 +132,7 @@ func (n *Node) link(ctx context.Context, to *Client) (stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &linked{conn: conn, buffers: &n.buffers}, nil
+	return &linked{conn: conn, buffers: n.buffers}, nil
 }
 
 // linked serves a lane that another broker opened as a link.
@@ -142,7 +142,7 @@ func (n *Node) linked(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer conn.Close()
-	if met, err := n.answer(conn.Context(), &linked{conn: conn, buffers: &n.buffers}); !met {
+	if met, err := n.answer(conn.Context(), &linked{conn: conn, buffers: n.buffers}); !met {
 		conn.Add(0, link.End, nil, []byte(err.Error()))
 		_ = conn.Flush() // it hangs up either way
 	}

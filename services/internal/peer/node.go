@@ -36,7 +36,7 @@ type Options struct {
 type Node struct {
 	varvev1connect.UnimplementedPeerServiceHandler
 	o       Options
-	buffers batch.Pool // that messages are read into
+	buffers *batch.Pool // that messages are read into
 
 	ctx    context.Context // ends with the group, or with Close
 	cancel context.CancelFunc
@@ -53,12 +53,18 @@ type route struct {
 	forget  context.CancelFunc // ends the dialling
 }
 
+// Lender is a [Handler] that provides the memory which messages are read into.
+type Lender interface{ Buffers() *batch.Pool }
+
 // New makes a node that knows nobody yet.
 func New(o Options) *Node {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
-	n := &Node{o: o, routes: map[meta.BrokerID]*route{}, starts: map[meta.StorageID]started{}}
+	n := &Node{o: o, buffers: new(batch.Pool), routes: map[meta.BrokerID]*route{}, starts: map[meta.StorageID]started{}}
+	if lender, ok := o.Handler.(Lender); ok {
+		n.buffers = lender.Buffers()
+	}
 	n.ctx, n.cancel = context.WithCancel(o.Group.Context())
 	return n
 }
