@@ -15,6 +15,9 @@ const (
 	// Under pressure, a pass of the scheduler seals at least minPressed tails early, and up
 	// to maxPressed where thousands fill the log together.
 	minPressed, maxPressed = 2, 512
+	// Once live entries fill more than 1/staggerShare of the log, tails of at least staggerTail
+	// bytes are sealed early, one at a time.
+	staggerShare, staggerTail = 6, 16 << 20
 	// routineDelay is how long urgent rounds may overtake a round that nothing waits for.
 	routineDelay = 30 * time.Second
 	// A pass that takes long is followed by a pause of passPause times its length, up to
@@ -64,6 +67,8 @@ func (s scheduler) pass() {
 	if short {
 		tails := s.byTail()
 		candidates, largest = append(tails, candidates...), len(tails)
+	} else if st.Live > st.Limit/staggerShare {
+		s.stagger()
 	}
 	left, capacity, _ := log.Room()
 	booked := 0
@@ -84,6 +89,29 @@ func (s scheduler) pass() {
 			fallthrough
 		default:
 			excess -= tail
+		}
+	}
+}
+
+// stagger seals the largest tail that this broker can, unless a large one is being archived.
+// Shards that grow at the same rate would otherwise all be sealed when the log comes under
+// pressure, and their uploads together would take the processor from the appends.
+func (s scheduler) stagger() {
+	var large []*Tracker
+	for _, tail := range s.a.opts.Log.Tails() {
+		if tail.Bytes < staggerTail {
+			break
+		}
+		if t := s.a.opts.Host.Tracker(tail.ID); t != nil {
+			if snap := t.snapshot(); snap.busy() {
+				return
+			}
+			large = append(large, t)
+		}
+	}
+	for _, t := range large {
+		if _, due, failing := s.book(t, true, staggerTail); due && !failing {
+			return
 		}
 	}
 }
