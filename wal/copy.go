@@ -3,7 +3,9 @@ package wal
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/wal/frame"
@@ -79,6 +81,10 @@ const tinyTails = 256 << 10
 // largeTail is the size from which a shard's tail makes a segment that is worth its requests.
 const largeTail = 16 << 20
 
+// largeTailWait is for how long after its first write a file waits for a large tail to be archived.
+// A shard that cannot be archived would otherwise keep the log under pressure.
+const largeTailWait = time.Minute
+
 // candidate is one extent to be copied forward.
 type candidate struct {
 	span
@@ -104,11 +110,12 @@ func (l *Log) sparse(skip map[*logFile]bool) map[*logFile]bool {
 	return chosen
 }
 
-// heldByLargeTails returns the files that hold entries of a shard with at least largeTail live
-// bytes. Archiving frees them without a copy, and the pressure at half of the limit makes it
-// begin. If the log fills up nevertheless, no file is returned. Called with the mutex.
+// heldByLargeTails returns the recent files that hold entries of a shard with at least largeTail
+// live bytes. Archiving frees them without a copy, and the pressure at half of the limit makes it
+// begin. If the log fills up nevertheless, no file is returned. A log of few files or of large
+// entries is full before three quarters of it are used. Called with the mutex.
 func (l *Log) heldByLargeTails() map[*logFile]bool {
-	if l.used() >= l.limit()/4*3 {
+	if l.used() >= l.limit()/4*3 || l.space.full != nil || !l.mayGrow() && l.unpromised() < l.space.size {
 		return nil
 	}
 	held := map[*logFile]bool{}
@@ -119,6 +126,7 @@ func (l *Log) heldByLargeTails() map[*logFile]bool {
 			}
 		}
 	}
+	maps.DeleteFunc(held, func(f *logFile, _ bool) bool { return f == nil || time.Since(f.begun) >= largeTailWait })
 	return held
 }
 

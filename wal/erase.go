@@ -135,7 +135,8 @@ func (e *eraser) file(ctx context.Context, f *logFile) error {
 		if err != nil {
 			return err
 		}
-		if dirty += n; dirty >= eraseSync || dirty > 0 && at+eraseStep >= f.size {
+		// The last sync also covers skipped bytes that the writer or an interrupted erasure has replaced.
+		if dirty += n; dirty >= eraseSync || at+eraseStep >= f.size {
 			if err := out.Sync(); err != nil {
 				e.l.poison(fmt.Errorf("syncing log file %s: %w", f.name, err))
 				return err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"path"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -29,7 +30,7 @@ func (r *rig) capture(yield func(ShardNumber, []byte) bool) {
 }
 
 // filesWithSecret lists the log and checkpoint files that hold the secret.
-func filesWithSecret(t *testing.T, disk vfs.FS) (found []string) {
+func filesWithSecret(t testing.TB, disk vfs.FS) (found []string) {
 	t.Helper()
 	for _, dir := range []string{walDir, checkpointDir} {
 		names, err := disk.List(path.Join(testDir, dir))
@@ -125,6 +126,7 @@ func TestEraseBesideAppends(t *testing.T) {
 				t.Error(err)
 				return
 			}
+			runtime.Gosched() // On one processor, this loop and the writer would starve the appends.
 		}
 	})
 	for range 300 {

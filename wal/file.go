@@ -32,6 +32,7 @@ type logFile struct {
 	size   int64
 	live   int64 // bytes of extents in it
 	pins   atomic.Int32
+	begun  time.Time // when it last became the current file
 
 	// writing is held while a group is written or dead bytes are erased. It is taken
 	// before the log's mutex.

@@ -1,6 +1,10 @@
 package wal
 
-import "github.com/varve-io/varve/wal/frame"
+import (
+	"time"
+
+	"github.com/varve-io/varve/wal/frame"
+)
 
 // ampleFiles is for how many files a disk that was full needs room before they are made ahead of
 // need again. The first that an operator frees may be wanted by a bucket on the same disk.
@@ -14,6 +18,9 @@ func (l *Log) Gauge() {
 	defer l.mu.Unlock()
 	s := &l.space
 	if s.surplus() {
+		if err == nil && free == 0 {
+			s.needed = time.Time{} // The bucket or the catalog may need the space now.
+		}
 		l.kick()
 	}
 	if err != nil || s.making > 0 || s.full != nil && free <= s.leftFree { // a quota does not show in what is free

@@ -211,7 +211,7 @@ func (l *Log) resume(s *scan) error {
 	w.file, w.end, w.at = s.file, end, Position(frame.Align(uint64(s.stop())))
 	w.synced, w.content, w.vouched = end, s.content, min(s.synced, end)
 	w.lastSync, w.file.written, w.file.writtenFrom = time.Now(), w.at, w.file.first()
-	l.forgottenBelow = w.at
+	l.forgottenBelow, w.file.begun = w.at, w.lastSync
 	l.space.current, l.space.at = s.file, w.at
 	l.end, l.synced = end, end
 	if w.content <= w.vouched || w.at+frame.Block > w.file.limit() {

@@ -98,8 +98,8 @@ func (l *Log) rolled(next *logFile, at Position) {
 	l.mu.Lock()
 	l.space.current, l.space.next, l.space.at = next, nil, at
 	l.index.files = append(l.index.files, next)
-	if !l.space.surplus() {
-		l.space.needed = time.Now()
+	if next.begun = time.Now(); !l.space.surplus() {
+		l.space.needed = next.begun
 	}
 	used, limit := l.used(), l.limit()
 	l.mu.Unlock()
