@@ -84,6 +84,7 @@ type fakeShard struct {
 	tracker Tracker
 	replica Replica
 	idle    bool
+	segment int64 // replaces the segment size of testConfig
 
 	afterRead func() // runs once, after the next call of Status has made its copy
 	rounds    atomic.Int32
@@ -96,6 +97,7 @@ func (s *fakeShard) ID() meta.ShardID {
 
 func (s *fakeShard) Status() Status {
 	st := Status{View: s.replica.View, Number: s.number, Config: testConfig}
+	st.Config.SegmentBytes = cmp.Or(s.segment, testConfig.SegmentBytes)
 	if f := s.afterRead; f != nil {
 		s.afterRead = nil
 		f()
@@ -156,10 +158,13 @@ type fakeLog struct {
 	Log      // The tests reach no other method.
 	tails    map[wal.ShardNumber]int64
 	pressure bool
+	status   wal.Status
+	taken    int64                    // of the room
+	recent   map[wal.ShardNumber]bool // The other tails are at the start of the log.
 }
 
-func (l *fakeLog) Status() wal.Status                  { return wal.Status{} }
-func (l *fakeLog) Room() (left, capacity, limit int64) { return 1 << 30, 1 << 30, 1 << 30 }
+func (l *fakeLog) Status() wal.Status                  { return l.status }
+func (l *fakeLog) Room() (left, capacity, limit int64) { return 1<<30 - l.taken, 1 << 30, 1 << 30 }
 func (l *fakeLog) Tail(n wal.ShardNumber) wal.Tail     { return wal.Tail{Bytes: l.tails[n]} }
 func (l *fakeLog) Appended() int64                     { return 0 }
 func (l *fakeLog) UnderPressure() bool                 { return l.pressure }
@@ -168,7 +173,11 @@ func (l *fakeLog) Reclaim()                            {}
 
 func (l *fakeLog) Tails() (tails []wal.Tail) {
 	for n, bytes := range l.tails {
-		tails = append(tails, wal.Tail{ID: meta.ShardID{Shard: uint32(n)}, Bytes: bytes})
+		tail := wal.Tail{ID: meta.ShardID{Shard: uint32(n)}, Bytes: bytes}
+		if !l.recent[n] {
+			tail.Behind = 1 << 29
+		}
+		tails = append(tails, tail)
 	}
 	slices.SortFunc(tails, func(x, y wal.Tail) int { return cmp.Compare(y.Bytes, x.Bytes) })
 	return tails

@@ -61,16 +61,17 @@ func (s scheduler) pass() {
 	followersFull := a.opts.Host.FollowersFull() // The shards led here fill their logs.
 	critical := followersFull || a.gate.usage() == logCritical
 	short := pressed || critical
+	left, capacity, _ := log.Room()
+	full := short && left <= capacity/16 // A full log does not grow, so its recent tails would stay recent.
 	s.admitWaiting()
 	now := a.clock.now()
-	candidates, largest := slices.Concat(s.relieve(st.Live, short, critical), a.shared.takeDue(now), a.work.next()), 0
+	candidates, largest := slices.Concat(s.relieve(st.Live, short, critical || full), a.shared.takeDue(now), a.work.next()), 0
 	if short {
 		tails := s.byTail()
 		candidates, largest = append(tails, candidates...), len(tails)
 	} else if st.Live > st.Limit/staggerShare {
 		s.stagger()
 	}
-	left, capacity, _ := log.Room()
 	booked := 0
 	excess := st.Live - st.Limit/4 // Copying forward cannot deal with this part.
 	minEarly := int64(0)           // Smaller tails are not sealed early.

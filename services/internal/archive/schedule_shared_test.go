@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/wal"
 )
 
 // inSharingWorld is inWorld with packs turned on.
@@ -107,6 +108,30 @@ func TestPressureSelectsOnlyTailsLargerThanTheirState(t *testing.T) {
 		mostlyState.wantRounds("the tail that is mostly its last mark", 0)
 		mostlyRecords.wantRounds("the tail of records", 1)
 	})
+}
+
+func TestRecentSmallTailsWaitUntilSpaceIsCritical(t *testing.T) {
+	for name, worsen := range map[string]func(*fakeLog){
+		"five eighths are live": func(l *fakeLog) { l.status.Live = 5 << 27 },
+		"no space is left":      func(l *fakeLog) { l.taken = 1 << 30 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inSharingWorld(t, func(_ *testing.T, w *world) {
+				old, recent := w.shard(), w.shard()
+				old.write(10 << 10)
+				recent.write(10 << 10)
+				w.log.pressure, w.log.recent = true, map[wal.ShardNumber]bool{recent.number: true}
+				time.Sleep(shortScanEvery)
+				w.pass()
+				old.wantRounds("the old tail under pressure", 1)
+				recent.wantRounds("the recent tail under pressure", 0)
+				worsen(w.log)
+				time.Sleep(shortScanEvery)
+				w.pass()
+				recent.wantRounds("the recent tail", 1)
+			})
+		})
+	}
 }
 
 func TestOldestTails(t *testing.T) {

@@ -68,6 +68,33 @@ func TestPressureSealsTheLargestTailsFirst(t *testing.T) {
 	})
 }
 
+func TestLargeTailsAreSealedOneAtATimeBeforeThereIsPressure(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		small, second, first, followed := w.shard(), w.shard(), w.shard(), w.shard()
+		for i, s := range w.shards {
+			s.segment = 4 * staggerTail
+			s.write(staggerTail - 1 + int64(i))
+		}
+		followed.replica.Serving, followed.replica.Following = false, true
+		w.log.status.Limit = 1 << 30
+		w.log.status.Live = w.log.status.Limit / staggerShare
+		if w.pass(); booked(w.shards) != 0 {
+			t.Fatalf("%d rounds at a sixth of the log, want 0", booked(w.shards))
+		}
+		w.log.status.Live++
+		w.pass()
+		w.pass()
+		first.wantRounds("the largest tail that is led here", 1)
+		second.wantRounds("the next tail during that round", 0)
+		first.endRound(errRefused)
+		w.pass()
+		second.wantRounds("the next tail after that round has failed", 1)
+		second.endRound(errRefused)
+		w.pass()
+		small.wantRounds("the small tail", 0)
+	})
+}
+
 func TestTheCommitOfAnAwaitedBatchWakesTheScheduler(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		s := w.shard()
