@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -156,11 +157,12 @@ const maxGrants = 128
 func (s *shard) grantInTurn(ctx context.Context) (row catalog.ShardRow, stream Stream, err error) {
 	select {
 	case s.b.grants <- struct{}{}:
-		defer func() { <-s.b.grants }()
 	case <-ctx.Done():
 		return row, stream, meta.Errorf(meta.ErrUnavailable, "shard %s: timed out behind the elections of other shards: %w", s.id, context.Cause(ctx))
 	}
-	if row, err = s.grant(ctx); err == nil {
+	endTurn := sync.OnceFunc(func() { <-s.b.grants })
+	defer endTurn()
+	if row, err = s.grant(ctx, endTurn); err == nil {
 		stream, err = s.b.streams.Load(ctx, s.id.Stream)
 	}
 	return row, stream, err
@@ -262,8 +264,9 @@ func waiting(st replica.Status) error {
 }
 
 // grant brings the shard's row to where this boot leads it. Where another broker leads or
-// is to lead, the error is a [meta.NotLeader] that names it.
-func (s *shard) grant(ctx context.Context) (catalog.ShardRow, error) {
+// is to lead, the error is a [meta.NotLeader] that names it. It calls endTurn before it waits for
+// the bucket, whose outage must not hold up the elections of other shards.
+func (s *shard) grant(ctx context.Context, endTurn func()) (catalog.ShardRow, error) {
 	cat := s.b.opts.Catalog
 	for {
 		row, err := cat.Shard(ctx, s.id)
@@ -305,6 +308,7 @@ func (s *shard) grant(ctx context.Context) (catalog.ShardRow, error) {
 		case form:
 			next, err = cat.Grant(ctx, row, leader, boot, members)
 		case succeed:
+			endTurn()
 			if next, err = s.succeed(ctx, row); err == nil {
 				s.b.opts.Logger.Warn("a shard continues in a new lineage because its directory has a new storage id; writes that were not on disk are lost",
 					"shard", s.id.String(), "lineage", next.Lineage)

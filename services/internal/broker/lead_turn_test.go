@@ -1,0 +1,84 @@
+package broker_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/memkv"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/tiering/bucket/fault"
+	"github.com/varve-io/varve/wal"
+	"github.com/varve-io/varve/wal/vfs"
+)
+
+const electionsAtOnce = 128
+
+// heldGrants is a catalog whose changes of shards wait for release once armed is set.
+type heldGrants struct {
+	catalog.KV
+	armed   atomic.Bool
+	arrived atomic.Int32
+	release chan struct{}
+}
+
+func (h *heldGrants) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+	if h.armed.Load() && strings.Contains(fmt.Sprint(t), "shards/") {
+		h.arrived.Add(1)
+		<-h.release
+	}
+	return h.KV.Commit(ctx, t)
+}
+
+func appendToEach(n *servicetest.Node, ids []meta.ShardID) func(context.Context, int) error {
+	return func(ctx context.Context, i int) error {
+		_, err := n.Send(ctx, ids[i], broker.Append{Batch: servicetest.Batch(batch.NoProducer(), "x")})
+		return err
+	}
+}
+
+func TestElectionsTakeTurnsAtTheCatalog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		kv := &heldGrants{KV: memkv.New(memkv.Options{}), release: make(chan struct{})}
+		n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}})
+		ids := manyStreams(n, electionsAtOnce+8, catalog.StreamConfig{})
+		kv.armed.Store(true)
+		together(t, len(ids), appendToEach(n, ids), func() {
+			if got := kv.arrived.Load(); got != electionsAtOnce {
+				t.Errorf("%d elections use the catalog at once, want %d", got, electionsAtOnce)
+			}
+			close(kv.release)
+		})
+	})
+}
+
+// After a power cut in periodic mode, each shard reads the bucket before it continues.
+func TestElectionsThatWaitForTheBucketHoldUpNoOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := servicetest.Start(t, servicetest.Options{Mode: wal.Periodic})
+		ids := manyStreams(n, electionsAtOnce, catalog.StreamConfig{})
+		together(t, len(ids), appendToEach(n, ids), func() {})
+		disk := n.Disk().CrashClone(vfs.CrashOptions{Data: vfs.KeepNone})
+		n.Kill()
+		n.BootID = "another boot"
+		n.Restart(disk)
+		fresh := n.Create("logs/fresh")
+		hanging := n.Faults.Hold(fault.Fault{})
+		together(t, len(ids), appendToEach(n, ids), func() {
+			defer hanging.Release()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if err := appendToEach(n, []meta.ShardID{fresh})(ctx, 0); err != nil {
+				t.Errorf("append to a new stream while the bucket hangs: %v", err)
+			}
+		})
+	})
+}
