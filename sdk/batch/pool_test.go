@@ -79,3 +79,27 @@ func TestBorrowTakesLessThanTwiceTheSize(t *testing.T) {
 		t.Error("no larger buffer served")
 	}
 }
+
+func TestALargeBorrowTakesAtMostOneAndAHalfTimesTheSize(t *testing.T) {
+	memory, again := make([]byte, 1<<mostPooled), 0
+	for range 100 { // A pool may drop anything.
+		var p Pool
+		p.Put(memory[: 0 : 832<<10])
+		p.Put(memory[: 0 : 768<<10])
+		if cap(p.Borrow(512<<10+1)) == 768<<10 {
+			again++
+		}
+		if got := cap(p.Borrow(512<<10 + 1)); got > 768<<10 {
+			t.Fatalf("a buffer of %d bytes served for 512 KiB", got)
+		}
+		if again > 0 {
+			break
+		}
+	}
+	if again == 0 {
+		t.Error("no larger buffer served")
+	}
+	if got := len(new(Pool).Borrow(len(memory))); got != len(memory) { // No class follows this one.
+		t.Errorf("got %d bytes, want %d", got, len(memory))
+	}
+}
