@@ -134,7 +134,7 @@ func (r *race) javaRate(ctx context.Context, system driver.System) (figures, err
 		return nil, err
 	}
 	defer func() { _ = client.Close() }()
-	topic, records := driver.Stream{Name: "java", Shards: partitionCount}, max(1000, int(30_000*r.duration.Seconds()))
+	topic, records := driver.Stream{Name: "java", Shards: partitionCount}, max(1000, int(15_000*r.duration.Seconds()))
 	if err := client.Create(ctx, topic); err != nil {
 		return nil, err
 	}

@@ -108,8 +108,9 @@ func (t trial) workload(o options, nodes int, rate float64) workload.Workload {
 	case topicFailover:
 		load.Producers, load.Rate, load.Keys.Count = 1, 1000, keyCount
 	case manyPartitions:
-		w.Warmup += time.Duration(o.scale * float64(8*time.Second))
-		w.Connections = producers
+		// Kafka acknowledges in bursts that can lie further apart than a timed run lasts.
+		w.Warmup, w.Duration, w.Connections = 0, 0, producers
+		load.Records = max(producers, uint64(o.scale*300_000))
 		load.Preload = 1 << 20 // Varve makes a partition's replicas at its first append, and Kafka with the topic.
 		load.Streams, load.Shards, load.Producers, load.Keys.Count = max(1, int(o.scale*100)), 50, 1, keyCount
 	case manyStreams:
