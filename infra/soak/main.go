@@ -13,15 +13,18 @@ func main() {
 	long := flag.Duration("fuzz", time.Minute, "how long each fuzz test runs")
 	count := flag.Int("count", 20, "how often each test runs")
 	flag.Parse()
+	var summary []string
 	failed := false
 	run := func(args ...string) {
 		fmt.Println("go", strings.Join(args, " "))
 		command := exec.Command("go", args...)
 		command.Stdout, command.Stderr = os.Stdout, os.Stderr
+		began, result := time.Now(), "ok"
 		if err := command.Run(); err != nil {
 			fmt.Fprintln(os.Stderr, "soak:", err)
-			failed = true
+			failed, result = true, "FAILED"
 		}
+		summary = append(summary, fmt.Sprintf("%-6s %9s  go %s", result, time.Since(began).Round(time.Second), strings.Join(args, " ")))
 	}
 	tests, err := fuzzTests()
 	if err != nil {
@@ -42,6 +45,7 @@ func main() {
 		run(append(mode, "-tags=system", "-shuffle=on", fmt.Sprintf("-count=%d", *count), "-timeout=10h", "./...")...)
 	}
 	run("-C", "loadtest/peers", "test", "-tags=system", "-count=1", "-timeout=2h", "-v", "./race", "-whole")
+	fmt.Printf("\n%s\n", strings.Join(summary, "\n"))
 	if failed {
 		os.Exit(1)
 	}
