@@ -45,19 +45,19 @@ type Log struct {
 
 // state is what the log's mutex guards. No disk is touched under it.
 type state struct {
-	index  *index
-	queue  queue
-	space  space
-	closed bool     // no more appends
-	killed bool     // nothing is written any more
-	err    error    // what poisoned the log
-	end    Position // of the last group, as applied
-	synced Position
-	// forgottenBelow is above every frame of a forgotten shard.
-	forgottenBelow Position
-	changed        chan struct{} // closed when something that somebody waits for may have come
-	waiters        int           // who wait for changed
-	assisted       bool          // a long sync is under way
+	index    *index
+	queue    queue
+	space    space
+	closed   bool     // no more appends
+	killed   bool     // nothing is written any more
+	err      error    // what poisoned the log
+	end      Position // of the last group, as applied
+	synced   Position
+	changed  chan struct{} // closed when something that somebody waits for may have come
+	waiters  int           // who wait for changed
+	assisted bool          // a long sync is under way
+
+	forgottenBelow Position // Every frame of a forgotten shard lies below it.
 }
 
 // broadcast wakes everyone who waits for room or for a file. Called with the mutex.
