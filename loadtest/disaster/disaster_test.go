@@ -3,6 +3,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -18,8 +19,16 @@ func TestT8_EverythingButTheBucketIsGone(t *testing.T) {
 	if err := s.Build(t.Context(), t.TempDir()); err != nil {
 		t.Fatal(err)
 	}
-	ok, err := Run(t.Context(), minio.Program(), s, t.Output())
-	if err != nil || !ok {
-		t.Fatalf("not every check holds: %v", err)
+	var report strings.Builder
+	ok, err := Run(t.Context(), minio.Program(), s, &report)
+	// The report is long, and a test runner may show only its first lines.
+	for line := range strings.Lines(report.String()) {
+		if strings.HasPrefix(line, "WRONG") || !ok && strings.HasSuffix(line, " cluster\n") {
+			t.Error(line)
+		}
 	}
+	if err != nil || !ok {
+		t.Errorf("not every check holds: %v", err)
+	}
+	t.Log(report.String())
 }

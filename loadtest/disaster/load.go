@@ -132,6 +132,10 @@ func (l *Load) meet(ctx context.Context) error {
 
 func (l *Load) trim(ctx context.Context, s *stream) error {
 	shard := sdk.Shard{Stream: s.producer.Stream, Incarnation: s.incarnation}
+	// On a slow machine, the load may not have added a record to the first one yet.
+	if err := l.one(ctx, s, s.ack); err != nil {
+		return err
+	}
 	tail, err := l.client.CheckTail(ctx, shard)
 	if err == nil {
 		tail, err = l.client.Trim(ctx, shard, tail.Next/2)

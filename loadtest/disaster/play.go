@@ -183,7 +183,7 @@ func (p *Play) third(ctx context.Context) error {
 		return err
 	}
 	leg, begin := p.load.run(false), time.Now()
-	err = errors.Join(p.rest(ctx), p.load.meet(ctx), p.fillSmall(ctx, "second", 1), p.rest(ctx))
+	err = errors.Join(p.rest(ctx), p.load.meet(ctx), p.fillSmall(ctx, "second", 1), awaitDelete(ctx, client, old.front), p.rest(ctx))
 	p.load.past.Add(leg.end())
 	if err != nil {
 		return err
@@ -198,7 +198,8 @@ func (p *Play) third(ctx context.Context) error {
 		return err
 	}
 	trimmed := time.Now() // so that the old one has something to delete
-	err = trimAll(ctx, client, namespace+"/trimmed")
+	// The first stream's records are in packs, and the second has segments that no snapshot keeps.
+	err = errors.Join(trimAll(ctx, client, namespace+"/trimmed"), trimAll(ctx, client, smallName(0)))
 	if err = errors.Join(err, p.small.pollute(ctx, client), p.rest(ctx)); err != nil {
 		return err
 	}

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/varve-io/varve/infra/front"
 	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 )
@@ -139,6 +141,29 @@ func (all smallStreams) verify(ctx context.Context, c *sdk.Client) error {
 		}
 		return nil
 	})
+}
+
+// awaitDelete gives a cluster a segment to delete, and waits until it sends such a request.
+// Other garbage is collected at times that the run does not control.
+func awaitDelete(ctx context.Context, c *sdk.Client, f *front.Front) error {
+	const name = smallNamespace + "/scrap"
+	ctx, cancel := context.WithTimeout(ctx, cluster.Patience)
+	defer cancel()
+	begin := time.Now()
+	made, err := c.CreateStream(ctx, name, sdk.CreateOptions{Shards: 1})
+	if err == nil {
+		_, err = c.Append(ctx, name, []sdk.Record{{Value: make([]byte, 2*sharedBelow)}}, sdk.AppendOptions{Idempotent: true, Ack: sdk.AckArchive})
+	}
+	if err == nil {
+		_, err = c.DeleteStream(ctx, name, made.GetIncarnation())
+	}
+	for err == nil && len(front.Only(f.Between(begin, time.Now()), "DELETE", "")) == 0 {
+		err = cluster.Sleep(ctx, 100*time.Millisecond)
+	}
+	if err != nil {
+		return fmt.Errorf("waiting for the purge of %s: %w", name, err)
+	}
+	return nil
 }
 
 // fillSmall writes to the small streams twice, and trims and deletes some in between.
