@@ -12,10 +12,16 @@ import (
 func main() {
 	long := flag.Duration("fuzz", time.Minute, "how long each fuzz test runs")
 	count := flag.Int("count", 20, "how often each test runs")
+	short := flag.Bool("short", false, "reduce the long forms that take hours")
 	flag.Parse()
+	tests, err := fuzzTests()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "soak:", err)
+		os.Exit(1)
+	}
 	var summary []string
 	failed := false
-	run := func(args ...string) {
+	for _, args := range steps(tests, *long, *count, *short) {
 		fmt.Println("go", strings.Join(args, " "))
 		command := exec.Command("go", args...)
 		command.Stdout, command.Stderr = os.Stdout, os.Stderr
@@ -26,29 +32,37 @@ func main() {
 		}
 		summary = append(summary, fmt.Sprintf("%-6s %9s  go %s", result, time.Since(began).Round(time.Second), strings.Join(args, " ")))
 	}
-	tests, err := fuzzTests()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "soak:", err)
-		os.Exit(1)
-	}
-	for _, t := range tests {
-		run("test", "-run=^$", "-fuzz=^"+t.name+"$", "-fuzztime="+long.String(), t.pkg)
-	}
-	for _, args := range inFull {
-		run(append([]string{"test", "-count=1", "-timeout=10h", "-v"}, args...)...)
-	}
-	for _, workload := range []string{"mixed", "many-streams", "cold-scan", "faults"} {
-		run("run", "./loadtest", workload)
-	}
-	// With several processors, the race detector can crash in a synctest bubble (https://go.dev/issue/78156).
-	for _, mode := range [][]string{{"test", "-race", "-cpu=1"}, {"test"}} {
-		run(append(mode, "-tags=system", "-shuffle=on", fmt.Sprintf("-count=%d", *count), "-timeout=10h", "./...")...)
-	}
-	run("-C", "loadtest/peers", "test", "-tags=system", "-count=1", "-timeout=2h", "-v", "./race", "-whole")
 	fmt.Printf("\n%s\n", strings.Join(summary, "\n"))
 	if failed {
 		os.Exit(1)
 	}
+}
+
+// steps returns the arguments of the go command for each step of a soak.
+func steps(tests []fuzzTest, long time.Duration, count int, short bool) (all [][]string) {
+	for _, t := range tests {
+		all = append(all, []string{"test", "-run=^$", "-fuzz=^" + t.name + "$", "-fuzztime=" + long.String(), t.pkg})
+	}
+	for _, args := range inFull {
+		args = append([]string{"test", "-count=1", "-timeout=10h", "-v"}, args...)
+		for i, arg := range args {
+			if less, ok := reduced[arg]; ok && short {
+				args[i] = less
+			}
+		}
+		all = append(all, args)
+	}
+	for _, workload := range []string{"mixed", "many-streams", "cold-scan", "faults"} {
+		all = append(all, []string{"run", "./loadtest", workload})
+	}
+	times := fmt.Sprintf("-count=%d", count)
+	return append(all,
+		// testrun knows which packages the race detector suits, and which of them need one processor under it.
+		[]string{"run", "./infra/testrun", "-shuffle", times, "-timeout=10h"},
+		[]string{"run", "./infra/testrun", "-system", "-jobs=2", "-shuffle", times, "-timeout=10h"},
+		[]string{"test", "-vet=off", "-shuffle=on", times, "-timeout=10h", "./..."},
+		[]string{"-C", "loadtest/peers", "test", "-tags=system", "-count=1", "-timeout=2h", "-v", "./race", "-whole"},
+	)
 }
 
 // inFull are the tests that have a long form: what to run, where, and the flag that
@@ -61,6 +75,13 @@ var inFull = [][]string{
 	{"-run=^TestIdleStreams", "./services/internal/cli", "-streams=1000000"},
 	{"-run=^TestPollingWakesNoTopic", "./services/internal/kafka", "-polled-topics=10000"},
 	{"-run=^TestSim", "./services/internal/replica/sim", "-seeds=100000"},
+}
+
+// reduced has the replacements for flags of inFull in a short soak.
+var reduced = map[string]string{
+	"-reach=2":         "-reach=1",
+	"-streams=1000000": "-streams=100000",
+	"-seeds=100000":    "-seeds=10000",
 }
 
 type fuzzTest struct{ pkg, name string }

@@ -1,7 +1,7 @@
 // Command testrun is `make test`, `make test-short` and `make test-system`. It runs the tests of
 // every module, prints one line for each package, and ends with the counts.
 //
-//	usage: go run ./infra/testrun [-short | -system] [-run REGEXP] [-count N] [-jobs N] [PACKAGES...]
+//	usage: go run ./infra/testrun [-short | -system] [-run REGEXP] [-count N] [-shuffle] [-jobs N] [PACKAGES...]
 //
 // By default it runs every test that has no build tag. It builds MinIO and the Versity gateway
 // into the user's cache directory if they are missing, and installs nothing else. Every package

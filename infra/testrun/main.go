@@ -23,6 +23,7 @@ const module = "github.com/varve-io/varve"
 // options are the command's flags and arguments.
 type options struct {
 	short, system bool
+	shuffle       bool
 	run           string
 	count, jobs   int
 	timeout       time.Duration
@@ -35,6 +36,7 @@ func main() {
 	var o options
 	flag.BoolVar(&o.short, "short", false, "run only the quick packages, without the race detector")
 	flag.BoolVar(&o.system, "system", false, "run only the tests that need FUSE, strace or other servers, without the race detector")
+	flag.BoolVar(&o.shuffle, "shuffle", false, "run the tests of each package in a random order")
 	flag.StringVar(&o.run, "run", "", "run only the tests that match this regular expression")
 	flag.IntVar(&o.count, "count", 1, "how many times to run each test")
 	// The extra job uses the processor while other tests wait for timers and child processes.

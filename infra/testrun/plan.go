@@ -100,6 +100,9 @@ func (j job) args(o options) []string {
 			args = append(args, "-cpu=1")
 		}
 	}
+	if o.shuffle {
+		args = append(args, "-shuffle=on")
+	}
 	if o.run != "" {
 		args = append(args, "-run="+o.run)
 	} else if len(j.systemTests) > 0 {
