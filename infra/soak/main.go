@@ -1,10 +1,13 @@
 package main
 
 import (
+	"bytes"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -22,11 +25,12 @@ func main() {
 	var summary []string
 	failed := false
 	for _, args := range steps(tests, *long, *count, *short) {
-		fmt.Println("go", strings.Join(args, " "))
-		command := exec.Command("go", args...)
-		command.Stdout, command.Stderr = os.Stdout, os.Stderr
 		began, result := time.Now(), "ok"
-		if err := command.Run(); err != nil {
+		output, err := run(args)
+		if err != nil && fuzzerDeadline.Match(output) {
+			_, err = run(args)
+		}
+		if err != nil {
 			fmt.Fprintln(os.Stderr, "soak:", err)
 			failed, result = true, "FAILED"
 		}
@@ -36,6 +40,20 @@ func main() {
 	if failed {
 		os.Exit(1)
 	}
+}
+
+// fuzzerDeadline matches the output of a fuzzer that found no failing input, but reported the end of
+// its own time as a failure. Go 1.26 sometimes does that (https://go.dev/issue/75804).
+var fuzzerDeadline = regexp.MustCompile(`(?m)^--- FAIL: Fuzz\w* \(.*\)\n    context deadline exceeded\nFAIL$`)
+
+// run runs the go command, and both prints and returns its standard output.
+func run(args []string) ([]byte, error) {
+	fmt.Println("go", strings.Join(args, " "))
+	var output bytes.Buffer
+	command := exec.Command("go", args...)
+	command.Stdout, command.Stderr = io.MultiWriter(os.Stdout, &output), os.Stderr
+	err := command.Run()
+	return output.Bytes(), err
 }
 
 // steps returns the arguments of the go command for each step of a soak.

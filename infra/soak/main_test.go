@@ -24,3 +24,16 @@ func TestAShortSoakHasEveryStep(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheFuzzersOwnDeadlineIsRetried(t *testing.T) {
+	for output, want := range map[string]bool{
+		"fuzz: elapsed: 5s\n--- FAIL: FuzzA (5.25s)\n    context deadline exceeded\nFAIL\nexit status 1\n":                   true,
+		"--- FAIL: FuzzA (5.25s)\n    --- FAIL: FuzzA (0.00s)\n        a_test.go:9: context deadline exceeded\nFAIL\n":       false,
+		"--- FAIL: FuzzA (5.25s)\n    context deadline exceeded\n    Failing input written to testdata/fuzz/FuzzA/1\nFAIL\n": false,
+		"--- FAIL: TestA (5.25s)\n    context deadline exceeded\nFAIL\n":                                                     false,
+	} {
+		if got := fuzzerDeadline.MatchString(output); got != want {
+			t.Errorf("retried is %v, want %v, for:\n%s", got, want, output)
+		}
+	}
+}
