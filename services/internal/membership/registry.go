@@ -53,6 +53,10 @@ type Registry struct {
 	draining atomic.Bool // the broker was told to drain since it started
 	cutOff   atomic.Bool
 
+	reads    atomic.Uint64 // numbers the reads of the list as they begin
+	applying sync.Mutex    // held while the result of a read takes effect
+	applied  uint64        // the number of that read
+
 	mu      sync.Mutex
 	rows    []catalog.BrokerRow // replaced, never changed
 	changed chan struct{}       // closed when rows is replaced; nil while there is no watcher
@@ -124,12 +128,20 @@ func (r *Registry) Address(id meta.BrokerID) string {
 	return ""
 }
 
-// Refresh reads the list of brokers from the catalog.
+// Refresh reads the list of brokers from the catalog. It drops its result if a read that began
+// later has finished first, since nothing would correct an old list before the next change.
 func (r *Registry) Refresh(ctx context.Context) error {
+	read := r.reads.Add(1)
 	rows, err := r.opts.Catalog.Brokers(ctx)
 	if err != nil {
 		return err
 	}
+	r.applying.Lock()
+	defer r.applying.Unlock()
+	if read < r.applied {
+		return nil
+	}
+	r.applied = read
 	r.replace(rows)
 	addresses := make(map[meta.BrokerID]string, len(rows))
 	for _, row := range rows {
