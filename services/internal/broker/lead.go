@@ -101,6 +101,32 @@ func (s *shard) aspire() *attempt {
 	return a
 }
 
+// renewEpoch makes a shard's only member lead again if the row has a later epoch than the one that
+// it was given. No follower tells it of that epoch, and in the old one it could neither add members
+// nor collect garbage. After a failure, the watch's next full listing calls it again.
+func (s *shard) renewEpoch(row catalog.ShardRow) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.gone != nil || s.b.closing.Load() {
+		return
+	}
+	if a := s.attempt; a != nil { // It may have read an older row.
+		s.b.opts.Group.Go("leadership", func(context.Context) error {
+			<-a.done
+			s.renewEpoch(row)
+			return nil
+		})
+		return
+	}
+	given := s.row.Epoch
+	if s.serving.Load() {
+		given = s.durable.Promise() // A change of members may have left a later row in s.row.
+	}
+	if given != 0 && given < row.Epoch && s.row.Lineage == row.Lineage {
+		s.aspire()
+	}
+}
+
 // acquire asks for an epoch, hands it to the core and waits until the core serves.
 // An epoch that this copy can't lead, since it promised as high a one already (the
 // catalog was set back), is followed by the next.

@@ -80,6 +80,11 @@ func (p *placer) place(row catalog.ShardRow) (t transition, leader catalog.Broke
 	}
 	brokers = slices.DeleteFunc(slices.Clone(brokers), func(r catalog.BrokerRow) bool { return r.ID != own.ID && !b.network.Reaches(r.ID) })
 	if next, ok := b.opts.Cluster.Successor(row, brokers, ""); ok {
+		if len(row.Members) == 1 && next.ID != own.ID {
+			// The member takes its epoch itself. A grant from here may name a boot that has ended,
+			// and would then cost it an election for every request.
+			return follow, catalog.BrokerRow{}, nil
+		}
 		return grant, next, nil
 	}
 	if runs && t == noQuorum {

@@ -99,11 +99,14 @@ func (w *catalogWatch) run(ctx context.Context, view *catalog.View) error {
 }
 
 // assigned takes a row that names this broker: it leads what was granted to it, and holds
-// what it is to follow. Nothing need be done for a shard without other members, since an
-// epoch of its own is asked for when somebody uses it.
+// what it is to follow. A shard without other members asks for an epoch when somebody uses
+// it, so its row matters only if it is led already.
 func (w *catalogWatch) assigned(ctx context.Context, row catalog.ShardRow) {
 	b := w.b
 	if len(row.Members) < 2 {
+		if s := b.shards.find(row.ID); s != nil {
+			s.renewEpoch(row)
+		}
 		return
 	}
 	if row.Leader == b.self && row.Boot == b.boot {
