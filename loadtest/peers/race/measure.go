@@ -127,9 +127,12 @@ func figuresOf(result *runner.Result) figures {
 		ackP50: l.Ack.P50.Seconds(), ackP99: l.Ack.P99.Seconds(), ackP999: l.Ack.P999.Seconds(),
 		pause: l.Ack.Max.Seconds(), readP99: l.EndToEnd.P99.Seconds(), readP999: l.EndToEnd.P999.Seconds(),
 	}
+	gibibytes := float64(l.Appended.Bytes+l.Consumed.Bytes+l.Scanned.Bytes) / (1 << 30)
 	for _, p := range result.Processes {
 		f[memory] += float64(p.PeakMemory)
-		f[processor] += p.CPUSeconds / (float64(l.Appended.Bytes+l.Consumed.Bytes+l.Scanned.Bytes) / (1 << 30))
+		if gibibytes > 0 { // A slow server may acknowledge nothing until the measured time is over.
+			f[processor] += p.CPUSeconds / gibibytes
+		}
 		f[anonymous] += float64(p.PeakAnonymous)
 		f[diskBytes] += float64(p.DataBytes) / float64(result.Verdict.Acked)
 	}

@@ -88,6 +88,19 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
+// An infinite processor time of the other system would make any figure of Varve meet its target.
+func TestARunWithoutRecordsHasNoProcessorTime(t *testing.T) {
+	for bytes, want := range map[uint64]float64{0: 0, 1 << 29: 6} {
+		result := runner.Result{
+			Loads:     []runner.LoadResult{{Appended: runner.Throughput{Bytes: bytes}}},
+			Processes: []usage.Process{{CPUSeconds: 1}, {CPUSeconds: 2}},
+		}
+		if got := figuresOf(&result)[processor]; got != want {
+			t.Errorf("%d bytes: got %v s/GiB, want %v", bytes, got, want)
+		}
+	}
+}
+
 func TestOnlyItsOwnLimitStopsARival(t *testing.T) {
 	for cause, want := range map[error]bool{
 		context.DeadlineExceeded: true, runner.ErrStalled: true, &jetstream.APIError{ErrorCode: 10027}: true,
