@@ -42,7 +42,8 @@ func TestLimitsAreRefusedInLittleMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	compressed, _ := proto.Marshal(&varvev1.AppendRequest{Stream: "a/b", Batch: bomb})
-	s := &server{process: begin(t, "", []string{"GOMAXPROCS=2"}, "dev", "--listen", "127.0.0.1:0", "--wal-budget", "64MiB", "--data", t.TempDir(), "--memory-limit", "256MiB")}
+	// Without GOGC, the garbage that the server allows depends on how quickly the requests follow each other.
+	s := &server{process: begin(t, "", []string{"GOMAXPROCS=2", "GOGC=100"}, "dev", "--listen", "127.0.0.1:0", "--wal-budget", "64MiB", "--data", t.TempDir(), "--memory-limit", "256MiB")}
 	s.address, _, _ = strings.Cut(s.says("varve is ready at "), ";")
 	good(t, s.address, "x\n", "append", "a/b")
 	refuse := func(what, call, contentType string, body []byte) {
