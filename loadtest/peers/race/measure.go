@@ -134,7 +134,9 @@ func figuresOf(result *runner.Result) figures {
 			f[processor] += p.CPUSeconds / gibibytes
 		}
 		f[anonymous] += float64(p.PeakAnonymous)
-		f[diskBytes] += float64(p.DataBytes) / float64(result.Verdict.Acked)
+		if result.Verdict.Acked > 0 {
+			f[diskBytes] += float64(p.DataBytes) / float64(result.Verdict.Acked)
+		}
 	}
 	return f
 }

@@ -101,6 +101,17 @@ func TestARunWithoutRecordsHasNoProcessorTime(t *testing.T) {
 	}
 }
 
+func TestARunWithoutAcknowledgementsHasNoDiskUse(t *testing.T) {
+	result := runner.Result{Loads: make([]runner.LoadResult, 1), Processes: []usage.Process{{DataBytes: 100}}}
+	if got := figuresOf(&result)[diskBytes]; got != 0 {
+		t.Errorf("got %v bytes a record, want no figure", got)
+	}
+	result.Verdict.Acked = 4
+	if got := figuresOf(&result)[diskBytes]; got != 25 {
+		t.Errorf("got %v bytes a record, want 25", got)
+	}
+}
+
 func TestOnlyItsOwnLimitStopsARival(t *testing.T) {
 	for cause, want := range map[error]bool{
 		context.DeadlineExceeded: true, runner.ErrStalled: true, &jetstream.APIError{ErrorCode: 10027}: true,
