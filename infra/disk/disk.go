@@ -21,7 +21,7 @@ func Build(ctx context.Context, dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if out, err := exec.CommandContext(ctx, "go", "build", "-o", path, "github.com/varve-io/varve/infra/disk/forget").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", path, "github.com/varve-io/varve/infra/disk/forget").CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build the forgetful disk: %w\n%s", err, out)
 	}
 	return path, nil

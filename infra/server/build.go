@@ -43,7 +43,7 @@ func build(ctx context.Context, pkg, dir string, flags ...string) (string, error
 	if err != nil {
 		return "", err
 	}
-	build := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-o", path}, flags, []string{pkg})...)
+	build := exec.CommandContext(ctx, "go", slices.Concat([]string{"build"}, flags, []string{"-trimpath", "-o", path, pkg})...)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build %s: %w\n%s", pkg, err, out)

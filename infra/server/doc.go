@@ -1,6 +1,6 @@
-// Package server runs the varve binary as a process of its own, for the local
-// stack, the guided tour and the demonstration: build it, start it, wait until
-// it serves, stop it in order or kill it. Other servers can be run the same way.
+// Package server builds the varve binary, and runs any server as a process: it starts it, waits
+// until it serves, and stops or kills it. Brokers are started through package loadtest/cluster,
+// which uses this one. Tests get their binary from [TestBinary].
 //
 // A Process owns one goroutine, which waits for the operating system's process
 // and ends with it. Methods are safe for concurrent use.

@@ -156,6 +156,12 @@ func (p *Process) PID() int { return p.command.Process.Pid }
 // Done is closed when the process has ended.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
+// ExitCode waits for the process to end and returns its exit code, or -1 if a signal ended it.
+func (p *Process) ExitCode() int {
+	<-p.done
+	return p.command.ProcessState.ExitCode()
+}
+
 // Kill ends the process as a crash would, and waits for it. A second call does
 // nothing.
 func (p *Process) Kill() {

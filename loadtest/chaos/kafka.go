@@ -41,7 +41,7 @@ func (c *Cluster) startKafkaLoad(ctx context.Context, scenario string, seed uint
 	}
 	// The go command does nothing if the program is up to date.
 	program, topic := filepath.Join(c.dir, "kafkaload"), "kafka-"+scenario
-	if out, err := exec.CommandContext(ctx, "go", "-C", "loadtest/peers", "build", "-o", program, "./kafkaload").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(ctx, "go", "-C", "loadtest/peers", "build", "-trimpath", "-o", program, "./kafkaload").CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("building the Kafka clients: %w\n%s", err, out)
 	}
 	k := &kafkaLoad{stream: namespace + "/" + topic, files: filepath.Join(c.dir, topic), admin: c.small.client}
