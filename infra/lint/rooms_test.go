@@ -134,7 +134,7 @@ var rooms = []room{
 const sums = "meta/crc"
 
 // tools are what the tests of every room may use.
-var tools = []string{"infra/loopback", "infra/leak", "infra/golden"}
+var tools = []string{"infra/loopback", "infra/leak", "infra/golden", "loadtest/cluster"}
 
 // fakes are the stand-ins and real servers that tests of the upper rooms use.
 var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/minio", "services/servicetest"}

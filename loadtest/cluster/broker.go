@@ -22,6 +22,10 @@ import (
 type Broker struct {
 	Disk    *disk.Disk     // nil on a real one
 	Options server.Options // how it is run
+	Kafka   string         // The address for Kafka clients, if the setting asks for one.
+
+	noRestart  bool // It stays down when its process exits.
+	standalone bool // It is in no Cluster, so its boot id and clock are the real ones.
 
 	boots int    // power cuts of its machine
 	clock string // file that says how far its clock is ahead; empty with a real clock
@@ -29,7 +33,11 @@ type Broker struct {
 	end     func(how error) error // ends its life; nil while it is down
 	pid     atomic.Int64          // of its process; 0 while there is none
 	serving atomic.Bool
-	misused atomic.Pointer[server.ExitedError] // it refused its command line
+	failed  atomic.Pointer[error] // Why it will not serve before the next Start.
+
+	logStart int64         // The size of the log at the last Start.
+	done     chan struct{} // Closed when the life that the last Start began has ended.
+	code     int           // The last exit code; read it after done is closed.
 }
 
 var errStop, errKill = errors.New("stop"), errors.New("kill")
@@ -46,45 +54,97 @@ func (b *Broker) PID() int { return int(b.pid.Load()) }
 // Start begins the broker's life. See [Broker.Serving].
 func (b *Broker) Start() {
 	ctx, cancel := context.WithCancelCause(context.Background())
-	b.misused.Store(nil)
+	b.failed.Store(nil)
 	o := b.Options
 	o.Started = func(pid int) { b.pid.Store(int64(pid)) }
-	o.Env = append([]string{fmt.Sprintf("VARVE_TEST_BOOT_ID=boot-%d", b.boots), "VARVE_TEST_CLOCK=" + b.clock}, o.Env...)
-	ended := make(chan error, 1)
-	go func() { ended <- b.live(ctx, o) }()
+	if !b.standalone {
+		o.Env = append([]string{fmt.Sprintf("VARVE_TEST_BOOT_ID=boot-%d", b.boots), "VARVE_TEST_CLOCK=" + b.clock}, o.Env...)
+	}
+	b.logStart = 0
+	if info, err := os.Stat(o.Log); err == nil {
+		b.logStart = info.Size()
+	}
+	var err error
+	done := make(chan struct{})
+	b.done = done
+	go func() {
+		defer close(done)
+		err = b.live(ctx, o)
+	}()
 	b.end = func(how error) error {
 		cancel(how)
-		return <-ended
+		<-done
+		return err
 	}
 }
 
-// live returns how an orderly stop went.
+// Up starts the broker and waits until it serves. After an error the broker is down.
+func (b *Broker) Up(ctx context.Context) error {
+	b.Start()
+	err := b.Serving(ctx)
+	if err != nil {
+		b.Kill()
+	}
+	return err
+}
+
+// live returns how an orderly stop went, or why a broker that is not restarted has ended.
 func (b *Broker) live(ctx context.Context, o server.Options) error {
 	for {
-		p, err := server.Start(ctx, o)
-		if err == nil {
-			b.serving.Store(true)
-			select {
-			case <-p.Done():
-			case <-ctx.Done():
-			}
-			b.serving.Store(false)
-			if errors.Is(context.Cause(ctx), errStop) {
-				err = stop(p)
-			} else {
-				p.Kill()
-			}
-		} else if exit, ok := errors.AsType[*server.ExitedError](err); ok && exit.Code == usageError {
-			b.misused.Store(exit)
-		} // else its log says why
+		err := b.runProcess(ctx, o)
 		b.pid.Store(0)
 		if errors.Is(context.Cause(ctx), errStop) {
+			return err
+		}
+		if exit, ok := errors.AsType[*server.ExitedError](err); b.noRestart || ok && exit.Code == usageError {
+			b.failed.Store(&err)
+		}
+		if b.noRestart {
 			return err
 		}
 		if Sleep(ctx, restart) != nil {
 			return nil
 		}
 	}
+}
+
+// runProcess runs one process until it exits or ctx ends. Only an orderly stop returns nil.
+func (b *Broker) runProcess(ctx context.Context, o server.Options) error {
+	p, err := server.Start(ctx, o)
+	if err != nil {
+		b.code = -1
+		if exit, ok := errors.AsType[*server.ExitedError](err); ok {
+			b.code = exit.Code
+		}
+		return err
+	}
+	defer func() { b.code = p.ExitCode() }()
+	b.serving.Store(true)
+	select {
+	case <-p.Done():
+	case <-ctx.Done():
+	}
+	b.serving.Store(false)
+	if errors.Is(context.Cause(ctx), errStop) {
+		return stop(p)
+	}
+	p.Kill()
+	return fmt.Errorf("the broker at %s ended with exit code %d, see %s", o.Address, p.ExitCode(), o.Log)
+}
+
+// Done is closed when a started broker is down and will not be restarted.
+func (b *Broker) Done() <-chan struct{} { return b.done }
+
+// ExitCode waits for [Broker.Done] and returns the last exit code, or -1 if a signal ended the process.
+func (b *Broker) ExitCode() int {
+	<-b.done
+	return b.code
+}
+
+// Output returns what the broker has written to its log since the last [Broker.Start].
+func (b *Broker) Output() string {
+	text, _ := os.ReadFile(b.Options.Log) // The log does not exist before the first process does.
+	return string(text[min(b.logStart, int64(len(text))):])
 }
 
 func stop(p *server.Process) error {
@@ -110,9 +170,13 @@ func (b *Broker) Stop() (err error) {
 	return err
 }
 
-// Cut is a power cut of the broker's machine, which was killed just before.
+// Cut is a power cut of the broker's machine, which was killed just before. On a real disk the
+// broker sees a reboot, but no write is lost.
 func (b *Broker) Cut(left disk.Left, seed uint64) error {
 	b.boots++
+	if b.Disk == nil {
+		return nil
+	}
 	return b.Disk.Cut(left, seed)
 }
 
@@ -125,10 +189,10 @@ func (b *Broker) Jump(ahead time.Duration) error {
 // Serving waits until the broker answers.
 func (b *Broker) Serving(ctx context.Context) error {
 	for !b.serving.Load() {
-		if exit := b.misused.Load(); exit != nil {
-			return exit
+		if err := b.failed.Load(); err != nil {
+			return *err
 		}
-		if err := Sleep(ctx, 20*time.Millisecond); err != nil {
+		if err := Sleep(ctx, 5*time.Millisecond); err != nil {
 			return fmt.Errorf("%s does not come up, see %s: %w", b.Options.Address, b.Options.Log, err)
 		}
 	}
@@ -137,12 +201,13 @@ func (b *Broker) Serving(ctx context.Context) error {
 
 // Pause stops the process where it stands, Resume lets it go on. One that is down
 // does neither.
-func (b *Broker) Pause() { b.signal(syscall.SIGSTOP) }
+func (b *Broker) Pause() { b.Signal(syscall.SIGSTOP) }
 
 // Resume ends Pause.
-func (b *Broker) Resume() { b.signal(syscall.SIGCONT) }
+func (b *Broker) Resume() { b.Signal(syscall.SIGCONT) }
 
-func (b *Broker) signal(s syscall.Signal) {
+// Signal sends a signal to the broker's process, if there is one.
+func (b *Broker) Signal(s syscall.Signal) {
 	if pid := b.PID(); pid > 0 {
 		_ = syscall.Kill(pid, s) // it may have ended just now
 	}

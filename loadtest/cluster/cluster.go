@@ -42,6 +42,9 @@ func (p *Programs) Test(root string, run func() int) int {
 		defer os.RemoveAll(dir)
 		err = os.Chdir(root)
 	}
+	if err == nil && p.Varve == "" {
+		p.Varve, err = server.TestBinary()
+	}
 	if err == nil {
 		err = p.Build(context.Background(), dir)
 	}
@@ -70,6 +73,13 @@ type Setting struct {
 	Flags    []string // further ones for each broker
 	// Each of these takes away what lets a kind of fault happen, and what that costs.
 	RealDisks, RealNetwork, RealClocks bool
+
+	// NoRestart leaves a broker down when its process exits. [Broker.Serving] then returns the reason.
+	NoRestart bool
+	// Growable gives the catalog its ports even with one broker, so that others can be added.
+	Growable bool
+
+	defaultReplicas bool // If false, every broker has a replica of every shard.
 }
 
 // Cluster is brokers, their disks, and the network between them.
@@ -81,6 +91,7 @@ type Cluster struct {
 	KafkaServers string
 
 	setting Setting
+	places  []place
 }
 
 // New makes a cluster of which no broker runs yet.
@@ -106,25 +117,37 @@ func (c *Cluster) lay(ctx context.Context) error {
 	if err := os.MkdirAll(c.setting.Dir, 0o700); err != nil {
 		return err
 	}
-	places, err := c.places()
-	if err != nil {
-		return err
+	for range c.Brokers {
+		if err := c.addPlace(true); err != nil {
+			return err
+		}
 	}
-	for i, b := range c.Brokers {
-		if !c.setting.RealClocks {
-			b.clock = c.path("%s.clock", Name(i))
-		}
-		b.Options = server.Options{
-			Binary: c.setting.Varve, Address: places[i].listen, Args: append(c.args(i, places), c.setting.Flags...), Log: c.path("%s.log", Name(i)), Env: c.setting.Env,
-		}
-		if c.setting.RealDisks {
-			continue
-		}
-		if b.Disk, err = disk.Mount(ctx, c.setting.Forget, c.path("%s", Name(i)), 4<<30); err != nil {
+	for i := range c.Brokers {
+		if err := c.prepare(ctx, i); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// prepare gives a broker its command line, its clock and its disk.
+func (c *Cluster) prepare(ctx context.Context, i int) (err error) {
+	b, s := c.Brokers[i], c.setting
+	b.Kafka, b.noRestart = c.places[i].kafka, s.NoRestart
+	b.Options = server.Options{
+		Binary: s.Varve, Address: c.places[i].listen, Args: append(c.args(i), s.Flags...),
+		Log: c.path("%s.log", Name(i)), Env: s.Env,
+	}
+	if s.NoRestart {
+		b.Options.Ready = startLimit
+	}
+	if !s.RealClocks {
+		b.clock = c.path("%s.clock", Name(i))
+	}
+	if !s.RealDisks {
+		b.Disk, err = disk.Mount(ctx, s.Forget, c.path("%s", Name(i)), 4<<30)
+	}
+	return err
 }
 
 // Start starts all brokers, and waits until they answer.
@@ -147,41 +170,40 @@ func (c *Cluster) path(format string, args ...any) string {
 
 // place is where a broker is reached: listen is its own, the others are what the rest
 // is told. A broker alone has no network before it.
-type place struct{ listen, public, member, peers, catalog, kafka string }
+type place struct {
+	listen, public, member, peers, catalog, kafka string
 
-func (c *Cluster) places() ([]place, error) {
-	all := make([]place, c.setting.Brokers)
-	var servers, kafkaServers []string
-	for i := range all {
-		p := &all[i]
-		var errs [5]error
-		p.listen, errs[0] = loopback.Hold()
-		p.member, errs[1] = loopback.Hold()
-		p.catalog, errs[4] = loopback.Hold()
-		p.public, p.peers = p.listen, p.member
-		if len(all) > 1 && !c.setting.RealNetwork {
-			p.public, errs[2] = c.Network.Front(i, p.listen)
-			p.peers, errs[3] = c.Network.Front(i, p.member)
-		}
-		if err := errors.Join(errs[:]...); err != nil {
-			return nil, err
-		}
-		servers = append(servers, p.public)
-		if c.setting.KafkaNamespace != "" {
-			// Only clients use this port, and the network cuts off no client, so it needs no front.
-			var err error
-			if p.kafka, err = loopback.Hold(); err != nil {
-				return nil, err
-			}
-			kafkaServers = append(kafkaServers, p.kafka)
-		}
+	isMember bool // of the catalog
+}
+
+// addPlace reserves the addresses of one more broker.
+func (c *Cluster) addPlace(isMember bool) error {
+	p := place{isMember: isMember}
+	var errs [6]error
+	p.listen, errs[0] = loopback.Hold()
+	p.member, errs[1] = loopback.Hold()
+	p.catalog, errs[2] = loopback.Hold()
+	p.public, p.peers = p.listen, p.member
+	if c.setting.Brokers > 1 && !c.setting.RealNetwork {
+		p.public, errs[3] = c.Network.Front(len(c.places), p.listen)
+		p.peers, errs[4] = c.Network.Front(len(c.places), p.member)
 	}
-	c.Servers, c.KafkaServers = strings.Join(servers, ","), strings.Join(kafkaServers, ",")
-	return all, nil
+	if c.setting.KafkaNamespace != "" {
+		// Only clients use this port, and the network cuts off no client, so it needs no front.
+		p.kafka, errs[5] = loopback.Hold()
+	}
+	if err := errors.Join(errs[:]...); err != nil {
+		return err
+	}
+	c.places = append(c.places, p)
+	c.Servers = strings.TrimPrefix(c.Servers+","+p.public, ",")
+	c.KafkaServers = strings.TrimPrefix(c.KafkaServers+","+p.kafka, ",")
+	return nil
 }
 
 // args is the command line of a broker.
-func (c *Cluster) args(i int, places []place) []string {
+func (c *Cluster) args(i int) []string {
+	places := c.places
 	args := []string{
 		"server", "--broker", Name(i), "--data", c.Data(i), "--runtime-dir", c.path("%s.run", Name(i)),
 		"--listen", places[i].listen, "--objects", c.setting.Objects,
@@ -193,16 +215,14 @@ func (c *Cluster) args(i int, places []place) []string {
 	if places[i].kafka != "" {
 		args = append(args, "--kafka-listen", places[i].kafka, "--kafka-namespace", c.setting.KafkaNamespace)
 	}
-	if len(places) == 1 {
+	if len(places) == 1 && !c.setting.Growable {
 		return args
 	}
-	var members []string
-	for i, p := range places {
-		members = append(members, Name(i)+"=http://"+p.peers)
+	args = append(args, "--advertise", places[i].public, "--zone", Name(i))
+	if !c.setting.defaultReplicas {
+		args = append(args, "--replicas", fmt.Sprint(c.setting.Brokers))
 	}
-	return append(args, "--advertise", places[i].public, "--zone", Name(i), "--replicas", fmt.Sprint(len(places)),
-		"--catalog-peers", strings.Join(members, ","), "--catalog-peer-listen", "http://"+places[i].member,
-		"--catalog-listen", "http://"+places[i].catalog)
+	return append(args, c.catalogFlags(places[i])...)
 }
 
 // Serving waits until every broker answers.

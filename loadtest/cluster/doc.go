@@ -13,6 +13,17 @@
 //	c.Brokers[2].Kill()
 //	err = c.Close()
 //
+// It is the only launcher of broker processes for tests, benchmarks and demonstrations. Those
+// that need no simulated disks start from [Plain], which has the product's defaults:
+//
+//	c := cluster.ForTest(t, cluster.Plain(cluster.Binary(t), t.TempDir(), 3, "--auto-create"))
+//	c.Brokers[0].Options.Binary = previousRelease       // applies to the next start
+//	err := c.Start(ctx)
+//	err = c.Wipe()
+//	out, err := c.Restore(ctx, "--snapshot", "1-1")
+//
+// [Single] and [Dev] make one broker whose address and directories the caller chooses.
+//
 // A [Network] and [Notes] are safe for concurrent use; a [Broker] has one master, and a
 // [Retrier] is one client.
 //
