@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/clock"
 	"github.com/varve-io/varve/services/internal/compaction"
+	"github.com/varve-io/varve/services/internal/job"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -206,6 +207,7 @@ func (a *Archiver) runCompactions(ctx context.Context) error {
 		if t == nil {
 			continue
 		}
+		end := job.Begin(ctx, job.Compaction)
 		id := t.shard.ID()
 		a.uploaders.add(id, 1) // This comes first, so a purge sees every job that may begin.
 		err := t.runCompaction(ctx)
@@ -214,6 +216,7 @@ func (a *Archiver) runCompactions(ctx context.Context) error {
 			a.opts.Host.PurgeSoon() // The purge waits until the shard's uploads have ended.
 		}
 		t.compactionEnded(err)
+		end()
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/varve-io/varve/services/internal/job"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 )
@@ -134,6 +135,7 @@ func (p *uploadPool) dispatch() {
 			signal(p.started)
 			p.group.Go("archiver", func(context.Context) error {
 				defer p.finish(t)
+				defer job.Begin(p.group.Context(), job.Archive)()
 				t.run(tiering.Supervised(ctx, &t.progress))
 				return nil
 			})

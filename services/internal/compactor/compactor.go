@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/job"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
@@ -116,6 +117,7 @@ func (c *Compactor) Run(ctx context.Context) error {
 
 // step does what is due, and returns when more will be. That is zero if it is not known.
 func (c *Compactor) step(ctx context.Context, s *schedule) time.Time {
+	defer job.Begin(ctx, job.Compactor)()
 	asking, cancel := context.WithTimeout(ctx, catalogTimeout)
 	root, err := c.catalogRoot(asking)
 	elected := false

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/job"
 )
 
 const (
@@ -77,6 +78,7 @@ func (s *Service) await(ctx context.Context, after catalog.Revision, limit time.
 // round settles every deadline that is due. It returns how long to wait for the next one, which
 // is 0 if there is none, and the revision of its first read.
 func (s *Service) round(ctx context.Context) (wait time.Duration, first catalog.Revision, failed error) {
+	defer job.Begin(ctx, job.Expiry)()
 	for after := (catalog.Deadline{}); ; {
 		page, revision, err := s.page(ctx, after)
 		if first == 0 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/job"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -28,6 +29,7 @@ const (
 
 // deleteDue deletes the queued objects whose grace is over.
 func (c *Collector) deleteDue(ctx context.Context) error {
+	defer job.Begin(ctx, job.Collector)()
 	select {
 	case c.deleting <- struct{}{}:
 		defer func() { <-c.deleting }()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/job"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -127,6 +128,7 @@ func (p *purger) watch(ctx context.Context, from chan catalog.Revision) {
 
 // take does one step of a purge.
 func (p *purger) take(ctx context.Context, s step) stepResult {
+	defer job.Begin(ctx, job.Collector)()
 	r, op := stepResult{step: s}, opPurge
 	if s.state == needsTombstone {
 		writing, cancel := context.WithTimeout(ctx, stepTimeout)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/job"
 )
 
 // checkers is how many finished purges are checked at once.
@@ -86,6 +87,7 @@ func (p *purger) ownChecks(ctx context.Context) (own []catalog.PurgeRow, err err
 
 // check lists a purged incarnation again. If it finds any object, the purge is opened again.
 func (p *purger) check(ctx context.Context, row catalog.PurgeRow, last bool) error {
+	defer job.Begin(ctx, job.Collector)()
 	total, _, err := p.sweep(ctx, row)
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()

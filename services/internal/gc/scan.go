@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/job"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -95,6 +96,7 @@ func (c *Collector) listTogether(ctx context.Context, due []scanRequest) map[met
 
 // scan queues a shard's garbage, if that is this broker's task.
 func (c *Collector) scan(ctx context.Context, r scanRequest, keep holds) error {
+	defer job.Begin(ctx, job.Collector)()
 	reading, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	row, err := c.opts.Catalog.Shard(reading, r.shard)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/job"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 )
@@ -101,6 +102,7 @@ func (s *Service) start(ctx context.Context, scheduled bool) (catalog.SnapshotRo
 	s.opts.Group.Go("snapshot", func(ctx context.Context) error {
 		defer s.opts.Host.CleanSoon()
 		defer s.taking.Add(-1)
+		defer job.Begin(ctx, job.Snapshot)()
 		result <- s.complete(ctx, row)
 		return nil
 	})

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/varve-io/varve/services/internal/job"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -48,6 +49,7 @@ func (h *Housekeeper) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
+		end := job.Begin(ctx, job.Housekeeping)
 		if err := h.opts.CleanSnapshots(ctx); err != nil && ctx.Err() == nil {
 			h.opts.Logger.Warn("removing deleted snapshots failed; trying again", "error", err)
 		}
@@ -60,5 +62,6 @@ func (h *Housekeeper) Run(ctx context.Context) error {
 				h.opts.Logger.Warn("aborting incomplete uploads failed; trying again tomorrow", "error", err)
 			}
 		}
+		end()
 	}
 }
