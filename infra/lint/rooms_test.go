@@ -20,6 +20,8 @@ var rooms = []room{
 	{path: "meta"},
 	{path: "meta/crc"},
 	{path: "services/internal/unit"},
+	{path: "services/internal/job"},
+	{path: "services/internal/memnet"},
 	{path: "services/internal/profile"},
 	{path: "services/internal/doctor", may: []string{"services/internal/certs", "meta", "sdk", "tiering", "tiering/bucket/...", "wal/vfs", "services/internal/run"}},
 	{path: "meta/entry", may: []string{"meta"}},
@@ -87,6 +89,7 @@ var rooms = []room{
 	{path: "services/internal/restore", may: slices.Concat(lower, []string{"services/internal/backend", "services/internal/control"}), tests: slices.Concat(fakes, []string{"services/internal/archive", "services/internal/broker"})},
 	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/browser", "services/internal/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/kafka", "services/internal/rest", "services/internal/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},
+	{path: "services/internal/nodetest", may: []string{"..."}},
 	{path: "services/varve", may: []string{"..."}},
 	{path: "services/servicetest", may: []string{"..."}},
 	{path: "services/bench", tests: []string{"..."}},
@@ -133,11 +136,14 @@ var rooms = []room{
 // sums is what everything that keeps or moves bytes needs.
 const sums = "meta/crc"
 
+// serviceTools are the packages without dependencies that all of services may import.
+var serviceTools = []string{"services/internal/unit", "services/internal/job"}
+
 // tools are what the tests of every room may use.
 var tools = []string{"infra/loopback", "infra/leak", "infra/golden", "loadtest/cluster"}
 
 // fakes are the stand-ins and real servers that tests of the upper rooms use.
-var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/minio", "services/servicetest"}
+var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/minio", "services/servicetest", "services/internal/node", "services/internal/nodetest"}
 
 // lower is what broker and control may import: every room under them but the
 // adapters, which main wires in.
@@ -161,7 +167,7 @@ var only = []struct {
 	{"github.com/anishathalye/porcupine/", []string{"loadtest"}, "linearizability is judged from outside"},
 	{"github.com/twmb/franz-go/pkg/kgo/", []string{"loadtest/peers"}, "the server needs only the messages, and the client stays out of the main module"},
 	{"github.com/hanwen/go-fuse/", []string{"infra/disk"}, "no running service needs it"},
-	{"github.com/spf13/", []string{"services/internal/cli", "services/internal/node", "services/internal/run", "services/varve", "loadtest", "infra"}, "flags belong to programs"},
+	{"github.com/spf13/", []string{"services/internal/cli", "services/internal/node", "services/internal/nodetest", "services/internal/run", "services/varve", "loadtest", "infra"}, "flags belong to programs"},
 }
 
 // tested are the libraries of only that the tests of every room may import.
@@ -195,7 +201,7 @@ func allowed(from, to string, test bool) bool {
 	if r == nil || roomOf(to) == nil {
 		return false
 	}
-	if to == sums && r.path != "meta" || to == "services/internal/unit" && within(from, "services") {
+	if to == sums && r.path != "meta" || slices.Contains(serviceTools, to) && within(from, "services") {
 		return true
 	}
 	if roomOf(to) == r {

@@ -60,7 +60,7 @@ func TestBrokerCallsNeedACertificate(t *testing.T) {
 func TestAServerBehindAProxyTakesNoRequestForForwarded(t *testing.T) {
 	cfg := config(t)
 	cfg.TLS.Proxy = true
-	p, err := listen(cfg, nil, slog.New(slog.DiscardHandler))
+	p, err := listen(Options{Config: cfg, Logger: slog.New(slog.DiscardHandler)}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

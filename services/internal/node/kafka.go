@@ -20,26 +20,31 @@ type kafkaPort struct {
 	served chan struct{}      // Closed when no connection is left.
 }
 
-// serveKafka begins to answer Kafka clients, and returns the address that they are told.
-func (s *server) serveKafka(service *api.Service, advertised string) (string, error) {
+// openKafka builds the Kafka protocol, and returns the address that its clients are told.
+func (s *server) openKafka(service *api.Service, advertised string) (string, error) {
 	k := s.ports.kafka
 	host, port, err := s.cfg.KafkaAdvertised(k.listener.Addr().String(), advertised)
 	if err != nil {
 		return "", err
 	}
-	k.listener.serving.Store(true)
-	server := kafka.New(kafka.Options{
+	s.kafka = kafka.New(tuned(s.node.opts.TuneKafka, kafka.Options{
 		Service: service, Host: host, Port: port, Namespace: s.cfg.Kafka.Namespace, Buffers: s.node.Broker.Buffers(),
 		MemoryLimit: s.cfg.RequestMemory(), MaxConnections: s.ports.limit, Logger: s.log, Registry: s.node.Registry,
-	})
+	}))
+	return net.JoinHostPort(host, strconv.Itoa(int(port))), nil
+}
+
+// serveKafka begins to answer Kafka clients.
+func (s *server) serveKafka() {
+	k := s.ports.kafka
+	k.listener.serving.Store(true)
 	l := s.ports.secureKafka()
 	ctx, cut := context.WithCancel(s.node.Group.Context())
 	k.cut, k.served = cut, make(chan struct{})
 	s.node.Group.Go("kafka", func(context.Context) error {
 		defer close(k.served)
-		return server.Serve(ctx, l)
+		return s.kafka.Serve(ctx, l)
 	})
-	return net.JoinHostPort(host, strconv.Itoa(int(port))), nil
 }
 
 // secureKafka returns the Kafka listener with the TLS rules of the main port.

@@ -14,9 +14,9 @@ import (
 // withIPv6Loopback returns l, and for 127.0.0.1 also a listener on the same port of ::1 if that is
 // available. The name localhost often has both addresses, and kcat exits if the first that it
 // tries refuses the connection.
-func withIPv6Loopback(l net.Listener) []net.Listener {
+func withIPv6Loopback(o Options, l net.Listener) []net.Listener {
 	if a, ok := l.Addr().(*net.TCPAddr); ok && a.IP.Equal(net.IPv4(127, 0, 0, 1)) {
-		if second, err := net.Listen("tcp6", net.JoinHostPort("::1", strconv.Itoa(a.Port))); err == nil {
+		if second, err := o.Listen("tcp6", net.JoinHostPort("::1", strconv.Itoa(a.Port))); err == nil {
 			return []net.Listener{l, second}
 		}
 	}

@@ -35,7 +35,11 @@ type ports struct {
 }
 
 // listen takes the configured addresses.
-func listen(cfg *run.Config, source *certs.Source, logger *slog.Logger) (*ports, error) {
+func listen(o Options, source *certs.Source) (*ports, error) {
+	cfg, logger := o.Config, o.Logger
+	if o.Listen == nil {
+		o.Listen = net.Listen
+	}
 	browsers, err := browserPolicy(cfg)
 	if err != nil {
 		return nil, err
@@ -45,7 +49,7 @@ func listen(cfg *run.Config, source *certs.Source, logger *slog.Logger) (*ports,
 		if address == "" {
 			continue
 		}
-		l, err := bind(cfg, address)
+		l, err := bind(o, address)
 		if err != nil {
 			p.close()
 			return nil, err
@@ -60,24 +64,24 @@ func listen(cfg *run.Config, source *certs.Source, logger *slog.Logger) (*ports,
 		p.listeners = append(p.listeners, l)
 	}
 	if cfg.Kafka.Listen != "" {
-		l, err := bind(cfg, cfg.Kafka.Listen)
+		l, err := bind(o, cfg.Kafka.Listen)
 		if err != nil {
 			p.close()
 			return nil, fmt.Errorf("--kafka-listen: %w", err)
 		}
-		p.kafka = &kafkaPort{listener: newKafkaListener(withIPv6Loopback(l))}
+		p.kafka = &kafkaPort{listener: newKafkaListener(withIPv6Loopback(o, l))}
 	}
 	return p, nil
 }
 
 // bind listens on an address, unless that would open the server to other machines by accident.
-func bind(cfg *run.Config, address string) (net.Listener, error) {
-	l, err := net.Listen("tcp", address)
+func bind(o Options, address string) (net.Listener, error) {
+	l, err := o.Listen("tcp", address)
 	if err != nil {
 		return nil, fmt.Errorf("listening on %s: %w; %s", address, err, listenAdvice(err))
 	}
 	// A host name such as localhost may resolve to an address that is not a loopback address.
-	if a, ok := l.Addr().(*net.TCPAddr); ok && !cfg.MayExpose() && !a.IP.IsLoopback() {
+	if a, ok := l.Addr().(*net.TCPAddr); ok && !o.Config.MayExpose() && !a.IP.IsLoopback() {
 		_ = l.Close()
 		return nil, &run.UsageError{Err: fmt.Errorf("%s resolves to %s, which is reachable from other machines, and anyone there could read and write; turn on TLS and tokens with --certs-dir, or pass --insecure to allow that", address, a)}
 	}

@@ -39,7 +39,8 @@ type Options struct {
 	// Transport connects the node to other brokers. Without one the broker does not register and
 	// leads every shard. [Serve] sets it.
 	Transport *Transport
-	// DialContext replaces the network over which [Serve] connects to other brokers.
+	// Listen and DialContext replace the network on which [Serve] listens and reaches other brokers.
+	Listen      func(network, address string) (net.Listener, error)
 	DialContext func(ctx context.Context, network, address string) (net.Conn, error)
 
 	// KafkaReady, if set, is called with the advertised address of the Kafka listener, if there is
@@ -50,6 +51,8 @@ type Options struct {
 	TuneCatalog func(*catalog.Options)
 	TuneStore   func(*tiering.Options)
 	TuneBroker  func(*broker.Options)
+
+	Hooks
 }
 
 // Transport is everything that a node asks of other brokers. See [broker.Cluster] and
@@ -83,7 +86,7 @@ type Node struct {
 
 // New returns a node that has opened nothing yet. The caller must call [Node.Close].
 func New(o Options) *Node {
-	n := &Node{Group: run.NewGroup(context.Background()), Registry: run.Registry(), opts: o, step: func(string) {}}
+	n := &Node{Group: run.NewGroup(o.jobContext()), Registry: run.Registry(), opts: o, step: func(string) {}}
 	n.progress = control.NewProgress(n.Registry)
 	if o.FS == nil {
 		n.opts.FS = vfs.OS()

@@ -19,6 +19,7 @@ import (
 	"github.com/varve-io/varve/services/internal/console"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/health"
+	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/rest"
 	"github.com/varve-io/varve/services/internal/run"
@@ -41,14 +42,16 @@ type server struct {
 	peers  *peer.Node // set when the broker opens
 	edge   *edge.Server
 	rest   *rest.Server
-	calls  atomic.Int64 // client requests in progress
+	kafka  *kafka.Server // nil without --kafka-listen
+	calls  atomic.Int64  // client requests in progress
 
+	catalog CatalogStore                   // set when the node has opened
 	monitor atomic.Pointer[health.Monitor] // set when the edge opens
 }
 
 // Serve runs a server until ctx ends, which stops it gracefully, or until a part fails. It calls
 // ready with the listening address once requests are answered. When it returns, no listener, lock
-// or goroutine of the server is left. It needs the real catalog, so o.KV must be nil.
+// or goroutine of the server is left. If o.KV is set, it must be a [CatalogStore].
 func Serve(ctx context.Context, o Options, ready func(address string)) (err error) {
 	s := &server{cfg: o.Config, log: o.Logger}
 	if _, err := s.cfg.SuppliedRootToken(); err != nil {
@@ -59,7 +62,7 @@ func Serve(ctx context.Context, o Options, ready func(address string)) (err erro
 		return err
 	}
 	// An address in use is the cheapest mistake to detect, so the addresses are taken first.
-	if s.ports, err = listen(s.cfg, source, s.log); err != nil {
+	if s.ports, err = listen(o, source); err != nil {
 		return err
 	}
 	s.remote = newRemote(peer.NewDialer(peer.DialOptions{Reach: s.cfg.Reach, DialContext: o.DialContext, Certs: source, Credential: s.peerCredential}))
@@ -95,21 +98,43 @@ func Serve(ctx context.Context, o Options, ready func(address string)) (err erro
 	if err := s.node.Open(ctx, s.cfg.WithScheme(advertised)); err != nil {
 		return cmp.Or(context.Cause(ctx), err) // A signal during the start is not a failure.
 	}
-	service := s.openEdge()
-	if s.ports.kafka != nil {
-		address, err := s.serveKafka(service, advertised)
-		if err != nil {
-			return err
-		}
-		s.log.Info("serving Kafka clients", "address", s.ports.kafka.listener.Addr().String(), "advertised", address)
-		if o.KafkaReady != nil {
-			o.KafkaReady(address)
-		}
+	handler, err := s.openProtocols(advertised)
+	if err != nil {
+		return err
 	}
-	startup.Finish(edge.Traced(tracer, s.withStreams(s.handler())))
+	startup.Finish(edge.Traced(tracer, handler))
 	s.log.Info("serving", "address", s.ports.address(), "data", s.cfg.Data, "objects", s.node.Backend.Bucket.Location())
 	ready(s.ports.address())
 	return s.wait(ctx)
+}
+
+// openProtocols builds the client protocols on the open node, begins to serve Kafka clients, and
+// returns the handler of the public listener.
+func (s *server) openProtocols(advertised string) (_ http.Handler, err error) {
+	o := s.node.opts
+	s.catalog = s.node.Backend.KV.(CatalogStore)
+	service := s.openEdge()
+	var kafkaAddress string
+	if s.ports.kafka != nil {
+		if kafkaAddress, err = s.openKafka(service, advertised); err != nil {
+			return nil, err
+		}
+	}
+	if o.Built != nil {
+		o.Built(Parts{Node: s.node, API: service, Edge: s.edge, REST: s.rest, Kafka: s.kafka})
+	}
+	if s.kafka != nil {
+		s.serveKafka()
+		s.log.Info("serving Kafka clients", "address", s.ports.kafka.listener.Addr().String(), "advertised", kafkaAddress)
+		if o.KafkaReady != nil {
+			o.KafkaReady(kafkaAddress)
+		}
+	}
+	handler := s.withStreams(s.handler())
+	if o.WrapHandler != nil {
+		handler = o.WrapHandler(handler)
+	}
+	return handler, nil
 }
 
 // transport reaches the other brokers over the network.
@@ -128,11 +153,11 @@ func (s *server) openEdge() *api.Service {
 	n, b := s.node, s.node.Backend
 	peers := edge.NewPeers(s.remote.dialer)
 	o := api.Options{
-		Broker: n.Broker, Catalog: b.Catalog, CatalogMembers: b.Etcd, Authority: n.Authority, Peers: peers, Logger: s.log, Now: n.opts.Now,
+		Broker: n.Broker, Catalog: b.Catalog, CatalogMembers: s.catalog, Authority: n.Authority, Peers: peers, Logger: s.log, Now: n.opts.Now,
 		Versioned: b.Bucket.Versioned, BucketError: b.Bucket.Err, Rebalancing: n.rebalancing,
 		BucketRequests: func() api.BucketRequests { return api.BucketRequests(b.Bucket.Requests()) }, ListBucket: b.Bucket.List,
 		CatalogMember: func() (health.CatalogMember, bool) {
-			stats, ok := b.Etcd.Stats()
+			stats, ok := s.catalog.Stats()
 			return health.CatalogMember(stats), ok
 		},
 	}
@@ -140,12 +165,16 @@ func (s *server) openEdge() *api.Service {
 		o.Presigner = b.Bucket.Presigner
 	}
 	o.TableMemory = int64(s.cfg.MemoryLimit / 8)
-	service := api.New(o)
+	service := api.New(tuned(n.opts.TuneAPI, o))
 	n.Group.Go("groups", service.RunGroups)
 	n.Registry.MustRegister(service.GroupMetrics()...)
 	n.Registry.MustRegister(service.TableMetrics()...)
-	s.edge = edge.New(edge.Options{Service: service, Peers: peers, Logger: s.log, Registry: n.Registry, Arriving: s.cfg.RequestMemory()})
-	s.rest = rest.New(rest.Options{Service: service, Logger: s.log, Registry: n.Registry, Memory: s.edge.Memory(), MemoryLimit: s.cfg.RequestMemory()})
+	s.edge = edge.New(tuned(n.opts.TuneEdge, edge.Options{
+		Service: service, Peers: peers, Logger: s.log, Registry: n.Registry, Arriving: s.cfg.RequestMemory(),
+	}))
+	s.rest = rest.New(tuned(n.opts.TuneREST, rest.Options{
+		Service: service, Logger: s.log, Registry: n.Registry, Memory: s.edge.Memory(), MemoryLimit: s.cfg.RequestMemory(),
+	}))
 	s.monitor.Store(service.Monitor())
 	n.runQuotas(service)
 	metrics := health.NewMetrics(service.Monitor())
@@ -187,7 +216,7 @@ func (s *server) withStreams(next http.Handler) http.Handler {
 
 // wait returns when the server has stopped, because ctx ended or because a part failed.
 func (s *server) wait(ctx context.Context) error {
-	etcd := s.node.Backend.Etcd
+	etcd := s.catalog
 	select {
 	case <-ctx.Done():
 		s.log.Info("stopping", "why", context.Cause(ctx).Error())

@@ -1,0 +1,60 @@
+package node
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/etcdkv"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/edge"
+	"github.com/varve-io/varve/services/internal/job"
+	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/rest"
+)
+
+// CatalogStore is what [Serve] needs of the catalog's store. [etcdkv.Store] documents the methods.
+type CatalogStore interface {
+	catalog.KV
+	api.CatalogMembers
+	Stats() (etcdkv.Stats, bool)
+	Failed() <-chan struct{}
+	Err() error
+}
+
+// Parts are the parts of a server that [Serve] has built.
+type Parts struct {
+	Node  *Node
+	API   *api.Service
+	Edge  *edge.Server
+	REST  *rest.Server
+	Kafka *kafka.Server // Nil without --kafka-listen.
+}
+
+// Hooks let a test observe and adjust the server that [Serve] builds. Each may be nil.
+type Hooks struct {
+	// Jobs watches and pauses the background jobs.
+	Jobs *job.Gate
+
+	// These may change options for which the configuration has no setting.
+	TuneAPI   func(*api.Options)
+	TuneEdge  func(*edge.Options)
+	TuneREST  func(*rest.Options)
+	TuneKafka func(*kafka.Options)
+
+	// WrapHandler wraps the handler of the public listener.
+	WrapHandler func(http.Handler) http.Handler
+	// Built is called before the parts get their first request.
+	Built func(Parts)
+}
+
+// jobContext returns the parent context of a node's tasks.
+func (h Hooks) jobContext() context.Context { return job.WithGate(context.Background(), h.Jobs) }
+
+// tuned returns options after a hook, if there is one, has changed them.
+func tuned[T any](hook func(*T), options T) T {
+	if hook != nil {
+		hook(&options)
+	}
+	return options
+}
