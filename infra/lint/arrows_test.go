@@ -23,12 +23,21 @@ type pkg struct {
 
 func (p pkg) relative() string { return strings.TrimPrefix(p.ImportPath, module+"/") }
 
+// listed and parsed keep the tree for all tests, which run one after the other.
+var (
+	listed []pkg
+	parsed = map[string]source{}
+)
+
 func packages(t *testing.T) (all []pkg) {
 	t.Helper()
-	for _, dir := range gotest.Modules() {
-		all = append(all, packagesOf(t, dir)...)
+	if listed == nil {
+		for _, dir := range gotest.Modules() {
+			all = append(all, packagesOf(t, dir)...)
+		}
+		listed = all
 	}
-	return all
+	return listed
 }
 
 func packagesOf(t *testing.T, dir string) []pkg {
