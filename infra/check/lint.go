@@ -21,7 +21,7 @@ type target struct{ goos, goarch, tags string }
 // targets lists the builds in which a file may be linted. The first one that includes the file is used.
 var targets = []target{
 	{runtime.GOOS, runtime.GOARCH, gotest.AllTags},
-	{runtime.GOOS, runtime.GOARCH, "race"},
+	{runtime.GOOS, runtime.GOARCH, gotest.AllTags + ",race"},
 	{"linux", "amd64", gotest.AllTags},
 	{"darwin", "arm64", gotest.AllTags},
 	{"windows", "amd64", gotest.AllTags},
@@ -33,12 +33,15 @@ type lintRun struct {
 	target
 }
 
-// lint runs golangci-lint's default linters on every Go file that the last release did not have,
-// and on the changed lines of all other files. The go command builds the version pinned in
-// tools.mod once, and caches it.
+// lintBase is the commit of the first release. Code that has not changed since is not linted.
+const lintBase = "1d48396d13f1d81d89b2bdeda469bcfdf6f0d5ca"
+
+// lint runs golangci-lint with the settings of .golangci.yml. Unlike a plain `golangci-lint run`, it also
+// covers moved files, testdata, nested modules and other platforms. The go command builds the version
+// pinned in tools.mod once, and caches it.
 func lint() (wrong string) {
-	if failure("git", "cat-file", "-e", gotest.Release+"^{commit}") != "" {
-		return fmt.Sprintf("release %.7s is not in the repository's history; in a shallow clone, run `git fetch --unshallow`", gotest.Release)
+	if failure("git", "cat-file", "-e", lintBase+"^{commit}") != "" {
+		return fmt.Sprintf("release %.7s is not in the repository's history; in a shallow clone, run `git fetch --unshallow`", lintBase)
 	}
 	var buildLog strings.Builder
 	tool := exec.Command("go", "tool", "-modfile=infra/check/tools.mod", "-n", "golangci-lint")
@@ -47,7 +50,7 @@ func lint() (wrong string) {
 	if err != nil {
 		return fmt.Sprintf("%sbuilding golangci-lint: %v", buildLog.String(), err)
 	}
-	return lintSince(strings.TrimSpace(string(linter)), gotest.Release)
+	return lintSince(strings.TrimSpace(string(linter)), lintBase)
 }
 
 // lintSince runs the linter on the code in the current directory that is newer than a commit.
@@ -57,8 +60,8 @@ func lintSince(linter, commit string) (wrong string) {
 		return err.Error()
 	}
 	for r, dirs := range runs {
-		run := exec.Command(linter, append([]string{"run", "--no-config", "--default=standard", "--new-from-rev=" + commit, "--build-tags=" + r.tags,
-			"--max-issues-per-linter=0", "--max-same-issues=0", "--allow-serial-runners"}, slices.Sorted(maps.Keys(dirs))...)...)
+		run := exec.Command(linter, "run", "--build-tags="+r.tags)
+		run.Args = append(run.Args, slices.Sorted(maps.Keys(dirs))...)
 		if r.goos == "windows" {
 			// Only the client commands build there. Tests do not, and helpers of the server look unused.
 			run.Args = append(run.Args, "--tests=false", "--disable=unused")
@@ -82,32 +85,43 @@ func withoutRenames() []string {
 // planLint returns the runs that cover every Go file added or changed since a commit, each with
 // its package directories. It names the directories because the pattern ./... leaves out testdata.
 func planLint(commit string) (map[lintRun]map[string]bool, error) {
+	files, err := changedFiles(commit, "*.go")
+	if err != nil {
+		return nil, err
+	}
 	runs := map[lintRun]map[string]bool{}
+	for _, file := range files {
+		t, err := targetOf(file)
+		if err != nil {
+			return nil, err
+		}
+		r := lintRun{moduleOf(file), t}
+		dir, err := filepath.Rel(r.module, filepath.Dir(file))
+		if err != nil {
+			return nil, err
+		}
+		if runs[r] == nil {
+			runs[r] = map[string]bool{}
+		}
+		runs[r]["./"+dir] = true
+	}
+	return runs, nil
+}
+
+// changedFiles returns the files that match a git pathspec and were added or changed since a commit.
+func changedFiles(commit, pathspec string) ([]string, error) {
+	var files []string
 	for _, args := range [][]string{
 		{"diff", "-z", "--name-only", "--no-renames", "--diff-filter=d", commit},
 		{"ls-files", "-z", "--others", "--exclude-standard"},
 	} {
-		out, err := exec.Command("git", append(args, "--", "*.go")...).Output()
+		out, err := exec.Command("git", append(args, "--", pathspec)...).Output()
 		if err != nil {
 			return nil, fmt.Errorf("git %s: %w", args[0], err)
 		}
-		for _, file := range strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 }) {
-			t, err := targetOf(file)
-			if err != nil {
-				return nil, err
-			}
-			r := lintRun{moduleOf(file), t}
-			dir, err := filepath.Rel(r.module, filepath.Dir(file))
-			if err != nil {
-				return nil, err
-			}
-			if runs[r] == nil {
-				runs[r] = map[string]bool{}
-			}
-			runs[r]["./"+dir] = true
-		}
+		files = append(files, strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 })...)
 	}
-	return runs, nil
+	return files, nil
 }
 
 // targetOf returns the first target whose build includes a file.

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/varve-io/varve/infra/gotest"
 )
 
 func writeFile(t *testing.T, path, text string) {
@@ -57,5 +59,41 @@ func TestLintCoversEveryNewFile(t *testing.T) {
 	writeFile(t, "tagged/b.go", "//go:build unknown\n\npackage tagged\n")
 	if got := lintSince(linter, "HEAD"); !strings.Contains(got, "tagged/b.go cannot be linted") {
 		t.Errorf("result for a file with an unknown build tag = %q, want an error that names it", got)
+	}
+}
+
+func TestLinterSettingsMatchTheCheck(t *testing.T) {
+	settings, err := os.ReadFile("../../.golangci.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	tags := strings.ReplaceAll(gotest.AllTags, ",", ", ")
+	for _, want := range []string{"new-from-rev: " + lintBase, "build-tags: [" + tags + "]"} {
+		if !strings.Contains(string(settings), want) {
+			t.Errorf(".golangci.yml lacks the line %q", want)
+		}
+	}
+}
+
+func TestOtherLanguagesAreFoundByNameOrFirstLine(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeFile(t, "released.sh", "#!/bin/sh\n")
+	git(t, "init")
+	git(t, "add", ".")
+	git(t, "commit", "-m", "Release")
+	writeFile(t, "a.sh", "true\n")
+	writeFile(t, "debian/postinst", "#!/usr/bin/env bash\n")
+	writeFile(t, "notes", "A script starts with\n#!/bin/sh\n")
+	writeFile(t, "testdata/A.java", "")
+	writeFile(t, "testdata/a.py", "")
+	writeFile(t, "tool", "#!/usr/bin/python3\n")
+	for extension, want := range map[string]string{
+		".sh":   "a.sh debian/postinst",
+		".py":   "testdata/a.py tool",
+		".java": "testdata/A.java",
+	} {
+		if got, err := sourcesSince("HEAD", extension); err != nil || strings.Join(got, " ") != want {
+			t.Errorf("%s files = %q, %v, want %s", extension, got, err, want)
+		}
 	}
 }

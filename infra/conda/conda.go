@@ -27,6 +27,15 @@ func APIServer() Program {
 // Compose reads the compose file.
 func Compose() Program { return Program{"docker-compose", "docker-compose", "5.5.1", "DOCKER_COMPOSE"} }
 
+// Ruff lints Python.
+func Ruff() Program { return Program{"ruff", "ruff", "0.16.9", "RUFF"} }
+
+// Mypy checks the types of Python.
+func Mypy() Program { return Program{"mypy", "mypy", "2.3.0", "MYPY"} }
+
+// ShellCheck lints shell scripts.
+func ShellCheck() Program { return Program{"shellcheck", "shellcheck", "0.11.0", "SHELLCHECK"} }
+
 // Find returns the path of the executable. If it is missing, the error says how to install it.
 func (p Program) Find() (string, error) {
 	if path := os.Getenv(p.Variable); path != "" {

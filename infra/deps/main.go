@@ -1,10 +1,10 @@
-// Command deps is `make deps`. It installs the programs that the race detector,
-// `make test-system`, `make test-seaweedfs`, `make test-deploy`, `make test-console` and `make test-kafka` need,
+// Command deps is `make deps`. It installs the programs that `make check` and the test targets need,
 // and leaves installed programs alone.
 //
 //	usage: go run ./infra/deps [PROGRAM]...
 //
-// Without arguments it installs all of them. It uses apt-get, with sudo unless it runs as root,
+// Without arguments it installs all of them except Redis and RabbitMQ, which only `make soak` and
+// `make race-all` need. It uses apt-get, with sudo unless it runs as root,
 // and micromamba for conda-forge. It names each program that it cannot install, and then exits 1.
 // MinIO, Versity and NATS are Go programs, which the tests build themselves.
 package main
@@ -57,6 +57,10 @@ func dependencies() []dependency {
 		{"npm", debian("npm", "npm")},
 		{"chromium", debian("chromium", "chromium", "fonts-dejavu-core")},
 		{"pip", debian("pip3", "python3-pip")},
+		{"ruff", conda.Ruff().Install},
+		{"mypy", conda.Mypy().Install},
+		{"shellcheck", conda.ShellCheck().Install},
+		{"checkstyle", debian("checkstyle", "checkstyle")},
 	}
 }
 
@@ -91,7 +95,8 @@ func main() {
 	}
 	failed := false
 	for _, d := range all {
-		if len(wanted) > 0 && !slices.Contains(wanted, d.name) {
+		byDefault := len(wanted) == 0 && d.name != "redis" && d.name != "rabbitmq"
+		if !byDefault && !slices.Contains(wanted, d.name) {
 			continue
 		}
 		if err := d.install(ctx); err != nil {

@@ -1,8 +1,8 @@
 package gotest
 
-// SystemTag is the build tag of the tests that need FUSE, strace, root or another vendor's
-// server. `make test-system` runs them.
+// SystemTag is the build tag of the tests that need FUSE, strace, root or another
+// program. `make test-system` runs them.
 const SystemTag = "system"
 
 // AllTags is the value of the go command's -tags flag that selects every test in the tree.
-const AllTags = SystemTag + ",seaweedfs,deploy,kafka,web"
+const AllTags = SystemTag + ",seaweedfs,deploy,kafka,web,soak"

@@ -28,7 +28,8 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
-members, readers = {}, {}
+members: dict[str, "Member"] = {}
+readers: dict[str, Consumer] = {}
 
 
 def on_error(error):
@@ -40,7 +41,11 @@ def on_error(error):
 def config(r):
     settings = {"bootstrap.servers": sys.argv[1], "error_cb": on_error}
     if login := r["login"]:
-        settings |= {"security.protocol": "SASL_SSL", "ssl.ca.location": login["ca"], "sasl.mechanism": login["mechanism"]}
+        settings |= {
+            "security.protocol": "SASL_SSL",
+            "ssl.ca.location": login["ca"],
+            "sasl.mechanism": login["mechanism"],
+        }
         if login["mechanism"] == "PLAIN":
             settings |= {"sasl.username": "any", "sasl.password": login["token"]}
         else:
@@ -167,7 +172,9 @@ def administer(admin, r):
     elif op == "delete-group":
         result(admin.delete_consumer_groups([r["group"]]))
     elif op == "acls":
-        every = AclBindingFilter(ResourceType.ANY, None, ResourcePatternType.ANY, None, None, AclOperation.ANY, AclPermissionType.ANY)
+        every = AclBindingFilter(
+            ResourceType.ANY, None, ResourcePatternType.ANY, None, None, AclOperation.ANY, AclPermissionType.ANY
+        )
         admin.describe_acls(every).result()
     else:
         raise ValueError(f"unknown operation {op}")
@@ -201,6 +208,6 @@ def handle(r):
 for line in sys.stdin:
     try:
         response = handle(json.loads(line))
-    except Exception as e:
+    except Exception as e:  # noqa: BLE001 (the Go test judges every failure)
         response = {"error": repr(e)}
     print(json.dumps(response), flush=True)
