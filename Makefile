@@ -1,9 +1,12 @@
 # The targets need Go, make and git. Those marked "deps" also need the programs that `make deps` installs.
 # services/docs/contributing.md describes them.
-.PHONY: build run deps test test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http dist image image-minio check demo stack stack-down chaos disaster explore sim invariants bench compare race race-all soak clean
+.PHONY: build run deps test test-race test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http dist image image-minio check demo stack stack-down chaos disaster explore sim invariants bench compare race race-all soak clean
 
 # The binary is static. Everything else is built the same way to share the build cache. Only the race detector needs cgo.
 export CGO_ENABLED = 0
+# With -trimpath, all checkouts and the released binary share that cache too.
+override GOFLAGS := -trimpath $(filter-out -trimpath,$(or $(GOFLAGS),$(shell go env GOFLAGS)))
+export GOFLAGS
 
 build:          # Build bin/varve, with the commit in its version.
 	go build -o bin/varve -ldflags="-X github.com/varve-io/varve/services/internal/cli.commit=$$(git --git-dir=.git describe --always --dirty --abbrev=40 --exclude='*' 2>/dev/null)" ./services/varve
@@ -23,14 +26,17 @@ run:            # Start a server on this machine and show a short tour.
 deps:           # Install the programs that tests need, such as a C compiler, FUSE and podman, if they are missing.
 	go run ./infra/deps
 
-test:           # Run every test that needs only Go, under the race detector, with a real MinIO.
-	go run ./infra/testrun
+test:           # Run every test that needs only Go, with a real MinIO. Pass flags in ARGS, such as -shuffle.
+	go run ./infra/testrun $(ARGS)
 
-test-short:     # Run the tests of the quick packages.
-	go run ./infra/testrun -short
+test-race:      # Run every package with goroutines under the race detector, at reduced sizes (deps).
+	go run ./infra/testrun -race $(ARGS)
 
-test-system:    # Run the tests that need FUSE, strace or other servers (deps).
-	go run ./infra/testrun -system -jobs 2
+test-short:     # Run the tests of the quick packages, at reduced sizes.
+	go run ./infra/testrun -short $(ARGS)
+
+test-system:    # Run the tests that need FUSE, strace or other programs (deps).
+	go run ./infra/testrun -system -jobs 2 $(ARGS)
 
 test-upgrade:   # Check this tree against the last release: stored data, rolling upgrade, clients and APIs.
 	go run ./loadtest/upgrade
@@ -50,7 +56,7 @@ test-kafka:     # Run real Kafka clients, Kafka Connect and Kafka Streams agains
 test-http:      # Run the Durable Streams conformance suite, its client and Chromium against the binary (deps).
 	go test -tags=web,system -count=1 -timeout=40m -run='^TestHTTP' ./loadtest/web
 
-check:          # Check formatting, vet, linters, modules, generated code and import rules.
+check:          # Check formatting, vet, linters, modules, generated code and import rules (deps).
 	go run ./infra/check
 
 demo:           # Run the demonstration on real input.
@@ -90,7 +96,8 @@ race-all:       # Compare also with Redis and RabbitMQ, in every workload. Insta
 	@go run ./infra/deps strace jdk maven redis rabbitmq
 	@go -C loadtest/peers build -o ../../bin/race ./race && exec bin/race -all $(ARGS)
 
-soak:           # Run fuzzing, the long forms of tests, and every test many times (deps).
+soak:           # Run fuzzing, the long forms of tests, and every test many times (deps). Installs Redis and RabbitMQ.
+	@go run ./infra/deps redis rabbitmq
 	go run ./infra/soak $(ARGS)
 
 clean: stack-down

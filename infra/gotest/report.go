@@ -32,7 +32,8 @@ type Package struct {
 // Report is what a number of runs said. The zero value is empty.
 type Report struct {
 	Tests    map[Name]Outcome
-	Output   map[Name]string // of tests that failed or were skipped
+	Output   map[Name]string  // of tests that failed or were skipped
+	Seconds  map[Name]float64 // the wall time of each test that ended
 	Packages []Package
 	Stray    []string // lines that were no events
 
@@ -63,6 +64,7 @@ func (r *Report) Failed() int { return r.Count(Failed) }
 func (r *Report) add(e event) *Package {
 	if r.Tests == nil {
 		r.Tests, r.Output, r.open = map[Name]Outcome{}, map[Name]string{}, map[string]*Package{}
+		r.Seconds = map[Name]float64{}
 	}
 	path := e.Package
 	if path == "" { // a build event names "pkg [pkg.test]"
@@ -85,11 +87,16 @@ func (r *Report) add(e event) *Package {
 		if e.Test == "" {
 			return r.end(p, e)
 		}
-		r.Tests[name] = Outcome(e.Action)
+		r.Seconds[name] = max(r.Seconds[name], e.Elapsed)
+		if r.Tests[name] != Failed { // With -count, a later pass must not hide a failure.
+			r.Tests[name] = Outcome(e.Action)
+		}
 		switch Outcome(e.Action) {
 		case Passed:
 			p.Passed++
-			delete(r.Output, name)
+			if r.Tests[name] == Passed {
+				delete(r.Output, name)
+			}
 		case Failed:
 			p.Failed = append(p.Failed, name)
 		case Skipped:

@@ -65,3 +65,14 @@ func TestReportOfACrash(t *testing.T) {
 		t.Errorf("%v, failed in its package: %v, output %q", r.Tests, r.Packages[0].Failed, r.Output[one])
 	}
 }
+
+func TestALaterPassDoesNotHideAFailure(t *testing.T) {
+	var r Report
+	for _, action := range []string{"output", "fail", "pass"} {
+		r.add(event{Action: action, Package: "p", Test: "TestA", Output: "the cause"})
+	}
+	r.add(event{Action: "fail", Package: "p"})
+	if output := r.Output[Name{"p", "TestA"}]; r.Failed() != 1 || output != "the cause" {
+		t.Errorf("%d tests failed with the output %q, want one with its cause", r.Failed(), output)
+	}
+}

@@ -44,6 +44,9 @@ type event struct {
 	Elapsed                                                float64
 }
 
+// Parse adds the events that `go test -json` or test2json wrote.
+func (r *Report) Parse(events io.Reader) error { return r.read(events, nil) }
+
 func (r *Report) read(in io.Reader, done func(Package)) error {
 	lines := bufio.NewReaderSize(in, 1<<20)
 	for {

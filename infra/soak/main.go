@@ -75,11 +75,12 @@ func steps(tests []fuzzTest, long time.Duration, count int, short bool) (all [][
 	}
 	times := fmt.Sprintf("-count=%d", count)
 	return append(all,
-		// testrun knows which packages the race detector suits, and which of them need one processor under it.
 		[]string{"run", "./infra/testrun", "-shuffle", times, "-timeout=10h"},
+		[]string{"run", "./infra/testrun", "-race", "-full", "-shuffle", times, "-timeout=10h"},
 		[]string{"run", "./infra/testrun", "-system", "-jobs=2", "-shuffle", times, "-timeout=10h"},
-		[]string{"test", "-vet=off", "-shuffle=on", times, "-timeout=10h", "./..."},
-		[]string{"-C", "loadtest/peers", "test", "-tags=system", "-count=1", "-timeout=2h", "-v", "./race", "-whole"},
+		// The tag soak selects the tests of other vendors' drivers.
+		[]string{"-C", "loadtest/peers", "test", "-tags=system,soak", "-count=1", "-timeout=2h", "-p=1", "./..."},
+		[]string{"-C", "loadtest/peers", "test", "-tags=system,soak", "-count=1", "-timeout=2h", "-v", "./race", "-whole"},
 	)
 }
 

@@ -94,7 +94,7 @@ func writeStamp(p Program, stamp string) error {
 func buildInto(ctx context.Context, p Program, dir string) error {
 	cmd := exec.CommandContext(ctx, "go", "install", p.module())
 	cmd.Dir = dir // outside of any module, so that no go.mod interferes
-	cmd.Env = append(os.Environ(), "GOBIN="+dir, "GOFLAGS=", "CGO_ENABLED=0", "GOWORK=off")
+	cmd.Env = append(os.Environ(), "GOBIN="+dir, "GOFLAGS=-trimpath", "CGO_ENABLED=0", "GOWORK=off")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("install %s: go install %s: %w: %s; check that `go` is in PATH and GOPROXY can be reached, or build it by hand with GOBIN set to that directory",
 			p.Name, p.module(), err, tail(out, 600))

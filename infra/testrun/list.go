@@ -20,17 +20,21 @@ import (
 
 // A pkg is a package as `go list -json` describes it.
 type pkg struct {
-	ImportPath, Dir                    string
+	ImportPath, Dir, ForTest           string
 	GoFiles, TestGoFiles, XTestGoFiles []string
 	Deps, TestImports, XTestImports    []string
 	Error                              *struct{ Err string }
 
 	module      string   // The directory of the package's module.
 	systemTests []string // The tests in files that need the system tag.
+	testDeps    []string // Every package that the test binary links.
+	binary      string   // The path of the test binary, once it is linked.
 }
 
 // name returns the package's path relative to the root of the repository.
-func (p pkg) name() string { return strings.TrimPrefix(p.ImportPath, module+"/") }
+func (p pkg) name() string { return relative(p.ImportPath) }
+
+func relative(importPath string) string { return strings.TrimPrefix(importPath, module+"/") }
 
 // list returns the packages that o.patterns match, or those of all modules.
 func list(ctx context.Context, o options) ([]pkg, error) {
@@ -39,8 +43,10 @@ func list(ctx context.Context, o options) ([]pkg, error) {
 		modules, patterns = gotest.Modules(), []string{"./..."}
 	}
 	var all []pkg
+	testDeps := map[string][]string{}
 	for _, dir := range modules {
-		args := []string{"-C", dir, "list", "-e", "-json=ImportPath,Dir,GoFiles,TestGoFiles,XTestGoFiles,Deps,TestImports,XTestImports,Error"}
+		args := []string{"-C", dir, "list", "-e", "-test",
+			"-json=ImportPath,Dir,ForTest,GoFiles,TestGoFiles,XTestGoFiles,Deps,TestImports,XTestImports,Error"}
 		if o.system {
 			args = append(args, "-tags="+gotest.SystemTag)
 		}
@@ -58,6 +64,13 @@ func list(ctx context.Context, o options) ([]pkg, error) {
 			if p.Error != nil {
 				return nil, fmt.Errorf("package %s: %s", p.name(), p.Error.Err)
 			}
+			if tested, ok := strings.CutSuffix(p.ImportPath, ".test"); ok {
+				testDeps[tested] = p.Deps
+				continue
+			}
+			if p.ForTest != "" {
+				continue
+			}
 			if o.system {
 				if p.systemTests, err = taggedTests(p); err != nil {
 					return nil, err
@@ -65,6 +78,9 @@ func list(ctx context.Context, o options) ([]pkg, error) {
 			}
 			all = append(all, p)
 		}
+	}
+	for i := range all {
+		all[i].testDeps = testDeps[all[i].ImportPath]
 	}
 	return all, nil
 }

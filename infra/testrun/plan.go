@@ -2,14 +2,12 @@ package main
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/varve-io/varve/infra/gotest"
+	"sync"
 )
 
-// sequential lists the only packages that run without the race detector. A test proves that
+// sequential lists the only packages that `make test-race` leaves out. A test proves that
 // they start no goroutines. The detector would slow the simulations tenfold, and it changes
 // the allocation counts that the other packages assert.
 var sequential = []string{
@@ -25,6 +23,9 @@ var longest = []string{
 	"loadtest/local", "loadtest/disaster", "loadtest/runner", "sdk/batch", "services/internal/replica",
 }
 
+// waiting lists the directories whose tests mostly wait for timers and child processes, with their subdirectories.
+var waiting = []string{"infra", "loadtest", "meta/etcdkv", "services/internal/cli", "tiering/bucket/s3"}
+
 // slow lists the directories that `make test-short` leaves out, with their subdirectories.
 var slow = []string{
 	"infra", "loadtest", "meta/etcdkv", "services/bench", "services/internal/broker", "services/internal/cli",
@@ -36,77 +37,60 @@ var slow = []string{
 // at once (https://go.dev/issue/78156). The detector finds races on one processor too.
 func oneProcessor(p pkg) bool {
 	// The only bubble of cli never has two timers that are due.
-	return slices.Contains(slices.Concat(p.TestImports, p.XTestImports), "testing/synctest") && p.name() != "services/internal/cli"
+	return slices.Contains(p.testDeps, "testing/synctest") && p.name() != "services/internal/cli"
 }
 
-// A job is one run of go test on one package.
-type job struct {
-	pkg
-	race bool
-}
-
-// plan selects the packages of a run and puts them in order. If race is false, no job uses the
-// race detector.
-func plan(packages []pkg, o options, race bool) []job {
-	var jobs []job
-	for _, p := range packages {
-		if len(p.TestGoFiles)+len(p.XTestGoFiles) == 0 || o.short && !quick(p) || o.system && len(p.systemTests) == 0 {
-			continue
-		}
-		jobs = append(jobs, job{p, race && !slices.Contains(sequential, p.name())})
-	}
-	rank := func(j job) int {
-		if i := slices.Index(longest, j.name()); i >= 0 {
+// plan selects the packages of a run and puts them in order.
+func plan(packages []pkg, o options) []pkg {
+	selected := slices.DeleteFunc(slices.Clone(packages), func(p pkg) bool {
+		return len(p.TestGoFiles)+len(p.XTestGoFiles) == 0 ||
+			o.race && slices.Contains(sequential, p.name()) ||
+			o.short && !quick(p) ||
+			o.system && len(p.systemTests) == 0
+	})
+	rank := func(p pkg) int {
+		if i := slices.Index(longest, p.name()); i >= 0 {
 			return i
 		}
 		return len(longest)
 	}
-	slices.SortStableFunc(jobs, func(a, b job) int { return cmp.Compare(rank(a), rank(b)) })
-	return jobs
+	slices.SortStableFunc(selected, func(a, b pkg) int { return cmp.Compare(rank(a), rank(b)) })
+	return selected
 }
 
 // quick reports whether p belongs to `make test-short`. A package whose tests import a helper
-// from infra that starts a server does not.
+// that starts a server does not.
 func quick(p pkg) bool {
 	imports := slices.Concat(p.TestImports, p.XTestImports)
-	for _, server := range []string{"minio", "versity", "server"} {
-		if slices.Contains(imports, module+"/infra/"+server) {
+	for _, server := range []string{"infra/minio", "infra/versity", "infra/server", "loadtest/cluster"} {
+		if slices.Contains(imports, module+"/"+server) {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(slow, func(dir string) bool { return strings.HasPrefix(p.name()+"/", dir+"/") })
+	return !p.within(slow)
 }
 
-// buildFlags returns the flags with which the job's package is compiled.
-func (j job) buildFlags() []string {
-	var flags []string
-	if j.race {
-		flags = append(flags, "-race")
-	}
-	if len(j.systemTests) > 0 {
-		flags = append(flags, "-tags="+gotest.SystemTag)
-	}
-	return flags
+// within reports whether p is in one of the directories, or below one.
+func (p pkg) within(dirs []string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(p.name()+"/", dir+"/") })
 }
 
-// args returns the arguments of go test. It turns vet off because `make check` runs it.
-func (j job) args(o options) []string {
-	args := append(j.buildFlags(), "-vet=off", fmt.Sprintf("-count=%d", o.count), fmt.Sprintf("-timeout=%v", o.timeout))
-	if j.race {
-		// The race detector needs cgo, but programs that the tests build do not. Without cgo
-		// they are static, like the released binary, and share the build cache with it.
-		args = append(args, "-exec=env CGO_ENABLED=0")
-		if oneProcessor(j.pkg) {
-			args = append(args, "-cpu=1")
-		}
+// A queue holds the packages that have not started. Half of the workers prefer waiting packages and
+// the others busy ones, so that the two kinds overlap.
+type queue struct {
+	mu       sync.Mutex
+	packages []pkg
+}
+
+// take removes the first package of the preferred kind, or else the first of any kind.
+func (q *queue) take(preferWaiting bool) (pkg, bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.packages) == 0 {
+		return pkg{}, false
 	}
-	if o.shuffle {
-		args = append(args, "-shuffle=on")
-	}
-	if o.run != "" {
-		args = append(args, "-run="+o.run)
-	} else if len(j.systemTests) > 0 {
-		args = append(args, "-run=^("+strings.Join(j.systemTests, "|")+")$")
-	}
-	return append(args, j.ImportPath)
+	i := max(0, slices.IndexFunc(q.packages, func(p pkg) bool { return p.within(waiting) == preferWaiting }))
+	p := q.packages[i]
+	q.packages = slices.Concat(q.packages[:i], q.packages[i+1:])
+	return p, true
 }

@@ -24,21 +24,16 @@ func TestPlan(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		options options
-		race    bool
 		want    string
 	}{
-		"default":     {options{}, true, "services/internal/broker+race tiering+race meta/etcdkv+race meta meta/new+race infrared+race"},
-		"no compiler": {options{}, false, "services/internal/broker tiering meta/etcdkv meta meta/new infrared"},
-		"short":       {options{short: true}, false, "meta meta/new infrared"},
-		"system":      {options{system: true}, true, "meta/etcdkv+race"},
+		"default": {options{}, "services/internal/broker tiering meta/etcdkv meta meta/new infrared"},
+		"race":    {options{race: true}, "services/internal/broker tiering meta/etcdkv meta/new infrared"},
+		"short":   {options{short: true}, "meta meta/new infrared"},
+		"system":  {options{system: true}, "meta/etcdkv"},
 	} {
 		var names []string
-		for _, j := range plan(packages, c.options, c.race) {
-			if slices.Contains(j.args(c.options), "-race") {
-				names = append(names, j.name()+"+race")
-			} else {
-				names = append(names, j.name())
-			}
+		for _, p := range plan(packages, c.options) {
+			names = append(names, p.name())
 		}
 		if got := strings.Join(names, " "); got != c.want {
 			t.Errorf("%s: jobs = %s, want %s", name, got, c.want)
@@ -46,14 +41,33 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-func TestSynctestRunsOnOneProcessorUnderTheRaceDetector(t *testing.T) {
-	plain, bubbles := pkg{ImportPath: module + "/a"}, pkg{ImportPath: module + "/b", XTestImports: []string{"testing/synctest"}}
+func TestWorkersPreferTheirKindOfPackage(t *testing.T) {
+	q := queue{packages: []pkg{{ImportPath: "wal"}, {ImportPath: "sdk"}, {ImportPath: "loadtest/tour"}}}
+	for _, want := range []string{"loadtest/tour", "wal", "sdk", ""} {
+		if p, ok := q.take(true); p.ImportPath != want || ok != (want != "") {
+			t.Errorf("take = %q, %t, want %q", p.ImportPath, ok, want)
+		}
+	}
+}
+
+func TestFlagsOfATestBinary(t *testing.T) {
+	bubbles := pkg{testDeps: []string{"testing/synctest"}}
 	for _, c := range []struct {
-		job  job
-		want bool
-	}{{job{bubbles, true}, true}, {job{bubbles, false}, false}, {job{plain, true}, false}} {
-		if args := c.job.args(options{}); slices.Contains(args, "-cpu=1") != c.want {
-			t.Errorf("arguments = %q, want -cpu=1 among them: %t", args, c.want)
+		options options
+		pkg     pkg
+		flag    string
+		want    bool
+	}{
+		{options{race: true}, bubbles, "-test.cpu=1", true},
+		{options{}, bubbles, "-test.cpu=1", false},
+		{options{race: true}, pkg{}, "-test.cpu=1", false},
+		{options{race: true}, pkg{}, "-test.short", true},
+		{options{race: true, full: true}, pkg{}, "-test.short", false},
+		{options{}, pkg{}, "-test.short", false},
+		{options{seed: 7}, pkg{}, "-test.shuffle=7", true},
+	} {
+		if flags := c.options.testFlags(c.pkg); slices.Contains(flags, c.flag) != c.want {
+			t.Errorf("flags for %+v = %q, want %s among them: %t", c.options, flags, c.flag, c.want)
 		}
 	}
 }
@@ -73,9 +87,8 @@ func TestSummaryKeepsTheCauseOfACrash(t *testing.T) {
 
 func TestMissingCompilerIsReported(t *testing.T) {
 	t.Setenv("CC", filepath.Join(t.TempDir(), "missing-cc"))
-	var out strings.Builder
-	if works := raceDetectorWorks(t.Context(), &out); works || !strings.Contains(out.String(), "without the race detector") {
-		t.Errorf("raceDetectorWorks = %t and printed %q, want false and a notice", works, &out)
+	if err := checkRaceDetector(t.Context()); err == nil || !strings.Contains(err.Error(), "make deps") {
+		t.Errorf("checkRaceDetector = %v, want an error that names make deps", err)
 	}
 }
 
@@ -86,9 +99,9 @@ func TestSystemRunSelectsOnlyTaggedTests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "-run=^(TestAcknowledgementsNeverOutrunFsyncs)$"
-	if jobs := plan(packages, o, false); len(jobs) != 1 || !slices.Contains(jobs[0].args(o), want) || !slices.Contains(jobs[0].args(o), "-tags=system") {
-		t.Errorf("jobs = %+v, want one with the system tag and %s", jobs, want)
+	const want = "-test.run=^(TestAcknowledgementsNeverOutrunFsyncs)$"
+	if got := plan(packages, o); len(got) != 1 || !slices.Contains(o.testFlags(got[0]), want) {
+		t.Errorf("packages = %+v, want one with %s", got, want)
 	}
 }
 
@@ -105,6 +118,9 @@ func TestPackagesWithoutRaceDetectorStartNoGoroutines(t *testing.T) {
 	}
 	if len(goroutineStarts(t, byPath[module+"/wal"])) == 0 {
 		t.Error("found no goroutine in wal, which starts several")
+	}
+	if !oneProcessor(byPath[module+"/services/internal/broker"]) {
+		t.Error("found no synctest in the tests of the broker, which use it")
 	}
 	for _, name := range sequential {
 		p, ok := byPath[module+"/"+name]

@@ -2,28 +2,84 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"io"
+	"os"
 	"os/exec"
+	"path"
+	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/varve-io/varve/infra/gotest"
 	"github.com/varve-io/varve/infra/minio"
+	"github.com/varve-io/varve/infra/server"
 	"github.com/varve-io/varve/infra/store"
 	"github.com/varve-io/varve/infra/versity"
 )
 
-// raceDetectorWorks reports whether this machine can build with the race detector. If it
-// cannot, the function writes the reason to w.
-func raceDetectorWorks(ctx context.Context, w io.Writer) bool {
+// binaries is the directory of the server and the test binaries.
+const binaries = "bin/test"
+
+// shareBuildCache gives the go commands of this run, and those of the tests, the settings of the Makefile.
+func shareBuildCache(ctx context.Context) error {
+	flags, err := goOutput(ctx, "env", "GOFLAGS")
+	if err != nil {
+		return err
+	}
+	if !strings.Contains(flags, "-trimpath") {
+		flags += " -trimpath"
+	}
+	return errors.Join(os.Setenv("GOFLAGS", flags), os.Setenv("CGO_ENABLED", "0"))
+}
+
+// goOutput runs the go command and returns the line that it prints.
+func goOutput(ctx context.Context, args ...string) (string, error) {
+	command := exec.CommandContext(ctx, "go", args...)
+	command.Stderr = os.Stderr
+	out, err := command.Output()
+	if err != nil {
+		return "", fmt.Errorf("go %s: %w", strings.Join(args, " "), err)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
+// prepare builds everything that the tests of the packages need.
+func prepare(ctx context.Context, packages []pkg, o options) error {
+	if o.race {
+		if err := checkRaceDetector(ctx); err != nil {
+			return err
+		}
+	}
+	if !o.short {
+		if err := errors.Join(installStores(ctx), buildServer(ctx)); err != nil {
+			return err
+		}
+	}
+	return link(ctx, packages, o)
+}
+
+// checkRaceDetector returns an error if this machine cannot build with the race detector.
+func checkRaceDetector(ctx context.Context) error {
 	probe := exec.CommandContext(ctx, "go", "build", "-race", "runtime/cgo")
 	probe.Env = append(probe.Environ(), "CGO_ENABLED=1")
-	out, err := probe.CombinedOutput()
-	if err != nil {
-		_, _ = fmt.Fprintf(w, "%sNo working C compiler was found, so the tests run without the race detector. To install one, run \"make deps\".\n", out)
+	if out, err := probe.CombinedOutput(); err != nil {
+		return fmt.Errorf("the race detector needs a C compiler, which \"make deps\" installs: %w\n%s", err, out)
 	}
-	return err == nil
+	return nil
+}
+
+// buildServer builds the server for all tests that start one.
+func buildServer(ctx context.Context) error {
+	defer progress("still building the server")()
+	binary, err := server.BuildStatic(ctx, "./services/varve", binaries)
+	if err != nil {
+		return err
+	}
+	return os.Setenv(server.BinaryVariable, binary)
 }
 
 // installStores builds the S3 servers that the tests use, unless they are cached.
@@ -37,28 +93,43 @@ func installStores(ctx context.Context) error {
 	return nil
 }
 
-// compile fills the build cache, because go commands that run at the same time would each
-// compile the dependencies that they share. Compile errors are left for go test to report.
-func compile(ctx context.Context, jobs []job) {
+// link builds the test binaries and records their paths. The go command leaves a binary alone if it is up to date.
+func link(ctx context.Context, packages []pkg, o options) error {
 	defer progress("still compiling the tests")()
-	for len(jobs) > 0 {
-		first := jobs[0]
-		args := slices.Concat([]string{"-C", first.module, "list", "-e", "-export", "-deps", "-test"}, first.buildFlags())
-		var rest []job
-		for _, j := range jobs {
-			if j.module == first.module && j.race == first.race {
-				args = append(args, j.ImportPath)
-			} else {
-				rest = append(rest, j)
-			}
-		}
-		command := exec.CommandContext(ctx, "go", args...)
-		if first.race {
+	// `make check` runs vet. Like go test, this leaves out the debug information, which is slow to link.
+	flags, mode := []string{"test", "-c", "-vet=off", "-ldflags=-s -w"}, "untagged"
+	if o.system {
+		flags, mode = append(flags, "-tags="+gotest.SystemTag), gotest.SystemTag
+	}
+	if o.race {
+		flags, mode = append(flags, "-race"), mode+"-race"
+	}
+	root, err := filepath.Abs(filepath.Join(binaries, mode))
+	if err != nil {
+		return err
+	}
+	// The go command names a binary after the last element of the import path, so packages that
+	// share that element need different directories.
+	type batch struct{ module, dir string }
+	batches, seen := map[batch][]string{}, map[string]int{}
+	for i, p := range packages {
+		name := path.Base(p.ImportPath) + ".test"
+		b := batch{p.module, filepath.Join(root, strconv.Itoa(seen[name]))}
+		seen[name]++
+		batches[b] = append(batches[b], p.ImportPath)
+		packages[i].binary = filepath.Join(b.dir, name)
+	}
+	for b, paths := range batches {
+		command := exec.CommandContext(ctx, "go", slices.Concat(flags, []string{"-o", b.dir + "/"}, paths)...)
+		command.Dir = b.module
+		if o.race {
 			command.Env = append(command.Environ(), "CGO_ENABLED=1")
 		}
-		_ = command.Run()
-		jobs = rest
+		if out, err := command.CombinedOutput(); err != nil {
+			return fmt.Errorf("build the tests: %w\n%s", err, out)
+		}
 	}
+	return nil
 }
 
 // progress prints message every 30 seconds until stop is called.
