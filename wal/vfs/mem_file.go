@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"io"
 	"io/fs"
+	"iter"
 	"maps"
+	"math/bits"
 	"slices"
 	"syscall"
 )
@@ -15,12 +17,33 @@ const pageSize = 4096
 // may share them.
 type content struct {
 	size  int64
-	pages map[int64][]byte
+	pages map[int64][]byte // Without zeroes that were appended, which is most of a log file.
+	used  map[int64]uint64 // A bit for each page that takes space, in words of 64.
 }
 
-func (c *content) bytes() int64 { return int64(len(c.pages)) * pageSize }
+func (c *content) bytes() (n int64) {
+	for _, word := range c.used {
+		n += int64(bits.OnesCount64(word)) * pageSize
+	}
+	return n
+}
 
-func (c *content) clone() content { return content{size: c.size, pages: maps.Clone(c.pages)} }
+func (c *content) clone() content {
+	return content{size: c.size, pages: maps.Clone(c.pages), used: maps.Clone(c.used)}
+}
+
+// pageBits yields the words of content.used that a range of bytes touches, each with a mask of its pages.
+func pageBits(off, n int64) iter.Seq2[int64, uint64] {
+	return func(yield func(int64, uint64) bool) {
+		for page, end := off/pageSize, (off+n+pageSize-1)/pageSize; page < end && n > 0; {
+			count := min(end-page, 64-page%64)
+			if !yield(page/64, (1<<count-1)<<(page%64)) {
+				return
+			}
+			page += count
+		}
+	}
+}
 
 func (c *content) readAt(p []byte, off int64) int {
 	if off >= c.size {
@@ -43,9 +66,13 @@ func (c *content) readAt(p []byte, off int64) int {
 
 func (c *content) writeAt(p []byte, off int64) {
 	if c.pages == nil {
-		c.pages = map[int64][]byte{}
+		c.pages, c.used = map[int64][]byte{}, map[int64]uint64{}
 	}
-	for n := 0; n < len(p); {
+	for word, mask := range pageBits(off, int64(len(p))) {
+		c.used[word] |= mask
+	}
+	unchanged := off >= c.size && len(p) > 0 && &p[0] == &zeroes[0] // A hole reads as zeroes.
+	for n := 0; n < len(p) && !unchanged; {
 		at := off + int64(n)
 		in := at % pageSize
 		part := p[n:min(len(p), n+int(pageSize-in))]
@@ -79,6 +106,10 @@ func overlay(page, part []byte, in int64) []byte {
 func (c *content) truncate(size int64) {
 	if size < c.size {
 		maps.DeleteFunc(c.pages, func(i int64, _ []byte) bool { return i*pageSize >= size })
+		firstFree := (size + pageSize - 1) / pageSize
+		for word := range c.used {
+			c.used[word] &= 1<<max(0, firstFree-word*64) - 1
+		}
 		if in := size % pageSize; in != 0 && c.pages[size/pageSize] != nil {
 			page := make([]byte, pageSize)
 			copy(page, c.pages[size/pageSize][:in])
@@ -91,10 +122,8 @@ func (c *content) truncate(size int64) {
 // newPages counts the pages that a write would add.
 func (c *content) newPages(off, n int64) int64 {
 	var count int64
-	for i := off / pageSize; i*pageSize < off+n; i++ {
-		if c.pages[i] == nil {
-			count++
-		}
+	for word, mask := range pageBits(off, n) {
+		count += int64(bits.OnesCount64(mask &^ c.used[word]))
 	}
 	return count
 }
