@@ -1,0 +1,80 @@
+package nodetest
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/tiering/bucket"
+)
+
+// WithoutFeatures is an [Options.Tune] for a cluster that has finalized no feature, as after an
+// upgrade from the first release.
+func WithoutFeatures(n *Node, _ *node.Options) {
+	c := n.cluster
+	row := catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.Level, Generation: 1}
+	if _, err := catalog.InitializeWithFeatures(c.Context(), c.KV, row, nil); err != nil {
+		c.T.Fatal(err)
+	}
+}
+
+// ShiftedClocks returns an [Options.Tune] that adds offset, in nanoseconds, to the brokers' wall clocks.
+func ShiftedClocks(offset *atomic.Int64) func(*Node, *node.Options) {
+	return func(_ *Node, o *node.Options) {
+		o.Now = func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }
+	}
+}
+
+// SignedBy returns an [Options.Tune] that turns on --direct-reads, with a bucket whose URLs signer makes.
+func SignedBy(signer bucket.Presigner) func(*Node, *node.Options) {
+	return func(_ *Node, o *node.Options) {
+		o.Config.DirectReads = true
+		o.Bucket = struct {
+			*bucketLink
+			bucket.Presigner
+		}{o.Bucket.(*bucketLink), signer}
+	}
+}
+
+// LateWatches returns an [Options.Tune] with which one broker's watches of the catalog under a
+// prefix deliver each change after a delay.
+func LateWatches(id meta.BrokerID, prefix string, delay time.Duration) func(*Node, *node.Options) {
+	return func(n *Node, o *node.Options) {
+		if n.ID == id {
+			o.KV = lateCatalog{o.KV.(node.CatalogStore), prefix, delay}
+		}
+	}
+}
+
+type lateCatalog struct {
+	node.CatalogStore
+	prefix string
+	delay  time.Duration
+}
+
+func (l lateCatalog) Watch(ctx context.Context, prefix string, from catalog.Revision) catalog.Watch {
+	prompt := l.CatalogStore.Watch(ctx, prefix, from)
+	if !strings.HasPrefix(prefix, l.prefix) {
+		return prompt
+	}
+	w := &delayedWatch{Watch: prompt, changes: make(chan catalog.Changes)}
+	ctx, w.cancel = context.WithCancel(ctx)
+	w.pump.Go(func() {
+		defer close(w.changes)
+		for changes := range prompt.C() {
+			select {
+			case <-time.After(l.delay):
+			case <-ctx.Done():
+			}
+			select {
+			case w.changes <- changes:
+			case <-ctx.Done():
+			}
+		}
+	})
+	return w
+}
