@@ -42,9 +42,10 @@ func (r *real) left(c *miniogo.Client) (keys, uploads []string) {
 // while it uploads and while it deletes: not of thousands of objects, more than a listing's
 // page or a delete's batch, and not of uploads that a kill cut off, once a day has passed.
 func TestN5_NothingIsLeftOfDeletedStreams(t *testing.T) {
+	t.Parallel()
 	r, client := newReal(t)
 	clock := filepath.Join(t.TempDir(), "clock")
-	r.more = []string{"--test-clock", clock, "--shared-below", "0"}
+	r.server.AddFlags("--test-clock", clock, "--shared-below", "0")
 	r.start()
 	defer func() { r.kill() }()
 	r.run("", "namespace", "create", "logs")

@@ -1,10 +1,8 @@
 package tiering
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"net/http"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -16,24 +14,18 @@ import (
 
 	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/infra/minio"
+	launch "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
 // real is the varve binary with its server and MinIO, as processes of their own.
 type real struct {
-	t       *testing.T
-	ctx     context.Context
-	binary  string
-	address string
-	url     string
-	data    string
-	more    []string // arguments of the server
-	server  *exec.Cmd
-	log     bytes.Buffer // of the server that runs; read after it ended
-	ended   chan struct{}
+	t      *testing.T
+	ctx    context.Context
+	server *launch.Broker
 }
 
-// newReal builds the server, and starts the MinIO that it keeps everything in, below p/ in
+// newReal prepares the server, and starts the MinIO that it keeps everything in, below p/ in
 // the bucket varve. The client shares nothing with it.
 func newReal(t *testing.T) (*real, *miniogo.Client) {
 	dir := t.TempDir()
@@ -53,12 +45,10 @@ func newReal(t *testing.T) (*real, *miniogo.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &real{t: t, binary: filepath.Join(dir, "varve"), address: address, url: store.URL("varve", "p"), data: filepath.Join(dir, "data")}
-	t.Setenv("AWS_ACCESS_KEY_ID", store.AccessKey())
-	t.Setenv("AWS_SECRET_ACCESS_KEY", store.SecretKey())
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", r.binary, "../services/varve").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	r := &real{t: t, server: launch.Single(launch.Binary(t), address, filepath.Join(dir, "log"),
+		"--data", filepath.Join(dir, "data"), "--objects", store.URL("varve", "p"),
+		"--segment-age", "1s", "--sweep-interval", "100ms", "--sweep-grace", "1ms", "--wal-budget", "64MiB")}
+	r.server.Options.Env = []string{"AWS_ACCESS_KEY_ID=" + store.AccessKey(), "AWS_SECRET_ACCESS_KEY=" + store.SecretKey()}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	r.ctx = ctx
@@ -67,50 +57,31 @@ func newReal(t *testing.T) (*real, *miniogo.Client) {
 
 func (r *real) start() {
 	r.t.Helper()
-	r.server, r.ended = exec.Command(r.binary, append([]string{"server", "--listen", r.address, "--data", r.data, "--objects", r.url,
-		"--segment-age", "1s", "--sweep-interval", "100ms", "--sweep-grace", "1ms", "--wal-budget", "64MiB"}, r.more...)...), make(chan struct{})
-	r.log.Reset()
-	r.server.Stdout, r.server.Stderr = &r.log, &r.log
-	if err := r.server.Start(); err != nil {
+	if err := r.server.Up(r.ctx); err != nil {
 		r.t.Fatal(err)
 	}
-	go func(server *exec.Cmd, ended chan struct{}) {
-		defer close(ended)
-		_ = server.Wait()
-	}(r.server, r.ended)
-	r.until("the server is ready", func() bool {
-		resp, err := http.Get("http://" + r.address + "/healthz")
-		if err != nil {
-			return false
-		}
-		resp.Body.Close()
-		return resp.StatusCode == http.StatusOK
-	})
 }
 
-func (r *real) kill() {
-	_ = r.server.Process.Kill()
-	<-r.ended
-}
+func (r *real) kill() { r.server.Kill() }
 
 // until polls for what other processes do; it fails when ctx or the server ends.
 func (r *real) until(what string, ok func() bool) {
 	r.t.Helper()
 	for !ok() {
 		select {
-		case <-time.After(50 * time.Millisecond):
+		case <-time.After(250 * time.Millisecond):
 			continue
-		case <-r.ended:
+		case <-r.server.Done():
 		case <-r.ctx.Done():
 			r.kill()
 		}
-		r.t.Fatalf("never: %s\n%s", what, r.log.String())
+		r.t.Fatalf("never: %s\n%s", what, r.server.Output())
 	}
 }
 
 func (r *real) run(stdin string, args ...string) string {
 	r.t.Helper()
-	c := exec.CommandContext(r.ctx, r.binary, append(args, "--server", r.address)...)
+	c := exec.CommandContext(r.ctx, r.server.Options.Binary, append(args, "--server", r.server.Options.Address)...)
 	c.Stdin = strings.NewReader(stdin)
 	out, err := c.CombinedOutput()
 	if err != nil {
@@ -133,13 +104,15 @@ func lines(stream string, from, to int) string {
 // manifest true to the last byte, nothing that no manifest names once the sweeps are
 // through, and nothing of the deleted incarnation. All that was acknowledged reads.
 func TestT1_ARealServersBucketUnderAudit(t *testing.T) {
+	t.Parallel()
 	t.Run("segments", func(t *testing.T) { auditRealServer(t, "0") })
 	t.Run("packs", func(t *testing.T) { auditRealServer(t, "8MiB") })
 }
 
 func auditRealServer(t *testing.T, sharedBelow string) {
+	t.Parallel()
 	r, client := newReal(t)
-	r.more = []string{"--shared-below", sharedBelow}
+	r.server.AddFlags("--shared-below", sharedBelow)
 	ctx := r.ctx
 	r.start()
 	defer func() { r.kill() }()
