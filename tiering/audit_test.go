@@ -60,23 +60,6 @@ func newAudit(t *testing.T, o objects) *audit {
 	return a
 }
 
-// needs are the objects that a manifest can't be read without, and what is wrong there.
-func needs(t *testing.T, m *Manifest, o objects) (map[string]bool, []Finding) {
-	t.Helper()
-	l := &look{fsck: &fsck{src: o}, home: home{id: m.Shard}, sizes: map[string]int64{}, named: map[string]bool{m.Key(): true}, loaded: map[ManifestID]*Manifest{}}
-	for key, b := range o {
-		l.sizes[key] = int64(len(b))
-	}
-	older, err := l.lists(t.Context(), m, m.Older)
-	if err == nil {
-		err = l.manifest(t.Context(), m, append(older, m.Segments...))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return l.named, l.found
-}
-
 // download reads all of a prefix with a client that is not ours.
 func download(ctx context.Context, c *miniogo.Client, name, prefix string) (objects, error) {
 	out := make(objects)

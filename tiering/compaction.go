@@ -1,6 +1,7 @@
 package tiering
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -104,7 +105,8 @@ func (s *Store) UploadCompacted(ctx context.Context, m *Manifest, c Compacted) (
 // Next is [Next] for any mark. A compaction may replace segments that index objects list, which
 // then have to be read. They never change, so every caller still builds the same bytes.
 func (s *Store) Next(ctx context.Context, shard meta.ShardID, parent *Manifest, head entry.Header, mark *entry.MarkPayload, vector meta.Vector) (*Step, error) {
-	return nextWith(shard, parent, head, mark, vector, width, func(ref *IndexRef) (*indexObject, error) { return s.list(ctx, ref) })
+	load := func(ref *IndexRef) (*indexObject, error) { return s.list(ctx, ref) }
+	return nextWith(shard, parent, head, mark, vector, cmp.Or(s.opt.Twins.ManifestWidth, width), load)
 }
 
 // indexLoader reads an index object.

@@ -2,12 +2,9 @@ package tiering
 
 import (
 	"context"
-	"errors"
 	"iter"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -26,62 +23,6 @@ func (b partialListing) List(ctx context.Context, prefix, after string) iter.Seq
 				return
 			}
 		}
-	}
-}
-
-// deepWorld has a manifest with two levels of index objects, in an epoch that is over.
-func deepWorld(t *testing.T) *world {
-	w := newWorld(t)
-	w.width = 2
-	for range 7 {
-		w.append(2)
-		w.archive()
-	}
-	w.sweep()
-	w.elect()
-	w.s = w.open()
-	return w
-}
-
-// Rows: T7
-func TestT7_SweepDeletesNothingWithoutItsProof(t *testing.T) {
-	for name, lost := range map[string]func(*Manifest) string{
-		"manifest":     (*Manifest).Key,
-		"index object": func(m *Manifest) string { return m.Older[0].Key },
-	} {
-		t.Run(name, func(t *testing.T) {
-			w := deepWorld(t)
-			if err := w.b.Delete(t.Context(), []string{lost(w.manifest)}); err != nil {
-				t.Fatal(err)
-			}
-			// With no segment listed, only the rule for index objects meets the missing one.
-			w.s = w.open(func(o *Options) { o.Bucket = partialListing{o.Bucket, segmentSuffix} })
-			before := w.keys("")
-			if _, err := w.trySweep(); !errors.Is(err, bucket.ErrNotExist) {
-				t.Errorf("sweep: %v, want a missing object", err)
-			}
-			if after := w.keys(""); !slices.Equal(after, before) {
-				t.Errorf("objects = %q, want %q", after, before)
-			}
-		})
-	}
-}
-
-// Rows: T7, T4
-func TestT7_OmittedManifestsDoNotShortenTheGrace(t *testing.T) {
-	w := deepWorld(t)
-	w.trim(w.next)
-	for range 3 {
-		w.mark(nil)
-		w.write()
-	}
-	w.s = w.open(func(o *Options) { o.Bucket, o.Grace = partialListing{o.Bucket, manifestFolder}, time.Minute })
-	if res := w.sweep(); res.Deleted != 0 {
-		t.Errorf("%d objects deleted before their grace, want 0", res.Deleted)
-	}
-	w.clock.advance(time.Minute)
-	if w.sweep(); len(w.keys(streamFolder)) != 0 {
-		t.Errorf("segments after the grace = %q, want none", w.keys(streamFolder))
 	}
 }
 

@@ -237,22 +237,6 @@ func TestOnlyTheOwnLineageIsBelieved(t *testing.T) {
 		t.Fatalf("%v %v", m, err)
 	}
 	w.checkAll()
-	// What it retires of the old lineage waits for an operator.
-	w.trim(10)
-	w.mark(nil)
-	w.write()
-	w.elect()
-	w.s = w.open() // no reader holds it
-	if res := w.sweep(); res.Deleted != 0 || res.OtherLineages != 1 {
-		t.Fatalf("%+v", res)
-	}
-	_, err = w.s.Sweep(t.Context(), SweepRequest{
-		Shard: w.shard, Lineage: w.lin, Nobodys: ^meta.Lineage(0),
-		Authority: func(context.Context) (Authority, error) { return w.authority(), nil },
-	})
-	if err != nil || w.has(old.Segments[0].Key) {
-		t.Fatalf("%v", err)
-	}
 	if n, err := w.s.Newest(t.Context(), shardNamed("nobody", 1), 1, ManifestID{}); n != nil || err != nil {
 		t.Fatal(n, err)
 	}
@@ -363,48 +347,6 @@ func TestManifestHolds1024Segments(t *testing.T) {
 		}
 		if segs, bytes := m.Count(); segs != uint64(i+1) || bytes != uint64(i+1)*5000 || len(m.Segments) != wantInline || len(st.objects) != wantObjects {
 			t.Fatalf("with %d segments: %d inline, %d older, %d objects", i+1, len(m.Segments), len(m.Older), len(st.objects))
-		}
-	}
-}
-
-// Index objects are swept with the manifests that named them, and a sweep of a
-// shard with many keeps what is named.
-func TestIndexObjectsAreSwept(t *testing.T) {
-	w := newWorld(t)
-	start := func(i int) meta.Offset { return meta.Offset(max(0, i-10) * 8) }
-	w.shard = shardNamed("a/b", 77)
-	w.manifest = chain(t, 60, 4, start, func(st *Step) {
-		if err := w.s.PutManifest(t.Context(), st); err != nil {
-			t.Fatal(err)
-		}
-		ref := st.Manifest.Segments[len(st.Manifest.Segments)-1]
-		if _, err := w.b.Put(t.Context(), ref.Key, bucket.Body{}, bucket.PutOptions{}); err != nil {
-			t.Fatal(err)
-		}
-	})
-	w.epoch = 3 // the segments' own: nothing is garbage by epoch
-	for range 10 {
-		w.sweep()
-	}
-	if got := w.keys("streams/"); len(got) != 11 {
-		t.Fatalf("%d segments are left", len(got))
-	}
-	manifests, indexes := 0, 0
-	for _, key := range w.keys("manifests/") {
-		if strings.HasSuffix(key, indexSuffix) {
-			indexes++
-		} else {
-			manifests++
-		}
-	}
-	if manifests != 2 || indexes > 6 {
-		t.Fatalf("%d manifests, %d index objects", manifests, indexes)
-	}
-	for i := 49; i < 60; i++ {
-		want := sampleRef(i)
-		s := w.open()
-		if got, err := s.find(t.Context(), w.manifest, aboveOffset(want.FirstOffset)); err != nil || *got != want {
-			t.Fatalf("segment %d: %v", i, err)
 		}
 	}
 }

@@ -52,6 +52,9 @@ type Options struct {
 type Twins struct {
 	GarbageByAge time.Duration // above 0: any unnamed object is garbage once it was seen for that long
 	CacheByName  bool          // cache keys leave the incarnation out
+
+	// ManifestWidth, if above 0, makes [Store.Next] write index objects of so many entries instead of 1,024.
+	ManifestWidth int
 }
 
 // Events are called as things happen; nil ones are skipped. They must not block.

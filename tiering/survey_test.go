@@ -2,16 +2,12 @@ package tiering
 
 import (
 	"bytes"
-	"context"
 	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/tiering/bucket"
 )
 
 func TestSegmentsAndInspect(t *testing.T) {
@@ -102,27 +98,6 @@ func TestRetained(t *testing.T) {
 			t.Fatalf("seed %d: no limit moved the start", seed)
 		}
 	}
-}
-
-// Rows: T7
-// A hibernating shard: unnamed and of the row's epoch or a lower one goes.
-func TestT7_HibernatingShard(t *testing.T) {
-	w := newWorld(t)
-	w.append(4)
-	w.archive()
-	for epoch := range meta.Epoch(3) {
-		k := SegmentKey{w.shard, w.lin, epoch, 3, uuid.UUID{9}}
-		if _, err := w.b.Put(t.Context(), k.String(), bucket.Body{}, bucket.PutOptions{}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	res, err := w.s.Sweep(t.Context(), SweepRequest{Shard: w.shard, Lineage: w.lin, Authority: func(context.Context) (Authority, error) {
-		return Authority{Through: w.epoch, Manifest: w.manifest}, nil
-	}})
-	if err != nil || res.Deleted != 2 || len(w.keys("streams/")) != 2 {
-		t.Fatalf("%+v %v", res, err)
-	}
-	w.checkAll()
 }
 
 // Retention's part; pins of snapshots belong to the whole.

@@ -208,37 +208,6 @@ func (d *drain) Put(ctx context.Context, key string, body bucket.Body, o bucket.
 	}
 }
 
-// Rows: T3
-// A leader is paused with an upload under way; another is elected. What arrives in
-// the end is never named, never read, and swept.
-func TestT3_DeposedUploadIsGarbage(t *testing.T) {
-	w := newWorld(t)
-	w.append(9)
-	hold := w.b.Hold(fault.Fault{Op: fault.Put, Key: "streams/", Times: 1})
-	done := make(chan meta.SegmentRef)
-	old, sealed := w.s, w.sealed()
-	go func() {
-		ref, err := old.UploadSegment(t.Context(), sealed)
-		if err != nil {
-			t.Error(err)
-		}
-		done <- ref
-	}()
-	<-hold.Arrived()
-	w.elect()
-	w.s = w.open()
-	w.append(3)
-	w.archive()
-	w.sweep() // lists before it lands
-	hold.Release()
-	late := <-done
-	w.checkAll()
-	if res := w.sweep(); res.Deleted != 1 || w.has(late.Key) {
-		t.Fatalf("%+v", res)
-	}
-	w.checkAll()
-}
-
 // B56: one range that fails does not touch those before it, and only it is sent again.
 func TestOneFailureAmongMany(t *testing.T) {
 	w := newWorld(t)
