@@ -56,22 +56,23 @@ var rooms = []room{
 	{path: "services/internal/budget", may: []string{"meta"}},
 	{path: "services/internal/parse", may: []string{"sdk/batch"}, tests: []string{"sdk/proto/..."}},
 	{path: "services/internal/streamcache", may: []string{"meta", "meta/catalog", "services/internal/ttlcache"}, tests: fakes},
-	{path: "services/internal/membership", may: []string{"meta", "meta/catalog", "services/internal/run"}, tests: fakes},
+	{path: "services/internal/membership", may: []string{"meta", "meta/catalog", "services/internal/run"}, tests: inBroker},
 	{path: "services/internal/expiry", may: []string{"meta", "meta/catalog", "services/internal/ttlcache"}, tests: fakes},
-	{path: "services/internal/clock", may: []string{"meta", "meta/catalog", "services/internal/run", "services/internal/streamcache"}, tests: fakes},
-	{path: "services/internal/snapshot", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: slices.Concat(lower, fakes)},
-	{path: "services/internal/reader", may: []string{"meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/ttlcache"}, tests: slices.Concat(lower, fakes)},
+	{path: "services/internal/clock", may: []string{"meta", "meta/catalog", "services/internal/run", "services/internal/streamcache"}, tests: inBroker},
+	{path: "services/internal/snapshot", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: inBroker},
+	{path: "services/internal/reader", may: []string{"meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/ttlcache"}, tests: inBroker},
 
-	{path: "services/internal/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: slices.Concat(lower, fakes)},
-	{path: "services/internal/compactor", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "tiering/pack/..."}, tests: slices.Concat(lower, fakes)},
+	{path: "services/internal/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: inBroker},
+	{path: "services/internal/compactor", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "tiering/pack/..."}, tests: inBroker},
 	{path: "services/internal/compaction", may: []string{"meta", "meta/entry", "sdk/batch", "tiering"}, tests: slices.Concat(lower, fakes)},
-	{path: "services/internal/archive", may: slices.Concat(lower, []string{"services/internal/clock", "services/internal/compaction", "services/internal/gc"}), tests: fakes},
+	{path: "services/internal/archive", may: slices.Concat(lower, []string{"services/internal/clock", "services/internal/compaction", "services/internal/gc"}), tests: inBroker},
 	{path: "services/internal/credit", may: []string{"meta", "meta/catalog"}},
-	{path: "services/internal/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}},
-	{path: "services/internal/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/archive", "services/internal/replica", "services/internal/run"}},
+	{path: "services/internal/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}, tests: inBroker},
+	{path: "services/internal/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/archive", "services/internal/replica", "services/internal/run"}, tests: inBroker},
 	{path: "services/internal/queue", may: []string{"meta", "meta/entry", "sdk/batch", "services/internal/replica", "services/internal/ttlcache"}},
 	{path: "services/internal/broker", may: slices.Concat(lower, []string{"services/internal/expiry", "services/internal/queue", "services/internal/archive", "services/internal/compactor", "services/internal/credit", "services/internal/gc", "services/internal/repair", "services/internal/ttlcache", "services/internal/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
 	{path: "services/internal/control", may: lower, tests: fakes},
+	{path: "services/internal/brokertest", may: slices.Concat(inBroker, []string{"services/internal/archive", "services/internal/control"})},
 
 	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},
 
@@ -143,7 +144,7 @@ var serviceTools = []string{"services/internal/unit", "services/internal/job"}
 var tools = []string{"infra/loopback", "infra/leak", "infra/golden", "loadtest/cluster"}
 
 // fakes are the stand-ins and real servers that tests of the upper rooms use.
-var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/minio", "services/servicetest", "services/internal/node", "services/internal/nodetest"}
+var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/minio", "services/servicetest", "services/internal/node", "services/internal/nodetest", "services/internal/brokertest"}
 
 // lower is what broker and control may import: every room under them but the
 // adapters, which main wires in.
@@ -152,6 +153,9 @@ var lower = []string{
 	"services/internal/replica", "services/internal/peer", "services/internal/run",
 	"services/internal/streamcache", "services/internal/membership", "services/internal/clock", "services/internal/snapshot", "services/internal/reader",
 }
+
+// inBroker is what tests import that run a component inside a whole broker.
+var inBroker = slices.Concat(lower, fakes, []string{"services/internal/broker"})
 
 // only names libraries that some rooms alone may import; their tests as well, but for
 // the libraries in tested.

@@ -107,15 +107,6 @@ func TestT1_CrashAtEveryStepOfArchiving(t *testing.T) {
 	}
 }
 
-func tail(n *servicetest.Node, id meta.ShardID) meta.Offset {
-	n.T.Helper()
-	e, err := n.Broker.CheckTail(n.Context(), id)
-	if err != nil {
-		n.T.Fatal(err)
-	}
-	return e.Tail
-}
-
 // begin sends a batch at level archive without waiting; the channel gets its outcome.
 func begin(n *servicetest.Node, id meta.ShardID, b []byte) <-chan error {
 	n.T.Helper()

@@ -1,8 +1,6 @@
 package broker_test
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -15,7 +13,6 @@ import (
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
-	"github.com/varve-io/varve/wal/vfs"
 )
 
 // A leader is held up at each of its requests to the bucket in turn, while another one is
@@ -92,34 +89,6 @@ func noGarbage(t *testing.T, c *servicetest.Cluster, id meta.ShardID) {
 			t.Errorf("nothing names %s, and it was not swept", key)
 		}
 	}
-}
-
-// fromTheBucket takes every disk away and reads what an operator's word brings back.
-func fromTheBucket(t *testing.T, c *servicetest.Cluster, id meta.ShardID, values ...string) {
-	t.Helper()
-	row, err := c.Nodes[0].Catalog.Shard(t.Context(), id)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var lost []meta.StorageID
-	for _, m := range row.Members {
-		lost = append(lost, m.Storage)
-	}
-	for _, n := range c.Nodes {
-		n.Kill()
-	}
-	for i, n := range c.Nodes {
-		n.Restart(vfs.NewMem(uint64(100 + i)))
-	}
-	time.Sleep(5 * time.Second)
-	must(t, c, func(ctx context.Context, b *broker.Broker) error {
-		_, err := b.Abandon(ctx, id, lost, false)
-		if errors.Is(err, meta.ErrInvalid) { // it was done, and its answer lost
-			return nil
-		}
-		return err
-	})
-	want(t, c.Read(id, 0), values...)
 }
 
 // The leader dies between any two requests to the bucket, and again the next one, and so

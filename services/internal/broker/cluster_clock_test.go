@@ -21,7 +21,7 @@ func TestC8_OneClockJumps(t *testing.T) {
 		t.Run(fmt.Sprint(jump), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				off, j := make([]atomic.Int64, 3), &journal{}
-				c := trio(t, servicetest.Options{Logger: j.logger()}, func(i int, o *servicetest.Options) {
+				c := trio(t, servicetest.Options{Logger: j.Logger()}, func(i int, o *servicetest.Options) {
 					o.Now = func() time.Time { return time.Now().Add(time.Duration(off[i].Load())) }
 				})
 				id := c.Nodes[0].Create("logs/app")
@@ -50,7 +50,7 @@ func TestC8_OneClockJumps(t *testing.T) {
 						add()
 						time.Sleep(time.Minute)
 					}
-					if !j.has("clock is off") {
+					if !j.Has("clock is off") {
 						t.Error("nobody was told")
 					}
 					other := c.Nodes[(i+1)%3]

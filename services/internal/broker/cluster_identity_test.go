@@ -20,22 +20,6 @@ import (
 	"github.com/varve-io/varve/wal/vfs"
 )
 
-// roles are a shard's leader and its two followers.
-func roles(t *testing.T, c *servicetest.Cluster, id meta.ShardID) (leads, one, two *servicetest.Node) {
-	t.Helper()
-	leads = c.Leader(id)
-	rest := c.Without(leads).Nodes
-	return leads, rest[0], rest[1]
-}
-
-// soon sends a record and reports whether it is acknowledged in the next 20 s.
-func soon(c *servicetest.Cluster, id meta.ShardID, value string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	_, err := c.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.Producer{ID: 1 << 30}, value)})
-	return err
-}
-
 // lateAnswers has a follower acknowledge a record; that is held up on its way until the
 // follower's disk was lost and the leader knows it.
 func lateAnswers(t *testing.T, twins replica.Twins) (err error) {
@@ -218,7 +202,7 @@ func TestE35_TheOldQuorumStillRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, j := newCuts(3), &journal{}
 		var split atomic.Bool
-		c := trio(t, servicetest.Options{Logger: j.logger()}, w.wrap, func(_ int, o *servicetest.Options) {
+		c := trio(t, servicetest.Options{Logger: j.Logger()}, w.wrap, func(_ int, o *servicetest.Options) {
 			survey := o.Survey
 			o.Survey = func(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*broker.Copy, error) {
 				if split.Load() {
@@ -273,7 +257,7 @@ func TestE35_TheOldQuorumStillRuns(t *testing.T) {
 			}
 		}
 		if t.Failed() {
-			t.Fatal(j.end(40))
+			t.Fatal(j.End(40))
 		}
 		third.Kill()
 		want(t, c.Read(id, 0), "0", "1", "2")
@@ -293,7 +277,7 @@ func (nobody) Receive(peer.Identity, peer.Message) {}
 func TestE12_HangingUpAndNonsense(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := &journal{}
-		c := trio(t, servicetest.Options{Logger: j.logger()})
+		c := trio(t, servicetest.Options{Logger: j.Logger()})
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "0")
 		leader, one, two := roles(t, c, id)
@@ -324,7 +308,7 @@ func TestE12_HangingUpAndNonsense(t *testing.T) {
 		x := c.Peers.Join(stranger, nobody{}, g)
 		x.Send(one.ID, peer.Message{Body: []byte("nothing that anybody knows")})
 		synctest.Wait()
-		if !j.has("can't be understood") {
+		if !j.Has("can't be understood") {
 			t.Error("nonsense was not reported")
 		}
 		self, _ := two.Broker.Identity()

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/wal/vfs"
@@ -184,9 +185,9 @@ func TestNoCursorIsValidInADiscardedCorruptLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := servicetest.Start(t, servicetest.Options{})
 		id := n.Create("logs/app")
-		numbered(n.Append, id)
+		brokertest.Numbered(n.Append, id)
 		rot(t, n.FS, "record-0.")
-		readLocally(n, id)
+		brokertest.ReadLocally(n, id)
 		time.Sleep(time.Minute)
 		self, _ := n.Broker.Identity()
 		a, err := n.Broker.Abandon(t.Context(), id, []meta.StorageID{self.Storage}, false)

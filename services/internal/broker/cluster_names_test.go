@@ -18,14 +18,6 @@ import (
 	"github.com/varve-io/varve/services/servicetest"
 )
 
-// trio is three brokers that have met.
-func trio(t *testing.T, o servicetest.Options, each ...func(i int, o *servicetest.Options)) *servicetest.Cluster {
-	t.Helper()
-	c := servicetest.StartCluster(t, 3, o, each...)
-	time.Sleep(2 * time.Second)
-	return c
-}
-
 // follower is a running broker that holds the shard and does not lead it.
 func follower(t *testing.T, c *servicetest.Cluster, id meta.ShardID) *servicetest.Node {
 	t.Helper()
@@ -37,16 +29,6 @@ func follower(t *testing.T, c *servicetest.Cluster, id meta.ShardID) *servicetes
 	}
 	t.Fatal("nobody follows")
 	return nil
-}
-
-// must has a cluster do something, whichever of its brokers can.
-func must(t *testing.T, c *servicetest.Cluster, f func(ctx context.Context, b *broker.Broker) error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), servicetest.Patience)
-	defer cancel()
-	if err := c.Do(ctx, func(b *broker.Broker) error { return f(ctx, b) }); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // mustSendTo has a cluster store a batch of a producer.

@@ -246,14 +246,14 @@ func walkForProgress(t *testing.T, seed uint64) {
 	}
 	j := &journal{}
 	w.c = servicetest.StartCluster(t, 3+int(seed%2), o, w.cuts.wrap, func(i int, o *servicetest.Options) {
-		o.Logger = j.logger().With("node", string(rune('a'+i)))
+		o.Logger = j.Logger().With("node", string(rune('a'+i)))
 		o.Now = func() time.Time { return time.Now().Add(time.Duration(w.clocks[i].Load())) }
 	})
 	w.history = &history{t: t, rest: time.Second, acked: map[meta.ShardID]map[meta.Offset]string{}, read: func(id meta.ShardID) []string { return w.c.Read(id, 0) }}
 	time.Sleep(2 * time.Second)
 	defer func() {
 		if t.Failed() {
-			t.Logf("faults:\n%s\nbroker logs:\n%s", strings.Join(w.log, "\n"), j.end(100))
+			t.Logf("faults:\n%s\nbroker logs:\n%s", strings.Join(w.log, "\n"), j.End(100))
 		}
 		w.over.Store(true)
 		w.producers.Wait()

@@ -391,14 +391,14 @@ func walkCluster(t *testing.T, seed uint64, steps int) {
 	w.c = servicetest.StartCluster(t, 3+int(seed%2), servicetest.Options{World: servicetest.World{KV: w.kv}, Mode: mode, FileSize: 256 << 10, Budget: 16 << 20, Purge: time.Minute, Sleep: nap,
 		Defaults: catalog.StreamConfig{SegmentAge: age}, SharedBelow: walkSharedBelow(seed),
 	}, w.cuts.wrap, func(i int, o *servicetest.Options) {
-		o.Logger = j.logger().With("node", string(rune('a'+i)))
+		o.Logger = j.Logger().With("node", string(rune('a'+i)))
 		o.Now = func() time.Time { return time.Now().Add(time.Duration(w.clocks[i].Load())) }
 	})
 	w.history = &history{t: t, rest: 400 * time.Millisecond, acked: map[meta.ShardID]map[meta.Offset]string{}, read: func(id meta.ShardID) []string { return w.c.Read(id, 0) }}
 	time.Sleep(2 * time.Second)
 	defer func() {
 		if t.Failed() {
-			t.Logf("what happened:\n%s\nand what the brokers say:\n%s", strings.Join(w.log, "\n"), j.end(200))
+			t.Logf("what happened:\n%s\nand what the brokers say:\n%s", strings.Join(w.log, "\n"), j.End(200))
 		}
 		w.over.Store(true)
 		w.producers.Wait()

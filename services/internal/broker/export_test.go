@@ -6,7 +6,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/wal"
 )
 
 // Held lists the shards that are held of a name, the name's place in the maps included.
@@ -35,16 +34,8 @@ func (b *Broker) Shards() int {
 	return max(b.shards.count, len(b.shards.names))
 }
 
-// Log is the broker's log.
-func (b *Broker) Log() *wal.Log { return b.log }
-
 // Report tells the catalog how far the log is synced, as the upkeep does.
 func (b *Broker) Report(ctx context.Context) error { return upkeepHost{b}.ReportSynced(ctx) }
-
-// Checkpoint writes one, as the upkeep does.
-func (b *Broker) Checkpoint(ctx context.Context) error {
-	return b.log.Checkpoint(ctx, upkeepHost{b}.Capture)
-}
 
 // Follow takes a row that names this broker, whenever it was read.
 func (b *Broker) Follow(ctx context.Context, row catalog.ShardRow) error {
@@ -70,18 +61,6 @@ func (b *Broker) Sweep(ctx context.Context, id meta.ShardID) error {
 		return err
 	}
 	return b.gc.Collect(ctx, s.id)
-}
-
-// Number is a shard's in the log: another one each time that it begins to be held; 0 for
-// one that is not.
-func (b *Broker) Number(id meta.ShardID) wal.ShardNumber {
-	s := b.shards.find(id)
-	if s == nil {
-		return 0
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.number
 }
 
 // Looks is how many shards are to be looked at again: for being unused, and for their retention.

@@ -14,37 +14,6 @@ import (
 	"github.com/varve-io/varve/wal/vfs"
 )
 
-// commit sets a group's position, as a client does that follows leaders.
-func commit(c *servicetest.Cluster, id meta.ShardID, group string, at meta.Offset) {
-	c.T.Helper()
-	if err := c.Do(c.Nodes[0].Context(), func(b *broker.Broker) error {
-		_, err := b.Commit(c.T.Context(), id, broker.Commit{Group: group, Offset: at})
-		return err
-	}); err != nil {
-		c.T.Fatalf("commit %d: %v", at, err)
-	}
-}
-
-// reached is where a group is, -1 for nowhere.
-func reached(c *servicetest.Cluster, id meta.ShardID, group string) (at int) {
-	c.T.Helper()
-	if err := c.Do(c.Nodes[0].Context(), func(b *broker.Broker) error {
-		p, err := b.Positions(c.T.Context(), id, group)
-		at = -1
-		for _, g := range p.Groups {
-			at = int(g.Offset)
-		}
-		return err
-	}); err != nil {
-		c.T.Fatal(err)
-	}
-	return at
-}
-
-func alone(n *servicetest.Node) *servicetest.Cluster {
-	return &servicetest.Cluster{T: n.T, Nodes: []*servicetest.Node{n}}
-}
-
 // Rows: N1
 func TestN1_GroupsStartAnew(t *testing.T) {
 	n := servicetest.Start(t, servicetest.Options{})

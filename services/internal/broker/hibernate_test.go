@@ -20,15 +20,6 @@ import (
 	"github.com/varve-io/varve/wal/vfs"
 )
 
-func state(t *testing.T, n *servicetest.Node, id meta.ShardID) catalog.ShardRow {
-	t.Helper()
-	row, err := n.Catalog.Shard(context.Background(), id)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return row
-}
-
 // Rows: T14, W11, C3. What sleeps costs nothing, and wakes up where it was.
 func TestT14_UnusedShardsSleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

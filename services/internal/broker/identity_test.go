@@ -1,7 +1,6 @@
 package broker_test
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"testing"
@@ -64,21 +63,6 @@ func TestD1_OvertakenStartStops(t *testing.T) {
 	if err := other.Broker.Report(n.Context()); err != nil {
 		t.Fatal(err)
 	}
-}
-
-// lost starts a node on a new disk, after its old one is gone, and returns the
-// storage id that the shard's row still names.
-func lost(n *servicetest.Node, id meta.ShardID) []meta.StorageID {
-	n.T.Helper()
-	row, err := n.Catalog.Shard(n.Context(), id)
-	if err != nil {
-		n.T.Fatal(err)
-	}
-	if n.Broker != nil {
-		n.Kill()
-	}
-	n.Restart(vfs.NewMem(9))
-	return []meta.StorageID{row.Members[0].Storage}
 }
 
 // Rows: D13, E34, B27
@@ -233,39 +217,6 @@ func markWithoutManifest(t *testing.T, before bool) {
 			want(t, n.Read(id, 0), got...)
 		}
 		n.Kill()
-	}
-}
-
-// rot flips a byte of every place where the disk's log holds a text.
-func rot(t *testing.T, disk vfs.FS, text string) {
-	t.Helper()
-	names, err := disk.List("data/varve/wal")
-	if err != nil {
-		t.Fatal(err)
-	}
-	found := 0
-	for _, name := range names {
-		name = "data/varve/wal/" + name
-		data, err := vfs.ReadFile(disk, name, 64<<20)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for at := bytes.Index(data, []byte(text)); at >= 0; at = bytes.Index(data, []byte(text)) {
-			f, err := disk.Open(name)
-			if err != nil {
-				t.Fatal(err)
-			}
-			data[at]++
-			if _, err := f.WriteAt(data[at:at+1], int64(at)); err != nil {
-				t.Fatal(err)
-			}
-			_ = f.Sync()
-			_ = f.Close()
-			found++
-		}
-	}
-	if found == 0 {
-		t.Fatalf("the log does not hold %q", text)
 	}
 }
 

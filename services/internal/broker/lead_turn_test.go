@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/wal"
@@ -49,7 +50,7 @@ func TestElectionsTakeTurnsAtTheCatalog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		kv := &heldGrants{KV: memkv.New(memkv.Options{}), release: make(chan struct{})}
 		n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}})
-		ids := manyStreams(n, electionsAtOnce+8, catalog.StreamConfig{})
+		ids := brokertest.ManyStreams(n, electionsAtOnce+8, catalog.StreamConfig{})
 		kv.armed.Store(true)
 		together(t, len(ids), appendToEach(n, ids), func() {
 			if got := kv.arrived.Load(); got != electionsAtOnce {
@@ -64,7 +65,7 @@ func TestElectionsTakeTurnsAtTheCatalog(t *testing.T) {
 func TestElectionsThatWaitForTheBucketHoldUpNoOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := servicetest.Start(t, servicetest.Options{Mode: wal.Periodic})
-		ids := manyStreams(n, electionsAtOnce, catalog.StreamConfig{})
+		ids := brokertest.ManyStreams(n, electionsAtOnce, catalog.StreamConfig{})
 		together(t, len(ids), appendToEach(n, ids), func() {})
 		disk := n.Disk().CrashClone(vfs.CrashOptions{Data: vfs.KeepNone})
 		n.Kill()

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"iter"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -18,7 +16,6 @@ import (
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
-	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
@@ -27,20 +24,6 @@ import (
 func merged(c fault.Call) bool {
 	k, err := tiering.ParseSegmentKey(c.Key)
 	return c.Op == fault.Put && err == nil && k.Base == 1
-}
-
-// newest is a shard's newest written manifest.
-func newest(n *servicetest.Node, id meta.ShardID) *tiering.Manifest {
-	n.T.Helper()
-	row, err := n.Catalog.Shard(n.Context(), id)
-	if err != nil {
-		n.T.Fatal(err)
-	}
-	m, err := n.Store.Newest(n.Context(), id, row.Lineage, tiering.ManifestID{})
-	if err != nil {
-		n.T.Fatal(err)
-	}
-	return m
 }
 
 // A hundred archives of one record each end as a few objects, and every record reads back as
@@ -76,33 +59,6 @@ func TestT13_ManySmallArchivesBecomeFew(t *testing.T) {
 		}
 		examine(t, n)
 	})
-}
-
-// source lets fsck read a bucket.
-type source struct{ bucket.Bucket }
-
-func (s source) List(ctx context.Context, prefix string) iter.Seq2[bucket.Info, error] {
-	return s.Bucket.List(ctx, prefix, "")
-}
-
-func (s source) Read(ctx context.Context, key string, to io.Writer) error {
-	b, _, err := s.Load(ctx, key, 64<<20)
-	if err == nil {
-		_, err = to.Write(b)
-	}
-	return err
-}
-
-// examine has fsck look at a bucket in which all must be well, and nothing left over.
-func examine(t *testing.T, n *servicetest.Node) {
-	t.Helper()
-	r, err := tiering.Fsck(n.Context(), source{n.Bucket}, tiering.FsckOptions{Dir: t.TempDir()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(r.Findings) > 0 || len(r.Loose) > 0 || r.Segments == 0 {
-		t.Errorf("fsck: %+v", r)
-	}
 }
 
 // trimmed has a trim take away what a merge is being made of, and reports whether the shard

@@ -126,7 +126,7 @@ func TestN3_NeverALowerIncarnationNorADeletedOne(t *testing.T) {
 // Rows: N4, B111
 func TestN4_WhatTheCatalogOmitsStaysAndIsReported(t *testing.T) {
 	kv, j := memkv.New(memkv.Options{}), &journal{}
-	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}, Logger: j.logger()})
+	n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}, Logger: j.Logger()})
 	n.Create("logs/other")
 	empty := kv.Backup()
 	id := n.Create("logs/app")
@@ -134,12 +134,12 @@ func TestN4_WhatTheCatalogOmitsStaysAndIsReported(t *testing.T) {
 	full := kv.Backup()
 
 	kv.Rewind(empty)
-	n.Eventually("a report while it runs", func() bool { return j.has("does not know this shard") })
+	n.Eventually("a report while it runs", func() bool { return j.Has("does not know this shard") })
 	n.Kill()
 	j2 := &journal{}
-	n.Logger = j2.logger()
+	n.Logger = j2.Logger()
 	n.Restart(nil)
-	if !j2.has("does not know this shard") {
+	if !j2.Has("does not know this shard") {
 		t.Fatal("the start did not report it")
 	}
 	if _, err := n.TryRead(n.Context(), id, 0); !errors.Is(err, meta.ErrNotFound) || errors.Is(err, meta.ErrDeleted) {

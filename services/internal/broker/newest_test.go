@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
@@ -25,14 +26,14 @@ func powerCut(n *servicetest.Node) {
 
 func TestNextLineageFindsTheManifestThatTheLogNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &omittingBucket{Bucket: mem.New("test")}
+		b := &brokertest.OmittingBucket{Bucket: mem.New("test")}
 		o := servicetest.Options{Mode: wal.Periodic}
 		o.Bucket = b
 		n := servicetest.Start(t, o)
-		id := threeSegments(n)
-		b.hide("manifests/")
+		id := brokertest.ThreeSegments(n)
+		b.Hide("manifests/")
 		powerCut(n)
-		if err := appendWithin(n, id, replica.Archive, time.Minute, "d"); err != nil {
+		if err := brokertest.AppendWithin(n, id, replica.Archive, time.Minute, "d"); err != nil {
 			t.Fatal(err)
 		}
 		want(t, n.Read(id, 0), "a", "b", "c", "d")
@@ -44,9 +45,9 @@ func TestNextLineageWaitsForAMissingManifest(t *testing.T) {
 		t.Run(advice, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := servicetest.Start(t, servicetest.Options{Mode: wal.Periodic})
-				id := threeSegments(n)
+				id := brokertest.ThreeSegments(n)
 				time.Sleep(5 * time.Second)
-				putBack := moveAway(t, n, n.Keys("manifests/")...)
+				putBack := brokertest.MoveAway(t, n, n.Keys("manifests/")...)
 				powerCut(n)
 				if _, err := n.Broker.Lead(n.Context(), id); err == nil || !strings.Contains(err.Error(), advice) {
 					t.Fatalf("Lead = %v, want an error with advice", err)
@@ -57,7 +58,7 @@ func TestNextLineageWaitsForAMissingManifest(t *testing.T) {
 					if _, err := n.Broker.Abandon(n.Context(), id, []meta.StorageID{state(t, n, id).Members[0].Storage}, false); err != nil {
 						t.Fatal(err)
 					}
-					if r := repairShard(alone(n), id, true); r.GivenUp != (tiering.OffsetRange{}) {
+					if r := brokertest.Repair(alone(n), id, true); r.GivenUp != (tiering.OffsetRange{}) {
 						t.Errorf("repair = %+v, want nothing given up", r)
 					}
 				}
@@ -70,14 +71,14 @@ func TestNextLineageWaitsForAMissingManifest(t *testing.T) {
 
 func TestAbandonFindsTheManifestThatTheRowNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &omittingBucket{Bucket: mem.New("test")}
+		b := &brokertest.OmittingBucket{Bucket: mem.New("test")}
 		o := servicetest.Options{Sleep: time.Minute}
 		o.Bucket = b
 		n := servicetest.Start(t, o)
-		id := threeSegments(n)
+		id := brokertest.ThreeSegments(n)
 		time.Sleep(3 * time.Minute)
 		base := newest(n, id)
-		b.hide(base.Key())
+		b.Hide(base.Key())
 		startOf(t, n, id)
 		if _, err := n.Broker.Abandon(n.Context(), id, lost(n, id), false); err != nil {
 			t.Fatal(err)
@@ -86,21 +87,5 @@ func TestAbandonFindsTheManifestThatTheRowNames(t *testing.T) {
 			t.Errorf("the shard goes on from mark %d, want %d", got.Mark, base.Mark)
 		}
 		want(t, n.Read(id, 0), "a", "b", "c")
-	})
-}
-
-func TestReadsFindTheManifestThatTheLogNames(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := &omittingBucket{Bucket: mem.New("test")}
-		var o servicetest.Options
-		o.Bucket = b
-		n := servicetest.Start(t, o)
-		id := threeSegments(n)
-		b.hide("manifests/")
-		n.Restart(stops["clean stop"](n))
-		startOf(t, n, id)
-		if spans, _, err := n.Broker.Reads().Locate(n.Context(), id, 0, 1<<20); err != nil || len(spans) != 3 {
-			t.Errorf("Locate = %d segments, %v, want 3", len(spans), err)
-		}
 	})
 }

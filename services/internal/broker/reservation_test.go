@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 )
@@ -46,12 +47,12 @@ func together(t *testing.T, count int, f func(ctx context.Context, i int) error,
 
 func TestManyShardsOpenAtOnceAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, slicing(servicetest.Options{Budget: 6 << 20, FileSize: 1 << 20}))
-		ids := manyStreams(c.Nodes[0], 144, catalog.StreamConfig{})
+		c := trio(t, brokertest.Slicing(servicetest.Options{Budget: 6 << 20, FileSize: 1 << 20}))
+		ids := brokertest.ManyStreams(c.Nodes[0], 144, catalog.StreamConfig{})
 		for _, id := range ids {
 			c.Append(id, "first")
 		}
-		time.Sleep(2 * sliceAge)
+		time.Sleep(2 * brokertest.SliceAge)
 		for _, n := range c.Nodes {
 			n.Kill()
 		}
@@ -73,7 +74,7 @@ func TestWaitingForAQuorumReservesNoSpace(t *testing.T) {
 				c := servicetest.StartCluster(t, 2, servicetest.Options{Copies: 2})
 				time.Sleep(2 * time.Second)
 				n := c.Nodes[0]
-				ids := manyStreams(n, 4, catalog.StreamConfig{})
+				ids := brokertest.ManyStreams(n, 4, catalog.StreamConfig{})
 				for _, id := range ids {
 					c.Append(id, "first")
 					c.Lead(n, id)
@@ -104,7 +105,7 @@ func TestAppendsThatWaitForFollowersLeaveSpaceForOtherLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 2, servicetest.Options{Copies: 2, Budget: 2 << 20, FileSize: 256 << 10})
 		time.Sleep(2 * time.Second)
-		ids := manyStreams(c.Nodes[0], 2, catalog.StreamConfig{})
+		ids := brokertest.ManyStreams(c.Nodes[0], 2, catalog.StreamConfig{})
 		for i, id := range ids {
 			c.Append(id, "first")
 			c.Lead(c.Nodes[i], id)

@@ -1,9 +1,7 @@
 package broker_test
 
 import (
-	"errors"
 	"fmt"
-	"slices"
 	"testing"
 
 	"github.com/varve-io/varve/meta"
@@ -14,21 +12,6 @@ import (
 	"github.com/varve-io/varve/wal/vfs"
 )
 
-func want(t *testing.T, got []string, values ...string) {
-	t.Helper()
-	if !slices.Equal(got, values) {
-		t.Fatalf("read %q, want %q", got, values)
-	}
-}
-
-// isErr fails the test unless err is kind.
-func isErr(t *testing.T, err, kind error) {
-	t.Helper()
-	if !errors.Is(err, kind) {
-		t.Fatalf("error %v, want one that is %q", err, kind)
-	}
-}
-
 // sequence is an idempotent producer's next batches.
 type sequence struct{ p batch.Producer }
 
@@ -38,44 +21,6 @@ func (s *sequence) next(values ...string) []byte {
 	b := servicetest.Batch(s.p, values...)
 	s.p.Sequence = batch.NextSequence(s.p.Sequence, len(values))
 	return b
-}
-
-func send(n *servicetest.Node, id meta.ShardID, b []byte) (broker.Result, error) {
-	return n.Send(n.Context(), id, broker.Append{Batch: slices.Clone(b)})
-}
-
-func mustSend(t *testing.T, n *servicetest.Node, id meta.ShardID, b []byte) broker.Result {
-	t.Helper()
-	r, err := send(n, id, b)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return r
-}
-
-// stops are the ways in which a process ends, each with the disk it leaves.
-var stops = map[string]func(*servicetest.Node) vfs.FS{
-	"clean stop": func(n *servicetest.Node) vfs.FS {
-		if err := n.Stop(); err != nil {
-			n.T.Fatal(err)
-		}
-		return n.FS
-	},
-	"killed": func(n *servicetest.Node) vfs.FS {
-		disk := n.Disk().KillClone()
-		n.Kill()
-		return disk
-	},
-	"power cut": func(n *servicetest.Node) vfs.FS {
-		disk := n.Disk().CrashClone(vfs.CrashOptions{})
-		n.Kill()
-		return disk
-	},
-	"power cut, some kept": func(n *servicetest.Node) vfs.FS {
-		disk := n.Disk().CrashClone(vfs.CrashOptions{Data: vfs.KeepSectors, Names: vfs.KeepSectors, Seed: 7})
-		n.Kill()
-		return disk
-	},
 }
 
 // Rows: C2, B10, B11

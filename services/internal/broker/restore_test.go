@@ -12,65 +12,13 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/control"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
-	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
-
-// restored makes another cluster's catalog of what a bucket holds, as `varve restore` does.
-// With sameLineage it breaks the rule that each restore opens a lineage of its own.
-func restored(t *testing.T, b bucket.Bucket, id byte, sameLineage bool) servicetest.World {
-	t.Helper()
-	ctx := t.Context()
-	cluster := catalog.Cluster{ID: meta.ClusterID{id}, Level: catalog.Level}
-	s, err := tiering.New(tiering.Options{Bucket: b, Cluster: cluster.ID})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	claimed, err := s.Claim(ctx, tiering.ClaimOptions{Level: 1, Takeover: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	time.Sleep(claimed.Wait)
-	cluster.Generation = claimed.Generation
-	past, err := s.Past(ctx, tiering.PastOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	generation := claimed.Generation
-	if sameLineage {
-		generation = 1
-	}
-	rows, err := control.NewRestoration(past, generation, false).Rest()
-	if err != nil {
-		t.Fatal(err)
-	}
-	kv := memkv.New(memkv.Options{})
-	if _, err := catalog.Initialize(ctx, kv, cluster); err != nil {
-		t.Fatal(err)
-	}
-	c, err := catalog.Open(ctx, kv, catalog.Options{})
-	if err == nil {
-		err = c.RaiseFloor(ctx, past.Floor)
-	}
-	if err == nil {
-		err = c.Import(ctx, rows)
-	}
-	if err == nil {
-		err = c.PurgeAgain(ctx, past.Deleted)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return servicetest.World{KV: kv, Bucket: b}
-}
 
 // Rows: T10, T9, C3. The old cluster runs on over the same prefix, one of its requests on
 // its way across the restore. Whatever it writes or deletes then, the new one has what the
@@ -158,15 +106,6 @@ func TestT10_TwoClustersOverOnePrefix(t *testing.T) {
 	if caught == 0 {
 		t.Error("the twin went unnoticed")
 	}
-}
-
-func startOf(t *testing.T, n *servicetest.Node, id meta.ShardID) meta.Offset {
-	t.Helper()
-	ends, err := n.Broker.CheckTail(t.Context(), id)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return ends.Start
 }
 
 // Rows: T10, T4. What the cluster before wrote and retention lets go of stays, until an

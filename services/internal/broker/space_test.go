@@ -19,36 +19,6 @@ import (
 	"github.com/varve-io/varve/wal/vfs"
 )
 
-// fill appends to a stream until the log has no room, and returns what was stored.
-func fill(n *servicetest.Node, id meta.ShardID) (stored []string) {
-	n.T.Helper()
-	return fillPaced(n, id, func() {})
-}
-
-// fillPaced is fill, and calls pause before each append.
-func fillPaced(n *servicetest.Node, id meta.ShardID, pause func()) (stored []string) {
-	n.T.Helper()
-	for i := range 1000 {
-		pause()
-		v := fmt.Sprintf("%d %s", i, strings.Repeat("x", 8<<10))
-		ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
-		_, err := n.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), v)})
-		cancel()
-		if throttled := (*meta.Throttled)(nil); errors.As(err, &throttled) {
-			if throttled.RetryAfter <= 0 || throttled.Why == "" {
-				n.T.Fatalf("throttled without a word: %+v", throttled)
-			}
-			return stored
-		}
-		if err != nil {
-			n.T.Fatalf("append %d: %v, want an answer or a throttle at its deadline", i, err)
-		}
-		stored = append(stored, v)
-	}
-	n.T.Fatal("the log never filled")
-	return nil
-}
-
 // eventuallyAppends waits until appends to a stream go through again.
 func eventuallyAppends(n *servicetest.Node, id meta.ShardID, value string) {
 	n.T.Helper()

@@ -1,10 +1,8 @@
 package broker_test
 
 import (
-	"bytes"
 	"context"
 	"io"
-	"log/slog"
 	"strings"
 	"sync"
 	"testing"
@@ -118,24 +116,6 @@ func (p *picture) world() servicetest.World {
 	return servicetest.World{FS: p.disk, KV: kv, Bucket: p.bucket}
 }
 
-func copyBucket(t testing.TB, from bucket.Bucket) *mem.Bucket {
-	to, ctx := mem.New("copy"), context.Background()
-	for info, err := range from.List(ctx, "", "") {
-		if err != nil {
-			t.Error(err)
-			return to
-		}
-		data, _, err := from.Load(ctx, info.Key, 64<<20)
-		if err == nil {
-			_, err = to.Put(ctx, info.Key, bucket.Bytes(data), bucket.PutOptions{})
-		}
-		if err != nil {
-			t.Error(err)
-		}
-	}
-	return to
-}
-
 type gatedKV struct {
 	catalog.KV
 	r *recorder
@@ -178,32 +158,4 @@ func (h *hookedKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool,
 	kv, found, at, err := h.KV.Get(ctx, key)
 	h.after(key)
 	return kv, found, at, err
-}
-
-// journal is a log that a test reads.
-type journal struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (j *journal) Write(b []byte) (int, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.text.Write(b)
-}
-
-func (j *journal) logger() *slog.Logger { return slog.New(slog.NewTextHandler(j, nil)) }
-
-func (j *journal) has(s string) bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return strings.Contains(j.text.String(), s)
-}
-
-// end is the journal's last lines.
-func (j *journal) end(lines int) string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	all := strings.Split(j.text.String(), "\n")
-	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }

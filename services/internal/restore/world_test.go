@@ -2,10 +2,7 @@ package restore
 
 import (
 	"bytes"
-	"context"
 	"fmt"
-	"io"
-	"iter"
 	"log/slog"
 	"slices"
 	"strings"
@@ -20,6 +17,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/servicetest"
@@ -75,25 +73,10 @@ func restored(t *testing.T, o Options) (*servicetest.Node, *Plan) {
 	return start(t, servicetest.World{KV: o.KV, Bucket: o.Bucket}), plan
 }
 
-// fsckSource reads a bucket for [tiering.Fsck].
-type fsckSource struct{ bucket bucket.Bucket }
-
-func (s fsckSource) List(ctx context.Context, prefix string) iter.Seq2[bucket.Info, error] {
-	return s.bucket.List(ctx, prefix, "")
-}
-
-func (s fsckSource) Read(ctx context.Context, key string, to io.Writer) error {
-	data, _, err := s.bucket.Load(ctx, key, 64<<20)
-	if err == nil {
-		_, err = to.Write(data)
-	}
-	return err
-}
-
 // wantSound checks that fsck finds nothing wrong with a bucket, apart from the garbage of earlier clusters.
 func wantSound(t *testing.T, b bucket.Bucket) {
 	t.Helper()
-	report, err := tiering.Fsck(t.Context(), fsckSource{b}, tiering.FsckOptions{Dir: t.TempDir(), Pins: func(part []byte) (pins []tiering.Pin, _ error) {
+	report, err := tiering.Fsck(t.Context(), brokertest.FsckSource{Bucket: b}, tiering.FsckOptions{Dir: t.TempDir(), Pins: func(part []byte) (pins []tiering.Pin, _ error) {
 		e, err := catalog.DecodeExport(part)
 		for _, row := range e.Shards {
 			if !row.Base.IsZero() {

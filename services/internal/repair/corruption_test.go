@@ -1,10 +1,8 @@
-package broker_test
+package repair_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -15,48 +13,11 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs"
 )
-
-// numbered appends the records "record-0." to "record-9.", each as an entry of its own.
-func numbered(appendOne func(meta.ShardID, ...string) broker.Result, id meta.ShardID) (values []string) {
-	for i := range 10 {
-		values = append(values, fmt.Sprintf("record-%d.", i))
-		appendOne(id, values[i])
-	}
-	time.Sleep(time.Second) // the last group is vouched for
-	return values
-}
-
-// flipFact flips a bit in the last but two of the frames or groups of a node's log, or in
-// its checkpoint.
-func flipFact(t *testing.T, n *servicetest.Node, kind wal.FactKind, at int64) {
-	t.Helper()
-	var all []wal.Fact
-	err := wal.Inspect(n.FS, n.Dir, func(f wal.Fact) bool {
-		if f.Kind == kind {
-			all = append(all, f)
-		}
-		return true
-	})
-	if err != nil || len(all) == 0 {
-		t.Fatalf("found %d of %s: %v", len(all), kind, err)
-	}
-	fact := all[max(0, len(all)-3)]
-	f, err := n.FS.Open(path.Join(n.Dir, fact.File))
-	if err != nil {
-		t.Fatal(err)
-	}
-	b := make([]byte, 1)
-	_, err = f.ReadAt(b, fact.Offset+at)
-	b[0] ^= 2
-	_, written := f.WriteAt(b, fact.Offset+at)
-	if err := errors.Join(err, written, f.Sync(), f.Close()); err != nil {
-		t.Fatal(err)
-	}
-}
 
 // wantRebuilt checks that every replica is healthy, and that each one can lead and serve
 // all records.
@@ -76,14 +37,7 @@ func wantRebuilt(t *testing.T, c *servicetest.Cluster, id meta.ShardID, values [
 		c.Lead(n, id)
 		values = append(values, "led by "+string(n.ID))
 		n.Append(id, values[len(values)-1])
-		want(t, n.Read(id, 0), values...)
-	}
-}
-
-// readLocally makes a broker read its log of a shard, as a copy forward does.
-func readLocally(n *servicetest.Node, id meta.ShardID) {
-	for lsn := meta.LSN(1); lsn < 20; lsn++ {
-		_, _ = n.Broker.Log().Read(n.Broker.Number(id), lsn, 1) // the broker hears of errors
+		brokertest.Want(t, n.Read(id, 0), values...)
 	}
 }
 
@@ -108,12 +62,12 @@ func TestCorruptLeaderResigns(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := trio(t, servicetest.Options{})
+				c := brokertest.Trio(t, servicetest.Options{})
 				id := c.Nodes[0].Create("logs/app")
-				values := numbered(c.Append, id)
+				values := brokertest.Numbered(c.Append, id)
 				time.Sleep(5 * time.Second) // the entries leave the leader's memory
-				leader, follower, _ := roles(t, c, id)
-				rot(t, leader.FS, "record-5.")
+				leader, follower, _ := brokertest.Roles(t, c, id)
+				brokertest.Corrupt(t, leader.FS, "record-5.")
 				wantRebuilt(t, c, id, append(values, meet(t, c, id, follower)...))
 			})
 		})
@@ -123,26 +77,26 @@ func TestCorruptLeaderResigns(t *testing.T) {
 // A follower whose leader does not archive copies the leader's log again.
 func TestCorruptFollowerIsCopiedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := &journal{}
-		c := trio(t, servicetest.Options{Logger: j.logger()}, func(_ int, o *servicetest.Options) {
+		j := &brokertest.Journal{}
+		c := brokertest.Trio(t, servicetest.Options{Logger: j.Logger()}, func(_ int, o *servicetest.Options) {
 			o.Capture = func(context.Context, catalog.BrokerRow, []meta.ShardID) ([]broker.Captured, error) {
 				return nil, meta.Errorf(meta.ErrUnavailable, "uploads are refused")
 			}
 		})
 		id := c.Nodes[0].Create("logs/app")
-		values := numbered(c.Append, id)
-		_, follower, other := roles(t, c, id)
-		rot(t, follower.FS, "record-5.")
+		values := brokertest.Numbered(c.Append, id)
+		_, follower, other := brokertest.Roles(t, c, id)
+		brokertest.Corrupt(t, follower.FS, "record-5.")
 		other.Kill()
-		readLocally(follower, id)
+		brokertest.ReadLocally(follower, id)
 		time.Sleep(time.Minute)
-		if j.has("discarded a corrupt replica") || len(follower.Broker.Ailing()) != 1 {
-			t.Fatalf("with one other replica running, the corrupt one must be kept and reported:\n%s", j.end(10))
+		if j.Has("discarded a corrupt replica") || len(follower.Broker.Ailing()) != 1 {
+			t.Fatalf("with one other replica running, the corrupt one must be kept and reported:\n%s", j.End(10))
 		}
 		other.Restart(nil)
 		wantRebuilt(t, c, id, values)
-		if !j.has("discarded a corrupt replica") {
-			t.Fatalf("the replica was not discarded:\n%s", j.end(10))
+		if !j.Has("discarded a corrupt replica") {
+			t.Fatalf("the replica was not discarded:\n%s", j.End(10))
 		}
 		follower.Kill()
 		follower.Restart(nil)
@@ -154,26 +108,26 @@ func TestCorruptFollowerIsCopiedAgain(t *testing.T) {
 
 func TestCorruptionFoundAtStartIsRepaired(t *testing.T) {
 	hurts := map[string]func(*testing.T, *servicetest.Node){
-		"entry":        func(t *testing.T, n *servicetest.Node) { rot(t, n.FS, "record-5.") },
-		"frame header": func(t *testing.T, n *servicetest.Node) { flipFact(t, n, wal.FactFrame, 8) },
-		"group header": func(t *testing.T, n *servicetest.Node) { flipFact(t, n, wal.FactGroup, 16) },
-		"checkpoint":   func(t *testing.T, n *servicetest.Node) { flipFact(t, n, wal.FactCheckpoint, 30) },
+		"entry":        func(t *testing.T, n *servicetest.Node) { brokertest.Corrupt(t, n.FS, "record-5.") },
+		"frame header": func(t *testing.T, n *servicetest.Node) { brokertest.FlipFact(t, n, wal.FactFrame, 8) },
+		"group header": func(t *testing.T, n *servicetest.Node) { brokertest.FlipFact(t, n, wal.FactGroup, 16) },
+		"checkpoint":   func(t *testing.T, n *servicetest.Node) { brokertest.FlipFact(t, n, wal.FactCheckpoint, 30) },
 	}
 	for name, hurt := range hurts {
 		for _, how := range []string{"killed leader", "killed follower", "stopped follower"} {
 			t.Run(name+" of a "+how, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					c := trio(t, servicetest.Options{})
+					c := brokertest.Trio(t, servicetest.Options{})
 					id := c.Nodes[0].Create("logs/app")
 					c.Append(id, "first")
-					leader, n, _ := roles(t, c, id)
+					leader, n, _ := brokertest.Roles(t, c, id)
 					if how == "killed leader" {
 						n = leader
 					}
 					if err := n.Broker.Checkpoint(t.Context()); err != nil {
 						t.Fatal(err)
 					}
-					values := append([]string{"first"}, numbered(c.Append, id)...)
+					values := append([]string{"first"}, brokertest.Numbered(c.Append, id)...)
 					if how == "stopped follower" {
 						if err := n.Stop(); err != nil {
 							t.Fatal(err)
@@ -192,19 +146,19 @@ func TestCorruptionFoundAtStartIsRepaired(t *testing.T) {
 // A replica that lost entries in the replay stays untrusted, also after another kill.
 func TestCutReplicaStaysUntrusted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{})
+		c := brokertest.Trio(t, servicetest.Options{})
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "first")
-		leader, follower, behind := roles(t, c, id)
+		leader, follower, behind := brokertest.Roles(t, c, id)
 		behind.Kill()
-		values := append([]string{"first"}, numbered(c.Append, id)...)
+		values := append([]string{"first"}, brokertest.Numbered(c.Append, id)...)
 		leader.Kill()
 		follower.Kill()
-		rot(t, follower.FS, "record-5.")
+		brokertest.Corrupt(t, follower.FS, "record-5.")
 		behind.Restart(nil)
 		for range 2 {
 			follower.Restart(nil)
-			if soon(c, id, "too early") == nil {
+			if brokertest.AppendSoon(c, id, "too early") == nil {
 				t.Fatal("a leader was elected without the acknowledged records")
 			}
 			follower.Kill()
@@ -218,13 +172,13 @@ func TestCutReplicaStaysUntrusted(t *testing.T) {
 // Each replica has another entry corrupt: together they still hold every record.
 func TestCorruptionOnEveryReplicaLosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{})
+		c := brokertest.Trio(t, servicetest.Options{})
 		id := c.Nodes[0].Create("logs/app")
-		values := numbered(c.Append, id)
-		leader, one, two := roles(t, c, id)
+		values := brokertest.Numbered(c.Append, id)
+		leader, one, two := brokertest.Roles(t, c, id)
 		for i, n := range []*servicetest.Node{leader, one, two} {
-			rot(t, n.FS, values[2+3*i])
-			readLocally(n, id)
+			brokertest.Corrupt(t, n.FS, values[2+3*i])
+			brokertest.ReadLocally(n, id)
 		}
 		wantRebuilt(t, c, id, values)
 	})
@@ -242,22 +196,22 @@ func followAdvice(t *testing.T, err error, n *servicetest.Node, id meta.ShardID)
 
 func TestSameCorruptionOnEveryReplicaWaitsForAnOperator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := &journal{}
-		c := trio(t, servicetest.Options{Logger: j.logger()})
+		j := &brokertest.Journal{}
+		c := brokertest.Trio(t, servicetest.Options{Logger: j.Logger()})
 		id, other := c.Nodes[0].Create("logs/app"), c.Nodes[0].Create("logs/other")
-		values := numbered(c.Append, id)
+		values := brokertest.Numbered(c.Append, id)
 		for _, n := range c.Nodes {
-			rot(t, n.FS, "record-5.")
+			brokertest.Corrupt(t, n.FS, "record-5.")
 		}
-		readLocally(c.Leader(id), id)
+		brokertest.ReadLocally(c.Leader(id), id)
 		time.Sleep(2 * time.Minute)
 		before, _ := c.Nodes[0].Broker.Describe(t.Context(), id)
 		time.Sleep(2 * time.Minute)
-		if after, _ := c.Nodes[0].Broker.Describe(t.Context(), id); after.Row.Epoch != before.Row.Epoch || j.has("discarded a corrupt replica") {
-			t.Fatalf("epoch %d, then %d; want one leader and no replica discarded:\n%s", before.Row.Epoch, after.Row.Epoch, j.end(10))
+		if after, _ := c.Nodes[0].Broker.Describe(t.Context(), id); after.Row.Epoch != before.Row.Epoch || j.Has("discarded a corrupt replica") {
+			t.Fatalf("epoch %d, then %d; want one leader and no replica discarded:\n%s", before.Row.Epoch, after.Row.Epoch, j.End(10))
 		}
 		c.Archive(other, "unharmed")
-		want(t, c.Read(id, 6), values[6:]...)
+		brokertest.Want(t, c.Read(id, 6), values[6:]...)
 		var lost []meta.StorageID
 		for _, n := range c.Nodes {
 			lost = append(lost, followAdvice(t, n.Broker.Ailing()[id], n, id))
@@ -280,13 +234,13 @@ func TestOnlyReplicaIsKept(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := servicetest.Start(t, servicetest.Options{})
 				id, other := n.Create("logs/app"), n.Create("logs/other")
-				values := numbered(n.Append, id)
+				values := brokertest.Numbered(n.Append, id)
 				n.Append(other, "unharmed")
 				first, _ := n.Broker.Identity()
 				if how != "running" {
 					n.Kill()
 				}
-				rot(t, n.FS, "record-5.")
+				brokertest.Corrupt(t, n.FS, "record-5.")
 				if how == "killed with a new storage id" {
 					if err := n.FS.Remove(n.Dir + "/run-state"); err != nil {
 						t.Fatal(err)
@@ -298,20 +252,20 @@ func TestOnlyReplicaIsKept(t *testing.T) {
 				for range 2 { // the same after a checkpoint, an erasure and a restart
 					got, err := n.TryRead(t.Context(), id, 0)
 					if how == "running" {
-						want(t, got, values[:5]...)
-						isErr(t, err, meta.ErrCorrupt)
+						brokertest.Want(t, got, values[:5]...)
+						brokertest.WantError(t, err, meta.ErrCorrupt)
 						if followAdvice(t, err, n, id); !strings.Contains(err.Error(), "from offset 6 on") {
 							t.Fatalf("error = %v, want the offset at which reads go on", err)
 						}
-						want(t, n.Read(id, 6), values[6:]...)
+						brokertest.Want(t, n.Read(id, 6), values[6:]...)
 					}
 					time.Sleep(time.Minute)
-					if _, err := send(n, id, servicetest.Batch(batch.NoProducer(), "refused")); !broker.Waits(err) {
+					if _, err := brokertest.Send(n, id, servicetest.Batch(batch.NoProducer(), "refused")); !broker.Waits(err) {
 						t.Fatalf("append: %v, want a shard without a quorum", err)
 					}
 					followAdvice(t, n.Broker.Ailing()[id], n, id)
-					want(t, n.Read(other, 0), "unharmed")
-					if len(filesHolding(t, n, "record-9.")) == 0 {
+					brokertest.Want(t, n.Read(other, 0), "unharmed")
+					if len(brokertest.FilesHolding(t, n, "record-9.")) == 0 {
 						t.Fatal("the records after the corrupt one were destroyed")
 					}
 					n.Kill()
@@ -324,7 +278,7 @@ func TestOnlyReplicaIsKept(t *testing.T) {
 				n.Kill()
 				n.Restart(nil)
 				n.Archive(id, "archived")
-				want(t, n.Read(id, 0), append(values[:5:5], "new", "archived")...)
+				brokertest.Want(t, n.Read(id, 0), append(values[:5:5], "new", "archived")...)
 				if ailing := n.Broker.Ailing(); len(ailing) > 0 {
 					t.Fatalf("after the abandon: %v", ailing)
 				}
@@ -342,11 +296,11 @@ func TestIrreplaceableLogIsLeftAsFound(t *testing.T) {
 				c := servicetest.StartCluster(t, size, servicetest.Options{})
 				time.Sleep(2 * time.Second)
 				id := c.Nodes[0].Create("logs/app")
-				values := numbered(c.Append, id)
+				values := brokertest.Numbered(c.Append, id)
 				hurt := c.Nodes[:min(size, 2)]
 				for _, n := range hurt {
 					n.Kill()
-					flipFact(t, n, wal.FactFrame, 8)
+					brokertest.FlipFact(t, n, wal.FactFrame, 8)
 				}
 				for _, n := range c.Without(hurt...).Nodes { // a leader that keeps running would refill them
 					n.Kill()
@@ -354,7 +308,7 @@ func TestIrreplaceableLogIsLeftAsFound(t *testing.T) {
 				}
 				for _, n := range hurt {
 					err := n.Open()
-					if isErr(t, err, meta.ErrCorrupt); !strings.Contains(err.Error(), "varve wal salvage") || len(filesHolding(t, n, "record-9.")) == 0 {
+					if brokertest.WantError(t, err, meta.ErrCorrupt); !strings.Contains(err.Error(), "varve wal salvage") || len(brokertest.FilesHolding(t, n, "record-9.")) == 0 {
 						t.Fatalf("error = %v, want the advice to salvage and the log unchanged", err)
 					}
 				}
@@ -377,7 +331,7 @@ func TestIrreplaceableLogIsLeftAsFound(t *testing.T) {
 					t.Fatal(err)
 				}
 				c.Append(id, "new")
-				want(t, c.Read(id, 0), append(values, "new")...)
+				brokertest.Want(t, c.Read(id, 0), append(values, "new")...)
 			})
 		})
 	}

@@ -1,7 +1,6 @@
-package broker_test
+package compactor_test
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,39 +10,22 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/pack"
 )
-
-// compacting makes small tails share packs, with a round of the compactor every 100 seconds.
-func compacting() servicetest.Options {
-	return servicetest.Options{SharedBelow: 4 << 10, Purge: 10 * time.Second, Defaults: catalog.StreamConfig{SegmentAge: 10 * time.Second}}
-}
 
 const compactorRound = 100 * time.Second
 
 // ownSegment returns a value that is too large for a pack.
 func ownSegment(text string) string { return text + strings.Repeat(".", 8<<10) }
 
-func objectsHolding(t *testing.T, n *servicetest.Node, text string) []string {
-	t.Helper()
-	synctest.Wait() // Deletes that are due at this instant are done.
-	return slices.DeleteFunc(n.Keys(""), func(key string) bool {
-		data, _, err := n.Bucket.Load(t.Context(), key, 64<<20)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return !bytes.Contains(data, []byte(text))
-	})
-}
-
 // Rows: S12. The stream has records in joined slices, in packs that wait for the index, in a
 // segment and only in the logs, and a snapshot holds it.
 func TestNoObjectOrLogFileHasAPurgedStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, compacting())
+		c := brokertest.Trio(t, brokertest.Compacting())
 		n := c.Nodes[0]
 		id, other := n.Create("logs/app"), n.Create("logs/other")
 		kept := []string{"kept"}
@@ -62,10 +44,10 @@ func TestNoObjectOrLogFileHasAPurgedStream(t *testing.T) {
 		share(12)
 		c.Append(id, ownSegment("secret.large"))
 		share(10)
-		snap := take(t, n)
+		snap := brokertest.TakeSnapshot(t, n)
 		share(2)
 		c.Append(id, "secret.unarchived")
-		held := strings.Join(objectsHolding(t, n, "secret."), " ")
+		held := strings.Join(brokertest.ObjectsHolding(t, n, "secret."), " ")
 		for _, kind := range []string{"/uploaded/", "/rewritten/", "streams/"} {
 			if !strings.Contains(held, kind) {
 				t.Fatalf("the records are in %s, want some under %s", held, kind)
@@ -74,7 +56,7 @@ func TestNoObjectOrLogFileHasAPurgedStream(t *testing.T) {
 
 		n.Delete(id)
 		time.Sleep(3 * compactorRound)
-		copied, err := undelete(t, n, snap, "logs/app", "logs/copy", false)
+		copied, err := brokertest.Undelete(t, n, snap, "logs/app", "logs/copy", false)
 		if err != nil || len(c.Read(copied, 0)) != 24 {
 			t.Fatalf("undelete after a plain delete: %v, want the 24 records of the snapshot", err)
 		}
@@ -85,19 +67,19 @@ func TestNoObjectOrLogFileHasAPurgedStream(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute)
-		if found := objectsHolding(t, n, "secret."); len(found) > 0 {
+		if found := brokertest.ObjectsHolding(t, n, "secret."); len(found) > 0 {
 			t.Errorf("the bucket still holds the records in %v", found)
 		}
 		for _, n := range c.Nodes {
-			if found := filesHolding(t, n, "secret."); len(found) > 0 {
+			if found := brokertest.FilesHolding(t, n, "secret."); len(found) > 0 {
 				t.Errorf("broker %s still holds the records in %v", n.ID, found)
 			}
 			if problems := n.Broker.Compactor().Problems(); len(problems) > 0 {
 				t.Errorf("problems of broker %s = %q, want none", n.ID, problems)
 			}
 		}
-		want(t, c.Read(other, 0), kept...)
-		if _, err := undelete(t, n, snap, "logs/app", "logs/again", false); err == nil {
+		brokertest.Want(t, c.Read(other, 0), kept...)
+		if _, err := brokertest.Undelete(t, n, snap, "logs/app", "logs/again", false); err == nil {
 			t.Error("a purged stream was undeleted")
 		}
 	})
@@ -105,7 +87,7 @@ func TestNoObjectOrLogFileHasAPurgedStream(t *testing.T) {
 
 func TestTheNextControllerContinuesTheCompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, compacting())
+		c := brokertest.Trio(t, brokertest.Compacting())
 		id := c.Nodes[0].Create("logs/app")
 		var values []string
 		for range 2 {
@@ -119,7 +101,7 @@ func TestTheNextControllerContinuesTheCompaction(t *testing.T) {
 			if roots := n.Keys(pack.RootFolder); err != nil || waiting > 0 || len(roots) != 1 {
 				t.Fatalf("%d packs wait for the index (%v) and the roots are %v; want none and one root", waiting, err, roots)
 			}
-			want(t, c.Read(id, 0), values...)
+			brokertest.Want(t, c.Read(id, 0), values...)
 			controller, err := n.Catalog.Controller(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -134,7 +116,7 @@ func TestTheNextControllerContinuesTheCompaction(t *testing.T) {
 // Rows: S11. A snapshot names a slice, and the manifest under that slice names a segment.
 func TestGarbageIsCollectedBesideSlices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, compacting())
+		n := servicetest.Start(t, brokertest.Compacting())
 		id := n.Create("logs/app")
 		alternate := func(name string) []string {
 			values := []string{ownSegment(name + " segment"), name + " slice"}
@@ -144,7 +126,7 @@ func TestGarbageIsCollectedBesideSlices(t *testing.T) {
 			return values
 		}
 		pinned := alternate("pinned")
-		snap := take(t, n)
+		snap := brokertest.TakeSnapshot(t, n)
 		alternate("trimmed")
 		if _, err := n.Broker.Trim(t.Context(), id, 4); err != nil {
 			t.Fatal(err)
@@ -153,14 +135,14 @@ func TestGarbageIsCollectedBesideSlices(t *testing.T) {
 		n.Kill() // The next process finds the garbage by a scan.
 		n.Restart(nil)
 		time.Sleep(3 * compactorRound)
-		if found := objectsHolding(t, n, "trimmed segment"); len(found) > 0 {
+		if found := brokertest.ObjectsHolding(t, n, "trimmed segment"); len(found) > 0 {
 			t.Errorf("the trimmed segment is still in %v", found)
 		}
-		copied, err := undelete(t, n, snap, "logs/app", "logs/copy", false)
+		copied, err := brokertest.Undelete(t, n, snap, "logs/app", "logs/copy", false)
 		if err != nil {
 			t.Fatal(err)
 		}
-		want(t, n.Read(copied, 0), pinned...)
+		brokertest.Want(t, n.Read(copied, 0), pinned...)
 		n.Delete(copied)
 
 		if err := n.Broker.Snapshots().Drop(t.Context(), snap); err != nil {
@@ -168,20 +150,20 @@ func TestGarbageIsCollectedBesideSlices(t *testing.T) {
 		}
 		time.Sleep(3 * compactorRound)
 		for _, text := range []string{"pinned", "trimmed"} {
-			if found := objectsHolding(t, n, text); len(found) > 0 {
+			if found := brokertest.ObjectsHolding(t, n, text); len(found) > 0 {
 				t.Errorf("%s records are still in %v", text, found)
 			}
 		}
 		if manifests := n.Keys("manifests/"); len(manifests) != 2 {
 			t.Errorf("manifests = %v, want the newest two", manifests)
 		}
-		want(t, n.Read(id, 4), live...)
+		brokertest.Want(t, n.Read(id, 4), live...)
 	})
 }
 
 func TestScansOfShardsInPacksShareTheirListings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, compacting())
+		n := servicetest.Start(t, brokertest.Compacting())
 		var ids []meta.ShardID
 		for i := range 40 {
 			ids = append(ids, n.Create(fmt.Sprint("small/", i)))

@@ -1,4 +1,4 @@
-package broker_test
+package membership_test
 
 import (
 	"errors"

@@ -1,4 +1,4 @@
-package broker_test
+package archive_test
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/archive"
-	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
@@ -31,24 +31,6 @@ func fourSegments(c *servicetest.Cluster, id meta.ShardID) []string {
 		c.Archive(id, fmt.Sprint(i))
 	}
 	return c.Nodes[0].Keys("streams/")
-}
-
-func removeObjects(n *servicetest.Node, keys ...string) {
-	n.T.Helper()
-	if err := n.Bucket.Delete(n.Context(), keys); err != nil {
-		n.T.Fatal(err)
-	}
-}
-
-func repairShard(c *servicetest.Cluster, id meta.ShardID, apply bool) (r archive.Repaired) {
-	c.T.Helper()
-	if err := c.Do(c.Nodes[0].Context(), func(b *broker.Broker) (err error) {
-		r, err = b.Archiver().Repair(c.Nodes[0].Context(), id, apply)
-		return err
-	}); err != nil {
-		c.T.Fatalf("repair (apply: %v): %v", apply, err)
-	}
-	return r
 }
 
 // reportedLoss returns what any broker's archive state says about lost objects of a shard.
@@ -86,35 +68,35 @@ func TestRepairGivesUpOnlyWhatIsMissing(t *testing.T) {
 					}
 					var c *servicetest.Cluster
 					if strings.HasPrefix(situation, "three") {
-						c = trio(t, o)
+						c = brokertest.Trio(t, o)
 					} else {
 						c = servicetest.StartCluster(t, 1, o)
 					}
 					n := c.Nodes[0]
 					id := n.Create("logs/app")
 					segments := fourSegments(c, id)
-					commit(c, id, "readers", 3)
+					brokertest.Commit(c, id, "readers", 3)
 					if asleep {
 						time.Sleep(repairSleep)
 					}
 					for _, n := range c.Nodes {
-						n.Restart(stops["clean stop"](n)) // No manifest is cached any more.
+						n.Restart(brokertest.Stops["clean stop"](n)) // No manifest is cached any more.
 					}
-					if row := state(t, n, id); asleep != (row.State == catalog.ShardHibernating) {
+					if row := brokertest.Row(t, n, id); asleep != (row.State == catalog.ShardHibernating) {
 						t.Fatalf("the shard is %s", row.State)
 					}
 					manifests := n.Keys("manifests/")
-					removeObjects(n, manifests[max(len(manifests)-loss.manifests, 0):]...)
+					brokertest.RemoveObjects(n, manifests[max(len(manifests)-loss.manifests, 0):]...)
 					for _, i := range loss.segments {
-						removeObjects(n, segments[i])
+						brokertest.RemoveObjects(n, segments[i])
 					}
 
 					before := n.Keys("")
-					dry := repairShard(c, id, false)
-					if after := n.Keys(""); dry.Applied || !slices.Equal(before, after) || asleep != (state(t, n, id).State == catalog.ShardHibernating) {
+					dry := brokertest.Repair(c, id, false)
+					if after := n.Keys(""); dry.Applied || !slices.Equal(before, after) || asleep != (brokertest.Row(t, n, id).State == catalog.ShardHibernating) {
 						t.Errorf("a dry run changed something: %+v, objects %q, before %q", dry, after, before)
 					}
-					done := repairShard(c, id, true)
+					done := brokertest.Repair(c, id, true)
 					expected := archive.Repaired{
 						GivenUp: tiering.OffsetRange{Next: loss.start}, Gaps: loss.gaps, Start: loss.start, Next: 4, Applied: true,
 						ManifestRebuilt: loss.manifests > 0, StateLost: loss.manifests > 0 && asleep,
@@ -140,11 +122,11 @@ func TestRepairGivesUpOnlyWhatIsMissing(t *testing.T) {
 						}
 						from = loss.gaps[0].Next
 					}
-					want(t, c.Read(id, from), []string{"0", "1", "2", "3", "4"}[from:]...)
-					if got := reached(c, id, "readers"); !done.StateLost && got != 3 {
+					brokertest.Want(t, c.Read(id, from), []string{"0", "1", "2", "3", "4"}[from:]...)
+					if got := brokertest.Position(c, id, "readers"); !done.StateLost && got != 3 {
 						t.Errorf("the group's position = %d, want 3", got)
 					}
-					if again := repairShard(c, id, true); again.Applied {
+					if again := brokertest.Repair(c, id, true); again.Applied {
 						t.Errorf("a second repair = %+v, want no change", again)
 					}
 					time.Sleep(5 * time.Second)
@@ -164,10 +146,10 @@ func TestLostObjectsRaiseAnAlarmUntilTheyAreBack(t *testing.T) {
 		touch  func(*servicetest.Node, meta.ShardID)
 	}{
 		"an append needs the manifest": {prefix: "manifests/", touch: func(n *servicetest.Node, id meta.ShardID) {
-			_ = appendWithin(n, id, replica.Archive, time.Second, "4")
+			_ = brokertest.AppendWithin(n, id, replica.Archive, time.Second, "4")
 		}},
 		"an append wakes the shard": {prefix: "manifests/", sleep: repairSleep / 4, touch: func(n *servicetest.Node, id meta.ShardID) {
-			if err := appendWithin(n, id, replica.Quorum, time.Second, "4"); errors.Is(err, meta.ErrNotFound) || !strings.Contains(fmt.Sprint(err), "stream repair") {
+			if err := brokertest.AppendWithin(n, id, replica.Quorum, time.Second, "4"); errors.Is(err, meta.ErrNotFound) || !strings.Contains(fmt.Sprint(err), "stream repair") {
 				n.T.Errorf("append = %v, want advice to repair and no claim that the stream does not exist", err)
 			}
 		}},
@@ -186,14 +168,14 @@ func TestLostObjectsRaiseAnAlarmUntilTheyAreBack(t *testing.T) {
 				id := n.Create("logs/app")
 				fourSegments(c, id)
 				time.Sleep(4 * tc.sleep)
-				n.Restart(stops["clean stop"](n))
+				n.Restart(brokertest.Stops["clean stop"](n))
 				synctest.Wait()
-				backup, keys := copyBucket(t, n.Bucket), n.Keys(tc.prefix)
-				removeObjects(n, keys...)
+				backup, keys := brokertest.CopyBucket(t, n.Bucket), n.Keys(tc.prefix)
+				brokertest.RemoveObjects(n, keys...)
 				tc.touch(n, id)
 				time.Sleep(time.Second)
-				if reportedLoss(c, id) == nil || n.Broker.MetricSum("varve_alarms_total") == 0 {
-					t.Fatalf("state %+v and %v alarms, want a loss and an alarm", archiveStateOf(n.Broker, id), n.Broker.MetricSum("varve_alarms_total"))
+				if reportedLoss(c, id) == nil || brokertest.MetricSum(n.Broker, "varve_alarms_total") == 0 {
+					t.Fatalf("state %+v and %v alarms, want a loss and an alarm", archiveStateOf(n.Broker, id), brokertest.MetricSum(n.Broker, "varve_alarms_total"))
 				}
 				for _, key := range keys {
 					data, _, err := backup.Load(t.Context(), key, 1<<20)
@@ -230,14 +212,14 @@ func TestRepairNeedsProof(t *testing.T) {
 				id := n.Create("logs/app")
 				segments := fourSegments(c, id)
 				if tc.remove != "" {
-					removeObjects(n, append(segments, n.Keys(tc.remove)...)...)
+					brokertest.RemoveObjects(n, append(segments, n.Keys(tc.remove)...)...)
 				}
 				tc.fault.Times = -1
 				n.Faults.Inject(tc.fault)
 				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 				defer cancel()
-				if r, err := n.Broker.Archiver().Repair(ctx, id, true); err == nil || startOf(t, n, id) != 0 {
-					t.Errorf("repair = %+v, %v, and the first offset is %d; want an error and nothing given up", r, err, startOf(t, n, id))
+				if r, err := n.Broker.Archiver().Repair(ctx, id, true); err == nil || brokertest.StartOf(t, n, id) != 0 {
+					t.Errorf("repair = %+v, %v, and the first offset is %d; want an error and nothing given up", r, err, brokertest.StartOf(t, n, id))
 				}
 			})
 		})
@@ -252,19 +234,19 @@ func TestRepairKeepsRecordsThatAreStillInTheLog(t *testing.T) {
 		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		fourSegments(c, id)
-		n.Restart(stops["clean stop"](n))
-		removeObjects(n, n.Keys("manifests/")...)
-		if err := appendWithin(n, id, replica.Archive, time.Minute, "4"); err == nil {
+		n.Restart(brokertest.Stops["clean stop"](n))
+		brokertest.RemoveObjects(n, n.Keys("manifests/")...)
+		if err := brokertest.AppendWithin(n, id, replica.Archive, time.Minute, "4"); err == nil {
 			t.Fatal("a record was archived without the manifest before it")
 		}
-		removeObjects(n, n.Keys("streams/")...)
-		if r := repairShard(c, id, true); r.GivenUp != (tiering.OffsetRange{Next: 4}) {
+		brokertest.RemoveObjects(n, n.Keys("streams/")...)
+		if r := brokertest.Repair(c, id, true); r.GivenUp != (tiering.OffsetRange{Next: 4}) {
 			t.Errorf("repair = %+v, want offsets 0 to 3 given up", r)
 		}
-		if _, err := n.Broker.Abandon(n.Context(), id, lost(n, id), false); err != nil {
+		if _, err := n.Broker.Abandon(n.Context(), id, brokertest.LoseDisk(n, id), false); err != nil {
 			t.Fatal(err)
 		}
-		want(t, n.Read(id, 4), "4")
+		brokertest.Want(t, n.Read(id, 4), "4")
 	})
 }
 
@@ -279,15 +261,15 @@ func TestShardDoesNotWakeFromAnOlderManifest(t *testing.T) {
 		n.Faults.Inject(fault.Fault{Op: fault.Delete, Times: -1, Before: bucket.ErrDenied})
 		n.Archive(id, "1")
 		time.Sleep(repairSleep)
-		removeObjects(n, n.Keys("manifests/")[len(first):]...)
-		if err := appendWithin(n, id, replica.Quorum, time.Second, "2"); err == nil {
-			t.Fatalf("an append succeeded, and the next offset is %d", tail(n, id))
+		brokertest.RemoveObjects(n, n.Keys("manifests/")[len(first):]...)
+		if err := brokertest.AppendWithin(n, id, replica.Quorum, time.Second, "2"); err == nil {
+			t.Fatalf("an append succeeded, and the next offset is %d", brokertest.Tail(n, id))
 		}
-		if r := repairShard(c, id, true); r.GivenUp != (tiering.OffsetRange{}) || !r.ManifestRebuilt {
+		if r := brokertest.Repair(c, id, true); r.GivenUp != (tiering.OffsetRange{}) || !r.ManifestRebuilt {
 			t.Errorf("repair = %+v, want a rebuilt manifest and nothing given up", r)
 		}
 		n.Archive(id, "2")
-		want(t, n.Read(id, 0), "0", "1", "2")
+		brokertest.Want(t, n.Read(id, 0), "0", "1", "2")
 	})
 }
 
@@ -299,21 +281,21 @@ func TestRepairOfARestoredShard(t *testing.T) {
 				id := old.Nodes[0].Create("logs/app")
 				segments := fourSegments(old, id)
 				old.Nodes[0].Kill()
-				n := servicetest.Start(t, servicetest.Options{World: restored(t, old.Nodes[0].Bucket, 2, false)})
+				n := servicetest.Start(t, servicetest.Options{World: brokertest.Restored(t, old.Nodes[0].Bucket, 2, false)})
 				values := []string{"1", "2", "3"}
 				if woken {
 					n.Append(id, "4")
 					values = append(values, "4")
 				}
-				removeObjects(n, append(n.Keys("manifests/"), segments[0])...)
-				if r := repairShard(alone(n), id, true); r.GivenUp != (tiering.OffsetRange{Next: 1}) || r.StateLost == woken {
+				brokertest.RemoveObjects(n, append(n.Keys("manifests/"), segments[0])...)
+				if r := brokertest.Repair(brokertest.Alone(n), id, true); r.GivenUp != (tiering.OffsetRange{Next: 1}) || r.StateLost == woken {
 					t.Errorf("repair = %+v, want offset 0 given up, and the state lost only if no replica had it", r)
 				}
 				n.Archive(id, "last")
-				if _, err := n.Broker.Abandon(n.Context(), id, lost(n, id), false); err != nil {
+				if _, err := n.Broker.Abandon(n.Context(), id, brokertest.LoseDisk(n, id), false); err != nil {
 					t.Fatal(err)
 				}
-				want(t, n.Read(id, 1), append(values, "last")...)
+				brokertest.Want(t, n.Read(id, 1), append(values, "last")...)
 			})
 		})
 	}
@@ -323,68 +305,68 @@ func TestRepairOfARestoredShard(t *testing.T) {
 // After the repair every one of them can lead it.
 func TestRepairAfterAFailedWake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{Sleep: repairSleep / 4})
+		c := brokertest.Trio(t, servicetest.Options{Sleep: repairSleep / 4})
 		id := c.Nodes[0].Create("logs/app")
 		fourSegments(c, id)
 		time.Sleep(repairSleep)
-		removeObjects(c.Nodes[0], append(c.Nodes[0].Keys("manifests/"), c.Nodes[0].Keys("streams/")...)...)
+		brokertest.RemoveObjects(c.Nodes[0], append(c.Nodes[0].Keys("manifests/"), c.Nodes[0].Keys("streams/")...)...)
 		for _, n := range c.Nodes {
-			if err := appendWithin(n, id, replica.Quorum, time.Second, "refused"); err == nil {
+			if err := brokertest.AppendWithin(n, id, replica.Quorum, time.Second, "refused"); err == nil {
 				t.Fatal("an append succeeded without the shard's state")
 			}
 		}
-		if r := repairShard(c, id, false); r.GivenUp.Next != 4 || r.Applied {
+		if r := brokertest.Repair(c, id, false); r.GivenUp.Next != 4 || r.Applied {
 			t.Errorf("dry run = %+v, want 4 records to be given up", r)
 		}
-		repairShard(c, id, true)
+		brokertest.Repair(c, id, true)
 		for i, n := range c.Nodes {
 			c.Lead(n, id)
 			if r := c.Archive(id, fmt.Sprint(4+i)); r.First != meta.Offset(4+i) {
 				t.Errorf("append led by %s got offset %d, want %d", n.ID, r.First, 4+i)
 			}
 		}
-		want(t, c.Read(id, 4), "4", "5", "6")
+		brokertest.Want(t, c.Read(id, 4), "4", "5", "6")
 	})
 }
 
 func TestRepairWhileTheLeaderRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, collecting())
+		c := brokertest.Trio(t, brokertest.Collecting())
 		id := c.Nodes[0].Create("logs/app")
 		segments := fourSegments(c, id)
 		c.Append(id, "4")
-		removeObjects(c.Nodes[0], append(c.Nodes[0].Keys("manifests/"), segments[:3]...)...)
-		if r := repairShard(c, id, true); r.GivenUp != (tiering.OffsetRange{Next: 3}) || r.Next != 5 || r.StateLost {
+		brokertest.RemoveObjects(c.Nodes[0], append(c.Nodes[0].Keys("manifests/"), segments[:3]...)...)
+		if r := brokertest.Repair(c, id, true); r.GivenUp != (tiering.OffsetRange{Next: 3}) || r.Next != 5 || r.StateLost {
 			t.Errorf("repair = %+v, want offsets 0 to 2 given up and the next offset 5", r)
 		}
-		want(t, c.Read(id, 3), "3", "4")
-		time.Sleep(3 * gcGrace) // If the leader misses the replaced manifest, garbage collection deletes it.
-		examine(t, c.Nodes[0])
+		brokertest.Want(t, c.Read(id, 3), "3", "4")
+		time.Sleep(3 * brokertest.Grace) // If the leader misses the replaced manifest, garbage collection deletes it.
+		brokertest.WantCleanBucket(t, c.Nodes[0])
 	})
 }
 
 func TestASegmentThatARepairsListingOmitsIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o, store := collecting(), &omittingBucket{Bucket: mem.New("test")}
+		o, store := brokertest.Collecting(), &brokertest.OmittingBucket{Bucket: mem.New("test")}
 		o.Bucket = store
 		c := servicetest.StartCluster(t, 1, o)
 		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		omitted := fourSegments(c, id)[2]
-		n.Restart(stops["clean stop"](n))
-		removeObjects(n, n.Keys("manifests/")...)
-		store.hide(omitted)
-		if r := repairShard(c, id, true); len(r.Gaps) != 1 {
+		n.Restart(brokertest.Stops["clean stop"](n))
+		brokertest.RemoveObjects(n, n.Keys("manifests/")...)
+		store.Hide(omitted)
+		if r := brokertest.Repair(c, id, true); len(r.Gaps) != 1 {
 			t.Fatalf("repair = %+v, want one gap", r)
 		}
-		store.hide("")
-		time.Sleep(3 * gcGrace)
+		store.Hide("")
+		time.Sleep(3 * brokertest.Grace)
 		if !slices.Contains(n.Keys("streams/"), omitted) {
 			t.Fatal("the segment was deleted as garbage")
 		}
-		if r := repairShard(c, id, true); len(r.Gaps) != 0 || r.Start != 0 {
+		if r := brokertest.Repair(c, id, true); len(r.Gaps) != 0 || r.Start != 0 {
 			t.Errorf("second repair = %+v, want no gap and nothing given up", r)
 		}
-		want(t, c.Read(id, 0), "0", "1", "2", "3")
+		brokertest.Want(t, c.Read(id, 0), "0", "1", "2", "3")
 	})
 }

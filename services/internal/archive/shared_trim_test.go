@@ -1,4 +1,4 @@
-package broker_test
+package archive_test
 
 import (
 	"fmt"
@@ -11,6 +11,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -52,7 +54,7 @@ func wantTrimCarried(t *testing.T, n *servicetest.Node, id meta.ShardID, start m
 func TestATrimOfPackedRecordsReachesASlice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startSlicing(t, servicetest.Options{})
-		id, large := n.Create("logs/app"), strings.Repeat("x", sliceLimit)
+		id, large := n.Create("logs/app"), strings.Repeat("x", brokertest.SliceLimit)
 		n.Archive(id, "0")
 		allow := n.Faults.Inject(fault.Fault{Match: leaderPackPut, Times: -1})
 		n.Append(id, large)
@@ -66,9 +68,9 @@ func TestATrimOfPackedRecordsReachesASlice(t *testing.T) {
 		n.Kill()
 		allow()
 		n.Restart(nil)
-		time.Sleep(2 * sliceAge)
+		time.Sleep(2 * brokertest.SliceAge)
 		wantTrimCarried(t, n, id, 1)
-		want(t, n.Read(id, 1), large)
+		brokertest.Want(t, n.Read(id, 1), large)
 	})
 }
 
@@ -113,11 +115,11 @@ func alternate(t *testing.T, r *rand.Rand) {
 			time.Sleep(time.Second)
 			wantTrimCarried(t, n, id, start)
 		case op == 9:
-			take(t, n)
+			brokertest.TakeSnapshot(t, n)
 			snapshots = append(snapshots, kept{newestInBucket(t, n, id).ID(), start, slices.Clone(values)})
 		case op == 10:
 			time.Sleep(3 * time.Minute)
-			if row := state(t, n, id); row.State != catalog.ShardHibernating {
+			if row := brokertest.Row(t, n, id); row.State != catalog.ShardHibernating {
 				t.Fatalf("step %d: the unused shard is %s, want hibernating", step, row.State)
 			}
 		default:
@@ -140,7 +142,7 @@ func alternate(t *testing.T, r *rand.Rand) {
 			if err != nil {
 				t.Fatalf("the records of a snapshot: %v", err)
 			}
-			for record := range walkCodec.Records(e.Payload) {
+			for record := range new(batch.Codec).Records(e.Payload) {
 				got = append(got, string(record.Value))
 			}
 		}
@@ -154,7 +156,7 @@ func TestRetentionTrimsSlicesWithoutUploadsOfItsOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const age = time.Minute
 		n := startSlicing(t, servicetest.Options{Defaults: catalog.StreamConfig{SegmentAge: age}})
-		ids := manyStreams(n, 20, catalog.StreamConfig{RetentionAge: 2 * age})
+		ids := brokertest.ManyStreams(n, 20, catalog.StreamConfig{RetentionAge: 2 * age})
 		requests := logRequests(n)
 		for _, id := range ids { // Each stream's record expires in another second.
 			n.Append(id, "old")
@@ -171,7 +173,7 @@ func TestRetentionTrimsSlicesWithoutUploadsOfItsOwn(t *testing.T) {
 		}
 		for _, id := range ids {
 			wantTrimCarried(t, n, id, 1)
-			want(t, n.Read(id, 1), "new")
+			brokertest.Want(t, n.Read(id, 1), "new")
 		}
 	})
 }
@@ -182,7 +184,7 @@ func TestRetentionWakesAShardThatHibernatesInAPack(t *testing.T) {
 		id := n.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 5 * time.Minute})
 		n.Append(id, "old")
 		time.Sleep(4 * time.Minute)
-		if row := state(t, n, id); row.State != catalog.ShardHibernating || len(n.Keys("manifests/")) > 0 {
+		if row := brokertest.Row(t, n, id); row.State != catalog.ShardHibernating || len(n.Keys("manifests/")) > 0 {
 			t.Fatalf("the shard is %s with the manifests %v, want hibernating without any", row.State, n.Keys("manifests/"))
 		}
 		time.Sleep(2 * time.Minute)

@@ -1,10 +1,9 @@
-package broker_test
+package upkeep_test
 
 import (
 	"bytes"
 	"io/fs"
 	"os"
-	"path"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,34 +11,14 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
-	"github.com/varve-io/varve/wal/vfs"
 )
-
-// filesHolding lists the files of a node's data directory that contain a text.
-func filesHolding(t *testing.T, n *servicetest.Node, text string) (found []string) {
-	t.Helper()
-	for dirs := []string{n.Dir}; len(dirs) > 0; dirs = dirs[1:] {
-		names, err := n.FS.List(dirs[0])
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range names {
-			name = path.Join(dirs[0], name)
-			if info, err := n.FS.Stat(name); err == nil && info.IsDir() {
-				dirs = append(dirs, name)
-			} else if b, err := vfs.ReadFile(n.FS, name, 64<<20); err == nil && bytes.Contains(b, []byte(text)) {
-				found = append(found, name)
-			}
-		}
-	}
-	return found
-}
 
 func TestDeletedRecordsAreErasedFromEveryLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{})
+		c := brokertest.Trio(t, servicetest.Options{})
 		id, other := c.Nodes[0].Create("logs/app"), c.Nodes[0].Create("logs/other")
 		var kept []string
 		for i := range 12 { // through several files, some of which are recycled
@@ -54,7 +33,7 @@ func TestDeletedRecordsAreErasedFromEveryLog(t *testing.T) {
 		time.Sleep(time.Minute)
 		idle, down, killed := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 		for _, n := range c.Nodes {
-			if len(filesHolding(t, n, "secret.")) < 2 {
+			if len(brokertest.FilesHolding(t, n, "secret.")) < 2 {
 				t.Fatalf("broker %s does not hold the records in several files", n.ID)
 			}
 		}
@@ -69,7 +48,7 @@ func TestDeletedRecordsAreErasedFromEveryLog(t *testing.T) {
 		down.Restart(nil)
 		time.Sleep(time.Minute)
 		for _, n := range c.Nodes {
-			if found := filesHolding(t, n, "secret."); len(found) > 0 {
+			if found := brokertest.FilesHolding(t, n, "secret."); len(found) > 0 {
 				t.Errorf("broker %s still holds the records in %v", n.ID, found)
 			}
 		}
@@ -77,7 +56,7 @@ func TestDeletedRecordsAreErasedFromEveryLog(t *testing.T) {
 			n.Kill()
 			n.Restart(nil)
 			c.Lead(n, other)
-			want(t, n.Read(other, 0), kept...)
+			brokertest.Want(t, n.Read(other, 0), kept...)
 		}
 	})
 }
@@ -109,7 +88,7 @@ func TestDeletedRecordsAreErasedFromEveryCache(t *testing.T) {
 		for range 2 {
 			for shard, value := range map[meta.ShardID]string{id: "secret.", other: "kept."} {
 				got, _ := reader.TryRead(t.Context(), shard, 0) // ends with the name of the leader
-				want(t, got, value)
+				brokertest.Want(t, got, value)
 			}
 			time.Sleep(30 * time.Second)
 		}

@@ -1,4 +1,4 @@
-package broker_test
+package archive_test
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
@@ -31,14 +32,6 @@ func uploadFaults() map[string]fault.Fault {
 }
 
 func shortUploadTimeout(o *tiering.Options) { o.UploadTimeout = time.Minute }
-
-// appendWithin appends one record with a deadline on the test's virtual clock.
-func appendWithin(n *servicetest.Node, id meta.ShardID, level replica.Level, limit time.Duration, value string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
-	defer cancel()
-	_, err := n.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.NoProducer(), value), Level: level})
-	return err
-}
 
 func archiveStateOf(b *broker.Broker, id meta.ShardID) archive.State {
 	for _, st := range b.Archiver().States() {
@@ -63,11 +56,11 @@ func TestFailingStreamsDoNotHoldUploadSlots(t *testing.T) {
 				good := n.Create("logs/good")
 				for i := range 10 {
 					time.Sleep(3 * time.Second)
-					if err := appendWithin(n, good, replica.Archive, 2*time.Second, "archived"); err != nil {
+					if err := brokertest.AppendWithin(n, good, replica.Archive, 2*time.Second, "archived"); err != nil {
 						t.Fatalf("archived append %d to the healthy stream: %v", i, err)
 					}
 				}
-				if got := n.Broker.MetricSum("varve_archive_failures_total"); got < float64(len(bad)) {
+				if got := brokertest.MetricSum(n.Broker, "varve_archive_failures_total"); got < float64(len(bad)) {
 					t.Errorf("varve_archive_failures_total = %v, want at least %d", got, len(bad))
 				}
 				if st := archiveStateOf(n.Broker, bad[0]); st.Err == nil || st.Lag < 30*time.Second {
@@ -81,7 +74,7 @@ func TestFailingStreamsDoNotHoldUploadSlots(t *testing.T) {
 				if states := n.Broker.Archiver().States(); len(states) != 0 {
 					t.Errorf("%d shards lag after the store has recovered, the first: %+v", len(states), states[0])
 				}
-				want(t, n.Read(bad[0], 0), "stuck")
+				brokertest.Want(t, n.Read(bad[0], 0), "stuck")
 			})
 		})
 	}
@@ -94,15 +87,15 @@ func TestUnarchivableStreamIsThrottledBeforeTheLogIsFull(t *testing.T) {
 				n := servicetest.Start(t, servicetest.Options{FileSize: 256 << 10, Budget: 4 << 20, Tiering: shortUploadTimeout})
 				bad, good := n.Create("logs/bad"), n.Create("logs/good")
 				heal := n.Faults.Inject(f)
-				stored := fill(n, bad)
+				stored := brokertest.Fill(n, bad)
 				time.Sleep(15 * time.Second)
-				err := appendWithin(n, bad, replica.Quorum, time.Second, "more")
+				err := brokertest.AppendWithin(n, bad, replica.Quorum, time.Second, "more")
 				if _, ok := errors.AsType[*meta.Throttled](err); !ok || !strings.Contains(err.Error(), "cannot be archived") {
 					t.Errorf("append to the failing stream: %v, want a throttle that names archiving", err)
 				}
 				value := strings.Repeat("g", 32<<10)
 				for i := range 400 { // three times the budget
-					if err := appendWithin(n, good, replica.Quorum, 5*time.Second, value); err != nil {
+					if err := brokertest.AppendWithin(n, good, replica.Quorum, 5*time.Second, value); err != nil {
 						t.Fatalf("append %d to the healthy stream: %v", i, err)
 					}
 				}
@@ -112,7 +105,7 @@ func TestUnarchivableStreamIsThrottledBeforeTheLogIsFull(t *testing.T) {
 				heal()
 				time.Sleep(2 * time.Minute)
 				n.Archive(bad, "after")
-				want(t, n.Read(bad, 0), append(stored, "after")...)
+				brokertest.Want(t, n.Read(bad, 0), append(stored, "after")...)
 			})
 		})
 	}
@@ -120,7 +113,7 @@ func TestUnarchivableStreamIsThrottledBeforeTheLogIsFull(t *testing.T) {
 
 func TestUnarchivableStreamsOfSeveralLeadersLeaveSpaceForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{FileSize: 256 << 10, Budget: 4 << 20})
+		c := brokertest.Trio(t, servicetest.Options{FileSize: 256 << 10, Budget: 4 << 20})
 		for _, n := range c.Nodes {
 			n.Faults.Inject(uploadFaults()["segments refused"])
 		}
@@ -129,14 +122,14 @@ func TestUnarchivableStreamsOfSeveralLeadersLeaveSpaceForOthers(t *testing.T) {
 			c.Append(id, "first")
 			c.Lead(n, id)
 			// Appends take no simulated time, so they could fill the logs before an upload has run.
-			fillPaced(n, id, synctest.Wait)
+			brokertest.FillPaced(n, id, synctest.Wait)
 		}
 		good := c.Nodes[0].Create("logs/good")
 		c.Append(good, "first")
 		c.Lead(c.Nodes[0], good)
 		value := strings.Repeat("g", 32<<10)
 		for i := range 260 { // twice the budget
-			if err := appendWithin(c.Nodes[0], good, replica.Quorum, 10*time.Second, value); err != nil {
+			if err := brokertest.AppendWithin(c.Nodes[0], good, replica.Quorum, 10*time.Second, value); err != nil {
 				t.Fatalf("append %d to the healthy stream: %v", i, err)
 			}
 		}
@@ -155,7 +148,7 @@ func TestBucketOutageUsesTheWholeLog(t *testing.T) {
 				n.Faults.Inject(f)
 				var err error
 				for err == nil {
-					err = appendWithin(n, id, replica.Quorum, 10*time.Second, strings.Repeat("x", 16<<10))
+					err = brokertest.AppendWithin(n, id, replica.Quorum, 10*time.Second, strings.Repeat("x", 16<<10))
 				}
 				if !strings.Contains(err.Error(), "the object store accepts no writes") {
 					t.Errorf("append to a full log: %v, want the outage as the reason", err)
@@ -175,18 +168,18 @@ func TestSmallStreamIsNotThrottledAfterAnOutage(t *testing.T) {
 		n := servicetest.Start(t, servicetest.Options{FileSize: 256 << 10, Budget: 4 << 20})
 		large, slow := n.Create("logs/large"), n.Create("logs/slow")
 		n.Faults.Outage(bucket.ErrUnavailable)
-		if err := appendWithin(n, slow, replica.Archive, 2*time.Second, "first"); err == nil {
+		if err := brokertest.AppendWithin(n, slow, replica.Archive, 2*time.Second, "first"); err == nil {
 			t.Fatal("a record was archived during the outage")
 		}
 		for range 100 {
-			if err := appendWithin(n, large, replica.Quorum, 10*time.Second, strings.Repeat("x", 16<<10)); err != nil {
+			if err := brokertest.AppendWithin(n, large, replica.Quorum, 10*time.Second, strings.Repeat("x", 16<<10)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/logs/", Times: -1, Delay: 8 * time.Second})
 		n.Faults.Outage(nil)
 		for i := range 50 {
-			if err := appendWithin(n, slow, replica.Quorum, 50*time.Millisecond, "more"); err != nil {
+			if err := brokertest.AppendWithin(n, slow, replica.Quorum, 50*time.Millisecond, "more"); err != nil {
 				t.Fatalf("append %d after the outage: %v", i, err)
 			}
 			time.Sleep(100 * time.Millisecond)
@@ -202,13 +195,13 @@ func TestSmallStreamIsNotThrottledWhenAnOutageBegins(t *testing.T) {
 		large, slow := n.Create("logs/large"), n.Create("logs/slow")
 		n.Archive(slow, "before")
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Times: -1, Delay: time.Hour})
-		if err := appendWithin(n, slow, replica.Archive, 100*time.Millisecond, "first"); err == nil {
+		if err := brokertest.AppendWithin(n, slow, replica.Archive, 100*time.Millisecond, "first"); err == nil {
 			t.Fatal("a record was archived during the outage")
 		}
-		for appendWithin(n, large, replica.Quorum, 10*time.Millisecond, strings.Repeat("x", 16<<10)) == nil {
+		for brokertest.AppendWithin(n, large, replica.Quorum, 10*time.Millisecond, strings.Repeat("x", 16<<10)) == nil {
 		}
 		for i := range 50 {
-			if err := appendWithin(n, slow, replica.Quorum, 50*time.Millisecond, "more"); err != nil {
+			if err := brokertest.AppendWithin(n, slow, replica.Quorum, 50*time.Millisecond, "more"); err != nil {
 				t.Fatalf("append %d in the outage: %v", i, err)
 			}
 			time.Sleep(100 * time.Millisecond)
@@ -219,13 +212,13 @@ func TestSmallStreamIsNotThrottledWhenAnOutageBegins(t *testing.T) {
 // A session has no deadline. Its producer must still hear the reason before it gives up.
 func TestIdempotentSessionHearsWhyItIsThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, small(servicetest.World{}))
+		n := servicetest.Start(t, servicetest.Options{FileSize: 64 << 10, Budget: 1 << 20})
 		id := n.Create("logs/bad")
 		n.Faults.Inject(uploadFaults()["segments refused"])
-		fill(n, id)
+		brokertest.Fill(n, id)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer time.AfterFunc(5*time.Second, cancel).Stop()
-		_, err := n.Send(ctx, id, broker.Append{Batch: producer(1).next("more"), Via: new(broker.Shortcut)})
+		_, err := n.Send(ctx, id, broker.Append{Batch: servicetest.Batch(batch.Producer{ID: 1}, "more"), Via: new(broker.Shortcut)})
 		if _, ok := errors.AsType[*meta.Throttled](err); !ok || !strings.Contains(err.Error(), "access denied") {
 			t.Errorf("append in a session: %v, want a throttle with the store's answer", err)
 		}
@@ -243,7 +236,7 @@ func TestHangingMergeDoesNotHoldUpOthers(t *testing.T) {
 			}
 		}
 		time.Sleep(5 * time.Second)
-		if got := len(newest(n, good).Segments); got != 1 {
+		if got := len(brokertest.Newest(n, good).Segments); got != 1 {
 			t.Errorf("the healthy stream has %d segments, want them merged into 1", got)
 		}
 	})
@@ -262,13 +255,12 @@ func TestSegmentsOfOneShardAreUploadedInParallel(t *testing.T) {
 		}
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/", Match: isFirst, Delay: 400 * time.Millisecond})
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/", Skip: 1, Before: bucket.ErrUnavailable})
-		p := producer(9)
 		var values []string
 		var last []byte
 		for i := range 48 {
 			values = append(values, fmt.Sprint(i, strings.Repeat("x", 512<<10)))
-			last = p.next(values[i])
-			mustSend(t, n, id, append([]byte(nil), last...))
+			last = servicetest.Batch(batch.Producer{ID: 9, Sequence: int32(i)}, values[i])
+			brokertest.MustSend(t, n, id, append([]byte(nil), last...))
 		}
 		time.Sleep(200 * time.Millisecond)
 		if puts := n.Faults.Count(fault.Put); puts < 5 {
@@ -278,11 +270,11 @@ func TestSegmentsOfOneShardAreUploadedInParallel(t *testing.T) {
 			t.Errorf("manifests %q were written before the first segment", keys)
 		}
 		n.Archive(id, "end")
-		if _, err := n.Broker.Abandon(n.Context(), id, lost(n, id), false); err != nil {
+		if _, err := n.Broker.Abandon(n.Context(), id, brokertest.LoseDisk(n, id), false); err != nil {
 			t.Fatal(err)
 		}
-		want(t, n.Read(id, 0), append(values, "end")...)
-		if r := mustSend(t, n, id, last); !r.Duplicate {
+		brokertest.Want(t, n.Read(id, 0), append(values, "end")...)
+		if r := brokertest.MustSend(t, n, id, last); !r.Duplicate {
 			t.Errorf("the last batch again: %+v, want a duplicate by the archived state", r)
 		}
 	})

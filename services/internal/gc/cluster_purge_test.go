@@ -1,4 +1,4 @@
-package broker_test
+package gc_test
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/bucket/mem"
@@ -27,18 +28,18 @@ func TestN5_PurgeOutlastsAnIncompleteListing(t *testing.T) {
 	for hidden, leftAtFirst := range map[string]int{".seg": 0, "manifests/": 0, "logs/app": 3, "tombstones/": 0} {
 		t.Run(hidden, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, o := &omittingBucket{Bucket: mem.New("test")}, collecting()
+				b, o := &brokertest.OmittingBucket{Bucket: mem.New("test")}, brokertest.Collecting()
 				o.Bucket = b
 				n := servicetest.Start(t, o)
-				id := threeSegments(n)
-				b.hide(hidden)
+				id := brokertest.ThreeSegments(n)
+				b.Hide(hidden)
 				n.Delete(id)
 				time.Sleep(3 * time.Minute)
 				n.Kill()
-				b.hide("")
+				b.Hide("")
 				wantKeys(t, n, "streams/", leftAtFirst)
 				n.Restart(nil)
-				time.Sleep(2 * gcGrace)
+				time.Sleep(2 * brokertest.Grace)
 				wantKeys(t, n, "streams/", 0)
 				wantKeys(t, n, "manifests/", 0)
 				wantPurges(t, n, 0)
@@ -65,7 +66,7 @@ func TestN5_PurgesAreDividedAndTakenOver(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const streams = 30
-				cl := trio(t, collecting())
+				cl := brokertest.Trio(t, brokertest.Collecting())
 				n := cl.Nodes[0]
 				var ids []meta.ShardID
 				for i := range streams {
@@ -100,30 +101,30 @@ func TestN5_PurgesAreDividedAndTakenOver(t *testing.T) {
 // Rows: N5. The end of a snapshot does not rest on a listing either.
 func TestN5_SnapshotPartsAreFoundByName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, o := &omittingBucket{Bucket: mem.New("test")}, collecting()
+		b, o := &brokertest.OmittingBucket{Bucket: mem.New("test")}, brokertest.Collecting()
 		o.Bucket = b
 		n := servicetest.Start(t, o)
-		id := threeSegments(n)
-		s := take(t, n)
+		id := brokertest.ThreeSegments(n)
+		s := brokertest.TakeSnapshot(t, n)
 		trimTo(t, n, id, 2)
 		n.Archive(id, "d")
-		time.Sleep(2 * gcGrace)
+		time.Sleep(2 * brokertest.Grace)
 		wantKeys(t, n, "streams/", 4)
-		b.hide("snapshots/")
+		b.Hide("snapshots/")
 		if err := n.Broker.Snapshots().Drop(t.Context(), s); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * gcGrace)
-		b.hide("")
+		time.Sleep(2 * brokertest.Grace)
+		b.Hide("")
 		wantKeys(t, n, "snapshots/", 0)
-		examine(t, n)
+		brokertest.WantCleanBucket(t, n)
 	})
 }
 
 func TestPurgeCostsFewRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, collecting())
-		id := threeSegments(n)
+		n := servicetest.Start(t, brokertest.Collecting())
+		id := brokertest.ThreeSegments(n)
 		synctest.Wait()
 		n.Faults.ResetCounts()
 		n.Delete(id)

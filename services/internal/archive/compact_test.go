@@ -1,4 +1,4 @@
-package broker_test
+package archive_test
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/reader"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
@@ -163,14 +164,14 @@ func TestAClockJumpCompactsNothing(t *testing.T) {
 // Rows: K5
 func TestAnIdleShardWithAppendTimesInTheFutureIsCompacted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock := &skewedClock{}
-		c := servicetest.StartCluster(t, 1, servicetest.Options{Sleep: 10 * time.Second, Purge: 10 * time.Second, Now: clock.now})
+		clock := &brokertest.SkewedClock{}
+		c := servicetest.StartCluster(t, 1, servicetest.Options{Sleep: 10 * time.Second, Purge: 10 * time.Second, Now: clock.Now})
 		id := c.Nodes[0].CreateWith("a/b", compactAfterAMinute)
-		clock.set(12 * month)
+		clock.Set(12 * brokertest.Month)
 		sendKeyed(t, c, id, 1, "a1", "a2")
-		clock.set(0)
+		clock.Set(0)
 		time.Sleep(30 * time.Minute)
-		if row := state(t, c.Nodes[0], id); row.State != catalog.ShardHibernating || row.NextExpiry != 0 {
+		if row := brokertest.Row(t, c.Nodes[0], id); row.State != catalog.ShardHibernating || row.NextExpiry != 0 {
 			t.Errorf("the shard is %v and wakes at %d, want it to hibernate for good", row.State, row.NextExpiry)
 		}
 		if got := survivors(t, c, id); !slices.Equal(got, []string{"a2"}) {

@@ -1,4 +1,4 @@
-package broker_test
+package archive_test
 
 import (
 	"slices"
@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -25,7 +26,7 @@ func TestARepairEndsTheRunningCompaction(t *testing.T) {
 		first := n.Faults.Hold(upload)
 		<-first.Arrived()
 		second := n.Faults.Hold(upload)
-		repairShard(c, id, true)
+		brokertest.Repair(c, id, true)
 		first.Release()
 		select {
 		case <-second.Arrived(): // A new job uploads its output.

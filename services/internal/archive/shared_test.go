@@ -1,4 +1,4 @@
-package broker_test
+package archive_test
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
@@ -25,21 +26,9 @@ import (
 	"github.com/varve-io/varve/wal"
 )
 
-// sliceAge is the segment age of the tests of packs, and sliceLimit their --shared-below.
-const sliceAge, sliceLimit = 10 * time.Second, 64 << 10
-
-// slicing turns packs on.
-func slicing(o servicetest.Options) servicetest.Options {
-	if o.SharedBelow == 0 {
-		o.SharedBelow = sliceLimit
-	}
-	o.Defaults = o.Defaults.Over(catalog.StreamConfig{SegmentAge: sliceAge})
-	return o
-}
-
 // startSlicing starts a node with packs. Its compactor has found none, and so waits for a whole interval.
 func startSlicing(t *testing.T, o servicetest.Options) *servicetest.Node {
-	n := servicetest.Start(t, slicing(o))
+	n := servicetest.Start(t, brokertest.Slicing(o))
 	synctest.Wait()
 	return n
 }
@@ -48,14 +37,6 @@ func startSlicing(t *testing.T, o servicetest.Options) *servicetest.Node {
 func leaderPackPut(c fault.Call) bool {
 	key, err := pack.ParseKey(c.Key)
 	return c.Op == fault.Put && err == nil && key.Kind == pack.Uploaded
-}
-
-func manyStreams(n *servicetest.Node, count int, cfg catalog.StreamConfig) []meta.ShardID {
-	ids := make([]meta.ShardID, count)
-	for i := range ids {
-		ids[i] = n.CreateWith(fmt.Sprintf("users/%04d", i), cfg)
-	}
-	return ids
 }
 
 // requestLog records a node's requests to the bucket, other than checks of the claim.
@@ -87,29 +68,10 @@ func (l *requestLog) take() (packs int, others []fault.Call) {
 	return all - len(others), others
 }
 
-func viewOf(t *testing.T, n *servicetest.Node, id meta.ShardID) replica.View {
-	t.Helper()
-	v, held := n.Broker.ReplicaView(id)
-	if !held {
-		t.Fatalf("broker %s has no replica of %s", n.ID, id)
-	}
-	return v
-}
-
-// wantArchived fails the test unless a node's logs of the shards hold nothing that the bucket lacks.
-func wantArchived(t *testing.T, n *servicetest.Node, ids ...meta.ShardID) {
-	t.Helper()
-	for _, id := range ids {
-		if v := viewOf(t, n, id); v.Archived != v.Next || v.Marks != 0 {
-			t.Fatalf("%s: archived up to offset %d of %d with %d unconfirmed marks, want all and none", id, v.Archived, v.Next, v.Marks)
-		}
-	}
-}
-
 // newestInBucket returns a shard's newest manifest as a reader without any log finds it.
 func newestInBucket(t *testing.T, n *servicetest.Node, id meta.ShardID) *tiering.Manifest {
 	t.Helper()
-	m, err := n.Store.Newest(t.Context(), id, state(t, n, id).Lineage, tiering.ManifestID{})
+	m, err := n.Store.Newest(t.Context(), id, brokertest.Row(t, n, id).Lineage, tiering.ManifestID{})
 	if err != nil || m == nil {
 		t.Fatalf("newest manifest of %s = %v, %v, want one", id, m, err)
 	}
@@ -120,27 +82,27 @@ func newestInBucket(t *testing.T, n *servicetest.Node, id meta.ShardID) *tiering
 func TestSlowStreamsShareOnePackPerSegmentAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startSlicing(t, servicetest.Options{})
-		ids := manyStreams(n, 200, catalog.StreamConfig{})
+		ids := brokertest.ManyStreams(n, 200, catalog.StreamConfig{})
 		n.Archive(n.Create("users/first"), "This upload publishes the root.")
-		time.Sleep(sliceAge + 2*time.Second)
+		time.Sleep(brokertest.SliceAge + 2*time.Second)
 		requests := logRequests(n)
 		for round := range 3 {
 			for _, id := range ids {
 				n.Append(id, fmt.Sprint(round))
-				time.Sleep(sliceAge / 2 / time.Duration(len(ids)))
+				time.Sleep(brokertest.SliceAge / 2 / time.Duration(len(ids)))
 			}
-			time.Sleep(sliceAge / 2)
-			wantArchived(t, n, ids...)
+			time.Sleep(brokertest.SliceAge / 2)
+			brokertest.WantArchived(t, n, ids...)
 			if packs, others := requests.take(); packs != 1 || len(others) > 0 {
 				t.Fatalf("round %d: %d packs and the requests %v, want one pack alone", round, packs, others)
 			}
 		}
-		time.Sleep(5 * sliceAge)
+		time.Sleep(5 * brokertest.SliceAge)
 		if packs, others := requests.take(); packs > 0 || len(others) > 0 {
 			t.Errorf("idle shards caused %d packs and the requests %v, want none", packs, others)
 		}
 		for _, id := range ids {
-			want(t, n.Read(id, 0), "0", "1", "2")
+			brokertest.Want(t, n.Read(id, 0), "0", "1", "2")
 		}
 	})
 }
@@ -151,17 +113,17 @@ func TestSomeTailsKeepTheirOwnSegments(t *testing.T) {
 		config  catalog.StreamConfig
 		bytes   int
 	}{
-		"a large tail":            {options: slicing(servicetest.Options{}), bytes: sliceLimit},
-		"a full segment":          {options: slicing(servicetest.Options{SharedBelow: 8 << 20}), config: catalog.StreamConfig{SegmentBytes: 1 << 20}, bytes: 1 << 20},
-		"a compacted stream":      {options: slicing(servicetest.Options{}), config: catalog.StreamConfig{Compact: true}},
-		"before the finalization": {options: slicing(servicetest.Options{NoFeatures: true})},
+		"a large tail":            {options: brokertest.Slicing(servicetest.Options{}), bytes: brokertest.SliceLimit},
+		"a full segment":          {options: brokertest.Slicing(servicetest.Options{SharedBelow: 8 << 20}), config: catalog.StreamConfig{SegmentBytes: 1 << 20}, bytes: 1 << 20},
+		"a compacted stream":      {options: brokertest.Slicing(servicetest.Options{}), config: catalog.StreamConfig{Compact: true}},
+		"before the finalization": {options: brokertest.Slicing(servicetest.Options{NoFeatures: true})},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c.options.FileSize = 4 << 20
 				n := servicetest.Start(t, c.options)
 				id := n.CreateWith("logs/app", c.config)
-				data, err := walkCodec.Encode([]batch.Record{{Key: []byte("k"), Value: make([]byte, c.bytes), Time: 1}}, batch.None, batch.NoProducer())
+				data, err := new(batch.Codec).Encode([]batch.Record{{Key: []byte("k"), Value: make([]byte, c.bytes), Time: 1}}, batch.None, batch.NoProducer())
 				if err == nil {
 					_, err = n.Send(t.Context(), id, broker.Append{Batch: data, Level: replica.Archive})
 				}
@@ -179,7 +141,7 @@ func TestSomeTailsKeepTheirOwnSegments(t *testing.T) {
 func TestAppendsThatWaitForTheBucketShareTenPacksASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startSlicing(t, servicetest.Options{})
-		ids := manyStreams(n, 20, catalog.StreamConfig{})
+		ids := brokertest.ManyStreams(n, 20, catalog.StreamConfig{})
 		n.Archive(ids[0], "This upload publishes the root.")
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Times: -1, Delay: 30 * time.Millisecond})
 		requests, end := logRequests(n), time.Now().Add(2*time.Second)
@@ -223,7 +185,7 @@ func TestS4_SlicesNeedNoReadOfCatalogOrBucket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		kv := &unreachableKV{KV: memkv.New(memkv.Options{})}
 		n := startSlicing(t, servicetest.Options{World: servicetest.World{KV: kv}})
-		ids := manyStreams(n, 20, catalog.StreamConfig{SegmentAge: 2 * time.Minute})
+		ids := brokertest.ManyStreams(n, 20, catalog.StreamConfig{SegmentAge: 2 * time.Minute})
 		for _, id := range ids[:10] {
 			n.Archive(id, "before the restart")
 		}
@@ -238,7 +200,7 @@ func TestS4_SlicesNeedNoReadOfCatalogOrBucket(t *testing.T) {
 		time.Sleep(2*time.Minute + 2*time.Second) // The shards are at rest, and their settings are old.
 		kv.down.Store(false)
 		n.Faults.Clear()
-		wantArchived(t, n, ids...)
+		brokertest.WantArchived(t, n, ids...)
 		for _, id := range ids {
 			row, err := n.Catalog.Stream(t.Context(), id.Stream)
 			if got := newestInBucket(t, n, id).Row; err != nil || !slices.Equal(got, catalog.EncodeStream(row)) {
@@ -253,7 +215,7 @@ func TestS4_SlicesNeedNoReadOfCatalogOrBucket(t *testing.T) {
 func TestChangedSettingsReachTheSlicesOfAllStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startSlicing(t, servicetest.Options{})
-		ids := manyStreams(n, 100, catalog.StreamConfig{SegmentAge: time.Hour})
+		ids := brokertest.ManyStreams(n, 100, catalog.StreamConfig{SegmentAge: time.Hour})
 		changed := catalog.StreamConfig{SegmentAge: 65 * time.Second}
 		for _, id := range ids {
 			n.Append(id, "0")
@@ -262,71 +224,9 @@ func TestChangedSettingsReachTheSlicesOfAllStreams(t *testing.T) {
 			}
 		}
 		time.Sleep(changed.SegmentAge + time.Second)
-		wantArchived(t, n, ids...)
+		brokertest.WantArchived(t, n, ids...)
 		if row, err := catalog.DecodeStream(newestInBucket(t, n, ids[99]).Row); err != nil || row.Config != changed {
 			t.Errorf("the slice has the settings %+v (%v), want %+v", row.Config, err, changed)
-		}
-	})
-}
-
-// The broker crashes before each write to its disk, the catalog or the bucket. It then either starts
-// again, or loses its disk and is restored from the bucket.
-//
-// Rows: S1, S2
-func TestS2_ACrashAtEachStepOfAPack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRecorder(t)
-		options := slicing(servicetest.Options{World: r.world(), Budget: 2 << 20, FileSize: 256 << 10, SharedBelow: 4 << 10})
-		n := servicetest.Start(t, options)
-		ids := manyStreams(n, 2, catalog.StreamConfig{})
-		values := []string{"slice", strings.Repeat("segment", 1000), "last slice"}
-		for _, id := range ids {
-			n.Append(id, "first")
-		}
-		values = append([]string{"first"}, values...)
-		var acknowledged atomic.Int64 // how many values every stream has in the bucket
-		r.note = func() any { return acknowledged.Load() }
-		r.record(true)
-		for i := 1; i < len(values); i++ {
-			var producers sync.WaitGroup
-			for _, id := range ids {
-				producers.Go(func() { n.Archive(id, values[i]) })
-			}
-			producers.Wait()
-			acknowledged.Store(int64(i + 1))
-		}
-		pictures := r.pictures()
-		n.Kill()
-		for _, p := range pictures {
-			check := func(when string, n *servicetest.Node, id meta.ShardID) []string {
-				got := n.Read(id, 0)
-				if least := int(p.note.(int64)); len(got) < least || len(got) > len(values) || !slices.Equal(got, values[:len(got)]) {
-					t.Fatalf("%s after a crash before %q: %s has %d records, want the first %d or more", when, p.before, id, len(got), least)
-				}
-				return got
-			}
-			inBucket := map[meta.ShardID]int{}
-			options.World = restored(t, copyBucket(t, p.bucket), 9, false)
-			lost := servicetest.Start(t, options)
-			for _, id := range ids {
-				if _, err := lost.Catalog.Stream(t.Context(), id.Stream); err == nil || p.note.(int64) > 0 {
-					inBucket[id] = len(check("restored", lost, id))
-				}
-			}
-			lost.Kill()
-
-			options.World = p.world()
-			again := servicetest.Start(t, options)
-			for _, id := range ids {
-				got := check("restarted", again, id)
-				if len(got) < inBucket[id] {
-					t.Fatalf("after a crash before %q: the bucket has %d records of %s, but only %d were committed", p.before, inBucket[id], id, len(got))
-				}
-				again.Archive(id, "after")
-				want(t, again.Read(id, 0), append(got, "after")...)
-			}
-			wantArchived(t, again, ids...)
-			again.Kill()
 		}
 	})
 }
@@ -339,9 +239,9 @@ func TestLeadershipChangesForSomeShardsOfAPack(t *testing.T) {
 	for _, outcome := range []error{nil, meta.ErrUnavailable} {
 		t.Run(fmt.Sprint(outcome), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := trio(t, slicing(servicetest.Options{}))
+				c := brokertest.Trio(t, brokertest.Slicing(servicetest.Options{}))
 				old, next := c.Nodes[0], c.Nodes[1]
-				ids := manyStreams(old, 4, catalog.StreamConfig{})
+				ids := brokertest.ManyStreams(old, 4, catalog.StreamConfig{})
 				for _, id := range ids {
 					c.Append(id, "0")
 					c.Lead(old, id)
@@ -355,7 +255,7 @@ func TestLeadershipChangesForSomeShardsOfAPack(t *testing.T) {
 				<-hold.Arrived()
 				requests := logRequests(next)
 				for _, id := range ids[:2] {
-					if v := viewOf(t, old, id); v.Marks != 1 {
+					if v := brokertest.ViewOf(t, old, id); v.Marks != 1 {
 						t.Fatalf("%s has %d unconfirmed marks while its pack is in flight, want 1", id, v.Marks)
 					}
 					c.Lead(next, id)
@@ -370,13 +270,13 @@ func TestLeadershipChangesForSomeShardsOfAPack(t *testing.T) {
 				}
 				time.Sleep(time.Minute)
 				for _, id := range ids {
-					wantArchived(t, c.Leader(id), id)
-					want(t, c.Read(id, 0), "0", "1", "2", "3")
+					brokertest.WantArchived(t, c.Leader(id), id)
+					brokertest.Want(t, c.Read(id, 0), "0", "1", "2", "3")
 				}
 				if states := old.Broker.Archiver().States(); len(states) > 0 {
 					t.Errorf("the old leader reports %+v, want nothing", states)
 				}
-				fromTheBucket(t, c, ids[0], "0", "1", "2", "3")
+				brokertest.WantInBucket(t, c, ids[0], "0", "1", "2", "3")
 			})
 		})
 	}
@@ -385,37 +285,37 @@ func TestLeadershipChangesForSomeShardsOfAPack(t *testing.T) {
 // Rows: S14
 func TestRefusedPacksAreReportedAndRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log journal
-		n := startSlicing(t, servicetest.Options{Logger: log.logger()})
-		ids := manyStreams(n, 5, catalog.StreamConfig{})
+		var log brokertest.Journal
+		n := startSlicing(t, servicetest.Options{Logger: log.Logger()})
+		ids := brokertest.ManyStreams(n, 5, catalog.StreamConfig{})
 		allow := n.Faults.Inject(fault.Fault{Match: leaderPackPut, Times: -1})
 		for _, id := range ids {
 			n.Append(id, "0")
 		}
-		time.Sleep(2 * sliceAge)
+		time.Sleep(2 * brokertest.SliceAge)
 		for _, id := range ids {
 			n.Append(id, "1")
 		}
-		n.Archive(n.Create("logs/large"), strings.Repeat("x", sliceLimit))
-		time.Sleep(2 * sliceAge)
+		n.Archive(n.Create("logs/large"), strings.Repeat("x", brokertest.SliceLimit))
+		time.Sleep(2 * brokertest.SliceAge)
 		states := n.Broker.Archiver().States()
-		if len(states) != len(ids) || states[0].Err == nil || !log.has("uploading a pack failed") {
+		if len(states) != len(ids) || states[0].Err == nil || !log.Has("uploading a pack failed") {
 			t.Errorf("states = %+v, want an error for each of %d shards, and a warning in the log", states, len(ids))
 		}
-		if v := viewOf(t, n, ids[0]); v.Marks != 1 || v.Droppable != 1 {
+		if v := brokertest.ViewOf(t, n, ids[0]); v.Marks != 1 || v.Droppable != 1 {
 			t.Errorf("%d unconfirmed marks, and entries below LSN %d may be dropped, want 1 and 1", v.Marks, v.Droppable)
 		}
 		allow()
 		time.Sleep(time.Minute)
-		wantArchived(t, n, ids...)
-		want(t, n.Read(ids[0], 0), "0", "1")
+		brokertest.WantArchived(t, n, ids...)
+		brokertest.Want(t, n.Read(ids[0], 0), "0", "1")
 	})
 }
 
 // Rows: S14
 func TestS14_AShardWithoutAQuorumDelaysNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 1, slicing(servicetest.Options{Copies: 2}))
+		c := servicetest.StartCluster(t, 1, brokertest.Slicing(servicetest.Options{Copies: 2}))
 		n := c.Nodes[0]
 		alone := n.Create("logs/alone")
 		n.Append(alone, "0")
@@ -432,18 +332,18 @@ func TestS14_AShardWithoutAQuorumDelaysNoOther(t *testing.T) {
 			t.Fatal(err)
 		}
 		follower.Kill()
-		time.Sleep(sliceAge)
-		wantArchived(t, n, alone)
-		if v := viewOf(t, n, stuck); v.Last == v.Commit || v.Archived != 0 {
+		time.Sleep(brokertest.SliceAge)
+		brokertest.WantArchived(t, n, alone)
+		if v := brokertest.ViewOf(t, n, stuck); v.Last == v.Commit || v.Archived != 0 {
 			t.Fatalf("the shard without a quorum has the view %+v, want an uncommitted mark", v)
 		}
 		if entries, err := n.Store.Slices(t.Context(), stuck); err != nil || len(entries) > 0 {
 			t.Errorf("the uncommitted mark has %d slices (%v), want none", len(entries), err)
 		}
-		time.Sleep(sliceAge) // The waiting round loses its admission and its slice.
+		time.Sleep(brokertest.SliceAge) // The waiting round loses its admission and its slice.
 		follower.Restart(nil)
 		time.Sleep(time.Minute)
-		wantArchived(t, c.Leader(stuck), stuck)
+		brokertest.WantArchived(t, c.Leader(stuck), stuck)
 	})
 }
 
@@ -455,11 +355,11 @@ func TestS14_AnUnreadableShardIsLeftOutOfThePack(t *testing.T) {
 		n := startSlicing(t, servicetest.Options{})
 		sound, corrupt := n.Create("logs/sound"), n.Create("logs/corrupt")
 		n.Append(sound, "0")
-		numbered(n.Append, corrupt)
-		flipFact(t, n, wal.FactFrame, 100)
-		time.Sleep(2 * sliceAge)
-		wantArchived(t, n, sound)
-		if v := viewOf(t, n, corrupt); v.Marks != 0 || v.Archived == 0 || v.Archived >= v.Next {
+		brokertest.Numbered(n.Append, corrupt)
+		brokertest.FlipFact(t, n, wal.FactFrame, 100)
+		time.Sleep(2 * brokertest.SliceAge)
+		brokertest.WantArchived(t, n, sound)
+		if v := brokertest.ViewOf(t, n, corrupt); v.Marks != 0 || v.Archived == 0 || v.Archived >= v.Next {
 			t.Errorf("the corrupt shard has the view %+v, want the records before the damage archived and no open mark", v)
 		}
 	})
@@ -471,7 +371,7 @@ func TestALossUnderASliceMarkNamesWhatIsMissing(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := startSlicing(t, servicetest.Options{})
 				id := n.Create("logs/app")
-				n.Archive(id, strings.Repeat("x", sliceLimit))
+				n.Archive(id, strings.Repeat("x", brokertest.SliceLimit))
 				n.Archive(id, "packed")
 				lost := n.Keys(folder)
 				if err := errors.Join(n.Stop(), n.Bucket.Delete(t.Context(), lost)); err != nil {
@@ -498,7 +398,7 @@ func TestSmallTailsAreArchivedBeforeTheyFillTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const budget = 16 << 20
 		n := startSlicing(t, servicetest.Options{Budget: budget, SharedBelow: 8 << 20, Defaults: catalog.StreamConfig{SegmentAge: time.Hour}})
-		ids := manyStreams(n, 50, catalog.StreamConfig{})
+		ids := brokertest.ManyStreams(n, 50, catalog.StreamConfig{})
 		value, rounds := strings.Repeat("x", 8<<10), budget*3/2/(8<<10)/50
 		var most int64
 		for range rounds {
@@ -508,10 +408,10 @@ func TestSmallTailsAreArchivedBeforeTheyFillTheLog(t *testing.T) {
 			time.Sleep(200 * time.Millisecond)
 			most = max(most, n.Broker.Log().Status().Live)
 		}
-		packs := n.Broker.MetricSum("varve_archive_packs_total")
+		packs := brokertest.MetricSum(n.Broker, "varve_archive_packs_total")
 		if segments := n.Keys("streams/"); most > budget/5 || len(segments) > 0 || packs == 0 || packs > float64(2*rounds) {
 			t.Errorf("up to %d bytes waited in the log, with %d segments and %v packs, want at most %d, none and 1 to %d", most, len(segments), packs, budget/5, 2*rounds)
 		}
-		want(t, n.Read(ids[7], 0), slices.Repeat([]string{value}, rounds)...)
+		brokertest.Want(t, n.Read(ids[7], 0), slices.Repeat([]string{value}, rounds)...)
 	})
 }

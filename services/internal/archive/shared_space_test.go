@@ -1,4 +1,4 @@
-package broker_test
+package archive_test
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -41,7 +42,7 @@ func addProducers(t *testing.T, n *servicetest.Node, id meta.ShardID, first, cou
 func TestS3_MarksLeaveSpaceForConfirmations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const small, streams, producers = 4 << 20, 12, 1200
-		o := slicing(servicetest.Options{Copies: 2, Budget: 4 * small, FileSize: 256 << 10, SharedBelow: 8 << 20, Defaults: catalog.StreamConfig{SegmentAge: time.Minute}})
+		o := brokertest.Slicing(servicetest.Options{Copies: 2, Budget: 4 * small, FileSize: 256 << 10, SharedBelow: 8 << 20, Defaults: catalog.StreamConfig{SegmentAge: time.Minute}})
 		c := servicetest.StartCluster(t, 2, o, func(i int, o *servicetest.Options) {
 			if i == 1 {
 				o.Budget = small
@@ -49,7 +50,7 @@ func TestS3_MarksLeaveSpaceForConfirmations(t *testing.T) {
 		})
 		time.Sleep(2 * time.Second)
 		n := c.Nodes[0]
-		ids := manyStreams(n, streams, catalog.StreamConfig{})
+		ids := brokertest.ManyStreams(n, streams, catalog.StreamConfig{})
 		for _, id := range ids {
 			c.Append(id, "first")
 			c.Lead(n, id)
@@ -75,7 +76,7 @@ func TestS3_MarksLeaveSpaceForConfirmations(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		marked := 0
 		for _, id := range ids {
-			v := viewOf(t, n, id)
+			v := brokertest.ViewOf(t, n, id)
 			marked += (v.Marks + int(v.Last-v.Commit)) * v.StateBytes
 		}
 		if marked == 0 || marked > small/32 {
@@ -86,11 +87,11 @@ func TestS3_MarksLeaveSpaceForConfirmations(t *testing.T) {
 		}
 		time.Sleep(2 * time.Minute)
 		for _, id := range ids {
-			wantArchived(t, c.Leader(id), id)
+			brokertest.WantArchived(t, c.Leader(id), id)
 			if r := c.Leader(id).Archive(id, "after"); r.First != next[id] {
 				t.Errorf("%s continues at offset %d, want %d", id, r.First, next[id])
 			}
-			want(t, c.Read(id, next[id]-1), value, "after")
+			brokertest.Want(t, c.Read(id, next[id]-1), value, "after")
 		}
 	})
 }
@@ -101,7 +102,7 @@ func TestNewProducersAndGroupsAreRefusedWhileStatesFillTheLog(t *testing.T) {
 		n := startSlicing(t, servicetest.Options{Budget: budget, FileSize: 256 << 10, SharedBelow: 8 << 20})
 		var ids []meta.ShardID
 		var refused error
-		for states := 0; refused == nil; states += viewOf(t, n, ids[len(ids)-1]).StateBytes {
+		for states := 0; refused == nil; states += brokertest.ViewOf(t, n, ids[len(ids)-1]).StateBytes {
 			if states > budget/3 {
 				t.Fatalf("the states take %d bytes of a log of %d, and no producer was refused", states, budget)
 			}

@@ -1,4 +1,4 @@
-package broker_test
+package snapshot_test
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -22,7 +23,7 @@ func wantPurgedError(t *testing.T, when string, err error) {
 }
 
 func TestUndeleteIsRefusedInEveryPhaseOfAPurge(t *testing.T) {
-	for name, options := range map[string]servicetest.Options{"packs": compacting(), "segments": {Purge: 10 * time.Second, NoFeatures: true}} {
+	for name, options := range map[string]servicetest.Options{"packs": brokertest.Compacting(), "segments": {Purge: 10 * time.Second, NoFeatures: true}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := servicetest.Start(t, options)
@@ -30,7 +31,7 @@ func TestUndeleteIsRefusedInEveryPhaseOfAPurge(t *testing.T) {
 				n.Append(id, "secret")
 				n.Append(live, "kept")
 				time.Sleep(time.Minute)
-				snap := take(t, n)
+				snap := brokertest.TakeSnapshot(t, n)
 				n.Delete(id)
 				time.Sleep(time.Minute)
 				deletes := n.Faults.Hold(fault.Fault{Op: fault.Delete, Times: -1})
@@ -39,10 +40,10 @@ func TestUndeleteIsRefusedInEveryPhaseOfAPurge(t *testing.T) {
 				}
 				refused := func(when string) {
 					t.Helper()
-					_, err := undelete(t, n, snap, "logs/app", "logs/live", true)
+					_, err := brokertest.Undelete(t, n, snap, "logs/app", "logs/live", true)
 					wantPurgedError(t, when+", with replace", err)
-					want(t, n.Read(live, 0), "kept")
-					_, err = undelete(t, n, snap, "logs/app", "logs/app", false)
+					brokertest.Want(t, n.Read(live, 0), "kept")
+					_, err = brokertest.Undelete(t, n, snap, "logs/app", "logs/app", false)
 					wantPurgedError(t, when, err)
 					if _, err := n.Catalog.Stream(t.Context(), id.Stream); !errors.Is(err, meta.ErrNotFound) {
 						t.Fatalf("%s: looking up the purged stream: %v, want not found", when, err)
@@ -67,12 +68,12 @@ func TestAPurgeEndsAnUndeleteThatIsCopying(t *testing.T) {
 		n := servicetest.Start(t, servicetest.Options{Purge: 10 * time.Second})
 		id := n.Create("logs/app")
 		n.Archive(id, "secret")
-		snap := take(t, n)
+		snap := brokertest.TakeSnapshot(t, n)
 		n.Delete(id)
 		hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: "manifests/logs/copy", Times: 1})
 		result := make(chan error, 1)
 		go func() {
-			_, err := undelete(t, n, snap, "logs/app", "logs/copy", false)
+			_, err := brokertest.Undelete(t, n, snap, "logs/app", "logs/copy", false)
 			result <- err
 		}()
 		<-hold.Arrived()
@@ -82,7 +83,7 @@ func TestAPurgeEndsAnUndeleteThatIsCopying(t *testing.T) {
 		hold.Release()
 		wantPurgedError(t, "during the purge", <-result)
 		time.Sleep(time.Minute)
-		if found := objectsHolding(t, n, "secret"); len(found) > 0 {
+		if found := brokertest.ObjectsHolding(t, n, "secret"); len(found) > 0 {
 			t.Errorf("the bucket still holds the records in %v", found)
 		}
 	})
@@ -93,7 +94,7 @@ func TestAPurgeLeavesACopyThatHasTakenRecords(t *testing.T) {
 		ctx, n := t.Context(), servicetest.Start(t, servicetest.Options{Purge: 10 * time.Second})
 		id := n.Create("logs/app")
 		n.Archive(id, "secret")
-		u := snapshot.Undelete{Snapshot: take(t, n).ID, Stream: id.Stream, As: meta.StreamName{Namespace: "logs", Name: "copy"}, Request: "once"}
+		u := snapshot.Undelete{Snapshot: brokertest.TakeSnapshot(t, n).ID, Stream: id.Stream, As: meta.StreamName{Namespace: "logs", Name: "copy"}, Request: "once"}
 		n.Delete(id)
 
 		// An undelete was interrupted after it had opened the first of two shards.
@@ -115,6 +116,6 @@ func TestAPurgeLeavesACopyThatHasTakenRecords(t *testing.T) {
 		}
 		_, err = n.Broker.Snapshots().Undelete(ctx, u)
 		wantPurgedError(t, "after the purge", err)
-		want(t, n.Read(target.Shard(0), 0), "acknowledged")
+		brokertest.Want(t, n.Read(target.Shard(0), 0), "acknowledged")
 	})
 }

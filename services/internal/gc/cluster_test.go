@@ -1,9 +1,7 @@
-package broker_test
+package gc_test
 
 import (
-	"context"
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -20,77 +19,13 @@ import (
 	"github.com/varve-io/varve/tiering/bucket/mem"
 )
 
-const (
-	gcGrace = 10 * time.Minute
-	gcAlarm = "garbage collection of this shard is suspended"
-)
-
-// collecting returns options with the server's default interval and grace.
-func collecting() servicetest.Options {
-	return servicetest.Options{Purge: time.Minute, Tiering: func(o *tiering.Options) { o.Grace = gcGrace }}
-}
-
-// omittingBucket leaves keys out of its listings.
-type omittingBucket struct {
-	bucket.Bucket
-	omit atomic.Pointer[func(key string) bool]
-}
-
-func (b *omittingBucket) hide(part string) {
-	omit := func(key string) bool { return part != "" && strings.Contains(key, part) }
-	b.omit.Store(&omit)
-}
-
-func (b *omittingBucket) List(ctx context.Context, prefix, after string) iter.Seq2[bucket.Info, error] {
-	return func(yield func(bucket.Info, error) bool) {
-		for info, err := range b.Bucket.List(ctx, prefix, after) {
-			if omit := b.omit.Load(); err == nil && omit != nil && (*omit)(info.Key) {
-				continue
-			}
-			if !yield(info, err) {
-				return
-			}
-		}
-	}
-}
+const gcAlarm = "garbage collection of this shard is suspended"
 
 func wantKeys(t *testing.T, n *servicetest.Node, prefix string, want int) {
 	t.Helper()
 	if got := n.Keys(prefix); len(got) != want {
 		t.Errorf("%d objects below %q, want %d: %q", len(got), prefix, want, got)
 	}
-}
-
-// moveAway removes objects from the bucket, and returns a function that puts them back.
-func moveAway(t *testing.T, n *servicetest.Node, keys ...string) (putBack func()) {
-	t.Helper()
-	saved := map[string][]byte{}
-	for _, key := range keys {
-		data, _, err := n.Bucket.Load(t.Context(), key, 1<<20)
-		if err != nil {
-			t.Fatal(err)
-		}
-		saved[key] = data
-	}
-	if err := n.Bucket.Delete(t.Context(), keys); err != nil {
-		t.Fatal(err)
-	}
-	return func() {
-		for key, data := range saved {
-			if _, err := n.Bucket.Put(t.Context(), key, bucket.Bytes(data), bucket.PutOptions{}); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-}
-
-// threeSegments archives the records a, b and c, each as a segment.
-func threeSegments(n *servicetest.Node) meta.ShardID {
-	id := n.Create("logs/app")
-	for _, v := range []string{"a", "b", "c"} {
-		n.Archive(id, v)
-	}
-	return id
 }
 
 func trimTo(t *testing.T, n *servicetest.Node, id meta.ShardID, to meta.Offset) {
@@ -117,26 +52,26 @@ func TestT7_MissingManifestDeletesNothing(t *testing.T) {
 	}{{"all, shard in use", 0, true}, {"all, shard unused", 0, false}, {"newest, shard in use", 1, true}} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				j, o := &journal{}, collecting()
-				o.Logger = j.logger()
+				j, o := &brokertest.Journal{}, brokertest.Collecting()
+				o.Logger = j.Logger()
 				n := servicetest.Start(t, o)
-				id := threeSegments(n)
+				id := brokertest.ThreeSegments(n)
 				time.Sleep(2 * time.Minute)
 				n.Kill()
-				putBack := moveAway(t, n, n.Keys("manifests/")[c.keep:]...)
+				putBack := brokertest.MoveAway(t, n, n.Keys("manifests/")[c.keep:]...)
 				n.Restart(nil)
 				if c.isUsed {
-					startOf(t, n, id)
+					brokertest.StartOf(t, n, id)
 				}
-				time.Sleep(3 * gcGrace)
+				time.Sleep(3 * brokertest.Grace)
 				wantKeys(t, n, "streams/", 3)
-				if got := strings.Count(j.end(1000), gcAlarm); got != 1 {
-					t.Errorf("%d alarms, want 1:\n%s", got, j.end(10))
+				if got := strings.Count(j.End(1000), gcAlarm); got != 1 {
+					t.Errorf("%d alarms, want 1:\n%s", got, j.End(10))
 				}
 				putBack() // as the alarm advises
-				want(t, n.Read(id, 0), "a", "b", "c")
+				brokertest.Want(t, n.Read(id, 0), "a", "b", "c")
 				trimTo(t, n, id, 2)
-				time.Sleep(3 * gcGrace)
+				time.Sleep(3 * brokertest.Grace)
 				wantKeys(t, n, "streams/", 1)
 			})
 		})
@@ -148,34 +83,34 @@ func TestT7_ListingThatOmitsKeysDeletesNothing(t *testing.T) {
 	for _, hidden := range []string{"manifests/", "snapshots/", "newest manifest"} {
 		t.Run(hidden, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				j, b, o := &journal{}, &omittingBucket{Bucket: mem.New("test")}, collecting()
-				o.Bucket, o.Logger = b, j.logger()
+				j, b, o := &brokertest.Journal{}, &brokertest.OmittingBucket{Bucket: mem.New("test")}, brokertest.Collecting()
+				o.Bucket, o.Logger = b, j.Logger()
 				n := servicetest.Start(t, o)
-				id := threeSegments(n)
+				id := brokertest.ThreeSegments(n)
 				if hidden == "newest manifest" {
-					hidden = newest(n, id).Key()
+					hidden = brokertest.Newest(n, id).Key()
 				}
-				b.hide(hidden)
+				b.Hide(hidden)
 				n.Kill()
 				n.Restart(nil)
-				startOf(t, n, id)
-				time.Sleep(3 * gcGrace)
+				brokertest.StartOf(t, n, id)
+				time.Sleep(3 * brokertest.Grace)
 				wantKeys(t, n, "streams/", 3)
 
 				// A snapshot finds the manifest by name too, and keeps what a trim retires.
 				n.Kill()
 				n.Restart(nil)
-				s := take(t, n)
+				s := brokertest.TakeSnapshot(t, n)
 				trimTo(t, n, id, 3)
-				time.Sleep(3 * gcGrace)
-				b.hide("")
-				again, err := undelete(t, n, s, "logs/app", "logs/again", false)
+				time.Sleep(3 * brokertest.Grace)
+				b.Hide("")
+				again, err := brokertest.Undelete(t, n, s, "logs/app", "logs/again", false)
 				if err != nil {
 					t.Fatal(err)
 				}
-				want(t, n.Read(again, 0), "a", "b", "c")
-				if j.has(gcAlarm) {
-					t.Errorf("an alarm for a manifest that is in the bucket:\n%s", j.end(10))
+				brokertest.Want(t, n.Read(again, 0), "a", "b", "c")
+				if j.Has(gcAlarm) {
+					t.Errorf("an alarm for a manifest that is in the bucket:\n%s", j.End(10))
 				}
 			})
 		})
@@ -185,15 +120,15 @@ func TestT7_ListingThatOmitsKeysDeletesNothing(t *testing.T) {
 // Rows: T7. While the manifest that retired them is missing, older manifests and their segments are all that a restore has.
 func TestT7_RetiredSegmentsStayWhileTheirManifestIsMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j, o := &journal{}, collecting()
-		o.Logger = j.logger()
+		j, o := &brokertest.Journal{}, brokertest.Collecting()
+		o.Logger = j.Logger()
 		n := servicetest.Start(t, o)
-		id := threeSegments(n)
+		id := brokertest.ThreeSegments(n)
 		trimTo(t, n, id, 2)
-		putBack := moveAway(t, n, newest(n, id).Key())
-		time.Sleep(2 * gcGrace)
+		putBack := brokertest.MoveAway(t, n, brokertest.Newest(n, id).Key())
+		time.Sleep(2 * brokertest.Grace)
 		wantKeys(t, n, "streams/", 3)
-		if !j.has(gcAlarm) {
+		if !j.Has(gcAlarm) {
 			t.Error("no alarm")
 		}
 		putBack()
@@ -238,7 +173,7 @@ func TestT4_QueuedGarbageSurvives(t *testing.T) {
 	}
 	hibernate := func(w world) {
 		time.Sleep(3 * time.Minute)
-		if row := state(w.t, w.c.Nodes[0], w.id); row.State != catalog.ShardHibernating {
+		if row := brokertest.Row(w.t, w.c.Nodes[0], w.id); row.State != catalog.ShardHibernating {
 			w.t.Fatalf("the shard is %s, want it hibernating", row.State)
 		}
 	}
@@ -256,14 +191,14 @@ func TestT4_QueuedGarbageSurvives(t *testing.T) {
 		{"restart, then hibernation", 1, 20 * time.Second, func(w world, n *servicetest.Node) { restart(n); hibernate(w) }},
 		{"hibernation", 1, time.Minute, func(w world, _ *servicetest.Node) { hibernate(w) }},
 		{"hibernation, then restart", 1, time.Minute, func(w world, n *servicetest.Node) { hibernate(w); restart(n) }},
-		{"hibernation, restart, wake", 1, time.Minute, func(w world, n *servicetest.Node) { hibernate(w); restart(n); startOf(w.t, n, w.id) }},
+		{"hibernation, restart, wake", 1, time.Minute, func(w world, n *servicetest.Node) { hibernate(w); restart(n); brokertest.StartOf(w.t, n, w.id) }},
 		{"handover", 3, 0, func(w world, n *servicetest.Node) { w.c.Lead(w.c.Without(n).Nodes[0], w.id) }},
 		{"leader dies", 3, 0, func(_ world, n *servicetest.Node) { n.Kill() }},
 		{"hibernation, then its last leader dies", 3, time.Minute, func(w world, n *servicetest.Node) { hibernate(w); n.Kill() }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				o := collecting()
+				o := brokertest.Collecting()
 				o.Sleep = c.sleep
 				w := world{t: t, c: servicetest.StartCluster(t, c.brokers, o)}
 				time.Sleep(2 * time.Second)
@@ -276,13 +211,13 @@ func TestT4_QueuedGarbageSurvives(t *testing.T) {
 				trimTo(t, leader, w.id, 2)
 				retired := time.Now()
 				c.lose(w, leader)
-				time.Sleep(time.Until(retired.Add(gcGrace - time.Minute)))
+				time.Sleep(time.Until(retired.Add(brokertest.Grace - time.Minute)))
 				wantKeys(t, n, "streams/", 3)
-				time.Sleep(gcGrace)
+				time.Sleep(brokertest.Grace)
 				wantKeys(t, n, "streams/", 1)
 				wantKeys(t, n, "manifests/", 2)
 				wantNoNotes(t, n)
-				want(t, w.c.Read(w.id, 2), "c")
+				brokertest.Want(t, w.c.Read(w.id, 2), "c")
 			})
 		})
 	}
@@ -291,14 +226,14 @@ func TestT4_QueuedGarbageSurvives(t *testing.T) {
 // Rows: T14. A shard that an older release left hibernating with garbage has no note. The first audit finds it, without waking it.
 func TestT14_AuditFindsGarbageWithoutANote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := collecting()
+		o := brokertest.Collecting()
 		o.Sleep = time.Minute
 		n := servicetest.Start(t, o)
-		id := threeSegments(n)
+		id := brokertest.ThreeSegments(n)
 		trimTo(t, n, id, 2)
 		time.Sleep(3 * time.Minute)
 		n.Kill()
-		before := state(t, n, id)
+		before := brokertest.Row(t, n, id)
 		notes, err := n.Catalog.GarbageNotes(t.Context())
 		if err != nil || len(notes) != 1 {
 			t.Fatalf("notes = %+v, %v, want one", notes, err)
@@ -310,10 +245,10 @@ func TestT14_AuditFindsGarbageWithoutANote(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.Restart(nil)
-		time.Sleep(2 * gcGrace)
+		time.Sleep(2 * brokertest.Grace)
 		wantKeys(t, n, "streams/", 1)
 		wantNoNotes(t, n)
-		if after := state(t, n, id); after.Revision != before.Revision {
+		if after := brokertest.Row(t, n, id); after.Revision != before.Revision {
 			t.Errorf("the row changed from %+v to %+v", before, after)
 		}
 	})
@@ -322,14 +257,14 @@ func TestT14_AuditFindsGarbageWithoutANote(t *testing.T) {
 // Rows: T7
 func TestT7_FailedUploadIsCollectedWithinItsEpoch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, collecting())
+		n := servicetest.Start(t, brokertest.Collecting())
 		id := n.Create("logs/app")
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/", Times: 2, After: bucket.ErrUnknown})
 		n.Archive(id, "a")
 		wantKeys(t, n, "streams/", 3)
-		time.Sleep(2 * gcGrace)
+		time.Sleep(2 * brokertest.Grace)
 		wantKeys(t, n, "streams/", 1)
-		want(t, n.Read(id, 0), "a")
+		brokertest.Want(t, n.Read(id, 0), "a")
 	})
 }
 
@@ -346,7 +281,7 @@ func TestSlowStreamsCostFewRequests(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const streams = 40
-				n := servicetest.Start(t, collecting())
+				n := servicetest.Start(t, brokertest.Collecting())
 				synctest.Wait()
 				var ids []meta.ShardID
 				for i := range streams {
@@ -359,7 +294,7 @@ func TestSlowStreamsCostFewRequests(t *testing.T) {
 					}
 					time.Sleep(10*time.Minute + 5*time.Second)
 				}
-				time.Sleep(2 * gcGrace)
+				time.Sleep(2 * brokertest.Grace)
 				per := func(ops ...fault.Op) (sum float64) {
 					for _, op := range ops {
 						sum += float64(n.Faults.Count(op)) / float64(streams*c.rounds)
@@ -371,7 +306,7 @@ func TestSlowStreamsCostFewRequests(t *testing.T) {
 				if lists > 0.2 || gets > 1 {
 					t.Errorf("%.2f LIST and %.2f GET per stream and round, want at most 0.2 and 1", lists, gets)
 				}
-				examine(t, n)
+				brokertest.WantCleanBucket(t, n)
 			})
 		})
 	}
@@ -380,9 +315,9 @@ func TestSlowStreamsCostFewRequests(t *testing.T) {
 // Rows: T14. Neither hibernating nor waking ends an epoch uncleanly, so neither lists the shard's segments.
 func TestT14_HibernationNeedsNoScan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := collecting()
+		o := brokertest.Collecting()
 		o.Sleep = time.Minute
-		c := trio(t, o)
+		c := brokertest.Trio(t, o)
 		var scans atomic.Int64
 		for _, n := range c.Nodes {
 			n.Faults.Watch(func(c fault.Call) {
@@ -396,7 +331,7 @@ func TestT14_HibernationNeedsNoScan(t *testing.T) {
 		for range 3 {
 			c.Append(id, "record")
 			time.Sleep(5 * time.Minute)
-			if row := state(t, n, id); row.State != catalog.ShardHibernating {
+			if row := brokertest.Row(t, n, id); row.State != catalog.ShardHibernating {
 				t.Fatalf("the shard is %s, want it hibernating", row.State)
 			}
 		}
@@ -411,23 +346,23 @@ func TestT14_HibernationNeedsNoScan(t *testing.T) {
 // Rows: T4
 func TestT4_RefusedDeleteHoldsUpNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j, o := &journal{}, collecting()
-		o.Logger = j.logger()
+		j, o := &brokertest.Journal{}, brokertest.Collecting()
+		o.Logger = j.Logger()
 		n := servicetest.Start(t, o)
-		id := threeSegments(n)
+		id := brokertest.ThreeSegments(n)
 		refused := n.Keys("streams/")[:1]
 		allow := n.Faults.Inject(fault.Fault{Op: fault.Delete, Times: -1, Refuse: refused})
 		trimTo(t, n, id, 3)
 		n.Archive(id, "d")
-		time.Sleep(gcGrace + 5*time.Minute)
+		time.Sleep(brokertest.Grace + 5*time.Minute)
 		if left := n.Keys("streams/"); len(left) != 2 || !slices.Contains(left, refused[0]) {
 			t.Errorf("segments = %q, want the refused one and the live one", left)
 		}
-		if got := strings.Count(j.end(1000), "garbage collection failed"); got != 1 {
+		if got := strings.Count(j.End(1000), "garbage collection failed"); got != 1 {
 			t.Errorf("%d warnings, want 1", got)
 		}
 		allow()
 		time.Sleep(2 * time.Minute)
-		examine(t, n)
+		brokertest.WantCleanBucket(t, n)
 	})
 }

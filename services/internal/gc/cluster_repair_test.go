@@ -1,4 +1,4 @@
-package broker_test
+package gc_test
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -16,7 +17,7 @@ import (
 // The repair names them again, so they are no longer garbage.
 func TestSegmentsThatARepairNamesAgainAreNotDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := collecting()
+		o := brokertest.Collecting()
 		o.Sleep = time.Minute
 		c := servicetest.StartCluster(t, 1, o)
 		n := c.Nodes[0]
@@ -27,18 +28,18 @@ func TestSegmentsThatARepairNamesAgainAreNotDeleted(t *testing.T) {
 			n.Archive(id, values[i])
 		}
 		time.Sleep(3 * time.Minute)
-		m := newest(n, id)
+		m := brokertest.Newest(n, id)
 		if len(m.Segments) != 1 {
 			t.Fatalf("the manifest names %d segments, want the merged one", len(m.Segments))
 		}
-		removeObjects(n, append(n.Keys("manifests/"), m.Segments[0].Key)...)
+		brokertest.RemoveObjects(n, append(n.Keys("manifests/"), m.Segments[0].Key)...)
 		// No merge can replace the segments a second time.
 		n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/", Times: -1, Before: bucket.ErrDenied})
-		if r := repairShard(c, id, true); !r.ManifestRebuilt || r.GivenUp != (tiering.OffsetRange{}) {
+		if r := brokertest.Repair(c, id, true); !r.ManifestRebuilt || r.GivenUp != (tiering.OffsetRange{}) {
 			t.Fatalf("repair = %+v, want a rebuilt manifest and nothing given up", r)
 		}
-		time.Sleep(3 * gcGrace)
+		time.Sleep(3 * brokertest.Grace)
 		wantKeys(t, n, "streams/", 8)
-		want(t, n.Read(id, 0), values...)
+		brokertest.Want(t, n.Read(id, 0), values...)
 	})
 }

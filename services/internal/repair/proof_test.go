@@ -1,4 +1,4 @@
-package broker_test
+package repair_test
 
 import (
 	"strings"
@@ -8,16 +8,17 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 )
 
 // A corrupt log can be archived only up to the corruption, so a shorter healthy log saves more.
 func TestAbandonPrefersTheLogThatIsReadableFurthest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{})
+		c := brokertest.Trio(t, servicetest.Options{})
 		id := c.Nodes[0].Create("logs/app")
-		values := numbered(c.Append, id)
-		corrupt, healthy, gone := roles(t, c, id)
+		values := brokertest.Numbered(c.Append, id)
+		corrupt, healthy, gone := brokertest.Roles(t, c, id)
 		healthy.Kill()
 		corrupt.Append(id, "late")
 		if err := corrupt.Broker.Checkpoint(t.Context()); err != nil {
@@ -29,7 +30,7 @@ func TestAbandonPrefersTheLogThatIsReadableFurthest(t *testing.T) {
 			lost = append(lost, self.Storage)
 			n.Kill()
 		}
-		rot(t, corrupt.FS, "record-5.")
+		brokertest.Corrupt(t, corrupt.FS, "record-5.")
 		corrupt.Restart(nil)
 		healthy.Restart(nil)
 		time.Sleep(time.Minute)
@@ -39,7 +40,7 @@ func TestAbandonPrefersTheLogThatIsReadableFurthest(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		want(t, healthy.Read(id, 0), values...)
+		brokertest.Want(t, healthy.Read(id, 0), values...)
 	})
 }
 
@@ -53,13 +54,13 @@ func TestOnlyTheBrokersOwnLogIsSalvagedAutomatically(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := trio(t, servicetest.Options{})
+				c := brokertest.Trio(t, servicetest.Options{})
 				id := c.Nodes[0].Create("logs/app")
-				values := numbered(c.Append, id)
+				values := brokertest.Numbered(c.Append, id)
 				other := servicetest.Start(t, servicetest.Options{ID: "other"})
 				other.Append(other.Create("logs/only"), "the only replica")
 				other.Kill()
-				_, n, _ := roles(t, c, id)
+				_, n, _ := brokertest.Roles(t, c, id)
 				n.Kill()
 				own, dir := n.FS, n.Dir
 				n.FS, n.Dir = other.FS, other.Dir
@@ -72,7 +73,7 @@ func TestOnlyTheBrokersOwnLogIsSalvagedAutomatically(t *testing.T) {
 				}
 				remove(removed)
 				err := n.Open()
-				if err == nil || !strings.Contains(err.Error(), "not rebuilt automatically") || len(filesHolding(t, n, "the only replica")) == 0 {
+				if err == nil || !strings.Contains(err.Error(), "not rebuilt automatically") || len(brokertest.FilesHolding(t, n, "the only replica")) == 0 {
 					t.Fatalf("error = %v, want a refusal and the log unchanged", err)
 				}
 				n.FS, n.Dir = own, dir

@@ -1,4 +1,4 @@
-package broker_test
+package reader_test
 
 import (
 	"fmt"
@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
@@ -35,7 +36,7 @@ func TestAHibernatingShardIsReadFromSlicesAndSegmentsWithoutWaking(t *testing.T)
 		if segments, packs := n.Keys("streams/"), n.Keys(pack.Folder); len(segments) != 1 || len(packs) == 0 {
 			t.Fatalf("segments = %q and packs = %q, want one segment and some packs", segments, packs)
 		}
-		n.Restart(stops["clean stop"](n))
+		n.Restart(brokertest.Stops["clean stop"](n))
 
 		cursor, err := n.Broker.Reads().OpenAt(t.Context(), id, 0)
 		if err != nil {

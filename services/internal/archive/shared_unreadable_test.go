@@ -1,4 +1,4 @@
-package broker_test
+package archive_test
 
 import (
 	"errors"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -34,7 +35,7 @@ func TestARefusedPackStopsWhatWouldGiveUpItsRecords(t *testing.T) {
 			return err
 		},
 		"abandon": func(t *testing.T, n *servicetest.Node, id meta.ShardID) error {
-			_, err := n.Broker.Abandon(n.Context(), id, []meta.StorageID{state(t, n, id).Members[0].Storage}, false)
+			_, err := n.Broker.Abandon(n.Context(), id, []meta.StorageID{brokertest.Row(t, n, id).Members[0].Storage}, false)
 			return err
 		},
 	} {
@@ -59,7 +60,7 @@ func TestARefusedPackStopsWhatWouldGiveUpItsRecords(t *testing.T) {
 				allow()
 				time.Sleep(time.Minute)
 				n.Archive(id, "c")
-				want(t, n.Read(id, 0), "a", "b", "c")
+				brokertest.Want(t, n.Read(id, 0), "a", "b", "c")
 			})
 		})
 	}
@@ -80,20 +81,6 @@ func TestARefusedPackIsNotTakenForALostManifest(t *testing.T) {
 		}
 		allow()
 		time.Sleep(time.Minute)
-		want(t, n.Read(id, 0), "a")
-	})
-}
-
-func TestASnapshotDoesNotTakeAMissingManifestForADeletedStream(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{})
-		threeSegments(n)
-		time.Sleep(5 * time.Second)
-		n.Kill()
-		moveAway(t, n, n.Keys("manifests/")...)
-		n.Restart(nil)
-		if row, err := n.Broker.Snapshots().TakeAndWait(t.Context()); err != nil || row.Streams != 1 || row.Missing != 1 {
-			t.Errorf("snapshot = %+v (error %v), want one stream that was not captured in full", row, err)
-		}
+		brokertest.Want(t, n.Read(id, 0), "a")
 	})
 }

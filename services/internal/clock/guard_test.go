@@ -1,32 +1,24 @@
-package broker_test
+package clock_test
 
 import (
 	"context"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 )
-
-const month = 30 * 24 * time.Hour
-
-// skewedClock is the test's clock plus an offset.
-type skewedClock struct{ ahead atomic.Int64 }
-
-func (c *skewedClock) now() time.Time      { return time.Now().Add(time.Duration(c.ahead.Load())) }
-func (c *skewedClock) set(d time.Duration) { c.ahead.Store(int64(d)) }
 
 func trueStoreTime(context.Context) (time.Time, error) { return time.Now(), nil }
 
 // restartAll stops every broker, calls between, and starts them again.
 func restartAll(c *servicetest.Cluster, between func()) {
 	for _, n := range c.Nodes {
-		n.FS = stops["clean stop"](n)
+		n.FS = brokertest.Stops["clean stop"](n)
 	}
 	between()
 	for _, n := range c.Nodes {
@@ -35,7 +27,7 @@ func restartAll(c *servicetest.Cluster, between func()) {
 }
 
 func firstOffset(c *servicetest.Cluster, id meta.ShardID) meta.Offset {
-	return startOf(c.T.(*testing.T), c.Leader(id), id)
+	return brokertest.StartOf(c.T.(*testing.T), c.Leader(id), id)
 }
 
 func TestWrongClockAtStartExpiresNothing(t *testing.T) {
@@ -50,24 +42,24 @@ func TestWrongClockAtStartExpiresNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				clock, j := &skewedClock{}, &journal{}
-				tc.o.Now, tc.o.Purge, tc.o.Logger = clock.now, 10*time.Second, j.logger()
+				clock, j := &brokertest.SkewedClock{}, &brokertest.Journal{}
+				tc.o.Now, tc.o.Purge, tc.o.Logger = clock.Now, 10*time.Second, j.Logger()
 				c := servicetest.StartCluster(t, tc.brokers, tc.o)
 				id := c.Nodes[0].CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 7 * 24 * time.Hour})
 				c.Archive(id, "0")
 				time.Sleep(time.Minute)
 				for _, v := range []string{"1", "2"} { // The second start must not trust what the first one did.
-					restartAll(c, func() { clock.set(month) })
+					restartAll(c, func() { clock.Set(brokertest.Month) })
 					time.Sleep(30 * time.Second)
 					c.Archive(id, v)
 					time.Sleep(time.Minute)
 					for _, n := range c.Nodes {
-						if err := n.Broker.Clock().ExpirySuspended(); err == nil || n.Broker.MetricSum("varve_expiry_suspended") != 1 || !j.has("varve clock confirm") {
+						if err := n.Broker.Clock().ExpirySuspended(); err == nil || brokertest.MetricSum(n.Broker, "varve_expiry_suspended") != 1 || !j.Has("varve clock confirm") {
 							t.Errorf("broker %s: suspended = %v, want it in the state, the metric and the log", n.ID, err)
 						}
 					}
 				}
-				want(t, c.Read(id, 0), "0", "1", "2")
+				brokertest.Want(t, c.Read(id, 0), "0", "1", "2")
 			})
 		})
 	}
@@ -120,10 +112,10 @@ func TestExpiryResumesAfterALongStop(t *testing.T) {
 
 func TestRunningBrokersVerifyOneThatWasStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{})
+		c := brokertest.Trio(t, servicetest.Options{})
 		c.Archive(c.Nodes[0].Create("logs/app"), "0")
 		n := c.Nodes[2]
-		disk := stops["clean stop"](n)
+		disk := brokertest.Stops["clean stop"](n)
 		time.Sleep(5 * time.Minute)
 		n.Restart(disk)
 		time.Sleep(15 * time.Second)
@@ -135,10 +127,10 @@ func TestRunningBrokersVerifyOneThatWasStopped(t *testing.T) {
 
 func TestTheStoreRefutesAClockBeyondTheHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock := &skewedClock{}
-		n := servicetest.Start(t, servicetest.Options{Now: clock.now, StoreTime: trueStoreTime})
+		clock := &brokertest.SkewedClock{}
+		n := servicetest.Start(t, servicetest.Options{Now: clock.Now, StoreTime: trueStoreTime})
 		id := n.Create("logs/app")
-		clock.set(20 * time.Minute)
+		clock.Set(20 * time.Minute)
 		time.Sleep(70 * time.Minute)
 		if err := n.Broker.Clock().ExpirySuspended(); err == nil || !strings.Contains(err.Error(), "object store") {
 			t.Errorf("suspended = %v, want the store's clock as the reason", err)
@@ -153,13 +145,13 @@ func TestRecordsAppendedUnderASlowClockDoNotExpireEarly(t *testing.T) {
 	for name, wrong := range map[string][]bool{"one broker": {true}, "the leader": {true, false, false}, "both followers": {false, true, true}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				clocks := make([]skewedClock, len(wrong))
-				c := servicetest.StartCluster(t, len(wrong), servicetest.Options{}, func(i int, o *servicetest.Options) { o.Now = clocks[i].now })
+				clocks := make([]brokertest.SkewedClock, len(wrong))
+				c := servicetest.StartCluster(t, len(wrong), servicetest.Options{}, func(i int, o *servicetest.Options) { o.Now = clocks[i].Now })
 				id := c.Nodes[0].CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 7 * 24 * time.Hour})
 				time.Sleep(15 * time.Second)
 				for i := range clocks {
 					if wrong[i] {
-						clocks[i].set(-month)
+						clocks[i].Set(-brokertest.Month)
 					}
 				}
 				time.Sleep(15 * time.Second)
@@ -175,20 +167,20 @@ func TestRecordsAppendedUnderASlowClockDoNotExpireEarly(t *testing.T) {
 
 func TestRecordsDatedInTheFutureStillExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock := &skewedClock{}
-		n := servicetest.Start(t, servicetest.Options{Now: clock.now})
+		clock := &brokertest.SkewedClock{}
+		n := servicetest.Start(t, servicetest.Options{Now: clock.Now})
 		id := n.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 10 * time.Minute})
-		clock.set(120 * month)
+		clock.Set(120 * brokertest.Month)
 		n.Archive(id, "future")
-		clock.set(0)
+		clock.Set(0)
 		time.Sleep(10 * time.Second)
 		n.Archive(id, "dated like the one before")
 		time.Sleep(9 * time.Minute)
-		if got := startOf(t, n, id); got != 0 {
+		if got := brokertest.StartOf(t, n, id); got != 0 {
 			t.Errorf("first offset within the retention = %d, want 0", got)
 		}
 		time.Sleep(12 * time.Minute)
-		if got := startOf(t, n, id); got != 2 {
+		if got := brokertest.StartOf(t, n, id); got != 2 {
 			t.Errorf("first offset after twice the retention = %d, want 2", got)
 		}
 	})
@@ -200,7 +192,7 @@ func TestARestartAfterAQuietPeriodSuspendsNoExpiry(t *testing.T) {
 		crash bool
 	}{
 		"a clean stop":                     {},
-		"a crash, with a retention by age": {age: month, crash: true},
+		"a crash, with a retention by age": {age: brokertest.Month, crash: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -225,10 +217,10 @@ func TestARestartAfterAQuietPeriodSuspendsNoExpiry(t *testing.T) {
 
 func TestASuspensionMattersOnlyWithARetentionByAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock := &skewedClock{}
-		n := servicetest.Start(t, servicetest.Options{Now: clock.now})
+		clock := &brokertest.SkewedClock{}
+		n := servicetest.Start(t, servicetest.Options{Now: clock.Now})
 		n.Archive(n.Create("logs/kept"), "0")
-		clock.set(month)
+		clock.Set(brokertest.Month)
 		check := func(when string, want bool) {
 			t.Helper()
 			time.Sleep(11 * time.Minute)
@@ -237,7 +229,7 @@ func TestASuspensionMattersOnlyWithARetentionByAge(t *testing.T) {
 			}
 		}
 		check("without a retention", false)
-		id := n.CreateWith("logs/aging", catalog.StreamConfig{RetentionAge: month})
+		id := n.CreateWith("logs/aging", catalog.StreamConfig{RetentionAge: brokertest.Month})
 		n.Archive(id, "0")
 		check("with a retention", true)
 		if _, _, err := n.Broker.Delete(n.Context(), id.Stream, 0); err != nil {
@@ -249,19 +241,19 @@ func TestASuspensionMattersOnlyWithARetentionByAge(t *testing.T) {
 
 func TestCorrectingASlowClockExpiresNothingEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock := &skewedClock{}
-		n := servicetest.Start(t, servicetest.Options{Now: clock.now})
+		clock := &brokertest.SkewedClock{}
+		n := servicetest.Start(t, servicetest.Options{Now: clock.Now})
 		id := n.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 7 * 24 * time.Hour})
 		n.Archive(id, "fresh")
-		for _, offset := range []time.Duration{-month, 0} {
+		for _, offset := range []time.Duration{-brokertest.Month, 0} {
 			time.Sleep(time.Minute)
-			clock.set(offset)
+			clock.Set(offset)
 			if _, err := n.Broker.Clock().Confirm(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
 		time.Sleep(time.Minute)
-		if got := startOf(t, n, id); got != 0 {
+		if got := brokertest.StartOf(t, n, id); got != 0 {
 			t.Errorf("first offset = %d, want 0", got)
 		}
 	})
