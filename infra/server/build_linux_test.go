@@ -6,13 +6,7 @@ import (
 )
 
 func TestTheBinaryIsStatic(t *testing.T) {
-	t.Setenv("CGO_ENABLED", "1")
-	t.Chdir("../..")
-	path, err := Build(t.Context(), t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	f, err := elf.Open(path)
+	f, err := elf.Open(built(t))
 	if err != nil {
 		t.Fatal(err)
 	}
