@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/loadtest/cluster"
 )
 
 // needsProgram matches an example that needs a program which "make test" may not require.
@@ -47,13 +47,11 @@ func runPages(t *testing.T, choose func(blocks []string) []string) {
 	if scripts["README.md"] == "" {
 		t.Fatal("README.md has no shell examples")
 	}
-	t.Chdir(root)
-	binary, err := server.Build(t.Context(), t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
 	for page, script := range scripts {
-		t.Run(page, func(t *testing.T) { runScript(t, binary, script) })
+		t.Run(page, func(t *testing.T) {
+			t.Parallel()
+			runScript(t, cluster.Binary(t), script)
+		})
 	}
 }
 
@@ -63,11 +61,8 @@ func runScript(t *testing.T, binary, script string) {
 		t.Fatal(err)
 	}
 	state := t.TempDir()
-	dev, err := server.Start(t.Context(), server.Options{
-		Binary: binary, Args: []string{"dev", "--listen", address, "--data", filepath.Join(state, "data")},
-		Address: address, Log: filepath.Join(state, "log"),
-	})
-	if err != nil {
+	dev := cluster.Dev(binary, address, filepath.Join(state, "log"), "--data", filepath.Join(state, "data"), cluster.SmallLogFiles)
+	if err := dev.Up(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	defer dev.Kill()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/infra/minio"
 	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/loadtest/cluster"
 )
 
 const (
@@ -91,12 +92,10 @@ func startVarve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p, err := server.Start(ctx, server.Options{
-		Binary: binary, Args: []string{"dev", "--brokers", "3", "--config", config},
-		Env:     []string{"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=" + secretKey},
-		Address: address, Log: filepath.Join(folder, "varve.log"),
-	})
-	if err != nil {
+	p := cluster.Dev(binary, address, filepath.Join(folder, "varve.log"), "--brokers", "3", "--config", config)
+	p.Options.Env = []string{"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=" + secretKey}
+	p.Options.Detached = true
+	if err := p.Up(ctx); err != nil {
 		return err
 	}
 	if err := note(pidFile("varve"), p.PID()); err != nil {

@@ -10,6 +10,10 @@ import (
 // startLimit bounds the start of a broker that gets no second attempt.
 const startLimit = 3 * time.Minute
 
+// SmallLogFiles is a flag for tests that start many brokers. With it, a new broker fills 27 MiB
+// of log files with zeros in place of 192 MiB. The log's budget stays the same.
+const SmallLogFiles = "--wal-file-size=9MiB"
+
 // Plain returns the setting of brokers that run with the product's defaults and the given flags.
 // They need neither FUSE nor root, and one that exits stays down. The bucket is the directory
 // "objects" in dir, which must be an absolute path. Callers may change the result: for example,

@@ -13,7 +13,7 @@ import (
 
 	"github.com/varve-io/varve/infra/apt"
 	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 )
 
@@ -33,14 +33,14 @@ func Run(ctx context.Context, varve, mode, dir string) (Result, error) {
 		return Result{}, err
 	}
 	trace, data := filepath.Join(dir, "trace"), filepath.Join(dir, "data")
-	broker, err := server.Start(ctx, server.Options{Binary: strace, Address: address, Log: filepath.Join(dir, "log"), Args: []string{
+	broker := cluster.Single(varve, address, filepath.Join(dir, "log"), "--data", data, "--runtime-dir", filepath.Join(dir, "run"),
+		"--objects", "dir://"+filepath.Join(dir, "objects"), "--wal-budget", "64MiB", "--fsync", mode)
+	broker.Wrap(strace,
 		"--daemonize", // the broker is our child, and strace ends with it
-		"--follow-forks", "--decode-fds=path", "--string-limit=65536", "--signal=none", "--output=" + trace,
+		"--follow-forks", "--decode-fds=path", "--string-limit=65536", "--signal=none", "--output="+trace,
 		"--trace=pwrite64,pwritev,pwritev2,fsync,fdatasync", "--inject=fsync,fdatasync:delay_enter=10ms",
-		varve, "server", "--listen", address, "--data", data, "--runtime-dir", filepath.Join(dir, "run"),
-		"--objects", "dir://" + filepath.Join(dir, "objects"), "--wal-budget", "64MiB", "--fsync", mode,
-	}})
-	if err != nil {
+	)
+	if err := broker.Up(ctx); err != nil {
 		return Result{}, err
 	}
 	defer broker.Kill()
@@ -48,7 +48,7 @@ func Run(ctx context.Context, varve, mode, dir string) (Result, error) {
 	if err := a.collect(ctx, address); err != nil {
 		return Result{}, fmt.Errorf("append under strace: %w", err)
 	}
-	if err := broker.Stop(ctx); err != nil {
+	if err := broker.Stop(); err != nil {
 		return Result{}, err
 	}
 	text, err := os.ReadFile(trace)

@@ -9,9 +9,9 @@ import (
 	"os/signal"
 	"path/filepath"
 	"syscall"
-	"time"
 
 	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/loadtest/cluster"
 )
 
 func main() {
@@ -21,20 +21,19 @@ func main() {
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := show(ctx, "bin", *data, *listen, *once); err != nil && ctx.Err() == nil {
+	fmt.Println("building varve")
+	binary, err := server.Build(ctx, "bin")
+	if err == nil {
+		err = show(ctx, binary, *data, *listen, *once)
+	}
+	if err != nil && ctx.Err() == nil {
 		fmt.Fprintln(os.Stderr, "tour:", err)
 		os.Exit(1)
 	}
 }
 
-// show builds varve into bin and runs the tour on data and listen, in the module's
-// root.
-func show(ctx context.Context, bin, data, listen string, once bool) error {
-	fmt.Println("building varve")
-	binary, err := server.Build(ctx, bin)
-	if err != nil {
-		return err
-	}
+// show runs the tour with a binary on data and listen.
+func show(ctx context.Context, binary, data, listen string, once bool) error {
 	if err := os.MkdirAll(data, 0o700); err != nil {
 		return err
 	}
@@ -42,7 +41,7 @@ func show(ctx context.Context, bin, data, listen string, once bool) error {
 	if err := t.start(ctx); err != nil {
 		return err
 	}
-	err = t.steps(ctx)
+	err := t.steps(ctx)
 	if err == nil && !once {
 		fmt.Printf("\nThe service keeps running at http://%s, its state is in %s, its log in %s. Ctrl-C stops it.\n", listen, data, t.log())
 		select {
@@ -51,26 +50,19 @@ func show(ctx context.Context, bin, data, listen string, once bool) error {
 			return fmt.Errorf("the service exited unexpectedly: see %s", t.log())
 		}
 	}
-	patient, cancel := context.WithTimeout(context.Background(), 40*time.Second)
-	defer cancel()
-	return errors.Join(err, t.server.Stop(patient))
+	return errors.Join(err, t.server.Stop())
 }
 
 // A Tour shows the service to somebody who reads along.
 type Tour struct {
 	binary, data, listen string
-	server               *server.Process
+	server               *cluster.Broker
 }
 
 func (t *Tour) log() string { return filepath.Join(t.data, "server.log") }
 
-func (t *Tour) start(ctx context.Context) (err error) {
-	t.server, err = server.Start(ctx, server.Options{
-		Binary: t.binary,
-		// Records become objects after two seconds here, so that a short tour sees it.
-		Args:    []string{"dev", "--data", t.data, "--listen", t.listen, "--segment-age", "2s"},
-		Address: t.listen,
-		Log:     t.log(),
-	})
-	return err
+func (t *Tour) start(ctx context.Context) error {
+	// Records become objects after two seconds here, so that a short tour sees it.
+	t.server = cluster.Dev(t.binary, t.listen, t.log(), "--data", t.data, "--segment-age", "2s")
+	return t.server.Up(ctx)
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/loadtest/cluster"
 )
 
 // The tour must not show another stream's objects as its own.
@@ -37,9 +38,8 @@ func TestTour(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	t.Chdir("../..")
 	for range 2 { // a second tour starts from what the first one left
-		if err := show(t.Context(), dir, filepath.Join(dir, "data"), address, true); err != nil {
+		if err := show(t.Context(), cluster.Binary(t), filepath.Join(dir, "data"), address, true); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -3,90 +3,43 @@ package bench
 import (
 	"context"
 	"fmt"
-	"path/filepath"
-	"strings"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/server"
+	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 )
 
 // cluster is brokers that share a catalog and a bucket.
 type cluster struct {
-	b       *testing.B
-	dir     string
-	options []server.Options
-	brokers []*server.Process
-	catalog []string // URLs of its members
-	all     string   // addresses of the brokers
-}
-
-func (c *cluster) hold() string {
-	address, err := loopback.Hold()
-	if err != nil {
-		c.b.Fatal(err)
-	}
-	return address
+	*launcher.Cluster
+	b   *testing.B
+	all string // addresses of the first brokers
 }
 
 // startCluster runs brokers that seal segments only on demand, unless told otherwise.
 func startCluster(b *testing.B, size int, more ...string) *cluster {
-	c := &cluster{b: b, dir: b.TempDir()}
-	var members, serves []string
-	for i := range size {
-		members, serves = append(members, fmt.Sprintf("%s=http://%s", name(i), c.hold())), append(serves, c.hold())
-		c.catalog = append(c.catalog, "http://"+c.hold())
+	s := launcher.Plain(launcher.Binary(b), b.TempDir(), size, slices.Concat(onDemand, more)...)
+	s.Growable = true
+	c := launcher.ForTest(b, s)
+	if err := c.Start(b.Context()); err != nil {
+		b.Fatal(err)
 	}
-	for i, address := range serves {
-		c.prepare(address, append([]string{"--catalog-peers", strings.Join(members, ","), "--catalog-listen", c.catalog[i]}, more...)...)
-	}
-	c.all = strings.Join(serves, ",")
-	var starting sync.WaitGroup
-	for i := range size {
-		starting.Go(func() { c.start(i) })
-	}
-	starting.Wait()
-	if b.Failed() {
-		b.FailNow()
-	}
-	return c
+	return &cluster{c, b, c.Servers}
 }
 
-func name(broker int) string { return fmt.Sprintf("b%d", broker) }
-
-// prepare says how the next broker is started.
-func (c *cluster) prepare(address string, more ...string) {
-	path, err := binary()
-	if err != nil {
-		c.b.Fatal(err)
-	}
-	id := name(len(c.options))
-	data := filepath.Join(c.dir, id)
-	c.options = append(c.options, server.Options{
-		Binary: path, Address: address, Log: data + ".log",
-		Args: append([]string{
-			"server", "--broker", id, "--data", data, "--listen", address, "--auto-create", "--log-level", "warn",
-			"--objects", "dir://" + filepath.Join(c.dir, "objects"), "--segment-age", "24h", "--segment-size", "4GiB",
-		}, more...),
-	})
-	c.brokers = append(c.brokers, nil)
-}
+func name(broker int) string { return launcher.Name(broker) }
 
 func (c *cluster) start(i int) {
-	p, err := server.Start(c.b.Context(), c.options[i])
-	if err != nil {
+	if err := c.Brokers[i].Up(c.b.Context()); err != nil {
 		c.b.Error(err)
-		return
 	}
-	c.brokers[i] = p
-	c.b.Cleanup(p.Kill)
 }
 
 func (c *cluster) metric(i int, name string) float64 {
-	return metric(c.b, "http://"+c.options[i].Address, name)
+	return metric(c.b, "http://"+c.Brokers[i].Options.Address, name)
 }
 
 // leader is the broker that leads a stream's shard.
@@ -95,7 +48,7 @@ func (c *cluster) leader(client *sdk.Client, stream string) int {
 	if err != nil {
 		c.b.Fatal(err)
 	}
-	for i := range c.brokers {
+	for i := range c.Brokers {
 		if d.GetLeader().GetBroker() == name(i) {
 			return i
 		}

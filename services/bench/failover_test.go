@@ -50,7 +50,7 @@ func (c *cluster) loseLeader(client *sdk.Client, prefix string, both bool) time.
 			c.b.Fatal(err)
 		}
 		leader = c.leader(client, candidate)
-		if (metric(c.b, c.catalog[leader], "etcd_server_is_leader") == 1) == both {
+		if (metric(c.b, c.CatalogURL(leader), "etcd_server_is_leader") == 1) == both {
 			stream = candidate
 		}
 	}
@@ -73,7 +73,7 @@ func (c *cluster) loseLeader(client *sdk.Client, prefix string, both bool) time.
 		}
 	})
 	time.Sleep(time.Second)
-	c.brokers[leader].Kill()
+	c.Brokers[leader].Kill()
 	killed.Store(1)
 	for after.Load() < 100 && ctx.Err() == nil && !c.b.Failed() {
 		time.Sleep(10 * time.Millisecond)
@@ -133,8 +133,8 @@ func BenchmarkRestartErrors(b *testing.B) {
 			})
 		}
 		time.Sleep(time.Second)
-		for i, p := range c.brokers {
-			if err := p.Stop(b.Context()); err != nil {
+		for i, p := range c.Brokers {
+			if err := p.Stop(); err != nil {
 				b.Error(err)
 			}
 			c.start(i)

@@ -2,7 +2,6 @@ package bench
 
 import (
 	"fmt"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -62,7 +61,9 @@ func BenchmarkFreshCopy(b *testing.B) {
 	const archived, tail = 1 << 30, 50 << 20
 	more := []string{"--segment-size", "64MiB", "--wal-budget", "4GiB"}
 	c := startCluster(b, 3, more...)
-	c.prepare(c.hold(), append(more, "--catalog-endpoints", strings.Join(c.catalog, ","))...)
+	if _, err := c.AddBroker(b.Context()); err != nil {
+		b.Fatal(err)
+	}
 	client := dial(b, c.all)
 	const stream = "bench/fresh"
 	// rest waits until the archive has what it will take, and says what is left.

@@ -53,7 +53,7 @@ func startPast(b *testing.B, total int, args ...string) *past {
 	if _, err := last.Append(b.Context(), sdk.Record{Value: make([]byte, size)}); err != nil {
 		b.Fatal(err)
 	}
-	if err := p.Stop(b.Context()); err != nil {
+	if err := p.Stop(); err != nil {
 		b.Fatal(err)
 	}
 	return &past{startServer(b, dir, env, args...), store}

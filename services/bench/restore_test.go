@@ -14,6 +14,7 @@ import (
 	miniogo "github.com/minio/minio-go/v7"
 	"golang.org/x/sync/errgroup"
 
+	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk"
 )
@@ -56,10 +57,7 @@ var waited = regexp.MustCompile(` wait=(\S+)`)
 
 // restore makes a cluster, reads a record, and ends it.
 func (o *objects) restore(b *testing.B) time.Duration {
-	path, err := binary()
-	if err != nil {
-		b.Fatal(err)
-	}
+	path := launcher.Binary(b)
 	dir, objects := b.TempDir(), o.URL(bucketName, "")
 	start := time.Now()
 	run := exec.CommandContext(b.Context(), path, "restore", "--objects", objects, "--data", filepath.Join(dir, "data"), "--json")

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/server"
+	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 )
 
@@ -25,8 +25,7 @@ func guardedServer(b *testing.B, useTLS, useTokens bool) *sdk.Client {
 			b.Fatal(err)
 		}
 	}
-	path, err := binary()
-	check(err)
+	path := launcher.Binary(b)
 	varve := func(args ...string) string {
 		command := exec.CommandContext(b.Context(), path, args...)
 		command.Stderr = b.Output()
@@ -37,25 +36,24 @@ func guardedServer(b *testing.B, useTLS, useTokens bool) *sdk.Client {
 	address, err := loopback.Hold()
 	check(err)
 	dir, client, flags := b.TempDir(), sdk.Options{}, []string(nil)
-	o := server.Options{Binary: path, Address: address, Log: filepath.Join(dir, "output"), Args: slices.Concat([]string{
-		"server", "--listen", address, "--data", filepath.Join(dir, "data"), "--auto-create", "--log-level", "warn", "--segment-age", "24h", "--segment-size", "4GiB",
-	}, roomy)}
+	p := launcher.Single(path, address, filepath.Join(dir, "output"), "--data", filepath.Join(dir, "data"))
+	p.AddFlags(slices.Concat(onDemand, roomy)...)
 	if useTLS {
 		varve("cert", "init", "--dir", dir, "--broker", "broker-1="+strings.Split(address, ":")[0])
 		ca, err := os.ReadFile(filepath.Join(dir, "ca.crt"))
 		check(err)
 		client.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
 		client.TLS.RootCAs.AppendCertsFromPEM(ca)
-		o.Args, o.TLS = append(o.Args, "--certs-dir", dir), client.TLS
+		p.AddFlags("--certs-dir", dir)
+		p.Options.TLS = client.TLS
 		address, flags = "https://"+address, []string{"--ca", filepath.Join(dir, "ca.crt")}
 	}
 	root := filepath.Join(dir, "token")
 	if useTokens {
 		check(os.WriteFile(root, []byte(rand.Text()+rand.Text()), 0o600))
-		o.Args = append(o.Args, "--auth", "--root-token-file", root)
+		p.AddFlags("--auth", "--root-token-file", root)
 	}
-	p, err := server.Start(b.Context(), o)
-	check(err)
+	check(p.Up(b.Context()))
 	b.Cleanup(p.Kill)
 	if useTokens {
 		flags = append(flags, "--server", address, "--token-file", root)

@@ -1,12 +1,11 @@
 package bench
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -17,45 +16,30 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/server"
+	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 )
 
-// binary builds the server once.
-var binary = sync.OnceValues(func() (string, error) {
-	dir, err := os.MkdirTemp("", "varve-bench")
-	if err != nil {
-		return "", err
-	}
-	if err := os.Chdir("../.."); err != nil {
-		return "", err
-	}
-	return server.Build(context.Background(), dir)
-})
+// onDemand are the flags of a quiet broker that seals segments only on demand.
+var onDemand = []string{"--auto-create", "--log-level", "warn", "--segment-age", "24h", "--segment-size", "4GiB"}
 
 // process is a server of its own in commit mode, whose segments are sealed only on demand.
 type process struct {
-	*server.Process
+	*launcher.Broker
 	address string
 	dir     string
 }
 
 func startServer(b *testing.B, dir string, env []string, args ...string) *process {
-	path, err := binary()
-	if err != nil {
-		b.Fatal(err)
-	}
 	address, err := loopback.Hold()
 	if err != nil {
 		b.Fatal(err)
 	}
 	p := &process{address: address, dir: dir}
-	p.Process, err = server.Start(b.Context(), server.Options{
-		Binary: path, Address: p.address, Log: filepath.Join(dir, "output"), Env: env,
-		Args: append([]string{"server", "--listen", p.address, "--data", filepath.Join(dir, "data"), "--auto-create", "--log-level", "warn",
-			"--segment-age", "24h", "--segment-size", "4GiB", "--wal-budget", "8GiB"}, args...),
-	})
-	if err != nil {
+	p.Broker = launcher.Single(launcher.Binary(b), address, filepath.Join(dir, "output"), "--data", filepath.Join(dir, "data"), "--wal-budget", "8GiB")
+	p.AddFlags(slices.Concat(onDemand, args)...)
+	p.Options.Env = env
+	if err := p.Up(b.Context()); err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(p.Kill)

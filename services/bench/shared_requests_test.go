@@ -12,6 +12,7 @@ import (
 	miniogo "github.com/minio/minio-go/v7"
 
 	"github.com/varve-io/varve/infra/front"
+	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -134,10 +135,7 @@ func BenchmarkSharedRestore(b *testing.B) {
 			}
 		}
 		o.front.Disturb(front.Trouble{Delay: storeDelay})
-		path, err := binary()
-		if err != nil {
-			b.Fatal(err)
-		}
+		path := launcher.Binary(b)
 		dir, began := b.TempDir(), time.Now()
 		restore := exec.CommandContext(b.Context(), path, "restore", "--objects", o.url, "--data", filepath.Join(dir, "data"))
 		restore.Env = append(os.Environ(), o.Env()...)

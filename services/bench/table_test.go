@@ -35,11 +35,11 @@ func BenchmarkTableFailover(b *testing.B) {
 	}
 	round := func() float64 {
 		leader := c.leader(client, stream)
-		c.brokers[leader].Kill()
+		c.Brokers[leader].Kill()
 		if _, err := client.CheckTail(ctx, sdk.Shard{Stream: stream}); err != nil {
 			b.Fatal(err)
 		}
-		next := dial(b, c.options[c.leader(client, stream)].Address)
+		next := dial(b, c.Brokers[c.leader(client, stream)].Options.Address)
 		if table, err = next.Table(ctx, stream); err != nil {
 			b.Fatal(err)
 		}
