@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -63,16 +64,17 @@ func Start(ctx context.Context, o Options) (*Process, error) {
 	// A session of its own, so that Ctrl-C in a terminal reaches only the caller, and Linux
 	// shares the CPU out as between services.
 	p.command.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := p.command.Start(); err != nil {
+	if !o.Detached {
+		dieWithParent(p.command.SysProcAttr)
+	}
+	started := make(chan error)
+	go p.run(started)
+	if err := <-started; err != nil {
 		return nil, fmt.Errorf("run %s: %w", o.Binary, err)
 	}
 	if o.Started != nil {
 		o.Started(p.PID())
 	}
-	go func() {
-		p.err = p.command.Wait()
-		close(p.done)
-	}()
 	ctx, cancel := context.WithTimeout(ctx, o.Ready)
 	defer cancel()
 	if err := p.ready(ctx, before); err != nil {
@@ -80,6 +82,19 @@ func Start(ctx context.Context, o Options) (*Process, error) {
 		return nil, err
 	}
 	return p, nil
+}
+
+// run starts the process and waits for it. It holds its thread meanwhile, because the process
+// may be killed when that thread ends.
+func (p *Process) run(started chan<- error) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	err := p.command.Start()
+	started <- err
+	if err == nil {
+		p.err = p.command.Wait()
+		close(p.done)
+	}
 }
 
 // ready asks for the health service's word until it says SERVING.
