@@ -73,6 +73,7 @@ func longPolls(ctx context.Context, t *testing.T, c *cluster, token string) map[
 }
 
 func TestAListOfAllGroupsKeepsTenantsApart(t *testing.T) {
+	t.Parallel()
 	s := startWithTokens(t)
 	root, transport, url := s.dial(s.root), h2cClient(t).Transport, "http://"+s.address
 	consumers := func(token string) varvev1connect.ConsumerServiceClient {

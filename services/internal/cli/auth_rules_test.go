@@ -153,6 +153,7 @@ func scopesFor(rule string) (right string, wrong []string) {
 }
 
 func TestEveryCallAndRouteHasAnAccessRule(t *testing.T) {
+	t.Parallel()
 	s := startWithTokens(t)
 	type entry struct {
 		name, rule string
@@ -274,7 +275,7 @@ func invalidTokens(t *testing.T, s *tokenServer) map[string]string {
 
 // checkAuditLog checks that the log names a token for every administrative call, and no secret.
 func checkAuditLog(t *testing.T, s *tokenServer, rules map[string]string, secrets []string) {
-	log := s.err.String()
+	log := s.Output()
 	for name, rule := range rules {
 		verb, _, _ := strings.Cut(rule, ":")
 		if logged := strings.Contains(log, "/"+name+" token=root."); !logged && (verb == "manage" || verb == "cluster" || verb == "tokens") || logged && verb == "append" {

@@ -151,7 +151,7 @@ func openSessions(t *testing.T, c *cluster, token string) map[string]func() erro
 	shard, err := (&tokenServer{server: c.servers[0]}).dial(token).DescribeShard(ctx, sdk.Shard{Stream: "a/b"})
 	noErrors(t, err)
 	name := shard.GetLeader().GetBroker()
-	leader := int(name[1] - '0')
+	leader := int(name[len(name)-1] - '1')
 	for way, client := range map[string]varvev1connect.StreamServiceClient{"direct": streams(leader, ""), "relayed": streams((leader+1)%3, name)} {
 		judge := map[string]func(error) error{"direct": refused, "relayed": ended}[way]
 		follow, err := client.ReadSession(ctx, &varvev1.ReadSessionRequest{Read: &varvev1.ReadRequest{Stream: "a/b", Follow: true}})
@@ -184,18 +184,19 @@ func openSessions(t *testing.T, c *cluster, token string) map[string]func() erro
 }
 
 func TestClusterWithTokens(t *testing.T) {
+	t.Parallel()
 	clock := filepath.Join(t.TempDir(), "clock")
 	noErrors(t, os.WriteFile(clock, []byte("0s"), 0o600))
 	c := startCluster(t, 3, "--auth", "--test-clock", clock)
-	files, _ := filepath.Glob(filepath.Join(c.dir, "*", "root-token*"))
+	files, _ := filepath.Glob(filepath.Join(c.dir, "*", "data", "root-token*"))
 	if len(files) != 1 {
 		t.Fatalf("root token files = %q, want one", files)
 	}
 	first := readRootToken(t, filepath.Dir(files[0]))
 	// Any broker's data directory can issue a new root token, through any broker.
-	s := &tokenServer{c.servers[0], strings.TrimSpace(good(t, c.servers[0].address, "", "token", "root", "--data", c.data(1)))}
+	s := &tokenServer{c.servers[0], strings.TrimSpace(good(t, c.servers[0].address, "", "token", "root", "--data", c.Data(1)))}
 	refuses(t, s.address, "the token is not valid", "token", "list", "--token", first)
-	t.Setenv("VARVE_TOKEN", s.root)
+	setenv(t, "VARVE_TOKEN="+s.root)
 
 	// The brokers replicate, report their health and figures, and capture shards for each other.
 	good(t, c.all, "one\n", "append", "a/b")
@@ -252,6 +253,7 @@ func TestClusterWithTokens(t *testing.T) {
 }
 
 func TestRevocationCutsAReaderThatHasStalled(t *testing.T) {
+	t.Parallel()
 	s := startWithTokens(t)
 	root, token := s.dial(s.root), s.issue(s.root, "reader", "read:a", 0)
 	for range 32 { // More than the connection's buffers hold.
@@ -287,6 +289,7 @@ func TestRevocationCutsAReaderThatHasStalled(t *testing.T) {
 }
 
 func TestListsShowOnlyWhatTheTokenMaySee(t *testing.T) {
+	t.Parallel()
 	s := startWithTokens(t)
 	root, transport := s.dial(s.root), h2cClient(t).Transport
 	for name := range strings.FieldsSeq("a/a a/b a/b-x a/b/c a/b/d a/bc a/z a-b/x ab/x b/x b/y c/x") {
@@ -353,6 +356,7 @@ func TestListsShowOnlyWhatTheTokenMaySee(t *testing.T) {
 }
 
 func TestBrokerAddressesNeedAToken(t *testing.T) {
+	t.Parallel()
 	admin := hold(t)
 	s := startWithTokens(t, "--admin-listen", admin)
 	get := func(url, token string, header ...string) *http.Response {

@@ -34,6 +34,7 @@ func freePortRange(t *testing.T) int {
 }
 
 func TestDevPassesItsSettingsToSeveralBrokers(t *testing.T) {
+	t.Parallel()
 	home, port := t.TempDir(), freePortRange(t)
 	address := func(n int) string { return fmt.Sprintf("127.0.0.1:%d", port+n) }
 	config := filepath.Join(home, "varve.yaml")

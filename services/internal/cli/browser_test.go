@@ -35,6 +35,7 @@ func request(t *testing.T, method, url string, body io.Reader, headers ...string
 }
 
 func TestWebPagesCannotUseALocalServer(t *testing.T) {
+	t.Parallel()
 	admin, err := loopback.Hold()
 	if err != nil {
 		t.Fatal(err)

@@ -2,25 +2,22 @@ package cli_test
 
 import (
 	"fmt"
-	"path/filepath"
-	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/varve-io/varve/infra/loopback"
+	launcher "github.com/varve-io/varve/loadtest/cluster"
 )
 
 // cluster is several servers that share a catalog and a bucket.
 type cluster struct {
+	*launcher.Cluster
 	t       *testing.T
 	dir     string
-	args    [][]string
 	servers []*server
 	all     string // addresses
-	peers   []string
 }
 
-func hold(t *testing.T) string {
+func hold(t testing.TB) string {
 	address, err := loopback.Hold()
 	if err != nil {
 		t.Fatal(err)
@@ -28,50 +25,46 @@ func hold(t *testing.T) string {
 	return address
 }
 
-// startCluster runs brokers b0, b1 and so on, all of them members of the catalog. more are
-// further arguments of each.
-func startCluster(t *testing.T, size int, more ...string) *cluster {
-	c := &cluster{t: t, dir: t.TempDir()}
-	for i := range size {
-		c.peers = append(c.peers, fmt.Sprintf("b%d=http://%s", i, hold(t)))
-	}
-	for range size {
-		c.begin(append(c.member(), more...)...)
-	}
-	for i := range c.servers {
-		c.await(i)
+// newCluster prepares brokers that are all members of the catalog. more are further arguments
+// of each, but not of brokers that are added later.
+func newCluster(t *testing.T, size int, more ...string) *cluster {
+	s := launcher.Plain(binary, t.TempDir(), size, "--auto-create", "--wal-budget", "64MiB")
+	s.Growable = true
+	c := &cluster{Cluster: launcher.ForTest(t, s), t: t, dir: s.Dir}
+	for _, b := range c.Brokers {
+		c.added(b, nil).AddFlags(more...)
 	}
 	return c
 }
 
-// member are the arguments of a broker that is a member of the catalog.
-func (c *cluster) member() []string {
-	return []string{"--catalog-peers", strings.Join(c.peers, ","), "--catalog-listen", "http://" + hold(c.t)}
+// startCluster runs the brokers of newCluster.
+func startCluster(t *testing.T, size int, more ...string) *cluster {
+	c := newCluster(t, size, more...)
+	c.start()
+	return c
 }
 
-// begin starts one more broker.
-func (c *cluster) begin(more ...string) {
-	i, address := len(c.servers), hold(c.t)
-	c.args = append(c.args, append([]string{
-		"server", "--broker", fmt.Sprintf("b%d", i), "--data", c.data(i), "--listen", address,
-		"--objects", "dir://" + filepath.Join(c.dir, "objects"), "--auto-create", "--wal-budget", "64MiB",
-	}, more...))
-	c.servers = append(c.servers, &server{process: begin(c.t, "", nil, c.args[i]...), address: address})
-	c.all = strings.TrimPrefix(c.all+","+address, ",")
+func (c *cluster) start() {
+	noErrors(c.t, c.Start(c.t.Context()))
+	for _, s := range c.servers {
+		s.await()
+	}
 }
 
-func (c *cluster) data(i int) string { return filepath.Join(c.dir, fmt.Sprint(i)) }
-
-func (c *cluster) await(i int) { c.servers[i].says("msg=serving ") }
-
-func (c *cluster) restart(i int) {
-	c.servers[i] = &server{process: begin(c.t, "", nil, c.args[i]...), address: c.servers[i].address}
-	c.await(i)
+// added takes the result of AddBroker or AddMember, and returns the server, which does not run yet.
+func (c *cluster) added(b *launcher.Broker, err error) *server {
+	noErrors(c.t, err)
+	s := newServer(c.t, b)
+	c.servers, c.all = append(c.servers, s), c.Servers
+	return s
 }
+
+func (c *cluster) restart(i int) { c.servers[i].up() }
 
 // Rows: C1, C7. Whoever is asked, records go to the three brokers of a stream; each may be
 // killed, and stopped in order, while the others go on.
 func TestThreeBrokersAreOne(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	want := ""
 	add := func(line, server string) {
@@ -83,8 +76,7 @@ func TestThreeBrokersAreOne(t *testing.T) {
 		add(fmt.Sprint("through ", i), s.address)
 	}
 	for i, s := range c.servers {
-		s.signal(syscall.SIGKILL)
-		s.end()
+		s.Kill()
 		add(fmt.Sprint("without ", i), c.all)
 		c.restart(i)
 	}

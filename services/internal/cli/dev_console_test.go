@@ -7,6 +7,7 @@ import (
 )
 
 func TestDevServesTheConsoleWithoutATokenAndItsDataOnlyWithOne(t *testing.T) {
+	t.Parallel()
 	s := dev(t, "--data", t.TempDir(), "--auth")
 	url := strings.TrimSpace(s.says("The web console is at "))
 	if want := "http://" + s.address + "/"; url != want {

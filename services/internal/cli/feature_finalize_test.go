@@ -6,6 +6,7 @@ import (
 )
 
 func TestFinalizeAllNamesTheBrokersThatAreDown(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, "--test-features", "merge=2,pack=2")
 	version, _, _ := strings.Cut(strings.TrimPrefix(good(t, "", "", "version"), "varve "), "\n")
 	has(t, good(t, c.all, "", "cluster", "status"), "format level 2", "versioned-peers", version)
@@ -16,15 +17,15 @@ func TestFinalizeAllNamesTheBrokersThatAreDown(t *testing.T) {
 	}
 
 	c.servers[2].stop()
-	c.until("down: b2", "feature", "list")
-	refuses(t, c.all, "older release: b2; start them", "feature", "finalize", "--all")
+	c.until("down: broker-3", "feature", "list")
+	refuses(t, c.all, "older release: broker-3; start them", "feature", "finalize", "--all")
 	if list := good(t, c.all, "", "feature", "list"); strings.Count(list, "not finalized") != 2 {
 		t.Errorf("after a refusal the features are\n%swant merge and pack not finalized", list)
 	}
 
 	forced := varve(t, c.all, "", "feature", "finalize", "--all", "--force")
 	has(t, forced.out, "finalized merge", "finalized pack")
-	has(t, forced.err, "finalized features: b2")
+	has(t, forced.err, "finalized features: broker-3")
 	if again := varve(t, c.all, "", "feature", "finalize", "--all"); forced.code != 0 || again.code != 0 {
 		t.Errorf("with --force: %+v; repeated without: %+v; want exit code 0 from both", forced, again)
 	}

@@ -15,6 +15,7 @@ import (
 // Rows: B140, B144. A group goes on behind what was printed for it; what was trimmed
 // before it was read is said, once.
 func TestGroupsGoOnWhereTheyWere(t *testing.T) {
+	t.Parallel()
 	s := dev(t, "--ephemeral")
 	good(t, s.address, "a\nb\nc\nd\ne\nf\n", "append", "g/s")
 	group := func(want string, args ...string) {
@@ -52,6 +53,7 @@ func TestGroupsGoOnWhereTheyWere(t *testing.T) {
 // A reader that follows commits while it waits, also the last records before a signal;
 // and ends when somebody else moves its group.
 func TestGroupsCommitWhileTheyFollow(t *testing.T) {
+	t.Parallel()
 	s := dev(t, "--ephemeral")
 	good(t, s.address, "0\n", "append", "g/s")
 	follow := func(want string) *process {
@@ -94,6 +96,7 @@ func TestGroupsCommitWhileTheyFollow(t *testing.T) {
 // A commit that was carried out, and whose answer is still on its way when the reading ends,
 // is not taken for somebody else's.
 func TestGroupsEndDuringACommit(t *testing.T) {
+	t.Parallel()
 	s := dev(t, "--ephemeral")
 	good(t, s.address, "0\n", "append", "g/s")
 	carriedOut, answer := make(chan struct{}), make(chan struct{})

@@ -32,6 +32,7 @@ func awaitPage(t *testing.T, url string, status int, text string) string {
 }
 
 func TestHealthOfRealBrokers(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	page := func(i int, path string) string { return "http://" + c.servers[i].address + path }
 	good(t, c.all, "x\n", "append", "logs/app")
@@ -46,7 +47,7 @@ func TestHealthOfRealBrokers(t *testing.T) {
 	}
 
 	c.kill(2)
-	has(t, c.until("b2 is down", "cluster", "status"), "logs/app 0 is under-replicated", "replica on b2")
+	has(t, c.until("broker-3 is down", "cluster", "status"), "logs/app 0 is under-replicated", "replica on broker-3")
 	refuses(t, c.all, "1 under-replicated", "cluster", "status", "--check")
 	refuses(t, c.all, "1 under-replicated", "cluster", "status", "--check", "--json")
 	awaitPage(t, page(0, "/metrics"), http.StatusOK, "varve_shards_under_replicated 1\n")
@@ -57,6 +58,6 @@ func TestHealthOfRealBrokers(t *testing.T) {
 
 	// A broker that starts alone cannot finish its start, and says so.
 	c.kill(0)
-	begin(t, "", nil, c.args[0]...)
+	c.servers[0].Start()
 	awaitPage(t, page(0, "/readyz"), http.StatusServiceUnavailable, "starting: waiting for the catalog")
 }

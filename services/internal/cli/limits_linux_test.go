@@ -18,7 +18,7 @@ import (
 // peakGrowth returns how far a server's resident memory rose while f ran, in MiB.
 func peakGrowth(t *testing.T, s *server, f func()) int {
 	t.Helper()
-	dir := fmt.Sprint("/proc/", s.cmd.Process.Pid)
+	dir := fmt.Sprint("/proc/", s.PID())
 	peak := func() (kib int) {
 		status, err := os.ReadFile(dir + "/status")
 		_, rest, _ := strings.Cut(string(status), "VmHWM:")
@@ -33,6 +33,7 @@ func peakGrowth(t *testing.T, s *server, f func()) int {
 }
 
 func TestLimitsAreRefusedInLittleMemory(t *testing.T) {
+	t.Parallel()
 	const appendCall, json, binary = "StreamService/Append", "application/json", "application/proto"
 	repeat := func(head, element, tail string) func(int) string {
 		return func(size int) string { return head + strings.Repeat(element, size/len(element)) + tail }
@@ -43,8 +44,8 @@ func TestLimitsAreRefusedInLittleMemory(t *testing.T) {
 	}
 	compressed, _ := proto.Marshal(&varvev1.AppendRequest{Stream: "a/b", Batch: bomb})
 	// Without GOGC, the garbage that the server allows depends on how quickly the requests follow each other.
-	s := &server{process: begin(t, "", []string{"GOMAXPROCS=2", "GOGC=100"}, "dev", "--listen", "127.0.0.1:0", "--wal-budget", "64MiB", "--data", t.TempDir(), "--memory-limit", "256MiB")}
-	s.address, _, _ = strings.Cut(s.says("varve is ready at "), ";")
+	setenv(t, "GOMAXPROCS=2", "GOGC=100")
+	s := dev(t, "--data", t.TempDir(), "--memory-limit", "256MiB")
 	good(t, s.address, "x\n", "append", "a/b")
 	refuse := func(what, call, contentType string, body []byte) {
 		r, text := request(t, "POST", "http://"+s.address+"/varve.v1."+call, bytes.NewReader(body), "Content-Type", contentType)

@@ -9,12 +9,13 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
+
+	build "github.com/varve-io/varve/infra/server"
 )
 
 // patience bounds every wait; only a failing test comes near it.
@@ -24,18 +25,34 @@ const patience = 2 * time.Minute
 var binary string
 
 func TestMain(m *testing.M) {
-	dir, err := os.MkdirTemp("", "varve-cli-")
-	if err != nil {
-		panic(err)
-	}
-	binary = filepath.Join(dir, "varve")
-	if out, err := exec.Command("go", "build", "-o", binary, "github.com/varve-io/varve/services/varve").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "%s\n", out)
+	var err error
+	if binary, err = build.TestBinary(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	code := m.Run()
-	_ = os.RemoveAll(dir)
-	os.Exit(code)
+	os.Exit(m.Run())
+}
+
+// environments maps a test to the variables that setenv gave it.
+var environments sync.Map
+
+// setenv sets variables, each as NAME=VALUE, for the processes that t starts from now on. Unlike
+// t.Setenv, it works in a parallel test. Subtests do not inherit the variables.
+func setenv(t testing.TB, variables ...string) {
+	environments.Store(t, slices.Concat(environment(t), variables))
+	t.Cleanup(func() { environments.Delete(t) })
+}
+
+func environment(t testing.TB) []string {
+	stored, _ := environments.Load(t)
+	variables, _ := stored.([]string)
+	return variables
+}
+
+// pause waits before a command is repeated in a wait that lasts until end. Each attempt costs a
+// process, so the pauses grow with the time that has passed.
+func pause(end time.Time) {
+	time.Sleep(min(50*time.Millisecond+(patience-time.Until(end))/3, time.Second))
 }
 
 // result is how a command ended.
@@ -55,7 +72,7 @@ func from(t testing.TB, server string, in io.Reader, args ...string) result {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, binary, args...)
-	cmd.Env = append(os.Environ(), "VARVE_SERVER="+server)
+	cmd.Env = slices.Concat(os.Environ(), environment(t), []string{"VARVE_SERVER=" + server})
 	var out, errs bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, &out, &errs
 	err := cmd.Run()
@@ -109,7 +126,7 @@ func (l *lockedBuffer) String() string {
 func begin(t testing.TB, server string, env []string, args ...string) *process {
 	t.Helper()
 	p := &process{t: t, cmd: exec.Command(binary, args...), done: make(chan struct{})}
-	p.cmd.Env = append(append(os.Environ(), "VARVE_SERVER="+server), env...)
+	p.cmd.Env = slices.Concat(os.Environ(), environment(t), []string{"VARVE_SERVER=" + server}, env)
 	out, err := p.cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -160,15 +177,7 @@ func (p *process) line() string {
 // that rest.
 func (p *process) says(text string) string {
 	p.t.Helper()
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if _, rest, ok := strings.Cut(p.err.String(), text); ok {
-			if rest, _, ok = strings.Cut(rest, "\n"); ok {
-				return rest
-			}
-		}
-	}
-	p.t.Fatalf("%v: never said %q: %s", p.cmd.Args, text, p.err.String())
-	return ""
+	return awaitText(p.t, p.cmd.Args, p.err.String, text)
 }
 
 // end waits for the end and returns the exit code.
@@ -191,28 +200,5 @@ func (p *process) signal(s os.Signal) {
 	p.t.Helper()
 	if err := p.cmd.Process.Signal(s); err != nil {
 		p.t.Fatal(err)
-	}
-}
-
-// server is a running varve dev.
-type server struct {
-	*process
-	address string
-}
-
-// dev starts a server on a free port and waits until it is ready.
-func dev(t testing.TB, args ...string) *server {
-	t.Helper()
-	s := &server{process: begin(t, "", nil, append([]string{"dev", "--listen", "127.0.0.1:0", "--wal-budget", "64MiB"}, args...)...)}
-	s.address, _, _ = strings.Cut(s.says("varve is ready at "), ";")
-	return s
-}
-
-// stop ends a server with SIGTERM and checks that it was clean.
-func (s *server) stop() {
-	s.t.Helper()
-	s.signal(syscall.SIGTERM)
-	if code := s.end(); code != 0 {
-		s.t.Fatalf("exit code %d: %s", code, s.err.String())
 	}
 }

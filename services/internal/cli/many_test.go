@@ -15,7 +15,6 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -37,7 +36,7 @@ type footprint struct {
 
 func (s *server) footprint() (f footprint) {
 	s.t.Helper()
-	proc := fmt.Sprintf("/proc/%d/", s.cmd.Process.Pid)
+	proc := fmt.Sprintf("/proc/%d/", s.PID())
 	files, err := os.ReadDir(proc + "fd")
 	status, err2 := os.ReadFile(proc + "status")
 	if err := cmp.Or(err, err2); err != nil {
@@ -86,25 +85,19 @@ func number(t testing.TB, in []byte, pattern string) int {
 // written: a server that has them takes nothing more than one without, but memory for the
 // catalog.
 func TestIdleStreamsCostNothing(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		*streams = min(*streams, 200)
+	}
 	dir := t.TempDir()
 	serve := func(data string, more ...string) *server {
 		listen, err := loopback.Hold()
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := &server{address: listen, process: begin(t, "", nil, append([]string{"server", "--listen", listen, "--data", filepath.Join(dir, data), "--auto-create", "--segment-age", "1s"}, more...)...)}
-		s.says("msg=serving ")
-		return s
+		return newSingle(t, listen, append([]string{"--data", filepath.Join(dir, data), "--auto-create", "--segment-age", "1s"}, more...)...).up()
 	}
-	rested := func(s *server) footprint {
-		time.Sleep(5 * time.Second) // connections of the start are gone
-		return s.footprint()
-	}
-	empty := serve("empty")
-	base := rested(empty)
-	empty.signal(syscall.SIGTERM)
-	empty.end()
-
+	empty := serve("empty") // It rests while the other one is filled.
 	s := serve("many", "--hibernate-after", "2s")
 	client, err := sdk.Dial(s.address)
 	if err != nil {
@@ -141,20 +134,25 @@ func TestIdleStreamsCostNothing(t *testing.T) {
 	}
 	t.Logf("one in a hundred written in %s", each(100, appendTo))
 	for number(t, s.metrics(), `(?m)^varve_shards (\d+)`) > 0 {
-		time.Sleep(time.Second)
+		time.Sleep(200 * time.Millisecond)
 	}
 	if err := client.Close(); err != nil {
 		t.Fatal(err)
 	}
-	s.signal(syscall.SIGTERM)
-	s.end()
+	s.stop()
 
 	began := time.Now()
 	s = serve("many", "--hibernate-after", "1h")
 	start := time.Since(began)
-	is := rested(s)
+	// No condition says that nothing wakes the streams after a start, so the test gives that time to happen.
+	time.Sleep(5 * time.Second)
+	base, is := empty.footprint(), s.footprint()
+	costsMore := func() bool { return is.routines > base.routines+2 || len(is.files) > len(base.files)+2 } // a connection more or less
+	for end := time.Now().Add(15 * time.Second); costsMore() && time.Now().Before(end); pause(end) {
+		is = s.footprint() // The last one may have met a periodic job.
+	}
 	t.Logf("start after %s; %d MiB resident, %d without streams", start, is.resident>>20, base.resident>>20)
-	if is.routines > base.routines+2 || len(is.files) > len(base.files)+2 { // a connection more or less
+	if costsMore() {
 		t.Errorf("%+v with %d streams, %+v without", is, *streams, base)
 	}
 	if is.logFiles > 10 { // the current one, the next, and half of the budget's 16

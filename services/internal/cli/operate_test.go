@@ -9,26 +9,22 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 )
 
 // kill ends a broker as a power cut of its process would.
-func (c *cluster) kill(i int) {
-	c.t.Helper()
-	c.servers[i].signal(syscall.SIGKILL)
-	c.servers[i].end()
-}
+func (c *cluster) kill(i int) { c.servers[i].Kill() }
 
 // until repeats a command until it prints a text.
 func (c *cluster) until(text string, args ...string) string {
 	c.t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(patience); ; pause(end) {
 		r := varve(c.t, c.all, "", args...)
 		if r.code == 0 && strings.Contains(r.out, text) {
 			return r.out
@@ -43,7 +39,7 @@ func (c *cluster) until(text string, args ...string) string {
 func (c *cluster) copied(stream string, next int) {
 	c.t.Helper()
 	var members []string
-	for end := time.Now().Add(patience); len(members) != 3; time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(patience); len(members) != 3; pause(end) {
 		var d sdk.ShardDescription
 		if err := protojson.Unmarshal([]byte(good(c.t, c.all, "", "shard", "describe", stream, "--json")), &d); err != nil || time.Now().After(end) {
 			c.t.Fatalf("%s has the members %v: %v", stream, members, err)
@@ -54,7 +50,7 @@ func (c *cluster) copied(stream string, next int) {
 		}
 	}
 	for i, s := range c.servers {
-		if slices.Contains(members, fmt.Sprint("b", i)) {
+		if slices.Contains(members, launcher.Name(i)) {
 			c.until(fmt.Sprintf("offsets 0 to %d,", next), "shard", "describe", stream, "--server", s.address)
 		}
 	}
@@ -81,6 +77,7 @@ func has(t *testing.T, out string, texts ...string) {
 // Rows: B130. A broker joins the catalog's members, another one is drained and leaves for good, and one
 // that lost its directory is replaced: the cluster serves all the time.
 func TestMembersOfTheCatalogComeAndGo(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, "--test-drain-after", "1ms")
 	want := ""
 	add := func(line string) {
@@ -90,44 +87,40 @@ func TestMembersOfTheCatalogComeAndGo(t *testing.T) {
 	}
 	add("three members")
 	c.copied("logs/app", 1)
-	refuses(t, c.all, "start another broker", "cluster", "drain", "b0")
-	good(t, c.all, "", "cluster", "drain", "b0", "--undo")
+	refuses(t, c.all, "start another broker", "cluster", "drain", "broker-1")
+	good(t, c.all, "", "cluster", "drain", "broker-1", "--undo")
 
-	fourth := "b3=http://" + hold(t)
-	has(t, good(t, c.all, "", "cluster", "member", "add", fourth), "--catalog-join", "--catalog-peers "+fourth+","+strings.Join(c.peers, ","), "an odd number is better")
-	c.peers = append(c.peers, fourth)
-	c.begin(append(c.member(), "--catalog-join")...)
-	c.await(3)
-	has(t, good(t, c.all, "", "cluster", "status"), "4 members, tolerates 1 failure", "b3 at "+c.servers[3].address, "0 offline")
+	running, peers := c.all, c.Members()
+	joining, fourth := c.added(c.AddMember(t.Context())), c.Members()[3]
+	has(t, good(t, running, "", "cluster", "member", "add", fourth), "--catalog-join", "--catalog-peers "+fourth+","+strings.Join(peers, ","), "an odd number is better")
+	joining.AddFlags("--catalog-join")
+	joining.up()
+	has(t, good(t, c.all, "", "cluster", "status"), "4 members, tolerates 1 failure", "broker-4 at "+c.servers[3].address, "0 offline")
 	add("four members")
 
-	has(t, good(t, c.all, "", "cluster", "drain", "b0"), "b0 is empty")
-	refuses(t, c.all, "b0 is running", "cluster", "member", "remove", "b0")
+	has(t, good(t, c.all, "", "cluster", "drain", "broker-1"), "broker-1 is empty")
+	refuses(t, c.all, "broker-1 is running", "cluster", "member", "remove", "broker-1")
 	c.servers[0].stop()
-	has(t, good(t, c.all, "", "cluster", "member", "remove", "b0"), "removed b0; the catalog has 3 members")
+	has(t, good(t, c.all, "", "cluster", "member", "remove", "broker-1"), "removed broker-1; the catalog has 3 members")
 	add("without the first")
 
 	c.kill(1)
-	if err := os.RemoveAll(filepath.Join(c.data(1), "catalog")); err != nil {
+	if err := os.RemoveAll(filepath.Join(c.Data(1), "catalog")); err != nil {
 		t.Fatal(err)
 	}
-	again := begin(t, "", nil, c.args[1]...)
-	if code := again.end(); code != 1 {
-		t.Errorf("a member without its files: exit code %d", code)
-	}
-	has(t, again.err.String(), "varve cluster member remove b1", "varve cluster member add")
-	refuses(t, c.all, "start b1", "cluster", "member", "remove", "b2", "--running")
-	good(t, c.all, "", "cluster", "member", "remove", "b1")
-	good(t, c.all, "", "cluster", "member", "add", c.peers[1])
+	has(t, c.servers[1].refused(), "varve cluster member remove broker-2", "varve cluster member add")
+	refuses(t, c.all, "start broker-2", "cluster", "member", "remove", "broker-3", "--running")
+	good(t, c.all, "", "cluster", "member", "remove", "broker-2")
+	good(t, c.all, "", "cluster", "member", "add", peers[1])
 	c.restart(1)
 	add("replaced")
 	has(t, c.until("3 members, tolerates 1 failure", "cluster", "status"), "0 offline")
 
-	good(t, c.all, "", "cluster", "member", "remove", "b3", "--running")
+	good(t, c.all, "", "cluster", "member", "remove", "broker-4", "--running")
 	if code := c.servers[3].end(); code != 1 {
 		t.Errorf("a broker whose member was removed: exit code %d", code)
 	}
-	has(t, c.servers[3].err.String(), "--catalog-endpoints")
+	has(t, c.servers[3].Output(), "--catalog-endpoints")
 	add("removed while it ran")
 	if got := good(t, c.all, "", "read", "logs/app", "--from", "start"); got != want {
 		t.Errorf("%s\nwant\n%s", got, want)
@@ -137,12 +130,11 @@ func TestMembersOfTheCatalogComeAndGo(t *testing.T) {
 // Rows: U1, U2. A feature is finalized once all brokers have it; one of an older release is
 // refused from then on, and says why.
 func TestU1_AnOlderBrokerIsRefusedAfterAFinalize(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, "--test-features", "merge=1,pack=3")
-	endpoint := c.args[0][len(c.args[0])-3]
-	c.begin("--catalog-endpoints", endpoint)
-	c.await(1)
-	has(t, good(t, c.all, "", "feature", "list"), "not finalized: not supported by b1")
-	refuses(t, c.all, "merge is missing on b1", "feature", "finalize", "merge")
+	c.added(c.AddBroker(t.Context())).up()
+	has(t, good(t, c.all, "", "feature", "list"), "not finalized: not supported by broker-2")
+	refuses(t, c.all, "merge is missing on broker-2", "feature", "finalize", "merge")
 	refuses(t, c.all, "no broker implements a feature \"mrege\"", "feature", "finalize", "mrege")
 	c.servers[1].stop()
 	has(t, good(t, c.all, "", "feature", "finalize", "merge"), "finalized merge")
@@ -150,13 +142,9 @@ func TestU1_AnOlderBrokerIsRefusedAfterAFinalize(t *testing.T) {
 	has(t, good(t, c.all, "", "feature", "list", "--json"), `{"name":"merge","finalized":true}`)
 	refused := func(says string) {
 		t.Helper()
-		old := begin(t, "", nil, c.args[1]...)
-		if code := old.end(); code != 1 {
-			t.Errorf("exit code %d", code)
-		}
-		has(t, old.err.String(), says)
+		has(t, c.servers[1].refused(), says)
 	}
-	refused("broker b1 does not implement feature merge, which this cluster has finalized")
+	refused("broker broker-2 does not implement feature merge, which this cluster has finalized")
 	good(t, c.servers[0].address, "a line\n", "append", "logs/app")
 
 	good(t, c.all, "", "feature", "finalize", "pack")
@@ -166,18 +154,17 @@ func TestU1_AnOlderBrokerIsRefusedAfterAFinalize(t *testing.T) {
 // Rows: D13. Two of three copies are lost, and with them a record that only they had: the
 // shard waits and says for whom, an abandon says what is given up, and then it goes on.
 func TestD13_ALostQuorumIsAbandoned(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1)
-	endpoint := c.args[0][len(c.args[0])-1]
-	for i := 1; i < 4; i++ {
-		c.begin("--catalog-endpoints", endpoint)
-		c.await(i)
+	for range 3 {
+		c.added(c.AddBroker(t.Context())).up()
 	}
 	good(t, c.all, "kept\n", "append", "logs/app")
 	c.copied("logs/app", 1)
 	members := func() string { return good(t, c.all, "", "shard", "describe", "logs/app") }
 	for i := 1; i < 4; i++ { // the first broker holds the catalog alone
-		if d := members(); !strings.Contains(d, fmt.Sprintf("member   b%d ", i)) {
-			good(t, c.all, "", "shard", "move", "logs/app", "--from", "b0", "--to", fmt.Sprint("b", i))
+		if d := members(); !strings.Contains(d, "member   "+launcher.Name(i)+" ") {
+			good(t, c.all, "", "shard", "move", "logs/app", "--from", "broker-1", "--to", launcher.Name(i))
 		}
 	}
 	c.copied("logs/app", 1)
@@ -188,18 +175,18 @@ func TestD13_ALostQuorumIsAbandoned(t *testing.T) {
 	c.kill(2)
 	c.restart(3)
 
-	c.until("b1 is down: its lease", "cluster", "status") // the shard is offline before the leases end
-	status := c.until("b2 is down: its lease", "cluster", "status")
-	has(t, status, "logs/app 0 is offline", "replica on b1 (storage ", "replica on b2 (storage ", "b1 is down: its lease has expired")
-	has(t, members(), "missing: b1", "varve shard abandon --help")
+	c.until("broker-2 is down: its lease", "cluster", "status") // the shard is offline before the leases end
+	status := c.until("broker-3 is down: its lease", "cluster", "status")
+	has(t, status, "logs/app 0 is offline", "replica on broker-2 (storage ", "replica on broker-3 (storage ", "broker-2 is down: its lease has expired")
+	has(t, members(), "missing: broker-2", "varve shard abandon --help")
 	waits := begin(t, c.all, nil, "append", "logs/app")
 	if _, err := io.WriteString(waits.in, "after\n"); err != nil {
 		t.Fatal(err)
 	}
-	has(t, waits.says("has no quorum; waiting for: "), "b1/", "b2/")
-	refuses(t, c.all, "b2/", "shard", "abandon", "logs/app", "--broker", "b1", "--yes")
-	refuses(t, c.all, "no shard waits for b0", "shard", "abandon", "--broker", "b0")
-	lost := []string{"shard", "abandon", "--broker", "b1", "--broker", "b2"}
+	has(t, waits.says("has no quorum; waiting for: "), "broker-2/", "broker-3/")
+	refuses(t, c.all, "broker-3/", "shard", "abandon", "logs/app", "--broker", "broker-2", "--yes")
+	refuses(t, c.all, "no shard waits for broker-1", "shard", "abandon", "--broker", "broker-1")
+	lost := []string{"shard", "abandon", "--broker", "broker-2", "--broker", "broker-3"}
 	has(t, good(t, c.all, "", lost...), "shard logs/app 0 would continue from the most complete", "kept: offsets below 1 ", "lost: any records at offset 1 or later", "with --yes")
 	has(t, c.until("is offline", "cluster", "status"), "logs/app 0")
 	out := good(t, c.all, "", append(lost, "--yes", "--json")...)
@@ -223,22 +210,18 @@ func TestD13_ALostQuorumIsAbandoned(t *testing.T) {
 // Rows: D13. All machines lose power at once in periodic mode: every copy is a stranger, and
 // nothing short is promoted before an operator says so.
 func TestD13_AfterAPowerCutAllWait(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, "--fsync", "periodic", "--test-boot-id", "before")
 	good(t, c.all, "a\nb\n", "append", "logs/app")
 	c.copied("logs/app", 2)
 	for i := range c.servers {
 		c.kill(i)
-		c.args[i][len(c.args[i])-1] = "after"
+		c.servers[i].AddFlags("--test-boot-id", "after")
 	}
-	for i := range c.servers { // together, as the catalog needs two
-		c.servers[i].process = begin(t, "", nil, c.args[i]...)
-	}
-	for i := range c.servers {
-		c.await(i)
-	}
-	has(t, c.until("logs/app 0 is offline", "cluster", "status"), "b0 (storage", "b1 (storage", "b2 (storage", "another data directory")
+	c.start()
+	has(t, c.until("logs/app 0 is offline", "cluster", "status"), "broker-1 (storage", "broker-2 (storage", "broker-3 (storage", "another data directory")
 	refuses(t, c.all, "bring it back", "shard", "abandon", "logs/app", "--yes")
-	has(t, good(t, c.all, "", "shard", "abandon", "logs/app", "--broker", "b0", "--broker", "b1", "--broker", "b2", "--yes"), "continues from the most complete", "kept: offsets below 2 ")
+	has(t, good(t, c.all, "", "shard", "abandon", "logs/app", "--broker", "broker-1", "--broker", "broker-2", "--broker", "broker-3", "--yes"), "continues from the most complete", "kept: offsets below 2 ")
 	if got := good(t, c.all, "", "read", "logs/app", "--from", "start"); got != "a\nb\n" {
 		t.Errorf("%q", got)
 	}
@@ -247,6 +230,7 @@ func TestD13_AfterAPowerCutAllWait(t *testing.T) {
 // Two of three machines are gone for good, and with them the catalog's quorum: what the
 // third has goes on.
 func TestOneOfThreeIsLeft(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	good(t, c.all, "a\nb\n", "append", "logs/app")
 	c.copied("logs/app", 2)
@@ -256,30 +240,27 @@ func TestOneOfThreeIsLeft(t *testing.T) {
 	for i := range c.servers {
 		c.kill(2 - i)
 	}
-	if r := varve(t, "", "", "cluster", "member", "alone", c.data(0)); r.code != 2 || !strings.Contains(r.err, "--yes") {
+	if r := varve(t, "", "", "cluster", "member", "alone", c.Data(0)); r.code != 2 || !strings.Contains(r.err, "--yes") {
 		t.Errorf("%+v", r)
 	}
-	has(t, good(t, "", "", "cluster", "member", "alone", c.data(0), "--yes"), "now the only catalog member")
+	has(t, good(t, "", "", "cluster", "member", "alone", c.Data(0), "--yes"), "now the only catalog member")
 	c.restart(0)
 	here := c.servers[0].address
 	c.all = here
-	c.until("b1 is down: its lease", "cluster", "status") // the shard is offline before the leases end
-	has(t, c.until("b2 is down: its lease", "cluster", "status"), "logs/app 0 is offline", "1 member, on b0", "replica on b1", "replica on b2")
-	has(t, good(t, here, "", "shard", "abandon", "--broker", "b1", "--broker", "b2", "--yes"), "kept: offsets below 2 ")
+	c.until("broker-2 is down: its lease", "cluster", "status") // the shard is offline before the leases end
+	has(t, c.until("broker-3 is down: its lease", "cluster", "status"), "logs/app 0 is offline", "1 member, on broker-1", "replica on broker-2", "replica on broker-3")
+	has(t, good(t, here, "", "shard", "abandon", "--broker", "broker-2", "--broker", "broker-3", "--yes"), "kept: offsets below 2 ")
 	good(t, here, "c\n", "append", "logs/app")
 	if got := good(t, here, "", "read", "logs/app", "--from", "start"); got != "a\nb\nc\n" {
 		t.Errorf("%q", got)
 	}
-	again := begin(t, "", nil, c.args[1]...)
-	if code := again.end(); code != 1 {
-		t.Errorf("a member that was left behind: exit code %d", code)
-	}
-	has(t, again.err.String(), "was removed from the catalog")
+	has(t, c.servers[1].refused(), "was removed from the catalog")
 }
 
 // Rows: D13. The only copy of a shard has rotted: status says so, though its broker is
 // there, and the shard goes on once that copy is abandoned.
 func TestD13_ARottenCopyIsSeen(t *testing.T) {
+	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
 	s := dev(t, "--data", data)
 	good(t, s.address, "a rotten record\n", "append", "logs/app")

@@ -12,6 +12,7 @@ import (
 // Lines in, the same lines out; what an empty line, a last line without an end, and
 // a very long one are.
 func TestLines(t *testing.T) {
+	t.Parallel()
 	s := dev(t, "--ephemeral")
 	long := strings.Repeat("x", 1<<20)
 	for name, c := range map[string]struct{ in, out string }{
@@ -44,6 +45,7 @@ func TestLines(t *testing.T) {
 
 // JSON out of one stream and into another changes nothing.
 func TestJSONRoundTrip(t *testing.T) {
+	t.Parallel()
 	s := dev(t, "--ephemeral")
 	in := `{}
 {"key":"","value":""}
@@ -96,6 +98,7 @@ func TestJSONRoundTrip(t *testing.T) {
 
 // A reader of a pipe that goes away ends the command, without noise.
 func TestReadIntoClosedPipe(t *testing.T) {
+	t.Parallel()
 	s := dev(t, "--ephemeral")
 	good(t, s.address, strings.Repeat("a line of some length\n", 100_000), "append", "p/s")
 	p := begin(t, s.address, nil, "read", "p/s")
@@ -113,6 +116,7 @@ func TestReadIntoClosedPipe(t *testing.T) {
 
 // What is appended shows up in a tail's pipe at once, and a signal ends it cleanly.
 func TestTailAndSignals(t *testing.T) {
+	t.Parallel()
 	s := dev(t, "--ephemeral")
 	good(t, s.address, "old\n", "append", "t/s")
 	p := begin(t, s.address, nil, "tail", "t/s", "--from", "-1")
@@ -140,6 +144,7 @@ func TestTailAndSignals(t *testing.T) {
 
 // A stop by signal with records that nobody acknowledged is no success.
 func TestAppendStoppedBeforeItsAnswers(t *testing.T) {
+	t.Parallel()
 	p := begin(t, "127.0.0.1:1", nil, "append", "t/s")
 	if _, err := io.WriteString(p.in, "lost\n"); err != nil {
 		t.Fatal(err)
@@ -153,6 +158,7 @@ func TestAppendStoppedBeforeItsAnswers(t *testing.T) {
 
 // Exit codes and messages of what users get wrong.
 func TestMistakes(t *testing.T) {
+	t.Parallel()
 	s := dev(t, "--ephemeral")
 	good(t, s.address, "a\nb\n", "append", "m/s")
 	nobody := begin(t, "", nil, "stream", "list", "m", "--server", "127.0.0.1:1", "--timeout", "3s")
@@ -237,6 +243,7 @@ func TestMistakes(t *testing.T) {
 
 // Every command that prints something prints JSON when asked.
 func TestJSONEverywhere(t *testing.T) {
+	t.Parallel()
 	s := dev(t, "--ephemeral")
 	for _, args := range [][]string{
 		{"namespace", "create", "n"}, {"namespace", "update", "n", "--create-on-append"}, {"namespace", "list"}, {"namespace", "describe", "n"},

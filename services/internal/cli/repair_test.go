@@ -8,8 +8,15 @@ import (
 )
 
 func TestRepairOfAStreamOfSeveralShards(t *testing.T) {
-	t.Run("segments", func(t *testing.T) { repairAfterRemoving(t, "0", "streams/logs", "manifests/logs") })
-	t.Run("packs", func(t *testing.T) { repairAfterRemoving(t, "8MiB", "packs/*/*/*.pack") })
+	t.Parallel()
+	t.Run("segments", func(t *testing.T) {
+		t.Parallel()
+		repairAfterRemoving(t, "0", "streams/logs", "manifests/logs")
+	})
+	t.Run("packs", func(t *testing.T) {
+		t.Parallel()
+		repairAfterRemoving(t, "8MiB", "packs/*/*/*.pack")
+	})
 }
 
 func repairAfterRemoving(t *testing.T, sharedBelow string, patterns ...string) {
@@ -45,6 +52,7 @@ func repairAfterRemoving(t *testing.T, sharedBelow string, patterns ...string) {
 }
 
 func TestAdviceAboutASuspendedExpiryWorks(t *testing.T) {
+	t.Parallel()
 	clock := filepath.Join(t.TempDir(), "clock")
 	s := dev(t, "--data", t.TempDir(), "--test-clock", clock)
 	good(t, s.address, "", "stream", "create", "logs/app", "--retention-age", "168h")

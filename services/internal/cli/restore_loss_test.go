@@ -4,7 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/varve-io/varve/infra/loopback"
@@ -12,6 +11,7 @@ import (
 
 // Rows: S10. The test follows the advice of a restore that finds a gap.
 func TestRestoreWithAMissingPack(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	listen, err := loopback.Hold()
 	if err != nil {
@@ -19,9 +19,7 @@ func TestRestoreWithAMissingPack(t *testing.T) {
 	}
 	objects := "dir://" + filepath.Join(dir, "objects")
 	serve := func(data string) *server {
-		s := &server{address: listen, process: begin(t, "", nil, "server", "--listen", listen, "--data", filepath.Join(dir, data), "--objects", objects, "--auto-create", "--wal-budget", "64MiB")}
-		s.says("msg=serving ")
-		return s
+		return newSingle(t, listen, "--data", filepath.Join(dir, data), "--objects", objects, "--auto-create", "--wal-budget", "64MiB").up()
 	}
 	s := serve("old")
 	good(t, listen, "lost\n", "append", "logs/app", "--ack", "archive")
@@ -30,8 +28,7 @@ func TestRestoreWithAMissingPack(t *testing.T) {
 		t.Fatalf("packs = %q, %v, want one", packs, err)
 	}
 	good(t, listen, "kept\n", "append", "logs/app", "--ack", "archive")
-	s.signal(syscall.SIGKILL)
-	s.end()
+	s.Kill()
 	// Without the later roots, no round of the compactor has indexed the pack.
 	roots, _ := filepath.Glob(filepath.Join(dir, "objects", "roots", "*"))
 	for _, file := range append(packs, roots[1:]...) {

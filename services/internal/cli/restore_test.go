@@ -16,16 +16,15 @@ import (
 
 // Rows: T8, T9, N2, N4. All machines are gone: another cluster goes on from the bucket.
 func TestRestore(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	listen, err := loopback.Hold()
 	if err != nil {
 		t.Fatal(err)
 	}
 	serve := func(data string) *server {
-		s := &server{address: listen, process: begin(t, "", nil, "server", "--listen", listen, "--data", filepath.Join(dir, data), "--objects", "dir://"+filepath.Join(dir, "objects"),
-			"--auto-create", "--wal-budget", "64MiB", "--segment-age", "1s")}
-		s.says("msg=serving ")
-		return s
+		return newSingle(t, listen, "--data", filepath.Join(dir, data), "--objects", "dir://"+filepath.Join(dir, "objects"),
+			"--auto-create", "--wal-budget", "64MiB", "--segment-age", "1s").up()
 	}
 	restore := func(data string, more ...string) result {
 		return varve(t, "", "", append([]string{"restore", "--from", "dir://" + filepath.Join(dir, "objects"), "--data", filepath.Join(dir, data)}, more...)...)
@@ -35,8 +34,7 @@ func TestRestore(t *testing.T) {
 	good(t, listen, "one\ntwo\n", "append", "logs/app", "--ack", "archive")
 	good(t, listen, "secret\n", "append", "logs/dead", "--ack", "archive")
 	good(t, listen, "", "stream", "delete", "logs/dead", "--yes")
-	s.signal(syscall.SIGKILL)
-	s.end()
+	s.Kill()
 	if err := os.RemoveAll(filepath.Join(dir, "old")); err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +53,7 @@ func TestRestore(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 	var r result
-	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) { // the old server may have been killed in the middle of the delete
+	for end := time.Now().Add(patience); ; pause(end) { // the old server may have been killed in the middle of the delete
 		r = varve(t, "", "", "fsck", "--from", "dir://"+filepath.Join(dir, "objects"))
 		if r.code == 0 && strings.Contains(r.out, "\n0 faults") {
 			break
@@ -77,20 +75,15 @@ func TestRestore(t *testing.T) {
 // Rows: T4, T8, T9, N1, B181. A snapshot brings back settings and streams without records; what was
 // deleted after it stays deleted, what was created again is empty of the old.
 func TestRestoreFromASnapshot(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	listen, err := loopback.Hold()
 	if err != nil {
 		t.Fatal(err)
 	}
 	serve := func(data, objects string) *server {
-		s := &server{address: listen, process: begin(t, "", nil, "server", "--listen", listen, "--data", filepath.Join(dir, data), "--objects", "dir://"+filepath.Join(dir, objects),
-			"--wal-budget", "64MiB", "--segment-age", "1s", "--sweep-interval", "200ms", "--sweep-grace", "0s")}
-		s.says("msg=serving ")
-		return s
-	}
-	kill := func(s *server) {
-		s.signal(syscall.SIGKILL)
-		s.end()
+		return newSingle(t, listen, "--data", filepath.Join(dir, data), "--objects", "dir://"+filepath.Join(dir, objects),
+			"--wal-budget", "64MiB", "--segment-age", "1s", "--sweep-interval", "200ms", "--sweep-grace", "0s").up()
 	}
 	restore := func(data string, more ...string) string {
 		t.Helper()
@@ -132,7 +125,7 @@ func TestRestoreFromASnapshot(t *testing.T) {
 	good(t, listen, "new\n", "append", "logs/again", "--ack", "archive")
 	good(t, listen, "", "stream", "create", "logs/later", "--shards", "1")
 	good(t, listen, "late\n", "append", "logs/later", "--ack", "archive")
-	kill(s)
+	s.Kill()
 	if err := os.RemoveAll(filepath.Join(dir, "old")); err != nil {
 		t.Fatal(err)
 	}
@@ -154,7 +147,7 @@ func TestRestoreFromASnapshot(t *testing.T) {
 	}
 	good(t, listen, "other\n", "append", "logs/app", "--ack", "archive")
 	read("logs/app", "one\ntwo\nother\n")
-	kill(s)
+	s.Kill()
 
 	// All that the bucket has, with the settings of the snapshot.
 	if out := restore("new"); !restoresRecords(out, 3) || !strings.Contains(out, "snapshot 1-1") {
@@ -183,27 +176,19 @@ func TestRestoreFromASnapshot(t *testing.T) {
 // Rows: T8. The same for three brokers: two are started and wait until the third one's
 // machine has restored.
 func TestRestoreThreeBrokers(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	good(t, c.all, "one\ntwo\n", "append", "logs/app", "--ack", "archive")
-	for _, s := range c.servers {
-		s.signal(syscall.SIGKILL)
-		s.end()
-	}
-	for i := range c.servers {
-		if err := os.RemoveAll(c.data(i)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for i := 1; i < 3; i++ {
-		c.servers[i] = &server{process: begin(t, "", nil, c.args[i]...), address: c.servers[i].address}
-	}
+	noErrors(t, c.Wipe())
+	c.servers[1].Start()
+	c.servers[2].Start()
 	c.servers[1].says("waiting for `varve restore`")
-	if r := varve(t, "", "", append([]string{"restore"}, c.args[0][1:]...)...); r.code != 0 || !restoresRecords(r.out, 2) {
-		t.Fatalf("%+v", r)
+	if out, _, err := c.servers[0].Restore(t.Context()); err != nil || !restoresRecords(out, 2) {
+		t.Fatalf("restore = %q, %v, want a shard with 2 records", out, err)
 	}
 	c.restart(0)
-	c.await(1)
-	c.await(2)
+	c.servers[1].await()
+	c.servers[2].await()
 	good(t, c.all, "three\n", "append", "logs/app")
 	for _, s := range c.servers {
 		if got := good(t, s.address, "", "read", "logs/app", "--from", "start"); got != "one\ntwo\nthree\n" {
@@ -215,6 +200,7 @@ func TestRestoreThreeBrokers(t *testing.T) {
 // Rows: T8, U2. A restore that is killed, again and again, is taken up by the next; and it
 // writes by the format level that the old cluster had, or not at all.
 func TestU2_RestoreIsTakenUpAgain(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	listen, err := loopback.Hold()
 	if err != nil {
@@ -223,9 +209,7 @@ func TestU2_RestoreIsTakenUpAgain(t *testing.T) {
 	later := []string{"--test-features", "zip=1"}
 	objects := "dir://" + filepath.Join(dir, "objects")
 	serve := func(data string) *server {
-		s := &server{address: listen, process: begin(t, "", nil, append(later, "server", "--listen", listen, "--data", filepath.Join(dir, data), "--objects", objects, "--auto-create", "--wal-budget", "64MiB")...)}
-		s.says("msg=serving ")
-		return s
+		return newSingle(t, listen, append(later, "--data", filepath.Join(dir, data), "--objects", objects, "--auto-create", "--wal-budget", "64MiB")...).up()
 	}
 	s := serve("old")
 	for i := range 20 {
@@ -233,8 +217,7 @@ func TestU2_RestoreIsTakenUpAgain(t *testing.T) {
 	}
 	good(t, listen, "", "feature", "finalize", "zip")
 	good(t, listen, "", "snapshot", "create")
-	s.signal(syscall.SIGKILL)
-	s.end()
+	s.Kill()
 
 	args := []string{"restore", "--from", objects, "--data", filepath.Join(dir, "new")}
 	if r := varve(t, "", "", args...); r.code == 0 || !strings.Contains(r.err, "feature zip") {
@@ -264,6 +247,7 @@ func TestU2_RestoreIsTakenUpAgain(t *testing.T) {
 // Rows: T4, T8. What a restore of a snapshot left behind does not come back with the next
 // restore; and what is left of a snapshot that never was one goes.
 func TestRestoreAfterARestoredSnapshot(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	listen, err := loopback.Hold()
 	if err != nil {
@@ -271,12 +255,10 @@ func TestRestoreAfterARestoredSnapshot(t *testing.T) {
 	}
 	objects := filepath.Join(dir, "objects")
 	in := func(data string, do func()) {
-		s := &server{address: listen, process: begin(t, "", nil, "server", "--listen", listen, "--data", filepath.Join(dir, data), "--objects", "dir://"+objects,
-			"--auto-create", "--wal-budget", "64MiB", "--sweep-interval", "200ms")}
-		s.says("msg=serving ")
+		s := newSingle(t, listen, "--data", filepath.Join(dir, data), "--objects", "dir://"+objects,
+			"--auto-create", "--wal-budget", "64MiB", "--sweep-interval", "200ms").up()
 		do()
-		s.signal(syscall.SIGKILL)
-		s.end()
+		s.Kill()
 	}
 	restore := func(data string, more ...string) {
 		t.Helper()

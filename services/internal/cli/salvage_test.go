@@ -8,6 +8,7 @@ import (
 
 // The advice of a refused start is followed, and the server starts with its records.
 func TestSalvageAfterACorruptSuperblock(t *testing.T) {
+	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
 	s := dev(t, "--data", data)
 	good(t, s.address, "kept\n", "append", "logs/app")

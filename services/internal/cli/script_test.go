@@ -38,6 +38,7 @@ import (
 //	signal NAME INT|TERM|KILL|STOP|CONT
 //	finish NAME CODE                 wait for its exit code; its output becomes stdout and stderr
 func TestScript(t *testing.T) {
+	t.Parallel()
 	shared := dev(t, "--data", filepath.Join(t.TempDir(), "data"))
 	testscript.Run(t, testscript.Params{
 		Dir:                 filepath.Join("testdata", "script"),
@@ -97,7 +98,7 @@ func scriptExits(ts *testscript.TestScript, args []string) {
 
 func scriptEventually(ts *testscript.TestScript, args []string) {
 	want := scriptPattern(ts, args[0])
-	for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(patience); ; pause(deadline) {
 		err := ts.Exec(args[1], args[2:]...)
 		if err == nil && want.MatchString(ts.ReadFile("stdout")) {
 			return

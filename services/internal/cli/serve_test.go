@@ -9,16 +9,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-
-	"github.com/varve-io/varve/infra/loopback"
 )
 
 // Everything below the data directory is the user's alone.
 func TestDataIsPrivate(t *testing.T) {
-	old := syscall.Umask(0) // what the server inherits
-	defer syscall.Umask(old)
+	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
-	s := dev(t, "--data", data)
+	s := newDev(t, "--data", data).under("umask 0").up()
 	good(t, s.address, "secret\n", "append", "a/b", "--ack", "archive")
 	s.stop()
 	n := 0
@@ -44,12 +41,9 @@ func TestDataIsPrivate(t *testing.T) {
 // SIGTERM, with a tail, an idle append and a busy one connected: all is answered or
 // tried again, the stop is clean, and the next start has everything.
 func TestStopsUnderLoad(t *testing.T) {
+	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
-	address, err := loopback.Hold()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := dev(t, "--listen", address, "--data", data, "--shutdown-timeout", "2m")
+	s := dev(t, "--data", data, "--shutdown-timeout", "2m")
 	good(t, s.address, "first\n", "append", "a/b")
 	tail := begin(t, s.address, nil, "tail", "a/b", "--from", "start")
 	if got := tail.line(); got != "first" {
@@ -75,16 +69,16 @@ func TestStopsUnderLoad(t *testing.T) {
 	if err != nil || !strings.Contains(string(state), "state stopped") {
 		t.Errorf("%s %v", state, err)
 	}
-	if strings.Contains(s.err.String(), "are cut") {
-		t.Errorf("clients had to be cut: %s", s.err.String())
+	if strings.Contains(s.Output(), "are cut") {
+		t.Errorf("clients had to be cut: %s", s.Output())
 	}
 	// The same address again: the clients go on by themselves.
-	again := begin(t, "", nil, "dev", "--listen", s.address, "--data", data, "--wal-budget", "64MiB")
+	s.Start()
 	if _, err := fmt.Fprintln(idle.in, "after"); err != nil {
 		t.Fatal(err)
 	}
 	if got := tail.line(); got != "after" {
-		t.Fatalf("%q: %s", got, again.err.String())
+		t.Fatalf("%q: %s", got, s.Output())
 	}
 	_ = idle.in.Close()
 	if code := idle.end(); code != 0 {
@@ -101,19 +95,17 @@ func TestStopsUnderLoad(t *testing.T) {
 			t.Fatalf("line %d is %q", i, line)
 		}
 	}
-	again.signal(syscall.SIGTERM)
-	if code := again.end(); code != 0 {
-		t.Errorf("exit code %d: %s", code, again.err.String())
-	}
+	s.await()
+	s.stop()
 }
 
 // SIGKILL, and a start on what is left.
 func TestKilled(t *testing.T) {
+	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
 	s := dev(t, "--data", data)
 	good(t, s.address, "one\ntwo\n", "append", "a/b")
-	s.signal(syscall.SIGKILL)
-	s.end()
+	s.Kill()
 	s = dev(t, "--data", data)
 	if got := good(t, s.address, "", "read", "a/b"); got != "one\ntwo\n" {
 		t.Errorf("%q", got)
@@ -136,8 +128,9 @@ func TestKilled(t *testing.T) {
 
 // An ephemeral server leaves nothing.
 func TestEphemeral(t *testing.T) {
+	t.Parallel()
 	tmp := t.TempDir()
-	t.Setenv("TMPDIR", tmp)
+	setenv(t, "TMPDIR="+tmp)
 	s := dev(t, "--ephemeral")
 	good(t, s.address, "x\n", "append", "a/b")
 	if list, _ := os.ReadDir(tmp); len(list) == 0 {
@@ -151,6 +144,7 @@ func TestEphemeral(t *testing.T) {
 
 // Nothing listens beyond this machine by accident.
 func TestLoopbackOnly(t *testing.T) {
+	t.Parallel()
 	for _, address := range []string{":0", "0.0.0.0:0", "[::]:0", "192.0.2.1:0", "example.com:0", "127.0.0.1", "localhost"} {
 		for _, flag := range []string{"--listen", "--admin-listen"} {
 			args := []string{"server", "--listen", "127.0.0.1:0", "--data", filepath.Join(t.TempDir(), "data"), flag, address}
@@ -163,6 +157,7 @@ func TestLoopbackOnly(t *testing.T) {
 
 // Mistakes in the configuration name the file and the line, and nothing is started.
 func TestConfigurationMistakes(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	data := filepath.Join(dir, "data")
 	for name, c := range map[string]struct{ text, says string }{
@@ -189,6 +184,7 @@ func TestConfigurationMistakes(t *testing.T) {
 // The inspectors tell what is whole, what is torn and what is damaged, and change
 // nothing.
 func TestInspect(t *testing.T) {
+	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
 	s := dev(t, "--data", data, "--shared-below", "0")
 	good(t, s.address, strings.Repeat("some text\n", 1000), "append", "a/b", "--ack", "archive")

@@ -24,6 +24,7 @@ func stoppedServer(t *testing.T) (data string) {
 // Following the advice of each error of the log leads to a server that has its archived
 // record and takes new ones.
 func TestStartAdviceOfTheLog(t *testing.T) {
+	t.Parallel()
 	other := stoppedServer(t)
 	files := func(t *testing.T, data, pattern string) []string {
 		found, err := filepath.Glob(filepath.Join(data, pattern))
@@ -89,6 +90,7 @@ func TestStartAdviceOfTheLog(t *testing.T) {
 		"overwritten log file": {each("wal/*", overwrite), "varve wal salvage", salvage},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			data := stoppedServer(t)
 			test.fault(t, data)
 			r := varve(t, "", "", serverArgs(data)...)
@@ -113,6 +115,7 @@ func TestStartAdviceOfTheLog(t *testing.T) {
 
 // Wherever a start runs out of descriptors, the error says so, and a higher limit cures it.
 func TestStartAdviceOfTheOpenFileLimit(t *testing.T) {
+	t.Parallel()
 	data, refused := stoppedServer(t), 0
 	outcome := regexp.MustCompile(`(?m)^varve(:| is ready).*\n`)
 	for limit := 8; limit <= 64; limit++ {

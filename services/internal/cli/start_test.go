@@ -57,17 +57,18 @@ func wantRecords(t *testing.T, s *server, stream, want string) {
 
 // Each mistake is named, and following the advice leads to a server that has its records.
 func TestStartAdvice(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
 	objects := []string{"--objects", "dir://" + at("bucket")}
 	args := serverArgs(at("data"), objects...)
 	works := func() {
 		t.Helper()
-		s := dev(t, args[1:]...)
+		s := dev(t, args[3:]...) // without the command and the address
 		wantRecords(t, s, "a/b", "one\n")
 		s.stop()
 	}
-	s := dev(t, args[1:]...)
+	s := dev(t, args[3:]...) // without the command and the address
 	good(t, s.address, "one\n", "append", "a/b", "--ack", "archive")
 	startFails(t, 1, "stop that process", args...)
 	startFails(t, 1, "choose another port", append(args, "--listen", s.address)...)
@@ -110,20 +111,25 @@ func TestStartAdvice(t *testing.T) {
 }
 
 func TestMissingPermissionIsNamed(t *testing.T) {
+	t.Parallel()
 	const nobody = 65534
 	dir, err := os.MkdirTemp("", "varve-permission-")
 	noErrors(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	user := &syscall.SysProcAttr{}
+	program, user := binary, &syscall.SysProcAttr{}
 	if os.Geteuid() == 0 { // root is never refused
 		user.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
-		noErrors(t, os.Chown(dir, nobody, nobody), os.Chmod(filepath.Dir(binary), 0o755))
+		noErrors(t, os.Chown(dir, nobody, nobody))
+		// That user may have no access to the directory of the shared binary. The copy is made by another
+		// process, because a file that this one writes while it forks cannot be executed (ETXTBSY).
+		program = filepath.Join(dir, "varve")
+		noErrors(t, exec.Command("cp", binary, program).Run(), os.Chmod(program, 0o755))
 	}
 	data := filepath.Join(dir, "data")
 	outcome := regexp.MustCompile(`(?m)^varve(:| is ready).*\n`)
 	// start returns the server's output up to its end, which a signal brings about once it serves.
 	start := func() string {
-		p := &process{t: t, cmd: exec.Command(binary, serverArgs(data)...), done: make(chan struct{})}
+		p := &process{t: t, cmd: exec.Command(program, serverArgs(data)...), done: make(chan struct{})}
 		p.cmd.SysProcAttr, p.cmd.Stderr = user, &p.err
 		noErrors(t, p.cmd.Start())
 		defer func() { _ = p.cmd.Process.Kill() }()
@@ -185,6 +191,7 @@ func TestUnusualPathsInEveryCommand(t *testing.T) {
 }
 
 func TestRestoreFromNoClusterCreatesNothing(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
 	s := dev(t, "--data", at("live"))
@@ -207,31 +214,29 @@ func TestRestoreFromNoClusterCreatesNothing(t *testing.T) {
 
 // The advice to a broker that is added to a cluster wrongly leads to a running broker.
 func TestAdviceToAJoiningBroker(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, "--insecure")
-	endpoint := c.args[0][len(c.args[0])-2]
 	good(t, c.all, "one\n", "append", "a/b")
 
-	c.begin("--catalog-endpoints", endpoint, "--broker", "b0")
-	if code := c.servers[1].end(); code != 1 {
-		t.Fatalf("a second broker named b0: exit code %d, want 1", code)
+	c.added(c.AddBroker(t.Context())).AddFlags("--broker", "broker-1")
+	has(t, c.servers[1].refused(), "a name of its own with --broker", c.servers[0].address)
+	if strings.Contains(c.servers[0].Output(), "registration") {
+		t.Errorf("the running broker lost its registration: %s", c.servers[0].Output())
 	}
-	has(t, c.servers[1].err.String(), "a name of its own with --broker", c.servers[0].address)
-	if strings.Contains(c.servers[0].err.String(), "registration") {
-		t.Errorf("the running broker lost its registration: %s", c.servers[0].err.String())
-	}
-	c.args[1] = append(c.args[1], "--broker", "b1")
+	c.servers[1].AddFlags("--broker", "broker-2")
 	c.restart(1)
 
 	c.kill(1) // its disk is replaced at once
-	noErrors(t, os.RemoveAll(c.data(1)))
+	noErrors(t, os.RemoveAll(c.Data(1)))
 	c.restart(1)
 
-	c.peers = append(c.peers, "b2=http://"+hold(t)+"/")
-	c.begin(c.member()...)
+	third := c.added(c.AddMember(t.Context()))
+	third.AddFlags("--catalog-peers", strings.Join(c.Members(), ",")+"/")
+	third.Start()
 	c.servers[2].end()
-	advice := regexp.MustCompile("`varve (cluster member add [^`]+)`").FindStringSubmatch(c.servers[2].err.String())
+	advice := regexp.MustCompile("`varve (cluster member add [^`]+)`").FindStringSubmatch(c.servers[2].Output())
 	if advice == nil {
-		t.Fatalf("a member that was not added gets no advice: %s", c.servers[2].err.String())
+		t.Fatalf("a member that was not added gets no advice: %s", c.servers[2].Output())
 	}
 	good(t, c.servers[0].address, "", strings.Fields(advice[1])...)
 	c.restart(2)
@@ -239,20 +244,17 @@ func TestAdviceToAJoiningBroker(t *testing.T) {
 }
 
 func TestSignalEndsTheWaitForTheCatalog(t *testing.T) {
-	c := &cluster{t: t, dir: t.TempDir(), peers: []string{"b0=http://" + hold(t), "b1=http://" + hold(t)}}
-	c.begin(c.member()...)
-	has(t, c.servers[0].says("waiting for a majority"), strings.TrimPrefix(c.peers[1], "b1="), "connection refused")
+	t.Parallel()
+	c := newCluster(t, 2)
+	c.servers[0].Start()
+	has(t, c.servers[0].says("waiting for a majority"), strings.TrimPrefix(c.Members()[1], "broker-2="), "connection refused")
 	c.servers[0].stop()
 }
 
 func TestConnectedProducerOutlastsTheOpenFileLimit(t *testing.T) {
-	address := hold(t)
-	args := append([]string{"-c", `ulimit -n 128 && exec "$0" "$@"`, binary}, serverArgs(t.TempDir(), "--listen", address)...)
-	s := &server{address: address, process: &process{t: t, cmd: exec.Command("sh", args...), done: make(chan struct{})}}
-	s.cmd.Stderr = &s.err
-	noErrors(t, s.cmd.Start())
-	t.Cleanup(func() { _ = s.cmd.Process.Kill() })
-	s.says("varve is ready")
+	t.Parallel()
+	s := newDev(t, "--data", t.TempDir()).under("ulimit -n 128").up()
+	address := s.address
 	good(t, address, "", "stream", "create", "a/b")
 	producer := begin(t, address, nil, "append", "a/b", "--ack", "archive")
 	for range 200 {
@@ -269,7 +271,7 @@ func TestConnectedProducerOutlastsTheOpenFileLimit(t *testing.T) {
 	}
 	wantRecords(t, s, "a/b", "one\n")
 	s.stop()
-	if log := s.err.String(); strings.Contains(log, "too many open files") {
+	if log := s.Output(); strings.Contains(log, "too many open files") {
 		t.Errorf("the server ran out of descriptors: %s", log)
 	}
 }

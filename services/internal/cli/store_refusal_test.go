@@ -33,9 +33,7 @@ func refusingStore(t *testing.T) (endpoint string, rule *atomic.Pointer[storeRef
 	if err := m.MakeBucket(t.Context(), "varve"); err != nil {
 		t.Fatal(err)
 	}
-	t.Setenv("AWS_ACCESS_KEY_ID", m.AccessKey())
-	t.Setenv("AWS_SECRET_ACCESS_KEY", m.SecretKey())
-	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	setenv(t, append(m.Env(), "AWS_EC2_METADATA_DISABLED=true")...)
 	target, err := url.Parse(m.Endpoint())
 	if err != nil {
 		t.Fatal(err)
@@ -57,8 +55,15 @@ func refusingStore(t *testing.T) (endpoint string, rule *atomic.Pointer[storeRef
 }
 
 func TestStoreRefusalsEndCommandsWithAdvice(t *testing.T) {
-	t.Run("segments", func(t *testing.T) { meetStoreRefusals(t, "0", "/streams/", "/manifests/") })
-	t.Run("packs", func(t *testing.T) { meetStoreRefusals(t, "8MiB", "/packs/", "/roots/") })
+	t.Parallel()
+	t.Run("segments", func(t *testing.T) {
+		t.Parallel()
+		meetStoreRefusals(t, "0", "/streams/", "/manifests/")
+	})
+	t.Run("packs", func(t *testing.T) {
+		t.Parallel()
+		meetStoreRefusals(t, "8MiB", "/packs/", "/roots/")
+	})
 }
 
 // meetStoreRefusals takes the folders of the objects that hold records, and of those that list them.
@@ -69,7 +74,9 @@ func meetStoreRefusals(t *testing.T, sharedBelow, records, lists string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	serve := []string{"server", "--listen", listen, "--data", filepath.Join(dir, "data"), "--objects", objects, "--auto-create", "--wal-budget", "64MiB", "--shared-below", sharedBelow}
+	s := newSingle(t, listen, "--data", filepath.Join(dir, "data"), "--objects", objects,
+		"--auto-create", "--wal-budget", "64MiB", "--shared-below", sharedBelow)
+	serve := s.Options.Args
 	restore := []string{"restore", "--from", objects, "--data", filepath.Join(dir, "restored")}
 	fsck, read := []string{"fsck", "--from", objects}, []string{"read", "logs/app", "--server", listen, "--from", "start"}
 	fails := func(refusal storeRefusal, advice string, args []string) {
@@ -86,8 +93,7 @@ func meetStoreRefusals(t *testing.T, sharedBelow, records, lists string) {
 	fails(storeRefusal{"PUT", "", 403, "AccessDenied"}, "check the credentials", serve)
 
 	// The same directory starts once the store accepts the request.
-	s := &server{process: begin(t, "", nil, serve...)}
-	s.says("msg=serving ")
+	s.up()
 	good(t, listen, "one\n", "append", "logs/app", "--ack", "archive")
 	s.stop()
 
@@ -98,8 +104,8 @@ func meetStoreRefusals(t *testing.T, sharedBelow, records, lists string) {
 	good(t, "", "", restore...)
 
 	// A restored stream is in the bucket alone.
-	serve[4] = restore[4]
-	begin(t, "", nil, serve...).says("msg=serving ")
+	s.AddFlags("--data", restore[4])
+	s.up()
 	fails(storeRefusal{"GET", lists, 403, "InvalidObjectState"}, "restore the object", read)
 	fails(archived, "restore the object", read)
 	if got := good(t, listen, "", read...); got != "one\n" {

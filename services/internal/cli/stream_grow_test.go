@@ -3,6 +3,7 @@ package cli_test
 import "testing"
 
 func TestStreamUpdateAddsShards(t *testing.T) {
+	t.Parallel()
 	s := dev(t, "--data", t.TempDir())
 	good(t, s.address, "old\n", "append", "m/s")
 	refuses(t, s.address, "--retention-age", "stream", "update", "m/s", "--shards", "100", "--retention-age", "1s")

@@ -6,6 +6,7 @@ import (
 )
 
 func TestStreamCloseAndExpiry(t *testing.T) {
+	t.Parallel()
 	s := dev(t, "--data", t.TempDir())
 	misuse := func(want string, args ...string) {
 		t.Helper()

@@ -12,6 +12,7 @@ import (
 
 // What "read --json" prints can be appended again, whatever the records hold.
 func TestJSONOfUnusualRecords(t *testing.T) {
+	t.Parallel()
 	s := dev(t, "--ephemeral")
 	client, err := sdk.Dial(s.address)
 	if err != nil {
@@ -41,6 +42,7 @@ func TestJSONOfUnusualRecords(t *testing.T) {
 }
 
 func TestAppendOnAConditionHasItsTimeout(t *testing.T) {
+	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
