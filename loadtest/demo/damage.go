@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/loadtest/report"
 )
 
@@ -64,18 +65,14 @@ type Lab struct {
 	stored  int64 // lines known to be stored at the last SIGKILL
 }
 
-func (l *Lab) start(ctx context.Context, dir string) (*server.Process, error) {
+func (l *Lab) start(ctx context.Context, dir string) (*cluster.Broker, error) {
 	objects, err := filepath.Abs(filepath.Join(dir, "objects"))
 	if err != nil {
 		return nil, err
 	}
-	return server.Start(ctx, server.Options{
-		Binary: l.stage.binary,
-		Args: []string{"server", "--data", filepath.Join(dir, "data"), "--objects", "dir://" + objects, "--listen", l.address,
-			"--wal-budget", "64MiB", "--segment-size", "1MiB"},
-		Address: l.address,
-		Log:     filepath.Join(dir, "server.log"),
-	})
+	b := cluster.Single(l.stage.binary, l.address, filepath.Join(dir, "server.log"),
+		"--data", filepath.Join(dir, "data"), "--objects", "dir://"+objects, "--wal-budget", "64MiB", "--segment-size", "1MiB")
+	return b, b.Up(ctx)
 }
 
 // fill appends the corpus's lines up to a number of them, and ends the server:
@@ -105,7 +102,7 @@ func (l *Lab) fill(ctx context.Context, dir string, lines int64, kill bool) erro
 		if err := producer.run(); err != nil {
 			return err
 		}
-		return p.Stop(ctx)
+		return p.Stop()
 	}
 	if err := producer.Start(); err != nil {
 		return err

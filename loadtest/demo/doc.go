@@ -5,7 +5,7 @@
 //
 // The corpus is every .go file under GOROOT, several times over, to at least
 // 1 GiB and 10 million lines. It goes through the varve binary's own commands,
-// with a write-ahead log of at most 256 MiB and MinIO behind it:
+// with a write-ahead log of at most 256 MiB, the server's other defaults, and MinIO behind it:
 //
 //  1. append through a pipe while another process tails; SIGKILL three times
 //  2. read it back, byte for byte, most of it from MinIO

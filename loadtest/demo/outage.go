@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -52,7 +53,7 @@ func (s *Stage) outage(ctx context.Context) error {
 	group.Go(func() error { return probes.Run(load) })
 	group.Go(func() error {
 		defer endLoad()
-		return s.stopStore(running, feed)
+		return s.stopStore(running, feed, probes)
 	})
 	if err := s.endProducer(group.Wait(), producer); err != nil {
 		return err
@@ -61,7 +62,7 @@ func (s *Stage) outage(ctx context.Context) error {
 }
 
 // stopStore lets the load run, stops MinIO for the outage, and lets it run on.
-func (s *Stage) stopStore(ctx context.Context, feed *Feed) error {
+func (s *Stage) stopStore(ctx context.Context, feed *Feed, probes *Probes) error {
 	calm, dark := time.Duration(s.scaled(5e9, 1e9)), time.Duration(s.scaled(60e9, 5e9))
 	wait := func(d time.Duration) error {
 		return sleep(ctx, d)
@@ -71,10 +72,11 @@ func (s *Stage) stopStore(ctx context.Context, feed *Feed) error {
 	}
 	before := feed.Bytes()
 	s.store.Kill()
-	s.say("  MinIO is stopped for %v; the load goes on", dark)
+	s.say("  MinIO is stopped for at least %v; the load goes on", dark)
 	begin := time.Now()
 	full := time.Duration(0)
-	for time.Since(begin) < dark {
+	// A slow machine needs longer to fill the log.
+	for time.Since(begin) < dark || !probes.wasThrottled.Load() && time.Since(begin) < dark+2*time.Minute {
 		if err := wait(100 * time.Millisecond); err != nil {
 			return err
 		}
@@ -105,7 +107,7 @@ func (s *Stage) atBudget(ctx context.Context) (bool, error) {
 
 func (s *Stage) afterOutage(ctx context.Context, given int64, probes *Probes) error {
 	// What waits for the bucket is answered only when everything before it, too,
-	// is in a written manifest.
+	// is in a written manifest or pack.
 	begin := time.Now()
 	patient, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
@@ -116,7 +118,7 @@ func (s *Stage) afterOutage(ctx context.Context, given int64, probes *Probes) er
 	if err != nil {
 		return fmt.Errorf("archive after the outage: %w", err)
 	}
-	archived, err := s.manifested(ctx, outageStream)
+	archived, err := s.archived(ctx, outageStream)
 	if err != nil {
 		return err
 	}
@@ -139,7 +141,8 @@ func (s *Stage) afterOutage(ctx context.Context, given int64, probes *Probes) er
 // Probes are single appends with a deadline of their own, one after the other,
 // that show how a producer is answered.
 type Probes struct {
-	stage *Stage
+	stage        *Stage
+	wasThrottled atomic.Bool // The only field that may be read during Run.
 
 	acknowledged map[int64]string // value by offset
 	unknown      map[string]bool  // values whose outcome nobody told
@@ -199,6 +202,7 @@ func (p *Probes) note(value string, answer *varvev1.AppendResponse, err error, t
 	switch {
 	case detail.GetReason() == varvev1.Reason_REASON_THROTTLED:
 		p.throttled++
+		p.wasThrottled.Store(true)
 		if room {
 			p.early++
 		}

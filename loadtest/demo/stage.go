@@ -19,13 +19,13 @@ import (
 	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/infra/minio"
 	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/loadtest/report"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 )
 
 const (
-	config    = "infra/stack/varve.yaml"
 	bucket    = "varve"
 	prefix    = "demo"
 	namespace = "demo"
@@ -50,7 +50,7 @@ type Stage struct {
 	metered sync.WaitGroup
 
 	mu     sync.Mutex
-	server *server.Process // the one that runs now; replaced by a restart
+	server *cluster.Broker // the one that runs now; replaced by a restart
 
 	boundary boundary // where time and line are known together
 }
@@ -99,7 +99,7 @@ func (s *Stage) Close() error {
 	defer cancel()
 	var err error
 	if p := s.process(); p != nil {
-		err = p.Stop(ctx)
+		err = p.Stop()
 	}
 	s.metered.Wait()
 	return errors.Join(err, s.store.Stop(ctx))
@@ -114,18 +114,15 @@ func (s *Stage) scaled(full, least int64) int64 { return max(int64(float64(full)
 
 // start runs the server on the stage's data, and keeps it as the current one.
 func (s *Stage) start(ctx context.Context) error {
-	p, err := server.Start(ctx, server.Options{
-		Binary: s.binary,
-		Args: []string{
-			"server", "--config", config, "--data", s.data(), "--listen", s.address, "--objects", s.store.URL(bucket, prefix),
-			"--wal-budget", fmt.Sprint(s.budget), "--segment-size", fmt.Sprint(s.budget / 16),
-			"--shared-below", "0", // The checks read manifests and segments without the server's code.
-		},
-		Env:     s.credentials(),
-		Address: s.address,
-		Log:     filepath.Join(s.dir, "server.log"),
-	})
-	if err != nil {
+	// The log is smaller than by default, so that the corpus does not fit into it.
+	p := cluster.Single(s.binary, s.address, filepath.Join(s.dir, "server.log"),
+		"--data", s.data(), "--objects", s.store.URL(bucket, prefix), "--wal-budget", fmt.Sprint(s.budget))
+	if s.scale < 1 {
+		p.AddFlags("--segment-size", fmt.Sprint(s.scaled(64<<20, 1<<20)), "--shared-below", fmt.Sprint(s.scaled(8<<20, 128<<10)),
+			"--segment-age", "5s", "--sweep-interval", "2s", "--sweep-grace", "5s")
+	}
+	p.Options.Env = s.credentials()
+	if err := p.Up(ctx); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -134,7 +131,7 @@ func (s *Stage) start(ctx context.Context) error {
 	return nil
 }
 
-func (s *Stage) process() *server.Process {
+func (s *Stage) process() *cluster.Broker {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.server
