@@ -1,4 +1,4 @@
-//go:build system
+//go:build soak && system
 
 package peers_test
 

@@ -45,7 +45,6 @@ type workQueue struct {
 // not wait for the confirmation of an ack before its next job. The systems take turns, and the figure
 // is the median of the ratios.
 func BenchmarkQueue(b *testing.B) {
-	b.Chdir("../../..")
 	ours, theirs := startVarveQueue(b), startNATSQueue(b)
 	for b.Loop() {
 		ratios := make([]float64, queuePairs)
@@ -103,7 +102,7 @@ func mustSucceed(b *testing.B, err error) {
 func startVarveQueue(b *testing.B) workQueue {
 	const stream = "bench/jobs"
 	ctx := b.Context()
-	binary, err := server.Build(ctx, b.TempDir())
+	binary, err := server.TestBinary()
 	mustSucceed(b, err)
 	c, err := cluster.New(ctx, cluster.Setting{
 		Programs: cluster.Programs{Varve: binary}, Dir: b.TempDir(), Objects: "dir://" + b.TempDir(), Brokers: 3,

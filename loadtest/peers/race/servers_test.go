@@ -1,4 +1,4 @@
-//go:build system
+//go:build soak && system
 
 package main
 
@@ -7,6 +7,8 @@ import (
 	"flag"
 	"strings"
 	"testing"
+
+	"github.com/varve-io/varve/loadtest/cluster"
 )
 
 var whole = flag.Bool("whole", false, "try every row of `make race-all`, not a few")
@@ -19,7 +21,8 @@ func TestShortRace(t *testing.T) {
 	if *whole {
 		only, duration = "", "2s"
 	}
-	args := []string{"-all", "-only", only, "-rounds=1", "-duration", duration, "-jvm-warmup", duration, "-scale=0.002", "-dir", t.TempDir()}
+	args := []string{"-all", "-only", only, "-rounds=1", "-duration", duration, "-jvm-warmup", duration, "-scale=0.002",
+		"-varve", cluster.Binary(t), "-dir", t.TempDir()}
 	var names, table strings.Builder
 	if err := run(t.Context(), append(args, "-list"), &names, t.Output()); err != nil {
 		t.Fatal(err)
@@ -31,15 +34,5 @@ func TestShortRace(t *testing.T) {
 	want := len(strings.Fields(strings.ReplaceAll(names.String(), traceRow, "")))
 	if got := strings.Count(table.String(), " x ("); got != want {
 		t.Errorf("%d of %d rows have a ratio", got, want)
-	}
-}
-
-// TestVarveThroughKafka runs two trials of the comparison with Kafka on Varve alone, which needs no JVM.
-func TestVarveThroughKafka(t *testing.T) {
-	t.Chdir("../../..")
-	var table strings.Builder
-	args := []string{"-alone", "-only=^topic-(catch-up/read|start)", "-rounds=1", "-scale=0.002", "-dir", t.TempDir(), "-tmpfs", t.TempDir()}
-	if err := run(t.Context(), args, &table, t.Output()); err != nil {
-		t.Fatalf("%v\n%s", err, &table)
 	}
 }

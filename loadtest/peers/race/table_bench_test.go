@@ -37,7 +37,6 @@ type keyCall func(ctx context.Context, key string) error
 // sync_interval "always". Each has three nodes. The systems take turns, and a figure is the
 // median of the ratios.
 func BenchmarkTable(b *testing.B) {
-	b.Chdir("../../..")
 	keys := make([]string, tableKeys)
 	for i := range keys {
 		keys[i] = fmt.Sprintf("key-%012d", i)
@@ -112,7 +111,7 @@ func startTable(b *testing.B, value []byte) (put, get keyCall) {
 		}
 	}
 	ctx := b.Context()
-	binary, err := server.Build(ctx, b.TempDir())
+	binary, err := server.TestBinary()
 	check(err)
 	c, err := cluster.New(ctx, cluster.Setting{
 		Programs: cluster.Programs{Varve: binary}, Dir: b.TempDir(), Objects: "dir://" + b.TempDir(), Brokers: 3,
