@@ -148,7 +148,9 @@ func (r *remote) capture(ctx context.Context, of catalog.BrokerRow, ids []meta.S
 	return out, err
 }
 
-// captured decodes the state of one shard.
+// captured decodes the state of one shard. A shard without a manifest has no lineage here: the
+// message's field is the manifest's, and released brokers take any value in it for a manifest.
+// Package snapshot adds the lineage from the catalog.
 func captured(id meta.ShardID, s *varvev1.CapturedShard) (c broker.Captured) {
 	base := catalog.Base{
 		Through: meta.LSN(s.GetThrough()), Lineage: meta.Lineage(s.GetLineage()), Mark: meta.LSN(s.GetMark()), Next: meta.Offset(s.GetNextOffset()),

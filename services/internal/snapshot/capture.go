@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -156,7 +157,8 @@ func (s *Service) captureFromBucket(ctx context.Context, row catalog.ShardRow) (
 	return next, nil
 }
 
-// askLeaders asks all leaders at once, and returns their answers in the order of rows.
+// askLeaders asks all leaders at once, and returns their answers in the order of rows. Another
+// broker reports only the lineage of a manifest, so a shard without one keeps that of its row.
 func (s *Service) askLeaders(ctx context.Context, rows []*catalog.ShardRow) []Captured {
 	byLeader := map[meta.BrokerID][]int{}
 	for i, row := range rows {
@@ -171,6 +173,7 @@ func (s *Service) askLeaders(ctx context.Context, rows []*catalog.ShardRow) []Ca
 				ids[i] = rows[index].ID
 			}
 			for i, c := range s.askLeader(ctx, leader, ids) {
+				c.Row.Lineage = cmp.Or(c.Row.Lineage, rows[indexes[i]].Lineage)
 				out[indexes[i]] = c
 			}
 		})

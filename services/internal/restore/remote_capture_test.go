@@ -1,0 +1,54 @@
+package restore
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/servicetest"
+)
+
+func TestSnapshotHasTheLineageOfAnEmptyShardLedElsewhere(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := servicetest.StartCluster(t, 3, servicetest.Options{}, func(_ int, o *servicetest.Options) {
+			capture := o.Capture
+			o.Capture = func(ctx context.Context, of catalog.BrokerRow, ids []meta.ShardID) ([]broker.Captured, error) {
+				got, err := capture(ctx, of, ids)
+				for i := range got {
+					got[i].Row.Lineage = got[i].Row.Base.Lineage // CapturedShard has only this one.
+				}
+				return got, err
+			}
+		})
+		id, n := emptyShardAndFollower(t, c)
+		snap, err := n.Store.LoadSnapshot(t.Context(), takeSnapshot(t, n))
+		if err != nil {
+			t.Fatal(err)
+		}
+		part, err := n.Store.PartAt(t.Context(), snap, catalog.Place(id.Stream))
+		if err != nil {
+			t.Fatal(err)
+		}
+		e, err := catalog.DecodeExport(part)
+		if err != nil || len(e.Shards) != 1 {
+			t.Fatalf("shards of the snapshot = %+v, %v, want one", e.Shards, err)
+		}
+		if row, want := e.Shards[0], meta.NewLineage(1, 0); row.Lineage != want || !row.Base.IsZero() {
+			t.Errorf("shard in the snapshot = %+v, want lineage %d and no base", row, want)
+		}
+	})
+}
+
+// emptyShardAndFollower creates a shard that has a leader but no record, and returns a node that does not lead it.
+func emptyShardAndFollower(t *testing.T, c *servicetest.Cluster) (meta.ShardID, *servicetest.Node) {
+	t.Helper()
+	id := c.Nodes[0].Create("empty")
+	lead := func(b *broker.Broker) error { return b.Capture(t.Context(), []meta.ShardID{id})[0].Err }
+	if err := c.Do(c.Nodes[0].Context(), lead); err != nil {
+		t.Fatal(err)
+	}
+	return id, c.Without(c.Leader(id)).Nodes[0]
+}
