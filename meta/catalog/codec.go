@@ -250,7 +250,20 @@ func encodeShard(s ShardRow) []byte {
 }
 
 // decodeShard reads a row stored under shards/ or by-broker/.
-func decodeShard(kv KeyValue) (ShardRow, error) {
+func decodeShard(kv KeyValue) (ShardRow, error) { return decodeShardWith(kv, ShardRow.validate) }
+
+// decodeExportedShard reads a row of an export. Releases 1d48396 and b829839a exported an empty
+// shard without its lineage if another broker led it. Such a row names no object, so it is accepted.
+func decodeExportedShard(kv KeyValue) (ShardRow, error) {
+	return decodeShardWith(kv, func(s ShardRow) error {
+		if s.Lineage == 0 && bytes.Equal(kv.Value, encodeShard(ShardRow{ID: s.ID, State: ShardCreated})) {
+			return nil
+		}
+		return s.validate()
+	})
+}
+
+func decodeShardWith(kv KeyValue, validate func(ShardRow) error) (ShardRow, error) {
 	w, err := decode(kv, Level, func(w *shardWire) uint16 { return w.Level })
 	if err != nil {
 		return ShardRow{}, err
@@ -280,7 +293,7 @@ func decodeShard(kv KeyValue) (ShardRow, error) {
 		}
 		s.Members = append(s.Members, m)
 	}
-	if err := s.validate(); err != nil {
+	if err := validate(s); err != nil {
 		return ShardRow{}, corrupt(kv, err)
 	}
 	return s, nil

@@ -86,7 +86,7 @@ func (e *Export) add(dir string, kv KeyValue) (err error) {
 	case dirStreams:
 		err = push(&e.Streams, kv, decodeStream)
 	case dirShards:
-		err = push(&e.Shards, kv, decodeShard)
+		err = push(&e.Shards, kv, decodeExportedShard)
 	}
 	return err
 }
@@ -149,6 +149,9 @@ func (e Export) Encode() []byte {
 
 // DecodeExport reads an encoded export. Revisions of rows stay zero. Errors are
 // meta.ErrCorrupt, or meta.ErrFormatLevel for a later version.
+//
+// The lineage of an empty shard is zero if the export does not record it. A restore and an
+// undelete give each empty shard a new one.
 func DecodeExport(b []byte) (Export, error) {
 	var e Export
 	const head, tail = len(exportMagic) + 2, 4

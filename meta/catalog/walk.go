@@ -125,7 +125,7 @@ func FindInExport(b []byte, n meta.StreamName) (found StreamShards, ok bool, err
 		return found, false, err
 	}
 	for _, kv := range lines(b, incarnationDir(found.Stream)) {
-		if err := push(&found.Shards, kv, decodeShard); err != nil {
+		if err := push(&found.Shards, kv, decodeExportedShard); err != nil {
 			return found, false, err
 		}
 	}
