@@ -6,7 +6,8 @@
 // then keeps that slice's state and the records before it ([Service.AllPins]). Its row in the catalog goes through these states:
 //
 //	taking   Nothing is deleted from the bucket. The settings are written, then the streams in
-//	         batches, and the descriptor last. A snapshot exists once it has a descriptor.
+//	         batches, and the descriptor last. A snapshot exists once it has a descriptor. The parts
+//	         are read back and decoded before the descriptor is written, which is then read back too.
 //	kept     The manifests are pinned.
 //	leaving  The descriptor is removed, so that the snapshot can no longer be restored.
 //	gone     The pins have ended. The snapshot's objects and then its row are removed.

@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -11,7 +12,7 @@ import (
 // streamsPerBatch is how many streams are captured together.
 const streamsPerBatch = 2000
 
-// write stores a snapshot in the bucket, and returns the row that marks it as kept.
+// write stores a snapshot in the bucket, reads it back, and returns the row that marks it as kept.
 func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (catalog.SnapshotRow, error) {
 	settings, err := s.opts.Catalog.Settings(ctx)
 	if err != nil {
@@ -43,8 +44,38 @@ func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (catalog.S
 	if err := w.flush(ctx); err != nil {
 		return row, err
 	}
+	// A restore uses the newest snapshot that has a descriptor, so the parts are checked first.
+	for i := range snap.Parts {
+		if err := s.checkPart(ctx, snap, i); err != nil {
+			return row, fmt.Errorf("reading back part %d: %w", i, err)
+		}
+	}
+	if err := s.opts.Store.PutSnapshot(ctx, snap); err != nil {
+		return row, err
+	}
+	if _, err := s.opts.Store.LoadSnapshot(ctx, snap.ID); err != nil {
+		return row, fmt.Errorf("reading back the descriptor: %w", err)
+	}
 	row.State, row.Streams, row.Shards, row.Missing = catalog.SnapshotKept, snap.Streams, snap.Shards, uint64(len(snap.Missing))
-	return row, s.opts.Store.PutSnapshot(ctx, snap)
+	return row, nil
+}
+
+// checkPart downloads a part and decodes it, as a restore does.
+func (s *Service) checkPart(ctx context.Context, snap *tiering.Snapshot, i int) error {
+	part, err := s.opts.Store.Part(ctx, snap, i)
+	if err != nil {
+		return err
+	}
+	export, err := catalog.DecodeExport(part)
+	if err != nil {
+		return err
+	}
+	for _, row := range export.Shards {
+		if row.Lineage == 0 { // Earlier releases could not read the snapshot after a rollback.
+			return meta.Errorf(meta.ErrCorrupt, "shard %s has no lineage", row.ID)
+		}
+	}
+	return nil
 }
 
 // writeStreams captures a batch of streams and adds them to the snapshot. It leaves out streams
