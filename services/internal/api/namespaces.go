@@ -68,6 +68,11 @@ func (s Namespaces) Update(ctx context.Context, p access.Principal, r UpdateName
 	if err := s.authorizeNamespace(ctx, p, access.Manage, r.Name); err != nil {
 		return Namespace{}, err
 	}
+	return repeatOnConflict(r.Revision, func() (Namespace, error) { return s.storeConfig(ctx, r) })
+}
+
+// storeConfig reads, changes and writes the row of a namespace once.
+func (s Namespaces) storeConfig(ctx context.Context, r UpdateNamespaceRequest) (Namespace, error) {
 	row, err := s.catalog.Namespace(ctx, r.Name)
 	if err != nil {
 		return Namespace{}, err

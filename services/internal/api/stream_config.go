@@ -13,10 +13,6 @@ import (
 // This file has the operations for protocols that compute a stream's whole [StreamConfig]
 // instead of changing single settings.
 
-// maxReconfigures bounds the attempts of [Streams.Reconfigure]. Each one that fails has lost to a
-// request that succeeded.
-const maxReconfigures = 32
-
 // CreateConfiguredRequest creates a stream with a complete configuration.
 type CreateConfiguredRequest struct {
 	Name   string
@@ -58,52 +54,6 @@ func (s Streams) previewStream(ctx context.Context, want catalog.CreateStream) (
 	}
 	row := catalog.StreamRow{Name: want.Name, Shards: cmp.Or(want.Shards, ns.Shards, 1), Config: want.Config}
 	return s.broker.Streams().Effective(row, ns), nil
-}
-
-// ReconfigureRequest replaces the configuration of a stream.
-type ReconfigureRequest struct {
-	Name string
-	// Change computes the new configuration from the current one. It is called again if
-	// another request changes the stream in the meantime. Its error is returned as it is.
-	Change func(StreamConfig) (StreamConfig, error)
-	DryRun bool // Check the new configuration, and store nothing.
-}
-
-// Reconfigure replaces the configuration of a stream. Concurrent calls lose none of each other's changes.
-func (s Streams) Reconfigure(ctx context.Context, p access.Principal, r ReconfigureRequest) (err error) {
-	defer s.complete(ctx, &err)
-	n, _, err := s.authorizeStream(ctx, p, access.Manage, StreamRef{Name: r.Name})
-	if err != nil {
-		return err
-	}
-	for range maxReconfigures {
-		if err = s.reconfigure(ctx, n, r); !errors.Is(err, meta.ErrConflict) {
-			break
-		}
-	}
-	return nameDeleted(n, 0, err)
-}
-
-func (s Streams) reconfigure(ctx context.Context, n meta.StreamName, r ReconfigureRequest) error {
-	st, err := s.broker.Streams().Load(ctx, n)
-	if err != nil {
-		return err
-	}
-	config, err := r.Change(st.Config)
-	if err != nil {
-		return err
-	}
-	if r.DryRun {
-		return config.Validate()
-	}
-	if _, err := s.catalog.UpdateStream(ctx, n, config, st.Revision); err != nil {
-		return err
-	}
-	if st, err = s.broker.Streams().Load(ctx, n); err != nil { // This also tells the shards of this broker.
-		return err
-	}
-	s.broker.Archiver().ApplySettings(ctx, st.StreamRow, st.Effective)
-	return nil
 }
 
 // Defaults returns the settings that a new stream in a namespace would inherit from it. The

@@ -119,45 +119,6 @@ func (s Streams) List(ctx context.Context, p access.Principal, r ListStreamsRequ
 	return out, next, nil
 }
 
-// UpdateStreamRequest changes the settings of a stream.
-type UpdateStreamRequest struct {
-	Stream   StreamRef
-	Settings *StreamSettings
-	Revision *uint64 // If set, the update fails unless this is the current revision.
-}
-
-// Update changes the settings of a stream.
-func (s Streams) Update(ctx context.Context, p access.Principal, r UpdateStreamRequest) (_ Stream, err error) {
-	defer s.complete(ctx, &err)
-	n, want, err := s.authorizeStream(ctx, p, access.Manage, r.Stream)
-	if err != nil {
-		return Stream{}, err
-	}
-	row, err := s.currentRow(ctx, n)
-	if err != nil {
-		return Stream{}, nameDeleted(n, want, err)
-	}
-	if want != 0 && want != row.Incarnation {
-		return Stream{}, &StreamDeleted{Stream: n, Asked: want, Current: row.Incarnation}
-	}
-	if r.Revision != nil && catalog.Revision(*r.Revision) != row.Revision {
-		return Stream{}, meta.Errorf(meta.ErrConflict, "stream %s is at revision %d, not %d: read it again", n, row.Revision, *r.Revision)
-	}
-	config, err := r.Settings.apply(row.Config)
-	if err != nil {
-		return Stream{}, err
-	}
-	if row, err = s.catalog.UpdateStream(ctx, n, config, row.Revision); err != nil {
-		return Stream{}, err
-	}
-	st, err := s.refresh(ctx, row)
-	if err != nil {
-		return Stream{}, err
-	}
-	s.broker.Archiver().ApplySettings(ctx, st.StreamRow, st.Effective)
-	return st, nil
-}
-
 // DeleteStreamRequest deletes a stream.
 type DeleteStreamRequest struct {
 	Stream StreamRef

@@ -87,7 +87,8 @@ func (s *Server) editResource(ctx context.Context, c *call, e *configEdit, dryRu
 	if names, _ := refuseRepeats(e.changes, func(ch configChange) string { return ch.name }); len(names) < len(e.changes) {
 		return refuse(CodeInvalidRequest, "the request names a config of topic %s more than once", e.name)
 	}
-	return s.api.Streams.Reconfigure(ctx, c.principal, api.ReconfigureRequest{Name: ref.Name, Change: e.apply, DryRun: dryRun})
+	_, err = s.api.Streams.Reconfigure(ctx, c.principal, api.ReconfigureRequest{Stream: ref, Change: e.apply, DryRun: dryRun})
+	return err
 }
 
 // apply returns the settings of a topic's stream after the edit.

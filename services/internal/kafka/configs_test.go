@@ -249,7 +249,7 @@ func TestConcurrentConfigChangesAreAllKept(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		w.createTopic("t", 1)
 		c, calls := w.dial(w.Nodes[0]), 0
-		err := w.service(w.Nodes[0]).Streams.Reconfigure(t.Context(), w.root, api.ReconfigureRequest{Name: "t", Change: func(config api.StreamConfig) (api.StreamConfig, error) {
+		_, err := w.service(w.Nodes[0]).Streams.Reconfigure(t.Context(), w.root, api.ReconfigureRequest{Stream: api.StreamRef{Name: "t"}, Change: func(config api.StreamConfig) (api.StreamConfig, error) {
 			if calls++; calls == 1 {
 				adminAlter(c, "t", "flush.ms=1")
 			}

@@ -1,0 +1,90 @@
+package api
+
+import (
+	"context"
+	"errors"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+)
+
+// maxUpdates bounds the attempts to change settings. Each one that fails has lost to a request that
+// succeeded.
+const maxUpdates = 32
+
+// UpdateStreamRequest changes the settings of a stream.
+type UpdateStreamRequest struct {
+	Stream   StreamRef
+	Settings *StreamSettings
+	Revision *uint64 // If set, the update fails unless this is the current revision.
+}
+
+// Update is [Streams.Reconfigure] for a change of single settings.
+func (s Streams) Update(ctx context.Context, p access.Principal, r UpdateStreamRequest) (Stream, error) {
+	return s.Reconfigure(ctx, p, ReconfigureRequest{Stream: r.Stream, Change: r.Settings.apply, Revision: r.Revision})
+}
+
+// ReconfigureRequest replaces the configuration of a stream.
+type ReconfigureRequest struct {
+	Stream StreamRef
+	// Change computes the new configuration from the current one. It is called again if
+	// another request changes the stream in the meantime. Its error is returned as it is.
+	Change   func(StreamConfig) (StreamConfig, error)
+	Revision *uint64 // If set, the request fails unless this is the current revision.
+	DryRun   bool    // Check the new configuration, and neither store nor return it.
+}
+
+// Reconfigure replaces the configuration of a stream. Concurrent calls lose none of each other's changes.
+func (s Streams) Reconfigure(ctx context.Context, p access.Principal, r ReconfigureRequest) (_ Stream, err error) {
+	defer s.complete(ctx, &err)
+	n, want, err := s.authorizeStream(ctx, p, access.Manage, r.Stream)
+	if err != nil {
+		return Stream{}, err
+	}
+	row, err := repeatOnConflict(r.Revision, func() (catalog.StreamRow, error) { return s.storeConfig(ctx, n, want, r) })
+	if err != nil || r.DryRun {
+		return Stream{}, err
+	}
+	current, err := s.broker.Streams().Load(ctx, n) // This also tells the shards of this broker.
+	if err != nil {
+		s.broker.Streams().Forget(n)
+		return Stream{}, OutcomeUnknown(nameDeleted(n, want, err))
+	}
+	s.broker.Archiver().ApplySettings(ctx, current.StreamRow, current.Effective)
+	return s.broker.Streams().Effective(row, current.Namespace), nil
+}
+
+// storeConfig reads, changes and writes the row of a stream once.
+func (s Streams) storeConfig(ctx context.Context, n meta.StreamName, want meta.Incarnation, r ReconfigureRequest) (catalog.StreamRow, error) {
+	row, err := s.currentRow(ctx, n)
+	if err != nil {
+		return row, nameDeleted(n, want, err)
+	}
+	if want != 0 && want != row.Incarnation {
+		return row, &StreamDeleted{Stream: n, Asked: want, Current: row.Incarnation}
+	}
+	if r.Revision != nil && catalog.Revision(*r.Revision) != row.Revision {
+		return row, meta.Errorf(meta.ErrConflict, "stream %s is at revision %d, not %d: read it again", n, row.Revision, *r.Revision)
+	}
+	config, err := r.Change(row.Config)
+	if err != nil {
+		return row, err
+	}
+	if r.DryRun {
+		return row, config.Validate()
+	}
+	row, err = s.catalog.UpdateStream(ctx, n, config, row.Revision)
+	return row, nameDeleted(n, want, err)
+}
+
+// repeatOnConflict runs an update again if another request came between its read and its write,
+// unless the caller has named the revision that it wants to change.
+func repeatOnConflict[T any](revision *uint64, update func() (T, error)) (row T, err error) {
+	for range maxUpdates {
+		if row, err = update(); revision != nil || !errors.Is(err, meta.ErrConflict) {
+			break
+		}
+	}
+	return row, err
+}
