@@ -11,12 +11,8 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 )
 
-const (
-	// groupShardTimeout is how long the coordinator tries to read or store one position.
-	groupShardTimeout = 5 * time.Second
-	// groupShardPause is the time between two such attempts.
-	groupShardPause = 100 * time.Millisecond
-)
+// groupShardTimeout is how long the coordinator tries to read or store one position.
+const groupShardTimeout = 5 * time.Second
 
 // StoredPosition is a group's position in a shard, as it was committed.
 type StoredPosition struct {
@@ -70,21 +66,23 @@ func (s Classic) callLeader(ctx context.Context, c GroupShardCall) (StoredPositi
 	// The request was charged once, and must not be refunded because one of its shards is elsewhere.
 	ctx, cancel := context.WithTimeout(context.WithValue(withForwarding(ctx), callKey{}, nil), groupShardTimeout)
 	defer cancel()
-	for unknown := false; ; {
-		out, err := s.callLocal(ctx, c)
-		out, err = orForward(ctx, s.core, s.brokerPrincipal(), out, err, func(to Forwarder) (StoredPosition, error) { return to.CallGroupShard(ctx, c) })
-		if err == nil {
-			return out, nil
-		}
-		f := Classify(err)
-		unknown = unknown || f.MayHaveApplied
-		if passing := f.Class == ClassNotLeader || f.Class == ClassUnavailable || f.Class == ClassNoQuorum; !passing || s.pause(ctx, groupShardPause) != nil {
-			if f.Class == ClassDeleted || errors.Is(err, meta.ErrNotFound) {
-				s.broker.Streams().Forget(c.Shard.Stream)
-			} else if unknown && c.Ticket.Sequence != 0 {
-				err = OutcomeUnknown(err)
-			}
-			return StoredPosition{}, err
-		}
+	policy := RetryPolicy{Effect: Idempotent, Patience: groupShardTimeout, Retries: s.retries.group}
+	if c.Ticket.Sequence == 0 {
+		policy.Effect = ReadOnly
 	}
+	var out StoredPosition
+	err := s.retry(ctx, policy, func() (err error) {
+		out, err = s.callLocal(ctx, c)
+		out, err = orForward(ctx, s.core, s.brokerPrincipal(), out, err, func(to Forwarder) (StoredPosition, error) {
+			return to.CallGroupShard(ctx, c)
+		})
+		return err
+	})
+	if err == nil {
+		return out, nil
+	}
+	if Classify(err).Class == ClassDeleted || errors.Is(err, meta.ErrNotFound) {
+		s.broker.Streams().Forget(c.Shard.Stream)
+	}
+	return StoredPosition{}, err
 }

@@ -19,6 +19,8 @@
 // [Forwarder], at most once and only if it was certainly not applied here. Sessions are never
 // forwarded: they fail with the leader's address. See [WithoutForwarding].
 //
+// A call that must outlast a change of leader is repeated by [Service.Retry].
+//
 // # Credentials
 //
 // A protocol passes each request or connection to [Service.Admit] and each result to [Conclude].

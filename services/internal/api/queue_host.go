@@ -141,28 +141,11 @@ func (h *queueHost) Append(ctx context.Context, id meta.ShardID, data []byte) er
 }
 
 func (h *queueHost) Route(ctx context.Context, c queue.Call) (reply queue.Reply, err error) {
-	const attempts = 3 // The leader may change, and the first one that is tried may come from the cache.
-	for range attempts {
-		leader, cached := h.leaders.Get(c.Shard)
-		if !cached {
-			if reply, err = h.service.Serve(ctx, c); !refusedByFollower(err) {
-				break
-			}
-			if leader, _ = errors.AsType[*meta.NotLeader](err); leader == nil || leader.Leader == "" {
-				break
-			}
-			h.leaders.Put(c.Shard, leader)
-		}
-		if reply, err = h.forward(ctx, leader, c); err == nil {
-			break
-		}
-		h.leaders.Delete(c.Shard)
-		if errors.Is(err, ErrNotDelivered) {
-			err = meta.Errorf(meta.ErrUnavailable, "shard %s: its leader, broker %s, cannot be reached: try again", c.Shard, leader.Leader)
-		} else if !refusedByFollower(err) {
-			break
-		}
-	}
+	// The policy has no patience, because a receiver must go on to the shards that have a leader.
+	err = h.retry(ctx, RetryPolicy{Effect: NotIdempotent, Retries: h.retries.queue}, func() (err error) {
+		reply, err = h.callLeader(ctx, c)
+		return err
+	})
 	if err == nil {
 		return reply, nil
 	}
@@ -171,11 +154,37 @@ func (h *queueHost) Route(ctx context.Context, c queue.Call) (reply queue.Reply,
 		h.broker.Streams().Forget(c.Shard.Stream)
 		err = meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", c.Shard.Stream, c.Shard.Incarnation)
 	case ClassNotLeader: // The client must not be sent to the leader of one shard.
-		if err = meta.Errorf(meta.ErrUnavailable, "shard %s is changing its leader: try again", c.Shard); f.MayHaveApplied {
+		if leader, ok := f.Details.(*meta.NotLeader); ok && errors.Is(err, ErrNotDelivered) {
+			err = meta.Errorf(meta.ErrUnavailable, "shard %s: its leader, broker %s, cannot be reached: try again", c.Shard, leader.Leader)
+		} else {
+			err = meta.Errorf(meta.ErrUnavailable, "shard %s is changing its leader: try again", c.Shard)
+		}
+		if f.MayHaveApplied {
 			err = OutcomeUnknown(err)
 		}
 	}
 	return queue.Reply{}, err
+}
+
+// callLeader makes one attempt to run a call on the shard's leader.
+func (h *queueHost) callLeader(ctx context.Context, c queue.Call) (queue.Reply, error) {
+	leader, cached := h.leaders.Get(c.Shard)
+	if !cached {
+		reply, err := h.service.Serve(ctx, c)
+		leader, _ = errors.AsType[*meta.NotLeader](err)
+		if !refusedByFollower(err) || leader == nil || leader.Leader == "" {
+			return reply, err
+		}
+		h.leaders.Put(c.Shard, leader)
+	}
+	reply, err := h.forward(ctx, leader, c)
+	if err != nil {
+		h.leaders.Delete(c.Shard)
+	}
+	if errors.Is(err, ErrNotDelivered) {
+		err = errors.Join(leader, ErrNotDelivered) // As in orForward, this counts as a redirect.
+	}
+	return reply, err
 }
 
 // refusedByFollower reports whether a call had no effect because it did not reach the leader.

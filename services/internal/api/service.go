@@ -80,6 +80,7 @@ type core struct {
 	monitor  *health.Monitor
 	draining context.Context
 	quotas   quotas
+	retries  retryMetrics
 }
 
 // New returns a service. It starts no goroutine.
@@ -99,7 +100,7 @@ func New(o Options) *Service {
 		o.Throttle = defaultThrottle
 	}
 	draining, drain := context.WithCancel(context.Background())
-	c := &core{opts: o, broker: o.Broker, catalog: o.Catalog, draining: draining}
+	c := &core{opts: o, broker: o.Broker, catalog: o.Catalog, draining: draining, retries: newRetryMetrics()}
 	c.quotas = newQuotas(c)
 	c.monitor = health.New(health.Options{
 		Broker: o.Broker, Catalog: o.Catalog, CatalogMember: o.CatalogMember, Bucket: o.BucketError, Rebalancing: o.Rebalancing,

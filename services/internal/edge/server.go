@@ -73,7 +73,7 @@ func New(o Options) *Server {
 		Name: "varve_rpc_failures_total", Help: "Calls that ended in an error.",
 	}, []string{"procedure", "code"})
 	if o.Registry != nil {
-		o.Registry.MustRegister(s.calls, s.failed, s.api.QueueMetrics())
+		o.Registry.MustRegister(s.calls, s.failed, s.api.QueueMetrics(), s.api.RetryMetrics())
 	}
 	s.health = grpchealth.NewStaticChecker(services...)
 	return s

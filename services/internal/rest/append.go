@@ -119,9 +119,12 @@ func (x *exchange) wrongContentType(st *api.Stream, given string) error {
 
 // store appends, also through a change of leader.
 func (x *exchange) store(st *api.Stream, r api.AppendRequest) (result api.AppendResult, err error) {
-	idempotent := r.Writer != nil || len(r.Records) == 0
-	err = x.server.retry(x.ctx, requestPatience, idempotent, func() (err error) {
-		if result, err = x.server.api.Records.AppendFound(x.ctx, x.principal, *st, r); err != nil && isOutage(api.Classify(err).Class) {
+	effect := api.NotIdempotent
+	if r.Writer != nil || len(r.Records) == 0 {
+		effect = api.Idempotent
+	}
+	err = x.server.retry(x.ctx, requestPatience, effect, func() (err error) {
+		if result, err = x.server.api.Records.AppendFound(x.ctx, x.principal, *st, r); err != nil && api.Classify(err).Class.IsOutage() {
 			x.charges.Refund() // The next attempt is charged again.
 		}
 		return err

@@ -142,7 +142,7 @@ func (x *exchange) end() {
 // lookup returns the request's stream, from the broker's cache unless r.Fresh is set.
 func (x *exchange) lookup(r api.LookupRequest) (st api.Stream, err error) {
 	r.Stream = api.StreamRef{Name: x.name, Incarnation: x.incarnation}
-	err = x.server.retry(x.ctx, requestPatience, true, func() (err error) {
+	err = x.server.retry(x.ctx, requestPatience, api.Idempotent, func() (err error) {
 		st, err = x.server.api.Streams.Lookup(x.ctx, x.principal, r)
 		return err
 	})
@@ -198,7 +198,7 @@ func (x *exchange) ends(p access.Principal, st *api.Stream) (ends api.ShardEnds,
 		return ends, err
 	}
 	ref := api.ShardRef{Stream: api.StreamRef{Name: x.name, Incarnation: new(st.Incarnation)}, Shard: shard}
-	err = x.server.retry(x.ctx, requestPatience, true, func() (err error) {
+	err = x.server.retry(x.ctx, requestPatience, api.ReadOnly, func() (err error) {
 		ends, err = x.server.api.Records.CheckTail(x.ctx, p, ref)
 		return err
 	})

@@ -146,7 +146,7 @@ func (f *feed) step() (idle bool, err error) {
 	}
 	var c *chunk
 	began := time.Now()
-	err = s.retry(f.ctx, livePatience, true, func() (err error) {
+	err = s.retry(f.ctx, livePatience, api.ReadOnly, func() (err error) {
 		c, err = f.read()
 		return err
 	})
@@ -156,13 +156,13 @@ func (f *feed) step() (idle bool, err error) {
 		if failure.Class != api.ClassThrottled {
 			return false, err
 		}
-		s.sleep(f.ctx, max(failure.RetryAfter, maxPause)) // A live reader is slowed, but never refused.
+		s.sleep(f.ctx, max(failure.RetryAfter, readPause)) // A live reader is slowed, but never refused.
 		return false, nil
 	case c.next.lineage != f.at.lineage:
 		return false, errFeedOver
 	case c.empty():
 		f.forget()
-		if pause := maxPause - time.Since(began); f.watch == nil && pause > 0 {
+		if pause := readPause - time.Since(began); f.watch == nil && pause > 0 {
 			s.sleep(f.ctx, pause) // A leader that is stopping does not wait.
 		}
 	default:

@@ -27,9 +27,10 @@ const (
 	heartbeat     = 15 * time.Second
 
 	// A request waits for a new leader for requestPatience, and an open SSE response for livePatience.
-	requestPatience    = 15 * time.Second
-	livePatience       = time.Minute
-	minPause, maxPause = 10 * time.Millisecond, 250 * time.Millisecond
+	requestPatience = 15 * time.Second
+	livePatience    = time.Minute
+	// readPause is the least time between two reads of a live reader that bring nothing new.
+	readPause = 250 * time.Millisecond
 
 	// A reader waits for memory for memoryPatience, and looks for it every memoryPoll.
 	memoryPatience, memoryPoll = 2 * time.Second, 20 * time.Millisecond

@@ -71,7 +71,7 @@ func (r *reader) close() {
 func (r *reader) readOwn(request api.ReadRequest, patience time.Duration) (c *chunk, err error) {
 	x := r.x
 	c, err = x.readHeld(func() (c *chunk, err error) {
-		err = x.server.retry(x.ctx, patience, true, func() (err error) {
+		err = x.server.retry(x.ctx, patience, api.ReadOnly, func() (err error) {
 			c, err = x.server.readChunk(x.ctx, x.principal, r.source, request)
 			return err
 		})
@@ -171,7 +171,7 @@ func (r *reader) catchUp(o offer) (*chunk, error) {
 		return nil, api.ErrStopping
 	}
 	if o.err != nil {
-		if r.close(); isOutage(api.Classify(o.err).Class) {
+		if r.close(); api.Classify(o.err).Class.IsOutage() {
 			return nil, o.err // The feed has already waited for as long as the reader would.
 		}
 	}
@@ -180,7 +180,7 @@ func (r *reader) catchUp(o offer) (*chunk, error) {
 		request.MaxRecords = &o.missing
 	}
 	c, err := r.readOwn(request, livePatience)
-	pause := maxPause
+	pause := readPause
 	switch {
 	case err == nil && (!c.empty() || c.upToDate && !wasAtTail):
 		return c, nil

@@ -90,32 +90,9 @@ func (s *Server) logPanic() {
 	}
 }
 
-// retry calls attempt until it succeeds, or fails in a way that a new leader does not cure, or has
-// failed for the given time. Unless the operation is idempotent, an attempt that may have been applied
-// is the last.
-func (s *Server) retry(ctx context.Context, patience time.Duration, idempotent bool, attempt func() error) error {
-	err := attempt()
-	if err == nil {
-		return nil
-	}
-	deadline, unknown := time.Now().Add(patience), false
-	for pause := minPause; err != nil; pause = min(2*pause, maxPause) {
-		f := api.Classify(err)
-		unknown = unknown || f.MayHaveApplied
-		if !isOutage(f.Class) || unknown && !idempotent || time.Now().After(deadline) || !s.sleep(ctx, pause) {
-			if unknown {
-				return api.OutcomeUnknown(err)
-			}
-			return err
-		}
-		s.metrics.retries.Inc()
-		err = attempt()
-	}
-	return nil
-}
-
-func isOutage(c api.Class) bool {
-	return c == api.ClassNotLeader || c == api.ClassNoQuorum || c == api.ClassUnavailable
+// retry repeats an operation through an outage; see [api.Service.Retry].
+func (s *Server) retry(ctx context.Context, patience time.Duration, effect api.Effect, attempt func() error) error {
+	return s.api.Retry(ctx, api.RetryPolicy{Effect: effect, Patience: patience, Retries: s.metrics.retries}, attempt)
 }
 
 // sleep waits, and reports false if ctx ended or the server began to stop.

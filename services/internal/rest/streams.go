@@ -71,7 +71,7 @@ func (x *exchange) createNew(c *creation) error {
 		Name: x.name, Shards: 1, RequestID: c.digest + rand.Text(), ContentType: c.contentType, TTL: c.ttl, ExpiresAt: c.expiresAt,
 	}
 	var st api.Stream
-	err := x.server.retry(x.ctx, requestPatience, true, func() (err error) {
+	err := x.server.retry(x.ctx, requestPatience, api.Idempotent, func() (err error) {
 		st, err = x.server.api.Streams.Create(x.ctx, x.principal, r)
 		return err
 	})
@@ -185,7 +185,7 @@ func (x *exchange) delete() error {
 	if x.query.shard != nil {
 		return invalid("DELETE removes the whole stream with all its shards: remove the parameter shard")
 	}
-	err := x.server.retry(x.ctx, requestPatience, false, func() error {
+	err := x.server.retry(x.ctx, requestPatience, api.NotIdempotent, func() error {
 		_, err := x.server.api.Streams.Delete(x.ctx, x.principal, api.DeleteStreamRequest{Stream: api.StreamRef{Name: x.name}})
 		return err
 	})
