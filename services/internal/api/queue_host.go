@@ -178,11 +178,16 @@ func (h *queueHost) callLeader(ctx context.Context, c queue.Call) (queue.Reply, 
 		h.leaders.Put(c.Shard, leader)
 	}
 	reply, err := h.forward(ctx, leader, c)
-	if err != nil {
-		h.leaders.Delete(c.Shard)
+	if err == nil {
+		return reply, nil
 	}
+	h.leaders.Delete(c.Shard)
 	if errors.Is(err, ErrNotDelivered) {
-		err = errors.Join(leader, ErrNotDelivered) // As in orForward, this counts as a redirect.
+		return reply, errors.Join(leader, ErrNotDelivered) // As in orForward, this counts as a redirect.
+	}
+	// This broker would name the former leader for a moment longer.
+	if next, ok := Classify(err).Details.(*meta.NotLeader); ok && next.Leader != "" && next.Leader != h.self().Broker {
+		h.leaders.Put(c.Shard, next)
 	}
 	return reply, err
 }
