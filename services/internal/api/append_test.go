@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/nodetest"
 )
 
 // fakePeers answers forwarded appends with err and records them.
@@ -37,13 +37,18 @@ func (f fakeForwarder) Append(_ context.Context, r api.AppendRequest) (api.Appen
 }
 
 func TestAppendIsForwardedToTheLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{})
-		id := c.Nodes[0].Create("a/b")
+	peers := new(fakePeers)
+	o := nodetest.Options{Brokers: 3, Tokens: true, Tune: func(n *nodetest.Node, o *node.Options) {
+		if n.ID == "c" {
+			o.TuneAPI = func(o *api.Options) { peers.Peers, o.Peers = o.Peers, peers }
+		}
+	}}
+	nodetest.Run(t, o, func(t *testing.T, c *nodetest.Cluster) {
+		id, leader := c.Create("a/b", 1)[0], c.Nodes[0]
 		c.Append(id, "one")
-		leader := c.Leader(id)
-		follower, peers, caller := c.Without(leader).Nodes[0], new(fakePeers), access.Bearer("token")
-		s := api.New(api.Options{Broker: follower.Broker, Catalog: follower.Catalog, Peers: peers})
+		c.Lead(leader, id)
+		c.Settle()
+		s, caller := c.Node("c").API, access.Bearer(c.RootToken)
 		send := func(ctx context.Context) (api.AppendResult, error) {
 			return s.Records.Append(ctx, caller, api.AppendRequest{Stream: api.StreamRef{Name: "a/b"}, Records: []batch.Record{{Time: api.NoCreateTime}}})
 		}
@@ -51,7 +56,7 @@ func TestAppendIsForwardedToTheLeader(t *testing.T) {
 		if got, err := send(t.Context()); err != nil || got.Tail != 42 {
 			t.Fatalf("append = %+v, %v; want the leader's result", got, err)
 		}
-		if want := (api.Hop{Broker: leader.ID, Address: string(leader.ID), Cluster: s.ClusterName(), Principal: caller}); peers.hops[0] != want {
+		if want := (api.Hop{Broker: leader.ID, Address: leader.Address, Cluster: s.ClusterName(), Principal: caller}); peers.hops[0] != want {
 			t.Errorf("hop = %+v, want %+v", peers.hops[0], want)
 		}
 		if r := peers.requests[0]; r.Batch == nil || r.Records != nil || r.Shard == nil || r.Stream.Incarnation != nil {
@@ -100,53 +105,54 @@ func (b *heldBacklog) Release([]byte)                     { b.held-- }
 func (b *heldBacklog) Go(f func())                        { b.run = f }
 
 func TestSessionAnswersInOrderAndLimitsBatchesInFlight(t *testing.T) {
-	n := servicetest.Start(t, servicetest.Options{})
-	n.Create("a/b")
-	sink, backlog := &recorder{ended: make(chan error, 1)}, new(heldBacklog)
-	request := api.AppendSessionRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "a/b"}}}
-	session, err := api.New(api.Options{Broker: n.Broker, Catalog: n.Catalog}).Records.OpenAppendSession(t.Context(), access.Principal{}, request, sink)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var codec batch.Codec
-	encode := func(c batch.Compression) []byte {
-		data, err := codec.Encode([]batch.Record{{Value: make([]byte, 1000)}}, c, batch.NoProducer())
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		c.Create("a/b", 1)
+		sink, backlog := &recorder{ended: make(chan error, 1)}, new(heldBacklog)
+		request := api.AppendSessionRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "a/b"}}}
+		session, err := c.Any().API.Records.OpenAppendSession(t.Context(), access.Principal{}, request, sink)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return data
-	}
-	// The compressed batch goes to the backlog, so all later ones must wait behind it.
-	batches := [][]byte{encode(batch.Zstd), []byte("not a batch")}
-	for len(batches) < api.MaxInFlight {
-		batches = append(batches, encode(batch.None))
-	}
-	for i, data := range batches {
-		if err := session.Enqueue(t.Context(), data, backlog); err != nil {
-			t.Fatalf("batch %d: %v", i, err)
+		var codec batch.Codec
+		encode := func(c batch.Compression) []byte {
+			data, err := codec.Encode([]batch.Record{{Value: make([]byte, 1000)}}, c, batch.NoProducer())
+			if err != nil {
+				t.Fatal(err)
+			}
+			return data
 		}
-	}
-	if err := session.Enqueue(t.Context(), encode(batch.None), backlog); !errors.Is(err, meta.ErrInvalid) {
-		t.Errorf("a batch beyond the limit: %v, want it refused as invalid", err)
-	}
-	session.Stop(api.ErrStopping)
-	if len(sink.ended) > 0 {
-		t.Fatal("the session ended before its batches were answered")
-	}
-	backlog.run()
-	if reason := <-sink.ended; !errors.Is(reason, api.ErrStopping) || len(sink.offsets) != api.MaxInFlight || backlog.held != 0 {
-		t.Fatalf("ended with %v, %d answers and %d batches held; want the stop's reason, %d and 0", reason, len(sink.offsets), backlog.held, api.MaxInFlight)
-	}
-	for i, got := range sink.offsets {
-		want := max(i-1, 0)
-		if i == 1 {
-			want = -1
+		// The compressed batch goes to the backlog, so all later ones must wait behind it.
+		batches := [][]byte{encode(batch.Zstd), []byte("not a batch")}
+		for len(batches) < api.MaxInFlight {
+			batches = append(batches, encode(batch.None))
 		}
-		if got != want {
-			t.Errorf("answer %d has offset %d, want %d", i, got, want)
+		for i, data := range batches {
+			if err := session.Enqueue(t.Context(), data, backlog); err != nil {
+				t.Fatalf("batch %d: %v", i, err)
+			}
 		}
-	}
-	if err := session.Submit(t.Context(), encode(batch.None), nil); err == nil {
-		t.Error("a stopped session accepted a batch")
-	}
+		if err := session.Enqueue(t.Context(), encode(batch.None), backlog); !errors.Is(err, meta.ErrInvalid) {
+			t.Errorf("a batch beyond the limit: %v, want it refused as invalid", err)
+		}
+		session.Stop(api.ErrStopping)
+		if len(sink.ended) > 0 {
+			t.Fatal("the session ended before its batches were answered")
+		}
+		backlog.run()
+		if reason := <-sink.ended; !errors.Is(reason, api.ErrStopping) || len(sink.offsets) != api.MaxInFlight || backlog.held != 0 {
+			t.Fatalf("ended with %v, %d answers and %d batches held; want the stop's reason, %d and 0", reason, len(sink.offsets), backlog.held, api.MaxInFlight)
+		}
+		for i, got := range sink.offsets {
+			want := max(i-1, 0)
+			if i == 1 {
+				want = -1
+			}
+			if got != want {
+				t.Errorf("answer %d has offset %d, want %d", i, got, want)
+			}
+		}
+		if err := session.Submit(t.Context(), encode(batch.None), nil); err == nil {
+			t.Error("a stopped session accepted a batch")
+		}
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/servicetest"
 )
 
 // adminTopic returns a topic to create. Each config is "name=value", or a name with a null value.
@@ -51,7 +49,7 @@ func adminCreate(c *client, topic kmsg.CreateTopicsRequestTopic) kmsg.CreateTopi
 }
 
 func adminStream(w *world, name string) (api.Stream, error) {
-	return w.service(w.running()).Streams.Get(w.t.Context(), w.root, name)
+	return w.Any().API.Streams.Get(w.t.Context(), w.root, name)
 }
 
 func adminMustStream(w *world, name string) api.Stream {
@@ -65,7 +63,7 @@ func adminMustStream(w *world, name string) api.Stream {
 
 func adminSetDefaults(w *world, config catalog.NamespaceConfig) {
 	w.t.Helper()
-	if _, err := w.running().Catalog.UpdateNamespace(w.t.Context(), meta.DefaultNamespace, config, 0); err != nil {
+	if _, err := w.Any().Catalog.UpdateNamespace(w.t.Context(), meta.DefaultNamespace, config, 0); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -243,7 +241,7 @@ func TestDeleteRecordsThroughLeaderAndFollower(t *testing.T) {
 			w.Append(shard, "a", "b", "c", "d")
 			n := w.Leader(shard)
 			if name == "follower" {
-				n = w.Without(n).Nodes[0]
+				n = n.Others()[0]
 			}
 			c := w.dial(n)
 			for _, tc := range []struct {
@@ -258,7 +256,7 @@ func TestDeleteRecordsThroughLeaderAndFollower(t *testing.T) {
 					t.Errorf("through the %s, %+v: code %d, low watermark %d", name, tc, got.ErrorCode, got.LowWatermark)
 				}
 			}
-			if ends, err := w.service(n).Records.CheckTail(t.Context(), w.root, api.ShardRef{Stream: api.StreamRef{Name: name}}); err != nil || ends.Start != 4 {
+			if ends, err := n.API.Records.CheckTail(t.Context(), w.root, api.ShardRef{Stream: api.StreamRef{Name: name}}); err != nil || ends.Start != 4 {
 				t.Errorf("start of the shard = %d (error %v), want 4", ends.Start, err)
 			}
 		}
@@ -279,7 +277,7 @@ func TestDeleteRecordsNeedsThePolicyDelete(t *testing.T) {
 }
 
 func TestDescribeLogDirsWakesNoShard(t *testing.T) {
-	bubble(t, settings{node: servicetest.Options{Sleep: time.Minute, Purge: time.Minute}}, func(t *testing.T, w *world) {
+	bubble(t, hibernating(), func(t *testing.T, w *world) {
 		shard := w.createTopic("t", 2).Shard(1)
 		w.createTopic("default/not/a-topic", 1)
 		w.Archive(shard, strings.Repeat("x", 1000))
@@ -287,8 +285,7 @@ func TestDescribeLogDirsWakesNoShard(t *testing.T) {
 			row, err := w.Nodes[0].Catalog.Shard(t.Context(), shard)
 			return err == nil && row.State == catalog.ShardHibernating
 		}
-		time.Sleep(10 * time.Minute)
-		w.Nodes[0].Eventually("the shard hibernates", asleep)
+		w.awaitHibernation(shard)
 		c := w.dial(w.Nodes[0])
 		for want, topics := range map[string][]kmsg.DescribeLogDirsRequestTopic{
 			"t/0 empty, t/1 full": nil,

@@ -2,20 +2,18 @@ package kafka_test
 
 import (
 	"testing"
-	"time"
 
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/servicetest"
 )
 
 func TestAClosedTopicRefusesNewBatchesAndIsStillConsumed(t *testing.T) {
-	bubble(t, settings{node: servicetest.Options{Sleep: time.Minute}}, func(t *testing.T, w *world) {
+	bubble(t, hibernating(), func(t *testing.T, w *world) {
 		n, st := w.Nodes[0], w.createTopic("t", 1)
 		c := w.dial(n)
 		c.produceOne(produceAs(7, 0, 0, "a b"), producedAt(0))
 		c.send(fetchWaiting(fetchOf("t", 2)))
-		if _, err := w.service(n).Records.CloseStream(t.Context(), w.root, api.CloseStreamRequest{Stream: api.StreamRef{Name: st.Name.String()}}); err != nil {
+		if _, err := n.API.Records.CloseStream(t.Context(), w.root, api.CloseStreamRequest{Stream: api.StreamRef{Name: st.Name.String()}}); err != nil {
 			t.Fatal(err)
 		}
 		if c.answered() {
@@ -23,8 +21,10 @@ func TestAClosedTopicRefusesNewBatchesAndIsStillConsumed(t *testing.T) {
 		}
 		wantFetched(t, c.fetched(), "")
 
-		for _, idle := range []time.Duration{0, 10 * time.Minute} { // The shard hibernates meanwhile.
-			time.Sleep(idle)
+		for _, asleep := range []bool{false, true} {
+			if asleep {
+				w.awaitHibernation(st.Shard(0))
+			}
 			c = w.dial(n)
 			wantFetched(t, c.fetch(fetchOf("t", 0)), "0:a 1:b")
 			c.produceOne(produceAs(7, 0, 0, "a b"), producedAt(0))

@@ -14,7 +14,6 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/servicetest"
 )
 
 func adminDescribe(c *client, kind kmsg.ConfigResourceType, name string, keys ...string) kmsg.DescribeConfigsResponseResource {
@@ -76,7 +75,7 @@ func adminReplace(c *client, topic string, configs ...string) int16 {
 // adminStart returns the first offset of a topic's first partition.
 func adminStart(w *world, topic string) meta.Offset {
 	w.t.Helper()
-	stats, err := w.service(w.running()).Stats.Get(w.t.Context(), w.root, topic)
+	stats, err := w.Any().API.Stats.Get(w.t.Context(), w.root, topic)
 	if err != nil || !stats.Shards[0].HasOffsets {
 		w.t.Fatalf("figures of %s = %+v (error %v), want offsets", topic, stats.Shards, err)
 	}
@@ -84,7 +83,7 @@ func adminStart(w *world, topic string) meta.Offset {
 }
 
 func TestEveryConfigIsDescribedWithItsDefaultAndItsSource(t *testing.T) {
-	bubble(t, settings{brokers: 3, node: servicetest.Options{Defaults: catalog.StreamConfig{SegmentAge: time.Minute}}}, func(t *testing.T, w *world) {
+	bubble(t, settings{brokers: 3, flags: []string{"--segment-age=1m"}}, func(t *testing.T, w *world) {
 		adminSetDefaults(w, catalog.NamespaceConfig{Defaults: catalog.StreamConfig{RetentionAge: time.Hour, RetentionBytes: 1 << 30}})
 		c := w.dial(w.Nodes[0])
 		created := adminCreate(c, adminTopic("t", 1, "retention.ms=-1", "preallocate= TRUE"))
@@ -249,7 +248,7 @@ func TestConcurrentConfigChangesAreAllKept(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		w.createTopic("t", 1)
 		c, calls := w.dial(w.Nodes[0]), 0
-		_, err := w.service(w.Nodes[0]).Streams.Reconfigure(t.Context(), w.root, api.ReconfigureRequest{Stream: api.StreamRef{Name: "t"}, Change: func(config api.StreamConfig) (api.StreamConfig, error) {
+		_, err := w.Nodes[0].API.Streams.Reconfigure(t.Context(), w.root, api.ReconfigureRequest{Stream: api.StreamRef{Name: "t"}, Change: func(config api.StreamConfig) (api.StreamConfig, error) {
 			if calls++; calls == 1 {
 				adminAlter(c, "t", "flush.ms=1")
 			}
@@ -277,7 +276,7 @@ func TestBothProtocolsSeeAndKeepEachOthersSettings(t *testing.T) {
 			{api.StreamSettings{RetentionAge: new(2 * time.Hour)}, "retention.ms=7200000", 2 * time.Hour},
 			{api.StreamSettings{RetentionAge: new(time.Duration(0))}, "", time.Hour},
 		} {
-			if _, err := w.service(w.Nodes[0]).Streams.Update(t.Context(), w.root, api.UpdateStreamRequest{Stream: api.StreamRef{Name: "t"}, Settings: &tc.update}); err != nil {
+			if _, err := w.Nodes[0].API.Streams.Update(t.Context(), w.root, api.UpdateStreamRequest{Stream: api.StreamRef{Name: "t"}, Settings: &tc.update}); err != nil {
 				t.Fatal(err)
 			}
 			if code := adminAlter(c, "t", "preallocate=true"); code != 0 {
@@ -300,7 +299,7 @@ func TestAnUnlimitedTopicOutlivesTheRetentionOfItsNamespace(t *testing.T) {
 		for _, topic := range []string{"unlimited", "inherits", "unlimited", "inherits"} {
 			w.Archive(adminMustStream(w, topic).Shard(0), "a")
 		}
-		time.Sleep(5 * time.Minute)
+		w.Advance(5 * time.Minute)
 		if unlimited, inherits := adminStart(w, "unlimited"), adminStart(w, "inherits"); unlimited != 0 || inherits != 2 {
 			t.Errorf("the topics start at %d and %d, want 0 and 2", unlimited, inherits)
 		}
@@ -309,7 +308,7 @@ func TestAnUnlimitedTopicOutlivesTheRetentionOfItsNamespace(t *testing.T) {
 
 // The leader is idle and shares objects, so nothing else makes it read the topic's settings before its timer runs out.
 func TestARetentionThatAnotherBrokerLengthenedDeletesNothing(t *testing.T) {
-	bubble(t, settings{brokers: 3, node: servicetest.Options{SharedBelow: 8 << 20}}, func(t *testing.T, w *world) {
+	bubble(t, settings{brokers: 3}, func(t *testing.T, w *world) {
 		var shards []meta.ShardID
 		for _, topic := range []string{"lengthened", "unchanged"} {
 			adminCreate(w.dial(w.Nodes[0]), adminTopic(topic, 1, "retention.ms=120000"))
@@ -317,10 +316,10 @@ func TestARetentionThatAnotherBrokerLengthenedDeletesNothing(t *testing.T) {
 			w.Archive(shards[len(shards)-1], "a")
 		}
 		time.Sleep(90 * time.Second)
-		if code := adminAlter(w.dial(w.Without(w.Leader(shards[0])).Nodes[0]), "lengthened", "retention.ms=-1"); code != 0 {
+		if code := adminAlter(w.dial(w.Leader(shards[0]).Others()[0]), "lengthened", "retention.ms=-1"); code != 0 {
 			t.Fatalf("changing the retention: code %d", code)
 		}
-		time.Sleep(2 * time.Minute)
+		w.Advance(2 * time.Minute)
 		if lengthened, unchanged := adminStart(w, "lengthened"), adminStart(w, "unchanged"); lengthened != 0 || unchanged != 1 {
 			t.Errorf("the topics start at %d and %d, want 0 and 1", lengthened, unchanged)
 		}
@@ -330,7 +329,7 @@ func TestARetentionThatAnotherBrokerLengthenedDeletesNothing(t *testing.T) {
 func TestAnUndeletedTopicHasItsConfigs(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		configs := []string{"retention.ms=-1", "max.message.bytes=5000", "flush.ms=1"}
-		c, service := w.dial(w.Nodes[0]), w.service(w.Nodes[0])
+		c, service := w.dial(w.Nodes[0]), w.Nodes[0].API
 		adminCreate(c, adminTopic("t", 1, configs...))
 		w.Append(adminMustStream(w, "t").Shard(0), "a")
 		snapshot, err := w.Nodes[0].Broker.Snapshots().TakeAndWait(t.Context())

@@ -12,10 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/quota"
 )
 
@@ -36,7 +36,7 @@ func encodeRequest(r kmsg.Request) []byte { return kmsg.NewRequestFormatter().Ap
 func (w *world) closedFor(reason string) (n int) {
 	w.t.Helper()
 	synctest.Wait()
-	families, err := w.fronts[w.Nodes[0]].registry.Gather()
+	families, err := w.Nodes[0].Registry.Gather()
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func (w *world) closedFor(reason string) (n int) {
 func (w *world) wantNoMemoryHeld() {
 	w.t.Helper()
 	synctest.Wait()
-	if n := w.fronts[w.Nodes[0]].kafka.Memory(); n != 0 {
+	if n := w.Nodes[0].Kafka.Memory(); n != 0 {
 		w.t.Errorf("requests hold %d bytes, want 0", n)
 	}
 }
@@ -130,7 +130,7 @@ func TestADrainAnswersTheRequestsInFlight(t *testing.T) {
 		busy, idle := w.dial(w.Nodes[0]), w.dial(w.Nodes[0])
 		busy.send(&kmsg.ProduceRequest{Version: 9, Acks: -1})
 		<-submitted
-		w.service(w.Nodes[0]).Drain()
+		w.Nodes[0].API.Drain()
 		idle.wantClosed()
 		close(gates[0])
 		receive[*kmsg.ProduceResponse](busy)
@@ -179,7 +179,7 @@ func TestAnAnnouncedSizeTakesLittleMemory(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		w.dial(w.Nodes[0]).writeRaw(binary.BigEndian.AppendUint32(nil, 100<<20))
 		synctest.Wait()
-		if n := w.fronts[w.Nodes[0]].kafka.Memory(); n == 0 || n > 32<<10 {
+		if n := w.Nodes[0].Kafka.Memory(); n == 0 || n > 32<<10 {
 			t.Errorf("a request of which only the size has arrived holds %d bytes, want at most 32 KiB", n)
 		}
 	})
@@ -191,8 +191,10 @@ func TestStalledRequestsGiveWayWhenMemoryIsFull(t *testing.T) {
 		large.UnknownTags.Set(99, make([]byte, 400<<10))
 		frame := encodeRequest(large)
 		oldest, second := w.dial(w.Nodes[0]), w.dial(w.Nodes[0])
-		oldest.writeRaw(frame[:len(frame)-1])
-		second.writeRaw(frame[:len(frame)-1])
+		for _, c := range []*client{oldest, second} {
+			c.writeRaw(frame[:len(frame)-1])
+			synctest.Wait()
+		}
 		do[*kmsg.MetadataResponse](w.dial(w.Nodes[0]), large)
 		if got := w.closedFor("slow"); got != 1 {
 			t.Errorf("%d slow connections were closed, want 1", got)
@@ -240,24 +242,23 @@ func TestAPanicClosesOnlyItsConnection(t *testing.T) {
 
 // panickingKV panics when a key of the stream "defect" is read, once it is armed.
 type panickingKV struct {
-	catalog.KV
-	armed atomic.Bool
+	node.CatalogStore
+	armed *atomic.Bool
 }
 
-func (kv *panickingKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+func (kv panickingKV) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
 	if kv.armed.Load() && strings.Contains(key, "defect") {
 		panic("injected")
 	}
-	return kv.KV.Get(ctx, key)
+	return kv.CatalogStore.Get(ctx, key)
 }
 
 func TestAPanicInAWorkerClosesOnlyItsConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		kv, s := &panickingKV{KV: memkv.New(memkv.Options{})}, settings{}
-		s.node.KV = kv
-		w := startWorld(t, s)
+		var armed atomic.Bool
+		w := startWorld(t, settings{kv: func(kv node.CatalogStore) node.CatalogStore { return panickingKV{kv, &armed} }})
 		other := w.groupClient("g", "")
-		kv.armed.Store(true)
+		armed.Store(true)
 		for i, r := range []kmsg.Request{fetchWaiting(fetchOf("defect", 0)), other.positionRequest("defect", 0)} {
 			c := w.dial(w.Nodes[0])
 			c.send(r)
@@ -290,10 +291,10 @@ func TestAClientOverItsRateGetsAThrottleTime(t *testing.T) {
 		w.createTopic("orders", 1)
 		set := api.SetQuotaRequest{Namespace: "default"}
 		set.Limits[quota.Requests] = new(uint64(1))
-		if _, err := w.service(w.Nodes[0]).Quotas.Set(t.Context(), w.root, set); err != nil {
+		if _, err := w.Nodes[0].API.Quotas.Set(t.Context(), w.root, set); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(5 * time.Second)
+		w.Settle()
 		clients := make([]*client, 10)
 		for i := range clients {
 			clients[i] = w.dial(w.Nodes[0])
@@ -320,7 +321,7 @@ func TestAWaitingFetchEndsWhenItsClientGoes(t *testing.T) {
 		c, request := w.dial(w.Nodes[0]), fetchOf("orders", 0)
 		request.MinBytes, request.MaxWaitMillis = 1, 20_000
 		c.send(request)
-		time.Sleep(time.Second)
+		w.Settle()
 		if c.answered() {
 			t.Fatal("the fetch did not wait")
 		}

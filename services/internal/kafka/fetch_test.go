@@ -17,11 +17,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/quota"
-	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -101,12 +98,12 @@ func wantFetched(t *testing.T, got []fetchAnswer, want ...string) {
 func fetchPadded(value string, n int) string { return value + strings.Repeat(".", n) }
 
 // storeRecords appends one batch.
-func (w *world) storeRecords(id meta.ShardID, level replica.Level, records ...batch.Record) {
+func (w *world) storeRecords(id meta.ShardID, level api.Ack, records ...batch.Record) {
 	w.t.Helper()
 	var codec batch.Codec
 	data, err := codec.Encode(records, batch.None, batch.NoProducer())
 	if err == nil {
-		_, err = w.Send(w.t.Context(), id, broker.Append{Batch: data, Level: level})
+		err = w.appendBatch(id, level, data)
 	}
 	if err != nil {
 		w.t.Fatal(err)
@@ -115,36 +112,45 @@ func (w *world) storeRecords(id meta.ShardID, level replica.Level, records ...ba
 
 func (w *world) trimShard(id meta.ShardID, before meta.Offset) {
 	w.t.Helper()
-	if err := w.Do(w.t.Context(), func(b *broker.Broker) error {
-		_, err := b.Trim(w.t.Context(), id, before)
-		return err
-	}); err != nil {
+	request := api.TrimRequest{ShardRef: api.ShardRef{Stream: streamRef(id), Shard: id.Shard}, Before: before}
+	if _, err := w.Any().API.Records.Trim(w.t.Context(), w.root, request); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
 func (w *world) rowOfShard(id meta.ShardID) catalog.ShardRow {
 	w.t.Helper()
-	row, err := w.running().Catalog.Shard(w.t.Context(), id)
+	row, err := w.Any().Catalog.Shard(w.t.Context(), id)
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	return row
 }
 
+// inSegments makes every upload a segment of its shard, as a large one is by default.
+func inSegments(s settings) settings {
+	s.flags = append(slices.Clone(s.flags), "--shared-below=0")
+	return s
+}
+
 // hibernating are the settings under which awaitHibernation works.
-func hibernating() settings { return settings{node: servicetest.Options{Sleep: time.Minute}} }
+func hibernating() settings { return settings{flags: []string{"--hibernate-after=1m"}} }
 
 // awaitHibernation waits until shards hibernate. It returns a function that checks that they have
 // not been woken since.
 func (w *world) awaitHibernation(ids ...meta.ShardID) (wantAsleep func()) {
 	w.t.Helper()
-	time.Sleep(4 * time.Minute)
+	for _, id := range ids {
+		w.Within(4*time.Minute, fmt.Sprintf("shard %s hibernates", id), func() bool { return w.Hibernates(id) })
+	}
+	w.Settle()
 	var rows []catalog.ShardRow
 	for _, id := range ids {
-		if rows = append(rows, w.rowOfShard(id)); rows[len(rows)-1].State != catalog.ShardHibernating {
-			w.t.Fatalf("shard %s is %s, want it to hibernate", id, rows[len(rows)-1].State)
+		row := w.rowOfShard(id)
+		if row.State != catalog.ShardHibernating {
+			w.t.Fatalf("shard %s is %s, want it to keep hibernating", id, row.State)
 		}
+		rows = append(rows, row)
 	}
 	return func() {
 		w.t.Helper()
@@ -228,9 +234,7 @@ func TestFetchWaitsForRecordsOrForTheWholeTime(t *testing.T) {
 		}
 		wantAnswer := func(want ...string) {
 			t.Helper()
-			if time.Sleep(time.Second); !c.answered() {
-				t.Fatalf("the fetch still waits, want %q", want)
-			}
+			w.Within(time.Second, "the fetch is answered", c.answered)
 			wantFetched(t, c.fetched(), want...)
 		}
 
@@ -281,16 +285,14 @@ func TestFetchTakesTheEndsFromTheCurrentLeader(t *testing.T) {
 		id := w.createTopic("orders", 1).Shard(0)
 		w.Append(id, "a")
 		first := w.Leader(id)
-		second := w.Without(first).Nodes[0]
+		second := first.Others()[0]
 		c := w.dial(first)
 		wantFetched(t, w.dial(second).fetch(fetchOf("orders", 0)), "code 6")
 
 		c.send(fetchWaiting(fetchOf("orders", 1)))
-		time.Sleep(time.Second)
+		w.Settle()
 		w.Lead(second, id)
-		if time.Sleep(time.Second); !c.answered() {
-			t.Fatal("the fetch still waits on a broker that no longer leads")
-		}
+		w.Within(time.Second, "the fetch is answered", c.answered)
 		wantFetched(t, c.fetched(), "code 6")
 		w.Append(id, "b")
 		if got := c.listOffset("orders", -1); got.ErrorCode != kafka.CodeNotLeaderOrFollower || got.Offset != -1 {
@@ -322,9 +324,7 @@ func TestASlowBucketDelaysOnlyThePartitionsThatNeedIt(t *testing.T) {
 			w.Append(st.Shard(cold), "hot")
 			offsets[cold] = i
 			c.send(fetchWaiting(fetchOf("orders", offsets...)))
-			if time.Sleep(time.Second); !c.answered() {
-				t.Fatal("the fetch waits for the bucket")
-			}
+			w.Within(time.Second, "the fetch is answered", c.answered)
 			wantFetched(t, c.fetched(), append(make([]string, cold), fmt.Sprintf("%d:hot", i))...)
 		}
 
@@ -334,7 +334,7 @@ func TestASlowBucketDelaysOnlyThePartitionsThatNeedIt(t *testing.T) {
 		wantFetched(t, other.fetch(fetchWaiting(fetchOf("orders", 0))), "code 6")
 
 		hold.Release()
-		time.Sleep(time.Minute)
+		w.Advance(time.Minute)
 		offsets[cold] = 3
 		wantFetched(t, c.fetch(fetchOf("orders", offsets...)), append(slices.Repeat([]string{"0:cold"}, cold), "")...)
 		wantAsleep()
@@ -342,9 +342,7 @@ func TestASlowBucketDelaysOnlyThePartitionsThatNeedIt(t *testing.T) {
 }
 
 func TestFetchReadsTheBucketAndThenTheLogWithoutAHole(t *testing.T) {
-	for _, sharedBelow := range []int64{0, 1 << 20} {
-		s := hibernating()
-		s.node.SharedBelow = sharedBelow
+	for _, s := range []settings{hibernating(), inSegments(hibernating())} {
 		bubble(t, s, func(t *testing.T, w *world) {
 			id := w.createTopic("orders", 1).Shard(0)
 			for i := range 6 {
@@ -370,7 +368,7 @@ func TestFetchReadsTheBucketAndThenTheLogWithoutAHole(t *testing.T) {
 			wantAsleep()
 
 			c.send(fetchWaiting(fetchOf("orders", 6)))
-			time.Sleep(time.Second)
+			w.Settle()
 			w.Append(id, "6")
 			wantFetched(t, c.fetched(), "6:6")
 			wantFetched(t, from(2), "2:2 3:3")
@@ -382,10 +380,19 @@ func TestFetchReadsTheBucketAndThenTheLogWithoutAHole(t *testing.T) {
 // The records move from the log to the bucket, and the partitions hibernate and wake, while a
 // consumer with changing limits follows them and sometimes seeks back.
 func TestFetchFollowsPartitionsWhereverTheirRecordsMove(t *testing.T) {
-	s := settings{node: servicetest.Options{Sleep: 5 * time.Second}}
-	s.node.Tiering = func(o *tiering.Options) { o.BlockSize, o.CacheBytes = 1000, -1 }
+	s := settings{flags: []string{"--hibernate-after=5s"}}
+	s.store = func(o *tiering.Options) { o.BlockSize, o.CacheBytes = 1000, -1 }
+	t.Run("packs", func(t *testing.T) { followMovingRecords(t, s) })
+	t.Run("segments", func(t *testing.T) { followMovingRecords(t, inSegments(s)) })
+}
+
+func followMovingRecords(t *testing.T, s settings) {
 	bubble(t, s, func(t *testing.T, w *world) {
-		const partitions, records = 4, 60
+		const partitions = 4
+		records := int64(60)
+		if testing.Short() {
+			records = 20
+		}
 		st := w.createTopic("orders", partitions)
 		w.Nodes[0].Faults.Inject(fault.Fault{Op: fault.Get, Times: -1, Delay: 300 * time.Millisecond})
 		var producers sync.WaitGroup
@@ -394,8 +401,8 @@ func TestFetchFollowsPartitionsWhereverTheirRecordsMove(t *testing.T) {
 			producers.Go(func() {
 				random := rand.New(rand.NewPCG(uint64(p), 1))
 				for i := range int32(records) {
-					data := servicetest.Batch(batch.Producer{ID: 1, Sequence: i}, fetchPadded(fmt.Sprint(p, "-", i), random.IntN(600)))
-					if _, err := w.Send(t.Context(), st.Shard(p), broker.Append{Batch: data, Level: replica.Quorum}); err != nil {
+					data := produceAs(1, 0, i, fetchPadded(fmt.Sprint(p, "-", i), random.IntN(600)))
+					if err := w.appendBatch(st.Shard(p), api.AckQuorum, data); err != nil {
 						t.Errorf("appending record %d to partition %d: %v", i, p, err)
 						return
 					}
@@ -442,8 +449,8 @@ func TestFetchNeverReturnsRecordsOfADeletedTopic(t *testing.T) {
 			c, waiting := w.dial(w.Nodes[0]), w.dial(w.Nodes[0])
 			wantFetched(t, c.fetch(fetchOf("orders", 0)), "0:old")
 			waiting.send(fetchWaiting(fetchOf("orders", 1)))
-			time.Sleep(time.Second)
-			w.Nodes[0].Delete(id)
+			w.Settle()
+			w.Delete(id)
 			wantFetched(t, waiting.fetched(), "code 3")
 
 			id = w.createTopic("orders", 1).Shard(0)
@@ -456,20 +463,18 @@ func TestFetchNeverReturnsRecordsOfADeletedTopic(t *testing.T) {
 
 func TestFetchReachesTheEndOfACompactedPartition(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
-		id := w.Nodes[0].CreateWith("default/state", catalog.StreamConfig{Compact: true, CompactionLag: time.Second, DeleteRetention: time.Second})
+		id := w.createWith("default/state", catalog.StreamConfig{Compact: true, CompactionLag: time.Second, DeleteRetention: time.Second})
 		set := func(key, value string, created int64) batch.Record {
 			return batch.Record{Key: []byte(key), Value: []byte(value), Time: created}
 		}
-		w.storeRecords(id, replica.Archive, set("x", "1", 90), set("a", "kept", 20), set("y", "1", 30), set("b", "kept", 10), set("x", "2", 40))
-		w.storeRecords(id, replica.Archive, batch.Record{Key: []byte("x"), Time: 50}, batch.Record{Key: []byte("y"), Time: 60})
+		w.storeRecords(id, api.AckArchive, set("x", "1", 90), set("a", "kept", 20), set("y", "1", 30), set("b", "kept", 10), set("x", "2", 40))
+		w.storeRecords(id, api.AckArchive, batch.Record{Key: []byte("x"), Time: 50}, batch.Record{Key: []byte("y"), Time: 60})
 		c := w.dial(w.Nodes[0])
 		c.wantListed("state", -3, 0, 90)
 		c.close()
-		for i := 0; w.Nodes[0].Broker.Reads().TrailingGap(t.Context(), id).First != 4; i++ {
-			if time.Sleep(time.Minute); i == 120 {
-				t.Fatal("compaction has not removed the end of the partition")
-			}
-		}
+		w.Within(2*time.Hour, "compaction removes the end of the partition", func() bool {
+			return w.Nodes[0].Broker.Reads().TrailingGap(t.Context(), id).First == 4
+		})
 
 		c = w.dial(w.Nodes[0])
 		wantFetched(t, c.fetch(fetchOf("state", 0)), "1:kept 3:kept")
@@ -484,7 +489,7 @@ func TestFetchReachesTheEndOfACompactedPartition(t *testing.T) {
 		}
 		c.wantListed("state", -3, 1, 20)
 		c.wantListed("state", 21, -1, -1)
-		w.storeRecords(id, replica.Quorum, set("c", "next", 70))
+		w.storeRecords(id, api.AckQuorum, set("c", "next", 70))
 		wantFetched(t, c.fetch(fetchOf("state", 4)), "7:next")
 	})
 }
@@ -525,10 +530,10 @@ func TestFetchKeepsToTheQuotaOfBytesOut(t *testing.T) {
 		w.Append(id, fetchPadded("a", 50_000))
 		r := api.SetQuotaRequest{Namespace: "default"}
 		r.Limits[quota.BytesOut] = new(uint64(10_000))
-		if _, err := w.service(w.Nodes[0]).Quotas.Set(t.Context(), w.root, r); err != nil {
+		if _, err := w.Nodes[0].API.Quotas.Set(t.Context(), w.root, r); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(10 * time.Second)
+		w.Settle()
 		first := do[*kmsg.FetchResponse](w.dial(w.Nodes[0]), fetchOf("orders", 0))
 		wantFetched(t, first.Topics[0].Partitions, "0:a")
 		second := do[*kmsg.FetchResponse](w.dial(w.Nodes[0]), fetchOf("orders", 0))
@@ -544,7 +549,7 @@ func TestAFetchTakesOnlyTheMemoryThatItIsGiven(t *testing.T) {
 		id := w.createTopic("orders", 1).Shard(0)
 		w.Append(id, fetchPadded("a", 1000))
 		w.Append(id, fetchPadded("b", 1000))
-		f := w.service(w.Nodes[0]).NewFetcher(api.FetcherOptions{})
+		f := w.Nodes[0].API.NewFetcher(api.FetcherOptions{})
 		defer f.Close()
 		for memory, want := range map[int]string{500: "", 1500: "0:a", 2500: "0:a 1:b"} {
 			got := f.Fetch(t.Context(), w.root, api.FetchRequest{
@@ -560,26 +565,28 @@ func TestAFetchTakesOnlyTheMemoryThatItIsGiven(t *testing.T) {
 }
 
 func TestAPausedConsumerDoesNotKeepTrimmedSegments(t *testing.T) {
-	s := hibernating()
-	s.node.Purge = time.Minute
-	bubble(t, s, func(t *testing.T, w *world) {
+	bubble(t, inSegments(hibernating()), func(t *testing.T, w *world) {
 		n, id := w.Nodes[0], w.createTopic("orders", 1).Shard(0)
 		w.Append(id, "a")
 		w.Append(id, "b")
 		w.awaitHibernation(id)
-		f := w.service(n).NewFetcher(api.FetcherOptions{})
+		f := n.API.NewFetcher(api.FetcherOptions{})
 		defer f.Close()
 		got := f.Fetch(t.Context(), w.root, api.FetchRequest{
 			Namespace: "default", Shards: []api.FetchShard{{Stream: "orders", Believed: meta.NoLeaderEpoch}},
 		}).Shards[0]
 		wantFetched(t, []fetchAnswer{{RecordBatches: got.Batches}}, "0:a")
 
-		w.trimShard(id, 2)
-		time.Sleep(30 * time.Minute)
-		for _, key := range n.Keys("") {
-			if _, err := tiering.ParseSegmentKey(key); err == nil {
-				t.Errorf("the bucket still has %s, want the trimmed segment to be deleted", key)
-			}
+		hasSegment := func() bool {
+			return slices.ContainsFunc(w.Keys(""), func(key string) bool {
+				_, err := tiering.ParseSegmentKey(key)
+				return err == nil
+			})
 		}
+		if !hasSegment() {
+			t.Fatal("the bucket has no segment, want one before the trim")
+		}
+		w.trimShard(id, 2)
+		w.Within(30*time.Minute, "the trimmed segment is deleted", func() bool { return !hasSegment() })
 	})
 }

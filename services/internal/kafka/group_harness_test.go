@@ -4,12 +4,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/nodetest"
 )
 
 const (
@@ -22,7 +23,7 @@ type groupClient struct {
 	*client
 	w            *world
 	token, group string
-	coordinator  *servicetest.Node
+	coordinator  *nodetest.Node
 	id           string
 	instance     *string
 	generation   int32
@@ -36,7 +37,7 @@ func (w *world) groupClient(group, token string) *groupClient {
 	return m
 }
 
-func (m *groupClient) dialAs(n *servicetest.Node) *client {
+func (m *groupClient) dialAs(n *nodetest.Node) *client {
 	c := m.w.dial(n)
 	if m.token != "" {
 		c.login(m.token)
@@ -48,22 +49,21 @@ func (m *groupClient) dialAs(n *servicetest.Node) *client {
 func (m *groupClient) reconnect() {
 	w := m.w
 	w.t.Helper()
-	for range 100 {
-		c := m.dialAs(w.running())
+	w.Within(20*time.Second, "FindCoordinator names a running broker", func() bool {
+		c := m.dialAs(w.Any())
 		r := do[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: m.group})
 		c.close()
-		at := slices.IndexFunc(w.Nodes, func(n *servicetest.Node) bool { return string(n.ID) == r.Host })
-		if r.ErrorCode == kafka.CodeNone && w.fronts[w.Nodes[at]] != nil {
+		at := slices.IndexFunc(w.Nodes, func(n *nodetest.Node) bool { return hostOf(n) == r.Host })
+		if r.ErrorCode == kafka.CodeNone && w.Nodes[at].Running() {
 			m.coordinator = w.Nodes[at]
 			m.client = m.dialAs(m.coordinator)
-			return
+			return true
 		}
 		if r.ErrorCode != kafka.CodeNone && (r.ErrorCode != kafka.CodeCoordinatorNotAvailable || r.NodeID != -1) {
 			w.t.Fatalf("FindCoordinator = %+v, want a broker or COORDINATOR_NOT_AVAILABLE", r)
 		}
-		time.Sleep(200 * time.Millisecond)
-	}
-	w.t.Fatal("FindCoordinator names no running broker")
+		return false
+	})
 }
 
 func (m *groupClient) wantCode(what string, got, want int16) {
@@ -91,7 +91,7 @@ func (m *groupClient) beginJoin(r *kmsg.JoinGroupRequest) {
 		m.id, r.MemberID = invited.MemberID, invited.MemberID
 	}
 	m.send(r)
-	time.Sleep(100 * time.Millisecond)
+	synctest.Wait()
 }
 
 func (m *groupClient) endJoin() *kmsg.JoinGroupResponse {

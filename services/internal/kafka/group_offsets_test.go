@@ -2,12 +2,13 @@ package kafka_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -18,7 +19,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/nodetest"
 )
 
 // addGroupRecords appends n records to the first partition of a topic.
@@ -27,7 +28,7 @@ func (w *world) addGroupRecords(topic string, n int) {
 	var codec batch.Codec
 	data, err := codec.Encode(make([]batch.Record, n), batch.None, batch.NoProducer())
 	if err == nil {
-		_, err = w.service(w.running()).Records.Append(w.t.Context(), w.root, api.AppendRequest{Stream: api.StreamRef{Name: topic}, Shard: new(uint32(0)), Batch: data})
+		_, err = w.Any().API.Records.Append(w.t.Context(), w.root, api.AppendRequest{Stream: api.StreamRef{Name: topic}, Shard: new(uint32(0)), Batch: data})
 	}
 	if err != nil {
 		w.t.Fatal(err)
@@ -38,7 +39,7 @@ func TestPositionsAgreeBetweenKafkaAndNativeClients(t *testing.T) {
 	bubble(t, settings{brokers: 3}, func(t *testing.T, w *world) {
 		w.createTopic("t", 2)
 		w.addGroupRecords("t", 5)
-		ctx, service, m := t.Context(), w.service(w.Nodes[0]), w.groupClient("g", "")
+		ctx, service, m := t.Context(), w.Nodes[0].API, w.groupClient("g", "")
 		stream, ref := api.StreamRef{Name: "t"}, api.GroupRef{Group: "g"}
 		wantNative := func(offset meta.Offset, lag uint64) {
 			t.Helper()
@@ -184,7 +185,7 @@ func TestARecreatedTopicHasNoCommittedOffsets(t *testing.T) {
 		w.createTopic("t", 2)
 		m := w.groupClient("g", "")
 		formGroup("t", m)
-		elsewhere := w.service(w.Nodes[slices.IndexFunc(w.Nodes, func(n *servicetest.Node) bool { return n != m.coordinator })])
+		elsewhere := m.coordinator.Others()[0].API
 		recreate := func() {
 			t.Helper()
 			if _, err := elsewhere.Streams.Delete(t.Context(), w.root, api.DeleteStreamRequest{Stream: api.StreamRef{Name: "t"}}); err != nil {
@@ -207,12 +208,11 @@ func TestARecreatedTopicHasNoCommittedOffsets(t *testing.T) {
 
 // Rows: G5
 func TestReadingAndRepeatingPositionsWakesNoShard(t *testing.T) {
-	bubble(t, settings{brokers: 3, node: servicetest.Options{Sleep: time.Minute}}, func(t *testing.T, w *world) {
+	bubble(t, settings{brokers: 3, flags: []string{"--hibernate-after=1m"}}, func(t *testing.T, w *world) {
 		topic := w.createTopic("t", 2)
 		w.addGroupRecords("t", 2)
 		m := w.groupClient("g", "")
 		m.commit("t", 0, 9)
-		time.Sleep(10 * time.Minute)
 		log, err := w.Nodes[0].Catalog.Stream(t.Context(), meta.InternalStream("groups"))
 		if err != nil {
 			t.Fatal(err)
@@ -224,6 +224,13 @@ func TestReadingAndRepeatingPositionsWakesNoShard(t *testing.T) {
 					if row, err := w.Nodes[0].Catalog.Shard(t.Context(), s.Shard(shard)); err != nil || row.State != catalog.ShardHibernating && row.State != catalog.ShardCreated {
 						t.Fatalf("shard %s is %v (error %v), want it without replicas", s.Shard(shard), row.State, err)
 					}
+				}
+			}
+		}
+		for _, s := range []catalog.StreamRow{topic.StreamRow, log} {
+			for shard := range s.Shards {
+				if w.rowOfShard(s.Shard(shard)).State != catalog.ShardCreated {
+					w.awaitHibernation(s.Shard(shard))
 				}
 			}
 		}
@@ -273,7 +280,7 @@ func withHeldCommits(t *testing.T, f func(t *testing.T, m *groupClient, holdNext
 		topic, m := w.createTopic("t", 1), w.groupClient("g", "")
 		formGroup("t", m)
 		m.commit("t", 0, 1)
-		w.Lead(w.Nodes[slices.IndexFunc(w.Nodes, func(n *servicetest.Node) bool { return n != m.coordinator })], topic.Shard(0))
+		w.Lead(w.Nodes[slices.IndexFunc(w.Nodes, func(n *nodetest.Node) bool { return n != m.coordinator })], topic.Shard(0))
 		f(t, m, func(h func(func() error) error) { hold.Store(&h) })
 	})
 }
@@ -295,6 +302,20 @@ func TestACommitThatTimedOutDoesNotUndoALaterOne(t *testing.T) {
 	})
 }
 
+func TestACommitWhoseAnswerWasLostIsRepeated(t *testing.T) {
+	withHeldCommits(t, func(t *testing.T, m *groupClient, holdNext func(func(func() error) error)) {
+		const retries = `varve_shard_call_retries_total{caller="group"}`
+		m.w.Settle()
+		before := m.coordinator.Scrape()[retries]
+		holdNext(func(send func() error) error { return cmp.Or(send(), meta.ErrUnknown) })
+		m.commit("t", 0, 10)
+		m.wantPosition("t", 0, 10)
+		if got := m.coordinator.Scrape()[retries] - before; got != 1 {
+			t.Errorf("%v retries were counted, want 1", got)
+		}
+	})
+}
+
 // Rows: G3, G4
 func TestTheNextOwnerReadsACommitThatWasUnderWay(t *testing.T) {
 	withHeldCommits(t, func(t *testing.T, m *groupClient, holdNext func(func(func() error) error)) {
@@ -304,13 +325,13 @@ func TestTheNextOwnerReadsACommitThatWasUnderWay(t *testing.T) {
 			return send()
 		})
 		m.send(m.commitRequest("t", 0, 10))
-		time.Sleep(100 * time.Millisecond)
+		synctest.Wait()
 		next := m.w.groupClient("g", "")
 		next.id = m.id
 		next.leave()
 		formGroup("t", next)
 		next.send(next.positionRequest("t", 0))
-		time.Sleep(time.Second)
+		m.w.Settle()
 		close(release)
 		m.wantCode("the held commit", receive[*kmsg.OffsetCommitResponse](m.client).Topics[0].Partitions[0].ErrorCode, kafka.CodeNone)
 		if p := receive[*kmsg.OffsetFetchResponse](next.client).Topics[0].Partitions[0]; p.Offset != 10 {

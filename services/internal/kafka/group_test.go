@@ -34,7 +34,7 @@ func TestFindCoordinatorNamesALiveBrokerThatHasTheGroupAndItsCommits(t *testing.
 			}
 		}
 
-		w.kill(a.coordinator)
+		a.coordinator.Kill()
 		a.reconnect()
 		b.reconnect()
 		b.wantCode("a heartbeat after the failover", b.heartbeat(), kafka.CodeNone)
@@ -87,7 +87,7 @@ func TestARebalanceEndsAsSoonAsTheRemainingMembersHaveJoined(t *testing.T) {
 				}
 				if ending == "leaves" {
 					a.leave()
-					time.Sleep(100 * time.Millisecond)
+					w.Within(100*time.Millisecond, "the rebalance ends", b.answered)
 				} else {
 					time.Sleep(groupSession + time.Second)
 				}
@@ -177,7 +177,7 @@ func (m *groupClient) joinOpaque() int16 {
 
 func TestAGroupWithOpaquePayloadsIsShownAndDeletedThroughBothProtocols(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
-		m, native, ref := w.groupClient("workers", ""), w.service(w.Nodes[0]).Consumers, api.GroupRef{Group: "workers"}
+		m, native, ref := w.groupClient("workers", ""), w.Nodes[0].API.Consumers, api.GroupRef{Group: "workers"}
 		m.wantCode("JoinGroup", m.joinOpaque(), kafka.CodeNone)
 		g := m.describe()
 		if g.ProtocolType != "connect" || g.Protocol != "sessioned" || g.Members[0].ClientID != "test" ||

@@ -1,14 +1,10 @@
 package kafka_test
 
 import (
-	"cmp"
-	"context"
-	"encoding/binary"
-	"io"
+	"errors"
 	"log/slog"
-	"net"
-	"strconv"
-	"sync"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,45 +12,53 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/internal/peer"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/tiering"
 )
 
-// settings shape a test's cluster. The zero value is one broker without tokens.
+// settings shape a test's cluster. The zero value is one broker with the product's defaults.
 type settings struct {
-	brokers int
-	node    servicetest.Options
-	tokens  bool         // Connections must log in; see world.token.
-	logger  *slog.Logger // Of the protocols. The default discards.
-	api     func(*api.Options)
-	kafka   func(*kafka.Options)
-	server  func(*kafka.Server)
+	brokers      int
+	flags        []string
+	tokens       bool // Connections must log in; see world.token.
+	logger       *slog.Logger
+	socketBuffer int
+
+	// These run before each start of a broker.
+	kv     func(node.CatalogStore) node.CatalogStore
+	store  func(*tiering.Options)
+	api    func(*api.Options)
+	kafka  func(*kafka.Options)
+	server func(*kafka.Server)
 }
 
-// world is a cluster whose brokers serve Kafka and Connect on networks in memory. The namespace
-// "default" exists, and creates no stream on first use.
+func (s settings) options() nodetest.Options {
+	return nodetest.Options{
+		Brokers: s.brokers, Flags: s.flags, Tokens: s.tokens, Logger: s.logger, SocketBuffer: s.socketBuffer,
+		Tune: func(_ *nodetest.Node, o *node.Options) {
+			o.TuneStore, o.TuneAPI, o.TuneKafka = s.store, s.api, s.kafka
+			if s.kv != nil {
+				o.KV = s.kv(o.KV.(node.CatalogStore))
+			}
+			if s.server != nil {
+				o.Built = func(p node.Parts) { s.server(p.Kafka) }
+			}
+		},
+	}
+}
+
+// world is a cluster in which the namespace "default" exists, and creates no stream on first use.
 type world struct {
-	*servicetest.Cluster
+	*nodetest.Cluster
 	t        *testing.T
 	settings settings
-	ports    map[string]*loopback.Network // By address.
-	fronts   map[*servicetest.Node]*front
 	root     access.Principal // It has every right.
-}
-
-// front is the protocols of a running node.
-type front struct {
-	api      *api.Service
-	kafka    *kafka.Server
-	registry *prometheus.Registry
-	stop     func()
 }
 
 // bubble runs a test in a synctest bubble.
@@ -65,128 +69,66 @@ func bubble(t *testing.T, s settings, f func(t *testing.T, w *world)) {
 
 func startWorld(t *testing.T, s settings) *world {
 	t.Helper()
-	w := &world{t: t, settings: s, ports: map[string]*loopback.Network{}, fronts: map[*servicetest.Node]*front{}}
-	w.Cluster = servicetest.StartCluster(t, max(s.brokers, 1), s.node, func(_ int, o *servicetest.Options) {
-		o.Advertise = string(o.ID) + ":7000"
-		w.ports[o.Advertise], w.ports[string(o.ID)+":9092"] = &loopback.Network{}, &loopback.Network{}
-	})
-	if _, err := w.Nodes[0].Catalog.CreateNamespace(t.Context(), meta.DefaultNamespace, catalog.NamespaceConfig{}, ""); err != nil && api.Classify(err).Class != api.ClassExists {
+	return worldOf(t, s, nodetest.New(t, s.options()))
+}
+
+// worldOf starts a new cluster that has the options of s.
+func worldOf(t *testing.T, s settings, c *nodetest.Cluster) *world {
+	t.Helper()
+	c.Start()
+	w := &world{Cluster: c, t: t, settings: s, root: access.Bearer(c.RootToken)}
+	_, err := w.Any().API.Namespaces.Create(t.Context(), w.root, api.CreateNamespaceRequest{Name: meta.DefaultNamespace})
+	if err != nil && !errors.Is(err, meta.ErrExists) {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		for _, n := range w.Nodes {
-			w.closeFront(n)
-		}
-	})
-	for _, n := range w.Nodes {
-		w.openFront(n)
-	}
-	time.Sleep(3 * time.Second) // The brokers find each other and elect a controller.
 	return w
 }
 
-func (w *world) connect(ctx context.Context, network, address string) (net.Conn, error) {
-	return w.ports[address].Dial(ctx, network, address)
-}
-
-// openFront starts the protocols of a running node.
-func (w *world) openFront(n *servicetest.Node) {
+// revive starts a killed broker again, and waits until it serves Kafka clients.
+func (w *world) revive(n *nodetest.Node) {
 	w.t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
-	logger, f := cmp.Or(w.settings.logger, slog.New(slog.DiscardHandler)), &front{registry: prometheus.NewRegistry()}
-	var tasks sync.WaitGroup
-	var authority *access.Authority
-	if w.settings.tokens {
-		authority = w.openAuthority(n, logger)
-		tasks.Go(func() { _ = authority.Run(ctx) })
-	}
-	dialer := peer.NewDialer(peer.DialOptions{DialContext: w.connect, Credential: func() string { return authority.Broker().Token() }})
-	peers := edge.NewPeers(dialer)
-	a := api.Options{Broker: n.Broker, Catalog: n.Catalog, Peers: peers, Authority: authority, Logger: logger, Now: n.Now}
-	if w.settings.api != nil {
-		w.settings.api(&a)
-	}
-	f.api = api.New(a)
-	k := kafka.Options{Service: f.api, Host: string(n.ID), Port: 9092, Logger: logger, Registry: f.registry}
-	if w.settings.kafka != nil {
-		w.settings.kafka(&k)
-	}
-	f.kafka = kafka.New(k)
-	if w.settings.server != nil {
-		w.settings.server(f.kafka)
-	}
-	connect := edge.New(edge.Options{Service: f.api, Peers: peers, Logger: logger})
-	web := edge.HTTP(connect.Handler(), logger)
-	webPort, kafkaPort := w.ports[n.Advertise].Listen(), w.ports[string(n.ID)+":9092"].Listen()
-	tasks.Go(func() { _ = f.api.RunGroups(ctx) })
-	tasks.Go(func() { f.api.QuotaRegistry().Run(ctx) })
-	tasks.Go(func() { _ = web.Serve(webPort) })
-	tasks.Go(func() { _ = f.kafka.Serve(ctx, kafkaPort) })
-	f.stop = func() {
-		cancel()
-		connect.Drain()
-		_ = web.Close()
-		tasks.Wait()
-		dialer.CloseIdleConnections()
-	}
-	w.fronts[n] = f
+	n.Start()
+	w.Settle()
 }
 
-func (w *world) openAuthority(n *servicetest.Node, logger *slog.Logger) *access.Authority {
+// hostOf returns the host by which responses name a broker.
+func hostOf(n *nodetest.Node) string {
+	host, _, _ := strings.Cut(n.KafkaAddress, ":")
+	return host
+}
+
+// createWith creates a stream of one shard.
+func (w *world) createWith(name string, config api.StreamConfig) meta.ShardID {
 	w.t.Helper()
-	if w.root.Token() == "" {
-		w.root = access.Bearer(access.NewSecret())
+	request := api.CreateConfiguredRequest{Name: name, Shards: 1, Config: config}
+	st, err := w.Any().API.Streams.CreateConfigured(w.t.Context(), w.root, request)
+	if err != nil {
+		w.t.Fatalf("creating stream %s: %v", name, err)
 	}
-	authority := access.New(access.Options{Broker: n.ID, Logger: logger, Now: time.Now})
-	if err := authority.Open(w.t.Context(), n.Catalog); err != nil {
-		w.t.Fatal(err)
-	}
-	if err := authority.Bootstrap(w.t.Context(), w.t.TempDir(), w.root.Token()); err != nil {
-		w.t.Fatal(err)
-	}
-	return authority
+	return st.Shard(0)
 }
 
-func (w *world) closeFront(n *servicetest.Node) {
-	if f := w.fronts[n]; f != nil {
-		delete(w.fronts, n)
-		f.stop()
+func streamRef(id meta.ShardID) api.StreamRef {
+	return api.StreamRef{Name: id.Stream.String(), Incarnation: &id.Incarnation}
+}
+
+// appendBatch appends an encoded batch, also through a change of leader.
+func (w *world) appendBatch(id meta.ShardID, ack api.Ack, data []byte) error {
+	s, ctx := w.Any().API, w.t.Context()
+	policy := api.RetryPolicy{Patience: nodetest.Patience, Retries: prometheus.NewCounter(prometheus.CounterOpts{Name: "retries"})}
+	if info, err := batch.Check(data); err == nil && info.Producer.Idempotent() {
+		policy.Effect = api.Idempotent
 	}
-}
-
-// kill ends a node as a crash would.
-func (w *world) kill(n *servicetest.Node) {
-	n.Kill()
-	w.closeFront(n)
-}
-
-// revive starts a killed node again, and waits until it serves Kafka clients.
-func (w *world) revive(n *servicetest.Node) {
-	w.t.Helper()
-	n.Restart(nil)
-	w.openFront(n)
-	time.Sleep(3 * time.Second)
-}
-
-// service returns the operations of a running node. Call them as w.root.
-func (w *world) service(n *servicetest.Node) *api.Service { return w.fronts[n].api }
-
-// running returns the first node that runs.
-func (w *world) running() *servicetest.Node {
-	w.t.Helper()
-	for _, n := range w.Nodes {
-		if w.fronts[n] != nil {
-			return n
-		}
-	}
-	w.t.Fatal("no node runs")
-	return nil
+	return s.Retry(ctx, policy, func() error {
+		_, err := s.Records.Append(ctx, w.root, api.AppendRequest{Stream: streamRef(id), Shard: &id.Shard, Batch: slices.Clone(data), Ack: ack})
+		return err
+	})
 }
 
 // createTopic creates a stream in the default namespace. Its Shard method gives the shards' ids.
 func (w *world) createTopic(name string, partitions uint32) api.Stream {
 	w.t.Helper()
-	st, err := w.service(w.running()).Streams.Create(w.t.Context(), w.root, api.CreateStreamRequest{Name: name, Shards: partitions})
+	st, err := w.Any().API.Streams.Create(w.t.Context(), w.root, api.CreateStreamRequest{Name: name, Shards: partitions})
 	if err != nil {
 		w.t.Fatalf("creating topic %s: %v", name, err)
 	}
@@ -196,7 +138,7 @@ func (w *world) createTopic(name string, partitions uint32) api.Stream {
 // token issues a token and returns its secret.
 func (w *world) token(scopes ...string) string {
 	w.t.Helper()
-	_, secret, err := w.service(w.running()).Tokens.Create(w.t.Context(), w.root, access.CreateRequest{Scopes: scopes})
+	_, secret, err := w.Any().API.Tokens.Create(w.t.Context(), w.root, access.CreateRequest{Scopes: scopes})
 	if err != nil {
 		w.t.Fatalf("creating a token: %v", err)
 	}
@@ -206,9 +148,8 @@ func (w *world) token(scopes ...string) string {
 // client is one Kafka connection. One goroutine uses it at a time.
 type client struct {
 	t       *testing.T
-	conn    net.Conn
+	conn    *nodetest.KafkaConn
 	frames  chan []byte // Closed when the connection ends.
-	next    int32
 	pending []sent
 }
 
@@ -218,33 +159,15 @@ type sent struct {
 }
 
 // dial connects to a node.
-func (w *world) dial(n *servicetest.Node) *client {
+func (w *world) dial(n *nodetest.Node) *client {
 	w.t.Helper()
-	return w.dialAddress(string(n.ID), 9092)
-}
-
-// dialAddress connects to a broker that a response has named. The host is the node's id.
-func (w *world) dialAddress(host string, port int32) *client {
-	w.t.Helper()
-	conn, err := w.connect(w.t.Context(), "tcp", net.JoinHostPort(host, strconv.Itoa(int(port))))
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	return newClient(w.t, conn)
-}
-
-func newClient(t *testing.T, conn net.Conn) *client {
-	c := &client{t: t, conn: conn, frames: make(chan []byte, 4096)}
-	t.Cleanup(c.close)
+	c := &client{t: w.t, conn: n.DialKafka(), frames: make(chan []byte, 4096)}
+	w.t.Cleanup(c.close)
 	go func() {
 		defer close(c.frames)
 		for {
-			var size [4]byte
-			if _, err := io.ReadFull(conn, size[:]); err != nil {
-				return
-			}
-			frame := make([]byte, binary.BigEndian.Uint32(size[:]))
-			if _, err := io.ReadFull(conn, frame); err != nil {
+			frame, err := c.conn.ReadFrame()
+			if err != nil {
 				return
 			}
 			c.frames <- frame
@@ -267,12 +190,12 @@ func (c *client) login(token string) {
 // send writes a request in the version that it has, and does not wait for the response.
 func (c *client) send(r kmsg.Request) {
 	c.t.Helper()
-	c.next++
-	if p, ok := r.(*kmsg.ProduceRequest); !ok || p.Acks != 0 {
-		c.pending = append(c.pending, sent{c.next, r})
-	}
-	if _, err := c.conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, r, c.next)); err != nil {
+	id, err := c.conn.Send(r)
+	if err != nil {
 		c.t.Fatalf("sending %s: %v", kmsg.NameForKey(r.Key()), err)
+	}
+	if p, ok := r.(*kmsg.ProduceRequest); !ok || p.Acks != 0 {
+		c.pending = append(c.pending, sent{id, r})
 	}
 }
 
@@ -312,15 +235,9 @@ func receive[R kmsg.Response](c *client) R {
 	if !ok {
 		c.t.Fatalf("the server closed the connection instead of answering %s", name)
 	}
-	if id := int32(binary.BigEndian.Uint32(frame)); id != want.id {
-		c.t.Fatalf("correlation id of the response to %s = %d, want %d", name, id, want.id)
-	}
-	response, body := want.request.ResponseKind(), frame[4:]
-	if response.IsFlexible() && kmsg.Key(response.Key()) != kmsg.ApiVersions {
-		body = body[1:]
-	}
-	if err := response.ReadFrom(body); err != nil {
-		c.t.Fatalf("decoding the response to %s: %v", name, err)
+	response, err := nodetest.DecodeKafka(want.request, want.id, frame)
+	if err != nil {
+		c.t.Fatal(err)
 	}
 	return response.(R)
 }

@@ -1,19 +1,15 @@
 package kafka_test
 
 import (
-	"log/slog"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/internal/restore"
-	"github.com/varve-io/varve/services/internal/run"
-	"github.com/varve-io/varve/services/servicetest"
 )
 
 func (c *client) epochEnd(topic string, epoch int32) kmsg.OffsetForLeaderEpochResponseTopicPartition {
@@ -65,23 +61,19 @@ func (c *client) epochAfterReading(offset int64) int32 {
 // restoredFromBucket destroys a cluster and returns one that was restored from its bucket.
 func (w *world) restoredFromBucket(snapshot string) *world {
 	w.t.Helper()
-	for _, n := range w.Nodes {
-		w.kill(n)
-	}
-	s, objects := w.settings, w.Nodes[0].Bucket
-	s.node.World = servicetest.World{KV: memkv.New(memkv.Options{}), Bucket: objects}
-	if _, err := restore.Run(w.t.Context(), restore.Options{
-		Config: &run.Config{Broker: "a", Data: w.t.TempDir()}, Logger: slog.New(slog.DiscardHandler),
-		KV: s.node.KV, Bucket: objects, SourceBucket: objects, Snapshot: snapshot,
-	}); err != nil {
+	w.Kill()
+	o := w.settings.options()
+	o.Bucket = w.Bucket
+	c := nodetest.New(w.t, o)
+	if _, err := c.Restore(restore.Options{Snapshot: snapshot}); err != nil {
 		w.t.Fatalf("restore: %v", err)
 	}
-	return startWorld(w.t, s)
+	return worldOf(w.t, w.settings, c)
 }
 
 func (w *world) snapshotForRestore() string {
 	w.t.Helper()
-	row, err := w.running().Broker.Snapshots().TakeAndWait(w.t.Context())
+	row, err := w.Any().Broker.Snapshots().TakeAndWait(w.t.Context())
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -96,9 +88,9 @@ func TestNoConsumerRewindsAfterAFailoverOrHibernation(t *testing.T) {
 		w.Append(id, "a", "b")
 		c := w.dial(w.Leader(id))
 		first := c.epochAfterReading(0)
-		w.kill(w.Leader(id))
+		w.Leader(id).Kill()
 		w.Append(id, "c")
-		time.Sleep(3 * time.Second)
+		w.Settle()
 
 		c = w.dial(w.Leader(id))
 		second := c.epochAbove(first)
@@ -124,12 +116,12 @@ func TestNoConsumerRewindsAfterAFailoverOrHibernation(t *testing.T) {
 func TestAConsumerBeyondTheCutOfARestoreIsTold(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		id := w.createTopic("orders", 1).Shard(0)
-		w.Nodes[0].Archive(id, "a", "b")
+		w.Archive(id, "a", "b")
 		snapshot := w.snapshotForRestore()
 		for range 3 { // The old cluster gets ahead in epochs.
-			w.kill(w.Nodes[0])
+			w.Nodes[0].Kill()
 			w.revive(w.Nodes[0])
-			w.Nodes[0].Append(id, "lost")
+			w.Append(id, "lost")
 		}
 		c := w.dial(w.Nodes[0])
 		behind, beyond := c.epochAfterReading(0), c.epochAfterReading(4)
@@ -144,7 +136,7 @@ func TestAConsumerBeyondTheCutOfARestoreIsTold(t *testing.T) {
 			c.wantEpochEnd(behind, 2)
 		}
 		check()
-		w.Nodes[0].Append(id, "c", "d", "e", "f") // The consumer's offset now names another record.
+		w.Append(id, "c", "d", "e", "f") // The consumer's offset now names another record.
 		check()
 		wantFetched(t, c.fetchInEpoch(restored, 2), "2:c 3:d 4:e 5:f")
 		c.wantEpochEnd(c.epochAfterReading(0), 6)
@@ -168,9 +160,9 @@ func TestTheCutsOfEarlierRestoresAreFoundInTheRecords(t *testing.T) {
 		kept := int64(0)
 		for _, cut := range cuts {
 			for ; kept < cut; kept++ {
-				w.Nodes[0].Archive(id, "kept")
+				w.Archive(id, "kept")
 			}
-			w.Nodes[0].Append(id, "lost")
+			w.Append(id, "lost")
 			epochs = append(epochs, w.dial(w.Nodes[0]).epochAfterReading(kept))
 			w = w.restoredFromBucket("")
 			c := w.dial(w.Nodes[0])
@@ -190,19 +182,19 @@ func TestAConsumerBeyondTheCutOfAnAbandonIsTold(t *testing.T) {
 	bubble(t, settings{brokers: 3}, func(t *testing.T, w *world) {
 		id := w.createTopic("orders", 1).Shard(0)
 		w.Append(id, "a", "b")
-		time.Sleep(time.Second)
-		survivor := w.Without(w.Leader(id)).Nodes[0]
-		w.kill(survivor)
+		w.Settle()
+		survivor := w.Leader(id).Others()[0]
+		survivor.Kill()
 		w.Append(id, "lost")
 		beyond := w.dial(w.Leader(id)).epochAfterReading(2)
 		var lost []meta.StorageID
-		for _, n := range w.Without(survivor).Nodes {
+		for _, n := range survivor.Others() {
 			member, _ := n.Broker.Identity()
 			lost = append(lost, member.Storage)
-			w.kill(n)
+			n.Kill()
 		}
 		w.revive(survivor)
-		time.Sleep(30 * time.Second)
+		w.Settle()
 		if _, err := survivor.Broker.Abandon(t.Context(), id, lost, false); err != nil {
 			t.Fatal(err)
 		}

@@ -28,11 +28,11 @@ func TestAQuotaRefusesEveryPartOfARequest(t *testing.T) {
 		w.createTopic("orders", 2)
 		set := api.SetQuotaRequest{Namespace: "default"}
 		set.Limits[quota.Connections] = new(uint64(1))
-		if _, err := w.service(w.Nodes[0]).Quotas.Set(t.Context(), w.root, set); err != nil {
+		if _, err := w.Nodes[0].API.Quotas.Set(t.Context(), w.root, set); err != nil {
 			t.Fatal(err)
 		}
 		w.dial(w.Nodes[0]).send(fetchWaiting(fetchOf("orders", 0)))
-		time.Sleep(time.Second)
+		w.Settle()
 		r := do[*kmsg.ProduceResponse](w.dial(w.Nodes[0]), produceTo("orders", producePlain("a"), producePlain("b")))
 		for _, p := range r.Topics[0].Partitions {
 			if p.ErrorCode == kafka.CodeNone {
@@ -47,7 +47,7 @@ func TestEachProducedBatchCountsTowardTheRateOfRequests(t *testing.T) {
 		w.createTopic("orders", 8)
 		set := api.SetQuotaRequest{Namespace: "default"}
 		set.Limits[quota.Requests] = new(uint64(4))
-		if _, err := w.service(w.Nodes[0]).Quotas.Set(t.Context(), w.root, set); err != nil {
+		if _, err := w.Nodes[0].API.Quotas.Set(t.Context(), w.root, set); err != nil {
 			t.Fatal(err)
 		}
 		c := w.dial(w.Nodes[0])
@@ -189,7 +189,7 @@ func TestAWaitingFetchGivesWayWhenMemoryIsFull(t *testing.T) {
 		greedy, r := w.dial(w.Nodes[0]), fetchWaiting(fetchOf("orders", 0))
 		r.MinBytes = math.MaxInt32
 		greedy.send(r)
-		time.Sleep(time.Second)
+		w.Settle()
 		large := metadataOf()
 		large.UnknownTags.Set(99, make([]byte, 400<<10))
 		do[*kmsg.MetadataResponse](w.dial(w.Nodes[0]), large)
@@ -212,18 +212,17 @@ func TestAFetchWaitsForAtMostAMinute(t *testing.T) {
 }
 
 func TestAClientThatDoesNotReadGivesWayWhenMemoryIsFull(t *testing.T) {
-	bubble(t, settings{tokens: true, kafka: func(o *kafka.Options) { o.MemoryLimit = 1 << 20 }}, func(t *testing.T, w *world) {
+	s := withMemory(settings{tokens: true}, 1<<20)
+	s.socketBuffer = 64 // The response to ApiVersions does not fit.
+	bubble(t, s, func(t *testing.T, w *world) {
 		tagged := &kmsg.ApiVersionsRequest{Version: 3}
 		for key := range uint32(2000) {
 			tagged.UnknownTags.Set(100+key, nil)
 		}
-		deaf, err := w.connect(t.Context(), "tcp", string(w.Nodes[0].ID)+":9092")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = deaf.Close() }()
-		if _, err := deaf.Write(encodeRequest(tagged)); err != nil {
-			t.Fatal(err)
+		w.sendOnly(tagged)
+		synctest.Wait()
+		if w.Nodes[0].Kafka.Memory() == 0 {
+			t.Fatal("no memory is held, want a response that waits for its client")
 		}
 		c, large := w.dial(w.Nodes[0]), metadataOf()
 		c.login(w.root.Token())
@@ -248,7 +247,7 @@ func TestAnIdleConnectionDoesNotKeepItsLastFetch(t *testing.T) {
 
 func TestAFetcherForgetsMostShardsThatItHasNotFound(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
-		f, r := w.service(w.Nodes[0]).NewFetcher(api.FetcherOptions{}), api.FetchRequest{Namespace: "default"}
+		f, r := w.Nodes[0].API.NewFetcher(api.FetcherOptions{}), api.FetchRequest{Namespace: "default"}
 		defer f.Close()
 		for i := range 20_000 {
 			r.Shards = append(r.Shards, api.FetchShard{Stream: fmt.Sprint("missing-", i)})

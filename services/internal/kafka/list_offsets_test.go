@@ -15,7 +15,6 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -45,21 +44,16 @@ func (c *client) wantListed(topic string, timestamp, offset, created int64) {
 
 // The answers are compared with a linear search, wherever the records are stored.
 func TestListOffsetsFindsTheFirstRecordByCreateTime(t *testing.T) {
-	for name, tune := range map[string]func(*settings){
-		"indexed segments": func(s *settings) { s.node.Tiering = func(o *tiering.Options) { o.BlockSize = 400 } },
-		"older segments": func(s *settings) {
-			s.node.Tiering = func(o *tiering.Options) { o.BlockSize, o.IndexCreateTimes = 400, nil }
-		},
-		"packs": func(s *settings) { s.node.SharedBelow = 1 << 20 },
-	} {
+	indexed, older := inSegments(hibernating()), inSegments(hibernating())
+	indexed.store = func(o *tiering.Options) { o.BlockSize = 400 }
+	older.store = func(o *tiering.Options) { o.BlockSize, o.IndexCreateTimes = 400, nil }
+	for name, s := range map[string]settings{"indexed segments": indexed, "older segments": older, "packs": hibernating()} {
 		t.Run(name, func(t *testing.T) {
-			s := hibernating()
-			tune(&s)
 			bubble(t, s, func(t *testing.T, w *world) {
 				id, random := w.createTopic("orders", 1).Shard(0), rand.New(rand.NewPCG(1, 2))
 				var times []int64
 				start := 0
-				add := func(batches int, last replica.Level) {
+				add := func(batches int, last api.Ack) {
 					for i := range batches {
 						records := make([]batch.Record, 1+random.IntN(4))
 						for k := range records {
@@ -67,7 +61,7 @@ func TestListOffsetsFindsTheFirstRecordByCreateTime(t *testing.T) {
 							records[k].Time = int64(len(times) + random.IntN(30) + 400*(random.IntN(150)/149))
 							times = append(times, records[k].Time)
 						}
-						level := replica.Quorum
+						level := api.AckQuorum
 						if i == batches-1 {
 							level = last
 						}
@@ -103,23 +97,23 @@ func TestListOffsetsFindsTheFirstRecordByCreateTime(t *testing.T) {
 				}
 
 				check()
-				add(10, replica.Quorum)
+				add(10, api.AckQuorum)
 				check()
 				for range 3 {
-					add(100, replica.Archive)
+					add(100, api.AckArchive)
 				}
-				add(10, replica.Quorum)
+				add(10, api.AckQuorum)
 				check()
 				trim(slices.Index(times, slices.Max(times[:200])) + 1)
 				check()
 				wantAsleep := w.awaitHibernation(id)
 				check()
-				w.kill(w.Nodes[0])
+				w.Nodes[0].Kill()
 				w.revive(w.Nodes[0])
 				check()
 				wantAsleep()
 				trim(len(times) - 40)
-				add(5, replica.Quorum)
+				add(5, api.AckQuorum)
 				check()
 				trim(len(times))
 				check()
@@ -129,15 +123,15 @@ func TestListOffsetsFindsTheFirstRecordByCreateTime(t *testing.T) {
 }
 
 func TestALookUpByTimeReadsIndexesInsteadOfRecords(t *testing.T) {
-	s := hibernating()
-	s.node.Tiering = func(o *tiering.Options) { o.BlockSize, o.ReadAhead, o.CacheBytes = 1000, -1, -1 }
+	s := inSegments(hibernating())
+	s.store = func(o *tiering.Options) { o.BlockSize, o.ReadAhead, o.CacheBytes = 1000, -1, -1 }
 	bubble(t, s, func(t *testing.T, w *world) {
 		const segments, blocks = 3, 50
 		id := w.createTopic("orders", 1).Shard(0)
 		for i := range int64(segments * blocks) {
-			level := replica.Quorum
+			level := api.AckQuorum
 			if i%blocks == blocks-1 {
-				level = replica.Archive
+				level = api.AckArchive
 			}
 			w.storeRecords(id, level, batch.Record{Time: i, Value: make([]byte, 1000)})
 		}
@@ -184,7 +178,11 @@ func TestPollingWakesNoTopicAndKeepsNoneAwake(t *testing.T) {
 		var ids []meta.ShardID
 		tails := fetchOf("")
 		tails.Topics = nil
-		for i := range *pollingTopics {
+		topics := *pollingTopics
+		if testing.Short() {
+			topics = 10
+		}
+		for i := range topics {
 			names = append(names, fmt.Sprint("topic-", i))
 			ids = append(ids, w.createTopic(names[i], 1).Shard(0))
 			w.Append(ids[i], "a", "b")
@@ -214,7 +212,7 @@ func TestPollingWakesNoTopicAndKeepsNoneAwake(t *testing.T) {
 			defer close(polled)
 			for range 6 {
 				for _, name := range names {
-					_, _ = w.service(w.Nodes[0]).Records.FindOffset(t.Context(), w.root, api.OffsetRequest{
+					_, _ = w.Nodes[0].API.Records.FindOffset(t.Context(), w.root, api.OffsetRequest{
 						ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "default/" + name}}, Believed: meta.NoLeaderEpoch,
 					})
 				}

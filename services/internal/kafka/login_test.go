@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/services/internal/access"
-	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
 )
 
@@ -26,7 +25,7 @@ func TestLogin(t *testing.T) {
 			{"a wrong token", "PLAIN", "\x00any\x00" + wrong, kafka.CodeSASLAuthenticationFailed},
 			{"no token", "PLAIN", "\x00any\x00", kafka.CodeSASLAuthenticationFailed},
 			{"a malformed message", "OAUTHBEARER", wrong, kafka.CodeSASLAuthenticationFailed},
-			{"a broker's credential", "PLAIN", "\x00any\x00" + w.service(w.Nodes[0]).Authority().Broker().Token(), kafka.CodeSASLAuthenticationFailed},
+			{"a broker's credential", "PLAIN", "\x00any\x00" + w.Nodes[0].API.Authority().Broker().Token(), kafka.CodeSASLAuthenticationFailed},
 			{"no handshake", "", "\x00any\x00" + token, kafka.CodeIllegalSASLState},
 		} {
 			c := w.dial(w.Nodes[0])
@@ -104,7 +103,7 @@ func TestAServerWithoutTokensAcceptsAnyLogin(t *testing.T) {
 
 func TestTheEndOfATokenClosesItsConnections(t *testing.T) {
 	bubble(t, settings{tokens: true}, func(t *testing.T, w *world) {
-		tokens := w.service(w.Nodes[0]).Tokens
+		tokens := w.Nodes[0].API.Tokens
 		connect := func(lifetime time.Duration) (string, *client) {
 			token, secret, err := tokens.Create(t.Context(), w.root, access.CreateRequest{Scopes: []string{"read:default"}, Lifetime: &lifetime})
 			if err != nil {
@@ -130,9 +129,7 @@ func TestTheEndOfATokenClosesItsConnections(t *testing.T) {
 func TestAConnectionSeesOneNamespaceAndOnlyWhatItsTokenAllows(t *testing.T) {
 	bubble(t, settings{tokens: true}, func(t *testing.T, w *world) {
 		for _, name := range []string{"default/shared", "shop/orders", "shop/orders-eu", "shop/payments"} {
-			if _, err := w.service(w.Nodes[0]).Streams.Create(t.Context(), w.root, api.CreateStreamRequest{Name: name}); err != nil {
-				t.Fatal(err)
-			}
+			w.Create(name, 1)
 		}
 		for scopes, want := range map[string][]string{
 			"read:*":                  {"shared"},

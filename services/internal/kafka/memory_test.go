@@ -16,16 +16,14 @@ import (
 
 func withMemory(s settings, limit int64) settings {
 	s.kafka = func(o *kafka.Options) { o.MemoryLimit = limit }
+	s.socketBuffer = 4 << 10 // A response stays in the broker's memory until the client reads it.
 	return s
 }
 
 // sendOnly sends a request on a new connection, and leaves the reading to the caller.
 func (w *world) sendOnly(r kmsg.Request) net.Conn {
 	w.t.Helper()
-	conn, err := w.connect(w.t.Context(), "tcp", string(w.Nodes[0].ID)+":9092")
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	conn := w.Nodes[0].DialKafka()
 	w.t.Cleanup(func() { _ = conn.Close() })
 	if _, err := conn.Write(encodeRequest(r)); err != nil {
 		w.t.Fatal(err)
@@ -100,8 +98,8 @@ func TestReadAheadIsChargedAndGivesWay(t *testing.T) {
 		r.MaxBytes = 1
 		paused := w.dial(w.Nodes[0])
 		paused.fetch(r)
-		time.Sleep(time.Second)
-		if held := w.fronts[w.Nodes[0]].kafka.Memory(); held != 1<<20 {
+		w.Settle()
+		if held := w.Nodes[0].Kafka.Memory(); held != 1<<20 {
 			t.Errorf("%d bytes are charged, want 1 MiB for the one page that is left of the two that fit", held)
 		}
 		large := metadataOf()
@@ -139,7 +137,7 @@ func TestAWaitingJoinIsChargedForItsCopyAndGivesWay(t *testing.T) {
 		r := m.joinRequest(9, "orders")
 		r.Protocols[0].Metadata = append(r.Protocols[0].Metadata, make([]byte, payload)...)
 		m.beginJoin(r)
-		if held := w.fronts[w.Nodes[0]].kafka.Memory(); m.answered() || held < 2*payload {
+		if held := w.Nodes[0].Kafka.Memory(); m.answered() || held < 2*payload {
 			t.Fatalf("%d bytes are charged, want a waiting request that holds at least %d", held, 2*payload)
 		}
 		large := metadataOf()
@@ -159,7 +157,7 @@ func TestFurtherReadAheadCutsOffNoClient(t *testing.T) {
 		w.awaitHibernation(st.Shard(0), st.Shard(1))
 		w.Append(w.createTopic("orders", 1).Shard(0), fetchPadded("a", 400<<10))
 		w.sendOnly(fetchWaiting(fetchOf("orders", 0)))
-		time.Sleep(time.Second)
+		w.Settle()
 		wantFetched(t, w.dial(w.Nodes[0]).fetch(fetchOf("old", 0, 0)), "0:a", "0:b")
 		if got := w.closedFor("slow"); got != 0 {
 			t.Errorf("%d slow connections were closed with half of the memory free, want 0", got)

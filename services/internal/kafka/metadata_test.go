@@ -6,16 +6,16 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/nodetest"
 )
 
 // metadataOf asks for the named topics, which may be none.
@@ -62,7 +62,7 @@ func firstPartition(c *client, topic string) kmsg.MetadataResponseTopicPartition
 }
 
 func TestMetadataNamesALikelyLeaderWithoutWakingTheShard(t *testing.T) {
-	bubble(t, settings{brokers: 3, node: servicetest.Options{Sleep: 10 * time.Second}}, func(t *testing.T, w *world) {
+	bubble(t, settings{brokers: 3, flags: []string{"--hibernate-after=10s"}}, func(t *testing.T, w *world) {
 		id, c := w.createTopic("orders", 1).Shard(0), w.dial(w.Nodes[0])
 		ids := brokerIDs(c)
 		row := func() catalog.ShardRow {
@@ -73,9 +73,7 @@ func TestMetadataNamesALikelyLeaderWithoutWakingTheShard(t *testing.T) {
 			return row
 		}
 		for _, state := range []catalog.ShardState{catalog.ShardCreated, catalog.ShardHibernating} {
-			for row().State != state {
-				time.Sleep(time.Second)
-			}
+			w.Eventually(fmt.Sprint("the shard is ", state), func() bool { return row().State == state })
 			before, likely := row(), firstPartition(c, "orders")
 			if want := int32(meta.LeaderEpochOf(before.Lineage, before.Epoch)); likely.ErrorCode != 0 || likely.LeaderEpoch != want || len(likely.ISR) != 3 {
 				t.Fatalf("%s partition = %+v, want three replicas and the last epoch, %d", state, likely, want)
@@ -85,7 +83,7 @@ func TestMetadataNamesALikelyLeaderWithoutWakingTheShard(t *testing.T) {
 				t.Fatalf("Metadata changed the %s shard to %+v", state, after)
 			}
 			w.Append(id, "one")
-			if p := firstPartition(c, "orders"); p.Leader != likely.Leader || p.Leader != ids[string(w.Leader(id).ID)] || p.LeaderEpoch <= likely.LeaderEpoch {
+			if p := firstPartition(c, "orders"); p.Leader != likely.Leader || p.Leader != ids[hostOf(w.Leader(id))] || p.LeaderEpoch <= likely.LeaderEpoch {
 				t.Fatalf("partition after an append = %+v, want leader %d in an epoch above %d", p, likely.Leader, likely.LeaderEpoch)
 			}
 		}
@@ -97,14 +95,14 @@ func TestMetadataFollowsAFailoverAndBrokersKeepTheirIDs(t *testing.T) {
 		id := w.createTopic("orders", 1).Shard(0)
 		w.Append(id, "one")
 		leader := w.Leader(id)
-		c := w.dial(w.Without(leader).Nodes[0])
+		c := w.dial(leader.Others()[0])
 		ids := brokerIDs(c)
-		if got := []int32{ids["a"], ids["b"], ids["c"]}; !slices.Equal(slices.Sorted(slices.Values(got)), []int32{1, 2, 3}) {
+		if got := []int32{ids[hostOf(w.Nodes[0])], ids[hostOf(w.Nodes[1])], ids[hostOf(w.Nodes[2])]}; !slices.Equal(slices.Sorted(slices.Values(got)), []int32{1, 2, 3}) {
 			t.Fatalf("ids = %v, want 1, 2 and 3", ids)
 		}
-		w.kill(leader)
-		time.Sleep(10 * time.Second)
-		dead := ids[string(leader.ID)]
+		leader.Kill()
+		w.Settle()
+		dead := ids[hostOf(leader)]
 		if p := firstPartition(c, "orders"); p.ErrorCode != 0 || p.Leader == dead || len(p.ISR) != 2 || !slices.Equal(p.OfflineReplicas, []int32{dead}) {
 			t.Errorf("partition = %+v, want another leader, and %d offline", p, dead)
 		}
@@ -112,8 +110,12 @@ func TestMetadataFollowsAFailoverAndBrokersKeepTheirIDs(t *testing.T) {
 			t.Errorf("brokers = %v, want two", live)
 		}
 		w.revive(leader)
+		row, err := leader.Catalog.Cluster(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
 		cluster := do[*kmsg.DescribeClusterResponse](w.dial(leader), &kmsg.DescribeClusterRequest{Version: 1, EndpointType: 1})
-		if cluster.ClusterID != servicetest.ClusterID.String() || cluster.ControllerID != dead || len(cluster.Brokers) != 3 {
+		if cluster.ClusterID != row.ID.String() || cluster.ControllerID != dead || len(cluster.Brokers) != 3 {
 			t.Fatalf("cluster = %+v, want three brokers and controller %d", cluster, dead)
 		}
 		for _, b := range cluster.Brokers {
@@ -132,7 +134,7 @@ func TestMetadataCreatesATopicWherePolicyAllows(t *testing.T) {
 		wantTopicCodes(c, request, unknown, invalid, invalid, invalid)
 
 		update := api.UpdateNamespaceRequest{Name: "default", Settings: &api.NamespaceSettings{CreateOnAppend: new(true)}}
-		if _, err := w.service(w.Nodes[0]).Namespaces.Update(t.Context(), w.root, update); err != nil {
+		if _, err := w.Nodes[0].API.Namespaces.Update(t.Context(), w.root, update); err != nil {
 			t.Fatal(err)
 		}
 		wantTopicCodes(c, metadataOf("orders"), unknown)
@@ -154,7 +156,7 @@ func TestATopicIDChangesWhenTheTopicIsCreatedAgain(t *testing.T) {
 		if topic := do[*kmsg.MetadataResponse](c, byID).Topics[0]; topic.ErrorCode != 0 || *topic.Topic != "orders" || len(topic.Partitions) != 2 {
 			t.Fatalf("topic by id = %+v, want orders with two partitions", topic)
 		}
-		w.Nodes[0].Delete(first.Shard(0))
+		w.Delete(first.Shard(0))
 		wantTopicCodes(c, metadataOf("orders"), kafka.CodeUnknownTopicOrPartition)
 		w.createTopic("orders", 1)
 		if id := do[*kmsg.MetadataResponse](c, metadataOf("orders")).Topics[0].TopicID; id == old {
@@ -165,8 +167,8 @@ func TestATopicIDChangesWhenTheTopicIsCreatedAgain(t *testing.T) {
 }
 
 func TestARestoreKeepsTopicIDsAndAZoneIsARack(t *testing.T) {
-	bubble(t, settings{node: servicetest.Options{Zone: "north"}}, func(t *testing.T, w *world) {
-		w.Nodes[0].Archive(w.createTopic("orders", 1).Shard(0), "a")
+	bubble(t, settings{flags: []string{"--zone=north"}}, func(t *testing.T, w *world) {
+		w.Archive(w.createTopic("orders", 1).Shard(0), "a")
 		before := adminMetadata(w.dial(w.Nodes[0]), "orders").TopicID
 		w = w.restoredFromBucket(w.snapshotForRestore())
 		got := do[*kmsg.MetadataResponse](w.dial(w.Nodes[0]), metadataOf("orders"))
@@ -180,18 +182,18 @@ func TestARestoreKeepsTopicIDsAndAZoneIsARack(t *testing.T) {
 }
 
 // smallPages makes every listing of a catalog take many pages.
-type smallPages struct{ catalog.KV }
+type smallPages struct{ node.CatalogStore }
 
 func (s smallPages) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
 	if r.Limit > 0 {
 		r.Limit = min(r.Limit, 3)
 	}
-	return s.KV.Range(ctx, r)
+	return s.CatalogStore.Range(ctx, r)
 }
 
 func TestAListOfTopicsIsCompleteOrRefused(t *testing.T) {
-	store := servicetest.World{KV: smallPages{memkv.New(memkv.Options{})}}
-	bubble(t, settings{node: servicetest.Options{World: store}}, func(t *testing.T, w *world) {
+	paged := func(kv node.CatalogStore) node.CatalogStore { return smallPages{kv} }
+	bubble(t, settings{kv: paged}, func(t *testing.T, w *world) {
 		want := []string{"A", "order", "order-1", "orders", "z"}
 		for _, name := range want {
 			w.createTopic(name, 2)
@@ -210,16 +212,21 @@ func TestAListOfTopicsIsCompleteOrRefused(t *testing.T) {
 				t.Errorf("version %d: topics = %v, want %v", version, got, want)
 			}
 		}
-		if _, err := w.service(w.Nodes[0]).Streams.LocateFlat(t.Context(), w.root, "default", 9); err == nil || api.Classify(err).Class != api.ClassExhausted {
+		if _, err := w.Nodes[0].API.Streams.LocateFlat(t.Context(), w.root, "default", 9); err == nil || api.Classify(err).Class != api.ClassExhausted {
 			t.Errorf("listing 10 shards with a limit of 9: error = %v, want a refusal", err)
 		}
 	})
 }
 
-// severable is a catalog that its brokers can be cut off from.
+// severable is a catalog that one broker can be cut off from.
 type severable struct {
-	catalog.KV
+	node.CatalogStore
 	cut atomic.Bool
+}
+
+func (s *severable) wrap(kv node.CatalogStore) node.CatalogStore {
+	s.CatalogStore = kv
+	return s
 }
 
 var errSevered = meta.Errorf(meta.ErrUnavailable, "the catalog is unreachable")
@@ -228,19 +235,19 @@ func (s *severable) KeepAlive(ctx context.Context, id catalog.LeaseID) error {
 	if s.cut.Load() {
 		return errSevered
 	}
-	return s.KV.KeepAlive(ctx, id)
+	return s.CatalogStore.KeepAlive(ctx, id)
 }
 
 func (s *severable) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
 	if s.cut.Load() {
 		return catalog.Page{}, errSevered
 	}
-	return s.KV.Range(ctx, r)
+	return s.CatalogStore.Range(ctx, r)
 }
 
 func TestABrokerThatIsCutOffClosesItsConnections(t *testing.T) {
-	kv := &severable{KV: memkv.New(memkv.Options{})}
-	bubble(t, settings{node: servicetest.Options{World: servicetest.World{KV: kv}}}, func(t *testing.T, w *world) {
+	kv := new(severable)
+	bubble(t, settings{kv: kv.wrap}, func(t *testing.T, w *world) {
 		w.createTopic("orders", 1)
 		c, lister := w.dial(w.Nodes[0]), w.dial(w.Nodes[0])
 		kv.cut.Store(true)
@@ -253,16 +260,15 @@ func TestABrokerThatIsCutOffClosesItsConnections(t *testing.T) {
 			t.Errorf("%d connections were closed because the broker is no member, want 2", got)
 		}
 		kv.cut.Store(false)
-		time.Sleep(5 * time.Second)
+		w.Settle()
 		wantTopicCodes(w.dial(w.Nodes[0]), metadataOf("orders"), 0)
 	})
 }
 
 func TestABrokerWhoseLeaseEndedUnnoticedRegistersAgain(t *testing.T) {
-	kv := memkv.New(memkv.Options{})
-	bubble(t, settings{brokers: 2, node: servicetest.Options{World: servicetest.World{KV: kv}}}, func(t *testing.T, w *world) {
-		c := w.dial(w.Nodes[0])
-		want := brokerIDs(c)["b"]
+	bubble(t, settings{brokers: 2}, func(t *testing.T, w *world) {
+		c, kv := w.dial(w.Nodes[0]), w.KV
+		want := brokerIDs(c)[hostOf(w.Nodes[1])]
 		registration, _, _, err := kv.Get(t.Context(), "brokers/b")
 		if err != nil {
 			t.Fatal(err)
@@ -271,12 +277,12 @@ func TestABrokerWhoseLeaseEndedUnnoticedRegistersAgain(t *testing.T) {
 		if err := kv.Revoke(t.Context(), registration.Lease); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(5 * time.Second)
+		w.Settle()
 		if now, found, _, err := kv.Get(t.Context(), "brokers/b"); err != nil || !found || now.Lease == registration.Lease {
 			t.Fatalf("registration = %+v, %v; want one on a new lease", now, err)
 		}
 		for _, c := range []*client{c, w.dial(w.Nodes[1])} {
-			if ids := brokerIDs(c); len(ids) != 2 || ids["b"] != want {
+			if ids := brokerIDs(c); len(ids) != 2 || ids[hostOf(w.Nodes[1])] != want {
 				t.Errorf("brokers = %v, want b with id %d again", ids, want)
 			}
 		}
@@ -284,12 +290,13 @@ func TestABrokerWhoseLeaseEndedUnnoticedRegistersAgain(t *testing.T) {
 }
 
 func TestNothingIsServedUntilTheFeatureIsFinalized(t *testing.T) {
-	bubble(t, settings{node: servicetest.Options{NoFeatures: true}}, func(t *testing.T, w *world) {
+	synctest.Test(t, func(t *testing.T) {
+		w := worldOf(t, settings{}, nodetest.New(t, nodetest.Options{Tune: nodetest.WithoutFeatures}))
 		w.dial(w.Nodes[0]).wantClosed()
 		if err := w.Nodes[0].Catalog.FinalizeFeature(t.Context(), catalog.FeatureKafka); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * time.Second)
+		w.Settle()
 		w.dial(w.Nodes[0]).wantServed()
 	})
 }

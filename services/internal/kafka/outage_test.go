@@ -12,17 +12,21 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/node"
 )
 
 // stalling is a catalog that can stop answering reads of the topics whose name has "slow" in it.
 type stalling struct {
-	catalog.KV
+	node.CatalogStore
 	stalled atomic.Bool
+}
+
+func (s *stalling) wrap(kv node.CatalogStore) node.CatalogStore {
+	s.CatalogStore = kv
+	return s
 }
 
 func (s *stalling) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
@@ -30,12 +34,12 @@ func (s *stalling) Get(ctx context.Context, key string) (catalog.KeyValue, bool,
 		<-ctx.Done()
 		return catalog.KeyValue{}, false, 0, ctx.Err()
 	}
-	return s.KV.Get(ctx, key)
+	return s.CatalogStore.Get(ctx, key)
 }
 
 func withStallingCatalog(t *testing.T, f func(t *testing.T, w *world, stalled *atomic.Bool)) {
-	kv := &stalling{KV: memkv.New(memkv.Options{})}
-	bubble(t, settings{node: servicetest.Options{World: servicetest.World{KV: kv}}}, func(t *testing.T, w *world) { f(t, w, &kv.stalled) })
+	kv := new(stalling)
+	bubble(t, settings{kv: kv.wrap}, func(t *testing.T, w *world) { f(t, w, &kv.stalled) })
 }
 
 // changeUnnoticed changes a topic's settings as another broker would.
@@ -84,7 +88,7 @@ func TestRetentionWaitsUntilItsSettingsCanBeRead(t *testing.T) {
 		stalled.Store(true)
 		time.Sleep(3 * time.Minute)
 		stalled.Store(false)
-		time.Sleep(3 * time.Minute)
+		w.Advance(3 * time.Minute)
 		if lengthened, unchanged := adminStart(w, "slow-lengthened"), adminStart(w, "slow-unchanged"); lengthened != 0 || unchanged != 1 {
 			t.Errorf("the topics start at %d and %d, want 0 and 1", lengthened, unchanged)
 		}
@@ -93,12 +97,12 @@ func TestRetentionWaitsUntilItsSettingsCanBeRead(t *testing.T) {
 
 // No timer wakes a hibernating shard for a retention by size or by count.
 func TestAShardDoesNotHibernateWithADelayedTrim(t *testing.T) {
-	kv, s := &stalling{KV: memkv.New(memkv.Options{})}, hibernating()
-	s.node.KV, s.node.SharedBelow = kv, 1<<20 // A shared round archives without the settings.
+	kv, s := new(stalling), hibernating()
+	s.kv = kv.wrap // A shared round archives without the settings.
 	bubble(t, s, func(t *testing.T, w *world) {
-		id := w.Nodes[0].CreateWith("default/slow", catalog.StreamConfig{RetentionRecords: 1})
-		w.Nodes[0].Archive(id, "a")
-		w.Nodes[0].Append(id, "b")
+		id := w.createWith("default/slow", catalog.StreamConfig{RetentionRecords: 1})
+		w.Archive(id, "a")
+		w.Append(id, "b")
 		kv.stalled.Store(true)
 		time.Sleep(5 * time.Minute)
 		kv.stalled.Store(false)
@@ -113,9 +117,9 @@ func TestCompactionWaitsUntilItsSettingsCanBeRead(t *testing.T) {
 	withStallingCatalog(t, func(t *testing.T, w *world, stalled *atomic.Bool) {
 		var ids []meta.ShardID
 		for _, name := range []string{"default/slow-lengthened", "default/slow-unchanged"} {
-			id := w.Nodes[0].CreateWith(name, catalog.StreamConfig{Compact: true, CompactionLag: 2 * time.Minute})
+			id := w.createWith(name, catalog.StreamConfig{Compact: true, CompactionLag: 2 * time.Minute})
 			for _, value := range []string{"old", "new"} {
-				w.storeRecords(id, replica.Archive, batch.Record{Key: []byte("key"), Value: []byte(value)})
+				w.storeRecords(id, api.AckArchive, batch.Record{Key: []byte("key"), Value: []byte(value)})
 			}
 			ids = append(ids, id)
 		}
@@ -124,7 +128,7 @@ func TestCompactionWaitsUntilItsSettingsCanBeRead(t *testing.T) {
 		stalled.Store(true)
 		time.Sleep(10 * time.Minute)
 		stalled.Store(false)
-		time.Sleep(10 * time.Minute)
+		w.Advance(10 * time.Minute)
 		c := w.dial(w.Nodes[0])
 		wantFetched(t, c.fetch(fetchOf("slow-lengthened", 0)), "0:old 1:new")
 		wantFetched(t, c.fetch(fetchOf("slow-unchanged", 0)), "1:new")
@@ -132,18 +136,24 @@ func TestCompactionWaitsUntilItsSettingsCanBeRead(t *testing.T) {
 }
 
 func TestABrokerThatIsNotYetAMemberClosesItsConnections(t *testing.T) {
-	kv := &severable{KV: memkv.New(memkv.Options{})}
-	bubble(t, settings{node: servicetest.Options{World: servicetest.World{KV: kv}}}, func(t *testing.T, w *world) {
-		w.closeFront(w.Nodes[0])
-		kv.cut.Store(true)
-		time.Sleep(time.Minute)
-		w.openFront(w.Nodes[0])
+	kv := new(severable)
+	restarted := false
+	loseMembership := func(*kafka.Server) {
+		if restarted {
+			kv.cut.Store(true)
+			time.Sleep(time.Minute) // The lease ends before the Kafka port begins to serve.
+		}
+	}
+	bubble(t, settings{kv: kv.wrap, server: loseMembership}, func(t *testing.T, w *world) {
+		w.Kill()
+		restarted = true
+		w.Nodes[0].Start()
 		for range 3 {
 			w.dial(w.Nodes[0]).wantClosed()
 			time.Sleep(time.Second)
 		}
 		kv.cut.Store(false)
-		time.Sleep(time.Minute)
+		w.Settle()
 		w.dial(w.Nodes[0]).wantServed()
 	})
 }
@@ -158,10 +168,10 @@ func TestAFailoverNeverNamesADepartedCoordinatorOrShortensAnEpoch(t *testing.T) 
 		w.Append(id, "b")
 		epoch := m.epochAfterReading(1)
 		var clients []*client
-		for _, n := range w.Without(m.coordinator).Nodes {
+		for _, n := range m.coordinator.Others() {
 			clients = append(clients, w.dial(n))
 		}
-		w.kill(m.coordinator)
+		m.coordinator.Kill()
 		named, ended := false, false
 		for i := 0; !named || !ended; i++ {
 			if time.Sleep(50 * time.Millisecond); i == 2000 {
@@ -177,7 +187,7 @@ func TestAFailoverNeverNamesADepartedCoordinatorOrShortensAnEpoch(t *testing.T) 
 				listed := brokerIDs(c)
 				r := do[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: "g"})
 				if _, live := listed[r.Host]; r.ErrorCode == kafka.CodeNone && live {
-					named = named || r.Host != string(m.coordinator.ID)
+					named = named || r.Host != hostOf(m.coordinator)
 				} else if r.ErrorCode != kafka.CodeCoordinatorNotAvailable {
 					t.Fatalf("FindCoordinator = %+v, want one of %v or COORDINATOR_NOT_AVAILABLE", r, listed)
 				}
@@ -192,7 +202,7 @@ func TestARestartedBrokerReportsNoOldEnd(t *testing.T) {
 		w.Append(id, "a")
 		old := w.Leader(id)
 		w.dial(old).wantListed("orders", -1, 1, -1)
-		w.kill(old)
+		old.Kill()
 		w.Append(id, "b")
 		w.revive(old)
 		c := w.dial(old)

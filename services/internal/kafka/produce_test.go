@@ -17,13 +17,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/quota"
-	"github.com/varve-io/varve/services/servicetest"
 )
 
 // produceBatch encodes a batch with kmsg, so that it can have any header. Record i is i ms later
@@ -131,7 +128,7 @@ func (w *world) producedBatches(id meta.ShardID) (all []batch.Info) {
 	w.t.Helper()
 	r := api.ReadRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: id.Stream.String()}, Shard: id.Shard}, Batches: true, AllowGaps: true}
 	for r.Start.Origin = api.FromOffset; ; {
-		page, err := w.service(w.Leader(id)).Records.Read(w.t.Context(), w.root, r)
+		page, err := w.Leader(id).API.Records.Read(w.t.Context(), w.root, r)
 		if err != nil {
 			w.t.Fatal(err)
 		}
@@ -152,7 +149,7 @@ func (w *world) producedBatches(id meta.ShardID) (all []batch.Info) {
 // produceTopic creates topic "t" with one partition.
 func (w *world) produceTopic(settings api.StreamSettings) meta.ShardID {
 	w.t.Helper()
-	st, err := w.service(w.running()).Streams.Create(w.t.Context(), w.root, api.CreateStreamRequest{Name: "t", Shards: 1, Settings: &settings})
+	st, err := w.Any().API.Streams.Create(w.t.Context(), w.root, api.CreateStreamRequest{Name: "t", Shards: 1, Settings: &settings})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -164,7 +161,7 @@ func (w *world) produceWithoutFollowers(id meta.ShardID) (release func()) {
 	w.Append(id, "first")
 	w.Lead(w.Nodes[0], id)
 	synctest.Wait()
-	toB, toC := w.Peers.Hold("a", "b"), w.Peers.Hold("a", "c")
+	toB, toC := w.Cut(w.Nodes[0], w.Nodes[1]), w.Cut(w.Nodes[0], w.Nodes[2])
 	return func() {
 		toB()
 		toC()
@@ -268,7 +265,7 @@ func TestProduceReportsAWriteInFlightAsATimeout(t *testing.T) {
 		w.Lead(w.Nodes[1], id)
 		release()
 		c.wantProduced(produceFailed(kafka.CodeRequestTimedOut))
-		time.Sleep(time.Second)
+		w.Settle()
 		c.produceOne(produceAs(1, 0, 0, "a"), produceFailed(kafka.CodeNotLeaderOrFollower))
 
 		c = w.dial(w.Nodes[1])
@@ -344,7 +341,7 @@ func TestProduceAcceptsAForgottenProducerAndANewEpoch(t *testing.T) {
 
 		// Connect evicts no producer, and lets none begin in mid-sequence.
 		for sequence, want := range map[int32]api.Class{0: api.ClassExhausted, 5: api.ClassUnknownProducer} {
-			_, err := w.service(w.Leader(id)).Records.Append(t.Context(), w.root, api.AppendRequest{
+			_, err := w.Leader(id).API.Records.Append(t.Context(), w.root, api.AppendRequest{
 				Stream: api.StreamRef{Name: "t"}, Batch: produceAs(9, 0, sequence, "e"),
 			})
 			if err == nil || api.Classify(err).Class != want {
@@ -403,10 +400,10 @@ func TestProduceCorrectsOddHeadersAndIgnoresTheClientsClock(t *testing.T) {
 }
 
 func TestProduceRetryWindowSurvivesFailoverCompactionAndHibernation(t *testing.T) {
-	bubble(t, settings{brokers: 3, node: servicetest.Options{Sleep: 5 * time.Minute}}, func(t *testing.T, w *world) {
+	bubble(t, settings{brokers: 3, flags: []string{"--hibernate-after=5m"}}, func(t *testing.T, w *world) {
 		id := w.produceTopic(api.StreamSettings{Compact: new(true), CompactionLag: new(time.Minute), ProducersMax: new(uint64(2))})
 		lead := func() *client {
-			if _, err := w.Send(t.Context(), id, broker.Append{Batch: produceAs(3, 0, 0, "other")}); err != nil {
+			if err := w.appendBatch(id, api.AckQuorum, produceAs(3, 0, 0, "other")); err != nil {
 				t.Fatal(err)
 			}
 			return w.dial(w.Leader(id))
@@ -423,13 +420,10 @@ func TestProduceRetryWindowSurvivesFailoverCompactionAndHibernation(t *testing.T
 		}
 		sendAll()
 		old := w.Leader(id)
-		w.kill(old)
+		old.Kill()
 		sendAll()
 		w.revive(old)
-		time.Sleep(25 * time.Minute)
-		if row, err := old.Catalog.Shard(t.Context(), id); err != nil || row.State != catalog.ShardHibernating {
-			t.Fatalf("the shard is in state %v, %v, want it to hibernate", row.State, err)
-		}
+		w.Within(25*time.Minute, "the shard hibernates", func() bool { return w.Hibernates(id) })
 		sendAll()
 		if stored := w.producedBatches(id); len(stored) != 1 || stored[0].BaseOffset != api.MaxInFlight {
 			t.Errorf("the shard holds %+v, want only the last batch", stored)
@@ -596,7 +590,7 @@ func TestProduceReachesARecreatedTopicWithoutItsProducers(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		old, c := w.produceTopic(api.StreamSettings{}), w.dial(w.Nodes[0])
 		c.produceOne(produceAs(1, 0, 0, "a b"), producedAt(0))
-		w.Nodes[0].Delete(old)
+		w.Delete(old)
 		c.produceOne(produceAs(1, 0, 2, "c"), produceFailed(kafka.CodeUnknownTopicOrPartition))
 		id := w.produceTopic(api.StreamSettings{})
 		c.produceOne(produceAs(1, 0, 2, "c"), producedAt(0))
@@ -623,10 +617,10 @@ func TestProduceOverItsRateIsSlowedAndOverItsSpaceRefused(t *testing.T) {
 		w.createTopic("t", 2)
 		r := api.SetQuotaRequest{Namespace: meta.DefaultNamespace}
 		r.Limits[quota.BytesIn], r.Limits[quota.StoredBytes] = new(uint64(100<<10)), new(uint64(1<<20))
-		if _, err := w.service(w.Nodes[0]).Quotas.Set(t.Context(), w.root, r); err != nil {
+		if _, err := w.Nodes[0].API.Quotas.Set(t.Context(), w.root, r); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(5 * time.Second)
+		w.Settle()
 		c, large := w.dial(w.Nodes[0]), strings.Repeat("x", 400<<10)
 		got := do[*kmsg.ProduceResponse](c, produceTo("t", producePlain(large), producePlain(large)))
 		if p := got.Topics[0].Partitions; p[0].ErrorCode != 0 || p[1].ErrorCode != 0 || got.ThrottleMillis == 0 {

@@ -1,98 +1,26 @@
-package node
+package node_test
 
 import (
 	"context"
-	"fmt"
-	"log/slog"
-	"os"
 	"strconv"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/nodetest"
 )
 
-// growingCluster runs servers in this process. The first one has the catalog.
-type growingCluster struct {
-	t                *testing.T
-	objects, catalog string
-	addresses        []string
-	stops            []func()
-}
-
-func newGrowingCluster(t *testing.T) *growingCluster {
-	c := &growingCluster{t: t, objects: "dir://" + t.TempDir()}
-	c.catalog = c.freeURL()
-	return c
-}
-
-func (c *growingCluster) freeURL() string {
-	address, err := loopback.Hold()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return "http://" + address
-}
-
-// add starts one more broker, which runs until its entry in stops is called or the test ends.
-func (c *growingCluster) add(change func(*run.Config)) {
-	c.t.Helper()
-	cfg := config(c.t)
-	cfg.Broker, cfg.Objects, cfg.AutoCreate = fmt.Sprint("b", len(c.addresses)+1), c.objects, true
-	if len(c.addresses) == 0 {
-		cfg.Catalog.Listen, cfg.Catalog.Members = c.catalog, map[string]string{"b1": c.freeURL()}
-	} else {
-		cfg.Catalog.Endpoints = []string{c.catalog}
-	}
-	if change != nil {
-		change(cfg)
-	}
-	ctx, cancel := context.WithCancelCause(context.Background())
-	ready, ended := make(chan string, 1), make(chan error, 1)
-	go func() {
-		ended <- Serve(ctx, Options{Config: cfg, Logger: slog.New(slog.DiscardHandler)}, func(address string) { ready <- address })
-	}()
-	select {
-	case err := <-ended:
-		cancel(nil)
-		c.t.Fatalf("starting %s: %v", cfg.Broker, err)
-	case address := <-ready:
-		c.addresses = append(c.addresses, address)
-	}
-	stop := sync.OnceFunc(func() {
-		cancel(&run.SignalError{Signal: os.Interrupt})
-		if err := <-ended; err != nil {
-			c.t.Errorf("stopping %s: %v", cfg.Broker, err)
-		}
-	})
-	c.stops = append(c.stops, stop)
-	c.t.Cleanup(stop)
-}
-
-func (c *growingCluster) dial(broker int) *sdk.Client {
-	client, err := sdk.Dial(c.addresses[broker])
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { _ = client.Close() })
-	return client
-}
-
 func TestFourthBrokerTakesItsShareUnderLoad(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, addBrokerUnderLoad)
+}
+
+func addBrokerUnderLoad(t *testing.T, c *nodetest.Cluster) {
 	const shards = 16
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	c := newGrowingCluster(t)
-	for range 3 {
-		c.add(nil)
-	}
-	client := c.dial(0)
-	if _, err := client.CreateStream(ctx, "default/load", sdk.CreateOptions{Shards: shards}); err != nil {
-		t.Fatal(err)
-	}
+	client := c.SDK(sdk.Options{})
+	c.Create("default/load", shards)
 	producer := client.Producer("default/load")
 	var mu sync.Mutex
 	acknowledged := map[sdk.Position]string{}
@@ -121,8 +49,14 @@ func TestFourthBrokerTakesItsShareUnderLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c.add(nil)
-	fourth, sawProgress := c.dial(3), false
+	added := c.NewNode()
+	added.Start()
+	fourth, err := sdk.Dial(added.Address, sdk.Options{DialContext: c.Dial})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = fourth.Close() }()
+	sawProgress := false
 	for held, led := uint64(0), uint64(0); held != 12 || led != 4; time.Sleep(100 * time.Millisecond) {
 		send()
 		health, err := fourth.ClusterHealth(ctx)
@@ -130,7 +64,7 @@ func TestFourthBrokerTakesItsShareUnderLoad(t *testing.T) {
 			t.Fatalf("the fourth broker holds %d replicas and leads %d shards, want 12 and 4: %v", held, led, err)
 		}
 		sawProgress = sawProgress || health.GetRebalancing().GetReplicas() > 0
-		if brokers, err := fourth.Brokers(ctx, "b4"); err == nil && len(brokers) == 1 {
+		if brokers, err := fourth.Brokers(ctx, string(added.ID)); err == nil && len(brokers) == 1 {
 			held, led = uint64(brokers[0].GetHolds()), uint64(brokers[0].GetLeads())
 		}
 	}
@@ -142,7 +76,9 @@ func TestFourthBrokerTakesItsShareUnderLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c.stops[1]() // Some shards now have a quorum only with the new replica.
+	if err := c.Nodes[1].Stop(); err != nil { // Some shards now have a quorum only with the new replica.
+		t.Fatal(err)
+	}
 	read := 0
 	for shard := range uint32(shards) {
 		for r, err := range fourth.Read(ctx, "default/load", sdk.InShard(shard), sdk.FromOffset(0)) {

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"bytes"
@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/internal/run"
 )
 
@@ -94,51 +94,43 @@ func TestTracesFollowRequestsAcrossBrokers(t *testing.T) {
 	const traceID, secret = "0af7651916cd43dd8448eb211c80319c", "confidential"
 	encoded := base64.StdEncoding.EncodeToString([]byte(secret))
 	spans := &traceCollector{}
-	endpoint, c := spans.serveHTTP(t), newGrowingCluster(t)
-	for range 2 {
-		c.add(func(cfg *run.Config) { cfg.OTLPEndpoint = endpoint })
-	}
-	client := c.dial(0)
-	if _, err := client.CreateStream(t.Context(), "default/traced"); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := client.Append(t.Context(), "default/traced", []sdk.Record{{Value: []byte(secret)}}); err != nil {
-		t.Fatal(err)
-	}
-	shard, err := client.DescribeShard(t.Context(), sdk.Shard{Stream: "default/traced"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	leader, follower := shard.GetLeader().GetBroker(), c.addresses[0]
-	if leader == "b1" {
-		follower = c.addresses[1]
+	// The exporter needs a real socket, so the cluster runs in real time.
+	c := nodetest.Start(t, nodetest.Options{Brokers: 2, Flags: []string{"--otlp-endpoint=" + spans.serveHTTP(t)}})
+	id := c.Create("default/traced", 1)[0]
+	c.Append(id, secret)
+	leader, follower := c.Leader(id), c.Nodes[0].Client
+	if leader == c.Nodes[0] {
+		follower = c.Nodes[1].Client
 	}
 	post := func(parent, relayTo, stream string, want int) {
 		body := `{"stream": "` + stream + `", "records": [{"key": "` + encoded + `", "value": "` + encoded + `"}]}`
-		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+follower+"/varve.v1.StreamService/Append?x="+secret, strings.NewReader(body))
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, follower.URL+"/varve.v1.StreamService/Append?x="+secret, strings.NewReader(body))
 		r.RequestURI, r.Close = "", true
 		r.Header.Set("Content-Type", "application/json")
 		r.Header.Set("Cookie", secret)
 		r.Header.Set("Traceparent", "00-"+traceID+"-"+parent+"-01")
 		r.Header.Set("Varve-Relay", relayTo)
-		response, err := http.DefaultClient.Do(r)
+		response, err := follower.HTTP1.Do(r)
 		if err != nil || response.Body.Close() != nil || response.StatusCode != want {
 			t.Fatalf("append: %+v, %v; want status %d", response, err, want)
 		}
 	}
 	const forwarded, relayed, refused = "1111111111111111", "2222222222222222", "3333333333333333"
 	post(forwarded, "", "default/traced", http.StatusOK)
-	post(relayed, leader, "default/traced", http.StatusOK)
+	post(relayed, string(leader.ID), "default/traced", http.StatusOK)
 	post(refused, "", "not a name "+secret, http.StatusBadRequest)
 	const plain = "4444444444444444"
-	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+follower+"/v1/stream/traced?x="+secret, strings.NewReader(secret))
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, follower.URL+"/v1/stream/traced?x="+secret, strings.NewReader(secret))
 	r.RequestURI, r.Close = "", true
 	r.Header.Set("Traceparent", "00-"+traceID+"-"+plain+"-01")
-	if response, err := http.DefaultClient.Do(r); err != nil || response.Body.Close() != nil || response.StatusCode != http.StatusBadRequest {
+	if response, err := follower.HTTP1.Do(r); err != nil || response.Body.Close() != nil || response.StatusCode != http.StatusBadRequest {
 		t.Fatalf("append without a content type: %+v, %v; want status 400", response, err)
 	}
-	c.stops[1]() // A server sends its last spans when it stops.
-	c.stops[0]()
+	for _, n := range c.Nodes { // A server sends its last spans when it stops.
+		if err := n.Stop(); err != nil {
+			t.Errorf("stopping broker %s: %v", n.ID, err)
+		}
+	}
 
 	byParent, raw := spans.spans()
 	for _, parent := range []string{forwarded, relayed} {

@@ -5,7 +5,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/access"
@@ -15,14 +14,14 @@ import (
 
 func (w *world) token(scopes ...string) (id, secret string) {
 	w.t.Helper()
-	token, secret, err := w.fronts[0].api.Tokens.Create(w.t.Context(), w.root, access.CreateRequest{Scopes: scopes})
+	token, secret, err := w.fronts[0].node.API.Tokens.Create(w.t.Context(), w.root, access.CreateRequest{Scopes: scopes})
 	check(w.t, err)
 	return token.ID, secret
 }
 
 func (w *world) jwt(secret string, scopes ...string) string {
 	w.t.Helper()
-	jwt, err := w.fronts[0].api.Tokens.IssueJWT(w.t.Context(), access.Bearer(secret), scopes, nil)
+	jwt, err := w.fronts[0].node.API.Tokens.IssueJWT(w.t.Context(), access.Bearer(secret), scopes, nil)
 	check(w.t, err)
 	return jwt.Text
 }
@@ -96,9 +95,9 @@ func TestRevocationEndsOnlyTheReadersOfThatToken(t *testing.T) {
 		revoked.wantData(value)
 		other.wantData(value)
 
-		_, _, err := a.api.Tokens.Revoke(t.Context(), w.root, id)
+		_, _, err := a.node.API.Tokens.Revoke(t.Context(), w.root, id)
 		check(t, err)
-		time.Sleep(5 * time.Second)
+		w.Settle()
 		if got := a.metric("varve_http_live_readers", ""); got != 1 {
 			t.Errorf("%v readers are connected after the revocation, want 1", got)
 		}
@@ -124,13 +123,13 @@ func TestAQuotaRefusesWithRetryAfter(t *testing.T) {
 		a.want(201, "PUT s", "", asText)
 		request := api.SetQuotaRequest{Namespace: meta.DefaultNamespace}
 		request.Limits[quota.Connections] = new(uint64(1))
-		_, err := a.api.Quotas.Set(t.Context(), w.root, request)
+		_, err := a.node.API.Quotas.Set(t.Context(), w.root, request)
 		check(t, err)
 		a.follow("s?offset=now")
 
 		from := func(target string) *httptest.ResponseRecorder { // The request has another remote address.
 			response := httptest.NewRecorder()
-			a.rest.ServeHTTP(response, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/stream/"+target, nil))
+			a.node.REST.ServeHTTP(response, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/stream/"+target, nil))
 			return response
 		}
 		if r := from("s"); r.Code != 429 || r.Header().Get("Retry-After") == "" {

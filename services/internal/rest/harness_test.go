@@ -2,29 +2,20 @@ package rest_test
 
 import (
 	"bufio"
-	"context"
+	"cmp"
+	"errors"
 	"io"
-	"log/slog"
-	"net"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/budget"
-	"github.com/varve-io/varve/services/internal/edge"
-	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/internal/rest"
-	"github.com/varve-io/varve/services/servicetest"
 )
 
 const (
@@ -32,103 +23,57 @@ const (
 	asJSON = "Content-Type: application/json"
 )
 
-// settings shape a test's cluster. The zero value is one broker without tokens.
+// settings shape a test's cluster. The zero value is one broker with the product's defaults.
 type settings struct {
 	brokers int
+	flags   []string
 	tokens  bool
-	memory  int64 // The limit of each broker's pool.
-	node    servicetest.Options
+	memory  int64 // The limit of each broker's pool, which may be lower than any flag allows.
 }
 
-// world is a cluster on networks in memory. The namespace "default" exists, and creates no stream on
-// first use.
+// socketBuffer is small, so that the broker soon has to wait for a client that does not read.
+const socketBuffer = 32 << 10
+
+// world is a cluster in which the namespace "default" exists, and creates no stream on first use.
 type world struct {
-	*servicetest.Cluster
+	*nodetest.Cluster
 	t      *testing.T
-	ports  map[string]*loopback.Network // By address.
-	fronts []*front                     // In the order of the nodes.
-	root   access.Principal             // It has every right.
-	memory int64
+	fronts []*front         // In the order of the nodes.
+	root   access.Principal // It has every right.
 }
 
-// front is the protocols of one node.
+// front is a client of one broker. It presents no token unless a request has one.
 type front struct {
-	t        *testing.T
-	node     *servicetest.Node
-	api      *api.Service
-	rest     *rest.Server
-	registry *prometheus.Registry
-	memory   budget.Pool
-	client   *http.Client
-	stop     func()
+	t      *testing.T
+	node   *nodetest.Node
+	client *http.Client
 }
 
 // bubble runs a test in a synctest bubble. It passes the first broker.
 func bubble(t *testing.T, s settings, f func(t *testing.T, w *world, a *front)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		w := startWorld(t, s)
+	o := nodetest.Options{Brokers: s.brokers, Flags: s.flags, Tokens: s.tokens, SocketBuffer: socketBuffer}
+	o.Tune = func(_ *nodetest.Node, o *node.Options) {
+		o.TuneREST = func(o *rest.Options) { o.MemoryLimit = cmp.Or(s.memory, o.MemoryLimit) }
+	}
+	nodetest.Run(t, o, func(t *testing.T, c *nodetest.Cluster) {
+		w := worldOf(t, c)
 		f(t, w, w.fronts[0])
 	})
 }
 
-func startWorld(t *testing.T, s settings) *world {
+// worldOf prepares a running cluster.
+func worldOf(t *testing.T, c *nodetest.Cluster) *world {
 	t.Helper()
-	w := &world{t: t, ports: map[string]*loopback.Network{}, memory: s.memory}
-	w.Cluster = servicetest.StartCluster(t, max(s.brokers, 1), s.node, func(_ int, o *servicetest.Options) {
-		o.Advertise = string(o.ID) + ":7000"
-		w.ports[o.Advertise] = &loopback.Network{}
-	})
-	if _, err := w.Nodes[0].Catalog.CreateNamespace(t.Context(), meta.DefaultNamespace, catalog.NamespaceConfig{}, ""); err != nil && api.Classify(err).Class != api.ClassExists {
-		t.Fatal(err)
-	}
-	if s.tokens {
-		w.root = access.Bearer(access.NewSecret())
+	w := &world{Cluster: c, t: t, root: access.Bearer(c.RootToken)}
+	_, err := w.Any().API.Namespaces.Create(t.Context(), w.root, api.CreateNamespaceRequest{Name: meta.DefaultNamespace})
+	if !errors.Is(err, meta.ErrExists) {
+		check(t, err)
 	}
 	for _, n := range w.Nodes {
-		w.fronts = append(w.fronts, w.openFront(n))
+		w.fronts = append(w.fronts, &front{t: t, node: n, client: n.ClientWith("").HTTP1})
 	}
-	time.Sleep(3 * time.Second) // The brokers find each other and elect a controller.
 	return w
-}
-
-func (w *world) connect(ctx context.Context, network, address string) (net.Conn, error) {
-	return w.ports[address].Dial(ctx, network, address)
-}
-
-func (w *world) openFront(n *servicetest.Node) *front {
-	ctx, cancel := context.WithCancel(context.Background())
-	logger := slog.New(slog.DiscardHandler)
-	f := &front{t: w.t, node: n, registry: prometheus.NewRegistry(), client: &http.Client{Transport: &http.Transport{DialContext: w.connect}}}
-	var tasks sync.WaitGroup
-	var authority *access.Authority
-	if w.root.Token() != "" {
-		authority = access.New(access.Options{Broker: n.ID, Logger: logger, Now: time.Now})
-		check(w.t, authority.Open(ctx, n.Catalog))
-		check(w.t, authority.Bootstrap(ctx, w.t.TempDir(), w.root.Token()))
-		tasks.Go(func() { _ = authority.Run(ctx) })
-	}
-	dialer := peer.NewDialer(peer.DialOptions{DialContext: w.connect, Credential: func() string { return authority.Broker().Token() }})
-	peers := edge.NewPeers(dialer)
-	f.api = api.New(api.Options{Broker: n.Broker, Catalog: n.Catalog, Peers: peers, Authority: authority, Logger: logger, Now: n.Now})
-	connect := edge.New(edge.Options{Service: f.api, Peers: peers, Logger: logger})
-	mux := http.NewServeMux()
-	mux.Handle("/", connect.Handler())
-	f.rest = rest.New(rest.Options{Service: f.api, Logger: logger, Registry: f.registry, Memory: &f.memory, MemoryLimit: w.memory})
-	mux.Handle("/v1/stream/", f.rest)
-	web, port := edge.HTTP(mux, logger), w.ports[n.Advertise].Listen()
-	tasks.Go(func() { f.api.QuotaRegistry().Run(ctx) })
-	tasks.Go(func() { _ = web.Serve(port) })
-	f.stop = sync.OnceFunc(func() {
-		cancel()
-		_ = web.Close()
-		connect.Drain()
-		tasks.Wait()
-		dialer.CloseIdleConnections()
-		f.client.CloseIdleConnections()
-	})
-	w.t.Cleanup(f.stop)
-	return f
 }
 
 // useHTTP2 makes all further requests share one HTTP/2 connection.
@@ -140,16 +85,18 @@ func (f *front) useHTTP2() {
 	f.client.Transport = transport
 }
 
-// kill ends a broker as a crash would.
-func (f *front) kill() {
-	f.node.Kill()
-	f.stop()
+// awaitHibernation waits until the first shard of a stream hibernates.
+func (w *world) awaitHibernation(name string) {
+	w.t.Helper()
+	id := w.shard(name)
+	w.Within(4*time.Minute, "the shard hibernates", func() bool { return w.Hibernates(id) })
+	w.Settle()
 }
 
 // shard returns the first shard of a stream.
 func (w *world) shard(name string) meta.ShardID {
 	w.t.Helper()
-	st, err := w.fronts[0].api.Streams.Get(w.t.Context(), w.root, name)
+	st, err := w.fronts[0].node.API.Streams.Get(w.t.Context(), w.root, name)
 	check(w.t, err)
 	return st.Shard(0)
 }
@@ -165,7 +112,7 @@ func check(t *testing.T, err error) {
 func (f *front) send(request, body string, headers ...string) *http.Response {
 	f.t.Helper()
 	method, target, _ := strings.Cut(request, " ")
-	r, err := http.NewRequestWithContext(f.t.Context(), method, "http://"+f.node.Advertise+"/v1/stream/"+target, strings.NewReader(body))
+	r, err := http.NewRequestWithContext(f.t.Context(), method, "http://"+f.node.Address+"/v1/stream/"+target, strings.NewReader(body))
 	check(f.t, err)
 	for _, h := range headers {
 		name, value, _ := strings.Cut(h, ": ")
@@ -210,7 +157,7 @@ func (f *front) wantBody(target, body string, headers ...string) reply {
 // metric returns the sum of a counter's or a gauge's series that have a label value, or of all if it is "".
 func (f *front) metric(name, label string) (sum float64) {
 	f.t.Helper()
-	families, err := f.registry.Gather()
+	families, err := f.node.Registry.Gather()
 	check(f.t, err)
 	for _, family := range families {
 		for _, m := range family.GetMetric() {
@@ -270,7 +217,7 @@ func (s *eventSource) event() (name, data string) {
 func (s *eventSource) wantData(want string) {
 	s.t.Helper()
 	var got strings.Builder
-	for deadline := time.Now().Add(servicetest.Patience); got.Len() < len(want) && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(nodetest.Patience); got.Len() < len(want) && time.Now().Before(deadline); {
 		if name, data := s.event(); name == "data" {
 			got.WriteString(data)
 		} else if name == "" {
@@ -285,7 +232,7 @@ func (s *eventSource) wantData(want string) {
 // wantEnd reads to the end of the response, which must come without more data.
 func (s *eventSource) wantEnd() {
 	s.t.Helper()
-	deadline := time.Now().Add(servicetest.Patience)
+	deadline := time.Now().Add(nodetest.Patience)
 	for name, data := s.event(); name != ""; name, data = s.event() {
 		if name == "data" || time.Now().After(deadline) {
 			s.t.Fatalf("got the event %q %.100q, want the end of the response", name, data)

@@ -14,7 +14,6 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/quota"
 	"github.com/varve-io/varve/services/internal/rest"
-	"github.com/varve-io/varve/services/servicetest"
 )
 
 func TestLastEventIDResumesWithoutGapOrRepeat(t *testing.T) {
@@ -53,7 +52,7 @@ func TestReadersAndWritersOutliveAChangeOfLeader(t *testing.T) {
 		w.Lead(w.Nodes[2], w.shard("s"))
 		producer := []string{asText, "Producer-Id: p", "Producer-Epoch: 0", "Producer-Seq: 0"}
 		a.want(200, "POST s", "2", producer...)
-		w.fronts[2].kill()
+		w.fronts[2].node.Kill()
 		a.want(204, "POST s", "2", producer...)
 		a.want(204, "POST s", "3", asText)
 		for _, r := range readers {
@@ -67,7 +66,7 @@ func TestATemporaryFailureDoesNotStopAnEventSource(t *testing.T) {
 		a.want(201, "PUT s", "", asText)
 		open := a.follow("s?offset=now")
 		open.event()
-		a.api.Drain()
+		a.node.API.Drain()
 		for _, s := range []*eventSource{open, a.follow("s?offset=now")} {
 			if s.wantEnd(); !s.retry {
 				t.Error("a stopping broker ended an event stream without a retry line")
@@ -109,7 +108,7 @@ func TestReadersAtTheTailShareOneRead(t *testing.T) {
 }
 
 func TestAnIdleFeedKeepsItsStreamWithoutAGoroutine(t *testing.T) {
-	bubble(t, settings{node: servicetest.Options{Sleep: time.Second}}, func(t *testing.T, w *world, a *front) {
+	bubble(t, settings{flags: []string{"--hibernate-after=1s"}}, func(t *testing.T, w *world, a *front) {
 		a.want(201, "PUT s", "a", asText, "Stream-TTL: 2")
 		s, id := a.follow("s?offset=-1"), w.shard("s")
 		s.wantData("a")
@@ -203,7 +202,7 @@ func TestEveryReaderAtTheTailIsCharged(t *testing.T) {
 		const rate = 64 << 10
 		request := api.SetQuotaRequest{Namespace: meta.DefaultNamespace}
 		request.Limits[quota.BytesOut] = new(uint64(rate))
-		_, err := a.api.Quotas.Set(t.Context(), w.root, request)
+		_, err := a.node.API.Quotas.Set(t.Context(), w.root, request)
 		check(t, err)
 		a.want(201, "PUT s", "", asText)
 		var readers []*eventSource
@@ -224,10 +223,10 @@ func TestEveryReaderAtTheTailIsCharged(t *testing.T) {
 
 // A read of the archive does not know the tail, so only a later read can tell.
 func TestAReaderOfTheArchiveLearnsThatItIsUpToDate(t *testing.T) {
-	bubble(t, settings{node: servicetest.Options{Sleep: time.Minute}}, func(t *testing.T, _ *world, a *front) {
+	bubble(t, settings{flags: []string{"--hibernate-after=1m"}}, func(t *testing.T, w *world, a *front) {
 		value := strings.Repeat("x", 300<<10)
 		a.want(201, "PUT s", value, asText)
-		time.Sleep(4 * time.Minute)
+		w.awaitHibernation("s")
 		s := a.follow("s?offset=-1")
 		s.wantData(value)
 		for name, control := s.event(); !strings.Contains(control, `"upToDate":true`); name, control = s.event() {
@@ -239,22 +238,19 @@ func TestAReaderOfTheArchiveLearnsThatItIsUpToDate(t *testing.T) {
 }
 
 func TestALongPollEndsAndWakesAStream(t *testing.T) {
-	bubble(t, settings{node: servicetest.Options{Sleep: time.Minute}}, func(t *testing.T, w *world, a *front) {
+	bubble(t, settings{flags: []string{"--hibernate-after=1m"}}, func(t *testing.T, w *world, a *front) {
 		tail := a.want(201, "PUT s", "a", asText).next()
 		began := time.Now()
 		if r := a.want(204, "GET s?live=long-poll&offset="+tail, ""); r.next() != tail || time.Since(began) > 25*time.Second {
 			t.Errorf("an idle long poll returned offset %s after %v, want %s within 25 s", r.next(), time.Since(began), tail)
 		}
-		time.Sleep(4 * time.Minute)
-		if row, err := a.node.Catalog.Shard(t.Context(), w.shard("s")); err != nil || row.State != "hibernating" {
-			t.Fatalf("the shard is %s (%v), want it to hibernate", row.State, err)
-		}
+		w.awaitHibernation("s")
 		if r := a.wantBody("s", "a"); r.Get("Stream-Up-To-Date") != "true" {
 			t.Error("a read of a whole hibernating stream is not up to date")
 		}
 		failed := make(chan error, 1)
 		time.AfterFunc(time.Second, func() {
-			response, err := a.client.Post("http://"+a.node.Advertise+"/v1/stream/s", "text/plain", strings.NewReader("b"))
+			response, err := a.client.Post("http://"+a.node.Address+"/v1/stream/s", "text/plain", strings.NewReader("b"))
 			if err == nil {
 				err = response.Body.Close()
 			}

@@ -18,12 +18,16 @@ const poolBytes = 2 << 20
 func (f *front) wantHeld(least, most int64) {
 	f.t.Helper()
 	synctest.Wait()
-	if got := f.memory.Load(); got < least || got > most {
+	if got := f.node.Edge.Memory().Load(); got < least || got > most {
 		f.t.Fatalf("the pool holds %d bytes, want %d to %d", got, least, most)
 	}
 }
 
 func TestStalledReadersHoldBoundedMemoryAndStarveNoOne(t *testing.T) {
+	readers := 20
+	if testing.Short() {
+		readers = 6 // The pool has space for three.
+	}
 	for _, protocol := range []int{1, 2} {
 		for _, live := range []string{"", "&live=long-poll", "&live=sse"} {
 			t.Run(fmt.Sprint("HTTP", protocol, live), func(t *testing.T) {
@@ -33,7 +37,7 @@ func TestStalledReadersHoldBoundedMemoryAndStarveNoOne(t *testing.T) {
 					}
 					value := strings.Repeat("x", 400<<10)
 					a.want(201, "PUT s", value, asText)
-					for range 20 {
+					for range readers {
 						if response := a.send("GET s?offset=-1"+live, ""); response.StatusCode != http.StatusOK {
 							t.Fatalf("status %d behind stalled readers, want 200", response.StatusCode)
 						}
@@ -135,11 +139,11 @@ func TestWithoutMemoryALongPollIsRefusedAndAnEventStreamWaits(t *testing.T) {
 		s := a.follow("s?offset=now")
 		s.event()
 		var others budget.Share
-		a.memory.TryGrow(&others, poolBytes*3/4, poolBytes)
-		defer time.AfterFunc(time.Minute, func() { a.memory.Release(&others) }).Stop()
+		a.node.Edge.Memory().TryGrow(&others, poolBytes*3/4, poolBytes)
+		defer time.AfterFunc(time.Minute, func() { a.node.Edge.Memory().Release(&others) }).Stop()
 		failed := make(chan error, 1)
 		time.AfterFunc(time.Second, func() {
-			response, err := a.client.Post("http://"+a.node.Advertise+"/v1/stream/s", "text/plain", strings.NewReader(value))
+			response, err := a.client.Post("http://"+a.node.Address+"/v1/stream/s", "text/plain", strings.NewReader(value))
 			if err == nil {
 				err = response.Body.Close()
 			}

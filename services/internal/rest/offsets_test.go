@@ -1,17 +1,13 @@
 package rest_test
 
 import (
-	"log/slog"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/internal/restore"
-	"github.com/varve-io/varve/services/internal/run"
-	"github.com/varve-io/varve/services/servicetest"
 )
 
 // wantGone checks every use of an offset that is no longer part of the stream "s".
@@ -53,18 +49,17 @@ func TestOffsetsAcrossAnAbandon(t *testing.T) {
 		id := w.shard("s")
 		w.Lead(w.Nodes[1], id)
 		kept := a.want(204, "POST s", "kept", asText, "Varve-Ack: archive").next()
-		time.Sleep(5 * time.Second)
-		a.kill()
+		w.Settle()
+		a.node.Kill()
 		lost := w.fronts[1].want(204, "POST s", "lost", asText).next()
 		var storage []meta.StorageID
 		for _, f := range w.fronts[1:] {
 			self, _ := f.node.Broker.Identity()
 			storage = append(storage, self.Storage)
-			f.kill()
+			f.node.Kill()
 		}
-		a.node.Restart(nil)
-		a = w.openFront(a.node)
-		time.Sleep(30 * time.Second)
+		a.node.Start()
+		w.Settle()
 		_, err := a.node.Broker.Abandon(t.Context(), id, storage, false)
 		check(t, err)
 
@@ -85,15 +80,13 @@ func TestOffsetsAndProducersAcrossARestore(t *testing.T) {
 		snapshot, err := a.node.Broker.Snapshots().TakeAndWait(t.Context())
 		check(t, err)
 		lost := a.want(204, "POST s", "lost", asText).next()
-		a.kill()
+		a.node.Kill()
 
-		next := servicetest.World{KV: memkv.New(memkv.Options{}), Bucket: a.node.Bucket}
-		_, err = restore.Run(t.Context(), restore.Options{
-			Config: &run.Config{Broker: "a", Data: t.TempDir()}, Logger: slog.New(slog.DiscardHandler),
-			KV: next.KV, Bucket: next.Bucket, SourceBucket: next.Bucket, Snapshot: snapshot.ID.String(),
-		})
+		next := nodetest.New(t, nodetest.Options{Bucket: w.Bucket})
+		_, err = next.Restore(restore.Options{Snapshot: snapshot.ID.String()})
 		check(t, err)
-		a = startWorld(t, settings{node: servicetest.Options{World: next}}).fronts[0]
+		next.Start()
+		a = worldOf(t, next).fronts[0]
 
 		a.want(204, "POST s", "kept", producer...)
 		a.want(204, "POST s", "new", asText, "Varve-Expected-Offset: "+kept)
@@ -107,7 +100,7 @@ func TestATrimmedOffsetIsGone(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world, a *front) {
 		start := a.want(201, "PUT s", "", asJSON).next()
 		a.want(204, "POST s", "[1,2,3]", asJSON)
-		_, err := a.api.Records.Trim(t.Context(), w.root, api.TrimRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "s"}}, Before: 2})
+		_, err := a.node.API.Records.Trim(t.Context(), w.root, api.TrimRequest{ShardRef: api.ShardRef{Stream: api.StreamRef{Name: "s"}}, Before: 2})
 		check(t, err)
 		a.want(410, "GET s?offset="+start, "")
 		a.wantBody("s?offset=-1", "[3]")
