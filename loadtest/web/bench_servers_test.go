@@ -37,7 +37,7 @@ type contender struct {
 func startVarve(b *testing.B) contender {
 	admin := freeAddress(b)
 	c := startCluster(b, clusterOptions{size: 1, flags: []string{"--admin-listen", admin}})
-	address := c.brokers[0].options.Address
+	address := c.brokers[0].process.Options.Address
 	run(b, exec.CommandContext(b.Context(), varve, "namespace", "create", "default", "--server", address))
 	b.Logf("Varve's profiles are at http://%s/debug/pprof/", admin)
 	return contender{name: "Varve", address: address, admin: admin}

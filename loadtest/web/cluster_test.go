@@ -12,21 +12,18 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/infra/server"
+	launcher "github.com/varve-io/varve/loadtest/cluster"
 )
 
 // startLimit bounds the start of a broker.
 const startLimit = 3 * time.Minute
 
-// varve is the path of the varve binary that TestMain builds.
+// varve is the path of the varve binary that the tests share.
 var varve string
 
 func TestMain(m *testing.M) {
@@ -34,20 +31,12 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, serveBare(address))
 		os.Exit(1)
 	}
-	dir, err := os.MkdirTemp("", "varve-web-")
-	if err != nil {
+	var err error
+	if varve, err = server.TestBinary(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	varve = filepath.Join(dir, "varve")
-	code := 1
-	if out, err := exec.Command("go", "-C", "../..", "build", "-o", varve, "./services/varve").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build varve: %v\n%s", err, out)
-	} else {
-		code = m.Run()
-	}
-	_ = os.RemoveAll(dir)
-	os.Exit(code)
+	os.Exit(m.Run())
 }
 
 // clusterOptions describes a cluster to start.
@@ -76,48 +65,27 @@ type broker struct {
 	// KeyHash is the SHA-256 of the public key in the broker's certificate, in base64.
 	KeyHash string `json:"keyHash,omitempty"`
 
-	kafka   string // The address for Kafka clients.
-	options server.Options
-	process *server.Process
+	process *launcher.Broker
 }
 
 func startCluster(t testing.TB, o clusterOptions) *cluster {
 	t.Helper()
 	c, dir := &cluster{}, t.TempDir()
-	var members []string
-	for i := range o.size {
-		b := &broker{Name: fmt.Sprintf("broker-%d", i+1)}
-		address := freeAddress(t)
-		b.URL = "http://" + address
-		b.options = server.Options{Binary: varve, Address: address, Log: logFile(t, b.Name), Ready: startLimit, Args: slices.Concat([]string{
-			"server", "--broker", b.Name, "--listen", address, "--catalog-wait", startLimit.String(),
-			"--data", filepath.Join(dir, b.Name), "--objects", "dir://" + filepath.Join(dir, "bucket"),
-		}, o.flags)}
-		if o.kafka {
-			b.kafka = freeAddress(t)
-			b.addFlags("--kafka-listen", b.kafka)
-		}
-		c.brokers = append(c.brokers, b)
-		members = append(members, b.Name+"=http://"+freeAddress(t))
+	setting := launcher.Plain(varve, dir, o.size, append([]string{"--catalog-wait", startLimit.String()}, o.flags...)...)
+	if o.kafka {
+		setting.KafkaNamespace = "default"
 	}
-	if o.size > 1 {
-		for _, b := range c.brokers {
-			b.addFlags("--zone", b.Name, "--catalog-listen", "http://"+freeAddress(t), "--catalog-peers", strings.Join(members, ","))
-		}
+	processes := launcher.ForTest(t, setting)
+	for i, p := range processes.Brokers {
+		c.brokers = append(c.brokers, &broker{Name: launcher.Name(i), URL: "http://" + p.Options.Address, process: p})
 	}
 	if o.secure {
 		c.secure(t, dir)
 	}
-	t.Cleanup(func() {
-		for _, b := range c.brokers {
-			b.kill()
-		}
-	})
-	var starting errgroup.Group
+	check(t, processes.Start(t.Context()))
 	for _, b := range c.brokers {
-		starting.Go(func() error { return b.start(t) })
+		b.PID = b.process.PID()
 	}
-	check(t, starting.Wait())
 	return c
 }
 
@@ -143,25 +111,8 @@ func (c *cluster) secure(t testing.TB, dir string) {
 		check(t, err)
 		hash := sha256.Sum256(pair.Leaf.RawSubjectPublicKeyInfo)
 		b.KeyHash = base64.StdEncoding.EncodeToString(hash[:])
-		b.URL, b.options.TLS = "https://"+b.options.Address, c.tls
-		b.addFlags("--certs-dir", own, "--root-token-file", tokenFile)
-	}
-}
-
-func (b *broker) addFlags(flags ...string) { b.options.Args = append(b.options.Args, flags...) }
-
-// start starts the broker's process, and waits until it serves.
-func (b *broker) start(t testing.TB) (err error) {
-	if b.process, err = server.Start(t.Context(), b.options); err == nil {
-		b.PID = b.process.PID()
-	}
-	return err
-}
-
-// kill ends the broker's process as a crash would.
-func (b *broker) kill() {
-	if b.process != nil {
-		b.process.Kill()
+		b.URL, b.process.Options.TLS = "https://"+b.process.Options.Address, c.tls
+		b.process.AddFlags("--certs-dir", own, "--root-token-file", tokenFile)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 // TestConsoleTypes checks the console's source against the types in its JSDoc comments.
 func TestConsoleTypes(t *testing.T) {
+	t.Parallel()
 	p := newProject(t, "lint")
 	command := p.node(t, nil, p.program("tsc"), "--noEmit", "--allowJs", "--checkJs", "--strict", "--skipLibCheck",
 		"--target", "es2023", "--module", "esnext", "--moduleResolution", "bundler")
@@ -19,20 +20,30 @@ func TestConsoleTypes(t *testing.T) {
 
 // TestConsolePages drives every page on a cluster with TLS and tokens. Each script has its own namespace.
 func TestConsolePages(t *testing.T) {
+	t.Parallel()
 	p := newProject(t, "console")
 	c := startCluster(t, clusterOptions{size: 3, secure: true, kafka: true, flags: []string{"--auto-create", "--snapshot-every=0"}})
 	run(t, p.node(t, c, "ready.js"))
 	run(t, exec.CommandContext(t.Context(), varve, "stream", "create", "default/topic", "--server", c.brokers[0].URL, "--ca", c.caFile, "--token", c.token))
 	joinKafkaGroup(t, c, "kafka-readers", "topic", "<img src=x onerror=alert(1)>")
 
-	// The last script kills a broker.
-	for _, script := range []string{"driver", "streams", "records", "groups", "queues", "tables", "access", "keyboard", "cluster", "layout", "failure"} {
+	t.Run("namespace", func(t *testing.T) {
+		for _, script := range []string{"streams", "records", "groups", "queues", "tables", "access", "keyboard", "driver"} {
+			t.Run(script, func(t *testing.T) {
+				t.Parallel()
+				run(t, p.node(t, c, script+".test.js"))
+			})
+		}
+	})
+	// These scripts depend on the state of the whole cluster. The last one kills a broker.
+	for _, script := range []string{"cluster", "layout", "failure"} {
 		t.Run(script, func(t *testing.T) { run(t, p.node(t, c, script+".test.js")) })
 	}
 }
 
 // TestConsoleIdleCluster drives the console on a cluster without tokens, whose streams hibernate.
 func TestConsoleIdleCluster(t *testing.T) {
+	t.Parallel()
 	p := newProject(t, "console")
 	c := startCluster(t, clusterOptions{size: 3, flags: []string{"--auto-create", "--snapshot-every=0", "--hibernate-after=3s"}})
 	run(t, p.node(t, c, "ready.js"))

@@ -16,8 +16,10 @@ const conformanceTests = 250
 
 // TestHTTPConformance runs the suite of the Durable Streams protocol.
 func TestHTTPConformance(t *testing.T) {
+	t.Parallel()
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint("brokers=", size), func(t *testing.T) {
+			t.Parallel()
 			// One test sends a CORS request that names this origin.
 			c := startCluster(t, clusterOptions{size: size, flags: []string{"--allowed-origins", "https://example.com"}})
 			p, report := newProject(t, "http"), filepath.Join(t.TempDir(), "report.json")
@@ -55,12 +57,14 @@ func countPassed(t *testing.T, path string) (passed int) {
 
 // TestHTTPClient uses the protocol's own JavaScript client, with TLS and tokens.
 func TestHTTPClient(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, clusterOptions{size: 3, secure: true})
 	run(t, newProject(t, "http").node(t, c, "client.js"))
 }
 
 // TestHTTPEventSource follows streams in Chromium. The script kills one broker.
 func TestHTTPEventSource(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, clusterOptions{size: 3})
 	run(t, newProject(t, "http").node(t, c, "eventsource.js"))
 }

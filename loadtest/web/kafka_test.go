@@ -39,7 +39,7 @@ type kafkaMember struct {
 }
 
 func (m *kafkaMember) join(c *cluster, b *broker, deadline time.Time) error {
-	conn, err := tls.DialWithDialer(&net.Dialer{Deadline: deadline}, "tcp", b.kafka, c.tls)
+	conn, err := tls.DialWithDialer(&net.Dialer{Deadline: deadline}, "tcp", b.process.Kafka, c.tls)
 	if err != nil {
 		return err
 	}

@@ -25,6 +25,7 @@ func sourceFiles(t *testing.T, patterns ...string) []string {
 
 // TestLintJavaScript applies ESLint's recommended rules to all JavaScript in the tree.
 func TestLintJavaScript(t *testing.T) {
+	t.Parallel()
 	p := newProject(t, "lint")
 	command := p.node(t, nil, p.program("eslint"), "--max-warnings=0", "--config", filepath.Join(p.dir, "eslint.config.js"))
 	command.Args = append(command.Args, sourceFiles(t, "*.js", "*.mjs")...)
@@ -34,6 +35,7 @@ func TestLintJavaScript(t *testing.T) {
 
 // TestLintLockFiles checks that the lock files work with any registry or mirror.
 func TestLintLockFiles(t *testing.T) {
+	t.Parallel()
 	for _, name := range sourceFiles(t, "*/package-lock.json") {
 		text, err := os.ReadFile(filepath.Join("../..", name))
 		check(t, err)

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -34,10 +35,15 @@ func newProject(t testing.TB, folder string) project {
 	return project{root: root, dir: filepath.Join(root, folder)}
 }
 
+// installing makes parallel tests wait for one installation instead of repeating it.
+var installing sync.Mutex
+
 // install runs `npm ci` for a folder of testdata, and returns the directory that holds the
 // result. The directory is cached under the checksum of the manifest and the lock file.
 func install(t testing.TB, folder string) string {
 	t.Helper()
+	installing.Lock()
+	defer installing.Unlock()
 	cache, err := os.UserCacheDir()
 	check(t, err)
 	cache = filepath.Join(cache, "varve", "web")
