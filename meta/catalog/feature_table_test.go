@@ -1,0 +1,24 @@
+package catalog
+
+import "testing"
+
+// A released program accepts a bucket by its format level, so a released level gains no feature.
+func TestANewFeatureNeedsANewFormatLevel(t *testing.T) {
+	const releasedLevel = 2
+	released := map[string]uint16{
+		"compaction": 2, "group-state": 2, "http-streams": 2, "internal-streams": 2, "kafka": 2,
+		"many-shards": 2, "quotas": 2, "shared-objects": 2, "versioned-peers": 2, "wide-names": 2,
+	}
+	known := KnownFeatures()
+	for name, want := range released {
+		if known[name] != want {
+			t.Errorf("released feature %s has format level %d, want %d", name, known[name], want)
+		}
+	}
+	for name, level := range known {
+		if released[name] == 0 && level != releasedLevel+1 {
+			t.Errorf("new feature %s has format level %d, want %d: the levels below are released",
+				name, level, releasedLevel+1)
+		}
+	}
+}
