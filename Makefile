@@ -38,7 +38,7 @@ test-short:     # Run the tests of the quick packages, at reduced sizes.
 test-system:    # Run the tests that need FUSE, strace or other programs (deps).
 	go run ./infra/testrun -system -jobs 2 $(ARGS)
 
-test-upgrade:   # Check this tree against the last release: stored data, rolling upgrade, clients and APIs.
+test-upgrade:   # Check this tree against every release: stored data, rolling upgrade, clients and APIs.
 	go run ./loadtest/upgrade
 
 test-seaweedfs: # Run the object store tests and a restore on SeaweedFS (deps).

@@ -1,5 +1,15 @@
 package gotest
 
-// Release is the commit of the last release. `make test-upgrade` compares this tree with it, and
-// `make check` lints the code that is new since.
+// Release is the commit of the first release. `make check` lints the code that is new since.
 const Release = "1d48396d13f1d81d89b2bdeda469bcfdf6f0d5ca"
+
+// Released describes a release.
+type Released struct {
+	Commit string
+	Level  int // The highest format level that it writes.
+}
+
+// Releases lists all releases, oldest first. `make test-upgrade` compares this tree with each of them.
+func Releases() []Released {
+	return []Released{{Release, 1}, {"b829839a91e43fad66d2f843679ddaa9396b11b9", 2}}
+}

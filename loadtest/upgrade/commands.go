@@ -10,67 +10,9 @@ import (
 	"strings"
 )
 
-// script has every command of the release that calls a server, for a cluster of one broker. A
-// line that begins with "!" must fail.
-func script() []string {
-	return []string{
-		"namespace create app --create-on-append --default-shards 1 --retention-age 1000h",
-		"namespace update app --retention-records 1000000",
-		"namespace describe app",
-		"namespace list",
-		"namespace create empty",
-		"namespace delete empty",
-		"!namespace describe empty",
-		"stream create app/s --shards 1 --retention-bytes 1GiB",
-		"!stream create app/s",
-		"!stream create app/s --no-such-flag",
-		"stream update app/s --max-record-bytes 4KiB",
-		"a b c | append app/s --key k --header h=v --ack archive",
-		"d | append app/s --expected-offset 3",
-		"!e | append app/s --expected-offset 3",
-		"fence app/s owner",
-		"!e | append app/s --fence-token intruder",
-		"fence app/s --clear",
-		"read app/s",
-		"!read app/s --from 100",
-		"!read app/missing",
-		"tail app/s --from start --limit 2",
-		"read app/s --group g --limit 2",
-		"group list app/s",
-		"group describe app/s g",
-		"group reset app/s g --to start",
-		"trim app/s 1",
-		"group delete app/s g",
-		"stream describe app/s",
-		"stream list app",
-		"snapshot create",
-		"snapshot list",
-		"snapshot describe 1-1",
-		"shard describe app/s",
-		"!shard move app/s --to unknown",
-		"!shard abandon app/s --broker unknown --dry-run",
-		"cluster status",
-		"cluster brokers",
-		"cluster member list",
-		"!cluster member add other=http://127.0.0.1:1",
-		"!cluster member remove other",
-		"cluster drain broker-1 --undo",
-		"cluster inherit --yes",
-		"feature list",
-		"!feature finalize unknown",
-		"stream delete app/s --yes",
-		"stream undelete app/s --snapshot 1-1",
-		"e | append app/s --ack archive",
-		"stream create app/purged",
-		"stream delete app/purged --purge --yes",
-		"bench latency --duration 1s --warmup 0s --rate 100",
-		"snapshot delete 1-1",
-	}
-}
-
 // transcript is what programs can observe of one run of the script.
 type transcript struct {
-	commands surface // exit codes and JSON fields
+	commands surface // exit codes, JSON fields, routes and Kafka requests
 	metrics  string
 }
 
@@ -78,40 +20,51 @@ type transcript struct {
 // commands against this tree's server, and with this tree alone. This tree's clusters are new, so
 // they have all features.
 func checkCommands(ctx context.Context, b builds, dir string) error {
-	if err := checkScriptIsComplete(ctx, b.old); err != nil {
+	type pairing struct {
+		name, client, server string
+		transcript
+	}
+	all := []*pairing{
+		{name: "release", client: b.old, server: b.old},
+		{name: "old-commands", client: b.old, server: b.head},
+		{name: "new-commands", client: b.head, server: b.head},
+	}
+	err := together(all, func(p *pairing) (err error) {
+		if p.transcript, err = play(ctx, b, p.client, p.server, filepath.Join(dir, p.name)); err != nil {
+			return fmt.Errorf("%s: %w", p.name, err)
+		}
+		return nil
+	})
+	if err = errors.Join(err, checkScriptIsComplete(b)); err != nil {
 		return err
 	}
-	want, err := play(ctx, b, b.old, b.old, filepath.Join(dir, "release"))
-	if err != nil {
-		return fmt.Errorf("the release's commands against the release: %w", err)
-	}
-	// This tree keeps app/s in packs, and JSON omits empty values. They are compared for app/segment.
+	want := all[0]
+	// Level 2 keeps app/s in packs, and JSON omits empty values. They are compared for app/segment.
 	for _, field := range []string{"segments", "bytes", "manifest"} {
 		delete(want.commands, "shard describe app/s: field [].archive."+field)
 	}
 	var errs []error
-	for name, client := range map[string]string{"old-commands": b.old, "new-commands": b.head} {
-		got, err := play(ctx, b, client, b.head, filepath.Join(dir, name))
-		if err == nil {
-			err = errors.Join(want.commands.keptBy(got.commands), metricsOf(want.metrics, true).keptBy(metricsOf(got.metrics, false)))
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s against this tree: %w", name, err))
+	metrics := metricsOf(want.metrics, b.Level == 1)
+	for _, got := range all[1:] {
+		if err := errors.Join(want.commands.keptBy(got.commands), metrics.keptBy(metricsOf(got.metrics, false))); err != nil {
+			errs = append(errs, fmt.Errorf("%s against this tree: %w", got.name, err))
 		}
 	}
 	return errors.Join(errs...)
 }
 
 // checkScriptIsComplete fails if the release has a command with a --server flag that is not run.
-func checkScriptIsComplete(ctx context.Context, binary string) error {
+func checkScriptIsComplete(b builds) error {
 	var missing []string
-	err := walkHelp(ctx, binary, "", func(command, help string) {
-		calls := strings.Contains(help, "--server string") && !strings.Contains(help, "\nAvailable Commands:\n")
-		offline := command == "fsck" || command == "cluster member alone" // play runs the first; the second calls no server
-		if calls && !offline && !slices.ContainsFunc(script(), func(line string) bool { return strings.Contains(line, command) }) {
+	texts, err := b.oldHelp()
+	for command, help := range texts {
+		calls := strings.Contains(help, "--server string") && !strings.Contains(help, " Commands:\n")
+		// Play runs the first two, and the others call no server.
+		offline := slices.Contains([]string{"fsck", "token root", "cluster member alone", "context add"}, command)
+		if calls && !offline && !slices.ContainsFunc(script(b.Level), func(line string) bool { return strings.Contains(line, command) }) {
 			missing = append(missing, command)
 		}
-	})
+	}
 	if len(missing) > 0 {
 		return fmt.Errorf("the script does not run these commands: %s", strings.Join(missing, ", "))
 	}
@@ -122,13 +75,13 @@ func checkScriptIsComplete(ctx context.Context, binary string) error {
 // read its files.
 func play(ctx context.Context, b builds, client, server, dir string) (transcript, error) {
 	t := transcript{commands: surface{}}
-	s, err := newSingle(dir)
+	s, err := newSingle(b, dir)
 	if err != nil {
 		return t, err
 	}
-	c := cli{client, s.address}
+	c := s.cli(client)
 	err = s.serve(ctx, server, stopped, func(cli) (err error) {
-		for _, line := range script() {
+		for _, line := range script(b.Level) {
 			if err := t.record(ctx, c, line); err != nil {
 				return err
 			}
@@ -136,30 +89,33 @@ func play(ctx context.Context, b builds, client, server, dir string) (transcript
 		// The objects of the deleted streams are findings until the server has removed them.
 		// Fsck reads the bucket, so it must be of the build that wrote it.
 		if err := eventually(ctx, func() error {
-			return t.record(ctx, cli{server, s.address}, "fsck --server", s.address, "--from", s.objects())
+			return t.record(ctx, s.cli(server), "fsck --server", s.address, "--from", s.objects())
 		}); err != nil {
 			return err
 		}
-		if _, err := output(ctx, b.client, s.address, "sdk"); err != nil {
+		if err := errors.Join(b.runClients(ctx, s.address, "sdk"), t.recordRoutes(ctx, b, c)); err != nil {
 			return err
 		}
-		if _, err := get(ctx, s.address, "/healthz"); err != nil {
-			return err
+		if s.kafka != "" {
+			if err := errors.Join(t.recordKafka(ctx, s.kafka), t.record(ctx, c, "token root --data", s.data)); err != nil {
+				return err
+			}
 		}
-		t.metrics, err = get(ctx, s.address, "/metrics")
-		return err
+		metrics, err := c.request(ctx, "GET /metrics")
+		t.metrics = metrics.Body
+		return errors.Join(err, equal("status of /metrics", metrics.Status, 200), c.answers(ctx, "GET /healthz", 200))
 	})
 	if err != nil {
 		return t, err
 	}
 	// Only the binary that wrote the files has to understand them.
 	c.binary = server
-	var ownSegments []string // By default this tree archives so few records in a pack.
-	if server != b.old {
+	var ownSegments []string // By default level 2 archives so few records in a pack.
+	if server != b.old || b.Level >= 2 {
 		ownSegments = []string{"--shared-below", "0"}
 	}
 	if err := s.serve(ctx, server, stopped, func(cli) error {
-		c := cli{client, s.address}
+		c := s.cli(client)
 		if err := c.all(ctx, "stream create app/segment", "a | append app/segment --ack archive"); err != nil {
 			return err
 		}
@@ -179,6 +135,9 @@ func play(ctx context.Context, b builds, client, server, dir string) (transcript
 
 // record runs a line of the script with --json, and notes its exit code and its fields.
 func (t *transcript) record(ctx context.Context, c cli, line string, more ...string) error {
+	if strings.Contains(line, " -> ") {
+		return c.expect(ctx, line)
+	}
 	command, fails := strings.CutPrefix(line, "!")
 	r := c.run(ctx, command, append(more, "--json")...)
 	if fails && r.code == 0 {
@@ -192,7 +151,8 @@ func (t *transcript) record(ctx context.Context, c cli, line string, more ...str
 	}
 	t.commands[line+": the exit code"] = fmt.Sprint(r.code)
 	for path, kind := range fields {
-		if !strings.HasPrefix(path, "[].warnings") { // bench warns only on a busy machine
+		// Bench warns, and doctor gives advice, only on a busy machine.
+		if !strings.HasPrefix(path, "[].warnings") && path != "[].findings[].advice" {
 			t.commands[line+": field "+path] = kind
 		}
 	}

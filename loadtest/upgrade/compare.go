@@ -10,6 +10,14 @@ import (
 	"strings"
 )
 
+// equal returns an error unless a value is the expected one.
+func equal[T comparable](what string, got, want T) error {
+	if got != want {
+		return fmt.Errorf("%s = %v, want %v", what, got, want)
+	}
+	return nil
+}
+
 // A surface is what programs may rely on: a description for each name, such as the type of a
 // JSON field.
 type surface map[string]string

@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"testing/fstest"
 )
 
 func wantBreak(t *testing.T, name string, err error, want string) {
@@ -55,6 +56,19 @@ func TestChangedMetricsAreFound(t *testing.T) {
 	} {
 		wantBreak(t, later, metricsOf(old, true).keptBy(metricsOf(later, false)), want)
 	}
+}
+
+func TestChangedGoldenFilesAreFound(t *testing.T) {
+	const path = "wal/testdata/level-2/entry.hex"
+	release := fstest.MapFS{path: {Data: []byte("a")}, "wal/testdata/other": {}}
+	for want, later := range map[string]fstest.MapFS{
+		"":                {path: {Data: []byte("a")}, "wal/testdata/level-3/entry.hex": {}},
+		path + " changed": {path: {Data: []byte("b")}},
+		path + " is gone": {},
+	} {
+		wantBreak(t, "golden files", sameGoldenFiles(release, later, 2), want)
+	}
+	wantBreak(t, "a level without files", sameGoldenFiles(release, release, 3), "no golden file")
 }
 
 func TestChangedFlagsAreFound(t *testing.T) {

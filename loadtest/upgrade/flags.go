@@ -2,24 +2,41 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
-func checkFlags(ctx context.Context, b builds, _ string) error {
-	old, head := surface{}, surface{}
-	for binary, s := range map[string]surface{b.old: old, b.head: head} {
-		if err := walkHelp(ctx, binary, "", func(command, help string) { addFlags(s, command, help) }); err != nil {
-			return err
-		}
+func checkFlags(_ context.Context, b builds, _ string) error {
+	old, oldErr := flagsOf(b.oldHelp())
+	head, headErr := flagsOf(b.headHelp())
+	if err := errors.Join(oldErr, headErr); err != nil {
+		return err
 	}
 	if _, ok := old["varve stream create --shards"]; !ok {
 		return fmt.Errorf("the release's help was not understood: it yields %d commands and flags", len(old))
 	}
 	return old.keptBy(head)
+}
+
+func flagsOf(texts map[string]string, err error) (surface, error) {
+	s := surface{}
+	for command, help := range texts {
+		addFlags(s, command, help)
+	}
+	return s, err
+}
+
+// helpOf returns a function that collects the help text of each command of a binary, once.
+func helpOf(ctx context.Context, binary string) func() (map[string]string, error) {
+	return sync.OnceValues(func() (map[string]string, error) {
+		texts := map[string]string{}
+		return texts, walkHelp(ctx, binary, "", func(command, help string) { texts[command] = help })
+	})
 }
 
 // walkHelp visits a command and all its subcommands, each with its help text.
@@ -61,7 +78,7 @@ func addFlags(s surface, command, help string) {
 	}
 }
 
-// canonicalDuration gives equal durations one spelling: the release prints 1d as 24h0m0s.
+// canonicalDuration gives equal durations one spelling: the first release prints 1d as 24h0m0s.
 func canonicalDuration(text string) string {
 	days, rest, found := strings.Cut(text, "d")
 	if !found {

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/varve-io/varve/infra/gotest"
 	"github.com/varve-io/varve/loadtest/cluster"
 )
 
@@ -27,15 +28,20 @@ const stepTimeout = 15 * time.Minute
 
 func main() {
 	only := flag.String("only", "", "checks to run, separated by commas (default: all)")
+	commit := flag.String("release", "", "the beginning of the commit of the release to check (default: all)")
 	dir := flag.String("dir", ".stack/upgrade", "where data and logs are kept while it runs, and after a failure")
 	flag.Parse()
 	steps, err := choose(*only)
+	releases := slices.DeleteFunc(gotest.Releases(), func(r gotest.Released) bool { return !strings.HasPrefix(r.Commit, *commit) })
+	if len(releases) == 0 {
+		err = fmt.Errorf("there is no release %q", *commit)
+	}
 	if err != nil || flag.NArg() > 0 {
 		fmt.Fprintln(os.Stderr, "upgrade:", errors.Join(err, errors.New("see -help")))
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err = run(ctx, steps, *dir)
+	err = run(ctx, releases, steps, *dir)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "upgrade:", err)
@@ -48,6 +54,7 @@ func choose(names string) ([]step, error) {
 	all := []step{
 		{"open", checkOpen}, {"restore", checkRestore}, {"rolling", checkRolling},
 		{"commands", checkCommands}, {"shards", checkShards}, {"flags", checkFlags}, {"go-api", checkGoAPI}, {"protobuf", checkProtobuf},
+		{"golden", checkGolden},
 	}
 	if names == "" {
 		return all, nil
@@ -63,30 +70,42 @@ func choose(names string) ([]step, error) {
 	return chosen, nil
 }
 
-func run(ctx context.Context, steps []step, dir string) error {
+func run(ctx context.Context, releases []gotest.Released, steps []step, dir string) error {
 	dir, err := cluster.Emptied(dir)
 	if err != nil {
 		return err
 	}
-	fmt.Printf("building release %.7s and this tree\n", release)
-	b, err := build(ctx, dir)
+	t, err := buildTree(ctx, dir)
 	if err != nil {
 		return err
 	}
-	failed := 0
-	for _, s := range steps {
-		began := time.Now()
-		if err := s.runIn(ctx, b, filepath.Join(dir, s.name)); err != nil {
-			failed++
-			fmt.Printf("FAIL  %-9s %5.1fs\n%v\n", s.name, time.Since(began).Seconds(), err)
-			continue
+	all := make([]builds, len(releases))
+	for i, release := range releases {
+		if all[i], err = buildRelease(ctx, release, t); err != nil {
+			return err
 		}
-		fmt.Printf("ok    %-9s %5.1fs\n", s.name, time.Since(began).Seconds())
 	}
-	if failed > 0 {
-		return fmt.Errorf("%d of %d checks failed; the logs are in %s", failed, len(steps), dir)
+	err = together(all, func(b builds) error {
+		return together(steps, func(s step) error { return s.report(ctx, b, dir) })
+	})
+	if err != nil {
+		return fmt.Errorf("these checks failed, and their logs are in %s:\n%w", dir, err)
 	}
 	return os.RemoveAll(dir)
+}
+
+// report runs a check and prints its result. The error only names the check.
+func (s step) report(ctx context.Context, b builds, dir string) error {
+	if s.name == "shards" && b.Level > 1 {
+		return nil // It is about the clients that know neither growth nor large streams.
+	}
+	name, began := fmt.Sprintf("%.8s/%s", b.Commit, s.name), time.Now()
+	if err := s.runIn(ctx, b, filepath.Join(dir, name)); err != nil {
+		fmt.Printf("FAIL  %-18s %5.1fs\n%v\n", name, time.Since(began).Seconds(), err)
+		return errors.New(name)
+	}
+	fmt.Printf("ok    %-18s %5.1fs\n", name, time.Since(began).Seconds())
+	return nil
 }
 
 func (s step) runIn(ctx context.Context, b builds, dir string) error {

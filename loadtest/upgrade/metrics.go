@@ -1,36 +1,15 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"regexp"
 	"slices"
 	"strings"
 )
 
-// get returns the body of a server's HTTP route, which must answer 200.
-func get(ctx context.Context, address, path string) (string, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
-	if err != nil {
-		return "", err
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return "", err
-	}
-	body, err := io.ReadAll(response.Body)
-	if err = errors.Join(err, response.Body.Close()); err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("GET %s: %s", path, response.Status)
-	}
-	return string(body), err
-}
-
 // metricsOf returns the type and the label names of each metric in Prometheus's text format.
 //
-// The release typed some counters, whose names end in _total, as gauges. That was corrected, so
+// The first release typed some counters, whose names end in _total, as gauges. That was corrected, so
 // they count as counters if old is set.
 func metricsOf(text string, old bool) surface {
 	s, label := surface{}, regexp.MustCompile(`[{,](\w+)="(?:[^"\\]|\\.)*"`)

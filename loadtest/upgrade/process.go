@@ -8,11 +8,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/server"
 	"github.com/varve-io/varve/loadtest/cluster"
 )
 
@@ -32,6 +33,7 @@ type result struct {
 func capture(cmd *exec.Cmd) result {
 	var out, errOut bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errOut
+	cmd.WaitDelay = cluster.Patience // The child of a killed program may keep the output open.
 	if err := cmd.Run(); err != nil && cmd.ProcessState.ExitCode() < 0 {
 		errOut.WriteString(err.Error())
 	}
@@ -55,7 +57,16 @@ func (r result) refusal(text string) error {
 }
 
 // cli runs the commands of one binary against a server, or several separated by commas.
-type cli struct{ binary, servers string }
+type cli struct{ binary, servers, tokenFile string }
+
+func (c cli) env() []string {
+	// A run has thousands of short commands, and these settings of the runtime make their start cheaper.
+	env := append(os.Environ(), "VARVE_SERVER="+c.servers, "GOMAXPROCS=1", "GOGC=800")
+	if c.tokenFile != "" {
+		env = append(env, "VARVE_TOKEN_FILE="+c.tokenFile)
+	}
+	return env
+}
 
 // run runs a command line, which is split at spaces, with further arguments that are not. A
 // line "a b | append ..." has the words before the bar as its input lines.
@@ -67,7 +78,7 @@ func (c cli) run(ctx context.Context, line string, more ...string) result {
 		input, command = "", line
 	}
 	cmd := exec.CommandContext(ctx, c.binary, append(strings.Fields(command), more...)...)
-	cmd.Env = append(os.Environ(), "VARVE_SERVER="+c.servers)
+	cmd.Env = c.env()
 	cmd.Stdin = strings.NewReader(strings.Join(strings.Fields(input), "\n"))
 	return capture(cmd)
 }
@@ -91,6 +102,36 @@ func (c cli) prints(ctx context.Context, line, text string) error {
 	return r.failure()
 }
 
+// expect runs "[eventually ][!]COMMAND[ -> PATTERN]". The command must succeed with an output that
+// matches the regular expression. After "!" it must exit with 1, and its message must match.
+func (c cli) expect(ctx context.Context, line string) error {
+	if line, repeats := strings.CutPrefix(line, "eventually "); repeats {
+		return eventually(ctx, func() error { return c.expect(ctx, line) })
+	}
+	line, fails := strings.CutPrefix(line, "!")
+	line, pattern, _ := strings.Cut(line, " -> ")
+	r := c.run(ctx, line)
+	code, text := 0, r.out
+	if fails {
+		code, text = 1, r.errOut
+	}
+	if r.code != code || !regexp.MustCompile(pattern).MatchString(text) {
+		return fmt.Errorf("%s: exit code %d, want %d and a match for `%s`\n%.2000s%s", r.command, r.code, code, pattern, r.out, r.errOut)
+	}
+	return nil
+}
+
+// together calls do for all items at the same time, and joins the errors.
+func together[T any](items []T, do func(T) error) error {
+	errs := make([]error, len(items))
+	var calls sync.WaitGroup
+	for i, item := range items {
+		calls.Go(func() { errs[i] = do(item) })
+	}
+	calls.Wait()
+	return errors.Join(errs...)
+}
+
 // eventually repeats a test until it passes, and returns its last error if it never does.
 func eventually(ctx context.Context, test func() error) error {
 	for deadline := time.Now().Add(cluster.Patience); ; {
@@ -101,30 +142,50 @@ func eventually(ctx context.Context, test func() error) error {
 	}
 }
 
-// single is the place of a cluster of one broker, which either binary can run.
-type single struct{ address, data, bucket, log string }
+// noSchedule keeps a slow run from taking a scheduled snapshot. The checks name snapshots by their ids.
+const noSchedule = "--snapshot-every=0"
 
-func newSingle(dir string) (single, error) {
-	address, err := loopback.Hold()
-	return single{address, filepath.Join(dir, "data"), filepath.Join(dir, "bucket"), filepath.Join(dir, "server.log")}, errors.Join(err, os.MkdirAll(dir, 0o700))
+// single is the place of a cluster of one broker, which either binary can run.
+type single struct {
+	address, data, bucket, log string
+	kafka                      string // empty for a release without Kafka and tokens
+}
+
+func newSingle(b builds, dir string) (s single, err error) {
+	s = single{data: filepath.Join(dir, "data"), bucket: filepath.Join(dir, "bucket"), log: filepath.Join(dir, "server.log")}
+	if s.address, err = loopback.Hold(); err == nil && b.Level >= 2 {
+		s.kafka, err = loopback.Hold()
+	}
+	return s, errors.Join(err, os.MkdirAll(dir, 0o700))
 }
 
 func (s single) objects() string { return "dir://" + s.bucket }
 
+// cli returns the commands of a binary, with the root token if the server has one.
+func (s single) cli(binary string) cli {
+	c := cli{binary: binary, servers: s.address}
+	if s.kafka != "" {
+		c.tokenFile = filepath.Join(s.data, "root-token")
+	}
+	return c
+}
+
 // serve runs a server while use runs. If use succeeds, the server is then stopped with end.
 func (s single) serve(ctx context.Context, binary string, end ending, use func(cli) error, flags ...string) error {
-	p, err := server.Start(ctx, server.Options{
-		Binary: binary, Address: s.address, Log: s.log,
-		Args: append([]string{"server", "--listen", s.address, "--data", s.data, "--objects", s.objects(), "--wal-budget", "64MiB"}, flags...),
-	})
-	if err != nil {
+	p := cluster.Single(binary, s.address, s.log, "--data", s.data, "--objects", s.objects(), "--wal-budget", "64MiB")
+	if s.kafka != "" {
+		p.AddFlags("--kafka-listen", s.kafka, "--kafka-namespace", kafkaNamespace, "--auth=optional", "--shared-below", sharedBelow)
+	}
+	p.AddFlags(noSchedule)
+	p.AddFlags(flags...)
+	if err := p.Up(ctx); err != nil {
 		return fmt.Errorf("starting %s: %w", binary, err)
 	}
 	defer p.Kill()
-	if err := use(cli{binary, s.address}); err != nil || end == killed {
+	if err := use(s.cli(binary)); err != nil || end == killed {
 		return err
 	}
-	return p.Stop(ctx)
+	return p.Stop()
 }
 
 // ending is how a server ends.

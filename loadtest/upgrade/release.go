@@ -2,74 +2,149 @@ package main
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"github.com/varve-io/varve/infra/gotest"
 	"github.com/varve-io/varve/infra/server"
 )
 
-const release = gotest.Release
-
-// builds are the programs that the checks run.
-type builds struct {
-	source string // the release's source tree
-	old    string // the release's varve
-	client string // testdata/client, built with the release's SDK
-	head   string // this tree's varve
+// tree is what the checks need of this tree. The functions do their work once for all releases.
+type tree struct {
+	head      string // its varve
+	headLevel int
+	headHelp  func() (map[string]string, error)
+	headAPI   func() (string, error) // the file with its exported names
+	apidiff   func() (string, error) // the tool's path
+	buf       sync.Mutex             // Held while buf runs, because two first runs would both compile it.
 }
 
-// build builds the release in the cache, and this tree in dir. The go command leaves a cached
-// binary alone if it is up to date.
-func build(ctx context.Context, dir string) (b builds, err error) {
+// builds are a release and this tree.
+type builds struct {
+	gotest.Released
+	*tree
+	cache   string   // the directory of all that is kept of the release
+	source  string   // the release's source tree
+	old     string   // the release's varve
+	clients []string // the programs in testdata, built with the release's SDK
+	oldHelp func() (map[string]string, error)
+}
+
+func buildTree(ctx context.Context, dir string) (*tree, error) {
+	head, err := server.TestBinary()
+	if err != nil {
+		return nil, err
+	}
+	v, err := versionOf(ctx, head)
+	t := &tree{head: head, headLevel: v.FormatLevel, headHelp: helpOf(ctx, head)}
+	t.apidiff = sync.OnceValues(func() (string, error) { return buildAPIDiff(ctx) })
+	t.headAPI = sync.OnceValues(func() (string, error) {
+		path := filepath.Join(dir, "head.api")
+		return path, t.exportAPI(ctx, ".", path)
+	})
+	return t, err
+}
+
+// version is the output of "varve version", which format level 1 lacks.
+type version struct {
+	FormatLevel int
+	Features    []string
+}
+
+func versionOf(ctx context.Context, binary string) (v version, err error) {
+	out, err := output(ctx, binary, "version", "--json")
+	if err == nil {
+		err = json.Unmarshal([]byte(out), &v)
+	}
+	return v, err
+}
+
+// buildRelease builds the programs of a release that the cache does not have.
+func buildRelease(ctx context.Context, release gotest.Released, t *tree) (builds, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
+		return builds{}, err
+	}
+	b := builds{Released: release, tree: t, cache: filepath.Join(cache, "varve", "release-"+release.Commit)}
+	if b.source, err = b.cached("source", "", func(path string) error { return b.extract(ctx, path) }); err != nil {
 		return b, err
 	}
-	cache = filepath.Join(cache, "varve", "release-"+release)
-	b = builds{source: filepath.Join(cache, "source"), old: filepath.Join(cache, "varve"), client: filepath.Join(cache, "client")}
-	if err := extract(ctx, b.source); err != nil {
-		return b, err
-	}
-	client, err := filepath.Abs("loadtest/upgrade/testdata/client/main.go")
-	if err != nil {
-		return b, err
-	}
-	// A file named on the command line takes its imports from the module of the working directory.
-	for binary, source := range map[string]string{b.old: "./services/varve", b.client: client} {
-		if _, err := output(ctx, "go", "-C", b.source, "build", "-buildvcs=false", "-o", binary, source); err != nil {
-			return b, err
+	compile := func(source string) func(string) error {
+		return func(path string) error {
+			fmt.Printf("building %s of release %.8s\n", filepath.Base(path), b.Commit)
+			_, err := output(ctx, "go", "-C", b.source, "build", "-trimpath", "-buildvcs=false", "-o", path, source)
+			return err
 		}
 	}
-	b.head, err = server.Build(ctx, dir)
-	return b, err
+	if b.old, err = b.cached("varve", "", compile("./services/varve")); err != nil {
+		return b, err
+	}
+	b.oldHelp = helpOf(ctx, b.old)
+	for level := 1; level <= b.Level; level++ {
+		name := fmt.Sprint("client", level)
+		// A file named on the command line takes its imports from the module of the working directory.
+		source, err := filepath.Abs(filepath.Join("loadtest/upgrade/testdata", name, "main.go"))
+		if err != nil {
+			return b, err
+		}
+		client, err := b.cached(name, source, compile(source))
+		if err != nil {
+			return b, err
+		}
+		b.clients = append(b.clients, client)
+	}
+	return b, nil
 }
 
-// extract writes the release's source tree to dir, unless it is there. The directory appears
-// only once it is complete.
-func extract(ctx context.Context, dir string) (err error) {
-	if _, err := os.Stat(dir); err == nil {
-		return nil
+// cached returns the path of a file or directory in the release's cache, and calls create if it is
+// missing. It appears only once it is complete. If it depends on a file of this tree, input names that.
+func (b builds) cached(name, input string, create func(path string) error) (path string, err error) {
+	path = filepath.Join(b.cache, name)
+	if input != "" {
+		text, err := os.ReadFile(input)
+		if err != nil {
+			return "", err
+		}
+		path += fmt.Sprintf("-%.8x", sha256.Sum256(text))
 	}
-	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
-		return err
+	if _, err := os.Stat(path); err == nil {
+		return path, nil
 	}
-	temp, err := os.MkdirTemp(filepath.Dir(dir), "extract-")
+	if err := os.MkdirAll(b.cache, 0o755); err != nil {
+		return "", err
+	}
+	temp, err := os.MkdirTemp(b.cache, "incomplete-")
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(temp)) }()
-	archive := filepath.Join(temp, "source.tar")
-	if _, err := output(ctx, "git", "archive", "--prefix=source/", "-o", archive, release); err != nil {
-		return fmt.Errorf("%w\nthe release is built from the repository's history; in a shallow clone, run `git fetch --unshallow` first", err)
+	if err := create(filepath.Join(temp, name)); err != nil {
+		return "", err
 	}
-	if _, err := output(ctx, "tar", "-x", "-f", archive, "-C", temp); err != nil {
+	if err := os.Rename(filepath.Join(temp, name), path); !errors.Is(err, os.ErrExist) { // Another run may have been first.
+		return path, err
+	}
+	return path, nil
+}
+
+// extract writes the release's source tree to dir.
+func (b builds) extract(ctx context.Context, dir string) error {
+	if _, err := output(ctx, "git", "archive", "--prefix="+filepath.Base(dir)+"/", "-o", dir+".tar", b.Commit); err != nil {
+		return fmt.Errorf("%w\nreleases are built from the repository's history; in a shallow clone, run `git fetch --unshallow` first", err)
+	}
+	_, err := output(ctx, "tar", "-x", "-f", dir+".tar", "-C", filepath.Dir(dir))
+	return err
+}
+
+// runClients runs the release's applications, each in a new namespace that begins with prefix.
+func (b builds) runClients(ctx context.Context, servers, prefix string) error {
+	return together(b.clients, func(client string) error {
+		_, err := output(ctx, client, servers, prefix+"-"+filepath.Base(client))
 		return err
-	}
-	if err := os.Rename(filepath.Join(temp, "source"), dir); !errors.Is(err, os.ErrExist) { // another run may have been first
-		return err
-	}
-	return nil
+	})
 }

@@ -26,6 +26,7 @@ func checkRolling(ctx context.Context, b builds, dir string) (err error) {
 	objects := "dir://" + filepath.Join(dir, "bucket")
 	c, err := cluster.New(ctx, cluster.Setting{
 		Programs: cluster.Programs{Varve: b.old}, Dir: dir, Brokers: 3, Fsync: "commit", Objects: objects, RealDisks: true, RealNetwork: true,
+		NoRestart: true, Flags: []string{noSchedule},
 	})
 	if err != nil {
 		return err
@@ -34,7 +35,7 @@ func checkRolling(ctx context.Context, b builds, dir string) (err error) {
 	if err := c.Start(ctx); err != nil {
 		return err
 	}
-	r := &rolling{Cluster: c, builds: b, operator: cli{b.head, c.Servers}}
+	r := &rolling{Cluster: c, builds: b, operator: cli{binary: b.head, servers: c.Servers}}
 	if r.load, err = startLoad(ctx, c.Servers); err != nil {
 		return err
 	}
@@ -46,29 +47,39 @@ func checkRolling(ctx context.Context, b builds, dir string) (err error) {
 	guard := func(broker int) func(context.Context) error {
 		return func(ctx context.Context) error { return r.clockIsGuarded(ctx, broker) }
 	}
+	data := newDataset(b, "features", "")
+	verify := func(ctx context.Context) error { return data.verify(ctx, cli{binary: b.old, servers: c.Servers}) }
 	for _, phase := range []struct {
 		name string
 		run  func(context.Context) error
 	}{
 		{"the release serves", r.load.advances},
+		{"the release uses its features", func(ctx context.Context) error { return data.write(ctx, cli{binary: b.old, servers: c.Servers}) }},
 		{"upgrade broker-1", replace(0, b.head, stopped)},
 		{"broker-1 compares its clock with the release's", guard(0)},
+		{"each build takes a snapshot of empty shards", func(ctx context.Context) error { return r.snapshotEmptyShards(ctx, objects) }},
 		{"upgrade broker-3 after a crash", replace(2, b.head, killed)},
 		{"restart broker-2, so that it forgets the others' clocks", replace(1, b.old, stopped)},
 		{"broker-2 compares its clock with this tree's", guard(1)},
+		{"the features work in the mixed cluster", verify},
 		{"an early finalization is refused", r.finalizeTooEarly},
 		{"upgrade broker-2", replace(1, b.head, stopped)},
 		{"take a snapshot", func(ctx context.Context) error { return r.operator.all(ctx, "snapshot create") }},
 		{"roll back broker-2", replace(1, b.old, stopped)},
 		{"roll back broker-1 after a crash", replace(0, b.old, killed)},
 		{"roll back broker-3", replace(2, b.old, stopped)},
-		{"the release reads the snapshot", func(ctx context.Context) error { return cli{b.old, c.Servers}.prints(ctx, "snapshot list", "kept") }},
+		{"the release reads the snapshot", func(ctx context.Context) error {
+			return cli{binary: b.old, servers: c.Servers}.prints(ctx, "snapshot list", "kept")
+		}},
+		{"the features work after the rollback", verify},
 		{"upgrade broker-3 again", replace(2, b.head, stopped)},
 		{"upgrade broker-2 again", replace(1, b.head, stopped)},
 		{"upgrade broker-1 again", replace(0, b.head, stopped)},
-		{"nothing needs format level 2 yet", func(context.Context) error { return hasPacks(dir, false) }},
+		{"the bucket has only the release's formats", func(context.Context) error { return hasPacks(dir, b.Level >= 2) }},
 		{"finalize", r.finalize},
-		{"the release is refused", func(ctx context.Context) error { return r.releaseIsRefused(ctx, objects, dir) }},
+		{"the features work after the upgrade", verify},
+		{"their data can be used further", func(ctx context.Context) error { return data.resume(ctx, r.operator) }},
+		{"start the release again", func(ctx context.Context) error { return r.releaseReturns(ctx, objects, dir) }},
 		{"verify the load", r.load.verify},
 		{"every peer message was understood", r.noMessageWasDropped},
 	} {
@@ -101,10 +112,41 @@ func (r *rolling) replace(ctx context.Context, broker int, binary string, end en
 
 func (r *rolling) works(ctx context.Context) error {
 	r.sdkRounds++
-	if _, err := output(ctx, r.client, r.Servers, fmt.Sprint("sdk", r.sdkRounds)); err != nil {
+	if err := r.runClients(ctx, r.Servers, fmt.Sprint("sdk", r.sdkRounds)); err != nil {
 		return err
 	}
 	return r.load.advances(ctx)
+}
+
+// snapshotEmptyShards takes snapshots of empty shards whose leaders run both builds, while only
+// broker-1 runs this tree. Each build must read the other's snapshot. A release may be unable to read
+// its own, so the snapshots are deleted afterwards.
+func (r *rolling) snapshotEmptyShards(ctx context.Context, objects string) error {
+	head, old := cli{binary: r.head, servers: r.Brokers[0].Options.Address}, cli{binary: r.old, servers: r.Brokers[1].Options.Address}
+	if err := head.all(ctx, "stream create load/empty --shards 6", "one | append load/empty --shard 0"); err != nil {
+		return err
+	}
+	following, stop := context.WithCancel(ctx)
+	defer stop()
+	reader, err := head.start(following, os.DevNull, "read", "load/empty", "--follow")
+	if err != nil {
+		return err
+	}
+	for shard := range 6 {
+		err = errors.Join(err, head.expect(ctx, fmt.Sprint("eventually shard describe load/empty --json --shard ", shard, ` -> "leader"`)))
+	}
+	stop()
+	reader.finish("")
+	if err != nil {
+		return err
+	}
+	return errors.Join(
+		head.all(ctx, "snapshot create"),
+		old.all(ctx, "stream undelete load/empty --snapshot 1-1 --as load/first", "snapshot create"),
+		head.all(ctx, "stream undelete load/empty --snapshot 1-2 --as load/second"),
+		head.run(ctx, "restore --dry-run --snapshot 1-2 --from", objects).failure(),
+		head.prints(ctx, "read load/first", "one"), head.prints(ctx, "read load/second", "one"),
+		head.all(ctx, "snapshot delete 1-1", "snapshot delete 1-2"))
 }
 
 // clockIsGuarded sets the clock of the only broker of its build wrong. It can notice that only by
@@ -135,6 +177,9 @@ func (r *rolling) clockIsGuarded(ctx context.Context, broker int) error {
 
 // finalizeTooEarly tries to finalize while broker-2 has the release, first running and then down.
 func (r *rolling) finalizeTooEarly(ctx context.Context) error {
+	if r.headLevel == r.Level {
+		return nil // This tree has no feature that the release lacks.
+	}
 	if err := r.operator.run(ctx, "feature finalize --all --force").refusal("missing on broker-2"); err != nil {
 		return err
 	}
@@ -150,10 +195,10 @@ func (r *rolling) finalize(ctx context.Context) error {
 		return err
 	}
 	err = errors.Join(
-		r.operator.prints(ctx, "cluster status", "format level 1"),
+		r.operator.prints(ctx, "cluster status", fmt.Sprint("format level ", r.Level)),
 		r.operator.prints(ctx, "cluster status", strings.TrimSpace(strings.TrimPrefix(version, "varve"))),
 		r.operator.all(ctx, "feature finalize --all"),
-		r.operator.prints(ctx, "cluster status", "format level 2"))
+		r.operator.prints(ctx, "cluster status", fmt.Sprint("format level ", r.headLevel)))
 	if err != nil {
 		return err
 	}
@@ -163,18 +208,28 @@ func (r *rolling) finalize(ctx context.Context) error {
 	return r.works(ctx)
 }
 
-// releaseIsRefused starts the release as a broker and as a restore. Both must say why they cannot
-// run, and must harm nothing.
-func (r *rolling) releaseIsRefused(ctx context.Context, objects, dir string) error {
+// releaseReturns starts the release after the finalization. If that has raised the format level, the
+// release must say why it cannot run as a broker or as a restore, and must harm nothing.
+func (r *rolling) releaseReturns(ctx context.Context, objects, dir string) error {
+	if r.headLevel == r.Level {
+		return r.replace(ctx, 0, r.old, stopped)
+	}
 	b, old := r.Brokers[0], cli{binary: r.old}
 	if err := b.Stop(); err != nil {
 		return err
 	}
-	if err := old.run(ctx, "", b.Options.Args...).refusal("start a later release"); err != nil {
+	b.Options.Binary = r.old
+	if b.Up(ctx) == nil {
+		return errors.New("the release serves, want it to be refused")
+	}
+	if err := (result{command: r.old, code: b.ExitCode(), errOut: b.Output()}).refusal("start a later release"); err != nil {
 		return err
 	}
 	if err := r.replace(ctx, 0, r.head, stopped); err != nil {
 		return err
+	}
+	if r.Level > 1 {
+		return old.run(ctx, "restore --from", objects, "--data", filepath.Join(dir, "refused")).refusal("release")
 	}
 	// The only snapshot has level 1, so the level marker alone keeps the release from restoring stale records.
 	if err := r.operator.all(ctx, "stream create load/small", "packed | append load/small --ack archive"); err != nil {

@@ -14,13 +14,13 @@ import (
 // checkShards runs the release's commands, and so its SDK, on a stream of more than 64 shards and
 // on one that grows. They must work, or fail with a message that names the cause.
 func checkShards(ctx context.Context, b builds, dir string) error {
-	s, err := newSingle(dir)
+	s, err := newSingle(b, dir)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	old := cli{b.old, s.address}
+	old := s.cli(b.old)
 	var connected, reconnecting *running
 	err = s.serve(ctx, b.head, killed, func(c cli) (err error) {
 		if err := c.all(ctx, "namespace create default", "stream create large --shards 65", "stream create growing --shards 2"); err != nil {
@@ -79,7 +79,7 @@ func (c cli) start(ctx context.Context, output string, args ...string) (r *runni
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 	r = &running{cmd: exec.CommandContext(ctx, c.binary, args...), output: output}
-	r.cmd.Env, r.cmd.Stdout, r.cmd.Stderr = append(os.Environ(), "VARVE_SERVER="+c.servers), file, file
+	r.cmd.Env, r.cmd.Stdout, r.cmd.Stderr = c.env(), file, file
 	if r.input, err = r.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}

@@ -17,6 +17,9 @@ type fixture struct {
 	single
 	shown    map[string]string // output by command line
 	producer *cluster.Retrier
+	level    int
+	datasets []*dataset
+	restored bool
 }
 
 // views are the commands whose output must survive both an upgrade and a restore.
@@ -39,22 +42,32 @@ func views() []string {
 }
 
 // writeFixture has the release write every kind of state. A snapshot then archives it.
-// The records of unarchived are appended last, and stay in the log.
+// If there are unarchived lines, they and one more dataset are written last, and stay in the log.
 func writeFixture(ctx context.Context, b builds, dir string, unarchived ...string) (*fixture, error) {
-	s, err := newSingle(dir)
+	s, err := newSingle(b, dir)
 	if err != nil {
 		return nil, err
 	}
-	f := &fixture{single: s, shown: map[string]string{}}
+	f := &fixture{single: s, shown: map[string]string{}, level: b.Level}
 	hibernate := func(c cli) error {
 		err := c.all(ctx,
-			"namespace create app --retention-age 1000h",
+			"namespace create app --retention-age 1000h", "namespace create "+kafkaNamespace,
 			"stream create app/sleeping", "s0 s1 s2 | append app/sleeping", "read app/sleeping --group readers --limit 2")
 		if err == nil {
 			err = f.note(ctx, c, "read app/sleeping --json", "group describe app/sleeping readers --json")
 		}
+		if err == nil {
+			err = f.addDataset(ctx, b, c, "hibernated")
+		}
 		if err != nil {
 			return err
+		}
+		if b.Level >= 2 {
+			for _, name := range []string{"events", "jobs", "table", "prices", "packed", "closed", "chat"} {
+				if err := c.expect(ctx, "eventually shard describe hibernated/"+name+` --json -> "state":"hibernating"`); err != nil {
+					return err
+				}
+			}
 		}
 		return eventually(ctx, func() error { return f.asleep(ctx, c) })
 	}
@@ -75,16 +88,26 @@ func writeFixture(ctx context.Context, b builds, dir string, unarchived ...strin
 			"stream create app/deleted", "d0 d1 | append app/deleted",
 			"stream create app/produced")
 		if err == nil {
-			err = f.produce(ctx)
+			err = errors.Join(f.produce(ctx), f.addDataset(ctx, b, c, "archived"))
 		}
 		if err == nil {
 			err = c.all(ctx, append([]string{"snapshot create", "stream delete app/deleted --yes"}, unarchived...)...)
+		}
+		if err == nil && len(unarchived) > 0 {
+			err = f.addDataset(ctx, b, c, "logged")
 		}
 		if err == nil {
 			err = f.note(ctx, c, views()...)
 		}
 		return errors.Join(err, f.asleep(ctx, c))
 	})
+}
+
+// addDataset writes the data of all the release's features into a new namespace.
+func (f *fixture) addDataset(ctx context.Context, b builds, c cli, namespace string) error {
+	d := newDataset(b, namespace, f.kafka)
+	f.datasets = append(f.datasets, d)
+	return d.write(ctx, c)
 }
 
 // note records the output of the commands that are not recorded yet.
@@ -148,7 +171,10 @@ func (f *fixture) verify(ctx context.Context, c cli, ignored ...string) error {
 		c.run(ctx, "x | append app/fenced").refusal("fence"),
 		c.run(ctx, "x | append app/fenced --fence-token intruder").refusal("fence"),
 		c.run(ctx, "read app/deleted").refusal("app/deleted"),
-		c.prints(ctx, "cluster status --json", `"formatLevel":1,"controller"`),
+		c.prints(ctx, "cluster status --json", fmt.Sprintf(`"formatLevel":%d,"controller"`, f.level)),
+	}
+	if f.level >= 2 { // It also shows the size of a stream, which changes with archiving.
+		ignored = append([]string{"bytes"}, ignored...)
 	}
 	for _, line := range views() {
 		r := c.run(ctx, line)
@@ -161,14 +187,33 @@ func (f *fixture) verify(ctx context.Context, c cli, ignored ...string) error {
 	return errors.Join(errs...)
 }
 
+// takeOverDatasets checks the release's datasets at this tree's first start. After an upgrade it
+// adds one, for the release to read.
+func (f *fixture) takeOverDatasets(ctx context.Context, b builds, c cli) error {
+	if f.restored && f.level >= 2 { // A restore asks the operator for these.
+		if err := c.all(ctx, "token enable --all", "clock confirm"); err != nil {
+			return err
+		}
+	}
+	if err := together(f.datasets, func(d *dataset) error { return d.verify(ctx, c) }); err != nil || f.restored {
+		return err
+	}
+	return f.addDataset(ctx, b, c, "upgraded")
+}
+
 // roundTrip runs this tree and then the release on the fixture. Both must show all of it, and
-// the release must also read what this tree wrote.
+// the release must also read what this tree wrote. In the end this tree continues to use the datasets.
 func (f *fixture) roundTrip(ctx context.Context, b builds, ignored ...string) error {
 	for i, end := range []ending{killed, stopped} {
 		name := fmt.Sprint("later", i)
 		err := f.serve(ctx, b.head, end, func(c cli) error {
 			if err := f.verify(ctx, c, ignored...); err != nil {
 				return err
+			}
+			if i == 0 {
+				if err := f.takeOverDatasets(ctx, b, c); err != nil {
+					return err
+				}
 			}
 			return c.all(ctx,
 				"namespace create "+name,
@@ -181,7 +226,12 @@ func (f *fixture) roundTrip(ctx context.Context, b builds, ignored ...string) er
 			return fmt.Errorf("after the upgrade: %w", err)
 		}
 		err = f.serve(ctx, b.old, stopped, func(c cli) error {
+			datasets := f.datasets
+			if end == killed { // The newest one is in the log that this tree left. The last round checks all.
+				datasets = datasets[len(datasets)-1:]
+			}
 			return errors.Join(f.verify(ctx, c, ignored...),
+				together(datasets, func(d *dataset) error { return d.verify(ctx, c) }),
 				c.prints(ctx, "read "+name+"/kept", "d1\nd2\nd3\n"),
 				c.prints(ctx, "group describe "+name+"/kept readers --json", `"offset":2`),
 				c.run(ctx, "read "+name+"/purged").refusal(name+"/purged"))
@@ -190,7 +240,9 @@ func (f *fixture) roundTrip(ctx context.Context, b builds, ignored ...string) er
 			return fmt.Errorf("after the rollback: %w", err)
 		}
 	}
-	return nil
+	return f.serve(ctx, b.head, stopped, func(c cli) error {
+		return together(f.datasets, func(d *dataset) error { return d.resume(ctx, c) })
+	})
 }
 
 // fsck checks the bucket with both binaries.
@@ -203,6 +255,9 @@ func (f *fixture) fsck(ctx context.Context, b builds) error {
 }
 
 func checkOpen(ctx context.Context, b builds, dir string) error {
+	if err := checkSamplesAreComplete(ctx, b); err != nil {
+		return err
+	}
 	f, err := writeFixture(ctx, b, dir, "p4 p5 | append app/plain", "f1 | append app/fenced --fence-token owner", "read app/plain --group readers --limit 2")
 	if err != nil {
 		return fmt.Errorf("writing with the release: %w", err)
@@ -218,7 +273,10 @@ func checkRestore(ctx context.Context, b builds, dir string) error {
 	if err != nil {
 		return fmt.Errorf("writing with the release: %w", err)
 	}
-	f.data = filepath.Join(dir, "restored")
+	f.data, f.restored = filepath.Join(dir, "restored"), true
+	for _, d := range f.datasets {
+		d.restored = true
+	}
 	if err := f.fsck(ctx, b); err != nil {
 		return err
 	}

@@ -1,7 +1,7 @@
-// Command client is an application of the release. It is built with the release's SDK, uses the
+// Command client1 is an application of format level 1. It is built with a release's SDK, uses the
 // SDK's main calls in a new namespace, and fails if an answer is not the expected one.
 //
-//	usage: client SERVERS NAMESPACE
+//	usage: client1 SERVERS NAMESPACE
 package main
 
 import (

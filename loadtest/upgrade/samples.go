@@ -1,0 +1,195 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"os"
+	"strings"
+)
+
+// samples returns the samples of all features up to a format level. The fixture has the data of level 1.
+func samples(level int) []sample {
+	if level < 2 {
+		return nil
+	}
+	return []sample{
+		groupSample(), queueSample(), tableSample(), compactionSample(), packSample(), growthSample(),
+		nameSample(), lifetimeSample(), httpSample(), quotaSample(), tokenSample(), kafkaSample(),
+	}
+}
+
+// groupSample has a group that its member has left, and one whose member has crashed.
+func groupSample() sample {
+	crash := func(ctx context.Context, c cli, d *dataset) error {
+		ctx, kill := context.WithCancel(ctx)
+		defer kill()
+		member, err := c.start(ctx, os.DevNull, "consume", d.expand("@/events"), "--group=held", "--session-timeout=30m")
+		if err != nil {
+			return err
+		}
+		err = c.expect(ctx, d.expand(`eventually group describe @/held -> 1 member, 1 stream, lag 0`))
+		kill()
+		member.finish("")
+		return err
+	}
+	return sample{
+		features: []string{"group-state", "internal-streams"},
+		write:    action{[]string{"stream create @/events", "e0 e1 e2 | append @/events", "consume @/events --group left -n 2"}, crash},
+		views:    []string{"group describe @/events left"},
+		verify: action{then: func(ctx context.Context, c cli, d *dataset) error {
+			if d.restored {
+				return c.expect(ctx, d.expand("group describe @/held -> 0 members, 1 stream, lag 0"))
+			}
+			return c.expect(ctx, d.expand("group describe @/held -> 1 member, 1 stream, lag 0"))
+		}},
+		resume: lines(`consume @/events --group left -n 1 -> ^e2\n$`),
+	}
+}
+
+// queueSample has a finished job, a dead letter and a job that waits. Each job is a shell command.
+func queueSample() sample {
+	return sample{
+		features: []string{"group-state", "internal-streams"},
+		write: lines("stream create @/jobs", "true false | append @/jobs",
+			"queue work @/jobs --group q --max-attempts 1 --lease 7m --limit 2 --exec sh",
+			`eventually queue dead list @/jobs --group q -> "false"`, "waiting | append @/jobs"),
+		views: []string{"queue describe @/jobs --group q", "queue dead list @/jobs --group q"},
+		resume: lines("queue work @/jobs --group q --limit 1 --exec cat -> ^waiting$",
+			"queue dead redrive @/jobs --group q", "queue work @/jobs --group q --limit 1 --exec cat -> ^false$"),
+	}
+}
+
+func tableSample() sample {
+	const add = `kv add @/table counter 7 --request-id once -> ^7\n$`
+	return sample{
+		features: []string{"compaction"},
+		write: lines("kv create @/table --shards 2", "kv put @/table key old", "kv put @/table key new", add,
+			"kv put @/table deleted v", "kv delete @/table deleted",
+			"kv put @/table lasting v --ttl 1000h", "kv put @/table expired v --ttl 1ms"),
+		views:  []string{"kv get @/table key"},
+		verify: lines(add, `kv list @/table -> ^counter\t7\nkey\tnew\nlasting\tv\n$`, `kv get @/table lasting --json -> "ttl`),
+		resume: lines(`kv add @/table counter 1 -> ^8\n$`),
+	}
+}
+
+func compactionSample() sample {
+	const add = " | append @/prices --key-separator = --ack archive"
+	return sample{
+		features: []string{"compaction"},
+		write:    lines("stream create @/prices --compact --compaction-lag 1s", "a=1 b=2 a=3 a=4"+add, `eventually read @/prices -> ^2\n4\n$`),
+		views:    []string{"read @/prices"},
+		resume:   lines("a=5 a=6 a=7 a=8"+add, `eventually read @/prices -> ^2\n8\n$`),
+	}
+}
+
+// sharedBelow is the value of --shared-below with which the large record of packSample gets a segment.
+const sharedBelow = "4KiB"
+
+// packSample has a trimmed shard with slices before and after a segment. The purge starts the compactor.
+func packSample() sample {
+	var large strings.Builder
+	for large.Len() < 16<<10 {
+		large.WriteString(rand.Text())
+	}
+	const add = " | append @/packed --ack archive"
+	return sample{
+		features: []string{"shared-objects"},
+		write: lines("stream create @/packed", "p0 p1"+add, large.String()+add, "trim @/packed 1", "p3"+add,
+			"shard describe @/packed --json -> packedRecords",
+			"stream create @/purged", "x | append @/purged --ack archive", "stream delete @/purged --purge --yes"),
+		views:  []string{"read @/packed"},
+		resume: lines("p4"+add, `read @/packed -> ^p1\n\w+\np3\np4\n$`),
+	}
+}
+
+func growthSample() sample {
+	return sample{
+		features: []string{"many-shards"},
+		write: lines("stream create @/grown --shards 2", "before | append @/grown --shard 1",
+			"stream update @/grown --shards 65", "after | append @/grown --shard 64"),
+		views: []string{"read @/grown --shard 1", "read @/grown --shard 64"},
+	}
+}
+
+func nameSample() sample {
+	name := "@/User:Ada+1=" + strings.Repeat("x", 230)
+	return sample{
+		features: []string{"wide-names"},
+		write:    lines("stream create "+name, "w0 w1 | append "+name, "read "+name+" --group Team:A --limit 1"),
+		views:    []string{"read " + name, "group describe " + name + " Team:A"},
+	}
+}
+
+// lifetimeSample has streams that are closed or expire. Its view has the settings of all streams.
+func lifetimeSample() sample {
+	return sample{
+		features: []string{"http-streams"},
+		write: lines("stream create @/idle --ttl 1000h", "stream create @/dated --expires-at 2100-01-01T00:00:00Z",
+			"stream create @/closed", "last | append @/closed", "stream close @/closed --yes"),
+		views:  []string{"stream list @", "read @/closed --follow"},
+		verify: lines("!x | append @/closed -> takes no more records"),
+	}
+}
+
+// httpSample has a content type, a named producer, a stream sequence, and an offset that a reader has kept.
+func httpSample() sample {
+	const (
+		url     = "/v1/stream/@/chat"
+		post    = "POST " + url + " Content-Type:application/json "
+		produce = post + "Producer-Id:web Producer-Epoch:1 Producer-Seq:0 < [2,3]"
+	)
+	return sample{
+		features: []string{"http-streams"},
+		write: action{then: func(ctx context.Context, c cli, d *dataset) error {
+			created, err := c.request(ctx, d.expand("PUT "+url+" Content-Type:application/json < 1"))
+			d.httpOffset = created.Header.Get("Stream-Next-Offset")
+			return errors.Join(err, equal("status of the PUT", created.Status, 201),
+				c.answers(ctx, d.expand(produce), 200), c.answers(ctx, d.expand(post+"Stream-Seq:b < 4"), 204))
+		}},
+		verify: action{then: func(ctx context.Context, c cli, d *dataset) error {
+			read, err := c.request(ctx, d.expand("GET "+url+"?offset=")+d.httpOffset)
+			return errors.Join(err, equal("records after the kept offset", strings.TrimSpace(read.Body), "[2,3,4]"),
+				c.answers(ctx, d.expand(produce), 204),
+				c.answers(ctx, d.expand(post+"Producer-Id:web Producer-Epoch:0 Producer-Seq:0 < 5"), 403),
+				c.answers(ctx, d.expand(post+"Stream-Seq:a < 5"), 409))
+		}},
+	}
+}
+
+func quotaSample() sample {
+	return sample{
+		features: []string{"quotas"},
+		write:    lines("namespace create @-limited", "quota set @-limited --streams 1 --stored-bytes 1GiB", "stream create @-limited/only"),
+		verify:   lines("!stream create @-limited/second -> quota", `quota describe @-limited --json -> "storedBytes":"?1073741824`),
+	}
+}
+
+func tokenSample() sample {
+	issue := func(ctx context.Context, c cli, d *dataset) error {
+		kept := c.run(ctx, d.expand("token create @ --scope read:@/secret --ttl 1000h"))
+		revoked := c.run(ctx, d.expand("token create @-revoked --scope read:@"))
+		d.token, d.revoked = strings.TrimSpace(kept.out), strings.TrimSpace(revoked.out)
+		return errors.Join(kept.failure(), revoked.failure(), c.all(ctx, d.expand("token revoke @-revoked --yes")))
+	}
+	return sample{
+		single: true,
+		write:  action{[]string{"stream create @/secret"}, issue},
+		views:  []string{"token describe @"},
+		verify: action{then: func(ctx context.Context, c cli, d *dataset) error {
+			return d.run(ctx, c, lines("read @/secret --token "+d.token,
+				"!read @/events --token "+d.token+" -> token", "!read @/secret --token "+d.revoked+" -> token"))
+		}},
+	}
+}
+
+func kafkaSample() sample {
+	return sample{
+		features: []string{"kafka"},
+		single:   true,
+		write:    action{then: func(ctx context.Context, _ cli, d *dataset) error { return d.topic.write(ctx) }},
+		views:    []string{"read " + kafkaNamespace + "/@ --shard 0"},
+		verify:   action{then: func(ctx context.Context, _ cli, d *dataset) error { return d.topic.verify(ctx, d.restored) }},
+		resume:   action{then: func(ctx context.Context, _ cli, d *dataset) error { return d.topic.produce(ctx, 2) }},
+	}
+}
