@@ -44,7 +44,9 @@ func startApacheKafka(t *testing.T) string {
 		"listeners=PLAINTEXT://"+address+",CONTROLLER://"+controller, "controller.listener.names=CONTROLLER", "controller.quorum.voters=1@"+controller,
 		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0", "log.cleaner.dedupe.buffer.size=4194304",
 		"broker.session.timeout.ms=180000", "initial.broker.registration.timeout.ms=180000")
-	output(t, exec.CommandContext(bounded(t), find(t, "java"), javaArgs(t, "kafka.tools.StorageTool", "format", "--cluster-id", "dmFydmUtdGVzdC1rYWZrYQ", "--config", config)...))
+	// This may download Kafka first, which must not count against the limit of the command.
+	format := javaArgs(t, "kafka.tools.StorageTool", "format", "--cluster-id", "dmFydmUtdGVzdC1rYWZrYQ", "--config", config)
+	output(t, exec.CommandContext(bounded(t), find(t, "java"), format...))
 	startJava(t, "kafka", func(ctx context.Context) bool {
 		conn, err := net.Dial("tcp", address)
 		if err != nil || conn.Close() != nil {

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -18,46 +17,36 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/infra/server"
+	launcher "github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/sdk"
 )
 
 // waitLimit bounds each wait, so that a test that hangs fails with a message.
 const waitLimit = 3 * time.Minute
 
-// varve is the path of the varve binary that TestMain builds.
+// varve is the path of the varve binary that the tests share.
 var varve string
 
 func TestMain(m *testing.M) {
-	dir, err := os.MkdirTemp("", "varve-kafka-")
-	if err != nil {
+	var err error
+	if varve, err = server.TestBinary(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	varve = filepath.Join(dir, "varve")
-	code := 1
-	if out, err := exec.Command("go", "-C", "../../..", "build", "-o", varve, "./services/varve").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build varve: %v\n%s", err, out)
-	} else {
-		code = m.Run()
-	}
-	_ = os.RemoveAll(dir)
-	os.Exit(code)
+	os.Exit(m.Run())
 }
 
 // A cluster is a set of varve processes.
 type cluster struct {
+	*launcher.Cluster
 	address   string // The first broker's address for the SDK and the CLI.
 	bootstrap string // The first broker's address for Kafka clients.
 	sdk       *sdk.Client
 
-	root    *login   // Nil without TLS and tokens.
-	kafka   []string // Each broker's address for Kafka clients.
-	options []server.Options
-	brokers []*server.Process
+	root *login // Nil without TLS and tokens.
 }
 
 var clusterSizes = map[string]int{"one": 1, "three": 3}
@@ -81,33 +70,20 @@ var autoCreate = []string{"--auto-create"}
 // startCluster starts brokers with further flags. If these turn on TLS and tokens, root is the login of the root token.
 func startCluster(t *testing.T, size int, root *login, flags ...string) *cluster {
 	t.Helper()
-	c := &cluster{root: root, brokers: make([]*server.Process, size)}
-	dir := t.TempDir()
-	var members []string
-	for i := range size {
-		members = append(members, fmt.Sprintf("broker-%d=http://%s", i+1, freeAddress(t)))
-	}
+	setting := launcher.Plain(varve, t.TempDir(), size, append([]string{launcher.SmallLogFiles}, flags...)...)
+	setting.KafkaNamespace = "default"
+	c := &cluster{Cluster: launcher.ForTest(t, setting), root: root}
 	var options sdk.Options
 	if root != nil {
 		options.TLS, options.Token = root.tls(), root.Token
 	}
-	for i := range size {
-		name, address, kafka := fmt.Sprintf("broker-%d", i+1), freeAddress(t), freeAddress(t)
-		args := []string{"server", "--data", filepath.Join(dir, name), "--broker", name, "--objects", "dir://" + filepath.Join(dir, "bucket"),
-			"--listen", address, "--kafka-listen", kafka}
-		if size > 1 {
-			args = append(args, "--zone", name, "--catalog-listen", "http://"+freeAddress(t), "--catalog-peers", strings.Join(members, ","))
-		}
-		c.kafka = append(c.kafka, kafka)
-		c.options = append(c.options, server.Options{
-			Binary: varve, Args: append(args, flags...), Address: address, TLS: options.TLS.Clone(), Log: logFile(t, name), Ready: waitLimit,
-		})
+	for _, b := range c.Brokers {
+		b.Options.TLS = options.TLS.Clone()
 	}
-	c.address, c.bootstrap = c.options[0].Address, c.kafka[0]
+	c.address, c.bootstrap = c.Brokers[0].Options.Address, c.Brokers[0].Kafka
 	if root != nil {
 		c.address = "https://" + c.address
 	}
-	t.Cleanup(c.kill)
 	c.start(t)
 	var err error
 	c.sdk, err = sdk.Dial(c.address, options)
@@ -123,16 +99,9 @@ func startCluster(t *testing.T, size int, root *login, flags ...string) *cluster
 // start starts all brokers, and waits until each tells Kafka clients about all of them.
 func (c *cluster) start(t *testing.T) {
 	t.Helper()
-	var starting errgroup.Group
-	for i, o := range c.options {
-		starting.Go(func() (err error) {
-			c.brokers[i], err = server.Start(t.Context(), o)
-			return err
-		})
-	}
-	check(t, starting.Wait())
+	check(t, c.Start(t.Context()))
 	c.awaitMetadata(t, nil, func(r *kmsg.MetadataResponse) error {
-		return equal("number of brokers", len(r.Brokers), len(c.brokers))
+		return equal("number of brokers", len(r.Brokers), len(c.Brokers))
 	})
 }
 
@@ -147,7 +116,7 @@ func (c *cluster) awaitTopic(t *testing.T, name string, partitions int32) {
 
 func (c *cluster) awaitMetadata(t *testing.T, topics []kmsg.MetadataRequestTopic, accept func(*kmsg.MetadataResponse) error) {
 	t.Helper()
-	cl, err := franzClient(c.root, kgo.SeedBrokers(c.kafka...))
+	cl, err := franzClient(c.root, kgo.SeedBrokers(strings.Split(c.KafkaServers, ",")...))
 	check(t, err)
 	defer cl.Close()
 	for _, broker := range cl.SeedBrokers() {
@@ -178,19 +147,10 @@ func (c *cluster) snapshot(t *testing.T) string {
 // restore replaces a cluster of one broker with a new one at the same addresses, which has nothing but the bucket.
 func (c *cluster) restore(t *testing.T, snapshot string) {
 	t.Helper()
-	c.kill()
-	flags := c.options[0].Args[1:]
-	check(t, os.RemoveAll(flags[slices.Index(flags, "--data")+1]))
-	output(t, exec.CommandContext(bounded(t), varve, append([]string{"restore", "--snapshot", snapshot}, flags...)...))
+	check(t, c.Wipe())
+	_, _, err := c.Brokers[0].Restore(bounded(t), "--snapshot", snapshot)
+	check(t, err)
 	c.start(t)
-}
-
-func (c *cluster) kill() {
-	for _, b := range c.brokers {
-		if b != nil {
-			b.Kill()
-		}
-	}
 }
 
 // cli runs a varve command that prints one JSON value per line, and decodes the values.

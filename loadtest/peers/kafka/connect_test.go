@@ -79,7 +79,7 @@ func TestConnect(t *testing.T) {
 		}
 		awaitCopy()
 		stopJava(t, worker)
-		c.kill()
+		c.Kill()
 		c.start(t)
 		// The source's producer is not idempotent, so an election during its write could repeat lines.
 		eventually(t, func() error {

@@ -87,7 +87,7 @@ func testKcatRecords(t *testing.T, c *cluster) {
 		Topics  []struct{ Topic string }
 	}
 	check(t, json.Unmarshal(output(t, kcat(t, c, "", "-L", "-J")), &listed))
-	check(t, equal("number of brokers", len(listed.Brokers), len(c.brokers)))
+	check(t, equal("number of brokers", len(listed.Brokers), len(c.Brokers)))
 	check(t, equal("topics", listed.Topics, []struct{ Topic string }{{name}}))
 }
 

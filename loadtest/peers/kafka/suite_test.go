@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
@@ -54,10 +53,13 @@ var franzTests = struct{ light, heavy []string }{
 	heavy: []string{"TestClient_Produce", "TestClient_ProduceLargeMessages", "TestGroupETL", "TestIssue865"},
 }
 
-// TestFranzGoSuiteLight is not parallel, so that no JVM or other load can make a test miss its deadline.
+// TestFranzGoSuiteLight runs beside no other test, so that no JVM or other load can make a test miss its deadline.
 func TestFranzGoSuiteLight(t *testing.T) {
 	for name, size := range clusterSizes {
-		t.Run(name, func(t *testing.T) { runFranzTests(t, startCluster(t, size, nil, autoCreate...), franzTests.light) })
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			runFranzTests(t, startCluster(t, size, nil, autoCreate...), franzTests.light)
+		})
 	}
 }
 
@@ -67,8 +69,8 @@ func TestFranzGoSuiteHeavy(t *testing.T) {
 
 // buildFranzTests returns the path of the test binary of package kgo.
 var buildFranzTests = sync.OnceValues(func() (string, error) {
-	path := filepath.Join(filepath.Dir(varve), "kgo.test")
-	if out, err := exec.Command("go", "test", "-c", "-vet=off", "-o", path, "github.com/twmb/franz-go/pkg/kgo").CombinedOutput(); err != nil {
+	const path = "../../../bin/test/kgo.test" // The go command does not link it again while it is current.
+	if out, err := exec.Command("go", "test", "-c", "-trimpath", "-vet=off", "-o", path, "github.com/twmb/franz-go/pkg/kgo").CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build the tests of franz-go: %w\n%s", err, out)
 	}
 	return path, nil
@@ -79,7 +81,7 @@ func runFranzTests(t *testing.T, c *cluster, names []string) {
 	check(t, err)
 	command := exec.CommandContext(t.Context(), suite, "-test.v", "-test.timeout=10m", "-test.parallel=6",
 		"-test.run=^("+strings.Join(names, "|")+")$", "-test.skip=TestGroupETL/./848")
-	command.Env = append(os.Environ(), "KGO_SEEDS="+c.bootstrap, fmt.Sprintf("KGO_TEST_RF=%d", len(c.brokers)), "KGO_TEST_RECORDS=5000", "KGO_LOG_LEVEL=none")
+	command.Env = append(os.Environ(), "KGO_SEEDS="+c.bootstrap, fmt.Sprintf("KGO_TEST_RF=%d", len(c.Brokers)), "KGO_TEST_RECORDS=5000", "KGO_LOG_LEVEL=none")
 	out, err := command.CombinedOutput()
 	for _, name := range names {
 		if !bytes.Contains(out, []byte("\n--- PASS: "+name+" (")) {
