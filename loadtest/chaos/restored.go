@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"time"
 
 	"github.com/varve-io/varve/loadtest/check"
@@ -71,29 +70,18 @@ func (s *Stage) oldBrokerBoots(ctx context.Context) (h check.History, _ int, err
 
 // restore kills all brokers, renames their data directories to end in ".lost", and makes a new cluster from the bucket.
 func (s *Stage) restore(ctx context.Context) error {
-	for _, b := range s.Brokers {
-		b.Kill()
-	}
+	s.Kill()
 	for i := range s.Brokers {
 		if err := os.Rename(s.Data(i), s.Data(i)+".lost"); err != nil {
 			return err
 		}
 	}
-	for _, b := range s.Brokers[1:] {
-		b.Start() // they wait for the restore
-	}
-	err := s.varve(ctx, append([]string{"restore"}, s.Brokers[0].Options.Args[1:]...)...)
-	s.Brokers[0].Start()
-	return errors.Join(err, s.Serving(ctx))
+	_, err := s.Restore(ctx)
+	return err
 }
 
 // varve runs a command with the brokers' binary and environment.
 func (s *Stage) varve(ctx context.Context, args ...string) error {
-	o := s.Brokers[0].Options
-	cmd := exec.CommandContext(ctx, o.Binary, args...)
-	cmd.Env = append(os.Environ(), o.Env...)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("varve %s: %w: %s", args[0], err, out)
-	}
-	return nil
+	_, _, err := s.Brokers[0].Command(ctx, args...)
+	return err
 }

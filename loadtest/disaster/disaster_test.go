@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/infra/minio"
+	"github.com/varve-io/varve/loadtest/cluster"
 )
 
 // Rows: T8, T9, T10, N1, C3, W11
@@ -16,6 +17,7 @@ import (
 func TestT8_EverythingButTheBucketIsGone(t *testing.T) {
 	t.Chdir("../..")
 	s := Setting{Dir: t.TempDir(), Beat: time.Second, Seed: 1, Small: 200}
+	s.Varve = cluster.Binary(t)
 	if err := s.Build(t.Context(), t.TempDir()); err != nil {
 		t.Fatal(err)
 	}

@@ -2,13 +2,10 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"time"
@@ -33,15 +30,7 @@ func (p *Play) varve(ctx context.Context, c *Side, command string, more ...strin
 
 // run runs the binary on the side of a cluster, and returns what it wrote to its two outputs.
 func (p *Play) run(ctx context.Context, c *Side, args ...string) (out, log string, err error) {
-	o := c.Brokers[0].Options
-	run := exec.CommandContext(ctx, o.Binary, args...)
-	run.Env = append(os.Environ(), o.Env...)
-	var wrote, said bytes.Buffer
-	run.Stdout, run.Stderr = &wrote, &said
-	if err = run.Run(); err != nil {
-		err = fmt.Errorf("varve %s: %w: %s", args[0], err, strings.TrimSpace(said.String()))
-	}
-	return wrote.String(), said.String(), err
+	return c.Brokers[0].Command(ctx, args...)
 }
 
 // ends reads where shards go on from what a restore prints.

@@ -112,6 +112,7 @@ faults: [{kind: power-loss, at: 500ms, for: 100ms}]`)
 
 // Acknowledgements that wait for the object store show what happens to it.
 func TestFaultsOfTheStoreAreFelt(t *testing.T) {
+	t.Parallel()
 	for _, fault := range []string{"store-slow, by: 2s", "store-failing", "store-gone"} {
 		t.Run(fault, func(t *testing.T) {
 			s, w := started(t, "{duration: 2s, loads: [{producers: 1, rate: 50, ack: archive}], faults: [{for: 2s, kind: "+fault+"}]}")

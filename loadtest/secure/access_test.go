@@ -116,6 +116,7 @@ func (s *site) clientCertificate() *tls.Certificate {
 }
 
 func TestOnlyBrokersReachThePeerServiceAndEtcd(t *testing.T) {
+	t.Parallel()
 	t.Run("with tokens", func(t *testing.T) { testBrokerPorts(t, true) })
 	t.Run("by certificates alone", func(t *testing.T) { testBrokerPorts(t, false) })
 }

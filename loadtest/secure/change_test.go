@@ -14,6 +14,7 @@ import (
 )
 
 func TestMoveFromInsecureUnderLoad(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	check(t, s.Start(t.Context()))
 	old := startLoad(t, s.dial("http://", sdk.Options{}), "plaintext")
@@ -59,6 +60,7 @@ func TestMoveFromInsecureUnderLoad(t *testing.T) {
 }
 
 func TestRotationUnderLoad(t *testing.T) {
+	t.Parallel()
 	s := startSecure(t)
 	first := startLoad(t, s.secureClient(), "first")
 

@@ -22,11 +22,6 @@ import (
 	"github.com/varve-io/varve/sdk"
 )
 
-// No test here needs the program that serves disks.
-var programs = cluster.Programs{Forget: "unused"}
-
-func TestMain(m *testing.M) { os.Exit(programs.Test("../..", m.Run)) }
-
 // site is a cluster of three with a CA and a root token.
 type site struct {
 	*testing.T
@@ -54,19 +49,9 @@ func newSite(t *testing.T) *site {
 	s := &site{T: t, dir: t.TempDir(), token: rand.Text() + rand.Text()}
 	s.certs = filepath.Join(s.dir, "certs")
 	check(t, os.WriteFile(filepath.Join(s.dir, "token"), []byte(s.token), 0o600))
-	s.Cluster = must(t, func() (*cluster.Cluster, error) {
-		return cluster.New(t.Context(), cluster.Setting{
-			Programs: programs, Dir: s.dir, Brokers: 3, Fsync: "commit", Objects: "dir://" + filepath.Join(s.dir, "objects"),
-			RealDisks: true, RealNetwork: true, RealClocks: true, Flags: []string{"--auto-create"},
-		})
-	})
-	t.Cleanup(func() {
-		check(t, s.Close())
-		for i := 0; t.Failed() && i < len(s.Brokers); i++ {
-			lines := slices.DeleteFunc(strings.Split(s.log(i), "\n"), func(line string) bool { return strings.Contains(line, "part=etcd") })
-			t.Logf("%s:\n%s", cluster.Name(i), strings.Join(lines[max(0, len(lines)-25):], "\n"))
-		}
-	})
+	setting := cluster.Plain(cluster.Binary(t), s.dir, 3, "--auto-create")
+	setting.Defaults, setting.Fsync = false, "commit" // With small segments, the load is also archived.
+	s.Cluster = cluster.ForTest(t, setting)
 	args := []string{"init"}
 	for i, b := range s.Brokers {
 		s.base = append(s.base, b.Options.Args)
@@ -108,7 +93,7 @@ func (s *site) log(i int) string {
 
 func (s *site) varve(args ...string) string {
 	s.Helper()
-	out, err := exec.CommandContext(s.Context(), programs.Varve, args...).CombinedOutput()
+	out, err := exec.CommandContext(s.Context(), cluster.Binary(s.T), args...).CombinedOutput()
 	if err != nil {
 		s.Fatalf("varve %s: %v\n%s", strings.Join(args, " "), err, out)
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/varve-io/varve/infra/apt"
 	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/loadtest/cluster"
 )
 
 // must returns a value, or fails the test: must(f())(t).
@@ -190,9 +191,7 @@ func failHTTPRequest(address string) error {
 func TestQueriesAgainstARealScrape(t *testing.T) {
 	kafka := must(loopback.Hold())(t)
 	dir, address, admin := t.TempDir(), must(loopback.Hold())(t), must(loopback.Hold())(t)
-	t.Chdir("../../..")
-	binary := must(server.Build(t.Context(), dir))(t)
-	t.Chdir("infra/deploy/monitoring")
+	binary := cluster.Binary(t)
 	varve := func(args string) error {
 		command := exec.CommandContext(t.Context(), binary, strings.Fields(args)...)
 		command.Dir, command.Stdin = dir, strings.NewReader("record\n")
@@ -205,13 +204,12 @@ func TestQueriesAgainstARealScrape(t *testing.T) {
 	if err := varve("cert init --dir certs --broker broker-1=127.0.0.1"); err != nil {
 		t.Fatal(err)
 	}
-	broker := must(server.Start(t.Context(), server.Options{
-		Binary: binary, Address: address, Log: filepath.Join(dir, "log"),
-		Args: []string{
-			"server", "--data", filepath.Join(dir, "data"), "--listen", address, "--admin-listen", admin, "--wal-budget", "64MiB", "--auto-create",
-			"--certs-dir", filepath.Join(dir, "certs", "broker-1"), "--permissive", "--kafka-listen", kafka,
-		},
-	}))(t)
+	broker := cluster.Single(binary, address, filepath.Join(dir, "log"),
+		"--data", filepath.Join(dir, "data"), "--admin-listen", admin, "--wal-budget", "64MiB", "--auto-create",
+		"--certs-dir", filepath.Join(dir, "certs", "broker-1"), "--permissive", "--kafka-listen", kafka)
+	if err := broker.Up(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	t.Cleanup(broker.Kill)
 	if err := errors.Join(varve("stream create logs"), varve("quota set default --streams 10")); err != nil {
 		t.Fatal(err)
