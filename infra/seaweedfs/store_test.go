@@ -11,13 +11,14 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/infra/server"
+	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/buckettest"
 	"github.com/varve-io/varve/tiering/bucket/s3"
 )
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	weed := start(t)
 	// SeaweedFS keeps no checksum of its own, so a stream of unknown size has none.
 	options := buckettest.Options{Large: 11<<20 + 5, FoldersUnchecked: true, FolderOrder: true, ChecksumsOptional: true}
@@ -34,21 +35,19 @@ func TestConformance(t *testing.T) {
 
 // The names are listed in another order by folder than by byte.
 func TestRestore(t *testing.T) {
-	t.Chdir("../..")
+	t.Parallel()
 	weed, dir := start(t), t.TempDir()
 	objects, env := weed.URL(bucketName, "cluster"), append(weed.Env(), "AWS_EC2_METADATA_DISABLED=true")
-	binary, err := server.Build(t.Context(), dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	binary := cluster.Binary(t)
 	address, err := loopback.Hold()
 	if err != nil {
 		t.Fatal(err)
 	}
-	serve := func(data string) *server.Process {
-		p, err := server.Start(t.Context(), server.Options{Binary: binary, Address: address, Env: env, Log: filepath.Join(dir, data+".log"),
-			Args: []string{"server", "--listen", address, "--data", filepath.Join(dir, data), "--objects", objects, "--auto-create", "--wal-budget", "64MiB"}})
-		if err != nil {
+	serve := func(data string) *cluster.Broker {
+		p := cluster.Single(binary, address, filepath.Join(dir, data+".log"),
+			"--data", filepath.Join(dir, data), "--objects", objects, "--auto-create", "--wal-budget", "64MiB")
+		p.Options.Env = env
+		if err := p.Up(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(p.Kill)

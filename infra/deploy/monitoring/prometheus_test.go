@@ -38,6 +38,7 @@ func must[T any](value T, err error) func(*testing.T) T {
 }
 
 func TestRulesWithPromtool(t *testing.T) {
+	t.Parallel()
 	promtool := must(apt.Find("promtool"))(t)
 	for _, args := range [][]string{{"check", "rules", "alerts.yml"}, {"test", "rules", "alerts_test.yml"}} {
 		if out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput(); err != nil {
@@ -189,6 +190,7 @@ func failHTTPRequest(address string) error {
 }
 
 func TestQueriesAgainstARealScrape(t *testing.T) {
+	t.Parallel()
 	kafka := must(loopback.Hold())(t)
 	dir, address, admin := t.TempDir(), must(loopback.Hold())(t), must(loopback.Hold())(t)
 	binary := cluster.Binary(t)
