@@ -16,10 +16,18 @@ import (
 const chart = "infra/deploy/helm/varve"
 
 func TestChart(t *testing.T) {
+	t.Parallel()
 	api := startAPIServer(t)
-	t.Run("the API server accepts each variant", func(t *testing.T) { testVariants(t, api) })
-	t.Run("bad values are refused", func(t *testing.T) { testBadValues(t, api) })
-	t.Run("its pods form a cluster", func(t *testing.T) { testPods(t, api) })
+	for name, test := range map[string]func(*testing.T, *apiServer){
+		"the API server accepts each variant": testVariants,
+		"bad values are refused":              testBadValues,
+		"its pods form a cluster":             testPods,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, api)
+		})
+	}
 }
 
 func testVariants(t *testing.T, api *apiServer) {

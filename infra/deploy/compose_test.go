@@ -13,11 +13,12 @@ import (
 
 // The unchanged compose file runs with docker-compose, on podman's Docker API.
 func TestComposeClusterSurvivesTheLossOfABroker(t *testing.T) {
-	p, dir := podman(t), t.TempDir()
+	t.Parallel()
+	p, dir := podman(t, `varve-\w+-1|unrelated`), t.TempDir()
 	command{"cp"}.run(t, "infra/deploy/compose/compose.yaml", "infra/deploy/compose/setup.sh", dir)
-	t.Setenv("DOCKER_HOST", "unix:///run/docker-api.sock")
-	p.background(t, "system", "service", "--time=0", os.Getenv("DOCKER_HOST"))
-	compose := installed(t, conda.Compose()).with("--project-directory", dir)
+	const socket = "unix:///run/docker-api.sock"
+	p.background(t, "system", "service", "--time=0", socket)
+	compose := command{"env", "DOCKER_HOST=" + socket}.with(installed(t, conda.Compose())...).with("--project-directory", dir)
 	compose.refuses(t, "run ./setup.sh first", "config")
 
 	setup, secrets := command{filepath.Join(dir, "setup.sh")}, command{"env", "-C", dir, "cat", ".env", "secrets/root-token", "secrets/b1/tls.crt"}

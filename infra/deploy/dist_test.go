@@ -15,6 +15,7 @@ import (
 )
 
 func TestArchiveHoldsAStaticBinary(t *testing.T) {
+	t.Parallel()
 	if sums := (command{"env", "-C", work("dist"), "sha256sum"}).run(t, "--check", "--strict", "SHA256SUMS"); strings.Count(sums, ": OK") != 2 {
 		t.Errorf("the checksums cover %q, want the archive and the package", sums)
 	}
@@ -32,6 +33,7 @@ func TestArchiveHoldsAStaticBinary(t *testing.T) {
 }
 
 func TestBadBuildOptionsAreRefused(t *testing.T) {
+	t.Parallel()
 	for _, version := range []string{"latest", "1.2", "1.2.3 -X", "../1.2.3"} {
 		if _, err := deploy.NewRelease(t.Context(), version); err == nil {
 			t.Errorf("version %q was accepted", version)
@@ -47,6 +49,7 @@ func TestBadBuildOptionsAreRefused(t *testing.T) {
 
 // The package is installed on overlays of the system's directories, so the machine is not changed.
 func TestDebianPackageRunsAndKeepsItsData(t *testing.T) {
+	t.Parallel()
 	const script = `
 		mount -t tmpfs tmpfs "$1"
 		for dir in etc usr var; do

@@ -9,17 +9,17 @@ import (
 	"time"
 )
 
-// podman returns the podman command. When the test ends, all containers are removed, and their logs
-// are shown if it has failed.
-func podman(t *testing.T) command {
+// podman returns the podman command. When the test ends, the containers whose names match a regular
+// expression are removed, and their logs are shown if it has failed. Other tests run beside it.
+func podman(t *testing.T, names string) command {
 	p := command{"podman"}
 	t.Cleanup(func() {
-		for name := range strings.FieldsSeq(p.run(t, "ps", "--all", "--format={{.Names}}")) {
+		for name := range strings.FieldsSeq(p.run(t, "ps", "--all", "--filter=name=^("+names+")$", "--format={{.Names}}")) {
 			if t.Failed() {
 				t.Logf("log of %s:\n%s", name, logs().run(t, "--tail=30", name))
 			}
+			p.run(t, "rm", "--force", "--time=0", "--volumes", name)
 		}
-		p.run(t, "rm", "--all", "--force", "--time=0", "--volumes")
 	})
 	return p
 }
@@ -56,8 +56,9 @@ func (h *history) extend(t *testing.T, varve command) {
 }
 
 func TestImageIsClosedByDefault(t *testing.T) {
-	p := podman(t)
-	p.refuses(t, "--insecure", "run", "--rm", "--network=none", image)
+	t.Parallel()
+	p := podman(t, "closed")
+	p.refuses(t, "--insecure", "run", "--name=closed", "--network=none", image)
 	if user := p.run(t, "image", "inspect", "--format={{.Config.User}}", image); user != "65532:65532" {
 		t.Errorf("the image's user is %q, want 65532:65532", user)
 	}
@@ -75,13 +76,15 @@ func TestImageIsClosedByDefault(t *testing.T) {
 
 // The server takes and serves several times its memory limit, without being killed.
 func TestServerStaysWithinItsContainersLimits(t *testing.T) {
-	p := podman(t)
-	p.run(t, "run", "--detach", "--name=small", "--publish=127.0.0.1:4400:4400", "--read-only", "--memory=160m", "--memory-swap=160m", "--cpus=1",
+	t.Parallel()
+	p := podman(t, "small")
+	p.run(t, "run", "--detach", "--name=small", "--publish=127.0.0.1:4430:4400", "--read-only", "--memory=160m", "--memory-swap=160m", "--cpus=1",
 		image, "server", "--insecure", "--auto-create", "--wal-budget=128MiB", "--segment-size=8MiB")
 	p.await(t, "", "healthcheck", "run", "small")
 	// The Go runtime rounds a CPU limit up to 2.
 	logs().await(t, "memory=160MiB heap=120MiB cache=20MiB cpus=2", "small")
 	command{"bash", "-eo", "pipefail", "-c"}.run(t, `
+		export VARVE_SERVER=127.0.0.1:4430
 		records() { head -c 75000000 /dev/urandom | base64 -w 100000; }
 		stream() {
 			records | varve append load/$1

@@ -187,7 +187,7 @@ type node struct {
 const podNetwork = "10.77.0."
 
 func newNode(t *testing.T, api *apiServer, namespace string) *node {
-	n := &node{api: api, namespace: namespace, dir: t.TempDir(), podman: podman(t), addresses: map[int]string{}}
+	n := &node{api: api, namespace: namespace, dir: t.TempDir(), podman: podman(t, `varve-\d|minio`), addresses: map[int]string{}}
 	n.podman.run(t, "network", "create", "--subnet="+podNetwork+"0/24", "pods")
 	return n
 }

@@ -107,6 +107,7 @@ func runIsolated(ctx context.Context) error {
 	}
 	// The shell is the namespace's first process, and reaps the processes that podman leaves behind.
 	args := []string{"--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child", "sh", "-c", `"$@"; exit $?`, "sh", self}
+	args = append(args, "-test.parallel=16") // The tests mostly wait, so more of them run than there are processors.
 	command := exec.CommandContext(ctx, "unshare", append(args, os.Args[1:]...)...)
 	command.Stdout, command.Stderr = os.Stdout, os.Stderr
 	return command.Run()
@@ -118,12 +119,25 @@ func build(ctx context.Context) error {
 		return err
 	}
 	native := deploy.Platform{OS: runtime.GOOS, Arch: runtime.GOARCH}
-	return errors.Join(
-		release.Dist(ctx, []deploy.Platform{native}, work("dist"), func(string) {}),
-		release.StageImage(ctx, runtime.GOARCH, "", work("image")),
-		release.StageMinIO(ctx, work("minio")),
-		fetchDefinitions(ctx), listPackages(ctx),
+	return together(
+		func() error { return release.Dist(ctx, []deploy.Platform{native}, work("dist"), func(string) {}) },
+		func() error {
+			// The image is last, so that it finds the packages which Dist has compiled in the meantime.
+			return errors.Join(release.StageMinIO(ctx, work("minio")), fetchDefinitions(ctx), listPackages(ctx),
+				release.StageImage(ctx, runtime.GOARCH, "", work("image")))
+		},
 	)
+}
+
+// together runs steps at the same time, and joins their errors.
+func together(steps ...func() error) error {
+	errs := make([]error, len(steps))
+	var running sync.WaitGroup
+	for i, step := range steps {
+		running.Go(func() { errs[i] = step() })
+	}
+	running.Wait()
+	return errors.Join(errs...)
 }
 
 // fetchDefinitions copies the custom resource definitions that the chart uses from their Go modules.

@@ -44,6 +44,7 @@ func (f importerFunc) Import(path string) (*types.Package, error) { return f(pat
 // Compiling for another platform takes minutes. Checking the types from source takes seconds, and
 // finds a system call or a function that is missing there.
 func TestEveryPlatformTypeChecks(t *testing.T) {
+	t.Parallel()
 	positions, parsed := token.NewFileSet(), map[string]*ast.File{}
 	for _, platform := range deploy.Platforms() {
 		list, err := os.ReadFile(packageList(platform))
