@@ -482,7 +482,7 @@ func TestRandomMembersCatchTwins(t *testing.T) {
 		"LevelAtMark":  {LevelAtMark: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for seed := uint64(1); seed <= 3000; seed++ {
+			for _, seed := range seedsFor(name, 3000) {
 				why := caught(func() { movingRun(t, seed, off) })
 				if why == "" {
 					continue
@@ -490,7 +490,7 @@ func TestRandomMembersCatchTwins(t *testing.T) {
 				if real := caught(func() { movingRun(t, seed, Twins{}) }); real != "" {
 					t.Fatalf("seed %d breaks the real thing: %s", seed, real)
 				}
-				t.Logf("caught after %d runs: %s", seed, why)
+				t.Logf("caught by seed %d: %s", seed, why)
 				return
 			}
 			t.Fatal("not caught in 3000 runs")

@@ -96,7 +96,7 @@ func TestRandomCatchesTwins(t *testing.T) {
 				}
 				return why
 			}
-			for seed := uint64(1); seed <= 600; seed++ {
+			for _, seed := range seedsFor(name, 600) {
 				why := run(seed, off)
 				if why == "" {
 					continue
@@ -104,7 +104,7 @@ func TestRandomCatchesTwins(t *testing.T) {
 				if real := run(seed, Twins{}); real != "" {
 					t.Fatalf("seed %d breaks the real thing: %s", seed, real)
 				}
-				t.Logf("caught after %d runs: %s", seed, why)
+				t.Logf("caught by seed %d: %s", seed, why)
 				return
 			}
 			t.Fatal("not caught in 600 runs")

@@ -14,8 +14,8 @@ const mostSeeds = 3000
 // near are seeds that caught twins which take a long search. They are looked at first;
 // after a change of the core they may be past, and the search finds others.
 var near = map[string]uint64{
-	"CountStrangers": 45, "BestByLSN": 25, "BaseOverwrites": 56, "LowerEpochs": 64, "IgnoreInstance": 69, "IgnoreBoot": 38, "ForgetStranger": 165,
-	"LevelAtMark": 227,
+	"CountStrangers": 45, "BestByLSN": 76, "BaseOverwrites": 56, "LowerEpochs": 209, "IgnoreInstance": 69, "IgnoreBoot": 38, "ForgetStranger": 165,
+	"LevelAtMark": 137, "ReplacePair": 19,
 }
 
 // rare are twins that take thousands of runs: only the long form searches for them.
