@@ -2,6 +2,7 @@ package tiering
 
 import (
 	"bytes"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,6 +16,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 )
+
+var litterObjects = flag.Int("litter", 1100, "how many objects a deleted stream has in MinIO; a page lists 1,000")
 
 // left lists what is in the bucket, but for claims and tombstones: the keys, and the
 // uploads that nobody finished.
@@ -39,7 +42,7 @@ func (r *real) left(c *miniogo.Client) (keys, uploads []string) {
 
 // Rows: N5. B45, B46 and B102 of the public failures.
 // Of deleted streams nothing is left in a real bucket, however often the server is killed
-// while it uploads and while it deletes: not of thousands of objects, more than a listing's
+// while it uploads and while it deletes: not of more objects than a listing's
 // page or a delete's batch, and not of uploads that a kill cut off, once a day has passed.
 func TestN5_NothingIsLeftOfDeletedStreams(t *testing.T) {
 	t.Parallel()
@@ -93,7 +96,7 @@ func TestN5_NothingIsLeftOfDeletedStreams(t *testing.T) {
 	})
 }
 
-// litter makes a shard's folder one of thousands of objects and some unfinished uploads, as
+// litter makes a shard's folder one of many objects and some unfinished uploads, as
 // months of work and killed servers leave it.
 func (r *real) litter(c *miniogo.Client) {
 	r.t.Helper()
@@ -110,7 +113,11 @@ func (r *real) litter(c *miniogo.Client) {
 	core := miniogo.Core{Client: c}
 	var putting errgroup.Group
 	putting.SetLimit(32)
-	for i := range 2600 {
+	objects := *litterObjects
+	if testing.Short() {
+		objects = 100
+	}
+	for i := range objects {
 		of := k
 		of.Base, of.ID = k.Base+meta.LSN(i), uuid.New()
 		key := "p/" + of.String()

@@ -106,7 +106,11 @@ func TestRetained(t *testing.T) {
 func TestRetainedCountsOnlyWhatCanBeRead(t *testing.T) {
 	w := newWorld(t)
 	const size = 5000
-	for n := 9; n < 80; n += 7 { // trees of index objects of up to two levels
+	limit := 80
+	if testing.Short() {
+		limit = 24
+	}
+	for n := 9; n < limit; n += 7 { // trees of index objects of up to two levels
 		for dead := range n {
 			start := func(i int) meta.Offset { // moved by the last mark, into a list
 				if i < n-1 {

@@ -12,6 +12,7 @@ import (
 // written already, is made again.
 func TestTransplantAgain(t *testing.T) {
 	w := newWorld(t)
+	w.width = 32 // Only the copy needs the full width, whose manifests are slow to encode a thousand times.
 	for range width + 2 {
 		w.append(1)
 		w.archive()

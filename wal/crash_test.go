@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -161,6 +160,9 @@ func (c *crasher) beside(op vfs.Op) bool {
 // stop stops the machine at a moment, in every way.
 func (c *crasher) stop(m *moment) error {
 	c.moments++
+	if testing.Short() && c.twins == (Twins{}) && c.moments%7 != 0 {
+		return nil
+	}
 	if err := c.cut(m); err != nil {
 		return fmt.Errorf("crash before %s of %s (operation %d): %w", m.op.Kind, m.op.Path, m.op.N, err)
 	}
@@ -331,7 +333,6 @@ func (c *crasher) tear() (*vfs.Mem, error) {
 
 // Scenarios: B01, B02, B05, B10, B11.
 func TestW2_ACrashAtEveryStepAndByte(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(800)) // each start makes a log and throws it away
 	c := newCrasher(t, Twins{})
 	if err := c.sweep(); err != nil {
 		t.Error(err)
@@ -340,7 +341,7 @@ func TestW2_ACrashAtEveryStepAndByte(t *testing.T) {
 	if c.ahead < 3 {
 		t.Error("too few groups were written ahead")
 	}
-	floor := 3000
+	floor := sized(3000, 300)
 	if *whole {
 		floor = 400_000
 	}

@@ -251,7 +251,7 @@ func (s *search) take(script string) (fresh bool, err error) {
 }
 
 func TestW3_NothingComesBack(t *testing.T) {
-	depth, floor := 4, 2000
+	depth, floor := sized(3, 2), sized(300, 40)
 	if *whole {
 		depth, floor = 5, 10_000
 	}
@@ -269,7 +269,7 @@ func TestW3_NothingComesBackOnLongWalks(t *testing.T) {
 	s := newSearch(t, Twins{})
 	s.opts = smallOptions // more room, for what they pile up
 	const odds = "aaaaaatttddfrrrpppxkkkc"
-	for seed := range uint64(40) {
+	for seed := range sized[uint64](40, 5) {
 		rng := rand.New(rand.NewPCG(seed, 9))
 		script := make([]byte, 40)
 		for i := range script {

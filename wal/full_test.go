@@ -16,7 +16,7 @@ import (
 // and each needs a command for that. Checkpoints come at any time: while room is promised, and
 // while files are read. None may use up the room for those commands for good.
 func TestAFullLogKeepsRoomToEmptyItself(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range sized[uint64](40, 3) {
 		synctest.Test(t, func(t *testing.T) {
 			const shards, size = 50, 8000
 			rng, o := rand.New(rand.NewPCG(seed, 0)), testOptions(vfs.NewMem(1))

@@ -217,6 +217,13 @@ func (h *host) live(t *testing.T, lives []life, watch func(h *host, o vfs.Op)) {
 
 // histories are all that can come before the start that is watched, and that start.
 func histories() (all [][]life) {
+	if testing.Short() {
+		return [][]life{
+			{{Commit, "stop"}},
+			{{Periodic, "kill"}, {Commit, "stop"}},
+			{{Commit, "cut"}, {Periodic, "poison"}},
+		}
+	}
 	modes := []Mode{Commit, Periodic}
 	for _, last := range modes {
 		all = append(all, []life{{last, "stop"}})

@@ -262,7 +262,7 @@ func failedStart(t *testing.T, clean, used bool, rule vfs.Rule) bool {
 	fault.Heal()
 	opts.FS = mem
 	o := open(t, opts)
-	for size := 100; size < 30000; size *= 2 {
+	for size := 100; size < 30000; size *= sized(2, 256) {
 		r.must(errors.Join(o.put(soon(t), n, size), o.put(soon(t), n, size))) // over several files
 		opts.FS = mem.CrashClone(vfs.CrashOptions{})
 		p, err := tryOpen(t, opts)

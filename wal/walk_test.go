@@ -363,7 +363,7 @@ func walkFrom(seed uint64, steps int) error {
 
 // Rows: W1, W2, W3, W5, W8, E1, E3, D2.
 func TestRandomWalks(t *testing.T) {
-	for seed := *firstWalk; seed < *firstWalk+*walks; seed++ {
+	for seed := *firstWalk; seed < *firstWalk+sized(*walks, 4); seed++ {
 		if err := walkFrom(seed, 150); err != nil {
 			t.Error(err)
 		}

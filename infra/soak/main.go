@@ -90,6 +90,8 @@ var inFull = [][]string{
 	{"-run=^TestW[23]_", "./wal", "-whole"},
 	{"-run=Walk", "./services/internal/broker", "-cluster-walks=100", "-node-walks=100"},
 	{"-run=^TestExplore", "./services/internal/replica/explore", "-reach=2"},
+	{"-run=^TestN5_NothingIsLeft", "./tiering", "-litter=2600"},
+	{"-run=^TestT7_AnyOrder", "./services/internal/gc", "-histories=200"},
 	{"-run=^TestExplore", "./tiering/pack/plan", "-long"},
 	{"-run=^TestIdleStreams", "./services/internal/cli", "-streams=1000000"},
 	{"-run=^TestPollingWakesNoTopic", "./services/internal/kafka", "-polled-topics=10000"},

@@ -45,6 +45,14 @@ func testOptions() Options {
 	return Options{AccessKey: server.AccessKey(), SecretKey: server.SecretKey(), PutLimit: 6 << 20, PartSize: 5 << 20, Buffers: 3}
 }
 
+// largeSize is the size of an object that is put in three parts, or in two under -short.
+func largeSize() int {
+	if testing.Short() {
+		return 6<<20 + 5
+	}
+	return 11<<20 + 5
+}
+
 // open opens a bucket below a prefix of its own.
 func open(t *testing.T, opts Options) *Bucket {
 	t.Helper()
@@ -63,7 +71,7 @@ func openAt(t *testing.T, url string, opts Options) *Bucket {
 
 // Rows: T6, and B97, B100, B102 of the public failures on a real store.
 func TestConformance(t *testing.T) {
-	buckettest.Run(t, buckettest.Options{Large: 11<<20 + 5, FoldersUnchecked: true}, func(t *testing.T) bucket.Bucket {
+	buckettest.Run(t, buckettest.Options{Large: int64(largeSize()), FoldersUnchecked: true}, func(t *testing.T) bucket.Bucket {
 		return open(t, testOptions())
 	})
 }

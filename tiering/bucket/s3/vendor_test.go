@@ -51,7 +51,7 @@ func TestImitatedStores(t *testing.T) {
 			p := newProxy(t)
 			p.script(steps...)
 			b := p.open(t)
-			large := payload(11 << 20)
+			large := payload(largeSize())
 			if _, err := b.Put(t.Context(), "large", bucket.Bytes(large), ifAbsent); err != nil {
 				t.Fatal(err)
 			}

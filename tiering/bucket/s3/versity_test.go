@@ -20,7 +20,7 @@ func TestConformanceOfVersity(t *testing.T) {
 	if err := other.MakeBucket(t.Context(), testBucket); err != nil {
 		t.Fatal(err)
 	}
-	buckettest.Run(t, buckettest.Options{Large: 11<<20 + 5, FoldersUnchecked: true}, func(t *testing.T) bucket.Bucket {
+	buckettest.Run(t, buckettest.Options{Large: int64(largeSize()), FoldersUnchecked: true}, func(t *testing.T) bucket.Bucket {
 		o := testOptions()
 		o.AccessKey, o.SecretKey = other.AccessKey(), other.SecretKey()
 		return openAt(t, other.URL(testBucket, fmt.Sprintf("t%d", prefixN.Add(1))), o)
