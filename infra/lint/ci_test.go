@@ -50,11 +50,11 @@ func TestOnlyMakeDepsInstallsPackages(t *testing.T) {
 
 func TestTestsThatNeedTheSystemHaveItsTag(t *testing.T) {
 	needsSystem := regexp.MustCompile(`\b(disk\.Mount|apt\.Find|fsynctrace\.Run|(apache|nats|redis|rabbitmq)\.Start)\(`)
-	tagged := regexp.MustCompile(`(?m)^//go:build (.* && )?(system|soak)\b`)
+	tagged := regexp.MustCompile(`(?m)^//go:build (.* && )?system\b`)
 	for _, name := range files(t) {
 		if strings.HasSuffix(name, "_test.go") {
 			if text := readFile(t, name); needsSystem.MatchString(text) && !tagged.MatchString(text) && !onlyBenchmarks(text) {
-				t.Errorf("%s needs FUSE, strace or another server: give it the build tag system or soak", name)
+				t.Errorf("%s needs FUSE, strace or another server: give it the build tag system", name)
 			}
 		}
 	}

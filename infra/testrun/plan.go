@@ -18,9 +18,10 @@ var sequential = []string{
 // longest lists the packages that start first, longest first, so that no processor is idle at
 // the end of a run. All other packages follow in alphabetical order.
 var longest = []string{
-	"services/internal/broker", "services/internal/cli", "services/internal/edge", "wal", "tiering",
-	"services/internal/node", "tiering/bucket/s3", "meta/etcdkv", "sdk", "services/internal/control",
-	"loadtest/local", "loadtest/disaster", "loadtest/runner", "sdk/batch", "services/internal/replica",
+	"services/internal/broker", "services/internal/cli", "tiering/bucket/s3", "wal", "tiering", "meta/etcdkv",
+	"infra/manual", "services/internal/archive", "services/internal/restore", "services/internal/edge",
+	"services/internal/kafka", "services/internal/queue", "services/internal/node", "services/internal/control",
+	"loadtest/tour", "loadtest/local", "loadtest/disaster", "loadtest/runner", "sdk/example",
 }
 
 // waiting lists the directories whose tests mostly wait for timers and child processes, with their subdirectories.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -65,6 +66,10 @@ func run(ctx context.Context, p pkg, o options, converter string) (result, error
 	binary := exec.CommandContext(limited, p.binary, o.testFlags(p)...)
 	binary.Dir, binary.Stdout, binary.Stderr = p.Dir, &output, &output
 	binary.WaitDelay = 10 * time.Second // A child process that was left running may hold the output open.
+	if dir := memoryScratch(p, o); dir != "" {
+		defer func() { _ = os.RemoveAll(dir) }()
+		binary.Env = append(binary.Environ(), "TMPDIR="+dir)
+	}
 	start := time.Now()
 	if err := binary.Start(); err != nil {
 		return result{}, err
