@@ -52,35 +52,35 @@ var rooms = []room{
 	{path: "services/internal/ttlcache"},
 	{path: "services/internal/browser", may: []string{"sdk/link"}},
 	{path: "services/internal/console"},
-	{path: "services/internal/quota", may: []string{"meta", "meta/catalog", "services/internal/unit"}, tests: fakes},
+	{path: "services/internal/quota", may: []string{"meta", "meta/catalog", "services/internal/unit"}, tests: slices.Concat(served, []string{"sdk/batch"})},
 	{path: "services/internal/budget", may: []string{"meta"}},
 	{path: "services/internal/parse", may: []string{"sdk/batch"}, tests: []string{"sdk/proto/..."}},
 	{path: "services/internal/streamcache", may: []string{"meta", "meta/catalog", "services/internal/ttlcache"}, tests: fakes},
 	{path: "services/internal/membership", may: []string{"meta", "meta/catalog", "services/internal/run"}, tests: inBroker},
-	{path: "services/internal/expiry", may: []string{"meta", "meta/catalog", "services/internal/ttlcache"}, tests: fakes},
+	{path: "services/internal/expiry", may: []string{"meta", "meta/catalog", "services/internal/ttlcache"}, tests: slices.Concat(served, []string{"sdk/batch", "services/internal/access", "services/internal/api"})},
 	{path: "services/internal/clock", may: []string{"meta", "meta/catalog", "services/internal/run", "services/internal/streamcache"}, tests: inBroker},
 	{path: "services/internal/snapshot", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: inBroker},
 	{path: "services/internal/reader", may: []string{"meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/ttlcache"}, tests: inBroker},
 
 	{path: "services/internal/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: inBroker},
 	{path: "services/internal/compactor", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "tiering/pack/..."}, tests: inBroker},
-	{path: "services/internal/compaction", may: []string{"meta", "meta/entry", "sdk/batch", "tiering"}, tests: slices.Concat(lower, fakes)},
+	{path: "services/internal/compaction", may: []string{"meta", "meta/entry", "sdk/batch", "tiering"}, tests: slices.Concat(lower, served)},
 	{path: "services/internal/archive", may: slices.Concat(lower, []string{"services/internal/clock", "services/internal/compaction", "services/internal/gc"}), tests: inBroker},
 	{path: "services/internal/credit", may: []string{"meta", "meta/catalog"}},
 	{path: "services/internal/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}, tests: inBroker},
 	{path: "services/internal/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/archive", "services/internal/replica", "services/internal/run"}, tests: inBroker},
-	{path: "services/internal/queue", may: []string{"meta", "meta/entry", "sdk/batch", "services/internal/replica", "services/internal/ttlcache"}},
+	{path: "services/internal/queue", may: []string{"meta", "meta/entry", "sdk/batch", "services/internal/replica", "services/internal/ttlcache"}, tests: slices.Concat(served, []string{"meta/catalog", "services/internal/access", "services/internal/api", "services/internal/broker"})},
 	{path: "services/internal/broker", may: slices.Concat(lower, []string{"services/internal/expiry", "services/internal/queue", "services/internal/archive", "services/internal/compactor", "services/internal/credit", "services/internal/gc", "services/internal/repair", "services/internal/ttlcache", "services/internal/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
 	{path: "services/internal/control", may: lower, tests: fakes},
 	{path: "services/internal/brokertest", may: slices.Concat(inBroker, []string{"services/internal/archive", "services/internal/control"})},
 
-	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, fakes)},
+	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, served)},
 
-	{path: "services/internal/group", may: []string{"meta", "meta/entry"}},
-	{path: "services/internal/table", may: []string{"meta", "meta/catalog", "sdk/batch", "services/internal/reader"}, tests: []string{"meta/entry"}},
+	{path: "services/internal/group", may: []string{"meta", "meta/entry"}, tests: slices.Concat(served, []string{"sdk/batch", "services/internal/access", "services/internal/api", "services/internal/broker"})},
+	{path: "services/internal/table", may: []string{"meta", "meta/catalog", "sdk/batch", "services/internal/reader"}, tests: slices.Concat(served, []string{"meta/entry", "services/internal/api"})},
 	{path: "services/internal/access", may: []string{"meta", "meta/catalog"}, tests: fakes},
-	{path: "services/internal/api", may: []string{"services/internal/budget", "services/internal/ttlcache", "services/internal/queue", "services/internal/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/access", "services/internal/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/health", "services/internal/reader", "services/internal/replica", "services/internal/snapshot", "services/internal/table"}, tests: slices.Concat(lower, fakes, []string{"services/internal/job"})},
-	{path: "services/internal/edge", may: []string{"services/internal/budget", "services/internal/parse", "services/internal/quota", "meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/health"})},
+	{path: "services/internal/api", may: []string{"services/internal/budget", "services/internal/ttlcache", "services/internal/queue", "services/internal/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/access", "services/internal/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/health", "services/internal/reader", "services/internal/replica", "services/internal/snapshot", "services/internal/table"}, tests: slices.Concat(lower, served)},
+	{path: "services/internal/edge", may: []string{"services/internal/budget", "services/internal/parse", "services/internal/quota", "meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker"})},
 	{path: "services/internal/kafka", may: []string{"meta", "meta/catalog", "sdk/batch", "services/internal/access", "services/internal/api", "services/internal/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker", "services/internal/certs", "services/internal/group", "services/internal/restore", "services/internal/quota"})},
 	{path: "services/internal/rest", may: []string{"meta", "sdk/batch", "services/internal/access", "services/internal/api", "services/internal/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/quota", "services/internal/restore"})},
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
@@ -146,6 +146,9 @@ var tools = []string{"infra/loopback", "infra/leak", "infra/golden", "loadtest/c
 
 // fakes are the stand-ins and real servers that tests of the upper rooms use.
 var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/minio", "services/servicetest", "services/internal/node", "services/internal/nodetest", "services/internal/brokertest"}
+
+// served is what tests need that use a package through a running server.
+var served = slices.Concat(fakes, []string{"sdk", "sdk/proto/..."})
 
 // lower is what broker and control may import: every room under them but the
 // adapters, which main wires in.

@@ -95,6 +95,7 @@ var inFull = [][]string{
 	{"-run=^TestExplore", "./tiering/pack/plan", "-long"},
 	{"-run=^TestIdleStreams", "./services/internal/cli", "-streams=1000000"},
 	{"-run=^TestPollingWakesNoTopic", "./services/internal/kafka", "-polled-topics=10000"},
+	{"-run=^TestB165_SessionsLeave", "./services/internal/edge", "-sessions=10000"},
 	{"-run=^TestSim", "./services/internal/replica/sim", "-seeds=100000"},
 }
 

@@ -144,11 +144,8 @@ func TestC5_SessionEndNotTaken(t *testing.T) {
 	<-opened
 	time.Sleep(50 * time.Millisecond)
 	_ = f.WriteData(1, true, nil)
-	time.Sleep(2 * time.Second)
 	buf := make([]byte, 4<<20)
-	buf = buf[:runtime.Stack(buf, true)]
-	if i := bytes.Index(buf, []byte("runHandler")); i >= 0 {
-		from := bytes.LastIndex(buf[:i], []byte("\n\n"))
-		t.Errorf("the session still takes a goroutine:\n%s", buf[max(from, 0):min(i+300, len(buf))])
-	}
+	w.Within(10*time.Second, "the session takes no goroutine", func() bool { // A missed ping ends it only later.
+		return !bytes.Contains(buf[:runtime.Stack(buf, true)], []byte("runHandler"))
+	})
 }

@@ -4,151 +4,32 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/edge"
-	"github.com/varve-io/varve/services/internal/peer"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/nodetest"
 )
-
-// cluster is three nodes with their edges, on a network in memory where each is reached by
-// its name.
-type cluster struct {
-	*servicetest.Cluster
-	t     *testing.T
-	ports map[string]*loopback.Network
-	edges map[*servicetest.Node]*front
-}
-
-// front is a node's edge while it runs.
-type front struct {
-	api    *api.Service
-	edge   *edge.Server
-	server *edge.HTTPServer
-	served chan struct{}
-}
-
-func startCluster(t *testing.T, each ...func(int, *servicetest.Options)) *cluster {
-	t.Helper()
-	c := &cluster{Cluster: servicetest.StartCluster(t, 3, servicetest.Options{}, each...), t: t, ports: map[string]*loopback.Network{}, edges: map[*servicetest.Node]*front{}}
-	for _, n := range c.Nodes {
-		c.ports[string(n.ID)] = &loopback.Network{}
-	}
-	for _, n := range c.Nodes {
-		c.open(n)
-	}
-	t.Cleanup(func() {
-		for _, n := range c.Nodes {
-			c.hangUp(n)
-		}
-	})
-	time.Sleep(2 * time.Second)
-	return c
-}
-
-// connect finds a node by its name.
-func (c *cluster) connect(ctx context.Context, network, address string) (net.Conn, error) {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		return nil, err
-	}
-	return c.ports[host].Dial(ctx, network, address)
-}
-
-// http is a client that finds nodes by their names.
-func (c *cluster) http() *http.Client {
-	p := new(http.Protocols)
-	p.SetUnencryptedHTTP2(true)
-	client := &http.Client{Transport: &http.Transport{Protocols: p, DisableCompression: true, DialContext: c.connect}}
-	c.t.Cleanup(client.CloseIdleConnections)
-	return client
-}
-
-func (c *cluster) dial(servers string) *sdk.Client {
-	c.t.Helper()
-	return c.dialWith(servers, sdk.Options{DialContext: c.connect})
-}
-
-func (c *cluster) dialWith(servers string, o sdk.Options) *sdk.Client {
-	c.t.Helper()
-	client, err := sdk.Dial(servers, o)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { _ = client.Close() })
-	return client
-}
-
-func (c *cluster) open(n *servicetest.Node) {
-	logger := slog.New(slog.DiscardHandler)
-	f := &front{served: make(chan struct{})}
-	f.api, f.edge = newServer(n, api.Options{}, edge.Options{Peers: edge.NewPeers(peer.NewDialer(peer.DialOptions{DialContext: c.connect}))})
-	f.server = edge.HTTP(f.edge.Handler(), logger)
-	l := c.ports[string(n.ID)].Listen()
-	go func() {
-		defer close(f.served)
-		var groups sync.WaitGroup
-		groups.Go(func() { _ = f.api.RunGroups(f.api.Draining()) })
-		_ = f.server.Serve(l)
-		groups.Wait()
-	}()
-	c.edges[n] = f
-}
-
-func (c *cluster) hangUp(n *servicetest.Node) {
-	f := c.edges[n]
-	if f == nil {
-		return
-	}
-	delete(c.edges, n)
-	f.edge.Drain()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	_ = f.server.Shutdown(ctx)
-	_ = f.server.Close()
-	<-f.served
-}
-
-// restart stops a node as a server does that is told to, and starts it again.
-func (c *cluster) restart(n *servicetest.Node, rests time.Duration) {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
-	n.Broker.HandOver(ctx)
-	cancel()
-	c.hangUp(n)
-	if err := n.Stop(); err != nil {
-		c.t.Fatal(err)
-	}
-	time.Sleep(rests)
-	n.Restart(nil)
-	c.open(n)
-}
 
 // Each broker in turn is stopped and started again, while clients of all kinds go on: none
 // of them sees an error, nor waits for long.
 //
 // Rows: C7, C2, B162
 func TestC7_PlannedRestartsUnderLoad(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
-		client := c.dial("a,b,c")
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		client := c.SDK(sdk.Options{})
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		for i := range 4 {
-			c.Nodes[0].Create(fmt.Sprint("logs/", i))
+			c.Create(fmt.Sprint("logs/", i), 1)
 		}
 		var (
 			clients sync.WaitGroup
@@ -166,7 +47,7 @@ func TestC7_PlannedRestartsUnderLoad(t *testing.T) {
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		unlinked := c.dialWith("a,b,c", sdk.Options{HTTPClient: c.http()})
+		unlinked := c.SDK(sdk.Options{HTTPClient: c.Any().Client.HTTP2})
 		for i, client := range []*sdk.Client{client, client, unlinked} { // producers
 			clients.Go(func() {
 				p := client.Producer(fmt.Sprint("logs/", i))
@@ -204,15 +85,15 @@ func TestC7_PlannedRestartsUnderLoad(t *testing.T) {
 				}
 			})
 		}
-		for round := range 2 {
+		for round := range nodetest.Sized(2, 1) {
 			for _, n := range c.Nodes {
 				time.Sleep(5 * time.Second)
-				c.restart(n, time.Duration(round)*20*time.Second)
+				n.Restart(time.Duration(round) * 20 * time.Second)
 			}
 		}
 		time.Sleep(5 * time.Second)
 		over.Store(true)
-		time.Sleep(30 * time.Second)
+		c.Settle()
 		for i := range read {
 			if got := int(read[i].Load()); got != int(written[i].Load()) || got < 100 {
 				t.Errorf("stream %d: %d records written, %d read", i, written[i].Load(), got)
@@ -227,45 +108,6 @@ func TestC7_PlannedRestartsUnderLoad(t *testing.T) {
 	})
 }
 
-// slowKV is a catalog that tells of changes late.
-type slowKV struct {
-	catalog.KV
-	by time.Duration
-}
-
-func (s slowKV) Watch(ctx context.Context, prefix string, from catalog.Revision) catalog.Watch {
-	w := &slowWatch{Watch: s.KV.Watch(ctx, prefix, from), c: make(chan catalog.Changes), closed: make(chan struct{})}
-	go func() {
-		defer close(w.c)
-		for changes := range w.Watch.C() {
-			select {
-			case <-time.After(s.by):
-			case <-w.closed:
-				return
-			}
-			select {
-			case w.c <- changes:
-			case <-w.closed:
-				return
-			}
-		}
-	}()
-	return w
-}
-
-type slowWatch struct {
-	catalog.Watch
-	c      chan catalog.Changes
-	closed chan struct{}
-}
-
-func (w *slowWatch) C() <-chan catalog.Changes { return w.c }
-
-func (w *slowWatch) Close() {
-	close(w.closed)
-	w.Watch.Close()
-}
-
 // A broker that has not heard that a stream was deleted and created again is asked to
 // append. What means the name lands in the new stream, once, unless that broker led the old
 // one: then nobody can say whether it was stored there. What means the old incarnation never
@@ -273,25 +115,21 @@ func (w *slowWatch) Close() {
 //
 // Rows: N12
 func TestN12_ForwardedByABrokerThatIsLate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t, func(i int, o *servicetest.Options) {
-			if i == 2 {
-				o.KV = slowKV{o.KV, 3 * time.Second}
-			}
-		})
-		late, others := c.Nodes[2], c.Without(c.Nodes[2])
-		stale := c.dial(string(late.ID))
+	options := nodetest.Options{Brokers: 3, Tune: nodetest.LateWatches("c", "", 3*time.Second)}
+	nodetest.Run(t, options, func(t *testing.T, c *nodetest.Cluster) {
+		late := c.Nodes[2]
+		stale := late.SDK()
 		forwarded := 0
 		for round := range 12 { // whoever leads the one and the other
-			old := c.Nodes[0].Create("logs/app")
-			ctx := late.Context()
+			old := c.Create("logs/app", 1)[0]
+			ctx := c.Context()
 			first, err := stale.Append(ctx, "logs/app", []sdk.Record{{Value: []byte("old")}})
 			if err != nil || first.Incarnation != uint64(old.Incarnation) {
 				t.Fatalf("%+v, %v", first, err)
 			}
 			led := c.Leader(old) == late
-			others.Nodes[0].Delete(old)
-			id := others.Nodes[0].Create("logs/app")
+			c.Delete(old)
+			id := c.Create("logs/app", 1)[0]
 			time.Sleep(100 * time.Millisecond) // until the others have heard of the delete: before, a quorum has the old one
 			if round%2 == 1 {
 				c.Append(id, "new")
@@ -314,7 +152,7 @@ func TestN12_ForwardedByABrokerThatIsLate(t *testing.T) {
 			if got := c.Read(id, 0); !slices.Equal(got, want) {
 				t.Errorf("the new stream has %q, want %q", got, want)
 			}
-			others.Nodes[0].Delete(id)
+			c.Delete(id)
 			time.Sleep(5 * time.Second)
 		}
 		if forwarded == 0 {
@@ -327,15 +165,20 @@ func TestN12_ForwardedByABrokerThatIsLate(t *testing.T) {
 // client is told so, and may send it again.
 func TestC7_ALeaderThatDoesNotListen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
-		id := c.Nodes[0].Create("logs/app")
-		c.Append(id, "one")
-		leader := c.Leader(id)
-		c.ports[string(leader.ID)] = &loopback.Network{}
-		other := c.Without(leader).Nodes[0]
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		listening, stopListening := context.WithCancel(t.Context())
+		var leader *nodetest.Node
+		c := nodetest.New(t, nodetest.Options{Brokers: 3, Tune: func(_ *nodetest.Node, o *node.Options) {
+			o.DialContext = reachableDuring(listening, leader.Address, o.DialContext)
+		}})
+		leader = c.Nodes[1]
+		c.Start()
+		c.LedBy(leader, "logs/app")
+		stopListening()
+		synctest.Wait()
+		client := dialSDK(t, c.Nodes[0].Address, reachableDuring(listening, leader.Address, c.Dial))
+		ctx, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond) // Later the shard gets another leader.
 		defer cancel()
-		_, err := c.dial(string(other.ID)).Append(ctx, "logs/app", []sdk.Record{{Value: []byte("two")}})
+		_, err := client.Append(ctx, "logs/app", []sdk.Record{{Value: []byte("two")}})
 		if err == nil || strings.Contains(err.Error(), "may have been applied") {
 			t.Errorf("%v", err)
 		}
@@ -383,22 +226,32 @@ func TestN12_ALateBrokerLooksAtTheNameAgain(t *testing.T) {
 		},
 	} {
 		t.Run(call, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := startCluster(t, func(i int, o *servicetest.Options) {
-					if i == 2 {
-						o.KV = slowKV{o.KV, 3 * time.Second}
-					}
-				})
-				late, old := c.Nodes[2], c.Nodes[0].Create(name)
-				if _, err := late.Broker.Streams().Get(late.Context(), old.Stream, 0); err != nil {
+			options := nodetest.Options{Brokers: 3, Tune: nodetest.LateWatches("c", "", 3*time.Second)}
+			nodetest.Run(t, options, func(t *testing.T, c *nodetest.Cluster) {
+				late, old := c.Nodes[2], c.Create(name, 1)[0]
+				if _, err := late.Broker.Streams().Get(c.Context(), old.Stream, 0); err != nil {
 					t.Fatal(err)
 				}
-				c.Nodes[0].Delete(old)
-				c.Nodes[0].Create(name)
-				if err := ask(late.Context(), c.dial(string(late.ID))); err != nil {
+				c.Delete(old)
+				c.Create(name, 1)
+				if err := ask(c.Context(), late.SDK()); err != nil {
 					t.Error(err)
 				}
 			})
 		})
+	}
+}
+
+// reachableDuring is dial, but connections to one address are closed and refused once period has ended.
+func reachableDuring(period context.Context, only string, dial dialer) dialer {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		if address == only && period.Err() != nil {
+			return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
+		}
+		conn, err := dial(ctx, network, address)
+		if address == only && err == nil {
+			context.AfterFunc(period, func() { _ = conn.Close() })
+		}
+		return conn, err
 	}
 }

@@ -1,7 +1,9 @@
 package edge_test
 
 import (
+	"bytes"
 	"context"
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -14,6 +16,7 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/edge"
+	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
@@ -23,7 +26,7 @@ func TestC5_InFlightIsBounded(t *testing.T) {
 	w := start(t, settings{})
 	w.make("a/b", 1)
 	w.put("a/b", "first")
-	hold := w.Faults.Hold(fault.Fault{Op: fault.Put, Key: "streams/"}) // nothing at level archive is answered
+	hold := w.Faults.Hold(fault.Fault{Op: fault.Put}) // nothing at level archive is answered
 	s := open(t, w.Context(), w, &varvev1.AppendSessionOpen{Stream: "a/b", Ack: varvev1.Ack_ACK_ARCHIVE})
 	const n = api.MaxInFlight + 20
 	sent := make(chan struct{})
@@ -60,6 +63,8 @@ func TestC5_InFlightIsBounded(t *testing.T) {
 	_ = s.CloseRequest()
 	_, _ = s.Receive()
 }
+
+var sessionCount = flag.Int("sessions", 1000, "how many sessions must leave no goroutine behind")
 
 // Rows: C5, B165
 func TestB165_SessionsLeaveNothingBehind(t *testing.T) {
@@ -117,13 +122,13 @@ func TestB165_SessionsLeaveNothingBehind(t *testing.T) {
 	}
 	run(100)
 	before := runtime.NumGoroutine()
-	run(10_000)
+	run(nodetest.Sized(*sessionCount, 100))
 	w.Eventually("the goroutines of the start", func() bool { return runtime.NumGoroutine() <= before+5 })
 }
 
 // Rows: C5, B172
 func TestB172_ClientsThatDoNotReadAreBounded(t *testing.T) {
-	bubble(t, settings{node: roomy(), edge: edge.Options{Write: 300 * time.Millisecond}}, func(t *testing.T, w *world) {
+	bubble(t, settings{edge: edge.Options{Write: 300 * time.Millisecond}}, func(t *testing.T, w *world) {
 		w.make("a/b", 1)
 		big := make([]byte, 1<<20)
 		for range 8 {
@@ -132,7 +137,7 @@ func TestB172_ClientsThatDoNotReadAreBounded(t *testing.T) {
 		runtime.GC()
 		var before, during runtime.MemStats
 		runtime.ReadMemStats(&before)
-		const readers = 50
+		readers := nodetest.Sized(int64(50), 5)
 		stalled := make([]*connect.ServerStreamForClient[varvev1.ReadSessionResponse], readers)
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
@@ -153,34 +158,18 @@ func TestB172_ClientsThatDoNotReadAreBounded(t *testing.T) {
 			t.Errorf("%d stalled readers hold %d MiB", readers, grown>>20)
 		}
 		// Each is cut once it has not taken a page in time.
-		goroutines := func() bool {
-			n := 0
-			buf := make([]byte, 8<<20)
-			buf = buf[:runtime.Stack(buf, true)]
-			for i := 0; ; n++ {
-				k := index(buf[i:], "(*reading).session")
-				if k < 0 {
-					break
-				}
-				i += k + 1
-			}
-			return n == 0
+		buf := make([]byte, 8<<20)
+		sessions := func() int { return bytes.Count(buf[:runtime.Stack(buf, true)], []byte("(*readSession).run(")) }
+		if sessions() == 0 {
+			t.Fatal("no stack has a read session, want those of the stalled readers")
 		}
-		w.Eventually("the stalled sessions to be cut", goroutines)
+		time.Sleep(300 * time.Millisecond)
+		w.Eventually("the stalled sessions to be cut", func() bool { return sessions() == 0 })
 		cancel()
 		for _, r := range stalled {
 			_ = r.Close()
 		}
 	})
-}
-
-func index(b []byte, s string) int {
-	for i := 0; i+len(s) <= len(b); i++ {
-		if string(b[i:i+len(s)]) == s {
-			return i
-		}
-	}
-	return -1
 }
 
 // An uploader that stalls is cut, and its bytes are given back; many at once are
@@ -222,10 +211,10 @@ func TestC5_StalledUploads(t *testing.T) {
 // A client that asks for one large answer and does not take it is cut, too.
 // Rows: C5
 func TestC5_UnaryAnswerNotTaken(t *testing.T) {
-	bubble(t, settings{node: roomy(), edge: edge.Options{Write: 100 * time.Millisecond}}, func(t *testing.T, w *world) {
+	bubble(t, settings{flags: patientStop(), edge: edge.Options{Write: 100 * time.Millisecond}}, func(t *testing.T, w *world) {
 		w.make("a/b", 1)
 		w.put("a/b", string(make([]byte, 3<<20)))
-		conn, err := w.dial(t.Context(), "", "")
+		conn, err := w.dial(t.Context(), "tcp", w.Address)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -234,13 +223,11 @@ func TestC5_UnaryAnswerNotTaken(t *testing.T) {
 		if _, err := fmt.Fprintf(conn, "POST /varve.v1.StreamService/Read HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body); err != nil {
 			t.Fatal(err)
 		}
-		within(t, "the server's shutdown, which waits for all answers", func() {
-			one := make([]byte, 1)
-			_, _ = conn.Read(one) // the answer has begun, or the server has given up already
-			if err := w.server.Shutdown(context.Background()); err != nil {
-				t.Error(err)
-			}
-		})
+		one := make([]byte, 1)
+		_, _ = conn.Read(one)            // the answer has begun, or the server has given up already
+		if err := w.Stop(); err != nil { // It waits for all answers.
+			t.Error(err)
+		}
 		_ = conn.SetReadDeadline(time.Now().Add(time.Second))
 		if n, _ := io.Copy(io.Discard, conn); n >= 4<<20 {
 			t.Errorf("all %d bytes of the answer came", n)

@@ -17,6 +17,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/servicetest"
 )
 
@@ -82,14 +83,19 @@ func TestEveryResponseFieldIsFilled(t *testing.T) {
 }
 
 func checkFields(t *testing.T, server string) {
-	c := startCluster(t, func(_ int, o *servicetest.Options) { o.Zone, o.Sleep = "zone-"+string(o.ID), time.Minute })
+	// Only records in segments of their own have spans.
+	c := nodetest.New(t, nodetest.Options{Brokers: 3, Flags: []string{"--hibernate-after=1m", "--shared-below=0"}})
+	for _, n := range c.Nodes {
+		n.Flags = append(n.Flags, "--zone=zone-"+string(n.ID))
+	}
+	c.Start()
 	const name, shard = "logs/app", 1
 	var (
-		ctx, h, url = t.Context(), c.http(), "http://" + server
-		streams     = varvev1connect.NewStreamServiceClient(h, url)
-		groups      = varvev1connect.NewGroupServiceClient(h, url)
-		catalogs    = varvev1connect.NewCatalogServiceClient(h, url)
-		clusters    = varvev1connect.NewClusterServiceClient(h, url)
+		ctx, client = t.Context(), c.Node(meta.BrokerID(server)).Client
+		streams     = client.Streams
+		groups      = client.Groups
+		catalogs    = client.Catalog
+		clusters    = client.Cluster
 		all         = fieldChecker{t}
 		n           = proto.Uint64
 	)
@@ -142,7 +148,7 @@ func checkFields(t *testing.T, server string) {
 
 	for _, state := range []string{"awake", "hibernating"} {
 		if state == "hibernating" {
-			time.Sleep(10 * time.Minute)
+			c.AwaitHibernation(id)
 		}
 		var untold []string // only the leader knows the tail
 		if server != "b" || state == "hibernating" {
@@ -179,7 +185,7 @@ func checkFields(t *testing.T, server string) {
 	all.but("old_versions_kept")(catalogs.DeleteStream(ctx, &varvev1.DeleteStreamRequest{Stream: name}))
 	all.but("old_versions_kept")(catalogs.DeleteStream(ctx, &varvev1.DeleteStreamRequest{Stream: name, Whole: true}))
 	all.refusal("stream_deleted.current")(catalogs.UpdateStream(ctx, &varvev1.UpdateStreamRequest{Stream: name, Incarnation: &old}))
-	c.Nodes[0].Create(name)
+	c.Create(name, 1)
 	all.refusal()(catalogs.DeleteStream(ctx, &varvev1.DeleteStreamRequest{Stream: name, Incarnation: &old}))
 	all.refusal()(streams.CheckTail(ctx, &varvev1.CheckTailRequest{Stream: name, Incarnation: &old}))
 }
@@ -221,50 +227,47 @@ func checkSessionFields(all fieldChecker, streams varvev1connect.StreamServiceCl
 
 // A broker that reads the archive for a shard that it does not lead knows only where that ends.
 func TestOffsetOutOfRangeNamesTheTailBeyondTheArchive(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
-		id := c.ledBy(c.Nodes[1], "logs/app")
-		streams := varvev1connect.NewStreamServiceClient(c.http(), "http://a")
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.LedBy(c.Nodes[1], "logs/app")
+		streams := c.Nodes[0].Client.Streams
 		if _, err := streams.Trim(t.Context(), &varvev1.TrimRequest{Stream: "logs/app", Before: 1}); err != nil {
 			t.Fatal(err)
 		}
 		c.Archive(id, "archived")
-		time.Sleep(10 * time.Second)
-		tail := c.Append(id, "recent").Next
+		c.Settle()
+		tail := c.Append(id, "recent").GetNextOffset()
 		_, err := streams.Read(t.Context(), &varvev1.ReadRequest{Stream: "logs/app", Start: &varvev1.ReadRequest_Offset{}})
-		if got := refused(t, err, varvev1.Reason_REASON_OFFSET_OUT_OF_RANGE).GetOffsetOutOfRange(); got.GetEnd() != uint64(tail) {
+		if got := refused(t, err, varvev1.Reason_REASON_OFFSET_OUT_OF_RANGE).GetOffsetOutOfRange(); got.GetEnd() != tail {
 			t.Errorf("figures = %v, want the end %d", got, tail)
 		}
 	})
 }
 
 func TestRewoundNamesTheCut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
 		survivor := c.Nodes[0]
-		id := c.ledBy(survivor, "logs/app")
+		id := c.LedBy(survivor, "logs/app")
 		before := c.Append(id, "kept")
 		var lost []meta.StorageID
 		for _, n := range c.Nodes[1:] {
 			self, _ := n.Broker.Identity()
 			lost = append(lost, self.Storage)
-			c.hangUp(n)
 			n.Kill()
 		}
-		time.Sleep(time.Minute)
+		c.Settle()
 		if _, err := survivor.Broker.Abandon(t.Context(), id, lost, false); err != nil {
 			t.Fatal(err)
 		}
-		at := sdk.Position{Offset: uint64(c.Append(id, "new").Next), Incarnation: uint64(id.Incarnation), Lineage: uint64(before.Lineage)}
-		client := c.dial("a")
-		_, commit := client.CommitPosition(survivor.Context(), "logs/app", "g", at)
+		at := sdk.Position{Offset: c.Append(id, "new").GetNextOffset(), Incarnation: uint64(id.Incarnation), Lineage: before.GetLineage()}
+		client := c.Nodes[0].SDK()
+		_, commit := client.CommitPosition(c.Context(), "logs/app", "g", at)
 		var read error
-		for _, err := range client.Read(survivor.Context(), "logs/app", sdk.FromPosition(at)) {
+		for _, err := range client.Read(c.Context(), "logs/app", sdk.FromPosition(at)) {
 			read = err
 		}
 		for _, err := range []error{commit, read} {
-			if got := detailOf(t, err).GetRewound(); got.GetOffset() != uint64(before.Next) {
-				t.Errorf("figures = %v, want the cut at offset %d", got, before.Next)
+			if got := detailOf(t, err).GetRewound(); got.GetOffset() != before.GetNextOffset() {
+				t.Errorf("figures = %v, want the cut at offset %d", got, before.GetNextOffset())
 			}
 		}
 	})
@@ -272,7 +275,7 @@ func TestRewoundNamesTheCut(t *testing.T) {
 
 // A batch can hold what protobuf and JSON cannot. Every way of reading delivers its records.
 func TestEveryReadDeliversWhatAnAppendAccepts(t *testing.T) {
-	bubble(t, settings{node: roomy()}, func(t *testing.T, w *world) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
 		w.make("logs/app", 1)
 		records := []batch.Record{
 			{Headers: []batch.Header{{Key: "a\xff\xfeb"}, {Key: "\xed\xa0\x80"}, {Key: ""}, {Key: "\x00"}}},

@@ -4,13 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/nodetest"
 )
 
 func at(shard uint32, offset uint64) *varvev1.PositionCommit {
@@ -73,10 +73,9 @@ func TestCommitsAreRefusedWithFigures(t *testing.T) {
 // Whichever broker is asked, each shard's leader commits; and a consumer that was
 // overtaken hears of it.
 func TestCommitsGoOnToTheLeaders(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
-		c.Nodes[0].Create("logs/other") // and the namespace
-		client := c.dial("a,b,c")
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		c.Create("logs/other", 1) // and the namespace
+		client := c.SDK(sdk.Options{})
 		if _, err := client.CreateStream(t.Context(), "logs/many", sdk.CreateOptions{Shards: 3}); err != nil {
 			t.Fatal(err)
 		}
@@ -90,7 +89,7 @@ func TestCommitsGoOnToTheLeaders(t *testing.T) {
 			next[shard].Offset = a.Next
 		}
 		for i, n := range c.Nodes {
-			one := c.dial(string(n.ID))
+			one := n.SDK()
 			for shard := range next {
 				group := fmt.Sprint("g", i)
 				p, err := one.CommitPosition(t.Context(), "logs/many", group, next[shard])

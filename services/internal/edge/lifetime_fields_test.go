@@ -12,8 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/nodetest"
 )
 
 // lifetimeFields exclude each other, or the settings and appends of an ordinary stream, so they have their own test.
@@ -28,10 +27,10 @@ func TestLifetimeFieldsAreFilled(t *testing.T) {
 }
 
 func checkLifetimeFields(t *testing.T, server string) {
-	c := startCluster(t, func(int, *servicetest.Options) {})
+	c := nodetest.Start(t, nodetest.Options{Brokers: 3})
 	const name = "logs/app"
-	ctx, h, url := t.Context(), c.http(), "http://"+server
-	streams, catalogs := varvev1connect.NewStreamServiceClient(h, url), varvev1connect.NewCatalogServiceClient(h, url)
+	ctx, client := t.Context(), c.Node(meta.BrokerID(server)).Client
+	streams, catalogs := client.Streams, client.Catalog
 	if _, err := catalogs.CreateNamespace(ctx, &varvev1.CreateNamespaceRequest{Namespace: "logs"}); err != nil {
 		t.Fatal(err)
 	}
@@ -63,8 +62,11 @@ func checkLifetimeFields(t *testing.T, server string) {
 	if tail, err := streams.CheckTail(ctx, &varvev1.CheckTailRequest{Stream: name}); err != nil || !tail.GetClosed() {
 		t.Errorf("CheckTail = %v (error %v), want a closed shard", tail, err)
 	}
-	time.Sleep(time.Second) // A follower learns of the commit after the writer.
+	c.Settle() // A follower learns of the commit after the writer.
 	if page, err := streams.Read(ctx, &varvev1.ReadRequest{Stream: name, Wait: durationpb.New(time.Minute), StopWhenClosed: true}); err != nil || !page.GetClosed() {
 		t.Errorf("Read = %v (error %v), want a closed shard", page, err)
 	}
 }
+
+// compactionSettings are the fields that only a compacted stream has.
+var compactionSettings = []protoreflect.Name{"compact", "compaction_lag", "delete_retention", "index_bytes"}

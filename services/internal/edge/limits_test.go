@@ -117,7 +117,7 @@ func TestErrorsQuoteLittleOfTheInput(t *testing.T) {
 }
 
 func TestTheLongestListOfRecordsIsAccepted(t *testing.T) {
-	w := start(t, settings{node: roomy(), edge: edge.Options{Arriving: 16 << 20}})
+	w := start(t, settings{edge: edge.Options{Arriving: 16 << 20}})
 	w.make("a/b", 1)
 	for n, want := range map[int]int{batch.MaxCount: http.StatusOK, batch.MaxCount + 1: http.StatusBadRequest} {
 		body := `{"stream":"a/b","records":[` + strings.Repeat("{},", n-1) + `{}]}`
@@ -180,7 +180,7 @@ func TestIdleClientsCannotOccupyTheMemoryForRequests(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, settings{node: roomy(), edge: edge.Options{Arriving: 4 << 20}}, func(t *testing.T, w *world) {
+			bubble(t, settings{edge: edge.Options{Arriving: 4 << 20}}, func(t *testing.T, w *world) {
 				w.make("a/b", 1)
 				w.make("a/idle", 1)
 				ctx, cancel := context.WithCancel(t.Context())

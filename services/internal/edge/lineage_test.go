@@ -5,7 +5,6 @@ import (
 	"iter"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -13,25 +12,24 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/nodetest"
 )
 
 // The SDK of the first release reports a page of another lineage as a deleted stream, so it
 // must never get one. Other clients go on below the cut.
 func TestSessionsAcrossAnAbandon(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
 		survivor := c.Nodes[0]
-		id := c.ledBy(survivor, "logs/app")
+		id := c.LedBy(survivor, "logs/app")
 		before := c.Append(id, "kept")
-		old := uint64(before.Lineage)
-		streams := varvev1connect.NewStreamServiceClient(c.http(), "http://a")
+		old := before.GetLineage()
+		streams := c.Nodes[0].Client.Streams
 		// session returns a function that reads a session to its end.
 		session := func(format varvev1.Format, follow bool) func() (lineages []uint64, err error) {
 			s, err := streams.ReadSession(t.Context(), &varvev1.ReadSessionRequest{
 				Heartbeat: durationpb.New(5 * time.Second),
 				Read: &varvev1.ReadRequest{
-					Stream: "logs/app", Start: &varvev1.ReadRequest_Offset{Offset: uint64(before.Next)}, Lineage: &old, Format: format, Follow: follow,
+					Stream: "logs/app", Start: &varvev1.ReadRequest_Offset{Offset: before.GetNextOffset()}, Lineage: &old, Format: format, Follow: follow,
 				},
 			})
 			if err != nil {
@@ -46,20 +44,19 @@ func TestSessionsAcrossAnAbandon(t *testing.T) {
 			}
 		}
 		running := session(varvev1.Format_FORMAT_BATCHES, true)
-		client := c.dial("a")
+		client := c.Nodes[0].SDK()
 		values := follow(t, func(ctx context.Context) iter.Seq2[sdk.Record, error] {
 			return client.Read(ctx, "logs/app", sdk.FromOffset(0), sdk.Follow())
 		})
-		time.Sleep(time.Second)
+		c.Settle()
 
 		var lost []meta.StorageID
 		for _, n := range c.Nodes[1:] {
 			self, _ := n.Broker.Identity()
 			lost = append(lost, self.Storage)
-			c.hangUp(n)
 			n.Kill()
 		}
-		time.Sleep(10 * time.Second)
+		c.Settle()
 		a, err := survivor.Broker.Abandon(t.Context(), id, lost, false)
 		if err != nil {
 			t.Fatal(err)
@@ -76,7 +73,8 @@ func TestSessionsAcrossAnAbandon(t *testing.T) {
 		if lineages, err := session(varvev1.Format_FORMAT_RECORDS, false)(); err != nil || !slices.Equal(lineages, []uint64{uint64(a.New)}) {
 			t.Errorf("a session of records: pages of lineages %v, %v; want %d", lineages, err, a.New)
 		}
-		time.Sleep(time.Minute)
+		c.Eventually("the SDK has read three records", func() bool { return len(values()) >= 3 })
+		c.Settle()
 		if got, want := values(), []string{"first", "kept", "new"}; !slices.Equal(got, want) {
 			t.Errorf("the SDK read %q, want %q", got, want)
 		}

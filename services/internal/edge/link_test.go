@@ -12,7 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/varve-io/varve/meta"
@@ -23,7 +22,7 @@ import (
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/edge"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
@@ -122,7 +121,7 @@ func TestLinkKeepsTheOrder(t *testing.T) {
 	overLink(t, settings{}, func(t *testing.T, w *world, l *linked) {
 		var want []string
 		var own batch.Codec // its channels belong to this bubble
-		for round := range 8 {
+		for round := range nodetest.Sized(8, 3) {
 			for i := range api.MaxInFlight {
 				b, err := own.Encode([]batch.Record{{Value: []byte(numbered(round, i))}}, []batch.Compression{batch.Zstd, batch.None, batch.None}[(round+i)%3], batch.NoProducer())
 				if err != nil {
@@ -176,7 +175,7 @@ func numbered(round, i int) string { return strings.Repeat(fmt.Sprint(round, i, 
 
 // A full log holds no more of a link than its backlog, and loses nothing of it.
 func TestLinkIsNotReadBeyondItsBacklog(t *testing.T) {
-	s := settings{node: servicetest.Options{Budget: 16 << 20}, api: api.Options{Throttle: time.Hour}, edge: edge.Options{Write: time.Hour}}
+	s := settings{logBudget: 16 << 20, api: api.Options{Throttle: time.Hour}, edge: edge.Options{Write: time.Hour}}
 	overLink(t, s, func(t *testing.T, w *world, l *linked) {
 		const sessions = 7
 		for c := uint64(2); c <= sessions; c++ {
@@ -208,7 +207,7 @@ func TestLinkIsNotReadBeyondItsBacklog(t *testing.T) {
 
 // Each of two links would have room for what it is sent; the server has not for both.
 func TestLinksShareOneBoundOfBacklogs(t *testing.T) {
-	s := settings{node: servicetest.Options{Budget: 8 << 20}, api: api.Options{Throttle: time.Hour}, edge: edge.Options{Write: time.Hour, Arriving: 32 << 20}}
+	s := settings{logBudget: 8 << 20, api: api.Options{Throttle: time.Hour}, edge: edge.Options{Write: time.Hour, Arriving: 32 << 20}}
 	overLink(t, s, func(t *testing.T, w *world, first *linked) {
 		const sessions = 3
 		links, written := []*linked{first, w.link()}, make(chan error, 2)
@@ -308,12 +307,11 @@ func TestLinkIsCutForMalformedFrames(t *testing.T) {
 		"takes no answer":     func(l *linked) { l.send(1, "x"); time.Sleep(2 * time.Minute) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			registry := prometheus.NewRegistry()
-			overLink(t, settings{edge: edge.Options{Registry: registry}}, func(t *testing.T, _ *world, l *linked) {
+			overLink(t, settings{socketBuffer: 8}, func(t *testing.T, w *world, l *linked) {
 				f(l)
 				l.cut()
 				synctest.Wait()
-				if all, err := registry.Gather(); err != nil || strings.Contains(fmt.Sprint(all), `"internal"`) {
+				if all, err := w.Registry.Gather(); err != nil || strings.Contains(fmt.Sprint(all), `"internal"`) {
 					t.Errorf("an internal error was counted (%v)", err)
 				}
 			})
@@ -322,7 +320,7 @@ func TestLinkIsCutForMalformedFrames(t *testing.T) {
 }
 
 func TestLinkIsNotReadWhileAnswersPileUp(t *testing.T) {
-	overLink(t, settings{}, func(t *testing.T, _ *world, l *linked) {
+	overLink(t, settings{socketBuffer: 4 << 10}, func(t *testing.T, _ *world, l *linked) {
 		for range 60_000 {
 			l.Add(1, link.Batch, nil)
 		}
@@ -333,14 +331,13 @@ func TestLinkIsNotReadWhileAnswersPileUp(t *testing.T) {
 }
 
 func TestDrainAnswersWhatALinkHasTaken(t *testing.T) {
-	overLink(t, settings{}, func(t *testing.T, w *world, l *linked) {
+	overLink(t, settings{flags: patientStop()}, func(t *testing.T, w *world, l *linked) {
 		l.open(2, varvev1.Ack_ACK_ARCHIVE)
 		hold := w.Faults.Hold(fault.Fault{Op: fault.Put})
 		l.send(2, "under way")
 		<-hold.Arrived()
-		w.edge.Drain()
 		down := make(chan error, 1)
-		go func() { down <- w.server.Shutdown(t.Context()) }()
+		go func() { down <- w.Stop() }()
 		l.ended(1, varvev1.Reason_REASON_UNAVAILABLE)
 		synctest.Wait()
 		l.send(2, "too late")
@@ -362,14 +359,14 @@ func TestDrainAnswersWhatALinkHasTaken(t *testing.T) {
 // Rows: B165
 func TestB165_SessionsOfALinkLeaveNoGoroutines(t *testing.T) {
 	overLink(t, settings{api: api.Options{Authorizer: warden{}}}, func(t *testing.T, _ *world, l *linked) {
-		const sessions = 5000 // more than the backlog has room for, were it not given back
+		sessions := nodetest.Sized(uint64(5000), 1000) // more than the backlog has room for, were it not given back
 		before := runtime.NumGoroutine()
 		for c := uint64(2); c < sessions; c++ {
 			l.ask(sessions+c, "a/slow", 0)
 			l.open(c, 0) // stays open
 			l.Post(sessions+c, link.End, nil)
 		}
-		if synctest.Wait(); runtime.NumGoroutine() > before+sessions/100 {
+		if synctest.Wait(); runtime.NumGoroutine() > before+int(sessions)/100 {
 			t.Errorf("%d goroutines, %d before", runtime.NumGoroutine(), before)
 		}
 	})
@@ -393,7 +390,7 @@ func (c narrow) Write(p []byte) (n int, err error) {
 
 // What one producer has queued on a slow network takes longer than a session may take to open.
 func TestABusyLinkKeepsNoProducerOut(t *testing.T) {
-	bubble(t, settings{node: roomy()}, func(t *testing.T, w *world) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
 		w.make("a/b", 1)
 		client, err := sdk.Dial(w.url, sdk.Options{DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := w.dial(ctx, network, address)

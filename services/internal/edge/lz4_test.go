@@ -6,13 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 )
@@ -67,10 +66,9 @@ func TestAnAppendWithAWrongLZ4ChecksumIsRefused(t *testing.T) {
 }
 
 func TestAForwardedAppendWithAWrongLZ4ChecksumIsRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
-		c.ledBy(c.Nodes[1], "logs/app")
-		streams := varvev1connect.NewStreamServiceClient(c.http(), "http://a")
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		c.LedBy(c.Nodes[1], "logs/app")
+		streams := c.Nodes[0].Client.Streams
 		_, err := streams.Append(t.Context(), &varvev1.AppendRequest{Stream: "logs/app", Batch: lz4Batch("bad", badLZ4)})
 		wantLZ4Refusal(t, "Append", detailOf(t, err))
 		if _, err := streams.Append(t.Context(), &varvev1.AppendRequest{Stream: "logs/app", Batch: lz4Batch("good", goodLZ4)}); err != nil {
@@ -81,15 +79,14 @@ func TestAForwardedAppendWithAWrongLZ4ChecksumIsRefused(t *testing.T) {
 
 // Release 1d48396 stored such batches. The test bypasses the API to store one.
 func TestAStoredBatchWithAWrongLZ4ChecksumIsReplicatedArchivedAndRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
-		id := c.ledBy(c.Nodes[1], "logs/app")
-		stored, err := c.Send(t.Context(), id, broker.Append{Batch: lz4Batch("old", badLZ4), Level: replica.Archive})
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.LedBy(c.Nodes[1], "logs/app")
+		stored, err := servicetest.SendTo(t.Context(), c.Nodes[1].Broker, id, broker.Append{Batch: lz4Batch("old", badLZ4), Level: replica.Archive})
 		if err != nil {
 			t.Fatal(err)
 		}
 		c.Lead(c.Nodes[2], id)
-		page, err := varvev1connect.NewStreamServiceClient(c.http(), "http://a").Read(t.Context(),
+		page, err := c.Nodes[0].Client.Streams.Read(t.Context(),
 			&varvev1.ReadRequest{Stream: "logs/app", Start: &varvev1.ReadRequest_Offset{Offset: uint64(stored.First)}})
 		if got := page.GetRecords(); err != nil || len(got) != 1 || string(got[0].GetValue()) != "old" {
 			t.Errorf("read from the next leader = %v, %v, want the record", got, err)

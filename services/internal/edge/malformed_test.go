@@ -21,7 +21,7 @@ import (
 
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/nodetest"
 )
 
 // detailJSON reads the detail of an error that came as Connect's JSON.
@@ -342,7 +342,7 @@ func methods() map[string]protoreflect.MethodDescriptor {
 // throw sends bytes to a call and fails unless there is an answer.
 func throw(t *testing.T, w *world, path, contentType string, body []byte) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), servicetest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Patience)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, w.url+path, bytes.NewReader(body))
 	if err != nil {
@@ -375,7 +375,7 @@ func FuzzC6_EveryCallTakesAnyBytes(f *testing.F) {
 		paths = append(paths, path)
 	}
 	for i := range paths {
-		for k := range types {
+		for k := range nodetest.Sized(len(types), 1) {
 			f.Add(uint8(i), uint8(k), []byte(nil))
 			f.Add(uint8(i), uint8(k), []byte("\x0a\x03a/b\x32\x02\x12\x00"))
 			f.Add(uint8(i), uint8(k), []byte(`{"stream":"a/b","shard":0,"fromStart":true}`))
@@ -402,7 +402,7 @@ func TestC6_RandomMessages(t *testing.T) {
 	const seed = 7
 	rng := rand.New(rand.NewPCG(seed, 1))
 	for path, m := range methods() {
-		for i := range 40 {
+		for i := range nodetest.Sized(40, 6) {
 			name := m.Input().FullName()
 			mt, err := protoregistry.GlobalTypes.FindMessageByName(name)
 			if err != nil {

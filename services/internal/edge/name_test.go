@@ -12,7 +12,6 @@ import (
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
-	"github.com/varve-io/varve/services/servicetest"
 )
 
 func newStreams(w *world, o ...connect.ClientOption) varvev1connect.StreamServiceClient {
@@ -91,7 +90,7 @@ func TestB161_Names(t *testing.T) {
 // they don't, the refusal says what is missing.
 func TestCreateStreamMakesNamespace(t *testing.T) {
 	for _, strict := range []bool{false, true} {
-		w := start(t, settings{node: servicetest.Options{Strict: strict}})
+		w := start(t, settings{flags: []string{fmt.Sprint("--auto-create=", !strict)}})
 		_, err := w.catalog.CreateStream(w.Context(), &varvev1.CreateStreamRequest{Stream: "fresh/s", RequestId: "r"})
 		_, nsErr := w.catalog.GetNamespace(w.Context(), &varvev1.GetNamespaceRequest{Namespace: "fresh"})
 		if strict {
@@ -115,7 +114,7 @@ func TestCreateStreamMakesNamespace(t *testing.T) {
 
 // Two hundred first appends at once make one stream, and each is stored once.
 func TestFirstAppendsRace(t *testing.T) {
-	w := start(t, settings{})
+	w := start(t, settings{flags: []string{"--auto-create"}})
 	var wg sync.WaitGroup
 	const n = 200
 	for i := range n {

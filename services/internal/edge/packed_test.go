@@ -6,12 +6,11 @@ import (
 	"testing"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/servicetest"
 )
 
 // Rows: S6
 func TestALongReadDownloadsSegmentsAndGetsSlicesFromTheBroker(t *testing.T) {
-	w := start(t, settings{node: servicetest.Options{SharedBelow: 256 << 10}})
+	w := start(t, settings{flags: unmerged()})
 	w.make("a/b", 1)
 	records := 0
 	for i := range 16 {

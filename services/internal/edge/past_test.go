@@ -3,10 +3,9 @@ package edge_test
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
@@ -16,19 +15,18 @@ import (
 //
 // Rows: T11, C2
 func TestT11_FromThePastToTheTail(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
-		id := c.Nodes[0].Create("logs/app")
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("logs/app", 1)[0]
 		for i := range 20 {
 			c.Archive(id, fmt.Sprint(2*i), fmt.Sprint(2*i+1))
 		}
 		for i := range 5 {
 			c.Append(id, fmt.Sprint(40+i))
 		}
-		time.Sleep(time.Second) // until the others know what is archived
-		for _, n := range c.Without(c.Leader(id)).Nodes {
+		c.Settle() // until the others know what is archived
+		for _, n := range c.Leader(id).Others() {
 			n.Faults.ResetCounts()
-			client := c.dial(string(n.ID))
+			client := n.SDK()
 			for _, o := range [][]sdk.ReadOption{{sdk.FromStart()}, {sdk.FromOffset(7)}, {sdk.FromStart(), sdk.Follow(), sdk.Limit(45)}} {
 				next := 0
 				for r, err := range client.Read(t.Context(), "logs/app", o...) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -24,7 +25,7 @@ import (
 
 // The line that the design page promises for curl.
 func TestCurlLine(t *testing.T) {
-	w := start(t, settings{})
+	w := start(t, settings{flags: []string{"--auto-create"}})
 	status, body := w.post(w.http1, "/varve.v1.StreamService/Append", "application/json", strings.NewReader(`{"stream":"logs/app","records":[{"value":"aGVsbG8="}]}`))
 	if status != http.StatusOK || !strings.Contains(body, `"nextOffset":"1"`) {
 		t.Fatalf("%d %s", status, body)
@@ -110,7 +111,8 @@ func tail(t *testing.T, w *world, c interface {
 // A stock gRPC client: calls, errors with details, health, both reflections.
 func TestStockGRPC(t *testing.T) {
 	w := start(t, settings{})
-	conn, err := grpc.NewClient(strings.TrimPrefix(w.url, "http://"), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	dial := func(ctx context.Context, address string) (net.Conn, error) { return w.dial(ctx, "tcp", address) }
+	conn, err := grpc.NewClient(w.Address, grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +158,7 @@ func TestStockGRPC(t *testing.T) {
 	if m, err := ra.Recv(); err != nil || m.GetFileDescriptorResponse() == nil {
 		t.Errorf("reflection: %v %v", m, err)
 	}
-	w.edge.Drain()
+	w.Edge.Drain()
 	// The open reflection stream ends, too.
 	if _, err := ra.Recv(); err == nil {
 		t.Error("a stream outlives the drain")
@@ -208,7 +210,7 @@ func TestMetricsNameNoStream(t *testing.T) {
 
 // Null, empty and absent survive JSON as well.
 func TestJSONTellsNullFromEmpty(t *testing.T) {
-	w := start(t, settings{})
+	w := start(t, settings{flags: []string{"--auto-create"}})
 	status, body := w.post(w.http1, "/varve.v1.StreamService/Append", "application/json; charset=utf-8",
 		strings.NewReader(`{"stream":"a/b","records":[{},{"key":"","value":"","headers":[{"key":"h"},{"key":"h","value":""}]}]}`))
 	if status != http.StatusOK {

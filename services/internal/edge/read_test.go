@@ -2,6 +2,7 @@ package edge_test
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -12,7 +13,7 @@ import (
 
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/nodetest"
 )
 
 // clock is a wall clock that a test sets.
@@ -226,9 +227,7 @@ func TestReadSessionWaits(t *testing.T) {
 func TestB189_ReadFromATime(t *testing.T) {
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	c := newClock(begin)
-	o := uncached()
-	o.Now = c.now
-	w := start(t, settings{node: o})
+	w := start(t, settings{uncached: true, now: c.now})
 	w.make("a/b", 1)
 	// Clocks that stand, go back, and jump by months; client times at random.
 	steps := []time.Duration{0, 0, time.Second, -time.Hour, time.Microsecond, 24 * 90 * time.Hour, time.Millisecond, 0, -time.Second, time.Minute}
@@ -255,7 +254,8 @@ func TestB189_ReadFromATime(t *testing.T) {
 	check := func(what string) {
 		t.Helper()
 		tail := w.read(&varvev1.ReadRequest{Stream: "a/b"})
-		for _, base := range stamps {
+		bases := slices.SortedFunc(maps.Values(stamps), time.Time.Compare)
+		for _, base := range slices.CompactFunc(bases, time.Time.Equal) {
 			for _, d := range []time.Duration{-time.Microsecond, 0, time.Microsecond, -1, 1} {
 				ask := base.Add(d)
 				want := tail.GetTail()
@@ -320,13 +320,13 @@ func TestB189_ReadFromATime(t *testing.T) {
 
 // Rows: B156, B157
 func TestB156_LargeRecordsBetweenSmallOnes(t *testing.T) {
-	w := start(t, settings{node: roomy()})
+	w := start(t, settings{uncached: true})
 	w.make("a/b", 1)
-	large := make([]byte, 2<<20)
+	large := make([]byte, nodetest.Sized(2<<20, 64<<10))
 	for i := range large {
 		large[i] = byte(i * 7 / 3)
 	}
-	sizes := []int{0, 1, 1 << 20, 1, len(large), 0}
+	sizes := []int{0, 1, len(large) / 2, 1, len(large), 0}
 	var batchSize int
 	for _, n := range sizes {
 		b := encode(t, batch.None, batch.Record{Value: large[:n]})
@@ -367,7 +367,7 @@ func TestB156_LargeRecordsBetweenSmallOnes(t *testing.T) {
 	w.cold("a/b")
 	check("cold")
 	// Too large is refused at the append, for good, by every route.
-	for _, n := range []int{4<<20 + 1, 5 << 20} {
+	for _, n := range []int{4<<20 + 1, 5 << 20}[:nodetest.Sized(2, 1)] {
 		for name, c := range w.transports() {
 			_, err := c.Append(w.Context(), &varvev1.AppendRequest{Stream: "a/b", Records: []*varvev1.Record{{Value: make([]byte, n)}}})
 			if d := refused(t, err, varvev1.Reason_REASON_INVALID_ARGUMENT); d.GetRetryable() {
@@ -393,7 +393,7 @@ func TestB156_LargeRecordsBetweenSmallOnes(t *testing.T) {
 
 // Rows: B158
 func TestB158_NullEmptyAndOrder(t *testing.T) {
-	w := start(t, settings{node: uncached()})
+	w := start(t, settings{uncached: true})
 	w.make("a/b", 1)
 	var records []*varvev1.Record
 	shapes := [][]byte{nil, {}, []byte("x"), {0, 0xff}}
@@ -441,7 +441,7 @@ func TestB158_NullEmptyAndOrder(t *testing.T) {
 // to its end all the same.
 // Rows: C5
 func TestC5_BatchesThatSwell(t *testing.T) {
-	w := start(t, settings{node: servicetest.Options{}})
+	w := start(t, settings{})
 	w.make("a/b", 1)
 	var flat, tiny []batch.Record
 	for range 7 {

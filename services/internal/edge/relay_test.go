@@ -2,24 +2,22 @@ package edge_test
 
 import (
 	"bufio"
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
 
-	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
-	"github.com/varve-io/varve/services/internal/edge"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/nodetest"
 )
 
 // ends reports whether f returns within five minutes of the bubble's clock.
@@ -42,17 +40,16 @@ func TestARelayedAppendSessionEndsWithItsLeader(t *testing.T) {
 	for _, protocol := range []string{"connect", "grpc"} {
 		for _, fault := range []string{"stops", "dies"} {
 			t.Run(protocol+"/"+fault, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					c := startCluster(t)
+				nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
 					leader := c.Nodes[1]
-					c.ledBy(leader, "logs/app")
+					c.LedBy(leader, "logs/app")
 					var options []connect.ClientOption
 					if protocol == "grpc" {
 						options = append(options, connect.WithGRPC())
 					}
 					ctx, info := connect.NewClientContext(t.Context())
 					info.RequestHeader().Set(link.RelayHeader, string(leader.ID))
-					s, err := varvev1connect.NewStreamServiceClient(c.http(), "http://a", options...).AppendSession(ctx)
+					s, err := varvev1connect.NewStreamServiceClient(c.Any().Client.HTTP2, c.Any().Client.URL, options...).AppendSession(ctx)
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -64,9 +61,10 @@ func TestARelayedAppendSessionEndsWithItsLeader(t *testing.T) {
 						t.Fatalf("first answer = %v, %v, want an open session", first, err)
 					}
 					if fault == "dies" {
-						_ = c.edges[leader].server.Close()
+						leader.Kill()
+					} else if err := leader.Stop(); err != nil {
+						t.Fatal(err)
 					}
-					c.hangUp(leader)
 					if !ends(func() { _, _ = s.Receive() }) {
 						t.Error("the client still waits for an answer")
 					}
@@ -96,14 +94,30 @@ func TestARelayedLinkOfASuspendedClientEnds(t *testing.T) {
 		"when the relaying broker stops": {stop: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := startCluster(t)
-				relay := c.edges[c.Nodes[0]].edge
-				var port loopback.Network
-				server, l := edge.HTTP(relay.Handler(), slog.New(slog.DiscardHandler)), halfClosing{port.Listen()}
-				go func() { _ = server.Serve(l) }()
-				defer func() { _ = server.Close() }()
-				conn, err := port.Dial(t.Context(), "", "")
+			var ended atomic.Bool
+			tune := func(n *nodetest.Node, o *node.Options) {
+				if n.ID != "a" {
+					return
+				}
+				listen := o.Listen
+				o.Listen = func(network, address string) (net.Listener, error) {
+					l, err := listen(network, address)
+					return halfClosing{l}, err
+				}
+				o.WrapHandler = func(h http.Handler) http.Handler {
+					return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+						if r.URL.Path == link.AppendPath {
+							defer ended.Store(true)
+						}
+						h.ServeHTTP(w, r)
+					})
+				}
+			}
+			// One heartbeat fills the buffer of a connection.
+			options := nodetest.Options{Brokers: 3, SocketBuffer: 8, Tune: tune}
+			nodetest.Run(t, options, func(t *testing.T, c *nodetest.Cluster) {
+				relay := c.Nodes[0]
+				conn, err := c.Dial(t.Context(), "tcp", relay.Address)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -121,20 +135,10 @@ func TestARelayedLinkOfASuspendedClientEnds(t *testing.T) {
 				time.Sleep(3 * time.Second) // the leader has sent a heartbeat
 				limit := 2 * time.Minute
 				if row.stop {
-					relay.Drain()
+					relay.Edge.Drain()
 					limit = 10 * time.Second
 				}
-				ctx, cancel := context.WithTimeout(t.Context(), limit)
-				defer cancel()
-				if !ends(func() {
-					if err := server.Shutdown(ctx); err != nil {
-						t.Errorf("shut down: %v", err)
-					}
-				}) {
-					t.Error("the server still waits for the link")
-					_ = conn.Close()
-					synctest.Wait()
-				}
+				c.Within(limit, "the relayed link ends", ended.Load)
 			})
 		})
 	}

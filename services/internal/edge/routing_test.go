@@ -11,18 +11,16 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/link"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/nodetest"
 )
 
 type dialer = func(ctx context.Context, network, address string) (net.Conn, error)
@@ -30,7 +28,10 @@ type dialer = func(ctx context.Context, network, address string) (net.Conn, erro
 // hosts is the network as one client sees it. A host that is not set does not resolve.
 type hosts struct{ byName sync.Map }
 
-func (h *hosts) set(host string, to dialer) { h.byName.Store(host, to) }
+func (h *hosts) set(address string, to dialer) {
+	host, _, _ := strings.Cut(address, ":")
+	h.byName.Store(host, to)
+}
 
 func (h *hosts) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	host, _, _ := strings.Cut(address, ":")
@@ -62,22 +63,30 @@ func mute(t *testing.T) dialer {
 }
 
 // otherCluster starts a broker "b" of another cluster, which has a stream of the given name.
-func otherCluster(t *testing.T, stream string) *world {
-	kv := memkv.New(memkv.Options{})
-	if _, err := catalog.Initialize(t.Context(), kv, catalog.Cluster{ID: meta.ClusterID{9}, Level: catalog.Level, Generation: 1}); err != nil {
-		t.Fatal(err)
-	}
-	w := start(t, settings{network: &loopback.Network{}, node: servicetest.Options{World: servicetest.World{KV: kv}, ID: "b"}})
-	w.Create(stream)
-	return w
+func otherCluster(t *testing.T, stream string) *nodetest.Cluster {
+	c := nodetest.New(t, nodetest.Options{})
+	c.Nodes[0].ID = "b"
+	c.Start()
+	c.Create(stream, 1)
+	return c
 }
 
-// ledBy creates a stream of one shard that a node leads.
-func (c *cluster) ledBy(n *servicetest.Node, stream string) meta.ShardID {
-	id := n.Create(stream)
-	c.Append(id, "first")
-	c.Lead(n, id)
-	return id
+// toBroker connects to one broker, whatever the address.
+func toBroker(c *nodetest.Cluster, id meta.BrokerID) dialer {
+	return func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return c.Dial(ctx, network, c.Node(id).Address)
+	}
+}
+
+// dialSDK returns a client that has its own view of the network.
+func dialSDK(t *testing.T, seeds string, dial dialer) *sdk.Client {
+	t.Helper()
+	client, err := sdk.Dial(seeds, sdk.Options{DialContext: dial})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = client.Close() })
+	return client
 }
 
 // follow collects what a read yields, until the test ends.
@@ -143,10 +152,11 @@ func TestOneReachableBrokerIsEnough(t *testing.T) {
 	for _, fault := range []string{"no such host", "refused", "dropped", "mute", "the same broker", "another cluster", "another service"} {
 		t.Run(fault, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := startCluster(t)
-				id, other := c.ledBy(c.Nodes[1], stream), otherCluster(t, stream)
+				other := otherCluster(t, stream) // It idles while the other cluster ends, and one idle broker costs least.
+				c := nodetest.Start(t, nodetest.Options{Brokers: 3})
+				id := c.LedBy(c.Nodes[1], stream)
 				var view hosts
-				view.set("forwarded", c.ports["a"].Dial)
+				view.set("forwarded", toBroker(c, "a"))
 				var web loopback.Network
 				server := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}
 				listener := web.Listen()
@@ -154,23 +164,24 @@ func TestOneReachableBrokerIsEnough(t *testing.T) {
 				defer func() { _ = server.Close() }()
 				if to := map[string]dialer{
 					"refused": new(loopback.Network).Dial, "dropped": dropped(t), "mute": mute(t),
-					"the same broker": c.ports["a"].Dial, "another cluster": other.dial, "another service": web.Dial,
+					"the same broker": toBroker(c, "a"), "another cluster": toBroker(other, "b"), "another service": web.Dial,
 				}[fault]; to != nil {
 					for _, n := range c.Nodes {
-						view.set(string(n.ID), to)
+						view.set(n.Address, to)
 					}
 				}
-				client := c.dialWith("forwarded", sdk.Options{DialContext: view.dial})
+				client := dialSDK(t, "forwarded", view.dial)
 				tail := follow(t, func(ctx context.Context) iter.Seq2[sdk.Record, error] { return client.Tail(ctx, stream) })
 				time.Sleep(time.Millisecond)
 				exercise(t, client, stream)
 				c.Lead(c.Nodes[2], id)
 				exercise(t, client, stream)
-				time.Sleep(time.Minute)
+				c.Eventually("the tail has caught up", func() bool { return len(tail()) >= 6 })
+				c.Settle()
 				if got := tail(); len(got) != 6 {
 					t.Errorf("the tail yielded %q, want 6 records", got)
 				}
-				if got := other.values(stream); len(got) > 0 {
+				if got := other.Read(other.Shard(stream, 0), 0); len(got) > 0 {
 					t.Errorf("the other cluster holds %q, want nothing", got)
 				}
 			})
@@ -179,12 +190,11 @@ func TestOneReachableBrokerIsEnough(t *testing.T) {
 }
 
 func TestAClientPassesASeedThatHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
-		c.ledBy(c.Nodes[1], "logs/app")
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		c.LedBy(c.Nodes[1], "logs/app")
 		var view hosts
 		view.set("hung", mute(t))
-		view.set("b", c.ports["b"].Dial)
+		view.set(c.Nodes[1].Address, c.Dial)
 		for name, use := range map[string]func(context.Context, *sdk.Client) error{
 			"call": func(ctx context.Context, c *sdk.Client) error {
 				_, err := c.GetStream(ctx, "logs/app")
@@ -205,7 +215,7 @@ func TestAClientPassesASeedThatHangs(t *testing.T) {
 			},
 		} {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-			if err := use(ctx, c.dialWith("hung,b", sdk.Options{DialContext: view.dial})); err != nil {
+			if err := use(ctx, dialSDK(t, "hung,"+c.Nodes[1].Address, view.dial)); err != nil {
 				t.Errorf("%s: %v, want an answer from the second seed", name, err)
 			}
 			cancel()
@@ -213,39 +223,44 @@ func TestAClientPassesASeedThatHangs(t *testing.T) {
 	})
 }
 
-// move restarts a node at another address. Its old one leads to `left` from then on.
-func (c *cluster) move(n *servicetest.Node, view *hosts, from, to string, left dialer) {
-	view.set(from, left)
-	view.set(to, c.ports[string(n.ID)].Dial)
-	n.Advertise = to
-	c.restart(n, 0)
-	time.Sleep(time.Second)
+// move restarts a broker with another advertised address. For clients, its old one leads to left.
+func move(c *nodetest.Cluster, n *nodetest.Node, view *hosts, left dialer) {
+	address := fmt.Sprintf("new-%s:4400", n.ID)
+	view.set(n.Address, left)
+	view.set(address, toBroker(c, n.ID))
+	n.Flags = append(n.Flags, "--advertise="+address)
+	n.Restart(0)
+	c.Settle()
 }
 
 func TestClientsFollowBrokersThatMove(t *testing.T) {
 	const stream = "logs/app"
 	for _, left := range []string{"refused", "mute", "another cluster"} {
 		t.Run(left, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := startCluster(t)
-				var view hosts
-				synctest.Wait()
-				for _, n := range c.Nodes {
-					id := string(n.ID)
-					view.set(id, c.ports[id].Dial)
-					c.ports["new-"+id] = c.ports[id]
+			tune := func(n *nodetest.Node, o *node.Options) { // Only clients can resolve the new names.
+				o.Config.Reach = map[string]string{string(n.ID): n.Address}
+				for _, other := range n.Others() {
+					o.Config.Reach[string(other.ID)] = other.Address
 				}
-				c.ledBy(c.Nodes[1], stream)
-				other := otherCluster(t, stream)
-				busy, idle := c.dialWith("a,b,c", sdk.Options{DialContext: view.dial}), c.dialWith("a", sdk.Options{DialContext: view.dial})
+			}
+			options := nodetest.Options{Brokers: 3, Tune: tune}
+			synctest.Test(t, func(t *testing.T) {
+				other := otherCluster(t, stream) // It idles while the other cluster ends, and one idle broker costs least.
+				c := nodetest.Start(t, options)
+				var view hosts
+				for _, n := range c.Nodes {
+					view.set(n.Address, c.Dial)
+				}
+				c.LedBy(c.Nodes[1], stream)
+				busy, idle := c.SDK(sdk.Options{DialContext: view.dial}), dialSDK(t, c.Nodes[0].Address, view.dial)
 				tail := follow(t, func(ctx context.Context) iter.Seq2[sdk.Record, error] { return busy.Tail(ctx, stream) })
 				if _, err := idle.GetStream(t.Context(), stream); err != nil {
 					t.Fatal(err)
 				}
-				time.Sleep(time.Second)
-				to := map[string]dialer{"refused": new(loopback.Network).Dial, "mute": mute(t), "another cluster": other.dial}[left]
+				c.Settle()
+				to := map[string]dialer{"refused": new(loopback.Network).Dial, "mute": mute(t), "another cluster": toBroker(other, "b")}[left]
 				for _, n := range c.Nodes {
-					c.move(n, &view, string(n.ID), "new-"+string(n.ID), to)
+					move(c, n, &view, to)
 					if left == "mute" {
 						time.Sleep(time.Minute) // a hung address is noticed only by a timeout
 					}
@@ -253,11 +268,12 @@ func TestClientsFollowBrokersThatMove(t *testing.T) {
 				for _, client := range []*sdk.Client{busy, idle} {
 					exercise(t, client, stream)
 				}
-				time.Sleep(time.Minute)
+				c.Eventually("the tail has caught up", func() bool { return len(tail()) >= 6 })
+				c.Settle()
 				if got := tail(); len(got) != 6 {
 					t.Errorf("the tail yielded %q, want 6 records", got)
 				}
-				if got := other.values(stream); len(got) > 0 {
+				if got := other.Read(other.Shard(stream, 0), 0); len(got) > 0 {
 					t.Errorf("the other cluster holds %q, want nothing", got)
 				}
 			})
@@ -268,19 +284,15 @@ func TestClientsFollowBrokersThatMove(t *testing.T) {
 // A cluster that was wiped or restored is another one at the same addresses.
 func TestAClientGoesOnWithTheClusterThatReplacedItsOwn(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
-		w.Create("logs/app")
+		w.Create("logs/app", 1)
 		var view hosts
-		view.set("seed", w.dial)
-		client, err := sdk.Dial("seed", sdk.Options{DialContext: view.dial})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = client.Close() }()
+		view.set("seed", toBroker(w.Cluster, "a"))
+		client := dialSDK(t, "seed", view.dial)
 		if _, err := client.GetStream(t.Context(), "logs/app"); err != nil {
 			t.Fatal(err)
 		}
-		view.set("seed", otherCluster(t, "logs/new").dial)
-		_ = w.server.Close()
+		view.set("seed", toBroker(otherCluster(t, "logs/new"), "b"))
+		w.Node.Kill()
 		if _, err := client.GetStream(w.Context(), "logs/new"); err != nil {
 			t.Errorf("get a stream of the new cluster: %v", err)
 		}
@@ -289,14 +301,13 @@ func TestAClientGoesOnWithTheClusterThatReplacedItsOwn(t *testing.T) {
 
 // The answer of one broker about its own replica is never taken from another.
 func TestNoBrokerStandsInForTheOneThatIsAsked(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
-		c.ledBy(c.Nodes[1], "logs/app")
-		client := c.dial("a")
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		c.LedBy(c.Nodes[1], "logs/app")
+		client := c.Nodes[0].SDK()
 		if _, err := client.GetStream(t.Context(), "logs/app"); err != nil {
 			t.Fatal(err)
 		}
-		c.hangUp(c.Nodes[0])
+		c.Nodes[0].Kill()
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		if _, err := client.GetStream(ctx, "logs/app"); err != nil {
@@ -309,8 +320,7 @@ func TestNoBrokerStandsInForTheOneThatIsAsked(t *testing.T) {
 }
 
 func TestRequestsThatAreNotRelayed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
 		for _, row := range []struct {
 			path, header, value string
 			status              int
@@ -320,12 +330,12 @@ func TestRequestsThatAreNotRelayed(t *testing.T) {
 			{link.BrokersPath, link.ClusterHeader, "other", http.StatusMisdirectedRequest},
 			{"/metrics", link.RelayHeader, "b", http.StatusNotFound},
 		} {
-			r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://a"+row.path, nil)
+			r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, c.Any().Client.URL+row.path, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
 			r.Header.Set(row.header, row.value)
-			answer, err := c.http().Do(r)
+			answer, err := c.Any().Client.HTTP2.Do(r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -340,16 +350,15 @@ func TestRequestsThatAreNotRelayed(t *testing.T) {
 // Readers that stall hold up neither calls nor another reader of their client, also when all
 // their sessions pass from one broker to another.
 func TestStalledRelayedReadersHoldUpNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
-		id := c.ledBy(c.Nodes[1], "logs/app")
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.LedBy(c.Nodes[1], "logs/app")
 		for range 8 {
 			c.Append(id, strings.Repeat("x", 256<<10))
 		}
 		var view hosts
-		view.set("forwarded", c.ports["a"].Dial)
-		client := c.dialWith("forwarded", sdk.Options{DialContext: view.dial})
-		for range 40 {
+		view.set("forwarded", toBroker(c, "a"))
+		client := dialSDK(t, "forwarded", view.dial)
+		for range nodetest.Sized(40, 5) {
 			next, stop := iter.Pull2(client.Read(t.Context(), "logs/app", sdk.FromStart(), sdk.Follow(), sdk.Relayed()))
 			defer stop()
 			if _, err, _ := next(); err != nil {
@@ -358,57 +367,29 @@ func TestStalledRelayedReadersHoldUpNothing(t *testing.T) {
 		}
 		synctest.Wait()
 		tail := follow(t, func(ctx context.Context) iter.Seq2[sdk.Record, error] { return client.Tail(ctx, "logs/app") })
-		time.Sleep(time.Second)
+		c.Settle()
 		exercise(t, client, "logs/app")
-		time.Sleep(time.Second)
+		c.Settle()
 		if got := tail(); len(got) != 3 {
 			t.Errorf("the tail yielded %q, want 3 records", got)
 		}
 	})
 }
 
-// lostKV is a catalog that renews no lease and commits nothing while it is lost.
-type lostKV struct {
-	catalog.KV
-	lost *atomic.Bool
-}
-
-func (k lostKV) KeepAlive(ctx context.Context, lease catalog.LeaseID) error {
-	if k.lost.Load() {
-		return meta.ErrUnavailable
-	}
-	return k.KV.KeepAlive(ctx, lease)
-}
-
-func (k lostKV) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
-	if k.lost.Load() {
-		return catalog.Result{}, meta.ErrUnavailable
-	}
-	return k.KV.Commit(ctx, t)
-}
-
 // A leader that is cut off from the cluster still answers its clients. They must not go on
 // waiting there.
 func TestATailLeavesALeaderThatIsCutOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var lost atomic.Bool
-		c := startCluster(t, func(i int, o *servicetest.Options) {
-			if i == 1 {
-				o.KV = lostKV{o.KV, &lost}
-			}
-		})
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
 		leader := c.Nodes[1]
-		id, client := c.ledBy(leader, "logs/app"), c.dial("b")
+		id, client := c.LedBy(leader, "logs/app"), c.Nodes[1].SDK()
 		tail := follow(t, func(ctx context.Context) iter.Seq2[sdk.Record, error] { return client.Tail(ctx, "logs/app") })
-		time.Sleep(time.Second)
-		lost.Store(true)
-		for _, n := range c.Without(leader).Nodes {
-			c.Peers.Cut(leader.ID, n.ID)
-			c.Peers.Cut(n.ID, leader.ID)
-		}
-		time.Sleep(10 * time.Second)
-		c.Without(leader).Append(id, "next")
-		time.Sleep(20 * time.Second)
+		c.Settle()
+		leader.CutCatalog()
+		leader.Isolate()
+		c.Settle()
+		c.Append(id, "next")
+		c.Within(20*time.Second, "the tail has a record", func() bool { return len(tail()) > 0 })
+		c.Settle()
 		if got := tail(); !slices.Equal(got, []string{"next"}) {
 			t.Errorf("the tail yielded %q, want the record of the new leader", got)
 		}
@@ -417,13 +398,12 @@ func TestATailLeavesALeaderThatIsCutOff(t *testing.T) {
 
 // A tail yields what was appended since it began, however late a shard opens, and nothing older.
 func TestATailThatOpensLateMissesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startCluster(t)
-		id := c.ledBy(c.Nodes[1], "logs/app")
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.LedBy(c.Nodes[1], "logs/app")
 		c.Append(id, "second")
 		var view hosts
 		view.set("seed", mute(t))
-		client := c.dialWith("seed", sdk.Options{DialContext: view.dial})
+		client := dialSDK(t, "seed", view.dial)
 		tail := follow(t, func(ctx context.Context) iter.Seq2[sdk.Record, error] { return client.Tail(ctx, "logs/app") })
 		last := follow(t, func(ctx context.Context) iter.Seq2[sdk.Record, error] {
 			return client.Read(ctx, "logs/app", sdk.FromLast(1), sdk.Follow())
@@ -431,8 +411,9 @@ func TestATailThatOpensLateMissesNothing(t *testing.T) {
 		time.Sleep(time.Second)
 		c.Append(id, "third")
 		c.Archive(id, "fourth")
-		view.set("seed", c.ports["a"].Dial)
-		time.Sleep(time.Minute)
+		view.set("seed", toBroker(c, "a"))
+		c.Eventually("the tail has caught up", func() bool { return len(tail()) >= 2 && len(last()) >= 3 })
+		c.Settle()
 		if got, want := tail(), []string{"third", "fourth"}; !slices.Equal(got, want) {
 			t.Errorf("the tail yielded %q, want %q", got, want)
 		}

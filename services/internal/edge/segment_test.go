@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -18,8 +19,6 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/edge"
-	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/dir"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/bucket/s3"
@@ -49,16 +48,16 @@ func (w *world) past(name string, segments int) (records int) {
 	return records
 }
 
+// ownSegments keeps the appends of [world.past] out of shared objects, which clients cannot download.
+const ownSegments = "--shared-below=256KiB"
+
 // unmerged makes the segments of [world.past] too large to be merged, so that each is one range.
-func unmerged(o servicetest.Options) servicetest.Options {
-	o.Defaults.SegmentBytes = 4 << 20
-	return o
-}
+func unmerged() []string { return []string{ownSegments, "--segment-size=4MiB"} }
 
 // whole reads a stream with the SDK, and wants every record once.
 func (w *world) whole(name string, records int, o ...sdk.ReadOption) {
 	w.t.Helper()
-	c, err := sdk.Dial(w.url)
+	c, err := sdk.Dial(w.url, sdk.Options{DialContext: w.dial})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -76,23 +75,9 @@ func (w *world) whole(name string, records int, o ...sdk.ReadOption) {
 }
 
 // direct is how many segments clients were given by plain HTTP.
-func (w *world) direct() (n int) {
+func (w *world) direct() int {
 	w.t.Helper()
-	r, err := w.http1.Get(w.url + "/metrics")
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	defer r.Body.Close()
-	all, err := io.ReadAll(r.Body)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	for line := range strings.Lines(string(all)) {
-		if _, err := fmt.Sscanf(line, `varve_rpc_seconds_count{procedure="/streams/"} %d`, &n); err == nil {
-			return n
-		}
-	}
-	return 0
+	return int(w.Scrape()[`varve_rpc_seconds_count{procedure="/streams/"}`])
 }
 
 // A store that can't sign URLs: the server gives its blocks as they are stored.
@@ -103,7 +88,7 @@ func TestC2_LongReadsFetchFromTheServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := start(t, settings{node: unmerged(servicetest.Options{World: servicetest.World{Bucket: store}})})
+	w := start(t, settings{flags: unmerged(), bucket: store})
 	records := w.past("a/b", 12)
 	w.whole("a/b", records, sdk.Relayed())
 	if n := w.direct(); n != 0 {
@@ -121,7 +106,7 @@ func TestC2_LongReadsFetchFromTheServer(t *testing.T) {
 //
 // Rows: C2, T5
 func TestC2_DirectReadsFallBack(t *testing.T) {
-	w := start(t, settings{node: unmerged(uncached())})
+	w := start(t, settings{flags: unmerged(), uncached: true})
 	records := w.past("a/b", 16)
 	refuse := func(status int) func(http.ResponseWriter) {
 		return func(rw http.ResponseWriter) { rw.WriteHeader(status) }
@@ -170,11 +155,11 @@ func (w *world) located(name string, from uint64) *varvev1.LocateSegmentsRespons
 	return out
 }
 
-// jailer lets nobody near one namespace.
+// jailer lets nobody read one namespace.
 type jailer string
 
 func (j jailer) Authorize(_ context.Context, _ access.Principal, want access.Action) error {
-	if want.Namespace == string(j) {
+	if want.Namespace == string(j) && want.Verb == access.Read {
 		return meta.Errorf(meta.ErrDenied, "nobody reads %s", j)
 	}
 	return nil
@@ -183,7 +168,7 @@ func (j jailer) Authorize(_ context.Context, _ access.Principal, want access.Act
 // Rows: C6, N13, T3. Blocks are given by the right to read their stream, as long as they can
 // be read, and nothing else of the bucket is given at all.
 func TestC6_SegmentsAreNotGuessed(t *testing.T) {
-	w := start(t, settings{})
+	w := start(t, settings{flags: unmerged(), api: api.Options{Authorizer: jailer("secret")}})
 	w.past("a/b", 2)
 	w.past("secret/b", 1)
 	found := w.located("a/b", 0)
@@ -193,13 +178,8 @@ func TestC6_SegmentsAreNotGuessed(t *testing.T) {
 		length += uint64(b.GetLength())
 	}
 	whole := fmt.Sprintf("bytes=%d-%d", span.GetFirstByte(), span.GetFirstByte()+length-1)
-	get := func(handler http.Handler, path, ranges string) (int, string) {
+	get := func(path, ranges string) (int, string) {
 		t.Helper()
-		server := w.handler()
-		defer func() { w.setHandler(server) }()
-		if handler != nil {
-			w.setHandler(handler)
-		}
 		r, err := http.NewRequestWithContext(w.Context(), http.MethodGet, w.url+path, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -218,7 +198,7 @@ func TestC6_SegmentsAreNotGuessed(t *testing.T) {
 		}
 		return out.StatusCode, string(b)
 	}
-	if code, body := get(nil, span.GetUrl(), whole); code != http.StatusPartialContent || uint64(len(body)) != length {
+	if code, body := get(span.GetUrl(), whole); code != http.StatusPartialContent || uint64(len(body)) != length {
 		t.Fatalf("%d with %d bytes, want %d", code, len(body), length)
 	}
 	folder, file := span.GetUrl()[:strings.LastIndex(span.GetUrl(), "/")], span.GetUrl()[strings.LastIndex(span.GetUrl(), "/"):]
@@ -241,13 +221,12 @@ func TestC6_SegmentsAreNotGuessed(t *testing.T) {
 		{"another stream's key", stray, whole, 404, ""},
 		{"a segment that nothing names", folder + strings.Replace(file, file[len(file)-8:len(file)-4], "0000", 1), whole, 404, "not a readable segment"},
 	} {
-		if code, body := get(nil, c.path, c.ranges); code != c.code || !strings.Contains(body, c.says) {
+		if code, body := get(c.path, c.ranges); code != c.code || !strings.Contains(body, c.says) {
 			t.Errorf("%s: %d %.200q", c.name, code, body)
 		}
 	}
-	_, guarded := newServer(w.Node, api.Options{Authorizer: jailer("secret")}, edge.Options{})
 	other := "/" + w.Keys("streams/secret/")[0]
-	if code, body := get(guarded.Handler(), other, whole); code != http.StatusForbidden {
+	if code, body := get(other, whole); code != http.StatusForbidden {
 		t.Errorf("another's segment: %d %.100q", code, body)
 	}
 	// What was trimmed, and what was deleted, is given no more, also before the bucket knows.
@@ -255,12 +234,12 @@ func TestC6_SegmentsAreNotGuessed(t *testing.T) {
 	if _, err := w.streams.Trim(w.Context(), &varvev1.TrimRequest{Stream: "a/b", Before: perSegment}); err != nil {
 		t.Fatal(err)
 	}
-	if code, body := get(nil, span.GetUrl(), whole); code != http.StatusNotFound {
+	if code, body := get(span.GetUrl(), whole); code != http.StatusNotFound {
 		t.Errorf("a trimmed segment: %d %.100q", code, body)
 	}
 	away()
 	w.archive("a/b", "makes a manifest without it")
-	if code, body := get(nil, span.GetUrl(), whole); code != http.StatusNotFound {
+	if code, body := get(span.GetUrl(), whole); code != http.StatusNotFound {
 		t.Errorf("a trimmed segment that is listed no more: %d %.100q", code, body)
 	}
 	if len(w.located("a/b", 0).GetSpans()) > 0 {
@@ -271,7 +250,7 @@ func TestC6_SegmentsAreNotGuessed(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.past("a/b", 1)
-	if code, body := get(nil, span.GetUrl(), whole); code != http.StatusNotFound {
+	if code, body := get(span.GetUrl(), whole); code != http.StatusNotFound {
 		t.Errorf("a segment of the deleted stream: %d %.100q", code, body)
 	}
 }
@@ -291,9 +270,14 @@ func TestT11_PresignedReads(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := uncached()                                    // and so fetches nothing ahead
-	o.Bucket, o.Defaults.SegmentBytes = objects, 4<<20 // too small to be merged, for which they are fetched as well
-	w := start(t, settings{node: o, api: api.Options{Presigner: objects}})
+	// Neither a read ahead nor a merge fetches a segment.
+	w := start(t, settings{flags: unmerged(), uncached: true, bucket: objects, signer: objects})
+	w.dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if "http://"+address == store.Endpoint() {
+			return new(net.Dialer).DialContext(ctx, network, address)
+		}
+		return w.Dial(ctx, network, address)
+	}
 	records := w.past("a/b", 24)
 	w.cold("a/b")
 	var relayed atomic.Int64
@@ -326,7 +310,7 @@ func (nowhere) Presign(_ context.Context, key string, _ time.Duration) (string, 
 
 // Rows: T11. Where the store can't be reached from a client, the server gives the blocks.
 func TestT11_TheStoreIsOutOfReach(t *testing.T) {
-	w := start(t, settings{node: unmerged(servicetest.Options{}), api: api.Options{Presigner: nowhere{}}})
+	w := start(t, settings{flags: unmerged(), signer: nowhere{}})
 	w.whole("a/b", w.past("a/b", 48))
 	if w.direct() < 4 {
 		t.Errorf("%d ranges came from the server", w.direct())

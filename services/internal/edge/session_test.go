@@ -249,7 +249,7 @@ func TestReadSessionHeartbeat(t *testing.T) {
 
 // A session that waits for the bucket sends its first answer and heartbeats.
 func TestReadSessionLivesWhileTheBucketIsSlow(t *testing.T) {
-	bubble(t, settings{node: uncached()}, func(t *testing.T, w *world) {
+	bubble(t, settings{uncached: true}, func(t *testing.T, w *world) {
 		w.make("a/b", 1)
 		w.archive("a/b", "cold")
 		w.put("a/b", "warm")
@@ -396,7 +396,7 @@ func TestN12_RequestsNameTheIncarnation(t *testing.T) {
 // Stopping: what is under way is answered, and every session ends with an error
 // that may be tried again.
 func TestDrainEndsSessions(t *testing.T) {
-	w := start(t, settings{})
+	w := start(t, settings{flags: patientStop()})
 	w.make("a/b", 1)
 	w.put("a/b", "x")
 	ctx := w.Context()
@@ -425,12 +425,9 @@ func TestDrainEndsSessions(t *testing.T) {
 	if m, err := busy.Receive(); err != nil || m.GetResult() == nil {
 		t.Fatalf("%v %v", m, err)
 	}
-	w.edge.Drain()
-	within(t, "shutdown", func() {
-		if err := w.server.Shutdown(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
+	if err := w.Stop(); err != nil {
+		t.Error(err)
+	}
 	for _, r := range readers {
 		for r.Receive() {
 		}

@@ -1,10 +1,10 @@
 package edge_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -15,32 +15,30 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/varve-io/varve/infra/leak"
-	"github.com/varve-io/varve/infra/loopback"
-	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/edge"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/node"
+	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
 func TestMain(m *testing.M) { leak.Main(m, goleak.IgnoreCurrent()) }
 
-// world is a node with its edge on a listener.
+// world is a cluster of one broker, with clients.
 type world struct {
-	*servicetest.Node
+	*nodetest.Cluster
+	*nodetest.Node
 	t       testing.TB
-	edge    *edge.Server
-	server  *edge.HTTPServer
 	current atomic.Pointer[http.Handler]
 	url     string
 	dial    func(ctx context.Context, network, address string) (net.Conn, error)
@@ -53,34 +51,50 @@ type world struct {
 	groups   varvev1connect.GroupServiceClient
 }
 
-// alone keeps a catalog without others.
-type alone struct{}
-
-func (alone) Members(context.Context) ([]catalog.Keeper, error) {
-	return []catalog.Keeper{{Name: "a", Leader: true}}, nil
-}
-
-func (alone) AddMember(_ context.Context, peer string) error {
-	return meta.Invalidf("%q: nobody can reach this catalog", peer)
-}
-
-func (alone) RemoveMember(_ context.Context, name string, _ bool) error {
-	return meta.Errorf(meta.ErrNotFound, "no member %q", name)
-}
-
+// settings are what a test changes of the product's defaults.
 type settings struct {
-	node    servicetest.Options
-	api     api.Options
-	edge    edge.Options
-	network *loopback.Network // nil: a port of this machine
+	flags        []string
+	bucket       bucket.Bucket
+	signer       bucket.Presigner
+	now          func() time.Time
+	uncached     bool  // Every read of the archive goes to the bucket.
+	logBudget    int64 // It may be below the minimum of --wal-budget.
+	socketBuffer int
+	api          api.Options  // Only Authorizer and Throttle are used.
+	edge         edge.Options // Only Write, Upload and Arriving are used.
 }
 
-// bubble runs a test on a network in memory, where only waiting takes time: a client
+// patientStop makes a stopping server wait for its clients for longer than a test waits for it.
+func patientStop() []string { return []string{"--shutdown-timeout=1h"} }
+
+func (s settings) tune(n *nodetest.Node, o *node.Options) {
+	o.Now = s.now
+	o.TuneAPI = func(o *api.Options) {
+		o.Authorizer = cmp.Or(s.api.Authorizer, o.Authorizer)
+		o.Throttle = cmp.Or(s.api.Throttle, o.Throttle)
+	}
+	o.TuneEdge = func(o *edge.Options) {
+		o.Write = cmp.Or(s.edge.Write, o.Write)
+		o.Upload = cmp.Or(s.edge.Upload, o.Upload)
+		o.Arriving = cmp.Or(s.edge.Arriving, o.Arriving)
+	}
+	if s.signer != nil {
+		nodetest.SignedBy(s.signer)(n, o)
+	}
+	if s.uncached {
+		o.Config.CacheDisk = 0
+		o.TuneStore = func(o *tiering.Options) { o.CacheBytes, o.ReadAhead = -1, -1 }
+	}
+	if s.logBudget > 0 {
+		o.TuneBroker = func(o *broker.Options) { o.Log.Budget, o.Log.FileSize = s.logBudget, 1<<20 }
+	}
+}
+
+// bubble runs a test in a synctest bubble, where only waiting takes time: a client
 // or a server that is slow to run never meets a time-out.
 func bubble(t *testing.T, s settings, f func(t *testing.T, w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s.network = &loopback.Network{}
 		f(t, start(t, s))
 	})
 }
@@ -90,64 +104,24 @@ func (w *world) setHandler(h http.Handler) { w.current.Store(&h) }
 
 func (w *world) handler() http.Handler { return *w.current.Load() }
 
-// newServer puts a service and its server in front of a node.
-func newServer(n *servicetest.Node, a api.Options, e edge.Options) (*api.Service, *edge.Server) {
-	if e.Peers == nil {
-		e.Peers = edge.NewPeers(nil)
-	}
-	e.Logger = slog.New(slog.DiscardHandler)
-	a.Broker, a.Catalog, a.CatalogMembers, a.Peers, a.Logger = n.Broker, n.Catalog, alone{}, e.Peers, e.Logger
-	a.ListBucket = n.Faults.List
-	a.BucketRequests = func() api.BucketRequests { return api.BucketRequests{Puts: uint64(n.Faults.Count(fault.Put))} }
-	e.Service = api.New(a)
-	return e.Service, edge.New(e)
-}
-
 func start(t testing.TB, s settings) *world {
 	t.Helper()
-	w := &world{Node: servicetest.Start(t, s.node), t: t}
-	if s.edge.Registry == nil {
-		s.edge.Registry = prometheus.NewRegistry()
-	}
-	_, w.edge = newServer(w.Node, s.api, s.edge)
-	var l net.Listener
-	if s.network != nil {
-		l, w.dial = s.network.Listen(), s.network.Dial
-	} else {
-		var err error
-		if l, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
-			t.Fatal(err)
-		}
-		w.dial = new(net.Dialer).DialContext
-	}
-	w.setHandler(w.edge.Handler())
-	w.server = edge.HTTP(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) { w.handler().ServeHTTP(rw, r) }), slog.New(slog.DiscardHandler))
-	served := make(chan struct{})
-	go func() {
-		defer close(served)
-		_ = w.server.Serve(l)
-	}()
-	w.url = "http://" + l.Addr().String()
-	w.http1, w.http2 = w.client(false), w.client(true)
-	t.Cleanup(func() {
-		w.http1.CloseIdleConnections()
-		w.http2.CloseIdleConnections()
-		w.edge.Drain()
-		_ = w.server.Close()
-		<-served
+	w := &world{t: t}
+	w.Cluster = nodetest.Start(t, nodetest.Options{
+		Flags: s.flags, Bucket: s.bucket, SocketBuffer: s.socketBuffer,
+		Tune: func(n *nodetest.Node, o *node.Options) {
+			s.tune(n, o)
+			o.WrapHandler = func(h http.Handler) http.Handler {
+				w.setHandler(h)
+				return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) { w.handler().ServeHTTP(rw, r) })
+			}
+		},
 	})
-	w.streams = varvev1connect.NewStreamServiceClient(w.http2, w.url)
-	w.catalog = varvev1connect.NewCatalogServiceClient(w.http2, w.url)
-	w.clusters = varvev1connect.NewClusterServiceClient(w.http2, w.url)
-	w.groups = varvev1connect.NewGroupServiceClient(w.http2, w.url)
+	w.Node = w.Nodes[0]
+	c := w.Client
+	w.url, w.dial, w.http1, w.http2 = c.URL, w.Dial, c.HTTP1, c.HTTP2
+	w.streams, w.catalog, w.clusters, w.groups = c.Streams, c.Catalog, c.Cluster, c.Groups
 	return w
-}
-
-func (w *world) client(two bool) *http.Client {
-	p := new(http.Protocols)
-	p.SetHTTP1(!two)
-	p.SetUnencryptedHTTP2(two)
-	return &http.Client{Transport: &http.Transport{Protocols: p, DisableCompression: true, DialContext: w.dial}}
 }
 
 // transports are the ways in which a client may speak.
@@ -233,48 +207,28 @@ func (w *world) values(name string) []string {
 // detailOf returns an error's detail, or fails.
 func detailOf(t testing.TB, err error) *varvev1.ErrorDetail {
 	t.Helper()
-	var ce *connect.Error
-	if !errors.As(err, &ce) {
-		t.Fatalf("%v is no Connect error", err)
+	d := nodetest.Detail(err)
+	if d == nil {
+		t.Fatalf("%v has no detail", err)
 	}
-	for _, d := range ce.Details() {
-		if v, err := d.Value(); err == nil {
-			if out, ok := v.(*varvev1.ErrorDetail); ok {
-				return out
-			}
-		}
-	}
-	t.Fatalf("%v has no detail", err)
-	return nil
+	return d
 }
 
 // refused checks an error's reason and that nothing was applied.
 func refused(t testing.TB, err error, want varvev1.Reason) *varvev1.ErrorDetail {
 	t.Helper()
-	if err == nil {
-		t.Fatalf("it went well, want %v", want)
-	}
-	d := detailOf(t, err)
-	if d.GetReason() != want || d.GetApplied() != varvev1.Applied_APPLIED_NO || d.GetMessage() == "" {
-		t.Fatalf("%v: detail %v, want %v, not applied", err, d, want)
-	}
-	return d
+	return nodetest.Refused(t, err, want)
 }
 
 func encode(t testing.TB, c batch.Compression, records ...batch.Record) []byte {
 	t.Helper()
-	// A shared codec's compressor would belong to the synctest bubble that used it first.
-	b, err := new(batch.Codec).Encode(records, c, batch.NoProducer())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
+	return nodetest.Encode(t, c, records...)
 }
 
 // post sends a body as it is and returns the answer.
 func (w *world) post(c *http.Client, path, contentType string, body io.Reader) (int, string) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), servicetest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), nodetest.Patience)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, w.url+path, body)
 	if err != nil {
@@ -293,23 +247,8 @@ func (w *world) post(c *http.Client, path, contentType string, body io.Reader) (
 	return out.StatusCode, string(b)
 }
 
-// within fails the test when f takes longer than any good run does.
-func within(t testing.TB, what string, f func()) {
-	t.Helper()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		f()
-	}()
-	select {
-	case <-done:
-	case <-time.After(servicetest.Patience):
-		t.Fatalf("hangs: %s", what)
-	}
-}
-
 // cold waits until the stream's first record comes from the bucket. The node must
-// have been started with [uncached].
+// have been started with settings.uncached.
 func (w *world) cold(name string) {
 	w.t.Helper()
 	w.Eventually("reads from the bucket", func() bool {
@@ -317,16 +256,4 @@ func (w *world) cold(name string) {
 		w.read(&varvev1.ReadRequest{Stream: name, Start: &varvev1.ReadRequest_FromStart{FromStart: true}, MaxRecords: proto.Uint64(1)})
 		return w.Faults.Count(fault.Get) > before
 	})
-}
-
-// roomy are a node's options for tests with the largest batches.
-func roomy() servicetest.Options {
-	o := uncached()
-	o.FileSize, o.Budget = 8<<20, 128<<20
-	return o
-}
-
-// uncached are a node's options for tests of cold reads.
-func uncached() servicetest.Options {
-	return servicetest.Options{Tiering: func(o *tiering.Options) { o.CacheBytes, o.ReadAhead = -1, -1 }}
 }

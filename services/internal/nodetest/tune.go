@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -77,4 +78,12 @@ func (l lateCatalog) Watch(ctx context.Context, prefix string, from catalog.Revi
 		}
 	})
 	return w
+}
+
+// Sized returns usual, or short when the tests run with -short, as they do under the race detector.
+func Sized[T any](usual, short T) T {
+	if testing.Short() {
+		return short
+	}
+	return usual
 }
