@@ -36,7 +36,9 @@ func TestARepairEndsTheRunningCompaction(t *testing.T) {
 			t.Errorf("values = %q, want both, because the job from before the repair must change nothing", got)
 		}
 		second.Release()
-		time.Sleep(time.Minute)
+		brokertest.Await(t, time.Minute, "the next compaction", func() bool {
+			return len(survivors(t, c, id)) < 2
+		})
 		if got := survivors(t, c, id); !slices.Equal(got, []string{"a2"}) {
 			t.Errorf("after the next job: values = %q, want the last", got)
 		}

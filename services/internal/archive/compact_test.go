@@ -129,10 +129,9 @@ func TestAFailingCompactionHoldsUpNoOtherShard(t *testing.T) {
 			t.Errorf("the failing shard has %q and the other %q, want both values and the last", bad, good)
 		}
 		repair()
-		time.Sleep(2 * time.Minute)
-		if got := survivors(t, c, ids[0]); len(got) != 1 {
-			t.Errorf("after the failure has ended: values = %q, want the last", got)
-		}
+		brokertest.Await(t, 2*time.Minute, "the compaction that had failed", func() bool {
+			return len(survivors(t, c, ids[0])) == 1
+		})
 	})
 }
 
@@ -154,10 +153,9 @@ func TestAClockJumpCompactsNothing(t *testing.T) {
 			t.Errorf("under a wrong clock: values = %q, want all three", got)
 		}
 		jump.Store(0)
-		time.Sleep(30 * time.Minute)
-		if got := survivors(t, c, id); !slices.Equal(got, []string{"a3"}) {
-			t.Errorf("after the clock was corrected: values = %q, want the last", got)
-		}
+		brokertest.Await(t, 30*time.Minute, "only the last value to remain", func() bool {
+			return slices.Equal(survivors(t, c, id), []string{"a3"})
+		})
 	})
 }
 

@@ -48,7 +48,7 @@ func TestFailingStreamsDoNotHoldUploadSlots(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := servicetest.Start(t, servicetest.Options{Defaults: catalog.StreamConfig{SegmentAge: time.Second}, Tiering: shortUploadTimeout})
 				heal := n.Faults.Inject(f)
-				bad := make([]meta.ShardID, 250) // more than all slots and all stalled uploads together
+				bad := make([]meta.ShardID, brokertest.Size(250, 40)) // 250 are more than all slots and stalled uploads.
 				for i := range bad {
 					bad[i] = n.Create(fmt.Sprintf("logs/bad%d", i))
 					n.Append(bad[i], "stuck")
@@ -70,10 +70,9 @@ func TestFailingStreamsDoNotHoldUploadSlots(t *testing.T) {
 					t.Errorf("state of the healthy shard = %+v, want no error", st)
 				}
 				heal()
-				time.Sleep(2 * time.Minute) // A request that hangs ends at the upload timeout.
-				if states := n.Broker.Archiver().States(); len(states) != 0 {
-					t.Errorf("%d shards lag after the store has recovered, the first: %+v", len(states), states[0])
-				}
+				brokertest.Await(t, 2*time.Minute, "every shard to catch up", func() bool {
+					return len(n.Broker.Archiver().States()) == 0
+				})
 				brokertest.Want(t, n.Read(bad[0], 0), "stuck")
 			})
 		})
@@ -103,7 +102,7 @@ func TestUnarchivableStreamIsThrottledBeforeTheLogIsFull(t *testing.T) {
 					t.Errorf("the probe left %q in the bucket", keys)
 				}
 				heal()
-				time.Sleep(2 * time.Minute)
+				brokertest.AwaitArchived(n, 2*time.Minute, bad)
 				n.Archive(bad, "after")
 				brokertest.Want(t, n.Read(bad, 0), append(stored, "after")...)
 			})
@@ -235,10 +234,9 @@ func TestHangingMergeDoesNotHoldUpOthers(t *testing.T) {
 				n.Archive(id, fmt.Sprint(i))
 			}
 		}
-		time.Sleep(5 * time.Second)
-		if got := len(brokertest.Newest(n, good).Segments); got != 1 {
-			t.Errorf("the healthy stream has %d segments, want them merged into 1", got)
-		}
+		brokertest.Await(t, 5*time.Second, "the merge of the healthy stream", func() bool {
+			return len(brokertest.Newest(n, good).Segments) == 1
+		})
 	})
 }
 

@@ -58,8 +58,9 @@ func TestRepairGivesUpOnlyWhatIsMissing(t *testing.T) {
 		{name: "manifests and old segments", segments: []int{0}, manifests: 99, start: 1},
 		{name: "manifests and a segment in the middle", segments: []int{0, 2}, manifests: 99, start: 1, gaps: []tiering.OffsetRange{{First: 2, Next: 3}}},
 	}
-	for _, loss := range losses {
-		for _, situation := range []string{"restarted", "hibernating", "three restarted", "three hibernating"} {
+	situations := []string{"restarted", "hibernating", "three restarted", "three hibernating"}
+	for i, loss := range losses {
+		for _, situation := range brokertest.Size(situations, situations[i%4:][:1]) {
 			t.Run(loss.name+"/"+situation, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					o, asleep := servicetest.Options{}, strings.HasSuffix(situation, "hibernating")
@@ -77,7 +78,7 @@ func TestRepairGivesUpOnlyWhatIsMissing(t *testing.T) {
 					segments := fourSegments(c, id)
 					brokertest.Commit(c, id, "readers", 3)
 					if asleep {
-						time.Sleep(repairSleep)
+						brokertest.AwaitHibernation(n, repairSleep, id)
 					}
 					for _, n := range c.Nodes {
 						n.Restart(brokertest.Stops["clean stop"](n)) // No manifest is cached any more.
@@ -173,7 +174,9 @@ func TestLostObjectsRaiseAnAlarmUntilTheyAreBack(t *testing.T) {
 				backup, keys := brokertest.CopyBucket(t, n.Bucket), n.Keys(tc.prefix)
 				brokertest.RemoveObjects(n, keys...)
 				tc.touch(n, id)
-				time.Sleep(time.Second)
+				brokertest.Await(t, time.Second, "the loss to be reported", func() bool {
+					return reportedLoss(c, id) != nil
+				})
 				if reportedLoss(c, id) == nil || brokertest.MetricSum(n.Broker, "varve_alarms_total") == 0 {
 					t.Fatalf("state %+v and %v alarms, want a loss and an alarm", archiveStateOf(n.Broker, id), brokertest.MetricSum(n.Broker, "varve_alarms_total"))
 				}
@@ -186,10 +189,9 @@ func TestLostObjectsRaiseAnAlarmUntilTheyAreBack(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				time.Sleep(10 * time.Second)
-				if st := archiveStateOf(n.Broker, id); st.Err != nil {
-					t.Errorf("state after the objects were put back = %+v, want no error", st)
-				}
+				brokertest.Await(t, 10*time.Second, "the alarm to end", func() bool {
+					return archiveStateOf(n.Broker, id).Err == nil
+				})
 			})
 		})
 	}
@@ -260,7 +262,7 @@ func TestShardDoesNotWakeFromAnOlderManifest(t *testing.T) {
 		first := n.Keys("manifests/")
 		n.Faults.Inject(fault.Fault{Op: fault.Delete, Times: -1, Before: bucket.ErrDenied})
 		n.Archive(id, "1")
-		time.Sleep(repairSleep)
+		brokertest.AwaitHibernation(n, repairSleep, id)
 		brokertest.RemoveObjects(n, n.Keys("manifests/")[len(first):]...)
 		if err := brokertest.AppendWithin(n, id, replica.Quorum, time.Second, "2"); err == nil {
 			t.Fatalf("an append succeeded, and the next offset is %d", brokertest.Tail(n, id))
@@ -308,7 +310,7 @@ func TestRepairAfterAFailedWake(t *testing.T) {
 		c := brokertest.Trio(t, servicetest.Options{Sleep: repairSleep / 4})
 		id := c.Nodes[0].Create("logs/app")
 		fourSegments(c, id)
-		time.Sleep(repairSleep)
+		brokertest.AwaitHibernation(c.Nodes[0], repairSleep, id)
 		brokertest.RemoveObjects(c.Nodes[0], append(c.Nodes[0].Keys("manifests/"), c.Nodes[0].Keys("streams/")...)...)
 		for _, n := range c.Nodes {
 			if err := brokertest.AppendWithin(n, id, replica.Quorum, time.Second, "refused"); err == nil {

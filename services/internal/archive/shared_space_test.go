@@ -48,7 +48,7 @@ func TestS3_MarksLeaveSpaceForConfirmations(t *testing.T) {
 				o.Budget = small
 			}
 		})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		n := c.Nodes[0]
 		ids := brokertest.ManyStreams(n, streams, catalog.StreamConfig{})
 		for _, id := range ids {

@@ -82,7 +82,7 @@ func newestInBucket(t *testing.T, n *servicetest.Node, id meta.ShardID) *tiering
 func TestSlowStreamsShareOnePackPerSegmentAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startSlicing(t, servicetest.Options{})
-		ids := brokertest.ManyStreams(n, 200, catalog.StreamConfig{})
+		ids := brokertest.ManyStreams(n, brokertest.Size(200, 50), catalog.StreamConfig{})
 		n.Archive(n.Create("users/first"), "This upload publishes the root.")
 		time.Sleep(brokertest.SliceAge + 2*time.Second)
 		requests := logRequests(n)
@@ -197,7 +197,7 @@ func TestS4_SlicesNeedNoReadOfCatalogOrBucket(t *testing.T) {
 			n.Append(id, "after the restart")
 		}
 		kv.down.Store(true)
-		time.Sleep(2*time.Minute + 2*time.Second) // The shards are at rest, and their settings are old.
+		brokertest.AwaitArchived(n, 2*time.Minute+2*time.Second, ids...)
 		kv.down.Store(false)
 		n.Faults.Clear()
 		brokertest.WantArchived(t, n, ids...)
@@ -223,8 +223,7 @@ func TestChangedSettingsReachTheSlicesOfAllStreams(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		time.Sleep(changed.SegmentAge + time.Second)
-		brokertest.WantArchived(t, n, ids...)
+		brokertest.AwaitArchived(n, changed.SegmentAge+time.Second, ids...)
 		if row, err := catalog.DecodeStream(newestInBucket(t, n, ids[99]).Row); err != nil || row.Config != changed {
 			t.Errorf("the slice has the settings %+v (%v), want %+v", row.Config, err, changed)
 		}
@@ -306,8 +305,7 @@ func TestRefusedPacksAreReportedAndRetried(t *testing.T) {
 			t.Errorf("%d unconfirmed marks, and entries below LSN %d may be dropped, want 1 and 1", v.Marks, v.Droppable)
 		}
 		allow()
-		time.Sleep(time.Minute)
-		brokertest.WantArchived(t, n, ids...)
+		brokertest.AwaitArchived(n, time.Minute, ids...)
 		brokertest.Want(t, n.Read(ids[0], 0), "0", "1")
 	})
 }
@@ -323,7 +321,7 @@ func TestS14_AShardWithoutAQuorumDelaysNoOther(t *testing.T) {
 		other.ID, other.FS = "b", nil
 		follower := servicetest.Start(t, other)
 		c.Nodes = append(c.Nodes, follower)
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		stuck := n.Create("logs/stuck")
 		c.Append(stuck, "0")
 		c.Lead(n, stuck)
@@ -342,7 +340,7 @@ func TestS14_AShardWithoutAQuorumDelaysNoOther(t *testing.T) {
 		}
 		time.Sleep(brokertest.SliceAge) // The waiting round loses its admission and its slice.
 		follower.Restart(nil)
-		time.Sleep(time.Minute)
+		brokertest.AwaitArchived(n, time.Minute, stuck)
 		brokertest.WantArchived(t, c.Leader(stuck), stuck)
 	})
 }

@@ -61,7 +61,9 @@ func TestATrimOfPackedRecordsReachesASlice(t *testing.T) {
 		if _, err := n.Broker.Trim(t.Context(), id, 1); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second)
+		brokertest.Await(t, time.Second, "the manifest of the trim", func() bool {
+			return newestInBucket(t, n, id).StartOffset == 1
+		})
 		if m := newestInBucket(t, n, id); m.Derived || m.StartOffset != 1 {
 			t.Fatalf("the newest manifest is %+v, want an object with start offset 1", m)
 		}
@@ -79,7 +81,7 @@ func TestATrimOfPackedRecordsReachesASlice(t *testing.T) {
 //
 // Rows: S2, S10, S11
 func TestAShardAlternatesBetweenSegmentsAndSlices(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range brokertest.Size[uint64](4, 1) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { alternate(t, rand.New(rand.NewPCG(seed, 12))) })
 		})
@@ -187,7 +189,7 @@ func TestRetentionWakesAShardThatHibernatesInAPack(t *testing.T) {
 		if row := brokertest.Row(t, n, id); row.State != catalog.ShardHibernating || len(n.Keys("manifests/")) > 0 {
 			t.Fatalf("the shard is %s with the manifests %v, want hibernating without any", row.State, n.Keys("manifests/"))
 		}
-		time.Sleep(2 * time.Minute)
+		brokertest.AwaitTrim(n, 2*time.Minute, id, 1)
 		wantTrimCarried(t, n, id, 1)
 	})
 }

@@ -71,7 +71,7 @@ func TestARefusedPackIsNotTakenForALostManifest(t *testing.T) {
 		n := startSlicing(t, servicetest.Options{Sleep: time.Minute})
 		id := n.Create("logs/app")
 		n.Archive(id, "a")
-		time.Sleep(3 * time.Minute)
+		brokertest.AwaitHibernation(n, 3*time.Minute, id)
 		n.Kill()
 		_, allow := refuseNewestPack(n)
 		n.Restart(nil)

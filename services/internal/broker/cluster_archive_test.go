@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -124,7 +125,7 @@ func TestT13_LeadersThatDieWhileTheyArchive(t *testing.T) {
 		}
 		c.Append(id, "last") // and nothing after it
 		values = append(values, "last")
-		time.Sleep(time.Hour)
+		time.Sleep(brokertest.Size(time.Hour, 15*time.Minute))
 		want(t, c.Read(id, 0), values...)
 		noGarbage(t, c, id)
 		fromTheBucket(t, c, id, values...)

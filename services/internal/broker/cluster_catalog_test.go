@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/wal/vfs"
 )
@@ -72,11 +73,11 @@ type four struct {
 func newFour(t *testing.T, o servicetest.Options, each ...func(int, *servicetest.Options)) *four {
 	t.Helper()
 	f := &four{Cluster: servicetest.StartCluster(t, 4, o, each...)}
-	time.Sleep(2 * time.Second)
+	brokertest.AwaitBrokers(f.Cluster)
 	f.id = f.Nodes[0].Create("logs/app")
 	f.Append(f.id, "0")
 	f.leader = f.Leader(f.id)
-	time.Sleep(time.Second)
+	brokertest.AwaitReplicas(f.Cluster, time.Second, f.id)
 	var err error
 	if f.row, err = f.leader.Catalog.Shard(t.Context(), f.id); err != nil {
 		t.Fatal(err)
@@ -247,7 +248,7 @@ func TestB130_ABrokerWithAnOlderCatalog(t *testing.T) {
 		older := kv.Backup()
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "0")
-		time.Sleep(time.Second)
+		brokertest.AwaitReplicas(c, time.Second, id)
 		_, astray, third := roles(t, c, id)
 		view := views[slices.Index(c.Nodes, astray)]
 		view.old.Rewind(older)

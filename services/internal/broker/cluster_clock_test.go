@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 )
 
@@ -17,7 +18,8 @@ import (
 //
 // Rows: C8, B119, B118
 func TestC8_OneClockJumps(t *testing.T) {
-	for _, jump := range []time.Duration{time.Hour, -time.Hour, 365 * 24 * time.Hour, -365 * 24 * time.Hour} {
+	jumps := []time.Duration{time.Hour, -time.Hour, 365 * 24 * time.Hour, -365 * 24 * time.Hour}
+	for _, jump := range brokertest.Size(jumps, jumps[1:3]) {
 		t.Run(fmt.Sprint(jump), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				off, j := make([]atomic.Int64, 3), &journal{}

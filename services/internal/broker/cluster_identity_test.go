@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/run"
@@ -29,7 +30,7 @@ func lateAnswers(t *testing.T, twins replica.Twins) (err error) {
 		})
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "0")
-		time.Sleep(time.Second) // all of them follow
+		brokertest.AwaitReplicas(c, time.Second, id)
 		leader, wiped, away := roles(t, c, id)
 		cut(c, away, true)
 		release := c.Peers.Hold(wiped.ID, leader.ID)
@@ -84,7 +85,7 @@ func wipedLeader(t *testing.T, twins replica.Twins) (err error) {
 		}
 		has.Restart(nil)
 		c.Append(id, "3")
-		time.Sleep(time.Minute)
+		brokertest.AwaitReplicas(c, time.Minute, id)
 		c.Lead(leader, id) // it is a member again, and has everything
 		has.Kill()
 		got := c.Read(id, 0)
@@ -114,7 +115,7 @@ func slowPromise(t *testing.T, twins replica.Twins) (err error) {
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "0")
 		leader, well, _ := roles(t, c, id)
-		time.Sleep(time.Second)
+		brokertest.AwaitReplicas(c, time.Second, id)
 		release := func() {}
 		for i, n := range c.Nodes {
 			if n != leader && n != well {
@@ -175,7 +176,7 @@ func brokenLog(t *testing.T, twins replica.Twins) (err error) {
 		}
 		leader.Restart(nil)
 		c.Append(id, "3")
-		time.Sleep(time.Minute)
+		brokertest.AwaitReplicas(c, time.Minute, id)
 		c.Lead(broken, id) // it has copied everything
 		leader.Kill()
 		if got := c.Read(id, 0); len(got) < 3 || got[0] != "a rotten record" || got[1] != "1" {
@@ -214,7 +215,7 @@ func TestE35_TheOldQuorumStillRuns(t *testing.T) {
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "0")
 		leader, follows, third := roles(t, c, id)
-		time.Sleep(time.Second)
+		brokertest.AwaitReplicas(c, time.Second, id)
 		row, err := third.Catalog.Shard(t.Context(), id)
 		if err != nil {
 			t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 )
 
@@ -51,7 +52,7 @@ func TestN4_CopiesThatComeAndLeave(t *testing.T) {
 			gates[i] = newGatedRows(o.KV)
 			o.KV = gates[i]
 		})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "0")
 		leader := c.Leader(id)
@@ -99,10 +100,9 @@ func TestN4_CopiesThatComeAndLeave(t *testing.T) {
 		if err := <-moved; err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(20 * time.Second)
-		if held := leaves.Broker.Held(id.Stream); held != nil {
-			t.Errorf("the one that left holds %v", held)
-		}
+		brokertest.Await(t, 20*time.Second, "the old replica to be dropped", func() bool {
+			return leaves.Broker.Held(id.Stream) == nil
+		})
 		leaves.Kill()
 		leader.Kill()
 		want(t, c.Read(id, 0), "0", "1", "2", "3")
@@ -118,7 +118,7 @@ func TestN4_ANewcomerThatNeverJoined(t *testing.T) {
 			gates[i] = newGatedRows(o.KV)
 			o.KV = gates[i]
 		})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "0")
 		leader := c.Leader(id)
@@ -143,10 +143,9 @@ func TestN4_ANewcomerThatNeverJoined(t *testing.T) {
 		}
 		cut(c, leader, false)
 		c.Append(id, "2")
-		time.Sleep(10 * time.Minute)
-		if held := joins.Broker.Held(id.Stream); held != nil {
-			t.Errorf("the newcomer that never joined holds %v", held)
-		}
+		brokertest.Await(t, 10*time.Minute, "the newcomer to drop its replica", func() bool {
+			return joins.Broker.Held(id.Stream) == nil
+		})
 		want(t, c.Read(id, 0), "0", "1", "2")
 	})
 }
@@ -160,7 +159,9 @@ func TestE23_ARowThatMovedMeanwhile(t *testing.T) {
 		for _, n := range others {
 			n.Kill()
 		}
-		time.Sleep(10 * time.Second)
+		brokertest.Await(t, 10*time.Second, "the other leases to end", func() bool {
+			return len(alone.Broker.Registry().All()) == 1
+		})
 		id := alone.Create("logs/app")
 		alone.Append(id, "0")
 		row, err := alone.Catalog.Shard(t.Context(), id)
@@ -173,9 +174,8 @@ func TestE23_ARowThatMovedMeanwhile(t *testing.T) {
 		for _, n := range others {
 			n.Restart(nil)
 		}
-		time.Sleep(15 * time.Second) // two tries
-		if row, err = alone.Catalog.Shard(t.Context(), id); err != nil || len(row.Members) != 3 {
-			t.Errorf("its members are %v, %v", row.Members, err)
-		}
+		brokertest.Await(t, 15*time.Second, "three members, at the second try", func() bool {
+			return len(state(t, alone, id).Members) == 3
+		})
 	})
 }

@@ -76,7 +76,7 @@ func TestALiveLeaderRebuildsTwoFollowersWithNewStorage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c *servicetest.Cluster
 		c = servicetest.StartCluster(t, 3, servicetest.Options{}, func(_ int, o *servicetest.Options) { o.Mover = byName{&c} })
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := streamLedBy(c, c.Nodes[0])
 		c.Archive(id, "archived")
 		before := c.Append(id, "in the log")
@@ -89,7 +89,7 @@ func TestALiveLeaderRebuildsTwoFollowersWithNewStorage(t *testing.T) {
 		if after := c.Append(id, "after"); after.Lineage != before.Lineage {
 			t.Errorf("lineage = %d, want still %d", after.Lineage, before.Lineage)
 		}
-		time.Sleep(30 * time.Second)
+		brokertest.AwaitReplicas(c, 30*time.Second, id)
 		c.Nodes[0].Kill()
 		if got, want := c.Read(id, 0), []string{"first", "archived", "in the log", "after"}; !slices.Equal(got, want) {
 			t.Errorf("records on the rebuilt followers = %q, want %q", got, want)
@@ -100,7 +100,7 @@ func TestALiveLeaderRebuildsTwoFollowersWithNewStorage(t *testing.T) {
 func TestAbandonBesideALiveLeaderKeepsCursors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 3, servicetest.Options{Sleep: 5 * time.Minute}, withoutMover)
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		leader := c.Nodes[0]
 		id := streamLedBy(c, leader)
 		c.Append(id, "second")
@@ -116,15 +116,12 @@ func TestAbandonBesideALiveLeaderKeepsCursors(t *testing.T) {
 			time.Sleep(time.Second)
 			abandons = append(abandons, abandonAllBut(t, c, leader, id))
 			c.Append(id, "new 1", "new 2")
-			time.Sleep(time.Minute) // it gets three members again
+			brokertest.AwaitReplicas(c, time.Minute, id)
 		}
 		if a, b := abandons[0].Next, abandons[1].Next; a != 2 || b != 4 {
 			t.Fatalf("the abandons kept offsets below %d and %d, want 2 and 4", a, b)
 		}
-		time.Sleep(15 * time.Minute)
-		if state := shardRow(c, id).State; state != catalog.ShardHibernating {
-			t.Fatalf("the shard is %s, want it to hibernate", state)
-		}
+		brokertest.AwaitHibernation(leader, 15*time.Minute, id)
 		c.Append(id, "awake")
 		for _, a := range abandons {
 			wantCut(t, c.Leader(id), id, a.Old, a.Next)
@@ -137,7 +134,7 @@ func TestAbandonBesideALiveLeaderKeepsCursors(t *testing.T) {
 func staleSurvivor(t *testing.T, commit func(others *servicetest.Cluster, id meta.ShardID)) (*servicetest.Cluster, meta.ShardID) {
 	away := newCuts(3)
 	c := servicetest.StartCluster(t, 3, servicetest.Options{}, withoutMover, away.wrap)
-	time.Sleep(2 * time.Second)
+	brokertest.AwaitBrokers(c)
 	stale := c.Nodes[0]
 	id := streamLedBy(c, stale)
 	cut(c, stale, true)

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 )
@@ -134,7 +135,7 @@ func recreatedOnThree(t *testing.T, archived bool, away string) {
 		n.Kill()
 		want(t, c.Read(id, 0), "new 0", "old 0", "old 1", "new 3")
 		n.Restart(nil)
-		time.Sleep(10 * time.Second)
+		brokertest.AwaitReplicas(c, 10*time.Second, id)
 	}
 }
 
@@ -161,7 +162,7 @@ func slept(t *testing.T, o servicetest.Options, twins broker.Twins) (err error) 
 			return
 		}
 		cut(c, n, false)
-		time.Sleep(10 * time.Second)
+		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		rest.Nodes[0].Kill() // the one that slept is needed now
 		c.Append(id, "newer")
 		want(t, c.Read(id, 0), "new", "newer")

@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/reader"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -52,13 +53,13 @@ func span(from, to meta.Offset) (all []meta.Offset) {
 func TestT11_AnyBrokerServesThePast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 4, servicetest.Options{})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		for i := range 5 {
 			c.Archive(id, fmt.Sprint(i))
 		}
 		c.Append(id, "in the log alone")
-		time.Sleep(time.Second) // until the others know what is archived
+		brokertest.AwaitReplicas(c, time.Second, id)
 		row := state(t, c.Nodes[0], id)
 		leader := c.Leader(id)
 		for _, n := range c.Without(leader).Nodes {
@@ -93,14 +94,14 @@ func TestT11_AnyBrokerServesThePast(t *testing.T) {
 func TestT11_ThePastNeedsNoQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 3, servicetest.Options{})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		c.Archive(id, "0", "1", "2")
 		c.Append(id, "3")
 		leader := c.Leader(id)
 		left := c.Without(leader).Nodes
-		time.Sleep(time.Second) // until the others know what is archived
-		left[0].Kill()          // first: the two would find another leader
+		brokertest.AwaitReplicas(c, time.Second, id)
+		left[0].Kill() // first: the two would find another leader
 		leader.Kill()
 		began := time.Now()
 		r, err := left[1].Broker.Reads().OpenAt(t.Context(), id, 0)
@@ -121,12 +122,12 @@ func TestT11_ThePastNeedsNoQuorum(t *testing.T) {
 // moment ago does not pass for a sleeping one: who appended finds the record.
 func TestT14_ReadInItsSleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{Sleep: time.Hour})
-		time.Sleep(2 * time.Second)
+		c := servicetest.StartCluster(t, 3, servicetest.Options{Sleep: hibernateAfter()})
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "0")
 		c.Append(id, "1")
-		time.Sleep(3*time.Hour + 30*time.Minute)
+		brokertest.AwaitHibernation(c.Nodes[0], 3*time.Hour+30*time.Minute, id)
 		row := state(t, c.Nodes[0], id)
 		if row.State != catalog.ShardHibernating {
 			t.Fatalf("it is %s", row.State)
@@ -156,11 +157,11 @@ func TestT14_ReadInItsSleep(t *testing.T) {
 func TestN8_AReaderOfThePastHearsOfADelete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 4, servicetest.Options{})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		c.Archive(id, "old 0")
 		c.Archive(id, "old 1")
-		time.Sleep(time.Second) // until the others know what is archived
+		brokertest.AwaitReplicas(c, time.Second, id)
 		readers := map[*servicetest.Node]*reader.Cursor{}
 		for _, n := range c.Without(c.Leader(id)).Nodes {
 			r, err := n.Broker.Reads().OpenAt(t.Context(), id, 0)
@@ -192,7 +193,7 @@ func TestN8_AReaderOfThePastHearsOfADelete(t *testing.T) {
 func TestT4_ThePastBeginsAtTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 3, servicetest.Options{})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		for i := range 5 {
 			c.Archive(id, fmt.Sprint(i))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 )
@@ -53,7 +54,7 @@ func TestW11_RetriesOverFailovers(t *testing.T) {
 			}
 			add()
 			lost.Restart(disk)
-			time.Sleep(10 * time.Second)
+			brokertest.AwaitReplicas(c, 10*time.Second, id)
 			c.Lead(lost, id)
 		}
 		want(t, c.Read(id, 0), values...)
@@ -129,7 +130,7 @@ func TestB21_QuickLeaderChanges(t *testing.T) {
 			t.Errorf("the next record took %v", took)
 		}
 		values = append(values, "last")
-		time.Sleep(10 * time.Second)
+		brokertest.AwaitReplicas(c, 10*time.Second, id)
 		var ends [3]meta.LSN
 		for i, n := range c.Nodes {
 			d, err := n.Broker.Describe(t.Context(), id)

@@ -15,6 +15,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/mem"
@@ -41,7 +42,7 @@ func streamLedBy(c *servicetest.Cluster, n *servicetest.Node) meta.ShardID {
 	id := n.Create("logs/app")
 	c.Append(id, "first")
 	c.Lead(n, id)
-	time.Sleep(time.Second)
+	brokertest.AwaitReplicas(c, time.Second, id)
 	return id
 }
 
@@ -68,7 +69,7 @@ func TestD5_ReturnedLeaderCatchesUpALaggingFollower(t *testing.T) {
 						o.FS = slow
 					}
 				})
-				time.Sleep(2 * time.Second)
+				brokertest.AwaitBrokers(c)
 				leader, lost, lagging := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 				id := streamLedBy(c, leader)
 				want := []string{"first"}
@@ -84,10 +85,7 @@ func TestD5_ReturnedLeaderCatchesUpALaggingFollower(t *testing.T) {
 					defer close(archived)
 					c.Archive(id, "archived")
 				}()
-				time.Sleep(2 * time.Second)
-				if !stalled.Load() {
-					t.Fatal("no manifest was written")
-				}
+				brokertest.Await(t, 2*time.Second, "the manifest to be written", func() bool { return stalled.Load() })
 				go func() { checkpointed <- leader.Broker.Checkpoint(t.Context()) }()
 				synctest.Wait()
 				armed.Store(false)
@@ -118,7 +116,7 @@ func TestD5_ReturnedLeaderCatchesUpALaggingFollower(t *testing.T) {
 func TestAFullFollowerIsSentWhatAQuorumNeeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 3, servicetest.Options{}, withoutMover)
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		leader, full, lost := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 		id := streamLedBy(c, leader)
 		for log := full.Broker.Log(); ; {

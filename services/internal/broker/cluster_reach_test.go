@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 )
 
@@ -69,7 +70,7 @@ func TestABrokerWhosePortHangsLeadsNothing(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var p ports
 			c := servicetest.StartCluster(t, 3, servicetest.Options{}, p.wire)
-			time.Sleep(2 * time.Second)
+			brokertest.AwaitBrokers(c)
 			hung := c.Nodes[victim]
 			ids := openStreams(c, "old", 90) // enough for the controller to balance them
 			if countLed(c, ids, hung) == 0 {
@@ -88,10 +89,9 @@ func TestABrokerWhosePortHangsLeadsNothing(t *testing.T) {
 				t.Errorf("a new shard has %d members, want 3", got)
 			}
 			p.hung.Clear()
-			time.Sleep(3 * time.Minute)
-			if countLed(c, ids, hung) == 0 {
-				t.Errorf("node %s answers again and leads nothing", hung.ID)
-			}
+			brokertest.Await(t, 3*time.Minute, "the broker that answers again to lead a shard", func() bool {
+				return countLed(c, ids, hung) > 0
+			})
 		})
 	}
 }
@@ -100,7 +100,7 @@ func TestABrokerWhosePortHangsIsNoSuccessorAndNoNewMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p ports
 		c := servicetest.StartCluster(t, 4, servicetest.Options{}, p.wire)
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		hung, stopping := c.Nodes[3], c.Nodes[2]
 		ids := openStreams(c, "old", 16)
 		p.hang(hung, c.Nodes...)
@@ -122,7 +122,7 @@ func TestABrokerTakesOverFromALeaderThatOnlyItCannotCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p ports
 		c := servicetest.StartCluster(t, 3, servicetest.Options{}, p.wire)
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		leader, asked := c.Nodes[1], c.Nodes[2]
 		id := streamLedBy(c, leader)
 		p.hang(leader, asked)
@@ -139,7 +139,7 @@ func TestABrokerTakesOverFromALeaderThatOnlyItCannotCall(t *testing.T) {
 func TestAnIsolatedLeaderHandsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 3, servicetest.Options{})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		isolated := c.Nodes[1]
 		id := streamLedBy(c, isolated)
 		cut(c, isolated, true)

@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 )
@@ -28,7 +29,7 @@ func TestC2_AReaderOutlivesALeadership(t *testing.T) {
 func outlive(t *testing.T, cut bool) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 3, servicetest.Options{})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		others := c // who may be asked to append
 		var want []string
@@ -109,7 +110,7 @@ func TestC2_ADeposedLeaderKnowsNoTail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cuts := make([]atomic.Bool, 3)
 		c := servicetest.StartCluster(t, 3, servicetest.Options{}, func(i int, o *servicetest.Options) { o.KV = cutKV{o.KV, &cuts[i]} })
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "before")
 		old := c.Leader(id)

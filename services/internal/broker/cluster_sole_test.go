@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 )
 
@@ -61,7 +62,7 @@ func newSoleMember(t *testing.T) *soleMember {
 	c.Cluster = servicetest.StartCluster(t, 2, servicetest.Options{Copies: 1}, func(i int, o *servicetest.Options) {
 		c.kv[i].KV, o.KV = o.KV, &c.kv[i]
 	})
-	time.Sleep(2 * time.Second)
+	brokertest.AwaitBrokers(c.Cluster)
 	c.member, c.other = c.Nodes[0], c.Nodes[1]
 	c.id = c.other.Create("logs/app")
 	self, _ := c.member.Broker.Identity()

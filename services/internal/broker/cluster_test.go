@@ -15,6 +15,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/wal"
@@ -25,7 +26,7 @@ import (
 func TestD5_AcknowledgedSurvivesEachBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 3, servicetest.Options{})
-		time.Sleep(2 * time.Second) // they have met
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		var want []string
 		for round := range 6 {
@@ -42,7 +43,7 @@ func TestD5_AcknowledgedSurvivesEachBroker(t *testing.T) {
 			c.Append(id, "after")
 			want = append(want, "after")
 			lost.Restart(nil)
-			time.Sleep(10 * time.Second)
+			brokertest.AwaitReplicas(c, 10*time.Second, id)
 		}
 		if got := c.Read(id, 0); !slices.Equal(got, want) {
 			t.Errorf("%d records, want %d", len(got), len(want))
@@ -55,7 +56,7 @@ func TestD5_AcknowledgedSurvivesEachBroker(t *testing.T) {
 func TestE23_AMemberIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 4, servicetest.Options{})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		var want []string
 		add := func(v string) {
@@ -88,7 +89,9 @@ func TestE23_AMemberIsReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 		add("after")
-		time.Sleep(5 * time.Second)
+		brokertest.Await(t, 5*time.Second, "the old replica to be dropped", func() bool {
+			return leaves.Broker.Number(id) == 0
+		})
 		if d, err := leaves.Broker.Describe(leaves.Context(), id); err != nil || d.Held {
 			t.Errorf("the copy that left is still there: %+v, %v", d.Copy, err)
 		}
@@ -107,7 +110,7 @@ func TestE23_AMemberIsReplaced(t *testing.T) {
 func TestE33_NoTwoCopiesShareAnInstance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 4, servicetest.Options{})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "x")
 		leader := c.Leader(id)
@@ -129,7 +132,9 @@ func TestE33_NoTwoCopiesShareAnInstance(t *testing.T) {
 		if err := leader.Broker.Move(leader.Context(), id, members); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second)
+		brokertest.Await(t, time.Second, "the old replica to be dropped", func() bool {
+			return leaves.Broker.Instance(id) == 0
+		})
 		if now := leaves.Broker.Instance(id); first == 0 || now != 0 {
 			t.Fatalf("the copy was instance %d, and after it left it is %d", first, now)
 		}
@@ -147,7 +152,7 @@ func TestE33_NoTwoCopiesShareAnInstance(t *testing.T) {
 func TestD4_WipedBrokersAreFilledAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 3, servicetest.Options{})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		var want []string
 		for i, n := range c.Nodes {
@@ -173,7 +178,7 @@ func TestD4_WipedBrokersAreFilledAgain(t *testing.T) {
 func TestD13_AllStrangersWaitForAWord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 3, servicetest.Options{Mode: wal.Periodic})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		var want []string
 		for i := range 100 {
@@ -228,7 +233,7 @@ func TestD13_AllStrangersWaitForAWord(t *testing.T) {
 		if len(got) == 0 || len(got) == len(want) || !slices.Equal(got, want[:len(got)]) || a.Next != meta.Offset(len(got)) || a.Source != broker.FromCopy {
 			t.Errorf("%d of %d records are left, the abandon said %+v", len(got), len(want), a)
 		}
-		time.Sleep(10 * time.Minute)
+		brokertest.AwaitReplicas(c, 10*time.Minute, id)
 		if row, err = c.Nodes[0].Catalog.Shard(t.Context(), id); err != nil || len(row.Members) != 3 {
 			t.Errorf("after a while the shard has members %v, %v", row.Members, err)
 		}
@@ -245,7 +250,7 @@ func TestW4_SmallFollowersDoNotStopALargeLeader(t *testing.T) {
 				o.Budget = 32 << 20
 			}
 		})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		large := c.Nodes[0]
 		var id meta.ShardID
 		for i := 0; i == 0 || c.Leader(id) != large; i++ {
@@ -334,7 +339,7 @@ func TestE17_ALeaderThatIsCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cuts := make([]atomic.Bool, 3)
 		c := servicetest.StartCluster(t, 3, servicetest.Options{}, func(i int, o *servicetest.Options) { o.KV = cutKV{o.KV, &cuts[i]} })
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "before")
 		old := c.Leader(id)
@@ -423,7 +428,7 @@ func TestALeaderMovesAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for copies := range 3 {
 			c := servicetest.StartCluster(t, 4, servicetest.Options{Copies: copies + 1})
-			time.Sleep(2 * time.Second)
+			brokertest.AwaitBrokers(c)
 			id := c.Nodes[0].Create("logs/app")
 			c.Append(id, "before")
 			leader := c.Leader(id)

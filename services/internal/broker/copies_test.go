@@ -15,6 +15,7 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/wal/vfs"
 )
@@ -31,7 +32,7 @@ type pooled struct {
 func newPooled(c *servicetest.Cluster) *pooled {
 	p := &pooled{c: c, id: c.Nodes[0].Create("logs/app")}
 	c.Read(p.id, 0)
-	time.Sleep(time.Second) // all of them follow
+	brokertest.AwaitReplicas(c, time.Second, p.id)
 	return p
 }
 

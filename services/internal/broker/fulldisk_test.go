@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 )
 
@@ -69,7 +70,7 @@ func TestW4_FullDiskIsRelievedByArchiving(t *testing.T) {
 
 // Rows: W4
 func TestW4_FollowersWithFullDisks(t *testing.T) {
-	for _, files := range []int64{4, 5, 12} {
+	for _, files := range brokertest.Size([]int64{4, 5, 12}, []int64{4}) {
 		t.Run(fmt.Sprint(files, " files"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := trio(t, largeBudget())

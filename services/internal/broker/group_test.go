@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/wal/vfs"
 )
@@ -65,7 +65,7 @@ func TestB135_PositionsOutliveTheirLeaders(t *testing.T) {
 				}
 			}
 			lost.Restart(disk)
-			time.Sleep(10 * time.Second)
+			brokertest.AwaitReplicas(c, 10*time.Second, id)
 			c.Lead(lost, id)
 			if got := reached(c, id, "mailer"); got != at {
 				t.Errorf("%s, and back: at %d, it was at %d", stop, got, at)
@@ -79,15 +79,12 @@ func TestB135_PositionsOutliveTheirLeaders(t *testing.T) {
 // Rows: T14
 func TestT14_PositionsSleepWithTheirShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Sleep: time.Hour})
+		n := servicetest.Start(t, servicetest.Options{Sleep: hibernateAfter()})
 		id := n.Create("logs/app")
 		n.Archive(id, "a", "b")
 		for at := range 3 {
 			commit(alone(n), id, "indexer", meta.Offset(at))
-			time.Sleep(3*time.Hour + 30*time.Minute)
-			if row := state(t, n, id); row.State != catalog.ShardHibernating {
-				t.Fatalf("after three hours it is %s", row.State)
-			}
+			brokertest.AwaitHibernation(n, 3*time.Hour+30*time.Minute, id)
 			if got := reached(alone(n), id, "indexer"); got != at {
 				t.Errorf("it was at %d, and woke up at %d", at, got)
 			}
@@ -168,7 +165,7 @@ func TestT12_GroupsStayForgotten(t *testing.T) {
 		id := c.Nodes[0].Create("logs/app")
 		commit(c, id, "indexer", 0)
 		c.Archive(id, "a", "b")
-		time.Sleep(time.Hour)
+		time.Sleep(brokertest.Size(time.Hour, 15*time.Minute))
 		old := c.Leader(id)
 		if _, err := old.Broker.Commit(old.Context(), id, broker.Commit{Group: "indexer", Forget: true}); err != nil {
 			t.Fatal(err)
@@ -181,9 +178,8 @@ func TestT12_GroupsStayForgotten(t *testing.T) {
 		old.Kill()
 		rest := c.Without(old)
 		rest.Lead(rest.Nodes[0], id)
-		time.Sleep(time.Hour)
-		if m := newest(rest.Nodes[0], id); m.ArchivedEnd <= d.Copy.Last {
-			t.Errorf("an hour later the bucket has what was before LSN %d, the group was forgotten at %d", m.ArchivedEnd, d.Copy.Last)
-		}
+		brokertest.Await(t, time.Hour, "the forgotten group to reach the bucket", func() bool {
+			return newest(rest.Nodes[0], id).ArchivedEnd > d.Copy.Last
+		})
 	})
 }

@@ -1,6 +1,8 @@
 package broker_test
 
 import (
+	"time"
+
 	"github.com/varve-io/varve/services/internal/brokertest"
 )
 
@@ -34,3 +36,7 @@ var (
 )
 
 type journal = brokertest.Journal
+
+// hibernateAfter is the server's default. Under -short it is less, because idle brokers run their
+// timers through every simulated second.
+func hibernateAfter() time.Duration { return brokertest.Size(time.Hour, 5*time.Minute) }

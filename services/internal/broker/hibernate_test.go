@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -23,7 +24,7 @@ import (
 // Rows: T14, W11, C3. What sleeps costs nothing, and wakes up where it was.
 func TestT14_UnusedShardsSleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Sleep: time.Hour})
+		n := servicetest.Start(t, servicetest.Options{Sleep: hibernateAfter()})
 		id := n.Create("logs/app")
 		want := []string{}
 		p := batch.Producer{ID: 77}
@@ -37,10 +38,7 @@ func TestT14_UnusedShardsSleep(t *testing.T) {
 				n.Kill()
 				n.Restart(nil)
 			}
-			time.Sleep(3*time.Hour + 30*time.Minute)
-			if row := state(t, n, id); row.State != catalog.ShardHibernating {
-				t.Fatalf("after three hours it is %s", row.State)
-			}
+			brokertest.AwaitHibernation(n, 3*time.Hour+30*time.Minute, id)
 			if d, err := n.Broker.Describe(t.Context(), id); err != nil || d.Held {
 				t.Errorf("it is still held: %+v, %v", d, err)
 			}
@@ -61,20 +59,17 @@ func TestT14_UnusedShardsSleep(t *testing.T) {
 // back with an older disk, have no say when the shard wakes up.
 func TestT14_ASleeperMissedTheNap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{Sleep: time.Hour})
-		time.Sleep(2 * time.Second)
+		c := servicetest.StartCluster(t, 3, servicetest.Options{Sleep: hibernateAfter()})
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "one")
 		away := c.Nodes[slices.IndexFunc(c.Nodes, func(n *servicetest.Node) bool { return n != c.Leader(id) })]
 		away.Kill()
 		c.Append(id, "two")
-		time.Sleep(3*time.Hour + 30*time.Minute)
-		if row := state(t, c.Without(away).Nodes[0], id); row.State != catalog.ShardHibernating {
-			t.Fatalf("it is %s", row.State)
-		}
+		brokertest.AwaitHibernation(c.Without(away).Nodes[0], 3*time.Hour+30*time.Minute, id)
 		away.Restart(nil)
 		c.Append(id, "three")
-		time.Sleep(time.Minute)
+		brokertest.AwaitReplicas(c, time.Minute, id)
 		if got := c.Read(id, 0); !slices.Equal(got, []string{"one", "two", "three"}) {
 			t.Errorf("%q", got)
 		}
@@ -97,10 +92,10 @@ func TestT14_ASleeperMissedTheNap(t *testing.T) {
 // Rows: T14, D4
 func TestT14_ACopyIsMadeLongAfterTheNap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := trio(t, servicetest.Options{Sleep: time.Hour, Purge: time.Minute})
+		c := trio(t, servicetest.Options{Sleep: hibernateAfter(), Purge: time.Minute})
 		id := c.Nodes[0].Create("logs/app")
 		c.Archive(id, "0")
-		time.Sleep(3*time.Hour + 30*time.Minute)
+		brokertest.AwaitHibernation(c.Nodes[0], 3*time.Hour+30*time.Minute, id)
 		base := state(t, c.Nodes[0], id).Base
 		want := []string{"0"}
 		for i := range 5 {
@@ -118,7 +113,7 @@ func TestT14_ACopyIsMadeLongAfterTheNap(t *testing.T) {
 			d, err := lost.Broker.Describe(lost.Context(), id)
 			return err == nil && int(d.Copy.Committed) == len(want)
 		})
-		time.Sleep(5 * time.Minute) // until it counts
+		brokertest.AwaitReplicas(c, 5*time.Minute, id)
 		leader := c.Leader(id)
 		leader.Kill()
 		if got := c.Without(leader).Read(id, 0); !slices.Equal(got, want) {

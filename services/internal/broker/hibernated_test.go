@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 )
@@ -60,7 +61,7 @@ func TestUnreadablePositionsAreAnError(t *testing.T) {
 		id := n.Create("logs/app")
 		n.Append(id, "a")
 		commit(alone(n), id, "g", 1)
-		time.Sleep(10 * time.Minute)
+		brokertest.AwaitHibernation(n, 10*time.Minute, id)
 		for _, key := range n.Keys("manifests/") {
 			if err := n.Bucket.Delete(t.Context(), []string{key}); err != nil {
 				t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/wal"
@@ -134,7 +135,7 @@ func TestC1_HistoryUnderKills(t *testing.T) {
 		}},
 		{wal.Periodic, []ending{kill, clean}},
 	} {
-		for seed := range uint64(3) {
+		for seed := range brokertest.Size[uint64](3, 1) {
 			t.Run(fmt.Sprintf("%s, seed %d", c.mode, seed), func(t *testing.T) {
 				r := rand.New(rand.NewPCG(seed, 1))
 				n := servicetest.Start(t, servicetest.Options{Mode: c.mode, FileSize: 64 << 10, Budget: 4 << 20})

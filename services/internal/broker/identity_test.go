@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/memkv"
@@ -176,7 +177,9 @@ func TestD2_RotationsKeepThePast(t *testing.T) {
 // lineage that goes on, where it is found again.
 func TestD13_MarkWithoutManifestAtTheRotation(t *testing.T) {
 	for _, before := range []bool{false, true} { // is something archived before
-		t.Run(fmt.Sprint(before), func(t *testing.T) { markWithoutManifest(t, before) })
+		t.Run(fmt.Sprint(before), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { markWithoutManifest(t, before) })
+		})
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/wal/vfs"
@@ -195,7 +196,7 @@ func TestIdleBrokerDoesNothing(t *testing.T) {
 				t.Errorf("%s: a while without use listed the catalog %d times", when, ranges)
 			}
 		}
-		ids := populate(t, n, 100)
+		ids := populate(t, n, brokertest.Size(100, 10))
 		quiet("after appends")
 		if err := n.Stop(); err != nil {
 			t.Fatal(err)

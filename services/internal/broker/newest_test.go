@@ -76,7 +76,7 @@ func TestAbandonFindsTheManifestThatTheRowNames(t *testing.T) {
 		o.Bucket = b
 		n := servicetest.Start(t, o)
 		id := brokertest.ThreeSegments(n)
-		time.Sleep(3 * time.Minute)
+		brokertest.AwaitHibernation(n, 3*time.Minute, id)
 		base := newest(n, id)
 		b.Hide(base.Key())
 		startOf(t, n, id)

@@ -72,7 +72,7 @@ func TestWaitingForAQuorumReservesNoSpace(t *testing.T) {
 		t.Run(waiting, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := servicetest.StartCluster(t, 2, servicetest.Options{Copies: 2})
-				time.Sleep(2 * time.Second)
+				brokertest.AwaitBrokers(c)
 				n := c.Nodes[0]
 				ids := brokertest.ManyStreams(n, 4, catalog.StreamConfig{})
 				for _, id := range ids {
@@ -104,7 +104,7 @@ func TestWaitingForAQuorumReservesNoSpace(t *testing.T) {
 func TestAppendsThatWaitForFollowersLeaveSpaceForOtherLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 2, servicetest.Options{Copies: 2, Budget: 2 << 20, FileSize: 256 << 10})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		ids := brokertest.ManyStreams(c.Nodes[0], 2, catalog.StreamConfig{})
 		for i, id := range ids {
 			c.Append(id, "first")

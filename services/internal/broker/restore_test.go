@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
@@ -95,7 +96,7 @@ func TestT10_TwoClustersOverOnePrefix(t *testing.T) {
 		return wrong
 	}
 	caught := 0
-	for seed := range uint64(24) {
+	for seed := range brokertest.Size[uint64](24, 6) {
 		if wrong := run(t, seed, false); wrong != "" {
 			t.Errorf("seed %d: %s", seed, wrong)
 		}
@@ -146,7 +147,8 @@ func TestT10_InheritedObjects(t *testing.T) {
 func TestRetentionGoesOnAfterARestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old := servicetest.Start(t, servicetest.Options{})
-		id := old.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: 24 * time.Hour})
+		age := brokertest.Size(24*time.Hour, 3*time.Hour)
+		id := old.CreateWith("logs/app", catalog.StreamConfig{RetentionAge: age})
 		old.Archive(id, "a")
 		old.Kill()
 		n := servicetest.Start(t, servicetest.Options{World: restored(t, old.Bucket, 2, false), Purge: time.Minute, Sleep: time.Hour, ID: "b"})
@@ -158,13 +160,10 @@ func TestRetentionGoesOnAfterARestore(t *testing.T) {
 			}
 			return m.StartOffset
 		}
-		time.Sleep(23 * time.Hour)
+		time.Sleep(age - time.Hour)
 		if got := start(); got != 0 {
 			t.Errorf("it starts at %d too early", got)
 		}
-		time.Sleep(4 * time.Hour)
-		if got := start(); got != 1 {
-			t.Errorf("it starts at %d", got)
-		}
+		brokertest.Await(t, 4*time.Hour, "the record to expire", func() bool { return start() == 1 })
 	})
 }

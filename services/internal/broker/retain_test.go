@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 )
 
@@ -16,8 +17,9 @@ import (
 // and their objects with them.
 func TestT4_Retention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Sleep: 3 * time.Hour, Purge: time.Minute})
-		id := n.CreateWith("logs/app", catalog.StreamConfig{SegmentAge: time.Second, RetentionRecords: 5, RetentionAge: 24 * time.Hour})
+		age := brokertest.Size(24*time.Hour, 2*time.Hour)
+		n := servicetest.Start(t, servicetest.Options{Sleep: age / 8, Purge: time.Minute})
+		id := n.CreateWith("logs/app", catalog.StreamConfig{SegmentAge: time.Second, RetentionRecords: 5, RetentionAge: age})
 		all := n.CreateWith("logs/all", catalog.StreamConfig{SegmentAge: time.Second})
 		for i := range 12 {
 			n.Append(id, fmt.Sprint(i))
@@ -35,11 +37,11 @@ func TestT4_Retention(t *testing.T) {
 		if segments("app") != 5 || segments("all") != 5 { // of twelve, eight were merged
 			t.Errorf("%d and %d segments are in the bucket", segments("app"), segments("all"))
 		}
-		time.Sleep(10 * time.Hour)
+		brokertest.AwaitHibernation(n, 10*time.Hour, id)
 		if row := state(t, n, id); row.State != catalog.ShardHibernating || row.NextExpiry == 0 {
 			t.Fatalf("it does not sleep: %+v", row)
 		}
-		time.Sleep(20 * time.Hour)
+		brokertest.Await(t, age+age/8, "the segments to expire", func() bool { return segments("app") == 0 })
 		if segments("app") != 0 || segments("all") != 5 {
 			t.Errorf("a day later %d and %d segments are in the bucket", segments("app"), segments("all"))
 		}

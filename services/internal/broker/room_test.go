@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -17,7 +18,7 @@ func TestAFollowerWithSmallFilesCatchesUp(t *testing.T) {
 		c := trio(t, servicetest.Options{FileSize: 256 << 10})
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "first")
-		time.Sleep(time.Second)
+		brokertest.AwaitReplicas(c, time.Second, id)
 		_, behind, other := roles(t, c, id)
 		cut(c, behind, true)
 		for range 40 {

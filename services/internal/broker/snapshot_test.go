@@ -16,6 +16,7 @@ import (
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -26,11 +27,11 @@ import (
 // deleted; and goes with it.
 func TestT4_ASnapshotKeepsWhatItHas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Purge: time.Minute, Sleep: time.Hour})
+		n := servicetest.Start(t, servicetest.Options{Purge: time.Minute, Sleep: hibernateAfter()})
 		n.Create("logs/empty")
 		asleep := n.Create("logs/asleep")
 		n.Append(asleep, "z")
-		time.Sleep(4 * time.Hour)
+		brokertest.AwaitHibernation(n, 4*time.Hour, asleep)
 		open, gone := n.Create("logs/open"), n.Create("logs/gone")
 		p := batch.Producer{ID: 5}
 		if _, err := n.Send(t.Context(), open, broker.Append{Batch: servicetest.Batch(p, "a", "b")}); err != nil {
@@ -133,10 +134,10 @@ func TestT4_APurgeByNameTakesWhatSnapshotsKeep(t *testing.T) {
 // Rows: T4, B179. Deletes and trims race with a snapshot; its taker is killed now and then,
 // and the bucket fails: each snapshot that is listed can be read in full.
 func TestT4_SnapshotsAmongAllElse(t *testing.T) {
-	for seed := range 12 {
+	for seed := range brokertest.Size(12, 3) {
 		synctest.Test(t, func(t *testing.T) {
 			c := servicetest.StartCluster(t, 3, servicetest.Options{Purge: 7 * time.Second, Sleep: time.Minute})
-			time.Sleep(2 * time.Second)
+			brokertest.AwaitBrokers(c)
 			n := c.Nodes[0]
 			var ids []meta.ShardID
 			for i := range 6 {
@@ -302,12 +303,12 @@ func TestT4_TheCatalogIsAwayAtASnapshotsEnd(t *testing.T) {
 // Rows: T4, B179. A shard without a quorum is kept as the bucket has it, not as it once slept.
 func TestT4_ASnapshotWithoutAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{Purge: 10 * time.Second, Sleep: time.Hour})
-		time.Sleep(2 * time.Second)
+		c := servicetest.StartCluster(t, 3, servicetest.Options{Purge: 10 * time.Second, Sleep: hibernateAfter()})
+		brokertest.AwaitBrokers(c)
 		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		c.Append(id, "first of all")
-		time.Sleep(4 * time.Hour)
+		brokertest.AwaitHibernation(n, 4*time.Hour, id)
 		slept, err := n.Catalog.Shard(t.Context(), id)
 		if err != nil || slept.State != catalog.ShardHibernating {
 			t.Fatalf("%+v, %v", slept, err)
@@ -340,7 +341,7 @@ func TestT4_ASnapshotWithoutAQuorum(t *testing.T) {
 // at at once.
 func TestT4_ADeletedSnapshotIsGoneSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Purge: time.Minute, Sleep: time.Hour, Tiering: func(o *tiering.Options) { o.Grace = time.Minute }})
+		n := servicetest.Start(t, servicetest.Options{Purge: time.Minute, Sleep: hibernateAfter(), Tiering: func(o *tiering.Options) { o.Grace = time.Minute }})
 		var ids []meta.ShardID
 		for i := range 10 {
 			ids = append(ids, n.Create(fmt.Sprint("logs/", i)))
@@ -353,7 +354,7 @@ func TestT4_ADeletedSnapshotIsGoneSoon(t *testing.T) {
 			}
 			n.Archive(id, "more")
 		}
-		time.Sleep(4 * time.Hour)
+		brokertest.AwaitHibernation(n, 4*time.Hour, ids...)
 		for i := range 10_001 {
 			if _, err := n.Bucket.Put(t.Context(), fmt.Sprintf("streams/%s/0-%d", ids[0].Key(), i), bucket.Bytes(nil), bucket.PutOptions{}); err != nil {
 				t.Fatal(err)

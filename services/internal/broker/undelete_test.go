@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -25,7 +26,7 @@ func TestT4_ACopyThatCantBeMade(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Minute)
+		brokertest.AwaitSnapshots(n, time.Minute, 1)
 		kept := n.Keys("manifests/" + id.Key())
 		if again, err := undelete(t, n, first, "logs/app", "logs/again", false); err != nil || !slices.Equal(n.Read(again, 0), []string{"old"}) {
 			t.Fatal(err)
@@ -105,7 +106,7 @@ func TestT4_ACopyIsWholeOrNotThere(t *testing.T) {
 func TestT4_ACopyIsDeletedUnderWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 2, servicetest.Options{})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		a, b := c.Nodes[0], c.Nodes[1]
 		id := a.Create("logs/app")
 		c.Archive(id, "first of all")

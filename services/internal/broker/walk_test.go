@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/mem"
@@ -193,7 +194,7 @@ func walkNode(t *testing.T, seed uint64, steps int) {
 // log in periodic mode between the two; goroutines decide whether just there.
 // Rows: D2, D13
 func TestD2_AnEmptyCopyIsNoStranger(t *testing.T) {
-	for i := range 8 {
+	for i := range brokertest.Size(8, 2) {
 		t.Run(fmt.Sprint("try ", i), func(t *testing.T) { walkNode(t, 9101, 60) })
 	}
 }

@@ -93,7 +93,7 @@ func RemoveObjects(n *servicetest.Node, keys ...string) {
 }
 
 // ObjectsHolding returns the keys of the objects that contain a text.
-func ObjectsHolding(t *testing.T, n *servicetest.Node, text string) []string {
+func ObjectsHolding(t testing.TB, n *servicetest.Node, text string) []string {
 	t.Helper()
 	synctest.Wait() // Deletes that are due at this instant are done.
 	return slices.DeleteFunc(n.Keys(""), func(key string) bool {

@@ -21,7 +21,7 @@ import (
 func Trio(t *testing.T, o servicetest.Options, each ...func(i int, o *servicetest.Options)) *servicetest.Cluster {
 	t.Helper()
 	c := servicetest.StartCluster(t, 3, o, each...)
-	time.Sleep(2 * time.Second)
+	AwaitBrokers(c)
 	return c
 }
 

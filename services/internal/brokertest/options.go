@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"testing"
 	"time"
 
 	"github.com/varve-io/varve/meta/catalog"
@@ -31,4 +32,12 @@ func Slicing(o servicetest.Options) servicetest.Options {
 // Compacting makes small tails share packs, with a round of the compactor every 100 seconds.
 func Compacting() servicetest.Options {
 	return servicetest.Options{SharedBelow: 4 << 10, Purge: 10 * time.Second, Defaults: catalog.StreamConfig{SegmentAge: 10 * time.Second}}
+}
+
+// Size returns full, or short when the tests run with -short.
+func Size[T any](full, short T) T {
+	if testing.Short() {
+		return short
+	}
+	return full
 }

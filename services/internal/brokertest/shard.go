@@ -3,6 +3,7 @@ package brokertest
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -14,7 +15,7 @@ import (
 )
 
 // Row returns a shard's row in the catalog.
-func Row(t *testing.T, n *servicetest.Node, id meta.ShardID) catalog.ShardRow {
+func Row(t testing.TB, n *servicetest.Node, id meta.ShardID) catalog.ShardRow {
 	t.Helper()
 	row, err := n.Catalog.Shard(context.Background(), id)
 	if err != nil {
@@ -70,6 +71,7 @@ func ViewOf(t *testing.T, n *servicetest.Node, id meta.ShardID) replica.View {
 // WantArchived fails the test unless a node's logs of the shards hold nothing that the bucket lacks.
 func WantArchived(t *testing.T, n *servicetest.Node, ids ...meta.ShardID) {
 	t.Helper()
+	synctest.Wait() // Uploads that are due at this instant are done.
 	for _, id := range ids {
 		if v := ViewOf(t, n, id); v.Archived != v.Next || v.Marks != 0 {
 			t.Fatalf("%s: archived up to offset %d of %d with %d unconfirmed marks, want all and none", id, v.Archived, v.Next, v.Marks)

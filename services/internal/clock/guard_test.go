@@ -118,10 +118,9 @@ func TestRunningBrokersVerifyOneThatWasStopped(t *testing.T) {
 		disk := brokertest.Stops["clean stop"](n)
 		time.Sleep(5 * time.Minute)
 		n.Restart(disk)
-		time.Sleep(15 * time.Second)
-		if err := n.Broker.Clock().ExpirySuspended(); err != nil {
-			t.Error(err)
-		}
+		brokertest.Await(t, 15*time.Second, "expiry to resume", func() bool {
+			return n.Broker.Clock().ExpirySuspended() == nil
+		})
 	})
 }
 
@@ -179,10 +178,9 @@ func TestRecordsDatedInTheFutureStillExpire(t *testing.T) {
 		if got := brokertest.StartOf(t, n, id); got != 0 {
 			t.Errorf("first offset within the retention = %d, want 0", got)
 		}
-		time.Sleep(12 * time.Minute)
-		if got := brokertest.StartOf(t, n, id); got != 2 {
-			t.Errorf("first offset after twice the retention = %d, want 2", got)
-		}
+		brokertest.Await(t, 12*time.Minute, "both records to expire", func() bool {
+			return brokertest.StartOf(t, n, id) == 2
+		})
 	})
 }
 

@@ -55,6 +55,9 @@ func (f *flaky) Commit(ctx context.Context, t catalog.Transaction) (catalog.Resu
 // is left has its members, all of them current, and a leader that can lead.
 func TestAllIsWellInTheEnd(t *testing.T) {
 	seeds := []uint64{0, 1, 2, 3, 4, 5, 6, 7, 77, rand.Uint64()} // the last one is new each time
+	if testing.Short() {
+		seeds = seeds[:2]
+	}
 	lost := 0
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

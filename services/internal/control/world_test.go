@@ -49,10 +49,7 @@ func newWorld(t *testing.T, opt control.Options) *world {
 	if _, err := w.cat.CreateNamespace(t.Context(), "logs", catalog.NamespaceConfig{}, ""); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	w.every(ctx, 50*time.Millisecond, kv.Expire)
 	t.Cleanup(func() {
-		cancel()
 		w.tasks.Wait()
 		kv.Close()
 	})
@@ -95,7 +92,14 @@ func (w *world) start(row catalog.BrokerRow) *node {
 	w.t.Cleanup(cancel)
 	own := *s
 	w.every(ctx, lease/3, func() { _ = own.Renew(ctx) })
-	return &node{w: w, row: s.Row, session: s, stop: cancel}
+	stop := func() {
+		cancel()
+		// The store does not end a lease by itself. Only the lease of a stopped broker can run out.
+		expiring, done := context.WithTimeout(context.Background(), 2*lease)
+		w.t.Cleanup(done)
+		w.every(expiring, 50*time.Millisecond, w.kv.Expire)
+	}
+	return &node{w: w, row: s.Row, session: s, stop: stop}
 }
 
 func (w *world) startAll(rows []catalog.BrokerRow) (nodes []*node) {

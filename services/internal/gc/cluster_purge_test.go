@@ -87,8 +87,7 @@ func TestN5_PurgesAreDividedAndTakenOver(t *testing.T) {
 				for _, id := range ids {
 					n.Delete(id)
 				}
-				time.Sleep(c.within)
-				wantPurges(t, n, 0)
+				brokertest.AwaitPurges(n, c.within)
 				wantKeys(t, n, "streams/", 0)
 				if a, b, d := purged[0].Load(), purged[1].Load(), purged[2].Load(); c.harm == nil && (a+b+d != streams || min(a, b, d) == 0) {
 					t.Errorf("the brokers purged %d, %d and %d streams, want each a share of %d", a, b, d, streams)

@@ -27,7 +27,7 @@ func TestSegmentsThatARepairNamesAgainAreNotDeleted(t *testing.T) {
 			values = append(values, fmt.Sprint(i))
 			n.Archive(id, values[i])
 		}
-		time.Sleep(3 * time.Minute)
+		brokertest.AwaitHibernation(n, 3*time.Minute, id)
 		m := brokertest.Newest(n, id)
 		if len(m.Segments) != 1 {
 			t.Fatalf("the manifest names %d segments, want the merged one", len(m.Segments))

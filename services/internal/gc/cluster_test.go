@@ -23,6 +23,7 @@ const gcAlarm = "garbage collection of this shard is suspended"
 
 func wantKeys(t *testing.T, n *servicetest.Node, prefix string, want int) {
 	t.Helper()
+	synctest.Wait() // Deletes that are due at this instant are done.
 	if got := n.Keys(prefix); len(got) != want {
 		t.Errorf("%d objects below %q, want %d: %q", len(got), prefix, want, got)
 	}
@@ -33,7 +34,7 @@ func trimTo(t *testing.T, n *servicetest.Node, id meta.ShardID, to meta.Offset) 
 	if _, err := n.Broker.Trim(t.Context(), id, to); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(5 * time.Second) // until its manifest is written
+	brokertest.AwaitTrim(n, 5*time.Second, id, to)
 }
 
 func wantNoNotes(t *testing.T, n *servicetest.Node) {
@@ -172,10 +173,7 @@ func TestT4_QueuedGarbageSurvives(t *testing.T) {
 		id meta.ShardID
 	}
 	hibernate := func(w world) {
-		time.Sleep(3 * time.Minute)
-		if row := brokertest.Row(w.t, w.c.Nodes[0], w.id); row.State != catalog.ShardHibernating {
-			w.t.Fatalf("the shard is %s, want it hibernating", row.State)
-		}
+		brokertest.AwaitHibernation(w.c.Nodes[0], 3*time.Minute, w.id)
 	}
 	restart := func(n *servicetest.Node) {
 		n.Kill()
@@ -201,7 +199,7 @@ func TestT4_QueuedGarbageSurvives(t *testing.T) {
 				o := brokertest.Collecting()
 				o.Sleep = c.sleep
 				w := world{t: t, c: servicetest.StartCluster(t, c.brokers, o)}
-				time.Sleep(2 * time.Second)
+				brokertest.AwaitBrokers(w.c)
 				n := w.c.Nodes[0]
 				w.id = n.Create("logs/app")
 				for _, v := range []string{"a", "b", "c"} {
@@ -231,7 +229,7 @@ func TestT14_AuditFindsGarbageWithoutANote(t *testing.T) {
 		n := servicetest.Start(t, o)
 		id := brokertest.ThreeSegments(n)
 		trimTo(t, n, id, 2)
-		time.Sleep(3 * time.Minute)
+		brokertest.AwaitHibernation(n, 3*time.Minute, id)
 		n.Kill()
 		before := brokertest.Row(t, n, id)
 		notes, err := n.Catalog.GarbageNotes(t.Context())

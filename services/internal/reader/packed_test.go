@@ -31,8 +31,7 @@ func TestAHibernatingShardIsReadFromSlicesAndSegmentsWithoutWaking(t *testing.T)
 			row, err := n.Catalog.Shard(t.Context(), id)
 			return err == nil && row.State == catalog.ShardHibernating
 		}
-		time.Sleep(2 * time.Minute)
-		n.Eventually("the shard hibernates", hibernating)
+		brokertest.AwaitHibernation(n, 2*time.Minute, id)
 		if segments, packs := n.Keys("streams/"), n.Keys(pack.Folder); len(segments) != 1 || len(packs) == 0 {
 			t.Fatalf("segments = %q and packs = %q, want one segment and some packs", segments, packs)
 		}
@@ -65,7 +64,7 @@ func TestAHibernatingShardIsReadFromSlicesAndSegmentsWithoutWaking(t *testing.T)
 func TestAFollowerReadsSlicesThatTheLeaderUploaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := servicetest.StartCluster(t, 3, servicetest.Options{SharedBelow: 8 << 20})
-		time.Sleep(2 * time.Second)
+		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		var want []string
 		for round := range 2 {

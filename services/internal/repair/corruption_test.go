@@ -294,7 +294,7 @@ func TestIrreplaceableLogIsLeftAsFound(t *testing.T) {
 		t.Run(fmt.Sprint(size, " brokers"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := servicetest.StartCluster(t, size, servicetest.Options{})
-				time.Sleep(2 * time.Second)
+				brokertest.AwaitBrokers(c)
 				id := c.Nodes[0].Create("logs/app")
 				values := brokertest.Numbered(c.Append, id)
 				hurt := c.Nodes[:min(size, 2)]

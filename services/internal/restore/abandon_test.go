@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -19,7 +20,7 @@ import (
 // replicated starts three nodes that never change a shard's members, and a shard that the last leads.
 func replicated(t *testing.T) (*servicetest.Cluster, meta.ShardID) {
 	c := servicetest.StartCluster(t, 3, servicetest.Options{SharedBelow: sharedBelow}, func(_ int, o *servicetest.Options) { o.Mover = nil })
-	time.Sleep(2 * time.Second)
+	brokertest.AwaitBrokers(c)
 	id := c.Nodes[0].Create("logs/app")
 	c.Archive(id, "first")
 	c.Lead(c.Nodes[2], id)

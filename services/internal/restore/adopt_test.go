@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -50,7 +51,7 @@ func TestAnEmptiedBucketIsAdoptedRepairedAndRestored(t *testing.T) {
 				}
 				switch state {
 				case "hibernating":
-					time.Sleep(30 * time.Minute)
+					brokertest.AwaitHibernation(n, 30*time.Minute, ids...)
 				case "restored":
 					n.Kill()
 					n, _ = restored(t, options(t, n.Bucket))

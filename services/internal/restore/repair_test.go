@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/services/internal/archive"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -50,7 +51,7 @@ func TestRepairOfPackedRecords(t *testing.T) {
 					case "indexed":
 						compact(t, n)
 					case "hibernating":
-						time.Sleep(30 * time.Minute)
+						brokertest.AwaitHibernation(n, 30*time.Minute, id)
 					}
 					n.Kill() // The next process has no caches.
 					if c.lose != nil {
@@ -90,7 +91,7 @@ func TestRepairOfALostLastSlice(t *testing.T) {
 		n.Archive(id, "kept")
 		kept := n.Keys("packs/")
 		n.Archive(id, "lost")
-		time.Sleep(30 * time.Minute)
+		brokertest.AwaitHibernation(n, 30*time.Minute, id)
 		n.Kill()
 		remove(t, n.Bucket, slices.DeleteFunc(n.Keys("packs/"), func(key string) bool { return slices.Contains(kept, key) })...)
 		restart(n)

@@ -137,7 +137,7 @@ func trim(t *testing.T, n *servicetest.Node, id meta.ShardID, before meta.Offset
 	if _, err := n.Broker.Trim(t.Context(), id, before); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(10 * time.Second)
+	brokertest.AwaitTrim(n, 10*time.Second, id, before)
 }
 
 // archiveEach archives the values one by one, and returns them.

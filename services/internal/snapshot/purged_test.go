@@ -82,10 +82,7 @@ func TestAPurgeEndsAnUndeleteThatIsCopying(t *testing.T) {
 		}
 		hold.Release()
 		wantPurgedError(t, "during the purge", <-result)
-		time.Sleep(time.Minute)
-		if found := brokertest.ObjectsHolding(t, n, "secret"); len(found) > 0 {
-			t.Errorf("the bucket still holds the records in %v", found)
-		}
+		brokertest.AwaitErased(n, time.Minute, "secret")
 	})
 }
 

@@ -46,12 +46,9 @@ func TestDeletedRecordsAreErasedFromEveryLog(t *testing.T) {
 		killed.Kill()
 		killed.Restart(nil)
 		down.Restart(nil)
-		time.Sleep(time.Minute)
-		for _, n := range c.Nodes {
-			if found := brokertest.FilesHolding(t, n, "secret."); len(found) > 0 {
-				t.Errorf("broker %s still holds the records in %v", n.ID, found)
-			}
-		}
+		brokertest.AwaitAll(c, time.Minute, "every log to be erased", func(n *servicetest.Node) bool {
+			return len(brokertest.FilesHolding(t, n, "secret.")) == 0
+		})
 		for _, n := range c.Nodes {
 			n.Kill()
 			n.Restart(nil)
@@ -99,7 +96,7 @@ func TestDeletedRecordsAreErasedFromEveryCache(t *testing.T) {
 			t.Fatal("the reader has not cached the records")
 		}
 		writer.Delete(id)
-		time.Sleep(time.Minute)
+		brokertest.Await(t, time.Minute, "the cache to be erased", func() bool { return !cached("secret.") })
 		if cached("secret.") || !cached("kept.") {
 			t.Fatalf("deleted stream cached: %v, other stream cached: %v; want only the other", cached("secret."), cached("kept."))
 		}
