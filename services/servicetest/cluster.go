@@ -215,13 +215,17 @@ func (c *Cluster) TryLead(ctx context.Context, n *Node, id meta.ShardID) error {
 		row, err := n.Catalog.Shard(ctx, id)
 		self, boot := n.Broker.Identity()
 		if err == nil && (row.Leader != self || row.Boot != boot) {
-			_, err = n.Catalog.Grant(ctx, row, self, boot, nil)
+			row, err = n.Catalog.Grant(ctx, row, self, boot, nil)
 		}
 		if err == nil {
 			_, err = n.Broker.Lead(ctx, id)
 		}
 		if err == nil {
-			return nil
+			// A former leader serves its old epoch until it hears of a later one.
+			if v, _ := n.Broker.ReplicaView(id); v.LastEpoch >= row.Epoch {
+				return nil
+			}
+			err = meta.Errorf(meta.ErrUnavailable, "node %s has not opened epoch %d", n.ID, row.Epoch)
 		}
 		if ctx.Err() != nil {
 			return errors.Join(why, err)
