@@ -75,7 +75,7 @@ func survivors(t *testing.T, c *servicetest.Cluster, id meta.ShardID) (values []
 //
 // Rows: K1, K4, K5
 func TestCompactionSurvivesTheLossOfItsLeaderAtEveryStep(t *testing.T) {
-	for step, reached := 0, true; reached; step++ {
+	for step, reached := 0, true; reached; step += brokertest.Size(1, 3) {
 		synctest.Test(t, func(t *testing.T) {
 			c := servicetest.StartCluster(t, 3, servicetest.Options{Purge: 10 * time.Second})
 			id := c.Nodes[0].CreateWith("a/b", compactAfterAMinute)

@@ -102,7 +102,9 @@ func TestUnarchivableStreamIsThrottledBeforeTheLogIsFull(t *testing.T) {
 					t.Errorf("the probe left %q in the bucket", keys)
 				}
 				heal()
-				brokertest.AwaitArchived(n, 2*time.Minute, bad)
+				brokertest.Await(t, 2*time.Minute, "an upload of the failing stream", func() bool {
+					return brokertest.ViewOf(t, n, bad).Droppable > 1 && archiveStateOf(n.Broker, bad).Err == nil
+				})
 				n.Archive(bad, "after")
 				brokertest.Want(t, n.Read(bad, 0), append(stored, "after")...)
 			})

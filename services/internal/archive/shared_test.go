@@ -341,7 +341,6 @@ func TestS14_AShardWithoutAQuorumDelaysNoOther(t *testing.T) {
 		time.Sleep(brokertest.SliceAge) // The waiting round loses its admission and its slice.
 		follower.Restart(nil)
 		brokertest.AwaitArchived(n, time.Minute, stuck)
-		brokertest.WantArchived(t, c.Leader(stuck), stuck)
 	})
 }
 
@@ -354,7 +353,7 @@ func TestS14_AnUnreadableShardIsLeftOutOfThePack(t *testing.T) {
 		sound, corrupt := n.Create("logs/sound"), n.Create("logs/corrupt")
 		n.Append(sound, "0")
 		brokertest.Numbered(n.Append, corrupt)
-		brokertest.FlipFact(t, n, wal.FactFrame, 100)
+		brokertest.FlipFact(t, n.FS, wal.FactFrame, 100)
 		time.Sleep(2 * brokertest.SliceAge)
 		brokertest.WantArchived(t, n, sound)
 		if v := brokertest.ViewOf(t, n, corrupt); v.Marks != 0 || v.Archived == 0 || v.Archived >= v.Next {

@@ -117,7 +117,7 @@ func alternate(t *testing.T, r *rand.Rand) {
 			time.Sleep(time.Second)
 			wantTrimCarried(t, n, id, start)
 		case op == 9:
-			brokertest.TakeSnapshot(t, n)
+			brokertest.TakeSnapshot(t, n.Broker, n.Catalog)
 			snapshots = append(snapshots, kept{newestInBucket(t, n, id).ID(), start, slices.Clone(values)})
 		case op == 10:
 			time.Sleep(3 * time.Minute)

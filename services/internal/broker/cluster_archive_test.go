@@ -65,9 +65,9 @@ func heldUp(t *testing.T, step int) bool {
 	want(t, others.Read(id, 0), "0", "1", "2", "3")
 	cut(c, old, false)
 	<-answered
-	time.Sleep(10 * time.Minute)
+	time.Sleep(brokertest.Size(10*time.Minute, 3*time.Minute))
 	c.Archive(id, "4")
-	time.Sleep(10 * time.Minute)
+	time.Sleep(brokertest.Size(10*time.Minute, 3*time.Minute))
 	want(t, c.Read(id, 0), "0", "1", "2", "3", "4")
 	noGarbage(t, c, id)
 	fromTheBucket(t, c, id, "0", "1", "2", "3", "4")

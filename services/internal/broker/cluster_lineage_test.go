@@ -184,7 +184,7 @@ func TestNoCursorIsValidInADiscardedCorruptLog(t *testing.T) {
 		id := n.Create("logs/app")
 		brokertest.Numbered(n.Append, id)
 		rot(t, n.FS, "record-0.")
-		brokertest.ReadLocally(n, id)
+		brokertest.ReadLocally(n.Broker, id)
 		time.Sleep(time.Minute)
 		self, _ := n.Broker.Identity()
 		a, err := n.Broker.Abandon(t.Context(), id, []meta.StorageID{self.Storage}, false)

@@ -113,6 +113,7 @@ func TestE33_NoTwoCopiesShareAnInstance(t *testing.T) {
 		brokertest.AwaitBrokers(c)
 		id := c.Nodes[0].Create("logs/app")
 		c.Append(id, "x")
+		brokertest.AwaitReplicas(c, time.Second, id)
 		leader := c.Leader(id)
 		row, err := leader.Catalog.Shard(leader.Context(), id)
 		if err != nil {

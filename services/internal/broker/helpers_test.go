@@ -1,9 +1,13 @@
 package broker_test
 
 import (
+	"testing"
 	"time"
 
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/brokertest"
+	"github.com/varve-io/varve/services/servicetest"
 )
 
 // These are the short names by which this package's tests use the shared helpers.
@@ -29,9 +33,7 @@ var (
 	state         = brokertest.Row
 	stops         = brokertest.Stops
 	tail          = brokertest.Tail
-	take          = brokertest.TakeSnapshot
 	trio          = brokertest.Trio
-	undelete      = brokertest.Undelete
 	want          = brokertest.Want
 )
 
@@ -40,3 +42,13 @@ type journal = brokertest.Journal
 // hibernateAfter is the server's default. Under -short it is less, because idle brokers run their
 // timers through every simulated second.
 func hibernateAfter() time.Duration { return brokertest.Size(time.Hour, 5*time.Minute) }
+
+func take(t *testing.T, n *servicetest.Node) catalog.SnapshotRow {
+	t.Helper()
+	return brokertest.TakeSnapshot(t, n.Broker, n.Catalog)
+}
+
+func undelete(t *testing.T, n *servicetest.Node, s catalog.SnapshotRow, from, as string, replace bool) (meta.ShardID, error) {
+	t.Helper()
+	return brokertest.Undelete(t, n.Broker, s, from, as, replace)
+}

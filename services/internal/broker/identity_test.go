@@ -196,7 +196,10 @@ func markWithoutManifest(t *testing.T, before bool) {
 	n.Archive(id, "c")
 	pictures := r.pictures()
 	n.Kill()
-	for _, p := range pictures {
+	for i, p := range pictures {
+		if testing.Short() && i%3 != 0 {
+			continue
+		}
 		w := p.world()
 		n := servicetest.New(t, servicetest.Options{World: w, Mode: wal.Periodic, FileSize: 64 << 10, Budget: 1 << 20, BootID: "another"})
 		if err := n.Open(); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
@@ -142,7 +143,7 @@ func mergeHeldUp(t *testing.T, step int) bool {
 	add()
 	select {
 	case <-hold.Arrived():
-	case <-time.After(10 * time.Minute):
+	case <-time.After(brokertest.Size(10*time.Minute, 2*time.Minute)):
 		return false
 	}
 	next := c.Nodes[(slices.Index(c.Nodes, old)+1)%3]
@@ -153,7 +154,7 @@ func mergeHeldUp(t *testing.T, step int) bool {
 	for range 9 {
 		add()
 	}
-	time.Sleep(10 * time.Minute)
+	time.Sleep(brokertest.Size(10*time.Minute, 2*time.Minute))
 	if got := c.Read(id, 0); !slices.Equal(got, values) {
 		t.Errorf("%q", got)
 	}

@@ -48,7 +48,7 @@ func together(t *testing.T, count int, f func(ctx context.Context, i int) error,
 func TestManyShardsOpenAtOnceAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := trio(t, brokertest.Slicing(servicetest.Options{Budget: 6 << 20, FileSize: 1 << 20}))
-		ids := brokertest.ManyStreams(c.Nodes[0], 144, catalog.StreamConfig{})
+		ids := brokertest.ManyStreams(c.Nodes[0], brokertest.Size(144, 48), catalog.StreamConfig{})
 		for _, id := range ids {
 			c.Append(id, "first")
 		}

@@ -160,6 +160,11 @@ func TestRetentionGoesOnAfterARestore(t *testing.T) {
 			}
 			return m.StartOffset
 		}
+		if testing.Short() { // Otherwise the new cluster doubts its clock for a day.
+			if _, err := n.Broker.Clock().Confirm(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
 		time.Sleep(age - time.Hour)
 		if got := start(); got != 0 {
 			t.Errorf("it starts at %d too early", got)

@@ -42,7 +42,10 @@ func TestS2_ACrashAtEachStepOfAPack(t *testing.T) {
 		}
 		pictures := r.pictures()
 		n.Kill()
-		for _, p := range pictures {
+		for i, p := range pictures {
+			if testing.Short() && i%4 != 0 {
+				continue
+			}
 			check := func(when string, n *servicetest.Node, id meta.ShardID) []string {
 				got := n.Read(id, 0)
 				if least := int(p.note.(int64)); len(got) < least || len(got) > len(values) || !slices.Equal(got, values[:len(got)]) {

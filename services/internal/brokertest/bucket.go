@@ -5,7 +5,6 @@ import (
 	"context"
 	"io"
 	"iter"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -92,19 +91,6 @@ func RemoveObjects(n *servicetest.Node, keys ...string) {
 	}
 }
 
-// ObjectsHolding returns the keys of the objects that contain a text.
-func ObjectsHolding(t testing.TB, n *servicetest.Node, text string) []string {
-	t.Helper()
-	synctest.Wait() // Deletes that are due at this instant are done.
-	return slices.DeleteFunc(n.Keys(""), func(key string) bool {
-		data, _, err := n.Bucket.Load(t.Context(), key, 64<<20)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return !bytes.Contains(data, []byte(text))
-	})
-}
-
 // FsckSource lets fsck read a bucket.
 type FsckSource struct{ bucket.Bucket }
 
@@ -130,4 +116,23 @@ func WantCleanBucket(t *testing.T, n *servicetest.Node) {
 	if len(r.Findings) > 0 || len(r.Loose) > 0 || r.Segments == 0 {
 		t.Errorf("fsck: %+v", r)
 	}
+}
+
+// ObjectsHolding returns the keys of the objects that contain a text.
+func ObjectsHolding(t testing.TB, b bucket.Bucket, text string) (keys []string) {
+	t.Helper()
+	synctest.Wait() // Deletes that are due at this instant are done.
+	for info, err := range b.List(t.Context(), "", "") {
+		if err != nil {
+			t.Fatal(err)
+		}
+		data, _, err := b.Load(t.Context(), info.Key, 64<<20)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if bytes.Contains(data, []byte(text)) {
+			keys = append(keys, info.Key)
+		}
+	}
+	return keys
 }

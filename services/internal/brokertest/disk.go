@@ -3,11 +3,14 @@ package brokertest
 import (
 	"bytes"
 	"errors"
+	"io/fs"
 	"path"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs"
 )
@@ -15,13 +18,14 @@ import (
 // Corrupt changes a byte at every place where the disk's log holds a text.
 func Corrupt(t *testing.T, disk vfs.FS, text string) {
 	t.Helper()
-	names, err := disk.List("data/varve/wal")
+	dir := path.Join(dataDir(t, disk), "wal")
+	names, err := disk.List(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	found := 0
 	for _, name := range names {
-		name = "data/varve/wal/" + name
+		name = path.Join(dir, name)
 		data, err := vfs.ReadFile(disk, name, 64<<20)
 		if err != nil {
 			t.Fatal(err)
@@ -47,10 +51,10 @@ func Corrupt(t *testing.T, disk vfs.FS, text string) {
 
 // FlipFact flips a bit in the last but two of the frames or groups of a node's log, or in
 // its checkpoint.
-func FlipFact(t *testing.T, n *servicetest.Node, kind wal.FactKind, at int64) {
+func FlipFact(t *testing.T, disk vfs.FS, kind wal.FactKind, at int64) {
 	t.Helper()
 	var all []wal.Fact
-	err := wal.Inspect(n.FS, n.Dir, func(f wal.Fact) bool {
+	err := wal.Inspect(disk, dataDir(t, disk), func(f wal.Fact) bool {
 		if f.Kind == kind {
 			all = append(all, f)
 		}
@@ -60,7 +64,7 @@ func FlipFact(t *testing.T, n *servicetest.Node, kind wal.FactKind, at int64) {
 		t.Fatalf("found %d of %s: %v", len(all), kind, err)
 	}
 	fact := all[max(0, len(all)-3)]
-	f, err := n.FS.Open(path.Join(n.Dir, fact.File))
+	f, err := disk.Open(path.Join(dataDir(t, disk), fact.File))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,28 +78,52 @@ func FlipFact(t *testing.T, n *servicetest.Node, kind wal.FactKind, at int64) {
 }
 
 // ReadLocally makes a broker read its log of a shard, as a copy forward does.
-func ReadLocally(n *servicetest.Node, id meta.ShardID) {
+func ReadLocally(b *broker.Broker, id meta.ShardID) {
 	for lsn := meta.LSN(1); lsn < 20; lsn++ {
-		_, _ = n.Broker.Log().Read(n.Broker.Number(id), lsn, 1) // the broker hears of errors
+		_, _ = b.Log().Read(b.Number(id), lsn, 1) // the broker hears of errors
 	}
 }
 
-// FilesHolding lists the files of a node's data directory that contain a text.
-func FilesHolding(t *testing.T, n *servicetest.Node, text string) (found []string) {
+// files lists all files of a disk in memory.
+func files(t *testing.T, disk vfs.FS) (all []string) {
 	t.Helper()
-	for dirs := []string{n.Dir}; len(dirs) > 0; dirs = dirs[1:] {
-		names, err := n.FS.List(dirs[0])
+	for dirs := []string{"/"}; len(dirs) > 0; dirs = dirs[1:] {
+		names, err := disk.List(dirs[0])
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, name := range names {
 			name = path.Join(dirs[0], name)
-			if info, err := n.FS.Stat(name); err == nil && info.IsDir() {
+			if info, err := disk.Stat(name); err == nil && info.IsDir() {
 				dirs = append(dirs, name)
-			} else if b, err := vfs.ReadFile(n.FS, name, 64<<20); err == nil && bytes.Contains(b, []byte(text)) {
-				found = append(found, name)
+			} else {
+				all = append(all, name)
 			}
 		}
 	}
-	return found
+	return all
+}
+
+// dataDir finds the data directory on a disk in memory.
+func dataDir(t *testing.T, disk vfs.FS) string {
+	t.Helper()
+	for _, name := range files(t, disk) {
+		if dir, found := strings.CutSuffix(path.Dir(name), "/wal"); found {
+			return dir
+		}
+	}
+	t.Fatal("the disk has no log")
+	return ""
+}
+
+// FilesHolding lists the files of a disk in memory that contain a text.
+func FilesHolding(t *testing.T, disk vfs.FS, text string) []string {
+	t.Helper()
+	return slices.DeleteFunc(files(t, disk), func(name string) bool {
+		data, err := vfs.ReadFile(disk, name, 64<<20)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // A running broker renames files.
+			t.Fatal(err)
+		}
+		return !bytes.Contains(data, []byte(text))
+	})
 }

@@ -52,7 +52,7 @@ func ThreeSegments(n *servicetest.Node) meta.ShardID {
 }
 
 // Numbered appends the records "record-0." to "record-9.", each as an entry of its own.
-func Numbered(appendOne func(meta.ShardID, ...string) broker.Result, id meta.ShardID) (values []string) {
+func Numbered[R any](appendOne func(meta.ShardID, ...string) R, id meta.ShardID) (values []string) {
 	for i := range 10 {
 		values = append(values, fmt.Sprintf("record-%d.", i))
 		appendOne(id, values[i])

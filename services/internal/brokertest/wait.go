@@ -41,6 +41,7 @@ func AwaitAll(c *servicetest.Cluster, limit time.Duration, what string, holds fu
 // AwaitBrokers waits until a new cluster has a controller and every broker knows all others.
 func AwaitBrokers(c *servicetest.Cluster) {
 	c.T.Helper()
+	time.Sleep(2 * time.Second) // The first probes are sent on a timer, and their answers are not visible.
 	AwaitAll(c, 2*time.Second, "the brokers to know each other", func(n *servicetest.Node) bool {
 		controller, err := n.Catalog.Controller(c.T.Context())
 		return err == nil && controller != "" && len(n.Broker.Registry().All()) == len(c.Nodes)
@@ -65,7 +66,7 @@ func AwaitReplicas(c *servicetest.Cluster, limit time.Duration, id meta.ShardID)
 			self, _ := n.Broker.Identity()
 			v, held := n.Broker.ReplicaView(id)
 			trusted := slices.Contains(row.Members, self) && n.Broker.Ailing()[id] == nil
-if held && trusted && v.LastEpoch == row.Epoch && v.Commit == led.Last {
+			if held && trusted && v.LastEpoch == row.Epoch && v.Commit == led.Last {
 				current++
 			}
 		}
@@ -110,14 +111,6 @@ func AwaitPurges(n *servicetest.Node, limit time.Duration) {
 	Await(n.T, limit, "every purge to end", func() bool {
 		open, err := n.Catalog.Purges(n.T.Context(), catalog.Purge{}, 0)
 		return err == nil && len(open) == 0
-	})
-}
-
-// AwaitErased waits until no object in the bucket contains a text.
-func AwaitErased(n *servicetest.Node, limit time.Duration, text string) {
-	n.T.Helper()
-	Await(n.T, limit, fmt.Sprintf("the objects with %q to be deleted", text), func() bool {
-		return len(ObjectsHolding(n.T, n, text)) == 0
 	})
 }
 

@@ -11,10 +11,16 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/brokertest"
+	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/pack"
 )
+
+// threeBrokers has the settings of [brokertest.Compacting], and log files that are quick to search.
+var threeBrokers = nodetest.Options{Brokers: 3, Flags: []string{
+	"--shared-below=4KiB", "--segment-age=10s", "--sweep-interval=10s", "--sweep-grace=1s", "--wal-file-size=2MiB",
+}}
 
 const compactorRound = 100 * time.Second
 
@@ -24,10 +30,9 @@ func ownSegment(text string) string { return text + strings.Repeat(".", 8<<10) }
 // Rows: S12. The stream has records in joined slices, in packs that wait for the index, in a
 // segment and only in the logs, and a snapshot holds it.
 func TestNoObjectOrLogFileHasAPurgedStream(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := brokertest.Trio(t, brokertest.Compacting())
+	nodetest.Run(t, threeBrokers, func(t *testing.T, c *nodetest.Cluster) {
 		n := c.Nodes[0]
-		id, other := n.Create("logs/app"), n.Create("logs/other")
+		id, other := c.Create("logs/app", 1)[0], c.Create("logs/other", 1)[0]
 		kept := []string{"kept"}
 		c.Append(id, "secret.first")
 		c.Append(other, kept...)
@@ -44,34 +49,34 @@ func TestNoObjectOrLogFileHasAPurgedStream(t *testing.T) {
 		share(12)
 		c.Append(id, ownSegment("secret.large"))
 		share(10)
-		snap := brokertest.TakeSnapshot(t, n)
+		snap := brokertest.TakeSnapshot(t, c.Nodes[2].Broker, n.Catalog)
 		share(2)
 		c.Append(id, "secret.unarchived")
-		held := strings.Join(brokertest.ObjectsHolding(t, n, "secret."), " ")
+		held := strings.Join(brokertest.ObjectsHolding(t, c.Bucket, "secret."), " ")
 		for _, kind := range []string{"/uploaded/", "/rewritten/", "streams/"} {
 			if !strings.Contains(held, kind) {
 				t.Fatalf("the records are in %s, want some under %s", held, kind)
 			}
 		}
 
-		n.Delete(id)
-		time.Sleep(3 * compactorRound)
-		copied, err := brokertest.Undelete(t, n, snap, "logs/app", "logs/copy", false)
+		c.Delete(id)
+		time.Sleep(brokertest.Size(3*compactorRound, compactorRound))
+		copied, err := brokertest.Undelete(t, n.Broker, snap, "logs/app", "logs/copy", false)
 		if err != nil || len(c.Read(copied, 0)) != 24 {
 			t.Fatalf("undelete after a plain delete: %v, want the 24 records of the snapshot", err)
 		}
-		n.Delete(copied)
+		c.Delete(copied)
 		for _, name := range []meta.StreamName{id.Stream, copied.Stream} {
 			if err := c.Nodes[1].Broker.PurgeWhole(t.Context(), name); err != nil {
 				t.Fatal(err)
 			}
 		}
-		time.Sleep(time.Minute)
-		if found := brokertest.ObjectsHolding(t, n, "secret."); len(found) > 0 {
+		c.Advance(time.Minute)
+		if found := brokertest.ObjectsHolding(t, c.Bucket, "secret."); len(found) > 0 {
 			t.Errorf("the bucket still holds the records in %v", found)
 		}
 		for _, n := range c.Nodes {
-			if found := brokertest.FilesHolding(t, n, "secret."); len(found) > 0 {
+			if found := brokertest.FilesHolding(t, n.Disk, "secret."); len(found) > 0 {
 				t.Errorf("broker %s still holds the records in %v", n.ID, found)
 			}
 			if problems := n.Broker.Compactor().Problems(); len(problems) > 0 {
@@ -79,7 +84,7 @@ func TestNoObjectOrLogFileHasAPurgedStream(t *testing.T) {
 			}
 		}
 		brokertest.Want(t, c.Read(other, 0), kept...)
-		if _, err := brokertest.Undelete(t, n, snap, "logs/app", "logs/again", false); err == nil {
+		if _, err := brokertest.Undelete(t, n.Broker, snap, "logs/app", "logs/again", false); err == nil {
 			t.Error("a purged stream was undeleted")
 		}
 	})
@@ -126,7 +131,7 @@ func TestGarbageIsCollectedBesideSlices(t *testing.T) {
 			return values
 		}
 		pinned := alternate("pinned")
-		snap := brokertest.TakeSnapshot(t, n)
+		snap := brokertest.TakeSnapshot(t, n.Broker, n.Catalog)
 		alternate("trimmed")
 		if _, err := n.Broker.Trim(t.Context(), id, 4); err != nil {
 			t.Fatal(err)
@@ -135,10 +140,10 @@ func TestGarbageIsCollectedBesideSlices(t *testing.T) {
 		n.Kill() // The next process finds the garbage by a scan.
 		n.Restart(nil)
 		time.Sleep(3 * compactorRound)
-		if found := brokertest.ObjectsHolding(t, n, "trimmed segment"); len(found) > 0 {
+		if found := brokertest.ObjectsHolding(t, n.Bucket, "trimmed segment"); len(found) > 0 {
 			t.Errorf("the trimmed segment is still in %v", found)
 		}
-		copied, err := brokertest.Undelete(t, n, snap, "logs/app", "logs/copy", false)
+		copied, err := brokertest.Undelete(t, n.Broker, snap, "logs/app", "logs/copy", false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -150,7 +155,7 @@ func TestGarbageIsCollectedBesideSlices(t *testing.T) {
 		}
 		time.Sleep(3 * compactorRound)
 		for _, text := range []string{"pinned", "trimmed"} {
-			if found := brokertest.ObjectsHolding(t, n, text); len(found) > 0 {
+			if found := brokertest.ObjectsHolding(t, n.Bucket, text); len(found) > 0 {
 				t.Errorf("%s records are still in %v", text, found)
 			}
 		}

@@ -56,6 +56,9 @@ func atEachRequest(t *testing.T, test func(b *busy, n int64) (reached bool)) {
 	n := int64(0)
 	for reached := true; reached && !t.Failed(); {
 		n++
+		if testing.Short() && n%4 != 1 {
+			continue
+		}
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			reached = false
 			inWorld(t, func(w *world) { reached = test(newBusy(w), n) })

@@ -36,7 +36,7 @@ func TestOnEtcd(t *testing.T) {
 		}
 		sessions = append(sessions, s)
 	}
-	w.serve(1000, 3)
+	w.serve(reduced(1000), 3)
 	g := run.NewGroup(t.Context())
 	g.Go("controller", control.New(control.Options{Catalog: w.cat, Session: sessions[1]}).Run)
 

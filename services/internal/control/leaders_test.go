@@ -18,7 +18,7 @@ func TestLostBrokersShardsGetOtherLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, control.Options{})
 		nodes := w.startAll(brokers("x", "x", "y", "z"))
-		w.serve(3000, 3)
+		w.serve(reduced(3000), 3)
 		nodes[1].control(w.cat)
 		time.Sleep(5 * time.Second)
 		before := w.rows()

@@ -233,3 +233,11 @@ func (m *mover) Move(ctx context.Context, leader catalog.BrokerRow, id meta.Shar
 	_, err = m.cat.ChangeMembers(ctx, row, by, leader.Boot, members, 0)
 	return err
 }
+
+// reduced returns n, or a tenth of it under -short.
+func reduced(n int) int {
+	if testing.Short() {
+		return n / 10
+	}
+	return n
+}

@@ -104,7 +104,7 @@ func TestN5_SnapshotPartsAreFoundByName(t *testing.T) {
 		o.Bucket = b
 		n := servicetest.Start(t, o)
 		id := brokertest.ThreeSegments(n)
-		s := brokertest.TakeSnapshot(t, n)
+		s := brokertest.TakeSnapshot(t, n.Broker, n.Catalog)
 		trimTo(t, n, id, 2)
 		n.Archive(id, "d")
 		time.Sleep(2 * brokertest.Grace)

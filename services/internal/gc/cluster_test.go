@@ -29,11 +29,17 @@ func wantKeys(t *testing.T, n *servicetest.Node, prefix string, want int) {
 	}
 }
 
-func trimTo(t *testing.T, n *servicetest.Node, id meta.ShardID, to meta.Offset) {
+func beginTrim(t *testing.T, n *servicetest.Node, id meta.ShardID, to meta.Offset) {
 	t.Helper()
 	if _, err := n.Broker.Trim(t.Context(), id, to); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// trimTo trims a shard and waits for the manifest.
+func trimTo(t *testing.T, n *servicetest.Node, id meta.ShardID, to meta.Offset) {
+	t.Helper()
+	beginTrim(t, n, id, to)
 	brokertest.AwaitTrim(n, 5*time.Second, id, to)
 }
 
@@ -71,7 +77,7 @@ func TestT7_MissingManifestDeletesNothing(t *testing.T) {
 				}
 				putBack() // as the alarm advises
 				brokertest.Want(t, n.Read(id, 0), "a", "b", "c")
-				trimTo(t, n, id, 2)
+				beginTrim(t, n, id, 2)
 				time.Sleep(3 * brokertest.Grace)
 				wantKeys(t, n, "streams/", 1)
 			})
@@ -101,11 +107,11 @@ func TestT7_ListingThatOmitsKeysDeletesNothing(t *testing.T) {
 				// A snapshot finds the manifest by name too, and keeps what a trim retires.
 				n.Kill()
 				n.Restart(nil)
-				s := brokertest.TakeSnapshot(t, n)
-				trimTo(t, n, id, 3)
+				s := brokertest.TakeSnapshot(t, n.Broker, n.Catalog)
+				beginTrim(t, n, id, 3)
 				time.Sleep(3 * brokertest.Grace)
 				b.Hide("")
-				again, err := brokertest.Undelete(t, n, s, "logs/app", "logs/again", false)
+				again, err := brokertest.Undelete(t, n.Broker, s, "logs/app", "logs/again", false)
 				if err != nil {
 					t.Fatal(err)
 				}

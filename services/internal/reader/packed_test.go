@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/brokertest"
+	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
@@ -62,10 +63,8 @@ func TestAHibernatingShardIsReadFromSlicesAndSegmentsWithoutWaking(t *testing.T)
 }
 
 func TestAFollowerReadsSlicesThatTheLeaderUploaded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 3, servicetest.Options{SharedBelow: 8 << 20})
-		brokertest.AwaitBrokers(c)
-		id := c.Nodes[0].Create("logs/app")
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("logs/app", 1)[0]
 		var want []string
 		for round := range 2 {
 			for i := range 3 {
@@ -73,7 +72,7 @@ func TestAFollowerReadsSlicesThatTheLeaderUploaded(t *testing.T) {
 				c.Archive(id, want[len(want)-1])
 			}
 			time.Sleep(10 * time.Second) // The followers' cached manifests expire.
-			follower := c.Without(c.Leader(id)).Nodes[0]
+			follower := c.Leader(id).Others()[0]
 			cursor, err := follower.Broker.Reads().OpenAt(t.Context(), id, 0)
 			if err != nil {
 				t.Fatal(err)
@@ -83,7 +82,7 @@ func TestAFollowerReadsSlicesThatTheLeaderUploaded(t *testing.T) {
 				t.Fatalf("round %d: the follower read up to offset %d (error %v), want %d from the bucket", round, p.Next, err, len(want))
 			}
 		}
-		c.Lead(c.Without(c.Leader(id)).Nodes[0], id)
+		c.Lead(c.Leader(id).Others()[0], id)
 		if got := c.Read(id, 0); !slices.Equal(got, want) {
 			t.Errorf("the next leader read %q, want %q", got, want)
 		}

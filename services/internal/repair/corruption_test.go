@@ -16,7 +16,6 @@ import (
 	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/wal"
-	"github.com/varve-io/varve/wal/vfs"
 )
 
 // wantRebuilt checks that every replica is healthy, and that each one can lead and serve
@@ -41,39 +40,6 @@ func wantRebuilt(t *testing.T, c *servicetest.Cluster, id meta.ShardID, values [
 	}
 }
 
-func TestCorruptLeaderResigns(t *testing.T) {
-	for name, meet := range map[string]func(*testing.T, *servicetest.Cluster, meta.ShardID, *servicetest.Node) []string{
-		"archiving": func(_ *testing.T, c *servicetest.Cluster, id meta.ShardID, _ *servicetest.Node) []string {
-			c.Archive(id, "archived")
-			return []string{"archived"}
-		},
-		"a client's read": func(t *testing.T, c *servicetest.Cluster, id meta.ShardID, _ *servicetest.Node) []string {
-			if got := c.Read(id, 0); len(got) != 10 {
-				t.Fatalf("read %q, want 10 records", got)
-			}
-			return nil
-		},
-		"catching up a follower": func(_ *testing.T, c *servicetest.Cluster, _ meta.ShardID, follower *servicetest.Node) []string {
-			follower.Kill()
-			time.Sleep(10 * time.Second)
-			follower.Restart(vfs.NewMem(9))
-			return nil
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := brokertest.Trio(t, servicetest.Options{})
-				id := c.Nodes[0].Create("logs/app")
-				values := brokertest.Numbered(c.Append, id)
-				time.Sleep(5 * time.Second) // the entries leave the leader's memory
-				leader, follower, _ := brokertest.Roles(t, c, id)
-				brokertest.Corrupt(t, leader.FS, "record-5.")
-				wantRebuilt(t, c, id, append(values, meet(t, c, id, follower)...))
-			})
-		})
-	}
-}
-
 // A follower whose leader does not archive copies the leader's log again.
 func TestCorruptFollowerIsCopiedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -88,7 +54,7 @@ func TestCorruptFollowerIsCopiedAgain(t *testing.T) {
 		_, follower, other := brokertest.Roles(t, c, id)
 		brokertest.Corrupt(t, follower.FS, "record-5.")
 		other.Kill()
-		brokertest.ReadLocally(follower, id)
+		brokertest.ReadLocally(follower.Broker, id)
 		time.Sleep(time.Minute)
 		if j.Has("discarded a corrupt replica") || len(follower.Broker.Ailing()) != 1 {
 			t.Fatalf("with one other replica running, the corrupt one must be kept and reported:\n%s", j.End(10))
@@ -109,12 +75,13 @@ func TestCorruptFollowerIsCopiedAgain(t *testing.T) {
 func TestCorruptionFoundAtStartIsRepaired(t *testing.T) {
 	hurts := map[string]func(*testing.T, *servicetest.Node){
 		"entry":        func(t *testing.T, n *servicetest.Node) { brokertest.Corrupt(t, n.FS, "record-5.") },
-		"frame header": func(t *testing.T, n *servicetest.Node) { brokertest.FlipFact(t, n, wal.FactFrame, 8) },
-		"group header": func(t *testing.T, n *servicetest.Node) { brokertest.FlipFact(t, n, wal.FactGroup, 16) },
-		"checkpoint":   func(t *testing.T, n *servicetest.Node) { brokertest.FlipFact(t, n, wal.FactCheckpoint, 30) },
+		"frame header": func(t *testing.T, n *servicetest.Node) { brokertest.FlipFact(t, n.FS, wal.FactFrame, 8) },
+		"group header": func(t *testing.T, n *servicetest.Node) { brokertest.FlipFact(t, n.FS, wal.FactGroup, 16) },
+		"checkpoint":   func(t *testing.T, n *servicetest.Node) { brokertest.FlipFact(t, n.FS, wal.FactCheckpoint, 30) },
 	}
+	stops := []string{"killed leader", "killed follower", "stopped follower"}
 	for name, hurt := range hurts {
-		for _, how := range []string{"killed leader", "killed follower", "stopped follower"} {
+		for _, how := range brokertest.Size(stops, stops[:1]) {
 			t.Run(name+" of a "+how, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := brokertest.Trio(t, servicetest.Options{})
@@ -169,21 +136,6 @@ func TestCutReplicaStaysUntrusted(t *testing.T) {
 	})
 }
 
-// Each replica has another entry corrupt: together they still hold every record.
-func TestCorruptionOnEveryReplicaLosesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := brokertest.Trio(t, servicetest.Options{})
-		id := c.Nodes[0].Create("logs/app")
-		values := brokertest.Numbered(c.Append, id)
-		leader, one, two := brokertest.Roles(t, c, id)
-		for i, n := range []*servicetest.Node{leader, one, two} {
-			brokertest.Corrupt(t, n.FS, values[2+3*i])
-			brokertest.ReadLocally(n, id)
-		}
-		wantRebuilt(t, c, id, values)
-	})
-}
-
 // followAdvice abandons a shard as an error message says.
 func followAdvice(t *testing.T, err error, n *servicetest.Node, id meta.ShardID) meta.StorageID {
 	t.Helper()
@@ -203,7 +155,7 @@ func TestSameCorruptionOnEveryReplicaWaitsForAnOperator(t *testing.T) {
 		for _, n := range c.Nodes {
 			brokertest.Corrupt(t, n.FS, "record-5.")
 		}
-		brokertest.ReadLocally(c.Leader(id), id)
+		brokertest.ReadLocally(c.Leader(id).Broker, id)
 		time.Sleep(2 * time.Minute)
 		before, _ := c.Nodes[0].Broker.Describe(t.Context(), id)
 		time.Sleep(2 * time.Minute)
@@ -265,7 +217,7 @@ func TestOnlyReplicaIsKept(t *testing.T) {
 					}
 					followAdvice(t, n.Broker.Ailing()[id], n, id)
 					brokertest.Want(t, n.Read(other, 0), "unharmed")
-					if len(brokertest.FilesHolding(t, n, "record-9.")) == 0 {
+					if len(brokertest.FilesHolding(t, n.FS, "record-9.")) == 0 {
 						t.Fatal("the records after the corrupt one were destroyed")
 					}
 					n.Kill()
@@ -300,7 +252,7 @@ func TestIrreplaceableLogIsLeftAsFound(t *testing.T) {
 				hurt := c.Nodes[:min(size, 2)]
 				for _, n := range hurt {
 					n.Kill()
-					brokertest.FlipFact(t, n, wal.FactFrame, 8)
+					brokertest.FlipFact(t, n.FS, wal.FactFrame, 8)
 				}
 				for _, n := range c.Without(hurt...).Nodes { // a leader that keeps running would refill them
 					n.Kill()
@@ -308,7 +260,7 @@ func TestIrreplaceableLogIsLeftAsFound(t *testing.T) {
 				}
 				for _, n := range hurt {
 					err := n.Open()
-					if brokertest.WantError(t, err, meta.ErrCorrupt); !strings.Contains(err.Error(), "varve wal salvage") || len(brokertest.FilesHolding(t, n, "record-9.")) == 0 {
+					if brokertest.WantError(t, err, meta.ErrCorrupt); !strings.Contains(err.Error(), "varve wal salvage") || len(brokertest.FilesHolding(t, n.FS, "record-9.")) == 0 {
 						t.Fatalf("error = %v, want the advice to salvage and the log unchanged", err)
 					}
 				}

@@ -73,7 +73,7 @@ func TestOnlyTheBrokersOwnLogIsSalvagedAutomatically(t *testing.T) {
 				}
 				remove(removed)
 				err := n.Open()
-				if err == nil || !strings.Contains(err.Error(), "not rebuilt automatically") || len(brokertest.FilesHolding(t, n, "the only replica")) == 0 {
+				if err == nil || !strings.Contains(err.Error(), "not rebuilt automatically") || len(brokertest.FilesHolding(t, n.FS, "the only replica")) == 0 {
 					t.Fatalf("error = %v, want a refusal and the log unchanged", err)
 				}
 				n.FS, n.Dir = own, dir

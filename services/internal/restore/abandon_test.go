@@ -142,7 +142,7 @@ func TestS11_AbandonDuringARewriteWhileTheOldQuorumArchives(t *testing.T) {
 				upload.Release()
 				rewrite.Release()
 				time.Sleep(time.Second)
-				if len(holding(t, n.Bucket, "discarded")) == 0 {
+				if len(brokertest.ObjectsHolding(t, n.Bucket, "discarded")) == 0 {
 					t.Fatal("the old quorum's upload did not land")
 				}
 				compact(t, n)

@@ -86,7 +86,7 @@ func TestAnEmptiedBucketIsAdoptedRepairedAndRestored(t *testing.T) {
 				if problems := n.Broker.Compactor().Problems(); len(problems) > 0 {
 					t.Errorf("problems of the compactor = %q, want none", problems)
 				}
-				if keys := holding(t, n.Bucket, "new in deleted"); len(keys) > 0 {
+				if keys := brokertest.ObjectsHolding(t, n.Bucket, "new in deleted"); len(keys) > 0 {
 					t.Errorf("%q still hold the deleted stream", keys)
 				}
 				n.Kill()

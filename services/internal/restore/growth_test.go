@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 )
 
@@ -181,7 +182,7 @@ func TestUndeleteAndPurgeOfAGrownStream(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		compact(t, n)
-		if keys := holding(t, n.Bucket, "secret "); len(keys) > 0 {
+		if keys := brokertest.ObjectsHolding(t, n.Bucket, "secret "); len(keys) > 0 {
 			t.Errorf("objects with records of the purged stream = %q, want none", keys)
 		}
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
@@ -152,7 +153,7 @@ func TestS13_RestoringTwiceIgnoresWhatTheOldClusterAdds(t *testing.T) {
 					second, _ := restored(t, options(t, old.Bucket))
 					hold.Release()
 					time.Sleep(time.Minute)
-					if len(holding(t, old.Bucket, "late")) == 0 {
+					if len(brokertest.ObjectsHolding(t, old.Bucket, "late")) == 0 {
 						t.Fatal("the old cluster's upload did not land")
 					}
 					if between != nil {
@@ -246,7 +247,7 @@ func TestRestoreOfChosenStreamsKeepsTheOthersInThePacks(t *testing.T) {
 		o.Include, o.Copy, o.Bucket = []string{"logs"}, true, mem.New("copy")
 		n, _ := restored(t, o)
 		wantRecords(t, n, ids[0], 0, "record of chosen")
-		if keys := holding(t, o.Bucket, "private"); len(keys) > 0 {
+		if keys := brokertest.ObjectsHolding(t, o.Bucket, "private"); len(keys) > 0 {
 			t.Errorf("the copy has the other stream in %q", keys)
 		}
 
@@ -352,10 +353,10 @@ func TestPacksOfTheOldClusterStayUntilInherit(t *testing.T) {
 			t.Fatal(err)
 		}
 		compact(t, n)
-		if keys := holding(t, old.Bucket, "record of purged"); len(keys) > 0 {
+		if keys := brokertest.ObjectsHolding(t, old.Bucket, "record of purged"); len(keys) > 0 {
 			t.Errorf("after the inherit, %q hold the purged record, want none", keys)
 		}
-		if left := objects(); !slices.Equal(left, holding(t, old.Bucket, "record of kept")) && len(left) > 0 {
+		if left := objects(); !slices.Equal(left, brokertest.ObjectsHolding(t, old.Bucket, "record of kept")) && len(left) > 0 {
 			t.Errorf("after the inherit, the old cluster's %q are left, want at most the pack that is needed", left)
 		}
 		wantRecords(t, n, kept, 0, "record of kept")
@@ -419,7 +420,7 @@ func TestRestoreReadsEachPackOnceAndNoSlice(t *testing.T) {
 			t.Fatalf("restore: %+v, %v", plan, err)
 		}
 		// The root, the part and the directory of each waiting pack.
-		if want := 2 + len(holding(t, old.Bucket, "waiting")); len(gets) != want || want > 10 {
+		if want := 2 + len(brokertest.ObjectsHolding(t, old.Bucket, "waiting")); len(gets) != want || want > 10 {
 			t.Errorf("GETs = %d, want %d and at most 10", len(gets), want)
 		}
 		if s := plan.Archive.Shards[0]; s.NextOffset != 2 || s.Bytes == 0 || s.Oldest == 0 {

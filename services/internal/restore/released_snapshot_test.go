@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/mem"
@@ -34,7 +35,7 @@ func withoutLineage(t *testing.T, test func(t *testing.T, b bucket.Bucket, gener
 					put(t, b, key, data)
 					return err
 				})
-				if keys := holding(t, b, `"lineage":0,`); err != nil || len(keys) != 1 {
+				if keys := brokertest.ObjectsHolding(t, b, `"lineage":0,`); err != nil || len(keys) != 1 {
 					t.Fatalf("objects with a row without a lineage = %q, %v, want one", keys, err)
 				}
 				time.Sleep(time.Until(time.Date(2026, 12, 28, 0, 0, 0, 0, time.UTC))) // the day after they were written
@@ -91,7 +92,7 @@ func TestSnapshotWithoutLineagesKeepsOnlyItsRecords(t *testing.T) {
 			t.Helper()
 			time.Sleep(time.Minute)
 			compact(t, n)
-			if keys := holding(t, b, record); len(keys) > 0 {
+			if keys := brokertest.ObjectsHolding(t, b, record); len(keys) > 0 {
 				t.Errorf("objects that hold %q = %q, want none", record, keys)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -63,7 +64,7 @@ func TestS11_UndeleteOfPackedStreams(t *testing.T) {
 					t.Fatal(err)
 				}
 				compact(t, n)
-				if keys := holding(t, n.Bucket, "first of small"); len(keys) != 1 || !strings.HasPrefix(keys[0], "streams/") {
+				if keys := brokertest.ObjectsHolding(t, n.Bucket, "first of small"); len(keys) != 1 || !strings.HasPrefix(keys[0], "streams/") {
 					t.Errorf("objects with a record of the copy = %q, want only its segment", keys)
 				}
 				n.Kill()
@@ -144,9 +145,14 @@ func TestS11_SnapshotOfAShardWithAnUnconfirmedSlice(t *testing.T) {
 				archiveEach(n, id, "trimmed", "kept", last)
 				heal := n.Faults.Inject(fault.Fault{Op: fault.Put, Key: "/uploaded/", Times: -1, After: meta.ErrUnknown})
 				n.Append(id, "unconfirmed")
-				trim(t, n, id, 1)
+				if _, err := n.Broker.Trim(t.Context(), id, 1); err != nil {
+					t.Fatal(err)
+				}
+				brokertest.Await(t, 10*time.Second, "the slice to be stored", func() bool {
+					return len(brokertest.ObjectsHolding(t, n.Bucket, "unconfirmed")) > 0
+				})
 				compact(t, n)
-				if keys := holding(t, n.Bucket, "trimmed"); len(keys) > 0 {
+				if keys := brokertest.ObjectsHolding(t, n.Bucket, "trimmed"); len(keys) > 0 {
 					t.Fatalf("%q still hold the trimmed record, want none", keys)
 				}
 				row, err := n.Broker.Snapshots().TakeAndWait(t.Context())
@@ -171,7 +177,7 @@ func TestSnapshotFlushesTailsTogether(t *testing.T) {
 			n.Append(n.Create(fmt.Sprint("logs/s", i)), "tail")
 		}
 		takeSnapshot(t, n)
-		if keys := holding(t, n.Bucket, "tail"); len(keys) == 0 || len(keys) > 3 {
+		if keys := brokertest.ObjectsHolding(t, n.Bucket, "tail"); len(keys) == 0 || len(keys) > 3 {
 			t.Errorf("objects with the tails = %q, want one to three packs", keys)
 		}
 	})

@@ -189,24 +189,10 @@ func wantNoStream(t *testing.T, n *servicetest.Node, name meta.StreamName) {
 	}
 }
 
-// holding returns the keys of the objects that contain a text.
-func holding(t *testing.T, b bucket.Bucket, text string) (keys []string) {
-	t.Helper()
-	for info, err := range b.List(t.Context(), "", "") {
-		if err != nil {
-			t.Fatal(err)
-		}
-		if bytes.Contains(load(t, b, info.Key), []byte(text)) {
-			keys = append(keys, info.Key)
-		}
-	}
-	return keys
-}
-
 // packWith returns the key of the only pack that contains a text.
 func packWith(t *testing.T, b bucket.Bucket, text string) string {
 	t.Helper()
-	keys := holding(t, b, text)
+	keys := brokertest.ObjectsHolding(t, b, text)
 	if len(keys) != 1 || !strings.HasPrefix(keys[0], pack.Folder) {
 		t.Fatalf("objects that hold %q = %q, want one pack", text, keys)
 	}

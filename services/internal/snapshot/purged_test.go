@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/brokertest"
+	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
@@ -31,7 +32,7 @@ func TestUndeleteIsRefusedInEveryPhaseOfAPurge(t *testing.T) {
 				n.Append(id, "secret")
 				n.Append(live, "kept")
 				time.Sleep(time.Minute)
-				snap := brokertest.TakeSnapshot(t, n)
+				snap := brokertest.TakeSnapshot(t, n.Broker, n.Catalog)
 				n.Delete(id)
 				time.Sleep(time.Minute)
 				deletes := n.Faults.Hold(fault.Fault{Op: fault.Delete, Times: -1})
@@ -40,10 +41,10 @@ func TestUndeleteIsRefusedInEveryPhaseOfAPurge(t *testing.T) {
 				}
 				refused := func(when string) {
 					t.Helper()
-					_, err := brokertest.Undelete(t, n, snap, "logs/app", "logs/live", true)
+					_, err := brokertest.Undelete(t, n.Broker, snap, "logs/app", "logs/live", true)
 					wantPurgedError(t, when+", with replace", err)
 					brokertest.Want(t, n.Read(live, 0), "kept")
-					_, err = brokertest.Undelete(t, n, snap, "logs/app", "logs/app", false)
+					_, err = brokertest.Undelete(t, n.Broker, snap, "logs/app", "logs/app", false)
 					wantPurgedError(t, when, err)
 					if _, err := n.Catalog.Stream(t.Context(), id.Stream); !errors.Is(err, meta.ErrNotFound) {
 						t.Fatalf("%s: looking up the purged stream: %v, want not found", when, err)
@@ -64,35 +65,39 @@ func TestUndeleteIsRefusedInEveryPhaseOfAPurge(t *testing.T) {
 }
 
 func TestAPurgeEndsAnUndeleteThatIsCopying(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := servicetest.Start(t, servicetest.Options{Purge: 10 * time.Second})
-		id := n.Create("logs/app")
-		n.Archive(id, "secret")
-		snap := brokertest.TakeSnapshot(t, n)
-		n.Delete(id)
+	o := nodetest.Options{Brokers: 3, Flags: []string{"--sweep-interval=10s", "--sweep-grace=1s"}}
+	nodetest.Run(t, o, func(t *testing.T, c *nodetest.Cluster) {
+		n := c.Nodes[0]
+		id := c.Create("logs/app", 1)[0]
+		c.Archive(id, "secret")
+		c.Lead(c.Nodes[1], id)
+		snap := brokertest.TakeSnapshot(t, n.Broker, n.Catalog)
+		c.Delete(id)
 		hold := n.Faults.Hold(fault.Fault{Op: fault.Put, Key: "manifests/logs/copy", Times: 1})
 		result := make(chan error, 1)
 		go func() {
-			_, err := brokertest.Undelete(t, n, snap, "logs/app", "logs/copy", false)
+			_, err := brokertest.Undelete(t, n.Broker, snap, "logs/app", "logs/copy", false)
 			result <- err
 		}()
 		<-hold.Arrived()
-		if err := n.Broker.PurgeWhole(t.Context(), id.Stream); err != nil {
+		if err := c.Nodes[2].Broker.PurgeWhole(t.Context(), id.Stream); err != nil {
 			t.Fatal(err)
 		}
 		hold.Release()
 		wantPurgedError(t, "during the purge", <-result)
-		brokertest.AwaitErased(n, time.Minute, "secret")
+		c.Within(time.Minute, "no object holds the records", func() bool {
+			return len(brokertest.ObjectsHolding(t, c.Bucket, "secret")) == 0
+		})
 	})
 }
 
 func TestAPurgeLeavesACopyThatHasTakenRecords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, n := t.Context(), servicetest.Start(t, servicetest.Options{Purge: 10 * time.Second})
-		id := n.Create("logs/app")
-		n.Archive(id, "secret")
-		u := snapshot.Undelete{Snapshot: brokertest.TakeSnapshot(t, n).ID, Stream: id.Stream, As: meta.StreamName{Namespace: "logs", Name: "copy"}, Request: "once"}
-		n.Delete(id)
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		ctx, n := t.Context(), c.Nodes[0]
+		id := c.Create("logs/app", 1)[0]
+		c.Archive(id, "secret")
+		u := snapshot.Undelete{Snapshot: brokertest.TakeSnapshot(t, n.Broker, n.Catalog).ID, Stream: id.Stream, As: meta.StreamName{Namespace: "logs", Name: "copy"}, Request: "once"}
+		c.Delete(id)
 
 		// An undelete was interrupted after it had opened the first of two shards.
 		target, _, err := n.Catalog.Create(ctx, catalog.CreateStream{Name: u.As, Shards: 2, Request: u.Request, Filling: true})
@@ -106,13 +111,13 @@ func TestAPurgeLeavesACopyThatHasTakenRecords(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.Append(target.Shard(0), "acknowledged")
+		c.Append(target.Shard(0), "acknowledged")
 
 		if err := n.Broker.PurgeWhole(ctx, id.Stream); err != nil {
 			t.Fatal(err)
 		}
 		_, err = n.Broker.Snapshots().Undelete(ctx, u)
 		wantPurgedError(t, "after the purge", err)
-		brokertest.Want(t, n.Read(target.Shard(0), 0), "acknowledged")
+		brokertest.Want(t, c.Read(target.Shard(0), 0), "acknowledged")
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -12,48 +13,49 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/brokertest"
+	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
 )
 
 func TestDeletedRecordsAreErasedFromEveryLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := brokertest.Trio(t, servicetest.Options{})
-		id, other := c.Nodes[0].Create("logs/app"), c.Nodes[0].Create("logs/other")
+	nodetest.Run(t, nodetest.Options{Brokers: 3, Flags: []string{"--wal-file-size=2MiB"}}, func(t *testing.T, c *nodetest.Cluster) {
+		id, other := c.Create("logs/app", 1)[0], c.Create("logs/other", 1)[0]
 		var kept []string
 		for i := range 12 { // through several files, some of which are recycled
 			appendOne := c.Append
 			if i == 8 {
 				appendOne = c.Archive
 			}
-			appendOne(id, strings.Repeat("secret.", 40_000))
+			appendOne(id, strings.Repeat("secret.", 80_000))
 			kept = append(kept, "kept")
 			c.Append(other, "kept")
 		}
 		time.Sleep(time.Minute)
-		idle, down, killed := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+		down, killed := c.Nodes[1], c.Nodes[2]
 		for _, n := range c.Nodes {
-			if len(brokertest.FilesHolding(t, n, "secret.")) < 2 {
+			if len(brokertest.FilesHolding(t, n.Disk, "secret.")) < 2 {
 				t.Fatalf("broker %s does not hold the records in several files", n.ID)
 			}
 		}
 		down.Kill()
-		idle.Delete(id)
+		c.Delete(id)
 		time.Sleep(100 * time.Millisecond)
 		if err := killed.Broker.Checkpoint(t.Context()); err != nil { // its log no longer tells of the delete
 			t.Fatal(err)
 		}
 		killed.Kill()
-		killed.Restart(nil)
-		down.Restart(nil)
-		brokertest.AwaitAll(c, time.Minute, "every log to be erased", func(n *servicetest.Node) bool {
-			return len(brokertest.FilesHolding(t, n, "secret.")) == 0
-		})
+		killed.Start()
+		down.Start()
+		holds := func(n *nodetest.Node) bool {
+			return len(brokertest.FilesHolding(t, n.Disk, "secret.")) > 0
+		}
+		c.Within(time.Minute, "every log is erased", func() bool { return !slices.ContainsFunc(c.Nodes, holds) })
 		for _, n := range c.Nodes {
 			n.Kill()
-			n.Restart(nil)
+			n.Start()
 			c.Lead(n, other)
-			brokertest.Want(t, n.Read(other, 0), kept...)
+			brokertest.Want(t, c.Read(other, 0), kept...)
 		}
 	})
 }
