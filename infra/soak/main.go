@@ -88,7 +88,10 @@ func steps(tests []fuzzTest, long time.Duration, count int, short bool) (all [][
 // asks for it.
 var inFull = [][]string{
 	{"-run=^TestW[23]_", "./wal", "-whole"},
-	{"-run=Walk", "./services/internal/broker", "-cluster-walks=100", "-node-walks=100"},
+	{"-run=Walk", "./services/internal/broker", "-first-cluster-walk=1", "-cluster-walks=100", "-node-walks=100"},
+	{"-run=^Test(D5_AHealthy|T14_AppendsBetween)", "./services/internal/broker", "-first-cluster-walk=1", "-cluster-walks=4"},
+	{"-run=^TestT10_TwoClusters", "./services/internal/broker", "-takeovers=24"},
+	{"-run=^TestAllIsWell", "./services/internal/control", "-all-seeds"},
 	{"-run=^TestExplore", "./services/internal/replica/explore", "-reach=2"},
 	{"-run=^TestN5_NothingIsLeft", "./tiering", "-litter=2600"},
 	{"-run=^TestT7_AnyOrder", "./services/internal/gc", "-histories=200"},

@@ -359,8 +359,8 @@ func (w *clusterWalk) missing() string {
 }
 
 var (
-	firstClusterWalk = flag.Uint64("first-cluster-walk", 1, "seed of the first random walk over a cluster")
-	clusterWalks     = flag.Uint64("cluster-walks", 4, "how many random walks over a cluster to take")
+	firstClusterWalk = flag.Uint64("first-cluster-walk", 3, "seed of the first random walk over a cluster")
+	clusterWalks     = flag.Uint64("cluster-walks", 2, "how many random walks over a cluster to take")
 	clusterSteps     = flag.Int("cluster-steps", 100, "steps of each")
 )
 

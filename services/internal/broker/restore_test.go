@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -20,6 +21,8 @@ import (
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
+
+var takeovers = flag.Uint64("takeovers", 6, "how many seeds to run with two clusters over one prefix")
 
 // Rows: T10, T9, C3. The old cluster runs on over the same prefix, one of its requests on
 // its way across the restore. Whatever it writes or deletes then, the new one has what the
@@ -96,7 +99,7 @@ func TestT10_TwoClustersOverOnePrefix(t *testing.T) {
 		return wrong
 	}
 	caught := 0
-	for seed := range brokertest.Size[uint64](24, 6) {
+	for seed := range *takeovers {
 		if wrong := run(t, seed, false); wrong != "" {
 			t.Errorf("seed %d: %s", seed, wrong)
 		}

@@ -2,6 +2,7 @@ package control_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -57,6 +58,8 @@ func TestAllIsWellInTheEnd(t *testing.T) {
 	seeds := []uint64{0, 1, 2, 3, 4, 5, 6, 7, 77, rand.Uint64()} // the last one is new each time
 	if testing.Short() {
 		seeds = seeds[:2]
+	} else if !*allSeeds {
+		seeds = slices.Delete(seeds, 3, 8)
 	}
 	lost := 0
 	for _, seed := range seeds {
@@ -68,6 +71,8 @@ func TestAllIsWellInTheEnd(t *testing.T) {
 		t.Errorf("%d of %d shards lost every copy: the test shows little", lost, len(seeds)*shards)
 	}
 }
+
+var allSeeds = flag.Bool("all-seeds", false, "run the random faults with ten seeds instead of five")
 
 const shards = 40
 
