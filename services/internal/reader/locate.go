@@ -41,7 +41,15 @@ func (s *Service) Blocks(ctx context.Context, key tiering.SegmentKey, at, length
 	if span.Blocks[0].NextOffset <= ends.Start { // The start may have moved since the manifest was written.
 		return 0, nil, meta.Errorf(meta.ErrNotFound, "the records at byte %d of %s were trimmed", at, key)
 	}
-	return span.Segment.Size, s.opts.Store.Blocks(ctx, span), nil
+	read := s.bytes.WithLabelValues("bucket")
+	return span.Segment.Size, func(yield func([]byte, error) bool) {
+		for part, err := range s.opts.Store.Blocks(ctx, span) {
+			read.Add(float64(len(part)))
+			if !yield(part, err) {
+				return
+			}
+		}
+	}, nil
 }
 
 // TrailingGap returns the [tiering.Manifest.TrailingGap] of a shard, without waking it. The range
