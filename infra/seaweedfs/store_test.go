@@ -22,6 +22,7 @@ func TestConformance(t *testing.T) {
 	weed := start(t)
 	// SeaweedFS keeps no checksum of its own, so a stream of unknown size has none.
 	options := buckettest.Options{Large: 11<<20 + 5, FoldersUnchecked: true, FolderOrder: true, ChecksumsOptional: true}
+	options.ParallelRaces = true
 	buckettest.Run(t, options, func(t *testing.T) bucket.Bucket {
 		b, err := s3.Open(t.Context(), weed.URL(bucketName, filepath.Base(t.Name())),
 			s3.Options{AccessKey: weed.AccessKey(), SecretKey: weed.SecretKey(), PutLimit: 6 << 20, PartSize: 5 << 20})

@@ -171,8 +171,8 @@ func (s *suite) ifAbsent(ctx context.Context, b bucket.Bucket) error {
 
 // oneWinner races writers of different content for one key, in several rounds.
 func (s *suite) oneWinner(ctx context.Context, b bucket.Bucket) error {
-	const writers = 12
-	for round := range 10 {
+	const writers, rounds = 12, 10
+	race := func(round int) error {
 		key := fmt.Sprintf("race/%d/x.json", round)
 		var wins atomic.Int32
 		var winner atomic.Int64
@@ -193,6 +193,15 @@ func (s *suite) oneWinner(ctx context.Context, b bucket.Bucket) error {
 		}
 		if err := s.holds(ctx, b, key, random(winner.Load(), 2000)); err != nil {
 			return fmt.Errorf("the object is not the winner's: %w", err)
+		}
+		return nil
+	}
+	if s.opts.ParallelRaces {
+		return each(rounds, race)
+	}
+	for round := range rounds {
+		if err := race(round); err != nil {
+			return err
 		}
 	}
 	return nil

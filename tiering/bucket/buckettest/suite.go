@@ -25,6 +25,9 @@ type Options struct {
 	// FolderOrder says that the store lists folder by folder, not in the byte order
 	// of whole keys.
 	FolderOrder bool
+	// ParallelRaces runs the races for different keys at the same time. It is for a store that makes
+	// the losers wait.
+	ParallelRaces bool
 }
 
 // Check is one promise.
