@@ -20,11 +20,11 @@ type target struct{ goos, goarch, tags string }
 
 // targets lists the builds in which a file may be linted. The first one that includes the file is used.
 var targets = []target{
-	{runtime.GOOS, runtime.GOARCH, gotest.AllTags},
-	{runtime.GOOS, runtime.GOARCH, gotest.AllTags + ",race"},
-	{"linux", "amd64", gotest.AllTags},
-	{"darwin", "arm64", gotest.AllTags},
-	{"windows", "amd64", gotest.AllTags},
+	{runtime.GOOS, runtime.GOARCH, gotest.Tags()},
+	{runtime.GOOS, runtime.GOARCH, gotest.Tags() + ",race"},
+	{"linux", "amd64", gotest.Tags()},
+	{"darwin", "arm64", gotest.Tags()},
+	{"windows", "amd64", gotest.Tags()},
 }
 
 // A lintRun is one run of the linter, in the directory of one module.

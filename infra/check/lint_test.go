@@ -67,7 +67,7 @@ func TestLinterSettingsMatchTheCheck(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tags := strings.ReplaceAll(gotest.AllTags, ",", ", ")
+	tags := strings.ReplaceAll(gotest.Tags(), ",", ", ")
 	for _, want := range []string{"new-from-rev: " + lintBase, "build-tags: [" + tags + "]"} {
 		if !strings.Contains(string(settings), want) {
 			t.Errorf(".golangci.yml lacks the line %q", want)

@@ -19,7 +19,7 @@ var steps = []struct {
 	check        func() string
 }{
 	{"format", "run gofmt -w on these files", func() string { return output("gofmt", "-l", ".") }},
-	{"vet", "", func() string { return inModules("vet", "-tags="+gotest.AllTags, "./...") }},
+	{"vet", "", func() string { return inModules("vet", "-tags="+gotest.Tags(), "./...") }},
 	{"lint", "", lint},
 	{"python", "", lintPython},
 	{"java", "", lintJava},

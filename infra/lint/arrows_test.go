@@ -43,7 +43,7 @@ func packages(t *testing.T) (all []pkg) {
 func packagesOf(t *testing.T, dir string) []pkg {
 	t.Helper()
 	var stderr bytes.Buffer
-	command := exec.Command("go", "-C", dir, "list", "-e", "-tags="+gotest.AllTags, "-json=ImportPath,Dir,Name,GoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports", "./...")
+	command := exec.Command("go", "-C", dir, "list", "-e", "-tags="+gotest.Tags(), "-json=ImportPath,Dir,Name,GoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports", "./...")
 	command.Dir, command.Stderr = root(t), &stderr
 	out, err := command.Output()
 	if err != nil {
