@@ -48,13 +48,13 @@ test-deploy:    # Run the Debian package, the image, the compose file and the He
 	go test -tags=deploy,system -count=1 -timeout=30m ./infra/deploy
 
 test-console:   # Drive the web console in Chromium against three brokers, and lint all JavaScript (deps).
-	go test -tags=web,system -count=1 -timeout=40m -run='^Test(Console|Lint)' ./loadtest/web
+	go test -tags=web,system -count=1 -parallel=4 -timeout=40m -run='^Test(Console|Lint)' ./loadtest/web
 
 test-kafka:     # Run real Kafka clients, Kafka Connect and Kafka Streams against the binary (deps).
-	go -C loadtest/peers test -tags=kafka,system -count=1 -timeout=40m ./kafka
+	go -C loadtest/peers test -tags=kafka,system -count=1 -parallel=8 -timeout=40m ./kafka
 
 test-http:      # Run the Durable Streams conformance suite, its client and Chromium against the binary (deps).
-	go test -tags=web,system -count=1 -timeout=40m -run='^TestHTTP' ./loadtest/web
+	go test -tags=web,system -count=1 -parallel=4 -timeout=40m -run='^TestHTTP' ./loadtest/web
 
 check:          # Check formatting, vet, linters, modules, generated code and import rules (deps).
 	go run ./infra/check
