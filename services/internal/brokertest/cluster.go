@@ -125,7 +125,7 @@ func Restored(t *testing.T, b bucket.Bucket, id byte, sameLineage bool) servicet
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer s.Close()
+	defer func() { _ = s.Close() }()
 	claimed, err := s.Claim(ctx, tiering.ClaimOptions{Level: 1, Takeover: true})
 	if err != nil {
 		t.Fatal(err)

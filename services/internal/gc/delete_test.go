@@ -193,7 +193,7 @@ func TestBacklogOfManifests(t *testing.T) {
 		}
 		l.collect()
 		l.wantWaiting(retired...)
-	l.wantPresent(proof)
+		l.wantPresent(proof)
 		l.restart()
 		l.collect()
 		l.wantWaiting(retired...)

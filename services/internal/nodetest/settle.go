@@ -80,7 +80,7 @@ func (c *Cluster) sleep(d time.Duration) {
 
 // progress counts the changes to everything that a cluster stores.
 type progress struct {
-	CatalogRevision        catalog.Revision
+	CatalogRevision          catalog.Revision
 	DiskWrites, BucketWrites int64
 }
 
