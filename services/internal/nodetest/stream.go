@@ -93,12 +93,13 @@ func (c *Cluster) Lead(n *Node, id meta.ShardID) {
 		row, err := n.Catalog.Shard(ctx, id)
 		self, boot := n.Broker.Identity()
 		if err == nil && (row.Leader != self || row.Boot != boot) {
-			_, err = n.Catalog.Grant(ctx, row, self, boot, nil)
+			row, err = n.Catalog.Grant(ctx, row, self, boot, nil)
 		}
 		if err == nil {
 			_, err = n.Broker.Lead(ctx, id)
 		}
-		if err == nil {
+		// A former leader serves its old epoch until it hears of a later one.
+		if view, _ := n.Broker.ReplicaView(id); err == nil && view.LastEpoch >= row.Epoch {
 			return
 		}
 		if ctx.Err() != nil {
