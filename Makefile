@@ -1,6 +1,6 @@
 # The targets need Go, make and git. Those marked "deps" also need the programs that `make deps` installs.
 # services/docs/contributing.md describes them.
-.PHONY: build run deps test test-race test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http dist image image-minio check demo stack stack-down chaos disaster explore sim invariants bench compare race race-all soak clean
+.PHONY: build run deps test test-race test-model test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http dist image image-minio check demo stack stack-down chaos disaster explore sim invariants bench compare race race-all soak clean
 
 # The binary is static. Everything else is built the same way to share the build cache. Only the race detector needs cgo.
 export CGO_ENABLED = 0
@@ -31,6 +31,9 @@ test:           # Run every test that needs only Go, with a real MinIO. Pass fla
 
 test-race:      # Run every package with goroutines under the race detector, at reduced sizes (deps).
 	go run ./infra/testrun -race $(ARGS)
+
+test-model:     # Check random histories against a model, in memory and on three processes. Pass flags in ARGS.
+	go test ./services/internal/modeltest -count=1 -timeout=10h -v -seeds=100 -process-seeds=4 $(ARGS)
 
 test-short:     # Run the tests of the quick packages, at reduced sizes.
 	go run ./infra/testrun -short $(ARGS)

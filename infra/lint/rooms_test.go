@@ -91,6 +91,7 @@ var rooms = []room{
 	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/browser", "services/internal/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/kafka", "services/internal/rest", "services/internal/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/internal/nodetest", may: []string{"..."}},
+	{path: "services/internal/modeltest", tests: []string{"..."}},
 	{path: "services/varve", may: []string{"..."}},
 	{path: "services/servicetest", may: []string{"..."}},
 	{path: "services/bench", tests: []string{"..."}},

@@ -100,13 +100,17 @@ var inFull = [][]string{
 	{"-run=^TestPollingWakesNoTopic", "./services/internal/kafka", "-polled-topics=10000"},
 	{"-run=^TestB165_SessionsLeave", "./services/internal/edge", "-sessions=10000"},
 	{"-run=^TestSim", "./services/internal/replica/sim", "-seeds=100000"},
+	{"-run=^TestModel", "./services/internal/modeltest", "-seed=0", "-seeds=2000", "-process-seeds=60"},
+	{"-run=^TestModel", "./services/internal/modeltest", "-seed=0", "-known=.", "-shorten=10s"},
 }
 
 // reduced has the replacements for flags of inFull in a short soak.
 var reduced = map[string]string{
-	"-reach=2":         "-reach=1",
-	"-streams=1000000": "-streams=100000",
-	"-seeds=100000":    "-seeds=10000",
+	"-seeds=2000":       "-seeds=100",
+	"-process-seeds=60": "-process-seeds=2",
+	"-reach=2":          "-reach=1",
+	"-streams=1000000":  "-streams=100000",
+	"-seeds=100000":     "-seeds=10000",
 }
 
 type fuzzTest struct{ pkg, name string }

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/services/internal/unit"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/witness"
@@ -56,7 +56,7 @@ brokers remove a deleted stream from those.`,
 			if err != nil {
 				return &run.UsageError{Err: err}
 			}
-			o.Pins = pins
+			o.Pins = snapshot.PartPins
 			r, err := tiering.Fsck(cmd.Context(), src, o)
 			// Requests that a signal canceled must not be reported as faults.
 			if err := errors.Join(err, context.Cause(cmd.Context())); err != nil {
@@ -91,17 +91,6 @@ brokers remove a deleted stream from those.`,
 	run.MarkBuckets(flags, "from")
 	run.MarkPaths(flags, "temp")
 	return reportInterruption(cmd)
-}
-
-// pins lists the manifests that a part of a snapshot names.
-func pins(part []byte) (list []tiering.Pin, err error) {
-	e, err := catalog.DecodeExport(part)
-	for _, row := range e.Shards {
-		if !row.Base.IsZero() {
-			list = append(list, tiering.Pin{Shard: row.ID, ID: tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark}})
-		}
-	}
-	return list, err
 }
 
 // catalogWait is how long fsck waits for the first response of a server.

@@ -39,6 +39,17 @@ func (s *Service) Pins(ctx context.Context, snapshots []catalog.SnapshotRow, nam
 	return pins, nil
 }
 
+// PartPins lists the manifests that a part of a snapshot names, for [tiering.Fsck].
+func PartPins(part []byte) (list []tiering.Pin, err error) {
+	e, err := catalog.DecodeExport(part)
+	for _, row := range e.Shards {
+		if !row.Base.IsZero() {
+			list = append(list, tiering.Pin{Shard: row.ID, ID: manifestID(row.Base)})
+		}
+	}
+	return list, err
+}
+
 // Mark is an archive mark that a snapshot keeps.
 type Mark struct {
 	Shard meta.ShardID

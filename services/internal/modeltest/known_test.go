@@ -1,0 +1,63 @@
+package modeltest
+
+import (
+	"regexp"
+	"testing"
+)
+
+// A knownFailure is a fault of the product that is not fixed yet. Histories avoid it, unless they
+// seek it. When you fix one, delete it here together with the code that avoids it.
+type knownFailure struct {
+	name    string
+	symptom string // A regular expression for the message of the failure.
+}
+
+var (
+	// A restore takes a stream's settings from an object that is older than their last change.
+	restoreOldSettings = &knownFailure{"restore-old-settings", `is described as`}
+	// Streams that a restore left out are replaced by new ones of their name, and are never freed.
+	leftOutStreams = &knownFailure{"left-out-streams", `has the incarnation`}
+	// A purged stream can be undeleted after a restore.
+	purgeUndoneByRestore = &knownFailure{"purge-undone-by-restore", `UndeleteStreamRequest.* succeeds`}
+	// A restore or an undelete brings a queue back without its dead letters and redriven jobs.
+	restoreLosesDeadLetters = &knownFailure{"restore-loses-dead-letters", ` 0 dead letters|dead letters \[\]`}
+	// fsck reports objects that only wait for garbage collection.
+	fsckReportsGarbage = &knownFailure{"fsck-reports-garbage", `fsck finds {Fault:(deleted|orphan)`}
+	// A new retention does not reach an idle shard that another broker leads, nor a namespace's hibernating streams.
+	retentionWhileAsleep = &knownFailure{"retention-while-asleep", `still has expired records`}
+	// A reset turns a queue into a consumer group in the shards that were added after it.
+	queueResetAfterGrowth = &knownFailure{"queue-reset-after-growth", `is refused.*consumer group`}
+	// Deleting a Kafka group deletes the queue that has its name.
+	kafkaDeleteRemovesQueue = &knownFailure{"kafka-delete-removes-queue", `DescribeQueueRequest.*not_found`}
+	// A closed table cannot be read once one of its keys has expired.
+	closedTableExpiredKey = &knownFailure{"closed-table-expired-key", `(GetKey|ListKeys)Request.*closed`}
+	// A table acknowledges and ignores a record that a Kafka client sends to another shard than murmur2 gives.
+	tableIgnoresPartition = &knownFailure{"table-ignores-partition", `has the keys`}
+	// An append with an expected offset and without a shard is stored again when it is repeated.
+	expectedOffsetShards = &knownFailure{"expected-offset-shards", `AppendRequest.* succeeds`}
+	// A broker that does not lead a shard serves records that were trimmed.
+	trimmedRecordServed = &knownFailure{"trimmed-record-served", `serves the trimmed record`}
+
+	knownFailures = []*knownFailure{
+		restoreOldSettings, leftOutStreams, purgeUndoneByRestore, restoreLosesDeadLetters, fsckReportsGarbage,
+		retentionWhileAsleep, queueResetAfterGrowth, kafkaDeleteRemovesQueue, closedTableExpiredKey,
+		tableIgnoresPartition, expectedOffsetShards, trimmedRecordServed,
+	}
+)
+
+func (r *run) avoids(k *knownFailure) bool { return r.seek != k }
+
+// seek runs ordinary histories that do not avoid a known failure, until one meets it.
+func seek(t *testing.T, k *knownFailure) {
+	const most = 1000
+	symptom := regexp.MustCompile(k.symptom)
+	for i := range uint64(most) {
+		h := generate(*firstSeed+i, *steps)
+		h.seek = k
+		if result := playInMemory(t, h); result.failure != nil && symptom.MatchString(result.failure.message) {
+			t.Logf("found by history number %d:\n%v", i+1, shortened(t, h, result, playInMemory))
+			return
+		}
+	}
+	t.Errorf("none of %d histories fails with %q; if the fault is fixed, remove it from the list", most, k.symptom)
+}

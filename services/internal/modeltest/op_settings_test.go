@@ -1,0 +1,68 @@
+package modeltest
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+// settingsDelay is longer than the second within which a changed limit holds on every broker.
+const settingsDelay = 1500 * time.Millisecond
+
+// forever outlasts every history.
+const forever = 1000 * time.Hour
+
+func (s settings) String() string {
+	return fmt.Sprintf("{retention %v and %d records, values up to %d}", s.retentionAge, s.retentionRecords, s.maxRecordBytes)
+}
+
+func (s settings) proto() *v1.StreamSettings {
+	return &v1.StreamSettings{
+		RetentionAge: durationpb.New(s.retentionAge), RetentionRecords: &s.retentionRecords, MaxRecordBytes: &s.maxRecordBytes,
+	}
+}
+
+func settingsOf(p *v1.StreamSettings) settings {
+	return settings{p.GetRetentionAge().AsDuration(), p.GetRetentionRecords(), p.GetMaxRecordBytes()}
+}
+
+// harmlessSettings returns limits that no history reaches.
+func (r *run) harmlessSettings() settings {
+	return settings{oneOf(r, 0, forever, 2*forever), oneOf[uint64](r, 0, 1e6, 2e6), oneOf[uint64](r, 0, 4096, 8192)}
+}
+
+func (r *run) updateStream() {
+	s := r.pick(anyStream)
+	if s == nil {
+		return
+	}
+	if r.via(s.name, viaKafka) == viaConnect || s.table {
+		r.setStream(s, r.harmlessSettings())
+		return
+	}
+	age := oneOf(r, 3*forever, 4*forever)
+	name, value := "retention.ms", new(fmt.Sprint(age.Milliseconds()))
+	r.say("set the retention of %s to %v (Kafka)", s.name, age)
+	if r.oneIn(2) {
+		ask(r, &kmsg.AlterConfigsRequest{Version: 1, Resources: []kmsg.AlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: s.topic(),
+			Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: name, Value: value}},
+		}}}, func(a *kmsg.AlterConfigsResponse) int16 { return a.Resources[0].ErrorCode })
+	} else {
+		ask(r, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: s.topic(),
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: value}},
+		}}}, func(a *kmsg.IncrementalAlterConfigsResponse) int16 { return a.Resources[0].ErrorCode })
+	}
+	s.settings.retentionAge = age
+}
+
+func (r *run) setStream(s *stream, to settings) {
+	r.say("set %s to %v", s.name, to)
+	call[v1.UpdateStreamResponse](r, &v1.UpdateStreamRequest{Stream: s.name, Settings: to.proto()})
+	s.settings = to
+}
