@@ -76,6 +76,9 @@ func (s *Service) captureShard(ctx context.Context, id meta.ShardID) (catalog.Sh
 		return row, err
 	}
 	committed, flushErr := shard.Flush(ctx)
+	if flushErr != nil && ctx.Err() == nil {
+		return row, flushErr // The replica has ended, as in hibernation. A row without a base is tried again.
+	}
 	// Even if the flush has timed out, the snapshot should have the records that are archived.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), manifestTimeout)
 	defer cancel()
