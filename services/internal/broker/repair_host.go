@@ -40,6 +40,16 @@ func (h repairHost) Successor(row catalog.ShardRow, among []catalog.BrokerRow) (
 	return h.b.opts.Cluster.Successor(row, among, h.b.self.Broker)
 }
 
+func (h repairHost) Elect(ctx context.Context, row catalog.ShardRow) error {
+	if len(row.Members) < 2 || row.Leader != h.b.self && h.b.registry.Runs(row.Leader, row.Boot) {
+		return nil
+	}
+	if _, err := h.b.Lead(ctx, row.ID); !elsewhere(err) {
+		return err
+	}
+	return nil
+}
+
 func (h repairHost) Flush(ctx context.Context, leader meta.BrokerID, id meta.ShardID) error {
 	row, runs := h.b.registry.Find(leader)
 	if !runs {

@@ -107,3 +107,28 @@ func TestCorruptionOnEveryReplicaLosesNothing(t *testing.T) {
 		awaitRebuilt(t, c, id, values)
 	})
 }
+
+// A leader that restarts within its lease keeps its shards, and starts an epoch only when one is
+// needed. No client uses the shard here, so the repair must ask for it.
+func TestIdleShardIsRepairedAfterItsLeaderRestarts(t *testing.T) {
+	for _, role := range []string{"leader", "follower"} {
+		t.Run("corrupt "+role, func(t *testing.T) {
+			nodetest.Run(t, threeBrokers, func(t *testing.T, c *nodetest.Cluster) {
+				id := c.Create("logs/app", 1)[0]
+				values := brokertest.Numbered(c.Append, id)
+				leader, corrupt, _ := roles(c, id)
+				if role == "leader" {
+					corrupt = leader
+				}
+				leader.Kill()
+				corrupt.Kill()
+				brokertest.Corrupt(t, corrupt.Disk, "record-5.")
+				c.Start()
+				c.Within(20*time.Second, "the corrupt replica is repaired", func() bool {
+					return len(corrupt.Broker.Ailing()) == 0
+				})
+				awaitRebuilt(t, c, id, values)
+			})
+		})
+	}
+}

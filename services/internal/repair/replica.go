@@ -67,9 +67,6 @@ func (r *logRepair) run(ctx context.Context) {
 func (r *logRepair) step(ctx context.Context) error {
 	s := r.s
 	c, _ := s.Corruption()
-	if c == nil && !r.newEpoch {
-		return nil // it is untrusted already, and a leader refills it
-	}
 	reading, cancel := context.WithTimeout(ctx, repairTimeout)
 	defer cancel()
 	row, err := r.opts.Catalog.Shard(reading, s.ID())
@@ -84,6 +81,10 @@ func (r *logRepair) step(ctx context.Context) error {
 	}
 	if row.State != catalog.ShardServed {
 		return nil
+	}
+	if c == nil {
+		// The replica is untrusted already, and a leader refills it. An idle shard may have none.
+		return r.opts.Host.Elect(reading, row)
 	}
 	others := surveyMembers(ctx, r.opts.Host.Survey, row, r.opts.Host.Reachable())
 	if row.Leader == r.opts.Host.Self() {

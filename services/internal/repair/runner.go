@@ -52,6 +52,8 @@ type Host interface {
 	Survey(ctx context.Context, of catalog.BrokerRow, id meta.ShardID) (*Copy, error)
 	// Successor chooses the next leader of a shard among other brokers.
 	Successor(row catalog.ShardRow, among []catalog.BrokerRow) (catalog.BrokerRow, bool)
+	// Elect starts an election if a shard with several members has no running leader.
+	Elect(ctx context.Context, row catalog.ShardRow) error
 	// Flush asks a shard's leader to archive all committed records.
 	Flush(ctx context.Context, leader meta.BrokerID, id meta.ShardID) error
 }
