@@ -53,16 +53,26 @@ func (b *Broker) Hold(ctx context.Context, id meta.ShardID, brokers []meta.Broke
 	if sameMembers(row.Members, members) {
 		return members, nil
 	}
-	if row.Leader == b.self && !slices.Contains(members, b.self) {
-		return nil, b.placer.replaced(ctx, row, members)
+	if !slices.Contains(members, b.self) {
+		return nil, b.placer.replaced(ctx, id, members)
 	}
 	return members, b.Move(ctx, id, members)
 }
 
-// replaced makes way for members without this broker, which leads and so can't leave: the
-// newcomer joins, another one leads, and that one is named as who does the rest.
-func (p *placer) replaced(ctx context.Context, row catalog.ShardRow, members []meta.Member) error {
+// replaced returns a [meta.NotLeader] that names the broker that can finish a move to members
+// without this one. A leader cannot remove itself, so it first adds the new member and hands over.
+func (p *placer) replaced(ctx context.Context, id meta.ShardID, members []meta.Member) error {
 	b := p.b
+	if _, err := b.Lead(ctx, id); err != nil { // An idle shard may need an election, which changes the row.
+		return err
+	}
+	row, err := b.opts.Catalog.Shard(ctx, id)
+	if err != nil {
+		return err
+	}
+	if row.Leader != b.self { // After a handover, the replica serves until it learns of the new epoch.
+		return b.named(&meta.NotLeader{Leader: row.Leader.Broker})
+	}
 	if with := append(slices.Clone(members), b.self); !sameMembers(row.Members, with) {
 		if err := b.Move(ctx, row.ID, with); err != nil {
 			return err
