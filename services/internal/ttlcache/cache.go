@@ -70,6 +70,7 @@ func (c *Cache[K, V]) put(key K, value V, now time.Time) {
 		c.current = make(map[K]item[V])
 	}
 	c.current[key] = item[V]{value, now}
+	delete(c.previous, key) // Otherwise get would find the old value after an overflow.
 }
 
 // Delete removes a key.

@@ -79,3 +79,19 @@ func TestPruneFreesExpiredEntries(t *testing.T) {
 		}
 	})
 }
+
+func TestOverflowDoesNotRestoreAReplacedValue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := New[string, int](ttl, 2)
+		c.Prune() // The first generation begins.
+		time.Sleep(ttl / 2)
+		c.Put("replaced", 1)
+		c.Put("kept", 2)
+		time.Sleep(ttl / 2)
+		c.Put("replaced", 3) // The second generation begins.
+		c.Put("fills", 4)
+		c.Put("overflows", 5)
+		wantValue(t, c, "replaced", 0)
+		wantValue(t, c, "kept", 2)
+	})
+}
