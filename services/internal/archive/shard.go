@@ -95,7 +95,7 @@ func PlacementOf(row catalog.ShardRow) Placement {
 	return Placement{row.Lineage, row.Epoch, row.Base, uint8(len(row.Members))}
 }
 
-// unarchived reports whether a log holds something that the bucket must get: records, a trim,
+// unarchived reports whether a log holds something that the bucket must get: records, a trim, a fence,
 // a group's position, or a mark without its manifest. A shard is led for that reason alone.
 func unarchived(v *replica.View) bool {
 	return v.Marks > 0 || v.Next > v.Archived || v.Placed >= v.ArchivedEnd

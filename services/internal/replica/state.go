@@ -37,7 +37,7 @@ type point struct {
 	archivedOff meta.Offset // everything below is archived
 	mark        meta.LSN    // the newest applied archive mark
 
-	// told is the newest trim, or change of a position: no record tells the bucket of those.
+	// told is the newest trim, fence, or change of a position: no record tells the bucket of those.
 	// It is not encoded, and 0 after a start that found none in the log.
 	told meta.LSN
 }
@@ -52,7 +52,7 @@ func (p *point) apply(it *item) (effect bool) {
 	p.applyNotes(it)
 	switch it.kind {
 	case entry.Fence:
-		p.token, p.strict = it.cmd.token, it.cmd.strict
+		p.token, p.strict, p.told = it.cmd.token, it.cmd.strict, it.lsn
 	case entry.Trim:
 		p.start, p.told = max(p.start, min(it.cmd.start, p.next)), it.lsn
 	case entry.Position, entry.Group, entry.Queue:

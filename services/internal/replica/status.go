@@ -68,7 +68,7 @@ type View struct {
 	Marks       int         // applied marks that wait for their manifest
 	Producers   int
 	StateBytes  int      // that the producers and groups take in an archive mark
-	Placed      meta.LSN // of the newest trim, final close, or commit of a group's position, committed or not; 0: none is known
+	Placed      meta.LSN // of the newest trim, fence, final close, or commit of a group's position, committed or not; 0: none is known
 	Token       bool     // a fence token is set
 	Strict      bool
 }

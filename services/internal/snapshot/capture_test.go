@@ -3,7 +3,9 @@ package snapshot_test
 import (
 	"testing"
 
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/restore"
 )
 
 func TestASnapshotDoesNotTakeAMissingManifestForADeletedStream(t *testing.T) {
@@ -24,5 +26,29 @@ func TestASnapshotDoesNotTakeAMissingManifestForADeletedStream(t *testing.T) {
 		if row, err := n.Broker.Snapshots().TakeAndWait(t.Context()); err != nil || row.Streams != 1 || row.Missing != 1 {
 			t.Errorf("snapshot by %s = %+v (error %v), want one stream that was not captured in full", n.ID, row, err)
 		}
+	})
+}
+
+func TestASnapshotHasAFenceThatTheFormerLeaderAcknowledged(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("logs/app", 1)[0]
+		c.Archive(id, "first")
+		fence := &varvev1.FenceRequest{Stream: "logs/app", Token: "writer-2", Strict: true}
+		if _, err := c.Any().Client.Streams.Fence(c.Context(), fence); err != nil {
+			t.Fatal(err)
+		}
+		c.Lead(c.Leader(id).Others()[0], id)
+		if row, err := c.Any().Broker.Snapshots().TakeAndWait(t.Context()); err != nil || row.Missing != 0 {
+			t.Fatalf("snapshot = %+v (error %v), want a complete one", row, err)
+		}
+		c.Kill()
+		restored := nodetest.New(t, nodetest.Options{Bucket: c.Bucket})
+		if _, err := restored.Restore(restore.Options{}); err != nil {
+			t.Fatal(err)
+		}
+		restored.Start()
+		request := &varvev1.AppendRequest{Stream: "logs/app", Records: []*varvev1.Record{{}}}
+		_, err := restored.Any().Client.Streams.Append(restored.Context(), request)
+		nodetest.Refused(t, err, varvev1.Reason_REASON_FENCE_TOKEN)
 	})
 }
