@@ -211,6 +211,21 @@ func change[T any](ctx context.Context, c *Catalog, what string, attempt func() 
 	return v, err
 }
 
+// update is change for a write that a later one can replace. After a lost answer, a conflict
+// does not show whether the write was applied first, so the error is a [meta.ErrUnknown] too.
+func update[T any](ctx context.Context, c *Catalog, what string, attempt func() (T, error)) (T, error) {
+	lost := false
+	v, err := change(ctx, c, what, func() (T, error) {
+		v, err := attempt()
+		lost = lost || errors.Is(err, meta.ErrUnknown)
+		return v, err
+	})
+	if lost && errors.Is(err, meta.ErrConflict) {
+		err = meta.Errorf(meta.ErrUnknown, "%s: the outcome is not known: %w", what, err)
+	}
+	return v, err
+}
+
 // decisive errors answer the question whatever an earlier attempt did: they come
 // from reading the state after it, or from a guard that stops it too.
 func decisive(err error) bool {

@@ -69,7 +69,7 @@ func (c *Catalog) UpdateNamespace(ctx context.Context, name string, cfg Namespac
 	if err := cfg.Validate(); err != nil {
 		return NamespaceRow{}, err
 	}
-	return change(ctx, c, "update namespace "+name, func() (NamespaceRow, error) {
+	return update(ctx, c, "update namespace "+name, func() (NamespaceRow, error) {
 		row, err := c.Namespace(ctx, name)
 		if err != nil || row.Config == cfg {
 			return row, err

@@ -228,7 +228,7 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 	if err := c.requireTopicSettings(ctx, cfg); err != nil {
 		return StreamRow{}, err
 	}
-	return change(ctx, c, "update stream "+n.String(), func() (StreamRow, error) {
+	return update(ctx, c, "update stream "+n.String(), func() (StreamRow, error) {
 		row, err := c.Stream(ctx, n)
 		cfg := cfg.keepHTTPSettings(row.Config)
 		if err != nil || row.Config == cfg {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -42,7 +43,18 @@ func (s Streams) Reconfigure(ctx context.Context, p access.Principal, r Reconfig
 	if err != nil {
 		return Stream{}, err
 	}
-	row, err := repeatOnConflict(r.Revision, func() (catalog.StreamRow, error) { return s.storeConfig(ctx, n, want, r) })
+	row, err := repeatOnConflict(r.Revision, func() (catalog.StreamRow, error) {
+		row, err := s.currentRow(ctx, n)
+		if err != nil {
+			return row, nameDeleted(n, want, err)
+		}
+		want = cmp.Or(want, row.Incarnation) // A repetition must not change a new stream of the name.
+		if want != row.Incarnation {
+			return row, &StreamDeleted{Stream: n, Asked: want, Current: row.Incarnation}
+		}
+		row, err = s.storeConfig(ctx, row, r)
+		return row, nameDeleted(n, want, err)
+	})
 	if err != nil || r.DryRun {
 		return Stream{}, err
 	}
@@ -55,17 +67,10 @@ func (s Streams) Reconfigure(ctx context.Context, p access.Principal, r Reconfig
 	return s.broker.Streams().Effective(row, current.Namespace), nil
 }
 
-// storeConfig reads, changes and writes the row of a stream once.
-func (s Streams) storeConfig(ctx context.Context, n meta.StreamName, want meta.Incarnation, r ReconfigureRequest) (catalog.StreamRow, error) {
-	row, err := s.currentRow(ctx, n)
-	if err != nil {
-		return row, nameDeleted(n, want, err)
-	}
-	if want != 0 && want != row.Incarnation {
-		return row, &StreamDeleted{Stream: n, Asked: want, Current: row.Incarnation}
-	}
+// storeConfig changes and writes the row of a stream, unless another request has changed it.
+func (s Streams) storeConfig(ctx context.Context, row catalog.StreamRow, r ReconfigureRequest) (catalog.StreamRow, error) {
 	if r.Revision != nil && catalog.Revision(*r.Revision) != row.Revision {
-		return row, meta.Errorf(meta.ErrConflict, "stream %s is at revision %d, not %d: read it again", n, row.Revision, *r.Revision)
+		return row, meta.Errorf(meta.ErrConflict, "stream %s is at revision %d, not %d: read it again", row.Name, row.Revision, *r.Revision)
 	}
 	config, err := r.Change(row.Config)
 	if err != nil {
@@ -74,15 +79,15 @@ func (s Streams) storeConfig(ctx context.Context, n meta.StreamName, want meta.I
 	if r.DryRun {
 		return row, config.Validate()
 	}
-	row, err = s.catalog.UpdateStream(ctx, n, config, row.Revision)
-	return row, nameDeleted(n, want, err)
+	return s.catalog.UpdateStream(ctx, row.Name, config, row.Revision)
 }
 
 // repeatOnConflict runs an update again if another request came between its read and its write,
-// unless the caller has named the revision that it wants to change.
+// unless the caller has named the revision that it wants to change, or the write may have been applied.
 func repeatOnConflict[T any](revision *uint64, update func() (T, error)) (row T, err error) {
 	for range maxUpdates {
-		if row, err = update(); revision != nil || !errors.Is(err, meta.ErrConflict) {
+		row, err = update()
+		if revision != nil || !errors.Is(err, meta.ErrConflict) || IsOutcomeUnknown(err) {
 			break
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/job"
@@ -131,6 +132,46 @@ func TestAnExpiredStreamCannotBeReconfigured(t *testing.T) {
 		_, err = s.Reconfigure(t.Context(), access.Principal{}, api.ReconfigureRequest{Stream: api.StreamRef{Name: "a/b"}, Change: keep})
 		if !errors.Is(err, meta.ErrDeleted) {
 			t.Errorf("reconfiguring an expired stream: %v, want it to be deleted", err)
+		}
+	})
+}
+
+func TestAnUpdateWhoseAnswerWasLostDoesNotOverwriteALaterOne(t *testing.T) {
+	for name, update := range map[string]update{"stream": updateStream, "namespace": updateNamespace} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.Run(t, interruptible(), func(t *testing.T, c *nodetest.Cluster) {
+				c.Create("a/b", 1)
+				c.Settle()
+				s := c.Any().API
+				ctx := aroundWrite(t.Context(), func(write func()) {
+					c.KV.Inject(memkv.LoseAnswer)
+					write()
+					_, _, err := update(t.Context(), s, api.StreamSettings{RetentionAge: new(24 * time.Hour)}, nil)
+					check(t, err)
+				})
+				_, _, err := update(ctx, s, api.StreamSettings{RetentionAge: new(time.Hour)}, nil)
+				if err == nil || !api.Classify(err).MayHaveApplied {
+					t.Errorf("first update = %v, want an error with an unknown outcome", err)
+				}
+				if got, _, err := update(t.Context(), s, api.StreamSettings{}, nil); err != nil || got.RetentionAge != 24*time.Hour {
+					t.Errorf("retention = %v (error %v), want the 24h of the later update", got.RetentionAge, err)
+				}
+			})
+		})
+	}
+}
+
+func TestAnUpdateDoesNotMoveOnToANewStreamOfTheName(t *testing.T) {
+	nodetest.Run(t, interruptible(), func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("a/b", 1)[0]
+		ctx := aroundWrite(t.Context(), func(write func()) {
+			c.Delete(id)
+			c.Create("a/b", 1)
+			write()
+		})
+		_, _, err := updateStream(ctx, c.Any().API, api.StreamSettings{RetentionAge: new(time.Hour)}, nil)
+		if _, ok := errors.AsType[*api.StreamDeleted](err); !ok {
+			t.Errorf("update = %v, want an error that the stream was deleted", err)
 		}
 	})
 }
