@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -44,7 +45,10 @@ func (h repairHost) Elect(ctx context.Context, row catalog.ShardRow) error {
 	if len(row.Members) < 2 || row.Leader != h.b.self && h.b.registry.Runs(row.Leader, row.Boot) {
 		return nil
 	}
-	if _, err := h.b.Lead(ctx, row.ID); !elsewhere(err) {
+	// The election goes on without its caller, who must not hold a repair worker while a quorum is missing.
+	ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	defer cancel()
+	if _, err := h.b.Lead(ctx, row.ID); ctx.Err() == nil && !elsewhere(err) {
 		return err
 	}
 	return nil
