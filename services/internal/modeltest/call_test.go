@@ -1,6 +1,7 @@
 package modeltest
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"net/http"
@@ -158,7 +159,7 @@ func (r *run) web(method, path string, h http.Header, body string, statuses ...i
 		case status == http.StatusGatewayTimeout:
 			r.uncertain = true
 		case status != http.StatusServiceUnavailable:
-			fail(method+" %s has status %d, want one of %v: %s", path, status, statuses, content)
+			fail(method+" %s has status %d, want one of %v: %s", path, status, statuses, bytes.TrimSpace(content))
 		}
 		return fmt.Errorf("%s: %s: %s", path, response.Status, content)
 	})

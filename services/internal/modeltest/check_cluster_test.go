@@ -3,6 +3,7 @@ package modeltest
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"net/http"
 	"os"
 	"slices"
@@ -56,10 +57,23 @@ func (r *run) checkBucket() {
 	must(err)
 	for _, f := range report.Findings {
 		garbage := f.Fault == tiering.FaultDeleted || f.Fault == tiering.FaultOrphan
-		if !garbage || !r.avoids(fsckReportsGarbage) {
-			fail("fsck finds %+v", f)
+		if garbage && r.avoids(fsckReportsGarbage) || r.purged(f.Key) && r.avoids(fsckMissesPurged) {
+			continue
+		}
+		fail("fsck finds %+v", f)
+	}
+}
+
+// purged reports whether an object belongs to a purged incarnation.
+func (r *run) purged(key string) bool {
+	for _, streams := range r.deleted {
+		for _, s := range streams {
+			if s.fate.purged && strings.Contains(key, fmt.Sprintf("/%016x/", s.incarnation)) {
+				return true
+			}
 		}
 	}
+	return false
 }
 
 func (r *run) checkNoRecords() {

@@ -133,12 +133,17 @@ func (r *run) checkRecords(s *stream, number uint32) {
 	for i, value := range sh.live() {
 		want = append(want, record{Offset: sh.start + uint64(i), Value: value})
 	}
-	got := r.read(s, number, via)
-	if r.avoids(trimmedRecordServed) {
-		got = slices.DeleteFunc(got, func(x record) bool { return x.Offset < sh.start })
+	var got []record
+	read := func() {
+		got = r.read(s, number, via)
+		if len(got) > 0 && got[0].Offset < sh.start {
+			fail("shard %d of %s serves the trimmed record %v (%s)", number, s.name, got[0], via)
+		}
 	}
-	if len(got) > 0 && got[0].Offset < sh.start {
-		fail("shard %d of %s serves the trimmed record %v (%s)", number, s.name, got[0], via)
+	if sh.start > 0 && r.avoids(trimmedRecordServed) {
+		within(patience, read)
+	} else {
+		read()
 	}
 	if !slices.Equal(got, want) {
 		fail("shard %d of %s has the records %v (%s), want %v", number, s.name, got, via, want)

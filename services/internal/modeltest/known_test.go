@@ -23,6 +23,8 @@ var (
 	restoreLosesDeadLetters = &knownFailure{"restore-loses-dead-letters", ` 0 dead letters|dead letters \[\]`}
 	// fsck reports objects that only wait for garbage collection.
 	fsckReportsGarbage = &knownFailure{"fsck-reports-garbage", `fsck finds {Fault:(deleted|orphan)`}
+	// fsck reports the objects of a purged stream as missing if a snapshot names them.
+	fsckMissesPurged = &knownFailure{"fsck-misses-purged", `fsck finds {Fault:missing`}
 	// A new retention does not reach an idle shard that another broker leads, nor a namespace's hibernating streams.
 	retentionWhileAsleep = &knownFailure{"retention-while-asleep", `still has expired records`}
 	// A reset turns a queue into a consumer group in the shards that were added after it.
@@ -37,11 +39,15 @@ var (
 	expectedOffsetShards = &knownFailure{"expected-offset-shards", `AppendRequest.* succeeds`}
 	// A broker that does not lead a shard serves records that were trimmed.
 	trimmedRecordServed = &knownFailure{"trimmed-record-served", `serves the trimmed record`}
+	// For a few seconds, a broker refuses commands on a new stream because it remembers the deleted one of that name.
+	staleStreamName = &knownFailure{"stale-stream-name", `is refused with REASON_STREAM_DELETED`}
+	// In a bucket without packs and snapshots, a restore brings back what a restore to a snapshot has discarded.
+	discardedStateReturns = &knownFailure{"discarded-state-returns", `is at {|has the records|has the keys`}
 
 	knownFailures = []*knownFailure{
 		restoreOldSettings, leftOutStreams, purgeUndoneByRestore, restoreLosesDeadLetters, fsckReportsGarbage,
-		retentionWhileAsleep, queueResetAfterGrowth, kafkaDeleteRemovesQueue, closedTableExpiredKey,
-		tableIgnoresPartition, expectedOffsetShards, trimmedRecordServed,
+		fsckMissesPurged, retentionWhileAsleep, queueResetAfterGrowth, kafkaDeleteRemovesQueue, closedTableExpiredKey,
+		tableIgnoresPartition, expectedOffsetShards, trimmedRecordServed, staleStreamName, discardedStateReturns,
 	}
 )
 

@@ -34,6 +34,7 @@ type stream struct {
 	closed      bool
 	shards      []*shard
 	queues      map[string]*queue
+	forgotten   []string // Groups that may still exist without a position.
 
 	// A table has keys in place of records, because compaction and expiry change its log at any time.
 	table    bool
@@ -47,6 +48,7 @@ type stream struct {
 type fate struct {
 	deleted, purged bool
 	restored        bool // A restore followed the purge.
+	reconfigured    bool // Its settings have changed.
 	hadRetention    bool // It has had a limit that removes records.
 }
 
@@ -118,6 +120,7 @@ func newStream(name string, shards int) *stream {
 func (s *stream) clone() *stream {
 	c := *s
 	c.keys, c.expiring = maps.Clone(s.keys), slices.Clone(s.expiring)
+	c.forgotten = slices.Clone(s.forgotten)
 	c.shards, c.queues = nil, map[string]*queue{}
 	for _, original := range s.shards {
 		sh := *original

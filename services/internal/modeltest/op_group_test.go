@@ -94,6 +94,7 @@ func (r *run) forgetPosition() {
 		})
 	}
 	delete(sh.positions, group)
+	s.forgotten = append(s.forgotten, group)
 }
 
 // consume lets a member join a group, commit the end of a shard, and leave.

@@ -20,7 +20,7 @@ func (r *run) pickQueue() (*stream, string, *queue) {
 
 func (r *run) configureQueue() {
 	s, name := r.pickGroup()
-	if s == nil {
+	if s == nil || slices.Contains(s.forgotten, name) {
 		return
 	}
 	attempts := oneOf[uint32](r, 1, 2, 3)

@@ -33,10 +33,11 @@ func (r *run) restore(o restoration) {
 		r.target.restore(dry)
 	}
 	r.target, r.restored, r.inherited = r.target.restore(o), !o.into, false
+	r.rewound = !o.into && (r.rewound || o.snapshot != "")
 	clear(r.deletedAt)
-	for _, fates := range r.deleted {
-		for _, f := range fates {
-			f.restored = f.purged
+	for _, streams := range r.deleted {
+		for _, s := range streams {
+			s.fate.restored = s.fate.purged
 		}
 	}
 	r.checkHealth()
@@ -65,8 +66,22 @@ func (r *run) awaitDeletes() {
 	})
 }
 
+// spreadSettings makes every broker read the changed settings, so that no later upload has the old ones.
+func (r *run) spreadSettings() {
+	r.heal()
+	for _, s := range r.list("") {
+		if s.fate.reconfigured && r.avoids(restoreOldSettings) {
+			for range r.target.brokers() {
+				r.entry++
+				r.describe(s)
+			}
+		}
+	}
+}
+
 // restoreLatest makes changes after the last snapshot. The restore must have those that were archived.
 func (r *run) restoreLatest() {
+	r.spreadSettings()
 	r.snapshot()
 	if r.oneIn(2) {
 		r.deleteStream()
@@ -146,6 +161,7 @@ func (r *run) restorePart() {
 	if chosen == nil {
 		return
 	}
+	r.spreadSettings()
 	r.snapshot()
 	whole, include := r.model, oneOf(r, chosen.name, chosen.namespace())
 	r.restore(restoration{include: include})
@@ -166,6 +182,9 @@ func (r *run) restorePart() {
 // restoreWithoutSnapshot restores from a bucket that has all records, but no copy of the catalog.
 func (r *run) restoreWithoutSnapshot() {
 	if r.avoids(restoreOldSettings) && slices.ContainsFunc(r.list(""), func(s *stream) bool { return s.fate.hadRetention }) {
+		return
+	}
+	if r.rewound && r.avoids(discardedStateReturns) {
 		return
 	}
 	r.heal()

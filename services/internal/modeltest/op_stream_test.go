@@ -101,6 +101,17 @@ func (r *run) createTopic(s *stream) {
 func (r *run) add(s *stream) {
 	s.incarnation = r.describe(s).GetIncarnation()
 	r.streams[s.name], r.touched = s, s
+	stale := time.Until(r.deletedAt[s.name].Add(staleReads))
+	switch {
+	case stale <= 0 || !r.avoids(staleStreamName):
+	case r.fault != nil:
+		time.Sleep(stale)
+	default:
+		for range r.target.brokers() { // A call that names the incarnation refreshes the broker's cache.
+			r.entry++
+			call[v1.DescribeShardResponse](r, &v1.DescribeShardRequest{Stream: s.name, Incarnation: &s.incarnation})
+		}
+	}
 }
 
 func (r *run) describe(s *stream) *v1.Stream {
@@ -167,7 +178,7 @@ func (r *run) delete(s *stream, via protocol) {
 func (r *run) remove(s *stream) {
 	delete(r.streams, s.name)
 	s.fate.deleted = true
-	r.deleted[s.name], r.deletedAt[s.name] = append(r.deleted[s.name], s.fate), time.Now()
+	r.deleted[s.name], r.deletedAt[s.name] = append(r.deleted[s.name], s), time.Now()
 }
 
 // purgeName purges a stream that exists or was deleted earlier.
@@ -183,7 +194,7 @@ func (r *run) purge(name string) {
 	if s := r.streams[name]; s != nil {
 		r.remove(s)
 	}
-	for _, f := range r.deleted[name] {
-		f.purged, f.restored = true, false
+	for _, s := range r.deleted[name] {
+		s.fate.purged, s.fate.restored = true, false
 	}
 }

@@ -86,10 +86,11 @@ type run struct {
 	random *rand.Rand // Of the current step.
 
 	snapshots map[string]*model
-	deleted   map[string][]*fate   // The earlier incarnations of each name.
+	deleted   map[string][]*stream // The earlier incarnations of each name.
 	deletedAt map[string]time.Time // Of each name's last delete.
 	restored  bool                 // The bucket has had an earlier cluster.
-	inherited bool                 // The operator has said that it is gone.
+	rewound   bool                 // A restore to a snapshot has discarded some of it.
+	inherited bool                 // The operator has said that the earlier cluster is gone.
 	fault     *fault               // The one in progress, or nil.
 	touched   *stream              // The one that the current step has picked.
 	serial    int
@@ -103,7 +104,7 @@ type run struct {
 func play(h history, timers timers, start func() target) *outcome {
 	r := &run{
 		model: newModel(), outcome: &outcome{called: map[string]bool{}}, timers: timers, seek: h.seek,
-		snapshots: map[string]*model{}, deleted: map[string][]*fate{}, deletedAt: map[string]time.Time{},
+		snapshots: map[string]*model{}, deleted: map[string][]*stream{}, deletedAt: map[string]time.Time{},
 		procedures: procedures(),
 	}
 	r.failure = catch(func() {
