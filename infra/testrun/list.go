@@ -25,10 +25,10 @@ type pkg struct {
 	Deps, TestImports, XTestImports    []string
 	Error                              *struct{ Err string }
 
-	module      string   // The directory of the package's module.
-	systemTests []string // The tests in files that need the system tag.
-	testDeps    []string // Every package that the test binary links.
-	binary      string   // The path of the test binary, once it is linked.
+	module   string   // The directory of the package's module.
+	only     []string // The tests to run, unless it is empty.
+	testDeps []string // Every package that the test binary links.
+	binary   string   // The path of the test binary, once it is linked.
 }
 
 // name returns the package's path relative to the root of the repository.
@@ -72,9 +72,12 @@ func list(ctx context.Context, o options) ([]pkg, error) {
 				continue
 			}
 			if o.system {
-				if p.systemTests, err = taggedTests(p); err != nil {
-					return nil, err
-				}
+				p.only, err = taggedTests(p)
+			} else if o.race && !o.full && p.name() == commandLine {
+				p.only, err = testsIn(p.Dir, p.TestGoFiles)
+			}
+			if err != nil {
+				return nil, err
 			}
 			all = append(all, p)
 		}
@@ -87,16 +90,23 @@ func list(ctx context.Context, o options) ([]pkg, error) {
 
 // taggedTests returns the tests in those test files of p that a build without tags leaves out.
 func taggedTests(p pkg) ([]string, error) {
-	var names []string
+	var files []string
 	for _, name := range slices.Concat(p.TestGoFiles, p.XTestGoFiles) {
 		untagged, err := build.Default.MatchFile(p.Dir, name)
 		if err != nil {
 			return nil, err
 		}
-		if untagged {
-			continue
+		if !untagged {
+			files = append(files, name)
 		}
-		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(p.Dir, name), nil, 0)
+	}
+	return testsIn(p.Dir, files)
+}
+
+// testsIn returns the names of the tests in some files of a directory.
+func testsIn(dir string, files []string) (names []string, _ error) {
+	for _, name := range files {
+		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(dir, name), nil, 0)
 		if err != nil {
 			return nil, err
 		}

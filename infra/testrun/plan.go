@@ -11,9 +11,13 @@ import (
 // they start no goroutines. The detector would slow the simulations tenfold, and it changes
 // the allocation counts that the other packages assert.
 var sequential = []string{
-	"meta", "meta/entry", "tiering/segment", "tiering/pack/plan",
+	"infra/lint", "meta", "meta/entry", "tiering/segment", "tiering/pack/plan",
 	"services/internal/replica", "services/internal/replica/explore", "services/internal/replica/sim",
 }
+
+// commandLine is the package whose external tests drive the binary. That runs without the race
+// detector, so `make test-race` runs only the tests inside the package.
+const commandLine = "services/internal/cli"
 
 // longest lists the packages that start first, longest first, so that no processor is idle at
 // the end of a run. All other packages follow in alphabetical order.
@@ -38,7 +42,7 @@ var slow = []string{
 // at once (https://go.dev/issue/78156). The detector finds races on one processor too.
 func oneProcessor(p pkg) bool {
 	// The only bubble of cli never has two timers that are due.
-	return slices.Contains(p.testDeps, "testing/synctest") && p.name() != "services/internal/cli"
+	return slices.Contains(p.testDeps, "testing/synctest") && p.name() != commandLine
 }
 
 // plan selects the packages of a run and puts them in order.
@@ -47,7 +51,7 @@ func plan(packages []pkg, o options) []pkg {
 		return len(p.TestGoFiles)+len(p.XTestGoFiles) == 0 ||
 			o.race && slices.Contains(sequential, p.name()) ||
 			o.short && !quick(p) ||
-			o.system && len(p.systemTests) == 0
+			o.system && len(p.only) == 0
 	})
 	rank := func(p pkg) int {
 		if i := slices.Index(longest, p.name()); i >= 0 {

@@ -17,7 +17,7 @@ func TestPlan(t *testing.T) {
 		return pkg{ImportPath: module + "/" + name, TestGoFiles: []string{"a_test.go"}, TestImports: imports}
 	}
 	etcd := tested("meta/etcdkv")
-	etcd.systemTests = []string{"TestFUSE"}
+	etcd.only = []string{"TestFUSE"}
 	packages := []pkg{
 		tested("meta"), etcd, tested("meta/new"), {ImportPath: module + "/untested"},
 		tested("tiering", module+"/infra/minio"), tested("services/internal/broker"), tested("infrared"),

@@ -118,8 +118,8 @@ func (o options) testFlags(p pkg) []string {
 	}
 	if o.run != "" {
 		flags = append(flags, "-test.run="+o.run)
-	} else if o.system {
-		flags = append(flags, "-test.run=^("+strings.Join(p.systemTests, "|")+")$")
+	} else if len(p.only) > 0 {
+		flags = append(flags, "-test.run=^("+strings.Join(p.only, "|")+")$")
 	}
 	return flags
 }

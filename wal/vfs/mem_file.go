@@ -86,7 +86,8 @@ func (c *content) writeAt(p []byte, off int64) {
 var zeroes [64 << 10]byte
 
 func keep(p []byte) []byte {
-	if len(p) <= len(zeroes) && bytes.Equal(p, zeroes[:len(p)]) {
+	// The race detector does not instrument Count. With Equal, filling log files would take most of a test's time.
+	if len(p) <= len(zeroes) && bytes.Count(p, zeroes[:1]) == len(p) {
 		return zeroes[:len(p)]
 	}
 	return bytes.Clone(p)
