@@ -49,6 +49,26 @@ func read(ctx context.Context, c *sdk.Client, stream string, first uint64, optio
 	want("offset after the read", next, count)
 }
 
+// awaitTrim waits until a read from the start begins at an offset, and a read from 0 is refused.
+// A released broker that does not lead the shard learns of a trim only from the bucket.
+func awaitTrim(ctx context.Context, c *sdk.Client, stream string, start uint64) {
+	first := func(from sdk.ReadOption) (uint64, error) {
+		for r, err := range c.Read(ctx, stream, from) {
+			return r.Offset, err
+		}
+		return 0, errors.New("no record")
+	}
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		offset := must(first(sdk.FromStart()))
+		_, err := first(sdk.FromOffset(0))
+		if offset == start && err != nil || time.Now().After(deadline) {
+			want("first offset after the trim", offset, start)
+			wantError("reading a trimmed offset", err, sdk.ErrOffsetOutOfRange)
+			return
+		}
+	}
+}
+
 func record(i int) sdk.Record {
 	return sdk.Record{Key: []byte("key"), Value: fmt.Append(nil, i), Headers: []sdk.Header{{Key: "h", Value: []byte("v")}}}
 }
@@ -91,12 +111,9 @@ func main() {
 	want("position of the group", must(c.Positions(ctx, shard, "group"))[0].Next.Offset, 10)
 	want("start after the trim", must(c.Trim(ctx, shard, 5)).Start, 5)
 	want("tail", must(c.CheckTail(ctx, shard)).Next, count)
-	read(ctx, c, stream, 5, sdk.FromStart())
+	awaitTrim(ctx, c, stream, 5)
+	read(ctx, c, stream, 5, sdk.FromOffset(5))
 	read(ctx, c, stream, count-7, sdk.FromLast(7), sdk.Relayed())
-	for _, err = range c.Read(ctx, stream, sdk.FromOffset(0)) {
-		break
-	}
-	wantError("reading a trimmed offset", err, sdk.ErrOffsetOutOfRange)
 
 	deleted := namespace + "/deleted"
 	must(c.CreateStream(ctx, deleted, sdk.CreateOptions{Shards: 3}))
