@@ -53,7 +53,8 @@ func (r *run) checkTombstonesWritten() {
 
 // checkBucket runs fsck beside the cluster.
 func (r *run) checkBucket() {
-	report, err := tiering.Fsck(context.Background(), r.target.bucket(), tiering.FsckOptions{Dir: os.TempDir(), Pins: snapshot.PartPins})
+	options := tiering.FsckOptions{Dir: os.TempDir(), Pins: snapshot.PartPins}
+	report, err := tiering.Fsck(context.Background(), r.target.bucket(), options)
 	must(err)
 	for _, f := range report.Findings {
 		garbage := f.Fault == tiering.FaultDeleted || f.Fault == tiering.FaultOrphan

@@ -11,6 +11,7 @@ import (
 func (r *run) checkAll() {
 	r.say("check everything")
 	r.compare()
+	r.checkPurges()
 }
 
 // compare checks that the cluster holds exactly what the model does.

@@ -55,9 +55,8 @@ func (r *run) avoids(k *knownFailure) bool { return r.seek != k }
 
 // seek runs ordinary histories that do not avoid a known failure, until one meets it.
 func seek(t *testing.T, k *knownFailure) {
-	const most = 1000
 	symptom := regexp.MustCompile(k.symptom)
-	for i := range uint64(most) {
+	for i := range *seeds {
 		h := generate(*firstSeed+i, *steps)
 		h.seek = k
 		if result := playInMemory(t, h); result.failure != nil && symptom.MatchString(result.failure.message) {
@@ -65,5 +64,5 @@ func seek(t *testing.T, k *knownFailure) {
 			return
 		}
 	}
-	t.Errorf("none of %d histories fails with %q; if the fault is fixed, remove it from the list", most, k.symptom)
+	t.Errorf("none of %d histories fails with %q; raise -seeds, or remove the fault if it is fixed", *seeds, k.symptom)
 }

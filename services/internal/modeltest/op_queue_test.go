@@ -47,10 +47,16 @@ func (r *run) configureQueue() {
 
 // work receives some jobs, and ends each lease in one of the possible ways.
 func (r *run) work() {
+if r.pick(hasQueue) == nil {
+r.configureQueue()
+}
 	s, name, q := r.pickQueue()
 	if s == nil {
 		return
 	}
+if number, _ := r.pickShard(s); len(q.jobs) == 0 && !r.oneIn(4) {
+r.write(s, number, r.via(s.name, viaKafka, viaHTTP), false)
+}
 	r.say("work on queue %s of %s", name, s.name)
 	request := &v1.ReceiveRequest{Stream: s.name, Group: name, MaxRecords: oneOf[uint32](r, 1, 3, 10)}
 	var deliveries []*v1.Delivery

@@ -84,7 +84,7 @@ func (r *run) restoreLatest() {
 	r.spreadSettings()
 	r.snapshot()
 	if r.oneIn(2) {
-		r.deleteStream()
+		oneOf(r, r.deleteStream, r.purgeName)()
 	}
 	if !r.avoids(restoreOldSettings) {
 		r.updateStream()

@@ -91,8 +91,7 @@ func (r *run) undelete() {
 		return
 	}
 	name := cmp.Or(oneOf(r, "", r.freeName()), source.name)
-	hasRecords := len(source.keys) > 0 || slices.ContainsFunc(source.shards, func(sh *shard) bool { return len(sh.live()) > 0 })
-	if r.full(namespaceOf(name)) || source.fate.purged && !hasRecords || source.fate.restored && r.avoids(purgeUndoneByRestore) {
+	if r.full(namespaceOf(name)) || source.fate.purged && !r.refusesUndelete(source) {
 		return
 	}
 	r.ensureNamespace(namespaceOf(name))
@@ -123,4 +122,23 @@ func (r *run) undelete() {
 		}
 	}
 	r.add(s)
+}
+
+// refusesUndelete reports whether a stream of a snapshot must not come back. A purged one without records may.
+func (r *run) refusesUndelete(s *stream) bool {
+	hasRecords := len(s.keys) > 0 || slices.ContainsFunc(s.shards, func(sh *shard) bool { return len(sh.live()) > 0 })
+	return s.fate.purged && hasRecords && (!s.fate.restored || !r.avoids(purgeUndoneByRestore))
+}
+
+// checkPurges tries to undelete every purged stream.
+func (r *run) checkPurges() {
+	for _, id := range sortedKeys(r.snapshots) {
+		for _, s := range r.snapshots[id].list("") {
+			if r.refusesUndelete(s) && !r.full(s.namespace()) {
+				expect[v1.UndeleteStreamResponse](r, &v1.UndeleteStreamRequest{
+					Stream: s.name, Snapshot: id, As: s.namespace() + "/purged", RequestId: r.unique("id-"),
+				}, v1.Reason_REASON_NOT_FOUND)
+			}
+		}
+	}
 }
