@@ -58,7 +58,8 @@ func (r *run) checkBucket() {
 	must(err)
 	for _, f := range report.Findings {
 		garbage := f.Fault == tiering.FaultDeleted || f.Fault == tiering.FaultOrphan
-		if garbage && r.avoids(fsckReportsGarbage) || r.purged(f.Key) && r.avoids(fsckMissesPurged) {
+		purged := f.Fault != tiering.FaultCorrupt && r.purged(f.Key)
+		if garbage && r.avoids(fsckReportsGarbage) || purged && r.avoids(fsckMissesPurged) {
 			continue
 		}
 		fail("fsck finds %+v", f)

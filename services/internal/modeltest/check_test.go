@@ -81,6 +81,7 @@ func (r *run) checkStream(s *stream) {
 	for number := range uint32(len(s.shards)) {
 		r.checkRecords(s, number)
 		r.checkEnds(s, number)
+		r.checkFence(s, number)
 	}
 	names := slices.Concat(groupNames(s), sortedKeys(s.queues))
 	for _, sh := range s.shards {
@@ -125,6 +126,15 @@ func (r *run) checkEnds(s *stream, number uint32) {
 	if got.GetStartOffset() != sh.start || got.GetTail() != sh.tail() || got.GetClosed() != s.closed {
 		fail("shard %d of %s has start %d, tail %d, closed %t, want %d, %d, %t",
 			number, s.name, got.GetStartOffset(), got.GetTail(), got.GetClosed(), sh.start, sh.tail(), s.closed)
+	}
+}
+
+// checkFence sends an append with the right token, which only its expected offset must stop.
+func (r *run) checkFence(s *stream, number uint32) {
+	if sh := s.shards[number]; sh.fence != "" && !s.closed {
+		expect[v1.AppendResponse](r, &v1.AppendRequest{
+			Stream: s.name, Shard: &number, Records: []*v1.Record{{}}, FenceToken: &sh.fence, ExpectedOffset: new(sh.tail() + 1),
+		}, v1.Reason_REASON_CONDITION_FAILED)
 	}
 }
 

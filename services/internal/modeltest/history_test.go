@@ -28,9 +28,9 @@ func features() [][]operation {
 		{{5, (*run).commitPosition}, {2, (*run).forgetPosition}, {4, (*run).consume}, {3, (*run).deleteGroup}},
 		{
 			{4, (*run).configureQueue}, {12, (*run).work}, {4, (*run).handleDeadLetters},
-			{2, (*run).resetQueue}, {1, (*run).deleteQueue},
+			{3, (*run).resetQueue}, {1, (*run).deleteQueue},
 		},
-		{{12, (*run).writeKey}, {3, (*run).appendToTable}},
+		{{12, (*run).writeKey}, {6, (*run).appendToTable}},
 		{{4, (*run).idle}, {2, (*run).hibernate}, {2, (*run).applyRetention}, {1, (*run).expireStream}},
 		{{4, (*run).hurtBroker}, {2, (*run).outage}, {1, (*run).restartAll}, {1, (*run).produceThroughFault}},
 		{{2, (*run).moveShard}, {1, (*run).drainBroker}, {1, (*run).repairSoundShard}, {1, (*run).confirm}},

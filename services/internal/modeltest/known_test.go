@@ -28,7 +28,7 @@ var (
 	// A new retention does not reach an idle shard that another broker leads, nor a namespace's hibernating streams.
 	retentionWhileAsleep = &knownFailure{"retention-while-asleep", `still has expired records`}
 	// A reset turns a queue into a consumer group in the shards that were added after it.
-	queueResetAfterGrowth = &knownFailure{"queue-reset-after-growth", `is refused.*consumer group`}
+	queueResetAfterGrowth = &knownFailure{"queue-reset-after-growth", `Request.* is refused with REASON_GROUP_IN_USE|has no queue`}
 	// Deleting a Kafka group deletes the queue that has its name.
 	kafkaDeleteRemovesQueue = &knownFailure{"kafka-delete-removes-queue", `DescribeQueueRequest.*not_found`}
 	// A closed table cannot be read once one of its keys has expired.
@@ -59,7 +59,11 @@ func seek(t *testing.T, k *knownFailure) {
 	for i := range *seeds {
 		h := generate(*firstSeed+i, *steps)
 		h.seek = k
-		if result := playInMemory(t, h); result.failure != nil && symptom.MatchString(result.failure.message) {
+		if result := playInMemory(t, h); result.failure != nil {
+			if !symptom.MatchString(result.failure.message) {
+				t.Logf("seed %d fails in another way: %s", h.seed, result.failure.message)
+				continue
+			}
 			t.Logf("found by history number %d:\n%v", i+1, shortened(t, h, result, playInMemory))
 			return
 		}

@@ -71,14 +71,19 @@ func (r *run) finish() {
 		r.checkSnapshot(id)
 	}
 	r.say("append to every open shard")
+	archived := false
 	for _, s := range r.list("") {
 		for number, sh := range s.shards {
 			w := r.newWrite(uint32(number), viaConnect, 1)
-			w.key, w.token = []byte("k1"), sh.fence
+			w.key, w.token, w.archive = []byte("k1"), sh.fence, !archived
+			archived = archived || !s.closed
 			if r.send(s, w) == s.closed {
 				fail("shard %d of %s takes appends: %t, want %t", number, s.name, s.closed, !s.closed)
 			}
 		}
+	}
+	if archived && catch(r.checkNoRecords) == nil {
+		fail("the bucket shows no record after an append with the acknowledgement archive")
 	}
 	r.confirm()
 	r.checkHealth()

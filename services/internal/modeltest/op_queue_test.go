@@ -47,26 +47,28 @@ func (r *run) configureQueue() {
 
 // work receives some jobs, and ends each lease in one of the possible ways.
 func (r *run) work() {
-if r.pick(hasQueue) == nil {
-r.configureQueue()
-}
+	if r.pick(hasQueue) == nil {
+		r.configureQueue()
+	}
 	s, name, q := r.pickQueue()
 	if s == nil {
 		return
 	}
-if number, _ := r.pickShard(s); len(q.jobs) == 0 && !r.oneIn(4) {
-r.write(s, number, r.via(s.name, viaKafka, viaHTTP), false)
-}
+	if number, _ := r.pickShard(s); len(q.jobs) == 0 && !r.oneIn(4) {
+		r.write(s, number, r.via(s.name, viaKafka, viaHTTP), false)
+	}
 	r.say("work on queue %s of %s", name, s.name)
 	request := &v1.ReceiveRequest{Stream: s.name, Group: name, MaxRecords: oneOf[uint32](r, 1, 3, 10)}
 	var deliveries []*v1.Delivery
+	lost, began := false, time.Now()
 	within(patience, func() {
 		deliveries = call[v1.ReceiveResponse](r, request).GetDeliveries()
-		if len(deliveries) == 0 && len(q.jobs) > 0 && !r.uncertain {
+		// A broker that stalls may lease jobs for a call that another broker has stopped waiting for.
+		lost = r.uncertain || r.timers.realTime && time.Since(began) > 10*time.Second && r.leases(s, name) > len(deliveries)
+		if len(deliveries) == 0 && len(q.jobs) > 0 && !lost {
 			fail("the queue delivers nothing, want one of %+v", q.jobs)
 		}
 	})
-	lost := r.uncertain
 	var leased []job
 	for _, d := range deliveries {
 		leased = append(leased, q.lease(d))
@@ -78,6 +80,14 @@ r.write(s, number, r.via(s.name, viaKafka, viaHTTP), false)
 		r.say("an answer was lost, so the model does not know the queue's state")
 		r.dropQueue(s, name)
 	}
+}
+
+func (r *run) leases(s *stream, name string) (count int) {
+	described := call[v1.DescribeQueueResponse](r, &v1.DescribeQueueRequest{Stream: s.name, Group: name})
+	for _, sh := range append(described.GetShards(), described.GetRedriven()) {
+		count += int(sh.GetLeased())
+	}
+	return count
 }
 
 // lease takes the job of a delivery out of the queue.

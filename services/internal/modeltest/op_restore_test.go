@@ -71,10 +71,7 @@ func (r *run) spreadSettings() {
 	r.heal()
 	for _, s := range r.list("") {
 		if s.fate.reconfigured && r.avoids(restoreOldSettings) {
-			for range r.target.brokers() {
-				r.entry++
-				r.describe(s)
-			}
+			r.spread(s)
 		}
 	}
 }

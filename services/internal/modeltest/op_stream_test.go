@@ -29,7 +29,7 @@ func (r *run) createStream() {
 		return
 	}
 	s := newStream(name, oneOf(r, 1, 1, 2, 3, 6))
-	s.table = r.oneIn(4)
+	s.table = r.oneIn(3)
 	r.ensureNamespace(s.namespace())
 	switch via := r.via(name, viaConnect, viaKafka, viaHTTP); {
 	case r.full(s.namespace()):
@@ -101,16 +101,21 @@ func (r *run) createTopic(s *stream) {
 func (r *run) add(s *stream) {
 	s.incarnation = r.describe(s).GetIncarnation()
 	r.streams[s.name], r.touched = s, s
-	stale := time.Until(r.deletedAt[s.name].Add(staleReads))
-	switch {
-	case stale <= 0 || !r.avoids(staleStreamName):
-	case r.fault != nil:
-		time.Sleep(stale)
-	default:
-		for range r.target.brokers() { // A call that names the incarnation refreshes the broker's cache.
-			r.entry++
-			call[v1.DescribeShardResponse](r, &v1.DescribeShardRequest{Stream: s.name, Incarnation: &s.incarnation})
-		}
+	if time.Since(r.deletedAt[s.name]) < staleReads && r.avoids(staleStreamName) {
+		r.spread(s)
+	}
+}
+
+// spread returns when no broker has an earlier state of a stream in its cache.
+func (r *run) spread(s *stream) {
+	if r.fault != nil {
+		time.Sleep(staleReads)
+		return
+	}
+	for range r.target.brokers() {
+		r.entry++
+		r.describe(s)
+		call[v1.DescribeShardResponse](r, &v1.DescribeShardRequest{Stream: s.name, Incarnation: &s.incarnation})
 	}
 }
 
@@ -132,6 +137,11 @@ func (r *run) growStream() {
 		call[v1.GrowStreamResponse](r, &v1.GrowStreamRequest{Stream: s.name, Shards: uint32(shards)})
 	}
 	s.grow(shards)
+	if r.timers.realTime { // A broker may take five seconds to learn of the growth.
+		r.spread(s)
+	} else {
+		time.Sleep(time.Millisecond) // Simulated time passes only when the watches have nothing left to do.
+	}
 }
 
 func (r *run) closeStream() {

@@ -54,9 +54,14 @@ func (r *run) putKey(s *stream, key string) {
 		expect[v1.PutKeyResponse](r, request, v1.Reason_REASON_KEY_EXISTS)
 		return
 	}
+	began := time.Now()
 	call[v1.PutKeyResponse](r, request)
 	s.keys[key] = value
 	if ttl > 0 && ttl < forever {
+		_, reason := try[v1.GetKeyResponse](r, &v1.GetKeyRequest{Table: s.name, Key: []byte(key)}, v1.Reason_REASON_KEY_NOT_FOUND)
+		if age := time.Since(began); reason != accepted && age < ttl/2 {
+			fail("key %s has expired after %v", key, age)
+		}
 		delete(s.keys, key)
 		s.expiring = append(s.expiring, key)
 	}

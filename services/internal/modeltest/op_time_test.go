@@ -80,6 +80,10 @@ func (r *run) applyRetention() {
 			if start > sh.start && start+limit.retentionRecords > sh.tail() {
 				fail("retention has moved the start of shard %d of %s to %d of %d", number, s.name, start, sh.tail())
 			}
+			if r.timers.realTime && sh.tail() > limit.retentionRecords { // A broker that stalls may still trim this far.
+				start = sh.tail() - limit.retentionRecords
+				call[v1.TrimResponse](r, &v1.TrimRequest{Stream: s.name, Shard: uint32(number), Before: start})
+			}
 			s.trim(uint32(number), start)
 		}
 	}
