@@ -29,6 +29,8 @@ var (
 	retentionWhileAsleep = &knownFailure{"retention-while-asleep", `still has expired records`}
 	// A reset turns a queue into a consumer group in the shards that were added after it.
 	queueResetAfterGrowth = &knownFailure{"queue-reset-after-growth", `Request.* is refused with REASON_GROUP_IN_USE|has no queue`}
+	// If the leader changes just after a job has failed for good, its dead letter appears only when a worker calls again.
+	deadLetterWaitsForWorker = &knownFailure{"dead-letter-waits-for-worker", `has the dead letters`}
 	// Deleting a Kafka group deletes the queue that has its name.
 	kafkaDeleteRemovesQueue = &knownFailure{"kafka-delete-removes-queue", `DescribeQueueRequest.*not_found`}
 	// A closed table cannot be read once one of its keys has expired.
@@ -48,6 +50,7 @@ var (
 		restoreOldSettings, leftOutStreams, purgeUndoneByRestore, restoreLosesDeadLetters, fsckReportsGarbage,
 		fsckMissesPurged, retentionWhileAsleep, queueResetAfterGrowth, kafkaDeleteRemovesQueue, closedTableExpiredKey,
 		tableIgnoresPartition, expectedOffsetShards, trimmedRecordServed, staleStreamName, discardedStateReturns,
+		deadLetterWaitsForWorker,
 	}
 )
 

@@ -64,7 +64,8 @@ func (r *run) work() {
 	within(patience, func() {
 		deliveries = call[v1.ReceiveResponse](r, request).GetDeliveries()
 		// A broker that stalls may lease jobs for a call that another broker has stopped waiting for.
-		lost = r.uncertain || r.timers.realTime && time.Since(began) > 10*time.Second && r.leases(s, name) > len(deliveries)
+		lost = r.uncertain || r.timers.realTime && time.Since(began) > 10*time.Second &&
+			r.countJobs(s, name, (*v1.QueueShard).GetLeased) > len(deliveries)
 		if len(deliveries) == 0 && len(q.jobs) > 0 && !lost {
 			fail("the queue delivers nothing, want one of %+v", q.jobs)
 		}
@@ -77,15 +78,27 @@ func (r *run) work() {
 		lost = lost || !r.settle(s, name, leased[i], d.GetReceipt())
 	}
 	if lost {
-		r.say("an answer was lost, so the model does not know the queue's state")
+		r.say("the outcome is not known, so the model gives up the queue")
 		r.dropQueue(s, name)
 	}
 }
 
-func (r *run) leases(s *stream, name string) (count int) {
+// lettersStored reports whether the jobs that have failed for good soon become dead letters.
+func (r *run) lettersStored(s *stream, name string) bool {
+	return nil == catch(func() {
+		within(20*time.Second, func() {
+			if dying := r.countJobs(s, name, (*v1.QueueShard).GetDying); dying > 0 {
+				fail("%d jobs wait to become dead letters", dying)
+			}
+		})
+	})
+}
+
+// countJobs adds up a figure of all shards of a queue.
+func (r *run) countJobs(s *stream, name string, figure func(*v1.QueueShard) uint64) (count int) {
 	described := call[v1.DescribeQueueResponse](r, &v1.DescribeQueueRequest{Stream: s.name, Group: name})
 	for _, sh := range append(described.GetShards(), described.GetRedriven()) {
-		count += int(sh.GetLeased())
+		count += int(figure(sh))
 	}
 	return count
 }
@@ -137,6 +150,9 @@ func (r *run) settle(s *stream, name string, j job, receipt string) bool {
 		return !r.uncertain
 	case after.failures == q.maxAttempts:
 		q.dead, q.hadLetters = append(q.dead, j.value), true
+		if r.avoids(deadLetterWaitsForWorker) && !r.lettersStored(s, name) {
+			return false
+		}
 		r.checkDeadLetters(s, name)
 	case how != "ack":
 		q.jobs = append(q.jobs, after)
@@ -173,7 +189,7 @@ func (r *run) handleDeadLetters() {
 		}
 	}
 	if redrive && r.uncertain {
-		r.say("an answer was lost, so the model does not know the queue's state")
+		r.say("the outcome is not known, so the model gives up the queue")
 		r.dropQueue(s, name)
 	}
 }
