@@ -17,7 +17,7 @@ func (r *run) snapshot() string {
 	}
 	r.say("take a snapshot")
 	id := call[v1.CreateSnapshotResponse](r, &v1.CreateSnapshotRequest{}).GetSnapshot().GetId()
-	r.log[len(r.log)-1] = "take snapshot " + id
+	r.log[len(r.log)-1] = "take snapshot " + id + ", and run fsck"
 	var taken *v1.Snapshot
 	within(patience, func() {
 		taken = call[v1.ListSnapshotsResponse](r, &v1.ListSnapshotsRequest{Snapshot: id}).GetSnapshots()[0]
@@ -29,6 +29,7 @@ func (r *run) snapshot() string {
 		fail("the snapshot of a healthy cluster is incomplete: %v", taken)
 	}
 	r.snapshots[id] = r.clone()
+	r.checkBucket()
 	return id
 }
 
