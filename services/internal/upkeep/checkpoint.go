@@ -58,6 +58,7 @@ type Checkpointer struct {
 	bulk      atomic.Int64  // bytes of large entries
 	drops     atomic.Uint64 // how often the log has dropped entries
 	pressure  atomic.Bool   // the log has asked for space
+	refused   atomic.Bool   // an append has found no space
 	requested atomic.Bool
 }
 
@@ -90,7 +91,10 @@ func (c *Checkpointer) Run(ctx context.Context, log *wal.Log) error {
 		written := int64(st.End - at)
 		frees := (now != drops || st.Dead > 0) && st.Used > st.Limit/8 || written > checkpointLeast && st.Pressed // by recycling, or by copying forward
 		wanted := c.requested.Swap(false)
-		due := wanted || written >= max(st.Limit/8, 1<<20) ||
+		// On a full disk, a log that is mostly empty refuses appends until a checkpoint leaves its current
+		// file. The last one may have begun before that file was spent, or before the next one was ready.
+		stuck := st.Pressed && st.Used <= st.Limit/2 && time.Since(last) >= tickEvery && c.refused.Swap(false)
+		due := wanted || stuck || written >= max(st.Limit/8, 1<<20) ||
 			frees && time.Since(last) >= 4*took ||
 			c.pressure.Load() && time.Since(last) >= checkpointQuiet || // even without writes, since it moves short tails out of old files
 			written > checkpointLeast && time.Since(last) >= c.quiet(written)
@@ -158,6 +162,7 @@ func (c *Checkpointer) Dropped() { c.drops.Add(1) }
 // OnPressure is the log's callback for running out of space.
 func (c *Checkpointer) OnPressure(_, _ int64) {
 	c.pressure.Store(true)
+	c.refused.Store(true)
 	c.Kick()
 }
 
