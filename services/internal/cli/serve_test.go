@@ -56,14 +56,22 @@ func TestStopsUnderLoad(t *testing.T) {
 	if got := tail.line(); got != "idle" {
 		t.Fatalf("%q", got)
 	}
+	good(t, s.address, "0\n", "append", "a/busy")
 	busy := begin(t, s.address, nil, "append", "a/busy")
 	go func() {
-		for i := 0; ; i++ {
+		for i := 1; ; i++ {
 			if _, err := fmt.Fprintln(busy.in, i); err != nil {
 				return
 			}
 		}
 	}()
+	// The stop must meet an append that is under way.
+	watch := begin(t, s.address, nil, "tail", "a/busy", "--from", "start")
+	if first, second := watch.line(), watch.line(); first != "0" || second != "1" {
+		t.Fatalf("the busy stream begins with %q and %q", first, second)
+	}
+	watch.signal(syscall.SIGKILL)
+	watch.end()
 	s.stop()
 	state, err := os.ReadFile(filepath.Join(data, "run-state"))
 	if err != nil || !strings.Contains(string(state), "state stopped") {
