@@ -1,0 +1,83 @@
+package catalog
+
+import (
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// dirBases exists only in the journal. It holds bases/NS/NAME, the bases of a stream's shards.
+const dirBases = "bases/"
+
+// Bases are the bases that the shards of a stream had in one generation. That generation's cluster
+// took over no other archive mark of an earlier one.
+type Bases struct {
+	Incarnation meta.Incarnation `json:"incarnation"`
+	Generation  uint32           `json:"generation"`
+	ByShard     map[uint32]Base  `json:"shards,omitempty"` // without the zero ones
+}
+
+// BasesOf returns the bases of a stream in a cluster of the given generation.
+func BasesOf(s StreamShards, generation uint32) Bases {
+	b := Bases{Incarnation: s.Stream.Incarnation, Generation: generation, ByShard: map[uint32]Base{}}
+	for _, row := range s.Shards {
+		if !row.Base.IsZero() {
+			b.ByShard[row.ID.Shard] = row.Base
+		}
+	}
+	return b
+}
+
+// basesOf returns the journal's row for the bases of a stream, or nothing if it has none.
+func basesOf(s StreamShards) []KeyValue {
+	b := BasesOf(s, 0)
+	if len(b.ByShard) == 0 {
+		return nil
+	}
+	b.Generation = s.Shards[0].Lineage.Generation()
+	op := putRow(dirBases+s.Stream.Name.Escaped(), b)
+	return []KeyValue{{Key: op.Key, Value: op.Value}}
+}
+
+// Journal is the part of a catalog that its journal records. Its Export has neither tokens nor shards.
+// It may have streams that its tombstones cover, and lacks streams that were created after its checkpoint
+// with one shard and no settings.
+type Journal struct {
+	Export
+	Bases   map[meta.StreamName]Bases
+	Purged  []meta.Tombstone // See [Catalog.PurgedThrough].
+	LeftOut []LeftOut
+	// Unconfirmed is the result of [Catalog.Unconfirmed].
+	Unconfirmed string
+	// Replicas is the largest argument of [Catalog.RaiseReplicas].
+	Replicas uint64
+}
+
+// Apply adds the newest version of a row. Errors are meta.ErrCorrupt or meta.ErrFormatLevel.
+func (j *Journal) Apply(kv KeyValue) (err error) {
+	switch {
+	case len(kv.Value) == 0:
+	case kv.Key == keyUnconfirmed:
+		j.Unconfirmed, err = decodeRow[string](kv)
+	case kv.Key == keyReplicas:
+		j.Replicas, err = decodeRow[uint64](kv)
+	case strings.HasPrefix(kv.Key, dirPurged):
+		err = push(&j.Purged, kv, decodePurged)
+	case strings.HasPrefix(kv.Key, dirLeftOut):
+		err = push(&j.LeftOut, kv, decodeLeftOut)
+	case strings.HasPrefix(kv.Key, dirBases):
+		var name meta.StreamName
+		if name, err = meta.UnescapeStreamName(kv.Key[len(dirBases):]); err != nil {
+			return corrupt(kv, err)
+		}
+		if j.Bases == nil {
+			j.Bases = map[meta.StreamName]Bases{}
+		}
+		j.Bases[name], err = decodeRow[Bases](kv)
+	default:
+		level := j.Cluster.Level // The cluster's row does not have it.
+		err = j.line(kv)
+		j.Cluster.Level = max(j.Cluster.Level, level)
+	}
+	return err
+}
