@@ -8,7 +8,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
 )
@@ -25,7 +24,7 @@ func (l *look) current(ctx context.Context, newest *Manifest) error {
 		}
 	}
 	id := plan.Choose(l.slices, stored...)
-	if id.IsZero() || l.discarded(ManifestID(id)) {
+	if id.IsZero() {
 		return nil
 	}
 	return l.mark(ctx, ManifestID(id), "a restore would continue from it")
@@ -35,8 +34,7 @@ func (l *look) current(ctx context.Context, newest *Manifest) error {
 // or a manifest. The reason says who needs the mark.
 func (l *look) mark(ctx context.Context, id ManifestID, reason string) error {
 	e := plan.State(l.slices, pack.MarkID(id))
-	key := ManifestKey(l.id, id) // A repair may have stored a manifest for a slice's mark.
-	if e == nil || slices.ContainsFunc(l.manifests, func(info bucket.Info) bool { return info.Key == key }) {
+	if e == nil {
 		m, err := l.stored(ctx, id, reason)
 		if m != nil {
 			l.packed(m)

@@ -35,7 +35,7 @@ type Inheritance struct {
 // lost list named that very object.
 func (a *auditor) relist(ctx context.Context, lost *IndexRef) error {
 	a.Relisted = true
-	found, err := a.describeAll(ctx, lost, nil)
+	found, err := a.describeAll(ctx, lost)
 	if err != nil {
 		return err
 	}
@@ -55,8 +55,6 @@ func (a *auditor) relist(ctx context.Context, lost *IndexRef) error {
 			})
 		}
 	}
-	// A segment may also hold records that the lists before the range have in slices.
-	found = slices.DeleteFunc(found, func(r meta.SegmentRef) bool { return a.m.packedWithin(r.FirstOffset, r.NextOffset) })
 	for _, ref := range a.generations(found).bestCover(found, at) {
 		fill(ref.FirstOffset, ref.FirstLSN, ref.FirstTime)
 		a.Segments = append(a.Segments, ref)
@@ -87,7 +85,7 @@ func (a *auditor) reappeared(ref *meta.SegmentRef) bool {
 }
 
 // describeAll reads the footers of the listed segments that may belong to a lost list.
-func (a *auditor) describeAll(ctx context.Context, lost *IndexRef, except map[string]bool) ([]meta.SegmentRef, error) {
+func (a *auditor) describeAll(ctx context.Context, lost *IndexRef) ([]meta.SegmentRef, error) {
 	var keys []SegmentKey
 	written := map[meta.Lineage][]SegmentKey{}
 	for key := range a.listed {
@@ -96,7 +94,7 @@ func (a *auditor) describeAll(ctx context.Context, lost *IndexRef, except map[st
 			continue
 		}
 		written[k.Lineage] = append(written[k.Lineage], k)
-		if k.Base >= lost.FirstLSN && k.Base < lost.NextLSN && !except[key] && !a.s.wasGivenUp(key) {
+		if k.Base >= lost.FirstLSN && k.Base < lost.NextLSN && !a.s.wasGivenUp(key) {
 			keys = append(keys, k)
 		}
 	}
@@ -109,7 +107,7 @@ func (a *auditor) describeAll(ctx context.Context, lost *IndexRef, except map[st
 	requests.SetLimit(auditRequests)
 	for i, k := range keys {
 		requests.Go(func() (err error) {
-			if refs[i], compactions[i], err = a.s.describe(ctx, k.String()); missingOrCorrupt(err) {
+			if refs[i], compactions[i], err = a.s.describe(ctx, k.String()); missing(err) {
 				return nil
 			}
 			return err
@@ -148,7 +146,7 @@ func (s *Store) describe(ctx context.Context, key string) (meta.SegmentRef, *seg
 	object := &objectReader{ctx, s, key, info.Size}
 	x, err := segment.ReadIndex(object, info.Size)
 	if err != nil {
-		return meta.SegmentRef{}, nil, fmt.Errorf("reading the index of %s: %w", key, notCorrupt(err))
+		return meta.SegmentRef{}, nil, fmt.Errorf("reading the index of %s: %w", key, err)
 	}
 	at := x.StateAt + int64(x.StateLen)
 	ref := meta.SegmentRef{
@@ -160,24 +158,17 @@ func (s *Store) describe(ctx context.Context, key string) (meta.SegmentRef, *seg
 		return meta.SegmentRef{}, nil, fmt.Errorf("object %s: %w", key, err)
 	}
 	if !info.Checked {
-		if ref.CRC, err = s.checksum(ctx, key, info.Size); err != nil {
-			return meta.SegmentRef{}, nil, err
+		ref.CRC = 0
+		block := make([]byte, min(info.Size, 4<<20))
+		for at := int64(0); at < info.Size; at += int64(len(block)) {
+			block = block[:min(int64(len(block)), info.Size-at)]
+			if _, err := object.ReadAt(block, at); err != nil {
+				return meta.SegmentRef{}, nil, err
+			}
+			ref.CRC = crc.Update(ref.CRC, block)
 		}
 	}
 	return ref, x.Compaction, nil
-}
-
-// checksum reads an object and returns its CRC32C.
-func (s *Store) checksum(ctx context.Context, key string, size int64) (sum uint32, _ error) {
-	object, block := &objectReader{ctx, s, key, size}, make([]byte, min(size, 4<<20))
-	for at := int64(0); at < size; at += int64(len(block)) {
-		block = block[:min(int64(len(block)), size-at)]
-		if _, err := object.ReadAt(block, at); err != nil {
-			return 0, err
-		}
-		sum = crc.Update(sum, block)
-	}
-	return sum, nil
 }
 
 // bestCover chooses segments that do not overlap and hold the most records from start on, in
@@ -230,13 +221,16 @@ func (s *Store) SegmentState(ctx context.Context, ref *meta.SegmentRef) ([]byte,
 // those were found by a listing. This is the one case in which a key gets new content, so the
 // caller must have another manifest written after it, which supersedes every cached one.
 func (s *Store) RebuildManifest(ctx context.Context, old *Manifest, a *Audit) (*Manifest, error) {
-	m := *a.Relist(old)
+	m := *old
 	if m.Derived { // The stored manifest takes precedence over the slice of its mark.
 		m.Parent, m.Derived, m.Stored, m.StoredNext = m.Stored, false, ManifestID{}, 0
 	}
 	step := &Step{Manifest: &m}
-	m.Older, m.Segments = slices.Clone(m.Older), slices.Clone(m.Segments)
-	m.dropTrimmed()
+	if a.Relisted {
+		m.Packed = joinPacked(clipPacked(a.Packed, m.StartOffset, m.NextOffset))
+		m.Older, m.Compaction = nil, a.compactionOf(old)
+		m.Segments = slices.DeleteFunc(slices.Clone(a.Segments), func(r meta.SegmentRef) bool { return !m.live(r.NextOffset) })
+	}
 	for len(m.Segments) > width {
 		if len(m.Older) == width-1 {
 			return nil, meta.Errorf(meta.ErrExhausted, "shard %s has too many segments to rebuild its manifest: put the missing objects back", m.Shard)

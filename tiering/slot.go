@@ -185,6 +185,5 @@ func (s *Store) load(ctx context.Context, key string) ([]byte, error) {
 		})
 		return b, err
 	}
-	b, err := retry(ctx, s, s.opt.FetchFor, op, untilRefused(), s.countGetRetry)
-	return b, s.name(err, &meta.SegmentRef{Key: key}, 0, 0, 0, 0)
+	return retry(ctx, s, s.opt.FetchFor, op, untilRefused(), func(error, time.Duration) { s.count.getRetries.Add(1) })
 }

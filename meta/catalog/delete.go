@@ -53,32 +53,16 @@ func (c *Catalog) delete(ctx context.Context, n meta.StreamName, incarnation met
 	})
 }
 
-// deleteOnce tries the transaction once.
+// deleteOnce tries the transaction once. It compares every shard row it removes,
+// so that a grant under way cannot leave a member's by-broker copy behind.
 func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow, check deleteCheck) (Deleted, error) {
-	d, t, err := c.prepareDelete(ctx, row, check)
+	stone, stoneAt, _, err := c.tombstone(ctx, row.Name)
 	if err != nil {
 		return Deleted{}, err
 	}
-	if len(t.Then) >= MaxOps { // The journal adds one.
-		t.Then = deleteByPrefix(t.Then, row)
-	}
-	r, err := c.commitJournaled(ctx, t)
-	if err == nil && !r.Applied {
-		err = errRaced
-	}
-	return d, err
-}
-
-// prepareDelete returns the transaction, whose first operation removes the stream's row. It compares every
-// shard row it removes, so that a grant under way cannot leave a member's by-broker copy behind.
-func (c *Catalog) prepareDelete(ctx context.Context, row StreamRow, check deleteCheck) (Deleted, Transaction, error) {
-	stone, stoneAt, _, err := c.tombstone(ctx, row.Name)
-	if err != nil {
-		return Deleted{}, Transaction{}, err
-	}
 	page, err := c.kv.Range(ctx, RangeRequest{Prefix: incarnationDir(row)})
 	if err != nil {
-		return Deleted{}, Transaction{}, err
+		return Deleted{}, err
 	}
 	d := Deleted{Stream: row, Tombstone: meta.Tombstone{Stream: row.Name, Through: max(stone.Through, row.Incarnation)}}
 	guards := append(
@@ -92,7 +76,7 @@ func (c *Catalog) prepareDelete(ctx context.Context, row StreamRow, check delete
 	for _, kv := range page.Items {
 		s, err := decodeShard(kv)
 		if err != nil {
-			return Deleted{}, Transaction{}, err
+			return Deleted{}, err
 		}
 		d.Shards = append(d.Shards, s)
 		guards = append(guards, unchanged(kv.Key, kv.Mod, kv.Value)...)
@@ -104,13 +88,20 @@ func (c *Catalog) prepareDelete(ctx context.Context, row StreamRow, check delete
 		if deadline, same, err = c.readDeadline(ctx, row); err == nil {
 			guards, ops = append(guards, same...), append(ops, deadline.remove()...)
 		} else if !isNotFound(err) { // If the stream is gone, the comparison of its row fails.
-			return Deleted{}, Transaction{}, err
+			return Deleted{}, err
 		}
 	}
 	if err := check(&d, deadline.At); err != nil {
-		return Deleted{}, Transaction{}, err
+		return Deleted{}, err
 	}
-	return d, Transaction{If: guards, Then: ops}, nil
+	if len(ops) > MaxOps {
+		ops = deleteByPrefix(ops, row)
+	}
+	r, err := c.commit(ctx, Transaction{If: guards, Then: ops})
+	if err == nil && !r.Applied {
+		err = errRaced
+	}
+	return d, err
 }
 
 // deleteByPrefix shortens the operations that delete a large stream. Those in the stream's folders

@@ -129,14 +129,6 @@ type ShardName struct {
 	Shard       uint32
 }
 
-func (s ShardName) id() (meta.ShardID, error) {
-	n, err := meta.ParseAnyStreamName(s.Stream)
-	if err == nil && s.Shard >= meta.ShardLimit {
-		err = meta.Invalidf("shard %d is too large: the maximum is %d", s.Shard, meta.ShardLimit-1)
-	}
-	return meta.ShardID{Stream: n, Incarnation: s.Incarnation, Shard: s.Shard}, err
-}
-
 // Captured is the archived state of one shard, or the error that prevented archiving it.
 type Captured = broker.Captured
 
@@ -151,10 +143,14 @@ func (s Snapshots) Capture(ctx context.Context, p access.Principal, shards []Sha
 	}
 	ids := make([]meta.ShardID, len(shards))
 	for i, shard := range shards {
-		var err error
-		if ids[i], err = shard.id(); err != nil {
+		n, err := meta.ParseAnyStreamName(shard.Stream)
+		if err != nil {
 			return nil, err
 		}
+		if shard.Shard >= meta.ShardLimit {
+			return nil, meta.Invalidf("shard %d is too large: the maximum is %d", shard.Shard, meta.ShardLimit-1)
+		}
+		ids[i] = meta.ShardID{Stream: n, Incarnation: shard.Incarnation, Shard: shard.Shard}
 	}
 	return s.broker.Capture(ctx, ids), nil
 }

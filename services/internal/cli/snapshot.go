@@ -2,14 +2,17 @@ package cli
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"io"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/backup"
+	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/unit"
 )
 
@@ -48,8 +51,17 @@ func snapshotCreate(r *remote) *cobra.Command {
 			return r.calls(cmd, func(c *sdk.Client) error {
 				ctx := cmd.Context()
 				s, err := c.CreateSnapshot(ctx)
-				if err == nil {
-					s, err = backup.AwaitSnapshot(ctx, c, s)
+				for err == nil && s.GetState() == string(catalog.SnapshotTaking) {
+					if run.Sleep(ctx, snapshotPoll); ctx.Err() != nil {
+						return context.Cause(ctx)
+					}
+					var now []*sdk.Snapshot
+					if now, err = c.Snapshots(ctx, s.GetId()); err == nil {
+						s = now[0]
+					}
+				}
+				if err == nil && s.GetState() != string(catalog.SnapshotKept) {
+					err = fmt.Errorf("snapshot %s failed: see the server's log for the cause", s.GetId())
 				}
 				if err != nil {
 					return err

@@ -152,12 +152,6 @@ func (s *Service) captureStreams(ctx context.Context, streams []catalog.StreamSh
 // shard's row, because that manifest may have been superseded and removed long ago.
 func (s *Service) captureFromBucket(ctx context.Context, row catalog.ShardRow) (catalog.ShardRow, error) {
 	m, err := s.opts.Host.NewestManifest(ctx, row)
-	if damaged(err) { // One shard must not stop the snapshot. A restore takes whatever the bucket has of it.
-		if !row.Base.IsZero() {
-			return catalog.Asleep(row.ID, row.Lineage, row.Epoch, row.Base), nil
-		}
-		err = nil
-	}
 	if err != nil || m == nil {
 		return catalog.ShardRow{ID: row.ID, State: catalog.ShardCreated, Lineage: row.Lineage, Committed: row.Committed}, err
 	}

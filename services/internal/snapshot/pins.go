@@ -11,7 +11,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/tiering"
-	"github.com/varve-io/varve/tiering/bucket"
 )
 
 // ErrDeleting says that a snapshot could not be read because it is being deleted. The caller
@@ -81,43 +80,27 @@ func (s *Service) AllPins(ctx context.Context, snapshots []catalog.SnapshotRow) 
 
 // eachShard calls visit with the row of every shard in a snapshot.
 func (s *Service) eachShard(ctx context.Context, id meta.SnapshotID, visit func(*catalog.ShardRow)) error {
-	hasStreams := func(first string) bool { return first != "" && first != catalog.ProgressPlace }
-	return s.eachPart(ctx, id, hasStreams, func(e catalog.Export) {
-		for i := range e.Shards {
-			visit(&e.Shards[i])
-		}
-	})
-}
-
-// eachPart decodes the parts of a snapshot whose first places are wanted.
-func (s *Service) eachPart(ctx context.Context, id meta.SnapshotID, wanted func(first string) bool, visit func(catalog.Export)) error {
 	snap, err := s.descriptor(ctx, id)
 	if err != nil {
 		return err
 	}
 	for i := range snap.Parts {
-		if !wanted(snap.Parts[i].First) {
-			continue
+		if snap.Parts[i].First == "" {
+			continue // It holds only settings.
 		}
 		part, err := s.opts.Store.Part(ctx, snap, i)
 		if err != nil {
-			return s.suspect(ctx, id, err)
+			return err
 		}
 		export, err := catalog.DecodeExport(part)
 		if err != nil {
 			return fmt.Errorf("part %d: %w", i, err)
 		}
-		visit(export)
+		for j := range export.Shards {
+			visit(&export.Shards[j])
+		}
 	}
 	return nil
-}
-
-// suspect has a snapshot checked if an error says that it has lost an object. It returns the error.
-func (s *Service) suspect(ctx context.Context, id meta.SnapshotID, err error) error {
-	if errors.Is(err, bucket.ErrNotExist) && s.stillKept(ctx, id) { // The store itself reports corrupt objects.
-		_ = s.opts.Catalog.NoteDamage(ctx, catalog.Damage{Object: Folder(id), State: catalog.DamageSuspected})
-	}
-	return err
 }
 
 // stillKept is false only if the catalog says that a snapshot has been deleted.
@@ -136,7 +119,7 @@ func (s *Service) findStream(ctx context.Context, id meta.SnapshotID, name meta.
 	if err == nil && part != nil {
 		found, _, err = catalog.FindInExport(part, name)
 	}
-	return found, s.suspect(ctx, id, err)
+	return found, err
 }
 
 func (s *Service) descriptor(ctx context.Context, id meta.SnapshotID) (*tiering.Snapshot, error) {
@@ -147,7 +130,7 @@ func (s *Service) descriptor(ctx context.Context, id meta.SnapshotID) (*tiering.
 	if err == nil {
 		s.descriptors.put(id, snap)
 	}
-	return snap, s.suspect(ctx, id, err)
+	return snap, err
 }
 
 // descriptorCache holds the descriptors that have been read. A descriptor never changes.
