@@ -98,11 +98,15 @@ func TestAHistoryHoldsFencesAndConditionalAppends(t *testing.T) {
 }
 
 // The twin: brokers that acknowledge before they sync do lose records with the power.
+//
+// The log has its default budget. With 64 MiB, the stream that the runner deletes during its
+// preparation causes a checkpoint within a second, and a checkpoint syncs the log. The preload
+// takes several writes, because the power loss keeps some unsynced writes whole.
 func TestARealLossDoesNotPass(t *testing.T) {
 	s, w := started(t, `
 duration: 1s
-cluster: {flags: {wal-budget: 64MiB, fsync: periodic, fsync-interval: 10s}}
-loads: [{producers: 1, rate: 400, preload: 100KiB}]
+cluster: {flags: {wal-file-size: 9MiB, fsync: periodic, fsync-interval: 1h}}
+loads: [{producers: 1, rate: 400, preload: 4MiB}]
 faults: [{kind: power-loss, at: 500ms, for: 100ms}]`)
 	r, err := runner.Run(t.Context(), s, w, runner.Options{Keep: true})
 	if v := r.Verdict; v.OK() || v.Lost == 0 || len(r.Faults) != 1 {
