@@ -58,7 +58,7 @@ type Checkpointer struct {
 	bulk      atomic.Int64  // bytes of large entries
 	drops     atomic.Uint64 // how often the log has dropped entries
 	pressure  atomic.Bool   // the log has asked for space
-	refused   atomic.Bool   // an append has found no space
+	refused   atomic.Bool   // the same, until that has caused a checkpoint of a mostly empty log
 	requested atomic.Bool
 }
 
@@ -93,7 +93,7 @@ func (c *Checkpointer) Run(ctx context.Context, log *wal.Log) error {
 		wanted := c.requested.Swap(false)
 		// On a full disk, a log that is mostly empty refuses appends until a checkpoint leaves its current
 		// file. The last one may have begun before that file was spent, or before the next one was ready.
-		stuck := st.Pressed && st.Used <= st.Limit/2 && time.Since(last) >= tickEvery && c.refused.Swap(false)
+		stuck := st.Pressed && st.Used <= st.Limit/2 && time.Since(last) >= max(tickEvery, 4*took) && c.refused.Swap(false)
 		due := wanted || stuck || written >= max(st.Limit/8, 1<<20) ||
 			frees && time.Since(last) >= 4*took ||
 			c.pressure.Load() && time.Since(last) >= checkpointQuiet || // even without writes, since it moves short tails out of old files
