@@ -49,6 +49,7 @@ type endpoint struct {
 	quotas  varvev1connect.QuotaServiceClient
 	tables  varvev1connect.TableServiceClient
 
+	backup   varvev1connect.BackupServiceClient
 	recovery varvev1connect.RecoveryServiceClient
 	tokens   varvev1connect.TokenServiceClient
 
@@ -91,6 +92,7 @@ func (c *Client) at(to target) *endpoint {
 	e.usage = varvev1connect.NewUsageServiceClient(calls, to.base, o...)
 	e.tables = varvev1connect.NewTableServiceClient(calls, to.base, o...)
 	e.health = varvev1connect.NewHealthServiceClient(calls, to.base, o...)
+	e.backup = varvev1connect.NewBackupServiceClient(calls, to.base, o...)
 	e.recovery = varvev1connect.NewRecoveryServiceClient(calls, to.base, o...)
 	e.tokens = varvev1connect.NewTokenServiceClient(calls, to.base, o...)
 	if c.http.links != nil {

@@ -32,6 +32,7 @@ type Audit struct {
 	holes       []OffsetRange // the offsets of Packed that no pack holds
 	missing     map[string]bool
 	compactions map[string]*segment.Compaction // of the compacted segments that a listing found, by key
+	auditor     *auditor
 }
 
 // Lost returns the runs of offsets, from start on, whose segments or slices are missing.
@@ -55,6 +56,20 @@ func (a *Audit) Lost(start meta.Offset) (lost []OffsetRange) {
 	return lost
 }
 
+// unnamed describes the listed segments of the shard's history that the audit does not name.
+func (a *Audit) unnamed(ctx context.Context) ([]meta.SegmentRef, error) {
+	named := map[string]bool{}
+	for i := range a.Segments {
+		named[a.Segments[i].Key] = true
+	}
+	m := a.auditor.m
+	found, err := a.auditor.describeAll(ctx, &IndexRef{FirstLSN: 1, NextLSN: m.ArchivedEnd, NextOffset: m.NextOffset}, named)
+	return slices.DeleteFunc(found, func(ref meta.SegmentRef) bool {
+		k, _ := ParseSegmentKey(ref.Key)
+		return !a.auditor.continues(k.Lineage, ref.NextOffset)
+	}), err
+}
+
 // LastIntact returns the newest segment that the bucket has, or nil.
 func (a *Audit) LastIntact() *meta.SegmentRef {
 	for i := len(a.Segments) - 1; i >= 0; i-- {
@@ -66,9 +81,14 @@ func (a *Audit) LastIntact() *meta.SegmentRef {
 }
 
 // AuditManifest checks every object that a manifest names. An object counts as missing only
-// if the store answers "not found" to a request for its key; any other failure is an error.
+// if the store answers "not found" to a request for its key, or it is truncated; any other failure is an error.
 // Base is the range of the shard's row that limits what earlier lineages may contribute.
 func (s *Store) AuditManifest(ctx context.Context, m *Manifest, base Inheritance) (*Audit, error) {
+	return s.auditLists(ctx, m, base, new(IndexRef))
+}
+
+// auditLists also finds the segments and slices of a range that follows the manifest's lists.
+func (s *Store) auditLists(ctx context.Context, m *Manifest, base Inheritance, rest *IndexRef) (*Audit, error) {
 	a, err := s.newAuditor(ctx, m, base)
 	if err != nil {
 		return nil, err
@@ -78,6 +98,11 @@ func (s *Store) AuditManifest(ctx context.Context, m *Manifest, base Inheritance
 	}
 	if err := a.add(ctx, m.Segments); err != nil {
 		return nil, err
+	}
+	if rest.FirstOffset < rest.NextOffset {
+		if err := a.relist(ctx, rest); err != nil {
+			return nil, err
+		}
 	}
 	return a.finish(ctx)
 }
@@ -114,6 +139,7 @@ func (s *Store) newAuditor(ctx context.Context, m *Manifest, base Inheritance) (
 		}
 		a.listed[info.Key] = info.Size
 	}
+	a.auditor = a
 	var err error
 	a.entries, err = s.Slices(ctx, m.Shard)
 	return a, err
@@ -143,14 +169,15 @@ func (a *auditor) indexes(ctx context.Context, refs []IndexRef) error {
 		}
 		// The cache may hold an index object that the bucket has lost.
 		_, err := a.s.bucket.Head(ctx, ref.Key)
-		if missing(err) {
+		var x *indexObject
+		if err == nil {
+			x, err = a.s.list(ctx, ref)
+		}
+		if missingOrCorrupt(err) {
 			err = a.relist(ctx, ref)
 		} else if err == nil {
-			var x *indexObject
-			if x, err = a.s.list(ctx, ref); err == nil {
-				if err = a.indexes(ctx, x.Indexes); err == nil {
-					err = a.add(ctx, x.Segments)
-				}
+			if err = a.indexes(ctx, x.Indexes); err == nil {
+				err = a.add(ctx, x.Segments)
 			}
 		}
 		if err != nil {
@@ -172,12 +199,13 @@ func (a *auditor) finish(ctx context.Context) (_ *Audit, err error) {
 	requests.SetLimit(auditRequests)
 	for i := range a.Segments {
 		key := a.Segments[i].Key
-		if _, ok := a.listed[key]; ok || a.missing[key] {
+		if size, ok := a.listed[key]; ok && size >= a.Segments[i].Size || a.missing[key] {
 			continue
 		}
 		requests.Go(func() error {
-			_, err := a.s.bucket.Head(ctx, key)
-			if gone[i] = missing(err); gone[i] {
+			// A truncated segment has lost its index, without which no block can be verified.
+			info, err := a.s.bucket.Head(ctx, key)
+			if gone[i] = missing(err) || err == nil && info.Size < a.Segments[i].Size; gone[i] {
 				return nil
 			}
 			return err

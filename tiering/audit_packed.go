@@ -74,6 +74,9 @@ func (s *Store) missingPacks(ctx context.Context, keys []pack.Key) ([]pack.Key, 
 
 // checkUploadsReadable fails if the view has left out a pack, which may hold any records.
 func (s *Store) checkUploadsReadable(ctx context.Context) error {
+	if s.fixed != nil {
+		return nil
+	}
 	for _, u := range s.packs.current.Load().uploads {
 		if u.failure.Load() == nil {
 			continue

@@ -237,7 +237,8 @@ func (s *Store) CheckClaim(ctx context.Context) error {
 		return err
 	}
 	top := newest(claims)
-	if len(top) != 1 || top[0] != *held {
+	// A claim that was written again after damage may have another level.
+	if len(top) != 1 || top[0].Generation != held.Generation || top[0].Cluster != held.Cluster || top[0].Released {
 		err = meta.Errorf(meta.ErrForeign, "bucket %s is no longer claimed by cluster %s: its claim of generation %d is gone", s.bucket.Location(), s.opt.Cluster, held.Generation)
 		for _, c := range top {
 			if c.Cluster != s.opt.Cluster {

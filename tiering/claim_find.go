@@ -92,15 +92,26 @@ func (s *Store) claimsWith(ctx context.Context, generation uint32) ([]Claim, err
 func (s *Store) loadClaim(ctx context.Context, generation uint32, cluster meta.ClusterID) (Claim, error) {
 	key := claimKey(generation, cluster)
 	b, err := s.load(ctx, key)
-	if err != nil {
+	if err != nil && !errors.Is(err, meta.ErrCorrupt) {
 		return Claim{}, err
 	}
 	c, err := decodeClaim(b)
-	if err == nil && (c.Generation != generation || c.Cluster != cluster) {
+	misplaced := err == nil && (c.Generation != generation || c.Cluster != cluster)
+	if misplaced {
 		err = meta.Errorf(meta.ErrCorrupt, "the claim object contains generation %d of cluster %s", c.Generation, c.Cluster)
 	}
-	if err != nil {
-		return Claim{}, s.damaged(&DamagedError{Key: key, Len: int64(len(b)), Err: err})
+	if err == nil {
+		return c, nil
 	}
-	return c, nil
+	reported := s.damaged(&DamagedError{Key: key, Len: int64(len(b)), Err: err})
+	if misplaced || errors.Is(err, meta.ErrFormatLevel) {
+		return Claim{}, reported
+	}
+	// The key alone says whose claim it is.
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if held := s.claim.held; held != nil && held.Generation == generation && held.Cluster == cluster {
+		return *held, nil
+	}
+	return Claim{Generation: generation, Cluster: cluster, Level: 1, Window: s.opt.DeleteWindow}, nil
 }

@@ -7,6 +7,8 @@
 // # Objects
 //
 //	claims/<generation>-<cluster id>.json
+//	copies/<number>, only in the target of a backup copy: see services/internal/backup
+//	journal/<generation>-<revision>-<after>-<part>.a and .b: see services/internal/journal
 //	manifests/<namespace>/<name>/<incarnation>/<shard>/<lineage>-<mark LSN>.json
 //	manifests/<namespace>/<name>/<incarnation>/<shard>/<lineage>-<mark LSN>-<depth>.index.json
 //	packs/<generation>/... and roots/<generation>-<number>: see package pack
@@ -18,7 +20,7 @@
 // ([meta.StreamName.Wide]) takes two elements, ~<folded name>/<mask>, which
 // README.md describes under "Names in keys". Objects are
 // immutable and no key is written twice with different content. Segments are
-// package segment's; the others are one line of JSON each:
+// package segment's; those for which no package is named are one line of JSON each:
 //
 //	{"magic":"varve manifest","version":1,"crc32c":"9ae0daaf","body":{ ... }}
 //	  what it is ^            ^ layout      ^ of the bytes of body, as they stand

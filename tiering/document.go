@@ -52,6 +52,9 @@ func decodeDocument(magic string, b []byte, body any) error {
 	if e.Magic != magic {
 		return meta.Errorf(meta.ErrCorrupt, "not a %s: its magic is %.40q", magic, e.Magic)
 	}
+	if e.Version < documentVersion {
+		return meta.Errorf(meta.ErrCorrupt, "%s has version %d", magic, e.Version)
+	}
 	if e.Version != documentVersion {
 		return meta.Errorf(meta.ErrFormatLevel, "%s has version %d: this build reads %d; start a newer build", magic, e.Version, documentVersion)
 	}

@@ -25,7 +25,11 @@ type DamagedError struct {
 
 func (e *DamagedError) Error() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "object %s", e.Key)
+	if strings.HasSuffix(e.Key, "/") { // Nothing records the object's key.
+		fmt.Fprintf(&b, "an object under %s", e.Key)
+	} else {
+		fmt.Fprintf(&b, "object %s", e.Key)
+	}
 	if e.Len > 0 {
 		fmt.Fprintf(&b, ", bytes %d to %d", e.At, e.At+e.Len-1)
 	}
@@ -42,6 +46,7 @@ func (e *DamagedError) Unwrap() []error { return []error{meta.ErrCorrupt, e.Err}
 
 func (s *Store) damaged(e *DamagedError) error {
 	s.count.damaged.Add(1)
+	s.report(e)
 	if f := s.opt.Events.Damaged; f != nil {
 		f(e.Key, e)
 	}

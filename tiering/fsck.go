@@ -81,6 +81,10 @@ type FsckOptions struct {
 	// Snapshots are the ids ("2-15") of the snapshots that the catalog has. If the
 	// listing omits one of them, nothing is called garbage.
 	Snapshots []string
+	// Purged, unless nil, reports the deleted shards whose objects may be gone although a snapshot names them.
+	Purged func(meta.ShardID) bool
+	// Discarded, unless nil, reports the marks from which no restore would continue unless a snapshot names them.
+	Discarded func(meta.ShardID, ManifestID) bool
 }
 
 // Fsck holds every object of a prefix against what manifests, roots and tombstones say. It
@@ -121,18 +125,19 @@ func (f *fsck) shards(ctx context.Context) error {
 			return err
 		})
 	}
-	started := map[meta.ShardID]bool{} // of the shards that have slices
+	started := map[meta.ShardID]bool{} // of the shards that have slices or pins
 	for h, err := range f.homes(each) {
 		if err != nil {
 			return cmp.Or(looking.Wait(), err) // A failed shard cancels the listing.
 		}
-		if len(pack.Of(f.shared.entries, h.id)) > 0 {
+		if len(pack.Of(f.shared.entries, h.id)) > 0 || f.pins[h.id] != nil {
 			started[h.id] = true
 		}
 		start(h)
 	}
-	for _, id := range f.shared.shards() {
-		if !started[id] {
+	for _, id := range slices.AppendSeq(f.shared.shards(), maps.Keys(f.pins)) {
+		if !started[id] && (len(pack.Of(f.shared.entries, id)) > 0 || id.Incarnation > f.dead[id.Stream]) {
+			started[id] = true
 			start(home{id: id})
 		}
 	}

@@ -51,7 +51,11 @@ func (l *look) run(ctx context.Context) error {
 		l.sizes[info.Key] = info.Size
 	}
 	if l.id.Incarnation <= l.dead[l.id.Stream] {
-		if err := l.kept(ctx); err != nil || l.blind || l.unsure {
+		err := l.kept(ctx)
+		if l.o.Purged != nil && l.o.Purged(l.id) {
+			l.found = slices.DeleteFunc(l.found, func(x Finding) bool { return x.Fault != FaultCorrupt })
+		}
+		if err != nil || l.blind || l.unsure {
 			return err
 		}
 		for _, list := range [][]bucket.Info{l.home.manifests, l.home.segments} {
@@ -89,7 +93,7 @@ func (l *look) written(ctx context.Context) (newest *Manifest, err error) {
 	for i := len(l.home.manifests) - 1; i >= 0 && len(list) < 2; i-- {
 		info := l.home.manifests[i]
 		file, err := parseManifestKey(info.Key)
-		if err != nil || file.Depth >= 0 {
+		if err != nil || file.Depth >= 0 || l.discarded(file.ID) {
 			continue
 		}
 		b, err := l.load(ctx, info.Key)
@@ -127,6 +131,8 @@ func (l *look) written(ctx context.Context) (newest *Manifest, err error) {
 	}
 	return newest, nil
 }
+
+func (l *look) discarded(id ManifestID) bool { return l.o.Discarded != nil && l.o.Discarded(l.id, id) }
 
 // kept checks the marks that snapshots keep.
 func (l *look) kept(ctx context.Context) error {
@@ -260,6 +266,9 @@ func (l *look) index(ctx context.Context, m *Manifest, r *IndexRef) (*indexObjec
 func (l *look) segment(ctx context.Context, r *meta.SegmentRef) error {
 	size, there := l.sizes[r.Key]
 	switch {
+	case !there && r.Size == placeholderSize:
+		l.fault(FaultMissing, segmentPrefix(l.id), "offsets %d to %d are in no segment", r.FirstOffset, r.NextOffset-1)
+		return nil
 	case !there:
 		l.fault(FaultMissing, r.Key, "offsets %d to %d can't be read", r.FirstOffset, r.NextOffset-1)
 		return nil

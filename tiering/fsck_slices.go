@@ -3,11 +3,13 @@ package tiering
 import (
 	"cmp"
 	"context"
+	"io"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
 )
@@ -24,7 +26,7 @@ func (l *look) current(ctx context.Context, newest *Manifest) error {
 		}
 	}
 	id := plan.Choose(l.slices, stored...)
-	if id.IsZero() {
+	if id.IsZero() || l.discarded(ManifestID(id)) {
 		return nil
 	}
 	return l.mark(ctx, ManifestID(id), "a restore would continue from it")
@@ -34,7 +36,13 @@ func (l *look) current(ctx context.Context, newest *Manifest) error {
 // or a manifest. The reason says who needs the mark.
 func (l *look) mark(ctx context.Context, id ManifestID, reason string) error {
 	e := plan.State(l.slices, pack.MarkID(id))
-	if e == nil {
+	key := ManifestKey(l.id, id) // A repair may have stored a manifest for a slice's mark.
+	stored := slices.ContainsFunc(l.manifests, func(info bucket.Info) bool { return info.Key == key })
+	if e == nil && !stored && len(l.slices) > 0 && missing(l.src.Read(ctx, key, io.Discard)) {
+		l.fault(FaultMissing, manifestPrefix(l.id), "mark %d of %s has neither a slice nor a manifest: %s", id.Mark, l.id, reason)
+		return nil
+	}
+	if e == nil || stored {
 		m, err := l.stored(ctx, id, reason)
 		if m != nil {
 			l.packed(m)

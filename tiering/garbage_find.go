@@ -21,7 +21,8 @@ const (
 //   - a segment that no manifest or mark names, if its epoch is over or this store gave it
 //     up ([Store.UploadSegment], [Store.GiveUp]);
 //   - a segment or index object that an older manifest names and the newest does not;
-//   - a manifest that is older than the newest two.
+//   - a manifest that is older than the newest two;
+//   - an object of an inherited lineage that the newest manifest does not name.
 //
 // The listing only proposes candidates, so one that omits keys finds less garbage and
 // never more. If the bucket lacks the authority's manifest, or an index object of it, the
@@ -81,9 +82,12 @@ func (f *finder) run(ctx context.Context) error {
 	var old []ManifestID
 	if m != nil && m.Lineage == f.req.Lineage { // A base from an earlier lineage retires nothing.
 		f.found.Newest, f.found.Previous = m.ID(), m.Parent
-		if old, err = f.readOlder(ctx); err != nil {
-			return err
-		}
+		old, err = f.readOlder(ctx)
+	} else {
+		old, err = f.inheritedManifests(ctx)
+	}
+	if err != nil {
+		return err
 	}
 	for _, key := range segments {
 		if err := f.segment(ctx, key); err != nil {
@@ -91,7 +95,7 @@ func (f *finder) run(ctx context.Context) error {
 		}
 		delete(f.retired, key)
 	}
-	if last && !f.found.Newest.IsZero() {
+	if last && (!f.found.Newest.IsZero() || f.req.Nobodys > 0) {
 		err = f.rest(ctx, old)
 	}
 	if err == nil {
@@ -213,6 +217,25 @@ func (f *finder) readOlder(ctx context.Context) ([]ManifestID, error) {
 	return ids, nil
 }
 
+// inheritedManifests returns the manifests of inherited lineages that neither the shard nor a snapshot needs.
+// A restore has discarded them, or their cluster had not deleted them yet.
+func (f *finder) inheritedManifests(ctx context.Context) (ids []ManifestID, _ error) {
+	for _, id := range f.manifests {
+		needed := slices.ContainsFunc(f.current, func(m *Manifest) bool { return id == m.ID() || id == m.Parent })
+		if needed || id.Lineage >= min(f.req.Lineage, f.req.Nobodys) {
+			continue
+		}
+		pinned, err := f.keep.Pinned(ctx, ManifestKey(f.req.Shard, id))
+		if err != nil {
+			return nil, err
+		}
+		if !pinned {
+			ids = append(ids, id)
+		}
+	}
+	return ids, nil
+}
+
 func (f *finder) noteRetired(ctx context.Context, x *Manifest) error {
 	if x == nil {
 		return nil
@@ -251,9 +274,9 @@ func (f *finder) segment(ctx context.Context, key string) error {
 			return f.add(ctx, g)
 		}
 	case f.auth.Marked != nil && f.auth.Marked(key):
-	case k.Lineage != f.req.Lineage && (!retired || !g.Deletable(f.req.Lineage, f.req.Nobodys)):
+	case k.Lineage != f.req.Lineage && !g.Deletable(f.req.Lineage, f.req.Nobodys):
 		f.out.OtherLineages++
-	case retired || g.GivenUp || k.Epoch <= f.auth.Through:
+	case retired || g.GivenUp || k.Lineage != f.req.Lineage || k.Epoch <= f.auth.Through:
 		return f.add(ctx, g)
 	}
 	return nil

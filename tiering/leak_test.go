@@ -19,7 +19,7 @@ import (
 
 var litterObjects = flag.Int("litter", 1100, "how many objects a deleted stream has in MinIO; a page lists 1,000")
 
-// left lists what is in the bucket, but for claims and tombstones: the keys, and the
+// left lists what is in the bucket, but for claims, tombstones and the journal: the keys, and the
 // uploads that nobody finished.
 func (r *real) left(c *miniogo.Client) (keys, uploads []string) {
 	r.t.Helper()
@@ -27,7 +27,7 @@ func (r *real) left(c *miniogo.Client) (keys, uploads []string) {
 		if o.Err != nil {
 			r.t.Fatal(o.Err)
 		}
-		if !strings.HasPrefix(o.Key, "p/claims/") && !strings.HasPrefix(o.Key, "p/tombstones/") {
+		if !strings.HasPrefix(o.Key, "p/claims/") && !strings.HasPrefix(o.Key, "p/tombstones/") && !strings.HasPrefix(o.Key, "p/journal/") {
 			keys = append(keys, o.Key)
 		}
 	}

@@ -507,6 +507,8 @@ func TestAMissingSliceIsNotReplacedByADiscardedOne(t *testing.T) {
 func TestAStoreNoticesTheFirstPackOfAnotherBroker(t *testing.T) {
 	w := &packedShard{world: newWorld(t)}
 	reading := w.open()
+	_, err := reading.Slices(t.Context(), w.shard) // The first look lists the roots, in case the marker is lost.
+	w.check(err)
 	w.b.ResetCounts()
 	if entries, err := reading.Slices(t.Context(), w.shard); err != nil || len(entries) != 0 || w.b.Count(fault.List) != 0 {
 		t.Errorf("without packs: %d entries and %d listings (error %v), want none", len(entries), w.b.Count(fault.List), err)

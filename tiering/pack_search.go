@@ -189,6 +189,9 @@ func (s *Store) Slices(ctx context.Context, shard meta.ShardID) ([]pack.Entry, e
 }
 
 func (s *Store) findSlices(ctx context.Context, shard meta.ShardID, want completeness) ([]pack.Entry, error) {
+	if s.fixed != nil {
+		return slices.Clone(s.fixed.of(shard)), nil
+	}
 	var previous *packView
 	for attempt := 1; ; attempt++ {
 		v, err := s.freshView(ctx)
@@ -241,6 +244,9 @@ func unusable(err error) bool { return missing(err) || unreadableObject(err) }
 // with those of the index, with those of the unindexed packs too, and then with the same of a fresh
 // view. Use returns errNoSlice if the entries lack what it wants. It may keep and change the slice.
 func (s *Store) search(ctx context.Context, shard meta.ShardID, use func([]pack.Entry) error) (err error) {
+	if s.fixed != nil {
+		return use(slices.Clone(s.fixed.of(shard)))
+	}
 	if v := s.packs.current.Load(); v != nil {
 		if done, _, err := s.searchView(ctx, v, shard, use); done {
 			return err

@@ -124,8 +124,9 @@ func (s *Store) newestRoot(ctx context.Context, known pack.RootID, list bool) (i
 		return known, nil
 	}
 	// The marker precedes the first pack, and asking for it costs less than a listing. A later
-	// generation may have inherited packs before it has a marker.
-	if known.Number == 0 && s.Generation() == 1 && !s.HasPacks() {
+	// generation may have inherited packs before it has a marker. The first look lists all the same,
+	// because the marker may be lost.
+	if known.Number == 0 && s.Generation() == 1 && !s.HasPacks() && s.packs.current.Load() != nil {
 		if marked, err := s.hasObject(ctx, MarkerKey(1)); !marked {
 			return id, err
 		}
@@ -152,6 +153,7 @@ func (s *Store) newestRoot(ctx context.Context, known pack.RootID, list bool) (i
 	if id.Generation < generation && s.HasPacks() {
 		if id, err = s.lastRoot(ctx, pack.RootID{Generation: generation}); err == nil && id.Number == 0 {
 			err = meta.Errorf(meta.ErrUnavailable, "%s has the level marker of generation %d, but lists no root of it below %s", s.bucket.Location(), generation, pack.RootFolder)
+			_ = s.damaged(&DamagedError{Key: pack.RootFolder, Err: err})
 		}
 	}
 	return id, err
@@ -179,20 +181,28 @@ func (s *Store) readRoot(ctx context.Context, v *packView, id pack.RootID) error
 	if v.sound {
 		return nil
 	}
-	drafts, err := s.ListPacks(ctx, pack.Prefix(id.Generation, pack.Draft)+meta.Hex(id.Number))
-	if err == nil && len(drafts) == 1 { // Only the catalog knows which of several was committed.
-		if v.root, err = s.LoadDraft(ctx, drafts[0].Key); err == nil {
-			v.sound = true
-			return nil
-		}
+	if v.root = s.onlyDraft(ctx, id); v.root != nil {
+		v.sound = true
+		return nil
 	}
 	if id.Number > 1 {
+		var err error
 		if v.root, err = s.LoadRoot(ctx, pack.RootID{Generation: id.Generation, Number: id.Number - 1}); err == nil {
 			return nil
 		}
 	}
 	v.root, v.rootErr = new(pack.Root), damage
 	return ctx.Err()
+}
+
+// onlyDraft returns the draft of a root, or nil. Only the catalog knows which of several was committed.
+func (s *Store) onlyDraft(ctx context.Context, id pack.RootID) *pack.Root {
+	drafts, err := s.ListPacks(ctx, pack.Prefix(id.Generation, pack.Draft)+meta.Hex(id.Number))
+	if err != nil || len(drafts) != 1 {
+		return nil
+	}
+	root, _ := s.LoadDraft(ctx, drafts[0].Key)
+	return root
 }
 
 // waiting returns the listed packs that the view's root has not indexed. A pack of the old view

@@ -48,6 +48,8 @@ type PastShard struct {
 	Manifest
 	SegmentCount, Bytes uint64      // Bytes includes the records in slices
 	Oldest              meta.Micros // no segment's or slice's last record is older; 0: there is none
+	Newest              meta.Micros // the append time of the last record, or 0
+	Removed             uint64      // how many offsets have no record any more; set by [Salvager.Measure]
 }
 
 // PastOptions narrow a [Store.Past].
@@ -283,6 +285,9 @@ func slim(m *Manifest) PastShard {
 		out.Oldest = m.Older[0].FirstTime
 	} else if len(m.Segments) > 0 {
 		out.Oldest = m.Segments[0].LastTime
+	}
+	if n := len(m.Segments); n > 0 {
+		out.Newest = m.Segments[n-1].LastTime
 	}
 	out.State, out.Older, out.Segments = nil, nil, nil
 	return out

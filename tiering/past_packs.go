@@ -21,7 +21,10 @@ type Packs struct {
 	Entries []pack.Entry // the whole directories of those packs, sorted
 
 	losses  []Loss
-	missing map[pack.Key]bool // indexed packs that the bucket lacks; they stay indexed, and may be put back
+	corrupt bool // some object did not verify
+	// missing has the sizes of the indexed packs that are truncated, and 0 for those that the bucket lacks.
+	// They stay indexed, and may be put back.
+	missing map[pack.Key]int64
 	// What has been read and verified, for a later look at the same bucket.
 	root        *pack.Root
 	index       []pack.Entry
@@ -33,6 +36,11 @@ type Packs struct {
 // the bucket again finds their slices.
 var ErrPacksMoved = meta.Errorf(meta.ErrUnavailable, "the cluster that owns the bucket is rewriting its packs: try again")
 
+// Damaged reports whether the root, the index or any pack was found missing or damaged.
+func (p *Packs) Damaged() bool {
+	return p.corrupt || len(p.losses)+len(p.missing) > 0 || p.root != nil && len(p.root.Parts) > 0 && p.index == nil
+}
+
 // of returns a shard's entries. Those in missing packs have neither records nor a state, but still
 // link its lineages. The receiver may be nil.
 func (p *Packs) of(shard meta.ShardID) []pack.Entry {
@@ -43,7 +51,8 @@ func (p *Packs) of(shard meta.ShardID) []pack.Entry {
 	if len(p.missing) > 0 {
 		entries = slices.Clone(entries)
 		for i := range entries {
-			if e := &entries[i]; p.missing[e.Pack] {
+			e := &entries[i]
+			if size, short := p.missing[e.Pack]; short && e.At+e.BodyLen() > size {
 				e.NextOffset, e.Stateless = e.FirstOffset, true
 			}
 		}
@@ -59,17 +68,27 @@ func (s *Store) readPacks(ctx context.Context, known *Packs, acceptLoss bool) (p
 	}
 	for range refreshAttempts {
 		root, lost, err := s.rootToRestore(ctx, known.root)
+		if err != nil {
+			return nil, err
+		}
+		listed, err := s.listTwice(ctx, pack.Folder)
+		if i := len(listed) - 1; lost == nil && i >= 0 && rootless(listed, root) {
+			// The first root may have been published since it was looked for.
+			if root, lost, err = s.rootToRestore(ctx, known.root); lost == nil && rootless(listed, root) {
+				lost = meta.Errorf(meta.ErrCorrupt, "the bucket has pack %s, but lists no root of its generation under %s", listed[i].Key, pack.RootFolder)
+			}
+		}
 		switch {
 		case err != nil:
 			return nil, err
 		case lost != nil && !acceptLoss:
 			return nil, fmt.Errorf("%w; if the root is lost for good, restore with --accept-loss, which reads the directories of all packs instead", lost)
 		case lost != nil:
-			return s.packsWithoutRoot(ctx, known, lost)
+			return s.packsWithoutRoot(ctx, listed, known, lost)
 		case root == nil:
 			return nil, nil
 		}
-		if p, err = s.packsOf(ctx, root, known); err != nil {
+		if p, err = s.packsOf(ctx, root, listed, known); err != nil {
 			return nil, err
 		}
 		// A root is deleted before the objects that later roots discard. If it is still there,
@@ -110,6 +129,9 @@ func (s *Store) rootToRestore(ctx context.Context, known *pack.Root) (root *pack
 			if root, err = s.LoadRoot(ctx, id); !missingOrCorrupt(err) {
 				return root, nil, err
 			}
+			if draft := s.onlyDraft(ctx, id); draft != nil && !missing(err) {
+				return draft, nil, nil
+			}
 		}
 		if attempt == refreshAttempts || errors.Is(err, meta.ErrCorrupt) {
 			return nil, err, nil
@@ -117,21 +139,37 @@ func (s *Store) rootToRestore(ctx context.Context, known *pack.Root) (root *pack
 	}
 }
 
-// packsOf reads a root's index and the uploads of its generation.
-func (s *Store) packsOf(ctx context.Context, root *pack.Root, known *Packs) (*Packs, error) {
+// rootless reports whether packs exist whose generation must have published a later root than the given one,
+// which may be nil. A restore writes the packs of its first root before that root.
+func rootless(listed []pack.Ref, root *pack.Root) bool {
+	return slices.ContainsFunc(listed, func(r pack.Ref) bool {
+		return (root == nil || r.Key.Generation > root.Generation) && (r.Key.Kind == pack.Uploaded || r.Key.Number > FirstRoot)
+	})
+}
+
+// packsOf reads a root's index, and the directories of the listed packs that may have further slices.
+func (s *Store) packsOf(ctx context.Context, root *pack.Root, listed []pack.Ref, known *Packs) (_ *Packs, err error) {
 	p := &Packs{Root: root.Published(), root: root}
-	waiting, err := s.listTwice(ctx, pack.Prefix(root.Generation, pack.Uploaded))
-	if err != nil {
+	if p.missing, err = s.missingIndexed(ctx, root, listed); err != nil {
 		return nil, err
 	}
-	waiting = slices.DeleteFunc(waiting, func(r pack.Ref) bool { return root.Knows(r.Key) })
+	var waiting, spare []pack.Ref
+	for _, r := range withoutPacks(listed, root.Packs) {
+		switch own := r.Key.Generation == root.Generation && !root.Knows(r.Key); {
+		case own && r.Key.Kind == pack.Uploaded:
+			waiting = append(waiting, r)
+		// A copy of a live bucket can have an older root than its packs, or a newer one.
+		case own && r.Key.Number > root.Number, len(p.missing) > 0 && r.Key.Generation <= root.Generation:
+			spare = append(spare, r)
+		}
+	}
 	if known.root == root && known.index != nil {
 		p.index = known.index
 	} else if p.index, err = s.loadIndex(ctx, root); err != nil && !missingOrCorrupt(err) {
 		return nil, err
 	}
 	if err != nil { // The directories have everything that the index had.
-		return p, s.addDirectories(ctx, p, slices.Concat(root.Packs, waiting), known)
+		return p, s.addDirectories(ctx, p, slices.Concat(p.unreplaced(listed), waiting), spare, known)
 	}
 	p.Refs, p.Entries = slices.Clone(root.Packs), slices.Clip(p.index)
 	for _, ref := range root.Packs {
@@ -139,41 +177,60 @@ func (s *Store) packsOf(ctx context.Context, root *pack.Root, known *Packs) (*Pa
 			p.losses = append(p.losses, unknownSlices(ref.Key, "its directory is damaged"))
 		}
 	}
-	if p.missing, err = s.missingIndexed(ctx, root); err != nil {
-		return nil, err
-	}
-	return p, s.addDirectories(ctx, p, waiting, known)
+	return p, s.addDirectories(ctx, p, waiting, spare, known)
 }
 
-// missingIndexed returns the packs of a root that a listing omits and a request does not find.
-func (s *Store) missingIndexed(ctx context.Context, root *pack.Root) (map[pack.Key]bool, error) {
-	listed, err := s.ListPacks(ctx, pack.Folder)
-	if err != nil {
-		return nil, err
+// unreplaced returns the root's packs, except the missing ones that its round wrote from packs which are all still there.
+func (p *Packs) unreplaced(listed []pack.Ref) (refs []pack.Ref) {
+	inputs := slices.DeleteFunc(slices.Clone(p.root.Delete), func(key pack.Key) bool { return !key.Kind.IsPack() })
+	present := len(inputs) > 0 && !slices.ContainsFunc(inputs, func(key pack.Key) bool { return findRef(listed, key) == nil })
+	for _, ref := range p.root.Packs {
+		size, short := p.missing[ref.Key]
+		if short {
+			ref.Size = size
+		}
+		if !short || !present || ref.Key.Kind != pack.Rewritten || (pack.RootID{Generation: ref.Key.Generation, Number: ref.Key.Number}) != p.Root {
+			refs = append(refs, ref)
+		}
 	}
+	return refs
+}
+
+// missingIndexed asks for the packs of a root that a listing omits, and returns the value of [Packs.missing].
+func (s *Store) missingIndexed(ctx context.Context, root *pack.Root, listed []pack.Ref) (map[pack.Key]int64, error) {
+	sizes := map[pack.Key]int64{}
 	var unlisted []pack.Key
 	for _, ref := range root.Packs {
-		if _, found := slices.BinarySearchFunc(listed, ref.Key, func(r pack.Ref, k pack.Key) int { return r.Key.Compare(k) }); !found {
+		if found := findRef(listed, ref.Key); found == nil {
 			unlisted = append(unlisted, ref.Key)
+		} else if found.Size < ref.Size {
+			sizes[ref.Key] = found.Size
 		}
 	}
 	gone, err := s.missingPacks(ctx, unlisted)
-	missing := map[pack.Key]bool{}
 	for _, key := range gone {
-		missing[key] = true
+		sizes[key] = 0
 	}
-	return missing, err
+	return sizes, err
 }
 
 // packsWithoutRoot reads the directories of all packs. Duplicates and discarded slices among them
 // are harmless, because the cuts lie in packs too.
-func (s *Store) packsWithoutRoot(ctx context.Context, known *Packs, cause error) (*Packs, error) {
-	refs, err := s.listTwice(ctx, pack.Folder)
-	if err != nil {
-		return nil, err
-	}
+func (s *Store) packsWithoutRoot(ctx context.Context, listed []pack.Ref, known *Packs, cause error) (*Packs, error) {
 	p := &Packs{losses: []Loss{{Why: fmt.Sprintf("only the packs that the bucket lists were read: %v", cause)}}}
-	return p, s.addDirectories(ctx, p, refs, known)
+	return p, s.addDirectories(ctx, p, listed, nil, known)
+}
+
+// findRef returns a pack of a sorted list, or nil.
+func findRef(refs []pack.Ref, key pack.Key) *pack.Ref {
+	if i, found := slices.BinarySearchFunc(refs, key, func(r pack.Ref, k pack.Key) int { return r.Key.Compare(k) }); found {
+		return &refs[i]
+	}
+	return nil
+}
+
+func withoutPacks(refs, sorted []pack.Ref) []pack.Ref {
+	return slices.DeleteFunc(slices.Clone(refs), func(r pack.Ref) bool { return findRef(sorted, r.Key) != nil })
 }
 
 // listTwice returns the packs that either of two listings shows.
@@ -185,8 +242,12 @@ func (s *Store) listTwice(ctx context.Context, prefix string) (refs []pack.Ref, 
 		}
 		refs = append(refs, slices.DeleteFunc(listed, func(r pack.Ref) bool { return !r.Key.Kind.IsPack() })...)
 	}
+	return uniqueRefs(refs), nil
+}
+
+func uniqueRefs(refs []pack.Ref) []pack.Ref {
 	sortRefs(refs)
-	return slices.CompactFunc(refs, func(a, b pack.Ref) bool { return a.Key == b.Key }), nil
+	return slices.CompactFunc(refs, func(a, b pack.Ref) bool { return a.Key == b.Key })
 }
 
 func sortRefs(refs []pack.Ref) {
@@ -209,8 +270,9 @@ func (s *Store) loadIndex(ctx context.Context, root *pack.Root) ([]pack.Entry, e
 	return slices.Concat(parts...), nil
 }
 
-// addDirectories adds packs and their slices to p. A pack of which slices are unknown is a loss.
-func (s *Store) addDirectories(ctx context.Context, p *Packs, refs []pack.Ref, known *Packs) error {
+// addDirectories adds packs and their slices to p. A needed pack of which slices are unknown is a loss.
+func (s *Store) addDirectories(ctx context.Context, p *Packs, needed, spare []pack.Ref, known *Packs) error {
+	refs := slices.Concat(needed, spare)
 	found, damage := make([][]pack.Entry, len(refs)), make([]error, len(refs))
 	loads, ctx := errgroup.WithContext(ctx)
 	loads.SetLimit(s.opt.Downloads)
@@ -229,6 +291,8 @@ func (s *Store) addDirectories(ctx context.Context, p *Packs, refs []pack.Ref, k
 	for i, ref := range refs {
 		if damage[i] == nil {
 			p.directories[ref.Key] = found[i]
+		} else if i >= len(needed) {
+			continue
 		} else {
 			p.losses = append(p.losses, unknownSlices(ref.Key, damage[i].Error()))
 		}
@@ -255,6 +319,9 @@ func (s *Store) recoverDirectory(ctx context.Context, ref pack.Ref) (entries []p
 	entries, complete, err := s.ScanPack(ctx, ref)
 	if complete {
 		return entries, nil, nil
+	}
+	if missing(err) {
+		damage = err
 	}
 	if missingOrCorrupt(err) {
 		err = nil

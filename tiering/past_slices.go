@@ -160,6 +160,7 @@ func (p *Packs) countSlices(shard *PastShard) (losses []Loss) {
 	extents, _ := shard.resolve(entries, shard.StartOffset, shard.NextOffset)
 	for _, x := range extents {
 		run := runOf(x)
+		shard.Newest = max(shard.Newest, run.LastTime)
 		if shard.Bytes += uint64(run.Size); shard.Oldest == 0 || run.LastTime < shard.Oldest {
 			shard.Oldest = run.LastTime
 		}

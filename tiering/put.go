@@ -72,9 +72,20 @@ func (s *Store) putSmall(ctx context.Context, key string, data []byte) error {
 	return err
 }
 
-// same reports whether an object holds exactly these bytes.
+// same reports whether an object holds exactly these bytes. It replaces a corrupt document.
 func (s *Store) same(ctx context.Context, key string, data []byte) error {
 	got, _, err := s.bucket.Load(ctx, key, maxDocument)
+	if (err == nil || errors.Is(err, meta.ErrCorrupt)) && !bytes.Equal(got, data) && corruptCopy(got, data) {
+		again, _, err := s.bucket.Load(ctx, key, maxDocument)
+		if err != nil && !errors.Is(err, meta.ErrCorrupt) {
+			return err
+		}
+		if !bytes.Equal(again, got) { // The damage was in the response.
+			return meta.Errorf(meta.ErrUnavailable, "two reads of object %s in %s differ", key, s.bucket.Location())
+		}
+		_, err = s.bucket.Put(ctx, key, bucket.Bytes(data), bucket.PutOptions{})
+		return err
+	}
 	if err != nil {
 		return err
 	}

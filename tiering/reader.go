@@ -337,7 +337,7 @@ func (r *Reader) refresh(ctx context.Context, had *Manifest, lost *missingError,
 	if *gone == lost.key {
 		return r.s.damaged(&DamagedError{
 			Key: lost.key, First: lost.first, Next: lost.next,
-			Err: meta.Errorf(meta.ErrCorrupt, "it is missing from %s, although manifest %s references it", r.s.bucket.Location(), had.Key()),
+			Err: meta.Errorf(meta.ErrCorrupt, "it is missing from %s, although shard %s needs it", r.s.bucket.Location(), had.Shard),
 		})
 	}
 	*gone = lost.key

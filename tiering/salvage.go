@@ -35,7 +35,7 @@ type Inheritance struct {
 // lost list named that very object.
 func (a *auditor) relist(ctx context.Context, lost *IndexRef) error {
 	a.Relisted = true
-	found, err := a.describeAll(ctx, lost)
+	found, err := a.describeAll(ctx, lost, nil)
 	if err != nil {
 		return err
 	}
@@ -55,6 +55,8 @@ func (a *auditor) relist(ctx context.Context, lost *IndexRef) error {
 			})
 		}
 	}
+	// A segment may also hold records that the lists before the range have in slices.
+	found = slices.DeleteFunc(found, func(r meta.SegmentRef) bool { return a.m.packedWithin(r.FirstOffset, r.NextOffset) })
 	for _, ref := range a.generations(found).bestCover(found, at) {
 		fill(ref.FirstOffset, ref.FirstLSN, ref.FirstTime)
 		a.Segments = append(a.Segments, ref)
@@ -85,16 +87,16 @@ func (a *auditor) reappeared(ref *meta.SegmentRef) bool {
 }
 
 // describeAll reads the footers of the listed segments that may belong to a lost list.
-func (a *auditor) describeAll(ctx context.Context, lost *IndexRef) ([]meta.SegmentRef, error) {
+func (a *auditor) describeAll(ctx context.Context, lost *IndexRef, except map[string]bool) ([]meta.SegmentRef, error) {
 	var keys []SegmentKey
 	written := map[meta.Lineage][]SegmentKey{}
 	for key := range a.listed {
 		k, err := ParseSegmentKey(key)
-		if err != nil || k.Lineage > a.m.Lineage {
+		if err != nil || k.Lineage > a.m.Lineage || a.restoredOf(k.Lineage) == 0 {
 			continue
 		}
 		written[k.Lineage] = append(written[k.Lineage], k)
-		if k.Base >= lost.FirstLSN && k.Base < lost.NextLSN && !a.s.wasGivenUp(key) {
+		if k.Base >= lost.FirstLSN && k.Base < lost.NextLSN && !except[key] && !a.s.wasGivenUp(key) {
 			keys = append(keys, k)
 		}
 	}
@@ -107,7 +109,7 @@ func (a *auditor) describeAll(ctx context.Context, lost *IndexRef) ([]meta.Segme
 	requests.SetLimit(auditRequests)
 	for i, k := range keys {
 		requests.Go(func() (err error) {
-			if refs[i], compactions[i], err = a.s.describe(ctx, k.String()); missing(err) {
+			if refs[i], compactions[i], err = a.s.describe(ctx, k.String()); missingOrCorrupt(err) {
 				return nil
 			}
 			return err
@@ -123,7 +125,7 @@ func (a *auditor) describeAll(ctx context.Context, lost *IndexRef) ([]meta.Segme
 		if c := compactions[i]; c != nil {
 			a.compactions[ref.Key], needs = c, max(needs, c.Horizon)
 		}
-		belongs = belongs && needs <= a.m.NextOffset
+		belongs = belongs && needs <= min(a.m.NextOffset, a.restoredOf(keys[i].Lineage))
 		if own := keys[i].Lineage; own <= a.base.Lineage && a.base.Lineage < a.m.Lineage {
 			belongs = belongs && needs <= a.base.Next
 		}
@@ -146,7 +148,7 @@ func (s *Store) describe(ctx context.Context, key string) (meta.SegmentRef, *seg
 	object := &objectReader{ctx, s, key, info.Size}
 	x, err := segment.ReadIndex(object, info.Size)
 	if err != nil {
-		return meta.SegmentRef{}, nil, fmt.Errorf("reading the index of %s: %w", key, err)
+		return meta.SegmentRef{}, nil, fmt.Errorf("reading the index of %s: %w", key, notCorrupt(err))
 	}
 	at := x.StateAt + int64(x.StateLen)
 	ref := meta.SegmentRef{
@@ -158,17 +160,24 @@ func (s *Store) describe(ctx context.Context, key string) (meta.SegmentRef, *seg
 		return meta.SegmentRef{}, nil, fmt.Errorf("object %s: %w", key, err)
 	}
 	if !info.Checked {
-		ref.CRC = 0
-		block := make([]byte, min(info.Size, 4<<20))
-		for at := int64(0); at < info.Size; at += int64(len(block)) {
-			block = block[:min(int64(len(block)), info.Size-at)]
-			if _, err := object.ReadAt(block, at); err != nil {
-				return meta.SegmentRef{}, nil, err
-			}
-			ref.CRC = crc.Update(ref.CRC, block)
+		if ref.CRC, err = s.checksum(ctx, key, info.Size); err != nil {
+			return meta.SegmentRef{}, nil, err
 		}
 	}
 	return ref, x.Compaction, nil
+}
+
+// checksum reads an object and returns its CRC32C.
+func (s *Store) checksum(ctx context.Context, key string, size int64) (sum uint32, _ error) {
+	object, block := &objectReader{ctx, s, key, size}, make([]byte, min(size, 4<<20))
+	for at := int64(0); at < size; at += int64(len(block)) {
+		block = block[:min(int64(len(block)), size-at)]
+		if _, err := object.ReadAt(block, at); err != nil {
+			return 0, err
+		}
+		sum = crc.Update(sum, block)
+	}
+	return sum, nil
 }
 
 // bestCover chooses segments that do not overlap and hold the most records from start on, in
@@ -221,16 +230,13 @@ func (s *Store) SegmentState(ctx context.Context, ref *meta.SegmentRef) ([]byte,
 // those were found by a listing. This is the one case in which a key gets new content, so the
 // caller must have another manifest written after it, which supersedes every cached one.
 func (s *Store) RebuildManifest(ctx context.Context, old *Manifest, a *Audit) (*Manifest, error) {
-	m := *old
+	m := *a.Relist(old)
 	if m.Derived { // The stored manifest takes precedence over the slice of its mark.
 		m.Parent, m.Derived, m.Stored, m.StoredNext = m.Stored, false, ManifestID{}, 0
 	}
 	step := &Step{Manifest: &m}
-	if a.Relisted {
-		m.Packed = joinPacked(clipPacked(a.Packed, m.StartOffset, m.NextOffset))
-		m.Older, m.Compaction = nil, a.compactionOf(old)
-		m.Segments = slices.DeleteFunc(slices.Clone(a.Segments), func(r meta.SegmentRef) bool { return !m.live(r.NextOffset) })
-	}
+	m.Older, m.Segments = slices.Clone(m.Older), slices.Clone(m.Segments)
+	m.dropTrimmed()
 	for len(m.Segments) > width {
 		if len(m.Older) == width-1 {
 			return nil, meta.Errorf(meta.ErrExhausted, "shard %s has too many segments to rebuild its manifest: put the missing objects back", m.Shard)

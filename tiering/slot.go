@@ -185,5 +185,6 @@ func (s *Store) load(ctx context.Context, key string) ([]byte, error) {
 		})
 		return b, err
 	}
-	return retry(ctx, s, s.opt.FetchFor, op, untilRefused(), func(error, time.Duration) { s.count.getRetries.Add(1) })
+	b, err := retry(ctx, s, s.opt.FetchFor, op, untilRefused(), s.countGetRetry)
+	return b, s.name(err, &meta.SegmentRef{Key: key}, 0, 0, 0, 0)
 }

@@ -134,6 +134,8 @@ type Store struct {
 	deletes deleter
 	small   smallSegments
 	packs   packViews
+	fixed   *Packs // unless nil, it replaces the views; see [Salvager.Use]
+	reports chan *DamagedError
 	marked  atomic.Uint32 // the newest generation whose level marker was seen
 
 	mu      sync.Mutex // guards what follows; never held over a request
@@ -152,10 +154,15 @@ func New(o Options) (*Store, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
+	return newStore(o), nil
+}
+
+func newStore(o Options) *Store {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Store{
 		opt: o, bucket: o.Bucket, ctx: ctx, cancel: cancel,
 		permits: make(chan struct{}, o.Downloads),
+		reports: make(chan *DamagedError, maxReports),
 		readers: make(map[*Reader]struct{}),
 		uploads: make(map[*upload]struct{}),
 		givenUp: make(map[string]struct{}),
@@ -168,8 +175,11 @@ func New(o Options) (*Store, error) {
 	s.packs.refreshing = make(chan struct{}, 1)
 	s.small.budget = o.CacheBytes / smallShare
 	s.cache = newCache(o.CacheBytes, disk, &s.count)
-	return s, nil
+	return s
 }
+
+// Bucket returns the store's bucket, for objects whose format this package does not own.
+func (s *Store) Bucket() bucket.Bucket { return s.bucket }
 
 // Grace returns how long retired objects are kept for reads on other brokers.
 func (s *Store) Grace() time.Duration { return max(s.opt.Grace, 0) }

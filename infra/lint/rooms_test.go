@@ -59,27 +59,31 @@ var rooms = []room{
 	{path: "services/internal/membership", may: []string{"meta", "meta/catalog", "services/internal/run"}, tests: inBroker},
 	{path: "services/internal/expiry", may: []string{"meta", "meta/catalog", "services/internal/ttlcache"}, tests: slices.Concat(served, []string{"sdk/batch", "services/internal/access", "services/internal/api"})},
 	{path: "services/internal/clock", may: []string{"meta", "meta/catalog", "services/internal/run", "services/internal/streamcache"}, tests: inBroker},
-	{path: "services/internal/snapshot", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: slices.Concat(inBroker, []string{"sdk/proto/...", "services/internal/restore"})},
+	{path: "services/internal/snapshot", may: []string{"services/internal/replica", "meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: slices.Concat(inBroker, []string{"sdk/proto/...", "services/internal/restore"})},
 	{path: "services/internal/reader", may: []string{"meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/ttlcache"}, tests: inBroker},
 
 	{path: "services/internal/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: inBroker},
 	{path: "services/internal/compactor", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "tiering/pack/..."}, tests: inBroker},
+	{path: "services/internal/journal", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: served},
+	{path: "services/internal/recovery", may: slices.Concat(lower, []string{"services/internal/journal"}), tests: restoring},
+	{path: "services/internal/scrub", may: slices.Concat(lower, recovering, []string{"services/internal/compactor"}), tests: slices.Concat(restoring, []string{"services/internal/archive"})},
+	{path: "services/internal/backup", may: slices.Concat(lower, recovering, []string{"sdk"}), tests: restoring},
 	{path: "services/internal/compaction", may: []string{"meta", "meta/entry", "sdk/batch", "tiering"}, tests: slices.Concat(lower, served)},
 	{path: "services/internal/archive", may: slices.Concat(lower, []string{"services/internal/clock", "services/internal/compaction", "services/internal/gc"}), tests: inBroker},
 	{path: "services/internal/credit", may: []string{"meta", "meta/catalog"}},
 	{path: "services/internal/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}, tests: inBroker},
 	{path: "services/internal/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/archive", "services/internal/replica", "services/internal/run"}, tests: inBroker},
 	{path: "services/internal/queue", may: []string{"meta", "meta/entry", "sdk/batch", "services/internal/replica", "services/internal/ttlcache"}, tests: slices.Concat(served, []string{"meta/catalog", "services/internal/access", "services/internal/api", "services/internal/broker"})},
-	{path: "services/internal/broker", may: slices.Concat(lower, []string{"services/internal/expiry", "services/internal/queue", "services/internal/archive", "services/internal/compactor", "services/internal/credit", "services/internal/gc", "services/internal/repair", "services/internal/ttlcache", "services/internal/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
+	{path: "services/internal/broker", may: slices.Concat(lower, recovering, []string{"services/internal/scrub", "services/internal/expiry", "services/internal/queue", "services/internal/archive", "services/internal/compactor", "services/internal/credit", "services/internal/gc", "services/internal/repair", "services/internal/ttlcache", "services/internal/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
 	{path: "services/internal/control", may: lower, tests: fakes},
-	{path: "services/internal/brokertest", may: slices.Concat(inBroker, []string{"services/internal/archive", "services/internal/control"})},
+	{path: "services/internal/brokertest", may: slices.Concat(inBroker, recovering, []string{"services/internal/archive", "services/internal/control"})},
 
-	{path: "services/internal/health", may: []string{"meta", "meta/catalog", "services/internal/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, served)},
+	{path: "services/internal/health", may: []string{"services/internal/recovery", "meta", "meta/catalog", "services/internal/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, served)},
 
 	{path: "services/internal/group", may: []string{"meta", "meta/entry"}, tests: slices.Concat(served, []string{"sdk/batch", "services/internal/access", "services/internal/api", "services/internal/broker"})},
 	{path: "services/internal/table", may: []string{"meta", "meta/catalog", "sdk/batch", "services/internal/reader"}, tests: slices.Concat(served, []string{"meta/entry", "services/internal/api"})},
 	{path: "services/internal/access", may: []string{"meta", "meta/catalog"}, tests: fakes},
-	{path: "services/internal/api", may: []string{"services/internal/budget", "services/internal/ttlcache", "services/internal/queue", "services/internal/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/access", "services/internal/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/health", "services/internal/reader", "services/internal/replica", "services/internal/snapshot", "services/internal/table"}, tests: slices.Concat(lower, served)},
+	{path: "services/internal/api", may: []string{"services/internal/recovery", "services/internal/budget", "services/internal/ttlcache", "services/internal/queue", "services/internal/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/access", "services/internal/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/health", "services/internal/reader", "services/internal/replica", "services/internal/snapshot", "services/internal/table"}, tests: slices.Concat(lower, served)},
 	{path: "services/internal/edge", may: []string{"services/internal/budget", "services/internal/parse", "services/internal/quota", "meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker"})},
 	{path: "services/internal/kafka", may: []string{"meta", "meta/catalog", "sdk/batch", "services/internal/access", "services/internal/api", "services/internal/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker", "services/internal/certs", "services/internal/group", "services/internal/restore", "services/internal/quota"})},
 	{path: "services/internal/rest", may: []string{"meta", "sdk/batch", "services/internal/access", "services/internal/api", "services/internal/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/quota", "services/internal/restore"})},
@@ -87,7 +91,7 @@ var rooms = []room{
 	{path: "services/internal/record", may: []string{"sdk", "sdk/batch", "sdk/proto/..."}},
 
 	{path: "services/internal/backend", may: []string{"services/internal/peer", "services/internal/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "tiering/pack", "wal/vfs", "services/internal/run"}, tests: fakes},
-	{path: "services/internal/restore", may: slices.Concat(lower, []string{"services/internal/backend", "services/internal/control"}), tests: slices.Concat(fakes, []string{"services/internal/archive", "services/internal/broker"})},
+	{path: "services/internal/restore", may: slices.Concat(lower, recovering, []string{"sdk", "services/internal/backend", "services/internal/broker", "services/internal/record"}), tests: slices.Concat(fakes, []string{"services/internal/archive"})},
 	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/browser", "services/internal/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/kafka", "services/internal/rest", "services/internal/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/internal/nodetest", may: []string{"..."}},
@@ -103,7 +107,7 @@ var rooms = []room{
 	{path: "loadtest/internal/kafkacheck", may: []string{"loadtest/check"}},
 	{path: "loadtest/fault", may: []string{"infra/disk", "infra/front", "infra/store", "loadtest/cluster"}},
 	{path: "loadtest/local", may: []string{"infra/disk", "infra/front", "infra/minio", "infra/server", "loadtest/cluster", "loadtest/driver/...", "loadtest/fault", "loadtest/workload"}, tests: []string{"loadtest/runner"}},
-	{path: "loadtest/disaster", may: []string{"sdk/...", "infra/disk", "infra/front", "infra/minio", "infra/store", "infra/versity", "loadtest/check", "loadtest/cluster"}},
+	{path: "loadtest/disaster", may: []string{"sdk/...", "infra/disk", "infra/front", "infra/minio", "infra/store", "infra/versity", "loadtest/check", "loadtest/cluster"}, tests: []string{"infra/conda"}},
 	{path: "loadtest/upgrade", may: []string{"sdk/...", "infra/gotest", "infra/loopback", "infra/server", "loadtest/check", "loadtest/cluster"}},
 	{path: "loadtest/secure", tests: []string{"sdk/...", "loadtest/cluster", "loadtest/driver", "loadtest/verify"}},
 	{path: "loadtest/tour", may: []string{"infra/server", "loadtest/cluster"}},
@@ -150,6 +154,12 @@ var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket
 
 // served is what tests need that use a package through a running server.
 var served = slices.Concat(fakes, []string{"sdk", "sdk/proto/..."})
+
+// recovering are the packages that say what a bucket would restore.
+var recovering = []string{"services/internal/journal", "services/internal/recovery"}
+
+// restoring is what tests need that copy and restore a running server.
+var restoring = slices.Concat(served, []string{"services/internal/backup", "services/internal/restore"})
 
 // lower is what broker and control may import: every room under them but the
 // adapters, which main wires in.

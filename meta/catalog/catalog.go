@@ -136,7 +136,14 @@ func (c *Catalog) ReloadLevel(ctx context.Context) error {
 // conflict. applied is false only for an ordinary conflict; one that the program knows is
 // such a conflict, too, as what was read has to be judged anew by it.
 func (c *Catalog) commit(ctx context.Context, t Transaction) (Result, error) {
-	level, guarded := encodeNumber(uint64(c.Level())), !c.opt.Twins.NoLevelGuard
+	return c.commitAt(ctx, func(uint16) Transaction { return t })
+}
+
+// commitAt is commit for a transaction that depends on the format level.
+func (c *Catalog) commitAt(ctx context.Context, prepare func(level uint16) Transaction) (Result, error) {
+	known := c.Level()
+	t := prepare(known)
+	level, guarded := encodeNumber(uint64(known)), !c.opt.Twins.NoLevelGuard
 	guards := make([]Compare, 0, len(t.If)+len(c.fence)+len(c.given)+1)
 	if guarded {
 		guards = append(guards, Compare{Kind: CompareValue, Key: keyLevel, Value: level})
@@ -149,7 +156,7 @@ func (c *Catalog) commit(ctx context.Context, t Transaction) (Result, error) {
 	if found := r.Found[keyLevel]; guarded && !bytes.Equal(found.Value, level) {
 		switch err := c.ReloadLevel(ctx); {
 		case err == nil && len(guards) == 1: // it hangs on nothing that was read
-			return c.commit(ctx, t)
+			return c.commitAt(ctx, prepare)
 		case err == nil:
 			return r, nil
 		case !errors.Is(err, meta.ErrFormatLevel):

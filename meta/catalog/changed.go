@@ -18,10 +18,18 @@ const (
 	areaFeatures                     // finalized features
 	areaPackRequests                 // requests for a round of the compactor
 	areaDeadlines                    // streams that expire
+	AreaJournal                      // changes that the journal lacks
+	AreaUnconfirmed                  // the hold on expiry after a restore
+	AreaDamage                       // notes of damage in the bucket
+	AreaSnapshots                    // the rows of snapshots
+	AreaVerified                     // the result of their verification
 )
 
 func (a Area) prefix() string {
-	return [...]string{"", dirBrokers, dirShards, dirStreams, dirNamespaces, keyController, dirFeatures, keyPackWanted, dirDeadlines}[a]
+	return [...]string{
+		"", dirBrokers, dirShards, dirStreams, dirNamespaces, keyController, dirFeatures, keyPackWanted, dirDeadlines,
+		dirPending, keyUnconfirmed, dirDamage, dirSnapshots, keyVerified,
+	}[a]
 }
 
 // Revision is the catalog's revision now. Read it before the rows that [Catalog.Changed]

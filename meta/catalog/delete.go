@@ -53,16 +53,32 @@ func (c *Catalog) delete(ctx context.Context, n meta.StreamName, incarnation met
 	})
 }
 
-// deleteOnce tries the transaction once. It compares every shard row it removes,
-// so that a grant under way cannot leave a member's by-broker copy behind.
+// deleteOnce tries the transaction once.
 func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow, check deleteCheck) (Deleted, error) {
-	stone, stoneAt, _, err := c.tombstone(ctx, row.Name)
+	d, t, err := c.prepareDelete(ctx, row, check)
 	if err != nil {
 		return Deleted{}, err
 	}
+	if len(t.Then) >= MaxOps { // The journal adds one.
+		t.Then = deleteByPrefix(t.Then, row)
+	}
+	r, err := c.commitJournaled(ctx, t)
+	if err == nil && !r.Applied {
+		err = errRaced
+	}
+	return d, err
+}
+
+// prepareDelete returns the transaction, whose first operation removes the stream's row. It compares every
+// shard row it removes, so that a grant under way cannot leave a member's by-broker copy behind.
+func (c *Catalog) prepareDelete(ctx context.Context, row StreamRow, check deleteCheck) (Deleted, Transaction, error) {
+	stone, stoneAt, _, err := c.tombstone(ctx, row.Name)
+	if err != nil {
+		return Deleted{}, Transaction{}, err
+	}
 	page, err := c.kv.Range(ctx, RangeRequest{Prefix: incarnationDir(row)})
 	if err != nil {
-		return Deleted{}, err
+		return Deleted{}, Transaction{}, err
 	}
 	d := Deleted{Stream: row, Tombstone: meta.Tombstone{Stream: row.Name, Through: max(stone.Through, row.Incarnation)}}
 	guards := append(
@@ -76,7 +92,7 @@ func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow, check deleteChe
 	for _, kv := range page.Items {
 		s, err := decodeShard(kv)
 		if err != nil {
-			return Deleted{}, err
+			return Deleted{}, Transaction{}, err
 		}
 		d.Shards = append(d.Shards, s)
 		guards = append(guards, unchanged(kv.Key, kv.Mod, kv.Value)...)
@@ -88,20 +104,13 @@ func (c *Catalog) deleteOnce(ctx context.Context, row StreamRow, check deleteChe
 		if deadline, same, err = c.readDeadline(ctx, row); err == nil {
 			guards, ops = append(guards, same...), append(ops, deadline.remove()...)
 		} else if !isNotFound(err) { // If the stream is gone, the comparison of its row fails.
-			return Deleted{}, err
+			return Deleted{}, Transaction{}, err
 		}
 	}
 	if err := check(&d, deadline.At); err != nil {
-		return Deleted{}, err
+		return Deleted{}, Transaction{}, err
 	}
-	if len(ops) > MaxOps {
-		ops = deleteByPrefix(ops, row)
-	}
-	r, err := c.commit(ctx, Transaction{If: guards, Then: ops})
-	if err == nil && !r.Applied {
-		err = errRaced
-	}
-	return d, err
+	return d, Transaction{If: guards, Then: ops}, nil
 }
 
 // deleteByPrefix shortens the operations that delete a large stream. Those in the stream's folders

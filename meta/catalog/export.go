@@ -3,6 +3,7 @@ package catalog
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -23,10 +24,11 @@ type Export struct {
 	Streams    []StreamRow
 	Tombstones []meta.Tombstone
 	Shards     []ShardRow
+	Progress   []Progress
 }
 
 // exportDirs are what an export holds, in the order an import writes it.
-var exportDirs = [...]string{dirFeatures, dirTokens, dirNamespaces, dirQuotas, dirTombstones, dirStreams, dirShards}
+var exportDirs = [...]string{dirFeatures, dirTokens, dirNamespaces, dirQuotas, dirTombstones, dirStreams, dirShards, dirProgress}
 
 // Settings reads the catalog at one revision, without streams and shards: those follow by
 // [Catalog.EachStream]. A compaction while it reads makes it start over.
@@ -87,6 +89,8 @@ func (e *Export) add(dir string, kv KeyValue) (err error) {
 		err = push(&e.Streams, kv, decodeStream)
 	case dirShards:
 		err = push(&e.Shards, kv, decodeExportedShard)
+	case dirProgress:
+		err = push(&e.Progress, kv, decodeProgress)
 	}
 	return err
 }
@@ -143,6 +147,9 @@ func (e Export) Encode() []byte {
 	}
 	for _, s := range e.Shards {
 		line(shardKey(s.ID), encodeShard(s))
+	}
+	for _, p := range e.Progress {
+		line(dirProgress+p.Shard.Key(), base64.StdEncoding.AppendEncode(nil, p.State))
 	}
 	return binary.LittleEndian.AppendUint32(b, crc.Sum(b))
 }

@@ -24,6 +24,10 @@ const (
 	// FeatureQuotas allows quotas. Format level 1 neither enforces them nor reads a snapshot that
 	// holds one.
 	FeatureQuotas = "quotas"
+	// FeatureRecovery allows the journal of the catalog in the bucket, snapshots that capture positions
+	// before records, and gaps that a repair leaves in any stream. Format level 2 would restore old
+	// settings, and cannot read such a snapshot.
+	FeatureRecovery = "recovery"
 	// FeatureSharedObjects allows the records of many shards in one object. Format level 1 cannot
 	// read the archive marks of such shards, and would restore them without those records.
 	FeatureSharedObjects = "shared-objects"
@@ -49,5 +53,6 @@ func KnownFeatures() map[string]uint16 {
 		FeatureWideNames:       2,
 		FeatureGroupState:      2,
 		FeatureSharedObjects:   2,
+		FeatureRecovery:        recoveryLevel,
 	}
 }

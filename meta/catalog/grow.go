@@ -107,7 +107,7 @@ func (c *Catalog) growOnce(ctx context.Context, row StreamRow, shards uint32) (S
 		s := ShardRow{ID: row.Shard(n), State: ShardCreated, Lineage: meta.NewLineage(max(cluster.Generation, 1), 0)}
 		ops = append(ops, rewrite(nil, &s, false)...)
 	}
-	r, err := c.commit(ctx, Transaction{If: unchanged(streamKey(row.Name), row.Revision, EncodeStream(row)), Then: ops})
+	r, err := c.commitJournaled(ctx, Transaction{If: unchanged(streamKey(row.Name), row.Revision, EncodeStream(row)), Then: ops})
 	if err == nil && !r.Applied {
 		err = errRaced
 	}

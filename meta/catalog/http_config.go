@@ -73,7 +73,7 @@ func (c *Catalog) setClosed(ctx context.Context, seen StreamRow, closed bool) (S
 		}
 		read := unchanged(streamKey(row.Name), row.Revision, EncodeStream(row))
 		row.Config.Closed = closed
-		r, err := c.commit(ctx, Transaction{If: read, Then: []Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}})
+		r, err := c.commitJournaled(ctx, Transaction{If: read, Then: []Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}

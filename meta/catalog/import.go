@@ -80,11 +80,7 @@ func (c *Catalog) Import(ctx context.Context, e Export) error {
 // PurgeAgain has deleted incarnations looked for in the bucket, after a restore: what was
 // noted of them went with the catalog of before. It can be repeated.
 func (c *Catalog) PurgeAgain(ctx context.Context, deleted []meta.Tombstone) error {
-	var rows []importGroup
-	for _, t := range deleted {
-		rows = append(rows, importGroup{ops: []Op{{Key: purgeKey(t.Stream, t.Through), Value: encodeNumber(uint64(Level))}}})
-	}
-	return c.importAll(ctx, rows)
+	return c.ImportPurges(ctx, deleted, nil)
 }
 
 // importGroup is rows that are written together or not at all.

@@ -33,7 +33,7 @@ func (c *Catalog) CreateNamespace(ctx context.Context, name string, cfg Namespac
 			}
 			return old, err
 		}
-		r, err := c.commit(ctx, Transaction{
+		r, err := c.commitJournaled(ctx, Transaction{
 			If:   []Compare{{Kind: CompareMod, Key: key}},
 			Then: []Op{{Key: key, Value: encodeNamespace(row)}},
 		})
@@ -79,7 +79,7 @@ func (c *Catalog) UpdateNamespace(ctx context.Context, name string, cfg Namespac
 		}
 		read := unchanged(namespaceKey(name), row.Revision, encodeNamespace(row))
 		row.Config = cfg
-		r, err := c.commit(ctx, Transaction{
+		r, err := c.commitJournaled(ctx, Transaction{
 			If:   read,
 			Then: []Op{{Key: namespaceKey(name), Value: encodeNamespace(row)}},
 		})
@@ -116,7 +116,7 @@ func (c *Catalog) DeleteNamespace(ctx context.Context, name string) error {
 		if !c.opt.Twins.NamespaceDeleteUnguarded {
 			guards = append(guards, Compare{Kind: CompareEmpty, Key: dirStreams + name + "/"})
 		}
-		r, err := c.commit(ctx, Transaction{If: guards, Then: []Op{{Key: namespaceKey(name), Delete: true}}})
+		r, err := c.commitJournaled(ctx, Transaction{If: guards, Then: []Op{{Key: namespaceKey(name), Delete: true}}})
 		if err == nil && !r.Applied {
 			return none, errRaced
 		}

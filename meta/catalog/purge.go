@@ -161,6 +161,9 @@ const purgeWhole = 0
 
 // PurgeWhole has what snapshots keep of a name's deleted streams removed, too.
 func (c *Catalog) PurgeWhole(ctx context.Context, n meta.StreamName) error {
+	if err := c.notePurgedName(ctx, n); err != nil {
+		return err
+	}
 	_, err := change(ctx, c, "purge all of "+n.String(), func() (struct{}, error) {
 		items, at, err := readAll(ctx, c.kv, dirPurges+n.Escaped()+"/")
 		if err != nil {

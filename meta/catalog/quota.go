@@ -114,7 +114,7 @@ func (c *Catalog) UpdateQuota(ctx context.Context, namespace string, update func
 			write = Op{Key: write.Key, Value: encodeQuota(QuotaRow{namespace, q})}
 		}
 		// Creations do not raise the count while there is no limit, so the next one counts again.
-		r, err := c.commit(ctx, Transaction{If: guards, Then: []Op{write, {Key: dirStreamCounts + namespace, Delete: true}}})
+		r, err := c.commitJournaled(ctx, Transaction{If: guards, Then: []Op{write, {Key: dirStreamCounts + namespace, Delete: true}}})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}

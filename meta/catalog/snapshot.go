@@ -33,6 +33,7 @@ type SnapshotRow struct {
 	Shards    uint64
 	Missing   uint64   // of these, shards that were not captured in full
 	Revision  Revision // of the last write; not stored
+	Parts     uint64   // how many it has; 0 without [FeatureRecovery]
 }
 
 type snapshotWire struct {
@@ -46,10 +47,11 @@ type snapshotWire struct {
 	Streams   uint64         `json:"streams"`
 	Shards    uint64         `json:"shards"`
 	Missing   uint64         `json:"missing"`
+	Parts     uint64         `json:"parts,omitempty"`
 }
 
 func encodeSnapshot(s SnapshotRow) []byte {
-	return encode(snapshotWire{Level, s.ID.Key(), s.State, s.By, s.Boot, s.Scheduled, s.Created, s.Streams, s.Shards, s.Missing})
+	return encode(snapshotWire{Level, s.ID.Key(), s.State, s.By, s.Boot, s.Scheduled, s.Created, s.Streams, s.Shards, s.Missing, s.Parts})
 }
 
 func decodeSnapshot(kv KeyValue) (SnapshotRow, error) {
@@ -64,7 +66,7 @@ func decodeSnapshot(kv KeyValue) (SnapshotRow, error) {
 	if snapshotKey(id) != kv.Key {
 		return SnapshotRow{}, misplaced(kv, "snapshot "+w.ID)
 	}
-	return SnapshotRow{id, w.State, w.By, w.Boot, w.Scheduled, w.Created, w.Streams, w.Shards, w.Missing, kv.Mod}, nil
+	return SnapshotRow{id, w.State, w.By, w.Boot, w.Scheduled, w.Created, w.Streams, w.Shards, w.Missing, kv.Mod, w.Parts}, nil
 }
 
 // Snapshots lists all snapshots, oldest first.

@@ -18,6 +18,8 @@ type CreateStream struct {
 	Config  StreamConfig
 	Request string // the client's id for this request; repeating it gets the same stream
 	Filling bool   // its shards are not to be used before [Catalog.Filled]
+	// Replace, unless it is 0, is the incarnation that has the name. The same transaction deletes it.
+	Replace meta.Incarnation
 }
 
 // Create makes a stream and its shards' rows in one transaction, under the next
@@ -38,15 +40,18 @@ func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow,
 		if err != nil {
 			return StreamRow{}, err
 		}
+		var old StreamRow
 		if found {
-			old, err := decodeStream(kv)
+			old, err = decodeStream(kv)
+		}
+		if found && (err != nil || old.Incarnation != want.Replace) {
 			if err == nil && old.Request != mine {
 				err = meta.Errorf(meta.ErrExists, "stream %s exists already", want.Name)
 			}
 			created = tried
 			return old, err
 		}
-		row, err := c.createOnce(ctx, want, mine)
+		row, err := c.createOnce(ctx, want, mine, old)
 		tried = tried || isUnknown(err)
 		created = err == nil
 		return row, err
@@ -93,7 +98,7 @@ func (w CreateStream) validate() error {
 // createOnce reads what a create depends on and tries the transaction once. Two
 // creates of one name, a create and a delete, and an attempt that lands late all
 // meet in its comparisons: the name is absent and the tombstone is the one read.
-func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request string) (StreamRow, error) {
+func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request string, replaced StreamRow) (StreamRow, error) {
 	ns, err := c.Namespace(ctx, want.Name.Namespace)
 	if isNotFound(err) {
 		err = fmt.Errorf("%w: create it first with `varve namespace create %s`", err, want.Name.Namespace)
@@ -116,7 +121,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	if err != nil {
 		return StreamRow{}, err
 	}
-	reserved, err := c.reserveStream(ctx, want.Name)
+	reserved, err := c.claimName(ctx, cluster, want.Name, replaced)
 	if err != nil {
 		return StreamRow{}, err
 	}
@@ -126,7 +131,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	}
 	clock := meta.MicrosOf(c.opt.Now())
 	row := StreamRow{
-		Name: want.Name, Incarnation: c.incarnation(clock, now, stone.Through, cluster.Floor),
+		Name: want.Name, Incarnation: c.incarnation(clock, now, max(stone.Through, replaced.Incarnation), cluster.Floor),
 		Shards: shards, Config: want.Config, Created: clock, Request: request,
 	}
 	if want.Filling && row.Config.ExpiresAt <= clock {
@@ -140,9 +145,12 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 		s := ShardRow{ID: row.Shard(n), State: state, Lineage: meta.NewLineage(max(cluster.Generation, 1), 0)}
 		ops = append(ops, rewrite(nil, &s, false)...)
 	}
-	r, err := c.commit(ctx, Transaction{
+	commit := c.commitJournaled
+	if want.Filling || shards == 1 && row.Config == (StreamConfig{}) {
+		commit = c.commit // The manifests of a copy have its row, and a plain stream has no settings to lose.
+	}
+	r, err := commit(ctx, Transaction{
 		If: slices.Concat(
-			unchanged(streamKey(row.Name), 0, nil),
 			unchanged(tombstoneKey(row.Name), stoneAt, encodeTombstone(stone)),
 			unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns)),
 			unchanged(keyCluster, ckv.Mod, ckv.Value),
@@ -155,6 +163,23 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	}
 	row.Revision = r.Revision
 	return row, err
+}
+
+// claimName returns the part of a creation that checks that the name is free, or frees it.
+func (c *Catalog) claimName(ctx context.Context, cluster Cluster, n meta.StreamName, replaced StreamRow) (Transaction, error) {
+	if replaced.Incarnation != 0 {
+		_, t, err := c.prepareDelete(ctx, replaced, func(*Deleted, meta.Micros) error { return nil })
+		if err == nil {
+			t.Then = deleteByPrefix(t.Then[1:], replaced)
+		}
+		return t, err
+	}
+	if err := c.refuseReserved(ctx, cluster, n); err != nil {
+		return Transaction{}, err
+	}
+	t, err := c.reserveStream(ctx, n)
+	t.If = append(t.If, unchanged(streamKey(n), 0, nil)...)
+	return t, err
 }
 
 // incarnation is the next number for a name: never one that was handed out
@@ -242,7 +267,7 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 		}
 		read := unchanged(streamKey(n), row.Revision, EncodeStream(row))
 		row.Config = cfg
-		r, err := c.commit(ctx, Transaction{
+		r, err := c.commitJournaled(ctx, Transaction{
 			If:   read,
 			Then: []Op{{Key: streamKey(n), Value: EncodeStream(row)}},
 		})

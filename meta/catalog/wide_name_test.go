@@ -40,8 +40,10 @@ func TestImportingAWideNameFinalizesItsFeatureBesideOthers(t *testing.T) {
 
 func TestImportingAWideNameRestoresTheOtherFeaturesOfItsLevel(t *testing.T) {
 	const wide = catalog.FeatureWideNames
+	same := catalog.KnownFeatures()
+	maps.DeleteFunc(same, func(_ string, level uint16) bool { return level > same[wide] })
 	for _, tc := range []struct{ snapshot, want []string }{
-		{nil, slices.Sorted(maps.Keys(catalog.KnownFeatures()))},
+		{nil, slices.Sorted(maps.Keys(same))},
 		{[]string{wide}, []string{wide}}, // The snapshot shows that the other feature was off.
 	} {
 		ctx, c := t.Context(), featureCatalog(t, releasedStore(t))

@@ -162,3 +162,12 @@ func Join(inputs []*Slice, from meta.Offset, keepState bool) (*Slice, error) {
 	}
 	return joined, err
 }
+
+// HeaderOnly returns the entry without its records and its state. It still links its lineage to an earlier one.
+func (e *Entry) HeaderOnly() Entry {
+	out := Entry{Header: e.Header, Pack: e.Pack, At: e.At}
+	out.NextOffset, out.StartOffset = e.FirstOffset, min(e.StartOffset, e.FirstOffset)
+	out.FirstTime, out.LastTime, out.Stateless = 0, 0, true
+	out.StateCRC = out.checksum(nil)
+	return out
+}

@@ -58,7 +58,8 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 			Snapshots.Create Snapshots.List Snapshots.Get Snapshots.Delete Snapshots.Undelete
 			Cluster.Status Cluster.ListBrokers Cluster.DrainBroker Cluster.ListFeatures Cluster.FinalizeFeature Cluster.Inherit
 			Cluster.ListCatalogMembers Cluster.AddCatalogMember Cluster.RemoveCatalogMember
-			Cluster.Health Cluster.ConfirmClock`,
+			Cluster.Health Cluster.ConfirmClock
+			Backup.DescribeBucket Backup.RepairDamage Backup.ConfirmSettings Backup.LeftOut Backup.Adopt Backup.Purge`,
 	} {
 		for _, name := range strings.Fields(operations) {
 			rules[name] = action

@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/control"
+	"github.com/varve-io/varve/services/internal/recovery"
 )
 
 // Cluster holds an operator's operations on brokers, features, catalog members and health.
@@ -243,5 +244,10 @@ func (s Cluster) Inherit(ctx context.Context, p access.Principal) error {
 	if err := s.authorizeCluster(ctx, p); err != nil {
 		return err
 	}
-	return s.catalog.Inherit(ctx)
+	err := s.catalog.Inherit(ctx)
+	if err == nil { // The controller finishes this if the call ends first.
+		err = recovery.DeleteDiscarded(ctx, s.catalog, s.broker.Store().Generation())
+	}
+	s.save(ctx, &err, nil)
+	return err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/queue"
 )
 
 // ConsumerGroup is a group, as far as the caller may consume its streams.
@@ -199,6 +200,7 @@ func (s Consumers) Delete(ctx context.Context, p access.Principal, r GroupRef) (
 			if err := s.deleteDeadLetters(ctx, t.Name, t.Incarnation, sel.name.Group); err != nil {
 				return 0, OutcomeUnknown(err)
 			}
+			defer s.queues.ArchiveDelete(ctx, queue.Ref{Stream: t.Name, Incarnation: t.Incarnation, Shards: t.Shards, Group: sel.name.Group})
 		}
 	}
 	// A shard without a position may still hold a stamp. One that holds neither stays asleep.

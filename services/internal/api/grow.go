@@ -28,6 +28,9 @@ func (s Streams) Grow(ctx context.Context, p access.Principal, r GrowStreamReque
 	if err != nil {
 		return Stream{}, nameDeleted(n, want, err)
 	}
+	if !r.DryRun {
+		defer s.save(ctx, &err, nil)
+	}
 	return s.refresh(ctx, row)
 }
 

@@ -22,7 +22,8 @@ type CreateNamespaceRequest struct {
 }
 
 // Create creates a namespace.
-func (s Namespaces) Create(ctx context.Context, p access.Principal, r CreateNamespaceRequest) (Namespace, error) {
+func (s Namespaces) Create(ctx context.Context, p access.Principal, r CreateNamespaceRequest) (_ Namespace, err error) {
+	defer s.save(ctx, &err, nil)
 	if err := s.authorizeNamespace(ctx, p, access.Manage, r.Name); err != nil {
 		return Namespace{}, err
 	}
@@ -61,10 +62,12 @@ type UpdateNamespaceRequest struct {
 	Name     string
 	Settings *NamespaceSettings
 	Revision *uint64 // If set, the update fails unless this is the current revision.
+	Unsaved  *bool   // Unless it is nil, it is set if the change has not reached the bucket.
 }
 
 // Update changes the settings of a namespace.
-func (s Namespaces) Update(ctx context.Context, p access.Principal, r UpdateNamespaceRequest) (Namespace, error) {
+func (s Namespaces) Update(ctx context.Context, p access.Principal, r UpdateNamespaceRequest) (_ Namespace, err error) {
+	defer s.save(ctx, &err, r.Unsaved)
 	if err := s.authorizeNamespace(ctx, p, access.Manage, r.Name); err != nil {
 		return Namespace{}, err
 	}
@@ -88,7 +91,8 @@ func (s Namespaces) storeConfig(ctx context.Context, r UpdateNamespaceRequest) (
 }
 
 // Delete deletes a namespace that has no streams.
-func (s Namespaces) Delete(ctx context.Context, p access.Principal, name string) error {
+func (s Namespaces) Delete(ctx context.Context, p access.Principal, name string) (err error) {
+	defer s.save(ctx, &err, nil)
 	ctx = unthrottled(ctx)
 	if err := s.authorizeNamespace(ctx, p, access.Manage, name); err != nil {
 		return err

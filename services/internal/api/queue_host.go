@@ -32,6 +32,7 @@ type queueHost struct {
 func newQueues(c *core) Queues {
 	h := &queueHost{core: c, codec: newBatchCodec(), leaders: ttlcache.New[meta.ShardID, *meta.NotLeader](time.Second, 10_000)}
 	h.service = queue.New(c.draining, h, c.opts.Logger)
+	c.queues = h.service
 	return Queues{c, h.service}
 }
 
@@ -65,6 +66,10 @@ func (h *queueHost) Archive(ctx context.Context, id meta.ShardID) error {
 }
 
 func (h *queueHost) Trim(ctx context.Context, id meta.ShardID, before meta.Offset) error {
+	// A snapshot may have captured these records as unfinished, and has yet to capture the records.
+	if taking, err := h.broker.Snapshots().Taking(ctx); taking || err != nil {
+		return err
+	}
 	_, err := h.broker.Trim(ctx, id, before)
 	return err
 }

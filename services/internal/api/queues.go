@@ -297,7 +297,7 @@ func (s Queues) CallShard(ctx context.Context, p access.Principal, c QueueCall) 
 	if how := &c.Settlement; c.Op == queue.OpSettle {
 		err = cmp.Or(err, validateSettlement(how.Action, how.Duration, how.Reason))
 	}
-	if c.Op >= queue.OpAppend && !c.Shard.Stream.Internal() {
+	if c.Op >= queue.OpAppend && c.Op != queue.OpArchive && !c.Shard.Stream.Internal() {
 		err = meta.Invalidf("queue operation %d is not valid for a shard of stream %s", c.Op, c.Shard.Stream)
 	}
 	if err != nil {

@@ -62,6 +62,7 @@ func (s Quotas) Set(ctx context.Context, p access.Principal, r SetQuotaRequest) 
 	if err == nil {
 		_, _ = s.quotas.Reload(ctx) // If this fails, the quota applies here when it does on other brokers.
 	}
+	s.save(ctx, &err, nil)
 	return q, err
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/group"
 	"github.com/varve-io/varve/services/internal/health"
+	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
@@ -62,6 +63,7 @@ type Service struct {
 	Stats      Stats
 	Tokens     Tokens
 	Quotas     Quotas
+	Backup     Backup
 	Usage      Usage
 
 	core  *core
@@ -78,6 +80,7 @@ type core struct {
 	broker   *broker.Broker
 	catalog  *catalog.Catalog
 	monitor  *health.Monitor
+	queues   *queue.Service
 	draining context.Context
 	quotas   quotas
 	retries  retryMetrics
@@ -118,6 +121,7 @@ func New(o Options) *Service {
 		Queues: newQueues(c),
 		Quotas: Quotas{c},
 		Usage:  Usage{c},
+		Backup: Backup{c},
 		core:   c, drain: drain,
 	}
 }

@@ -111,7 +111,8 @@ func (s Shards) Move(ctx context.Context, p access.Principal, r MoveRequest) (_ 
 // RepairRequest checks a shard's archive for lost objects.
 type RepairRequest struct {
 	ShardRef
-	Apply bool // Make the repair instead of only describing it.
+	Apply            bool // Make the repair instead of only describing it.
+	GiveUpGaps, Deep bool // See [archive.RepairOptions].
 }
 
 // OffsetRange is the offsets from First up to, but not including, Next.
@@ -127,7 +128,7 @@ func (s Shards) Repair(ctx context.Context, p access.Principal, r RepairRequest)
 	if err != nil {
 		return out, err
 	}
-	out, err = s.broker.Archiver().Repair(ctx, id, r.Apply)
+	out, err = s.broker.Archiver().RepairWith(ctx, id, archive.RepairOptions{Apply: r.Apply, GiveUpGaps: r.GiveUpGaps, Deep: r.Deep})
 	out.Gaps = out.Gaps[:min(len(out.Gaps), maxRepairGaps)]
 	return orForward(ctx, s.core, p, out, t.explain(err), func(leader Forwarder) (Repair, error) { return leader.RepairShard(ctx, r) })
 }

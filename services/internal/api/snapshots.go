@@ -119,7 +119,10 @@ func (s Snapshots) Undelete(ctx context.Context, p access.Principal, r UndeleteR
 	if r.RequestID == "" || len(r.RequestID) > maxRequestID {
 		return out, meta.Invalidf("an undelete needs a request id of 1 to %d bytes, the same in all of its calls", maxRequestID)
 	}
-	return s.broker.Snapshots().Undelete(ctx, u)
+	if out, err = s.broker.Snapshots().Undelete(ctx, u); err == nil && out.Done {
+		s.broker.Journal().Save(ctx) // If that fails, the copy's manifests still describe it.
+	}
+	return out, err
 }
 
 // ShardName names one incarnation of a shard.
@@ -127,6 +130,14 @@ type ShardName struct {
 	Stream      string
 	Incarnation meta.Incarnation
 	Shard       uint32
+}
+
+func (s ShardName) id() (meta.ShardID, error) {
+	n, err := meta.ParseAnyStreamName(s.Stream)
+	if err == nil && s.Shard >= meta.ShardLimit {
+		err = meta.Invalidf("shard %d is too large: the maximum is %d", s.Shard, meta.ShardLimit-1)
+	}
+	return meta.ShardID{Stream: n, Incarnation: s.Incarnation, Shard: s.Shard}, err
 }
 
 // Captured is the archived state of one shard, or the error that prevented archiving it.
@@ -143,14 +154,10 @@ func (s Snapshots) Capture(ctx context.Context, p access.Principal, shards []Sha
 	}
 	ids := make([]meta.ShardID, len(shards))
 	for i, shard := range shards {
-		n, err := meta.ParseAnyStreamName(shard.Stream)
-		if err != nil {
+		var err error
+		if ids[i], err = shard.id(); err != nil {
 			return nil, err
 		}
-		if shard.Shard >= meta.ShardLimit {
-			return nil, meta.Invalidf("shard %d is too large: the maximum is %d", shard.Shard, meta.ShardLimit-1)
-		}
-		ids[i] = meta.ShardID{Stream: n, Incarnation: shard.Incarnation, Shard: shard.Shard}
 	}
 	return s.broker.Capture(ctx, ids), nil
 }

@@ -19,11 +19,12 @@ type UpdateStreamRequest struct {
 	Stream   StreamRef
 	Settings *StreamSettings
 	Revision *uint64 // If set, the update fails unless this is the current revision.
+	Unsaved  *bool   // Unless it is nil, it is set if the change has not reached the bucket.
 }
 
 // Update is [Streams.Reconfigure] for a change of single settings.
 func (s Streams) Update(ctx context.Context, p access.Principal, r UpdateStreamRequest) (Stream, error) {
-	return s.Reconfigure(ctx, p, ReconfigureRequest{Stream: r.Stream, Change: r.Settings.apply, Revision: r.Revision})
+	return s.Reconfigure(ctx, p, ReconfigureRequest{Stream: r.Stream, Change: r.Settings.apply, Revision: r.Revision, Unsaved: r.Unsaved})
 }
 
 // ReconfigureRequest replaces the configuration of a stream.
@@ -34,6 +35,7 @@ type ReconfigureRequest struct {
 	Change   func(StreamConfig) (StreamConfig, error)
 	Revision *uint64 // If set, the request fails unless this is the current revision.
 	DryRun   bool    // Check the new configuration, and neither store nor return it.
+	Unsaved  *bool   // Unless it is nil, it is set if the change has not reached the bucket.
 }
 
 // Reconfigure replaces the configuration of a stream. Concurrent calls lose none of each other's changes.
@@ -58,6 +60,7 @@ func (s Streams) Reconfigure(ctx context.Context, p access.Principal, r Reconfig
 	if err != nil || r.DryRun {
 		return Stream{}, err
 	}
+	s.save(ctx, &err, r.Unsaved)
 	current, err := s.broker.Streams().Load(ctx, n) // This also tells the shards of this broker.
 	if err != nil {
 		s.broker.Streams().Forget(n)

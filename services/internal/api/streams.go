@@ -160,6 +160,7 @@ func (s Streams) Delete(ctx context.Context, p access.Principal, r DeleteStreamR
 		}
 		out = Deleted{Incarnation: cmp.Or(want, tombstone.Through), Safe: true}
 	}
+	out.Safe = out.Safe && s.broker.Journal().Save(ctx)
 	out.OldVersionsKept = s.keepsOldVersions(ctx)
 	return out, nil
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -13,50 +15,114 @@ import (
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
+// readWhole is the size up to which every repair reads all records of a shard.
+const readWhole = 64 << 20
+
 // inspection is a manifest, or the outline of a lost one, and what the bucket has of it.
 type inspection struct {
 	manifest  *tiering.Manifest
 	audit     *tiering.Audit
-	rebuild   bool
+	cause     error // why the manifest is lost, or nil
 	stateLost bool
+	replace   []*tiering.Damage // the ranges that get a new segment
+
+	interrupted bool // an earlier repair has rebuilt the manifest, and no mark has followed
 }
 
-// report describes the repair of a shard that holds the offsets from start to next.
-func (in *inspection) report(start, next meta.Offset) Repaired {
-	r := Repaired{Gaps: in.audit.Lost(start), ManifestRebuilt: in.rebuild, StateLost: in.stateLost, Start: start, Next: next}
-	if len(r.Gaps) > 0 && r.Gaps[0].First == start {
-		r.GivenUp, r.Start, r.Gaps = r.Gaps[0], r.Gaps[0].Next, r.Gaps[1:]
+// rebuilds reports whether the manifest has to be written again.
+func (in *inspection) rebuilds() bool { return in.cause != nil || in.audit.Relisted || in.interrupted }
+
+// lostObject reports whether an error says that an object of the shard is missing or corrupt.
+func lostObject(err error) bool {
+	_, corrupt := errors.AsType[*tiering.DamagedError](err)
+	return corrupt && !derivable(err) || errors.Is(err, bucket.ErrNotExist)
+}
+
+// judge decides the repair of a shard that holds the offsets from start to next.
+func (p *repair) judge(ctx context.Context, in *inspection, start, next meta.Offset) (Repaired, error) {
+	r := Repaired{ManifestRebuilt: in.rebuilds(), StateLost: in.stateLost, Start: start, Next: next}
+	r.why = "an object that lists its segments or holds its state is missing from the bucket"
+	if lost, _ := corruption(p.id, in.cause); lost != nil {
+		r.why = lost.what()
+	} else if in.cause != nil {
+		if lost, _ := p.a.losses.missingUnder(ctx, p.id, in.manifest.ID()); lost != nil {
+			r.why = lost.what()
+		}
 	}
-	return r
+	all, err := p.salvager.FindDamage(ctx, in.manifest, in.audit, start, p.toRead(ctx, in, start))
+	mayReplace := p.a.opts.Catalog.Enabled(catalog.FeatureRecovery)
+	for i := range all {
+		d, gaps := &all[i], all[i].Lost
+		if len(r.Gaps) == 0 && !in.stateLost {
+			r.at, r.why = d.First, "the objects of some of its records are missing from the bucket"
+			if d.Key != "" {
+				r.why = fmt.Sprintf("object %s is missing or damaged", d.Key)
+			}
+		}
+		if len(gaps) > 0 && gaps[0].First == start {
+			r.GivenUp, r.Start, gaps = gaps[0], gaps[0].Next, gaps[1:]
+		}
+		if mayReplace && d.Next > r.Start && (len(gaps) == 0 || p.GiveUpGaps) {
+			in.replace, r.GapsGivenUp = append(in.replace, d), r.GapsGivenUp || len(gaps) > 0
+			r.Rewritten += uint64(d.Next-d.First) - tiering.CountOffsets(d.Lost)
+		} else {
+			gaps = slices.DeleteFunc(d.Unreadable, func(gap tiering.OffsetRange) bool { return gap.Next <= r.Start })
+		}
+		r.Gaps = append(r.Gaps, gaps...)
+	}
+	return r, err
+}
+
+// toRead returns the offsets that are read: all of a small shard, and otherwise the one at which damage was met.
+func (p *repair) toRead(ctx context.Context, in *inspection, start meta.Offset) tiering.OffsetRange {
+	var size int64
+	for i := range in.audit.Segments {
+		size += in.audit.Segments[i].Size
+	}
+	entries, _ := p.salvager.Store().Slices(ctx, p.id) // They are in memory.
+	for i := range entries {
+		size += entries[i].BodyLen()
+	}
+	if p.Deep || size <= readWhole {
+		return tiering.OffsetRange{Next: in.manifest.NextOffset}
+	}
+	at := max(p.note.Offset, start)
+	return tiering.OffsetRange{First: at, Next: at + 1}
 }
 
 // inspect audits the manifest of the mark that the log relies on. Its range ends at end.
 func (p *repair) inspect(ctx context.Context, row catalog.ShardRow, mark, end meta.LSN) (*inspection, error) {
-	store := p.a.opts.Store
+	if err := p.salvager.SearchAllPacks(ctx, p.id); err != nil {
+		return nil, err
+	}
+	store := p.salvager.Store()
 	v, cached := p.t.shard.Replica(), p.t.cachedManifest()
 	child := replica.MarkRef{LSN: v.Commit + 1, Parent: mark}
 	if len(v.Pending) > 0 {
 		child = v.Pending[0]
 	}
-	m, err := p.t.loadParent(ctx, child, nil)
-	lost := errors.Is(err, bucket.ErrNotExist)
-	if lost && cached != nil && cached.Mark == mark {
-		m, err = cached, nil
+	m, cause := p.t.loadParent(ctx, child, nil)
+	interrupted := false
+	if cause == nil && m.Derived && len(v.Pending) == 0 { // It may have come from the log alone.
+		var stored *tiering.Manifest
+		stored, cause = store.LoadManifest(ctx, p.id, m.ID())
+		m = cmp.Or(stored, m)
+		interrupted = !m.Derived // A repair has stored it, and the log's next mark would not continue that.
 	}
-	if err == nil {
+	if cause != nil && !lostObject(cause) {
+		return nil, p.a.losses.ExplainRead(ctx, p.id, 0, cause)
+	}
+	if m == nil && cached != nil && cached.Mark == mark {
+		m = cached
+	}
+	if m != nil {
 		audit, err := store.AuditManifest(ctx, m, inheritance(row))
-		if err != nil {
-			return nil, err
-		}
-		return &inspection{manifest: m, audit: audit, rebuild: lost || audit.Relisted}, nil
-	}
-	if !lost {
-		return nil, err
+		return &inspection{manifest: m, audit: audit, cause: cause, interrupted: interrupted}, err
 	}
 	if v.Start <= mark && mark <= v.Commit {
 		head, payload, err := p.t.log().readMark(ctx, mark)
 		if err == nil && payload.End == end {
-			return p.inspectMark(ctx, row, head, &payload)
+			return p.inspectMark(ctx, row, head, &payload, cause)
 		} else if mark != row.Base.Mark {
 			return nil, cmp.Or(err, meta.Errorf(meta.ErrCorrupt, "shard %s: the mark at LSN %d ends at LSN %d, want %d", p.id, mark, payload.End, end))
 		}
@@ -64,11 +130,11 @@ func (p *repair) inspect(ctx context.Context, row catalog.ShardRow, mark, end me
 	if mark != row.Base.Mark {
 		return nil, meta.Errorf(meta.ErrUnavailable, "shard %s: this replica does not have the mark at LSN %d: move the shard's leader and try again", p.id, mark)
 	}
-	return p.a.inspectBase(ctx, row, p.replica.StateAfter(row))
+	return p.inspectBase(ctx, row, p.replica.StateAfter(row))
 }
 
 // inspectMark outlines a lost manifest from its mark, which has all of it but the segments.
-func (p *repair) inspectMark(ctx context.Context, row catalog.ShardRow, head entry.Header, payload *entry.MarkPayload) (*inspection, error) {
+func (p *repair) inspectMark(ctx context.Context, row catalog.ShardRow, head entry.Header, payload *entry.MarkPayload, cause error) (*inspection, error) {
 	state, err := replica.DecodeState(payload.State)
 	if err != nil {
 		return nil, err
@@ -78,84 +144,59 @@ func (p *repair) inspectMark(ctx context.Context, row catalog.ShardRow, head ent
 		m.Lineage = row.Base.Lineage
 	}
 	setState(m, state)
-	audit, err := p.a.opts.Store.AuditSegments(ctx, m, inheritance(row))
-	return &inspection{manifest: m, audit: audit, rebuild: true}, err
+	audit, err := p.salvager.Store().AuditSegments(ctx, m, inheritance(row))
+	return &inspection{manifest: m, audit: audit, cause: cause}, err
 }
 
 // inspectBase audits the manifest of a row's base. If that is lost, the shard's state is made
 // from current, or if that is nil from the newest state that the bucket still has.
-func (a *Archiver) inspectBase(ctx context.Context, row catalog.ShardRow, current *replica.State) (*inspection, error) {
-	store, base := a.opts.Store, row.Base
-	m, err := store.LoadManifest(ctx, row.ID, ManifestID(base))
-	if err == nil {
-		audit, err := store.AuditManifest(ctx, m, inheritance(row))
-		if err != nil {
-			return nil, err
-		}
-		return &inspection{manifest: m, audit: audit, rebuild: audit.Relisted}, nil
-	} else if !errors.Is(err, bucket.ErrNotExist) {
+func (p *repair) inspectBase(ctx context.Context, row catalog.ShardRow, current *replica.State) (*inspection, error) {
+	if err := p.salvager.SearchAllPacks(ctx, p.id); err != nil {
 		return nil, err
 	}
-	stream, _, err := a.opts.Host.ReadStream(ctx, row.ID.Stream)
+	store, base := p.salvager.Store(), row.Base
+	m, cause := store.LoadManifest(ctx, row.ID, ManifestID(base))
+	if cause == nil {
+		audit, err := store.AuditManifest(ctx, m, inheritance(row))
+		return &inspection{manifest: m, audit: audit}, err
+	} else if !lostObject(cause) {
+		return nil, cause
+	}
+	stream, _, err := p.a.opts.Host.ReadStream(ctx, row.ID.Stream)
 	if err != nil {
 		return nil, err
 	}
+	left, err := p.salvager.Outline(ctx, row.ID, tiering.History{Through: ManifestID(base)})
+	if err != nil {
+		return nil, err
+	}
+	left = cmp.Or(left, new(tiering.Outline))
 	m = &tiering.Manifest{
-		Shard: row.ID, Lineage: base.Lineage, Mark: base.Mark, Epoch: 1, Level: entry.Level,
+		Shard: row.ID, Lineage: base.Lineage, Mark: base.Mark, Epoch: max(left.Epoch, 1), Level: entry.Level,
 		ArchivedEnd: min(base.Through+1, base.Mark), NextOffset: base.Next, Row: catalog.EncodeStream(stream),
 	}
-	in := &inspection{manifest: m, rebuild: true, stateLost: current == nil}
+	in := &inspection{manifest: m, cause: cause, stateLost: current == nil && !left.HasStateOf(ManifestID(base), base.Through)}
+	// An earlier lineage may have gone on with other entries after the base.
+	if left.ArchivedEnd > m.ArchivedEnd || left.NextOffset > m.NextOffset {
+		left = new(tiering.Outline)
+	}
+	if current == nil && left.State != nil {
+		if current, err = replica.DecodeState(left.State); err != nil {
+			return nil, err
+		}
+	}
+	m.StartOffset = left.StartOffset
 	if in.audit, err = store.AuditSegments(ctx, m, inheritance(row)); err != nil {
 		return nil, err
 	}
-	last := in.audit.LastIntact()
-	if current == nil {
-		if current, in.stateLost, err = a.survivingState(ctx, row, last); err != nil {
-			return nil, err
-		}
+	if last := in.audit.LastIntact(); last != nil {
+		left.LastTime = max(left.LastTime, last.LastTime)
 	}
-	var lastTime meta.Micros
-	if last != nil {
-		lastTime = last.LastTime
-	}
-	setState(m, replica.SalvageState(current, m.ArchivedEnd-1, base.Mark, base.Next, lastTime))
-	m.Epoch = m.Vector[0].Epoch
+	state := replica.SalvageState(current, m.ArchivedEnd-1, base.Mark, base.Next, left.LastTime)
+	state.TrimTo(left.StartOffset)
+	setState(m, state)
+	m.Epoch = max(m.Epoch, m.Vector[0].Epoch)
 	return in, nil
-}
-
-// survivingState returns the latest of the states in a segment, in a slice and in the newest
-// manifest before the row's base, or nil if there is none. Outdated is false if it is the base's own.
-func (a *Archiver) survivingState(ctx context.Context, row catalog.ShardRow, last *meta.SegmentRef) (_ *replica.State, outdated bool, err error) {
-	store, base := a.opts.Store, ManifestID(row.Base)
-	var end meta.LSN
-	slice, state, err := store.SliceState(ctx, row.ID, base)
-	if err != nil {
-		return nil, false, err
-	}
-	if outdated = slice == nil || slice.Mark != base.Mark; slice != nil {
-		end = slice.NextLSN
-	}
-	m, err := store.Newest(ctx, row.ID, base.Lineage, tiering.ManifestID{})
-	if err != nil && !errors.Is(err, bucket.ErrNotExist) {
-		return nil, false, err
-	}
-	if m != nil && m.Mark < base.Mark && m.ArchivedEnd > end {
-		state, end = m.State, m.ArchivedEnd
-	}
-	if last != nil && last.NextLSN > end {
-		later, err := store.SegmentState(ctx, last)
-		if err != nil {
-			return nil, false, err
-		}
-		if len(later) > 0 { // A segment that an undelete has made of slices may have none.
-			state = later
-		}
-	}
-	if len(state) == 0 {
-		return nil, true, nil
-	}
-	decoded, err := replica.DecodeState(state)
-	return decoded, outdated, err
 }
 
 // setState fills in the fields of a manifest that follow from the state at its end.

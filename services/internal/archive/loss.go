@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
@@ -28,16 +29,28 @@ const (
 // lossError says that the bucket lacks an object that a shard needs. It is not a
 // [meta.ErrNotFound], which would tell a client that the stream does not exist.
 type lossError struct {
-	shard meta.ShardID
-	key   string
+	shard   meta.ShardID
+	key     string // It is empty if nothing records which object had the data.
+	corrupt bool
+}
+
+func (e *lossError) what() string {
+	switch {
+	case e.corrupt:
+		return fmt.Sprintf("object %s is damaged", e.key)
+	case e.key == "":
+		return "the pack or the manifest with its newest archive mark is missing from the bucket"
+	case e.key == pack.Folder: // Nothing records which pack had the shard's slice.
+		return "an object under " + pack.Folder + " is missing from the bucket"
+	}
+	return fmt.Sprintf("object %s is missing from the bucket", e.key)
 }
 
 func (e *lossError) Error() string {
-	what := "object " + e.key
-	if e.key == pack.Folder { // Nothing records which pack had the shard's slice.
-		what = "an object under " + pack.Folder
+	if e.corrupt {
+		return e.what() + ": " + DamageAdvice(e.shard)
 	}
-	return fmt.Sprintf("%s is missing from the bucket: check the bucket's lifecycle rules, then put the object back or run `varve stream repair %s`", what, e.shard.Stream)
+	return e.what() + ": check the bucket's lifecycle rules, then " + DamageAdvice(e.shard)
 }
 
 func (e *lossError) Unwrap() error { return meta.ErrCorrupt }
@@ -46,6 +59,7 @@ func (e *lossError) Unwrap() error { return meta.ErrCorrupt }
 type suspicion struct {
 	manifest tiering.ManifestID // The shard needs this manifest or a later one.
 	offset   meta.Offset
+	corrupt  bool // The record must be read, and not only its object asked for.
 }
 
 type loss struct {
@@ -118,80 +132,117 @@ func (l *Losses) confirm(ctx context.Context, id meta.ShardID, what suspicion) e
 	if known, ok := l.get(id); ok && known.suspicion == what && known.checked.age(l.a.clock.now()) < minRecheck {
 		return known.err
 	}
-	key, err := l.missingObject(ctx, id, what)
-	if err != nil || key == "" {
+	lost, err := l.missingObject(ctx, id, what)
+	if err != nil || lost == nil {
 		return nil
 	}
-	lost := &lossError{id, key}
 	if l.note(what, lost, l.a.clock.now()) {
 		l.a.opts.Host.Alarm(id, lost)
 	}
+	l.publish(ctx, what, lost)
 	return lost
 }
 
-// missingObject returns the key of an object that the shard needs and the store does not find, or "".
-func (l *Losses) missingObject(ctx context.Context, id meta.ShardID, what suspicion) (string, error) {
+// missingObject returns an object that the shard needs and that is missing or corrupt, or nil.
+func (l *Losses) missingObject(ctx context.Context, id meta.ShardID, what suspicion) (*lossError, error) {
 	ctx, cancel := context.WithTimeout(ctx, lossTimeout)
 	defer cancel()
 	// Garbage collection may remove an object between two requests. It is lost only if it is
 	// still needed at a second look.
-	key, err := l.lookForObject(ctx, id, what)
-	if err != nil || key == "" {
-		return "", err
+	lost, err := l.lookForObject(ctx, id, what)
+	if err != nil || lost == nil {
+		return nil, err
 	}
 	again, err := l.lookForObject(ctx, id, what)
-	if again != key {
-		return "", err
+	if again == nil || *again != *lost {
+		return nil, err
 	}
-	return key, err
+	return lost, nil
 }
 
-func (l *Losses) lookForObject(ctx context.Context, id meta.ShardID, what suspicion) (string, error) {
+func (l *Losses) lookForObject(ctx context.Context, id meta.ShardID, what suspicion) (*lossError, error) {
 	row, err := l.a.opts.Catalog.Shard(ctx, id)
 	if errors.Is(err, meta.ErrNotFound) {
-		return "", nil
+		return nil, nil
 	} else if err != nil {
-		return "", err
+		return nil, err
 	}
 	needed := what.manifest
 	if base := ManifestID(row.Base); needed.Lineage < row.Lineage || needed.Mark <= base.Mark {
 		needed = base
 	}
+	store := l.a.opts.Store
 	m, err := l.a.Newest(ctx, row)
 	if errors.Is(err, bucket.ErrNotExist) || err == nil && (m == nil || precedes(m.ID(), needed)) {
 		if needed.IsZero() {
-			return "", nil
+			return nil, nil
 		}
-		if m, err = l.a.opts.Store.LoadManifest(ctx, id, needed); errors.Is(err, bucket.ErrNotExist) {
+		if m, err = store.LoadManifest(ctx, id, needed); errors.Is(err, bucket.ErrNotExist) {
 			return l.missingUnder(ctx, id, needed)
 		}
 	}
-	if err != nil {
-		return "", err
+	key, offset := "", what.offset
+	if err == nil {
+		offset = max(offset, m.StartOffset)
+		key, err = store.MissingAt(ctx, m, offset)
 	}
-	return l.a.opts.Store.MissingAt(ctx, m, what.offset)
+	if key != "" && err == nil {
+		return &lossError{shard: id, key: key}, nil
+	}
+	if err == nil && what.corrupt {
+		for _, err = range store.Batches(ctx, m, tiering.OffsetRange{First: offset, Next: offset + 1}) {
+			break
+		}
+	}
+	return corruption(id, err)
 }
 
-// missingUnder returns the key to report for a mark that cannot be loaded. A slice mark has no
-// manifest object of its own: it lacks its pack, or the object that it names.
-func (l *Losses) missingUnder(ctx context.Context, id meta.ShardID, mark tiering.ManifestID) (string, error) {
-	var slice *entry.Slice
-	if t := l.a.opts.Host.Tracker(id); t != nil {
-		if _, p, err := t.log().readMark(ctx, mark.Mark); err == nil {
-			slice = p.Slice
+// corruption returns the object that an error calls corrupt, or else the error.
+func corruption(id meta.ShardID, err error) (*lossError, error) {
+	if damage, ok := errors.AsType[*tiering.DamagedError](err); ok && !derivable(err) {
+		return &lossError{shard: id, key: damage.Key, corrupt: damage.Key != pack.Folder}, nil
+	}
+	return nil, err
+}
+
+// derivable reports whether an error is about a root or an index part, which the compactor rebuilds.
+func derivable(err error) bool {
+	damage, ok := errors.AsType[*tiering.DamagedError](err)
+	if !ok {
+		return false
+	}
+	key, err := pack.ParseKey(damage.Key)
+	return err == nil && !key.Kind.IsPack() || strings.HasPrefix(damage.Key, pack.RootFolder)
+}
+
+// missingUnder names what a mark that cannot be loaded has lost. A slice mark has no manifest object
+// of its own: it lacks its pack, or the object that it names.
+func (l *Losses) missingUnder(ctx context.Context, id meta.ShardID, mark tiering.ManifestID) (*lossError, error) {
+	store, lost := l.a.opts.Store, &lossError{shard: id}
+	var stored tiering.ManifestID
+	entries, err := store.Slices(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(entries, func(e pack.Entry) bool { return e.ID() == pack.MarkID(mark) }); i >= 0 {
+		lost.key, stored = entries[i].Pack.String(), tiering.ManifestID(entries[i].Stored)
+	} else if !store.HasPacks() {
+		stored = mark
+	} else if t := l.a.opts.Host.Tracker(id); t != nil {
+		if _, p, err := t.log().readMark(ctx, mark.Mark); err == nil && p.Slice == nil {
+			stored = mark
+		} else if err == nil {
+			lost.key, stored = pack.Folder, tiering.ManifestID{Lineage: p.Slice.ManifestLineage, Mark: p.Slice.ManifestMark}
 		}
 	}
-	if slice == nil {
-		return tiering.ManifestKey(id, mark), nil
-	}
-	if stored := (tiering.ManifestID{Lineage: slice.ManifestLineage, Mark: slice.ManifestMark}); !stored.IsZero() {
-		if _, err := l.a.opts.Store.LoadStored(ctx, id, stored); errors.Is(err, bucket.ErrNotExist) {
-			return tiering.ManifestKey(id, stored), nil
+	if !stored.IsZero() {
+		if _, err := store.LoadStored(ctx, id, stored); errors.Is(err, bucket.ErrNotExist) {
+			lost.key = tiering.ManifestKey(id, stored)
 		} else if err != nil {
-			return "", err
+			return corruption(id, err)
 		}
 	}
-	return pack.Folder, nil
+	return lost, nil
 }
 
 // recheck forgets a loss once its object is back, or a repair, a trim or a delete on any
@@ -200,8 +251,9 @@ func (l *Losses) recheck(ctx context.Context) error {
 	for ; ctx.Err() == nil; sleep(ctx, minRecheck) {
 		for _, known := range l.due(l.a.clock.now()) {
 			id := known.err.shard
-			if key, err := l.missingObject(ctx, id, known.suspicion); err == nil && key == "" {
+			if lost, err := l.missingObject(ctx, id, known.suspicion); err == nil && lost == nil {
 				l.forget(id)
+				l.reconsider(ctx, id)
 			}
 		}
 	}
@@ -211,7 +263,7 @@ func (l *Losses) recheck(ctx context.Context) error {
 // suspect names the manifest that the log relies on, and the record at an offset.
 func (t *Tracker) suspect(offset meta.Offset) suspicion {
 	if st := t.shard.Status(); st.ConfirmedMark != 0 {
-		return suspicion{tiering.ManifestID{Lineage: st.Lineage, Mark: st.ConfirmedMark}, offset}
+		return suspicion{manifest: tiering.ManifestID{Lineage: st.Lineage, Mark: st.ConfirmedMark}, offset: offset}
 	}
 	return suspicion{offset: offset}
 }
@@ -225,7 +277,7 @@ func (t *Tracker) confirmLoss(ctx context.Context, offset meta.Offset) error {
 // or that found nothing at the offset if err is nil. It names the object if one is lost.
 func (t *Tracker) ExplainRead(ctx context.Context, offset meta.Offset, err error) error {
 	if suggestsLoss(err) || err == nil && offset < t.shard.Status().Archived {
-		return withLoss(err, t.confirmLoss(ctx, offset))
+		return t.a.losses.explain(ctx, t.shard.ID(), t.suspect(offset), err)
 	}
 	return err
 }
@@ -237,17 +289,18 @@ func (l *Losses) Investigate(id meta.ShardID) {
 		if t := l.a.opts.Host.Tracker(id); t != nil {
 			what = t.suspect(0)
 		}
-		if key, _ := l.missingObject(ctx, id, what); key != "" {
-			l.note(what, &lossError{id, key}, l.a.clock.now())
+		if lost, _ := l.missingObject(ctx, id, what); lost != nil {
+			l.note(what, lost, l.a.clock.now())
+			l.publish(ctx, what, lost)
 		}
 		return nil
 	})
 }
 
-// suggestsLoss reports whether an error of the store may come from a missing object.
+// suggestsLoss reports whether an error of the store may come from a missing or corrupt object.
 func suggestsLoss(err error) bool {
-	damaged, ok := errors.AsType[*tiering.DamagedError](err)
-	return ok && damaged.Len == 0 || errors.Is(err, meta.ErrNotFound)
+	_, damaged := errors.AsType[*tiering.DamagedError](err)
+	return damaged || errors.Is(err, meta.ErrNotFound)
 }
 
 // withLoss returns the error to report for a failed read, given the result of confirmLoss.
@@ -267,7 +320,19 @@ func (l *Losses) ExplainRead(ctx context.Context, id meta.ShardID, offset meta.O
 	if !suggestsLoss(err) {
 		return err
 	}
-	return withLoss(err, l.confirm(ctx, id, suspicion{offset: offset}))
+	return l.explain(ctx, id, suspicion{offset: offset}, err)
+}
+
+// explain returns the error to report for one that suggests a loss, or for a read that found nothing.
+func (l *Losses) explain(ctx context.Context, id meta.ShardID, what suspicion, err error) error {
+	damage, ok := errors.AsType[*tiering.DamagedError](err)
+	if derivable(err) {
+		return meta.Errorf(meta.ErrUnavailable, "object %s is missing or damaged, and is being rebuilt from the packs: try again", damage.Key)
+	}
+	if ok {
+		what.offset, what.corrupt = max(what.offset, damage.First), damage.Len > 0
+	}
+	return withLoss(err, l.confirm(ctx, id, what))
 }
 
 // oldestCheckDue returns the cached manifest if its oldest segment should be checked now, or nil.

@@ -73,16 +73,16 @@ func (a *Archiver) Base(ctx context.Context, row catalog.ShardRow) (*replica.Bas
 	if err == nil {
 		return &replica.Base{Lineage: row.Lineage, LSN: row.Base.Through, Mark: row.Base.Mark, State: m.State}, nil
 	}
-	if !tiering.MayBeAbsent(err) {
+	if !tiering.MayBeAbsent(err) && !suggestsLoss(err) {
 		return nil, err
 	}
 	later, failed := a.Newest(ctx, row)
-	if failed != nil && !tiering.MayBeAbsent(failed) {
+	if failed != nil && !tiering.MayBeAbsent(failed) && !suggestsLoss(failed) {
 		return nil, failed
 	}
 	// A manifest that is older than the base would hand out its offsets a second time.
 	if later == nil || later.Lineage != row.Lineage || precedes(later.ID(), ManifestID(row.Base)) {
-		return nil, withLoss(err, a.losses.confirm(ctx, row.ID, suspicion{}))
+		return nil, a.losses.explain(ctx, row.ID, suspicion{}, err)
 	}
 	return &replica.Base{Lineage: row.Lineage, LSN: later.ArchivedEnd - 1, State: later.State}, nil // The log has its mark.
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/archive"
+	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/servicetest"
@@ -63,7 +64,7 @@ func TestRepairGivesUpOnlyWhatIsMissing(t *testing.T) {
 		for _, situation := range brokertest.Size(situations, situations[i%4:][:1]) {
 			t.Run(loss.name+"/"+situation, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					o, asleep := servicetest.Options{}, strings.HasSuffix(situation, "hibernating")
+					o, asleep := servicetest.Options{Twins: broker.Twins{NoScrub: true}}, strings.HasSuffix(situation, "hibernating")
 					if asleep {
 						o.Sleep = repairSleep / 4
 					}
@@ -92,15 +93,18 @@ func TestRepairGivesUpOnlyWhatIsMissing(t *testing.T) {
 						brokertest.RemoveObjects(n, segments[i])
 					}
 
-					before := n.Keys("")
+					objects := func() []string {
+						return slices.DeleteFunc(n.Keys(""), func(key string) bool { return strings.HasPrefix(key, "journal/") })
+					}
+					before := objects()
 					dry := brokertest.Repair(c, id, false)
-					if after := n.Keys(""); dry.Applied || !slices.Equal(before, after) || asleep != (brokertest.Row(t, n, id).State == catalog.ShardHibernating) {
+					if after := objects(); dry.Applied || !slices.Equal(before, after) || asleep != (brokertest.Row(t, n, id).State == catalog.ShardHibernating) {
 						t.Errorf("a dry run changed something: %+v, objects %q, before %q", dry, after, before)
 					}
 					done := brokertest.Repair(c, id, true)
 					expected := archive.Repaired{
 						GivenUp: tiering.OffsetRange{Next: loss.start}, Gaps: loss.gaps, Start: loss.start, Next: 4, Applied: true,
-						ManifestRebuilt: loss.manifests > 0, StateLost: loss.manifests > 0 && asleep,
+						ManifestRebuilt: loss.manifests > 0, StateLost: loss.manifests > 1 && asleep, // The last two have the same state.
 					}
 					dry.Applied = true
 					for _, got := range []archive.Repaired{dry, done} {
@@ -164,7 +168,7 @@ func TestLostObjectsRaiseAnAlarmUntilTheyAreBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := servicetest.StartCluster(t, 1, servicetest.Options{Sleep: tc.sleep})
+				c := servicetest.StartCluster(t, 1, servicetest.Options{Sleep: tc.sleep, Twins: broker.Twins{NoScrub: true}})
 				n := c.Nodes[0]
 				id := n.Create("logs/app")
 				fourSegments(c, id)
@@ -232,7 +236,7 @@ func TestRepairNeedsProof(t *testing.T) {
 // still has their records.
 func TestRepairKeepsRecordsThatAreStillInTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := servicetest.StartCluster(t, 1, servicetest.Options{})
+		c := servicetest.StartCluster(t, 1, servicetest.Options{Twins: broker.Twins{NoScrub: true}})
 		n := c.Nodes[0]
 		id := n.Create("logs/app")
 		fourSegments(c, id)
@@ -290,8 +294,8 @@ func TestRepairOfARestoredShard(t *testing.T) {
 					values = append(values, "4")
 				}
 				brokertest.RemoveObjects(n, append(n.Keys("manifests/"), segments[0])...)
-				if r := brokertest.Repair(brokertest.Alone(n), id, true); r.GivenUp != (tiering.OffsetRange{Next: 1}) || r.StateLost == woken {
-					t.Errorf("repair = %+v, want offset 0 given up, and the state lost only if no replica had it", r)
+				if r := brokertest.Repair(brokertest.Alone(n), id, true); r.GivenUp != (tiering.OffsetRange{Next: 1}) || r.StateLost {
+					t.Errorf("repair = %+v, want offset 0 given up, and the state taken from the replica or the last segment", r)
 				}
 				n.Archive(id, "last")
 				if _, err := n.Broker.Abandon(n.Context(), id, brokertest.LoseDisk(n, id), false); err != nil {

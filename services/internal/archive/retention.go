@@ -174,8 +174,8 @@ func (r *round) trimExpired(ctx context.Context) error {
 		to = max(to, r.t.expiredByObservation(m.NextOffset, last, keep.Age, now))
 	}
 	if to > start {
-		if !r.confirmSettings(ctx) || retentionOf(r.shard.Status().Config) != retentionOf(st.Config) {
-			return nil // Either has arranged another round.
+		if r.suspended(ctx) || !r.confirmSettings(ctx) || retentionOf(r.shard.Status().Config) != retentionOf(st.Config) {
+			return nil // Each has arranged another round.
 		}
 		// A trim of slices alone waits for the shard's next pack. Each would cost an upload otherwise.
 		trim := &replica.Propose{Kind: replica.ProposeTrim, Start: to, Passive: r.shared && !trimsSegment(m, to)}

@@ -11,7 +11,6 @@ import (
 	"github.com/varve-io/varve/services/internal/gc"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
-	"github.com/varve-io/varve/tiering/bucket"
 )
 
 // round moves a shard's committed tail into the bucket, and then does the shard's other work:
@@ -94,7 +93,7 @@ func (r *round) work(ctx context.Context) error {
 	if !r.skipTail {
 		r.mayPark = r.shared
 		err := r.archive(ctx)
-		if r.mayPark = false; errors.Is(err, bucket.ErrNotExist) {
+		if r.mayPark = false; lostObject(err) {
 			return cmp.Or(r.t.confirmLoss(ctx, 0), err)
 		} else if err != nil {
 			return err

@@ -109,3 +109,18 @@ func (r *round) confirmSettings(ctx context.Context) bool {
 	r.t.expireAfter(settingsAge)
 	return false
 }
+
+// suspended reports whether a restore has suspended all retention until an operator confirms the settings.
+func (r *round) suspended(ctx context.Context) bool {
+	if r.a.opts.Store.Generation() <= 1 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, settingsConfirmed)
+	defer cancel()
+	if why, err := r.a.opts.Catalog.Unconfirmed(ctx); err == nil && why == "" {
+		return false
+	}
+	r.delayed = true
+	r.t.expireAfter(settingsAge)
+	return true
+}

@@ -51,7 +51,7 @@ func logRequests(nodes ...*servicetest.Node) *requestLog {
 		n.Faults.Watch(func(c fault.Call) {
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			if !strings.HasPrefix(c.Key, "claims/") {
+			if !strings.HasPrefix(c.Key, "claims/") && !strings.HasPrefix(c.Key, "journal/") {
 				l.calls = append(l.calls, c)
 			}
 		})

@@ -18,7 +18,7 @@ import (
 func newArchiver(b *Broker) *archive.Archiver {
 	o := &b.opts
 	return archive.New(archive.Options{
-		Host: archiveHost{b}, Log: archiveLog{b.log, b.upkeep}, Clock: b.wallClock, Collector: b.gc,
+		Host: archiveHost{b}, Log: archiveLog{b.log, b.upkeep}, Clock: &b.expiryClock, Collector: b.gc,
 		Catalog: o.Catalog, Store: o.Store, Group: o.Group, Buffers: &b.buffers, Self: b.self, Boot: b.boot,
 		Concurrency: o.UploadConcurrency, Hibernate: o.Hibernate,
 		SharedBelow: func() int64 {

@@ -132,6 +132,11 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	b.opts.Group.Go("housekeeping", b.housekeeper.Run)
 	b.opts.Group.Go("garbage collection", b.gc.Run)
 	b.opts.Group.Go("compactor", b.compactor.Run)
+	b.opts.Group.Go("journal", b.journal.Run)
+	if !b.opts.Twins.NoScrub {
+		b.opts.Group.Go("scrub", b.scrubber.Run)
+	}
+	b.opts.Group.Go("hold", b.followHold)
 	b.opts.Group.Go("watch", func(ctx context.Context) error { return b.watch.run(ctx, view) })
 	b.opts.Group.Go("storage", b.guard)
 	b.eraser.Start()

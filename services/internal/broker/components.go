@@ -8,9 +8,11 @@ import (
 	"github.com/varve-io/varve/services/internal/credit"
 	"github.com/varve-io/varve/services/internal/expiry"
 	"github.com/varve-io/varve/services/internal/gc"
+	"github.com/varve-io/varve/services/internal/journal"
 	"github.com/varve-io/varve/services/internal/membership"
 	"github.com/varve-io/varve/services/internal/reader"
 	"github.com/varve-io/varve/services/internal/repair"
+	"github.com/varve-io/varve/services/internal/scrub"
 	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/services/internal/streamcache"
 	"github.com/varve-io/varve/services/internal/upkeep"
@@ -23,6 +25,9 @@ type components struct {
 	streams     *streamcache.Cache
 	registry    *membership.Registry
 	wallClock   *clock.Guard
+	expiryClock heldClock
+	journal     *journal.Writer
+	scrubber    *scrub.Scrubber
 	cursors     *reader.Service
 	expiry      *expiry.Service
 	snapshots   *snapshot.Service
@@ -72,6 +77,8 @@ func (c *components) build(b *Broker) {
 		Host: clockHost{b}, Broker: b.self.Broker, Catalog: o.Catalog, Streams: c.streams, Logger: o.Logger, Metrics: b.events.metrics,
 		Brokers: c.registry.All, Now: o.Now, StoreTime: o.StoreTime,
 	})
+	c.expiryClock.Guard = c.wallClock
+	c.expiryClock.held.Store(o.Store.Generation() > 1) // until the catalog has been read
 	c.cursors = reader.New(reader.Options{
 		Host: readerHost{b}, Log: b.log, Catalog: o.Catalog, Store: o.Store, Buffers: &b.buffers, Logger: o.Logger, Metrics: b.events.metrics,
 	})
@@ -84,6 +91,8 @@ func (c *components) build(b *Broker) {
 	c.compactor = newCompactor(b)
 	c.gc = newCollector(b)
 	c.archiver = newArchiver(b)
+	c.journal = newJournal(b)
+	c.scrubber = newScrubber(b)
 	c.credit = credit.New(creditHost{b}, o.Log.Budget, o.Now)
 	c.eraser = upkeep.NewEraser(upkeep.EraserOptions{
 		Host: upkeepHost{b}, Log: b.log, Catalog: o.Catalog, Store: o.Store, Group: o.Group, Logger: o.Logger, Metrics: b.events.metrics,

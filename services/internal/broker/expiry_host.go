@@ -9,7 +9,7 @@ import (
 
 func newExpiry(b *Broker) *expiry.Service {
 	return expiry.New(expiry.Options{
-		Catalog: b.opts.Catalog, Clock: b.wallClock, Logger: b.opts.Logger,
+		Catalog: b.opts.Catalog, Clock: &b.expiryClock, Logger: b.opts.Logger,
 		Deleted: func(ctx context.Context, gone catalog.Deleted) { b.completeDelete(ctx, gone) },
 		Rank: func() (rank int) {
 			for _, other := range b.registry.All() {

@@ -405,7 +405,7 @@ func TestB45_ManyStreamsLeaveOnlyTombstones(t *testing.T) {
 		return err == nil && len(left) == 0
 	})
 	for _, key := range n.Keys("") {
-		if !strings.HasPrefix(key, "tombstones/") && !strings.HasPrefix(key, "claims/") {
+		if !strings.HasPrefix(key, "tombstones/") && !strings.HasPrefix(key, "claims/") && !strings.HasPrefix(key, "journal/") {
 			t.Errorf("%s is left", key)
 		}
 	}

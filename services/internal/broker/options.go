@@ -48,6 +48,7 @@ type Twins struct {
 	OpenFirst   bool // N6: shards open before tombstones are applied
 	DropAtMark  bool // T1: the log drops at the mark, not at the confirmation
 	MergeGone   bool // T13: a merge is marked though its inputs are not listed any more
+	NoScrub     bool // damage in the bucket stays until an operator repairs it
 
 	Cores replica.Twins // of the shards' replicas
 }

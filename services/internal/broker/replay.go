@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/varve-io/varve/meta"
@@ -94,4 +95,28 @@ func (r *replay) Unreadable(n wal.ShardNumber, _ *wal.Damage) error {
 func (r *replay) Skipped(n wal.ShardNumber, _ *wal.Damage) error {
 	r.shards[n].corrupt, r.shards[n].cut = true, true
 	return nil
+}
+
+// Replayed is a replica as a log holds it.
+type Replayed struct {
+	ID      meta.ShardID
+	Number  wal.ShardNumber
+	State   *replica.Durable
+	Damaged bool // some of its entries cannot be read
+}
+
+// ReplayLog opens a log without a broker. The caller closes it.
+func ReplayLog(ctx context.Context, o wal.Options) (_ *wal.Log, replicas []Replayed, _ error) {
+	found := &replay{shards: map[wal.ShardNumber]*recovered{}}
+	o.Replay = found
+	log, err := wal.Open(ctx, o)
+	if err != nil {
+		return nil, nil, err
+	}
+	for n, r := range found.shards {
+		start, _ := log.Bounds(n)
+		r.state.CommitDropped(start)
+		replicas = append(replicas, Replayed{r.id, n, r.state, r.corrupt || r.broken != nil})
+	}
+	return log, replicas, nil
 }

@@ -49,6 +49,10 @@ func TestT10_TwoClustersOverOnePrefix(t *testing.T) {
 			old.Archive(gone, "secret")
 			ops := []fault.Fault{{Op: fault.Put, Key: "streams/"}, {Op: fault.Put, Key: "manifests/"}, {Op: fault.Delete}, {Op: fault.Put, Key: "tombstones/"}}
 			one := ops[rnd.IntN(len(ops))]
+			onlyTrim := seed%4 == 0 // No segment tells the restore of the manifest that is on its way.
+			if onlyTrim {
+				one = ops[1]
+			}
 			one.Times = 1
 			hold := old.Faults.Hold(one)
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
@@ -59,12 +63,18 @@ func TestT10_TwoClustersOverOnePrefix(t *testing.T) {
 				_, _, _ = old.Broker.Delete(ctx, gone.Stream, 0)
 				for i := range 50 {
 					_, _ = old.Broker.Trim(ctx, kept, 1)
+					if onlyTrim {
+						old.Broker.Snapshots().Capture(ctx, []meta.ShardID{kept})
+					}
 					_ = send(ctx, old.Broker, fmt.Sprint("perhaps ", i)) // one sequence: one of them at most
 					time.Sleep(time.Second)
 				}
 			})
 			time.Sleep(time.Duration(rnd.IntN(4)) * time.Second)
 
+			if onlyTrim {
+				<-hold.Arrived()
+			}
 			w := restored(t, old.Bucket, 2, sameLineage)
 			next := servicetest.Start(t, servicetest.Options{World: w, Purge: 3 * time.Second, ID: "b"})
 			row := state(t, next, kept)

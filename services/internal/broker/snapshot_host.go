@@ -5,7 +5,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/tiering"
 )
@@ -60,7 +59,12 @@ func (h snapshotHost) NewestManifest(ctx context.Context, row catalog.ShardRow) 
 }
 
 func (h snapshotHost) CreateStream(ctx context.Context, req catalog.CreateStream) (catalog.StreamRow, error) {
-	return h.b.streams.Create(ctx, req)
+	row, err := h.b.streams.Create(ctx, req)
+	if err == nil && req.Replace != 0 {
+		old := catalog.StreamRow{Name: req.Name, Incarnation: req.Replace}
+		h.b.completeDelete(ctx, catalog.Deleted{Stream: old, Tombstone: meta.Tombstone{Stream: req.Name, Through: req.Replace}})
+	}
+	return row, err
 }
 
 func (h snapshotHost) DeleteStream(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation) error {
@@ -71,8 +75,6 @@ func (h snapshotHost) DeleteStream(ctx context.Context, name meta.StreamName, in
 func (h snapshotHost) RenewTTL(ctx context.Context, row catalog.StreamRow) error {
 	return h.b.expiry.Use(ctx, &row)
 }
-
-func (snapshotHost) Closed(m *tiering.Manifest) bool { return replica.EncodesClosed(m.State) }
 
 func (h snapshotHost) FindBroker(id meta.BrokerID) (catalog.BrokerRow, bool) {
 	return h.b.registry.Find(id)

@@ -10,7 +10,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/control"
+	"github.com/varve-io/varve/services/internal/recovery"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -132,17 +132,19 @@ func Restored(t *testing.T, b bucket.Bucket, id byte, sameLineage bool) servicet
 	}
 	time.Sleep(claimed.Wait)
 	cluster.Generation = claimed.Generation
-	past, err := s.Past(ctx, tiering.PastOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
 	generation := claimed.Generation
 	if sameLineage {
 		generation = 1
 	}
-	rows, err := control.NewRestoration(past, generation, false).Rest()
+	found, err := recovery.Read(ctx, s, recovery.Options{Generation: generation})
 	if err != nil {
 		t.Fatal(err)
+	}
+	defer found.Close()
+	past, rows := found.Archive, found.Settings()
+	rows.Features = nil
+	for stream := range found.Rows() {
+		rows.Streams, rows.Shards = append(rows.Streams, stream.Stream), append(rows.Shards, stream.Shards...)
 	}
 	kv := memkv.New(memkv.Options{})
 	if _, err := catalog.Initialize(ctx, kv, cluster); err != nil {
@@ -156,7 +158,7 @@ func Restored(t *testing.T, b bucket.Bucket, id byte, sameLineage bool) servicet
 		err = c.Import(ctx, rows)
 	}
 	if err == nil {
-		err = c.PurgeAgain(ctx, past.Deleted)
+		err = errors.Join(c.PurgeAgain(ctx, past.Deleted), found.Rewrite(ctx, s, past.Packs, c))
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -45,6 +45,7 @@ func callRules() [][2]string {
 		{"cluster:*", "ListCatalogMembers AddCatalogMember RemoveCatalogMember"},
 		{"cluster:*", "CreateSnapshot ListSnapshots DeleteSnapshot UndeleteStream"},
 		{"cluster:*", "GetClusterHealth ConfirmClock MeasureRates GetBucketRequests MeasureBucket SetQuota ListQuotas"},
+		{"cluster:*", "DescribeBucket RepairDamage ConfirmSettings ListLeftOut AdoptLeftOut PurgeLeftOut"},
 		{anyToken, "ListNamespaces CreateJwt"},
 		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats CallQueueShard CallGroupShard ResetRootToken"},
 	}

@@ -35,7 +35,7 @@ clock is ahead, records are deleted too early and cannot be recovered.`,
 					return err
 				}
 				return r.print(cmd, done, func(w io.Writer) {
-					printLine(w, "confirmed the clock of broker %s at %s; retention by age has resumed", done.GetBroker(), done.GetTime().AsTime().Format(time.RFC3339))
+					printLine(w, "confirmed the clock of broker %s at %s; it no longer suspends retention by age", done.GetBroker(), done.GetTime().AsTime().Format(time.RFC3339))
 				})
 			})
 		},

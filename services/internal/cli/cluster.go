@@ -23,7 +23,7 @@ func clusterCommand() *cobra.Command {
 		RunE: needVerb,
 	}
 	r.bindCall(cmd)
-	cmd.AddCommand(clusterStatus(r), clusterBrokers(r), clusterCost(r), clusterDrain(r), clusterInherit(r), memberCommand(r))
+	cmd.AddCommand(clusterStatus(r), clusterBrokers(r), clusterCost(r), clusterDrain(r), clusterInherit(r), clusterConfirmSettings(r), clusterRepair(r), memberCommand(r))
 	return reportInterruption(cmd)
 }
 
@@ -37,7 +37,10 @@ func clusterInherit(r *remote) *cobra.Command {
 Until you do, this cluster deletes no object that the original cluster wrote, even after a
 trim or when retention expires, because readers of the original cluster may still need it.
 Packs hold many streams each, so the records of a deleted stream also stay in the original
-cluster's packs until then, even with --purge.`,
+cluster's packs until then, even with --purge.
+
+This also deletes what "restore --snapshot" has discarded, unless a snapshot keeps it: later
+records, and the discarded streams in "varve left-out list". Reserved streams stay.`,
 		Example: "  varve cluster inherit --yes",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/backup"
 	"github.com/varve-io/varve/services/internal/run"
-	"github.com/varve-io/varve/services/internal/snapshot"
 	"github.com/varve-io/varve/services/internal/unit"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/witness"
@@ -30,7 +30,7 @@ func fsckCommand() *cobra.Command {
 		Long: `Check every object of a bucket against the manifests and the index of the packs. The check uses
 a different S3 client than the server, and finds the endpoint, region, credentials and CA in the
 same way. It is safe to run while brokers are running. Each fault is listed, and the exit code
-is 1 if there are any.
+is 1 if there are any. Garbage, such as the objects of deleted streams, is counted and is no fault.
 
 --repair deletes the objects of deleted streams, and nothing else. If the cluster is running,
 also give --server, so that the catalog can say which snapshots still need such objects.
@@ -47,23 +47,22 @@ brokers remove a deleted stream from those.`,
 			if from == "" {
 				return usage("--from is missing: name the bucket, s3://BUCKET[/PREFIX][?endpoint=URL] or dir:///PATH")
 			}
-			if server != "" {
-				if err := askCatalog(cmd, server, &o); err != nil {
-					return err
-				}
-			}
 			src, err := witness.Open(run.BucketURL(from))
 			if err != nil {
 				return &run.UsageError{Err: err}
 			}
-			o.Pins = snapshot.PartPins
-			r, err := tiering.Fsck(cmd.Context(), src, o)
+			r, garbage, err := backup.Fsck(cmd.Context(), src, func() (_ tiering.FsckOptions, err error) {
+				current := o
+				if server != "" {
+					err = askCatalog(cmd, server, &current)
+				}
+				return current, err
+			})
 			// Requests that a signal canceled must not be reported as faults.
 			if err := errors.Join(err, context.Cause(cmd.Context())); err != nil {
 				return err
 			}
 			if repair {
-				garbage := r.Garbage()
 				if err := src.Remove(cmd.Context(), garbage); err != nil {
 					return err
 				}
@@ -74,7 +73,7 @@ brokers remove a deleted stream from those.`,
 			} else {
 				err = printFsck(cmd.OutOrStdout(), r)
 			}
-			if n := len(r.Findings); err == nil && n > 0 && (!repair || n > len(r.Garbage())) {
+			if n := len(r.Findings); err == nil && n > 0 {
 				err = fmt.Errorf("found %s in %s", unit.Count(n, "fault"), from)
 			}
 			return err

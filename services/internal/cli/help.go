@@ -19,7 +19,7 @@ func groupCommands(root *cobra.Command) {
 		{"Record", "append read tail consume trim fence kv"},
 		{"Stream", "stream ls rm namespace quota group queue"},
 		{"Cluster", "top cluster shard feature clock bench"},
-		{"Backup and Recovery", "snapshot restore fsck wal segment"},
+		{"Backup and Recovery", "snapshot backup restore left-out fsck wal segment"},
 		{other, "context version"},
 	} {
 		root.AddGroup(&cobra.Group{ID: group.task, Title: group.task + " Commands:"})

@@ -46,6 +46,7 @@ func namespaceWrite(r *remote, verb string) *cobra.Command {
 					ns, err = c.CreateNamespace(cmd.Context(), args[0], set, "")
 				} else {
 					ns, err = c.UpdateNamespace(cmd.Context(), args[0], set, 0)
+					warnUnsaved(cmd, ns.GetUnsaved())
 				}
 				if err != nil {
 					return withFlagNames(err)

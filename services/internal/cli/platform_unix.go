@@ -11,7 +11,7 @@ import (
 
 // serverCommands returns the commands that run a server or open its files.
 func serverCommands() []*cobra.Command {
-	return []*cobra.Command{devCommand(), serverCommand(), doctorCommand(), restoreCommand(), fsckCommand(), walCommand(), segmentCommand()}
+	return []*cobra.Command{devCommand(), serverCommand(), doctorCommand(), restoreCommand(), backupCommand(), fsckCommand(), walCommand(), segmentCommand()}
 }
 
 // offlineMemberCommands returns the member commands that open a server's files.

@@ -9,7 +9,7 @@ import (
 
 // serverCommands returns placeholders, because the write-ahead log needs a Unix file system.
 func serverCommands() []*cobra.Command {
-	return unixOnly("dev", "server", "doctor", "restore", "fsck", "wal", "segment")
+	return unixOnly("dev", "server", "doctor", "restore", "backup", "fsck", "wal", "segment")
 }
 
 func offlineMemberCommands() []*cobra.Command { return unixOnly("alone") }

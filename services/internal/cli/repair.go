@@ -14,30 +14,34 @@ import (
 )
 
 func streamRepair(r *remote) *cobra.Command {
-	var yes bool
+	var yes, deep bool
 	cmd := &cobra.Command{
 		Use:   "repair [NAMESPACE/]STREAM [--yes]",
-		Short: "Repair a stream after its objects were deleted from the bucket",
-		Long: `Repair a stream after its objects were deleted from the bucket, for example by a lifecycle
-rule. If you can restore the objects, do that instead.
+		Short: "Repair a stream whose objects in the bucket are missing or damaged",
+		Long: `Repair a stream whose objects in the bucket are missing or damaged, for example after a lifecycle
+rule has deleted them. If you can restore the objects, do that instead.
 
-The repair gives up the oldest records of each shard whose objects the store reports as not
-found, and rebuilds missing manifests. Offsets do not change. Without --yes, the command only
-shows what it would do. --timeout applies to each shard, and --json prints one line per shard.`,
+The repair looks for the records in all other objects, gives up those that none has, and rebuilds
+lost manifests. Offsets do not change: readers skip those that were given up.
+
+Without --yes, the command only shows what it would do. --timeout applies to each shard, and
+--json prints one line per shard.`,
 		Example: `  varve stream repair logs/app
   varve stream repair logs/app --yes`,
 		Args:        cobra.ExactArgs(1),
 		Annotations: ifInterrupted("some shards were not checked or repaired; run the command again"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return r.calls(cmd, func(c *sdk.Client) error { return repairStream(cmd, r, c, qualifyStream(args[0]), yes) })
+			o := sdk.RepairOptions{DryRun: !yes, GiveUpGaps: true, Deep: deep}
+			return r.calls(cmd, func(c *sdk.Client) error { return repairStream(cmd, r, c, qualifyStream(args[0]), o) })
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "apply the repair, and give up the missing records permanently")
+	cmd.Flags().BoolVar(&deep, "deep", false, "read every record also of shards that are larger than 64 MiB")
 	return reportInterruption(cmd)
 }
 
 // repairStream repairs each shard in turn. A shard that fails does not stop the others.
-func repairStream(cmd *cobra.Command, r *remote, c *sdk.Client, name string, yes bool) error {
+func repairStream(cmd *cobra.Command, r *remote, c *sdk.Client, name string, o sdk.RepairOptions) error {
 	ctx, cancel := r.bounded(cmd.Context())
 	stream, err := c.GetStream(ctx, name)
 	cancel()
@@ -47,7 +51,7 @@ func repairStream(cmd *cobra.Command, r *remote, c *sdk.Client, name string, yes
 	var failed []error
 	for n := range max(stream.GetShards(), 1) {
 		ctx, cancel := r.bounded(cmd.Context())
-		done, err := c.RepairShard(ctx, sdk.Shard{Stream: name, Incarnation: stream.GetIncarnation(), Number: n}, !yes)
+		done, err := c.RepairShardWith(ctx, sdk.Shard{Stream: name, Incarnation: stream.GetIncarnation(), Number: n}, o)
 		cancel()
 		if err == nil {
 			err = r.print(cmd, done, func(w io.Writer) { _, _ = io.WriteString(w, describeRepair(name, done)) })
@@ -60,16 +64,25 @@ func repairStream(cmd *cobra.Command, r *remote, c *sdk.Client, name string, yes
 }
 
 func describeRepair(stream string, r *sdk.Repaired) string {
-	giveUp, rebuild, lose := "would give up", "would rebuild", "would lose"
+	giveUp, rebuild, lose, save := "would give up", "would rebuild", "would lose", "would save"
 	if r.GetApplied() {
-		giveUp, rebuild, lose = "gave up", "rebuilt", "lost"
+		giveUp, rebuild, lose, save = "gave up", "rebuilt", "lost", "saved"
 	}
 	text := ""
 	say := func(format string, args ...any) {
 		text += fmt.Sprintf("%s shard %d: ", escape(stream), r.GetShard()) + fmt.Sprintf(format, args...) + "\n"
 	}
-	if lost := r.GetGivenUp(); lost != nil {
-		say("%s %s, whose objects are missing", giveUp, describeOffsets(lost))
+	lost, gaps := []*varvev1.OffsetRange{r.GetGivenUp()}, r.GetGaps()
+	if r.GetGapsGivenUp() {
+		lost, gaps = append(lost, gaps...), nil
+	}
+	for _, offsets := range lost {
+		if offsets != nil {
+			say("%s %s, whose objects are missing or damaged", giveUp, describeOffsets(offsets))
+		}
+	}
+	if n := r.GetRewritten(); n > 0 {
+		say("%s %s of damaged objects", save, unit.Count(n, "record"))
 	}
 	if r.GetManifestRebuilt() {
 		say("%s the manifest from the objects that are left", rebuild)
@@ -78,8 +91,8 @@ func describeRepair(stream string, r *sdk.Repaired) string {
 		say("%s the latest fence token, producer sequences, group positions and trims", lose)
 	}
 	changes := text != ""
-	for _, gap := range r.GetGaps() {
-		say("cannot read %s, whose objects are missing; older records are intact, so the gap stays; to give up the older records too, run: varve trim %s %d --shard %d",
+	for _, gap := range gaps {
+		say("cannot read %s, whose objects are missing; older records are intact, so the gap stays until the feature recovery is finalized; to give up the older records too, run: varve trim %s %d --shard %d",
 			describeOffsets(gap), escape(stream), gap.GetNext(), r.GetShard())
 	}
 	switch {

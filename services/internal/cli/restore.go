@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/services/internal/run"
 )
@@ -19,6 +20,7 @@ func restoreCommand() *cobra.Command {
 	var file, from, into string
 	var o restore.Options
 	var asJSON bool
+	var logs []string
 	cmd := &cobra.Command{
 		Use:   "restore",
 		Short: "Create a new cluster from a bucket",
@@ -29,20 +31,21 @@ Give the same flags or --config file as for "varve server", and start the server
 has finished. If the catalog has several members, start the other members' brokers first. They
 wait for the restore.
 
-Names, settings and tokens come from the newest snapshot, and each stream gets all its archived
-records. With --snapshot, everything returns to the state of that snapshot, except that streams
+Each stream gets its newest settings and all its archived records, and tokens come from the newest
+snapshot. With --snapshot, everything returns to the state of that snapshot, except that streams
 deleted since then stay deleted. "varve stream undelete" can bring them back afterwards.
 
 The new cluster takes over the bucket. If the old cluster still runs, it stops archiving and
 deleting objects. With --into, the objects are copied to another bucket instead, and the old
 cluster is not affected.
 
-Acknowledged records that had not been archived are lost. The output shows the next offset of
-each shard.
+Acknowledged records that had not been archived are lost, unless data directories of the old
+brokers have survived. Give each with --logs. Their records are restored as far as they are known
+to be committed, and the rest is exported to unrestored.ndjson in the new data directory.
 
-If archived records of small streams are missing from the bucket, the restore stops and lists
-them. Put the objects back, or run it again with --accept-loss. Reading a missing offset then
-stays an error; see "varve stream repair".`,
+If archived records are missing from the bucket, the restore stops and lists them. Put the objects
+back, or run it again with --accept-loss. The output shows the next offset of each shard, and ends
+with the steps that are left.`,
 		Example: `  varve restore --from s3://my-bucket/varve --data /var/lib/varve --dry-run
   varve restore --config varve.yaml --snapshot 1-42 --include logs`,
 		Args:        cobra.NoArgs,
@@ -50,6 +53,12 @@ stays an error; see "varve stream repair".`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := load(cmd, file); err != nil {
 				return err
+			}
+			if len(logs) > 0 && o.Snapshot != "" {
+				return usage("--logs adds the newest records, and --snapshot discards them: give only one of the two")
+			}
+			if o.LogReplicas < 0 || o.LogReplicas > catalog.MaxMembers {
+				return usage("--logs-replicas %d: want 1 to %d", o.LogReplicas, catalog.MaxMembers)
 			}
 			var err error
 			if o.Include, err = includedNames(o.Include); err != nil {
@@ -75,12 +84,9 @@ stays an error; see "varve stream repair".`,
 			}
 			out := cmd.OutOrStdout()
 			o.Config, o.Logger = &cfg, logger
-			o.Copying = func(plan *restore.Plan, total int64) (func(int64), func()) {
-				if !asJSON {
-					printLeftBehind(out, plan)
-				}
-				bar := newProgress(cmd.ErrOrStderr(), "bytes", total)
-				return bar.at, bar.end
+			o.Copying = showCopying(cmd.ErrOrStderr())
+			for _, dir := range logs {
+				o.Logs = append(o.Logs, restore.LogDir{Dir: dir})
 			}
 			run.PaceCollector()
 			plan, err := restore.Run(cmd.Context(), o)
@@ -94,9 +100,12 @@ stays an error; see "varve stream repair".`,
 				warnf(cmd.ErrOrStderr(), "lost: %s", loss)
 			}
 			if asJSON {
-				return printRestoredJSON(out, plan)
+				err, out = printRestoredJSON(out, plan.Plan), cmd.ErrOrStderr()
+			} else {
+				err = printRestored(out, plan.Plan, o.Snapshot != "")
 			}
-			return printRestored(out, plan, o.Snapshot != "")
+			printRemainder(out, plan, &o)
+			return err
 		},
 	}
 	cfg.Bind(cmd.Flags())
@@ -107,6 +116,9 @@ stays an error; see "varve stream repair".`,
 	cmd.Flags().StringArrayVar(&o.Include, "include", nil, "restore only this NAMESPACE or [NAMESPACE/]STREAM; a name without a slash selects both the namespace and the stream in \"default\"; may be repeated")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be restored, and change nothing")
 	cmd.Flags().BoolVar(&o.AcceptLoss, "accept-loss", false, "restore what is left if archived records are missing from the bucket")
+	cmd.Flags().BoolVar(&o.Deep, "deep", false, "also read and check every record, which finds flipped bits")
+	cmd.Flags().StringArrayVar(&logs, "logs", nil, "data directory of a stopped broker of the old cluster, whose unarchived records are restored too; may be repeated")
+	cmd.Flags().IntVar(&o.LogReplicas, "logs-replicas", 0, "number of replicas that a shard had in the old cluster (default: what the bucket records, or else 3)")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print one line of JSON for each restored shard")
 	run.MarkBuckets(cmd.Flags(), "from", "into")
 	return reportInterruption(cmd)

@@ -70,7 +70,7 @@ object storage.`,
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), consumeCommand(), trimCommand(), fenceCommand(),
 		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(),
 		certCommand(), tokenCommand(), contextCommand(), versionCommand(),
-		kvCommand(),
+		kvCommand(), leftOutCommand(),
 		lsCommand(), rmCommand(), topCommand(),
 	)
 	root.AddCommand(serverCommands()...)

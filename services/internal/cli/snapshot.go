@@ -2,17 +2,14 @@ package cli
 
 import (
 	"cmp"
-	"context"
-	"fmt"
 	"io"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/backup"
 	"github.com/varve-io/varve/services/internal/unit"
 )
 
@@ -21,7 +18,7 @@ func snapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot",
 		Short: "Create, list and delete snapshots of the cluster",
-		Long: `A snapshot records the state of the whole cluster at one moment: names, settings, tokens and
+		Long: `A snapshot records the cluster's names, settings and tokens, the positions of groups, and then
 the offsets of each shard. It copies no records. Instead, it keeps its records in the bucket
 until the snapshot is deleted, even if they are trimmed or their stream is deleted.
 
@@ -51,17 +48,8 @@ func snapshotCreate(r *remote) *cobra.Command {
 			return r.calls(cmd, func(c *sdk.Client) error {
 				ctx := cmd.Context()
 				s, err := c.CreateSnapshot(ctx)
-				for err == nil && s.GetState() == string(catalog.SnapshotTaking) {
-					if run.Sleep(ctx, snapshotPoll); ctx.Err() != nil {
-						return context.Cause(ctx)
-					}
-					var now []*sdk.Snapshot
-					if now, err = c.Snapshots(ctx, s.GetId()); err == nil {
-						s = now[0]
-					}
-				}
-				if err == nil && s.GetState() != string(catalog.SnapshotKept) {
-					err = fmt.Errorf("snapshot %s failed: see the server's log for the cause", s.GetId())
+				if err == nil {
+					s, err = backup.AwaitSnapshot(ctx, c, s)
 				}
 				if err != nil {
 					return err

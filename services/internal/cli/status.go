@@ -38,7 +38,9 @@ func clusterStatus(r *remote) *cobra.Command {
 An offline shard has no quorum or no working leader, and takes no appends. An
 under-replicated shard works, but has fewer working replicas than it should. An unarchivable
 shard cannot be uploaded to the bucket, or has lost objects there. Hibernating shards have
-no replicas and are not counted.`,
+no replicas, and are counted only if they have lost objects.
+
+After a restore, the lines "to do" list the remaining steps. They do not make --check fail.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				s, err := getState(cmd.Context(), c)
@@ -155,6 +157,15 @@ func (s *state) print(w io.Writer, p palette) {
 	}
 	if lag := h.GetArchiveLag().AsDuration().Round(time.Second); lag > 0 {
 		line("archive", "the oldest unarchived record is %s old", unit.RoundDuration(lag))
+	}
+	for _, step := range h.GetSteps() {
+		line("to do", "%s", step)
+	}
+	if b := h.GetBackup(); b.GetVerifiedSnapshot() != "" {
+		age := max(time.Since(b.GetVerifiedTime().AsTime()).Round(time.Second), 0)
+		line("backup", "the last verified snapshot, %s, is %s old", b.GetVerifiedSnapshot(), unit.RoundDuration(age))
+	} else if b != nil {
+		line("backup", "no snapshot has been verified yet")
 	}
 	printRebalancing(w, h.GetRebalancing())
 	line("shards", "%s", styled(countShards(p, h)))

@@ -86,6 +86,7 @@ removed, and a compacted stream cannot gain any.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
 				st, err := c.UpdateStream(cmd.Context(), args[0], s.message(cmd), 0, 0)
+				warnUnsaved(cmd, st.GetUnsaved())
 				if err == nil {
 					err = s.checkUnlimited(st)
 				}

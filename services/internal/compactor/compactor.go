@@ -121,6 +121,9 @@ func (c *Compactor) step(ctx context.Context, s *schedule) time.Time {
 	asking, cancel := context.WithTimeout(ctx, catalogTimeout)
 	root, err := c.catalogRoot(asking)
 	elected := false
+	if err == nil && !root.IsZero() && !c.opts.Store.HasPacks() {
+		_ = c.opts.Store.PutMarker(asking) // It may be lost. The next step tries again.
+	}
 	if err == nil && !root.IsZero() {
 		elected, err = c.opts.Elected(asking)
 	}
@@ -211,7 +214,7 @@ func (c *Compactor) runRound(ctx context.Context, whole bool) (again bool, err e
 	running, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	began := time.Now()
-	r := &round{Compactor: c, whole: whole}
+	r := &round{Compactor: c, whole: whole, retired: map[pack.Key]bool{}, awaited: map[pack.Key]bool{}}
 	if err = r.run(running); err != nil {
 		c.settled = settled{}
 	}

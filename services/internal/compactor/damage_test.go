@@ -1,8 +1,7 @@
 package compactor
 
 import (
-	"errors"
-	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -42,11 +41,12 @@ func TestADamagedSliceIsReadOnlyOnceADay(t *testing.T) {
 		p := w.start()
 		p.run()
 		time.Sleep(3 * interval)
-		p.faults.ResetCounts()
+		p.faults.Watch(func(c fault.Call) { // Each round reads the index, to see whether a repair has freed the slice.
+			if c.Op == fault.Put || c.Op == fault.Get && !strings.HasSuffix(c.Key, ".part") {
+				w.Errorf("request %v, want no write and no read of a pack", c)
+			}
+		})
 		time.Sleep(10 * interval)
-		if n := p.faults.Count(fault.Get) + p.faults.Count(fault.Put); n > 0 {
-			w.Errorf("%d reads and writes, want none", n)
-		}
 		p.wantProblem(bad.Key.String())
 	})
 }
@@ -173,7 +173,7 @@ func TestAnIndexPartIsRebuiltFromTheDirectories(t *testing.T) {
 }
 
 // Rows: S9, S10
-func TestNothingIsCommittedWhileAnIndexPartCannotBeRebuilt(t *testing.T) {
+func TestAPackIsKeptWhileItsIndexPartCannotBeRebuilt(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a := w.create("a")
 		bad := w.archive(2, a)[0]
@@ -183,9 +183,9 @@ func TestNothingIsCommittedWhileAnIndexPartCannotBeRebuilt(t *testing.T) {
 		putBack := w.flip(bad.Key.String(), last)
 		w.flip(bad.Key.String(), inText("logs"))
 		w.archive(8, a)
-		objects := w.keys("")
-		if err := p.cycle(w.Context()); !errors.As(err, new(haltError)) || !slices.Equal(w.keys(""), objects) {
-			w.Fatalf("error = %v with objects %v, want a stop that changes nothing", err, w.keys(""))
+		p.converge()
+		if !w.exists(bad.Key) {
+			w.Fatalf("packs = %v, want %s kept", w.packs(), bad.Key)
 		}
 		p.wantProblem(bad.Key.String())
 		putBack()
@@ -224,7 +224,7 @@ func TestEachCopyOfTheRootReplacesTheOther(t *testing.T) {
 }
 
 // Rows: S8, S9
-func TestTheCompactorStopsWithoutItsRoot(t *testing.T) {
+func TestTheCompactorRebuildsALostRoot(t *testing.T) {
 	inWorld(t, func(w *world) {
 		a := w.create("a")
 		w.archive(8, a)
@@ -232,14 +232,8 @@ func TestTheCompactorStopsWithoutItsRoot(t *testing.T) {
 		p.converge()
 		root := w.root()
 		w.flip(root.Draft().String(), middle)
-		putBack := w.flip(root.Published().String(), middle)
+		w.flip(root.Published().String(), middle)
 		w.archive(8, a)
-		objects := w.keys("")
-		if err := p.cycle(w.Context()); !errors.As(err, new(haltError)) || !slices.Equal(w.keys(""), objects) {
-			w.Fatalf("error = %v with objects %v, want a stop that changes nothing", err, w.keys(""))
-		}
-		p.wantProblem(root.Published().String())
-		putBack()
 		p.converge()
 		p.wantProblem("")
 		w.checkAll()

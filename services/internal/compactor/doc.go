@@ -8,7 +8,7 @@
 // # A round
 //
 //  1. Read the catalog's root, cuts and snapshots. Publish that root if its copy is missing. Stop
-//     with an alarm if the bucket has a later root, or neither copy of this one.
+//     with an alarm if the bucket has a later root.
 //  2. List all packs. Read the index, and the directories of the packs that it lacks. Store the
 //     catalog's cuts in a pack.
 //  3. Rewrite the packs that the plan proposes.
@@ -22,12 +22,15 @@
 //
 // # Damage
 //
-//	a slice            Its pack stays, and the other slices are copied out.
-//	a directory        The slices' own headers replace it. If they are incomplete too, the pack is
-//	                   never deleted.
+//	a slice            The other slices are copied out. The pack stays until a repair has replaced the
+//	                   slice or given it up, and no snapshot needs it.
+//	a directory        The slices' own headers replace it. If they are incomplete too, the pack stays
+//	                   until an operator gives it up.
 //	a refused pack     It is left out and tried again in the next round.
-//	an index part      It is rebuilt from the directories. If that fails, nothing is committed.
-//	a published root   It is replaced by its draft.
+//	an index part      It is rebuilt from the directories.
+//	a published root   It is replaced by its draft, or else rebuilt from the directories of all packs.
+//
+// A broker that meets such damage writes a note to the catalog and requests a round.
 //
 // # Purges
 //

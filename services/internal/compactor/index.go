@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -21,8 +22,8 @@ type index struct {
 }
 
 // loadIndex reads the root's parts. Where they do not have all slices of a pack, it takes those from
-// the pack's directory. It fails if that is not possible: a root that lacks slices would hide them
-// from readers and from a restore, whereas a damaged part is an error.
+// the pack's directory. If that is damaged too, the pack is marked as partial, and all shards are
+// checked for the slices that are lost.
 func (r *round) loadIndex(ctx context.Context) (*index, error) {
 	x := &index{parts: make([][]pack.Entry, len(r.root.Parts))}
 	failures := make([]error, len(x.parts))
@@ -41,13 +42,14 @@ func (r *round) loadIndex(ctx context.Context) (*index, error) {
 			return nil, haltError{err}
 		}
 	}
+	transient := errors.Join(slices.DeleteFunc(slices.Clone(failures), lost)...)
 	x.entries = slices.Concat(x.parts...)
 	for i, at := 0, 0; i < len(x.parts); i++ { // The two lists share their memory.
 		if n := len(x.parts[i]); n > 0 {
 			x.parts[i], at = x.entries[at:at+n:at+n], at+n
 		}
 	}
-	if err := r.completeIndex(ctx, x); err != nil {
+	if err := r.completeIndex(ctx, x, transient); err != nil {
 		return nil, err
 	}
 	for i, err := range failures {
@@ -60,7 +62,8 @@ func (r *round) loadIndex(ctx context.Context) (*index, error) {
 
 // completeIndex reads the directories of the packs that the index lacks slices of. It also tries
 // those that were damaged again, because an operator may have put the pack back or removed it.
-func (r *round) completeIndex(ctx context.Context, x *index) error {
+// Transient is the error of the parts that may be readable later; with one, no slice is given up.
+func (r *round) completeIndex(ctx context.Context, x *index, transient error) error {
 	indexed := map[pack.Key]int{}
 	for i := range x.entries {
 		indexed[x.entries[i].Pack]++
@@ -86,8 +89,15 @@ func (r *round) completeIndex(ctx context.Context, x *index) error {
 			if errors.Is(d.err, errGone) {
 				r.unreadable[was.Key] = d.err
 			}
-		case d.err == nil || lost(d.err):
-			return halt("an index part is missing or damaged, and cannot be rebuilt because pack %s is too: put either back, for example from the bucket's old versions", was.Key)
+		case transient != nil:
+			return transient
+		case d.err == nil || lost(d.err): // What the index and the slices' own headers still say is all that is left.
+			replaced[was.Key] = mergeEntries(x.entries, was.Key, d.entries)
+			was.Slices, was.Partial = len(replaced[was.Key]), true
+			r.packs[was.Key], r.survey = was, true
+			if errors.Is(d.err, errGone) {
+				r.unreadable[was.Key] = d.err
+			}
 		default:
 			return d.err
 		}
@@ -99,6 +109,18 @@ func (r *round) completeIndex(ctx context.Context, x *index) error {
 		}
 	}
 	return nil
+}
+
+// mergeEntries returns a pack's entries in the index, and the scanned ones that it lacks.
+func mergeEntries(index []pack.Entry, key pack.Key, scanned []pack.Entry) []pack.Entry {
+	all := slices.Clone(scanned)
+	for i := range index {
+		if index[i].Pack == key {
+			all = append(all, index[i])
+		}
+	}
+	slices.SortFunc(all, func(a, b pack.Entry) int { return cmp.Compare(a.At, b.At) })
+	return slices.CompactFunc(all, sameSlice)
 }
 
 // storeIndex returns the parts of a sorted index. It keeps those of the root that are unchanged,

@@ -196,7 +196,10 @@ func (r *round) reportPacks(result plan.Result) {
 			bad[ref.Key] = errors.New("its directory is damaged, and some of its slices may be lost")
 		}
 		if failures := r.damaged[ref.Key]; failures != nil {
-			damaged[ref.Key], bad[ref.Key] = failures, failures[slices.Min(slices.Collect(maps.Keys(failures)))]
+			damaged[ref.Key] = failures
+			if awaited, judged := r.awaited[ref.Key]; awaited || !judged {
+				bad[ref.Key] = failures[slices.Min(slices.Collect(maps.Keys(failures)))]
+			}
 		}
 	}
 	r.damaged = damaged
@@ -207,7 +210,7 @@ func (r *round) reportPacks(result plan.Result) {
 	problem := ""
 	if len(bad) > 0 {
 		key := slices.MinFunc(slices.Collect(maps.Keys(bad)), pack.Key.Compare)
-		problem = fmt.Sprintf("packs that cannot be read are kept (%d, such as %s): check the permissions, or put them back from the bucket's old versions: %v", len(bad), key, bad[key])
+		problem = fmt.Sprintf("packs that cannot be read are kept (%d, such as %s): check the permissions, put them back from the bucket's old versions, or see `varve cluster repair`: %v", len(bad), key, bad[key])
 	}
 	r.report.set(topicDamage, problem)
 }

@@ -26,7 +26,9 @@ const (
 // damage holds the slices that could not be read, by pack and address.
 type damage map[pack.Key]map[int64]error
 
-func (r *round) isDamaged(e *pack.Entry) bool { return r.damaged[e.Pack][e.At] != nil }
+func (r *round) isDamaged(e *pack.Entry) bool {
+	return e.BodyLen() > 0 && r.damaged[e.Pack][e.At] != nil
+}
 
 // rewrite writes the packs that the plan proposes, without the slices that cannot be read, and
 // returns their directories. The plan keeps every input that has a slice which was left out.
@@ -125,7 +127,7 @@ func (r *round) loadFromPack(ctx context.Context, key pack.Key, entries []*pack.
 		}
 	}
 	for _, e := range entries {
-		if failed != nil {
+		if failed != nil && e.BodyLen() > 0 {
 			each(e, nil, failed)
 			continue
 		}

@@ -21,6 +21,8 @@ func (e haltError) Unwrap() error { return e.error }
 // errOvertaken says that another compactor has committed a root.
 var errOvertaken = meta.Errorf(meta.ErrConflict, "another broker has committed a root")
 
+var errRootLost = errors.New("is missing or damaged")
+
 const staleCatalog = "the catalog is older than the bucket, as it is after a backup of it was put back: start the current catalog again, or create a new cluster with `varve restore`"
 
 // openRoot makes the catalog's root the compactor's own, and sees to it that it is published.
@@ -71,7 +73,7 @@ func (c *Compactor) loadRoot(ctx context.Context, named catalog.PackRoot) (*pack
 	}
 	switch {
 	case err != nil || root.Published() != id:
-		return nil, halt("root %s, which the catalog names, is missing or damaged: put it back, for example from the bucket's old versions, unless %s: %w", id, staleCatalog, damage)
+		return nil, halt("root %s, which the catalog names, %w; if the bucket has later ones, %s: %w", id, errRootLost, staleCatalog, damage)
 	case errors.Is(damage, meta.ErrCorrupt):
 		c.report.repaired(id.String(), damage)
 		return root, store.RepairRoot(ctx, root, c.stillNamed(named))

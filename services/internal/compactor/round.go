@@ -36,6 +36,13 @@ type round struct {
 
 	packs      map[pack.Key]pack.Ref // every pack whose entries the round has
 	unreadable map[pack.Key]error    // the packs that are left out
+
+	suspects []catalog.Damage
+	retired  map[pack.Key]bool // the packs that are replaced, because some part of them is damaged
+	// awaited has the packs whose damaged slices were judged, and is true if a shard still needs any of them.
+	awaited  map[pack.Key]bool
+	rootless bool // the root is lost, and all packs are indexed again
+	survey   bool // slices may be lost, and it is not known whose
 }
 
 // settled is the input of a round that left nothing to do. The same input needs no round
@@ -60,7 +67,11 @@ func (r *round) run(ctx context.Context) error {
 	if err := r.opts.Store.CheckClaim(ctx); err != nil {
 		return err
 	}
-	if err := r.openRoot(ctx, r.state.Root); err != nil {
+	err := r.openRoot(ctx, r.state.Root)
+	if errors.Is(err, errRootLost) {
+		err = r.rebuildRoot(ctx, err)
+	}
+	if err != nil {
 		return err
 	}
 	audit := r.audited.IsZero() || time.Since(r.audited) >= auditRounds*r.opts.Interval
@@ -75,7 +86,18 @@ func (r *round) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	for _, err := range r.unreadable {
+		if r.rootless && !lost(err) && !errors.Is(err, errGone) {
+			return err // No later round would add a pack of an earlier generation to the root.
+		}
+	}
+	if err := r.checkPacks(ctx, x.entries, found); err != nil {
+		return err
+	}
 	in, err := r.input(ctx, x.entries, found)
+	if err == nil {
+		err = r.dropRepaired(ctx, &in)
+	}
 	if err != nil {
 		return err
 	}
@@ -90,6 +112,9 @@ func (r *round) run(ctx context.Context) error {
 		return err
 	}
 	r.reportPacks(result)
+	if err := r.updateSuspects(ctx); err != nil {
+		return err
+	}
 	if err := r.opts.Catalog.ClearPackCuts(ctx, r.state.Cuts); err != nil {
 		return err
 	}
@@ -104,7 +129,7 @@ func (r *round) run(ctx context.Context) error {
 		r.audited = time.Now()
 	}
 	r.settled = settled{}
-	if !in.Frozen && len(rewrites)+len(r.unreadable) == 0 && !r.purges.unverified {
+	if !in.Frozen && len(rewrites)+len(r.unreadable)+len(r.damaged) == 0 && !r.purges.unverified {
 		r.settle(len(result.Purging) > 0)
 	}
 	return nil
@@ -118,6 +143,9 @@ func (r *round) read(ctx context.Context) (err error) {
 		return err
 	}
 	if r.notes, err = r.opts.Catalog.PackPurges(ctx); err != nil {
+		return err
+	}
+	if err := r.readSuspects(ctx); err != nil {
 		return err
 	}
 	inherited, err := r.opts.Catalog.Inherited(ctx)
@@ -138,7 +166,7 @@ func (r *round) idle() bool {
 	s := &r.settled
 	return !r.whole && time.Now().Before(s.until) && r.named == r.state.Root && r.inherited == s.inherited &&
 		slices.Equal(r.state.Snapshots, s.snapshots) && slices.Equal(r.notes, s.notes) &&
-		len(r.state.Cuts)+len(r.unknown()) == 0 && !r.deletes.reappeared(r.listed)
+		len(r.state.Cuts)+len(r.unknown())+len(r.suspects) == 0 && !r.lacksObjects() && !r.deletes.reappeared(r.listed)
 }
 
 func (r *round) settle(purging bool) {
@@ -164,7 +192,8 @@ func (r *round) unknown() (refs []pack.Ref) {
 	}
 	for key, ref := range r.listed {
 		later := key.Kind != pack.Uploaded && key.Generation == r.root.Generation && key.Number > r.root.Number+1
-		if !later && !r.foreign(key) && !r.root.Knows(key) && !parts[key] && key != r.root.Draft() {
+		ours := !r.foreign(key) || r.rootless && key.Kind.IsPack() && key.Generation < r.root.Generation
+		if !later && ours && !r.root.Knows(key) && !parts[key] && key != r.root.Draft() {
 			refs = append(refs, ref)
 		}
 	}
@@ -176,12 +205,16 @@ func (r *round) unknown() (refs []pack.Ref) {
 func (r *round) input(ctx context.Context, index, found []pack.Entry) (plan.Input, error) {
 	in := plan.Input{
 		Index: index, Found: found, Foreign: r.foreign, Damaged: r.isDamaged, Now: r.now, Limits: r.opts.Limits,
+		Retire:  func(key pack.Key) bool { return r.retired[key] },
 		Written: func(key pack.Key) meta.Micros { return r.packs[key].Time },
 	}
 	for _, p := range r.root.Packs {
-		in.Packs = append(in.Packs, r.packs[p.Key])
+		if ref, ok := r.packs[p.Key]; ok {
+			in.Packs = append(in.Packs, ref)
+		}
 	}
 	in.Pins, in.Frozen = r.pins(ctx)
+	in.Frozen = in.Frozen || r.rootless // The listing may have omitted a pack with cuts.
 	settings, err := r.opts.Catalog.Settings(ctx)
 	if err != nil {
 		return in, err
@@ -239,10 +272,10 @@ func (r *round) advance(ctx context.Context, x *index, result plan.Result) error
 	if next.Parts, err = r.storeIndex(ctx, x, result.Index, garbage); err != nil {
 		return err
 	}
-	if len(garbage) == 0 && slices.Equal(next.Packs, r.root.Packs) && slices.Equal(next.Parts, r.root.Parts) {
+	if !r.rootless && len(garbage) == 0 && slices.Equal(next.Packs, r.root.Packs) && slices.Equal(next.Parts, r.root.Parts) {
 		return nil
 	}
-	if r.named.Upload != "" {
+	if r.named.Upload != "" && !r.rootless {
 		garbage[r.root.Draft()] = true
 	}
 	for _, key := range r.root.Delete {
@@ -258,7 +291,10 @@ func (r *round) advance(ctx context.Context, x *index, result plan.Result) error
 func (r *round) keptPacks(result plan.Result, garbage map[pack.Key]bool) (kept []pack.Ref) {
 	for _, key := range slices.SortedFunc(maps.Keys(r.packs), pack.Key.Compare) {
 		ref := r.packs[key]
-		if _, drop := slices.BinarySearchFunc(result.Delete, key, pack.Key.Compare); drop {
+		if ref.Slices == 0 && !ref.Partial && r.foreign(key) { // It has been given up.
+			continue
+		}
+		if _, drop := slices.BinarySearchFunc(result.Delete, key, pack.Key.Compare); drop || ref.Slices == 0 {
 			if !ref.Partial {
 				garbage[key] = true
 				continue

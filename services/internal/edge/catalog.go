@@ -37,8 +37,11 @@ func (s *catalogService) UpdateNamespace(ctx context.Context, r *varvev1.UpdateN
 	if err != nil {
 		return nil, err
 	}
-	ns, err := s.api.Namespaces.Update(ctx, principalOf(ctx), api.UpdateNamespaceRequest{Name: r.GetNamespace(), Settings: settings, Revision: r.Revision})
-	return &varvev1.UpdateNamespaceResponse{Namespace: namespaceOut(ns)}, err
+	var unsaved bool
+	ns, err := s.api.Namespaces.Update(ctx, principalOf(ctx), api.UpdateNamespaceRequest{Name: r.GetNamespace(), Settings: settings, Revision: r.Revision, Unsaved: &unsaved})
+	out := namespaceOut(ns)
+	out.Unsaved = unsaved
+	return &varvev1.UpdateNamespaceResponse{Namespace: out}, err
 }
 
 func (s *catalogService) DeleteNamespace(ctx context.Context, r *varvev1.DeleteNamespaceRequest) (*varvev1.DeleteNamespaceResponse, error) {
@@ -74,8 +77,11 @@ func (s *catalogService) UpdateStream(ctx context.Context, r *varvev1.UpdateStre
 	if err != nil {
 		return nil, err
 	}
-	st, err := s.api.Streams.Update(ctx, principalOf(ctx), api.UpdateStreamRequest{Stream: streamRefIn(r, r.Incarnation), Settings: settings, Revision: r.Revision})
-	return &varvev1.UpdateStreamResponse{Stream: streamOut(st)}, err
+	var unsaved bool
+	st, err := s.api.Streams.Update(ctx, principalOf(ctx), api.UpdateStreamRequest{Stream: streamRefIn(r, r.Incarnation), Settings: settings, Revision: r.Revision, Unsaved: &unsaved})
+	out := streamOut(st)
+	out.Unsaved = unsaved
+	return &varvev1.UpdateStreamResponse{Stream: out}, err
 }
 
 func (s *catalogService) DeleteStream(ctx context.Context, r *varvev1.DeleteStreamRequest) (*varvev1.DeleteStreamResponse, error) {

@@ -32,6 +32,7 @@ func unset(m protoreflect.Message, prefix string) (names []string) {
 		name, oneof := prefix+string(f.Name()), f.ContainingOneof()
 		switch {
 		case slices.Contains(compactionSettings, f.Name()), slices.Contains(lifetimeFields, f.Name()):
+		case f.Name() == "unsaved": // It is set only while the bucket is unreachable.
 		case !m.Has(f) && oneof != nil && m.WhichOneof(oneof) != nil:
 		case !m.Has(f):
 			names = append(names, name)

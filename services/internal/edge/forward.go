@@ -218,11 +218,8 @@ func (f *forwarder) ListPositions(ctx context.Context, r api.PositionsRequest) (
 }
 
 func (f *forwarder) RepairShard(ctx context.Context, r api.RepairRequest) (api.Repair, error) {
-	m := &varvev1.RepairShardRequest{Shard: r.Shard, Apply: r.Apply}
+	m := &varvev1.RepairShardRequest{Shard: r.Shard, Apply: r.Apply, GiveUpGaps: r.GiveUpGaps, Deep: r.Deep}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	out, err := varvev1connect.NewRecoveryServiceClient(f, peer.BaseURL, noGzip()).RepairShard(ctx, m)
-	return api.Repair{
-		GivenUp: offsetRangeIn(out.GetGivenUp()), Gaps: each(out.GetGaps(), offsetRangeIn), ManifestRebuilt: out.GetManifestRebuilt(), StateLost: out.GetStateLost(),
-		Start: meta.Offset(out.GetStartOffset()), Next: meta.Offset(out.GetNextOffset()), Applied: out.GetApplied(),
-	}, leaderErrorIn(err)
+	return repairIn(out), leaderErrorIn(err)
 }

@@ -26,6 +26,10 @@ func (s *healthService) GetClusterHealth(ctx context.Context, r *varvev1.GetClus
 		UnarchivableShards: uint64(c.Unarchivable), More: c.More, Problems: c.Problems, ArchiveLag: durationpb.New(c.ArchiveLag),
 	}
 	out.Rebalancing = rebalancingOut(c.Rebalancing)
+	out.Steps, out.Backup = c.Steps, &varvev1.BackupHealth{Failure: c.Verified.Failure}
+	if v := c.Verified; v.Created != 0 {
+		out.Backup.VerifiedSnapshot, out.Backup.VerifiedTime = v.Snapshot.String(), timeOut(v.Created)
+	}
 	for _, shard := range c.Shards {
 		out.Shards = append(out.Shards, &varvev1.UnhealthyShard{
 			Shard: shardNameOut(shard.ID), Offline: shard.Offline, UnderReplicated: shard.UnderReplicated, Unarchivable: shard.Unarchivable, Reasons: shard.Reasons,

@@ -14,18 +14,29 @@ import (
 type recoveryService struct{ *Server }
 
 func (s *recoveryService) RepairShard(ctx context.Context, r *varvev1.RepairShardRequest) (*varvev1.RepairShardResponse, error) {
-	done, err := s.api.Shards.Repair(ctx, principalOf(ctx), api.RepairRequest{ShardRef: shardRefIn(r, r.Incarnation), Apply: r.GetApply()})
-	if err != nil {
-		return nil, err
-	}
+	done, err := s.api.Shards.Repair(ctx, principalOf(ctx), api.RepairRequest{
+		ShardRef: shardRefIn(r, r.Incarnation), Apply: r.GetApply(), GiveUpGaps: r.GetGiveUpGaps(), Deep: r.GetDeep(),
+	})
+	return repairOut(r.GetShard(), done), err
+}
+
+func repairOut(shard uint32, done api.Repair) *varvev1.RepairShardResponse {
 	out := &varvev1.RepairShardResponse{
-		Shard: r.GetShard(), ManifestRebuilt: done.ManifestRebuilt, StateLost: done.StateLost,
+		Shard: shard, ManifestRebuilt: done.ManifestRebuilt, StateLost: done.StateLost, GapsGivenUp: done.GapsGivenUp, Rewritten: done.Rewritten,
 		StartOffset: uint64(done.Start), NextOffset: uint64(done.Next), Applied: done.Applied, Gaps: each(done.Gaps, offsetRangeOut),
 	}
 	if done.GivenUp != (api.OffsetRange{}) {
 		out.GivenUp = offsetRangeOut(done.GivenUp)
 	}
-	return out, nil
+	return out
+}
+
+func repairIn(m *varvev1.RepairShardResponse) api.Repair {
+	return api.Repair{
+		GivenUp: offsetRangeIn(m.GetGivenUp()), Gaps: each(m.GetGaps(), offsetRangeIn), GapsGivenUp: m.GetGapsGivenUp(),
+		ManifestRebuilt: m.GetManifestRebuilt(), StateLost: m.GetStateLost(), Rewritten: m.GetRewritten(),
+		Start: meta.Offset(m.GetStartOffset()), Next: meta.Offset(m.GetNextOffset()), Applied: m.GetApplied(),
+	}
 }
 
 func offsetRangeOut(r api.OffsetRange) *varvev1.OffsetRange {

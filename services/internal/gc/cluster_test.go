@@ -128,7 +128,7 @@ func TestT7_ListingThatOmitsKeysDeletesNothing(t *testing.T) {
 func TestT7_RetiredSegmentsStayWhileTheirManifestIsMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j, o := &brokertest.Journal{}, brokertest.Collecting()
-		o.Logger = j.Logger()
+		o.Logger, o.Twins.NoScrub = j.Logger(), true
 		n := servicetest.Start(t, o)
 		id := brokertest.ThreeSegments(n)
 		trimTo(t, n, id, 2)

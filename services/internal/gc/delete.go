@@ -84,7 +84,7 @@ func (c *Collector) check(ctx context.Context, b *batch, keep holds) ([]item, er
 	if b.verify && !b.manifests.Newest.IsZero() && slices.ContainsFunc(b.items, item.NeedsGrace) {
 		absent = c.opts.Store.CheckManifest(ctx, b.shard, b.manifests.Newest)
 	}
-	row, err := c.opts.Catalog.Shard(ctx, b.shard)
+	row, err := c.shardRow(ctx, b.shard)
 	switch {
 	case errors.Is(err, meta.ErrNotFound), err == nil && termOf(row) != b.term:
 		c.queue.abandon(b.shard, b.term)

@@ -100,7 +100,7 @@ func (c *Collector) auditStep(ctx context.Context, a catalog.Audit) error {
 	}
 	var shards []meta.ShardID
 	for _, row := range rows {
-		if a.After = row.ID; hasOwnObjects(row) {
+		if a.After = row.ID; mayHaveGarbage(row, a.Inherited) {
 			shards = append(shards, row.ID)
 		}
 	}

@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,7 +38,7 @@ const (
 // roleFor decides the role from a shard's row and the state of the local replica.
 func roleFor(row catalog.ShardRow, self meta.BrokerID, held, serving bool) role {
 	switch {
-	case row.State == catalog.ShardHibernating:
+	case row.State == catalog.ShardHibernating, row.State == catalog.ShardCreated:
 		return roleHibernating
 	case row.State != catalog.ShardServed || row.Leader.Broker != self || !held:
 		return roleNone
@@ -99,13 +100,17 @@ func (c *Collector) scan(ctx context.Context, r scanRequest, keep holds) error {
 	defer job.Begin(ctx, job.Collector)()
 	reading, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	row, err := c.opts.Catalog.Shard(reading, r.shard)
+	row, err := c.shardRow(reading, r.shard)
 	if errors.Is(err, meta.ErrNotFound) {
 		c.queue.scanned(r, noteAnswered) // The purge and its checks delete what is left.
 		return nil
 	}
 	if err != nil {
 		return err
+	}
+	if row.Revision == 0 && keep.inherited < row.Lineage { // Only its note remembers a shard without a row.
+		c.queue.scanned(r, noteDeclined)
+		return nil
 	}
 	shard := c.opts.Host.Shard(r.shard)
 	outcome := noteAnswered
@@ -144,17 +149,38 @@ func (c *Collector) confirmDamage(ctx context.Context, row catalog.ShardRow, dam
 // scanHibernating scans by the manifest that the row names. The row's epoch is closed, and
 // everything that it committed is in that manifest.
 func (c *Collector) scanHibernating(ctx context.Context, r scanRequest, row catalog.ShardRow, keep holds) error {
-	if !hasOwnObjects(row) {
+	if !mayHaveGarbage(row, keep.inherited) {
 		return nil
 	}
 	return c.list(ctx, row, keep, c.enqueue(r, row), func(ctx context.Context) (tiering.Authority, error) {
+		if row.Base.IsZero() {
+			return tiering.Authority{}, nil
+		}
 		m, err := c.opts.Store.LoadManifest(ctx, row.ID, tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark})
 		return tiering.Authority{Through: row.Epoch, Manifest: m}, err
 	})
 }
 
-// hasOwnObjects reports whether a shard can have written anything in its lineage.
-func hasOwnObjects(row catalog.ShardRow) bool {
+// shardRow reads a shard's row. A shard that a restore has removed from its stream gets that of an
+// unused shard, with the revision 0.
+func (c *Collector) shardRow(ctx context.Context, id meta.ShardID) (catalog.ShardRow, error) {
+	row, absent := c.opts.Catalog.Shard(ctx, id)
+	generation := c.opts.Store.Generation()
+	if !errors.Is(absent, meta.ErrNotFound) || generation <= 1 {
+		return row, absent
+	}
+	stream, err := c.opts.Catalog.Stream(ctx, id.Stream)
+	if err != nil || stream.Incarnation != id.Incarnation || id.Shard < stream.Shards {
+		return row, cmp.Or(err, absent)
+	}
+	return catalog.ShardRow{ID: id, State: catalog.ShardCreated, Lineage: meta.NewLineage(generation, 0)}, nil
+}
+
+// mayHaveGarbage reports whether a shard can have objects of its own lineage, or of an inherited one.
+func mayHaveGarbage(row catalog.ShardRow, inherited meta.Lineage) bool {
+	if inherited.Generation() > 1 {
+		return row.State != catalog.ShardFilling
+	}
 	return row.State == catalog.ShardServed || row.State == catalog.ShardHibernating && row.Base.Lineage == row.Lineage
 }
 

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -23,13 +24,14 @@ type evidence struct {
 	brokers  map[meta.BrokerID]witness // the registered ones
 	holders  []meta.BrokerID           // those that rows name as members
 	replicas int                       // how many replicas each shard should have
+	damaged  map[meta.ShardID]string   // the shards whose archive is damaged, and how
 }
 
 // unchangedSince reports whether the same brokers answer as in before, without an absence in
 // between, and none of them reports a shard. A shard that was healthy then is healthy now.
 func (e *evidence) unchangedSince(before *evidence) bool {
 	down := func(id meta.BrokerID) bool { _, ok := e.brokers[id]; return !ok }
-	return e.replicas == before.replicas && !slices.ContainsFunc(e.holders, down) &&
+	return e.replicas == before.replicas && len(e.damaged) == 0 && !slices.ContainsFunc(e.holders, down) &&
 		maps.EqualFunc(e.brokers, before.brokers, func(now, then witness) bool {
 			return now.err == nil && now.registered == then.registered && len(now.report.Shards) == 0
 		})
@@ -65,9 +67,9 @@ func (e *evidence) judge(row catalog.ShardRow) Shard {
 	// the shard available. A registered leader that does not answer still gets the requests.
 	s.Offline = working <= len(row.Members)/2 || e.brokers[row.Leader.Broker].err != nil
 	s.UnderReplicated = !s.Offline && len(s.Reasons) > 0
-	if led.ArchiveError != "" {
+	if why := cmp.Or(led.ArchiveError, e.damaged[row.ID]); why != "" {
 		s.Unarchivable = true
-		s.Reasons = append(s.Reasons, led.ArchiveError)
+		s.Reasons = append(s.Reasons, why)
 	}
 	return s
 }

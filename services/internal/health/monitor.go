@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/recovery"
 )
 
 // askTimeout is how long another broker may take to send its report.
@@ -53,7 +55,7 @@ func New(o Options) *Monitor {
 	return &Monitor{o}
 }
 
-// Cluster is the health of the whole cluster. Hibernating shards are not counted.
+// Cluster is the health of the whole cluster. Hibernating shards are counted only if they are damaged.
 type Cluster struct {
 	Healthy, Offline, UnderReplicated, Unarchivable int
 
@@ -63,11 +65,16 @@ type Cluster struct {
 	ArchiveLag time.Duration
 
 	Rebalancing Rebalancing // It is no problem, and does not make the cluster unhealthy.
+	Steps       []string    // These are left after a restore, and are no problems either.
+	Verified    catalog.Verified
 }
 
 // Cluster judges every shard that has replicas, and names at most limit unhealthy ones.
 func (m *Monitor) Cluster(ctx context.Context, limit int) (Cluster, error) {
 	c, e, err := m.survey(ctx)
+	if err == nil {
+		c.Steps, err = recovery.Steps(ctx, m.opts.Catalog)
+	}
 	if err != nil {
 		return c, err
 	}
@@ -107,12 +114,20 @@ func (m *Monitor) survey(ctx context.Context) (c Cluster, _ *evidence, _ error) 
 		}
 	}
 	e.replicas = min(m.opts.Broker.Condition().Replicas, usable)
-	return c, e, nil
+	err = m.surveyBucket(ctx, &c, e)
+	return c, e, err
 }
 
 // judgeShards reads the row of every shard that has replicas, and adds the verdicts to c.
 func (m *Monitor) judgeShards(ctx context.Context, c Cluster, e *evidence, limit int) (Cluster, error) {
 	var bySeverity [3][]Shard
+	asleep := maps.Clone(e.damaged)
+	add := func(s Shard) {
+		delete(asleep, s.ID)
+		if severity, unhealthy := c.count(s); unhealthy && len(bySeverity[severity]) <= limit {
+			bySeverity[severity] = append(bySeverity[severity], s)
+		}
+	}
 	for _, holder := range e.holders {
 		for row, err := range m.opts.Catalog.EachHeld(ctx, holder) {
 			if err != nil {
@@ -121,11 +136,11 @@ func (m *Monitor) judgeShards(ctx context.Context, c Cluster, e *evidence, limit
 			if slices.MinFunc(row.Members, meta.Member.Compare).Broker != holder {
 				continue // each shard is judged once, under its first member
 			}
-			s := e.judge(row)
-			if severity, unhealthy := c.count(s); unhealthy && len(bySeverity[severity]) <= limit {
-				bySeverity[severity] = append(bySeverity[severity], s)
-			}
+			add(e.judge(row))
 		}
+	}
+	for _, id := range slices.SortedFunc(maps.Keys(asleep), meta.ShardID.Compare) {
+		add(Shard{ID: id, Unarchivable: true, Reasons: []string{asleep[id]}})
 	}
 	c.Shards = slices.Concat(bySeverity[:]...)
 	if c.More = len(c.Shards) > limit; c.More {

@@ -88,6 +88,9 @@ func (m *Monitor) problems() []string {
 	if c, ok := m.opts.CatalogMember(); ok && c.UsedBytes >= c.Quota/10*9 {
 		list = append(list, fmt.Sprintf("the catalog uses %d%% of its quota, and refuses new streams at 100%%: raise --catalog-quota on every member, or delete streams that are not needed", c.UsedBytes*100/c.Quota))
 	}
+	if problem := m.opts.Broker.Journal().Problem(); problem != "" {
+		list = append(list, problem)
+	}
 	return append(list, m.opts.Broker.Compactor().Problems()...)
 }
 

@@ -18,6 +18,8 @@ const (
 	Collector    Name = "collector"    // Garbage collection and purges in the bucket.
 	Expiry       Name = "expiry"       // Deletion of streams whose time has passed.
 	Housekeeping Name = "housekeeping" // Removal of deleted snapshots, and retention of hibernating shards.
+	Journal      Name = "journal"      // Writing settings to the bucket, unless a client waits for them.
+	Scrub        Name = "scrub"        // Verifying snapshots, and repairs that lose nothing.
 	Snapshot     Name = "snapshot"     // Writing a snapshot.
 )
 

@@ -3,14 +3,12 @@ package modeltest
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/snapshot"
+	"github.com/varve-io/varve/services/internal/backup"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -52,30 +50,13 @@ func (r *run) checkTombstonesWritten() {
 }
 
 // checkBucket runs fsck beside the cluster.
-func (r *run) checkBucket() {
-	options := tiering.FsckOptions{Dir: os.TempDir(), Pins: snapshot.PartPins}
-	report, err := tiering.Fsck(context.Background(), r.target.bucket(), options)
-	must(err)
-	for _, f := range report.Findings {
-		garbage := f.Fault == tiering.FaultDeleted || f.Fault == tiering.FaultOrphan
-		purged := f.Fault != tiering.FaultCorrupt && r.purged(f.Key)
-		if garbage && r.avoids(fsckReportsGarbage) || purged && r.avoids(fsckMissesPurged) {
-			continue
-		}
-		fail("fsck finds %+v", f)
-	}
-}
+func (r *run) checkBucket() { checkFsck(r.target.bucket()) }
 
-// purged reports whether an object belongs to a purged incarnation.
-func (r *run) purged(key string) bool {
-	for _, streams := range r.deleted {
-		for _, s := range streams {
-			if s.fate.purged && strings.Contains(key, fmt.Sprintf("/%016x/", s.incarnation)) {
-				return true
-			}
-		}
+func checkFsck(source tiering.Source) {
+	report, _, err := backup.Fsck(context.Background(), source, func() (tiering.FsckOptions, error) { return tiering.FsckOptions{}, nil })
+	if must(err); len(report.Findings) > 0 {
+		fail("fsck finds %+v", report.Findings)
 	}
-	return false
 }
 
 func (r *run) checkNoRecords() {

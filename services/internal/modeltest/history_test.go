@@ -38,6 +38,7 @@ func features() [][]operation {
 		{
 			{1, (*run).restoreLatest}, {2, (*run).restoreSnapshot},
 			{1, (*run).restorePart}, {1, (*run).restoreWithoutSnapshot},
+			{2, (*run).copyBackup}, {1, (*run).damageDerivable}, {1, (*run).damageRecord},
 		},
 	}
 }

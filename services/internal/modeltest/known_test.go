@@ -13,18 +13,6 @@ type knownFailure struct {
 }
 
 var (
-	// A restore takes a stream's settings from an object that is older than their last change.
-	restoreOldSettings = &knownFailure{"restore-old-settings", `is described as`}
-	// Streams that a restore left out are replaced by new ones of their name, and are never freed.
-	leftOutStreams = &knownFailure{"left-out-streams", `has the incarnation`}
-	// A purged stream can be undeleted after a restore.
-	purgeUndoneByRestore = &knownFailure{"purge-undone-by-restore", `UndeleteStreamRequest.* succeeds`}
-	// A restore or an undelete brings a queue back without its dead letters and redriven jobs.
-	restoreLosesDeadLetters = &knownFailure{"restore-loses-dead-letters", ` 0 dead letters|dead letters \[\]`}
-	// fsck reports objects that only wait for garbage collection.
-	fsckReportsGarbage = &knownFailure{"fsck-reports-garbage", `fsck finds {Fault:(deleted|orphan)`}
-	// fsck reports the objects of a purged stream as missing if a snapshot names them.
-	fsckMissesPurged = &knownFailure{"fsck-misses-purged", `fsck finds {Fault:missing`}
 	// A new retention does not reach an idle shard that another broker leads, nor a namespace's hibernating streams.
 	retentionWhileAsleep = &knownFailure{"retention-while-asleep", `still has expired records`}
 	// A reset turns a queue into a consumer group in the shards that were added after it.
@@ -43,13 +31,10 @@ var (
 	trimmedRecordServed = &knownFailure{"trimmed-record-served", `serves the trimmed record`}
 	// For a few seconds, a broker refuses commands on a new stream because it remembers the deleted one of that name.
 	staleStreamName = &knownFailure{"stale-stream-name", `is refused with REASON_STREAM_DELETED`}
-	// In a bucket without packs and snapshots, a restore brings back what a restore to a snapshot has discarded.
-	discardedStateReturns = &knownFailure{"discarded-state-returns", `is at {|has the records|has the keys`}
 
 	knownFailures = []*knownFailure{
-		restoreOldSettings, leftOutStreams, purgeUndoneByRestore, restoreLosesDeadLetters, fsckReportsGarbage,
-		fsckMissesPurged, retentionWhileAsleep, queueResetAfterGrowth, kafkaDeleteRemovesQueue, closedTableExpiredKey,
-		tableIgnoresPartition, expectedOffsetShards, trimmedRecordServed, staleStreamName, discardedStateReturns,
+		retentionWhileAsleep, queueResetAfterGrowth, kafkaDeleteRemovesQueue, closedTableExpiredKey,
+		tableIgnoresPartition, expectedOffsetShards, trimmedRecordServed, staleStreamName,
 		deadLetterWaitsForWorker,
 	}
 )

@@ -47,9 +47,6 @@ type stream struct {
 // fate is what happened to an incarnation. The copies in snapshots share it, since no restore undoes it.
 type fate struct {
 	deleted, purged bool
-	restored        bool // A restore followed the purge.
-	reconfigured    bool // Its settings have changed.
-	hadRetention    bool // It has had a limit that removes records.
 }
 
 type shard struct {
@@ -65,9 +62,7 @@ type queue struct {
 	maxAttempts uint32
 	jobs        []job    // All that are not finished.
 	dead        []string // The values of the dead letters.
-	hadLetters  bool
-	shards      int // How many the stream had when the queue was last configured.
-	fate        *fate
+	shards      int      // How many the stream had when the queue was last configured.
 }
 
 type job struct {

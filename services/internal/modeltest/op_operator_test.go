@@ -90,7 +90,7 @@ func (r *run) finish() {
 	for _, s := range r.list("") {
 		r.delete(s, viaConnect)
 	}
-	if r.oneIn(2) {
+	if r.oneIn(2) && !r.rewound { // A scheduled snapshot may keep a discarded stream.
 		for _, name := range sortedKeys(r.deleted) {
 			r.purge(name)
 		}

@@ -37,7 +37,7 @@ func (r *run) configureQueue() {
 	}
 	call[v1.ConfigureQueueResponse](r, request)
 	if s.queues[name] == nil {
-		s.queues[name] = &queue{fate: new(fate)}
+		s.queues[name] = &queue{}
 		for _, sh := range s.shards {
 			s.queues[name].add(sh.live())
 		}
@@ -149,7 +149,7 @@ func (r *run) settle(s *stream, name string, j job, receipt string) bool {
 		q.jobs = append(q.jobs, j)
 		return !r.uncertain
 	case after.failures == q.maxAttempts:
-		q.dead, q.hadLetters = append(q.dead, j.value), true
+		q.dead = append(q.dead, j.value)
 		if r.avoids(deadLetterWaitsForWorker) && !r.lettersStored(s, name) {
 			return false
 		}
@@ -221,6 +221,5 @@ func (r *run) deleteQueue() {
 func (r *run) dropQueue(s *stream, name string) {
 	r.say("delete queue %s of %s", name, s.name)
 	once[v1.DeleteQueueResponse](r, &v1.DeleteQueueRequest{Stream: s.name, Group: name}, v1.Reason_REASON_NOT_FOUND)
-	s.queues[name].fate.deleted = true
 	delete(s.queues, name)
 }

@@ -1,7 +1,6 @@
 package modeltest
 
 import (
-	"context"
 	"slices"
 	"strings"
 
@@ -13,17 +12,15 @@ func (r *run) restore(o restoration) {
 	r.heal()
 	r.awaitDeletes()
 	r.target.destroy()
-	if !r.bucketHasSnapshot() { // Only snapshots have the quotas and the settings of namespaces.
-		clear(r.quotas)
-		clear(r.namespaces)
-		for _, s := range r.streams {
-			r.namespaces[s.namespace()] = namespace{}
-		}
-	}
 	o.brokers, o.acceptLoss = 3, r.oneIn(4)
 	flags := o.flags()
 	if o.into {
 		flags = append(flags, "--into=ANOTHER")
+	}
+	if o.fromCopy {
+		flags = append(flags, "--from=SECOND")
+	}
+	if o.into || o.fromCopy {
 		clear(r.snapshots)
 	}
 	r.say("lose the cluster, and run %s", strings.Join(append([]string{"varve restore"}, flags...), " "))
@@ -33,25 +30,13 @@ func (r *run) restore(o restoration) {
 		r.target.restore(dry)
 	}
 	r.target, r.restored, r.inherited = r.target.restore(o), !o.into, false
-	r.rewound = !o.into && (r.rewound || o.snapshot != "")
 	clear(r.deletedAt)
-	for _, streams := range r.deleted {
-		for _, s := range streams {
-			s.fate.restored = s.fate.purged
-		}
+	steps := strings.Join(call[v1.GetClusterHealthResponse](r, &v1.GetClusterHealthRequest{}).GetSteps(), "; ")
+	if strings.Contains(steps, "inherit") == o.into || strings.Contains(steps, "confirm-settings") && o.snapshot == "" && !o.fromCopy {
+		fail("the remaining steps are %q", steps)
 	}
+	call[v1.ConfirmSettingsResponse](r, &v1.ConfirmSettingsRequest{})
 	r.checkHealth()
-}
-
-// bucketHasSnapshot also sees scheduled snapshots, which the model does not know.
-func (r *run) bucketHasSnapshot() bool {
-	for object, err := range r.target.bucket().List(context.Background(), "snapshots/") {
-		must(err)
-		if strings.HasSuffix(object.Key, "/snapshot.json") {
-			return true
-		}
-	}
-	return false
 }
 
 // awaitDeletes waits until the deletes of streams and snapshots have reached the bucket.
@@ -66,26 +51,13 @@ func (r *run) awaitDeletes() {
 	})
 }
 
-// spreadSettings makes every broker read the changed settings, so that no later upload has the old ones.
-func (r *run) spreadSettings() {
-	r.heal()
-	for _, s := range r.list("") {
-		if s.fate.reconfigured && r.avoids(restoreOldSettings) {
-			r.spread(s)
-		}
-	}
-}
-
 // restoreLatest makes changes after the last snapshot. The restore must have those that were archived.
 func (r *run) restoreLatest() {
-	r.spreadSettings()
 	r.snapshot()
 	if r.oneIn(2) {
 		oneOf(r, r.deleteStream, r.purgeName)()
 	}
-	if !r.avoids(restoreOldSettings) {
-		r.updateStream()
-	}
+	oneOf(r, r.updateStream, r.deleteQueue)()
 	if name := r.freeName(); name != "" && namespaceOf(name) == "default" && !r.full("default") && len(r.list("default/")) > 0 {
 		s := newStream(name, 2)
 		r.say("create %v", s)
@@ -122,68 +94,68 @@ func (r *run) restoreSnapshot() {
 		return
 	}
 	o := restoration{snapshot: id, into: r.oneIn(4)}
-	if !o.into && r.avoids(leftOutStreams) {
-		r.deleteWhatIsNewerThan(id)
-	}
 	held := r.snapshots[id]
+	lacks := func(s *stream) bool { return held.streams[s.name] == nil || held.streams[s.name].fate != s.fate }
+	r.rewound = r.rewound || slices.ContainsFunc(r.list(""), lacks)
 	if r.oneIn(3) && !o.into {
 		r.restore(o)
 	}
 	r.restore(o)
 	r.returnTo(held)
+	for _, other := range sortedKeys(r.snapshots) { // Whether a discarded stream is deleted yet depends on timing.
+		if slices.ContainsFunc(r.snapshots[other].list(""), func(s *stream) bool { return lacks(s) && !s.fate.deleted }) {
+			r.dropSnapshot(other)
+		}
+	}
 	if !r.oneIn(3) {
 		r.checkAll()
 	}
 }
 
-// deleteWhatIsNewerThan deletes the streams that a snapshot lacks, including those of dead letters.
-func (r *run) deleteWhatIsNewerThan(id string) {
-	for _, s := range r.list("") {
-		old := r.snapshots[id].streams[s.name]
-		if old == nil || old.fate != s.fate {
-			r.delete(s, viaConnect)
-			continue
-		}
-		for _, name := range sortedKeys(s.queues) {
-			if q := old.queues[name]; s.queues[name].hadLetters && (q == nil || q.fate.deleted || !q.hadLetters) {
-				r.dropQueue(s, name)
-			}
-		}
-	}
-}
-
-// restorePart restores one stream or namespace, and then everything.
+// restorePart restores one stream or namespace, and then adopts or restores the rest.
 func (r *run) restorePart() {
 	chosen := r.pick(anyStream)
 	if chosen == nil {
 		return
 	}
-	r.spreadSettings()
 	r.snapshot()
 	whole, include := r.model, oneOf(r, chosen.name, chosen.namespace())
 	r.restore(restoration{include: include})
 	r.model = whole.only(func(s *stream) bool { return s.name == include || s.namespace() == include })
 	r.checkAll()
-	if name := r.freeName(); whole.streams[name] != nil && !r.avoids(leftOutStreams) {
-		s := newStream(name, 1)
-		r.say("create %v", s)
-		if _, reason := try[v1.CreateStreamResponse](r, r.creation(s), v1.Reason_REASON_ALREADY_EXISTS); reason == accepted {
-			r.write(s, 0, viaConnect, true)
+	leftOut := sortedKeys(whole.only(func(s *stream) bool { return r.streams[s.name] == nil }).streams)
+	var reserved []string
+	for _, s := range call[v1.ListLeftOutResponse](r, &v1.ListLeftOutRequest{}).GetStreams() {
+		if !s.GetDiscarded() {
+			reserved = append(reserved, s.GetName())
 		}
 	}
-	r.restore(restoration{})
+	if slices.Sort(reserved); !slices.Equal(reserved, leftOut) {
+		fail("the reserved streams are %q, want %q", reserved, leftOut)
+	}
+	if name := r.choose(leftOut); name != "" {
+		r.say("try to create %s", name)
+		expect[v1.CreateStreamResponse](r, r.creation(newStream(name, 1)), v1.Reason_REASON_INVALID_ARGUMENT)
+		if r.oneIn(2) {
+			r.say("purge the left-out stream %s", name)
+			once[v1.PurgeLeftOutResponse](r, &v1.PurgeLeftOutRequest{Names: []string{name}}, v1.Reason_REASON_NOT_FOUND)
+			r.model, leftOut = whole, slices.DeleteFunc(leftOut, func(n string) bool { return n == name })
+			r.remove(whole.streams[name])
+			r.purge(name)
+		}
+	}
+	if len(leftOut) > 0 && r.oneIn(2) {
+		r.say("adopt %q", leftOut)
+		once[v1.AdoptLeftOutResponse](r, &v1.AdoptLeftOutRequest{Names: leftOut}, v1.Reason_REASON_NOT_FOUND)
+	} else {
+		r.restore(restoration{})
+	}
 	r.model = whole
 	r.checkAll()
 }
 
-// restoreWithoutSnapshot restores from a bucket that has all records, but no copy of the catalog.
+// restoreWithoutSnapshot restores from a bucket that has all records, and only the journal of the catalog.
 func (r *run) restoreWithoutSnapshot() {
-	if r.avoids(restoreOldSettings) && slices.ContainsFunc(r.list(""), func(s *stream) bool { return s.fate.hadRetention }) {
-		return
-	}
-	if r.rewound && r.avoids(discardedStateReturns) {
-		return
-	}
 	r.heal()
 	for _, s := range r.list("") { // Only an upload puts a stream and its number of shards into the bucket.
 		if isOpen(s) {
@@ -194,15 +166,11 @@ func (r *run) restoreWithoutSnapshot() {
 	}
 	r.snapshot() // It archives everything.
 	r.dropAllSnapshots()
+	call[v1.ConfirmSettingsResponse](r, &v1.ConfirmSettingsRequest{}) // It waits for the journal.
 	o := restoration{into: r.oneIn(4)}
 	if r.oneIn(3) {
 		r.restore(o)
 	}
 	r.restore(o)
-	for _, s := range r.list("") {
-		if r.avoids(restoreOldSettings) {
-			r.setStream(s, s.settings)
-		}
-	}
 	r.checkAll()
 }

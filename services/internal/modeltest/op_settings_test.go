@@ -58,11 +58,11 @@ func (r *run) updateStream() {
 			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: value}},
 		}}}, func(a *kmsg.IncrementalAlterConfigsResponse) int16 { return a.Resources[0].ErrorCode })
 	}
-	s.settings.retentionAge, s.fate.reconfigured = age, true
+	s.settings.retentionAge = age
 }
 
 func (r *run) setStream(s *stream, to settings) {
 	r.say("set %s to %v", s.name, to)
 	call[v1.UpdateStreamResponse](r, &v1.UpdateStreamRequest{Stream: s.name, Settings: to.proto()})
-	s.settings, s.fate.reconfigured = to, true
+	s.settings = to
 }

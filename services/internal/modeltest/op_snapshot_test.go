@@ -2,7 +2,6 @@ package modeltest
 
 import (
 	"cmp"
-	"slices"
 
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
@@ -11,13 +10,20 @@ func (r *run) takeSnapshot() { r.checkSnapshot(r.snapshot()) }
 
 // snapshot takes a snapshot that has every shard's newest records, and returns its id.
 func (r *run) snapshot() string {
+	id := r.uncheckedSnapshot()
+	r.log[len(r.log)-1] += ", and run fsck"
+	r.checkBucket()
+	return id
+}
+
+func (r *run) uncheckedSnapshot() string {
 	r.heal()
 	if ids := sortedKeys(r.snapshots); len(ids) >= 2 {
 		r.dropSnapshot(r.choose(ids))
 	}
 	r.say("take a snapshot")
 	id := call[v1.CreateSnapshotResponse](r, &v1.CreateSnapshotRequest{}).GetSnapshot().GetId()
-	r.log[len(r.log)-1] = "take snapshot " + id + ", and run fsck"
+	r.log[len(r.log)-1] = "take snapshot " + id
 	var taken *v1.Snapshot
 	within(patience, func() {
 		taken = call[v1.ListSnapshotsResponse](r, &v1.ListSnapshotsRequest{Snapshot: id}).GetSnapshots()[0]
@@ -29,7 +35,6 @@ func (r *run) snapshot() string {
 		fail("the snapshot of a healthy cluster is incomplete: %v", taken)
 	}
 	r.snapshots[id] = r.clone()
-	r.checkBucket()
 	return id
 }
 
@@ -37,24 +42,23 @@ func (r *run) snapshot() string {
 func (r *run) checkSnapshot(id string) {
 	r.say("run fsck, restore snapshot %s into another bucket, and check that cluster", id)
 	r.checkBucket()
+	r.checkRestore(restoration{snapshot: id}, r.snapshots[id])
+}
+
+// checkRestore restores into another bucket, and compares that cluster with a model.
+func (r *run) checkRestore(o restoration, want *model) {
 	copied := *r
-	copied.target = r.target.restore(restoration{brokers: 1, snapshot: id, into: true})
+	o.brokers, o.into = 1, true
+	copied.target = r.target.restore(o)
 	defer copied.target.destroy()
 	copied.deletedAt = nil
-	copied.returnTo(r.snapshots[id])
+	copied.returnTo(want)
 	copied.compare()
 }
 
 // returnTo sets the model to that of a snapshot. Streams that were deleted since stay deleted.
 func (r *run) returnTo(held *model) {
 	r.model = held.only(func(s *stream) bool { return !s.fate.deleted })
-	for _, s := range r.list("") {
-		for _, name := range sortedKeys(s.queues) {
-			if s.queues[name].fate.deleted && r.avoids(restoreLosesDeadLetters) {
-				r.dropQueue(s, name)
-			}
-		}
-	}
 }
 
 func (r *run) deleteSnapshot() {
@@ -92,7 +96,7 @@ func (r *run) undelete() {
 		return
 	}
 	name := cmp.Or(oneOf(r, "", r.freeName()), source.name)
-	if r.full(namespaceOf(name)) || source.fate.purged && !r.refusesUndelete(source) {
+	if r.full(namespaceOf(name)) {
 		return
 	}
 	r.ensureNamespace(namespaceOf(name))
@@ -115,27 +119,14 @@ func (r *run) undelete() {
 	}
 	s := source.clone()
 	s.name, s.fate = name, new(fate)
-	for _, q := range s.queues {
-		q.fate = new(fate)
-		if r.avoids(restoreLosesDeadLetters) {
-			q.hadLetters = false
-			q.dead, q.jobs = nil, slices.DeleteFunc(q.jobs, func(j job) bool { return j.redriven })
-		}
-	}
 	r.add(s)
-}
-
-// refusesUndelete reports whether a stream of a snapshot must not come back. A purged one without records may.
-func (r *run) refusesUndelete(s *stream) bool {
-	hasRecords := len(s.keys) > 0 || slices.ContainsFunc(s.shards, func(sh *shard) bool { return len(sh.live()) > 0 })
-	return s.fate.purged && hasRecords && (!s.fate.restored || !r.avoids(purgeUndoneByRestore))
 }
 
 // checkPurges tries to undelete every purged stream.
 func (r *run) checkPurges() {
 	for _, id := range sortedKeys(r.snapshots) {
 		for _, s := range r.snapshots[id].list("") {
-			if r.refusesUndelete(s) && !r.full(s.namespace()) {
+			if s.fate.purged && !r.full(s.namespace()) {
 				expect[v1.UndeleteStreamResponse](r, &v1.UndeleteStreamRequest{
 					Stream: s.name, Snapshot: id, As: s.namespace() + "/purged", RequestId: r.unique("id-"),
 				}, v1.Reason_REASON_NOT_FOUND)

@@ -205,6 +205,6 @@ func (r *run) purge(name string) {
 		r.remove(s)
 	}
 	for _, s := range r.deleted[name] {
-		s.fate.purged, s.fate.restored = true, false
+		s.fate.purged = true
 	}
 }

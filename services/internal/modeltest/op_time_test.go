@@ -74,7 +74,6 @@ func (r *run) applyRetention() {
 	}
 	time.Sleep(settingsDelay)
 	for _, s := range affected {
-		s.fate.hadRetention = true
 		for number, sh := range s.shards {
 			start := r.ends(s, uint32(number)).GetStartOffset()
 			if start > sh.start && start+limit.retentionRecords > sh.tail() {

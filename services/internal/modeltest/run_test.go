@@ -89,7 +89,7 @@ type run struct {
 	deleted   map[string][]*stream // The earlier incarnations of each name.
 	deletedAt map[string]time.Time // Of each name's last delete.
 	restored  bool                 // The bucket has had an earlier cluster.
-	rewound   bool                 // A restore to a snapshot has discarded some of it.
+	rewound   bool                 // A restore to a snapshot has discarded streams.
 	inherited bool                 // The operator has said that the earlier cluster is gone.
 	fault     *fault               // The one in progress, or nil.
 	touched   *stream              // The one that the current step has picked.

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 	"github.com/varve-io/varve/wal/vfs"
 )
@@ -20,7 +21,7 @@ func playInMemory(t *testing.T, h history) (result *outcome) {
 	synctest.Test(t, func(t *testing.T) {
 		timers := timersFor(h.seed, false)
 		result = play(h, timers, func() target {
-			return memory{nodetest.Start(throwing{t}, nodetest.Options{Brokers: 3, Flags: timers.flags})}
+			return memory{nodetest.Start(throwing{t}, nodetest.Options{Brokers: 3, Flags: timers.flags}), mem.New("second")}
 		})
 	})
 	return result
@@ -32,7 +33,12 @@ type throwing struct{ testing.TB }
 func (throwing) Fatal(args ...any)                 { fail("%s", fmt.Sprint(args...)) }
 func (throwing) Fatalf(format string, args ...any) { fail(format, args...) }
 
-type memory struct{ c *nodetest.Cluster }
+type memory struct {
+	c      *nodetest.Cluster
+	second bucket.Bucket
+}
+
+func (m memory) buckets() (own, second bucket.Bucket) { return m.c.Bucket, m.second }
 
 func (m memory) brokers() (all []broker) {
 	for _, n := range m.c.Nodes {
@@ -76,13 +82,17 @@ func (m memory) start() {
 }
 
 func (m memory) restore(o restoration) target {
-	options := nodetest.Options{Brokers: o.brokers, Flags: m.c.Nodes[0].Flags, Bucket: m.c.Bucket}
+	source := m.c.Bucket
+	if o.fromCopy {
+		source = m.second
+	}
+	options := nodetest.Options{Brokers: o.brokers, Flags: m.c.Nodes[0].Flags, Bucket: source}
 	if o.into {
 		options.Bucket = mem.New(strings.TrimPrefix(m.c.Bucket.Location(), "mem:") + "-copy")
 	}
-	next := memory{nodetest.New(m.c.T, options)}
+	next := memory{nodetest.New(m.c.T, options), mem.New("second")}
 	_, err := next.c.Restore(restore.Options{
-		SourceBucket: m.c.Bucket, Snapshot: o.snapshot, Include: strings.Fields(o.include),
+		SourceBucket: source, Snapshot: o.snapshot, Include: strings.Fields(o.include),
 		AcceptLoss: o.acceptLoss, DryRun: o.dryRun,
 	})
 	if err != nil {

@@ -13,6 +13,8 @@ import (
 	"github.com/varve-io/varve/loadtest/cluster"
 	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/bucket/s3"
 	"github.com/varve-io/varve/tiering/witness"
 )
 
@@ -54,7 +56,7 @@ func (s *site) newCluster(brokers int, url string) *processes {
 	setting := cluster.Plain(cluster.Binary(s.t), s.t.TempDir(), brokers, s.flags...)
 	setting.Objects, setting.Env = url, s.store.Env()
 	setting.KafkaNamespace, setting.RealNetwork = "default", false
-	p := &processes{site: s, c: cluster.ForTest(s.t, setting), url: url, down: slices.Repeat([]bool{true}, brokers)}
+	p := &processes{site: s, c: cluster.ForTest(s.t, setting), url: url, second: s.newURL(), down: slices.Repeat([]bool{true}, brokers)}
 	s.clusters = append(s.clusters, p.c)
 	for i, b := range p.c.Brokers {
 		address := b.Options.Address
@@ -67,6 +69,7 @@ type processes struct {
 	*site
 	c       *cluster.Cluster
 	url     string
+	second  string
 	clients []broker
 	down    []bool // A broker that exits by itself is not started again, so the history fails.
 }
@@ -82,6 +85,16 @@ func (p *processes) bucket() tiering.Source {
 	source, err := witness.Open(p.url)
 	must(err)
 	return source
+}
+
+func (p *processes) buckets() (own, second bucket.Bucket) {
+	open := func(url string) bucket.Bucket {
+		b, err := s3.Open(p.t.Context(), url, s3.Options{})
+		must(err)
+		p.t.Cleanup(func() { _ = b.Close() })
+		return b
+	}
+	return open(p.url), open(p.second)
 }
 
 func (p *processes) stop(i int) {
@@ -137,7 +150,11 @@ func (p *processes) catalogOutage() func() {
 }
 
 func (p *processes) restore(o restoration) target {
-	url, flags := p.url, append(o.flags(), "--from="+p.url)
+	url := p.url
+	if o.fromCopy {
+		url = p.second
+	}
+	flags := append(o.flags(), "--from="+url)
 	if o.into {
 		url = p.newURL()
 		flags = append(flags, "--into="+url)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
 )
 
 // A target is a cluster with its bucket. Its methods throw a failure if they cannot do their work.
@@ -14,6 +15,7 @@ type target interface {
 	brokers() []broker
 	dial(ctx context.Context, network, address string) (net.Conn, error)
 	bucket() tiering.Source
+	buckets() (own, second bucket.Bucket) // The second is for backup copies.
 
 	stop(broker int)
 	kill(broker int)
@@ -41,6 +43,7 @@ type restoration struct {
 	brokers                  int
 	snapshot, include        string
 	into, acceptLoss, dryRun bool
+	fromCopy                 bool // Restore from the second bucket.
 }
 
 // flags returns all but the URLs.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
@@ -15,6 +16,9 @@ type bucketLink struct {
 }
 
 func (l *bucketLink) Put(ctx context.Context, key string, body bucket.Body, o bucket.PutOptions) (bucket.Info, error) {
+	if KindOf(key) == "" && key != tiering.ProbeKey {
+		l.node.cluster.T.Errorf("object %s is of a new kind: add it to objectKinds, and to the table of damage in package scrub", key)
+	}
 	var info bucket.Info
 	err := l.write(ctx, func() (err error) {
 		info, err = l.Bucket.Put(ctx, key, body, o)

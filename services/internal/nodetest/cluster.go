@@ -144,7 +144,7 @@ func (c *Cluster) Kill() {
 
 // Restore does what "varve restore" does for a cluster that has not started. It reads
 // o.SourceBucket, or the cluster's own bucket if that is nil.
-func (c *Cluster) Restore(o restore.Options) (_ *restore.Plan, err error) {
+func (c *Cluster) Restore(o restore.Options) (_ *restore.Result, err error) {
 	if o.Config, err = c.Nodes[0].config(); err != nil {
 		return nil, err
 	}

@@ -28,7 +28,7 @@ const (
 	OpList                    // Returns up to Limit Letters between From and Until, and Next.
 	OpRedrive                 // Redrives IDs, or else some letters between From and Until. Returns Count and Next.
 	OpDiscard                 // As OpRedrive, but discards the letters.
-	OpArchive                 // Waits until the records of an internal shard are in the bucket.
+	OpArchive                 // Waits until the entries of a shard are in the bucket.
 )
 
 // Call is a request to the leader of one shard of a queue.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/replica"
@@ -210,5 +211,17 @@ func (s *Service) Delete(ctx context.Context, q Ref) error {
 	if err := firstError(s.callAll(ctx, Call{Op: OpForget, Queue: q}, q.sourceShards())); err != nil {
 		return meta.Errorf(meta.ErrUnknown, "%s is partly deleted; try again: %v", q, err)
 	}
+	s.ArchiveDelete(ctx, q)
 	return nil
+}
+
+// archiveWait is how long the delete of a queue waits for the bucket.
+const archiveWait = 5 * time.Second
+
+// ArchiveDelete has the delete of a queue archived at once, as that of its dead letters is. A restore would
+// otherwise bring the queue back without them. During an outage, both reach the bucket when it returns.
+func (s *Service) ArchiveDelete(ctx context.Context, q Ref) {
+	ctx, cancel := context.WithTimeout(ctx, archiveWait)
+	defer cancel()
+	s.callAll(ctx, Call{Op: OpArchive, Queue: q}, q.sourceShards())
 }

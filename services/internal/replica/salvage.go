@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
@@ -8,6 +9,58 @@ import (
 
 // EncodeState returns the shard's state at the commit mark.
 func (d *Durable) EncodeState() []byte { return d.state.Encode() }
+
+// TrimTo raises the start offset.
+func (s *State) TrimTo(start meta.Offset) { s.start = min(max(s.start, start), s.next) }
+
+// StateAt returns the state that the replica would have if its entries up to an LSN were committed.
+func (d *Durable) StateAt(lsn meta.LSN) *State {
+	n := d.clone()
+	n.advance(lsn)
+	return &n.state
+}
+
+// Rewind sets each group and queue back to where it was in an earlier state of the shard, and removes those
+// that did not exist then. It reports whether any has changed. Earlier may be nil.
+func (s *State) Rewind(earlier *State) (changed bool) {
+	t, before := &s.table, s.Encode()
+	var kept []Position
+	for _, p := range t.positions {
+		t.countGroupBytes(-p.size())
+		if earlier == nil {
+			continue
+		}
+		was := earlier.table.position(p.Group)
+		if was.absent() {
+			continue
+		}
+		// A reset may have moved the group back on purpose, and an abandon may have shortened the shard.
+		if p.Offset >= was.Offset && was.Queue.within(was.Offset, s.next) {
+			p = was
+			p.Time = min(p.Time, s.time)
+		}
+		kept = append(kept, p)
+		t.countGroupBytes(p.size())
+	}
+	if t.positions = kept; len(kept) == 0 {
+		t.placed = 0
+	}
+	return !bytes.Equal(before, s.Encode())
+}
+
+// RewindEncoded is [State.Rewind] for encoded states. Earlier may be empty.
+func RewindEncoded(state, earlier []byte) ([]byte, error) {
+	s, err := DecodeState(state)
+	var was *State
+	if err == nil && len(earlier) > 0 {
+		was, err = DecodeState(earlier)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.Rewind(was)
+	return s.Encode(), nil
+}
 
 // SalvageState makes a state for a base whose manifest is lost. The base ends at lsn with the
 // offset next, is named by mark, and has no record that was appended after lastTime.

@@ -151,7 +151,7 @@ func TestAdoptionDoesNotReplaceTheRootOfAnIndexThatIsLeft(t *testing.T) {
 					t.Fatal(err)
 				}
 				n.Kill()
-				putBack := remove(t, n.Bucket, slices.Concat(n.Keys(pack.RootFolder), n.Keys(pack.Prefix(1, pack.Draft)))...)
+				remove(t, n.Bucket, slices.Concat(n.Keys(pack.RootFolder), n.Keys(pack.Prefix(1, pack.Draft)))...)
 				later := &pack.Root{Generation: 1, Number: named.Number + 5}
 				if name == "the bucket has a later root" {
 					data, err := later.Encode()
@@ -166,20 +166,18 @@ func TestAdoptionDoesNotReplaceTheRootOfAnIndexThatIsLeft(t *testing.T) {
 				before := shared()
 				acceptAdoption(t, n)
 				restart(n)
+				if name == "the root is missing" { // The compactor rebuilds it from the packs.
+					compact(t, n)
+					time.Sleep(time.Hour)
+					wantRecords(t, n, id, 0, want...)
+					return
+				}
 				if err := n.Broker.Compactor().Round(t.Context()); err == nil || !strings.Contains(err.Error(), "missing or damaged") {
 					t.Errorf("round = %v, want the error for a missing root", err)
 				}
 				time.Sleep(time.Hour)
 				if after := shared(); !slices.Equal(after, before) {
 					t.Errorf("shared objects = %q, want %q", after, before)
-				}
-				if name == "the root is missing" {
-					if got, err := n.Broker.Archiver().Repair(n.Context(), id, true); err == nil {
-						t.Errorf("repair without the root = %+v, want an error", got)
-					}
-					putBack()
-					compact(t, n)
-					wantRecords(t, n, id, 0, want...)
 				}
 			})
 		})

@@ -4,10 +4,11 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/backend"
+	"github.com/varve-io/varve/services/internal/journal"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -45,16 +46,13 @@ func (r *restorer) openTarget(ctx context.Context) (cluster catalog.Cluster, err
 // createCluster chooses the new cluster's id, generation and format level, and writes them into
 // the empty catalog.
 func (r *restorer) createCluster(ctx context.Context) error {
-	want := catalog.Cluster{ID: randomClusterID(), Restoring: true}
+	want := catalog.Cluster{ID: randomClusterID(), Level: r.level, Restoring: true}
 	store, err := r.target.NewStore(want.ID)
 	if err != nil {
 		return err
 	}
 	want.Generation, err = store.NextGeneration(ctx, !r.Copy)
 	want.Generation = max(want.Generation, r.used+1)
-	if err == nil {
-		want.Level, err = formatLevel(ctx, r.source, backend.Features(r.Config))
-	}
 	if r.Copy && err == nil {
 		var least uint32 // The copied lineages must be lower than the new cluster's.
 		least, err = r.source.NextGeneration(ctx, true)
@@ -72,44 +70,74 @@ func randomClusterID() (id meta.ClusterID) {
 	return id
 }
 
-// formatLevel returns the old cluster's format level, which the new one keeps. It fails if this
-// program could not have been a broker of the old cluster.
-func formatLevel(ctx context.Context, from *tiering.Store, known map[string]uint16) (uint16, error) {
-	level, features, err := from.Needs(ctx)
-	if err != nil {
-		return 0, err
-	}
-	if most := catalog.Most(known); level > most {
-		return 0, meta.Errorf(meta.ErrFormatLevel, "the bucket has format level %d, but this program supports levels up to %d: restore with a later release", level, most)
-	}
-	for _, name := range features {
-		if _, ok := known[name]; !ok {
-			return 0, meta.Errorf(meta.ErrFormatLevel, "the old cluster had finalized feature %s, which this program does not implement: restore with a release that does", name)
+// streamsPerImport bounds the rows that are held for one import.
+const streamsPerImport = 10_000
+
+// fillCatalog writes the rows of a plan, and then records in the bucket what it has decided.
+func (r *restorer) fillCatalog(ctx context.Context, plan *Plan, packs *tiering.Packs) error {
+	cat, store := r.target.Catalog, r.target.Store
+	for _, step := range []func() error{
+		func() error { return cat.RaiseFloor(ctx, plan.Archive.Floor) },
+		func() error { return r.importRows(ctx, plan) },
+		func() error { return r.importRemains(ctx, plan) },
+		func() error { return cat.ImportPurges(ctx, plan.Archive.Deleted, plan.Purged) },
+		func() error { return cat.RestoreFeatures(ctx, catalog.KnownFeatures()) },
+		func() error { return plan.NoteSteps(ctx, cat) },
+		func() error { return cat.NoteRestoreWrites(ctx) },
+		func() error { return plan.Rewrite(ctx, store, packs, cat) },
+		func() error { return r.publishCuts(ctx, plan, packs) },
+	} {
+		if err := step(); err != nil {
+			return err
 		}
 	}
-	return max(level, 1), nil
+	features, err := cat.Features(ctx)
+	if err != nil || !slices.Contains(features, catalog.FeatureRecovery) {
+		return err
+	}
+	return journal.Checkpoint(ctx, cat, store)
 }
 
-// fillCatalog writes the rows of a plan and marks the cluster as restored.
-func (r *restorer) fillCatalog(ctx context.Context, plan *Plan) error {
+func (r *restorer) importRows(ctx context.Context, plan *Plan) error {
+	rows := plan.Settings()
+	for s := range plan.Rows() {
+		rows.Streams, rows.Shards = append(rows.Streams, s.Stream), append(rows.Shards, s.Shards...)
+		if len(rows.Streams) == streamsPerImport {
+			if err := r.target.Catalog.Import(ctx, rows); err != nil {
+				return err
+			}
+			rows = catalog.Export{}
+		}
+	}
+	return r.target.Catalog.Import(ctx, rows)
+}
+
+// importRemains tells the catalog what else its bucket holds. A new bucket holds nothing else, and no other
+// cluster has written to it.
+func (r *restorer) importRemains(ctx context.Context, plan *Plan) error {
 	cat := r.target.Catalog
-	if err := cat.RaiseFloor(ctx, plan.Archive.Floor); err != nil {
+	if r.Copy {
+		return cat.Inherit(ctx)
+	}
+	snapshots, err := plan.SnapshotRows(ctx)
+	if err != nil {
 		return err
 	}
-	if err := plan.rows(ctx, r.includes, func(e catalog.Export) error { return cat.Import(ctx, e) }); err != nil {
+	return errors.Join(cat.ImportSnapshots(ctx, snapshots), cat.ImportLeftOut(ctx, plan.LeftOut))
+}
+
+// publishCuts gives the new generation its first root, if the old cluster had shared objects.
+func (r *restorer) publishCuts(ctx context.Context, plan *Plan, packs *tiering.Packs) error {
+	if packs == nil {
+		return nil
+	}
+	t := r.target
+	// The snapshot may have been taken before the feature was finalized.
+	if err := t.Catalog.Import(ctx, catalog.Export{Features: []string{catalog.FeatureSharedObjects}}); err != nil {
 		return err
 	}
-	if err := r.importSnapshots(ctx, plan); err != nil {
+	if err := t.Store.PublishCuts(ctx, packs, plan.Cuts()); err != nil {
 		return err
 	}
-	if err := cat.PurgeAgain(ctx, plan.Archive.Deleted); err != nil {
-		return err
-	}
-	if err := cat.RestoreFeatures(ctx, catalog.KnownFeatures()); err != nil {
-		return err
-	}
-	if err := r.publishCuts(ctx, plan); err != nil {
-		return err
-	}
-	return cat.Restored(ctx)
+	return t.Catalog.InitPackRoot(ctx, t.Store.Generation(), tiering.FirstRoot)
 }

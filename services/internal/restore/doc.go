@@ -1,9 +1,10 @@
-// Package restore makes a new cluster from the bucket of an old one.
+// Package restore makes a new cluster from the bucket of an old one. Package recovery decides
+// what the new cluster holds; this package claims the bucket, reads surviving logs and fills the catalog.
 //
 // A restore goes through these states, and can be repeated after a stop in any of them:
 //
 //	empty catalog -> restoring -> bucket claimed -> old deletes waited out -> rows written
-//	              -> cuts published -> restored
+//	              -> manifests rebuilt -> cuts published -> journal written -> restored
 //
 // Nothing is created or claimed before the source bucket is known to hold a cluster. The new
 // cluster's generation is higher than that of every object that it takes over.

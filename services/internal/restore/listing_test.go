@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -56,11 +57,11 @@ func TestRestoreFindsTheManifestThatTheSnapshotNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, s, newest := lostCluster(t)
 		b.omit = newest
-		p, err := new(restorer).plan(t.Context(), s, 2)
+		p, err := new(restorer).plan(t.Context(), s)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := p.Archive.Shards[0].Key(); got != newest {
+		if got := p.Shards()[0].Key(); got != newest {
 			t.Errorf("the shard goes on from %s, want %s", got, newest)
 		}
 	})
@@ -71,12 +72,12 @@ func TestRestoreKeepsASnapshotThatOneListingOmits(t *testing.T) {
 		b, s, _ := lostCluster(t)
 		for _, omit := range [][2]string{{"snapshots/", ""}, {"", "snapshots/"}} {
 			b.omit = omit[0]
-			p, err := new(restorer).plan(t.Context(), s, 2)
+			p, err := new(restorer).plan(t.Context(), s)
 			if err != nil {
 				t.Fatal(err)
 			}
 			b.omit = omit[1]
-			if rows, err := p.snapshotRows(t.Context()); err != nil || len(rows) != 1 || rows[0].State != catalog.SnapshotKept {
+			if rows, err := p.SnapshotRows(t.Context()); err != nil || len(rows) != 1 || rows[0].State != catalog.SnapshotKept {
 				t.Errorf("snapshots with %q omitted = %+v, %v, want one that is kept", omit, rows, err)
 			}
 		}
@@ -87,19 +88,33 @@ func TestRestoreWithoutClaimsUsesANewGeneration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, s, _ := lostCluster(t)
 		b.omit = "claims/"
-		r := new(restorer)
+		r := &restorer{Options: Options{Config: new(run.Config)}}
 		if err := r.checkSource(t.Context(), s, "test"); err != nil || r.used != 1 {
 			t.Errorf("used generation by the snapshot = %d, %v, want 1", r.used, err)
 		}
-		if used, err := usedGeneration(t.Context(), s, nil, false); err != nil || used != 1 {
-			t.Errorf("used generation by the manifests = %d, %v, want 1", used, err)
-		}
-		p, err := r.plan(t.Context(), s, 1)
-		if err != nil {
+		if err := b.Delete(t.Context(), keysUnder(t, b, "snapshots/", "journal/")); err != nil {
 			t.Fatal(err)
 		}
-		if same, next := p.checkGeneration(1), p.checkGeneration(2); same == nil || next != nil {
-			t.Errorf("checks of generations 1 and 2 = %v and %v, want only the first to fail", same, next)
+		if err := r.checkSource(t.Context(), s, "test"); err != nil || r.used != 1 {
+			t.Errorf("used generation by the manifests = %d, %v, want 1", r.used, err)
+		}
+		for generation, accepted := range map[uint32]bool{1: false, 2: true} {
+			r.planning.Generation = generation
+			if _, err := r.plan(t.Context(), s); (err == nil) != accepted {
+				t.Errorf("plan for generation %d: %v, want only generation 1 to fail", generation, err)
+			}
 		}
 	})
+}
+
+func keysUnder(t *testing.T, b bucket.Bucket, prefixes ...string) (keys []string) {
+	for _, prefix := range prefixes {
+		for info, err := range b.List(t.Context(), prefix, "") {
+			if err != nil {
+				t.Fatal(err)
+			}
+			keys = append(keys, info.Key)
+		}
+	}
+	return keys
 }

@@ -124,7 +124,8 @@ func TestS13_SlicesRaiseTheIncarnationFloor(t *testing.T) {
 		id := old.Create("logs/app")
 		old.Archive(id, "old")
 		old.Kill()
-		o := options(t, old.Bucket)
+		o := options(t, mem.New("new")) // In its own bucket, the name would be reserved.
+		o.SourceBucket, o.Copy = old.Bucket, true
 		o.Include = []string{"other"}
 		n, _ := restored(t, o)
 		again := n.Create("logs/app")
@@ -150,7 +151,12 @@ func TestS13_RestoringTwiceIgnoresWhatTheOldClusterAdds(t *testing.T) {
 					old.Append(empty, late.value)
 					old.Broker.Snapshots().Capture(t.Context(), []meta.ShardID{id, empty}) // It times out, with the uploads on their way.
 
+					arrive := func() {}
+					if segments := old.Keys("streams/"); len(segments) > 0 { // A restore would take their records.
+						arrive = remove(t, old.Bucket, segments...)
+					}
 					second, _ := restored(t, options(t, old.Bucket))
+					arrive()
 					hold.Release()
 					time.Sleep(time.Minute)
 					if len(brokertest.ObjectsHolding(t, old.Bucket, "late")) == 0 {
@@ -311,7 +317,7 @@ func TestCopyFollowsRewrittenPacks(t *testing.T) {
 		want := archiveEach(old, id, numbered("record", 16)...)
 		o, attempts := options(t, old.Bucket), 0
 		o.Copy, o.Bucket = true, mem.New("copy")
-		o.Copying = func(*Plan, int64) (func(int64), func()) {
+		o.Copying = func(int64) (func(int64), func()) {
 			if attempts++; attempts == 1 {
 				compact(t, old)
 			}
@@ -411,7 +417,8 @@ func TestRestoreReadsEachPackOnceAndNoSlice(t *testing.T) {
 		old.Kill()
 		counted, gets := fault.New(old.Bucket), make(chan string, 1000)
 		counted.Watch(func(c fault.Call) {
-			if (c.Op == fault.Get || c.Op == fault.Load) && !strings.HasPrefix(c.Key, "claims/") && !strings.HasPrefix(c.Key, "snapshots/") {
+			folder, _, _ := strings.Cut(c.Key, "/")
+			if (c.Op == fault.Get || c.Op == fault.Load) && folder != "claims" && folder != "snapshots" && folder != "journal" {
 				gets <- c.Key
 			}
 		})
@@ -423,7 +430,7 @@ func TestRestoreReadsEachPackOnceAndNoSlice(t *testing.T) {
 		if want := 2 + len(brokertest.ObjectsHolding(t, old.Bucket, "waiting")); len(gets) != want || want > 10 {
 			t.Errorf("GETs = %d, want %d and at most 10", len(gets), want)
 		}
-		if s := plan.Archive.Shards[0]; s.NextOffset != 2 || s.Bytes == 0 || s.Oldest == 0 {
+		if s := plan.Shards()[0]; s.NextOffset != 2 || s.Bytes == 0 || s.Oldest == 0 {
 			t.Errorf("shard = %+v, want 2 records with their size and age", s)
 		}
 	})
@@ -474,7 +481,11 @@ func TestS10_MissingDataStopsARestore(t *testing.T) {
 		{"a directory is damaged", flipping(packOf("newest"), -pack.FooterSize-1), "", 3, false},
 		{"a directory and a header are damaged", flipping(packOf("newest"), 14, -pack.FooterSize-1), "may hold the newest records", 2, false},
 		{"an index part is damaged", flipping(last(pack.Prefix(1, pack.Part)), 9), "", 3, false},
-		{"the newest root is damaged", flipping(last(pack.RootFolder), 90), "--accept-loss", 3, false},
+		{"the newest root is damaged", flipping(last(pack.RootFolder), 90), "", 3, false},
+		{"the newest root and its draft are damaged", func(t *testing.T, n *servicetest.Node) bucket.Bucket {
+			remove(t, n.Bucket, n.Keys(pack.Prefix(1, pack.Draft))...)
+			return flipping(last(pack.RootFolder), 90)(t, n)
+		}, "--accept-loss", 3, false},
 		{"no root is listed", omitting(func(*testing.T, *servicetest.Node) string { return pack.RootFolder }), "lists no root", 3, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -499,7 +510,7 @@ func TestS10_MissingDataStopsARestore(t *testing.T) {
 				if err != nil || len(plan.Archive.Losses) > 0 != o.AcceptLoss {
 					t.Fatalf("restore: %+v, %v, want losses only if they had to be accepted", plan, err)
 				}
-				n := start(t, servicetest.World{KV: o.KV, Bucket: old.Bucket})
+				n := startWith(t, servicetest.Options{World: servicetest.World{KV: o.KV, Bucket: old.Bucket}, Twins: broker.Twins{NoScrub: true}})
 				if !c.gap {
 					wantRecords(t, n, id, 0, []string{"indexed", "middle", "newest"}[:c.next]...)
 					return

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/services/internal/archive"
+	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
@@ -44,7 +45,7 @@ func TestRepairOfPackedRecords(t *testing.T) {
 		for _, state := range []string{"served", "indexed", "hibernating", "restored"} {
 			t.Run(c.name+"/"+state, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					n := startWith(t, servicetest.Options{Sleep: 10 * time.Minute, Purge: 24 * time.Hour})
+					n := startWith(t, servicetest.Options{Sleep: 10 * time.Minute, Purge: 24 * time.Hour, Twins: broker.Twins{NoScrub: true}})
 					id := n.Create("logs/app")
 					archiveEach(n, id, values...)
 					switch state {
@@ -64,6 +65,9 @@ func TestRepairOfPackedRecords(t *testing.T) {
 						restart(n)
 					}
 					got, err := n.Broker.Archiver().Repair(n.Context(), id, true)
+					if state == "restored" && c.want.ManifestRebuilt { // The restore has done that.
+						c.want = archive.Repaired{}
+					}
 					if err != nil || got.GivenUp != c.want.GivenUp || !slices.Equal(got.Gaps, c.want.Gaps) || got.Start != c.want.Start ||
 						got.ManifestRebuilt != c.want.ManifestRebuilt || got.StateLost || got.Applied != c.want.Applied {
 						t.Fatalf("repair = %+v, %v, want %+v", got, err, c.want)

@@ -1,14 +1,15 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/backend"
+	"github.com/varve-io/varve/services/internal/journal"
+	"github.com/varve-io/varve/services/internal/recovery"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -40,40 +41,39 @@ func (r *restorer) openSource(ctx context.Context, now func() time.Time) (done f
 	return done, nil
 }
 
-func (r *restorer) checkSource(ctx context.Context, source *tiering.Store, location string) error {
-	claims, err := source.Claims(ctx)
+func (r *restorer) checkSource(ctx context.Context, store *tiering.Store, location string) error {
+	source, err := recovery.ReadSource(ctx, store, journal.AllGenerations)
 	if err != nil {
 		return err
 	}
-	snaps, err := source.Snapshots(ctx)
+	packed, err := store.PackGeneration(ctx)
 	if err != nil {
 		return err
 	}
-	if len(claims)+len(snaps) == 0 { // A lifecycle rule may have removed the claims.
-		past, err := source.Past(ctx, tiering.PastOptions{AcceptLoss: r.AcceptLoss})
+	// The new cluster's generation must be higher, even if a listing omits the claims.
+	r.level, r.used = source.Level, max(packed, source.Journal.Generation)
+	if packed > 0 {
+		r.level = max(r.level, tiering.MarkerLevel)
+	}
+	for _, s := range source.Snapshots {
+		r.used = max(r.used, s.ID.Generation)
+	}
+	if len(source.Claims) == 0 { // A lifecycle rule may have removed them.
+		plan, err := recovery.Read(ctx, store, recovery.Options{AcceptLoss: r.AcceptLoss})
 		if err != nil {
 			return err
 		}
-		if len(past.Shards) == 0 {
+		plan.Close()
+		if r.used = max(r.used, plan.Newest); plan.Streams == 0 && len(source.Snapshots) == 0 {
 			return meta.Errorf(meta.ErrNotFound, "bucket %s holds no cluster, and nothing was created: set --from to the --objects of the old cluster, with its prefix, and check that its volume is mounted", location)
 		}
 	}
-	if r.used, err = usedGeneration(ctx, source, snaps, len(claims) > 0); err != nil {
-		return err
+	if r.Snapshot != "" {
+		if _, err := source.Find(r.Snapshot); err != nil {
+			return err
+		}
 	}
-	if r.Snapshot != "" && !slices.ContainsFunc(snaps, func(s *tiering.Snapshot) bool { return s.ID.Is(r.Snapshot) }) {
-		return errNoSnapshot(r.Snapshot, snaps)
-	}
-	return nil
-}
-
-func errNoSnapshot(id string, snaps []*tiering.Snapshot) error {
-	if len(snaps) == 0 {
-		return meta.Errorf(meta.ErrNotFound, "there is no snapshot %s in the bucket, which has no snapshots: restore without --snapshot", id)
-	}
-	ids := make([]string, len(snaps))
-	for i, s := range snaps {
-		ids[i] = s.ID.String()
-	}
-	return meta.Errorf(meta.ErrNotFound, "there is no snapshot %s in the bucket: choose one of %s", id, strings.Join(ids, ", "))
+	r.planning.Tails = r.old.tails(cmp.Or(r.LogReplicas, int(source.Journal.Replicas), assumedReplicas))
+	_, err = r.old.generation(&source)
+	return cmp.Or(source.Supported(backend.Features(r.Config)), err)
 }

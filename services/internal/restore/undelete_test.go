@@ -160,6 +160,7 @@ func TestS11_SnapshotOfAShardWithAnUnconfirmedSlice(t *testing.T) {
 					t.Fatalf("snapshot = %+v, %v, want one that could not flush the shard", row, err)
 				}
 				heal()
+				n.Delete(id) // An incomplete snapshot replaces no stream.
 				if id, err = undelete(t, n, row.ID, id.Stream); err != nil {
 					t.Fatal(err)
 				}

@@ -70,7 +70,7 @@ func restored(t *testing.T, o Options) (*servicetest.Node, *Plan) {
 	if !o.AcceptLoss {
 		wantSound(t, o.Bucket)
 	}
-	return start(t, servicetest.World{KV: o.KV, Bucket: o.Bucket}), plan
+	return start(t, servicetest.World{KV: o.KV, Bucket: o.Bucket}), plan.Plan
 }
 
 // wantSound checks that fsck finds nothing wrong with a bucket, apart from the garbage of earlier clusters.

@@ -119,11 +119,14 @@ func (s *Service) captureStreams(ctx context.Context, streams []catalog.StreamSh
 	}
 	for attempt := 1; len(pending) > 0 && ctx.Err() == nil; attempt++ {
 		var retry []*catalog.ShardRow
-		for i, c := range s.askLeaders(ctx, pending) {
+		began := time.Now()
+		answers := s.askLeaders(ctx, pending)
+		last := attempt == captureAttempts || attempt > 1 && time.Since(began) >= flushTimeout
+		for i, c := range answers {
 			switch row := pending[i]; {
 			case errors.Is(c.Err, meta.ErrNotFound):
 				deleted[row.ID.Stream] = true
-			case c.Err != nil && c.Row.Base.IsZero() && attempt < captureAttempts:
+			case c.Err != nil && c.Row.Base.IsZero() && !last:
 				if now, err := s.opts.Catalog.Shard(ctx, row.ID); err == nil {
 					if *row = now; now.State != catalog.ShardServed {
 						continue // The shard hibernates now, so its row names its manifest.
@@ -152,6 +155,12 @@ func (s *Service) captureStreams(ctx context.Context, streams []catalog.StreamSh
 // shard's row, because that manifest may have been superseded and removed long ago.
 func (s *Service) captureFromBucket(ctx context.Context, row catalog.ShardRow) (catalog.ShardRow, error) {
 	m, err := s.opts.Host.NewestManifest(ctx, row)
+	if damaged(err) { // One shard must not stop the snapshot. A restore takes whatever the bucket has of it.
+		if !row.Base.IsZero() {
+			return catalog.Asleep(row.ID, row.Lineage, row.Epoch, row.Base), nil
+		}
+		err = nil
+	}
 	if err != nil || m == nil {
 		return catalog.ShardRow{ID: row.ID, State: catalog.ShardCreated, Lineage: row.Lineage, Committed: row.Committed}, err
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/job"
 	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/internal/restore"
 )
@@ -20,6 +21,7 @@ func TestASnapshotDoesNotTakeAMissingManifestForADeletedStream(t *testing.T) {
 		if err := c.Bucket.Delete(t.Context(), c.Keys("manifests/")); err != nil {
 			t.Fatal(err)
 		}
+		c.PauseJob(job.Scrub) // It would rebuild the manifest.
 		c.Start()
 		c.Lead(c.Nodes[1], id)
 		n := c.Nodes[0]

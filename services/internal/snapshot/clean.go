@@ -76,7 +76,7 @@ func (s *Service) remove(ctx context.Context, row catalog.SnapshotRow) error {
 		return s.setState(ctx, row, catalog.SnapshotGone)
 	}
 	for part, err := range s.opts.Store.LooseParts(ctx, row.ID) {
-		if err == nil {
+		if err == nil || errors.Is(err, meta.ErrCorrupt) {
 			err = s.unpin(ctx, row.ID, part)
 		}
 		if err != nil {
@@ -105,6 +105,9 @@ func (s *Service) unpin(ctx context.Context, id meta.SnapshotID, part []byte) er
 		now, err := s.opts.Catalog.Shard(ctx, was.ID)
 		switch {
 		case errors.Is(err, meta.ErrNotFound): // The stream is deleted, and its purge removes the objects.
+			if id.Generation < s.opts.Store.Generation() { // Or a restore has removed the shard.
+				changed = append(changed, was.ID)
+			}
 		case err != nil:
 			return err
 		case now.State != catalog.ShardHibernating || manifestID(now.Base) != manifestID(was.Base):

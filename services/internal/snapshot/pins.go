@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
 )
 
 // ErrDeleting says that a snapshot could not be read because it is being deleted. The caller
@@ -80,27 +81,43 @@ func (s *Service) AllPins(ctx context.Context, snapshots []catalog.SnapshotRow) 
 
 // eachShard calls visit with the row of every shard in a snapshot.
 func (s *Service) eachShard(ctx context.Context, id meta.SnapshotID, visit func(*catalog.ShardRow)) error {
+	hasStreams := func(first string) bool { return first != "" && first != catalog.ProgressPlace }
+	return s.eachPart(ctx, id, hasStreams, func(e catalog.Export) {
+		for i := range e.Shards {
+			visit(&e.Shards[i])
+		}
+	})
+}
+
+// eachPart decodes the parts of a snapshot whose first places are wanted.
+func (s *Service) eachPart(ctx context.Context, id meta.SnapshotID, wanted func(first string) bool, visit func(catalog.Export)) error {
 	snap, err := s.descriptor(ctx, id)
 	if err != nil {
 		return err
 	}
 	for i := range snap.Parts {
-		if snap.Parts[i].First == "" {
-			continue // It holds only settings.
+		if !wanted(snap.Parts[i].First) {
+			continue
 		}
 		part, err := s.opts.Store.Part(ctx, snap, i)
 		if err != nil {
-			return err
+			return s.suspect(ctx, id, err)
 		}
 		export, err := catalog.DecodeExport(part)
 		if err != nil {
 			return fmt.Errorf("part %d: %w", i, err)
 		}
-		for j := range export.Shards {
-			visit(&export.Shards[j])
-		}
+		visit(export)
 	}
 	return nil
+}
+
+// suspect has a snapshot checked if an error says that it has lost an object. It returns the error.
+func (s *Service) suspect(ctx context.Context, id meta.SnapshotID, err error) error {
+	if errors.Is(err, bucket.ErrNotExist) && s.stillKept(ctx, id) { // The store itself reports corrupt objects.
+		_ = s.opts.Catalog.NoteDamage(ctx, catalog.Damage{Object: Folder(id), State: catalog.DamageSuspected})
+	}
+	return err
 }
 
 // stillKept is false only if the catalog says that a snapshot has been deleted.
@@ -119,7 +136,7 @@ func (s *Service) findStream(ctx context.Context, id meta.SnapshotID, name meta.
 	if err == nil && part != nil {
 		found, _, err = catalog.FindInExport(part, name)
 	}
-	return found, err
+	return found, s.suspect(ctx, id, err)
 }
 
 func (s *Service) descriptor(ctx context.Context, id meta.SnapshotID) (*tiering.Snapshot, error) {
@@ -130,7 +147,7 @@ func (s *Service) descriptor(ctx context.Context, id meta.SnapshotID) (*tiering.
 	if err == nil {
 		s.descriptors.put(id, snap)
 	}
-	return snap, err
+	return snap, s.suspect(ctx, id, err)
 }
 
 // descriptorCache holds the descriptors that have been read. A descriptor never changes.

@@ -16,6 +16,11 @@ var errPurged = errors.New("a purge is permanent, and also applies to snapshots"
 func (s *Service) refusePurged(ctx context.Context, source catalog.StreamShards) error {
 	stream := source.Stream
 	open, purged, err := s.opts.Catalog.PurgeState(ctx, stream.Name, stream.Incarnation)
+	if err == nil && !purged {
+		var through meta.Incarnation
+		through, err = s.opts.Catalog.PurgedThrough(ctx, stream.Name)
+		purged = stream.Incarnation <= through
+	}
 	if err == nil && !open && !purged {
 		purged, err = s.purgeFinished(ctx, source)
 	}

@@ -19,14 +19,13 @@ type Host interface {
 	Lead(ctx context.Context, id meta.ShardID) (Shard, error)
 	// NewestManifest finds a shard's newest manifest in the bucket. It is nil if there is none.
 	NewestManifest(ctx context.Context, row catalog.ShardRow) (*tiering.Manifest, error)
-	// CreateStream creates a stream, and its namespace if the server allows that.
+	// CreateStream creates a stream, and its namespace if the server allows that. It completes the
+	// delete of a stream that the request replaces.
 	CreateStream(ctx context.Context, req catalog.CreateStream) (catalog.StreamRow, error)
 	// DeleteStream deletes one incarnation of a stream.
 	DeleteStream(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation) error
 	// RenewTTL counts as a use of a stream.
 	RenewTTL(ctx context.Context, row catalog.StreamRow) error
-	// Closed reports whether a manifest's shard takes no more records.
-	Closed(m *tiering.Manifest) bool
 	// FindBroker returns a broker's registration.
 	FindBroker(id meta.BrokerID) (catalog.BrokerRow, bool)
 	// CleanSoon schedules a call of [Service.Clean] and a garbage collection.

@@ -1,8 +1,10 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -33,7 +36,7 @@ type Undeleted struct {
 }
 
 // Undelete copies a stream out of a snapshot into a new incarnation, with the records, offsets,
-// producers and group positions that the snapshot has. The copy runs in the background. Repeating
+// producers, group positions and dead letters that the snapshot has. The copy runs in the background. Repeating
 // the call reports its progress, and resumes it if a broker's stop has interrupted it. A purged
 // incarnation is refused with [meta.ErrNotFound].
 func (s *Service) Undelete(ctx context.Context, u Undelete) (Undeleted, error) {
@@ -47,28 +50,17 @@ func (s *Service) Undelete(ctx context.Context, u Undelete) (Undeleted, error) {
 	if source.Stream.Incarnation == 0 {
 		return Undeleted{}, meta.Errorf(meta.ErrNotFound, "snapshot %s has no stream %s", u.Snapshot, u.Stream)
 	}
-	target, err := s.createTarget(ctx, u, source)
-	if err != nil {
-		return Undeleted{}, err
-	}
-	out := Undeleted{Incarnation: target.Incarnation}
-	shards, err := s.opts.Catalog.Shards(ctx, target)
-	if err != nil {
-		return out, err
-	}
-	if out.Done = true; !filling(shards) {
-		return out, nil
-	}
-	job := s.startCopy(target, source)
+	var out Undeleted
+	job := s.startCopy(u, source)
 	select {
 	case <-job.done:
-		err = job.err
+		s.undeletes.remove(u, job)
+		out.Done, err = true, job.err
 	case <-time.After(undeleteWait):
-		out.Done = false
 	case <-ctx.Done():
 		return out, meta.Errorf(meta.ErrUnavailable, "stream %s is still being copied: repeat the request to see its progress", u.Stream)
 	}
-	out.Total = job.total.Load()
+	out.Incarnation, out.Total = meta.Incarnation(job.incarnation.Load()), job.total.Load()
 	out.Copied = min(job.copied.Load(), out.Total) // Segments are larger than the slices that they are made of.
 	return out, err
 }
@@ -97,122 +89,119 @@ func filling(shards []catalog.ShardRow) bool {
 	return slices.ContainsFunc(shards, func(row catalog.ShardRow) bool { return row.State == catalog.ShardFilling })
 }
 
-// createTarget creates the stream to copy into, or finds the one that an earlier call has created.
-func (s *Service) createTarget(ctx context.Context, u Undelete, source catalog.StreamShards) (catalog.StreamRow, error) {
-	existing, err := s.opts.Catalog.Stream(ctx, u.As)
-	if err == nil && existing.Request == u.Request {
-		return existing, nil
-	}
-	if err := s.refusePurged(ctx, source); err != nil {
-		return existing, err
-	}
-	switch {
-	case err == nil && !u.Replace:
-		return existing, meta.Errorf(meta.ErrExists, "stream %s exists: give the copy another name with --as, or replace the stream with --replace", u.As)
-	case err == nil:
-		// Do not delete a stream if its replacement cannot be read.
-		if _, err := s.loadManifests(ctx, source); err != nil {
-			return existing, err
-		}
-		if err := s.opts.Host.DeleteStream(ctx, u.As, existing.Incarnation); err != nil {
-			return existing, err
-		}
-	case !errors.Is(err, meta.ErrNotFound):
-		return existing, err
-	}
-	config := source.Stream.Config
-	if config.Closed { // A shard that the snapshot could not reach may lack its close.
-		manifests, err := s.loadManifests(ctx, source)
-		if err != nil {
-			return existing, err
-		}
-		config.Closed = !slices.ContainsFunc(manifests, func(m *tiering.Manifest) bool { return m == nil || !s.opts.Host.Closed(m) })
-	}
-	return s.opts.Host.CreateStream(ctx, catalog.CreateStream{Name: u.As, Shards: source.Stream.Shards, Config: config, Request: u.Request, Filling: true})
-}
-
-// startCopy starts copying into a stream, or returns the job that is doing so on this broker.
-func (s *Service) startCopy(target catalog.StreamRow, source catalog.StreamShards) *copyJob {
-	key := target.Shard(0)
-	job, added := s.undeletes.add(key)
+// startCopy starts an undelete, or returns the job that is doing it on this broker.
+func (s *Service) startCopy(u Undelete, source catalog.StreamShards) *copyJob {
+	job, added := s.undeletes.add(u)
 	if !added {
 		return job
 	}
 	s.opts.Group.Go("undelete", func(ctx context.Context) error {
-		defer close(job.done)
-		defer s.undeletes.remove(key)
-		if job.err = s.copyStream(ctx, job, target, source); job.err == nil || ctx.Err() != nil {
-			return nil
-		}
-		if err := s.refusePurged(ctx, source); errors.Is(err, errPurged) {
-			job.err = errors.Join(err, s.discard(ctx, target))
-			s.opts.Logger.Warn("copying a stream out of a snapshot was ended by a purge", "stream", target.Name.String(), "error", job.err)
-		} else {
-			s.opts.Logger.Warn("copying a stream out of a snapshot failed; repeat the undelete to resume it", "stream", target.Name.String(), "error", job.err)
-		}
-		if _, err := s.opts.Catalog.Shard(ctx, key); errors.Is(err, meta.ErrNotFound) {
-			// The target was deleted, and may have been purged before the last object was copied.
-			_ = s.opts.Catalog.PurgeAgain(ctx, []meta.Tombstone{{Stream: target.Name, Through: target.Incarnation}})
-			s.opts.Host.CleanSoon()
+		defer s.undeletes.remove(u, job)
+		job.err = s.undelete(ctx, job, u, source)
+		close(job.done)
+		if job.err != nil {
+			run.Sleep(ctx, undeleteWait) // The caller may be between two calls.
 		}
 		return nil
 	})
 	return job
 }
 
-// loadManifests reads the manifest of each shard of a stream in a snapshot. It is nil for a
-// shard without one.
-func (s *Service) loadManifests(ctx context.Context, source catalog.StreamShards) ([]*tiering.Manifest, error) {
-	manifests := make([]*tiering.Manifest, len(source.Shards))
-	for i, shard := range source.Shards {
-		if shard.Base.IsZero() {
-			continue
-		}
-		m, err := s.opts.Store.LoadManifest(ctx, shard.ID, manifestID(shard.Base))
-		if err == nil {
-			_, err = s.size(ctx, m)
-		}
-		if err != nil {
+func (s *Service) undelete(ctx context.Context, job *copyJob, u Undelete, source catalog.StreamShards) error {
+	load := sync.OnceValues(func() (*original, error) {
+		if err := s.refusePurged(ctx, source); err != nil {
 			return nil, err
 		}
-		manifests[i] = m
-	}
-	return manifests, nil
-}
-
-// size returns the bytes of a manifest's records. It fails if packed records are missing.
-func (s *Service) size(ctx context.Context, m *tiering.Manifest) (bytes uint64, _ error) {
-	if len(m.Packed) == 0 {
-		_, bytes = m.Count()
-		return bytes, nil
-	}
-	for run, err := range s.opts.Store.Runs(ctx, m, m.StartOffset) {
-		if err != nil {
-			return 0, err
-		}
-		bytes += uint64(run.Size)
-	}
-	return bytes, nil
-}
-
-// copyStream copies the segments that the target still lacks, and then publishes its shards.
-func (s *Service) copyStream(ctx context.Context, job *copyJob, target catalog.StreamRow, source catalog.StreamShards) error {
-	if err := s.refusePurged(ctx, source); err != nil {
-		return err
-	}
-	manifests, err := s.loadManifests(ctx, source)
+		return s.loadOriginal(ctx, u.Snapshot, source)
+	})
+	target, err := s.createTarget(ctx, u, load)
 	if err != nil {
 		return err
 	}
-	for _, m := range manifests {
-		if m != nil {
-			bytes, err := s.size(ctx, m)
-			if err != nil {
-				return err
-			}
-			job.total.Add(bytes)
+	job.incarnation.Store(uint64(target.Incarnation))
+	if shards, err := s.opts.Catalog.Shards(ctx, target); err != nil {
+		return err
+	} else if !filling(shards) {
+		return s.opts.Catalog.JournalStream(ctx, target.Name)
+	}
+	o, err := load()
+	if err == nil {
+		job.total.Store(o.bytes)
+		err = s.copyStream(ctx, job, target, o)
+	}
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	if purged := s.refusePurged(ctx, source); errors.Is(purged, errPurged) {
+		err = errors.Join(purged, s.discard(ctx, target))
+		s.opts.Logger.Warn("copying a stream out of a snapshot was ended by a purge", "stream", target.Name.String(), "error", err)
+	} else {
+		s.opts.Logger.Warn("copying a stream out of a snapshot failed; repeat the undelete to resume it", "stream", target.Name.String(), "error", err)
+	}
+	s.purgeIfDeleted(ctx, target)
+	return err
+}
+
+// purgeIfDeleted is for a copy that may have been deleted and purged before its last object was written.
+func (s *Service) purgeIfDeleted(ctx context.Context, target catalog.StreamRow) {
+	if _, err := s.opts.Catalog.Shard(ctx, target.Shard(0)); errors.Is(err, meta.ErrNotFound) {
+		_ = s.opts.Catalog.PurgeAgain(ctx, []meta.Tombstone{{Stream: target.Name, Through: target.Incarnation}})
+		s.opts.Host.CleanSoon()
+	}
+}
+
+// createTarget creates the stream to copy into, or finds the one that an earlier call has created. It
+// replaces a stream only after a rehearsal of the whole copy, and in the transaction that creates the new one.
+func (s *Service) createTarget(ctx context.Context, u Undelete, load func() (*original, error)) (catalog.StreamRow, error) {
+	existing, err := s.opts.Catalog.Stream(ctx, u.As)
+	if err == nil && existing.Request == u.Request || err != nil && !errors.Is(err, meta.ErrNotFound) {
+		return existing, err
+	}
+	o, err := load()
+	switch {
+	case err != nil:
+		return existing, err
+	case existing.Incarnation != 0 && !u.Replace:
+		return existing, meta.Errorf(meta.ErrExists, "stream %s exists: give the copy another name with --as, or replace the stream with --replace", u.As)
+	case existing.Incarnation != 0:
+		err := s.refuseIncomplete(ctx, u.Snapshot, u.Stream)
+		if err == nil {
+			err = s.rehearse(ctx, o, u.As)
+		}
+		if err = cmp.Or(s.refusePurged(ctx, o.StreamShards), err); err != nil {
+			return existing, fmt.Errorf("stream %s is unchanged, because its replacement cannot be copied: %w", u.As, err)
 		}
 	}
+	config := o.Stream.Config
+	config.Closed = o.closed()
+	return s.opts.Host.CreateStream(ctx, catalog.CreateStream{
+		Name: u.As, Shards: o.Stream.Shards, Config: config, Request: u.Request, Filling: true, Replace: existing.Incarnation,
+	})
+}
+
+// copyLetters copies the dead letters of a stream's queues. They must exist before the queues do.
+func (s *Service) copyLetters(ctx context.Context, job *copyJob, owner catalog.StreamRow, o *original) error {
+	for group, letters := range o.letters {
+		target, _, err := s.opts.Catalog.Create(ctx, catalog.CreateStream{
+			Name: meta.DeadLetterStream(owner.Name, owner.Incarnation, group), Shards: letters.Stream.Shards, Request: owner.Request, Filling: true,
+		})
+		if err != nil {
+			return err
+		}
+		if err := s.copyStream(ctx, job, target, letters); err != nil {
+			s.purgeIfDeleted(ctx, target)
+			return fmt.Errorf("the dead letters of queue %s: %w", group, err)
+		}
+	}
+	return nil
+}
+
+// copyStream copies the segments that the target still lacks, and then publishes its shards.
+func (s *Service) copyStream(ctx context.Context, job *copyJob, target catalog.StreamRow, o *original) error {
+	if err := s.copyLetters(ctx, job, target, o); err != nil {
+		return err
+	}
+	source, manifests := o.StreamShards, o.manifests
 	shards, err := s.opts.Catalog.Shards(ctx, target)
 	if err != nil {
 		return err
@@ -264,39 +253,42 @@ func (s *Service) publish(ctx context.Context, source catalog.StreamShards, targ
 			return err
 		}
 	}
-	return nil
+	return s.opts.Catalog.JournalStream(ctx, target.Name)
 }
 
 // copyJob is a running undelete.
 type copyJob struct {
 	copied, total atomic.Uint64
+	incarnation   atomic.Uint64 // of the copy; 0 until that is created
 	done          chan struct{} // closed when the job ends
 	err           error         // set before done is closed
 }
 
-// undeleteTable holds the running undeletes, by the first shard of their target.
+// undeleteTable holds the running undeletes, and for a while the failed ones that no call has seen.
 type undeleteTable struct {
 	mu   sync.Mutex
-	jobs map[meta.ShardID]*copyJob
+	jobs map[Undelete]*copyJob
 }
 
-// add returns the job for a target, and reports whether it is new.
-func (t *undeleteTable) add(key meta.ShardID) (job *copyJob, added bool) {
+// add returns the job for a request, and reports whether it is new.
+func (t *undeleteTable) add(key Undelete) (job *copyJob, added bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if job := t.jobs[key]; job != nil {
 		return job, false
 	}
 	if t.jobs == nil {
-		t.jobs = map[meta.ShardID]*copyJob{}
+		t.jobs = map[Undelete]*copyJob{}
 	}
 	job = &copyJob{done: make(chan struct{})}
 	t.jobs[key] = job
 	return job, true
 }
 
-func (t *undeleteTable) remove(key meta.ShardID) {
+func (t *undeleteTable) remove(key Undelete, job *copyJob) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.jobs, key)
+	if t.jobs[key] == job {
+		delete(t.jobs, key)
+	}
 }

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -13,7 +14,13 @@ import (
 const streamsPerBatch = 2000
 
 // write stores a snapshot in the bucket, reads it back, and returns the row that marks it as kept.
-func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (catalog.SnapshotRow, error) {
+func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog.SnapshotRow, err error) {
+	var earlier map[meta.ShardID]catalog.Base
+	if s.opts.Catalog.Enabled(catalog.FeatureRecovery) {
+		if earlier, err = s.Marks(ctx); err != nil {
+			return row, err
+		}
+	}
 	settings, err := s.opts.Catalog.Settings(ctx)
 	if err != nil {
 		return row, err
@@ -22,26 +29,14 @@ func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (catalog.S
 		ID: row.ID, Cluster: settings.Cluster.ID, Created: row.Created, Level: settings.Cluster.Level,
 		Revision: int64(settings.Revision), Scheduled: row.Scheduled, Features: settings.Features,
 	}
-	w := &partWriter{store: s.opts.Store, snap: snap, header: catalog.Export{Revision: settings.Revision, Cluster: settings.Cluster}}
+	w := &partWriter{store: s.opts.Store, snap: snap, earlier: earlier, header: catalog.Export{Revision: settings.Revision, Cluster: settings.Cluster}}
 	if err := w.addSettings(ctx, settings); err != nil {
 		return row, err
 	}
-	var batch []catalog.StreamShards
-	for stream, err := range s.opts.Catalog.EachStream(ctx, settings.Revision) {
-		if err != nil {
-			return row, err
-		}
-		if batch = append(batch, stream); len(batch) == streamsPerBatch {
-			if err := s.writeStreams(ctx, w, batch); err != nil {
-				return row, err
-			}
-			batch = batch[:0]
-		}
-	}
-	if err := s.writeStreams(ctx, w, batch); err != nil {
+	if err := s.eachBatch(ctx, settings.Revision, func(batch []catalog.StreamShards) error { return s.writeStreams(ctx, w, batch) }); err != nil {
 		return row, err
 	}
-	if err := w.flush(ctx); err != nil {
+	if err := w.addProgress(ctx); err != nil {
 		return row, err
 	}
 	// A restore uses the newest snapshot that has a descriptor, so the parts are checked first.
@@ -57,7 +52,25 @@ func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (catalog.S
 		return row, fmt.Errorf("reading back the descriptor: %w", err)
 	}
 	row.State, row.Streams, row.Shards, row.Missing = catalog.SnapshotKept, snap.Streams, snap.Shards, uint64(len(snap.Missing))
+	if earlier != nil {
+		row.Parts = uint64(len(snap.Parts))
+	}
 	return row, nil
+}
+
+// eachBatch passes on all streams of a revision, a batch at a time.
+func (s *Service) eachBatch(ctx context.Context, at catalog.Revision, visit func([]catalog.StreamShards) error) error {
+	var batch []catalog.StreamShards
+	for stream, err := range s.opts.Catalog.EachStream(ctx, at) {
+		if err == nil && len(batch) == streamsPerBatch {
+			err, batch = visit(batch), batch[:0]
+		}
+		if err != nil {
+			return err
+		}
+		batch = append(batch, stream)
+	}
+	return visit(batch)
 }
 
 // checkPart downloads a part and decodes it, as a restore does.
@@ -86,6 +99,7 @@ func (s *Service) writeStreams(ctx context.Context, w *partWriter, batch []catal
 		return err
 	}
 	w.snap.Missing = append(w.snap.Missing, missing...)
+	var rows []catalog.ShardRow
 	for i := range batch {
 		stream := &batch[i]
 		if deleted[stream.Stream.Name] || filling(stream.Shards) {
@@ -94,8 +108,14 @@ func (s *Service) writeStreams(ctx context.Context, w *partWriter, batch []catal
 		if err := w.addStream(ctx, stream); err != nil {
 			return err
 		}
+		rows = append(rows, stream.Shards...)
 	}
-	return ctx.Err()
+	if w.earlier == nil {
+		return ctx.Err()
+	}
+	progress, err := s.findProgress(ctx, rows, w.earlier, missing)
+	w.progress = append(w.progress, progress...)
+	return cmp.Or(err, ctx.Err())
 }
 
 // partWriter packs catalog rows into the parts of a snapshot.
@@ -103,6 +123,9 @@ type partWriter struct {
 	store  *tiering.Store
 	snap   *tiering.Snapshot
 	header catalog.Export // the fields that every part repeats
+
+	earlier  map[meta.ShardID]catalog.Base // the marks of the first pass; nil if there was none
+	progress []catalog.Progress
 
 	part  catalog.Export
 	size  int

@@ -85,7 +85,7 @@ func (b *Bucket) connect(ctx context.Context) error {
 			t.DisableCompression = true
 		})
 	load := func(ctx context.Context) (aws.Config, error) {
-		return config.LoadDefaultConfig(ctx, config.WithHTTPClient(buildable))
+		return config.LoadDefaultConfig(ctx, config.WithHTTPClient(buildable), config.WithSharedConfigProfile(b.opts.Profile))
 	}
 	cfg, err := load(ctx)
 	if err != nil {

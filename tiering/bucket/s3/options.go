@@ -12,6 +12,8 @@ type Options struct {
 	// AccessKey, SecretKey and SessionToken are the credentials. When AccessKey is
 	// empty they come from AWS's usual places.
 	AccessKey, SecretKey, SessionToken string
+	// Profile, unless it is empty, replaces AWS_PROFILE and the credentials in the environment.
+	Profile string
 
 	PutLimit int64 // largest object put in one request, in bytes; default 128 MiB
 	PartSize int64 // bytes of a part of larger ones, at least 5 MiB; default 8 MiB

@@ -26,6 +26,8 @@ type Input struct {
 	Foreign func(pack.Key) bool
 	// Damaged reports the slices that could not be read. The caller may add to them before Finish.
 	Damaged func(*pack.Entry) bool
+	// Retire reports the packs that are to be replaced like damaged ones.
+	Retire func(pack.Key) bool
 	// Written returns when a pack was written. If it is nil, every pack counts as old.
 	Written func(pack.Key) meta.Micros
 	// Retention returns the limits of the stream that a slice belongs to.
@@ -156,7 +158,7 @@ func (r *Round) collect(written []pack.Entry) {
 		s := &r.slots[i]
 		p := r.packs[s.Pack]
 		if p == nil {
-			p = &packUse{key: s.Pack}
+			p = &packUse{key: s.Pack, damaged: r.in.Retire != nil && r.in.Retire(s.Pack)}
 			r.packs[s.Pack] = p
 		}
 		p.slots = append(p.slots, i)

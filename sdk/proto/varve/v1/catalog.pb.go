@@ -33,7 +33,10 @@ type Namespace struct {
 	// When it was made.
 	CreateTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Changes with each update.
-	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Set only in the response to an update: the change applies, but has not reached the bucket yet,
+	// so a restore would use the earlier settings. The server goes on trying.
+	Unsaved       bool `protobuf:"varint,5,opt,name=unsaved,proto3" json:"unsaved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -94,6 +97,13 @@ func (x *Namespace) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *Namespace) GetUnsaved() bool {
+	if x != nil {
+		return x.Unsaved
+	}
+	return false
 }
 
 // Settings of a namespace. What is absent in an update stays as it is.
@@ -194,7 +204,10 @@ type Stream struct {
 	// The stream is deleted at this time.
 	ExpireTime *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
 	// Every shard is closed.
-	Closed        bool `protobuf:"varint,11,opt,name=closed,proto3" json:"closed,omitempty"`
+	Closed bool `protobuf:"varint,11,opt,name=closed,proto3" json:"closed,omitempty"`
+	// Set only in the response to an update: the change applies, but has not reached the bucket yet,
+	// so a restore would use the earlier settings. The server goes on trying.
+	Unsaved       bool `protobuf:"varint,12,opt,name=unsaved,proto3" json:"unsaved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -302,6 +315,13 @@ func (x *Stream) GetExpireTime() *timestamppb.Timestamp {
 func (x *Stream) GetClosed() bool {
 	if x != nil {
 		return x.Closed
+	}
+	return false
+}
+
+func (x *Stream) GetUnsaved() bool {
+	if x != nil {
+		return x.Unsaved
 	}
 	return false
 }
@@ -1604,13 +1624,14 @@ var File_varve_v1_catalog_proto protoreflect.FileDescriptor
 
 const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\n" +
-	"\x16varve/v1/catalog.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb1\x01\n" +
+	"\x16varve/v1/catalog.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xcb\x01\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x127\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1b.varve.v1.NamespaceSettingsR\bsettings\x12;\n" +
 	"\vcreate_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"createTime\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision\"\x88\x02\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\x12\x18\n" +
+	"\aunsaved\x18\x05 \x01(\bR\aunsaved\"\x88\x02\n" +
 	"\x11NamespaceSettings\x12-\n" +
 	"\x10create_on_append\x18\x01 \x01(\bH\x00R\x0ecreateOnAppend\x88\x01\x01\x12)\n" +
 	"\x0ecreate_on_read\x18\x02 \x01(\bH\x01R\fcreateOnRead\x88\x01\x01\x12*\n" +
@@ -1618,7 +1639,7 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\astreams\x18\x04 \x01(\v2\x18.varve.v1.StreamSettingsR\astreamsB\x13\n" +
 	"\x11_create_on_appendB\x11\n" +
 	"\x0f_create_on_readB\x11\n" +
-	"\x0f_default_shards\"\xc2\x03\n" +
+	"\x0f_default_shards\"\xdc\x03\n" +
 	"\x06Stream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x16\n" +
@@ -1633,7 +1654,8 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\vexpire_time\x18\n" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"expireTime\x12\x16\n" +
-	"\x06closed\x18\v \x01(\bR\x06closed\"\xb9\x06\n" +
+	"\x06closed\x18\v \x01(\bR\x06closed\x12\x18\n" +
+	"\aunsaved\x18\f \x01(\bR\aunsaved\"\xb9\x06\n" +
 	"\x0eStreamSettings\x12-\n" +
 	"\x10max_record_bytes\x18\x01 \x01(\x04H\x00R\x0emaxRecordBytes\x88\x01\x01\x12(\n" +
 	"\rsegment_bytes\x18\x02 \x01(\x04H\x01R\fsegmentBytes\x88\x01\x01\x12:\n" +

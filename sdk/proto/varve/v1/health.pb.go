@@ -10,6 +10,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -68,7 +69,7 @@ func (x *GetClusterHealthRequest) GetLimit() uint32 {
 	return 0
 }
 
-// The health of the cluster. Hibernating shards have no replicas and are not counted. A
+// The health of the cluster. Hibernating shards are counted only if their archive is damaged. A
 // shard is never both offline and under-replicated, but either may also be unarchivable.
 type GetClusterHealthResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -89,7 +90,12 @@ type GetClusterHealthResponse struct {
 	// The age of the oldest record that is not archived yet.
 	ArchiveLag *durationpb.Duration `protobuf:"bytes,8,opt,name=archive_lag,json=archiveLag,proto3" json:"archive_lag,omitempty"`
 	// The moves that the controller has planned; absent if there are none.
-	Rebalancing   *Rebalancing `protobuf:"bytes,9,opt,name=rebalancing,proto3" json:"rebalancing,omitempty"`
+	Rebalancing *Rebalancing `protobuf:"bytes,9,opt,name=rebalancing,proto3" json:"rebalancing,omitempty"`
+	// What the cluster knows about restoring its snapshots. Brokers before format level 3 omit it.
+	Backup *BackupHealth `protobuf:"bytes,10,opt,name=backup,proto3" json:"backup,omitempty"`
+	// What is left for an operator after the restore that created the cluster, one sentence each.
+	// These are not problems.
+	Steps         []string `protobuf:"bytes,11,rep,name=steps,proto3" json:"steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -187,6 +193,84 @@ func (x *GetClusterHealthResponse) GetRebalancing() *Rebalancing {
 	return nil
 }
 
+func (x *GetClusterHealthResponse) GetBackup() *BackupHealth {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+func (x *GetClusterHealthResponse) GetSteps() []string {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+// The result of the checks that the cluster runs on each new snapshot.
+type BackupHealth struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of the newest snapshot that passed; empty if none has.
+	VerifiedSnapshot string `protobuf:"bytes,1,opt,name=verified_snapshot,json=verifiedSnapshot,proto3" json:"verified_snapshot,omitempty"`
+	// When that snapshot was taken.
+	VerifiedTime *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=verified_time,json=verifiedTime,proto3" json:"verified_time,omitempty"`
+	// What a restore of the newest snapshot would lose; empty if nothing. It is also listed as a problem.
+	Failure       string `protobuf:"bytes,3,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupHealth) Reset() {
+	*x = BackupHealth{}
+	mi := &file_varve_v1_health_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupHealth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupHealth) ProtoMessage() {}
+
+func (x *BackupHealth) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_health_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupHealth.ProtoReflect.Descriptor instead.
+func (*BackupHealth) Descriptor() ([]byte, []int) {
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *BackupHealth) GetVerifiedSnapshot() string {
+	if x != nil {
+		return x.VerifiedSnapshot
+	}
+	return ""
+}
+
+func (x *BackupHealth) GetVerifiedTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.VerifiedTime
+	}
+	return nil
+}
+
+func (x *BackupHealth) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 // The work that the controller has left to even out the brokers.
 type Rebalancing struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -202,7 +286,7 @@ type Rebalancing struct {
 
 func (x *Rebalancing) Reset() {
 	*x = Rebalancing{}
-	mi := &file_varve_v1_health_proto_msgTypes[2]
+	mi := &file_varve_v1_health_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -214,7 +298,7 @@ func (x *Rebalancing) String() string {
 func (*Rebalancing) ProtoMessage() {}
 
 func (x *Rebalancing) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[2]
+	mi := &file_varve_v1_health_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -227,7 +311,7 @@ func (x *Rebalancing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalancing.ProtoReflect.Descriptor instead.
 func (*Rebalancing) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{2}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Rebalancing) GetReplicas() uint64 {
@@ -270,7 +354,7 @@ type UnhealthyShard struct {
 
 func (x *UnhealthyShard) Reset() {
 	*x = UnhealthyShard{}
-	mi := &file_varve_v1_health_proto_msgTypes[3]
+	mi := &file_varve_v1_health_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -282,7 +366,7 @@ func (x *UnhealthyShard) String() string {
 func (*UnhealthyShard) ProtoMessage() {}
 
 func (x *UnhealthyShard) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[3]
+	mi := &file_varve_v1_health_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -295,7 +379,7 @@ func (x *UnhealthyShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnhealthyShard.ProtoReflect.Descriptor instead.
 func (*UnhealthyShard) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{3}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *UnhealthyShard) GetShard() *ShardName {
@@ -342,7 +426,7 @@ type GetBrokerHealthRequest struct {
 
 func (x *GetBrokerHealthRequest) Reset() {
 	*x = GetBrokerHealthRequest{}
-	mi := &file_varve_v1_health_proto_msgTypes[4]
+	mi := &file_varve_v1_health_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -354,7 +438,7 @@ func (x *GetBrokerHealthRequest) String() string {
 func (*GetBrokerHealthRequest) ProtoMessage() {}
 
 func (x *GetBrokerHealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[4]
+	mi := &file_varve_v1_health_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -367,7 +451,7 @@ func (x *GetBrokerHealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBrokerHealthRequest.ProtoReflect.Descriptor instead.
 func (*GetBrokerHealthRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{4}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{5}
 }
 
 // What one broker knows about its own health.
@@ -389,7 +473,7 @@ type GetBrokerHealthResponse struct {
 
 func (x *GetBrokerHealthResponse) Reset() {
 	*x = GetBrokerHealthResponse{}
-	mi := &file_varve_v1_health_proto_msgTypes[5]
+	mi := &file_varve_v1_health_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -401,7 +485,7 @@ func (x *GetBrokerHealthResponse) String() string {
 func (*GetBrokerHealthResponse) ProtoMessage() {}
 
 func (x *GetBrokerHealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[5]
+	mi := &file_varve_v1_health_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -414,7 +498,7 @@ func (x *GetBrokerHealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBrokerHealthResponse.ProtoReflect.Descriptor instead.
 func (*GetBrokerHealthResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{5}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetBrokerHealthResponse) GetMember() *ShardMember {
@@ -469,7 +553,7 @@ type ShardReport struct {
 
 func (x *ShardReport) Reset() {
 	*x = ShardReport{}
-	mi := &file_varve_v1_health_proto_msgTypes[6]
+	mi := &file_varve_v1_health_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -481,7 +565,7 @@ func (x *ShardReport) String() string {
 func (*ShardReport) ProtoMessage() {}
 
 func (x *ShardReport) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_health_proto_msgTypes[6]
+	mi := &file_varve_v1_health_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -494,7 +578,7 @@ func (x *ShardReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardReport.ProtoReflect.Descriptor instead.
 func (*ShardReport) Descriptor() ([]byte, []int) {
-	return file_varve_v1_health_proto_rawDescGZIP(), []int{6}
+	return file_varve_v1_health_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ShardReport) GetShard() *ShardName {
@@ -529,9 +613,9 @@ var File_varve_v1_health_proto protoreflect.FileDescriptor
 
 const file_varve_v1_health_proto_rawDesc = "" +
 	"\n" +
-	"\x15varve/v1/health.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16varve/v1/cluster.proto\"/\n" +
+	"\x15varve/v1/health.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16varve/v1/cluster.proto\"/\n" +
 	"\x17GetClusterHealthRequest\x12\x14\n" +
-	"\x05limit\x18\x01 \x01(\rR\x05limit\"\xa8\x03\n" +
+	"\x05limit\x18\x01 \x01(\rR\x05limit\"\xee\x03\n" +
 	"\x18GetClusterHealthResponse\x12%\n" +
 	"\x0ehealthy_shards\x18\x01 \x01(\x04R\rhealthyShards\x12%\n" +
 	"\x0eoffline_shards\x18\x02 \x01(\x04R\rofflineShards\x126\n" +
@@ -542,7 +626,14 @@ const file_varve_v1_health_proto_rawDesc = "" +
 	"\bproblems\x18\a \x03(\tR\bproblems\x12:\n" +
 	"\varchive_lag\x18\b \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"archiveLag\x127\n" +
-	"\vrebalancing\x18\t \x01(\v2\x15.varve.v1.RebalancingR\vrebalancing\"[\n" +
+	"\vrebalancing\x18\t \x01(\v2\x15.varve.v1.RebalancingR\vrebalancing\x12.\n" +
+	"\x06backup\x18\n" +
+	" \x01(\v2\x16.varve.v1.BackupHealthR\x06backup\x12\x14\n" +
+	"\x05steps\x18\v \x03(\tR\x05steps\"\x96\x01\n" +
+	"\fBackupHealth\x12+\n" +
+	"\x11verified_snapshot\x18\x01 \x01(\tR\x10verifiedSnapshot\x12?\n" +
+	"\rverified_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fverifiedTime\x12\x18\n" +
+	"\afailure\x18\x03 \x01(\tR\afailure\"[\n" +
 	"\vRebalancing\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\x04R\breplicas\x12\x18\n" +
 	"\aleaders\x18\x02 \x01(\x04R\aleaders\x12\x16\n" +
@@ -582,41 +673,45 @@ func file_varve_v1_health_proto_rawDescGZIP() []byte {
 	return file_varve_v1_health_proto_rawDescData
 }
 
-var file_varve_v1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_varve_v1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_varve_v1_health_proto_goTypes = []any{
 	(*GetClusterHealthRequest)(nil),  // 0: varve.v1.GetClusterHealthRequest
 	(*GetClusterHealthResponse)(nil), // 1: varve.v1.GetClusterHealthResponse
-	(*Rebalancing)(nil),              // 2: varve.v1.Rebalancing
-	(*UnhealthyShard)(nil),           // 3: varve.v1.UnhealthyShard
-	(*GetBrokerHealthRequest)(nil),   // 4: varve.v1.GetBrokerHealthRequest
-	(*GetBrokerHealthResponse)(nil),  // 5: varve.v1.GetBrokerHealthResponse
-	(*ShardReport)(nil),              // 6: varve.v1.ShardReport
-	(*durationpb.Duration)(nil),      // 7: google.protobuf.Duration
-	(*ShardName)(nil),                // 8: varve.v1.ShardName
-	(*ShardMember)(nil),              // 9: varve.v1.ShardMember
-	(*MissingCopy)(nil),              // 10: varve.v1.MissingCopy
+	(*BackupHealth)(nil),             // 2: varve.v1.BackupHealth
+	(*Rebalancing)(nil),              // 3: varve.v1.Rebalancing
+	(*UnhealthyShard)(nil),           // 4: varve.v1.UnhealthyShard
+	(*GetBrokerHealthRequest)(nil),   // 5: varve.v1.GetBrokerHealthRequest
+	(*GetBrokerHealthResponse)(nil),  // 6: varve.v1.GetBrokerHealthResponse
+	(*ShardReport)(nil),              // 7: varve.v1.ShardReport
+	(*durationpb.Duration)(nil),      // 8: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 9: google.protobuf.Timestamp
+	(*ShardName)(nil),                // 10: varve.v1.ShardName
+	(*ShardMember)(nil),              // 11: varve.v1.ShardMember
+	(*MissingCopy)(nil),              // 12: varve.v1.MissingCopy
 }
 var file_varve_v1_health_proto_depIdxs = []int32{
-	3,  // 0: varve.v1.GetClusterHealthResponse.shards:type_name -> varve.v1.UnhealthyShard
-	7,  // 1: varve.v1.GetClusterHealthResponse.archive_lag:type_name -> google.protobuf.Duration
-	2,  // 2: varve.v1.GetClusterHealthResponse.rebalancing:type_name -> varve.v1.Rebalancing
-	8,  // 3: varve.v1.UnhealthyShard.shard:type_name -> varve.v1.ShardName
-	9,  // 4: varve.v1.GetBrokerHealthResponse.member:type_name -> varve.v1.ShardMember
-	6,  // 5: varve.v1.GetBrokerHealthResponse.shards:type_name -> varve.v1.ShardReport
-	7,  // 6: varve.v1.GetBrokerHealthResponse.archive_lag:type_name -> google.protobuf.Duration
-	2,  // 7: varve.v1.GetBrokerHealthResponse.rebalancing:type_name -> varve.v1.Rebalancing
-	8,  // 8: varve.v1.ShardReport.shard:type_name -> varve.v1.ShardName
-	10, // 9: varve.v1.ShardReport.faulty:type_name -> varve.v1.MissingCopy
-	10, // 10: varve.v1.ShardReport.lagging:type_name -> varve.v1.MissingCopy
-	0,  // 11: varve.v1.HealthService.GetClusterHealth:input_type -> varve.v1.GetClusterHealthRequest
-	4,  // 12: varve.v1.HealthService.GetBrokerHealth:input_type -> varve.v1.GetBrokerHealthRequest
-	1,  // 13: varve.v1.HealthService.GetClusterHealth:output_type -> varve.v1.GetClusterHealthResponse
-	5,  // 14: varve.v1.HealthService.GetBrokerHealth:output_type -> varve.v1.GetBrokerHealthResponse
-	13, // [13:15] is the sub-list for method output_type
-	11, // [11:13] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	4,  // 0: varve.v1.GetClusterHealthResponse.shards:type_name -> varve.v1.UnhealthyShard
+	8,  // 1: varve.v1.GetClusterHealthResponse.archive_lag:type_name -> google.protobuf.Duration
+	3,  // 2: varve.v1.GetClusterHealthResponse.rebalancing:type_name -> varve.v1.Rebalancing
+	2,  // 3: varve.v1.GetClusterHealthResponse.backup:type_name -> varve.v1.BackupHealth
+	9,  // 4: varve.v1.BackupHealth.verified_time:type_name -> google.protobuf.Timestamp
+	10, // 5: varve.v1.UnhealthyShard.shard:type_name -> varve.v1.ShardName
+	11, // 6: varve.v1.GetBrokerHealthResponse.member:type_name -> varve.v1.ShardMember
+	7,  // 7: varve.v1.GetBrokerHealthResponse.shards:type_name -> varve.v1.ShardReport
+	8,  // 8: varve.v1.GetBrokerHealthResponse.archive_lag:type_name -> google.protobuf.Duration
+	3,  // 9: varve.v1.GetBrokerHealthResponse.rebalancing:type_name -> varve.v1.Rebalancing
+	10, // 10: varve.v1.ShardReport.shard:type_name -> varve.v1.ShardName
+	12, // 11: varve.v1.ShardReport.faulty:type_name -> varve.v1.MissingCopy
+	12, // 12: varve.v1.ShardReport.lagging:type_name -> varve.v1.MissingCopy
+	0,  // 13: varve.v1.HealthService.GetClusterHealth:input_type -> varve.v1.GetClusterHealthRequest
+	5,  // 14: varve.v1.HealthService.GetBrokerHealth:input_type -> varve.v1.GetBrokerHealthRequest
+	1,  // 15: varve.v1.HealthService.GetClusterHealth:output_type -> varve.v1.GetClusterHealthResponse
+	6,  // 16: varve.v1.HealthService.GetBrokerHealth:output_type -> varve.v1.GetBrokerHealthResponse
+	15, // [15:17] is the sub-list for method output_type
+	13, // [13:15] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_health_proto_init() }
@@ -631,7 +726,7 @@ func file_varve_v1_health_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_health_proto_rawDesc), len(file_varve_v1_health_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

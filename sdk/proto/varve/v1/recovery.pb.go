@@ -32,7 +32,13 @@ type RepairShardRequest struct {
 	// The shard's number.
 	Shard uint32 `protobuf:"varint,3,opt,name=shard,proto3" json:"shard,omitempty"`
 	// Carry the repair out. Without it, the response only says what a repair would do.
-	Apply         bool `protobuf:"varint,4,opt,name=apply,proto3" json:"apply,omitempty"`
+	Apply bool `protobuf:"varint,4,opt,name=apply,proto3" json:"apply,omitempty"`
+	// Also give up lost records that follow intact ones, so that readers skip them. It has no effect
+	// until the feature "recovery" is finalized.
+	GiveUpGaps bool `protobuf:"varint,5,opt,name=give_up_gaps,json=giveUpGaps,proto3" json:"give_up_gaps,omitempty"`
+	// Read every record. Otherwise that is done only for a shard of at most 64 MiB, and of a larger one
+	// only the objects are read in which a broker has met damage.
+	Deep          bool `protobuf:"varint,6,opt,name=deep,proto3" json:"deep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -91,6 +97,20 @@ func (x *RepairShardRequest) GetShard() uint32 {
 func (x *RepairShardRequest) GetApply() bool {
 	if x != nil {
 		return x.Apply
+	}
+	return false
+}
+
+func (x *RepairShardRequest) GetGiveUpGaps() bool {
+	if x != nil {
+		return x.GiveUpGaps
+	}
+	return false
+}
+
+func (x *RepairShardRequest) GetDeep() bool {
+	if x != nil {
+		return x.Deep
 	}
 	return false
 }
@@ -158,8 +178,8 @@ type RepairShardResponse struct {
 	// The shard's oldest records, whose objects are missing. The repair moves the start offset
 	// past them. Unset if the oldest record is intact.
 	GivenUp *OffsetRange `protobuf:"bytes,2,opt,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`
-	// Missing records that follow intact ones. The repair leaves them unreadable, because only a
-	// trim of the intact records could remove them. At most the first 100 ranges are listed.
+	// Missing records that follow intact ones. They stay unreadable unless gaps_given_up
+	// is set. At most the first 100 ranges are listed.
 	Gaps []*OffsetRange `protobuf:"bytes,3,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	// The manifest or one of its index objects is missing, and is written again.
 	ManifestRebuilt bool `protobuf:"varint,4,opt,name=manifest_rebuilt,json=manifestRebuilt,proto3" json:"manifest_rebuilt,omitempty"`
@@ -171,7 +191,11 @@ type RepairShardResponse struct {
 	// The offset of the next record to be appended.
 	NextOffset uint64 `protobuf:"varint,7,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
 	// Whether the shard was changed.
-	Applied       bool `protobuf:"varint,8,opt,name=applied,proto3" json:"applied,omitempty"`
+	Applied bool `protobuf:"varint,8,opt,name=applied,proto3" json:"applied,omitempty"`
+	// Whether the gaps are given up, so that readers skip them.
+	GapsGivenUp bool `protobuf:"varint,9,opt,name=gaps_given_up,json=gapsGivenUp,proto3" json:"gaps_given_up,omitempty"`
+	// How many records of damaged objects were found, and are written to new objects.
+	Rewritten     uint64 `protobuf:"varint,10,opt,name=rewritten,proto3" json:"rewritten,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -260,6 +284,20 @@ func (x *RepairShardResponse) GetApplied() bool {
 		return x.Applied
 	}
 	return false
+}
+
+func (x *RepairShardResponse) GetGapsGivenUp() bool {
+	if x != nil {
+		return x.GapsGivenUp
+	}
+	return false
+}
+
+func (x *RepairShardResponse) GetRewritten() uint64 {
+	if x != nil {
+		return x.Rewritten
+	}
+	return 0
 }
 
 // Confirms the clock of the broker that is called.
@@ -358,16 +396,19 @@ var File_varve_v1_recovery_proto protoreflect.FileDescriptor
 
 const file_varve_v1_recovery_proto_rawDesc = "" +
 	"\n" +
-	"\x17varve/v1/recovery.proto\x12\bvarve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8f\x01\n" +
+	"\x17varve/v1/recovery.proto\x12\bvarve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc5\x01\n" +
 	"\x12RepairShardRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05shard\x18\x03 \x01(\rR\x05shard\x12\x14\n" +
-	"\x05apply\x18\x04 \x01(\bR\x05applyB\x0e\n" +
+	"\x05apply\x18\x04 \x01(\bR\x05apply\x12 \n" +
+	"\fgive_up_gaps\x18\x05 \x01(\bR\n" +
+	"giveUpGaps\x12\x12\n" +
+	"\x04deep\x18\x06 \x01(\bR\x04deepB\x0e\n" +
 	"\f_incarnation\"7\n" +
 	"\vOffsetRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\x04R\x04next\"\xb0\x02\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\"\xf2\x02\n" +
 	"\x13RepairShardResponse\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x120\n" +
 	"\bgiven_up\x18\x02 \x01(\v2\x15.varve.v1.OffsetRangeR\agivenUp\x12)\n" +
@@ -378,7 +419,10 @@ const file_varve_v1_recovery_proto_rawDesc = "" +
 	"\fstart_offset\x18\x06 \x01(\x04R\vstartOffset\x12\x1f\n" +
 	"\vnext_offset\x18\a \x01(\x04R\n" +
 	"nextOffset\x12\x18\n" +
-	"\aapplied\x18\b \x01(\bR\aapplied\"\x15\n" +
+	"\aapplied\x18\b \x01(\bR\aapplied\x12\"\n" +
+	"\rgaps_given_up\x18\t \x01(\bR\vgapsGivenUp\x12\x1c\n" +
+	"\trewritten\x18\n" +
+	" \x01(\x04R\trewritten\"\x15\n" +
 	"\x13ConfirmClockRequest\"^\n" +
 	"\x14ConfirmClockResponse\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\tR\x06broker\x12.\n" +

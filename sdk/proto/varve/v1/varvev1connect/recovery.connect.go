@@ -43,8 +43,8 @@ const (
 
 // RecoveryServiceClient is a client for the varve.v1.RecoveryService service.
 type RecoveryServiceClient interface {
-	// RepairShard lets a shard go on after objects were removed from its bucket. It gives up
-	// only records whose objects the store reports as not found. Offsets never change.
+	// RepairShard lets a shard go on after objects in its bucket were removed or damaged. It gives
+	// up only records that no object in the bucket has. Offsets never change.
 	RepairShard(context.Context, *v1.RepairShardRequest) (*v1.RepairShardResponse, error)
 	// ConfirmClock declares the clock of the broker that is called to be right. Expiry by
 	// age resumes there, and on every broker whose clock agrees with it.
@@ -103,8 +103,8 @@ func (c *recoveryServiceClient) ConfirmClock(ctx context.Context, req *v1.Confir
 
 // RecoveryServiceHandler is an implementation of the varve.v1.RecoveryService service.
 type RecoveryServiceHandler interface {
-	// RepairShard lets a shard go on after objects were removed from its bucket. It gives up
-	// only records whose objects the store reports as not found. Offsets never change.
+	// RepairShard lets a shard go on after objects in its bucket were removed or damaged. It gives
+	// up only records that no object in the bucket has. Offsets never change.
 	RepairShard(context.Context, *v1.RepairShardRequest) (*v1.RepairShardResponse, error)
 	// ConfirmClock declares the clock of the broker that is called to be right. Expiry by
 	// age resumes there, and on every broker whose clock agrees with it.

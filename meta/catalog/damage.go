@@ -1,0 +1,85 @@
+package catalog
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// Releases before format level 3 never read these folders.
+const (
+	dirDamage         = "damage/"
+	dirDamagedObjects = dirDamage + "objects/" // by the object's key
+	dirDamagedShards  = dirDamage + "shards/"  // by the shard's key
+)
+
+// DamageState says how far the handling of damage has got.
+type DamageState string
+
+// The states.
+const (
+	DamageSuspected DamageState = "suspected" // A broker has met it.
+	DamageLost      DamageState = "lost"      // It cannot be repaired without a loss.
+	DamageGivenUp   DamageState = "given up"  // An operator has accepted the loss.
+)
+
+// Damage notes a shard whose archive is damaged, or a damaged object that belongs to no single shard.
+// A note is never proof: whoever acts on it checks the bucket.
+type Damage struct {
+	Shard  meta.ShardID `json:"shard,omitzero"`
+	Offset meta.Offset  `json:"offset,omitempty"` // where the shard's damage was met
+	Object string       `json:"object,omitempty"` // The key is set only if Shard is not.
+	State  DamageState  `json:"state"`
+	Why    string       `json:"why"`
+
+	Revision Revision `json:"-"` // of the last write; 0 for a new note
+}
+
+func (d *Damage) key() string {
+	if d.Object != "" {
+		return dirDamagedObjects + d.Object
+	}
+	return dirDamagedShards + d.Shard.Key()
+}
+
+func decodeDamage(kv KeyValue) (Damage, error) {
+	d, err := decodeRow[Damage](kv)
+	d.Revision = kv.Mod
+	return d, err
+}
+
+// DamagedShards lists the notes of shards.
+func (c *Catalog) DamagedShards(ctx context.Context) ([]Damage, error) {
+	return listRows(ctx, c, dirDamagedShards, decodeDamage)
+}
+
+// DamagedObjects lists the notes of objects.
+func (c *Catalog) DamagedObjects(ctx context.Context) ([]Damage, error) {
+	return listRows(ctx, c, dirDamagedObjects, decodeDamage)
+}
+
+// ShardDamage returns a shard's note. Its revision is 0 if there is none.
+func (c *Catalog) ShardDamage(ctx context.Context, id meta.ShardID) (Damage, error) {
+	d := Damage{Shard: id}
+	kv, found, _, err := c.kv.Get(ctx, d.key())
+	if err != nil || !found {
+		return d, err
+	}
+	return decodeDamage(kv)
+}
+
+// NoteDamage writes a note, unless the stored one has another revision.
+func (c *Catalog) NoteDamage(ctx context.Context, d Damage) error {
+	d.Why = storedText(d.Why)
+	return c.changeDamage(ctx, d, putRow(d.key(), d))
+}
+
+// ClearDamage removes a note, unless the stored one has another revision.
+func (c *Catalog) ClearDamage(ctx context.Context, d Damage) error {
+	return c.changeDamage(ctx, d, Op{Key: d.key(), Delete: true})
+}
+
+func (c *Catalog) changeDamage(ctx context.Context, d Damage, op Op) error {
+	_, err := c.commit(ctx, Transaction{If: []Compare{{Kind: CompareMod, Key: op.Key, Revision: d.Revision}}, Then: []Op{op}})
+	return err
+}

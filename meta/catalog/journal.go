@@ -1,0 +1,193 @@
+package catalog
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// The journal is a copy, in the bucket, of the rows that a restore needs. A transaction that changes
+// such a row also writes it under dirPending. An entry of the journal has all pending rows of one
+// revision, or is a checkpoint and has all rows. Every change up to the head's revision is in an
+// entry, and every later one is pending.
+const (
+	dirPending     = "journal/pending/" // An empty value stands for a delete.
+	keyJournalHead = "journal/head"
+
+	recoveryLevel uint16 = 3
+)
+
+// journalDirs have the rows of a checkpoint, apart from those of streams and shards.
+var journalDirs = [...]string{keyCluster, keyLevel, dirFeatures, dirNamespaces, dirQuotas, dirTombstones, dirRecovery}
+
+// commitJournaled is commit for a transaction whose changes must reach the journal.
+func (c *Catalog) commitJournaled(ctx context.Context, t Transaction) (Result, error) {
+	return c.commitAt(ctx, func(level uint16) Transaction {
+		if level < recoveryLevel {
+			return t
+		}
+		return c.withPending(t)
+	})
+}
+
+func (c *Catalog) withPending(t Transaction) Transaction {
+	ops := slices.Clip(t.Then)
+	for _, op := range t.Then {
+		within := func(dir string) bool { return strings.HasPrefix(op.Key, dir) }
+		// The tombstone stands for the delete of a stream.
+		if slices.ContainsFunc(journalDirs[:], within) || within(dirStreams) && !op.Delete {
+			ops = append(ops, pending(op))
+		}
+		if within(dirStreams) && !op.Delete && len(t.Then) == 1 { // an update of settings
+			ops = append(ops, pending(putRow(dirUpdated+op.Key[len(dirStreams):], meta.MicrosOf(c.opt.Now()))))
+		}
+	}
+	return Transaction{If: t.If, Then: ops}
+}
+
+func pending(op Op) Op { return Op{Key: dirPending + op.Key, Value: op.Value} }
+
+// JournalStream makes the rows of a finished undelete pending. It can be repeated.
+func (c *Catalog) JournalStream(ctx context.Context, n meta.StreamName) error {
+	return c.apply(ctx, "record stream "+n.String(), func() (t Transaction, err error) {
+		var s StreamShards
+		if s.Stream, err = c.stream(ctx, n); err == nil {
+			s.Shards, err = c.Shards(ctx, s.Stream)
+		}
+		if isNotFound(err) || c.Level() < recoveryLevel {
+			return t, nil
+		}
+		t.If = unchanged(streamKey(n), s.Stream.Revision, EncodeStream(s.Stream))
+		for _, kv := range journalRows(s) {
+			t.Then = append(t.Then, pending(Op{Key: kv.Key, Value: kv.Value}))
+		}
+		return t, err
+	})
+}
+
+// JournalHead says how far the journal in the bucket has got. It is zero before the first checkpoint.
+type JournalHead struct {
+	Revision   Revision `json:"revision"`   // of the newest entry
+	Checkpoint Revision `json:"checkpoint"` // of the newest checkpoint
+	Rows       uint64   `json:"rows"`       // how many rows it has
+	Entries    uint64   `json:"entries"`    // how many entries follow it
+}
+
+// JournalEntry is an entry that is to be stored.
+type JournalEntry struct {
+	// It has the changes after the revision After, up to Revision. After is 0 in a checkpoint.
+	After, Revision Revision
+	// Rows are for [Journal.Apply]. A pair with an error is the last.
+	Rows iter.Seq2[KeyValue, error]
+}
+
+// JournalHead returns the head, and reports whether any change is pending.
+func (c *Catalog) JournalHead(ctx context.Context) (head JournalHead, behind bool, err error) {
+	page, err := c.kv.Range(ctx, RangeRequest{Prefix: dirPending, Limit: 1})
+	if err == nil {
+		head, _, err = getRow[JournalHead](ctx, c, keyJournalHead)
+	}
+	return head, len(page.Items) > 0, err
+}
+
+// WriteJournal passes the next entry to store, unless there is nothing to write. After it has returned
+// nil, the journal has every change that preceded the call. Any number of brokers may call it at once.
+func (c *Catalog) WriteJournal(ctx context.Context, checkpoint bool, store func(JournalEntry) error) error {
+	changes, at, err := readAll(ctx, c.kv, dirPending)
+	if err != nil {
+		return err
+	}
+	head, _, err := getRow[JournalHead](ctx, c, keyJournalHead)
+	if err != nil {
+		return err
+	}
+	unsaved := slices.DeleteFunc(slices.Clone(changes), func(kv KeyValue) bool { return kv.Mod <= head.Revision })
+	var rows uint64
+	switch {
+	case checkpoint || head.Checkpoint == 0:
+		err = store(JournalEntry{Revision: at, Rows: c.checkpointRows(ctx, at, &rows)})
+	case len(unsaved) > 0:
+		err = store(JournalEntry{After: head.Revision, Revision: at, Rows: pendingRows(unsaved)})
+	default:
+		return c.clearPending(ctx, changes)
+	}
+	if err == nil {
+		err = c.advanceJournal(ctx, at, rows)
+	}
+	if err != nil {
+		return err
+	}
+	return c.clearPending(ctx, changes)
+}
+
+func pendingRows(changes []KeyValue) iter.Seq2[KeyValue, error] {
+	return func(yield func(KeyValue, error) bool) {
+		for _, kv := range changes {
+			if !yield(KeyValue{Key: kv.Key[len(dirPending):], Value: kv.Value}, nil) {
+				return
+			}
+		}
+	}
+}
+
+// checkpointRows yields and counts all rows at a revision.
+func (c *Catalog) checkpointRows(ctx context.Context, at Revision, count *uint64) iter.Seq2[KeyValue, error] {
+	return func(yield func(KeyValue, error) bool) {
+		emit := func(rows []KeyValue, err error) bool {
+			if err != nil {
+				yield(KeyValue{}, err)
+				return false
+			}
+			*count += uint64(len(rows))
+			return !slices.ContainsFunc(rows, func(kv KeyValue) bool { return !yield(kv, nil) })
+		}
+		for _, dir := range journalDirs {
+			if rows, _, err := readOnce(ctx, c.kv, dir, at); !emit(rows, err) {
+				return
+			}
+		}
+		for s, err := range c.EachStream(ctx, at) {
+			if !emit(journalRows(s), err) {
+				return
+			}
+		}
+	}
+}
+
+// advanceJournal records a stored entry, which is a checkpoint if checkpointRows is not 0.
+func (c *Catalog) advanceJournal(ctx context.Context, at Revision, checkpointRows uint64) error {
+	return c.apply(ctx, "advance the journal", func() (Transaction, error) {
+		head, same, err := getRow[JournalHead](ctx, c, keyJournalHead)
+		head.Revision = max(head.Revision, at)
+		head.Entries++
+		if checkpointRows > 0 && at > head.Checkpoint {
+			head = JournalHead{Revision: head.Revision, Checkpoint: at, Rows: checkpointRows}
+		}
+		return Transaction{If: same, Then: []Op{putRow(keyJournalHead, head)}}, err
+	})
+}
+
+// clearPending deletes the pending rows that have not changed since they were read.
+func (c *Catalog) clearPending(ctx context.Context, changes []KeyValue) error {
+	for some := range slices.Chunk(changes, MaxOps/2) {
+		for range 3 { // Rows that stay are deleted after the next entry.
+			var t Transaction
+			for _, kv := range some {
+				t.If = append(t.If, Compare{Kind: CompareMod, Key: kv.Key, Revision: kv.Mod})
+				t.Then = append(t.Then, Op{Key: kv.Key, Delete: true})
+			}
+			r, err := c.commit(ctx, t)
+			if err != nil {
+				return err
+			}
+			some = slices.DeleteFunc(some, func(kv KeyValue) bool { return r.Found[kv.Key].Mod != kv.Mod })
+			if r.Applied || len(some) == 0 {
+				break
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+package catalog
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// These folders exist only in the journal. Both hold NS/NAME.
+const (
+	dirBases   = "bases/"   // the bases of a stream's shards
+	dirUpdated = "updated/" // when its settings were changed, if that was after the checkpoint
+)
+
+// Bases are the bases that the shards of a stream had in one generation. That generation's cluster
+// took over no other archive mark of an earlier one.
+type Bases struct {
+	Incarnation meta.Incarnation `json:"incarnation"`
+	Generation  uint32           `json:"generation"`
+	ByShard     map[uint32]Base  `json:"shards,omitempty"` // without the zero ones
+}
+
+// BasesOf returns the bases of a stream in a cluster of the given generation.
+func BasesOf(s StreamShards, generation uint32) Bases {
+	b := Bases{Incarnation: s.Stream.Incarnation, Generation: generation, ByShard: map[uint32]Base{}}
+	for _, row := range s.Shards {
+		if !row.Base.IsZero() {
+			b.ByShard[row.ID.Shard] = row.Base
+		}
+	}
+	return b
+}
+
+// journalRows returns the journal's rows for a stream, or nothing for an unfinished undelete.
+func journalRows(s StreamShards) []KeyValue {
+	if slices.ContainsFunc(s.Shards, func(row ShardRow) bool { return row.State == ShardFilling }) {
+		return nil
+	}
+	return append([]KeyValue{{Key: streamKey(s.Stream.Name), Value: EncodeStream(s.Stream)}}, basesOf(s)...)
+}
+
+// basesOf returns the journal's row for the bases of a stream, or nothing if it has none.
+func basesOf(s StreamShards) []KeyValue {
+	b := BasesOf(s, 0)
+	if len(b.ByShard) == 0 {
+		return nil
+	}
+	b.Generation = s.Shards[0].Lineage.Generation()
+	op := putRow(dirBases+s.Stream.Name.Escaped(), b)
+	return []KeyValue{{Key: op.Key, Value: op.Value}}
+}
+
+// Journal is the part of a catalog that its journal records. Its Export has neither tokens nor shards.
+// It may have streams that its tombstones cover, and lacks streams that were created after its checkpoint
+// with one shard and no settings.
+type Journal struct {
+	Export
+	Bases   map[meta.StreamName]Bases
+	Updated map[meta.StreamName]meta.Micros
+	Purged  []meta.Tombstone // See [Catalog.PurgedThrough].
+	LeftOut []LeftOut
+	// Unconfirmed is the result of [Catalog.Unconfirmed].
+	Unconfirmed string
+	// Replicas is the largest argument of [Catalog.RaiseReplicas].
+	Replicas uint64
+}
+
+// Apply adds the newest version of a row. Errors are meta.ErrCorrupt or meta.ErrFormatLevel.
+func (j *Journal) Apply(kv KeyValue) (err error) {
+	switch {
+	case len(kv.Value) == 0:
+	case kv.Key == keyUnconfirmed:
+		j.Unconfirmed, err = decodeRow[string](kv)
+	case kv.Key == keyReplicas:
+		j.Replicas, err = decodeRow[uint64](kv)
+	case strings.HasPrefix(kv.Key, dirPurged):
+		err = push(&j.Purged, kv, decodePurged)
+	case strings.HasPrefix(kv.Key, dirLeftOut):
+		err = push(&j.LeftOut, kv, decodeLeftOut)
+	case strings.HasPrefix(kv.Key, dirBases):
+		err = addByName(&j.Bases, dirBases, kv)
+	case strings.HasPrefix(kv.Key, dirUpdated):
+		err = addByName(&j.Updated, dirUpdated, kv)
+	default:
+		level := j.Cluster.Level // The cluster's row does not have it.
+		err = j.line(kv)
+		j.Cluster.Level = max(j.Cluster.Level, level)
+	}
+	return err
+}
+
+func addByName[T any](rows *map[meta.StreamName]T, dir string, kv KeyValue) error {
+	name, err := meta.UnescapeStreamName(kv.Key[len(dir):])
+	if err != nil {
+		return corrupt(kv, err)
+	}
+	if *rows == nil {
+		*rows = map[meta.StreamName]T{}
+	}
+	(*rows)[name], err = decodeRow[T](kv)
+	return err
+}

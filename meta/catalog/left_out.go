@@ -1,0 +1,173 @@
+package catalog
+
+import (
+	"context"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// Both folders hold NS/NAME/INCARNATION.
+const (
+	dirLeftOut   = dirRecovery + "left-out/"
+	dirReserved  = dirLeftOut + "reserved/"
+	dirDiscarded = dirLeftOut + "discarded/"
+)
+
+// LeftOut is a stream that is in the bucket, and that a restore did not take into the catalog.
+type LeftOut struct {
+	Name        meta.StreamName  `json:"name"`
+	Incarnation meta.Incarnation `json:"incarnation"`
+	// Discarded says that the operator has given the stream up. Its name is free, and it is deleted after
+	// [Catalog.Inherit]. Otherwise no stream of its name can be created.
+	Discarded bool `json:"discarded,omitempty"`
+	// Row is its encoded [StreamRow], or nil if only its archive has that.
+	Row []byte `json:"stream,omitempty"`
+	// Unproven says that its settings may not be the newest.
+	Unproven bool  `json:"unproven,omitempty"`
+	Bases    Bases `json:"bases"`
+}
+
+func (l *LeftOut) key() string {
+	dir := dirReserved
+	if l.Discarded {
+		dir = dirDiscarded
+	}
+	return dir + l.Name.Escaped() + "/" + meta.Hex(l.Incarnation)
+}
+
+func decodeLeftOut(kv KeyValue) (LeftOut, error) {
+	l, err := decodeRow[LeftOut](kv)
+	if err == nil && l.key() != kv.Key {
+		err = misplaced(kv, "stream "+l.Name.String())
+	}
+	return l, err
+}
+
+// LeftOut lists the left-out streams. The discarded ones come first.
+func (c *Catalog) LeftOut(ctx context.Context) ([]LeftOut, error) {
+	return listRows(ctx, c, dirLeftOut, decodeLeftOut)
+}
+
+// LeftOutPage is [Catalog.LeftOut] for one page. Next is the cursor of the following page, and "" at the end.
+func (c *Catalog) LeftOutPage(ctx context.Context, after string, limit int) (rows []LeftOut, next string, err error) {
+	items, more, err := c.list(ctx, dirLeftOut, "", after, limit)
+	for i := 0; i < len(items) && err == nil; i++ {
+		err = push(&rows, items[i], decodeLeftOut)
+	}
+	if more {
+		next = items[len(items)-1].Key[len(dirLeftOut):]
+	}
+	return rows, next, err
+}
+
+// HasLeftOut reports whether there are reserved and discarded streams.
+func (c *Catalog) HasLeftOut(ctx context.Context) (reserved, discarded bool, err error) {
+	first, _, err := c.list(ctx, dirReserved, "", "", 1)
+	if err != nil {
+		return false, false, err
+	}
+	second, _, err := c.list(ctx, dirDiscarded, "", "", 1)
+	return len(first) > 0, len(second) > 0, err
+}
+
+// ImportLeftOut writes the streams that a restore leaves out. They replace those of an earlier attempt.
+func (c *Catalog) ImportLeftOut(ctx context.Context, streams []LeftOut) error {
+	earlier, _, err := readAll(ctx, c.kv, dirLeftOut)
+	for i := 0; i < len(earlier) && err == nil; i++ {
+		err = c.write(ctx, Op{Key: earlier[i].Key, Delete: true})
+	}
+	if err != nil {
+		return err
+	}
+	groups := make([]importGroup, len(streams))
+	for i, l := range streams {
+		groups[i].ops = []Op{putRow(l.key(), l)}
+	}
+	return c.importAll(ctx, groups)
+}
+
+// refuseReserved fails if a name belongs to a left-out stream. Only a restore reserves names.
+func (c *Catalog) refuseReserved(ctx context.Context, cluster Cluster, n meta.StreamName) error {
+	if cluster.Generation <= 1 {
+		return nil
+	}
+	rows, _, err := c.list(ctx, dirReserved, n.Escaped()+"/", "", 1)
+	if err != nil || len(rows) == 0 {
+		return err
+	}
+	return meta.Invalidf("the name %[1]s is reserved for a stream that a restore left out: "+
+		"bring it back with `varve left-out adopt %[1]s`, or delete it with `varve left-out purge %[1]s`", n)
+}
+
+// Adopt replaces a left-out stream by its rows. It can be repeated. Quotas do not apply, as in a
+// restore. Errors: meta.ErrExists if its name is taken, and meta.ErrNotFound.
+func (c *Catalog) Adopt(ctx context.Context, l LeftOut, s StreamShards) error {
+	return c.apply(ctx, "adopt stream "+l.Name.String(), func() (Transaction, error) {
+		t, live, stone, err := c.removeLeftOut(ctx, l)
+		switch {
+		case err != nil, live == s.Stream.Incarnation:
+			return Transaction{}, err
+		case live != 0:
+			return t, meta.Errorf(meta.ErrExists, "stream %s cannot be adopted, because a new stream has its name", l.Name)
+		case len(t.Then) == 0, stone.Covers(s.Stream.Incarnation):
+			return t, meta.Errorf(meta.ErrNotFound, "stream %s cannot be adopted, because it was deleted", l.Name)
+		}
+		ns, err := c.Namespace(ctx, l.Name.Namespace)
+		if isNotFound(err) {
+			ns, err = NamespaceRow{Name: l.Name.Namespace, Created: s.Stream.Created}, nil
+			t.Then = append(t.Then, Op{Key: namespaceKey(ns.Name), Value: encodeNamespace(ns)})
+		}
+		t.If = append(t.If, unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns))...)
+		t.Then = append(t.Then, Op{Key: streamKey(l.Name), Value: EncodeStream(s.Stream)}, Op{Key: dirStreamCounts + ns.Name, Delete: true})
+		t.Then = append(t.Then, firstDeadline(s.Stream)...)
+		for _, row := range s.Shards {
+			t.Then = append(t.Then, rewrite(nil, &row, false)...)
+		}
+		for _, kv := range basesOf(s) {
+			t.Then = append(t.Then, pending(Op{Key: kv.Key, Value: kv.Value}))
+		}
+		return t, err
+	})
+}
+
+// DeleteLeftOut deletes a left-out stream, and with whole also what snapshots keep of it. It can be
+// repeated. The error is meta.ErrExists if its tombstone would cover the stream that has its name.
+func (c *Catalog) DeleteLeftOut(ctx context.Context, l LeftOut, whole bool) error {
+	return c.apply(ctx, "delete stream "+l.Name.String(), func() (Transaction, error) {
+		t, live, stone, err := c.removeLeftOut(ctx, l)
+		if err != nil || len(t.Then) == 0 {
+			return t, err
+		}
+		reserved, err := listRows(ctx, c, dirReserved+l.Name.Escaped()+"/", decodeLeftOut)
+		if live != 0 && live <= l.Incarnation || len(reserved) > 0 && reserved[0].Incarnation < l.Incarnation {
+			return t, meta.Errorf(meta.ErrExists, "incarnation %d of stream %s cannot be deleted while an earlier one has the name", l.Incarnation, l.Name)
+		}
+		stone.Through = max(stone.Through, l.Incarnation)
+		t.Then = append(t.Then, Op{Key: tombstoneKey(l.Name), Value: encodeTombstone(stone)}, openPurge(Purge{l.Name, l.Incarnation, whole}))
+		return t, err
+	})
+}
+
+// removeLeftOut returns a transaction that removes the row of a left-out stream if it exists, provided
+// that the name's stream and tombstone stay as they are returned.
+func (c *Catalog) removeLeftOut(ctx context.Context, l LeftOut) (t Transaction, live meta.Incarnation, stone meta.Tombstone, err error) {
+	kv, found, _, err := c.kv.Get(ctx, l.key())
+	if err != nil {
+		return t, 0, stone, err
+	}
+	row, err := c.stream(ctx, l.Name)
+	if err != nil && !isNotFound(err) {
+		return t, 0, stone, err
+	}
+	stone, stoneAt, _, err := c.tombstone(ctx, l.Name)
+	t.If = slices.Concat(
+		unchanged(l.key(), kv.Mod, kv.Value),
+		unchanged(streamKey(l.Name), row.Revision, EncodeStream(row)),
+		unchanged(tombstoneKey(l.Name), stoneAt, encodeTombstone(stone)),
+	)
+	if found {
+		t.Then = []Op{{Key: l.key(), Delete: true}}
+	}
+	return t, row.Incarnation, stone, err
+}

@@ -1,0 +1,103 @@
+package catalog
+
+import (
+	"context"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// dirPurged holds recovery/purged/NS/NAME, the last purged incarnation of a name. A row stays until the
+// purge has finished and no snapshot from before it is left.
+const dirPurged = dirRecovery + "purged/"
+
+func decodePurged(kv KeyValue) (t meta.Tombstone, err error) {
+	if t.Stream, err = meta.UnescapeStreamName(kv.Key[len(dirPurged):]); err != nil {
+		return t, corrupt(kv, err)
+	}
+	t.Through, err = decodeRow[meta.Incarnation](kv)
+	return t, err
+}
+
+// PurgedThrough returns the incarnation up to which no snapshot may bring a name's streams back, or 0.
+func (c *Catalog) PurgedThrough(ctx context.Context, n meta.StreamName) (meta.Incarnation, error) {
+	through, _, err := getRow[meta.Incarnation](ctx, c, dirPurged+n.Escaped())
+	return through, err
+}
+
+// NotePurged raises the result of [Catalog.PurgedThrough].
+func (c *Catalog) NotePurged(ctx context.Context, t meta.Tombstone) error {
+	key := dirPurged + t.Stream.Escaped()
+	return c.apply(ctx, "record the purge of "+t.Stream.String(), func() (Transaction, error) {
+		was, same, err := getRow[meta.Incarnation](ctx, c, key)
+		if was >= t.Through {
+			return Transaction{}, err
+		}
+		return Transaction{If: same, Then: []Op{putRow(key, t.Through)}}, err
+	})
+}
+
+// notePurgedName records the purge of a name's deleted streams and of their internal streams.
+func (c *Catalog) notePurgedName(ctx context.Context, n meta.StreamName) error {
+	if err := c.ReloadLevel(ctx); err != nil || c.Level() < recoveryLevel {
+		return err
+	}
+	own, _, _, err := c.tombstone(ctx, n)
+	if err != nil {
+		return err
+	}
+	internal, err := listRows(ctx, c, tombstoneKey(meta.InternalStream(meta.InternalPrefixOf(n))), decodeTombstone)
+	for _, t := range append(internal, own) {
+		if err == nil {
+			err = c.NotePurged(ctx, t)
+		}
+	}
+	return err
+}
+
+// ImportPurges is [Catalog.PurgeAgain] that also takes over which incarnations were purged.
+func (c *Catalog) ImportPurges(ctx context.Context, deleted, purged []meta.Tombstone) error {
+	var rows []importGroup
+	through := map[meta.StreamName]meta.Incarnation{}
+	for _, t := range purged {
+		through[t.Stream] = t.Through
+		rows = append(rows, importGroup{ops: []Op{putRow(dirPurged+t.Stream.Escaped(), t.Through)}})
+	}
+	for _, t := range deleted {
+		rows = append(rows, importGroup{ops: []Op{openPurge(Purge{t.Stream, t.Through, t.Through <= through[t.Stream]})}})
+	}
+	return c.importAll(ctx, rows)
+}
+
+func openPurge(p Purge) Op {
+	value := uint64(Level)
+	if p.Whole {
+		value = purgeWhole
+	}
+	return Op{Key: purgeKey(p.Stream, p.Incarnation), Value: encodeNumber(value)}
+}
+
+// ForgetPurged removes the records of purges that no longer matter.
+func (c *Catalog) ForgetPurged(ctx context.Context) error {
+	records, _, err := readAll(ctx, c.kv, dirPurged)
+	if err != nil || len(records) == 0 {
+		return err
+	}
+	snapshots, _, err := readAll(ctx, c.kv, dirSnapshots)
+	if err != nil {
+		return err
+	}
+	for _, kv := range records {
+		if slices.ContainsFunc(snapshots, func(s KeyValue) bool { return s.Created < kv.Mod }) {
+			continue
+		}
+		t := Transaction{If: unchanged(kv.Key, kv.Mod, kv.Value), Then: []Op{{Key: kv.Key, Delete: true}}}
+		for _, dir := range []string{dirPurges, dirPurgeChecks, dirPackPurges} {
+			t.If = append(t.If, Compare{Kind: CompareEmpty, Key: dir + kv.Key[len(dirPurged):] + "/"})
+		}
+		if _, err := c.commit(ctx, t); err != nil {
+			return err
+		}
+	}
+	return nil
+}

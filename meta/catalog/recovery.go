@@ -1,0 +1,140 @@
+package catalog
+
+import (
+	"context"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// Releases before format level 3 never read these keys. The journal has all of dirRecovery.
+const (
+	dirRecovery    = "recovery/"
+	keyUnconfirmed = dirRecovery + "unconfirmed"
+	keyReplicas    = dirRecovery + "replicas"
+
+	keyVerified     = "backup/verified"
+	keyRestoreWrote = "backup/restore-wrote"
+)
+
+// recoveryWire wraps a row of format level 3.
+type recoveryWire[T any] struct {
+	Level uint16 `json:"level"`
+	Row   T      `json:"row"`
+}
+
+func putRow[T any](key string, row T) Op {
+	return Op{Key: key, Value: encode(recoveryWire[T]{recoveryLevel, row})}
+}
+
+func decodeRow[T any](kv KeyValue) (T, error) {
+	w, err := decode(kv, recoveryLevel, func(w *recoveryWire[T]) uint16 { return w.Level })
+	return w.Row, err
+}
+
+// getRow returns a row, which is zero if it is absent, and the condition that it has not changed.
+func getRow[T any](ctx context.Context, c *Catalog, key string) (row T, same []Compare, err error) {
+	kv, found, _, err := c.kv.Get(ctx, key)
+	if err == nil && found {
+		row, err = decodeRow[T](kv)
+	}
+	return row, unchanged(key, kv.Mod, kv.Value), err
+}
+
+// listRows decodes all rows under a prefix.
+func listRows[T any](ctx context.Context, c *Catalog, prefix string, decode func(KeyValue) (T, error)) (rows []T, err error) {
+	items, _, err := readAll(ctx, c.kv, prefix)
+	for i := 0; i < len(items) && err == nil; i++ {
+		err = push(&rows, items[i], decode)
+	}
+	return rows, err
+}
+
+// apply commits the transaction that prepare returns, unless that has no operations. It prepares
+// it again after a conflict or an unknown outcome.
+func (c *Catalog) apply(ctx context.Context, what string, prepare func() (Transaction, error)) error {
+	_, err := change(ctx, c, what, func() (Result, error) {
+		t, err := prepare()
+		if err != nil || len(t.Then) == 0 {
+			return Result{}, err
+		}
+		r, err := c.commitJournaled(ctx, t)
+		if err == nil && !r.Applied {
+			err = errRaced
+		}
+		return r, err
+	})
+	return err
+}
+
+func (c *Catalog) write(ctx context.Context, op Op) error {
+	return c.apply(ctx, "write "+op.Key, func() (Transaction, error) { return Transaction{Then: []Op{op}}, nil })
+}
+
+// Unconfirmed returns why a restore could not prove that it has the newest settings. Nothing may
+// expire unless the result is empty.
+func (c *Catalog) Unconfirmed(ctx context.Context) (string, error) {
+	why, _, err := getRow[string](ctx, c, keyUnconfirmed)
+	return why, err
+}
+
+// SetUnconfirmed sets the result of [Catalog.Unconfirmed].
+func (c *Catalog) SetUnconfirmed(ctx context.Context, why string) error {
+	if why == "" {
+		return c.write(ctx, Op{Key: keyUnconfirmed, Delete: true})
+	}
+	return c.write(ctx, putRow(keyUnconfirmed, storedText(why)))
+}
+
+// RaiseReplicas records that shards may have so many replicas. A restore from surviving logs derives
+// the quorum from it.
+func (c *Catalog) RaiseReplicas(ctx context.Context, n uint64) error {
+	return c.apply(ctx, "record the number of replicas", func() (Transaction, error) {
+		was, same, err := getRow[uint64](ctx, c, keyReplicas)
+		if was >= n {
+			return Transaction{}, err
+		}
+		return Transaction{If: same, Then: []Op{putRow(keyReplicas, n)}}, err
+	})
+}
+
+// Verified is the result of the cluster's checks that its snapshots can be restored.
+type Verified struct {
+	// Snapshot is the newest one that passed, and Created is when it was taken. Both may be zero.
+	Snapshot meta.SnapshotID `json:"snapshot"`
+	Created  meta.Micros     `json:"created"`
+	// Checked is the one that was checked last, and Failure says why it did not pass.
+	Checked meta.SnapshotID `json:"checked"`
+	Failure string          `json:"failure,omitempty"`
+}
+
+// Verified returns the last argument of [Catalog.SetVerified].
+func (c *Catalog) Verified(ctx context.Context) (Verified, error) {
+	v, _, err := getRow[Verified](ctx, c, keyVerified)
+	return v, err
+}
+
+// SetVerified records the result of a check.
+func (c *Catalog) SetVerified(ctx context.Context, v Verified) error {
+	v.Failure = storedText(v.Failure)
+	return c.write(ctx, putRow(keyVerified, v))
+}
+
+// NoteRestoreWrites records that the restore is about to write objects of the cluster's generation.
+func (c *Catalog) NoteRestoreWrites(ctx context.Context) error {
+	return c.write(ctx, putRow(keyRestoreWrote, true))
+}
+
+// RestoreWrote reports whether [Catalog.NoteRestoreWrites] has been called.
+func (c *Catalog) RestoreWrote(ctx context.Context) (bool, error) {
+	wrote, _, err := getRow[bool](ctx, c, keyRestoreWrote)
+	return wrote, err
+}
+
+// ImportCut records what a restored shard shares with an earlier lineage, where its base does not tell.
+func (c *Catalog) ImportCut(ctx context.Context, row ShardRow, cut Cut) error {
+	return c.write(ctx, putCuts(row, []Cut{cut}))
+}
+
+// storedText bounds a message, and makes it valid UTF-8 so that its encoding is canonical.
+func storedText(s string) string { return strings.ToValidUTF8(s[:min(len(s), 2000)], "?") }

@@ -1,0 +1,161 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/archive"
+	"github.com/varve-io/varve/services/internal/health"
+	"github.com/varve-io/varve/services/internal/recovery"
+)
+
+// Backup holds the operations on damage in the bucket, and on what a restore has left to the operator.
+type Backup struct{ *core }
+
+type (
+	// Damage is a damaged shard, pack or snapshot.
+	Damage = catalog.Damage
+	// LeftOut is a stream that a restore left out.
+	LeftOut = catalog.LeftOut
+)
+
+// maxBackupItems bounds the lists in requests and responses.
+const maxBackupItems = 1000
+
+// Bucket describes the cluster's bucket.
+type Bucket struct {
+	URL, Cluster string
+	Damage       []Damage
+	More         bool
+}
+
+// DescribeBucket names the bucket and lists the known damage.
+func (s Backup) DescribeBucket(ctx context.Context, p access.Principal) (Bucket, error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return Bucket{}, err
+	}
+	all, err := health.KnownDamage(ctx, s.catalog)
+	n := min(len(all), maxBackupItems)
+	id, _, _ := strings.Cut(s.broker.ClusterName(), ".")
+	return Bucket{s.broker.Store().Bucket().Location(), id, all[:n], len(all) > n}, err
+}
+
+// RepairDamageRequest names a shard, or else an object.
+type RepairDamageRequest struct {
+	Shard  *ShardName
+	Object string
+	Apply  bool
+}
+
+// DamageForwarder is a [Forwarder] that can pass on [Backup.RepairDamage].
+type DamageForwarder interface {
+	RepairDamage(ctx context.Context, r RepairDamageRequest) (Repair, error)
+}
+
+// RepairDamage repairs a shard, also an internal one, or gives up an object that is known to be lost.
+func (s Backup) RepairDamage(ctx context.Context, p access.Principal, r RepairDamageRequest) (out Repair, err error) {
+	defer s.complete(ctx, &err)
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return out, err
+	}
+	if r.Shard == nil {
+		return out, s.giveUp(ctx, r.Object, r.Apply)
+	}
+	id, err := r.Shard.id()
+	if err != nil {
+		return out, err
+	}
+	access.Note(ctx, "object", id.Stream.String())
+	out, err = s.broker.Archiver().RepairWith(ctx, id, archive.RepairOptions{Apply: r.Apply, GiveUpGaps: true})
+	out.Gaps = out.Gaps[:min(len(out.Gaps), maxRepairGaps)]
+	return orForward(ctx, s.core, p, out, err, func(leader Forwarder) (Repair, error) {
+		if f, ok := leader.(DamageForwarder); ok {
+			return f.RepairDamage(ctx, r)
+		}
+		return Repair{}, ErrNotDelivered
+	})
+}
+
+func (s Backup) giveUp(ctx context.Context, object string, apply bool) error {
+	notes, err := s.catalog.DamagedObjects(ctx)
+	i := slices.IndexFunc(notes, func(d Damage) bool { return d.Object == object && d.State != catalog.DamageSuspected })
+	if i < 0 {
+		return cmp.Or(err, meta.Errorf(meta.ErrNotFound, "object %.200q is not known to be lost", object))
+	}
+	access.Note(ctx, "object", object)
+	if !apply {
+		return nil
+	}
+	notes[i].State = catalog.DamageGivenUp
+	return errors.Join(s.catalog.NoteDamage(ctx, notes[i]), s.catalog.RequestPackRound(ctx))
+}
+
+// ConfirmSettings ends the suspension of expiry after a restore.
+func (s Backup) ConfirmSettings(ctx context.Context, p access.Principal) (err error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return err
+	}
+	defer s.save(ctx, &err, nil)
+	return s.catalog.SetUnconfirmed(ctx, "")
+}
+
+// LeftOut returns one page of left-out streams and the token of the next page, which is empty at the end.
+func (s Backup) LeftOut(ctx context.Context, p access.Principal, pageToken string) ([]LeftOut, string, error) {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return nil, "", err
+	}
+	streams, next, err := s.catalog.LeftOutPage(ctx, pageToken, maxBackupItems)
+	return withoutInternal(streams), next, err
+}
+
+// Adopt takes left-out streams into the cluster. It returns how many, and the losses that were accepted.
+func (s Backup) Adopt(ctx context.Context, p access.Principal, names []string, acceptLoss bool) (_ int, losses []string, err error) {
+	if err := s.authorizeSelection(ctx, p, names); err != nil {
+		return 0, nil, err
+	}
+	defer s.save(ctx, &err, nil)
+	streams, lost, err := recovery.Adopt(ctx, s.catalog, s.broker.Store(), names, acceptLoss)
+	for _, loss := range lost[:min(len(lost), maxBackupItems)] {
+		losses = append(losses, loss.String())
+	}
+	return len(withoutInternal(streams)), losses, err
+}
+
+// Purge deletes left-out streams, and returns how many.
+func (s Backup) Purge(ctx context.Context, p access.Principal, names []string) (_ int, err error) {
+	if err := s.authorizeSelection(ctx, p, names); err != nil {
+		return 0, err
+	}
+	defer s.save(ctx, &err, nil)
+	streams, err := recovery.Purge(ctx, s.catalog, names)
+	return len(withoutInternal(streams)), err
+}
+
+func (s Backup) authorizeSelection(ctx context.Context, p access.Principal, names []string) error {
+	if err := s.authorizeCluster(ctx, p); err != nil {
+		return err
+	}
+	if len(names) == 0 || len(names) > maxBackupItems {
+		return meta.Invalidf("the request has %d names: give 1 to %d namespaces or streams", len(names), maxBackupItems)
+	}
+	access.Note(ctx, "object", fmt.Sprintf("%.1000s", strings.Join(names, " ")))
+	return nil
+}
+
+func withoutInternal(streams []LeftOut) []LeftOut {
+	return slices.DeleteFunc(streams, func(l LeftOut) bool { return l.Name.Internal() })
+}
+
+// save writes the change of a successful operation to the bucket. If that fails, it sets unsaved, which may be nil.
+func (c *core) save(ctx context.Context, err *error, unsaved *bool) {
+	if *err == nil && !c.broker.Journal().Save(ctx) && unsaved != nil {
+		*unsaved = true
+	}
+}

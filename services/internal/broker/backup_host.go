@@ -1,0 +1,83 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/clock"
+	"github.com/varve-io/varve/services/internal/journal"
+	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/scrub"
+	"github.com/varve-io/varve/tiering"
+)
+
+func newJournal(b *Broker) *journal.Writer {
+	o, replicas := &b.opts, 1
+	if o.Cluster != nil {
+		replicas = o.Cluster.Copies
+	}
+	return journal.New(journal.Options{
+		Catalog: o.Catalog, Store: o.Store, Elected: compactorHost{b}.elected, Replicas: replicas,
+		Interval: o.Purge, Logger: o.Logger, Metrics: b.events.metrics,
+	})
+}
+
+// Journal returns the part of the broker that writes settings to the bucket.
+func (c *components) Journal() *journal.Writer { return c.journal }
+
+func newScrubber(b *Broker) *scrub.Scrubber {
+	o := &b.opts
+	return scrub.New(scrub.Options{
+		Catalog: o.Catalog, Store: o.Store, Snapshots: b.snapshots, Elected: compactorHost{b}.elected, MendShard: b.archiver.Mend,
+		Interval: o.Purge, Logger: o.Logger, Metrics: b.events.metrics,
+		Leader: func(row catalog.ShardRow) (self, other bool) {
+			_, running := b.registry.Find(row.Leader.Broker)
+			self = row.Leader.Broker == b.self.Broker
+			return self, running && !self
+		},
+	})
+}
+
+// heldClock is the clock by which records and streams expire. It gives no time while the settings of a
+// restored cluster wait for an operator's confirmation.
+type heldClock struct {
+	*clock.Guard
+	held atomic.Bool
+}
+
+var errUnconfirmed = errors.New("expiry is suspended until `varve cluster confirm-settings` is run")
+
+func (c *heldClock) VerifiedTime() (meta.Micros, error) {
+	if c.held.Load() {
+		return 0, errUnconfirmed
+	}
+	return c.Guard.VerifiedTime()
+}
+
+// followHold keeps the clock's hold up to date. Only a restored cluster can have one.
+func (b *Broker) followHold(ctx context.Context) error {
+	var seen catalog.Revision
+	for ctx.Err() == nil && b.opts.Store.Generation() > 1 {
+		why := ""
+		at, err := b.opts.Catalog.Changed(ctx, catalog.AreaUnconfirmed, seen)
+		if err == nil {
+			why, err = b.opts.Catalog.Unconfirmed(ctx)
+		}
+		if err != nil {
+			run.Sleep(ctx, time.Second)
+			continue
+		}
+		if seen = at; b.expiryClock.held.Swap(why != "") && why == "" {
+			b.archiver.ExpireAll()
+			b.housekeeper.Wake()
+		}
+	}
+	return nil
+}
+
+// Store returns the cluster's bucket.
+func (b *Broker) Store() *tiering.Store { return b.opts.Store }

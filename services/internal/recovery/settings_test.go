@@ -1,0 +1,130 @@
+package recovery_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/journal"
+	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/restore"
+)
+
+// quick makes each archived append a segment, and retention and garbage collection prompt.
+func quick() nodetest.Options {
+	return nodetest.Options{Flags: []string{"--shared-below=0", "--hibernate-after=5s", "--sweep-interval=2s", "--sweep-grace=5s"}}
+}
+
+func retain(c *nodetest.Cluster, id meta.ShardID, records uint64) {
+	_, err := c.Any().SDK().UpdateStream(c.Context(), id.Stream.String(), &sdk.StreamSettings{RetentionRecords: &records}, 0, 0)
+	c.Must(err)
+}
+
+func archiveEach(c *nodetest.Cluster, id meta.ShardID, values ...string) {
+	for _, value := range values {
+		c.Archive(id, value)
+	}
+}
+
+func hasStep(c *nodetest.Cluster, command string) bool {
+	return strings.Contains(fmt.Sprint(c.Health().GetSteps()), command)
+}
+
+// withoutJournal removes the journal's entries for a change, as a copy of a live bucket may lack them.
+func withoutJournal(c *nodetest.Cluster, change func()) {
+	before := c.Keys(journal.Folder)
+	change()
+	c.Kill()
+	added := slices.DeleteFunc(c.Keys(journal.Folder), func(key string) bool { return slices.Contains(before, key) })
+	c.Must(c.Bucket.Delete(c.Context(), added))
+}
+
+func TestTheNewestRetentionWins(t *testing.T) {
+	for _, change := range [][2]uint64{{1, 100}, {100, 1}} {
+		nodetest.Run(t, quick(), func(t *testing.T, c *nodetest.Cluster) {
+			id := c.Create("t/a", 2)[0]
+			retain(c, id, change[0])
+			c.Archive(id, "a")
+			c.AwaitHibernation(id)
+			retain(c, id, change[1])
+			c.Kill()
+			c, result := c.Restored(c.Bucket, restore.Options{})
+			s, err := c.Any().SDK().GetStream(c.Context(), "t/a")
+			c.Must(err)
+			if got := s.GetSettings().GetRetentionRecords(); got != change[1] || result.Unconfirmed != "" {
+				t.Errorf("the retention is %d with the doubt %q, want %d without one", got, result.Unconfirmed, change[1])
+			}
+		})
+	}
+}
+
+func TestNothingExpiresUntilUnprovenSettingsAreConfirmed(t *testing.T) {
+	o := quick()
+	o.Tune = nodetest.WithoutFeatures
+	nodetest.Run(t, o, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("t/a", 1)[0]
+		retain(c, id, 1)
+		c.Archive(id, "a")
+		c.Kill()
+		c, _ = c.Restored(c.Bucket, restore.Options{})
+		archiveEach(c, id, "b", "c")
+		c.Advance(time.Minute)
+		c.Holds(id, "a", "b", "c")
+		if !hasStep(c, "cluster confirm-settings") || !hasStep(c, "feature finalize") {
+			t.Errorf("the steps are %q, want the confirmation and the finalization", c.Health().GetSteps())
+		}
+		c.Must(c.Any().SDK().ConfirmSettings(c.Context()))
+		c.Advance(time.Minute)
+		c.Archive(id, "d")
+		c.Advance(time.Minute)
+		c.Holds(id, "d")
+	})
+}
+
+func TestAJournalWithoutItsLastEntryExpiresNothing(t *testing.T) {
+	nodetest.Run(t, quick(), func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("t/a", 1)[0]
+		retain(c, id, 1)
+		c.Advance(2 * time.Minute)
+		withoutJournal(c, func() {
+			retain(c, id, 100)
+			archiveEach(c, id, "a", "b")
+		})
+		c, result := c.Restored(c.Bucket, restore.Options{})
+		c.Archive(id, "c")
+		c.Advance(time.Minute)
+		c.Holds(id, "a", "b", "c")
+		if result.Unconfirmed == "" {
+			t.Error("the restore does not doubt its settings")
+		}
+	})
+}
+
+func TestAdoptionUnderOlderDefaultsExpiresNothing(t *testing.T) {
+	o := quick()
+	adoptUnderOlderDefaults(t, o)
+	o.Tune = nodetest.WithoutFeatures
+	adoptUnderOlderDefaults(t, o)
+}
+
+func adoptUnderOlderDefaults(t *testing.T, o nodetest.Options) {
+	nodetest.Run(t, o, func(_ *testing.T, c *nodetest.Cluster) {
+		_, err := c.Any().SDK().CreateNamespace(c.Context(), "t", &sdk.NamespaceSettings{Streams: &sdk.StreamSettings{RetentionRecords: new(uint64(1))}}, "")
+		c.Must(err)
+		snapshot := c.Snapshot()
+		_, err = c.Any().SDK().UpdateNamespace(c.Context(), "t", &sdk.NamespaceSettings{Streams: &sdk.StreamSettings{RetentionRecords: new(uint64(100))}}, 0)
+		c.Must(err)
+		id := c.Create("t/a", 1)[0]
+		archiveEach(c, id, "a", "b")
+		c.Kill()
+		c, _ = c.Restored(c.Bucket, restore.Options{Snapshot: snapshot})
+		adopt(c, "t/a")
+		c.Archive(id, "c")
+		c.Advance(time.Minute)
+		c.Holds(id, "a", "b", "c")
+	})
+}

@@ -1,0 +1,126 @@
+package snapshot
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
+)
+
+// progressReads is how many shards' states are read at once.
+const progressReads = 16
+
+// Marks archives the committed entries of all shards, and returns the marks that have them. A shard whose
+// leader does not answer has its newest mark in the bucket. Nothing keeps the marks, unless a snapshot is being taken.
+func (s *Service) Marks(ctx context.Context) (map[meta.ShardID]catalog.Base, error) {
+	at, err := s.opts.Catalog.Revision(ctx)
+	if err != nil {
+		return nil, err
+	}
+	marks := map[meta.ShardID]catalog.Base{}
+	return marks, s.eachBatch(ctx, at, func(batch []catalog.StreamShards) error {
+		deleted, _, err := s.captureStreams(ctx, batch)
+		for _, stream := range batch {
+			for _, row := range stream.Shards {
+				if !row.Base.IsZero() && !deleted[row.ID.Stream] {
+					marks[row.ID] = row.Base
+				}
+			}
+		}
+		return cmp.Or(err, ctx.Err())
+	})
+}
+
+// findProgress returns the progress at the earlier marks, for the shards whose groups have moved since or may have.
+func (s *Service) findProgress(ctx context.Context, rows []catalog.ShardRow, earlier map[meta.ShardID]catalog.Base, missing []tiering.MissingShard) (all []catalog.Progress, _ error) {
+	unreached := map[meta.ShardID]bool{} // A restore gives these their newest mark.
+	for _, m := range missing {
+		unreached[m.Shard] = true
+	}
+	var mu sync.Mutex
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(progressReads)
+	for _, row := range rows {
+		if manifestID(row.Base) == manifestID(earlier[row.ID]) && !unreached[row.ID] {
+			continue
+		}
+		reads.Go(func() error {
+			now, err := s.stateAt(ctx, row.ID, row.Base)
+			unknown := now == nil || unreached[row.ID]
+			if err != nil || !unknown && len(now.Positions("")) == 0 {
+				return err
+			}
+			was, err := s.stateAt(ctx, row.ID, earlier[row.ID])
+			if err != nil || !unknown && !now.Rewind(was) {
+				return err
+			}
+			p := catalog.Progress{Shard: row.ID}
+			if was != nil {
+				p.State = was.WithoutProducers().Encode()
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, p)
+			return nil
+		})
+	}
+	err := reads.Wait()
+	return all, err
+}
+
+// stateAt returns nil for a zero base, and for a mark that is damaged or purged.
+func (s *Service) stateAt(ctx context.Context, id meta.ShardID, base catalog.Base) (*replica.State, error) {
+	if base.IsZero() {
+		return nil, nil
+	}
+	m, err := s.opts.Store.LoadManifest(ctx, id, manifestID(base))
+	if damaged(err) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return replica.DecodeState(m.State)
+}
+
+// addProgress writes the last parts of a snapshot, which hold no stream.
+func (w *partWriter) addProgress(ctx context.Context) error {
+	if err := w.flush(ctx); err != nil {
+		return err
+	}
+	for _, p := range w.progress {
+		if err := w.reserve(ctx, len(catalog.Export{Progress: []catalog.Progress{p}}.Encode())); err != nil {
+			return err
+		}
+		w.first, w.part.Progress = catalog.ProgressPlace, append(w.part.Progress, p)
+	}
+	return w.flush(ctx)
+}
+
+// readProgress returns the states in a snapshot's progress.
+func (s *Service) readProgress(ctx context.Context, id meta.SnapshotID) (map[meta.ShardID][]byte, error) {
+	states := map[meta.ShardID][]byte{}
+	return states, s.eachPart(ctx, id, func(first string) bool { return first == catalog.ProgressPlace }, func(e catalog.Export) {
+		for _, p := range e.Progress {
+			states[p.Shard] = p.State
+		}
+	})
+}
+
+// Taking reports whether a snapshot may be between the capture of the progress and that of the records.
+func (s *Service) Taking(ctx context.Context) (bool, error) {
+	rows, err := s.opts.Catalog.Snapshots(ctx)
+	return slices.ContainsFunc(rows, func(r catalog.SnapshotRow) bool { return r.State == catalog.SnapshotTaking }), err
+}
+
+func damaged(err error) bool {
+	return errors.Is(err, bucket.ErrNotExist) || errors.Is(err, meta.ErrCorrupt)
+}
