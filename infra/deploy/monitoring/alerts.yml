@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Each has cases in alerts_test.yml and an entry in infra/docs/runbook.md.
+# Alert rules for Prometheus. Each has cases in alerts_test.yml or alerts_long_test.yml, and an entry in infra/docs/runbook.md.
 groups:
   - name: varve
     rules:
@@ -131,6 +131,38 @@ groups:
         annotations:
           summary: Broker {{ $labels.instance }} found corrupt or missing data in the bucket.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebucketalarm
+      # Every broker exports the time for the whole cluster, and 0 until it has read it from the catalog.
+      - alert: VarveBackupOld
+        expr: time() - max by (job, namespace) (varve_backup_verified_timestamp_seconds > 0) > 36 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The last verified snapshot is more than 36 hours old.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebackupold
+      # The range keeps a restart of the only broker from resetting the 36 hours.
+      - alert: VarveBackupNeverVerified
+        expr: max by (job, namespace) (max_over_time(varve_backup_verified_timestamp_seconds[1h])) == 0
+        for: 36h
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster has run for 36 hours without a verified snapshot.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebackupneververified
+      # A failed snapshot is checked again after 10 minutes, by when the brokers may have repaired the damage.
+      - alert: VarveBackupVerificationFailing
+        expr: max by (job, namespace) (varve_backup_verification_failing) > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: A restore of the newest snapshot would lose data.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebackupverificationfailing
+      # Only the controller counts failures, and that role can move.
+      - alert: VarveJournalFailing
+        expr: sum by (job, namespace) (rate(varve_journal_failures_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The journal of settings in the bucket cannot be updated.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvejournalfailing
       - alert: VarveExpirySuspended
         expr: varve_expiry_suspended == 1
         for: 15m

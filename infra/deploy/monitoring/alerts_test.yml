@@ -464,6 +464,48 @@ tests:
             exp_annotations:
               summary: Broker b1 found corrupt or missing data in the bucket.
               runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebucketalarm
+  - name: VarveBackupVerificationFailing fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_backup_verification_failing{job="varve",instance="b1"}', values: 1x60}
+      - {series: 'varve_backup_verification_failing{job="varve",instance="b2"}', values: 1x60}
+    alert_rule_test:
+      - alertname: VarveBackupVerificationFailing
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: varve}
+            exp_annotations:
+              summary: A restore of the newest snapshot would lose data.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvebackupverificationfailing
+  - name: VarveBackupVerificationFailing does not fire if the next check passes
+    interval: 1m
+    input_series:
+      - {series: 'varve_backup_verification_failing{job="varve",instance="b1"}', values: 1x11 0x60}
+    alert_rule_test:
+      - alertname: VarveBackupVerificationFailing
+        eval_time: 17m
+        exp_alerts: []
+  - name: VarveJournalFailing fires although the controller has changed
+    interval: 1m
+    input_series:
+      - {series: 'varve_journal_failures_total{job="varve",instance="b1"}', values: 0+5x4 20x60}
+      - {series: 'varve_journal_failures_total{job="varve",instance="b2"}', values: 0x4 5+5x60}
+    alert_rule_test:
+      - alertname: VarveJournalFailing
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve}
+            exp_annotations:
+              summary: The journal of settings in the bucket cannot be updated.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvejournalfailing
+  - name: VarveJournalFailing does not fire after a short outage
+    interval: 1m
+    input_series:
+      - {series: 'varve_journal_failures_total{job="varve",instance="b1"}', values: 0 5 10x60}
+    alert_rule_test:
+      - alertname: VarveJournalFailing
+        eval_time: 13m
+        exp_alerts: []
   - name: VarveExpirySuspended fires
     interval: 1m
     input_series:

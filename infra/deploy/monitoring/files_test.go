@@ -52,7 +52,7 @@ func TestEveryAlertHasCasesAndARunbookEntry(t *testing.T) {
 	}
 	slices.Sort(alerts)
 
-	var cases struct {
+	var cases, long struct {
 		Tests []struct {
 			Checks []struct {
 				Alertname string
@@ -61,8 +61,9 @@ func TestEveryAlertHasCasesAndARunbookEntry(t *testing.T) {
 		}
 	}
 	load(t, "alerts_test.yml", &cases)
+	load(t, "alerts_long_test.yml", &long)
 	var firing, quiet, entries []string
-	for _, c := range cases.Tests {
+	for _, c := range slices.Concat(cases.Tests, long.Tests) {
 		for _, check := range c.Checks {
 			if len(check.Expected) > 0 {
 				firing = append(firing, check.Alertname)

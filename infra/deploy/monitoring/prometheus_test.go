@@ -40,7 +40,7 @@ func must[T any](value T, err error) func(*testing.T) T {
 func TestRulesWithPromtool(t *testing.T) {
 	t.Parallel()
 	promtool := must(apt.Find("promtool"))(t)
-	for _, args := range [][]string{{"check", "rules", "alerts.yml"}, {"test", "rules", "alerts_test.yml"}} {
+	for _, args := range [][]string{{"check", "rules", "alerts.yml"}, {"test", "rules", "alerts_test.yml", "alerts_long_test.yml"}} {
 		if out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput(); err != nil {
 			t.Errorf("promtool %v: %v\n%s", args, err, out)
 		}
