@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { brokers, call, eventually } from "../cluster.mjs";
-import { api, append, createStream } from "./data.js";
+import { api, append, createStream, hostile } from "./data.js";
 import { suite } from "./driver.js";
 
 suite("cluster", async (scenario) => {
@@ -10,11 +10,28 @@ suite("cluster", async (scenario) => {
     await ui.open("overview");
     await ui.role("status", "Health").filter({ hasText: "Healthy. 3 brokers running" }).waitFor();
     await ui.fact("Brokers running", "3 of 3");
+    await ui.fact("Last verified snapshot", "None");
+    assert.equal(await ui.role("region", "Remaining steps after the restore").count(), 0, "a new cluster has no steps");
     await ui.text("a month, at Amazon S3 Standard prices");
     await eventually(async () => {
       await append(stream, ["traffic"]);
       assert.ok((await ui.readTable("Busiest streams", ["Stream"])).flat().includes(stream), `${stream} is among the busiest streams`);
     });
+  });
+
+  await scenario("the overview shows the steps after a restore, and the age of the backup", async (ui) => {
+    const json = {
+      steps: ["run `varve cluster inherit --yes` once the old cluster is gone", `check ${hostile.markup}`],
+      backup: { verifiedSnapshot: "1-7", verifiedTime: new Date(Date.now() - 3 * 3600_000).toISOString() },
+    };
+    await ui.page.route("**/varve.v1.HealthService/GetClusterHealth", (route) => route.fulfill({ json }));
+    await ui.open("overview");
+    await ui.fact("Last verified snapshot", "3h ago");
+    assert.deepEqual(await ui.role("region", "Remaining steps after the restore").getByRole("listitem").allTextContents(),
+      ["Run varve cluster inherit --yes once the old cluster is gone.", `Check ${hostile.markup}.`]);
+    await ui.role("status", "Health").filter({ hasText: "Healthy. 3 brokers running" }).waitFor();
+    json.backup.failure = "an object is missing";
+    await ui.text("The newest snapshot failed its verification");
   });
 
   await scenario("brokers, replicas and catalog members are listed", async (ui) => {
@@ -32,12 +49,15 @@ suite("cluster", async (scenario) => {
     });
   }, { broker: brokers[2] });
 
-  await scenario("a snapshot is taken, described and deleted", async (ui) => {
+  await scenario("a snapshot is taken, verified, described and deleted", async (ui) => {
     await ui.open("snapshots");
     await ui.text("No snapshots");
     await ui.click("Take snapshot");
     await ui.text("Complete");
     const [{ id, streams }] = (await api("ClusterService/ListSnapshots")).snapshots;
+    await ui.open("overview");
+    await ui.text(`Snapshot ${id}`);
+    await ui.open("snapshots");
     await ui.click(`Details of snapshot ${id}`);
     await ui.heading(`Snapshot ${id}`);
     await ui.fact("Streams", streams);

@@ -1,9 +1,9 @@
 // @ts-check
-// The state of the cluster in one line, its problems, and what to do about them.
+// The state of the cluster in one line, its problems and what to do about them, and the steps that a restore has left.
 
 import { call } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { count, duration, plural, seconds, sentence } from "../../lib/format.js";
+import { ago, count, duration, plural, seconds, sentence } from "../../lib/format.js";
 import { href } from "../../lib/router.js";
 import { card, command, figures } from "../../lib/ui.js";
 
@@ -35,10 +35,12 @@ async function examine(signal) {
   return [
     report([...shardProblems(state), ...brokerProblems(cluster, state), ...catalogProblems(catalog)],
       `${plural(running, "broker")} running, and no shard has a problem.`),
+    remainingSteps(state.steps ?? []),
     figures([
       ["Brokers running", h("a", { href: href("brokers") }, `${running} of ${all}`), cluster.draining ? `${cluster.draining.length} draining` : cluster.controller && `Controller: ${cluster.controller}`],
       ["Healthy shards", count(state.healthyShards ?? 0), "Not counting hibernating ones"],
       ["Archive lag", duration(Math.round(seconds(state.archiveLag))), "Oldest record not in the bucket"],
+      backupFigure(state.backup),
       moves ? ["Rebalancing", plural(Number(moves.replicas ?? 0) + Number(moves.leaders ?? 0), "move"), moves.paused ? `Paused: ${moves.paused}` : "In progress"]
         : ["Catalog", plural(catalog.members?.length, "member"), catalog.spare ? `Survives the loss of ${catalog.spare}` : "Survives no loss of a member"],
     ]),
@@ -58,6 +60,29 @@ function report(problems, otherwise) {
   ];
 }
 
+/** The steps after a restore are not problems, so they do not change the verdict. @param {string[]} steps @returns {Child} */
+function remainingSteps(steps) {
+  return steps.length > 0 && card("Remaining steps after the restore",
+    h("ol", { class: "steps" }, steps.map((step) => h("li", {}, withCommands(sentence(step))))));
+}
+
+/** Shows the parts of a server's message that are between backticks as commands. @param {string} text @returns {Child} */
+function withCommands(text) {
+  return text.split(/`(varve [^`]+)`/).map((part, i) => i % 2 === 1 ? command(part) : part);
+}
+
+/**
+ * @param {{verifiedSnapshot?: string, verifiedTime?: string, failure?: string} | undefined} backup
+ * @returns {[label: string, value: Child, note: Child]}
+ */
+function backupFigure(backup) {
+  const label = "Last verified snapshot";
+  if (!backup) return [label, "Unknown", "This broker does not report it"];
+  const note = backup.verifiedSnapshot ? `Snapshot ${backup.verifiedSnapshot}` : "No snapshot is verified yet";
+  return [label, h("a", { href: href("snapshots") }, backup.verifiedSnapshot ? ago(backup.verifiedTime) : "None"),
+    backup.failure ? "The newest snapshot failed its verification" : note];
+}
+
 /** @param {any} state @returns {Problem[]} */
 function shardProblems(state) {
   /** @type {[flag: string, word: string, tone: "bad" | "warn", advice: Child][]} */
@@ -65,7 +90,8 @@ function shardProblems(state) {
     ["offline", "offline", "bad", ["Start the missing brokers with their data directories. Only if their data is lost for good, run ",
       command("varve shard abandon"), ", which can give up acknowledged records."]],
     ["unarchivable", "unarchivable", "bad",
-      "Correct the bucket's credentials, policy or network, and archiving resumes. Until then records stay in the log, and producers are throttled when it fills."],
+      ["If uploads fail, correct the bucket's credentials, policy or network. Until then records stay in the log, and producers are throttled when it fills. ",
+        "If objects are missing or damaged, put them back or run ", command("varve cluster repair"), "."]],
     ["underReplicated", "under-replicated", "warn",
       "Do not restart another broker now. Start the broker that is down, or check the disk and network of the one that is behind. Replicas are rebuilt automatically."],
   ];
@@ -94,7 +120,7 @@ function brokerProblems(cluster, state) {
   /** @type {string[]} */
   const others = (state.problems ?? []).filter((/** @type {string} */ p) => !missing?.some((/** @type {string} */ id) => p.startsWith(`broker ${id} is down`)));
   if (others.length > 0) {
-    problems.push({ tone: "warn", title: `The brokers report ${plural(others.length, "problem")}`, details: others.map(sentence),
+    problems.push({ tone: "warn", title: `The brokers report ${plural(others.length, "problem")}`, details: others.map(sentence).map(withCommands),
       advice: ["Read the log of each broker that is named, and run ", command("varve doctor"), " on its machine."] });
   }
   return problems;
