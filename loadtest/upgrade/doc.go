@@ -5,8 +5,10 @@
 //	open      this tree opens a data directory, catalog and bucket in which the release has used
 //	          each of its features, and the release opens them again afterwards
 //	restore   this tree restores such a bucket, and the release can run the result
+//	settings  a restore from a bucket without a journal says that the settings may be old, and nothing
+//	          expires until the operator confirms them
 //	rolling   three brokers are upgraded, rolled back and upgraded again under verified load; after
-//	          the finalization a release of a lower format level is refused
+//	          the finalization backup copies work, and a release of a lower format level is refused
 //	commands  the release's commands and SDK work against this tree, and no exit code, JSON field,
 //	          metric, HTTP route or version of a Kafka request is gone or changed
 //	shards    the commands and SDK of format level 1 work, or fail clearly, on a stream that grows or

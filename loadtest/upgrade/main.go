@@ -52,7 +52,7 @@ func main() {
 // choose returns the named checks, or all of them.
 func choose(names string) ([]step, error) {
 	all := []step{
-		{"open", checkOpen}, {"restore", checkRestore}, {"rolling", checkRolling},
+		{"open", checkOpen}, {"restore", checkRestore}, {"settings", checkSettings}, {"rolling", checkRolling},
 		{"commands", checkCommands}, {"shards", checkShards}, {"flags", checkFlags}, {"go-api", checkGoAPI}, {"protobuf", checkProtobuf},
 		{"golden", checkGolden},
 	}
@@ -98,6 +98,9 @@ func run(ctx context.Context, releases []gotest.Released, steps []step, dir stri
 func (s step) report(ctx context.Context, b builds, dir string) error {
 	if s.name == "shards" && b.Level > 1 {
 		return nil // It is about the clients that know neither growth nor large streams.
+	}
+	if s.name == "settings" && b.Level >= journalLevel {
+		return nil // It is about the buckets that have no journal.
 	}
 	name, began := fmt.Sprintf("%.8s/%s", b.Commit, s.name), time.Now()
 	if err := s.runIn(ctx, b, filepath.Join(dir, name)); err != nil {

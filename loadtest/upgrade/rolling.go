@@ -76,10 +76,12 @@ func checkRolling(ctx context.Context, b builds, dir string) (err error) {
 		{"upgrade broker-2 again", replace(1, b.head, stopped)},
 		{"upgrade broker-1 again", replace(0, b.head, stopped)},
 		{"the bucket has only the release's formats", func(context.Context) error { return hasPacks(dir, b.Level >= 2) }},
+		{"recovery waits for the finalization", func(ctx context.Context) error { return r.recoveryWaits(ctx, objects, dir) }},
 		{"finalize", r.finalize},
 		{"the features work after the upgrade", verify},
 		{"their data can be used further", func(ctx context.Context) error { return data.resume(ctx, r.operator) }},
 		{"start the release again", func(ctx context.Context) error { return r.releaseReturns(ctx, objects, dir) }},
+		{"recovery works", func(ctx context.Context) error { return r.recoveryWorks(ctx, objects, dir) }},
 		{"verify the load", r.load.verify},
 		{"every peer message was understood", r.noMessageWasDropped},
 	} {
@@ -229,7 +231,7 @@ func (r *rolling) releaseReturns(ctx context.Context, objects, dir string) error
 		return err
 	}
 	if r.Level > 1 {
-		return old.run(ctx, "restore --from", objects, "--data", filepath.Join(dir, "refused")).refusal("release")
+		return r.releaseRefuses(ctx, filepath.Join(dir, "bucket"), "release")
 	}
 	// The only snapshot has level 1, so the level marker alone keeps the release from restoring stale records.
 	if err := r.operator.all(ctx, "stream create load/small", "packed | append load/small --ack archive"); err != nil {
@@ -238,11 +240,8 @@ func (r *rolling) releaseReturns(ctx context.Context, objects, dir string) error
 	if err := hasPacks(dir, true); err != nil {
 		return err
 	}
-	if err := old.run(ctx, "restore --from", objects, "--data", filepath.Join(dir, "refused")).refusal("shared-objects"); err != nil {
+	if err := r.releaseRefuses(ctx, filepath.Join(dir, "bucket"), "shared-objects"); err != nil {
 		return err
-	}
-	if claims, err := filepath.Glob(filepath.Join(dir, "bucket", "claims", "0000000000000002-*")); err != nil || len(claims) > 0 {
-		return errors.Join(err, fmt.Errorf("the release has claimed the bucket although it refused the restore: %v", claims))
 	}
 	restored := filepath.Join(dir, "restored")
 	if err := r.operator.all(ctx, "snapshot create"); err != nil {
@@ -252,6 +251,13 @@ func (r *rolling) releaseReturns(ctx context.Context, objects, dir string) error
 		return err
 	}
 	return cli{binary: r.head}.run(ctx, "restore --dry-run --from", objects).failure()
+}
+
+// releaseRefuses checks that the release neither restores nor claims the bucket in a directory.
+func (r *rolling) releaseRefuses(ctx context.Context, bucket, reason string) error {
+	err := cli{binary: r.old}.run(ctx, "restore --from", "dir://"+bucket, "--data", bucket+"-refused").refusal(reason)
+	claims, globErr := filepath.Glob(filepath.Join(bucket, "claims", "0000000000000002-*"))
+	return errors.Join(err, globErr, equal("the release's claims in "+bucket, len(claims), 0))
 }
 
 // hasPacks checks whether the bucket has a pack, a root and a level marker. It must have all or none.

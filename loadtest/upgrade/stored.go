@@ -241,6 +241,11 @@ func (f *fixture) roundTrip(ctx context.Context, b builds, ignored ...string) er
 		}
 	}
 	return f.serve(ctx, b.head, stopped, func(c cli) error {
+		if f.restored { // Compaction waits for this. It comes last so that the release meets the unconfirmed state.
+			if err := c.all(ctx, "cluster confirm-settings --yes"); err != nil {
+				return err
+			}
+		}
 		return together(f.datasets, func(d *dataset) error { return d.resume(ctx, c) })
 	})
 }
