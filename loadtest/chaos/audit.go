@@ -26,12 +26,9 @@ func (s *Stage) audit(ctx context.Context, r *check.Report) error {
 	if err := json.Unmarshal(out, &report); err != nil {
 		return fmt.Errorf("varve fsck printed no report (%v): %w", failed, err)
 	}
-	for _, f := range report.Findings {
-		// Brokers are still deleting the objects of deleted streams, and a restore leaves those of
-		// the lineage before it.
-		if f.Fault != "deleted" && f.Fault != "orphan" {
-			return fmt.Errorf("varve fsck: %s %s: %s (%d findings in all)", f.Fault, f.Key, f.Detail, len(report.Findings))
-		}
+	if len(report.Findings) > 0 {
+		f := report.Findings[0]
+		return fmt.Errorf("varve fsck: %s %s: %s (%d findings in all)", f.Fault, f.Key, f.Detail, len(report.Findings))
 	}
 	if report.Packs == 0 && len(s.small.streams) > 0 {
 		return fmt.Errorf("the bucket has no pack, although %d small streams are archived", len(s.small.streams))
