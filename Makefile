@@ -68,7 +68,7 @@ demo:           # Run the demonstration on real input.
 chaos:          # Inject faults into three brokers under load (deps).
 	go run ./loadtest/chaos
 
-disaster:       # Destroy a cluster and restore it from its bucket (deps).
+disaster:       # Destroy a cluster and restore it from its bucket, and then from a backup copy (deps).
 	go run ./loadtest/disaster
 
 explore:        # Check every order of events among a few replicas of a shard.
@@ -86,7 +86,7 @@ stack-down:
 invariants:     # List the invariants and run the tests that cover them (deps).
 	go run ./infra/invariants
 
-bench:          # Run the benchmarks and compare each result with its target.
+bench:          # Run the benchmarks and compare each result with its target (deps).
 	@go run ./infra/bench
 
 race: compare

@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 
 	miniogo "github.com/minio/minio-go/v7"
+
+	"github.com/varve-io/varve/infra/store"
 )
 
 // object reads one, with a client that shares nothing with the brokers'.
@@ -34,7 +37,7 @@ var segmentKey = regexp.MustCompile(`"key":"(streams/[^"]+)"`)
 // newest finds the newest manifest of a stream of one shard, and the segments that it names:
 // others may be garbage.
 func (p *Play) newest(ctx context.Context, name string) (manifest string, segments []string, err error) {
-	if manifest, err = p.lastKey(ctx, "manifests/"+name+"/"); err != nil {
+	if manifest, err = lastKey(ctx, p.store, "manifests/"+name+"/"); err != nil {
 		return "", nil, err
 	}
 	data, _, err := p.object(ctx, manifest)
@@ -45,8 +48,8 @@ func (p *Play) newest(ctx context.Context, name string) (manifest string, segmen
 }
 
 // lastKey returns the highest key in a folder.
-func (p *Play) lastKey(ctx context.Context, folder string) (key string, err error) {
-	c, err := p.store.Client()
+func lastKey(ctx context.Context, s *store.Server, folder string) (key string, err error) {
+	c, err := s.Client()
 	if err != nil {
 		return "", err
 	}
@@ -99,45 +102,59 @@ func names(err error, key string) error {
 	return nil
 }
 
-// damages checks that a restore refuses what it can't verify, and that a look at the whole
-// bucket finds any byte that is wrong.
+// damages checks that fsck finds a flipped bit in any kind of object, and that a restore loses
+// nothing if the object can be derived from others.
 func (p *Play) damages(ctx context.Context, c *Side) error {
-	manifest, segments, err := p.newest(ctx, smallName(0))
-	if err != nil {
+	manifest, segments, manifestErr := p.newest(ctx, smallName(0))
+	root, rootErr := lastKey(ctx, p.store, "roots/")
+	journal, journalErr := lastKey(ctx, p.store, "journal/")
+	plan, _, err := p.varve(ctx, c, "restore", "--dry-run", "--json")
+	if err = errors.Join(manifestErr, rootErr, journalErr, err); err != nil {
 		return err
 	}
-	_, heal, err := p.flip(ctx, "", manifest)
-	if err != nil {
-		return err
+	for _, object := range []struct {
+		kind, text string
+		keys       []string
+		derivable  bool
+	}{
+		{"a segment", "", segments, false},
+		{"a manifest", "", []string{manifest}, true},
+		{"the newest root", "generation", []string{root}, true},
+		{"the journal", "", []string{journal}, true},
+	} {
+		key, heal, err := p.flip(ctx, object.text, object.keys...)
+		if err != nil {
+			return err
+		}
+		found, _, err := p.run(ctx, c, "fsck", "--from", p.store.URL(bucket, prefix))
+		if err != nil {
+			err = fmt.Errorf("%w\n%s", err, found)
+		}
+		p.check(names(err, key), "one byte of %s is flipped: fsck says which object", object.kind)
+		if object.derivable {
+			p.check(p.samePlan(ctx, c, key, plan), "one byte of %s is flipped: a restore finds the same records", object.kind)
+		}
+		if err := heal(); err != nil {
+			return err
+		}
 	}
-	_, _, err = p.varve(ctx, c, "restore", "--dry-run")
-	p.check(names(err, manifest), "one byte of a manifest is flipped: the restore refuses, and says which object")
-	if err := heal(); err != nil {
-		return err
-	}
-	segment, heal, err := p.flip(ctx, "", segments...)
-	if err != nil {
-		return err
-	}
-	found, said, err := p.run(ctx, c, "fsck", "--from", p.store.URL(bucket, prefix))
-	p.check(names(errors.Join(err, errors.New(found+said)), segment), "one byte of a segment is flipped: fsck says which object")
-	if err := heal(); err != nil {
-		return err
-	}
-	return p.damageRoot(ctx, c)
+	return nil
 }
 
-// damageRoot checks that a restore refuses a damaged root, although an earlier one may be sound.
-func (p *Play) damageRoot(ctx context.Context, c *Side) error {
-	newest, err := p.lastKey(ctx, "roots/")
-	if err != nil {
+// firstRoot is the only root without a draft from which a restore could take it.
+const firstRoot = "roots/0000000000000001-0000000000000001"
+
+// samePlan compares the output of a dry run of the restore with that before an object was damaged.
+func (p *Play) samePlan(ctx context.Context, c *Side, damaged, want string) error {
+	got, _, err := p.varve(ctx, c, "restore", "--dry-run", "--json")
+	if damaged == firstRoot && names(err, damaged) == nil { // Follow the advice of the refusal.
+		got, _, err = p.varve(ctx, c, "restore", "--dry-run", "--json", "--accept-loss")
+	}
+	if err != nil || got == want {
 		return err
 	}
-	_, heal, err := p.flip(ctx, "generation", newest)
-	if err != nil {
-		return err
+	only := func(in, other string) []string {
+		return slices.DeleteFunc(strings.Fields(in), func(line string) bool { return strings.Contains(other, line) })
 	}
-	_, _, err = p.varve(ctx, c, "restore", "--dry-run")
-	p.check(names(err, newest), "one byte of the newest root is flipped: the restore refuses, and says which object")
-	return heal()
+	return fmt.Errorf("got the shards %s, want %s", only(got, want), only(want, got))
 }

@@ -5,11 +5,14 @@
 //
 //	first     three brokers under load; streams are trimmed, deleted and made again; the
 //	          power of all fails at once, and every data directory is lost
-//	damage    one byte of an object is flipped: the restore, or the reader, must name it
+//	damage    one byte of an object is flipped: fsck must name it, and a restore must lose
+//	          nothing if it can be derived from other objects
 //	second    restored from the bucket; what clients had sent is held against what it has
 //	third     restored from the same bucket while the second one still runs: neither harms
 //	          the other
 //	fourth    restored as a snapshot of the second one has it
+//	fifth     restored from a backup copy that was made of the fourth one under load, after
+//	          that cluster and its object store are lost
 //
 // Beside the busy streams there are thousands of small ones, whose records share packs, and a few
 // whose large records get segments. Some are trimmed, deleted and created again.
@@ -24,4 +27,7 @@
 // A record that had been acknowledged by a quorum and had not reached the bucket is gone;
 // the line of its shard says which these were. None that was acknowledged as archived may
 // be. The exit code is 0 only if every check holds.
+//
+// The package's system tests run a short form, and restore from copies that `rclone sync` has
+// made of a live bucket.
 package main

@@ -40,7 +40,8 @@ type Play struct {
 	moment *Moment
 	wrong  int // checks that did not hold
 
-	oldVersion sdk.Version // of a table that was deleted
+	backups    *store.Server // has the backup copy, and other credentials
+	oldVersion sdk.Version   // of a table that was deleted
 }
 
 // Side is a cluster, and what stands between it and the object store.
@@ -56,11 +57,15 @@ func Run(ctx context.Context, on store.Program, s Setting, out io.Writer) (ok bo
 		return false, err
 	}
 	defer p.store.Kill()
-	defer func() { err = errors.Join(err, p.close()) }()
-	if err := p.store.MakeBucket(ctx, bucket); err != nil {
+	if p.backups, err = store.Start(ctx, on, store.Options{Dir: filepath.Join(s.Dir, "backups")}); err != nil {
 		return false, err
 	}
-	for _, act := range []func(context.Context) error{p.first, p.second, p.third, p.fourth} {
+	defer p.backups.Kill()
+	defer func() { err = errors.Join(err, p.close()) }()
+	if err := errors.Join(p.store.MakeBucket(ctx, bucket), p.backups.MakeBucket(ctx, bucket)); err != nil {
+		return false, err
+	}
+	for _, act := range []func(context.Context) error{p.first, p.second, p.third, p.fourth, p.fifth} {
 		if err := act(ctx); err != nil {
 			return false, err
 		}
@@ -219,8 +224,7 @@ func (p *Play) third(ctx context.Context) error {
 	p.again(ctx)
 	p.judge(ctx, r)
 	p.names(ctx)
-	p.check(groupRestored(ctx, p.load.client), "a consumer group has its position, and none of its members")
-	p.check(queueRestored(ctx, p.load.client), "a queue has its unfinished records and its dead letter, and nothing of a deleted stream")
+	p.checkConsumers(ctx)
 	p.checkSmall(ctx)
 	p.apart(ctx, old, c, r, begin)
 	return old.Close()
@@ -244,13 +248,18 @@ func (p *Play) fourth(ctx context.Context) error {
 		return err
 	}
 	r.gone = nil // as asked
-	p.check(groupRestored(ctx, p.load.client), "a consumer group has its position, and none of its members")
-	p.check(queueRestored(ctx, p.load.client), "a queue has its unfinished records and its dead letter, and nothing of a deleted stream")
+	p.checkConsumers(ctx)
 	p.check(p.moment.same(r.ends), "each stream ends where it did when the snapshot was taken")
 	p.judge(ctx, r)
 	p.names(ctx)
 	p.checkSmall(ctx)
 	return nil
+}
+
+// checkConsumers checks the group and the queue of the present cluster.
+func (p *Play) checkConsumers(ctx context.Context) {
+	p.check(groupRestored(ctx, p.load.client), "a consumer group has its position, and none of its members")
+	p.check(queueRestored(ctx, p.load.client), "a queue has its unfinished records and its dead letter, and nothing of a deleted stream")
 }
 
 // sweeps is the time in which a cluster of ours deletes what was trimmed.

@@ -53,8 +53,8 @@ func ends(out string) (map[check.Log]uint64, error) {
 	return all, nil
 }
 
-// restoreWrites matches claims, roots, and the packs and index parts of a first root.
-var restoreWrites = regexp.MustCompile(`^(claims/|roots/|packs/[0-9a-f]+/(rewritten|index)/0*1-)`)
+// restoreWrites matches claims, the journal, roots, and the packs and index parts of a first root.
+var restoreWrites = regexp.MustCompile(`^(claims/|journal/|roots/|packs/[0-9a-f]+/(rewritten|index)/0*1-)`)
 
 var waited = regexp.MustCompile(` wait=(\S+)`)
 
@@ -114,8 +114,8 @@ func (p *Play) restore(ctx context.Context, c *Side, more ...string) (*Restored,
 }
 
 // quiet checks that nothing is copied: until the first record was read, nothing is written
-// to the object store but the claim and the first root with its cuts, and before it was asked for
-// no segment is read.
+// to the object store but the claim, the journal and the first root with its cuts, and before it was
+// asked for no segment is read.
 func (p *Play) quiet(f *front.Front, begin, asked, read time.Time) {
 	count, wrong := map[string]int{}, []error(nil)
 	for _, r := range f.Between(begin, read) {
@@ -125,9 +125,13 @@ func (p *Play) quiet(f *front.Front, begin, asked, read time.Time) {
 		}
 	}
 	for _, r := range front.Only(f.Between(begin, asked), "GET", "streams/") {
-		wrong = append(wrong, fmt.Errorf("GET %s", r.Key))
+		// To count the records of a compacted segment, the restore reads its index.
+		if !strings.HasPrefix(r.Key, "streams/"+tableName+"/") {
+			wrong = append(wrong, fmt.Errorf("GET %s", r.Key))
+		}
 	}
-	p.check(errors.Join(wrong...), "until then the object store saw %d LIST, %d GET and HEAD, and %d PUT, the claim and the first root", count["LIST"], count["GET"]+count["HEAD"], count["PUT"])
+	p.check(errors.Join(wrong...), "until then the object store saw %d LIST, %d GET and HEAD, and %d PUT, the claim, the journal and the first root",
+		count["LIST"], count["GET"]+count["HEAD"], count["PUT"])
 }
 
 // cut takes back what clients were told of records that are not in the restored cluster:
