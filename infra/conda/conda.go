@@ -27,6 +27,9 @@ func APIServer() Program {
 // Compose reads the compose file.
 func Compose() Program { return Program{"docker-compose", "docker-compose", "5.5.1", "DOCKER_COMPOSE"} }
 
+// Rclone copies buckets.
+func Rclone() Program { return Program{"rclone", "rclone", "1.73.3", "RCLONE"} }
+
 // Ruff lints Python.
 func Ruff() Program { return Program{"ruff", "ruff", "0.16.9", "RUFF"} }
 

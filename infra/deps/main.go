@@ -39,6 +39,7 @@ func dependencies() []dependency {
 		{"redis", debian("redis-server", "redis-server")},
 		{"rabbitmq", debian(cmp.Or(os.Getenv("RABBITMQ_SERVER"), "/usr/lib/rabbitmq/bin/rabbitmq-server"), "rabbitmq-server")},
 		{"seaweedfs", seaweedfs.Install},
+		{"rclone", conda.Rclone().Install},
 		{"prometheus", debian("promtool", "prometheus")},
 		{"podman", debian("podman", "podman")},
 		{"runc", debian("runc", "runc")},

@@ -296,6 +296,12 @@ func (s *Server) URL(bucket, prefix string) string {
 	return u.String()
 }
 
+// RcloneRemote is the form in which rclone names a bucket of this server. It includes the credentials.
+func (s *Server) RcloneRemote(bucket string) string {
+	return fmt.Sprintf(":s3,provider=Minio,endpoint='%s',region=%s,access_key_id=%s,secret_access_key=%s:%s",
+		s.Endpoint(), Region, s.AccessKey(), s.SecretKey(), bucket)
+}
+
 // start runs the process from the thread that then waits for it: see procAttr.
 func (p *process) start() error {
 	started := make(chan error)
