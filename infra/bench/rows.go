@@ -65,7 +65,9 @@ var rows = []row{
 	{name: "shared-restore", pkg: "services/bench", benchmark: "SharedRestore", reach: 1000, most: true},
 	{name: "http-append", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPAppend", reach: 0.5},
 	{name: "http-sse-memory", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPIdleReader", reach: 32, most: true},
-	// These rows come last because they need Node.js.
+	{name: "backup-increment", pkg: "services/bench", benchmark: "BackupIncrement", reach: 5, most: true},
+	// These rows come last because they need rclone or Node.js.
+	{name: "backup-copy", pkg: "services/bench", benchmark: "BackupCopy", reach: 0.7},
 	{name: "http-reference", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPReference", reach: 3},
 	{name: "http-sse-p99", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPDelivery", reach: 1, most: true},
 }
