@@ -153,7 +153,12 @@ func TestS13_RestoringTwiceIgnoresWhatTheOldClusterAdds(t *testing.T) {
 
 					arrive := func() {}
 					if segments := old.Keys("streams/"); len(segments) > 0 { // A restore would take their records.
-						arrive = remove(t, old.Bucket, segments...)
+						putBack := remove(t, old.Bucket, segments...)
+						again := old.Faults.Hold(fault.Fault{Op: fault.Put, Key: "streams/", Times: -1}) // The leader would replace them.
+						arrive = func() {
+							putBack()
+							again.Release()
+						}
 					}
 					second, _ := restored(t, options(t, old.Bucket))
 					arrive()
