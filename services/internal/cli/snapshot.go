@@ -34,9 +34,6 @@ recovers one stream. Servers also create snapshots on a schedule: see --snapshot
 	return reportInterruption(cmd)
 }
 
-// snapshotPoll is the interval at which the state of a snapshot in progress is requested.
-const snapshotPoll = 200 * time.Millisecond
-
 func snapshotCreate(r *remote) *cobra.Command {
 	return &cobra.Command{
 		Use:         "create",
