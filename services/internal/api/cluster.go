@@ -247,6 +247,7 @@ func (s Cluster) Inherit(ctx context.Context, p access.Principal) error {
 	err := s.catalog.Inherit(ctx)
 	if err == nil { // The controller finishes this if the call ends first.
 		err = recovery.DeleteDiscarded(ctx, s.catalog, s.broker.Store().Generation())
+		_ = s.catalog.RequestPackRound(ctx) // Otherwise the next scheduled round frees the old packs.
 	}
 	s.save(ctx, &err, nil)
 	return err
