@@ -165,17 +165,22 @@ func (v *Salvager) verify(ctx context.Context, s *stretch) error {
 // rescue finds the sound blocks for a damaged range: in the damaged objects, in any other slice or
 // segment of the shard's history, and in the cache of the store from which the salvager was made.
 func (v *Salvager) rescue(ctx context.Context, m *Manifest, a *Audit, entries []pack.Entry, d *Damage) error {
-	var candidates []rescuedBlock
-	for _, s := range d.own {
+	own := make([][]rescuedBlock, len(d.own))
+	loads, each := errgroup.WithContext(ctx)
+	loads.SetLimit(auditRequests) // A lifecycle rule removes thousands of segments in a row.
+	for i, s := range d.own {
 		d.Key = cmp.Or(d.Key, s.key())
 		if s.segment != nil && s.key() != "" {
-			blocks, err := v.segmentBlocks(ctx, s.segment)
-			if err != nil {
+			loads.Go(func() (err error) {
+				own[i], err = v.segmentBlocks(each, s.segment)
 				return err
-			}
-			candidates = append(candidates, blocks...)
+			})
 		}
 	}
+	if err := loads.Wait(); err != nil {
+		return err
+	}
+	candidates := slices.Concat(own...)
 	for _, r := range clipPacked(a.Packed, d.First, d.Next) {
 		candidates = append(candidates, sliceBlocks(entries, r)...)
 	}
