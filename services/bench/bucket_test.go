@@ -18,6 +18,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/s3"
 	"github.com/varve-io/varve/tiering/segment"
 )
@@ -216,13 +217,16 @@ func (l *left) manifest(stream catalog.StreamRow, parent *tiering.Manifest, stat
 
 // long leaves a stream that lists that many segments, of which only the first is there.
 // Manifests are written where a list is full, and at the end.
-func (l *left) long(segments int) {
+func (l *left) long(segments int) (absent []meta.SegmentRef) {
 	stream, state, ref, err := l.shard("long")
 	if err != nil {
 		l.b.Fatal(err)
 	}
 	var m *tiering.Manifest
 	for i := 1; i <= segments; i++ {
+		if i > 1 {
+			absent = append(absent, ref)
+		}
 		if m == nil || len(m.Segments) == 1024 || i == segments {
 			if m, err = l.manifest(stream, m, state, ref); err != nil {
 				l.b.Fatal(err)
@@ -234,5 +238,21 @@ func (l *left) long(segments int) {
 		ref.FirstLSN, ref.NextLSN = ref.NextLSN, ref.NextLSN+2 // a mark, and a batch
 		ref.FirstOffset, ref.NextOffset = ref.NextOffset, ref.NextOffset+1
 		ref.Key = tiering.SegmentKey{Shard: stream.Shard(0), Lineage: lineage, Epoch: 1, Base: ref.FirstLSN, ID: uuid.New()}.String()
+	}
+	return absent
+}
+
+// fill stores zeros in the place of segments, because a restore checks that they exist.
+func (l *left) fill(refs []meta.SegmentRef) {
+	var puts errgroup.Group
+	puts.SetLimit(32)
+	for _, ref := range refs {
+		puts.Go(func() error {
+			_, err := l.store.Bucket().Put(l.b.Context(), ref.Key, bucket.Bytes(make([]byte, ref.Size)), bucket.PutOptions{})
+			return err
+		})
+	}
+	if err := puts.Wait(); err != nil {
+		l.b.Fatal(err)
 	}
 }

@@ -40,7 +40,7 @@ func BenchmarkRestore(b *testing.B) {
 	o := newObjects(b)
 	l := newLeft(b, o)
 	l.short(streams)
-	l.long(segments)
+	l.fill(l.long(segments))
 	for b.Loop() {
 		ratios := make([]float64, rounds)
 		for i := range ratios {
