@@ -128,6 +128,7 @@ func (c *Cluster) Start() {
 	}
 	if c.synthetic || len(c.Nodes) > 1 {
 		c.Settle()
+		c.awaitJournal()
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/backup"
@@ -26,6 +27,20 @@ func (c *Cluster) Snapshot() string {
 		return call(c, client.ListSnapshots, &varvev1.ListSnapshotsRequest{Snapshot: id}).GetSnapshots()[0].GetState() == "kept"
 	})
 	return id
+}
+
+// awaitJournal waits for a new cluster's first checkpoint, which is late if no controller was elected at
+// the first attempt. It gives up soon, because a test may have made the bucket fail.
+func (c *Cluster) awaitJournal() {
+	cat := c.Nodes[0].Catalog
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+	defer cancel()
+	for cat.Enabled(catalog.FeatureRecovery) && ctx.Err() == nil {
+		if head, _, err := cat.JournalHead(ctx); err != nil || head.Checkpoint != 0 {
+			return
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
 }
 
 // Health returns the cluster's status.
