@@ -152,7 +152,7 @@ func (r *run) checkRecords(s *stream, number uint32) {
 		}
 	}
 	if sh.start > 0 && r.avoids(trimmedRecordServed) {
-		within(patience, read)
+		within(max(patience, r.timers.background), read) // Other brokers learn of a trim when it is archived.
 	} else {
 		read()
 	}
