@@ -16,8 +16,9 @@ import (
 const chart = "infra/deploy/helm/varve"
 
 func TestChart(t *testing.T) {
-	t.Parallel()
+	// No other test may fork meanwhile: its child would briefly keep the socket with which etcdkv tries its port.
 	api := startAPIServer(t)
+	t.Parallel()
 	for name, test := range map[string]func(*testing.T, *apiServer){
 		"the API server accepts each variant": testVariants,
 		"bad values are refused":              testBadValues,
