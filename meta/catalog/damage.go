@@ -24,7 +24,7 @@ const (
 )
 
 // Damage notes a shard whose archive is damaged, or a damaged object that belongs to no single shard.
-// A note is never proof: whoever acts on it checks the bucket.
+// A note is not proof, so callers must check the bucket before they act on it.
 type Damage struct {
 	Shard  meta.ShardID `json:"shard,omitzero"`
 	Offset meta.Offset  `json:"offset,omitempty"` // where the shard's damage was met

@@ -19,7 +19,7 @@ func leftOutCommand() *cobra.Command {
 		Short: "List, adopt and purge the streams that a restore left out",
 		Long: `List, adopt and purge the streams that are in the bucket, and that a restore left out.
 
-A stream that "restore --include" left out is reserved: nobody can create another of its name.
+A stream that "restore --include" left out is reserved: a new stream cannot use its name.
 A stream that was created after the snapshot of "restore --snapshot" is discarded: its name is
 free, and "varve cluster inherit" deletes it. Both can be adopted while they exist.`,
 		Example: "  varve left-out list",

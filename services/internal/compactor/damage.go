@@ -20,7 +20,7 @@ func Handles(key string) bool {
 	return strings.HasPrefix(key, pack.Folder) || strings.HasPrefix(key, pack.RootFolder)
 }
 
-// SurveyKey is the key of the note that says that a pack is lost, and that nobody knows whose slices it had.
+// SurveyKey is the key of the note for a lost pack whose shards are unknown.
 const SurveyKey = "survey"
 
 // readSuspects reads the catalog's notes of damaged packs, parts and roots.

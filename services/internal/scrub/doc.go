@@ -1,13 +1,13 @@
 // Package scrub checks that the cluster can be restored from its bucket, and repairs the damage that costs nothing.
 //
 // Every broker turns the damage that its store meets into a note in the catalog. A note is only a suspicion:
-// whoever is responsible checks the bucket, and then removes the note or marks it as lost.
+// the component listed below checks the bucket, and then removes the note or marks it as lost.
 //
 //	a shard's manifest, segment or slice   its leader, or the controller; see package archive
 //	a pack, an index part or a root        the compactor
 //	a claim, a marker, a tombstone,        the controller, which derives them from the catalog
 //	the journal, a snapshot's descriptor
-//	a part of a snapshot                   nobody can derive it, so the snapshot is marked as lost
+//	a part of a snapshot                   it cannot be derived, so the snapshot is marked as lost
 //
 // The controller also plans a restore of each new snapshot. That reads no record, but meets every object that
 // is missing or truncated. It also deletes the streams that a restore has discarded.
