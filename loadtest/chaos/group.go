@@ -59,8 +59,15 @@ func startGroupLoad(ctx context.Context, l *Load, scenario string) (finish func(
 		client, random := l.client(), rand.New(rand.NewPCG(l.seed, uint64(100+i)))
 		g.reading.Go(func() {
 			for reading.Err() == nil {
-				stay, cancel := context.WithTimeout(reading, time.Second+time.Duration(random.Int64N(int64(10*time.Second))))
+				stay, cancel := context.WithCancel(reading)
+				// Members stay once writing has ended. On a busy machine, a rebalance outlasts most of them.
+				timer := time.AfterFunc(time.Second+time.Duration(random.Int64N(int64(10*time.Second))), func() {
+					if writing.Err() == nil {
+						cancel()
+					}
+				})
 				g.member(stay, writing, client)
+				timer.Stop()
 				cancel()
 			}
 		})
@@ -117,11 +124,13 @@ func (g *groupLoad) finish(ctx context.Context) error {
 
 // drained returns the next offset of each shard once the group has no lag.
 func (g *groupLoad) drained(ctx context.Context) ([]uint64, error) {
-	for {
+	last := "none"
+	for answers := 0; ; answers++ {
 		described, err := g.admin.DescribeGroup(ctx, g.name, g.stream)
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("not every shard was read to its end: %w; the last of %d descriptions: %s", err, answers, last)
 		}
+		last = described.String()
 		var tails []uint64
 		for _, s := range described.GetShards() {
 			if s.GetError() == "" && s.GetLag() == 0 {
@@ -131,8 +140,6 @@ func (g *groupLoad) drained(ctx context.Context) ([]uint64, error) {
 		if len(tails) == groupShards {
 			return tails, nil
 		}
-		if err := cluster.Sleep(ctx, 100*time.Millisecond); err != nil {
-			return nil, fmt.Errorf("only %d of %d shards were read to their end: %w", len(tails), groupShards, err)
-		}
+		_ = cluster.Sleep(ctx, 100*time.Millisecond) // The next call reports the end of ctx.
 	}
 }

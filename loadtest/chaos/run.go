@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"text/tabwriter"
 	"time"
 
@@ -82,10 +83,18 @@ func (c *Cluster) Run(ctx context.Context, s Scenario, seed uint64, beat time.Du
 	err = errors.Join(stage.rest(ctx), s.run(stage, ctx))
 	c.Network.Heal() // it may have broken off
 	err = errors.Join(err, c.Serving(ctx))
-	stopSmall()
-	err = errors.Join(err, finishGroup(ctx), finishQueue(ctx), finishTable(ctx))
+	// All writers stop together, so that no reader has to catch up on a saturated machine.
+	load.stop()
+	var finishing sync.WaitGroup
+	var group, queue, table error
+	finishing.Go(stopSmall)
+	finishing.Go(func() { group = finishGroup(ctx) })
+	finishing.Go(func() { queue = finishQueue(ctx) })
+	finishing.Go(func() { table = finishTable(ctx) })
+	finishing.Go(func() { r.Kafka, r.Err = kafka.finish(ctx) })
+	finishing.Wait()
+	err = errors.Join(err, group, queue, table)
 	h, unfinished := load.Finish(ctx)
-	r.Kafka, r.Err = kafka.finish(ctx)
 	r.Report, r.Pause, r.Err = check.Check(&h), longestPause(&h), errors.Join(err, unfinished, r.Err)
 	r.Err = errors.Join(r.Err, stage.audit(ctx, &r.Report))
 	return r
