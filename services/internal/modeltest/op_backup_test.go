@@ -56,6 +56,9 @@ func (r *run) damageDerivable() {
 		r.say("restore into another bucket, and check that cluster")
 		r.checkRestore(restoration{acceptLoss: true}, r.model)
 	}
+	if kind == "root" && r.flipped { // The new root names every pack, and those of an earlier cluster stay as they are.
+		r.confirm()
+	}
 	id := r.uncheckedSnapshot()
 	within(r.timers.background, func() {
 		if health := call[v1.GetClusterHealthResponse](r, &v1.GetClusterHealthRequest{}); health.GetBackup().GetVerifiedSnapshot() != id && !r.hasLaterSnapshot(id) {
@@ -91,6 +94,7 @@ func (r *run) damageRecord() {
 	own, _ := r.target.buckets()
 	_, err := nodetest.FlipText(context.Background(), own, w.values[0])
 	must(err)
+	r.flipped = true
 	shard := &v1.ShardName{Stream: s.name, Incarnation: s.incarnation, Shard: number}
 	within(r.timers.background, func() {
 		done := call[v1.RepairDamageResponse](r, &v1.RepairDamageRequest{Damage: &v1.Damage{Subject: &v1.Damage_Shard{Shard: shard}}, Apply: true})

@@ -91,6 +91,7 @@ type run struct {
 	restored  bool                 // The bucket has had an earlier cluster.
 	rewound   bool                 // A restore to a snapshot has discarded streams.
 	inherited bool                 // The operator has said that the earlier cluster is gone.
+	flipped   bool                 // A pack has been damaged, and may still be in the bucket.
 	fault     *fault               // The one in progress, or nil.
 	touched   *stream              // The one that the current step has picked.
 	serial    int
