@@ -1,6 +1,8 @@
 package tiering
 
 import (
+	"context"
+	"math"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
@@ -10,9 +12,19 @@ import (
 // An earlier lineage may have gone on with other records at the same offsets. Its segments stay in the
 // bucket, and must never stand in for those of the shard's own history.
 
+// RestoredFrom limits the segments of earlier generations to those that the restore of a shard took over.
+// A bucket without packs does not show that. No other call may be running.
+func (v *Salvager) RestoredFrom(origin Inheritance) { v.s.origin = origin }
+
 // restoredOf returns the offset from which a restore is known to have discarded a lineage's records.
 func (a *auditor) restoredOf(lineage meta.Lineage) meta.Offset {
 	limit := meta.MaxOffset
+	if origin := a.s.origin; origin.Lineage != 0 && lineage.Generation() < a.s.Generation() {
+		if lineage > origin.Lineage {
+			return 0
+		}
+		limit = origin.Next
+	}
 	for at := a.m.Lineage; at.Generation() > lineage.Generation(); {
 		for i := range a.entries {
 			if e := &a.entries[i]; e.Lineage.Generation() == at.Generation() {
@@ -47,4 +59,20 @@ func (a *auditor) continues(lineage meta.Lineage, next meta.Offset) bool {
 		k, _ := ParseSegmentKey(ref.Key)
 		return k.Lineage == lineage && next <= ref.NextOffset
 	})
+}
+
+// firstAppended returns the LSN at which a lineage's oldest segment begins, or the highest LSN. A compacted
+// segment does not count, because it may hold the records of an earlier lineage. The objects are newest first.
+func (v *Salvager) firstAppended(ctx context.Context, lineage meta.Lineage, objects []objectKey) (meta.LSN, error) {
+	for _, o := range slices.Backward(objects) {
+		if o.kind != GarbageSegment || o.since.Lineage != lineage {
+			continue
+		}
+		if _, compaction, err := v.s.describe(ctx, o.key); err != nil && !missingOrCorrupt(err) {
+			return 0, err
+		} else if compaction == nil {
+			return o.since.Mark, nil
+		}
+	}
+	return math.MaxInt64, nil
 }

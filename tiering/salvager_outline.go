@@ -70,8 +70,16 @@ func (v *Salvager) Outline(ctx context.Context, shard meta.ShardID, h History) (
 	slices.SortFunc(objects, func(a, b objectKey) int { return pack.MarkID(b.since).Compare(pack.MarkID(a.since)) })
 	var out *Outline
 	var end remnant
+	var later meta.Lineage
 	for through := h.Through; !through.IsZero(); through = h.before(through.Lineage, objects, entries) {
-		found, err := v.remnants(ctx, shard, through, objects, entries)
+		limit := through.Mark
+		if out != nil && limit == math.MaxInt64 { // Only the later lineage's segments show what it has discarded.
+			if limit, err = v.firstAppended(ctx, later, objects); err != nil {
+				return nil, err
+			}
+		}
+		later = through.Lineage
+		found, err := v.remnants(ctx, shard, through, limit, objects, entries)
 		if err != nil {
 			return nil, err
 		}
@@ -135,14 +143,17 @@ func (h History) before(lineage meta.Lineage, objects []objectKey, entries []pac
 	return earlier
 }
 
-// remnants returns the newest readable manifest, slices and segments of one lineage, up to a mark.
-func (v *Salvager) remnants(ctx context.Context, shard meta.ShardID, through ManifestID, objects []objectKey, entries []pack.Entry) (found []remnant, err error) {
+// remnants returns the newest readable manifest, slices and segments of one lineage, up to a mark. Manifests and
+// segments must end at or before limit.
+func (v *Salvager) remnants(
+	ctx context.Context, shard meta.ShardID, through ManifestID, limit meta.LSN, objects []objectKey, entries []pack.Entry,
+) (found []remnant, err error) {
 	within := func(id ManifestID) bool {
 		return id.Lineage == through.Lineage && id.Mark != 0 && id.Mark <= through.Mark
 	}
 	var done [GarbageManifest + 1]bool
 	for _, o := range objects {
-		if !within(o.since) || done[o.kind] || o.kind == GarbageIndex {
+		if !within(o.since) || done[o.kind] || o.kind == GarbageIndex || o.kind == GarbageSegment && o.since.Mark >= limit {
 			continue
 		}
 		r := remnant{lists: true}
@@ -154,7 +165,7 @@ func (v *Salvager) remnants(ctx context.Context, shard meta.ShardID, through Man
 		if err != nil && !missingOrCorrupt(err) {
 			return nil, err
 		}
-		if err == nil && r.ArchivedEnd <= through.Mark {
+		if err == nil && r.ArchivedEnd <= limit {
 			found, done[o.kind] = append(found, r), len(r.State) > 0
 		}
 	}

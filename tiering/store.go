@@ -134,7 +134,8 @@ type Store struct {
 	deletes deleter
 	small   smallSegments
 	packs   packViews
-	fixed   *Packs // unless nil, it replaces the views; see [Salvager.Use]
+	fixed   *Packs      // unless nil, it replaces the views; see [Salvager.Use]
+	origin  Inheritance // see [Salvager.RestoredFrom]
 	reports chan *DamagedError
 	marked  atomic.Uint32 // the newest generation whose level marker was seen
 

@@ -90,9 +90,25 @@ func (p *repair) toRead(ctx context.Context, in *inspection, start meta.Offset) 
 	return tiering.OffsetRange{First: at, Next: at + 1}
 }
 
+// search tells the salvager which slices and segments may belong to the shard.
+func (p *repair) search(ctx context.Context, row catalog.ShardRow) error {
+	cuts, err := p.a.opts.Catalog.Cuts(ctx, row)
+	if err != nil {
+		return err
+	}
+	var origin tiering.Inheritance
+	for _, cut := range cuts { // An interrupted adoption may have left a cut that shares nothing.
+		if cut.Lineage.Generation() < row.Lineage.Generation() && cut.Next >= origin.Next {
+			origin = tiering.Inheritance(cut)
+		}
+	}
+	p.salvager.RestoredFrom(origin)
+	return p.salvager.SearchAllPacks(ctx, p.id)
+}
+
 // inspect audits the manifest of the mark that the log relies on. Its range ends at end.
 func (p *repair) inspect(ctx context.Context, row catalog.ShardRow, mark, end meta.LSN) (*inspection, error) {
-	if err := p.salvager.SearchAllPacks(ctx, p.id); err != nil {
+	if err := p.search(ctx, row); err != nil {
 		return nil, err
 	}
 	store := p.salvager.Store()
@@ -151,7 +167,7 @@ func (p *repair) inspectMark(ctx context.Context, row catalog.ShardRow, head ent
 // inspectBase audits the manifest of a row's base. If that is lost, the shard's state is made
 // from current, or if that is nil from the newest state that the bucket still has.
 func (p *repair) inspectBase(ctx context.Context, row catalog.ShardRow, current *replica.State) (*inspection, error) {
-	if err := p.salvager.SearchAllPacks(ctx, p.id); err != nil {
+	if err := p.search(ctx, row); err != nil {
 		return nil, err
 	}
 	store, base := p.salvager.Store(), row.Base
@@ -176,8 +192,9 @@ func (p *repair) inspectBase(ctx context.Context, row catalog.ShardRow, current 
 		ArchivedEnd: min(base.Through+1, base.Mark), NextOffset: base.Next, Row: catalog.EncodeStream(stream),
 	}
 	in := &inspection{manifest: m, cause: cause, stateLost: current == nil && !left.HasStateOf(ManifestID(base), base.Through)}
-	// An earlier lineage may have gone on with other entries after the base.
-	if left.ArchivedEnd > m.ArchivedEnd || left.NextOffset > m.NextOffset {
+	// An earlier lineage may have gone on with other entries after the base, or with a trim that a restore undid.
+	unproven := left.Lineage.Generation() < base.Lineage.Generation() && !p.a.opts.Store.HasPacks()
+	if left.ArchivedEnd > m.ArchivedEnd || left.NextOffset > m.NextOffset || unproven && left.StartOffset > 0 {
 		left = new(tiering.Outline)
 	}
 	if current == nil && left.State != nil {

@@ -64,6 +64,9 @@ func (sh *Shard) rewritten() bool {
 // Rewrite stores the new manifests in the cluster's bucket, which has the plan's objects and the given
 // packs, and tells the catalog how far readers' cursors stay valid. It can be repeated.
 func (p *Plan) Rewrite(ctx context.Context, to *tiering.Store, packs *tiering.Packs, cat *catalog.Catalog) error {
+	if err := p.noteEmptied(ctx, cat); err != nil {
+		return err
+	}
 	target := tiering.NewSalvager(to)
 	defer target.Close()
 	target.Use(packs)
@@ -75,6 +78,21 @@ func (p *Plan) Rewrite(ctx context.Context, to *tiering.Store, packs *tiering.Pa
 		}
 		if err != nil {
 			return fmt.Errorf("writing the manifest of shard %s: %w", sh.id, err)
+		}
+		return nil
+	})
+}
+
+// noteEmptied records which shards begin without records although the bucket has segments of them.
+func (p *Plan) noteEmptied(ctx context.Context, cat *catalog.Catalog) error {
+	return forEach(ctx, parallel, p.restored, func(ctx context.Context, s *stream) error {
+		for _, sh := range s.shards[:s.row.Shards] {
+			if sh.Mark != 0 || sh.lastSegment.IsZero() || s.fate != restored {
+				continue
+			}
+			if err := cat.ImportCut(ctx, p.rowOf(sh), catalog.Cut{Lineage: sh.lastSegment.Lineage}); err != nil {
+				return err
+			}
 		}
 		return nil
 	})

@@ -1,0 +1,96 @@
+package scrub_test
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/journal"
+	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/restore"
+)
+
+func withoutPacks() nodetest.Options {
+	return nodetest.Options{Flags: []string{"--shared-below=0", "--hibernate-after=5s", "--cache-disk=0"}}
+}
+
+// loseManifests stops a cluster, and deletes all manifests but the given ones.
+func loseManifests(c *nodetest.Cluster, except []string) {
+	c.Kill()
+	lost := slices.DeleteFunc(c.Keys("manifests/"), func(key string) bool { return slices.Contains(except, key) })
+	c.Must(c.Bucket.Delete(c.Context(), lost))
+}
+
+// afterRewind stops a restored cluster whose shard holds the kept records, "second" and "last", and deletes that
+// cluster's manifests. The bucket has no packs, and still has a discarded record at the offset of "second".
+func afterRewind(t *testing.T, kept []string, test func(*nodetest.Cluster, meta.ShardID)) {
+	nodetest.Run(t, withoutPacks(), func(_ *testing.T, c *nodetest.Cluster) {
+		id := c.Create("t/a", 1)[0]
+		for _, value := range kept {
+			c.Archive(id, value)
+			c.AwaitHibernation(id)
+		}
+		snapshot := c.Snapshot()
+		c.Archive(id, "discarded")
+		c.Kill()
+		old := c.Keys("manifests/")
+		c, _ = c.Restored(c.Bucket, restore.Options{Snapshot: snapshot})
+		c.Archive(id, "second")
+		c.AwaitHibernation(id)
+		c.Archive(id, "last")
+		c.AwaitHibernation(id) // The row no longer says where the restore continued.
+		loseManifests(c, old)
+		test(c, id)
+	})
+}
+
+func TestARebuiltManifestHasNoDiscardedSegment(t *testing.T) {
+	for _, kept := range [][]string{{"kept"}, nil} {
+		afterRewind(t, kept, func(c *nodetest.Cluster, id meta.ShardID) {
+			for _, key := range c.Keys("streams/") {
+				data, _, err := c.Bucket.Load(c.Context(), key, 1<<20)
+				c.Must(err)
+				if bytes.Contains(data, []byte("second")) {
+					c.Must(c.Bucket.Delete(c.Context(), []string{key}))
+				}
+			}
+			c.Start()
+			_, err := c.Any().SDK().RepairShardWith(c.Context(), sdk.Shard{Stream: "t/a"}, sdk.RepairOptions{GiveUpGaps: true})
+			c.Must(err)
+			c.Holds(id, append(kept, "last")...)
+		})
+	}
+}
+
+func TestARestoreWithoutJournalIgnoresADiscardedManifest(t *testing.T) {
+	afterRewind(t, []string{"kept"}, func(c *nodetest.Cluster, id meta.ShardID) {
+		c.Must(c.Bucket.Delete(c.Context(), c.Keys(journal.Folder)))
+		c, _ = c.Restored(c.Bucket, restore.Options{AcceptLoss: true})
+		c.Holds(id, "kept", "second", "last")
+	})
+}
+
+func TestARepairDoesNotRepeatADiscardedTrim(t *testing.T) {
+	nodetest.Run(t, withoutPacks(), func(_ *testing.T, c *nodetest.Cluster) {
+		id, shard := c.Create("t/a", 1)[0], sdk.Shard{Stream: "t/a"}
+		c.Archive(id, "a", "b", "c")
+		snapshot := c.Snapshot()
+		_, err := c.Any().SDK().Trim(c.Context(), shard, 2)
+		c.Must(err)
+		c.AwaitHibernation(id)
+		c.Kill()
+		old := c.Keys("manifests/")
+		c, _ = c.Restored(c.Bucket, restore.Options{Snapshot: snapshot})
+		for _, group := range []string{"f", "g", "h", "i"} { // The log passes the LSN of the trim without a segment.
+			c.Commit(id, group, 1)
+			c.AwaitHibernation(id)
+		}
+		loseManifests(c, old)
+		c.Start()
+		_, err = c.Any().SDK().RepairShardWith(c.Context(), shard, sdk.RepairOptions{GiveUpGaps: true})
+		c.Must(err)
+		c.Holds(id, "a", "b", "c")
+	})
+}
