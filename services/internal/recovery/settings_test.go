@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/journal"
@@ -126,5 +128,21 @@ func adoptUnderOlderDefaults(t *testing.T, o nodetest.Options) {
 		c.Archive(id, "c")
 		c.Advance(time.Minute)
 		c.Holds(id, "a", "b", "c")
+	})
+}
+
+func TestTheShorterRetentionOfALeftOutStreamIsNotDoubted(t *testing.T) {
+	nodetest.Run(t, quick(), func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("t/a", 1)[0]
+		c.Archive(id, "a")
+		c.Archive(c.Create("t/b", 1)[0], "b")
+		_, err := c.Any().SDK().UpdateStream(c.Context(), "t/a", &sdk.StreamSettings{RetentionAge: durationpb.New(time.Hour)}, 0, 0)
+		c.Must(err)
+		c.Kill()
+		c, _ = c.Restored(c.Bucket, restore.Options{Include: []string{"t/b"}})
+		c.Kill()
+		if _, result := c.Restored(c.Bucket, restore.Options{}); result.Unconfirmed != "" {
+			t.Errorf("the restore doubts its settings because %s, want no doubt", result.Unconfirmed)
+		}
 	})
 }
