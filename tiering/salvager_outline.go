@@ -29,6 +29,8 @@ type Outline struct {
 	stateEnd, stateMark meta.LSN
 	// LastTime is the append time of the newest record that was seen.
 	LastTime meta.Micros
+	// TrimUnproven says that the start offset in the state may come from a trim that a restore has undone.
+	TrimUnproven bool
 
 	listed       meta.Offset // where the lists end
 	base         Inheritance
@@ -41,7 +43,8 @@ type remnant struct {
 	lists bool // the manifest's lists are complete
 	last  meta.Micros
 	// compacted marks a segment that may cover old records of an earlier lineage.
-	compacted bool
+	compacted    bool
+	trimUnproven bool
 }
 
 // Outline finds the furthest point of a history that a manifest, a slice or a segment describes. It
@@ -85,6 +88,12 @@ func (v *Salvager) Outline(ctx context.Context, shard meta.ShardID, h History) (
 		}
 		slices.SortStableFunc(found, func(a, b remnant) int { return cmp.Compare(b.ArchivedEnd, a.ArchivedEnd) })
 		for _, r := range found {
+			// A restore may have undone an earlier generation's trim, unless this is the mark that it continued.
+			if through.Mark == math.MaxInt64 && r.Lineage.Generation() < h.Through.Lineage.Generation() && r.StartOffset > 0 {
+				r.Manifest = new(*r.Manifest)
+				r.StartOffset, r.Older, r.Segments, r.Packed = 0, nil, nil, nil
+				r.lists, r.trimUnproven = false, true
+			}
 			if out == nil || end.compacted && r.ArchivedEnd > end.ArchivedEnd {
 				next := &Outline{Manifest: *r.Manifest}
 				if out != nil {
@@ -111,6 +120,7 @@ func (o *Outline) add(r remnant) bool {
 	}
 	if o.State == nil && len(r.State) > 0 {
 		o.State, o.stateEnd, o.stateMark, o.stateLineage = r.State, r.ArchivedEnd, r.Mark, r.Lineage
+		o.TrimUnproven = r.trimUnproven
 	}
 	if r.Lineage < o.Lineage && o.base == (Inheritance{}) {
 		o.base = Inheritance{r.Lineage, r.NextOffset}

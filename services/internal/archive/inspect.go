@@ -192,14 +192,16 @@ func (p *repair) inspectBase(ctx context.Context, row catalog.ShardRow, current 
 		ArchivedEnd: min(base.Through+1, base.Mark), NextOffset: base.Next, Row: catalog.EncodeStream(stream),
 	}
 	in := &inspection{manifest: m, cause: cause, stateLost: current == nil && !left.HasStateOf(ManifestID(base), base.Through)}
-	// An earlier lineage may have gone on with other entries after the base, or with a trim that a restore undid.
-	unproven := left.Lineage.Generation() < base.Lineage.Generation() && !p.a.opts.Store.HasPacks()
-	if left.ArchivedEnd > m.ArchivedEnd || left.NextOffset > m.NextOffset || unproven && left.StartOffset > 0 {
+	// An earlier lineage may have gone on with other entries after the base.
+	if left.ArchivedEnd > m.ArchivedEnd || left.NextOffset > m.NextOffset {
 		left = new(tiering.Outline)
 	}
 	if current == nil && left.State != nil {
 		if current, err = replica.DecodeState(left.State); err != nil {
 			return nil, err
+		}
+		if left.TrimUnproven {
+			current.ForgetTrims()
 		}
 	}
 	m.StartOffset = left.StartOffset

@@ -79,6 +79,9 @@ func (p *Plan) rebuild(ctx context.Context, sh *Shard, history tiering.History) 
 	}
 	o.Mark = max(o.Mark, o.ArchivedEnd)
 	state = replica.SalvageState(state, o.ArchivedEnd-1, o.Mark, o.NextOffset, o.LastTime)
+	if o.TrimUnproven {
+		state.ForgetTrims()
+	}
 	state.TrimTo(o.StartOffset)
 	setState(&o.Manifest, state)
 	audit, err := p.salvager.Audit(ctx, o)

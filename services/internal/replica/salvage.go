@@ -104,3 +104,6 @@ func SalvageState(from *State, lsn, mark meta.LSN, next meta.Offset, lastTime me
 	s.rebase(lsn, mark)
 	return &s
 }
+
+// ForgetTrims sets the start offset to 0.
+func (s *State) ForgetTrims() { s.start = 0 }

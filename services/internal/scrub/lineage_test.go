@@ -64,18 +64,36 @@ func TestARebuiltManifestHasNoDiscardedSegment(t *testing.T) {
 	}
 }
 
+func restoreWithoutJournal(c *nodetest.Cluster) *nodetest.Cluster {
+	c.Must(c.Bucket.Delete(c.Context(), c.Keys(journal.Folder)))
+	c, _ = c.Restored(c.Bucket, restore.Options{AcceptLoss: true})
+	return c
+}
+
 func TestARestoreWithoutJournalIgnoresADiscardedManifest(t *testing.T) {
 	afterRewind(t, []string{"kept"}, func(c *nodetest.Cluster, id meta.ShardID) {
-		c.Must(c.Bucket.Delete(c.Context(), c.Keys(journal.Folder)))
-		c, _ = c.Restored(c.Bucket, restore.Options{AcceptLoss: true})
-		c.Holds(id, "kept", "second", "last")
+		restoreWithoutJournal(c).Holds(id, "kept", "second", "last")
 	})
 }
 
-func TestARepairDoesNotRepeatADiscardedTrim(t *testing.T) {
-	nodetest.Run(t, withoutPacks(), func(_ *testing.T, c *nodetest.Cluster) {
+func TestADiscardedTrimIsNotRepeated(t *testing.T) {
+	repair := func(c *nodetest.Cluster) *nodetest.Cluster {
+		c.Start()
+		_, err := c.Any().SDK().RepairShardWith(c.Context(), sdk.Shard{Stream: "t/a"}, sdk.RepairOptions{GiveUpGaps: true})
+		c.Must(err)
+		return c
+	}
+	recoverAfterDiscardedTrim(t, repair)
+	recoverAfterDiscardedTrim(t, repair, "d")
+	recoverAfterDiscardedTrim(t, restoreWithoutJournal, "d")
+}
+
+func recoverAfterDiscardedTrim(t *testing.T, recovered func(*nodetest.Cluster) *nodetest.Cluster, later ...string) {
+	nodetest.Run(t, withoutPacks(), func(t *testing.T, c *nodetest.Cluster) {
 		id, shard := c.Create("t/a", 1)[0], sdk.Shard{Stream: "t/a"}
-		c.Archive(id, "a", "b", "c")
+		c.Archive(id, "a")
+		c.Archive(id, "b", "c")
+		c.Commit(id, "e", 3)
 		snapshot := c.Snapshot()
 		_, err := c.Any().SDK().Trim(c.Context(), shard, 2)
 		c.Must(err)
@@ -87,10 +105,15 @@ func TestARepairDoesNotRepeatADiscardedTrim(t *testing.T) {
 			c.Commit(id, group, 1)
 			c.AwaitHibernation(id)
 		}
+		for _, value := range later {
+			c.Archive(id, value)
+			c.AwaitHibernation(id)
+		}
 		loseManifests(c, old)
-		c.Start()
-		_, err = c.Any().SDK().RepairShardWith(c.Context(), shard, sdk.RepairOptions{GiveUpGaps: true})
-		c.Must(err)
-		c.Holds(id, "a", "b", "c")
+		c = recovered(c)
+		c.Holds(id, append([]string{"a", "b", "c"}, later...)...)
+		if got := c.Position(id, "e"); got != 3 {
+			t.Errorf("the position from before the restore is %d, want 3", got)
+		}
 	})
 }
