@@ -36,7 +36,7 @@ func TestConsolePages(t *testing.T) {
 		}
 	})
 	// These scripts depend on the state of the whole cluster. The last one kills a broker.
-	for _, script := range []string{"cluster", "layout", "failure"} {
+	for _, script := range []string{"namespaces", "cluster", "layout", "failure"} {
 		t.Run(script, func(t *testing.T) { run(t, p.node(t, c, script+".test.js")) })
 	}
 }

@@ -60,16 +60,6 @@ suite("streams", async (scenario) => {
     await ui.role("img", "0 to 2 in the bucket, 3 to 4 in the log").waitFor();
   });
 
-  await scenario("a namespace is created and deleted", async (ui) => {
-    await ui.open("streams", { view: "namespaces", q: "team" });
-    await ui.click("Create namespace");
-    await ui.finish("Create", { Name: "team", "Default shards": "4" });
-    await ui.rows("Namespaces", ["Name", "Default shards"], [["team", "4"]]);
-    await ui.click("Delete team");
-    await ui.finish("Delete");
-    await ui.text("No namespace matches");
-  });
-
   await scenario("hostile and unknown locations get an error state", async (ui) => {
     const name = hostile.markup + hostile.quotes;
     ui.expectFailure(400, "");

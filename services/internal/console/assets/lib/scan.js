@@ -1,7 +1,7 @@
 // @ts-check
 // Lists objects that the API can find only through their streams, such as queues and tables.
 
-import { call } from "./api.js";
+import { call, hasCode } from "./api.js";
 import { fill, h } from "./dom.js";
 import { search } from "./form.js";
 import { plural } from "./format.js";
@@ -116,7 +116,11 @@ async function* streamBatches(text, pageSize, signal) {
   for await (const { namespaces = [] } of pages("CatalogService/ListNamespaces", { prefix: only }, signal)) {
     for (const { name: namespace } of namespaces) {
       if (only && namespace !== only) return; // Names are sorted, so an exact match comes first.
-      for await (const { streams = [] } of pages("CatalogService/ListStreams", { namespace, prefix, pageSize }, signal)) yield streams;
+      try {
+        for await (const { streams = [] } of pages("CatalogService/ListStreams", { namespace, prefix, pageSize }, signal)) yield streams;
+      } catch (error) {
+        if (!hasCode(error, "not_found")) throw error; // The namespace may have been deleted since it was listed.
+      }
     }
   }
 }
