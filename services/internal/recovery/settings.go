@@ -88,13 +88,13 @@ func (p *Plan) doubtAbout(s *stream) string {
 // staleRow is for how long after a change of settings a leader may still archive the earlier ones.
 const staleRow = meta.Micros(time.Minute / time.Microsecond)
 
-// recordedAsOf returns the time up to which records may have been archived with an older row than the recorded one.
-func (p *Plan) recordedAsOf(s *stream) meta.Micros {
-	at := p.Journal.Updated[s.name] + staleRow
+// recordedAsOf returns the time up to which records may have been archived with an older row than the recorded
+// one, if a change takes the given delay to reach the leaders.
+func (p *Plan) recordedAsOf(s *stream, delay meta.Micros) meta.Micros {
 	if s.leftOut != nil {
-		at = max(at, s.leftOut.AsOf)
+		return s.leftOut.AsOf
 	}
-	return at
+	return p.Journal.Updated[s.name] + delay
 }
 
 // chooseRow sets a stream's row. It says why that is a guess, or returns "".
@@ -106,7 +106,7 @@ func (p *Plan) chooseRow(s *stream) (doubt string) {
 	case p.Exact:
 		s.row, shards = *s.captured, 0
 	// Nothing else shows that the journal has lost its last entries, as in a plain copy of a live bucket.
-	case s.recorded != nil && archived != nil && current && appended > p.recordedAsOf(s) && p.keepsLess(s.recorded, archived):
+	case s.recorded != nil && archived != nil && current && appended > p.recordedAsOf(s, staleRow) && p.keepsLess(s.recorded, archived):
 		s.row = *s.recorded
 		doubt = fmt.Sprintf("the newest records of stream %s were archived with a longer retention than the journal gives it", s.name)
 	case s.recorded != nil && (current || archived == nil):

@@ -146,3 +146,21 @@ func TestTheShorterRetentionOfALeftOutStreamIsNotDoubted(t *testing.T) {
 		}
 	})
 }
+
+func TestAdoptionAfterALostJournalEntryExpiresNothing(t *testing.T) {
+	nodetest.Run(t, quick(), func(_ *testing.T, c *nodetest.Cluster) {
+		id := c.Create("t/a", 1)[0]
+		c.Archive(c.Create("t/b", 1)[0], "b")
+		retain(c, id, 1)
+		c.Advance(10 * time.Second)
+		withoutJournal(c, func() {
+			retain(c, id, 100)
+			archiveEach(c, id, "a", "b")
+		})
+		c, _ = c.Restored(c.Bucket, restore.Options{Include: []string{"t/b"}})
+		adopt(c, "t/a")
+		c.Archive(id, "c")
+		c.Advance(time.Minute)
+		c.Holds(id, "a", "b", "c")
+	})
+}

@@ -47,19 +47,21 @@ func afterRewind(t *testing.T, kept []string, test func(*nodetest.Cluster, meta.
 }
 
 func TestARebuiltManifestHasNoDiscardedSegment(t *testing.T) {
-	for _, kept := range [][]string{{"kept"}, nil} {
-		afterRewind(t, kept, func(c *nodetest.Cluster, id meta.ShardID) {
-			for _, key := range c.Keys("streams/") {
-				data, _, err := c.Bucket.Load(c.Context(), key, 1<<20)
-				c.Must(err)
-				if bytes.Contains(data, []byte("second")) {
-					c.Must(c.Bucket.Delete(c.Context(), []string{key}))
+	for name, kept := range map[string][]string{"restored with a record": {"kept"}, "restored empty": nil} {
+		t.Run(name, func(t *testing.T) {
+			afterRewind(t, kept, func(c *nodetest.Cluster, id meta.ShardID) {
+				for _, key := range c.Keys("streams/") {
+					data, _, err := c.Bucket.Load(c.Context(), key, 1<<20)
+					c.Must(err)
+					if bytes.Contains(data, []byte("second")) {
+						c.Must(c.Bucket.Delete(c.Context(), []string{key}))
+					}
 				}
-			}
-			c.Start()
-			_, err := c.Any().SDK().RepairShardWith(c.Context(), sdk.Shard{Stream: "t/a"}, sdk.RepairOptions{GiveUpGaps: true})
-			c.Must(err)
-			c.Holds(id, append(kept, "last")...)
+				c.Start()
+				_, err := c.Any().SDK().RepairShardWith(c.Context(), sdk.Shard{Stream: "t/a"}, sdk.RepairOptions{GiveUpGaps: true})
+				c.Must(err)
+				c.Holds(id, append(kept, "last")...)
+			})
 		})
 	}
 }
@@ -83,9 +85,9 @@ func TestADiscardedTrimIsNotRepeated(t *testing.T) {
 		c.Must(err)
 		return c
 	}
-	recoverAfterDiscardedTrim(t, repair)
-	recoverAfterDiscardedTrim(t, repair, "d")
-	recoverAfterDiscardedTrim(t, restoreWithoutJournal, "d")
+	t.Run("repair", func(t *testing.T) { recoverAfterDiscardedTrim(t, repair) })
+	t.Run("repair after an append", func(t *testing.T) { recoverAfterDiscardedTrim(t, repair, "d") })
+	t.Run("restore after an append", func(t *testing.T) { recoverAfterDiscardedTrim(t, restoreWithoutJournal, "d") })
 }
 
 func recoverAfterDiscardedTrim(t *testing.T, recovered func(*nodetest.Cluster) *nodetest.Cluster, later ...string) {
