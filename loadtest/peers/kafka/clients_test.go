@@ -126,7 +126,8 @@ func awaitShares(t *testing.T, m *topic, assigned func(member string) []int32, m
 func testGroup(t *testing.T, c *cluster, d driver) {
 	const group = "Billing"
 	m := create(t, c, d, "orders", 4)
-	read := map[string][]record{}
+	// The first records elect the leaders. A member that meets an election may join again and repeat records.
+	read := map[string][]record{"a": m.produce(t, d, "none")}
 	round := func(members ...string) {
 		t.Helper()
 		shares := awaitShares(t, m, func(name string) []int32 { return d.do(t, request{Op: "state", Member: name}).Assigned }, members...)

@@ -18,6 +18,9 @@ const (
 	// A fetch that could be answered still waits for the jobs that it has asked for itself: up to
 	// briefGrace if it has something to report, and otherwise up to longGrace.
 	briefGrace, longGrace = 100 * time.Millisecond, 500 * time.Millisecond
+	// firstGrace is how long it waits for a shard that the fetcher has never located. The alternative is
+	// an error, on which some clients leave their group and read records again.
+	firstGrace = 3 * time.Second
 )
 
 // FetchRequest reads shards of one namespace.
@@ -85,6 +88,7 @@ type fetchSlot struct {
 	changes uint64 // The shard's changes when it was last examined.
 	due     bool   // It must be examined even without a change.
 	done    bool
+	first   bool // No earlier call has asked for it.
 	located bool // It was located during this fetch.
 	awaited *int // The count of the fetch that includes its job, or nil.
 }
@@ -135,11 +139,11 @@ func (c *fetch) authorize(ctx context.Context, p access.Principal) {
 			c.fail(i, meta.Invalidf("the request names shard %d of stream %s twice", r.Shard, name))
 			continue
 		}
+		c.slots[i] = fetchSlot{shard: s, next: r.Offset, due: true, first: s.call == 0}
 		s.call, s.slot, s.used, s.offset, s.moved = c.calls, i, now, r.Offset, s.offset != r.Offset
 		if s.moved && s.running && s.queued == &c.reading {
 			s.cancel()
 		}
-		c.slots[i] = fetchSlot{shard: s, next: r.Offset, due: true}
 	}
 }
 
@@ -205,6 +209,9 @@ func (c *fetch) patience() time.Duration {
 	}
 	if c.urgent || c.size >= c.request.MinBytes || c.size > 0 && c.full || len(c.slots) == 0 {
 		wait = 0
+	}
+	if c.locates > 0 && slices.ContainsFunc(c.slots, func(s fetchSlot) bool { return s.first && !s.done && !s.shard.headKnown }) {
+		grace = firstGrace
 	}
 	if c.locates > 0 || c.readings > 0 && !c.full {
 		return max(wait, grace)

@@ -214,3 +214,23 @@ func TestARestartedBrokerReportsNoOldEnd(t *testing.T) {
 		wantFetched(t, c.fetch(fetchOf("orders", 1)), "1:b")
 	})
 }
+
+// delaying is a catalog that takes a second to read a shard of a topic whose name has "slow" in it.
+type delaying struct{ node.CatalogStore }
+
+func (d delaying) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+	if strings.HasPrefix(key, "shards/") && strings.Contains(key, "slow") {
+		time.Sleep(time.Second)
+	}
+	return d.CatalogStore.Get(ctx, key)
+}
+
+func TestAFirstFetchWaitsForAPartitionThatIsSlowToLocate(t *testing.T) {
+	bubble(t, settings{kv: func(kv node.CatalogStore) node.CatalogStore { return delaying{kv} }}, func(t *testing.T, w *world) {
+		w.createTopic("slow", 1)
+		w.Append(w.createTopic("quick", 1).Shard(0), "a")
+		r := fetchOf("quick", 0)
+		r.Topics = append(r.Topics, fetchOf("slow", 0).Topics...)
+		wantFetched(t, w.dial(w.Nodes[0]).fetch(r), "0:a", "")
+	})
+}
