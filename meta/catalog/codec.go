@@ -39,6 +39,7 @@ type streamWire struct {
 	Config      StreamConfig     `json:"config"`
 	Created     meta.Micros      `json:"created"`
 	Request     string           `json:"request"`
+	Updated     meta.Micros      `json:"updated,omitempty"`
 }
 
 type tombstoneWire struct {
@@ -173,9 +174,13 @@ func decodeNamespace(kv KeyValue) (NamespaceRow, error) {
 // EncodeStream returns a stream row's bytes as the catalog stores them; archive
 // marks and manifests repeat them, opaquely.
 func EncodeStream(s StreamRow) []byte {
+	level := max(s.Config.level(), shardsLevel(s.Shards))
+	if s.Updated != 0 {
+		level = recoveryLevel
+	}
 	return encode(streamWire{
-		Level: max(s.Config.level(), shardsLevel(s.Shards)), Namespace: s.Name.Namespace, Name: s.Name.Name, Incarnation: s.Incarnation,
-		Shards: s.Shards, Config: s.Config, Created: s.Created, Request: s.Request,
+		Level: level, Namespace: s.Name.Namespace, Name: s.Name.Name, Incarnation: s.Incarnation,
+		Shards: s.Shards, Config: s.Config, Created: s.Created, Request: s.Request, Updated: s.Updated,
 	})
 }
 
@@ -185,13 +190,13 @@ func DecodeStream(b []byte) (StreamRow, error) {
 }
 
 func decodeStream(kv KeyValue) (StreamRow, error) {
-	w, err := decode(kv, compactionLevel, func(w *streamWire) uint16 { return w.Level })
+	w, err := decode(kv, recoveryLevel, func(w *streamWire) uint16 { return w.Level })
 	if err != nil {
 		return StreamRow{}, err
 	}
 	s := StreamRow{
 		Name: meta.StreamName{Namespace: w.Namespace, Name: w.Name}, Incarnation: w.Incarnation,
-		Shards: w.Shards, Config: w.Config, Created: w.Created, Request: w.Request, Revision: kv.Mod,
+		Shards: w.Shards, Config: w.Config, Created: w.Created, Request: w.Request, Revision: kv.Mod, Updated: w.Updated,
 	}
 	if err := s.Name.Validate(); err != nil {
 		return StreamRow{}, corrupt(kv, err)

@@ -41,9 +41,6 @@ func (c *Catalog) withPending(t Transaction) Transaction {
 		if slices.ContainsFunc(journalDirs[:], within) || within(dirStreams) && !op.Delete {
 			ops = append(ops, pending(op))
 		}
-		if within(dirStreams) && !op.Delete && len(t.Then) == 1 { // an update of settings
-			ops = append(ops, pending(putRow(dirUpdated+op.Key[len(dirStreams):], meta.MicrosOf(c.opt.Now()))))
-		}
 	}
 	return Transaction{If: t.If, Then: ops}
 }

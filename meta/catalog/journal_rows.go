@@ -7,11 +7,8 @@ import (
 	"github.com/varve-io/varve/meta"
 )
 
-// These folders exist only in the journal. Both hold NS/NAME.
-const (
-	dirBases   = "bases/"   // the bases of a stream's shards
-	dirUpdated = "updated/" // when its settings were changed, if that was after the checkpoint
-)
+// dirBases has the bases of each stream's shards under NS/NAME. It exists only in the journal.
+const dirBases = "bases/"
 
 // Bases are the bases that the shards of a stream had in one generation. That generation's cluster
 // took over no other archive mark of an earlier one.
@@ -57,7 +54,6 @@ func basesOf(s StreamShards) []KeyValue {
 type Journal struct {
 	Export
 	Bases   map[meta.StreamName]Bases
-	Updated map[meta.StreamName]meta.Micros
 	Purged  []meta.Tombstone // See [Catalog.PurgedThrough].
 	LeftOut []LeftOut
 	// Unconfirmed is the result of [Catalog.Unconfirmed].
@@ -79,9 +75,7 @@ func (j *Journal) Apply(kv KeyValue) (err error) {
 	case strings.HasPrefix(kv.Key, dirLeftOut):
 		err = push(&j.LeftOut, kv, decodeLeftOut)
 	case strings.HasPrefix(kv.Key, dirBases):
-		err = addByName(&j.Bases, dirBases, kv)
-	case strings.HasPrefix(kv.Key, dirUpdated):
-		err = addByName(&j.Updated, dirUpdated, kv)
+		err = j.addBases(kv)
 	default:
 		level := j.Cluster.Level // The cluster's row does not have it.
 		err = j.line(kv)
@@ -90,14 +84,14 @@ func (j *Journal) Apply(kv KeyValue) (err error) {
 	return err
 }
 
-func addByName[T any](rows *map[meta.StreamName]T, dir string, kv KeyValue) error {
-	name, err := meta.UnescapeStreamName(kv.Key[len(dir):])
+func (j *Journal) addBases(kv KeyValue) error {
+	name, err := meta.UnescapeStreamName(kv.Key[len(dirBases):])
 	if err != nil {
 		return corrupt(kv, err)
 	}
-	if *rows == nil {
-		*rows = map[meta.StreamName]T{}
+	if j.Bases == nil {
+		j.Bases = map[meta.StreamName]Bases{}
 	}
-	(*rows)[name], err = decodeRow[T](kv)
+	j.Bases[name], err = decodeRow[Bases](kv)
 	return err
 }

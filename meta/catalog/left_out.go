@@ -23,8 +23,6 @@ type LeftOut struct {
 	Discarded bool `json:"discarded,omitempty"`
 	// Row is its encoded [StreamRow], or nil if only its archive has that.
 	Row []byte `json:"stream,omitempty"`
-	// AsOf is the time up to which records may have been archived with an older row.
-	AsOf meta.Micros `json:"as_of,omitempty"`
 	// Unproven says that its settings may not be the newest.
 	Unproven bool  `json:"unproven,omitempty"`
 	Bases    Bases `json:"bases"`

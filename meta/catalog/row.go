@@ -35,6 +35,8 @@ type StreamRow struct {
 	Created     meta.Micros
 	Request     string   // id of the request that created it
 	Revision    Revision // of the last write; not stored
+	// Updated is when the settings were last changed at format level 3 or above, or 0. It grows with each change.
+	Updated meta.Micros
 }
 
 // Shard names one of the stream's shards.

@@ -267,6 +267,9 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 		}
 		read := unchanged(streamKey(n), row.Revision, EncodeStream(row))
 		row.Config = cfg
+		if c.Level() >= recoveryLevel {
+			row.Updated = max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
+		}
 		r, err := c.commitJournaled(ctx, Transaction{
 			If:   read,
 			Then: []Op{{Key: streamKey(n), Value: EncodeStream(row)}},

@@ -12,6 +12,7 @@ import (
 type streamFacts struct {
 	common  unique.Handle[commonFacts]
 	created meta.Micros
+	updated meta.Micros
 	request string
 }
 
@@ -22,7 +23,7 @@ type commonFacts struct {
 }
 
 func factsOf(st *Stream) streamFacts {
-	return streamFacts{unique.Make(commonFacts{st.Config, st.Effective, st.Shards}), st.Created, st.Request}
+	return streamFacts{unique.Make(commonFacts{st.Config, st.Effective, st.Shards}), st.Created, st.Updated, st.Request}
 }
 
 func (f *streamFacts) known() bool { return f.common != unique.Handle[commonFacts]{} }
@@ -33,5 +34,5 @@ func (f *streamFacts) row(id meta.ShardID) (catalog.StreamRow, bool) {
 		return catalog.StreamRow{}, false
 	}
 	c := f.common.Value()
-	return catalog.StreamRow{Name: id.Stream, Incarnation: id.Incarnation, Shards: c.shards, Config: c.own, Created: f.created, Request: f.request}, true
+	return catalog.StreamRow{Name: id.Stream, Incarnation: id.Incarnation, Shards: c.shards, Config: c.own, Created: f.created, Updated: f.updated, Request: f.request}, true
 }

@@ -180,7 +180,6 @@ func (p *Plan) leaveOut(s *stream) {
 	var config catalog.StreamConfig
 	if s.recorded != nil {
 		l.Row, config = catalog.EncodeStream(*s.recorded), s.recorded.Config
-		l.AsOf = p.recordedAsOf(s, 0)
 	}
 	ns := s.name.Namespace
 	l.Unproven = l.Unproven || p.Exact && keepsLess(config.Over(p.defaults[ns]), config.Over(p.newestDefaults[ns]))

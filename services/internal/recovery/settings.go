@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -63,12 +62,6 @@ func keepsLess(a, b catalog.StreamConfig) bool {
 		tighter(a.RetentionRecords, b.RetentionRecords) || a.CompactionLag < b.CompactionLag || a.DeleteRetention < b.DeleteRetention
 }
 
-// keepsLess compares two rows of a stream under the defaults of its namespace.
-func (p *Plan) keepsLess(a, b *catalog.StreamRow) bool {
-	defaults := p.defaults[a.Name.Namespace]
-	return keepsLess(a.Config.Over(defaults), b.Config.Over(defaults))
-}
-
 // doubtAbout says why the recorded settings of a stream may not be its newest, or returns "".
 func (p *Plan) doubtAbout(s *stream) string {
 	switch j := p.Journal; {
@@ -85,31 +78,23 @@ func (p *Plan) doubtAbout(s *stream) string {
 	}
 }
 
-// staleRow is for how long after a change of settings a leader may still archive the earlier ones.
-const staleRow = meta.Micros(time.Minute / time.Microsecond)
-
-// recordedAsOf returns the time up to which records may have been archived with an older row than the recorded
-// one, if a change takes the given delay to reach the leaders.
-func (p *Plan) recordedAsOf(s *stream, delay meta.Micros) meta.Micros {
-	if s.leftOut != nil {
-		return s.leftOut.AsOf
-	}
-	return p.Journal.Updated[s.name] + delay
-}
-
 // chooseRow sets a stream's row. It says why that is a guess, or returns "".
 func (p *Plan) chooseRow(s *stream) (doubt string) {
 	incarnation := s.row.Incarnation
-	archived, appended, shards, agree := s.archivedRow()
+	archived, shards, agree := s.archivedRow()
 	current := p.Journal.Doubt == "" && p.Journal.Generation >= p.Newest && (s.leftOut == nil || !s.leftOut.Unproven)
+	var updated meta.Micros
+	if s.recorded != nil {
+		updated = s.recorded.Updated
+	}
 	switch {
 	case p.Exact:
 		s.row, shards = *s.captured, 0
 	// Nothing else shows that the journal has lost its last entries, as in a plain copy of a live bucket.
-	case s.recorded != nil && archived != nil && current && appended > p.recordedAsOf(s, staleRow) && p.keepsLess(s.recorded, archived):
-		s.row = *s.recorded
-		doubt = fmt.Sprintf("the newest records of stream %s were archived with a longer retention than the journal gives it", s.name)
-	case s.recorded != nil && (current || archived == nil):
+	case archived != nil && archived.Updated > updated:
+		s.row = *archived
+		doubt = fmt.Sprintf("records of stream %s were archived with newer settings than the journal has", s.name)
+	case s.recorded != nil && (current || archived == nil || archived.Updated < updated):
 		s.row = *s.recorded
 	case archived != nil:
 		s.row = *archived
@@ -131,9 +116,10 @@ func (p *Plan) chooseRow(s *stream) (doubt string) {
 	return doubt
 }
 
-// archivedRow returns the row of the shard that was appended to last, and when, among those whose marks are
-// later than any that a recorded row names. Shards is the highest number that those give.
-func (s *stream) archivedRow() (newest *catalog.StreamRow, at meta.Micros, shards uint32, agree bool) {
+// archivedRow returns the row that was updated last, or else that of the shard that was appended to last, among the shards
+// whose marks are later than any that a recorded row names. Shards is the highest number that those give.
+func (s *stream) archivedRow() (newest *catalog.StreamRow, shards uint32, agree bool) {
+	var at meta.Micros
 	agree = true
 	for _, sh := range s.shards {
 		if sh.Mark == 0 {
@@ -148,11 +134,11 @@ func (s *stream) archivedRow() (newest *catalog.StreamRow, at meta.Micros, shard
 		if newest != nil && (keepsLess(row.Config, newest.Config) || keepsLess(newest.Config, row.Config)) {
 			agree = false
 		}
-		if newest == nil || sh.Newest > at {
+		if newest == nil || cmp.Or(cmp.Compare(row.Updated, newest.Updated), cmp.Compare(sh.Newest, at)) > 0 {
 			newest, at = &row, sh.Newest
 		}
 	}
-	return newest, at, shards, agree
+	return newest, shards, agree
 }
 
 // checkClosed opens the row of a stream if the close of any shard has not reached the bucket.

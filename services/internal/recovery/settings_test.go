@@ -91,7 +91,6 @@ func TestAJournalWithoutItsLastEntryExpiresNothing(t *testing.T) {
 	nodetest.Run(t, quick(), func(t *testing.T, c *nodetest.Cluster) {
 		id := c.Create("t/a", 1)[0]
 		retain(c, id, 1)
-		c.Advance(2 * time.Minute)
 		withoutJournal(c, func() {
 			retain(c, id, 100)
 			archiveEach(c, id, "a", "b")
@@ -140,6 +139,19 @@ func TestTheShorterRetentionOfALeftOutStreamIsNotDoubted(t *testing.T) {
 		c.Must(err)
 		c.Kill()
 		c, _ = c.Restored(c.Bucket, restore.Options{Include: []string{"t/b"}})
+		c.Kill()
+		if _, result := c.Restored(c.Bucket, restore.Options{}); result.Unconfirmed != "" {
+			t.Errorf("the restore doubts its settings because %s, want no doubt", result.Unconfirmed)
+		}
+	})
+}
+
+func TestRecordsOfAnEarlierRetentionRaiseNoDoubtAfterACheckpoint(t *testing.T) {
+	nodetest.Run(t, quick(), func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("t/a", 1)[0]
+		c.Archive(id, "a")
+		retain(c, id, 100)
+		c.Must(journal.Checkpoint(c.Context(), c.Any().Catalog, c.Any().Store))
 		c.Kill()
 		if _, result := c.Restored(c.Bucket, restore.Options{}); result.Unconfirmed != "" {
 			t.Errorf("the restore doubts its settings because %s, want no doubt", result.Unconfirmed)
