@@ -74,6 +74,8 @@ type fetch struct {
 	results []FetchedShard
 	slots   []fetchSlot
 
+	firstGrace time.Duration
+
 	size, maxBytes    int
 	full              bool // Nothing more may be read.
 	starved           bool // It is full for lack of memory.
@@ -103,7 +105,7 @@ func (f *Fetcher) Fetch(ctx context.Context, p access.Principal, r FetchRequest)
 
 	c := &fetch{
 		Fetcher: f, request: &r, results: make([]FetchedShard, len(r.Shards)), slots: make([]fetchSlot, len(r.Shards)),
-		maxBytes: min(r.MaxBytes, maxFetchBytes),
+		maxBytes: min(r.MaxBytes, maxFetchBytes), firstGrace: firstGrace,
 	}
 	c.authorize(ctx, p)
 	f.tidy(len(f.shards) > len(r.Shards)+maxUnused)
@@ -211,7 +213,7 @@ func (c *fetch) patience() time.Duration {
 		wait = 0
 	}
 	if c.locates > 0 && slices.ContainsFunc(c.slots, func(s fetchSlot) bool { return s.first && !s.done && !s.shard.headKnown }) {
-		grace = firstGrace
+		grace = max(grace, c.firstGrace)
 	}
 	if c.locates > 0 || c.readings > 0 && !c.full {
 		return max(wait, grace)
@@ -250,6 +252,7 @@ func (c *fetch) head(i int) (head reader.Head, ok bool) {
 	if s.expiring != nil {
 		expiry := c.core.broker.Expiry()
 		c.request.Wait = min(c.request.Wait, expiry.Interval(s.expiring)) // The next fetch renews the TTL in time.
+		c.firstGrace = min(c.firstGrace, expiry.Interval(s.expiring))
 		if !slot.located && expiry.Due(s.expiring) {
 			freshness = reader.Unknown // The job that locates the shard renews its stream.
 		}
