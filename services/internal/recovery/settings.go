@@ -24,9 +24,13 @@ func (p *Plan) chooseSettings(ctx context.Context) error {
 		return broken || empty && s.recorded == nil && s.leftOut == nil
 	})
 	defaults := p.defaults
-	p.Unconfirmed = p.doubtAbout(new(stream))
+	gap := p.journalGap()
+	for i := range p.LeftOut {
+		p.LeftOut[i].Unproven = p.LeftOut[i].Unproven || gap != ""
+	}
+	p.Unconfirmed = cmp.Or(p.doubtAbout(new(stream)), gap)
 	for _, s := range p.restored {
-		doubt := cmp.Or(p.chooseRow(s), p.doubtAbout(s))
+		doubt := cmp.Or(p.chooseRow(s), p.doubtAbout(s), gap)
 		if s.name.Internal() {
 			continue
 		}
@@ -78,23 +82,35 @@ func (p *Plan) doubtAbout(s *stream) string {
 	}
 }
 
+// journalGap says that the journal lacks a change, as in a plain copy of a live bucket, or returns "". It may
+// then lack the changes of any other stream too.
+func (p *Plan) journalGap() string {
+	for _, s := range p.restored {
+		if archived, _, _ := s.archivedRow(); updated(archived) > updated(s.recorded) {
+			return fmt.Sprintf("records of stream %s were archived with newer settings than the journal has", s.name)
+		}
+	}
+	return ""
+}
+
+func updated(row *catalog.StreamRow) meta.Micros {
+	if row == nil {
+		return 0
+	}
+	return row.Updated
+}
+
 // chooseRow sets a stream's row. It says why that is a guess, or returns "".
 func (p *Plan) chooseRow(s *stream) (doubt string) {
 	incarnation := s.row.Incarnation
 	archived, shards, agree := s.archivedRow()
 	current := p.Journal.Doubt == "" && p.Journal.Generation >= p.Newest && (s.leftOut == nil || !s.leftOut.Unproven)
-	var updated meta.Micros
-	if s.recorded != nil {
-		updated = s.recorded.Updated
-	}
 	switch {
 	case p.Exact:
 		s.row, shards = *s.captured, 0
-	// Nothing else shows that the journal has lost its last entries, as in a plain copy of a live bucket.
-	case archived != nil && archived.Updated > updated:
+	case updated(archived) > updated(s.recorded):
 		s.row = *archived
-		doubt = fmt.Sprintf("records of stream %s were archived with newer settings than the journal has", s.name)
-	case s.recorded != nil && (current || archived == nil || archived.Updated < updated):
+	case s.recorded != nil && (current || archived == nil || archived.Updated < s.recorded.Updated):
 		s.row = *s.recorded
 	case archived != nil:
 		s.row = *archived
@@ -108,6 +124,11 @@ func (p *Plan) chooseRow(s *stream) (doubt string) {
 			p.Notices = append(p.Notices, doubt)
 		}
 	}
+	// The chosen settings replace all others, also if they are those of a snapshot.
+	s.row.Updated = max(updated(s.recorded), updated(archived))
+	if !slices.Contains(p.Features, catalog.FeatureRecovery) {
+		s.row.Updated = 0
+	}
 	if s.recorded != nil && !p.Exact {
 		shards = max(shards, s.recorded.Shards)
 	}
@@ -117,7 +138,7 @@ func (p *Plan) chooseRow(s *stream) (doubt string) {
 }
 
 // archivedRow returns the row that was updated last, or else that of the shard that was appended to last, among the shards
-// whose marks are later than any that a recorded row names. Shards is the highest number that those give.
+// whose marks or rows are later than the recorded ones. Shards is the highest number that those give.
 func (s *stream) archivedRow() (newest *catalog.StreamRow, shards uint32, agree bool) {
 	var at meta.Micros
 	agree = true
@@ -127,7 +148,10 @@ func (s *stream) archivedRow() (newest *catalog.StreamRow, shards uint32, agree 
 		}
 		shards = max(shards, sh.id.Shard+1)
 		row, err := catalog.DecodeStream(sh.Row)
-		if err != nil || (streamID{row.Name, row.Incarnation}) != s.streamID || s.recorded != nil && sh.chosen == markOf(sh.expected) {
+		if err != nil || (streamID{row.Name, row.Incarnation}) != s.streamID {
+			continue
+		}
+		if s.recorded != nil && sh.chosen == markOf(sh.expected) && row.Updated <= s.recorded.Updated {
 			continue
 		}
 		shards = max(shards, row.Shards)

@@ -105,6 +105,23 @@ func TestAJournalWithoutItsLastEntryExpiresNothing(t *testing.T) {
 	})
 }
 
+func TestOneStreamShowsThatTheJournalLacksTheChangeOfAnother(t *testing.T) {
+	nodetest.Run(t, quick(), func(_ *testing.T, c *nodetest.Cluster) {
+		busy, idle := c.Create("t/busy", 1)[0], c.Create("t/idle", 1)[0]
+		retain(c, busy, 1)
+		retain(c, idle, 1)
+		withoutJournal(c, func() {
+			retain(c, busy, 0)
+			retain(c, idle, 100)
+			c.Archive(busy, "a")
+		})
+		c, _ = c.Restored(c.Bucket, restore.Options{})
+		archiveEach(c, idle, "a", "b")
+		c.Advance(time.Minute)
+		c.Holds(idle, "a", "b")
+	})
+}
+
 func TestAdoptionUnderOlderDefaultsExpiresNothing(t *testing.T) {
 	o := quick()
 	adoptUnderOlderDefaults(t, o)
