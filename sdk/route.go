@@ -34,6 +34,9 @@ type redirect struct {
 	broker string
 	base   string // as advertised
 	via    string // base URL of the server that can relay to it; empty: go directly
+	// crossed says that a try at base was sent on to base. A connection may lead to a broker that has taken
+	// over the leader's former IP address, while a probe on another connection reaches the leader.
+	crossed bool
 }
 
 func (c *Client) newRoute() *route {
@@ -53,7 +56,7 @@ func (r *route) server(ctx context.Context) *endpoint {
 
 func (r *route) choose(ctx context.Context) target {
 	if l := r.leader; l != nil {
-		if l.via != "" && !r.client.at(target{base: l.base}).probe().reaches(ctx, l.broker) {
+		if l.crossed || l.via != "" && !r.client.at(target{base: l.base}).probe().reaches(ctx, l.broker) {
 			return target{base: l.via, relay: l.broker}
 		}
 		l.via = ""
@@ -123,7 +126,7 @@ func (r *route) failed(ctx context.Context, e *Error) error {
 		if base, err := r.client.directory.brokerURL(to.GetAddress()); err == nil {
 			r.leader = &redirect{broker: to.GetLeader(), base: base}
 			if r.at != nil && r.at.relays.Load() {
-				r.leader.via = r.at.base
+				r.leader.via, r.leader.crossed = r.at.base, r.at.base == base
 			}
 			if !r.sent {
 				r.sent = true

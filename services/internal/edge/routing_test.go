@@ -422,3 +422,21 @@ func TestATailThatOpensLateMissesNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestAReadReachesALeaderWhoseNameHadLedToAnotherBroker(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		var network hosts
+		address := c.Nodes[1].Address
+		client := dialSDK(t, address, network.dial)
+		for _, n := range c.Nodes[:2] { // The first read keeps its connection to the wrong broker open.
+			network.set(address, toBroker(c, n.ID))
+			stream := "n/" + string(n.ID)
+			c.LedBy(n, stream)
+			values := follow(t, func(ctx context.Context) iter.Seq2[sdk.Record, error] {
+				return client.Read(ctx, stream, sdk.FromStart(), sdk.Follow())
+			})
+			c.Within(5*time.Second, "the read gets its record", func() bool { return len(values()) == 1 })
+			c.Advance(time.Second)
+		}
+	})
+}
