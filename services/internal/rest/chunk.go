@@ -88,6 +88,11 @@ func (s *Server) readChunk(ctx context.Context, p access.Principal, src source, 
 	}
 	c.nextText, c.data = c.next.String(), src.format.encode(src.id.Shard, records)
 	if body := c.data; src.sse {
+		if src.format == formatText {
+			if body, err = s.wholeCharacters(ctx, p, src, c); err != nil {
+				return nil, err
+			}
+		}
 		if c.data = nil; len(records) > 0 && len(body) > 0 {
 			c.data = src.format.dataEvent(body, c.nextText)
 		}

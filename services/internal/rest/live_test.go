@@ -260,3 +260,18 @@ func TestALongPollEndsAndWakesAStream(t *testing.T) {
 		check(t, <-failed)
 	})
 }
+
+func TestAnEventHasWholeCharacters(t *testing.T) {
+	bubble(t, settings{}, func(_ *testing.T, w *world, a *front) {
+		a.want(201, "PUT s", "caf\xc3", asText)
+		live := a.follow("s?offset=-1")
+		live.wantData("caf")
+		resume := "Last-Event-ID: " + live.lastID
+		for _, step := range [][2]string{{"\xa9\xf0", "é"}, {"\x9f", ""}, {"\x98", ""}, {"\x80\r", "\U0001F600\n"}, {"\nend", "end"}} {
+			a.want(204, "POST s", step[0], asText)
+			w.Settle()
+			live.wantData(step[1])
+		}
+		a.follow("s?offset=-1", resume).wantData("é\U0001F600\nend")
+	})
+}
