@@ -43,3 +43,15 @@ func TestV6_AFencedTableWithAnExpiredKeyHibernates(t *testing.T) {
 		kv.holds()
 	})
 }
+
+func TestAClosedTableHidesItsExpiredKeysAndHibernates(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Flags: []string{"--hibernate-after=1m"}}, func(t *testing.T, c *nodetest.Cluster) {
+		client := c.SDK(sdk.Options{})
+		kv := createTable(t, client, sdk.CreateOptions{})
+		kv.put("k", "v", sdk.TTL(10*time.Second))
+		_, err := client.CloseStream(t.Context(), tableName)
+		c.Must(err)
+		c.AwaitHibernation(c.Shard(tableName, 0))
+		kv.holds()
+	})
+}

@@ -78,14 +78,14 @@ func (l *leader) discard(ctx context.Context) error {
 	return nil
 }
 
-// deleteExpired makes the expiry of keys durable. A shard that is fenced or has no space accepts
+// deleteExpired makes the expiry of keys durable. A shard that is fenced, closed or full accepts
 // no write, and then the keys are only hidden.
 func (l *leader) deleteExpired(ctx context.Context, ops []Op) error {
 	if len(ops) == 0 {
 		return nil
 	}
 	err := l.write(ctx, ops, make([]Result, len(ops)))
-	if _, throttled := errors.AsType[*meta.Throttled](err); throttled || errors.Is(err, meta.ErrFenced) {
+	if _, throttled := errors.AsType[*meta.Throttled](err); throttled || refusesWrites(err) {
 		return nil
 	}
 	return err

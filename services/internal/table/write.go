@@ -129,7 +129,7 @@ func (l *leader) runWriter() {
 		}
 		l.mu.Lock()
 		switch w, now := &l.writer, l.service.now(); {
-		case expiring && errors.Is(err, meta.ErrFenced):
+		case expiring && refusesWrites(err):
 			w.fencedPause = max(2*w.fencedPause, instant(expiryRetry))
 			w.notBefore = now + w.fencedPause
 		case expiring && err != nil:
@@ -279,4 +279,10 @@ func (l *leader) drain() error {
 	ctx, cancel := context.WithTimeout(l.shard.Context(), roundTimeout)
 	defer cancel()
 	return l.shard.Drain(ctx)
+}
+
+// refusesWrites reports whether an error says that the shard is fenced or closed.
+func refusesWrites(err error) bool {
+	_, closed := errors.AsType[*meta.StreamClosed](err)
+	return closed || errors.Is(err, meta.ErrFenced)
 }
