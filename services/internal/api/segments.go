@@ -62,7 +62,8 @@ func (s Records) LocateSegments(ctx context.Context, p access.Principal, r Locat
 			break
 		}
 		var url string
-		if s.opts.Presigner != nil && !r.ThroughServer && !s.limitsReads(t.Name.Namespace) {
+		whole := span.Segment.FirstOffset >= ends.Start // A URL also gives access to the segment's trimmed records.
+		if s.opts.Presigner != nil && whole && !r.ThroughServer && !s.limitsReads(t.Name.Namespace) {
 			if url, err = s.opts.Presigner.Presign(ctx, span.Segment.Key, urlLifetime); err != nil {
 				return Located{}, meta.Errorf(meta.ErrUnavailable, "%w", err)
 			}

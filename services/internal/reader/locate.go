@@ -21,11 +21,14 @@ func (s *Service) Locate(ctx context.Context, id meta.ShardID, from meta.Offset,
 	if err != nil {
 		s.opts.Logger.Debug("locating archived records failed", "shard", id.String(), "offset", from, "error", err)
 	}
+	if len(spans) > 0 && spans[0].Blocks[0].FirstOffset < ends.Start {
+		return nil, ends, nil // The block also holds trimmed records.
+	}
 	return spans, ends, nil
 }
 
 // Blocks returns the size of a segment and a range of its bytes, as [tiering.Store.Blocks]
-// yields them. The range must consist of whole blocks that have not been trimmed.
+// yields them. The range must consist of whole blocks that hold no trimmed record.
 func (s *Service) Blocks(ctx context.Context, key tiering.SegmentKey, at, length int64) (size int64, blocks iter.Seq2[[]byte, error], err error) {
 	m, ends, err := s.manifest(ctx, key.Shard)
 	if err != nil {
@@ -38,7 +41,7 @@ func (s *Service) Blocks(ctx context.Context, key tiering.SegmentKey, at, length
 	if err != nil {
 		return 0, nil, err
 	}
-	if span.Blocks[0].NextOffset <= ends.Start { // The start may have moved since the manifest was written.
+	if span.Blocks[0].FirstOffset < ends.Start { // The start may have moved since the manifest was written.
 		return 0, nil, meta.Errorf(meta.ErrNotFound, "the records at byte %d of %s were trimmed", at, key)
 	}
 	read := s.bytes.WithLabelValues("bucket")
