@@ -137,10 +137,11 @@ func (r *round) archive(ctx context.Context) error {
 	}
 	st := r.shard.Status()
 	if err != nil {
-		if st.Stream == nil {
+		last, known := r.shard.StreamRow()
+		if !known {
 			return err
 		}
-		stream, config = *st.Stream, st.Config
+		stream, config = last, st.Config
 	}
 	p := &pipeline{round: r, row: st.Row, stream: stream, segmentBytes: r.a.gate.segmentBytes(config.SegmentBytes)}
 	return p.run(ctx)

@@ -55,7 +55,6 @@ type Status struct {
 	Readers int               // how many wait for new records
 
 	Config catalog.StreamConfig // the settings in effect
-	Stream *catalog.StreamRow   // as last read; nil while the shard is at rest
 
 	ConfirmedMark meta.LSN    // the mark whose manifest the log relies on, or 0
 	ConfirmedNext meta.Offset // the offset at which that manifest ends

@@ -104,9 +104,6 @@ func (s archiveShard) Status() archive.Status {
 		Row: s.row, Visible: s.seen, Readers: int(s.readers), Config: s.config(),
 	}
 	st.ConfirmedMark, st.ConfirmedNext = s.durable.ConfirmedManifest()
-	if s.stream != nil {
-		st.Stream = &s.stream.StreamRow
-	}
 	return st
 }
 
