@@ -327,6 +327,9 @@ func chooseShard(t *target, r *AppendRequest) (meta.ShardID, error) {
 			return meta.ShardID{}, meta.Invalidf("record %d belongs to shard %d, record %d to shard %d: an append goes to one shard", i, n, firstKeyed, chosen)
 		}
 	}
+	if firstKeyed < 0 && r.ExpectedOffset != nil {
+		return meta.ShardID{}, meta.Invalidf("stream %s has %d shards: an append with an expected offset must name its shard, or have a key", t.Name, t.Shards)
+	}
 	if firstKeyed < 0 {
 		chosen = rand.Uint32N(t.Shards)
 	}

@@ -82,7 +82,9 @@ func readRequestIn(r *varvev1.ReadRequest) (api.ReadRequest, error) {
 	case *varvev1.ReadRequest_BeforeTail:
 		out.Start = api.Start{Origin: api.BeforeTail, Count: start.BeforeTail}
 	case *varvev1.ReadRequest_FromStart:
-		out.Start.Origin = api.FromStart
+		if start.FromStart {
+			out.Start.Origin = api.FromStart
+		}
 	}
 	return out, nil
 }

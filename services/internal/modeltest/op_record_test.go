@@ -166,10 +166,15 @@ func (r *run) appendConditionally() {
 		Stream: s.name, Shard: &number, Records: []*v1.Record{{Value: []byte(value)}}, ExpectedOffset: new(sh.tail()),
 	}
 	where := fmt.Sprint("shard ", number)
-	if r.oneIn(2) && (len(s.shards) == 1 || !r.avoids(expectedOffsetShards)) {
+	if r.oneIn(2) {
 		request.Shard, where = nil, "any shard"
 	}
 	r.say("append to %s twice: %s to %s, if its next offset is %d", s.name, value, where, sh.tail())
+	if request.Shard == nil && len(s.shards) > 1 {
+		r.spread(s)
+		expect[v1.AppendResponse](r, request, v1.Reason_REASON_INVALID_ARGUMENT)
+		request.Shard = &number
+	}
 	once[v1.AppendResponse](r, request, v1.Reason_REASON_CONDITION_FAILED)
 	s.append(number, value)
 	expect[v1.AppendResponse](r, request, v1.Reason_REASON_CONDITION_FAILED)

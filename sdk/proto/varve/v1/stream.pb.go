@@ -898,7 +898,7 @@ type ReadRequest_BeforeTail struct {
 }
 
 type ReadRequest_FromStart struct {
-	// The start.
+	// The start. False selects the default, which is the tail.
 	FromStart bool `protobuf:"varint,8,opt,name=from_start,json=fromStart,proto3,oneof"`
 }
 
