@@ -49,6 +49,9 @@ type Job struct {
 	Redriven bool          // The record was a dead letter before.
 	Lease    time.Duration // How long the lease lasts without an extension.
 	Receipt  string        // Names the lease.
+	// Alone says that earlier leases have expired, so the job may be crashing its workers. Hold no other
+	// job while it runs, as [Queue.Work] does.
+	Alone bool
 
 	queue *Queue
 }
@@ -79,7 +82,7 @@ func (q *Queue) receive(ctx context.Context, limit int, wait time.Duration, inca
 		for _, d := range r.GetDeliveries() {
 			jobs = append(jobs, &Job{
 				Record: queuedRecord(d.GetRecord(), d.GetShard(), *incarnation), Attempt: int(d.GetAttempt()), Redriven: d.GetRedriven(),
-				Lease: d.GetLease().AsDuration(), Receipt: d.GetReceipt(), queue: q,
+				Lease: d.GetLease().AsDuration(), Receipt: d.GetReceipt(), Alone: d.GetAlone(), queue: q,
 			})
 		}
 		if len(jobs) > 0 || !time.Now().Before(deadline) {

@@ -3,19 +3,14 @@ package sdk
 import (
 	"context"
 	"errors"
-	"math"
+	"fmt"
+	"log/slog"
+	"runtime/debug"
 	"sync"
 	"time"
-
-	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
 const (
-	// prefetchFor is how much work a worker leases ahead, measured in its handlers' time. Slow jobs
-	// are therefore not leased ahead at all, and other workers can take them.
-	prefetchFor = 20 * time.Millisecond
-	// receiveGrace is how long a worker that stops waits for a receive that is in flight.
-	receiveGrace = 200 * time.Millisecond
 	// stopGrace is how long a worker that stops may take to settle a job.
 	stopGrace = 10 * time.Second
 	// maxUnacked is the number of finished jobs, beyond those of one request, at which handlers
@@ -34,6 +29,15 @@ type WorkOptions struct {
 	Limit int
 	// Idle, if positive, makes Work return once it has had no job for that long.
 	Idle time.Duration
+	// Drain makes Idle also wait for the jobs that this worker may still get: those whose retry is not
+	// due yet and, for the time of one lease, those that other workers hold.
+	Drain bool
+	// Prefetch, if positive, is the most jobs that are leased before a handler is free for them. If it
+	// is negative, none are. Work leases about 20 ms of work ahead, and at most 1000 jobs.
+	Prefetch int
+	// FinishOnStop lets running handlers finish when the work ends. Their context then ends only if
+	// the job's lease is lost.
+	FinishOnStop bool
 	// Settled, if set, is called after each handled job with the result of the request that
 	// acknowledged, returned or rejected it. After an error the record may be delivered again.
 	// Settled is called from several goroutines.
@@ -65,7 +69,8 @@ func (v *verdict) Unwrap() error { return v.err }
 // Work receives jobs and calls handle for each, until ctx ends. It acknowledges a job if handle
 // returns nil, and otherwise reports a failed attempt; see also [Reject] and [RetryAfter]. It
 // extends the leases while handle runs, and batches the acknowledgements. The handler must not
-// settle the job itself.
+// settle the job itself. A panic of the handler is a failed attempt, and is written to the default
+// [slog.Logger].
 //
 // The handler's context ends with ctx, and also if the job's lease is lost. When ctx ends, Work
 // waits for the running handlers, returns the jobs that were not finished without counting an
@@ -104,11 +109,7 @@ func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) err
 	close(w.jobs)
 	handlers.Wait()
 	close(w.finished)
-	if len(w.unstarted) > 0 {
-		bounded, cancel := context.WithTimeout(background, stopGrace)
-		q.nack(bounded, w.unstarted, &varvev1.NackRequest{Release: true}) // After a failure the leases expire.
-		cancel()
-	}
+	w.release(background, w.unstarted)
 	endBackground()
 	helpers.Wait()
 	return err
@@ -122,21 +123,16 @@ type worker struct {
 
 	jobs     chan *Job     // From fetch to the handlers. It has space for all that fetch may lease.
 	finished chan *Job     // From the handlers to acknowledge.
-	freed    chan struct{} // Wakes fetch when a handler has finished a job.
+	freed    chan struct{} // Wakes fetch when a job is finished or settled.
 	leased   chan struct{} // Wakes extendLeases when there are new leases.
 
 	mu        sync.Mutex
 	held      map[*Job]*heldJob // The jobs whose leases are extended.
 	active    int               // The jobs that wait for a handler or are being handled.
 	perJob    time.Duration     // The moving average of a handler's time; 0 before the first job.
+	counted   int               // The jobs that count toward Limit: those that are active or were handled.
 	lastJob   time.Time
 	unstarted []*Job
-}
-
-type heldJob struct {
-	extendAt time.Time
-	lost     bool
-	cancel   context.CancelCauseFunc // Nil before the handler starts.
 }
 
 func wakeWorker(c chan struct{}) {
@@ -146,87 +142,35 @@ func wakeWorker(c chan struct{}) {
 	}
 }
 
-// demand returns how many jobs to lease now, and for how long the worker has had no job.
-func (w *worker) demand() (jobs int, idle time.Duration) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	ahead := 0
-	if w.perJob > 0 {
-		ahead = int(min(prefetchFor*time.Duration(w.Concurrency)/w.perJob, maxJobs))
-	}
-	if w.active == 0 {
-		idle = time.Since(w.lastJob)
-	}
-	if jobs = w.Concurrency + ahead - w.active; jobs < ahead/2 {
-		return 0, idle // The handlers have enough to do until a larger request is possible.
-	}
-	return min(jobs, maxJobs), idle
-}
-
-// fetch leases jobs for the handlers until the work ends.
-func (w *worker) fetch(ctx context.Context) error {
-	// A receive may still finish after ctx has ended, so that its jobs are released and do not expire.
-	receiving, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	timer := time.AfterFunc(math.MaxInt64, cancel)
-	defer timer.Stop()
-	defer context.AfterFunc(ctx, func() { timer.Reset(receiveGrace) })()
-	var incarnation uint64
-	for total := 0; ctx.Err() == nil && (w.Limit <= 0 || total < w.Limit); {
-		limit, idle := w.demand()
-		if limit <= 0 {
-			select {
-			case <-w.freed:
-				continue
-			case <-ctx.Done():
-				return nil
-			}
-		}
-		wait := maxQueueWait
-		if w.Idle > 0 {
-			wait = min(wait, max(w.Idle-idle, 0))
-		}
-		if w.Limit > 0 {
-			limit = min(limit, w.Limit-total)
-		}
-		jobs, err := w.queue.receive(receiving, limit, wait, &incarnation)
-		if err != nil {
-			return err
-		}
-		if _, idle := w.demand(); len(jobs) == 0 && w.Idle > 0 && idle >= w.Idle {
-			return nil
-		}
-		w.hold(jobs)
-		total += len(jobs)
-	}
-	return nil
-}
-
-func (w *worker) hold(jobs []*Job) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	now := time.Now()
-	for _, j := range jobs {
-		w.held[j] = &heldJob{extendAt: now.Add(j.Lease / 3)}
-		w.active++
-		w.jobs <- j
-	}
-	wakeWorker(w.leased)
-}
-
 func (w *worker) runHandler(ctx context.Context) {
+	parent := ctx
+	if w.FinishOnStop {
+		parent = context.WithoutCancel(ctx)
+	}
 	for j := range w.jobs {
-		jobCtx, cancel := context.WithCancelCause(ctx)
+		jobCtx, cancel := context.WithCancelCause(parent)
 		var took time.Duration
 		if w.begin(ctx, j, cancel) {
 			began := time.Now()
-			err := w.handle(jobCtx, j)
+			err := w.run(jobCtx, j)
 			took = max(time.Since(began), 1)
 			w.finish(ctx, j, err)
 		}
 		cancel(nil)
 		w.end(took)
 	}
+}
+
+// run calls the handler, and turns its panic into an error.
+func (w *worker) run(ctx context.Context, j *Job) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v", p)
+			slog.Error("the handler of a queue panicked", "stream", w.queue.stream, "group", w.queue.group,
+				"shard", j.Shard, "offset", j.Offset, "panic", p, "stack", string(debug.Stack()))
+		}
+	}()
+	return w.handle(ctx, j)
 }
 
 // begin reports whether a job should be handled.
@@ -254,6 +198,8 @@ func (w *worker) end(took time.Duration) {
 	}
 	if took > 0 {
 		w.perJob = took
+	} else {
+		w.counted--
 	}
 	wakeWorker(w.freed)
 }
@@ -302,6 +248,7 @@ func (w *worker) report(jobs []*Job, outcomes []error) {
 		delete(w.held, j)
 	}
 	w.mu.Unlock()
+	wakeWorker(w.freed)
 	for i := 0; i < len(jobs) && w.Settled != nil; i++ {
 		w.Settled(jobs[i], outcomes[i])
 	}
@@ -335,56 +282,5 @@ func overlap(tasks *sync.WaitGroup, wait time.Duration, task func()) {
 	select {
 	case <-done:
 	case <-time.After(wait):
-	}
-}
-
-// extendLeases extends each lease after a third of its time, until ctx ends.
-func (w *worker) extendLeases(ctx context.Context) {
-	var requests sync.WaitGroup
-	defer requests.Wait()
-	for {
-		due, next := w.dueLeases()
-		if len(due) > 0 {
-			requests.Go(func() { w.extend(ctx, due) })
-		}
-		select {
-		case <-time.After(next):
-		case <-w.leased:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// dueLeases returns the jobs whose leases are to be extended now, and the time until the next is.
-func (w *worker) dueLeases() (due []*Job, next time.Duration) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	now, next := time.Now(), time.Hour
-	for j, h := range w.held {
-		if h.lost {
-			continue
-		}
-		if h.extendAt.Sub(now) <= j.Lease/12 { // Leases that are nearly due share the request.
-			due, h.extendAt = append(due, j), now.Add(j.Lease/3)
-		}
-		next = min(next, h.extendAt.Sub(now))
-	}
-	return due, next
-}
-
-func (w *worker) extend(ctx context.Context, jobs []*Job) {
-	ctx, cancel := context.WithTimeout(ctx, max(jobs[0].Lease, time.Second))
-	defer cancel()
-	// The lease is named, because the queue's setting may have been shortened since.
-	outcomes := w.queue.extend(ctx, jobs, jobs[0].Lease)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for i, err := range outcomes {
-		if h := w.held[jobs[i]]; h != nil && errors.Is(err, ErrStaleReceipt) {
-			if h.lost = true; h.cancel != nil {
-				h.cancel(ErrStaleReceipt)
-			}
-		}
 	}
 }

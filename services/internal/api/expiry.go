@@ -94,20 +94,25 @@ func (c *core) keepInUse(ctx context.Context, t *target) (stop func()) {
 	if t.Config.TTL == 0 || ctx.Value(lookupKey{}) != nil {
 		return func() {}
 	}
-	row, done := t.StreamRow, make(chan struct{})
-	go func() {
-		tick := time.NewTicker(c.broker.Expiry().Interval(&row))
-		defer tick.Stop()
-		for {
-			select {
-			case <-done:
-				return
-			case <-tick.C:
-				_ = c.checkExpiry(ctx, &row, true) // The operation learns of a delete from its shards.
+	ctx, stop = context.WithCancel(ctx)
+	go c.renewWhile(ctx, new(t.StreamRow), func() bool { return true })
+	return stop
+}
+
+// renewWhile renews the TTL of a stream in each interval in which inUse reports true, until ctx ends.
+func (c *core) renewWhile(ctx context.Context, row *catalog.StreamRow, inUse func() bool) {
+	tick := time.NewTicker(c.broker.Expiry().Interval(row))
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			if inUse() {
+				_ = c.checkExpiry(ctx, row, true) // The user learns of a delete from its shards.
 			}
 		}
-	}()
-	return func() { close(done) }
+	}
 }
 
 // wait waits for a record after the cursor's position, or for the close of the shard, for at most

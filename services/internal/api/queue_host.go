@@ -32,11 +32,23 @@ type queueHost struct {
 func newQueues(c *core) Queues {
 	h := &queueHost{core: c, codec: newBatchCodec(), leaders: ttlcache.New[meta.ShardID, *meta.NotLeader](time.Second, 10_000)}
 	h.service = queue.New(c.draining, h, c.opts.Logger)
-	c.queues = h.service
+	c.queues, c.positioned = h.service, ttlcache.New[shardGroup, struct{}](time.Minute, 10_000)
 	return Queues{c, h.service}
 }
 
 func (h *queueHost) Go(name string, task func(context.Context)) { h.broker.GoQueue(name, task) }
+
+func (h *queueHost) KeepInUse(ctx context.Context, q queue.Ref, inUse func() bool) {
+	for ctx.Err() == nil {
+		st, err := h.broker.Streams().Get(ctx, q.Stream, q.Incarnation)
+		if err == nil && st.Config.TTL != 0 {
+			h.renewWhile(ctx, &st.StreamRow, inUse)
+		}
+		if err == nil || isGone(err) || h.pause(ctx, time.Second) != nil {
+			return
+		}
+	}
+}
 
 func (h *queueHost) Lead(ctx context.Context, id meta.ShardID) (queue.Shard, error) {
 	return h.broker.LeadQueue(ctx, id)

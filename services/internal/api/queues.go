@@ -121,7 +121,7 @@ func (s Queues) Receive(ctx context.Context, p access.Principal, r ReceiveReques
 			return err
 		}
 		out = Received{Stream: q.Stream, Incarnation: q.Incarnation}
-		out.Deliveries, err = s.service.Receive(ctx, q, int(max(r.MaxRecords, 1)), r.Wait)
+		out.Deliveries, err = s.receive(ctx, q, int(max(r.MaxRecords, 1)), r.Wait)
 		bytes := 0
 		for i := range out.Deliveries {
 			bytes += out.Deliveries[i].Bytes()

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/services/internal/group"
 	"github.com/varve-io/varve/services/internal/health"
 	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/ttlcache"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
@@ -76,14 +77,15 @@ type core struct {
 	groupLog    *groupLog
 	commits     commitsInFlight
 
-	opts     Options
-	broker   *broker.Broker
-	catalog  *catalog.Catalog
-	monitor  *health.Monitor
-	queues   *queue.Service
-	draining context.Context
-	quotas   quotas
-	retries  retryMetrics
+	opts       Options
+	broker     *broker.Broker
+	catalog    *catalog.Catalog
+	monitor    *health.Monitor
+	queues     *queue.Service
+	positioned *ttlcache.Cache[shardGroup, struct{}] // The groups for which extendQueue has nothing to do.
+	draining   context.Context
+	quotas     quotas
+	retries    retryMetrics
 }
 
 // New returns a service. It starts no goroutine.

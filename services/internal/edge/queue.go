@@ -144,7 +144,7 @@ func deliveriesOut(deliveries []api.Delivery, stream meta.StreamName, group stri
 	return each(deliveries, func(d api.Delivery) *varvev1.Delivery {
 		return &varvev1.Delivery{
 			Record: queueRecordOut(&d.Record), Shard: d.Shard, Receipt: d.Receipt.Encode(stream, group),
-			Attempt: uint32(d.Receipt.Attempt), Lease: durationpb.New(d.Lease), Redriven: d.Receipt.Redriven,
+			Attempt: uint32(d.Receipt.Attempt), Lease: durationpb.New(d.Lease), Redriven: d.Receipt.Redriven, Alone: d.Alone,
 		}
 	})
 }

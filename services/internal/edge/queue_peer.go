@@ -72,7 +72,9 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c api.QueueCall) (api.Qu
 		if err != nil {
 			return api.QueueReply{}, err
 		}
-		reply.Deliveries = append(reply.Deliveries, api.Delivery{Record: queueRecordIn(d.GetRecord(), d.GetShard()), Receipt: receipt, Lease: d.GetLease().AsDuration()})
+		reply.Deliveries = append(reply.Deliveries, api.Delivery{
+			Record: queueRecordIn(d.GetRecord(), d.GetShard()), Receipt: receipt, Lease: d.GetLease().AsDuration(), Alone: d.GetAlone(),
+		})
 	}
 	return reply, nil
 }

@@ -87,7 +87,8 @@ func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (*page, me
 	m, now := l.machine, l.now()
 	for err == nil && len(*out) < limit && *space > 0 {
 		offset, ok := m.peek(now, st.Tail)
-		if !ok {
+		alone := offset < m.cursor && m.alone(offset)
+		if !ok || len(*out) > 0 && (alone || (*out)[0].Alone) {
 			break
 		}
 		p := &l.fresh
@@ -111,7 +112,7 @@ func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (*page, me
 			continue
 		}
 		r.Incarnation, r.Shard, r.Redriven = l.queue.Incarnation, l.id.Shard, l.id.Stream.Internal()
-		*out = append(*out, Delivery{Record: letter.Record, Receipt: r, Lease: settingsOf(m.settings).Lease})
+		*out = append(*out, Delivery{Record: letter.Record, Receipt: r, Lease: settingsOf(m.settings).Lease, Alone: alone})
 		*space -= letter.Size()
 	}
 	return nil, 0, err

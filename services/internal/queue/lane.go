@@ -160,10 +160,11 @@ func (l *lane) confirm(ctx context.Context) (State, error) {
 
 // run is the lane's goroutine.
 func (l *lane) run(ctx context.Context) {
-	var burial sync.WaitGroup
+	var helpers sync.WaitGroup
 	ctx, cancel := context.WithCancel(ctx)
 	dying := make(chan struct{}, 1)
-	burial.Go(func() { l.storeLetters(ctx, dying) })
+	helpers.Go(func() { l.storeLetters(ctx, dying) })
+	helpers.Go(func() { l.service.host.KeepInUse(ctx, l.queue, l.hasLeases) })
 	timer := time.NewTimer(0)
 	for {
 		select {
@@ -182,8 +183,14 @@ func (l *lane) run(ctx context.Context) {
 	}
 	cancel()
 	l.service.remove(l)
-	burial.Wait()
+	helpers.Wait()
 	l.shard.Close()
+}
+
+func (l *lane) hasLeases() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.machine.leases > 0
 }
 
 var errStopping = meta.Errorf(meta.ErrUnavailable, "the broker is stopping: try again or use another broker")

@@ -40,6 +40,8 @@ type slot struct {
 	offset   meta.Offset
 	state    slotState
 	failures uint16      // As in [entry.Range].
+	expiries uint16      // How many of the newest failures are known to be expired leases.
+	reported bool        // The newest failure is known to be a worker's report.
 	until    meta.Micros // The end of the lease or of the delay.
 	serial   uint64      // Of the newest lease.
 	reason   string      // Of the newest failure. It is not stored before the record is a dead letter.
@@ -131,11 +133,18 @@ func (m *machine) peek(now meta.Micros, tail meta.Offset) (meta.Offset, bool) {
 			m.cursor = r.Next
 		default:
 			s := m.open()
-			s.failures, s.until = r.Failures, r.RetryAt
+			s.failures, s.until, s.reported = r.Failures, r.RetryAt, r.RetryAt != 0
 			m.place(now, s)
 		}
 	}
 	return m.ready[0], true
+}
+
+// alone reports whether a record must run without others, because it may be crashing its workers. The
+// causes of failures are not stored, so one of an earlier machine counts as a crash before the last attempt.
+func (m *machine) alone(offset meta.Offset) bool {
+	s := m.slots[offset]
+	return s != nil && s.failures > 0 && !s.reported && (s.expiries >= 2 || s.failures+1 >= m.settings.MaxAttempts)
 }
 
 // full reports whether the limit on unfinished records stops the delivery of new ones.
@@ -225,7 +234,7 @@ func (m *machine) settle(now meta.Micros, r Receipt, how *Settlement) (ticket, b
 		if how.Duration > 0 {
 			retryAt = now + meta.Micros(how.Duration/time.Microsecond)
 		}
-		s.reason = how.Reason
+		s.reason, s.reported, s.expiries = how.Reason, true, 0
 		m.store(s, s.failures+1, retryAt)
 	case Reject:
 		s.reason = how.Reason
@@ -303,7 +312,8 @@ func (m *machine) tick(now meta.Micros) (expired int) {
 		}
 		expired++
 		m.leases--
-		s.reason = "the lease expired"
+		s.reason, s.reported = "the lease expired", false
+		s.expiries++
 		m.store(s, s.failures+1, 0)
 	}
 	return expired

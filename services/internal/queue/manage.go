@@ -129,6 +129,22 @@ func (s *Service) createMissing(ctx context.Context, q Ref, results []result, se
 	return redriven, cmp.Or(firstError(created), err)
 }
 
+// Extend creates a queue in a shard that this broker can lead, if the stream's first shard has it.
+func (s *Service) Extend(ctx context.Context, id meta.ShardID, group string) error {
+	q := Ref{Stream: id.Stream, Incarnation: id.Incarnation, Shards: id.Shard + 1, Group: group}
+	// Only a queue has this stream, so a consumer group does not depend on the first shard.
+	if _, err := s.host.DeadLetters(ctx, q, false); isGone(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	first := s.callAll(ctx, Call{Op: OpStatus, Queue: q}, []meta.ShardID{q.shard(0)})[0]
+	if first.err != nil || first.Missing {
+		return first.err
+	}
+	return s.host.Create(ctx, id, group, first.Status.Settings.stored())
+}
+
 // Configure creates a queue, or changes the settings that are not zero. It returns all settings.
 func (s *Service) Configure(ctx context.Context, q Ref, change Settings) (Settings, error) {
 	results, current, err := s.survey(ctx, q)

@@ -117,6 +117,7 @@ type Delivery struct {
 	Record
 	Receipt Receipt
 	Lease   time.Duration
+	Alone   bool // The record may be crashing its workers, so the worker should hold no other lease meanwhile.
 }
 
 // Action is what a worker does with a leased record.
@@ -191,6 +192,8 @@ type Host interface {
 	// stream is a [meta.ErrNotFound].
 	DeadLetters(ctx context.Context, q Ref, create bool) (meta.ShardID, error)
 	DeleteDeadLetters(ctx context.Context, q Ref) error
+	// KeepInUse keeps a queue's stream from expiring while inUse reports true. It returns when ctx ends, or earlier.
+	KeepInUse(ctx context.Context, q Ref, inUse func() bool)
 	// Go runs a task until it returns. The task's context ends when the broker stops.
 	Go(name string, task func(context.Context))
 }

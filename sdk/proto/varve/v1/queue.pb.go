@@ -175,7 +175,11 @@ type Delivery struct {
 	// How long the lease lasts.
 	Lease *durationpb.Duration `protobuf:"bytes,5,opt,name=lease,proto3" json:"lease,omitempty"`
 	// Whether the record was a dead letter before.
-	Redriven      bool `protobuf:"varint,6,opt,name=redriven,proto3" json:"redriven,omitempty"`
+	Redriven bool `protobuf:"varint,6,opt,name=redriven,proto3" json:"redriven,omitempty"`
+	// Whether earlier leases of the record have expired, so that it may be crashing its workers. It is
+	// then the only delivery of its response. Settle all other leases first, and receive nothing more
+	// until this one is settled: a crash would cost each of the others an attempt.
+	Alone         bool `protobuf:"varint,7,opt,name=alone,proto3" json:"alone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -248,6 +252,13 @@ func (x *Delivery) GetLease() *durationpb.Duration {
 func (x *Delivery) GetRedriven() bool {
 	if x != nil {
 		return x.Redriven
+	}
+	return false
+}
+
+func (x *Delivery) GetAlone() bool {
+	if x != nil {
+		return x.Alone
 	}
 	return false
 }
@@ -1878,14 +1889,15 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\n" +
 	"deliveries\x18\x01 \x03(\v2\x12.varve.v1.DeliveryR\n" +
 	"deliveries\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xcb\x01\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xe1\x01\n" +
 	"\bDelivery\x12(\n" +
 	"\x06record\x18\x01 \x01(\v2\x10.varve.v1.RecordR\x06record\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x18\n" +
 	"\areceipt\x18\x03 \x01(\tR\areceipt\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x12/\n" +
 	"\x05lease\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12\x1a\n" +
-	"\bredriven\x18\x06 \x01(\bR\bredriven\"S\n" +
+	"\bredriven\x18\x06 \x01(\bR\bredriven\x12\x14\n" +
+	"\x05alone\x18\a \x01(\bR\x05alone\"S\n" +
 	"\x0eRefusedReceipt\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.varve.v1.ErrorDetailR\x05error\"V\n" +
