@@ -50,6 +50,7 @@ var rooms = []room{
 	{path: "services/internal/replica", may: []string{"meta", "meta/entry", "sdk/batch"}},
 
 	{path: "services/internal/ttlcache"},
+	{path: "services/internal/shell"},
 	{path: "services/internal/browser", may: []string{"sdk/link"}},
 	{path: "services/internal/console"},
 	{path: "services/internal/quota", may: []string{"meta", "meta/catalog", "services/internal/unit"}, tests: slices.Concat(served, []string{"sdk/batch"})},

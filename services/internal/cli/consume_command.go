@@ -12,6 +12,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/shell"
 )
 
 // consumeFlags are those of read that select and print records, and those of a member.
@@ -113,7 +114,12 @@ func (f *consumeFlags) run(cmd *cobra.Command, streams []string) error {
 			OnAssigned: func(context.Context, []sdk.Shard) { f.awaitRecord() },
 		})
 		if f.exec != "" {
-			return f.each(cmd.Context(), group, func(r *sdk.GroupRecord) error { return f.execute(cmd, group, r, warn) })
+			script, err := shell.New(f.exec, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			if err != nil {
+				return err
+			}
+			defer script.Close()
+			return f.each(cmd.Context(), group, func(r *sdk.GroupRecord) error { return f.execute(cmd.Context(), script, group, r, warn) })
 		}
 		out := newRecordOutput(cmd.Context(), cmd.OutOrStdout(), encoder, -1, false)
 		defer func() { _ = out.close() }() // Every record is flushed, and has reported its error.
@@ -167,10 +173,9 @@ func (f *consumeFlags) awaitRecord() {
 }
 
 // execute runs the command for a record and commits the record. A signal interrupts neither.
-func (f *consumeFlags) execute(cmd *cobra.Command, group *sdk.Group, r *sdk.GroupRecord, warn func(error)) error {
-	ctx := cmd.Context()
-	if err := runForRecord(cmd, context.WithoutCancel(ctx), f.exec, r.Stream, &r.Record); err != nil {
-		select { // Ctrl-C also reaches the command, which may exit before varve has seen the signal.
+func (f *consumeFlags) execute(ctx context.Context, script *shell.Script, group *sdk.Group, r *sdk.GroupRecord, warn func(error)) error {
+	if err := script.Run(context.WithoutCancel(ctx), r.Value, recordEnv(r.Stream, &r.Record)); err != nil {
+		select { // A service manager may signal the command too, which may exit before varve has seen the signal.
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-time.After(signalDelay):

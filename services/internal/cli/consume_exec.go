@@ -2,16 +2,12 @@ package cli
 
 import (
 	"bytes"
-	"context"
 	"encoding/base64"
 	"fmt"
 	"os"
-	"os/exec"
 	"runtime"
 	"slices"
 	"strings"
-
-	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
 )
@@ -24,20 +20,15 @@ const recordEnvPrefix = "VARVE_RECORD_"
 const maxKeyInEnv = 16 << 10
 
 const execHelp = `The command runs in "sh -c", once for each record, with the record's value on its standard
-input. A record is never part of the command line. These variables describe it:
+input. A record is never part of the command line. The command has no terminal, so Ctrl-C does
+not interrupt it. It is killed if varve is. These variables describe the record:
 
   VARVE_RECORD_STREAM, VARVE_RECORD_SHARD, VARVE_RECORD_OFFSET
   VARVE_RECORD_KEY_BASE64  the key, if the record has one of at most 16 KiB
   VARVE_RECORD_KEY         the same as text, unless it has a NUL byte; not on Windows`
 
-// runForRecord runs a user's script for one record, and kills it when ctx ends.
-func runForRecord(cmd *cobra.Command, ctx context.Context, script, stream string, r *sdk.Record, extraEnv ...string) error {
-	shell, flag := "/bin/sh", "-c"
-	if runtime.GOOS == "windows" {
-		shell, flag = "cmd", "/C"
-	}
-	child := exec.CommandContext(ctx, shell, flag, script)
-	child.Stdin, child.Stdout, child.Stderr = bytes.NewReader(r.Value), cmd.OutOrStdout(), cmd.ErrOrStderr()
+// recordEnv returns the environment of the command for a record.
+func recordEnv(stream string, r *sdk.Record) []string {
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, recordEnvPrefix) })
 	set := func(name string, value any) { env = append(env, fmt.Sprint(recordEnvPrefix, name, "=", value)) }
 	set("STREAM", stream)
@@ -50,6 +41,5 @@ func runForRecord(cmd *cobra.Command, ctx context.Context, script, stream string
 			set("KEY", string(r.Key))
 		}
 	}
-	child.Env = append(env, extraEnv...)
-	return child.Run()
+	return env
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/shell"
 )
 
 // maxConcurrency bounds the number of commands that one worker runs at once.
@@ -29,7 +31,7 @@ type workFlags struct {
 }
 
 func queueWork() *cobra.Command {
-	f := &workFlags{}
+	f := &workFlags{options: sdk.WorkOptions{Drain: true, FinishOnStop: true}}
 	cmd := &cobra.Command{
 		Use:   "work [NAMESPACE/]STREAM --group GROUP --exec COMMAND",
 		Short: "Run a command for each record of a queue",
@@ -38,8 +40,8 @@ the records, also those of one shard. The queue is created if it does not exist.
 
 A record is acknowledged when the command exits 0. Otherwise the attempt has failed: the record is
 delivered again after a delay, and becomes a dead letter when it has no attempts left. The lease is
-extended while the command runs. The worker runs until SIGINT or SIGTERM. It then waits for its
-commands and exits 0.
+extended while the command runs. If it is lost, the command gets SIGTERM, and SIGKILL after 10s.
+The worker runs until SIGINT or SIGTERM. It then waits for its commands and exits 0.
 
 ` + execHelp + `
   VARVE_RECORD_ATTEMPT     1 plus the number of failed attempts`,
@@ -55,7 +57,8 @@ commands and exits 0.
 	flags.StringVar(&f.exec, "exec", "", "shell command to run for each record, with the value on its standard input")
 	flags.IntVar(&f.options.Concurrency, "concurrency", 1, "number of commands to run at once")
 	flags.IntVarP(&f.options.Limit, "limit", "n", 0, "stop after this many attempts; 0 means no limit")
-	flags.DurationVar(&f.options.Idle, "wait", 0, "stop when no record arrives for this long; 0 waits without limit")
+	flags.DurationVar(&f.options.Idle, "wait", 0, "stop when no record arrives for this long and no retry is pending; 0 waits without limit")
+	flags.IntVar(&f.options.Prefetch, "prefetch", 1000, "most records to lease before a command is free for them; the worker leases about 20ms of work ahead")
 	flags.DurationVar(&f.retryDelay, "retry-delay", 250*time.Millisecond, "delay after a record's first failed attempt; it doubles with each further attempt, up to 256 times this value and at most 24h")
 	flags.IntVar(&f.rejectCode, "reject-code", 0, "exit code with which the command makes its record a dead letter at once; 0 means none")
 	return cmd
@@ -71,8 +74,8 @@ func (f *workFlags) run(cmd *cobra.Command, args []string) error {
 		return usage("--exec is missing or empty: give the command that processes a record")
 	case o.Concurrency < 1 || o.Concurrency > maxConcurrency:
 		return usage("--concurrency is %d: use 1 to %d", o.Concurrency, maxConcurrency)
-	case o.Limit < 0 || o.Idle < 0:
-		return usage("--limit and --wait must not be negative")
+	case o.Limit < 0 || o.Idle < 0 || o.Prefetch < 0:
+		return usage("--limit, --wait and --prefetch must not be negative")
 	case f.retryDelay < 0 || f.retryDelay > longestDelay:
 		return usage("--retry-delay is out of range: use 0 to 24h")
 	case f.rejectCode < 0 || f.rejectCode > 255:
@@ -82,6 +85,7 @@ func (f *workFlags) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	stream := qualifyStream(args[0])
+	f.options.Prefetch = cmp.Or(f.options.Prefetch, -1)
 	f.options.RetryDelay = func(attempt int) time.Duration { return min(f.retryDelay<<min(attempt-1, 8), longestDelay) }
 	f.options.Settled = func(j *sdk.Job, err error) {
 		if err != nil {
@@ -95,31 +99,43 @@ func (f *workFlags) run(cmd *cobra.Command, args []string) error {
 				return err
 			}
 		}
-		return q.Work(cmd.Context(), func(_ context.Context, j *sdk.Job) error { return f.execute(cmd, stream, j) }, f.options)
+		script, err := shell.New(f.exec, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		if err != nil {
+			return err
+		}
+		defer script.Close()
+		return q.Work(cmd.Context(), func(ctx context.Context, j *sdk.Job) error { return f.execute(ctx, cmd, script, stream, j) }, f.options)
 	})
 }
 
-// execute runs the command for a job. Neither a signal to varve nor a lost lease interrupts it.
-func (f *workFlags) execute(cmd *cobra.Command, stream string, j *sdk.Job) error {
-	ctx := cmd.Context()
-	err := runForRecord(cmd, context.WithoutCancel(ctx), f.exec, stream, &j.Record, fmt.Sprint(recordEnvPrefix, "ATTEMPT=", j.Attempt))
+// execute runs the command for a job. Only the loss of the lease ends ctx.
+func (f *workFlags) execute(ctx context.Context, cmd *cobra.Command, script *shell.Script, stream string, j *sdk.Job) error {
+	stderr, err := script.Capture(ctx, j.Value, append(recordEnv(stream, &j.Record), fmt.Sprint(recordEnvPrefix, "ATTEMPT=", j.Attempt)))
 	if err == nil {
 		return nil
+	}
+	if ctx.Err() != nil {
+		f.warn(cmd, j, "was stopped, because its lease has ended")
+		return context.Cause(ctx)
+	}
+	reason := err
+	if stderr != "" {
+		reason = fmt.Errorf("%w: %s", err, stderr)
 	}
 	exit, ran := errors.AsType[*exec.ExitError](err)
 	if ran && f.rejectCode != 0 && exit.ExitCode() == f.rejectCode {
 		f.warn(cmd, j, "was rejected: "+err.Error())
-		return sdk.Reject(err)
+		return sdk.Reject(reason)
 	}
 	if ran && (exit.ExitCode() < 0 || exit.ExitCode() > 128) {
-		select { // Ctrl-C also reaches the command, which may exit before varve has seen the signal.
-		case <-ctx.Done():
+		select { // A service manager may signal the command too, which may exit before varve has seen the signal.
+		case <-cmd.Context().Done():
 			return err // Work does not count the attempt.
 		case <-time.After(signalDelay):
 		}
 	}
 	f.warn(cmd, j, fmt.Sprintf("failed in attempt %d: %v", j.Attempt, err))
-	return err
+	return reason
 }
 
 func (f *workFlags) warn(cmd *cobra.Command, j *sdk.Job, text string) {
