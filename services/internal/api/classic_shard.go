@@ -50,8 +50,11 @@ func (s Classic) callLocal(ctx context.Context, c GroupShardCall) (out StoredPos
 		commit := broker.Commit{Group: c.Group, Stamp: t.Stamp, Sequence: t.Sequence, Since: t.Since, Forget: true}
 		if p := c.Position; p.Offset != nil {
 			commit.Forget, commit.Offset, commit.Metadata, commit.LeaderEpoch = false, *p.Offset, p.Metadata, p.LeaderEpoch
+			err = s.extendQueue(ctx, c.Shard, c.Group)
 		}
-		stored, err = s.broker.Commit(ctx, c.Shard, commit)
+		if err == nil {
+			stored, err = s.broker.Commit(ctx, c.Shard, commit)
+		}
 	}
 	if len(stored.Groups) > 0 {
 		g := &stored.Groups[0]

@@ -164,7 +164,7 @@ func errHasMembers(name group.Name) error {
 
 // Delete deletes a group in the selected streams, and returns the number of positions that it had.
 // It is refused while a member reads one of the streams. After a failure it can be repeated,
-// because the coordinator forgets the streams last.
+// because the coordinator forgets the streams last. It deletes a queue only on a stream that r names.
 func (s Consumers) Delete(ctx context.Context, p access.Principal, r GroupRef) (positions int, err error) {
 	ctx = unthrottled(ctx)
 	defer s.complete(ctx, &err)
@@ -186,6 +186,9 @@ func (s Consumers) Delete(ctx context.Context, p access.Principal, r GroupRef) (
 	shards := s.progressOfAll(ctx, p, sel.name, sel.targets)
 	if err := sel.requireExists(shards); err != nil {
 		return 0, err
+	}
+	if len(r.Streams) == 0 { // The coordinator also knows the streams on which a queue has refused the group's commits.
+		shards = slices.DeleteFunc(shards, func(p Progress) bool { return p.Queue })
 	}
 	for _, shard := range shards {
 		if shard.Unknown != "" {

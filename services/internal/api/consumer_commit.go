@@ -183,6 +183,9 @@ func (s Consumers) commitStamped(ctx context.Context, t *target, name group.Name
 		}
 	}
 	commit.Checked = checked
+	if err := s.extendQueue(ctx, id, name.Group); err != nil {
+		return Progress{}, s.explainCommand(t, err)
+	}
 	stored, err := s.broker.Commit(ctx, id, commit)
 	if _, stale := errors.AsType[*replica.StaleStamp](err); stale {
 		err = meta.Errorf(group.ErrNotAssigned, "shard %d of stream %s has a later owner in group %s: stop processing it", c.Shard, t.Name, name)

@@ -104,6 +104,9 @@ func (s Groups) commit(ctx context.Context, p access.Principal, t *target, r *Co
 	commit := broker.Commit{Group: r.Group, Rewind: r.Rewind, Forget: c.Forget, Expected: c.Expected, Lineage: c.Lineage}
 	if c.Offset != nil {
 		commit.Offset = *c.Offset
+		if err := s.extendQueue(ctx, id, r.Group); err != nil {
+			return nil, s.explainCommand(t, err)
+		}
 	}
 	if err := s.admitOutsideCommit(ctx, p, id, &commit); err != nil {
 		return nil, s.explainCommand(t, err)

@@ -15,28 +15,16 @@ type knownFailure struct {
 var (
 	// A new retention does not reach an idle shard that another broker leads, nor a namespace's hibernating streams.
 	retentionWhileAsleep = &knownFailure{"retention-while-asleep", `still has expired records`}
-	// A reset turns a queue into a consumer group in the shards that were added after it.
-	queueResetAfterGrowth = &knownFailure{"queue-reset-after-growth", `Request.* is refused with REASON_GROUP_IN_USE|has no queue`}
 	// If the leader changes just after a job has failed for good, its dead letter appears only when a worker calls again.
 	deadLetterWaitsForWorker = &knownFailure{"dead-letter-waits-for-worker", `has the dead letters`}
-	// Deleting a Kafka group deletes the queue that has its name.
-	kafkaDeleteRemovesQueue = &knownFailure{"kafka-delete-removes-queue", `DescribeQueueRequest.*not_found`}
-	// A closed table cannot be read once one of its keys has expired.
-	closedTableExpiredKey = &knownFailure{"closed-table-expired-key", `(GetKey|ListKeys)Request.*closed`}
 	// A table acknowledges and ignores a record that a Kafka client sends to another shard than murmur2 gives.
 	tableIgnoresPartition = &knownFailure{"table-ignores-partition", `has the keys`}
-	// An append with an expected offset and without a shard is stored again when it is repeated.
-	expectedOffsetShards = &knownFailure{"expected-offset-shards", `AppendRequest.* succeeds`}
 	// A broker that does not lead a shard serves records that were trimmed.
 	trimmedRecordServed = &knownFailure{"trimmed-record-served", `serves the trimmed record`}
 	// For a few seconds, a broker refuses commands on a new stream because it remembers the deleted one of that name.
 	staleStreamName = &knownFailure{"stale-stream-name", `is refused with REASON_STREAM_DELETED`}
 
-	knownFailures = []*knownFailure{
-		retentionWhileAsleep, queueResetAfterGrowth, kafkaDeleteRemovesQueue, closedTableExpiredKey,
-		tableIgnoresPartition, expectedOffsetShards, trimmedRecordServed, staleStreamName,
-		deadLetterWaitsForWorker,
-	}
+	knownFailures = []*knownFailure{retentionWhileAsleep, tableIgnoresPartition, trimmedRecordServed, staleStreamName, deadLetterWaitsForWorker}
 )
 
 func (r *run) avoids(k *knownFailure) bool { return r.seek != k }

@@ -62,7 +62,6 @@ type queue struct {
 	maxAttempts uint32
 	jobs        []job    // All that are not finished.
 	dead        []string // The values of the dead letters.
-	shards      int      // How many the stream had when the queue was last configured.
 }
 
 type job struct {

@@ -171,7 +171,7 @@ func (r *run) deleteGroup() {
 		return
 	}
 	switch via := r.via(s.name, viaKafka); {
-	case via == viaKafka && (s.queues[group] == nil || !r.avoids(kafkaDeleteRemovesQueue)):
+	case via == viaKafka:
 		r.say("commit for group %s in %s, and delete the group (Kafka)", group, s.name)
 		r.commitOffset(s, &kmsg.OffsetCommitRequest{Group: group, Generation: -1}, 0, 0)
 		ask(r, &kmsg.DeleteGroupsRequest{Groups: []string{group}},

@@ -42,7 +42,7 @@ func (r *run) configureQueue() {
 			s.queues[name].add(sh.live())
 		}
 	}
-	s.queues[name].maxAttempts, s.queues[name].shards = attempts, len(s.shards)
+	s.queues[name].maxAttempts = attempts
 }
 
 // work receives some jobs, and ends each lease in one of the possible ways.
@@ -196,7 +196,7 @@ func (r *run) handleDeadLetters() {
 
 func (r *run) resetQueue() {
 	s, name, q := r.pickQueue()
-	if s == nil || q.shards < len(s.shards) && r.avoids(queueResetAfterGrowth) {
+	if s == nil {
 		return
 	}
 	to := oneOf(r, "earliest", "earliest", "latest")

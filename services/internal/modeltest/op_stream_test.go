@@ -149,9 +149,6 @@ func (r *run) closeStream() {
 	if s == nil {
 		return
 	}
-	if r.avoids(closedTableExpiredKey) {
-		r.awaitKeyExpiry(s)
-	}
 	if len(s.shards) == 1 && r.via(s.name, viaHTTP) == viaHTTP {
 		r.say("close %s (HTTP)", s.name)
 		r.web(http.MethodPost, s.name, http.Header{"Stream-Closed": {"true"}}, "", http.StatusNoContent)

@@ -89,6 +89,9 @@ func (held Position) commit(p *Propose, start, next meta.Offset) (Position, erro
 	want := Position{Group: p.Group, Offset: p.Start, Stamp: held.Stamp, sequence: held.sequence, Metadata: d.Metadata, LeaderEpoch: d.LeaderEpoch}
 	switch {
 	case d.Keep:
+		if held.ahead != 0 { // The new owner reads from here, so the position must not move on with the tail.
+			held.Offset, held.ahead = at, 0
+		}
 		return held, nil
 	case p.Forget:
 		want = Position{Group: p.Group, Stamp: d.Stamp, unset: true}
