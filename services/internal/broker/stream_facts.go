@@ -12,7 +12,6 @@ import (
 type streamFacts struct {
 	common  unique.Handle[commonFacts]
 	created meta.Micros
-	updated meta.Micros
 	request string
 }
 
@@ -20,10 +19,11 @@ type streamFacts struct {
 type commonFacts struct {
 	own, effective catalog.StreamConfig
 	shards         uint32
+	updated        meta.Micros // Most streams are never updated.
 }
 
 func factsOf(st *Stream) streamFacts {
-	return streamFacts{unique.Make(commonFacts{st.Config, st.Effective, st.Shards}), st.Created, st.Updated, st.Request}
+	return streamFacts{unique.Make(commonFacts{st.Config, st.Effective, st.Shards, st.Updated}), st.Created, st.Request}
 }
 
 func (f *streamFacts) known() bool { return f.common != unique.Handle[commonFacts]{} }
@@ -34,5 +34,5 @@ func (f *streamFacts) row(id meta.ShardID) (catalog.StreamRow, bool) {
 		return catalog.StreamRow{}, false
 	}
 	c := f.common.Value()
-	return catalog.StreamRow{Name: id.Stream, Incarnation: id.Incarnation, Shards: c.shards, Config: c.own, Created: f.created, Updated: f.updated, Request: f.request}, true
+	return catalog.StreamRow{Name: id.Stream, Incarnation: id.Incarnation, Shards: c.shards, Config: c.own, Created: f.created, Updated: c.updated, Request: f.request}, true
 }
