@@ -146,6 +146,7 @@ func checkFields(t *testing.T, server string) {
 	}
 	newest, err := put(&varvev1.AppendRequest{Records: record, Ack: varvev1.Ack_ACK_ARCHIVE})
 	all.but("duplicate", "offset_unknown")(newest, err)
+	locate.Offset = newest.GetFirstOffset() // The first block has trimmed records.
 
 	for _, state := range []string{"awake", "hibernating"} {
 		if state == "hibernating" {
