@@ -232,7 +232,7 @@ func (r *run) checkKeys(s *stream) {
 			got[x.Key] = x.Value
 		}
 	}
-	maps.DeleteFunc(got, func(_, value string) bool { return value == "" })
+	maps.DeleteFunc(got, func(key, value string) bool { return value == "" || s.closed && slices.Contains(s.hidden, key) })
 	if !maps.Equal(got, s.keys) {
 		fail("the records of table %s amount to %v (%s), want %v", s.name, got, via, s.keys)
 	}

@@ -40,6 +40,7 @@ type stream struct {
 	table    bool
 	keys     map[string]string
 	expiring []string // Keys with a short TTL. They are not in keys.
+	hidden   []string // Those that were expiring at the close, after which no delete can be stored.
 
 	fate *fate
 }

@@ -149,6 +149,7 @@ func (r *run) closeStream() {
 	if s == nil {
 		return
 	}
+	s.hidden = slices.Concat(s.hidden, s.expiring)
 	if len(s.shards) == 1 && r.via(s.name, viaHTTP) == viaHTTP {
 		r.say("close %s (HTTP)", s.name)
 		r.web(http.MethodPost, s.name, http.Header{"Stream-Closed": {"true"}}, "", http.StatusNoContent)
