@@ -2,6 +2,7 @@ package nodetest
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"connectrpc.com/connect"
@@ -100,6 +101,7 @@ func (c *Cluster) Lead(n *Node, id meta.ShardID) {
 		}
 		// A former leader serves its old epoch until it hears of a later one.
 		if view, _ := n.Broker.ReplicaView(id); err == nil && view.LastEpoch >= row.Epoch {
+			c.awaitEpoch(id, row.Epoch)
 			return
 		}
 		if ctx.Err() != nil {
@@ -122,5 +124,18 @@ func call[Q, R any](c *Cluster, rpc func(context.Context, *Q) (*R, error), reque
 		if d := Detail(err); !d.GetRetryable() || d.GetApplied() != varvev1.Applied_APPLIED_NO || ctx.Err() != nil {
 			c.T.Fatalf("%T: %v", request, err)
 		}
+	}
+}
+
+// awaitEpoch waits until every replica of a shard has an epoch's first entry. A new leader needs only a
+// majority, so the former one may still accept a request, whose outcome would be unknown. The wait
+// is bounded, because a test may have cut a replica off.
+func (c *Cluster) awaitEpoch(id meta.ShardID, epoch meta.Epoch) {
+	behind := func(n *Node) bool {
+		view, held := n.Broker.ReplicaView(id)
+		return held && view.LastEpoch < epoch
+	}
+	for i := 0; i < 100 && slices.ContainsFunc(c.Running(), behind); i++ {
+		time.Sleep(time.Millisecond)
 	}
 }
