@@ -56,3 +56,16 @@ func ParseAnyStreamName(s string) (StreamName, error) {
 	}
 	return ParseStreamName(s)
 }
+
+// Account returns a key that all streams of a namespace share with their internal streams, whose
+// names hold only a digest of it. The key is empty for an internal stream of the whole cluster.
+func (n StreamName) Account() string {
+	if !n.Internal() {
+		return InternalPrefixOf(StreamName{Namespace: n.Namespace})
+	}
+	const length = len("of/") + 16 + len("/")
+	if !strings.HasPrefix(n.Name, "of/") || len(n.Name) < length {
+		return ""
+	}
+	return n.Name[:length]
+}

@@ -67,13 +67,14 @@ type Catalog struct {
 	given []Compare      // added to every transaction; an ordinary conflict when they fail
 
 	enabled *sync.Map // names of the features seen finalized; shared with Fenced copies
+	space   *spaceByAccount
 }
 
 // Open returns the catalog of a store that [Initialize] has prepared. Errors:
 // meta.ErrNotFound when it was not, meta.ErrFormatLevel when it is written by a
 // higher level than this process knows.
 func Open(ctx context.Context, kv KV, opt Options) (*Catalog, error) {
-	c := &Catalog{kv: kv, opt: opt.withDefaults(), level: new(atomic.Uint32), enabled: new(sync.Map)}
+	c := &Catalog{kv: kv, opt: opt.withDefaults(), level: new(atomic.Uint32), enabled: new(sync.Map), space: new(spaceByAccount)}
 	if err := c.ReloadLevel(ctx); err != nil {
 		return nil, err
 	}
@@ -149,7 +150,7 @@ func (c *Catalog) commitAt(ctx context.Context, prepare func(level uint16) Trans
 		guards = append(guards, Compare{Kind: CompareValue, Key: keyLevel, Value: level})
 	}
 	guards = append(append(append(guards, c.fence...), c.given...), t.If...)
-	r, err := c.kv.Commit(ctx, Transaction{If: guards, Then: t.Then})
+	r, err := c.commitWithinQuota(ctx, Transaction{If: guards, Then: t.Then})
 	if err != nil || r.Applied {
 		return r, err
 	}

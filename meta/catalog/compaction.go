@@ -39,6 +39,8 @@ func (c StreamConfig) validateCompaction() error {
 		name = "delete_retention"
 	case c.IndexBytes != 0:
 		name = "index_bytes"
+	case c.Table:
+		name = "table"
 	default:
 		return nil
 	}
@@ -47,6 +49,9 @@ func (c StreamConfig) validateCompaction() error {
 
 // level returns the format level of a stream row with these settings.
 func (c StreamConfig) level() uint16 {
+	if c.Table {
+		return recoveryLevel
+	}
 	if c.Compact || c.hasTopicSettings() || c.hasHTTPSettings() {
 		return compactionLevel
 	}

@@ -40,6 +40,10 @@ type StreamConfig struct {
 	TTL         time.Duration `json:"ttl,omitempty"`          // delete the stream when it is unused for this long: 1 ms to 100 years
 	ExpiresAt   meta.Micros   `json:"expires_at,omitempty"`   // delete the stream at this time
 	Closed      bool          `json:"closed,omitempty"`       // every shard is closed; see [Catalog.NoteClosed]
+
+	// Table marks a compacted stream that is used as a table. It refuses records that the table would
+	// ignore, and its keys expire without a client's call. It needs [FeatureStreamOptions].
+	Table bool `json:"table,omitempty"`
 }
 
 // NamespaceConfig is a namespace's settings.

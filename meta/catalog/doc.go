@@ -11,6 +11,8 @@
 //	namespaces/NS                    defaults, state
 //	quotas/NS                        limits of a namespace, see Quota
 //	stream-counts/NS                 at least the number of its streams, if they are limited
+//	shard-counts/, queue-counts/, name-counts/  the same for the other limits on rows
+//	retentions/NS, retentions/NS/NAME  a new retention that hibernating shards have yet to apply
 //	streams/NS/NAME                  incarnation, shards, configuration, created, request id
 //	grown                            the row of the stream that gained shards last
 //	lifetimes/NS/NAME/INCARNATION    when a stream with a TTL or a time of expiry is deleted, see Deadline

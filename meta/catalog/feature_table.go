@@ -21,6 +21,12 @@ const (
 	// FeatureManyShards allows streams to gain shards, and to have more than [meta.MaxShards].
 	// Format level 1 cannot read such a stream, and would restore a grown one without its new shards.
 	FeatureManyShards = "many-shards"
+	// FeatureQueueOptions allows delayed records, and queues that are ordered, paused or have a job
+	// timeout. Format level 2 cannot read the log or the manifests of a shard that has them.
+	FeatureQueueOptions = "queue-options"
+	// FeatureStreamOptions allows [StreamConfig.Table], quotas on shards, queues and names, and groups
+	// that remember which shards were added. Format level 2 cannot read those rows and records.
+	FeatureStreamOptions = "stream-options"
 	// FeatureQuotas allows quotas. Format level 1 neither enforces them nor reads a snapshot that
 	// holds one.
 	FeatureQuotas = "quotas"
@@ -54,5 +60,7 @@ func KnownFeatures() map[string]uint16 {
 		FeatureGroupState:      2,
 		FeatureSharedObjects:   2,
 		FeatureRecovery:        recoveryLevel,
+		FeatureQueueOptions:    recoveryLevel,
+		FeatureStreamOptions:   recoveryLevel,
 	}
 }

@@ -100,6 +100,10 @@ func (c *Catalog) growOnce(ctx context.Context, row StreamRow, shards uint32) (S
 	if err != nil {
 		return StreamRow{}, err
 	}
+	counted, err := c.reserve(ctx, row.Name.Namespace, Usage{Shards: uint64(shards - row.Shards)})
+	if err != nil {
+		return StreamRow{}, err
+	}
 	next := row
 	next.Shards = shards
 	ops := []Op{{Key: streamKey(row.Name), Value: EncodeStream(next)}, {Key: keyGrown, Value: EncodeStream(next)}}
@@ -107,7 +111,11 @@ func (c *Catalog) growOnce(ctx context.Context, row StreamRow, shards uint32) (S
 		s := ShardRow{ID: row.Shard(n), State: ShardCreated, Lineage: meta.NewLineage(max(cluster.Generation, 1), 0)}
 		ops = append(ops, rewrite(nil, &s, false)...)
 	}
-	r, err := c.commitJournaled(ctx, Transaction{If: unchanged(streamKey(row.Name), row.Revision, EncodeStream(row)), Then: ops})
+	absent := unchanged(shardKey(row.Shard(row.Shards)), 0, nil) // It shows a full store that keys are created.
+	r, err := c.commitJournaled(ctx, Transaction{
+		If:   slices.Concat(unchanged(streamKey(row.Name), row.Revision, EncodeStream(row)), absent, counted.If),
+		Then: append(ops, counted.Then...),
+	})
 	if err == nil && !r.Applied {
 		err = errRaced
 	}

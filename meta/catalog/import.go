@@ -16,7 +16,7 @@ import (
 // refused (meta.ErrDeleted).
 func (c *Catalog) Import(ctx context.Context, e Export) error {
 	if missing := e.featuresOfNames(); len(missing) > 0 {
-		if err := c.raiseLevelForNames(ctx); err != nil {
+		if err := c.raiseLevelForNames(ctx, missing); err != nil {
 			return err
 		}
 		// Once the feature of the names is written, it looks like one that a snapshot recorded,

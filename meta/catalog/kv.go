@@ -123,6 +123,12 @@ type Op struct {
 type Transaction struct {
 	If   []Compare
 	Then []Op
+
+	// A store that has used its quota still creates keys for an essential transaction, and for
+	// another one until the part Reserve, from 0 to 1, of its reserve is used too.
+	Essential bool
+	Reserve   float64
+	Grows     bool // It counts as creating keys, also if it requires none to be absent.
 }
 
 // Result is a transaction's outcome.

@@ -119,7 +119,8 @@ func (c *Catalog) Adopt(ctx context.Context, l LeftOut, s StreamShards) error {
 			t.Then = append(t.Then, Op{Key: namespaceKey(ns.Name), Value: encodeNamespace(ns)})
 		}
 		t.If = append(t.If, unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns))...)
-		t.Then = append(t.Then, Op{Key: streamKey(l.Name), Value: EncodeStream(s.Stream)}, Op{Key: dirStreamCounts + ns.Name, Delete: true})
+		t.Then = append(t.Then, Op{Key: streamKey(l.Name), Value: EncodeStream(s.Stream)})
+		t.Then = append(t.Then, forgetCounts(ns.Name)...)
 		t.Then = append(t.Then, firstDeadline(s.Stream)...)
 		for _, row := range s.Shards {
 			t.Then = append(t.Then, rewrite(nil, &row, false)...)

@@ -78,10 +78,11 @@ func (c *Catalog) UpdateNamespace(ctx context.Context, name string, cfg Namespac
 			return row, meta.Errorf(meta.ErrConflict, "namespace %s was changed by another request: read it again", name)
 		}
 		read := unchanged(namespaceKey(name), row.Revision, encodeNamespace(row))
+		noted := c.noteRetention(name, row.Config.Defaults, cfg.Defaults)
 		row.Config = cfg
 		r, err := c.commitJournaled(ctx, Transaction{
 			If:   read,
-			Then: []Op{{Key: namespaceKey(name), Value: encodeNamespace(row)}},
+			Then: append(noted, Op{Key: namespaceKey(name), Value: encodeNamespace(row)}),
 		})
 		if err == nil && !r.Applied {
 			err = errRaced

@@ -12,9 +12,6 @@ const (
 	// dirQuotas holds one row for each namespace that has a quota. The row outlives its namespace,
 	// so that a tenant cannot shed it by creating the namespace again.
 	dirQuotas = "quotas/"
-	// dirStreamCounts holds, for a namespace with a limit on streams, a number that is at least its
-	// number of streams. Creations raise it, and deletions leave it alone.
-	dirStreamCounts = "stream-counts/"
 
 	quotaLevel uint16 = 2
 )
@@ -31,6 +28,18 @@ type Quota struct {
 	BytesOut    uint64 `json:"bytes_out,omitempty"`
 	Requests    uint64 `json:"requests,omitempty"`
 	Creations   uint64 `json:"creations,omitempty"`
+
+	// The following apply in the cluster, and need [FeatureStreamOptions].
+	Shards uint64 `json:"shards,omitempty"`
+	Queues uint64 `json:"queues,omitempty"`
+	Names  uint64 `json:"names,omitempty"` // Of streams and queues, including deleted ones, whose tombstones stay.
+}
+
+func (q Quota) level() uint16 {
+	if max(q.Shards, q.Queues, q.Names) > 0 {
+		return recoveryLevel
+	}
+	return quotaLevel
 }
 
 // QuotaRow is a namespace and its quota.
@@ -46,10 +55,10 @@ type quotaWire struct {
 
 func quotaKey(namespace string) string { return dirQuotas + namespace }
 
-func encodeQuota(q QuotaRow) []byte { return encode(quotaWire{quotaLevel, q}) }
+func encodeQuota(q QuotaRow) []byte { return encode(quotaWire{q.Quota.level(), q}) }
 
 func decodeQuota(kv KeyValue) (QuotaRow, error) {
-	w, err := decode(kv, quotaLevel, func(w *quotaWire) uint16 { return w.Level })
+	w, err := decode(kv, recoveryLevel, func(w *quotaWire) uint16 { return w.Level })
 	if err == nil && quotaKey(w.Namespace) != kv.Key {
 		err = misplaced(kv, "the quota of namespace "+w.Namespace)
 	}
@@ -106,15 +115,20 @@ func (c *Catalog) UpdateQuota(ctx context.Context, namespace string, update func
 		if err != nil || q == old {
 			return q, err
 		}
-		if most := max(q.Streams, q.StoredBytes, q.Connections, q.BytesIn, q.BytesOut, q.Requests, q.Creations); most > MaxQuota {
+		if most := max(q.Streams, q.StoredBytes, q.Connections, q.BytesIn, q.BytesOut, q.Requests, q.Creations, q.Shards, q.Queues, q.Names); most > MaxQuota {
 			return q, meta.Invalidf("limit %d is too large: the maximum is %d, and 0 removes a limit", most, uint64(MaxQuota))
+		}
+		if q.level() > quotaLevel {
+			if err := c.Require(ctx, FeatureStreamOptions, "a quota on shards, queues or names"); err != nil {
+				return q, err
+			}
 		}
 		write := Op{Key: quotaKey(namespace), Delete: true}
 		if q != (Quota{}) {
 			write = Op{Key: write.Key, Value: encodeQuota(QuotaRow{namespace, q})}
 		}
 		// Creations do not raise the count while there is no limit, so the next one counts again.
-		r, err := c.commitJournaled(ctx, Transaction{If: guards, Then: []Op{write, {Key: dirStreamCounts + namespace, Delete: true}}})
+		r, err := c.commitJournaled(ctx, Transaction{If: guards, Then: append(forgetCounts(namespace), write)})
 		if err == nil && !r.Applied {
 			err = errRaced
 		}
@@ -162,34 +176,4 @@ func (c *Catalog) CountStreams(ctx context.Context, namespace string) (uint64, e
 		}
 		r.Revision, r.After = p.Revision, p.Items[len(p.Items)-1].Key
 	}
-}
-
-// reserveStream returns what the transaction that creates a stream needs to keep the namespace
-// within its limit. Concurrent creations conflict on the count, so the limit is exact.
-func (c *Catalog) reserveStream(ctx context.Context, name meta.StreamName) (Transaction, error) {
-	q, guards, err := c.quota(ctx, name.Namespace)
-	if err != nil || q.Streams == 0 {
-		return Transaction{If: guards}, err
-	}
-	key, count := dirStreamCounts+name.Namespace, q.Streams
-	kv, found, _, err := c.kv.Get(ctx, key)
-	if err == nil && found {
-		count, err = decodeNumber(kv)
-	}
-	if err == nil && count >= q.Streams {
-		count, err = c.CountStreams(ctx, name.Namespace)
-	}
-	if err != nil {
-		return Transaction{}, err
-	}
-	if count < q.Streams {
-		return Transaction{If: append(guards, unchanged(key, kv.Mod, kv.Value)...), Then: []Op{{Key: key, Value: encodeNumber(count + 1)}}}, nil
-	}
-	switch _, exists, _, err := c.kv.Get(ctx, streamKey(name)); {
-	case err != nil:
-		return Transaction{}, err
-	case exists: // This very name took the last place in the meantime.
-		return Transaction{}, errRaced
-	}
-	return Transaction{}, &QuotaExceeded{name.Namespace, fmt.Sprintf("%d streams", q.Streams), "delete a stream"}
 }

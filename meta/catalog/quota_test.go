@@ -85,3 +85,34 @@ func TestQuotaFormat(t *testing.T) {
 		t.Errorf("decoded quotas = %v (%v), want %v", got.Quotas, err, e.Quotas)
 	}
 }
+
+func TestQuotasOnShardsAndNames(t *testing.T) {
+	ctx, c := t.Context(), setUp(t, memkv.New(memkv.Options{}), catalog.Options{Features: catalog.KnownFeatures()})
+	step := func(what string, refused bool, err error) {
+		t.Helper()
+		if _, exceeded := errors.AsType[*catalog.QuotaExceeded](err); exceeded != refused || !exceeded && err != nil {
+			t.Fatalf("%s: error = %v, want a refusal: %t", what, err, refused)
+		}
+	}
+	for _, feature := range []string{catalog.FeatureQuotas, catalog.FeatureManyShards, catalog.FeatureStreamOptions} {
+		step("finalizing "+feature, false, c.FinalizeFeature(ctx, feature))
+	}
+	create := func(stream string, shards uint32) error {
+		_, _, err := c.Create(ctx, catalog.CreateStream{Name: name(stream), Shards: shards})
+		return err
+	}
+	_, err := c.UpdateQuota(ctx, "logs", func(q *catalog.Quota) { q.Shards, q.Names = 5, 2 })
+	step("setting the quota", false, err)
+	step("three shards", false, create("a", 3))
+	step("six shards", true, create("b", 3))
+	step("five shards", false, create("b", 2))
+	_, err = c.Grow(ctx, catalog.GrowStream{Name: name("b"), Shards: 3})
+	step("growth to six", true, err)
+	_, err = c.Delete(ctx, name("a"), 0)
+	step("a delete", false, err)
+	step("a third name", true, create("c", 1))
+	step("a deleted name", false, create("a", 1))
+	if u, err := c.Usage(ctx, "logs"); err != nil || u.Streams != 2 || u.Shards != 3 || u.Names != 2 {
+		t.Errorf("usage = %+v (error %v), want 2 streams, 3 shards and 2 names", u, err)
+	}
+}

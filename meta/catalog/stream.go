@@ -20,6 +20,7 @@ type CreateStream struct {
 	Filling bool   // its shards are not to be used before [Catalog.Filled]
 	// Replace, unless it is 0, is the incarnation that has the name. The same transaction deletes it.
 	Replace meta.Incarnation
+	Owner   string // For the internal stream of a queue, the namespace whose quota it counts toward.
 }
 
 // Create makes a stream and its shards' rows in one transaction, under the next
@@ -30,6 +31,7 @@ func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow,
 	if err := c.CheckCreate(ctx, want); err != nil {
 		return StreamRow{}, false, err
 	}
+	want.Config.Table = want.Config.Table && c.Enabled(FeatureStreamOptions) // Tables work without the mark.
 	mine := want.Request
 	if mine == "" {
 		mine = token()
@@ -125,9 +127,11 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	if err != nil {
 		return StreamRow{}, err
 	}
-	shards := want.Shards
-	if shards == 0 {
-		shards = max(ns.Config.Shards, 1)
+	shards := cmp.Or(want.Shards, ns.Config.Shards, 1)
+	want.Shards = shards
+	counted, err := c.reserveStream(ctx, want, replaced, stone.Through == 0)
+	if err != nil {
+		return StreamRow{}, err
 	}
 	clock := meta.MicrosOf(c.opt.Now())
 	row := StreamRow{
@@ -154,9 +158,9 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 			unchanged(tombstoneKey(row.Name), stoneAt, encodeTombstone(stone)),
 			unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns)),
 			unchanged(keyCluster, ckv.Mod, ckv.Value),
-			reserved.If,
+			reserved.If, counted.If,
 		),
-		Then: append(ops, reserved.Then...),
+		Then: slices.Concat(ops, reserved.Then, counted.Then),
 	})
 	if err == nil && !r.Applied {
 		err = errRaced
@@ -174,12 +178,7 @@ func (c *Catalog) claimName(ctx context.Context, cluster Cluster, n meta.StreamN
 		}
 		return t, err
 	}
-	if err := c.refuseReserved(ctx, cluster, n); err != nil {
-		return Transaction{}, err
-	}
-	t, err := c.reserveStream(ctx, n)
-	t.If = append(t.If, unchanged(streamKey(n), 0, nil)...)
-	return t, err
+	return Transaction{If: unchanged(streamKey(n), 0, nil)}, c.refuseReserved(ctx, cluster, n)
 }
 
 // incarnation is the next number for a name: never one that was handed out
@@ -253,6 +252,11 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 	if err := c.requireTopicSettings(ctx, cfg); err != nil {
 		return StreamRow{}, err
 	}
+	if cfg.Table {
+		if err := c.Require(ctx, FeatureStreamOptions, "marking a stream as a table"); err != nil {
+			return StreamRow{}, err
+		}
+	}
 	return update(ctx, c, "update stream "+n.String(), func() (StreamRow, error) {
 		row, err := c.Stream(ctx, n)
 		cfg := cfg.keepHTTPSettings(row.Config)
@@ -266,13 +270,14 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 			return row, meta.Errorf(meta.ErrConflict, "stream %s was changed by another request: read it again", n)
 		}
 		read := unchanged(streamKey(n), row.Revision, EncodeStream(row))
+		noted := c.noteRetention(n.Escaped(), row.Config, cfg)
 		row.Config = cfg
 		if c.Level() >= recoveryLevel {
 			row.Updated = max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
 		}
 		r, err := c.commitJournaled(ctx, Transaction{
 			If:   read,
-			Then: []Op{{Key: streamKey(n), Value: EncodeStream(row)}},
+			Then: append(noted, Op{Key: streamKey(n), Value: EncodeStream(row)}),
 		})
 		if err == nil && !r.Applied {
 			err = errRaced

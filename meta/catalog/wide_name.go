@@ -26,8 +26,11 @@ func (e Export) hasWideName() bool {
 // raiseLevelForNames raises the format level before a wide name is imported. The bucket records a
 // finalization only with the next snapshot, so a restore can find such a name without the feature.
 // The higher level keeps out brokers that cannot read the name.
-func (c *Catalog) raiseLevelForNames(ctx context.Context) error {
-	level := KnownFeatures()[FeatureWideNames]
+func (c *Catalog) raiseLevelForNames(ctx context.Context, features []string) error {
+	var level uint16
+	for _, name := range features {
+		level = max(level, KnownFeatures()[name])
+	}
 	if c.Level() >= level {
 		return nil
 	}

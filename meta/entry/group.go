@@ -24,13 +24,31 @@ func (s Stamp) Compare(o Stamp) int {
 	return cmp.Or(cmp.Compare(s.Lineage, o.Lineage), cmp.Compare(s.Generation, o.Generation))
 }
 
-// QueueSettings are the settings of a group in queue mode. Either all fields are zero or none is.
+// QueueSettings are the settings of a group in queue mode. They are either zero or valid.
 //
+//	with options: u32 timeout | u16 0xffff | u32 flags
 //	u32 lease | u16 attempts | u32 unfinished
 type QueueSettings struct {
 	LeaseMillis   uint32
 	MaxAttempts   uint16
 	MaxUnfinished uint32
+	Options       QueueOptions
+}
+
+// QueueOptions are the settings that need the feature "queue-options".
+type QueueOptions struct {
+	TimeoutMillis   uint32 // The longest time for one attempt, or 0.
+	Ordered, Paused bool   // They are the flags 1 and 2.
+}
+
+func (o QueueOptions) flags() (flags uint32) {
+	if o.Ordered {
+		flags |= 1
+	}
+	if o.Paused {
+		flags |= 2
+	}
+	return flags
 }
 
 // Valid reports whether every setting has a value.
@@ -41,12 +59,19 @@ func (s QueueSettings) Valid() bool {
 // AppendTo encodes the settings at the end of b.
 func (s QueueSettings) AppendTo(b []byte) []byte {
 	le := binary.LittleEndian
+	if o := s.Options; o != (QueueOptions{}) {
+		b = le.AppendUint32(le.AppendUint16(le.AppendUint32(b, o.TimeoutMillis), Done), o.flags())
+	}
 	return le.AppendUint32(le.AppendUint16(le.AppendUint32(b, s.LeaseMillis), s.MaxAttempts), s.MaxUnfinished)
 }
 
 // QueueSettings reads what [QueueSettings.AppendTo] wrote.
 func (d *Decoder) QueueSettings() QueueSettings {
 	s := QueueSettings{LeaseMillis: d.U32(), MaxAttempts: d.U16(), MaxUnfinished: d.U32()}
+	o := QueueOptions{TimeoutMillis: s.LeaseMillis, Ordered: s.MaxUnfinished&1 != 0, Paused: s.MaxUnfinished&2 != 0}
+	if s.MaxAttempts == Done && o.flags() == s.MaxUnfinished && o != (QueueOptions{}) {
+		s = QueueSettings{LeaseMillis: d.U32(), MaxAttempts: d.U16(), MaxUnfinished: d.U32(), Options: o}
+	}
 	if d.Err() == nil && s != (QueueSettings{}) && !s.Valid() {
 		d.Fail("invalid queue settings %+v", s)
 	}
@@ -150,21 +175,22 @@ type Range struct {
 // QueuePayload adds acknowledgements and failed attempts to the state of a queue. A record keeps
 // its state if that has as many failures or more, so applying a payload twice changes nothing.
 //
-//	u16 length, group | queue settings | ranges
+//	u16 length, group | queue settings | optional change of the schedule | ranges
 type QueuePayload struct {
 	Group    string
-	Settings QueueSettings // Replace the queue's settings, unless they are zero.
-	Ranges   []Range       // Sorted, and not overlapping.
+	Settings QueueSettings   // Replace the queue's settings, unless they are zero.
+	Ranges   []Range         // Sorted, and not overlapping.
+	Schedule *ScheduleChange // Unless it is nil, it is applied before Ranges.
 }
 
 // AppendTo encodes the payload at the end of b.
 func (p *QueuePayload) AppendTo(b []byte) []byte {
-	return AppendRanges(p.Settings.AppendTo(AppendString16(b, p.Group)), p.Ranges)
+	return AppendRanges(p.Schedule.append(p.Settings.AppendTo(AppendString16(b, p.Group))), p.Ranges)
 }
 
 // QueuePayload reads what [QueuePayload.AppendTo] wrote.
 func (d *Decoder) QueuePayload() QueuePayload {
-	return QueuePayload{Group: d.groupName(), Settings: d.QueueSettings(), Ranges: d.Ranges()}
+	return QueuePayload{Group: d.groupName(), Settings: d.QueueSettings(), Schedule: d.scheduleChange(), Ranges: d.Ranges()}
 }
 
 // AppendRanges encodes sorted ranges at the end of b. The numbers in a range are unsigned varints.
@@ -174,9 +200,7 @@ func AppendRanges(b []byte, ranges []Range) []byte {
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(ranges)))
 	var end meta.Offset
 	for _, r := range ranges {
-		for _, n := range [...]uint64{uint64(r.First - end), uint64(r.Next - r.First), uint64(r.Failures % Done), uint64(r.RetryAt)} {
-			b = binary.AppendUvarint(b, n)
-		}
+		b = appendUvarints(b, uint64(r.First-end), uint64(r.Next-r.First), uint64(r.Failures%Done), uint64(r.RetryAt))
 		end = r.Next
 	}
 	return b

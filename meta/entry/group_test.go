@@ -45,6 +45,9 @@ func FuzzDecodeGroupPayloads(f *testing.F) {
 	f.Add(stamped.AppendTo(nil))
 	f.Add(queue.AppendTo(nil))
 	f.Add(progress.AppendTo(nil))
+	progress.Settings.Options.Paused = true
+	progress.Schedule = &ScheduleChange{Schedule: Schedule{1, Due{5, 3}, []Span{{2, 9, 4, 6}}}, Deferred: []Range{{2, 9, Done, 0}}}
+	f.Add(progress.AppendTo(nil))
 	f.Add(new(sequencedSample()).AppendTo(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if p, err := DecodeGroup(b); err == nil && !bytes.Equal(p.AppendTo(nil), b) {

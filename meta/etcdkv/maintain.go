@@ -15,45 +15,6 @@ import (
 // and what is kept back for deletes, assignments and pages that are rewritten.
 func (o Options) ceiling() int64 { return o.Quota + o.Quota/4 + 8<<20 }
 
-// room refuses a transaction that makes new keys once the quota is in use.
-func (s *Store) room(t catalog.Transaction) error {
-	if s.server == nil {
-		return nil // its own process sees to that
-	}
-	grow := int64(0)
-	for _, op := range t.Then {
-		grow += int64(len(op.Key) + len(op.Value))
-	}
-	limit, be := s.opt.Quota, s.server.Backend()
-	if be.SizeInUse()+s.unseen.Add(grow) < limit {
-		return nil
-	}
-	be.ForceCommit() // the size in use is known only as of the last write to the file
-	s.unseen.Store(grow)
-	if be.SizeInUse()+grow < limit {
-		return nil
-	}
-	s.askMaintenance()
-	absent := make(map[string]bool)
-	for _, c := range t.If {
-		if c.Kind == catalog.CompareMod && c.Revision == 0 {
-			absent[c.Key] = true
-		}
-	}
-	creates := false
-	for _, op := range t.Then {
-		if op.Delete {
-			return nil
-		}
-		creates = creates || absent[op.Key]
-	}
-	if !creates {
-		return nil
-	}
-	return meta.Errorf(meta.ErrExhausted, "the catalog has used its space quota of %.0f MiB and accepts nothing new: "+
-		"raise --catalog-quota on every member, or delete streams that are not needed", float64(s.opt.Quota)/(1<<20))
-}
-
 func (s *Store) askMaintenance() {
 	select {
 	case s.full <- struct{}{}:

@@ -48,7 +48,8 @@ type Store struct {
 	cancel context.CancelCauseFunc
 	wg     sync.WaitGroup // maintenance and watches
 	full   chan struct{}  // asks for maintenance; holds one
-	unseen atomic.Int64   // bytes written since the size in use was last looked at
+	remote remoteSpace
+	unseen atomic.Int64 // bytes written since the size in use was last looked at
 
 	mu     sync.Mutex
 	closed bool

@@ -115,7 +115,7 @@ func (s *Store) Commit(ctx context.Context, t catalog.Transaction) (catalog.Resu
 	if err := catalog.CheckTransaction(t); err != nil {
 		return catalog.Result{}, err
 	}
-	if err := s.room(t); err != nil {
+	if err := s.checkQuota(ctx, t); err != nil {
 		return catalog.Result{}, err
 	}
 	ctx, done, err := s.call(ctx)

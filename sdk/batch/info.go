@@ -116,6 +116,9 @@ type Info struct {
 	FirstTime   int64 // create time of the first record, ms since 1970
 	MaxTime     int64 // latest create time, ms since 1970
 	Producer    Producer
+	// Delayed says that a record may have [DelayHeader] or [DeliverAtHeader]. Only functions that
+	// validate the records set it.
+	Delayed bool
 }
 
 // NextOffset is the offset after the batch's last record.

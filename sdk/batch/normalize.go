@@ -60,7 +60,9 @@ func (c *Codec) Normalize(b []byte, maxValue int) ([]byte, Info, error) {
 			return nil, Info{}, err
 		}
 	}
-	if latest, ok := latestTime(raw, &info, maxValue); ok {
+	latest, ok := latestTime(raw, &info, maxValue)
+	delayed := info.Delayed || !ok && (bytes.Contains(raw, []byte(DelayHeader)) || bytes.Contains(raw, []byte(DeliverAtHeader)))
+	if ok {
 		be.PutUint64(b[35:], uint64(latest))
 		if sent != [HeaderSize]byte(b) {
 			be.PutUint32(b[17:], crc.Sum(b[summedFrom:]))
@@ -69,6 +71,7 @@ func (c *Codec) Normalize(b []byte, maxValue int) ([]byte, Info, error) {
 		return nil, Info{}, err
 	}
 	info, err = Parse(b)
+	info.Delayed = delayed
 	return b, info, err
 }
 

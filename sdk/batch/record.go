@@ -211,6 +211,9 @@ func (s *scanner) record(r *Record, info *Info, index int, keep bool) {
 		name := in.buf[:at]
 		in.buf = in.buf[at:]
 		value := in.bytes()
+		if string(name) == DelayHeader || string(name) == DeliverAtHeader {
+			info.Delayed = true
+		}
 		if keep {
 			r.Headers[i] = Header{Key: string(name), Value: value}
 		}

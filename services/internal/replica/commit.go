@@ -134,6 +134,9 @@ func (held Position) commitInSequence(p *Propose, next meta.Offset) Position {
 	return want
 }
 
+// crowdedMetadata is the length to which the metadata of a position may grow under [Propose.Crowded].
+const crowdedMetadata = 64
+
 // proposePosition checks a commit against the end of the log, and appends it if it changes anything.
 func (r *Replica) proposePosition(p *Propose) {
 	if err := r.validateCommit(p); err != nil {
@@ -147,6 +150,8 @@ func (r *Replica) proposePosition(p *Propose) {
 	}
 	if err == nil && p.Crowded && held.absent() && !want.absent() {
 		err = r.crowded("group")
+	} else if err == nil && p.Crowded && len(want.Metadata) > max(len(held.Metadata), crowdedMetadata) {
+		err = r.crowded("metadata of a position")
 	}
 	switch {
 	case r.closed():

@@ -111,7 +111,7 @@ func (it *item) ofGroup() bool { return it.cmd != nil && it.cmd.group != "" }
 func (it *item) groupGrowth() int {
 	switch it.kind {
 	case entry.Queue:
-		return 2 * maxRangeSize * len(it.cmd.progress.Ranges) // A range can split another.
+		return progressGrowth(it.cmd.progress)
 	case entry.Group:
 		p := positionOf(it.cmd.state, it.lsn)
 		return p.size()

@@ -36,8 +36,9 @@ const maxGroups = 4096
 
 // Encoded sizes, without the group's name and the metadata.
 const (
-	positionSize = 2 + 8 + 8
-	extendedSize = positionSize + 1 + 16 + 4 + 2 + 10
+	positionSize      = 2 + 8 + 8
+	extendedSize      = positionSize + 1 + 16 + 4 + 2 + plainSettingsSize
+	plainSettingsSize = 10
 )
 
 // extended reports whether the position needs format level 2.

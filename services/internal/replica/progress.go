@@ -15,31 +15,36 @@ type Queue struct {
 	Generation meta.LSN // The entry that created or last reset the queue.
 	Removed    uint64   // The number of records below the position that were trimmed unfinished.
 	// Ranges are the records from the position on that are done or have failed, in order. The
-	// record at the position is not done.
-	Ranges []entry.Range
+	// record at the position is not done, unless a span of the schedule holds the position back.
+	Ranges   []entry.Range
+	Schedule entry.Schedule
 
-	size int // The length of the encoding.
+	size int // The length of the encoding, with the options of the settings.
 }
 
 // maxRangeSize is the longest encoding of a range.
 const maxRangeSize = 9 + 9 + 3 + 9
 
 func (q Queue) measured() *Queue {
-	q.size = len(q.append(nil))
+	q.size = len(q.append(q.Settings.AppendTo(nil))) - plainSettingsSize
 	return &q
 }
 
 func (q *Queue) append(b []byte) []byte {
 	le := binary.LittleEndian
-	return entry.AppendRanges(le.AppendUint64(le.AppendUint64(b, uint64(q.Generation)), q.Removed), q.Ranges)
+	b = le.AppendUint64(le.AppendUint64(b, uint64(q.Generation)), q.Removed)
+	return entry.AppendRanges(q.Schedule.AppendTo(b), q.Ranges)
 }
 
 func decodeQueue(d *entry.Decoder, settings entry.QueueSettings) *Queue {
-	return Queue{Settings: settings, Generation: meta.LSN(d.U64()), Removed: d.U64(), Ranges: d.Ranges()}.measured()
+	return Queue{Settings: settings, Generation: meta.LSN(d.U64()), Removed: d.U64(), Schedule: d.Schedule(), Ranges: d.Ranges()}.measured()
 }
 
 // within reports whether all ranges lie between two offsets. The queue may be nil.
 func (q *Queue) within(first, next meta.Offset) bool {
+	if q != nil && !spansWithin(q.Schedule.Spans, next) {
+		return false
+	}
 	return q == nil || len(q.Ranges) == 0 || first <= q.Ranges[0].First && q.Ranges[len(q.Ranges)-1].Next <= next
 }
 
@@ -50,14 +55,22 @@ func (p Position) WithProgress(c *entry.QueuePayload, start, next meta.Offset, a
 		return p
 	}
 	q := *p.Queue
+	if c.Schedule != nil && q.precedes(c.Schedule) {
+		q.reschedule(c.Schedule, p.Offset, next)
+	}
 	q.Settings, q.Ranges = cmp.Or(c.Settings, q.Settings), mergeRanges(q.Ranges, c.Ranges, p.Offset, next)
 	p.Queue = &q
 	if p.Offset < start {
-		q.Removed += p.Unfinished(0, start)
+		q.Removed += p.notDone(0, start)
 		p.Offset, q.Ranges = start, mergeRanges(q.Ranges, nil, start, next)
 	}
 	if len(q.Ranges) > 0 && q.Ranges[0].First == p.Offset && q.Ranges[0].Failures == entry.Done {
-		p.Offset, q.Ranges = q.Ranges[0].Next, q.Ranges[1:]
+		if spans := q.Schedule.Spans; len(spans) > 0 && spans[0].First < q.Ranges[0].Next {
+			p.Offset = max(p.Offset, spans[0].First)
+			q.Ranges[0].First = p.Offset
+		} else {
+			p.Offset, q.Ranges = q.Ranges[0].Next, q.Ranges[1:]
+		}
 	}
 	p.Queue, p.Time = q.measured(), at
 	return p
@@ -65,6 +78,12 @@ func (p Position) WithProgress(c *entry.QueuePayload, start, next meta.Offset, a
 
 // Unfinished counts the offsets from first up to next that the group has not finished.
 func (p *Position) Unfinished(first, next meta.Offset) uint64 {
+	scheduled, _ := p.Queue.Scheduled(first, next)
+	return p.notDone(first, next) + scheduled
+}
+
+// notDone is Unfinished without the records that wait for their time.
+func (p *Position) notDone(first, next meta.Offset) uint64 {
 	first = max(first, p.Offset)
 	n := max(first, next) - first
 	if p.Queue != nil {
@@ -130,6 +149,8 @@ func (r *Replica) proposeProgress(p *Propose) {
 	case r.closed():
 		r.negative(p.ID, meta.Errorf(meta.ErrUnavailable, "shard %s: %w", r.shard, errClosed), false)
 	case held.Queue == nil || held.Queue.Generation != p.LSN || p.Epoch != r.epoch || p.Lineage != r.d.lineage:
+		r.negative(p.ID, ErrQueueChanged, false)
+	case c.Schedule != nil && (!held.Queue.precedes(c.Schedule) || !spansWithin(want.Queue.Schedule.Spans, t.next)):
 		r.negative(p.ID, ErrQueueChanged, false)
 	case err != nil:
 		r.negative(p.ID, err, false)

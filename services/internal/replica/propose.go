@@ -145,7 +145,7 @@ func (r *Replica) proposeBatch(p *Propose) {
 
 // crowded is the error for a new producer or group under [Propose.Crowded].
 func (r *Replica) crowded(what string) error {
-	return meta.Errorf(meta.ErrExhausted, "shard %s takes no new %s, because the producers and groups of its broker's shards fill a quarter of the log: raise --wal-budget, add brokers, or use fewer producers and groups", r.shard, what)
+	return meta.Errorf(meta.ErrExhausted, "shard %s takes no new %s, because the producers and groups of its namespace fill their part of a quarter of the log: raise --wal-budget, add brokers, or use fewer producers and groups", r.shard, what)
 }
 
 // judged answers a batch that the client table decides: a duplicate, once its

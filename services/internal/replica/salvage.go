@@ -91,6 +91,7 @@ func SalvageState(from *State, lsn, mark meta.LSN, next meta.Offset, lastTime me
 		if p.Queue != nil {
 			q := *p.Queue
 			q.Ranges = mergeRanges(q.Ranges, nil, p.Offset, next)
+			q.Schedule.Spans = clipSpans(q.Schedule.Spans, next)
 			p.Queue = q.measured()
 		}
 	}

@@ -361,8 +361,15 @@ type StreamSettings struct {
 	UnlimitedAge *bool `protobuf:"varint,12,opt,name=unlimited_age,json=unlimitedAge,proto3,oneof" json:"unlimited_age,omitempty"`
 	// The same for retention_bytes.
 	UnlimitedBytes *bool `protobuf:"varint,13,opt,name=unlimited_bytes,json=unlimitedBytes,proto3,oneof" json:"unlimited_bytes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The largest batch of a Kafka client, which calls it max.message.bytes: up to 4 MiB. Without it, the
+	// limit is max_record_bytes, and at least Kafka's default. It cannot be set on a namespace.
+	MaxBatchBytes *uint64 `protobuf:"varint,14,opt,name=max_batch_bytes,json=maxBatchBytes,proto3,oneof" json:"max_batch_bytes,omitempty"`
+	// Marks a compacted stream as a table. It then refuses the records that a table would ignore, such
+	// as one in another shard than its key selects. A creation ignores it until the feature
+	// "stream-options" is finalized.
+	Table         *bool `protobuf:"varint,15,opt,name=table,proto3,oneof" json:"table,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StreamSettings) Reset() {
@@ -482,6 +489,20 @@ func (x *StreamSettings) GetUnlimitedAge() bool {
 func (x *StreamSettings) GetUnlimitedBytes() bool {
 	if x != nil && x.UnlimitedBytes != nil {
 		return *x.UnlimitedBytes
+	}
+	return false
+}
+
+func (x *StreamSettings) GetMaxBatchBytes() uint64 {
+	if x != nil && x.MaxBatchBytes != nil {
+		return *x.MaxBatchBytes
+	}
+	return 0
+}
+
+func (x *StreamSettings) GetTable() bool {
+	if x != nil && x.Table != nil {
+		return *x.Table
 	}
 	return false
 }
@@ -1655,7 +1676,7 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"expireTime\x12\x16\n" +
 	"\x06closed\x18\v \x01(\bR\x06closed\x12\x18\n" +
-	"\aunsaved\x18\f \x01(\bR\aunsaved\"\xb9\x06\n" +
+	"\aunsaved\x18\f \x01(\bR\aunsaved\"\x9f\a\n" +
 	"\x0eStreamSettings\x12-\n" +
 	"\x10max_record_bytes\x18\x01 \x01(\x04H\x00R\x0emaxRecordBytes\x88\x01\x01\x12(\n" +
 	"\rsegment_bytes\x18\x02 \x01(\x04H\x01R\fsegmentBytes\x88\x01\x01\x12:\n" +
@@ -1672,7 +1693,10 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\vindex_bytes\x18\v \x01(\x04H\x06R\n" +
 	"indexBytes\x88\x01\x01\x12(\n" +
 	"\runlimited_age\x18\f \x01(\bH\aR\funlimitedAge\x88\x01\x01\x12,\n" +
-	"\x0funlimited_bytes\x18\r \x01(\bH\bR\x0eunlimitedBytes\x88\x01\x01B\x13\n" +
+	"\x0funlimited_bytes\x18\r \x01(\bH\bR\x0eunlimitedBytes\x88\x01\x01\x12+\n" +
+	"\x0fmax_batch_bytes\x18\x0e \x01(\x04H\tR\rmaxBatchBytes\x88\x01\x01\x12\x19\n" +
+	"\x05table\x18\x0f \x01(\bH\n" +
+	"R\x05table\x88\x01\x01B\x13\n" +
 	"\x11_max_record_bytesB\x10\n" +
 	"\x0e_segment_bytesB\x10\n" +
 	"\x0e_producers_maxB\x12\n" +
@@ -1682,7 +1706,9 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\b_compactB\x0e\n" +
 	"\f_index_bytesB\x10\n" +
 	"\x0e_unlimited_ageB\x12\n" +
-	"\x10_unlimited_bytes\"\x8e\x01\n" +
+	"\x10_unlimited_bytesB\x12\n" +
+	"\x10_max_batch_bytesB\b\n" +
+	"\x06_table\"\x8e\x01\n" +
 	"\x16CreateNamespaceRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1d\n" +
 	"\n" +

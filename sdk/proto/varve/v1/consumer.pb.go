@@ -192,8 +192,11 @@ type GroupMember struct {
 	Revoked []*ShardGrant `protobuf:"bytes,7,rep,name=revoked,proto3" json:"revoked,omitempty"`
 	// The session timeout in effect.
 	SessionTimeout *durationpb.Duration `protobuf:"bytes,8,opt,name=session_timeout,json=sessionTimeout,proto3" json:"session_timeout,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// For each of the streams, its number of shards when the group first read it. In a later shard, a
+	// group without a position must begin at the first record.
+	InitialShards []uint32 `protobuf:"varint,9,rep,packed,name=initial_shards,json=initialShards,proto3" json:"initial_shards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GroupMember) Reset() {
@@ -278,6 +281,13 @@ func (x *GroupMember) GetRevoked() []*ShardGrant {
 func (x *GroupMember) GetSessionTimeout() *durationpb.Duration {
 	if x != nil {
 		return x.SessionTimeout
+	}
+	return nil
+}
+
+func (x *GroupMember) GetInitialShards() []uint32 {
+	if x != nil {
+		return x.InitialShards
 	}
 	return nil
 }
@@ -1699,7 +1709,7 @@ const file_varve_v1_consumer_proto_rawDesc = "" +
 	"\x0frelease_timeout\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x0ereleaseTimeout\x12\"\n" +
 	"\fincarnations\x18\a \x03(\x04R\fincarnations\"B\n" +
 	"\x11JoinGroupResponse\x12-\n" +
-	"\x06member\x18\x01 \x01(\v2\x15.varve.v1.GroupMemberR\x06member\"\xb9\x02\n" +
+	"\x06member\x18\x01 \x01(\v2\x15.varve.v1.GroupMemberR\x06member\"\xe0\x02\n" +
 	"\vGroupMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x1e\n" +
@@ -1710,7 +1720,8 @@ const file_varve_v1_consumer_proto_rawDesc = "" +
 	"\fincarnations\x18\x05 \x03(\x04R\fincarnations\x120\n" +
 	"\bassigned\x18\x06 \x03(\v2\x14.varve.v1.ShardGrantR\bassigned\x12.\n" +
 	"\arevoked\x18\a \x03(\v2\x14.varve.v1.ShardGrantR\arevoked\x12B\n" +
-	"\x0fsession_timeout\x18\b \x01(\v2\x19.google.protobuf.DurationR\x0esessionTimeout\"Z\n" +
+	"\x0fsession_timeout\x18\b \x01(\v2\x19.google.protobuf.DurationR\x0esessionTimeout\x12%\n" +
+	"\x0einitial_shards\x18\t \x03(\rR\rinitialShards\"Z\n" +
 	"\n" +
 	"ShardGrant\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x14\n" +

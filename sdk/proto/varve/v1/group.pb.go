@@ -410,7 +410,9 @@ type GroupPosition struct {
 	// The stream's incarnation.
 	Incarnation uint64 `protobuf:"varint,8,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The shard's lineage.
-	Lineage       uint64 `protobuf:"varint,9,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	Lineage uint64 `protobuf:"varint,9,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	// Set only for a queue: its unfinished records. In ListPositions, shard 0 also counts the redriven ones.
+	QueueBacklog  *uint64 `protobuf:"varint,10,opt,name=queue_backlog,json=queueBacklog,proto3,oneof" json:"queue_backlog,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -508,6 +510,13 @@ func (x *GroupPosition) GetLineage() uint64 {
 	return 0
 }
 
+func (x *GroupPosition) GetQueueBacklog() uint64 {
+	if x != nil && x.QueueBacklog != nil {
+		return *x.QueueBacklog
+	}
+	return 0
+}
+
 var File_varve_v1_group_proto protoreflect.FileDescriptor
 
 const file_varve_v1_group_proto_rawDesc = "" +
@@ -541,7 +550,7 @@ const file_varve_v1_group_proto_rawDesc = "" +
 	"\f_incarnationB\b\n" +
 	"\x06_group\"N\n" +
 	"\x15ListPositionsResponse\x125\n" +
-	"\tpositions\x18\x01 \x03(\v2\x17.varve.v1.GroupPositionR\tpositions\"\x9d\x02\n" +
+	"\tpositions\x18\x01 \x03(\v2\x17.varve.v1.GroupPositionR\tpositions\"\xd9\x02\n" +
 	"\rGroupPosition\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x16\n" +
@@ -552,7 +561,10 @@ const file_varve_v1_group_proto_rawDesc = "" +
 	"\x04tail\x18\x06 \x01(\x04R\x04tail\x12\x18\n" +
 	"\atrimmed\x18\a \x01(\x04R\atrimmed\x12 \n" +
 	"\vincarnation\x18\b \x01(\x04R\vincarnation\x12\x18\n" +
-	"\alineage\x18\t \x01(\x04R\alineage2\xb8\x01\n" +
+	"\alineage\x18\t \x01(\x04R\alineage\x12(\n" +
+	"\rqueue_backlog\x18\n" +
+	" \x01(\x04H\x00R\fqueueBacklog\x88\x01\x01B\x10\n" +
+	"\x0e_queue_backlog2\xb8\x01\n" +
 	"\fGroupService\x12V\n" +
 	"\x0fCommitPositions\x12 .varve.v1.CommitPositionsRequest\x1a!.varve.v1.CommitPositionsResponse\x12P\n" +
 	"\rListPositions\x12\x1e.varve.v1.ListPositionsRequest\x1a\x1f.varve.v1.ListPositionsResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"
@@ -606,6 +618,7 @@ func file_varve_v1_group_proto_init() {
 		(*PositionCommit_Forget)(nil),
 	}
 	file_varve_v1_group_proto_msgTypes[3].OneofWrappers = []any{}
+	file_varve_v1_group_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

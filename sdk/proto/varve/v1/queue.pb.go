@@ -179,7 +179,9 @@ type Delivery struct {
 	// Whether earlier leases of the record have expired, so that it may be crashing its workers. It is
 	// then the only delivery of its response. Settle all other leases first, and receive nothing more
 	// until this one is settled: a crash would cost each of the others an attempt.
-	Alone         bool `protobuf:"varint,7,opt,name=alone,proto3" json:"alone,omitempty"`
+	Alone bool `protobuf:"varint,7,opt,name=alone,proto3" json:"alone,omitempty"`
+	// The queue's job_timeout, if it has one. Stop the job after this long, and report the failure.
+	JobTimeout    *durationpb.Duration `protobuf:"bytes,8,opt,name=job_timeout,json=jobTimeout,proto3" json:"job_timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -261,6 +263,13 @@ func (x *Delivery) GetAlone() bool {
 		return x.Alone
 	}
 	return false
+}
+
+func (x *Delivery) GetJobTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.JobTimeout
+	}
+	return nil
 }
 
 // A receipt for which a call failed. If a call fails for all of its receipts, it returns an error instead.
@@ -803,7 +812,8 @@ func (x *RejectResponse) GetRefused() []*RefusedReceipt {
 	return nil
 }
 
-// The settings of a queue. In a request, a field that is absent or 0 keeps its value.
+// The settings of a queue. In a request, a field that is absent keeps its value, and so does 0 in the
+// first three. The others need the feature "queue-options".
 type QueueSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How long a worker may hold a record without extending the lease, 100 ms to 12 h. The default is 30 s.
@@ -812,6 +822,14 @@ type QueueSettings struct {
 	MaxAttempts uint32 `protobuf:"varint,2,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
 	// The most records of a shard that were delivered and are not finished, 1 to 100,000. The default is 10,000.
 	MaxUnfinished uint32 `protobuf:"varint,3,opt,name=max_unfinished,json=maxUnfinished,proto3" json:"max_unfinished,omitempty"`
+	// The records of a shard that have the same key are delivered one at a time and in order, also through
+	// retries. A change of this setting ends all leases.
+	Ordered *bool `protobuf:"varint,4,opt,name=ordered,proto3,oneof" json:"ordered,omitempty"`
+	// No records are delivered. Leases go on, and can be settled.
+	Paused *bool `protobuf:"varint,5,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
+	// The longest time for one attempt, 100 ms to 7 days. A lease ends two seconds after that, however it
+	// is extended. 0 removes the limit.
+	JobTimeout    *durationpb.Duration `protobuf:"bytes,6,opt,name=job_timeout,json=jobTimeout,proto3" json:"job_timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -865,6 +883,27 @@ func (x *QueueSettings) GetMaxUnfinished() uint32 {
 		return x.MaxUnfinished
 	}
 	return 0
+}
+
+func (x *QueueSettings) GetOrdered() bool {
+	if x != nil && x.Ordered != nil {
+		return *x.Ordered
+	}
+	return false
+}
+
+func (x *QueueSettings) GetPaused() bool {
+	if x != nil && x.Paused != nil {
+		return *x.Paused
+	}
+	return false
+}
+
+func (x *QueueSettings) GetJobTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.JobTimeout
+	}
+	return nil
 }
 
 // A request to create or change a queue.
@@ -1147,7 +1186,7 @@ type QueueShard struct {
 	Backlog uint64 `protobuf:"varint,5,opt,name=backlog,proto3" json:"backlog,omitempty"`
 	// The part of the backlog that workers hold.
 	Leased uint64 `protobuf:"varint,6,opt,name=leased,proto3" json:"leased,omitempty"`
-	// The part of the backlog that waits for the delay of a Nack.
+	// The part of the backlog that waits for the delay of a Nack, or is scheduled.
 	Delayed uint64 `protobuf:"varint,7,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	// The part of the backlog that waits to be stored as dead letters.
 	Dying uint64 `protobuf:"varint,8,opt,name=dying,proto3" json:"dying,omitempty"`
@@ -1157,7 +1196,12 @@ type QueueShard struct {
 	AtLimit bool `protobuf:"varint,10,opt,name=at_limit,json=atLimit,proto3" json:"at_limit,omitempty"`
 	// Whether they would wait even with a higher max_unfinished, because the shard has little space
 	// left for the state of its groups and queues.
-	LowOnSpace    bool `protobuf:"varint,11,opt,name=low_on_space,json=lowOnSpace,proto3" json:"low_on_space,omitempty"`
+	LowOnSpace bool `protobuf:"varint,11,opt,name=low_on_space,json=lowOnSpace,proto3" json:"low_on_space,omitempty"`
+	// The part of delayed that waits for the time in its own header. The queue learns of such a record
+	// when a worker's request reaches it.
+	Scheduled uint64 `protobuf:"varint,12,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
+	// None of the scheduled records is due before this time. It is absent if there are none.
+	NextDueTime   *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=next_due_time,json=nextDueTime,proto3" json:"next_due_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1267,6 +1311,20 @@ func (x *QueueShard) GetLowOnSpace() bool {
 		return x.LowOnSpace
 	}
 	return false
+}
+
+func (x *QueueShard) GetScheduled() uint64 {
+	if x != nil {
+		return x.Scheduled
+	}
+	return 0
+}
+
+func (x *QueueShard) GetNextDueTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NextDueTime
+	}
+	return nil
 }
 
 // A request to delete a queue.
@@ -1889,7 +1947,7 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\n" +
 	"deliveries\x18\x01 \x03(\v2\x12.varve.v1.DeliveryR\n" +
 	"deliveries\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xe1\x01\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\x9d\x02\n" +
 	"\bDelivery\x12(\n" +
 	"\x06record\x18\x01 \x01(\v2\x10.varve.v1.RecordR\x06record\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x18\n" +
@@ -1897,7 +1955,9 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x12/\n" +
 	"\x05lease\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12\x1a\n" +
 	"\bredriven\x18\x06 \x01(\bR\bredriven\x12\x14\n" +
-	"\x05alone\x18\a \x01(\bR\x05alone\"S\n" +
+	"\x05alone\x18\a \x01(\bR\x05alone\x12:\n" +
+	"\vjob_timeout\x18\b \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"jobTimeout\"S\n" +
 	"\x0eRefusedReceipt\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.varve.v1.ErrorDetailR\x05error\"V\n" +
@@ -1930,11 +1990,18 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\breceipts\x18\x03 \x03(\tR\breceipts\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\"D\n" +
 	"\x0eRejectResponse\x122\n" +
-	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"\x8a\x01\n" +
+	"\arefused\x18\x01 \x03(\v2\x18.varve.v1.RefusedReceiptR\arefused\"\x99\x02\n" +
 	"\rQueueSettings\x12/\n" +
 	"\x05lease\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12!\n" +
 	"\fmax_attempts\x18\x02 \x01(\rR\vmaxAttempts\x12%\n" +
-	"\x0emax_unfinished\x18\x03 \x01(\rR\rmaxUnfinished\"\xb1\x01\n" +
+	"\x0emax_unfinished\x18\x03 \x01(\rR\rmaxUnfinished\x12\x1d\n" +
+	"\aordered\x18\x04 \x01(\bH\x00R\aordered\x88\x01\x01\x12\x1b\n" +
+	"\x06paused\x18\x05 \x01(\bH\x01R\x06paused\x88\x01\x01\x12:\n" +
+	"\vjob_timeout\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"jobTimeoutB\n" +
+	"\n" +
+	"\b_orderedB\t\n" +
+	"\a_paused\"\xb1\x01\n" +
 	"\x15ConfigureQueueRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
@@ -1953,7 +2020,7 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\x06shards\x18\x02 \x03(\v2\x14.varve.v1.QueueShardR\x06shards\x120\n" +
 	"\bredriven\x18\x03 \x01(\v2\x14.varve.v1.QueueShardR\bredriven\x12!\n" +
 	"\fdead_letters\x18\x04 \x01(\x04R\vdeadLetters\x12 \n" +
-	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\"\xae\x02\n" +
+	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\"\x8c\x03\n" +
 	"\n" +
 	"QueueShard\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x1a\n" +
@@ -1968,7 +2035,9 @@ const file_varve_v1_queue_proto_rawDesc = "" +
 	"\bat_limit\x18\n" +
 	" \x01(\bR\aatLimit\x12 \n" +
 	"\flow_on_space\x18\v \x01(\bR\n" +
-	"lowOnSpace\"y\n" +
+	"lowOnSpace\x12\x1c\n" +
+	"\tscheduled\x18\f \x01(\x04R\tscheduled\x12>\n" +
+	"\rnext_due_time\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\vnextDueTime\"y\n" +
 	"\x12DeleteQueueRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x14\n" +
@@ -2080,49 +2149,52 @@ var file_varve_v1_queue_proto_depIdxs = []int32{
 	2,  // 1: varve.v1.ReceiveResponse.deliveries:type_name -> varve.v1.Delivery
 	28, // 2: varve.v1.Delivery.record:type_name -> varve.v1.Record
 	27, // 3: varve.v1.Delivery.lease:type_name -> google.protobuf.Duration
-	29, // 4: varve.v1.RefusedReceipt.error:type_name -> varve.v1.ErrorDetail
-	3,  // 5: varve.v1.AckResponse.refused:type_name -> varve.v1.RefusedReceipt
-	27, // 6: varve.v1.NackRequest.delay:type_name -> google.protobuf.Duration
-	3,  // 7: varve.v1.NackResponse.refused:type_name -> varve.v1.RefusedReceipt
-	27, // 8: varve.v1.ExtendRequest.lease:type_name -> google.protobuf.Duration
-	3,  // 9: varve.v1.ExtendResponse.refused:type_name -> varve.v1.RefusedReceipt
-	3,  // 10: varve.v1.RejectResponse.refused:type_name -> varve.v1.RefusedReceipt
-	27, // 11: varve.v1.QueueSettings.lease:type_name -> google.protobuf.Duration
-	12, // 12: varve.v1.ConfigureQueueRequest.settings:type_name -> varve.v1.QueueSettings
-	12, // 13: varve.v1.ConfigureQueueResponse.settings:type_name -> varve.v1.QueueSettings
-	12, // 14: varve.v1.DescribeQueueResponse.settings:type_name -> varve.v1.QueueSettings
-	17, // 15: varve.v1.DescribeQueueResponse.shards:type_name -> varve.v1.QueueShard
-	17, // 16: varve.v1.DescribeQueueResponse.redriven:type_name -> varve.v1.QueueShard
-	28, // 17: varve.v1.DeadLetter.record:type_name -> varve.v1.Record
-	30, // 18: varve.v1.DeadLetter.dead_time:type_name -> google.protobuf.Timestamp
-	20, // 19: varve.v1.ListDeadLettersResponse.letters:type_name -> varve.v1.DeadLetter
-	0,  // 20: varve.v1.QueueService.Receive:input_type -> varve.v1.ReceiveRequest
-	4,  // 21: varve.v1.QueueService.Ack:input_type -> varve.v1.AckRequest
-	6,  // 22: varve.v1.QueueService.Nack:input_type -> varve.v1.NackRequest
-	8,  // 23: varve.v1.QueueService.Extend:input_type -> varve.v1.ExtendRequest
-	10, // 24: varve.v1.QueueService.Reject:input_type -> varve.v1.RejectRequest
-	13, // 25: varve.v1.QueueService.ConfigureQueue:input_type -> varve.v1.ConfigureQueueRequest
-	15, // 26: varve.v1.QueueService.DescribeQueue:input_type -> varve.v1.DescribeQueueRequest
-	18, // 27: varve.v1.QueueService.DeleteQueue:input_type -> varve.v1.DeleteQueueRequest
-	21, // 28: varve.v1.QueueService.ListDeadLetters:input_type -> varve.v1.ListDeadLettersRequest
-	23, // 29: varve.v1.QueueService.RedriveDeadLetters:input_type -> varve.v1.RedriveDeadLettersRequest
-	25, // 30: varve.v1.QueueService.DiscardDeadLetters:input_type -> varve.v1.DiscardDeadLettersRequest
-	1,  // 31: varve.v1.QueueService.Receive:output_type -> varve.v1.ReceiveResponse
-	5,  // 32: varve.v1.QueueService.Ack:output_type -> varve.v1.AckResponse
-	7,  // 33: varve.v1.QueueService.Nack:output_type -> varve.v1.NackResponse
-	9,  // 34: varve.v1.QueueService.Extend:output_type -> varve.v1.ExtendResponse
-	11, // 35: varve.v1.QueueService.Reject:output_type -> varve.v1.RejectResponse
-	14, // 36: varve.v1.QueueService.ConfigureQueue:output_type -> varve.v1.ConfigureQueueResponse
-	16, // 37: varve.v1.QueueService.DescribeQueue:output_type -> varve.v1.DescribeQueueResponse
-	19, // 38: varve.v1.QueueService.DeleteQueue:output_type -> varve.v1.DeleteQueueResponse
-	22, // 39: varve.v1.QueueService.ListDeadLetters:output_type -> varve.v1.ListDeadLettersResponse
-	24, // 40: varve.v1.QueueService.RedriveDeadLetters:output_type -> varve.v1.RedriveDeadLettersResponse
-	26, // 41: varve.v1.QueueService.DiscardDeadLetters:output_type -> varve.v1.DiscardDeadLettersResponse
-	31, // [31:42] is the sub-list for method output_type
-	20, // [20:31] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	27, // 4: varve.v1.Delivery.job_timeout:type_name -> google.protobuf.Duration
+	29, // 5: varve.v1.RefusedReceipt.error:type_name -> varve.v1.ErrorDetail
+	3,  // 6: varve.v1.AckResponse.refused:type_name -> varve.v1.RefusedReceipt
+	27, // 7: varve.v1.NackRequest.delay:type_name -> google.protobuf.Duration
+	3,  // 8: varve.v1.NackResponse.refused:type_name -> varve.v1.RefusedReceipt
+	27, // 9: varve.v1.ExtendRequest.lease:type_name -> google.protobuf.Duration
+	3,  // 10: varve.v1.ExtendResponse.refused:type_name -> varve.v1.RefusedReceipt
+	3,  // 11: varve.v1.RejectResponse.refused:type_name -> varve.v1.RefusedReceipt
+	27, // 12: varve.v1.QueueSettings.lease:type_name -> google.protobuf.Duration
+	27, // 13: varve.v1.QueueSettings.job_timeout:type_name -> google.protobuf.Duration
+	12, // 14: varve.v1.ConfigureQueueRequest.settings:type_name -> varve.v1.QueueSettings
+	12, // 15: varve.v1.ConfigureQueueResponse.settings:type_name -> varve.v1.QueueSettings
+	12, // 16: varve.v1.DescribeQueueResponse.settings:type_name -> varve.v1.QueueSettings
+	17, // 17: varve.v1.DescribeQueueResponse.shards:type_name -> varve.v1.QueueShard
+	17, // 18: varve.v1.DescribeQueueResponse.redriven:type_name -> varve.v1.QueueShard
+	30, // 19: varve.v1.QueueShard.next_due_time:type_name -> google.protobuf.Timestamp
+	28, // 20: varve.v1.DeadLetter.record:type_name -> varve.v1.Record
+	30, // 21: varve.v1.DeadLetter.dead_time:type_name -> google.protobuf.Timestamp
+	20, // 22: varve.v1.ListDeadLettersResponse.letters:type_name -> varve.v1.DeadLetter
+	0,  // 23: varve.v1.QueueService.Receive:input_type -> varve.v1.ReceiveRequest
+	4,  // 24: varve.v1.QueueService.Ack:input_type -> varve.v1.AckRequest
+	6,  // 25: varve.v1.QueueService.Nack:input_type -> varve.v1.NackRequest
+	8,  // 26: varve.v1.QueueService.Extend:input_type -> varve.v1.ExtendRequest
+	10, // 27: varve.v1.QueueService.Reject:input_type -> varve.v1.RejectRequest
+	13, // 28: varve.v1.QueueService.ConfigureQueue:input_type -> varve.v1.ConfigureQueueRequest
+	15, // 29: varve.v1.QueueService.DescribeQueue:input_type -> varve.v1.DescribeQueueRequest
+	18, // 30: varve.v1.QueueService.DeleteQueue:input_type -> varve.v1.DeleteQueueRequest
+	21, // 31: varve.v1.QueueService.ListDeadLetters:input_type -> varve.v1.ListDeadLettersRequest
+	23, // 32: varve.v1.QueueService.RedriveDeadLetters:input_type -> varve.v1.RedriveDeadLettersRequest
+	25, // 33: varve.v1.QueueService.DiscardDeadLetters:input_type -> varve.v1.DiscardDeadLettersRequest
+	1,  // 34: varve.v1.QueueService.Receive:output_type -> varve.v1.ReceiveResponse
+	5,  // 35: varve.v1.QueueService.Ack:output_type -> varve.v1.AckResponse
+	7,  // 36: varve.v1.QueueService.Nack:output_type -> varve.v1.NackResponse
+	9,  // 37: varve.v1.QueueService.Extend:output_type -> varve.v1.ExtendResponse
+	11, // 38: varve.v1.QueueService.Reject:output_type -> varve.v1.RejectResponse
+	14, // 39: varve.v1.QueueService.ConfigureQueue:output_type -> varve.v1.ConfigureQueueResponse
+	16, // 40: varve.v1.QueueService.DescribeQueue:output_type -> varve.v1.DescribeQueueResponse
+	19, // 41: varve.v1.QueueService.DeleteQueue:output_type -> varve.v1.DeleteQueueResponse
+	22, // 42: varve.v1.QueueService.ListDeadLetters:output_type -> varve.v1.ListDeadLettersResponse
+	24, // 43: varve.v1.QueueService.RedriveDeadLetters:output_type -> varve.v1.RedriveDeadLettersResponse
+	26, // 44: varve.v1.QueueService.DiscardDeadLetters:output_type -> varve.v1.DiscardDeadLettersResponse
+	34, // [34:45] is the sub-list for method output_type
+	23, // [23:34] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_queue_proto_init() }
@@ -2133,6 +2205,7 @@ func file_varve_v1_queue_proto_init() {
 	file_varve_v1_error_proto_init()
 	file_varve_v1_record_proto_init()
 	file_varve_v1_queue_proto_msgTypes[0].OneofWrappers = []any{}
+	file_varve_v1_queue_proto_msgTypes[12].OneofWrappers = []any{}
 	file_varve_v1_queue_proto_msgTypes[13].OneofWrappers = []any{}
 	file_varve_v1_queue_proto_msgTypes[15].OneofWrappers = []any{}
 	file_varve_v1_queue_proto_msgTypes[18].OneofWrappers = []any{}

@@ -39,8 +39,14 @@ type Quota struct {
 	RequestsPerSecond *uint64 `protobuf:"varint,6,opt,name=requests_per_second,json=requestsPerSecond,proto3,oneof" json:"requests_per_second,omitempty"`
 	// Stream creations per second, on each broker.
 	CreationsPerSecond *uint64 `protobuf:"varint,7,opt,name=creations_per_second,json=creationsPerSecond,proto3,oneof" json:"creations_per_second,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Shards of all streams. This and the following need the feature "stream-options".
+	Shards *uint64 `protobuf:"varint,8,opt,name=shards,proto3,oneof" json:"shards,omitempty"`
+	// Queues on all streams.
+	Queues *uint64 `protobuf:"varint,9,opt,name=queues,proto3,oneof" json:"queues,omitempty"`
+	// Different names that streams and queues have or had. The catalog keeps a deleted name forever.
+	Names         *uint64 `protobuf:"varint,10,opt,name=names,proto3,oneof" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Quota) Reset() {
@@ -118,6 +124,27 @@ func (x *Quota) GetRequestsPerSecond() uint64 {
 func (x *Quota) GetCreationsPerSecond() uint64 {
 	if x != nil && x.CreationsPerSecond != nil {
 		return *x.CreationsPerSecond
+	}
+	return 0
+}
+
+func (x *Quota) GetShards() uint64 {
+	if x != nil && x.Shards != nil {
+		return *x.Shards
+	}
+	return 0
+}
+
+func (x *Quota) GetQueues() uint64 {
+	if x != nil && x.Queues != nil {
+		return *x.Queues
+	}
+	return 0
+}
+
+func (x *Quota) GetNames() uint64 {
+	if x != nil && x.Names != nil {
+		return *x.Names
 	}
 	return 0
 }
@@ -347,7 +374,15 @@ type GetQuotaResponse struct {
 	// Shards whose size is not known, and is missing from stored_bytes.
 	UnmeasuredShards uint64 `protobuf:"varint,5,opt,name=unmeasured_shards,json=unmeasuredShards,proto3" json:"unmeasured_shards,omitempty"`
 	// Its use of each running broker, by name. Brokers count only while it has a quota.
-	Brokers       []*BrokerUsage `protobuf:"bytes,6,rep,name=brokers,proto3" json:"brokers,omitempty"`
+	Brokers []*BrokerUsage `protobuf:"bytes,6,rep,name=brokers,proto3" json:"brokers,omitempty"`
+	// Its number of shards.
+	Shards uint64 `protobuf:"varint,7,opt,name=shards,proto3" json:"shards,omitempty"`
+	// Its number of queues.
+	Queues uint64 `protobuf:"varint,8,opt,name=queues,proto3" json:"queues,omitempty"`
+	// The number of names that it has used.
+	Names uint64 `protobuf:"varint,9,opt,name=names,proto3" json:"names,omitempty"`
+	// About how much of the catalog its rows take.
+	CatalogBytes  uint64 `protobuf:"varint,10,opt,name=catalog_bytes,json=catalogBytes,proto3" json:"catalog_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -424,6 +459,34 @@ func (x *GetQuotaResponse) GetBrokers() []*BrokerUsage {
 	return nil
 }
 
+func (x *GetQuotaResponse) GetShards() uint64 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
+}
+
+func (x *GetQuotaResponse) GetQueues() uint64 {
+	if x != nil {
+		return x.Queues
+	}
+	return 0
+}
+
+func (x *GetQuotaResponse) GetNames() uint64 {
+	if x != nil {
+		return x.Names
+	}
+	return 0
+}
+
+func (x *GetQuotaResponse) GetCatalogBytes() uint64 {
+	if x != nil {
+		return x.CatalogBytes
+	}
+	return 0
+}
+
 // What a namespace uses of one broker.
 type BrokerUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -432,7 +495,9 @@ type BrokerUsage struct {
 	// Why the broker did not report; empty if it did.
 	UnknownReason string `protobuf:"bytes,2,opt,name=unknown_reason,json=unknownReason,proto3" json:"unknown_reason,omitempty"`
 	// One entry for each limit, in the order of Quota's fields.
-	Resources     []*ResourceUsage `protobuf:"bytes,3,rep,name=resources,proto3" json:"resources,omitempty"`
+	Resources []*ResourceUsage `protobuf:"bytes,3,rep,name=resources,proto3" json:"resources,omitempty"`
+	// Its part of the limits that all namespaces share. They apply with or without a quota.
+	Shared        []*SharedUsage `protobuf:"bytes,4,rep,name=shared,proto3" json:"shared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -488,10 +553,81 @@ func (x *BrokerUsage) GetResources() []*ResourceUsage {
 	return nil
 }
 
+func (x *BrokerUsage) GetShared() []*SharedUsage {
+	if x != nil {
+		return x.Shared
+	}
+	return nil
+}
+
+// What a namespace holds of a limit of one broker.
+type SharedUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of log_state, group_memory, queue_memory, table_memory and request_id_memory.
+	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	// What it holds.
+	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// What it may hold, given what the others hold now. It is absent if there is no limit.
+	Limit         *uint64 `protobuf:"varint,3,opt,name=limit,proto3,oneof" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SharedUsage) Reset() {
+	*x = SharedUsage{}
+	mi := &file_varve_v1_quota_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SharedUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SharedUsage) ProtoMessage() {}
+
+func (x *SharedUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_quota_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SharedUsage.ProtoReflect.Descriptor instead.
+func (*SharedUsage) Descriptor() ([]byte, []int) {
+	return file_varve_v1_quota_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SharedUsage) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+func (x *SharedUsage) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *SharedUsage) GetLimit() uint64 {
+	if x != nil && x.Limit != nil {
+		return *x.Limit
+	}
+	return 0
+}
+
 // The use of one resource. Counts begin when the broker starts or the namespace gets a quota.
 type ResourceUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of streams, stored_bytes, connections, bytes_in, bytes_out, requests and creations.
+	// One of streams, stored_bytes, connections, bytes_in, bytes_out, requests, creations, shards, queues and names.
 	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
 	// For a rate, the average per second over about five seconds. For connections, their number.
 	// For stored_bytes and streams, the figure that the broker last had, if they are limited.
@@ -508,7 +644,7 @@ type ResourceUsage struct {
 
 func (x *ResourceUsage) Reset() {
 	*x = ResourceUsage{}
-	mi := &file_varve_v1_quota_proto_msgTypes[7]
+	mi := &file_varve_v1_quota_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -520,7 +656,7 @@ func (x *ResourceUsage) String() string {
 func (*ResourceUsage) ProtoMessage() {}
 
 func (x *ResourceUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_quota_proto_msgTypes[7]
+	mi := &file_varve_v1_quota_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -533,7 +669,7 @@ func (x *ResourceUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceUsage.ProtoReflect.Descriptor instead.
 func (*ResourceUsage) Descriptor() ([]byte, []int) {
-	return file_varve_v1_quota_proto_rawDescGZIP(), []int{7}
+	return file_varve_v1_quota_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ResourceUsage) GetResource() string {
@@ -584,7 +720,7 @@ type ListQuotasRequest struct {
 
 func (x *ListQuotasRequest) Reset() {
 	*x = ListQuotasRequest{}
-	mi := &file_varve_v1_quota_proto_msgTypes[8]
+	mi := &file_varve_v1_quota_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -596,7 +732,7 @@ func (x *ListQuotasRequest) String() string {
 func (*ListQuotasRequest) ProtoMessage() {}
 
 func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_quota_proto_msgTypes[8]
+	mi := &file_varve_v1_quota_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -609,7 +745,7 @@ func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasRequest.ProtoReflect.Descriptor instead.
 func (*ListQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_quota_proto_rawDescGZIP(), []int{8}
+	return file_varve_v1_quota_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListQuotasRequest) GetPageSize() uint32 {
@@ -639,7 +775,7 @@ type ListQuotasResponse struct {
 
 func (x *ListQuotasResponse) Reset() {
 	*x = ListQuotasResponse{}
-	mi := &file_varve_v1_quota_proto_msgTypes[9]
+	mi := &file_varve_v1_quota_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -651,7 +787,7 @@ func (x *ListQuotasResponse) String() string {
 func (*ListQuotasResponse) ProtoMessage() {}
 
 func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_quota_proto_msgTypes[9]
+	mi := &file_varve_v1_quota_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -664,7 +800,7 @@ func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasResponse.ProtoReflect.Descriptor instead.
 func (*ListQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_quota_proto_rawDescGZIP(), []int{9}
+	return file_varve_v1_quota_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListQuotasResponse) GetQuotas() []*NamespaceQuota {
@@ -685,7 +821,7 @@ var File_varve_v1_quota_proto protoreflect.FileDescriptor
 
 const file_varve_v1_quota_proto_rawDesc = "" +
 	"\n" +
-	"\x14varve/v1/quota.proto\x12\bvarve.v1\"\xda\x03\n" +
+	"\x14varve/v1/quota.proto\x12\bvarve.v1\"\xcf\x04\n" +
 	"\x05Quota\x12\x1d\n" +
 	"\astreams\x18\x01 \x01(\x04H\x00R\astreams\x88\x01\x01\x12&\n" +
 	"\fstored_bytes\x18\x02 \x01(\x04H\x01R\vstoredBytes\x88\x01\x01\x12%\n" +
@@ -693,7 +829,11 @@ const file_varve_v1_quota_proto_rawDesc = "" +
 	"\x13bytes_in_per_second\x18\x04 \x01(\x04H\x03R\x10bytesInPerSecond\x88\x01\x01\x124\n" +
 	"\x14bytes_out_per_second\x18\x05 \x01(\x04H\x04R\x11bytesOutPerSecond\x88\x01\x01\x123\n" +
 	"\x13requests_per_second\x18\x06 \x01(\x04H\x05R\x11requestsPerSecond\x88\x01\x01\x125\n" +
-	"\x14creations_per_second\x18\a \x01(\x04H\x06R\x12creationsPerSecond\x88\x01\x01B\n" +
+	"\x14creations_per_second\x18\a \x01(\x04H\x06R\x12creationsPerSecond\x88\x01\x01\x12\x1b\n" +
+	"\x06shards\x18\b \x01(\x04H\aR\x06shards\x88\x01\x01\x12\x1b\n" +
+	"\x06queues\x18\t \x01(\x04H\bR\x06queues\x88\x01\x01\x12\x19\n" +
+	"\x05names\x18\n" +
+	" \x01(\x04H\tR\x05names\x88\x01\x01B\n" +
 	"\n" +
 	"\b_streamsB\x0f\n" +
 	"\r_stored_bytesB\x0e\n" +
@@ -701,7 +841,10 @@ const file_varve_v1_quota_proto_rawDesc = "" +
 	"\x14_bytes_in_per_secondB\x17\n" +
 	"\x15_bytes_out_per_secondB\x16\n" +
 	"\x14_requests_per_secondB\x17\n" +
-	"\x15_creations_per_second\"U\n" +
+	"\x15_creations_per_secondB\t\n" +
+	"\a_shardsB\t\n" +
+	"\a_queuesB\b\n" +
+	"\x06_names\"U\n" +
 	"\x0eNamespaceQuota\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12%\n" +
 	"\x05quota\x18\x02 \x01(\v2\x0f.varve.v1.QuotaR\x05quota\"V\n" +
@@ -712,18 +855,29 @@ const file_varve_v1_quota_proto_rawDesc = "" +
 	"\x05quota\x18\x01 \x01(\v2\x18.varve.v1.NamespaceQuotaR\x05quota\"E\n" +
 	"\x0fGetQuotaRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
-	"\x05local\x18\x02 \x01(\bR\x05local\"\xf2\x01\n" +
+	"\x05local\x18\x02 \x01(\bR\x05local\"\xdd\x02\n" +
 	"\x10GetQuotaResponse\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12%\n" +
 	"\x05quota\x18\x02 \x01(\v2\x0f.varve.v1.QuotaR\x05quota\x12\x18\n" +
 	"\astreams\x18\x03 \x01(\x04R\astreams\x12!\n" +
 	"\fstored_bytes\x18\x04 \x01(\x04R\vstoredBytes\x12+\n" +
 	"\x11unmeasured_shards\x18\x05 \x01(\x04R\x10unmeasuredShards\x12/\n" +
-	"\abrokers\x18\x06 \x03(\v2\x15.varve.v1.BrokerUsageR\abrokers\"\x83\x01\n" +
+	"\abrokers\x18\x06 \x03(\v2\x15.varve.v1.BrokerUsageR\abrokers\x12\x16\n" +
+	"\x06shards\x18\a \x01(\x04R\x06shards\x12\x16\n" +
+	"\x06queues\x18\b \x01(\x04R\x06queues\x12\x14\n" +
+	"\x05names\x18\t \x01(\x04R\x05names\x12#\n" +
+	"\rcatalog_bytes\x18\n" +
+	" \x01(\x04R\fcatalogBytes\"\xb2\x01\n" +
 	"\vBrokerUsage\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\tR\x06broker\x12%\n" +
 	"\x0eunknown_reason\x18\x02 \x01(\tR\runknownReason\x125\n" +
-	"\tresources\x18\x03 \x03(\v2\x17.varve.v1.ResourceUsageR\tresources\"\x8f\x01\n" +
+	"\tresources\x18\x03 \x03(\v2\x17.varve.v1.ResourceUsageR\tresources\x12-\n" +
+	"\x06shared\x18\x04 \x03(\v2\x15.varve.v1.SharedUsageR\x06shared\"d\n" +
+	"\vSharedUsage\x12\x1a\n" +
+	"\bresource\x18\x01 \x01(\tR\bresource\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x19\n" +
+	"\x05limit\x18\x03 \x01(\x04H\x00R\x05limit\x88\x01\x01B\b\n" +
+	"\x06_limit\"\x8f\x01\n" +
 	"\rResourceUsage\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x18\n" +
 	"\acurrent\x18\x02 \x01(\x01R\acurrent\x12\x14\n" +
@@ -755,7 +909,7 @@ func file_varve_v1_quota_proto_rawDescGZIP() []byte {
 	return file_varve_v1_quota_proto_rawDescData
 }
 
-var file_varve_v1_quota_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_varve_v1_quota_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_varve_v1_quota_proto_goTypes = []any{
 	(*Quota)(nil),              // 0: varve.v1.Quota
 	(*NamespaceQuota)(nil),     // 1: varve.v1.NamespaceQuota
@@ -764,9 +918,10 @@ var file_varve_v1_quota_proto_goTypes = []any{
 	(*GetQuotaRequest)(nil),    // 4: varve.v1.GetQuotaRequest
 	(*GetQuotaResponse)(nil),   // 5: varve.v1.GetQuotaResponse
 	(*BrokerUsage)(nil),        // 6: varve.v1.BrokerUsage
-	(*ResourceUsage)(nil),      // 7: varve.v1.ResourceUsage
-	(*ListQuotasRequest)(nil),  // 8: varve.v1.ListQuotasRequest
-	(*ListQuotasResponse)(nil), // 9: varve.v1.ListQuotasResponse
+	(*SharedUsage)(nil),        // 7: varve.v1.SharedUsage
+	(*ResourceUsage)(nil),      // 8: varve.v1.ResourceUsage
+	(*ListQuotasRequest)(nil),  // 9: varve.v1.ListQuotasRequest
+	(*ListQuotasResponse)(nil), // 10: varve.v1.ListQuotasResponse
 }
 var file_varve_v1_quota_proto_depIdxs = []int32{
 	0,  // 0: varve.v1.NamespaceQuota.quota:type_name -> varve.v1.Quota
@@ -774,19 +929,20 @@ var file_varve_v1_quota_proto_depIdxs = []int32{
 	1,  // 2: varve.v1.SetQuotaResponse.quota:type_name -> varve.v1.NamespaceQuota
 	0,  // 3: varve.v1.GetQuotaResponse.quota:type_name -> varve.v1.Quota
 	6,  // 4: varve.v1.GetQuotaResponse.brokers:type_name -> varve.v1.BrokerUsage
-	7,  // 5: varve.v1.BrokerUsage.resources:type_name -> varve.v1.ResourceUsage
-	1,  // 6: varve.v1.ListQuotasResponse.quotas:type_name -> varve.v1.NamespaceQuota
-	2,  // 7: varve.v1.QuotaService.SetQuota:input_type -> varve.v1.SetQuotaRequest
-	4,  // 8: varve.v1.QuotaService.GetQuota:input_type -> varve.v1.GetQuotaRequest
-	8,  // 9: varve.v1.QuotaService.ListQuotas:input_type -> varve.v1.ListQuotasRequest
-	3,  // 10: varve.v1.QuotaService.SetQuota:output_type -> varve.v1.SetQuotaResponse
-	5,  // 11: varve.v1.QuotaService.GetQuota:output_type -> varve.v1.GetQuotaResponse
-	9,  // 12: varve.v1.QuotaService.ListQuotas:output_type -> varve.v1.ListQuotasResponse
-	10, // [10:13] is the sub-list for method output_type
-	7,  // [7:10] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	8,  // 5: varve.v1.BrokerUsage.resources:type_name -> varve.v1.ResourceUsage
+	7,  // 6: varve.v1.BrokerUsage.shared:type_name -> varve.v1.SharedUsage
+	1,  // 7: varve.v1.ListQuotasResponse.quotas:type_name -> varve.v1.NamespaceQuota
+	2,  // 8: varve.v1.QuotaService.SetQuota:input_type -> varve.v1.SetQuotaRequest
+	4,  // 9: varve.v1.QuotaService.GetQuota:input_type -> varve.v1.GetQuotaRequest
+	9,  // 10: varve.v1.QuotaService.ListQuotas:input_type -> varve.v1.ListQuotasRequest
+	3,  // 11: varve.v1.QuotaService.SetQuota:output_type -> varve.v1.SetQuotaResponse
+	5,  // 12: varve.v1.QuotaService.GetQuota:output_type -> varve.v1.GetQuotaResponse
+	10, // 13: varve.v1.QuotaService.ListQuotas:output_type -> varve.v1.ListQuotasResponse
+	11, // [11:14] is the sub-list for method output_type
+	8,  // [8:11] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_quota_proto_init() }
@@ -795,13 +951,14 @@ func file_varve_v1_quota_proto_init() {
 		return
 	}
 	file_varve_v1_quota_proto_msgTypes[0].OneofWrappers = []any{}
+	file_varve_v1_quota_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_quota_proto_rawDesc), len(file_varve_v1_quota_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,68 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// dirRetentions has a key for each stream or namespace whose hibernating shards have yet to be woken
+// for a new retention. The transaction that changes the settings writes it.
+const dirRetentions = "retentions/"
+
+// SameRetention reports whether two settings remove the same records at the same times.
+func (c StreamConfig) SameRetention(o StreamConfig) bool {
+	return c.RetentionAge == o.RetentionAge && c.RetentionBytes == o.RetentionBytes && c.RetentionRecords == o.RetentionRecords &&
+		c.UnlimitedAge == o.UnlimitedAge && c.UnlimitedBytes == o.UnlimitedBytes &&
+		c.CompactionLag == o.CompactionLag && c.DeleteRetention == o.DeleteRetention
+}
+
+// noteRetention returns the operations that record a new retention of a namespace or an escaped stream name.
+func (c *Catalog) noteRetention(scope string, before, after StreamConfig) []Op {
+	if before.SameRetention(after) || !c.Enabled(FeatureStreamOptions) {
+		return nil
+	}
+	return []Op{{Key: dirRetentions + scope, Value: encodeNumber(uint64(recoveryLevel))}}
+}
+
+// ApplyRetentions calls apply for streams whose retention has changed, and forgets each change for
+// which that succeeds. A name without a stream stands for a namespace.
+func (c *Catalog) ApplyRetentions(ctx context.Context, apply func(context.Context, meta.StreamName) error) error {
+	items, _, failed := readAll(ctx, c.kv, dirRetentions)
+	for _, kv := range items {
+		err := apply(ctx, scopeOf(kv.Key, dirRetentions))
+		if err == nil {
+			_, err = c.commit(ctx, Transaction{If: unchanged(kv.Key, kv.Mod, kv.Value), Then: []Op{{Key: kv.Key, Delete: true}}})
+		}
+		if err != nil {
+			failed = err
+		}
+	}
+	return failed
+}
+
+// ExpireAt makes [Catalog.Expired] list a hibernating shard from a time on, at the latest. It does
+// nothing if the shard is awake or deleted.
+func (c *Catalog) ExpireAt(ctx context.Context, row ShardRow, at meta.Micros) error {
+	_, err := change(ctx, c, "schedule the retention of shard "+row.ID.String(), func() (ShardRow, error) {
+		if row.State != ShardHibernating || row.NextExpiry != 0 && row.NextExpiry <= at {
+			return row, nil
+		}
+		next := row
+		next.NextExpiry = at
+		if _, err := c.writeShard(ctx, row, next, false); !errors.Is(err, meta.ErrConflict) {
+			return row, err
+		}
+		current, err := c.Shard(ctx, row.ID)
+		if err != nil {
+			return row, err
+		}
+		row = current
+		return row, errRaced
+	})
+	if isNotFound(err) {
+		return nil
+	}
+	return err
+}

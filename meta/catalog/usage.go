@@ -1,0 +1,131 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// This file counts the rows of a namespace, and keeps them within its quota.
+
+// Usage is what a namespace has in the catalog. See [Quota] for the counts.
+type Usage struct {
+	Streams, Shards, Queues, Names uint64
+	Bytes                          uint64 // About the size of the rows, without the copies for each replica.
+}
+
+// Usage reads all rows of a namespace.
+func (c *Catalog) Usage(ctx context.Context, namespace string) (Usage, error) {
+	return c.usageIn(ctx, namespace, tenantDirs[:])
+}
+
+// usageIn counts the rows in some folders, of which that of the streams must be the first.
+func (c *Catalog) usageIn(ctx context.Context, namespace string, dirs []string) (u Usage, err error) {
+	internal := meta.InternalNamespace + "/" + escape(meta.InternalPrefixOf(meta.StreamName{Namespace: namespace}))
+	live := map[meta.StreamName]bool{}
+	err = c.eachRow(ctx, dirs, []string{namespace + "/", internal}, func(dir string, kv KeyValue) {
+		u.Bytes += rowBytes(kv)
+		switch name := scopeOf(kv.Key, dir); {
+		case dir == dirStreams && name.Internal():
+			u.Queues++
+			live[name] = true
+		case dir == dirStreams:
+			u.Streams++
+			live[name] = true
+		case dir == dirShards && !name.Internal():
+			u.Shards++
+		case dir == dirTombstones && !live[name]:
+			u.Names++
+		}
+	})
+	u.Names += u.Streams + u.Queues
+	return u, err
+}
+
+// countedLimit is a limit on rows. While it is set, a key holds a number that is at least their
+// count. Creations raise it, and deletions leave it alone.
+type countedLimit struct {
+	noun, remedy string
+	counterDir   string
+	dirs         []string
+	of           func(Usage) uint64
+}
+
+func countedLimits() []countedLimit {
+	return []countedLimit{
+		{"streams", "delete a stream", "stream-counts/", []string{dirStreams}, func(u Usage) uint64 { return u.Streams }},
+		{"shards", "delete a stream", "shard-counts/", []string{dirShards}, func(u Usage) uint64 { return u.Shards }},
+		{"queues", "delete a queue", "queue-counts/", []string{dirStreams}, func(u Usage) uint64 { return u.Queues }},
+		{"names", "create only streams whose names were used before", "name-counts/", []string{dirStreams, dirTombstones}, func(u Usage) uint64 { return u.Names }},
+	}
+}
+
+// forgetCounts returns the operations after which the rows of a namespace are counted again.
+func forgetCounts(namespace string) (ops []Op) {
+	for _, l := range countedLimits() {
+		ops = append(ops, Op{Key: l.counterDir + namespace, Delete: true})
+	}
+	return ops
+}
+
+// reserve returns what a transaction that adds rows needs to keep a namespace within its limits.
+// Concurrent ones conflict on the counts, so the limits are exact.
+func (c *Catalog) reserve(ctx context.Context, namespace string, added Usage) (t Transaction, err error) {
+	var q Quota
+	if q, t.If, err = c.quota(ctx, namespace); err != nil {
+		return t, err
+	}
+	for _, l := range countedLimits() {
+		limit, n := l.of(Usage{Streams: q.Streams, Shards: q.Shards, Queues: q.Queues, Names: q.Names}), l.of(added)
+		if limit == 0 || n == 0 {
+			continue
+		}
+		key, count := l.counterDir+namespace, limit
+		kv, found, _, err := c.kv.Get(ctx, key)
+		if err == nil && found {
+			count, err = decodeNumber(kv)
+		}
+		if err == nil && count+n > limit {
+			var u Usage
+			u, err = c.usageIn(ctx, namespace, l.dirs)
+			count = l.of(u)
+		}
+		if err != nil {
+			return t, err
+		}
+		if count+n > limit {
+			return t, &QuotaExceeded{namespace, fmt.Sprintf("%d %s", limit, l.noun), l.remedy}
+		}
+		t.If = append(t.If, unchanged(key, kv.Mod, kv.Value)...)
+		t.Then = append(t.Then, Op{Key: key, Value: encodeNumber(count + n)})
+	}
+	return t, nil
+}
+
+// reserveStream is reserve for the creation of a stream, which may replace another.
+func (c *Catalog) reserveStream(ctx context.Context, want CreateStream, replaced StreamRow, newName bool) (Transaction, error) {
+	namespace, added := want.Name.Namespace, Usage{Streams: 1, Shards: uint64(want.Shards)}
+	if want.Owner != "" && want.Filling { // The undelete of its stream has been admitted, and must be able to finish.
+		return Transaction{Then: forgetCounts(want.Owner)}, nil
+	} else if want.Owner != "" {
+		namespace, added = want.Owner, Usage{Queues: 1}
+	}
+	if replaced.Incarnation != 0 {
+		return c.reserve(ctx, namespace, Usage{Shards: added.Shards - min(added.Shards, uint64(replaced.Shards))})
+	}
+	if newName {
+		added.Names = 1
+	}
+	t, err := c.reserve(ctx, namespace, added)
+	if _, exceeded := errors.AsType[*QuotaExceeded](err); exceeded {
+		switch _, exists, _, err := c.kv.Get(ctx, streamKey(want.Name)); {
+		case err != nil:
+			return t, err
+		case exists: // This very name took the last place in the meantime.
+			return t, errRaced
+		}
+	}
+	return t, err
+}
