@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -114,7 +115,7 @@ func (s *ownedShard) start(ctx context.Context) (Position, error) {
 	}
 	if p := progress[0]; p.Offset == nil {
 		commit.Offset, commit.Lineage = new(p.GetStartOffset()), p.GetLineage()
-		if start := s.member.group.options.Start; start != nil {
+		if start := s.member.group.options.Start; start != nil && !s.added() {
 			r := s.reader(start, Clamp())
 			r.opened = func(*varvev1.ReadResponse) error { return errStop }
 			if err := stopped(r.run(ctx)); err != nil {
@@ -128,6 +129,15 @@ func (s *ownedShard) start(ctx context.Context) (Position, error) {
 	}
 	p := progress[0]
 	return Position{Shard: s.number, Offset: min(p.GetOffset(), p.GetTail()), Incarnation: s.incarnation, Lineage: p.GetLineage()}, nil
+}
+
+// added reports whether the stream gained the shard after the group had begun to read it.
+func (s *ownedShard) added() bool {
+	s.member.mu.Lock()
+	defer s.member.mu.Unlock()
+	a := s.member.assignment
+	i := slices.Index(a.GetStreams(), s.stream)
+	return i >= 0 && i < len(a.GetInitialShards()) && s.number >= a.GetInitialShards()[i]
 }
 
 // sendFirst sends a commit without which the shard cannot be read. It is retried until ctx ends, so

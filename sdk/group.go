@@ -16,10 +16,17 @@ type GroupPosition struct {
 	Committed   time.Time // when that was said
 	Start, Tail uint64    // the first offset that can be read, and the shard's next one
 	Trimmed     uint64    // records that the group had not read when Start moved past them
+	Queue       bool      // the group is a queue
+	Backlog     uint64    // the unfinished records of a queue
 }
 
 // Behind is how many records the group has yet to read.
-func (p GroupPosition) Behind() uint64 { return p.Tail - max(p.Next.Offset, p.Start) }
+func (p GroupPosition) Behind() uint64 {
+	if p.Queue {
+		return p.Backlog
+	}
+	return p.Tail - max(p.Next.Offset, p.Start)
+}
 
 // CommitOptions are what a commit depends on.
 type CommitOptions struct {
@@ -115,6 +122,7 @@ func groupPositions(list []*varvev1.GroupPosition) []GroupPosition {
 	for i, p := range list {
 		out[i] = GroupPosition{
 			Group: p.GetGroup(), Committed: p.GetCommitTime().AsTime(), Start: p.GetStartOffset(), Tail: p.GetTail(), Trimmed: p.GetTrimmed(),
+			Queue: p.QueueBacklog != nil, Backlog: p.GetQueueBacklog(),
 			Next: Position{Shard: p.GetShard(), Offset: p.GetOffset(), Incarnation: p.GetIncarnation(), Lineage: p.GetLineage()},
 		}
 	}

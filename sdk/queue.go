@@ -10,12 +10,27 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
 // ErrStaleReceipt says that a job's lease has ended: it expired, the job was settled before, or the
 // shard has a new leader. The record is delivered again unless it is done.
 var ErrStaleReceipt = errors.New("the lease has ended")
+
+// ErrJobTimeout is the cause with which a handler's context ends after [QueueSettings.JobTimeout].
+var ErrJobTimeout = errors.New("the job timed out")
+
+// Delay returns the header of a record that queues deliver only some time after it was appended, up to a
+// year. Other readers see it at once. The append fails if the delay outlasts the stream's retention.
+func Delay(d time.Duration) Header {
+	return Header{Key: batch.DelayHeader, Value: []byte(max(d, 0).String())}
+}
+
+// DeliverAt is [Delay] until a time.
+func DeliverAt(t time.Time) Header {
+	return Header{Key: batch.DeliverAtHeader, Value: t.UTC().AppendFormat(nil, time.RFC3339Nano)}
+}
 
 // The limits of one request to a queue.
 const (
@@ -25,7 +40,7 @@ const (
 )
 
 // Queue is a group that hands single records of a stream to any number of workers. Delivery is at
-// least once and unordered. Most programs need only [Queue.Work]. A Queue is safe for concurrent use.
+// least once, and by default unordered. Most programs need only [Queue.Work]. A Queue is safe for concurrent use.
 type Queue struct {
 	client        *Client
 	stream, group string
@@ -48,6 +63,7 @@ type Job struct {
 	Attempt  int           // 1 plus the number of failed attempts.
 	Redriven bool          // The record was a dead letter before.
 	Lease    time.Duration // How long the lease lasts without an extension.
+	Timeout  time.Duration // The queue's JobTimeout, or 0.
 	Receipt  string        // Names the lease.
 	// Alone says that earlier leases have expired, so the job may be crashing its workers. Hold no other
 	// job while it runs, as [Queue.Work] does.
@@ -82,7 +98,7 @@ func (q *Queue) receive(ctx context.Context, limit int, wait time.Duration, inca
 		for _, d := range r.GetDeliveries() {
 			jobs = append(jobs, &Job{
 				Record: queuedRecord(d.GetRecord(), d.GetShard(), *incarnation), Attempt: int(d.GetAttempt()), Redriven: d.GetRedriven(),
-				Lease: d.GetLease().AsDuration(), Receipt: d.GetReceipt(), Alone: d.GetAlone(), queue: q,
+				Lease: d.GetLease().AsDuration(), Receipt: d.GetReceipt(), Alone: d.GetAlone(), Timeout: d.GetJobTimeout().AsDuration(), queue: q,
 			})
 		}
 		if len(jobs) > 0 || !time.Now().Before(deadline) {

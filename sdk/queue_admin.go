@@ -21,6 +21,12 @@ type QueueSettings struct {
 	// MaxUnfinished limits the records of a shard that were delivered and are not finished: 1 to
 	// 100,000, by default 10,000. At the limit, new records wait.
 	MaxUnfinished int
+	// JobTimeout is the longest time for one attempt: 100 ms to 7 days, by default none. A negative
+	// value removes the limit.
+	JobTimeout time.Duration
+	// Ordered makes the queue run the jobs of each key one at a time and in order, also through retries.
+	// Unordered turns that off again. Either change ends all leases.
+	Ordered, Unordered bool
 }
 
 // Configure creates the queue or changes its settings. A zero field keeps its value. It returns
@@ -33,12 +39,59 @@ func (q *Queue) Configure(ctx context.Context, s QueueSettings) (QueueSettings, 
 	settings := &varvev1.QueueSettings{
 		Lease: durationpb.New(s.Lease), MaxAttempts: uint32(min(s.MaxAttempts, math.MaxInt32)), MaxUnfinished: uint32(min(s.MaxUnfinished, math.MaxInt32)),
 	}
-	r, err := call(ctx, q.client, op, always, &varvev1.ConfigureQueueRequest{Stream: q.stream, Group: q.group, Settings: settings},
+	if s.Ordered && s.Unordered {
+		return QueueSettings{}, invalidf(op, "both Ordered and Unordered are set")
+	} else if s.Ordered || s.Unordered {
+		settings.Ordered = &s.Ordered
+	}
+	if s.JobTimeout != 0 {
+		settings.JobTimeout = durationpb.New(max(s.JobTimeout, 0))
+	}
+	settings, err := q.configure(ctx, op, settings)
+	return QueueSettings{
+		Lease: settings.GetLease().AsDuration(), MaxAttempts: int(settings.GetMaxAttempts()), MaxUnfinished: int(settings.GetMaxUnfinished()),
+		JobTimeout: settings.GetJobTimeout().AsDuration(), Ordered: settings.GetOrdered(),
+	}, err
+}
+
+func (q *Queue) configure(ctx context.Context, op string, want *varvev1.QueueSettings) (*varvev1.QueueSettings, error) {
+	r, err := call(ctx, q.client, op, always, &varvev1.ConfigureQueueRequest{Stream: q.stream, Group: q.group, Settings: want},
 		func(e *endpoint, ctx context.Context, r *varvev1.ConfigureQueueRequest) (*varvev1.ConfigureQueueResponse, error) {
 			return e.queues.ConfigureQueue(ctx, r)
 		})
-	settings = r.GetSettings()
-	return QueueSettings{Lease: settings.GetLease().AsDuration(), MaxAttempts: int(settings.GetMaxAttempts()), MaxUnfinished: int(settings.GetMaxUnfinished())}, err
+	got := r.GetSettings()
+	ignored := want.GetOrdered() && !got.GetOrdered() || want.GetPaused() && !got.GetPaused() ||
+		want.GetJobTimeout().AsDuration() > 0 && got.GetJobTimeout() == nil
+	if err == nil && ignored {
+		err = invalidf(op, "the server knows no order, pause or job timeout: upgrade every broker and run `varve feature finalize --all`")
+	}
+	return got, err
+}
+
+// Pause stops the delivery of jobs to all workers. Those that are leased can still be finished. The error
+// is [ErrNotFound] if the queue does not exist.
+func (q *Queue) Pause(ctx context.Context) error { return q.setPaused(ctx, "pause", true) }
+
+// Resume undoes [Queue.Pause].
+func (q *Queue) Resume(ctx context.Context) error { return q.setPaused(ctx, "resume", false) }
+
+func (q *Queue) setPaused(ctx context.Context, verb string, paused bool) error {
+	_, err := q.Describe(ctx) // A misspelled name must not create a queue.
+	if err == nil {
+		_, err = q.configure(ctx, q.op(verb), &varvev1.QueueSettings{Paused: &paused})
+	}
+	return err
+}
+
+// Queues returns the names of a stream's queues, in order. It wakes no shard.
+func (c *Client) Queues(ctx context.Context, stream string) (names []string, _ error) {
+	positions, err := c.Positions(ctx, Shard{Stream: stream}, "")
+	for _, p := range positions {
+		if p.Queue {
+			names = append(names, p.Group)
+		}
+	}
+	return names, err
 }
 
 // Describe returns the queue's settings and progress. The error is [ErrNotFound] if the queue does

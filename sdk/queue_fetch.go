@@ -113,13 +113,17 @@ func (w *worker) pending(ctx context.Context) (bool, error) {
 	w.await(ctx, func() bool { return len(w.held) == 0 })
 	idle := w.idle()
 	d, err := w.queue.Describe(ctx)
-	if errors.Is(err, ErrNotFound) {
+	if errors.Is(err, ErrNotFound) || d.GetSettings().GetPaused() {
 		return false, nil
 	}
 	// A lease that outlasts this has been extended, so its worker is running.
 	mayExpire := idle <= d.GetSettings().GetLease().AsDuration()+drainPoll
 	for _, s := range append(d.GetShards(), d.GetRedriven()) {
-		if s.GetBacklog() > s.GetLeased()+s.GetDying() || s.GetLeased() > 0 && mayExpire {
+		var later uint64
+		if s.GetNextDueTime().AsTime().After(time.Now()) {
+			later = s.GetScheduled()
+		}
+		if s.GetBacklog() > s.GetLeased()+s.GetDying()+later || s.GetLeased() > 0 && mayExpire {
 			return true, nil
 		}
 	}

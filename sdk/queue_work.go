@@ -16,6 +16,8 @@ const (
 	// maxUnacked is the number of finished jobs, beyond those of one request, at which handlers
 	// wait for the acknowledgements.
 	maxUnacked = 2 * maxJobs
+	// gatherFor is how long an acknowledgement waits for those of the jobs that are leased ahead.
+	gatherFor = 2 * time.Millisecond
 )
 
 // WorkOptions configure [Queue.Work]. The zero value is ready to use.
@@ -30,7 +32,8 @@ type WorkOptions struct {
 	// Idle, if positive, makes Work return once it has had no job for that long.
 	Idle time.Duration
 	// Drain makes Idle also wait for the jobs that this worker may still get: those whose retry is not
-	// due yet and, for the time of one lease, those that other workers hold.
+	// due yet and, for the time of one lease, those that other workers hold. It does not wait for a
+	// [Delay] to end, or for a paused queue.
 	Drain bool
 	// Prefetch, if positive, is the most jobs that are leased before a handler is free for them. If it
 	// is negative, none are. Work leases about 20 ms of work ahead, and at most 1000 jobs.
@@ -72,7 +75,7 @@ func (v *verdict) Unwrap() error { return v.err }
 // settle the job itself. A panic of the handler is a failed attempt, and is written to the default
 // [slog.Logger].
 //
-// The handler's context ends with ctx, and also if the job's lease is lost. When ctx ends, Work
+// The handler's context ends with ctx, after the job timeout, and if the job's lease is lost. When ctx ends, Work
 // waits for the running handlers, returns the jobs that were not finished without counting an
 // attempt, and returns nil. It retries while the cluster is unavailable. It returns an error if
 // the stream is deleted, the client is closed, or the queue cannot be used.
@@ -170,7 +173,15 @@ func (w *worker) run(ctx context.Context, j *Job) (err error) {
 				"shard", j.Shard, "offset", j.Offset, "panic", p, "stack", string(debug.Stack()))
 		}
 	}()
-	return w.handle(ctx, j)
+	if j.Timeout == 0 {
+		return w.handle(ctx, j)
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, j.Timeout, ErrJobTimeout)
+	defer cancel()
+	if err = w.handle(ctx, j); err != nil && !errors.Is(err, ErrJobTimeout) && errors.Is(context.Cause(ctx), ErrJobTimeout) {
+		err = fmt.Errorf("%w: %w", ErrJobTimeout, err)
+	}
+	return err
 }
 
 // begin reports whether a job should be handled.
@@ -260,16 +271,39 @@ func (w *worker) acknowledge(ctx context.Context) {
 	var requests sync.WaitGroup
 	defer requests.Wait()
 	for j := range w.finished {
-		jobs := []*Job{j}
-		for len(w.finished) > 0 && len(jobs) < maxJobs {
-			jobs = append(jobs, <-w.finished)
-		}
+		jobs := w.gather(j)
 		overlap(&requests, time.Second, func() {
 			ctx, cancel := settleContext(ctx)
 			defer cancel()
 			w.report(jobs, w.queue.ack(ctx, jobs))
 		})
 	}
+}
+
+// gather returns a finished job and those that follow it closely. If the first of many quick jobs went
+// alone, the others would wait for two commits, and so would their keys in an ordered queue.
+func (w *worker) gather(first *Job) []*Job {
+	jobs, timer := []*Job{first}, time.NewTimer(gatherFor)
+	defer timer.Stop()
+	for len(jobs) < maxJobs && w.holdsMore(jobs) {
+		select {
+		case j, ok := <-w.finished:
+			if !ok {
+				return jobs
+			}
+			jobs = append(jobs, j)
+		case <-timer.C:
+			return jobs
+		}
+	}
+	return jobs
+}
+
+// holdsMore reports whether more jobs may finish soon.
+func (w *worker) holdsMore(jobs []*Job) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.held) > len(jobs)
 }
 
 // overlap starts a task and waits until it has ended, or for the given time.

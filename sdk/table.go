@@ -73,7 +73,7 @@ func (c *Client) CreateTable(ctx context.Context, name string, options ...Create
 	}
 	settings := &StreamSettings{}
 	proto.Merge(settings, o.Settings)
-	settings.Compact, o.Settings = new(true), settings
+	settings.Compact, settings.Table, o.Settings = new(true), new(true), settings
 	stream, err := c.CreateStream(ctx, name, o)
 	if err != nil {
 		return nil, err

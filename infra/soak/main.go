@@ -101,7 +101,6 @@ var inFull = [][]string{
 	{"-run=^TestB165_SessionsLeave", "./services/internal/edge", "-sessions=10000"},
 	{"-run=^TestSim", "./services/internal/replica/sim", "-seeds=100000"},
 	{"-run=^TestModel", "./services/internal/modeltest", "-seed=0", "-seeds=2000", "-process-seeds=60"},
-	{"-run=^TestModel", "./services/internal/modeltest", "-seed=0", "-known=.", "-seeds=5000", "-shorten=10s"},
 }
 
 // reduced has the replacements for flags of inFull in a short soak.

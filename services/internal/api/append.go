@@ -185,7 +185,7 @@ func (s Records) appendTo(ctx context.Context, t *target, r *AppendRequest, prep
 	var data []byte
 	note, err := s.noteOf(ctx, r)
 	if err == nil && !r.onlyCloses() {
-		data, err = s.admitBatch(ctx, t, r)
+		data, err = s.admitBatch(ctx, t, id.Shard, r)
 	}
 	if err != nil {
 		return AppendResult{}, err
@@ -254,13 +254,13 @@ func (s Records) throttle(ctx context.Context) (context.Context, context.CancelF
 }
 
 // admitBatch returns the encoded batch of a request after charging and validating it.
-func (s Records) admitBatch(ctx context.Context, t *target, r *AppendRequest) ([]byte, error) {
+func (s Records) admitBatch(ctx context.Context, t *target, shard uint32, r *AppendRequest) ([]byte, error) {
 	data, err := s.batchOf(t, r)
 	if err == nil { // A refusal must be cheap, so it precedes decompression.
 		err = s.chargeIn(ctx, t.Name.Namespace, len(data))
 	}
 	if err == nil {
-		err = s.validateBatch(t, data)
+		err = s.validateBatch(ctx, &t.Stream, shard, data)
 	}
 	return data, err
 }
@@ -274,15 +274,6 @@ func (s Records) batchOf(t *target, r *AppendRequest) ([]byte, error) {
 		return r.Batch, nil
 	}
 	return s.encode(t, r.Records)
-}
-
-// validateBatch checks every property of a batch that readers rely on.
-func (s Records) validateBatch(t *target, data []byte) error {
-	_, err := s.codec.ValidateAppend(data, int(t.Effective.MaxRecordBytes))
-	if err != nil {
-		return err
-	}
-	return s.requireKeys(t, data)
 }
 
 func (s Records) encode(t *target, records []batch.Record) ([]byte, error) {

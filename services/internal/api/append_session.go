@@ -260,7 +260,7 @@ func (a *AppendSession) propose(ctx context.Context, data []byte, expected *meta
 		err = a.records.useToAppend(ctx, &a.target, a.id)
 	}
 	if err == nil {
-		err = a.records.validateBatch(&a.target, data)
+		err = a.records.validateBatch(ctx, a.count.stream, a.id.Shard, data)
 	}
 	switch {
 	case err != nil:

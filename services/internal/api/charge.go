@@ -151,9 +151,8 @@ func (c *core) chargeCreation(ctx context.Context, namespace string, create func
 	}
 	call.Changes(t)
 	err := create()
-	if _, ok := errors.AsType[*catalog.QuotaExceeded](err); ok {
-		t.Refused(quota.Streams)
-	} else if errors.Is(err, meta.ErrExists) {
+	t.Refused(err)
+	if errors.Is(err, meta.ErrExists) {
 		call.Refund()
 	}
 	return err
@@ -168,20 +167,17 @@ func (c *core) createStream(ctx context.Context, r catalog.CreateStream) (row ca
 	return row, err
 }
 
-// findOrCreate looks a stream up for an append or a read, and charges its creation if that is implied.
-func (c *core) findOrCreate(ctx context.Context, n meta.StreamName, want meta.Incarnation, reading bool) (st Stream, err error) {
+// createMissing creates and charges a stream if its namespace allows that, and otherwise returns missing.
+func (c *core) createMissing(ctx context.Context, n meta.StreamName, reading bool, missing error) (st Stream, err error) {
 	streams := c.broker.Streams()
-	if want != 0 || c.quotas.Tenant(n.Namespace) == nil {
-		return streams.FindOrCreate(ctx, n, want, reading)
-	}
-	if st, err = streams.Get(ctx, n, 0); !errors.Is(err, meta.ErrNotFound) {
-		return st, err
+	if c.quotas.Tenant(n.Namespace) == nil {
+		return streams.CreateOnUse(ctx, n, reading, missing)
 	}
 	if ns, nsErr := c.catalog.Namespace(ctx, n.Namespace); nsErr == nil && (reading && !ns.Config.CreateOnRead || !reading && !ns.Config.CreateOnAppend) {
-		return st, err
+		return st, missing
 	}
 	err = c.chargeCreation(ctx, n.Namespace, func() (err error) {
-		st, err = streams.FindOrCreate(ctx, n, 0, reading)
+		st, err = streams.CreateOnUse(ctx, n, reading, missing)
 		return err
 	})
 	return st, err

@@ -182,6 +182,9 @@ func (s Classic) Positions(ctx context.Context, p access.Principal, name GroupNa
 	for i := range positions {
 		at := &positions[i]
 		if at.Err == nil {
+			if !all && at.Offset == nil && addedSince(g, at) {
+				at.Offset = new(meta.Offset)
+			}
 			continue
 		}
 		switch class := Classify(at.Err).Class; {
@@ -198,6 +201,12 @@ func (s Classic) Positions(ctx context.Context, p access.Principal, name GroupNa
 		positions = slices.DeleteFunc(positions, func(at ClassicPosition) bool { return at.Offset == nil })
 	}
 	return positions, nil
+}
+
+// addedSince reports whether members are about to read a shard that was added after their group first
+// committed to its stream. Without a position, a client would by default skip the records that it has so far.
+func addedSince(g *group.Group, at *ClassicPosition) bool {
+	return len(g.ClassicMembers()) > 0 && g.Incarnation(at.Stream) == at.id.Incarnation && at.Shard >= g.InitialShards(at.Stream)
 }
 
 // allShards lists the shards of a group's streams that the caller may consume. The group may be nil.

@@ -48,7 +48,7 @@ func (s *Service) RunGroups(ctx context.Context) error {
 
 // GroupMetrics returns the metrics of consumer groups, for the caller to register.
 func (s *Service) GroupMetrics() []prometheus.Collector {
-	return append(s.core.coordinator.Metrics(), newLagMetric(s.core.broker))
+	return append(s.core.coordinator.Metrics(), newLagMetric(s.core))
 }
 
 // Stamp orders the commits of a shard's successive owners.
@@ -76,6 +76,7 @@ type Member struct {
 	SessionTimeout    time.Duration
 	Streams           []string
 	Incarnations      []meta.Incarnation // Of Streams.
+	InitialShards     []uint32           // Likewise; see [group.Stream.Initial].
 	Assigned, Revoked []Grant
 }
 
@@ -85,6 +86,7 @@ func memberOf(name group.Name, a group.Assignment, visible func(stream string) b
 	for i, stream := range a.Streams {
 		if visible(stream) {
 			m.Streams, m.Incarnations = append(m.Streams, name.Stream(stream).String()), append(m.Incarnations, a.Incarnations[i])
+			m.InitialShards = append(m.InitialShards, a.InitialShards[i])
 		}
 	}
 	convert := func(grants []group.Grant) (out []Grant) {
@@ -140,7 +142,7 @@ func (c *core) resolveFresh(ctx context.Context, verb access.Verb, name meta.Str
 	if want == 0 {
 		c.broker.Streams().Forget(name)
 	}
-	return c.resolve(ctx, verb, name, want)
+	return c.resolveAs(ctx, verb, name, want, true)
 }
 
 // withForwarding undoes [WithoutForwarding], for a step of a forwarded operation that has a

@@ -56,6 +56,7 @@ func classicMemberOf(g *group.Group, m *group.ClassicMember, streams []string) M
 		}
 		full := g.Name.Stream(name).String()
 		out.Streams, out.Incarnations = append(out.Streams, full), append(out.Incarnations, g.Incarnation(name))
+		out.InitialShards = append(out.InitialShards, g.InitialShards(name))
 		for _, shard := range m.Share.Shards[name] {
 			out.Assigned = append(out.Assigned, Grant{full, shard, g.Generation})
 		}

@@ -289,6 +289,9 @@ func (s Consumers) progress(ctx context.Context, p access.Principal, name group.
 		gap := s.broker.Reads().TrailingGap(ctx, id) // No record lets a consumer commit these offsets.
 		progress.Lag -= stored.Groups[0].Unfinished(max(stored.Start, gap.First), min(stored.Tail, gap.Next))
 	}
+	if progress.Queue {
+		progress.Lag += s.internalCounts(ctx, id, name.Group).redriven
+	}
 	return orForward(ctx, s.core, p, progress, t.explain(err), func(leader Forwarder) (Progress, error) {
 		return onlyResult(leader.GetProgress(ctx, ProgressRequest{Group: name.String(), Stream: t.ref(), Shards: []uint32{shard}}))
 	})

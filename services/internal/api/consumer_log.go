@@ -30,7 +30,10 @@ type groupLog struct {
 
 func newCoordinator(c *core) *group.Coordinator {
 	c.groupLog = &groupLog{broker: c.broker}
-	return group.New(group.Options{Log: c.groupLog, Catalog: c.groupLog, Logger: c.opts.Logger})
+	return group.New(group.Options{
+		Log: c.groupLog, Catalog: c.groupLog, Logger: c.opts.Logger, Memory: c.opts.GroupMemory,
+		StoresInitial: func() bool { return c.catalog.Enabled(catalog.FeatureStreamOptions) },
+	})
 }
 
 // find sets row, and creates the stream first if it is missing and create is set.

@@ -50,9 +50,9 @@ func (s Records) openCursorOnce(ctx context.Context, p access.Principal, r *Read
 	c.ignoreClose = r.IgnoreClose
 	switch r.Start.Origin {
 	case FromOffset:
-		c.reader, err = s.broker.Reads().OpenAt(ctx, id, min(r.Start.Offset, meta.MaxOffset))
+		c.reader, err = s.openArchived(ctx, id, min(r.Start.Offset, meta.MaxOffset))
 	case FromTime, FromStart:
-		c.reader, err = s.broker.Reads().OpenAt(ctx, id, 0)
+		c.reader, err = s.openArchived(ctx, id, 0)
 	default: // Only the leader knows the tail.
 		c.reader, err = s.broker.Reads().Open(ctx, id)
 	}
@@ -88,6 +88,7 @@ func (c *cursor) seek(ctx context.Context, r *ReadRequest) error {
 		*from = min(r.Start.Offset, meta.MaxOffset)
 	case FromTime:
 		*from, err = c.reader.FindTime(ctx, ceilMicros(r.Start.Time))
+		*from = max(*from, ends.Start)
 		return err
 	case BeforeTail:
 		if c.target.Config.Compact {

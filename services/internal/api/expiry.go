@@ -25,13 +25,16 @@ func (c *core) checkExpiry(ctx context.Context, row *catalog.StreamRow, use bool
 
 // findUnexpired looks a stream up for [core.resolve]. The name of an expired stream is looked up
 // again, because it may belong to a new stream, or the request may create one.
-func (c *core) findUnexpired(ctx context.Context, verb access.Verb, n meta.StreamName, want meta.Incarnation) (st Stream, err error) {
+func (c *core) findUnexpired(ctx context.Context, verb access.Verb, n meta.StreamName, want meta.Incarnation, confirmed bool) (st Stream, err error) {
 	use := verb == access.Append || verb == access.Read || verb == access.Consume
 	for range 2 {
-		if use {
-			st, err = c.findOrCreate(ctx, n, want, verb != access.Append)
+		if confirmed {
+			st, err = c.broker.Streams().GetHeld(ctx, n, want)
 		} else {
 			st, err = c.broker.Streams().Get(ctx, n, want)
+		}
+		if use && want == 0 && errors.Is(err, meta.ErrNotFound) {
+			st, err = c.createMissing(ctx, n, verb != access.Append, err)
 		}
 		if err != nil || !st.Config.Expires() {
 			break

@@ -37,7 +37,8 @@ type Position struct {
 	Offset      meta.Offset
 	CommitTime  meta.Micros
 	Start, Tail meta.Offset
-	Trimmed     uint64 // The number of records that were trimmed before the group read them.
+	Trimmed     uint64  // The number of records that were trimmed before the group read them.
+	Backlog     *uint64 // The unfinished records of a queue. It is nil for a consumer group.
 }
 
 // CommitPositions validates all commits and then applies them one by one, each on its shard's
@@ -153,7 +154,15 @@ func (s Groups) listPositions(ctx context.Context, p access.Principal, r Positio
 	if err != nil {
 		return nil, t.explain(err)
 	}
-	return positionsOf(id, stored), nil
+	positions := positionsOf(id, stored)
+	bounded, cancel := context.WithTimeout(ctx, internalWait)
+	defer cancel()
+	for _, p := range positions {
+		if p.Backlog != nil {
+			*p.Backlog += s.internalCounts(bounded, id, p.Group).redriven
+		}
+	}
+	return positions, nil
 }
 
 func positionsOf(id meta.ShardID, stored broker.Positions) []Position {
@@ -162,6 +171,9 @@ func positionsOf(id meta.ShardID, stored broker.Positions) []Position {
 		out[i] = Position{
 			Group: g.Group, Incarnation: id.Incarnation, Lineage: stored.Lineage, Shard: id.Shard, Offset: g.Offset, CommitTime: g.Time,
 			Start: stored.Start, Tail: stored.Tail, Trimmed: uint64(max(stored.Start, g.Offset) - g.Offset),
+		}
+		if g.Queue != nil {
+			out[i].Backlog = new(g.Unfinished(stored.Start, stored.Tail))
 		}
 	}
 	return out

@@ -24,8 +24,12 @@ func (s Streams) Grow(ctx context.Context, p access.Principal, r GrowStreamReque
 	if err != nil {
 		return Stream{}, err
 	}
+	if err := s.refuseOrderedQueues(ctx, n, r.Shards); err != nil {
+		return Stream{}, nameDeleted(n, want, err)
+	}
 	row, err := s.catalog.Grow(ctx, catalog.GrowStream{Name: n, Incarnation: want, Shards: r.Shards, DryRun: r.DryRun})
 	if err != nil {
+		s.quotas.Tenant(n.Namespace).Refused(err)
 		return Stream{}, nameDeleted(n, want, err)
 	}
 	if !r.DryRun {

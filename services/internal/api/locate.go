@@ -65,7 +65,7 @@ func (c *core) createOnUse(ctx context.Context, p access.Principal, n meta.Strea
 		err := c.authorizeName(ctx, p, verb, n)
 		var st Stream
 		if err == nil {
-			st, err = c.findOrCreate(ctx, n, 0, verb == access.Read)
+			st, err = c.createMissing(ctx, n, verb == access.Read, missing)
 		}
 		if !errors.Is(err, meta.ErrDenied) && !errors.Is(err, meta.ErrNotFound) {
 			return st.StreamRow, err

@@ -34,7 +34,7 @@ func (s Streams) Lookup(ctx context.Context, p access.Principal, r LookupRequest
 	if r.Fresh {
 		s.broker.Streams().Forget(n)
 	}
-	t, missing := s.resolve(ctx, access.Describe, n, want)
+	t, missing := s.resolveAs(ctx, access.Describe, n, want, r.Verb == access.Append)
 	if r.Create == nil || want != 0 || !errors.Is(missing, meta.ErrNotFound) {
 		return t.Stream, missing
 	}

@@ -87,6 +87,9 @@ func (s Namespaces) storeConfig(ctx context.Context, r UpdateNamespaceRequest) (
 	if err != nil {
 		return Namespace{}, err
 	}
+	if !config.Defaults.SameRetention(row.Config.Defaults) {
+		defer s.broker.RetentionChanged(row.Name)
+	}
 	return s.catalog.UpdateNamespace(ctx, row.Name, config, row.Revision)
 }
 

@@ -20,7 +20,7 @@ var errGrown = errors.New("the stream may have gained shards")
 // receive is [queue.Service.Receive] that also waits for the shards that are added meanwhile.
 func (s Queues) receive(ctx context.Context, q queue.Ref, limit int, wait time.Duration) ([]Delivery, error) {
 	for deadline := time.Now().Add(wait); ; wait = max(time.Until(deadline), 0) {
-		st, err := s.broker.Streams().Get(ctx, q.Stream, q.Incarnation)
+		st, err := s.broker.Streams().GetHeld(ctx, q.Stream, q.Incarnation)
 		if err != nil {
 			return nil, err
 		}
@@ -69,4 +69,38 @@ func (c *core) extendQueue(ctx context.Context, id meta.ShardID, group string) e
 		return nil
 	}
 	return c.queues.Extend(ctx, id, group)
+}
+
+// refuseOrderedQueues fails if a stream that is to gain shards has an ordered queue. Most keys would move
+// to other shards, where their later jobs could overtake the earlier ones.
+func (c *core) refuseOrderedQueues(ctx context.Context, name meta.StreamName, shards uint32) error {
+	if !c.catalog.Enabled(catalog.FeatureQueueOptions) {
+		return nil
+	}
+	row, err := c.catalog.Stream(ctx, name)
+	if err != nil || shards <= row.Shards {
+		return err
+	}
+	// Only a stream with queues depends on its first shard.
+	letters, _, err := c.catalog.Streams(ctx, meta.InternalNamespace, meta.DeadLetterPrefix(name, row.Incarnation), "", 1)
+	if err != nil || len(letters) == 0 {
+		return err
+	}
+	request := PositionsRequest{ShardRef: ShardRef{Stream: StreamRef{name.String(), &row.Incarnation}}}
+	positions, err := Groups{c}.ListPositions(unthrottled(withForwarding(ctx)), c.brokerPrincipal(), request)
+	for i := 0; i < len(positions) && err == nil; i++ {
+		if positions[i].Backlog == nil {
+			continue
+		}
+		q := queue.Ref{Stream: name, Incarnation: row.Incarnation, Shards: 1, Group: positions[i].Group}
+		var d QueueDescription
+		if d, err = c.queues.Inspect(ctx, q); d.Settings.Ordered == queue.On {
+			return meta.Invalidf("%s is ordered, and new shards would move its keys: let it finish its jobs, "+
+				"and turn the order off meanwhile with `varve queue configure --ordered=false`", q)
+		}
+	}
+	if err != nil {
+		return meta.Errorf(meta.ErrUnavailable, "stream %s is unchanged, because its queues cannot be read: %v", name, err)
+	}
+	return nil
 }

@@ -31,8 +31,9 @@ type queueHost struct {
 
 func newQueues(c *core) Queues {
 	h := &queueHost{core: c, codec: newBatchCodec(), leaders: ttlcache.New[meta.ShardID, *meta.NotLeader](time.Second, 10_000)}
-	h.service = queue.New(c.draining, h, c.opts.Logger)
+	h.service = queue.New(c.draining, h, c.opts.QueueMemory, c.opts.Logger)
 	c.queues, c.positioned = h.service, ttlcache.New[shardGroup, struct{}](time.Minute, 10_000)
+	c.counts = ttlcache.New[shardGroup, queueCounts](10*time.Minute, 10_000)
 	return Queues{c, h.service}
 }
 
@@ -48,6 +49,14 @@ func (h *queueHost) KeepInUse(ctx context.Context, q queue.Ref, inUse func() boo
 			return
 		}
 	}
+}
+
+func (h *queueHost) Charge(ctx context.Context, q queue.Ref, bytes int) (refund func(), _ error) {
+	t := h.quotas.Tenant(q.Stream.Namespace)
+	if t == nil || bytes == 0 {
+		return func() {}, nil
+	}
+	return func() { t.Unstore(int64(bytes)) }, t.Store(ctx, int64(bytes))
 }
 
 func (h *queueHost) Lead(ctx context.Context, id meta.ShardID) (queue.Shard, error) {
@@ -120,7 +129,7 @@ func (h *queueHost) decode(id meta.ShardID, e *entry.Entry, from meta.Offset, sp
 	if id.Stream.Internal() { // A dead letter has one header more than its record.
 		all = h.codec.Records
 	}
-	at := e.Offset
+	at, large := e.Offset, len(e.Payload) > *space // A page must not keep more memory than it has space for.
 	for r, err := range all(e.Payload) {
 		dropped := errors.Is(err, batch.ErrTooManyHeaders)
 		if dropped {
@@ -130,7 +139,7 @@ func (h *queueHost) decode(id meta.ShardID, e *entry.Entry, from meta.Offset, sp
 			return at, err
 		}
 		if at >= from {
-			if r.Offset = int64(at); compressed {
+			if r.Offset = int64(at); compressed || large {
 				detach(&r)
 			}
 			record := queue.Record{Record: r, Shard: id.Shard, AppendTime: e.Time, HeadersDropped: dropped}
@@ -228,11 +237,12 @@ func (h *queueHost) forward(ctx context.Context, to *meta.NotLeader, c queue.Cal
 
 func (h *queueHost) DeadLetters(ctx context.Context, q queue.Ref, create bool) (meta.ShardID, error) {
 	name := meta.DeadLetterStream(q.Stream, q.Incarnation, q.Group)
-	st, err := h.broker.Streams().Get(ctx, name, 0)
+	st, err := h.broker.Streams().GetHeld(ctx, name, 0)
 	if !create || !errors.Is(err, meta.ErrNotFound) {
 		return st.Shard(0), err
 	}
-	row, _, err := h.catalog.Create(ctx, catalog.CreateStream{Name: name, Shards: queue.InternalShards})
+	row, _, err := h.catalog.Create(ctx, catalog.CreateStream{Name: name, Shards: queue.InternalShards, Owner: q.Stream.Namespace})
+	h.quotas.Tenant(q.Stream.Namespace).Refused(err)
 	if errors.Is(err, meta.ErrExists) {
 		row, err = h.catalog.Stream(ctx, name)
 	}

@@ -29,6 +29,7 @@ type (
 	QueueShard       = queue.ShardStatus // The state of a queue in one shard.
 	QueueRecord      = queue.Record      // A record with its place in the stream.
 	QueueAction      = queue.Action      // What a worker does with a leased record.
+	QueueSwitch      = queue.Switch      // A setting that is on or off.
 	QueueOp          = queue.Op          // An operation between brokers.
 	QueueCall        = queue.Call        // A request between brokers.
 	QueueReply       = queue.Reply       // A reply between brokers.
@@ -43,6 +44,13 @@ const (
 	QueueExtend  = queue.Extend
 	QueueReject  = queue.Reject
 	QueueRelease = queue.Release
+)
+
+// The special values of [QueueSettings].
+const (
+	QueueOn      = queue.On
+	QueueOff     = queue.Off
+	NoJobTimeout = queue.NoTimeout
 )
 
 // ParseReceipt reads the receipt of a [Delivery] from a queue.
@@ -207,6 +215,11 @@ type ConfigureQueueRequest struct {
 // Configure changes the settings that are not zero, and returns all settings.
 func (s Queues) Configure(ctx context.Context, p access.Principal, r ConfigureQueueRequest) (out QueueSettings, err error) {
 	err = s.onQueue(ctx, p, r.QueueRef, r.Settings.Validate, func(q queue.Ref) (err error) {
+		if r.Settings.HasOptions() {
+			if err := s.catalog.Require(ctx, catalog.FeatureQueueOptions, "an ordered or paused queue, or a job timeout,"); err != nil {
+				return err
+			}
+		}
 		out, err = s.service.Configure(ctx, q, r.Settings)
 		return err
 	})

@@ -5,11 +5,14 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/quota"
+	"github.com/varve-io/varve/services/internal/share"
+	"github.com/varve-io/varve/services/internal/ttlcache"
 )
 
 // Quotas holds the operations that set and show quotas. None of them is throttled.
@@ -31,11 +34,16 @@ type QuotaPeers interface {
 // quotas is the state that the operations share.
 type quotas struct {
 	*quota.Registry
-	reports chan struct{} // Holds one element for each call of [Quotas.Get] that is measuring.
+	reports chan struct{}                          // Holds one element for each call of [Quotas.Get] that is measuring.
+	states  *sync.Mutex                            // One such call at a time looks at all shards of the broker.
+	rows    *ttlcache.Cache[string, catalog.Usage] // Only the metrics use these counts.
 }
 
 func newQuotas(c *core) quotas {
-	return quotas{quota.NewRegistry(c.catalog, c.measure, c.opts.Logger), make(chan struct{}, 4)}
+	return quotas{
+		Registry: quota.NewRegistry(c.catalog, c.measure, c.opts.Logger), reports: make(chan struct{}, 4), states: new(sync.Mutex),
+		rows: ttlcache.New[string, catalog.Usage](time.Minute, 10_000),
+	}
 }
 
 // QuotaRegistry returns the broker's accounts of quotas. The server runs it and exports its metrics.
@@ -87,6 +95,26 @@ type BrokerUsage struct {
 	Broker    meta.BrokerID
 	Unknown   string // Why the broker did not report; empty if it did.
 	Resources [quota.NumResources]quota.Usage
+	Shared    []SharedUsage
+}
+
+// SharedUsage is what a namespace holds of a limit that all namespaces of a broker share.
+type SharedUsage struct {
+	Resource string
+	share.Usage
+}
+
+func (s Quotas) sharedUsage(namespace string) []SharedUsage {
+	s.quotas.states.Lock()
+	defer s.quotas.states.Unlock()
+	keys, requests := s.tables.Memory(namespace)
+	return []SharedUsage{
+		{"log_state", s.broker.Archiver().StateUsage(namespace)},
+		{"group_memory", s.coordinator.Memory(namespace)},
+		{"queue_memory", s.queues.Memory(namespace)},
+		{"table_memory", keys},
+		{"request_id_memory", requests},
+	}
 }
 
 // QuotaStatus is a quota and its use.
@@ -94,6 +122,7 @@ type QuotaStatus struct {
 	Quota                Quota
 	Streams, StoredBytes uint64
 	Unmeasured           uint64 // The number of shards that are missing from StoredBytes.
+	Rows                 catalog.Usage
 	Brokers              []BrokerUsage
 }
 
@@ -103,7 +132,7 @@ func (s Quotas) Get(ctx context.Context, p access.Principal, namespace string, l
 	if err := s.authorizeNamespace(ctx, p, access.Describe, namespace); err != nil {
 		return out, err
 	}
-	out.Brokers = []BrokerUsage{{Broker: s.self().Broker, Resources: s.quotas.Tenant(namespace).Usage()}}
+	out.Brokers = []BrokerUsage{{Broker: s.self().Broker, Resources: s.quotas.Tenant(namespace).Usage(), Shared: s.sharedUsage(namespace)}}
 	if local {
 		return out, nil
 	}
@@ -121,6 +150,9 @@ func (s Quotas) Get(ctx context.Context, p access.Principal, namespace string, l
 		return out, context.Cause(ctx)
 	}
 	m, err := s.measure(ctx, namespace, true)
+	if err == nil {
+		out.Rows, err = s.catalog.Usage(ctx, namespace)
+	}
 	if err != nil {
 		return out, err
 	}
@@ -149,7 +181,8 @@ func (s Quotas) askBrokers(ctx context.Context, p access.Principal, namespace st
 	for i := range out {
 		calls.Go(func() {
 			usage, err := s.opts.Peers.QuotaUsage(ctx, Stats(s).statsHop(p, out[i].Broker), namespace)
-			if out[i].Resources = usage.Resources; err != nil {
+			out[i].Resources, out[i].Shared = usage.Resources, usage.Shared
+			if err != nil {
 				out[i].Unknown = Clip(err.Error())
 			}
 		})
@@ -163,6 +196,15 @@ const measuredPage = 200
 
 // measure implements quota.Measure. It wakes no shard.
 func (c *core) measure(ctx context.Context, namespace string, sizes bool) (m quota.Measurement, err error) {
+	if t := c.quotas.Tenant(namespace); max(t.Limit(quota.Shards), t.Limit(quota.Queues), t.Limit(quota.Names)) > 0 {
+		var cached bool
+		if m.Rows, cached = c.quotas.rows.Get(namespace); !cached {
+			if m.Rows, err = c.catalog.Usage(ctx, namespace); err != nil {
+				return m, err
+			}
+			c.quotas.rows.Put(namespace, m.Rows)
+		}
+	}
 	if !sizes {
 		m.Streams, err = c.catalog.CountStreams(ctx, namespace)
 		return m, err

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/quota"
 	"github.com/varve-io/varve/tiering"
 )
@@ -21,7 +22,7 @@ func (c *core) meteredBlocks(ctx context.Context, key tiering.SegmentKey, r Segm
 	if err := c.admitOut(ctx, namespace); err != nil {
 		return 0, nil, err
 	}
-	size, blocks, err := c.broker.Reads().Blocks(ctx, key, r.First, r.Length)
+	size, blocks, err := c.broker.Reads().Blocks(ctx, key, r.First, r.Length, func() meta.Offset { return c.confirmedStart(ctx, key.Shard) })
 	if err != nil {
 		return 0, nil, err
 	}

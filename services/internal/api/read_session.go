@@ -50,6 +50,8 @@ func (s Records) ReadSession(ctx context.Context, p access.Principal, r ReadSess
 	}
 	defer s.keepInUse(ctx, &c.target)() // The client or the bucket may take longer than the TTL for a page.
 	session.cursor, session.send = c, c.reportGrowth(ctx, &r, send)
+	session.watchChange(ctx)
+	defer func() { session.stopWatch() }()
 	return c.target.explain(session.run(ctx))
 }
 
@@ -60,6 +62,13 @@ type readSession struct {
 	interval time.Duration // Between heartbeats.
 	wait     time.Duration
 	follow   bool
+
+	unchanged context.Context // It ends when the stream may have gained shards.
+	stopWatch context.CancelFunc
+}
+
+func (s *readSession) watchChange(ctx context.Context) {
+	s.unchanged, s.stopWatch = s.core.broker.Streams().UntilChange(ctx, &s.target.Stream)
 }
 
 func (s *readSession) run(ctx context.Context) error {
@@ -163,8 +172,14 @@ func (s *readSession) waitAtTail(ctx context.Context) (more bool, err error) {
 			}
 			pause = min(pause, left)
 		}
-		woken, err := s.cursor.wait(ctx, pause)
+		woken, err := s.cursor.wait(s.unchanged, pause)
 		switch {
+		case s.unchanged.Err() != nil && ctx.Err() == nil:
+			s.stopWatch()
+			s.watchChange(ctx)
+			if err := s.heartbeat(); err != nil {
+				return false, err
+			}
 		case err != nil:
 			return false, err
 		case ctx.Err() != nil:

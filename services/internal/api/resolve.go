@@ -76,6 +76,9 @@ func (c *core) findStream(ctx context.Context, p access.Principal, verb access.V
 	if err != nil {
 		return target{}, err
 	}
+	if verb == access.Manage || verb == access.Cluster || verb == access.Consume { // These are not repeated on a successor.
+		return c.resolveFresh(ctx, verb, n, want)
+	}
 	return c.resolve(ctx, verb, n, want)
 }
 
@@ -95,7 +98,13 @@ func (c *core) findShard(ctx context.Context, p access.Principal, verb access.Ve
 // resolve looks up a stream for an authorized caller. Appends and reads create a missing stream
 // if its namespace allows that, and renew its TTL.
 func (c *core) resolve(ctx context.Context, verb access.Verb, n meta.StreamName, want meta.Incarnation) (target, error) {
-	st, err := c.findUnexpired(ctx, verb, n, want)
+	return c.resolveAs(ctx, verb, n, want, verb != access.Read && verb != access.Describe)
+}
+
+// resolveAs is resolve. If a majority of a shard's replicas confirms the operation, it goes on while the
+// catalog is unreachable; see [streamcache.Cache.GetHeld].
+func (c *core) resolveAs(ctx context.Context, verb access.Verb, n meta.StreamName, want meta.Incarnation, confirmed bool) (target, error) {
+	st, err := c.findUnexpired(ctx, verb, n, want, confirmed)
 	if want != 0 && errors.Is(err, meta.ErrDeleted) {
 		gone := &StreamDeleted{Stream: n, Asked: want, err: err}
 		if now, err := c.broker.Streams().Get(ctx, n, 0); err == nil {

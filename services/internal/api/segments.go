@@ -57,8 +57,11 @@ func (s Records) LocateSegments(ctx context.Context, p access.Principal, r Locat
 	if r.Lineage != nil && *r.Lineage != ends.Lineage {
 		return out, nil
 	}
+	if len(spans) > 0 {
+		ends.Start = max(ends.Start, s.confirmedStart(ctx, id))
+	}
 	for _, span := range spans {
-		if span.Gaps && !r.AllowGaps {
+		if span.Gaps && !r.AllowGaps || span.Blocks[0].FirstOffset < ends.Start {
 			break
 		}
 		var url string

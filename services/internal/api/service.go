@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/services/internal/group"
 	"github.com/varve-io/varve/services/internal/health"
 	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/table"
 	"github.com/varve-io/varve/services/internal/ttlcache"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -31,6 +32,8 @@ type Options struct {
 	Throttle time.Duration
 	// TableMemory limits the keys of the tables that this broker leads; see [table.Options]. Zero means no limit.
 	TableMemory int64
+	// GroupMemory and QueueMemory do the same for the groups that it coordinates and the queues that it leads.
+	GroupMemory, QueueMemory int64
 	// Presigner lets clients fetch archived records from the bucket. If it is nil, they fetch
 	// them from this broker.
 	Presigner bucket.Presigner
@@ -82,7 +85,10 @@ type core struct {
 	catalog    *catalog.Catalog
 	monitor    *health.Monitor
 	queues     *queue.Service
-	positioned *ttlcache.Cache[shardGroup, struct{}] // The groups for which extendQueue has nothing to do.
+	positioned *ttlcache.Cache[shardGroup, struct{}]    // The groups for which extendQueue has nothing to do.
+	counts     *ttlcache.Cache[shardGroup, queueCounts] // The last results of internalCounts.
+	tables     *table.Service
+	leaderless *ttlcache.Cache[meta.ShardID, struct{}] // The shards for which confirmedStart has timed out lately.
 	draining   context.Context
 	quotas     quotas
 	retries    retryMetrics
@@ -112,6 +118,7 @@ func New(o Options) *Service {
 		Ask: func(ctx context.Context, of Registration) (BrokerHealth, error) { return o.Peers.BrokerHealth(ctx, of) },
 	})
 	c.coordinator = newCoordinator(c)
+	c.leaderless = ttlcache.New[meta.ShardID, struct{}](5*time.Second, 10_000)
 	return &Service{
 		Consumers: Consumers{c},
 		Classic:   Classic{c},
@@ -127,6 +134,9 @@ func New(o Options) *Service {
 		core:   c, drain: drain,
 	}
 }
+
+// Observer returns what the server passes to [broker.Broker.Observe].
+func (s *Service) Observer() broker.Observer { return observer{s.core} }
 
 // ErrStopping ends sessions when the server stops.
 var ErrStopping = meta.Errorf(meta.ErrUnavailable, "the server is stopping: reconnect to it or to another broker")

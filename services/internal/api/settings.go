@@ -17,7 +17,8 @@ type StreamSettings struct {
 	SegmentAge, RetentionAge                   *time.Duration
 	UnlimitedAge, UnlimitedBytes               *bool
 
-	Compact                        *bool
+	MaxBatchBytes                  *uint64
+	Compact, Table                 *bool
 	CompactionLag, DeleteRetention *time.Duration
 	IndexBytes                     *uint64
 }
@@ -51,6 +52,7 @@ func (s *StreamSettings) apply(c StreamConfig) (StreamConfig, error) {
 		{"producers_max", s.ProducersMax, &c.ProducersMax},
 		{"retention_bytes", s.RetentionBytes, &c.RetentionBytes},
 		{"retention_records", s.RetentionRecords, &c.RetentionRecords},
+		{"max_batch_bytes", s.MaxBatchBytes, &c.MaxBatchBytes},
 		{"index_bytes", s.IndexBytes, &c.IndexBytes},
 	} {
 		if f.from == nil {
@@ -69,6 +71,7 @@ func (s *StreamSettings) apply(c StreamConfig) (StreamConfig, error) {
 	setIfGiven(&c.UnlimitedAge, s.UnlimitedAge)
 	setIfGiven(&c.UnlimitedBytes, s.UnlimitedBytes)
 	setIfGiven(&c.Compact, s.Compact)
+	setIfGiven(&c.Table, s.Table)
 	setIfGiven(&c.CompactionLag, s.CompactionLag)
 	setIfGiven(&c.DeleteRetention, s.DeleteRetention)
 	return c, c.Validate()

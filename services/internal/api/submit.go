@@ -99,7 +99,7 @@ func (s *submission) locate(ctx context.Context, n meta.StreamName, want meta.In
 	if err := s.records.catalog.Require(ctx, catalog.FeatureKafka, "an append under Kafka's rules"); err != nil {
 		return err
 	}
-	if t.Stream, err = s.records.broker.Streams().Get(ctx, n, want); err != nil {
+	if t.Stream, err = s.records.broker.Streams().GetHeld(ctx, n, want); err != nil {
 		return err
 	}
 	if err := s.records.use(ctx, t); err != nil {
@@ -152,7 +152,7 @@ func (s *submission) prepare(ctx context.Context) error {
 		codec.leave()
 	}
 	if err == nil {
-		err = s.records.requireKeys(&s.target, data)
+		err = s.records.checkRecords(ctx, &s.target.Stream, s.id.Shard, data, info)
 	}
 	if err != nil {
 		return err

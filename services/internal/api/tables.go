@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -13,12 +14,13 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/quota"
 	"github.com/varve-io/varve/services/internal/table"
+	"github.com/varve-io/varve/services/internal/ttlcache"
 )
 
 // Tables holds the operations on the keys of tables. A table is a compacted stream.
 type Tables struct {
 	*core
-	tables *table.Service
+	marked *ttlcache.Cache[meta.ShardID, struct{}] // See markTable.
 }
 
 // The types of package table that protocols need.
@@ -40,7 +42,8 @@ type TableForwarder interface {
 }
 
 func newTables(c *core) Tables {
-	return Tables{c, table.New(table.Options{Host: tableHost{c.broker}, Memory: c.opts.TableMemory, Now: c.opts.Now, Views: newBatchCodec().Views})}
+	c.tables = table.New(table.Options{Host: tableHost{c.broker}, Memory: c.opts.TableMemory, Now: c.opts.Now, Views: newBatchCodec().Views})
+	return Tables{c, ttlcache.New[meta.ShardID, struct{}](time.Minute, 10_000)}
 }
 
 // TableMetrics returns the metrics of the tables that this broker leads.
@@ -55,6 +58,8 @@ func (h tableHost) Lead(ctx context.Context, id meta.ShardID) (table.Shard, erro
 }
 
 func (h tableHost) EarliestTime() (meta.Micros, bool) { return h.broker.Clock().EarliestTime() }
+
+func (h tableHost) LikelyTime() meta.Micros { return h.broker.Clock().LikelyTime() }
 
 // tableShard implements [table.Shard].
 type tableShard struct{ *broker.Term }
@@ -107,6 +112,9 @@ func (s Tables) Execute(ctx context.Context, p access.Principal, r KeysRequest) 
 		if err == nil {
 			results, err = s.tables.Execute(ctx, shard, r.Ops)
 		}
+		if err == nil && verb == access.Append && results[0].Err == nil {
+			s.markTable(ctx, t, shard)
+		}
 		size := 0
 		for i := range results {
 			results[i].Err, size = classifyTable(results[i].Err), size+len(results[i].Value)
@@ -149,13 +157,14 @@ func (s Tables) chargeEntries(namespace string, entries []TableEntry) {
 // a stream. If the caller names no incarnation and the cached one was deleted, it tries once more.
 func onTable[T any](ctx context.Context, s Tables, n meta.StreamName, want meta.Incarnation, run func(*target) (T, error)) (out T, err error) {
 	for retried := false; ; retried = true {
-		t, err := s.resolve(ctx, access.Describe, n, want)
+		t, err := s.resolveAs(ctx, access.Describe, n, want, true)
 		if err == nil {
 			err = s.use(ctx, &t)
 		}
 		if err != nil {
 			return out, err
 		}
+		defer s.keepInUse(ctx, &t)() // A watch may wait for longer than the TTL.
 		if !t.Config.Compact {
 			err = meta.Invalidf("stream %s is not a table, because it is not compacted: create a table with `varve kv create`", n)
 		} else if out, err = run(&t); err == nil || !deletedAndNotApplied(err) {

@@ -302,12 +302,22 @@ func (t *Tracker) compactionRuns() bool {
 	return t.compact != nil && t.compact.cancel != nil
 }
 
-// wakeTime returns when a hibernating shard has to be woken for retention or compaction, or 0.
+// wakeTime returns when a hibernating shard has to be woken for retention, compaction or the expiry of a key, or 0.
 func (r *round) wakeTime(ctx context.Context, m *tiering.Manifest, start meta.Offset) (meta.Micros, error) {
 	expiry, err := r.nextExpiry(ctx, m, start)
 	if err != nil || !r.shard.Status().Config.Compact {
 		return expiry, err
 	}
 	_, due, err := r.t.compactionDue(ctx)
-	return min(cmp.Or(expiry, due), cmp.Or(due, expiry)), err
+	if err != nil {
+		return 0, err
+	}
+	key, err := r.shard.NextKeyExpiry(ctx)
+	if err != nil { // A table that cannot be read still hibernates, and tries again later.
+		key = meta.MicrosOf(r.a.opts.Now().Add(maxExpiryWait))
+	}
+	return earlier(earlier(expiry, due), key), nil
 }
+
+// earlier returns the earlier of two times, of which 0 means never.
+func earlier(a, b meta.Micros) meta.Micros { return min(cmp.Or(a, b), cmp.Or(b, a)) }

@@ -201,3 +201,5 @@ func (h *fakeHost) PurgeSoon()                       { h.purges.Add(1) }
 func (h *fakeHost) ReadStream(context.Context, meta.StreamName) (catalog.StreamRow, catalog.StreamConfig, error) {
 	return catalog.StreamRow{}, testConfig, nil
 }
+
+func (*fakeShard) NextKeyExpiry(context.Context) (meta.Micros, error) { return 0, nil }

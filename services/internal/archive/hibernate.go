@@ -58,8 +58,8 @@ func (t *Tracker) idleFired(idle bool, now moment) {
 	}
 }
 
-// hibernate hibernates the shard if it is due and still unused.
-func (r *round) hibernate(ctx context.Context) error {
+// hibernate hibernates the shard if it is due and still unused. The round has applied the given retention.
+func (r *round) hibernate(ctx context.Context, applied catalog.StreamConfig) error {
 	if s := r.t.snapshot(); !s.has(flagRetire) || s.merging {
 		return nil // A later round does it, after the merge has been marked.
 	}
@@ -78,6 +78,9 @@ func (r *round) hibernate(ctx context.Context) error {
 			return nil // The shard is in use.
 		}
 	}
+	if applied.Table { // This may read many records, which must not happen while appends are refused.
+		_, _ = r.shard.NextKeyExpiry(ctx)
+	}
 	if st := r.shard.Status(); st.Gone != nil || st.Readers > 0 || st.Next != tail {
 		return nil
 	}
@@ -91,7 +94,23 @@ func (r *round) hibernate(ctx context.Context) error {
 	}
 	r.a.opts.Logger.Debug("the shard hibernates", "shard", r.id.String())
 	r.shard.Release(ctx, row)
+	r.recheckRetention(ctx, row, applied)
 	return nil
+}
+
+// recheckRetention has a shard woken again if its retention changed while it began to hibernate. Whoever
+// looked for hibernating shards after that change may have found it still awake.
+func (r *round) recheckRetention(ctx context.Context, row catalog.ShardRow, applied catalog.StreamConfig) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settingsTimeout)
+	defer cancel()
+	defer context.AfterFunc(r.a.opts.Group.Context(), cancel)()
+	_, current, err := r.a.readStream(ctx, r.id.Stream)
+	if err == nil && RemovesRecords(current) && !current.SameRetention(applied) {
+		err = r.a.opts.Catalog.ExpireAt(ctx, row, AtOnce)
+	}
+	if err != nil {
+		r.a.opts.Logger.Debug("checking the retention of a hibernating shard failed", "shard", r.id.String(), "error", err)
+	}
 }
 
 // backlog counts the records and manifests that the bucket lacks.

@@ -29,6 +29,8 @@ const (
 	maxWoken = 100
 	// trimBytes is the space that a trim needs in the log.
 	trimBytes = 64
+	// AtOnce is the time of expiry of a hibernating shard whose retention has changed.
+	AtOnce meta.Micros = 1
 )
 
 func retentionOf(c catalog.StreamConfig) tiering.Retention {
@@ -37,8 +39,8 @@ func retentionOf(c catalog.StreamConfig) tiering.Retention {
 
 func retains(c catalog.StreamConfig) bool { return retentionOf(c) != tiering.Retention{} }
 
-// removesRecords reports whether a stream's shards have work that becomes due with time alone.
-func removesRecords(c catalog.StreamConfig) bool { return retains(c) || c.Compact }
+// RemovesRecords reports whether a stream's shards have work that becomes due with time alone.
+func RemovesRecords(c catalog.StreamConfig) bool { return retains(c) || c.Compact }
 
 // ExpireAll makes every shard that has a retention timer due now.
 func (a *Archiver) ExpireAll() { a.expireUntil(a.clock.now() + moment(maxExpiryWait)) }
@@ -50,38 +52,43 @@ func (a *Archiver) expireUntil(until moment) {
 }
 
 // WakeExpired wakes hibernating shards whose oldest records have expired. Every broker does
-// this. The first one leads the shard, and the others find it led.
-func (a *Archiver) WakeExpired(ctx context.Context) error {
+// this. The first one leads the shard, and the others find it led. It reports whether it should be
+// called again soon.
+func (a *Archiver) WakeExpired(ctx context.Context) (more bool, _ error) {
 	now, suspended := a.opts.Clock.VerifiedTime()
 	if suspended != nil {
-		return nil
+		return false, nil
 	}
 	due, err := a.opts.Catalog.Expired(ctx, now, maxWoken)
+	more = len(due) == maxWoken
 	for _, id := range due {
 		if err := a.lead(ctx, id); err != nil && !ledElsewhere(err) && !errors.Is(err, meta.ErrNotFound) && ctx.Err() == nil {
 			a.opts.Logger.Warn("waking a hibernating shard to apply its retention failed; trying again", "shard", id.String(), "error", err)
+			more = false
 		}
 	}
-	return err
+	return more, err
 }
 
 // ApplySettings wakes the hibernating shards of a stream that has a retention or is compacted.
-// A shard that cannot be woken now applies them when it is next used.
+// A shard that cannot be woken now is left to the housekeeper.
 func (a *Archiver) ApplySettings(ctx context.Context, stream catalog.StreamRow, effective catalog.StreamConfig) {
-	if !removesRecords(effective) {
+	if !RemovesRecords(effective) {
 		return
 	}
+	ctx, cancel := context.WithTimeout(ctx, settingsTimeout) // Waking a shard needs the bucket.
+	defer cancel()
 	if effective.RetentionAge > 0 {
 		a.opts.Clock.NoteAging(stream.Name)
 	}
 	rows, err := a.opts.Catalog.Shards(ctx, stream)
 	for _, row := range rows {
-		if row.State == catalog.ShardHibernating && err == nil {
+		if row.State == catalog.ShardHibernating && (err == nil || ledElsewhere(err)) {
 			err = a.lead(ctx, row.ID)
 		}
 	}
 	if err != nil && !ledElsewhere(err) {
-		a.opts.Logger.Warn("waking a hibernating stream failed; its new retention applies when it is next used", "stream", stream.Name.String(), "error", err)
+		a.opts.Logger.Warn("waking a hibernating stream failed; its new retention applies later", "stream", stream.Name.String(), "error", err)
 	}
 }
 

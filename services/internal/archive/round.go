@@ -108,13 +108,14 @@ func (r *round) maintain(ctx context.Context) error {
 		return err
 	}
 	r.markCompaction(ctx)
+	applied := r.shard.Status().Config
 	r.applyRetention(ctx)
 	r.checkOldest(ctx)
 	if _, lost := r.a.losses.get(r.id); !lost {
 		r.scheduleCompaction(ctx)
 		r.queueMerge()
 	}
-	return r.hibernate(ctx)
+	return r.hibernate(ctx, applied)
 }
 
 // archive archives what is committed now, and more while the shard has a backlog.

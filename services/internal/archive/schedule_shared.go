@@ -2,6 +2,7 @@ package archive
 
 import (
 	"cmp"
+	"github.com/varve-io/varve/services/internal/share"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -34,13 +35,9 @@ type sharedSchedule struct {
 	scannedAt    moment
 	scannedBytes int64 // Log.Appended at that time
 
-	blocked atomic.Bool // a shard waits for admission
-	crowded atomic.Bool // the states exceed their share of the log
+	blocked atomic.Bool                // a shard waits for admission
+	crowded atomic.Pointer[share.Pool] // set while the states exceed their share of the log
 }
-
-// StatesCrowded reports whether the producers and groups of the broker's shards fill so much of the
-// log that new ones must be refused. The log always holds the last mark of every shard.
-func (a *Archiver) StatesCrowded() bool { return a.shared.crowded.Load() }
 
 // sharedBelow returns the size below which a tail goes into a pack now, or 0 if none does.
 func (a *Archiver) sharedBelow() int64 {
@@ -176,17 +173,21 @@ type smallTail struct {
 func (s scheduler) relieve(live int64, short, critical bool) (due []*Tracker) {
 	a, shared, capacity := s.a, &s.a.shared, s.a.gate.capacity.Load()
 	if a.sharedBelow() == 0 || !short && (capacity == 0 || live < capacity/smallShare) {
-		shared.crowded.Store(false)
+		shared.crowded.Store(nil)
 		return nil
 	}
 	now, appended := a.clock.now(), a.opts.Log.Appended()
 	since := shared.scannedAt.age(now)
-	if appended-shared.scannedBytes <= capacity/64 && (!short || since < shortScanEvery) && (!shared.crowded.Load() || since < scheduleEvery) {
+	if appended-shared.scannedBytes <= capacity/64 && (!short || since < shortScanEvery) && (shared.crowded.Load() == nil || since < scheduleEvery) {
 		return nil
 	}
 	shared.scannedAt, shared.scannedBytes = now, appended
 	tails, all, states := s.smallTails()
-	shared.crowded.Store(capacity > 0 && states >= capacity/stateShare)
+	pool, full := states.pool(capacity)
+	if !full {
+		pool = nil
+	}
+	shared.crowded.Store(pool)
 	oldest := len(oldestTails(tails, all, capacity/smallShare))
 	for i, tail := range tails {
 		if i < oldest || short && !tail.recent || critical {
@@ -199,7 +200,8 @@ func (s scheduler) relieve(live int64, short, critical bool) (due []*Tracker) {
 
 // smallTails returns the small tails that are worth archiving and that this broker leads, oldest
 // first. It also returns the size of such tails with any leader, and that of all states.
-func (s scheduler) smallTails() (led []smallTail, all, states int64) {
+func (s scheduler) smallTails() (led []smallTail, all int64, states stateSizes) {
+	states = stateSizes{}
 	for _, tail := range s.a.opts.Log.Tails() {
 		t := s.a.opts.Host.Tracker(tail.ID)
 		if t == nil {
@@ -207,7 +209,7 @@ func (s scheduler) smallTails() (led []smallTail, all, states int64) {
 		}
 		snap := t.snapshot()
 		st := t.shard.Status()
-		states += int64(st.StateBytes)
+		states.add(tail.ID.Stream, st.StateBytes)
 		// The tail includes the last mark. Archiving fewer records than that would add to the log
 		// about as much as it frees.
 		records := tail.Bytes - markBytes(&st)

@@ -71,7 +71,7 @@ func (t *Tracker) Init(a *Archiver, shard Shard) {
 	st := shard.Status()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.set(flagRetains, removesRecords(st.Config))
+	t.set(flagRetains, RemovesRecords(st.Config))
 	if st.Commit >= st.ArchivedEnd && st.Commit > 0 || unarchived(&st.View) {
 		t.markDirtyLocked()
 	}
@@ -130,7 +130,7 @@ func (t *Tracker) Configured(before, now catalog.StreamConfig) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.read = t.a.clock.now()
-	t.set(flagRetains, removesRecords(now))
+	t.set(flagRetains, RemovesRecords(now))
 	changed := retentionOf(now) != retentionOf(before) || now.CompactionLag != before.CompactionLag || now.DeleteRetention != before.DeleteRetention
 	if changed && t.has(flagServing) {
 		t.expireLocked()

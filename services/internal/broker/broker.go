@@ -33,12 +33,13 @@ type Broker struct {
 	boot     meta.BootNonce
 	began    time.Time // the origin of every moment
 
-	shards shardTable
-	busy   busy
-	watch  catalogWatch
-	inbox  inbox
-	outbox outbox
-	placer placer
+	shards   shardTable
+	busy     busy
+	watch    catalogWatch
+	inbox    inbox
+	outbox   outbox
+	placer   placer
+	observer atomic.Pointer[Observer]
 
 	writes  sync.Pool     // of *queued
 	scratch sync.Pool     // of *replica.Scratch
@@ -99,6 +100,10 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	if err := b.register(ctx); err != nil {
 		return err
 	}
+	started, err := b.opts.Catalog.Revision(ctx)
+	if err != nil {
+		return err
+	}
 	if b.opts.Twins.OpenFirst {
 		b.adopt(found)
 		clear(found.shards)
@@ -126,6 +131,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	}
 	b.opts.Group.Go("features", b.followFeatures)
 	b.opts.Group.Go("growth", b.followGrowth)
+	b.followSettings(started)
 	b.opts.Group.Go("expiry", b.expiry.Run)
 	b.opts.Group.Go("upkeep", func(ctx context.Context) error { return b.upkeep.Run(ctx, b.log) })
 	b.archiver.Start()

@@ -65,7 +65,7 @@ func (c *components) build(b *Broker) {
 	if o.Cluster != nil {
 		cluster = *o.Cluster
 	}
-	c.streams = streamcache.New(streamcache.Options{Catalog: o.Catalog, Defaults: o.Defaults, AutoCreate: o.AutoCreate, Loaded: b.applySettings})
+	c.streams = streamcache.New(streamcache.Options{Catalog: o.Catalog, Defaults: o.Defaults, AutoCreate: o.AutoCreate, Loaded: b.applySettings, Held: b.heldStream})
 	c.registry = membership.New(membership.Options{
 		Host: membershipHost{b}, Catalog: o.Catalog, Logger: o.Logger, Cluster: o.Log.Cluster, Dir: o.Log.Dir, Prober: cluster.Prober, Duty: cluster.Duty,
 		Self: catalog.BrokerRow{
@@ -98,6 +98,6 @@ func (c *components) build(b *Broker) {
 		Host: upkeepHost{b}, Log: b.log, Catalog: o.Catalog, Store: o.Store, Group: o.Group, Logger: o.Logger, Metrics: b.events.metrics,
 	})
 	c.housekeeper = upkeep.NewHousekeeper(upkeep.HousekeeperOptions{
-		Interval: o.Purge, CleanSnapshots: c.snapshots.Clean, WakeExpired: c.archiver.WakeExpired, Store: o.Store, Logger: o.Logger,
+		Interval: o.Purge, CleanSnapshots: c.snapshots.Clean, WakeExpired: b.wakeExpired, Store: o.Store, Logger: o.Logger,
 	})
 }

@@ -7,12 +7,12 @@ import (
 
 // GroupLags calls visit with the lag of each group in each shard that this broker leads. It does
 // not count as a use of the shards. No lock is held during the call.
-func (b *Broker) GroupLags(visit func(stream meta.StreamName, group string, lag uint64)) {
+func (b *Broker) GroupLags(visit func(id meta.ShardID, p *replica.Position, lag uint64)) {
 	for _, s := range b.shards.led() {
 		positions, seen := s.knownPositions()
 		gap := s.archive.TrailingGap()
 		for _, p := range positions {
-			visit(s.id.Stream, p.Group, p.Unfinished(seen.Start, seen.Offset)-p.Unfinished(max(seen.Start, gap.First), min(seen.Offset, gap.Next)))
+			visit(s.id, &p, p.Unfinished(seen.Start, seen.Offset)-p.Unfinished(max(seen.Start, gap.First), min(seen.Offset, gap.Next)))
 		}
 	}
 }

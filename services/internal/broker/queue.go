@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/replica"
@@ -68,7 +69,8 @@ func (s *queueShard) State(group string) (queue.State, <-chan struct{}, error) {
 	}
 	v := s.durable.View()
 	st := queue.State{Term: queue.Term{Lineage: s.durable.Lineage(), Epoch: v.LastEpoch}, Start: v.StartOffset, Tail: v.Committed}
-	st.Crowded = s.durable.GroupsCrowded()
+	st.Crowded = s.durable.GroupsCrowded() || s.b.archiver.StatesCrowded(s.id.Stream)
+	st.Schedules, st.Now = s.b.opts.Catalog.Enabled(catalog.FeatureQueueOptions), s.stamp(replica.ProposeBatch)
 	for _, st.Position = range s.durable.Positions(group) {
 		if q := st.Position.Queue; q != nil {
 			st.Generation = q.Generation

@@ -72,7 +72,11 @@ func (s *shard) heed(st *Stream) {
 		return
 	}
 	s.archive.Configured(s.config(), st.Effective)
+	marked := st.Effective.Table && !s.config().Table
 	s.settings = factsOf(st)
+	if marked && s.serving.Load() {
+		s.announce()
+	}
 	if s.awake != nil {
 		s.stream = st
 	}
@@ -301,7 +305,7 @@ func (s *shard) proposeLocked(p *replica.Propose, pool *batch.Pool, shared *batc
 	s.next++
 	p.ID, p.Now = s.next, s.stamp(p.Kind)
 	s.wait.add(p.ID, done)
-	p.Producers, p.Crowded = int(s.config().ProducersMax), s.b.archiver.StatesCrowded()
+	p.Producers, p.Crowded = int(s.config().ProducersMax), s.b.archiver.StatesCrowded(s.id.Stream)
 	before := s.durable.Last()
 	var memory *batch.Shared
 	if s.others != nil && pool != nil {

@@ -22,7 +22,8 @@ type appendFlags struct {
 	keepShards                  bool
 	skipInvalid, quiet          bool
 	expected                    int64
-	timeout                     time.Duration
+	timeout, delay              time.Duration
+	deliverAt                   string
 }
 
 func appendCommand() *cobra.Command {
@@ -62,6 +63,8 @@ or 143. It then says how many records were stored.`,
 	flags.StringVar(&f.keySeparator, "key-separator", "", "split each line into key and value at the first occurrence of this text; "+escapesHelp)
 	flags.StringVar(&f.keyField, "key-field", "", "take the key from this field of each value, which is a JSON object; dots lead into nested objects")
 	flags.StringArrayVar(&f.headers, "header", nil, "add the header NAME=VALUE to every record; may be repeated")
+	flags.DurationVar(&f.delay, "delay", 0, "queues deliver the records only after this time, up to a year; other readers see them at once")
+	flags.StringVar(&f.deliverAt, "deliver-at", "", `queues deliver the records only from this time on, such as "2030-01-31 09:00"`)
 	flags.IntVar(&f.shard, "shard", -1, "append every record to this shard, instead of the shard that its key selects")
 	flags.BoolVar(&f.keepShards, "keep-shards", false, `append each record of --format ndjson to the shard in its field "shard"`)
 	flags.BoolVar(&f.skipInvalid, "skip-invalid", false, "warn about a line that is invalid or too long, and continue with the next line")
@@ -76,7 +79,8 @@ or 143. It then says how many records were stored.`,
 }
 
 func (f *appendFlags) run(cmd *cobra.Command, stream string) error {
-	if err := loadExclusive(cmd, [2]string{"key-separator", "key-field"}, [2]string{"keep-shards", "shard"}, [2]string{"keep-shards", "expected-offset"}); err != nil {
+	if err := loadExclusive(cmd, [2]string{"key-separator", "key-field"}, [2]string{"keep-shards", "shard"}, [2]string{"keep-shards", "expected-offset"},
+		[2]string{"delay", "deliver-at"}); err != nil {
 		return err
 	}
 	producing, err := f.producerOptions(cmd)
@@ -163,6 +167,21 @@ func (f *appendFlags) decodeOptions(cmd *cobra.Command) (record.DecodeOptions, e
 			return o, usage("--header %q has no value: write NAME=VALUE", h)
 		}
 		o.Headers = append(o.Headers, sdk.Header{Key: name, Value: []byte(value)})
+	}
+	switch {
+	case f.delay < 0:
+		return o, usage("--delay is %s: it must not be negative", unit.Duration(f.delay))
+	case f.delay > 0:
+		o.Headers = append(o.Headers, sdk.Delay(f.delay))
+	case cmd.Flags().Changed("deliver-at"):
+		if _, err := unit.ParseDuration(f.deliverAt); err == nil {
+			return o, usage("--deliver-at %q is a duration, not a time: use --delay", f.deliverAt)
+		}
+		at, err := unit.ParseTime(f.deliverAt, time.Now())
+		if err != nil {
+			return o, usage("--deliver-at: %v", err)
+		}
+		o.Headers = append(o.Headers, sdk.DeliverAt(at))
 	}
 	return o, nil
 }

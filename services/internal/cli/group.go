@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -112,6 +113,9 @@ stream, list every group that has a position in it.`,
 						g.Committed = p.Committed
 					}
 				}
+				if err := addUnreadShards(cmd.Context(), c, stream, all, groups); err != nil {
+					return err
+				}
 				if len(groups) == 0 && !r.json {
 					printLine(cmd.ErrOrStderr(), "varve: %s has no groups", stream)
 				}
@@ -121,6 +125,30 @@ stream, list every group that has a position in it.`,
 	}
 	cmd.Flags().StringVar(&namespace, "namespace", "", "list only the groups of this namespace")
 	return cmd
+}
+
+// addUnreadShards adds to each group the records of the shards in which it has no position.
+func addUnreadShards(ctx context.Context, c *sdk.Client, stream string, all []sdk.GroupPosition, groups []place) error {
+	shards, err := shardsOf(ctx, c, stream)
+	for _, s := range shards {
+		read := map[string]bool{}
+		for _, p := range all {
+			read[p.Group] = read[p.Group] || p.Next.Shard == s.Number
+		}
+		if !slices.ContainsFunc(groups, func(g place) bool { return !read[g.Group] }) {
+			continue
+		}
+		ends, err := c.CheckTail(ctx, s)
+		if err != nil && !errors.Is(err, sdk.ErrDenied) {
+			return err
+		}
+		for i := range groups {
+			if !read[groups[i].Group] {
+				groups[i].Behind += ends.Next - ends.Start
+			}
+		}
+	}
+	return err
 }
 
 func groupDescribe(r *remote) *cobra.Command {

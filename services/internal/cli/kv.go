@@ -50,11 +50,11 @@ func (r *remote) onKey(cmd *cobra.Command, name string, f func(context.Context, 
 }
 
 func kvCreate(r *remote) *cobra.Command {
-	s := settings{compact: true}
+	s := settings{compact: true, table: true}
 	var o sdk.CreateOptions
 	cmd := &cobra.Command{
 		Use: "create [NAMESPACE/]TABLE", Short: "Create a table", Args: cobra.ExactArgs(1),
-		Long:    "Create a table. This is the same as \"varve stream create --compact\".",
+		Long:    "Create a table. This is the same as \"varve stream create --compact --table\".",
 		Example: "  varve kv create sessions\n  varve kv create shop/prices --shards 4",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {

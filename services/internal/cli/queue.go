@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -23,7 +24,9 @@ is delivered until a worker acknowledges it. A record that keeps failing becomes
   varve queue dead list jobs --group workers`,
 		RunE: needVerb,
 	}
-	cmd.AddCommand(queueWork(), queueConfigure(), queueDescribe(), queueDelete(), queueDead())
+	cmd.AddCommand(queueWork(), queueList(), queueConfigure(), queueDescribe(), queueDelete(), queueDead(),
+		queueSwitch("pause", "Stop delivering records; running jobs can finish", (*sdk.Queue).Pause),
+		queueSwitch("resume", "Deliver the records of a paused queue again", (*sdk.Queue).Resume))
 	return cmd
 }
 
@@ -63,10 +66,20 @@ func bindQueueSettings(cmd *cobra.Command, s *sdk.QueueSettings) {
 	flags.DurationVar(&s.Lease, "lease", 0, "set how long the queue waits for a silent worker before it delivers the record again, 100ms to 12h (30s in a new queue)")
 	flags.IntVar(&s.MaxAttempts, "max-attempts", 0, "set the number of failed attempts after which a record becomes a dead letter, 1 to 1000 (5 in a new queue)")
 	flags.IntVar(&s.MaxUnfinished, "max-unfinished", 0, "set the most records of a shard that are delivered and not finished, 1 to 100000 (10000 in a new queue)")
+	flags.DurationVar(&s.JobTimeout, "job-timeout", 0, "set the longest time for one attempt, 100ms to 7d; 0 removes the limit (none in a new queue)")
+	flags.BoolVar(&s.Ordered, "ordered", false, "run the jobs of each key one at a time and in order; --ordered=false turns this off")
 }
 
-// checkQueueSettings refuses a value that the server would take for "unchanged".
-func checkQueueSettings(cmd *cobra.Command, s sdk.QueueSettings) error {
+// checkQueueSettings refuses a value that the server would take for "unchanged", and translates those
+// that turn a setting off.
+func checkQueueSettings(cmd *cobra.Command, s *sdk.QueueSettings) error {
+	if s.JobTimeout < 0 {
+		return usage("--job-timeout must not be negative")
+	}
+	if cmd.Flags().Changed("job-timeout") && s.JobTimeout == 0 {
+		s.JobTimeout = -1
+	}
+	s.Unordered = cmd.Flags().Changed("ordered") && !s.Ordered
 	for i, positive := range []bool{s.Lease > 0, s.MaxAttempts > 0, s.MaxUnfinished > 0} {
 		if name := []string{"lease", "max-attempts", "max-unfinished"}[i]; cmd.Flags().Changed(name) && !positive {
 			return usage("--%s must be greater than 0", name)
@@ -88,13 +101,30 @@ record; "varve group reset" moves it. A worker also creates its queue, with the 
 	}
 	bindQueueSettings(cmd, &settings)
 	return f.onQueue(cmd, func(ctx context.Context, q *sdk.Queue, args []string) error {
-		if err := checkQueueSettings(cmd, settings); err != nil {
+		if err := checkQueueSettings(cmd, &settings); err != nil {
 			return err
 		}
 		if _, err := q.Configure(ctx, settings); err != nil {
 			return err
 		}
 		return f.describe(cmd, q, args[0])
+	})
+}
+
+func queueSwitch(verb, short string, change func(*sdk.Queue, context.Context) error) *cobra.Command {
+	f := &queueFlags{}
+	cmd := &cobra.Command{
+		Use:         verb + " [NAMESPACE/]STREAM --group GROUP",
+		Short:       short,
+		Example:     "  varve queue " + verb + " jobs --group workers",
+		Args:        cobra.ExactArgs(1),
+		Annotations: ifInterrupted("some shards may be unchanged; run the command again"),
+	}
+	return f.onQueue(cmd, func(ctx context.Context, q *sdk.Queue, args []string) error {
+		if err := change(q, ctx); err != nil {
+			return err
+		}
+		return f.result(cmd, map[string]any{"group": f.group, "paused": verb == "pause"}, verb+"d queue", f.group, "of", qualifyStream(args[0]))
 	})
 }
 
@@ -119,6 +149,15 @@ func (f *queueFlags) describe(cmd *cobra.Command, q *sdk.Queue, stream string) e
 		printLine(w, "queue\t%s on %s", f.group, qualifyStream(stream))
 		printLine(w, "settings\tlease %s, at most %s, at most %d unfinished records in each shard",
 			unit.Duration(s.GetLease().AsDuration()), unit.Count(s.GetMaxAttempts(), "attempt"), s.GetMaxUnfinished())
+		if s.GetJobTimeout() != nil {
+			printLine(w, "job timeout\t%s", unit.Duration(s.GetJobTimeout().AsDuration()))
+		}
+		if s.GetOrdered() {
+			printLine(w, "order\tby key")
+		}
+		if s.GetPaused() {
+			printLine(w, "state\tpaused")
+		}
 		for _, shard := range d.GetShards() {
 			printLine(w, "shard %d\tposition %d, %s", shard.GetShard(), shard.GetPosition(), describeBacklog(shard))
 		}
@@ -131,6 +170,9 @@ func (f *queueFlags) describe(cmd *cobra.Command, q *sdk.Queue, stream string) e
 
 func describeBacklog(s *varvev1.QueueShard) string {
 	text := fmt.Sprintf("backlog %d (%d leased, %d delayed)", s.GetBacklog(), s.GetLeased(), s.GetDelayed())
+	if s.GetScheduled() > 0 {
+		text += "; the next scheduled record is due at " + s.GetNextDueTime().AsTime().Local().Format(time.RFC3339)
+	}
 	if n := s.GetDying(); n > 0 {
 		text += fmt.Sprintf("; %d not stored as dead letters yet", n)
 	}

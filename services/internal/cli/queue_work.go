@@ -14,6 +14,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/shell"
+	"github.com/varve-io/varve/services/internal/unit"
 )
 
 // maxConcurrency bounds the number of commands that one worker runs at once.
@@ -81,7 +82,7 @@ func (f *workFlags) run(cmd *cobra.Command, args []string) error {
 	case f.rejectCode < 0 || f.rejectCode > 255:
 		return usage("--reject-code is %d: use an exit code from 1 to 255", f.rejectCode)
 	}
-	if err := checkQueueSettings(cmd, f.settings); err != nil {
+	if err := checkQueueSettings(cmd, &f.settings); err != nil {
 		return err
 	}
 	stream := qualifyStream(args[0])
@@ -104,17 +105,35 @@ func (f *workFlags) run(cmd *cobra.Command, args []string) error {
 			return err
 		}
 		defer script.Close()
-		return q.Work(cmd.Context(), func(ctx context.Context, j *sdk.Job) error { return f.execute(ctx, cmd, script, stream, j) }, f.options)
+		err = q.Work(cmd.Context(), func(ctx context.Context, j *sdk.Job) error { return f.execute(ctx, cmd, script, stream, j) }, f.options)
+		if err == nil && f.options.Idle > 0 && f.options.Limit == 0 {
+			noteRemaining(cmd, q)
+		}
+		return err
 	})
 }
 
-// execute runs the command for a job. Only the loss of the lease ends ctx.
+// noteRemaining tells the user of the jobs that --wait does not wait for.
+func noteRemaining(cmd *cobra.Command, q *sdk.Queue) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), 5*time.Second)
+	defer cancel()
+	d, _ := q.Describe(ctx) // The work is done either way.
+	if s := summarizeQueue("", "", d); s.Paused {
+		printLine(cmd.ErrOrStderr(), "varve: the queue is paused, with a backlog of %d", s.Backlog)
+	} else if s.Delayed > 0 {
+		printLine(cmd.ErrOrStderr(), "varve: the queue still has %s", unit.Count(s.Delayed, "delayed record"))
+	}
+}
+
+// execute runs the command for a job. Only the loss of the lease and the job timeout end ctx.
 func (f *workFlags) execute(ctx context.Context, cmd *cobra.Command, script *shell.Script, stream string, j *sdk.Job) error {
 	stderr, err := script.Capture(ctx, j.Value, append(recordEnv(stream, &j.Record), fmt.Sprint(recordEnvPrefix, "ATTEMPT=", j.Attempt)))
 	if err == nil {
 		return nil
 	}
-	if ctx.Err() != nil {
+	if errors.Is(context.Cause(ctx), sdk.ErrJobTimeout) {
+		err = sdk.ErrJobTimeout
+	} else if ctx.Err() != nil {
 		f.warn(cmd, j, "was stopped, because its lease has ended")
 		return context.Cause(ctx)
 	}

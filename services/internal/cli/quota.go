@@ -30,6 +30,9 @@ func quotaLimits(q *sdk.Quota) []quotaLimit {
 		{"bytes-out", "bytes read per second, on each broker", true, true, &q.BytesOutPerSecond},
 		{"requests", "calls and batches per second, on each broker", false, true, &q.RequestsPerSecond},
 		{"creations", "streams created per second, on each broker", false, true, &q.CreationsPerSecond},
+		{"shards", "most shards of all streams in the namespace", false, false, &q.Shards},
+		{"queues", "most queues in the namespace", false, false, &q.Queues},
+		{"names", "most names of streams and queues, including deleted ones, which the catalog keeps", false, false, &q.Names},
 	}
 }
 
@@ -204,21 +207,27 @@ func quotaTable(status *sdk.QuotaStatus) string {
 		status.Quota = new(sdk.Quota)
 	}
 	lines := []string{"QUOTA\tLIMIT\tUSED\tDELAYED\tREFUSED"}
+	measured := map[string]uint64{
+		"streams": status.GetStreams(), "stored-bytes": status.GetStoredBytes(),
+		"shards": status.GetShards(), "queues": status.GetQueues(), "names": status.GetNames(),
+	}
 	for _, l := range quotaLimits(status.Quota) {
 		sum := sumUsage(status, strings.ReplaceAll(l.flag, "-", "_"))
 		limit, used := l.String(), l.amount(sum.GetCurrent())
 		if limit == "" {
 			limit = "none"
 		}
-		switch {
-		case l.flag == "streams":
-			used = l.amount(float64(status.GetStreams()))
-		case l.flag == "stored-bytes":
-			used = l.amount(float64(status.GetStoredBytes()))
+		switch n, ok := measured[l.flag]; {
+		case ok:
+			used = l.amount(float64(n))
 		case limitsText(status.Quota) == "": // Brokers count only for namespaces that have a quota.
 			used = "-"
 		}
 		lines = append(lines, fmt.Sprintf("%s\t%s\t%s\t%d\t%d", l.flag, limit, used, sum.GetDelayed(), sum.GetRefused()))
+	}
+	lines = append(lines, sharedTable(status)...)
+	if live := status.GetStreams() + status.GetQueues(); status.GetNames() > live {
+		lines = append(lines, "names includes "+unit.Count(status.GetNames()-live, "deleted name"))
 	}
 	if n := status.GetUnmeasuredShards(); n > 0 {
 		lines = append(lines, "stored-bytes leaves out "+unit.Count(n, "shard")+" of unknown size")
@@ -229,6 +238,32 @@ func quotaTable(status *sdk.QuotaStatus) string {
 		}
 	}
 	return strings.Join(lines, "\n") + "\n"
+}
+
+// sharedTable shows each shared limit as it is on the broker where the namespace holds the most of it.
+func sharedTable(status *sdk.QuotaStatus) []string {
+	var most []*varvev1.SharedUsage
+	for _, b := range status.GetBrokers() {
+		for i, u := range b.GetShared() {
+			if i == len(most) {
+				most = append(most, u)
+			} else if u.GetBytes() > most[i].GetBytes() {
+				most[i] = u
+			}
+		}
+	}
+	if len(most) == 0 { // The server is of an earlier release.
+		return nil
+	}
+	lines := []string{"", "SHARED\tLIMIT\tUSED", "catalog\t-\t" + unit.RoundSize(status.GetCatalogBytes())}
+	for _, u := range most {
+		limit := "none"
+		if u.Limit != nil {
+			limit = unit.RoundSize(u.GetLimit())
+		}
+		lines = append(lines, strings.ReplaceAll(u.GetResource(), "_", "-")+"\t"+limit+"\t"+unit.RoundSize(u.GetBytes()))
+	}
+	return lines
 }
 
 // sumUsage returns the highest use of a resource on any broker, and the sums of its counts.

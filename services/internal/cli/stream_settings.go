@@ -26,7 +26,8 @@ type settings struct {
 	keepRecords uint64
 	keepAll     bool
 
-	compact              bool
+	compact, table       bool
+	batch                run.Bytes
 	lag, deleteRetention time.Duration
 	indexBytes           run.Bytes
 }
@@ -51,8 +52,10 @@ func (s *settings) bindCompaction(cmd *cobra.Command) {
 	run.BytesVar(f, &s.indexBytes, "index-bytes", 0, "memory for the keys of each shard of a table, 1KiB to 1GiB; 0 uses 256MiB")
 }
 
-// bindUnlimited adds the flag for an unlimited retention, which only a stream can have.
+// bindUnlimited adds the flag for an unlimited retention, and the others that only a stream can have.
 func (s *settings) bindUnlimited(cmd *cobra.Command) {
+	run.BytesVar(cmd.Flags(), &s.batch, "max-batch-bytes", 0, "refuse larger batches of Kafka clients, as max.message.bytes does, up to 4MiB; 0 follows --max-record-bytes")
+	cmd.Flags().BoolVar(&s.table, "table", false, "mark a compacted stream as a table, which refuses records in another shard than their key selects")
 	cmd.Flags().BoolVar(&s.keepAll, "retention-unlimited", false, "keep all records, whatever the retention of the namespace or the server")
 }
 
@@ -88,6 +91,10 @@ func (s *settings) message(cmd *cobra.Command) *varvev1.StreamSettings {
 		RetentionAge: duration("retention-age", s.keepAge), RetentionBytes: number("retention-bytes", uint64(s.keepBytes)),
 		RetentionRecords: number("retention-records", s.keepRecords), Compact: compact, IndexBytes: number("index-bytes", uint64(s.indexBytes)),
 		CompactionLag: duration("compaction-lag", s.lag), DeleteRetention: duration("delete-retention", s.deleteRetention),
+		MaxBatchBytes: number("max-batch-bytes", uint64(s.batch)),
+	}
+	if s.table || cmd.Flags().Changed("table") {
+		m.Table = &s.table
 	}
 	if cmd.Flags().Changed("retention-unlimited") {
 		m.UnlimitedAge, m.UnlimitedBytes = &s.keepAll, &s.keepAll
@@ -111,7 +118,7 @@ func (e settingError) Error() string {
 
 // withFlagNames makes an error about a setting name the flag instead of the API's field.
 func withFlagNames(err error) error {
-	for _, field := range strings.Fields("max_record_bytes segment_bytes segment_age producers_max retention_age retention_bytes retention_records compaction_lag delete_retention index_bytes default_shards content_type ttl") {
+	for _, field := range strings.Fields("max_record_bytes max_batch_bytes segment_bytes segment_age producers_max retention_age retention_bytes retention_records compaction_lag delete_retention index_bytes default_shards content_type ttl") {
 		if strings.Contains(err.Error(), ": "+field+" ") {
 			return settingError{err, field, strings.ReplaceAll(field, "_", "-")}
 		}
@@ -131,7 +138,12 @@ func describeSettings(w io.Writer, s *varvev1.StreamSettings) {
 		field(w, "compaction", "by key, after %s; deletes are kept for %s", unit.Duration(s.GetCompactionLag().AsDuration()), unit.Duration(s.GetDeleteRetention().AsDuration()))
 		field(w, "table index", "up to %s per shard", unit.Size(s.GetIndexBytes()))
 	}
-	if n := s.GetMaxRecordBytes(); n != 0 {
+	if s.GetTable() {
+		field(w, "table", "yes; a record must be in the shard that its key selects")
+	}
+	if n, batch := s.GetMaxRecordBytes(), s.GetMaxBatchBytes(); batch != 0 {
+		field(w, "largest record", "%s; a batch of a Kafka client has at most %s (max.message.bytes=%d)", unit.Size(n), unit.Size(batch), batch)
+	} else if n != 0 {
 		field(w, "largest record", "%s", unit.Size(n))
 	}
 	if n := s.GetSegmentBytes(); n != 0 {

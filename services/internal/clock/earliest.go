@@ -16,3 +16,6 @@ func (g *Guard) EarliestTime() (_ meta.Micros, verified bool) {
 	}
 	return earliest, false
 }
+
+// LikelyTime returns the best estimate of the time, also while the clock is in doubt.
+func (g *Guard) LikelyTime() meta.Micros { return g.AppendTime(g.otherBrokers()) }

@@ -104,7 +104,7 @@ func streamSettingsIn(m *varvev1.StreamSettings) (out *api.StreamSettings, err e
 	out = &api.StreamSettings{
 		MaxRecordBytes: m.MaxRecordBytes, SegmentBytes: m.SegmentBytes, ProducersMax: m.ProducersMax,
 		RetentionBytes: m.RetentionBytes, RetentionRecords: m.RetentionRecords, Compact: m.Compact, IndexBytes: m.IndexBytes,
-		UnlimitedAge: m.UnlimitedAge, UnlimitedBytes: m.UnlimitedBytes,
+		UnlimitedAge: m.UnlimitedAge, UnlimitedBytes: m.UnlimitedBytes, MaxBatchBytes: m.MaxBatchBytes, Table: m.Table,
 	}
 	if out.CompactionLag, err = durationIn("compaction_lag", m.GetCompactionLag()); err != nil {
 		return nil, err
@@ -171,6 +171,12 @@ func settingsOut(c api.StreamConfig) *varvev1.StreamSettings {
 	}
 	if c.Compact {
 		out.Compact = proto.Bool(true)
+	}
+	if c.Table {
+		out.Table = proto.Bool(true)
+	}
+	if c.MaxBatchBytes != 0 {
+		out.MaxBatchBytes = proto.Uint64(uint64(c.MaxBatchBytes))
 	}
 	if c.CompactionLag != 0 {
 		out.CompactionLag = durationpb.New(c.CompactionLag)

@@ -36,6 +36,7 @@ func groupMemberIn(m *varvev1.GroupMember) api.Member {
 	return api.Member{
 		ID: m.GetId(), Client: m.GetClient(), Generation: m.GetGeneration(), SessionTimeout: m.GetSessionTimeout().AsDuration(),
 		Streams: m.GetStreams(), Incarnations: incarnationsIn(m.GetIncarnations()), Assigned: each(m.GetAssigned(), grantIn), Revoked: each(m.GetRevoked(), grantIn),
+		InitialShards: m.GetInitialShards(),
 	}
 }
 
@@ -43,6 +44,7 @@ func groupMemberOut(m api.Member) *varvev1.GroupMember {
 	return &varvev1.GroupMember{
 		Id: m.ID, Client: m.Client, Generation: m.Generation, SessionTimeout: durationpb.New(m.SessionTimeout),
 		Streams: m.Streams, Incarnations: incarnationsOut(m.Incarnations), Assigned: each(m.Assigned, grantOut), Revoked: each(m.Revoked, grantOut),
+		InitialShards: m.InitialShards,
 	}
 }
 

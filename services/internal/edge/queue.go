@@ -1,7 +1,9 @@
 package edge
 
 import (
+	"cmp"
 	"context"
+	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -118,19 +120,60 @@ func letterIDsIn(ids []uint64) []meta.Offset {
 	return each(ids, func(id uint64) meta.Offset { return meta.Offset(id) })
 }
 
-func queueSettingsIn(m *varvev1.QueueSettings) api.QueueSettings {
-	return api.QueueSettings{Lease: m.GetLease().AsDuration(), MaxAttempts: m.GetMaxAttempts(), MaxUnfinished: m.GetMaxUnfinished()}
+func queueSettingsIn(m *varvev1.QueueSettings) (s api.QueueSettings) {
+	if m == nil {
+		return s
+	}
+	s = api.QueueSettings{
+		Lease: m.GetLease().AsDuration(), MaxAttempts: m.GetMaxAttempts(), MaxUnfinished: m.GetMaxUnfinished(),
+		Ordered: switchIn(m.Ordered), Paused: switchIn(m.Paused),
+	}
+	if m.JobTimeout != nil {
+		s.JobTimeout = cmp.Or(m.GetJobTimeout().AsDuration(), api.NoJobTimeout)
+	}
+	return s
 }
 
+func switchIn(on *bool) api.QueueSwitch {
+	switch {
+	case on == nil:
+		return 0
+	case *on:
+		return api.QueueOn
+	}
+	return api.QueueOff
+}
+
+// queueSettingsOut converts complete settings, and omits those that are off.
 func queueSettingsOut(s api.QueueSettings) *varvev1.QueueSettings {
-	return &varvev1.QueueSettings{Lease: durationpb.New(s.Lease), MaxAttempts: s.MaxAttempts, MaxUnfinished: s.MaxUnfinished}
+	m := &varvev1.QueueSettings{
+		Lease: durationpb.New(s.Lease), MaxAttempts: s.MaxAttempts, MaxUnfinished: s.MaxUnfinished, JobTimeout: jobTimeoutOut(s.JobTimeout),
+	}
+	if s.Ordered == api.QueueOn {
+		m.Ordered = new(true)
+	}
+	if s.Paused == api.QueueOn {
+		m.Paused = new(true)
+	}
+	return m
+}
+
+func jobTimeoutOut(d time.Duration) *durationpb.Duration {
+	if d <= 0 {
+		return nil
+	}
+	return durationpb.New(d)
 }
 
 func queueShardOut(s api.QueueShard) *varvev1.QueueShard {
-	return &varvev1.QueueShard{
+	m := &varvev1.QueueShard{
 		Shard: s.Shard, Position: uint64(s.Position), StartOffset: uint64(s.Start), Tail: uint64(s.Tail),
 		Backlog: s.Unfinished, Leased: s.Leased, Delayed: s.Delayed, Dying: s.Dying, Removed: s.Removed, AtLimit: s.AtLimit, LowOnSpace: s.LowOnSpace,
 	}
+	if s.Scheduled > 0 {
+		m.Scheduled, m.NextDueTime = s.Scheduled, timeOut(s.NextDue)
+	}
+	return m
 }
 
 func queueRecordOut(r *api.QueueRecord) *varvev1.Record {
@@ -145,6 +188,7 @@ func deliveriesOut(deliveries []api.Delivery, stream meta.StreamName, group stri
 		return &varvev1.Delivery{
 			Record: queueRecordOut(&d.Record), Shard: d.Shard, Receipt: d.Receipt.Encode(stream, group),
 			Attempt: uint32(d.Receipt.Attempt), Lease: durationpb.New(d.Lease), Redriven: d.Receipt.Redriven, Alone: d.Alone,
+			JobTimeout: jobTimeoutOut(d.JobTimeout),
 		}
 	})
 }

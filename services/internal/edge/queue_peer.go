@@ -74,6 +74,7 @@ func (f *forwarder) CallQueueShard(ctx context.Context, c api.QueueCall) (api.Qu
 		}
 		reply.Deliveries = append(reply.Deliveries, api.Delivery{
 			Record: queueRecordIn(d.GetRecord(), d.GetShard()), Receipt: receipt, Lease: d.GetLease().AsDuration(), Alone: d.GetAlone(),
+			JobTimeout: d.GetJobTimeout().AsDuration(),
 		})
 	}
 	return reply, nil
@@ -96,6 +97,6 @@ func queueShardIn(m *varvev1.QueueShard, settings *varvev1.QueueSettings) api.Qu
 	return api.QueueShard{
 		Shard: m.GetShard(), Settings: queueSettingsIn(settings), Position: meta.Offset(m.GetPosition()), Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()),
 		Unfinished: m.GetBacklog(), Leased: m.GetLeased(), Delayed: m.GetDelayed(), Dying: m.GetDying(), Removed: m.GetRemoved(), AtLimit: m.GetAtLimit(),
-		LowOnSpace: m.GetLowOnSpace(),
+		LowOnSpace: m.GetLowOnSpace(), Scheduled: m.GetScheduled(), NextDue: timeIn(m.GetNextDueTime()),
 	}
 }

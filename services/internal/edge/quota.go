@@ -16,7 +16,10 @@ type quotaService struct{ *Server }
 
 // limitsOf returns the fields of a message in the order of the resources.
 func limitsOf(m *varvev1.Quota) [quota.NumResources]**uint64 {
-	return [...]**uint64{&m.Streams, &m.StoredBytes, &m.Connections, &m.BytesInPerSecond, &m.BytesOutPerSecond, &m.RequestsPerSecond, &m.CreationsPerSecond}
+	return [...]**uint64{
+		&m.Streams, &m.StoredBytes, &m.Connections, &m.BytesInPerSecond, &m.BytesOutPerSecond, &m.RequestsPerSecond, &m.CreationsPerSecond,
+		&m.Shards, &m.Queues, &m.Names,
+	}
 }
 
 func quotaOut(q api.Quota) *varvev1.Quota {
@@ -54,6 +57,7 @@ func (s *quotaService) GetQuota(ctx context.Context, r *varvev1.GetQuotaRequest)
 	return &varvev1.GetQuotaResponse{
 		Namespace: r.GetNamespace(), Quota: quotaOut(status.Quota), Streams: status.Streams, StoredBytes: status.StoredBytes,
 		UnmeasuredShards: status.Unmeasured, Brokers: each(status.Brokers, brokerUsageOut),
+		Shards: status.Rows.Shards, Queues: status.Rows.Queues, Names: status.Rows.Names, CatalogBytes: status.Rows.Bytes,
 	}, err
 }
 
@@ -67,7 +71,21 @@ func brokerUsageOut(b api.BrokerUsage) *varvev1.BrokerUsage {
 			Resource: quota.Resource(i).String(), Current: u.Current, Total: u.Total, Delayed: u.Delayed, Refused: u.Refused,
 		})
 	}
+	out.Shared = each(b.Shared, sharedUsageOut)
 	return out
+}
+
+func sharedUsageOut(u api.SharedUsage) *varvev1.SharedUsage {
+	out := &varvev1.SharedUsage{Resource: u.Resource, Bytes: uint64(u.Bytes)}
+	if u.Limited {
+		out.Limit = new(uint64(u.Limit))
+	}
+	return out
+}
+
+func sharedUsageIn(m *varvev1.SharedUsage) (u api.SharedUsage) {
+	u.Resource, u.Bytes, u.Limit, u.Limited = m.GetResource(), int64(m.GetBytes()), int64(m.GetLimit()), m.Limit != nil
+	return u
 }
 
 // QuotaUsage implements api.QuotaPeers.
@@ -79,6 +97,7 @@ func (p *Peers) QuotaUsage(ctx context.Context, hop api.Hop, namespace string) (
 		return out, fmt.Errorf("calling %s: %w", hop.Address, err)
 	}
 	for _, b := range r.GetBrokers() {
+		out.Shared = each(b.GetShared(), sharedUsageIn)
 		for i, u := range b.GetResources()[:min(len(b.GetResources()), len(out.Resources))] {
 			out.Resources[i] = quota.Usage{Current: u.GetCurrent(), Total: u.GetTotal(), Delayed: u.GetDelayed(), Refused: u.GetRefused()}
 		}

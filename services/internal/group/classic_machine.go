@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -147,7 +148,11 @@ func (m *machine) admitMember(j *ClassicJoin) (member ClassicMember, former stri
 			return member, "", err
 		}
 	}
-	return member, former, m.admitGroup(j.Group)
+	known, err := m.identify(j.Group, former, "")
+	if err != nil {
+		return member, former, cmp.Or(m.admitGroup(j.Group), m.admitBytes(j.Group, member.offersBytes()))
+	}
+	return member, former, m.admitRebalance(j.Group, member.offersBytes()-known.offersBytes())
 }
 
 // classicType returns the type of a group's members.
@@ -283,6 +288,9 @@ func (m *machine) syncClassic(now time.Time, r ClassicSync, waited bool) (*Group
 	if size > maxSharesBytes {
 		return nil, meta.Errorf(ErrFull, "the assignment of group %s takes %d bytes: the maximum is %d", r.Group, size, maxSharesBytes)
 	}
+	if err := m.admitRebalance(r.Group, size); err != nil {
+		return nil, err
+	}
 	g.Classic.Phase = Stable
 	return g, nil
 }
@@ -377,7 +385,7 @@ func (m *machine) commitClassic(now time.Time, r ClassicCommit) (*Group, Ticket,
 			return nil, Ticket{}, err
 		}
 	}
-	if err := next.checkStreams(); err != nil {
+	if err := cmp.Or(next.checkStreams(), m.admitVersion(next)); err != nil {
 		return nil, Ticket{}, err
 	}
 	return m.finish(next), Ticket{}, nil

@@ -56,3 +56,16 @@ func TestAGroupReadsTheShardsThatAStreamGains(t *testing.T) {
 		}
 	})
 }
+
+func TestAGroupThatBeganAtTheTailSkipsNothingInNewShards(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		c.Fill(c.Create("n/s", 1), 5)
+		w := startWorker(t, c.SDK(sdk.Options{}), "n/s", sdk.GroupOptions{Start: sdk.FromTail()}, nil)
+		time.Sleep(5500 * time.Millisecond)
+		c.Fill(c.Grow("n/s", 3), 2)
+		c.Within(2*time.Second, "the group gets the six new records", func() bool {
+			all, _ := handled(w)
+			return all == 6
+		})
+	})
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/share"
 )
 
 const (
@@ -18,6 +19,8 @@ const (
 	stallAfter = 500 * time.Millisecond
 	// lookupTimeout bounds how long a heartbeat waits for the catalog.
 	lookupTimeout = 250 * time.Millisecond
+	// lookupEvery is how often a waiting heartbeat looks for new shards.
+	lookupEvery = time.Second
 )
 
 // Catalog tells the coordinator about streams.
@@ -27,11 +30,13 @@ type Catalog interface {
 	Shards(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation, fresh bool) (uint32, error)
 }
 
-// Options configure a [Coordinator]. All fields are required.
+// Options configure a [Coordinator]. Log, Catalog and Logger are required.
 type Options struct {
-	Log     Log
-	Catalog Catalog
-	Logger  *slog.Logger
+	Log           Log
+	Catalog       Catalog
+	Logger        *slog.Logger
+	Memory        int64       // Namespaces share it as a [share.Pool]. Zero means no limit.
+	StoresInitial func() bool // It reports whether the cluster can store [Stream.Initial].
 }
 
 // Coordinator serves the groups whose shard of the log this broker leads. For any other group its
@@ -40,6 +45,7 @@ type Coordinator struct {
 	opts       Options
 	partitions [Partitions]partition
 	metrics    metrics
+	memory     share.Pool
 
 	now          func() time.Time // Only differences matter, so the wall clock does not.
 	rewriteBytes int
@@ -48,7 +54,7 @@ type Coordinator struct {
 
 // New returns a coordinator. Members expire only while [Coordinator.Run] runs.
 func New(o Options) *Coordinator {
-	c := &Coordinator{opts: o, now: time.Now, rewriteBytes: defaultRewriteBytes}
+	c := &Coordinator{opts: o, now: time.Now, rewriteBytes: defaultRewriteBytes, memory: share.Pool{Limit: o.Memory}}
 	c.metrics = newMetrics(c)
 	for i := range c.partitions {
 		p := &c.partitions[i]
@@ -116,7 +122,7 @@ func (c *Coordinator) Join(ctx context.Context, j Join) (Assignment, error) {
 	}
 	p := c.partition(j.Group)
 	g, err := p.step(ctx, j.Group, true, join)
-	if errors.Is(refused, meta.ErrInvalid) || errors.Is(refused, meta.ErrDeleted) {
+	if errors.Is(refused, meta.ErrInvalid) || errors.Is(refused, meta.ErrDeleted) || errors.Is(refused, errNoMemory) {
 		// A group without members keeps its deleted streams until it is read, and they may be the
 		// cause. Listing removes them: from this group or, if it is new, from those of its namespace.
 		affected := func(n Name) bool { return n == j.Group || g == nil && n.Namespace == j.Group.Namespace }
@@ -151,22 +157,42 @@ func (c *Coordinator) Heartbeat(ctx context.Context, h Heartbeat) (Assignment, e
 	if err != nil {
 		return Assignment{}, err
 	}
-	// A catalog that is away must not end the session. A later heartbeat notices the deletion.
-	lookup, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	changes, _ := c.streamChanges(lookup, g, false)
-	if g, err = c.observe(ctx, g, changes); err == nil {
-		err = g.checkGrowth(g.member(h.Member), changes)
-	}
-	if err != nil {
+	if g, err = c.followStreams(ctx, g, h.Member); err != nil {
 		return Assignment{}, err
 	}
 	if m := g.member(h.Member); m != nil && h.Wait > 0 {
 		waiting, cancel := context.WithTimeout(ctx, min(h.Wait, m.SessionTimeout/3)-c.now().Sub(began))
 		defer cancel()
-		g = p.await(waiting, g, h.Member, h.Generation)
+		for {
+			step, stop := context.WithTimeout(waiting, lookupEvery)
+			g = p.await(step, g, h.Member, h.Generation)
+			unchanged := step.Err() != nil
+			stop()
+			if !unchanged || waiting.Err() != nil || g == nil {
+				break
+			}
+			if g, err = c.followStreams(ctx, g, h.Member); err != nil {
+				return Assignment{}, err
+			}
+		}
 	}
 	return assignmentOf(g, h.Group, h.Member)
+}
+
+// followStreams stores the deletion and the growth of a group's streams, for a heartbeat of a member.
+func (c *Coordinator) followStreams(ctx context.Context, g *Group, member string) (*Group, error) {
+	// A catalog that is away must not end the session. A later heartbeat notices the deletion.
+	lookup, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	changes, _ := c.streamChanges(lookup, g, false)
+	next, err := c.observe(ctx, g, changes)
+	switch {
+	case err != nil:
+		return nil, err
+	case next == nil:
+		return nil, unknownMember(g.Name, member)
+	}
+	return next, next.checkGrowth(next.member(member), changes)
 }
 
 // streamChanges returns the streams of a group that are deleted or have gained shards. After an

@@ -93,6 +93,16 @@ type Stream struct {
 	Name        string           `json:"name"` // Within the group's namespace.
 	Incarnation meta.Incarnation `json:"incarnation"`
 	Shards      []Slot           `json:"shards"`
+	// Initial is the number of shards when the group first read the stream, or 0 if it has gained none since.
+	Initial uint32 `json:"initial,omitempty"`
+}
+
+// InitialShards returns the number of shards that a stream had when the group first read it, or 0.
+func (g *Group) InitialShards(stream string) uint32 {
+	if s := g.stream(stream); s != nil {
+		return cmp.Or(s.Initial, uint32(len(s.Shards)))
+	}
+	return 0
 }
 
 // Slot says who owns a shard. The zero value is a shard without an owner.
@@ -126,9 +136,10 @@ type Grant struct {
 // Assignment is what a member owns.
 type Assignment struct {
 	Member
-	Incarnations []meta.Incarnation // Of Member.Streams.
-	Assigned     []Grant
-	Revoked      []Grant // The member still owns these, and must release them.
+	Incarnations  []meta.Incarnation // Of Member.Streams.
+	InitialShards []uint32           // Likewise.
+	Assigned      []Grant
+	Revoked       []Grant // The member still owns these, and must release them.
 }
 
 // Assignment returns what a member owns, and whether the group has that member.
@@ -141,6 +152,7 @@ func (g *Group) Assignment(id string) (Assignment, bool) {
 	for _, name := range m.Streams {
 		s := g.stream(name)
 		a.Incarnations = append(a.Incarnations, s.Incarnation)
+		a.InitialShards = append(a.InitialShards, g.InitialShards(name))
 		for shard, slot := range s.Shards {
 			switch grant := (Grant{name, uint32(shard), slot.Generation}); {
 			case slot.Owner != id:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/share"
 )
 
 // mutation switches off one safety rule, so that the simulator can show that it notices.
@@ -51,6 +52,10 @@ type machine struct {
 	sizes               map[Name]int // Of each group's newest record.
 	liveBytes, logBytes int          // The sum of sizes, and the size of all records.
 
+	storesInitial bool         // The cluster can store [Stream.Initial].
+	memory        *share.Pool  // Of all partitions.
+	counted       map[Name]int // What each group has added to it.
+
 	mutation mutation
 }
 
@@ -64,7 +69,7 @@ func newMachine(lineage meta.Lineage, start meta.Offset, mutation mutation) *mac
 	return &machine{
 		lineage: lineage, next: start, mutation: mutation,
 		groups: map[Name]*Group{}, timers: map[Name]map[string]*timers{}, sizes: map[Name]int{},
-		classic: map[Name]*classicGroup{},
+		classic: map[Name]*classicGroup{}, memory: new(share.Pool), counted: map[Name]int{},
 	}
 }
 
@@ -232,7 +237,7 @@ func (m *machine) join(now time.Time, j Join) (*Group, error) {
 	g.Members = append(g.Members, Member{
 		ID: j.Member, Client: j.Client, Streams: names, Generation: g.Generation, SessionTimeout: j.SessionTimeout, ReleaseTimeout: j.ReleaseTimeout,
 	})
-	if err := g.checkLimits(); err != nil {
+	if err := cmp.Or(g.checkLimits(), m.admitVersion(g)); err != nil {
 		return nil, err
 	}
 	if t := m.timers[g.Name][j.Member]; t != nil { // The id was that of a member of a deleted stream.
@@ -269,7 +274,7 @@ func (m *machine) addStream(g *Group, s StreamState) error {
 	switch known := g.stream(s.Name); {
 	case known == nil:
 	case known.Incarnation == s.Incarnation:
-		known.Shards = append(known.Shards, make([]Slot, max(0, int(s.Shards)-len(known.Shards)))...)
+		m.grow(known, s.Shards)
 		return nil
 	case m.mutation == keepDeletedStreams:
 		return nil
@@ -281,6 +286,17 @@ func (m *machine) addStream(g *Group, s StreamState) error {
 	at, _ := g.findStream(s.Name)
 	g.Streams = slices.Insert(g.Streams, at, Stream{Name: s.Name, Incarnation: s.Incarnation, Shards: make([]Slot, s.Shards)})
 	return nil
+}
+
+// grow adds the shards that a stream of an edited group has gained.
+func (m *machine) grow(s *Stream, shards uint32) {
+	if int(shards) <= len(s.Shards) {
+		return
+	}
+	if m.storesInitial {
+		s.Initial = cmp.Or(s.Initial, uint32(len(s.Shards)))
+	}
+	s.Shards = append(s.Shards, make([]Slot, int(shards)-len(s.Shards))...)
 }
 
 // renew extends a member's session, unless the member is late in releasing a shard. Such a member
@@ -414,11 +430,12 @@ func (m *machine) observe(name Name, states []StreamState) *Group {
 			g.removeStream(state.Name)
 			changed = true
 		case int(state.Shards) > len(s.Shards):
-			before := s.Shards
-			if s.Shards = append(before, make([]Slot, int(state.Shards)-len(before))...); g.fits() {
+			before := *s
+			m.grow(s, state.Shards)
+			if g.fits() {
 				changed = true
 			} else {
-				s.Shards = before
+				*s = before
 			}
 		}
 	}

@@ -95,6 +95,12 @@ func (p *partition) step(ctx context.Context, name Name, use bool, transition fu
 		}
 	}
 	m := p.machine
+	m.storesInitial = p.c.opts.StoresInitial != nil && p.c.opts.StoresInitial()
+	defer func() {
+		if p.machine == m {
+			m.account(name)
+		}
+	}()
 	before := m.classic[name].summary()
 	next, err := transition(m)
 	if errors.Is(err, errNotAnnounced) {
@@ -144,7 +150,10 @@ func (p *partition) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p.machine = m
+	p.machine, m.memory = m, &p.c.memory
+	for name := range m.groups {
+		m.account(name)
+	}
 	if m.members() > 0 && m.mutation != serveWithoutAnnouncing {
 		if err := p.append(ctx, nil); err != nil {
 			return err
@@ -160,6 +169,11 @@ func (p *partition) load(ctx context.Context) error {
 
 // unload forgets the groups, and wakes the heartbeats that wait for them.
 func (p *partition) unload() {
+	if m := p.machine; m != nil {
+		for name := range m.counted {
+			m.setCounted(name, 0)
+		}
+	}
 	p.machine = nil
 	p.members.Store(0)
 	for name := range p.changed {
@@ -199,6 +213,9 @@ func (p *partition) append(ctx context.Context, versions ...*Group) error {
 	m.announced = true
 	for i, g := range versions {
 		m.apply(now, record{m.lineage, g}, len(values[i]))
+		if g != nil {
+			m.account(g.Name)
+		}
 	}
 	p.count()
 	return nil

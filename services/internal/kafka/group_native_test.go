@@ -2,9 +2,13 @@ package kafka_test
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
 )
 
@@ -44,6 +48,36 @@ func TestANativeMemberContinuesFromTheTailAtWhichItBegan(t *testing.T) {
 				t.Errorf("the member read %q, want %q", got, want)
 			}
 			w.Append(id, "new")
+		}
+	})
+}
+
+func TestMembersBeginAnAddedPartitionAtItsFirstRecord(t *testing.T) {
+	bubble(t, settings{}, func(_ *testing.T, w *world) {
+		w.createTopic("t", 2)
+		m := w.groupClient("g", "")
+		formGroup("t", m)
+		m.commit("t", 0, 0)
+		w.Fill(w.Grow("default/t", 3), 1)
+		m.wantPosition("t", 1, -1)
+		m.wantPosition("t", 2, 0)
+	})
+}
+
+func TestLargeSubscriptionsStopOnlyTheirOwnNamespace(t *testing.T) {
+	bubble(t, settings{tokens: true, api: func(o *api.Options) { o.GroupMemory = 4 << 20 }}, func(t *testing.T, w *world) {
+		w.Create("large/t", 1)
+		w.Create("small/t", 1)
+		join := func(namespace string, group, bytes int) bool {
+			m := w.groupClient(fmt.Sprint("g", group), w.token("consume:"+namespace))
+			r := m.joinRequest(3, "t")
+			r.SessionTimeoutMillis = 600_000
+			r.Protocols[0].Metadata = (&kmsg.ConsumerMemberMetadata{Topics: []string{"t"}, UserData: make([]byte, bytes)}).AppendTo(nil)
+			return do[*kmsg.JoinGroupResponse](m.client, r).ErrorCode == kafka.CodeNone
+		}
+		got := []bool{join("large", 1, 900e3), join("large", 2, 900e3), join("large", 3, 900e3), join("large", 4, 900e3), join("small", 5, 900e3)}
+		if want := []bool{true, true, true, false, true}; !slices.Equal(got, want) {
+			t.Errorf("the joins succeed: %v, want %v", got, want)
 		}
 	})
 }

@@ -54,7 +54,8 @@ func TestASlowOffsetFetchGetsARetriableCodeBeforeTheClientGivesUp(t *testing.T) 
 	withStallingCatalog(t, func(t *testing.T, w *world, stalled *atomic.Bool) {
 		w.createTopic("slow", 1)
 		m, r := w.groupClient("g0", ""), &kmsg.OffsetFetchRequest{Version: 8}
-		m.commit("slow", 0, 1)
+		w.createTopic("other", 1)
+		m.commit("other", 0, 1) // The broker would not need the catalog for a topic that it holds.
 		for i := range 20 {
 			r.Groups = append(r.Groups, kmsg.OffsetFetchRequestGroup{Group: fmt.Sprint("g", i), Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "slow", Partitions: []int32{0}}}})
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
@@ -65,6 +66,9 @@ func (r *run) checkQuota(namespace string) {
 	if got.GetQuota().GetStreams() != r.quotas[namespace] || got.GetStreams() != uint64(len(streams)) {
 		fail("%s uses %d of %d streams, want %d of %d",
 			namespace, got.GetStreams(), got.GetQuota().GetStreams(), len(streams), r.quotas[namespace])
+	}
+	if got.GetShards() != r.shardsIn(namespace) {
+		fail("%s uses %d shards, want %d", namespace, got.GetShards(), r.shardsIn(namespace))
 	}
 	if bytes := got.GetStoredBytes(); bytes < least || bytes > most || got.GetUnmeasuredShards() > 0 {
 		fail("%s stores %d bytes with %d unmeasured shards, want %d to %d", namespace, bytes, got.GetUnmeasuredShards(), least, most)
@@ -142,19 +146,13 @@ func (r *run) checkRecords(s *stream, number uint32) {
 	sh, via := s.shards[number], r.via(s.name, viaKafka, viaHTTP)
 	var want []record
 	for i, value := range sh.live() {
-		want = append(want, record{Offset: sh.start + uint64(i), Value: value})
+		want = append(want, record{Offset: sh.start + uint64(i), Key: string(r.writeOf(value).key), Value: value})
 	}
-	var got []record
-	read := func() {
+	began, got := time.Now(), r.read(s, number, via)
+	// A broker serves its archive without a leader that stalls, and may then not know of a trim.
+	for r.timers.realTime && len(got) > 0 && got[0].Offset < sh.start && time.Since(began) < patience {
+		time.Sleep(time.Second)
 		got = r.read(s, number, via)
-		if len(got) > 0 && got[0].Offset < sh.start {
-			fail("shard %d of %s serves the trimmed record %v (%s)", number, s.name, got[0], via)
-		}
-	}
-	if sh.start > 0 && r.avoids(trimmedRecordServed) {
-		within(max(patience, r.timers.background), read) // Other brokers learn of a trim when it is archived.
-	} else {
-		read()
 	}
 	if !slices.Equal(got, want) {
 		fail("shard %d of %s has the records %v (%s), want %v", number, s.name, got, via, want)
@@ -191,6 +189,16 @@ func (r *run) checkQueue(s *stream, name string) {
 		if backlog != uint64(len(q.jobs)) || got.GetDeadLetters() != uint64(len(q.dead)) || attempts != q.maxAttempts {
 			fail("queue %s of %s has %d jobs, %d dead letters and %d attempts, want %d, %d and %d",
 				name, s.name, backlog, got.GetDeadLetters(), attempts, len(q.jobs), len(q.dead), q.maxAttempts)
+		}
+		if settings := got.GetSettings(); settings.GetOrdered() != q.ordered || settings.GetPaused() != q.paused {
+			fail("queue %s of %s has the settings {%v}, want ordered: %t, paused: %t", name, s.name, settings, q.ordered, q.paused)
+		}
+		var lag uint64
+		for _, sh := range call[v1.GetProgressResponse](r, &v1.GetProgressRequest{Group: s.namespace() + "/" + name, Stream: s.name}).GetShards() {
+			lag += sh.GetLag()
+		}
+		if lag != backlog {
+			fail("queue %s of %s has a lag of %d and a backlog of %d", name, s.name, lag, backlog)
 		}
 	})
 	r.checkDeadLetters(s, name)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"regexp"
 	"runtime"
 	"sync"
 	"testing"
@@ -21,7 +20,6 @@ var (
 	processSeeds = flag.Uint64("process-seeds", 0, "number of histories to run on three processes and MinIO")
 	processSteps = flag.Int("process-steps", 40, "steps of a history on processes")
 	shortenFor   = flag.Duration("shorten", time.Minute, "longest time to spend on shortening a failed history")
-	known        = flag.String("known", "", "only search for the known failures whose names match this regular expression")
 	show         = flag.Bool("show", false, "also print the histories that pass")
 )
 
@@ -44,14 +42,6 @@ func TestMain(m *testing.M) {
 type player func(*testing.T, history) *outcome
 
 func TestModel(t *testing.T) {
-	if *known != "" {
-		for _, k := range knownFailures {
-			if regexp.MustCompile(*known).MatchString(k.name) {
-				t.Run(k.name, func(t *testing.T) { seek(t, k) })
-			}
-		}
-		return
-	}
 	// Processes mostly wait, so the two kinds of history overlap.
 	t.Run("processes", func(t *testing.T) {
 		t.Parallel()

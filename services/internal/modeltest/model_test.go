@@ -38,6 +38,7 @@ type stream struct {
 
 	// A table has keys in place of records, because compaction and expiry change its log at any time.
 	table    bool
+	marked   bool // It was created as a table, and not as a compacted topic.
 	keys     map[string]string
 	expiring []string // Keys with a short TTL. They are not in keys.
 	hidden   []string // Those that were expiring at the close, after which no delete can be stored.
@@ -60,9 +61,10 @@ type shard struct {
 }
 
 type queue struct {
-	maxAttempts uint32
-	jobs        []job    // All that are not finished.
-	dead        []string // The values of the dead letters.
+	maxAttempts     uint32
+	ordered, paused bool
+	jobs            []job    // All that are not finished.
+	dead            []string // The values of the dead letters.
 }
 
 type job struct {

@@ -56,3 +56,37 @@ func (r *run) setQuota() {
 	r.quotas[name] = streams
 	time.Sleep(settingsDelay)
 }
+
+func (m *model) shardsIn(namespace string) (n uint64) {
+	for _, s := range m.list(namespace + "/") {
+		n += uint64(len(s.shards))
+	}
+	return n
+}
+
+// exhaustTenant puts one namespace at its limits for a while. It is refused, and the other one is not.
+func (r *run) exhaustTenant() {
+	s := r.pick(isOpen)
+	if s == nil {
+		return
+	}
+	r.heal()
+	name := s.namespace()
+	r.say("limit %s to the shards or the names that it has", name)
+	used := call[v1.GetQuotaResponse](r, &v1.GetQuotaRequest{Namespace: name})
+	limit := oneOf(r, &v1.Quota{Shards: new(r.shardsIn(name))}, &v1.Quota{Names: new(used.GetNames())})
+	call[v1.SetQuotaResponse](r, &v1.SetQuotaRequest{Namespace: name, Quota: limit})
+	expect[v1.CreateStreamResponse](r, &v1.CreateStreamRequest{Stream: r.unique(name + "/beyond-")}, v1.Reason_REASON_RESOURCE_EXHAUSTED)
+	r.write(s, 0, viaConnect, false)
+	for _, other := range streamNames() {
+		if namespace := namespaceOf(other); namespace != name && r.streams[other] == nil && !r.full(namespace) {
+			r.ensureNamespace(namespace)
+			created := newStream(other, 2)
+			r.say("create %v", created)
+			call[v1.CreateStreamResponse](r, r.creation(created))
+			r.add(created)
+			break
+		}
+	}
+	call[v1.SetQuotaResponse](r, &v1.SetQuotaRequest{Namespace: name, Quota: &v1.Quota{Shards: new(uint64), Names: new(uint64)}})
+}

@@ -3,6 +3,7 @@ package modeltest
 import (
 	"slices"
 
+	"github.com/varve-io/varve/sdk/batch"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
@@ -76,6 +77,9 @@ func (r *run) finish() {
 		for number, sh := range s.shards {
 			w := r.newWrite(uint32(number), viaConnect, 1)
 			w.key, w.token, w.archive = []byte("k1"), sh.fence, !archived
+			for batch.ShardOf(w.key, len(s.shards)) != w.shard { // A table refuses any other key.
+				w.key = append(w.key, 'k')
+			}
 			archived = archived || !s.closed
 			if r.send(s, w) == s.closed {
 				fail("shard %d of %s takes appends: %t, want %t", number, s.name, s.closed, !s.closed)

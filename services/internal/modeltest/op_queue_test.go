@@ -31,13 +31,16 @@ func (r *run) configureQueue() {
 	request := &v1.ConfigureQueueRequest{
 		Stream: s.name, Group: name, Settings: &v1.QueueSettings{MaxAttempts: attempts, Lease: durationpb.New(time.Hour)},
 	}
+	if s.queues[name] == nil {
+		request.Settings.Ordered = new(r.oneIn(3))
+	}
 	if s.hasGroup(name) {
 		expect[v1.ConfigureQueueResponse](r, request, v1.Reason_REASON_GROUP_IN_USE)
 		return
 	}
 	call[v1.ConfigureQueueResponse](r, request)
 	if s.queues[name] == nil {
-		s.queues[name] = &queue{}
+		s.queues[name] = &queue{ordered: request.Settings.GetOrdered()}
 		for _, sh := range s.shards {
 			s.queues[name].add(sh.live())
 		}
@@ -54,7 +57,7 @@ func (r *run) work() {
 	if s == nil {
 		return
 	}
-	if number, _ := r.pickShard(s); len(q.jobs) == 0 && !r.oneIn(4) {
+	if number, _ := r.pickShard(s); !r.delivers(q) && !r.oneIn(4) {
 		r.write(s, number, r.via(s.name, viaKafka, viaHTTP), false)
 	}
 	r.say("work on queue %s of %s", name, s.name)
@@ -66,32 +69,27 @@ func (r *run) work() {
 		// A broker that stalls may lease jobs for a call that another broker has stopped waiting for.
 		lost = r.uncertain || r.timers.realTime && time.Since(began) > 10*time.Second &&
 			r.countJobs(s, name, (*v1.QueueShard).GetLeased) > len(deliveries)
-		if len(deliveries) == 0 && len(q.jobs) > 0 && !lost {
+		if len(deliveries) == 0 && r.delivers(q) && !lost {
 			fail("the queue delivers nothing, want one of %+v", q.jobs)
 		}
 	})
 	var leased []job
 	for _, d := range deliveries {
-		leased = append(leased, q.lease(d))
+		j := q.lease(d)
+		r.checkDelivery(s, q, j, leased)
+		leased = append(leased, j)
+		if d.GetAlone() && len(deliveries) > 1 {
+			fail("%s may be crashing its workers, but comes with %d other jobs", j.value, len(deliveries)-1)
+		}
 	}
+	crash := r.oneIn(6)
 	for i, d := range deliveries {
-		lost = lost || !r.settle(s, name, leased[i], d.GetReceipt())
+		lost = lost || !r.settle(s, name, leased[i], d.GetReceipt(), crash)
 	}
 	if lost {
 		r.say("the outcome is not known, so the model gives up the queue")
 		r.dropQueue(s, name)
 	}
-}
-
-// lettersStored reports whether the jobs that have failed for good soon become dead letters.
-func (r *run) lettersStored(s *stream, name string) bool {
-	return nil == catch(func() {
-		within(20*time.Second, func() {
-			if dying := r.countJobs(s, name, (*v1.QueueShard).GetDying); dying > 0 {
-				fail("%d jobs wait to become dead letters", dying)
-			}
-		})
-	})
 }
 
 // countJobs adds up a figure of all shards of a queue.
@@ -117,11 +115,14 @@ func (q *queue) lease(d *v1.Delivery) job {
 	return got
 }
 
-// settle ends a lease, and reports whether the outcome is known.
-func (r *run) settle(s *stream, name string, j job, receipt string) bool {
+// settle ends a lease, and reports whether the outcome is known. A worker that crashes lets all of its leases expire.
+func (r *run) settle(s *stream, name string, j job, receipt string, crash bool) bool {
 	const stale = v1.Reason_REASON_STALE_RECEIPT
 	q, receipts, after := s.queues[name], []string{receipt}, j
 	how := oneOf(r, "ack", "ack", "nack", "nack", "reject", "release", "abandon")
+	if crash {
+		how = "abandon"
+	}
 	if how == "abandon" && j.failures+1 == q.maxAttempts {
 		how = "nack"
 	}
@@ -150,9 +151,6 @@ func (r *run) settle(s *stream, name string, j job, receipt string) bool {
 		return !r.uncertain
 	case after.failures == q.maxAttempts:
 		q.dead = append(q.dead, j.value)
-		if r.avoids(deadLetterWaitsForWorker) && !r.lettersStored(s, name) {
-			return false
-		}
 		r.checkDeadLetters(s, name)
 	case how != "ack":
 		q.jobs = append(q.jobs, after)

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/kafka"
@@ -22,6 +23,8 @@ type write struct {
 	values   []string
 	token    string
 	archive  bool
+	delay    time.Duration
+	sent     time.Time // Set with delay.
 }
 
 func (w *write) String() string {
@@ -31,6 +34,9 @@ func (w *write) String() string {
 	}
 	if w.token != "" {
 		text += ", fence token " + w.token
+	}
+	if w.delay > 0 {
+		text += fmt.Sprint(", delay ", w.delay)
 	}
 	if w.archive {
 		text += ", ack archive"
@@ -52,8 +58,12 @@ func (r *run) newWrite(number uint32, via protocol, records int) *write {
 
 func (w *write) batch() []byte {
 	var records []batch.Record
+	var headers []batch.Header
+	if w.delay > 0 {
+		headers = append(headers, sdk.Delay(w.delay))
+	}
 	for _, value := range w.values {
-		records = append(records, batch.Record{Key: w.key, Value: []byte(value), Time: w.producer})
+		records = append(records, batch.Record{Key: w.key, Value: []byte(value), Headers: headers, Time: w.producer})
 	}
 	data, err := new(batch.Codec).Encode(records, batch.None, batch.Producer{ID: w.producer})
 	must(err)
@@ -66,7 +76,7 @@ func (r *run) send(s *stream, w *write) bool {
 	case viaKafka:
 		_, code := ask(r, &kmsg.ProduceRequest{Version: 9, Acks: -1, TimeoutMillis: 20000, Topics: []kmsg.ProduceRequestTopic{{
 			Topic: s.topic(), Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: int32(w.shard), Records: w.batch()}},
-		}}}, func(a *kmsg.ProduceResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode }, kafka.CodePolicyViolation)
+		}}}, func(a *kmsg.ProduceResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode }, kafka.CodePolicyViolation, kafka.CodeInvalidRecord)
 		return code == 0
 	case viaHTTP:
 		header := http.Header{
@@ -75,6 +85,9 @@ func (r *run) send(s *stream, w *write) bool {
 		}
 		if w.key != nil {
 			header.Set("Varve-Key", string(w.key))
+		}
+		if w.delay > 0 {
+			header.Set("Varve-Deliver-At", w.sent.Add(w.delay).Format(time.RFC3339Nano))
 		}
 		if w.token != "" {
 			header.Set("Varve-Fence-Token", w.token)
@@ -131,6 +144,9 @@ func (r *run) apply(s *stream, w *write) {
 	if want {
 		s.append(w.shard, w.values...)
 		sh.last = w
+		for _, value := range w.values {
+			r.writes[value] = w
+		}
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 
 // streamNames are few, so that they are often used again.
 func streamNames() []string {
-	return []string{"default/a", "default/b", "default/c", "default/D.d", "other/a"}
+	return []string{"default/a", "default/b", "default/c", "default/D.d", "other/a", "other/b"}
 }
 
 // freeName returns a name that no stream has, or "".
@@ -77,7 +77,8 @@ func (r *run) creation(s *stream) *v1.CreateStreamRequest {
 	request := &v1.CreateStreamRequest{
 		Stream: s.name, Shards: uint32(len(s.shards)), Settings: s.settings.proto(), RequestId: r.unique("id-"),
 	}
-	request.Settings.Compact = &s.table
+	s.marked = s.table
+	request.Settings.Compact, request.Settings.Table = &s.table, &s.marked
 	if s.table {
 		request.Settings.CompactionLag = durationpb.New(time.Second)
 	}
@@ -101,9 +102,6 @@ func (r *run) createTopic(s *stream) {
 func (r *run) add(s *stream) {
 	s.incarnation = r.describe(s).GetIncarnation()
 	r.streams[s.name], r.touched = s, s
-	if time.Since(r.deletedAt[s.name]) < staleReads && r.avoids(staleStreamName) {
-		r.spread(s)
-	}
 }
 
 // spread returns when no broker has an earlier state of a stream in its cache.
@@ -130,6 +128,12 @@ func (r *run) growStream() {
 	}
 	shards, via := len(s.shards)+oneOf(r, 1, 2), r.via(s.name, viaKafka)
 	r.say("grow %s to %d shards (%s)", s.name, shards, via)
+	for _, q := range s.queues {
+		if q.ordered {
+			expect[v1.GrowStreamResponse](r, &v1.GrowStreamRequest{Stream: s.name, Shards: uint32(shards)}, v1.Reason_REASON_INVALID_ARGUMENT)
+			return
+		}
+	}
 	if via == viaKafka {
 		ask(r, &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: s.topic(), Count: int32(shards)}}},
 			func(a *kmsg.CreatePartitionsResponse) int16 { return a.Topics[0].ErrorCode }, kafka.CodeInvalidPartitions)

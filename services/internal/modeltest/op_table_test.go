@@ -123,12 +123,14 @@ func (r *run) appendToTable() {
 	}
 	w := r.newWrite(batch.ShardOf([]byte(key), len(s.shards)), r.via(s.name, viaKafka, viaHTTP), 2)
 	w.key = []byte(key)
-	if w.via == viaKafka && !r.avoids(tableIgnoresPartition) {
+	right := w.shard
+	if w.via == viaKafka && s.marked {
 		w.shard, _ = r.pickShard(s)
 	}
 	r.say("append to table %s: %v", s.name, w)
-	if !r.send(s, w) {
-		fail("the append is refused")
+	if got := r.send(s, w); got != (w.shard == right) {
+		fail("the append is acknowledged: %t, and its key belongs to shard %d", got, right)
+	} else if got {
+		s.keys[key] = w.values[len(w.values)-1]
 	}
-	s.keys[key] = w.values[len(w.values)-1]
 }

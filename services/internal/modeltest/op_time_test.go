@@ -91,10 +91,6 @@ func (r *run) applyRetention() {
 // awaitEmpty wakes no shard, since retention must work without a client's help.
 func (r *run) awaitEmpty(s *stream) {
 	within(r.timers.background, func() {
-		if r.avoids(retentionWhileAsleep) {
-			r.entry++
-			call[v1.UpdateStreamResponse](r, &v1.UpdateStreamRequest{Stream: s.name, Settings: s.settings.proto()})
-		}
 		contents := call[v1.GetStreamStatsResponse](r, &v1.GetStreamStatsRequest{Stream: s.name}).GetStats().GetContents()
 		if contents.Records == nil || contents.GetRecords() > 0 {
 			fail("%s still has expired records: %v", s.name, contents)

@@ -82,9 +82,9 @@ type run struct {
 	*outcome
 	target target
 	timers timers
-	seek   *knownFailure
 	random *rand.Rand // Of the current step.
 
+	writes    map[string]*write // By the values of their records.
 	snapshots map[string]*model
 	deleted   map[string][]*stream // The earlier incarnations of each name.
 	deletedAt map[string]time.Time // Of each name's last delete.
@@ -104,7 +104,7 @@ type run struct {
 // play runs a history on a cluster that start creates.
 func play(h history, timers timers, start func() target) *outcome {
 	r := &run{
-		model: newModel(), outcome: &outcome{called: map[string]bool{}}, timers: timers, seek: h.seek,
+		model: newModel(), outcome: &outcome{called: map[string]bool{}}, timers: timers, writes: map[string]*write{},
 		snapshots: map[string]*model{}, deleted: map[string][]*stream{}, deletedAt: map[string]time.Time{},
 		procedures: procedures(),
 	}

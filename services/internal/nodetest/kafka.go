@@ -72,3 +72,13 @@ func DecodeKafka(request kmsg.Request, id int32, frame []byte) (kmsg.Response, e
 	}
 	return response, nil
 }
+
+// Produce sends one batch over Kafka's protocol, and returns the error code.
+func (n *Node) Produce(topic string, partition int32, data []byte) int16 {
+	n.cluster.T.Helper()
+	response, err := n.DialKafka().Do(&kmsg.ProduceRequest{Version: 9, Acks: -1, TimeoutMillis: 20000, Topics: []kmsg.ProduceRequestTopic{{
+		Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: data}},
+	}}})
+	n.cluster.Must(err)
+	return response.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode
+}

@@ -72,10 +72,12 @@ type ShardStatus struct {
 	Unfinished  uint64 // The records in the shard that are not done, including those never delivered.
 	Leased      uint64
 	Delayed     uint64
-	Dying       uint64 // Records that wait to be stored as dead letters.
-	Removed     uint64 // Records that were trimmed before they were finished.
-	AtLimit     bool   // New records wait because too many are unfinished.
-	LowOnSpace  bool   // They would wait even with a higher Settings.MaxUnfinished; see [State.Crowded].
+	Scheduled   uint64      // The part of Delayed that waits for the time in a header.
+	NextDue     meta.Micros // None of those is due earlier.
+	Dying       uint64      // Records that wait to be stored as dead letters.
+	Removed     uint64      // Records that were trimmed before they were finished.
+	AtLimit     bool        // New records wait because too many are unfinished.
+	LowOnSpace  bool        // They would wait even with a higher Settings.MaxUnfinished; see [State.Crowded].
 }
 
 // Serve runs a call on this broker. The error is a [meta.NotLeader] if another broker leads the shard.
@@ -92,6 +94,11 @@ func (s *Service) Serve(ctx context.Context, c Call) (Reply, error) {
 		return Reply{}, s.host.Append(ctx, c.Shard, c.Batch)
 	case OpArchive:
 		return Reply{}, s.host.Archive(ctx, c.Shard)
+	case OpWait, OpTake:
+		if namespace := c.Queue.Stream.Namespace; s.memory.Overflows(namespace) && s.find(c.Shard, group) == nil {
+			why := "the queues of namespace " + namespace + " have used their part of the broker's memory"
+			return Reply{}, &meta.Throttled{RetryAfter: time.Second, Why: why}
+		}
 	case OpCreate, OpConfigure, OpList, OpRedrive, OpDiscard:
 		err := s.host.Create(ctx, c.Shard, group, c.Settings.stored())
 		if _, wrong := errors.AsType[*replica.WrongMode](err); wrong {
@@ -113,6 +120,9 @@ func (s *Service) Serve(ctx context.Context, c Call) (Reply, error) {
 		reply.Ready, err = l.wait(ctx, c.Wait)
 	case OpTake:
 		reply.Deliveries, err = l.take(ctx, c.Limit)
+		if err == nil && len(reply.Deliveries) == 0 {
+			l.awaitSchedule(ctx)
+		}
 	case OpSettle:
 		reply.Stale, err = l.settle(ctx, &c.Settlement)
 	case OpList, OpRedrive, OpDiscard:
@@ -147,14 +157,18 @@ func (s *Service) status(ctx context.Context, c *Call) (Reply, error) {
 			out.Delayed += n
 		}
 	}
-	if l := s.find(c.Shard, c.Queue.Group); l != nil {
+	if l := s.find(c.Shard, c.Queue.Group); l == nil && NeedsLane(p.Queue, st.Start) {
+		s.Resume(c.Queue, c.Shard)
+	} else if l != nil {
 		l.mu.Lock()
 		if _, _, err := l.refresh(); err == nil {
 			out.Leased, out.AtLimit = uint64(l.machine.leases), l.machine.full()
-			out.LowOnSpace = out.AtLimit && l.machine.crowded && len(l.machine.slots) >= crowdedLimit
+			out.LowOnSpace = out.AtLimit && (l.machine.crowded || l.machine.tight) && len(l.machine.slots) >= crowdedLimit
 		}
 		l.unlock()
 	}
 	out.AtLimit = out.AtLimit || out.Delayed+out.Dying >= uint64(out.Settings.MaxUnfinished)
+	out.Scheduled, out.NextDue = p.Queue.Scheduled(st.Start, st.Tail)
+	out.Delayed += out.Scheduled
 	return reply, nil
 }

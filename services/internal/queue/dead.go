@@ -77,7 +77,11 @@ func (l *lane) appendSomeLetters(ctx context.Context) (out appendedLetters, err 
 	defer cancel()
 	l.mu.Lock()
 	var dying []slot
-	for _, offset := range l.machine.dying[:min(len(l.machine.dying), MaxRecords)] {
+	most := MaxRecords
+	if l.overQuota { // A single letter may still fit.
+		most = 1
+	}
+	for _, offset := range l.machine.dying[:min(len(l.machine.dying), most)] {
 		dying = append(dying, *l.machine.slots[offset])
 	}
 	l.mu.Unlock()
@@ -103,7 +107,12 @@ func (l *lane) appendSomeLetters(ctx context.Context) (out appendedLetters, err 
 	if len(dying) == 0 {
 		return out, err
 	}
+	refund, err := l.charge(ctx, letters)
+	if err != nil {
+		return out, err
+	}
 	if out.shard, err = l.service.appendLetters(ctx, l.queue, lettersShard, letters); err != nil {
+		refund()
 		return out, err
 	}
 	l.service.metrics.letters.WithLabelValues("stored").Add(float64(len(letters)))
@@ -111,6 +120,21 @@ func (l *lane) appendSomeLetters(ctx context.Context) (out appendedLetters, err 
 		out.offsets = append(out.offsets, dying[i].offset)
 	}
 	return out, nil
+}
+
+// charge counts new dead letters toward the quota of their namespace. If it refuses them, their records
+// stay in the shard, and no worker waits for them.
+func (l *lane) charge(ctx context.Context, letters []Letter) (refund func(), err error) {
+	bytes := 0
+	for i := range letters {
+		bytes += letters[i].Bytes() + len(letters[i].Reason) + len(letterHeader)
+	}
+	refund, err = l.service.host.Charge(ctx, l.queue, bytes)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.overQuota = err != nil
+	l.notify()
+	return refund, err
 }
 
 // markDead waits until letters are in the bucket, lets the machine mark their records done, and

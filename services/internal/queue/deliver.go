@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"hash/maphash"
 	"slices"
 	"time"
 
@@ -16,6 +17,8 @@ const (
 	letterWait = 5 * time.Second
 	// seriesGap is the time without such an answer after which a new series begins.
 	seriesGap = time.Minute
+	// gatherTime is how long a take that has a record goes on reading others.
+	gatherTime = 100 * time.Millisecond
 )
 
 func (l *lane) takeTurn(ctx context.Context) error {
@@ -36,20 +39,22 @@ func (l *lane) take(ctx context.Context, limit int) ([]Delivery, error) {
 	}
 	var out []Delivery
 	var err error
-	for space := pageBytes; err == nil; {
-		var missing *page
-		var offset meta.Offset
-		if missing, offset, err = l.leaseFromPages(&out, limit, &space); missing == nil {
+	for space, began := pageBytes, time.Now(); err == nil; {
+		var need pageRequest
+		if need, err = l.leaseFromPages(&out, limit, &space); need.bytes == 0 || len(out) > 0 && time.Since(began) > gatherTime {
 			break
 		}
-		size := pageBytes
-		if missing == &l.retry {
-			size = 1 // Retries are usually far apart.
+		var p page
+		if p, err = l.service.read(ctx, l.queue, l.id, need.from, need.bytes); err == nil {
+			l.pages.add(p, need.bytes == pageBytes)
+		} else if isTrimmed(err) {
+			err = l.noteTrim(need.from, err)
 		}
-		if *missing, err = l.service.read(ctx, l.queue, l.id, offset, size); isTrimmed(err) {
-			err = l.noteTrim(offset, err)
+		if err == nil {
+			err = context.Cause(ctx) // There may be millions of records that must wait.
 		}
 	}
+	l.shrinkPages()
 	l.endTurn()
 	if len(out) == 0 {
 		return nil, err
@@ -78,25 +83,66 @@ func (l *lane) noteTrim(offset meta.Offset, cause error) error {
 	return err
 }
 
-// leaseFromPages leases records until a limit is reached or none is available. If it needs a
-// record that is in neither page, it returns the page to read and the record's offset.
-func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (*page, meta.Offset, error) {
+// shrinkPages drops the pages that are not worth their memory. The caller has the turn.
+func (l *lane) shrinkPages() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.machine.tight {
+		l.pages = pageCache{}
+	} else if len(l.machine.ready)+l.machine.blocked == 0 {
+		l.pages.older = nil
+	}
+	l.pageBytes = l.pages.bytes()
+	l.account()
+}
+
+// dropPages frees the pages unless a take is using them. l.mu is held.
+func (l *lane) dropPages() {
+	select {
+	case l.turn <- struct{}{}:
+		l.pages, l.pageBytes = pageCache{}, 0
+		l.endTurn()
+	default:
+	}
+}
+
+// pageRequest asks for the read of a page, unless bytes is 0.
+type pageRequest struct {
+	from  meta.Offset
+	bytes int
+}
+
+// readSize returns how much to read from the offset that peek has returned. l.mu is held.
+func (l *lane) readSize(offset meta.Offset) int {
+	switch m := l.machine; {
+	case offset >= m.cursor && !m.tight:
+		return pageBytes
+	case offset >= m.cursor, m.blocked > 0, len(m.ready) > 1 && m.ready[1]-offset < 64:
+		return pageBytes / 16
+	}
+	return 1 // Retries are usually far apart.
+}
+
+// leaseFromPages leases records until a limit is reached, none is available, or one is in no page.
+func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (pageRequest, error) {
 	l.mu.Lock()
 	defer l.unlock()
 	st, _, err := l.refresh()
-	m, now := l.machine, l.now()
-	for err == nil && len(*out) < limit && *space > 0 {
+	m, now, settings := l.machine, l.now(), settingsOf(l.machine.settings)
+	if m.blocked > 0 { // The next records wait for these, so one worker must not get all keys.
+		limit = min(limit, max(len(m.keys)/2, 32))
+	}
+	for passed := false; err == nil && len(*out) < limit && *space > 0; {
 		offset, ok := m.peek(now, st.Tail)
 		alone := offset < m.cursor && m.alone(offset)
 		if !ok || len(*out) > 0 && (alone || (*out)[0].Alone) {
 			break
 		}
-		p := &l.fresh
-		if offset < m.cursor && !p.covers(offset) {
-			p = &l.retry
-		}
-		if !p.covers(offset) {
-			return p, offset, nil
+		p := l.pages.find(offset)
+		if p == nil && passed && len(*out) > 0 { // The next page may have nothing to deliver either.
+			break
+		} else if p == nil {
+			return pageRequest{offset, l.readSize(offset)}, nil
 		}
 		letter, next := p.find(offset)
 		if letter == nil || letter.Omitted {
@@ -106,16 +152,33 @@ func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (*page, me
 			m.skip(next)
 			continue
 		}
+		if !l.admit(now, &letter.Record) {
+			passed = len(m.ready) == 0
+			continue
+		}
 		r := m.lease(now)
 		if letter.HeadersDropped {
 			m.settle(now, r, &Settlement{Action: Reject, Reason: "the record has too many headers to be delivered; its dead letter has none"})
 			continue
 		}
 		r.Incarnation, r.Shard, r.Redriven = l.queue.Incarnation, l.id.Shard, l.id.Stream.Internal()
-		*out = append(*out, Delivery{Record: letter.Record, Receipt: r, Lease: settingsOf(m.settings).Lease, Alone: alone})
+		*out = append(*out, Delivery{Record: letter.Record, Receipt: r, Lease: settings.Lease, JobTimeout: settings.JobTimeout, Alone: alone})
 		*space -= letter.Size()
 	}
-	return nil, 0, err
+	return pageRequest{}, err
+}
+
+// admit is [machine.admit] for a record. l.mu is held.
+func (l *lane) admit(now meta.Micros, r *Record) bool {
+	var key uint64
+	var due meta.Micros
+	if l.machine.ordered && len(r.Key) > 0 {
+		key = maphash.Bytes(l.service.seed, r.Key) | 1 // Keys that collide only wait for each other.
+	}
+	if len(r.Headers) > 0 && !l.id.Stream.Internal() { // A redriven record has waited already.
+		due = r.due()
+	}
+	return l.machine.admit(now, key, due)
 }
 
 // release takes back leases that no worker has received.
@@ -130,13 +193,20 @@ func (l *lane) release(deliveries []Delivery) {
 
 // wait implements [OpWait].
 func (l *lane) wait(ctx context.Context, limit time.Duration) (ready bool, _ error) {
+	if limit == 0 {
+		l.awaitScan(ctx)
+	}
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	for {
 		l.mu.Lock()
 		st, committed, err := l.refresh()
-		if err == nil {
-			_, ready = l.machine.peek(l.now(), st.Tail)
+		var due <-chan time.Time
+		if m, now := l.machine, l.now(); err == nil {
+			_, ready = m.peek(now, st.Tail)
+			if d, known := m.schedule.earliest(); known && d.Time > now+m.skew {
+				due = time.After(time.Duration(min(d.Time-now-m.skew, micros(MaxWait))) * time.Microsecond)
+			}
 		}
 		changed := l.changes()
 		l.unlock()
@@ -144,6 +214,7 @@ func (l *lane) wait(ctx context.Context, limit time.Duration) (ready bool, _ err
 			return ready, err
 		}
 		select {
+		case <-due:
 		case <-committed:
 		case <-changed:
 		case <-timer.C:
@@ -205,7 +276,7 @@ func (l *lane) awaitLetters(ctx context.Context, offsets []meta.Offset) {
 	l.mu.Unlock()
 	defer cancel()
 	_ = l.await(ctx, func() bool {
-		return !slices.ContainsFunc(offsets, func(o meta.Offset) bool { return l.machine.slots[o] != nil })
+		return l.overQuota || !slices.ContainsFunc(offsets, func(o meta.Offset) bool { return l.machine.slots[o] != nil })
 	})
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -19,6 +19,22 @@
 // restore and a reset end all leases. A lane confirms its term after it has leased records and
 // before it returns them: a deposed leader must not deliver a record that its successor has finished.
 //
+// # Order by key
+//
+// In an ordered queue, a record is blocked while another unfinished one has its key. The key passes on
+// when the entry that finishes that record is committed. Nothing of this is stored: a new machine reads
+// the unfinished records in order, and so finds the same.
+//
+// # Delayed records
+//
+// The state of a queue is too small to list a million records. When the cursor meets a delayed one, it
+// marks it done and counts it in a span of offsets. Such records are released strictly in the order of
+// their due times, and an entry then removes the mark. The place of the last released record therefore
+// tells which records of a span still wait (see [entry.Schedule]), and the position stays below all spans.
+//
+// The due times are only in the records. A machine keeps the earliest of each span in memory, and the
+// lane scans a span again shortly before one that it lacks is due. No later record is released meanwhile.
+//
 // # Dead letters
 //
 // Each queue has an internal stream, [meta.DeadLetterStream], with two shards. Shard 0 holds the

@@ -32,10 +32,11 @@ type lane struct {
 	began   time.Time
 
 	work  chan struct{} // Wakes the goroutine.
+	scans chan struct{} // Wakes scanSpans.
 	ended chan struct{} // Closed when the lane has left the service and writes nothing more.
 
-	turn         chan struct{} // A lock that a context can interrupt. It guards the pages.
-	fresh, retry page          // The last reads at the cursor and below it.
+	turn  chan struct{} // A lock that a context can interrupt. It guards the pages.
+	pages pageCache
 
 	mu      sync.Mutex
 	machine *machine
@@ -45,6 +46,10 @@ type lane struct {
 	used    time.Time
 	wakeAt  meta.Micros // When the goroutine runs next at the latest.
 	removed uint64      // The last count of trimmed records that was reported.
+
+	pageBytes int   // The size of the pages after the last take.
+	counted   int64 // What the lane has added to the service's memory.
+	overQuota bool  // The namespace's quota has refused the last dead letters.
 
 	waited   time.Duration // How much of letterWait the current series of answers has used.
 	lastWait time.Time     // When the last of those waits ended.
@@ -70,7 +75,8 @@ func (l *lane) refresh() (State, <-chan struct{}, error) {
 		return st, nil, l.err
 	}
 	l.machine.trim(st.Start)
-	l.machine.crowded = st.Crowded
+	l.machine.crowded, l.machine.skew = st.Crowded, st.Now-l.now()
+	l.machine.schedules = st.Schedules || st.Position.Queue.Schedule.Sequence > 0
 	if removed := st.Position.Queue.Removed; removed > l.removed {
 		l.service.metrics.removed.Add(float64(removed - l.removed))
 		l.service.log.Warn("records were trimmed before a queue finished them; raise the stream's retention or add workers",
@@ -84,6 +90,7 @@ func (l *lane) refresh() (State, <-chan struct{}, error) {
 func (l *lane) stop(why error) {
 	if l.err == nil {
 		l.err = why
+		l.account()
 		l.notify()
 		poke(l.work)
 	}
@@ -107,7 +114,7 @@ func (l *lane) changes() <-chan struct{} {
 
 // unlock releases l.mu, and wakes the goroutine if the machine needs it.
 func (l *lane) unlock() {
-	if m := l.machine; m.next.needed || m.due < l.wakeAt || len(m.dying) > 0 {
+	if m := l.machine; m.dirty() || m.due < l.wakeAt || len(m.dying) > 0 {
 		poke(l.work)
 	}
 	l.mu.Unlock()
@@ -165,6 +172,7 @@ func (l *lane) run(ctx context.Context) {
 	dying := make(chan struct{}, 1)
 	helpers.Go(func() { l.storeLetters(ctx, dying) })
 	helpers.Go(func() { l.service.host.KeepInUse(ctx, l.queue, l.hasLeases) })
+	helpers.Go(func() { l.scanSpans(ctx) })
 	timer := time.NewTimer(0)
 	for {
 		select {
@@ -185,6 +193,20 @@ func (l *lane) run(ctx context.Context) {
 	l.service.remove(l)
 	helpers.Wait()
 	l.shard.Close()
+}
+
+// The memory of a lane without records, and of a slot.
+const laneBytes, slotBytes = 32 << 10, 128
+
+// account updates what the lane counts toward the memory of its namespace. l.mu is held.
+func (l *lane) account() {
+	var bytes int64
+	if m := l.machine; l.err == nil {
+		bytes = int64(laneBytes + l.pageBytes + m.schedule.bytes() + slotBytes*len(m.slots) + slotBytes/4*(len(m.settled)+len(m.older)))
+	}
+	memory, namespace := &l.service.memory, l.queue.Stream.Namespace
+	memory.Add(namespace, bytes-l.counted)
+	l.counted, l.machine.tight = bytes, !memory.Admits(namespace, 0)
 }
 
 func (l *lane) hasLeases() bool {
@@ -210,6 +232,14 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 	if len(m.dying) > 0 { // This comes before the entry, because a busy queue always has one to write.
 		poke(dying)
 	}
+	if l.toScan() != nil {
+		poke(l.scans)
+	}
+	if m.tight {
+		m.schedule.forget(l.now() + m.skew + micros(time.Hour))
+		l.dropPages()
+	}
+	l.account()
 	if progress := m.flush(); progress != nil {
 		progress.Group = l.queue.Group
 		l.mu.Unlock()
@@ -223,6 +253,9 @@ func (l *lane) step(ctx context.Context, dying chan struct{}) (time.Duration, er
 			return 0, err
 		}
 		m.committed(l.now())
+		if m.ordered != m.settings.Options.Ordered {
+			l.stop(replica.ErrQueueChanged)
+		}
 		l.notify()
 		poke(l.work) // More may have arrived, and the entry may have counted trimmed records.
 		return checkEvery, nil

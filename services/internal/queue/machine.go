@@ -20,9 +20,9 @@ const never = meta.Micros(math.MaxInt64)
 // are repeated.
 const remembered = 1 << 14
 
-// crowdedLimit is the limit on unfinished records in a shard that has little space left for the state
-// of its groups. A shard without space refuses whole entries, and so also acknowledgements.
-const crowdedLimit = 100
+// timeoutGrace is how long after the job timeout a lease may last, so that the worker can stop the job and
+// report it. A record that must run alone gets aloneGrace more, because it waits for the worker's other jobs.
+const timeoutGrace, aloneGrace = 2 * time.Second, time.Minute
 
 type slotState uint8
 
@@ -33,6 +33,7 @@ const (
 	leased
 	storing
 	dying
+	blocked
 )
 
 // slot is an unfinished record below the machine's cursor.
@@ -43,6 +44,8 @@ type slot struct {
 	expiries uint16      // How many of the newest failures are known to be expired leases.
 	reported bool        // The newest failure is known to be a worker's report.
 	until    meta.Micros // The end of the lease or of the delay.
+	limit    meta.Micros // The lease cannot be extended beyond this time.
+	key      uint64      // In an ordered queue, the hash of the key that the slot has or waits for.
 	serial   uint64      // Of the newest lease.
 	reason   string      // Of the newest failure. It is not stored before the record is a dead letter.
 }
@@ -62,6 +65,9 @@ type mutations struct {
 	noBound        bool // Q3: the number of unfinished records is not limited.
 	markFirst      bool // Q4: a record is marked done without waiting for its dead letter.
 	hideRemoved    bool // Q6: trimmed records are marked done, so they are not counted.
+	releaseEarly   bool // Q7: a scheduled record is released before its time.
+	keepDeferred   bool // Q7: a released record stays marked done.
+	ignoreOrder    bool // Q8: a record does not wait for earlier ones of its key.
 }
 
 // machine is the state of one queue on the leader of one shard, during one term. It does no I/O
@@ -71,8 +77,9 @@ type machine struct {
 	settings entry.QueueSettings
 	start    meta.Offset // The shard's start offset.
 	crowded  bool        // See [State.Crowded].
+	tight    bool        // The queues of the namespace have used their part of the broker's memory.
 
-	cursor meta.Offset   // Each record below the cursor is finished or has a slot.
+	cursor meta.Offset   // Each record below the cursor is finished, is scheduled or has a slot.
 	ahead  []entry.Range // What earlier terms have stored of the records from the cursor on.
 	slots  map[meta.Offset]*slot
 	ready  []meta.Offset // The available slots, sorted.
@@ -80,6 +87,15 @@ type machine struct {
 	leases int
 	due    meta.Micros // No lease or delay ends before this time.
 	serial uint64
+
+	ordered bool                     // It is fixed, because the slots of an unordered queue do not know their keys.
+	keys    map[uint64][]meta.Offset // For each key that a slot has, the blocked slots, sorted.
+	blocked int
+
+	schedule  schedule
+	deferring ticket      // Of the last entry that has added records to the schedule.
+	schedules bool        // See [State.Schedules].
+	skew      meta.Micros // How far the clock of due times is ahead of the machine's.
 
 	next, writing  change
 	issued, stored ticket
@@ -107,72 +123,26 @@ type settledLease struct {
 func newMachine(st State, serial uint64) *machine {
 	q := st.Position.Queue
 	m := &machine{
-		term: st.Term, settings: q.Settings, cursor: st.Position.Offset, ahead: q.Ranges, slots: map[meta.Offset]*slot{},
+		term: st.Term, settings: q.Settings, cursor: st.Position.Offset, ahead: slices.Clone(q.Ranges), slots: map[meta.Offset]*slot{},
 		due: never, serial: serial, settled: map[uint64]settledLease{},
+		ordered: q.Settings.Options.Ordered, keys: map[uint64][]meta.Offset{}, schedule: newSchedule(q.Schedule),
 	}
 	m.start = m.cursor
+	for i, r := range m.ahead { // Dead letters must not wait until a worker moves the cursor.
+		if !isDying(r, q.Settings) {
+			continue
+		}
+		for offset := r.First; offset < r.Next; offset++ {
+			m.slots[offset] = &slot{offset: offset, failures: r.Failures}
+			m.place(0, m.slots[offset])
+		}
+		m.ahead[i].Failures = entry.Done
+	}
 	return m
 }
 
-// peek returns the offset that is to be delivered next. The caller then calls lease or skip.
-func (m *machine) peek(now meta.Micros, tail meta.Offset) (meta.Offset, bool) {
-	for len(m.ready) == 0 {
-		if m.cursor >= tail || m.full() {
-			return 0, false
-		}
-		for len(m.ahead) > 0 && m.ahead[0].Next <= m.cursor {
-			m.ahead = m.ahead[1:]
-		}
-		if len(m.ahead) == 0 || m.ahead[0].First > m.cursor {
-			return m.cursor, true
-		}
-		switch r := m.ahead[0]; {
-		case r.Failures == entry.Done && m.mutations.forgetDone, r.Failures != entry.Done && m.mutations.forgetFailures:
-			return m.cursor, true
-		case r.Failures == entry.Done:
-			m.cursor = r.Next
-		default:
-			s := m.open()
-			s.failures, s.until, s.reported = r.Failures, r.RetryAt, r.RetryAt != 0
-			m.place(now, s)
-		}
-	}
-	return m.ready[0], true
-}
-
-// alone reports whether a record must run without others, because it may be crashing its workers. The
-// causes of failures are not stored, so one of an earlier machine counts as a crash before the last attempt.
-func (m *machine) alone(offset meta.Offset) bool {
-	s := m.slots[offset]
-	return s != nil && s.failures > 0 && !s.reported && (s.expiries >= 2 || s.failures+1 >= m.settings.MaxAttempts)
-}
-
-// full reports whether the limit on unfinished records stops the delivery of new ones.
-func (m *machine) full() bool {
-	limit := int(m.settings.MaxUnfinished)
-	// The records that earlier terms have stored take space already, and finishing them frees it.
-	if last := len(m.ahead) - 1; m.crowded && (last < 0 || m.ahead[last].Next <= m.cursor) {
-		limit = min(limit, crowdedLimit)
-	}
-	return len(m.slots) >= limit && !m.mutations.noBound
-}
-
-// open gives the record at the cursor a slot.
-func (m *machine) open() *slot {
-	s := &slot{offset: m.cursor}
-	m.slots[s.offset] = s
-	m.cursor++
-	return s
-}
-
-// take returns the slot of the offset that peek has returned.
-func (m *machine) take() *slot {
-	if len(m.ready) == 0 {
-		return m.open()
-	}
-	s := m.slots[m.ready[0]]
-	m.ready = m.ready[1:]
-	return s
+func isDying(r entry.Range, s entry.QueueSettings) bool {
+	return r.Failures != entry.Done && r.Failures >= s.MaxAttempts
 }
 
 // lease leases the record that peek has returned. The receipt does not name the shard.
@@ -180,24 +150,19 @@ func (m *machine) lease(now meta.Micros) Receipt {
 	s := m.take()
 	m.serial++
 	m.leases++
-	s.state, s.serial = leased, m.serial
-	m.setDeadline(s, now+meta.Micros(m.settings.LeaseMillis)*1000)
+	s.state, s.serial, s.limit = leased, m.serial, never
+	if ms := m.settings.Options.TimeoutMillis; ms != 0 {
+		s.limit = now + meta.Micros(ms)*1000 + micros(timeoutGrace)
+		if m.alone(s.offset) {
+			s.limit += micros(aloneGrace)
+		}
+	}
+	m.setDeadline(s, min(now+meta.Micros(m.settings.LeaseMillis)*1000, s.limit))
 	return Receipt{Lineage: m.term.Lineage, Epoch: m.term.Epoch, Offset: s.offset, Attempt: s.failures + 1, Serial: s.serial}
 }
 
 func (m *machine) setDeadline(s *slot, until meta.Micros) {
 	s.until, m.due = until, min(m.due, until)
-}
-
-// skip says that the shard has no record from the offset that peek has returned up to next.
-func (m *machine) skip(next meta.Offset) {
-	if len(m.ready) > 0 {
-		m.store(m.take(), entry.Done, 0)
-		return
-	}
-	m.next.needed = true
-	m.next.ranges = append(m.next.ranges, entry.Range{First: m.cursor, Next: next, Failures: entry.Done})
-	m.cursor = next
 }
 
 // settle applies a worker's action to one lease. It returns false if the receipt is stale. A
@@ -217,7 +182,7 @@ func (m *machine) settle(now meta.Micros, r Receipt, how *Settlement) (ticket, b
 	}
 	if how.Action == Extend {
 		if !m.mutations.expireEarly {
-			m.setDeadline(s, now+meta.Micros(cmp.Or(how.Duration, settingsOf(m.settings).Lease)/time.Microsecond))
+			m.setDeadline(s, min(now+micros(cmp.Or(how.Duration, settingsOf(m.settings).Lease)), s.limit))
 		}
 		return 0, true
 	}
@@ -232,7 +197,7 @@ func (m *machine) settle(now meta.Micros, r Receipt, how *Settlement) (ticket, b
 	case Nack:
 		var retryAt meta.Micros
 		if how.Duration > 0 {
-			retryAt = now + meta.Micros(how.Duration/time.Microsecond)
+			retryAt = now + micros(how.Duration)
 		}
 		s.reason, s.reported, s.expiries = how.Reason, true, 0
 		m.store(s, s.failures+1, retryAt)
@@ -271,6 +236,7 @@ func (m *machine) place(now meta.Micros, s *slot) {
 	switch {
 	case s.failures == entry.Done || s.offset < m.start:
 		delete(m.slots, s.offset)
+		m.passKey(now, s)
 	case s.failures >= m.settings.MaxAttempts && m.mutations.markFirst:
 		m.store(s, entry.Done, 0)
 	case s.failures >= m.settings.MaxAttempts:
@@ -313,6 +279,9 @@ func (m *machine) tick(now meta.Micros) (expired int) {
 		expired++
 		m.leases--
 		s.reason, s.reported = "the lease expired", false
+		if s.until == s.limit {
+			s.reason = "the job timed out"
+		}
 		s.expiries++
 		m.store(s, s.failures+1, 0)
 	}
@@ -330,11 +299,21 @@ func (m *machine) trim(start meta.Offset) {
 	}
 	m.next.needed = m.next.needed || m.cursor < start
 	m.start, m.cursor = start, max(m.cursor, start)
+	var keyed []*slot
 	for offset, s := range m.slots {
-		if offset < start && s.state != leased && s.state != storing {
-			m.next.needed = true
-			delete(m.slots, offset)
+		if offset >= start || s.state == leased || s.state == storing {
+			continue
 		}
+		m.next.needed = true
+		delete(m.slots, offset)
+		if s.state == blocked {
+			m.blocked--
+		} else if s.key != 0 {
+			keyed = append(keyed, s)
+		}
+	}
+	for _, s := range keyed {
+		m.passKey(0, s) // The next tick ends a delay that has passed.
 	}
 	trimmed := func(o meta.Offset) bool { return o < start }
 	m.ready, m.dying = slices.DeleteFunc(m.ready, trimmed), slices.DeleteFunc(m.dying, trimmed)
@@ -357,23 +336,23 @@ func (m *machine) letterStored(offset meta.Offset) {
 // flush returns the next entry without its group. It returns nil if there is nothing to write, or
 // if the previous entry is not committed yet. If an entry fails, the machine must not be used again.
 func (m *machine) flush() *entry.QueuePayload {
-	if !m.next.needed || m.issued > m.stored {
+	if !m.dirty() || m.issued > m.stored {
 		return nil
 	}
 	m.writing, m.next = m.next, change{}
 	m.issued++
-	slices.SortFunc(m.writing.ranges, func(a, b entry.Range) int { return cmp.Compare(a.First, b.First) })
-	p := &entry.QueuePayload{Settings: m.writing.settings}
-	for _, r := range m.writing.ranges {
-		last := len(p.Ranges) - 1
-		if last >= 0 && p.Ranges[last].Next == r.First && p.Ranges[last].Failures == r.Failures && p.Ranges[last].RetryAt == r.RetryAt {
-			p.Ranges[last].Next = r.Next
-		} else {
-			p.Ranges = append(p.Ranges, r)
-		}
+	p := &entry.QueuePayload{Settings: m.writing.settings, Schedule: m.schedule.flush(), Ranges: joinRanges(m.writing.ranges)}
+	if p.Schedule != nil && len(p.Schedule.Deferred) > 0 {
+		m.deferring = m.issued
+	}
+	if p.Schedule != nil && m.mutations.keepDeferred {
+		p.Schedule.Reopened = nil
 	}
 	return p
 }
+
+// dirty reports whether there is something to write.
+func (m *machine) dirty() bool { return m.next.needed || m.schedule.change != nil }
 
 // committed says that the entry from flush is committed.
 func (m *machine) committed(now meta.Micros) {

@@ -105,21 +105,26 @@ func (s *Service) createMissing(ctx context.Context, q Ref, results []result, se
 	}
 	c := Call{Op: OpCreate, Queue: q, Settings: settings}
 	created := s.callAll(ctx, c, missing)
-	if slices.ContainsFunc(created, func(r result) bool { return r.ConsumerGroup }) {
-		// A consumer group has members but no position yet, which a survey does not show.
-		var undo []meta.ShardID
+	undo := func(why error) (meta.ShardID, error) {
+		var shards []meta.ShardID
 		for i, r := range created {
 			if r.err == nil && !r.ConsumerGroup {
-				undo = append(undo, missing[i])
+				shards = append(shards, missing[i])
 			}
 		}
-		return meta.ShardID{}, errors.Join(&replica.WrongMode{Group: q.Group}, firstError(s.callAll(ctx, Call{Op: OpForget, Queue: q}, undo)))
+		return meta.ShardID{}, errors.Join(why, firstError(s.callAll(ctx, Call{Op: OpForget, Queue: q}, shards)))
+	}
+	if slices.ContainsFunc(created, func(r result) bool { return r.ConsumerGroup }) {
+		// A consumer group has members but no position yet, which a survey does not show.
+		return undo(&replica.WrongMode{Group: q.Group})
 	}
 	if len(missing) == len(results) && !slices.ContainsFunc(created, func(r result) bool { return r.err == nil }) {
 		return meta.ShardID{}, firstError(created)
 	}
 	redriven, err := s.host.DeadLetters(ctx, q, true)
-	if err != nil {
+	if errors.Is(err, meta.ErrExhausted) && len(missing) == len(results) {
+		return undo(err)
+	} else if err != nil {
 		return meta.ShardID{}, err
 	}
 	redriven.Shard = redrivenShard
@@ -159,7 +164,8 @@ func (s *Service) Configure(ctx context.Context, q Ref, change Settings) (Settin
 	shards := append(q.sourceShards(), redriven)
 	var differing []meta.ShardID
 	for i, r := range s.callAll(ctx, Call{Op: OpStatus, Queue: q}, shards) {
-		if r.Status.Settings != settings {
+		// A shard that has what was asked for stays as it is, or a starting worker could undo a concurrent pause.
+		if held := r.Status.Settings; held != settingsOf(change.over(held).stored()) {
 			differing = append(differing, shards[i])
 		}
 	}
@@ -191,6 +197,18 @@ func (s *Service) Inspect(ctx context.Context, q Ref) (Description, error) {
 	_, internal, err := s.internalStatus(ctx, q)
 	d.DeadLetters, d.Redriven = internal[lettersShard].Unfinished, internal[redrivenShard]
 	return d, err
+}
+
+// Start returns the first offset of a shard as its leader knows it. It wakes no shard, and needs no queue.
+func (s *Service) Start(ctx context.Context, id meta.ShardID) (meta.Offset, error) {
+	reply, err := s.host.Route(ctx, Call{Op: OpStatus, Queue: Ref{Stream: id.Stream, Incarnation: id.Incarnation, Group: "any"}, Shard: id})
+	return reply.Status.Start, err
+}
+
+// Internal returns the number of a queue's dead letters, and of its unfinished redriven records.
+func (s *Service) Internal(ctx context.Context, q Ref) (dead, redriven uint64, err error) {
+	_, status, err := s.internalStatus(ctx, q)
+	return status[lettersShard].Unfinished, status[redrivenShard].Unfinished, err
 }
 
 // internalStatus returns the letters' shard and the status of both internal shards. They are zero

@@ -23,7 +23,7 @@ func newMetrics() *metrics {
 		outcomes: vec("varve_queue_leases_total", "Requests on leases and expiries of leases, by outcome: ack, nack, extend, reject, release, expired or stale.",
 			"outcome", "ack", "nack", "extend", "reject", "release", "stale"),
 		letters:  vec("varve_queue_dead_letters_total", "Dead letters, by event: stored, redriven or discarded.", "event", "stored", "redriven", "discarded"),
-		failures: vec("varve_queue_failures_total", "Failed steps of queues, by step: store, dead_letter or poll.", "step", "poll"),
+		failures: vec("varve_queue_failures_total", "Failed steps of queues, by step: store, dead_letter, scan or poll.", "step", "poll", "scan"),
 		leased:   prometheus.NewDesc("varve_queue_leased_records", "Records that workers hold in the shards that this broker leads.", nil, nil),
 		atLimit:  prometheus.NewDesc("varve_queue_shards_at_limit", "Shards of queues whose delivery waits at the limit of unfinished records.", nil, nil),
 	}

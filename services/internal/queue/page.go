@@ -14,6 +14,50 @@ import (
 type page struct {
 	first, next meta.Offset
 	letters     []Letter
+	bytes       int
+}
+
+// The limits of the pages below the cursor.
+const olderPages, olderBytes = 32, 4 << 20
+
+// pageCache holds the last page that was read at the cursor, and those below it that were used last.
+type pageCache struct {
+	fresh page
+	older []page
+}
+
+// find returns a page that covers an offset, or nil. It is valid until the next call.
+func (c *pageCache) find(offset meta.Offset) *page {
+	if c.fresh.covers(offset) {
+		return &c.fresh
+	}
+	for i, p := range c.older {
+		if p.covers(offset) {
+			copy(c.older[1:], c.older[:i])
+			c.older[0] = p
+			return &c.older[0]
+		}
+	}
+	return nil
+}
+
+func (c *pageCache) add(p page, atCursor bool) {
+	if atCursor {
+		c.fresh = p
+		return
+	}
+	c.older = slices.Insert(c.older, 0, p)
+	for n := len(c.older); n > olderPages || n > 1 && c.bytes()-c.fresh.bytes > olderBytes; n-- {
+		c.older = slices.Delete(c.older, n-1, n)
+	}
+}
+
+func (c *pageCache) bytes() int {
+	n := c.fresh.bytes
+	for i := range c.older {
+		n += c.older[i].bytes
+	}
+	return n
 }
 
 func (p *page) covers(offset meta.Offset) bool { return p.first <= offset && offset < p.next }
@@ -43,6 +87,7 @@ func (s *Service) read(ctx context.Context, q Ref, id meta.ShardID, from meta.Of
 	p := page{first: from, next: next, letters: make([]Letter, len(records))}
 	for i, r := range records {
 		l := &p.letters[i]
+		p.bytes += r.Size()
 		if !id.Stream.Internal() {
 			*l = Letter{ID: meta.Offset(r.Offset), Record: r}
 			continue

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,15 +30,17 @@ type poller struct {
 	mu      sync.Mutex
 	states  []pollState
 	turn    int           // The shard to try first.
-	changed chan struct{} // Closed when a watch ends.
+	changed chan struct{} // Closed when a state changes.
 }
 
 type pollState uint8
 
 const (
-	unknown pollState = iota // The shard needs a watch.
-	watched                  // A watch is running.
-	hasWork                  // The last watch or take found records.
+	unknown  pollState = iota // The shard needs a watch.
+	watched                   // A watch is running.
+	someWork                  // The last watch or take found records. One receiver may ask, because the others would probably get none.
+	taking                    // That receiver is asking.
+	muchWork                  // The last take got all that it asked for, so any number of receivers may ask.
 )
 
 // errReopen says that a poller is out of date, because a shard does not have the queue.
@@ -132,21 +135,24 @@ func (p *poller) pick() (found int, start []int, changed <-chan struct{}) {
 		switch i := (p.turn + n) % len(p.states); {
 		case p.states[i] == unknown:
 			p.states[i], start = watched, append(start, i)
-		case p.states[i] == hasWork && found < 0:
+		case (p.states[i] == someWork || p.states[i] == muchWork) && found < 0:
 			found = i
 		}
 	}
 	if found >= 0 {
 		p.turn = found + 1
+		if p.states[found] == someWork {
+			p.states[found] = taking
+		}
 	}
 	return found, start, p.changed
 }
 
-// move changes a shard's state if it is from, and then wakes the receivers.
-func (p *poller) move(i int, from, to pollState) {
+// move changes a shard's state if it is one of from, and then wakes the receivers.
+func (p *poller) move(i int, to pollState, from ...pollState) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.states[i] == from {
+	if slices.Contains(from, p.states[i]) {
 		p.states[i] = to
 		close(p.changed)
 		p.changed = make(chan struct{})
@@ -174,30 +180,34 @@ func (s *Service) poll(ctx context.Context, c Call) (Reply, error) {
 func (s *Service) watch(ctx context.Context, q Ref, p *poller, i int) {
 	reply, err := s.poll(ctx, Call{Op: OpWait, Queue: q, Shard: p.shards[i], Wait: watchFor})
 	if reply.Ready || final(err) { // A receiver then meets the error itself.
-		p.move(i, watched, hasWork)
+		p.move(i, someWork, watched)
 		return
 	}
 	if err != nil {
 		sleep(ctx, retryWatch)
 	}
-	p.move(i, watched, unknown)
+	p.move(i, unknown, watched)
 }
 
 func (s *Service) take(ctx context.Context, q Ref, p *poller, i, limit int) ([]Delivery, error) {
 	if ctx.Err() != nil {
+		p.move(i, someWork, taking)
 		return nil, context.Cause(ctx)
 	}
 	// The call is not canceled with ctx: its reply is needed to release the records.
 	reply, err := s.poll(context.WithoutCancel(ctx), Call{Op: OpTake, Queue: q, Shard: p.shards[i], Limit: limit})
 	switch {
+	case len(reply.Deliveries) == limit:
+		p.move(i, muchWork, taking, someWork)
 	case len(reply.Deliveries) > 0:
+		p.move(i, someWork, taking, muchWork)
 	case err == nil || final(err):
-		p.move(i, hasWork, unknown)
+		p.move(i, unknown, taking, muchWork)
 	default: // The shard reports records that it cannot deliver, so it must not be asked again at once.
-		p.move(i, hasWork, watched)
+		p.move(i, watched, taking, someWork, muchWork)
 		s.host.Go("queue watch", func(ctx context.Context) {
 			sleep(ctx, retryWatch)
-			p.move(i, watched, unknown)
+			p.move(i, unknown, watched)
 		})
 	}
 	return reply.Deliveries, err

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"hash/maphash"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
@@ -12,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/share"
 	"github.com/varve-io/varve/services/internal/ttlcache"
 )
 
@@ -23,6 +25,8 @@ type Service struct {
 	draining context.Context
 	metrics  *metrics
 	codec    batch.Codec
+	seed     maphash.Seed
+	memory   share.Pool // Of all lanes.
 
 	mu      sync.Mutex
 	lanes   map[laneKey]*lane
@@ -35,12 +39,25 @@ type laneKey struct {
 }
 
 // New returns a service. It starts goroutines only for queues that are in use. Waiting calls end
-// when draining does.
-func New(draining context.Context, host Host, log *slog.Logger) *Service {
+// when draining does. Namespaces share the given memory, unless it is 0.
+func New(draining context.Context, host Host, memory int64, log *slog.Logger) *Service {
 	return &Service{
-		host: host, log: log, draining: draining, metrics: newMetrics(),
+		host: host, log: log, draining: draining, metrics: newMetrics(), seed: maphash.MakeSeed(), memory: share.Pool{Limit: memory},
 		lanes: map[laneKey]*lane{}, pollers: ttlcache.New[Ref, *poller](time.Minute, 10_000),
 	}
+}
+
+// Memory returns what the queues of a namespace hold on this broker.
+func (s *Service) Memory(namespace string) share.Usage { return s.memory.Usage(namespace) }
+
+// Resume starts the lane of a queue in the background; see [NeedsLane]. After a failure, the next
+// receive or description starts it.
+func (s *Service) Resume(q Ref, id meta.ShardID) {
+	s.host.Go("queue resume", func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+		defer cancel()
+		_, _ = s.poll(ctx, Call{Op: OpWait, Queue: q, Shard: id})
+	})
 }
 
 func (s *Service) find(id meta.ShardID, group string) *lane {
@@ -106,7 +123,7 @@ func (s *Service) open(ctx context.Context, q Ref, id meta.ShardID) (l *lane, er
 	}
 	l = &lane{
 		service: s, queue: q, id: id, shard: shard, began: time.Now(), used: time.Now(), removed: st.Position.Queue.Removed,
-		work: make(chan struct{}, 1), ended: make(chan struct{}), turn: make(chan struct{}, 1),
+		work: make(chan struct{}, 1), scans: make(chan struct{}, 1), ended: make(chan struct{}), turn: make(chan struct{}, 1),
 		machine: newMachine(st, rand.Uint64N(1<<55)),
 	}
 	s.lanes[key] = l

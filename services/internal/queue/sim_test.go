@@ -26,6 +26,8 @@ type simulation struct {
 	state   State // What is committed.
 	machine *machine
 	entry   *entry.QueuePayload // Proposed and not committed.
+	scan    *scan               // In progress.
+	delays  bool                // Some records have a due time.
 	answers []simAnswer         // Waiting for their tickets.
 
 	records []simRecord
@@ -40,6 +42,9 @@ type simRecord struct {
 	failures    uint16      // The highest attempt whose failure was answered.
 	notBefore   meta.Micros // From the last answered nack.
 	holder      *simLease
+	key         uint64
+	due         meta.Micros
+	done, dying bool // As the log says.
 }
 
 type simLease struct {
@@ -65,6 +70,7 @@ func (s *simulation) check(ok bool, format string, args ...any) {
 func simulate(seed uint64, m mutations) (trace []string, broken violation) {
 	s := &simulation{random: rand.New(rand.NewPCG(seed, 0)), mutations: m, now: 1e9}
 	s.settings = entry.QueueSettings{LeaseMillis: 1000, MaxAttempts: uint16(1 + s.random.IntN(4)), MaxUnfinished: uint32(2 + s.random.IntN(12))}
+	s.settings.Options.Ordered, s.delays = seed%2 == 1, seed%3 > 0
 	s.state.Position = replica.Position{Group: "g", Queue: &replica.Queue{Settings: s.settings}}
 	defer func() {
 		if r := recover(); r != nil {
@@ -79,9 +85,9 @@ func simulate(seed uint64, m mutations) (trace []string, broken violation) {
 	steps := []struct {
 		weight int
 		run    func()
-	}{{8, s.append}, {25, s.receive}, {30, s.settle}, {12, s.propose}, {12, s.commit}, {6, s.storeLetter}, {6, s.passTime}, {2, s.elect}, {1, s.trim}}
+	}{{8, s.scanSpan}, {8, s.append}, {25, s.receive}, {30, s.settle}, {12, s.propose}, {12, s.commit}, {6, s.storeLetter}, {6, s.passTime}, {2, s.elect}, {1, s.trim}}
 	for range 600 {
-		for i, n := 0, s.random.IntN(102); n >= 0; i++ {
+		for i, n := 0, s.random.IntN(110); n >= 0; i++ {
 			if n -= steps[i].weight; n < 0 {
 				steps[i].run()
 			}
@@ -94,14 +100,41 @@ func simulate(seed uint64, m mutations) (trace []string, broken violation) {
 
 func (s *simulation) append() {
 	for gap, n := s.random.IntN(8) == 0, 1+s.random.IntN(3); n > 0; n-- {
-		s.records = append(s.records, simRecord{gap: gap})
+		r := simRecord{gap: gap}
+		if s.settings.Options.Ordered && !gap {
+			r.key = s.random.Uint64N(4)
+		}
+		if s.delays && !gap && s.random.IntN(2) == 0 {
+			r.due = (s.now/5e5 + meta.Micros(s.random.IntN(16)-2)) * 5e5 // Many records are due at the same time.
+		}
+		s.records = append(s.records, r)
 	}
 	s.state.Tail = meta.Offset(len(s.records))
 }
 
 func (s *simulation) trim() {
 	s.state.Start = min(s.state.Tail, max(s.state.Start, s.state.Position.Offset)+meta.Offset(s.random.IntN(12)))
+	if s.entry != nil && s.random.IntN(2) == 0 { // The log may apply the trim before the machine hears of it.
+		s.commit()
+		s.machine.peek(s.now, s.state.Tail)
+	}
 	s.machine.trim(s.state.Start)
+}
+
+// scanSpan begins a scan, or ends the one in progress.
+func (s *simulation) scanSpan() {
+	c := &s.machine.schedule
+	if s.scan == nil {
+		if urgent := c.toScan(s.now+1e6, s.state.Start); urgent != nil {
+			s.scan = c.beginScan(urgent, s.state.Start)
+		}
+		return
+	}
+	for o := s.scan.from; o < s.state.Tail; o++ {
+		s.scan.see(entry.Due{Time: s.records[o].due, Offset: o})
+	}
+	c.endScan(s.scan, s.random.IntN(5) > 0)
+	s.scan = nil
 }
 
 func (s *simulation) passTime() {
@@ -117,9 +150,11 @@ func (s *simulation) elect() {
 		s.apply()
 	}
 	s.state.Epoch++
-	s.entry, s.answers = nil, nil
+	s.entry, s.answers, s.scan = nil, nil, nil
 	s.machine = newMachine(s.state, 0) // The serials repeat, so only the epoch tells the terms apart.
 	s.machine.mutations = s.mutations
+	s.machine.schedules, s.machine.schedule.limits = true, scheduleLimits{spans: 4, known: 3}
+	s.machine.skew = meta.Micros(s.random.IntN(3)-1) * 1e6 // The clocks of leaders differ.
 	s.machine.trim(s.state.Start)
 }
 
@@ -141,25 +176,40 @@ func (s *simulation) receive() {
 		s.machine.skip(next)
 		return
 	}
+	if !s.machine.admit(s.now, r.key, r.due) {
+		s.receive()
+		return
+	}
+	s.checkOrder(offset)
 	l := &simLease{Receipt: s.machine.lease(s.now), until: s.now + 1e6}
 	s.trace = append(s.trace, fmt.Sprint(l.Receipt))
 	s.check(offset >= s.state.Start, "Q6: offset %d is delivered although it was trimmed", offset)
 	s.check(!r.acked, "Q1: offset %d is delivered after its ack", offset)
 	s.check(l.Attempt > r.failures, "Q1: offset %d is delivered as attempt %d after %d failures", offset, l.Attempt, r.failures)
 	s.check(s.now >= r.notBefore, "Q1: offset %d is delivered during its delay", offset)
+	s.check(s.now+s.machine.skew >= r.due || l.Attempt > 1, "Q7: offset %d is delivered before it is due", offset)
 	s.check(!s.live(r.holder), "Q2: offset %d has two leases", offset)
 	s.check(l.Attempt <= s.settings.MaxAttempts, "Q4: offset %d is delivered as attempt %d", offset, l.Attempt)
 	r.holder, s.leases = l, append(s.leases, l)
 	unfinished := 0
 	for o := max(s.state.Start, s.state.Position.Offset); o < s.state.Tail; o++ {
-		if h := s.records[o].holder; h != nil && h.Epoch == s.state.Epoch && !s.storedDone(o) {
+		if h := s.records[o].holder; h != nil && h.Epoch == s.state.Epoch && !s.records[o].done {
 			unfinished++
 		}
 	}
 	s.check(unfinished <= int(s.settings.MaxUnfinished), "Q3: %d records are unfinished", unfinished)
 }
 
-func (s *simulation) storedDone(o meta.Offset) bool { return s.state.Position.Unfinished(o, o+1) == 0 }
+// checkOrder checks a record that is about to be leased against the others of its key.
+func (s *simulation) checkOrder(offset meta.Offset) {
+	r := s.records[offset]
+	for o := s.state.Start; o < s.state.Tail && r.key != 0; o++ {
+		if other := s.records[o]; o != offset && other.key == r.key {
+			s.check(!s.live(other.holder), "Q8: offsets %d and %d of one key are leased together", o, offset)
+			s.check(o > offset || other.due > r.due || other.done || other.dying, "Q8: offset %d overtakes offset %d", offset, o)
+		}
+	}
+}
 
 func (s *simulation) settle() {
 	if s.leases = s.leases[max(len(s.leases)-10, 0):]; len(s.leases) > 0 {
@@ -225,14 +275,21 @@ func (s *simulation) commit() {
 // apply folds the entry in flight into the log.
 func (s *simulation) apply() {
 	for _, r := range s.entry.Ranges {
-		for o := r.First; o < r.Next && r.Failures == entry.Done; o++ {
-			record := s.records[o]
+		for o := r.First; o < r.Next; o++ {
+			record := &s.records[o]
+			record.done, record.dying = r.Failures == entry.Done, isDying(r, s.settings)
+			if !record.done {
+				continue
+			}
 			s.check(record.gap || record.ackSent || record.letter || o >= s.state.Start, "Q6: trimmed offset %d is marked done", o)
 			s.check(record.gap || record.ackSent || record.letter, "Q4: offset %d is marked done without an ack or a dead letter", o)
 		}
 	}
 	s.state.Position = s.state.Position.WithProgress(s.entry, s.state.Start, s.state.Tail, s.now)
 	s.entry = nil
+	if got, want := s.state.Position.Queue.Schedule, s.machine.schedule.stored; !reflect.DeepEqual(got, want) {
+		s.check(false, "Q7: the log has the schedule %+v, and the machine %+v", got, want)
+	}
 }
 
 // storeLetter appends a dead letter. The machine may not learn of it.
@@ -248,7 +305,7 @@ func (s *simulation) storeLetter() {
 
 // finish lets healthy workers work off the queue, and accounts for every record.
 func (s *simulation) finish() {
-	for round := 0; s.state.Position.Offset < s.state.Tail; round++ {
+	for round := 0; s.state.Position.Offset < s.state.Tail || len(s.state.Position.Queue.Schedule.Spans) > 0; round++ {
 		s.check(round < 20*len(s.records)+100, "the queue is stuck at offset %d of %d", s.state.Position.Offset, s.state.Tail)
 		s.leases = nil
 		s.receive()
@@ -256,10 +313,14 @@ func (s *simulation) finish() {
 			s.settleLease(l, Settlement{Action: Ack})
 		}
 		s.storeLetter()
+		s.scanSpan()
 		s.passTime()
 		s.propose()
 		s.commit()
 		s.giveAnswers()
+	}
+	for o := s.state.Start; o < s.state.Tail; o++ {
+		s.check(s.records[o].done, "Q7: offset %d is lost", o)
 	}
 	var lost, most uint64
 	for _, r := range s.records[:s.state.Start] {
@@ -271,9 +332,9 @@ func (s *simulation) finish() {
 	s.check(lost <= removed && removed <= most, "Q6: %d records count as removed, want %d to %d", removed, lost, most)
 }
 
-const seeds = 300
+const seeds = 900
 
-// Rows: Q1, Q2, Q3, Q4, Q6
+// Rows: Q1, Q2, Q3, Q4, Q6, Q7, Q8
 func TestSimulation(t *testing.T) {
 	for seed := range uint64(seeds) {
 		trace, broken := simulate(seed, mutations{})
@@ -288,11 +349,12 @@ func TestSimulation(t *testing.T) {
 	}
 }
 
-// Rows: Q1, Q2, Q3, Q4, Q6
+// Rows: Q1, Q2, Q3, Q4, Q6, Q7, Q8
 func TestSimulationCatchesEveryMutation(t *testing.T) {
 	cases := map[mutations]string{
 		{answerEarly: true}: "Q1", {forgetDone: true}: "Q1", {forgetFailures: true}: "Q1", {ignoreDelay: true}: "Q1",
 		{anyReceipt: true}: "Q2", {expireEarly: true}: "Q2", {noBound: true}: "Q3", {markFirst: true}: "Q4", {hideRemoved: true}: "Q6",
+		{releaseEarly: true}: "Q7", {keepDeferred: true}: "Q7", {ignoreOrder: true}: "Q8",
 	}
 	if n := reflect.TypeFor[mutations]().NumField(); len(cases) != n {
 		t.Fatalf("%d cases for %d mutations", len(cases), n)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -58,13 +59,40 @@ type Settings struct {
 	Lease         time.Duration
 	MaxAttempts   uint32
 	MaxUnfinished uint32 // For each shard.
+
+	JobTimeout      time.Duration // In a request, [NoTimeout] removes it.
+	Ordered, Paused Switch
 }
+
+// NoTimeout is the value of [Settings.JobTimeout] that removes the limit.
+const NoTimeout time.Duration = -1
+
+// Switch is a setting that is on or not. Only a request has the value Off.
+type Switch int8
+
+// The values of a switch besides 0.
+const (
+	On  Switch = 1
+	Off Switch = -1
+)
+
+func switchOf(on bool) Switch {
+	if on {
+		return On
+	}
+	return 0
+}
+
+// HasOptions reports whether the settings need the feature "queue-options".
+func (s Settings) HasOptions() bool { return s.stored().Options != entry.QueueOptions{} }
 
 // Validate checks the fields that are not zero.
 func (s Settings) Validate() error {
 	switch {
 	case s.Lease != 0 && (s.Lease < MinLease || s.Lease > MaxLease):
 		return meta.Invalidf("a lease of %s is out of range: use %s to %s", s.Lease, MinLease, MaxLease)
+	case s.JobTimeout != 0 && s.JobTimeout != NoTimeout && (s.JobTimeout < MinLease || s.JobTimeout > MaxDelay):
+		return meta.Invalidf("a job timeout of %s is out of range: use 100ms to 7d, or 0 for none", s.JobTimeout)
 	case s.MaxAttempts > MaxAttempts:
 		return meta.Invalidf("%d attempts are too many: use 1 to %d", s.MaxAttempts, MaxAttempts)
 	case s.MaxUnfinished > MaxUnfinished:
@@ -78,16 +106,24 @@ func (s Settings) over(base Settings) Settings {
 	return Settings{
 		Lease:       cmp.Or(s.Lease, base.Lease, 30*time.Second),
 		MaxAttempts: cmp.Or(s.MaxAttempts, base.MaxAttempts, 5), MaxUnfinished: cmp.Or(s.MaxUnfinished, base.MaxUnfinished, 10_000),
+		JobTimeout: cmp.Or(s.JobTimeout, base.JobTimeout), Ordered: cmp.Or(s.Ordered, base.Ordered), Paused: cmp.Or(s.Paused, base.Paused),
 	}
 }
 
 func (s Settings) stored() entry.QueueSettings {
 	s = s.over(Settings{})
-	return entry.QueueSettings{LeaseMillis: uint32(s.Lease.Milliseconds()), MaxAttempts: uint16(s.MaxAttempts), MaxUnfinished: s.MaxUnfinished}
+	return entry.QueueSettings{
+		LeaseMillis: uint32(s.Lease.Milliseconds()), MaxAttempts: uint16(s.MaxAttempts), MaxUnfinished: s.MaxUnfinished,
+		Options: entry.QueueOptions{TimeoutMillis: uint32(s.JobTimeout.Milliseconds()), Ordered: s.Ordered == On, Paused: s.Paused == On},
+	}
 }
 
 func settingsOf(s entry.QueueSettings) Settings {
-	return Settings{Lease: time.Duration(s.LeaseMillis) * time.Millisecond, MaxAttempts: uint32(s.MaxAttempts), MaxUnfinished: s.MaxUnfinished}
+	return Settings{
+		Lease: time.Duration(s.LeaseMillis) * time.Millisecond, MaxAttempts: uint32(s.MaxAttempts), MaxUnfinished: s.MaxUnfinished,
+		JobTimeout: time.Duration(s.Options.TimeoutMillis) * time.Millisecond,
+		Ordered:    switchOf(s.Options.Ordered), Paused: switchOf(s.Options.Paused),
+	}
 }
 
 // Record is a record with its place in the source stream.
@@ -115,9 +151,9 @@ func (r *Record) Bytes() int {
 // Delivery is a leased record.
 type Delivery struct {
 	Record
-	Receipt Receipt
-	Lease   time.Duration
-	Alone   bool // The record may be crashing its workers, so the worker should hold no other lease meanwhile.
+	Receipt           Receipt
+	Lease, JobTimeout time.Duration
+	Alone             bool // The record may be crashing its workers, so the worker should hold no other lease meanwhile.
 }
 
 // Action is what a worker does with a leased record.
@@ -152,7 +188,16 @@ type State struct {
 	Term
 	Position    replica.Position // The zero value if the group has no position.
 	Start, Tail meta.Offset
-	Crowded     bool // The shard has little space left for the state of its groups.
+	Crowded     bool        // The shard has little space left for the state of its groups.
+	Schedules   bool        // The cluster can store a schedule. Until then, delayed records count as unfinished.
+	Now         meta.Micros // The append time that a record would get.
+}
+
+// NeedsLane reports whether a queue has work that does not depend on its workers: dead letters to
+// store, or scheduled records to count again after a trim. The queue may be nil.
+func NeedsLane(q *replica.Queue, start meta.Offset) bool {
+	return q != nil && (len(q.Schedule.Spans) > 0 && q.Schedule.Spans[0].First < start ||
+		slices.ContainsFunc(q.Ranges, func(r entry.Range) bool { return r.Next > start && isDying(r, q.Settings) }))
 }
 
 // Shard is a shard that this broker leads. It does not hibernate until it is closed.
@@ -192,6 +237,8 @@ type Host interface {
 	// stream is a [meta.ErrNotFound].
 	DeadLetters(ctx context.Context, q Ref, create bool) (meta.ShardID, error)
 	DeleteDeadLetters(ctx context.Context, q Ref) error
+	// Charge counts bytes toward what a queue's namespace stores, and fails if that exceeds its quota.
+	Charge(ctx context.Context, q Ref, bytes int) (refund func(), _ error)
 	// KeepInUse keeps a queue's stream from expiring while inUse reports true. It returns when ctx ends, or earlier.
 	KeepInUse(ctx context.Context, q Ref, inUse func() bool)
 	// Go runs a task until it returns. The task's context ends when the broker stops.

@@ -2,7 +2,7 @@
 //
 // A [Registry] follows the quotas in the catalog and has a [Tenant] for each. A namespace without
 // a quota has no tenant and costs one map lookup. Package api decides what an operation is charged.
-// The limit on streams is not enforced here, but in the catalog transaction that creates a stream.
+// The limits on streams, shards, queues and names are enforced by the catalog transaction that creates them.
 //
 // # Rates
 //

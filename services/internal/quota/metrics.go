@@ -34,7 +34,7 @@ func (r *Registry) Collect(out chan<- prometheus.Metric) {
 			send := func(d *prometheus.Desc, kind prometheus.ValueType, value float64, more ...string) {
 				out <- prometheus.MustNewConstMetric(d, kind, value, append([]string{namespace, resource.String()}, more...)...)
 			}
-			if resource >= BytesIn {
+			if resource.isRate() {
 				send(r.metrics.usage, prometheus.CounterValue, float64(u.Total))
 			}
 			if limit := t.Limit(resource); limit > 0 {

@@ -3,6 +3,7 @@ package quota
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -20,7 +21,8 @@ const (
 // Measurement is the size of a namespace in the whole cluster.
 type Measurement struct {
 	Streams uint64
-	Bytes   uint64 // The sum of the shards whose size is known.
+	Rows    catalog.Usage // It is measured only for a namespace with a limit on shards, queues or names.
+	Bytes   uint64        // The sum of the shards whose size is known.
 	// Shards has the size of each shard that is not known to be empty. The size is -1 if the shard
 	// could not be measured.
 	Shards map[meta.ShardID]int64
@@ -129,7 +131,8 @@ func (t *Tenant) refresh() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s, age := &t.storage, time.Since(t.storage.finished)
-	if t.meters[StoredBytes].limit+t.meters[Streams].limit > 0 && (s.outdated && age > s.interval() || age > 60*s.interval()) {
+	limited := slices.ContainsFunc([]Resource{StoredBytes, Streams, Shards, Queues, Names}, func(r Resource) bool { return t.meters[r].limit > 0 })
+	if limited && (s.outdated && age > s.interval() || age > 60*s.interval()) {
 		t.startMeasurement()
 	}
 }
@@ -167,6 +170,7 @@ func (t *Tenant) runMeasurement(ctx context.Context, measure Measure) error {
 		return err
 	}
 	s.took, t.meters[Streams].Current = time.Since(began), float64(m.Streams)
+	t.meters[Shards].Current, t.meters[Queues].Current, t.meters[Names].Current = float64(m.Rows.Shards), float64(m.Rows.Queues), float64(m.Rows.Names)
 	if !sizes || resets != s.resets {
 		return nil
 	}

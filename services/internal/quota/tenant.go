@@ -1,8 +1,10 @@
 package quota
 
 import (
+	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"sync"
 	"time"
 
@@ -14,7 +16,7 @@ import (
 // Resource is something that a quota limits.
 type Resource int
 
-// The resources. Those from BytesIn on are rates.
+// The resources. Brokers exchange them in this order.
 const (
 	Streams Resource = iota
 	StoredBytes
@@ -23,18 +25,23 @@ const (
 	BytesOut
 	Requests
 	Creations
+	Shards
+	Queues
+	Names
 	// NumResources is the length of a table that is indexed by resource.
 	NumResources
 )
 
 // String returns the name of a resource in metrics and in the API.
 func (r Resource) String() string {
-	return [NumResources]string{"streams", "stored_bytes", "connections", "bytes_in", "bytes_out", "requests", "creations"}[r]
+	return [NumResources]string{"streams", "stored_bytes", "connections", "bytes_in", "bytes_out", "requests", "creations", "shards", "queues", "names"}[r]
 }
+
+func (r Resource) isRate() bool { return BytesIn <= r && r <= Creations }
 
 // Of returns the field of a quota that limits the resource.
 func (r Resource) Of(q *catalog.Quota) *uint64 {
-	return [NumResources]*uint64{&q.Streams, &q.StoredBytes, &q.Connections, &q.BytesIn, &q.BytesOut, &q.Requests, &q.Creations}[r]
+	return [NumResources]*uint64{&q.Streams, &q.StoredBytes, &q.Connections, &q.BytesIn, &q.BytesOut, &q.Requests, &q.Creations, &q.Shards, &q.Queues, &q.Names}[r]
 }
 
 // Usage is a tenant's use of one resource on one broker.
@@ -114,7 +121,7 @@ func (t *Tenant) setQuota(q catalog.Quota) {
 		t.storage.forget() // Appends are not added up while there is no limit.
 	}
 	for r := range NumResources {
-		if m, limit := &t.meters[r], *r.Of(&q); r >= BytesIn {
+		if m, limit := &t.meters[r], *r.Of(&q); r.isRate() {
 			m.setRate(limit)
 		} else {
 			m.limit = limit
@@ -141,7 +148,7 @@ func (t *Tenant) Usage() (out [NumResources]Usage) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for r := range NumResources {
-		if r >= BytesIn {
+		if r.isRate() {
 			t.meters[r].advance()
 		}
 		out[r] = t.meters[r].Usage
@@ -151,11 +158,19 @@ func (t *Tenant) Usage() (out [NumResources]Usage) {
 	return out
 }
 
-// Refused counts a refusal that was decided elsewhere.
-func (t *Tenant) Refused(r Resource) {
+// Refused counts an error if it is the catalog's refusal of more rows. The tenant may be nil.
+func (t *Tenant) Refused(err error) {
+	exceeded, ok := errors.AsType[*catalog.QuotaExceeded](err)
+	if !ok || t == nil {
+		return
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.meters[r].Refused++
+	for r := range NumResources {
+		if strings.HasSuffix(exceeded.Limit, " "+r.String()) {
+			t.meters[r].Refused++
+		}
+	}
 }
 
 // reserve takes a charge and returns how long the caller must wait before it proceeds. If that is

@@ -51,7 +51,14 @@ type Cursor struct {
 	// it reads archived records, because it keeps their objects from being deleted.
 	archive atomic.Pointer[tiering.Reader]
 	view    atomic.Pointer[view] // the shard as a detached cursor saw it last
+	start   meta.Offset          // see [Cursor.RaiseStart]
 }
+
+// Detached reports whether the cursor reads the archive without the leader.
+func (c *Cursor) Detached() bool { return !c.attached.Load() }
+
+// RaiseStart tells a new detached cursor of a trim that its manifest may lack.
+func (c *Cursor) RaiseStart(start meta.Offset) { c.start = start }
 
 // attach connects the cursor to the leader's replica, unless it is attached already.
 func (c *Cursor) attach(ctx context.Context) error {
@@ -187,6 +194,9 @@ func (c *Cursor) readDetached(ctx context.Context, from meta.Offset, maxBytes in
 	if v != c.view.Swap(v) {
 		archive.Update(v.manifest)
 	}
+	if ends := c.archiveEnds(archive); from < c.start {
+		return Page{Ends: ends}, true, &meta.OffsetOutOfRange{Asked: from, Start: ends.Start, End: ends.Tail}
+	}
 	got, err := read(archive, ctx, from, maxBytes)
 	p = Page{Entries: got.Entries, Next: got.Next, Ends: c.archiveEnds(archive), Cold: true}
 	switch {
@@ -283,7 +293,7 @@ func (c *Cursor) Ends() (Ends, error) {
 func (c *Cursor) archiveEnds(archive *tiering.Reader) Ends {
 	m, v := archive.Manifest(), c.view.Load()
 	closed := v.closed && m.NextOffset == v.manifest.NextOffset
-	return Ends{Start: m.StartOffset, Tail: m.NextOffset, Lineage: v.lineage, Open: !closed, Closed: closed}
+	return Ends{Start: max(m.StartOffset, c.start), Tail: max(m.NextOffset, c.start), Lineage: v.lineage, Open: !closed, Closed: closed}
 }
 
 // Confirmed is [Cursor.Ends], confirmed by a majority of the replicas. Call it before refusing

@@ -25,7 +25,8 @@
 //
 //   - A page holds only committed batches, in order. Its only gaps are those that compaction has left.
 //   - A detached cursor may see an older state than the leader: it lacks the records that are not
-//     archived yet, and it notices a trim or a delete up to five seconds late.
+//     archived yet, and it notices a delete up to five seconds late. It learns of a trim that is not
+//     archived only through [Cursor.RaiseStart].
 //   - A page stays valid until [Cursor.Release] is called.
 //
 // # Locks

@@ -28,8 +28,9 @@ func (s *Service) Locate(ctx context.Context, id meta.ShardID, from meta.Offset,
 }
 
 // Blocks returns the size of a segment and a range of its bytes, as [tiering.Store.Blocks]
-// yields them. The range must consist of whole blocks that hold no trimmed record.
-func (s *Service) Blocks(ctx context.Context, key tiering.SegmentKey, at, length int64) (size int64, blocks iter.Seq2[[]byte, error], err error) {
+// yields them. The range must consist of whole blocks that hold no trimmed record. Start returns
+// the first offset as the leader knows it.
+func (s *Service) Blocks(ctx context.Context, key tiering.SegmentKey, at, length int64, start func() meta.Offset) (size int64, blocks iter.Seq2[[]byte, error], err error) {
 	m, ends, err := s.manifest(ctx, key.Shard)
 	if err != nil {
 		return 0, nil, err
@@ -41,7 +42,7 @@ func (s *Service) Blocks(ctx context.Context, key tiering.SegmentKey, at, length
 	if err != nil {
 		return 0, nil, err
 	}
-	if span.Blocks[0].FirstOffset < ends.Start { // The start may have moved since the manifest was written.
+	if span.Blocks[0].FirstOffset < max(ends.Start, start()) { // The start may have moved since the manifest was written.
 		return 0, nil, meta.Errorf(meta.ErrNotFound, "the records at byte %d of %s were trimmed", at, key)
 	}
 	read := s.bytes.WithLabelValues("bucket")

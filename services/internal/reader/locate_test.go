@@ -4,6 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 	"github.com/varve-io/varve/tiering"
@@ -39,7 +40,7 @@ func TestRangeDownloadsCountAsReadBytes(t *testing.T) {
 		}
 		const metric = "varve_read_bytes_total"
 		want := brokertest.MetricSum(n.Broker, metric) + float64(spans[0].Length())
-		_, blocks, err := n.Broker.Reads().Blocks(n.Context(), key, spans[0].Blocks[0].At, spans[0].Length())
+		_, blocks, err := n.Broker.Reads().Blocks(n.Context(), key, spans[0].Blocks[0].At, spans[0].Length(), func() meta.Offset { return 0 })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -84,6 +84,19 @@ func (c *Cursor) stillHibernating(ctx context.Context) bool {
 	return err == nil && row.State == catalog.ShardHibernating && baseManifest(row) == c.archive.Load().Manifest().ID()
 }
 
+// KnownStart returns a shard's first offset if this broker leads it, or has the manifest with which it hibernates.
+func (s *Service) KnownStart(ctx context.Context, id meta.ShardID) (meta.Offset, bool) {
+	if replica := s.opts.Host.Replica(id); replica != nil && replica.Serving() {
+		return replica.State().Start, true
+	}
+	v, ok := s.views.Get(id)
+	if !ok || !v.hibernating {
+		return 0, false
+	}
+	row, err := s.opts.Catalog.Shard(ctx, id)
+	return v.manifest.StartOffset, err == nil && row.State == catalog.ShardHibernating && baseManifest(row) == v.manifest.ID()
+}
+
 func baseManifest(row catalog.ShardRow) tiering.ManifestID {
 	return tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark}
 }

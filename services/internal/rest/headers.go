@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 )
 
@@ -31,6 +32,8 @@ const (
 	// These are not part of the protocol.
 	headerAck            = "Varve-Ack"
 	headerKey            = "Varve-Key"
+	headerDelay          = "Varve-Delay"
+	headerDeliverAt      = "Varve-Deliver-At"
 	headerExpectedOffset = "Varve-Expected-Offset"
 	headerFenceToken     = "Varve-Fence-Token"
 )
@@ -169,6 +172,17 @@ func parseAppendHeaders(h http.Header) (a appendHeaders, err error) {
 		a.expected = &expected
 	}
 	return a, nil
+}
+
+// delayHeaders returns the record headers that a request asks for. The append validates their values.
+func delayHeaders(h http.Header) (headers []batch.Header, bytes int) {
+	for _, name := range [...]string{headerDelay, headerDeliverAt} {
+		if value, ok := single(h, name); ok {
+			headers = append(headers, batch.Header{Key: strings.ToLower(name), Value: []byte(value)})
+			bytes += len(name) + len(value)
+		}
+	}
+	return headers, bytes
 }
 
 // parseWriter returns nil if there are no producer headers.

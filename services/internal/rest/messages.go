@@ -16,11 +16,12 @@ const recordMemory = 128
 
 // records returns the records that a body holds in a stream of the given content type.
 func (x *exchange) records(contentType string, body, key []byte) ([]batch.Record, error) {
+	headers, headerBytes := delayHeaders(x.r.Header)
 	if len(body) == 0 {
 		return nil, nil
 	}
 	if mediaType(contentType) != typeJSON {
-		return []batch.Record{{Key: key, Value: body, Time: api.NoCreateTime}}, nil
+		return []batch.Record{{Key: key, Value: body, Headers: headers, Time: api.NoCreateTime}}, nil
 	}
 	if !isJSON(body) {
 		return nil, invalidJSON(body)
@@ -33,13 +34,13 @@ func (x *exchange) records(contentType string, body, key []byte) ([]batch.Record
 		return nil, refuse(http.StatusRequestEntityTooLarge, "the array has %d elements: send at most %d in one append", count, maxMessages)
 	}
 	if count > 1 {
-		if err := x.reserve(count * (recordMemory + len(key))); err != nil {
+		if err := x.reserve(count * (recordMemory + len(key) + headerBytes)); err != nil {
 			return nil, err
 		}
 	}
 	records := make([]batch.Record, 0, count)
 	for value := range messages(body) {
-		records = append(records, batch.Record{Key: key, Value: value, Time: api.NoCreateTime})
+		records = append(records, batch.Record{Key: key, Value: value, Headers: headers, Time: api.NoCreateTime})
 	}
 	return records, nil
 }

@@ -4,6 +4,7 @@ package shell
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os/exec"
@@ -50,19 +51,30 @@ func (w *watchdog) wait(ctx context.Context, c *exec.Cmd) error {
 	group := c.Process.Pid
 	_, _ = fmt.Fprintln(w.input, "add", group)
 	defer func() { _, _ = fmt.Fprintln(w.input, "remove", group) }()
-	stopped := make(chan time.Time, 1)
-	unregister := context.AfterFunc(ctx, func() { stopped <- time.Now() })
-	err := c.Wait()
-	if unregister() {
-		return err
-	}
-	for at := <-stopped; syscall.Kill(-group, 0) == nil; time.Sleep(20 * time.Millisecond) {
-		if time.Since(at) >= stopGrace {
-			_ = syscall.Kill(-group, syscall.SIGKILL) // It fails if the last child has just ended.
-			break
+	stopped := make(chan struct{})
+	unregister := context.AfterFunc(ctx, func() {
+		grace := stopGrace
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			grace = deadlineGrace
 		}
+		killAfter(group, grace)
+		close(stopped)
+	})
+	err := c.Wait()
+	if !unregister() {
+		<-stopped
 	}
 	return err
+}
+
+// killAfter waits until a process group has ended, and kills it after the given time.
+func killAfter(group int, grace time.Duration) {
+	for began := time.Now(); syscall.Kill(-group, 0) == nil; time.Sleep(20 * time.Millisecond) {
+		if time.Since(began) >= grace {
+			_ = syscall.Kill(-group, syscall.SIGKILL) // It fails if the last child has just ended.
+			return
+		}
+	}
 }
 
 func (w *watchdog) close() {

@@ -13,6 +13,8 @@ import (
 const (
 	// stopGrace is the time between asking a command to stop and killing it.
 	stopGrace = 10 * time.Second
+	// deadlineGrace replaces it after a deadline, which leaves little time.
+	deadlineGrace = 500 * time.Millisecond
 	// outputGrace is how long a finished command's stderr is waited for. A background process may keep it open.
 	outputGrace = time.Second
 	// tailBytes is how much of the end of stderr is kept.

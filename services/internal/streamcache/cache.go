@@ -26,8 +26,8 @@ type Stream struct {
 	Effective catalog.StreamConfig
 	Namespace catalog.NamespaceConfig
 
-	slot    uint32 // The index of its counter of growth.
-	growths uint32 // That counter before the row was read.
+	slots   slots
+	growths uint32 // The sum of those counters before the row was read.
 }
 
 // Options configure a [Cache]. Catalog is required.
@@ -40,6 +40,8 @@ type Options struct {
 	// Loaded, unless nil, is called with each stream that is read from the catalog. It may
 	// keep the stream, but must not change it.
 	Loaded func(*Stream)
+	// Held, unless nil, returns what the broker's shards of a stream know of it.
+	Held func(meta.StreamName) (Stream, bool)
 }
 
 // Cache resolves stream names. It is safe for concurrent use.
@@ -47,6 +49,9 @@ type Cache struct {
 	opts    Options
 	rows    *ttlcache.Cache[meta.StreamName, *Stream]
 	growths [growthSlots]atomic.Uint32 // The calls of Grown.
+	updates [growthSlots]atomic.Uint32 // The changes of namespaces.
+	signals [growthSlots]atomic.Pointer[signal]
+	outage  atomic.Pointer[time.Time] // Until when [Cache.GetHeld] does not ask the catalog.
 }
 
 // New returns an empty cache.
@@ -57,7 +62,7 @@ func New(opts Options) *Cache {
 // Get returns the stream with the given name. If incarnation is not 0 and the name belongs to
 // another incarnation, the error is a [meta.ErrDeleted].
 func (c *Cache) Get(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation) (Stream, error) {
-	if cached, ok := c.rows.Get(name); ok && !c.MayHaveGrown(cached) && (incarnation == 0 || cached.Incarnation == incarnation) {
+	if cached := c.cached(name, incarnation); cached != nil {
 		return *cached, nil
 	}
 	s, err := c.Load(ctx, name)
@@ -67,9 +72,16 @@ func (c *Cache) Get(ctx context.Context, name meta.StreamName, incarnation meta.
 	return s, err
 }
 
+func (c *Cache) cached(name meta.StreamName, incarnation meta.Incarnation) *Stream {
+	if s, ok := c.rows.Get(name); ok && !c.MayHaveGrown(s) && (incarnation == 0 || s.Incarnation == incarnation) {
+		return s
+	}
+	return nil
+}
+
 // Load reads a stream from the catalog and replaces the cached row.
 func (c *Cache) Load(ctx context.Context, name meta.StreamName) (Stream, error) {
-	growths := c.growths[slotOf(name)].Load()
+	growths := c.sum(slotsOf(name))
 	row, err := c.opts.Catalog.Stream(ctx, name)
 	if err != nil {
 		c.rows.Delete(name)
@@ -81,6 +93,7 @@ func (c *Cache) Load(ctx context.Context, name meta.StreamName) (Stream, error) 
 	}
 	s := c.Effective(row, ns.Config)
 	s.growths = growths
+	c.outage.Store(nil)
 	c.rows.Put(name, &s)
 	if c.opts.Loaded != nil {
 		c.opts.Loaded(&s)
@@ -90,7 +103,7 @@ func (c *Cache) Load(ctx context.Context, name meta.StreamName) (Stream, error) 
 
 // Effective completes a stream's settings with those of its namespace and of the server.
 func (c *Cache) Effective(row catalog.StreamRow, ns catalog.NamespaceConfig) Stream {
-	return Stream{StreamRow: row, Namespace: ns, Effective: row.Config.Over(ns.Defaults).Over(c.opts.Defaults), slot: slotOf(row.Name)}
+	return Stream{StreamRow: row, Namespace: ns, Effective: row.Config.Over(ns.Defaults).Over(c.opts.Defaults), slots: slotsOf(row.Name)}
 }
 
 // FindOrCreate is [Cache.Get] for an append or, if reading is set, for a read. It creates a
@@ -100,6 +113,11 @@ func (c *Cache) FindOrCreate(ctx context.Context, name meta.StreamName, incarnat
 	if incarnation != 0 || !errors.Is(err, meta.ErrNotFound) {
 		return s, err
 	}
+	return c.CreateOnUse(ctx, name, reading, err)
+}
+
+// CreateOnUse is [Cache.FindOrCreate] for a stream whose lookup has failed with the error missing.
+func (c *Cache) CreateOnUse(ctx context.Context, name meta.StreamName, reading bool, missing error) (s Stream, _ error) {
 	ns, nsErr := c.opts.Catalog.Namespace(ctx, name.Namespace)
 	if errors.Is(nsErr, meta.ErrNotFound) && c.opts.AutoCreate && !reading {
 		ns, nsErr = c.createNamespace(ctx, name.Namespace)
@@ -108,7 +126,7 @@ func (c *Cache) FindOrCreate(ctx context.Context, name meta.StreamName, incarnat
 		return s, nsErr
 	}
 	if reading && !ns.Config.CreateOnRead || !reading && !ns.Config.CreateOnAppend {
-		return s, err
+		return s, missing
 	}
 	if _, _, err := c.opts.Catalog.Create(ctx, catalog.CreateStream{Name: name}); err != nil && !errors.Is(err, meta.ErrExists) {
 		return s, err
@@ -151,21 +169,32 @@ func (c *Cache) createNamespace(ctx context.Context, name string) (catalog.Names
 // Forget drops the cached row of a stream. Call it after the row has changed.
 func (c *Cache) Forget(name meta.StreamName) { c.rows.Delete(name) }
 
-// Grown tells the cache that a stream has gained shards, or with the zero name that any may have.
+// Grown tells the cache that a stream has gained shards or has new settings, or with the zero name that any may have.
 // No row of it whose reading began before the call is served from the cache afterwards.
 func (c *Cache) Grown(name meta.StreamName) {
 	if name != (meta.StreamName{}) {
-		c.growths[slotOf(name)].Add(1)
+		c.outdate(slotOf(name))
 		return
 	}
 	for i := range c.growths {
-		c.growths[i].Add(1)
+		c.outdate(uint32(i))
 	}
 }
 
 // MayHaveGrown reports whether [Cache.Grown] has been called, since a stream was read, for it or
 // for one that shares its counter.
-func (c *Cache) MayHaveGrown(s *Stream) bool { return s.growths != c.growths[s.slot].Load() }
+func (c *Cache) MayHaveGrown(s *Stream) bool { return s.growths != c.sum(s.slots) }
+
+// slots are the indexes of the counters of a stream and of its namespace.
+type slots struct{ stream, namespace uint16 }
+
+func slotsOf(name meta.StreamName) slots {
+	return slots{uint16(slotOf(name)), uint16(slotOf(meta.StreamName{Namespace: name.Namespace}))}
+}
+
+func (c *Cache) sum(s slots) uint32 {
+	return c.growths[s.stream].Load() + c.updates[s.namespace].Load()
+}
 
 func slotOf(name meta.StreamName) uint32 {
 	return crc32.ChecksumIEEE([]byte(name.String())) % growthSlots

@@ -6,7 +6,8 @@
 //   - A cached row is used for at most five seconds. This bounds how late a changed setting
 //     takes effect. The identity of a stream does not depend on it: the shards of a deleted
 //     stream are closed at once, and a broker reads a shard's row before it leads the shard.
-//   - The number of shards is current sooner: the broker watches the catalog and calls [Cache.Grown].
+//   - Rows are usually current sooner: the broker watches the catalog and calls [Cache.Changed].
+//   - Only [Cache.GetHeld] returns an older row, and only while the catalog does not answer.
 //   - A caller that names an incarnation never gets another one.
 //
 // # Locks

@@ -47,7 +47,7 @@ func (l *leader) deadlineOf(r *batch.View, now, batchAge instant) instant {
 // apply applies the records of a committed batch from l.next on. The caller has the turn and
 // holds l.mu.
 func (l *leader) apply(data []byte, appended meta.Micros) error {
-	a := applier{leader: l, shard: l.config.Load(), now: l.service.now()}
+	a := applier{leader: l, shard: l.config.Load(), now: l.service.now(), appended: appended}
 	a.batchAge, a.verified = l.age(appended)
 	err := l.service.opts.Views(data, func(r *batch.View) bool {
 		if meta.Offset(r.Offset) >= l.next {
@@ -72,6 +72,7 @@ type applier struct {
 	shard         *Config
 	now, batchAge instant
 	verified      bool
+	appended      meta.Micros
 
 	group   [applyGroup]batch.View
 	grouped int
@@ -89,15 +90,23 @@ func (a *applier) flush() {
 func (a *applier) record(r *batch.View) {
 	offset := meta.Offset(r.Offset)
 	a.next = offset + 1
+	if len(a.expires) > 0 {
+		if old, ok := a.index.get(r.Key); ok {
+			delete(a.expires, old.offset)
+		}
+	}
 	switch {
 	case !a.shard.holds(r.Key):
 		a.service.metrics.ignored.Inc()
+		a.ignored = true
 		return
 	case r.Value == nil:
 		a.index.delete(r.Key)
 	default:
 		deadline := a.deadlineOf(r, a.now, a.batchAge)
-		a.doubted = a.doubted || deadline > a.now && !a.verified
+		if deadline > a.now && !a.verified {
+			a.doubt(r)
+		}
 		a.index.put(r.Key, location{offset, len(r.Value), deadline})
 	}
 	if a.batchAge >= instant(requestLifetime) {
@@ -113,6 +122,26 @@ func (a *applier) record(r *batch.View) {
 	}
 }
 
+// doubt notes a record whose deadline may be too late.
+func (a *applier) doubt(r *batch.View) {
+	a.doubted = true
+	if a.built {
+		return
+	}
+	if a.expires == nil {
+		a.expires = map[meta.Offset]meta.Micros{}
+	}
+	ms, _ := parseDecimal(r.Header(ttlHeader)) // The record has a deadline.
+	a.expires[meta.Offset(r.Offset)] = a.appended + meta.Micros(ms*1000)
+}
+
+// hidden reports whether a record has probably expired, although the clock cannot prove it. Its key
+// is then not returned, but is not deleted.
+func (l *leader) hidden(offset meta.Offset) bool {
+	at, doubted := l.expires[offset]
+	return doubted && at <= l.service.opts.Host.LikelyTime()
+}
+
 // checkOverflow gives up an index that plain appends have grown to twice a limit.
 func (l *leader) checkOverflow(c *Config, now instant) error {
 	const margin = 1 << 20
@@ -121,9 +150,9 @@ func (l *leader) checkOverflow(c *Config, now instant) error {
 	case l.index.bytes > 2*c.IndexBytes+margin:
 		err = meta.Errorf(ErrFull, "shard %d of table %s has more keys than fit in twice its index of %s: raise the limit with `varve stream update --index-bytes`, or trim the stream",
 			c.ID.Shard, c.ID.Stream, unit.Size(uint64(c.IndexBytes)))
-	case l.index.bytes > margin && l.service.keyPool.overflows(l.namespace):
+	case l.index.bytes > margin && l.service.keyPool.Overflows(l.namespace):
 		err = meta.Errorf(ErrFull, "the keys of shard %d of table %s do not fit in the memory of its leader: give the broker more memory, or add brokers", c.ID.Shard, c.ID.Stream)
-	case len(l.answers.byID) >= 2*minRequests && l.service.requestPool.overflows(l.namespace):
+	case len(l.answers.byID) >= 2*minRequests && l.service.requestPool.Overflows(l.namespace):
 		err = meta.Errorf(ErrFull, "the request ids of the last minutes in shard %d of table %s do not fit in the memory of its leader: wait, and append no records with the header %s",
 			c.ID.Shard, c.ID.Stream, meta.RequestHeader)
 	default:

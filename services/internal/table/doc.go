@@ -1,7 +1,8 @@
 // Package table serves a compacted stream as a key-value table.
 //
 // The log is the only durable state. The leader of a shard keeps an index from each key to the
-// offset of its newest record. It builds the index at the first use in a term, and drops it when
+// offset of its newest record. It builds the index at the first use in a term, or in [Service.Maintain],
+// and drops it when
 // the term ends. The package sees a shard through [Shard], and replication knows nothing of tables.
 //
 // # Reads and writes
@@ -33,8 +34,8 @@
 //   - Lifetimes run on the monotonic clock. The wall clock only gives the age of a record when it
 //     is applied, and only as far as the clock guard can prove it.
 //   - An expired key is deleted in the log before it is reported absent, so it cannot return
-//     under another leader's clock.
-//   - A shard has a goroutine only while it has writes to do, and a timer only while it has a key
+//     under another leader's clock. While the clock is in doubt, such a key is only hidden.
+//   - Apart from [Service.Maintain], a shard has a goroutine only while it has writes to do, and a timer only while it has a key
 //     that expires.
 //
 // # Locks

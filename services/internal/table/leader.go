@@ -21,11 +21,12 @@ const (
 
 // leader is the table of one shard during one term.
 type leader struct {
-	service   *Service
-	shard     Shard
-	namespace string
-	number    uint64
-	config    atomic.Pointer[Config]
+	service    *Service
+	shard      Shard
+	namespace  string
+	number     uint64
+	config     atomic.Pointer[Config]
+	maintained atomic.Bool
 
 	// turn holds a token while a goroutine applies records, or decides writes and so needs the
 	// index to stay as it is. The fields of state change only with both the turn and mu.
@@ -48,9 +49,12 @@ type state struct {
 	// lostBelow is the first offset after the last trim that may have removed keys.
 	lostBelow meta.Offset
 
+	ignored bool    // Some records are not part of the table.
 	built   bool    // The index has reached the end of the log at some time.
 	current instant // When it last had, or else when the build began.
 	doubted bool    // Some deadlines are too late, because the clock was in doubt.
+	// expires has, by offset, when such records expire by the wall clock. It has only those that the build found.
+	expires map[meta.Offset]meta.Micros
 }
 
 // overflow records that plain appends have stored far more keys than the index may hold.
@@ -101,8 +105,8 @@ func (l *leader) changed() {
 	l.service.bytes.Add(l.index.bytes - l.counted.bytes)
 	l.service.metrics.keys.Add(float64(l.index.count - l.counted.keys))
 	requests := int64(len(l.answers.byID))
-	l.service.keyPool.add(l.namespace, l.index.bytes-l.counted.bytes)
-	l.service.requestPool.add(l.namespace, (requests-l.counted.requests)*requestCost)
+	l.service.keyPool.Add(l.namespace, l.index.bytes-l.counted.bytes)
+	l.service.requestPool.Add(l.namespace, (requests-l.counted.requests)*requestCost)
 	l.counted.keys, l.counted.bytes, l.counted.requests = l.index.count, l.index.bytes, requests
 	l.scheduleExpiry()
 }

@@ -33,6 +33,9 @@ func (s *selection) add(l *leader, key []byte, at location, now instant) bool {
 		s.expired = append(s.expired, Op{Kind: expire, Key: key})
 		return false
 	}
+	if l.hidden(at.offset) {
+		return false
+	}
 	s.entries = append(s.entries, Entry{Key: key, Version: l.version(at.offset), TTL: at.remaining(now), offset: at.offset})
 	return true
 }

@@ -130,7 +130,7 @@ func (a *answers) needPruning(now instant) bool {
 // admitsRequest reports whether the shard may remember another id. The caller has the turn.
 func (l *leader) admitsRequest() bool {
 	n := len(l.answers.byID)
-	return n < minRequests || n < maxRequests && l.service.requestPool.admits(l.namespace, requestCost)
+	return n < minRequests || n < maxRequests && l.service.requestPool.Admits(l.namespace, requestCost)
 }
 
 func (a *answers) prune(now instant) {

@@ -72,6 +72,10 @@ func (r *round) decide(ctx context.Context, op *Op, result *Result) error {
 			return nil
 		}
 	}
+	if o.answer.refusal = r.checkHidden(op); o.answer.refusal != nil { // It is not remembered, because a retry may succeed.
+		r.outcomes = append(r.outcomes, o)
+		return nil
+	}
 	var err error
 	if o.answer, err = r.perform(ctx, op, req); err != nil {
 		return err
@@ -85,6 +89,18 @@ func (r *round) decide(ctx context.Context, op *Op, result *Result) error {
 	}
 	r.outcomes = append(r.outcomes, o)
 	return nil
+}
+
+// checkHidden refuses a write whose result depends on whether a hidden key has really expired.
+func (r *round) checkHidden(op *Op) error {
+	if len(r.l.expires) == 0 || op.Kind != Add && !op.IfAbsent && op.IfVersion == nil {
+		return nil
+	}
+	_, written := r.keys[string(op.Key)]
+	if at, ok := r.l.index.get(op.Key); written || !ok || at.expired(r.now) || !r.l.hidden(at.offset) {
+		return nil
+	}
+	return meta.Errorf(meta.ErrUnavailable, "key %s may have expired, but the broker's clock is in doubt: wait for its TTL, or run `varve clock confirm`", quote(op.Key))
 }
 
 // recall returns the answer to a request that is not to be performed.
@@ -180,7 +196,7 @@ func (r *round) check(op *Op, offset meta.Offset, present bool) error {
 	case r.l.index.bytes+growth > c.IndexBytes:
 		return meta.Errorf(ErrFull, "table %s is full: the keys of shard %d have reached the limit of %s; delete keys, or raise the limit with `varve stream update --index-bytes`",
 			c.ID.Stream, c.ID.Shard, unit.Size(uint64(c.IndexBytes)))
-	case !r.l.service.keyPool.admits(r.l.namespace, growth):
+	case !r.l.service.keyPool.Admits(r.l.namespace, growth):
 		return meta.Errorf(ErrFull, "table %s is full: the keys of its namespace have used their part of the %s that its leader has for tables; delete keys, give the broker more memory, or add brokers",
 			c.ID.Stream, unit.Size(uint64(r.l.service.opts.Memory)))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/reader"
+	"github.com/varve-io/varve/services/internal/share"
 )
 
 // Host is the broker as a [Service] sees it.
@@ -20,6 +21,8 @@ type Host interface {
 	Lead(ctx context.Context, id meta.ShardID) (Shard, error)
 	// EarliestTime returns a time that has certainly come, and reports whether the wall clock is verified.
 	EarliestTime() (_ meta.Micros, verified bool)
+	// LikelyTime returns the best estimate of the time.
+	LikelyTime() meta.Micros
 }
 
 // Shard is a shard during one term of this broker's leadership.
@@ -68,6 +71,18 @@ func (c *Config) holds(key []byte) bool {
 	return len(key) > 0 && len(key) <= MaxKey && (c.Shards == 1 || batch.ShardOf(key, int(c.Shards)) == c.ID.Shard)
 }
 
+// CheckKey returns an error if the table would ignore a record with this key in this shard.
+func (c *Config) CheckKey(key []byte) error {
+	switch {
+	case c.holds(key):
+		return nil
+	case len(key) == 0 || len(key) > MaxKey:
+		return meta.Invalidf("the key has %d bytes: table %s takes keys of 1 to %d", len(key), c.ID.Stream, MaxKey)
+	}
+	return meta.Invalidf("key %s belongs to shard %d of table %s, not to shard %d: use the murmur2 partitioner, as in kcat -X partitioner=murmur2_random",
+		quote(key), batch.ShardOf(key, int(c.Shards)), c.ID.Stream, c.ID.Shard)
+}
+
 // Options configure a [Service]. Only Memory is optional.
 type Options struct {
 	Host Host
@@ -75,7 +90,7 @@ type Options struct {
 	// Views is [batch.Codec.Views], which the caller may bound in its use of memory.
 	Views func(data []byte, each func(*batch.View) bool) error
 	// Memory limits the keys of all indexes of a namespace, as [Config.IndexBytes] does for one. The
-	// request ids may take as much again. Namespaces share both limits as a [pool]. Zero means no limit.
+	// request ids may take as much again. Namespaces share both limits as a [share.Pool]. Zero means no limit.
 	Memory int64
 }
 
@@ -88,9 +103,10 @@ type Service struct {
 	metrics metrics
 	bytes   atomic.Int64 // The cost of the keys in all indexes.
 	// These hold the cost of the keys, and of the request ids that shards remember.
-	keyPool, requestPool pool
+	keyPool, requestPool share.Pool
 	// reserved is the cost of the keys for which builds have made space on an estimate.
 	reserved atomic.Int64
+	builds   chan struct{} // Holds a token for each build that no client waits for.
 
 	mu      sync.Mutex
 	leaders map[Shard]*leader
@@ -99,10 +115,15 @@ type Service struct {
 
 // New returns a service. It starts no goroutine.
 func New(o Options) *Service {
-	s := &Service{opts: o, began: time.Now(), leaders: map[Shard]*leader{}}
-	s.keyPool.limit, s.requestPool.limit = o.Memory, o.Memory
+	s := &Service{opts: o, began: time.Now(), leaders: map[Shard]*leader{}, builds: make(chan struct{}, 2)}
+	s.keyPool.Limit, s.requestPool.Limit = o.Memory, o.Memory
 	s.metrics.init(s)
 	return s
+}
+
+// Memory returns what the keys and the request ids of a namespace hold on this broker.
+func (s *Service) Memory(namespace string) (keys, requests share.Usage) {
+	return s.keyPool.Usage(namespace), s.requestPool.Usage(namespace)
 }
 
 func (s *Service) now() instant { return instant(time.Since(s.began)) + 1 }
@@ -113,6 +134,10 @@ func (s *Service) lead(ctx context.Context, c *Config) (*leader, error) {
 	if err != nil {
 		return nil, err
 	}
+	return s.leaderOf(shard, c), nil
+}
+
+func (s *Service) leaderOf(shard Shard, c *Config) *leader {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.leaders[shard]
@@ -123,7 +148,7 @@ func (s *Service) lead(ctx context.Context, c *Config) (*leader, error) {
 		context.AfterFunc(shard.Context(), func() { s.drop(l) })
 	}
 	l.config.Store(c)
-	return l, nil
+	return l
 }
 
 // drop frees the memory of a term that has ended.

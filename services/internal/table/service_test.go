@@ -44,6 +44,7 @@ func (s *fakeShard) failOver() {
 }
 
 func (s *fakeShard) Lead(context.Context, meta.ShardID) (table.Shard, error) { return s, nil }
+func (s *fakeShard) LikelyTime() meta.Micros                                 { return meta.MicrosOf(time.Now()) }
 func (s *fakeShard) EarliestTime() (meta.Micros, bool)                       { return meta.MicrosOf(time.Now()), true }
 func (s *fakeShard) Context() context.Context                                { return s.t.Context() }
 func (s *fakeShard) Lineage() meta.Lineage                                   { return 1 }

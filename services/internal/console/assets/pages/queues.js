@@ -24,6 +24,7 @@ const columns = [
   { title: "Stream", optional: true, cell: (q) => h("a", { class: "wrap", href: href("streams", { stream: q.stream }) }, q.stream) },
   { title: "Backlog", numeric: true, cell: (q) => !q.error && count(total(q.parts, "backlog")) },
   { title: "Leased", numeric: true, optional: true, cell: (q) => !q.error && count(total(q.parts, "leased")) },
+  { title: "State", optional: true, cell: (q) => !q.error && (q.settings.paused ? badge("paused", "warn") : "active") },
   { title: "Dead letters", numeric: true, cell: (q) => !q.error && (q.deadLetters ? badge(count(q.deadLetters), "bad") : 0) },
 ];
 
@@ -74,9 +75,14 @@ async function showQueue({ root, signal }, name) {
   // The actions must not reach a new stream of the same name.
   const queue = { ...name, incarnation: state.incarnation };
   let fresh = true;
+  const pause = button("Pause", async () => {
+    await call("QueueService/ConfigureQueue", { ...queue, settings: { paused: !state.settings.paused } });
+    await summary.refresh();
+  });
   const summary = load(signal, async () => {
     if (!fresh) state = await describeQueue(queue, signal);
     fresh = false;
+    fill(pause, state.settings.paused ? "Resume" : "Pause");
     return progress(state);
   }, { every });
   fill(root,
@@ -85,6 +91,7 @@ async function showQueue({ root, signal }, name) {
       summary: h("span", { class: "wrap" }, "A queue of ", h("a", { href: href("streams", { stream: queue.stream }) }, queue.stream)),
       actions: [
         button("Edit settings", async () => (await editSettings(queue, state.settings)) && summary.refresh()),
+        pause,
         button("Delete queue", () => deleteQueue(queue), { kind: "danger" }),
       ],
     }),
@@ -99,6 +106,7 @@ function progress({ parts, shards, redriven, settings, deadLetters }) {
   /** @param {string} title @param {string} field @param {boolean} [optional] */
   const counter = (title, field, optional) => ({ title, numeric: true, optional, cell: (/** @type {any} */ s) => count(s[field] ?? 0) });
   return [
+    settings.paused && notice("warn", "The queue is paused, so workers get no records."),
     has("atLimit") && notice("warn", "New records wait, because too many are unfinished. ",
       has("lowOnSpace") ? "A shard has little space left for its groups and queues: delete those that are unused." : "Add workers, or raise the limit in the settings."),
     removed > 0n && notice("warn", `Retention or a trim removed ${plural(removed, "unfinished record")}.`),
@@ -115,6 +123,7 @@ function progress({ parts, shards, redriven, settings, deadLetters }) {
       ], shards)),
       card("Settings", facts([
         ["Lease", duration(settings.lease)], ["Attempts", count(settings.maxAttempts)], ["Unfinished records per shard", count(settings.maxUnfinished)],
+        ["Job timeout", settings.jobTimeout ? duration(settings.jobTimeout) : "none"], ["Order", settings.ordered ? "by key" : "none"],
       ]))),
   ];
 }
@@ -125,6 +134,8 @@ function settingsFields(settings = {}) {
     { name: "lease", label: "Lease", half: true, placeholder: "30s", value: exactDuration(settings.lease), parse: parseDuration, hint: "How long to wait for a silent worker." },
     { name: "maxAttempts", label: "Attempts", half: true, placeholder: "5", value: String(settings.maxAttempts ?? ""), parse: parseCount, hint: "Then a record becomes a dead letter." },
     { name: "maxUnfinished", label: "Unfinished records per shard", placeholder: "10000", value: String(settings.maxUnfinished ?? ""), parse: parseCount, hint: "At this limit new records wait." },
+    { name: "jobTimeout", label: "Job timeout", placeholder: "none", value: exactDuration(settings.jobTimeout), parse: parseDuration, hint: "The longest time for one attempt. 0s removes the limit." },
+    { name: "ordered", label: "Order by key", type: "checkbox", value: Boolean(settings.ordered), hint: "The jobs of one key run one at a time and in order." },
   ];
 }
 
@@ -139,8 +150,8 @@ function createButton(stream) {
     ],
     advanced: settingsFields(),
     action: "Create",
-    async submit({ stream, group, ...settings }) {
-      await call("QueueService/ConfigureQueue", { stream, group, settings });
+    async submit({ stream, group, ordered, ...settings }) {
+      await call("QueueService/ConfigureQueue", { stream, group, settings: { ...settings, ordered: ordered || undefined } });
       go("queues", { stream, group });
     },
   }), { kind: "primary" });
@@ -151,7 +162,9 @@ function editSettings(queue, current) {
   const fields = settingsFields(current).map((f) => ({ ...f, parse: (/** @type {string} */ text) => (text === f.value ? undefined : f.parse?.(text)) }));
   return formDialog({
     title: "Edit settings", intro: "The settings apply to all workers of the queue.", fields, action: "Save",
-    submit: (settings) => call("QueueService/ConfigureQueue", { ...queue, settings }),
+    submit: ({ ordered, ...settings }) => call("QueueService/ConfigureQueue", {
+      ...queue, settings: { ...settings, ordered: ordered === Boolean(current.ordered) ? undefined : ordered },
+    }),
   });
 }
 

@@ -47,7 +47,7 @@ function createTable() {
     ],
     action: "Create",
     async submit(values) {
-      const { stream } = await call("CatalogService/CreateStream", { ...values, settings: { compact: true } });
+      const { stream } = await call("CatalogService/CreateStream", { ...values, settings: { compact: true, table: true } });
       go("tables", { stream: stream.name });
     },
   });

@@ -3,6 +3,7 @@
 import { ApiError, call, hasCode } from "../../lib/api.js";
 import { decode, encode } from "../../lib/bytes.js";
 import { formDialog } from "../../lib/form.js";
+import { parseDuration } from "../../lib/format.js";
 import { describe, toast } from "../../lib/ui.js";
 
 /** @param {import("./stats.js").Stream} stream @param {string} shard The shard to propose, or "". */
@@ -15,9 +16,11 @@ export function appendRecord(stream, shard) {
       { name: "format", label: "Format", type: "select", half: true, options: [["text", "Text or JSON"], ["base64", "Base64 key and value"], ["null", "Null value"]] },
       { name: "shard", label: "Shard", type: "select", half: true, value: shard, options: [["", "Automatic"], ...shardOptions(stream)] },
       { name: "headers", label: "Headers", type: "textarea", placeholder: "content-type: application/json", hint: "One on each line, as name: value.", parse: parseHeaders },
+      { name: "delay", label: "Delay", placeholder: "none", hint: "Queues deliver the record only after this time.", parse: parseDuration },
     ],
     action: "Append",
-    async submit({ key, value = "", format, shard, headers }) {
+    async submit({ key, value = "", format, shard, headers = [], delay }) {
+      if (delay) headers.push({ key: "varve-delay", value: encode(delay) });
       if (format === "null" && value) throw new Error("Clear the value, or choose another format.");
       const bytes = format === "base64" ? checkBase64 : encode;
       const record = { key: key && bytes(key), value: format === "null" ? undefined : bytes(value), headers };

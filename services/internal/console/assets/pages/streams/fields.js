@@ -14,12 +14,13 @@ const kinds = {
   count: { text: (/** @type {string | undefined} */ n) => (n === undefined ? "" : count(n)), parse: parseCount, zero: "0" },
 };
 
-/** @type {{name: string, label: string, kind: keyof kinds, hint: string, compacted?: boolean, unlimited?: string}[]} */
+/** @type {{name: string, label: string, kind: keyof kinds, hint: string, compacted?: boolean, ifSet?: boolean, unlimited?: string}[]} */
 const all = [
   { name: "retentionAge", label: "Retention age", kind: "duration", hint: "Older records are deleted.", unlimited: "unlimitedAge" },
   { name: "retentionBytes", label: "Retention size", kind: "size", hint: "A larger shard loses its oldest records.", unlimited: "unlimitedBytes" },
   { name: "retentionRecords", label: "Retention records", kind: "count", hint: "A longer shard loses its oldest records." },
   { name: "maxRecordBytes", label: "Largest record", kind: "size", hint: "Larger values are refused." },
+  { name: "maxBatchBytes", label: "Largest Kafka batch", kind: "size", hint: "Kafka clients call it max.message.bytes.", ifSet: true },
   { name: "segmentBytes", label: "Segment size", kind: "size", hint: "Records are uploaded at this size." },
   { name: "segmentAge", label: "Segment age", kind: "duration", hint: "Records are uploaded by this age." },
   { name: "producersMax", label: "Producers", kind: "count", hint: "Idempotent producers per shard." },
@@ -30,7 +31,7 @@ const all = [
 
 /** Returns the settings that apply, as text. @param {Settings} [own] @param {Settings} [effective] */
 export function describeSettings(own = {}, effective = {}) {
-  return all.filter((s) => effective.compact || !s.compacted).map((s) => {
+  return all.filter((s) => (effective.compact || !s.compacted) && (own[s.name] || !s.ifSet)).map((s) => {
     const text = (/** @type {string | undefined} */ value) => (value === kinds[s.kind].zero ? "" : kinds[s.kind].text(value));
     return { ...s, own: s.unlimited && own[s.unlimited] ? unlimited : text(own[s.name]),
       effective: text(effective[s.name]) || (s.name.startsWith("retention") ? unlimited : "") };

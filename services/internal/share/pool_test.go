@@ -1,4 +1,4 @@
-package table
+package share
 
 import "testing"
 
@@ -6,13 +6,13 @@ import "testing"
 //
 // Rows: V6
 func TestManySmallIndexesDoNotEvictThoseOfAnotherNamespace(t *testing.T) {
-	p := pool{limit: 100}
-	p.add("many", 1000)
-	if !p.admits("other", 25) {
+	p := Pool{Limit: 100}
+	p.Add("many", 1000)
+	if !p.Admits("other", 25) {
 		t.Fatal("the second namespace was refused a quarter of the limit")
 	}
-	p.add("other", 25)
-	if many, other := p.overflows("many"), p.overflows("other"); !many || other {
+	p.Add("other", 25)
+	if many, other := p.Overflows("many"), p.Overflows("other"); !many || other {
 		t.Errorf("the first namespace overflows: %t, and the second: %t; want only the first", many, other)
 	}
 }

@@ -1,0 +1,49 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/reader"
+)
+
+// This file keeps a broker that reads a shard's archive from serving records that the leader has trimmed
+// since it last wrote a manifest.
+
+// startWait is how long a read of the archive waits for the leader.
+const startWait = 2 * time.Second
+
+// confirmedStart returns the first offset of a shard. The archive can be read without a leader, so if none
+// answers, it returns what this broker's replica knows.
+func (c *core) confirmedStart(ctx context.Context, id meta.ShardID) meta.Offset {
+	if _, silent := c.leaderless.Get(id); silent {
+		return c.broker.KnownEnds(id).Start
+	}
+	asking, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	if start, known := c.broker.Reads().KnownStart(asking, id); known {
+		return start
+	}
+	start, err := c.queues.Start(asking, id) // Unlike a check of the tail, no quota refuses this call.
+	if err != nil && asking.Err() != nil && ctx.Err() == nil {
+		c.leaderless.Put(id, struct{}{})
+	}
+	return max(start, c.broker.KnownEnds(id).Start)
+}
+
+// openArchived is [reader.Service.OpenAt] for a client.
+func (c *core) openArchived(ctx context.Context, id meta.ShardID, from meta.Offset) (*reader.Cursor, error) {
+	cursor, err := c.broker.Reads().OpenAt(ctx, id, from)
+	if err != nil || !cursor.Detached() {
+		return cursor, err
+	}
+	ends, _ := cursor.Ends() // It does not fail for a detached cursor.
+	start := c.confirmedStart(ctx, id)
+	if start > ends.Start && start >= ends.Tail { // The archive has nothing left.
+		cursor.Close()
+		return c.broker.Reads().Open(ctx, id)
+	}
+	cursor.RaiseStart(start)
+	return cursor, nil
+}

@@ -1,0 +1,67 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/queue"
+)
+
+// Observer does the work of tables and queues that must not wait for a client.
+type Observer interface {
+	// MaintainTable runs in a goroutine of its own when this broker begins to lead a shard of a table.
+	MaintainTable(t *Term, st Stream, shard uint32)
+	// NextKeyExpiry returns when a shard of a table that is about to hibernate must wake, or 0.
+	NextKeyExpiry(ctx context.Context, t *Term, st Stream, shard uint32) (meta.Micros, error)
+	// ResumeQueue is [queue.Service.Resume]. It is called under the shard's lock.
+	ResumeQueue(q queue.Ref, id meta.ShardID)
+}
+
+// Observe sets the observer, and tells it of the shards that are led already.
+func (b *Broker) Observe(o Observer) {
+	b.observer.Store(&o)
+	for _, s := range b.shards.led() {
+		s.announceLocking()
+	}
+}
+
+func (s *shard) announceLocking() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.announce()
+}
+
+// announce tells the observer of a shard that has begun to serve. s.mu is held.
+func (s *shard) announce() {
+	o := s.b.observer.Load()
+	if o == nil || s.gone != nil || s.id.Stream.Internal() {
+		return
+	}
+	for _, p := range s.durable.Positions("") {
+		if queue.NeedsLane(p.Queue, s.seen.Start) {
+			(*o).ResumeQueue(queue.Ref{Stream: s.id.Stream, Incarnation: s.id.Incarnation, Group: p.Group}, s.id)
+		}
+	}
+	if !s.config().Table {
+		return
+	}
+	if t, err := s.termLocked(); err == nil {
+		t.Go(func() {
+			st, _ := s.knownStream()
+			(*o).MaintainTable(t, st, s.id.Shard)
+		})
+	}
+}
+
+func (s archiveShard) NextKeyExpiry(ctx context.Context) (meta.Micros, error) {
+	o := s.b.observer.Load()
+	st, _ := s.knownStream()
+	if o == nil || !st.Config.Table {
+		return 0, nil
+	}
+	t, err := s.term()
+	if err != nil {
+		return 0, err
+	}
+	return (*o).NextKeyExpiry(ctx, t, st, s.id.Shard)
+}

@@ -1,0 +1,143 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/sdk"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+// queueSummary is one line of "varve queue list".
+type queueSummary struct {
+	Stream      string `json:"stream"`
+	Group       string `json:"group"`
+	Backlog     uint64 `json:"backlog"`
+	Leased      uint64 `json:"leased"`
+	Delayed     uint64 `json:"delayed"`
+	DeadLetters uint64 `json:"deadLetters"`
+	Ordered     bool   `json:"ordered"`
+	Paused      bool   `json:"paused"`
+}
+
+func queueList() *cobra.Command {
+	r, namespace := &remote{}, ""
+	cmd := &cobra.Command{
+		Use:     "list [[NAMESPACE/]STREAM]",
+		Short:   "List queues with their backlogs and dead letters",
+		Long:    "List the queues of a stream. Without one, the command asks every stream that you may consume.",
+		Example: "  varve queue list\n  varve queue list jobs",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 && cmd.Flags().Changed("namespace") {
+				return usage("--namespace cannot be used with a stream: write NAMESPACE/STREAM")
+			}
+			return r.call(cmd, func(c *sdk.Client) (err error) {
+				var all []queueSummary
+				if len(args) > 0 {
+					all, err = queuesOf(cmd.Context(), c, qualifyStream(args[0]))
+				} else {
+					all, err = allQueues(cmd.Context(), c, namespace)
+				}
+				if err != nil {
+					return err
+				}
+				return r.printQueues(cmd, all)
+			})
+		},
+	}
+	r.bindCall(cmd)
+	cmd.Flags().StringVar(&namespace, "namespace", "", "list only the queues of this namespace")
+	return reportInterruption(cmd)
+}
+
+func allQueues(ctx context.Context, c *sdk.Client, namespace string) ([]queueSummary, error) {
+	namespaces := []string{namespace}
+	if namespace == "" {
+		namespaces = nil
+		for n, err := range c.Namespaces(ctx, "") {
+			if err != nil {
+				return nil, err
+			}
+			namespaces = append(namespaces, n.GetName())
+		}
+	}
+	var streams []string
+	for _, name := range namespaces {
+		for s, err := range c.Streams(ctx, name, "") {
+			if err != nil {
+				return nil, err
+			}
+			streams = append(streams, s.GetName())
+		}
+	}
+	found := make([][]queueSummary, len(streams))
+	calls, ctx := errgroup.WithContext(ctx)
+	calls.SetLimit(16)
+	for i, stream := range streams {
+		calls.Go(func() (err error) {
+			found[i], err = queuesOf(ctx, c, stream)
+			if errors.Is(err, sdk.ErrDenied) || errors.Is(err, sdk.ErrNotFound) || errors.Is(err, sdk.ErrStreamDeleted) {
+				return nil
+			}
+			return err
+		})
+	}
+	err := calls.Wait()
+	return slices.Concat(found...), err
+}
+
+func queuesOf(ctx context.Context, c *sdk.Client, stream string) (all []queueSummary, _ error) {
+	names, err := c.Queues(ctx, stream)
+	for _, name := range names {
+		d, err := c.Queue(stream, name).Describe(ctx)
+		if errors.Is(err, sdk.ErrNotFound) {
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		all = append(all, summarizeQueue(stream, name, d))
+	}
+	return all, err
+}
+
+func summarizeQueue(stream, group string, d *varvev1.DescribeQueueResponse) queueSummary {
+	q := queueSummary{
+		Stream: stream, Group: group, DeadLetters: d.GetDeadLetters(), Ordered: d.GetSettings().GetOrdered(), Paused: d.GetSettings().GetPaused(),
+	}
+	for _, s := range append(d.GetShards(), d.GetRedriven()) {
+		q.Backlog, q.Leased, q.Delayed = q.Backlog+s.GetBacklog(), q.Leased+s.GetLeased(), q.Delayed+s.GetDelayed()
+	}
+	return q
+}
+
+func (r *remote) printQueues(cmd *cobra.Command, all []queueSummary) (err error) {
+	if r.json {
+		for i := 0; i < len(all) && err == nil; i++ {
+			err = printJSON(cmd.OutOrStdout(), all[i])
+		}
+		return err
+	}
+	if len(all) == 0 {
+		printLine(cmd.ErrOrStderr(), "varve: there are no queues")
+		return nil
+	}
+	return printText(cmd.OutOrStdout(), func(w io.Writer) {
+		printLine(w, "STREAM\tQUEUE\tBACKLOG\tLEASED\tDELAYED\tDEAD\tSTATE")
+		for _, q := range all {
+			state := "active"
+			if q.Paused {
+				state = "paused"
+			}
+			if q.Ordered {
+				state += ", ordered"
+			}
+			printLine(w, "%s\t%s\t%d\t%d\t%d\t%d\t%s", q.Stream, q.Group, q.Backlog, q.Leased, q.Delayed, q.DeadLetters, state)
+		}
+	})
+}

@@ -1,0 +1,62 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// This file makes keys expire in a table that no client uses.
+
+// maintainEvery is how often the index takes in plain appends.
+const maintainEvery = 10 * time.Second
+
+// Maintain keeps the index of a shard current until the term ends, so that its timer deletes the expired
+// keys. It reads nothing while the shard does not change, and so lets it hibernate.
+func (s *Service) Maintain(shard Shard, c *Config) {
+	l, ctx := s.leaderOf(shard, c), shard.Context()
+	if l.maintained.Swap(true) {
+		return
+	}
+	for pause := maintainEvery; ; {
+		select {
+		case s.builds <- struct{}{}:
+		case <-ctx.Done():
+			return
+		}
+		err := l.inspect(ctx, func() { pause = maintainEvery })
+		<-s.builds
+		if err != nil && ctx.Err() == nil {
+			s.metrics.failures.Inc()
+			pause *= 2
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Complete reports whether all records of a shard are known to be part of its table.
+func (s *Service) Complete(ctx context.Context, c *Config) (complete bool) {
+	l, err := s.lead(ctx, c)
+	return err == nil && l.inspect(ctx, func() { complete = !l.ignored }) == nil && complete
+}
+
+// NextExpiry returns when a shard next has a key to delete, or 0 for never.
+func (s *Service) NextExpiry(ctx context.Context, shard Shard, c *Config) (at meta.Micros, err error) {
+	l := s.leaderOf(shard, c)
+	err = l.inspect(ctx, func() {
+		if due := l.index.nextDeadline(); due != 0 && l.writer.fencedPause == 0 {
+			now, _ := s.opts.Host.EarliestTime()
+			at = max(now+meta.Micros(time.Duration(due-s.now()).Microseconds())+1, 1)
+		}
+	})
+	if errors.Is(err, ErrFull) {
+		return 0, nil
+	}
+	return at, err
+}
