@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -26,6 +28,8 @@ const (
 	queueWorkers = 16
 	queueValue   = 128
 	queuePairs   = 5
+	queueKeys    = 1000
+	queueDelayed = 1_000_000
 	// queueUnacked is the default limit of a Varve queue. NATS gets the same.
 	queueUnacked = 10_000
 	// queueAppend is the number of jobs that are appended before their acknowledgements are awaited.
@@ -45,7 +49,34 @@ type workQueue struct {
 // not wait for the confirmation of an ack before its next job. The systems take turns, and the figure
 // is the median of the ratios.
 func BenchmarkQueue(b *testing.B) {
-	ours, theirs := startVarveQueue(b), startNATSQueue(b)
+	compareQueues(b, varveQueue(b, startQueueCluster(b), "bench/jobs", false), startNATSQueue(b))
+}
+
+// BenchmarkOrderedQueue gives the row queue-ordered: the workload of BenchmarkQueue with order by key
+// over 1,000 keys, against a plain queue on the same cluster.
+func BenchmarkOrderedQueue(b *testing.B) {
+	client := startQueueCluster(b)
+	compareQueues(b, varveQueue(b, client, "bench/ordered", true), varveQueue(b, client, "bench/plain", false))
+}
+
+// BenchmarkDelayedQueue gives the row queue-delayed: that workload on a queue in which a million jobs
+// wait for one to two days, against a plain queue. The first measurement includes reading past them.
+func BenchmarkDelayedQueue(b *testing.B) {
+	const stream = "bench/delayed"
+	client := startQueueCluster(b)
+	delayed := varveQueue(b, client, stream, false)
+	records := slices.Repeat([]sdk.Record{{Value: make([]byte, queueValue)}}, queueAppend)
+	for range queueDelayed / queueAppend {
+		for i := range records {
+			records[i].Headers = []sdk.Header{sdk.Delay(24*time.Hour + rand.N(24*time.Hour))}
+		}
+		_, err := client.Append(b.Context(), stream, records)
+		mustSucceed(b, err)
+	}
+	compareQueues(b, delayed, varveQueue(b, client, "bench/plain", false))
+}
+
+func compareQueues(b *testing.B, ours, theirs workQueue) {
 	for b.Loop() {
 		ratios := make([]float64, queuePairs)
 		for i := range ratios {
@@ -99,8 +130,7 @@ func mustSucceed(b *testing.B, err error) {
 	}
 }
 
-func startVarveQueue(b *testing.B) workQueue {
-	const stream = "bench/jobs"
+func startQueueCluster(b *testing.B) *sdk.Client {
 	ctx := b.Context()
 	binary, err := server.TestBinary()
 	mustSucceed(b, err)
@@ -116,14 +146,25 @@ func startVarveQueue(b *testing.B) workQueue {
 	closeAtEnd(b, client.Close)
 	_, err = client.CreateNamespace(ctx, "bench", nil, "")
 	mustSucceed(b, err)
-	_, err = client.CreateStream(ctx, stream, sdk.CreateOptions{Shards: 1})
+	return client
+}
+
+// varveQueue creates a queue. The jobs of an ordered one have queueKeys keys in turn.
+func varveQueue(b *testing.B, client *sdk.Client, stream string, ordered bool) workQueue {
+	ctx, added := b.Context(), 0
+	_, err := client.CreateStream(ctx, stream, sdk.CreateOptions{Shards: 1})
 	mustSucceed(b, err)
 	queue := client.Queue(stream, "workers")
-	_, err = queue.Configure(ctx, sdk.QueueSettings{MaxUnfinished: queueUnacked})
+	_, err = queue.Configure(ctx, sdk.QueueSettings{MaxUnfinished: queueUnacked, Ordered: ordered})
 	mustSucceed(b, err)
 	return workQueue{
 		add: func(ctx context.Context, jobs int) error {
-			_, err := client.Append(ctx, stream, slices.Repeat([]sdk.Record{{Value: make([]byte, queueValue)}}, jobs))
+			records := slices.Repeat([]sdk.Record{{Value: make([]byte, queueValue)}}, jobs)
+			for i := 0; i < jobs && ordered; i++ {
+				records[i].Key = strconv.AppendInt(nil, int64(added%queueKeys), 10)
+				added++
+			}
+			_, err := client.Append(ctx, stream, records)
 			return err
 		},
 		work: func(ctx context.Context, acked func(error)) error {

@@ -74,6 +74,18 @@ suite("queues", async (scenario) => {
     await ui.fact("Lease", "2m");
     assert.deepEqual((await api("QueueService/DescribeQueue", queue)).settings, { lease: "120s", maxAttempts: 7, maxUnfinished: 500 });
 
+    await ui.click("Edit settings");
+    await ui.role("checkbox", "Order by key").check();
+    await ui.finish("Save", { "Job timeout": "5m" });
+    await ui.fact("Order", "by key");
+    await ui.fact("Job timeout", "5m");
+    await ui.click("Pause");
+    await ui.text("The queue is paused");
+    assert.equal((await api("QueueService/Receive", queue)).deliveries, undefined);
+    await ui.click("Resume");
+    await ui.role("button", "Pause").waitFor();
+    await receive(queue, 1);
+
     // A refresh may follow the delete.
     ui.expectFailure(404, "DescribeQueue");
     ui.expectFailure(404, "ListDeadLetters");
