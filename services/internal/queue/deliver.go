@@ -162,7 +162,7 @@ func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (pageReque
 			continue
 		}
 		r.Incarnation, r.Shard, r.Redriven = l.queue.Incarnation, l.id.Shard, l.id.Stream.Internal()
-		*out = append(*out, Delivery{Record: letter.Record, Receipt: r, Lease: settings.Lease, JobTimeout: settings.JobTimeout, Alone: alone})
+		*out = append(*out, Delivery{Record: letter.Record, Receipt: r, Lease: m.firstLease(), JobTimeout: settings.JobTimeout, Alone: alone})
 		*space -= letter.Size()
 	}
 	return pageRequest{}, err

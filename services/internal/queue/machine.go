@@ -157,8 +157,17 @@ func (m *machine) lease(now meta.Micros) Receipt {
 			s.limit += micros(aloneGrace)
 		}
 	}
-	m.setDeadline(s, min(now+meta.Micros(m.settings.LeaseMillis)*1000, s.limit))
+	m.setDeadline(s, now+micros(m.firstLease()))
 	return Receipt{Lineage: m.term.Lineage, Epoch: m.term.Epoch, Offset: s.offset, Attempt: s.failures + 1, Serial: s.serial}
+}
+
+// firstLease returns how long a lease lasts unless it is extended.
+func (m *machine) firstLease() time.Duration {
+	s := settingsOf(m.settings)
+	if s.JobTimeout == 0 {
+		return s.Lease
+	}
+	return min(s.Lease, s.JobTimeout+timeoutGrace)
 }
 
 func (m *machine) setDeadline(s *slot, until meta.Micros) {
