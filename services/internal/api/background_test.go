@@ -3,6 +3,7 @@ package api_test
 import (
 	"fmt"
 	"net/http"
+	"sync"
 	"testing"
 	"time"
 
@@ -89,6 +90,30 @@ func TestNoBrokerServesATrimmedRecord(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+func TestAReadOfTheArchiveWaitsForALeaderThatRestarts(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 4}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("n/s", 1)[0]
+		c.Archive(id, "a", "b", "c")
+		c.Advance(2 * time.Second) // A follower that does not know of the archive yet would forward the read.
+		leader := c.Leader(id)
+		_, err := leader.Client.Streams.Trim(t.Context(), &varvev1.TrimRequest{Stream: "n/s", Before: 2})
+		c.Must(err)
+		leader.Kill()
+		var reads sync.WaitGroup
+		defer reads.Wait()
+		for _, n := range c.Running() {
+			reads.Go(func() {
+				page, err := n.Client.Streams.Read(t.Context(), &varvev1.ReadRequest{Stream: "n/s", Start: &varvev1.ReadRequest_FromStart{FromStart: true}})
+				if got := len(page.GetRecords()); err != nil || got != 1 {
+					t.Errorf("broker %s serves %d records (error %v), want the one after the trim", n.ID, got, err)
+				}
+			})
+		}
+		time.Sleep(200 * time.Millisecond) // This is the length of the outage.
+		leader.Start()
 	})
 }
 
