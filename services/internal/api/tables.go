@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -14,13 +13,11 @@ import (
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/quota"
 	"github.com/varve-io/varve/services/internal/table"
-	"github.com/varve-io/varve/services/internal/ttlcache"
 )
 
 // Tables holds the operations on the keys of tables. A table is a compacted stream.
 type Tables struct {
 	*core
-	marked *ttlcache.Cache[meta.ShardID, struct{}] // See markTable.
 }
 
 // The types of package table that protocols need.
@@ -43,7 +40,7 @@ type TableForwarder interface {
 
 func newTables(c *core) Tables {
 	c.tables = table.New(table.Options{Host: tableHost{c.broker}, Memory: c.opts.TableMemory, Now: c.opts.Now, Views: newBatchCodec().Views})
-	return Tables{c, ttlcache.New[meta.ShardID, struct{}](time.Minute, 10_000)}
+	return Tables{c}
 }
 
 // TableMetrics returns the metrics of the tables that this broker leads.
@@ -111,9 +108,6 @@ func (s Tables) Execute(ctx context.Context, p access.Principal, r KeysRequest) 
 		}
 		if err == nil {
 			results, err = s.tables.Execute(ctx, shard, r.Ops)
-		}
-		if err == nil && verb == access.Append && results[0].Err == nil {
-			s.markTable(ctx, t, shard)
 		}
 		size := 0
 		for i := range results {

@@ -98,7 +98,6 @@ func (a *applier) record(r *batch.View) {
 	switch {
 	case !a.shard.holds(r.Key):
 		a.service.metrics.ignored.Inc()
-		a.ignored = true
 		return
 	case r.Value == nil:
 		a.index.delete(r.Key)

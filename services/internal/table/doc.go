@@ -2,8 +2,8 @@
 //
 // The log is the only durable state. The leader of a shard keeps an index from each key to the
 // offset of its newest record. It builds the index at the first use in a term, or in [Service.Maintain],
-// and drops it when
-// the term ends. The package sees a shard through [Shard], and replication knows nothing of tables.
+// and drops it when the term ends.
+// The package sees a shard through [Shard], and replication knows nothing of tables.
 //
 // # Reads and writes
 //

@@ -49,7 +49,6 @@ type state struct {
 	// lostBelow is the first offset after the last trim that may have removed keys.
 	lostBelow meta.Offset
 
-	ignored bool    // Some records are not part of the table.
 	built   bool    // The index has reached the end of the log at some time.
 	current instant // When it last had, or else when the build began.
 	doubted bool    // Some deadlines are too late, because the clock was in doubt.

@@ -40,12 +40,6 @@ func (s *Service) Maintain(shard Shard, c *Config) {
 	}
 }
 
-// Complete reports whether all records of a shard are known to be part of its table.
-func (s *Service) Complete(ctx context.Context, c *Config) (complete bool) {
-	l, err := s.lead(ctx, c)
-	return err == nil && l.inspect(ctx, func() { complete = !l.ignored }) == nil && complete
-}
-
 // NextExpiry returns when a shard next has a key to delete, or 0 for never.
 func (s *Service) NextExpiry(ctx context.Context, shard Shard, c *Config) (at meta.Micros, err error) {
 	l := s.leaderOf(shard, c)

@@ -64,17 +64,16 @@ func TestATableRefusesTheRecordsThatItWouldIgnore(t *testing.T) {
 				}
 			}
 		}
-		for _, name := range []string{"used-as-table", "other-partitioner"} {
-			c.CreateWith(&varvev1.CreateStreamRequest{Stream: "default/" + name, Shards: 2, Settings: &varvev1.StreamSettings{Compact: new(true)}})
-			if name == "other-partitioner" {
-				misplace(name, true)
-			}
-			table, err := client.Table(ctx, name)
-			c.Must(err)
-			testTable{table, t}.put("k", "v")
-			misplace(name, name == "other-partitioner")
-		}
-		_, err := client.CreateTable(ctx, "table", sdk.CreateOptions{Shards: 2})
+		// Writing a key must not stop the producers that a compacted stream already has.
+		c.CreateWith(&varvev1.CreateStreamRequest{Stream: "default/compacted", Shards: 2, Settings: &varvev1.StreamSettings{Compact: new(true)}})
+		table, err := client.Table(ctx, "compacted")
+		c.Must(err)
+		testTable{table, t}.put("k", "v")
+		misplace("compacted", true)
+		_, err = c.Any().Client.Catalog.UpdateStream(ctx, &varvev1.UpdateStreamRequest{Stream: "compacted", Settings: &varvev1.StreamSettings{Table: new(true)}})
+		c.Must(err)
+		misplace("compacted", false)
+		_, err = client.CreateTable(ctx, "table", sdk.CreateOptions{Shards: 2})
 		c.Must(err)
 		misplace("table", false)
 	})
