@@ -2,10 +2,11 @@ package archive
 
 import (
 	"cmp"
-	"github.com/varve-io/varve/services/internal/share"
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/varve-io/varve/services/internal/share"
 )
 
 const (
