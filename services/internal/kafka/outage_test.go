@@ -74,7 +74,8 @@ func TestASlowOffsetFetchGetsARetriableCodeBeforeTheClientGivesUp(t *testing.T) 
 			}
 		}
 		stalled.Store(false)
-		m.wantPosition("slow", 0, 1)
+		m.wantPosition("slow", 0, -1)
+		m.wantPosition("other", 0, 1)
 	})
 }
 
