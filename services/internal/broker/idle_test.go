@@ -116,7 +116,10 @@ func idleBytes(t testing.TB, streams int) (held, open int64) {
 }
 
 func TestIdleStreamsAreSmall(t *testing.T) {
-	held, open := idleBytes(t, 1000) // Enough that the node's own memory adds little to each.
+	const streams = 1000
+	held, open := idleBytes(t, streams)
+	fixedHeld, fixedOpen := idleBytes(t, 1) // The node's own memory belongs to no stream.
+	held, open = held-fixedHeld/streams, open-fixedOpen/streams
 	t.Logf("%d bytes a stream that is held, %d open", held, open)
 	if min(held, open) < 200 {
 		t.Errorf("%d and %d bytes are less than a shard's own struct: the killed node is still reachable", held, open)
