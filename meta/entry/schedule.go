@@ -95,19 +95,19 @@ func (d *Decoder) Schedule() (s Schedule) {
 // ScheduleChange follows the schedule whose sequence is one lower. Each of its spans replaces the one
 // with the same First, or removes it if Count is 0.
 //
-//	schedule | deferred ranges | reopened ranges | varint trimmed
+//	schedule | deferred ranges | reopened ranges | varint removed
 type ScheduleChange struct {
 	Schedule
 	Deferred []Range // These records begin to wait, and are marked done.
 	Reopened []Range // Then these, which are due, lose that mark.
-	Trimmed  uint64  // The number of records that were trimmed while they waited.
+	Removed  uint64  // The number of records that left the shard unfinished, although they are marked done.
 }
 
 func (c *ScheduleChange) append(b []byte) []byte {
 	if c == nil {
 		return b
 	}
-	return binary.AppendUvarint(AppendRanges(AppendRanges(c.AppendTo(b), c.Deferred), c.Reopened), c.Trimmed)
+	return binary.AppendUvarint(AppendRanges(AppendRanges(c.AppendTo(b), c.Deferred), c.Reopened), c.Removed)
 }
 
 func (d *Decoder) scheduleChange() *ScheduleChange {
@@ -115,5 +115,5 @@ func (d *Decoder) scheduleChange() *ScheduleChange {
 	if s.Sequence == 0 {
 		return nil
 	}
-	return &ScheduleChange{Schedule: s, Deferred: d.Ranges(), Reopened: d.Ranges(), Trimmed: d.uvarint(uint64(meta.MaxOffset))}
+	return &ScheduleChange{Schedule: s, Deferred: d.Ranges(), Reopened: d.Ranges(), Removed: d.uvarint(uint64(meta.MaxOffset))}
 }

@@ -177,7 +177,7 @@ func describeBacklog(s *varvev1.QueueShard) string {
 		text += fmt.Sprintf("; %d not stored as dead letters yet", n)
 	}
 	if n := s.GetRemoved(); n > 0 {
-		text += fmt.Sprintf("; %d trimmed before they were finished", n)
+		text += fmt.Sprintf("; %d trimmed or compacted before they were finished", n)
 	}
 	if s.GetLowOnSpace() {
 		text += "; delivery waits because the shard has little space left for the state of its groups and queues: finish some records, or delete groups that are not used"

@@ -91,8 +91,8 @@ func TestGroupsAndQueuesReachTheEndOfACompactedStream(t *testing.T) {
 		}
 		c.same("a queue", got, 2, 3, 5, 8)
 		described, err := queue.Describe(t.Context())
-		if err != nil || described.GetShards()[0].GetBacklog() != 0 {
-			t.Errorf("queue = %v (error %v), want no backlog", described, err)
+		if err != nil || described.GetShards()[0].GetBacklog() != 0 || described.GetShards()[0].GetRemoved() != 7 {
+			t.Errorf("queue = %v (error %v), want no backlog and 7 of 11 records removed", described, err)
 		}
 	})
 }

@@ -75,7 +75,7 @@ type ShardStatus struct {
 	Scheduled   uint64      // The part of Delayed that waits for the time in a header.
 	NextDue     meta.Micros // None of those is due earlier.
 	Dying       uint64      // Records that wait to be stored as dead letters.
-	Removed     uint64      // Records that were trimmed before they were finished.
+	Removed     uint64      // Records that were trimmed or compacted before they were finished.
 	AtLimit     bool        // New records wait because too many are unfinished.
 	LowOnSpace  bool        // They would wait even with a higher Settings.MaxUnfinished; see [State.Crowded].
 }

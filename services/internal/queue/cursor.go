@@ -181,9 +181,24 @@ func (m *machine) take() *slot {
 func (m *machine) skip(next meta.Offset) {
 	if len(m.ready) > 0 {
 		m.store(m.take(), entry.Done, 0)
+		m.countRemoved(1)
 		return
 	}
+	unfinished := next - m.cursor
+	for i := 0; i < len(m.ahead) && m.ahead[i].First < next; i++ {
+		if r := m.ahead[i]; r.Failures == entry.Done && r.Next > m.cursor {
+			unfinished -= min(r.Next, next) - max(r.First, m.cursor)
+		}
+	}
+	m.countRemoved(uint64(unfinished))
 	m.next.needed = true
 	m.next.ranges = append(m.next.ranges, entry.Range{First: m.cursor, Next: next, Failures: entry.Done})
 	m.cursor = next
+}
+
+// countRemoved counts records that the next entry marks done although no worker has finished them.
+func (m *machine) countRemoved(n uint64) {
+	if m.schedules && (!m.crowded || m.schedule.stored.Sequence > 0) { // A full shard would refuse a first schedule.
+		m.schedule.edit().Removed += n
+	}
 }

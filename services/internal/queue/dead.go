@@ -69,6 +69,7 @@ func sleep(ctx context.Context, d time.Duration) {
 type appendedLetters struct {
 	shard   meta.ShardID // It is zero if none of the records needed a letter.
 	offsets []meta.Offset
+	removed uint64 // How many of them compaction has removed.
 }
 
 // appendSomeLetters appends about a page of dying records to the dead-letter stream.
@@ -116,6 +117,7 @@ func (l *lane) appendSomeLetters(ctx context.Context) (out appendedLetters, err 
 		return out, err
 	}
 	l.service.metrics.letters.WithLabelValues("stored").Add(float64(len(letters)))
+	out.removed = uint64(len(dying) - len(letters))
 	for i := range dying {
 		out.offsets = append(out.offsets, dying[i].offset)
 	}
@@ -147,6 +149,9 @@ func (l *lane) markDead(ctx context.Context, a *appendedLetters) error {
 	defer l.unlock()
 	for _, offset := range a.offsets {
 		l.machine.letterStored(offset)
+	}
+	if a.removed > 0 {
+		l.machine.countRemoved(a.removed)
 	}
 	a.offsets = nil
 	return nil

@@ -146,7 +146,7 @@ func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (pageReque
 		}
 		letter, next := p.find(offset)
 		if letter == nil || letter.Omitted {
-			if letter != nil {
+			if letter != nil && !m.schedules { // Otherwise the machine counts it.
 				l.service.metrics.removed.Inc()
 			}
 			m.skip(next)

@@ -20,6 +20,8 @@ const (
 	linger = 10 * time.Second
 	// lingerDying replaces linger while dead letters cannot be stored. The next lane tries again.
 	lingerDying = 10 * time.Minute
+	// warnEvery is the least time between two warnings about removed records.
+	warnEvery = time.Minute
 )
 
 // lane drives the machine of one queue in one shard. Its goroutine writes the entries and ends
@@ -45,7 +47,8 @@ type lane struct {
 	users   int
 	used    time.Time
 	wakeAt  meta.Micros // When the goroutine runs next at the latest.
-	removed uint64      // The last count of trimmed records that was reported.
+	removed uint64      // The last count of removed records that was reported.
+	warned  time.Time   // When removed records were last logged.
 
 	pageBytes int   // The size of the pages after the last take.
 	counted   int64 // What the lane has added to the service's memory.
@@ -79,8 +82,11 @@ func (l *lane) refresh() (State, <-chan struct{}, error) {
 	l.machine.schedules = st.Schedules || st.Position.Queue.Schedule.Sequence > 0
 	if removed := st.Position.Queue.Removed; removed > l.removed {
 		l.service.metrics.removed.Add(float64(removed - l.removed))
-		l.service.log.Warn("records were trimmed before a queue finished them; raise the stream's retention or add workers",
-			"stream", l.queue.Stream.String(), "shard", l.id.Shard, "group", l.queue.Group, "records", removed-l.removed)
+		if time.Since(l.warned) >= warnEvery {
+			l.warned = time.Now()
+			l.service.log.Warn("records were removed before a queue finished them; raise the stream's retention or compaction lag, or add workers",
+				"stream", l.queue.Stream.String(), "shard", l.id.Shard, "group", l.queue.Group, "records", removed-l.removed, "total", removed)
+		}
 		l.removed = removed
 	}
 	return st, committed, nil

@@ -19,7 +19,7 @@ func newMetrics() *metrics {
 	}
 	m := &metrics{
 		delivered: prometheus.NewCounter(prometheus.CounterOpts{Name: "varve_queue_deliveries_total", Help: "Records leased to workers, including repeated deliveries."}),
-		removed:   prometheus.NewCounter(prometheus.CounterOpts{Name: "varve_queue_removed_records_total", Help: "Records that were trimmed before a queue finished them."}),
+		removed:   prometheus.NewCounter(prometheus.CounterOpts{Name: "varve_queue_removed_records_total", Help: "Records that were trimmed or compacted before a queue finished them."}),
 		outcomes: vec("varve_queue_leases_total", "Requests on leases and expiries of leases, by outcome: ack, nack, extend, reject, release, expired or stale.",
 			"outcome", "ack", "nack", "extend", "reject", "release", "stale"),
 		letters:  vec("varve_queue_dead_letters_total", "Dead letters, by event: stored, redriven or discarded.", "event", "stored", "redriven", "discarded"),

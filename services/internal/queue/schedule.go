@@ -202,10 +202,8 @@ func (c *schedule) endScan(s *scan, complete bool) {
 	if !complete {
 		return
 	}
-	if s.of.first < s.from {
-		c.edit().Trimmed += s.of.count - min(s.of.count, s.found.count)
-	} else if s.of.summary() != s.found.summary() {
-		c.edit()
+	if s.of.summary() != s.found.summary() {
+		c.edit().Removed += s.of.count - min(s.of.count, s.found.count)
 	}
 	*s.of = *s.found
 	c.shrunk(s.of)

@@ -323,8 +323,13 @@ func (s *simulation) finish() {
 		s.check(s.records[o].done, "Q7: offset %d is lost", o)
 	}
 	var lost, most uint64
-	for _, r := range s.records[:s.state.Start] {
-		if most++; !r.gap && !r.ackSent && !r.letter {
+	for o, r := range s.records {
+		for _, gone := range []bool{meta.Offset(o) < s.state.Start, r.gap} { // A trim that races with a skip counts the gap again.
+			if gone {
+				most++
+			}
+		}
+		if !r.ackSent && !r.letter {
 			lost++
 		}
 	}

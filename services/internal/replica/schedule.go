@@ -35,7 +35,7 @@ func (q *Queue) reschedule(c *entry.ScheduleChange, position, next meta.Offset) 
 	q.Schedule.Spans = clipSpans(spans, next)
 	q.Ranges = reopen(mergeRanges(q.Ranges, c.Deferred, position, next), c.Reopened)
 	// A trim may have moved the position past these records. Each counts either in a span or here.
-	q.Removed += c.Trimmed + countBelow(c.Reopened, position)
+	q.Removed += c.Removed + countBelow(c.Reopened, position)
 	q.Removed -= min(q.Removed, countBelow(c.Deferred, position))
 }
 

@@ -1190,7 +1190,7 @@ type QueueShard struct {
 	Delayed uint64 `protobuf:"varint,7,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	// The part of the backlog that waits to be stored as dead letters.
 	Dying uint64 `protobuf:"varint,8,opt,name=dying,proto3" json:"dying,omitempty"`
-	// The records that retention or a trim removed before they were finished.
+	// The records that retention, compaction or a trim removed before they were finished.
 	Removed uint64 `protobuf:"varint,9,opt,name=removed,proto3" json:"removed,omitempty"`
 	// Whether new records wait because too many records are unfinished.
 	AtLimit bool `protobuf:"varint,10,opt,name=at_limit,json=atLimit,proto3" json:"at_limit,omitempty"`

@@ -109,7 +109,7 @@ function progress({ parts, shards, redriven, settings, deadLetters }) {
     settings.paused && notice("warn", "The queue is paused, so workers get no records."),
     has("atLimit") && notice("warn", "New records wait, because too many are unfinished. ",
       has("lowOnSpace") ? "A shard has little space left for its groups and queues: delete those that are unused." : "Add workers, or raise the limit in the settings."),
-    removed > 0n && notice("warn", `Retention or a trim removed ${plural(removed, "unfinished record")}.`),
+    removed > 0n && notice("warn", `Retention, compaction or a trim removed ${plural(removed, "unfinished record")}.`),
     figures([
       ["Backlog", count(total(parts, "backlog")), redriven?.backlog && `${count(redriven.backlog)} redriven`],
       ["Leased", count(total(parts, "leased"))],
