@@ -3,6 +3,8 @@ package api
 import (
 	"cmp"
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -13,6 +15,9 @@ import (
 
 // coordinatorTimeout bounds a step on the coordinator that does not wait for other members.
 const coordinatorTimeout = 10 * time.Second
+
+// renewTimeout is the time after which a heartbeat looks up no further stream.
+const renewTimeout = 250 * time.Millisecond
 
 // Classic holds the operations on groups in which one member assigns the work. They run only on
 // the group's coordinator, and fail with [ClassNotLeader] elsewhere.
@@ -196,14 +201,41 @@ func (s Classic) Sync(ctx context.Context, p access.Principal, r ClassicSync) (S
 	return s.coordinator.SyncClassic(ctx, r)
 }
 
-// Heartbeat renews a member's session.
+// Heartbeat renews a member's session and the TTL of its streams.
 func (s Classic) Heartbeat(ctx context.Context, p access.Principal, r ClassicCaller) error {
 	ctx, cancel := context.WithTimeout(access.Continuing(unthrottled(ctx)), coordinatorTimeout)
 	defer cancel()
 	if err := s.authorizeClassic(ctx, p, r.Group); err != nil {
 		return err
 	}
-	return s.coordinator.HeartbeatClassic(ctx, r, s.memberGuard(ctx, p, r.Group))
+	var member ClassicMember
+	guard := s.memberGuard(ctx, p, r.Group)
+	err := s.coordinator.HeartbeatClassic(ctx, r, func(members []ClassicMember) error {
+		member = members[0]
+		return guard(members)
+	})
+	if err == nil || errors.Is(err, ErrRebalancing) {
+		s.useAssigned(ctx, r.Group, &member)
+	}
+	return err
+}
+
+// useAssigned renews the TTL of a member's streams, because a client does not fetch while its application
+// is busy. The order is random, so repeated calls reach all streams even if each runs out of time.
+func (s Classic) useAssigned(ctx context.Context, name GroupName, m *ClassicMember) {
+	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
+	defer cancel()
+	for stream := range m.Share.Shards {
+		if ctx.Err() != nil {
+			return
+		}
+		if _, authorized := slices.BinarySearch(m.Streams, stream); !authorized {
+			continue
+		}
+		if t, err := s.resolve(ctx, access.Describe, name.Stream(stream), 0); err == nil {
+			_ = s.use(ctx, &t) // The member learns of a delete when it fetches.
+		}
+	}
 }
 
 // Leave removes members. It returns for each of them nil, or why it was not removed.

@@ -170,7 +170,9 @@ func (s Classic) Positions(ctx context.Context, p access.Principal, name GroupNa
 	if err := s.commits.await(ctx, name); err != nil {
 		return nil, err
 	}
-	g, err := s.view(ctx, name)
+	asking, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+	g, firstNew, err := s.coordinator.ViewGrowth(asking, name)
 	if err == nil && all {
 		positions, err = s.allShards(ctx, p, g)
 	}
@@ -182,7 +184,7 @@ func (s Classic) Positions(ctx context.Context, p access.Principal, name GroupNa
 	for i := range positions {
 		at := &positions[i]
 		if at.Err == nil {
-			if !all && at.Offset == nil && addedSince(g, at) {
+			if !all && at.Offset == nil && addedSince(g, firstNew, at) {
 				at.Offset = new(meta.Offset)
 			}
 			continue
@@ -203,10 +205,17 @@ func (s Classic) Positions(ctx context.Context, p access.Principal, name GroupNa
 	return positions, nil
 }
 
-// addedSince reports whether members are about to read a shard that was added after their group first
-// committed to its stream. Without a position, a client would by default skip the records that it has so far.
-func addedSince(g *group.Group, at *ClassicPosition) bool {
-	return len(g.ClassicMembers()) > 0 && g.Incarnation(at.Stream) == at.id.Incarnation && at.Shard >= g.InitialShards(at.Stream)
+// addedSince reports whether members are about to read a shard that was added after their group began to
+// read its stream. Without a position, a client would by default skip the records that it has so far.
+func addedSince(g *group.Group, firstNew map[string]uint32, at *ClassicPosition) bool {
+	switch {
+	case len(g.ClassicMembers()) == 0:
+		return false
+	case g.Incarnation(at.Stream) == at.id.Incarnation && g.InitialShards(at.Stream) <= at.Shard:
+		return true
+	}
+	first, grown := firstNew[at.Stream] // The group's first commit may follow the growth.
+	return grown && at.Shard >= first
 }
 
 // allShards lists the shards of a group's streams that the caller may consume. The group may be nil.

@@ -17,6 +17,7 @@ type classicGroup struct {
 	sessions map[string]time.Time // When each stored member expires.
 	invited  map[string]time.Time // The ids that were given out, and until when they may join.
 	round    *round               // Nil unless members are joining.
+	assigned map[string]assignedStream
 
 	// While the group is syncing, the members that are not in synced are removed at syncBy.
 	syncBy time.Time
@@ -145,6 +146,9 @@ func (m *machine) setClassicTimers(now time.Time, g *Group) {
 		sessions[member.ID] = t
 	}
 	c.sessions = sessions
+	if len(members) == 0 || g.Classic.Phase == Stable {
+		c.noteAssignment(now, members)
+	}
 	if len(members) == 0 || g.Classic.Phase != Syncing {
 		c.syncBy, c.synced = time.Time{}, nil
 	} else if c.syncBy.IsZero() {

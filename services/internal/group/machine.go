@@ -132,7 +132,12 @@ func (m *machine) restartTimers(now time.Time) {
 		m.setTimers(now, m.groups[name])
 	}
 	for _, name := range slices.Collect(maps.Keys(m.classic)) {
+		assigned := m.classic[name].assigned
 		delete(m.classic, name)
+		for stream, s := range assigned { // The log does not say how long ago these shards were new.
+			assigned[stream] = assignedStream{shards: s.shards}
+		}
+		m.openClassic(name).assigned = assigned
 		m.setClassicTimers(now, m.groups[name])
 	}
 }

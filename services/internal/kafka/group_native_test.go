@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
 )
@@ -61,6 +63,45 @@ func TestMembersBeginAnAddedPartitionAtItsFirstRecord(t *testing.T) {
 		w.Fill(w.Grow("default/t", 3), 1)
 		m.wantPosition("t", 1, -1)
 		m.wantPosition("t", 2, 0)
+	})
+}
+
+func TestAGroupThatNeverCommitsReadsAnAddedPartitionFromItsFirstRecordOnce(t *testing.T) {
+	bubble(t, settings{}, func(_ *testing.T, w *world) {
+		w.createTopic("t", 1)
+		m := w.groupClient("g", "")
+		formGroup("t", m)
+		w.Fill(w.Grow("default/t", 2), 1)
+		m.beginJoin(m.joinRequest(5, "t"))
+		m.sync(m.endJoin().Members, func(int32) []byte { return groupAssignment("t", 1) })
+		m.wantPosition("t", 0, -1)
+		m.wantPosition("t", 1, 0)
+		m.beatFor(2 * time.Minute)
+		m.wantPosition("t", 1, -1)
+	})
+}
+
+func (m *groupClient) beatFor(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(3 * time.Second) {
+		m.wantCode("heartbeat", m.heartbeat(), kafka.CodeNone)
+	}
+}
+
+func TestAMemberThatDoesNotFetchKeepsAStreamWithATTL(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		client := w.Any().SDK()
+		_, err := client.CreateStream(t.Context(), "t", sdk.CreateOptions{TTL: 20 * time.Second})
+		w.Must(err)
+		m := w.groupClient("g", "")
+		formGroup("t", m)
+		m.beatFor(time.Minute)
+		_, err = client.GetStream(t.Context(), "t")
+		w.Must(err)
+		m.leave()
+		w.Eventually("the stream has expired", func() bool {
+			_, err := client.GetStream(t.Context(), "t")
+			return err != nil
+		})
 	})
 }
 
