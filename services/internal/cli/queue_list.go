@@ -3,8 +3,10 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
@@ -37,17 +39,17 @@ func queueList() *cobra.Command {
 			if len(args) > 0 && cmd.Flags().Changed("namespace") {
 				return usage("--namespace cannot be used with a stream: write NAMESPACE/STREAM")
 			}
-			return r.call(cmd, func(c *sdk.Client) (err error) {
+			return r.calls(cmd, func(c *sdk.Client) (err error) {
 				var all []queueSummary
 				if len(args) > 0 {
-					all, err = queuesOf(cmd.Context(), c, qualifyStream(args[0]))
+					all, err = r.queuesOf(cmd.Context(), c, qualifyStream(args[0]))
 				} else {
-					all, err = allQueues(cmd.Context(), c, namespace)
+					all, err = r.allQueues(cmd.Context(), c, namespace)
 				}
-				if err != nil {
+				if err != nil && len(all) == 0 {
 					return err
 				}
-				return r.printQueues(cmd, all)
+				return errors.Join(r.printQueues(cmd, all), err)
 			})
 		},
 	}
@@ -56,7 +58,10 @@ func queueList() *cobra.Command {
 	return reportInterruption(cmd)
 }
 
-func allQueues(ctx context.Context, c *sdk.Client, namespace string) ([]queueSummary, error) {
+// streamsIn returns the names of the streams of one namespace, or of all if it is empty.
+func (r *remote) streamsIn(ctx context.Context, c *sdk.Client, namespace string) ([]string, error) {
+	ctx, cancel := r.bounded(ctx)
+	defer cancel()
 	namespaces := []string{namespace}
 	if namespace == "" {
 		namespaces = nil
@@ -76,23 +81,45 @@ func allQueues(ctx context.Context, c *sdk.Client, namespace string) ([]queueSum
 			streams = append(streams, s.GetName())
 		}
 	}
-	found := make([][]queueSummary, len(streams))
-	calls, ctx := errgroup.WithContext(ctx)
+	return streams, nil
+}
+
+// maxUnreadable is the number of failed streams after which a list of all queues gives up.
+const maxUnreadable = 16
+
+// allQueues returns the queues of the streams that answer, and an error for each of the others.
+func (r *remote) allQueues(ctx context.Context, c *sdk.Client, namespace string) ([]queueSummary, error) {
+	streams, err := r.streamsIn(ctx, c, namespace)
+	if err != nil {
+		return nil, err
+	}
+	found, failed := make([][]queueSummary, len(streams)), make([]error, len(streams))
+	var failures atomic.Int32
+	var calls errgroup.Group
 	calls.SetLimit(16)
 	for i, stream := range streams {
 		calls.Go(func() (err error) {
-			found[i], err = queuesOf(ctx, c, stream)
-			if errors.Is(err, sdk.ErrDenied) || errors.Is(err, sdk.ErrNotFound) || errors.Is(err, sdk.ErrStreamDeleted) {
-				return nil
+			if failures.Load() >= maxUnreadable {
+				return errors.New("too many streams failed, so the remaining ones were not asked")
 			}
-			return err
+			found[i], err = r.queuesOf(ctx, c, stream)
+			if err != nil && !errors.Is(err, sdk.ErrDenied) && !errors.Is(err, sdk.ErrNotFound) && !errors.Is(err, sdk.ErrStreamDeleted) {
+				failed[i] = fmt.Errorf("listing the queues of %s: %w", stream, err)
+				failures.Add(1)
+			}
+			return nil
 		})
 	}
-	err := calls.Wait()
-	return slices.Concat(found...), err
+	err = calls.Wait()
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	return slices.Concat(found...), errors.Join(append(failed, err)...)
 }
 
-func queuesOf(ctx context.Context, c *sdk.Client, stream string) (all []queueSummary, _ error) {
+func (r *remote) queuesOf(ctx context.Context, c *sdk.Client, stream string) (all []queueSummary, _ error) {
+	ctx, cancel := r.bounded(ctx)
+	defer cancel()
 	names, err := c.Queues(ctx, stream)
 	for _, name := range names {
 		d, err := c.Queue(stream, name).Describe(ctx)
