@@ -18,6 +18,7 @@ type GroupPosition struct {
 	Trimmed     uint64    // records that the group had not read when Start moved past them
 	Queue       bool      // the group is a queue
 	Backlog     uint64    // the unfinished records of a queue
+	BeyondTail  bool      // a Kafka client committed beyond Tail, so Next moves with Tail until the next commit
 }
 
 // Behind is how many records the group has yet to read.
@@ -122,7 +123,7 @@ func groupPositions(list []*varvev1.GroupPosition) []GroupPosition {
 	for i, p := range list {
 		out[i] = GroupPosition{
 			Group: p.GetGroup(), Committed: p.GetCommitTime().AsTime(), Start: p.GetStartOffset(), Tail: p.GetTail(), Trimmed: p.GetTrimmed(),
-			Queue: p.QueueBacklog != nil, Backlog: p.GetQueueBacklog(),
+			Queue: p.QueueBacklog != nil, Backlog: p.GetQueueBacklog(), BeyondTail: p.GetBeyondTail(),
 			Next: Position{Shard: p.GetShard(), Offset: p.GetOffset(), Incarnation: p.GetIncarnation(), Lineage: p.GetLineage()},
 		}
 	}

@@ -39,6 +39,7 @@ type Position struct {
 	Start, Tail meta.Offset
 	Trimmed     uint64  // The number of records that were trimmed before the group read them.
 	Backlog     *uint64 // The unfinished records of a queue. It is nil for a consumer group.
+	BeyondTail  bool    // The committed offset is beyond the tail, so Offset moves with the tail.
 }
 
 // CommitPositions validates all commits and then applies them one by one, each on its shard's
@@ -171,6 +172,7 @@ func positionsOf(id meta.ShardID, stored broker.Positions) []Position {
 		out[i] = Position{
 			Group: g.Group, Incarnation: id.Incarnation, Lineage: stored.Lineage, Shard: id.Shard, Offset: g.Offset, CommitTime: g.Time,
 			Start: stored.Start, Tail: stored.Tail, Trimmed: uint64(max(stored.Start, g.Offset) - g.Offset),
+			BeyondTail: g.Committed() > g.Offset,
 		}
 		if g.Queue != nil {
 			out[i].Backlog = new(g.Unfinished(stored.Start, stored.Tail))

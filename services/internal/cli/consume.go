@@ -44,6 +44,12 @@ func (r *recordReader) consume(ctx context.Context) error {
 		from := positions[0].Next
 		g.committed, from.Offset = from.Offset, max(from.Offset, positions[0].Start)
 		start = sdk.FromPosition(from)
+		if positions[0].BeyondTail && !f.noCommit { // Otherwise the next run would skip what is appended until then.
+			r.meter.warnf("the position of group %s was beyond the end of the shard; it continues at offset %d", f.group, from.Offset)
+			if _, err := r.client.CommitPosition(asking, r.name, f.group, from, sdk.CommitOptions{Expected: &g.committed}); err != nil {
+				return fmt.Errorf(`%w; choose a position with "varve group reset"`, err)
+			}
+		}
 		if n := positions[0].Trimmed; n > 0 {
 			gone := unit.Count(n, "record") + " are gone"
 			if n == 1 {

@@ -412,7 +412,10 @@ type GroupPosition struct {
 	// The shard's lineage.
 	Lineage uint64 `protobuf:"varint,9,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	// Set only for a queue: its unfinished records. In ListPositions, shard 0 also counts the redriven ones.
-	QueueBacklog  *uint64 `protobuf:"varint,10,opt,name=queue_backlog,json=queueBacklog,proto3,oneof" json:"queue_backlog,omitempty"`
+	QueueBacklog *uint64 `protobuf:"varint,10,opt,name=queue_backlog,json=queueBacklog,proto3,oneof" json:"queue_backlog,omitempty"`
+	// A Kafka client has committed an offset beyond the tail. Until the next commit, the position moves with
+	// the tail up to that offset.
+	BeyondTail    bool `protobuf:"varint,11,opt,name=beyond_tail,json=beyondTail,proto3" json:"beyond_tail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -517,6 +520,13 @@ func (x *GroupPosition) GetQueueBacklog() uint64 {
 	return 0
 }
 
+func (x *GroupPosition) GetBeyondTail() bool {
+	if x != nil {
+		return x.BeyondTail
+	}
+	return false
+}
+
 var File_varve_v1_group_proto protoreflect.FileDescriptor
 
 const file_varve_v1_group_proto_rawDesc = "" +
@@ -550,7 +560,7 @@ const file_varve_v1_group_proto_rawDesc = "" +
 	"\f_incarnationB\b\n" +
 	"\x06_group\"N\n" +
 	"\x15ListPositionsResponse\x125\n" +
-	"\tpositions\x18\x01 \x03(\v2\x17.varve.v1.GroupPositionR\tpositions\"\xd9\x02\n" +
+	"\tpositions\x18\x01 \x03(\v2\x17.varve.v1.GroupPositionR\tpositions\"\xfa\x02\n" +
 	"\rGroupPosition\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x16\n" +
@@ -563,7 +573,9 @@ const file_varve_v1_group_proto_rawDesc = "" +
 	"\vincarnation\x18\b \x01(\x04R\vincarnation\x12\x18\n" +
 	"\alineage\x18\t \x01(\x04R\alineage\x12(\n" +
 	"\rqueue_backlog\x18\n" +
-	" \x01(\x04H\x00R\fqueueBacklog\x88\x01\x01B\x10\n" +
+	" \x01(\x04H\x00R\fqueueBacklog\x88\x01\x01\x12\x1f\n" +
+	"\vbeyond_tail\x18\v \x01(\bR\n" +
+	"beyondTailB\x10\n" +
 	"\x0e_queue_backlog2\xb8\x01\n" +
 	"\fGroupService\x12V\n" +
 	"\x0fCommitPositions\x12 .varve.v1.CommitPositionsRequest\x1a!.varve.v1.CommitPositionsResponse\x12P\n" +
