@@ -66,7 +66,7 @@ func cause(fields []zapcore.Field) error {
 
 // logger hands etcd's messages to slog, warnings and up, and its fatal ones to f.
 func logger(opt Options, f *failure) *zap.Logger {
-	return zap.New(&core{log: opt.Log, dir: opt.Dir, failed: f}, zap.WithFatalHook(f), zap.WithPanicHook(f))
+	return zap.New(&core{log: opt.Log, dir: opt.Dir, failed: f, repeats: new(repeats)}, zap.WithFatalHook(f), zap.WithPanicHook(f))
 }
 
 // core is the zap core behind that logger.
@@ -75,12 +75,14 @@ type core struct {
 	dir    string
 	failed *failure
 	fields []zapcore.Field
+
+	repeats *repeats
 }
 
 func (c *core) Enabled(l zapcore.Level) bool { return l >= zapcore.WarnLevel }
 
 func (c *core) With(fs []zapcore.Field) zapcore.Core {
-	return &core{log: c.log, dir: c.dir, failed: c.failed, fields: append(c.fields[:len(c.fields):len(c.fields)], fs...)}
+	return &core{log: c.log, dir: c.dir, failed: c.failed, repeats: c.repeats, fields: append(c.fields[:len(c.fields):len(c.fields)], fs...)}
 }
 
 func (c *core) Check(e zapcore.Entry, ce *zapcore.CheckedEntry) *zapcore.CheckedEntry {
@@ -113,7 +115,17 @@ func (c *core) Write(e zapcore.Entry, fs []zapcore.Field) error {
 	if idle[e.Message] {
 		return nil
 	}
+	admitted, suppressed := true, 0
+	if e.Level == zapcore.WarnLevel {
+		admitted, suppressed = c.repeats.admit(e.Message+peerOf(fs), e.Time)
+	}
+	if !admitted {
+		return nil
+	}
 	enc := zapcore.NewMapObjectEncoder()
+	if suppressed > 0 {
+		enc.AddInt("suppressed", suppressed)
+	}
 	for _, f := range append(c.fields[:len(c.fields):len(c.fields)], fs...) {
 		f.AddTo(enc)
 	}
