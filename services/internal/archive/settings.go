@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// settingsAge is how long a stream's settings are used before they are read again.
+	// settingsAge is how long a stream's settings are used before they are read again after a change.
 	settingsAge = time.Minute
 	// settingsPause is the time between two such reads.
 	settingsPause = time.Second / 64
@@ -24,6 +24,7 @@ const (
 type staleSettings struct {
 	ready   chan struct{}
 	retryAt atomic.Int64 // the moment before which [round.confirmSettings] does not read the catalog
+	trusted atomic.Int64 // settings that a shard took at this moment or later have missed no change
 
 	mu    sync.Mutex
 	queue []*Tracker
@@ -43,11 +44,19 @@ func (q *staleSettings) take() (all []*Tracker) {
 	return all
 }
 
-// queueIfStale has the stream's settings read again if they are old and the shard has something to archive.
+// SettingsChanged says that the settings of some stream or namespace have changed. A read that was under way
+// may still give a shard the earlier ones, so those that arrive within settingsAge are checked again too.
+func (a *Archiver) SettingsChanged() {
+	a.stale.trusted.Store(int64(a.clock.now() + moment(settingsAge)))
+}
+
+// queueIfStale has the stream's settings read again if they may have missed a change and the shard has
+// something to archive.
 func (t *Tracker) queueIfStale(now moment) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.read != 0 && t.dirty != 0 && t.read.age(now) >= settingsAge && !t.has(flagStale) {
+	doubtful := t.read != 0 && int64(t.read) < t.a.stale.trusted.Load()
+	if doubtful && t.dirty != 0 && t.read.age(now) >= settingsAge && !t.has(flagStale) {
 		t.set(flagStale, true)
 		t.a.stale.push(t)
 	}

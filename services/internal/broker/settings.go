@@ -68,6 +68,9 @@ func (w *settingsWatch) failed(err error) {
 
 func (w *settingsWatch) changed(c catalog.RowChange) {
 	w.b.streams.Changed(c)
+	if c.Updated {
+		w.b.archiver.SettingsChanged()
+	}
 	if c.Updated && (c.Name.Name == "" || w.b.shards.hasName(c.Name)) {
 		w.add(c.Name)
 	}

@@ -1,0 +1,41 @@
+package broker_test
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/memkv"
+	"github.com/varve-io/varve/services/servicetest"
+)
+
+// streamReads counts the reads of single streams.
+type streamReads struct {
+	catalog.KV
+	count atomic.Int64
+}
+
+func (s *streamReads) Get(ctx context.Context, key string) (catalog.KeyValue, bool, catalog.Revision, error) {
+	if strings.HasPrefix(key, "streams/idle/") {
+		s.count.Add(1)
+	}
+	return s.KV.Get(ctx, key)
+}
+
+func TestShardsThatWaitForTheirUploadDoNotPollTheirSettings(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		kv := &streamReads{KV: memkv.New(memkv.Options{})}
+		n := servicetest.Start(t, servicetest.Options{World: servicetest.World{KV: kv}, Defaults: catalog.StreamConfig{SegmentAge: time.Hour}})
+		populate(t, n, 10)
+		time.Sleep(3 * time.Minute) // The new namespace may count as a change.
+		kv.count.Store(0)
+		time.Sleep(5 * time.Minute)
+		if got := kv.count.Load(); got != 0 {
+			t.Errorf("the broker read streams %d times while nothing changed, want 0", got)
+		}
+	})
+}
