@@ -33,13 +33,14 @@ var rooms = []room{
 	{path: "sdk/link"},
 
 	{path: "wal", may: []string{"meta", "meta/entry", "wal/frame", "wal/vfs/..."}, tests: []string{"sdk/batch"}},
-	{path: "meta/catalog", may: []string{"meta", "meta/entry"}, tests: []string{"meta/memkv", "meta/etcdkv"}},
+	{path: "meta/internal/readscope"},
+	{path: "meta/catalog", may: []string{"meta", "meta/entry", "meta/internal/readscope"}, tests: []string{"meta/memkv", "meta/etcdkv"}},
 	{path: "tiering/segment", may: []string{"meta", "meta/entry", "sdk/batch"}},
 	{path: "tiering/pack", may: []string{"meta", "meta/entry", "tiering/segment"}, tests: []string{"sdk/batch"}},
 	{path: "sdk", may: []string{"sdk/proto/...", "sdk/batch", "sdk/link"}},
 	{path: "sdk/example", tests: []string{"sdk/...", "services/servicetest"}},
 
-	{path: "meta/etcdkv", may: []string{"meta", "meta/catalog/..."}, tests: []string{"infra/disk"}},
+	{path: "meta/etcdkv", may: []string{"meta", "meta/catalog/...", "meta/internal/readscope"}, tests: []string{"infra/disk"}},
 	{path: "meta/memkv", may: []string{"meta", "meta/catalog/..."}},
 	{path: "tiering", may: []string{"meta", "meta/entry", "sdk/batch", "tiering/bucket", "tiering/pack/...", "tiering/segment"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
 	{path: "tiering/witness", may: []string{"tiering/bucket", "tiering/bucket/s3"}, tests: []string{"tiering/bucket/...", "infra/minio"}},

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/internal/readscope"
 )
 
 // CreateStream describes a stream to create.
@@ -38,6 +39,7 @@ func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow,
 	}
 	tried := false
 	row, err = change(ctx, c, "create stream "+want.Name.String(), func() (StreamRow, error) {
+		ctx := readscope.New(ctx)
 		kv, found, _, err := c.kv.Get(ctx, streamKey(want.Name))
 		if err != nil {
 			return StreamRow{}, err
@@ -219,6 +221,17 @@ func (c *Catalog) Stream(ctx context.Context, n meta.StreamName) (StreamRow, err
 		err = cmp.Or(c.RequireName(ctx, "stream", n.Name), err)
 	}
 	return row, err
+}
+
+// StreamWithNamespace is [Catalog.Stream] and then [Catalog.Namespace], in fewer round trips.
+func (c *Catalog) StreamWithNamespace(ctx context.Context, n meta.StreamName) (StreamRow, NamespaceRow, error) {
+	ctx = readscope.New(ctx)
+	row, err := c.Stream(ctx, n)
+	if err != nil {
+		return StreamRow{}, NamespaceRow{}, err
+	}
+	ns, err := c.Namespace(ctx, n.Namespace)
+	return row, ns, err
 }
 
 func (c *Catalog) stream(ctx context.Context, n meta.StreamName) (StreamRow, error) {

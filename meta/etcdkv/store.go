@@ -15,6 +15,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/internal/readscope"
 )
 
 // sum is the checksum that stands before a value.
@@ -64,7 +65,7 @@ func (s *Store) Get(ctx context.Context, key string) (catalog.KeyValue, bool, ca
 		return catalog.KeyValue{}, false, 0, err
 	}
 	defer done()
-	r, err := s.client.Get(ctx, s.opt.Prefix+key)
+	r, err := s.firstKeys(ctx, s.opt.Prefix+key, "", 0, 0)
 	if err != nil {
 		return catalog.KeyValue{}, false, 0, translate(err, meta.ErrUnavailable)
 	}
@@ -112,6 +113,7 @@ func (s *Store) Range(ctx context.Context, q catalog.RangeRequest) (catalog.Page
 
 // Commit implements catalog.KV.
 func (s *Store) Commit(ctx context.Context, t catalog.Transaction) (catalog.Result, error) {
+	defer readscope.Of(ctx).SetCurrent(false)
 	if err := catalog.CheckTransaction(t); err != nil {
 		return catalog.Result{}, err
 	}

@@ -221,13 +221,14 @@ func (b *Broker) shard(ctx context.Context, id meta.ShardID) (*shard, error) {
 	defer b.shards.unpin(id.Stream)
 	// Begin to hold it, on the catalog's word: the row says that it was created,
 	// and no tombstone covers it.
-	if _, err := b.opts.Catalog.Shard(ctx, id); err != nil {
+	row, err := b.opts.Catalog.Shard(ctx, id)
+	if err != nil {
 		return nil, err
 	}
 	if b.opts.Cluster != nil {
 		// Not held for being asked for: only who leads or is named a member holds it.
 		s := newShard(b, id, 0, replica.NewDurable())
-		if _, err := s.grant(ctx, func() {}); elsewhere(err) {
+		if _, err := s.grant(ctx, row, func() {}); elsewhere(err) {
 			return nil, b.named(err)
 		}
 	}

@@ -188,7 +188,10 @@ func (s *shard) grantInTurn(ctx context.Context) (row catalog.ShardRow, stream S
 	}
 	endTurn := sync.OnceFunc(func() { <-s.b.grants })
 	defer endTurn()
-	if row, err = s.grant(ctx, endTurn); err == nil {
+	if row, err = s.b.opts.Catalog.Shard(ctx, s.id); err != nil {
+		return row, stream, err
+	}
+	if row, err = s.grant(ctx, row, endTurn); err == nil {
 		stream, err = s.b.streams.Load(ctx, s.id.Stream)
 	}
 	return row, stream, err
@@ -292,10 +295,10 @@ func waiting(st replica.Status) error {
 // grant brings the shard's row to where this boot leads it. Where another broker leads or
 // is to lead, the error is a [meta.NotLeader] that names it. It calls endTurn before it waits for
 // the bucket, whose outage must not hold up the elections of other shards.
-func (s *shard) grant(ctx context.Context, endTurn func()) (catalog.ShardRow, error) {
+// The caller has just read the row.
+func (s *shard) grant(ctx context.Context, row catalog.ShardRow, endTurn func()) (_ catalog.ShardRow, err error) {
 	cat := s.b.opts.Catalog
-	for {
-		row, err := cat.Shard(ctx, s.id)
+	for ; ; row, err = cat.Shard(ctx, s.id) {
 		if err != nil {
 			return row, err
 		}

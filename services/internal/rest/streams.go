@@ -78,14 +78,13 @@ func (x *exchange) createNew(c *creation) error {
 	if err != nil {
 		return err
 	}
+	var ends api.ShardEnds
 	if c.hasContent() {
-		if err := x.storeInitial(&st, c); err != nil {
+		if ends, err = x.storeInitial(&st, c); err != nil {
 			x.discardIfRefused(err, &st)
 			return err
 		}
-	}
-	ends, err := x.endsForWriter(&st)
-	if err != nil {
+	} else if ends, err = x.endsForWriter(&st); err != nil {
 		return api.OutcomeUnknown(err)
 	}
 	scheme := "http"
@@ -97,15 +96,16 @@ func (x *exchange) createNew(c *creation) error {
 	return nil
 }
 
-func (x *exchange) storeInitial(st *api.Stream, c *creation) error {
+// storeInitial stores the content of a PUT, and returns the end of the shard after it.
+func (x *exchange) storeInitial(st *api.Stream, c *creation) (api.ShardEnds, error) {
 	if err := checkSizes(st, c.records); err != nil {
-		return err
+		return api.ShardEnds{}, err
 	}
-	_, err := x.store(st, api.AppendRequest{
+	r, err := x.store(st, api.AppendRequest{
 		Stream: api.StreamRef{Name: x.name, Incarnation: &st.Incarnation}, Shard: new(uint32(0)),
 		Records: c.records, Close: c.closed, Writer: &api.Writer{ID: creatorID},
 	})
-	return err
+	return api.ShardEnds{Incarnation: r.Incarnation, Lineage: r.Lineage, Tail: r.Tail, Closed: r.Closed}, err
 }
 
 // confirmExisting answers a PUT request for a name that is taken.
@@ -122,9 +122,7 @@ func (x *exchange) confirmExisting(c *creation) error {
 	}
 	ends, err := x.endsForWriter(&st)
 	if err == nil && c.hasContent() && ends.Tail == 0 && !ends.Closed && strings.HasPrefix(st.Request, c.digest) {
-		if err = x.storeInitial(&st, c); err == nil {
-			ends, err = x.endsForWriter(&st)
-		}
+		ends, err = x.storeInitial(&st, c)
 	}
 	switch {
 	case err != nil:

@@ -82,13 +82,9 @@ func (c *Cache) cached(name meta.StreamName, incarnation meta.Incarnation) *Stre
 // Load reads a stream from the catalog and replaces the cached row.
 func (c *Cache) Load(ctx context.Context, name meta.StreamName) (Stream, error) {
 	growths := c.sum(slotsOf(name))
-	row, err := c.opts.Catalog.Stream(ctx, name)
+	row, ns, err := c.opts.Catalog.StreamWithNamespace(ctx, name)
 	if err != nil {
 		c.rows.Delete(name)
-		return Stream{}, err
-	}
-	ns, err := c.opts.Catalog.Namespace(ctx, name.Namespace)
-	if err != nil {
 		return Stream{}, err
 	}
 	s := c.Effective(row, ns.Config)
