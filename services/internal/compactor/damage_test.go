@@ -239,3 +239,27 @@ func TestTheCompactorRebuildsALostRoot(t *testing.T) {
 		w.checkAll()
 	})
 }
+
+func TestEarlierRootsAreDeletedOnlyIfTheNewestExists(t *testing.T) {
+	for _, draftToo := range []bool{false, true} {
+		inWorld(t, func(w *world) {
+			w.archive(8, w.create("a"))
+			p := w.start()
+			w.must(p.Round(w.Context()))
+			root := w.root()
+			w.must(w.bucket.Delete(w.Context(), []string{root.Published().String()}))
+			if draftToo {
+				w.must(w.bucket.Delete(w.Context(), []string{root.Draft().String()}))
+			}
+			time.Sleep(p.opts.Store.RootGrace())
+			p.reclaim(w.Context())
+			if len(w.keys(pack.RootFolder)) == 0 {
+				w.Fatalf("the bucket has no root after the deletions (draft lost: %t)", draftToo)
+			}
+			w.checkAll()
+			p.converge()
+			p.wantProblem("")
+			w.checkAll()
+		})
+	}
+}

@@ -114,11 +114,14 @@ func (c *Compactor) deleteUnder(ctx context.Context, root *pack.Root) error {
 	if err != nil {
 		return err
 	}
-	strays, err := c.strayRoots(ctx, root.Published(), stages)
+	listed, err := c.opts.Store.ListRoots(ctx)
+	if err == nil && !slices.Contains(listed, c.root.Published()) {
+		err = c.republishRoot(ctx) // Until then, a restore depends on an earlier root and its objects.
+	}
 	if err != nil {
 		return err
 	}
-	for _, stage := range slices.Concat(strays, stages) {
+	for _, stage := range slices.Concat(c.strayRoots(listed, root.Published(), stages), stages) {
 		var failed error
 		for keys := range slices.Chunk(stage, deleteChunk) {
 			refused, err := c.remove(ctx, keys)
@@ -136,15 +139,14 @@ func (c *Compactor) deleteUnder(ctx context.Context, root *pack.Root) error {
 
 // strayRoots returns one stage for each earlier root that the given stages lack: those of inherited
 // generations, and any that lies before a gap.
-func (c *Compactor) strayRoots(ctx context.Context, current pack.RootID, stages [][]string) (strays [][]string, _ error) {
-	ids, err := c.opts.Store.ListRoots(ctx)
-	for _, id := range ids {
+func (c *Compactor) strayRoots(listed []pack.RootID, current pack.RootID, stages [][]string) (strays [][]string) {
+	for _, id := range listed {
 		ours := id.Generation == current.Generation || id.Generation < c.deletes.inherited
 		if ours && id.Compare(current) < 0 && !slices.ContainsFunc(stages, func(keys []string) bool { return keys[0] == id.String() }) {
 			strays = append(strays, []string{id.String()})
 		}
 	}
-	return strays, err
+	return strays
 }
 
 // remove deletes objects while the catalog names this compactor's root. Refused says that the

@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,6 +42,15 @@ func (c *Compactor) openRoot(ctx context.Context, named catalog.PackRoot) error 
 		return err
 	}
 	c.named, c.root = named, root
+	return nil
+}
+
+// republishRoot publishes the compactor's root again if the bucket has lost it.
+func (c *Compactor) republishRoot(ctx context.Context) error {
+	_, err := c.loadRoot(ctx, c.named)
+	if err != nil {
+		return cmp.Or(c.stillNamed(c.named)(ctx), err)
+	}
 	return nil
 }
 
