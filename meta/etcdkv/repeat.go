@@ -13,7 +13,7 @@ const repeatBurst, repeatWindow = 3, 30 * time.Second
 // maxTexts bounds the memory in case messages have variable texts.
 const maxTexts = 256
 
-// repeats limits etcd's warnings. It has some for each request, so an overload causes thousands a second.
+// repeats limits etcd's warnings. etcd logs one for each slow request, so an overload causes thousands a second.
 type repeats struct {
 	mu     sync.Mutex
 	byText map[string]repeat

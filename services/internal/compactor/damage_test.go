@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -240,26 +241,36 @@ func TestTheCompactorRebuildsALostRoot(t *testing.T) {
 	})
 }
 
-func TestEarlierRootsAreDeletedOnlyIfTheNewestExists(t *testing.T) {
-	for _, draftToo := range []bool{false, true} {
-		inWorld(t, func(w *world) {
-			w.archive(8, w.create("a"))
-			p := w.start()
-			w.must(p.Round(w.Context()))
-			root := w.root()
-			w.must(w.bucket.Delete(w.Context(), []string{root.Published().String()}))
-			if draftToo {
-				w.must(w.bucket.Delete(w.Context(), []string{root.Draft().String()}))
-			}
-			time.Sleep(p.opts.Store.RootGrace())
-			p.reclaim(w.Context())
-			if len(w.keys(pack.RootFolder)) == 0 {
-				w.Fatalf("the bucket has no root after the deletions (draft lost: %t)", draftToo)
-			}
-			w.checkAll()
-			p.converge()
-			p.wantProblem("")
-			w.checkAll()
-		})
+func TestEarlierRootsAreDeletedOnlyIfTheNewestIsSound(t *testing.T) {
+	for name, harm := range map[string]func(*world, string){
+		"missing": func(w *world, key string) { w.must(w.bucket.Delete(w.Context(), []string{key})) },
+		"damaged": func(w *world, key string) { w.flip(key, middle) },
+	} {
+		for _, draftToo := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, draft too: %t", name, draftToo), func(t *testing.T) {
+				inWorld(t, func(w *world) {
+					a := w.create("a")
+					w.archive(8, a)
+					p := w.start()
+					w.must(p.Round(w.Context()))
+					root := w.root()
+					want := root.Published()
+					harm(w, want.String())
+					if draftToo {
+						harm(w, root.Draft().String())
+						want.Number--
+					}
+					time.Sleep(p.opts.Store.RootGrace())
+					p.reclaim(w.Context())
+					if _, err := p.opts.Store.LoadRoot(w.Context(), want); err != nil {
+						w.Fatalf("reading root %s after the deletions: %v, want it sound", want, err)
+					}
+					w.must(w.read(w.store(w.bucket), a))
+					p.converge()
+					p.wantProblem("")
+					w.checkAll()
+				})
+			})
+		}
 	}
 }

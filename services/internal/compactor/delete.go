@@ -115,8 +115,8 @@ func (c *Compactor) deleteUnder(ctx context.Context, root *pack.Root) error {
 		return err
 	}
 	listed, err := c.opts.Store.ListRoots(ctx)
-	if err == nil && !slices.Contains(listed, c.root.Published()) {
-		err = c.republishRoot(ctx) // Until then, a restore depends on an earlier root and its objects.
+	if err == nil {
+		err = c.ensureRoot(ctx) // Without it, a restore depends on an earlier root and its objects.
 	}
 	if err != nil {
 		return err

@@ -45,10 +45,11 @@ func (c *Compactor) openRoot(ctx context.Context, named catalog.PackRoot) error 
 	return nil
 }
 
-// republishRoot publishes the compactor's root again if the bucket has lost it.
-func (c *Compactor) republishRoot(ctx context.Context) error {
+// ensureRoot reads the compactor's root from the bucket, and publishes it again if it is missing or damaged.
+func (c *Compactor) ensureRoot(ctx context.Context) error {
 	_, err := c.loadRoot(ctx, c.named)
 	if err != nil {
+		c.settled = settled{} // The next round must not be skipped, because it rebuilds a lost root.
 		return cmp.Or(c.stillNamed(c.named)(ctx), err)
 	}
 	return nil
