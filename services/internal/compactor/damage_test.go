@@ -274,3 +274,44 @@ func TestEarlierRootsAreDeletedOnlyIfTheNewestIsSound(t *testing.T) {
 		}
 	}
 }
+
+func TestARewrittenPackThatIsLostDuringTheGraceIsWrittenAgain(t *testing.T) {
+	remove := func(w *world, key pack.Key) { w.must(w.bucket.Delete(w.Context(), []string{key.String()})) }
+	for name, harm := range map[string]func(*world, *pack.Root, *shard){
+		"missing": func(w *world, root *pack.Root, _ *shard) { remove(w, root.Packs[0].Key) },
+		"damaged": func(w *world, root *pack.Root, s *shard) { w.flip(root.Packs[0].Key.String(), inText(s.marker())) },
+		"missing with its index": func(w *world, root *pack.Root, _ *shard) {
+			remove(w, root.Packs[0].Key)
+			remove(w, root.Parts[0].Key)
+		},
+	} {
+		for _, restart := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, restart: %t", name, restart), func(t *testing.T) {
+				inWorld(t, func(w *world) {
+					a, purged := w.create("a"), w.create("purged")
+					sources := w.archive(8, a, w.create("b"), purged)
+					w.delete(purged, true)
+					p := w.start()
+					w.must(p.Round(w.Context()))
+					harm(w, w.root(), a)
+					time.Sleep(p.opts.Store.RootGrace())
+					p.reclaim(w.Context())
+					if restart {
+						p = w.start()
+					}
+					w.must(p.Round(w.Context()))
+					packs := w.root().Packs
+					remove(w, packs[len(packs)-1].Key) // The second copy is lost too.
+					time.Sleep(p.opts.Store.RootGrace() / 2)
+					p.reclaim(w.Context())
+					p.converge()
+					w.checkAll()
+					w.wantErased(purged)
+					if w.exists(sources[0].Key) {
+						w.Fatalf("pack %s exists, want it deleted once its records are copied again", sources[0].Key)
+					}
+				})
+			})
+		}
+	}
+}

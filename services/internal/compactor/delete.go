@@ -21,6 +21,8 @@ const deleteChunk = 5000
 type deletes struct {
 	queue     []pending         // oldest first
 	gone      map[pack.Key]bool // the objects in the root's list that this broker has deleted
+	rescued   map[pack.Key]bool // the damaged packs for which a round has searched the packs that await deletion
+	verified  uint64            // the newest root whose rewritten packs were sound after their grace
 	done      uint64            // the newest root whose deletions have all succeeded
 	inherited uint32            // the roots of earlier generations go too
 	failures  int               // in a row
@@ -60,7 +62,7 @@ func (r *round) scheduleDeletes(audit bool) {
 		_, listed := r.listed[key]
 		return listed
 	})
-	d.inherited = r.inherited
+	d.inherited, d.rescued = r.inherited, r.rescued
 	queued := len(d.queue) > 0 && d.queue[len(d.queue)-1].root.Number == r.root.Number
 	if !queued && (redo || d.done < r.root.Number) {
 		root := &pack.Root{Generation: r.root.Generation, Number: r.root.Number, Delete: r.root.Delete}
@@ -117,6 +119,9 @@ func (c *Compactor) deleteUnder(ctx context.Context, root *pack.Root) error {
 	listed, err := c.opts.Store.ListRoots(ctx)
 	if err == nil {
 		err = c.ensureRoot(ctx) // Without it, a restore depends on an earlier root and its objects.
+	}
+	if err == nil {
+		err = c.verifyReplacements(ctx, root.Published(), listed)
 	}
 	if err != nil {
 		return err

@@ -14,7 +14,8 @@
 //  3. Rewrite the packs that the plan proposes.
 //  4. Upload the changed parts and a draft of the next root, and commit the draft in the catalog.
 //  5. Publish the root.
-//  6. After the grace, delete the earlier drafts, the earlier roots, and then what the root lists.
+//  6. After the grace, read the root and the rewritten packs again. Delete the earlier drafts, the
+//     earlier roots, and then what the root lists.
 //
 // A round can end after any request. The next one finds its packs and treats them as duplicates.
 // A round without work writes nothing, and until something changes it only lists the packs and
@@ -26,6 +27,7 @@
 //	                   slice or given it up, and no snapshot needs it.
 //	a directory        The slices' own headers replace it. If they are incomplete too, the pack stays
 //	                   until an operator gives it up.
+//	a rewritten pack   While the packs that it replaces exist, its slices are copied from them again.
 //	a refused pack     It is left out and tried again in the next round.
 //	an index part      It is rebuilt from the directories.
 //	a published root   It is replaced by its draft, or else rebuilt from the directories of all packs.

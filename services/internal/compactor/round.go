@@ -39,6 +39,7 @@ type round struct {
 
 	suspects []catalog.Damage
 	retired  map[pack.Key]bool // the packs that are replaced, because some part of them is damaged
+	rescued  map[pack.Key]bool // see deletes.rescued
 	// awaited has the packs whose damaged slices were judged, and is true if a shard still needs any of them.
 	awaited  map[pack.Key]bool
 	rootless bool // the root is lost, and all packs are indexed again
@@ -94,7 +95,11 @@ func (r *round) run(ctx context.Context) error {
 	if err := r.checkPacks(ctx, x.entries, found); err != nil {
 		return err
 	}
-	in, err := r.input(ctx, x.entries, found)
+	replaced, err := r.rescue(ctx)
+	if err != nil {
+		return err
+	}
+	in, err := r.input(ctx, x.entries, append(found, replaced...))
 	if err == nil {
 		err = r.dropRepaired(ctx, &in)
 	}
@@ -279,7 +284,8 @@ func (r *round) advance(ctx context.Context, x *index, result plan.Result) error
 		garbage[r.root.Draft()] = true
 	}
 	for _, key := range r.root.Delete {
-		if _, listed := r.listed[key]; listed || !r.deletes.gone[key] {
+		_, rescued := r.packs[key] // The plan has decided about it again.
+		if _, listed := r.listed[key]; !rescued && (listed || !r.deletes.gone[key]) {
 			garbage[key] = true
 		}
 	}
