@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/hex"
 	"fmt"
+	"strings"
 )
 
 // MaxShards is the most shards that a stream may have at format level 1, and the most that a
@@ -84,7 +85,7 @@ func ParseClusterID(s string) (ClusterID, error) {
 
 func parse16(s string) (id [16]byte, err error) {
 	b, err := hex.DecodeString(s)
-	if err != nil || len(b) != len(id) || hex.EncodeToString(b) != s {
+	if err != nil || len(b) != len(id) || strings.ToLower(s) != s {
 		return id, Invalidf("id %q: want 32 lower-case hex digits", clip(s))
 	}
 	copy(id[:], b)

@@ -1,9 +1,11 @@
 package meta
 
 import (
-	"fmt"
+	"encoding/binary"
+	"encoding/hex"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -53,7 +55,13 @@ func MicrosOf(t time.Time) Micros { return Micros(t.UnixMicro()) }
 func (m Micros) Time() time.Time { return time.UnixMicro(int64(m)).UTC() }
 
 // Hex writes a number as it stands in keys: 16 lower-case hex digits.
-func Hex[T ~uint64](n T) string { return fmt.Sprintf("%016x", uint64(n)) }
+func Hex[T ~uint64](n T) string {
+	var raw [8]byte
+	var digits [16]byte
+	binary.BigEndian.PutUint64(raw[:], uint64(n))
+	hex.Encode(digits[:], raw[:])
+	return string(digits[:])
+}
 
 // ParseHex is the strict inverse of [Hex].
 func ParseHex[T ~uint64](s string) (T, error) {
@@ -61,7 +69,7 @@ func ParseHex[T ~uint64](s string) (T, error) {
 		return 0, Invalidf("number %q: want 16 hex digits", clip(s))
 	}
 	n, err := strconv.ParseUint(s, 16, 64)
-	if err != nil || Hex(n) != s {
+	if err != nil || strings.ToLower(s) != s {
 		return 0, Invalidf("number %q: want 16 lower-case hex digits", clip(s))
 	}
 	return T(n), nil

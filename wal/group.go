@@ -82,7 +82,8 @@ func (g *group) body(s slot) []byte { return g.own[s.own+frame.HeaderSize:] }
 
 // buffers are the group's bytes in order, filled up to whole blocks.
 func (g *group) buffers() [][]byte {
-	g.add(make([]byte, int(frame.Align(uint64(g.size)))-g.size))
+	padding := int(frame.Align(uint64(g.size))) - g.size
+	g.own, g.size = append(g.own, make([]byte, padding)...), g.size+padding
 	list := make([][]byte, 0, 2*len(g.lent)+1)
 	from := 0
 	for _, l := range g.lent {

@@ -68,13 +68,14 @@ type Catalog struct {
 
 	enabled *sync.Map // names of the features seen finalized; shared with Fenced copies
 	space   *spaceByAccount
+	memos   *memos
 }
 
 // Open returns the catalog of a store that [Initialize] has prepared. Errors:
 // meta.ErrNotFound when it was not, meta.ErrFormatLevel when it is written by a
 // higher level than this process knows.
 func Open(ctx context.Context, kv KV, opt Options) (*Catalog, error) {
-	c := &Catalog{kv: kv, opt: opt.withDefaults(), level: new(atomic.Uint32), enabled: new(sync.Map), space: new(spaceByAccount)}
+	c := &Catalog{kv: kv, opt: opt.withDefaults(), level: new(atomic.Uint32), enabled: new(sync.Map), space: new(spaceByAccount), memos: new(memos)}
 	if err := c.ReloadLevel(ctx); err != nil {
 		return nil, err
 	}

@@ -269,7 +269,11 @@ func decodeExportedShard(kv KeyValue) (ShardRow, error) {
 }
 
 func decodeShardWith(kv KeyValue, validate func(ShardRow) error) (ShardRow, error) {
-	w, err := decode(kv, Level, func(w *shardWire) uint16 { return w.Level })
+	var err error
+	w, ok := scanShard(kv.Value)
+	if !ok {
+		w, err = decode(kv, Level, func(w *shardWire) uint16 { return w.Level })
+	}
 	if err != nil {
 		return ShardRow{}, err
 	}
@@ -291,6 +295,7 @@ func decodeShardWith(kv KeyValue, validate func(ShardRow) error) (ShardRow, erro
 			return ShardRow{}, corrupt(kv, err)
 		}
 	}
+	s.Members = slices.Grow(s.Members, len(w.Members))
 	for _, mw := range w.Members {
 		m, err := mw.member()
 		if err != nil {

@@ -48,7 +48,7 @@ type KV interface {
 	// r.Revision. Errors: ErrCompacted, ErrFuture.
 	Range(ctx context.Context, r RangeRequest) (Page, error)
 	// Commit applies all operations if all comparisons hold, atomically, at one
-	// new revision. No key may be written twice. An error that is not
+	// new revision, which concurrent transactions on other keys may share. No key may be written twice. An error that is not
 	// meta.ErrUnknown means that nothing was applied and nothing will be.
 	Commit(ctx context.Context, t Transaction) (Result, error)
 	// Watch streams the changes of a prefix from a revision on (inclusive).

@@ -60,7 +60,7 @@ func (c *Catalog) Namespace(ctx context.Context, name string) (NamespaceRow, err
 	if !found {
 		return NamespaceRow{}, meta.Errorf(meta.ErrNotFound, "namespace %s does not exist", name)
 	}
-	return decodeNamespace(kv)
+	return c.memos.namespace.decode(kv, decodeNamespace)
 }
 
 // UpdateNamespace replaces a namespace's settings. at is the revision the caller

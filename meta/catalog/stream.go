@@ -29,6 +29,12 @@ type CreateStream struct {
 // before. Errors: meta.ErrExists, meta.ErrNotFound (the namespace),
 // meta.ErrInvalid.
 func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow, created bool, err error) {
+	return c.CreatePlaced(ctx, want, nil)
+}
+
+// CreatePlaced is [Catalog.Create] for a stream that is about to be used. If it has one shard, place
+// may return [Granted] of that shard's row, which saves a transaction. Place may be nil.
+func (c *Catalog) CreatePlaced(ctx context.Context, want CreateStream, place func(ShardRow) (ShardRow, error)) (row StreamRow, created bool, err error) {
 	if err := c.CheckCreate(ctx, want); err != nil {
 		return StreamRow{}, false, err
 	}
@@ -38,8 +44,7 @@ func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow,
 		mine = token()
 	}
 	tried := false
-	row, err = change(ctx, c, "create stream "+want.Name.String(), func() (StreamRow, error) {
-		ctx := readscope.New(ctx)
+	attempt := func(ctx context.Context) (StreamRow, error) {
 		kv, found, _, err := c.kv.Get(ctx, streamKey(want.Name))
 		if err != nil {
 			return StreamRow{}, err
@@ -55,10 +60,19 @@ func (c *Catalog) Create(ctx context.Context, want CreateStream) (row StreamRow,
 			created = tried
 			return old, err
 		}
-		row, err := c.createOnce(ctx, want, mine, old)
+		row, err := c.createOnce(ctx, want, mine, old, place)
 		tried = tried || isUnknown(err)
 		created = err == nil
 		return row, err
+	}
+	row, err = change(ctx, c, "create stream "+want.Name.String(), func() (StreamRow, error) {
+		ctx := readscope.New(ctx)
+		if !tried { // The transaction compares what was read. Any other answer needs current rows.
+			if row, err := attempt(Recent(ctx)); created || tried || !readscope.Of(ctx).Stale() {
+				return row, err
+			}
+		}
+		return attempt(ctx)
 	})
 	return row, created && err == nil, err
 }
@@ -102,7 +116,7 @@ func (w CreateStream) validate() error {
 // createOnce reads what a create depends on and tries the transaction once. Two
 // creates of one name, a create and a delete, and an attempt that lands late all
 // meet in its comparisons: the name is absent and the tombstone is the one read.
-func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request string, replaced StreamRow) (StreamRow, error) {
+func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request string, replaced StreamRow, place func(ShardRow) (ShardRow, error)) (StreamRow, error) {
 	ns, err := c.Namespace(ctx, want.Name.Namespace)
 	if isNotFound(err) {
 		err = fmt.Errorf("%w: create it first with `varve namespace create %s`", err, want.Name.Namespace)
@@ -117,7 +131,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	if !found {
 		return StreamRow{}, meta.Errorf(meta.ErrNotFound, "the catalog has no cluster row")
 	}
-	cluster, err := decodeCluster(ckv)
+	cluster, err := c.memos.cluster.decode(ckv, decodeCluster)
 	if err != nil {
 		return StreamRow{}, err
 	}
@@ -149,6 +163,11 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	}
 	for n := range shards {
 		s := ShardRow{ID: row.Shard(n), State: state, Lineage: meta.NewLineage(max(cluster.Generation, 1), 0)}
+		if place != nil && shards == 1 {
+			if s, err = place(s); err != nil {
+				return StreamRow{}, err
+			}
+		}
 		ops = append(ops, rewrite(nil, &s, false)...)
 	}
 	commit := c.commitJournaled

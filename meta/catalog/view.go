@@ -271,7 +271,7 @@ func (v *View) applyRows(ctx context.Context, ch Changes) (Update, error) {
 		delete(gone, s.ID)
 		put[s.ID] = s
 	}
-	stones, err := v.readStones(ctx, names, 0)
+	stones, err := v.readStones(Recent(ctx), names, 0) // A delete writes its tombstone at the same revision.
 	if err != nil {
 		v.stop()
 		return Update{}, err

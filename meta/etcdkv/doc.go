@@ -56,6 +56,12 @@
 // raises an alarm; [Store.Maintain], which also runs on its own, drops history,
 // defragments and clears it.
 //
+// # Batches
+//
+// Small transactions that arrive during another commit, and that touch different keys, are committed
+// as one and share its revision. A member keeps about the last 1,000 such commits in memory. One that is
+// further behind gets a copy of the data file.
+//
 // # Concurrency
 //
 // A [Store] is safe for concurrent use. Its goroutines (etcd's, one for

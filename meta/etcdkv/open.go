@@ -51,6 +51,11 @@ type Store struct {
 	remote remoteSpace
 	unseen atomic.Int64 // bytes written since the size in use was last looked at
 
+	batches  batcher
+	current  atomic.Pointer[time.Time] // the member has applied all that was committed before this time
+	watched  atomic.Int64              // the highest revision that a watch has delivered
+	readable atomic.Int64              // a revision that the member has reached
+
 	mu     sync.Mutex
 	closed bool
 }
@@ -120,7 +125,18 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 func newStore(opt Options, client *clientv3.Client, f *failure) *Store {
 	s := &Store{opt: opt, client: client, failed: f, stop: func() {}, full: make(chan struct{}, 1)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	s.batches.commit, s.batches.start = s.commit, s.spawn
 	return s
+}
+
+// spawn runs f in a goroutine that Close waits for. It reports false after Close.
+func (s *Store) spawn(f func()) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.closed {
+		s.wg.Go(f)
+	}
+	return !s.closed
 }
 
 // progress is how often an idle watch hears of the revision. One that is lower than
@@ -128,6 +144,8 @@ func newStore(opt Options, client *clientv3.Client, f *failure) *Store {
 const progress = 2 * time.Second
 
 func shorten(c *embed.Config, opt Options) {
+	// An entry is a batch of transactions, and these many stay in memory.
+	c.SnapshotCount, c.SnapshotCatchUpEntries = 250, 1000
 	if opt.ShortLog {
 		c.SnapshotCount, c.SnapshotCatchUpEntries = 100, 100
 	}

@@ -3,11 +3,11 @@ package etcdkv
 import (
 	"context"
 	"errors"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.etcd.io/etcd/server/v3/etcdserver/txn"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 
 	"github.com/varve-io/varve/meta/internal/readscope"
@@ -23,24 +23,51 @@ func (s *Store) firstKeys(ctx context.Context, from, end string, limit, revision
 		r, err := s.client.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(limit), clientv3.WithRev(revision))
 		return (*etcdserverpb.RangeResponse)(r), err
 	}
-	if scope := readscope.Of(ctx); !scope.Current() {
+	switch scope := readscope.Of(ctx); {
+	case scope.Current():
+	case s.mayReadRecent(ctx):
+		scope.SetStale()
+	default:
+		began := time.Now()
 		// After this, the member has applied everything that was committed before.
 		if err := s.server.LinearizableReadNotify(ctx); err != nil {
 			return nil, err
 		}
 		scope.SetCurrent(true)
+		s.current.Store(&began)
 	}
-	const withTotalCount = false
-	request := &etcdserverpb.RangeRequest{Key: []byte(from), Limit: limit, Revision: revision}
+	var until []byte
 	if end != "" {
-		request.RangeEnd = []byte(end)
+		until = []byte(end)
 	}
-	r, _, err := txn.Range(ctx, s.server.Logger(), s.server.KV(), request, withTotalCount)
+	r, err := s.server.KV().Range(ctx, []byte(from), until, mvcc.RangeOptions{Limit: limit + 1, Rev: revision})
 	switch {
 	case errors.Is(err, mvcc.ErrCompacted):
 		return nil, rpctypes.ErrCompacted
 	case errors.Is(err, mvcc.ErrFutureRev):
 		return nil, rpctypes.ErrFutureRev
+	case err != nil:
+		return nil, err
 	}
-	return r, err
+	n := min(len(r.KVs), int(max(limit, 1)))
+	return &etcdserverpb.RangeResponse{Header: &etcdserverpb.ResponseHeader{Revision: r.Rev}, Kvs: r.KVs[:n], More: n < len(r.KVs)}, nil
+}
+
+func (s *Store) mayReadRecent(ctx context.Context) bool {
+	at := s.current.Load()
+	// etcd notifies watches of a revision just before it can be read.
+	return at != nil && readscope.AllowsRecent(ctx) && time.Since(*at) < readscope.MaxAge && s.visible(s.watched.Load())
+}
+
+func (s *Store) visible(revision int64) bool {
+	if s.readable.Load() < revision {
+		s.readable.Store(s.server.KV().Rev())
+	}
+	return s.readable.Load() >= revision
+}
+
+func (s *Store) noteWatched(revision int64) {
+	for old := s.watched.Load(); old < revision && !s.watched.CompareAndSwap(old, revision); {
+		old = s.watched.Load()
+	}
 }

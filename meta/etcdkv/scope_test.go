@@ -56,6 +56,7 @@ func TestOnlyTheFirstReadOfAScopeAndOneAfterAWriteNeedAMajority(t *testing.T) {
 		}
 	}
 	wantUnavailable(t.Context(), "a read outside the scope")
+	wantUnavailable(catalog.Recent(t.Context()), "a recent read, later than its maximum age,")
 	wantUnavailable(readscope.New(scope), "a read in a new scope")
 	if _, err := stores[0].Commit(briefly(scope), write); err == nil {
 		t.Fatal("a write succeeded without a majority")

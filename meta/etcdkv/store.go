@@ -125,7 +125,16 @@ func (s *Store) Commit(ctx context.Context, t catalog.Transaction) (catalog.Resu
 		return catalog.Result{}, err
 	}
 	defer done()
-	r, err := s.client.Txn(ctx).If(s.compares(t.If)...).Then(s.ops(t.Then)...).Else(s.reads(t.If)...).Commit()
+	return s.batches.do(ctx, t)
+}
+
+// commit sends one transaction. If it is refused, explain has the compared keys read.
+func (s *Store) commit(ctx context.Context, t catalog.Transaction, explain bool) (catalog.Result, error) {
+	txn, began := s.client.Txn(ctx).If(s.compares(t.If)...).Then(s.ops(t.Then)...), time.Now()
+	if explain {
+		txn = txn.Else(s.reads(t.If)...)
+	}
+	r, err := txn.Commit()
 	if err != nil {
 		err = translate(err, meta.ErrUnknown)
 		if errors.Is(err, meta.ErrExhausted) {
@@ -133,6 +142,7 @@ func (s *Store) Commit(ctx context.Context, t catalog.Transaction) (catalog.Resu
 		}
 		return catalog.Result{}, err
 	}
+	s.current.Store(&began)
 	res := catalog.Result{Applied: r.Succeeded, Revision: catalog.Revision(r.Header.Revision)}
 	if r.Succeeded {
 		return res, nil

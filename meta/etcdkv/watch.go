@@ -134,6 +134,7 @@ func (s *Store) pump(ctx context.Context, w *watch, prefix string, from catalog.
 		// A response of many revisions may stop short of the header's.
 		ch.Revision = ch.Events[len(ch.Events)-1].KV.Mod
 		seen = ch.Revision
+		s.noteWatched(int64(seen))
 		select {
 		case w.c <- ch:
 		case <-ctx.Done():

@@ -3,12 +3,13 @@ package readscope
 import (
 	"context"
 	"sync/atomic"
+	"time"
 )
 
 type key struct{}
 
 // Scope is a series of calls to one store. Its methods accept nil, which is no scope.
-type Scope struct{ current atomic.Bool }
+type Scope struct{ current, stale atomic.Bool }
 
 // New returns a context with a new scope.
 func New(ctx context.Context) context.Context { return context.WithValue(ctx, key{}, new(Scope)) }
@@ -26,5 +27,28 @@ func (s *Scope) Current() bool { return s != nil && s.current.Load() }
 func (s *Scope) SetCurrent(current bool) {
 	if s != nil {
 		s.current.Store(current)
+	}
+}
+
+type recentKey struct{}
+
+// MaxAge is how long ago the round trip of a recent read may have begun.
+const MaxAge = 250 * time.Millisecond
+
+// AllowRecent returns a context whose reads may share an earlier round trip of any caller, within [MaxAge].
+func AllowRecent(ctx context.Context) context.Context {
+	return context.WithValue(ctx, recentKey{}, true)
+}
+
+// AllowsRecent reports whether a context comes from [AllowRecent].
+func AllowsRecent(ctx context.Context) bool { return ctx.Value(recentKey{}) != nil }
+
+// Stale reports whether a read of the scope was only recent.
+func (s *Scope) Stale() bool { return s != nil && s.stale.Load() }
+
+// SetStale is called for a read that is only recent.
+func (s *Scope) SetStale() {
+	if s != nil {
+		s.stale.Store(true)
 	}
 }

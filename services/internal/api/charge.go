@@ -159,9 +159,9 @@ func (c *core) chargeCreation(ctx context.Context, namespace string, create func
 }
 
 // createStream creates a stream within the quota of its namespace.
-func (c *core) createStream(ctx context.Context, r catalog.CreateStream) (row catalog.StreamRow, _ error) {
+func (c *core) createStream(ctx context.Context, r catalog.CreateStream, written bool) (row catalog.StreamRow, _ error) {
 	err := c.chargeCreation(ctx, r.Name.Namespace, func() (err error) {
-		row, err = c.createOverExpired(ctx, r)
+		row, err = c.createOverExpired(ctx, r, written)
 		return err
 	})
 	return row, err

@@ -115,29 +115,36 @@ func (s Cluster) ListBrokers(ctx context.Context, p access.Principal, r ListBrok
 	if !r.CountShards {
 		return out, nil
 	}
-	for i := range out {
-		if out[i].Counts, err = s.countShards(ctx, out[i].ID, roster.registered); err != nil {
-			return nil, err
-		}
-	}
-	return out, nil
+	return out, s.countShards(ctx, out, roster.registered)
 }
 
-func (s Cluster) countShards(ctx context.Context, id meta.BrokerID, registered []Registration) (*ShardCounts, error) {
-	counts := new(ShardCounts)
-	for row, err := range s.catalog.EachHeld(ctx, id) {
+func (s Cluster) countShards(ctx context.Context, brokers []Broker, registered []Registration) error {
+	for i := range brokers {
+		brokers[i].Counts = new(ShardCounts)
+	}
+	rows := s.catalog.EachServed(ctx)
+	if len(brokers) == 1 {
+		rows = s.catalog.EachHeld(ctx, brokers[0].ID)
+	}
+	for row, err := range rows {
 		if err != nil {
-			return nil, err
+			return err
 		}
-		counts.Holds++
-		if row.Leader.Broker == id {
-			counts.Leads++
-		}
-		if control.Stuck(row, registered, id) {
-			counts.Stuck++
+		for i := range brokers {
+			b := &brokers[i]
+			if _, holds := row.Member(b.ID); !holds {
+				continue
+			}
+			b.Counts.Holds++
+			if row.Leader.Broker == b.ID {
+				b.Counts.Leads++
+			}
+			if control.Stuck(row, registered, b.ID) {
+				b.Counts.Stuck++
+			}
 		}
 	}
-	return counts, nil
+	return nil
 }
 
 // DrainBroker starts or stops moving all replicas off a broker.

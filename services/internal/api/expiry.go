@@ -57,11 +57,11 @@ func (c *core) currentRow(ctx context.Context, n meta.StreamName) (catalog.Strea
 }
 
 // createOverExpired creates a stream, also if an expired one still has the name, and starts its TTL.
-func (c *core) createOverExpired(ctx context.Context, r catalog.CreateStream) (catalog.StreamRow, error) {
-	row, err := c.broker.Streams().Create(ctx, r)
+func (c *core) createOverExpired(ctx context.Context, r catalog.CreateStream, written bool) (catalog.StreamRow, error) {
+	row, err := c.broker.Streams().CreateFor(ctx, r, written)
 	if errors.Is(err, meta.ErrExists) && c.catalog.Enabled(catalog.FeatureHTTP) {
 		if _, old := c.currentRow(ctx, r.Name); errors.Is(old, meta.ErrDeleted) {
-			row, err = c.broker.Streams().Create(ctx, r)
+			row, err = c.broker.Streams().CreateFor(ctx, r, written)
 		}
 	}
 	if err == nil && row.Config.TTL != 0 {

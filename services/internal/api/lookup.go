@@ -49,10 +49,10 @@ func (s Streams) Lookup(ctx context.Context, p access.Principal, r LookupRequest
 	if create.Config.ContentType, err = r.Create(); err != nil {
 		return Stream{}, err
 	}
-	if _, err := s.createStream(ctx, create); err != nil && !errors.Is(err, meta.ErrExists) {
+	if _, err := s.createStream(ctx, create, r.Verb == access.Append); err != nil && !errors.Is(err, meta.ErrExists) {
 		return Stream{}, err
 	}
-	return s.broker.Streams().Load(ctx, n)
+	return s.broker.Streams().Load(catalog.Recent(ctx), n)
 }
 
 // CheckLineage is for a writer that is about to append at an expected offset. It fails with

@@ -31,7 +31,7 @@ func (s Streams) CreateConfigured(ctx context.Context, p access.Principal, r Cre
 	if r.DryRun {
 		return s.previewStream(ctx, want)
 	}
-	row, err := s.createStream(ctx, want)
+	row, err := s.createStream(ctx, want, false)
 	if err != nil {
 		return Stream{}, err
 	}

@@ -24,6 +24,7 @@ type CreateStreamRequest struct {
 	Shards    uint32 // Zero selects the namespace's default.
 	Settings  *StreamSettings
 	RequestID string // A repeated request with the same id succeeds again.
+	Written   bool   // An append follows, so the caller also needs the right to append.
 
 	// See [catalog.StreamConfig] for the following fields.
 	ContentType string
@@ -34,6 +35,9 @@ type CreateStreamRequest struct {
 // Create creates a stream.
 func (s Streams) Create(ctx context.Context, p access.Principal, r CreateStreamRequest) (Stream, error) {
 	n, _, err := s.authorizeStream(ctx, p, access.Manage, StreamRef{Name: r.Name})
+	if err == nil && r.Written {
+		err = s.authorizeName(ctx, p, access.Append, n)
+	}
 	if err != nil {
 		return Stream{}, err
 	}
@@ -48,7 +52,7 @@ func (s Streams) Create(ctx context.Context, p access.Principal, r CreateStreamR
 		return Stream{}, err
 	}
 	config.ContentType, config.TTL, config.ExpiresAt = r.ContentType, r.TTL, r.ExpiresAt
-	row, err := s.createStream(ctx, catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID})
+	row, err := s.createStream(ctx, catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID}, r.Written)
 	if err != nil {
 		return Stream{}, err
 	}
@@ -59,7 +63,7 @@ func (s Streams) Create(ctx context.Context, p access.Principal, r CreateStreamR
 // broker's older cache entry.
 func (s Streams) refresh(ctx context.Context, row catalog.StreamRow) (Stream, error) {
 	s.broker.Streams().Forget(row.Name)
-	ns, err := s.catalog.Namespace(ctx, row.Name.Namespace)
+	ns, err := s.catalog.Namespace(catalog.Recent(ctx), row.Name.Namespace)
 	if err != nil {
 		return Stream{}, err
 	}

@@ -51,25 +51,18 @@ func (s Shards) ListWaiting(ctx context.Context, p access.Principal, r WaitingRe
 	for _, shard := range append(own, s.otherFaultyReplicas(ctx, roster.registered)...) {
 		f.faulty[shard.ID] = append(f.faulty[shard.ID], shard.Missing...)
 	}
-	holders := roster.missing
-	for _, b := range roster.registered {
-		holders = append(holders, b.ID)
-	}
-	holders = slices.DeleteFunc(holders, func(id meta.BrokerID) bool { return !f.selects(id) })
-	for i, holder := range holders {
-		for row, err := range s.catalog.EachHeld(ctx, holder) {
-			if err != nil {
-				return nil, false, err
-			}
-			shard, waits := f.judge(row)
-			if !waits || heldByAny(row, holders[:i]) { // An earlier holder has listed the shard.
-				continue
-			}
-			if len(shards) == limit {
-				return shards, true, nil
-			}
-			shards = append(shards, shard)
+	for row, err := range s.catalog.EachServed(ctx) {
+		if err != nil {
+			return nil, false, err
 		}
+		shard, waits := f.judge(row)
+		if !waits {
+			continue
+		}
+		if len(shards) == limit {
+			return shards, true, nil
+		}
+		shards = append(shards, shard)
 	}
 	return shards, false, nil
 }
@@ -100,13 +93,6 @@ func (f *waitingFilter) judge(row catalog.ShardRow) (WaitingShard, bool) {
 	}
 	quorum := len(row.Members)-len(missing) > len(row.Members)/2
 	return WaitingShard{ID: row.ID, Quorum: quorum, Missing: missing}, selected && (!quorum || !hasLeader)
-}
-
-func heldByAny(row catalog.ShardRow, brokers []meta.BrokerID) bool {
-	return slices.ContainsFunc(brokers, func(id meta.BrokerID) bool {
-		_, holds := row.Member(id)
-		return holds
-	})
 }
 
 func (s Shards) ownFaultyReplicas() (list []WaitingShard) {

@@ -51,11 +51,41 @@ func (t *Tracker) idleFired(idle bool, now moment) {
 		return
 	}
 	t.a.timers.addIdle(t, now)
-	// A merge or a compaction needs a mark, which a hibernating shard cannot append.
-	if merging := t.snapshotLocked().merging && t.has(flagServing); idle && !merging {
-		t.set(flagRetire, true)
-		t.enlistLocked()
+	if idle {
+		t.retireLocked()
 	}
+}
+
+// Retire makes the shard due for hibernation now. It reports false if it is due already, or must wait.
+func (t *Tracker) Retire() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return !t.has(flagEnded|flagRetire) && t.retireLocked()
+}
+
+// Retiring reports whether the shard is due for hibernation.
+func (t *Tracker) Retiring() bool {
+	s := t.snapshot()
+	return s.has(flagRetire) && !s.has(flagEnded)
+}
+
+// CancelRetire undoes [Tracker.Retire], unless a round is booked.
+func (t *Tracker) CancelRetire() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.busyLocked() {
+		t.set(flagRetire, false)
+	}
+}
+
+func (t *Tracker) retireLocked() bool {
+	// A merge or a compaction needs a mark, which a hibernating shard cannot append.
+	if t.snapshotLocked().merging && t.has(flagServing) {
+		return false
+	}
+	t.set(flagRetire, true)
+	t.enlistLocked()
+	return true
 }
 
 // hibernate hibernates the shard if it is due and still unused. The round has applied the given retention.

@@ -63,6 +63,7 @@ func (s scheduler) pass() {
 	short := pressed || critical
 	left, capacity, _ := log.Room()
 	full := short && left <= capacity/16 // A full log does not grow, so its recent tails would stay recent.
+	a.shared.forget(a.timers.prune())
 	s.admitWaiting()
 	now := a.clock.now()
 	candidates, largest := slices.Concat(s.relieve(st.Live, short, critical || full), a.shared.takeDue(now), a.work.next()), 0

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -76,6 +77,16 @@ func (s *sharedSchedule) remind(t *Tracker, deadline, now moment) {
 		s.deadlines[deadline] = map[*Tracker]struct{}{}
 	}
 	s.deadlines[deadline][t] = struct{}{}
+}
+
+// forget drops the reminders of shards that have ended.
+func (s *sharedSchedule) forget(ended map[*Tracker]bool) {
+	if len(ended) == 0 {
+		return
+	}
+	for _, trackers := range s.deadlines {
+		maps.DeleteFunc(trackers, func(t *Tracker, _ struct{}) bool { return ended[t] })
+	}
 }
 
 // takeDue removes and returns the shards whose deadline has passed.

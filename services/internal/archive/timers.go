@@ -4,10 +4,13 @@ import (
 	"container/heap"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // timers holds the times at which shards are examined for hibernation and for retention.
 type timers struct {
+	ended atomic.Int64 // the shards that have ended since the last prune
+
 	mu       sync.Mutex
 	idle     []timer   // every shard that is held, by the time of its last examination
 	expiries timerHeap // an entry is stale if its tracker names another time
@@ -59,6 +62,34 @@ func (q *timers) takeExpiry(until moment) (timer, bool) {
 		return timer{}, false
 	}
 	return heap.Pop(&q.expiries).(timer), true
+}
+
+// prune removes the timers of ended shards once those are many, because a timer keeps its shard in memory.
+// It returns their trackers.
+func (q *timers) prune() (ended map[*Tracker]bool) {
+	const fewest = 256
+	q.mu.Lock()
+	var all []timer
+	if q.ended.Load() >= int64(fewest+len(q.idle)/8) {
+		q.ended.Store(0)
+		all = slices.Concat(q.idle, q.expiries)
+	}
+	q.mu.Unlock()
+	if all == nil {
+		return nil
+	}
+	ended = map[*Tracker]bool{}
+	for _, e := range all {
+		if s := e.t.snapshot(); s.has(flagEnded) {
+			ended[e.t] = true
+		}
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	over := func(e timer) bool { return ended[e.t] }
+	q.idle, q.expiries = slices.DeleteFunc(q.idle, over), slices.DeleteFunc(q.expiries, over)
+	heap.Init(&q.expiries)
+	return ended
 }
 
 // timerHeap is a [heap.Interface] ordered by time.

@@ -142,6 +142,7 @@ func (t *Tracker) End() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.set(flagEnded, true)
+	t.a.timers.ended.Add(1)
 	t.set(flagServing, false)
 	t.a.future.Delete(t)
 	t.dischargeLocked()

@@ -6,7 +6,7 @@ import (
 )
 
 // maxExamined is how many unchanged shards the scheduler examines in one pass.
-const maxExamined = 2048
+const maxExamined = 1024
 
 // workList holds the shards that may have something to archive, so that a pass of the
 // scheduler does not cost more with every idle shard. A tracker's flags keep it from being

@@ -33,18 +33,21 @@ type Broker struct {
 	boot     meta.BootNonce
 	began    time.Time // the origin of every moment
 
-	shards   shardTable
-	busy     busy
-	watch    catalogWatch
-	inbox    inbox
-	outbox   outbox
-	placer   placer
-	observer atomic.Pointer[Observer]
+	shards      shardTable
+	busy        busy
+	watch       catalogWatch
+	inbox       inbox
+	outbox      outbox
+	placer      placer
+	connections connections
+	evictor     evictor
+	observer    atomic.Pointer[Observer]
 
 	writes  sync.Pool     // of *queued
 	scratch sync.Pool     // of *replica.Scratch
 	buffers batch.Pool    // see Buffers
 	begun   atomic.Uint64 // numbers the instances of replicas
+	leading atomic.Int64  // counts the shards that are served here
 	grants  chan struct{} // has a token for each election that uses the catalog
 
 	closing atomic.Bool
@@ -68,6 +71,8 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 	b.inbox = inbox{b: b, entered: make(chan struct{}), learning: map[meta.ShardID]*replica.Message{}}
 	b.outbox = outbox{b: b, reads: make(chan job, 256)}
 	b.placer = placer{b: b, wake: make(chan struct{}, 1)}
+	b.connections.wake = make(chan struct{}, 1)
+	b.evictor.b = b
 	b.scratch.New = func() any { return new(replica.Scratch) }
 	b.writes.New = newQueued
 	b.drained, b.drain = context.WithCancel(context.Background())
@@ -142,6 +147,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 	if !b.opts.Twins.NoScrub {
 		b.opts.Group.Go("scrub", b.scrubber.Run)
 	}
+	b.evictor.start(assigned)
 	b.opts.Group.Go("hold", b.followHold)
 	b.opts.Group.Go("watch", func(ctx context.Context) error { return b.watch.run(ctx, view) })
 	b.opts.Group.Go("storage", b.guard)
@@ -221,7 +227,7 @@ func (b *Broker) shard(ctx context.Context, id meta.ShardID) (*shard, error) {
 	defer b.shards.unpin(id.Stream)
 	// Begin to hold it, on the catalog's word: the row says that it was created,
 	// and no tombstone covers it.
-	row, err := b.opts.Catalog.Shard(ctx, id)
+	row, err := b.rowToLead(ctx, id)
 	if err != nil {
 		return nil, err
 	}

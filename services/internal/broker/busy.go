@@ -1,6 +1,11 @@
 package broker
 
-import "sync"
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+)
 
 // busy names the shards that have something to do, so that what is done every
 // second costs what is active, not what is held. A shard stands in each list at
@@ -65,5 +70,41 @@ func (s *shard) rest() {
 	if o := s.others; o != nil {
 		s.shed(0)
 		o.recent = append([]sent(nil), o.recent...)
+		o.held = append([]letter(nil), o.held...)
 	}
+}
+
+// noteUse records a client's request. s.mu is held.
+func (s *shard) noteUse() {
+	s.asked, s.lastUse = true, s.b.moment()
+	if s.evicted {
+		s.archive.CancelRetire()
+	}
+}
+
+// idleShard is a shard and the time for which no client has used it.
+type idleShard struct {
+	*shard
+	idle time.Duration
+}
+
+// byUse lists the shards for which match is true, the most recently used first.
+func (b *Broker) byUse(match func(*shard) bool) (list []idleShard) {
+	now := b.moment()
+	for _, s := range b.shards.unsorted() {
+		if match(s) {
+			list = append(list, idleShard{s, s.idleFor(now)})
+		}
+	}
+	slices.SortFunc(list, func(x, y idleShard) int { return cmp.Compare(x.idle, y.idle) })
+	return list
+}
+
+func (s *shard) idleFor(now moment) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.readers > 0 {
+		return 0
+	}
+	return max(s.lastUse, s.held).age(now)
 }

@@ -52,6 +52,7 @@ func (b *Broker) enter(ctx context.Context) error {
 	}
 	b.opts.Group.Go("replication", b.outbox.deliver)
 	b.opts.Group.Go("retransmission", b.outbox.retransmit)
+	b.opts.Group.Go("reconnection", b.reconnectIdle)
 	b.opts.Group.Go("members", b.placer.widen)
 	return nil
 }

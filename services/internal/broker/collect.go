@@ -25,7 +25,7 @@ func (s *shard) noteServing(st *replica.Status) {
 	if !st.Serving {
 		s.endTerm()
 	}
-	if was := s.serving.Swap(st.Serving); was || !st.Serving {
+	if was := s.setServing(st.Serving); was || !st.Serving {
 		return
 	}
 	// An epoch that opens right after the row's base, or at LSN 1, has no predecessor that served.
@@ -103,4 +103,14 @@ func (s gcShard) dormant() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.durable.LastMark() != 0 && s.awake == nil && s.asleep == nil
+}
+
+func (s *shard) setServing(serving bool) (was bool) {
+	was = s.serving.Swap(serving)
+	if serving && !was {
+		s.b.leading.Add(1)
+	} else if was && !serving {
+		s.b.leading.Add(-1)
+	}
+	return was
 }

@@ -65,7 +65,10 @@ func (c *components) build(b *Broker) {
 	if o.Cluster != nil {
 		cluster = *o.Cluster
 	}
-	c.streams = streamcache.New(streamcache.Options{Catalog: o.Catalog, Defaults: o.Defaults, AutoCreate: o.AutoCreate, Loaded: b.applySettings, Held: b.heldStream})
+	c.streams = streamcache.New(streamcache.Options{
+		Catalog: o.Catalog, Defaults: o.Defaults, AutoCreate: o.AutoCreate, Loaded: b.applySettings, Held: b.heldStream,
+		Place: b.placer.firstEpoch, Admit: b.evictor.admit,
+	})
 	c.registry = membership.New(membership.Options{
 		Host: membershipHost{b}, Catalog: o.Catalog, Logger: o.Logger, Cluster: o.Log.Cluster, Dir: o.Log.Dir, Prober: cluster.Prober, Duty: cluster.Duty,
 		Self: catalog.BrokerRow{

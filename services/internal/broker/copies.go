@@ -26,6 +26,8 @@ type others struct {
 	gap    time.Duration
 	listed bool // in the clock's list
 
+	connection uint32 // the number of the last connection that the replica was told of
+
 	brokers []meta.BrokerID // that hold the other members
 
 	dismissed bool // a leader does not count on this copy, and sent nothing since
@@ -62,6 +64,7 @@ const (
 func (s *shard) company() *others {
 	if s.others == nil {
 		s.others = &others{gap: shortGap}
+		_, s.others.connection = s.b.connections.all()
 	}
 	return s.others
 }

@@ -20,6 +20,7 @@
 //   - inbox receives messages from other brokers. outbox reads entries from the log for
 //     followers that lag, and retransmits.
 //   - placer chooses leaders and members, and hands leadership over.
+//   - connections tells replicas of restarted brokers, and evictor hibernates shards early.
 //   - busy lists the shards that have periodic work, so that idle shards cost no time.
 //
 // All other work is in the packages archive, reader, snapshot, gc, repair, upkeep, credit, clock,

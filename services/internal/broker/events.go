@@ -27,7 +27,7 @@ type events struct {
 	syncs, syncBytes                                      prometheus.Counter
 	syncSeconds                                           prometheus.Histogram
 	alarms                                                prometheus.Counter
-	copied                                                prometheus.Counter
+	copied, evictions                                     prometheus.Counter
 }
 
 func newEvents(logger *slog.Logger, metrics prometheus.Registerer) *events {
@@ -54,6 +54,7 @@ func newEvents(logger *slog.Logger, metrics prometheus.Registerer) *events {
 		syncs:         count("wal_syncs_total", "Group commits that reached the disk."),
 		syncBytes:     count("wal_synced_bytes_total", "Bytes that group commits wrote to the disk."),
 		copied:        count("copied_bytes_total", "Bytes of entries received from other brokers for the replicas on this broker."),
+		evictions:     count("early_hibernations_total", "Shards selected to hibernate early, because the broker held more than --open-shards."),
 		alarms:        count("alarms_total", "Unexpected conditions that need an operator. Each is logged as an alarm."),
 		syncSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "varve_wal_sync_seconds", Help: "Time of one group commit.",

@@ -3,26 +3,42 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
+// activeFor is how long after its last use a shard counts as active.
+const activeFor = 10 * time.Second
+
 // HandOver moves the leadership of this broker's shards to other replicas where that is
-// possible, so that a planned stop costs no more than an election.
+// possible, so that a planned stop costs no more than an election. Of many idle shards it moves
+// only some. The others get a leader at their next use, or from the controller.
 func (b *Broker) HandOver(ctx context.Context) {
 	if b.opts.Cluster == nil {
 		return
 	}
-	for _, s := range b.shards.all() {
-		if !s.serving.Load() || !s.shared() || ctx.Err() != nil {
-			continue
+	var passing errgroup.Group
+	passing.SetLimit(maxGrants / 4)
+	for i, s := range b.byUse(func(s *shard) bool { return s.serving.Load() && s.shared() }) {
+		if ctx.Err() != nil || i >= promptShards && s.idle > activeFor {
+			break
 		}
-		if to, err := b.placer.pass(ctx, s.id); err != nil {
-			b.opts.Logger.Warn("handing over a shard's leadership failed", "shard", s.id.String(), "to", to, "error", err)
-		}
+		passing.Go(func() error {
+			if to, err := b.placer.pass(ctx, s.id); err != nil {
+				return fmt.Errorf("shard %s to broker %q: %w", s.id, to, err)
+			}
+			return nil
+		})
+	}
+	if err := passing.Wait(); err != nil {
+		b.opts.Logger.Warn("handing over a shard's leadership failed", "error", err)
 	}
 }
 

@@ -188,13 +188,21 @@ func (s *shard) grantInTurn(ctx context.Context) (row catalog.ShardRow, stream S
 	}
 	endTurn := sync.OnceFunc(func() { <-s.b.grants })
 	defer endTurn()
-	if row, err = s.b.opts.Catalog.Shard(ctx, s.id); err != nil {
+	if row, err = s.b.rowToLead(ctx, s.id); err != nil {
 		return row, stream, err
 	}
 	if row, err = s.grant(ctx, row, endTurn); err == nil {
-		stream, err = s.b.streams.Load(ctx, s.id.Stream)
+		stream, err = s.b.streams.Load(catalog.Recent(ctx), s.id.Stream)
 	}
 	return row, stream, err
+}
+
+// rowToLead reads a shard's row. A recent one will do if it grants the epoch to this process and has
+// other members: any row can be replaced right after it was read, and their promises decide.
+func (b *Broker) rowToLead(ctx context.Context, id meta.ShardID) (catalog.ShardRow, error) {
+	return b.opts.Catalog.RecentShard(ctx, id, func(row catalog.ShardRow) bool {
+		return row.Leader == b.self && row.Boot == b.boot && len(row.Members) > 1
+	})
 }
 
 // reserveOpening takes the room that taking an epoch needs in the log. It is only taken

@@ -110,7 +110,7 @@ func (p *placer) widen(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		for _, s := range p.b.shards.all() {
+		for _, s := range p.b.shards.unsorted() {
 			for s.lacks() && ctx.Err() == nil {
 				if err := s.addMember(ctx); err != nil {
 					p.b.opts.Logger.Info("a shard has too few replicas; trying again", "shard", s.id.String(), "error", err)

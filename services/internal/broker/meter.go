@@ -83,11 +83,4 @@ func (b *Broker) MeasureRates(ctx context.Context, period time.Duration) (map[me
 }
 
 // Leading counts the shards that this broker serves as their leader.
-func (b *Broker) Leading() (n int) {
-	for _, s := range b.shards.all() {
-		if s.serving.Load() {
-			n++
-		}
-	}
-	return n
-}
+func (b *Broker) Leading() int { return int(b.leading.Load()) }

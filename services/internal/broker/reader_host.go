@@ -102,7 +102,9 @@ func (s *readerShard) Use() reader.State { return s.state(true) }
 func (s *readerShard) state(use bool) reader.State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asked = s.asked || use
+	if use {
+		s.noteUse()
+	}
 	v := s.durable.View()
 	return reader.State{
 		Ends: Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: v.LastTime, Lineage: s.durable.Lineage(), Closed: s.closed},

@@ -25,16 +25,6 @@ type inbox struct {
 	learning map[meta.ShardID]*replica.Message // the newest message of each shard whose row is being read
 }
 
-// Connected is peer.Handler's: what is believed of that broker's copies under another
-// storage id or boot is dropped, in idle shards too.
-func (in *inbox) Connected(from peer.Identity) {
-	<-in.entered
-	in.b.credit.Connected(from.Member.Broker)
-	for _, s := range in.b.shards.all() {
-		s.connected(from)
-	}
-}
-
 // Receive is peer.Handler's. A message for a shard that is not held here, or of an epoch
 // that this broker has not heard of, has the shard's row read.
 func (in *inbox) Receive(from peer.Identity, msg peer.Message) {
@@ -163,7 +153,9 @@ func (in *inbox) learn(m *replica.Message) {
 	in.learning[m.Shard] = m
 	b.opts.Group.Go("assignment", func(ctx context.Context) error {
 		b.shards.pin(m.Shard.Stream)
-		row, err := b.opts.Catalog.Shard(ctx, m.Shard)
+		row, err := b.opts.Catalog.RecentShard(ctx, m.Shard, func(row catalog.ShardRow) bool { // The watch would deliver the same.
+			return m.Kind == replica.MsgFence && row.Lineage == m.Lineage && row.Epoch == m.Epoch && slices.Contains(row.Members, b.self)
+		})
 		var s *shard
 		if err == nil {
 			b.watch.outlive(ctx, m.Shard)
@@ -245,15 +237,6 @@ func (s *shard) joinAsLearner() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lookLater()
-}
-
-// connected tells an active replica that a peer has connected.
-func (s *shard) connected(from peer.Identity) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.gone == nil && s.awake != nil && s.others != nil {
-		s.step(replica.Connected{Peer: from.Member, Boot: from.Boot})
-	}
 }
 
 // dismissed takes the leader's word that it does not count on this copy.

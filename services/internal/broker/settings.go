@@ -42,7 +42,7 @@ func (b *Broker) followSettings(after catalog.Revision) {
 		})
 	}
 	b.opts.Group.Go("settings", w.run)
-	if len(b.shards.all()) > 0 {
+	if b.shards.len() > 0 {
 		b.opts.Group.Go("retention after start", func(ctx context.Context) error {
 			for pause(ctx, settleAfterStart) && !w.reload(ctx, meta.StreamName{}) {
 				continue

@@ -25,7 +25,8 @@ type shard struct {
 	b  *Broker
 	id meta.ShardID
 
-	serving atomic.Bool // leads and answers: the fast path of lead
+	serving   atomic.Bool // leads and answers: the fast path of lead
+	ledBefore atomic.Bool // its row named this broker as the leader at the start
 
 	mu       sync.Mutex
 	readers  int32           // how many wait for seen to move; next to mu, it needs no padding
@@ -51,9 +52,11 @@ type shard struct {
 	synced  uint64   // the core's newest write that is durable
 	mention mention  // in the broker's lists of shards with something to do
 	asked   bool     // a client used it since it was looked at last
+	evicted bool     // it is to hibernate early
 	closed  bool     // the shard takes no more records, so seen.Offset is final
 	surplus bool     // the log holds entries beyond the state's end; see beforeRecord
 	held    moment   // since when
+	lastUse moment   // by a client; 0 if there was none
 
 	archive archive.Tracker // has its own lock, which is taken under mu
 }
@@ -119,6 +122,11 @@ func (s *shard) core() *replica.Replica {
 
 // step gives the core one input and hands on what comes out. s.mu is held.
 func (s *shard) step(in replica.Input) {
+	s.applyConnections()
+	s.stepOnly(in)
+}
+
+func (s *shard) stepOnly(in replica.Input) {
 	s.awake, s.asleep = s.core(), nil
 	s.used()
 	scratch := s.b.scratch.Get().(*replica.Scratch)
@@ -314,12 +322,16 @@ func (s *shard) proposeLocked(p *replica.Propose, pool *batch.Pool, shared *batc
 		memory = shared.Hold()
 	}
 	s.stepWith(p, memory)
+	use := false
 	switch p.Kind {
 	case replica.CheckTail:
-		s.asked = s.asked || !p.Passive
+		use = !p.Passive
 	case replica.ProposeBatch, replica.ProposeNote, replica.ProposeFence, replica.ProposeTrim, replica.ProposePosition, replica.ProposeProgress:
-		s.asked = s.asked || p.Kind != replica.ProposePosition || s.durable.Last() > before
+		use = p.Kind != replica.ProposePosition || s.durable.Last() > before
 		s.archive.Proposed(p, before, s.durable.Last(), s.seen.LSN) // Marks and confirmations alone need no mark.
+	}
+	if use {
+		s.noteUse()
 	}
 }
 
@@ -338,7 +350,7 @@ func (s *shard) finish(why error) {
 	}
 	s.gone = why
 	s.archive.End()
-	s.serving.Store(false)
+	s.setServing(false)
 	s.endTerm()
 	for id, done := range s.wait.all() {
 		done(replica.Answer{ID: id, Err: why, Applied: replica.AppliedUnknown})

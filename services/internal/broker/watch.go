@@ -53,7 +53,7 @@ func (w *catalogWatch) reportUnknown(ctx context.Context, assigned []catalog.Sha
 	for _, row := range assigned {
 		known[row.ID] = true
 	}
-	for _, s := range w.b.shards.all() {
+	for _, s := range w.b.shards.unsorted() {
 		if !known[s.id] {
 			w.reportUnexplained(ctx, s.id, rewound)
 		}
@@ -109,6 +109,9 @@ func (w *catalogWatch) assigned(ctx context.Context, row catalog.ShardRow) {
 		}
 		return
 	}
+	if s := b.shards.find(row.ID); s != nil && s.actsOn(row) {
+		return // A full listing repeats every row.
+	}
 	if row.Leader == b.self && row.Boot == b.boot {
 		if s, _, err := b.shards.hold(b, row.ID); err == nil && s != nil {
 			s.takeGrant()
@@ -128,7 +131,7 @@ func (w *catalogWatch) reportUnexplained(ctx context.Context, id meta.ShardID, r
 	if s == nil {
 		return
 	}
-	row, err := b.opts.Catalog.Shard(ctx, id)
+	row, err := b.opts.Catalog.RecentShard(ctx, id, func(row catalog.ShardRow) bool { return row.State == catalog.ShardHibernating })
 	if _, member := row.Member(b.self.Broker); err == nil && !member {
 		s.leave(ctx, row)
 		return
@@ -188,6 +191,14 @@ func (w *catalogWatch) buryIfDeleted(ctx context.Context, s *shard) {
 	if t, err := w.b.opts.Catalog.Tombstone(ctx, s.id.Stream); err == nil && t.Covers(s.id.Incarnation) {
 		w.bury(t)
 	}
+}
+
+// actsOn reports whether the replica has been given this very row, and follows or serves as it says.
+func (s *shard) actsOn(row catalog.ShardRow) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	granted := row.Leader == s.b.self && row.Boot == s.b.boot
+	return s.awake != nil && s.awake.Assigned(uint64(row.Revision), row.Lineage, row.Epoch) && granted == s.serving.Load()
 }
 
 // takeGrant starts to lead an epoch that was granted to this broker.

@@ -219,15 +219,16 @@ func (b *balancer) plan(ctx context.Context, here []catalog.BrokerRow) error {
 		if !r.Draining && !b.Prober.Unresponsive(r.ID) {
 			l.brokers = append(l.brokers, r)
 		}
-		for row, err := range b.cat.EachHeld(ctx, r.ID) {
-			if err != nil {
-				return err
-			}
-			if row.Leader.Broker == r.ID {
-				l.shards = append(l.shards, row)
-			}
+	}
+	for row, err := range b.cat.EachServed(ctx) {
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(here, func(r catalog.BrokerRow) bool { return r.ID == row.Leader.Broker }) {
+			l.shards = append(l.shards, row)
 		}
 	}
+	slices.SortStableFunc(l.shards, func(x, y catalog.ShardRow) int { return x.Leader.Compare(y.Leader) })
 	p := planMoves(l)
 	b.moves, b.planned, b.partial, b.leaders = p.moves, true, p.partial, !b.started && !p.unevenReplicas
 	if b.leaders { // The replicas are within the tolerance, so they stay.

@@ -5,15 +5,24 @@ import (
 	"errors"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 )
 
+// The shards of a lost broker get leaders at a bounded rate. A request elects one at once, and
+// elections for thousands of idle shards would only delay that. Usually the broker is back first.
+const lostAtOnce, lostPerSecond = 512, 100
+
+const leaderWorkers = 32
+
 // leaders gives another leader to the shards of a broker that is lost, drains, does not
 // answer, or came back as another copy.
 func (t *term) leaders() *round {
+	prompt := rate.NewLimiter(lostPerSecond/10, lostAtOnce)
 	return &round{
-		term: t, name: "shards get other leaders", workers: 32,
+		term: t, name: "shards get other leaders", workers: leaderWorkers,
 		due: func(is standing) (at time.Time, ok bool) {
 			return is.since, is.missing || is.row.Draining || is.unresponsive
 		},
@@ -22,6 +31,9 @@ func (t *term) leaders() *round {
 				return settled, nil
 			}
 			_, o, err := t.handOver(ctx, r, row)
+			if o == changed && r.known[broker].missing && !prompt.Allow() {
+				pause(ctx, leaderWorkers*time.Second/lostPerSecond) // The workers pause together, and share a commit.
+			}
 			return o, err
 		},
 	}

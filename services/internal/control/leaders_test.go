@@ -27,6 +27,10 @@ func TestLostBrokersShardsGetOtherLeaders(t *testing.T) {
 
 		nodes[0].stop()
 		time.Sleep(lease + time.Second)
+		if moved := len(lost) - len(led(w.rows(), nodes[0])); moved < min(len(lost), 512) || moved > 720 {
+			t.Errorf("%d of %d shards have another leader after a second, want 512 and about 100 more", moved, len(lost))
+		}
+		time.Sleep(time.Duration(len(lost)) * time.Second / 100)
 		after := w.rows()
 		for i, row := range after {
 			was := before[i]
@@ -44,7 +48,6 @@ func TestLostBrokersShardsGetOtherLeaders(t *testing.T) {
 		if n := w.calls.commits.Load() - commits; n != int64(len(lost)) {
 			t.Errorf("%d transactions for %d shards", n, len(lost))
 		}
-		t.Logf("%d of %d shards got another leader within %s of the broker's end", len(lost), len(before), lease+time.Second)
 	})
 }
 

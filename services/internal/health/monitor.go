@@ -128,16 +128,11 @@ func (m *Monitor) judgeShards(ctx context.Context, c Cluster, e *evidence, limit
 			bySeverity[severity] = append(bySeverity[severity], s)
 		}
 	}
-	for _, holder := range e.holders {
-		for row, err := range m.opts.Catalog.EachHeld(ctx, holder) {
-			if err != nil {
-				return Cluster{}, err
-			}
-			if slices.MinFunc(row.Members, meta.Member.Compare).Broker != holder {
-				continue // each shard is judged once, under its first member
-			}
-			add(e.judge(row))
+	for row, err := range m.opts.Catalog.EachServed(ctx) {
+		if err != nil {
+			return Cluster{}, err
 		}
+		add(e.judge(row))
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(asleep), meta.ShardID.Compare) {
 		add(Shard{ID: id, Unarchivable: true, Reasons: []string{asleep[id]}})

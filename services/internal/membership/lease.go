@@ -27,7 +27,6 @@ func AwaitName(ctx context.Context, c *catalog.Catalog, name meta.BrokerID) erro
 // Self returns the row with which this broker registers.
 func (r *Registry) Self() catalog.BrokerRow {
 	row := r.opts.Self
-	row.Features, row.Level = r.opts.Catalog.Implements()
 	row.Draining = r.draining.Load()
 	return row
 }

@@ -63,7 +63,10 @@ type Registry struct {
 }
 
 // New returns a registry that has not joined the cluster yet.
-func New(opts Options) *Registry { return &Registry{opts: opts} }
+func New(opts Options) *Registry {
+	opts.Self.Features, opts.Self.Level = opts.Catalog.Implements()
+	return &Registry{opts: opts}
+}
 
 // Join registers the broker, reads the list of brokers, and starts the registry's goroutines
 // in group. The context bounds only the call.

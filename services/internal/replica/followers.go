@@ -27,3 +27,8 @@ func (r *Replica) Followers() []Follower {
 	}
 	return list
 }
+
+// Assigned reports whether the replica has taken the assignment of a revision, and is in its lineage.
+func (r *Replica) Assigned(revision uint64, lineage meta.Lineage, epoch meta.Epoch) bool {
+	return r.known && r.why == nil && r.row.Revision == revision && r.row.Epoch == epoch && r.d.lineage == lineage
+}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
@@ -16,6 +17,8 @@ func (k MessageKind) Known() bool { return int(k) < len(messageNames) && message
 // beside it, and without After. See the drawing in the package's documentation.
 func (m *Message) AppendTo(b []byte) []byte {
 	le := binary.LittleEndian
+	const fixed = 188 // bytes besides the names and the vector
+	b = slices.Grow(b, fixed+len(m.From.Broker)+len(m.To.Broker)+len(m.Shard.Stream.Namespace)+len(m.Shard.Stream.Name)+16*len(m.Vector))
 	b = append(b, messageVersion, byte(m.Kind), bit(m.Stranger), bit(m.Adopted))
 	b = appendMember(appendMember(b, m.From), m.To)
 	b = entry.AppendString16(b, m.Shard.Stream.Namespace)

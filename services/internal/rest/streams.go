@@ -51,11 +51,6 @@ func (x *exchange) create() error {
 	}
 	sum := sha256.Sum256(body)
 	c.digest = fmt.Sprintf("http-%x-%t-", sum[:12], c.closed)
-	if c.hasContent() { // A caller who may not append must not leave an empty stream.
-		if _, err := x.lookup(api.LookupRequest{Verb: access.Append}); err != nil && !isMissing(err) {
-			return err
-		}
-	}
 	for attempt := 1; ; attempt++ {
 		if err = x.createNew(&c); err == nil || api.Classify(err).Class != api.ClassExists {
 			return err
@@ -69,6 +64,7 @@ func (x *exchange) create() error {
 func (x *exchange) createNew(c *creation) error {
 	r := api.CreateStreamRequest{
 		Name: x.name, Shards: 1, RequestID: c.digest + rand.Text(), ContentType: c.contentType, TTL: c.ttl, ExpiresAt: c.expiresAt,
+		Written: c.hasContent(),
 	}
 	var st api.Stream
 	err := x.server.retry(x.ctx, requestPatience, api.Idempotent, func() (err error) {

@@ -2,6 +2,7 @@ package run
 
 import (
 	"log/slog"
+	"math"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -50,4 +51,16 @@ func (c *Config) fit(detected Bytes, cacheSet bool) {
 // RequestMemory returns the number of bytes that requests may hold while they arrive.
 func (c *Config) RequestMemory() int64 {
 	return int64(max(minRequestMemory, lowerLimit(maxRequestMemory, c.MemoryLimit/8)))
+}
+
+// ShardLimit returns the number of shards above which the least recently used ones hibernate early.
+// By default they take about a quarter of the memory.
+func (c *Config) ShardLimit() int {
+	switch {
+	case c.OpenShards > 0:
+		return int(min(c.OpenShards, math.MaxInt32))
+	case c.MemoryLimit > 0:
+		return int(max(c.MemoryLimit/(64<<10), 8<<10))
+	}
+	return 128 << 10
 }

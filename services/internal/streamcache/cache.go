@@ -42,6 +42,10 @@ type Options struct {
 	Loaded func(*Stream)
 	// Held, unless nil, returns what the broker's shards of a stream know of it.
 	Held func(meta.StreamName) (Stream, bool)
+	// Place is for [catalog.Catalog.CreatePlaced].
+	Place func(catalog.ShardRow) (catalog.ShardRow, error)
+	// Admit, unless nil, may delay the creation of a stream that is about to be written.
+	Admit func(context.Context)
 }
 
 // Cache resolves stream names. It is safe for concurrent use.
@@ -114,7 +118,7 @@ func (c *Cache) FindOrCreate(ctx context.Context, name meta.StreamName, incarnat
 
 // CreateOnUse is [Cache.FindOrCreate] for a stream whose lookup has failed with the error missing.
 func (c *Cache) CreateOnUse(ctx context.Context, name meta.StreamName, reading bool, missing error) (s Stream, _ error) {
-	ns, nsErr := c.opts.Catalog.Namespace(ctx, name.Namespace)
+	ns, nsErr := c.opts.Catalog.Namespace(catalog.Recent(ctx), name.Namespace) // The lookup was linearizable.
 	if errors.Is(nsErr, meta.ErrNotFound) && c.opts.AutoCreate && !reading {
 		ns, nsErr = c.createNamespace(ctx, name.Namespace)
 	}
@@ -124,22 +128,37 @@ func (c *Cache) CreateOnUse(ctx context.Context, name meta.StreamName, reading b
 	if reading && !ns.Config.CreateOnRead || !reading && !ns.Config.CreateOnAppend {
 		return s, missing
 	}
-	if _, _, err := c.opts.Catalog.Create(ctx, catalog.CreateStream{Name: name}); err != nil && !errors.Is(err, meta.ErrExists) {
+	if _, err := c.create(ctx, catalog.CreateStream{Name: name}, !reading); err != nil && !errors.Is(err, meta.ErrExists) {
 		return s, err
 	}
-	return c.Load(ctx, name)
+	return c.Load(catalog.Recent(ctx), name)
 }
 
 // Create creates a stream. With [Options.AutoCreate] it also creates a missing namespace.
 func (c *Cache) Create(ctx context.Context, req catalog.CreateStream) (catalog.StreamRow, error) {
-	row, _, err := c.opts.Catalog.Create(ctx, req)
+	return c.CreateFor(ctx, req, false)
+}
+
+// CreateFor is [Cache.Create]. Written says that an append follows, so the stream gets its leader at once.
+func (c *Cache) CreateFor(ctx context.Context, req catalog.CreateStream, written bool) (catalog.StreamRow, error) {
+	row, err := c.create(ctx, req, written)
 	if !errors.Is(err, meta.ErrNotFound) || !c.opts.AutoCreate {
 		return row, err
 	}
 	if _, err := c.createNamespace(ctx, req.Name.Namespace); err != nil {
 		return row, err
 	}
-	row, _, err = c.opts.Catalog.Create(ctx, req)
+	return c.create(ctx, req, written)
+}
+
+func (c *Cache) create(ctx context.Context, req catalog.CreateStream, written bool) (catalog.StreamRow, error) {
+	place := c.opts.Place
+	if !written {
+		place = nil
+	} else if c.opts.Admit != nil {
+		c.opts.Admit(ctx)
+	}
+	row, _, err := c.opts.Catalog.CreatePlaced(ctx, req, place)
 	return row, err
 }
 

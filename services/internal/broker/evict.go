@@ -1,0 +1,100 @@
+package broker
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+)
+
+const (
+	// maxEvicting bounds the shards that are being hibernated early at one time.
+	maxEvicting = 1024
+	// maxAdmitWait is how long the creation of a stream waits for others to hibernate.
+	maxAdmitWait = 2 * time.Second
+)
+
+// evictor hibernates the least recently used shards while the broker holds more than
+// [Options.OpenShards]. Only a leader can do that, so each broker evicts the same fraction of those
+// that it leads. An active shard stays, and no request is refused.
+type evictor struct {
+	b       *Broker
+	behind  atomic.Bool           // Shards are opened faster than they hibernate.
+	pending []*shard              // Those that were selected. Only run uses this and the rest.
+	tried   map[meta.ShardID]bool // Those of the last minute, so that some that cannot hibernate do not block the others.
+}
+
+func (e *evictor) start(assigned []catalog.ShardRow) {
+	b := e.b
+	if b.opts.OpenShards == 0 || b.opts.Hibernate == 0 {
+		return
+	}
+	for _, row := range assigned {
+		if s := b.shards.find(row.ID); s != nil {
+			s.ledBefore.Store(row.Leader == b.self)
+		}
+	}
+	b.opts.Group.Go("eviction", e.run)
+}
+
+func (e *evictor) run(ctx context.Context) error {
+	for tick := 0; pause(ctx, time.Second); tick++ {
+		if tick%60 == 0 {
+			e.tried = map[meta.ShardID]bool{}
+		}
+		held, limit := e.b.shards.len(), e.b.opts.OpenShards
+		e.behind.Store(held > limit && e.evict(held-limit+limit/20, held) > 0 && held > limit+limit/10)
+	}
+	return nil
+}
+
+// evict does this broker's part of hibernating excess shards, and returns how many are about to.
+func (e *evictor) evict(excess, held int) int {
+	e.pending = slices.DeleteFunc(e.pending, func(s *shard) bool { return !s.retiring() })
+	led := e.b.byUse((*shard).evictable)
+	want := min((len(led)*excess+held-1)/held, maxEvicting)
+	for i := len(led) - 1; i >= 0 && len(e.pending) < want && led[i].idle > activeFor; i-- {
+		if s := led[i].shard; !e.tried[s.id] && s.retire() {
+			e.pending, e.tried[s.id] = append(e.pending, s), true
+			e.b.events.evictions.Inc()
+		}
+	}
+	e.b.archiver.Wake()
+	return len(e.pending)
+}
+
+// evictable reports whether this broker leads the shard, or did before it restarted.
+func (s *shard) evictable() bool { return s.serving.Load() || s.ledBefore.Load() }
+
+// retire makes the shard due for hibernation, unless it is already or has to wait.
+func (s *shard) retire() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ledBefore.Store(false)
+	if (archiveShard{s}).following() || !s.archive.Retire() {
+		return false
+	}
+	s.evicted = true
+	return true
+}
+
+// retiring reports whether a selected shard is still about to hibernate.
+func (s *shard) retiring() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if (archiveShard{s}).following() {
+		s.archive.CancelRetire()
+	}
+	s.evicted = s.archive.Retiring()
+	return s.evicted
+}
+
+// admit slows down the creation of written streams while the hibernation of others is behind.
+func (e *evictor) admit(ctx context.Context) {
+	for began := time.Now(); e.behind.Load() && time.Since(began) < maxAdmitWait && pause(ctx, shortGap); {
+		continue
+	}
+}

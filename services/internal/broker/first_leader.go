@@ -1,0 +1,30 @@
+package broker
+
+import (
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+)
+
+// manyShards is the number of shards from which one more leadership hardly changes a broker's load.
+const manyShards = 256
+
+// firstEpoch places a shard that is created together with its first record. It leaves the row as it is
+// if the known brokers are too few, because the election reads their list again.
+func (p *placer) firstEpoch(row catalog.ShardRow) (catalog.ShardRow, error) {
+	b := p.b
+	if b.opts.Cluster == nil || b.closing.Load() || b.registry.CutOff() {
+		return row, nil
+	}
+	_, leader, members := p.place(row)
+	if len(members) < max(b.opts.Cluster.Copies, 2) {
+		return row, nil
+	}
+	// Leading it here saves forwarding the record. That ends a tenth above this broker's share.
+	own, held := b.registry.Self(), b.shards.len()
+	if held >= manyShards && int(b.leading.Load())*len(members) <= held+held/10 && slices.Contains(members, b.self) && !own.Draining {
+		leader = own
+	}
+	return catalog.Granted(row, meta.Member{Broker: leader.ID, Storage: leader.Storage}, leader.Boot, members)
+}
