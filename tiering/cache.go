@@ -78,6 +78,7 @@ type cache struct {
 	items   map[cacheKey]*list.Element
 	order   list.List // of *item, most recent at the front
 	flights map[cacheKey]*flight
+	scanned passedBlocks
 }
 
 type item struct {
@@ -85,6 +86,8 @@ type item struct {
 	piece piece
 	size  int64
 	share share
+
+	gets int64 // how often it was asked for
 }
 
 type flight struct {
@@ -153,6 +156,7 @@ func (c *cache) start(key cacheKey, load func(context.Context) (piece, error)) (
 		c.settle(&it.share)
 		c.order.MoveToFront(e)
 		c.count.hits.Add(1)
+		it.gets++
 		it.piece.use(1)
 		return it.piece, nil, nil
 	}
@@ -197,7 +201,7 @@ func (c *cache) land(key cacheKey, f *flight, p piece, err error) {
 		c.release(p)
 		return
 	}
-	c.items[key] = c.order.PushFront(&item{key: key, piece: p, size: size, share: f.share})
+	c.items[key] = c.order.PushFront(&item{key: key, piece: p, size: size, share: f.share, gets: int64(f.waiters)})
 	c.used += size
 	for c.used > c.limit {
 		c.drop(c.order.Back())

@@ -283,6 +283,9 @@ func (r *Reader) borrow(key cacheKey, get func() (p piece, waited bool, err erro
 	if p.bytes != nil && r.held.key == key {
 		p.use(1)
 	} else {
+		if p.bytes != nil && r.scan.window != 0 {
+			r.s.cache.passed(r.held.key)
+		}
 		var waited bool
 		var err error
 		if p, waited, err = get(); waited {
