@@ -1,0 +1,202 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/prometheus/procfs"
+
+	"github.com/varve-io/varve/infra/gotest"
+	"github.com/varve-io/varve/infra/server"
+	launcher "github.com/varve-io/varve/loadtest/cluster"
+)
+
+// scaleRun is three brokers with the default settings, and streams that have one record each.
+type scaleRun struct {
+	cluster
+	http    *http.Client
+	streams int
+
+	createCPU, createRate float64 // Seconds for each stream, and streams a second.
+}
+
+// scaleFigures are in seconds, except for the share of a core and the MiB of an idle broker.
+type scaleFigures struct {
+	idleCPU, idleMiB, restart float64
+	calm, planned, killed     float64 // The longest append.
+	warnings                  int
+}
+
+// scale-*: 100,000 written streams, against 1,000, and against 20,000 on release b829839a.
+func BenchmarkScale(b *testing.B) {
+	release, err := server.BuildCommit(b.Context(), "../..", gotest.Releases()[1].Commit, b.TempDir())
+	if err != nil {
+		b.Fatal(err)
+	}
+	for b.Loop() {
+		released := startScale(b, release, 20_000)
+		released.Kill()
+		few := startScale(b, launcher.Binary(b), 1000).measure(40)
+		run := startScale(b, launcher.Binary(b), 100_000)
+		many := run.measure(40)
+		figure(b, run.createCPU/released.createCPU)
+		for name, value := range map[string]float64{
+			"rate": run.createRate / released.createRate, "idle": many.idleCPU / few.idleCPU, "memory": many.idleMiB,
+			"restart": many.restart / few.restart, "planned": many.planned / many.calm, "killed": many.killed / few.killed,
+			"warnings": float64(many.warnings),
+		} {
+			b.ReportMetric(value, name)
+		}
+	}
+}
+
+// scale-busy: the longest append in a planned restart while 2,000 streams are written, against that without a fault.
+func BenchmarkScaleBusy(b *testing.B) {
+	for b.Loop() {
+		f := startScale(b, launcher.Binary(b), 2000).measure(2000)
+		figure(b, f.planned/f.calm)
+	}
+}
+
+// startScale creates the streams with 64 callers.
+func startScale(b *testing.B, binary string, streams int) *scaleRun {
+	c := launcher.ForTest(b, launcher.Plain(binary, b.TempDir(), 3, "--auto-create"))
+	if err := c.Start(b.Context()); err != nil {
+		b.Fatal(err)
+	}
+	r := &scaleRun{cluster: cluster{c, b, c.Servers}, streams: streams}
+	r.http = &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 2000}}
+	var next atomic.Int64
+	var callers sync.WaitGroup
+	began := time.Now()
+	for range 64 {
+		callers.Go(func() {
+			for i := int(next.Add(1)) - 1; i < streams && !b.Failed(); i = int(next.Add(1)) - 1 {
+				r.write(http.MethodPut, i%3, i)
+			}
+		})
+	}
+	callers.Wait()
+	r.createRate = float64(streams) / time.Since(began).Seconds()
+	cpu, _ := r.usage()
+	r.createCPU = cpu / float64(streams)
+	b.Logf("%d streams: %.0f a second, %.2f ms of processor time each", streams, r.createRate, r.createCPU*1000)
+	return r
+}
+
+// until repeats an attempt until it succeeds.
+func (r *scaleRun) until(pause time.Duration, attempt func() error) {
+	for began := time.Now(); ; time.Sleep(pause) {
+		err := attempt()
+		if err == nil {
+			return
+		}
+		if time.Since(began) > 5*time.Minute {
+			r.b.Error(err)
+			return
+		}
+	}
+}
+
+func (r *scaleRun) write(method string, broker, stream int) {
+	url := fmt.Sprintf("http://%s/v1/stream/users/u%07d", r.Brokers[broker].Options.Address, stream)
+	r.until(50*time.Millisecond, func() error {
+		request, err := http.NewRequestWithContext(r.b.Context(), method, url, strings.NewReader("record"))
+		if err != nil {
+			return err
+		}
+		request.Header.Set("Content-Type", "text/plain")
+		response, err := r.http.Do(request)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = response.Body.Close() }()
+		if body, _ := io.ReadAll(response.Body); response.StatusCode >= 300 {
+			return fmt.Errorf("%s %s: %s: %s", method, url, response.Status, body)
+		}
+		return nil
+	})
+}
+
+// usage returns the processor seconds and resident MiB of all brokers. A scrape would itself cost them time.
+func (r *scaleRun) usage() (cpu, mib float64) {
+	for _, b := range r.Brokers {
+		p, err := procfs.NewProc(b.PID())
+		if err != nil {
+			r.b.Fatal(err)
+		}
+		stat, err := p.Stat()
+		if err != nil {
+			r.b.Fatal(err)
+		}
+		cpu, mib = cpu+stat.CPUTime(), mib+float64(stat.ResidentMemory())/(1<<20)
+	}
+	return cpu, mib
+}
+
+// measure lets the brokers rest, and then restarts one and kills another while some streams are written.
+func (r *scaleRun) measure(written int) (f scaleFigures) {
+	defer r.Kill()
+	time.Sleep(5 * time.Second)
+	before, _ := r.usage()
+	time.Sleep(10 * time.Second)
+	cpu, mib := r.usage()
+	f.idleCPU, f.idleMiB = (cpu-before)/10/3, mib/3
+	countWarnings := func(b *launcher.Broker) { f.warnings += strings.Count(b.Output(), "level=WARN") }
+	restart := func(b *launcher.Broker) float64 {
+		countWarnings(b)
+		return r.longestAppend(written, func() {
+			began := time.Now()
+			b.Start()
+			r.until(time.Second, func() error { return b.Serving(r.b.Context()) })
+			r.until(time.Second, func() error {
+				_, _, err := b.Command(r.b.Context(), "cluster", "status", "--check", "--server", r.Brokers[0].Options.Address)
+				return err
+			})
+			f.restart = time.Since(began).Seconds()
+		})
+	}
+	f.calm = r.longestAppend(written, func() {})
+	f.planned = r.longestAppend(written, func() {
+		if err := r.Brokers[1].Stop(); err != nil {
+			r.b.Error(err)
+		}
+	})
+	f.planned = max(f.planned, restart(r.Brokers[1]))
+	f.killed = max(r.longestAppend(written, r.Brokers[2].Kill), restart(r.Brokers[2]))
+	for _, b := range r.Brokers {
+		countWarnings(b)
+	}
+	r.b.Logf("%d streams: %+v", r.streams, f)
+	return f
+}
+
+// longestAppend writes to some streams during an event and for six seconds after it. Each rests for 200 ms between
+// two appends, or for as long as keeps all of them at 1,000 appends a second.
+func (r *scaleRun) longestAppend(written int, event func()) float64 {
+	ctx, stop := context.WithCancel(r.b.Context())
+	waits, rest := make([]float64, written), time.Duration(max(200, written))*time.Millisecond
+	var writers sync.WaitGroup
+	for w := range waits {
+		writers.Go(func() {
+			for pause := rest * time.Duration(w) / time.Duration(written); launcher.Sleep(ctx, pause) == nil; pause = rest {
+				began := time.Now()
+				r.write(http.MethodPost, 0, w*r.streams/written)
+				waits[w] = max(waits[w], time.Since(began).Seconds())
+			}
+		})
+	}
+	event()
+	time.Sleep(6 * time.Second)
+	stop()
+	writers.Wait()
+	return slices.Max(waits)
+}
