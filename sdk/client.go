@@ -46,6 +46,9 @@ type Options struct {
 	// lives, 1 s to 60 s; after three of them without a sign the session is made
 	// anew. Default 5 s.
 	Heartbeat time.Duration
+	// Zone is the --zone of the brokers near this client. Reads and consumers then use a replica in that
+	// zone if it keeps up with its leader, which avoids traffic between zones.
+	Zone string
 	// Events is told what happens; every field may be nil.
 	Events Events
 	// Connect are further options for the Connect clients, interceptors for example.

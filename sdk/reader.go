@@ -47,6 +47,7 @@ type reader struct {
 	record      Record // that each gets
 	direct      direct
 	heard       time.Time // when the server last answered
+	refused     bool      // the last session did not open, perhaps on the broker in the client's zone
 }
 
 func (r *reader) op() string {
@@ -141,7 +142,10 @@ func (r *reader) request() *varvev1.ReadSessionRequest {
 	if r.o.wait > 0 {
 		q.Wait = durationpb.New(r.waitLeft())
 	}
-	return &varvev1.ReadSessionRequest{Read: q, Heartbeat: durationpb.New(r.heartbeat()), MaxShards: maxShards}
+	return &varvev1.ReadSessionRequest{
+		Read: q, Heartbeat: durationpb.New(r.heartbeat()), MaxShards: maxShards,
+		Zone: r.client.options.Zone, Stay: r.refused,
+	}
 }
 
 var errNoFirstPage = errors.New("the server ended the session without sending a response")
@@ -173,6 +177,7 @@ func (r *reader) session(ctx context.Context, route *route) (done bool, err erro
 		service = server.follows
 	}
 	request, began := r.request(), time.Now()
+	r.refused = r.resolved
 	stream, err := service.ReadSession(ctx, request)
 	if err != nil {
 		return false, r.why(ctx, err)
@@ -189,6 +194,7 @@ func (r *reader) session(ctx context.Context, route *route) (done bool, err erro
 			break
 		}
 		route.worked()
+		r.refused = false
 		if done, err := r.page(stream.Msg().GetPage()); done || err != nil || r.late {
 			return done, err
 		}

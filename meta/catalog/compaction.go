@@ -49,7 +49,7 @@ func (c StreamConfig) validateCompaction() error {
 
 // level returns the format level of a stream row with these settings.
 func (c StreamConfig) level() uint16 {
-	if c.Table {
+	if c.Table || c.AckArchive {
 		return recoveryLevel
 	}
 	if c.Compact || c.hasTopicSettings() || c.hasHTTPSettings() {

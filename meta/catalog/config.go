@@ -44,6 +44,8 @@ type StreamConfig struct {
 	// Table marks a compacted stream that is used as a table. It refuses records that the table would
 	// ignore, and its keys expire without a client's call. It needs [FeatureStreamOptions].
 	Table bool `json:"table,omitempty"`
+	// AckArchive acknowledges an append only once it is in the bucket. It needs [FeatureStreamOptions].
+	AckArchive bool `json:"ack_archive,omitempty"`
 }
 
 // NamespaceConfig is a namespace's settings.
@@ -114,6 +116,9 @@ func (c NamespaceConfig) Validate() error {
 	}
 	if c.Defaults.Compact {
 		return meta.Invalidf("compact cannot be a namespace's default: set it on each stream")
+	}
+	if c.Defaults.AckArchive {
+		return meta.Invalidf("ack_archive cannot be a namespace's default: set it on each stream")
 	}
 	if c.Defaults.hasTopicSettings() {
 		return meta.Invalidf("an unlimited retention and the settings of a Kafka topic cannot be a namespace's defaults: set them on each stream")

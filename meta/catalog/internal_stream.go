@@ -52,8 +52,8 @@ func (e Export) featuresOfNames() (missing []string) {
 		need(FeatureCompaction, s.Config.Compact)
 		need(FeatureManyShards, s.Shards > meta.MaxShards)
 		need(FeatureKafka, s.Config.hasTopicSettings())
-		need(FeatureRecovery, s.Config.Table)
-		need(FeatureStreamOptions, s.Config.Table)
+		need(FeatureRecovery, s.Config.Table || s.Config.AckArchive)
+		need(FeatureStreamOptions, s.Config.Table || s.Config.AckArchive)
 		need(FeatureHTTP, s.Config.hasHTTPSettings())
 	}
 	for _, t := range e.Tombstones {

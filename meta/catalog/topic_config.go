@@ -89,6 +89,11 @@ func (c StreamConfig) validateTopic() error {
 
 // requireTopicSettings returns a [*NotFinalized] if the cluster cannot store these settings yet.
 func (c *Catalog) requireTopicSettings(ctx context.Context, cfg StreamConfig) error {
+	if cfg.AckArchive {
+		if err := c.Require(ctx, FeatureStreamOptions, "acknowledging all appends from the bucket"); err != nil {
+			return err
+		}
+	}
 	if !cfg.hasTopicSettings() {
 		return nil
 	}

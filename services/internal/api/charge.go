@@ -123,6 +123,12 @@ func (c *core) waitOut(ctx context.Context, namespace string, n int) error {
 
 // chargeOut charges n bytes that were read. A session waits for the returned time before it reads on.
 func (c *core) chargeOut(namespace string, n int) time.Duration {
+	return c.chargeOutTo("", namespace, n)
+}
+
+// chargeOutTo is chargeOut for a client that may have named its zone.
+func (c *core) chargeOutTo(zone, namespace string, n int) time.Duration {
+	c.broker.CountSent(zone, n)
 	if t := c.quotas.Tenant(namespace); t != nil {
 		return t.Charge(quota.BytesOut, int64(n))
 	}

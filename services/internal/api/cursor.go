@@ -48,10 +48,12 @@ func (s Records) openCursorOnce(ctx context.Context, p access.Principal, r *Read
 	}
 	c := &cursor{core: s.core, codec: s.codec, target: t, id: id, selection: newSelection(r), clamp: r.Clamp, gaps: r.AllowGaps && t.Config.Compact}
 	c.ignoreClose = r.IgnoreClose
-	switch r.Start.Origin {
-	case FromOffset:
+	c.reader = s.openNear(ctx, id, r.Zone)
+	switch origin := r.Start.Origin; {
+	case c.reader != nil:
+	case origin == FromOffset:
 		c.reader, err = s.openArchived(ctx, id, min(r.Start.Offset, meta.MaxOffset))
-	case FromTime, FromStart:
+	case origin == FromTime, origin == FromStart:
 		c.reader, err = s.openArchived(ctx, id, 0)
 	default: // Only the leader knows the tail.
 		c.reader, err = s.broker.Reads().Open(ctx, id)

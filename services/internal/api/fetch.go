@@ -26,6 +26,7 @@ const (
 // FetchRequest reads shards of one namespace.
 type FetchRequest struct {
 	Namespace string
+	Zone      string       // The client's zone, in which a follower may serve it.
 	Shards    []FetchShard // Earlier shards are served first.
 	// The fetch returns when it has MinBytes, when a limit is reached, when a shard fails, or after Wait.
 	MinBytes int
@@ -55,7 +56,7 @@ type FetchResult struct {
 	Throttle time.Duration  // How long the client must pause to keep to its namespace's quota.
 }
 
-// FetchedShard is what a fetch has read of one shard. If Err is set, nothing else is valid.
+// FetchedShard is what a fetch has read of one shard. If Err is set, only Preferred is valid.
 type FetchedShard struct {
 	Err error
 	reader.Head
@@ -65,6 +66,9 @@ type FetchedShard struct {
 	// GapEnd is set if there are no batches because compaction has removed all records from the
 	// requested offset up to this one.
 	GapEnd meta.Offset
+	// Preferred is set if there are no batches because the client should read from this broker: a
+	// follower in its zone, or with Err the leader.
+	Preferred meta.BrokerID
 }
 
 // fetch is one call of [Fetcher.Fetch].
@@ -117,7 +121,7 @@ func (f *Fetcher) Fetch(ctx context.Context, p access.Principal, r FetchRequest)
 	c.conclude(access.Revoked(ctx))
 	f.forgetUnlocated()
 	if c.size > 0 {
-		throttle = f.core.chargeOut(r.Namespace, c.size)
+		throttle = f.core.chargeOutTo(r.Zone, r.Namespace, c.size)
 	}
 	return FetchResult{Shards: c.results, Throttle: throttle}
 }
@@ -249,6 +253,9 @@ func (c *fetch) head(i int) (head reader.Head, ok bool) {
 		slot.changes = s.reader.Changes()
 		head, freshness = s.reader.Head()
 	}
+	if s.reader != nil && s.reader.OnFollower() {
+		c.request.Wait = min(c.request.Wait, reader.FollowerInterval)
+	}
 	if s.expiring != nil {
 		expiry := c.core.broker.Expiry()
 		c.request.Wait = min(c.request.Wait, expiry.Interval(s.expiring)) // The next fetch renews the TTL in time.
@@ -265,8 +272,8 @@ func (c *fetch) head(i int) (head reader.Head, ok bool) {
 	case len(c.results[i].Batches) > 0 && (freshness != reader.Current || err != nil):
 		slot.done, c.urgent = true, true
 	case freshness == reader.Unknown:
-		// A shard that is being woken keeps its head meanwhile, which spares the client an error.
-		s.headKnown = s.headKnown && s.reader != nil && s.reader.Asleep()
+		// A shard that is being woken or compared with its leader keeps its head meanwhile, which spares the client an error.
+		s.headKnown = s.headKnown && s.reader != nil && (s.reader.Asleep() || s.reader.OnFollower())
 		c.await(slot, &c.locating, &c.locates)
 	case err != nil && !slot.located: // A refusal must not rest on old knowledge.
 		s.headKnown = false
@@ -288,7 +295,7 @@ func (c *fetch) head(i int) (head reader.Head, ok bool) {
 // serve adds what can be had without waiting to the result of a shard.
 func (c *fetch) serve(i int) {
 	head, ok := c.head(i)
-	if !ok {
+	if !ok || c.redirect(i) {
 		return
 	}
 	slot := &c.slots[i]
@@ -412,6 +419,7 @@ func (c *fetch) startJobs() {
 	for c.locating.ready() {
 		s := c.locating.next()
 		c.slots[s.slot].located = true
+		s.ask = c.core.askLeader(c.request.Zone)
 		c.start(s, c.locate)
 	}
 	for !c.full && c.reading.ready() {
@@ -453,7 +461,7 @@ func (c *fetch) take(s *fetchedShard) {
 // next fetch meets the failure.
 func (c *fetch) fail(i int, err error) {
 	if len(c.results[i].Batches) == 0 {
-		c.results[i].Err = err
+		c.results[i].Err, c.results[i].Preferred = err, c.leaderFor(err)
 	}
 	c.slots[i].done, c.urgent = true, true
 }

@@ -53,6 +53,7 @@ type Fetcher struct {
 
 	mu                sync.Mutex // Held for a whole call.
 	shards            map[shardName]*fetchedShard
+	redirects         map[shardName]redirection // They outlast the places in the shards.
 	locating, reading jobLane
 	memory            budget.Share // Of all pages.
 	calls             uint64
@@ -86,7 +87,8 @@ type fetchedShard struct {
 
 	// The following fields belong to the job while one runs.
 	reader   *reader.Passive
-	err      error // The failure of the last job that located the shard.
+	ask      reader.AskLeader // Nil unless a follower may serve the client.
+	err      error            // The failure of the last job that located the shard.
 	page     *fetchedPage
 	expiring *catalog.StreamRow // The reader's stream, if that expires.
 }
@@ -308,12 +310,13 @@ func (f *Fetcher) finish(s *fetchedShard) {
 func (f *Fetcher) locate(ctx context.Context, s *fetchedShard) {
 	defer f.renew(ctx, s)
 	if s.reader != nil {
+		s.reader.AllowFollower(s.ask)
 		if _, s.err = s.reader.Locate(ctx); !errors.Is(s.err, meta.ErrDeleted) {
 			return
 		}
 		s.closeReader()
 	}
-	s.reader, _, s.err = f.core.locate(ctx, s.name, 0, f.changed)
+	s.reader, _, s.err = f.core.locate(ctx, s.name, 0, f.changed, s.ask)
 	if s.expiring = nil; s.err == nil {
 		if st, err := f.core.broker.Streams().Get(ctx, s.name.stream, s.reader.ID().Incarnation); err == nil && st.Config.Expires() {
 			s.expiring = new(st.StreamRow)

@@ -76,7 +76,7 @@ func (s Records) FindOffset(ctx context.Context, p access.Principal, r OffsetReq
 	if err != nil {
 		return out, err
 	}
-	shard, head, err := s.locate(ctx, shardName{name, r.Shard}, incarnation, nil)
+	shard, head, err := s.locate(ctx, shardName{name, r.Shard}, incarnation, nil, nil)
 	if err != nil {
 		return out, err
 	}
@@ -141,7 +141,7 @@ type shardName struct {
 
 // locate resolves the name of a shard for an authorized caller, and returns a located reader, which
 // the caller closes. See [reader.Service.Passive] for changed.
-func (c *core) locate(ctx context.Context, n shardName, incarnation meta.Incarnation, changed chan<- struct{}) (*reader.Passive, reader.Head, error) {
+func (c *core) locate(ctx context.Context, n shardName, incarnation meta.Incarnation, changed chan<- struct{}, ask reader.AskLeader) (*reader.Passive, reader.Head, error) {
 	streams := c.broker.Streams()
 	for cached := true; ; cached = false {
 		st, err := streams.Get(ctx, n.stream, incarnation)
@@ -151,6 +151,7 @@ func (c *core) locate(ctx context.Context, n shardName, incarnation meta.Incarna
 		var head reader.Head
 		if n.shard < st.Shards {
 			shard := c.broker.Reads().Passive(st.Shard(n.shard), changed)
+			shard.AllowFollower(ask)
 			if head, err = shard.Locate(ctx); err == nil {
 				return shard, head, nil
 			}

@@ -51,6 +51,8 @@ type ReadRequest struct {
 	// IgnoreClose waits at the end of a closed shard as at any tail. It is for clients that would
 	// otherwise ask again at once.
 	IgnoreClose bool
+	// Zone is the client's zone, in which a follower may serve it.
+	Zone string
 }
 
 // Read returns one page. At the tail it waits up to r.Wait for the first record.
@@ -59,7 +61,9 @@ func (s Records) Read(ctx context.Context, p access.Principal, r ReadRequest) (p
 	if r.Follow {
 		return nil, meta.Invalidf("only a read session can follow: set wait to make a single read wait at the tail")
 	}
-	page, err = s.read(ctx, p, &r)
+	if page, err = s.read(ctx, p, &r); err == nil {
+		s.broker.CountSent(r.Zone, page.size())
+	}
 	return orForward(ctx, s.core, p, page, err, func(leader Forwarder) (*Page, error) { return leader.Read(ctx, r) })
 }
 

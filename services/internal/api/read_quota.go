@@ -79,6 +79,7 @@ func (c *cursor) nextCharged(ctx context.Context) (page *Page, done bool, err er
 
 // charge charges a page that a session sends, and returns when the session may read the next.
 func (s *readSession) charge(page *Page) (due time.Time) {
+	s.core.broker.CountSent(s.zone, page.size())
 	if t := s.core.quotas.Tenant(s.id.Stream.Namespace); t != nil {
 		return time.Now().Add(t.Charge(quota.BytesOut, int64(page.size())))
 	}

@@ -20,6 +20,8 @@ type ReadSessionRequest struct {
 	MaxShards uint32
 	// FixedShards says that the client does not notice when the stream gains shards.
 	FixedShards bool
+	// Stay delays sending the client to a broker in its zone, because it has just tried one.
+	Stay bool
 }
 
 // PageSink receives the messages of a read session. A heartbeat is a page without records. The
@@ -31,7 +33,10 @@ type PageSink func(page *Page, heartbeat bool) error
 // heartbeats whenever it waits for records or for the bucket.
 func (s Records) ReadSession(ctx context.Context, p access.Principal, r ReadSessionRequest, send PageSink) (err error) {
 	defer s.complete(ctx, &err)
-	session := readSession{interval: defaultHeartbeat, wait: r.Wait, follow: r.Follow}
+	session := readSession{interval: defaultHeartbeat, wait: r.Wait, follow: r.Follow, zone: r.Zone}
+	if r.Stay {
+		session.stayUntil = time.Now().Add(stayFor)
+	}
 	if r.Heartbeat != nil {
 		if session.interval = *r.Heartbeat; session.interval < minHeartbeat || session.interval > maxHeartbeat {
 			return meta.Invalidf("heartbeat %v is out of range: use %v to %v", session.interval, minHeartbeat, maxHeartbeat)
@@ -63,6 +68,9 @@ type readSession struct {
 	wait     time.Duration
 	follow   bool
 
+	zone      string    // The client's.
+	stayUntil time.Time // It is not redirected before.
+
 	unchanged context.Context // It ends when the stream may have gained shards.
 	stopWatch context.CancelFunc
 }
@@ -91,6 +99,9 @@ func (s *readSession) run(ctx context.Context) error {
 			return err
 		}
 		if err := s.core.use(ctx, &s.target); err != nil {
+			return err
+		}
+		if err := s.redirect(); err != nil {
 			return err
 		}
 		before := s.selection.from

@@ -18,7 +18,7 @@ type StreamSettings struct {
 	UnlimitedAge, UnlimitedBytes               *bool
 
 	MaxBatchBytes                  *uint64
-	Compact, Table                 *bool
+	Compact, Table, AckArchive     *bool
 	CompactionLag, DeleteRetention *time.Duration
 	IndexBytes                     *uint64
 }
@@ -72,6 +72,7 @@ func (s *StreamSettings) apply(c StreamConfig) (StreamConfig, error) {
 	setIfGiven(&c.UnlimitedBytes, s.UnlimitedBytes)
 	setIfGiven(&c.Compact, s.Compact)
 	setIfGiven(&c.Table, s.Table)
+	setIfGiven(&c.AckArchive, s.AckArchive)
 	setIfGiven(&c.CompactionLag, s.CompactionLag)
 	setIfGiven(&c.DeleteRetention, s.DeleteRetention)
 	return c, c.Validate()

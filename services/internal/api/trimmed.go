@@ -27,7 +27,7 @@ func (c *core) confirmedStart(ctx context.Context, id meta.ShardID) meta.Offset 
 	}
 	var start meta.Offset
 	err := c.retry(asking, RetryPolicy{Effect: ReadOnly, Patience: startWait, Retries: c.retries.read}, func() (err error) {
-		start, err = c.queues.Start(asking, id) // Unlike a check of the tail, no quota refuses this call.
+		start, _, err = c.queues.Ends(asking, id) // Unlike a check of the tail, no quota refuses this call.
 		return err
 	})
 	if err != nil && asking.Err() != nil && ctx.Err() == nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
@@ -24,7 +25,7 @@ type Usage struct{ *core }
 // UsagePeers is the part of [Peers] that [Usage] uses.
 type UsagePeers interface {
 	// BucketRequests calls [Usage.Requests] on the broker at an address, for that broker alone.
-	BucketRequests(ctx context.Context, hop Hop) (BucketRequests, error)
+	BucketRequests(ctx context.Context, hop Hop) (BucketRequests, Traffic, error)
 }
 
 // BucketRequests counts what one process has asked of the bucket.
@@ -35,9 +36,13 @@ type BucketRequests struct {
 	ReadBytes, WrittenBytes           uint64
 }
 
+// Traffic counts the bytes that may have crossed zones.
+type Traffic = broker.Traffic
+
 // BrokerRequests is the request counts of a broker.
 type BrokerRequests struct {
 	BucketRequests
+	Traffic Traffic
 	Broker  string
 	Unknown string // Why the broker did not report; empty if it did.
 }
@@ -61,6 +66,7 @@ func (u Usage) Requests(ctx context.Context, p access.Principal, local bool) ([]
 	registered, _ := u.broker.Registry().Watch()
 	out := make([]BrokerRequests, 1, 1+len(registered))
 	out[0] = BrokerRequests{Broker: string(u.self().Broker), BucketRequests: u.opts.BucketRequests()}
+	out[0].Traffic = u.broker.Traffic()
 	var calls sync.WaitGroup
 	for _, b := range registered {
 		if local || b.ID == u.self().Broker {
@@ -70,7 +76,7 @@ func (u Usage) Requests(ctx context.Context, p access.Principal, local bool) ([]
 		to := &out[len(out)-1] // The capacity of out suffices, so this stays valid.
 		calls.Go(func() {
 			var err error
-			if to.BucketRequests, err = u.opts.Peers.BucketRequests(ctx, Stats(u).statsHop(p, b.ID)); err != nil {
+			if to.BucketRequests, to.Traffic, err = u.opts.Peers.BucketRequests(ctx, Stats(u).statsHop(p, b.ID)); err != nil {
 				to.Unknown = err.Error()
 			}
 		})

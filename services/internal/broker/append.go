@@ -149,6 +149,7 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 		if r.Settled && s.others == nil && pool != nil { // else it may be among the recent entries
 			pool.Put(data)
 		}
+		b.traffic.appended.Add(uint64(size))
 		b.events.latency.observe(level, began)
 		b.events.appended(size, int64(r.Next-r.First), r.Duplicate)
 		if !r.Duplicate {
@@ -171,6 +172,9 @@ func (s *shard) proposeBatch(a *Append, p *replica.Propose, done func(replica.An
 			done(replica.Answer{Err: err})
 			return
 		}
+	}
+	if p.Level != replica.None && s.config().AckArchive {
+		p.Level = replica.Archive
 	}
 	if a.Memory == nil || s.others != nil { // The recent entries hold the memory of a replicated shard.
 		s.proposeLocked(p, a.Pool, a.Memory, done)

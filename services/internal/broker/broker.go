@@ -41,6 +41,7 @@ type Broker struct {
 	placer      placer
 	connections connections
 	evictor     evictor
+	traffic     traffic
 	observer    atomic.Pointer[Observer]
 
 	writes  sync.Pool     // of *queued

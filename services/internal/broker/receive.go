@@ -92,6 +92,7 @@ const roomTimeout = 5 * time.Second
 // of small files takes only the first entries of a long one: the rest is sent again.
 func (s *shard) receive(m *replica.Message, memory *batch.Shared) {
 	need, most := int64(2048), s.b.log.MaxReserve()/4
+	received := 0
 	for i := range m.Entries {
 		size := m.Entries[i].Size()
 		if i > 0 && need+int64(size) > most {
@@ -100,7 +101,9 @@ func (s *shard) receive(m *replica.Message, memory *batch.Shared) {
 		}
 		s.b.events.copied.Add(float64(size))
 		need += int64(size) + 64
+		received += size
 	}
+	s.b.countReplicated(m.From.Broker, received)
 	if len(m.Entries) == 1 && need > most {
 		// No more than the leader asked of its log, or ours might never grant it. What little
 		// is written beside the entry fits what the log adds to each reservation.

@@ -30,14 +30,15 @@ func clusterCost(r *remote) *cobra.Command {
 		Use:   "cost",
 		Short: "Show the bucket's requests and stored bytes, and what they cost a month",
 		Long: `Show the requests that the running brokers have sent to the bucket and the bytes that it stores,
-and estimate what they cost in a month of 30 days.
+and estimate what they cost in a month of 30 days. If the brokers have zones, also show the
+traffic between those.
 
 Each broker's requests are counted since it started, or during --period, and are projected at
 that rate. A count that is shorter than a few segment ages is not representative. To find the
 stored bytes, a broker lists the bucket, which costs one LIST request for each 1,000 objects.
 
 The default prices are those of Amazon S3 Standard in us-east-1, in US dollars. The estimate
-omits data transfer, old versions of objects, downloads that clients make with signed URLs,
+omits other data transfer, old versions of objects, downloads that clients make with signed URLs,
 immediate retries, and the additional requests of uploads in parts.`,
 		Example: `  varve cluster cost
   varve cluster cost --period 30m --requests-only
@@ -72,6 +73,7 @@ immediate retries, and the additional requests of uploads in parts.`,
 	flags.Float64Var(&c.prices.get, "price-get", 0.0004, "price of 1,000 GET or HEAD requests")
 	flags.Float64Var(&c.prices.delete, "price-delete", 0, "price of 1,000 DELETE requests")
 	flags.Float64Var(&c.prices.storage, "price-storage", 0.023, "price of storing 1 GiB for a month")
+	flags.Float64Var(&c.prices.transfer, "price-transfer", 0.02, "price of 1 GiB between two zones, both directions together")
 	return cmd
 }
 
@@ -80,8 +82,8 @@ func (c *costCommand) validate() error {
 	if c.period < 0 {
 		return usage("--period is %s: it must not be negative", unit.Duration(c.period))
 	}
-	names := []string{"put", "list", "get", "delete", "storage"}
-	for i, price := range []float64{c.prices.put, c.prices.list, c.prices.get, c.prices.delete, c.prices.storage} {
+	names := []string{"put", "list", "get", "delete", "storage", "transfer"}
+	for i, price := range []float64{c.prices.put, c.prices.list, c.prices.get, c.prices.delete, c.prices.storage, c.prices.transfer} {
 		if math.IsNaN(price) || price < 0 || price > most {
 			return usage("--price-%s %v is out of range: use 0 to %.0f", names[i], price, most)
 		}
@@ -108,6 +110,7 @@ func (c *costCommand) measure(ctx context.Context, client *sdk.Client) (*costRep
 		brokers = requestsBetween(brokers, later)
 	}
 	report := c.prices.ofRequests(brokers)
+	report.addTraffic(brokers, c.prices.transfer)
 	if c.requestsOnly {
 		return report, nil
 	}
@@ -158,4 +161,5 @@ func (r *costReport) print(w io.Writer) {
 	} else {
 		printLine(w, "total: %.2f a month", r.Cost)
 	}
+	r.printTraffic(w)
 }

@@ -10,15 +10,19 @@ import (
 
 const billingMonth = 30 * 24 * time.Hour
 
-// prices are what an object store charges for 1,000 requests, and for 1 GiB in a month.
-type prices struct{ put, list, get, delete, storage float64 }
+// prices are what an object store charges for 1,000 requests, and for 1 GiB in a month. Transfer is
+// the price of 1 GiB between zones.
+type prices struct{ put, list, get, delete, storage, transfer float64 }
 
 // costReport is the output of "varve cluster cost".
 type costReport struct {
 	Brokers  []brokerUsage `json:"brokers"`
 	Requests []requestCost `json:"requests"`
 	Stored   []storedCost  `json:"stored,omitzero"` // Nil if the bucket was not listed.
-	Cost     float64       `json:"costPerMonth"`
+	Cost     float64       `json:"costPerMonth"`    // Of the bucket.
+
+	Traffic     []trafficCost `json:"traffic,omitzero"`
+	TrafficCost float64       `json:"trafficCostPerMonth"`
 }
 
 type brokerUsage struct {
@@ -103,6 +107,7 @@ func requestsBetween(first, second []*sdk.BucketRequests) (between []*sdk.Bucket
 				Puts: b.GetPuts() - a.GetPuts(), Lists: b.GetLists() - a.GetLists(), Gets: b.GetGets() - a.GetGets(),
 				Heads: b.GetHeads() - a.GetHeads(), Deletes: b.GetDeletes() - a.GetDeletes(),
 				WrittenBytes: b.GetWrittenBytes() - a.GetWrittenBytes(), ReadBytes: b.GetReadBytes() - a.GetReadBytes(),
+				Traffic: trafficBetween(a.GetTraffic(), b.GetTraffic()),
 			}
 		}
 		between = append(between, b)

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/nodetest"
 )
 
 func countOf(broker string, started int64, period time.Duration, puts uint64) *sdk.BucketRequests {
@@ -54,4 +56,31 @@ func TestCostOfAPeriodSurvivesRestarts(t *testing.T) {
 	if got := (prices{}).ofRequests(requestsBetween(first, second)).Brokers; !slices.Equal(got, want) {
 		t.Errorf("brokers = %+v\nwant %+v", got, want)
 	}
+}
+
+func TestCostShowsTheTrafficBetweenZones(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3, Zones: true}, func(t *testing.T, c *nodetest.Cluster) {
+		const size = 900_000
+		id, client := c.Create("logs/app", 1)[0], c.SDK(sdk.Options{})
+		first, err := client.BucketRequests(t.Context())
+		c.Must(err)
+		end := time.After(time.Minute)
+		c.AppendBatch(id, nodetest.Encode(t, batch.None, batch.Record{Value: make([]byte, size)}))
+		c.Settle()
+		for _, zone := range []string{"a", "b", "c", "elsewhere", "", ""} {
+			for _, err := range c.SDK(sdk.Options{Zone: zone}).Read(t.Context(), "logs/app", sdk.FromStart()) {
+				c.Must(err)
+			}
+		}
+		<-end
+		second, err := client.BucketRequests(t.Context())
+		c.Must(err)
+		var r costReport
+		r.addTraffic(requestsBetween(first, second), 2)
+		for i, copies := range []float64{2, 1, 2 * 2.0 / 3, 2.0 / 3} {
+			if want := copies * size * billingMonth.Minutes() / (1 << 30) * 2; math.Abs(r.Traffic[i].Cost/want-1) > 0.01 {
+				t.Errorf("%s costs %.2f, want %.2f", r.Traffic[i].Kind, r.Traffic[i].Cost, want)
+			}
+		}
+	})
 }

@@ -27,6 +27,7 @@ type settings struct {
 	keepAll     bool
 
 	compact, table       bool
+	ackArchive           bool
 	batch                run.Bytes
 	lag, deleteRetention time.Duration
 	indexBytes           run.Bytes
@@ -56,11 +57,15 @@ func (s *settings) bindCompaction(cmd *cobra.Command) {
 func (s *settings) bindUnlimited(cmd *cobra.Command) {
 	run.BytesVar(cmd.Flags(), &s.batch, "max-batch-bytes", 0, "refuse larger batches of Kafka clients, as max.message.bytes does, up to 4MiB; 0 follows --max-record-bytes")
 	cmd.Flags().BoolVar(&s.table, "table", false, "mark a compacted stream as a table, which refuses records in another shard than their key selects")
+	cmd.Flags().BoolVar(&s.ackArchive, "ack-archive", false, "acknowledge the appends of every protocol only once they are in the bucket")
 	cmd.Flags().BoolVar(&s.keepAll, "retention-unlimited", false, "keep all records, whatever the retention of the namespace or the server")
 }
 
-// checkUnlimited returns an error if a server of the first release has ignored --retention-unlimited.
+// checkUnlimited returns an error if a server of an earlier release has ignored --retention-unlimited or --ack-archive.
 func (s *settings) checkUnlimited(st *varvev1.Stream) error {
+	if s.ackArchive && !st.GetSettings().GetAckArchive() {
+		return fmt.Errorf("the server ignored --ack-archive for stream %s: upgrade every broker and run `varve feature finalize --all`", st.GetName())
+	}
 	if s.keepAll && !st.GetSettings().GetUnlimitedAge() {
 		return fmt.Errorf("the server ignored --retention-unlimited, so stream %s inherits its retention: upgrade every broker and run `varve feature finalize --all`", st.GetName())
 	}
@@ -95,6 +100,9 @@ func (s *settings) message(cmd *cobra.Command) *varvev1.StreamSettings {
 	}
 	if s.table || cmd.Flags().Changed("table") {
 		m.Table = &s.table
+	}
+	if s.ackArchive || cmd.Flags().Changed("ack-archive") {
+		m.AckArchive = &s.ackArchive
 	}
 	if cmd.Flags().Changed("retention-unlimited") {
 		m.UnlimitedAge, m.UnlimitedBytes = &s.keepAll, &s.keepAll
@@ -137,6 +145,9 @@ func describeSettings(w io.Writer, s *varvev1.StreamSettings) {
 	if s.GetCompact() {
 		field(w, "compaction", "by key, after %s; deletes are kept for %s", unit.Duration(s.GetCompactionLag().AsDuration()), unit.Duration(s.GetDeleteRetention().AsDuration()))
 		field(w, "table index", "up to %s per shard", unit.Size(s.GetIndexBytes()))
+	}
+	if s.GetAckArchive() {
+		field(w, "acknowledged", "once in the bucket")
 	}
 	if s.GetTable() {
 		field(w, "table", "yes; a record must be in the shard that its key selects")

@@ -105,6 +105,7 @@ func streamSettingsIn(m *varvev1.StreamSettings) (out *api.StreamSettings, err e
 		MaxRecordBytes: m.MaxRecordBytes, SegmentBytes: m.SegmentBytes, ProducersMax: m.ProducersMax,
 		RetentionBytes: m.RetentionBytes, RetentionRecords: m.RetentionRecords, Compact: m.Compact, IndexBytes: m.IndexBytes,
 		UnlimitedAge: m.UnlimitedAge, UnlimitedBytes: m.UnlimitedBytes, MaxBatchBytes: m.MaxBatchBytes, Table: m.Table,
+		AckArchive: m.AckArchive,
 	}
 	if out.CompactionLag, err = durationIn("compaction_lag", m.GetCompactionLag()); err != nil {
 		return nil, err
@@ -171,6 +172,9 @@ func settingsOut(c api.StreamConfig) *varvev1.StreamSettings {
 	}
 	if c.Compact {
 		out.Compact = proto.Bool(true)
+	}
+	if c.AckArchive {
+		out.AckArchive = proto.Bool(true)
 	}
 	if c.Table {
 		out.Table = proto.Bool(true)

@@ -31,7 +31,7 @@ func unset(m protoreflect.Message, prefix string) (names []string) {
 		f := fields.Get(i)
 		name, oneof := prefix+string(f.Name()), f.ContainingOneof()
 		switch {
-		case f.Name() == "max_batch_bytes", f.Name() == "table": // Package kafka takes these through every protocol.
+		case f.Name() == "max_batch_bytes", f.Name() == "table", f.Name() == "ack_archive": // Package kafka takes these through every protocol.
 		case slices.Contains(compactionSettings, f.Name()), slices.Contains(lifetimeFields, f.Name()):
 		case f.Name() == "unsaved": // It is set only while the bucket is unreachable.
 		case !m.Has(f) && oneof != nil && m.WhichOneof(oneof) != nil:

@@ -36,6 +36,7 @@ func (s *streamService) ReadSession(ctx context.Context, r *varvev1.ReadSessionR
 	if request.ReadRequest, err = readRequestIn(r.GetRead()); err != nil {
 		return err
 	}
+	request.Zone, request.Stay = r.GetZone(), r.GetStay()
 	// The SDK of the first release takes a page of another lineage for a deleted stream. It asks
 	// for batches, sets a heartbeat and does not send link.LineageHeader.
 	info, _ := connect.CallInfoForHandlerContext(ctx)

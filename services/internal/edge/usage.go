@@ -37,23 +37,28 @@ func (s *usageService) MeasureBucket(ctx context.Context, r *varvev1.MeasureBuck
 }
 
 // BucketRequests implements api.Peers.
-func (p *Peers) BucketRequests(ctx context.Context, hop api.Hop) (api.BucketRequests, error) {
+func (p *Peers) BucketRequests(ctx context.Context, hop api.Hop) (api.BucketRequests, api.Traffic, error) {
 	client := varvev1connect.NewUsageServiceClient(&forwarder{p.dialer.Client(peer.Call, hop.Broker, hop.Address), hop}, peer.BaseURL, noGzip())
 	r, err := client.GetBucketRequests(ctx, &varvev1.GetBucketRequestsRequest{Local: true})
 	switch {
 	case connect.CodeOf(err) == connect.CodeUnimplemented:
-		return api.BucketRequests{}, errors.New("it runs a release that does not report its requests")
+		return api.BucketRequests{}, api.Traffic{}, errors.New("it runs a release that does not report its requests")
 	case err != nil:
-		return api.BucketRequests{}, err
+		return api.BucketRequests{}, api.Traffic{}, err
 	case len(r.GetBrokers()) != 1:
-		return api.BucketRequests{}, fmt.Errorf("it returned %d results, want 1", len(r.GetBrokers()))
+		return api.BucketRequests{}, api.Traffic{}, fmt.Errorf("it returned %d results, want 1", len(r.GetBrokers()))
 	}
 	m := r.GetBrokers()[0]
+	t := m.GetTraffic()
+	traffic := api.Traffic{
+		Zone: t.GetZone(), Replicated: t.GetReplicatedBytes(), Appended: t.GetAppendedBytes(),
+		SentFar: t.GetSentFarBytes(), SentUnknown: t.GetSentUnknownBytes(),
+	}
 	return api.BucketRequests{
 		Start: m.GetStartTime().AsTime(), Period: m.GetPeriod().AsDuration(),
 		Puts: m.GetPuts(), Gets: m.GetGets(), Heads: m.GetHeads(), Lists: m.GetLists(), Deletes: m.GetDeletes(),
 		ReadBytes: m.GetReadBytes(), WrittenBytes: m.GetWrittenBytes(),
-	}, nil
+	}, traffic, nil
 }
 
 func bucketRequestsOut(r api.BrokerRequests) *varvev1.BucketRequests {
@@ -64,5 +69,9 @@ func bucketRequestsOut(r api.BrokerRequests) *varvev1.BucketRequests {
 		Broker: r.Broker, StartTime: timestamppb.New(r.Start), Period: durationpb.New(r.Period),
 		Puts: r.Puts, Gets: r.Gets, Heads: r.Heads, Lists: r.Lists, Deletes: r.Deletes,
 		ReadBytes: r.ReadBytes, WrittenBytes: r.WrittenBytes,
+		Traffic: &varvev1.ZoneTraffic{
+			Zone: r.Traffic.Zone, ReplicatedBytes: r.Traffic.Replicated, AppendedBytes: r.Traffic.Appended,
+			SentFarBytes: r.Traffic.SentFar, SentUnknownBytes: r.Traffic.SentUnknown,
+		},
 	}
 }

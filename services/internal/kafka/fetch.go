@@ -52,7 +52,7 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 		return out
 	}
 	request := api.FetchRequest{
-		Namespace: c.namespace, MinBytes: int(r.MinBytes), MaxBytes: int(r.MaxBytes),
+		Namespace: c.namespace, Zone: r.Rack, MinBytes: int(r.MinBytes), MaxBytes: int(r.MaxBytes),
 		Wait:    min(time.Duration(r.MaxWaitMillis)*time.Millisecond, maxFetchWait),
 		Reserve: func(n int) bool { return c.reserve(2 * int64(n)) }, // Buffers have spare capacity, and small ones are copied.
 		Buffers: s.opts.Buffers,
@@ -87,10 +87,22 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 				shard, shards = shards[0], shards[1:]
 			}
 			topic.Partitions[k] = fetchedPartition(c, r, p.Partition, &shard)
+			s.prefer(&topic.Partitions[k], shard.Preferred)
 		}
 		out.Topics = append(out.Topics, topic)
 	}
 	return out
+}
+
+// prefer sends the client to another replica, if that serves Kafka clients. This replaces an error, after
+// which some clients would ask the same follower again for as long as the leader stays the same.
+func (s *Server) prefer(p *kmsg.FetchResponseTopicPartition, replica meta.BrokerID) {
+	if replica == "" {
+		return
+	}
+	if e, ok := s.endpoint(replica); ok {
+		p.ErrorCode, p.PreferredReadReplica = 0, e.id
+	}
 }
 
 func fetchedPartition(c *call, r *kmsg.FetchRequest, partition int32, shard *api.FetchedShard) kmsg.FetchResponseTopicPartition {

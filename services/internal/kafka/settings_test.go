@@ -36,6 +36,7 @@ func sharedSettings() map[string]sharedSetting {
 		"compactionLag":    {`"5s", "compact": true`, "min.compaction.lag.ms", "5000"},
 		"deleteRetention":  {`"6s", "compact": true`, "delete.retention.ms", "6000"},
 		"indexBytes":       {`4096, "compact": true`, "", ""},
+		"ackArchive":       {"true", "", ""},
 		"table":            {`true, "compact": true`, "", ""},
 	}
 }

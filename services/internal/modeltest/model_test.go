@@ -24,6 +24,7 @@ type settings struct {
 	retentionAge     time.Duration
 	retentionRecords uint64
 	maxRecordBytes   uint64
+	ackArchive       bool
 }
 
 type stream struct {

@@ -100,12 +100,7 @@ func (r *run) produceThroughFault() {
 		return
 	}
 	r.heal()
-	var addresses []string
-	for _, b := range r.target.brokers() {
-		addresses = append(addresses, b.address)
-	}
-	client, err := sdk.Dial(strings.Join(addresses, ","), sdk.Options{DialContext: r.target.dial})
-	must(err)
+	client := r.dialSDK("")
 	defer func() { _ = client.Close() }()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
 	defer cancel()
@@ -129,4 +124,14 @@ func (r *run) produceThroughFault() {
 	}
 	s.append(number, values...)
 	r.called["v1.AppendSessionRequest"] = true
+}
+
+func (r *run) dialSDK(zone string) *sdk.Client {
+	var addresses []string
+	for _, b := range r.target.brokers() {
+		addresses = append(addresses, b.address)
+	}
+	client, err := sdk.Dial(strings.Join(addresses, ","), sdk.Options{DialContext: r.target.dial, Zone: zone})
+	must(err)
+	return client
 }

@@ -82,13 +82,15 @@ func (r *run) work() {
 			fail("%s may be crashing its workers, but comes with %d other jobs", j.value, len(deliveries)-1)
 		}
 	}
-	crash := r.oneIn(6)
+	crash, dead := r.oneIn(6), len(q.dead)
 	for i, d := range deliveries {
 		lost = lost || !r.settle(s, name, leased[i], d.GetReceipt(), crash)
 	}
 	if lost {
 		r.say("the outcome is not known, so the model gives up the queue")
 		r.dropQueue(s, name)
+	} else if len(q.dead) > dead {
+		r.checkQueue(s, name) // Until the job has left the backlog, a snapshot has it in both places.
 	}
 }
 

@@ -17,22 +17,23 @@ const settingsDelay = 1500 * time.Millisecond
 const forever = 1000 * time.Hour
 
 func (s settings) String() string {
-	return fmt.Sprintf("{retention %v and %d records, values up to %d}", s.retentionAge, s.retentionRecords, s.maxRecordBytes)
+	return fmt.Sprintf("{retention %v and %d records, values up to %d, ack archive %t}", s.retentionAge, s.retentionRecords, s.maxRecordBytes, s.ackArchive)
 }
 
 func (s settings) proto() *v1.StreamSettings {
 	return &v1.StreamSettings{
 		RetentionAge: durationpb.New(s.retentionAge), RetentionRecords: &s.retentionRecords, MaxRecordBytes: &s.maxRecordBytes,
+		AckArchive: &s.ackArchive,
 	}
 }
 
 func settingsOf(p *v1.StreamSettings) settings {
-	return settings{p.GetRetentionAge().AsDuration(), p.GetRetentionRecords(), p.GetMaxRecordBytes()}
+	return settings{p.GetRetentionAge().AsDuration(), p.GetRetentionRecords(), p.GetMaxRecordBytes(), p.GetAckArchive()}
 }
 
 // harmlessSettings returns limits that no history reaches.
 func (r *run) harmlessSettings() settings {
-	return settings{oneOf(r, 0, forever, 2*forever), oneOf[uint64](r, 0, 1e6, 2e6), oneOf[uint64](r, 0, 4096, 8192)}
+	return settings{oneOf(r, 0, forever, 2*forever), oneOf[uint64](r, 0, 1e6, 2e6), oneOf[uint64](r, 0, 4096, 8192), false}
 }
 
 func (r *run) updateStream() {
@@ -41,7 +42,9 @@ func (r *run) updateStream() {
 		return
 	}
 	if r.via(s.name, viaKafka) == viaConnect || s.table {
-		r.setStream(s, r.harmlessSettings())
+		to := r.harmlessSettings()
+		to.ackArchive = r.oneIn(3)
+		r.setStream(s, to)
 		return
 	}
 	age := oneOf(r, 3*forever, 4*forever)

@@ -1,6 +1,7 @@
 package modeltest
 
 import (
+	"context"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
@@ -24,6 +26,9 @@ type record struct {
 
 // read returns all records of a shard.
 func (r *run) read(s *stream, number uint32, via protocol) []record {
+	if via == viaConnect && !r.timers.realTime && r.oneIn(4) {
+		return r.readInZone(s, number, oneOf(r, "a", "b", "c"))
+	}
 	if via == viaConnect {
 		return r.readPages(s, number)
 	}
@@ -49,6 +54,19 @@ func (r *run) readPages(s *stream, number uint32) (all []record) {
 		}
 		request.Start = &v1.ReadRequest_Offset{Offset: page.GetNextOffset()}
 	}
+}
+
+// readInZone reads from the replica in a zone if that works, and otherwise from the leader.
+func (r *run) readInZone(s *stream, number uint32, zone string) (all []record) {
+	client := r.dialSDK(zone)
+	defer func() { _ = client.Close() }()
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	for x, err := range client.Read(ctx, s.name, sdk.FromStart(), sdk.InShard(number), sdk.InIncarnation(s.incarnation)) {
+		must(err)
+		all = append(all, record{x.Offset, string(x.Key), string(x.Value)})
+	}
+	return all
 }
 
 func (r *run) download(s *stream, number uint32) (all []record) {

@@ -21,7 +21,7 @@ func playInMemory(t *testing.T, h history) (result *outcome) {
 	synctest.Test(t, func(t *testing.T) {
 		timers := timersFor(h.seed, false)
 		result = play(h, timers, func() target {
-			return memory{nodetest.Start(throwing{t}, nodetest.Options{Brokers: 3, Flags: timers.flags}), mem.New("second")}
+			return memory{nodetest.Start(throwing{t}, nodetest.Options{Brokers: 3, Zones: true, Flags: timers.flags}), mem.New("second")}
 		})
 	})
 	return result

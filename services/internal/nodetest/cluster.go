@@ -30,6 +30,7 @@ const Patience = 2 * time.Minute
 type Options struct {
 	Brokers int      // They are named "a", "b", "c" and so on.
 	Flags   []string // Flags of "varve server" for every broker, such as "--auto-create".
+	Zones   bool     // Each broker is in a zone that has its name.
 	Tokens  bool     // Clients need a token; see [Cluster.RootToken].
 
 	// Bucket holds the objects. The default is an empty one in memory.

@@ -69,6 +69,9 @@ func (c *Cluster) NewNode() *Node {
 		Faults: fault.New(c.Bucket), Flags: slices.Clone(c.opts.Flags), Disk: vfs.NewMem(uint64(i + 1)),
 		cluster: c, host: host,
 	}
+	if c.opts.Zones {
+		n.Flags = append(n.Flags, "--zone="+string(n.ID))
+	}
 	n.Client = n.ClientWith(c.RootToken)
 	c.Nodes = append(c.Nodes, n)
 	return n

@@ -199,10 +199,10 @@ func (s *Service) Inspect(ctx context.Context, q Ref) (Description, error) {
 	return d, err
 }
 
-// Start returns the first offset of a shard as its leader knows it. It wakes no shard, and needs no queue.
-func (s *Service) Start(ctx context.Context, id meta.ShardID) (meta.Offset, error) {
+// Ends returns the first and the next offset of a shard as its leader knows them. It wakes no shard, and needs no queue.
+func (s *Service) Ends(ctx context.Context, id meta.ShardID) (start, tail meta.Offset, _ error) {
 	reply, err := s.host.Route(ctx, Call{Op: OpStatus, Queue: Ref{Stream: id.Stream, Incarnation: id.Incarnation, Group: "any"}, Shard: id})
-	return reply.Status.Start, err
+	return reply.Status.Start, reply.Status.Tail, err
 }
 
 // Internal returns the number of a queue's dead letters, and of its unfinished redriven records.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
@@ -46,6 +47,7 @@ type Cursor struct {
 	attached atomic.Bool // set once, after shard and log are
 	shard    Shard
 	log      logReader
+	follower *following // nil unless shard is a follower
 
 	// archive is never nil while the cursor is detached. An attached cursor has one only while
 	// it reads archived records, because it keeps their objects from being deleted.
@@ -107,6 +109,12 @@ func (c *Cursor) read(ctx context.Context, from meta.Offset, maxBytes int, read 
 		if err := c.attach(ctx); err != nil {
 			return p, err
 		}
+	}
+	if c.follower != nil && from > c.shard.State().Tail { // A page of the archive may have been ahead of it.
+		c.follower.compared = time.Time{}
+	}
+	if err := c.checkFollower(ctx); err != nil {
+		return Page{}, err
 	}
 	c.log.buffers.Forgive() // The caller keeps a page that it has not released.
 	for range readAttempts {
@@ -272,6 +280,9 @@ func (c *Cursor) WaitOrClosed(ctx context.Context, above meta.Offset) error {
 func (c *Cursor) wait(ctx context.Context, above meta.Offset, orClosed bool) error {
 	if err := c.attach(ctx); err != nil {
 		return err
+	}
+	if c.follower != nil {
+		return c.waitOnFollower(ctx, above, orClosed)
 	}
 	// A replica that has stopped leading may be cut off, and would never see the next record.
 	if err := c.shard.Lead(ctx); err != nil && ctx.Err() == nil {

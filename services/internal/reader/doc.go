@@ -16,6 +16,9 @@
 // hibernating shard. An attached cursor reads all three sources on the leader. If another
 // broker leads the shard, attaching fails with an error that names that broker.
 //
+// [Service.OpenFollower] attaches a cursor to a follower instead, for a client in its zone. It reads up to the
+// follower's commit mark, and compares that with the leader's at the start and in every [FollowerInterval].
+//
 // A [Passive] is for clients that poll. It reads through an attached cursor while this broker leads
 // the shard, and from the archive while the shard hibernates, which it never wakes. It separates the
 // calls that may wait for the network from those that do not, and reports changes on a channel, so
@@ -27,6 +30,7 @@
 //   - A detached cursor may see an older state than the leader: it lacks the records that are not
 //     archived yet, and it notices a delete up to five seconds late. It learns of a trim that is not
 //     archived only through [Cursor.RaiseStart].
+//   - An open cursor on a follower notices a trim at most one [FollowerInterval] late.
 //   - A page stays valid until [Cursor.Release] is called.
 //
 // # Locks

@@ -38,6 +38,8 @@ type Host interface {
 type Shard interface {
 	// Serving reports whether the replica is the leader and takes requests.
 	Serving() bool
+	// Follows reports whether the replica is a trusted follower that reaches its leader and the catalog.
+	Follows() bool
 	// AddReaders changes the number of readers that keep the shard from hibernating.
 	AddReaders(n int32)
 	// Lead makes the replica the leader again if it has stopped leading.

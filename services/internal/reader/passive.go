@@ -56,6 +56,7 @@ type Passive struct {
 
 	watcher *watcher // Nil if the reader reports no changes.
 	changes atomic.Uint64
+	ask     AskLeader // See [Passive.AllowFollower].
 
 	// After a successful Locate, exactly one of these two is set.
 	leader *Cursor
@@ -106,6 +107,10 @@ func (p *Passive) Locate(ctx context.Context) (Head, error) {
 }
 
 func (p *Passive) locate(ctx context.Context) (Head, error) {
+	if p.locateFollower(ctx) {
+		st := p.leader.shard.State()
+		return headOf(&st), st.Err
+	}
 	opts := &p.service.opts
 	if replica := opts.Host.Replica(p.id); replica == nil || !replica.Serving() {
 		changes := p.changes.Load()
@@ -159,7 +164,7 @@ func (p *Passive) noteAsleep(row catalog.ShardRow, changes uint64) {
 func (p *Passive) Head() (Head, Freshness) {
 	switch h := p.asleep; {
 	case p.leader != nil:
-		if st := p.leader.shard.Use(); st.Err == nil && p.leader.shard.Serving() {
+		if st := p.leader.shard.Use(); st.Err == nil && (p.leader.shard.Serving() || p.leader.followerCurrent()) {
 			return headOf(&st), Current
 		}
 	case h == nil || h.changes != p.changes.Load():

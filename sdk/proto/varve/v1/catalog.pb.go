@@ -367,7 +367,11 @@ type StreamSettings struct {
 	// Marks a compacted stream as a table. It then refuses the records that a table would ignore, such
 	// as one in another shard than its key selects. A creation ignores it until the feature
 	// "stream-options" is finalized.
-	Table         *bool `protobuf:"varint,15,opt,name=table,proto3,oneof" json:"table,omitempty"`
+	Table *bool `protobuf:"varint,15,opt,name=table,proto3,oneof" json:"table,omitempty"`
+	// Acknowledges an append of any protocol only once it is in the bucket, as ACK_ARCHIVE does. An append
+	// that asks for no acknowledgement stays as it is. It needs the feature "stream-options", and cannot be
+	// set on a namespace.
+	AckArchive    *bool `protobuf:"varint,16,opt,name=ack_archive,json=ackArchive,proto3,oneof" json:"ack_archive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -503,6 +507,13 @@ func (x *StreamSettings) GetMaxBatchBytes() uint64 {
 func (x *StreamSettings) GetTable() bool {
 	if x != nil && x.Table != nil {
 		return *x.Table
+	}
+	return false
+}
+
+func (x *StreamSettings) GetAckArchive() bool {
+	if x != nil && x.AckArchive != nil {
+		return *x.AckArchive
 	}
 	return false
 }
@@ -1676,7 +1687,7 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"expireTime\x12\x16\n" +
 	"\x06closed\x18\v \x01(\bR\x06closed\x12\x18\n" +
-	"\aunsaved\x18\f \x01(\bR\aunsaved\"\x9f\a\n" +
+	"\aunsaved\x18\f \x01(\bR\aunsaved\"\xd5\a\n" +
 	"\x0eStreamSettings\x12-\n" +
 	"\x10max_record_bytes\x18\x01 \x01(\x04H\x00R\x0emaxRecordBytes\x88\x01\x01\x12(\n" +
 	"\rsegment_bytes\x18\x02 \x01(\x04H\x01R\fsegmentBytes\x88\x01\x01\x12:\n" +
@@ -1696,7 +1707,9 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\x0funlimited_bytes\x18\r \x01(\bH\bR\x0eunlimitedBytes\x88\x01\x01\x12+\n" +
 	"\x0fmax_batch_bytes\x18\x0e \x01(\x04H\tR\rmaxBatchBytes\x88\x01\x01\x12\x19\n" +
 	"\x05table\x18\x0f \x01(\bH\n" +
-	"R\x05table\x88\x01\x01B\x13\n" +
+	"R\x05table\x88\x01\x01\x12$\n" +
+	"\vack_archive\x18\x10 \x01(\bH\vR\n" +
+	"ackArchive\x88\x01\x01B\x13\n" +
 	"\x11_max_record_bytesB\x10\n" +
 	"\x0e_segment_bytesB\x10\n" +
 	"\x0e_producers_maxB\x12\n" +
@@ -1708,7 +1721,8 @@ const file_varve_v1_catalog_proto_rawDesc = "" +
 	"\x0e_unlimited_ageB\x12\n" +
 	"\x10_unlimited_bytesB\x12\n" +
 	"\x10_max_batch_bytesB\b\n" +
-	"\x06_table\"\x8e\x01\n" +
+	"\x06_tableB\x0e\n" +
+	"\f_ack_archive\"\x8e\x01\n" +
 	"\x16CreateNamespaceRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1d\n" +
 	"\n" +

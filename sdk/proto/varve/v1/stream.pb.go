@@ -1076,7 +1076,12 @@ type ReadSessionRequest struct {
 	// The most shards that the client supports. A larger stream is refused. If this is 0, a session
 	// that asks for batches and sets a heartbeat is taken for one of the first Go SDK: its limit is
 	// 64, and on shard 0 it ends with an error when the stream gains shards.
-	MaxShards     uint32 `protobuf:"varint,3,opt,name=max_shards,json=maxShards,proto3" json:"max_shards,omitempty"`
+	MaxShards uint32 `protobuf:"varint,3,opt,name=max_shards,json=maxShards,proto3" json:"max_shards,omitempty"`
+	// The client's zone. A follower in it serves the session. A broker in another zone may end the
+	// session after any page with REASON_NOT_LEADER, which then names the broker to continue on.
+	Zone string `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The client has just tried a broker in its zone, and is not sent there for 30 s.
+	Stay          bool `protobuf:"varint,5,opt,name=stay,proto3" json:"stay,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1130,6 +1135,20 @@ func (x *ReadSessionRequest) GetMaxShards() uint32 {
 		return x.MaxShards
 	}
 	return 0
+}
+
+func (x *ReadSessionRequest) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *ReadSessionRequest) GetStay() bool {
+	if x != nil {
+		return x.Stay
+	}
+	return false
 }
 
 // One page of a session.
@@ -2180,12 +2199,14 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	" \x01(\x04R\x06offset\x12\x12\n" +
 	"\x04gaps\x18\v \x01(\bR\x04gaps\x12\x16\n" +
 	"\x06closed\x18\f \x01(\bR\x06closedB\a\n" +
-	"\x05_tail\"\x97\x01\n" +
+	"\x05_tail\"\xbf\x01\n" +
 	"\x12ReadSessionRequest\x12)\n" +
 	"\x04read\x18\x01 \x01(\v2\x15.varve.v1.ReadRequestR\x04read\x127\n" +
 	"\theartbeat\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\theartbeat\x12\x1d\n" +
 	"\n" +
-	"max_shards\x18\x03 \x01(\rR\tmaxShards\"_\n" +
+	"max_shards\x18\x03 \x01(\rR\tmaxShards\x12\x12\n" +
+	"\x04zone\x18\x04 \x01(\tR\x04zone\x12\x12\n" +
+	"\x04stay\x18\x05 \x01(\bR\x04stay\"_\n" +
 	"\x13ReadSessionResponse\x12*\n" +
 	"\x04page\x18\x01 \x01(\v2\x16.varve.v1.ReadResponseR\x04page\x12\x1c\n" +
 	"\theartbeat\x18\x02 \x01(\bR\theartbeat\"\x85\x02\n" +

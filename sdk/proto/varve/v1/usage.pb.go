@@ -140,7 +140,9 @@ type BucketRequests struct {
 	// The bytes downloaded.
 	ReadBytes uint64 `protobuf:"varint,10,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"`
 	// The bytes uploaded.
-	WrittenBytes  uint64 `protobuf:"varint,11,opt,name=written_bytes,json=writtenBytes,proto3" json:"written_bytes,omitempty"`
+	WrittenBytes uint64 `protobuf:"varint,11,opt,name=written_bytes,json=writtenBytes,proto3" json:"written_bytes,omitempty"`
+	// The broker's network traffic in the same period.
+	Traffic       *ZoneTraffic `protobuf:"bytes,12,opt,name=traffic,proto3" json:"traffic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -252,6 +254,95 @@ func (x *BucketRequests) GetWrittenBytes() uint64 {
 	return 0
 }
 
+func (x *BucketRequests) GetTraffic() *ZoneTraffic {
+	if x != nil {
+		return x.Traffic
+	}
+	return nil
+}
+
+// The bytes of records that a broker has exchanged, as far as they may have crossed zones.
+type ZoneTraffic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The broker's zone.
+	Zone string `protobuf:"bytes,1,opt,name=zone,proto3" json:"zone,omitempty"`
+	// Received from brokers in other zones.
+	ReplicatedBytes uint64 `protobuf:"varint,2,opt,name=replicated_bytes,json=replicatedBytes,proto3" json:"replicated_bytes,omitempty"`
+	// Received from producers, whose zones are not known.
+	AppendedBytes uint64 `protobuf:"varint,3,opt,name=appended_bytes,json=appendedBytes,proto3" json:"appended_bytes,omitempty"`
+	// Sent to readers in other zones.
+	SentFarBytes uint64 `protobuf:"varint,4,opt,name=sent_far_bytes,json=sentFarBytes,proto3" json:"sent_far_bytes,omitempty"`
+	// Sent to readers that name no zone.
+	SentUnknownBytes uint64 `protobuf:"varint,5,opt,name=sent_unknown_bytes,json=sentUnknownBytes,proto3" json:"sent_unknown_bytes,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *ZoneTraffic) Reset() {
+	*x = ZoneTraffic{}
+	mi := &file_varve_v1_usage_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ZoneTraffic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ZoneTraffic) ProtoMessage() {}
+
+func (x *ZoneTraffic) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_usage_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ZoneTraffic.ProtoReflect.Descriptor instead.
+func (*ZoneTraffic) Descriptor() ([]byte, []int) {
+	return file_varve_v1_usage_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ZoneTraffic) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *ZoneTraffic) GetReplicatedBytes() uint64 {
+	if x != nil {
+		return x.ReplicatedBytes
+	}
+	return 0
+}
+
+func (x *ZoneTraffic) GetAppendedBytes() uint64 {
+	if x != nil {
+		return x.AppendedBytes
+	}
+	return 0
+}
+
+func (x *ZoneTraffic) GetSentFarBytes() uint64 {
+	if x != nil {
+		return x.SentFarBytes
+	}
+	return 0
+}
+
+func (x *ZoneTraffic) GetSentUnknownBytes() uint64 {
+	if x != nil {
+		return x.SentUnknownBytes
+	}
+	return 0
+}
+
 // Asks for the size of the next part of the bucket.
 type MeasureBucketRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -263,7 +354,7 @@ type MeasureBucketRequest struct {
 
 func (x *MeasureBucketRequest) Reset() {
 	*x = MeasureBucketRequest{}
-	mi := &file_varve_v1_usage_proto_msgTypes[3]
+	mi := &file_varve_v1_usage_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -275,7 +366,7 @@ func (x *MeasureBucketRequest) String() string {
 func (*MeasureBucketRequest) ProtoMessage() {}
 
 func (x *MeasureBucketRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_usage_proto_msgTypes[3]
+	mi := &file_varve_v1_usage_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -288,7 +379,7 @@ func (x *MeasureBucketRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureBucketRequest.ProtoReflect.Descriptor instead.
 func (*MeasureBucketRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_usage_proto_rawDescGZIP(), []int{3}
+	return file_varve_v1_usage_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *MeasureBucketRequest) GetPageToken() string {
@@ -311,7 +402,7 @@ type MeasureBucketResponse struct {
 
 func (x *MeasureBucketResponse) Reset() {
 	*x = MeasureBucketResponse{}
-	mi := &file_varve_v1_usage_proto_msgTypes[4]
+	mi := &file_varve_v1_usage_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -323,7 +414,7 @@ func (x *MeasureBucketResponse) String() string {
 func (*MeasureBucketResponse) ProtoMessage() {}
 
 func (x *MeasureBucketResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_usage_proto_msgTypes[4]
+	mi := &file_varve_v1_usage_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -336,7 +427,7 @@ func (x *MeasureBucketResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureBucketResponse.ProtoReflect.Descriptor instead.
 func (*MeasureBucketResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_usage_proto_rawDescGZIP(), []int{4}
+	return file_varve_v1_usage_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MeasureBucketResponse) GetFolders() []*BucketFolder {
@@ -368,7 +459,7 @@ type BucketFolder struct {
 
 func (x *BucketFolder) Reset() {
 	*x = BucketFolder{}
-	mi := &file_varve_v1_usage_proto_msgTypes[5]
+	mi := &file_varve_v1_usage_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -380,7 +471,7 @@ func (x *BucketFolder) String() string {
 func (*BucketFolder) ProtoMessage() {}
 
 func (x *BucketFolder) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_usage_proto_msgTypes[5]
+	mi := &file_varve_v1_usage_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -393,7 +484,7 @@ func (x *BucketFolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketFolder.ProtoReflect.Descriptor instead.
 func (*BucketFolder) Descriptor() ([]byte, []int) {
-	return file_varve_v1_usage_proto_rawDescGZIP(), []int{5}
+	return file_varve_v1_usage_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BucketFolder) GetName() string {
@@ -425,7 +516,7 @@ const file_varve_v1_usage_proto_rawDesc = "" +
 	"\x18GetBucketRequestsRequest\x12\x14\n" +
 	"\x05local\x18\x01 \x01(\bR\x05local\"O\n" +
 	"\x19GetBucketRequestsResponse\x122\n" +
-	"\abrokers\x18\x01 \x03(\v2\x18.varve.v1.BucketRequestsR\abrokers\"\xef\x02\n" +
+	"\abrokers\x18\x01 \x03(\v2\x18.varve.v1.BucketRequestsR\abrokers\"\xa0\x03\n" +
 	"\x0eBucketRequests\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\tR\x06broker\x12%\n" +
 	"\x0eunknown_reason\x18\x02 \x01(\tR\runknownReason\x129\n" +
@@ -440,7 +531,14 @@ const file_varve_v1_usage_proto_rawDesc = "" +
 	"\n" +
 	"read_bytes\x18\n" +
 	" \x01(\x04R\treadBytes\x12#\n" +
-	"\rwritten_bytes\x18\v \x01(\x04R\fwrittenBytes\"5\n" +
+	"\rwritten_bytes\x18\v \x01(\x04R\fwrittenBytes\x12/\n" +
+	"\atraffic\x18\f \x01(\v2\x15.varve.v1.ZoneTrafficR\atraffic\"\xc7\x01\n" +
+	"\vZoneTraffic\x12\x12\n" +
+	"\x04zone\x18\x01 \x01(\tR\x04zone\x12)\n" +
+	"\x10replicated_bytes\x18\x02 \x01(\x04R\x0freplicatedBytes\x12%\n" +
+	"\x0eappended_bytes\x18\x03 \x01(\x04R\rappendedBytes\x12$\n" +
+	"\x0esent_far_bytes\x18\x04 \x01(\x04R\fsentFarBytes\x12,\n" +
+	"\x12sent_unknown_bytes\x18\x05 \x01(\x04R\x10sentUnknownBytes\"5\n" +
 	"\x14MeasureBucketRequest\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x01 \x01(\tR\tpageToken\"q\n" +
@@ -467,31 +565,33 @@ func file_varve_v1_usage_proto_rawDescGZIP() []byte {
 	return file_varve_v1_usage_proto_rawDescData
 }
 
-var file_varve_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_varve_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_varve_v1_usage_proto_goTypes = []any{
 	(*GetBucketRequestsRequest)(nil),  // 0: varve.v1.GetBucketRequestsRequest
 	(*GetBucketRequestsResponse)(nil), // 1: varve.v1.GetBucketRequestsResponse
 	(*BucketRequests)(nil),            // 2: varve.v1.BucketRequests
-	(*MeasureBucketRequest)(nil),      // 3: varve.v1.MeasureBucketRequest
-	(*MeasureBucketResponse)(nil),     // 4: varve.v1.MeasureBucketResponse
-	(*BucketFolder)(nil),              // 5: varve.v1.BucketFolder
-	(*timestamppb.Timestamp)(nil),     // 6: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),       // 7: google.protobuf.Duration
+	(*ZoneTraffic)(nil),               // 3: varve.v1.ZoneTraffic
+	(*MeasureBucketRequest)(nil),      // 4: varve.v1.MeasureBucketRequest
+	(*MeasureBucketResponse)(nil),     // 5: varve.v1.MeasureBucketResponse
+	(*BucketFolder)(nil),              // 6: varve.v1.BucketFolder
+	(*timestamppb.Timestamp)(nil),     // 7: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),       // 8: google.protobuf.Duration
 }
 var file_varve_v1_usage_proto_depIdxs = []int32{
 	2, // 0: varve.v1.GetBucketRequestsResponse.brokers:type_name -> varve.v1.BucketRequests
-	6, // 1: varve.v1.BucketRequests.start_time:type_name -> google.protobuf.Timestamp
-	7, // 2: varve.v1.BucketRequests.period:type_name -> google.protobuf.Duration
-	5, // 3: varve.v1.MeasureBucketResponse.folders:type_name -> varve.v1.BucketFolder
-	0, // 4: varve.v1.UsageService.GetBucketRequests:input_type -> varve.v1.GetBucketRequestsRequest
-	3, // 5: varve.v1.UsageService.MeasureBucket:input_type -> varve.v1.MeasureBucketRequest
-	1, // 6: varve.v1.UsageService.GetBucketRequests:output_type -> varve.v1.GetBucketRequestsResponse
-	4, // 7: varve.v1.UsageService.MeasureBucket:output_type -> varve.v1.MeasureBucketResponse
-	6, // [6:8] is the sub-list for method output_type
-	4, // [4:6] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	7, // 1: varve.v1.BucketRequests.start_time:type_name -> google.protobuf.Timestamp
+	8, // 2: varve.v1.BucketRequests.period:type_name -> google.protobuf.Duration
+	3, // 3: varve.v1.BucketRequests.traffic:type_name -> varve.v1.ZoneTraffic
+	6, // 4: varve.v1.MeasureBucketResponse.folders:type_name -> varve.v1.BucketFolder
+	0, // 5: varve.v1.UsageService.GetBucketRequests:input_type -> varve.v1.GetBucketRequestsRequest
+	4, // 6: varve.v1.UsageService.MeasureBucket:input_type -> varve.v1.MeasureBucketRequest
+	1, // 7: varve.v1.UsageService.GetBucketRequests:output_type -> varve.v1.GetBucketRequestsResponse
+	5, // 8: varve.v1.UsageService.MeasureBucket:output_type -> varve.v1.MeasureBucketResponse
+	7, // [7:9] is the sub-list for method output_type
+	5, // [5:7] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_usage_proto_init() }
@@ -505,7 +605,7 @@ func file_varve_v1_usage_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_usage_proto_rawDesc), len(file_varve_v1_usage_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,6 +26,7 @@
 //   - an answer is true when it leaves: an acknowledged batch is committed at that
 //     offset; a refused one never is; the end that a client is told is no older than
 //     what anybody had been told before it asked
+//   - a follower that would serve reads is trusted, and its records end at a committed entry
 //   - only what is committed is archived, and a mark carries the fold to its end
 //
 // Then the faults stop, and each of these must happen within a bounded time:

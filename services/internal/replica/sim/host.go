@@ -136,6 +136,7 @@ func (h *host) step(in replica.Input) {
 	if rd.Committed != nil {
 		c.truth.commit(h, c)
 	}
+	c.truth.readFollower(h, c)
 	if before && !c.r.Durable().Stranger() {
 		c.truth.vouch(h, c, 0)
 	}

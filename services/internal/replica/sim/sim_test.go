@@ -47,7 +47,7 @@ func TestSim(t *testing.T) {
 		return err != nil && !*keepGoing
 	})
 	t.Logf("seeds %d to %d: %+v", *firstSeed, *firstSeed+uint64(sum.Runs)-1, sum)
-	if n := sum.Runs; n >= 100 && (sum.Commits < 200*n || sum.Acked < 200*n || sum.Epochs < 5*n || sum.Crashes < 5*n || sum.Moved < n || sum.Slept < n/10) {
+	if n := sum.Runs; n >= 100 && (sum.Commits < 200*n || sum.Acked < 200*n || sum.Epochs < 5*n || sum.Crashes < 5*n || sum.Moved < n || sum.FollowerReads < 200*n || sum.Slept < n/10) {
 		t.Errorf("too little happened: the model is stuck")
 	}
 }

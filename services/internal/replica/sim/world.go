@@ -25,6 +25,7 @@ type Report struct {
 	Brokers, Steps, Commits, Acked, Epochs int
 	Crashes, Lost, Recreated, Refused      int
 	Slept, Moved                           int // times that the stream hibernated, and that members changed
+	FollowerReads                          int
 }
 
 // Add sums reports.
@@ -41,6 +42,7 @@ func (r *Report) Add(o Report) {
 	r.Refused += o.Refused
 	r.Slept += o.Slept
 	r.Moved += o.Moved
+	r.FollowerReads += o.FollowerReads
 }
 
 // Times in microseconds of the virtual clock.
