@@ -11,7 +11,7 @@ func TestALongScanKeepsFewBlocksAndSparesThoseOfOtherScans(t *testing.T) {
 	}
 	scan := func(scans int) Stats {
 		s := w.open(func(o *Options) { o.CacheBytes = 256 << 20 })
-		defer s.Close()
+		defer func() { _ = s.Close() }()
 		readers, pages := make([]*Reader, scans), make([]Page, scans)
 		for i := range readers {
 			readers[i] = s.NewReader(w.manifest, w.refetch)
