@@ -234,6 +234,17 @@ func checkLog(dir string, db *dataState) error {
 	if len(snaps) > 0 {
 		start = snaps[len(snaps)-1]
 	}
+	if db.index < start.GetIndex() { // etcd may have stopped before it renamed the file that the leader sent.
+		name := fmt.Sprintf("%016x.snap.db", start.GetIndex())
+		received, err := checkData(filepath.Join(filepath.Dir(dir), "snap", name), db.prefix)
+		if err != nil {
+			return fmt.Errorf("data file member/snap/%s: %w", name, err)
+		}
+		if received.there {
+			received.joining = db.joining
+			*db = received
+		}
+	}
 	w, err := wal.OpenForRead(quiet, dir, start)
 	if err != nil {
 		return err
