@@ -90,7 +90,7 @@ func (c StreamConfig) validateTopic() error {
 // requireTopicSettings returns a [*NotFinalized] if the cluster cannot store these settings yet.
 func (c *Catalog) requireTopicSettings(ctx context.Context, cfg StreamConfig) error {
 	if cfg.AckArchive {
-		if err := c.Require(ctx, FeatureStreamOptions, "acknowledging all appends from the bucket"); err != nil {
+		if err := c.Require(ctx, FeatureStreamOptions, "setting ack_archive on a stream"); err != nil {
 			return err
 		}
 	}

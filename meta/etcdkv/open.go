@@ -144,7 +144,7 @@ func (s *Store) spawn(f func()) bool {
 const progress = 2 * time.Second
 
 func shorten(c *embed.Config, opt Options) {
-	// An entry is a batch of transactions, and these many stay in memory.
+	// An entry is a batch of transactions, so etcd's defaults would keep too many bytes in memory.
 	c.SnapshotCount, c.SnapshotCatchUpEntries = 250, 1000
 	if opt.ShortLog {
 		c.SnapshotCount, c.SnapshotCatchUpEntries = 100, 100

@@ -191,9 +191,13 @@ func (s *shard) grantInTurn(ctx context.Context) (row catalog.ShardRow, stream S
 	if row, err = s.b.rowToLead(ctx, s.id); err != nil {
 		return row, stream, err
 	}
-	if row, err = s.grant(ctx, row, endTurn); err == nil {
-		stream, err = s.b.streams.Load(catalog.Recent(ctx), s.id.Stream)
+	if row, err = s.grant(ctx, row, endTurn); err != nil {
+		return row, stream, err
 	}
+	if row.Epoch == 1 { // A later epoch has records, which retention removes by these settings.
+		ctx = catalog.Recent(ctx)
+	}
+	stream, err = s.b.streams.Load(ctx, s.id.Stream)
 	return row, stream, err
 }
 
