@@ -74,6 +74,21 @@ func (r *Reader) Release() {
 	r.lent = nil
 }
 
+// Hold keeps the last page valid beyond [Reader.Release], until release is called. It returns how
+// much memory that keeps. Any goroutine may call release, once.
+func (r *Reader) Hold() (bytes int, release func()) {
+	lent := r.lent
+	for _, p := range lent {
+		p.use(1)
+		bytes += cap(p.bytes)
+	}
+	return bytes, func() {
+		for _, p := range lent {
+			r.s.cache.release(p)
+		}
+	}
+}
+
 // Manifest is what the reader reads by.
 func (r *Reader) Manifest() *Manifest { return r.m.Load() }
 

@@ -199,6 +199,7 @@ func (c *capturing) all() iter.Seq2[*checkpointSection, error] {
 func (l *Log) recycle(c *capturing) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.index.pruneDropped()
 	needed := map[*logFile]bool{}
 	for _, s := range c.sections {
 		for i := range s.Extents {

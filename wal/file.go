@@ -33,6 +33,7 @@ type logFile struct {
 	live   int64 // bytes of extents in it
 	pins   atomic.Int32
 	begun  time.Time // when it last became the current file
+	use    *fileUse  // nil unless dropped entries are remembered in it
 
 	// writing is held while a group is written or dead bytes are erased. It is taken
 	// before the log's mutex.

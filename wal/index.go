@@ -26,6 +26,7 @@ type shard struct {
 
 	forgotten bool     // a Forget is queued
 	known     bool     // its bind record is applied, or the checkpoint names it
+	replacing int32    // queued records that remove entries
 	boundAt   Position // of the bind record; 0 if the checkpoint names it
 
 	// The writer's: whether it has placed the bind record, and its writes in the
@@ -49,14 +50,15 @@ type placed struct {
 type index struct {
 	byNumber map[ShardNumber]*shard
 	byID     map[meta.ShardID]*shard
-	last     ShardNumber // the highest number ever given
-	files    []*logFile  // that hold something, by position
+	last     ShardNumber                     // the highest number ever given
+	files    []*logFile                      // that hold something, by position
+	dropped  map[ShardNumber][]droppedExtent // by LSN
 	// copyIsAppend is the twin CopyIsAppend.
 	copyIsAppend bool
 }
 
 func newIndex() *index {
-	return &index{byNumber: map[ShardNumber]*shard{}, byID: map[meta.ShardID]*shard{}}
+	return &index{byNumber: map[ShardNumber]*shard{}, byID: map[meta.ShardID]*shard{}, dropped: map[ShardNumber][]droppedExtent{}}
 }
 
 // add makes a shard known.
@@ -95,9 +97,11 @@ func (x *index) apply(s *shard, p placed) (bool, error) {
 			return false, meta.Errorf(meta.ErrCorrupt, "shard %d: truncate at position %d keeps up to %d, but the log ends at %d", s.number, p.position, p.lsn, s.end-1)
 		}
 		x.truncate(s, p.lsn)
+		s.replacing = max(0, s.replacing-1) // A replay has queued nothing.
 	case frame.Base:
 		x.clear(s)
 		s.start, s.end = p.lsn+1, p.lsn+1
+		s.replacing = max(0, s.replacing-1)
 	case frame.Forget:
 		x.clear(s)
 		s.start = s.end
@@ -207,6 +211,7 @@ func (x *index) drop(s *shard, below meta.LSN) {
 	if below <= s.start {
 		return
 	}
+	x.remember(s, below)
 	i := s.find(below)
 	for j := range i {
 		x.release(s, &s.extents[j])

@@ -44,11 +44,13 @@ func (l *Log) chore() func() {
 	case len(s.stale) > 0:
 		f := s.stale[0]
 		s.stale = s.stale[1:]
+		f.endUse()
 		return func() { _ = l.folder.remove(f) } // what stays is found at the next start
 	case s.next == nil && len(s.free) > 0:
 		f := s.free[0]
 		s.free = s.free[1:]
 		s.preparing = f
+		f.endUse()
 		first := s.current.end()
 		return func() { l.prepareNext(f, first) }
 	case (s.wanted || s.full == nil && l.low()) && l.mayGrow():
@@ -60,6 +62,7 @@ func (l *Log) chore() func() {
 	case len(s.free) > 0 && (s.asking == 0 && s.surplus() && time.Since(s.needed) >= keepSurplus || all > l.budget && l.regularFiles() > workingFiles) && l.unpromised() >= 2*s.fresh(s.slack):
 		f := s.free[len(s.free)-1]
 		s.free = s.free[:len(s.free)-1]
+		f.endUse()
 		return func() { _ = l.folder.remove(f) } // what stays is found at the next start
 	}
 	s.wanted = false

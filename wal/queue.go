@@ -124,6 +124,7 @@ func (l *Log) Append(w *Write) error {
 	l.space.admitted, l.space.slack = slack, max(l.space.slack, slack)
 	l.space.queued += w.cost
 	s.next, s.forgotten = next, forgotten
+	l.index.queued(s, w.Records)
 	w.shard = s
 	l.queue.push(w)
 	if l.assisted {

@@ -44,6 +44,10 @@ func coldScan(b *testing.B, served bool, atOnce int, length int64, args []string
 	if _, err := last.Append(b.Context(), sdk.Record{Value: make([]byte, size)}); err != nil {
 		b.Fatal(err)
 	}
+	if err := p.Stop(); err != nil { // Otherwise the newest records would come from the log's files.
+		b.Fatal(err)
+	}
+	p = startServer(b, dir, env, args...)
 	syscall.Sync() // or the first turns would share the machine with that
 	c := p.client(b)
 	for b.Loop() {

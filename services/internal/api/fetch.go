@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/reader"
@@ -39,6 +38,8 @@ type FetchRequest struct {
 	Reserve func(n int) bool
 	// Buffers, unless it is nil, provides the memory of the result's batches. The caller may put it back.
 	Buffers *batch.Pool
+	// Lend, unless it is nil, allows [FetchedShard.Lent]. It is asked whether n reserved bytes may keep held bytes of memory.
+	Lend func(n, held int) bool
 }
 
 // FetchShard is the part of a fetch that concerns one shard.
@@ -54,6 +55,16 @@ type FetchShard struct {
 type FetchResult struct {
 	Shards   []FetchedShard // In the order of the request.
 	Throttle time.Duration  // How long the client must pause to keep to its namespace's quota.
+	Held     int            // The memory that the lent bytes keep.
+
+	releases []func()
+}
+
+// Release says that the lent bytes are no longer used. Call it at most once.
+func (r *FetchResult) Release() {
+	for _, release := range r.releases {
+		release()
+	}
 }
 
 // FetchedShard is what a fetch has read of one shard. If Err is set, only Preferred is valid.
@@ -63,6 +74,8 @@ type FetchedShard struct {
 	// Batches holds whole batches, one after the other. The first may begin below the requested
 	// offset. Their headers have the leader epoch by which a client identifies its position.
 	Batches []byte
+	// Lent are the parts of large batches that were left out of Batches, to save copying them.
+	Lent Splices
 	// GapEnd is set if there are no batches because compaction has removed all records from the
 	// requested offset up to this one.
 	GapEnd meta.Offset
@@ -74,9 +87,11 @@ type FetchedShard struct {
 // fetch is one call of [Fetcher.Fetch].
 type fetch struct {
 	*Fetcher
-	request *FetchRequest
-	results []FetchedShard
-	slots   []fetchSlot
+	request  *FetchRequest
+	results  []FetchedShard
+	slots    []fetchSlot
+	held     int
+	releases []func()
 
 	firstGrace time.Duration
 
@@ -91,6 +106,7 @@ type fetch struct {
 type fetchSlot struct {
 	shard   *fetchedShard
 	next    meta.Offset
+	size    int    // Of the delivered batches.
 	changes uint64 // The shard's changes when it was last examined.
 	due     bool   // It must be examined even without a change.
 	done    bool
@@ -123,7 +139,7 @@ func (f *Fetcher) Fetch(ctx context.Context, p access.Principal, r FetchRequest)
 	if c.size > 0 {
 		throttle = f.core.chargeOutTo(r.Zone, r.Namespace, c.size)
 	}
-	return FetchResult{Shards: c.results, Throttle: throttle}
+	return FetchResult{Shards: c.results, Throttle: throttle, Held: c.held, releases: c.releases}
 }
 
 // authorize gives each shard that the caller may read its slot.
@@ -316,7 +332,7 @@ func (c *fetch) serve(i int) {
 		page := s.reader.ReadLocal(slot.next, c.space(i))
 		switch {
 		case len(page.Entries) > 0:
-			c.deliver(i, head, page.Entries)
+			c.deliver(i, head, page.Entries, s.reader.HoldLocal)
 			s.reader.Release()
 		case len(c.results[i].Batches) > 0: // The rest is in the bucket, and the next fetch asks for it.
 			slot.done, c.urgent = true, true
@@ -325,87 +341,6 @@ func (c *fetch) serve(i int) {
 			return
 		}
 	}
-}
-
-// deliverPage uses the result of a job. What does not fit is kept for the next fetch.
-func (c *fetch) deliverPage(i int, head reader.Head) {
-	slot := &c.slots[i]
-	s, page := slot.shard, slot.shard.page
-	if page.err != nil {
-		c.dropPage(s)
-		c.fail(i, page.err)
-		return
-	}
-	page.Entries = page.Entries[c.deliver(i, head, page.Entries):]
-	if page.from = slot.next; len(page.Entries) > 0 {
-		return
-	}
-	c.dropPage(s)
-	if slot.next = page.Next; len(c.results[i].Batches) == 0 && slot.next >= head.Tail {
-		c.results[i].GapEnd, slot.done, c.urgent = slot.next, true, true
-	}
-}
-
-// space returns how many more bytes a shard may get. It is at least 1, so that a read finds a batch.
-func (c *fetch) space(i int) int {
-	return max(1, min(c.request.Shards[i].MaxBytes-len(c.results[i].Batches), c.maxBytes-c.size))
-}
-
-// deliver adds the leading entries that fit to a shard's result, and returns their number. If that
-// is not all of them, the shard gets no more in this fetch, so that its result has no hole.
-func (c *fetch) deliver(i int, head reader.Head, entries []entry.Entry) int {
-	slot, result := &c.slots[i], &c.results[i]
-	n, size := 0, 0
-	for ; n < len(entries); n++ {
-		more := size + len(entries[n].Payload)
-		if more > c.space(i) && (c.size > 0 || n > 0) {
-			c.full = c.size+more > c.maxBytes
-			break
-		}
-		size = more
-	}
-	if reserve := c.request.Reserve; n > 0 && reserve != nil && !reserve(size) {
-		c.full, c.starved = true, true
-		// A page is charged already. If its delivery needed more memory, pages could block each other.
-		if n, size = 1, len(entries[0].Payload); !reserve(size) && (c.size > 0 || slot.shard.page == nil) {
-			return 0
-		}
-	}
-	result.Batches = c.grow(result.Batches, size)
-	for _, e := range entries[:n] {
-		at := len(result.Batches)
-		result.Batches = append(result.Batches, e.Payload...)
-		batch.SetBase(result.Batches[at:], int64(e.Offset), int32(servedEpoch(&e.Header, head.Lineage)))
-		slot.next = reader.NextOffset(e)
-	}
-	head.Tail = max(head.Tail, slot.next) // The read may have seen a later tail.
-	result.Head = head
-	c.size += size
-	c.full = c.full || c.size > 0 && c.size >= c.maxBytes
-	if n < len(entries) || n > 0 && len(result.Batches) >= c.request.Shards[i].MaxBytes {
-		slot.done, c.urgent = true, true
-	}
-	return n
-}
-
-// grow returns the batches of a shard in a buffer that has space for n more bytes.
-func (c *fetch) grow(batches []byte, n int) []byte {
-	pool := c.request.Buffers
-	if pool == nil || n <= cap(batches)-len(batches) {
-		return slices.Grow(batches, n)
-	}
-	defer pool.Put(batches)
-	return append(pool.Get(len(batches) + max(n, len(batches)/2))[:0], batches...)
-}
-
-// servedEpoch returns the leader epoch with which a batch is served. A client identifies its
-// position by the epoch of its last batch, and a position is valid in the lineage in which it was
-// read. A batch of an earlier lineage therefore gets the first epoch of the current one.
-func servedEpoch(h *entry.Header, current meta.Lineage) meta.LeaderEpoch {
-	if h.Lineage != current {
-		return meta.LeaderEpochOf(current, 0)
-	}
-	return meta.LeaderEpochOf(current, h.Epoch)
 }
 
 // await asks for a job for which the fetch waits a little, even if it could be answered.

@@ -75,14 +75,15 @@ func (h readerHost) ExplainArchiveError(ctx context.Context, id meta.ShardID, fr
 // is a new instance, in which a cursor's position in the log means nothing.
 type readerShard struct {
 	*shard
-	instance uint64
+	uncompacted bool // The reader's row of the stream says so. A follower has no settings of its own.
+	instance    uint64
 }
 
 // forReader returns the view of the current instance of the replica.
 func (s *shard) forReader() *readerShard {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return &readerShard{s, s.durable.Instance()}
+	return &readerShard{shard: s, instance: s.durable.Instance(), uncompacted: s.b.streams.KnownUncompacted(s.id)}
 }
 
 func (s *readerShard) Serving() bool { return s.serving.Load() }
@@ -110,7 +111,7 @@ func (s *readerShard) state(use bool) reader.State {
 		Ends: Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: v.LastTime, Lineage: s.durable.Lineage(), Closed: s.closed},
 		Err:  s.err(), Number: s.number, Last: v.Last, Commit: s.seen.LSN, Droppable: s.seen.Droppable,
 		Archived: v.Archived, ArchivedEnd: v.ArchivedEnd, PendingMarks: v.Marks != 0,
-		Epoch: s.durable.Promise(), Next: v.Next,
+		Epoch: s.durable.Promise(), Next: v.Next, Uncompacted: s.uncompacted || s.settings.known() && !s.config().Compact,
 	}
 }
 

@@ -24,7 +24,8 @@ type call struct {
 	frame     *batch.Shared
 	frameSize int
 	// fetched has the batches of a Fetch response, whose buffers are also reused.
-	fetched []api.FetchedShard
+	fetched api.FetchResult
+	lent    lentBatches
 
 	quota  api.Call
 	topics topicIndex
@@ -69,6 +70,14 @@ func (c *call) reserve(n int64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.released && s.memory.GrowOrReclaim(&c.memory, n, s.opts.MemoryLimit-s.opts.MemoryLimit/8)
+}
+
+// reserveSpare is reserve for memory that the request can do without. It takes none from other clients.
+func (c *call) reserveSpare(n int64) bool {
+	s := c.conn.server
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.released && s.memory.TryGrow(&c.memory, n, s.opts.MemoryLimit/2)
 }
 
 // grow is reserve that waits briefly for memory. Its error closes the connection. It must not run

@@ -304,10 +304,11 @@ func (c *conn) release(x *exchange) {
 	x.call.released = true
 	x.call.mu.Unlock()
 	x.call.frame.Release()
-	for i := range x.call.fetched {
-		c.server.opts.Buffers.Put(x.call.fetched[i].Batches)
+	for i := range x.call.fetched.Shards {
+		c.server.opts.Buffers.Put(x.call.fetched.Shards[i].Batches)
 	}
-	x.call.fetched = nil
+	x.call.fetched.Release()
+	x.call.fetched, x.call.lent = api.FetchResult{}, nil
 	c.window.Release(x.weight)
 	if !x.arrived.IsZero() {
 		c.idleSince.Store(int64(time.Since(c.opened)))

@@ -57,6 +57,9 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 		Reserve: func(n int) bool { return c.reserve(2 * int64(n)) }, // Buffers have spare capacity, and small ones are copied.
 		Buffers: s.opts.Buffers,
 	}
+	if gathers(c.conn.socket) {
+		request.Lend = func(n, held int) bool { return held <= 2*n || c.reserveSpare(int64(held-2*n)) }
+	}
 	invalid := make([]error, len(r.Topics))
 	for i, t := range r.Topics {
 		if _, invalid[i] = c.streamName(t.Topic); invalid[i] != nil {
@@ -76,7 +79,7 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 	})
 	result := fetcher.Fetch(ctx, c.principal, request)
 	c.slowDown(result.Throttle)
-	c.fetched = result.Shards
+	c.fetched, c.lent = result, lentBatches{}
 
 	shards := result.Shards
 	for i, t := range r.Topics {
@@ -87,6 +90,9 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 				shard, shards = shards[0], shards[1:]
 			}
 			topic.Partitions[k] = fetchedPartition(c, r, p.Partition, &shard)
+			if len(shard.Lent) > 0 {
+				c.lent[&topic.Partitions[k]] = shard.Lent
+			}
 			s.prefer(&topic.Partitions[k], shard.Preferred)
 		}
 		out.Topics = append(out.Topics, topic)

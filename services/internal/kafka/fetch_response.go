@@ -5,12 +5,17 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/varve-io/varve/services/internal/api"
 )
+
+// lentBatches completes the batches of the partitions of a response.
+type lentBatches map[*kmsg.FetchResponseTopicPartition]api.Splices
 
 // appendFetch appends a Fetch response to b, and returns the result in parts. Unlike kmsg, it leaves
 // large runs of batches where they are. It encodes no aborted transactions and no tagged fields,
 // because the server sends none.
-func appendFetch(b []byte, r *kmsg.FetchResponse) (parts [][]byte) {
+func appendFetch(b []byte, r *kmsg.FetchResponse, lent lentBatches) (parts [][]byte) {
 	be, flexible := binary.BigEndian, r.IsFlexible()
 	length := func(n int) { // -1 is null.
 		if flexible {
@@ -52,10 +57,11 @@ func appendFetch(b []byte, r *kmsg.FetchResponse) (parts [][]byte) {
 			if r.Version >= 11 {
 				b = be.AppendUint32(b, uint32(p.PreferredReadReplica))
 			}
-			if length(len(p.RecordBatches)); len(p.RecordBatches) < transferStep {
+			length(len(p.RecordBatches) + lent[p].Len())
+			if len(p.RecordBatches) < transferStep && lent[p] == nil {
 				b = append(b, p.RecordBatches...)
 			} else {
-				parts, b = append(parts, b, p.RecordBatches), b[len(b):]
+				parts, b = lent[p].AppendParts(append(parts, b), p.RecordBatches), b[len(b):]
 			}
 			endObject()
 		}

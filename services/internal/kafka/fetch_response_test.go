@@ -27,7 +27,7 @@ func TestAppendFetchEncodesAsKmsgDoes(t *testing.T) {
 	}
 	fetch := apiTable()[slices.IndexFunc(apiTable(), func(r route) bool { return r.key == kmsg.Fetch })]
 	for response.Version = fetch.min; response.Version <= fetch.max; response.Version++ {
-		parts := appendFetch(append(make([]byte, 0, 256), "head"...), response)
+		parts := appendFetch(append(make([]byte, 0, 256), "head"...), response, nil)
 		if !bytes.Equal(bytes.Join(parts, nil), response.AppendTo([]byte("head"))) {
 			t.Errorf("version %d: the encoding differs from that of kmsg", response.Version)
 		}

@@ -3,7 +3,6 @@ package kafka
 import (
 	"encoding/binary"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -163,34 +162,30 @@ func (c *conn) write(x *exchange, response kmsg.Response, throttle time.Duration
 	if x.header.bare && response.(*kmsg.SASLAuthenticateResponse).ErrorCode != CodeNone {
 		return // The closed connection is the refusal.
 	}
-	parts, size := encode(x.header, response), 0
+	parts, size := encode(x.header, response, x.call.lent), 0
 	for _, part := range parts {
 		size += len(part)
 	}
 	binary.BigEndian.PutUint32(parts[0], uint32(size-4))
 	cut := func() { c.abort(errSlowResponse) }
 	defer time.AfterFunc(transferTimeout, cut).Stop()
-	for i := range x.call.fetched { // Small runs of batches are also in the frame, and large ones have spare capacity.
-		if batches := x.call.fetched[i].Batches; len(batches) < transferStep {
+	for i := range x.call.fetched.Shards { // Small runs of batches are also in the frame, and large ones have spare capacity.
+		shard := &x.call.fetched.Shards[i]
+		size -= shard.Lent.Len()
+		if batches := shard.Batches; len(batches) < transferStep {
 			size += cap(batches)
 		} else {
 			size += cap(batches) - len(batches)
 		}
 	}
-	x.call.sending(int64(size+x.call.frameSize), cut)
-	for _, part := range parts {
-		for step := range slices.Chunk(part, transferStep) {
-			if _, err := c.socket.Write(step); err != nil {
-				c.abort(err)
-				return
-			}
-			x.call.memory.Advance()
-		}
+	x.call.sending(int64(size+x.call.fetched.Held+x.call.frameSize), cut)
+	if err := send(c.socket, parts, x.call.memory.Advance); err != nil {
+		c.abort(err)
 	}
 }
 
 // encode returns the parts of a response's frame. Its first four bytes are left for the size.
-func encode(h header, response kmsg.Response) [][]byte {
+func encode(h header, response kmsg.Response, lent lentBatches) [][]byte {
 	frame := make([]byte, 4, 256)
 	if h.bare {
 		return [][]byte{append(frame, response.(*kmsg.SASLAuthenticateResponse).SASLAuthBytes...)}
@@ -200,7 +195,7 @@ func encode(h header, response kmsg.Response) [][]byte {
 		frame = append(frame, 0) // The header has no tagged fields.
 	}
 	if fetch, ok := response.(*kmsg.FetchResponse); ok {
-		return appendFetch(frame, fetch)
+		return appendFetch(frame, fetch, lent)
 	}
 	return [][]byte{response.AppendTo(frame)}
 }

@@ -3,7 +3,7 @@
 // Every read passes through a [Cursor]. The cursor takes each page from the first of three
 // sources that has the offset:
 //
-//	log      the broker's write-ahead log, read into pooled buffers
+//	log      the broker's write-ahead log, read into pooled buffers; also archived batches that it has not overwritten
 //	memory   batches that a majority has stored, but this broker's log has not yet
 //	archive  segments in the bucket, read through the block cache with read-ahead
 //

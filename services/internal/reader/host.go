@@ -87,11 +87,13 @@ type State struct {
 	Archived     meta.Offset // archive marks cover the records below this offset
 	ArchivedEnd  meta.LSN    // archive marks cover the entries below this LSN
 	PendingMarks bool        // the manifest of an archive mark is not confirmed yet
+	Uncompacted  bool        // the archive is known to keep the batches as the log had them
 }
 
 // Log is the part of a [wal.Log] that a cursor reads.
 type Log interface {
 	ReadOn(n wal.ShardNumber, from meta.LSN, maxBytes int, c *wal.Cursor) ([]entry.Entry, error)
+	ReadDropped(n wal.ShardNumber, from meta.Offset, maxBytes int, room func(int) []byte) []entry.Entry
 	FindOffset(n wal.ShardNumber, o meta.Offset) (lsn meta.LSN, found bool, err error)
 	FindTime(n wal.ShardNumber, t meta.Micros) (lsn meta.LSN, found bool, err error)
 }

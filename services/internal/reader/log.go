@@ -15,6 +15,7 @@ type logReader struct {
 	log     Log
 	cursor  wal.Cursor
 	buffers batch.Loan // the memory of the last page
+	held    int        // its size
 
 	nextLSN    meta.LSN    // the entry after the last page; 0 if it is not known
 	nextOffset meta.Offset // the offset after the last page
@@ -22,17 +23,57 @@ type logReader struct {
 
 func (r *logReader) init(log Log, pool *batch.Pool) {
 	r.log, r.buffers.Pool = log, pool
-	r.cursor.Room = r.buffers.Get
+	r.cursor.Room = func(n int) []byte {
+		b := r.buffers.Get(n)
+		r.held += cap(b)
+		return b
+	}
+}
+
+// hold hands the memory of the last page to the caller.
+func (r *logReader) hold() (bytes int, release func()) {
+	loan := r.buffers
+	r.buffers = batch.Loan{Pool: loan.Pool}
+	return r.held, loan.Return
+}
+
+// readArchived returns archived batches from an offset on, if the log's files still have them.
+func (r *logReader) readArchived(st *State, from meta.Offset, maxBytes int) []entry.Entry {
+	if !st.Uncompacted || from >= st.Archived {
+		return nil
+	}
+	entries := r.log.ReadDropped(st.Number, from, maxBytes, r.cursor.Room)
+	for len(entries) > 0 && entries[len(entries)-1].LSN > st.Commit {
+		entries = entries[:len(entries)-1]
+	}
+	if len(entries) == 0 || NextOffset(entries[0]) <= from {
+		return nil
+	}
+	return entries
 }
 
 // continues reports whether the last page ended at an offset.
 func (r *logReader) continues(from meta.Offset) bool { return r.nextLSN > 0 && r.nextOffset == from }
 
 // read returns committed batches from an offset on, or none if the log does not have the offset.
-func (r *logReader) read(st *State, from meta.Offset, maxBytes int) (entries []entry.Entry, err error) {
+func (r *logReader) read(st *State, from meta.Offset, maxBytes int) ([]entry.Entry, error) {
+	r.held = 0
 	if st.Number == 0 {
 		return nil, nil
 	}
+	entries, err := r.readLive(st, from, maxBytes)
+	if len(entries) == 0 && err == nil {
+		entries = r.readArchived(st, from, maxBytes)
+	}
+	if len(entries) == 0 {
+		r.buffers.Return()
+		r.held = 0
+	}
+	return entries, err
+}
+
+// readLive is read for the entries that the log has not dropped.
+func (r *logReader) readLive(st *State, from meta.Offset, maxBytes int) (entries []entry.Entry, err error) {
 	lsn, found := r.nextLSN, r.continues(from)
 	r.nextLSN = 0
 	if found {

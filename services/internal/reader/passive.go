@@ -314,6 +314,24 @@ func (p *Passive) Release() {
 	}
 }
 
+// HoldLocal keeps the page of the last [Passive.ReadLocal] valid until release is called, and no longer.
+// It returns how much memory that keeps.
+func (p *Passive) HoldLocal() (bytes int, release func()) { return p.leader.log.hold() }
+
+// HoldCold is [tiering.Reader.Hold] for a page from the archive. It keeps nothing if that is closed.
+func (p *Passive) HoldCold() (bytes int, release func()) {
+	var archive *tiering.Reader
+	if p.leader != nil {
+		archive = p.leader.archive.Load()
+	} else if p.asleep != nil {
+		archive = p.asleep.archive
+	}
+	if archive == nil {
+		return 0, func() {}
+	}
+	return archive.Hold()
+}
+
 // CloseArchive lets the objects that were read be deleted again. Call it when the reader has reached
 // the tail. Its pages stay valid.
 func (p *Passive) CloseArchive() {

@@ -83,6 +83,12 @@ func (c *Cache) cached(name meta.StreamName, incarnation meta.Incarnation) *Stre
 	return nil
 }
 
+// KnownUncompacted reports whether a shard's stream is in the cache and is not compacted, which never changes.
+func (c *Cache) KnownUncompacted(id meta.ShardID) bool {
+	s := c.cached(id.Stream, id.Incarnation)
+	return s != nil && !s.Config.Compact
+}
+
 // Load reads a stream from the catalog and replaces the cached row.
 func (c *Cache) Load(ctx context.Context, name meta.StreamName) (Stream, error) {
 	growths := c.sum(slotsOf(name))

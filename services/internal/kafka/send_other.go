@@ -1,0 +1,11 @@
+//go:build !linux
+
+package kafka
+
+import "net"
+
+func send(socket net.Conn, parts [][]byte, advance func()) error {
+	return sendInSteps(socket, parts, advance)
+}
+
+func gathers(net.Conn) bool { return false }
