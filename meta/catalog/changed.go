@@ -39,16 +39,20 @@ func (c *Catalog) Revision(ctx context.Context) (Revision, error) {
 	return at, err
 }
 
+// maxWatchLag is how far back [Catalog.Changed] starts a watch. etcd reads all writes since then, of every
+// area, and applies none meanwhile. That can take longer than the brokers' leases.
+const maxWatchLag = 256
+
 // Changed waits until something in an area changes after a revision, and returns a
 // revision up to which the caller, who now reads the area, has been told: pass it
-// the next time. Revision 0 says that nothing was read yet: it returns at once. A gap (a compaction, a rewind, a dropped watch) counts as a change,
+// the next time. Revision 0 says that nothing was read yet: it returns at once. A gap (a compaction, a rewind, a dropped watch, many revisions) counts as a change,
 // so that the wait never sleeps through one.
 func (c *Catalog) Changed(ctx context.Context, a Area, after Revision) (Revision, error) {
 	now, err := c.Revision(ctx)
 	if err != nil {
 		return after, err
 	}
-	if now < after || after == 0 { // a watch over all history would read all of it
+	if now < after || after == 0 || now-after > maxWatchLag {
 		return now, nil
 	}
 	w := c.kv.Watch(ctx, a.prefix(), after+1)

@@ -55,6 +55,10 @@ func (t *term) registered(ctx, verdict context.Context, at catalog.Revision, mos
 	defer context.AfterFunc(verdict, cancel)()
 	next, err := t.cat.Changed(wait, catalog.AreaBrokers, at)
 	if wait.Err() != nil {
+		// The caller reads the registrations next. A watch from the old revision would read all writes since then again.
+		if now, err := t.cat.Revision(ctx); err == nil {
+			next = now
+		}
 		return next, ctx.Err()
 	}
 	return next, err
