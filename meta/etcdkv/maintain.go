@@ -2,6 +2,7 @@ package etcdkv
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -25,6 +26,7 @@ func (s *Store) askMaintenance() {
 func (s *Store) maintainLoop() {
 	t := time.NewTicker(s.opt.MaintainEvery)
 	defer t.Stop()
+	var h history
 	for {
 		select {
 		case <-s.ctx.Done():
@@ -35,7 +37,7 @@ func (s *Store) maintainLoop() {
 		case <-s.full:
 		case <-t.C:
 		}
-		if err := s.Maintain(s.ctx); err != nil && s.ctx.Err() == nil {
+		if err := errors.Join(s.Maintain(s.ctx), s.shortenHistory(s.ctx, &h)); err != nil && s.ctx.Err() == nil {
 			s.opt.Log.Warn("catalog maintenance failed", "error", err)
 		}
 	}

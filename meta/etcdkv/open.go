@@ -97,7 +97,7 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 		wal.SegmentSizeBytes = opt.SegmentBytes
 	}
 	segmentSize.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, opt.StartTimeout)
+	ctx, cancel := context.WithTimeout(ctx, opt.StartTimeout+loadTime(opt.Dir))
 	defer cancel()
 	f := &failure{done: make(chan struct{})}
 	m, err := start(ctx, opt, f, !hasLog(opt.Dir))
@@ -120,6 +120,15 @@ func Open(ctx context.Context, opt Options) (*Store, error) {
 	}
 	s.wg.Go(s.maintainLoop)
 	return s, nil
+}
+
+// loadTime is how long a slow machine may take to index the data file.
+func loadTime(dir string) time.Duration {
+	info, err := os.Stat(filepath.Join(dir, "member", "snap", "db"))
+	if err != nil {
+		return 0
+	}
+	return time.Duration(info.Size()/(4<<20)) * time.Second
 }
 
 func newStore(opt Options, client *clientv3.Client, f *failure) *Store {

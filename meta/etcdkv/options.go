@@ -1,6 +1,7 @@
 package etcdkv
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
@@ -24,7 +25,9 @@ type Options struct {
 	// nothing new is taken. The file may grow a quarter and 8 MiB larger. 0 means 4 GiB.
 	Quota int64
 	// KeepRevisions is how many revisions of history compaction leaves; 0 means 100,000.
+	// While the catalog grows fast, revisions go after a few minutes, unless NeedsHistory is set and reports true.
 	KeepRevisions int64
+	NeedsHistory  func(context.Context) bool
 	// MaintainEvery is how often space is looked after; 0 means 30 s.
 	MaintainEvery time.Duration
 	// Tick is etcd's heartbeat; elections take ten of them. 0 means 100 ms.
@@ -33,7 +36,7 @@ type Options struct {
 	NoSync bool
 	// Network makes it one member of several; nil is a lone one without any port.
 	Network *Network
-	// StartTimeout bounds the start; 0 means 60 s.
+	// StartTimeout bounds the start, apart from the time to load a large catalog; 0 means 60 s.
 	StartTimeout time.Duration
 	// ShortLog keeps little of the log of transactions, where many large ones follow: a
 	// start reads all of it, and it lies in memory.

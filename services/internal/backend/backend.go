@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -121,7 +122,7 @@ func (b *Backend) OpenKV(ctx context.Context) (err error) {
 func (b *Backend) memberOptions() etcdkv.Options {
 	cfg := b.opts.Config
 	o := etcdkv.Options{Dir: filepath.Join(cfg.Data, "catalog"), SegmentBytes: 2 << 20, Log: b.opts.Logger.With("part", "etcd"), ShortLog: b.opts.ShortLog}
-	o.Quota = int64(cfg.Catalog.Quota)
+	o.Quota, o.NeedsHistory = int64(cfg.Catalog.Quota), b.takingSnapshot
 	// A lone member has no name of its own, so that it can later become one of several.
 	if c := &cfg.Catalog; len(c.Members) > 0 {
 		o.Name, o.StartTimeout = cfg.Broker, c.Wait
@@ -211,4 +212,14 @@ func (b *Backend) Close() error {
 		return b.Etcd.Close()
 	}
 	return nil
+}
+
+// takingSnapshot reports whether any broker may be reading an old revision for a snapshot.
+func (b *Backend) takingSnapshot(ctx context.Context) bool {
+	cat := b.joined.Load()
+	if cat == nil {
+		return true
+	}
+	rows, err := cat.Snapshots(ctx)
+	return err != nil || slices.ContainsFunc(rows, func(r catalog.SnapshotRow) bool { return r.State == catalog.SnapshotTaking })
 }

@@ -16,7 +16,7 @@ import (
 
 const (
 	// startWait bounds each wait of a start for other brokers: for a restore to begin, for the
-	// first claim, and for the catalog to answer.
+	// first claim, and for the catalog to answer. A longer --catalog-wait replaces it in join.
 	startWait = time.Minute
 	// startPoll is the time between two attempts during such a wait.
 	startPoll = 250 * time.Millisecond
@@ -39,7 +39,7 @@ func (b *Backend) join(ctx context.Context) error {
 			b.opts.Step(reason)
 			b.opts.Logger.Warn(reason, "error", err)
 		}
-		if !errors.Is(err, errRestoring) && time.Since(since) >= startWait {
+		if !errors.Is(err, errRestoring) && time.Since(since) >= max(startWait, b.opts.Config.Catalog.Wait) {
 			return err
 		}
 		if run.Sleep(ctx, startPoll); ctx.Err() != nil {
