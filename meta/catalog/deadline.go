@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -35,11 +36,11 @@ func (d Deadline) remove() []Op {
 }
 
 // firstDeadline returns the operations that give a new or restored stream its deadline, if it expires.
-func firstDeadline(row StreamRow) []Op {
+func firstDeadline(row StreamRow, ofTTL meta.Micros) []Op {
 	if !row.Config.Expires() {
 		return nil
 	}
-	return Deadline{row.Config.ExpiresAt, row.Name, row.Incarnation}.put()
+	return Deadline{cmp.Or(row.Config.ExpiresAt, ofTTL), row.Name, row.Incarnation}.put()
 }
 
 func parseDeadline(key string) (d Deadline, err error) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/internal/readscope"
 )
 
 // Deleted says what a delete took away.
@@ -30,6 +31,7 @@ type deleteCheck func(d *Deleted, deadline meta.Micros) error
 func (c *Catalog) delete(ctx context.Context, n meta.StreamName, incarnation meta.Incarnation, check deleteCheck) (Deleted, error) {
 	var mine *Deleted // an attempt whose outcome is unknown
 	return change(ctx, c, "delete stream "+n.String(), func() (Deleted, error) {
+		ctx := readscope.New(ctx)
 		row, err := c.Stream(ctx, n)
 		if mine != nil {
 			switch {

@@ -68,7 +68,7 @@ func (c *Catalog) Import(ctx context.Context, e Export) error {
 		if dead[s.Name] >= s.Incarnation {
 			return meta.Errorf(meta.ErrDeleted, "stream %s, incarnation %s, was deleted and cannot be imported", s.Name, meta.Hex(s.Incarnation))
 		}
-		ops := append([]Op{{Key: streamKey(s.Name), Value: EncodeStream(s)}}, firstDeadline(s)...)
+		ops := append([]Op{{Key: streamKey(s.Name), Value: EncodeStream(s)}}, firstDeadline(s, 0)...)
 		for _, row := range shards[creation{s.Name, s.Incarnation}] {
 			ops = append(ops, rewrite(nil, &row, false)...)
 		}

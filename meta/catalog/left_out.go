@@ -121,7 +121,7 @@ func (c *Catalog) Adopt(ctx context.Context, l LeftOut, s StreamShards) error {
 		t.If = append(t.If, unchanged(namespaceKey(ns.Name), ns.Revision, encodeNamespace(ns))...)
 		t.Then = append(t.Then, Op{Key: streamKey(l.Name), Value: EncodeStream(s.Stream)})
 		t.Then = append(t.Then, forgetCounts(ns.Name)...)
-		t.Then = append(t.Then, firstDeadline(s.Stream)...)
+		t.Then = append(t.Then, firstDeadline(s.Stream, 0)...)
 		for _, row := range s.Shards {
 			t.Then = append(t.Then, rewrite(nil, &row, false)...)
 		}

@@ -22,6 +22,8 @@ type CreateStream struct {
 	// Replace, unless it is 0, is the incarnation that has the name. The same transaction deletes it.
 	Replace meta.Incarnation
 	Owner   string // For the internal stream of a queue, the namespace whose quota it counts toward.
+	// Deadline, unless it is 0, starts a TTL. See [Catalog.Postpone].
+	Deadline meta.Micros
 }
 
 // Create makes a stream and its shards' rows in one transaction, under the next
@@ -157,7 +159,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	if want.Filling && row.Config.ExpiresAt <= clock {
 		row.Config.ExpiresAt = 0 // Otherwise an expired stream could not be undeleted.
 	}
-	ops, state := append([]Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}, firstDeadline(row)...), ShardCreated
+	ops, state := append([]Op{{Key: streamKey(row.Name), Value: EncodeStream(row)}}, firstDeadline(row, want.Deadline)...), ShardCreated
 	if want.Filling {
 		state = ShardFilling
 	}

@@ -58,6 +58,7 @@ func (c *core) currentRow(ctx context.Context, n meta.StreamName) (catalog.Strea
 
 // createOverExpired creates a stream, also if an expired one still has the name, and starts its TTL.
 func (c *core) createOverExpired(ctx context.Context, r catalog.CreateStream, written bool) (catalog.StreamRow, error) {
+	r.Deadline = c.broker.Expiry().FirstDeadline(r.Config.TTL)
 	row, err := c.broker.Streams().CreateFor(ctx, r, written)
 	if errors.Is(err, meta.ErrExists) && c.catalog.Enabled(catalog.FeatureHTTP) {
 		if _, old := c.currentRow(ctx, r.Name); errors.Is(old, meta.ErrDeleted) {

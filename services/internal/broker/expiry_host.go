@@ -11,6 +11,7 @@ func newExpiry(b *Broker) *expiry.Service {
 	return expiry.New(expiry.Options{
 		Catalog: b.opts.Catalog, Clock: &b.expiryClock, Logger: b.opts.Logger,
 		Deleted: func(ctx context.Context, gone catalog.Deleted) { b.completeDelete(ctx, gone) },
+		Purging: func() int { return b.gc.OpenPurges() },
 		Rank: func() (rank int) {
 			for _, other := range b.registry.All() {
 				if other.ID < b.self.Broker {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -13,7 +14,11 @@ import (
 
 const (
 	// pageSize is the number of deadlines that are read, and of streams that are deleted, at a time.
-	pageSize = 16
+	// After the first page of a round, it is backlogPage.
+	pageSize, backlogPage = 16, 128
+	// maxPurging is the number of open purges at which a round ends after a page of deletes. Every broker
+	// keeps their list in memory.
+	maxPurging = 5000
 	// stagger is how much later each broker acts than the one before, so that one broker usually
 	// does all the work.
 	stagger = 3 * time.Second
@@ -57,7 +62,11 @@ func sleep(ctx context.Context, d time.Duration) {
 func (s *Service) page(ctx context.Context, after catalog.Deadline) ([]catalog.Deadline, catalog.Revision, error) {
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
-	page, revision, err := s.opts.Catalog.Deadlines(ctx, after, pageSize)
+	size := pageSize
+	if after != (catalog.Deadline{}) {
+		size = backlogPage
+	}
+	page, revision, err := s.opts.Catalog.Deadlines(ctx, after, size)
 	s.hold.noteCatalog(err == nil || errors.Is(err, meta.ErrCorrupt))
 	return page, revision, err
 }
@@ -92,13 +101,21 @@ func (s *Service) round(ctx context.Context) (wait time.Duration, first catalog.
 		if doubt != nil {
 			return maxPause, first, failed
 		}
-		now -= micros(time.Duration(s.opts.Rank())*stagger + s.opts.Clock.Lead())
+		delay := time.Duration(s.opts.Rank()) * stagger
+		now -= micros(delay + s.opts.Clock.Lead())
 		due := 0
 		for due < len(page) && page[due].At <= now {
 			due++
 		}
-		if err := s.settleAll(ctx, page[:due]); err != nil {
+		if after == (catalog.Deadline{}) && s.front.stillFor(page[len(page)-1]) < delay && due == pageSize && page[0].At != 0 {
+			return minPause, first, failed // Another broker may be working through a backlog.
+		}
+		overtaken, err := s.settleAll(ctx, page[:due])
+		if err != nil {
 			failed = err
+		}
+		if due == len(page) && (overtaken && delay > 0 || err == nil && page[0].At != 0 && s.opts.Purging() >= maxPurging) {
+			return minPause, first, failed
 		}
 		if due < len(page) {
 			return time.Duration(min(page[due].At-now, micros(maxPause))) * time.Microsecond, first, failed
@@ -108,16 +125,33 @@ func (s *Service) round(ctx context.Context) (wait time.Duration, first catalog.
 	}
 }
 
-func (s *Service) settleAll(ctx context.Context, due []catalog.Deadline) error {
+// front is the last deadline of the first page, and since when it has been that.
+type front struct {
+	deadline catalog.Deadline
+	since    time.Time
+}
+
+func (f *front) stillFor(d catalog.Deadline) time.Duration {
+	if d != f.deadline {
+		*f = front{d, time.Now()}
+	}
+	return time.Since(f.since)
+}
+
+// settleAll also reports whether some of the streams had been deleted by others.
+func (s *Service) settleAll(ctx context.Context, due []catalog.Deadline) (overtaken bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, deleteTimeout)
 	defer cancel()
 	errs := make([]error, len(due))
+	var gone atomic.Bool
 	var wg sync.WaitGroup
 	for i, d := range due {
 		wg.Go(func() {
 			row, err := s.opts.Catalog.Stream(ctx, d.Name)
 			if err == nil && row.Incarnation == d.Incarnation {
 				err = s.settle(ctx, &row, false)
+			} else if errors.Is(err, meta.ErrNotFound) {
+				gone.Store(true)
 			}
 			if !errors.Is(err, meta.ErrNotFound) {
 				errs[i] = err
@@ -125,5 +159,5 @@ func (s *Service) settleAll(ctx context.Context, due []catalog.Deadline) error {
 		})
 	}
 	wg.Wait()
-	return errors.Join(errs...)
+	return gone.Load(), errors.Join(errs...)
 }

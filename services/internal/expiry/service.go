@@ -46,6 +46,8 @@ type Options struct {
 	Deleted func(context.Context, catalog.Deleted)
 	// Rank returns this broker's position among the running brokers, from 0.
 	Rank func() int
+	// Purging returns how many deleted streams wait for their objects to be removed.
+	Purging func() int
 }
 
 // Service renews and expires streams for one broker. It is safe for concurrent use.
@@ -57,6 +59,7 @@ type Service struct {
 
 	hold   hold
 	missed missedUses
+	front  front // Only Run uses it.
 }
 
 type incarnation struct {
@@ -87,6 +90,15 @@ func micros(d time.Duration) meta.Micros { return meta.Micros(d.Microseconds()) 
 
 // margin returns the time that a renewal adds to a TTL. The next renewal is due when half of it is left.
 func margin(ttl time.Duration) time.Duration { return max(ttl/10, minMargin) }
+
+// FirstDeadline returns the deadline with which to create a stream, which saves a transaction. It is 0 unless
+// the TTL's margin covers a slow creation.
+func (s *Service) FirstDeadline(ttl time.Duration) meta.Micros {
+	if margin(ttl) < time.Minute {
+		return 0
+	}
+	return s.opts.Clock.AppendTime(nil) + micros(ttl+margin(ttl))
+}
 
 // Interval returns how often a waiting reader must call [Service.Use] to keep a stream.
 func (*Service) Interval(row *catalog.StreamRow) time.Duration {

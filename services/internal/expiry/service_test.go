@@ -22,9 +22,9 @@ type world struct {
 	t       *testing.T
 	catalog *catalog.Catalog
 
-	reads, writes, deleted atomic.Int64
-	down, doubted          atomic.Bool
-	stepped                atomic.Int64 // How far all clocks have been set forward.
+	reads, writes, deleted, purging atomic.Int64
+	down, doubted                   atomic.Bool
+	stepped                         atomic.Int64 // How far all clocks have been set forward.
 }
 
 func (w *world) count(n *atomic.Int64) error {
@@ -90,6 +90,7 @@ func (w *world) broker(rank int) *Service {
 	return New(Options{
 		Catalog: w.catalog, Clock: w, Logger: slog.New(slog.DiscardHandler),
 		Deleted: func(context.Context, catalog.Deleted) { w.deleted.Add(1) }, Rank: func() int { return rank },
+		Purging: func() int { return int(w.purging.Load()) },
 	})
 }
 
@@ -296,6 +297,49 @@ func TestAnAppendIsAdmittedAtTheMomentWhenItsDeadlineWouldLeaveTheCache(t *testi
 		}
 		if err := s.CheckAppend(row); err != nil {
 			t.Errorf("an append just after a use, with a healthy catalog: %v", err)
+		}
+	})
+}
+
+func TestABacklogIsTakenOverWhenItStandsStillAndWaitsForPurges(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		for i := range 500 {
+			w.create(fmt.Sprint("s", i), in(time.Second))
+		}
+		time.Sleep(time.Minute)
+		w.purging.Store(maxPurging)
+		w.running(1)
+		w.wantDeleted(stagger-time.Second, 0)
+		w.wantDeleted(stagger, pageSize)
+		w.purging.Store(0)
+		w.wantDeleted(3*stagger, 500)
+	})
+}
+
+func TestALongTTLStartsWithTheCreation(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		s, before := w.running(0), w.writes.Load()
+		row, _, err := w.catalog.Create(t.Context(), catalog.CreateStream{
+			Name: meta.StreamName{Namespace: "n", Name: "s"}, Config: catalog.StreamConfig{TTL: time.Hour}, Deadline: s.FirstDeadline(time.Hour),
+		})
+		if err = errors.Join(err, s.Use(t.Context(), &row), s.CheckAppend(&row)); err != nil || w.writes.Load()-before != 1 {
+			t.Fatalf("the creation and the first use took %d transactions, error %v; want one", w.writes.Load()-before, err)
+		}
+		w.wantDeleted(time.Hour, 0)
+		w.wantDeleted(10*time.Minute, 1)
+	})
+}
+
+func TestAWaitFromAnOldRevisionDoesNotWatchAllWritesSince(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		old := w.create("first", catalog.StreamConfig{}).Revision
+		for i := range 300 {
+			w.create(fmt.Sprint("s", i), catalog.StreamConfig{})
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := w.catalog.AwaitDeadlines(ctx, old); err != nil {
+			t.Errorf("the wait ended with %v, want the gap to count as a change", err)
 		}
 	})
 }

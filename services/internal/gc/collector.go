@@ -175,6 +175,9 @@ func (c *Collector) Hibernating(ctx context.Context, id meta.ShardID) error {
 	return err
 }
 
+// OpenPurges returns the number of open purges that no snapshot is known to keep.
+func (c *Collector) OpenPurges() int { return c.purger.plan.summary(time.Now()).open }
+
 // Wake makes the collector look at the open purges now.
 func (c *Collector) Wake() { poke(c.purger.wake) }
 
