@@ -35,6 +35,7 @@ type Options struct {
 	// MendShard examines a noted shard, and updates the note.
 	MendShard func(context.Context, catalog.Damage) error
 	Interval  time.Duration
+	Memory    int64 // The broker's limit, or 0.
 	Logger    *slog.Logger
 	Metrics   prometheus.Registerer
 }
@@ -100,7 +101,7 @@ func (s *Scrubber) repeat(ctx context.Context, pass func(context.Context) error,
 			run.Sleep(ctx, firstRetry)
 			continue
 		}
-		end := job.Begin(ctx, job.Scrub)
+		began, end := time.Now(), job.Begin(ctx, job.Scrub)
 		err = pass(ctx)
 		end()
 		wait := s.opts.Interval
@@ -113,6 +114,9 @@ func (s *Scrubber) repeat(ctx context.Context, pass func(context.Context) error,
 				logged = time.Now()
 				s.opts.Logger.Warn("checking the bucket failed and is tried again; varve_scrub_failures_total counts further failures", "error", err)
 			}
+			rest := min(wait, time.Since(began)) // After a long pass, a busy catalog ends the wait at once.
+			run.Sleep(ctx, rest)
+			wait -= rest
 		}
 		s.await(ctx, wait, at, areas)
 	}

@@ -20,10 +20,14 @@ import (
 // retryIntervals is after how many intervals a snapshot that failed, or an object that is lost, is checked again.
 const retryIntervals = 10
 
+// planBytes is about the memory that the plan of a restore takes for each shard.
+const planBytes = 6 << 10
+
 // verifier is what the controller remembers between passes.
 type verifier struct {
 	checked time.Time
-	damage  int // how many shards had a note then
+	damage  int             // how many shards had a note then
+	skipped meta.SnapshotID // the last snapshot that was too large
 }
 
 // checkCluster is the controller's pass. Other brokers only update their metrics.
@@ -56,6 +60,7 @@ func (s *Scrubber) checkCluster(ctx context.Context) error {
 	s.damage = len(shards)
 	// An earlier snapshot becomes the newest when a later one is deleted, as after each backup copy.
 	verify := newest.ID.Compare(result.Checked) > 0 || result.Failure != "" && (retry || newest.ID != result.Checked)
+	verify = verify && s.fits(newest)
 	if !verify && !slices.ContainsFunc(notes, func(d catalog.Damage) bool { return retry || d.State != catalog.DamageLost || !keeps(kept, d) }) {
 		return nil
 	}
@@ -67,6 +72,20 @@ func (s *Scrubber) checkCluster(ctx context.Context) error {
 		return nil
 	}
 	return s.verify(ctx, newest, result)
+}
+
+// fits reports whether a snapshot can be verified within the memory limit, and warns once if not.
+func (s *Scrubber) fits(row catalog.SnapshotRow) bool {
+	need := 2 * int64(row.Shards) * planBytes
+	if s.opts.Memory == 0 || need <= s.opts.Memory {
+		return true
+	}
+	if s.skipped != row.ID {
+		s.skipped = row.ID
+		s.opts.Logger.Warn("the snapshot has too many shards to be verified: raise the memory limit, or run `varve backup verify` on another machine",
+			"snapshot", row.ID.String(), "shards", row.Shards, "limit needed", fmt.Sprintf("%dMiB", need>>20+1))
+	}
+	return false
 }
 
 func keeps(kept []catalog.SnapshotRow, d catalog.Damage) bool {

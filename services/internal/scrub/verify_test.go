@@ -1,6 +1,7 @@
 package scrub_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -26,6 +27,24 @@ func TestEveryScheduledSnapshotIsVerified(t *testing.T) {
 		c.Advance(2 * time.Minute)
 		if now := c.Any().Scrape(); now[failing] != 1 || now[verified] != last || len(c.Health().GetProblems()) == 0 {
 			t.Errorf("failing = %v, verified = %v, and the status is {%v}; want 1, %v and a problem", now[failing], now[verified], c.Health(), last)
+		}
+	})
+}
+
+func TestASnapshotThatDoesNotFitTheMemoryStaysUnverified(t *testing.T) {
+	o := options()
+	o.Flags = append(o.Flags, "--memory-limit=128MiB")
+	nodetest.Run(t, o, func(t *testing.T, c *nodetest.Cluster) {
+		c.Create("t/a", 1)
+		small := c.Snapshot()
+		c.Advance(5 * time.Second)
+		for i := range 44 {
+			c.Create(fmt.Sprint("t/wide", i), 256)
+		}
+		c.Snapshot()
+		c.Advance(5 * time.Second)
+		if got := c.Health().GetBackup().GetVerifiedSnapshot(); got != small {
+			t.Errorf("the last verified snapshot is %q, want the small one, %s", got, small)
 		}
 	})
 }
