@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -15,10 +16,15 @@ import (
 //	idle -> archive everything -> close the epoch to appends -> archive the closing entry
 //	     -> the row says "hibernating" -> every broker removes its replica
 //
+// A small tail skips the second step if a pack has just been uploaded, which saves a slice.
+//
 // A client that arrives after the close is told to try again, and its retry wakes the shard.
 // The next epoch continues from the last manifest, above the last entry of the closed epoch, so
 // a replica that missed all this cannot pass for the newest. After a stop at any point, the
 // shard is served as before in a new epoch.
+
+// maxClosed is how long a shard refuses appends while it waits for the bucket.
+const maxClosed = 30 * time.Second
 
 // ErrHibernating is the answer to requests that reach a shard as it begins to hibernate.
 var ErrHibernating = meta.Errorf(meta.ErrUnavailable, "the shard has just begun to hibernate: try again, which wakes it")
@@ -98,8 +104,11 @@ func (r *round) hibernate(ctx context.Context, applied catalog.StreamConfig) err
 	if r.t.observing() || r.delayed { // Nothing would wake the shard for a retention by size.
 		return nil
 	}
-	tail := r.shard.Status().Next
-	for left := r.backlog(); left > 0; {
+	if r.closeFirst && RemovesRecords(applied) { // The retention is new, and has not seen the tail.
+		return nil
+	}
+	tail, closeFirst := r.shard.Status().Next, r.closeFirst && r.shared && r.a.packer.healthy()
+	for left := r.backlog(); left > 0 && !closeFirst; {
 		if err := r.archive(ctx); err != nil {
 			return err
 		}
@@ -151,7 +160,9 @@ func (r *round) backlog() int64 {
 
 // hibernateClosed archives the end of the closed epoch and removes the members from the row.
 func (r *round) hibernateClosed(ctx context.Context) (catalog.ShardRow, error) {
-	if err := r.archive(ctx); err != nil {
+	archiving, cancel := context.WithTimeout(ctx, maxClosed)
+	defer cancel()
+	if err := r.archive(archiving); err != nil {
 		return catalog.ShardRow{}, err
 	}
 	o := &r.a.opts

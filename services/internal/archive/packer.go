@@ -39,6 +39,7 @@ type packer struct {
 	flushedAt moment
 
 	failingSince, failedAt moment // the first and the last failure since the last success; 0 if none
+	succeededAt            moment
 }
 
 // charge is what an admitted round may use, in bytes.
@@ -148,6 +149,14 @@ func (p *packer) unusable() bool {
 	return since != 0 && since.age(p.a.clock.now()) >= overdueEvery && !p.a.gate.recovering(last)
 }
 
+// healthy reports whether the last upload was recent and succeeded.
+func (p *packer) healthy() bool {
+	now := p.a.clock.now()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.failingSince == 0 && p.succeededAt != 0 && p.succeededAt.age(now) < overdueEvery
+}
+
 // add puts a slice into the open pack.
 func (p *packer) add(m *packMember) {
 	now := p.a.clock.now()
@@ -230,7 +239,7 @@ func (p *packer) noteOutcome(ok bool) (wasFailing bool) {
 	wasFailing = p.failingSince != 0
 	switch {
 	case ok:
-		p.failingSince, p.failedAt = 0, 0
+		p.failingSince, p.failedAt, p.succeededAt = 0, 0, now
 	case wasFailing:
 		p.failedAt = now
 	default:

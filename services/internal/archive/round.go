@@ -22,10 +22,11 @@ type round struct {
 	id    meta.ShardID // set when the round runs
 	task  *uploadTask
 
-	hurried  bool // a client or the log waits for the round
-	shared   bool // the packer has admitted the round, so a small tail goes into a pack
-	skipTail bool // the tail is not due, and waits for the pack of the others
-	delayed  bool // records wait to be removed, because the settings could not be confirmed
+	hurried    bool // a client or the log waits for the round
+	shared     bool // the packer has admitted the round, so a small tail goes into a pack
+	skipTail   bool // the tail is not due, and waits for the pack of the others
+	closeFirst bool // the tail of a shard that hibernates goes into one slice with the closing entry
+	delayed    bool // records wait to be removed, because the settings could not be confirmed
 
 	sliceState
 }

@@ -163,7 +163,10 @@ func (s scheduler) book(t *Tracker, early bool, minEarly int64) (tail int64, due
 	if r.hurried = c.urgent; !shared {
 		return tail, t.submitRound(r, c.now, tail), failing
 	}
-	r.skipTail = c.replica.Serving && !c.tailDue(&st.View) && (c.dirty == 0 || !c.has(flagRetire))
+	// Retention acts on archived records, so it needs them before the close.
+	closeFirst := !RemovesRecords(st.Config) && a.packer.healthy()
+	r.skipTail = c.replica.Serving && !c.tailDue(&st.View) && (c.dirty == 0 || !c.has(flagRetire) || closeFirst)
+	r.closeFirst = r.skipTail && closeFirst && c.has(flagRetire)
 	return tail, s.bookShared(r, &c, tail, awaited), failing
 }
 

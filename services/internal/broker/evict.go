@@ -2,7 +2,7 @@ package broker
 
 import (
 	"context"
-	"slices"
+	"maps"
 	"sync/atomic"
 	"time"
 
@@ -15,16 +15,19 @@ const (
 	maxEvicting = 1024
 	// maxAdmitWait is how long the creation of a stream waits for others to hibernate.
 	maxAdmitWait = 2 * time.Second
+	// evictPatience is how long a selected shard may take before another is selected in its place.
+	evictPatience = 30 * time.Second
 )
 
 // evictor hibernates the least recently used shards while the broker holds more than
 // [Options.OpenShards]. Only a leader can do that, so each broker evicts the same fraction of those
 // that it leads. An active shard stays, and no request is refused.
 type evictor struct {
-	b       *Broker
-	behind  atomic.Bool           // Shards are opened faster than they hibernate.
-	pending []*shard              // Those that were selected. Only run uses this and the rest.
-	tried   map[meta.ShardID]bool // Those of the last minute, so that some that cannot hibernate do not block the others.
+	b        *Broker
+	behind   atomic.Bool           // Shards are opened faster than they hibernate.
+	pending  map[*shard]time.Time  // Those that were selected, and when. Only run uses this and the rest.
+	tried    map[meta.ShardID]bool // Those of the last minute, so that some that cannot hibernate do not block the others.
+	advanced time.Time             // When one was last seen to have hibernated.
 }
 
 func (e *evictor) start(assigned []catalog.ShardRow) {
@@ -41,24 +44,36 @@ func (e *evictor) start(assigned []catalog.ShardRow) {
 }
 
 func (e *evictor) run(ctx context.Context) error {
+	e.pending = map[*shard]time.Time{}
 	for tick := 0; pause(ctx, time.Second); tick++ {
 		if tick%60 == 0 {
 			e.tried = map[meta.ShardID]bool{}
 		}
 		held, limit := e.b.shards.len(), e.b.opts.OpenShards
-		e.behind.Store(held > limit && e.evict(held-limit+limit/20, held) > 0 && held > limit+limit/10)
+		maps.DeleteFunc(e.pending, func(s *shard, since time.Time) bool {
+			if e.b.shards.find(s.id) != s {
+				e.advanced = time.Now()
+			}
+			if time.Since(since) > evictPatience {
+				s.archive.CancelRetire()
+				s.ledBefore.Store(true) // It can be selected again even if it has no leader.
+			}
+			return !s.retiring()
+		})
+		evicting := held > limit && e.evict(held-limit+limit/20, held) > 0
+		// Waiting would not help while nothing hibernates, as in an outage of the bucket.
+		e.behind.Store(evicting && held > limit+limit/10 && time.Since(e.advanced) < evictPatience)
 	}
 	return nil
 }
 
 // evict does this broker's part of hibernating excess shards, and returns how many are about to.
 func (e *evictor) evict(excess, held int) int {
-	e.pending = slices.DeleteFunc(e.pending, func(s *shard) bool { return !s.retiring() })
 	led := e.b.byUse((*shard).evictable)
 	want := min((len(led)*excess+held-1)/held, maxEvicting)
 	for i := len(led) - 1; i >= 0 && len(e.pending) < want && led[i].idle > activeFor; i-- {
 		if s := led[i].shard; !e.tried[s.id] && s.retire() {
-			e.pending, e.tried[s.id] = append(e.pending, s), true
+			e.pending[s], e.tried[s.id] = time.Now(), true
 			e.b.events.evictions.Inc()
 		}
 	}

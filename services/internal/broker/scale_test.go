@@ -99,3 +99,36 @@ func TestTheLeastRecentlyUsedShardsHibernateAboveTheLimit(t *testing.T) {
 		})
 	}
 }
+
+func TestCreationDoesNotWaitForShardsThatCannotHibernate(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3, Flags: []string{"--auto-create", "--open-shards=20"}}, func(t *testing.T, c *nodetest.Cluster) {
+		c.Fill(c.Create("logs/many", 60), 1)
+		end := c.BucketOutage()
+		time.Sleep(20 * time.Second)
+		began := time.Now()
+		putStreams(c, c.Any(), 10)
+		if waited := time.Since(began); waited > 10*time.Second {
+			t.Errorf("10 creations waited %v on the simulated clock, want no wait for hibernation", waited)
+		}
+		end()
+		c.Within(5*time.Minute, "the excess hibernates", func() bool { return c.Any().Broker.Condition().Shards <= 20 })
+	})
+}
+
+func TestShardsThatHibernateOneAfterAnotherNeedOneSliceEach(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 1, Flags: []string{"--auto-create", "--hibernate-after=1m"}}, func(t *testing.T, c *nodetest.Cluster) {
+		var ids []meta.ShardID
+		for i := range 20 {
+			ids = append(ids, c.Create(fmt.Sprint("logs/s", i), 1)...)
+			c.Append(ids[i], "first")
+			time.Sleep(time.Second)
+		}
+		c.AwaitHibernation(ids...)
+		if got := c.Any().Scrape()["varve_archive_slices_total"]; got < 20 || got > 25 {
+			t.Errorf("%d shards needed %.0f slices, want about one each", len(ids), got)
+		}
+		for _, id := range ids {
+			c.Holds(id, "first")
+		}
+	})
+}

@@ -95,7 +95,7 @@ func (c *Checkpointer) Run(ctx context.Context, log *wal.Log) error {
 		// file. The last one may have begun before that file was spent, or before the next one was ready.
 		stuck := st.Pressed && st.Used <= st.Limit/2 && time.Since(last) >= max(tickEvery, 4*took) && c.refused.Swap(false)
 		due := wanted || stuck || written >= max(st.Limit/8, 1<<20) ||
-			frees && time.Since(last) >= 4*took ||
+			frees && time.Since(last) >= max(4*took, c.rest(st)) ||
 			c.pressure.Load() && time.Since(last) >= checkpointQuiet || // even without writes, since it moves short tails out of old files
 			written > checkpointLeast && time.Since(last) >= c.quiet(written)
 		c.host.Tick()
@@ -128,6 +128,14 @@ func (c *Checkpointer) quiet(written int64) time.Duration {
 		return checkpointLazy
 	}
 	return checkpointQuiet
+}
+
+// rest returns how long the freeing of files can wait for the sake of the shards that a checkpoint must list.
+func (c *Checkpointer) rest(st wal.Status) time.Duration {
+	if st.Pressed || st.Used > st.Limit/3 {
+		return 0
+	}
+	return min(time.Duration(c.host.Shards()/1000)*time.Second, checkpointQuiet)
 }
 
 // report returns an error only if another start of the same directory has registered, in which
