@@ -5,17 +5,25 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync/atomic"
 	"time"
 )
 
 // A server's live heap is small beside the bytes that may pass through it, so that Go's rule
 // (collect when it has doubled) could have it collect hundreds of times a second. So the
-// heap may grow by what is allocated in collectEvery, up to mostHeadroom. And where little is
+// heap may grow by what is allocated in collectEvery, up to mostHeadroom or twice what a collection looks through. And where little is
 // allocated, that rule would double buffers and caches, which a collection does not look into.
 const (
 	leastHeadroom = 2 << 20
 	collectEvery  = 500 * time.Millisecond
 	mostHeadroom  = 256 << 20
+
+	// A collection takes longer the more it has to look through. Beyond cheapScan bytes, collectEvery
+	// grows by perScannedMiB.
+	cheapScan, perScannedMiB = 16 << 20, 150 * time.Millisecond
+	// A headroom of mostHeadroom/4 or more is returned to the system after a quietPeriod with at most
+	// quietBytes of allocations. Go itself would take minutes.
+	quietPeriod, quietBytes = 2 * time.Second, 2 << 20
 )
 
 // PaceCollector gives the heap more room while the collector runs often, and takes it back
@@ -23,7 +31,7 @@ const (
 // Call it once.
 func PaceCollector() {
 	if os.Getenv("GOGC") == "" {
-		runtime.SetFinalizer(&cycle{began: time.Now()}, (*cycle).end)
+		runtime.SetFinalizer(&cycle{began: time.Now(), watch: new(quietWatch)}, (*cycle).end)
 	}
 }
 
@@ -32,6 +40,7 @@ func PaceCollector() {
 type cycle struct {
 	began    time.Time
 	headroom uint64 // bytes
+	watch    *quietWatch
 }
 
 func (c *cycle) end() {
@@ -40,14 +49,49 @@ func (c *cycle) end() {
 	scanned := sizes[2].Value.Uint64()
 	// With stacks and globals; 4 MiB are the least that Go takes its percentage of.
 	live := max(sizes[0].Value.Uint64()+scanned-sizes[1].Value.Uint64(), 4<<20)
-	next := &cycle{time.Now(), headroom(max(min(scanned, live), live/8, leastHeadroom), c.headroom, time.Since(c.began))}
+	least := max(min(scanned, live), live/8, leastHeadroom)
+	next := &cycle{time.Now(), headroom(least, c.headroom, scanned, time.Since(c.began)), c.watch}
+	if c.watch.released.Swap(false) {
+		next.headroom = least
+	} else if next.headroom >= mostHeadroom/4 {
+		c.watch.start()
+	}
 	debug.SetGCPercent(int(100 * next.headroom / live))
 	runtime.SetFinalizer(next, (*cycle).end)
 }
 
 // headroom is how many bytes the heap may grow by, after those before lasted for some time.
 // They double at most, so that one burst costs little.
-func headroom(least, before uint64, lasted time.Duration) uint64 {
-	wanted := float64(before) * float64(collectEvery) / float64(max(lasted, collectEvery/2))
-	return max(least, min(uint64(wanted), mostHeadroom))
+func headroom(least, before, scanned uint64, lasted time.Duration) uint64 {
+	every := collectEvery + time.Duration((scanned-min(scanned, cheapScan))>>20)*perScannedMiB
+	wanted := float64(before) * float64(every) / float64(max(lasted, every/2))
+	return max(least, min(uint64(wanted), max(mostHeadroom, 2*scanned)))
+}
+
+// quietWatch returns free memory to the system when a burst of allocations has ended.
+type quietWatch struct {
+	running, released atomic.Bool
+	releasedAt        uint64 // The bytes that had been allocated then. Only the running watch uses it.
+}
+
+func (w *quietWatch) start() {
+	if w.running.CompareAndSwap(false, true) {
+		w.check(0)
+	}
+}
+
+func (w *quietWatch) check(before uint64) {
+	total := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(total)
+	now := total[0].Value.Uint64()
+	if now-before > quietBytes {
+		time.AfterFunc(quietPeriod, func() { w.check(now) })
+		return
+	}
+	if now-w.releasedAt >= mostHeadroom {
+		w.releasedAt = now
+		w.released.Store(true)
+		debug.FreeOSMemory()
+	}
+	w.running.Store(false)
 }

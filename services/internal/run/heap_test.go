@@ -19,8 +19,16 @@ func TestHeadroomFollowsAllocation(t *testing.T) {
 		{8, 200, time.Millisecond, 256},
 		{1024, 1024, time.Millisecond, 1024},
 	} {
-		if got := headroom(c.live<<20, c.before<<20, c.lasted) >> 20; got != c.want {
+		if got := headroom(c.live<<20, c.before<<20, 0, c.lasted) >> 20; got != c.want {
 			t.Errorf("%+v: %d MiB", c, got)
+		}
+	}
+}
+
+func TestACostlyCollectionGetsMoreHeadroom(t *testing.T) {
+	for lasted, want := range map[time.Duration]uint64{10 * time.Second: 600, 10 * time.Minute: 300} {
+		if got := headroom(300<<20, 400<<20, 300<<20, lasted) >> 20; got != want {
+			t.Errorf("after a cycle of %v the headroom is %d MiB, want %d", lasted, got, want)
 		}
 	}
 }
