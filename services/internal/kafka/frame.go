@@ -84,12 +84,18 @@ func (c *conn) readFrame(x *exchange) ([]byte, error) {
 		if err := x.call.grow(next - have); err != nil {
 			return nil, err
 		}
-		if next == size && c.isProduce(frame, size) {
-			frame = append(s.opts.Buffers.Borrow(int(size))[:0], frame...)[:size]
+		arrived := frame
+		switch {
+		case next < size:
+			frame = s.opts.Buffers.Get(int(next))
+		case c.isProduce(arrived, size):
+			frame = s.opts.Buffers.Borrow(int(size))
 			x.call.frame = s.opts.Buffers.Share(frame)
-		} else {
-			frame = append(make([]byte, 0, next), frame...)[:next]
+		default:
+			frame = make([]byte, size)
 		}
+		copy(frame, arrived)
+		s.opts.Buffers.Put(arrived)
 		for rest := frame[have:]; len(rest) > 0; share.Advance() {
 			n, err := io.ReadAtLeast(c.in, rest, min(len(rest), transferStep))
 			if err != nil {
