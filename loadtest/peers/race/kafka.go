@@ -64,22 +64,8 @@ func firstAck(ctx context.Context, system driver.System, launched time.Time) (fi
 	}
 	defer func() { _ = client.Close() }()
 	stream := driver.Stream{Name: "first", Shards: partitionCount}
-	if err := client.Create(ctx, stream); err != nil {
-		return nil, err
-	}
-	answers := make(chan driver.Answer, 1)
-	producer, err := client.Producer(ctx, stream, driver.ProducerOptions{InFlight: 1, Answer: func(_ uint64, a driver.Answer) { answers <- a }})
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = producer.Close() }()
-	producer.Send(ctx, 0, []driver.Record{{Value: make([]byte, 1<<10)}})
-	select {
-	case a := <-answers:
-		return figures{downtime: time.Since(launched).Seconds()}, a.Err
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+	err = createWritten(ctx, client, stream)
+	return figures{downtime: time.Since(launched).Seconds()}, err
 }
 
 // killLeader makes a run kill the leader of a partition, a tenth of the way into its measured part.

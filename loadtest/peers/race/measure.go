@@ -60,6 +60,9 @@ func (r *race) measure(ctx context.Context, e entry, round int) (_ figures, err 
 	if e.trial == topicStart {
 		return firstAck(ctx, system, launched)
 	}
+	if e.trial == creation || e.trial == topicCreation {
+		return r.createRate(ctx, system, e.nodes)
+	}
 	if e.trial == topicJava {
 		return r.javaRate(ctx, system)
 	}

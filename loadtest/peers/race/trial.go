@@ -23,6 +23,7 @@ const (
 	restart     trial = "restart"
 	manyStreams trial = "streams"
 	idle        trial = "idle"
+	creation    trial = "create"
 
 	// These trials compare with Apache Kafka.
 	topicAppend    trial = "topic-append"
@@ -31,6 +32,7 @@ const (
 	topicStart     trial = "topic-start"
 	topicFailover  trial = "topic-failover"
 	topicJava      trial = "topic-java"
+	topicCreation  trial = "topic-create"
 	manyPartitions trial = "topic-partitions"
 )
 

@@ -36,6 +36,14 @@ func poll[T any](ctx context.Context, step func() (T, error)) (T, error) {
 }
 
 func (c *client) Create(ctx context.Context, s driver.Stream) error {
+	err := c.createTopic(ctx, s)
+	if err == nil {
+		_, err = c.brokers.Ends(ctx, s)
+	}
+	return err
+}
+
+func (c *client) createTopic(ctx context.Context, s driver.Stream) error {
 	_, err := poll(ctx, func() (any, error) {
 		_, err := c.admin.CreateTopic(ctx, int32(s.Shards), int16(len(c.brokers)), c.configs, s.Name)
 		switch {
@@ -46,9 +54,6 @@ func (c *client) Create(ctx context.Context, s driver.Stream) error {
 		}
 		return nil, backoff.Permanent(err)
 	})
-	if err == nil {
-		_, err = c.brokers.Ends(ctx, s)
-	}
 	return err
 }
 
