@@ -227,7 +227,7 @@ func (c *Cluster) args(i int) []string {
 
 // Serving waits until every broker answers.
 func (c *Cluster) Serving(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, max(2*time.Minute, c.Brokers[0].Options.Ready))
 	defer cancel()
 	for _, b := range c.Brokers {
 		if err := b.Serving(ctx); err != nil {

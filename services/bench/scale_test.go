@@ -19,11 +19,17 @@ import (
 	launcher "github.com/varve-io/varve/loadtest/cluster"
 )
 
+const scaleRecord = "record"
+
+func scaleStream(i int) string { return fmt.Sprintf("users/u%07d", i) }
+
 // scaleRun is three brokers with the default settings, and streams that have one record each.
 type scaleRun struct {
 	cluster
-	http    *http.Client
-	streams int
+	http     *http.Client
+	streams  int
+	ttl      time.Duration // Of new streams, unless it is 0.
+	patience time.Duration // Of until.
 
 	createCPU, createRate float64 // Seconds for each stream, and streams a second.
 }
@@ -66,14 +72,27 @@ func BenchmarkScaleBusy(b *testing.B) {
 	}
 }
 
-// startScale creates the streams with 64 callers.
+func newScale(b *testing.B, setting launcher.Setting, streams int) *scaleRun {
+	c := launcher.ForTest(b, setting)
+	return &scaleRun{
+		cluster: cluster{c, b, c.Servers}, streams: streams, patience: 5 * time.Minute,
+		http: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 2000}},
+	}
+}
+
+// startScale starts the brokers and creates the streams.
 func startScale(b *testing.B, binary string, streams int) *scaleRun {
-	c := launcher.ForTest(b, launcher.Plain(binary, b.TempDir(), 3, "--auto-create"))
-	if err := c.Start(b.Context()); err != nil {
+	r := newScale(b, launcher.Plain(binary, b.TempDir(), 3, "--auto-create"), streams)
+	if err := r.Start(b.Context()); err != nil {
 		b.Fatal(err)
 	}
-	r := &scaleRun{cluster: cluster{c, b, c.Servers}, streams: streams}
-	r.http = &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 2000}}
+	r.create()
+	return r
+}
+
+// create creates the streams with 64 callers.
+func (r *scaleRun) create() {
+	b, streams := r.b, r.streams
 	var next atomic.Int64
 	var callers sync.WaitGroup
 	began := time.Now()
@@ -89,7 +108,6 @@ func startScale(b *testing.B, binary string, streams int) *scaleRun {
 	cpu, _ := r.usage()
 	r.createCPU = cpu / float64(streams)
 	b.Logf("%d streams: %.0f a second, %.2f ms of processor time each", streams, r.createRate, r.createCPU*1000)
-	return r
 }
 
 // until repeats an attempt until it succeeds.
@@ -99,7 +117,7 @@ func (r *scaleRun) until(pause time.Duration, attempt func() error) {
 		if err == nil {
 			return
 		}
-		if time.Since(began) > 5*time.Minute {
+		if time.Since(began) > r.patience {
 			r.b.Error(err)
 			return
 		}
@@ -107,13 +125,16 @@ func (r *scaleRun) until(pause time.Duration, attempt func() error) {
 }
 
 func (r *scaleRun) write(method string, broker, stream int) {
-	url := fmt.Sprintf("http://%s/v1/stream/users/u%07d", r.Brokers[broker].Options.Address, stream)
+	url := fmt.Sprintf("http://%s/v1/stream/%s", r.Brokers[broker].Options.Address, scaleStream(stream))
 	r.until(50*time.Millisecond, func() error {
-		request, err := http.NewRequestWithContext(r.b.Context(), method, url, strings.NewReader("record"))
+		request, err := http.NewRequestWithContext(r.b.Context(), method, url, strings.NewReader(scaleRecord))
 		if err != nil {
 			return err
 		}
 		request.Header.Set("Content-Type", "text/plain")
+		if method == http.MethodPut && r.ttl > 0 {
+			request.Header.Set("Stream-TTL", fmt.Sprint(int(r.ttl.Seconds())))
+		}
 		response, err := r.http.Do(request)
 		if err != nil {
 			return err
@@ -155,12 +176,7 @@ func (r *scaleRun) measure(written int) (f scaleFigures) {
 		countWarnings(b)
 		return r.longestAppend(written, func() {
 			began := time.Now()
-			b.Start()
-			r.until(time.Second, func() error { return b.Serving(r.b.Context()) })
-			r.until(time.Second, func() error {
-				_, _, err := b.Command(r.b.Context(), "cluster", "status", "--check", "--server", r.Brokers[0].Options.Address)
-				return err
-			})
+			r.restart(b)
 			f.restart = time.Since(began).Seconds()
 		})
 	}
@@ -177,6 +193,16 @@ func (r *scaleRun) measure(written int) (f scaleFigures) {
 	}
 	r.b.Logf("%d streams: %+v", r.streams, f)
 	return f
+}
+
+// restart starts a broker and waits until the cluster is healthy.
+func (r *scaleRun) restart(b *launcher.Broker) {
+	b.Start()
+	r.until(time.Second, func() error { return b.Serving(r.b.Context()) })
+	r.until(time.Second, func() error {
+		_, _, err := b.Command(r.b.Context(), "cluster", "status", "--check", "--server", r.Brokers[0].Options.Address)
+		return err
+	})
 }
 
 // longestAppend writes to some streams during an event and for six seconds after it. Each rests for 200 ms between

@@ -1,0 +1,217 @@
+package bench
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/procfs"
+
+	launcher "github.com/varve-io/varve/loadtest/cluster"
+	"github.com/varve-io/varve/sdk"
+)
+
+var (
+	millionStreams = flag.Int("streams", 1_000_000, "number of streams in BenchmarkMillion")
+	millionFlags   = flag.String("server-flags", "", "further flags for the brokers of BenchmarkMillion")
+)
+
+// millionRun is a cluster in the life of many streams.
+type millionRun struct {
+	*scaleRun
+	bucket string
+}
+
+// BenchmarkMillion takes written streams from their creation to their expiry, and logs what each
+// phase costs. It takes hours, so it is no row of `make bench`.
+func BenchmarkMillion(b *testing.B) {
+	for b.Loop() {
+		r := newMillion(b)
+		r.must(r.Start(b.Context()))
+		r.phase("create", r.create)
+		r.phase("hibernate", func() { r.awaitZero("varve_shards") })
+		r.phase("idle", func() { time.Sleep(10 * time.Second) })
+		r.phase("read 1,000", r.readSample)
+		r.phase("list", r.list)
+		r.phase("console", r.console)
+		r.phase("kill and restart", func() {
+			b.Logf("the longest append after the kill took %.1f s", r.longestAppend(40, r.Brokers[2].Kill))
+			r.restart(r.Brokers[2])
+		})
+		r.phase("snapshot", func() { r.command("snapshot", "create", "--timeout=0") })
+		r.Kill()
+
+		restored := newMillion(b)
+		r.must(os.CopyFS(restored.bucket, os.DirFS(r.bucket)))
+		restored.phase("restore", func() {
+			_, err := restored.Restore(b.Context())
+			r.must(err)
+		})
+		restored.phase("check the restore", func() {
+			restored.readSample()
+			restored.list()
+		})
+		r.must(restored.Wipe())
+
+		for _, broker := range r.Brokers {
+			r.must(broker.Jump(2 * r.ttl))
+		}
+		r.phase("start", func() { r.must(r.Start(b.Context())) })
+		r.phase("expire", r.expire)
+		r.phase("purge", func() { r.awaitZero("varve_gc_open_purges") }) // The snapshot keeps the packs.
+		r.Kill()
+	}
+}
+
+func newMillion(b *testing.B) *millionRun {
+	dir := b.TempDir()
+	flags := append([]string{
+		"--auto-create", "--memory-limit=2GiB", "--hibernate-after=2m", "--snapshot-every=0", "--catalog-wait=10m",
+	}, strings.Fields(*millionFlags)...)
+	setting := launcher.Plain(launcher.Binary(b), dir, 3, flags...)
+	setting.RealClocks = false
+	r := &millionRun{newScale(b, setting, *millionStreams), filepath.Join(dir, "objects")}
+	r.ttl, r.patience = 24*time.Hour, 6*time.Hour
+	for _, broker := range r.Brokers {
+		broker.Options.Ready = r.patience // Two of them wait for the restore.
+	}
+	return r
+}
+
+func (r *millionRun) must(err error) {
+	r.b.Helper()
+	if err != nil {
+		r.b.Fatal(err)
+	}
+}
+
+func (r *millionRun) command(args ...string) {
+	_, _, err := r.Brokers[0].Command(r.b.Context(), append(args, "--server", r.Brokers[0].Options.Address)...)
+	r.must(err)
+}
+
+// scrape returns a broker's metrics. Requests to the bucket are also listed under their operation.
+func (r *millionRun) scrape(broker *launcher.Broker) map[string]float64 {
+	response, err := http.Get("http://" + broker.Options.Address + "/metrics")
+	r.must(err)
+	defer func() { _ = response.Body.Close() }()
+	parser, values := expfmt.NewTextParser(model.LegacyValidation), map[string]float64{}
+	families, err := parser.TextToMetricFamilies(response.Body)
+	r.must(err)
+	for name, family := range families {
+		for _, m := range family.GetMetric() {
+			values[name] += m.GetCounter().GetValue() + m.GetGauge().GetValue()
+			if name == "varve_bucket_requests_total" {
+				values["bucket "+m.GetLabel()[0].GetValue()] = m.GetCounter().GetValue()
+			}
+		}
+	}
+	return values
+}
+
+// phase runs work and logs its cost. Memory and the catalog's size are those of the largest broker.
+func (r *millionRun) phase(name string, work func()) {
+	before := map[int]map[string]float64{}
+	for _, broker := range r.Brokers {
+		if pid := broker.PID(); pid != 0 {
+			before[pid] = r.scrape(broker)
+			r.must(os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0o600)) // This resets the peak.
+		}
+	}
+	began := time.Now()
+	work()
+	took, requests := time.Since(began), map[string]int{}
+	var cpu, catalog float64
+	var peak, anonymous uint64
+	for _, broker := range r.Brokers {
+		was, now := before[broker.PID()], r.scrape(broker)
+		cpu += now["process_cpu_seconds_total"] - was["process_cpu_seconds_total"]
+		catalog = max(catalog, now["varve_catalog_used_bytes"])
+		for name, value := range now {
+			if operation, ok := strings.CutPrefix(name, "bucket "); ok {
+				requests[operation] += int(value - was[name])
+			}
+		}
+		p, err := procfs.NewProc(broker.PID())
+		r.must(err)
+		status, err := p.NewStatus()
+		r.must(err)
+		peak, anonymous = max(peak, status.VmHWM), max(anonymous, status.RssAnon)
+	}
+	r.b.Logf("%s: %.1f s, %.1f s of processor time, peak resident %d MiB, anonymous at the end %d MiB, catalog %.0f MiB, requests %v",
+		name, took.Seconds(), cpu, peak>>20, anonymous>>20, catalog/(1<<20), requests)
+	if r.b.Failed() {
+		r.b.FailNow()
+	}
+}
+
+func (r *millionRun) awaitZero(gauge string) {
+	r.until(5*time.Second, func() error {
+		for _, broker := range r.Brokers {
+			if n, ok := r.scrape(broker)[gauge]; n != 0 || !ok {
+				return fmt.Errorf("%s is %.0f (reported: %t), want 0", gauge, n, ok)
+			}
+		}
+		return nil
+	})
+}
+
+func (r *millionRun) readSample() {
+	client := dial(r.b, r.Servers)
+	for i := range 1000 {
+		name, first := scaleStream(i*r.streams/1000), ""
+		for record, err := range client.Read(r.b.Context(), name, sdk.FromStart(), sdk.Limit(1)) {
+			r.must(err)
+			first = string(record.Value)
+		}
+		if first != scaleRecord {
+			r.b.Fatalf("the first record of %s is %q, want %q", name, first, scaleRecord)
+		}
+	}
+}
+
+func (r *millionRun) list() {
+	n := 0
+	for _, err := range dial(r.b, r.Servers).Streams(r.b.Context(), "users", "") {
+		r.must(err)
+		n++
+	}
+	if n != r.streams {
+		r.b.Fatalf("listed %d streams, want %d", n, r.streams)
+	}
+}
+
+// console makes those calls of the console's overview and list of streams that depend on the number of streams.
+func (r *millionRun) console() {
+	for procedure, request := range map[string]string{
+		"ClusterService/ClusterStatus": "{}", "HealthService/GetClusterHealth": "{}", "CatalogService/ListNamespaces": "{}",
+		"CatalogService/ListStreams": `{"namespace":"users"}`, "StatsService/GetStreamStats": fmt.Sprintf(`{"stream":%q}`, scaleStream(1)),
+	} {
+		response, err := r.http.Post("http://"+r.Brokers[0].Options.Address+"/varve.v1."+procedure, "application/json", strings.NewReader(request))
+		r.must(err)
+		r.must(response.Body.Close())
+		if response.StatusCode != http.StatusOK {
+			r.b.Fatalf("%s: %s, want 200", procedure, response.Status)
+		}
+	}
+}
+
+// expire confirms the clocks, which are beyond every TTL, and waits until no stream is left.
+func (r *millionRun) expire() {
+	r.command("clock", "confirm")
+	client := dial(r.b, r.Servers)
+	r.until(5*time.Second, func() error {
+		for _, err := range client.Streams(r.b.Context(), "users", "") {
+			return errors.Join(errors.New("streams are left"), err)
+		}
+		return nil
+	})
+}
