@@ -3,24 +3,21 @@ package franz
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/loadtest/driver"
-	"github.com/varve-io/varve/sdk/batch"
 )
 
 // CreateWritten creates a topic, and returns when its first partition has acknowledged a record. It sends
 // single requests, because franz-go's producer would ask for the metadata of all earlier topics again.
 func (c *client) CreateWritten(ctx context.Context, s driver.Stream, value []byte) error {
-	var codec batch.Codec
-	records, err := codec.Encode([]batch.Record{{Value: value, Time: time.Now().UnixMilli()}}, batch.None, batch.NoProducer())
-	if err == nil {
-		err = c.createTopic(ctx, s)
-	}
+	records, err := batchOf(value), c.createTopic(ctx, s)
 	if err == nil {
 		_, err = poll(ctx, func() (any, error) { return nil, c.produceOnce(ctx, s.Name, records) })
 	}
@@ -45,4 +42,18 @@ func (c *client) produceOnce(ctx context.Context, topic string, records []byte) 
 		return err
 	}
 	return kerr.ErrorForCode(response.Topics[0].Partitions[0].ErrorCode)
+}
+
+// batchOf encodes a batch with one record.
+func batchOf(value []byte) []byte {
+	const lengthAt, checksumAt = 8, 17
+	record, now := kmsg.Record{Value: value}, time.Now().UnixMilli()
+	record.Length = int32(len(record.AppendTo(nil)) - 1) // A length of 0 takes one byte.
+	b := (&kmsg.RecordBatch{
+		PartitionLeaderEpoch: -1, Magic: 2, FirstTimestamp: now, MaxTimestamp: now,
+		ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: 1, Records: record.AppendTo(nil),
+	}).AppendTo(nil)
+	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-lengthAt-4))
+	binary.BigEndian.PutUint32(b[checksumAt:], crc32.Checksum(b[checksumAt+4:], crc32.MakeTable(crc32.Castagnoli)))
+	return b
 }
