@@ -291,6 +291,7 @@ func (w *world) read(store *tiering.Store, s *shard) error {
 // check fails unless a new store reads the given shards, and every published root has all its objects.
 func (w *world) check(shards ...*shard) {
 	w.Helper()
+	synctest.Wait() // Deletions that are due at this instant would remove a root and its objects during the check.
 	store := w.store(w.bucket)
 	for _, s := range shards {
 		if err := w.read(store, s); err != nil {

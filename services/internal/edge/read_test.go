@@ -364,6 +364,9 @@ func TestB156_LargeRecordsBetweenSmallOnes(t *testing.T) {
 	}
 	check("live")
 	w.archive("a/b", "last")
+	w.Settle()
+	check("archived, and still in the log's files")
+	w.Restart(0)
 	w.cold("a/b")
 	check("cold")
 	// Too large is refused at the append, for good, by every route.
