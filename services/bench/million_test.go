@@ -1,12 +1,15 @@
 package bench
 
 import (
+	"cmp"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -22,21 +25,31 @@ import (
 var (
 	millionStreams = flag.Int("streams", 1_000_000, "number of streams in BenchmarkMillion")
 	millionFlags   = flag.String("server-flags", "", "further flags for the brokers of BenchmarkMillion")
+	millionDir     = flag.String("dir", "", "absolute path where BenchmarkMillion keeps its cluster, so that a later run continues with the first unfinished phase")
 )
+
+const progressFile = "progress.json"
 
 // millionRun is a cluster in the life of many streams.
 type millionRun struct {
 	*scaleRun
-	bucket string
+	dir      string
+	progress struct {
+		Addresses []string   // Of the brokers.
+		Args      [][]string // They name the catalog's ports, which a later run must use again.
+		Done      []string   // The phases that have ended.
+	}
 }
 
 // BenchmarkMillion takes written streams from their creation to their expiry, and logs what each
 // phase costs. It takes hours, so it is no row of `make bench`.
 func BenchmarkMillion(b *testing.B) {
 	for b.Loop() {
-		r := newMillion(b)
-		r.must(r.Start(b.Context()))
-		r.phase("create", r.create)
+		r := newMillion(b, cmp.Or(*millionDir, b.TempDir()))
+		for step := range 10 {
+			first, end := r.streams*step/10, r.streams*(step+1)/10
+			r.phase(fmt.Sprint("create up to ", end), func() { r.create(first, end) })
+		}
 		r.phase("hibernate", func() { r.awaitZero("varve_shards") })
 		r.phase("idle", func() { time.Sleep(10 * time.Second) })
 		r.phase("read 1,000", r.readSample)
@@ -48,42 +61,76 @@ func BenchmarkMillion(b *testing.B) {
 		})
 		r.phase("snapshot", func() { r.command("snapshot", "create", "--timeout=0") })
 		r.Kill()
-
-		restored := newMillion(b)
-		r.must(os.CopyFS(restored.bucket, os.DirFS(r.bucket)))
-		restored.phase("restore", func() {
-			_, err := restored.Restore(b.Context())
-			r.must(err)
-		})
-		restored.phase("check the restore", func() {
-			restored.readSample()
-			restored.list()
-		})
-		r.must(restored.Wipe())
-
+		r.once("restore", r.restoreCopy)
 		for _, broker := range r.Brokers {
 			r.must(broker.Jump(2 * r.ttl))
 		}
-		r.phase("start", func() { r.must(r.Start(b.Context())) })
 		r.phase("expire", r.expire)
 		r.phase("purge", func() { r.awaitZero("varve_gc_open_purges") }) // The snapshot keeps the packs.
 		r.Kill()
 	}
 }
 
-func newMillion(b *testing.B) *millionRun {
-	dir := b.TempDir()
-	flags := append([]string{
-		"--auto-create", "--memory-limit=2GiB", "--hibernate-after=2m", "--snapshot-every=0", "--catalog-wait=10m",
-	}, strings.Fields(*millionFlags)...)
-	setting := launcher.Plain(launcher.Binary(b), dir, 3, flags...)
+// newMillion returns the stopped cluster in a directory, which an earlier run may have left.
+func newMillion(b *testing.B, dir string) *millionRun {
+	setting := launcher.Plain(launcher.Binary(b), dir, 3,
+		"--auto-create", "--memory-limit=2GiB", "--hibernate-after=2m", "--snapshot-every=0", "--catalog-wait=10m")
 	setting.RealClocks = false
-	r := &millionRun{newScale(b, setting, *millionStreams), filepath.Join(dir, "objects")}
-	r.ttl, r.patience = 24*time.Hour, 6*time.Hour
+	r := &millionRun{scaleRun: newScale(b, setting, *millionStreams), dir: dir}
+	r.ttl, r.patience = 30*24*time.Hour, 6*time.Hour
 	for _, broker := range r.Brokers {
+		r.progress.Addresses, r.progress.Args = append(r.progress.Addresses, broker.Options.Address), append(r.progress.Args, broker.Options.Args)
+	}
+	if saved, err := os.ReadFile(filepath.Join(dir, progressFile)); err == nil {
+		r.must(json.Unmarshal(saved, &r.progress))
+	}
+	r.saveProgress()
+	r.Servers = strings.Join(r.progress.Addresses, ",")
+	for i, broker := range r.Brokers {
+		broker.Options.Address, broker.Options.Args = r.progress.Addresses[i], slices.Concat(r.progress.Args[i], strings.Fields(*millionFlags))
 		broker.Options.Ready = r.patience // Two of them wait for the restore.
 	}
 	return r
+}
+
+func (r *millionRun) saveProgress() {
+	text, err := json.Marshal(r.progress)
+	r.must(err)
+	r.must(os.WriteFile(filepath.Join(r.dir, progressFile), text, 0o600))
+}
+
+// once runs work unless an earlier run has finished it.
+func (r *millionRun) once(name string, work func()) {
+	if !slices.Contains(r.progress.Done, name) {
+		work()
+		r.progress.Done = append(r.progress.Done, name)
+		r.saveProgress()
+	}
+}
+
+// phase measures work once, on running brokers.
+func (r *millionRun) phase(name string, work func()) {
+	r.once(name, func() {
+		if r.Brokers[0].PID() == 0 {
+			r.logCost("start", func() { r.must(r.Start(r.b.Context())) })
+		}
+		r.logCost(name, work)
+	})
+}
+
+// restoreCopy restores another cluster from a copy of the bucket, and checks it.
+func (r *millionRun) restoreCopy() {
+	restored := newMillion(r.b, r.b.TempDir())
+	r.must(os.CopyFS(filepath.Join(restored.dir, "objects"), os.DirFS(filepath.Join(r.dir, "objects"))))
+	restored.logCost("restore", func() {
+		_, err := restored.Restore(r.b.Context())
+		r.must(err)
+	})
+	restored.logCost("check the restore", func() {
+		restored.readSample()
+		restored.list()
+	})
+	r.must(restored.Wipe())
 }
 
 func (r *millionRun) must(err error) {
@@ -117,8 +164,8 @@ func (r *millionRun) scrape(broker *launcher.Broker) map[string]float64 {
 	return values
 }
 
-// phase runs work and logs its cost. Memory and the catalog's size are those of the largest broker.
-func (r *millionRun) phase(name string, work func()) {
+// logCost runs work and logs its cost. Memory and the catalog's size are those of the largest broker.
+func (r *millionRun) logCost(name string, work func()) {
 	before := map[int]map[string]float64{}
 	for _, broker := range r.Brokers {
 		if pid := broker.PID(); pid != 0 {

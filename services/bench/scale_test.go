@@ -86,28 +86,28 @@ func startScale(b *testing.B, binary string, streams int) *scaleRun {
 	if err := r.Start(b.Context()); err != nil {
 		b.Fatal(err)
 	}
-	r.create()
+	began := time.Now()
+	r.create(0, streams)
+	r.createRate = float64(streams) / time.Since(began).Seconds()
+	cpu, _ := r.usage()
+	r.createCPU = cpu / float64(streams)
+	b.Logf("%d streams: %.0f a second, %.2f ms of processor time each", streams, r.createRate, r.createCPU*1000)
 	return r
 }
 
-// create creates the streams with 64 callers.
-func (r *scaleRun) create() {
-	b, streams := r.b, r.streams
-	var next atomic.Int64
+// create creates a range of the streams with 64 callers.
+func (r *scaleRun) create(first, end int) {
+	var taken atomic.Int64
+	next := func() int { return first + int(taken.Add(1)) - 1 }
 	var callers sync.WaitGroup
-	began := time.Now()
 	for range 64 {
 		callers.Go(func() {
-			for i := int(next.Add(1)) - 1; i < streams && !b.Failed(); i = int(next.Add(1)) - 1 {
+			for i := next(); i < end && !r.b.Failed(); i = next() {
 				r.write(http.MethodPut, i%3, i)
 			}
 		})
 	}
 	callers.Wait()
-	r.createRate = float64(streams) / time.Since(began).Seconds()
-	cpu, _ := r.usage()
-	r.createCPU = cpu / float64(streams)
-	b.Logf("%d streams: %.0f a second, %.2f ms of processor time each", streams, r.createRate, r.createCPU*1000)
 }
 
 // until repeats an attempt until it succeeds.
