@@ -8,7 +8,6 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/compactor"
 	"github.com/varve-io/varve/services/internal/snapshot"
-	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
 )
 
@@ -38,13 +37,9 @@ func (h compactorHost) elected(ctx context.Context) (bool, error) {
 }
 
 func (h compactorHost) pins(ctx context.Context, snapshots []catalog.SnapshotRow) (map[meta.ShardID][]plan.Pin, error) {
-	marks, err := h.b.snapshots.AllPins(ctx, snapshots)
+	pins, err := h.b.snapshots.AllPins(ctx, snapshots)
 	if errors.Is(err, snapshot.ErrDeleting) {
 		return nil, compactor.ErrWait
-	}
-	pins := map[meta.ShardID][]plan.Pin{}
-	for _, m := range marks {
-		pins[m.Shard] = append(pins[m.Shard], plan.Pin{ID: pack.MarkID(m.ID), Next: m.Next})
 	}
 	return pins, err
 }

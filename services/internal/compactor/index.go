@@ -12,8 +12,12 @@ import (
 	"github.com/varve-io/varve/tiering/pack"
 )
 
-// partsAtOnce is how many index parts are downloaded at once.
-const partsAtOnce = 4
+const (
+	// partsAtOnce is how many index parts are downloaded at once.
+	partsAtOnce = 4
+	// entriesAtOnce is about how many entries are copied for writing. They fill more than one part.
+	entriesAtOnce = 64 << 10
+)
 
 // index is the index of the root with which a round begins.
 type index struct {
@@ -25,13 +29,8 @@ type index struct {
 // the pack's directory. If that is damaged too, the pack is marked as partial, and all shards are
 // checked for the slices that are lost.
 func (r *round) loadIndex(ctx context.Context) (*index, error) {
-	x := &index{parts: make([][]pack.Entry, len(r.root.Parts))}
-	failures := make([]error, len(x.parts))
-	if err := forEach(ctx, partsAtOnce, len(x.parts), func(i int) {
-		if x.parts[i], failures[i] = r.opts.Store.LoadPart(ctx, r.root.Parts[i]); failures[i] != nil {
-			x.parts[i] = nil
-		}
-	}); err != nil {
+	x, failures, err := r.loadParts(ctx)
+	if err != nil {
 		return nil, err
 	}
 	if err := errors.Join(failures...); err != nil {
@@ -43,12 +42,6 @@ func (r *round) loadIndex(ctx context.Context) (*index, error) {
 		}
 	}
 	transient := errors.Join(slices.DeleteFunc(slices.Clone(failures), lost)...)
-	x.entries = slices.Concat(x.parts...)
-	for i, at := 0, 0; i < len(x.parts); i++ { // The two lists share their memory.
-		if n := len(x.parts[i]); n > 0 {
-			x.parts[i], at = x.entries[at:at+n:at+n], at+n
-		}
-	}
 	if err := r.completeIndex(ctx, x, transient); err != nil {
 		return nil, err
 	}
@@ -58,6 +51,32 @@ func (r *round) loadIndex(ctx context.Context) (*index, error) {
 		}
 	}
 	return x, nil
+}
+
+// loadParts reads a few parts at a time into one list, so that the index is in memory only once. It also
+// returns the error of each part.
+func (r *round) loadParts(ctx context.Context) (_ *index, failures []error, _ error) {
+	refs, total := r.root.Parts, 0
+	for _, ref := range refs {
+		total += min(ref.Entries, entriesAtOnce) // The count is not verified before the part is read.
+	}
+	x := &index{entries: make([]pack.Entry, 0, total), parts: make([][]pack.Entry, len(refs))}
+	failures = make([]error, len(refs))
+	for first := 0; first < len(refs); first += partsAtOnce {
+		loaded := make([][]pack.Entry, min(partsAtOnce, len(refs)-first))
+		if err := forEach(ctx, partsAtOnce, len(loaded), func(i int) {
+			loaded[i], failures[first+i] = r.opts.Store.LoadPart(ctx, refs[first+i])
+		}); err != nil {
+			return nil, nil, err
+		}
+		for i, entries := range loaded {
+			if failures[first+i] == nil {
+				x.entries = append(x.entries, entries...)
+				x.parts[first+i] = slices.Clip(x.entries[len(x.entries)-len(entries):])
+			}
+		}
+	}
+	return x, failures, nil
 }
 
 // completeIndex reads the directories of the packs that the index lacks slices of. It also tries
@@ -125,10 +144,10 @@ func mergeEntries(index []pack.Entry, key pack.Key, scanned []pack.Entry) []pack
 
 // storeIndex returns the parts of a sorted index. It keeps those of the root that are unchanged,
 // and adds the others to garbage. Neighbouring parts that changed are merged and split again.
-func (r *round) storeIndex(ctx context.Context, x *index, entries []pack.Entry, garbage map[pack.Key]bool) (parts []pack.PartRef, _ error) {
+func (r *round) storeIndex(ctx context.Context, x *index, entries []*pack.Entry, garbage map[pack.Key]bool) (parts []pack.PartRef, _ error) {
 	from := 0 // the entries before this one are in parts
 	flush := func(to int) error {
-		written, err := r.opts.Store.PutParts(ctx, r.root.Number+1, entries[from:to])
+		written, err := r.putParts(ctx, entries[from:to])
 		parts = append(parts, written...)
 		return err
 	}
@@ -141,7 +160,7 @@ func (r *round) storeIndex(ctx context.Context, x *index, entries []pack.Entry, 
 	}
 	for i, part := range r.root.Parts {
 		first, end := begin(i), begin(i+1)
-		if x.parts[i] == nil || !slices.EqualFunc(x.parts[i], entries[first:end], sameSlice) {
+		if x.parts[i] == nil || !slices.EqualFunc(x.parts[i], entries[first:end], func(a pack.Entry, b *pack.Entry) bool { return sameSlice(a, *b) }) {
 			if !r.foreign(part.Key) {
 				garbage[part.Key] = true
 			}
@@ -154,6 +173,27 @@ func (r *round) storeIndex(ctx context.Context, x *index, entries []pack.Entry, 
 	}
 	if err := flush(len(entries)); err != nil {
 		return nil, err
+	}
+	return parts, nil
+}
+
+// putParts stores sorted entries as index parts, without copying all of them at once.
+func (r *round) putParts(ctx context.Context, entries []*pack.Entry) (parts []pack.PartRef, _ error) {
+	next := make([]pack.Entry, 0, min(len(entries), entriesAtOnce))
+	for len(entries) > 0 {
+		next = next[:0]
+		for i, e := range entries {
+			if i >= entriesAtOnce && e.Shard != entries[i-1].Shard {
+				break
+			}
+			next = append(next, *e)
+		}
+		part := pack.Split(next, pack.PartSize)[0]
+		written, err := r.opts.Store.PutParts(ctx, r.root.Number+1, part)
+		if err != nil {
+			return nil, err
+		}
+		parts, entries = append(parts, written...), entries[len(part):]
 	}
 	return parts, nil
 }

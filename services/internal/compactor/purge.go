@@ -115,15 +115,20 @@ func (r *round) verifyTombstones(ctx context.Context, covered map[incarnation]bo
 }
 
 // trackPurges compares the catalog's notes with the index of the published root.
-func (r *round) trackPurges(ctx context.Context, in plan.Input, result plan.Result) error {
+func (r *round) trackPurges(ctx context.Context, in plan.Input, result outcome) error {
 	held, pinned, waits := map[incarnation]bool{}, map[incarnation]bool{}, map[incarnation]plan.Purging{}
-	for i := range result.Index {
-		if id := incarnationOf(result.Index[i].Shard); !held[id] {
-			_, held[id] = r.purges.deleted[id]
+	for _, e := range result.entries {
+		if _, covered := r.purges.deleted[incarnationOf(e.Shard)]; covered {
+			held[incarnationOf(e.Shard)] = true
 		}
 	}
+	for _, note := range r.notes {
+		pinned[noted(note)] = false
+	}
 	for id := range in.Pins {
-		pinned[incarnationOf(id)] = true
+		if _, hasNote := pinned[incarnationOf(id)]; hasNote {
+			pinned[incarnationOf(id)] = true
+		}
 	}
 	for _, p := range result.Purging {
 		w := waits[incarnationOf(p.Shard)]
@@ -154,8 +159,8 @@ func (r *round) trackPurges(ctx context.Context, in plan.Input, result plan.Resu
 		delete(held, id)
 	}
 	r.reportPurges(waits, unread)
-	for id, has := range held {
-		if has && p.deleted[id] {
+	for id := range held {
+		if p.deleted[id] {
 			if err := r.opts.Catalog.NotePackPurge(ctx, catalog.Purge{Stream: id.stream, Incarnation: id.number}); err != nil {
 				return err
 			}

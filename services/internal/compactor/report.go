@@ -13,7 +13,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/pack"
-	"github.com/varve-io/varve/tiering/pack/plan"
 )
 
 // The values of the label "operation" of the failure counter.
@@ -183,7 +182,7 @@ func (r *reporter) repaired(key string, damage error) {
 }
 
 // reportPacks reports the index of the published root, and the packs that cannot be read.
-func (r *round) reportPacks(result plan.Result) {
+func (r *round) reportPacks(result outcome) {
 	bad, size := map[pack.Key]error{}, int64(0)
 	for key, err := range r.unreadable {
 		if !errors.Is(err, errGone) {
@@ -205,7 +204,7 @@ func (r *round) reportPacks(result plan.Result) {
 	r.damaged = damaged
 	r.report.packs.Set(float64(len(r.root.Packs)))
 	r.report.bytes.Set(float64(size))
-	r.report.slices.Set(float64(len(result.Index)))
+	r.report.slices.Set(float64(len(result.entries)))
 	r.report.damaged.Set(float64(len(bad)))
 	problem := ""
 	if len(bad) > 0 {

@@ -55,6 +55,12 @@ type settled struct {
 	inherited uint32
 }
 
+// outcome is what the plan has decided. The entries of the new index stand in for Result.Index.
+type outcome struct {
+	plan.Result
+	entries []*pack.Entry
+}
+
 func (r *round) run(ctx context.Context) error {
 	if err := r.read(ctx); err != nil || r.state.Root.IsZero() {
 		return err
@@ -112,7 +118,8 @@ func (r *round) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	result := decisions.Finish(written)
+	var result outcome
+	result.Result, result.entries = decisions.FinishShared(written)
 	if err := r.advance(ctx, x, result); err != nil {
 		return err
 	}
@@ -128,7 +135,7 @@ func (r *round) run(ctx context.Context) error {
 	}
 	r.scheduleDeletes(audit)
 	if audit {
-		if err := r.countUnowned(ctx, result.Index); err != nil {
+		if err := r.countUnowned(ctx, result.entries); err != nil {
 			return err
 		}
 		r.audited = time.Now()
@@ -258,7 +265,7 @@ func (r *round) retention(namespaces []catalog.NamespaceRow) func(*pack.Entry) p
 }
 
 // advance commits and publishes the next root, unless it would say the same as this one.
-func (r *round) advance(ctx context.Context, x *index, result plan.Result) error {
+func (r *round) advance(ctx context.Context, x *index, result outcome) error {
 	if len(result.Incomplete) > 0 {
 		return halt("the index does not match the directory of pack %s", result.Incomplete[0])
 	}
@@ -274,7 +281,7 @@ func (r *round) advance(ctx context.Context, x *index, result plan.Result) error
 			garbage[ref.Key] = true
 		}
 	}
-	if next.Parts, err = r.storeIndex(ctx, x, result.Index, garbage); err != nil {
+	if next.Parts, err = r.storeIndex(ctx, x, result.entries, garbage); err != nil {
 		return err
 	}
 	if !r.rootless && len(garbage) == 0 && slices.Equal(next.Packs, r.root.Packs) && slices.Equal(next.Parts, r.root.Parts) {
@@ -294,7 +301,7 @@ func (r *round) advance(ctx context.Context, x *index, result plan.Result) error
 }
 
 // keptPacks returns the packs of the next root, and adds those that it drops to garbage.
-func (r *round) keptPacks(result plan.Result, garbage map[pack.Key]bool) (kept []pack.Ref) {
+func (r *round) keptPacks(result outcome, garbage map[pack.Key]bool) (kept []pack.Ref) {
 	for _, key := range slices.SortedFunc(maps.Keys(r.packs), pack.Key.Compare) {
 		ref := r.packs[key]
 		if ref.Slices == 0 && !ref.Partial && r.foreign(key) { // It has been given up.
@@ -312,43 +319,4 @@ func (r *round) keptPacks(result plan.Result, garbage map[pack.Key]bool) (kept [
 		}
 	}
 	return kept
-}
-
-// countUnowned reports the shards that have neither a row nor a tombstone. Their slices are kept.
-func (r *round) countUnowned(ctx context.Context, index []pack.Entry) error {
-	unowned := map[meta.ShardID]bool{}
-	for i := range index {
-		if id := index[i].Shard; !index[i].IsCut() && !r.purges.deleted[incarnationOf(id)] {
-			unowned[id] = true
-		}
-	}
-	for after := (*meta.ShardID)(nil); len(unowned) > 0; {
-		rows, _, more, err := r.opts.Catalog.AllShards(ctx, after, 0, 0)
-		if err != nil {
-			return err
-		}
-		for _, row := range rows {
-			delete(unowned, row.ID)
-		}
-		if !more {
-			break
-		}
-		after = &rows[len(rows)-1].ID
-	}
-	if len(unowned) > 0 {
-		// Streams may have been deleted during the round. One transaction replaces a stream's rows
-		// with its tombstone, so the tombstones are read after the rows.
-		settings, err := r.opts.Catalog.Settings(ctx)
-		if err != nil {
-			return err
-		}
-		through := deletedThrough(settings.Tombstones)
-		maps.DeleteFunc(unowned, func(id meta.ShardID, _ bool) bool { return id.Incarnation <= through[id.Stream] })
-	}
-	r.report.unowned.Set(float64(len(unowned)))
-	if len(unowned) > 0 {
-		r.opts.Logger.Warn("packs hold records of shards that the catalog does not know, such as streams that a restore left out; they are kept",
-			"shards", len(unowned), "first", slices.MinFunc(slices.Collect(maps.Keys(unowned)), meta.ShardID.Compare).String())
-	}
-	return nil
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/pack"
+	"github.com/varve-io/varve/tiering/pack/plan"
 )
 
 // ErrDeleting says that a snapshot could not be read because it is being deleted. The caller
@@ -51,22 +53,15 @@ func PartPins(part []byte) (list []tiering.Pin, err error) {
 	return list, err
 }
 
-// Mark is an archive mark that a snapshot keeps.
-type Mark struct {
-	Shard meta.ShardID
-	ID    tiering.ManifestID
-	Next  meta.Offset // the offset after its last record
-}
-
 // AllPins lists the marks that the given snapshots keep of all shards, each once. It reads every
 // part of those snapshots, and fails as [Service.Pins] does.
-func (s *Service) AllPins(ctx context.Context, snapshots []catalog.SnapshotRow) ([]Mark, error) {
-	var pins []Mark
-	seen := map[Mark]bool{}
+func (s *Service) AllPins(ctx context.Context, snapshots []catalog.SnapshotRow) (map[meta.ShardID][]plan.Pin, error) {
+	pins := map[meta.ShardID][]plan.Pin{}
 	for _, row := range snapshots {
 		err := s.eachShard(ctx, row.ID, func(shard *catalog.ShardRow) {
-			if pin := (Mark{shard.ID, manifestID(shard.Base), shard.Base.Next}); !shard.Base.IsZero() && !seen[pin] {
-				pins, seen[pin] = append(pins, pin), true
+			pin := plan.Pin{ID: pack.MarkID(manifestID(shard.Base)), Next: shard.Base.Next}
+			if !shard.Base.IsZero() && !slices.Contains(pins[shard.ID], pin) {
+				pins[shard.ID] = append(pins[shard.ID], pin)
 			}
 		})
 		if err != nil && !s.stillKept(ctx, row.ID) {

@@ -178,10 +178,21 @@ func (r *Round) collect(written []pack.Entry) {
 // Finish ends the round. Written is the whole directories of the packs that the caller has stored
 // for [Round.Rewrites]. The round must not be used afterwards.
 func (r *Round) Finish(written []pack.Entry) Result {
+	res, index := r.FinishShared(written)
+	res.Index = make([]pack.Entry, len(index))
+	for i, e := range index {
+		res.Index[i] = *e
+	}
+	return res
+}
+
+// FinishShared is [Round.Finish] without a copy of the entries. It leaves Result.Index nil, and returns
+// the index as pointers into the input and into written.
+func (r *Round) FinishShared(written []pack.Entry) (res Result, index []*pack.Entry) {
 	if len(written) > 0 || r.in.Damaged != nil {
 		r.evaluate(written)
 	}
-	res := Result{Index: make([]pack.Entry, 0, len(r.slots)), Incomplete: r.incomplete}
+	res.Incomplete, index = r.incomplete, make([]*pack.Entry, 0, len(r.slots))
 	for _, key := range slices.SortedFunc(maps.Keys(r.packs), pack.Key.Compare) {
 		if r.packs[key].kept {
 			res.Keep = append(res.Keep, key)
@@ -201,7 +212,7 @@ func (r *Round) Finish(written []pack.Entry) Result {
 		if !p.kept || !s.needed && r.in.off == forgetUnneeded && !r.frozen() {
 			continue
 		}
-		res.Index = append(res.Index, *s.Entry)
+		index = append(index, s.Entry)
 		if s.needed || s.fate == Live {
 			continue
 		}
@@ -212,5 +223,5 @@ func (r *Round) Finish(written []pack.Entry) Result {
 		last.Foreign, last.Damaged = last.Foreign || r.foreign(p.key), last.Damaged || p.damaged
 	}
 	res.Changed = len(r.in.Found)+len(written)+len(res.Delete) > 0
-	return res
+	return res, index
 }
