@@ -91,6 +91,10 @@ func TestReadDoubtsAnIncompleteJournal(t *testing.T) {
 			if got.Replicas != test.want || !strings.Contains(got.Doubt, test.doubt) || test.doubt == "" && got.Doubt != "" {
 				t.Errorf("read the row of revision %d with the doubt %q, want %d and %q", got.Replicas, got.Doubt, test.want, test.doubt)
 			}
+			bare, err := Verify(t.Context(), In(b), AllGenerations)
+			if err != nil || bare.Replicas != 0 || bare.Doubt != got.Doubt || bare.Revision != got.Revision || len(bare.Damaged) != len(got.Damaged) {
+				t.Errorf("Verify = %+v, %v, want %+v without its rows", bare, err, got)
+			}
 		})
 	}
 }

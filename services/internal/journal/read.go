@@ -41,14 +41,23 @@ const (
 )
 
 // Read reads the journal of the newest generation below the given one. Damage is not an error.
-func Read(ctx context.Context, source tiering.Source, below uint32) (c *Contents, err error) {
+func Read(ctx context.Context, source tiering.Source, below uint32) (*Contents, error) {
+	return read(ctx, source, below, true)
+}
+
+// Verify is [Read] without the rows, which need memory for every stream.
+func Verify(ctx context.Context, source tiering.Source, below uint32) (*Contents, error) {
+	return read(ctx, source, below, false)
+}
+
+func read(ctx context.Context, source tiering.Source, below uint32, keepRows bool) (c *Contents, err error) {
 	var before []entryID
 	for range readAttempts { // A running cluster may delete what the listing has shown.
 		ids, err := listEntries(ctx, source, below)
 		if err != nil || c != nil && slices.Equal(ids, before) {
 			return c, err
 		}
-		if c, err = readEntries(ctx, source, ids); err != nil || c.Doubt == "" {
+		if c, err = readEntries(ctx, source, ids, keepRows); err != nil || c.Doubt == "" {
 			return c, err
 		}
 		before = ids
@@ -79,7 +88,7 @@ type stored struct {
 }
 
 // readEntries reads the newest complete checkpoint and all that follows it.
-func readEntries(ctx context.Context, source tiering.Source, ids []entryID) (*Contents, error) {
+func readEntries(ctx context.Context, source tiering.Source, ids []entryID, keepRows bool) (*Contents, error) {
 	entries := make([]stored, len(ids))
 	for end := len(ids); end > 0; {
 		first := end - 1
@@ -90,7 +99,7 @@ func readEntries(ctx context.Context, source tiering.Source, ids []entryID) (*Co
 		loads.SetLimit(parallelReads)
 		for i := first; i < end; i++ {
 			entries[i].entryID = ids[i]
-			loads.Go(func() error { return entries[i].load(each, source) })
+			loads.Go(func() error { return entries[i].load(each, source, keepRows) })
 		}
 		if err := loads.Wait(); err != nil {
 			return nil, err
@@ -140,7 +149,7 @@ func fold(entries []stored) (*Contents, error) {
 }
 
 // load reads the parts by name, until the last one or one of which no copy is readable.
-func (e *stored) load(ctx context.Context, source tiering.Source) error {
+func (e *stored) load(ctx context.Context, source tiering.Source, keepRows bool) error {
 	for n := 0; !e.complete; n++ {
 		var sound *part
 		for _, suffix := range copies() {
@@ -157,6 +166,9 @@ func (e *stored) load(ctx context.Context, source tiering.Source) error {
 		}
 		if sound == nil {
 			return nil
+		}
+		if !keepRows { // Those that cannot be decoded stay, so that fold reports them.
+			sound.rows = slices.DeleteFunc(sound.rows, func(kv catalog.KeyValue) bool { return new(catalog.Journal).Apply(kv) == nil })
 		}
 		e.rows, e.complete = append(e.rows, sound.rows...), sound.last
 	}

@@ -58,7 +58,7 @@ func (s *Scrubber) mendJournal(ctx context.Context) error {
 	if err != nil || head.Checkpoint == 0 {
 		return err
 	}
-	j, err := journal.Read(ctx, journal.In(store.Bucket()), store.Generation()+1)
+	j, err := journal.Verify(ctx, journal.In(store.Bucket()), store.Generation()+1)
 	if err != nil || j.Doubt == "" && !j.Single && len(j.Damaged) == 0 && j.Generation == store.Generation() && j.Revision >= head.Revision {
 		return err
 	}
