@@ -282,7 +282,8 @@ func (v *View) applyRows(ctx context.Context, ch Changes) (Update, error) {
 		u.Assigned = append(u.Assigned, s)
 	}
 	for id := range gone {
-		if _, had := v.rows[id]; had {
+		// A row can come and go within one batch, after the leader has started a replica here.
+		if _, had := v.rows[id]; had || v.opt.Holds(id.Stream) {
 			delete(v.rows, id)
 			u.Removed = append(u.Removed, id)
 		}

@@ -124,7 +124,7 @@ func (b *Broker) start(ctx context.Context, found *replay) error {
 		return err
 	}
 	found.shards = nil // the log keeps its options, and they name the replay
-	b.watch.reportUnknown(ctx, assigned, false)
+	b.watch.reportUnknown(ctx, catalog.Update{Assigned: assigned})
 	b.events.collect(b)
 	if err := b.wallClock.Start(ctx, b.opts.Group); err != nil {
 		return err

@@ -48,14 +48,14 @@ func (w *catalogWatch) applyTombstones(ctx context.Context, found *replay) (view
 
 // reportUnknown tells of every shard held here that the catalog does not know and
 // no tombstone covers. Its data stays.
-func (w *catalogWatch) reportUnknown(ctx context.Context, assigned []catalog.ShardRow, rewound bool) {
-	known := make(map[meta.ShardID]bool, len(assigned))
-	for _, row := range assigned {
+func (w *catalogWatch) reportUnknown(ctx context.Context, u catalog.Update) {
+	known := make(map[meta.ShardID]bool, len(u.Assigned))
+	for _, row := range u.Assigned {
 		known[row.ID] = true
 	}
 	for _, s := range w.b.shards.unsorted() {
 		if !known[s.id] {
-			w.reportUnexplained(ctx, s.id, rewound)
+			w.reportUnexplained(ctx, s.id, u)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func (w *catalogWatch) run(ctx context.Context, view *catalog.View) error {
 		for _, id := range u.Removed {
 			b.streams.Forget(id.Stream)
 			if !u.Full {
-				w.reportUnexplained(ctx, id, u.Rewound)
+				w.reportUnexplained(ctx, id, u)
 			}
 		}
 		if b.network != nil {
@@ -93,7 +93,7 @@ func (w *catalogWatch) run(ctx context.Context, view *catalog.View) error {
 			}
 		}
 		if u.Full { // a row may also have come and gone between two looks
-			w.reportUnknown(ctx, u.Assigned, u.Rewound)
+			w.reportUnknown(ctx, u)
 		}
 	}
 }
@@ -125,19 +125,23 @@ func (w *catalogWatch) assigned(ctx context.Context, row catalog.ShardRow) {
 
 // reportUnexplained looks at a shard that left the catalog with no tombstone that
 // covers it: an older catalog was put in place, or rows were lost. Data stays.
-func (w *catalogWatch) reportUnexplained(ctx context.Context, id meta.ShardID, rewound bool) {
+func (w *catalogWatch) reportUnexplained(ctx context.Context, id meta.ShardID, u catalog.Update) {
 	b := w.b
 	s := b.shards.find(id)
 	if s == nil {
 		return
 	}
-	row, err := b.opts.Catalog.RecentShard(ctx, id, func(row catalog.ShardRow) bool { return row.State == catalog.ShardHibernating })
+	row, err := b.opts.Catalog.RecentShard(ctx, id, func(row catalog.ShardRow) bool {
+		// The watch brings a row that is newer than the update, and also its end.
+		_, member := row.Member(b.self.Broker)
+		return row.State == catalog.ShardHibernating || member && u.Revision != 0 && row.Revision > u.Revision
+	})
 	if _, member := row.Member(b.self.Broker); err == nil && !member {
 		s.leave(ctx, row)
 		return
 	}
 	if errors.Is(err, meta.ErrNotFound) && !errors.Is(err, meta.ErrDeleted) {
-		why := meta.Errorf(meta.ErrNotFound, "the catalog does not know this shard, and no tombstone covers it (an older catalog: %t); its data is kept", rewound)
+		why := meta.Errorf(meta.ErrNotFound, "the catalog does not know this shard, and no tombstone covers it (an older catalog: %t); its data is kept", u.Rewound)
 		s.raiseAlarm(why)
 	}
 }
