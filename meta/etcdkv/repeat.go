@@ -7,8 +7,9 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// Of the warnings that have the same text and peer, repeatBurst are logged in each repeatWindow.
-const repeatBurst, repeatWindow = 3, 30 * time.Second
+// Of the warnings that have the same text and peer, repeatBurst are logged in the first repeatWindow. While they
+// go on, each further window logs one and is twice as long, up to longestWindow.
+const repeatBurst, repeatWindow, longestWindow = 3, 30 * time.Second, 8 * time.Minute
 
 // maxTexts bounds the memory in case messages have variable texts.
 const maxTexts = 256
@@ -20,8 +21,9 @@ type repeats struct {
 }
 
 type repeat struct {
-	since time.Time
-	count int
+	since, last time.Time
+	window      time.Duration
+	left        int // Below zero, it counts the suppressed ones.
 }
 
 // admit reports whether a warning is to be logged, and how many were left out before it.
@@ -32,12 +34,15 @@ func (r *repeats) admit(text string, now time.Time) (ok bool, suppressed int) {
 		r.byText = map[string]repeat{}
 	}
 	seen := r.byText[text]
-	if now.Sub(seen.since) >= repeatWindow {
-		seen, suppressed = repeat{since: now}, max(seen.count-repeatBurst, 0)
+	switch {
+	case now.Sub(seen.last) >= repeatWindow:
+		seen, suppressed = repeat{since: now, window: repeatWindow, left: repeatBurst}, max(-seen.left, 0)
+	case now.Sub(seen.since) >= seen.window:
+		seen, suppressed = repeat{since: now, window: min(2*seen.window, longestWindow), left: 1}, max(-seen.left, 0)
 	}
-	seen.count++
+	seen.last, seen.left = now, seen.left-1
 	r.byText[text] = seen
-	return seen.count <= repeatBurst, suppressed
+	return seen.left >= 0, suppressed
 }
 
 // peerOf returns the member that a message is about, or "".

@@ -2,6 +2,7 @@ package etcdkv
 
 import (
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -28,4 +29,18 @@ func TestRepeatedWarningsAreCountedAndErrorsAreAllLogged(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestALastingWarningIsLoggedLessAndLessOften(t *testing.T) {
+	var r repeats
+	var logged []int
+	counted := 0
+	for second := range 1411 {
+		if ok, suppressed := r.admit("slow", time.Unix(int64(second), 0)); ok {
+			logged, counted = append(logged, second), counted+1+suppressed
+		}
+	}
+	if want := []int{0, 1, 2, 30, 90, 210, 450, 930, 1410}; !slices.Equal(logged, want) || counted != 1411 {
+		t.Errorf("%d warnings were reported at the seconds %v, want 1411 at %v", counted, logged, want)
+	}
 }

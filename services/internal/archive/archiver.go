@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 )
@@ -15,6 +17,8 @@ type Archiver struct {
 	opts    Options
 	clock   monotonic
 	metrics metrics
+	// warnings limits the warnings about single shards, because thousands can fail for one reason.
+	warnings *rate.Limiter
 
 	work      workList
 	timers    timers
@@ -39,6 +43,7 @@ func New(opts Options) *Archiver {
 	a := &Archiver{
 		opts: opts, clock: monotonic{time.Now()}, metrics: newMetrics(opts.Metrics),
 		wake: make(chan struct{}, 1), merges: make(chan *Tracker, maxQueuedMerges),
+		warnings: rate.NewLimiter(rate.Every(5*time.Second), 10),
 	}
 	a.pool.init(opts.Group, opts.Concurrency)
 	a.packer.init(a)

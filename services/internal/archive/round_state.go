@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"time"
 
@@ -128,7 +129,11 @@ func (t *Tracker) endRound(err error, oldest moment) (ended bool) {
 		}
 		if !inPack { // The packer reports that once for all shards.
 			a.metrics.failures.Inc()
-			a.opts.Logger.Warn("archiving failed; the data stays in the log", "shard", id.String(), "error", err, "again in", delay)
+			level := slog.LevelDebug
+			if a.warnings.Allow() {
+				level = slog.LevelWarn
+			}
+			a.opts.Logger.Log(context.Background(), level, "archiving failed; the data stays in the log", "shard", id.String(), "error", err, "again in", delay)
 		}
 		if delay < scheduleEvery {
 			time.AfterFunc(delay, a.Wake)
