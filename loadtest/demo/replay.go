@@ -13,6 +13,13 @@ import (
 // replay is point 2: the corpus comes back, once, byte for byte, most of it from
 // MinIO.
 func (s *Stage) replay(ctx context.Context) error {
+	// Until a restart, archived records that are still in the log's files are read from there.
+	if err := s.process().Stop(); err != nil {
+		return err
+	}
+	if err := s.start(ctx); err != nil {
+		return err
+	}
 	before, err := s.counters(ctx)
 	if err != nil {
 		return err
