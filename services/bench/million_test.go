@@ -24,6 +24,7 @@ import (
 
 var (
 	millionStreams = flag.Int("streams", 1_000_000, "number of streams in BenchmarkMillion")
+	millionBrokers = flag.Int("brokers", 3, "number of brokers, 1 or 3, on which BenchmarkMillion creates and expires the streams")
 	millionFlags   = flag.String("server-flags", "", "further flags for the brokers of BenchmarkMillion")
 	millionDir     = flag.String("dir", "", "absolute path where BenchmarkMillion keeps its cluster, so that a later run continues with the first unfinished phase")
 )
@@ -45,20 +46,13 @@ type millionRun struct {
 // phase costs. It takes hours, so it is no row of `make bench`.
 func BenchmarkMillion(b *testing.B) {
 	for b.Loop() {
-		r := newMillion(b, cmp.Or(*millionDir, b.TempDir()))
+		r := newMillion(b, cmp.Or(*millionDir, b.TempDir()), *millionBrokers)
 		for step := range 10 {
 			first, end := r.streams*step/10, r.streams*(step+1)/10
 			r.phase(fmt.Sprint("create up to ", end), func() { r.create(first, end) })
 		}
 		r.phase("hibernate", func() { r.awaitZero("varve_shards") })
-		r.phase("idle", func() { time.Sleep(10 * time.Second) })
-		r.phase("read 1,000", r.readSample)
-		r.phase("list", r.list)
-		r.phase("console", r.console)
-		r.phase("kill and restart", func() {
-			b.Logf("the longest append after the kill took %.1f s", r.longestAppend(40, r.Brokers[2].Kill))
-			r.restart(r.Brokers[2])
-		})
+		r.use()
 		r.phase("snapshot", func() { r.command("snapshot", "create", "--timeout=0") })
 		r.Kill()
 		r.once("restore", r.restoreCopy)
@@ -72,8 +66,8 @@ func BenchmarkMillion(b *testing.B) {
 }
 
 // newMillion returns the stopped cluster in a directory, which an earlier run may have left.
-func newMillion(b *testing.B, dir string) *millionRun {
-	setting := launcher.Plain(launcher.Binary(b), dir, 3,
+func newMillion(b *testing.B, dir string, brokers int) *millionRun {
+	setting := launcher.Plain(launcher.Binary(b), dir, brokers,
 		"--auto-create", "--memory-limit=2GiB", "--hibernate-after=2m", "--snapshot-every=0", "--catalog-wait=10m")
 	setting.RealClocks = false
 	r := &millionRun{scaleRun: newScale(b, setting, *millionStreams), dir: dir}
@@ -118,19 +112,38 @@ func (r *millionRun) phase(name string, work func()) {
 	})
 }
 
-// restoreCopy restores another cluster from a copy of the bucket, and checks it.
+// use measures a cluster whose streams hibernate.
+func (r *millionRun) use() {
+	r.phase("idle", func() { time.Sleep(10 * time.Second) })
+	r.phase("read 1,000", r.readSample)
+	r.phase("list", r.list)
+	r.phase("console", r.console)
+	r.phase("kill and restart", func() {
+		victim := r.Brokers[len(r.Brokers)-1]
+		if len(r.Brokers) > 1 {
+			r.longestAppend(40, func() {}) // This wakes the streams, so that the victim leads some.
+			r.b.Logf("the longest append after the kill took %.1f s", r.longestAppend(40, victim.Kill))
+		}
+		victim.Kill()
+		r.restart(victim)
+	})
+}
+
+// restoreCopy restores a cluster of three brokers from a copy of the bucket, and uses it.
 func (r *millionRun) restoreCopy() {
-	restored := newMillion(r.b, r.b.TempDir())
-	r.must(os.CopyFS(filepath.Join(restored.dir, "objects"), os.DirFS(filepath.Join(r.dir, "objects"))))
-	restored.logCost("restore", func() {
-		_, err := restored.Restore(r.b.Context())
-		r.must(err)
+	dir := filepath.Join(r.dir, "restored")
+	if _, err := os.Stat(dir); err != nil {
+		r.must(os.CopyFS(filepath.Join(dir, "objects"), os.DirFS(filepath.Join(r.dir, "objects"))))
+	}
+	restored := newMillion(r.b, dir, 3)
+	restored.once("restore", func() {
+		restored.logCost("restore", func() {
+			_, err := restored.Restore(r.b.Context())
+			r.must(err)
+		})
 	})
-	restored.logCost("check the restore", func() {
-		restored.readSample()
-		restored.list()
-	})
-	r.must(restored.Wipe())
+	restored.use()
+	restored.Kill()
 }
 
 func (r *millionRun) must(err error) {

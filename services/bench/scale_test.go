@@ -103,7 +103,7 @@ func (r *scaleRun) create(first, end int) {
 	for range 64 {
 		callers.Go(func() {
 			for i := next(); i < end && !r.b.Failed(); i = next() {
-				r.write(http.MethodPut, i%3, i)
+				r.write(http.MethodPut, i%len(r.Brokers), i)
 			}
 		})
 	}
