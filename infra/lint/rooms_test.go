@@ -62,7 +62,7 @@ var rooms = []room{
 	{path: "services/internal/membership", may: []string{"meta", "meta/catalog", "services/internal/run"}, tests: inBroker},
 	{path: "services/internal/expiry", may: []string{"meta", "meta/catalog", "services/internal/ttlcache"}, tests: slices.Concat(served, []string{"sdk/batch", "services/internal/access", "services/internal/api"})},
 	{path: "services/internal/clock", may: []string{"meta", "meta/catalog", "services/internal/run", "services/internal/streamcache"}, tests: inBroker},
-	{path: "services/internal/snapshot", may: []string{"services/internal/replica", "meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: slices.Concat(inBroker, []string{"sdk/proto/...", "services/internal/restore"})},
+	{path: "services/internal/snapshot", may: []string{"tiering/pack", "tiering/pack/plan", "services/internal/replica", "meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: slices.Concat(inBroker, []string{"sdk/proto/...", "services/internal/restore"})},
 	{path: "services/internal/reader", may: []string{"meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/ttlcache"}, tests: inBroker},
 
 	{path: "services/internal/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: inBroker},
