@@ -1,6 +1,11 @@
 package store
 
-import "syscall"
+import (
+	"errors"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
 
 // procAttr gives the server a process group of its own, so that Ctrl-C in a
 // terminal reaches only the caller, which then stops the server in order. Unless
@@ -12,4 +17,15 @@ func procAttr(detached bool) *syscall.SysProcAttr {
 		attr.Pdeathsig = syscall.SIGKILL
 	}
 	return attr
+}
+
+// awaitStop waits until all threads of a child have stopped, or it has exited. One thread receives SIGSTOP,
+// and the others keep serving until that thread is scheduled.
+func awaitStop(pid int) {
+	for {
+		err := unix.Waitid(unix.P_PID, pid, new(unix.Siginfo), unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
+		if !errors.Is(err, unix.EINTR) {
+			return
+		}
+	}
 }

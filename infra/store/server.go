@@ -237,7 +237,12 @@ func (s *Server) Kill() {
 
 // Pause freezes the process: connections are taken and nothing answers. Resume
 // ends that.
-func (s *Server) Pause() { s.send(syscall.SIGSTOP) }
+func (s *Server) Pause() {
+	s.send(syscall.SIGSTOP)
+	if pid := s.PID(); pid != 0 {
+		awaitStop(pid)
+	}
+}
 
 // Resume lets a paused process go on.
 func (s *Server) Resume() { s.send(syscall.SIGCONT) }

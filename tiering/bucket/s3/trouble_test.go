@@ -236,7 +236,11 @@ func TestT6_ServerGoesAway(t *testing.T) {
 			_, err := b.Put(t.Context(), key, bucket.Bytes([]byte("rode through")), ifAbsent)
 			done <- err
 		}()
-		<-retries
+		select {
+		case <-retries:
+		case err := <-done:
+			t.Fatalf("outage %d: the put ended without a retry: %v", i, err)
+		}
 		// A short context ends a call in the middle of it.
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		if _, err := b.Get(ctx, key, 0, 1); !errors.Is(err, bucket.ErrUnavailable) {
