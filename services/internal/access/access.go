@@ -39,6 +39,7 @@ const (
 	Consume  Verb = "consume"  // Commit and list the positions of groups.
 	Manage   Verb = "manage"   // Create, change and delete namespaces and streams; trim; fence.
 	Cluster  Verb = "cluster"  // Operate brokers, shards, snapshots and the catalog.
+	Monitor  Verb = "monitor"  // Only look at those. Cluster includes it.
 	Tokens   Verb = "tokens"   // Issue, list, revoke and enable the tokens under one's own.
 )
 
@@ -48,6 +49,9 @@ const (
 	Peer    Verb = "peer"    // Make the calls that are only for brokers.
 	Recover Verb = "recover" // Replace the root token.
 )
+
+// Operates reports whether the verb is one of an operator, which apply only to the whole cluster.
+func (v Verb) Operates() bool { return v == Cluster || v == Monitor }
 
 // Action is what an operation is about to do, and to which object.
 type Action struct {

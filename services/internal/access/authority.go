@@ -21,6 +21,7 @@ type Options struct {
 	// cluster uses it while its clients move to tokens.
 	Optional bool
 	Logger   *slog.Logger
+	Audit    slog.Handler          // Nil sends the audit lines to Logger.
 	Metrics  prometheus.Registerer // May be nil.
 	Now      func() time.Time      // The wall clock by which credentials expire.
 }
@@ -43,7 +44,8 @@ type Authority struct {
 	reading   chan struct{}             // Held while the state is compared or replaced.
 	writing   chan struct{}             // Held during a change, so that local changes do not conflict.
 
-	jwts jwtCache
+	jwts  jwtCache
+	audit auditLog
 
 	mu    sync.Mutex
 	calls map[*call]*state // The calls in progress, each with the state that last allowed it.
@@ -63,7 +65,7 @@ func New(o Options) *Authority {
 	public, private, _ := ed25519.GenerateKey(nil) // The system's random source never fails.
 	a := &Authority{
 		opts: o, signingKey: private, peerSecret: newSecret(peerPrefix), recoveryKey: newSecret(recoveryPrefix),
-		reading: make(chan struct{}, 1), writing: make(chan struct{}, 1), calls: map[*call]*state{},
+		reading: make(chan struct{}, 1), writing: make(chan struct{}, 1), calls: map[*call]*state{}, audit: newAuditLog(o),
 		refusals: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "varve_auth_refusals_total", Help: "Requests that were refused because of their token, by reason.",
 		}, []string{"reason"}),
@@ -85,7 +87,7 @@ func New(o Options) *Authority {
 		a.refusals.WithLabelValues(reason)
 	}
 	if o.Metrics != nil {
-		o.Metrics.MustRegister(a.refusals, a.anonymous, a.ended, a.syncFailures)
+		o.Metrics.MustRegister(a.refusals, a.anonymous, a.ended, a.syncFailures, a.audit.lines)
 	}
 	return a
 }
@@ -111,7 +113,7 @@ func (a *Authority) Authorize(ctx context.Context, p Principal, action Action) e
 	}
 	// An operator must be able to examine a cluster whose catalog is down, and the brokers must
 	// go on replicating. The cluster operations that change something need the catalog anyway.
-	if who.kind != kindPeer && action.Verb != Cluster && time.Since(*a.confirmed.Load()) > staleAfter && !continuing(ctx) {
+	if who.kind != kindPeer && !action.Verb.Operates() && time.Since(*a.confirmed.Load()) > staleAfter && !continuing(ctx) {
 		if err := a.syncForCaller(ctx); err != nil {
 			return err
 		}
@@ -120,6 +122,7 @@ func (a *Authority) Authorize(ctx context.Context, p Principal, action Action) e
 		}
 	}
 	if !who.allows(action) {
+		callOf(ctx, p).edit(func(e *auditEntry) { e.refused = new(action) })
 		return a.deny(who, action)
 	}
 	return nil
@@ -149,6 +152,8 @@ func (a *Authority) deny(who *identity, action Action) error {
 		return a.denied("%s has no scope that includes %s: use a token that has one", who, action.target())
 	case Tokens:
 		return a.denied("%s is not allowed to manage tokens: use a token with the verb tokens", who)
+	case Monitor:
+		return a.denied("%s is not allowed to do this: use a token with the scope cluster:* or monitor:*", who)
 	case Cluster:
 		action = Action{Verb: Cluster}
 	}

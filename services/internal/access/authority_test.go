@@ -128,7 +128,7 @@ func (b *testBroker) read(p Principal) error {
 
 func (b *testBroker) session(p Principal) context.Context {
 	b.t.Helper()
-	ctx, release, err := b.Admit(b.t.Context(), p)
+	ctx, release, err := b.Admit(b.t.Context(), p, Origin{})
 	succeeds(b.t, err)
 	b.t.Cleanup(release)
 	return ctx
@@ -457,7 +457,7 @@ func BenchmarkAuthorize(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				ctx, release, err := a.Admit(b.Context(), p)
+				ctx, release, err := a.Admit(b.Context(), p, Origin{})
 				if err != nil || a.Authorize(ctx, p, Action{Append, "a", "b"}) != nil {
 					b.Fatal("the call was refused")
 				}

@@ -14,7 +14,7 @@ const (
 )
 
 // grantable returns the verbs that a scope can name, in the order in which they are printed.
-func grantable() [6]Verb { return [...]Verb{Read, Append, Consume, Manage, Tokens, Cluster} }
+func grantable() [7]Verb { return [...]Verb{Read, Append, Consume, Manage, Tokens, Cluster, Monitor} }
 
 // verbSet has one bit for each verb of [grantable].
 type verbSet uint8
@@ -106,7 +106,7 @@ type scope struct {
 
 // parseScope parses VERB[,VERB]...:TARGET.
 func parseScope(text string) (s scope, err error) {
-	if text == string(Cluster) {
+	if Verb(text).Operates() {
 		text += ":*"
 	}
 	verbs, target, ok := strings.Cut(text, ":")
@@ -121,9 +121,9 @@ func parseScope(text string) (s scope, err error) {
 		case word == "all":
 			s.verbs |= allVerbs(s.target)
 		case verb.bit() == 0:
-			return s, meta.Invalidf("scope %.80q: %.40q is not a verb: use read, append, consume, manage, tokens, cluster or all", text, word)
-		case verb == Cluster && s.target.Extent != Everything:
-			return s, meta.Invalidf("scope %.80q: the verb cluster applies to the whole cluster: write cluster:*", text)
+			return s, meta.Invalidf("scope %.80q: %.40q is not a verb: use read, append, consume, manage, tokens, cluster, monitor or all", text, word)
+		case verb.Operates() && s.target.Extent != Everything:
+			return s, meta.Invalidf("scope %.80q: the verb %s applies to the whole cluster: write %[2]s:*", text, verb)
 		default:
 			s.verbs |= verb.bit()
 		}
@@ -140,7 +140,7 @@ func allVerbs(t Target) verbSet {
 	if t.Extent != Everything {
 		all &^= Cluster.bit()
 	}
-	return all
+	return all &^ Monitor.bit() // Cluster includes it, and earlier releases ignore a scope that names it.
 }
 
 // String returns the stored form, which spells out the verbs. A verb that a later release adds is
@@ -205,6 +205,9 @@ func (list scopes) verbsOn(t Target) (verbs verbSet) {
 		if s.target.covers(t) {
 			verbs |= s.verbs
 		}
+	}
+	if verbs&Cluster.bit() != 0 {
+		verbs |= Monitor.bit()
 	}
 	return verbs
 }

@@ -134,6 +134,7 @@ func (s *state) find(d digest) *identity {
 type refusal struct {
 	reason  string // The label in the metrics.
 	message string
+	who     *identity // Nil unless the credential is known.
 }
 
 func (r *refusal) Error() string { return r.message }
@@ -150,11 +151,11 @@ const (
 )
 
 func missingToken() *refusal {
-	return &refusal{reasonMissing, "this call needs a token: use --token or VARVE_TOKEN, or send the header \"Authorization: Bearer TOKEN\""}
+	return &refusal{reasonMissing, "this call needs a token: use --token or VARVE_TOKEN, or send the header \"Authorization: Bearer TOKEN\"", nil}
 }
 
 func invalidToken() *refusal {
-	return &refusal{reasonInvalid, "the token is not valid: it was revoked, or this cluster did not issue it; ask for a new one"}
+	return &refusal{reasonInvalid, "the token is not valid: it was revoked, or this cluster did not issue it; ask for a new one", nil}
 }
 
 // check returns nil if a credential is valid at a time.
@@ -169,14 +170,14 @@ func (s *state) check(who *identity, now time.Time) *refusal {
 		return invalidToken()
 	}
 	if who.expired(now) { // No credential outlives its issuer, so the ancestors have not expired.
-		return &refusal{reasonExpired, who.String() + " expired at " + who.expires.Time().UTC().Format(time.RFC3339) + ": ask for a new one"}
+		return &refusal{reasonExpired, who.String() + " expired at " + who.expires.Time().UTC().Format(time.RFC3339) + ": ask for a new one", who}
 	}
 	for id := who.id; id != ""; id = parentOf(id) {
 		switch token := s.tokens[id]; {
 		case token == nil:
 			return invalidToken()
 		case token.row.Disabled:
-			return &refusal{reasonDisabled, "token " + id + " was restored from a snapshot and is disabled: ask an administrator to run \"varve token enable " + id + "\""}
+			return &refusal{reasonDisabled, "token " + id + " was restored from a snapshot and is disabled: ask an administrator to run \"varve token enable " + id + "\"", who}
 		}
 	}
 	return nil

@@ -11,8 +11,8 @@ import (
 //
 // The context is canceled when the credential is revoked or expires, which ends every wait and
 // session. The protocol must then also stop reading from and writing to a client that has stalled.
-func (s *Service) Admit(ctx context.Context, p access.Principal) (_ context.Context, release func(), _ error) {
-	return s.core.opts.Authority.Admit(ctx, p)
+func (s *Service) Admit(ctx context.Context, p access.Principal, from access.Origin) (_ context.Context, release func(), _ error) {
+	return s.core.opts.Authority.Admit(ctx, p, from)
 }
 
 // Authority returns the service's [Options.Authority], which is nil if it does not use tokens.

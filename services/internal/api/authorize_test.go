@@ -46,7 +46,8 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 		{Verb: access.Consume, Namespace: "a", Stream: "b"}:  "Groups.CommitPositions Groups.ListPositions",
 		{Verb: access.Manage, Namespace: "a", Stream: "b"}:   "Records.Trim Records.Fence Streams.Create Streams.Update Streams.Grow Streams.Delete",
 		{Verb: access.Describe, Namespace: "a", Stream: "b"}: "Streams.Get Streams.Locate Stats.Get",
-		{Verb: access.Cluster, Namespace: "a", Stream: "b"}:  "Shards.Describe Shards.Abandon Shards.Move Shards.Repair",
+		{Verb: access.Cluster, Namespace: "a", Stream: "b"}:  "Shards.Abandon Shards.Move Shards.Repair",
+		{Verb: access.Monitor, Namespace: "a", Stream: "b"}:  "Shards.Describe",
 		{Verb: access.Manage, Namespace: "a"}:                "Namespaces.Create Namespaces.Update Namespaces.Delete",
 		{Verb: access.Describe, Namespace: "a"}:              "Quotas.Get Namespaces.Get Streams.List Streams.ListFlat Streams.LocateFlat Stats.List",
 		{Verb: access.Describe}:                              "Namespaces.List",
@@ -54,12 +55,12 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 		{Verb: access.Tokens}:                                "Tokens.Create Tokens.List Tokens.Enable",
 		{Verb: access.Self}:                                  "Tokens.Get Tokens.Revoke Tokens.IssueJWT",
 		{Verb: access.Recover}:                               "Tokens.ResetRoot",
-		{Verb: access.Cluster}: `Quotas.Set Quotas.List Shards.ListWaiting Stats.Rates Usage.Requests Usage.Measure
-			Snapshots.Create Snapshots.List Snapshots.Get Snapshots.Delete Snapshots.Undelete
-			Cluster.Status Cluster.ListBrokers Cluster.DrainBroker Cluster.ListFeatures Cluster.FinalizeFeature Cluster.Inherit
-			Cluster.ListCatalogMembers Cluster.AddCatalogMember Cluster.RemoveCatalogMember
-			Cluster.Health Cluster.ConfirmClock
-			Backup.DescribeBucket Backup.RepairDamage Backup.ConfirmSettings Backup.LeftOut Backup.Adopt Backup.Purge`,
+		{Verb: access.Monitor}: `Quotas.List Shards.ListWaiting Stats.Rates Usage.Requests Usage.Measure Snapshots.List Snapshots.Get
+			Cluster.Status Cluster.ListBrokers Cluster.ListFeatures Cluster.ListCatalogMembers Cluster.Health
+			Backup.DescribeBucket Backup.LeftOut`,
+		{Verb: access.Cluster}: `Quotas.Set Snapshots.Create Snapshots.Delete Snapshots.Undelete
+			Cluster.DrainBroker Cluster.FinalizeFeature Cluster.Inherit Cluster.AddCatalogMember Cluster.RemoveCatalogMember
+			Cluster.ConfirmClock Backup.RepairDamage Backup.ConfirmSettings Backup.Adopt Backup.Purge`,
 	} {
 		for _, name := range strings.Fields(operations) {
 			rules[name] = action

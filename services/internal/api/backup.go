@@ -38,7 +38,7 @@ type Bucket struct {
 
 // DescribeBucket names the bucket and lists the known damage.
 func (s Backup) DescribeBucket(ctx context.Context, p access.Principal) (Bucket, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.authorizeMonitor(ctx, p); err != nil {
 		return Bucket{}, err
 	}
 	all, err := health.KnownDamage(ctx, s.catalog)
@@ -65,6 +65,7 @@ func (s Backup) RepairDamage(ctx context.Context, p access.Principal, r RepairDa
 	if err := s.authorizeCluster(ctx, p); err != nil {
 		return out, err
 	}
+	access.Note(ctx, "dry_run", !r.Apply)
 	if r.Shard == nil {
 		return out, s.giveUp(ctx, r.Object, r.Apply)
 	}
@@ -72,7 +73,7 @@ func (s Backup) RepairDamage(ctx context.Context, p access.Principal, r RepairDa
 	if err != nil {
 		return out, err
 	}
-	access.Note(ctx, "object", id.Stream.String())
+	access.Changes(ctx, id.Stream.String())
 	out, err = s.broker.Archiver().RepairWith(ctx, id, archive.RepairOptions{Apply: r.Apply, GiveUpGaps: true})
 	out.Gaps = out.Gaps[:min(len(out.Gaps), maxRepairGaps)]
 	return orForward(ctx, s.core, p, out, err, func(leader Forwarder) (Repair, error) {
@@ -89,7 +90,7 @@ func (s Backup) giveUp(ctx context.Context, object string, apply bool) error {
 	if i < 0 {
 		return cmp.Or(err, meta.Errorf(meta.ErrNotFound, "object %.200q is not known to be lost", object))
 	}
-	access.Note(ctx, "object", object)
+	access.Changes(ctx, object)
 	if !apply {
 		return nil
 	}
@@ -108,7 +109,7 @@ func (s Backup) ConfirmSettings(ctx context.Context, p access.Principal) (err er
 
 // LeftOut returns one page of left-out streams and the token of the next page, which is empty at the end.
 func (s Backup) LeftOut(ctx context.Context, p access.Principal, pageToken string) ([]LeftOut, string, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.authorizeMonitor(ctx, p); err != nil {
 		return nil, "", err
 	}
 	streams, next, err := s.catalog.LeftOutPage(ctx, pageToken, maxBackupItems)
@@ -145,7 +146,7 @@ func (s Backup) authorizeSelection(ctx context.Context, p access.Principal, name
 	if len(names) == 0 || len(names) > maxBackupItems {
 		return meta.Invalidf("the request has %d names: give 1 to %d namespaces or streams", len(names), maxBackupItems)
 	}
-	access.Note(ctx, "object", fmt.Sprintf("%.1000s", strings.Join(names, " ")))
+	access.Changes(ctx, fmt.Sprintf("%.1000s", strings.Join(names, " ")))
 	return nil
 }
 

@@ -58,7 +58,7 @@ func (c *core) admit(ctx context.Context, p access.Principal, a access.Action) e
 		return err
 	}
 	call, ok := ctx.Value(callKey{}).(*Call)
-	if !ok || a.Verb == access.Cluster {
+	if !ok || a.Verb.Operates() {
 		return nil
 	}
 	t := c.quotas.Tenant(a.Namespace)
@@ -170,6 +170,10 @@ func (c *core) createStream(ctx context.Context, r catalog.CreateStream, written
 		row, err = c.createOverExpired(ctx, r, written)
 		return err
 	})
+	if err == nil {
+		access.Note(ctx, "shards", row.Shards)
+		access.NoteSettings(ctx, StreamConfig{}, row.Config)
+	}
 	return row, err
 }
 

@@ -248,6 +248,7 @@ func (s Classic) DeletePositions(ctx context.Context, p access.Principal, name G
 	if err := s.requireFeatures(ctx, name); err != nil {
 		return err
 	}
+	access.Changes(ctx, name.String())
 	_, end := s.commits.begin(name, "")
 	defer end()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), coordinatorTimeout)

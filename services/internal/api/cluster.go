@@ -50,7 +50,7 @@ type ClusterStatus struct {
 
 // Status summarizes the cluster.
 func (s Cluster) Status(ctx context.Context, p access.Principal) (ClusterStatus, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.authorizeMonitor(ctx, p); err != nil {
 		return ClusterStatus{}, err
 	}
 	row, err := s.catalog.Cluster(ctx)
@@ -94,7 +94,7 @@ type ListBrokersRequest struct {
 
 // ListBrokers returns the brokers that are registered or hold replicas, ordered by id.
 func (s Cluster) ListBrokers(ctx context.Context, p access.Principal, r ListBrokersRequest) ([]Broker, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.authorizeMonitor(ctx, p); err != nil {
 		return nil, err
 	}
 	roster, err := s.roster(ctx)
@@ -156,7 +156,8 @@ func (s Cluster) DrainBroker(ctx context.Context, p access.Principal, id meta.Br
 	if err != nil {
 		return Broker{}, err
 	}
-	access.Note(ctx, "object", string(row.ID))
+	access.Changes(ctx, string(row.ID))
+	access.Note(ctx, "drain", drain)
 	controller, err := s.catalog.Controller(ctx)
 	return Broker{Registration: row, Registered: true, Controller: row.ID == controller}, err
 }
@@ -171,7 +172,7 @@ type Feature struct {
 
 // ListFeatures returns the features that are finalized or that any broker supports, by name.
 func (s Cluster) ListFeatures(ctx context.Context, p access.Principal) ([]Feature, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.authorizeMonitor(ctx, p); err != nil {
 		return nil, err
 	}
 	finalized, err := s.catalog.Features(ctx)
@@ -222,6 +223,9 @@ const finalizeSnapshotWait = 15 * time.Second
 func (s Cluster) FinalizeFeature(ctx context.Context, p access.Principal, r FinalizeRequest) (*Snapshot, error) {
 	if err := s.authorizeCluster(ctx, p); err != nil {
 		return nil, err
+	}
+	if slices.Contains(catalog.KnownFeatures(), r.Feature) {
+		access.Changes(ctx, r.Feature)
 	}
 	before, err := s.catalog.Features(ctx)
 	if err != nil {

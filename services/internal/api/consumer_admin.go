@@ -170,6 +170,9 @@ func (s Consumers) Delete(ctx context.Context, p access.Principal, r GroupRef) (
 	ctx = unthrottled(ctx)
 	defer s.complete(ctx, &err)
 	sel, err := s.selectGroup(ctx, p, r)
+	if sel.name != (group.Name{}) {
+		access.Changes(ctx, sel.name.String())
+	}
 	if err != nil {
 		return orForward(ctx, s.core, p, 0, err, func(to Forwarder) (int, error) { return to.DeleteGroup(ctx, r) })
 	}

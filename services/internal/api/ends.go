@@ -63,6 +63,8 @@ func (s Records) Trim(ctx context.Context, p access.Principal, r TrimRequest) (o
 	if err := validateOffset(r.Before); err != nil {
 		return out, err
 	}
+	access.Note(ctx, "shard", id.Shard)
+	access.Note(ctx, "before", r.Before)
 	ends, err := s.broker.Trim(ctx, id, r.Before)
 	return orForward(ctx, s.core, p, shardEnds(&t, id, ends), s.explainCommand(&t, err),
 		func(leader Forwarder) (ShardEnds, error) { return leader.Trim(ctx, r) })
@@ -89,6 +91,8 @@ func (s Records) Fence(ctx context.Context, p access.Principal, r FenceRequest) 
 	if err != nil {
 		return out, err
 	}
+	access.Note(ctx, "shard", id.Shard)
+	access.Note(ctx, "strict", r.Strict)
 	ends, err := s.broker.Fence(ctx, id, r.Token, r.Strict)
 	out = FenceResult{Incarnation: id.Incarnation, Lineage: ends.Lineage, Tail: ends.Tail}
 	return orForward(ctx, s.core, p, out, s.explainCommand(&t, err),

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/access"
@@ -60,6 +61,7 @@ func (s Groups) CommitPositions(ctx context.Context, p access.Principal, r Commi
 	if err := r.validate(&t); err != nil {
 		return nil, err
 	}
+	r.noteReset(ctx, t.Name)
 	for i, c := range r.Commits {
 		positions, err := s.commit(ctx, p, &t, &r, c)
 		positions, err = orForward(ctx, s.core, p, positions, err, func(leader Forwarder) ([]Position, error) {
@@ -76,6 +78,23 @@ func (s Groups) CommitPositions(ctx context.Context, p access.Principal, r Commi
 		out = append(out, positions...)
 	}
 	return out, nil
+}
+
+// noteReset puts a valid request into the audit log if it may set positions back or remove them.
+func (r *CommitRequest) noteReset(ctx context.Context, stream meta.StreamName) {
+	var changes []string
+	for _, c := range r.Commits {
+		if c.Forget {
+			changes = append(changes, fmt.Sprintf("%d:none", c.Shard))
+		} else if r.Rewind {
+			changes = append(changes, fmt.Sprintf("%d:%d", c.Shard, *c.Offset))
+		}
+	}
+	if len(changes) > 0 {
+		access.Changes(ctx, stream.String())
+		access.Note(ctx, "group", r.Group)
+		access.Note(ctx, "positions", changes)
+	}
 }
 
 func (r *CommitRequest) validate(t *target) error {

@@ -24,6 +24,8 @@ func (s Streams) Grow(ctx context.Context, p access.Principal, r GrowStreamReque
 	if err != nil {
 		return Stream{}, err
 	}
+	access.Note(ctx, "shards", r.Shards)
+	access.Note(ctx, "dry_run", r.DryRun)
 	if err := s.refuseOrderedQueues(ctx, n, r.Shards); err != nil {
 		return Stream{}, nameDeleted(n, want, err)
 	}

@@ -25,7 +25,7 @@ type (
 // Health judges every shard that has replicas, and names at most limit unhealthy ones. A limit
 // of zero selects the default.
 func (s Cluster) Health(ctx context.Context, p access.Principal, limit uint32) (ClusterHealth, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.authorizeMonitor(ctx, p); err != nil {
 		return ClusterHealth{}, err
 	}
 	size, err := listSize("limit", limit)

@@ -27,7 +27,7 @@ type Membership struct {
 
 // ListCatalogMembers returns the members of the catalog.
 func (s Cluster) ListCatalogMembers(ctx context.Context, p access.Principal) (Membership, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.authorizeMonitor(ctx, p); err != nil {
 		return Membership{}, err
 	}
 	members, err := s.opts.CatalogMembers.Members(ctx)
@@ -43,6 +43,7 @@ func (s Cluster) AddCatalogMember(ctx context.Context, p access.Principal, peer 
 	if err := s.opts.CatalogMembers.AddMember(ctx, peer); err != nil {
 		return nil, err
 	}
+	access.Changes(ctx, peer)
 	s.opts.Logger.Info("added a catalog member, which can now join", "at", peer)
 	return s.opts.CatalogMembers.Members(ctx)
 }
@@ -59,6 +60,7 @@ func (s Cluster) RemoveCatalogMember(ctx context.Context, p access.Principal, na
 	if err := s.opts.CatalogMembers.RemoveMember(ctx, name, running); err != nil {
 		return nil, err
 	}
+	access.Changes(ctx, name)
 	s.opts.Logger.Info("removed a catalog member", "member", name)
 	return s.opts.CatalogMembers.Members(ctx)
 }

@@ -34,6 +34,7 @@ func (s Namespaces) Create(ctx context.Context, p access.Principal, r CreateName
 	if err != nil {
 		return Namespace{}, err
 	}
+	access.NoteSettings(ctx, catalog.NamespaceConfig{}, config)
 	return s.catalog.CreateNamespace(ctx, r.Name, config, r.RequestID)
 }
 
@@ -90,6 +91,7 @@ func (s Namespaces) storeConfig(ctx context.Context, r UpdateNamespaceRequest) (
 	if !config.Defaults.SameRetention(row.Config.Defaults) {
 		defer s.broker.RetentionChanged(row.Name)
 	}
+	access.NoteSettings(ctx, row.Config, config)
 	return s.catalog.UpdateNamespace(ctx, row.Name, config, row.Revision)
 }
 

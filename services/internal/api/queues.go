@@ -97,6 +97,12 @@ func (s Queues) onQueue(ctx context.Context, p access.Principal, r QueueRef, val
 	}
 }
 
+// noteQueue puts a change of a queue into the audit log.
+func noteQueue(ctx context.Context, q queue.Ref) {
+	access.Changes(ctx, q.Stream.String())
+	access.Note(ctx, "queue", q.Group)
+}
+
 func nothingToValidate() error { return nil }
 
 // ReceiveRequest leases records of a queue.
@@ -220,7 +226,12 @@ func (s Queues) Configure(ctx context.Context, p access.Principal, r ConfigureQu
 				return err
 			}
 		}
-		out, err = s.service.Configure(ctx, q, r.Settings)
+		var before QueueSettings
+		before, out, err = s.service.Configure(ctx, q, r.Settings)
+		if before != out { // Every worker repeats its settings when it starts.
+			noteQueue(ctx, q)
+			access.NoteSettings(ctx, before, out)
+		}
 		return err
 	})
 	return out, err
@@ -239,7 +250,10 @@ func (s Queues) Describe(ctx context.Context, p access.Principal, r QueueRef) (o
 // Delete deletes a queue and its dead letters.
 func (s Queues) Delete(ctx context.Context, p access.Principal, r QueueRef) error {
 	ctx = unthrottled(ctx)
-	return s.onQueue(ctx, p, r, nothingToValidate, func(q queue.Ref) error { return s.service.Delete(ctx, q) })
+	return s.onQueue(ctx, p, r, nothingToValidate, func(q queue.Ref) error {
+		noteQueue(ctx, q)
+		return s.service.Delete(ctx, q)
+	})
 }
 
 // DeadLettersRequest asks for a page of dead letters.
@@ -295,6 +309,8 @@ func (s Queues) ResolveDeadLetters(ctx context.Context, p access.Principal, r Re
 	}
 	err = s.onQueue(ctx, p, r.QueueRef, validate, func(q queue.Ref) (err error) {
 		count, err = s.service.Resolve(ctx, q, op, r.IDs)
+		noteQueue(ctx, q)
+		access.Note(ctx, "dead_letters", count)
 		return err
 	})
 	return count, err

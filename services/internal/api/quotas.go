@@ -57,15 +57,20 @@ type SetQuotaRequest struct {
 
 // Set changes a quota. A tenant must not raise its own, so Set needs the right to operate the cluster.
 func (s Quotas) Set(ctx context.Context, p access.Principal, r SetQuotaRequest) (Quota, error) {
+	if meta.ValidateNamespace(r.Namespace) == nil {
+		access.Changes(ctx, r.Namespace)
+	}
 	if err := s.authorizeCluster(ctx, p); err != nil {
 		return Quota{}, err
 	}
 	q, err := s.catalog.UpdateQuota(ctx, r.Namespace, func(q *Quota) {
+		before := *q
 		for i, limit := range r.Limits {
 			if limit != nil {
 				*quota.Resource(i).Of(q) = *limit
 			}
 		}
+		access.NoteSettings(ctx, before, *q)
 	})
 	if err == nil {
 		_, _ = s.quotas.Reload(ctx) // If this fails, the quota applies here when it does on other brokers.
@@ -76,7 +81,7 @@ func (s Quotas) Set(ctx context.Context, p access.Principal, r SetQuotaRequest) 
 
 // List returns one page of quotas and the token of the next page, which is empty at the end.
 func (s Quotas) List(ctx context.Context, p access.Principal, pageSize uint32, pageToken string) ([]NamespaceQuota, string, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.authorizeMonitor(ctx, p); err != nil {
 		return nil, "", err
 	}
 	size, err := ListRequest{PageSize: pageSize, PageToken: pageToken}.validate()

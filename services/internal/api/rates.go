@@ -44,7 +44,7 @@ type RatesRequest struct {
 // that are written to, not on those that exist. A broker that does not report is marked unknown,
 // and its appends are missing from the streams' rates.
 func (s Stats) Rates(ctx context.Context, p access.Principal, r RatesRequest) (Rates, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.authorizeMonitor(ctx, p); err != nil {
 		return Rates{}, err
 	}
 	limit, err := listSize("limit", r.Limit)

@@ -38,6 +38,10 @@ func (c *core) authorizeCluster(ctx context.Context, p access.Principal) error {
 	return c.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Cluster})
 }
 
+func (c *core) authorizeMonitor(ctx context.Context, p access.Principal) error {
+	return c.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Monitor})
+}
+
 func (c *core) authorizeNamespace(ctx context.Context, p access.Principal, verb access.Verb, namespace string) error {
 	if err := meta.ValidateNamespace(namespace); err != nil {
 		return err
@@ -53,7 +57,7 @@ func (c *core) authorizeName(ctx context.Context, p access.Principal, verb acces
 // reference names none.
 func (c *core) authorizeStream(ctx context.Context, p access.Principal, verb access.Verb, ref StreamRef) (meta.StreamName, meta.Incarnation, error) {
 	parse := meta.ParseStreamName
-	if verb == access.Cluster { // An operator must be able to repair the shards of internal streams.
+	if verb.Operates() { // An operator must be able to repair the shards of internal streams.
 		parse = meta.ParseAnyStreamName
 	}
 	n, err := parse(ref.Name)
@@ -76,7 +80,7 @@ func (c *core) findStream(ctx context.Context, p access.Principal, verb access.V
 	if err != nil {
 		return target{}, err
 	}
-	if verb == access.Manage || verb == access.Cluster || verb == access.Consume { // These are not repeated on a successor.
+	if verb == access.Manage || verb.Operates() || verb == access.Consume { // These are not repeated on a successor.
 		return c.resolveFresh(ctx, verb, n, want)
 	}
 	return c.resolve(ctx, verb, n, want)

@@ -26,7 +26,7 @@ type ShardDescription struct {
 // Describe describes a shard as this broker sees it.
 func (s Shards) Describe(ctx context.Context, p access.Principal, r ShardRef) (out ShardDescription, err error) {
 	defer s.complete(ctx, &err)
-	t, id, err := s.findShard(ctx, p, access.Cluster, r)
+	t, id, err := s.findShard(ctx, p, access.Monitor, r)
 	if err != nil {
 		return out, err
 	}
@@ -79,6 +79,8 @@ func (s Shards) Abandon(ctx context.Context, p access.Principal, r AbandonReques
 		}
 		lost = append(lost, storage)
 	}
+	access.Note(ctx, "shard", id.Shard)
+	access.Note(ctx, "dry_run", r.DryRun)
 	out, err = s.broker.Abandon(ctx, id, lost, r.DryRun)
 	return out, t.explain(err)
 }
@@ -104,6 +106,8 @@ func (s Shards) Move(ctx context.Context, p access.Principal, r MoveRequest) (_ 
 			return nil, err
 		}
 	}
+	access.Note(ctx, "shard", id.Shard)
+	access.Note(ctx, "brokers", r.Brokers)
 	members, err := s.broker.Hold(ctx, id, r.Brokers)
 	return members, t.explain(err)
 }
@@ -128,6 +132,8 @@ func (s Shards) Repair(ctx context.Context, p access.Principal, r RepairRequest)
 	if err != nil {
 		return out, err
 	}
+	access.Note(ctx, "shard", id.Shard)
+	access.Note(ctx, "dry_run", !r.Apply)
 	out, err = s.broker.Archiver().RepairWith(ctx, id, archive.RepairOptions{Apply: r.Apply, GiveUpGaps: r.GiveUpGaps, Deep: r.Deep})
 	out.Gaps = out.Gaps[:min(len(out.Gaps), maxRepairGaps)]
 	return orForward(ctx, s.core, p, out, t.explain(err), func(leader Forwarder) (Repair, error) { return leader.RepairShard(ctx, r) })

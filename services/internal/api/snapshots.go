@@ -29,12 +29,15 @@ func (s Snapshots) Create(ctx context.Context, p access.Principal) (_ Snapshot, 
 		return Snapshot{}, err
 	}
 	row, err := s.broker.Snapshots().Take(ctx, false)
+	if err == nil {
+		access.Note(ctx, "snapshot", row.ID.String())
+	}
 	return Snapshot{SnapshotRow: row}, err
 }
 
 // List returns all snapshots.
 func (s Snapshots) List(ctx context.Context, p access.Principal) ([]Snapshot, error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.authorizeMonitor(ctx, p); err != nil {
 		return nil, err
 	}
 	rows, err := s.catalog.Snapshots(ctx)
@@ -47,7 +50,7 @@ func (s Snapshots) List(ctx context.Context, p access.Principal) ([]Snapshot, er
 
 // Get returns one snapshot with the shards that it lacks.
 func (s Snapshots) Get(ctx context.Context, p access.Principal, id string) (Snapshot, error) {
-	row, err := s.find(ctx, p, id)
+	row, err := s.find(ctx, p, access.Monitor, id)
 	if err != nil || row.Missing == 0 {
 		return Snapshot{SnapshotRow: row}, err
 	}
@@ -57,7 +60,7 @@ func (s Snapshots) Get(ctx context.Context, p access.Principal, id string) (Snap
 
 // Delete deletes a snapshot.
 func (s Snapshots) Delete(ctx context.Context, p access.Principal, id string) error {
-	row, err := s.find(ctx, p, id)
+	row, err := s.find(ctx, p, access.Cluster, id)
 	if err != nil {
 		return err
 	}
@@ -65,8 +68,8 @@ func (s Snapshots) Delete(ctx context.Context, p access.Principal, id string) er
 }
 
 // find authorizes the caller and resolves a snapshot's short or full id.
-func (s Snapshots) find(ctx context.Context, p access.Principal, id string) (found catalog.SnapshotRow, err error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+func (s Snapshots) find(ctx context.Context, p access.Principal, verb access.Verb, id string) (found catalog.SnapshotRow, err error) {
+	if err := s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: verb}); err != nil {
 		return found, err
 	}
 	rows, err := s.catalog.Snapshots(ctx)
@@ -104,7 +107,7 @@ type Undeleted = snapshot.Undeleted
 // Undelete starts or continues a copy. The caller repeats the request until the copy is done.
 func (s Snapshots) Undelete(ctx context.Context, p access.Principal, r UndeleteRequest) (out Undeleted, err error) {
 	defer s.complete(ctx, &err)
-	row, err := s.find(ctx, p, r.Snapshot)
+	row, err := s.find(ctx, p, access.Cluster, r.Snapshot)
 	if err != nil {
 		return out, err
 	}
@@ -115,7 +118,9 @@ func (s Snapshots) Undelete(ctx context.Context, p access.Principal, r UndeleteR
 	if u.As, err = meta.ParseStreamName(cmp.Or(r.As, r.Stream)); err != nil {
 		return out, err
 	}
-	access.Note(ctx, "object", u.As.String())
+	access.Changes(ctx, u.As.String())
+	access.Note(ctx, "source", u.Stream.String())
+	access.Note(ctx, "replace", u.Replace)
 	if r.RequestID == "" || len(r.RequestID) > maxRequestID {
 		return out, meta.Invalidf("an undelete needs a request id of 1 to %d bytes, the same in all of its calls", maxRequestID)
 	}

@@ -29,6 +29,7 @@ func (s Streams) CreateConfigured(ctx context.Context, p access.Principal, r Cre
 	}
 	want := catalog.CreateStream{Name: n, Shards: r.Shards, Config: r.Config}
 	if r.DryRun {
+		access.Note(ctx, "dry_run", true)
 		return s.previewStream(ctx, want)
 	}
 	row, err := s.createStream(ctx, want, false)

@@ -80,8 +80,10 @@ func (s Streams) storeConfig(ctx context.Context, row catalog.StreamRow, r Recon
 		return row, err
 	}
 	if r.DryRun {
+		access.Note(ctx, "dry_run", true)
 		return row, config.Validate()
 	}
+	access.NoteSettings(ctx, row.Config, config)
 	return s.catalog.UpdateStream(ctx, row.Name, config, row.Revision)
 }
 

@@ -141,6 +141,7 @@ type Deleted struct {
 func (s Streams) Delete(ctx context.Context, p access.Principal, r DeleteStreamRequest) (_ Deleted, err error) {
 	ctx = unthrottled(ctx)
 	defer s.complete(ctx, &err)
+	access.Note(ctx, "purge", r.Purge)
 	n, want, err := s.authorizeStream(ctx, p, access.Manage, r.Stream)
 	if err != nil {
 		return Deleted{}, err

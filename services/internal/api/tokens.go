@@ -33,6 +33,7 @@ func (s Tokens) Create(ctx context.Context, p access.Principal, r access.CreateR
 
 // List returns one page of tokens and the page token of the next, which is empty at the end.
 func (s Tokens) List(ctx context.Context, p access.Principal, pageToken string, pageSize uint32) ([]access.Token, string, error) {
+	defer access.OnlyReads(ctx)
 	if err := s.authorize(ctx, p, access.Tokens); err != nil {
 		return nil, "", err
 	}
@@ -45,6 +46,7 @@ func (s Tokens) List(ctx context.Context, p access.Principal, pageToken string, 
 
 // Get describes a token. Any token may describe itself.
 func (s Tokens) Get(ctx context.Context, p access.Principal, id string) (access.Token, error) {
+	defer access.OnlyReads(ctx)
 	if err := s.authorize(ctx, p, access.Self); err != nil {
 		return access.Token{}, err
 	}

@@ -58,7 +58,7 @@ type BucketLister func(ctx context.Context, prefix, after string) iter.Seq2[buck
 
 // Requests returns the request counts of all registered brokers by name, or only of this one.
 func (u Usage) Requests(ctx context.Context, p access.Principal, local bool) ([]BrokerRequests, error) {
-	if err := u.authorizeCluster(ctx, p); err != nil {
+	if err := u.authorizeMonitor(ctx, p); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, statsPeerWait)
@@ -89,7 +89,7 @@ func (u Usage) Requests(ctx context.Context, p access.Principal, local bool) ([]
 // Measure lists the part of the bucket that follows a page token, and sums it by top-level folder.
 // The next token is empty at the end of the bucket.
 func (u Usage) Measure(ctx context.Context, p access.Principal, token string) (_ []BucketFolder, next string, _ error) {
-	if err := u.authorizeCluster(ctx, p); err != nil {
+	if err := u.authorizeMonitor(ctx, p); err != nil {
 		return nil, "", err
 	}
 	if token != "" {

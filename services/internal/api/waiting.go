@@ -32,7 +32,7 @@ type WaitingShard struct {
 // ListWaiting returns shards that lack a leader or a quorum. more reports that the limit cut the
 // list short.
 func (s Shards) ListWaiting(ctx context.Context, p access.Principal, r WaitingRequest) (shards []WaitingShard, more bool, err error) {
-	if err := s.authorizeCluster(ctx, p); err != nil {
+	if err := s.authorizeMonitor(ctx, p); err != nil {
 		return nil, false, err
 	}
 	limit, err := listSize("limit", r.Limit)

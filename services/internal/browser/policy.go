@@ -83,6 +83,8 @@ func (p *Policy) Protect(port Port, next http.Handler) http.Handler {
 		// Any response may hold stored bytes. A handler that serves a page replaces the policy.
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Content-Security-Policy", "sandbox; default-src 'none'")
+		// Some shared caches store a response although its request had a token, unless it forbids that.
+		w.Header().Set("Cache-Control", "no-store")
 		if reason := p.refusal(port, r); reason != "" {
 			http.Error(w, reason, http.StatusForbidden)
 		} else if len(r.Header["Origin"]) > 0 {

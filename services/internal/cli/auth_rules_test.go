@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -40,12 +41,11 @@ func callRules() [][2]string {
 		{"describe:a/b", "GetStream GetStreamStats"},
 		{"describe:a", "GetNamespace ListStreams ListStreamStats ListGroups GetQuota"},
 		{"tokens:*", "CreateToken ListTokens EnableToken GetToken RevokeToken"},
-		{"cluster:*", "DescribeShard AbandonShard MoveShard ListWaitingShards RepairShard"},
-		{"cluster:*", "ClusterStatus ListBrokers DrainBroker ListFeatures FinalizeFeature Inherit"},
-		{"cluster:*", "ListCatalogMembers AddCatalogMember RemoveCatalogMember"},
-		{"cluster:*", "CreateSnapshot ListSnapshots DeleteSnapshot UndeleteStream"},
-		{"cluster:*", "GetClusterHealth ConfirmClock MeasureRates GetBucketRequests MeasureBucket SetQuota ListQuotas"},
-		{"cluster:*", "DescribeBucket RepairDamage ConfirmSettings ListLeftOut AdoptLeftOut PurgeLeftOut"},
+		{"monitor:*", "DescribeShard ListWaitingShards ClusterStatus ListBrokers ListFeatures ListCatalogMembers ListSnapshots"},
+		{"monitor:*", "GetClusterHealth MeasureRates GetBucketRequests MeasureBucket ListQuotas DescribeBucket ListLeftOut"},
+		{"cluster:*", "AbandonShard MoveShard RepairShard DrainBroker FinalizeFeature Inherit AddCatalogMember RemoveCatalogMember"},
+		{"cluster:*", "CreateSnapshot DeleteSnapshot UndeleteStream ConfirmClock SetQuota"},
+		{"cluster:*", "RepairDamage ConfirmSettings AdoptLeftOut PurgeLeftOut"},
 		{anyToken, "ListNamespaces CreateJwt"},
 		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats CallQueueShard CallGroupShard ResetRootToken"},
 	}
@@ -116,6 +116,9 @@ func routeAttempt(t *testing.T, address, path string, header http.Header) attemp
 		response, err := http.DefaultClient.Do(r)
 		noErrors(t, err)
 		defer func() { _ = response.Body.Close() }()
+		if got := response.Header.Get("Cache-Control"); got != "no-store" && response.StatusCode != http.StatusSwitchingProtocols {
+			t.Errorf("GET %s: Cache-Control = %q, want no-store", path, got)
+		}
 		code := map[int]connect.Code{http.StatusUnauthorized: connect.CodeUnauthenticated, http.StatusForbidden: connect.CodePermissionDenied}[response.StatusCode]
 		if code == 0 {
 			return 0, ""
@@ -130,7 +133,9 @@ func scopesFor(rule string) (right string, wrong []string) {
 	verb, target, _ := strings.Cut(rule, ":")
 	var otherVerbs []string
 	for needed := range strings.SplitSeq(verb, ",") {
-		others := slices.DeleteFunc(strings.Fields("read append consume manage tokens cluster"), func(v string) bool { return v == needed })
+		others := slices.DeleteFunc(strings.Fields("read append consume manage tokens cluster monitor"), func(v string) bool {
+			return v == needed || v == "cluster" && needed == "monitor"
+		})
 		otherVerbs = append(otherVerbs, strings.Join(others, ",")+":*")
 	}
 	const nearStream, nearNamespace = "all:a/bc all:a/b/* all:ab all:b/b", "all:ab all:b/a"
@@ -196,7 +201,7 @@ func TestEveryCallAndRouteHasAnAccessRule(t *testing.T) {
 		{"/healthz", everyone, nil},
 		{"/readyz", everyone, nil},
 		{"/grpc.health.v1.Health/Check", everyone, nil},
-		{"/metrics", "cluster:*", nil},
+		{"/metrics", "monitor:*", nil},
 		{"/" + segment.String(), "read:a/b", http.Header{"Range": {"bytes=0-9"}}},
 		{link.AppendPath, anyToken, upgrade}, // The link's sessions are checked below.
 		{"/varve.v1.PeerService/link", noClient, upgrade},
@@ -274,16 +279,24 @@ func invalidTokens(t *testing.T, s *tokenServer) map[string]string {
 	}
 }
 
-// checkAuditLog checks that the log names a token for every administrative call, and no secret.
+// checkAuditLog checks that the log names a token for every change and refusal, and has no polling and no secret.
 func checkAuditLog(t *testing.T, s *tokenServer, rules map[string]string, secrets []string) {
 	log := s.Output()
 	for name, rule := range rules {
 		verb, _, _ := strings.Cut(rule, ":")
-		if logged := strings.Contains(log, "/"+name+" token=root."); !logged && (verb == "manage" || verb == "cluster" || verb == "tokens") || logged && verb == "append" {
-			t.Errorf("%s, which needs %s, has an audit line = %t", name, rule, logged)
+		logged := func(outcome string) bool {
+			return regexp.MustCompile("/" + name + ` token=root\.\S+ (object=\S+ )?outcome=` + outcome).MatchString(log)
+		}
+		change := verb == "manage" || verb == "cluster" || verb == "tokens" && name != "ListTokens" && name != "GetToken"
+		if logged("(ok|failed)") != change && verb != "consume" && rule != anyToken {
+			t.Errorf("%s, which needs %s, has an audit line = %t", name, rule, !change)
+		}
+		if !logged("denied") && rule != anyToken && name != "Exchange" {
+			t.Errorf("the refusal of %s has no audit line", name)
 		}
 	}
-	has(t, log, "DeleteStream token=root.", " object=a/b outcome=denied", " object=a/b outcome=ok", "RevokeToken token=root revoked=root.revoked outcome=ok")
+	has(t, log, "DeleteStream token=root.", " object=a/b outcome=denied", " object=a/b outcome=ok", "RevokeToken token=root outcome=ok revoked=root.revoked")
+	has(t, log, `call="GET /metrics" token=root.`, "call="+link.AppendPath+" token=root.", "token=root.expired outcome=unauthenticated reason=expired")
 	for _, secret := range append(secrets, s.root) {
 		if secret != "" && strings.Contains(log, secret) {
 			t.Errorf("the log contains the secret %s", secret)

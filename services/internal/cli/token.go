@@ -18,12 +18,13 @@ import (
 )
 
 const scopeHelp = `A scope is VERBS:TARGET. The verbs, separated by commas, are read, append, consume (groups and
-queues), manage (create, change, delete, trim and fence), tokens, cluster, and all. The target is:
+queues), manage (create, change, delete, trim and fence), tokens, cluster, monitor (the part of cluster
+that changes nothing), and all. The target is:
 
   logs/app     this one stream
   logs/app/*   the streams whose names begin with logs/app/
   logs         the namespace logs and all its streams
-  *            everything; the only target of the verb cluster`
+  *            everything; the only target of cluster and monitor`
 
 func tokenCommand() *cobra.Command {
 	r := &remote{}

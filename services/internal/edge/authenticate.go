@@ -40,7 +40,7 @@ func (s *Server) authenticate(next http.Handler) http.Handler {
 			next.ServeHTTP(w, &limited)
 			return
 		}
-		ctx, release, err := s.api.Admit(r.Context(), p)
+		ctx, release, err := s.api.Admit(r.Context(), p, access.OriginOf(r))
 		if err != nil {
 			refuseCaller(w, r, err)
 			return
@@ -84,6 +84,7 @@ func Require(authority *access.Authority, verb access.Verb, next http.Handler) h
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := authority.Authorize(r.Context(), principalIn(r.Header), access.Action{Verb: verb}); err != nil {
+			access.Audit(r.Context(), r.Pattern, err)
 			refuseCaller(w, r, err)
 			return
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
+	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
 )
 
@@ -32,7 +33,7 @@ type channel struct {
 
 func newChannel(t *trunk, number uint64) *channel {
 	c := &channel{t: t, number: number, began: time.Now()}
-	c.ctx, c.cancel = context.WithCancel(t.conn.Context())
+	c.ctx, c.cancel = context.WithCancel(access.Separately(t.conn.Context()))
 	return c
 }
 
@@ -62,6 +63,7 @@ func (c *channel) open(request *varvev1.AppendSessionOpen) {
 	}
 	session, opened, err := c.t.s.openSession(c.ctx, c.t.principal, request, c)
 	if err != nil {
+		access.Audit(c.ctx, link.AppendPath, err)
 		c.stop(err)
 		return
 	}

@@ -99,6 +99,8 @@ func (rt *router) relay(w http.ResponseWriter, r *http.Request, to meta.BrokerID
 		Rewrite: func(p *httputil.ProxyRequest) {
 			p.Out.Header.Del(link.RelayHeader) // never a second hop
 			p.Out.Header.Del(link.VersionHeader)
+			p.Out.Header["X-Forwarded-For"] = p.In.Header["X-Forwarded-For"]
+			p.SetXForwarded() // This adds the client's address for the audit log.
 			p.Out.Header.Set(link.ClusterHeader, rt.directory.cluster)
 			if p.In.ProtoMajor >= 2 && p.Out.Body != nil {
 				// The transport ends a stream by closing this body, which the proxy's wrapper

@@ -42,7 +42,7 @@ func spanOut(span api.Span) *varvev1.SegmentSpan {
 // segment answers a GET of a segment's blocks, by the same right as a read of its stream.
 func (s *Server) segment(w http.ResponseWriter, r *http.Request) {
 	start := time.Now()
-	err := s.blocks(w, r)
+	err := api.Conclude(r.Context(), r.Pattern, s.blocks(w, r))
 	(&watcher{s}).done(segments, start, wire(err))
 	if err != nil {
 		d, code := detail(err)

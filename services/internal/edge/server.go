@@ -134,7 +134,7 @@ func (s *Server) Handler() http.Handler {
 		_, _ = w.Write([]byte("ok\n"))
 	})
 	mux.HandleFunc("GET /readyz", s.readyz)
-	mux.Handle("GET /metrics", Require(s.api.Authority(), access.Cluster, s.Metrics()))
+	mux.Handle("GET /metrics", Require(s.api.Authority(), access.Monitor, s.Metrics()))
 	mux.HandleFunc("GET "+segments, s.segment)
 	mux.HandleFunc("GET "+link.AppendPath, s.link)
 	return s.authenticate(s.guard(mux))

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
 )
 
@@ -278,7 +279,7 @@ func (c *conn) conclude(x *exchange) (throttle time.Duration, hangUp error) {
 	failure, code := x.call.failure, x.call.failureCode
 	throttle, hangUp = min(x.call.throttle, maxThrottle), x.call.hangUp
 	x.call.mu.Unlock()
-	_ = api.Conclude(x.ctx, "kafka."+name, failure) // The response has the error's code already.
+	access.AuditRest(x.ctx, "kafka."+name, failure)
 	x.call.quota.End()
 	m.requests.WithLabelValues(name).Observe(time.Since(x.arrived).Seconds())
 	if failure != nil {

@@ -48,7 +48,7 @@ func (c *conn) authorize(x *exchange) error {
 		}
 	}
 	x.call.principal, x.call.namespace = c.login.principal, c.login.namespace
-	x.ctx = api.WithCall(c.session, &x.call.quota)
+	x.ctx = api.WithCall(access.Separately(c.session), &x.call.quota)
 	return nil
 }
 
@@ -57,7 +57,7 @@ func (c *conn) logIn(p access.Principal) error {
 	if p.ClaimsBroker() {
 		return meta.Errorf(meta.ErrUnauthenticated, "a broker's credential is not valid for Kafka clients: use a token")
 	}
-	session, release, err := c.server.api.Admit(c.ctx, p)
+	session, release, err := c.server.api.Admit(c.ctx, p, access.Origin{Protocol: "kafka", Address: c.socket.RemoteAddr().String()})
 	if err != nil {
 		return err
 	}

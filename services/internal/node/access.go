@@ -2,7 +2,12 @@ package node
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
 	"net/http"
+	"os"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/access"
@@ -18,8 +23,36 @@ func (n *Node) newAuthority() *access.Authority {
 	}
 	return access.New(access.Options{
 		Broker: meta.BrokerID(cfg.Broker), Optional: cfg.AuthMode() == run.AuthOptional,
-		Logger: n.opts.Logger, Metrics: n.Registry, Now: n.opts.Now,
+		Logger: n.opts.Logger, Audit: auditOutput(cfg), Metrics: n.Registry, Now: n.opts.Now,
 	})
+}
+
+// auditOutput returns the handler for --audit-log, or nil without that flag.
+func auditOutput(cfg *run.Config) slog.Handler {
+	var out io.Writer = access.AuditFile(cfg.Auth.AuditLog)
+	switch cfg.Auth.AuditLog {
+	case "":
+		return nil
+	case "-":
+		out = os.Stdout
+	}
+	return slog.NewJSONHandler(out, nil).WithAttrs([]slog.Attr{slog.String("broker", cfg.Broker)})
+}
+
+// checkAccess finds mistakes in the settings of tokens before anything is opened.
+func checkAccess(cfg *run.Config) error {
+	if _, err := cfg.SuppliedRootToken(); err != nil || cfg.Auth.AuditLog == "" {
+		return err
+	}
+	if !cfg.AuthEnabled() {
+		return errors.New("--audit-log is set, but tokens are off, so no caller has a name: add --auth")
+	}
+	if cfg.Auth.AuditLog != "-" {
+		if _, err := access.AuditFile(cfg.Auth.AuditLog).Write(nil); err != nil {
+			return fmt.Errorf("cannot write to --audit-log: %w", err)
+		}
+	}
+	return nil
 }
 
 // openAccess reads the tokens and creates the root token. It comes before the broker opens, so

@@ -104,7 +104,7 @@ func listenAdvice(err error) string {
 // It returns the handler of the first.
 func (p *ports) accept(group *run.Group, registry *prometheus.Registry, authority *access.Authority) *edge.Startup {
 	metrics := promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
-	startup := edge.NewStartup(edge.Require(authority, access.Cluster, metrics))
+	startup := edge.NewStartup(edge.Require(authority, access.Monitor, metrics))
 	p.limit = clientLimit(p.cfg, p.logger)
 	limit := edge.NewConnLimit(p.limit, registry)
 	startup.Refuse, limit.Refuse = rest.Refuse, rest.Refuse

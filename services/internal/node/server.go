@@ -54,7 +54,7 @@ type server struct {
 // or goroutine of the server is left. If o.KV is set, it must be a [CatalogStore].
 func Serve(ctx context.Context, o Options, ready func(address string)) (err error) {
 	s := &server{cfg: o.Config, log: o.Logger}
-	if _, err := s.cfg.SuppliedRootToken(); err != nil {
+	if err := checkAccess(s.cfg); err != nil {
 		return &run.UsageError{Err: err}
 	}
 	source, err := backend.LoadCerts(s.cfg, s.log)

@@ -150,16 +150,17 @@ func (s *Service) Extend(ctx context.Context, id meta.ShardID, group string) err
 	return s.host.Create(ctx, id, group, first.Status.Settings.stored())
 }
 
-// Configure creates a queue, or changes the settings that are not zero. It returns all settings.
-func (s *Service) Configure(ctx context.Context, q Ref, change Settings) (Settings, error) {
+// Configure creates a queue, or changes the settings that are not zero. It returns all settings before and after
+// the change, also if that may have reached only some shards.
+func (s *Service) Configure(ctx context.Context, q Ref, change Settings) (before, after Settings, _ error) {
 	results, current, err := s.survey(ctx, q)
 	if err = cmp.Or(err, firstError(results)); err != nil {
-		return Settings{}, err
+		return before, after, err
 	}
 	settings := settingsOf(change.over(current).stored())
 	redriven, err := s.createMissing(ctx, q, results, settings)
 	if err != nil {
-		return Settings{}, err
+		return before, after, err
 	}
 	shards := append(q.sourceShards(), redriven)
 	var differing []meta.ShardID
@@ -170,9 +171,9 @@ func (s *Service) Configure(ctx context.Context, q Ref, change Settings) (Settin
 		}
 	}
 	if err := firstError(s.callAll(ctx, Call{Op: OpConfigure, Queue: q, Settings: settings}, differing)); err != nil {
-		return Settings{}, meta.Errorf(meta.ErrUnknown, "%s: some shards may still have the old settings; try again: %v", q, err)
+		return current, settings, meta.Errorf(meta.ErrUnknown, "%s: some shards may still have the old settings; try again: %v", q, err)
 	}
-	return settings, nil
+	return current, settings, nil
 }
 
 // Description is the state of a queue.

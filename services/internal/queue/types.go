@@ -76,6 +76,9 @@ const (
 	Off Switch = -1
 )
 
+// String implements [fmt.Stringer].
+func (s Switch) String() string { return map[Switch]string{On: "on", Off: "off"}[s] }
+
 func switchOf(on bool) Switch {
 	if on {
 		return On

@@ -100,7 +100,7 @@ func (x *exchange) admit() error {
 	if inURL {
 		x.principal = access.Bearer(x.query.token)
 	}
-	ctx, release, err := x.server.api.Admit(x.ctx, x.principal)
+	ctx, release, err := x.server.api.Admit(x.ctx, x.principal, access.OriginOf(x.r))
 	if err != nil {
 		return err
 	}

@@ -44,13 +44,15 @@ func (*AuthMode) Type() string { return "mode" }
 type Auth struct {
 	Mode          AuthMode // Empty selects the default; see [Config.AuthMode].
 	RootTokenFile string   // A file that supplies the root token.
+	AuditLog      string   // A path, "-" for standard output, or empty for the server's log.
 }
 
 func (c *Config) bindAuth(flags *pflag.FlagSet) {
 	flags.Var(&c.Auth.Mode, "auth", "whether clients need a token: required, optional (a client without a token has full access) or off (default: required with --certs-dir, otherwise off)")
 	flags.Lookup("auth").NoOptDefVal = string(AuthRequired)
 	flags.StringVar(&c.Auth.RootTokenFile, "root-token-file", "", "file that holds the root token, the same on every broker; see \"varve token generate\" (default: the first broker generates one and writes it to root-token in --data)")
-	MarkPaths(flags, "root-token-file")
+	flags.StringVar(&c.Auth.AuditLog, "audit-log", "", "file to which changes, refusals and failed logins are appended as JSON lines, or - for standard output (default: the server's log, whatever its level)")
+	MarkPaths(flags, "root-token-file", "audit-log")
 }
 
 // AuthMode returns the value of --auth, or its default.

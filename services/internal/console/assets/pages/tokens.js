@@ -79,7 +79,7 @@ function createToken() {
       { name: "name", label: "Name", half: true, hint: "Up to 32 of a-z 0-9 _ -" },
       { name: "ttl", label: "Expires in", half: true, placeholder: "90d", parse: parseDuration, hint: "If it is empty, the token expires with yours." },
       { name: "scopes", label: "Scopes", type: "textarea", required: true, placeholder: "read,append:logs/app\nconsume:jobs/*", parse: (text) => text.trim().split(/\s+/),
-        hint: "One VERBS:TARGET on each line. The verbs are read, append, consume, manage, tokens, cluster and all. A target is a namespace, a stream, a prefix with *, or * alone." },
+        hint: "One VERBS:TARGET on each line. The verbs are read, append, consume, manage, tokens, cluster, monitor and all. A target is a namespace, a stream, a prefix with *, or * alone." },
     ],
     action: "Create",
     submit: (values) => (request = call("TokenService/CreateToken", values)),
