@@ -25,6 +25,10 @@ type Options struct {
 	// never to the object store. A client that was given an https address does not send it to
 	// a broker that advertises plain HTTP.
 	Token string
+	// TokenSource replaces Token for tokens that expire, such as those of an identity provider; see
+	// [TokenFile]. It is called concurrently for each request and connection, so it should cache its
+	// result. After an error the call is tried again, unless the error matches [ErrUnauthenticated].
+	TokenSource func(context.Context) (string, error)
 	// HTTPClient replaces the package's own: some speak HTTP/2 only (cleartext for http
 	// addresses), with windows made for streaming; others HTTP/1.1, for reads that end at
 	// the tail and for the links of producers. With it, or with Connect, a producer's

@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"slices"
@@ -15,17 +16,31 @@ func checkToken(token string) error {
 	return nil
 }
 
+// token returns the token for the next request.
+func (o *Options) token(ctx context.Context) (string, error) {
+	if o.TokenSource == nil {
+		return o.Token, nil
+	}
+	token, err := o.TokenSource(ctx)
+	if err != nil {
+		return "", &Error{Retryable: !errors.Is(err, ErrUnauthenticated), Applied: AppliedNo, Err: err}
+	}
+	return token, checkToken(token)
+}
+
 // addToken adds the client's token to a request for a broker. A client that was given an https
 // address sends it in plain text only to an http address that it was also given.
-func (e *endpoint) addToken(r *http.Request) error {
-	token, seeds := e.client.options.Token, e.client.directory.seeds
-	if token == "" {
-		return nil
-	}
-	if !secure(e.base) && slices.ContainsFunc(seeds, secure) && !slices.Contains(seeds, e.base) {
-		if r.Body != nil {
+func (e *endpoint) addToken(r *http.Request) (err error) {
+	defer func() {
+		if err != nil && r.Body != nil {
 			_ = r.Body.Close() // Nothing was read from it.
 		}
+	}()
+	token, err := e.client.options.token(r.Context())
+	if err != nil || token == "" {
+		return err
+	}
+	if seeds := e.client.directory.seeds; !secure(e.base) && slices.ContainsFunc(seeds, secure) && !slices.Contains(seeds, e.base) {
 		return &Error{Retryable: true, Applied: AppliedNo, Err: errors.New(e.base + " does not use TLS, so the token is not sent there")}
 	}
 	r.Header.Set("Authorization", "Bearer "+token)

@@ -23,6 +23,7 @@ var dialing = regexp.MustCompile(`^(` +
 // mayDial lists the server's files that may use those names, each with its reason.
 var mayDial = map[string]string{
 	"services/internal/peer/dialer.go": "it is the dialer",
+	"services/internal/oidc/issuer.go": "it reaches identity providers, and no broker",
 	"services/internal/run/address.go": "it connects a UDP socket to learn a route, and sends nothing",
 }
 

@@ -85,7 +85,9 @@ var rooms = []room{
 
 	{path: "services/internal/group", may: []string{"services/internal/share", "meta", "meta/entry"}, tests: slices.Concat(served, []string{"sdk/batch", "services/internal/access", "services/internal/api", "services/internal/broker"})},
 	{path: "services/internal/table", may: []string{"services/internal/share", "meta", "meta/catalog", "sdk/batch", "services/internal/reader"}, tests: slices.Concat(served, []string{"meta/entry", "services/internal/api"})},
-	{path: "services/internal/access", may: []string{"meta", "meta/catalog"}, tests: fakes},
+	{path: "services/internal/oidc", may: []string{"meta"}, tests: slices.Concat(served, []string{"services/internal/oidc/oidctest"})},
+	{path: "services/internal/oidc/oidctest"},
+	{path: "services/internal/access", may: []string{"services/internal/oidc", "meta", "meta/catalog"}, tests: fakes},
 	{path: "services/internal/api", may: []string{"services/internal/share", "services/internal/recovery", "services/internal/budget", "services/internal/ttlcache", "services/internal/queue", "services/internal/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/access", "services/internal/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/health", "services/internal/reader", "services/internal/replica", "services/internal/snapshot", "services/internal/table"}, tests: slices.Concat(lower, served)},
 	{path: "services/internal/edge", may: []string{"services/internal/budget", "services/internal/parse", "services/internal/quota", "meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker"})},
 	{path: "services/internal/kafka", may: []string{"meta", "meta/catalog", "sdk/batch", "services/internal/access", "services/internal/api", "services/internal/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "sdk/proto/varve/v1", "services/internal/broker", "services/internal/certs", "services/internal/group", "services/internal/restore", "services/internal/quota"})},
@@ -95,7 +97,7 @@ var rooms = []room{
 
 	{path: "services/internal/backend", may: []string{"services/internal/peer", "services/internal/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "tiering/pack", "wal/vfs", "services/internal/run"}, tests: fakes},
 	{path: "services/internal/restore", may: slices.Concat(lower, recovering, []string{"sdk", "services/internal/backend", "services/internal/broker", "services/internal/record"}), tests: slices.Concat(fakes, []string{"services/internal/archive"})},
-	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/browser", "services/internal/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/kafka", "services/internal/rest", "services/internal/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
+	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/oidc", "services/internal/browser", "services/internal/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/kafka", "services/internal/rest", "services/internal/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/internal/nodetest", may: []string{"..."}},
 	{path: "services/internal/modeltest", tests: []string{"..."}},
@@ -114,7 +116,7 @@ var rooms = []room{
 	{path: "loadtest/upgrade", may: []string{"sdk/...", "infra/gotest", "infra/loopback", "infra/server", "loadtest/check", "loadtest/cluster"}},
 	{path: "loadtest/secure", tests: []string{"sdk/...", "loadtest/cluster", "loadtest/driver", "loadtest/verify"}},
 	{path: "loadtest/tour", may: []string{"infra/server", "loadtest/cluster"}},
-	{path: "loadtest/web", tests: []string{"infra/apt", "infra/server"}},
+	{path: "loadtest/web", tests: []string{"infra/apt", "infra/loopback", "infra/server"}},
 	{path: "loadtest/fsynctrace", may: []string{"sdk", "infra/apt", "infra/loopback", "loadtest/cluster"}},
 	{path: "loadtest/peers", may: []string{"infra/apt", "infra/loopback", "infra/server", "infra/store", "loadtest/driver"}, tests: []string{"loadtest/..."}},
 	{path: "loadtest/peers/internal/apache", may: []string{"infra/apt", "infra/server", "loadtest/driver", "loadtest/peers", "loadtest/peers/internal/cache", "loadtest/peers/internal/franz"}},

@@ -3,8 +3,13 @@
 package web
 
 import (
+	"os"
 	"os/exec"
+	"path/filepath"
+	"strings"
 	"testing"
+
+	"github.com/varve-io/varve/infra/loopback"
 )
 
 // TestConsoleTypes checks the console's source against the types in its JSDoc comments.
@@ -48,4 +53,16 @@ func TestConsoleIdleCluster(t *testing.T) {
 	c := startCluster(t, clusterOptions{size: 3, flags: []string{"--auto-create", "--snapshot-every=0", "--hibernate-after=3s"}})
 	run(t, p.node(t, c, "ready.js"))
 	run(t, p.node(t, c, "idle.test.js"))
+}
+
+// TestConsoleIdentityProvider signs in at a provider, which the script starts after the broker.
+func TestConsoleIdentityProvider(t *testing.T) {
+	t.Parallel()
+	p, rules := newProject(t, "console"), filepath.Join(t.TempDir(), "rules.yaml")
+	check(t, os.WriteFile(rules, []byte("[{claims: {sub: operator}, scopes: [monitor]}]"), 0o600))
+	address, err := loopback.Hold()
+	check(t, err)
+	issuer := "http://" + strings.Replace(address, "127.0.0.1", "localhost", 1) // For the browser, this is another site.
+	c := startCluster(t, clusterOptions{size: 1, secure: true, flags: []string{"--oidc-issuer", issuer, "--oidc-client-id=varve", "--oidc-rules", rules}})
+	run(t, p.node(t, c, "provider.test.js", issuer))
 }

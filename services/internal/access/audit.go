@@ -189,6 +189,8 @@ func (who *identity) attrs() []slog.Attr {
 		return []slog.Attr{none}
 	case who.kind == kindRecovery:
 		return []slog.Attr{none, slog.String("recovery_key_of", who.id)}
+	case who.kind == kindProvider:
+		return []slog.Attr{none, slog.String("user", who.caller.Name), slog.String("issuer", who.caller.Issuer()), slog.String("subject", who.caller.Subject)}
 	case who.kind == kindJWT:
 		return []slog.Attr{slog.String("token", who.id), slog.String("jwt", who.jwtID)}
 	}

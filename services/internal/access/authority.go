@@ -3,6 +3,7 @@ package access
 import (
 	"context"
 	"crypto/ed25519"
+	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/oidc"
 )
 
 // Options configure an [Authority]. Broker is required.
@@ -19,11 +21,12 @@ type Options struct {
 	Broker meta.BrokerID
 	// Optional gives a caller without a credential every right except that to manage tokens. A
 	// cluster uses it while its clients move to tokens.
-	Optional bool
-	Logger   *slog.Logger
-	Audit    slog.Handler          // Nil sends the audit lines to Logger.
-	Metrics  prometheus.Registerer // May be nil.
-	Now      func() time.Time      // The wall clock by which credentials expire.
+	Optional  bool
+	Providers *oidc.Verifier // May be nil. [Authority.Run] runs it.
+	Logger    *slog.Logger
+	Audit     slog.Handler          // Nil sends the audit lines to Logger.
+	Metrics   prometheus.Registerer // May be nil.
+	Now       func() time.Time      // The wall clock by which credentials expire.
 }
 
 // Authority checks credentials against the catalog's tokens, and issues and revokes tokens. It is
@@ -88,6 +91,9 @@ func New(o Options) *Authority {
 	}
 	if o.Metrics != nil {
 		o.Metrics.MustRegister(a.refusals, a.anonymous, a.ended, a.syncFailures, a.audit.lines)
+		if o.Providers != nil {
+			o.Metrics.MustRegister(o.Providers.Metrics())
+		}
 	}
 	return a
 }
@@ -174,10 +180,19 @@ func (a *Authority) identify(ctx context.Context, p Principal) (*identity, error
 	if s == nil {
 		return nil, meta.Errorf(meta.ErrUnavailable, "the broker is starting and cannot check tokens yet: try again")
 	}
-	if c := callOf(ctx, p); c != nil && s.check(c.who, a.opts.Now()) == nil {
-		return c.who, nil
+	if c := callOf(ctx, p); c != nil {
+		if refused := s.check(c.who, a.opts.Now()); refused == nil {
+			return c.who, nil
+		} else if refused.reason == reasonRenew {
+			return nil, refused
+		}
 	}
 	who, refused := a.lookUp(s, p.token)
+	if refused != nil {
+		if who, err := a.identifyAtProvider(ctx, p.token); !errors.Is(err, oidc.ErrOtherIssuer) {
+			return who, err
+		}
+	}
 	if refused != nil && refused.reason != reasonExpired {
 		// Another broker may have issued or enabled the token a moment ago.
 		if err := a.syncForCaller(ctx); err != nil {

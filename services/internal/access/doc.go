@@ -7,12 +7,13 @@
 //
 // # Credentials
 //
-// An [Authority] knows four kinds of credential:
+// An [Authority] knows five kinds of credential:
 //
 //   - A token has a row in the catalog with the SHA-256 of its secret. Its id is its issuer's id,
 //     a dot and a name, so the rows form a tree under the root token. A token is valid only while
 //     all its ancestors exist and are enabled.
 //   - A JWT is signed by the broker that issued it, and names the token that it depends on.
+//   - The token of an identity provider has no row. Package oidc checks it and finds its scopes.
 //   - A broker's peer credential identifies it to other brokers.
 //   - A broker's recovery key, a file in its data directory, can only replace the root token.
 //

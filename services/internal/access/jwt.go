@@ -102,16 +102,16 @@ type jwtCache struct {
 	verified map[digest]*identity
 }
 
-// verify returns the identity of a JWT that a broker of this cluster signed, or nil. The caller
-// checks the expiry and the token.
+// verify returns the identity of a JWT that a broker of this cluster signed, or that was added, or nil.
+// The caller checks the expiry and the token.
 func (cache *jwtCache) verify(s *state, text string, d digest) *identity {
-	if len(text) > maxJWTBytes || strings.Count(text, ".") != 2 {
+	if strings.Count(text, ".") != 2 {
 		return nil
 	}
 	cache.mu.RLock()
 	who := cache.verified[d]
 	cache.mu.RUnlock()
-	if who != nil {
+	if who != nil || len(text) > maxJWTBytes {
 		return who
 	}
 	var c claims
@@ -128,13 +128,17 @@ func (cache *jwtCache) verify(s *state, text string, d digest) *identity {
 		kind: kindJWT, id: c.Subject, digest: d, binding: c.Binding, jwtID: c.ID,
 		scopes: storedScopes(strings.Fields(c.Scope)), expires: meta.MicrosOf(c.ExpiresAt.Time),
 	}
+	cache.add(who)
+	return who
+}
+
+func (cache *jwtCache) add(who *identity) {
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
 	if cache.verified == nil || len(cache.verified) >= maxCachedJWTs {
 		cache.verified = map[digest]*identity{}
 	}
-	cache.verified[d] = who
-	return who
+	cache.verified[who.digest] = who
 }
 
 // IsReadOnlyJWT reports whether the credential that [Authority.Admit] checked for ctx is a JWT that

@@ -5,11 +5,13 @@ import (
 	"crypto/subtle"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/oidc"
 )
 
 // rootID is the id of the token under which all others are issued.
@@ -23,6 +25,7 @@ const (
 	kindJWT
 	kindPeer
 	kindRecovery
+	kindProvider
 )
 
 // identity is what a credential stands for. It never changes.
@@ -36,6 +39,7 @@ type identity struct {
 	row     catalog.TokenRow // Only for a token.
 	binding string           // See [bindingOf]. Only for a token or a JWT.
 	jwtID   string
+	caller  *oidc.Caller // Only for the token of an identity provider, which has no id.
 }
 
 // bindingOf returns the value by which a JWT names the secret of its token. A later token with the
@@ -47,6 +51,8 @@ func (who *identity) String() string {
 	switch who.kind {
 	case kindJWT:
 		return "the JWT of token " + who.id
+	case kindProvider:
+		return strconv.Quote(who.caller.Name)
 	case kindPeer:
 		return "broker " + who.id
 	case kindRecovery:
@@ -130,7 +136,7 @@ func (s *state) find(d digest) *identity {
 	return nil
 }
 
-// refusal is an error that matches meta.ErrUnauthenticated.
+// refusal is an error that matches meta.ErrUnauthenticated, except for [reasonRenew].
 type refusal struct {
 	reason  string // The label in the metrics.
 	message string
@@ -138,7 +144,13 @@ type refusal struct {
 }
 
 func (r *refusal) Error() string { return r.message }
-func (r *refusal) Unwrap() error { return meta.ErrUnauthenticated }
+
+func (r *refusal) Unwrap() error {
+	if r.reason == reasonRenew {
+		return meta.ErrUnavailable
+	}
+	return meta.ErrUnauthenticated
+}
 
 // The reasons for a refusal.
 const (
@@ -148,6 +160,8 @@ const (
 	reasonDisabled = "disabled"
 	reasonDenied   = "denied"
 	reasonCutOff   = "cut_off"
+	// reasonRenew ends a call when its token from an identity provider ends. Clients try again, with the next token.
+	reasonRenew = "renew"
 )
 
 func missingToken() *refusal {
@@ -160,6 +174,9 @@ func invalidToken() *refusal {
 
 // check returns nil if a credential is valid at a time.
 func (s *state) check(who *identity, now time.Time) *refusal {
+	if who.kind == kindProvider {
+		return checkCaller(who, now)
+	}
 	if who.kind == kindPeer || who.kind == kindRecovery {
 		if s.find(who.digest) == nil {
 			return invalidToken()

@@ -71,6 +71,9 @@ func (a *Authority) Run(ctx context.Context) error {
 	defer tasks.Wait()
 	// Expiry must not wait for a catalog that does not answer.
 	tasks.Go(func() { every(ctx, syncInterval, a.endInvalidCalls) })
+	if a.opts.Providers != nil {
+		tasks.Go(func() { a.opts.Providers.Run(ctx) })
+	}
 	renewed := time.Now()
 	every(ctx, syncInterval, func() {
 		due := time.Since(renewed) >= renewInterval

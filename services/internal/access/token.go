@@ -208,6 +208,9 @@ func (a *Authority) Get(ctx context.Context, p Principal, id string) (Token, err
 	if err != nil {
 		return Token{}, err
 	}
+	if caller.kind == kindProvider && id == "" {
+		return Token{ID: caller.caller.Name, Scopes: caller.scopes.strings(), Expires: caller.expires}, nil
+	}
 	found, err := a.resolve(s, caller, id)
 	if err != nil {
 		return Token{}, err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/control"
 	"github.com/varve-io/varve/services/internal/recovery"
@@ -224,7 +225,7 @@ func (s Cluster) FinalizeFeature(ctx context.Context, p access.Principal, r Fina
 	if err := s.authorizeCluster(ctx, p); err != nil {
 		return nil, err
 	}
-	if slices.Contains(catalog.KnownFeatures(), r.Feature) {
+	if _, known := catalog.KnownFeatures()[r.Feature]; known {
 		access.Changes(ctx, r.Feature)
 	}
 	before, err := s.catalog.Features(ctx)

@@ -10,7 +10,7 @@ import (
 func TestTheAuditFileSaysWhoChangedWhat(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit")
-	s := startWithTokens(t, "--audit-log", path, "--log-level", "error")
+	s := startWithTokens(t, "--audit-log", path)
 	reader := s.issue(s.root, "reader", "read:pay monitor", 0)
 	for _, step := range []struct{ token, command, want string }{
 		{s.root, "stream create pay/s --retention-age 1h", `"token":"root","object":"pay/s","outcome":"ok"`},

@@ -125,6 +125,9 @@ func contextAdd() *cobra.Command {
 				if saved.Token+saved.TokenFile != "" && server != "" && !shareAddress(saved.Server, server) && !cmd.Flags().Changed("token") && !cmd.Flags().Changed("token-file") {
 					return usage(`context %s has a token for %s: give --token or --token-file for the new address, or --token "" to remove it`, name, saved.Server)
 				}
+				if server != "" && !shareAddress(saved.Server, server) {
+					saved.Login = nil
+				}
 				if err := saveCredentials(cmd, &saved); err != nil {
 					return err
 				}
@@ -258,7 +261,7 @@ func printContexts(out io.Writer, f *profile.File, names []string, asJSON bool) 
 		for _, name := range names {
 			c := f.Contexts[name]
 			fields := map[string]any{"name": name, "server": c.Server, "description": c.Description, "current": name == f.Current}
-			if c.Token+c.TokenFile != "" {
+			if c.Token+c.TokenFile != "" || c.Login != nil {
 				fields["hasToken"] = true
 			}
 			if c.CA != "" {

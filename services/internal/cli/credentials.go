@@ -105,6 +105,9 @@ func clientOptions(cmd *cobra.Command) (sdk.Options, error) {
 		if o.Token = strings.TrimSpace(string(data)); o.Token == "" {
 			return o, usage("--token-file %s is empty", path)
 		}
+		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // A pipe can be read only once.
+			o.TokenSource = sdk.TokenFile(path)
+		}
 	}
 	if path := flagValue(cmd, "ca"); path != "" {
 		data, err := os.ReadFile(path)
@@ -122,6 +125,9 @@ func clientOptions(cmd *cobra.Command) (sdk.Options, error) {
 // connection returns the arguments of [sdk.Dial] for a command whose flags are loaded.
 func connection(cmd *cobra.Command, servers string) (string, sdk.Options, error) {
 	o, err := clientOptions(cmd)
+	if err == nil {
+		err = useLogin(cmd, &o)
+	}
 	if err != nil || servers == "" {
 		return servers, o, err
 	}

@@ -20,7 +20,7 @@ func groupCommands(root *cobra.Command) {
 		{"Stream", "stream ls rm namespace quota group queue"},
 		{"Cluster", "top cluster shard feature clock bench"},
 		{"Backup and Recovery", "snapshot backup restore left-out fsck wal segment"},
-		{other, "context version"},
+		{other, "context login logout version"},
 	} {
 		root.AddGroup(&cobra.Group{ID: group.task, Title: group.task + " Commands:"})
 		for _, cmd := range root.Commands() {

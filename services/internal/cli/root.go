@@ -69,7 +69,7 @@ object storage.`,
 		quotaCommand(), queueCommand(),
 		streamCommand(), appendCommand(), readCommand(), tailCommand(), consumeCommand(), trimCommand(), fenceCommand(),
 		groupCommand(), namespaceCommand(), shardCommand(), clusterCommand(), clockCommand(), featureCommand(), snapshotCommand(),
-		certCommand(), tokenCommand(), contextCommand(), versionCommand(),
+		certCommand(), tokenCommand(), contextCommand(), loginCommand(), logoutCommand(), versionCommand(),
 		kvCommand(), leftOutCommand(),
 		lsCommand(), rmCommand(), topCommand(),
 	)

@@ -22,7 +22,7 @@ func (n *Node) newAuthority() *access.Authority {
 		return nil
 	}
 	return access.New(access.Options{
-		Broker: meta.BrokerID(cfg.Broker), Optional: cfg.AuthMode() == run.AuthOptional,
+		Broker: meta.BrokerID(cfg.Broker), Optional: cfg.AuthMode() == run.AuthOptional, Providers: n.opts.providers,
 		Logger: n.opts.Logger, Audit: auditOutput(cfg), Metrics: n.Registry, Now: n.opts.Now,
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/control"
 	"github.com/varve-io/varve/services/internal/membership"
+	"github.com/varve-io/varve/services/internal/oidc"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
@@ -53,6 +54,8 @@ type Options struct {
 	TuneBroker  func(*broker.Options)
 
 	Hooks
+
+	providers *oidc.Verifier // Serve sets it.
 }
 
 // Transport is everything that a node asks of other brokers. See [broker.Cluster] and

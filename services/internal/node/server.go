@@ -57,6 +57,9 @@ func Serve(ctx context.Context, o Options, ready func(address string)) (err erro
 	if err := checkAccess(s.cfg); err != nil {
 		return &run.UsageError{Err: err}
 	}
+	if o.providers, err = loadProviders(s.cfg, s.log); err != nil {
+		return &run.UsageError{Err: err}
+	}
 	source, err := backend.LoadCerts(s.cfg, s.log)
 	if err != nil {
 		return err
@@ -193,6 +196,7 @@ func (s *server) handler() http.Handler {
 		mux.Handle(s.brokersOnly(s.peers.Service()))
 	}
 	console.Register(mux)
+	s.node.opts.providers.Register(mux, s.admitSignIn)
 	clients := s.edge.Handler()
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		s.calls.Add(1)

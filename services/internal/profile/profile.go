@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rogpeppe/go-internal/lockedfile"
 	"go.yaml.in/yaml/v3"
@@ -22,7 +23,16 @@ type Context struct {
 	Token       string         `yaml:"token,omitempty"`
 	TokenFile   string         `yaml:"token-file,omitempty"`
 	CA          string         `yaml:"ca,omitempty"` // the path of a PEM file
+	Login       *Login         `yaml:"login,omitempty"`
 	Other       map[string]any `yaml:",inline"`
+}
+
+// Login is a sign-in at the cluster's identity provider.
+type Login struct {
+	Token        string    `yaml:"token"`
+	RefreshToken string    `yaml:"refresh-token,omitempty"`
+	Renew        time.Time `yaml:"renew"`
+	Expires      time.Time `yaml:"expires"`
 }
 
 // File is the content of the contexts file.

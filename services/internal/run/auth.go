@@ -45,6 +45,7 @@ type Auth struct {
 	Mode          AuthMode // Empty selects the default; see [Config.AuthMode].
 	RootTokenFile string   // A file that supplies the root token.
 	AuditLog      string   // A path, "-" for standard output, or empty for the server's log.
+	OIDC          OIDC
 }
 
 func (c *Config) bindAuth(flags *pflag.FlagSet) {

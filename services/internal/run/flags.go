@@ -33,7 +33,8 @@ type topic struct {
 
 func (c *Config) topics() []topic {
 	return []topic{
-		{"Server", c.bindServer}, {"TLS", c.TLS.bind}, {"Token", c.bindAuth}, {"Write-ahead log", c.bindWAL}, {"Archive", c.bindArchive},
+		{"Server", c.bindServer}, {"TLS", c.TLS.bind}, {"Token", c.bindAuth}, {"Identity provider", c.Auth.OIDC.bind},
+		{"Write-ahead log", c.bindWAL}, {"Archive", c.bindArchive},
 		{"Browser", c.Browsers.bind}, {"Kafka", c.Kafka.bind},
 		{"Cluster", c.bindCluster}, {"Catalog", c.bindCatalog}, {"Logging", c.BindLog},
 	}

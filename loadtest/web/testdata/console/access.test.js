@@ -57,10 +57,12 @@ suite("tokens", async (scenario) => {
   const { secret } = await api("TokenService/CreateToken", { name: "narrow", scopes: ["read:access/open"] });
   await scenario("a narrow token sees only its own, and is asked for again once it is revoked", async (ui) => {
     ui.expectFailure(403, "");
-    for (const section of ["overview", "brokers", "snapshots", "tokens"]) {
+    for (const section of ["overview", "brokers", "snapshots"]) {
       await ui.open(section);
       await ui.text("Your token does not allow this");
     }
+    await ui.open("tokens");
+    await ui.text("You are signed in as root.narrow");
     await ui.open("queues");
     await ui.text("No queues");
     await ui.open("streams");

@@ -53,13 +53,14 @@ class Tab {
   constructor(page, origin) {
     this.page = page;
     this.origin = origin;
+    this.origins = [origin];
     page.on("pageerror", (error) => this.problems.push(`uncaught: ${error.stack}`));
     page.on("dialog", (dialog) => {
       this.problems.push(`a script opened a dialog: ${dialog.message()}`);
       return dialog.dismiss();
     });
     page.on("request", (request) => {
-      if (new URL(request.url()).origin !== origin) this.problems.push(`request to ${request.url()}`);
+      if (!this.origins.includes(new URL(request.url()).origin)) this.problems.push(`request to ${request.url()}`);
     });
     page.on("console", (message) => {
       const line = `${message.text()} (${message.location().url})`;
@@ -76,7 +77,7 @@ class Tab {
   }
 
   #isExpected(line) {
-    const [, status, method] = /^Failed to load resource: (.*) \(.*\/varve\.v1\.(.*)\)$/.exec(line) ?? [];
+    const [, status, method] = /^Failed to load resource: (.*) \(.*\/(?:varve\.v1\.|oidc\/)(.*)\)$/.exec(line) ?? [];
     // On a slow machine an election can make any call unavailable for a moment.
     return status && [["503", ""], ...this.#expected].some(([s, m]) => status.includes(s) && method.endsWith(m));
   }

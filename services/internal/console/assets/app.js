@@ -1,7 +1,8 @@
 // @ts-check
 // The shell: navigation, the theme, signing in, and the life of a page.
 
-import { call, hasCode, session } from "./lib/api.js";
+import { call, hasCode } from "./lib/api.js";
+import { provider, returnFromProvider, session, visitProvider } from "./lib/session.js";
 import { fill, h, svg } from "./lib/dom.js";
 import { field, InvalidField } from "./lib/form.js";
 import { enter, href } from "./lib/router.js";
@@ -65,7 +66,8 @@ function signOut() {
   return show();
 }
 
-function askForToken() {
+/** @param {unknown} [failed] The error of a sign-in at the provider. */
+function askForToken(failed) {
   if (main.querySelector(".sign-in")) return;
   const expired = session.token() !== "";
   session.signOut();
@@ -77,6 +79,10 @@ function askForToken() {
   const problem = h("div", { class: "stack" });
   const complain = (/** @type {string} */ text) => fill(problem, h("div", { class: "notice bad", role: "alert" }, text));
   if (expired) complain("The token is no longer valid. It may have expired or been revoked.");
+  if (failed) complain(describe(failed));
+  void provider().then((name) => {
+    if (name) token.before(button(`Continue with ${name}`, () => visitProvider().catch((error) => complain(describe(error))), { kind: "primary" }));
+  });
 
   async function submit(/** @type {Event} */ event) {
     event.preventDefault();
@@ -131,11 +137,11 @@ fill(document.body,
     h("a", { class: "brand", href: href("overview") }, h("img", { src: "console/icon.svg", alt: "" }), "Varve"), navigation, account),
   main,
   h("div", { id: "toasts", "aria-live": "polite" }));
-session.addEventListener("refused", askForToken);
+session.addEventListener("refused", () => askForToken());
 addEventListener("keydown", shortcut);
 addEventListener("hashchange", () => {
   main.focus({ preventScroll: true });
   scrollTo(0, 0);
   void show();
 });
-void show();
+void returnFromProvider().then(show, askForToken);

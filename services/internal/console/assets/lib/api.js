@@ -2,7 +2,7 @@
 // The client of the public Connect API. Messages are protobuf JSON: 64-bit integers are strings,
 // bytes are base64, and a field with its zero value is absent unless it is declared optional.
 
-const tokenKey = "varve.token";
+import { currentToken, session } from "./session.js";
 
 /** The failure of a call. */
 export class ApiError extends Error {
@@ -26,13 +26,6 @@ export class ApiError extends Error {
 export function hasCode(error, ...codes) {
   return error instanceof ApiError && codes.includes(error.code);
 }
-
-/** The token of this browser tab. It emits "refused" when the server asks for a valid one. */
-export const session = Object.assign(new EventTarget(), {
-  token: () => sessionStorage.getItem(tokenKey) ?? "",
-  signIn: (/** @type {string} */ token) => sessionStorage.setItem(tokenKey, token),
-  signOut: () => sessionStorage.removeItem(tokenKey),
-});
 
 /** The methods that change nothing, and the milliseconds for which they are repeated. */
 const readOnly = /\/(Get|List|Describe|Read|ClusterStatus)/;
@@ -60,7 +53,7 @@ export async function call(method, request = {}, signal) {
 
 /** @param {string} method @param {object} request @param {AbortSignal} [signal] */
 async function callOnce(method, request, signal) {
-  const token = session.token();
+  const token = await currentToken();
   /** @type {Record<string, string>} */
   const headers = { "Content-Type": "application/json", "Connect-Protocol-Version": "1" };
   if (token) headers.Authorization = `Bearer ${token}`;

@@ -1,7 +1,8 @@
 // @ts-check
 // Access tokens: the caller's own, and those issued under it.
 
-import { call, session } from "../lib/api.js";
+import { call } from "../lib/api.js";
+import { session } from "../lib/session.js";
 import { fill, h } from "../lib/dom.js";
 import { confirmDialog, formDialog, showDialog } from "../lib/form.js";
 import { parseDuration, plural } from "../lib/format.js";
@@ -18,8 +19,13 @@ export default async function ({ root, signal, reload }) {
       "Everyone who can connect has full access. To require tokens, start the brokers with:", command("varve server --auth")));
     return;
   }
-  /** @type {string} */
-  const own = (await call("TokenService/GetToken", {}, signal)).token.id;
+  /** @type {{id: string, scopes: string[]}} */
+  const { id: own, scopes } = (await call("TokenService/GetToken", {}, signal)).token;
+  if (!scopes.some((scope) => scope.split(":")[0].includes("tokens"))) {
+    fill(root, header("Tokens"), empty(`You are signed in as ${own}`, "Managing tokens needs the verb tokens. Your scopes are:",
+      h("div", { class: "lines" }, scopes.map((scope) => h("code", {}, scope)))));
+    return;
+  }
 
   async function create() {
     const created = await createToken();

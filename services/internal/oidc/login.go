@@ -1,0 +1,189 @@
+package oidc
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	gooidc "github.com/coreos/go-oidc/v3/oidc"
+	"golang.org/x/oauth2"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// The routes for signing in. None needs a token. An error is a status with a line of text.
+const (
+	ProviderPath = "/oidc/provider" // GET. The field "issuer" is absent if people cannot sign in.
+	StartPath    = "/oidc/start"    // POST a [Grant] with only its RedirectURI, for a [Start].
+	TokenPath    = "/oidc/token"    // POST a [Grant], for a [Session].
+)
+
+// maxExchanges bounds the requests to the provider that callers without a token cause at one time.
+const maxExchanges = 8
+
+// Client is Varve's registration at a provider.
+type Client struct {
+	ID, Secret string
+	Scopes     []string // Empty selects the usual ones that the provider supports.
+}
+
+// Start begins a sign-in. The caller sends the browser to URL, and checks that it returns with State.
+type Start struct {
+	URL      string `json:"url"`
+	State    string `json:"state"`
+	Verifier string `json:"verifier"`
+}
+
+// Grant is the result of a sign-in at the provider, or else the refresh token of an earlier one.
+type Grant struct {
+	RedirectURI  string `json:"redirectUri"`
+	Code         string `json:"code"`
+	Verifier     string `json:"verifier"`
+	RefreshToken string `json:"refreshToken"`
+}
+
+// Session has the token that a person presents to brokers.
+type Session struct {
+	Token        string `json:"token"`
+	RefreshToken string `json:"refreshToken"` // Empty if the provider gives none.
+	ExpiresIn    int64  `json:"expiresIn"`    // In seconds.
+	Name         string `json:"name"`
+}
+
+// login serves the routes.
+type login struct {
+	*Verifier
+	admit     func(r *http.Request, token string) error
+	exchanges chan struct{}
+}
+
+// Register adds the routes to mux. admit decides whether a new token gives access. The verifier may be nil.
+func (v *Verifier) Register(mux *http.ServeMux, admit func(r *http.Request, token string) error) {
+	l, provider := &login{v, admit, make(chan struct{}, maxExchanges)}, map[string]string{}
+	if l.enabled() {
+		provider["issuer"] = v.issuers[0].url
+	}
+	mux.HandleFunc("GET "+ProviderPath, func(w http.ResponseWriter, _ *http.Request) { respond(w, provider, nil) })
+	mux.HandleFunc("POST "+StartPath, l.handle(l.start))
+	mux.HandleFunc("POST "+TokenPath, l.handle(l.token))
+}
+
+func (l *login) enabled() bool { return l.Verifier != nil && l.opts.Client.ID != "" }
+
+func respond(w http.ResponseWriter, answer any, err error) {
+	switch {
+	case errors.Is(err, meta.ErrUnavailable):
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusBadRequest)
+	default:
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(answer) // It fails only if the client has gone.
+	}
+}
+
+func (l *login) handle(step func(*http.Request, *oauth2.Config, Grant) (any, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Minute))
+		var grant Grant
+		if json.NewDecoder(http.MaxBytesReader(w, r.Body, maxTokenBytes)).Decode(&grant) != nil {
+			respond(w, nil, errors.New("the request is not the JSON object of a sign-in"))
+			return
+		}
+		var answer any
+		config, err := l.config(r.Context(), grant.RedirectURI)
+		if err == nil {
+			answer, err = step(r, config, grant)
+		}
+		respond(w, answer, err)
+	}
+}
+
+func (l *login) config(ctx context.Context, redirect string) (*oauth2.Config, error) {
+	if !l.enabled() {
+		return nil, errors.New("this cluster has no provider to sign in at: use a token, or start the brokers with --oidc-issuer and --oidc-client-id")
+	}
+	is, client := l.issuers[0], l.opts.Client
+	if is.published.Load().keys == nil {
+		if err := is.refresh(ctx); err != nil {
+			return nil, err
+		}
+	}
+	p := is.published.Load()
+	if checkURL(p.endpoint.AuthURL) != nil {
+		return nil, errors.New("the first --oidc-issuer has no https:// page for signing in: name the provider for people first")
+	}
+	if len(client.Scopes) == 0 {
+		usual := []string{"email", "profile", "groups", gooidc.ScopeOfflineAccess}
+		client.Scopes = slices.DeleteFunc(usual, func(scope string) bool { return !slices.Contains(p.scopes, scope) })
+	}
+	if !slices.Contains(client.Scopes, gooidc.ScopeOpenID) {
+		client.Scopes = append([]string{gooidc.ScopeOpenID}, client.Scopes...)
+	}
+	return &oauth2.Config{ClientID: client.ID, ClientSecret: client.Secret, Endpoint: p.endpoint, RedirectURL: redirect, Scopes: client.Scopes}, nil
+}
+
+// nonceOf ties a token to its verifier, also at a provider that ignores PKCE.
+func nonceOf(verifier string) string { return oauth2.S256ChallengeFromVerifier("nonce " + verifier) }
+
+func (*login) start(_ *http.Request, config *oauth2.Config, _ Grant) (any, error) {
+	s := Start{State: rand.Text(), Verifier: oauth2.GenerateVerifier()}
+	s.URL = config.AuthCodeURL(s.State, oauth2.S256ChallengeOption(s.Verifier), gooidc.Nonce(nonceOf(s.Verifier)))
+	return s, nil
+}
+
+func (l *login) token(r *http.Request, config *oauth2.Config, grant Grant) (any, error) {
+	granted, err := l.exchange(r.Context(), config, grant)
+	if err != nil {
+		return nil, err
+	}
+	token, _ := granted.Extra("id_token").(string)
+	if token == "" {
+		return nil, errors.New("the provider has returned no ID token: sign in again")
+	}
+	if err := l.admit(r, token); err != nil {
+		return nil, err
+	}
+	caller, err := l.Verify(r.Context(), token, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	if grant.RefreshToken == "" && caller.nonce != nonceOf(grant.Verifier) {
+		return nil, errors.New("the code belongs to another sign-in: sign in again")
+	}
+	return Session{token, granted.RefreshToken, int64(time.Until(caller.Expires).Seconds()), caller.Name}, nil
+}
+
+func (l *login) exchange(ctx context.Context, config *oauth2.Config, grant Grant) (granted *oauth2.Token, err error) {
+	is := l.issuers[0]
+	select {
+	case l.exchanges <- struct{}{}:
+		defer func() { <-l.exchanges }()
+	case <-time.After(fetchTimeout):
+		return nil, meta.Errorf(meta.ErrUnavailable, "too many sign-ins are in progress: try again")
+	}
+	ctx = gooidc.ClientContext(ctx, is.client)
+	if grant.RefreshToken != "" {
+		granted, err = config.TokenSource(ctx, &oauth2.Token{RefreshToken: grant.RefreshToken}).Token()
+	} else {
+		granted, err = config.Exchange(ctx, grant.Code, oauth2.VerifierOption(grant.Verifier))
+	}
+	// The provider's own text is left out, because it can quote the client's secret.
+	if refusal, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
+		if status := refusal.Response.StatusCode; status < http.StatusInternalServerError && status != http.StatusTooManyRequests {
+			return nil, refuse("the provider has refused the sign-in with %.40q", refusal.ErrorCode)
+		}
+		err = errors.New(refusal.Response.Status)
+	}
+	if err != nil {
+		if ctx.Err() == nil {
+			l.opts.Logger.Warn("a sign-in has failed at the identity provider", "issuer", is.url, "error", err)
+		}
+		return nil, is.unavailable()
+	}
+	return granted, nil
+}
