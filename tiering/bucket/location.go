@@ -25,6 +25,8 @@ type Location struct {
 
 	// dir
 	Path string
+
+	KMSKey string // s3: the id, alias or ARN of the key with which the store encrypts new objects
 }
 
 // ParseLocation reads a bucket's URL. The error says which part is wrong and
@@ -99,10 +101,15 @@ func parseS3(u *url.URL) (Location, error) {
 			loc.Endpoint = strings.TrimRight(values[0], "/")
 		case "region":
 			loc.Region = values[0]
+		case "kms-key":
+			loc.KMSKey = values[0]
+			if loc.KMSKey == "" || strings.ContainsFunc(loc.KMSKey, func(r rune) bool { return r <= ' ' || r > '~' }) {
+				return Location{}, invalid("the bucket URL's option kms-key is not the id, alias or ARN of a key")
+			}
 		case "path-style":
 			style = values[0]
 		default:
-			return Location{}, invalid("the bucket URL has the unknown option %q; endpoint, region and path-style are known", name)
+			return Location{}, invalid("the bucket URL has the unknown option %q; endpoint, region, path-style and kms-key are known", name)
 		}
 	}
 	if err := checkEndpoint(loc.Endpoint); err != nil {
@@ -164,6 +171,9 @@ func (l Location) String() string {
 	}
 	if l.Region != "" {
 		query.Set("region", l.Region)
+	}
+	if l.KMSKey != "" {
+		query.Set("kms-key", l.KMSKey)
 	}
 	if l.PathStyle != (l.Endpoint != "") {
 		query.Set("path-style", strconv.FormatBool(l.PathStyle))

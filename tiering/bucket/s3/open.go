@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -20,13 +21,15 @@ import (
 
 // Bucket is a [bucket.Bucket] on S3. Make it with [Open].
 type Bucket struct {
-	loc    bucket.Location
-	opts   Options
-	client *s3.Client
-	signer *s3.PresignClient
-	creds  *aws.CredentialsCache
-	pool   *http.Transport // holds the client's connections
-	prefix string          // "" or with a slash at its end
+	loc        bucket.Location // without the KMS key, which does not say where the objects are
+	kmsKey     string
+	ignoresKey atomic.Bool
+	opts       Options
+	client     *s3.Client
+	signer     *s3.PresignClient
+	creds      *aws.CredentialsCache
+	pool       *http.Transport // holds the client's connections
+	prefix     string          // "" or with a slash at its end
 
 	dialect dialect
 
@@ -57,7 +60,8 @@ func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
 	if err := opts.validate(); err != nil {
 		return nil, err
 	}
-	b := &Bucket{loc: loc, opts: opts}
+	b := &Bucket{loc: loc, opts: opts, kmsKey: loc.KMSKey}
+	b.loc.KMSKey = ""
 	if loc.Prefix != "" {
 		b.prefix = loc.Prefix + "/"
 	}

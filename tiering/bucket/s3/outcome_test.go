@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -300,3 +301,22 @@ func TestT6_AbortOnOwnDeadline(t *testing.T) {
 type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+func TestAConflictAtCompletionRestartsTheUpload(t *testing.T) {
+	p, large := newProxy(t), payload(11<<20)
+	b := p.open(t)
+	var first atomic.Value
+	completesFirst := func(r *http.Request) bool {
+		id := r.URL.Query().Get("uploadId")
+		return query("POST", "uploadId")(r) && (first.CompareAndSwap(nil, id) || first.Load() == id)
+	}
+	p.script(on(completesFirst, -1, answer(409, "ConditionalRequestConflict")))
+	if _, err := b.Put(t.Context(), "k", bucket.Bytes(large), ifAbsent); err != nil {
+		t.Fatalf("after a conflict of the first upload: %v, want a second one", err)
+	}
+	mustHold(t, b, "k", large)
+	p.script(on(query("POST", "uploadId"), -1, answer(409, "ConditionalRequestConflict")))
+	if _, err := b.Put(t.Context(), "never", bucket.Bytes(large), ifAbsent); !errors.Is(err, bucket.ErrUnknown) {
+		t.Errorf("after only conflicts: %v, want an unknown outcome", err)
+	}
+}

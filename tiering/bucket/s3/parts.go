@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -17,7 +18,13 @@ import (
 // inFlight is how many parts of one upload are under way at once.
 const inFlight = 8
 
-var errMultipartCRC = errors.New("the store does not support CRC32C in multipart uploads")
+// maxRestarts is how often one put begins a new upload after one of these errors.
+const maxRestarts = 3
+
+var (
+	errMultipartCRC   = errors.New("the store does not support CRC32C in multipart uploads")
+	errUploadConflict = errors.New("another request changed the key during the multipart upload")
+)
 
 // stream stores a body of unknown size: in one request if it ends within the first
 // part.
@@ -94,6 +101,7 @@ func (u *upload) create(ctx context.Context) error {
 		var out *s3.CreateMultipartUploadOutput
 		err := u.b.dialect.negotiate(multipartCRC, func(use features) (err error) {
 			in := &s3.CreateMultipartUploadInput{Bucket: u.b.name(), Key: u.b.key(u.key), Metadata: u.metadata(u.opts.CRC32C)}
+			in.ServerSideEncryption, in.SSEKMSKeyId = u.b.encryption()
 			// Without a checksum of the whole object, each part is still checked.
 			if u.checked = use.has(multipartCRC) && u.b.dialect.usable(requestCRC) != 0; u.checked {
 				in.ChecksumAlgorithm, in.ChecksumType = types.ChecksumAlgorithmCrc32c, types.ChecksumTypeFullObject
@@ -219,7 +227,9 @@ func (u *upload) complete(ctx context.Context) error {
 		if err = u.judge(ctx, err); err == nil {
 			return nil
 		}
-		if v := classify(err); v.kind == errNoUpload {
+		if v := classify(err); status(v.err) == http.StatusConflict { // S3 never completes this upload.
+			return &verdict{kind: bucket.ErrUnavailable, err: fmt.Errorf("%w: %w", errUploadConflict, v.err), advice: "put the object again"}
+		} else if v.kind == errNoUpload {
 			lost := &verdict{kind: bucket.ErrUnavailable, err: v.err, advice: "the store or garbage collection aborted the multipart upload; put the object again"}
 			if !u.maybe {
 				return lost

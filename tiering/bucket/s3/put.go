@@ -30,9 +30,13 @@ func (b *Bucket) Put(ctx context.Context, key string, body bucket.Body, opts buc
 	if err := b.check("put", key); err != nil {
 		return bucket.Info{}, err
 	}
+	if b.ignoresKey.Load() {
+		return bucket.Info{}, b.fail("put", key, keyIgnored(false))
+	}
 	p := &put{b: b, key: key, opts: opts, nonce: rand.Text()}
 	info, err := p.run(ctx, body)
-	if errors.Is(err, errMultipartCRC) && (body.Size() >= 0 || body.Maker() != nil) { // It can be read again.
+	rereadable := body.Size() >= 0 || body.Maker() != nil
+	for n := 0; n < maxRestarts && rereadable && (errors.Is(err, errMultipartCRC) || errors.Is(err, errUploadConflict)); n++ {
 		info, err = p.run(ctx, body)
 	}
 	if err == nil {
@@ -157,6 +161,7 @@ func (p *put) one(ctx context.Context, body bucket.Body, crc uint32) (bucket.Inf
 func (p *put) putObject(ctx context.Context, sums *checksums, use features) (err error) {
 	body, crc := sums.body, sums.crc
 	in := &s3.PutObjectInput{Bucket: p.b.name(), Key: p.b.key(p.key), ContentLength: aws.Int64(body.Size()), Metadata: p.metadata(&crc)}
+	in.ServerSideEncryption, in.SSEKMSKeyId = p.b.encryption()
 	if in.IfNoneMatch, err = p.condition(ctx, use); err != nil {
 		return err
 	}
@@ -170,7 +175,7 @@ func (p *put) putObject(ctx context.Context, sums *checksums, use features) (err
 		return source.blame(err)
 	}
 	p.b.dialect.confirmed(out.ChecksumCRC32C)
-	return nil
+	return p.b.checkEncrypted(out.ServerSideEncryption)
 }
 
 // metadata returns the object's metadata. The checksum is nil where it is not known yet.

@@ -160,6 +160,9 @@ func answered(err error, code string) *verdict {
 	default:
 		v.sick, v.advice = true, adviceEndpoint
 	}
+	if (v.kind == bucket.ErrDenied || v.kind == bucket.ErrRefused) && concernsKMS(err) {
+		v.advice = adviceKMS
+	}
 	return v
 }
 
