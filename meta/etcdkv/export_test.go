@@ -16,3 +16,6 @@ func Refusal(dir, message string, why error) error {
 
 // OnSyncDir calls f in place of syncing a folder.
 func (o *Options) OnSyncDir(f func(path string) error) { o.syncDir = f }
+
+// InTurn runs a function in place of a rewrite of the file.
+var InTurn = (*Store).inTurn

@@ -72,11 +72,7 @@ func (s *Store) Maintain(ctx context.Context) error {
 	}
 	be.ForceCommit()
 	if alarmed || be.SizeInUse() < be.Size()/4*3 {
-		if err := s.server.Defragment(); err != nil {
-			return meta.Errorf(meta.ErrUnavailable, "catalog: defragment: %w", err)
-		}
-		// The new data file has the old one's name in memory only.
-		if err := syncNames(s.opt.Dir, s.opt.syncDir); err != nil {
+		if err := s.inTurn(ctx, s.defragment); err != nil {
 			return err
 		}
 	}

@@ -7,6 +7,7 @@ type Stats struct {
 	Bytes     int64 // the size of its data file
 	UsedBytes int64 // the part of the file that is in use, which the quota limits
 	Quota     int64 // when UsedBytes reaches it, no new keys are accepted
+	Voters    int   // the members that vote, whether they run or not
 }
 
 // Stats describes the embedded member without asking other members. It returns false if
@@ -16,8 +17,14 @@ func (s *Store) Stats() (Stats, bool) {
 		return Stats{}, false
 	}
 	leader, backend := s.server.Leader(), s.server.Backend()
+	voters := 0
+	for _, m := range s.server.Cluster().Members() {
+		if !m.IsLearner {
+			voters++
+		}
+	}
 	return Stats{
 		HasLeader: leader != 0, IsLeader: leader == s.server.MemberID(),
-		Bytes: backend.Size(), UsedBytes: backend.SizeInUse(), Quota: s.opt.Quota,
+		Bytes: backend.Size(), UsedBytes: backend.SizeInUse(), Quota: s.opt.Quota, Voters: voters,
 	}, true
 }

@@ -37,6 +37,27 @@ groups:
         annotations:
           summary: The catalog on {{ $labels.instance }} uses more than 80% of its quota.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecatalogalmostfull
+      - alert: VarveCatalogTooSmall
+        expr: max by (job, namespace) (varve_catalog_voters) < 3 and count by (job, namespace) (varve_ready) >= 3
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The catalog has fewer than three members, so one failure can stop the cluster.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecatalogtoosmall
+      - alert: VarveIdentityProviderDown
+        expr: varve_oidc_provider_up == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A broker cannot fetch the keys of an identity provider.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveidentityproviderdown
+      - alert: VarveAuditLogFailing
+        expr: increase(varve_audit_lines_total{result="diverted"}[15m]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A broker cannot write its audit log.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveauditlogfailing
       - alert: VarveShardsOffline
         expr: max by (job, namespace) (varve_shards_offline) > 0
         for: 1m

@@ -688,3 +688,67 @@ tests:
       - alertname: VarveNamespaceThrottled
         eval_time: 20m
         exp_alerts: []
+  - name: VarveCatalogTooSmall fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_catalog_voters{job="varve",instance="b1"}', values: 2x120}
+      - {series: 'varve_ready{job="varve",instance="b1"}', values: 1x120}
+      - {series: 'varve_ready{job="varve",instance="b2"}', values: 1x120}
+      - {series: 'varve_ready{job="varve",instance="b3"}', values: 1x120}
+    alert_rule_test:
+      - alertname: VarveCatalogTooSmall
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve}
+            exp_annotations:
+              summary: The catalog has fewer than three members, so one failure can stop the cluster.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecatalogtoosmall
+  - name: VarveCatalogTooSmall does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_catalog_voters{job="varve",instance="b1"}', values: 1x120}
+      - {series: 'varve_ready{job="varve",instance="b1"}', values: 1x120}
+    alert_rule_test:
+      - alertname: VarveCatalogTooSmall
+        eval_time: 20m
+        exp_alerts: []
+  - name: VarveIdentityProviderDown fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_oidc_provider_up{job="varve",instance="b1"}', values: 0x120}
+    alert_rule_test:
+      - alertname: VarveIdentityProviderDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: A broker cannot fetch the keys of an identity provider.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveidentityproviderdown
+  - name: VarveIdentityProviderDown does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_oidc_provider_up{job="varve",instance="b1"}', values: 1x17 0x100}
+    alert_rule_test:
+      - alertname: VarveIdentityProviderDown
+        eval_time: 20m
+        exp_alerts: []
+  - name: VarveAuditLogFailing fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_audit_lines_total{job="varve",instance="b1",result="diverted"}', values: 0x10 1x100}
+    alert_rule_test:
+      - alertname: VarveAuditLogFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1, result: diverted}
+            exp_annotations:
+              summary: A broker cannot write its audit log.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varveauditlogfailing
+  - name: VarveAuditLogFailing does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_audit_lines_total{job="varve",instance="b1",result="written"}', values: 0+1x120}
+    alert_rule_test:
+      - alertname: VarveAuditLogFailing
+        eval_time: 20m
+        exp_alerts: []

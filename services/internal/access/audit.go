@@ -21,6 +21,7 @@ type Origin struct {
 	Protocol     string // It stands for the call's name where that is not known.
 	Address      string
 	ForwardedFor []string // The header X-Forwarded-For, which any client can set.
+	Forwarded    bool     // Another broker says that it has admitted the caller.
 }
 
 // OriginOf returns the origin of an HTTP request.
@@ -149,8 +150,9 @@ func Audit(ctx context.Context, operation string, err error) {
 			e.object = cmp.Or(e.object, e.refused.object())
 			e.details = append(e.details, slog.String("needs", string(e.refused.Verb)))
 		}
-		if !e.change {
-			limit = c.authority.audit.refusals
+		limit = c.authority.audit.refusals
+		if e.change {
+			limit = c.authority.audit.refusedChanges
 		}
 	case err != nil:
 		outcome = "failed"
@@ -179,6 +181,11 @@ func (a *Authority) auditLogin(ctx context.Context, from Origin, err error) {
 		attrs = append(attrs, slog.String("outcome", "unauthenticated"), slog.String("reason", refused.reason))
 		a.audit.write(ctx, a.audit.logins, append(attrs, from.attrs()...))
 	}
+}
+
+// AuditSignIn logs a sign-in that has failed at an identity provider.
+func (a *Authority) AuditSignIn(ctx context.Context, from Origin) {
+	a.auditLogin(ctx, from, a.refuse(invalidToken()))
 }
 
 // attrs names a caller, who is nil if unknown.

@@ -12,15 +12,15 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Any client can cause failed logins, and any holder of a token refused reads and appends. Each of the
-// two kinds has this budget of lines.
+// Any client can cause failed logins, and any holder of a token refusals of changes and of other calls.
+// Each of the three kinds has this budget of lines.
 const auditBurst, auditPerSecond = 1000, 10
 
 // auditLog writes audit lines, whatever the level of the server's log.
 type auditLog struct {
-	out, server      slog.Handler // out may be nil.
-	logins, refusals *auditLimit
-	lines            *prometheus.CounterVec
+	out, server                      slog.Handler // out may be nil.
+	logins, refusals, refusedChanges *auditLimit
+	lines                            *prometheus.CounterVec
 }
 
 type auditLimit struct {
@@ -30,7 +30,7 @@ type auditLimit struct {
 
 func newAuditLog(o Options) auditLog {
 	limit := func() *auditLimit { return &auditLimit{budget: rate.NewLimiter(auditPerSecond, auditBurst)} }
-	l := auditLog{out: o.Audit, server: o.Logger.Handler(), logins: limit(), refusals: limit()}
+	l := auditLog{out: o.Audit, server: o.Logger.Handler(), logins: limit(), refusals: limit(), refusedChanges: limit()}
 	l.lines = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "varve_audit_lines_total",
 		Help: "Audit lines, by result: written, suppressed among too many refusals, or diverted to the server's log because --audit-log failed.",

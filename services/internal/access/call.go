@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"sync"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/oidc"
 )
 
 // call is a request or a connection in progress.
@@ -41,6 +44,9 @@ func (a *Authority) Admit(ctx context.Context, p Principal, from Origin) (_ cont
 		return context.WithValue(ctx, callKey{}, c), func() {}, nil
 	}
 	if c.who, err = a.identify(ctx, p); err != nil {
+		if from.Forwarded && errors.Is(err, oidc.ErrExpired) { // That happened on the way, or the clocks differ.
+			return nil, nil, meta.Errorf(meta.ErrUnavailable, "the token has expired: connect again with a new one")
+		}
 		a.auditLogin(ctx, from, err)
 		return nil, nil, err
 	}
@@ -83,7 +89,7 @@ func (a *Authority) endInvalidCalls() {
 	a.mu.Lock()
 	s := a.state.Load() // It is loaded under the lock, so that it is as new as any call's admission.
 	for c, checked := range a.calls {
-		if checked == s && !c.who.expired(now) {
+		if checked == s && !c.who.expired(now) && c.who.kind != kindProvider {
 			continue
 		}
 		a.calls[c] = s

@@ -32,7 +32,7 @@ func (a *Authority) identifyAtProvider(ctx context.Context, token string) (*iden
 	caller, err := a.opts.Providers.Verify(ctx, token, a.opts.Now())
 	switch {
 	case errors.Is(err, oidc.ErrExpired):
-		return nil, a.refuse(&refusal{reason: reasonExpired, message: err.Error()})
+		return nil, fmt.Errorf("%w: %w", oidc.ErrExpired, a.refuse(&refusal{reason: reasonExpired, message: `ask the provider for a new one, or run "varve login"`}))
 	case errors.Is(err, meta.ErrUnauthenticated):
 		return nil, a.refuse(&refusal{reason: reasonInvalid, message: err.Error()})
 	case err != nil:

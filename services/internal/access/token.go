@@ -11,7 +11,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 )
 
-// The limits on tokens. services/docs/tokens.md lists them.
+// The limits on tokens. services/docs/limits.md lists them.
 const (
 	maxNameLen = 32
 	// maxDepth is the number of generations below the root token. The longest id still fits the

@@ -122,6 +122,7 @@ func (s Backup) Adopt(ctx context.Context, p access.Principal, names []string, a
 		return 0, nil, err
 	}
 	defer s.save(ctx, &err, nil)
+	access.Note(ctx, "accept_loss", acceptLoss)
 	streams, lost, err := recovery.Adopt(ctx, s.catalog, s.broker.Store(), names, acceptLoss)
 	for _, loss := range lost[:min(len(lost), maxBackupItems)] {
 		losses = append(losses, loss.String())
@@ -146,7 +147,11 @@ func (s Backup) authorizeSelection(ctx context.Context, p access.Principal, name
 	if len(names) == 0 || len(names) > maxBackupItems {
 		return meta.Invalidf("the request has %d names: give 1 to %d namespaces or streams", len(names), maxBackupItems)
 	}
-	access.Changes(ctx, fmt.Sprintf("%.1000s", strings.Join(names, " ")))
+	valid := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		namespace, _, _ := strings.Cut(name, "/")
+		return meta.ValidateNamespace(namespace) != nil
+	})
+	access.Changes(ctx, fmt.Sprintf("%.1000s", strings.Join(valid, " ")))
 	return nil
 }
 

@@ -19,8 +19,16 @@ const minRatePeriod, maxRatePeriod = 100 * time.Millisecond, time.Minute
 // NamedRate is the append rate of a stream or a broker.
 type NamedRate struct {
 	Name           string
-	Records, Bytes float64 // Per second.
-	Unknown        string  // Why the rate could not be measured; empty if it is known.
+	Records, Bytes float64     // Per second.
+	Unknown        string      // Why the rate could not be measured; empty if it is known.
+	Load           *BrokerLoad // Only for a broker.
+}
+
+// BrokerLoad is a broker's read rate and its use of the disk.
+type BrokerLoad struct {
+	ReadBytes         float64 // Per second.
+	LogUsed, LogLimit int64
+	DiskFree          *uint64 // Nil if unknown.
 }
 
 // Rates is the result of a measurement.
@@ -86,7 +94,7 @@ func (s Stats) Rates(ctx context.Context, p access.Principal, r RatesRequest) (R
 }
 
 func (s Stats) localRates(ctx context.Context, period time.Duration) (out Rates, _ error) {
-	before := s.broker.QuorumLatencies()
+	before, sent, began := s.broker.QuorumLatencies(), s.broker.Sent(), time.Now()
 	streams, err := s.broker.MeasureRates(ctx, period)
 	out.Latency = s.broker.QuorumLatencies().Since(before)
 	var total broker.Rate
@@ -94,7 +102,12 @@ func (s Stats) localRates(ctx context.Context, period time.Duration) (out Rates,
 		total = total.Plus(r)
 		out.Streams = append(out.Streams, NamedRate{Name: name.String(), Records: r.Records, Bytes: r.Bytes})
 	}
-	out.Brokers = []NamedRate{{Name: string(s.self().Broker), Records: total.Records, Bytes: total.Bytes}}
+	log := s.broker.Log().Status()
+	load := &BrokerLoad{ReadBytes: float64(s.broker.Sent()-sent) / max(period, time.Since(began)).Seconds(), LogUsed: log.Used, LogLimit: log.Limit}
+	if free, err := s.opts.DiskFree(); err == nil {
+		load.DiskFree = &free
+	}
+	out.Brokers = []NamedRate{{Name: string(s.self().Broker), Records: total.Records, Bytes: total.Bytes, Load: load}}
 	return out, err
 }
 

@@ -42,6 +42,8 @@ type Options struct {
 	// BucketRequests and ListBucket are required by [Usage].
 	BucketRequests func() BucketRequests
 	ListBucket     BucketLister
+	// DiskFree returns the free bytes of the log's volume. [Stats.Rates] requires it.
+	DiskFree func() (uint64, error)
 
 	CatalogMember func() (health.CatalogMember, bool) // See health.Options.CatalogMember.
 	BucketError   func() error                        // See health.Options.Bucket.

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -72,8 +73,9 @@ func (s Stats) Get(ctx context.Context, p access.Principal, name string) (Stream
 }
 
 // List returns one page of streams with their figures, and the token of the next page. An empty
-// namespace means all namespaces, and the prefix is then compared with "namespace/name".
-func (s Stats) List(ctx context.Context, p access.Principal, r ListStreamsRequest) (_ []StreamStats, next string, err error) {
+// namespace means all namespaces, and the prefix is then compared with "namespace/name". With a part,
+// only the names that contain it are listed, and a page may be empty although more follow.
+func (s Stats) List(ctx context.Context, p access.Principal, r ListStreamsRequest, part string) (_ []StreamStats, next string, err error) {
 	if r.Namespace == "" {
 		err = s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Describe})
 	} else {
@@ -82,7 +84,7 @@ func (s Stats) List(ctx context.Context, p access.Principal, r ListStreamsReques
 	if err != nil {
 		return nil, "", err
 	}
-	rows, more, err := s.page(ctx, p, r)
+	rows, next, err := s.page(ctx, p, r, part)
 	if err != nil {
 		return nil, "", err
 	}
@@ -91,7 +93,7 @@ func (s Stats) List(ctx context.Context, p access.Principal, r ListStreamsReques
 	shards := uint32(0)
 	for _, row := range rows {
 		if shards += row.Shards; shards > maxStatsShards {
-			more = true
+			next = streams[len(streams)-1].Name.String()
 			break
 		}
 		if ns.Name != row.Name.Namespace {
@@ -101,15 +103,15 @@ func (s Stats) List(ctx context.Context, p access.Principal, r ListStreamsReques
 		}
 		streams = append(streams, s.broker.Streams().Effective(row, ns.Config))
 	}
-	if more {
-		next = streams[len(streams)-1].Name.String()
-	}
 	out, err := s.collect(ctx, p, streams)
 	return out, next, err
 }
 
+// One call of [Stats.List] examines at most this many batches of names.
+const searchBatches, searchBatch = 20, 1000
+
 // page validates a request and reads its streams from the catalog.
-func (s Stats) page(ctx context.Context, p access.Principal, r ListStreamsRequest) (_ []catalog.StreamRow, more bool, _ error) {
+func (s Stats) page(ctx context.Context, p access.Principal, r ListStreamsRequest, part string) (_ []catalog.StreamRow, next string, _ error) {
 	size, err := listSize("page size", r.PageSize)
 	if err == nil {
 		err = meta.ValidateNamePrefix("prefix", r.Prefix)
@@ -119,15 +121,45 @@ func (s Stats) page(ctx context.Context, p access.Principal, r ListStreamsReques
 		_, err = s.catalog.Namespace(ctx, r.Namespace)
 	}
 	if err != nil {
-		return nil, false, err
+		return nil, "", err
 	}
 	var after meta.StreamName
 	if r.PageToken != "" {
 		if after, err = meta.ParseStreamName(r.PageToken); err != nil {
-			return nil, false, fmt.Errorf("page token: %w", err)
+			return nil, "", fmt.Errorf("page token: %w", err)
 		}
 	}
-	return s.visibleStreams(ctx, p, r.Prefix, after, size)
+	return s.search(ctx, p, r.Prefix, strings.ToLower(part), after, size)
+}
+
+// search returns up to size streams whose names contain part. The token is the last name that it has examined.
+func (s Stats) search(ctx context.Context, p access.Principal, prefix, part string, after meta.StreamName, size int) (found []catalog.StreamRow, next string, _ error) {
+	batch := size
+	if part != "" {
+		batch = searchBatch
+	}
+	for range searchBatches {
+		rows, more, err := s.visibleStreams(ctx, p, prefix, after, batch)
+		if err != nil {
+			return nil, "", err
+		}
+		for _, row := range rows {
+			if strings.Contains(strings.ToLower(row.Name.String()), part) {
+				if len(found) == size {
+					return found, after.String(), nil
+				}
+				found = append(found, row)
+			}
+			after = row.Name
+		}
+		if !more {
+			return found, "", nil
+		}
+		if len(found) == size {
+			break
+		}
+	}
+	return found, after.String(), nil
 }
 
 // statsBatch is the shards that one broker is asked about, and where each answer goes.

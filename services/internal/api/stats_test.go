@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -127,6 +128,34 @@ func TestStatsAreListedInPagesAcrossNamespaces(t *testing.T) {
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("streams = %q, want %q", got, want)
+		}
+	})
+}
+
+func TestStreamsAreFoundByAPartOfTheName(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		want := []string{"a/Needle", "b/x-needles", "needle/a"}
+		for _, name := range want {
+			c.Create(name, 1)
+		}
+		for i := range 1100 {
+			c.Create(fmt.Sprint("b/hay-", i), 1)
+		}
+		var got []string
+		for r := (&varvev1.ListStreamStatsRequest{PageSize: 1, Contains: "neeDle"}); ; {
+			page, err := c.Nodes[0].Client.Stats.ListStreamStats(t.Context(), r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, s := range page.GetStreams() {
+				got = append(got, s.GetStream().GetName())
+			}
+			if r.PageToken = page.GetNextPageToken(); r.GetPageToken() == "" {
+				break
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("found %q, want %q", got, want)
 		}
 	})
 }

@@ -51,6 +51,12 @@ func (b *Backend) join(ctx context.Context) error {
 // joinOnce is one attempt of join. If another is worthwhile, it says what the start waits for.
 func (b *Backend) joinOnce(ctx context.Context) (waitingFor string, err error) {
 	cat, cluster, state, err := b.readCatalog(ctx)
+	if errors.Is(err, meta.ErrNotFound) && b.opts.Config.AwaitRestore {
+		if b.alone() {
+			return "", meta.Invalidf("the catalog is empty, and --await-restore is set: run `varve restore` first")
+		}
+		return "the catalog is empty: waiting for `varve restore` on one of the brokers", errRestoring
+	}
 	if errors.Is(err, meta.ErrNotFound) {
 		if err := b.createCluster(ctx); errors.Is(err, errBucketInUse) && !b.alone() {
 			return "the catalog is empty and the bucket belongs to an existing cluster: waiting for `varve restore` on one of the brokers", err

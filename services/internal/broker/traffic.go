@@ -15,7 +15,7 @@ type Traffic struct {
 	SentUnknown uint64 // Sent to readers that name no zone.
 }
 
-type traffic struct{ replicated, appended, sentFar, sentUnknown atomic.Uint64 }
+type traffic struct{ replicated, appended, sent, sentFar, sentUnknown atomic.Uint64 }
 
 // Traffic returns the broker's counts.
 func (b *Broker) Traffic() Traffic {
@@ -23,8 +23,12 @@ func (b *Broker) Traffic() Traffic {
 	return Traffic{b.registry.Self().Zone, t.replicated.Load(), t.appended.Load(), t.sentFar.Load(), t.sentUnknown.Load()}
 }
 
+// Sent returns the bytes that all readers have got.
+func (b *Broker) Sent() uint64 { return b.traffic.sent.Load() }
+
 // CountSent counts the bytes that a reader gets. Its zone may be empty.
 func (b *Broker) CountSent(zone string, bytes int) {
+	b.traffic.sent.Add(uint64(bytes))
 	if zone == "" {
 		b.traffic.sentUnknown.Add(uint64(bytes))
 	} else if !b.InZone(zone) {

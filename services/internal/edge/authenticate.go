@@ -40,7 +40,9 @@ func (s *Server) authenticate(next http.Handler) http.Handler {
 			next.ServeHTTP(w, &limited)
 			return
 		}
-		ctx, release, err := s.api.Admit(r.Context(), p, access.OriginOf(r))
+		from := access.OriginOf(r)
+		from.Forwarded = r.Header.Get(forwardedHeader) != ""
+		ctx, release, err := s.api.Admit(r.Context(), p, from)
 		if err != nil {
 			refuseCaller(w, r, err)
 			return
@@ -89,6 +91,21 @@ func Require(authority *access.Authority, verb access.Verb, next http.Handler) h
 			return
 		}
 		next.ServeHTTP(w, r)
+	})
+}
+
+// RequireAudited is [Require] for a port on which nothing else admits callers. It writes an audit line.
+func RequireAudited(authority *access.Authority, verb access.Verb, next http.Handler) http.Handler {
+	guarded := Require(authority, verb, next)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, release, err := authority.Admit(r.Context(), principalIn(r.Header), access.OriginOf(r))
+		if err != nil {
+			refuseCaller(w, r, err)
+			return
+		}
+		defer release()
+		defer access.AuditRest(ctx, r.Pattern, nil)
+		guarded.ServeHTTP(w, r.WithContext(ctx))
 	})
 }
 

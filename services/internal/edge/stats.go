@@ -37,7 +37,7 @@ func (s *statsService) GetStreamStats(ctx context.Context, r *varvev1.GetStreamS
 func (s *statsService) ListStreamStats(ctx context.Context, r *varvev1.ListStreamStatsRequest) (*varvev1.ListStreamStatsResponse, error) {
 	list, next, err := s.api.Stats.List(ctx, principalOf(ctx), api.ListStreamsRequest{
 		Namespace: r.GetNamespace(), ListRequest: api.ListRequest{Prefix: r.GetPrefix(), PageToken: r.GetPageToken(), PageSize: r.GetPageSize()},
-	})
+	}, r.GetContains())
 	if err != nil {
 		return nil, err
 	}
@@ -130,11 +130,19 @@ func rateOut(r api.NamedRate) *varvev1.Rate {
 	if r.Unknown != "" {
 		return &varvev1.Rate{Name: r.Name, UnknownReason: r.Unknown}
 	}
-	return &varvev1.Rate{Name: r.Name, RecordsPerSecond: &r.Records, BytesPerSecond: &r.Bytes}
+	out := &varvev1.Rate{Name: r.Name, RecordsPerSecond: &r.Records, BytesPerSecond: &r.Bytes}
+	if l := r.Load; l != nil {
+		out.Load = &varvev1.BrokerLoad{ReadBytesPerSecond: l.ReadBytes, LogUsedBytes: l.LogUsed, LogLimitBytes: l.LogLimit, DiskFreeBytes: l.DiskFree}
+	}
+	return out
 }
 
 func rateIn(m *varvev1.Rate) api.NamedRate {
-	return api.NamedRate{Name: m.GetName(), Records: m.GetRecordsPerSecond(), Bytes: m.GetBytesPerSecond(), Unknown: m.GetUnknownReason()}
+	out := api.NamedRate{Name: m.GetName(), Records: m.GetRecordsPerSecond(), Bytes: m.GetBytesPerSecond(), Unknown: m.GetUnknownReason()}
+	if l := m.GetLoad(); l != nil {
+		out.Load = &api.BrokerLoad{ReadBytes: l.GetReadBytesPerSecond(), LogUsed: l.GetLogUsedBytes(), LogLimit: l.GetLogLimitBytes(), DiskFree: l.DiskFreeBytes}
+	}
+	return out
 }
 
 func latencyOut(l api.Latencies) []*varvev1.LatencyRange {

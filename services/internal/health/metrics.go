@@ -141,6 +141,7 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	gauge("catalog_has_leader", "1 if the catalog has a leader that this broker can reach.", number(member.HasLeader || !embedded && !b.Condition().CutOff))
 	if embedded {
 		gauge("catalog_is_leader", "1 if this broker's member leads the catalog.", number(member.IsLeader))
+		gauge("catalog_voters", "Members of the catalog that vote, whether they run or not.", float64(member.Voters))
 		gauge("catalog_size_bytes", "Size of the catalog's data file on this broker.", float64(member.Bytes))
 		gauge("catalog_used_bytes", "Bytes of the catalog's data file that are in use.", float64(member.UsedBytes))
 		gauge("catalog_quota_bytes", "Bytes in use at which the catalog refuses new streams.", float64(member.Quota))

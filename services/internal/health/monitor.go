@@ -36,6 +36,7 @@ type Options struct {
 type CatalogMember struct {
 	HasLeader, IsLeader     bool
 	Bytes, UsedBytes, Quota int64
+	Voters                  int
 }
 
 // Monitor answers questions about health. It is safe for concurrent use.

@@ -102,7 +102,7 @@ func listenAdvice(err error) string {
 // accept begins to answer on the listeners, before the rest of the server is open: requests
 // on the first, and health checks, metrics and profiles on the second.
 // It returns the handler of the first.
-func (p *ports) accept(group *run.Group, registry *prometheus.Registry, authority *access.Authority) *edge.Startup {
+func (p *ports) accept(group *run.Group, registry *prometheus.Registry, authority *access.Authority, probe *catchUp) *edge.Startup {
 	metrics := promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 	startup := edge.NewStartup(edge.Require(authority, access.Monitor, metrics))
 	p.limit = clientLimit(p.cfg, p.logger)
@@ -112,7 +112,7 @@ func (p *ports) accept(group *run.Group, registry *prometheus.Registry, authorit
 	if len(p.listeners) > 1 {
 		mux := http.NewServeMux()
 		mux.Handle("GET /metrics", metrics)
-		mux.Handle("GET /healthz", startup)
+		mux.Handle("GET /healthz", probe.before(startup))
 		mux.Handle("GET /readyz", startup)
 		profiles := http.NewServeMux()
 		profiles.HandleFunc("/debug/pprof/", pprof.Index)
@@ -120,7 +120,7 @@ func (p *ports) accept(group *run.Group, registry *prometheus.Registry, authorit
 		profiles.HandleFunc("/debug/pprof/profile", pprof.Profile)
 		profiles.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 		profiles.HandleFunc("/debug/pprof/trace", pprof.Trace)
-		guarded := edge.Require(authority, access.Cluster, profiles)
+		guarded := edge.RequireAudited(authority, access.Cluster, profiles)
 		if !p.cfg.Insecure {
 			guarded = loopbackOnly(guarded)
 		}

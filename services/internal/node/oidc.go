@@ -66,9 +66,13 @@ func systemRootsWith(path string) (*x509.CertPool, error) {
 	return roots, err
 }
 
-// admitSignIn checks the token of a sign-in like that of any request, so a refusal reaches the audit log.
-func (s *server) admitSignIn(r *http.Request, token string) error {
-	_, release, err := s.node.Authority.Admit(r.Context(), access.Bearer(token), access.OriginOf(r))
+// signIns implements [oidc.Gate].
+type signIns struct{ authority *access.Authority }
+
+func (s signIns) Refused(r *http.Request) { s.authority.AuditSignIn(r.Context(), access.OriginOf(r)) }
+
+func (s signIns) Admit(r *http.Request, token string) error {
+	_, release, err := s.authority.Admit(r.Context(), access.Bearer(token), access.OriginOf(r))
 	if err == nil {
 		release()
 	}

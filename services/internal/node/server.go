@@ -96,7 +96,7 @@ func Serve(ctx context.Context, o Options, ready func(address string)) (err erro
 		return err
 	}
 	defer stopTracing()
-	startup := s.ports.accept(s.node.Group, s.node.Registry, s.node.Authority)
+	startup := s.ports.accept(s.node.Group, s.node.Registry, s.node.Authority, &catchUp{monitor: &s.monitor})
 	s.node.step = startup.Step
 	if err := s.node.Open(ctx, s.cfg.WithScheme(advertised)); err != nil {
 		return cmp.Or(context.Cause(ctx), err) // A signal during the start is not a failure.
@@ -159,6 +159,7 @@ func (s *server) openEdge() *api.Service {
 		Broker: n.Broker, Catalog: b.Catalog, CatalogMembers: s.catalog, Authority: n.Authority, Peers: peers, Logger: s.log, Now: n.opts.Now,
 		Versioned: b.Bucket.Versioned, BucketError: b.Bucket.Err, Rebalancing: n.rebalancing,
 		BucketRequests: func() api.BucketRequests { return api.BucketRequests(b.Bucket.Requests()) }, ListBucket: b.Bucket.List,
+		DiskFree: func() (uint64, error) { return n.opts.FS.Free(filepath.Join(s.cfg.Data, "wal")) },
 		CatalogMember: func() (health.CatalogMember, bool) {
 			stats, ok := s.catalog.Stats()
 			return health.CatalogMember(stats), ok
@@ -196,7 +197,7 @@ func (s *server) handler() http.Handler {
 		mux.Handle(s.brokersOnly(s.peers.Service()))
 	}
 	console.Register(mux)
-	s.node.opts.providers.Register(mux, s.admitSignIn)
+	s.node.opts.providers.Register(mux, signIns{s.node.Authority})
 	clients := s.edge.Handler()
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		s.calls.Add(1)

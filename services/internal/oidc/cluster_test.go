@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"net/http"
 	"strings"
 	"sync"
@@ -103,7 +104,11 @@ func TestKeysAreRotatedAndOutliveAnOutage(t *testing.T) {
 	t.Parallel()
 	c, p, _ := start(t)
 	old, unused := p.Token(nil), p.Token(claims{"jti": "2"})
-	wantRead(c, old, http.StatusOK, "")
+	c.Append(c.Shard("shop/orders", 0), "record")
+	follow, stop := iter.Pull2(c.SDK(sdk.Options{Token: old}).Read(c.Context(), "shop/orders", sdk.FromStart(), sdk.Follow()))
+	defer stop()
+	_, err, _ := follow()
+	c.Must(err)
 
 	p.Down.Store(true)
 	p.Rotate()
@@ -121,6 +126,9 @@ func TestKeysAreRotatedAndOutliveAnOutage(t *testing.T) {
 	p.Down.Store(false)
 	wantRead(c, rotated, http.StatusOK, "")
 	wantRead(c, old, http.StatusUnauthorized, "current key")
+	if _, err, _ := follow(); !errors.Is(err, sdk.ErrUnauthenticated) {
+		t.Errorf("the session of a withdrawn key ended with %v, want a refusal", err)
+	}
 
 	p.Down.Store(true)
 	c.Any().Restart(0)

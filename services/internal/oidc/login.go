@@ -11,6 +11,7 @@ import (
 
 	gooidc "github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
+	"golang.org/x/time/rate"
 
 	"github.com/varve-io/varve/meta"
 )
@@ -22,8 +23,9 @@ const (
 	TokenPath    = "/oidc/token"    // POST a [Grant], for a [Session].
 )
 
-// maxExchanges bounds the requests to the provider that callers without a token cause at one time.
-const maxExchanges = 8
+// Callers without a token cause requests to the provider, so these are limited. Codes and refresh tokens
+// each have this budget.
+const exchangeBurst, exchangesPerSecond = 100, 10
 
 // Client is Varve's registration at a provider.
 type Client struct {
@@ -54,16 +56,23 @@ type Session struct {
 	Name         string `json:"name"`
 }
 
+// Gate decides whether a sign-in gives access, and records those that do not.
+type Gate interface {
+	Admit(r *http.Request, token string) error
+	Refused(r *http.Request) // The sign-in has failed before it had a token.
+}
+
 // login serves the routes.
 type login struct {
 	*Verifier
-	admit     func(r *http.Request, token string) error
-	exchanges chan struct{}
+	gate            Gate
+	codes, renewals *rate.Limiter
 }
 
-// Register adds the routes to mux. admit decides whether a new token gives access. The verifier may be nil.
-func (v *Verifier) Register(mux *http.ServeMux, admit func(r *http.Request, token string) error) {
-	l, provider := &login{v, admit, make(chan struct{}, maxExchanges)}, map[string]string{}
+// Register adds the routes to mux. The verifier may be nil.
+func (v *Verifier) Register(mux *http.ServeMux, gate Gate) {
+	l := &login{v, gate, rate.NewLimiter(exchangesPerSecond, exchangeBurst), rate.NewLimiter(exchangesPerSecond, exchangeBurst)}
+	provider := map[string]string{}
 	if l.enabled() {
 		provider["issuer"] = v.issuers[0].url
 	}
@@ -132,12 +141,15 @@ func nonceOf(verifier string) string { return oauth2.S256ChallengeFromVerifier("
 
 func (*login) start(_ *http.Request, config *oauth2.Config, _ Grant) (any, error) {
 	s := Start{State: rand.Text(), Verifier: oauth2.GenerateVerifier()}
-	s.URL = config.AuthCodeURL(s.State, oauth2.S256ChallengeOption(s.Verifier), gooidc.Nonce(nonceOf(s.Verifier)))
+	s.URL = config.AuthCodeURL(s.State, oauth2.AccessTypeOffline, oauth2.S256ChallengeOption(s.Verifier), gooidc.Nonce(nonceOf(s.Verifier)))
 	return s, nil
 }
 
 func (l *login) token(r *http.Request, config *oauth2.Config, grant Grant) (any, error) {
 	granted, err := l.exchange(r.Context(), config, grant)
+	if errors.Is(err, meta.ErrUnauthenticated) {
+		l.gate.Refused(r)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +157,7 @@ func (l *login) token(r *http.Request, config *oauth2.Config, grant Grant) (any,
 	if token == "" {
 		return nil, errors.New("the provider has returned no ID token: sign in again")
 	}
-	if err := l.admit(r, token); err != nil {
+	if err := l.gate.Admit(r, token); err != nil {
 		return nil, err
 	}
 	caller, err := l.Verify(r.Context(), token, time.Now())
@@ -153,17 +165,18 @@ func (l *login) token(r *http.Request, config *oauth2.Config, grant Grant) (any,
 		return nil, err
 	}
 	if grant.RefreshToken == "" && caller.nonce != nonceOf(grant.Verifier) {
+		l.gate.Refused(r)
 		return nil, errors.New("the code belongs to another sign-in: sign in again")
 	}
 	return Session{token, granted.RefreshToken, int64(time.Until(caller.Expires).Seconds()), caller.Name}, nil
 }
 
 func (l *login) exchange(ctx context.Context, config *oauth2.Config, grant Grant) (granted *oauth2.Token, err error) {
-	is := l.issuers[0]
-	select {
-	case l.exchanges <- struct{}{}:
-		defer func() { <-l.exchanges }()
-	case <-time.After(fetchTimeout):
+	is, budget := l.issuers[0], l.codes
+	if grant.RefreshToken != "" {
+		budget = l.renewals
+	}
+	if !budget.Allow() {
 		return nil, meta.Errorf(meta.ErrUnavailable, "too many sign-ins are in progress: try again")
 	}
 	ctx = gooidc.ClientContext(ctx, is.client)

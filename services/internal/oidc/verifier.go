@@ -170,7 +170,7 @@ func (v *Verifier) check(ctx context.Context, c *Caller, token string, signed *j
 		SkipClientIDCheck: true, SupportedSigningAlgs: []string{signed.Signatures[0].Header.Algorithm}, Now: func() time.Time { return now },
 	}).Verify(ctx, token)
 	if _, expired := errors.AsType[*gooidc.TokenExpiredError](err); expired {
-		return refuse(`%w: ask the provider for a new one, or run "varve login"`, ErrExpired)
+		return refuse("%w", ErrExpired)
 	} else if err != nil {
 		return refuse("the token is not valid: %.200s", err)
 	}

@@ -40,6 +40,8 @@ type Config struct {
 	Objects string
 	// AdoptBucket is the code with which an operator accepts a bucket that lacks the cluster's claim.
 	AdoptBucket string
+	// AwaitRestore keeps a broker from creating a cluster in an empty bucket that a restore is about to fill.
+	AwaitRestore bool
 
 	Fsync         string        // commit or periodic
 	FsyncInterval time.Duration // of periodic

@@ -40,7 +40,7 @@ func (c *Config) validateKafka() error {
 	if err := meta.ValidateNamespace(k.Namespace); err != nil {
 		return fmt.Errorf("--kafka-namespace: %w", err)
 	}
-	if host, port := splitAddress(k.Advertise); k.Advertise != "" && (wildcard(host) || port == 0) {
+	if host, port := splitAddress(k.Advertise); k.Advertise != "" && (wildcard(host) || port == 0 || strings.Contains(host, "$")) {
 		return fmt.Errorf("--kafka-advertise %q cannot be dialled: give a host name or an address, and a port, as in broker-1.example.com:9092", k.Advertise)
 	}
 	return nil

@@ -20,6 +20,7 @@ func TestKafkaFlagsAreValidated(t *testing.T) {
 		"--kafka-advertise a:1":                                  "add --kafka-listen",
 		"--kafka-listen localhost:1 --kafka-advertise a":         "cannot be dialled",
 		"--kafka-listen localhost:1 --kafka-advertise 0.0.0.0:1": "cannot be dialled",
+		"--kafka-listen localhost:1 --kafka-advertise $(POD):1":  "cannot be dialled",
 		"--kafka-listen localhost:1 --kafka-advertise a:70000":   "cannot be dialled",
 		"--kafka-listen localhost:1 --kafka-namespace A/b":       "--kafka-namespace",
 	} {

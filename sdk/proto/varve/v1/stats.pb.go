@@ -345,7 +345,10 @@ type ListStreamStatsRequest struct {
 	// The most streams to return, up to 1000; 0 means 100. A page may be shorter.
 	PageSize uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// From the previous page; empty for the first.
-	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Only streams whose "namespace/name" has this text, in any case. One call examines a limited
+	// number of names, so a page may be empty although more follow.
+	Contains      string `protobuf:"bytes,5,opt,name=contains,proto3" json:"contains,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -404,6 +407,13 @@ func (x *ListStreamStatsRequest) GetPageSize() uint32 {
 func (x *ListStreamStatsRequest) GetPageToken() string {
 	if x != nil {
 		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListStreamStatsRequest) GetContains() string {
+	if x != nil {
+		return x.Contains
 	}
 	return ""
 }
@@ -659,6 +669,8 @@ type Rate struct {
 	BytesPerSecond *float64 `protobuf:"fixed64,3,opt,name=bytes_per_second,json=bytesPerSecond,proto3,oneof" json:"bytes_per_second,omitempty"`
 	// Why the rate could not be measured; empty if it is known.
 	UnknownReason string `protobuf:"bytes,4,opt,name=unknown_reason,json=unknownReason,proto3" json:"unknown_reason,omitempty"`
+	// Absent for a stream, and for a broker that does not report it.
+	Load          *BrokerLoad `protobuf:"bytes,5,opt,name=load,proto3" json:"load,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -721,6 +733,86 @@ func (x *Rate) GetUnknownReason() string {
 	return ""
 }
 
+func (x *Rate) GetLoad() *BrokerLoad {
+	if x != nil {
+		return x.Load
+	}
+	return nil
+}
+
+// What a broker has sent to readers during a period, and its disk at the end of it.
+type BrokerLoad struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The bytes of records sent to readers, in any protocol.
+	ReadBytesPerSecond float64 `protobuf:"fixed64,1,opt,name=read_bytes_per_second,json=readBytesPerSecond,proto3" json:"read_bytes_per_second,omitempty"`
+	// The bytes of the log's files that hold entries.
+	LogUsedBytes int64 `protobuf:"varint,2,opt,name=log_used_bytes,json=logUsedBytes,proto3" json:"log_used_bytes,omitempty"`
+	// The most that the log's files may take: the budget, as far as the disk has space for it.
+	LogLimitBytes int64 `protobuf:"varint,3,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`
+	// The free bytes of the log's volume; absent if unknown.
+	DiskFreeBytes *uint64 `protobuf:"varint,4,opt,name=disk_free_bytes,json=diskFreeBytes,proto3,oneof" json:"disk_free_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BrokerLoad) Reset() {
+	*x = BrokerLoad{}
+	mi := &file_varve_v1_stats_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BrokerLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BrokerLoad) ProtoMessage() {}
+
+func (x *BrokerLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_stats_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BrokerLoad.ProtoReflect.Descriptor instead.
+func (*BrokerLoad) Descriptor() ([]byte, []int) {
+	return file_varve_v1_stats_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *BrokerLoad) GetReadBytesPerSecond() float64 {
+	if x != nil {
+		return x.ReadBytesPerSecond
+	}
+	return 0
+}
+
+func (x *BrokerLoad) GetLogUsedBytes() int64 {
+	if x != nil {
+		return x.LogUsedBytes
+	}
+	return 0
+}
+
+func (x *BrokerLoad) GetLogLimitBytes() int64 {
+	if x != nil {
+		return x.LogLimitBytes
+	}
+	return 0
+}
+
+func (x *BrokerLoad) GetDiskFreeBytes() uint64 {
+	if x != nil && x.DiskFreeBytes != nil {
+		return *x.DiskFreeBytes
+	}
+	return 0
+}
+
 // Asks a broker for the figures of its replicas.
 type GetReplicaStatsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -732,7 +824,7 @@ type GetReplicaStatsRequest struct {
 
 func (x *GetReplicaStatsRequest) Reset() {
 	*x = GetReplicaStatsRequest{}
-	mi := &file_varve_v1_stats_proto_msgTypes[11]
+	mi := &file_varve_v1_stats_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -744,7 +836,7 @@ func (x *GetReplicaStatsRequest) String() string {
 func (*GetReplicaStatsRequest) ProtoMessage() {}
 
 func (x *GetReplicaStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stats_proto_msgTypes[11]
+	mi := &file_varve_v1_stats_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -757,7 +849,7 @@ func (x *GetReplicaStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicaStatsRequest.ProtoReflect.Descriptor instead.
 func (*GetReplicaStatsRequest) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stats_proto_rawDescGZIP(), []int{11}
+	return file_varve_v1_stats_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetReplicaStatsRequest) GetShards() []*ShardName {
@@ -778,7 +870,7 @@ type GetReplicaStatsResponse struct {
 
 func (x *GetReplicaStatsResponse) Reset() {
 	*x = GetReplicaStatsResponse{}
-	mi := &file_varve_v1_stats_proto_msgTypes[12]
+	mi := &file_varve_v1_stats_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -790,7 +882,7 @@ func (x *GetReplicaStatsResponse) String() string {
 func (*GetReplicaStatsResponse) ProtoMessage() {}
 
 func (x *GetReplicaStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_varve_v1_stats_proto_msgTypes[12]
+	mi := &file_varve_v1_stats_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -803,7 +895,7 @@ func (x *GetReplicaStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicaStatsResponse.ProtoReflect.Descriptor instead.
 func (*GetReplicaStatsResponse) Descriptor() ([]byte, []int) {
-	return file_varve_v1_stats_proto_rawDescGZIP(), []int{12}
+	return file_varve_v1_stats_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetReplicaStatsResponse) GetShards() []*ShardStats {
@@ -843,13 +935,14 @@ const file_varve_v1_stats_proto_rawDesc = "" +
 	"\x15GetStreamStatsRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\"E\n" +
 	"\x16GetStreamStatsResponse\x12+\n" +
-	"\x05stats\x18\x01 \x01(\v2\x15.varve.v1.StreamStatsR\x05stats\"\x8a\x01\n" +
+	"\x05stats\x18\x01 \x01(\v2\x15.varve.v1.StreamStatsR\x05stats\"\xa6\x01\n" +
 	"\x16ListStreamStatsRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x03 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x04 \x01(\tR\tpageToken\"r\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\x12\x1a\n" +
+	"\bcontains\x18\x05 \x01(\tR\bcontains\"r\n" +
 	"\x17ListStreamStatsResponse\x12/\n" +
 	"\astreams\x18\x01 \x03(\v2\x15.varve.v1.StreamStatsR\astreams\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"t\n" +
@@ -863,14 +956,22 @@ const file_varve_v1_stats_proto_rawDesc = "" +
 	"\alatency\x18\x03 \x03(\v2\x16.varve.v1.LatencyRangeR\alatency\"U\n" +
 	"\fLatencyRange\x12+\n" +
 	"\x03max\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x03max\x12\x18\n" +
-	"\abatches\x18\x02 \x01(\x04R\abatches\"\xcf\x01\n" +
+	"\abatches\x18\x02 \x01(\x04R\abatches\"\xf9\x01\n" +
 	"\x04Rate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
 	"\x12records_per_second\x18\x02 \x01(\x01H\x00R\x10recordsPerSecond\x88\x01\x01\x12-\n" +
 	"\x10bytes_per_second\x18\x03 \x01(\x01H\x01R\x0ebytesPerSecond\x88\x01\x01\x12%\n" +
-	"\x0eunknown_reason\x18\x04 \x01(\tR\runknownReasonB\x15\n" +
+	"\x0eunknown_reason\x18\x04 \x01(\tR\runknownReason\x12(\n" +
+	"\x04load\x18\x05 \x01(\v2\x14.varve.v1.BrokerLoadR\x04loadB\x15\n" +
 	"\x13_records_per_secondB\x13\n" +
-	"\x11_bytes_per_second\"E\n" +
+	"\x11_bytes_per_second\"\xce\x01\n" +
+	"\n" +
+	"BrokerLoad\x121\n" +
+	"\x15read_bytes_per_second\x18\x01 \x01(\x01R\x12readBytesPerSecond\x12$\n" +
+	"\x0elog_used_bytes\x18\x02 \x01(\x03R\flogUsedBytes\x12&\n" +
+	"\x0flog_limit_bytes\x18\x03 \x01(\x03R\rlogLimitBytes\x12+\n" +
+	"\x0fdisk_free_bytes\x18\x04 \x01(\x04H\x00R\rdiskFreeBytes\x88\x01\x01B\x12\n" +
+	"\x10_disk_free_bytes\"E\n" +
 	"\x16GetReplicaStatsRequest\x12+\n" +
 	"\x06shards\x18\x01 \x03(\v2\x13.varve.v1.ShardNameR\x06shards\"G\n" +
 	"\x17GetReplicaStatsResponse\x12,\n" +
@@ -893,7 +994,7 @@ func file_varve_v1_stats_proto_rawDescGZIP() []byte {
 	return file_varve_v1_stats_proto_rawDescData
 }
 
-var file_varve_v1_stats_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_varve_v1_stats_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_varve_v1_stats_proto_goTypes = []any{
 	(*Contents)(nil),                // 0: varve.v1.Contents
 	(*ShardStats)(nil),              // 1: varve.v1.ShardStats
@@ -906,41 +1007,43 @@ var file_varve_v1_stats_proto_goTypes = []any{
 	(*MeasureRatesResponse)(nil),    // 8: varve.v1.MeasureRatesResponse
 	(*LatencyRange)(nil),            // 9: varve.v1.LatencyRange
 	(*Rate)(nil),                    // 10: varve.v1.Rate
-	(*GetReplicaStatsRequest)(nil),  // 11: varve.v1.GetReplicaStatsRequest
-	(*GetReplicaStatsResponse)(nil), // 12: varve.v1.GetReplicaStatsResponse
-	(*timestamppb.Timestamp)(nil),   // 13: google.protobuf.Timestamp
-	(*Stream)(nil),                  // 14: varve.v1.Stream
-	(*durationpb.Duration)(nil),     // 15: google.protobuf.Duration
-	(*ShardName)(nil),               // 16: varve.v1.ShardName
+	(*BrokerLoad)(nil),              // 11: varve.v1.BrokerLoad
+	(*GetReplicaStatsRequest)(nil),  // 12: varve.v1.GetReplicaStatsRequest
+	(*GetReplicaStatsResponse)(nil), // 13: varve.v1.GetReplicaStatsResponse
+	(*timestamppb.Timestamp)(nil),   // 14: google.protobuf.Timestamp
+	(*Stream)(nil),                  // 15: varve.v1.Stream
+	(*durationpb.Duration)(nil),     // 16: google.protobuf.Duration
+	(*ShardName)(nil),               // 17: varve.v1.ShardName
 }
 var file_varve_v1_stats_proto_depIdxs = []int32{
-	13, // 0: varve.v1.Contents.last_append_time:type_name -> google.protobuf.Timestamp
+	14, // 0: varve.v1.Contents.last_append_time:type_name -> google.protobuf.Timestamp
 	0,  // 1: varve.v1.ShardStats.contents:type_name -> varve.v1.Contents
-	14, // 2: varve.v1.StreamStats.stream:type_name -> varve.v1.Stream
+	15, // 2: varve.v1.StreamStats.stream:type_name -> varve.v1.Stream
 	0,  // 3: varve.v1.StreamStats.contents:type_name -> varve.v1.Contents
 	1,  // 4: varve.v1.StreamStats.shards:type_name -> varve.v1.ShardStats
 	2,  // 5: varve.v1.GetStreamStatsResponse.stats:type_name -> varve.v1.StreamStats
 	2,  // 6: varve.v1.ListStreamStatsResponse.streams:type_name -> varve.v1.StreamStats
-	15, // 7: varve.v1.MeasureRatesRequest.period:type_name -> google.protobuf.Duration
+	16, // 7: varve.v1.MeasureRatesRequest.period:type_name -> google.protobuf.Duration
 	10, // 8: varve.v1.MeasureRatesResponse.streams:type_name -> varve.v1.Rate
 	10, // 9: varve.v1.MeasureRatesResponse.brokers:type_name -> varve.v1.Rate
 	9,  // 10: varve.v1.MeasureRatesResponse.latency:type_name -> varve.v1.LatencyRange
-	15, // 11: varve.v1.LatencyRange.max:type_name -> google.protobuf.Duration
-	16, // 12: varve.v1.GetReplicaStatsRequest.shards:type_name -> varve.v1.ShardName
-	1,  // 13: varve.v1.GetReplicaStatsResponse.shards:type_name -> varve.v1.ShardStats
-	3,  // 14: varve.v1.StatsService.GetStreamStats:input_type -> varve.v1.GetStreamStatsRequest
-	5,  // 15: varve.v1.StatsService.ListStreamStats:input_type -> varve.v1.ListStreamStatsRequest
-	7,  // 16: varve.v1.StatsService.MeasureRates:input_type -> varve.v1.MeasureRatesRequest
-	11, // 17: varve.v1.StatsService.GetReplicaStats:input_type -> varve.v1.GetReplicaStatsRequest
-	4,  // 18: varve.v1.StatsService.GetStreamStats:output_type -> varve.v1.GetStreamStatsResponse
-	6,  // 19: varve.v1.StatsService.ListStreamStats:output_type -> varve.v1.ListStreamStatsResponse
-	8,  // 20: varve.v1.StatsService.MeasureRates:output_type -> varve.v1.MeasureRatesResponse
-	12, // 21: varve.v1.StatsService.GetReplicaStats:output_type -> varve.v1.GetReplicaStatsResponse
-	18, // [18:22] is the sub-list for method output_type
-	14, // [14:18] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	16, // 11: varve.v1.LatencyRange.max:type_name -> google.protobuf.Duration
+	11, // 12: varve.v1.Rate.load:type_name -> varve.v1.BrokerLoad
+	17, // 13: varve.v1.GetReplicaStatsRequest.shards:type_name -> varve.v1.ShardName
+	1,  // 14: varve.v1.GetReplicaStatsResponse.shards:type_name -> varve.v1.ShardStats
+	3,  // 15: varve.v1.StatsService.GetStreamStats:input_type -> varve.v1.GetStreamStatsRequest
+	5,  // 16: varve.v1.StatsService.ListStreamStats:input_type -> varve.v1.ListStreamStatsRequest
+	7,  // 17: varve.v1.StatsService.MeasureRates:input_type -> varve.v1.MeasureRatesRequest
+	12, // 18: varve.v1.StatsService.GetReplicaStats:input_type -> varve.v1.GetReplicaStatsRequest
+	4,  // 19: varve.v1.StatsService.GetStreamStats:output_type -> varve.v1.GetStreamStatsResponse
+	6,  // 20: varve.v1.StatsService.ListStreamStats:output_type -> varve.v1.ListStreamStatsResponse
+	8,  // 21: varve.v1.StatsService.MeasureRates:output_type -> varve.v1.MeasureRatesResponse
+	13, // 22: varve.v1.StatsService.GetReplicaStats:output_type -> varve.v1.GetReplicaStatsResponse
+	19, // [19:23] is the sub-list for method output_type
+	15, // [15:19] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_stats_proto_init() }
@@ -953,13 +1056,14 @@ func file_varve_v1_stats_proto_init() {
 	file_varve_v1_stats_proto_msgTypes[0].OneofWrappers = []any{}
 	file_varve_v1_stats_proto_msgTypes[1].OneofWrappers = []any{}
 	file_varve_v1_stats_proto_msgTypes[10].OneofWrappers = []any{}
+	file_varve_v1_stats_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_stats_proto_rawDesc), len(file_varve_v1_stats_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

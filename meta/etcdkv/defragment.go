@@ -1,0 +1,60 @@
+package etcdkv
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	etcderrors "go.etcd.io/etcd/server/v3/etcdserver/errors"
+	"go.etcd.io/etcd/server/v3/lease"
+
+	"github.com/varve-io/varve/meta"
+)
+
+const (
+	// defragmentLease is the id of the lease that a member holds while it rewrites its file. Only one can
+	// create it, and etcd generates no id as low as this.
+	defragmentLease = 1
+	// The lease outlasts a rewrite at slowRewrite bytes a second by a minute.
+	slowRewrite = 8 << 20
+)
+
+// defragment rewrites the member's file. Its broker cannot use the catalog meanwhile.
+func (s *Store) defragment() error {
+	if err := s.server.Defragment(); err != nil {
+		return meta.Errorf(meta.ErrUnavailable, "catalog: defragment: %w", err)
+	}
+	// The new data file has the old one's name in memory only.
+	return syncNames(s.opt.Dir, s.opt.syncDir)
+}
+
+// inTurn runs a rewrite while no other member does.
+func (s *Store) inTurn(ctx context.Context, rewrite func() error) error {
+	for {
+		_, err := s.server.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: defragmentLease, TTL: 60 + s.server.Backend().SizeInUse()/slowRewrite})
+		switch {
+		case err == nil:
+			defer s.endTurn()
+			return rewrite()
+		case errors.Is(err, etcderrors.ErrNoSpace): // No member accepts writes until all have made space.
+			return rewrite()
+		case !errors.Is(err, lease.ErrLeaseExists):
+			return translate(err, meta.ErrUnavailable)
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return meta.Errorf(meta.ErrUnavailable, "catalog: another member is defragmenting, so this one does that later")
+		}
+	}
+}
+
+// endTurn releases the lease once the member has caught up. After a failure the lease expires.
+func (s *Store) endTurn() {
+	ctx, cancel := context.WithTimeout(s.ctx, time.Minute)
+	defer cancel()
+	if _, _, _, err := s.Get(ctx, "level"); err == nil {
+		_, _ = s.server.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: defragmentLease})
+	}
+}
