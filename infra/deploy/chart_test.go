@@ -37,7 +37,7 @@ func testVariants(t *testing.T, api *apiServer) {
 	for namespace, values := range map[string]string{
 		"defaults": `{}`,
 		"single":   `{"replicas": 1, "catalog": {"members": 1}, "insecure": true, "antiAffinity": "preferred", "zones": {"source": "none"}, "podDisruptionBudget": {"enabled": false}}`,
-		"issuer":   `{"tls": {"certManager": {"enabled": true, "issuerRef": {"name": "company", "kind": "ClusterIssuer"}, "dnsNames": ["varve.example.com"]}}}`,
+		"issuer":   `{"tls": {"caSecretName": "cas", "certManager": {"enabled": true, "issuerRef": {"name": "company", "kind": "ClusterIssuer"}, "dnsNames": ["varve.example.com"]}}}`,
 		"everything": `{"replicas": 7, "catalog": {"members": 5}, "image": {"tag": "1.10", "pullSecrets": ["registry"]}, "auth": {"generate": true},
 			"tls": {"certManager": {"enabled": true}, "clientSecretName": "public"}, "serviceMonitor": {"enabled": true, "labels": {"release": "a"}},
 			"config": {"wal-budget": "4GiB"}, "extraEnv": [{"name": "A", "value": "b"}], "extraVolumes": [{"name": "ca", "configMap": {"name": "ca"}}],
@@ -45,6 +45,7 @@ func testVariants(t *testing.T, api *apiServer) {
 			"zones": {"source": "node", "whenUnsatisfiable": "DoNotSchedule"}, "tolerations": [{"operator": "Exists"}], "podLabels": {"a": "b"},
 			"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "a", "operator": "Exists"}]}]}},
 			"kafka": {"enabled": true, "advertise": "$(POD_NAME).example.com:443"},
+			"networkPolicy": {"enabled": true, "clients": [{"ipBlock": {"cidr": "10.0.0.0/8"}}]}, "catchUpSeconds": 0,
 			"podAnnotations": {"a": "b"}, "service": {"type": "LoadBalancer", "annotations": {"a": "b"}}, "serviceAccount": {"name": "other", "annotations": {"a": "b"}}}`,
 	} {
 		api.createNamespace(t, namespace)
@@ -55,6 +56,7 @@ func testVariants(t *testing.T, api *apiServer) {
 	for _, path := range []string{
 		"/apis/policy/v1/namespaces/defaults/poddisruptionbudgets/varve",
 		"/apis/cert-manager.io/v1/namespaces/everything/certificates/varve",
+		"/apis/networking.k8s.io/v1/namespaces/everything/networkpolicies/varve",
 		"/apis/monitoring.coreos.com/v1/namespaces/everything/servicemonitors/varve",
 	} {
 		check(t, api.call(http.MethodGet, path, nil, nil))

@@ -37,8 +37,12 @@ tls:
     # Further names by which clients reach the brokers.
     dnsNames: []
     duration: 2160h
-  # An optional Secret with tls.crt and tls.key that clients are shown instead.
+  # An optional Secret with tls.crt and tls.key that clients are shown instead. It must cover kafka.advertise.
+  # In a pod, varve then needs a --server and a --ca that fit it.
   clientSecretName: ""
+  # An optional Secret whose ca.crt the brokers trust, in place of the one beside their certificate. It can hold
+  # both CAs while one replaces the other.
+  caSecretName: ""
 
 auth:
   # A Secret whose key "token" holds the root token. The default is NAME-root-token.
@@ -92,7 +96,9 @@ priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
 
-# How long a restarted broker must be ready before a rolling update stops the next one.
+# The longest time for which a started broker stays unready while its replicas catch up.
+catchUpSeconds: 600
+# A further pause before a rolling update stops the next broker. Some releases of Kubernetes ignore it.
 minReadySeconds: 30
 # This must be longer than the server's shutdown-timeout, which is 30s.
 terminationGracePeriodSeconds: 60
@@ -108,6 +114,15 @@ podSecurityContext:
 
 podDisruptionBudget:
   enabled: true
+
+networkPolicy:
+  # Close the catalog's ports to everything but the brokers. Policies add up, so if the namespace
+  # denies traffic by default, an empty list below opens its ports. If it denies outgoing traffic too,
+  # allow DNS, the other brokers and the bucket yourself.
+  enabled: false
+  # Who may connect, as in the "from" of a NetworkPolicy. An empty list allows everyone.
+  clients: []
+  monitoring: []
 
 service:
   type: ClusterIP

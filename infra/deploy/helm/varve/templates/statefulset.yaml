@@ -109,8 +109,9 @@ spec:
             - {name: kafka, containerPort: 9092}
             {{- end }}
           # A start may wait for the other brokers for as long as --catalog-wait, and then recover a large log.
+          # Until its replicas have caught up, the pod is not ready, which holds back updates and evictions.
           startupProbe:
-            httpGet: {path: /healthz, port: admin}
+            httpGet: {path: "/healthz?catch-up={{ dig "catchUpSeconds" 600 .Values.AsMap }}s", port: admin}
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 1440
@@ -153,7 +154,19 @@ spec:
             name: {{ include "varve.name" . }}
         {{- if not .Values.insecure }}
         - name: certs
+          {{- if .Values.tls.caSecretName }}
+          projected:
+            defaultMode: 288
+            sources:
+              - secret:
+                  name: {{ include "varve.tlsSecret" . | quote }}
+                  items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+              - secret:
+                  name: {{ quote .Values.tls.caSecretName }}
+                  items: [{key: ca.crt, path: ca.crt}]
+          {{- else }}
           secret: {secretName: {{ include "varve.tlsSecret" . | quote }}, defaultMode: 288}
+          {{- end }}
         - name: token
           secret: {secretName: {{ include "varve.tokenSecret" . | quote }}, defaultMode: 288}
         {{- with .Values.tls.clientSecretName }}
