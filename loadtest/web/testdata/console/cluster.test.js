@@ -12,11 +12,25 @@ suite("cluster", async (scenario) => {
     await ui.fact("Brokers running", "3 of 3");
     await ui.fact("Last verified snapshot", "None");
     assert.equal(await ui.role("region", "Remaining steps after the restore").count(), 0, "a new cluster has no steps");
-    await ui.text("a month, at Amazon S3 Standard prices");
+    await ui.text("a month for storage alone, at Amazon S3 Standard prices");
+    await ui.rows("Bucket cost", ["Item"], [["Storage"]]);
     await eventually(async () => {
       await append(stream, ["traffic"]);
       assert.ok((await ui.readTable("Busiest streams", ["Stream"])).flat().includes(stream), `${stream} is among the busiest streams`);
     });
+    await eventually(async () => {
+      await api("StreamService/Read", { stream, fromStart: true });
+      const rows = await ui.readTable("Load and disks", ["Read/s", "Log in use", "Disk free"]);
+      assert.ok(rows.some(([read]) => read !== "0 B"), "a broker has served reads");
+      for (const [, log, free] of rows) assert.match(`${log}, ${free}`, /B of .*iB, .*iB$/);
+    });
+  });
+
+  await scenario("requests are projected once they were counted for an hour", async (ui) => {
+    const json = { brokers: [{ broker: "b1", period: "3600s", puts: "1000" }] };
+    await ui.page.route("**/varve.v1.UsageService/GetBucketRequests", (route) => route.fulfill({ json }));
+    await ui.open("overview");
+    await ui.text("$3.60 a month, at Amazon S3 Standard prices");
   });
 
   await scenario("the overview shows the steps after a restore, and the age of the backup", async (ui) => {

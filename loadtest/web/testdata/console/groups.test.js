@@ -17,6 +17,12 @@ suite("groups", async (scenario) => {
     await append(stream, ["g", "h"]);
     await ui.fact("Lag", "6");
 
+    ui.expectFailure(400, "CommitPositions");
+    await ui.click("Reset position");
+    await ui.submit("Reset");
+    await ui.role("alert").filter({ hasText: "member" }).waitFor();
+    await ui.finish("Cancel");
+
     ui.expectFailure(400, "DeleteGroup");
     await ui.click("Delete group");
     await ui.submit("Delete");
@@ -46,5 +52,16 @@ suite("groups", async (scenario) => {
     await ui.rows("Groups", ["Group", "State", "Lag"], [["groups/reader", "No members", "2"]]);
     await ui.click("groups/reader", "link");
     await ui.rows("Positions", ["Shard", "Position"], [["0", "–"], ["1", "1"]]);
+
+    const resets = [["The end", {}, "3"], ["The oldest record", {}, "0"], ["An offset", { Shard: "1", Offset: "2" }, "2"], ["A time", { Time: "2001-01-01T00:00" }, "0"]];
+    for (const [label, values, position] of resets) {
+      await ui.click("Reset position");
+      await ui.field("Move to").selectOption({ label });
+      await ui.finish("Reset", values);
+      await ui.rows("Positions", ["Position"], [["0"], [position]]);
+    }
+    await ui.click("Reset position");
+    await ui.submit("Reset", { Offset: "1" });
+    await ui.text("Clear the offset");
   });
 });

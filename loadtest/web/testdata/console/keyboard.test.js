@@ -19,7 +19,7 @@ suite("keyboard", async (scenario) => {
     await ui.open("tables");
     await ui.heading("Tables");
     await activate(ui, "Streams", "link");
-    await ui.field("Search by prefix").waitFor();
+    await ui.field("Search by name").waitFor();
     await ui.page.keyboard.press("/");
     await ui.page.keyboard.insertText(stream);
     await ui.rows("Streams", ["Name"], [[stream]]);

@@ -53,6 +53,25 @@ suite("records", async (scenario) => {
     await ui.rows("Records", ["Offset"], [["42"]]);
   });
 
+  await scenario("a search covers the whole stream, shows its progress, and can name a JSON field", async (ui) => {
+    const stream = "records/searched";
+    await createStream(stream, { records: ['{"user":[{"id":12345678901234567891}]}', '{"user":{"id":12345678901234567892}}', "12345678901234567891", "null"] });
+    for (let i = 0; i < 23; i++) await append(stream, Array(1000).fill("{}"));
+    let release;
+    const held = new Promise((resolve) => (release = resolve));
+    await ui.page.route("**/varve.v1.StreamService/Read", async (route) => {
+      if (route.request().postDataJSON().offset === "0") await held;
+      await route.continue();
+    });
+    await ui.open("streams", { stream, field: "user.id", filter: "12345678901234567891" });
+    await ui.text("Searched 20,000 records, and found 0");
+    release();
+    await ui.rows("Records", ["Offset"], [["0"]]);
+    await ui.field("Filter").fill("");
+    await ui.click("Read");
+    await ui.rows("Records", ["Offset"], [["1"], ["0"]]);
+  });
+
   await scenario("pages hold each record of three shards once, in both directions", async (ui) => {
     const stream = "records/merged";
     await createStream(stream, { shards: 3 });

@@ -44,9 +44,9 @@ suite("streams", async (scenario) => {
     await ui.rows("Streams", ["Name"], names.slice(0, 25).map((name) => [name]));
     await ui.click("Next");
     await ui.rows("Streams", ["Name"], [[names[25]], [names[26]]]);
-    await ui.field("Search by prefix").fill("s-13");
+    await ui.field("Search by name").fill("GING/s-13");
     await ui.rows("Streams", ["Name"], [[names[13]]]);
-    await ui.field("Search by prefix").fill(hostile.markup);
+    await ui.field("Search by name").fill(hostile.markup);
     await ui.text("No stream matches");
   });
 

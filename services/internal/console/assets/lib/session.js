@@ -24,7 +24,8 @@ function stored(key) {
 /** @param {string} route @param {object} grant */
 async function post(route, grant) {
   const body = JSON.stringify({ ...grant, redirectUri: location.origin + location.pathname });
-  const response = await fetch(`oidc/${route}`, { method: "POST", headers: { "Content-Type": "application/json" }, body, redirect: "error" });
+  const response = await fetch(`oidc/${route}`, { method: "POST", headers: { "Content-Type": "application/json" }, body, redirect: "error",
+    signal: AbortSignal.timeout(30_000) });
   if (!response.ok) throw new Error((await response.text()).trim().slice(0, 300));
   return response.json();
 }

@@ -48,7 +48,7 @@ export function pagedTable(signal, { label, columns, fetch, none, every }) {
   const element = load(signal, async () => {
     const shown = tokens.length;
     let { rows, next } = await fetch(tokens[shown - 1]);
-    // A page is empty if the caller's token may see none of its rows.
+    // A page is empty if the caller's token may see none of its rows, or a search has found none yet.
     while (!rows?.length && next) ({ rows, next } = await fetch(next));
     const turn = async (/** @type {string | undefined} */ token) => {
       tokens.splice(token ? shown : shown - 1, Infinity, ...(token ? [token] : []));

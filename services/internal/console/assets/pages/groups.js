@@ -10,6 +10,7 @@ import { namespaceOf, readersOf, total } from "../lib/progress.js";
 import { go, href, remember } from "../lib/router.js";
 import { pagedTable, table } from "../lib/table.js";
 import { badge, button, card, command, empty, figures, header, load, notice, toast, when } from "../lib/ui.js";
+import { resetGroup } from "./group-reset.js";
 
 /** @typedef {import("../lib/router.js").Page} Page */
 
@@ -110,22 +111,29 @@ function streamLinks(streams) {
 
 /** @param {Page} page @param {string} name @param {string | null} stream */
 function showGroup({ root, signal }, name, stream) {
+  const body = load(signal, async () => {
+    const group = await describeGroup(name, stream, signal);
+    const unread = group.shards.filter((/** @type {any} */ s) => s.error);
+    return [
+      unread.length > 0 && notice("warn", `The lag is unknown in ${plural(unread.length, "shard")}: ${unread[0].error}`),
+      figures([["Lag", lag(group), "records to process"], ["Members", group.members.length, state(group)],
+        ["Shards", count(group.shards.length), `in ${plural(group.streams.length, "stream")}`], ["Generation", count(group.generation ?? 0)]]),
+      card("Members", membersTable(group)),
+      card("Positions", positionsTable(group)),
+    ];
+  }, { every });
+
+  async function reset() {
+    const streams = stream ? [stream] : (await describeGroup(name, stream, signal)).streams;
+    if (await resetGroup(name, streams)) await body.refresh();
+  }
+
   fill(root,
     header(name, {
       parent: stream ? [`Groups of ${stream}`, href("groups", { stream })] : ["Groups", href("groups")],
-      actions: button("Delete group", () => deleteGroup(name, stream), { kind: "danger" }),
+      actions: [button("Reset position", reset), button("Delete group", () => deleteGroup(name, stream), { kind: "danger" })],
     }),
-    load(signal, async () => {
-      const group = await describeGroup(name, stream, signal);
-      const unread = group.shards.filter((/** @type {any} */ s) => s.error);
-      return [
-        unread.length > 0 && notice("warn", `The lag is unknown in ${plural(unread.length, "shard")}: ${unread[0].error}`),
-        figures([["Lag", lag(group), "records to process"], ["Members", group.members.length, state(group)],
-          ["Shards", count(group.shards.length), `in ${plural(group.streams.length, "stream")}`], ["Generation", count(group.generation ?? 0)]]),
-        card("Members", membersTable(group)),
-        card("Positions", positionsTable(group)),
-      ];
-    }, { every }));
+    body);
 }
 
 /** @param {any} group */

@@ -46,25 +46,26 @@ export function cost(signal) {
     const { brokers } = await call("UsageService/GetBucketRequests", {}, signal);
     const counted = brokers.filter((b) => seconds(b.period) > 0);
     const shortest = Math.min(...counted.map((b) => seconds(b.period)));
+    const projected = counted.length > 0 && shortest >= representative;
     const prices = savedPrices();
     const rows = [
       { label: "Storage", amount: `${stored.next ? "over " : ""}${size(stored.bytes)}`, cost: (stored.bytes / 2 ** 30) * (prices.storage ?? storagePrice) },
-      ...requestKinds.map((kind) => {
+      ...(projected ? requestKinds : []).map((kind) => {
         const perMonth = counted.flatMap((b) => kind.counters.map((c) => (Number(b[c] ?? 0) * month) / seconds(b.period))).reduce((a, b) => a + b, 0);
         return { label: `${kind.label} requests`, amount: compact(Math.round(perMonth)), cost: (perMonth / 1000) * (prices[kind.name] ?? kind.price) };
       }),
     ];
     return [
       h("p", {}, h("strong", { class: "total" }, money(rows.reduce((total, r) => total + r.cost, 0))),
-        h("span", { class: "muted" }, ` a month, at ${Object.keys(prices).length > 0 ? "your" : "Amazon S3 Standard"} prices`)),
+        h("span", { class: "muted" }, ` a month${projected ? "" : " for storage alone"}, at ${Object.keys(prices).length > 0 ? "your" : "Amazon S3 Standard"} prices`)),
       table("Bucket cost", [
         { title: "Item", cell: (r) => r.label },
         { title: "A month", numeric: true, cell: (r) => r.amount },
         { title: "Cost", numeric: true, cell: (r) => money(r.cost) },
       ], rows),
       h("p", { class: "note" },
-        `Projected from the requests since each broker started (${duration(shortest)} or more ago), without data transfer. `,
-        shortest < representative && "So short a time may not be representative. ",
+        projected ? `Projected from the requests since each broker started (${duration(shortest)} or more ago), without data transfer. `
+        : "The cost of requests is shown once every broker has run for an hour. ",
         brokers.map((b) => b.unknownReason && `Broker ${b.broker} did not report. `),
         stored.next && [`Only the first ${plural(stored.objects, "object")} are counted. `, button("Count the rest", measureRest, { kind: "small" })]),
     ];

@@ -18,7 +18,7 @@ export function namespaces({ root, params, signal, reload }) {
 
   /** @type {import("../../lib/table.js").Column<Namespace>[]} */
   const columns = [
-    { title: "Name", cell: (n) => h("a", { href: href("streams", { q: `${n.name}/` }) }, n.name) },
+    { title: "Name", cell: (n) => h("a", { href: href("streams", { q: `^${n.name}/` }) }, n.name) },
     { title: "Creates streams", optional: true, cell: ({ settings: s }) => [s?.createOnAppend && "on append", s?.createOnRead && "on read"].filter(Boolean).join(", ") || "no" },
     { title: "Default shards", numeric: true, optional: true, cell: (n) => n.settings?.defaultShards || 1 },
     { title: "Default retention", optional: true, cell: (n) => retention(n.settings?.streams) },

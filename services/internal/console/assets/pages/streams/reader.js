@@ -10,10 +10,10 @@ import { call } from "../../lib/api.js";
 /** @typedef {Map<number, bigint>} Position A place between two records of each shard: the offset that follows it. */
 /** @typedef {{stream: import("./stats.js").Stream, signal: AbortSignal}} Source */
 
-const pageSize = 50;
+export const pageSize = 50;
 const maxChunk = 1000;
 const maxSearched = 20000;
-const maxPageWeight = 16 << 20;
+export const maxPageWeight = 16 << 20;
 
 /**
  * Returns the position of the first record that was appended at or after a time.
@@ -67,7 +67,7 @@ export async function readPage(source, ranges, from, direction, matches) {
     end.set(record.shard, newer ? record.offset + 1n : record.offset);
     best.head = (await best.rest.next()).value;
   }
-  return { records, searched, start, end, more: cursors.some((c) => c.head) };
+  return { records, kept, searched, start, end, more: cursors.some((c) => c.head) };
 }
 
 /**

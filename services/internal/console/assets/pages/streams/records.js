@@ -1,7 +1,6 @@
 // @ts-check
 // Browses and follows the records of a stream. The location holds the whole query.
 
-import { decode } from "../../lib/bytes.js";
 import { fill, h } from "../../lib/dom.js";
 import { field, InvalidField } from "../../lib/form.js";
 import { count, parseCount, plural, time } from "../../lib/format.js";
@@ -10,13 +9,14 @@ import { button, command, describe, empty, failure, isAbort, loading, notice, pa
 import { appendRecord, shardOptions } from "./append.js";
 import { readPage, seek } from "./reader.js";
 import { recordTable } from "./rows.js";
+import { matcher, searchPage } from "./search.js";
 import { refreshStats } from "./stats.js";
 
 /** @typedef {import("./stats.js").Stats} Stats */
 /** @typedef {import("./reader.js").Position} Position */
 /** @typedef {import("./reader.js").Range} Range */
 /** @typedef {import("./reader.js").StoredRecord} StoredRecord */
-/** @typedef {{shard?: string, from?: "oldest", offset?: string, time?: string, filter?: string}} Query Without a start, it asks for the newest records. */
+/** @typedef {{shard?: string, from?: "oldest", offset?: string, time?: string, filter?: string, field?: string}} Query Without a start, it asks for the newest records. */
 
 const followInterval = 1000;
 const followRows = 100;
@@ -75,7 +75,8 @@ function queryForm(stream, params, submit) {
     parse: (t) => new Date(given && time(Date.parse(t)) === time(given) ? given : t).toISOString() });
   const options = shardOptions(stream);
   const shard = field({ name: "shard", label: "Shard", type: "select", options: [["", "All shards"], ...options], value: options.find(([n]) => n === params.get("shard"))?.[0] });
-  const filter = field({ name: "filter", label: "Filter", placeholder: "Text in key, value or headers", value: params.get("filter") ?? "" });
+  const filter = field({ name: "filter", label: "Filter", placeholder: "Any text, or the JSON field's value", value: params.get("filter") ?? "" });
+  const path = field({ name: "field", label: "JSON field", placeholder: "such as user.id", value: params.get("field") ?? "" });
   shard.hidden = stream.shards === 1;
   filter.classList.add("grow");
 
@@ -93,6 +94,7 @@ function queryForm(stream, params, submit) {
         offset: offset.hidden ? undefined : offset.read(),
         time: at.hidden ? undefined : at.read(),
         filter: filter.read(),
+        field: path.read(),
       };
     } catch (error) {
       if (error instanceof InvalidField) return undefined;
@@ -110,7 +112,7 @@ function queryForm(stream, params, submit) {
   const element = h("form", { class: "toolbar", novalidate: true, "aria-label": "Query", onsubmit(event) {
     event.preventDefault();
     submit();
-  } }, start, offset, at, shard, filter, h("button", { type: "submit" }, "Read"));
+  } }, start, offset, at, shard, path, filter, h("button", { type: "submit" }, "Read"));
   return { element, read, shard: () => shard.control.value, newest() {
     start.control.value = "newest";
     arrange();
@@ -148,7 +150,8 @@ async function browse(view, turn) {
     const { offset } = query;
     const direction = turn?.direction ?? (newestFirst ? "older" : "newer");
     const from = turn?.from ?? (query.time ? await seek(view, ranges, query.time) : new Map(offset ? ranges.map((r) => [r.shard, BigInt(offset)]) : []));
-    const page = await readPage(view, ranges, from, direction, matcher(query.filter));
+    const searching = query.filter || query.field;
+    const page = await (searching ? searchPage : readPage)(view, ranges, from, direction, matcher(query));
     signal.throwIfAborted();
 
     const pageButton = (/** @type {"older" | "newer"} */ to) => {
@@ -162,7 +165,7 @@ async function browse(view, turn) {
     const stored = ranges.some((r) => r.next > r.first);
     fill(results, warning,
       stored && h("nav", { class: "pager", "aria-label": "Pages of Records" },
-        h("span", { class: "muted", role: "status" }, query.filter ? `${count(rows.length)} of ${plural(page.searched, "record")} searched, ${order}` : `${plural(rows.length, "record")}, ${order}`), buttons),
+        h("span", { class: "muted", role: "status" }, searching ? `${count(rows.length)} of ${plural(page.searched, "record")} searched, ${order}` : `${plural(rows.length, "record")}, ${order}`), buttons),
       rows.length > 0 ? recordTable(stream, rows)
       : !stored ? empty("No records yet", "Append one here, or from a terminal:", command(`echo hello | varve append ${stream.name}`))
       : page.searched > 0 ? empty("No record matches", page.more && `The search has stopped here. Choose ${direction === "older" ? "Older" : "Newer"} to continue it.`)
@@ -197,7 +200,7 @@ async function follow(view) {
       const from = seen.get(r.shard) ?? 0n;
       return from > r.first && from <= r.next ? { ...r, first: from } : r;
     });
-    const page = await readPage(view, fresh, new Map(), "older", matcher(query.filter));
+    const page = await readPage(view, fresh, new Map(), "older", matcher(query));
     signal.throwIfAborted();
     fill(trouble, warning);
     if (inUse()) return;
@@ -219,13 +222,4 @@ async function follow(view) {
   } catch (error) {
     if (!isAbort(error)) throw error;
   }
-}
-
-/** Returns a test for a text in any part of a record, ignoring case. @param {string | undefined} filter */
-function matcher(filter) {
-  if (!filter) return () => true;
-  const wanted = filter.toLowerCase();
-  const decoder = new TextDecoder();
-  const has = (/** @type {string | undefined} */ base64) => decoder.decode(decode(base64 ?? "")).toLowerCase().includes(wanted);
-  return (/** @type {StoredRecord} */ r) => has(r.key) || has(r.value) || (r.headers ?? []).some((x) => x.key?.toLowerCase().includes(wanted) || has(x.value));
 }

@@ -13,7 +13,7 @@ export function settings({ reload }, stream) {
   const namespace = stream.name.split("/")[0];
   return [
     card("Stream", facts([
-      ["Namespace", h("a", { href: href("streams", { q: `${namespace}/` }) }, namespace)],
+      ["Namespace", h("a", { href: href("streams", { q: `^${namespace}/` }) }, namespace)],
       ["Created", time(stream.createTime)],
       ["Incarnation", stream.incarnation],
       ["Compacted", stream.effective?.compact ? "yes" : "no"],
