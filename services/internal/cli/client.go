@@ -58,7 +58,12 @@ func (r *remote) calls(cmd *cobra.Command, f func(*sdk.Client) error) (err error
 	if r.wait < 0 {
 		return usage("--timeout is %s: it must not be negative", unit.Duration(r.wait))
 	}
-	c, err := dial(cmd, r.server, sdk.Events{Retry: notice(cmd.ErrOrStderr())})
+	servers, o, err := connection(cmd, r.server)
+	if err != nil {
+		return &run.UsageError{Err: err}
+	}
+	o.Events.Retry = notice(cmd.ErrOrStderr())
+	c, err := sdk.Dial(servers, o)
 	if err != nil {
 		return &run.UsageError{Err: err}
 	}
@@ -66,6 +71,9 @@ func (r *remote) calls(cmd *cobra.Command, f func(*sdk.Client) error) (err error
 	if waitsForServer(cmd) {
 		defer watchForServer(cmd, r.server)()
 	} else if err := requireServer(cmd, r.server); err != nil {
+		return err
+	}
+	if err := checkCertificates(cmd.Context(), servers, o.TLS); err != nil {
 		return err
 	}
 	return f(c)

@@ -80,7 +80,7 @@ func clusterBrokers(r *remote) *cobra.Command {
 					return err
 				}
 				p := colors(cmd.OutOrStdout())
-				return printMessages(cmd, r, list, func(w io.Writer, b *sdk.Broker) { printLine(w, "%s", describeBroker(p, b)) })
+				return printMessages(cmd, r, "BROKER", list, func(w io.Writer, b *sdk.Broker) { printLine(w, "%s", describeBroker(p, b)) })
 			})
 		},
 	}

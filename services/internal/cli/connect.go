@@ -64,7 +64,8 @@ func watchForServer(cmd *cobra.Command, servers string) (stop func()) {
 // time limit by default, or it follows a stream. Such a command may start before its server does.
 func waitsForServer(cmd *cobra.Command) bool {
 	timeout, follow := cmd.Flags().Lookup("timeout"), cmd.Flags().Lookup("follow")
-	return timeout != nil && (timeout.Changed || timeout.Value.String() == "0") || follow != nil && follow.Value.String() == "true"
+	return timeout != nil && (timeout.Changed || timeout.Value.String() == "0") || follow != nil && follow.Value.String() == "true" ||
+		cmd.Name() == "status" && cmd.Flags().Changed("wait")
 }
 
 func announceWait(cmd *cobra.Command, servers string, cause error) {

@@ -42,7 +42,7 @@ func ignoresVariable(cmd *cobra.Command, variable string) bool {
 // environment returns os.LookupEnv without the variables that the command ignores.
 func environment(cmd *cobra.Command) func(string) (string, bool) {
 	return func(variable string) (string, bool) {
-		if ignoresVariable(cmd, variable) {
+		if ignoresVariable(cmd, variable) || variable == run.EnvName("config") && besideBroker(cmd) {
 			return "", false
 		}
 		return os.LookupEnv(variable)

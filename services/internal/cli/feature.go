@@ -41,7 +41,7 @@ func featureList(r *remote) *cobra.Command {
 				if len(list) == 0 {
 					printLine(cmd.ErrOrStderr(), "varve: no broker has a feature to finalize")
 				}
-				return printMessages(cmd, r, list, func(w io.Writer, f *sdk.Feature) { printLine(w, "%s\t%s", f.GetName(), describeFeature(f)) })
+				return printMessages(cmd, r, "FEATURE\tSTATE", list, func(w io.Writer, f *sdk.Feature) { printLine(w, "%s\t%s", f.GetName(), describeFeature(f)) })
 			})
 		},
 	}

@@ -31,8 +31,24 @@ they apply to all streams that the group's members have read.`,
 		RunE: needVerb,
 	}
 	r.bindCall(cmd)
-	cmd.AddCommand(groupList(r), groupDescribe(r), groupReset(r), groupDelete(r))
+	cmd.AddCommand(groupList(r), withGroupFlag(groupDescribe(r)), withGroupFlag(groupReset(r)), withGroupFlag(asksFirst(groupDelete(r))))
 	return reportInterruption(cmd)
+}
+
+// withGroupFlag lets a command take STREAM --group GROUP, as those on queues do. It runs before the
+// environment is read, so VARVE_GROUP cannot change what the argument means.
+func withGroupFlag(cmd *cobra.Command) *cobra.Command {
+	action, group := cmd.RunE, cmd.Flags().String("group", "", "name of the group, if the only argument is a stream")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case !cmd.Flags().Changed("group"):
+			return action(cmd, args)
+		case len(args) > 1 || *group == "":
+			return usage("name the group once, either after the stream or with --group")
+		}
+		return action(cmd, []string{args[0], *group})
+	}
+	return cmd
 }
 
 // place is how far a group has read a shard, or all of them together.
@@ -186,6 +202,9 @@ func each(all []sdk.GroupPosition) []place {
 func (r *remote) places(cmd *cobra.Command, all []place) error {
 	if !r.json {
 		return printText(cmd.OutOrStdout(), func(w io.Writer) {
+			if len(all) > 0 {
+				printHeading(cmd, w, all[0].heading())
+			}
 			for i := range all {
 				all[i].line(w)
 			}
@@ -197,6 +216,17 @@ func (r *remote) places(cmd *cobra.Command, all []place) error {
 		}
 	}
 	return nil
+}
+
+func (p *place) heading() string {
+	text := "GROUP"
+	if p.Stream != "" {
+		text += "\tSTREAM"
+	}
+	if p.Shard != nil {
+		text += "\tSHARD\tPOSITION"
+	}
+	return text + "\tLAG\tLAST COMMIT"
 }
 
 func (p *place) line(w io.Writer) {
@@ -320,6 +350,13 @@ func groupDelete(r *remote) *cobra.Command {
 		Args:        cobra.RangeArgs(1, 2),
 		Annotations: ifInterrupted("the group may remain in some shards; run the command again"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			streams := "all of its streams"
+			if len(args) == 2 {
+				streams = qualifyStream(args[0])
+			}
+			if err := confirm(cmd, "Delete group %s and its positions in %s", args[len(args)-1], streams); err != nil {
+				return err
+			}
 			return r.call(cmd, func(c *sdk.Client) (err error) {
 				group, where, shards := args[len(args)-1], "", 0
 				if len(args) == 1 {

@@ -1,8 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"net"
+	"net/url"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,13 +18,13 @@ import (
 func memberCommand(r *remote) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "member",
-		Short: "List, add and remove catalog members",
+		Short: "List, add, remove and replace catalog members",
 		Long: `The catalog stores the cluster's metadata. Up to five brokers are its members, and a majority
 of them must be running. Other brokers connect to the members with --catalog-endpoints.`,
 		Example: "  varve cluster member list",
 		RunE:    needVerb,
 	}
-	cmd.AddCommand(memberList(r), memberAdd(r), memberRemove(r))
+	cmd.AddCommand(memberList(r), memberAdd(r), memberRemove(r), memberReplace(r))
 	cmd.AddCommand(offlineMemberCommands()...)
 	return cmd
 }
@@ -38,7 +41,7 @@ func memberList(r *remote) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return printMessages(cmd, r, all.GetMembers(), func(w io.Writer, m *sdk.CatalogMember) {
+				return printMessages(cmd, r, "MEMBER", all.GetMembers(), func(w io.Writer, m *sdk.CatalogMember) {
 					text := escape(describeMember(m))
 					if m.GetTrouble() != "" {
 						text = colors(cmd.OutOrStdout()).red(text)
@@ -59,7 +62,7 @@ func memberAdd(r *remote) *cobra.Command {
 reach it. Then start that broker with the flags that this command prints. The member votes
 once it has copied the catalog.
 
-To replace a member that lost its data directory, remove the member first.`,
+For a member that lost its data directory, use "varve cluster member replace".`,
 		Example: "  varve cluster member add b4=http://10.0.0.4:4500",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -97,8 +100,38 @@ func joinFlags(name, peer string, members []*sdk.CatalogMember) string {
 			peers = append(peers, m.GetName()+"="+m.GetPeer())
 		}
 	}
-	scheme, _, _ := strings.Cut(peer, "://")
-	return fmt.Sprintf("--broker %s --catalog-join --catalog-listen %s://HOST:PORT --catalog-peers %s", name, scheme, strings.Join(peers, ","))
+	return fmt.Sprintf("--broker %s --catalog-join %s --catalog-peers %s", name, listenFlags(peer, members), strings.Join(peers, ","))
+}
+
+// listenFlags proposes the port that the other members use. If one of them is on the same host, the operator must choose.
+func listenFlags(peer string, members []*sdk.CatalogMember) string {
+	own, port := parseURL(peer), ""
+	for _, m := range members {
+		other := parseURL(m.GetClient())
+		if other.Hostname() == own.Hostname() || other.Port() == own.Port() {
+			port = ""
+			break
+		}
+		port = cmp.Or(port, other.Port())
+	}
+	listen := "--catalog-listen " + own.Scheme + "://"
+	switch host := own.Hostname(); {
+	case port == "":
+		return listen + "HOST:PORT"
+	case host == "localhost" || net.ParseIP(host) != nil:
+		return listen + net.JoinHostPort(host, port)
+	default: // A machine may resolve its own name to a loopback address.
+		return fmt.Sprintf("%s0.0.0.0:%s --catalog-peer-listen %s://0.0.0.0:%s", listen, port, own.Scheme, own.Port())
+	}
+}
+
+// parseURL returns an empty URL for an invalid one.
+func parseURL(text string) *url.URL {
+	u, err := url.Parse(text)
+	if err != nil {
+		return new(url.URL)
+	}
+	return u
 }
 
 func memberRemove(r *remote) *cobra.Command {
@@ -118,6 +151,9 @@ if the remaining members would have no quorum.`,
 				if err != nil {
 					return err
 				}
+				if voters(all) == 2 {
+					warnf(cmd.ErrOrStderr(), "%s", tooFewMembers(2))
+				}
 				return r.print(cmd, &varvev1.RemoveCatalogMemberResponse{Members: all}, func(w io.Writer) {
 					printLine(w, "removed %s; the catalog has %s", args[0], unit.Count(len(all), "member"))
 				})
@@ -126,4 +162,18 @@ if the remaining members would have no quorum.`,
 	}
 	cmd.Flags().BoolVar(&running, "running", false, "remove the member even if it is running; its broker then exits")
 	return cmd
+}
+
+func voters(members []*sdk.CatalogMember) (n int) {
+	for _, m := range members {
+		if !m.GetJoining() {
+			n++
+		}
+	}
+	return n
+}
+
+func tooFewMembers(voters int) string {
+	return fmt.Sprintf(`with %s in the catalog, one failure or restart can stop the cluster: use "varve cluster member add" until there are three`,
+		unit.Count(voters, "member"))
 }

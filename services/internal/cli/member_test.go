@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/varve-io/varve/sdk"
@@ -14,5 +15,37 @@ func TestJoinFlagsUseTheSchemeOfTheMember(t *testing.T) {
 		if got != want {
 			t.Errorf("joinFlags = %q, want %q", got, want)
 		}
+	}
+}
+
+func TestJoinFlagsUseThePortOfTheOtherMembers(t *testing.T) {
+	members := []*sdk.CatalogMember{{Name: "b1", Peer: "https://b1:4500", Client: "https://b1:4600"}}
+	for peer, want := range map[string]string{
+		"https://10.0.0.2:4500": "--catalog-listen https://10.0.0.2:4600",
+		"https://b2:4500":       "--catalog-listen https://0.0.0.0:4600 --catalog-peer-listen https://0.0.0.0:4500",
+		"https://b1:4501":       "--catalog-listen https://HOST:PORT",
+	} {
+		if got := listenFlags(peer, members); got != want {
+			t.Errorf("listenFlags(%s) = %s, want %s", peer, got, want)
+		}
+	}
+}
+
+func TestReplaceRefusesBeforeItRemovesAMember(t *testing.T) {
+	members := []*sdk.CatalogMember{
+		{Name: "b1", Peer: "https://b1:4500"}, {Name: "b2", Peer: "https://b2:4500", Trouble: "gives no answer"},
+	}
+	for args, want := range map[string]string{
+		"b3": "no member", "b1": "is running",
+		"b2 b4": "not BROKER=URL", "b2 b4=https://b4": "not BROKER=URL", "b2 b4=https://b4:1/x": "not BROKER=URL",
+		"b2 b1=https://b4:4500": "another member", "b2 b4=http://b1:4500": "another member",
+	} {
+		if _, _, err := successor(members, strings.Fields(args)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("replace %s: %v, want %q", args, err, want)
+		}
+	}
+	members[1] = &sdk.CatalogMember{Peer: "https://b2:4500", Joining: true}
+	if _, _, err := successor(members, []string{"b2"}); err == nil || !strings.Contains(err.Error(), "start its broker") {
+		t.Errorf("a repeated replace: %v, want advice to start the broker", err)
 	}
 }

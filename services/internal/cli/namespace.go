@@ -79,6 +79,9 @@ func namespaceList(r *remote) *cobra.Command {
 		Example: "  varve namespace list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
+				if !r.json {
+					printHeading(cmd, cmd.OutOrStdout(), "NAMESPACE")
+				}
 				for ns, err := range c.Namespaces(cmd.Context(), prefix) {
 					if err != nil {
 						return err

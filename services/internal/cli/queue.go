@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,11 +34,13 @@ is delivered until a worker acknowledges it. A record that keeps failing becomes
 // queueFlags are the flags of every command on one queue.
 type queueFlags struct {
 	remote
-	group string
+	group    string
+	takesIDs bool   // Arguments after the queue are numbers.
+	question string // What to confirm, with the queue and its stream as arguments, unless there are ids.
 }
 
 func (f *queueFlags) bindGroup(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.group, "group", "", "name of the queue")
+	cmd.Flags().StringVar(&f.group, "group", "", "name of the queue, unless it follows the stream as an argument")
 }
 
 // onQueue completes a command that makes a few calls on the queue that its first argument and
@@ -45,8 +48,15 @@ func (f *queueFlags) bindGroup(cmd *cobra.Command) {
 func (f *queueFlags) onQueue(cmd *cobra.Command, action func(ctx context.Context, q *sdk.Queue, args []string) error) *cobra.Command {
 	f.bindCall(cmd)
 	f.bindGroup(cmd)
+	if f.question != "" {
+		asksFirst(cmd)
+	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := f.checkGroup(cmd, args[0]); err != nil {
+		args, err := f.takeGroup(cmd, args)
+		if err == nil && f.question != "" && len(args) == 1 {
+			err = confirm(cmd, f.question, f.group, qualifyStream(args[0]))
+		}
+		if err != nil {
 			return err
 		}
 		return f.call(cmd, func(c *sdk.Client) error { return action(cmd.Context(), c.Queue(args[0], f.group), args) })
@@ -54,11 +64,25 @@ func (f *queueFlags) onQueue(cmd *cobra.Command, action func(ctx context.Context
 	return reportInterruption(cmd)
 }
 
-func (f *queueFlags) checkGroup(cmd *cobra.Command, stream string) error {
-	if err := load(cmd, ""); err != nil || f.group != "" {
-		return err
+// takeGroup loads the flags, and finds the queue's name there or after the stream. It returns the other arguments.
+func (f *queueFlags) takeGroup(cmd *cobra.Command, args []string) ([]string, error) {
+	named := cmd.Flags().Changed("group")
+	switch err := load(cmd, ""); {
+	case err != nil:
+		return nil, err
+	case len(args) == 1, f.takesIDs && (f.group != "" || strings.Trim(args[1], "0123456789") == ""):
+	case named:
+		return nil, usage("name the queue once, either after the stream or with --group")
+	default:
+		if err := cmd.Flags().Set("group", args[1]); err != nil {
+			return nil, err
+		}
+		args = slices.Concat(args[:1], args[2:])
 	}
-	return usage("--group is missing: name the queue; \"varve group list %s\" lists the stream's groups", stream)
+	if f.group == "" {
+		return nil, usage("--group is missing: name the queue; \"varve queue list %s\" lists the stream's queues", args[0])
+	}
+	return args, nil
 }
 
 func bindQueueSettings(cmd *cobra.Command, s *sdk.QueueSettings) {
@@ -96,7 +120,7 @@ func queueConfigure() *cobra.Command {
 		Long: `Create a queue, or change the settings that are given. A new queue begins at the stream's first
 record; "varve group reset" moves it. A worker also creates its queue, with the default settings.`,
 		Example:     "  varve queue configure jobs --group workers --lease 2m --max-attempts 10",
-		Args:        cobra.ExactArgs(1),
+		Args:        cobra.RangeArgs(1, 2),
 		Annotations: ifInterrupted("some shards may still have the old settings; run the command again"),
 	}
 	bindQueueSettings(cmd, &settings)
@@ -117,7 +141,7 @@ func queueSwitch(verb, short string, change func(*sdk.Queue, context.Context) er
 		Use:         verb + " [NAMESPACE/]STREAM --group GROUP",
 		Short:       short,
 		Example:     "  varve queue " + verb + " jobs --group workers",
-		Args:        cobra.ExactArgs(1),
+		Args:        cobra.RangeArgs(1, 2),
 		Annotations: ifInterrupted("some shards may be unchanged; run the command again"),
 	}
 	return f.onQueue(cmd, func(ctx context.Context, q *sdk.Queue, args []string) error {
@@ -134,7 +158,7 @@ func queueDescribe() *cobra.Command {
 		Use:     "describe [NAMESPACE/]STREAM --group GROUP",
 		Short:   "Show a queue's settings, backlog and dead letters",
 		Example: "  varve queue describe jobs --group workers",
-		Args:    cobra.ExactArgs(1),
+		Args:    cobra.RangeArgs(1, 2),
 	}
 	return f.onQueue(cmd, func(_ context.Context, q *sdk.Queue, args []string) error { return f.describe(cmd, q, args[0]) })
 }
@@ -188,14 +212,14 @@ func describeBacklog(s *varvev1.QueueShard) string {
 }
 
 func queueDelete() *cobra.Command {
-	f := &queueFlags{}
+	f := &queueFlags{question: "Delete queue %s of %s and its dead letters"}
 	cmd := &cobra.Command{
 		Use:   "delete [NAMESPACE/]STREAM --group GROUP",
 		Short: "Delete a queue and its dead letters",
 		Long: `Delete a queue and its dead letters. The stream's records stay. Stop the workers first: they
 would create the queue again, and process the stream from its first record.`,
 		Example:     "  varve queue delete jobs --group workers",
-		Args:        cobra.ExactArgs(1),
+		Args:        cobra.RangeArgs(1, 2),
 		Annotations: ifInterrupted("the queue may remain in some shards; run the command again"),
 	}
 	return f.onQueue(cmd, func(ctx context.Context, q *sdk.Queue, args []string) error {

@@ -51,13 +51,16 @@ the attempts, the last reason and the beginning of the value. With --json, each 
 record, as "varve read --format ndjson" prints it.`,
 		Example: `  varve queue dead list jobs --group workers
   varve queue dead list jobs --group workers --from 17 --limit 1 --json`,
-		Args: cobra.ExactArgs(1),
+		Args: cobra.RangeArgs(1, 2),
 	}
 	cmd.Flags().Uint64Var(&from, "from", 0, "lowest id to list")
 	cmd.Flags().UintVarP(&limit, "limit", "n", 0, "list at most this many; 0 lists all")
 	return f.onQueue(cmd, func(ctx context.Context, q *sdk.Queue, _ []string) error {
 		out, count := bufio.NewWriter(cmd.OutOrStdout()), uint(0)
 		for letter, err := range q.DeadLettersFrom(ctx, from) {
+			if err == nil && count == 0 && !f.json {
+				printHeading(cmd, out, "ID SHARD    OFFSET    ATTEMPTS    TIME                  REASON AND VALUE")
+			}
 			if err == nil {
 				err = f.printLetter(out, &letter)
 			}
@@ -99,7 +102,10 @@ func (f *queueFlags) printLetter(w io.Writer, l *sdk.DeadLetter) error {
 }
 
 func deadResolve(verb, done, short string, some func(*sdk.Queue, context.Context, ...uint64) (int, error), all func(*sdk.Queue, context.Context) (int, error)) *cobra.Command {
-	f := &queueFlags{}
+	f := &queueFlags{takesIDs: true}
+	if verb == "discard" {
+		f.question = "Discard all dead letters of queue %s of %s"
+	}
 	cmd := &cobra.Command{
 		Use:   verb + " [NAMESPACE/]STREAM [ID...] --group GROUP",
 		Short: short,

@@ -48,7 +48,7 @@ The worker runs until SIGINT or SIGTERM. It then waits for its commands and exit
   VARVE_RECORD_ATTEMPT     1 plus the number of failed attempts`,
 		Example: `  varve queue work jobs --group workers --exec ./handle-job
   varve queue work jobs --group workers --exec 'gzip > "$VARVE_RECORD_SHARD-$VARVE_RECORD_OFFSET.gz"' --concurrency 8 --wait 5s`,
-		Args: cobra.ExactArgs(1),
+		Args: cobra.RangeArgs(1, 2),
 		RunE: f.run,
 	}
 	f.bind(cmd)
@@ -67,7 +67,7 @@ The worker runs until SIGINT or SIGTERM. It then waits for its commands and exit
 
 func (f *workFlags) run(cmd *cobra.Command, args []string) error {
 	const longestDelay = 24 * time.Hour
-	if err := f.checkGroup(cmd, args[0]); err != nil {
+	if _, err := f.takeGroup(cmd, args); err != nil {
 		return err
 	}
 	switch o := &f.options; {

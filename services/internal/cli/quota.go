@@ -170,6 +170,9 @@ func quotaList(r *remote) *cobra.Command {
 		Example: "  varve quota list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.call(cmd, func(c *sdk.Client) error {
+				if !r.json {
+					printHeading(cmd, cmd.OutOrStdout(), "NAMESPACE: LIMITS")
+				}
 				for q, err := range c.Quotas(cmd.Context()) {
 					if err == nil {
 						err = printQuota(cmd, r, q)

@@ -75,26 +75,40 @@ func commandsBelow(parent *cobra.Command) (all []*cobra.Command) {
 
 func commandReference(root *cobra.Command) string {
 	page := "# Command reference\n\n" + generated +
-		"This page lists every command and flag. [Using the command line](command-line.md) explains contexts, completion,\n" +
-		"units and exit codes. `varve completion SHELL` prints a completion script, and `varve help COMMAND` prints a command's help.\n\n" +
+		"This page lists every command and flag. [The command line](streams.md#the-command-line) explains contexts, completion and\n" +
+		"units, and [Troubleshooting](../../infra/docs/runbook.md#exit-codes) the exit codes. `varve completion SHELL` prints a completion script, and `varve help COMMAND` prints a command's help.\n\n" +
 		"| Task | Command | Purpose |\n| --- | --- | --- |\n"
-	var sections string
+	common := commonFlags(root)
+	sections := "\n## Common flags\n\nThe commands that talk to a server share these flags.\n" + flagHeading + strings.Join(common, "")
 	for _, group := range root.Groups() {
 		for _, cmd := range root.Commands() {
 			if cmd.GroupID != group.ID || !cmd.IsAvailableCommand() {
 				continue
 			}
 			page += fmt.Sprintf("| %s | [`%s`](#varve-%s) | %s |\n", group.ID, cmd.CommandPath(), cmd.Name(), tableCell(cmd.Short))
-			sections += commandSection("##", cmd)
+			sections += commandSection("##", cmd, common)
 			for _, sub := range commandsBelow(cmd) {
-				sections += commandSection("###", sub)
+				sections += commandSection("###", sub, common)
 			}
 		}
 	}
 	return page + sections
 }
 
-func commandSection(level string, cmd *cobra.Command) string {
+const flagHeading = "\n| Flag | Default | Meaning |\n| --- | --- | --- |\n"
+
+func flagRow(f *pflag.Flag) string {
+	return fmt.Sprintf("| %s | %s | %s |\n", flagCell(f), defaultCell(f), tableCell(f.Usage))
+}
+
+// commonFlags returns the rows of the flags that all commands on the cluster have.
+func commonFlags(root *cobra.Command) (rows []string) {
+	cluster, _, _ := root.Find([]string{"cluster"})
+	cluster.PersistentFlags().VisitAll(func(f *pflag.Flag) { rows = append(rows, flagRow(f)) })
+	return rows
+}
+
+func commandSection(level string, cmd *cobra.Command, common []string) string {
 	text := fmt.Sprintf("\n%s %s\n\n%s.\n", level, cmd.CommandPath(), markdown(cmd.Short))
 	if len(cmd.Aliases) > 0 {
 		text += "\nAliases: `" + strings.Join(cmd.Aliases, "`, `") + "`.\n"
@@ -117,17 +131,25 @@ func commandSection(level string, cmd *cobra.Command) string {
 	}
 	var rows string
 	var settings bool
+	var shared []string
 	for _, flags := range []*pflag.FlagSet{cmd.LocalFlags(), cmd.InheritedFlags()} {
 		flags.VisitAll(func(f *pflag.Flag) {
 			if run.Topic(f) != "" {
 				settings = true
+			} else if slices.Contains(common, flagRow(f)) {
+				shared = append(shared, "`--"+f.Name+"`")
 			} else if !f.Hidden {
-				rows += fmt.Sprintf("| %s | %s | %s |\n", flagCell(f), defaultCell(f), tableCell(f.Usage))
+				rows += flagRow(f)
 			}
 		})
 	}
 	if rows != "" {
-		text += "\n| Flag | Default | Meaning |\n| --- | --- | --- |\n" + rows
+		text += flagHeading + rows
+	}
+	if len(shared) == len(common) {
+		text += "\nIt takes the [common flags](#common-flags).\n"
+	} else if len(shared) > 0 {
+		text += "\nIt takes the [common flags](#common-flags) " + strings.Join(shared, ", ") + ".\n"
 	}
 	if settings {
 		text += "\nIt also takes the [settings of a server](configuration.md).\n"
@@ -152,7 +174,7 @@ snapshot-every: 12h
 
 An unknown key is an error. Keys may be in any letter case, with '_' for '-'. A setting with several values may be a YAML list,
 and one with 'NAME=VALUE' pairs a YAML mapping. A leading '~' in a path is the home directory.
-[Using the command line](command-line.md#durations-sizes-and-times) describes durations, sizes and booleans.
+[The command line](streams.md#the-command-line) describes durations, sizes and booleans.
 `, "'", "`")
 	for _, topic := range run.Topics() {
 		page += "\n## " + topic + "\n\n| Flag | File key | Environment variable | Default | Meaning |\n| --- | --- | --- | --- | --- |\n"

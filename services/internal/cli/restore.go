@@ -28,8 +28,8 @@ func restoreCommand() *cobra.Command {
 copied: the new cluster reads them where they are.
 
 Give the same flags or --config file as for "varve server", and start the server when the restore
-has finished. If the catalog has several members, start the other members' brokers first. They
-wait for the restore.
+has finished. If the catalog has several members, start the other members' brokers first, with
+--await-restore. Without that flag, they would create a new cluster in the empty bucket of --into.
 
 Each stream gets its newest settings and all its archived records, and tokens come from the newest
 snapshot. With --snapshot, everything returns to the state of that snapshot, except that streams

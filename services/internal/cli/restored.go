@@ -101,7 +101,7 @@ func printRemainder(out io.Writer, r *restore.Result, o *restore.Options) {
 		printLine(out, "note: the settings may not be the newest, because %s; %s", r.Unconfirmed, effect)
 	}
 	if !o.Deep && !o.Copy {
-		printLine(out, "note: records were counted, not read; --deep, or \"varve backup verify --deep\", also finds flipped bits")
+		printLine(out, "note: records were counted, not read; --deep also finds flipped bits")
 	}
 	if len(o.Logs) > 0 {
 		var taken uint64

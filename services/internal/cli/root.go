@@ -75,7 +75,7 @@ object storage.`,
 	)
 	root.AddCommand(serverCommands()...)
 	groupCommands(root)
-	walk(root, addContextFlag, strict, addAliases, addCompletion, groupFlags)
+	walk(root, addContextFlag, addConfigFlag, strict, addAliases, addCompletion, groupFlags)
 	return root
 }
 
@@ -111,10 +111,13 @@ func countArguments(err error) string {
 // load fills the flags that the command line did not set from the environment, the configuration
 // file and the saved contexts. Path is the value of --config.
 func load(cmd *cobra.Command, path string) error {
-	if config := cmd.Flags().Lookup("config"); config != nil && !config.Changed {
+	if config := cmd.Flags().Lookup("config"); config != nil && !config.Changed && !besideBroker(cmd) {
 		path = os.Getenv(run.EnvName(config.Name))
 	}
 	if err := applyContext(cmd, false); err != nil {
+		return err
+	}
+	if err := applyBrokerConfig(cmd); err != nil {
 		return err
 	}
 	path, warning, err := run.ExpandPath(path)

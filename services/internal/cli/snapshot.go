@@ -30,7 +30,7 @@ recovers one stream. Servers also create snapshots on a schedule: see --snapshot
 		RunE: needVerb,
 	}
 	r.bindCall(cmd)
-	cmd.AddCommand(snapshotCreate(r), snapshotList(r), snapshotDescribe(r), snapshotDelete(r))
+	cmd.AddCommand(snapshotCreate(r), snapshotList(r), snapshotDescribe(r), asksFirst(snapshotDelete(r)))
 	return reportInterruption(cmd)
 }
 
@@ -84,7 +84,7 @@ func snapshotList(r *remote) *cobra.Command {
 				if len(all) == 0 && !r.json {
 					printLine(cmd.ErrOrStderr(), "varve: there are no snapshots")
 				}
-				return printMessages(cmd, r, all, describeSnapshot)
+				return printMessages(cmd, r, "SNAPSHOT\tSTATE\tCREATED\tKIND\tSTREAMS\tSHARDS", all, describeSnapshot)
 			})
 		},
 	}
@@ -121,6 +121,9 @@ func snapshotDelete(r *remote) *cobra.Command {
 		Example: "  varve snapshot delete 1-42",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := confirm(cmd, "Delete snapshot %s", args[0]); err != nil {
+				return err
+			}
 			return r.call(cmd, func(c *sdk.Client) error { return c.DeleteSnapshot(cmd.Context(), args[0]) })
 		},
 	}

@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -29,10 +28,10 @@ type state struct {
 }
 
 func clusterStatus(r *remote) *cobra.Command {
-	var check bool
+	var check healthCheck
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show the brokers, the catalog and the health of the shards", Args: cobra.NoArgs,
-		Example: "  varve cluster status\n  varve cluster status --check --json",
+		Example: "  varve cluster status\n  varve cluster status --check --json\n  varve cluster status --wait 10m",
 		Long: `Show the brokers, the catalog and the health of the shards.
 
 An offline shard has no quorum or no working leader, and takes no appends. An
@@ -42,8 +41,8 @@ no replicas, and are counted only if they have lost objects.
 
 After a restore, the lines "to do" list the remaining steps. They do not make --check fail.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return r.call(cmd, func(c *sdk.Client) error {
-				s, err := getState(cmd.Context(), c)
+			return r.calls(cmd, func(c *sdk.Client) error {
+				s, err := check.await(cmd.Context(), r, c)
 				if err != nil {
 					return err
 				}
@@ -52,14 +51,14 @@ After a restore, the lines "to do" list the remaining steps. They do not make --
 				} else {
 					err = printText(cmd.OutOrStdout(), func(w io.Writer) { s.print(w, colors(cmd.OutOrStdout())) })
 				}
-				if err != nil || !check {
+				if err != nil || check == (healthCheck{}) {
 					return err
 				}
-				return s.check()
+				return check.judge(&s)
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&check, "check", false, "exit with code 1 if a shard, a broker or a member of the catalog has a problem")
+	check.bind(cmd.Flags())
 	return cmd
 }
 
@@ -83,22 +82,6 @@ func getState(ctx context.Context, c *sdk.Client) (s state, err error) {
 		err = nil
 	}
 	return s, err
-}
-
-// check returns an error that sums up what is wrong, or nil.
-func (s *state) check() error {
-	h := s.health
-	if h == nil {
-		return errors.New("--check needs a newer broker: name an upgraded one with --server")
-	}
-	wrong := append(unhealthyMembers(s.catalog), h.GetProblems()...)
-	if h.GetOfflineShards()+h.GetUnderReplicatedShards()+h.GetUnarchivableShards() > 0 {
-		wrong = append([]string{"shards: " + countShards(palette{}, h)}, wrong...)
-	}
-	if len(wrong) > 0 {
-		return fmt.Errorf("the cluster is unhealthy: %s", strings.Join(wrong, "; "))
-	}
-	return nil
 }
 
 // printJSON writes the answers as one object.
@@ -130,6 +113,9 @@ func (s *state) print(w io.Writer, p palette) {
 	line("catalog", "%s", describeCatalog(p, s.catalog))
 	for _, trouble := range unhealthyMembers(s.catalog) {
 		line("", "%s", styled(p.red(escape(trouble))))
+	}
+	if n := voters(s.catalog.GetMembers()); n < 3 && len(s.brokers) > 2 {
+		line("", "%s", styled(p.yellow(tooFewMembers(n))))
 	}
 	for _, b := range s.brokers {
 		line("broker", "%s", describeBroker(p, b))

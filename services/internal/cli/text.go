@@ -40,10 +40,20 @@ func printText(out io.Writer, text func(io.Writer)) error {
 	return buffer.Flush()
 }
 
+// printHeading prints the titles of a list's columns, unless a program reads the list.
+func printHeading(cmd *cobra.Command, w io.Writer, titles string) {
+	if isTerminal(cmd.OutOrStdout()) {
+		printLine(w, "%s", styled(titles))
+	}
+}
+
 // printMessages prints a list as one aligned table, or as one line of JSON for each message.
-func printMessages[M proto.Message](cmd *cobra.Command, r *remote, list []M, text func(io.Writer, M)) error {
+func printMessages[M proto.Message](cmd *cobra.Command, r *remote, heading string, list []M, text func(io.Writer, M)) error {
 	if !r.json {
 		return printText(cmd.OutOrStdout(), func(w io.Writer) {
+			if len(list) > 0 {
+				printHeading(cmd, w, heading)
+			}
 			for _, m := range list {
 				text(w, m)
 			}

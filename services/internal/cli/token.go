@@ -126,7 +126,7 @@ func tokenList(r *remote) *cobra.Command {
 					}
 					all = append(all, t)
 				}
-				return printMessages(cmd, r, all, func(w io.Writer, t *sdk.Token) {
+				return printMessages(cmd, r, "TOKEN\tSTATUS\tEXPIRY\tSCOPES", all, func(w io.Writer, t *sdk.Token) {
 					printLine(w, "%s\t%s\t%s\t%s", t.GetId(), tokenStatus(t), tokenExpiry(t), strings.Join(t.GetScopes(), " "))
 				})
 			})
@@ -259,7 +259,7 @@ token stay valid.
 
 The command needs no token. It presents the file recovery-key from the data directory of any
 running broker.`,
-		Example:     "  varve token root --data /var/lib/varve",
+		Example:     "  varve token root --config /etc/varve/varve.yaml\n  varve token root --data /var/lib/varve",
 		Args:        cobra.NoArgs,
 		Annotations: ifInterrupted("the previous root token may no longer work; run the command again"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -275,7 +275,7 @@ running broker.`,
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
 				secret, err := c.ResetRootToken(cmd.Context())
-				if errors.Is(err, sdk.ErrUnauthenticated) {
+				if errors.Is(err, sdk.ErrUnauthenticated) && !strings.Contains(err.Error(), "requires TLS") {
 					return errors.New("the server does not know the recovery key in " + data + ": start that directory's broker, and give its address with --server")
 				}
 				if err != nil {

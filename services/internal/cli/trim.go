@@ -48,13 +48,18 @@ an offset applies to each shard, and empties the shards that end before it.
 			if err := loadExclusive(cmd, [2]string{"shard", "all-shards"}); err != nil {
 				return err
 			}
+			if before.Kind == unit.Latest || before.Kind == unit.FromEnd && before.N == 0 {
+				if err := confirm(cmd, "Delete all records of %s of %s", f.describe(), withNamespace(args[0])); err != nil {
+					return err
+				}
+			}
 			return f.apply(cmd, withNamespace(args[0]), func(ctx context.Context, c *sdk.Client, shards []sdk.Shard) (shardAction, error) {
 				return planTrim(ctx, c, shards, before)
 			})
 		},
 	}
 	f.flags(cmd, "trim")
-	return cmd
+	return asksFirst(cmd)
 }
 
 // planTrim finds the offset of every shard before any shard is trimmed.
@@ -189,6 +194,13 @@ func (f *shardSelection) flags(cmd *cobra.Command, verb string) {
 	f.bindCall(cmd)
 	cmd.Flags().Uint32Var(&f.shard, "shard", 0, verb+" this shard instead of shard 0")
 	cmd.Flags().BoolVar(&f.all, "all-shards", false, verb+" every shard of the stream")
+}
+
+func (f *shardSelection) describe() string {
+	if f.all {
+		return "every shard"
+	}
+	return fmt.Sprint("shard ", f.shard)
 }
 
 // apply changes the selected shards at the same time, and prints a line for each that succeeded.
