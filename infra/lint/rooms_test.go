@@ -114,7 +114,7 @@ var rooms = []room{
 	{path: "loadtest/local", may: []string{"infra/disk", "infra/front", "infra/minio", "infra/server", "loadtest/cluster", "loadtest/driver/...", "loadtest/fault", "loadtest/workload"}, tests: []string{"loadtest/runner"}},
 	{path: "loadtest/disaster", may: []string{"sdk/...", "infra/disk", "infra/front", "infra/minio", "infra/store", "infra/versity", "loadtest/check", "loadtest/cluster"}, tests: []string{"infra/conda"}},
 	{path: "loadtest/upgrade", may: []string{"sdk/...", "infra/gotest", "infra/loopback", "infra/server", "loadtest/check", "loadtest/cluster"}},
-	{path: "loadtest/secure", tests: []string{"sdk/...", "loadtest/cluster", "loadtest/driver", "loadtest/verify"}},
+	{path: "loadtest/secure", tests: []string{"sdk/...", "infra/gotest", "infra/minio", "infra/server", "loadtest/cluster", "loadtest/driver", "loadtest/verify"}},
 	{path: "loadtest/tour", may: []string{"infra/server", "loadtest/cluster"}},
 	{path: "loadtest/web", tests: []string{"infra/apt", "infra/loopback", "infra/server"}},
 	{path: "loadtest/fsynctrace", may: []string{"sdk", "infra/apt", "infra/loopback", "loadtest/cluster"}},

@@ -3,7 +3,7 @@
 //
 // The "sh" code blocks of a page run in order in one shell, in an empty directory, with a fresh
 // "varve dev". Any command that fails ends the test. Output and commands that cannot run there
-// belong in "text" blocks.
+// belong in "text" blocks. Package loadtest/secure runs the "bash" blocks, which need a cluster.
 //
 // Applications do not need this package; they use package sdk.
 package manual

@@ -21,9 +21,10 @@ const shards = 3
 // load is one client that appends to every shard of a stream, follows it, and makes single calls.
 // Any error that the client sees fails the test.
 type load struct {
-	t      *testing.T
-	client *sdk.Client
-	stream verify.Stream
+	t       *testing.T
+	client  *sdk.Client
+	stream  verify.Stream
+	maxSize uint64
 
 	read, calls atomic.Int64
 	cancel      context.CancelFunc
@@ -32,7 +33,11 @@ type load struct {
 }
 
 func startLoad(t *testing.T, c *sdk.Client, name string) *load {
-	l := &load{t: t, client: c, stream: verify.Stream{Stream: driver.Stream{Name: name, Shards: shards}, Ledgers: make([]verify.Ledger, shards)}}
+	return startSizedLoad(t, c, name, 40_000) // Some records span several TLS records.
+}
+
+func startSizedLoad(t *testing.T, c *sdk.Client, name string, maxSize uint64) *load {
+	l := &load{t: t, maxSize: maxSize, client: c, stream: verify.Stream{Stream: driver.Stream{Name: name, Shards: shards}, Ledgers: make([]verify.Ledger, shards)}}
 	_, err := c.CreateStream(t.Context(), name, sdk.CreateOptions{Shards: shards})
 	check(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -49,7 +54,7 @@ func startLoad(t *testing.T, c *sdk.Client, name string) *load {
 func (l *load) produce(ctx context.Context, id uint32) {
 	p, ledger := l.client.Producer(l.stream.Name), &l.stream.Ledgers[id]
 	for n := uint64(0); cluster.Sleep(ctx, 10*time.Millisecond) == nil; n++ {
-		value := make([]byte, verify.StampSize+n*997%40_000) // Some records span several TLS records.
+		value := make([]byte, verify.StampSize+n*997%l.maxSize)
 		verify.Stamp{Producer: id, Sequence: n}.Seal(value)
 		ledger.Sending(1)
 		at, err := p.Append(l.t.Context(), sdk.Record{Key: fmt.Append(nil, n), Value: value})

@@ -27,7 +27,7 @@ func TestGuideQuotesTheExamples(t *testing.T) {
 		examples += read(file)
 	}
 
-	blocks := regexp.MustCompile("(?s)```go(\n.*?)```").FindAllStringSubmatch(read("../../services/docs/go-sdk.md"), -1)
+	blocks := regexp.MustCompile("(?s)```go(\n.*?)```").FindAllStringSubmatch(read("../../services/docs/sdks.md"), -1)
 	if len(blocks) == 0 {
 		t.Fatal("the guide has no Go code")
 	}

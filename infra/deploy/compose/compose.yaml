@@ -1,5 +1,5 @@
 # Three brokers with TLS and tokens, and MinIO as their bucket, on one machine.
-# Run `make image image-minio` and ./setup.sh first. See infra/docs/containers.md.
+# Run `make image image-minio` and ./setup.sh first. See infra/docs/deploying.md.
 name: varve
 
 x-restricted: &restricted

@@ -76,7 +76,7 @@ func TestEveryAlertHasCasesAndARunbookEntry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range regexp.MustCompile(`(?m)^## (\w+)\n\n[^#\n]`).FindAllSubmatch(runbook, -1) {
+	for _, m := range regexp.MustCompile(`(?m)^### (\w+)\n\n[^#\n]`).FindAllSubmatch(runbook, -1) {
 		entries = append(entries, string(m[1]))
 	}
 	for what, names := range map[string][]string{"a firing case": firing, "a case that does not fire": quiet, "a runbook entry": entries} {

@@ -51,7 +51,7 @@ func TestFailuresSurviveForwarding(t *testing.T) {
 }
 
 func TestManualListsEveryReasonWithItsCodes(t *testing.T) {
-	page, err := os.ReadFile("../../docs/errors.md")
+	page, err := os.ReadFile("../../../infra/docs/runbook.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,11 +64,11 @@ func TestManualListsEveryReasonWithItsCodes(t *testing.T) {
 	}
 	for name, number := range varvev1.Reason_value {
 		if number != 0 && !strings.Contains(rows[name], "| `Err") {
-			t.Errorf("errors.md has no row with an SDK error for %s", name)
+			t.Errorf("runbook.md has no row with an SDK error for %s", name)
 		}
 	}
 	if len(rows) != len(varvev1.Reason_value)-1 {
-		t.Errorf("errors.md has %d reasons, want %d", len(rows), len(varvev1.Reason_value)-1)
+		t.Errorf("runbook.md has %d reasons, want %d", len(rows), len(varvev1.Reason_value)-1)
 	}
 	for _, c := range wireClasses {
 		response, request := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", nil)
@@ -77,7 +77,7 @@ func TestManualListsEveryReasonWithItsCodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		if want := fmt.Sprintf("`%s` %d", c.code, response.Code); !strings.Contains(rows[c.reason.String()], want) {
-			t.Errorf("the row of %s in errors.md lacks %s", c.reason, want)
+			t.Errorf("the row of %s in runbook.md lacks %s", c.reason, want)
 		}
 	}
 }

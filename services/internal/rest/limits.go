@@ -6,7 +6,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 )
 
-// The limits that clients can meet. services/docs/http.md lists them.
+// The limits that clients can meet. services/docs/limits.md lists them.
 const (
 	maxBody     = batch.MaxBatch
 	maxMessages = batch.MaxCount // In one JSON array.
