@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"net/netip"
 	"reflect"
 	"regexp"
@@ -25,8 +24,8 @@ type Origin struct {
 }
 
 // OriginOf returns the origin of an HTTP request.
-func OriginOf(r *http.Request) Origin {
-	return Origin{Protocol: "http", Address: r.RemoteAddr, ForwardedFor: r.Header["X-Forwarded-For"]}
+func OriginOf(address string, header map[string][]string) Origin {
+	return Origin{Protocol: "http", Address: address, ForwardedFor: header["X-Forwarded-For"]}
 }
 
 // maxProxies is how many addresses of X-Forwarded-For are logged, counted from the nearest proxy.

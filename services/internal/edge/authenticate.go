@@ -40,7 +40,7 @@ func (s *Server) authenticate(next http.Handler) http.Handler {
 			next.ServeHTTP(w, &limited)
 			return
 		}
-		from := access.OriginOf(r)
+		from := access.OriginOf(r.RemoteAddr, r.Header)
 		from.Forwarded = r.Header.Get(forwardedHeader) != ""
 		ctx, release, err := s.api.Admit(r.Context(), p, from)
 		if err != nil {
@@ -98,7 +98,7 @@ func Require(authority *access.Authority, verb access.Verb, next http.Handler) h
 func RequireAudited(authority *access.Authority, verb access.Verb, next http.Handler) http.Handler {
 	guarded := Require(authority, verb, next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, release, err := authority.Admit(r.Context(), principalIn(r.Header), access.OriginOf(r))
+		ctx, release, err := authority.Admit(r.Context(), principalIn(r.Header), access.OriginOf(r.RemoteAddr, r.Header))
 		if err != nil {
 			refuseCaller(w, r, err)
 			return

@@ -69,10 +69,12 @@ func systemRootsWith(path string) (*x509.CertPool, error) {
 // signIns implements [oidc.Gate].
 type signIns struct{ authority *access.Authority }
 
-func (s signIns) Refused(r *http.Request) { s.authority.AuditSignIn(r.Context(), access.OriginOf(r)) }
+func (s signIns) Refused(r *http.Request) {
+	s.authority.AuditSignIn(r.Context(), access.OriginOf(r.RemoteAddr, r.Header))
+}
 
 func (s signIns) Admit(r *http.Request, token string) error {
-	_, release, err := s.authority.Admit(r.Context(), access.Bearer(token), access.OriginOf(r))
+	_, release, err := s.authority.Admit(r.Context(), access.Bearer(token), access.OriginOf(r.RemoteAddr, r.Header))
 	if err == nil {
 		release()
 	}

@@ -100,7 +100,7 @@ func (x *exchange) admit() error {
 	if inURL {
 		x.principal = access.Bearer(x.query.token)
 	}
-	ctx, release, err := x.server.api.Admit(x.ctx, x.principal, access.OriginOf(x.r))
+	ctx, release, err := x.server.api.Admit(x.ctx, x.principal, access.OriginOf(x.r.RemoteAddr, x.r.Header))
 	if err != nil {
 		return err
 	}
