@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/run"
@@ -21,10 +23,12 @@ const (
 	concurrentCaptures = 500
 	// flushTimeout ends the wait when no shard's records have been archived for this long.
 	flushTimeout = 2 * time.Minute
-	// manifestTimeout bounds the read of the shard's manifest afterwards.
+	// manifestTimeout is the time that is left after that for the read of a shard's manifest.
 	manifestTimeout = 5 * time.Second
 	// captureAttempts is how often a shard whose leader changes is tried, a second apart.
 	captureAttempts = 5
+	// concurrentLookups is how many shards without a leader are looked up in the bucket at a time.
+	concurrentLookups = 64
 	// shardsPerRequest bounds one request to another broker.
 	shardsPerRequest = 500
 )
@@ -80,7 +84,7 @@ func (s *Service) captureShard(ctx context.Context, id meta.ShardID) (catalog.Sh
 		return row, flushErr // The replica has ended, as in hibernation. A row without a base is tried again.
 	}
 	// Even if the flush has timed out, the snapshot should have the records that are archived.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), manifestTimeout)
+	ctx, cancel := outlast(ctx, manifestTimeout)
 	defer cancel()
 	m, err := shard.ConfirmedManifest(ctx)
 	if row.Lineage = shard.Lineage(); m != nil && (m.Derived || len(m.Packed) > 0) && (flushErr != nil || m.Lineage < row.Lineage) {
@@ -92,6 +96,16 @@ func (s *Service) captureShard(ctx context.Context, id meta.ShardID) (catalog.Sh
 	row = catalog.Asleep(id, m.Lineage, m.Epoch, baseOf(m))
 	row.Committed = max(row.Committed, committed)
 	return row, err
+}
+
+// outlast returns a context that ends some time after its parent.
+func outlast(parent context.Context, by time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
+	stop := context.AfterFunc(parent, func() { time.AfterFunc(by, cancel) })
+	return ctx, func() {
+		stop()
+		cancel()
+	}
 }
 
 // keptManifest returns the manifest of a shard's newest mark in the bucket. The compactor keeps the
@@ -109,7 +123,7 @@ func (s *Service) keptManifest(ctx context.Context, id meta.ShardID) (*tiering.M
 // It returns the streams that are deleted, and the shards that may lack their newest records.
 func (s *Service) captureStreams(ctx context.Context, streams []catalog.StreamShards) (deleted map[meta.StreamName]bool, missing []tiering.MissingShard, err error) {
 	deleted = map[meta.StreamName]bool{}
-	var pending []*catalog.ShardRow
+	var pending, unanswered []*catalog.ShardRow
 	for i := range streams {
 		for j := range streams[i].Shards {
 			if row := &streams[i].Shards[j]; row.State == catalog.ShardServed {
@@ -137,8 +151,8 @@ func (s *Service) captureStreams(ctx context.Context, streams []catalog.StreamSh
 				missing = append(missing, tiering.MissingShard{Shard: row.ID, Why: c.Err.Error()})
 				if !c.Row.Base.IsZero() {
 					*row = c.Row
-				} else if *row, err = s.captureFromBucket(ctx, *row); err != nil {
-					return nil, nil, err
+				} else {
+					unanswered = append(unanswered, row)
 				}
 			default:
 				*row = c.Row
@@ -148,7 +162,15 @@ func (s *Service) captureStreams(ctx context.Context, streams []catalog.StreamSh
 			run.Sleep(ctx, time.Second)
 		}
 	}
-	return deleted, missing, nil
+	lookups, ctx := errgroup.WithContext(ctx) // Concurrent lookups share their listing of the packs.
+	lookups.SetLimit(concurrentLookups)
+	for _, row := range unanswered {
+		lookups.Go(func() (err error) {
+			*row, err = s.captureFromBucket(ctx, *row)
+			return err
+		})
+	}
+	return deleted, missing, lookups.Wait()
 }
 
 // captureFromBucket captures a shard whose leader does not answer. It cannot use the base in the

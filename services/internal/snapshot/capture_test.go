@@ -2,11 +2,13 @@ package snapshot_test
 
 import (
 	"testing"
+	"time"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/job"
 	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
 func TestASnapshotDoesNotTakeAMissingManifestForADeletedStream(t *testing.T) {
@@ -52,5 +54,26 @@ func TestASnapshotHasAFenceThatTheFormerLeaderAcknowledged(t *testing.T) {
 		request := &varvev1.AppendRequest{Stream: "logs/app", Records: []*varvev1.Record{{}}}
 		_, err := restored.Any().Client.Streams.Append(restored.Context(), request)
 		nodetest.Refused(t, err, varvev1.Reason_REASON_FENCE_TOKEN)
+	})
+}
+
+// A restored shard without new records takes several requests in a row to capture.
+func TestASlowBucketDoesNotMakeASnapshotIncomplete(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("logs/app", 1)[0]
+		c.Archive(id, "first")
+		c.Kill()
+		restored := nodetest.New(t, nodetest.Options{Bucket: c.Bucket})
+		if _, err := restored.Restore(restore.Options{}); err != nil {
+			t.Fatal(err)
+		}
+		restored.Start()
+		n := restored.Any()
+		_, err := n.Broker.Lead(t.Context(), id)
+		restored.Must(err)
+		defer n.Faults.Inject(fault.Fault{Op: fault.List, Times: -1, Delay: 3 * time.Second})()
+		if row, err := n.Broker.Snapshots().TakeAndWait(t.Context()); err != nil || row.Streams != 1 || row.Missing != 0 {
+			t.Errorf("snapshot = %+v (error %v), want one complete stream", row, err)
+		}
 	})
 }
