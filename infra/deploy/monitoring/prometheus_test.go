@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"os/exec"
@@ -206,8 +207,14 @@ func TestQueriesAgainstARealScrape(t *testing.T) {
 	if err := varve("cert init --dir certs --broker broker-1=127.0.0.1"); err != nil {
 		t.Fatal(err)
 	}
+	provider, claims := httptest.NewServer(http.NotFoundHandler()), filepath.Join(dir, "rules.yaml")
+	defer provider.Close()
+	if err := os.WriteFile(claims, []byte("- {claims: {groups: ops}, scopes: [monitor]}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	broker := cluster.Single(binary, address, filepath.Join(dir, "log"),
 		"--data", filepath.Join(dir, "data"), "--admin-listen", admin, "--wal-budget", "64MiB", "--auto-create",
+		"--oidc-issuer", provider.URL, "--oidc-audience", "varve", "--oidc-rules", claims,
 		"--certs-dir", filepath.Join(dir, "certs", "broker-1"), "--permissive", "--kafka-listen", kafka)
 	if err := broker.Up(t.Context()); err != nil {
 		t.Fatal(err)
