@@ -30,6 +30,8 @@ type others struct {
 
 	brokers []meta.BrokerID // that hold the other members
 
+	paused chan struct{} // set while a handover delays appends, and closed afterwards
+
 	dismissed bool // a leader does not count on this copy, and sent nothing since
 
 	led   error  // a [meta.NotLeader] that names who led

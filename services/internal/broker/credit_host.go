@@ -30,11 +30,11 @@ func (s *shard) share(bytes int64) (booked int64, wait <-chan struct{}) {
 	s.mu.Lock()
 	var others []meta.BrokerID
 	if s.others != nil && s.row.Members > 1 {
-		others = s.others.brokers
+		others, wait = s.others.brokers, s.others.paused
 	}
 	s.mu.Unlock()
-	if len(others) == 0 || s.b.network == nil {
-		return 0, nil
+	if len(others) == 0 || s.b.network == nil || wait != nil {
+		return 0, wait
 	}
 	if wait := s.b.credit.Book(bytes, others); wait != nil {
 		return 0, wait

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -14,8 +15,14 @@ import (
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
-// activeFor is how long after its last use a shard counts as active.
-const activeFor = 10 * time.Second
+const (
+	// activeFor is how long after its last use a shard counts as active.
+	activeFor = 10 * time.Second
+	// drainFor is how long a handover waits for a shard's appends in flight.
+	drainFor = 500 * time.Millisecond
+	// maxAppendPause is how long a handover delays new appends if the catalog does not answer.
+	maxAppendPause = time.Second
+)
 
 // HandOver moves the leadership of this broker's shards to other replicas where that is
 // possible, so that a planned stop costs no more than an election. Of many idle shards it moves
@@ -46,6 +53,13 @@ func (b *Broker) HandOver(ctx context.Context) {
 // "" if no member can take it, or if another broker leads already.
 func (p *placer) pass(ctx context.Context, id meta.ShardID) (to meta.BrokerID, err error) {
 	b := p.b
+	// An append that is in flight when the epoch changes has an unknown outcome, and a client without
+	// a producer id cannot repeat it.
+	s := b.serving(id, nil)
+	if s != nil {
+		defer s.pauseAppends()()
+		s.drain(ctx)
+	}
 	row, err := b.opts.Catalog.Shard(ctx, id)
 	if err != nil || row.Leader != b.self || row.Boot != b.boot {
 		return "", err
@@ -54,8 +68,52 @@ func (p *placer) pass(ctx context.Context, id meta.ShardID) (to meta.BrokerID, e
 	if !ok {
 		return "", nil
 	}
-	_, err = b.opts.Catalog.Grant(ctx, row, meta.Member{Broker: next.ID, Storage: next.Storage}, next.Boot, nil)
+	granted, err := b.opts.Catalog.Grant(ctx, row, meta.Member{Broker: next.ID, Storage: next.Storage}, next.Boot, nil)
+	if s != nil && err == nil {
+		_ = s.tellRow(ctx, granted) // It redirects the paused appends. The watch brings the row too.
+	}
 	return next.ID, err
+}
+
+// pauseAppends makes new appends to a replicated shard wait.
+func (s *shard) pauseAppends() (resume func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	o := s.others
+	if o == nil || o.paused != nil {
+		return func() {}
+	}
+	o.paused = make(chan struct{})
+	resume = sync.OnceFunc(func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		close(o.paused)
+		o.paused = nil
+	})
+	time.AfterFunc(maxAppendPause, resume)
+	return resume
+}
+
+// drain waits until the proposals so far are committed and answered. It leaves most of the time of ctx
+// to the grant and to other shards.
+func (s *shard) drain(ctx context.Context) {
+	limit := drainFor
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)/8)
+	}
+	until := time.Now().Add(limit)
+	time.Sleep(time.Millisecond) // An append may have been admitted just before the pause.
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.gone != nil {
+		return
+	}
+	proposal, last := s.next, s.durable.Last()
+	for (s.wait.anyThrough(proposal) || s.seen.LSN < last) && s.serving.Load() && time.Now().Before(until) {
+		s.mu.Unlock()
+		time.Sleep(time.Millisecond)
+		s.mu.Lock()
+	}
 }
 
 // resignAll ends this broker's leadership of every replicated shard, so that waiting clients

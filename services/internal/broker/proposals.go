@@ -66,6 +66,11 @@ func (w *proposals) all() iter.Seq2[uint64, func(replica.Answer)] {
 	}
 }
 
+// anyThrough reports whether the given proposal or an earlier one has no answer.
+func (w *proposals) anyThrough(id uint64) bool {
+	return w.head < len(w.list) && w.list[w.head].id <= id
+}
+
 // rest gives the buffer back if nobody waits.
 func (w *proposals) rest() {
 	if w.head == len(w.list) {
