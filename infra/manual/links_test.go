@@ -53,6 +53,13 @@ func anchors(text string) []string {
 }
 
 func TestLinksResolve(t *testing.T) {
+	known := map[string][]string{}
+	headings := func(page string) []string {
+		if known[page] == nil {
+			known[page] = anchors(read(t, page))
+		}
+		return known[page]
+	}
 	for _, page := range pages(t, "README.md", "*/README.md", "*/*/README.md", "services/internal/*/README.md", "*/docs/*.md") {
 		if strings.HasPrefix(page, ".") {
 			continue
@@ -68,7 +75,7 @@ func TestLinksResolve(t *testing.T) {
 			}
 			if _, err := os.Stat(filepath.Join(root, target)); err != nil {
 				t.Errorf("%s links to %s, which does not exist", page, m[1])
-			} else if anchor != "" && !slices.Contains(anchors(read(t, target)), anchor) {
+			} else if anchor != "" && !slices.Contains(headings(target), anchor) {
 				t.Errorf("%s links to %s, but %s has no such heading", page, m[1], target)
 			}
 		}
