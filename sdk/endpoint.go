@@ -29,10 +29,11 @@ type target struct {
 type endpoint struct {
 	target
 	client  *Client
-	relays  atomic.Bool        // the server's last response named its cluster, so it can relay
-	heard   atomic.Int64       // when it last responded, in ns since 1970
-	plain   connect.HTTPClient // for requests that are no calls
-	trunk   *trunk             // may be nil
+	relays  atomic.Bool          // the server's last response named its cluster, so it can relay
+	proxied atomic.Pointer[bool] // See noteProxy; nil while it is unknown.
+	heard   atomic.Int64         // when it last responded, in ns since 1970
+	plain   connect.HTTPClient   // for requests that are no calls
+	trunk   *trunk               // may be nil
 	streams varvev1connect.StreamServiceClient
 	follows varvev1connect.StreamServiceClient
 	appends varvev1connect.StreamServiceClient
@@ -45,6 +46,7 @@ type endpoint struct {
 	stats   varvev1connect.StatsServiceClient
 	growth  varvev1connect.GrowthServiceClient
 	closing varvev1connect.ClosingServiceClient
+	whole   varvev1connect.WholeStreamServiceClient
 	usage   varvev1connect.UsageServiceClient
 	quotas  varvev1connect.QuotaServiceClient
 	tables  varvev1connect.TableServiceClient
@@ -74,7 +76,7 @@ func (c *Client) at(to target) *endpoint {
 		connect.WithReadMaxBytes(maxMessage),
 	}, c.options.Connect...)
 	e := &endpoint{target: to, client: c}
-	calls := routed{e, c.http.calls.Do}
+	calls := e.noteProxy(c.http.calls.Do)
 	e.plain = routed{e, c.http.scans.Do}
 	e.streams = varvev1connect.NewStreamServiceClient(calls, to.base, o...)
 	e.follows = varvev1connect.NewStreamServiceClient(routed{e, c.http.follows.Do}, to.base, o...)
@@ -89,6 +91,7 @@ func (c *Client) at(to target) *endpoint {
 	e.stats = varvev1connect.NewStatsServiceClient(calls, to.base, o...)
 	e.growth = varvev1connect.NewGrowthServiceClient(calls, to.base, o...)
 	e.closing = varvev1connect.NewClosingServiceClient(calls, to.base, o...)
+	e.whole = varvev1connect.NewWholeStreamServiceClient(calls, to.base, o...)
 	e.usage = varvev1connect.NewUsageServiceClient(calls, to.base, o...)
 	e.tables = varvev1connect.NewTableServiceClient(calls, to.base, o...)
 	e.health = varvev1connect.NewHealthServiceClient(calls, to.base, o...)
@@ -136,6 +139,10 @@ func (t routed) anonymous(r *http.Request) (*http.Response, error) {
 	e.heard.Store(time.Now().UnixNano())
 	e.relays.Store(answer.Header.Get(link.ClusterHeader) != "")
 	d.learn(e.base, answer.Header)
+	if answer.StatusCode == http.StatusRequestEntityTooLarge && !e.relays.Load() {
+		_ = answer.Body.Close()
+		return nil, invalidf("", "a proxy at %s refused a request of %d bytes: raise its limit, which is client_max_body_size in nginx", e.base, r.ContentLength)
+	}
 	if answer.Header.Get(link.UndeliveredHeader) == "" {
 		return answer, nil
 	}

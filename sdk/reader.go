@@ -172,13 +172,9 @@ func (r *reader) session(ctx context.Context, route *route) (done bool, err erro
 		r.heard = time.Now()
 		return err != nil, err
 	}
-	service := server.scans
-	if r.o.follow {
-		service = server.follows
-	}
 	request, began := r.request(), time.Now()
 	r.refused = r.resolved
-	stream, err := service.ReadSession(ctx, request)
+	stream, err := r.openPages(ctx, server, request)
 	if err != nil {
 		return false, r.why(ctx, err)
 	}

@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -22,6 +23,7 @@ type session struct {
 	lane    atomic.Pointer[lane] // that uses it; nil before, and once a link's session has ended
 	proven  bool                 // a batch was stored through it; the lane's
 	stream  *connect.BidiStreamForClientSimple[varvev1.AppendSessionRequest, varvev1.AppendSessionResponse]
+	batches chan []byte // Set in place of conn and stream behind a proxy; see polling.go.
 
 	cancel  func() // makes the answers end
 	window  int64  // bytes in flight at which no further batch is sent; 0: any
@@ -54,7 +56,9 @@ func (p *Producer) dial(ctx context.Context, route *route, deadline time.Time, s
 	if p.o.Ack != AckArchive { // whose answers take too long for a link's window
 		err = e.trunk.open(ctx, s, open)
 	}
-	if errors.Is(err, errNoLink) {
+	if errors.Is(err, errNoLink) && e.behindProxy(ctx) {
+		err = s.poll(ctx, e, open)
+	} else if errors.Is(err, errNoLink) {
 		err = s.call(ctx, e, open)
 	}
 	if err != nil {
@@ -128,6 +132,10 @@ func (s *session) call(ctx context.Context, e *endpoint, open *varvev1.AppendSes
 // send sends a batch, whose bytes are lent until it is told. After an error the answers end,
 // too. On a link it neither waits nor fails.
 func (s *session) send(c *chunk) error {
+	if s.batches != nil {
+		s.batches <- bytes.Clone(c.data)
+		return nil
+	}
 	if s.conn == nil {
 		return s.stream.Send(&varvev1.AppendSessionRequest{Batch: c.data})
 	}

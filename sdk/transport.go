@@ -2,6 +2,7 @@ package sdk
 
 import (
 	"net/http"
+	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -41,7 +42,8 @@ func newTransports(o Options) transports {
 		t.calls, t.follows, t.appends, t.scans = h, h, h, h
 		return t
 	}
-	t.calls, t.follows, t.appends, t.scans = own(newHTTPClient(o)), own(newHTTPClient(o)), own(newHTTPClient(o)), own(newScanClient(o))
+	known := new(sync.Map)
+	t.calls, t.follows, t.appends, t.scans = own(newHTTPClient(o, known)), own(newHTTPClient(o, known)), own(newHTTPClient(o, known)), own(newScanClient(o))
 	if len(o.Connect) == 0 {
 		t.links = newTransport(o)
 		t.links.Protocols.SetHTTP1(true)
@@ -57,8 +59,8 @@ func (t *transports) closeIdle() {
 	}
 }
 
-// newHTTPClient makes a client that speaks HTTP/2 only.
-func newHTTPClient(o Options) *http.Client {
+// newHTTPClient makes a client that speaks HTTP/2 where it can.
+func newHTTPClient(o Options, hasHTTP2 *sync.Map) *http.Client {
 	t := newTransport(o)
 	t.Protocols.SetHTTP2(true)
 	t.Protocols.SetUnencryptedHTTP2(true)
@@ -69,7 +71,11 @@ func newHTTPClient(o Options) *http.Client {
 		SendPingTimeout:               o.Ping,
 		PingTimeout:                   o.Ping,
 	}
-	return &http.Client{Transport: t}
+	negotiated := newTransport(o)
+	negotiated.Protocols.SetHTTP1(true)
+	negotiated.Protocols.SetHTTP2(true)
+	negotiated.HTTP2, negotiated.MaxIdleConnsPerHost = t.HTTP2, maxShards
+	return &http.Client{Transport: &anyVersion{o, t, negotiated, hasHTTP2}}
 }
 
 // newScanClient makes a client that speaks HTTP/1.1 only: a scan has a connection to

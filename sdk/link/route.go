@@ -22,6 +22,9 @@ const (
 	// [ClusterHeader] or because the broker of [RelayHeader] was not reached. The body is the
 	// reason, as text.
 	UndeliveredHeader = "Varve-Undelivered"
+	// HTTP1Header in a response says that a request with [VersionHeader] arrived over HTTP/1. A client
+	// that sent it over HTTP/2 is behind a proxy, which may buffer sessions.
+	HTTP1Header = "Varve-Http1"
 	// LineageHeader, with any value, says that the client of a read session accepts pages of a
 	// later lineage than it names. A session that asks for batches and sets a heartbeat needs it
 	// to go on below a cut.

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
@@ -61,6 +63,7 @@ type AppendRequest struct {
 	Ack            Ack
 	ExpectedOffset *meta.Offset // If set, the append fails unless this is the next offset.
 	FenceToken     *string      // If set, the append fails unless this is the shard's token.
+	Relaxed        bool         // See [broker.Append].
 
 	// The following fields need catalog.FeatureHTTP and a quorum. They take effect if and only if
 	// the records are stored.
@@ -81,7 +84,7 @@ type AppendResult struct {
 	Shard       uint32
 	Lineage     meta.Lineage
 	Tail        meta.Offset
-	Shards      uint32 // The stream's number of shards. Only a session sets it.
+	Shards      uint32 // The stream's number of shards.
 
 	// HasOffsets reports whether First, Next and Time are set. They are not with [AckNone], or
 	// if OffsetUnknown is true.
@@ -114,7 +117,9 @@ func (s Records) Append(ctx context.Context, p access.Principal, r AppendRequest
 	if err != nil {
 		return out, err
 	}
-	return s.appendOrForward(ctx, p, &t, &r)
+	out, err = s.appendOrForward(ctx, p, &t, &r)
+	out.Shards = t.Shards
+	return out, err
 }
 
 // AppendFound is [Records.Append] to a stream that [Streams.Lookup] has just returned. It saves
@@ -170,6 +175,10 @@ func deletedAndNotApplied(err error) bool {
 // appendTo appends to a resolved stream. It fills in prepared before it calls the broker.
 func (s Records) appendTo(ctx context.Context, t *target, r *AppendRequest, prepared *preparedAppend) (AppendResult, error) {
 	level, err := r.Ack.level()
+	if err == nil && r.Relaxed { // A leader without the second feature would ignore the field.
+		const what = "an append through Produce"
+		err = cmp.Or(s.catalog.Require(ctx, catalog.FeatureKafka, what), s.catalog.Require(ctx, catalog.FeatureStreamOptions, what))
+	}
 	if err != nil {
 		return AppendResult{}, err
 	}
@@ -195,7 +204,7 @@ func (s Records) appendTo(ctx context.Context, t *target, r *AppendRequest, prep
 		return AppendResult{}, err
 	}
 
-	a := broker.Append{Batch: data, Note: note, Level: level, FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset}
+	a := broker.Append{Batch: data, Note: note, Level: level, FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset, Relaxed: r.Relaxed}
 	if level == replica.None {
 		result, err := s.appendUnacknowledged(ctx, id, a)
 		return appendResult(id, level, result), err
@@ -273,10 +282,10 @@ func (s Records) batchOf(t *target, r *AppendRequest) ([]byte, error) {
 	case r.Batch != nil:
 		return r.Batch, nil
 	}
-	return s.encode(t, r.Records)
+	return s.encode(t, r.Records, batch.NoProducer())
 }
 
-func (s Records) encode(t *target, records []batch.Record) ([]byte, error) {
+func (s Records) encode(t *target, records []batch.Record, producer batch.Producer) ([]byte, error) {
 	if len(records) == 0 {
 		return nil, meta.Invalidf("an append needs at least one record, or a batch")
 	}
@@ -290,7 +299,7 @@ func (s Records) encode(t *target, records []batch.Record) ([]byte, error) {
 			r.Time = now
 		}
 	}
-	return s.codec.Encode(records, batch.None, batch.NoProducer())
+	return s.codec.Encode(records, batch.None, producer)
 }
 
 // chooseShard returns the shard that a request names, or else the one that its keys hash to.

@@ -41,8 +41,8 @@ func serviceWithOnly(t *testing.T, a access.Authorizer) *api.Service {
 func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 	rules := map[string]access.Action{}
 	for action, operations := range map[access.Action]string{
-		{Verb: access.Append, Namespace: "a", Stream: "b"}:   "Records.Append Records.AppendFound Records.CloseStream Records.OpenAppendSession Records.Submit",
-		{Verb: access.Read, Namespace: "a", Stream: "b"}:     "Records.Read Records.FindOffset Records.ReadSession Records.CheckTail Records.LocateSegments Records.ReadSegment Tables.Execute Tables.List Tables.Watch",
+		{Verb: access.Append, Namespace: "a", Stream: "b"}:   "Records.Append Records.AppendFound Records.CloseStream Records.OpenAppendSession Records.Submit Records.Produce",
+		{Verb: access.Read, Namespace: "a", Stream: "b"}:     "Records.Read Records.ReadStream Records.FindOffset Records.ReadSession Records.CheckTail Records.LocateSegments Records.ReadSegment Tables.Execute Tables.List Tables.Watch",
 		{Verb: access.Consume, Namespace: "a", Stream: "b"}:  "Groups.CommitPositions Groups.ListPositions",
 		{Verb: access.Manage, Namespace: "a", Stream: "b"}:   "Records.Trim Records.Fence Streams.Create Streams.Update Streams.Grow Streams.Delete",
 		{Verb: access.Describe, Namespace: "a", Stream: "b"}: "Streams.Get Streams.Locate Stats.Get",

@@ -42,6 +42,23 @@ func withCall(ctx context.Context, f func(*Call) error) error {
 	return f(call)
 }
 
+// runPart runs one shard's part of a request that has been admitted. Its charges are its own, so that forwarding
+// it refunds no other part's. Until the deadline it waits for its quota: if it failed instead, the other parts
+// would use the quota up again in each retry of the request.
+func runPart[T any](ctx context.Context, c *core, deadline time.Time, part func(context.Context) (T, error)) (T, error) {
+	for {
+		call := new(Call)
+		out, err := part(WithCall(unthrottled(ctx), call))
+		call.End()
+		if err == nil {
+			return out, nil
+		}
+		if f := Classify(err); f.Class != ClassThrottled || f.MayHaveApplied || time.Now().After(deadline) || c.pause(ctx, maxRetryPause) != nil {
+			return out, err
+		}
+	}
+}
+
 // unthrottled marks an operation that counts neither as a request nor as a connection.
 func unthrottled(ctx context.Context) context.Context {
 	return context.WithValue(ctx, unthrottledKey{}, true)

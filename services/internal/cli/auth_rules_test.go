@@ -27,8 +27,8 @@ import (
 // needs its name in one of these lines. Any scope on an object allows describing it.
 func callRules() [][2]string {
 	return [][2]string{
-		{"append:a/b", "Append AppendSession CloseStream"},
-		{"read:a/b", "Read ReadSession LocateSegments CheckTail"},
+		{"append:a/b", "Append AppendSession CloseStream Produce"},
+		{"read:a/b", "Read ReadSession LocateSegments CheckTail Fetch"},
 		{"consume:a/b", "CommitPositions ListPositions"},
 		{"consume:a/b", "JoinGroup Heartbeat LeaveGroup CommitShards StampCommits GetProgress DescribeGroup DeleteGroup"},
 		{"consume:a/b", "Receive Ack Nack Extend Reject ConfigureQueue DescribeQueue DeleteQueue"},

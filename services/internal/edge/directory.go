@@ -61,6 +61,9 @@ func (d *directory) describe(w http.ResponseWriter, r *http.Request) {
 	h.Set(link.ClusterHeader, d.cluster)
 	h.Set(link.BrokerHeader, string(d.api.BrokerID()))
 	if known := r.Header.Get(link.VersionHeader); known != "" {
+		if r.ProtoMajor < 2 {
+			h.Set(link.HTTP1Header, "1")
+		}
 		if l := d.list(); l.version != known {
 			h.Set(link.BrokersHeader, l.text)
 			h.Set(link.VersionHeader, l.version)

@@ -99,7 +99,7 @@ func streamRefOut(r api.StreamRef) (string, *uint64) {
 func (f *forwarder) Append(ctx context.Context, r api.AppendRequest) (api.AppendResult, error) {
 	m := &varvev1.AppendRequest{Shard: r.Shard, Batch: r.Batch, Ack: varvev1.Ack(r.Ack), ExpectedOffset: (*uint64)(r.ExpectedOffset), FenceToken: r.FenceToken}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
-	m.Close, m.StreamSeq = r.Close, []byte(r.StreamSeq)
+	m.Close, m.StreamSeq, m.Relaxed = r.Close, []byte(r.StreamSeq), r.Relaxed
 	if w := r.Writer; w != nil {
 		m.Writer = &varvev1.Writer{Id: []byte(w.ID), Epoch: w.Epoch, Sequence: w.Seq}
 	}

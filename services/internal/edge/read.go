@@ -45,9 +45,17 @@ func (s *streamService) ReadSession(ctx context.Context, r *varvev1.ReadSessionR
 	if request.MaxShards = r.GetMaxShards(); request.MaxShards == 0 && request.Batches && request.Heartbeat != nil {
 		request.MaxShards, request.FixedShards = meta.MaxShards, true
 	}
-	return s.api.Records.ReadSession(ctx, principalOf(ctx), request, func(page *api.Page, heartbeat bool) error {
-		return out.Send(&varvev1.ReadSessionResponse{Page: pageOut(page), Heartbeat: heartbeat})
-	})
+	out.ResponseHeader().Set("X-Accel-Buffering", "no")
+	read := func(send func(*varvev1.ReadSessionResponse) error) error {
+		return s.api.Records.ReadSession(ctx, principalOf(ctx), request, func(page *api.Page, heartbeat bool) error {
+			return send(&varvev1.ReadSessionResponse{Page: pageOut(page), Heartbeat: heartbeat})
+		})
+	}
+	if request.Zone != "" || followsRedirects(ctx, request.FixedShards) {
+		return read(out.Send)
+	}
+	relay := &readRelay{request: r, out: out}
+	return s.relayRead(ctx, relay, read(relay.send))
 }
 
 func readRequestIn(r *varvev1.ReadRequest) (api.ReadRequest, error) {

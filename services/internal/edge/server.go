@@ -81,7 +81,7 @@ func New(o Options) *Server {
 
 var services = []string{
 	varvev1connect.GrowthServiceName,
-	varvev1connect.ClosingServiceName,
+	varvev1connect.ClosingServiceName, varvev1connect.WholeStreamServiceName,
 	varvev1connect.QuotaServiceName,
 	varvev1connect.ConsumerServiceName,
 	varvev1connect.QueueServiceName,
@@ -116,6 +116,7 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewClusterServiceHandler(&clusterService{s}, options...))
 	mount(varvev1connect.NewGrowthServiceHandler(&growthService{s}, options...))
 	mount(varvev1connect.NewClosingServiceHandler(&closingService{s}, options...))
+	mount(varvev1connect.NewWholeStreamServiceHandler(&wholeStreamService{s}, options...))
 	mount(varvev1connect.NewHealthServiceHandler(&healthService{s}, options...))
 	mount(varvev1connect.NewBackupServiceHandler(&backupService{s}, options...))
 	mount(varvev1connect.NewRecoveryServiceHandler(&recoveryService{s}, options...))

@@ -14,6 +14,7 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/peer"
 )
 
 type appendStream = connect.BidiStream[varvev1.AppendSessionRequest, varvev1.AppendSessionResponse]
@@ -34,6 +35,9 @@ func (s *streamService) AppendSession(ctx context.Context, stream *appendStream)
 	}
 	c := &sessionCall{stream: stream, answers: make(chan answer, api.MaxInFlight), unsent: make(chan struct{}, api.MaxInFlight)}
 	session, opened, err := s.openSession(ctx, principalOf(ctx), first.GetOpen(), c)
+	if leader := s.leaderIn(ctx, err, peer.RelayAppend); leader != nil && !followsRedirects(ctx, first.GetOpen().GetMaxShards() == 0) {
+		return relayAppend(ctx, leader, stream, first)
+	}
 	if err == nil {
 		err = stream.Send(opened)
 	}

@@ -19,6 +19,7 @@ func (s *streamService) Append(ctx context.Context, r *varvev1.AppendRequest) (*
 	request := api.AppendRequest{
 		Stream: streamRefIn(r, r.Incarnation), Shard: r.Shard, Batch: r.Batch, Ack: api.Ack(r.GetAck()),
 		ExpectedOffset: (*meta.Offset)(r.ExpectedOffset), FenceToken: r.FenceToken, StreamSeq: string(r.GetStreamSeq()), Close: r.GetClose(),
+		Relaxed: r.GetRelaxed(),
 	}
 	if w := r.GetWriter(); w != nil {
 		request.Writer = &api.Writer{ID: string(w.GetId()), Epoch: w.GetEpoch(), Seq: w.GetSequence()}
@@ -31,7 +32,7 @@ func (s *streamService) Append(ctx context.Context, r *varvev1.AppendRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	out := new(varvev1.AppendResponse)
+	out := &varvev1.AppendResponse{Shards: result.Shards}
 	appendResultOut(out, new(timestamppb.Timestamp), result)
 	return out, nil
 }
@@ -62,7 +63,7 @@ func newRecordsIn(records []*varvev1.Record) ([]batch.Record, error) {
 
 func headerIn(h *varvev1.Header) batch.Header { return batch.Header{Key: h.GetKey(), Value: h.Value} }
 
-// appendResultOut overwrites every field of out, so that sessions can reuse it. It uses at as the
+// appendResultOut overwrites every field of out but Shards, so that sessions can reuse it. It uses at as the
 // memory of the append time.
 func appendResultOut(out *varvev1.AppendResponse, at *timestamppb.Timestamp, r api.AppendResult) {
 	out.Tail, out.Incarnation, out.Lineage, out.Shard = uint64(r.Tail), uint64(r.Incarnation), uint64(r.Lineage), r.Shard

@@ -18,7 +18,7 @@ func features() [][]operation {
 	return [][]operation{
 		{
 			{10, (*run).createStream}, {22, (*run).appendRecords}, {3, (*run).repeatAppend},
-			{2, (*run).appendConditionally}, {2, (*run).follow}, {2, (*run).checkAll},
+			{2, (*run).appendConditionally}, {2, (*run).produceAndFetch}, {2, (*run).follow}, {2, (*run).checkAll},
 		},
 		{
 			{4, (*run).updateStream}, {3, (*run).growStream}, {4, (*run).trimShard}, {2, (*run).fenceShard},

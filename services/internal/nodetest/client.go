@@ -27,6 +27,7 @@ type Client struct {
 	HTTP1, HTTP2 *http.Client
 
 	Catalog   varvev1connect.CatalogServiceClient
+	Whole     varvev1connect.WholeStreamServiceClient
 	Closing   varvev1connect.ClosingServiceClient
 	Cluster   varvev1connect.ClusterServiceClient
 	Consumers varvev1connect.ConsumerServiceClient
@@ -50,6 +51,7 @@ func NewClient(dial DialFunc, address, token string) *Client {
 		URL: url, HTTP1: httpClient(dial, token, false), HTTP2: h,
 
 		Catalog:   varvev1connect.NewCatalogServiceClient(h, url),
+		Whole:     varvev1connect.NewWholeStreamServiceClient(h, url),
 		Closing:   varvev1connect.NewClosingServiceClient(h, url),
 		Cluster:   varvev1connect.NewClusterServiceClient(h, url),
 		Consumers: varvev1connect.NewConsumerServiceClient(h, url),

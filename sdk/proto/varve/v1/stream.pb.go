@@ -54,7 +54,10 @@ type AppendRequest struct {
 	Writer *Writer `protobuf:"bytes,10,opt,name=writer,proto3" json:"writer,omitempty"`
 	// Append only if this is greater, byte by byte, than the last one that the shard accepted. At most
 	// 256 bytes. Empty: no such condition.
-	StreamSeq     []byte `protobuf:"bytes,11,opt,name=stream_seq,json=streamSeq,proto3" json:"stream_seq,omitempty"`
+	StreamSeq []byte `protobuf:"bytes,11,opt,name=stream_seq,json=streamSeq,proto3" json:"stream_seq,omitempty"`
+	// Apply Kafka's rules to the batch's producer: an unknown one may begin at any sequence, and replaces
+	// the longest silent one in a full shard. It needs the features "kafka" and "stream-options".
+	Relaxed       bool `protobuf:"varint,12,opt,name=relaxed,proto3" json:"relaxed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -166,6 +169,13 @@ func (x *AppendRequest) GetStreamSeq() []byte {
 	return nil
 }
 
+func (x *AppendRequest) GetRelaxed() bool {
+	if x != nil {
+		return x.Relaxed
+	}
+	return false
+}
+
 // Where the records are.
 type AppendResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -193,8 +203,10 @@ type AppendResponse struct {
 	Closed bool `protobuf:"varint,10,opt,name=closed,proto3" json:"closed,omitempty"`
 	// For a request with a writer: the highest sequence that the shard has accepted in its epoch.
 	WriterSequence uint64 `protobuf:"varint,11,opt,name=writer_sequence,json=writerSequence,proto3" json:"writer_sequence,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The stream's number of shards. Only Append sets it.
+	Shards        uint32 `protobuf:"varint,12,opt,name=shards,proto3" json:"shards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AppendResponse) Reset() {
@@ -300,6 +312,13 @@ func (x *AppendResponse) GetClosed() bool {
 func (x *AppendResponse) GetWriterSequence() uint64 {
 	if x != nil {
 		return x.WriterSequence
+	}
+	return 0
+}
+
+func (x *AppendResponse) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
 	}
 	return 0
 }
@@ -2089,7 +2108,7 @@ var File_varve_v1_stream_proto protoreflect.FileDescriptor
 
 const file_varve_v1_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x15varve/v1/stream.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/error.proto\x1a\x15varve/v1/record.proto\"\xcc\x03\n" +
+	"\x15varve/v1/stream.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/error.proto\x1a\x15varve/v1/record.proto\"\xe6\x03\n" +
 	"\rAppendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x19\n" +
@@ -2104,12 +2123,13 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x06writer\x18\n" +
 	" \x01(\v2\x10.varve.v1.WriterR\x06writer\x12\x1d\n" +
 	"\n" +
-	"stream_seq\x18\v \x01(\fR\tstreamSeqB\x0e\n" +
+	"stream_seq\x18\v \x01(\fR\tstreamSeq\x12\x18\n" +
+	"\arelaxed\x18\f \x01(\bR\arelaxedB\x0e\n" +
 	"\f_incarnationB\b\n" +
 	"\x06_shardB\b\n" +
 	"\x06_batchB\x12\n" +
 	"\x10_expected_offsetB\x0e\n" +
-	"\f_fence_token\"\xfd\x02\n" +
+	"\f_fence_token\"\x95\x03\n" +
 	"\x0eAppendResponse\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
@@ -2124,7 +2144,8 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x0eoffset_unknown\x18\t \x01(\bR\roffsetUnknown\x12\x16\n" +
 	"\x06closed\x18\n" +
 	" \x01(\bR\x06closed\x12'\n" +
-	"\x0fwriter_sequence\x18\v \x01(\x04R\x0ewriterSequence\"\x9f\x01\n" +
+	"\x0fwriter_sequence\x18\v \x01(\x04R\x0ewriterSequence\x12\x16\n" +
+	"\x06shards\x18\f \x01(\rR\x06shards\"\x9f\x01\n" +
 	"\x14AppendSessionRequest\x12/\n" +
 	"\x04open\x18\x01 \x01(\v2\x1b.varve.v1.AppendSessionOpenR\x04open\x12\x14\n" +
 	"\x05batch\x18\x02 \x01(\fR\x05batch\x12,\n" +

@@ -71,8 +71,8 @@ type StreamServiceClient interface {
 	Read(context.Context, *v1.ReadRequest) (*v1.ReadResponse, error)
 	// ReadSession sends pages as they come. The first answer leaves at once, also
 	// when it holds nothing, and says where reading begins. Any broker sends what is
-	// archived; where that ends, the session may end with REASON_NOT_LEADER, and goes on
-	// at the leader from the next offset.
+	// archived, and relays the rest from the leader. A client that names a zone or sends the header
+	// Varve-Brokers-Version gets REASON_NOT_LEADER instead, and goes on there from the next offset.
 	ReadSession(context.Context, *v1.ReadSessionRequest) (*connect.ServerStreamForClient[v1.ReadSessionResponse], error)
 	// LocateSegments says where archived records lie, for clients that fetch them past the
 	// server's records: by plain GETs, with a Range header, of whole blocks. What is fetched
@@ -241,8 +241,8 @@ type StreamServiceHandler interface {
 	Read(context.Context, *v1.ReadRequest) (*v1.ReadResponse, error)
 	// ReadSession sends pages as they come. The first answer leaves at once, also
 	// when it holds nothing, and says where reading begins. Any broker sends what is
-	// archived; where that ends, the session may end with REASON_NOT_LEADER, and goes on
-	// at the leader from the next offset.
+	// archived, and relays the rest from the leader. A client that names a zone or sends the header
+	// Varve-Brokers-Version gets REASON_NOT_LEADER instead, and goes on there from the next offset.
 	ReadSession(context.Context, *v1.ReadSessionRequest, *connect.ServerStream[v1.ReadSessionResponse]) error
 	// LocateSegments says where archived records lie, for clients that fetch them past the
 	// server's records: by plain GETs, with a Range header, of whole blocks. What is fetched

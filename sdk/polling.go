@@ -1,0 +1,113 @@
+package sdk
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"connectrpc.com/connect"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+// This file replaces sessions with single calls, which pass any proxy.
+
+// maxPoll is below the timeouts that proxies have by default.
+const maxPoll = 25 * time.Second
+
+// poll begins an append session that sends one batch at a time.
+func (s *session) poll(ctx context.Context, e *endpoint, open *varvev1.AppendSessionOpen) error {
+	stream, err := e.whole.Produce(ctx, &varvev1.ProduceRequest{Stream: open.GetStream(), Incarnation: open.Incarnation})
+	if connect.CodeOf(err) == connect.CodeUnimplemented {
+		return &Error{Retryable: true, Err: errors.New("the broker is too old to take a producer's records through this proxy: upgrade it")}
+	}
+	if err != nil {
+		return err
+	}
+	s.batches = make(chan []byte, maxInFlight)
+	s.answers <- &varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Opened{Opened: &varvev1.AppendSessionOpened{
+		Incarnation: stream.GetIncarnation(), Lineage: uint64(stream.GetGeneration()) << 32, Shards: stream.GetShards(), MaxInFlight: 1,
+	}}}
+	request := &varvev1.AppendRequest{Stream: open.GetStream(), Incarnation: &stream.Incarnation, Shard: &open.Shard, FenceToken: open.FenceToken, Ack: open.GetAck()}
+	go func() {
+		defer close(s.answers)
+		for s.err == nil {
+			select {
+			case request.Batch = <-s.batches:
+				s.err = s.appendOne(ctx, e, request)
+			case <-ctx.Done():
+				s.err = ctx.Err()
+			}
+		}
+	}()
+	return nil
+}
+
+func (s *session) appendOne(ctx context.Context, e *endpoint, request *varvev1.AppendRequest) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer e.watch(e.client.options.Ping, cancel)()
+	result, err := e.streams.Append(ctx, request)
+	if err == nil {
+		return s.deliver(&varvev1.AppendSessionResponse{Shards: result.GetShards(), Answer: &varvev1.AppendSessionResponse_Result{Result: result}})
+	}
+	if detail := errorOf("", err).Detail; detail != nil {
+		return s.deliver(&varvev1.AppendSessionResponse{Answer: &varvev1.AppendSessionResponse_Error{Error: detail}})
+	}
+	return err
+}
+
+// pageSource is a read session.
+type pageSource interface {
+	Receive() bool
+	Msg() *varvev1.ReadSessionResponse
+	Err() error
+	Close() error
+}
+
+// openPages begins a reader's session. Only a read that waits for records would suffer from a proxy's buffer.
+func (r *reader) openPages(ctx context.Context, e *endpoint, request *varvev1.ReadSessionRequest) (pageSource, error) {
+	switch {
+	case (r.o.follow || r.o.wait > 0) && e.behindProxy(ctx):
+		return &longPolls{ctx: ctx, reader: r, server: e}, nil
+	case r.o.follow:
+		return e.follows.ReadSession(ctx, request)
+	}
+	return e.scans.ReadSession(ctx, request)
+}
+
+// longPolls reads each page with a call of its own, from where its reader stands. An empty page is a heartbeat.
+type longPolls struct {
+	ctx    context.Context
+	reader *reader
+	server *endpoint
+	page   *varvev1.ReadResponse
+	err    error
+}
+
+func (p *longPolls) Receive() bool {
+	r := p.reader
+	request, wait := r.request().GetRead(), min(r.heartbeat(), maxPoll)
+	if !r.o.follow {
+		wait = min(wait, r.waitLeft())
+	}
+	switch {
+	case p.page == nil: // Like a session, it says at once where it begins.
+		wait = 0
+	case len(p.page.GetBatches()) > 0:
+	case wait == 0, p.page.GetNextOffset() < p.page.GetTail():
+		return false
+	}
+	request.Follow, request.Wait = false, durationpb.New(wait)
+	p.page, p.err = p.server.streams.Read(p.ctx, request)
+	return p.err == nil
+}
+
+func (p *longPolls) Msg() *varvev1.ReadSessionResponse {
+	return &varvev1.ReadSessionResponse{Page: p.page}
+}
+
+func (p *longPolls) Err() error { return p.err }
+
+func (p *longPolls) Close() error { return nil }

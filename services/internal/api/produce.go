@@ -1,0 +1,192 @@
+package api
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/quota"
+)
+
+// ProduceRequest appends records to the shards of their keys. The operation may modify Records.
+type ProduceRequest struct {
+	Stream         StreamRef
+	Producer       string // From the previous result. Without it, the request only asks for one.
+	Records        []batch.Record
+	Shard          *uint32 // If set, all records go there.
+	Ack            Ack
+	ExpectedOffset *meta.Offset
+	FenceToken     *string
+}
+
+// Produced says where records were stored.
+type Produced struct {
+	Producer     string
+	Results      []AppendResult // By shard, for those that got records.
+	RecordShards []uint32
+	Incarnation  meta.Incarnation
+	Shards       uint32
+	Generation   uint32
+}
+
+// producerState is an idempotent producer whose client keeps it between calls. It fixes the number of
+// shards, so that a repeated request is divided as the first was, even if the stream has grown.
+type producerState struct {
+	producerHead
+	sequences []uint32 // The next one of each shard.
+}
+
+type producerHead struct {
+	Incarnation meta.Incarnation
+	ID          int64
+	Generation  uint32
+	Turn        uint32 // Chooses the shard of records without a key.
+}
+
+func (p producerState) String() string {
+	b, _ := binary.Append(nil, binary.BigEndian, p.producerHead) // Both values have a fixed size.
+	b, _ = binary.Append(b, binary.BigEndian, p.sequences)
+	return base64.RawURLEncoding.EncodeToString(b)
+}
+
+func parseProducer(text string) (p producerState, _ error) {
+	b, textErr := base64.RawURLEncoding.DecodeString(text)
+	n, err := binary.Decode(b, binary.BigEndian, &p.producerHead)
+	if b = b[n:]; textErr != nil || err != nil || len(b) == 0 || len(b)%4 != 0 || len(b) > 4*meta.ShardLimit || p.ID < 0 {
+		return p, meta.Invalidf("the producer is missing or malformed: make a call without records, and send the producer of its response")
+	}
+	for sequence := range slices.Chunk(b, 4) {
+		p.sequences = append(p.sequences, binary.BigEndian.Uint32(sequence)&math.MaxInt32)
+	}
+	return p, nil
+}
+
+func (p *producerState) grow(shards uint32) {
+	p.sequences = append(p.sequences, make([]uint32, max(0, int(shards)-len(p.sequences)))...)
+}
+
+// divide returns the shard of each record, and the records of each shard.
+func (p *producerState) divide(r *ProduceRequest) (shards []uint32, parts [][]batch.Record, _ error) {
+	n := len(p.sequences)
+	shards, parts = make([]uint32, len(r.Records)), make([][]batch.Record, n)
+	for i, record := range r.Records {
+		switch {
+		case r.Shard != nil:
+			shards[i] = *r.Shard
+		case record.Key != nil:
+			shards[i] = batch.ShardOf(record.Key, n)
+		default:
+			shards[i] = p.Turn % uint32(n)
+		}
+		if r.ExpectedOffset != nil && r.Shard == nil && n > 1 && (record.Key == nil || shards[i] != shards[0]) {
+			return nil, nil, meta.Invalidf("the stream has %d shards: an append with an expected offset must name its shard, or have only keys of one shard", n)
+		}
+		parts[shards[i]] = append(parts[shards[i]], record)
+	}
+	return shards, parts, nil
+}
+
+// Produce stores records exactly once, however often the request is repeated.
+func (s Records) Produce(ctx context.Context, p access.Principal, r ProduceRequest) (out Produced, err error) {
+	defer s.complete(ctx, &err)
+	t, producer, err := s.findProducer(ctx, p, &r)
+	if err != nil {
+		return out, err
+	}
+	shards, parts, err := producer.divide(&r)
+	if err != nil {
+		return out, err
+	}
+	var appends []AppendRequest
+	for shard, records := range parts {
+		if len(records) == 0 {
+			continue
+		}
+		a := AppendRequest{Stream: t.ref(), Shard: new(uint32(shard)), Ack: r.Ack, ExpectedOffset: r.ExpectedOffset, FenceToken: r.FenceToken, Relaxed: true}
+		a.Batch, err = s.encode(&t, records, batch.Producer{ID: producer.ID, Sequence: int32(producer.sequences[shard])})
+		if err == nil && len(records) < len(r.Records) { // A bad record must keep those of the other shards out too.
+			err = s.validateBatch(ctx, &t.Stream, *a.Shard, a.Batch)
+		}
+		if err != nil {
+			return out, err
+		}
+		appends = append(appends, a)
+		producer.sequences[shard] += uint32(len(records))
+	}
+	results, err := s.appendParts(ctx, p, t, appends)
+	if err != nil {
+		return out, err
+	}
+	producer.Turn++
+	producer.grow(t.Shards)
+	return Produced{producer.String(), results, shards, t.Incarnation, uint32(len(producer.sequences)), producer.Generation}, nil
+}
+
+// findProducer authorizes a request, and returns its stream and its producer or a new one.
+func (s Records) findProducer(ctx context.Context, p access.Principal, r *ProduceRequest) (t target, producer producerState, _ error) {
+	name, want, err := s.authorizeStream(ctx, p, access.Append, r.Stream)
+	if err != nil {
+		return t, producer, err
+	}
+	generation := uint32(s.broker.Store().Generation())
+	if r.Producer == "" && len(r.Records) == 0 {
+		t, err = s.resolveFresh(ctx, access.Append, name, want)
+		producer.producerHead = producerHead{t.Incarnation, rand.Int64(), generation, rand.Uint32()}
+		return t, producer, err
+	}
+	if producer, err = parseProducer(r.Producer); err != nil {
+		return t, producer, err
+	}
+	if producer.Incarnation == 0 || want != 0 && want != producer.Incarnation {
+		return t, producer, meta.Invalidf("the producer belongs to incarnation %d: ask for a new one", producer.Incarnation)
+	}
+	if producer.Generation != generation {
+		rewound := &Rewound{Asked: meta.Lineage(producer.Generation) << 32, Current: meta.Lineage(generation) << 32}
+		return t, producer, fmt.Errorf("the cluster was restored, and may lack this producer's last records: %w", rewound)
+	}
+	if t, err = s.resolve(ctx, access.Append, name, producer.Incarnation); err != nil {
+		return t, producer, err
+	}
+	last := uint32(len(producer.sequences) - 1)
+	if r.Shard != nil {
+		last = max(last, *r.Shard)
+	}
+	if err = s.cover(ctx, &t, last); err == nil {
+		_, err = t.shard(last)
+	}
+	if err == nil {
+		producer.grow(last + 1)
+	}
+	return t, producer, err
+}
+
+// appendParts appends to several shards at once.
+func (s Records) appendParts(ctx context.Context, p access.Principal, t target, parts []AppendRequest) ([]AppendResult, error) {
+	if len(parts) == 1 {
+		result, err := s.appendOrForward(ctx, p, &t, &parts[0])
+		return []AppendResult{result}, err
+	}
+	if tenant := s.quotas.Tenant(t.Name.Namespace); tenant != nil && len(parts) > 1 {
+		tenant.Charge(quota.Requests, int64(len(parts)-1)) // Each batch is a request. The next call waits for them.
+	}
+	failures := make([]error, len(parts))
+	deadline := time.Now().Add(s.opts.Throttle)
+	results, err := inParallel(len(parts), func(i int) (result AppendResult, _ error) {
+		result, failures[i] = runPart(ctx, s.core, deadline, func(ctx context.Context) (AppendResult, error) {
+			return s.appendOrForward(ctx, p, new(t), &parts[i])
+		})
+		return result, failures[i]
+	})
+	if err != nil && slices.ContainsFunc(failures, func(err error) bool { return err == nil || Classify(err).MayHaveApplied }) {
+		err = OutcomeUnknown(err)
+	}
+	return results, err
+}

@@ -1,0 +1,59 @@
+package edge
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/varve-io/varve/meta"
+	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/api"
+)
+
+// wholeStreamService serves WholeStreamService.
+type wholeStreamService struct{ *Server }
+
+func (s *wholeStreamService) Produce(ctx context.Context, r *varvev1.ProduceRequest) (*varvev1.ProduceResponse, error) {
+	records, err := newRecordsIn(r.GetRecords())
+	if err != nil {
+		return nil, err
+	}
+	out, err := s.api.Records.Produce(ctx, principalOf(ctx), api.ProduceRequest{
+		Stream: streamRefIn(r, r.Incarnation), Producer: r.GetProducer(), Records: records, Shard: r.Shard,
+		Ack: api.Ack(r.GetAck()), ExpectedOffset: (*meta.Offset)(r.ExpectedOffset), FenceToken: r.FenceToken,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &varvev1.ProduceResponse{
+		Producer: out.Producer, RecordShards: out.RecordShards, Incarnation: uint64(out.Incarnation), Shards: out.Shards, Generation: out.Generation,
+		Results: each(out.Results, func(r api.AppendResult) *varvev1.AppendResponse {
+			m := new(varvev1.AppendResponse)
+			appendResultOut(m, new(timestamppb.Timestamp), r)
+			return m
+		}),
+	}, nil
+}
+
+func (s *wholeStreamService) Fetch(ctx context.Context, r *varvev1.FetchRequest) (*varvev1.FetchResponse, error) {
+	if _, err := durationIn("wait", r.GetWait()); err != nil {
+		return nil, err
+	}
+	start := api.Start{Origin: api.FromStart}
+	switch r.GetStart().(type) {
+	case *varvev1.FetchRequest_Time:
+		if err := r.GetTime().CheckValid(); err != nil {
+			return nil, meta.Invalidf("start time: %w", err)
+		}
+		start = api.Start{Origin: api.FromTime, Time: r.GetTime().AsTime()}
+	case *varvev1.FetchRequest_BeforeTail:
+		start = api.Start{Origin: api.BeforeTail, Count: r.GetBeforeTail()}
+	}
+	out, err := s.api.Records.ReadStream(ctx, principalOf(ctx), api.StreamReadRequest{
+		Stream: r.GetStream(), Cursor: r.GetCursor(), Start: start, Shards: r.GetShards(), Wait: r.GetWait().AsDuration(), Clamp: r.GetClamp(),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &varvev1.FetchResponse{Pages: each(out.Pages, pageOut), Cursor: out.Cursor, CaughtUp: out.CaughtUp, Closed: out.Closed}, nil
+}
