@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 
 	"github.com/varve-io/varve/infra/apt"
 	"github.com/varve-io/varve/infra/conda"
@@ -60,7 +61,8 @@ func sourcesSince(commit, extension string) ([]string, error) {
 			}
 			matches = firstLine.Match(text)
 		}
-		if matches {
+		// "make test-sdks" checks the Python SDK more strictly, with its dependencies.
+		if matches && !strings.HasPrefix(file, "sdk/python/") {
 			sources = append(sources, file)
 		}
 	}

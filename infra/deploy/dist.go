@@ -16,7 +16,7 @@ const (
 	checksumsFile = "SHA256SUMS"
 )
 
-// Dist writes into dir an archive for each platform, a Debian package for each Linux platform, and
+// Dist writes into dir an archive for each platform, a Debian package for each Linux platform, the SDKs, and
 // the checksums of those files. It calls done with the path of each file.
 func (r Release) Dist(ctx context.Context, platforms []Platform, dir string, done func(path string)) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -35,6 +35,11 @@ func (r Release) Dist(ctx context.Context, platforms []Platform, dir string, don
 	for _, p := range platforms {
 		if err := r.distPlatform(ctx, p, write); err != nil {
 			return fmt.Errorf("%s: %w", p, err)
+		}
+	}
+	if r.SDKs {
+		if err := BuildSDKs(ctx, ".", write); err != nil {
+			return err
 		}
 	}
 	return write(checksumsFile, sums)

@@ -54,6 +54,7 @@ func (p Platform) executable() string {
 
 // Release identifies the source from which files are built.
 type Release struct {
+	SDKs    bool      // Dist also builds the wheel and the npm tarball, which needs pip and npm.
 	Version string    // A semantic version without the leading v.
 	Commit  string    // Empty outside a git checkout.
 	Time    time.Time // The time of the commit. All files carry it, so that builds are reproducible.

@@ -23,7 +23,7 @@ type options struct{ version, platforms, arch, tag, engine, roots string }
 func main() {
 	var o options
 	flag.StringVar(&o.version, "version", "", "semantic version of the release (default: 0.0.0 and the time of the commit)")
-	flag.StringVar(&o.platforms, "platforms", "", fmt.Sprintf("dist: comma-separated platforms (default: all of %v)", deploy.Platforms()))
+	flag.StringVar(&o.platforms, "platforms", "", fmt.Sprintf("dist: comma-separated platforms (default: all of %v, and sdks)", deploy.Platforms()))
 	flag.StringVar(&o.arch, "arch", runtime.GOARCH, "image: amd64 or arm64")
 	flag.StringVar(&o.roots, "ca-roots", "", "image: PEM file of the CAs that the image trusts (default: this machine's)")
 	flag.StringVar(&o.tag, "tag", "", "name of the image (default: localhost/varve:dev or localhost/varve-minio:dev)")
@@ -66,9 +66,14 @@ func build(ctx context.Context, target string, o options) error {
 
 func dist(ctx context.Context, release deploy.Release, names, dir string) error {
 	platforms := deploy.Platforms()
+	release.SDKs = names == ""
 	if names != "" {
 		platforms = nil
 		for name := range strings.SplitSeq(names, ",") {
+			if name == "sdks" {
+				release.SDKs = true
+				continue
+			}
 			p, err := deploy.ParsePlatform(name)
 			if err != nil {
 				return err

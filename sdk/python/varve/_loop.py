@@ -1,0 +1,96 @@
+"""Runs the asyncio client on a thread, and derives blocking methods from its own."""
+
+import asyncio
+import functools
+import os
+import threading
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from concurrent.futures import CancelledError
+from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
+
+from varve._transport import cancel
+from varve.errors import Error
+
+A = TypeVar("A")
+R = TypeVar("R")
+W = TypeVar("W")
+P = ParamSpec("P")
+
+
+class Loop:
+    """An event loop on a thread of its own, so that heartbeats and leases go on while the application works."""
+
+    def __init__(self) -> None:
+        self.loop = asyncio.new_event_loop()
+        self._process, self._closed, self._lock = os.getpid(), False, threading.RLock()
+        self._thread = threading.Thread(target=self.loop.run_forever, name="varve", daemon=True)
+        self._thread.start()
+
+    def check(self) -> None:
+        if self._closed or os.getpid() != self._process:
+            raise Error("the client is closed" if self._closed else "the process has forked: connect again in the child")
+
+    def run(self, work: Coroutine[Any, Any, R]) -> R:
+        with self._lock:
+            try:
+                self.check()
+            except Error:
+                work.close()
+                raise
+            future = asyncio.run_coroutine_threadsafe(work, self.loop)
+        try:
+            return future.result()
+        except CancelledError:
+            raise Error("the client was closed during the call", may_have_applied=True) from None
+        finally:
+            future.cancel()  # It still runs after a KeyboardInterrupt.
+
+    def close(self, last: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        async def end() -> None:
+            await cancel(*asyncio.all_tasks() - {asyncio.current_task()})
+            await self.loop.shutdown_asyncgens()
+            await last()
+
+        with self._lock:
+            if self._closed or os.getpid() != self._process:
+                return
+            self._closed = True
+        asyncio.run_coroutine_threadsafe(end(), self.loop).result()
+        self.loop.call_soon_threadsafe(self.loop.stop)
+        self._thread.join()
+        self.loop.close()
+
+
+class Wrapper(Generic[A]):
+    def __init__(self, inner: A, loop: Loop) -> None:
+        self._inner, self._loop = inner, loop
+
+
+def blocking(method: Callable[Concatenate[A, P], Coroutine[Any, Any, R]]) -> Callable[Concatenate[Wrapper[A], P], R]:
+    @functools.wraps(method)
+    def call(self: Wrapper[A], /, *args: P.args, **kwargs: P.kwargs) -> R:
+        return self._loop.run(method(self._inner, *args, **kwargs))
+
+    return call
+
+
+def iterating(method: Callable[Concatenate[A, P], AsyncIterator[R]]) -> Callable[Concatenate[Wrapper[A], P], Iterator[R]]:
+    @functools.wraps(method)
+    def call(self: Wrapper[A], /, *args: P.args, **kwargs: P.kwargs) -> Iterator[R]:
+        items = method(self._inner, *args, **kwargs)
+
+        async def step() -> R | None:
+            return await anext(items, None)
+
+        while (item := self._loop.run(step())) is not None:
+            yield item
+
+    return call
+
+
+def wrapping(method: Callable[Concatenate[A, P], R], wrap: Callable[[R, Loop], W]) -> Callable[Concatenate[Wrapper[A], P], W]:
+    @functools.wraps(method)
+    def call(self: Wrapper[A], /, *args: P.args, **kwargs: P.kwargs) -> W:
+        return wrap(method(self._inner, *args, **kwargs), self._loop)
+
+    return call

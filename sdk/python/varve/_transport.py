@@ -1,0 +1,209 @@
+"""Unary Connect calls to any broker, with retries."""
+
+import asyncio
+import base64
+import inspect
+import json
+import logging
+import math
+import os
+import random
+import ssl
+import time
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Literal, TypeVar
+
+import aiohttp
+from google.protobuf.message import DecodeError, Message
+
+from varve import errors
+from varve.records import to_seconds
+from varve.v1.error_pb2 import ErrorDetail
+
+M = TypeVar("M", bound=Message)
+Token = str | Callable[[], str | Awaitable[str]] | None
+Authorities = str | os.PathLike[str] | ssl.SSLContext | None
+
+log = logging.getLogger("varve")
+
+POLL = 20.0  # The longest wait at a broker, which is below the timeouts that proxies have by default.
+_FIRST_PATIENCE = 10.0  # How long a broker may be silent before a call that is safe to repeat tries the next.
+_MAX_BINDINGS = 10_000
+
+
+def full_name(name: str) -> str:
+    return name if "/" in name else f"default/{name}"
+
+
+@dataclass
+class Binding:
+    """What a client remembers of a stream between calls."""
+
+    incarnation: int | None = None
+    producers: list[str] = field(default_factory=list)  # Those that no call is using.
+    shards: int = 0  # The number that they divide records by.
+
+
+class Connection:
+    """The sockets and the state that the views of one client share."""
+
+    def __init__(self, servers: str | Sequence[str], token: Token, ca: Authorities) -> None:
+        addresses = [a.strip().rstrip("/") for a in (servers.split(",") if isinstance(servers, str) else servers)]
+        if not addresses or not all(addresses):
+            raise ValueError("give the address of at least one broker, such as localhost:4400")
+        scheme = "https://" if ca or any(a.startswith("https:") for a in addresses) else "http://"
+        self.urls = [a if "://" in a else scheme + a for a in addresses]
+        self.turn = random.randrange(len(self.urls))
+        self.token_source = token if callable(token) else None
+        self.token = None if callable(token) else token
+        self.request_ids: list[tuple[str, int]] = []  # For tables: those not in use, each with its last sequence.
+        self._ssl = ca if ca is None or isinstance(ca, ssl.SSLContext) else ssl.create_default_context(cafile=ca)
+        self._session: aiohttp.ClientSession | None = None
+        self._refreshing = asyncio.Lock()
+        self._bindings: OrderedDict[str, Binding] = OrderedDict()
+        self._closed = False
+
+    def binding(self, stream: str) -> Binding:
+        binding = self._bindings[stream] = self._bindings.pop(stream, Binding())
+        if len(self._bindings) > _MAX_BINDINGS:
+            self._bindings.popitem(last=False)
+        return binding
+
+    def forget(self, stream: str) -> None:
+        self._bindings.pop(stream, None)
+
+    async def _current_token(self) -> str | None:
+        async with self._refreshing:
+            if self.token is None and self.token_source:
+                try:
+                    token = await asyncio.to_thread(self.token_source)
+                    self.token = token if not inspect.isawaitable(token) else await token
+                except Exception as e:
+                    raise errors.Unavailable(f"the token function failed: {e!r}") from e
+            return self.token
+
+    async def post(self, method: str, body: bytes) -> bytes:
+        if self._closed:
+            raise errors.Error("the client is closed")
+        if not self._session:
+            connector = aiohttp.TCPConnector(limit=0, ssl=self._ssl or True)
+            self._session = aiohttp.ClientSession(connector=connector, timeout=aiohttp.ClientTimeout(sock_connect=5))
+        headers = {"Content-Type": "application/proto", "Accept-Encoding": "identity"}
+        if token := await self._current_token():
+            headers["Authorization"] = f"Bearer {token.strip()}"
+        url = self.urls[self.turn % len(self.urls)]
+        try:
+            async with self._session.post(f"{url}/varve.v1.{method}", data=body, headers=headers, allow_redirects=False) as r:
+                answer = await r.read()
+        except (aiohttp.ClientConnectorCertificateError, aiohttp.InvalidURL) as e:
+            raise errors.Error(f"{url}: {e}; check the address, and give the cluster's ca.crt as ca") from e
+        except (aiohttp.ClientError, OSError) as e:
+            unsent = isinstance(e, (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError))
+            raise errors.Unavailable(f"{url}: {e}", may_have_applied=not unsent) from e
+        if r.status == 200 and r.content_type == "application/proto":
+            return answer
+        if r.status == 401 and self.token_source and self.token == token:
+            self.token = None
+        raise _error_of(url, r.status, answer)
+
+    async def close(self) -> None:
+        self._closed = True
+        if self._session:
+            await self._session.close()
+
+
+def _error_of(url: str, status: int, body: bytes) -> errors.Error:
+    try:
+        return errors.from_detail(ErrorDetail.FromString(base64.b64decode(json.loads(body)["details"][0]["value"] + "==")))
+    except (ValueError, LookupError, TypeError, DecodeError):
+        message = f"{url} answered {status}: {body[:200].decode(errors='replace').strip()}"
+    if status == 413:
+        return errors.InvalidArgument(f"a proxy at {url} refused the request's size: raise client_max_body_size in nginx")
+    if status >= 500 or status in (408, 429, 499) or status < 300:
+        return errors.Unavailable(message, may_have_applied=True)
+    return {401: errors.Unauthenticated, 403: errors.PermissionDenied}.get(status, errors.Error)(message)
+
+
+@dataclass(frozen=True)
+class Transport:
+    """A connection with a time limit for each call."""
+
+    connection: Connection
+    timeout: float
+
+    def within(self, timeout: float = math.inf) -> "Transport":
+        return Transport(self.connection, timeout)
+
+    async def call(
+        self,
+        method: str,
+        request: Message,
+        response: type[M],
+        effect: Literal["reads", "idempotent", "once"],
+        *,
+        wait: float = 0,
+        encoded: bytes = b"",
+        check: Callable[[M], None] | None = None,
+    ) -> M:
+        """Calls until it succeeds, or may not be repeated.
+
+        `encoded` has further fields of the request. `check` raises an error that a response carries.
+        """
+        body, deadline = request.SerializeToString() + encoded, time.monotonic() + self.timeout + wait
+        patience = math.inf if effect == "once" else min(_FIRST_PATIENCE, self.timeout / 3)
+        pause, unknown, refreshed = 0.05, False, False
+        while True:
+            turn, limit = self.connection.turn, min(deadline - time.monotonic(), patience + wait)
+            try:
+                answer = response.FromString(await _within(limit, self.connection.post(method, body)))
+                if check:
+                    check(answer)
+                return answer
+            except errors.Error as e:
+                error = e
+            except (asyncio.TimeoutError, DecodeError):
+                error = errors.Unavailable("no complete answer came", may_have_applied=True)
+                patience = min(2 * patience, 60)
+            error.may_have_applied = unknown = effect != "reads" and (unknown or error.may_have_applied)
+            refresh: bool = isinstance(error, errors.Unauthenticated) and bool(self.connection.token_source) and not refreshed
+            refreshed = refresh
+            temporary = error.detail.retryable if error.detail.reason else isinstance(error, errors.Unavailable)
+            if temporary and not isinstance(error, errors.Throttled):
+                self.connection.turn = max(self.connection.turn, turn + 1)
+            if not (temporary or refresh) or unknown and effect == "once":
+                raise error
+            delay = max(pause * random.uniform(0.5, 1.5), to_seconds(error.detail.throttled.retry_after))
+            if time.monotonic() + delay >= deadline:
+                raise errors.DeadlineExceeded(f"{method} timed out: {error}", may_have_applied=unknown) from error
+            log.log(logging.WARNING if pause >= 2 else logging.DEBUG, "%s failed, and is retried: %s", method, error)
+            await asyncio.sleep(delay)
+            pause = min(2 * pause, 2)
+
+
+async def _within(limit: float, work: Awaitable[bytes]) -> bytes:
+    """Like asyncio.wait_for, which can swallow a cancellation before Python 3.12."""
+    task = asyncio.ensure_future(work)
+    task.add_done_callback(ignore_result)
+    try:
+        await asyncio.wait([task], timeout=None if limit == math.inf else limit)
+        if not task.done():
+            raise asyncio.TimeoutError
+        return task.result()
+    finally:
+        task.cancel()
+
+
+def ignore_result(task: asyncio.Future[Any]) -> None:
+    """Keeps asyncio from logging an error that nobody waits for any more."""
+    if not task.cancelled():
+        task.exception()
+
+
+async def cancel(*tasks: asyncio.Future[Any] | None) -> None:
+    """Cancels tasks, and waits until they have ended."""
+    started = [task for task in tasks if task]
+    for task in started:
+        task.cancel()
+    await asyncio.gather(*started, return_exceptions=True)

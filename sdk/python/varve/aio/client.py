@@ -1,0 +1,89 @@
+"""The entry point, and the calls that concern no single stream."""
+
+from collections.abc import AsyncIterator, Sequence
+from typing import Literal
+from uuid import uuid4
+
+from varve._transport import Authorities, Connection, Token, Transport, full_name
+from varve.aio.group import Group
+from varve.aio.queue import Queue
+from varve.aio.stream import Stream, StreamInfo
+from varve.aio.table import Table
+from varve.records import Seconds, to_duration
+from varve.v1 import catalog_pb2 as pb
+from varve.v1.token_pb2 import CreateJwtRequest, CreateJwtResponse
+
+
+def connect(servers: str | Sequence[str], *, token: Token = None, ca: Authorities = None, timeout: float = 30) -> "Client":
+    """Returns a client, which connects at its first call.
+
+    servers: the addresses of one or more brokers, or of a proxy.
+    token: a secret, or a function that returns one. It is called again when its token is refused.
+    ca: a file with the cluster's CA. With it, or with an https:// address, the client uses TLS.
+    timeout: the seconds for one call with its retries. Followers, groups, workers and watches retry for ever once they run.
+    """
+    return Client(Transport(Connection(servers, token, ca), timeout))
+
+
+class Client:
+    """A connection to a cluster. A name without a namespace is in "default"."""
+
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
+
+    def with_timeout(self, timeout: float) -> "Client":
+        """Returns a view of this client with another time limit."""
+        return Client(self._transport.within(timeout))
+
+    def stream(self, name: str) -> Stream:
+        return Stream(self._transport, full_name(name))
+
+    def table(self, name: str) -> Table:
+        return Table(self._transport, full_name(name))
+
+    def queue(self, stream: str, name: str) -> Queue:
+        return Queue(self._transport, full_name(stream), name)
+
+    def group(
+        self,
+        stream: str,
+        name: str,
+        *,
+        start: Literal["earliest", "latest"] = "earliest",
+        auto_commit: bool = True,
+        session_timeout: Seconds | None = None,
+    ) -> Group:
+        """Returns a member of a group. `start` applies to shards in which the group has no position."""
+        if start not in ("earliest", "latest"):
+            raise ValueError(f'start is {start!r}: use "earliest" or "latest"')
+        return Group(self._transport, full_name(stream), name, start == "latest", auto_commit, session_timeout)
+
+    async def streams(self, namespace: str = "default", prefix: str = "") -> AsyncIterator[StreamInfo]:
+        request = pb.ListStreamsRequest(namespace=namespace, prefix=prefix, page_size=1000)
+        while True:
+            page = await self._transport.call("CatalogService/ListStreams", request, pb.ListStreamsResponse, "reads")
+            for stream in page.streams:
+                yield StreamInfo.of(stream)
+            if not page.next_page_token:
+                return
+            request.page_token = page.next_page_token
+
+    async def create_namespace(self, name: str, *, create_on_append: bool = False) -> None:
+        settings = pb.NamespaceSettings(create_on_append=create_on_append)
+        request = pb.CreateNamespaceRequest(namespace=name, request_id=uuid4().hex, settings=settings)
+        await self._transport.call("CatalogService/CreateNamespace", request, pb.CreateNamespaceResponse, "idempotent")
+
+    async def issue_jwt(self, scope: str, *more: str, ttl: Seconds | None = None) -> str:
+        """Returns a short-lived token, such as one with the scope "read:jobs/42" for a browser."""
+        request = CreateJwtRequest(scopes=[scope, *more], ttl=to_duration(ttl))
+        return (await self._transport.call("TokenService/CreateJwt", request, CreateJwtResponse, "reads")).jwt
+
+    async def close(self) -> None:
+        """Closes the connections. Close producers and groups first."""
+        await self._transport.connection.close()
+
+    async def __aenter__(self) -> "Client":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()

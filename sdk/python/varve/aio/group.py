@@ -1,0 +1,225 @@
+"""A member of a consumer group."""
+
+import asyncio
+import copy
+import socket
+import time
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from uuid import uuid4
+
+from varve import errors
+from varve._transport import POLL, Transport, cancel, log
+from varve.aio.reader import Place, Reader, format_cursor
+from varve.records import Record, Seconds, to_duration, to_seconds
+from varve.v1 import consumer_pb2 as pb
+from varve.v1.whole_stream_pb2 import FetchRequest
+
+
+@dataclass
+class _Owned:
+    grant: pb.ShardGrant
+    done: Place  # After the last record whose loop body has finished.
+    committed: int | None
+
+
+class Group:
+    """Iterates over the records of the shards that this member owns, at least once. Use it in a `with` block.
+
+    A record counts as processed when the loop asks for the next, so the one at which you break or raise is delivered again.
+    """
+
+    def __init__(
+        self, transport: Transport, stream: str, name: str, latest: bool, auto_commit: bool, session_timeout: Seconds | None
+    ) -> None:
+        self._transport, self._stream, self._latest, self._auto_commit = transport, stream, latest, auto_commit
+        self._name = f"{stream.split('/')[0]}/{name}"
+        self._session_timeout = session_timeout
+        self._id = ""  # It is set before the join, so that an interrupted one leaves no member behind.
+        self._member = pb.GroupMember()
+        self._incarnation = 0
+        self._valid_until = 0.0  # By time.monotonic. Afterwards, another member may own the shards.
+        self._changed = asyncio.Event()
+        self._failure: Exception | None = None
+        self._tasks: list[asyncio.Task[None]] = []
+        self._owned: dict[int, _Owned] = {}
+        self._reader: Reader | None = None
+        self._current: Record | None = None
+        self._stopped = False
+
+    def stop(self) -> None:
+        """Ends the loop after its current record."""
+        self._stopped = True
+        self._changed.set()
+
+    async def commit(self) -> None:
+        """Stores the position after the last record that was returned. Only a group without `auto_commit` needs it."""
+        self._finish_current()
+        await self._commit(self._transport, self._owned.values())
+
+    async def close(self) -> None:
+        """Commits and leaves, so that the other members get the shards at once."""
+        self.stop()
+        try:
+            with suppress(errors.OwnershipLost, errors.NotFound):
+                if self._auto_commit:
+                    await self._commit(self._transport, self._owned.values())
+        finally:
+            await self._leave()
+
+    async def __aenter__(self) -> "Group":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    def __aiter__(self) -> "Group":
+        if self._current:  # An earlier loop has ended at it.
+            self._current = self._reader = None
+        return self
+
+    async def __anext__(self) -> Record:
+        while not (record := self._take()):
+            if not await self._fill():
+                raise StopAsyncIteration
+        return record
+
+    def _finish_current(self) -> None:
+        if self._current and self._reader:
+            self._owned[self._current.shard].done = copy.copy(self._reader._places[self._current.shard])
+        self._current = None
+
+    def _take(self) -> Record | None:
+        self._finish_current()
+        if time.monotonic() >= self._valid_until:
+            self._reader = None
+        if self._reader and not self._stopped and not self._changed.is_set():
+            self._current = self._reader._take()
+        return self._current
+
+    async def _fill(self) -> bool:
+        """Takes one step towards the next record. A change of the assignment interrupts it."""
+        if self._stopped:
+            return False
+        if self._changed.is_set():
+            self._changed.clear()
+            self._reader = None
+        step, changed = asyncio.create_task(self._step()), asyncio.create_task(self._changed.wait())
+        try:
+            await asyncio.wait([step, changed], return_when=asyncio.FIRST_COMPLETED)
+            if step.done():
+                step.result()
+        except errors.OwnershipLost as error:
+            log.warning("the member of %s joins again: %s", self._name, error)
+            await self._leave()
+        finally:
+            await cancel(step, changed)
+        return True
+
+    async def _step(self) -> None:
+        if self._failure:
+            raise self._failure
+        if not self._member.id:
+            await self._join()
+        elif time.monotonic() >= self._valid_until:
+            await asyncio.sleep(0.1)
+        elif not self._reader:
+            await self._follow_assignment()
+            cursor = format_cursor(self._incarnation, {shard: owned.done for shard, owned in self._owned.items()})
+            request = FetchRequest(stream=self._stream, cursor=cursor, shards=list(self._owned), clamp=True)
+            self._reader = Reader(self._transport, request, follow=True)
+        elif not self._owned or not await self._reader._fill():
+            await self._changed.wait()
+
+    async def _join(self) -> None:
+        self._id = self._id or uuid4().hex
+        request = pb.JoinGroupRequest(
+            group=self._name,
+            streams=[self._stream],
+            member=self._id,
+            client=f"Python on {socket.gethostname():.64}",
+            session_timeout=to_duration(self._session_timeout),
+            incarnations=[self._incarnation] if self._incarnation else [],
+        )
+        transport, sent = self._transport.within() if self._incarnation else self._transport, time.monotonic()
+        response = await transport.call("ConsumerService/JoinGroup", request, pb.JoinGroupResponse, "idempotent")
+        self._accept(response.member, sent)
+        self._tasks = [asyncio.create_task(self._keep_alive()), asyncio.create_task(self._keep_committing())]
+
+    async def _leave(self) -> None:
+        await cancel(*self._tasks)
+        request = pb.LeaveGroupRequest(group=self._name, streams=[self._stream], member=self._id)
+        self._id, self._member, self._owned, self._reader, self._failure = "", pb.GroupMember(), {}, None, None
+        with suppress(errors.Error):  # The member then expires.
+            if request.member:
+                await self._transport.within(5).call("ConsumerService/LeaveGroup", request, pb.LeaveGroupResponse, "idempotent")
+
+    def _accept(self, member: pb.GroupMember, sent: float) -> None:
+        if not member.incarnations:
+            raise errors.StreamDeleted(f"stream {self._stream} was deleted")
+        self._valid_until = max(self._valid_until, sent + to_seconds(member.session_timeout))
+        if member.generation >= self._member.generation and member != self._member:
+            self._member, self._incarnation = member, member.incarnations[0]
+            self._changed.set()
+
+    async def _heartbeat(self, wait: float, released: Iterable[pb.ShardGrant] = ()) -> None:
+        request = pb.HeartbeatRequest(group=self._name, streams=[self._stream], member=self._member.id, released=released)
+        request.generation = self._member.generation
+        request.wait.FromMilliseconds(int(wait * 1000))
+        transport, sent = self._transport.within(to_seconds(self._member.session_timeout) / 4), time.monotonic()
+        with suppress(errors.DeadlineExceeded):  # The next one goes to another broker in time.
+            response = await transport.call("ConsumerService/Heartbeat", request, pb.HeartbeatResponse, "idempotent", wait=wait)
+            self._accept(response.member, sent)
+
+    async def _keep_alive(self) -> None:
+        try:
+            while True:
+                await self._heartbeat(min(POLL, to_seconds(self._member.session_timeout) / 4))
+        except Exception as error:
+            self._failure = error
+            self._changed.set()
+
+    async def _keep_committing(self) -> None:
+        while self._auto_commit:
+            await asyncio.sleep(1)
+            try:
+                with suppress(errors.OwnershipLost):
+                    await self._commit(self._transport, self._owned.values())
+            except errors.Error as error:
+                log.warning("a commit of %s failed: %s", self._name, error)
+
+    async def _follow_assignment(self) -> None:
+        """Releases the revoked shards, and finds the positions of the new ones. It may be interrupted and repeated."""
+        member, patient = self._member, self._transport.within()
+        if self._auto_commit:
+            await self._commit(patient, [o for o in self._owned.values() if o.grant in member.revoked])
+        self._owned = {shard: o for shard, o in self._owned.items() if o.grant in member.assigned}
+        while member.revoked and self._member is member:
+            await self._heartbeat(0, member.revoked)
+        grants = [g for g in member.assigned if g.shard not in self._owned]
+        found = await self._send(patient, [pb.ShardCommit(shard=g.shard, generation=g.generation) for g in grants])
+        for grant, at in zip(grants, found, strict=True):
+            added = any(grant.shard >= n > 0 for n in member.initial_shards)
+            first = at.tail if self._latest and not added else at.start_offset
+            committed = at.offset if at.HasField("offset") else None
+            self._owned[grant.shard] = _Owned(grant, Place(at.lineage, first if committed is None else committed), committed)
+        await self._commit(patient, [o for o in self._owned.values() if o.committed is None])
+
+    async def _commit(self, transport: Transport, shards: Iterable[_Owned]) -> None:
+        due = [(o, o.done) for o in shards if o.done.offset != o.committed]
+        commits = [
+            pb.ShardCommit(shard=o.grant.shard, generation=o.grant.generation, offset=at.offset, lineage=at.lineage)
+            for o, at in due
+        ]
+        await self._send(transport, commits)
+        for owned, at in due:
+            owned.committed = at.offset
+
+    async def _send(self, transport: Transport, commits: list[pb.ShardCommit]) -> list[pb.ShardProgress]:
+        if not commits:
+            return []
+        request = pb.CommitShardsRequest(
+            group=self._name, member=self._member.id, stream=self._stream, incarnation=self._incarnation, commits=commits
+        )
+        return list((await transport.call("ConsumerService/CommitShards", request, pb.CommitShardsResponse, "idempotent")).shards)

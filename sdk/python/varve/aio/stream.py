@@ -1,0 +1,177 @@
+"""One stream."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any, Literal, TypedDict
+from uuid import uuid4
+
+from typing_extensions import Unpack
+
+from varve import errors
+from varve._transport import Transport
+from varve.aio.producer import AppendOptions, Producer, new_request, produce
+from varve.aio.reader import Reader
+from varve.records import Headers, Key, NewRecord, Position, Seconds, encode, to_duration
+from varve.v1 import catalog_pb2 as pb
+from varve.v1 import closing_pb2, growth_pb2, stream_pb2
+from varve.v1.whole_stream_pb2 import FetchRequest
+
+
+class Settings(TypedDict, total=False):
+    """The settings of a stream. 0 removes one."""
+
+    retention_age: Seconds
+    retention_bytes: int
+    retention_records: int
+    max_record_bytes: int
+    segment_age: Seconds
+    ack_archive: bool
+    compact: bool
+    table: bool
+
+
+def _encode_settings(settings: Settings) -> pb.StreamSettings:
+    fields: dict[str, Any] = dict(settings)
+    fields |= {name: to_duration(value) for name, value in fields.items() if name.endswith("_age")}
+    return pb.StreamSettings(**fields)
+
+
+@dataclass(frozen=True)
+class StreamInfo:
+    """A stream, with the settings in effect."""
+
+    name: str
+    incarnation: int
+    shards: int
+    closed: bool
+    ttl: timedelta | None
+    settings: pb.StreamSettings
+
+    @staticmethod
+    def of(s: pb.Stream) -> "StreamInfo":
+        return StreamInfo(s.name, s.incarnation, s.shards, s.closed, s.ttl.ToTimedelta() or None, s.effective)
+
+
+class Stream:
+    """A stream's name. It holds no resources."""
+
+    def __init__(self, transport: Transport, name: str) -> None:
+        self._transport = transport
+        self.name = name
+
+    async def append(
+        self,
+        value: object,
+        *,
+        key: Key | None = None,
+        headers: Headers | None = None,
+        delay: Seconds | datetime | None = None,
+        expected_offset: int | None = None,
+        **options: Unpack[AppendOptions],
+    ) -> Position:
+        """Stores one record exactly once. `NewRecord` describes its parts."""
+        return (await self.append_many([NewRecord(value, key, headers, delay)], expected_offset=expected_offset, **options))[0]
+
+    async def append_many(
+        self, records: Iterable[NewRecord], *, expected_offset: int | None = None, **options: Unpack[AppendOptions]
+    ) -> list[Position]:
+        """Stores up to 4 MiB of records. Those of one shard are stored together or not at all.
+
+        If the stream was deleted or restored since this client last appended to it, one call fails to say so.
+        """
+        request = new_request(self.name, expected_offset, **options)
+        request.records.extend(encode(*record) for record in records)
+        response = await produce(self._transport, request, self._transport.connection.binding(self.name))
+        offsets = {r.shard: iter(range(r.first_offset, r.next_offset)) for r in response.results}
+        return [Position(shard, next(offsets[shard])) for shard in response.record_shards]
+
+    def producer(self, *, max_buffered: int = 16 << 20, **options: Unpack[AppendOptions]) -> Producer:
+        """Returns a producer that appends in batches, and holds at most about `max_buffered` bytes."""
+        return Producer(self._transport, new_request(self.name, None, **options), max_buffered)
+
+    def read(
+        self,
+        *,
+        start: Literal["earliest", "latest"] | datetime = "earliest",
+        last: int | None = None,
+        cursor: str | None = None,
+        follow: bool = False,
+    ) -> Reader:
+        """Reads all shards from a cursor, or else the `last` records of each, or else from `start`.
+
+        The read ends at the end of the stream. With `follow`, it waits there until the stream is closed.
+        """
+        request = FetchRequest(stream=self.name)
+        if cursor:
+            request.cursor = cursor
+        elif last is not None or start == "latest":
+            request.before_tail = last or 0
+        elif isinstance(start, datetime):
+            request.time.FromDatetime(start.astimezone())
+        elif start != "earliest":
+            raise ValueError(f'start is {start!r}: use "earliest", "latest" or a datetime')
+        return Reader(self._transport, request, follow)
+
+    async def tail(self, shard: int = 0) -> int:
+        """Returns the offset that the shard's next record will get."""
+        request = stream_pb2.CheckTailRequest(stream=self.name, shard=shard)
+        return (await self._transport.call("StreamService/CheckTail", request, stream_pb2.CheckTailResponse, "reads")).tail
+
+    async def fence(self, token: str, *, shard: int = 0, strict: bool = False) -> int:
+        """Refuses appends with another token, or with `strict` also without one. Returns the shard's tail."""
+        request = stream_pb2.FenceRequest(stream=self.name, shard=shard, token=token, strict=strict)
+        return (await self._transport.call("StreamService/Fence", request, stream_pb2.FenceResponse, "once")).tail
+
+    async def trim(self, before: int, *, shard: int = 0) -> None:
+        request = stream_pb2.TrimRequest(stream=self.name, incarnation=await self._incarnation(), shard=shard, before=before)
+        await self._transport.call("StreamService/Trim", request, stream_pb2.TrimResponse, "idempotent")
+
+    async def create(
+        self, *, shards: int | None = None, ttl: Seconds | None = None, exist_ok: bool = False, **settings: Unpack[Settings]
+    ) -> StreamInfo:
+        """Creates the stream. With a `ttl`, it is deleted once it has not been used for that long."""
+        request = pb.CreateStreamRequest(
+            stream=self.name, request_id=uuid4().hex, shards=shards, ttl=to_duration(ttl), settings=_encode_settings(settings)
+        )
+        try:
+            response = await self._transport.call("CatalogService/CreateStream", request, pb.CreateStreamResponse, "idempotent")
+        except errors.AlreadyExists:
+            if not exist_ok:
+                raise
+            return await self.info()
+        self._transport.connection.forget(self.name)
+        return StreamInfo.of(response.stream)
+
+    async def info(self) -> StreamInfo:
+        request = pb.GetStreamRequest(stream=self.name)
+        response = await self._transport.call("CatalogService/GetStream", request, pb.GetStreamResponse, "reads")
+        return StreamInfo.of(response.stream)
+
+    async def update(self, **settings: Unpack[Settings]) -> None:
+        request = pb.UpdateStreamRequest(stream=self.name, settings=_encode_settings(settings))
+        await self._transport.call("CatalogService/UpdateStream", request, pb.UpdateStreamResponse, "once")
+
+    async def grow(self, shards: int) -> None:
+        """Raises the number of shards. Most keys belong to another shard afterwards."""
+        request = growth_pb2.GrowStreamRequest(stream=self.name, incarnation=await self._incarnation(), shards=shards)
+        await self._transport.call("GrowthService/GrowStream", request, growth_pb2.GrowStreamResponse, "idempotent")
+        self._transport.connection.forget(self.name)
+
+    async def close_stream(self, *, fence_token: str | None = None) -> None:
+        """Refuses all further records, for good. Followers end after the last one."""
+        request = closing_pb2.CloseStreamRequest(stream=self.name, incarnation=await self._incarnation(), fence_token=fence_token)
+        await self._transport.call("ClosingService/CloseStream", request, closing_pb2.CloseStreamResponse, "idempotent")
+
+    async def delete(self) -> None:
+        request = pb.DeleteStreamRequest(stream=self.name, incarnation=await self._incarnation())
+        try:
+            await self._transport.call("CatalogService/DeleteStream", request, pb.DeleteStreamResponse, "idempotent")
+        except errors.NotFound as error:
+            if not error.may_have_applied:
+                raise
+        self._transport.connection.forget(self.name)
+
+    async def _incarnation(self) -> int:
+        """Keeps the retry of a change from reaching a later stream of the same name."""
+        return (await self.info()).incarnation

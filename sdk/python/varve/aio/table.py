@@ -1,0 +1,126 @@
+"""Tables and counters."""
+
+import json
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from typing import Any, Literal
+from uuid import uuid4
+
+from varve import errors
+from varve._transport import POLL, Transport
+from varve.aio.stream import Stream
+from varve.records import Key, Seconds, to_bytes, to_duration
+from varve.v1 import table_pb2 as pb
+from varve.v1.error_pb2 import REASON_KEY_NOT_FOUND
+
+Kind = Literal["put", "delete", "reset", "synced"]
+_KINDS: dict[int, Kind] = {
+    pb.TABLE_EVENT_KIND_PUT: "put",
+    pb.TABLE_EVENT_KIND_DELETE: "delete",
+    pb.TABLE_EVENT_KIND_RESET: "reset",
+    pb.TABLE_EVENT_KIND_SYNCED: "synced",
+}
+
+
+@dataclass(frozen=True)
+class Entry:
+    """A key and its value."""
+
+    key: bytes
+    value: bytes
+    version: str
+
+    @property
+    def text(self) -> str:
+        return self.value.decode()
+
+    def json(self) -> Any:
+        return json.loads(self.value)
+
+
+@dataclass(frozen=True)
+class Change(Entry):
+    """An event of a watch. "synced" follows the current values. After "reset", discard yours: the current ones follow."""
+
+    kind: Kind
+
+
+class Table:
+    """A key-value table. Operations on a key are linearizable, and a write that is retried takes effect once."""
+
+    def __init__(self, transport: Transport, name: str) -> None:
+        self._transport = transport
+        self.name = name
+
+    async def create(self, *, shards: int | None = None, exist_ok: bool = False) -> None:
+        await Stream(self._transport, self.name).create(shards=shards, exist_ok=exist_ok, compact=True, table=True)
+
+    async def get(self, key: Key) -> Entry | None:
+        try:
+            result = await self._run(pb.KeyOperation(kind=pb.KEY_OPERATION_KIND_GET, key=to_bytes(key)))
+        except errors.NotFound as error:
+            if error.detail.reason != REASON_KEY_NOT_FOUND:
+                raise
+            return None
+        return Entry(to_bytes(key), result.value, result.version)
+
+    async def put(
+        self, key: Key, value: object, *, ttl: Seconds | None = None, if_absent: bool = False, if_version: str | None = None
+    ) -> str:
+        """Sets a key, and returns its new version."""
+        operation = pb.KeyOperation(value=to_bytes(value), ttl=to_duration(ttl), if_absent=if_absent, if_version=if_version)
+        return (await self._write(pb.KEY_OPERATION_KIND_PUT, key, operation)).version
+
+    async def add(self, key: Key, amount: int = 1, *, ttl: Seconds | None = None) -> int:
+        """Adds to a counter, and returns the sum."""
+        return (await self._write(pb.KEY_OPERATION_KIND_ADD, key, pb.KeyOperation(delta=amount, ttl=to_duration(ttl)))).sum
+
+    async def delete(self, key: Key, *, if_version: str | None = None) -> None:
+        await self._write(pb.KEY_OPERATION_KIND_DELETE, key, pb.KeyOperation(if_version=if_version))
+
+    async def entries(self, prefix: Key = "") -> AsyncIterator[Entry]:
+        """Lists the keys in byte order."""
+        info = await Stream(self._transport, self.name).info()
+        request = pb.ListKeysRequest(table=self.name, incarnation=info.incarnation, prefix=to_bytes(prefix), page_size=1000)
+        while True:
+            page = await self._transport.call("TableService/ListKeys", request, pb.ListKeysResponse, "reads")
+            for entry in page.entries:
+                yield Entry(entry.key, entry.value, entry.version)
+            if not page.next_page_token:
+                return
+            request.page_token = page.next_page_token
+
+    async def watch(self, prefix: Key = "", *, current: bool = True) -> AsyncIterator[Change]:
+        """Yields the current values, and then each change once."""
+        request = pb.WatchKeysRequest(table=self.name, prefix=to_bytes(prefix), current=current, wait=to_duration(POLL))
+        transport, wait = self._transport, 0.0
+        while True:
+            response = await transport.call("TableService/WatchKeys", request, pb.WatchKeysResponse, "reads", wait=wait)
+            for event in response.events:
+                yield Change(event.entry.key, event.entry.value, event.entry.version, _KINDS[event.kind])
+            request.cursor, transport, wait = response.cursor, transport.within(), POLL
+
+    async def _write(self, kind: pb.KeyOperationKind, key: Key, operation: pb.KeyOperation) -> pb.KeyResult:
+        idle = self._transport.connection.request_ids  # A shard remembers a limited number, so they are reused.
+        request_id, sequence = idle.pop() if idle else (uuid4().hex, 0)
+        operation.MergeFrom(pb.KeyOperation(kind=kind, key=to_bytes(key), request_id=request_id, sequence=sequence + 1))
+        try:
+            return await self._run(operation)
+        finally:
+            idle.append((request_id, sequence + 1))
+
+    async def _run(self, operation: pb.KeyOperation) -> pb.KeyResult:
+        def check(response: pb.BatchKeysResponse) -> None:
+            if response.results[0].HasField("error"):
+                raise errors.from_detail(response.results[0].error)
+
+        binding = self._transport.connection.binding(self.name)
+        binding.incarnation = binding.incarnation or (await Stream(self._transport, self.name).info()).incarnation
+        request = pb.BatchKeysRequest(table=self.name, incarnation=binding.incarnation, operations=[operation])
+        transport = self._transport.within(min(self._transport.timeout, 300))  # A request id counts for ten minutes.
+        effect: Literal["reads", "idempotent"] = "idempotent" if operation.request_id else "reads"
+        try:
+            return (await transport.call("TableService/BatchKeys", request, pb.BatchKeysResponse, effect, check=check)).results[0]
+        except errors.StreamDeleted:
+            binding.incarnation = None
+            raise

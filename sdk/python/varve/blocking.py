@@ -1,0 +1,196 @@
+"""The blocking client. `varve.aio` documents its classes. All but readers and groups may be shared among threads."""
+
+import asyncio
+import inspect
+import signal
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from datetime import datetime
+
+from varve import aio
+from varve._loop import Loop, Wrapper, blocking, iterating, wrapping
+from varve._transport import Authorities, Token, cancel
+from varve.aio.queue import Job
+from varve.records import Headers, Key, Record, Seconds, encode
+
+
+def _records(source: aio.Reader | aio.Group, loop: Loop) -> Iterator[Record]:
+    aiter(source)
+    while True:
+        while record := source._take():
+            yield record
+        if not loop.run(source._fill()):
+            return
+
+
+class Reader(Wrapper[aio.Reader]):
+    open = blocking(aio.Reader.open)
+
+    @property
+    def cursor(self) -> str | None:
+        """The position after the last record that was returned. Store it to continue later."""
+        return self._inner.cursor
+
+    def __iter__(self) -> Iterator[Record]:
+        return _records(self._inner, self._loop)
+
+    def __next__(self) -> Record:
+        return next(iter(self))
+
+
+class Group(Wrapper[aio.Group]):
+    commit = blocking(aio.Group.commit)
+    close = blocking(aio.Group.close)
+
+    def stop(self) -> None:
+        """Ends the loop after its current record. Any thread or signal handler may call it."""
+        self._inner._stopped = True
+        self._loop.loop.call_soon_threadsafe(self._inner.stop)
+
+    def __iter__(self) -> Iterator[Record]:
+        return _records(self._inner, self._loop)
+
+    def __enter__(self) -> "Group":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class Producer(Wrapper[aio.Producer]):
+    flush = blocking(aio.Producer.flush)
+    close = blocking(aio.Producer.close)
+
+    def send(
+        self, value: object, *, key: Key | None = None, headers: Headers | None = None, delay: Seconds | datetime | None = None
+    ) -> None:
+        """Queues a record, and then waits while the buffer is full."""
+        self._loop.check()
+        if (needed := self._inner._add(encode(value, key, headers, delay), self._loop.loop)) > self._inner._stored:
+            self._loop.run(self._inner._await_stored(needed))
+
+    def __enter__(self) -> "Producer":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class Stream(Wrapper[aio.Stream]):
+    append = blocking(aio.Stream.append)
+    append_many = blocking(aio.Stream.append_many)
+    producer = wrapping(aio.Stream.producer, Producer)
+    read = wrapping(aio.Stream.read, Reader)
+    tail = blocking(aio.Stream.tail)
+    fence = blocking(aio.Stream.fence)
+    trim = blocking(aio.Stream.trim)
+    create = blocking(aio.Stream.create)
+    info = blocking(aio.Stream.info)
+    update = blocking(aio.Stream.update)
+    grow = blocking(aio.Stream.grow)
+    close_stream = blocking(aio.Stream.close_stream)
+    delete = blocking(aio.Stream.delete)
+
+
+class Table(Wrapper[aio.Table]):
+    create = blocking(aio.Table.create)
+    get = blocking(aio.Table.get)
+    put = blocking(aio.Table.put)
+    add = blocking(aio.Table.add)
+    delete = blocking(aio.Table.delete)
+    entries = iterating(aio.Table.entries)
+    watch = iterating(aio.Table.watch)
+
+
+@contextmanager
+def _stop_signal(given: threading.Event | None) -> Iterator[threading.Event]:
+    """Returns the given event, or one that the first SIGINT or SIGTERM sets."""
+    stop = given or threading.Event()
+    numbers = [] if given or threading.current_thread() is not threading.main_thread() else [signal.SIGINT, signal.SIGTERM]
+    previous = {number: signal.getsignal(number) for number in numbers}
+
+    def restore(*_: object) -> None:
+        for number, handler in previous.items():
+            signal.signal(number, handler)
+            stop.set()
+
+    for number in numbers:
+        signal.signal(number, restore)
+    try:
+        yield stop
+    finally:
+        restore()
+
+
+class Queue(Wrapper[aio.Queue]):
+    configure = blocking(aio.Queue.configure)
+    info = blocking(aio.Queue.info)
+    dead_letters = iterating(aio.Queue.dead_letters)
+    redrive = blocking(aio.Queue.redrive)
+    discard = blocking(aio.Queue.discard)
+
+    def work(self, handler: Callable[[Job], object], *, concurrency: int = 1, stop: threading.Event | None = None) -> None:
+        """Runs a handler on a thread for each job, and extends its lease meanwhile.
+
+        A job is done when its handler returns, and is retried with a growing delay if it raises. After `stop` is set,
+        the running jobs finish. Without `stop`, SIGINT and SIGTERM do the same to a worker on the main thread.
+        """
+
+        def run(job: Job) -> None:
+            try:
+                if inspect.isawaitable(handler(job)):
+                    raise TypeError("the handler is asynchronous: use varve.aio")
+            except (SystemExit, KeyboardInterrupt, StopIteration) as error:  # The event loop cannot carry these.
+                raise RuntimeError(f"the handler raised {error!r}") from error
+
+        async def handle(job: Job) -> None:
+            thread = self._loop.loop.run_in_executor(threads, run, job)
+            try:
+                await asyncio.shield(thread)
+            finally:  # A thread cannot be cancelled, so it keeps its place among the running jobs.
+                await asyncio.wait([thread])
+
+        async def work() -> None:
+            stopping = asyncio.Event()
+            task = asyncio.create_task(self._inner.work(handle, concurrency=concurrency, stop=stopping))
+            try:
+                while not task.done() and not stopped.is_set():
+                    await asyncio.wait([task], timeout=0.1)
+                stopping.set()
+                await task
+            finally:
+                await cancel(task)
+
+        with ThreadPoolExecutor(concurrency, "varve-job") as threads, _stop_signal(stop) as stopped:
+            self._loop.run(work())
+
+
+class Client(Wrapper[aio.Client]):
+    stream = wrapping(aio.Client.stream, Stream)
+    table = wrapping(aio.Client.table, Table)
+    queue = wrapping(aio.Client.queue, Queue)
+    group = wrapping(aio.Client.group, Group)
+    streams = iterating(aio.Client.streams)
+    create_namespace = blocking(aio.Client.create_namespace)
+    issue_jwt = blocking(aio.Client.issue_jwt)
+
+    def with_timeout(self, timeout: float) -> "Client":
+        """Returns a view of this client with another time limit."""
+        return Client(self._inner.with_timeout(timeout), self._loop)
+
+    def close(self) -> None:
+        """Cancels the calls of all threads, and closes the connections. Close producers and groups first."""
+        self._loop.close(self._inner.close)
+
+    def __enter__(self) -> "Client":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+def connect(servers: str | Sequence[str], *, token: Token = None, ca: Authorities = None, timeout: float = 30) -> Client:
+    """Returns a client, which connects at its first call. `varve.aio.connect` describes the arguments."""
+    return Client(aio.connect(servers, token=token, ca=ca, timeout=timeout), Loop())

@@ -1,0 +1,55 @@
+import { CatalogService } from "./gen/varve/v1/catalog_pb.js";
+import { TokenService } from "./gen/varve/v1/token_pb.js";
+import { Group, type GroupOptions } from "./group.js";
+import { Queue } from "./queue.js";
+import { toDuration } from "./records.js";
+import { Stream, type StreamInfo } from "./stream.js";
+import { Table } from "./table.js";
+import { type CallOptions, type ClientOptions, randomId, Transport } from "./transport.js";
+
+/** Returns a client for one or more brokers, or a proxy. An address without a scheme means http://. A client needs no closing. */
+export function connect(servers: string | string[], options: ClientOptions = {}): Client {
+  return new Client(new Transport(servers, options));
+}
+
+const fullName = (name: string) => (name.includes("/") ? name : `default/${name}`);
+
+/** A name without a namespace is in "default". */
+export class Client {
+  constructor(private readonly transport: Transport) {}
+
+  stream(name: string): Stream {
+    return new Stream(this.transport, fullName(name));
+  }
+
+  table(name: string): Table {
+    return new Table(this.transport, fullName(name));
+  }
+
+  queue(stream: string, name: string): Queue {
+    return new Queue(this.transport, { stream: fullName(stream), group: name });
+  }
+
+  group(stream: string, name: string, options: GroupOptions = {}): Group {
+    return new Group(this.transport, fullName(stream), name, options);
+  }
+
+  async *streams(namespace = "default", options: CallOptions & { prefix?: string } = {}): AsyncGenerator<StreamInfo> {
+    const request = { namespace, prefix: options.prefix, pageSize: 1000, pageToken: "" };
+    do {
+      const page = await this.transport.call(CatalogService.method.listStreams, request, "reads", options);
+      yield* page.streams;
+      request.pageToken = page.nextPageToken;
+    } while (request.pageToken);
+  }
+
+  async createNamespace(namespace: string, options: CallOptions & { createOnAppend?: boolean } = {}): Promise<void> {
+    const request = { namespace, requestId: randomId(), settings: { createOnAppend: options.createOnAppend } };
+    await this.transport.call(CatalogService.method.createNamespace, request, "idempotent", options);
+  }
+
+  /** Returns a short-lived token, such as one with the scope "read:jobs/42" for a browser. */
+  async issueJwt(scopes: [string, ...string[]], options: CallOptions & { ttlMs?: number } = {}): Promise<string> {
+    return (await this.transport.call(TokenService.method.createJwt, { scopes, ttl: toDuration(options.ttlMs) }, "reads", options)).jwt;
+  }
+}

@@ -1,0 +1,117 @@
+import { timestampFromDate } from "@bufbuild/protobuf/wkt";
+import { VarveError } from "./errors.js";
+import { type FetchRequest, WholeStreamService } from "./gen/varve/v1/whole_stream_pb.js";
+import { decodeFetched, decodeRecord, type Fetched, type Page } from "./pages.js";
+import { type StoredRecord, toDuration } from "./records.js";
+import { sleep } from "./signals.js";
+import { type CallOptions, pollMs, type Transport } from "./transport.js";
+
+/** A read begins at `cursor`, or else with the `last` records of each shard, or else at `start`. */
+export interface ReadOptions extends CallOptions {
+  cursor?: string | null;
+  last?: number;
+  start?: "earliest" | "latest" | Date;
+  /** Wait at the end until the stream is closed. */
+  follow?: boolean;
+}
+
+/** The next record of a shard. */
+export interface Place {
+  lineage: bigint;
+  offset: bigint;
+}
+
+export function formatCursor(incarnation: bigint, places: (Place | undefined)[]): string {
+  return `${incarnation}:${Array.from(places, (p) => (p ? `${p.lineage}.${p.offset}` : "")).join(",")}`;
+}
+
+function startOf({ cursor, last, start = "earliest" }: ReadOptions): FetchRequest["start"] {
+  if (cursor) return { case: "cursor", value: cursor };
+  if (last !== undefined || start === "latest") return { case: "beforeTail", value: BigInt(last ?? 0) };
+  return start === "earliest" ? { case: undefined } : { case: "time", value: timestampFromDate(start) };
+}
+
+/** Iterates over records. Those of a shard are in order, and it continues by itself after a failover. */
+export class Reader implements AsyncIterableIterator<StoredRecord> {
+  /** By shard. */
+  places: (Place | undefined)[] = [];
+  #start: FetchRequest["start"];
+  #incarnation = 0n;
+  #pages: Page[] = [];
+  #index = 0;
+  #ended = false;
+  #ahead?: Promise<Fetched>;
+  #filling?: Promise<void>;
+
+  /** A member of a group names its shards, and skips trimmed records. */
+  constructor(private readonly transport: Transport, private readonly stream: string, private readonly options: ReadOptions, private readonly shards?: number[]) {
+    this.#start = startOf(options);
+  }
+
+  /** The position after the last record that was returned. Store it to continue later. */
+  get cursor(): string | undefined {
+    return this.#incarnation ? formatCursor(this.#incarnation, this.places) : this.options.cursor ?? undefined;
+  }
+
+  /** Fixes the start now. Otherwise "latest" means the moment of the first iteration. */
+  async open(): Promise<void> {
+    if (!this.#incarnation) await this.#fillOnce();
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  async next(): Promise<IteratorResult<StoredRecord, undefined>> {
+    for (;;) {
+      if (this.options.signal?.aborted) throw new VarveError("aborted", "the read was aborted", { cause: this.options.signal.reason });
+      const page = this.#pages.at(-1);
+      if (page) return { value: this.#take(page) };
+      if (this.#ended) return { done: true, value: undefined };
+      await this.#fillOnce();
+    }
+  }
+
+  #take(page: Page): StoredRecord {
+    const record = decodeRecord(page.encoded[this.#index++], page.shard);
+    const last = this.#index === page.encoded.length;
+    this.places[page.shard]!.offset = last ? page.nextOffset : record.offset + 1n;
+    if (last) {
+      this.#pages.pop();
+      this.#index = 0;
+    }
+    return record;
+  }
+
+  #fetch(waitMs: number): Promise<Fetched> {
+    const request = { stream: this.stream, start: this.#start, wait: toDuration(waitMs), shards: this.shards, clamp: Boolean(this.shards) };
+    const details = { ...this.options, waitMs, decode: decodeFetched, ...(waitMs && { timeoutMs: Infinity }) };
+    return this.transport.call(WholeStreamService.method.fetch, request, "reads", details) as Promise<Fetched>;
+  }
+
+  #fillOnce(): Promise<void> {
+    return (this.#filling ??= this.#fill().finally(() => (this.#filling = undefined)));
+  }
+
+  async #fill(): Promise<void> {
+    const { follow } = this.options;
+    const again = () => this.#fetch(follow && this.#incarnation ? pollMs : 0);
+    const pending = this.#ahead?.catch(follow ? again : undefined) ?? again();
+    this.#ahead = undefined;
+    const { cursor, pages, caughtUp, closed } = await pending;
+    this.#start = { case: "cursor", value: cursor };
+    this.#ended = follow ? closed : caughtUp;
+    if (!caughtUp) {
+      (this.#ahead = this.#fetch(0)).catch(() => {}); // The caller may stop reading.
+      await sleep(0); // Node.js sends the request only when its event loop runs.
+    }
+    const [incarnation, entries] = cursor.split(":");
+    this.#incarnation = BigInt(incarnation);
+    this.places = entries.split(",").map((entry) => {
+      const [lineage, offset] = entry.split(".").map(BigInt);
+      return entry ? { lineage, offset } : undefined;
+    });
+    for (const page of pages) this.places[page.shard]!.offset = page.offset;
+    this.#pages = pages;
+  }
+}

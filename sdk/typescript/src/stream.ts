@@ -1,0 +1,127 @@
+import { Batch, prepare } from "./batch.js";
+import { hasCode, type VarveError } from "./errors.js";
+import { CatalogService, type Stream as StreamInfo } from "./gen/varve/v1/catalog_pb.js";
+import { ClosingService } from "./gen/varve/v1/closing_pb.js";
+import { GrowthService } from "./gen/varve/v1/growth_pb.js";
+import { StreamService } from "./gen/varve/v1/stream_pb.js";
+import { type AppendOptions, produce, Producer } from "./producer.js";
+import { Reader, type ReadOptions } from "./reader.js";
+import { type NewRecord, type Position, type RecordOptions, toDuration } from "./records.js";
+import { type CallOptions, randomId, type Transport } from "./transport.js";
+
+export type { StreamInfo };
+
+/** The settings of a stream. 0 removes one. */
+export interface Settings {
+  retentionAgeMs?: number;
+  retentionBytes?: bigint;
+  retentionRecords?: bigint;
+  maxRecordBytes?: bigint;
+  segmentAgeMs?: number;
+  ackArchive?: boolean;
+  compact?: boolean;
+  table?: boolean;
+}
+
+export interface CreateOptions extends CallOptions {
+  shards?: number;
+  /** The stream is deleted once it has not been used for this long. */
+  ttlMs?: number;
+  existOk?: boolean;
+}
+
+type ShardOptions = CallOptions & { shard?: number };
+
+function encodeSettings(s: Settings) {
+  return { ...s, retentionAge: toDuration(s.retentionAgeMs), segmentAge: toDuration(s.segmentAgeMs) };
+}
+
+/** A stream's name. It holds no resources. */
+export class Stream {
+  constructor(private readonly transport: Transport, readonly name: string) {}
+
+  /** Stores one record exactly once. Its value is bytes, text, null, or anything else that JSON can express. */
+  async append(value: unknown, options: RecordOptions & AppendOptions = {}): Promise<Position> {
+    return (await this.appendMany([{ ...options, value }], options))[0];
+  }
+
+  /**
+   * Stores up to 4 MiB of records. Those of one shard are stored together or not at all.
+   * If the stream was deleted or restored since this client last appended to it, one call fails to say so.
+   */
+  async appendMany(records: Iterable<NewRecord>, options: AppendOptions = {}): Promise<Position[]> {
+    const batch = new Batch();
+    for (const record of records) batch.add(prepare(record.value, record));
+    const { results, recordShards } = await produce(this.transport, this.name, batch, options, this.transport.binding(this.name));
+    const byShard = new Map(results.map((r) => [r.shard, r]));
+    return recordShards.map((shard) => ({ shard, offset: byShard.get(shard)!.firstOffset++ }));
+  }
+
+  /** Returns a producer that appends in batches, and holds about `maxBuffered` bytes at most, 16 MiB by default. */
+  producer(options: Omit<AppendOptions, "expectedOffset"> & { maxBuffered?: number } = {}): Producer {
+    return new Producer(this.transport, this.name, options, options.maxBuffered ?? 16 << 20);
+  }
+
+  /** Reads all shards. */
+  read(options: ReadOptions = {}): Reader {
+    return new Reader(this.transport, this.name, options);
+  }
+
+  /** Returns the offset that the shard's next record will get. */
+  async tail(options: ShardOptions = {}): Promise<bigint> {
+    return (await this.transport.call(StreamService.method.checkTail, { stream: this.name, shard: options.shard }, "reads", options)).tail;
+  }
+
+  /** Refuses appends with another token, or with `strict` also without one. Returns the shard's tail. */
+  async fence(token: string, options: ShardOptions & { strict?: boolean } = {}): Promise<bigint> {
+    const request = { stream: this.name, token, shard: options.shard, strict: options.strict };
+    return (await this.transport.call(StreamService.method.fence, request, "once", options)).tail;
+  }
+
+  async trim(before: bigint, options: ShardOptions = {}): Promise<void> {
+    await this.transport.call(StreamService.method.trim, { ...await this.#exact(options), shard: options.shard, before }, "idempotent", options);
+  }
+
+  async create(options: CreateOptions & Settings = {}): Promise<StreamInfo> {
+    const request = { stream: this.name, requestId: randomId(), shards: options.shards, ttl: toDuration(options.ttlMs), settings: encodeSettings(options) };
+    try {
+      const { stream } = await this.transport.call(CatalogService.method.createStream, request, "idempotent", options);
+      this.transport.forget(this.name);
+      return stream!;
+    } catch (error) {
+      if (!options.existOk || !hasCode(error, "already_exists")) throw error;
+      return this.info(options);
+    }
+  }
+
+  async info(options?: CallOptions): Promise<StreamInfo> {
+    return (await this.transport.call(CatalogService.method.getStream, { stream: this.name }, "reads", options)).stream!;
+  }
+
+  async update(settings: Settings, options?: CallOptions): Promise<void> {
+    await this.transport.call(CatalogService.method.updateStream, { stream: this.name, settings: encodeSettings(settings) }, "once", options);
+  }
+
+  /** Raises the number of shards. Most keys belong to another shard afterwards. */
+  async grow(shards: number, options?: CallOptions): Promise<void> {
+    await this.transport.call(GrowthService.method.growStream, { ...await this.#exact(options), shards }, "idempotent", options);
+    this.transport.forget(this.name);
+  }
+
+  /** Refuses all further records, for good. Followers end after the last one. */
+  async closeStream(options: CallOptions & { fenceToken?: string } = {}): Promise<void> {
+    await this.transport.call(ClosingService.method.closeStream, { ...await this.#exact(options), fenceToken: options.fenceToken }, "idempotent", options);
+  }
+
+  async delete(options?: CallOptions): Promise<void> {
+    await this.transport.call(CatalogService.method.deleteStream, await this.#exact(options), "idempotent", options).catch((error: VarveError) => {
+      if (!error.mayHaveApplied || !hasCode(error, "not_found", "stream_deleted")) throw error;
+    });
+    this.transport.forget(this.name);
+  }
+
+  /** Keeps the retry of a change from reaching a later stream of the same name. */
+  async #exact(options?: CallOptions) {
+    return { stream: this.name, incarnation: (await this.info(options)).incarnation };
+  }
+}

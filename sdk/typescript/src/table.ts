@@ -1,0 +1,112 @@
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import { fromDetail, hasCode, ignoring } from "./errors.js";
+import { type BatchKeysResponse, KeyOperationKind, type KeyOperationSchema, type KeyResult, TableEventKind, TableService } from "./gen/varve/v1/table_pb.js";
+import { type Key, toBytes, toDuration, toText } from "./records.js";
+import { type CreateOptions, Stream } from "./stream.js";
+import { type CallOptions, pollMs, randomId, type Transport } from "./transport.js";
+
+/** A key and its value. */
+export class Entry {
+  readonly key: string;
+
+  constructor(readonly keyBytes: Uint8Array, readonly value: Uint8Array, readonly version: string) {
+    this.key = toText(keyBytes);
+  }
+
+  text(): string {
+    return toText(this.value);
+  }
+
+  json(): unknown {
+    return JSON.parse(this.text());
+  }
+}
+
+/** An event of a watch. "synced" follows the current values. After "reset", discard yours: the current ones follow. */
+export type Change = { kind: "put" | "delete"; entry: Entry } | { kind: "reset" | "synced"; entry?: undefined };
+
+interface WriteOptions extends CallOptions {
+  ttlMs?: number;
+  ifAbsent?: boolean;
+  ifVersion?: string;
+}
+
+/** A key-value table. Operations on a key are linearizable, and a write that is retried takes effect once. */
+export class Table {
+  readonly #stream: Stream;
+
+  constructor(private readonly transport: Transport, readonly name: string) {
+    this.#stream = new Stream(transport, name);
+  }
+
+  async create(options?: CreateOptions): Promise<void> {
+    await this.#stream.create({ ...options, compact: true, table: true });
+  }
+
+  async get(key: Key, options: CallOptions = {}): Promise<Entry | undefined> {
+    const result = await this.#run({ kind: KeyOperationKind.GET, key: toBytes(key) }, options).catch(ignoring("key_not_found"));
+    return result && new Entry(toBytes(key), result.value, result.version);
+  }
+
+  /** Sets a key, and returns its new version. */
+  async put(key: Key, value: unknown, options: WriteOptions = {}): Promise<string> {
+    return (await this.#write(KeyOperationKind.PUT, key, { value: toBytes(value) }, options)).version;
+  }
+
+  /** Adds to a counter, and returns the sum. */
+  async add(key: Key, amount: number | bigint = 1, options: WriteOptions = {}): Promise<bigint> {
+    if (typeof amount === "number" && !Number.isSafeInteger(amount)) throw new RangeError(`${amount} is not an exact integer: use a bigint`);
+    return (await this.#write(KeyOperationKind.ADD, key, { delta: BigInt(amount) }, options)).sum;
+  }
+
+  async delete(key: Key, options: CallOptions & { ifVersion?: string } = {}): Promise<void> {
+    await this.#write(KeyOperationKind.DELETE, key, {}, options);
+  }
+
+  /** Lists the keys in byte order. */
+  async *entries(prefix: Key = "", options?: CallOptions): AsyncGenerator<Entry> {
+    const { incarnation } = await this.#stream.info(options);
+    const request = { table: this.name, incarnation, prefix: toBytes(prefix), pageSize: 1000, pageToken: "" };
+    do {
+      const page = await this.transport.call(TableService.method.listKeys, request, "reads", options);
+      yield* page.entries.map((e) => new Entry(e.key, e.value, e.version));
+      request.pageToken = page.nextPageToken;
+    } while (request.pageToken);
+  }
+
+  /** Yields the current values unless `current` is false, and then each change once. */
+  async *watch(prefix: Key = "", options: CallOptions & { current?: boolean } = {}): AsyncGenerator<Change> {
+    const request = { table: this.name, prefix: toBytes(prefix), current: options.current ?? true, wait: toDuration(pollMs), cursor: "" };
+    for (;;) {
+      const limits = request.cursor ? { ...options, waitMs: pollMs, timeoutMs: Infinity } : options;
+      const { events, cursor } = await this.transport.call(TableService.method.watchKeys, request, "reads", limits);
+      yield* events.map(({ kind, entry: e }) => ({ kind: TableEventKind[kind].toLowerCase(), entry: e && new Entry(e.key, e.value, e.version) }) as Change);
+      request.cursor = cursor;
+    }
+  }
+
+  async #write(kind: KeyOperationKind, key: Key, change: { value?: Uint8Array; delta?: bigint }, options: WriteOptions): Promise<KeyResult> {
+    const idle = this.transport.requestIds; // A shard remembers a limited number, so they are reused.
+    const id = idle.pop() ?? { requestId: randomId(), sequence: 0n };
+    id.sequence++;
+    const { ttlMs, ifAbsent, ifVersion } = options;
+    return this.#run({ kind, key: toBytes(key), ...change, ttl: toDuration(ttlMs), ifAbsent, ifVersion, ...id }, options).finally(() => idle.push(id));
+  }
+
+  async #run(operation: MessageInitShape<typeof KeyOperationSchema>, options: CallOptions): Promise<KeyResult> {
+    const binding = this.transport.binding(this.name);
+    binding.incarnation ??= (await this.#stream.info(options)).incarnation;
+    const request = { table: this.name, incarnation: binding.incarnation, operations: [operation] };
+    const timeoutMs = Math.min(options.timeoutMs ?? this.transport.timeoutMs, 300_000); // A request id counts for ten minutes.
+    const check = ({ results: [{ error }] }: BatchKeysResponse) => {
+      if (error) throw fromDetail(error);
+    };
+    try {
+      const effect = operation.requestId ? "idempotent" : "reads";
+      return (await this.transport.call(TableService.method.batchKeys, request, effect, { ...options, timeoutMs, check })).results[0];
+    } catch (error) {
+      if (hasCode(error, "stream_deleted")) binding.incarnation = undefined;
+      throw error;
+    }
+  }
+}

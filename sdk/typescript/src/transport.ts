@@ -1,0 +1,172 @@
+// Unary Connect calls to any broker, with retries.
+
+import { create, type DescMessage, type DescMethodUnary, fromBinary, type MessageInitShape, type MessageShape, toBinary } from "@bufbuild/protobuf";
+import { base64Decode } from "@bufbuild/protobuf/wire";
+import { fromDetail, VarveError } from "./errors.js";
+import { ErrorDetailSchema } from "./gen/varve/v1/error_pb.js";
+import { toMs, toText } from "./records.js";
+import { scope, sleep } from "./signals.js";
+
+export interface ClientOptions {
+  /** A secret, or a function that returns one. It is called again when its token is refused. */
+  token?: string | (() => string | Promise<string>);
+  /** The time for one call with its retries, 30 s by default. Followers, groups, workers and watches retry for ever once they run. */
+  timeoutMs?: number;
+  /** Replaces the runtime's fetch. For a private CA in Node.js, NODE_EXTRA_CA_CERTS is enough. */
+  fetch?: typeof fetch;
+  /** Is told of lasting outages, failed jobs and failed automatic commits. The default is console.warn. */
+  onWarning?: (message: string, error: unknown) => void;
+}
+
+export interface CallOptions {
+  signal?: AbortSignal;
+  timeoutMs?: number;
+}
+
+interface Details<T> extends CallOptions {
+  waitMs?: number;
+  /** Further fields of the request, already encoded. */
+  encoded?: Uint8Array;
+  /** Replaces the generated decoder. */
+  decode?: (response: Uint8Array) => T;
+  /** Throws an error that a response carries. */
+  check?: (response: T) => void;
+}
+
+/** What a client remembers of a stream between calls. */
+export interface Binding {
+  incarnation?: bigint;
+  /** Those that no call is using. */
+  producers: string[];
+  /** The number that they divide records by. */
+  shards: number;
+}
+
+/** The longest wait at a broker, which is below the timeouts that proxies have by default. */
+export const pollMs = 20_000;
+const firstPatienceMs = 10_000;
+const maxBindings = 10_000;
+
+export function randomId(): string {
+  return Array.from(crypto.getRandomValues(new Uint32Array(4)), (n) => n.toString(16).padStart(8, "0")).join("");
+}
+
+export class Transport {
+  /** For tables: those not in use, each with its last sequence. */
+  readonly requestIds: { requestId: string; sequence: bigint }[] = [];
+  readonly timeoutMs: number;
+  readonly warn: (message: string, error: unknown) => void;
+  readonly #bindings = new Map<string, Binding>();
+  readonly #urls: string[];
+  readonly #options: ClientOptions;
+  #turn: number;
+  #token?: Promise<string | undefined>;
+
+  constructor(servers: string | string[], options: ClientOptions) {
+    const addresses = (typeof servers === "string" ? servers.split(",") : servers).map((a) => a.trim());
+    if (addresses.length === 0) throw new TypeError("give the address of at least one broker, such as localhost:4400");
+    const scheme = addresses.some((a) => a.startsWith("https:")) ? "https://" : "http://";
+    this.#urls = addresses.map((a) => new URL(a.includes("://") ? a : scheme + a).href.replace(/\/$/, ""));
+    this.#turn = Math.floor(Math.random() * addresses.length);
+    this.#options = options;
+    this.timeoutMs = options.timeoutMs ?? 30_000;
+    this.warn = options.onWarning ?? ((message, error) => console.warn("varve:", message, error));
+  }
+
+  binding(stream: string): Binding {
+    const binding = this.#bindings.get(stream) ?? { producers: [], shards: 0 };
+    this.forget(stream);
+    if (this.#bindings.set(stream, binding).size > maxBindings) this.forget(this.#bindings.keys().next().value!);
+    return binding;
+  }
+
+  forget(stream: string): void {
+    this.#bindings.delete(stream);
+  }
+
+  /** Calls until it succeeds, or may not be repeated. */
+  async call<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>, request: MessageInitShape<I>, effect: "reads" | "idempotent" | "once",
+    { signal, timeoutMs = this.timeoutMs, waitMs = 0, encoded, check, decode = (b) => fromBinary(method.output, b) }: Details<MessageShape<O>> = {},
+  ): Promise<MessageShape<O>> {
+    const body = join(toBinary(method.input, create(method.input, request)), encoded);
+    const deadline = performance.now() + timeoutMs + waitMs;
+    let [patience, mayHaveApplied, refreshed] = [effect === "once" ? Infinity : Math.min(firstPatienceMs, timeoutMs / 3), false, false];
+    for (let pause = 50; !signal?.aborted; pause = Math.min(2 * pause, 2000)) {
+      const turn = this.#turn;
+      const attempt = scope(Math.min(deadline - performance.now(), patience + waitMs), signal);
+      let error: VarveError;
+      try {
+        const response = decode(await this.#post(`${method.parent.typeName}/${method.name}`, body, attempt.signal));
+        check?.(response);
+        return response;
+      } catch (thrown) {
+        error = thrown instanceof VarveError ? thrown : networkError(thrown);
+        if (attempt.signal.aborted) patience = Math.min(2 * patience, 60_000);
+      } finally {
+        attempt.abort();
+      }
+      error.mayHaveApplied = mayHaveApplied = effect !== "reads" && (mayHaveApplied || error.mayHaveApplied);
+      if (signal?.aborted) break;
+      refreshed = error.code === "unauthenticated" && typeof this.#options.token === "function" && !refreshed;
+      const temporary = error.detail?.retryable ?? error.code === "unavailable";
+      if (temporary && error.code !== "throttled") this.#turn = Math.max(this.#turn, turn + 1);
+      if (!(temporary || refreshed) || (mayHaveApplied && effect === "once")) throw error;
+      const figures = error.detail?.figures;
+      const delay = Math.max(pause * (0.5 + Math.random()), figures?.case === "throttled" ? toMs(figures.value.retryAfter) : 0);
+      if (performance.now() + delay >= deadline) {
+        throw new VarveError("deadline_exceeded", `${method.name} timed out: ${error.message}`, { mayHaveApplied, cause: error });
+      }
+      if (pause >= 2000) this.warn(`${method.name} failed, and is retried`, error);
+      await sleep(delay, signal);
+    }
+    throw new VarveError("aborted", `${method.name} was aborted`, { mayHaveApplied, cause: signal?.reason });
+  }
+
+  async #post(path: string, body: Uint8Array<ArrayBuffer>, signal: AbortSignal): Promise<Uint8Array> {
+    const { token: source, fetch: send = fetch } = this.#options;
+    const pending = (this.#token ??= (async () => (typeof source === "function" ? await source() : source))());
+    const expire = () => void (this.#token === pending && (this.#token = undefined));
+    const late = sleep(Infinity, signal).then(() => void signal.throwIfAborted());
+    const token = await Promise.race([pending, late]).catch((cause: unknown) => {
+      expire();
+      throw new VarveError("unavailable", `the token function failed: ${String(cause)}`, { cause });
+    });
+    const url = this.#urls[this.#turn % this.#urls.length];
+    const headers = { "Content-Type": "application/proto", ...(token && { Authorization: `Bearer ${token.trim()}` }) };
+    const response = await send(`${url}/${path}`, { method: "POST", headers, body, signal, redirect: "manual" });
+    const answer = new Uint8Array(await response.arrayBuffer());
+    if (response.status === 200 && response.headers.get("Content-Type") === "application/proto") return answer;
+    if (response.status === 401) expire();
+    throw errorOf(url, response.status, toText(answer));
+  }
+}
+
+function join(first: Uint8Array<ArrayBuffer>, second?: Uint8Array): Uint8Array<ArrayBuffer> {
+  if (!second) return first;
+  const both = new Uint8Array(first.length + second.length);
+  both.set(first);
+  both.set(second, first.length);
+  return both;
+}
+
+/** Only Node.js says why a fetch has failed. */
+function networkError(cause: unknown): VarveError {
+  const { code = "", message = String(cause) } = (cause as { cause?: { code?: string; message?: string } } | undefined)?.cause ?? {};
+  if (/CERT|UNABLE_TO_VERIFY/.test(code)) {
+    return new VarveError("invalid_argument", `${message}: check the address, and name the cluster's ca.crt in NODE_EXTRA_CA_CERTS`, { cause });
+  }
+  return new VarveError("unavailable", message || code, { mayHaveApplied: !/ECONNREFUSED|ENOTFOUND|EAI_AGAIN/.test(code), cause });
+}
+
+function errorOf(url: string, status: number, body: string): VarveError {
+  try {
+    const { details } = JSON.parse(body) as { details: { value: string }[] };
+    return fromDetail(fromBinary(ErrorDetailSchema, base64Decode(details[0].value)));
+  } catch {
+    const message = `${url} answered ${status}: ${body.slice(0, 200).trim()}`;
+    if (status === 413) return new VarveError("invalid_argument", `a proxy at ${url} refused the request's size: raise client_max_body_size in nginx`);
+    if (status >= 500 || [200, 408, 429, 499].includes(status)) return new VarveError("unavailable", message, { mayHaveApplied: true });
+    return new VarveError(status === 401 ? "unauthenticated" : status === 403 ? "permission_denied" : "unspecified", message);
+  }
+}
