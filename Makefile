@@ -1,6 +1,6 @@
 # The targets need Go, make and git. Those marked "deps" also need the programs that `make deps` installs.
 # services/docs/contributing.md describes them.
-.PHONY: build run deps test test-race test-model test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http dist image image-minio check demo stack stack-down chaos disaster explore sim invariants bench compare race race-all soak clean
+.PHONY: build run deps test test-race test-model test-short test-system test-upgrade test-seaweedfs test-deploy test-console test-kafka test-http test-sdks dist image image-minio check demo stack stack-down chaos disaster explore sim invariants bench compare race race-all soak clean
 
 # The binary is static. Everything else is built the same way to share the build cache. Only the race detector needs cgo.
 export CGO_ENABLED = 0
@@ -11,7 +11,7 @@ export GOFLAGS
 build:          # Build bin/varve, with the commit in its version.
 	go build -o bin/varve -ldflags="-X github.com/varve-io/varve/services/internal/cli.commit=$$(git --git-dir=.git describe --always --dirty --abbrev=40 --exclude='*' 2>/dev/null)" ./services/varve
 
-dist:           # Build archives, Debian packages and checksums in bin/dist. Pass flags in ARGS.
+dist:           # Build archives, Debian packages, the SDKs and checksums in bin/dist. Pass flags in ARGS.
 	go run ./infra/deploy/build $(ARGS) dist
 
 image:          # Build the container image localhost/varve:dev with docker or podman. Pass flags in ARGS.
@@ -58,6 +58,9 @@ test-kafka:     # Run real Kafka clients, Kafka Connect and Kafka Streams agains
 
 test-http:      # Run the Durable Streams conformance suite, its client and Chromium against the binary (deps).
 	go test -tags=web,system -count=1 -parallel=4 -timeout=40m -run='^TestHTTP' ./loadtest/web
+
+test-sdks:      # Lint, build and install the Python and TypeScript SDKs, and run all SDKs through faults and proxies (deps).
+	go test -tags=web,system -count=1 -parallel=6 -timeout=40m -run='^TestSDK' ./loadtest/web
 
 check:          # Check formatting, vet, linters, modules, generated code and import rules (deps).
 	go run ./infra/check

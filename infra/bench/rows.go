@@ -81,6 +81,11 @@ var rows = []row{
 	{name: "backup-copy", pkg: "services/bench", benchmark: "BackupCopy", reach: 0.7},
 	{name: "http-reference", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPReference", reach: 3},
 	{name: "http-sse-p99", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPDelivery", reach: 1, most: true},
+	{name: "python-append", pkg: "loadtest/web", tags: "web,system", benchmark: "PythonAppend", reach: 1},
+	{name: "python-read", pkg: "loadtest/web", tags: "web,system", benchmark: "PythonRead", reach: 1},
+	{name: "typescript-append", pkg: "loadtest/web", tags: "web,system", benchmark: "TypeScriptAppend", reach: 1},
+	{name: "typescript-read", pkg: "loadtest/web", tags: "web,system", benchmark: "TypeScriptRead", reach: 1},
+	{name: "browser-bundle", pkg: "loadtest/web", tags: "web,system", benchmark: "BrowserBundle", reach: 50, most: true},
 }
 
 func (r row) ok(figure float64) bool {

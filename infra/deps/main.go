@@ -58,6 +58,8 @@ func dependencies() []dependency {
 		{"npm", debian("npm", "npm")},
 		{"chromium", debian("chromium", "chromium", "fonts-dejavu-core")},
 		{"pip", debian("pip3", "python3-pip")},
+		{"nginx", debian("/usr/sbin/nginx", "nginx")},
+		{"haproxy", debian("/usr/sbin/haproxy", "haproxy")},
 		{"ruff", conda.Ruff().Install},
 		{"mypy", conda.Mypy().Install},
 		{"shellcheck", conda.ShellCheck().Install},

@@ -31,6 +31,10 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, serveBare(address))
 		os.Exit(1)
 	}
+	if os.Getenv(goDriverVariable) != "" {
+		driveGo()
+		return
+	}
 	var err error
 	if varve, err = server.TestBinary(); err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -31,14 +31,14 @@ func newProject(t testing.TB, folder string) project {
 	t.Helper()
 	root := t.TempDir()
 	check(t, os.CopyFS(root, os.DirFS("testdata")))
-	check(t, os.Symlink(filepath.Join(install(t, folder), "node_modules"), filepath.Join(root, "node_modules")))
+	check(t, os.Symlink(filepath.Join(install(t, filepath.Join("testdata", folder)), "node_modules"), filepath.Join(root, "node_modules")))
 	return project{root: root, dir: filepath.Join(root, folder)}
 }
 
 // installing makes parallel tests wait for one installation instead of repeating it.
 var installing sync.Mutex
 
-// install runs `npm ci` for a folder of testdata, and returns the directory that holds the
+// install runs `npm ci` for a folder, and returns the directory that holds the
 // result. The directory is cached under the checksum of the manifest and the lock file.
 func install(t testing.TB, folder string) string {
 	t.Helper()
@@ -54,13 +54,13 @@ func install(t testing.TB, folder string) string {
 	defer func() { _ = os.RemoveAll(work) }()
 	var manifests []byte
 	for _, name := range []string{"package.json", "package-lock.json"} {
-		text, err := os.ReadFile(filepath.Join("testdata", folder, name))
+		text, err := os.ReadFile(filepath.Join(folder, name))
 		check(t, err)
 		check(t, os.WriteFile(filepath.Join(work, name), text, 0o600))
 		manifests = append(manifests, text...)
 	}
 	sum := sha256.Sum256(manifests)
-	dir := filepath.Join(cache, fmt.Sprintf("%s-%x", folder, sum[:6]))
+	dir := filepath.Join(cache, fmt.Sprintf("%s-%x", filepath.Base(folder), sum[:6]))
 	if _, err := os.Stat(dir); err == nil {
 		return dir
 	}

@@ -7,9 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 from uuid import uuid4
 
-from aiohttp import web
-
 import varve.aio
+from aiohttp import web
 
 servers = os.environ["VARVE_SERVER"]
 client = varve.aio.connect(servers, token=os.environ["VARVE_TOKEN"], ca=os.environ.get("VARVE_CA"))
@@ -28,8 +27,9 @@ async def submit(request: web.Request) -> web.Response:
 async def access(request: web.Request) -> web.Response:
     # A real application checks here that the job belongs to the user.
     stream = f"jobs/output/{request.match_info['job']}"
-    token = await client.issue_jwt(f"read:{stream}", ttl=float(os.environ.get("TOKEN_SECONDS", 60)))
-    return web.json_response({"servers": servers, "stream": stream, "token": token}, headers={"Cache-Control": "no-store"})
+    token = await client.issue_jwt(f"read:{stream}", ttl=float(os.environ.get("TOKEN_SECONDS", "60")))
+    answer = {"servers": servers, "stream": stream, "token": token}
+    return web.json_response(answer, headers={"Cache-Control": "no-store"})
 
 
 @routes.get("/{file:(bundle.js)?}")

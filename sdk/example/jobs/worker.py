@@ -17,5 +17,6 @@ def shout(job: varve.Job) -> None:
     output.close_stream()
 
 
-with varve.connect(os.environ["VARVE_SERVER"], token=os.environ["VARVE_TOKEN"], ca=os.environ.get("VARVE_CA")) as client:
+servers, token = os.environ["VARVE_SERVER"], os.environ["VARVE_TOKEN"]
+with varve.connect(servers, token=token, ca=os.environ.get("VARVE_CA")) as client:
     client.queue("jobs/pending", "workers").work(shout, concurrency=8)

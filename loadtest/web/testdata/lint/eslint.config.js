@@ -5,7 +5,7 @@ import globals from "globals";
 
 export default [
   js.configs.recommended,
-  { files: ["services/**"], languageOptions: { globals: globals.browser } },
+  { files: ["services/**", "sdk/example/**"], languageOptions: { globals: globals.browser } },
   { files: ["loadtest/**"], languageOptions: { globals: globals.node } },
   // These tests also hold functions that run in the browser.
   { files: ["loadtest/web/**"], languageOptions: { globals: globals.browser } },
