@@ -26,6 +26,8 @@ import (
 
 // clusterWalk is a random walk over several brokers, with producers that go on all the while.
 type clusterWalk struct {
+	reduced []meta.ShardID // A move has asked for only two replicas of these.
+
 	*history
 	c         *servicetest.Cluster
 	r         *rand.Rand
@@ -216,6 +218,9 @@ func (w *clusterWalk) move() {
 	}
 	w.r.Shuffle(len(brokers), func(i, j int) { brokers[i], brokers[j] = brokers[j], brokers[i] })
 	brokers = brokers[:2+w.r.IntN(2)]
+	if len(brokers) == 2 {
+		w.reduced = append(w.reduced, id)
+	}
 	w.producers.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
@@ -324,6 +329,7 @@ func (w *clusterWalk) lose() {
 // whole waits until every shard has all its copies.
 func (w *clusterWalk) whole() {
 	for end := time.Now().Add(5 * time.Minute); ; time.Sleep(time.Second) {
+		w.undoReductions()
 		missing := w.missing()
 		if missing == "" {
 			return
@@ -332,6 +338,26 @@ func (w *clusterWalk) whole() {
 			w.t.Fatalf("after five minutes: %s", missing)
 		}
 	}
+}
+
+// undoReductions adds a replica where a move has removed one. The cluster itself does that only at the next
+// election or change of its brokers.
+func (w *clusterWalk) undoReductions() {
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	defer cancel()
+	w.reduced = slices.DeleteFunc(w.reduced, func(id meta.ShardID) bool {
+		row, err := w.c.Nodes[0].Catalog.Shard(ctx, id)
+		if err != nil || len(row.Members) != 2 {
+			return err == nil
+		}
+		for _, n := range w.c.Nodes {
+			if _, member := row.Member(n.ID); !member && w.c.Leader(id) != nil {
+				_, err = w.c.Leader(id).Broker.Hold(ctx, id, []meta.BrokerID{row.Members[0].Broker, row.Members[1].Broker, n.ID})
+				return err == nil
+			}
+		}
+		return false
+	})
 }
 
 // missing names a member whose copy does not follow its shard's leader.
