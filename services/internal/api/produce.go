@@ -127,6 +127,9 @@ func (s Records) Produce(ctx context.Context, p access.Principal, r ProduceReque
 	}
 	producer.Turn++
 	producer.grow(t.Shards)
+	for i := range results {
+		results[i].Shards = uint32(len(producer.sequences))
+	}
 	return Produced{producer.String(), results, shards, t.Incarnation, uint32(len(producer.sequences)), producer.Generation}, nil
 }
 

@@ -178,7 +178,7 @@ func checkFields(t *testing.T, server string) {
 		all.refusal("rewound.offset")(streams.Read(ctx, r))
 		if state == "awake" {
 			all.but("missing", "copy.stranger", "copy.waiting", "copy.alarm", "archive.packed_records")(clusters.DescribeShard(ctx, &varvev1.DescribeShardRequest{Stream: name, Shard: shard}))
-			checkSessionFields(all, streams, server == "b", name, shard)
+			checkSessionFields(all, streams, name, shard)
 		}
 	}
 
@@ -193,18 +193,13 @@ func checkFields(t *testing.T, server string) {
 	all.refusal()(streams.CheckTail(ctx, &varvev1.CheckTailRequest{Stream: name, Incarnation: &old}))
 }
 
-func checkSessionFields(all fieldChecker, streams varvev1connect.StreamServiceClient, leads bool, name string, shard uint32) {
+func checkSessionFields(all fieldChecker, streams varvev1connect.StreamServiceClient, name string, shard uint32) {
 	ctx := all.t.Context()
 	reads, err := streams.ReadSession(ctx, &varvev1.ReadSessionRequest{Read: &varvev1.ReadRequest{Stream: name, Shard: shard, Follow: true}})
 	if err != nil {
 		all.t.Fatal(err)
 	}
 	defer func() { _ = reads.Close() }()
-	if !leads {
-		reads.Receive()
-		all.refusal()(nil, reads.Err())
-		return
-	}
 	for _, absent := range []string{"heartbeat", ""} {
 		reads.Receive()
 		all.but("page.batches", "page.records", "page.gaps", absent)(reads.Msg(), reads.Err())
@@ -218,7 +213,7 @@ func checkSessionFields(all fieldChecker, streams varvev1connect.StreamServiceCl
 			all.t.Fatal(err)
 		}
 		for _, r := range []*varvev1.AppendSessionRequest{
-			{Open: &varvev1.AppendSessionOpen{Stream: name, Shard: shard, Ack: ack}},
+			{Open: &varvev1.AppendSessionOpen{Stream: name, Shard: shard, Ack: ack, MaxShards: 2}},
 			{Batch: encode(all.t, batch.None, batch.Record{Key: []byte("k"), Value: []byte("v"), Headers: []batch.Header{{Key: "h", Value: []byte("v")}}})},
 		} {
 			_ = s.Send(r) // Receive has the error

@@ -32,7 +32,7 @@ func (s *streamService) Append(ctx context.Context, r *varvev1.AppendRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	out := &varvev1.AppendResponse{Shards: result.Shards}
+	out := new(varvev1.AppendResponse)
 	appendResultOut(out, new(timestamppb.Timestamp), result)
 	return out, nil
 }
@@ -63,9 +63,10 @@ func newRecordsIn(records []*varvev1.Record) ([]batch.Record, error) {
 
 func headerIn(h *varvev1.Header) batch.Header { return batch.Header{Key: h.GetKey(), Value: h.Value} }
 
-// appendResultOut overwrites every field of out but Shards, so that sessions can reuse it. It uses at as the
+// appendResultOut overwrites every field of out, so that sessions can reuse it. It uses at as the
 // memory of the append time.
 func appendResultOut(out *varvev1.AppendResponse, at *timestamppb.Timestamp, r api.AppendResult) {
+	out.Shards = r.Shards
 	out.Tail, out.Incarnation, out.Lineage, out.Shard = uint64(r.Tail), uint64(r.Incarnation), uint64(r.Lineage), r.Shard
 	out.Duplicate, out.OffsetUnknown, out.Closed, out.WriterSequence = r.Duplicate, r.OffsetUnknown, r.Closed, r.WriterSeq
 	out.FirstOffset, out.NextOffset, out.AppendTime = uint64(r.First), uint64(r.Next), nil

@@ -203,7 +203,7 @@ type AppendResponse struct {
 	Closed bool `protobuf:"varint,10,opt,name=closed,proto3" json:"closed,omitempty"`
 	// For a request with a writer: the highest sequence that the shard has accepted in its epoch.
 	WriterSequence uint64 `protobuf:"varint,11,opt,name=writer_sequence,json=writerSequence,proto3" json:"writer_sequence,omitempty"`
-	// The stream's number of shards. Only Append sets it.
+	// The stream's number of shards.
 	Shards        uint32 `protobuf:"varint,12,opt,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -210,7 +210,7 @@ export type AppendResponse = Message<"varve.v1.AppendResponse"> & {
   writerSequence: bigint;
 
   /**
-   * The stream's number of shards. Only Append sets it.
+   * The stream's number of shards.
    *
    * @generated from field: uint32 shards = 12;
    */
