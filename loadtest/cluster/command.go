@@ -43,8 +43,11 @@ func (b *Broker) Restore(ctx context.Context, flags ...string) (out, log string,
 // "varve restore" with further flags, waits until all brokers serve, and returns the command's
 // standard output. If the command fails, no broker runs.
 func (c *Cluster) Restore(ctx context.Context, flags ...string) (string, error) {
-	for _, b := range c.Brokers[1:] {
-		b.Start() // The restore needs a majority of the catalog. These brokers wait for it.
+	for _, b := range c.Brokers[1:] { // The restore needs a majority of the catalog.
+		args := b.Options.Args
+		b.Options.Args = append(slices.Clip(args), "--await-restore") // They would create a cluster in the empty bucket of --into.
+		b.Start()
+		b.Options.Args = args
 	}
 	out, _, err := c.Brokers[0].Restore(ctx, flags...)
 	if err != nil {

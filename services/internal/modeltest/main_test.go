@@ -37,7 +37,13 @@ func TestMain(m *testing.M) {
 		}
 	}
 	m.Run()
+	for name, message := range failures.Range {
+		fmt.Printf("%s failed: %s\n", name, message)
+	}
 }
+
+// failures has the message of each failed history. It is repeated at the end, behind the brokers' logs.
+var failures sync.Map
 
 type player func(*testing.T, history) *outcome
 
@@ -70,6 +76,7 @@ func playAll(t *testing.T, count uint64, length int, play player, flags string) 
 			t.Run(fmt.Sprint("seed=", h.seed), func(t *testing.T) {
 				result := play(t, h)
 				if result.failure != nil {
+					failures.Store(t.Name(), result.failure.message)
 					t.Errorf("%s\nRun it again with: make test-model ARGS='-seed=%d %s=%d'", result.failure.message, h.seed, flags, length)
 					t.Logf("shortened history:\n%v", shortened(t, h, result, play))
 				} else if *show {
