@@ -108,8 +108,8 @@ func idleBytes(t testing.TB, streams int) (held, open int64) {
 		return bytes == 0
 	})
 	with = heap()
-	if g := runtime.NumGoroutine(); g > goroutines+8 {
-		t.Errorf("%d goroutines with %d idle streams", g, streams)
+	if streams > 1 { // One stream may be written before the node has started all of its goroutines.
+		n.Eventually("idle streams have no goroutines", func() bool { return runtime.NumGoroutine() <= goroutines+8 })
 	}
 	n.Kill()
 	return held, (with - heap()) / int64(streams)
