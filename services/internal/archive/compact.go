@@ -97,6 +97,7 @@ func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering
 		Policy: compaction.Policy{
 			Lag: st.Config.CompactionLag, DeleteRetention: st.Config.DeleteRetention,
 			SegmentBytes: st.Config.SegmentBytes, Retention: retentionOf(st.Config),
+			KeepLast: st.Config.Properties != "" && !st.Config.Table,
 		},
 	}
 	t.mu.Lock()

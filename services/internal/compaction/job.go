@@ -102,7 +102,7 @@ func (p *pass) run(ctx context.Context) (*tiering.Manifest, error) {
 	}
 	done := entry.Compaction{Clean: p.filter.end, Goal: p.state.Goal, Records: p.records, Last: p.last}
 	for _, d := range p.state.Deletes {
-		if d.Below > p.filter.expired {
+		if d.Below > p.Plan.Expired {
 			done.Deletes = append(done.Deletes, d)
 		}
 	}
@@ -122,6 +122,9 @@ func (p *pass) collect(ctx context.Context, segments []meta.SegmentRef) error {
 	p.filter = filter{
 		start: p.manifest.StartOffset, expired: p.Plan.Expired, end: clean,
 		newest: map[string]meta.Offset{}, free: cmp.Or(p.KeyBytes, defaultKeyBytes),
+	}
+	if p.Policy.KeepLast && p.manifest.NextOffset > 0 {
+		p.filter.expired = min(p.filter.expired, p.manifest.NextOffset-1)
 	}
 	for i := range segments {
 		s := &segments[i]
@@ -198,7 +201,7 @@ func (p *pass) survey(ctx context.Context, s *meta.SegmentRef) (*group, error) {
 			g.survivors.add(p.seed, &e, r)
 			if offset := meta.Offset(r.Offset); offset < p.filter.end {
 				p.records, p.last = p.records+1, offset+1
-				p.newDeletes = p.newDeletes || r.Value == nil && offset >= p.state.Clean
+				p.newDeletes = p.newDeletes || r.Value == nil && p.isNew(offset)
 			}
 			return true
 		}); err != nil {
@@ -208,6 +211,13 @@ func (p *pass) survey(ctx context.Context, s *meta.SegmentRef) (*group, error) {
 		g.bytes += kept * int64(len(e.Payload)-batch.HeaderSize) / max(raw, 1)
 	}
 	return g, nil
+}
+
+// isNew reports whether the delete retention of a null value begins with this pass. It begins again for one
+// that may have been kept only because it was the last record.
+func (p *pass) isNew(offset meta.Offset) bool {
+	clean := p.state.Clean
+	return offset >= clean || p.Policy.KeepLast && offset+1 == clean && p.filter.end > clean
 }
 
 // replace rewrites a group, unless it is nil or would stay the same.

@@ -15,6 +15,9 @@ type Policy struct {
 	DeleteRetention time.Duration
 	SegmentBytes    int64
 	Retention       tiering.Retention
+	// KeepLast keeps the last archived record even if it is a null value, because Kafka's clients
+	// expect a record at the end of a partition.
+	KeepLast bool
 }
 
 // Plan is what compaction has to do for a shard at one instant.
