@@ -31,6 +31,8 @@ func (c StreamConfig) compactedOver(below StreamConfig) (_, inherited StreamConf
 func (c StreamConfig) validateCompaction() error {
 	var name string
 	switch {
+	case c.Table && c.KeysMoved:
+		return meta.Invalidf("a stream that has gained shards cannot become a table: create a table and copy the keys")
 	case c.Compact:
 		return nil
 	case c.CompactionLag != 0:
@@ -39,6 +41,8 @@ func (c StreamConfig) validateCompaction() error {
 		name = "delete_retention"
 	case c.IndexBytes != 0:
 		name = "index_bytes"
+	case c.KeysMoved:
+		name = "keys_moved"
 	case c.Table:
 		name = "table"
 	default:
@@ -49,7 +53,7 @@ func (c StreamConfig) validateCompaction() error {
 
 // level returns the format level of a stream row with these settings.
 func (c StreamConfig) level() uint16 {
-	if c.Table || c.AckArchive {
+	if c.Table || c.AckArchive || c.KeysMoved {
 		return recoveryLevel
 	}
 	if c.Compact || c.hasTopicSettings() || c.hasHTTPSettings() {

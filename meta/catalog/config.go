@@ -46,6 +46,9 @@ type StreamConfig struct {
 	Table bool `json:"table,omitempty"`
 	// AckArchive acknowledges an append only once it is in the bucket. It needs [FeatureStreamOptions].
 	AckArchive bool `json:"ack_archive,omitempty"`
+	// KeysMoved says that a compacted stream has gained shards, so it cannot be used as a table. Only
+	// [Catalog.Grow] sets it. It needs [FeatureStreamOptions].
+	KeysMoved bool `json:"keys_moved,omitempty"`
 }
 
 // NamespaceConfig is a namespace's settings.

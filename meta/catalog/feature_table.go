@@ -24,8 +24,8 @@ const (
 	// FeatureQueueOptions allows delayed records, and queues that are ordered, paused or have a job
 	// timeout. Format level 2 cannot read the log or the manifests of a shard that has them.
 	FeatureQueueOptions = "queue-options"
-	// FeatureStreamOptions allows [StreamConfig.Table], [StreamConfig.AckArchive], quotas on shards, queues and names, and groups
-	// that remember which shards were added. Format level 2 cannot read those rows and records.
+	// FeatureStreamOptions allows [StreamConfig.Table], [StreamConfig.AckArchive], quotas on shards, queues and names, [TokenRow.SCRAM],
+	// [StreamConfig.KeysMoved], and groups that use KIP-848 or remember their added shards and their last use. Format level 2 cannot read those rows and records.
 	FeatureStreamOptions = "stream-options"
 	// FeatureQuotas allows quotas. Format level 1 neither enforces them nor reads a snapshot that
 	// holds one.

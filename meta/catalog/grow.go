@@ -38,6 +38,7 @@ type GrowStream struct {
 	Incarnation meta.Incarnation // Zero means the stream that has the name now.
 	Shards      uint32           // The new total.
 	DryRun      bool             // Check the request, and return the row that it would write.
+	MoveKeys    bool             // Allow a compacted stream that has topic configs and is no table.
 }
 
 // Grow adds empty shards to a stream in one transaction. It changes nothing if the stream has that
@@ -59,7 +60,7 @@ func (c *Catalog) Grow(ctx context.Context, want GrowStream) (StreamRow, error) 
 			return row, nil
 		}
 		want.Incarnation = row.Incarnation // A retry never reaches a later stream of the name.
-		if err := c.checkGrowth(ctx, row, want.Shards); err != nil {
+		if err := c.checkGrowth(ctx, row, want); err != nil {
 			return StreamRow{}, err
 		}
 		if want.DryRun {
@@ -73,12 +74,16 @@ func (c *Catalog) Grow(ctx context.Context, want GrowStream) (StreamRow, error) 
 }
 
 // checkGrowth returns the reason why a stream cannot get that number of shards, or nil.
-func (c *Catalog) checkGrowth(ctx context.Context, row StreamRow, shards uint32) error {
+func (c *Catalog) checkGrowth(ctx context.Context, row StreamRow, want GrowStream) error {
 	switch {
-	case shards < row.Shards:
+	case want.Shards < row.Shards:
 		return meta.Invalidf("stream %s has %d shards, and shards cannot be removed: ask for more than %d", row.Name, row.Shards, row.Shards)
 	case row.Config.Closed:
 		return meta.Invalidf("stream %s is closed and cannot gain shards: create another stream", row.Name)
+	case row.Config.Compact && want.MoveKeys && row.Config.Properties != "" && !row.Config.Table:
+		if err := c.Require(ctx, FeatureStreamOptions, "adding partitions to a compacted topic"); err != nil {
+			return err
+		}
 	case row.Config.Compact:
 		return meta.Invalidf("stream %s is compacted and cannot gain shards, because its keys would move away from their values: create another stream and copy the records", row.Name)
 	}
@@ -106,6 +111,9 @@ func (c *Catalog) growOnce(ctx context.Context, row StreamRow, shards uint32) (S
 	}
 	next := row
 	next.Shards = shards
+	if row.Config.Compact {
+		next.Config.KeysMoved, next.Updated = true, max(row.Updated+1, meta.MicrosOf(c.opt.Now()))
+	}
 	ops := []Op{{Key: streamKey(row.Name), Value: EncodeStream(next)}, {Key: keyGrown, Value: EncodeStream(next)}}
 	for n := row.Shards; n < shards; n++ {
 		s := ShardRow{ID: row.Shard(n), State: ShardCreated, Lineage: meta.NewLineage(max(cluster.Generation, 1), 0)}

@@ -52,9 +52,13 @@ func (e Export) featuresOfNames() (missing []string) {
 		need(FeatureCompaction, s.Config.Compact)
 		need(FeatureManyShards, s.Shards > meta.MaxShards)
 		need(FeatureKafka, s.Config.hasTopicSettings())
-		need(FeatureRecovery, s.Config.Table || s.Config.AckArchive)
-		need(FeatureStreamOptions, s.Config.Table || s.Config.AckArchive)
+		need(FeatureRecovery, s.Config.level() >= recoveryLevel)
+		need(FeatureStreamOptions, s.Config.level() >= recoveryLevel)
 		need(FeatureHTTP, s.Config.hasHTTPSettings())
+	}
+	for _, t := range e.Tokens {
+		need(FeatureRecovery, len(t.SCRAM) > 0)
+		need(FeatureStreamOptions, len(t.SCRAM) > 0)
 	}
 	for _, t := range e.Tombstones {
 		need(FeatureInternalStreams, t.Stream.Internal())

@@ -294,6 +294,10 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 	return update(ctx, c, "update stream "+n.String(), func() (StreamRow, error) {
 		row, err := c.Stream(ctx, n)
 		cfg := cfg.keepHTTPSettings(row.Config)
+		cfg.KeysMoved = row.Config.KeysMoved
+		if err == nil {
+			err = cfg.validateCompaction()
+		}
 		if err != nil || row.Config == cfg {
 			return row, err
 		}

@@ -14,6 +14,9 @@ type TokenRow struct {
 	Created  meta.Micros `json:"created"`
 	Expires  meta.Micros `json:"expires,omitempty"`  // 0: never
 	Disabled bool        `json:"disabled,omitempty"` // as after a restore, until an operator says otherwise
+
+	// SCRAM has the stored key and the server key of RFC 5802 for SHA-256, and then for SHA-512. It needs [FeatureStreamOptions].
+	SCRAM []byte `json:"scram,omitempty"`
 }
 
 type tokenWire struct {
@@ -21,10 +24,15 @@ type tokenWire struct {
 	TokenRow
 }
 
-func encodeToken(t TokenRow) []byte { return encode(tokenWire{Level, t}) }
+func encodeToken(t TokenRow) []byte {
+	if len(t.SCRAM) > 0 {
+		return encode(tokenWire{recoveryLevel, t})
+	}
+	return encode(tokenWire{Level, t})
+}
 
 func decodeToken(kv KeyValue) (TokenRow, error) {
-	w, err := decode(kv, Level, func(w *tokenWire) uint16 { return w.Level })
+	w, err := decode(kv, recoveryLevel, func(w *tokenWire) uint16 { return w.Level })
 	if err == nil && tokenKey(w.ID) != kv.Key {
 		err = misplaced(kv, "token "+w.ID)
 	}

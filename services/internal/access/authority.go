@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -171,6 +172,8 @@ func (a *Authority) denied(format string, args ...any) error {
 	return meta.Errorf(meta.ErrDenied, format, args...)
 }
 
+var errStarting = meta.Errorf(meta.ErrUnavailable, "the broker is starting and cannot check tokens yet: try again")
+
 // identify returns what a principal's credential stands for, if it is valid.
 func (a *Authority) identify(ctx context.Context, p Principal) (*identity, error) {
 	if p.token == "" {
@@ -178,7 +181,7 @@ func (a *Authority) identify(ctx context.Context, p Principal) (*identity, error
 	}
 	s := a.state.Load()
 	if s == nil {
-		return nil, meta.Errorf(meta.ErrUnavailable, "the broker is starting and cannot check tokens yet: try again")
+		return nil, errStarting
 	}
 	if c := callOf(ctx, p); c != nil {
 		if refused := s.check(c.who, a.opts.Now()); refused == nil {
@@ -208,7 +211,7 @@ func (a *Authority) identify(ctx context.Context, p Principal) (*identity, error
 
 func (a *Authority) lookUp(s *state, credential string) (*identity, *refusal) {
 	d := digestOf(credential)
-	who := s.find(d)
+	who := cmp.Or(s.find(d), s.findSCRAM(credential))
 	if who == nil {
 		who = a.jwts.verify(s, credential, d)
 	}

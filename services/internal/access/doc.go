@@ -18,7 +18,7 @@
 //   - A broker's recovery key, a file in its data directory, can only replace the root token.
 //
 // A broker generates its signing key, peer credential and recovery key at each start, and
-// publishes their public parts on a lease. The catalog holds no secret.
+// publishes their public parts on a lease. The catalog holds nothing that a client could log in with.
 //
 // # Consistency
 //

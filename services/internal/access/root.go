@@ -26,6 +26,7 @@ func (a *Authority) planRoot(s *state, secret string) *catalog.TokenChange {
 	everything := Target{Extent: Everything}
 	return &catalog.TokenChange{Put: []catalog.TokenRow{{
 		ID: rootID, Hash: digestOf(secret).String(), Scopes: scopes{{allVerbs(everything), everything}}.strings(), Created: meta.MicrosOf(a.opts.Now()),
+		SCRAM: a.scramKeys(rootID, secret),
 	}}}
 }
 

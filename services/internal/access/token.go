@@ -83,6 +83,7 @@ func (a *Authority) Create(ctx context.Context, p Principal, r CreateRequest) (_
 	if err != nil {
 		return Token{}, "", err
 	}
+	_ = a.catalog.Require(ctx, catalog.FeatureStreamOptions, "SCRAM") // It only learns of a recent finalization.
 	secret = NewSecret()
 	row, err := a.newRow(issuer, r, secret)
 	if err != nil {
@@ -129,6 +130,7 @@ func (a *Authority) newRow(issuer *identity, r CreateRequest, secret string) (ro
 	}
 	now := a.opts.Now()
 	row = catalog.TokenRow{ID: issuer.id + "." + r.Name, Hash: digestOf(secret).String(), Scopes: wanted.strings(), Created: meta.MicrosOf(now)}
+	row.SCRAM = a.scramKeys(row.ID, secret)
 	row.Expires, err = a.expiry(issuer, now, r.Lifetime)
 	return row, err
 }
