@@ -1,5 +1,10 @@
 package group
 
+import (
+	"cmp"
+	"slices"
+)
+
 // plan says which member each shard of a group should end up with. Members are indexes into
 // Group.Members.
 type plan struct {
@@ -21,6 +26,11 @@ type streamPlan struct {
 // loads, so a group whose members stay the same stops moving.
 func (g *Group) assign() {
 	p := newPlan(g)
+	if g.Assignor() == Range {
+		p.splitIntoRanges()
+		p.carryOut()
+		return
+	}
 	for i := range p.streams {
 		s := &p.streams[i]
 		for shard, member := range s.target {
@@ -33,6 +43,18 @@ func (g *Group) assign() {
 	for p.improve() {
 	}
 	p.carryOut()
+}
+
+// splitIntoRanges gives each reader of a stream consecutive shards. Streams with the same readers and
+// the same number of shards are split alike.
+func (p *plan) splitIntoRanges() {
+	key := func(i int) string { return cmp.Or(p.g.Members[i].Incremental.Instance, p.g.Members[i].ID) }
+	for _, s := range p.streams {
+		slices.SortStableFunc(s.readers, func(a, b int) int { return cmp.Compare(key(a), key(b)) })
+		for shard := 0; len(s.readers) > 0 && shard < len(s.target); shard++ {
+			s.target[shard] = s.readers[shard*min(len(s.readers), len(s.target))/len(s.target)]
+		}
+	}
 }
 
 func newPlan(g *Group) *plan {
@@ -125,8 +147,14 @@ func (p *plan) carryOut() {
 	for i, s := range p.streams {
 		for shard, member := range s.target {
 			slot := &g.Streams[i].Shards[shard]
+			if g.Protocol == Incremental && slot.Epoch == 0 && slot.Owner != formerMembers {
+				*slot = Slot{} // Its owner has not been told of it, and has nothing to release.
+			}
 			if member < 0 {
-				*slot = Slot{}
+				if slot.Epoch == 0 {
+					*slot = Slot{}
+				}
+				slot.Next = slot.Owner // An incremental member may have ended its subscription.
 				continue
 			}
 			switch to := &g.Members[member]; {

@@ -42,7 +42,7 @@ func (p *partition) wait(ctx context.Context, name Name, transition func(*machin
 // it deletes one that holds nothing and tries once more.
 func (p *partition) stepWithSpace(ctx context.Context, name Name, transition func(*machine) (*Group, error)) error {
 	_, err := p.step(ctx, name, true, transition)
-	if !errors.Is(err, errTooManyGroups) && !errors.Is(err, errNoMemory) {
+	if !errors.Is(err, ErrTooManyGroups) && !errors.Is(err, errNoMemory) {
 		return err
 	}
 	// Listing removes the streams that are deleted.
@@ -164,7 +164,7 @@ func (c *Coordinator) CommitClassic(ctx context.Context, r ClassicCommit) (t Tic
 	if err == nil && t == (Ticket{}) {
 		err = meta.Errorf(meta.ErrUnavailable, "the streams of group %s have changed: try again", r.Group)
 	}
-	if errors.Is(err, ErrUnknownMember) || errors.Is(err, ErrWrongGeneration) || errors.Is(err, ErrFenced) {
+	if errors.Is(err, ErrUnknownMember) || errors.Is(err, ErrWrongGeneration) || errors.Is(err, ErrFenced) || errors.Is(err, ErrStaleEpoch) {
 		c.metrics.refused.Inc()
 	}
 	return t, err

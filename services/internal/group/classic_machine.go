@@ -129,7 +129,7 @@ func (m *machine) admitMember(j *ClassicJoin) (member ClassicMember, former stri
 		return member, "", err
 	}
 	if g != nil && len(g.Members) > 0 {
-		return member, "", meta.Errorf(ErrInconsistent, "the members of group %s are not Kafka clients: stop them first, or use another group", j.Group)
+		return member, "", meta.Errorf(ErrInconsistent, "the members of group %s do not use the classic protocol of Kafka: stop them first, or use another group", j.Group)
 	}
 	if kind := m.classicType(j.Group); len(everyone) > 0 && kind != j.Type {
 		return member, "", meta.Errorf(ErrInconsistent, "the members of group %s have the protocol type %q", j.Group, kind)
@@ -314,6 +314,9 @@ type Leaver struct{ Member, Instance string }
 
 // leaveClassic removes members, and returns for each why it was not removed.
 func (m *machine) leaveClassic(now time.Time, name Name, leavers []Leaver, guard Guard) (_ *Group, refusals []error) {
+	if len(m.groups[name].IncrementalMembers()) > 0 {
+		return m.dismissIncremental(name, leavers, guard)
+	}
 	c := m.classic[name]
 	var ids []string
 	for _, l := range leavers {
@@ -351,6 +354,7 @@ type Ticket struct {
 type ClassicCommit struct {
 	ClassicCaller // A client outside the group names no member, and a negative generation.
 	Streams       []StreamState
+	Shards        []Grant // Without generations.
 }
 
 // ticket returns the next ticket for the version g, which is stored or is about to be.
@@ -369,7 +373,7 @@ func (m *machine) commitClassic(now time.Time, r ClassicCommit) (*Group, Ticket,
 		return nil, Ticket{}, err
 	}
 	g := m.groups[r.Group]
-	if g != nil && !slices.ContainsFunc(r.Streams, func(s StreamState) bool {
+	if g != nil && !m.useOutdated(g) && !slices.ContainsFunc(r.Streams, func(s StreamState) bool {
 		known := g.stream(s.Name)
 		return known == nil || known.Incarnation != s.Incarnation
 	}) {
@@ -377,7 +381,7 @@ func (m *machine) commitClassic(now time.Time, r ClassicCommit) (*Group, Ticket,
 		return nil, t, err
 	}
 	next := m.edit(r.Group)
-	if len(next.Members) == 0 {
+	if len(next.Members) == 0 && next.Protocol != Incremental {
 		next = m.editClassic(r.Group)
 	}
 	for _, s := range r.Streams {
@@ -388,7 +392,7 @@ func (m *machine) commitClassic(now time.Time, r ClassicCommit) (*Group, Ticket,
 	if err := cmp.Or(next.checkStreams(), m.admitVersion(next)); err != nil {
 		return nil, Ticket{}, err
 	}
-	return m.finish(next), Ticket{}, nil
+	return m.noteUse(m.finish(next)), Ticket{}, nil
 }
 
 func (m *machine) checkCommit(now time.Time, r ClassicCommit) error {
@@ -405,6 +409,8 @@ func (m *machine) checkCommit(now time.Time, r ClassicCommit) error {
 		return m.admitGroup(r.Group)
 	case g == nil && m.classic[r.Group] == nil:
 		return ErrNoGroup
+	case len(g.IncrementalMembers()) > 0:
+		return g.checkEpoch(r)
 	}
 	if _, err := m.current(now, r.ClassicCaller); err != nil {
 		return err
@@ -418,7 +424,7 @@ func (m *machine) checkCommit(now time.Time, r ClassicCommit) error {
 // unused returns a group of a namespace that has neither members nor streams, if there is one.
 func (m *machine) unused(namespace string) (oldest *Group) {
 	for name, g := range m.groups {
-		if name.Namespace == namespace && len(g.Streams) == 0 && m.classic[name] == nil && (oldest == nil || g.Generation < oldest.Generation) {
+		if name.Namespace == namespace && len(g.Streams)+len(g.Members) == 0 && m.classic[name] == nil && (oldest == nil || g.Generation < oldest.Generation) {
 			oldest = g
 		}
 	}

@@ -483,7 +483,7 @@ func TestAnUnusedGroupMakesSpaceForANewOne(t *testing.T) {
 		for i := 0; w.name.Group == "g6" || w.name.Partition() != 0; i++ {
 			w.name.Group = fmt.Sprint("new", i)
 		}
-		w.join(w.request("")).want(errTooManyGroups)
+		w.join(w.request("")).want(ErrTooManyGroups)
 	})
 }
 

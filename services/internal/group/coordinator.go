@@ -35,8 +35,9 @@ type Options struct {
 	Log           Log
 	Catalog       Catalog
 	Logger        *slog.Logger
-	Memory        int64       // Namespaces share it as a [share.Pool]. Zero means no limit.
-	StoresInitial func() bool // It reports whether the cluster can store [Stream.Initial].
+	Memory        int64              // Namespaces share it as a [share.Pool]. Zero means no limit.
+	StoresInitial func() bool        // It reports whether the cluster can store [Stream.Initial] and [Group.Used].
+	Time          func() meta.Micros // The wall clock for [Group.Used]. It may be nil.
 }
 
 // Coordinator serves the groups whose shard of the log this broker leads. For any other group its

@@ -62,6 +62,17 @@
 // compared with the stamps of the native protocol. Members of an earlier lineage are dropped
 // without a wait.
 //
+// # The incremental protocol
+//
+// Kafka clients with group.protocol=consumer use the slots and timers of the native protocol, and the
+// tickets of the classic one. They do not release single grants, but list the shards that they own.
+// So a slot also stores what its owner was told:
+//
+//   - A grant is told in a new epoch of the member, and only while it has nothing to release. Until
+//     then the shard can go to another member at once.
+//   - A list releases only the shards whose revocation was told in an earlier answer, or whose grant
+//     was in an answer that got lost.
+//
 // # Locks
 //
 // Each partition has one lock, which is held while a change is appended. No other lock of this

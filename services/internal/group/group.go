@@ -70,6 +70,8 @@ type Protocol string
 const (
 	Native  Protocol = "native"  // The coordinator assigns the shards.
 	Classic Protocol = "classic" // One member assigns the work, as in Kafka.
+	// Incremental is the native protocol for Kafka clients. It is of format level 3.
+	Incremental Protocol = "incremental"
 )
 
 // Group is one version of a group. A version that the coordinator has returned is never changed.
@@ -83,10 +85,13 @@ type Group struct {
 	Members []Member `json:"members,omitempty"` // In the order in which they joined.
 	// Classic is set if that is the protocol. Members is then empty, and no shard has an owner.
 	Classic *ClassicState `json:"classic,omitempty"`
+
+	Epoch int32       `json:"epoch,omitempty"` // The last one that an incremental member was given.
+	Used  meta.Micros `json:"used,omitempty"`  // When its last Kafka member left or, roughly, a client committed from outside.
 }
 
 // exists reports whether the version is not a deletion.
-func (g *Group) exists() bool { return len(g.Streams) > 0 || g.Classic != nil }
+func (g *Group) exists() bool { return len(g.Streams)+len(g.Members) > 0 || g.Classic != nil }
 
 // Stream is one incarnation of a stream, with the owners of its shards.
 type Stream struct {
@@ -112,18 +117,25 @@ type Slot struct {
 	// Next is set if the shard is revoked. It is the member that gets the shard when Owner has
 	// released it. A revocation is never withdrawn, so Next may be Owner.
 	Next string `json:"next,omitempty"`
+
+	// An incremental Owner was told of the grant in Epoch, which is 0 before that. Recalled says that
+	// it was also told of the revocation.
+	Epoch    int32 `json:"epoch,omitempty"`
+	Recalled bool  `json:"recalled,omitempty"`
 }
 
 // Member is a member of a group.
 type Member struct {
 	ID         string   `json:"id"`
 	Client     string   `json:"client,omitempty"` // A description for people.
-	Streams    []string `json:"streams"`          // Sorted, and never empty.
+	Streams    []string `json:"streams"`          // Sorted. Only an incremental member may have none.
 	Generation uint64   `json:"generation"`       // In which its assignment last changed.
 	// SessionTimeout is how long the member stays without a heartbeat, and ReleaseTimeout how long
 	// it may take to release a revoked shard.
 	SessionTimeout time.Duration `json:"session_timeout"`
 	ReleaseTimeout time.Duration `json:"release_timeout"`
+
+	Incremental IncrementalState `json:"incremental,omitzero"`
 }
 
 // Grant is a member's ownership of one shard.
@@ -264,6 +276,9 @@ const formerMembers = "(former members)"
 func (g *Group) afterRewind(abandoned bool) *Group {
 	next := g.successor(g.Generation)
 	next.Members = nil
+	if g.occupied() {
+		next.Used = 0 // It was in use until the rewind.
+	}
 	if len(next.ClassicMembers()) > 0 {
 		next.Classic.empty()
 	}
@@ -299,13 +314,13 @@ func (g *Group) removeMember(id string) {
 	for _, s := range g.Streams {
 		for i := range s.Shards {
 			if slot := &s.Shards[i]; slot.Owner == id {
-				slot.Owner, slot.Generation = "", 0
+				*slot = Slot{Next: slot.Next}
 			}
 		}
 	}
 }
 
-// removeStream removes a stream, the subscriptions to it, and the members that read nothing else.
+// removeStream removes a stream, the subscriptions to it, and the native members that read nothing else.
 func (g *Group) removeStream(name string) {
 	g.Streams = slices.DeleteFunc(g.Streams, func(s Stream) bool { return s.Name == name })
 	for i := range g.Members {
@@ -314,5 +329,5 @@ func (g *Group) removeStream(name string) {
 			m.Generation = g.Generation
 		}
 	}
-	g.Members = slices.DeleteFunc(g.Members, func(m Member) bool { return len(m.Streams) == 0 })
+	g.Members = slices.DeleteFunc(g.Members, func(m Member) bool { return len(m.Streams) == 0 && g.Protocol != Incremental })
 }

@@ -33,7 +33,8 @@ const (
 	maxGroups = 1024
 )
 
-var errTooManyGroups = meta.Invalidf("too many groups")
+// ErrTooManyGroups refuses a new group in a namespace that has too many in its partition.
+var ErrTooManyGroups = meta.Invalidf("too many groups")
 
 // ValidateMemberID checks the id of a member. The error is a [meta.ErrInvalid].
 func ValidateMemberID(id string) error {

@@ -52,7 +52,8 @@ type machine struct {
 	sizes               map[Name]int // Of each group's newest record.
 	liveBytes, logBytes int          // The sum of sizes, and the size of all records.
 
-	storesInitial bool         // The cluster can store [Stream.Initial].
+	storesInitial bool         // The cluster can store [Stream.Initial] and [Group.Used].
+	time          meta.Micros  // The wall clock at the current transition.
 	memory        *share.Pool  // Of all partitions.
 	counted       map[Name]int // What each group has added to it.
 
@@ -63,6 +64,10 @@ type machine struct {
 type timers struct {
 	session time.Time
 	release time.Time // Zero while no shard of the member is revoked.
+
+	// The assignment in the last answer to an incremental member, and the same if it has confirmed that.
+	sent, reported *[]Holding
+	epoch          int32 // Of its last request.
 }
 
 func newMachine(lineage meta.Lineage, start meta.Offset, mutation mutation) *machine {
@@ -221,7 +226,7 @@ func (m *machine) join(now time.Time, j Join) (*Group, error) {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	g := m.edit(j.Group)
-	if m.classic[j.Group] != nil {
+	if m.classic[j.Group] != nil || len(g.IncrementalMembers()) > 0 {
 		return nil, meta.Errorf(ErrInUse, "the members of group %s are Kafka clients: stop them first, or use another group", g.Name)
 	}
 	if err := m.admitGroup(j.Group); err != nil {
@@ -268,7 +273,7 @@ func (m *machine) admitGroup(name Name) error {
 		}
 	}
 	if n >= maxGroups {
-		return meta.Errorf(errTooManyGroups, "namespace %s has too many groups to create %s: list them and delete those that are no longer used", name.Namespace, name)
+		return meta.Errorf(ErrTooManyGroups, "namespace %s has too many groups to create %s: list them and delete those that are no longer used", name.Namespace, name)
 	}
 	return nil
 }
@@ -333,7 +338,7 @@ func unknownMember(name Name, id string) error {
 
 func (m *machine) caller(c Caller) (*Member, error) {
 	member := m.groups[c.Group].member(c.Member)
-	if member == nil {
+	if member == nil || m.groups[c.Group].Protocol == Incremental {
 		return nil, unknownMember(c.Group, c.Member)
 	}
 	for _, name := range member.Streams {
@@ -497,7 +502,7 @@ func (m *machine) stamps(c Commit) (stamps []entry.Stamp, _ error) {
 		}
 		return []entry.Stamp{{Lineage: lineage, Generation: uint64(m.next)}}, nil
 	}
-	if g.member(c.Member) == nil {
+	if g.member(c.Member) == nil || g.Protocol == Incremental {
 		return nil, unknownMember(c.Group, c.Member)
 	}
 	for _, grant := range c.Grants {

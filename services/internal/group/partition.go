@@ -96,6 +96,9 @@ func (p *partition) step(ctx context.Context, name Name, use bool, transition fu
 	}
 	m := p.machine
 	m.storesInitial = p.c.opts.StoresInitial != nil && p.c.opts.StoresInitial()
+	if p.c.opts.Time != nil {
+		m.time = p.c.opts.Time()
+	}
 	defer func() {
 		if p.machine == m {
 			m.account(name)
@@ -117,6 +120,9 @@ func (p *partition) step(ctx context.Context, name Name, use bool, transition fu
 			}
 		}
 		return m.groups[name], err
+	}
+	if m.groups[name].occupied() {
+		m.noteUse(next)
 	}
 	if err := p.append(ctx, next); err != nil {
 		return nil, p.fail("storing group "+name.String(), err)

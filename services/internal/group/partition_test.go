@@ -179,7 +179,7 @@ func TestPauseOfTheBrokerExpiresNobody(t *testing.T) {
 func TestStoredFormat(t *testing.T) {
 	want := record{Lineage: 1 << 32, Group: &Group{
 		Name: Name{"shop", "Billing"}, Protocol: Native, Generation: 9,
-		Streams: []Stream{{Name: "eu/orders", Incarnation: 1798256685705776, Shards: []Slot{{}, {"m1", 3, ""}, {"m1", 3, "m2"}}}},
+		Streams: []Stream{{Name: "eu/orders", Incarnation: 1798256685705776, Shards: []Slot{{}, {Owner: "m1", Generation: 3}, {Owner: "m1", Generation: 3, Next: "m2"}}}},
 		Members: []Member{{ID: "m1", Client: "host:7", Streams: []string{"eu/orders"}, Generation: 9, SessionTimeout: 15 * time.Second, ReleaseTimeout: time.Minute}},
 	}}
 	stored, err := os.ReadFile("testdata/level-2/record.json")

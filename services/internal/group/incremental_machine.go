@@ -1,0 +1,309 @@
+package group
+
+import (
+	"cmp"
+	"iter"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// This file has the transitions of the incremental protocol.
+
+// instance returns the static member that has an instance id, or nil. The group may be nil.
+func (g *Group) instance(id string) *Member {
+	for i := range g.IncrementalMembers() {
+		if id != "" && g.Members[i].Incremental.Instance == id {
+			return &g.Members[i]
+		}
+	}
+	return nil
+}
+
+func (g *Group) slotsOf(member string) iter.Seq[*Slot] {
+	return func(yield func(*Slot) bool) {
+		for _, s := range g.Streams {
+			for i := range s.Shards {
+				if s.Shards[i].Owner == member && !yield(&s.Shards[i]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// identify returns the member that a request is about, or nil for a new one. The group may be nil.
+func (b *Beat) identify(g *Group) (*Member, error) {
+	joins := b.Epoch == EpochJoin
+	if joins && g.occupied() && g.Protocol != Incremental {
+		return nil, errOtherProtocol(b.Group)
+	}
+	named := g.member(b.Member)
+	member := cmp.Or(g.instance(b.Instance), named)
+	if member == nil && joins {
+		return nil, nil
+	}
+	if member == nil || g.Protocol != Incremental {
+		return nil, unknownMember(b.Group, b.Member)
+	}
+	if err := b.Guard([]ClassicMember{member.Guarded()}); err != nil {
+		return nil, err
+	}
+	switch state := &member.Incremental; {
+	case member != named && (!joins || named != nil), b.Instance != "" && b.Instance != state.Instance:
+		return nil, ErrFenced
+	case member != named && state.Epoch != EpochAway:
+		return nil, ErrInstanceInUse
+	case b.Epoch <= 0, b.Epoch == state.Epoch:
+		return member, nil
+	case b.Epoch == state.Previous && b.ownsOnly(g, func(s *Slot) bool { return s.Owner == b.Member }):
+		return member, nil // The answer with the new epoch was lost.
+	}
+	return nil, ErrFencedEpoch
+}
+
+func errOtherProtocol(name Name) error {
+	return meta.Errorf(ErrNoGroup, "the members of group %s do not use group.protocol=consumer: stop them all first", name)
+}
+
+// ownsOnly reports whether the request lists the member's shards, and all of them match.
+func (b *Beat) ownsOnly(g *Group, match func(*Slot) bool) bool {
+	return b.Owned != nil && !slices.ContainsFunc(g.Streams, func(s Stream) bool {
+		return slices.ContainsFunc(b.Owned(s.Name, s.Incarnation), func(shard uint32) bool {
+			return int(shard) < len(s.Shards) && !match(&s.Shards[shard])
+		})
+	})
+}
+
+func (m *machine) beat(now time.Time, b *Beat) (next *Group, out BeatResult, _ error) {
+	g := m.groups[b.Group]
+	member, err := b.identify(g)
+	switch {
+	case err != nil:
+	case b.Epoch < 0:
+		return m.depart(now, b), BeatResult{Member: b.Member, Epoch: b.Epoch}, nil
+	case b.Epoch > 0 && b.Epoch != member.Incremental.Epoch && m.timers[b.Group][b.Member].epoch == member.Incremental.Epoch:
+		err = ErrFencedEpoch // No answer was lost: this request was delayed.
+	case b.Epoch > 0:
+		err = m.renew(now, b.Group, member)
+	case m.classic[b.Group] != nil:
+		err = errOtherProtocol(b.Group)
+	default:
+		err = m.admitGroup(b.Group)
+	}
+	if err != nil {
+		return nil, out, err
+	}
+	t := cmp.Or(m.timers[b.Group][b.Member], new(timers))
+	if b.Epoch == EpochJoin || b.changes(g, member) {
+		if next, err = m.subscribe(b, member); err != nil {
+			return nil, out, err
+		}
+		g = next
+	}
+	if b.Epoch == EpochJoin {
+		*t = timers{session: now.Add(incrementalSession)}
+	}
+	if release, news := m.pending(g, b); release || news || next != nil {
+		if next == nil {
+			next = m.edit(b.Group)
+		}
+		if release {
+			t.release = time.Time{}
+		}
+		g = m.reconcile(next, b, release)
+	}
+	return next, t.answer(g, b), nil
+}
+
+// answer describes a member's state in a version that is stored or is about to be.
+func (t *timers) answer(g *Group, b *Beat) BeatResult {
+	out := BeatResult{Member: b.Member, Epoch: g.member(b.Member).Incremental.Epoch, Assigned: g.Assigned(b.Member)}
+	out.Interval = beatInterval
+	if g.Moving() {
+		out.Interval = shortBeatInterval
+	}
+	if b.Owned == nil {
+		out.Reported = t.reported != nil && reflect.DeepEqual(*t.reported, out.Assigned)
+	} else {
+		// A member that has missed an answer sends all fields, and is told everything again.
+		out.Reported = b.Epoch == out.Epoch && b.ReleaseTimeout <= 0 && t.sent != nil && reflect.DeepEqual(*t.sent, out.Assigned) &&
+			b.ownsOnly(g, func(s *Slot) bool { return s.Owner == b.Member && !s.Recalled }) &&
+			!slices.ContainsFunc(out.Assigned, func(h Holding) bool { return !slices.Equal(b.Owned(h.Stream, h.Incarnation), h.Shards) })
+	}
+	t.sent, t.reported, t.epoch = &out.Assigned, nil, b.Epoch
+	if out.Reported {
+		t.reported = t.sent
+	}
+	return out
+}
+
+// changes reports whether a request changes a member's settings, or finds that its streams have changed.
+func (b *Beat) changes(g *Group, member *Member) bool {
+	if b.resolved == nil || !b.resolved.equal(b.subscription(member)) {
+		return false
+	}
+	state := &member.Incremental
+	return !b.resolved.equal(state.Subscription) || b.Assignor != "" && b.Assignor != state.Assignor ||
+		!slices.EqualFunc(b.streams, member.Streams, func(s StreamState, name string) bool {
+			known := g.stream(name)
+			return s.Name == name &&
+				(s.Incarnation < known.Incarnation || s.Incarnation == known.Incarnation && int(s.Shards) <= len(known.Shards))
+		})
+}
+
+// subscribe returns a version in which the member exists and has the settings of the request. It
+// takes the place of former, unless that is nil.
+func (m *machine) subscribe(b *Beat, former *Member) (*Group, error) {
+	g := m.edit(b.Group)
+	g.Protocol, g.Classic = Incremental, nil
+	var names []string
+	for _, s := range b.streams {
+		_ = m.addStream(g, s) // It fails only if the group has a later incarnation, which the member then reads.
+		names = append(names, s.Name)
+	}
+	if former == nil {
+		g.Members = append(g.Members, Member{
+			ID: b.Member, SessionTimeout: incrementalSession, Incremental: IncrementalState{Instance: b.Instance},
+		})
+	} else {
+		g.member(former.ID).ID = b.Member
+		for slot := range g.slotsOf(former.ID) {
+			slot.Owner = b.Member
+		}
+	}
+	member := g.member(b.Member)
+	state := &member.Incremental
+	member.Client, member.Streams, member.Generation = b.Client, names, g.Generation
+	state.Subscription, state.Host = *b.resolved, b.Host
+	if b.Epoch == EpochJoin || b.Assignor != "" {
+		state.Assignor = b.Assignor
+	}
+	if b.ReleaseTimeout > 0 { // The member learns of a revocation up to one interval late.
+		member.ReleaseTimeout = b.ReleaseTimeout + beatInterval
+	}
+	if err := cmp.Or(g.checkLimits(), g.checkIncrementalBytes()); err != nil {
+		return nil, meta.Errorf(ErrFull, "%v", err)
+	}
+	if former != nil && !m.memory.Overflows(b.Group.Namespace) {
+		return g, nil
+	}
+	return g, m.admitVersion(g)
+}
+
+func (g *Group) checkIncrementalBytes() error {
+	size := 0
+	for i := range g.Members {
+		s := &g.Members[i].Incremental
+		size += 128 + textBytes(s.Pattern) + textBytes(s.Instance) + textBytes(s.Host)
+		for _, name := range s.Names {
+			size += len(name) + 3
+		}
+	}
+	if size > maxIncrementalBytes {
+		return meta.Invalidf("the subscriptions of group %s would take %d bytes: the maximum is %d", g.Name, size, maxIncrementalBytes)
+	}
+	return nil
+}
+
+// canRelease reports whether the member knows that one of its shards is revoked, or has missed the grant of such a shard.
+func (b *Beat) canRelease(s *Slot) bool { return s.Recalled || s.Next != "" && s.Epoch > b.Epoch }
+
+// pending reports whether a request releases the member's recalled shards, and whether there is
+// a grant or a revocation to tell the member of.
+func (m *machine) pending(g *Group, b *Beat) (release, news bool) {
+	var granted, revoked, recalled bool
+	for slot := range g.slotsOf(b.Member) {
+		granted = granted || slot.Epoch == 0
+		revoked = revoked || slot.Next != "" && !slot.Recalled
+		recalled = recalled || b.canRelease(slot)
+	}
+	release = recalled && (m.mutation == releaseAnyGrant ||
+		b.ownsOnly(g, func(s *Slot) bool { return s.Owner != b.Member || !b.canRelease(s) }))
+	return release, revoked || granted && !recalled
+}
+
+// reconcile assigns the shards of an edited group, and records what the answer tells a member: either
+// to release shards, or to take its new ones in a new epoch.
+func (m *machine) reconcile(g *Group, b *Beat, release bool) *Group {
+	id := b.Member
+	for slot := range g.slotsOf(id) {
+		if release && b.canRelease(slot) {
+			*slot = Slot{Next: slot.Next}
+		}
+	}
+	m.finish(g).touch(id)
+	recalled := false
+	for slot := range g.slotsOf(id) {
+		slot.Recalled = slot.Next != ""
+		recalled = recalled || slot.Recalled
+	}
+	if recalled {
+		return g
+	}
+	g.Epoch = max(g.Epoch+1, 1)
+	state := &g.member(id).Incremental
+	state.Previous, state.Epoch = max(state.Epoch, 0), g.Epoch
+	for slot := range g.slotsOf(id) {
+		slot.Epoch = cmp.Or(slot.Epoch, g.Epoch)
+	}
+	return g
+}
+
+// depart removes a member, or notes that a static one has stopped processing.
+func (m *machine) depart(now time.Time, b *Beat) *Group {
+	g := m.edit(b.Group)
+	if b.Epoch == EpochLeave {
+		g.removeMember(b.Member)
+		return m.finish(g)
+	}
+	m.timers[b.Group][b.Member].session = now.Add(incrementalSession)
+	state := &g.member(b.Member).Incremental
+	state.Epoch, state.Previous = EpochAway, 0
+	for slot := range g.slotsOf(b.Member) {
+		slot.Epoch, slot.Recalled = 0, false
+	}
+	return m.finish(g)
+}
+
+// dismissIncremental removes members for an administrator, and returns for each why it was not removed.
+func (m *machine) dismissIncremental(name Name, leavers []Leaver, guard Guard) (next *Group, refusals []error) {
+	g := m.edit(name)
+	for _, l := range leavers {
+		if holder := g.instance(l.Instance); holder != nil && l.Member == "" {
+			l.Member = holder.ID
+		}
+		b := Beat{Group: name, Member: l.Member, Instance: l.Instance, Epoch: EpochLeave, Guard: guard}
+		_, err := b.identify(g)
+		if err == nil && l.Member != formerMembers {
+			g.removeMember(l.Member)
+			next = g
+		}
+		refusals = append(refusals, err)
+	}
+	m.finish(g)
+	return next, refusals
+}
+
+// checkEpoch allows a member's commit in its current epoch, and in an earlier one since which it has
+// owned all the shards.
+func (g *Group) checkEpoch(r ClassicCommit) error {
+	member := g.member(r.Member)
+	if member == nil || member.Incremental.Epoch <= 0 {
+		return unknownMember(r.Group, printable(r.Member))
+	}
+	lacks := func(grant Grant) bool {
+		s := g.stream(grant.Stream)
+		if s == nil || int(grant.Shard) >= len(s.Shards) {
+			return true
+		}
+		slot := s.Shards[grant.Shard]
+		return slot.Owner != r.Member || slot.Epoch == 0 || slot.Epoch > r.Generation
+	}
+	if epoch := member.Incremental.Epoch; r.Generation > epoch || r.Generation < epoch && slices.ContainsFunc(r.Shards, lacks) {
+		return ErrStaleEpoch
+	}
+	return nil
+}
