@@ -8,6 +8,6 @@
 // Silence is never taken for health: a broker that does not answer counts as down. The
 // package only reads, and nothing in the service acts on its results.
 //
-// The only lock guards the result that the metrics last saw. It is never held during a call
+// The only lock that a caller waits for guards the result that the metrics last saw. It is never held during a call
 // to another package.
 package health

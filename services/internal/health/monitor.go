@@ -40,7 +40,10 @@ type CatalogMember struct {
 }
 
 // Monitor answers questions about health. It is safe for concurrent use.
-type Monitor struct{ opts Options }
+type Monitor struct {
+	opts     Options
+	replicas syncSurvey
+}
 
 // New returns a monitor.
 func New(o Options) *Monitor {
@@ -53,7 +56,7 @@ func New(o Options) *Monitor {
 	if o.Rebalancing == nil {
 		o.Rebalancing = func() Rebalancing { return Rebalancing{} }
 	}
-	return &Monitor{o}
+	return &Monitor{opts: o}
 }
 
 // Cluster is the health of the whole cluster. Hibernating shards are counted only if they are damaged.

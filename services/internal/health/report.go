@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -46,6 +47,11 @@ func (m *Monitor) Report() Report {
 	b := m.opts.Broker
 	r := Report{Shards: map[meta.ShardID]ShardReport{}, Problems: m.problems(), Rebalancing: m.opts.Rebalancing()}
 	r.Member, _ = b.Identity()
+	if ids := b.WithManyGroups(); len(ids) > 0 {
+		first := slices.MinFunc(ids, meta.ShardID.Compare)
+		r.Problems = append(r.Problems, fmt.Sprintf("shards close to their limit of group positions: %d, such as %s: "+
+			"see `varve group list %s`, and delete the groups that are not used", len(ids), first, first.Stream))
+	}
 	for id, why := range b.Ailing() {
 		r.Shards[id] = ShardReport{Faulty: []Fault{{r.Member, why.Error()}}}
 	}

@@ -183,6 +183,9 @@ func (r *Replica) validateCommit(p *Propose) error {
 	return meta.ValidateGroup(p.Group)
 }
 
+// DeleteGroupsAdvice is in the error of a shard that has no space for a position. Other brokers recognize the error by it.
+const DeleteGroupsAdvice = "delete groups that are not used any more"
+
 // admit returns an error if the shard has no space for a change of a position. A change that does
 // not make the position larger is always admitted.
 //
@@ -196,12 +199,15 @@ func (r *Replica) admit(held, want *Position) error {
 	groups, bytes := r.d.groupsAtEnd()
 	switch bytes += growth; {
 	case held.absent() && groups >= maxGroups:
-		return meta.Errorf(meta.ErrExhausted, "shard %s has reached its limit of group positions: delete groups that are not used any more", r.shard)
+		return meta.Errorf(meta.ErrExhausted, "shard %s has reached its limit of group positions: %s", r.shard, DeleteGroupsAdvice)
 	case bytes > r.cfg.Limits.Groups || bytes > groupReserve && bytes+r.d.producerBytes() > defaultTableHard+groupReserve:
-		return meta.Errorf(meta.ErrExhausted, "shard %s has no space left for the state of its groups (%d bytes): delete groups that are not used any more", r.shard, bytes)
+		return meta.Errorf(meta.ErrExhausted, "shard %s has no space left for the state of its groups (%d bytes): %s", r.shard, bytes, DeleteGroupsAdvice)
 	}
 	return nil
 }
+
+// ManyGroups reports whether the shard has three quarters of the positions that it can have.
+func (d *Durable) ManyGroups() bool { return len(d.state.table.positions) >= maxGroups/4*3 }
 
 // GroupsCrowded reports whether the groups have used three quarters of the space that the default
 // limits give them.
