@@ -49,7 +49,7 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 		{Verb: access.Cluster, Namespace: "a", Stream: "b"}:  "Shards.Abandon Shards.Move Shards.Repair",
 		{Verb: access.Monitor, Namespace: "a", Stream: "b"}:  "Shards.Describe",
 		{Verb: access.Manage, Namespace: "a"}:                "Namespaces.Create Namespaces.Update Namespaces.Delete",
-		{Verb: access.Describe, Namespace: "a"}:              "Quotas.Get Namespaces.Get Streams.List Streams.ListFlat Streams.LocateFlat Stats.List",
+		{Verb: access.Describe, Namespace: "a"}:              "Quotas.Get Quotas.Limits Namespaces.Get Streams.List Streams.ListFlat Streams.LocateFlat Stats.List",
 		{Verb: access.Describe}:                              "Namespaces.List",
 		{Verb: access.Peer}:                                  "Snapshots.Capture Cluster.BrokerHealth Stats.Replicas",
 		{Verb: access.Tokens}:                                "Tokens.Create Tokens.List Tokens.Enable",
@@ -75,7 +75,7 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 	rules["Streams.CreateConfigured"], rules["Streams.Reconfigure"] = rules["Streams.Create"], rules["Streams.Update"]
 	rules["Streams.Defaults"] = rules["Namespaces.Get"]
 	rules["Streams.Lookup"], rules["Records.CheckLineage"] = rules["Records.Read"], rules["Records.Append"]
-	for _, name := range strings.Fields("Locate Join Sync Heartbeat Leave Commit Positions DeletePositions Describe List Delete") {
+	for _, name := range strings.Fields("Locate Beat Join Sync Heartbeat Leave Commit Positions DeletePositions Describe List Delete") {
 		rules["Classic."+name] = access.Action{Verb: access.Describe, Namespace: "a"} // Each stream is authorized next.
 	}
 	rules["Classic.CallShard"] = access.Action{Verb: access.Peer}

@@ -19,10 +19,10 @@ const coordinatorTimeout = 10 * time.Second
 // renewTimeout is the time after which a heartbeat looks up no further stream.
 const renewTimeout = 250 * time.Millisecond
 
-// Classic holds the operations on groups in which one member assigns the work. They run only on
+// Classic holds the operations on the groups of Kafka clients. They run only on
 // the group's coordinator, and fail with [ClassNotLeader] elsewhere.
 //
-// Members see each other's subscriptions, and any of them may assign the work of all. So a caller
+// Classic members see each other's subscriptions, and any of them may assign the work of all. So a caller
 // needs the verb consume on the streams of all members to join or describe a group. Where those
 // are not known, it needs the verb on the namespace.
 type Classic struct{ *core }
@@ -186,7 +186,7 @@ func (s Classic) Join(ctx context.Context, p access.Principal, r ClassicJoin) (J
 	r.Guard = s.guard(ctx, p, r.Group)
 	ctx, done := s.untilDrained(ctx)
 	defer done()
-	return s.coordinator.JoinClassic(ctx, r)
+	return withGroupSpace(ctx, s, r.Group, func() (Joined, error) { return s.coordinator.JoinClassic(ctx, r) })
 }
 
 // Sync returns a member's share once the leader's assignment is durable.

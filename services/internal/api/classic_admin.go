@@ -17,6 +17,8 @@ type ClassicGroup struct {
 	// Native is set if the group has the native protocol. It then has no type, and its members have
 	// streams and shards but neither offers nor data.
 	Native bool
+	// Incremental is set, as well as Native, if the group has that protocol.
+	Incremental *group.Group
 	group.ClassicState
 }
 
@@ -26,16 +28,26 @@ func (s Classic) view(ctx context.Context, name GroupName) (*group.Group, error)
 	return s.coordinator.View(ctx, name)
 }
 
+// reveal returns [ErrNoGroup] unless the caller may see all members.
+func (s Classic) reveal(ctx context.Context, p access.Principal, name GroupName, members []ClassicMember) error {
+	err := s.guard(ctx, p, name)(members)
+	if errors.Is(err, meta.ErrDenied) {
+		return ErrNoGroup
+	}
+	return err
+}
+
 // show returns what the caller may see of a group, which may be nil. To a caller that may see
 // nothing, the group does not exist: the error is then [ErrNoGroup].
 func (s Classic) show(ctx context.Context, p access.Principal, g *group.Group) (ClassicGroup, error) {
 	if members := g.ClassicMembers(); len(members) > 0 {
-		if err := s.guard(ctx, p, g.Name)(members); errors.Is(err, meta.ErrDenied) {
-			return ClassicGroup{}, ErrNoGroup
-		} else if err != nil {
+		if err := s.reveal(ctx, p, g.Name, members); err != nil {
 			return ClassicGroup{}, err
 		}
 		return ClassicGroup{Name: g.Name.Group, ClassicState: *g.Classic}, nil
+	}
+	if len(g.IncrementalMembers()) > 0 {
+		return s.showIncremental(ctx, p, g)
 	}
 	streams, whole, err := s.consumable(ctx, p, g)
 	switch {
@@ -47,6 +59,9 @@ func (s Classic) show(ctx context.Context, p access.Principal, g *group.Group) (
 		return ClassicGroup{Name: g.Name.Group, ClassicState: *g.Classic}, nil
 	}
 	out := ClassicGroup{Name: g.Name.Group, Native: true, ClassicState: group.ClassicState{Phase: GroupEmpty}}
+	if g.Protocol == group.Incremental {
+		out.Incremental = g
+	}
 	for _, m := range g.Members {
 		member := ClassicMember{ID: m.ID, Client: m.Client, Share: Share{Shards: map[string][]uint32{}}}
 		member.Streams = slices.DeleteFunc(slices.Clone(m.Streams), func(name string) bool { return !slices.Contains(streams, name) })

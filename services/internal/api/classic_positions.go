@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -121,7 +122,7 @@ func (s Classic) Commit(ctx context.Context, p access.Principal, caller ClassicC
 	// A client that gives up must not end the wait for a commit that is still under way.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), coordinatorTimeout)
 	defer cancel()
-	if err := awaitAll(ctx, earlier); err != nil {
+	if err := cmp.Or(awaitAll(ctx, earlier), s.refuseWhileEvicting(caller.Group)); err != nil {
 		return err
 	}
 	// The cache may have a stream that was deleted, and its name may be in use again.
@@ -150,9 +151,16 @@ func (s Classic) commit(ctx context.Context, p access.Principal, caller ClassicC
 	if len(streams) == 0 {
 		return nil
 	}
-	t, err := s.coordinator.CommitClassic(ctx, group.ClassicCommit{ClassicCaller: caller, Streams: streams})
+	r := group.ClassicCommit{ClassicCaller: caller, Streams: streams}
+	for i := range positions {
+		if at := &positions[i]; at.Err == nil {
+			r.Shards = append(r.Shards, group.Grant{Stream: at.Stream, Shard: at.Shard})
+		}
+	}
+	t, err := withGroupSpace(ctx, s, caller.Group, func() (Ticket, error) { return s.coordinator.CommitClassic(ctx, r) })
 	if err == nil {
 		s.callAll(ctx, caller.Group, t, positions)
+		s.evictFor(ctx, caller.Group, t, positions)
 	}
 	return err
 }
@@ -167,7 +175,7 @@ func (s Classic) Positions(ctx context.Context, p access.Principal, name GroupNa
 	if err := s.authorizeClassic(ctx, p, name); err != nil {
 		return nil, err
 	}
-	if err := s.commits.await(ctx, name); err != nil {
+	if err := cmp.Or(s.commits.await(ctx, name), s.refuseWhileEvicting(name)); err != nil {
 		return nil, err
 	}
 	asking, cancel := context.WithTimeout(ctx, coordinatorTimeout)
@@ -209,7 +217,7 @@ func (s Classic) Positions(ctx context.Context, p access.Principal, name GroupNa
 // read its stream. Without a position, a client would by default skip the records that it has so far.
 func addedSince(g *group.Group, firstNew map[string]uint32, at *ClassicPosition) bool {
 	switch {
-	case len(g.ClassicMembers()) == 0:
+	case len(g.ClassicMembers())+len(g.IncrementalMembers()) == 0:
 		return false
 	case g.Incarnation(at.Stream) == at.id.Incarnation && g.InitialShards(at.Stream) <= at.Shard:
 		return true

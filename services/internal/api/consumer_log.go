@@ -33,6 +33,7 @@ func newCoordinator(c *core) *group.Coordinator {
 	return group.New(group.Options{
 		Log: c.groupLog, Catalog: c.groupLog, Logger: c.opts.Logger, Memory: c.opts.GroupMemory,
 		StoresInitial: func() bool { return c.catalog.Enabled(catalog.FeatureStreamOptions) },
+		Time:          func() meta.Micros { return c.broker.Clock().LikelyTime() },
 	})
 }
 

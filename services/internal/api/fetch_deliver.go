@@ -95,7 +95,7 @@ func (c *fetch) deliver(i int, head reader.Head, entries []entry.Entry, hold hol
 	}
 	if n > 0 {
 		slot.next = reader.NextOffset(entries[n-1])
-		c.add(result, entries[:n], size, head.Lineage, hold)
+		c.add(i, entries[:n], size, head.Lineage, hold)
 	}
 	head.Tail = max(head.Tail, slot.next) // The read may have seen a later tail.
 	result.Head = head
@@ -108,7 +108,11 @@ func (c *fetch) deliver(i int, head reader.Head, entries []entry.Entry, hold hol
 }
 
 // add appends batches of that total size to a result. Of large ones it copies only the header, if it can.
-func (c *fetch) add(result *FetchedShard, entries []entry.Entry, size int, lineage meta.Lineage, hold holdPage) {
+func (c *fetch) add(i int, entries []entry.Entry, size int, lineage meta.Lineage, hold holdPage) {
+	s, result := c.slots[i].shard, &c.results[i]
+	if config, ok := c.core.broker.Streams().KnownConfig(s.reader.ID()); ok {
+		s.appendTime = showsAppendTime(&config)
+	}
 	lend := c.request.Lend != nil && !c.starved && hold != nil && size >= max(minLentRun, len(entries)*minLentBatch)
 	if lend {
 		held, release := hold()
@@ -128,6 +132,9 @@ func (c *fetch) add(result *FetchedShard, entries []entry.Entry, size int, linea
 		}
 		result.Batches = append(result.Batches, copied...)
 		batch.SetBase(result.Batches[at:], int64(e.Offset), int32(servedEpoch(&e.Header, lineage)))
+		if s.appendTime {
+			setAppendTime(result.Batches[at:], &e)
+		}
 	}
 }
 

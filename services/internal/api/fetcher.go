@@ -86,11 +86,12 @@ type fetchedShard struct {
 	cancel  context.CancelFunc // Ends the running job.
 
 	// The following fields belong to the job while one runs.
-	reader   *reader.Passive
-	ask      reader.AskLeader // Nil unless a follower may serve the client.
-	err      error            // The failure of the last job that located the shard.
-	page     *fetchedPage
-	expiring *catalog.StreamRow // The reader's stream, if that expires.
+	reader     *reader.Passive
+	ask        reader.AskLeader // Nil unless a follower may serve the client.
+	err        error            // The failure of the last job that located the shard.
+	page       *fetchedPage
+	expiring   *catalog.StreamRow // The reader's stream, if that expires.
+	appendTime bool               // See showsAppendTime.
 }
 
 // fetchedPage is a job's read of a page, and then its result.
@@ -317,8 +318,13 @@ func (f *Fetcher) locate(ctx context.Context, s *fetchedShard) {
 		s.closeReader()
 	}
 	s.reader, _, s.err = f.core.locate(ctx, s.name, 0, f.changed, s.ask)
-	if s.expiring = nil; s.err == nil {
-		if st, err := f.core.broker.Streams().Get(ctx, s.name.stream, s.reader.ID().Incarnation); err == nil && st.Config.Expires() {
+	s.expiring = nil
+	if s.err != nil {
+		return
+	}
+	if st, err := f.core.broker.Streams().Get(ctx, s.name.stream, s.reader.ID().Incarnation); err == nil {
+		s.appendTime = showsAppendTime(&st.Config)
+		if st.Config.Expires() {
 			s.expiring = new(st.StreamRow)
 		}
 	}

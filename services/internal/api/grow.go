@@ -11,9 +11,10 @@ import (
 
 // GrowStreamRequest adds shards to a stream.
 type GrowStreamRequest struct {
-	Stream StreamRef
-	Shards uint32 // The new total.
-	DryRun bool   // Check the request, and change nothing.
+	Stream   StreamRef
+	Shards   uint32 // The new total.
+	DryRun   bool   // Check the request, and change nothing.
+	MoveKeys bool   // See [catalog.GrowStream].
 }
 
 // Grow adds empty shards to a stream. It succeeds without a change if the stream has that number
@@ -29,7 +30,7 @@ func (s Streams) Grow(ctx context.Context, p access.Principal, r GrowStreamReque
 	if err := s.refuseOrderedQueues(ctx, n, r.Shards); err != nil {
 		return Stream{}, nameDeleted(n, want, err)
 	}
-	row, err := s.catalog.Grow(ctx, catalog.GrowStream{Name: n, Incarnation: want, Shards: r.Shards, DryRun: r.DryRun})
+	row, err := s.catalog.Grow(ctx, catalog.GrowStream{Name: n, Incarnation: want, Shards: r.Shards, DryRun: r.DryRun, MoveKeys: r.MoveKeys})
 	if err != nil {
 		s.quotas.Tenant(n.Namespace).Refused(err)
 		return Stream{}, nameDeleted(n, want, err)
@@ -43,7 +44,7 @@ func (s Streams) Grow(ctx context.Context, p access.Principal, r GrowStreamReque
 // cover reads a stream again if its cached row lacks a shard, because the stream may have gained
 // it a moment ago. Without the catalog it cannot say that the shard does not exist, and fails.
 func (c *core) cover(ctx context.Context, t *target, shard uint32) error {
-	if shard < t.Shards || shard >= meta.ShardLimit || t.Config.Compact || !c.catalog.Enabled(catalog.FeatureManyShards) {
+	if shard < t.Shards || shard >= meta.ShardLimit || t.Config.Table || !c.catalog.Enabled(catalog.FeatureManyShards) {
 		return nil
 	}
 	c.broker.Streams().Forget(t.Name)

@@ -20,6 +20,7 @@ type StreamLocation struct {
 
 // ShardLocation says where a shard is, or where it would be after a request.
 type ShardLocation struct {
+	ID       meta.ShardID
 	Leader   meta.BrokerID   // Empty if none of its replicas runs.
 	Replicas []meta.BrokerID // The leader is first.
 	Lineage  meta.Lineage
@@ -139,7 +140,7 @@ func (c *core) locateShard(stream *StreamLocation, row catalog.ShardRow) {
 		return
 	}
 	leader, members := c.broker.Locate(row)
-	at := ShardLocation{Leader: leader, Lineage: row.Lineage, Epoch: row.Epoch, Replicas: make([]meta.BrokerID, 0, len(members))}
+	at := ShardLocation{ID: row.ID, Leader: leader, Lineage: row.Lineage, Epoch: row.Epoch, Replicas: make([]meta.BrokerID, 0, len(members))}
 	if leader != "" {
 		at.Replicas = append(at.Replicas, leader)
 	}

@@ -92,10 +92,8 @@ func (s Records) FindOffset(ctx context.Context, p access.Principal, r OffsetReq
 	case OffsetStart:
 		out.Offset, err = shard.Start(ctx)
 		out.Found = true
-	case OffsetCreated:
-		record, err = shard.FindCreated(ctx, s.codec, head, r.Time)
-	case OffsetLargestCreated:
-		record, err = shard.FindLargestCreated(ctx, s.codec, head)
+	case OffsetCreated, OffsetLargestCreated:
+		record, err = s.findByTime(ctx, shard, head, &r)
 	case OffsetEpochEnd:
 		if out.Found = r.Of >= 0 && r.Of <= out.Epoch; out.Found {
 			out.Offset, err = s.epochEnd(ctx, shard, head, r.Of)

@@ -49,6 +49,14 @@ func newQuotas(c *core) quotas {
 // QuotaRegistry returns the broker's accounts of quotas. The server runs it and exports its metrics.
 func (s *Service) QuotaRegistry() *quota.Registry { return s.core.quotas.Registry }
 
+// Limits returns the quota of a namespace without measuring its use.
+func (s Quotas) Limits(ctx context.Context, p access.Principal, namespace string) (Quota, error) {
+	if err := s.authorizeNamespace(ctx, p, access.Describe, namespace); err != nil {
+		return Quota{}, err
+	}
+	return s.catalog.Quota(ctx, namespace)
+}
+
 // SetQuotaRequest changes the quota of a namespace.
 type SetQuotaRequest struct {
 	Namespace string

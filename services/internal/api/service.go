@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -34,6 +35,8 @@ type Options struct {
 	TableMemory int64
 	// GroupMemory and QueueMemory do the same for the groups that it coordinates and the queues that it leads.
 	GroupMemory, QueueMemory int64
+	// GroupRetention is how long Kafka clients must not have used a group before it may be evicted. Zero means never.
+	GroupRetention time.Duration
 	// Presigner lets clients fetch archived records from the bucket. If it is nil, they fetch
 	// them from this broker.
 	Presigner bucket.Presigner
@@ -81,6 +84,8 @@ type core struct {
 	coordinator *group.Coordinator
 	groupLog    *groupLog
 	commits     commitsInFlight
+	evicting    sync.Map                          // The keys are the groups that are being evicted.
+	flatNames   *ttlcache.Cache[string, []string] // By namespace, for the patterns of members.
 
 	opts       Options
 	broker     *broker.Broker
@@ -120,6 +125,7 @@ func New(o Options) *Service {
 		Ask: func(ctx context.Context, of Registration) (BrokerHealth, error) { return o.Peers.BrokerHealth(ctx, of) },
 	})
 	c.coordinator = newCoordinator(c)
+	c.flatNames = ttlcache.New[string, []string](flatNamesAge, 64)
 	c.leaderless = ttlcache.New[meta.ShardID, struct{}](5*time.Second, 10_000)
 	return &Service{
 		Consumers: Consumers{c},

@@ -21,7 +21,8 @@ type CreateConfiguredRequest struct {
 	DryRun bool // Check the request, except against quotas, and create nothing.
 }
 
-// CreateConfigured creates a stream. After a dry run, the stream that it returns has no incarnation.
+// CreateConfigured creates a stream, and its namespace if that is missing and the caller may manage it.
+// After a dry run, the stream that it returns has no incarnation.
 func (s Streams) CreateConfigured(ctx context.Context, p access.Principal, r CreateConfiguredRequest) (Stream, error) {
 	n, _, err := s.authorizeStream(ctx, p, access.Manage, StreamRef{Name: r.Name})
 	if err != nil {
@@ -30,17 +31,29 @@ func (s Streams) CreateConfigured(ctx context.Context, p access.Principal, r Cre
 	want := catalog.CreateStream{Name: n, Shards: r.Shards, Config: r.Config}
 	if r.DryRun {
 		access.Note(ctx, "dry_run", true)
-		return s.previewStream(ctx, want)
+		return s.previewStream(ctx, p, want)
 	}
 	row, err := s.createStream(ctx, want, false)
+	if errors.Is(err, meta.ErrNotFound) && s.mayManage(ctx, p, n.Namespace) {
+		access.Note(ctx, "created_namespace", n.Namespace)
+		_, err = s.catalog.CreateNamespace(ctx, n.Namespace, catalog.NamespaceConfig{}, "")
+		if err == nil || errors.Is(err, meta.ErrExists) {
+			row, err = s.createStream(ctx, want, false)
+		}
+	}
 	if err != nil {
 		return Stream{}, err
 	}
 	return s.refresh(ctx, row)
 }
 
+func (s Streams) mayManage(ctx context.Context, p access.Principal, namespace string) bool {
+	allows, err := s.opts.Authority.Rights(ctx, p)
+	return err == nil && allows(access.Action{Verb: access.Manage, Namespace: namespace})
+}
+
 // previewStream returns the stream that a request would create.
-func (s Streams) previewStream(ctx context.Context, want catalog.CreateStream) (Stream, error) {
+func (s Streams) previewStream(ctx context.Context, p access.Principal, want catalog.CreateStream) (Stream, error) {
 	if err := s.catalog.CheckCreate(ctx, want); err != nil {
 		return Stream{}, err
 	}
@@ -50,7 +63,7 @@ func (s Streams) previewStream(ctx context.Context, want catalog.CreateStream) (
 		return Stream{}, err
 	}
 	ns, err := s.broker.Streams().Namespace(ctx, want.Name.Namespace)
-	if err != nil {
+	if err != nil && (!errors.Is(err, meta.ErrNotFound) || !s.mayManage(ctx, p, want.Name.Namespace)) {
 		return Stream{}, err
 	}
 	row := catalog.StreamRow{Name: want.Name, Shards: cmp.Or(want.Shards, ns.Shards, 1), Config: want.Config}

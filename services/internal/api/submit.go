@@ -43,6 +43,8 @@ type SubmitRequest struct {
 type SubmitResult struct {
 	First meta.Offset // Of the batch; for a retry, of its first copy.
 	Start meta.Offset // Of the shard.
+	// AppendTime is zero unless Kafka clients see the append times of the stream.
+	AppendTime meta.Micros
 }
 
 // Submit passes a batch to a shard that this broker leads, and does not wait for the acknowledgement.
@@ -147,7 +149,7 @@ func (s *submission) prepare(ctx context.Context) error {
 		}
 		codec.slots <- struct{}{}
 	}
-	data, info, err := codec.Normalize(r.Batch, int(s.target.Effective.MaxRecordBytes))
+	data, info, err := codec.Normalize(r.Batch, s.valueLimit(compressed))
 	if compressed {
 		codec.leave()
 	}
@@ -162,6 +164,17 @@ func (s *submission) prepare(ctx context.Context) error {
 		s.next.Level = replica.Leader
 	}
 	return nil
+}
+
+// valueLimit returns the size of the largest value. Kafka limits only the size after compression, so the default
+// limit does not apply to a compressed batch. A record must still fit into an uncompressed one, which compaction may write.
+func (s *submission) valueLimit(compressed bool) int {
+	t := &s.target
+	limit := int(t.Effective.MaxRecordBytes)
+	if !compressed || limit < batch.MaxRecord || t.Config.Table || t.Config.MaxRecordBytes != 0 || t.Namespace.Defaults.MaxRecordBytes != 0 {
+		return limit
+	}
+	return max(limit, batch.MaxBatch-64<<10)
 }
 
 // append gives the batch to the broker. Unless wait is set, it may return broker.ErrWouldWait.
@@ -199,5 +212,9 @@ func (s *submission) answer(r broker.Result, err error) {
 	if err != nil {
 		err = s.records.explainCommand(&s.target, err)
 	}
-	s.done(SubmitResult{First: r.First, Start: r.Start}, err)
+	result := SubmitResult{First: r.First, Start: r.Start}
+	if showsAppendTime(&s.target.Config) {
+		result.AppendTime = r.Time
+	}
+	s.done(result, err)
 }

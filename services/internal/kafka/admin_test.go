@@ -134,7 +134,7 @@ func TestCreateTopicsAnswersAlikeWhenItOnlyValidates(t *testing.T) {
 		{adminTopic("range", 1, "retention.ms=-2"), kafka.CodeInvalidConfig},
 		{adminTopic("ratio", 1, "min.cleanable.dirty.ratio=NaN"), kafka.CodeInvalidConfig},
 		{adminTopic("policy", 1, "cleanup.policy=compact,shred"), kafka.CodeInvalidConfig},
-		{adminTopic("time", 1, "message.timestamp.type=LogAppendTime"), kafka.CodeInvalidConfig},
+		{adminTopic("time", 1, "message.timestamp.type=WallTime"), kafka.CodeInvalidConfig},
 		{adminTopic("large", 1, "message.format.version="+strings.Repeat("%", 2000)), kafka.CodeInvalidConfig},
 	}
 	bubble(t, settings{}, func(t *testing.T, w *world) {
@@ -339,6 +339,46 @@ func TestAdministrationNeedsTheVerbManage(t *testing.T) {
 			if want := slices.Repeat([]int16{tc.change}, len(got)); !slices.Equal(got, want) {
 				t.Errorf("%s: codes of the changes = %v, want %v", tc.scope, got, want)
 			}
+		}
+	})
+}
+
+func TestCreateTopicsCreatesTheNamespaceForACallerWhoMayManageIt(t *testing.T) {
+	bubble(t, settings{tokens: true}, func(t *testing.T, w *world) {
+		for scope, want := range map[string]int16{"manage:shop/t": kafka.CodeUnknownTopicOrPartition, "manage:bank": 0} {
+			c := w.dial(w.Nodes[0])
+			c.login(w.token(scope))
+			for _, dryRun := range []bool{true, false} {
+				r := &kmsg.CreateTopicsRequest{Version: 7, ValidateOnly: dryRun, Topics: []kmsg.CreateTopicsRequestTopic{adminTopic("t", 1)}}
+				if got := do[*kmsg.CreateTopicsResponse](c, r).Topics[0].ErrorCode; got != want {
+					t.Errorf("with %s, dry run %t: code %d, want %d", scope, dryRun, got, want)
+				}
+			}
+		}
+	})
+}
+
+func TestACompactedTopicThatGainsPartitionsIsNeverATable(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		c := w.dial(w.Nodes[0])
+		adminCreate(c, adminTopic("t", 1, "cleanup.policy=compact"))
+		w.createWith("default/table", api.StreamConfig{Compact: true, Table: true})
+		adminAlter(c, "table", "segment.ms=5000")
+		for topic, want := range map[string]int16{"t": 0, "table": kafka.CodeInvalidPartitions} {
+			r := &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: 2}}}
+			if got := do[*kmsg.CreatePartitionsResponse](c, r).Topics[0].ErrorCode; got != want {
+				t.Fatalf("growing %s: code %d, want %d", topic, got, want)
+			}
+		}
+		adminReplace(c, "t", "cleanup.policy=compact", "segment.ms=5000")
+		w = w.restoredFromBucket(w.snapshotForRestore())
+		st := adminMustStream(w, "t")
+		_, err := w.Any().API.Streams.Update(t.Context(), w.root, api.UpdateStreamRequest{
+			Stream: streamRef(st.Shard(0)), Settings: &api.StreamSettings{Table: new(true)},
+		})
+		_, answer := w.Any().CallJSON("TableService/ListKeys", `{"table":"t"}`)
+		if st.Shards != 2 || err == nil || !strings.Contains(answer, "gained shards") {
+			t.Errorf("with %d shards, marking a table gives %v and listing its keys %s, want 2 shards and two refusals", st.Shards, err, answer)
 		}
 	})
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// apiTable lists the APIs that the server implements and advertises.
+// apiTable lists the APIs that the server decodes.
 func apiTable() []route {
-	return []route{
+	return append([]route{
 		// Connections and the cluster.
 		serial(0, 4, (*Server).apiVersions),
 		serial(0, 1, (*Server).saslHandshake),
@@ -38,6 +38,7 @@ func apiTable() []route {
 		serial(0, 5, (*Server).listGroups),
 		serial(0, 2, (*Server).deleteGroups),
 		serial(0, 1, (*Server).consumerGroupHeartbeat),
+		serial(0, 1, (*Server).consumerGroupDescribe),
 
 		// Administration.
 		serial(0, 7, (*Server).createTopics),
@@ -48,14 +49,19 @@ func apiTable() []route {
 		serial(0, 2, (*Server).alterConfigs),
 		serial(0, 1, (*Server).incrementalAlterConfigs),
 		serial(0, 4, (*Server).describeLogDirs),
-	}
+		serial(1, 3, (*Server).describeACLs),
+		serial(0, 1, (*Server).describeClientQuotas),
+		serial(0, 2, (*Server).electLeaders),
+		serial(0, 0, (*Server).listPartitionReassignments),
+	}, itemizedRefusals()...)
 }
 
-// route is an API, the versions of it that are advertised, and its handler.
+// route is an API, the versions of it that are accepted, and its handler.
 type route struct {
 	key      kmsg.Key
 	min, max int16
 	shape    []field
+	hidden   bool // It is not advertised.
 	// Exactly one of run and submit is set.
 	run    func(*Server, context.Context, *call, kmsg.Request) kmsg.Response
 	submit func(*Server, context.Context, *call, kmsg.Request) func() kmsg.Response

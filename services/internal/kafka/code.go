@@ -52,6 +52,7 @@ const (
 	CodeDuplicateSequenceNumber            int16 = 46
 	CodeInvalidProducerEpoch               int16 = 47
 	CodeTransactionalIDAuthorizationFailed int16 = 53
+	CodeSecurityDisabled                   int16 = 54
 	CodeKafkaStorageError                  int16 = 56
 	CodeSASLAuthenticationFailed           int16 = 58
 	CodeUnknownProducerID                  int16 = 59
@@ -66,12 +67,19 @@ const (
 	CodeMemberIDRequired                   int16 = 79
 	CodeGroupMaxSizeReached                int16 = 81
 	CodeFencedInstanceID                   int16 = 82
+	CodeEligibleLeadersNotAvailable        int16 = 83
+	CodeElectionNotNeeded                  int16 = 84
 	CodeGroupSubscribedToTopic             int16 = 86
 	CodeInvalidRecord                      int16 = 87
 	CodeThrottlingQuotaExceeded            int16 = 89
 	CodeUnknownTopicID                     int16 = 100
+	CodeFencedMemberEpoch                  int16 = 110
+	CodeUnreleasedInstanceID               int16 = 111
+	CodeUnsupportedAssignor                int16 = 112
+	CodeStaleMemberEpoch                   int16 = 113
 	CodeMismatchedEndpointType             int16 = 114
 	CodeUnsupportedEndpointType            int16 = 115
+	CodeInvalidRegularExpression           int16 = 128
 )
 
 // codes maps the classes of errors to the codes that the clients of one API handle.

@@ -66,7 +66,7 @@ var configKeys = func() []configKey {
 		{"message.timestamp.after.max.ms", long(0), new(never), "log.message.timestamp.after.max.ms", nil},
 		{"message.timestamp.before.max.ms", long(0), new(never), "log.message.timestamp.before.max.ms", nil},
 		{"message.timestamp.difference.max.ms", long(0), nil, "", nil},
-		{"message.timestamp.type", valueType{kmsg.ConfigTypeString, parseTimestampType}, new("CreateTime"), "log.message.timestamp.type", nil},
+		{"message.timestamp.type", word("CreateTime", "LogAppendTime"), new("CreateTime"), "log.message.timestamp.type", nil},
 		{"min.cleanable.dirty.ratio", valueType{kmsg.ConfigTypeDouble, parseRatio}, new("0.5"), "log.cleaner.min.cleanable.ratio", nil},
 		{"min.compaction.lag.ms", long(0), new("600000"), "log.cleaner.min.compaction.lag.ms", &compactionLag},
 		{minInSyncKey, integer(1, math.MaxInt32), new("1"), minInSyncKey, nil},
@@ -172,12 +172,4 @@ func parseRatio(s string) (string, error) {
 		return strconv.FormatFloat(f, 'f', 1, 64), nil // Kafka prints 1.0.
 	}
 	return strconv.FormatFloat(f, 'g', -1, 64), nil
-}
-
-// parseTimestampType refuses LogAppendTime instead of storing it, because consumers would rely on it.
-func parseTimestampType(s string) (string, error) {
-	if s != "CreateTime" {
-		return "", errors.New("only CreateTime is supported")
-	}
-	return s, nil
 }

@@ -157,7 +157,7 @@ func TestABadRequestClosesOnlyItsConnection(t *testing.T) {
 			{"HTTP", "too_large", []byte("POST / HTTP/1.1\r\n\r\n")},
 			{"too many elements", "too_large", sized(crowded)},
 			{"an unknown API", "unsupported", sized([]byte{0x7f, 0, 0, 0, 0, 0, 0, 1, 0, 0})},
-			{"an ACL call", "unsupported", encodeRequest(&kmsg.DescribeACLsRequest{})},
+			{"a call between brokers", "unsupported", encodeRequest(&kmsg.WriteTxnMarkersRequest{})},
 			{"a newer version", "unsupported", encodeRequest(&kmsg.MetadataRequest{Version: 13})},
 			{"a request that stops", "slow", whole[:10]},
 		} {

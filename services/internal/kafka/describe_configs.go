@@ -28,7 +28,7 @@ func (s *Server) describeConfigs(ctx context.Context, c *call, r *kmsg.DescribeC
 	c.administer(len(r.Resources), func(i int) {
 		resource, out, special := &r.Resources[i], &response.Resources[i], adminCodes(CodeInvalidRequest)
 		if resource.ResourceType != kmsg.ConfigResourceTypeTopic {
-			special[api.ClassDenied], special[api.ClassUnauthenticated] = CodeClusterAuthorizationFailed, CodeClusterAuthorizationFailed
+			special = clusterCodes()
 		}
 		configs, err := s.describeResource(ctx, c, configResource{resource.ResourceType, resource.ResourceName})
 		if len(resource.ConfigNames) > 0 {

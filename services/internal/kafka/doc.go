@@ -10,7 +10,7 @@
 // is the exception: the reader submits its batches and goes on to the next request, and the
 // responder waits for the outcome.
 //
-// A request that is malformed, too large or not supported closes its connection. So does a panic
+// A request that is malformed, too large or of an unknown version closes its connection. So does a panic
 // in a handler, the end of the connection's credential, and the loss of the broker's registration.
 //
 // # Locks

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -46,10 +47,10 @@ type connFetcher struct{ *api.Fetcher }
 func (f connFetcher) close() { f.Close() }
 
 func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.Response {
-	out := kmsg.NewPtrFetchResponse()
-	if r.SessionEpoch != 0 && r.SessionEpoch != -1 { // The session id 0 of each response declines a session.
-		out.ErrorCode = CodeFetchSessionIDNotFound
-		return out
+	session := attached(c, func(context.Context) *fetchSession { return &fetchSession{server: s} })
+	wanted, code := session.begin(c, r)
+	if code != CodeNone {
+		return &kmsg.FetchResponse{ErrorCode: code}
 	}
 	request := api.FetchRequest{
 		Namespace: c.namespace, Zone: r.Rack, MinBytes: int(r.MinBytes), MaxBytes: int(r.MaxBytes),
@@ -60,19 +61,17 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 	if gathers(c.conn.socket) {
 		request.Lend = func(n, held int) bool { return held <= 2*n || c.reserveSpare(int64(held-2*n)) }
 	}
-	invalid := make([]error, len(r.Topics))
-	for i, t := range r.Topics {
-		if _, invalid[i] = c.streamName(t.Topic); invalid[i] != nil {
+	request.Shards = make([]api.FetchShard, 0, len(wanted))
+	for _, p := range wanted {
+		if p.invalid != nil {
 			request.Wait = 0
 			continue
 		}
-		for _, p := range t.Partitions {
-			// A negative partition or offset becomes one that is too large.
-			request.Shards = append(request.Shards, api.FetchShard{
-				Stream: t.Topic, Shard: uint32(p.Partition), Offset: meta.Offset(p.FetchOffset),
-				MaxBytes: int(p.PartitionMaxBytes), Believed: meta.LeaderEpoch(p.CurrentLeaderEpoch),
-			})
-		}
+		// A negative partition or offset becomes one that is too large.
+		request.Shards = append(request.Shards, api.FetchShard{
+			Stream: p.topic, Shard: uint32(p.partition), Offset: meta.Offset(p.offset),
+			MaxBytes: int(p.maxBytes), Believed: meta.LeaderEpoch(p.believed),
+		})
 	}
 	fetcher := attached(c, func(context.Context) connFetcher {
 		return connFetcher{s.api.NewFetcher(api.FetcherOptions{Memory: &s.memory, MemoryLimit: s.opts.MemoryLimit, Contain: c.conn.contain})}
@@ -81,23 +80,38 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 	c.slowDown(result.Throttle)
 	c.fetched, c.lent = result, lentBatches{}
 
-	shards := result.Shards
-	for i, t := range r.Topics {
-		topic := kmsg.FetchResponseTopic{Topic: t.Topic, Partitions: make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))}
-		for k, p := range t.Partitions {
-			shard := api.FetchedShard{Err: invalid[i]}
-			if invalid[i] == nil {
-				shard, shards = shards[0], shards[1:]
-			}
-			topic.Partitions[k] = fetchedPartition(c, r, p.Partition, &shard)
-			if len(shard.Lent) > 0 {
-				c.lent[&topic.Partitions[k]] = shard.Lent
-			}
-			s.prefer(&topic.Partitions[k], shard.Preferred)
+	return &kmsg.FetchResponse{SessionID: session.id, Topics: s.fetchedTopics(c, r, wanted)}
+}
+
+// fetchedTopics returns the results that the client does not know yet.
+func (s *Server) fetchedTopics(c *call, r *kmsg.FetchRequest, wanted []*wantedPartition) (topics []kmsg.FetchResponseTopic) {
+	shards := c.fetched.Shards
+	var lent []api.Splices // For each partition of the response.
+	for _, p := range wanted {
+		shard := api.FetchedShard{Err: p.invalid}
+		if p.invalid == nil {
+			shard, shards = shards[0], shards[1:]
 		}
-		out.Topics = append(out.Topics, topic)
+		partition := fetchedPartition(c, r, p, &shard)
+		s.prefer(&partition, shard.Preferred)
+		if !p.tell(&partition) {
+			continue
+		}
+		if len(topics) == 0 || topics[len(topics)-1].Topic != p.topic {
+			topics = append(topics, kmsg.FetchResponseTopic{Topic: p.topic})
+		}
+		last := &topics[len(topics)-1]
+		last.Partitions, lent = append(last.Partitions, partition), append(lent, shard.Lent)
 	}
-	return out
+	for _, t := range topics {
+		for i := range t.Partitions {
+			if len(lent[i]) > 0 {
+				c.lent[&t.Partitions[i]] = lent[i]
+			}
+		}
+		lent = lent[len(t.Partitions):]
+	}
+	return topics
 }
 
 // prefer sends the client to another replica, if that serves Kafka clients. This replaces an error, after
@@ -111,9 +125,9 @@ func (s *Server) prefer(p *kmsg.FetchResponseTopicPartition, replica meta.Broker
 	}
 }
 
-func fetchedPartition(c *call, r *kmsg.FetchRequest, partition int32, shard *api.FetchedShard) kmsg.FetchResponseTopicPartition {
+func fetchedPartition(c *call, r *kmsg.FetchRequest, p *wantedPartition, shard *api.FetchedShard) kmsg.FetchResponseTopicPartition {
 	out := kmsg.NewFetchResponseTopicPartition()
-	out.Partition, out.HighWatermark, out.RecordBatches = partition, -1, []byte{} // Some clients cannot parse null records.
+	out.Partition, out.HighWatermark, out.RecordBatches = p.partition, -1, []byte{} // Some clients cannot parse null records.
 	if out.ErrorCode = c.readCode(shard.Err); out.ErrorCode == CodeKafkaStorageError && r.Version < 6 {
 		out.ErrorCode = CodeNotLeaderOrFollower // These clients do not know the other code.
 	}
@@ -131,19 +145,26 @@ func fetchedPartition(c *call, r *kmsg.FetchRequest, partition int32, shard *api
 	case len(shard.Batches) > 0:
 		out.RecordBatches = shard.Batches
 	case shard.GapEnd > 0:
-		out.RecordBatches = emptyBatch(shard.GapEnd-1, shard.LeaderEpoch())
+		out.RecordBatches = gapBatch(p.offset, int64(shard.GapEnd), shard.LeaderEpoch())
 	}
 	return out
 }
 
-// emptyBatch returns a batch without records that covers one offset. It moves a consumer over the
-// records that compaction has removed from the end of a partition.
-func emptyBatch(offset meta.Offset, epoch meta.LeaderEpoch) []byte {
+// gapBatch returns a batch that moves a consumer over the offsets that compaction has removed from the end
+// of a partition. Some clients fail on a batch without records, so it has an empty one just below the
+// requested offset, where consumers skip records.
+func gapBatch(from, end int64, epoch meta.LeaderEpoch) []byte {
 	const lengthEnd, checksumAt = 12, 17
-	b := (&kmsg.RecordBatch{
-		FirstOffset: int64(offset), Length: batch.HeaderSize - lengthEnd, PartitionLeaderEpoch: int32(epoch), Magic: 2,
+	gap := kmsg.RecordBatch{
+		PartitionLeaderEpoch: int32(epoch), Magic: 2,
 		FirstTimestamp: -1, MaxTimestamp: -1, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1,
-	}).AppendTo(nil)
+	}
+	if from > 0 {
+		gap.FirstOffset, gap.NumRecords, gap.Records = from-1, 1, (&kmsg.Record{Length: 6}).AppendTo(nil)
+	}
+	gap.LastOffsetDelta = int32(min(end-1-gap.FirstOffset, math.MaxInt32))
+	gap.Length = int32(batch.HeaderSize - lengthEnd + len(gap.Records))
+	b := gap.AppendTo(nil)
 	binary.BigEndian.PutUint32(b[checksumAt:], crc.Sum(b[checksumAt+4:]))
 	return b
 }

@@ -484,28 +484,13 @@ func TestFetchReachesTheEndOfACompactedPartition(t *testing.T) {
 			t.Fatalf("records after the last surviving one = %+v: %v", got, err)
 		}
 		sum := crc32.Checksum(got.RecordBatches[21:], crc32.MakeTable(crc32.Castagnoli))
-		if empty.FirstOffset+int64(empty.LastOffsetDelta) != 6 || empty.NumRecords != 0 || uint32(empty.CRC) != sum || got.HighWatermark != 7 {
-			t.Errorf("batch = %+v below %d, want a valid empty one that ends with offset 6", empty, got.HighWatermark)
+		if empty.FirstOffset+int64(empty.LastOffsetDelta) != 6 || empty.FirstOffset != 3 || empty.NumRecords != 1 || uint32(empty.CRC) != sum || got.HighWatermark != 7 {
+			t.Errorf("batch = %+v below %d, want a valid one that ends with offset 6, and has a record only below the requested offset", empty, got.HighWatermark)
 		}
 		c.wantListed("state", -3, 1, 20)
 		c.wantListed("state", 21, -1, -1)
 		w.storeRecords(id, api.AckQuorum, set("c", "next", 70))
 		wantFetched(t, c.fetch(fetchOf("state", 4)), "7:next")
-	})
-}
-
-func TestFetchDeclinesSessions(t *testing.T) {
-	bubble(t, settings{}, func(t *testing.T, w *world) {
-		w.Append(w.createTopic("orders", 1).Shard(0), "a")
-		c, r := w.dial(w.Nodes[0]), fetchOf("orders", 0)
-		r.SessionEpoch = 0
-		if got := do[*kmsg.FetchResponse](c, r); got.SessionID != 0 || got.ErrorCode != 0 || len(got.Topics) != 1 {
-			t.Errorf("response to a new session = %+v, want a full one without a session", got)
-		}
-		r.SessionID, r.SessionEpoch = 7, 1
-		if got := do[*kmsg.FetchResponse](c, r); got.ErrorCode != kafka.CodeFetchSessionIDNotFound {
-			t.Errorf("code for an incremental fetch = %d, want FETCH_SESSION_ID_NOT_FOUND", got.ErrorCode)
-		}
 	})
 }
 
@@ -588,5 +573,19 @@ func TestAPausedConsumerDoesNotKeepTrimmedSegments(t *testing.T) {
 		}
 		w.trimShard(id, 2)
 		w.Within(30*time.Minute, "the trimmed segment is deleted", func() bool { return !hasSegment() })
+	})
+}
+
+func TestACompactedTopicKeepsItsLastRecordUntilAnotherFollows(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		c := w.dial(w.Nodes[0])
+		adminCreate(c, adminTopic("t", 1, "cleanup.policy=compact", "min.compaction.lag.ms=1000", "delete.retention.ms=1000"))
+		id := w.Shard("default/t", 0)
+		w.storeRecords(id, api.AckArchive, batch.Record{Key: []byte("x")}, batch.Record{Key: []byte("y")})
+		w.Advance(5 * time.Minute)
+		wantFetched(t, c.fetch(fetchOf("t", 0)), "1:")
+		w.storeRecords(id, api.AckArchive, batch.Record{Key: []byte("z"), Value: []byte("next")})
+		w.Advance(5 * time.Minute)
+		wantFetched(t, c.fetch(fetchOf("t", 0)), "2:next")
 	})
 }

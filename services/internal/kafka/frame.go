@@ -129,6 +129,11 @@ func (s *Server) decode(x *exchange, frame []byte) (kmsg.Request, error) {
 		correlation: int32(binary.BigEndian.Uint32(frame[4:])),
 	}
 	x.header, x.route = h, s.routes[h.key]
+	if x.route == nil || x.route.hidden && h.version > x.route.max {
+		if x.route = wholeRefusal(h); x.route != nil {
+			return h.key.Request(), nil
+		}
+	}
 	if x.route == nil || h.version < x.route.min || h.version > x.route.max {
 		if h.key != kmsg.ApiVersions {
 			return nil, closef(reasonUnsupported, "version %d of API %d (%s) is not supported", h.version, h.key, h.key.Name())

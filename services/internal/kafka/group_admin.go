@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -13,8 +12,6 @@ import (
 )
 
 const (
-	// classicGroupType is the only type of group that ListGroups reports.
-	classicGroupType = "classic"
 	// nativeAssignor stands for the server's own assignment of a native group.
 	nativeAssignor = "varve"
 	// groupOperations has the bits of the operations READ, DELETE and DESCRIBE. A caller that can
@@ -32,6 +29,25 @@ func groupState(phase api.GroupPhase) string {
 		return "Stable"
 	}
 	return "Empty"
+}
+
+func typeAndState(g *api.ClassicGroup) (kind, state string) {
+	switch {
+	case g.Incremental == nil:
+		return "classic", groupState(g.Phase)
+	case g.Incremental.Moving():
+		return consumerType, "Reconciling"
+	}
+	return consumerType, groupState(g.Phase)
+}
+
+// wordFilter accepts the words of a list in any case, or all words if the list is empty.
+func wordFilter(words []string) func(string) bool {
+	wanted := map[string]bool{}
+	for _, word := range words {
+		wanted[strings.ToLower(strings.TrimSpace(word))] = true
+	}
+	return func(word string) bool { return len(wanted) == 0 || wanted[strings.ToLower(word)] }
 }
 
 func groupProtocolType(g *api.ClassicGroup) string {
@@ -94,16 +110,12 @@ func (s *Server) listGroups(ctx context.Context, c *call, r *kmsg.ListGroupsRequ
 	if out.ErrorCode == CodeNotCoordinator { // The client has asked this broker on purpose.
 		out.ErrorCode = CodeCoordinatorLoadInProgress
 	}
-	passes := func(filter []string, value string) bool {
-		return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(strings.TrimSpace(f), value) })
-	}
-	wanted := map[string]bool{}
-	for _, phase := range []api.GroupPhase{api.GroupEmpty, api.GroupJoining, api.GroupSyncing, api.GroupStable} {
-		wanted[groupState(phase)] = passes(r.StatesFilter, groupState(phase)) && passes(r.TypesFilter, classicGroupType)
-	}
+	wantsType, wantsState := wordFilter(r.TypesFilter), wordFilter(r.StatesFilter)
 	for _, g := range groups {
-		if state := groupState(g.Phase); wanted[state] {
-			out.Groups = append(out.Groups, kmsg.ListGroupsResponseGroup{Group: g.Name, ProtocolType: groupProtocolType(&g), GroupState: state, GroupType: classicGroupType})
+		if kind, state := typeAndState(&g); wantsType(kind) && wantsState(state) {
+			out.Groups = append(out.Groups, kmsg.ListGroupsResponseGroup{
+				Group: groupID(g.Name), ProtocolType: groupProtocolType(&g), GroupState: state, GroupType: kind,
+			})
 		}
 	}
 	return out

@@ -40,6 +40,11 @@ var groupErrors = []struct {
 	{api.ErrSessionTimeout, CodeInvalidSessionTimeout},
 	{api.ErrGroupFull, CodeGroupMaxSizeReached},
 	{api.ErrGroupName, CodeInvalidGroupID},
+	{api.ErrFencedEpoch, CodeFencedMemberEpoch},
+	{api.ErrStaleEpoch, CodeStaleMemberEpoch},
+	{api.ErrInstanceInUse, CodeUnreleasedInstanceID},
+	{api.ErrAssignor, CodeUnsupportedAssignor},
+	{api.ErrPattern, CodeInvalidRegularExpression},
 }
 
 // groupCode returns the code of an error, which may be nil, about a group as a whole.
@@ -73,8 +78,8 @@ func (c *call) positionCode(err error, inUse int16) int16 {
 	return CodeCoordinatorLoadInProgress // The partition is away, and the coordinator is the right one.
 }
 
-func (c *call) group(name string) api.GroupName {
-	return api.GroupName{Namespace: c.namespace, Group: name}
+func (c *call) group(id string) api.GroupName {
+	return api.GroupName{Namespace: c.namespace, Group: groupName(id)}
 }
 
 func (c *call) member(group, member string, instance *string, generation int32) api.ClassicCaller {

@@ -28,7 +28,11 @@ func (s *Server) findCoordinator(ctx context.Context, c *call, r *kmsg.FindCoord
 	var err error
 	switch r.CoordinatorType {
 	case groupKey:
-		found, err = s.api.Classic.Locate(ctx, c.principal, c.namespace, keys)
+		names := make([]string, len(keys))
+		for i, key := range keys {
+			names[i] = groupName(key)
+		}
+		found, err = s.api.Classic.Locate(ctx, c.principal, c.namespace, names)
 	case transactionKey: // Clients give up at once after this code, and retry after most others.
 		err = refuse(CodeTransactionalIDAuthorizationFailed, "Varve does not support transactions: do not set transactional.id, and use at-least-once processing")
 	default:

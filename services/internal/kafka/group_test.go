@@ -62,7 +62,7 @@ func TestFindCoordinatorRefusesTransactionsAndAnswersEachKey(t *testing.T) {
 		if len(r.Coordinators) != 2 || r.Coordinators[1].Key != "not valid" || r.Coordinators[1].Port != 9092 {
 			t.Errorf("coordinators = %+v, want one for each key", r.Coordinators)
 		}
-		m := w.groupClient("not valid", "")
+		m := w.groupClient("", "")
 		m.wantCode("JoinGroup", do[*kmsg.JoinGroupResponse](m.client, m.joinRequest(5, "t")).ErrorCode, kafka.CodeInvalidGroupID)
 		m.wantCommit(m.commitRequest("t", 0, 1), kafka.CodeInvalidGroupID)
 		m.wantState("Dead", 0)

@@ -2,8 +2,12 @@ package kafka
 
 import (
 	"context"
+	"crypto"
+	"fmt"
+	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -14,10 +18,17 @@ import (
 
 const mechanismPlain, mechanismOAuth = "PLAIN", "OAUTHBEARER"
 
+// scramHashes has the mechanisms that only a server with tokens offers, because it must prove that it knows them.
+var scramHashes = map[string]crypto.Hash{"SCRAM-SHA-256": crypto.SHA256, "SCRAM-SHA-512": crypto.SHA512}
+
+// maxSessionLifetime is the longest time after which a client is asked to log in again. It fits every client's timers.
+const maxSessionLifetime = 24 * time.Hour
+
 // login is the state of a connection's authentication.
 type login struct {
-	mechanism string // Set between the handshake and the credential.
-	bare      bool   // The credential comes without a request header, as after SaslHandshake 0.
+	mechanism string        // Set between the handshake and the credential.
+	bare      bool          // The credential comes without a request header, as after SaslHandshake 0.
+	scram     *access.SCRAM // Set between its two messages.
 
 	principal access.Principal
 	namespace string
@@ -26,7 +37,7 @@ type login struct {
 
 // mustLogIn reports whether the connection may only ask for versions and authenticate.
 func (c *conn) mustLogIn() bool {
-	return c.session == nil && (c.login.mechanism != "" || c.server.api.Authority().Required())
+	return c.login.mechanism != "" || c.session == nil && c.server.api.Authority().Required()
 }
 
 // authorize gives a request its caller and its context. Where tokens are not required, the first
@@ -52,7 +63,8 @@ func (c *conn) authorize(x *exchange) error {
 	return nil
 }
 
-// logIn admits a caller for as long as its credential is valid. The connection is closed then.
+// logIn admits a caller for as long as its credential is valid. The connection is closed then,
+// unless it has logged in again.
 func (c *conn) logIn(p access.Principal) error {
 	if p.ClaimsBroker() {
 		return meta.Errorf(meta.ErrUnauthenticated, "a broker's credential is not valid for Kafka clients: use a token")
@@ -62,6 +74,10 @@ func (c *conn) logIn(p access.Principal) error {
 		return err
 	}
 	targets, _, err := c.server.api.Authority().Visible(session, p)
+	namespace := chooseNamespace(targets, c.server.opts.Namespace)
+	if err == nil && c.session != nil && namespace != c.login.namespace {
+		err = meta.Errorf(meta.ErrUnauthenticated, "the new token selects another namespace: open a new connection")
+	}
 	if err != nil {
 		release()
 		return err
@@ -71,8 +87,9 @@ func (c *conn) logIn(p access.Principal) error {
 			c.abort(closef(reasonUnauthenticated, "%v", revoked))
 		}
 	})
+	c.logOut()
 	c.session = session
-	c.login = login{principal: p, namespace: chooseNamespace(targets, c.server.opts.Namespace), release: func() {
+	c.login = login{principal: p, namespace: namespace, release: func() {
 		unwatch()
 		release()
 	}}
@@ -99,14 +116,17 @@ func chooseNamespace(targets []access.Target, servers string) string {
 func (s *Server) saslHandshake(_ context.Context, c *call, r *kmsg.SASLHandshakeRequest) kmsg.Response {
 	response := kmsg.NewPtrSASLHandshakeResponse()
 	response.SupportedMechanisms = []string{mechanismPlain, mechanismOAuth}
+	if s.api.Authority() != nil {
+		response.SupportedMechanisms = append(response.SupportedMechanisms, slices.Sorted(maps.Keys(scramHashes))...)
+	}
 	var err error
 	switch {
-	case c.conn.session != nil || c.conn.login.mechanism != "":
-		err = refuse(CodeIllegalSASLState, "a connection can log in only once, before its other requests")
+	case c.conn.login.mechanism != "":
+		err = refuse(CodeIllegalSASLState, "SaslAuthenticate must follow SaslHandshake")
 	case !slices.Contains(response.SupportedMechanisms, r.Mechanism):
-		err = refuse(CodeUnsupportedSASLMechanism, "SASL mechanism %q is not supported: use PLAIN or OAUTHBEARER", r.Mechanism)
+		err = refuse(CodeUnsupportedSASLMechanism, "SASL mechanism %q is not supported: use one of %s", r.Mechanism, response.SupportedMechanisms)
 	default:
-		c.conn.login = login{mechanism: r.Mechanism, bare: r.Version == 0}
+		c.conn.login.mechanism, c.conn.login.bare = r.Mechanism, r.Version == 0
 		return response
 	}
 	response.ErrorCode = c.code(err, nil)
@@ -114,13 +134,16 @@ func (s *Server) saslHandshake(_ context.Context, c *call, r *kmsg.SASLHandshake
 	return response
 }
 
-func (s *Server) saslAuthenticate(_ context.Context, c *call, r *kmsg.SASLAuthenticateRequest) kmsg.Response {
+func (s *Server) saslAuthenticate(ctx context.Context, c *call, r *kmsg.SASLAuthenticateRequest) kmsg.Response {
 	response := kmsg.NewPtrSASLAuthenticateResponse()
-	token, err := tokenIn(c.conn.login.mechanism, string(r.SASLAuthBytes))
+	answer, err := c.conn.authenticate(ctx, string(r.SASLAuthBytes))
 	if err == nil {
-		err = c.conn.logIn(access.Bearer(token))
-	}
-	if err == nil {
+		response.SASLAuthBytes = []byte(answer)
+		if !c.conn.mustLogIn() {
+			if left, expires := access.Remaining(c.conn.session); expires {
+				response.SessionLifetimeMillis = max(1, min(left, maxSessionLifetime).Milliseconds())
+			}
+		}
 		return response
 	}
 	c.closeAfter(closef(reasonUnauthenticated, "%s", *message(err)))
@@ -129,6 +152,30 @@ func (s *Server) saslAuthenticate(_ context.Context, c *call, r *kmsg.SASLAuthen
 	}
 	response.ErrorCode, response.ErrorMessage = c.code(err, codes{api.ClassUnauthenticated: CodeSASLAuthenticationFailed}), message(err)
 	return response
+}
+
+// authenticate answers one SASL message, and logs the client in after the last.
+func (c *conn) authenticate(ctx context.Context, text string) (answer string, err error) {
+	hash, isSCRAM := scramHashes[c.login.mechanism]
+	if !isSCRAM {
+		token, err := tokenIn(c.login.mechanism, text)
+		if err != nil {
+			return "", err
+		}
+		return "", c.logIn(access.Bearer(token))
+	}
+	if c.login.scram == nil {
+		c.login.scram, answer, err = c.server.api.Authority().BeginSCRAM(hash, text)
+		return answer, err
+	}
+	p, answer, err := c.login.scram.Finish(ctx, text)
+	if err != nil {
+		return "", err
+	}
+	if err := c.logIn(p); err != nil {
+		return "", fmt.Errorf("%w (SCRAM needs the token's id as the user, and a token that is newer than the feature stream-options)", err)
+	}
+	return answer, nil
 }
 
 // tokenIn returns the token of a client's first SASL message. Its errors do not quote the message.

@@ -72,9 +72,9 @@ func TestNothingIsServedBeforeLogin(t *testing.T) {
 		c.wantClosed()
 
 		c = w.dial(w.Nodes[0])
-		r := do[*kmsg.SASLHandshakeResponse](c, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "SCRAM-SHA-256"})
-		if r.ErrorCode != kafka.CodeUnsupportedSASLMechanism || !slices.Equal(r.SupportedMechanisms, []string{"PLAIN", "OAUTHBEARER"}) {
-			t.Errorf("response = %+v, want code 33 and both mechanisms", r)
+		r := do[*kmsg.SASLHandshakeResponse](c, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "GSSAPI"})
+		if r.ErrorCode != kafka.CodeUnsupportedSASLMechanism || !slices.Equal(r.SupportedMechanisms, []string{"PLAIN", "OAUTHBEARER", "SCRAM-SHA-256", "SCRAM-SHA-512"}) {
+			t.Errorf("response = %+v, want code 33 and all mechanisms", r)
 		}
 		c.wantClosed()
 
@@ -148,5 +148,28 @@ func TestAConnectionSeesOneNamespaceAndOnlyWhatItsTokenAllows(t *testing.T) {
 		c.login(w.token("read:shop/orders*"))
 		request.AllowAutoTopicCreation = true
 		wantTopicCodes(c, request, kafka.CodeTopicAuthorizationFailed, kafka.CodeTopicAuthorizationFailed, kafka.CodeUnknownTopicOrPartition)
+	})
+}
+
+func TestAConnectionOutlivesItsTokenByLoggingInAgain(t *testing.T) {
+	bubble(t, settings{tokens: true}, func(t *testing.T, w *world) {
+		c := w.dial(w.Nodes[0])
+		login := func(token string) *kmsg.SASLAuthenticateResponse {
+			do[*kmsg.SASLHandshakeResponse](c, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"})
+			return do[*kmsg.SASLAuthenticateResponse](c, &kmsg.SASLAuthenticateRequest{Version: 2, SASLAuthBytes: []byte("\x00u\x00" + token)})
+		}
+		for range 3 {
+			_, secret, err := w.Any().API.Tokens.Create(t.Context(), w.root, access.CreateRequest{Scopes: []string{"read:default"}, Lifetime: new(time.Minute)})
+			w.Must(err)
+			if r := login(secret); r.ErrorCode != 0 || r.SessionLifetimeMillis < 59_000 || r.SessionLifetimeMillis > 60_000 {
+				t.Fatalf("response = %+v, want a session of a minute", r)
+			}
+			w.Advance(50 * time.Second)
+			c.wantServed()
+		}
+		if r := login(w.token("read:shop")); r.ErrorCode != kafka.CodeSASLAuthenticationFailed {
+			t.Errorf("login for another namespace: code %d, want a refusal", r.ErrorCode)
+		}
+		c.wantClosed()
 	})
 }

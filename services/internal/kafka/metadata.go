@@ -57,6 +57,13 @@ func (s *Server) metadata(ctx context.Context, c *call, r *kmsg.MetadataRequest)
 	for _, b := range brokers {
 		response.Brokers = append(response.Brokers, kmsg.MetadataResponseBroker{NodeID: b.id, Host: b.host, Port: b.port, Rack: b.rack})
 	}
+	if r.IncludeClusterAuthorizedOperations {
+		response.AuthorizedOperations = s.authorizedOperations(ctx, c, "")
+	}
+	var outOfSync map[meta.ShardID][]meta.BrokerID
+	if len(topics) > 0 {
+		outOfSync = s.api.Monitor().OutOfSync(ctx)
+	}
 	response.Topics = make([]kmsg.MetadataResponseTopic, len(topics))
 	for i, at := range topics {
 		topic := kmsg.NewMetadataResponseTopic()
@@ -64,9 +71,12 @@ func (s *Server) metadata(ctx context.Context, c *call, r *kmsg.MetadataRequest)
 		if topic.Topic == nil && r.Version < 12 {
 			topic.Topic = new("")
 		}
+		if r.IncludeTopicAuthorizedOperations && at.err == nil {
+			topic.AuthorizedOperations = s.authorizedOperations(ctx, c, *at.name)
+		}
 		topic.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(at.shards))
 		for n, shard := range at.shards {
-			topic.Partitions[n] = s.describePartition(int32(n), shard, brokers)
+			topic.Partitions[n] = s.describePartition(int32(n), shard, brokers, outOfSync[shard.ID])
 		}
 		response.Topics[i] = topic
 	}
@@ -177,9 +187,8 @@ func (s *Server) locate(ctx context.Context, c *call, topic *locatedTopic, creat
 	}
 }
 
-// describePartition leaves out the replicas on brokers that have never served Kafka clients. A
-// replica counts as in sync while its broker runs.
-func (s *Server) describePartition(n int32, at api.ShardLocation, live []endpoint) kmsg.MetadataResponseTopicPartition {
+// describePartition leaves out the replicas on brokers that have never served Kafka clients.
+func (s *Server) describePartition(n int32, at api.ShardLocation, live []endpoint, outOfSync []meta.BrokerID) kmsg.MetadataResponseTopicPartition {
 	p := kmsg.MetadataResponseTopicPartition{Partition: n, ErrorCode: CodeLeaderNotAvailable, Leader: -1, LeaderEpoch: -1}
 	if at.Lineage != 0 { // A leader that is only likely is shown with the last epoch that was granted.
 		p.LeaderEpoch = int32(meta.LeaderEpochOf(at.Lineage, at.Epoch))
@@ -194,7 +203,10 @@ func (s *Server) describePartition(n int32, at api.ShardLocation, live []endpoin
 			p.OfflineReplicas = append(p.OfflineReplicas, id)
 			continue
 		}
-		if p.ISR = append(p.ISR, id); name == at.Leader {
+		if name == at.Leader || !slices.Contains(outOfSync, name) {
+			p.ISR = append(p.ISR, id)
+		}
+		if name == at.Leader {
 			p.ErrorCode, p.Leader = CodeNone, id
 		}
 	}
@@ -220,6 +232,9 @@ func (s *Server) describeCluster(ctx context.Context, c *call, r *kmsg.DescribeC
 		err := refuse(code, "this port serves only the endpoints of brokers")
 		response.ErrorCode, response.ErrorMessage = c.code(err, nil), message(err)
 		return response
+	}
+	if r.IncludeClusterAuthorizedOperations {
+		response.ClusterAuthorizedOperations = s.authorizedOperations(ctx, c, "")
 	}
 	response.ControllerID = s.nodeID(s.api.BrokerID())
 	for _, b := range s.currentBrokers(ctx) {

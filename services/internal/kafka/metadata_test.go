@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -298,5 +299,25 @@ func TestNothingIsServedUntilTheFeatureIsFinalized(t *testing.T) {
 		}
 		w.Settle()
 		w.dial(w.Nodes[0]).wantServed()
+	})
+}
+
+func TestAReplicaThatItsLeaderCannotReachIsNotInSync(t *testing.T) {
+	bubble(t, settings{brokers: 3}, func(_ *testing.T, w *world) {
+		id := w.createTopic("t", 1).Shard(0)
+		w.Append(id, "a")
+		leader := w.Leader(id)
+		c := w.dial(leader.Others()[1])
+		inSync := func(want int) func() bool {
+			return func() bool {
+				leader.Produce("t", 0, producePlain("b"))
+				w.Advance(time.Second)
+				return len(firstPartition(c, "t").ISR) == want
+			}
+		}
+		heal := w.Cut(leader, leader.Others()[0])
+		w.Eventually("two replicas are in sync", inSync(2))
+		heal()
+		w.Eventually("all replicas are in sync", inSync(3))
 	})
 }

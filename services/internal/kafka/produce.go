@@ -207,6 +207,9 @@ func (p *production) respond(ctx context.Context) kmsg.Response {
 				out.ErrorCode, out.ErrorMessage, out.BaseOffset = p.code(err), message(err), -1
 			} else {
 				out.BaseOffset, out.LogStartOffset = int64(result.First), int64(result.Start)
+				if result.AppendTime != 0 {
+					out.LogAppendTime = int64(result.AppendTime / 1000)
+				}
 			}
 			b.report()
 		}

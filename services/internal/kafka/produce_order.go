@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"errors"
 	"maps"
 	"math"
 	"sync"
@@ -163,6 +164,8 @@ func (t *ticket) finish(err error) {
 	switch l := t.lane; {
 	case err == nil && l.awaits(t.producer):
 		l.unstoredAt = time.Time{}
+	case err != nil && api.Classify(err).Class == api.ClassInvalid && !errors.Is(err, batch.ErrChecksum):
+		// The client does not send this batch again.
 	case err != nil && !t.behind && !t.reported:
 		// A batch that is only behind refuses no others, or a client that always has a request in
 		// flight would never get one through.

@@ -58,6 +58,8 @@ type Server struct {
 	known   atomic.Pointer[map[meta.BrokerID]api.KafkaBroker] // What the brokers have announced.
 	warning *rate.Limiter                                     // Limits the log lines that clients can cause.
 
+	inSessions atomic.Int64 // The partitions of all fetch sessions.
+
 	mu       sync.Mutex
 	conns    map[*conn]struct{}
 	open     bool // The broker is a member of the cluster and has announced its address.

@@ -58,6 +58,22 @@ var shapes = map[kmsg.Key]string{
 	kmsg.OffsetDelete:            "s [ s [ 4 ] ]",
 	kmsg.DescribeCluster:         "1 1@1+",
 	kmsg.ConsumerGroupHeartbeat:  "s s 4 s s 4 ( s ) s@1+ s [ 16 ( 4 ) ]",
+	kmsg.ConsumerGroupDescribe:   "( s ) 1",
+	kmsg.DescribeACLs:            "1 s 1 s s 2",
+	kmsg.DescribeClientQuotas:    "[ s 1 s ] 1",
+	kmsg.ElectLeaders:            "1@1+ [ s ( 4 ) ] 4",
+
+	kmsg.ListPartitionReassignments: "4 [ s ( 4 ) ]",
+
+	// These are only refused.
+	kmsg.CreateACLs:                "[ 1 s 1@1+ s s 2 ]",
+	kmsg.DeleteACLs:                "[ 1 s 1@1+ s s 2 ]",
+	kmsg.AlterClientQuotas:         "[ [ s s ] [ s 9 ] ] 1",
+	kmsg.AlterUserSCRAMCredentials: "[ s 1 ] [ s 5 b b ]",
+	kmsg.AddPartitionsToTxn:        "s 10 [ s ( 4 ) ]",
+	kmsg.TxnOffsetCommit:           "s s 10 4@3+ s@3+ s@3+ [ s [ 12 4@2+ s ] ]",
+	kmsg.DescribeProducers:         "[ s ( 4 ) ]",
+	kmsg.DescribeTransactions:      "( s )",
 }
 
 // field is one field of a shape.

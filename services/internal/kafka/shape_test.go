@@ -2,7 +2,9 @@ package kafka
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -117,6 +119,27 @@ func TestEveryTruncatedRequestIsRefused(t *testing.T) {
 			if _, _, err := decodeFrame(s, frame[:n]); err == nil {
 				t.Fatalf("%s version %d: the first %d of %d bytes were accepted", kmsg.NameForKey(request.Key()), request.GetVersion(), n, len(frame))
 			}
+		}
+	}
+}
+
+func TestAnUnsupportedCallGetsAnErrorForEachItem(t *testing.T) {
+	s := New(Options{})
+	for key, want := range map[kmsg.Key]int{
+		kmsg.CreateACLs: 2, kmsg.DeleteACLs: 2, kmsg.AlterClientQuotas: 2, kmsg.AlterUserSCRAMCredentials: 4, kmsg.AddPartitionsToTxn: 4,
+		kmsg.TxnOffsetCommit: 4, kmsg.DescribeProducers: 4, kmsg.DescribeTransactions: 2, kmsg.EndTxn: 1, kmsg.AlterPartitionAssignments: 1,
+	} {
+		request := key.Request()
+		populate(reflect.ValueOf(request).Elem())
+		request.SetVersion(0)
+		decoded, _, err := decodeFrame(s, kmsg.NewRequestFormatter().AppendRequest(nil, request, 1)[4:])
+		if err != nil {
+			t.Fatalf("%s: %v", key.Name(), err)
+		}
+		response := request.ResponseKind()
+		err = response.ReadFrom(s.unsupported(t.Context(), new(call), decoded).AppendTo(nil))
+		if text := fmt.Sprintf("%+v", response); err != nil || strings.Count(text, "ErrorCode:35") != want {
+			t.Errorf("%s: response = %s (error %v), want %d times UNSUPPORTED_VERSION", key.Name(), text, err, want)
 		}
 	}
 }

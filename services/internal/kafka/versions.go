@@ -16,6 +16,9 @@ func (s *Server) apiVersions(_ context.Context, _ *call, r *kmsg.ApiVersionsRequ
 		response.ErrorCode, keys = CodeUnsupportedVersion, []kmsg.Key{kmsg.ApiVersions}
 	}
 	for _, key := range keys {
+		if s.routes[key].hidden {
+			continue
+		}
 		response.ApiKeys = append(response.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key.Int16(), MinVersion: s.routes[key].min, MaxVersion: s.routes[key].max})
 	}
 	return response

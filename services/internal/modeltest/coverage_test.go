@@ -14,7 +14,7 @@ import (
 
 // readOnly matches the requests that change nothing.
 var readOnly = regexp.MustCompile(`^\w+\.((Get|List|Describe|Measure)[A-Z]\w*|Read|ReadSession|LocateSegments|CheckTail|` +
-	`ClusterStatus|WatchKeys|ApiVersions|Fetch|OffsetFetch|OffsetForLeaderEpoch|SASL\w+)Request$`)
+	`ClusterStatus|WatchKeys|ApiVersions|Fetch|ConsumerGroupDescribe|ElectLeaders|OffsetFetch|OffsetForLeaderEpoch|SASL\w+)Request$`)
 
 // notGenerated gives the reason for each changing request that no operation sends.
 func notGenerated() map[string]string {
@@ -24,23 +24,22 @@ func notGenerated() map[string]string {
 		members = "the catalog in memory has no members; the tests of cli and etcdkv replace real ones"
 	)
 	return map[string]string{
-		"v1.ExchangeRequest":                 peers,
-		"v1.CallGroupShardRequest":           peers,
-		"v1.CallQueueShardRequest":           peers,
-		"v1.CaptureShardsRequest":            peers,
-		"v1.StampCommitsRequest":             peers,
-		"v1.CreateTokenRequest":              tokens,
-		"v1.RevokeTokenRequest":              tokens,
-		"v1.EnableTokenRequest":              tokens,
-		"v1.CreateJwtRequest":                tokens,
-		"v1.ResetRootTokenRequest":           tokens,
-		"v1.AddCatalogMemberRequest":         members,
-		"v1.RemoveCatalogMemberRequest":      members,
-		"v1.FinalizeFeatureRequest":          "a new cluster has every feature; make test-upgrade finalizes them",
-		"v1.AbandonShardRequest":             "it needs the loss of two disks, and of the catalog with them; the broker's walks have it",
-		"kmsg.InitProducerIDRequest":         "it returns a random number and stores nothing",
-		"kmsg.ConsumerGroupHeartbeatRequest": "it is always refused",
-		"kmsg.MetadataRequest":               "it creates a topic in the same way as the first append does",
+		"v1.ExchangeRequest":            peers,
+		"v1.CallGroupShardRequest":      peers,
+		"v1.CallQueueShardRequest":      peers,
+		"v1.CaptureShardsRequest":       peers,
+		"v1.StampCommitsRequest":        peers,
+		"v1.CreateTokenRequest":         tokens,
+		"v1.RevokeTokenRequest":         tokens,
+		"v1.EnableTokenRequest":         tokens,
+		"v1.CreateJwtRequest":           tokens,
+		"v1.ResetRootTokenRequest":      tokens,
+		"v1.AddCatalogMemberRequest":    members,
+		"v1.RemoveCatalogMemberRequest": members,
+		"v1.FinalizeFeatureRequest":     "a new cluster has every feature; make test-upgrade finalizes them",
+		"v1.AbandonShardRequest":        "it needs the loss of two disks, and of the catalog with them; the broker's walks have it",
+		"kmsg.InitProducerIDRequest":    "it returns a random number and stores nothing",
+		"kmsg.MetadataRequest":          "it creates a topic in the same way as the first append does",
 	}
 }
 

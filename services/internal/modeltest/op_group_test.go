@@ -107,7 +107,7 @@ func (r *run) consume() {
 	via := r.via(s.name, viaKafka)
 	r.say("consume shard %d of %s as a member of group %s (%s)", number, s.name, group, via)
 	if via == viaKafka {
-		r.consumeTopic(s, group, number)
+		oneOf(r, r.consumeTopic, r.consumeIncrementally)(s, group, number)
 		return
 	}
 	name, streams, id := s.namespace()+"/"+group, []string{s.name}, r.unique("member-")
@@ -163,6 +163,25 @@ func (r *run) consumeTopic(s *stream, group string, number uint32) {
 	ask(r, &kmsg.LeaveGroupRequest{
 		Version: 3, Group: group, Members: []kmsg.LeaveGroupRequestMember{{MemberID: id, InstanceID: instance}},
 	}, func(a *kmsg.LeaveGroupResponse) int16 { return a.ErrorCode })
+}
+
+// consumeIncrementally uses group.protocol=consumer.
+func (r *run) consumeIncrementally(s *stream, group string, number uint32) {
+	r.findCoordinator(group)
+	code := func(a *kmsg.ConsumerGroupHeartbeatResponse) int16 { return a.ErrorCode }
+	beat := &kmsg.ConsumerGroupHeartbeatRequest{
+		Version: 1, Group: group, MemberID: r.unique("member-"), RebalanceTimeoutMillis: 20000, SubscribedTopicNames: []string{s.topic()},
+	}
+	within(patience, func() { // The session is 45 s, which a fault may outlast.
+		joined, _ := ask(r, beat, code)
+		if topics := joined.Assignment.Topics; len(topics) != 1 || len(topics[0].Partitions) != len(s.shards) {
+			fail("the only member has %v, want all %d partitions", topics, len(s.shards))
+		}
+		commit := &kmsg.OffsetCommitRequest{Group: group, Generation: joined.MemberEpoch, MemberID: beat.MemberID}
+		r.commitOffset(s, commit, number, s.shards[number].tail())
+	})
+	beat.MemberEpoch = -1
+	ask(r, beat, code, kafka.CodeUnknownMemberID)
 }
 
 func (r *run) deleteGroup() {

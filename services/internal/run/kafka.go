@@ -7,6 +7,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -15,19 +16,24 @@ import (
 
 // Kafka holds the settings of the Kafka listener.
 type Kafka struct {
-	Listen    string // Empty turns the listener off.
-	Advertise string
-	Namespace string
+	Listen         string // Empty turns the listener off.
+	Advertise      string
+	Namespace      string
+	GroupRetention time.Duration
 }
 
 func (k *Kafka) bind(flags *pflag.FlagSet) {
 	flags.StringVar(&k.Listen, "kafka-listen", "", "HOST:PORT on which to serve Kafka clients; set it on every broker (default: off, but \"varve dev\" on its default address uses 127.0.0.1:9092 if that is free)")
 	flags.StringVar(&k.Advertise, "kafka-advertise", "", "HOST:PORT at which Kafka clients reach this broker (default: --kafka-listen, with the host of --advertise if it listens on all addresses or on the host of --listen)")
 	flags.StringVar(&k.Namespace, "kafka-namespace", meta.DefaultNamespace, "namespace whose streams Kafka clients see as topics, unless their token has scopes only in another")
+	flags.DurationVar(&k.GroupRetention, "kafka-group-retention", 7*24*time.Hour, "how long a Kafka group must be unused before it may be deleted, if another group needs its space; 0 keeps all")
 }
 
 func (c *Config) validateKafka() error {
 	k := c.Kafka
+	if k.GroupRetention < 0 {
+		return errors.New("--kafka-group-retention is negative: use 0 to keep all groups")
+	}
 	if k.Listen == "" {
 		if k.Advertise != "" {
 			return errors.New("--kafka-advertise is set, but the Kafka listener is off: add --kafka-listen")

@@ -83,6 +83,14 @@ func (c *Cache) cached(name meta.StreamName, incarnation meta.Incarnation) *Stre
 	return nil
 }
 
+// KnownConfig returns the own settings of a shard's stream, if that is in the cache.
+func (c *Cache) KnownConfig(id meta.ShardID) (catalog.StreamConfig, bool) {
+	if s := c.cached(id.Stream, id.Incarnation); s != nil {
+		return s.Config, true
+	}
+	return catalog.StreamConfig{}, false
+}
+
 // KnownUncompacted reports whether a shard's stream is in the cache and is not compacted, which never changes.
 func (c *Cache) KnownUncompacted(id meta.ShardID) bool {
 	s := c.cached(id.Stream, id.Incarnation)

@@ -1,0 +1,191 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"regexp"
+	"regexp/syntax"
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/group"
+)
+
+const (
+	// refreshTimeout is how long a heartbeat looks for changes of the streams of an unchanged subscription.
+	refreshTimeout = 2 * time.Second
+	// flatNamesAge is how old the names may be with which an unchanged pattern is compared.
+	flatNamesAge = 5 * time.Second
+	// maxFlatNames bounds the streams that a pattern is compared with.
+	maxFlatNames = 100_000
+)
+
+// The types of the incremental protocol, in which the coordinator assigns the shards to Kafka clients.
+type (
+	Beat       = group.Beat // The operation sets its Guard and Resolve.
+	BeatResult = group.BeatResult
+	Holding    = group.Holding
+)
+
+// The errors of the incremental protocol that their class does not tell apart.
+var (
+	ErrFencedEpoch   = group.ErrFencedEpoch
+	ErrStaleEpoch    = group.ErrStaleEpoch
+	ErrInstanceInUse = group.ErrInstanceInUse
+	ErrAssignor      = group.ErrAssignor
+	ErrPattern       = meta.Invalidf("the pattern is not valid")
+)
+
+// Beat adds a member to a group, keeps it there or removes it. The caller needs the verb consume on
+// the member's own streams.
+func (s Classic) Beat(ctx context.Context, p access.Principal, r Beat) (BeatResult, error) {
+	if r.Epoch != group.EpochJoin {
+		ctx = access.Continuing(unthrottled(ctx))
+	}
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+	if err := s.authorizeClassic(ctx, p, r.Group); err != nil {
+		return BeatResult{}, err
+	}
+	err := cmp.Or(s.catalog.Require(ctx, catalog.FeatureStreamOptions, "group.protocol=consumer"), s.requireFeatures(ctx, r.Group))
+	if err == nil && r.Epoch == group.EpochJoin {
+		err = s.requireConsumer(ctx, p, r.Group.Namespace)
+	}
+	if err != nil {
+		return BeatResult{}, err
+	}
+	r.Guard = s.memberGuard(ctx, p, r.Group)
+	r.Resolve = func(sub group.Subscription, changed bool) ([]group.StreamState, error) {
+		return s.subscribed(ctx, p, r.Group, sub, changed)
+	}
+	return withGroupSpace(ctx, s, r.Group, func() (BeatResult, error) { return s.coordinator.Beat(ctx, r) })
+}
+
+// requireConsumer refuses a caller that may consume nothing in a namespace. It could otherwise occupy any group
+// with an empty subscription.
+func (s Classic) requireConsumer(ctx context.Context, p access.Principal, namespace string) error {
+	if s.opts.Authority.AllowsSome(ctx, p, access.Consume, namespace) {
+		return nil
+	}
+	return s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Consume, Namespace: namespace})
+}
+
+// subscribed returns the existing streams of a subscription, and renews their TTL.
+func (s Classic) subscribed(ctx context.Context, p access.Principal, name GroupName, sub group.Subscription, changed bool) ([]group.StreamState, error) {
+	if !changed {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, refreshTimeout)
+		defer cancel()
+	}
+	names, err := s.matching(ctx, p, name.Namespace, sub.Pattern, changed)
+	if err != nil {
+		return nil, err
+	}
+	names = append(names, sub.Names...)
+	slices.Sort(names)
+	names = slices.Compact(names)
+	if len(names) > group.MaxStreams {
+		return nil, meta.Errorf(ErrGroupFull, "the subscription has %d topics, and the maximum is %d: use group.protocol=classic",
+			len(names), group.MaxStreams)
+	}
+	streams, err := inParallel(len(names), func(i int) (group.StreamState, error) {
+		t, err := s.findPositions(ctx, p, name.Stream(names[i]), nil, changed)
+		if err == nil {
+			err = s.use(ctx, &t)
+		}
+		if isGone(err) {
+			return group.StreamState{}, nil
+		}
+		return group.StreamState{Name: names[i], Incarnation: t.Incarnation, Shards: t.Shards}, err
+	})
+	return slices.DeleteFunc(streams, func(s group.StreamState) bool { return s.Name == "" }), err
+}
+
+// matching returns the streams without a "/" whose whole names match, and that the caller may read and consume.
+func (s Classic) matching(ctx context.Context, p access.Principal, namespace, pattern string, fresh bool) (names []string, _ error) {
+	if pattern == "" {
+		return nil, nil
+	}
+	whole, err := compileWhole(pattern)
+	if err != nil {
+		return nil, meta.Errorf(ErrPattern, "the pattern is not valid in the syntax of RE2: %v", err)
+	}
+	allows, err := s.opts.Authority.Rights(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	all, err := s.listFlatNames(ctx, namespace, fresh)
+	for i := 0; i < len(all) && ctx.Err() == nil; i++ {
+		may := func(verb access.Verb) bool {
+			return allows(access.Action{Verb: verb, Namespace: namespace, Stream: all[i]})
+		}
+		if may(access.Read) && may(access.Consume) && whole.MatchString(all[i]) {
+			names = append(names, all[i])
+		}
+	}
+	return names, cmp.Or(err, ctx.Err())
+}
+
+// compileWhole compiles a pattern for whole names, unless its repetitions make it too large.
+func compileWhole(pattern string) (*regexp.Regexp, error) {
+	const maxSize = 20_000
+	parsed, err := syntax.Parse(pattern, syntax.Perl)
+	if err != nil {
+		return nil, err
+	}
+	if expandedSize(parsed) > maxSize {
+		return nil, errors.New("it has too many repetitions")
+	}
+	return regexp.Compile("^(?:" + pattern + ")$")
+}
+
+func expandedSize(r *syntax.Regexp) int {
+	size := 1 + len(r.Rune)
+	for _, sub := range r.Sub {
+		size += expandedSize(sub)
+	}
+	return size * max(1, r.Min, r.Max)
+}
+
+func (s Classic) listFlatNames(ctx context.Context, namespace string, fresh bool) (names []string, _ error) {
+	if cached, ok := s.flatNames.Get(namespace); ok && !fresh {
+		return cached, nil
+	}
+	for row, err := range s.catalog.FlatStreams(ctx, namespace) {
+		if err != nil {
+			return nil, err
+		}
+		if len(names) == maxFlatNames {
+			return nil, meta.Errorf(ErrGroupFull, "namespace %s has more than %d topics: subscribe by name", namespace, maxFlatNames)
+		}
+		names = append(names, row.Name.Name)
+	}
+	s.flatNames.Put(namespace, names)
+	return names, nil
+}
+
+// showIncremental returns an incremental group with all its members, or [ErrNoGroup] unless the caller
+// may consume all their streams.
+func (s Classic) showIncremental(ctx context.Context, p access.Principal, g *group.Group) (ClassicGroup, error) {
+	var members []ClassicMember
+	for i := range g.Members {
+		members = append(members, g.Members[i].Guarded())
+	}
+	if err := s.reveal(ctx, p, g.Name, members); err != nil {
+		return ClassicGroup{}, err
+	}
+	for i := range members {
+		m := &g.Members[i]
+		members[i] = ClassicMember{ID: m.ID, Instance: m.Incremental.Instance, Client: m.Client, Streams: m.Streams}
+		members[i].Share.Shards = map[string][]uint32{}
+		for _, h := range g.Assigned(m.ID) {
+			members[i].Share.Shards[h.Stream] = h.Shards
+		}
+	}
+	state := group.ClassicState{Phase: GroupStable, Members: members}
+	return ClassicGroup{Name: g.Name.Group, Native: true, Incremental: g, ClassicState: state}, nil
+}
