@@ -3,6 +3,7 @@
 package kafka
 
 import (
+	"os/exec"
 	"slices"
 	"testing"
 	"time"
@@ -89,6 +90,8 @@ func TestCompactedTopic(t *testing.T) {
 	admin, writer := kadm.NewClient(cl), franzDriver(t, c.bootstrap)
 	_, err = admin.CreateTopic(bounded(t), 1, -1, map[string]*string{"cleanup.policy": new("compact"), "delete.retention.ms": new("1000")}, topic)
 	check(t, err)
+	// Unlike another topic, a table does not keep its last record.
+	output(t, exec.CommandContext(bounded(t), varve, "stream", "update", stream(topic), "--table", "--server", c.address))
 
 	var all []record
 	add := func(key string, value *string) {

@@ -3,6 +3,7 @@
 package kafka
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -25,6 +26,21 @@ func TestClients(t *testing.T) {
 				t.Run("records", func(t *testing.T) { testRecords(t, c, d) })
 				t.Run("group", func(t *testing.T) { testGroup(t, c, d) })
 				t.Run("admin", func(t *testing.T) { testAdmin(t, c, d) })
+			})
+		})
+	}
+}
+
+func TestGroupsWithTheConsumerProtocol(t *testing.T) {
+	t.Parallel()
+	for _, cl := range mainClients {
+		t.Run(cl.name, func(t *testing.T) {
+			t.Parallel()
+			c := startCluster(t, 3, nil)
+			d := cl.start(t, c.bootstrap)
+			testGroup(t, c, func(ctx context.Context, r request) (response, error) {
+				r.Protocol = "consumer"
+				return d(ctx, r)
 			})
 		})
 	}

@@ -60,8 +60,9 @@ type request struct {
 
 // A login is what a client needs for TLS and SASL.
 type login struct {
-	CA        string `json:"ca"`        // The path of a PEM file.
-	Mechanism string `json:"mechanism"` // PLAIN or OAUTHBEARER.
+	CA        string `json:"ca"` // The path of a PEM file.
+	Mechanism string `json:"mechanism"`
+	User      string `json:"user"` // Only SCRAM checks it.
 	Token     string `json:"token"`
 
 	roots *x509.CertPool // The certificates of CA.

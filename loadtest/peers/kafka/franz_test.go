@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
 func franzDriver(t *testing.T, bootstrap string) driver {
@@ -58,7 +59,12 @@ func franzDriver(t *testing.T, bootstrap string) driver {
 func franzClient(l *login, options ...kgo.Opt) (*kgo.Client, error) {
 	if l != nil {
 		mechanism := plain.Auth{User: "any", Pass: l.Token}.AsMechanism()
-		if l.Mechanism == "OAUTHBEARER" {
+		switch l.Mechanism {
+		case "SCRAM-SHA-256":
+			mechanism = scram.Auth{User: l.User, Pass: l.Token}.AsSha256Mechanism()
+		case "SCRAM-SHA-512":
+			mechanism = scram.Auth{User: l.User, Pass: l.Token}.AsSha512Mechanism()
+		case "OAUTHBEARER":
 			mechanism = oauth.Auth{Token: l.Token}.AsMechanism()
 		}
 		options = append(options, kgo.DialTLSConfig(l.tls()), kgo.SASL(mechanism))

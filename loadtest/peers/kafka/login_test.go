@@ -19,7 +19,7 @@ func startSecureCluster(t *testing.T) *cluster {
 	certs, tokenFile := filepath.Join(dir, "certs"), filepath.Join(dir, "root-token")
 	output(t, exec.CommandContext(bounded(t), varve, "cert", "init", "--dir", certs,
 		"--broker", "broker-1=127.0.0.1", "--broker", "broker-2=127.0.0.1", "--broker", "broker-3=127.0.0.1"))
-	root := &login{CA: filepath.Join(certs, "ca.crt"), Mechanism: "PLAIN", Token: generateToken(t), roots: x509.NewCertPool()}
+	root := &login{CA: filepath.Join(certs, "ca.crt"), Mechanism: "PLAIN", User: "any", Token: generateToken(t), roots: x509.NewCertPool()}
 	check(t, os.WriteFile(tokenFile, []byte(root.Token), 0o600))
 	ca, err := os.ReadFile(root.CA)
 	check(t, err)
@@ -36,18 +36,20 @@ func generateToken(t *testing.T) string {
 func TestLogin(t *testing.T) {
 	t.Parallel()
 	c := startSecureCluster(t)
+	const sha256, sha512 = "SCRAM-SHA-256", "SCRAM-SHA-512"
+	scram := map[string][]string{"Java": {sha512}, "librdkafka": {sha256}, "franz-go": {sha256, sha512}}
 	withEach(t, allClients, c, func(t *testing.T, name string, d driver) {
-		for _, mechanism := range []string{"PLAIN", "OAUTHBEARER"} {
+		for _, mechanism := range append([]string{"PLAIN", "OAUTHBEARER"}, scram[name]...) {
+			name := strings.ToLower(fmt.Sprintf("%s-%s", name, mechanism))
 			as := func(token string) driver {
 				l := *c.root
-				l.Mechanism, l.Token = mechanism, token
+				l.Mechanism, l.User, l.Token = mechanism, name, token
 				return d.as(l)
 			}
 			refused := func(token string) error {
 				_, err := as(token)(bounded(t), request{Op: "topics"})
 				return wantError(mechanism, err, "the token is")
 			}
-			name := strings.ToLower(fmt.Sprintf("%s-%s", name, mechanism))
 			issued, err := c.sdk.CreateToken(bounded(t), name, []string{"read,append,consume,manage:" + stream(name)}, 0)
 			check(t, err)
 			user := as(issued.GetSecret())

@@ -17,10 +17,9 @@ import (
 // other tests need no broker, or one with SCRAM or with unsigned OAuth tokens. These are left out:
 //
 //   - TestTxnEtl needs transactions.
-//   - Test848RegexBrokerResolves needs KIP-848. So do some subtests of TestGroupETL. Other subtests fall back to the classic protocol.
 //   - TestShareGroup, TestShareGroupAckOnClose, TestShareGroupETL, TestShareGroupOffsetsAdmin and
 //     TestConsumeRegexShareSkipsInternal need share groups.
-//   - TestConsumeRegex needs the internal topic __consumer_offsets.
+//   - TestConsumeRegex and Test848RegexBrokerResolves need the internal topic __consumer_offsets.
 //   - TestIssueFetchLargerThanBrokerMaxReadBytes needs a batch of 5 MiB.
 //   - TestIssueProduceBrokerTooOldFailsRecords skips itself if Produce is advertised from version 0.
 var franzTests = struct{ light, heavy []string }{
@@ -80,7 +79,7 @@ func runFranzTests(t *testing.T, c *cluster, names []string) {
 	suite, err := buildFranzTests()
 	check(t, err)
 	command := exec.CommandContext(t.Context(), suite, "-test.v", "-test.timeout=10m", "-test.parallel=6",
-		"-test.run=^("+strings.Join(names, "|")+")$", "-test.skip=TestGroupETL/./848")
+		"-test.run=^("+strings.Join(names, "|")+")$")
 	command.Env = append(os.Environ(), "KGO_SEEDS="+c.bootstrap, fmt.Sprintf("KGO_TEST_RF=%d", len(c.Brokers)), "KGO_TEST_RECORDS=5000", "KGO_LOG_LEVEL=none")
 	out, err := command.CombinedOutput()
 	for _, name := range names {

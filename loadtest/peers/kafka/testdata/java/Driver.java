@@ -35,6 +35,7 @@ import org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule;
 import org.apache.kafka.common.security.oauthbearer.OAuthBearerToken;
 import org.apache.kafka.common.security.oauthbearer.OAuthBearerTokenCallback;
 import org.apache.kafka.common.security.plain.PlainLoginModule;
+import org.apache.kafka.common.security.scram.ScramLoginModule;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
@@ -42,7 +43,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
 public class Driver {
   record Message(int partition, long offset, long time, String key, String value, List<List<String>> headers) {}
 
-  record Login(String ca, String mechanism, String token) {}
+  record Login(String ca, String mechanism, String user, String token) {}
 
   record Request(String op, String topic, String group, String member, String codec, String retention,
       int count, int partition, long offset, long time, List<Message> records, String protocol, Login login) {}
@@ -107,14 +108,14 @@ public class Driver {
     var config = new HashMap<String, Object>(settings);
     config.put("bootstrap.servers", bootstrap);
     if (r.login != null) {
-      Class<?> module = PlainLoginModule.class;
+      Class<?> module = r.login.mechanism.equals("PLAIN") ? PlainLoginModule.class : ScramLoginModule.class;
       if (r.login.mechanism.equals("OAUTHBEARER")) {
         module = OAuthBearerLoginModule.class;
         config.put("sasl.login.callback.handler.class", Bearer.class);
       }
       config.putAll(Map.of("security.protocol", "SASL_SSL", "ssl.truststore.type", "PEM", "ssl.truststore.location", r.login.ca,
           "sasl.mechanism", r.login.mechanism,
-          "sasl.jaas.config", "%s required username=\"any\" password=\"%s\";".formatted(module.getName(), r.login.token)));
+          "sasl.jaas.config", "%s required username=\"%s\" password=\"%s\";".formatted(module.getName(), r.login.user, r.login.token)));
     }
     return config;
   }

@@ -46,8 +46,8 @@ def config(r):
             "ssl.ca.location": login["ca"],
             "sasl.mechanism": login["mechanism"],
         }
-        if login["mechanism"] == "PLAIN":
-            settings |= {"sasl.username": "any", "sasl.password": login["token"]}
+        if login["mechanism"] != "OAUTHBEARER":
+            settings |= {"sasl.username": login["user"], "sasl.password": login["token"]}
         else:
             settings["oauth_cb"] = lambda _: (login["token"], time.time() + 3600)
     return settings
