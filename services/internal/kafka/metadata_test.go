@@ -307,17 +307,21 @@ func TestAReplicaThatItsLeaderCannotReachIsNotInSync(t *testing.T) {
 		id := w.createTopic("t", 1).Shard(0)
 		w.Append(id, "a")
 		leader := w.Leader(id)
-		c := w.dial(leader.Others()[1])
+		cut, third := leader.Others()[0], leader.Others()[1]
+		c := w.dial(third)
 		inSync := func(want int) func() bool {
 			return func() bool {
 				leader.Produce("t", 0, producePlain("b"))
+				third.Produce("t", 0, producePlain("b"))
 				w.Advance(time.Second)
 				return len(firstPartition(c, "t").ISR) == want
 			}
 		}
-		heal := w.Cut(leader, leader.Others()[0])
+		// With only one link cut, the third broker could take over and reach all replicas.
+		heal, healThird := w.Cut(leader, cut), w.Cut(third, cut)
 		w.Eventually("two replicas are in sync", inSync(2))
 		heal()
+		healThird()
 		w.Eventually("all replicas are in sync", inSync(3))
 	})
 }
