@@ -70,6 +70,18 @@ func (d *dataset) write(ctx context.Context, c cli) error {
 	return together(d.samples, func(s sample) error { return d.compareViews(ctx, c, s) })
 }
 
+// view runs a command whose output is compared. The figures of a shard are unknown while it wakes or
+// changes its leader, so the command is repeated until it shows them all.
+func (c cli) view(ctx context.Context, line string) (r result) {
+	_ = eventually(ctx, func() error { // The comparison reports a figure that stays unknown.
+		if r = c.run(ctx, line); strings.Contains(r.out, `"unknownReason"`) {
+			return errors.New(r.out)
+		}
+		return nil
+	})
+	return r
+}
+
 // compareViews records the output of each view the first time, and compares it with that afterwards.
 func (d *dataset) compareViews(ctx context.Context, c cli, s sample) error {
 	ignored := []string{"bytes"} // A stream has another size in the bucket than in the log.
@@ -77,7 +89,7 @@ func (d *dataset) compareViews(ctx context.Context, c cli, s sample) error {
 		ignored = append(ignored, "revision", "lineage", "version") // The version of a key includes the lineage.
 	}
 	for _, line := range s.views {
-		r := c.run(ctx, d.expand(line), "--json")
+		r := c.view(ctx, d.expand(line)+" --json")
 		if err := r.failure(); err != nil {
 			return err
 		}

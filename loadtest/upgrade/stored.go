@@ -116,7 +116,7 @@ func (f *fixture) note(ctx context.Context, c cli, lines ...string) error {
 		if _, ok := f.shown[line]; ok {
 			continue
 		}
-		r := c.run(ctx, line)
+		r := c.view(ctx, line)
 		if err := r.failure(); err != nil {
 			return err
 		}
@@ -177,7 +177,7 @@ func (f *fixture) verify(ctx context.Context, c cli, ignored ...string) error {
 		ignored = append([]string{"bytes"}, ignored...)
 	}
 	for _, line := range views() {
-		r := c.run(ctx, line)
+		r := c.view(ctx, line)
 		if err := r.failure(); err != nil {
 			errs = append(errs, err)
 		} else if err := sameValues(f.shown[line], r.out, ignored); err != nil {
