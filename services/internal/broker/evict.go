@@ -32,7 +32,7 @@ type evictor struct {
 
 func (e *evictor) start(assigned []catalog.ShardRow) {
 	b := e.b
-	if b.opts.OpenShards == 0 || b.opts.Hibernate == 0 {
+	if b.opts.OpenShards == nil || b.opts.Hibernate == 0 {
 		return
 	}
 	for _, row := range assigned {
@@ -49,7 +49,7 @@ func (e *evictor) run(ctx context.Context) error {
 		if tick%60 == 0 {
 			e.tried = map[meta.ShardID]bool{}
 		}
-		held, limit := e.b.shards.len(), e.b.opts.OpenShards
+		held, limit := e.b.shards.len(), e.b.opts.OpenShards()
 		maps.DeleteFunc(e.pending, func(s *shard, since time.Time) bool {
 			if e.b.shards.find(s.id) != s {
 				e.advanced = time.Now()

@@ -87,7 +87,7 @@ func (c *Config) bindArchive(flags *pflag.FlagSet) {
 	flags.DurationVar(&c.SweepInterval, "sweep-interval", time.Minute, "time between garbage collections in the bucket")
 	flags.DurationVar(&c.SweepGrace, "sweep-grace", 10*time.Minute, "how long to keep a replaced or expired object for reads that are still running")
 	flags.DurationVar(&c.HibernateAfter, "hibernate-after", time.Hour, "keep a shard only in the bucket after it was unused for this long, until its next use; 0 means never")
-	flags.UintVar(&c.OpenShards, "open-shards", 0, "shards that a broker holds before the least recently used ones hibernate early (default: one for each 64KiB of the memory limit, at least 8192, or 131072 without a limit)")
+	flags.UintVar(&c.OpenShards, "open-shards", 0, "shards that a broker holds before the least recently used ones hibernate early (default: one for each 64KiB of the memory limit, fewer when memory is short, at least 8192, or 131072 without a limit)")
 	flags.DurationVar(&c.SnapshotEvery, "snapshot-every", 24*time.Hour, "time between scheduled snapshots of the cluster; 0 turns them off")
 	flags.IntVar(&c.SnapshotKeep, "snapshot-keep", 3, "number of scheduled snapshots to keep; records stay in the bucket while a snapshot refers to them")
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 
 	"github.com/spf13/pflag"
 )
@@ -54,13 +55,24 @@ func (c *Config) RequestMemory() int64 {
 }
 
 // ShardLimit returns the number of shards above which the least recently used ones hibernate early.
-// By default they take about a quarter of the memory.
+// By default they take about a quarter of the memory, and less when the heap is large.
 func (c *Config) ShardLimit() int {
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	return c.shardLimitAt(Bytes(live[0].Value.Uint64()))
+}
+
+// shardLimitAt lowers the default in proportion while the live heap grows from 3/8 to 5/8 of the memory limit.
+// The catalog's index grows with every stream, and near the runtime's soft limit the garbage collector never pauses.
+func (c *Config) shardLimitAt(heap Bytes) int {
 	switch {
 	case c.OpenShards > 0:
 		return int(min(c.OpenShards, math.MaxInt32))
-	case c.MemoryLimit > 0:
-		return int(max(c.MemoryLimit/(64<<10), 8<<10))
+	case c.MemoryLimit == 0:
+		return 128 << 10
 	}
-	return 128 << 10
+	const shardBytes, fewest = 16 << 10, 8 << 10
+	full := c.MemoryLimit / 8 * 5
+	free := min(full-min(heap, full), c.MemoryLimit/4)
+	return int(max(free/shardBytes, fewest))
 }

@@ -82,3 +82,24 @@ func TestBuffersFitTheMemoryLimit(t *testing.T) {
 		t.Error("a memory limit of 512 bytes was accepted")
 	}
 }
+
+func TestALargeHeapLowersTheDefaultShardLimit(t *testing.T) {
+	for _, tt := range []struct {
+		limit, heap Bytes
+		flag        uint
+		want        int
+	}{
+		{limit: 2 << 30, want: 32768},
+		{limit: 2 << 30, heap: 768 << 20, want: 32768},
+		{limit: 2 << 30, heap: 1 << 30, want: 16384},
+		{limit: 2 << 30, heap: 3 << 30, want: 8192},
+		{limit: 2 << 30, heap: 3 << 30, flag: 50000, want: 50000},
+		{limit: 128 << 20, want: 8192},
+		{heap: 3 << 30, want: 131072},
+	} {
+		c := Config{MemoryLimit: tt.limit, OpenShards: tt.flag}
+		if got := c.shardLimitAt(tt.heap); got != tt.want {
+			t.Errorf("%+v: the limit is %d", tt, got)
+		}
+	}
+}
