@@ -142,6 +142,7 @@ func (r *millionRun) restoreCopy() {
 			r.must(err)
 		})
 	})
+	restored.phase("confirm the clocks", func() { restored.command("clock", "confirm") }) // The cluster is unhealthy until then.
 	restored.use()
 	restored.Kill()
 }
