@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -79,32 +80,50 @@ func (r *Registry) stayRegistered(ctx context.Context, session *catalog.Session)
 }
 
 // holdLease renews a lease until it is lost or ctx ends, and runs [Options.Duty] in the meantime.
+// Renewals overlap, so that a slow one still counts and a lost one delays no other.
 func (r *Registry) holdLease(ctx context.Context, session *catalog.Session) error {
 	ctx, cancel := context.WithCancel(ctx)
-	var duty sync.WaitGroup
-	defer duty.Wait()
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
 	defer cancel()
 	if r.opts.Duty != nil {
-		duty.Go(func() { r.runDuty(ctx, session) })
+		tasks.Go(func() { r.runDuty(ctx, session) })
 	}
 	r.cutOff.Store(false)
-	for renewed := time.Now(); ; {
-		run.Sleep(ctx, RenewInterval)
-		if ctx.Err() != nil {
-			return ctx.Err()
+	results := make(chan error)
+	renew := func() {
+		renewing, done := context.WithTimeout(ctx, leaseTTL)
+		defer done()
+		select {
+		case results <- session.Renew(renewing):
+		case <-ctx.Done():
 		}
-		renewing, done := context.WithTimeout(ctx, RenewInterval)
-		err := session.Renew(renewing)
-		done()
-		switch {
-		case err == nil:
-			renewed = time.Now()
-			r.cutOff.Store(false)
-		case errors.Is(err, catalog.ErrLease):
-			r.opts.Host.LeaseLost()
-			return err
-		case time.Since(renewed) > leaseTTL && !r.cutOff.Swap(true):
-			r.opts.Logger.Warn("the catalog is unreachable, so this broker stops leading its replicated shards; check the network and the catalog members", "error", err)
+	}
+	due := time.NewTicker(RenewInterval)
+	defer due.Stop()
+	var err error
+	var waited time.Duration // It counts ticks since the last success, so a pause of the process adds only one.
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case err = <-results:
+			if errors.Is(err, catalog.ErrLease) {
+				r.opts.Host.LeaseLost()
+				return err
+			}
+			if err == nil {
+				waited = 0
+				r.cutOff.Store(false)
+			}
+		case <-due.C:
+			tasks.Go(renew)
+			waited += RenewInterval
+			if waited < leaseTTL || r.cutOff.Swap(true) {
+				continue
+			}
+			r.opts.Logger.Warn("the catalog is unreachable, so this broker stops leading its replicated shards; check the network and the catalog members",
+				"error", cmp.Or(err, context.DeadlineExceeded))
 			r.opts.Host.LeaseLost()
 		}
 	}
