@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/client/pkg/v3/types"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/config"
@@ -183,6 +184,7 @@ func serverConfig(opt Options, log *zap.Logger) config.ServerConfig {
 		InitialElectionTickAdvance:  true,
 		AutoCompactionMode:          embed.CompactorModeRevision,
 		AutoCompactionRetention:     time.Duration(opt.KeepRevisions),
+		BackendFreelistType:         bbolt.FreelistMapType, // etcd's default. An array is copied in every commit.
 		QuotaBackendBytes:           opt.ceiling(),
 		MaxTxnOps:                   catalog.MaxOps,
 		MaxRequestBytes:             maxRequest,
