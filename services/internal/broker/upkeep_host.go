@@ -10,8 +10,13 @@ import (
 type upkeepHost struct{ b *Broker }
 
 func (h upkeepHost) Shards() int    { return h.b.shards.len() }
-func (h upkeepHost) WakeArchiver()  { h.b.archiver.Wake() }
 func (h upkeepHost) Stopping() bool { return h.b.closing.Load() }
+
+func (h upkeepHost) WakeArchiver() {
+	if h.b.archiver != nil { // A log whose budget was lowered reports pressure while it opens.
+		h.b.archiver.Wake()
+	}
+}
 
 func (h upkeepHost) Capture(yield func(wal.ShardNumber, []byte) bool) {
 	for _, s := range h.b.shards.all() {
