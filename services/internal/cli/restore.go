@@ -89,6 +89,7 @@ with the steps that are left.`,
 				o.Logs = append(o.Logs, restore.LogDir{Dir: dir})
 			}
 			run.PaceCollector()
+			cfg.ApplyLimits(cmd.Flags(), logger)
 			plan, err := restore.Run(cmd.Context(), o)
 			if err != nil {
 				return err

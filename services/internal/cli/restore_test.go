@@ -42,6 +42,9 @@ func TestRestore(t *testing.T) {
 	if r := restore("new", "--dry-run"); r.code != 0 || !strings.Contains(r.out, "logs/app") || strings.Contains(r.out, "logs/dead") {
 		t.Errorf("dry run: %+v", r)
 	}
+	if r := restore("new", "--dry-run", "--memory-limit=1GiB"); !strings.Contains(r.err, "heap=768MiB") {
+		t.Errorf("a restore with 1GiB logs %q, want a heap limit of 768MiB", r.err)
+	}
 	if r := restore("new"); r.code != 0 || !restoresRecords(r.out, 2) {
 		t.Fatalf("%+v", r)
 	}

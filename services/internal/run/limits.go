@@ -63,7 +63,7 @@ func (c *Config) ShardLimit() int {
 }
 
 // shardLimitAt lowers the default in proportion while the live heap grows from 3/8 to 5/8 of the memory limit.
-// The catalog's index grows with every stream, and near the runtime's soft limit the garbage collector never pauses.
+// The catalog's index grows with every stream, and near the runtime's soft limit the garbage collector runs all the time.
 func (c *Config) shardLimitAt(heap Bytes) int {
 	switch {
 	case c.OpenShards > 0:
