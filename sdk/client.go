@@ -115,7 +115,8 @@ type Client struct {
 	closed    bool
 	endpoints map[target]*endpoint
 
-	losses losses
+	losses      losses
+	transactors transactors
 }
 
 // Dial makes a client for a server, or several with commas between: "host:port",

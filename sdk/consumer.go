@@ -192,11 +192,19 @@ func (s *subscription) remove(stream string) bool {
 // It may be called from any goroutine and from OnRevoked. It fails with [ErrNotAssigned] if the
 // member has given up or lost the shard of a record since it was delivered.
 func (g *Group) Commit(ctx context.Context, records ...GroupRecord) error {
-	var commits []shardCommit
+	commits, err := g.commitsAfter(records)
+	if err != nil {
+		return err
+	}
+	return commitAll(ctx, commits, nil)
+}
+
+// commitsAfter returns the position after the last of the records in each shard.
+func (g *Group) commitsAfter(records []GroupRecord) (commits []shardCommit, _ error) {
 	for i := range records {
 		r := &records[i]
 		if r.owner == nil || r.owner.member.group != g {
-			return invalidf("commit for group "+g.name, "a record was not read through this Group")
+			return nil, invalidf("commit for group "+g.name, "a record was not read through this Group")
 		}
 		commit := shardCommit{r.owner, r.Offset + 1, r.Lineage}
 		if at := slices.IndexFunc(commits, func(c shardCommit) bool { return c.shard == r.owner }); at < 0 {
@@ -205,5 +213,5 @@ func (g *Group) Commit(ctx context.Context, records ...GroupRecord) error {
 			commits[at] = commit
 		}
 	}
-	return commitAll(ctx, commits)
+	return commits, nil
 }

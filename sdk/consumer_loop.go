@@ -196,9 +196,9 @@ func (m *member) plan(a *varvev1.GroupMember) (c changes) {
 		case errors.Is(s.failure, ErrStreamDeleted):
 			c.lost, c.failed = s.giveUp(c.lost), append(c.failed, s)
 			s.processed.Store(0) // There is nothing to commit to.
-		case s.failure != nil:
+		case s.failure != nil && !errors.Is(s.failure, ErrTransactionAborted):
 			c.revoked, c.failed = s.giveUp(c.revoked), append(c.failed, s)
-		case isRevoked:
+		case isRevoked, s.failure != nil: // The next grant starts at the stored position.
 			c.revoked, c.release = s.giveUp(c.revoked), append(c.release, s)
 		case s.state == opening && s.open:
 			open = append(open, s)

@@ -172,7 +172,7 @@ func (m *member) commitProcessed(shards []*ownedShard) error {
 	}
 	ctx, cancel := context.WithTimeout(m.ctx, leaveTimeout)
 	defer cancel()
-	return commitAll(ctx, commits)
+	return commitAll(ctx, commits, nil)
 }
 
 // release commits shards that have stopped, waits for delay, and gives them back to the group. It
@@ -207,14 +207,17 @@ type shardCommit struct {
 	offset, lineage uint64
 }
 
-// commitAll sends one request for each stream, all at once.
-func commitAll(ctx context.Context, commits []shardCommit) error {
+// commitAll sends one request for each stream, all at once. The transaction may be nil.
+func commitAll(ctx context.Context, commits []shardCommit, transaction *varvev1.TransactionProducer) error {
 	type destination struct {
 		member *member
 		stream string
 	}
 	requests := map[destination][]shardCommit{}
 	for _, c := range commits {
+		if c.shard.rewound.Load() {
+			return &Error{Op: "commit for group " + c.shard.member.group.name, Applied: AppliedNo, Err: ErrNotAssigned}
+		}
 		to := destination{c.shard.member, c.shard.stream}
 		requests[to] = append(requests[to], c)
 	}
@@ -226,7 +229,7 @@ func commitAll(ctx context.Context, commits []shardCommit) error {
 			for _, c := range commits {
 				list = append(list, &varvev1.ShardCommit{Shard: c.shard.number, Generation: c.shard.generation, Offset: &c.offset, Lineage: c.lineage})
 			}
-			if _, err := commits[0].shard.send(ctx, list...); err != nil {
+			if _, err := commits[0].shard.send(ctx, transaction, list...); err != nil {
 				errs <- err
 				return
 			}

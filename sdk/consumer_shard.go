@@ -52,6 +52,8 @@ type ownedShard struct {
 	processed atomic.Uint64 // The offset after the last record that the caller has finished.
 	lineage   atomic.Uint64 // Of that record, or of a later one.
 	committed atomic.Uint64
+	rewound   atomic.Bool  // A transaction has failed, so a later commit would skip its records.
+	busy      atomic.Int32 // The transactions that have asked for the shard since one last succeeded.
 }
 
 // shardBatch is the records of one stored batch.
@@ -62,11 +64,11 @@ type shardBatch struct {
 }
 
 // send sends commits for shards of this shard's stream.
-func (s *ownedShard) send(ctx context.Context, commits ...*varvev1.ShardCommit) ([]*varvev1.ShardProgress, error) {
+func (s *ownedShard) send(ctx context.Context, transaction *varvev1.TransactionProducer, commits ...*varvev1.ShardCommit) ([]*varvev1.ShardProgress, error) {
 	g := s.member.group
 	op := fmt.Sprintf("commit for group %s in %s", g.name, s.stream)
 	r, err := call(ctx, g.client, op, always,
-		&varvev1.CommitShardsRequest{Group: g.name, Member: s.member.id, Stream: s.stream, Incarnation: &s.incarnation, Commits: commits},
+		&varvev1.CommitShardsRequest{Group: g.name, Member: s.member.id, Stream: s.stream, Incarnation: &s.incarnation, Commits: commits, Transaction: transaction},
 		func(e *endpoint, ctx context.Context, r *varvev1.CommitShardsRequest) (*varvev1.CommitShardsResponse, error) {
 			return e.consumers.CommitShards(ctx, r)
 		})
@@ -145,7 +147,7 @@ func (s *ownedShard) added() bool {
 func (s *ownedShard) sendFirst(ctx context.Context, commit *varvev1.ShardCommit) ([]*varvev1.ShardProgress, error) {
 	for wait := firstCommitWait; ; wait = min(2*wait, maxFirstCommitWait) {
 		bounded, cancel := context.WithTimeout(ctx, wait)
-		progress, err := s.send(bounded, commit)
+		progress, err := s.send(bounded, nil, commit)
 		timedOut := bounded.Err() != nil || errors.Is(err, context.DeadlineExceeded)
 		cancel()
 		if err == nil || !timedOut || ctx.Err() != nil {

@@ -51,6 +51,8 @@ type endpoint struct {
 	quotas  varvev1connect.QuotaServiceClient
 	tables  varvev1connect.TableServiceClient
 
+	transactions varvev1connect.TransactionServiceClient
+
 	backup   varvev1connect.BackupServiceClient
 	recovery varvev1connect.RecoveryServiceClient
 	tokens   varvev1connect.TokenServiceClient
@@ -92,6 +94,7 @@ func (c *Client) at(to target) *endpoint {
 	e.growth = varvev1connect.NewGrowthServiceClient(calls, to.base, o...)
 	e.closing = varvev1connect.NewClosingServiceClient(calls, to.base, o...)
 	e.whole = varvev1connect.NewWholeStreamServiceClient(calls, to.base, o...)
+	e.transactions = varvev1connect.NewTransactionServiceClient(calls, to.base, o...)
 	e.usage = varvev1connect.NewUsageServiceClient(calls, to.base, o...)
 	e.tables = varvev1connect.NewTableServiceClient(calls, to.base, o...)
 	e.health = varvev1connect.NewHealthServiceClient(calls, to.base, o...)

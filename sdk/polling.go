@@ -96,10 +96,10 @@ func (p *longPolls) Receive() bool {
 	case p.page == nil: // Like a session, it says at once where it begins.
 		wait = 0
 	case len(p.page.GetBatches()) > 0:
-	case wait == 0, p.page.GetNextOffset() < p.page.GetTail():
+	case wait == 0, p.page.GetNextOffset()+p.page.GetUnstableAtTail() < p.page.GetTail():
 		return false
 	}
-	request.Follow, request.Wait = false, durationpb.New(wait)
+	request.Follow, request.Wait, request.StopAtTransaction = false, durationpb.New(wait), p.page == nil
 	p.page, p.err = p.server.streams.Read(p.ctx, request)
 	return p.err == nil
 }

@@ -115,6 +115,7 @@ func (r *reader) request() *varvev1.ReadSessionRequest {
 	q := &varvev1.ReadRequest{
 		Stream: fullName(r.o.stream), Shard: r.shard, Follow: r.o.follow, Clamp: r.o.clamp,
 		Incarnation: optional(r.o.incarnation), Lineage: optional(r.o.lineage), Format: varvev1.Format_FORMAT_BATCHES, AllowGaps: true,
+		LargeBatches:   true,
 		StopWhenClosed: r.o.finite,
 	}
 	if r.incarnation != 0 {

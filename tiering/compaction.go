@@ -156,6 +156,9 @@ func (st *Step) substitute(indexes []IndexRef, segments []meta.SegmentRef, mark 
 // substitute returns a copy of a list with the mark's segment in the place of its inputs. The
 // first inputs may have been trimmed since the compaction began.
 func (m *Manifest) substitute(list []meta.SegmentRef, mark *entry.MarkPayload) ([]meta.SegmentRef, error) {
+	if Unpacks(mark) {
+		return m.substitutePacked(list, mark)
+	}
 	s, inputs := mark.Segment, mark.Inputs
 	end := searchSegments(list, aboveOffset(s.NextOffset))
 	at := max(0, end-len(inputs))

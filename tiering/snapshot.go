@@ -25,6 +25,7 @@ type Snapshot struct {
 	Shards    uint64
 	Parts     []SnapshotPart
 	Missing   []MissingShard // that were not captured in full
+	NotAtomic bool           // it may hold only a part of some transactions
 }
 
 // SnapshotPart is one object of a snapshot, of at most [MaxPart] bytes.
@@ -55,6 +56,7 @@ type snapshotText struct {
 	Shards    uint64         `json:"shards"`
 	Parts     []SnapshotPart `json:"parts"`
 	Missing   []missingText  `json:"missing,omitempty"`
+	NotAtomic bool           `json:"not_atomic,omitempty"`
 }
 
 type missingText struct {
@@ -63,7 +65,7 @@ type missingText struct {
 }
 
 func (s *Snapshot) encode() ([]byte, error) {
-	t := snapshotText{s.ID.Key(), s.Cluster.String(), s.Created, s.Level, s.Revision, s.Features, s.Scheduled, s.Streams, s.Shards, s.Parts, nil}
+	t := snapshotText{s.ID.Key(), s.Cluster.String(), s.Created, s.Level, s.Revision, s.Features, s.Scheduled, s.Streams, s.Shards, s.Parts, nil, s.NotAtomic}
 	for _, m := range s.Missing {
 		t.Missing = append(t.Missing, missingText{spellShard(m.Shard), m.Why})
 	}
@@ -80,7 +82,7 @@ func decodeSnapshot(b []byte) (*Snapshot, error) {
 	if e1 != nil || e2 != nil || !slices.IsSortedFunc(t.Parts, func(a, b SnapshotPart) int { return strings.Compare(a.First, b.First) }) {
 		return nil, meta.Errorf(meta.ErrCorrupt, "snapshot %.60q of cluster %.40q with %d parts", t.ID, t.Cluster, len(t.Parts))
 	}
-	s := &Snapshot{id, cluster, t.Created, t.Level, t.Revision, t.Features, t.Scheduled, t.Streams, t.Shards, t.Parts, nil}
+	s := &Snapshot{id, cluster, t.Created, t.Level, t.Revision, t.Features, t.Scheduled, t.Streams, t.Shards, t.Parts, nil, t.NotAtomic}
 	for _, m := range t.Missing {
 		s.Missing = append(s.Missing, MissingShard{m.Shard.id(), m.Why})
 	}

@@ -182,9 +182,16 @@ func (l *Log) relocate(batch []copied, size int64) (bool, error) {
 	if err := l.usable(); err != nil {
 		return false, err
 	}
-	if l.space.physical(l.space.admitted)-l.space.queued-l.space.reserved < joining(size)+batchOverhead {
+	slack := l.space.admitted // It does not cover the entries from before the last start.
+	for _, c := range batch {
+		for i := range c.moves {
+			slack = max(slack, slackFor(int64(frame.HeaderSize+frame.RelocationHeader+len(c.moves[i].entry))))
+		}
+	}
+	if l.space.physical(slack)-l.space.queued-l.space.reserved < joining(size)+batchOverhead {
 		return false, nil
 	}
+	l.space.admitted, l.space.slack = slack, max(l.space.slack, slack)
 	for _, c := range batch {
 		var frames int64
 		for i := range c.moves {

@@ -142,8 +142,8 @@ func measure(w *Write) (frames, largest int64, err error) {
 		switch {
 		case r.Kind < Entry || r.Kind > Forget:
 			return 0, 0, meta.Invalidf("shard %d: record %d has unknown kind %d", w.Shard, i, r.Kind)
-		case len(r.Entry.Payload) > entry.MaxPayload:
-			return 0, 0, meta.Invalidf("shard %d: entry %d has a payload of %d bytes: at most %d", w.Shard, r.Entry.LSN, len(r.Entry.Payload), entry.MaxPayload)
+		case len(r.Entry.Payload) > r.Entry.Kind.MaxPayload():
+			return 0, 0, meta.Invalidf("shard %d: entry %d has a payload of %d bytes: at most %d", w.Shard, r.Entry.LSN, len(r.Entry.Payload), r.Entry.Kind.MaxPayload())
 		case len(r.Data) > MaxData:
 			return 0, 0, meta.Invalidf("shard %d: record %d has %d bytes of data: at most %d", w.Shard, i, len(r.Data), MaxData)
 		}

@@ -255,7 +255,7 @@ func slackFor(bytes int64) int64 { return bytes + frame.GroupSize + frame.Block 
 func (l *Log) largest(bytes int64) int64 {
 	files, each := max(0, bytes/l.folder.size-2), l.folder.size-2*frame.Block-slackFor(0)
 	// Solved for the frame: files*(each-frame) >= alone(frame).
-	return min(frame.MaxSize, (files*each-alone(frame.Block))*1024/((files+1)*1024+1))
+	return min(frame.MaxEntrySize, (files*each-alone(frame.Block))*1024/((files+1)*1024+1))
 }
 
 // grant says whether there is room for a command's frame of that size, or for a producer's beside

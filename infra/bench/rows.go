@@ -77,7 +77,12 @@ var rows = []row{
 	{name: "http-append", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPAppend", reach: 0.5},
 	{name: "http-sse-memory", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPIdleReader", reach: 32, most: true},
 	{name: "backup-increment", pkg: "services/bench", benchmark: "BackupIncrement", reach: 5, most: true},
-	// These rows come last because they need rclone or Node.js.
+	// These rows come last because they need rclone, Java or Node.js.
+	{name: "transaction-rate", pkg: "loadtest/peers/race", benchmark: "TransactionRate", reach: 0.85},
+	{name: "transaction-small", pkg: "loadtest/peers/race", benchmark: "SmallTransactions", reach: 1.5},
+	{name: "plain-append", pkg: "loadtest/peers/race", benchmark: "WithoutTransactions", reach: 0.97},
+	{name: "plain-read", pkg: "loadtest/peers/race", benchmark: "WithoutTransactions", metric: "read", reach: 0.97},
+	{name: "kafka-idle", pkg: "loadtest/peers/race", benchmark: "IdleConsumer", reach: 1, most: true},
 	{name: "backup-copy", pkg: "services/bench", benchmark: "BackupCopy", reach: 0.7},
 	{name: "http-reference", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPReference", reach: 3},
 	{name: "http-sse-p99", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPDelivery", reach: 1, most: true},

@@ -81,7 +81,7 @@ func steps(tests []fuzzTest, long time.Duration, count int, short bool) (all [][
 		// The tag soak selects the tests of other vendors' drivers.
 		[]string{"-C", "loadtest/peers", "test", "-tags=system,soak", "-count=1", "-timeout=2h", "-p=1", "./..."},
 		[]string{"-C", "loadtest/peers", "test", "-tags=system,soak", "-count=1", "-timeout=2h", "-v", "./race", "-whole"},
-		[]string{"-C", "loadtest/peers", "test", "-tags=kafka,system,soak", "-count=1", "-timeout=2h", "./kafka"},
+		[]string{"-C", "loadtest/peers", "test", "-tags=kafka,system,soak", "-count=1", "-timeout=2h", "./kafka", "-seeds=60"},
 	)
 }
 

@@ -23,7 +23,7 @@ const commandLine = "services/internal/cli"
 // the end of a run. All other packages follow in alphabetical order.
 var longest = []string{
 	"services/internal/broker", "services/internal/cli", "tiering/bucket/s3", "wal", "tiering", "meta/etcdkv",
-	"infra/manual", "services/internal/archive", "services/internal/restore", "services/internal/edge",
+	"services/internal/transaction", "infra/manual", "services/internal/archive", "services/internal/restore", "services/internal/edge",
 	"services/internal/kafka", "services/internal/queue", "services/internal/node", "services/internal/control",
 	"loadtest/tour", "loadtest/local", "loadtest/disaster", "loadtest/runner", "sdk/example",
 }

@@ -4,6 +4,7 @@ package web
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -27,7 +28,7 @@ func TestSDKs(t *testing.T) {
 			s.play(t, c, c.urls(), c.caFile, true, map[string]func(*scene){
 				"keys and cursors": keysAndCursors, "conditions": conditions, "administration": administration, "tokens": tokens,
 				"group": group, "crashed member": crashedMember, "queue": queue, "job timeout": jobTimeout, "table": table,
-				"lost answers": lostAnswers, "deadline": deadline,
+				"lost answers": lostAnswers, "deadline": deadline, "transactions": transactions,
 			})
 		})
 		s.play(t, c, c.urls(), c.caFile, false, map[string]func(*scene){"killed leader and growth": killedLeaderAndGrowth})
@@ -143,6 +144,25 @@ func keysAndCursors(s *scene) {
 	first := d.do(step{Op: "read", Number: 1234})
 	rest := d.do(step{Op: "read", Cursor: first[1234]})
 	s.checkProduced(append(withoutCursor(first), withoutCursor(rest)...), 6000, 5)
+}
+
+func transactions(s *scene) {
+	d, declined := s.created(1), errors.New("declined")
+	var want []string
+	for i, decision := range []error{declined, nil, declined, nil, declined, declined} {
+		if err := s.admin.Transact(s.Context(), func(tx *sdk.Tx) error {
+			check(s, tx.Append(s.Context(), s.stream, sdk.Record{Key: []byte("k"), Value: []byte("v")}))
+			if got := withoutCursor(d.do(step{Op: "read"})); !slices.Equal(got, want) {
+				s.Errorf("read %q during transaction %d, want %q", got, i, want)
+			}
+			return decision
+		}, sdk.TransactOptions{Timeout: 5 * time.Minute}); !errors.Is(err, decision) {
+			s.Fatalf("transaction %d: got %v, want %v", i, err, decision)
+		}
+		if decision == nil {
+			want = append(want, fmt.Sprint("0 ", i, " k v"))
+		}
+	}
 }
 
 func conditions(s *scene) {

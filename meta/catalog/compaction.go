@@ -27,12 +27,17 @@ func (c StreamConfig) compactedOver(below StreamConfig) (_, inherited StreamConf
 	return c, below
 }
 
+// EverCompacted reports whether compaction may have removed some of the stream's records.
+func (c StreamConfig) EverCompacted() bool { return c.Compact || c.CompactionChanged }
+
 // validateCompaction refuses the settings of a compacted stream on any other stream.
 func (c StreamConfig) validateCompaction() error {
 	var name string
 	switch {
 	case c.Table && c.KeysMoved:
 		return meta.Invalidf("a stream that has gained shards cannot become a table: create a table and copy the keys")
+	case c.Table && c.CompactionChanged:
+		return meta.Invalidf("the compaction of a table must always have been on: create a table and copy the keys")
 	case c.Compact:
 		return nil
 	case c.CompactionLag != 0:
@@ -53,7 +58,7 @@ func (c StreamConfig) validateCompaction() error {
 
 // level returns the format level of a stream row with these settings.
 func (c StreamConfig) level() uint16 {
-	if c.Table || c.AckArchive || c.KeysMoved {
+	if c.Table || c.AckArchive || c.KeysMoved || c.CompactionChanged || c.MaxBatchBytes > largeBatch {
 		return recoveryLevel
 	}
 	if c.Compact || c.hasTopicSettings() || c.hasHTTPSettings() {

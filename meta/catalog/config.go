@@ -22,7 +22,7 @@ type StreamConfig struct {
 	RetentionBytes   int64         `json:"retention_bytes,omitempty"`   // 1 MiB and up
 	RetentionRecords int64         `json:"retention_records,omitempty"` // 1 and up
 
-	// Compact keeps only the newest record of each key. It is fixed when the stream is created.
+	// Compact keeps only the newest record of each key. It changes only together with CompactionChanged.
 	// It and the settings below belong to a stream alone, and are never inherited.
 	Compact         bool          `json:"compact,omitempty"`
 	CompactionLag   time.Duration `json:"compaction_lag,omitempty"`   // younger records are not removed: 1 s to 100 years
@@ -32,7 +32,7 @@ type StreamConfig struct {
 	// The settings below are made through the Kafka protocol and need [FeatureKafka]. They belong to a stream alone.
 	UnlimitedAge   bool       `json:"unlimited_age,omitempty"`   // no retention by age or by count is inherited
 	UnlimitedBytes bool       `json:"unlimited_bytes,omitempty"` // no retention by size or by count is inherited
-	MaxBatchBytes  int64      `json:"max_batch_bytes,omitempty"` // see [StreamConfig.BatchLimit]: 1 B to 4 MiB
+	MaxBatchBytes  int64      `json:"max_batch_bytes,omitempty"` // see [StreamConfig.BatchLimit]: 1 B to 16 MiB
 	Properties     Properties `json:"properties,omitempty"`
 
 	// The fields below need [FeatureHTTP]. They belong to a stream alone, and [Catalog.UpdateStream] keeps them.
@@ -49,6 +49,9 @@ type StreamConfig struct {
 	// KeysMoved says that a compacted stream has gained shards, so it cannot be used as a table. Only
 	// [Catalog.Grow] sets it. It needs [FeatureStreamOptions].
 	KeysMoved bool `json:"keys_moved,omitempty"`
+	// CompactionChanged says that Compact has been turned on or off, so the stream may have gaps and cannot
+	// be used as a table. It is never unset. It needs [FeatureStreamOptions].
+	CompactionChanged bool `json:"compaction_changed,omitempty"`
 }
 
 // NamespaceConfig is a namespace's settings.

@@ -161,18 +161,11 @@ func (e Export) Encode() []byte {
 // undelete give each empty shard a new one.
 func DecodeExport(b []byte) (Export, error) {
 	var e Export
-	const head, tail = len(exportMagic) + 2, 4
-	if len(b) < head+tail || string(b[:len(exportMagic)]) != exportMagic {
-		return e, meta.Errorf(meta.ErrCorrupt, "catalog export: it does not begin with %q", exportMagic)
+	rows, err := exportRows(b)
+	if err != nil {
+		return e, err
 	}
-	if v := binary.LittleEndian.Uint16(b[len(exportMagic):]); v != exportVersion {
-		return e, meta.Errorf(meta.ErrFormatLevel, "catalog export of version %d: this program reads version %d", v, exportVersion)
-	}
-	body := b[:len(b)-tail]
-	if binary.LittleEndian.Uint32(b[len(body):]) != crc.Sum(body) {
-		return e, meta.Errorf(meta.ErrCorrupt, "catalog export: its checksum does not match")
-	}
-	for line := range bytes.Lines(body[head:]) {
+	for line := range bytes.Lines(rows) {
 		key, row, ok := bytes.Cut(bytes.TrimSuffix(line, []byte("\n")), []byte("\t"))
 		if !ok {
 			return e, meta.Errorf(meta.ErrCorrupt, "catalog export: a line has no row")
@@ -185,6 +178,40 @@ func DecodeExport(b []byte) (Export, error) {
 		return e, meta.Errorf(meta.ErrCorrupt, "catalog export: its rows are out of order")
 	}
 	return e, nil
+}
+
+// ShardsInExport decodes only the shards' rows of an encoded export. It fails as [DecodeExport] does.
+func ShardsInExport(b []byte) (shards []ShardRow, err error) {
+	rows, err := exportRows(b)
+	if err != nil {
+		return nil, err
+	}
+	for line := range bytes.Lines(rows) {
+		if !bytes.HasPrefix(line, []byte(dirShards)) {
+			continue
+		}
+		key, row, _ := bytes.Cut(bytes.TrimSuffix(line, []byte("\n")), []byte("\t"))
+		if err := push(&shards, KeyValue{Key: string(key), Value: row}, decodeExportedShard); err != nil {
+			return nil, err
+		}
+	}
+	return shards, nil
+}
+
+// exportRows checks the version and the checksum of an encoded export, and returns its lines.
+func exportRows(b []byte) ([]byte, error) {
+	const head, tail = len(exportMagic) + 2, 4
+	if len(b) < head+tail || string(b[:len(exportMagic)]) != exportMagic {
+		return nil, meta.Errorf(meta.ErrCorrupt, "catalog export: it does not begin with %q", exportMagic)
+	}
+	if v := binary.LittleEndian.Uint16(b[len(exportMagic):]); v != exportVersion {
+		return nil, meta.Errorf(meta.ErrFormatLevel, "catalog export of version %d: this program reads version %d", v, exportVersion)
+	}
+	body := b[:len(b)-tail]
+	if binary.LittleEndian.Uint32(b[len(body):]) != crc.Sum(body) {
+		return nil, meta.Errorf(meta.ErrCorrupt, "catalog export: its checksum does not match")
+	}
+	return body[head:], nil
 }
 
 func (e *Export) line(kv KeyValue) error {

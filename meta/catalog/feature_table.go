@@ -25,7 +25,8 @@ const (
 	// timeout. Format level 2 cannot read the log or the manifests of a shard that has them.
 	FeatureQueueOptions = "queue-options"
 	// FeatureStreamOptions allows [StreamConfig.Table], [StreamConfig.AckArchive], quotas on shards, queues and names, [TokenRow.SCRAM],
-	// [StreamConfig.KeysMoved], and groups that use KIP-848 or remember their added shards and their last use. Format level 2 cannot read those rows and records.
+	// [StreamConfig.KeysMoved], [StreamConfig.CompactionChanged], batches above 4 MiB,
+	// and groups that use KIP-848 or remember their added shards and their last use. Format level 2 cannot read those rows and records.
 	FeatureStreamOptions = "stream-options"
 	// FeatureQuotas allows quotas. Format level 1 neither enforces them nor reads a snapshot that
 	// holds one.
@@ -37,6 +38,9 @@ const (
 	// FeatureSharedObjects allows the records of many shards in one object. Format level 1 cannot
 	// read the archive marks of such shards, and would restore them without those records.
 	FeatureSharedObjects = "shared-objects"
+	// FeatureTransactions allows transactions. Format level 2 cannot read the log or the manifests of a
+	// shard that has taken part in one.
+	FeatureTransactions = "transactions"
 	// FeatureVersionedPeers makes brokers refuse peers that speak only the first, unversioned
 	// peer protocol.
 	FeatureVersionedPeers = "versioned-peers"
@@ -61,6 +65,7 @@ func KnownFeatures() map[string]uint16 {
 		FeatureSharedObjects:   2,
 		FeatureRecovery:        recoveryLevel,
 		FeatureQueueOptions:    recoveryLevel,
+		FeatureTransactions:    recoveryLevel,
 		FeatureStreamOptions:   recoveryLevel,
 	}
 }

@@ -49,7 +49,7 @@ func (e Export) featuresOfNames() (missing []string) {
 	for _, s := range e.Streams {
 		need(FeatureInternalStreams, s.Name.Internal())
 		need(FeatureGroupState, s.Name.Internal()) // Groups and queues, which own these streams, use both.
-		need(FeatureCompaction, s.Config.Compact)
+		need(FeatureCompaction, s.Config.EverCompacted())
 		need(FeatureManyShards, s.Shards > meta.MaxShards)
 		need(FeatureKafka, s.Config.hasTopicSettings())
 		need(FeatureRecovery, s.Config.level() >= recoveryLevel)

@@ -15,7 +15,7 @@ const dirRetentions = "retentions/"
 func (c StreamConfig) SameRetention(o StreamConfig) bool {
 	return c.RetentionAge == o.RetentionAge && c.RetentionBytes == o.RetentionBytes && c.RetentionRecords == o.RetentionRecords &&
 		c.UnlimitedAge == o.UnlimitedAge && c.UnlimitedBytes == o.UnlimitedBytes &&
-		c.CompactionLag == o.CompactionLag && c.DeleteRetention == o.DeleteRetention
+		c.Compact == o.Compact && c.CompactionLag == o.CompactionLag && c.DeleteRetention == o.DeleteRetention
 }
 
 // noteRetention returns the operations that record a new retention of a namespace or an escaped stream name.

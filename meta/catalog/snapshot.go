@@ -34,6 +34,7 @@ type SnapshotRow struct {
 	Missing   uint64   // of these, shards that were not captured in full
 	Revision  Revision // of the last write; not stored
 	Parts     uint64   // how many it has; 0 without [FeatureRecovery]
+	NotAtomic bool     // it may hold only a part of some transactions
 }
 
 type snapshotWire struct {
@@ -48,10 +49,11 @@ type snapshotWire struct {
 	Shards    uint64         `json:"shards"`
 	Missing   uint64         `json:"missing"`
 	Parts     uint64         `json:"parts,omitempty"`
+	NotAtomic bool           `json:"not_atomic,omitempty"`
 }
 
 func encodeSnapshot(s SnapshotRow) []byte {
-	return encode(snapshotWire{Level, s.ID.Key(), s.State, s.By, s.Boot, s.Scheduled, s.Created, s.Streams, s.Shards, s.Missing, s.Parts})
+	return encode(snapshotWire{Level, s.ID.Key(), s.State, s.By, s.Boot, s.Scheduled, s.Created, s.Streams, s.Shards, s.Missing, s.Parts, s.NotAtomic})
 }
 
 func decodeSnapshot(kv KeyValue) (SnapshotRow, error) {
@@ -66,7 +68,7 @@ func decodeSnapshot(kv KeyValue) (SnapshotRow, error) {
 	if snapshotKey(id) != kv.Key {
 		return SnapshotRow{}, misplaced(kv, "snapshot "+w.ID)
 	}
-	return SnapshotRow{id, w.State, w.By, w.Boot, w.Scheduled, w.Created, w.Streams, w.Shards, w.Missing, kv.Mod, w.Parts}, nil
+	return SnapshotRow{id, w.State, w.By, w.Boot, w.Scheduled, w.Created, w.Streams, w.Shards, w.Missing, kv.Mod, w.Parts, w.NotAtomic}, nil
 }
 
 // Snapshots lists all snapshots, oldest first.

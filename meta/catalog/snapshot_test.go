@@ -110,5 +110,13 @@ func TestEachStreamAsOfARevision(t *testing.T) {
 		if _, ok, err := catalog.FindInExport(b, name("a-b0")); ok || err != nil {
 			t.Errorf("found what is not there (%v)", err)
 		}
+		rows, err := catalog.ShardsInExport(b)
+		if again := (catalog.Export{Streams: export.Streams, Shards: rows}); err != nil || string(again.Encode()) != string(b) {
+			t.Errorf("ShardsInExport = %d rows, %v, want the %d that were encoded", len(rows), err, len(export.Shards))
+		}
+		b[len(b)/2] ^= 1
+		if _, err := catalog.ShardsInExport(b); err == nil {
+			t.Error("ShardsInExport accepts an export with a flipped bit")
+		}
 	})
 }

@@ -294,14 +294,16 @@ func (c *Catalog) UpdateStream(ctx context.Context, n meta.StreamName, cfg Strea
 	return update(ctx, c, "update stream "+n.String(), func() (StreamRow, error) {
 		row, err := c.Stream(ctx, n)
 		cfg := cfg.keepHTTPSettings(row.Config)
-		cfg.KeysMoved = row.Config.KeysMoved
+		mayChange := cfg.CompactionChanged && !row.Config.Table
+		cfg.KeysMoved = row.Config.KeysMoved && cfg.Compact
+		cfg.CompactionChanged = cfg.CompactionChanged || row.Config.CompactionChanged
 		if err == nil {
 			err = cfg.validateCompaction()
 		}
 		if err != nil || row.Config == cfg {
 			return row, err
 		}
-		if row.Config.Compact != cfg.Compact {
+		if row.Config.Compact != cfg.Compact && !mayChange {
 			return row, meta.Invalidf("compaction cannot be turned on or off for stream %s: create another stream and copy the records", n)
 		}
 		if at != 0 && row.Revision != at {

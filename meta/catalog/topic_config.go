@@ -11,8 +11,8 @@ const (
 	// defaultBatchLimit is Kafka's default for max.message.bytes: 1 MiB and the 12 bytes that
 	// precede the part of a batch which its length field counts.
 	defaultBatchLimit = 1<<20 + 12
-	// maxBatchLimit is the size of the largest batch that a shard stores.
-	maxBatchLimit = 4 << 20
+	// maxBatchLimit is the highest limit. One above largeBatch needs [FeatureStreamOptions].
+	largeBatch, maxBatchLimit = 4 << 20, 16 << 20
 	// maxProperties is small because every archive mark and manifest repeats the stream's row.
 	maxProperties = 4 << 10
 )
@@ -49,7 +49,7 @@ func (c StreamConfig) BatchLimit() int {
 	if c.MaxBatchBytes != 0 {
 		return int(c.MaxBatchBytes)
 	}
-	return int(min(max(c.MaxRecordBytes, defaultBatchLimit), maxBatchLimit))
+	return int(min(max(c.MaxRecordBytes, defaultBatchLimit), largeBatch))
 }
 
 // inheritable returns the settings of the layer below as they apply to c. An unlimited retention
@@ -70,7 +70,7 @@ func (c StreamConfig) inheritable(below StreamConfig) StreamConfig {
 
 // hasTopicSettings reports whether c has a setting that needs [FeatureKafka].
 func (c StreamConfig) hasTopicSettings() bool {
-	return c.UnlimitedAge || c.UnlimitedBytes || c.MaxBatchBytes != 0 || c.Properties != ""
+	return c.UnlimitedAge || c.UnlimitedBytes || c.MaxBatchBytes != 0 || c.Properties != "" || c.CompactionChanged
 }
 
 func (c StreamConfig) validateTopic() error {
@@ -91,6 +91,11 @@ func (c StreamConfig) validateTopic() error {
 func (c *Catalog) requireTopicSettings(ctx context.Context, cfg StreamConfig) error {
 	if cfg.AckArchive {
 		if err := c.Require(ctx, FeatureStreamOptions, "setting ack_archive on a stream"); err != nil {
+			return err
+		}
+	}
+	if cfg.MaxBatchBytes > largeBatch || cfg.CompactionChanged {
+		if err := c.Require(ctx, FeatureStreamOptions, "a batch limit above 4 MiB, or turning compaction on or off"); err != nil {
 			return err
 		}
 	}

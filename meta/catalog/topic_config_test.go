@@ -54,7 +54,7 @@ func TestInvalidTopicSettingsAreRefused(t *testing.T) {
 		{UnlimitedAge: true, RetentionAge: time.Hour},
 		{UnlimitedBytes: true, RetentionBytes: 1 << 20},
 		{MaxBatchBytes: -1},
-		{MaxBatchBytes: 4<<20 + 1},
+		{MaxBatchBytes: 16<<20 + 1},
 		{Properties: "b=1&a=2"},
 		{Properties: "a=1&a=2"},
 		{Properties: "a=%zz"},

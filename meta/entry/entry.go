@@ -14,6 +14,8 @@ const (
 	MaxPayload = 5 << 20
 	// MaxSize bounds a whole entry.
 	MaxSize = HeaderSize + MaxPayload
+	// MaxBatchPayload replaces MaxPayload for a [Batch]. A larger one than MaxPayload is of format level 3.
+	MaxBatchPayload = 16<<20 + 1<<10
 
 	// Format is the version of this layout.
 	Format = 1
@@ -52,9 +54,13 @@ const Evict Kind = 11
 // It belongs to level 2, and is written only after the feature "http-streams" is finalized.
 const Note Kind = 12
 
+// Transaction begins or ends a transaction, or changes what the shard keeps of it. It belongs to level 3,
+// and is written only after the feature "transactions" is finalized.
+const Transaction Kind = 13
+
 var kindNames = [...]string{
 	Batch: "batch", Open: "open", Fence: "fence", Trim: "trim", Mark: "mark", Confirm: "confirm", Close: "close", Position: "position",
-	Group: "group", Queue: "queue", Evict: "evict", Note: "note",
+	Group: "group", Queue: "queue", Evict: "evict", Note: "note", Transaction: "transaction",
 }
 
 // Known reports whether this build can apply entries of that kind.
@@ -88,11 +94,19 @@ type Entry struct {
 	PayloadSum uint32
 }
 
+// MaxPayload returns the size of the largest payload of this kind.
+func (k Kind) MaxPayload() int {
+	if k == Batch {
+		return MaxBatchPayload
+	}
+	return MaxPayload
+}
+
 // Size is the length of the encoded entry.
 func (e *Entry) Size() int { return HeaderSize + len(e.Payload) }
 
 // Append encodes the entry at the end of dst. It sums the payload at most once and
-// copies it once. The payload must be at most [MaxPayload] bytes.
+// copies it once. The payload must be at most [Kind.MaxPayload] bytes.
 func (e *Entry) Append(dst []byte) []byte {
 	dst, _ = e.AppendSum(dst)
 	return dst
@@ -108,7 +122,7 @@ func (e *Entry) AppendSum(dst []byte) ([]byte, uint32) {
 // AppendHeader encodes all but the payload, which comes right behind, and returns the
 // entry's CRC.
 func (e *Entry) AppendHeader(dst []byte) ([]byte, uint32) {
-	if len(e.Payload) > MaxPayload {
+	if len(e.Payload) > e.Kind.MaxPayload() {
 		panic("entry: payload is larger than MaxPayload")
 	}
 	at := len(dst)
@@ -158,8 +172,8 @@ func Peek(b []byte) (Header, int, error) {
 		return Header{}, 0, meta.Errorf(meta.ErrCorrupt, "entry's reserved bytes are %04x: want zero", r)
 	}
 	n := binary.LittleEndian.Uint32(b[8:])
-	if n > MaxPayload {
-		return Header{}, 0, meta.Errorf(meta.ErrCorrupt, "entry claims a payload of %d bytes: at most %d", n, MaxPayload)
+	if limit := Kind(b[3]).MaxPayload(); n > uint32(limit) {
+		return Header{}, 0, meta.Errorf(meta.ErrCorrupt, "entry claims a payload of %d bytes: at most %d", n, limit)
 	}
 	h := Header{
 		Kind:    Kind(b[3]),

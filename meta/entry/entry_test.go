@@ -114,7 +114,7 @@ func TestEveryFlippedBitAndEveryCutIsCaught(t *testing.T) {
 func TestE9_LengthsAreBoundedBeforeAllocation(t *testing.T) {
 	e := sampleEntry(Batch, []byte("x"))
 	header := e.Append(nil)[:HeaderSize]
-	claims := []uint32{MaxPayload + 1, 1 << 31, 1<<32 - 1}
+	claims := []uint32{MaxBatchPayload + 1, 1 << 31, 1<<32 - 1}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	for _, claim := range claims {
@@ -149,7 +149,7 @@ func TestE9_LengthsAreBoundedBeforeAllocation(t *testing.T) {
 			t.Error("a payload above the bound was encoded")
 		}
 	}()
-	tooLarge := sampleEntry(Batch, make([]byte, MaxPayload+1))
+	tooLarge := sampleEntry(Batch, make([]byte, MaxBatchPayload+1))
 	tooLarge.Append(nil)
 }
 
@@ -161,7 +161,7 @@ func TestUnderstood(t *testing.T) {
 		"batch":                        {Header{Kind: Batch, Level: 1}, ""},
 		"level 0":                      {Header{Kind: Close}, ""},
 		"the next level":               {Header{Kind: Batch, Level: Level + 1, LSN: 7}, "LSN 7 has format level 2"},
-		"a new kind":                   {Header{Kind: Note + 1, Level: 1, LSN: 7}, "unknown kind 13"},
+		"a new kind":                   {Header{Kind: Transaction + 1, Level: 1, LSN: 7}, "unknown kind 14"},
 		"kind 0":                       {Header{Level: 1}, "unknown kind 0"},
 		"a new kind of the next level": {Header{Kind: 200, Level: Level + 1}, "format level"},
 	} {

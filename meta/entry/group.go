@@ -98,6 +98,9 @@ type GroupPayload struct {
 	Sequence uint64
 	// Ahead is the offset that was committed, if that was beyond the tail. Offset is then the tail.
 	Ahead meta.Offset
+	// Transacted is the offset up to which transactions have moved the position. It follows Ahead with flag 8,
+	// and needs the feature "transactions".
+	Transacted meta.Offset
 }
 
 // The flags of a [GroupPayload].
@@ -105,6 +108,7 @@ const (
 	groupUnset = 1 << iota
 	groupHasSequence
 	groupHasAhead
+	groupHasTransacted
 )
 
 func (p *GroupPayload) flags() (flags uint8) {
@@ -116,6 +120,9 @@ func (p *GroupPayload) flags() (flags uint8) {
 	}
 	if p.Ahead != 0 {
 		flags |= groupHasAhead
+	}
+	if p.Transacted != 0 {
+		flags |= groupHasTransacted
 	}
 	return flags
 }
@@ -129,7 +136,7 @@ func (p *GroupPayload) AppendTo(b []byte) []byte {
 	}
 	b = AppendString16(le.AppendUint32(b, p.LeaderEpoch), p.Metadata)
 	b = p.Queue.AppendTo(b)
-	for _, n := range [...]uint64{p.Sequence, uint64(p.Ahead)} {
+	for _, n := range [...]uint64{p.Sequence, uint64(p.Ahead), uint64(p.Transacted)} {
 		if n != 0 {
 			b = le.AppendUint64(b, n)
 		}
@@ -150,11 +157,14 @@ func (d *Decoder) GroupPayload() GroupPayload {
 	if flags&groupHasAhead != 0 {
 		p.Ahead = meta.Offset(d.U64())
 	}
+	if flags&groupHasTransacted != 0 {
+		p.Transacted = meta.Offset(d.U64())
+	}
 	stamped, queue := p.Stamp != Stamp{}, p.Queue != QueueSettings{}
 	if d.Err() == nil && (p.Offset > meta.MaxOffset || p.Unset && (!stamped || p.Offset != 0) || stamped && queue) {
 		d.Fail("the state of group %s is inconsistent", p.Group)
 	}
-	if d.Err() == nil && (flags != p.flags() || p.Sequence != 0 && !stamped ||
+	if d.Err() == nil && (flags != p.flags() || (p.Sequence != 0 || p.Transacted != 0) && !stamped ||
 		p.Ahead != 0 && (!stamped || p.Unset || p.Ahead <= p.Offset || p.Ahead > meta.MaxOffset)) {
 		d.Fail("the state of group %s does not match its flags %#x", p.Group, flags)
 	}

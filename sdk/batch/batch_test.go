@@ -134,7 +134,7 @@ func TestMalformedBatchesAreRefused(t *testing.T) {
 	}{
 		"nothing":              {nil, ErrInvalid, "0 bytes"},
 		"half a header":        {make([]byte, 60), ErrInvalid, "60 bytes"},
-		"too large":            {make([]byte, MaxBatch+1), ErrTooLarge, "at most"},
+		"too large":            {make([]byte, MaxLargeBatch+1), ErrTooLarge, "at most"},
 		"cut short":            {change(func(b []byte) []byte { return b[:len(b)-1] }), ErrInvalid, "claims"},
 		"something after":      {change(func(b []byte) []byte { return append(b, 0) }), ErrInvalid, "claims"},
 		"length below 0":       {change(func(b []byte) []byte { b[8] = 0xff; return b }), ErrInvalid, "claims"},

@@ -77,6 +77,15 @@ func (b *Builder) Sum() {
 // stored uncompressed where that is shorter. The base offset is 0 and the leader
 // epoch -1. Only None and [Zstd] are written.
 func (c *Codec) Seal(b *Builder, compression Compression, p Producer) ([]byte, error) {
+	return c.seal(b, compression, p, MaxBatch)
+}
+
+// SealLarge is [Codec.Seal] for a batch of up to [MaxLargeBatch] bytes.
+func (c *Codec) SealLarge(b *Builder, compression Compression, p Producer) ([]byte, error) {
+	return c.seal(b, compression, p, MaxLargeBatch)
+}
+
+func (c *Codec) seal(b *Builder, compression Compression, p Producer, limit int) ([]byte, error) {
 	if err := p.validate(); err != nil {
 		return nil, err
 	}
@@ -99,8 +108,8 @@ func (c *Codec) Seal(b *Builder, compression Compression, p Producer) ([]byte, e
 	default:
 		return nil, invalidf(ErrCompression, "writing %s is not supported: use none or zstd", compression)
 	}
-	if len(out) > MaxBatch {
-		return nil, invalidf(ErrTooLarge, "%d bytes: at most %d", len(out), MaxBatch)
+	if len(out) > limit {
+		return nil, invalidf(ErrTooLarge, "%d bytes: at most %d", len(out), limit)
 	}
 	fillHeader(out, compression, b)
 	if compression == None && b.summed == len(out) {

@@ -120,10 +120,13 @@ func (c *Codec) Validate(b []byte, maxValue int) (Info, error) {
 	return info, nil
 }
 
-// ValidateAppend is [Codec.Validate] for a batch that is not stored yet. It also refuses an LZ4 frame
+// ValidateAppend is [Codec.Validate] for a batch that is not stored yet. It also refuses one above [MaxBatch], and an LZ4 frame
 // that has a wrong checksum ([ErrChecksum]) or otherwise violates the frame format. Do not use it on
 // stored batches, because release 1d48396 accepted such frames.
 func (c *Codec) ValidateAppend(b []byte, maxValue int) (Info, error) {
+	if len(b) > MaxBatch {
+		return Info{}, invalidf(ErrTooLarge, "%d bytes: at most %d", len(b), MaxBatch)
+	}
 	info, err := c.Validate(b, maxValue)
 	if err == nil && info.Compression == LZ4 {
 		err = verifyLZ4(b[HeaderSize:])

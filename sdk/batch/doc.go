@@ -23,7 +23,7 @@
 // clients into this form.
 //
 // Every length is checked against what is there before anything is allocated or
-// skipped. A batch has at most [MaxBatch] bytes, [MaxRaw] once decompressed, and
+// skipped. A batch has at most [MaxLargeBatch] bytes, [MaxRaw] once decompressed, and
 // [MaxCount] records. Null and empty are kept apart for keys, values and header
 // values: nil is null.
 //

@@ -12,8 +12,10 @@ import (
 const (
 	// HeaderSize is the length of a batch's header in bytes.
 	HeaderSize = 61
-	// MaxBatch is the largest batch, header included, in bytes.
+	// MaxBatch is the largest batch of an append, header included, in bytes.
 	MaxBatch = 4 << 20
+	// MaxLargeBatch is the largest stored batch. Only Kafka clients write batches above MaxBatch, to topics that allow them.
+	MaxLargeBatch = HeaderSize + MaxRaw
 	// MaxRaw is the most bytes that a batch's records may have once decompressed.
 	MaxRaw = 16 << 20
 	// MaxCount is the most records of a batch.
@@ -138,8 +140,8 @@ func Parse(b []byte) (Info, error) {
 	if len(b) < HeaderSize {
 		return Info{}, invalidf(nil, "%d bytes: a header alone has %d", len(b), HeaderSize)
 	}
-	if len(b) > MaxBatch {
-		return Info{}, invalidf(ErrTooLarge, "%d bytes: at most %d", len(b), MaxBatch)
+	if len(b) > MaxLargeBatch {
+		return Info{}, invalidf(ErrTooLarge, "%d bytes: at most %d", len(b), MaxLargeBatch)
 	}
 	be := binary.BigEndian
 	if b[16] != 2 {

@@ -17,7 +17,7 @@ const transactionalBit, controlBit = 1 << 4, 1 << 5
 var ErrTransactional = invalidf(nil, "transactions are not supported")
 
 // Normalize is [Codec.ValidateAppend] for a batch from a Kafka client. It accepts the variations that
-// Kafka accepts, and returns a batch with the same records that passes Validate.
+// Kafka accepts, and returns a batch with the same records that passes Validate. It may have up to [MaxLargeBatch] bytes.
 //
 // It corrects the header of b in place: a producer without an id or an epoch becomes [NoProducer],
 // the latest time is computed, and attributes other than the compression are cleared. It returns
@@ -27,7 +27,7 @@ var ErrTransactional = invalidf(nil, "transactions are not supported")
 //
 // After an error, the contents of b are undefined.
 func (c *Codec) Normalize(b []byte, maxValue int) ([]byte, Info, error) {
-	if len(b) < HeaderSize || len(b) > MaxBatch || b[16] != 2 || int64(binary.BigEndian.Uint32(b[8:])) != int64(len(b)-12) {
+	if len(b) < HeaderSize || len(b) > MaxLargeBatch || b[16] != 2 || int64(binary.BigEndian.Uint32(b[8:])) != int64(len(b)-12) {
 		_, err := Parse(b)
 		return nil, Info{}, err
 	}
@@ -130,7 +130,7 @@ func (c *Codec) reencode(raw []byte, info *Info, maxValue int) ([]byte, error) {
 		return nil, invalidf(nil, "%d bytes after its last record", len(s.buf))
 	}
 	if info.Compression == None || info.Compression == Zstd {
-		return c.Seal(&b, info.Compression, info.Producer)
+		return c.SealLarge(&b, info.Compression, info.Producer)
 	}
 	return sealGzip(&b, info.Producer)
 }

@@ -34,7 +34,7 @@ func Unpack(block []byte) (list []Stored, sum uint32, err error) {
 			return nil, 0, invalidf(nil, "block has an entry that begins with %x: this build does not know it", block[:8])
 		}
 		n := le.Uint32(block[8:])
-		if n > MaxBatch || int(n) > len(block)-storedHeader {
+		if n > MaxLargeBatch || int(n) > len(block)-storedHeader {
 			return nil, 0, invalidf(nil, "stored batch claims %d bytes, %d are left of its block", n, len(block)-storedHeader)
 		}
 		end := storedHeader + int(n)

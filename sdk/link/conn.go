@@ -106,7 +106,10 @@ func (l listening) Read(p []byte) (int, error) {
 
 // Next waits for the next frame, whose payload [Conn.Read] gives then. What was not read of
 // the one before is skipped. After an error the connection is broken.
-func (c *Conn) Next() (Header, error) {
+func (c *Conn) Next() (Header, error) { return c.NextUpTo(MaxFrame) }
+
+// NextUpTo is [Conn.Next] with another limit than [MaxFrame], on which both sides have agreed.
+func (c *Conn) NextUpTo(limit uint32) (Header, error) {
 	for {
 		if _, err := c.in.Discard(c.left); err != nil {
 			return Header{}, err
@@ -116,8 +119,8 @@ func (c *Conn) Next() (Header, error) {
 			return Header{}, err
 		}
 		length := binary.LittleEndian.Uint32(b)
-		if length > MaxFrame {
-			return Header{}, c.Break(fmt.Errorf("%s announces a frame of %d bytes: at most %d", c.conn.RemoteAddr(), length, MaxFrame))
+		if length > limit {
+			return Header{}, c.Break(fmt.Errorf("%s announces a frame of %d bytes: at most %d", c.conn.RemoteAddr(), length, limit))
 		}
 		h := Header{Length: int(length), Channel: binary.LittleEndian.Uint64(b[4:]), Kind: Kind(b[12])}
 		_, _ = c.in.Discard(headerSize) // they are there

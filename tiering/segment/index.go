@@ -188,7 +188,7 @@ func (x *Index) validate() error {
 	}
 	prev := Block{LastLSN: x.FirstLSN - x.lsnStep(), NextOffset: x.FirstOffset, LastTime: x.FirstTime}
 	for i, k := range x.Blocks {
-		if k.Len == 0 || k.Len > maxBlock || k.Entries == 0 ||
+		if k.Len == 0 || k.Len > entry.HeaderSize+entry.MaxBatchPayload || k.Entries == 0 ||
 			k.FirstLSN < prev.LastLSN+x.lsnStep() || k.FirstLSN == 0 || k.LastLSN < k.FirstLSN || k.LastLSN >= x.NextLSN ||
 			k.FirstOffset < prev.NextOffset || k.NextOffset <= k.FirstOffset ||
 			k.FirstTime < prev.LastTime || k.LastTime < k.FirstTime {

@@ -18,6 +18,8 @@ const (
 	MaxSize = 8 << 20
 	// MaxBody bounds a frame's body.
 	MaxBody = MaxSize - HeaderSize
+	// MaxEntrySize replaces MaxSize for an [Entry] or a [Relocation]. A larger one than MaxSize is of format level 3.
+	MaxEntrySize = entry.MaxBatchPayload + Block
 )
 
 // Kind says what a frame's body is.
@@ -99,9 +101,12 @@ func Peek(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
 		return Header{}, meta.Errorf(meta.ErrCorrupt, "frame header has %d bytes: want %d", len(b), HeaderSize)
 	}
-	n := binary.LittleEndian.Uint32(b)
-	if n > MaxBody {
-		return Header{}, meta.Errorf(meta.ErrCorrupt, "frame claims a body of %d bytes: at most %d", n, MaxBody)
+	n, limit := binary.LittleEndian.Uint32(b), uint32(MaxBody)
+	if kind := Kind(b[4]); kind == Entry || kind == Relocation {
+		limit = MaxEntrySize - HeaderSize
+	}
+	if n > limit {
+		return Header{}, meta.Errorf(meta.ErrCorrupt, "frame claims a body of %d bytes: at most %d", n, limit)
 	}
 	h := Header{Length: int(n), Kind: Kind(b[4]), Shard: binary.LittleEndian.Uint64(b[8:]), CRC: binary.LittleEndian.Uint32(b[16:])}
 	if b[5]|b[6]|b[7] != 0 || h.Kind == 0 || h.Shard == 0 {

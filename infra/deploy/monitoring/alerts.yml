@@ -248,3 +248,9 @@ groups:
         annotations:
           summary: A namespace is held back by its {{ $labels.quota }} quota on {{ $labels.instance }}.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvenamespacethrottled
+      - alert: VarveTransactionOpen
+        expr: varve_transaction_oldest_seconds > 300
+        labels: {severity: warning}
+        annotations:
+          summary: A transaction that {{ $labels.instance }} coordinates has held back readers for 5 minutes.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvetransactionopen

@@ -688,6 +688,26 @@ tests:
       - alertname: VarveNamespaceThrottled
         eval_time: 20m
         exp_alerts: []
+  - name: VarveTransactionOpen fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_transaction_oldest_seconds{job="varve",instance="b1"}', values: 0+60x20}
+    alert_rule_test:
+      - alertname: VarveTransactionOpen
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: A transaction that b1 coordinates has held back readers for 5 minutes.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvetransactionopen
+  - name: VarveTransactionOpen does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_transaction_oldest_seconds{job="varve",instance="b1"}', values: 60x20}
+    alert_rule_test:
+      - alertname: VarveTransactionOpen
+        eval_time: 10m
+        exp_alerts: []
   - name: VarveCatalogTooSmall fires
     interval: 1m
     input_series:

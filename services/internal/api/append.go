@@ -64,6 +64,7 @@ type AppendRequest struct {
 	ExpectedOffset *meta.Offset // If set, the append fails unless this is the next offset.
 	FenceToken     *string      // If set, the append fails unless this is the shard's token.
 	Relaxed        bool         // See [broker.Append].
+	Transaction    string       // If set, Batch belongs to the transaction of this id.
 
 	// The following fields need catalog.FeatureHTTP and a quorum. They take effect if and only if
 	// the records are stored.
@@ -139,14 +140,14 @@ func (s Records) AppendFound(ctx context.Context, p access.Principal, st Stream,
 // appendOrForward appends for an authorized caller, here or on the shard's leader.
 func (s Records) appendOrForward(ctx context.Context, p access.Principal, t *target, r *AppendRequest) (AppendResult, error) {
 	var prepared preparedAppend
-	out, err := s.appendTo(ctx, t, r, &prepared)
+	out, err := s.appendTo(ctx, p, t, r, &prepared)
 	if err != nil && r.Stream.Incarnation == nil && deletedAndNotApplied(err) {
 		// The caller means whichever stream has the name, so look it up again, once.
 		s.broker.Streams().Forget(t.Name)
 		if *t, err = s.resolve(ctx, access.Append, t.Name, 0); err != nil {
 			return out, err
 		}
-		out, err = s.appendTo(ctx, t, r, &prepared)
+		out, err = s.appendTo(ctx, p, t, r, &prepared)
 	}
 	if err == nil {
 		if r.Close && out.Closed {
@@ -173,7 +174,7 @@ func deletedAndNotApplied(err error) bool {
 }
 
 // appendTo appends to a resolved stream. It fills in prepared before it calls the broker.
-func (s Records) appendTo(ctx context.Context, t *target, r *AppendRequest, prepared *preparedAppend) (AppendResult, error) {
+func (s Records) appendTo(ctx context.Context, p access.Principal, t *target, r *AppendRequest, prepared *preparedAppend) (AppendResult, error) {
 	level, err := r.Ack.level()
 	if err == nil && r.Relaxed { // A leader without the second feature would ignore the field.
 		const what = "an append through Produce"
@@ -205,6 +206,14 @@ func (s Records) appendTo(ctx context.Context, t *target, r *AppendRequest, prep
 	}
 
 	a := broker.Append{Batch: data, Note: note, Level: level, FenceToken: r.FenceToken, ExpectedOffset: r.ExpectedOffset, Relaxed: r.Relaxed}
+	if r.Transaction != "" {
+		if note != nil || r.Batch == nil {
+			return AppendResult{}, meta.Invalidf("an append in a transaction needs a batch, and can have no writer, stream sequence or close")
+		}
+		if err := s.enlist(ctx, p, id, &a, r.Transaction, false); err != nil {
+			return AppendResult{}, err
+		}
+	}
 	if level == replica.None {
 		result, err := s.appendUnacknowledged(ctx, id, a)
 		return appendResult(id, level, result), err

@@ -75,10 +75,15 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 	rules["Streams.CreateConfigured"], rules["Streams.Reconfigure"] = rules["Streams.Create"], rules["Streams.Update"]
 	rules["Streams.Defaults"] = rules["Namespaces.Get"]
 	rules["Streams.Lookup"], rules["Records.CheckLineage"] = rules["Records.Read"], rules["Records.Append"]
-	for _, name := range strings.Fields("Locate Beat Join Sync Heartbeat Leave Commit Positions DeletePositions Describe List Delete") {
+	for _, name := range strings.Fields("Locate Beat Join Sync Heartbeat Leave Commit CommitIn Positions DeletePositions Describe List Delete") {
 		rules["Classic."+name] = access.Action{Verb: access.Describe, Namespace: "a"} // Each stream is authorized next.
 	}
 	rules["Classic.CallShard"] = access.Action{Verb: access.Peer}
+	for _, name := range strings.Fields("Locate Init Join End List Describe") {
+		rules["Transactions."+name] = rules["Namespaces.Get"]
+	}
+	rules["Transactions.Abort"], rules["Transactions.Producers"] = rules["Namespaces.Update"], rules["Records.Read"]
+	rules["Transactions.CallPeer"] = access.Action{Verb: access.Peer}
 	rules["Queues.CallShard"] = access.Action{Verb: access.Peer}
 	d, caller := new(denier), access.Bearer("token")
 	service := reflect.ValueOf(serviceWithOnly(t, d)).Elem()
@@ -99,6 +104,9 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 			for k := len(args); k < method.Type().NumIn(); k++ {
 				arg := reflect.New(method.Type().In(k)).Elem()
 				setNames(arg, strings.TrimSuffix(want.Namespace+"/"+want.Stream, "/"))
+				if name == "Transactions.Describe" {
+					arg.SetString("a/id")
+				}
 				args = append(args, arg)
 			}
 			*d = denier{}
@@ -128,6 +136,10 @@ func setNames(v reflect.Value, name string) {
 		v.FieldByName("Group").SetString(name + "/g")
 	case v.Type() == reflect.TypeFor[api.Stream]():
 		v.FieldByName("Name").Set(reflect.ValueOf(meta.StreamName{Namespace: "a", Name: "b"}))
+	case v.Type() == reflect.TypeFor[api.AbortRequest]():
+		v.FieldByName("ID").SetString(name + "/id")
+	case v.Type() == reflect.TypeFor[api.TransactionProducer]():
+		v.FieldByName("Name").SetString(name + "/id")
 	case !v.CanSet():
 	case v.Type() == reflect.TypeFor[access.Verb]():
 		v.SetString(string(access.Read))

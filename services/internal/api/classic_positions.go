@@ -20,7 +20,8 @@ type ClassicPosition struct {
 	StoredPosition
 	Err error
 
-	id meta.ShardID
+	id    meta.ShardID
+	begin *Marker
 }
 
 // isGone reports whether an error says that a stream or a shard does not exist.
@@ -89,7 +90,7 @@ func (s Classic) callAll(ctx context.Context, name GroupName, t Ticket, position
 	}
 	_, _ = inParallel(len(calls), func(i int) (struct{}, error) { // No call returns an error.
 		at := calls[i]
-		stored, err := s.callLeader(ctx, GroupShardCall{Shard: at.id, Group: name.Group, Ticket: t, Position: at.StoredPosition})
+		stored, err := s.callLeader(ctx, GroupShardCall{Shard: at.id, Group: name.Group, Ticket: t, Position: at.StoredPosition, Begin: at.begin})
 		if at.Err = err; t.Sequence == 0 {
 			at.StoredPosition = stored
 		}
@@ -106,6 +107,11 @@ func (s Classic) callAll(ctx context.Context, name GroupName, t Ticket, position
 // ones, or beyond the tail. Of two commits that the coordinator has allowed, the earlier one never
 // replaces the later. If the result is an error, it applies to the positions that have none.
 func (s Classic) Commit(ctx context.Context, p access.Principal, caller ClassicCaller, positions []ClassicPosition) error {
+	return s.CommitIn(ctx, p, caller, positions, nil)
+}
+
+// CommitIn is [Classic.Commit] as a part of a transaction, unless join is nil. The operation sets its shards.
+func (s Classic) CommitIn(ctx context.Context, p access.Principal, caller ClassicCaller, positions []ClassicPosition, join *JoinTransactionRequest) error {
 	if err := s.authorizeClassic(ctx, p, caller.Group); err != nil {
 		return err
 	}
@@ -126,9 +132,9 @@ func (s Classic) Commit(ctx context.Context, p access.Principal, caller ClassicC
 		return err
 	}
 	// The cache may have a stream that was deleted, and its name may be in use again.
-	err := s.commit(ctx, p, caller, positions, false)
+	err := s.commit(ctx, p, caller, positions, join, false)
 	if errors.Is(err, meta.ErrDeleted) {
-		err = s.commit(ctx, p, caller, positions, true)
+		err = s.commit(ctx, p, caller, positions, join, true)
 	}
 	var places []int
 	var again []ClassicPosition
@@ -138,7 +144,7 @@ func (s Classic) Commit(ctx context.Context, p access.Principal, caller ClassicC
 			places, again = append(places, i), append(again, at)
 		}
 	}
-	if err == nil && len(again) > 0 && s.commit(ctx, p, caller, again, true) == nil {
+	if err == nil && len(again) > 0 && s.commit(ctx, p, caller, again, join, true) == nil {
 		for i, place := range places {
 			positions[place] = again[i]
 		}
@@ -146,21 +152,44 @@ func (s Classic) Commit(ctx context.Context, p access.Principal, caller ClassicC
 	return err
 }
 
-func (s Classic) commit(ctx context.Context, p access.Principal, caller ClassicCaller, positions []ClassicPosition, fresh bool) error {
+func (s Classic) commit(ctx context.Context, p access.Principal, caller ClassicCaller, positions []ClassicPosition, join *JoinTransactionRequest, fresh bool) error {
 	streams := s.resolvePositions(ctx, p, caller.Group, positions, fresh)
 	if len(streams) == 0 {
 		return nil
 	}
-	r := group.ClassicCommit{ClassicCaller: caller, Streams: streams}
+	r := group.ClassicCommit{ClassicCaller: caller, Streams: streams, Transactional: join != nil}
 	for i := range positions {
 		if at := &positions[i]; at.Err == nil {
 			r.Shards = append(r.Shards, group.Grant{Stream: at.Stream, Shard: at.Shard})
 		}
 	}
 	t, err := withGroupSpace(ctx, s, caller.Group, func() (Ticket, error) { return s.coordinator.CommitClassic(ctx, r) })
-	if err == nil {
-		s.callAll(ctx, caller.Group, t, positions)
-		s.evictFor(ctx, caller.Group, t, positions)
+	if err == nil && join != nil {
+		err = s.joinPositions(ctx, p, *join, positions)
+	}
+	if err != nil {
+		return err
+	}
+	s.callAll(ctx, caller.Group, t, positions)
+	s.evictFor(ctx, caller.Group, t, positions)
+	if join != nil { // Under another coordinator, the next owner may have read the old position before this one was stored.
+		_, err = s.coordinator.CommitClassic(ctx, r)
+	}
+	return err
+}
+
+func (s Classic) joinPositions(ctx context.Context, p access.Principal, join JoinTransactionRequest, positions []ClassicPosition) error {
+	for _, at := range positions {
+		if at.Err == nil {
+			join.Shards = append(join.Shards, TransactionShard{ShardRef: refOf(at.id), Consumes: true})
+		}
+	}
+	begin, err := s.joinFor(ctx, p, join)
+	for i := range positions {
+		positions[i].begin = begin
+	}
+	if isGone(err) {
+		return meta.Errorf(meta.ErrDeleted, "%v", err)
 	}
 	return err
 }
@@ -208,7 +237,7 @@ func (s Classic) Positions(ctx context.Context, p access.Principal, name GroupNa
 		}
 	}
 	if all {
-		positions = slices.DeleteFunc(positions, func(at ClassicPosition) bool { return at.Offset == nil })
+		positions = slices.DeleteFunc(positions, func(at ClassicPosition) bool { return at.Offset == nil && !at.Pending })
 	}
 	return positions, nil
 }

@@ -19,6 +19,7 @@ type StoredPosition struct {
 	Offset      *meta.Offset // It may be beyond the tail. Nil means no position.
 	Metadata    string
 	LeaderEpoch uint32
+	Pending     bool // An open transaction has another position for the group.
 }
 
 // GroupShardCall reads a group's position in a shard or, if it has a ticket, replaces it.
@@ -27,6 +28,7 @@ type GroupShardCall struct {
 	Group    string
 	Ticket   Ticket
 	Position StoredPosition
+	Begin    *Marker // Unless it is nil, the change belongs to this transaction.
 }
 
 // CallShard runs a coordinator's call on the shard's leader. Only brokers may make it, because a
@@ -47,7 +49,7 @@ func (s Classic) callLocal(ctx context.Context, c GroupShardCall) (out StoredPos
 	if t := c.Ticket; t.Sequence == 0 {
 		stored, err = s.broker.Positions(ctx, c.Shard, c.Group)
 	} else {
-		commit := broker.Commit{Group: c.Group, Stamp: t.Stamp, Sequence: t.Sequence, Since: t.Since, Forget: true}
+		commit := broker.Commit{Group: c.Group, Stamp: t.Stamp, Sequence: t.Sequence, Since: t.Since, Forget: true, Begin: c.Begin}
 		if p := c.Position; p.Offset != nil {
 			commit.Forget, commit.Offset, commit.Metadata, commit.LeaderEpoch = false, *p.Offset, p.Metadata, p.LeaderEpoch
 			err = s.extendQueue(ctx, c.Shard, c.Group)
@@ -60,6 +62,8 @@ func (s Classic) callLocal(ctx context.Context, c GroupShardCall) (out StoredPos
 		g := &stored.Groups[0]
 		out = StoredPosition{Offset: new(g.Committed()), Metadata: g.Metadata, LeaderEpoch: g.LeaderEpoch}
 	}
+	pending, _ := stored.Transactions.Pending(c.Group)
+	out.Pending = pending != nil
 	return out, nameDeleted(c.Shard.Stream, c.Shard.Incarnation, err)
 }
 
@@ -67,7 +71,7 @@ func (s Classic) callLocal(ctx context.Context, c GroupShardCall) (out StoredPos
 // leader. A repeated change is safe, because it has the same ticket.
 func (s Classic) callLeader(ctx context.Context, c GroupShardCall) (StoredPosition, error) {
 	// The request was charged once, and must not be refunded because one of its shards is elsewhere.
-	ctx, cancel := context.WithTimeout(context.WithValue(withForwarding(ctx), callKey{}, nil), groupShardTimeout)
+	ctx, cancel := context.WithTimeout(uncharged(ctx), groupShardTimeout)
 	defer cancel()
 	policy := RetryPolicy{Effect: Idempotent, Patience: groupShardTimeout, Retries: s.retries.group}
 	if c.Ticket.Sequence == 0 {

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -40,15 +42,18 @@ type ConsumerForwarder interface {
 	CallGroupShard(context.Context, GroupShardCall) (StoredPosition, error)
 }
 
-// RunGroups expires the members of the groups that this broker coordinates, until ctx ends.
+// RunGroups runs the coordinators of groups and of transactions until ctx ends.
 func (s *Service) RunGroups(ctx context.Context) error {
+	var transactions sync.WaitGroup
+	defer transactions.Wait()
+	transactions.Go(func() { s.core.transactions.Run(ctx) })
 	s.core.coordinator.Run(ctx)
 	return nil
 }
 
-// GroupMetrics returns the metrics of consumer groups, for the caller to register.
+// GroupMetrics returns the metrics of consumer groups and transactions, for the caller to register.
 func (s *Service) GroupMetrics() []prometheus.Collector {
-	return append(s.core.coordinator.Metrics(), newLagMetric(s.core))
+	return append(slices.Concat(s.core.coordinator.Metrics(), s.core.transactions.Metrics()), newLagMetric(s.core), &s.core.held)
 }
 
 // Stamp orders the commits of a shard's successive owners.

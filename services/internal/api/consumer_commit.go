@@ -43,14 +43,15 @@ type Progress struct {
 }
 
 func progressOf(id meta.ShardID, stored broker.Positions) Progress {
+	visible := stored.With(stored.Transactions).Visible()
 	out := Progress{
 		Stream: id.Stream.String(), Incarnation: id.Incarnation, Shard: id.Shard, Lineage: stored.Lineage,
-		Start: stored.Start, Tail: stored.Tail, Lag: uint64(stored.Tail - stored.Start),
+		Start: stored.Start, Tail: stored.Tail, Lag: uint64(visible - stored.Start),
 	}
 	if len(stored.Groups) > 0 {
 		g := &stored.Groups[0]
 		out.Offset, out.CommitTime, out.Metadata, out.LeaderEpoch = &g.Offset, g.Time, g.Metadata, g.LeaderEpoch
-		out.Lag, out.Queue = g.Unfinished(stored.Start, stored.Tail), g.Queue != nil
+		out.Lag, out.Queue = g.Unfinished(stored.Start, visible), g.Queue != nil
 	}
 	return out
 }
@@ -104,6 +105,7 @@ type MemberCommitRequest struct {
 	Stream        StreamRef
 	Rewind        bool // Allow positions to move backwards. Otherwise such a commit changes nothing.
 	Commits       []MemberCommit
+	Transaction   *TransactionProducer // Unless it is nil, the positions take effect with its commit.
 }
 
 // MemberCommit is a member's position in one shard.
@@ -151,7 +153,7 @@ func (s Consumers) Commit(ctx context.Context, p access.Principal, r MemberCommi
 		return nil, err
 	}
 	out, err = inParallel(len(r.Commits), func(i int) (Progress, error) {
-		progress, err := s.commitStamped(ctx, &t, name, r.Rewind, r.Commits[i], stamps[i], checked)
+		progress, err := s.commitStamped(ctx, p, &t, name, &r, r.Commits[i], stamps[i], checked)
 		for n := 0; n < maxRechecks && errors.Is(err, broker.ErrCheckAgain); n++ {
 			one, checked := check, s.broker.BeginCheck()
 			one.Grants = check.Grants[i : i+1]
@@ -159,7 +161,7 @@ func (s Consumers) Commit(ctx context.Context, p access.Principal, r MemberCommi
 			if refused != nil {
 				return Progress{}, refused
 			}
-			progress, err = s.commitStamped(ctx, &t, name, r.Rewind, r.Commits[i], stamp, checked)
+			progress, err = s.commitStamped(ctx, p, &t, name, &r, r.Commits[i], stamp, checked)
 		}
 		// The leader gets its own stamp, so that no request ever carries one.
 		return orForward(ctx, s.core, p, progress, err, func(leader Forwarder) (Progress, error) {
@@ -174,16 +176,22 @@ func (s Consumers) Commit(ctx context.Context, p access.Principal, r MemberCommi
 	return out, err
 }
 
-func (s Consumers) commitStamped(ctx context.Context, t *target, name group.Name, rewind bool, c MemberCommit, stamp Stamp, checked uint64) (Progress, error) {
+func (s Consumers) commitStamped(
+	ctx context.Context, p access.Principal, t *target, name group.Name, r *MemberCommitRequest, c MemberCommit, stamp Stamp, checked uint64,
+) (Progress, error) {
 	id := t.Shard(c.Shard)
 	commit := broker.Commit{Group: name.Group, Stamp: stamp, Keep: true}
 	if c.Offset != nil {
 		commit = broker.Commit{
-			Group: name.Group, Stamp: stamp, Offset: *c.Offset, Rewind: rewind, Lineage: c.Lineage, Metadata: c.Metadata, LeaderEpoch: c.LeaderEpoch,
+			Group: name.Group, Stamp: stamp, Offset: *c.Offset, Rewind: r.Rewind, Lineage: c.Lineage, Metadata: c.Metadata, LeaderEpoch: c.LeaderEpoch,
 		}
 	}
 	commit.Checked = checked
-	if err := s.extendQueue(ctx, id, name.Group); err != nil {
+	err := s.extendQueue(ctx, id, name.Group)
+	if err == nil && r.Transaction != nil { // The next owner's first commit either refuses this one or waits for it.
+		commit.Begin, err = s.joinAsLeader(ctx, p, id, JoinTransactionRequest{Producer: *r.Transaction}, false)
+	}
+	if err != nil {
 		return Progress{}, s.explainCommand(t, err)
 	}
 	stored, err := s.broker.Commit(ctx, id, commit)
@@ -285,9 +293,9 @@ func (s Consumers) progress(ctx context.Context, p access.Principal, name group.
 	id := t.Shard(shard)
 	stored, err := s.broker.Positions(ctx, id, name.Group)
 	progress := progressOf(id, stored)
-	if t.Config.Compact && progress.Lag > 0 && len(stored.Groups) > 0 {
+	if t.Config.EverCompacted() && progress.Lag > 0 && len(stored.Groups) > 0 {
 		gap := s.broker.Reads().TrailingGap(ctx, id) // No record lets a consumer commit these offsets.
-		progress.Lag -= stored.Groups[0].Unfinished(max(stored.Start, gap.First), min(stored.Tail, gap.Next))
+		progress.Lag -= stored.Groups[0].Unfinished(max(stored.Start, gap.First), min(stored.With(stored.Transactions).Visible(), gap.Next))
 	}
 	if progress.Queue {
 		progress.Lag += s.internalCounts(ctx, id, name.Group).redriven

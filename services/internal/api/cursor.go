@@ -25,6 +25,7 @@ type cursor struct {
 	gaps      bool         // A page may span gaps.
 	pageSize  int64        // The size of the next page, if that is above pageBytes.
 
+	allowGaps   bool
 	ignoreClose bool // See [ReadRequest.IgnoreClose].
 }
 
@@ -46,9 +47,9 @@ func (s Records) openCursorOnce(ctx context.Context, p access.Principal, r *Read
 	if err != nil {
 		return nil, err
 	}
-	c := &cursor{core: s.core, codec: s.codec, target: t, id: id, selection: newSelection(r), clamp: r.Clamp, gaps: r.AllowGaps && t.Config.Compact}
-	c.ignoreClose = r.IgnoreClose
-	c.reader = s.openNear(ctx, id, r.Zone)
+	c := &cursor{core: s.core, codec: s.codec, target: t, id: id, selection: newSelection(r), clamp: r.Clamp, gaps: r.AllowGaps && t.Config.EverCompacted()}
+	c.ignoreClose, c.allowGaps = r.IgnoreClose, r.AllowGaps
+	c.reader = s.openNear(ctx, id, r)
 	switch origin := r.Start.Origin; {
 	case c.reader != nil:
 	case origin == FromOffset:
@@ -93,11 +94,15 @@ func (c *cursor) seek(ctx context.Context, r *ReadRequest) error {
 		*from = max(*from, ends.Start)
 		return err
 	case BeforeTail:
-		if c.target.Config.Compact {
-			*from, err = c.reader.FindLast(ctx, r.Start.Count)
+		count, err := c.reader.SpanOfLast(ctx, min(meta.Offset(r.Start.Count), meta.MaxOffset))
+		if err != nil {
 			return err
 		}
-		*from = ends.Tail - min(meta.Offset(r.Start.Count), ends.Tail-ends.Start)
+		if c.target.Config.EverCompacted() {
+			*from, err = c.reader.FindLast(ctx, uint64(count))
+			return err
+		}
+		*from = ends.Tail - min(count, ends.Tail-ends.Start)
 	case FromStart:
 		*from = ends.Start
 	case FromTail:
@@ -176,7 +181,7 @@ func (c *cursor) newPage(e broker.Ends) *Page {
 		Offset: c.selection.from, Next: c.selection.from, Start: e.Start, Gaps: c.gaps,
 	}
 	if !e.Open {
-		page.Tail, page.TailKnown, page.Closed = e.Tail, true, e.Closed
+		page.Tail, page.TailKnown, page.Closed, page.Hidden, page.Unstable = e.Tail, true, e.Closed, e.Hidden, e.Unstable
 	}
 	return page
 }
@@ -209,6 +214,7 @@ func (c *cursor) next(ctx context.Context) (page *Page, done bool, err error) {
 		return nil, false, err
 	}
 	c.relative = false
+	c.gaps = c.gaps || c.allowGaps && len(stored.Aborted) > 0
 	page = c.newPage(stored.Ends)
 	done, err = sel.take(c.codec, stored.Entries, page)
 	if n := len(stored.Entries); err == nil && (n == 0 || sel.from == reader.NextOffset(stored.Entries[n-1])) {

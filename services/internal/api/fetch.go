@@ -27,6 +27,8 @@ type FetchRequest struct {
 	Namespace string
 	Zone      string       // The client's zone, in which a follower may serve it.
 	Shards    []FetchShard // Earlier shards are served first.
+	// Uncommitted also returns open and aborted records.
+	Uncommitted bool
 	// The fetch returns when it has MinBytes, when a limit is reached, when a shard fails, or after Wait.
 	MinBytes int
 	Wait     time.Duration
@@ -79,6 +81,8 @@ type FetchedShard struct {
 	// GapEnd is set if there are no batches because compaction has removed all records from the
 	// requested offset up to this one.
 	GapEnd meta.Offset
+	// Aborted says that the gap has aborted records.
+	Aborted bool
 	// Preferred is set if there are no batches because the client should read from this broker: a
 	// follower in its zone, or with Err the leader.
 	Preferred meta.BrokerID
@@ -317,14 +321,17 @@ func (c *fetch) serve(i int) {
 	slot := &c.slots[i]
 	s := slot.shard
 	slot.due = false
-	if p := s.page; p != nil && (p.id != s.reader.ID() || p.from != slot.next || p.err == nil && p.Lineage != head.Lineage) {
+	s.reader.ShowUncommitted(c.request.Uncommitted)
+	end := c.end(head)
+	if p := s.page; p != nil && (p.id != s.reader.ID() || p.from != slot.next || p.uncommitted != c.request.Uncommitted ||
+		p.err == nil && p.Lineage != head.Lineage) {
 		c.dropPage(s)
 	}
-	if slot.next >= head.Tail {
+	if slot.next >= end {
 		c.dropPage(s)
 		s.reader.CloseArchive()
 	}
-	for !c.full && !slot.done && slot.next < head.Tail {
+	for !c.full && !slot.done && slot.next < end {
 		if s.page != nil {
 			c.deliverPage(i, head)
 			continue
@@ -334,6 +341,9 @@ func (c *fetch) serve(i int) {
 		case len(page.Entries) > 0:
 			c.deliver(i, head, page.Entries, s.reader.HoldLocal)
 			s.reader.Release()
+		case page.Next > slot.next:
+			c.skipGap(i, head, &page)
+			s.reader.Release()
 		case len(c.results[i].Batches) > 0: // The rest is in the bucket, and the next fetch asks for it.
 			slot.done, c.urgent = true, true
 		default:
@@ -341,6 +351,14 @@ func (c *fetch) serve(i int) {
 			return
 		}
 	}
+}
+
+// end returns the offset below which the fetch may read a shard.
+func (c *fetch) end(head reader.Head) meta.Offset {
+	if c.request.Uncommitted {
+		return head.Tail
+	}
+	return head.Stable()
 }
 
 // await asks for a job for which the fetch waits a little, even if it could be answered.
@@ -365,6 +383,7 @@ func (c *fetch) startJobs() {
 			c.full = c.starved
 			return
 		}
+		s.page.uncommitted = c.request.Uncommitted
 		c.start(c.reading.next(), c.read)
 	}
 }
@@ -410,7 +429,7 @@ func (c *fetch) conclude(revoked error) {
 		switch {
 		case revoked != nil:
 			*result = FetchedShard{Err: revoked}
-		case result.Err != nil, len(result.Batches) > 0:
+		case result.Err != nil, len(result.Batches) > 0, result.GapEnd > 0:
 		case slot.shard.headKnown:
 			result.Head = slot.shard.head
 		default:

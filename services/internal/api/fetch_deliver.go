@@ -62,10 +62,32 @@ func (c *fetch) deliverPage(i int, head reader.Head) {
 	if page.from = slot.next; len(page.Entries) > 0 {
 		return
 	}
+	c.skipGap(i, head, &page.Page)
 	c.dropPage(s)
-	if slot.next = page.Next; len(c.results[i].Batches) == 0 && slot.next >= head.Tail {
-		c.results[i].GapEnd, slot.done, c.urgent = slot.next, true, true
+}
+
+// skipGap moves a shard to the end of a page that has no more entries. A client that gets no batch is told how
+// far that was, so that it crosses a long run of aborted records in steps.
+func (c *fetch) skipGap(i int, head reader.Head, page *reader.Page) {
+	slot, result, aborted := &c.slots[i], &c.results[i], len(page.Aborted) > 0
+	slot.next = page.Next
+	if len(result.Batches) == 0 && (aborted || slot.next >= c.end(head)) {
+		result.Head, result.GapEnd, result.Aborted = c.covering(head, slot.next), slot.next, aborted
 	}
+	if aborted || result.GapEnd > 0 {
+		slot.done, c.urgent = true, true
+	}
+}
+
+// covering returns a head that includes what was read, because the read may have seen a later one.
+func (c *fetch) covering(head reader.Head, next meta.Offset) reader.Head {
+	stable := head.Stable()
+	if !c.request.Uncommitted || head.Unstable == 0 {
+		stable = max(stable, next)
+	}
+	head.Tail = max(head.Tail, next)
+	head.Unstable = head.Tail - stable
+	return head
 }
 
 // space returns how many more bytes a shard may get. It is at least 1, so that a read finds a batch.
@@ -97,8 +119,7 @@ func (c *fetch) deliver(i int, head reader.Head, entries []entry.Entry, hold hol
 		slot.next = reader.NextOffset(entries[n-1])
 		c.add(i, entries[:n], size, head.Lineage, hold)
 	}
-	head.Tail = max(head.Tail, slot.next) // The read may have seen a later tail.
-	result.Head = head
+	result.Head = c.covering(head, slot.next)
 	c.size, slot.size = c.size+size, slot.size+size
 	c.full = c.full || c.size > 0 && c.size >= c.maxBytes
 	if n < len(entries) || n > 0 && slot.size >= c.request.Shards[i].MaxBytes {

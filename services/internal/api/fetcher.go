@@ -96,10 +96,11 @@ type fetchedShard struct {
 
 // fetchedPage is a job's read of a page, and then its result.
 type fetchedPage struct {
-	id       meta.ShardID
-	from     meta.Offset
-	maxBytes int
-	charged  int64
+	id          meta.ShardID
+	from        meta.Offset
+	maxBytes    int
+	charged     int64
+	uncommitted bool
 	reader.Page
 	err error
 }
@@ -346,5 +347,6 @@ func (f *Fetcher) read(ctx context.Context, s *fetchedShard) {
 	}
 	p := s.page
 	p.id = s.reader.ID()
+	s.reader.ShowUncommitted(p.uncommitted)
 	p.Page, p.err = s.reader.Read(ctx, p.from, p.maxBytes)
 }

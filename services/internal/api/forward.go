@@ -37,6 +37,7 @@ type Hop struct {
 // a [*Failure] otherwise.
 type Forwarder interface {
 	ConsumerForwarder
+	TransactionForwarder
 	// Append is given an encoded batch and a shard, never plain records.
 	Append(context.Context, AppendRequest) (AppendResult, error)
 	Read(context.Context, ReadRequest) (*Page, error)

@@ -7,6 +7,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/participant"
 )
 
 // Groups holds the operations on the positions of consumer groups.
@@ -174,6 +175,9 @@ func (s Groups) listPositions(ctx context.Context, p access.Principal, r Positio
 	if err != nil {
 		return nil, t.explain(err)
 	}
+	if pending, _ := stored.Transactions.Pending(group); pending != nil {
+		return nil, fmt.Errorf("group %s: %w", group, participant.ErrPending)
+	}
 	positions := positionsOf(id, stored)
 	bounded, cancel := context.WithTimeout(ctx, internalWait)
 	defer cancel()
@@ -194,7 +198,7 @@ func positionsOf(id meta.ShardID, stored broker.Positions) []Position {
 			BeyondTail: g.Committed() > g.Offset,
 		}
 		if g.Queue != nil {
-			out[i].Backlog = new(g.Unfinished(stored.Start, stored.Tail))
+			out[i].Backlog = new(g.Unfinished(stored.Start, stored.With(stored.Transactions).Visible()))
 		}
 	}
 	return out

@@ -57,6 +57,8 @@ type OffsetRequest struct {
 	Of   meta.LeaderEpoch // See OffsetEpochEnd.
 	// Believed is the leader epoch that the client knows, or [meta.NoLeaderEpoch].
 	Believed meta.LeaderEpoch
+	// Committed takes the stable offset for the tail, and finds no record from there on.
+	Committed bool
 }
 
 // FoundOffset is the result of a look-up.
@@ -81,6 +83,11 @@ func (s Records) FindOffset(ctx context.Context, p access.Principal, r OffsetReq
 		return out, err
 	}
 	defer shard.Close()
+	shard.ShowUncommitted(true)
+	tail := head.Tail
+	if r.Committed {
+		tail = head.Stable()
+	}
 	out.Epoch = head.LeaderEpoch()
 	if err := checkLeaderEpoch(r.Believed, out.Epoch); err != nil {
 		return out, err
@@ -88,7 +95,7 @@ func (s Records) FindOffset(ctx context.Context, p access.Principal, r OffsetReq
 	var record *reader.Created
 	switch r.Kind {
 	case OffsetTail:
-		out.Offset, out.Found = head.Tail, true
+		out.Offset, out.Found = tail, true
 	case OffsetStart:
 		out.Offset, err = shard.Start(ctx)
 		out.Found = true
@@ -101,7 +108,7 @@ func (s Records) FindOffset(ctx context.Context, p access.Principal, r OffsetReq
 	default:
 		err = meta.Invalidf("offset kind %d is not known", r.Kind)
 	}
-	if record != nil {
+	if record != nil && (!r.Committed || record.Offset < tail) {
 		out.Found, out.Offset, out.Time = true, record.Offset, record.Time
 	}
 	return out, err

@@ -17,15 +17,25 @@ type Page struct {
 
 	Offset meta.Offset // Where this page was read from.
 	Next   meta.Offset // Where the next page starts.
-	Gaps   bool        // Compaction may have removed records before or between those of the page.
+	Gaps   bool        // Records may be compacted or aborted before or between those of the page.
 
 	Start, Tail meta.Offset
-	TailKnown   bool // False if only the archive was read. Tail is not set then.
-	Closed      bool // The shard is closed, and Tail is final.
+	TailKnown   bool        // False if only the archive was read. Tail is not set then.
+	Hidden      meta.Offset // So many offsets before Tail hold only open or aborted records.
+	Unstable    meta.Offset // So many cannot be read until a transaction ends.
+	Closed      bool        // The shard is closed, and Tail is final.
 
 	Batches []StoredBatch // Set if the request asked for batches. The first may begin below Offset.
 	Records []Record      // Set otherwise.
 }
+
+// CaughtUp reports whether no record follows the page, except open and aborted ones.
+func (p *Page) CaughtUp() bool { return p.TailKnown && p.Next+p.Hidden >= p.Tail }
+
+func (p *Page) hasRecords() bool { return len(p.Batches)+len(p.Records) > 0 }
+
+// heldBack reports whether a read that is not at a limit has found nothing although committed records follow.
+func (p *Page) heldBack() bool { return p.TailKnown && p.Next == p.Offset && !p.CaughtUp() }
 
 // Final reports whether the page reaches the end of a closed shard.
 func (p *Page) Final() bool { return p.Closed && p.Next >= p.Tail }
@@ -57,10 +67,11 @@ type selection struct {
 	bytes   int64
 	until   meta.Micros // Zero if there is no time limit.
 	batches bool
+	large   bool // See [ReadRequest.LargeBatches].
 }
 
 func newSelection(r *ReadRequest) selection {
-	sel := selection{records: unlimited, bytes: unlimited, batches: r.Batches}
+	sel := selection{records: unlimited, bytes: unlimited, batches: r.Batches, large: r.LargeBatches}
 	if r.MaxRecords != nil {
 		sel.records = int64(min(*r.MaxRecords, uint64(meta.MaxOffset)))
 	}
@@ -88,6 +99,13 @@ func (sel *selection) take(codec *batchCodec, entries []entry.Entry, page *Page)
 		info, err := batch.Parse(e.Payload)
 		if err != nil {
 			return false, corruptBatch(e, err)
+		}
+		if sel.batches && !sel.large && info.Size > batch.MaxBatch {
+			if i > 0 {
+				break
+			}
+			return false, meta.Invalidf("the batch at offset %d has %d bytes, and this client reads at most %d: upgrade the client",
+				e.Offset, info.Size, batch.MaxBatch)
 		}
 		end := e.Offset + meta.Offset(info.Count)
 		next := end

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/reader"
 	"github.com/varve-io/varve/services/internal/ttlcache"
 )
 
@@ -83,7 +84,7 @@ func (h *queueHost) Forget(ctx context.Context, id meta.ShardID, group string) e
 }
 
 func (h *queueHost) Archive(ctx context.Context, id meta.ShardID) error {
-	return h.broker.ArchiveLetters(ctx, id)
+	return h.broker.Archive(ctx, id)
 }
 
 func (h *queueHost) Trim(ctx context.Context, id meta.ShardID, before meta.Offset) error {
@@ -95,27 +96,29 @@ func (h *queueHost) Trim(ctx context.Context, id meta.ShardID, before meta.Offse
 	return err
 }
 
-func (h *queueHost) Read(ctx context.Context, id meta.ShardID, from meta.Offset, maxBytes int) (records []queue.Record, next meta.Offset, err error) {
+func (h *queueHost) Read(ctx context.Context, id meta.ShardID, from meta.Offset, maxBytes int) (out queue.Records, _ error) {
 	cursor, err := h.broker.Reads().Open(ctx, id)
 	if err != nil {
-		return nil, 0, err
+		return out, err
 	}
 	defer cursor.Close()
 	page, err := cursor.Read(ctx, from, maxBytes)
 	if err != nil {
-		return nil, 0, err
+		return out, err
 	}
+	out.SkipAborted = (&reader.Page{Aborted: page.Aborted}).SkipAborted
 	// Compressed batches may hold far more than maxBytes, so decoding has a limit of its own.
 	space := max(4*maxBytes, 256<<10)
 	for i := range page.Entries {
 		e := &page.Entries[i]
-		if next, err = h.decode(id, e, from, &space, &records); err != nil && next <= from {
-			return nil, 0, corruptBatch(e, err)
+		if out.Next, err = h.decode(id, e, from, &space, &out.List); err != nil && out.Next <= from {
+			return out, corruptBatch(e, err)
 		} else if err != nil || space <= 0 { // The records before an error can still be delivered.
-			return records, next, nil
+			return out, nil
 		}
 	}
-	return records, page.Next, nil
+	out.Next = page.Next
+	return out, nil
 }
 
 // decode appends the records of a batch from an offset on while there is space. It returns the
@@ -241,18 +244,26 @@ func (h *queueHost) DeadLetters(ctx context.Context, q queue.Ref, create bool) (
 	if !create || !errors.Is(err, meta.ErrNotFound) {
 		return st.Shard(0), err
 	}
-	row, _, err := h.catalog.Create(ctx, catalog.CreateStream{Name: name, Shards: queue.InternalShards, Owner: q.Stream.Namespace})
+	id, err := h.createAttached(ctx, q.Stream, q.Incarnation, q.Group, catalog.CreateStream{Shards: queue.InternalShards, Owner: q.Stream.Namespace})
 	h.quotas.Tenant(q.Stream.Namespace).Refused(err)
+	return id, err
+}
+
+// createAttached returns the first shard of the internal stream of a group, which it creates if necessary.
+func (c *core) createAttached(ctx context.Context, source meta.StreamName, incarnation meta.Incarnation, group string, r catalog.CreateStream) (meta.ShardID, error) {
+	r.Name = meta.DeadLetterStream(source, incarnation, group)
+	row, _, err := c.catalog.Create(ctx, r)
 	if errors.Is(err, meta.ErrExists) {
-		row, err = h.catalog.Stream(ctx, name)
+		row, err = c.catalog.Stream(ctx, r.Name)
 	}
 	if err != nil {
 		return meta.ShardID{}, err
 	}
 	// A delete of the source that came first has not seen the new stream.
-	source, err := h.catalog.Stream(ctx, q.Stream)
-	if errors.Is(err, meta.ErrNotFound) || err == nil && source.Incarnation != q.Incarnation {
-		err = errors.Join(meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", q.Stream, q.Incarnation), h.DeleteDeadLetters(context.WithoutCancel(ctx), q))
+	now, err := c.catalog.Stream(ctx, source)
+	if errors.Is(err, meta.ErrNotFound) || err == nil && now.Incarnation != incarnation {
+		err = errors.Join(meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted", source, incarnation),
+			c.deleteDeadLetters(context.WithoutCancel(ctx), source, incarnation, group))
 	}
 	return row.Shard(0), err
 }

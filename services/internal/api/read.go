@@ -1,11 +1,14 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/participant"
 )
 
 // Origin is the kind of position at which a read starts.
@@ -39,6 +42,8 @@ type ReadRequest struct {
 	Clamp bool
 	// Batches returns the stored batches instead of decoded records.
 	Batches bool
+	// LargeBatches says that the client reads batches above batch.MaxBatch.
+	LargeBatches bool
 	// AllowGaps lets a page span the gaps that compaction has left. Otherwise it ends at each.
 	AllowGaps bool
 
@@ -51,6 +56,9 @@ type ReadRequest struct {
 	// IgnoreClose waits at the end of a closed shard as at any tail. It is for clients that would
 	// otherwise ask again at once.
 	IgnoreClose bool
+	// StopAtTransaction ends the read at the first record of an open transaction. Otherwise a read that does
+	// not wait at the tail still waits there if committed records follow.
+	StopAtTransaction bool
 	// Zone is the client's zone, in which a follower may serve it.
 	Zone string
 }
@@ -63,6 +71,9 @@ func (s Records) Read(ctx context.Context, p access.Principal, r ReadRequest) (p
 	}
 	if page, err = s.read(ctx, p, &r); err == nil {
 		s.broker.CountSent(r.Zone, page.size())
+		if at := r.Start.Offset; r.AllowGaps && r.Start.Origin == FromOffset && page.hasRecords() && page.Start <= at && at < page.Offset {
+			page.Offset, page.Gaps = at, true // The page includes the gap that the read has crossed.
+		}
 	}
 	return orForward(ctx, s.core, p, page, err, func(leader Forwarder) (*Page, error) { return leader.Read(ctx, r) })
 }
@@ -74,14 +85,16 @@ func (s Records) read(ctx context.Context, p access.Principal, r *ReadRequest) (
 		return nil, err
 	}
 	defer c.reader.Close()
-	page, done, err := c.nextCharged(ctx)
-	for err == nil && !done && page.Next > page.Offset && len(page.Batches)+len(page.Records) == 0 {
-		page, done, err = c.nextCharged(ctx) // The read began in a gap.
+	page, done, err := c.nextRecords(ctx)
+	for err == nil && !done && page.heldBack() && r.Wait == 0 && !r.StopAtTransaction {
+		if err = c.awaitTransaction(ctx); err == nil {
+			page, done, err = c.nextRecords(ctx)
+		}
 	}
 	if err != nil {
 		return nil, c.target.explain(err)
 	}
-	if done || r.Wait == 0 || len(page.Batches)+len(page.Records) > 0 {
+	if done || r.Wait == 0 || page.hasRecords() {
 		return page, nil
 	}
 	began := time.Now()
@@ -100,8 +113,27 @@ func (s Records) read(ctx context.Context, p access.Principal, r *ReadRequest) (
 	if err := access.Revoked(ctx); err != nil {
 		return nil, err
 	}
-	page, _, err = c.nextCharged(ctx)
+	page, _, err = c.nextRecords(ctx)
 	return page, c.target.explain(err)
+}
+
+// nextRecords is nextCharged that reads on while it is in a gap.
+func (c *cursor) nextRecords(ctx context.Context) (page *Page, done bool, err error) {
+	page, done, err = c.nextCharged(ctx)
+	for err == nil && !done && page.Next > page.Offset && !page.hasRecords() {
+		c.reader.Release()
+		page, done, err = c.nextCharged(ctx)
+	}
+	return page, done, err
+}
+
+// awaitTransaction waits for the end of the transaction that holds the cursor back, or tells the client to try again.
+func (c *cursor) awaitTransaction(ctx context.Context) error {
+	woken, err := c.wait(ctx, defaultHeartbeat)
+	if err == nil && (!woken || c.core.draining.Err() != nil) {
+		err = fmt.Errorf("shard %s: %w", c.id, participant.ErrPending)
+	}
+	return cmp.Or(access.Revoked(ctx), err)
 }
 
 // resumeAt changes a request that has waited here, so that the leader neither restarts the wait

@@ -34,6 +34,9 @@ type PageSink func(page *Page, heartbeat bool) error
 func (s Records) ReadSession(ctx context.Context, p access.Principal, r ReadSessionRequest, send PageSink) (err error) {
 	defer s.complete(ctx, &err)
 	session := readSession{interval: defaultHeartbeat, wait: r.Wait, follow: r.Follow, zone: r.Zone}
+	if r.StopAtTransaction {
+		session.owed = new(meta.Offset)
+	}
 	if r.Stay {
 		session.stayUntil = time.Now().Add(stayFor)
 	}
@@ -67,6 +70,9 @@ type readSession struct {
 	interval time.Duration // Between heartbeats.
 	wait     time.Duration
 	follow   bool
+	// owed is where the committed records ended when the session first saw the tail. It waits for open
+	// transactions below that offset.
+	owed *meta.Offset
 
 	zone      string    // The client's.
 	stayUntil time.Time // It is not redirected before.
@@ -108,6 +114,9 @@ func (s *readSession) run(ctx context.Context) error {
 		page, done, err := s.fetch(ctx)
 		if err != nil {
 			return err
+		}
+		if s.owed == nil && page.TailKnown {
+			s.owed = new(page.Tail - page.Hidden)
 		}
 		advanced := s.selection.from != before
 		if advanced || done && page.Final() {
@@ -176,7 +185,7 @@ func (s *readSession) waitAtTail(ctx context.Context) (more bool, err error) {
 	start := time.Now()
 	for {
 		pause := s.interval
-		if !s.follow {
+		if !s.follow && (s.owed == nil || s.selection.from >= *s.owed) {
 			left := s.wait - time.Since(start)
 			if left <= 0 {
 				return false, nil

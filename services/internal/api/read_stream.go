@@ -112,6 +112,9 @@ func (s Records) ReadStream(ctx context.Context, p access.Principal, r StreamRea
 	}
 	if err == nil && waits && len(read.pages) == 0 && read.outage == nil {
 		err = read.await(ctx, shards)
+	} else if err == nil && len(read.pages) == 0 && slices.ContainsFunc(shards, read.heldBack) {
+		read.request.Wait = streamGrace // The client is not caught up, and would ask again at once.
+		err = read.await(ctx, shards)
 	}
 	if len(read.pages) == 0 {
 		err = cmp.Or(err, read.outage)
@@ -120,11 +123,13 @@ func (s Records) ReadStream(ctx context.Context, p access.Principal, r StreamRea
 	for _, n := range shards {
 		page := read.last[n]
 		whole := page != nil && (len(r.Shards) > 0 || page.Shards <= read.target.Shards)
-		out.CaughtUp = out.CaughtUp && whole && (len(page.Records) == 0 || page.TailKnown && page.Next >= page.Tail)
+		out.CaughtUp = out.CaughtUp && whole && (len(page.Records) == 0 && !page.heldBack() || page.CaughtUp())
 		out.Closed = out.Closed && whole && page.Final()
 	}
 	return out, err
 }
+
+func (r *streamRead) heldBack(n uint32) bool { return r.last[n] != nil && r.last[n].heldBack() }
 
 // open authorizes the request and returns its shards. Their order is random, so that no shard is always last.
 func (r *streamRead) open(ctx context.Context) ([]uint32, error) {
@@ -188,6 +193,7 @@ func (r *streamRead) available(ctx context.Context, shards []uint32) error {
 // only finds the shard's position.
 func (r *streamRead) shard(ctx context.Context, n uint32, wait time.Duration) error {
 	request := ReadRequest{ShardRef: ShardRef{r.target.ref(), n}, Start: r.request.Start, AllowGaps: true, Clamp: r.request.Clamp, Wait: wait}
+	request.StopAtTransaction = true // One shard must not hold back the others.
 	r.mu.Lock()
 	at, full := r.cursor.shards[n], r.size >= streamPageBytes
 	r.mu.Unlock()

@@ -81,16 +81,19 @@ func (c *core) retry(ctx context.Context, p RetryPolicy, attempt func() error) e
 
 // retryMetrics counts the retries of the calls that the service itself makes to shards.
 type retryMetrics struct {
-	all                *prometheus.CounterVec
-	group, queue, read prometheus.Counter
+	all                             *prometheus.CounterVec
+	group, queue, read, transaction prometheus.Counter
 }
 
 func newRetryMetrics() retryMetrics {
 	all := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "varve_shard_call_retries_total",
-		Help: "Calls that the broker repeated for a Kafka group, a queue or a read because a shard's leader was not available.",
+		Help: "Calls that the broker repeated for a Kafka group, a queue, a read or a transaction because a shard's leader was not available.",
 	}, []string{"caller"})
-	return retryMetrics{all: all, group: all.WithLabelValues("group"), queue: all.WithLabelValues("queue"), read: all.WithLabelValues("read")}
+	return retryMetrics{
+		all: all, group: all.WithLabelValues("group"), queue: all.WithLabelValues("queue"), read: all.WithLabelValues("read"),
+		transaction: all.WithLabelValues("transaction"),
+	}
 }
 
 // RetryMetrics returns the counters of the service's own retries.

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/services/internal/health"
 	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/table"
+	"github.com/varve-io/varve/services/internal/transaction"
 	"github.com/varve-io/varve/services/internal/ttlcache"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -37,6 +38,8 @@ type Options struct {
 	GroupMemory, QueueMemory int64
 	// GroupRetention is how long Kafka clients must not have used a group before it may be evicted. Zero means never.
 	GroupRetention time.Duration
+	// MaxTransactionTimeout is the longest timeout that a producer may ask for. The default is 15 minutes.
+	MaxTransactionTimeout time.Duration
 	// Presigner lets clients fetch archived records from the bucket. If it is nil, they fetch
 	// them from this broker.
 	Presigner bucket.Presigner
@@ -75,6 +78,8 @@ type Service struct {
 	Backup     Backup
 	Usage      Usage
 
+	Transactions Transactions
+
 	core  *core
 	drain context.CancelFunc
 }
@@ -82,10 +87,14 @@ type Service struct {
 // core is the state and the steps that all operations share.
 type core struct {
 	coordinator *group.Coordinator
-	groupLog    *groupLog
+	groupLog    *internalLog
 	commits     commitsInFlight
 	evicting    sync.Map                          // The keys are the groups that are being evicted.
 	flatNames   *ttlcache.Cache[string, []string] // By namespace, for the patterns of members.
+
+	transactions   *transaction.Coordinator
+	transactionLog *internalLog
+	held           heldMetric
 
 	opts       Options
 	broker     *broker.Broker
@@ -120,16 +129,18 @@ func New(o Options) *Service {
 	draining, drain := context.WithCancel(context.Background())
 	c := &core{opts: o, broker: o.Broker, catalog: o.Catalog, draining: draining, retries: newRetryMetrics()}
 	c.quotas = newQuotas(c)
+	c.coordinator = newCoordinator(c)
+	c.transactions = newTransactions(c)
 	c.monitor = health.New(health.Options{
-		Broker: o.Broker, Catalog: o.Catalog, CatalogMember: o.CatalogMember, Bucket: o.BucketError, Rebalancing: o.Rebalancing,
+		Transactions: c.transactions.Problem,
+		Broker:       o.Broker, Catalog: o.Catalog, CatalogMember: o.CatalogMember, Bucket: o.BucketError, Rebalancing: o.Rebalancing,
 		Ask: func(ctx context.Context, of Registration) (BrokerHealth, error) { return o.Peers.BrokerHealth(ctx, of) },
 	})
-	c.coordinator = newCoordinator(c)
 	c.flatNames = ttlcache.New[string, []string](flatNamesAge, 64)
 	c.leaderless = ttlcache.New[meta.ShardID, struct{}](5*time.Second, 10_000)
 	return &Service{
 		Consumers: Consumers{c},
-		Classic:   Classic{c},
+		Classic:   Classic{c}, Transactions: Transactions{c},
 
 		Records: Records{core: c, codec: newBatchCodec()}, Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c},
 		Shards: Shards{c}, Snapshots: Snapshots{c}, Cluster: Cluster{c}, Stats: Stats{c},

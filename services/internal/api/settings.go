@@ -70,6 +70,9 @@ func (s *StreamSettings) apply(c StreamConfig) (StreamConfig, error) {
 	c.UnlimitedBytes = c.UnlimitedBytes && s.RetentionBytes == nil
 	setIfGiven(&c.UnlimitedAge, s.UnlimitedAge)
 	setIfGiven(&c.UnlimitedBytes, s.UnlimitedBytes)
+	if c.CompactionChanged && s.Compact != nil && *s.Compact != c.Compact { // The catalog refuses it for other streams.
+		return c, meta.Invalidf("compaction can be turned on or off only with Kafka's cleanup.policy")
+	}
 	setIfGiven(&c.Compact, s.Compact)
 	setIfGiven(&c.Table, s.Table)
 	setIfGiven(&c.AckArchive, s.AckArchive)

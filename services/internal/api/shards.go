@@ -62,7 +62,10 @@ type AbandonRequest struct {
 }
 
 // Abandoned says which records an abandon keeps and which replicas it gives up.
-type Abandoned = broker.Abandoned
+type Abandoned struct {
+	broker.Abandoned
+	MayTear bool // The shard may lose its part of committed transactions.
+}
 
 // Abandon brings back a shard that has lost its quorum. Acknowledged records can be lost.
 func (s Shards) Abandon(ctx context.Context, p access.Principal, r AbandonRequest) (out Abandoned, err error) {
@@ -81,7 +84,7 @@ func (s Shards) Abandon(ctx context.Context, p access.Principal, r AbandonReques
 	}
 	access.Note(ctx, "shard", id.Shard)
 	access.Note(ctx, "dry_run", r.DryRun)
-	out, err = s.broker.Abandon(ctx, id, lost, r.DryRun)
+	out, err = s.abandonShard(ctx, id, lost, r.DryRun)
 	return out, t.explain(err)
 }
 

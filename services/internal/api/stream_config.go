@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/access"
 )
 
@@ -82,6 +83,15 @@ func (s Streams) Defaults(ctx context.Context, p access.Principal, namespace str
 // StreamDefaults returns the settings that apply where neither a stream nor its namespace has any.
 func (s *Service) StreamDefaults() StreamConfig {
 	return s.core.broker.Streams().Effective(catalog.StreamRow{}, catalog.NamespaceConfig{}).Effective
+}
+
+// MaxBatchLimit returns the highest batch limit that a stream can have with the finalized features.
+func (s *Service) MaxBatchLimit(ctx context.Context) (int64, error) {
+	err := s.core.catalog.Require(ctx, catalog.FeatureStreamOptions, "a large batch")
+	if _, early := errors.AsType[*catalog.NotFinalized](err); early {
+		return batch.MaxBatch, nil
+	}
+	return batch.MaxRaw, err
 }
 
 // ReplicationFactor returns the number of replicas that a new shard gets now.

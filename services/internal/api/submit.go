@@ -31,6 +31,10 @@ type SubmitRequest struct {
 	// Follows says that an earlier batch of the same producer may not have been stored. A shard that
 	// does not know the producer then refuses this batch.
 	Follows bool
+	// Transaction, unless it is empty, is the id to whose transaction the batch belongs. With Verify, that
+	// must have the shard already.
+	Transaction string
+	Verify      bool
 	// Guard, unless nil, can refuse the batch just before it enters the log. It is called under the
 	// shard's lock.
 	Guard func() error
@@ -58,7 +62,7 @@ func (s Records) Submit(ctx context.Context, p access.Principal, r SubmitRequest
 	if err != nil {
 		return 0, err
 	}
-	sub := &submission{records: s, request: r, size: int64(len(r.Batch)), done: done}
+	sub := &submission{records: s, caller: p, request: r, size: int64(len(r.Batch)), done: done}
 	if err := sub.locate(ctx, n, want); err != nil {
 		return 0, err
 	}
@@ -85,6 +89,7 @@ func isCompressed(data []byte) bool {
 // submission is one call of [Records.Submit].
 type submission struct {
 	records Records
+	caller  access.Principal
 	request SubmitRequest
 	done    func(SubmitResult, error)
 
@@ -153,6 +158,9 @@ func (s *submission) prepare(ctx context.Context) error {
 	if compressed {
 		codec.leave()
 	}
+	if limit := max(s.target.Effective.BatchLimit(), batch.MaxBatch); len(data) > limit {
+		return meta.Errorf(meta.ErrInvalid, "%w: it has %d bytes in the standard encoding, and the limit is %d", batch.ErrTooLarge, len(data), limit)
+	}
 	if err == nil {
 		err = s.records.checkRecords(ctx, &s.target.Stream, s.id.Shard, data, info)
 	}
@@ -186,7 +194,7 @@ func (s *submission) append(ctx context.Context, wait bool) error {
 	}
 	b := s.records.broker
 	s.next.NoWait = true
-	if err := b.Append(ctx, s.id, s.next, s.answer); !wait || !errors.Is(err, broker.ErrWouldWait) {
+	if err := s.propose(ctx); !wait || !errors.Is(err, broker.ErrWouldWait) {
 		return err
 	}
 	electing, cancel := context.WithTimeout(ctx, submitLeadWait)
@@ -195,7 +203,16 @@ func (s *submission) append(ctx context.Context, wait bool) error {
 		return fmt.Errorf("stream %s: %w", s.id.Stream, err)
 	}
 	s.next.NoWait, s.next.Patience = false, s.records.throttle
-	return b.Append(ctx, s.id, s.next, s.answer)
+	return s.propose(ctx)
+}
+
+func (s *submission) propose(ctx context.Context) error {
+	if r := &s.request; r.Transaction != "" {
+		if err := s.records.enlist(ctx, s.caller, s.id, &s.next, r.Transaction, r.Verify); err != nil {
+			return err
+		}
+	}
+	return s.records.broker.Append(ctx, s.id, s.next, s.answer)
 }
 
 // fail reports an error of append, if there is one.

@@ -161,8 +161,8 @@ func onTable[T any](ctx context.Context, s Tables, n meta.StreamName, want meta.
 		defer s.keepInUse(ctx, &t)() // A watch may wait for longer than the TTL.
 		if !t.Config.Compact {
 			err = meta.Invalidf("stream %s is not a table, because it is not compacted: create a table with `varve kv create`", n)
-		} else if t.Config.KeysMoved {
-			err = meta.Invalidf("stream %s is not a table, because it has gained shards: create a table with `varve kv create`", n)
+		} else if t.Config.KeysMoved || t.Config.CompactionChanged {
+			err = meta.Invalidf("stream %s is not a table, because it has gained shards or was not always compacted: create a table with `varve kv create`", n)
 		} else if out, err = run(&t); err == nil || !deletedAndNotApplied(err) {
 			return out, t.explain(classifyTable(err))
 		}

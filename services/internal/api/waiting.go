@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"errors"
+	"iter"
 	"slices"
 	"sync"
 	"time"
@@ -51,7 +53,11 @@ func (s Shards) ListWaiting(ctx context.Context, p access.Principal, r WaitingRe
 	for _, shard := range append(own, s.otherFaultyReplicas(ctx, roster.registered)...) {
 		f.faulty[shard.ID] = append(f.faulty[shard.ID], shard.Missing...)
 	}
-	for row, err := range s.catalog.EachServed(ctx) {
+	rows := s.catalog.EachServed(ctx)
+	if len(r.Brokers) > 0 {
+		rows = s.coordinatorsFirst(ctx, rows)
+	}
+	for row, err := range rows {
 		if err != nil {
 			return nil, false, err
 		}
@@ -122,4 +128,28 @@ func (s Shards) otherFaultyReplicas(ctx context.Context, registered []Registrati
 	}
 	asking.Wait()
 	return slices.Concat(answers...)
+}
+
+// coordinatorsFirst moves the shards of the transactions' log to the front, because others cannot be abandoned before them.
+func (c *core) coordinatorsFirst(ctx context.Context, served iter.Seq2[catalog.ShardRow, error]) iter.Seq2[catalog.ShardRow, error] {
+	return func(yield func(catalog.ShardRow, error) bool) {
+		log := c.transactionLog
+		exists, err := log.exists(ctx)
+		if err != nil {
+			yield(catalog.ShardRow{}, err)
+			return
+		}
+		for n := uint32(0); exists && n < log.shards; n++ {
+			row, err := c.catalog.Shard(ctx, log.shard(n))
+			unserved := errors.Is(err, meta.ErrNotFound) || err == nil && row.State != catalog.ShardServed
+			if !unserved && !yield(row, err) {
+				return
+			}
+		}
+		for row, err := range served {
+			if row.ID.Stream != meta.InternalStream(log.name) && !yield(row, err) {
+				return
+			}
+		}
+	}
 }

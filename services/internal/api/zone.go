@@ -23,12 +23,19 @@ func (c *core) askLeader(zone string) reader.AskLeader {
 }
 
 // openNear returns a cursor on this broker's follower if that can serve a client, and otherwise nil.
-func (c *core) openNear(ctx context.Context, id meta.ShardID, zone string) *reader.Cursor {
-	ask := c.askLeader(zone)
+func (c *core) openNear(ctx context.Context, id meta.ShardID, r *ReadRequest) *reader.Cursor {
+	ask := c.askLeader(r.Zone)
 	if ask == nil {
 		return nil
 	}
-	return c.broker.Reads().OpenFollower(ctx, id, ask)
+	cursor := c.broker.Reads().OpenFollower(ctx, id, ask)
+	if cursor != nil && !r.Follow {
+		if ends, _ := cursor.Ends(); ends.Unstable > 0 { // The leader may have the commit already, which takes no offset.
+			cursor.Close()
+			return nil
+		}
+	}
+	return cursor
 }
 
 // redirect ends a session that a broker in the client's zone can continue. It looks once a second.

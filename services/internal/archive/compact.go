@@ -11,10 +11,13 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/clock"
 	"github.com/varve-io/varve/services/internal/compaction"
 	"github.com/varve-io/varve/services/internal/job"
+	"github.com/varve-io/varve/services/internal/participant"
+	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -80,20 +83,30 @@ func (q *compactQueue) pop() (t *Tracker) {
 }
 
 // planCompaction returns the shard's manifest and a job for it, whose plan may not be due yet.
-// The job is nil if nothing is archived.
+// The job is nil if nothing is archived, or if compaction has been turned off.
 func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering.Manifest, *compaction.Job, error) {
 	st, opts := t.shard.Status(), &t.a.opts
 	m, err := t.ConfirmedManifest(ctx)
-	if err != nil || m == nil {
+	if err != nil || m == nil || !st.Config.Compact {
 		return nil, nil, err
 	}
 	lists, err := opts.Store.SegmentLists(ctx, m)
 	if err != nil {
 		return nil, nil, err
 	}
-	segments := slices.Concat(lists...)
+	// A restore may abort any transaction whose end is not archived.
+	transactions, err := replica.DecodeTransactions(m.State)
+	if err != nil {
+		return nil, nil, err
+	}
+	stable := transactions.Stable(m.NextOffset)
+	segments := slices.DeleteFunc(slices.Concat(lists...), func(s meta.SegmentRef) bool { return s.NextOffset > stable })
 	job := &compaction.Job{
 		Store: opts.Store, Codec: &t.a.compactions.codec, Epoch: st.Row.Epoch, Now: opts.Clock.VerifiedTime,
+		LargeBatches: opts.Catalog.Enabled(catalog.FeatureStreamOptions),
+		Aborted: func(ctx context.Context, first, next meta.Offset) (participant.Ranges, error) {
+			return transactions.Aborted(first, next, opts.Chunks(ctx, m.Shard))
+		},
 		Policy: compaction.Policy{
 			Lag: st.Config.CompactionLag, DeleteRetention: st.Config.DeleteRetention,
 			SegmentBytes: st.Config.SegmentBytes, Retention: retentionOf(st.Config),

@@ -5,10 +5,13 @@ import (
 	"errors"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/compaction"
 	"github.com/varve-io/varve/tiering"
 )
+
+var errCompactionOff = errors.New("the stream is no longer known to be compacted")
 
 // commitRequest passes the changes of a compaction job to a round, because only rounds append marks.
 type commitRequest struct {
@@ -69,6 +72,9 @@ func (r *round) markCompaction(ctx context.Context) {
 	}
 	defer close(q.done)
 	q.manifest, q.err = r.t.ConfirmedManifest(ctx)
+	if !r.confirmSettings(ctx) {
+		q.err = errCompactionOff
+	}
 	for q.err == nil && len(q.changes) > 0 {
 		if q.err = r.markChange(ctx, q); q.err == nil {
 			q.manifest, q.err = r.t.ConfirmedManifest(ctx)
@@ -84,11 +90,18 @@ func (r *round) markChange(ctx context.Context, q *commitRequest) error {
 	if m == nil {
 		return errors.New("the shard no longer has a manifest")
 	}
+	stream, known := r.shard.StreamRow()
+	if !known || !stream.Config.Compact {
+		return errCompactionOff
+	}
 	p, needed := change.Mark(m)
 	if !needed {
 		r.a.opts.Store.GiveUp(change.Output.Key)
 		q.changes = q.changes[1:]
 		return nil
+	}
+	if tiering.Unpacks(&p) { // The slice that follows carries this row to the compactor of packs.
+		p.Row = catalog.EncodeStream(stream)
 	}
 	// A mark from which no manifest can be built would block all later marks.
 	head := entry.Header{Lineage: r.shard.Status().Row.Lineage, Epoch: q.epoch, LSN: m.Mark + 1}
@@ -102,8 +115,11 @@ func (r *round) markChange(ctx context.Context, q *commitRequest) error {
 	if err := r.settle(ctx); err != nil {
 		return err
 	}
+	if tiering.Unpacks(&p) {
+		return nil // The job checks the effect.
+	}
 	// The job takes success to mean that the older values are gone.
-	if now := r.t.cachedManifest(); now == nil || now.Parent != m.ID() {
+	if now := r.t.cachedManifest(); now == nil || now.Derived || now.Parent != m.StoredID() {
 		return meta.Errorf(meta.ErrConflict, "the compaction mark after mark %d had no effect", m.Mark)
 	}
 	r.a.metrics.compactedRecords.Add(float64(change.Removed))

@@ -116,6 +116,7 @@ func (t *Tracker) cacheManifest(m *tiering.Manifest) {
 	defer t.mu.Unlock()
 	if !t.has(flagEnded) {
 		t.manifest = m
+		t.noteCutLocked(m)
 	}
 }
 
@@ -124,7 +125,7 @@ func (t *Tracker) cacheManifest(m *tiering.Manifest) {
 func (t *Tracker) Manifest(ctx context.Context) (*tiering.Manifest, error) {
 	st := t.shard.Status()
 	// A compaction does not move the archived end, but an older manifest may show a deleted key.
-	if m := t.cachedManifest(); m != nil && m.ArchivedEnd >= st.Visible.Droppable && (!st.Config.Compact || m.Mark >= st.ConfirmedMark) {
+	if m := t.cachedManifest(); m != nil && m.ArchivedEnd >= st.Visible.Droppable && (!st.Config.EverCompacted() || m.Mark >= st.ConfirmedMark) {
 		return m, nil
 	}
 	if m, err := t.derive(ctx, st.ConfirmedMark, t.cachedManifest()); err == nil && m != nil && m.ArchivedEnd >= st.Visible.Droppable {

@@ -12,6 +12,7 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/gc"
+	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal"
@@ -20,6 +21,9 @@ import (
 // Options configure an [Archiver]. Hibernate, SharedBelow, Backlogged, Uploaded and MergeUnlisted
 // are optional.
 type Options struct {
+	// Chunks returns a function that loads the aborted ranges which have left a shard's state.
+	Chunks func(context.Context, meta.ShardID) func(participant.Chunk) (participant.Ranges, error)
+
 	Host      Host
 	Log       Log
 	Clock     Clock

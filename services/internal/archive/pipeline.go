@@ -93,7 +93,7 @@ func (p *pipeline) widen(ctx context.Context) {
 
 // start seals the range that follows those in flight and begins its upload.
 func (p *pipeline) start(ctx context.Context) (started bool, err error) {
-	seal, vector, ok := p.shard.Seal()
+	seal, vector, ok := p.t.seal()
 	var before []byte
 	if n := len(p.flight); n > 0 {
 		last := p.flight[n-1]

@@ -60,7 +60,7 @@ func (r *round) dismiss() {
 func (r *round) archiveSlice(ctx context.Context) error {
 	st := r.shard.Status()
 	stream, known := r.shard.StreamRow()
-	seal, vector, ok := r.shard.Seal()
+	seal, vector, ok := r.t.seal()
 	if !ok {
 		return nil
 	}
@@ -224,14 +224,14 @@ func (r *round) resume(confirm func(context.Context) error) {
 	r.a.pool.submit(task)
 }
 
-// repeatTrim appends a slice mark without records if manifest m trims records in packs, because the
+// repeatTrim appends a slice mark without records if manifest m trims or replaces records in packs, because the
 // compactor learns of trims from slices alone. The mark precedes the confirmation of m, so a leader
 // that takes over at any point finds one of the two unconfirmed.
 //
 // If the log has no space for the mark, sliceDue is true. The confirmation must then say so, and the
 // shard's next mark carries the trim.
 func (r *round) repeatTrim(ctx context.Context, parent, m *tiering.Manifest) (sliceDue bool, err error) {
-	if parent == nil || !trimsPacked(parent, m.StartOffset) && !r.owesSlice(ctx, parent, m.Mark) {
+	if parent == nil || !dropsPacked(parent, m) && !r.owesSlice(ctx, parent, m.Mark) {
 		return false, nil
 	}
 	if r.shard.Replica().LastMark != m.Mark {
@@ -255,7 +255,7 @@ func (r *round) repeatTrim(ctx context.Context, parent, m *tiering.Manifest) (sl
 // owesSlice reports whether the confirmation of a manifest, which precedes the given LSN, says that a
 // slice is due. It reads the log only if another leadership may have appended that confirmation.
 func (r *round) owesSlice(ctx context.Context, m *tiering.Manifest, before meta.LSN) bool {
-	if m.Derived || m.StartOffset == 0 {
+	if m.Derived || m.StartOffset == 0 && m.Compaction == nil {
 		return false
 	}
 	if st, s := r.shard.Status(), r.t.snapshot(); m.Lineage == st.Row.Lineage && m.Epoch == st.Row.Epoch {
@@ -271,9 +271,9 @@ func trimsSegment(m *tiering.Manifest, start meta.Offset) bool {
 	return start > m.StartOffset && (len(m.Older) > 0 || len(m.Segments) > 0 && m.Segments[0].NextOffset <= start)
 }
 
-// trimsPacked reports whether a start offset lies beyond a record that a manifest has in a pack.
-func trimsPacked(m *tiering.Manifest, start meta.Offset) bool {
-	return start > m.StartOffset && len(m.Packed) > 0 && m.Packed[0].First < start
+// dropsPacked reports whether a manifest no longer lists the oldest record that its parent has in a pack.
+func dropsPacked(parent, m *tiering.Manifest) bool {
+	return len(parent.Packed) > 0 && (len(m.Packed) == 0 || m.Packed[0].First > parent.Packed[0].First)
 }
 
 // sliceAfter returns the slice of a mark that continues parent, which may be nil.

@@ -25,6 +25,7 @@ type Tracker struct {
 	round    *roundState       // nil unless a round is booked or the last one did not succeed
 	merge    *merge            // nil unless a merge is under way
 	compact  *compactState     // nil unless the stream is compacted and the shard has been led here
+	cut      *cut              // nil unless a transaction has committed after the cut of a snapshot
 	manifest *tiering.Manifest // the newest written manifest, if it is known
 	expires  moment            // when retention is due next; 0 means never
 	checked  moment            // when the oldest segment was last looked for in the bucket

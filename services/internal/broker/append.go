@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/archive"
+	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -35,6 +36,9 @@ type Append struct {
 	Via *Shortcut
 	// Relaxed and Follows are those of [replica.Propose]. Relaxed needs catalog.FeatureKafka.
 	Relaxed, Follows bool
+	// Transactional and Begin are those of [replica.Propose]. They need catalog.FeatureTransactions.
+	Transactional bool
+	Begin         *participant.Marker
 	// Note, unless nil, is stored atomically with the batch. It needs catalog.FeatureHTTP. If it closes
 	// the shard, Batch may be empty.
 	Note *entry.NotePayload
@@ -50,6 +54,9 @@ func (a *Append) logBytes() int64 {
 	n := int64(len(a.Batch))
 	if a.Relaxed {
 		n += entry.HeaderSize + entry.EvictSize
+	}
+	if a.Begin != nil {
+		n += entry.HeaderSize + participant.MarkerSize
 	}
 	if a.Note != nil {
 		n += entry.HeaderSize + int64(a.Note.Size())
@@ -120,8 +127,8 @@ func (f *Failure) Unwrap() error { return f.Err }
 // Append itself waits for leadership and for room in the log, until ctx's
 // deadline. If it returns an error, nothing was applied and done is not called.
 func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done func(Result, error)) error {
-	if len(a.Batch) > entry.MaxPayload {
-		return meta.Invalidf("batch has %d bytes: the maximum is %d", len(a.Batch), entry.MaxPayload)
+	if err := b.checkBatchSize(int64(len(a.Batch))); err != nil {
+		return err
 	}
 	size, level, began := len(a.Batch), a.Level, b.events.latency.now()
 	if err := b.terms.await(ctx, id, &a); err != nil {
@@ -137,7 +144,7 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 	defer room.release() // by then the log counts the write itself
 	credit, pool, data := room.credit, a.Pool, a.Batch
 	s.proposeBatch(&a, &replica.Propose{
-		Kind: a.kind(), Bytes: a.Batch, Note: a.Note, Relaxed: a.Relaxed, Follows: a.Follows,
+		Kind: a.kind(), Bytes: a.Batch, Note: a.Note, Relaxed: a.Relaxed, Follows: a.Follows, Transactional: a.Transactional, Begin: a.Begin,
 		ExpectedOffset: a.ExpectedOffset, FenceToken: a.FenceToken, Level: a.Level,
 	}, func(r replica.Answer) {
 		b.credit.Release(credit)
@@ -163,6 +170,19 @@ func (b *Broker) Append(ctx context.Context, id meta.ShardID, a Append, done fun
 	return nil
 }
 
+// checkBatchSize refuses a batch that some broker's log may never have space for. It would block its shard.
+func (b *Broker) checkBatchSize(size int64) error {
+	if size <= batch.MaxBatch {
+		return nil
+	}
+	if limit := max(batch.MaxBatch, b.credit.LargestWrite()-1<<10); size > limit {
+		return meta.Errorf(meta.ErrInvalid, "%w: it has %d bytes, and the smallest log takes %d: "+
+			"give every broker a --wal-budget of at least 512MiB and the default --wal-file-size",
+			batch.ErrTooLarge, size, limit)
+	}
+	return nil
+}
+
 // proposeBatch is [shard.propose] with the guard and the memory of an append.
 func (s *shard) proposeBatch(a *Append, p *replica.Propose, done func(replica.Answer)) {
 	s.mu.Lock()
@@ -173,7 +193,7 @@ func (s *shard) proposeBatch(a *Append, p *replica.Propose, done func(replica.An
 			return
 		}
 	}
-	if p.Level != replica.None && s.config().AckArchive {
+	if p.Level != replica.None && s.config().AckArchive && !p.Transactional { // A transaction waits at its commit.
 		p.Level = replica.Archive
 	}
 	if a.Memory == nil || s.others != nil { // The recent entries hold the memory of a replicated shard.

@@ -43,6 +43,7 @@ type Broker struct {
 	evictor     evictor
 	traffic     traffic
 	observer    atomic.Pointer[Observer]
+	lateMarkers atomic.Int64 // See admitMarker.
 
 	writes  sync.Pool     // of *queued
 	scratch sync.Pool     // of *replica.Scratch

@@ -18,6 +18,13 @@ func (h creditHost) Brokers() []catalog.BrokerRow      { return h.b.registry.All
 func (h creditHost) Reaches(id meta.BrokerID) bool     { return h.b.network.Reaches(id) }
 func (h creditHost) Space() (free, total, limit int64) { return h.b.log.Room() }
 
+func (h creditHost) LargestWrite() int64 {
+	if !h.b.opts.Catalog.Enabled(catalog.FeatureStreamOptions) {
+		return 0
+	}
+	return h.b.log.MaxReserve()
+}
+
 func (h creditHost) SendNotice(to meta.BrokerID, notice []byte) {
 	if to != h.b.self.Broker {
 		h.b.network.Send(to, peer.Message{Kind: peer.KindNotice, Body: notice})

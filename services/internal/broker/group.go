@@ -6,6 +6,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/replica"
 )
 
@@ -28,11 +29,15 @@ type Commit struct {
 	Checked uint64
 	// Sequence and Since need [catalog.FeatureKafka].
 	Sequence, Since uint64
+
+	// Begin, unless it is nil, names the transaction with which the position takes effect.
+	Begin *participant.Marker
 }
 
 func (c *Commit) proposal() *replica.Propose {
 	p := &replica.Propose{
 		Kind: replica.ProposePosition, Group: c.Group, Start: c.Offset, Forget: c.Forget, Rewind: c.Rewind, ExpectedOffset: c.Expected, Lineage: c.Lineage,
+		Begin: c.Begin,
 	}
 	d := replica.CommitDetail{Stamp: c.Stamp, Keep: c.Keep, Metadata: c.Metadata, LeaderEpoch: c.LeaderEpoch, Queue: c.Queue, Checked: c.Checked}
 	d.Sequence, d.Since = c.Sequence, c.Since
@@ -46,6 +51,8 @@ func (c *Commit) proposal() *replica.Propose {
 type Positions struct {
 	Ends
 	Groups []replica.Position // by group
+
+	Transactions *participant.State
 }
 
 // Commit sets a group's position in a shard and returns where the group is then: a
@@ -60,12 +67,21 @@ func (b *Broker) Commit(ctx context.Context, id meta.ShardID, c Commit) (Positio
 			return Positions{}, err
 		}
 	}
+	if c.Begin != nil {
+		if err := b.opts.Catalog.Require(ctx, catalog.FeatureTransactions, "a transaction"); err != nil {
+			return Positions{}, err
+		}
+	}
 	if c.Sequence != 0 {
 		if err := b.opts.Catalog.Require(ctx, catalog.FeatureKafka, "a commit of a Kafka client"); err != nil {
 			return Positions{}, err
 		}
 	}
-	p, err := b.positions(ctx, id, c.Group, proposal, int64(128+len(c.Group)+len(c.Metadata)))
+	bytes := 128 + len(c.Group) + len(c.Metadata)
+	if c.Begin != nil {
+		bytes += entry.HeaderSize + 2*participant.MarkerSize
+	}
+	p, err := b.positions(ctx, id, c.Group, proposal, int64(bytes))
 	if err == nil || c.Lineage == 0 || c.Lineage >= p.Lineage {
 		return p, err
 	}
@@ -111,16 +127,17 @@ func (b *Broker) positions(ctx context.Context, id meta.ShardID, group string, p
 		return Positions{}, err
 	}
 	if state != nil && (p.Kind == replica.CheckTail || group != "" && (p.Lineage == 0 || p.Lineage == ends.Lineage) && state.Unchanged(p)) {
-		return Positions{ends, state.Positions(group)}, nil
+		return Positions{ends, state.Positions(group), state.Transactions()}, nil
 	}
 	s, err := b.shard(ctx, id)
 	if err != nil {
 		return Positions{}, err
 	}
 	var groups []replica.Position
-	a, lineage, err := s.commandAnd(ctx, p, bytes, func() { groups = s.durable.Positions(group) })
+	var transactions *participant.State
+	a, lineage, err := s.commandAnd(ctx, p, bytes, func() { groups, transactions = s.durable.Positions(group), s.durable.Transactions() })
 	if err != nil {
 		return Positions{Ends: Ends{Lineage: lineage}}, err
 	}
-	return Positions{Ends{Start: a.Start, Tail: a.Tail, LastTime: a.Time, Lineage: lineage, Closed: a.Closed}, groups}, nil
+	return Positions{Ends{Start: a.Start, Tail: a.Tail, LastTime: a.Time, Lineage: lineage, Closed: a.Closed}, groups, transactions}, nil
 }

@@ -12,18 +12,18 @@ func (b *Broker) GroupLags(visit func(id meta.ShardID, p *replica.Position, lag 
 		positions, seen := s.knownPositions()
 		gap := s.archive.TrailingGap()
 		for _, p := range positions {
-			visit(s.id, &p, p.Unfinished(seen.Start, seen.Offset)-p.Unfinished(max(seen.Start, gap.First), min(seen.Offset, gap.Next)))
+			visit(s.id, &p, p.Unfinished(seen.Start, seen.Visible())-p.Unfinished(max(seen.Start, gap.First), min(seen.Visible(), gap.Next)))
 		}
 	}
 }
 
-func (s *shard) knownPositions() ([]replica.Position, replica.Committed) {
+func (s *shard) knownPositions() ([]replica.Position, Ends) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.gone != nil {
-		return nil, s.seen
+		return nil, s.ends()
 	}
-	return s.durable.Positions(""), s.seen
+	return s.durable.Positions(""), s.ends()
 }
 
 // led lists the shards of users' streams that this broker serves as their leader.

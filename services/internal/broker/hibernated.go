@@ -50,6 +50,9 @@ func (b *Broker) hibernatedState(ctx context.Context, id meta.ShardID) (*replica
 		state = state.WithoutProducers()
 		b.hibernated.Put(key, state)
 	}
+	if len(state.Transactions().Open()) > 0 { // A restore has left them open, and only a leader ends them.
+		return nil, Ends{}, nil
+	}
 	return state, Ends{Start: state.StartOffset(), Tail: state.NextOffset(), LastTime: state.LastTime(), Lineage: row.Lineage, Closed: state.Closed()}, nil
 }
 

@@ -5,9 +5,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/snapshot"
 )
 
-// Observer does the work of tables and queues that must not wait for a client.
+// Observer does the work of tables, queues and transactions that must not wait for a client.
 type Observer interface {
 	// MaintainTable runs in a goroutine of its own when this broker begins to lead a shard of a table.
 	MaintainTable(t *Term, st Stream, shard uint32)
@@ -15,6 +16,10 @@ type Observer interface {
 	NextKeyExpiry(ctx context.Context, t *Term, st Stream, shard uint32) (meta.Micros, error)
 	// ResumeQueue is [queue.Service.Resume]. It is called under the shard's lock.
 	ResumeQueue(q queue.Ref, id meta.ShardID)
+	// WatchTransactions runs in a goroutine of its own while [Term.WatchedTransactions] returns a state.
+	WatchTransactions(t *Term, id meta.ShardID)
+	// CutTransactions is that of [snapshot.Host].
+	CutTransactions(context.Context, meta.SnapshotID) (snapshot.Cuts, error)
 }
 
 // Observe sets the observer, and tells it of the shards that are led already.
@@ -37,6 +42,7 @@ func (s *shard) announce() {
 	if o == nil || s.gone != nil || s.id.Stream.Internal() {
 		return
 	}
+	s.watchTransactions()
 	for _, p := range s.durable.Positions("") {
 		if queue.NeedsLane(p.Queue, s.seen.Start) {
 			(*o).ResumeQueue(queue.Ref{Stream: s.id.Stream, Incarnation: s.id.Incarnation, Group: p.Group}, s.id)

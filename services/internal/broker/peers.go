@@ -36,6 +36,7 @@ const (
 	dropUnknownKind    = "unknown_kind"
 	dropUnknownVersion = "unknown_version"
 	dropMalformed      = "malformed"
+	dropTooLarge       = "too_large"
 )
 
 // peerDrops counts the messages from other brokers that cannot be used, and logs them at most
@@ -58,7 +59,7 @@ func newPeerDrops(logger *slog.Logger, metrics prometheus.Registerer) *peerDrops
 	d.total = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "varve_peer_messages_dropped_total", Help: "Messages from other brokers that could not be understood, by reason.",
 	}, []string{"reason"})
-	for _, reason := range []string{dropUnknownKind, dropUnknownVersion, dropMalformed} {
+	for _, reason := range []string{dropUnknownKind, dropUnknownVersion, dropMalformed, dropTooLarge} {
 		d.total.WithLabelValues(reason)
 	}
 	metrics.MustRegister(d.total)

@@ -25,8 +25,8 @@ func (b *Broker) LeadQueue(ctx context.Context, id meta.ShardID) (queue.Shard, e
 	return q, nil
 }
 
-// ArchiveLetters implements [queue.Host.Archive].
-func (b *Broker) ArchiveLetters(ctx context.Context, id meta.ShardID) error {
+// Archive returns when all that a shard has committed is in the bucket.
+func (b *Broker) Archive(ctx context.Context, id meta.ShardID) error {
 	s, err := b.shard(ctx, id)
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (s *queueShard) State(group string) (queue.State, <-chan struct{}, error) {
 		return queue.State{}, nil, replica.ErrQueueChanged
 	}
 	v := s.durable.View()
-	st := queue.State{Term: queue.Term{Lineage: s.durable.Lineage(), Epoch: v.LastEpoch}, Start: v.StartOffset, Tail: v.Committed}
+	st := queue.State{Term: queue.Term{Lineage: s.durable.Lineage(), Epoch: v.LastEpoch}, Start: v.StartOffset, Tail: max(s.durable.Transactions().Stable(v.Committed), v.StartOffset)}
 	st.Crowded = s.durable.GroupsCrowded() || s.b.archiver.StatesCrowded(s.id.Stream)
 	st.Schedules, st.Now = s.b.opts.Catalog.Enabled(catalog.FeatureQueueOptions), s.stamp(replica.ProposeBatch)
 	for _, st.Position = range s.durable.Positions(group) {

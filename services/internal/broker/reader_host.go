@@ -6,6 +6,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/reader"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
@@ -17,7 +18,8 @@ type Ends = reader.Ends
 
 // ends returns the committed ends of the shard. s.mu is held.
 func (s *shard) ends() Ends {
-	return Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: s.durable.View().LastTime, Lineage: s.durable.Lineage(), Closed: s.closed}
+	e := Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: s.durable.View().LastTime, Lineage: s.durable.Lineage(), Closed: s.closed}
+	return e.With(s.durable.Transactions())
 }
 
 // readerHost implements [reader.Host].
@@ -67,6 +69,10 @@ func (h readerHost) NewestManifest(ctx context.Context, row catalog.ShardRow) (*
 
 func (readerHost) Closed(m *tiering.Manifest) bool { return replica.EncodesClosed(m.State) }
 
+func (readerHost) Transactions(m *tiering.Manifest) (*participant.State, error) {
+	return replica.DecodeTransactions(m.State)
+}
+
 func (h readerHost) ExplainArchiveError(ctx context.Context, id meta.ShardID, from meta.Offset, err error) error {
 	return h.b.archiver.Losses().ExplainRead(ctx, id, from, err)
 }
@@ -108,10 +114,10 @@ func (s *readerShard) state(use bool) reader.State {
 	}
 	v := s.durable.View()
 	return reader.State{
-		Ends: Ends{Start: s.seen.Start, Tail: s.seen.Offset, LastTime: v.LastTime, Lineage: s.durable.Lineage(), Closed: s.closed},
-		Err:  s.err(), Number: s.number, Last: v.Last, Commit: s.seen.LSN, Droppable: s.seen.Droppable,
+		Ends: s.ends(), Transactions: s.durable.Transactions(),
+		Err: s.err(), Number: s.number, Last: v.Last, Commit: s.seen.LSN, Droppable: s.seen.Droppable,
 		Archived: v.Archived, ArchivedEnd: v.ArchivedEnd, PendingMarks: v.Marks != 0,
-		Epoch: s.durable.Promise(), Next: v.Next, Uncompacted: s.uncompacted || s.settings.known() && !s.config().Compact,
+		Epoch: s.durable.Promise(), Next: v.Next, Uncompacted: s.neverCompactedLocked(),
 	}
 }
 
@@ -127,7 +133,8 @@ func (s *readerShard) Wait(ctx context.Context, above meta.Offset, orClosed bool
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for ended := false; !ended; {
-		if err := s.err(); err != nil || s.seen.Offset > above || s.seen.Start > above || orClosed && s.closed {
+		stable := s.durable.Transactions().Stable(s.seen.Offset)
+		if err := s.err(); err != nil || stable > above || s.seen.Start > above || orClosed && s.closed && above >= s.seen.Offset {
 			return err
 		}
 		moved := s.changes()
@@ -188,4 +195,11 @@ func (s *readerShard) ExplainLogError(number wal.ShardNumber, err error) error {
 
 func (s *readerShard) ExplainArchiveError(ctx context.Context, from meta.Offset, err error) error {
 	return s.archive.ExplainRead(ctx, from, err)
+}
+
+func (s *readerShard) neverCompactedLocked() bool {
+	if s.settings.known() {
+		return !s.config().EverCompacted()
+	}
+	return s.uncompacted
 }

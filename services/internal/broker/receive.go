@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -121,6 +122,8 @@ func (s *shard) receive(m *replica.Message, memory *batch.Shared) {
 			if release, err := reserve(ctx, need); err == nil {
 				defer release()
 				s.take(m, memory)
+			} else if errors.Is(err, meta.ErrInvalid) {
+				s.b.events.peerDrops.add(m.From.Broker, dropTooLarge, fmt.Errorf("shard %s: raise --wal-budget and --wal-file-size: %w", s.id, err))
 			}
 			return nil // else it comes again; until there is room, this copy is behind
 		})

@@ -262,6 +262,7 @@ func (s *shard) committed(c replica.Committed) {
 	s.seen, s.closed = c, s.durable.Closed()
 	s.wake()
 	s.archive.Committed(before, c.LSN)
+	s.watchTransactions()
 	if below := s.b.droppable(s, c); below > 1 && below != s.start && s.number != 0 {
 		s.start = s.b.log.Drop(s.number, below)
 		s.b.upkeep.Dropped()
@@ -326,7 +327,8 @@ func (s *shard) proposeLocked(p *replica.Propose, pool *batch.Pool, shared *batc
 	switch p.Kind {
 	case replica.CheckTail:
 		use = !p.Passive
-	case replica.ProposeBatch, replica.ProposeNote, replica.ProposeFence, replica.ProposeTrim, replica.ProposePosition, replica.ProposeProgress:
+	case replica.ProposeBatch, replica.ProposeNote, replica.ProposeFence, replica.ProposeTrim, replica.ProposePosition, replica.ProposeProgress,
+		replica.ProposeTransaction:
 		use = p.Kind != replica.ProposePosition || s.durable.Last() > before
 		s.archive.Proposed(p, before, s.durable.Last(), s.seen.LSN) // Marks and confirmations alone need no mark.
 	}

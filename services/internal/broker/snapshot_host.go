@@ -1,11 +1,14 @@
 package broker
 
 import (
+	"cmp"
 	"context"
+	"errors"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/snapshot"
+	"github.com/varve-io/varve/services/internal/transaction"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -80,6 +83,17 @@ func (h snapshotHost) FindBroker(id meta.BrokerID) (catalog.BrokerRow, bool) {
 	return h.b.registry.Find(id)
 }
 
+func (h snapshotHost) CutTransactions(ctx context.Context, id meta.SnapshotID) (snapshot.Cuts, error) {
+	if o := h.b.observer.Load(); o != nil {
+		return (*o).CutTransactions(ctx, id)
+	}
+	_, err := h.b.opts.Catalog.Stream(ctx, meta.InternalStream(transaction.LogName))
+	if errors.Is(err, meta.ErrNotFound) {
+		return nil, nil
+	}
+	return nil, cmp.Or(err, errors.New("the broker is still starting"))
+}
+
 func (h snapshotHost) CleanSoon() { h.b.purgeSoon() }
 
 // snapshotShard implements [snapshot.Shard].
@@ -90,6 +104,8 @@ func (r snapshotShard) Flush(ctx context.Context) (meta.LSN, error) { return r.s
 func (r snapshotShard) ConfirmedManifest(ctx context.Context) (*tiering.Manifest, error) {
 	return r.s.archive.ConfirmedManifest(ctx)
 }
+
+func (r snapshotShard) Cut() (*tiering.Manifest, meta.SnapshotID) { return r.s.archive.CutManifest() }
 
 func (r snapshotShard) Lineage() meta.Lineage {
 	lineage, _ := r.s.lineage() // An ended shard keeps its lineage.

@@ -22,6 +22,8 @@ type Term struct {
 	// undisturbed is the last event that was the term's creation or the deletion of a group. The
 	// shard's lock guards it.
 	undisturbed uint64
+	// watched says that [Observer.WatchTransactions] runs. The shard's lock guards it.
+	watched bool
 }
 
 // terms holds the terms that a caller has asked for. Other shards have none.

@@ -183,6 +183,9 @@ func describeAbandon(w io.Writer, s sdk.Shard, a *sdk.Abandoned, dryRun bool) {
 	if committed := a.GetCommittedLsn(); committed > a.GetKeptLsn() {
 		printLine(w, "  lost: at least %s, starting at LSN %d", unit.Count(committed-a.GetKeptLsn(), "acknowledged log entry"), a.GetKeptLsn()+1)
 	}
+	if a.GetMayTearTransactions() {
+		printLine(w, "  transactions: open ones are aborted, and committed ones may be torn; \"varve snapshot list\" shows the atomic snapshots")
+	}
 	for _, m := range a.GetGivenUp() {
 		printLine(w, "  abandoned replica: %s storage %s", m.GetBroker(), m.GetStorage())
 	}

@@ -37,9 +37,10 @@ func callRules() [][2]string {
 		{"append:a/b", "PutKey DeleteKey"},
 		{"read,append:a/b", "AddToKey"},
 		{"manage:a/b", "Trim Fence CreateStream UpdateStream GrowStream DeleteStream"},
-		{"manage:a", "CreateNamespace UpdateNamespace DeleteNamespace"},
+		{"manage:a", "CreateNamespace UpdateNamespace DeleteNamespace AbortTransaction"},
 		{"describe:a/b", "GetStream GetStreamStats"},
 		{"describe:a", "GetNamespace ListStreams ListStreamStats ListGroups GetQuota"},
+		{"describe:a", "InitTransactions JoinTransaction EndTransaction ListTransactions DescribeTransaction"},
 		{"tokens:*", "CreateToken ListTokens EnableToken GetToken RevokeToken"},
 		{"monitor:*", "DescribeShard ListWaitingShards ClusterStatus ListBrokers ListFeatures ListCatalogMembers ListSnapshots"},
 		{"monitor:*", "GetClusterHealth MeasureRates GetBucketRequests MeasureBucket ListQuotas DescribeBucket ListLeftOut"},
@@ -47,7 +48,7 @@ func callRules() [][2]string {
 		{"cluster:*", "CreateSnapshot DeleteSnapshot UndeleteStream ConfirmClock SetQuota"},
 		{"cluster:*", "RepairDamage ConfirmSettings AdoptLeftOut PurgeLeftOut"},
 		{anyToken, "ListNamespaces CreateJwt"},
-		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats CallQueueShard CallGroupShard ResetRootToken"},
+		{noClient, "Exchange CaptureShards GetBrokerHealth GetReplicaStats CallQueueShard CallGroupShard CallTransactionPeer ResetRootToken"},
 	}
 }
 
@@ -61,6 +62,9 @@ const (
 // exampleRequest returns a request whose name fields hold the objects of [callRules].
 func exampleRequest(d protoreflect.MessageDescriptor) *dynamicpb.Message {
 	values := map[protoreflect.Name]string{"stream": "a/b", "streams": "a/b", "table": "a/b", "namespace": "a", "group": "a/g", "id": "root.other"}
+	if strings.Contains(string(d.Name()), "Transaction") {
+		values["id"] = "a/id"
+	}
 	m := dynamicpb.NewMessage(d)
 	for i := range d.Fields().Len() {
 		switch f := d.Fields().Get(i); {
@@ -68,7 +72,7 @@ func exampleRequest(d protoreflect.MessageDescriptor) *dynamicpb.Message {
 			m.Mutable(f).List().Append(protoreflect.ValueOfString(values[f.Name()]))
 		case f.Kind() == protoreflect.StringKind && values[f.Name()] != "":
 			m.Set(f, protoreflect.ValueOfString(values[f.Name()]))
-		case f.Message() != nil && (f.Name() == "open" || f.Name() == "read"):
+		case f.Message() != nil && (f.Name() == "open" || f.Name() == "read" || f.Name() == "producer" && values["id"] == "a/id"):
 			m.Set(f, protoreflect.ValueOfMessage(exampleRequest(f.Message())))
 		}
 	}

@@ -326,18 +326,10 @@ func resetTargets(cmd *cobra.Command, c *sdk.Client, stream string, shard int, t
 
 // begins is where a read of a shard would begin.
 func begins(ctx context.Context, c *sdk.Client, s sdk.Shard, from sdk.ReadOption) (sdk.Position, error) {
-	t, err := c.CheckTail(ctx, s)
-	at := sdk.Position{Shard: s.Number, Offset: t.Next, Incarnation: t.Incarnation, Lineage: t.Lineage}
-	if err != nil {
-		return at, err
+	if _, err := c.CheckTail(ctx, s); err != nil { // A shard's leader then answers, and knows the latest trim.
+		return sdk.Position{}, err
 	}
-	for r, err := range c.Read(ctx, s.Stream, from, sdk.InShard(s.Number), sdk.InIncarnation(s.Incarnation), sdk.Limit(1)) {
-		if err != nil {
-			return at, err
-		}
-		at = r.Position()
-	}
-	return at, nil
+	return c.Seek(ctx, s, from)
 }
 
 func groupDelete(r *remote) *cobra.Command {

@@ -270,7 +270,7 @@ func (r *recordReader) readStream(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		end, err := offsetOfLast(asking, r.client, shard, tail, r.until.N)
+		end, err := trimOffset(asking, r.client, shard, tail, unit.Position{Kind: unit.FromEnd, N: r.until.N})
 		if err != nil {
 			return err
 		}

@@ -65,7 +65,7 @@ With --ttl or --expires-at, the stream deletes itself with all its records.`,
 	}
 	cmd.Flags().Uint32Var(&shards, "shards", 0, "number of shards, 1 to 256; 0 uses the namespace's default")
 	cmd.Flags().StringVar(&request, "request-id", "", "any text; repeating the command with the same id succeeds instead of reporting that the stream exists")
-	cmd.Flags().BoolVar(&s.compact, "compact", false, "keep only the newest record of each key; this cannot be changed later")
+	cmd.Flags().BoolVar(&s.compact, "compact", false, "keep only the newest record of each key; only a Kafka client can change this later")
 	life.bind(cmd)
 	s.bind(cmd, "namespace")
 	s.bindUnlimited(cmd)

@@ -55,7 +55,7 @@ func (s *settings) bindCompaction(cmd *cobra.Command) {
 
 // bindUnlimited adds the flag for an unlimited retention, and the others that only a stream can have.
 func (s *settings) bindUnlimited(cmd *cobra.Command) {
-	run.BytesVar(cmd.Flags(), &s.batch, "max-batch-bytes", 0, "refuse larger batches of Kafka clients, as max.message.bytes does, up to 4MiB; 0 follows --max-record-bytes")
+	run.BytesVar(cmd.Flags(), &s.batch, "max-batch-bytes", 0, "refuse larger batches of Kafka clients, as max.message.bytes does, up to 16MiB; 0 follows --max-record-bytes")
 	cmd.Flags().BoolVar(&s.table, "table", false, "mark a compacted stream as a table, which refuses records in another shard than their key selects")
 	cmd.Flags().BoolVar(&s.ackArchive, "ack-archive", false, "acknowledge the appends of every protocol only once they are in the bucket")
 	cmd.Flags().BoolVar(&s.keepAll, "retention-unlimited", false, "keep all records, whatever the retention of the namespace or the server")

@@ -100,31 +100,14 @@ func trimOffset(ctx context.Context, c *sdk.Client, s sdk.Shard, tail sdk.Tail, 
 		return tail.Start, nil
 	case unit.AtOffset:
 		return min(p.N, tail.Next), nil
-	case unit.FromEnd:
-		return offsetOfLast(ctx, c, s, tail, p.N)
+	case unit.FromEnd: // Only the server can count records across gaps.
+		at, err := c.Seek(ctx, s, sdk.FromLast(p.N))
+		return min(at.Offset, tail.Next-min(p.N, tail.Next)), err
 	case unit.AtTime:
-		for r, err := range c.Read(ctx, s.Stream, sdk.InShard(s.Number), sdk.InIncarnation(s.Incarnation), sdk.FromTime(p.Time), sdk.Limit(1)) {
-			return min(r.Offset, tail.Next), err
-		}
+		at, err := c.Seek(ctx, s, sdk.FromTime(p.Time))
+		return min(at.Offset, tail.Next), err
 	}
 	return tail.Next, nil
-}
-
-// offsetOfLast returns the offset from which a shard has its last n records. The gaps of a
-// compacted stream do not count.
-func offsetOfLast(ctx context.Context, c *sdk.Client, s sdk.Shard, tail sdk.Tail, n uint64) (uint64, error) {
-	at := tail.Next - min(n, tail.Next)
-	if n == 0 || at <= tail.Start {
-		return at, nil
-	}
-	stream, err := c.GetStream(ctx, s.Stream)
-	if err != nil || !stream.GetSettings().GetCompact() {
-		return at, err
-	}
-	for r, err := range c.Read(ctx, s.Stream, sdk.InShard(s.Number), sdk.InIncarnation(tail.Incarnation), sdk.FromLast(n), sdk.Limit(1)) {
-		return min(r.Offset, at), err
-	}
-	return at, nil
 }
 
 func fenceCommand() *cobra.Command {

@@ -8,9 +8,12 @@
 //	rewrite  neighbours as one segment, which is read back and compared with the digests
 //	commit   a mark for each new segment, and then one that moves the clean offset
 //
+// If compaction was turned on later, records may be in packs. The first job then only copies them into segments.
+//
 // # Invariants
 //
-//   - Below [entry.Compaction.Clean] every key has at most one record.
+//   - Below [entry.Compaction.Clean] every key has at most one record that is not aborted.
+//   - An aborted record replaces no other, and is removed. A plan ends below the first open record.
 //   - A record is removed only in favour of a later one that is archived and older than the lag.
 //     Every mark therefore leaves the newest record of each key, and a pass may stop after any.
 //   - A null value is removed only below the clean offset, and only when the delete retention has

@@ -10,6 +10,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -40,7 +41,11 @@ type Job struct {
 	Plan     Plan
 	Epoch    meta.Epoch // This is the leader's epoch.
 	KeyBytes int        // This is the memory for keys; 0 selects 64 MiB.
+	// LargeBatches allows the part of a split batch to exceed [batch.MaxBatch].
+	LargeBatches bool
 
+	// Aborted, unless it is nil, returns the aborted ranges between two offsets below the plan's end.
+	Aborted func(ctx context.Context, first, next meta.Offset) (participant.Ranges, error)
 	// Now returns the time, or an error if the clock cannot be trusted.
 	Now func() (meta.Micros, error)
 	// Commit applies changes in order, and returns the manifest after the last. It gives up the
@@ -50,6 +55,9 @@ type Job struct {
 
 // Run makes as many passes as the plan needs, beginning with the manifest that it was made for.
 func (j *Job) Run(ctx context.Context, m *tiering.Manifest) (err error) {
+	if len(m.Packed) > 0 {
+		return j.unpack(ctx, m)
+	}
 	for more := true; more; more = stateOf(m).Clean < j.Plan.End {
 		p := &pass{Job: j, manifest: m, state: stateOf(m), seed: maphash.MakeSeed()}
 		if m, err = p.run(ctx); err != nil {
@@ -134,9 +142,16 @@ func (p *pass) collect(ctx context.Context, segments []meta.SegmentRef) error {
 		if next = s.NextOffset; next <= clean || next > p.Plan.End {
 			continue
 		}
+		aborted, err := p.abortedIn(ctx, s)
+		if err != nil {
+			return err
+		}
 		for e, err := range p.Store.Entries(ctx, s) {
 			if err != nil {
 				return err
+			}
+			if aborted.Hide(&e) {
+				continue
 			}
 			inWindow := p.Policy.Lag < meta.RequestLifetime && e.Time+meta.Micros(meta.RequestLifetime.Microseconds()) >= now
 			var needed, full bool
@@ -182,14 +197,18 @@ func (p *pass) compact(ctx context.Context, list []meta.SegmentRef) error {
 // survey reads a segment and returns it as a group.
 func (p *pass) survey(ctx context.Context, s *meta.SegmentRef) (*group, error) {
 	g := &group{inputs: []meta.SegmentRef{*s}}
+	aborted, err := p.abortedIn(ctx, s)
+	if err != nil {
+		return nil, err
+	}
 	for e, err := range p.Store.Entries(ctx, s) {
 		if err != nil {
 			return nil, err
 		}
 		var raw, kept, parts int64
-		inPart := false
+		inPart, keeps := false, p.rule(aborted, &e)
 		if err := p.Codec.Views(e.Payload, func(r *batch.View) bool {
-			size, keep := int64(len(r.Encoded())), p.filter.keeps(r)
+			size, keep := int64(len(r.Encoded())), keeps(r)
 			if keep && !inPart {
 				parts++
 			}
@@ -211,6 +230,24 @@ func (p *pass) survey(ctx context.Context, s *meta.SegmentRef) (*group, error) {
 		g.bytes += kept * int64(len(e.Payload)-batch.HeaderSize) / max(raw, 1)
 	}
 	return g, nil
+}
+
+func (p *pass) abortedIn(ctx context.Context, s *meta.SegmentRef) (participant.Ranges, error) {
+	if p.Aborted == nil {
+		return nil, nil
+	}
+	return p.Aborted(ctx, s.FirstOffset, s.NextOffset)
+}
+
+// rule returns the function that says which records of a batch survive.
+func (p *pass) rule(aborted participant.Ranges, e *entry.Entry) func(*batch.View) bool {
+	if !aborted.Hide(e) {
+		return p.filter.keeps
+	}
+	return func(r *batch.View) bool {
+		offset := meta.Offset(r.Offset)
+		return offset >= p.filter.end || p.Policy.KeepLast && offset+1 == p.manifest.NextOffset
+	}
 }
 
 // isNew reports whether the delete retention of a null value begins with this pass. It begins again for one

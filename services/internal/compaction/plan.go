@@ -45,8 +45,12 @@ func stateOf(m *tiering.Manifest) entry.Compaction {
 //
 // A job is due when the new records that are older than the lag make up about half of the shard.
 // Its goal is then the end of the archive, so another job follows when the last of the present
-// records is old enough. A job is also due when null values have outlived the delete retention.
+// records is old enough. A job is also due when null values have outlived the delete retention,
+// and at once if records are in packs.
 func NewPlan(m *tiering.Manifest, segments []meta.SegmentRef, policy Policy, now meta.Micros, old meta.Offset) Plan {
+	if len(m.Packed) > 0 {
+		return Plan{Due: now}
+	}
 	state := stateOf(m)
 	p := Plan{End: state.Clean, Goal: state.Goal}
 	dueAt := func(t meta.Micros) {

@@ -142,10 +142,15 @@ func (p *pass) survivors(inputs []meta.SegmentRef) func(context.Context) iter.Se
 func (p *pass) filtered(ctx context.Context, inputs []meta.SegmentRef) iter.Seq2[entry.Entry, error] {
 	return func(yield func(entry.Entry, error) bool) {
 		for i := range inputs {
+			aborted, err := p.abortedIn(ctx, &inputs[i])
+			if err != nil {
+				yield(entry.Entry{}, err)
+				return
+			}
 			for e, err := range p.Store.Entries(ctx, &inputs[i]) {
 				more := false
 				if err == nil {
-					more, err = split(p.Codec, e, p.filter.keeps, func(part entry.Entry) bool { return yield(part, nil) })
+					more, err = split(p.Codec, p.LargeBatches, e, p.rule(aborted, &e), func(part entry.Entry) bool { return yield(part, nil) })
 				}
 				if err != nil {
 					yield(entry.Entry{}, err)
@@ -160,7 +165,7 @@ func (p *pass) filtered(ctx context.Context, inputs []meta.SegmentRef) iter.Seq2
 
 // split yields the records of a batch that keep accepts, as batches without gaps. It yields the
 // batch itself if all of them survive. It reports whether yield wants more.
-func split(codec *batch.Codec, e entry.Entry, keep func(*batch.View) bool, yield func(entry.Entry) bool) (more bool, err error) {
+func split(codec *batch.Codec, large bool, e entry.Entry, keep func(*batch.View) bool, yield func(entry.Entry) bool) (more bool, err error) {
 	info, err := batch.Parse(e.Payload)
 	if err != nil {
 		return false, err
@@ -172,7 +177,10 @@ func split(codec *batch.Codec, e entry.Entry, keep func(*batch.View) bool, yield
 	if whole {
 		return yield(e), nil
 	}
-	s := splitter{codec: codec, source: e, info: info, yield: yield}
+	s := splitter{seal: codec.Seal, source: e, info: info, yield: yield}
+	if large {
+		s.seal = codec.SealLarge
+	}
 	if err := codec.Views(e.Payload, func(r *batch.View) bool {
 		if keep(r) {
 			s.add(r)
@@ -189,7 +197,7 @@ func split(codec *batch.Codec, e entry.Entry, keep func(*batch.View) bool, yield
 
 // splitter builds the parts of one batch.
 type splitter struct {
-	codec  *batch.Codec
+	seal   func(*batch.Builder, batch.Compression, batch.Producer) ([]byte, error)
 	source entry.Entry
 	info   batch.Info
 	yield  func(entry.Entry) bool
@@ -225,7 +233,7 @@ func (s *splitter) flush() {
 	}
 	part := entry.Entry{Header: s.source.Header}
 	part.Offset = meta.Offset(s.base)
-	if part.Payload, s.err = s.codec.Seal(&s.builder, compression, producer); s.err == nil {
+	if part.Payload, s.err = s.seal(&s.builder, compression, producer); s.err == nil {
 		batch.SetBase(part.Payload, s.base, s.info.LeaderEpoch)
 	}
 	s.stopped = s.err != nil || !s.yield(part)

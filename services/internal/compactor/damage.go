@@ -134,13 +134,8 @@ func (r *round) needOf(ctx context.Context, e *pack.Entry, in *plan.Input) (need
 	if note, err := r.opts.Catalog.ShardDamage(ctx, e.Shard); err != nil || note.Revision != 0 {
 		return neededByShard, err // Its repair has not finished.
 	}
-	uses := func(m *tiering.Manifest) bool {
-		return slices.ContainsFunc(m.Packed, func(p tiering.PackedRange) bool {
-			return p.Lineage >= e.Lineage && max(p.First, e.FirstOffset) < min(p.Next, e.NextOffset)
-		}) || m.Derived && pack.MarkID(m.ID()) == e.ID()
-	}
 	m, err := r.opts.Store.Newest(ctx, e.Shard, row.Lineage, tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark})
-	if err != nil || m == nil && e.Lineage >= row.Lineage || m != nil && (uses(m) || e.Lineage >= row.Lineage && pack.MarkID(m.ID()).Compare(e.ID()) < 0) {
+	if err != nil || m == nil && e.Lineage >= row.Lineage || m != nil && (uses(m, e) || e.Lineage >= row.Lineage && pack.MarkID(m.ID()).Compare(e.ID()) < 0) {
 		return neededByShard, nil
 	}
 	// The log knows nothing of a manifest that a repair has stored for the mark of a slice.
@@ -152,11 +147,18 @@ func (r *round) needOf(ctx context.Context, e *pack.Entry, in *plan.Input) (need
 		return neededBySnapshot, nil
 	}
 	for _, pin := range in.Pins[e.Shard] {
-		if pinned, err := r.opts.Store.LoadManifest(ctx, e.Shard, tiering.ManifestID(pin.ID)); err != nil || uses(pinned) {
+		if pinned, err := r.opts.Store.LoadManifest(ctx, e.Shard, tiering.ManifestID(pin.ID)); err != nil || uses(pinned, e) {
 			return neededBySnapshot, nil
 		}
 	}
 	return notNeeded, nil
+}
+
+// uses reports whether a manifest may need the records or the state of a slice.
+func uses(m *tiering.Manifest, e *pack.Entry) bool {
+	return slices.ContainsFunc(m.Packed, func(p tiering.PackedRange) bool {
+		return p.Lineage >= e.Lineage && max(p.First, e.FirstOffset) < min(p.Next, e.NextOffset)
+	}) || m.Derived && pack.MarkID(m.ID()) == e.ID()
 }
 
 // updateSuspects keeps a note for each pack of the root that is damaged, and removes the others.

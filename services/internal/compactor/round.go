@@ -38,8 +38,9 @@ type round struct {
 	unreadable map[pack.Key]error    // the packs that are left out
 
 	suspects []catalog.Damage
-	retired  map[pack.Key]bool // the packs that are replaced, because some part of them is damaged
-	rescued  map[pack.Key]bool // see deletes.rescued
+	retired  map[pack.Key]bool    // the packs that are replaced, because some part of them is damaged or has moved into a segment
+	reduced  map[place]pack.Entry // see dropUnpacked
+	rescued  map[pack.Key]bool    // see deletes.rescued
 	// awaited has the packs whose damaged slices were judged, and is true if a shard still needs any of them.
 	awaited  map[pack.Key]bool
 	rootless bool // the root is lost, and all packs are indexed again
@@ -109,6 +110,9 @@ func (r *round) run(ctx context.Context) error {
 	if err == nil {
 		err = r.dropRepaired(ctx, &in)
 	}
+	if err == nil {
+		err = r.dropUnpacked(ctx, &in)
+	}
 	if err != nil {
 		return err
 	}
@@ -120,6 +124,7 @@ func (r *round) run(ctx context.Context) error {
 	}
 	var result outcome
 	result.Result, result.entries = decisions.FinishShared(written)
+	r.keepUnrewritten(result.entries)
 	if err := r.advance(ctx, x, result); err != nil {
 		return err
 	}

@@ -8,11 +8,13 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/sdk/batch"
 )
 
 const (
-	fullShare  = 4 // A log is full when less than this fraction of it is free.
-	minLeaders = 4 // That fraction is divided among at least this many leaders.
+	fullShare  = 4  // A log is full when less than this fraction of it is free.
+	minLeaders = 4  // That fraction is divided among at least this many leaders.
+	writeShare = 24 // A write of this fraction of a log fits into a file of the default size.
 )
 
 // Host is the broker of a [Ledger].
@@ -25,6 +27,8 @@ type Host interface {
 	SendNotice(to meta.BrokerID, notice []byte)
 	// Space returns the free and the total bytes of the host's log, and the log's limit.
 	Space() (free, total, limit int64)
+	// LargestWrite returns the most bytes that the log takes at once, or 0 while other brokers may not read that field.
+	LargestWrite() int64
 }
 
 // Ledger tracks the free space of other brokers and the bytes in flight to them.
@@ -40,13 +44,17 @@ type Ledger struct {
 	mu       sync.Mutex
 	full     map[meta.BrokerID]bool
 	limit    map[meta.BrokerID]int64 // less than the registered capacity if the disk is small
+	largest  map[meta.BrokerID]int64
 	inFlight int64
 	changed  chan struct{} // nil while no append waits
 }
 
 // New returns the ledger of a broker whose log may take budget bytes. Notices carry the time of now.
 func New(host Host, budget int64, now func() time.Time) *Ledger {
-	return &Ledger{host: host, budget: budget, now: now, full: map[meta.BrokerID]bool{}, limit: map[meta.BrokerID]int64{}}
+	return &Ledger{
+		host: host, budget: budget, now: now,
+		full: map[meta.BrokerID]bool{}, limit: map[meta.BrokerID]int64{}, largest: map[meta.BrokerID]int64{},
+	}
 }
 
 // Book reserves bytes for a batch of a shard whose other replicas are on the given brokers.
@@ -57,7 +65,8 @@ func (l *Ledger) Book(bytes int64, others []meta.BrokerID) (wait <-chan struct{}
 	defer l.mu.Unlock()
 	open, full := l.countLocked(others)
 	// If replicas are unreachable and none is full, the batch is admitted and waits for its quorum.
-	if (open > (len(others)+1)/2 || full == 0) && (l.inFlight == 0 || l.inFlight+bytes <= l.maxInFlightLocked(brokers)) {
+	// A large batch needs no more free credit than an ordinary one, or those would keep overtaking it.
+	if (open > (len(others)+1)/2 || full == 0) && (l.inFlight == 0 || l.inFlight+min(bytes, batch.MaxBatch) <= l.maxInFlightLocked(brokers)) {
 		l.inFlight += bytes
 		return nil
 	}
@@ -118,13 +127,28 @@ func (l *Ledger) countLocked(others []meta.BrokerID) (open, full int) {
 }
 
 func (l *Ledger) maxInFlightLocked(brokers []catalog.BrokerRow) int64 {
+	return l.smallestLogLocked(brokers) / fullShare / int64(max(minLeaders, len(brokers)))
+}
+
+// LargestWrite returns how many bytes the logs of all registered brokers can take at once.
+func (l *Ledger) LargestWrite() int64 {
+	brokers, largest := l.host.Brokers(), l.host.LargestWrite()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, row := range brokers {
+		largest = min(largest, cmp.Or(l.largest[row.ID], largest))
+	}
+	return min(largest, l.smallestLogLocked(brokers)/writeShare)
+}
+
+func (l *Ledger) smallestLogLocked(brokers []catalog.BrokerRow) int64 {
 	least := l.budget
 	for _, row := range brokers {
 		if limit := cmp.Or(l.limit[row.ID], row.Capacity); limit > 0 && (least == 0 || limit < least) {
 			least = limit
 		}
 	}
-	return least / fullShare / int64(max(minLeaders, len(brokers)))
+	return least
 }
 
 func (l *Ledger) wakeLocked() {

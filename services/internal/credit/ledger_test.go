@@ -23,6 +23,7 @@ type host struct {
 func (h *host) Brokers() []catalog.BrokerRow               { return h.brokers }
 func (h *host) Reaches(id meta.BrokerID) bool              { return !slices.Contains(h.unreachable, id) }
 func (h *host) SendNotice(to meta.BrokerID, notice []byte) { h.notices[to] = notice }
+func (h *host) LargestWrite() int64                        { return 0 }
 func (h *host) Space() (free, total, limit int64)          { return h.free, h.limit, h.limit }
 
 func newLedger() (*Ledger, *host) {

@@ -7,7 +7,8 @@ import (
 )
 
 // A notice has three little-endian fields: u8 the log is full, u64 the sender's clock in
-// microseconds, and u64 the log's limit in bytes. A later release may append fields.
+// microseconds, and u64 the log's limit in bytes. A fourth, u64 [Host.LargestWrite], follows unless it is 0.
+// A later release may append fields.
 
 // Full reports whether the host's own log is full, and returns the log's limit.
 func (l *Ledger) Full() (full bool, limit int64) {
@@ -38,6 +39,9 @@ func (l *Ledger) Connected(id meta.BrokerID) {
 func (l *Ledger) Receive(from meta.BrokerID, notice []byte) (sent meta.Micros, changed bool) {
 	l.mu.Lock()
 	l.limit[from] = int64(binary.LittleEndian.Uint64(notice[9:]))
+	if len(notice) >= 25 {
+		l.largest[from] = int64(binary.LittleEndian.Uint64(notice[17:]))
+	}
 	l.mu.Unlock()
 	return meta.Micros(binary.LittleEndian.Uint64(notice[1:])), l.setFull(from, notice[0] != 0)
 }
@@ -54,10 +58,14 @@ func (l *Ledger) setFull(id meta.BrokerID, full bool) (changed bool) {
 }
 
 func (l *Ledger) send(to meta.BrokerID, full bool, limit int64) {
-	notice := make([]byte, 1, 17)
+	notice := make([]byte, 1, 25)
 	if full {
 		notice[0] = 1
 	}
 	notice = binary.LittleEndian.AppendUint64(notice, uint64(meta.MicrosOf(l.now())))
-	l.host.SendNotice(to, binary.LittleEndian.AppendUint64(notice, uint64(limit)))
+	notice = binary.LittleEndian.AppendUint64(notice, uint64(limit))
+	if largest := l.host.LargestWrite(); largest > 0 {
+		notice = binary.LittleEndian.AppendUint64(notice, uint64(largest))
+	}
+	l.host.SendNotice(to, notice)
 }

@@ -51,6 +51,7 @@ func (s *clusterService) AbandonShard(ctx context.Context, r *varvev1.AbandonSha
 	return &varvev1.AbandonShardResponse{
 		OldLineage: uint64(a.Old), Lineage: uint64(a.New), Source: string(a.Source),
 		KeptLsn: uint64(a.KeptLSN), NextOffset: uint64(a.Next), CommittedLsn: uint64(a.Committed), GivenUp: each(a.GivenUp, memberOut),
+		MayTearTransactions: a.MayTear,
 	}, err
 }
 

@@ -52,8 +52,13 @@ func (s *consumerService) LeaveGroup(ctx context.Context, r *varvev1.LeaveGroupR
 }
 
 func (s *consumerService) CommitShards(ctx context.Context, r *varvev1.CommitShardsRequest) (*varvev1.CommitShardsResponse, error) {
+	var transaction *api.TransactionProducer
+	if r.GetTransaction() != nil {
+		transaction = new(transactionProducerIn(r.GetTransaction()))
+	}
 	shards, err := s.api.Consumers.Commit(ctx, principalOf(ctx), api.MemberCommitRequest{
-		Group: r.GetGroup(), Member: r.GetMember(), Stream: streamRefIn(r, r.Incarnation), Rewind: r.GetRewind(), Commits: each(r.GetCommits(), memberCommitIn),
+		Transaction: transaction,
+		Group:       r.GetGroup(), Member: r.GetMember(), Stream: streamRefIn(r, r.Incarnation), Rewind: r.GetRewind(), Commits: each(r.GetCommits(), memberCommitIn),
 	})
 	return &varvev1.CommitShardsResponse{Shards: each(shards, progressOut)}, err
 }

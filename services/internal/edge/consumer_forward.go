@@ -48,6 +48,9 @@ func (f *forwarder) StampCommits(ctx context.Context, r api.StampRequest) ([]api
 
 func (f *forwarder) CommitShards(ctx context.Context, r api.MemberCommitRequest) ([]api.Progress, error) {
 	m := &varvev1.CommitShardsRequest{Group: r.Group, Member: r.Member, Rewind: r.Rewind, Commits: each(r.Commits, memberCommitOut)}
+	if r.Transaction != nil {
+		m.Transaction = transactionProducerOut(*r.Transaction)
+	}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	out, err := f.consumers().CommitShards(ctx, m)
 	return each(out.GetShards(), progressIn), leaderErrorIn(err)

@@ -163,9 +163,9 @@ func checkFields(t *testing.T, server string) {
 			return &varvev1.ReadRequest{Stream: name, Shard: shard, Start: &varvev1.ReadRequest_Offset{Offset: offset}}
 		}
 		r := at(newest.GetFirstOffset())
-		all.but(append(untold, "batches", "gaps")...)(streams.Read(ctx, r))
+		all.but(append(untold, "batches", "gaps", "hidden_at_tail", "unstable_at_tail")...)(streams.Read(ctx, r))
 		r.Format = varvev1.Format_FORMAT_BATCHES
-		all.but(append(untold, "records", "gaps")...)(streams.Read(ctx, r))
+		all.but(append(untold, "records", "gaps", "hidden_at_tail", "unstable_at_tail")...)(streams.Read(ctx, r))
 		all.refusal()(streams.Read(ctx, at(1)))
 		tail, err := streams.CheckTail(ctx, &varvev1.CheckTailRequest{Stream: name, Shard: shard})
 		all.but()(tail, err)
@@ -202,7 +202,7 @@ func checkSessionFields(all fieldChecker, streams varvev1connect.StreamServiceCl
 	defer func() { _ = reads.Close() }()
 	for _, absent := range []string{"heartbeat", ""} {
 		reads.Receive()
-		all.but("page.batches", "page.records", "page.gaps", absent)(reads.Msg(), reads.Err())
+		all.but("page.batches", "page.records", "page.gaps", "page.hidden_at_tail", "page.unstable_at_tail", absent)(reads.Msg(), reads.Err())
 	}
 	for ack, absent := range map[varvev1.Ack][]string{
 		varvev1.Ack_ACK_QUORUM: nil,

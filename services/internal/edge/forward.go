@@ -99,7 +99,7 @@ func streamRefOut(r api.StreamRef) (string, *uint64) {
 func (f *forwarder) Append(ctx context.Context, r api.AppendRequest) (api.AppendResult, error) {
 	m := &varvev1.AppendRequest{Shard: r.Shard, Batch: r.Batch, Ack: varvev1.Ack(r.Ack), ExpectedOffset: (*uint64)(r.ExpectedOffset), FenceToken: r.FenceToken}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
-	m.Close, m.StreamSeq, m.Relaxed = r.Close, []byte(r.StreamSeq), r.Relaxed
+	m.Close, m.StreamSeq, m.Relaxed, m.TransactionId = r.Close, []byte(r.StreamSeq), r.Relaxed, r.Transaction
 	if w := r.Writer; w != nil {
 		m.Writer = &varvev1.Writer{Id: []byte(w.ID), Epoch: w.Epoch, Sequence: w.Seq}
 	}
@@ -122,7 +122,7 @@ func (f *forwarder) Read(ctx context.Context, r api.ReadRequest) (*api.Page, err
 func readRequestOut(r api.ReadRequest) *varvev1.ReadRequest {
 	m := &varvev1.ReadRequest{
 		Shard: r.Shard, Lineage: (*uint64)(r.Lineage), Clamp: r.Clamp, MaxRecords: r.MaxRecords, MaxBytes: r.MaxBytes, Wait: durationpb.New(r.Wait),
-		AllowGaps: r.AllowGaps, StopWhenClosed: !r.IgnoreClose,
+		AllowGaps: r.AllowGaps, LargeBatches: r.LargeBatches, StopWhenClosed: !r.IgnoreClose, StopAtTransaction: r.StopAtTransaction,
 	}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	if r.Batches {
@@ -149,6 +149,7 @@ func pageIn(m *varvev1.ReadResponse) *api.Page {
 	return &api.Page{
 		Incarnation: meta.Incarnation(m.GetIncarnation()), Lineage: meta.Lineage(m.GetLineage()), Shard: m.GetShard(), Shards: m.GetShards(),
 		Offset: meta.Offset(m.GetOffset()), Next: meta.Offset(m.GetNextOffset()), Gaps: m.GetGaps(),
+		Hidden: meta.Offset(m.GetHiddenAtTail()), Unstable: meta.Offset(m.GetUnstableAtTail()),
 		Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()), TailKnown: m.Tail != nil, Closed: m.GetClosed(),
 		Batches: each(m.GetBatches(), func(b *varvev1.StoredBatch) api.StoredBatch {
 			return api.StoredBatch{Base: meta.Offset(b.GetBaseOffset()), Count: b.GetCount(), AppendTime: timeIn(b.GetAppendTime()), Data: b.GetData()}

@@ -14,13 +14,13 @@ import (
 
 func (s *consumerService) CallGroupShard(ctx context.Context, r *varvev1.CallGroupShardRequest) (*varvev1.CallGroupShardResponse, error) {
 	name, err := meta.ParseStreamName(r.GetStream())
-	if err != nil {
+	begin := api.DecodeMarker(r.GetMarker())
+	if err != nil || begin == nil && len(r.GetMarker()) > 0 {
 		name = meta.StreamName{} // The call is authorized first, and then refused.
 	}
-	stamp := api.Stamp{Lineage: r.GetStamp().GetLineage(), Generation: r.GetStamp().GetGeneration()}
 	position, err := s.api.Classic.CallShard(ctx, principalOf(ctx), api.GroupShardCall{
-		Shard: meta.ShardID{Stream: name, Incarnation: meta.Incarnation(r.GetIncarnation()), Shard: r.GetShard()}, Group: r.GetGroup(),
-		Ticket: api.Ticket{Stamp: stamp, Sequence: r.GetSequence(), Since: r.GetSince()}, Position: storedPositionIn(r.GetPosition()),
+		Shard: meta.ShardID{Stream: name, Incarnation: meta.Incarnation(r.GetIncarnation()), Shard: r.GetShard()}, Group: r.GetGroup(), Begin: begin,
+		Ticket: api.Ticket{Stamp: stampIn(r.GetStamp()), Sequence: r.GetSequence(), Since: r.GetSince()}, Position: storedPositionIn(r.GetPosition()),
 	})
 	return &varvev1.CallGroupShardResponse{Position: storedPositionOut(position)}, err
 }
@@ -30,8 +30,8 @@ func (f *forwarder) CallGroupShard(ctx context.Context, c api.GroupShardCall) (a
 	t := c.Ticket
 	out, err := varvev1connect.NewGroupPeerServiceClient(f, peer.BaseURL, noGzip()).CallGroupShard(ctx, &varvev1.CallGroupShardRequest{
 		Stream: c.Shard.Stream.String(), Incarnation: uint64(c.Shard.Incarnation), Shard: c.Shard.Shard, Group: c.Group,
-		Stamp: &varvev1.CommitStamp{Lineage: t.Stamp.Lineage, Generation: t.Stamp.Generation}, Sequence: t.Sequence, Since: t.Since,
-		Position: storedPositionOut(c.Position),
+		Stamp: stampOut(t.Stamp), Sequence: t.Sequence, Since: t.Since,
+		Position: storedPositionOut(c.Position), Marker: markerOut(c.Begin),
 	})
 	return storedPositionIn(out.GetPosition()), leaderErrorIn(err)
 }
@@ -40,9 +40,9 @@ func storedPositionIn(m *varvev1.CommittedPosition) api.StoredPosition {
 	if m == nil {
 		return api.StoredPosition{}
 	}
-	return api.StoredPosition{Offset: (*meta.Offset)(m.Offset), Metadata: m.GetMetadata(), LeaderEpoch: m.GetLeaderEpoch()}
+	return api.StoredPosition{Offset: (*meta.Offset)(m.Offset), Metadata: m.GetMetadata(), LeaderEpoch: m.GetLeaderEpoch(), Pending: m.GetPending()}
 }
 
 func storedPositionOut(p api.StoredPosition) *varvev1.CommittedPosition {
-	return &varvev1.CommittedPosition{Offset: (*uint64)(p.Offset), Metadata: p.Metadata, LeaderEpoch: p.LeaderEpoch}
+	return &varvev1.CommittedPosition{Offset: (*uint64)(p.Offset), Metadata: p.Metadata, LeaderEpoch: p.LeaderEpoch, Pending: p.Pending}
 }

@@ -62,11 +62,12 @@ func readRequestIn(r *varvev1.ReadRequest) (api.ReadRequest, error) {
 	out := api.ReadRequest{
 		ShardRef: shardRefIn(r, r.Incarnation), Lineage: (*meta.Lineage)(r.Lineage), Clamp: r.GetClamp(),
 		MaxRecords: r.MaxRecords, MaxBytes: r.MaxBytes, Follow: r.GetFollow(), AllowGaps: r.GetAllowGaps(), IgnoreClose: !r.GetStopWhenClosed(),
+		StopAtTransaction: r.GetStopAtTransaction(),
 	}
 	switch r.GetFormat() {
 	case varvev1.Format_FORMAT_UNSPECIFIED, varvev1.Format_FORMAT_RECORDS:
 	case varvev1.Format_FORMAT_BATCHES:
-		out.Batches = true
+		out.Batches, out.LargeBatches = true, r.GetLargeBatches()
 	default:
 		return out, meta.Invalidf("format %d is neither records nor batches", r.GetFormat())
 	}
@@ -101,6 +102,7 @@ func readRequestIn(r *varvev1.ReadRequest) (api.ReadRequest, error) {
 func pageOut(p *api.Page) *varvev1.ReadResponse {
 	out := &varvev1.ReadResponse{
 		Offset: uint64(p.Offset), NextOffset: uint64(p.Next), StartOffset: uint64(p.Start), Gaps: p.Gaps, Closed: p.Closed,
+		HiddenAtTail: uint64(p.Hidden), UnstableAtTail: uint64(p.Unstable),
 		Incarnation: uint64(p.Incarnation), Lineage: uint64(p.Lineage), Shard: p.Shard, Shards: p.Shards,
 	}
 	if p.TailKnown {

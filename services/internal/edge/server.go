@@ -88,7 +88,7 @@ var services = []string{
 	varvev1connect.StreamServiceName, varvev1connect.CatalogServiceName, varvev1connect.ClusterServiceName, varvev1connect.GroupServiceName,
 	varvev1connect.BackupServiceName,
 	varvev1connect.HealthServiceName, varvev1connect.RecoveryServiceName, varvev1connect.StatsServiceName, varvev1connect.TableServiceName,
-	varvev1connect.TokenServiceName, varvev1connect.UsageServiceName,
+	varvev1connect.TokenServiceName, varvev1connect.TransactionServiceName, varvev1connect.UsageServiceName,
 }
 
 // Handler serves everything on one port.
@@ -109,6 +109,8 @@ func (s *Server) Handler() http.Handler {
 	mount(varvev1connect.NewQuotaServiceHandler(&quotaService{s}, options...))
 	mount(varvev1connect.NewConsumerServiceHandler(&consumerService{s}, options...))
 	mount(varvev1connect.NewGroupPeerServiceHandler(&consumerService{s}, options...))
+	mount(varvev1connect.NewTransactionServiceHandler(&transactionService{s}, options...))
+	mount(varvev1connect.NewTransactionPeerServiceHandler(&transactionService{s}, options...))
 	mount(varvev1connect.NewTableServiceHandler(&tableService{s}, options...))
 	mount(varvev1connect.NewQueueServiceHandler(&queueService{s}, options...))
 	mount(varvev1connect.NewQueuePeerServiceHandler(&queueService{s}, options...))

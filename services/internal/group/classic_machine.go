@@ -355,6 +355,8 @@ type ClassicCommit struct {
 	ClassicCaller // A client outside the group names no member, and a negative generation.
 	Streams       []StreamState
 	Shards        []Grant // Without generations.
+	// Transactional applies Kafka's rules for a commit in a transaction: it need not name a member, and a rebalance does not refuse it.
+	Transactional bool
 }
 
 // ticket returns the next ticket for the version g, which is stored or is about to be.
@@ -398,6 +400,8 @@ func (m *machine) commitClassic(now time.Time, r ClassicCommit) (*Group, Ticket,
 func (m *machine) checkCommit(now time.Time, r ClassicCommit) error {
 	g := m.groups[r.Group]
 	switch occupied := len(g.ClassicMembers())+len(m.classic[r.Group].joined()) > 0; {
+	case r.Transactional && r.Generation < 0 && r.Member == "" && (occupied || len(g.IncrementalMembers()) > 0):
+		return nil
 	case r.Generation < 0 && !occupied:
 		for _, s := range r.Streams {
 			if g != nil && g.stream(s.Name) != nil && g.stream(s.Name).Incarnation == s.Incarnation {
@@ -415,7 +419,7 @@ func (m *machine) checkCommit(now time.Time, r ClassicCommit) error {
 	if _, err := m.current(now, r.ClassicCaller); err != nil {
 		return err
 	}
-	if g.Classic.Phase == Syncing && m.classic[r.Group].round == nil {
+	if g.Classic.Phase == Syncing && m.classic[r.Group].round == nil && !r.Transactional {
 		return ErrRebalancing
 	}
 	return nil

@@ -15,6 +15,9 @@ var errNoMemory = meta.Errorf(meta.ErrExhausted, "no memory for the group")
 // Memory returns what the groups of a namespace hold on this broker.
 func (c *Coordinator) Memory(namespace string) share.Usage { return c.memory.Usage(namespace) }
 
+// Pool returns the memory of the groups, for transactional ids to share.
+func (c *Coordinator) Pool() *share.Pool { return &c.memory }
+
 // account updates what a group counts toward the memory of its namespace.
 func (m *machine) account(name Name) {
 	bytes := m.sizes[name]

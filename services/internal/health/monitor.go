@@ -28,6 +28,8 @@ type Options struct {
 	CatalogMember func() (CatalogMember, bool)
 	// Bucket returns an error while the broker must not write to the bucket.
 	Bucket func() error
+	// Transactions returns an error while a transaction that this broker coordinates is overdue.
+	Transactions func() error
 	// Rebalancing returns the work that this broker has left as the controller.
 	Rebalancing func() Rebalancing
 }
@@ -49,6 +51,9 @@ type Monitor struct {
 func New(o Options) *Monitor {
 	if o.CatalogMember == nil {
 		o.CatalogMember = func() (CatalogMember, bool) { return CatalogMember{}, false }
+	}
+	if o.Transactions == nil {
+		o.Transactions = func() error { return nil }
 	}
 	if o.Bucket == nil {
 		o.Bucket = func() error { return nil }

@@ -88,6 +88,9 @@ func (m *Monitor) problems() []string {
 	if err := m.opts.Broker.Clock().ExpirySuspended(); err != nil && m.opts.Broker.Clock().ExpiresByAge() {
 		list = append(list, err.Error())
 	}
+	if err := m.opts.Transactions(); err != nil {
+		list = append(list, err.Error())
+	}
 	if err := m.opts.Bucket(); err != nil {
 		list = append(list, err.Error())
 	}

@@ -2,6 +2,7 @@ package kafka_test
 
 import (
 	"fmt"
+	"reflect"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -31,6 +32,17 @@ func TestACLsAndOperationsShowWhatTokensAllow(t *testing.T) {
 		const want = 1<<kmsg.ACLOperationWrite | 1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationDescribeConfigs
 		if got := do[*kmsg.MetadataResponse](c, request).Topics[0].AuthorizedOperations; got != want {
 			t.Errorf("authorized operations = %b, want %b", got, want)
+		}
+	})
+}
+
+func TestClientQuotasShowTheRatesOfTheNamespace(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		w.Any().CallJSON("QuotaService/SetQuota", `{"namespace": "default", "quota": {"bytesInPerSecond": 2000000}}`)
+		r := do[*kmsg.DescribeClientQuotasResponse](w.dial(w.Any()), &kmsg.DescribeClientQuotasRequest{Version: 1})
+		want := []kmsg.DescribeClientQuotasResponseEntryValue{{Key: "producer_byte_rate", Value: 2e6}}
+		if len(r.Entries) != 1 || !reflect.DeepEqual(r.Entries[0].Values, want) {
+			t.Errorf("quotas = %+v, want one entry with %+v", r, want)
 		}
 	})
 }

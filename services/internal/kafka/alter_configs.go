@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
 )
@@ -87,8 +88,25 @@ func (s *Server) editResource(ctx context.Context, c *call, e *configEdit, dryRu
 	if names, _ := refuseRepeats(e.changes, func(ch configChange) string { return ch.name }); len(names) < len(e.changes) {
 		return refuse(CodeInvalidRequest, "the request names a config of topic %s more than once", e.name)
 	}
-	_, err = s.api.Streams.Reconfigure(ctx, c.principal, api.ReconfigureRequest{Stream: ref, Change: e.apply, DryRun: dryRun})
+	change := func(config api.StreamConfig) (api.StreamConfig, error) {
+		config, err := e.apply(config)
+		if err != nil {
+			return config, err
+		}
+		return s.fitBatchLimit(ctx, config)
+	}
+	_, err = s.api.Streams.Reconfigure(ctx, c.principal, api.ReconfigureRequest{Stream: ref, Change: change, DryRun: dryRun})
 	return err
+}
+
+// fitBatchLimit lowers max.message.bytes to what the cluster can store.
+func (s *Server) fitBatchLimit(ctx context.Context, c api.StreamConfig) (api.StreamConfig, error) {
+	if c.MaxBatchBytes <= batch.MaxBatch {
+		return c, nil
+	}
+	limit, err := s.api.MaxBatchLimit(ctx)
+	c.MaxBatchBytes = min(c.MaxBatchBytes, limit)
+	return c, err
 }
 
 // apply returns the settings of a topic's stream after the edit.
@@ -105,13 +123,19 @@ func (e *configEdit) apply(c api.StreamConfig) (api.StreamConfig, error) {
 			return c, err
 		}
 	}
-	switch compact := configs.policy().compact; {
-	case compact && !c.Compact:
-		return c, refuse(CodeInvalidConfig, "compaction cannot be turned on for topic %s: create another topic with cleanup.policy=compact and copy the records", e.name)
-	case !compact && c.Compact:
-		return c, refuse(CodeInvalidConfig, "compaction cannot be turned off for topic %s: keep compact in its cleanup.policy", e.name)
+	next := configs.applyTo(c)
+	if next.Compact == c.Compact {
+		return next, nil
 	}
-	return configs.applyTo(c), nil
+	// Tables of earlier releases are not marked. They have no topic configs.
+	if c.Table || c.Compact && c.Properties == "" && !c.CompactionChanged {
+		return c, refuse(CodeInvalidConfig, "compaction cannot be turned off for topic %s, which may be a table: keep compact in its cleanup.policy", e.name)
+	}
+	if !slices.ContainsFunc(e.changes, func(ch configChange) bool { return ch.name == cleanupPolicyKey }) {
+		return c, refuse(CodeInvalidConfig, "the request would turn off the compaction of topic %s: name its cleanup.policy", e.name)
+	}
+	next.CompactionChanged, next.KeysMoved, next.IndexBytes = true, false, 0
+	return next, nil
 }
 
 // change checks and makes one change.

@@ -18,7 +18,16 @@ func apiTable() []route {
 
 		// Producers.
 		pipelined(0, 12, (*Server).produce),
-		serial(0, 4, (*Server).initProducerID),
+		serial(0, 5, (*Server).initProducerID),
+		serial(0, 0, (*Server).describeProducers),
+
+		// Transactions.
+		serial(0, 3, (*Server).addPartitionsToTxn),
+		serial(0, 4, (*Server).addOffsetsToTxn),
+		serial(0, 5, (*Server).txnOffsetCommit),
+		serial(0, 5, (*Server).endTxn),
+		serial(0, 0, (*Server).describeTransactions),
+		serial(0, 1, (*Server).listTransactions),
 
 		// Consumers.
 		serial(4, 12, (*Server).fetch),

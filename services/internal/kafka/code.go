@@ -51,8 +51,11 @@ const (
 	CodeOutOfOrderSequenceNumber           int16 = 45
 	CodeDuplicateSequenceNumber            int16 = 46
 	CodeInvalidProducerEpoch               int16 = 47
+	CodeInvalidTxnState                    int16 = 48
+	CodeInvalidTransactionTimeout          int16 = 50
 	CodeTransactionalIDAuthorizationFailed int16 = 53
 	CodeSecurityDisabled                   int16 = 54
+	CodeOperationNotAttempted              int16 = 55
 	CodeKafkaStorageError                  int16 = 56
 	CodeSASLAuthenticationFailed           int16 = 58
 	CodeUnknownProducerID                  int16 = 59
@@ -71,8 +74,11 @@ const (
 	CodeElectionNotNeeded                  int16 = 84
 	CodeGroupSubscribedToTopic             int16 = 86
 	CodeInvalidRecord                      int16 = 87
+	CodeUnstableOffsetCommit               int16 = 88
 	CodeThrottlingQuotaExceeded            int16 = 89
+	CodeProducerFenced                     int16 = 90
 	CodeUnknownTopicID                     int16 = 100
+	CodeTransactionalIDNotFound            int16 = 105
 	CodeFencedMemberEpoch                  int16 = 110
 	CodeUnreleasedInstanceID               int16 = 111
 	CodeUnsupportedAssignor                int16 = 112

@@ -104,7 +104,7 @@ var (
 			return int64(c.BatchLimit()), c.MaxBatchBytes != 0 || c.BatchLimit() != api.StreamConfig{}.BatchLimit()
 		},
 		unset: func(c *api.StreamConfig) { c.MaxBatchBytes = 0 },
-		set:   func(c *api.StreamConfig, n int64) { c.MaxBatchBytes = min(max(n, 1), batch.MaxBatch) },
+		set:   func(c *api.StreamConfig, n int64) { c.MaxBatchBytes = min(max(n, 1), batch.MaxRaw) },
 	}
 )
 

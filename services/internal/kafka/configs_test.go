@@ -195,8 +195,8 @@ func TestTopicConfigsBecomeSettings(t *testing.T) {
 				t.Errorf("settings for %s = %+v, want %+v", tc.configs, got, tc.want)
 			}
 		}
-		adminCreate(c, adminTopic("large", 1, "max.message.bytes=10485760"))
-		adminWantConfigs(c, "large", fmt.Sprint("max.message.bytes=", batch.MaxBatch))
+		adminCreate(c, adminTopic("large", 1, "max.message.bytes=20000000"))
+		adminWantConfigs(c, "large", fmt.Sprint("max.message.bytes=", batch.MaxRaw))
 	})
 }
 
@@ -216,11 +216,11 @@ func TestAlteringConfigsIsAllOrNothing(t *testing.T) {
 			{adminAlter, "flush.ms=1 segment.ms=never", kafka.CodeInvalidConfig, compact, 0},
 			{adminAlter, "flush.ms=1 flush.ms=2", kafka.CodeInvalidRequest, compact, 0},
 			{adminAlter, "flush.ms+=1", kafka.CodeInvalidConfig, compact, 0},
-			{adminAlter, "cleanup.policy", kafka.CodeInvalidConfig, compact, 0},
+			{adminAlter, "cleanup.policy", 0, "retention.ms=120000", 2 * time.Minute},
+			{adminReplace, compact, 0, compact, 0},
 			{adminReplace, "retention.ms=60000", kafka.CodeInvalidConfig, compact, 0},
 			{adminReplace, "cleanup.policy=compact flush.ms", kafka.CodeInvalidRequest, compact, 0},
 			{adminAlter, "cleanup.policy+=delete,compact flush.ms=1", 0, both, 2 * time.Minute},
-			{adminAlter, "cleanup.policy-=compact", kafka.CodeInvalidConfig, both, 2 * time.Minute},
 			{adminAlter, "cleanup.policy-=delete flush.ms", 0, compact, 0},
 			{adminReplace, "cleanup.policy=delete,compact", 0, "cleanup.policy=delete,compact", 0},
 		} {
@@ -234,7 +234,7 @@ func TestAlteringConfigsIsAllOrNothing(t *testing.T) {
 		validate.ValidateOnly = true
 		got := []int16{
 			do[*kmsg.IncrementalAlterConfigsResponse](c, validate).Resources[0].ErrorCode,
-			adminAlter(c, "plain", "cleanup.policy=compact"),
+			adminAlter(c, "plain", "cleanup.policy=shred"),
 			adminAlter(c, "missing", "flush.ms=1"),
 		}
 		if want := []int16{0, kafka.CodeInvalidConfig, kafka.CodeUnknownTopicOrPartition}; !slices.Equal(got, want) {

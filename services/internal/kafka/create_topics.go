@@ -49,8 +49,12 @@ func (s *Server) createTopic(ctx context.Context, c *call, t *kmsg.CreateTopicsR
 			return api.Stream{}, err
 		}
 	}
+	config, err := s.fitBatchLimit(ctx, configs.applyTo(api.StreamConfig{}))
+	if err != nil {
+		return api.Stream{}, err
+	}
 	return s.api.Streams.CreateConfigured(ctx, c.principal, api.CreateConfiguredRequest{
-		Name: ref.Name, Shards: partitions, Config: configs.applyTo(api.StreamConfig{}), DryRun: dryRun,
+		Name: ref.Name, Shards: partitions, Config: config, DryRun: dryRun,
 	})
 }
 

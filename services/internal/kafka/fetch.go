@@ -53,9 +53,10 @@ func (s *Server) fetch(ctx context.Context, c *call, r *kmsg.FetchRequest) kmsg.
 		return &kmsg.FetchResponse{ErrorCode: code}
 	}
 	request := api.FetchRequest{
-		Namespace: c.namespace, Zone: r.Rack, MinBytes: int(r.MinBytes), MaxBytes: int(r.MaxBytes),
-		Wait:    min(time.Duration(r.MaxWaitMillis)*time.Millisecond, maxFetchWait),
-		Reserve: func(n int) bool { return c.reserve(2 * int64(n)) }, // Buffers have spare capacity, and small ones are copied.
+		Namespace: c.namespace, Zone: r.Rack, MinBytes: int(r.MinBytes), MaxBytes: int(r.MaxBytes), Uncommitted: r.IsolationLevel == 0,
+		Wait: min(time.Duration(r.MaxWaitMillis)*time.Millisecond, maxFetchWait),
+		// Buffers have spare capacity, and small ones are copied. A batch that a request could hold must still fit.
+		Reserve: func(n int) bool { return c.reserve(int64(n) + min(int64(n), s.opts.MemoryLimit/4)) },
 		Buffers: s.opts.Buffers,
 	}
 	if gathers(c.conn.socket) {
@@ -134,7 +135,7 @@ func fetchedPartition(c *call, r *kmsg.FetchRequest, p *wantedPartition, shard *
 	if shard.Err != nil {
 		return out
 	}
-	out.HighWatermark, out.LastStableOffset = int64(shard.Tail), int64(shard.Tail)
+	out.HighWatermark, out.LastStableOffset = int64(shard.Tail), int64(shard.Stable())
 	if shard.StartKnown {
 		out.LogStartOffset = int64(shard.Start)
 	}
@@ -144,6 +145,8 @@ func fetchedPartition(c *call, r *kmsg.FetchRequest, p *wantedPartition, shard *
 	switch {
 	case len(shard.Batches) > 0:
 		out.RecordBatches = shard.Batches
+	case shard.Aborted:
+		out.RecordBatches = abortBatch(int64(shard.GapEnd-1), shard.LeaderEpoch())
 	case shard.GapEnd > 0:
 		out.RecordBatches = gapBatch(p.offset, int64(shard.GapEnd), shard.LeaderEpoch())
 	}
@@ -154,7 +157,6 @@ func fetchedPartition(c *call, r *kmsg.FetchRequest, p *wantedPartition, shard *
 // of a partition. Some clients fail on a batch without records, so it has an empty one just below the
 // requested offset, where consumers skip records.
 func gapBatch(from, end int64, epoch meta.LeaderEpoch) []byte {
-	const lengthEnd, checksumAt = 12, 17
 	gap := kmsg.RecordBatch{
 		PartitionLeaderEpoch: int32(epoch), Magic: 2,
 		FirstTimestamp: -1, MaxTimestamp: -1, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1,
@@ -163,8 +165,22 @@ func gapBatch(from, end int64, epoch meta.LeaderEpoch) []byte {
 		gap.FirstOffset, gap.NumRecords, gap.Records = from-1, 1, (&kmsg.Record{Length: 6}).AppendTo(nil)
 	}
 	gap.LastOffsetDelta = int32(min(end-1-gap.FirstOffset, math.MaxInt32))
-	gap.Length = int32(batch.HeaderSize - lengthEnd + len(gap.Records))
-	b := gap.AppendTo(nil)
+	return encodeBatch(&gap)
+}
+
+// abortBatch returns an abort marker of no known producer, which moves a consumer past an aborted record.
+func abortBatch(offset int64, epoch meta.LeaderEpoch) []byte {
+	marker := kmsg.Record{Length: 16, Key: make([]byte, 4), Value: make([]byte, 6)}
+	return encodeBatch(&kmsg.RecordBatch{
+		FirstOffset: offset, PartitionLeaderEpoch: int32(epoch), Magic: 2, Attributes: transactionalBit | controlBit,
+		FirstTimestamp: -1, MaxTimestamp: -1, FirstSequence: -1, NumRecords: 1, Records: marker.AppendTo(nil),
+	})
+}
+
+func encodeBatch(r *kmsg.RecordBatch) []byte {
+	const lengthEnd, checksumAt = 12, 17
+	r.Length = int32(batch.HeaderSize - lengthEnd + len(r.Records))
+	b := r.AppendTo(nil)
 	binary.BigEndian.PutUint32(b[checksumAt:], crc.Sum(b[checksumAt+4:]))
 	return b
 }

@@ -32,9 +32,9 @@ type wantedPartition struct {
 	maxBytes, believed int32
 	invalid            error // Why no topic can have the name.
 
-	told       bool // The client has the following ends.
-	start, end int64
-	served     bool // The last response had records.
+	told               bool // The client has the following ends.
+	start, end, stable int64
+	served             bool // The last response had records.
 }
 
 func (s *fetchSession) close() {
@@ -113,8 +113,8 @@ func (s *fetchSession) update(named []*wantedPartition, forgotten []kmsg.FetchRe
 
 // tell reports whether the response must include a partition's result.
 func (p *wantedPartition) tell(result *kmsg.FetchResponseTopicPartition) bool {
-	known := p.told && p.start == result.LogStartOffset && p.end == result.HighWatermark
+	known := p.told && p.start == result.LogStartOffset && p.end == result.HighWatermark && p.stable == result.LastStableOffset
 	p.told = result.ErrorCode == CodeNone && result.PreferredReadReplica < 0
-	p.start, p.end, p.served = result.LogStartOffset, result.HighWatermark, len(result.RecordBatches) > 0
+	p.start, p.end, p.stable, p.served = result.LogStartOffset, result.HighWatermark, result.LastStableOffset, len(result.RecordBatches) > 0
 	return !known || !p.told || p.served
 }

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -33,10 +34,15 @@ func (s *Server) findCoordinator(ctx context.Context, c *call, r *kmsg.FindCoord
 			names[i] = groupName(key)
 		}
 		found, err = s.api.Classic.Locate(ctx, c.principal, c.namespace, names)
-	case transactionKey: // Clients give up at once after this code, and retry after most others.
-		err = refuse(CodeTransactionalIDAuthorizationFailed, "Varve does not support transactions: do not set transactional.id, and use at-least-once processing")
+	case transactionKey:
+		var leader meta.BrokerID
+		leader, err = s.api.Transactions.Locate(ctx, c.principal, c.namespace)
+		found = slices.Repeat([]api.Coordinator{{Broker: leader}}, len(keys))
+		if code := c.transactionCode(err, true); code == CodeTransactionalIDAuthorizationFailed {
+			err = refuse(code, "%v", err)
+		}
 	default:
-		err = refuse(CodeInvalidRequest, "Varve has coordinators only for consumer groups, and not for key type %d", r.CoordinatorType)
+		err = refuse(CodeInvalidRequest, "Varve has coordinators only for consumer groups and transactions, and not for key type %d", r.CoordinatorType)
 	}
 	out := &kmsg.FindCoordinatorResponse{}
 	for i, key := range keys {
@@ -48,7 +54,7 @@ func (s *Server) findCoordinator(ctx context.Context, c *call, r *kmsg.FindCoord
 			if e, ok := s.endpoint(found[i].Broker); ok {
 				answer.NodeID, answer.Host, answer.Port = e.id, e.host, e.port
 			} else {
-				failure = meta.Errorf(meta.ErrUnavailable, "broker %s coordinates the group, but it is down or has no --kafka-listen", found[i].Broker)
+				failure = meta.Errorf(meta.ErrUnavailable, "broker %s is the coordinator, but it is down or has no --kafka-listen", found[i].Broker)
 			}
 		}
 		switch answer.ErrorCode = c.groupCode(failure); answer.ErrorCode {

@@ -86,7 +86,7 @@ func (s *Server) offsetFetch(ctx context.Context, c *call, r *kmsg.OffsetFetchRe
 	out := &kmsg.OffsetFetchResponse{}
 	if r.Version >= 8 {
 		for _, g := range withoutRepeats(r.Groups, func(g kmsg.OffsetFetchRequestGroup) string { return g.Group }) {
-			out.Groups = append(out.Groups, s.groupOffsets(ctx, c, g))
+			out.Groups = append(out.Groups, s.groupOffsets(ctx, c, g, r.RequireStable))
 		}
 		return out
 	}
@@ -97,7 +97,7 @@ func (s *Server) offsetFetch(ctx context.Context, c *call, r *kmsg.OffsetFetchRe
 	for _, t := range r.Topics {
 		asked.Topics = append(asked.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
-	g := s.groupOffsets(ctx, c, asked)
+	g := s.groupOffsets(ctx, c, asked, r.RequireStable)
 	out.ErrorCode = g.ErrorCode
 	for _, t := range g.Topics {
 		topic := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
@@ -111,7 +111,7 @@ func (s *Server) offsetFetch(ctx context.Context, c *call, r *kmsg.OffsetFetchRe
 
 // groupOffsets answers for one group. Null topics select all. An error of the group is repeated
 // for each partition, so that no client takes it for the absence of a position.
-func (s *Server) groupOffsets(ctx context.Context, c *call, r kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+func (s *Server) groupOffsets(ctx context.Context, c *call, r kmsg.OffsetFetchRequestGroup, stable bool) kmsg.OffsetFetchResponseGroup {
 	var asked []api.ClassicPosition
 	for _, t := range r.Topics {
 		_, bad := c.streamName(t.Topic)
@@ -138,11 +138,13 @@ func (s *Server) groupOffsets(ctx context.Context, c *call, r kmsg.OffsetFetchRe
 		out.ErrorCode = CodeCoordinatorLoadInProgress
 	}
 	for _, at := range positions {
-		if r.Topics == nil && !isTopic(meta.StreamName{Name: at.Stream}) {
+		if r.Topics == nil && (!isTopic(meta.StreamName{Name: at.Stream}) || at.Offset == nil && !stable) {
 			continue
 		}
 		p := kmsg.OffsetFetchResponseGroupTopicPartition{Partition: int32(at.Shard), Offset: -1, LeaderEpoch: -1, Metadata: new(""), ErrorCode: out.ErrorCode}
-		if err == nil && at.Offset != nil {
+		if err == nil && at.Pending && stable {
+			p.ErrorCode = CodeUnstableOffsetCommit
+		} else if err == nil && at.Offset != nil {
 			p.Offset, p.LeaderEpoch, p.Metadata = int64(*at.Offset), epochFromStore(at.LeaderEpoch), &at.Metadata
 		} else if err == nil {
 			p.ErrorCode = c.code(at.Err, nil)

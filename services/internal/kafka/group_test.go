@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -51,12 +50,12 @@ func TestFindCoordinatorNamesALiveBrokerThatHasTheGroupAndItsCommits(t *testing.
 	})
 }
 
-func TestFindCoordinatorRefusesTransactionsAndAnswersEachKey(t *testing.T) {
+func TestFindCoordinatorAnswersEachKey(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		c := w.dial(w.Nodes[0])
 		r := do[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{Version: 2, CoordinatorKey: "id", CoordinatorType: 1})
-		if r.ErrorCode != kafka.CodeTransactionalIDAuthorizationFailed || r.NodeID != -1 || !strings.Contains(*r.ErrorMessage, "transactions") {
-			t.Errorf("the coordinator of a transaction = %+v, want code 53 with a message", r)
+		if r.ErrorCode != 0 || r.Port != 9092 {
+			t.Errorf("the coordinator of a transaction = %+v, want the broker", r)
 		}
 		r = do[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: []string{"a", "not valid"}})
 		if len(r.Coordinators) != 2 || r.Coordinators[1].Key != "not valid" || r.Coordinators[1].Port != 9092 {

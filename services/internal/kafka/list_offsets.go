@@ -66,6 +66,7 @@ func (s *Server) listOffsets(ctx context.Context, c *call, r *kmsg.ListOffsetsRe
 	for _, t := range r.Topics {
 		for _, p := range t.Partitions {
 			l := c.newLookup(t.Topic, p.Partition, p.CurrentLeaderEpoch)
+			l.request.Committed = r.IsolationLevel != 0
 			switch {
 			case p.Timestamp >= 0:
 				l.request.Kind, l.request.Time = api.OffsetCreated, p.Timestamp

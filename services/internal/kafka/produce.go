@@ -115,6 +115,10 @@ func (p *production) submit(ctx context.Context, ls *lanes, b *producedBatch, to
 	if p.request.Acks == -1 {
 		r.Ack = api.AckQuorum
 	}
+	if id := valueOf(p.request.TransactionID); id != "" {
+		clearTransactional(r.Batch)
+		r.Transaction, r.Verify = p.call.namespace+"/"+id, p.request.Version < produceJoins
+	}
 	background := false
 	if len(p.batches) > 1 {
 		r.Go = func(f func()) {
@@ -175,8 +179,6 @@ func (p *production) check(compression batch.Compression) error {
 		return refuse(CodeUnsupportedVersion, "Produce version %d is not supported: use a client for Kafka 0.11 or later", r.Version)
 	case r.Acks < -1 || r.Acks > 1:
 		return refuse(CodeInvalidRequiredAcks, "acks=%d is not valid: use 0, 1 or all", r.Acks)
-	case r.TransactionID != nil && *r.TransactionID != "":
-		return errTransactional()
 	case r.Version < 7 && compression == batch.Zstd:
 		return refuse(CodeUnsupportedCompressionType, "zstd needs Produce version 7 or later")
 	}
@@ -247,7 +249,9 @@ func (p *production) code(err error) int16 {
 	switch {
 	case f.MayHaveApplied:
 		return CodeRequestTimedOut // Clients take other codes to mean that nothing was written.
-	case errors.Is(err, batch.ErrTransactional):
+	case notJoinedCode(err) != CodeNone:
+		return notJoinedCode(err)
+	case errors.Is(err, batch.ErrTransactional): // The request has no transactional id.
 		return CodeTransactionalIDAuthorizationFailed
 	case errors.Is(err, batch.ErrTooLarge):
 		return CodeMessageTooLarge

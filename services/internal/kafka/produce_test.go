@@ -223,7 +223,7 @@ func TestProduceRefusalsHaveTheirCodeAndNoOffset(t *testing.T) {
 			{"partition 1", producePlain("a"), func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Partition = 1 }, kafka.CodeUnknownTopicOrPartition},
 			{"partition -1", producePlain("a"), func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Partition = -1 }, kafka.CodeUnknownTopicOrPartition},
 			{"acks=2", producePlain("a"), func(r *kmsg.ProduceRequest) { r.Acks = 2 }, kafka.CodeInvalidRequiredAcks},
-			{"a transactional id", producePlain("a"), func(r *kmsg.ProduceRequest) { r.TransactionID = new("x") }, kafka.CodeTransactionalIDAuthorizationFailed},
+			{"a transactional id", producePlain("a"), func(r *kmsg.ProduceRequest) { r.TransactionID = new("x") }, kafka.CodeInvalidRecord},
 			{"zstd in version 6", attributes(4), func(r *kmsg.ProduceRequest) { r.Version = 6 }, kafka.CodeUnsupportedCompressionType},
 			{"a transactional batch", attributes(0x10), nil, kafka.CodeTransactionalIDAuthorizationFailed},
 			{"a control batch", attributes(0x20), nil, kafka.CodeInvalidRecord},
@@ -630,7 +630,7 @@ func TestProduceOverItsRateIsSlowedAndOverItsSpaceRefused(t *testing.T) {
 	})
 }
 
-func TestInitProducerIDGivesNewIDsAndRefusesTransactions(t *testing.T) {
+func TestInitProducerIDGivesNewIDs(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		c, seen := w.dial(w.Nodes[0]), map[int64]bool{}
 		for version := range int16(5) {
@@ -640,8 +640,8 @@ func TestInitProducerIDGivesNewIDsAndRefusesTransactions(t *testing.T) {
 				t.Errorf("version %d: got %+v, want a new id in epoch 0", version, got)
 			}
 			seen[got.ProducerID], r.TransactionalID = true, new("x")
-			if got := do[*kmsg.InitProducerIDResponse](c, r); got.ErrorCode != kafka.CodeTransactionalIDAuthorizationFailed || got.ProducerID != -1 {
-				t.Errorf("version %d with a transactional id: got %+v, want code 53 and no id", version, got)
+			if got := do[*kmsg.InitProducerIDResponse](c, r); got.ErrorCode != kafka.CodeInvalidTransactionTimeout || got.ProducerID != -1 {
+				t.Errorf("version %d without a timeout: got %+v, want code 50 and no id", version, got)
 			}
 		}
 		for _, r := range []*kmsg.InitProducerIDRequest{{Version: 4, ProducerID: 5, ProducerEpoch: -1}, {Version: 4, TransactionalID: new("")}} {

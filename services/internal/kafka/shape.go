@@ -62,6 +62,13 @@ var shapes = map[kmsg.Key]string{
 	kmsg.DescribeACLs:            "1 s 1 s s 2",
 	kmsg.DescribeClientQuotas:    "[ s 1 s ] 1",
 	kmsg.ElectLeaders:            "1@1+ [ s ( 4 ) ] 4",
+	kmsg.AddPartitionsToTxn:      "s 10 [ s ( 4 ) ]",
+	kmsg.TxnOffsetCommit:         "s s 10 4@3+ s@3+ s@3+ [ s [ 12 4@2+ s ] ]",
+	kmsg.DescribeProducers:       "[ s ( 4 ) ]",
+	kmsg.DescribeTransactions:    "( s )",
+	kmsg.AddOffsetsToTxn:         "s 10 s",
+	kmsg.EndTxn:                  "s 11",
+	kmsg.ListTransactions:        "( s ) ( 8 ) 8@1+",
 
 	kmsg.ListPartitionReassignments: "4 [ s ( 4 ) ]",
 
@@ -70,10 +77,6 @@ var shapes = map[kmsg.Key]string{
 	kmsg.DeleteACLs:                "[ 1 s 1@1+ s s 2 ]",
 	kmsg.AlterClientQuotas:         "[ [ s s ] [ s 9 ] ] 1",
 	kmsg.AlterUserSCRAMCredentials: "[ s 1 ] [ s 5 b b ]",
-	kmsg.AddPartitionsToTxn:        "s 10 [ s ( 4 ) ]",
-	kmsg.TxnOffsetCommit:           "s s 10 4@3+ s@3+ s@3+ [ s [ 12 4@2+ s ] ]",
-	kmsg.DescribeProducers:         "[ s ( 4 ) ]",
-	kmsg.DescribeTransactions:      "( s )",
 }
 
 // field is one field of a shape.

@@ -126,8 +126,8 @@ func TestEveryTruncatedRequestIsRefused(t *testing.T) {
 func TestAnUnsupportedCallGetsAnErrorForEachItem(t *testing.T) {
 	s := New(Options{})
 	for key, want := range map[kmsg.Key]int{
-		kmsg.CreateACLs: 2, kmsg.DeleteACLs: 2, kmsg.AlterClientQuotas: 2, kmsg.AlterUserSCRAMCredentials: 4, kmsg.AddPartitionsToTxn: 4,
-		kmsg.TxnOffsetCommit: 4, kmsg.DescribeProducers: 4, kmsg.DescribeTransactions: 2, kmsg.EndTxn: 1, kmsg.AlterPartitionAssignments: 1,
+		kmsg.CreateACLs: 2, kmsg.DeleteACLs: 2, kmsg.AlterClientQuotas: 2, kmsg.AlterUserSCRAMCredentials: 4,
+		kmsg.AlterPartitionAssignments: 1,
 	} {
 		request := key.Request()
 		populate(reflect.ValueOf(request).Elem())

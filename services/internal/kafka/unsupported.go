@@ -14,7 +14,6 @@ import (
 func itemizedRefusals() (routes []route) {
 	for key, newest := range map[kmsg.Key]int16{
 		kmsg.CreateACLs: 3, kmsg.DeleteACLs: 3, kmsg.AlterClientQuotas: 1, kmsg.AlterUserSCRAMCredentials: 0,
-		kmsg.AddPartitionsToTxn: 3, kmsg.TxnOffsetCommit: 5, kmsg.DescribeProducers: 0, kmsg.DescribeTransactions: 0,
 	} {
 		routes = append(routes, route{key: key, max: newest, hidden: true, run: (*Server).unsupported})
 	}
@@ -61,7 +60,7 @@ func echoItems(out, in reflect.Value) {
 	var items reflect.Value
 	for field, value := range out.Fields() {
 		switch field.Name {
-		case "Topic", "Partition", "TransactionalID", "Type", "Name":
+		case "Type", "Name":
 			if in.Kind() != reflect.Struct {
 				value.Set(in)
 			} else if named := in.FieldByName(field.Name); named.IsValid() && named.Type() == field.Type {
@@ -69,7 +68,7 @@ func echoItems(out, in reflect.Value) {
 			}
 		case "User":
 			value.Set(in.FieldByName("Name"))
-		case "Results", "Entries", "Entity", "Topics", "Partitions", "TransactionStates":
+		case "Results", "Entries", "Entity":
 			items = value
 		}
 	}

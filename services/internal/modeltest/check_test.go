@@ -146,7 +146,9 @@ func (r *run) checkRecords(s *stream, number uint32) {
 	sh, via := s.shards[number], r.via(s.name, viaKafka, viaHTTP)
 	var want []record
 	for i, value := range sh.live() {
-		want = append(want, record{Offset: sh.start + uint64(i), Key: string(r.writeOf(value).key), Value: value})
+		if value != "" {
+			want = append(want, record{Offset: sh.start + uint64(i), Key: string(r.writeOf(value).key), Value: value})
+		}
 	}
 	began, got := time.Now(), r.read(s, number, via)
 	// A broker serves its archive without a leader that stalls, and may then not know of a trim.
@@ -170,7 +172,7 @@ func (r *run) checkGroup(s *stream, group string) {
 	for number, got := range shards {
 		sh := s.shards[number]
 		offset, committed := sh.positions[group]
-		lag := sh.tail() - max(offset, sh.start)
+		lag := sh.visible() - min(sh.visible(), max(offset, sh.start))
 		if (got.Offset != nil) != committed || got.GetOffset() != offset || got.GetLag() != lag || got.GetQueue() {
 			fail("group %s is at {%v}, want committed %t, offset %d, lag %d", group, got, committed, offset, lag)
 		}
@@ -186,7 +188,9 @@ func (r *run) checkQueue(s *stream, name string) {
 			backlog += sh.GetBacklog()
 		}
 		attempts := got.GetSettings().GetMaxAttempts()
-		if backlog != uint64(len(q.jobs)) || got.GetDeadLetters() != uint64(len(q.dead)) || attempts != q.maxAttempts {
+		// Aborted records count until the queue has passed them.
+		fits := func(count uint64) bool { return count-uint64(len(q.jobs)) <= s.aborted() }
+		if !fits(backlog) || got.GetDeadLetters() != uint64(len(q.dead)) || attempts != q.maxAttempts {
 			fail("queue %s of %s has %d jobs, %d dead letters and %d attempts, want %d, %d and %d",
 				name, s.name, backlog, got.GetDeadLetters(), attempts, len(q.jobs), len(q.dead), q.maxAttempts)
 		}
@@ -197,7 +201,7 @@ func (r *run) checkQueue(s *stream, name string) {
 		for _, sh := range call[v1.GetProgressResponse](r, &v1.GetProgressRequest{Group: s.namespace() + "/" + name, Stream: s.name}).GetShards() {
 			lag += sh.GetLag()
 		}
-		if lag != backlog {
+		if !fits(lag) {
 			fail("queue %s of %s has a lag of %d and a backlog of %d", name, s.name, lag, backlog)
 		}
 	})

@@ -29,6 +29,8 @@ func notGenerated() map[string]string {
 		"v1.CallQueueShardRequest":      peers,
 		"v1.CaptureShardsRequest":       peers,
 		"v1.StampCommitsRequest":        peers,
+		"v1.JoinTransactionRequest":     peers,
+		"v1.CallTransactionPeerRequest": peers,
 		"v1.CreateTokenRequest":         tokens,
 		"v1.RevokeTokenRequest":         tokens,
 		"v1.EnableTokenRequest":         tokens,
@@ -38,7 +40,6 @@ func notGenerated() map[string]string {
 		"v1.RemoveCatalogMemberRequest": members,
 		"v1.FinalizeFeatureRequest":     "a new cluster has every feature; make test-upgrade finalizes them",
 		"v1.AbandonShardRequest":        "it needs the loss of two disks, and of the catalog with them; the broker's walks have it",
-		"kmsg.InitProducerIDRequest":    "it returns a random number and stores nothing",
 		"kmsg.MetadataRequest":          "it creates a topic in the same way as the first append does",
 	}
 }

@@ -23,6 +23,7 @@ func features() [][]operation {
 		{
 			{4, (*run).updateStream}, {3, (*run).growStream}, {4, (*run).trimShard}, {2, (*run).fenceShard},
 			{2, (*run).closeStream}, {4, (*run).deleteStream}, {1, (*run).purgeName},
+			{3, (*run).compactForAWhile}, {1, (*run).switchTimestamps},
 		},
 		{{2, (*run).configureNamespace}, {1, (*run).deleteNamespace}, {1, (*run).setQuota}, {1, (*run).exhaustTenant}},
 		{{5, (*run).commitPosition}, {2, (*run).forgetPosition}, {4, (*run).consume}, {3, (*run).deleteGroup}},
@@ -30,6 +31,7 @@ func features() [][]operation {
 			{4, (*run).configureQueue}, {14, (*run).work}, {4, (*run).handleDeadLetters},
 			{3, (*run).resetQueue}, {1, (*run).deleteQueue}, {9, (*run).appendJobs}, {3, (*run).switchQueue},
 		},
+		{{12, (*run).transact}},
 		{{12, (*run).writeKey}, {6, (*run).appendToTable}},
 		{{4, (*run).idle}, {2, (*run).hibernate}, {2, (*run).applyRetention}, {1, (*run).expireStream}},
 		{{4, (*run).hurtBroker}, {2, (*run).outage}, {1, (*run).restartAll}, {1, (*run).produceThroughFault}},

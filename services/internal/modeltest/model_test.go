@@ -53,7 +53,7 @@ type fate struct {
 }
 
 type shard struct {
-	records   []string // By offset, including the trimmed ones.
+	records   []string // By offset, including the trimmed ones. Those of open and aborted transactions are empty.
 	start     uint64
 	fence     string
 	strict    bool
@@ -170,9 +170,32 @@ func (s *stream) hasGroup(name string) bool {
 func (sh *shard) tail() uint64   { return uint64(len(sh.records)) }
 func (sh *shard) live() []string { return sh.records[sh.start:] }
 
+// visible returns the offset after the last record that is neither open nor aborted.
+func (sh *shard) visible() uint64 {
+	end := sh.tail()
+	for end > sh.start && sh.records[end-1] == "" {
+		end--
+	}
+	return end
+}
+
+// aborted counts the open and aborted records.
+func (s *stream) aborted() (count uint64) {
+	for _, sh := range s.shards {
+		for _, value := range sh.live() {
+			if value == "" {
+				count++
+			}
+		}
+	}
+	return count
+}
+
 func (q *queue) add(values []string) {
 	for _, value := range values {
-		q.jobs = append(q.jobs, job{value: value})
+		if value != "" {
+			q.jobs = append(q.jobs, job{value: value})
+		}
 	}
 }
 

@@ -14,6 +14,8 @@ import (
 type fault struct {
 	broker int // The one that is hit, or everyBroker.
 	end    func()
+	// deposes says that it lasts until all leaders have stepped down.
+	deposes bool
 }
 
 const everyBroker = -1
@@ -71,7 +73,7 @@ func (r *run) outage() {
 		end()
 		close(ended)
 	})
-	r.fault = &fault{broker: everyBroker, end: func() { <-ended }}
+	r.fault = &fault{broker: everyBroker, end: func() { <-ended }, deposes: what == "catalog" && d > 3*time.Second}
 }
 
 func (r *run) restartAll() {

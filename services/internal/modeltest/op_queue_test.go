@@ -151,6 +151,15 @@ func (r *run) settle(s *stream, name string, j job, receipt string, crash bool) 
 	case reason == stale: // The leader has changed.
 		q.jobs = append(q.jobs, j)
 		return !r.uncertain
+	case after.failures == q.maxAttempts && r.fault != nil && r.fault.deposes:
+		// The letter may not reach the bucket before its leader steps down, and the next leader then repeats it.
+		within(patience, func() {
+			letters := call[v1.ListDeadLettersResponse](r, &v1.ListDeadLettersRequest{Stream: s.name, Group: name}).GetLetters()
+			if !slices.Contains(letterValues(letters), j.value) {
+				fail("queue %s of %s lacks the dead letter %s", name, s.name, j.value)
+			}
+		})
+		return false
 	case after.failures == q.maxAttempts:
 		q.dead = append(q.dead, j.value)
 		r.checkDeadLetters(s, name)

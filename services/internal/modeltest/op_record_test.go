@@ -25,6 +25,8 @@ type write struct {
 	archive  bool
 	delay    time.Duration
 	sent     time.Time // Set with delay.
+
+	transaction *v1.TransactionProducer
 }
 
 func (w *write) String() string {
@@ -65,7 +67,11 @@ func (w *write) batch() []byte {
 	for _, value := range w.values {
 		records = append(records, batch.Record{Key: w.key, Value: []byte(value), Headers: headers, Time: w.producer})
 	}
-	data, err := new(batch.Codec).Encode(records, batch.None, batch.Producer{ID: w.producer})
+	producer := batch.Producer{ID: w.producer}
+	if t := w.transaction; t != nil {
+		producer = batch.Producer{ID: t.GetProducerId(), Epoch: int16(t.GetEpoch())}
+	}
+	data, err := new(batch.Codec).Encode(records, batch.None, producer)
 	must(err)
 	return data
 }
@@ -99,7 +105,7 @@ func (r *run) send(s *stream, w *write) bool {
 			http.StatusOK, http.StatusNoContent, http.StatusConflict, http.StatusPreconditionFailed)
 		return response.StatusCode < http.StatusBadRequest
 	}
-	request := &v1.AppendRequest{Stream: s.name, Shard: &w.shard, Batch: w.batch()}
+	request := &v1.AppendRequest{Stream: s.name, Shard: &w.shard, Batch: w.batch(), TransactionId: w.transaction.GetId()}
 	if w.token != "" {
 		request.FenceToken = &w.token
 	}

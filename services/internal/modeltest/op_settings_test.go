@@ -56,10 +56,7 @@ func (r *run) updateStream() {
 			Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: name, Value: value}},
 		}}}, func(a *kmsg.AlterConfigsResponse) int16 { return a.Resources[0].ErrorCode })
 	} else {
-		ask(r, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: s.topic(),
-			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: value}},
-		}}}, func(a *kmsg.IncrementalAlterConfigsResponse) int16 { return a.Resources[0].ErrorCode })
+		r.setTopicConfig(s, name, *value)
 	}
 	s.settings.retentionAge = age
 }
@@ -68,4 +65,38 @@ func (r *run) setStream(s *stream, to settings) {
 	r.say("set %s to %v", s.name, to)
 	call[v1.UpdateStreamResponse](r, &v1.UpdateStreamRequest{Stream: s.name, Settings: to.proto()})
 	s.settings = to
+}
+
+func (r *run) setTopicConfig(s *stream, name, value string) {
+	ask(r, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: s.topic(),
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}},
+	}}}, func(a *kmsg.IncrementalAlterConfigsResponse) int16 { return a.Resources[0].ErrorCode })
+}
+
+func isTopic(s *stream) bool { return isLog(s) && s.namespace() == "default" }
+
+// compactForAWhile moves a topic's records from packs into segments. The lag keeps all of them.
+func (r *run) compactForAWhile() {
+	s := r.pick(isTopic)
+	if s == nil {
+		return
+	}
+	r.say("turn the compaction of %s on, and off again", s.name)
+	r.setTopicConfig(s, "min.compaction.lag.ms", fmt.Sprint(forever.Milliseconds()))
+	r.setTopicConfig(s, "cleanup.policy", "compact,delete")
+	r.idle()
+	if mayGrow(s) && r.oneIn(3) {
+		r.grow(s, len(s.shards)+1, viaKafka)
+	}
+	r.setTopicConfig(s, "cleanup.policy", "delete")
+	r.spread(s)
+}
+
+func (r *run) switchTimestamps() {
+	if s := r.pick(isTopic); s != nil {
+		kind := oneOf(r, "LogAppendTime", "CreateTime")
+		r.say("set the timestamps of %s to %s", s.name, kind)
+		r.setTopicConfig(s, "message.timestamp.type", kind)
+	}
 }

@@ -31,7 +31,7 @@ func (r *run) uncheckedSnapshot() string {
 			fail("the snapshot is %s, want it kept", taken.GetState())
 		}
 	})
-	if taken.GetMissing() > 0 {
+	if taken.GetMissing() > 0 || taken.GetNotAtomic() {
 		fail("the snapshot of a healthy cluster is incomplete: %v", taken)
 	}
 	r.snapshots[id] = r.clone()

@@ -122,11 +122,14 @@ func (r *run) describe(s *stream) *v1.Stream {
 }
 
 func (r *run) growStream() {
-	s := r.pick(func(s *stream) bool { return isOpen(s) && len(s.shards) < 6 })
-	if s == nil {
-		return
+	if s := r.pick(mayGrow); s != nil {
+		r.grow(s, len(s.shards)+oneOf(r, 1, 2), r.via(s.name, viaKafka))
 	}
-	shards, via := len(s.shards)+oneOf(r, 1, 2), r.via(s.name, viaKafka)
+}
+
+func mayGrow(s *stream) bool { return isOpen(s) && len(s.shards) < 6 }
+
+func (r *run) grow(s *stream, shards int, via protocol) {
 	r.say("grow %s to %d shards (%s)", s.name, shards, via)
 	for _, q := range s.queues {
 		if q.ordered {

@@ -18,6 +18,8 @@ import (
 // staleReads is how long a broker may serve a deleted stream to a reader that names no incarnation.
 const staleReads = 5 * time.Second
 
+const logAppendTime, control = 1 << 3, 1 << 5
+
 // record is what a reader gets. A null value is empty.
 type record struct {
 	Offset     uint64
@@ -94,14 +96,18 @@ func (r *run) fetch(s *stream, number uint32) (all []record) {
 		partition := kmsg.NewFetchRequestTopicPartition()
 		partition.Partition, partition.FetchOffset, partition.PartitionMaxBytes = int32(number), next, 1<<20
 		response, _ := ask(r, &kmsg.FetchRequest{
-			Version: 11, ReplicaID: -1, SessionEpoch: -1, MinBytes: 1, MaxBytes: 1 << 20, MaxWaitMillis: 2000,
+			Version: 11, IsolationLevel: 1, ReplicaID: -1, SessionEpoch: -1, MinBytes: 1, MaxBytes: 1 << 20, MaxWaitMillis: 2000,
 			Topics: []kmsg.FetchRequestTopic{{Topic: s.topic(), Partitions: []kmsg.FetchRequestTopicPartition{partition}}},
 		}, func(a *kmsg.FetchResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode })
 		for data := response.Topics[0].Partitions[0].RecordBatches; len(data) > 0; {
 			size := 12 + binary.BigEndian.Uint32(data[8:])
 			var header kmsg.RecordBatch
 			must(header.ReadFrom(data[:size]))
-			if header.NumRecords > 0 {
+			if header.Attributes&logAppendTime != 0 { // The SDK reads only create times. A write has one for all its records.
+				header.Attributes, header.MaxTimestamp = header.Attributes&^logAppendTime, header.FirstTimestamp
+				copy(data, header.AppendTo(nil))
+			}
+			if header.NumRecords > 0 && header.Attributes&control == 0 {
 				for x, err := range new(batch.Codec).Records(data[:size]) {
 					must(err)
 					if x.Offset >= next {
@@ -116,7 +122,7 @@ func (r *run) fetch(s *stream, number uint32) (all []record) {
 }
 
 func (r *run) listOffset(s *stream, number uint32, timestamp int64) int64 {
-	response, _ := ask(r, &kmsg.ListOffsetsRequest{Version: 3, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{
+	response, _ := ask(r, &kmsg.ListOffsetsRequest{Version: 3, IsolationLevel: 1, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{
 		Topic: s.topic(), Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: int32(number), Timestamp: timestamp}},
 	}}}, func(a *kmsg.ListOffsetsResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode })
 	return response.Topics[0].Partitions[0].Offset

@@ -10,7 +10,6 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 )
@@ -77,7 +76,7 @@ func (c called) stop() { c.end() }
 // call opens a stream as a Connect call.
 func (n *Node) call(ctx context.Context, to *Client) (stream, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	client := varvev1connect.NewPeerServiceClient(to, BaseURL, connect.WithAcceptCompression("gzip", nil, nil), connect.WithReadMaxBytes(link.MaxFrame))
+	client := varvev1connect.NewPeerServiceClient(to, BaseURL, connect.WithAcceptCompression("gzip", nil, nil), connect.WithReadMaxBytes(maxMessage))
 	both, err := client.Exchange(ctx)
 	if err != nil {
 		cancel()

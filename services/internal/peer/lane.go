@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/varve-io/varve/sdk/batch"
 )
 
 const (
@@ -47,7 +49,7 @@ func (l *lane) add(m Message) {
 	size := m.size()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.bytes > 0 && l.bytes+size > laneBytes {
+	if l.bytes > 0 && l.bytes+min(size, batch.MaxBatch) > laneBytes {
 		return
 	}
 	if l.end != nil && len(l.queue) == 0 && !l.taken && l.post(m) {

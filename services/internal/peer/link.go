@@ -17,6 +17,9 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
+// maxMessage bounds a message of another broker. It holds the largest batch.
+const maxMessage = link.MaxFrame + batch.MaxLargeBatch
+
 // linkPath is where a lane is opened as a link. Its frames:
 //
 //	Open    a PeerHello, first from either side
@@ -100,7 +103,7 @@ func (l *linked) post(m Message) bool {
 }
 
 func (l *linked) receive(each func(m Message, entries []byte) error) error {
-	h, err := l.conn.Next()
+	h, err := l.conn.NextUpTo(maxMessage)
 	if err != nil {
 		return err
 	}

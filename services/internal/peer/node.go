@@ -74,7 +74,7 @@ func (n *Node) Close() { n.cancel() }
 
 // Service is what the broker's port must serve for the others.
 func (n *Node) Service() (path string, h http.Handler) {
-	path, next := varvev1connect.NewPeerServiceHandler(n, parse.HandlerOption(), connect.WithCompression("gzip", nil, nil), connect.WithReadMaxBytes(link.MaxFrame))
+	path, next := varvev1connect.NewPeerServiceHandler(n, parse.HandlerOption(), connect.WithCompression("gzip", nil, nil), connect.WithReadMaxBytes(maxMessage))
 	return path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := Admit(r.Context(), ""); err != nil {
 			http.Error(w, err.Error(), http.StatusForbidden)

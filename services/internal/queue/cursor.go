@@ -191,6 +191,11 @@ func (m *machine) skip(next meta.Offset) {
 		}
 	}
 	m.countRemoved(uint64(unfinished))
+	m.passOver(next)
+}
+
+// passOver marks the offsets from the cursor up to next as done.
+func (m *machine) passOver(next meta.Offset) {
 	m.next.needed = true
 	m.next.ranges = append(m.next.ranges, entry.Range{First: m.cursor, Next: next, Failures: entry.Done})
 	m.cursor = next

@@ -145,6 +145,10 @@ func (l *lane) leaseFromPages(out *[]Delivery, limit int, space *int) (pageReque
 			return pageRequest{offset, l.readSize(offset)}, nil
 		}
 		letter, next := p.find(offset)
+		if letter == nil && len(m.ready) == 0 && p.skipAborted(offset) > offset {
+			m.passOver(min(p.skipAborted(offset), next))
+			continue
+		}
 		if letter == nil || letter.Omitted {
 			if letter != nil && !m.schedules { // Otherwise the machine counts it.
 				l.service.metrics.removed.Inc()

@@ -15,6 +15,7 @@ type page struct {
 	first, next meta.Offset
 	letters     []Letter
 	bytes       int
+	skipAborted func(meta.Offset) meta.Offset
 }
 
 // The limits of the pages below the cursor.
@@ -77,15 +78,15 @@ func (p *page) find(offset meta.Offset) (*Letter, meta.Offset) {
 
 // read returns a page that covers an offset below the tail of a shard that this broker leads.
 func (s *Service) read(ctx context.Context, q Ref, id meta.ShardID, from meta.Offset, maxBytes int) (page, error) {
-	records, next, err := s.host.Read(ctx, id, from, maxBytes)
+	records, err := s.host.Read(ctx, id, from, maxBytes)
 	if err != nil {
 		return page{}, err
 	}
-	if next <= from {
+	if records.Next <= from {
 		return page{}, meta.Errorf(meta.ErrUnavailable, "shard %s does not have offset %d yet: try again", id, from)
 	}
-	p := page{first: from, next: next, letters: make([]Letter, len(records))}
-	for i, r := range records {
+	p := page{first: from, next: records.Next, letters: make([]Letter, len(records.List)), skipAborted: records.SkipAborted}
+	for i, r := range records.List {
 		l := &p.letters[i]
 		p.bytes += r.Size()
 		if !id.Stream.Internal() {

@@ -227,7 +227,7 @@ type Host interface {
 	Forget(ctx context.Context, id meta.ShardID, group string) error
 	// Read returns records from an offset on, and the offset at which to continue. Offsets in
 	// between that have no record were removed by compaction.
-	Read(ctx context.Context, id meta.ShardID, from meta.Offset, maxBytes int) ([]Record, meta.Offset, error)
+	Read(ctx context.Context, id meta.ShardID, from meta.Offset, maxBytes int) (Records, error)
 	Append(ctx context.Context, id meta.ShardID, batch []byte) error
 	// Archive returns when the records that were committed before the call are in the bucket.
 	Archive(ctx context.Context, id meta.ShardID) error
@@ -246,4 +246,12 @@ type Host interface {
 	KeepInUse(ctx context.Context, q Ref, inUse func() bool)
 	// Go runs a task until it returns. The task's context ends when the broker stops.
 	Go(name string, task func(context.Context))
+}
+
+// Records are the records of a shard below Next.
+type Records struct {
+	List []Record
+	Next meta.Offset
+	// SkipAborted returns the first offset from one on that does not belong to an aborted transaction.
+	SkipAborted func(meta.Offset) meta.Offset
 }

@@ -21,10 +21,13 @@ type Ends struct {
 	Open bool
 	// Closed is set if the shard takes no more records, so that Tail is final.
 	Closed bool
+	// Unstable counts the offsets from the first open record to the tail. Hidden counts those at the tail
+	// that hold only open or aborted records.
+	Unstable, Hidden meta.Offset
 }
 
-// Page is a run of committed batches of one shard. Compaction has removed the records below Next
-// that it lacks.
+// Page is a run of committed batches of one shard. The records below Next that it lacks are aborted,
+// or compaction has removed them.
 type Page struct {
 	// Entries are whole batches, as stored. They are shared and must not be changed. The first
 	// one may begin below the requested offset.
@@ -32,6 +35,8 @@ type Page struct {
 	Next    meta.Offset // the offset at which to continue
 	Ends                // the shard's committed ends
 	Cold    bool        // the page came from the archive
+
+	Aborted []tiering.OffsetRange // the batches that were left out, in order
 }
 
 // readAttempts bounds how often a read tries the sources, because an entry can move from one
@@ -54,6 +59,8 @@ type Cursor struct {
 	archive atomic.Pointer[tiering.Reader]
 	view    atomic.Pointer[view] // the shard as a detached cursor saw it last
 	start   meta.Offset          // see [Cursor.RaiseStart]
+
+	uncommitted bool // see [Passive.ShowUncommitted]
 }
 
 // Detached reports whether the cursor reads the archive without the leader.
@@ -82,27 +89,31 @@ func (c *Cursor) attachTo(shard Shard) {
 }
 
 // Read returns the batches from an offset on: at least one if there is one, and then up to
-// about maxBytes. At the tail the page is empty. It may also be empty if the offset lies in a gap,
+// about maxBytes. From the stable offset on the page is empty. It may also be empty if the offset lies in a gap,
 // and Next is then above the offset.
 //
 // The error is a [meta.OffsetOutOfRange] for an offset outside the shard, a [meta.NotLeader] or
 // [meta.NoQuorum] if the archive ends and this broker cannot lead, a [meta.ErrDeleted] once the
 // stream is deleted, and a [meta.ErrCorrupt] that names the object or file that fails verification.
 func (c *Cursor) Read(ctx context.Context, from meta.Offset, maxBytes int) (Page, error) {
-	return c.read(ctx, from, maxBytes, (*tiering.Reader).Read)
+	return c.read(ctx, from, maxBytes, false)
 }
 
 // ReadRun is [Cursor.Read], but the entries begin at the offset and have no gap between them.
 func (c *Cursor) ReadRun(ctx context.Context, from meta.Offset, maxBytes int) (Page, error) {
-	return c.read(ctx, from, maxBytes, (*tiering.Reader).ReadRun)
+	return c.read(ctx, from, maxBytes, true)
 }
 
-// archiveRead is a method that reads a page of the archive.
-type archiveRead func(*tiering.Reader, context.Context, meta.Offset, int) (tiering.Page, error)
+func readArchive(ctx context.Context, archive *tiering.Reader, from meta.Offset, maxBytes int, run bool) (tiering.Page, error) {
+	if run {
+		return archive.ReadRun(ctx, from, maxBytes)
+	}
+	return archive.Read(ctx, from, maxBytes)
+}
 
-func (c *Cursor) read(ctx context.Context, from meta.Offset, maxBytes int, read archiveRead) (Page, error) {
+func (c *Cursor) read(ctx context.Context, from meta.Offset, maxBytes int, run bool) (Page, error) {
 	if !c.attached.Load() {
-		p, done, err := c.readDetached(ctx, from, maxBytes, read)
+		p, done, err := c.readDetached(ctx, from, maxBytes, run)
 		if err != nil || done {
 			return p, err
 		}
@@ -110,7 +121,7 @@ func (c *Cursor) read(ctx context.Context, from meta.Offset, maxBytes int, read 
 			return p, err
 		}
 	}
-	if c.follower != nil && from > c.shard.State().Tail { // A page of the archive may have been ahead of it.
+	if c.follower != nil && from > c.shard.State().Tail { // The client may have read that far on another replica.
 		c.follower.compared = time.Time{}
 	}
 	if err := c.checkFollower(ctx); err != nil {
@@ -125,15 +136,19 @@ func (c *Cursor) read(ctx context.Context, from meta.Offset, maxBytes int, read 
 			return p, st.Err
 		case from < st.Start || from > st.Tail:
 			return p, &meta.OffsetOutOfRange{Asked: from, Start: st.Start, End: st.Tail}
-		case from == st.Tail:
+		case from == st.Tail, from >= st.Stable() && !c.uncommitted:
 			return p, nil
 		}
-		if err := c.fetch(ctx, &st, &p, maxBytes, read); err != nil {
+		if err := c.fetch(ctx, &st, &p, maxBytes, run); err != nil {
 			return p, err
 		}
 		if p.Next > from {
+			var err error
+			if !c.uncommitted {
+				err = p.hide(from, st.Stable(), st.Transactions, run, c.service.Chunks(ctx, c.id))
+			}
 			c.service.count(&p)
-			return p, nil
+			return p, err
 		}
 	}
 	return Page{}, meta.Errorf(meta.ErrCorrupt, "shard %s: offset %d is below the tail but neither in the log nor in the bucket; `varve shard describe` shows what each holds", c.id, from)
@@ -141,7 +156,7 @@ func (c *Cursor) read(ctx context.Context, from meta.Offset, maxBytes int, read 
 
 // fetch fills an empty page from the first source that has its offset: the log, the memory or the
 // archive. It leaves the page as it is if none has.
-func (c *Cursor) fetch(ctx context.Context, st *State, page *Page, maxBytes int, read archiveRead) error {
+func (c *Cursor) fetch(ctx context.Context, st *State, page *Page, maxBytes int, run bool) error {
 	from := page.Next
 	entries, err := c.log.read(st, from, maxBytes)
 	if err != nil {
@@ -161,7 +176,7 @@ func (c *Cursor) fetch(ctx context.Context, st *State, page *Page, maxBytes int,
 	var p tiering.Page
 	archive, err := c.openArchive(ctx)
 	if archive != nil {
-		p, err = read(archive, ctx, from, maxBytes)
+		p, err = readArchive(ctx, archive, from, maxBytes, run)
 	}
 	if err == nil && p.Next > from {
 		page.Entries, page.Next, page.Cold = p.Entries, p.Next, true
@@ -193,7 +208,7 @@ func (c *Cursor) avoidDamage(st *State, from meta.Offset, cause error) ([]entry.
 
 // readDetached reads the archive without a leader. It is not done if only the leader knows
 // what follows the offset.
-func (c *Cursor) readDetached(ctx context.Context, from meta.Offset, maxBytes int, read archiveRead) (p Page, done bool, err error) {
+func (c *Cursor) readDetached(ctx context.Context, from meta.Offset, maxBytes int, run bool) (p Page, done bool, err error) {
 	v, err := c.service.view(ctx, c.id)
 	if err != nil || v.manifest == nil { // The shard began again without an archive, or has no other replica now.
 		return p, false, err
@@ -205,14 +220,21 @@ func (c *Cursor) readDetached(ctx context.Context, from meta.Offset, maxBytes in
 	if ends := c.archiveEnds(archive); from < c.start {
 		return Page{Ends: ends}, true, &meta.OffsetOutOfRange{Asked: from, Start: ends.Start, End: ends.Tail}
 	}
-	got, err := read(archive, ctx, from, maxBytes)
+	stable := v.transactions.Stable(v.manifest.NextOffset)
+	if stable < v.manifest.NextOffset && from >= stable {
+		return p, false, nil
+	}
+	got, err := readArchive(ctx, archive, from, maxBytes, run)
 	p = Page{Entries: got.Entries, Next: got.Next, Ends: c.archiveEnds(archive), Cold: true}
 	switch {
 	case err != nil:
 		return p, true, c.service.opts.Host.ExplainArchiveError(ctx, c.id, from, err)
+	case p.Next > from && from >= stable: // The reader has a later manifest than the view.
+		return Page{}, false, nil
 	case p.Next > from:
+		err = p.hide(from, stable, v.transactions, run, c.service.Chunks(ctx, c.id))
 		c.service.count(&p)
-		return p, true, nil
+		return p, true, err
 	}
 	p.Open = from != p.Tail || !c.stillHibernating(ctx)
 	return p, !p.Open, nil
@@ -265,7 +287,7 @@ func (c *Cursor) FindLast(ctx context.Context, n uint64) (meta.Offset, error) {
 	return max(at, st.Start), err
 }
 
-// Wait blocks until the shard's tail or start is above an offset, the broker stops taking
+// Wait blocks until the shard's stable offset or start is above an offset, the broker stops taking
 // requests, or ctx ends. In each case it returns nil, and the caller reads again. It wakes a
 // hibernating shard. An error says that the shard is deleted or that another broker leads it.
 func (c *Cursor) Wait(ctx context.Context, above meta.Offset) error {

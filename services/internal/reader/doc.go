@@ -26,7 +26,8 @@
 //
 // # Invariants
 //
-//   - A page holds only committed batches, in order. Its only gaps are those that compaction has left.
+//   - A page holds only committed batches, in order. Its only gaps are aborted records, and those that
+//     compaction has removed. It ends before the first record of an open transaction.
 //   - A detached cursor may see an older state than the leader: it lacks the records that are not
 //     archived yet, and it notices a delete up to five seconds late. It learns of a trim that is not
 //     archived only through [Cursor.RaiseStart].

@@ -6,6 +6,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal"
 )
@@ -30,6 +31,8 @@ type Host interface {
 	NewestManifest(ctx context.Context, row catalog.ShardRow) (*tiering.Manifest, error)
 	// Closed reports whether a manifest's state says that the shard takes no more records.
 	Closed(*tiering.Manifest) bool
+	// Transactions returns the transactions in a manifest's state, which may be nil.
+	Transactions(*tiering.Manifest) (*participant.State, error)
 	// ExplainArchiveError returns the error to report for a detached read that has failed.
 	ExplainArchiveError(ctx context.Context, id meta.ShardID, from meta.Offset, err error) error
 }
@@ -76,6 +79,8 @@ type State struct {
 	// Err says why the replica cannot be read any more. It is nil while it can.
 	Err error
 
+	Transactions *participant.State
+
 	Epoch meta.Epoch  // the highest epoch that the replica has promised; a leader's own
 	Next  meta.Offset // the offset after the replica's last record, committed or not
 
@@ -100,5 +105,6 @@ type Log interface {
 
 // Catalog is the part of a [catalog.Catalog] that a detached cursor reads.
 type Catalog interface {
+	Stream(ctx context.Context, name meta.StreamName) (catalog.StreamRow, error)
 	Shard(ctx context.Context, id meta.ShardID) (catalog.ShardRow, error)
 }

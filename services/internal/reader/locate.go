@@ -15,16 +15,16 @@ import (
 func (s *Service) Locate(ctx context.Context, id meta.ShardID, from meta.Offset, maxBytes int64) ([]tiering.Located, Ends, error) {
 	m, ends, err := s.manifest(ctx, id)
 	if err != nil || m == nil || from < max(ends.Start, m.StartOffset) {
-		return nil, ends, err
+		return nil, ends.Ends, err
 	}
 	spans, err := s.opts.Store.LocateAll(ctx, m, from, maxBytes)
 	if err != nil {
 		s.opts.Logger.Debug("locating archived records failed", "shard", id.String(), "offset", from, "error", err)
 	}
 	if len(spans) > 0 && spans[0].Blocks[0].FirstOffset < ends.Start {
-		return nil, ends, nil // The block also holds trimmed records.
+		return nil, ends.Ends, nil // The block also holds trimmed records.
 	}
-	return spans, ends, nil
+	return cleanSpans(spans, ends.Transactions), ends.Ends, nil
 }
 
 // Blocks returns the size of a segment and a range of its bytes, as [tiering.Store.Blocks]
@@ -44,6 +44,9 @@ func (s *Service) Blocks(ctx context.Context, key tiering.SegmentKey, at, length
 	}
 	if span.Blocks[0].FirstOffset < max(ends.Start, start()) { // The start may have moved since the manifest was written.
 		return 0, nil, meta.Errorf(meta.ErrNotFound, "the records at byte %d of %s were trimmed", at, key)
+	}
+	if !ends.Transactions.Clean(span.Blocks[0].FirstOffset, span.Blocks[len(span.Blocks)-1].NextOffset) {
+		return 0, nil, meta.Errorf(meta.ErrNotFound, "the blocks at byte %d of %s hold open or aborted records: use a read session", at, key)
 	}
 	read := s.bytes.WithLabelValues("bucket")
 	return span.Segment.Size, func(yield func([]byte, error) bool) {
@@ -68,20 +71,24 @@ func (s *Service) TrailingGap(ctx context.Context, id meta.ShardID) tiering.Offs
 	return m.TrailingGap()
 }
 
-// manifest returns the newest manifest of a shard that this broker knows, and the shard's ends.
+// manifest returns the newest manifest of a shard that this broker knows, with the shard's ends and transactions.
 // It is nil if there is none, or if the shard is better read from this broker's log.
-func (s *Service) manifest(ctx context.Context, id meta.ShardID) (*tiering.Manifest, Ends, error) {
+func (s *Service) manifest(ctx context.Context, id meta.ShardID) (*tiering.Manifest, State, error) {
 	if replica := s.opts.Host.Replica(id); replica != nil && replica.Serving() {
-		ends := replica.State().Ends
 		m, err := replica.Manifest(ctx)
-		return m, ends, err
+		st := replica.State()
+		if m != nil && m.NextOffset > st.Tail { // A later leader has written it.
+			m = nil
+		}
+		return m, st, err
 	}
 	v, err := s.view(ctx, id)
 	if err != nil {
-		return nil, Ends{}, err
+		return nil, State{}, err
 	}
-	if v.manifest == nil {
-		return nil, Ends{Lineage: v.lineage}, nil
+	st := State{Ends: Ends{Lineage: v.lineage}, Transactions: v.transactions}
+	if v.manifest != nil {
+		st.Start = v.manifest.StartOffset
 	}
-	return v.manifest, Ends{Start: v.manifest.StartOffset, Lineage: v.lineage}, nil
+	return v.manifest, st, nil
 }

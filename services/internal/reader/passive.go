@@ -1,6 +1,7 @@
 package reader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -33,6 +35,7 @@ type Head struct {
 	StartKnown bool        // The start of a hibernating shard is in the bucket; see [Passive.Start].
 	Tail       meta.Offset // The offset after the last committed record.
 	Next       meta.Offset // The offset after the last record, committed or not.
+	Unstable   meta.Offset // See [Ends].
 }
 
 // LeaderEpoch returns the shard's leader epoch.
@@ -58,6 +61,8 @@ type Passive struct {
 	changes atomic.Uint64
 	ask     AskLeader // See [Passive.AllowFollower].
 
+	uncommitted bool
+
 	// After a successful Locate, exactly one of these two is set.
 	leader *Cursor
 	asleep *hibernation
@@ -70,6 +75,8 @@ type hibernation struct {
 	read    time.Time // The time at which the row was read,
 	changes uint64    // and the value of Passive.changes before that.
 	archive *tiering.Reader
+
+	transactions *participant.State // It is set with archive.
 }
 
 // Passive returns a reader that has not located its shard yet. Unless changed is nil, the reader
@@ -88,6 +95,9 @@ func (s *Service) Passive(id meta.ShardID, changed chan<- struct{}) *Passive {
 	}
 	return p
 }
+
+// ShowUncommitted chooses whether reads include open and aborted records. By default they do not.
+func (p *Passive) ShowUncommitted(show bool) { p.uncommitted = show }
 
 // ID returns the shard's id.
 func (p *Passive) ID() meta.ShardID { return p.id }
@@ -142,7 +152,7 @@ func (p *Passive) errMoved() error {
 }
 
 func headOf(st *State) Head {
-	return Head{Lineage: st.Lineage, Epoch: st.Epoch, Start: st.Start, StartKnown: true, Tail: st.Tail, Next: st.Next}
+	return Head{Lineage: st.Lineage, Epoch: st.Epoch, Start: st.Start, StartKnown: true, Tail: st.Tail, Next: st.Next, Unstable: st.Unstable}
 }
 
 // noteAsleep records a row that has no replicas.
@@ -192,7 +202,7 @@ func (p *Passive) Start(ctx context.Context) (meta.Offset, error) {
 }
 
 // ReadLocal is [Cursor.Read] on a located shard, for an offset that is at most the tail. It waits
-// only for the disk. If the page is empty below the tail, call [Passive.Read].
+// only for the disk. If the page ends at an offset that has more to read, call [Passive.Read].
 func (p *Passive) ReadLocal(from meta.Offset, maxBytes int) Page {
 	page := Page{Next: from}
 	c := p.leader
@@ -200,7 +210,7 @@ func (p *Passive) ReadLocal(from meta.Offset, maxBytes int) Page {
 		return page
 	}
 	st := c.shard.State()
-	if page.Ends = st.Ends; st.Err != nil || from < st.Start || from >= st.Tail {
+	if page.Ends = st.Ends; st.Err != nil || from < st.Start || from >= st.Tail || from >= st.Stable() && !p.uncommitted {
 		return page
 	}
 	c.log.buffers.Forgive()
@@ -211,6 +221,9 @@ func (p *Passive) ReadLocal(from meta.Offset, maxBytes int) Page {
 	if err == nil && len(entries) > 0 {
 		c.closeArchive()
 		page.Entries, page.Next = entries, NextOffset(entries[len(entries)-1])
+		if !p.uncommitted && page.hide(from, st.Stable(), st.Transactions, false, p.service.cachedChunks(p.id)) != nil {
+			c.Release()
+		}
 		p.service.count(&page)
 	}
 	return page
@@ -220,11 +233,14 @@ func (p *Passive) ReadLocal(from meta.Offset, maxBytes int) Page {
 // above the offset.
 func (p *Passive) Read(ctx context.Context, from meta.Offset, maxBytes int) (page Page, err error) {
 	if p.leader != nil {
+		p.leader.uncommitted = p.uncommitted
 		page, err = p.leader.Read(ctx, from, maxBytes)
 	} else {
 		page, err = p.readAsleep(ctx, from, maxBytes)
 	}
-	if err == nil && page.Next <= from {
+	if err == nil && page.Next <= from && page.Unstable > 0 {
+		err = participant.ErrPending
+	} else if err == nil && page.Next <= from {
 		err = meta.Errorf(meta.ErrCorrupt, "shard %s: offset %d is below the tail but not in the bucket; `varve shard describe` shows what the bucket holds", p.id, from)
 	}
 	if err != nil {
@@ -238,14 +254,22 @@ func (p *Passive) readAsleep(ctx context.Context, from meta.Offset, maxBytes int
 	if err != nil {
 		return Page{}, err
 	}
+	head, transactions := &p.asleep.head, p.asleep.transactions
+	stable := transactions.Stable(head.Tail)
+	if from >= stable && stable < head.Tail && !p.uncommitted { // A restore has left a transaction open, which a leader ends.
+		_, err := p.service.opts.Host.Lead(ctx, p.id)
+		return Page{}, cmp.Or(err, p.errMoved())
+	}
 	got, err := archive.Read(ctx, from, maxBytes)
 	if err != nil {
 		return Page{}, p.service.opts.Host.ExplainArchiveError(ctx, p.id, from, err)
 	}
-	head := &p.asleep.head
 	page := Page{Entries: got.Entries, Next: got.Next, Ends: Ends{Start: head.Start, Tail: head.Tail, Lineage: head.Lineage}, Cold: true}
+	if !p.uncommitted {
+		err = page.hide(from, stable, transactions, false, p.service.Chunks(ctx, p.id))
+	}
 	p.service.count(&page)
-	return page, nil
+	return page, err
 }
 
 // Asleep reports whether the shard had no replicas when it was located.
@@ -279,6 +303,9 @@ func (p *Passive) loadBase(ctx context.Context) (*tiering.Manifest, error) {
 			return nil, moved
 		}
 		return nil, meta.Errorf(meta.ErrCorrupt, "shard %s hibernates, but its manifest cannot be found: %v", p.id, err)
+	}
+	if err == nil {
+		p.asleep.transactions, err = p.service.opts.Host.Transactions(m)
 	}
 	if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/ttlcache"
 	"github.com/varve-io/varve/tiering"
 )
@@ -35,6 +36,7 @@ type Service struct {
 	views          *ttlcache.Cache[meta.ShardID, *view]
 	starts         *ttlcache.Cache[shardBase, meta.Offset]
 	timeMaps       *ttlcache.Cache[shardLineage, timeMap]
+	chunks         *ttlcache.Cache[chunkKey, participant.Ranges]
 	watchers       watchers
 	bytes, records *prometheus.CounterVec
 }
@@ -53,6 +55,7 @@ func New(opts Options) *Service {
 		views:    ttlcache.New[meta.ShardID, *view](viewTTL, maxViews),
 		starts:   ttlcache.New[shardBase, meta.Offset](summaryTTL, maxStarts),
 		timeMaps: ttlcache.New[shardLineage, timeMap](summaryTTL, maxTimeMaps),
+		chunks:   ttlcache.New[chunkKey, participant.Ranges](summaryTTL, maxChunks),
 		bytes:    counter("varve_read_bytes_total", "Bytes of batches read, by source: log or bucket."),
 		records:  counter("varve_read_records_total", "Records read, by source: log or bucket."),
 	}
@@ -111,6 +114,7 @@ func needsLeader(replica Shard, from meta.Offset) bool {
 func (s *Service) Prune() {
 	s.views.Prune()
 	s.starts.Prune()
+	s.chunks.Prune()
 	s.timeMaps.Prune()
 }
 

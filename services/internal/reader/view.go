@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -26,7 +27,8 @@ type view struct {
 	closed      bool // The manifest has the last record that the shard will ever have.
 	// manifest is the newest manifest of the lineage, without the replica's state. It is nil if
 	// nothing is archived, or if this broker can lead the shard alone.
-	manifest *tiering.Manifest
+	manifest     *tiering.Manifest
+	transactions *participant.State
 }
 
 // view returns a shard's view, from the cache if possible.
@@ -53,6 +55,9 @@ func (s *Service) view(ctx context.Context, id meta.ShardID) (*view, error) {
 		return nil, err
 	}
 	if v.manifest != nil {
+		if v.transactions, err = s.opts.Host.Transactions(v.manifest); err != nil {
+			return nil, err
+		}
 		v.closed = s.opts.Host.Closed(v.manifest)
 		slim := *v.manifest
 		slim.State, slim.Row = nil, nil

@@ -39,6 +39,8 @@ type Options struct {
 	AcceptLoss bool
 	// Deep, unless it is nil, selects the shards of which every record is read.
 	Deep func(meta.ShardID) bool
+	// Torn names the shards that may hold a torn transaction. It reads the state of each that has changed since the snapshot.
+	Torn bool
 	// Expected has marks that shards are known to have had.
 	Expected map[meta.ShardID]catalog.Base
 	// Tails are the ends of surviving logs.
@@ -99,7 +101,7 @@ func readOnce(ctx context.Context, store *tiering.Store, o Options) (*Plan, erro
 	p := &Plan{opts: o, salvager: v, store: v.Store(), byID: map[streamID]*stream{}, sizes: map[string]int64{}}
 	// A running cluster stores all that a row names before the row, so the objects are listed after the source is read.
 	for _, step := range []func(context.Context) error{
-		p.readSource, p.listShards, p.readRows, p.readTombstones, p.decideFates, p.readShards, p.chooseSettings,
+		p.readSource, p.listShards, p.readRows, p.readTombstones, p.decideFates, p.readShards, p.chooseSettings, p.findTorn,
 	} {
 		if err := step(ctx); err != nil {
 			p.Close()

@@ -158,7 +158,7 @@ func (p *Plan) SnapshotRows(ctx context.Context) (rows []catalog.SnapshotRow, _ 
 	for _, s := range p.Snapshots {
 		row := catalog.SnapshotRow{
 			ID: s.ID, State: catalog.SnapshotKept, Scheduled: s.Scheduled, Created: s.Created,
-			Streams: s.Streams, Shards: s.Shards, Missing: uint64(len(s.Missing)),
+			Streams: s.Streams, Shards: s.Shards, Missing: uint64(len(s.Missing)), NotAtomic: s.NotAtomic,
 		}
 		if slices.Contains(s.Features, catalog.FeatureRecovery) {
 			row.Parts = uint64(len(s.Parts))

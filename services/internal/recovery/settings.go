@@ -46,7 +46,7 @@ func (p *Plan) chooseSettings(ctx context.Context) error {
 		}
 		p.Unconfirmed = cmp.Or(p.Unconfirmed, doubt)
 		// The defaults of compaction remove only what newer records have replaced.
-		p.Expires = p.Expires || doubt != "" && keepsLess(config, catalog.StreamConfig{Compact: config.Compact}.Over(catalog.StreamConfig{}))
+		p.Expires = p.Expires || doubt != "" && keepsLess(config, catalog.StreamConfig{Compact: config.Compact && !config.CompactionChanged}.Over(catalog.StreamConfig{}))
 	}
 	return forEach(ctx, parallel, p.restored, p.checkClosed)
 }
@@ -63,7 +63,8 @@ func defaultsOf(namespaces []catalog.NamespaceRow) map[string]catalog.StreamConf
 func keepsLess(a, b catalog.StreamConfig) bool {
 	tighter := func(x, y int64) bool { return x > 0 && (y == 0 || x < y) }
 	return tighter(int64(a.RetentionAge), int64(b.RetentionAge)) || tighter(a.RetentionBytes, b.RetentionBytes) ||
-		tighter(a.RetentionRecords, b.RetentionRecords) || a.CompactionLag < b.CompactionLag || a.DeleteRetention < b.DeleteRetention
+		tighter(a.RetentionRecords, b.RetentionRecords) ||
+		a.Compact && (!b.Compact || a.CompactionLag < b.CompactionLag || a.DeleteRetention < b.DeleteRetention)
 }
 
 // doubtAbout says why the recorded settings of a stream may not be its newest, or returns "".

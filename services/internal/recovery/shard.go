@@ -43,6 +43,7 @@ type Shard struct {
 	notice  string
 	damage  *catalog.Damage // what is left for a repair
 	read    bool            // every record has been read
+	torn    bool            // it may hold a part of a torn transaction
 }
 
 // Records returns how many records can be read.

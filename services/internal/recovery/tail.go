@@ -43,6 +43,10 @@ func (p *Plan) addTail(sh *Shard, m *tiering.Manifest) (err error) {
 	if p.superseded(sh.tail) || p.Exact && sh.id.Stream.Internal() {
 		return nil
 	}
+	// The same holds for the positions and the aborted ranges that belong to later transactions.
+	if p.Exact && sh.tail != nil && sh.tail.State.Transactions().Changed() >= max(1, cmp.Or(m, new(tiering.Manifest)).ArchivedEnd) {
+		sh.tail, sh.notice = nil, "its log has transactions that the snapshot lacks, so the log's records are only exported"
+	}
 	if sh.extend(m); sh.tail != nil && p.Exact {
 		sh.changed.State, err = replica.RewindEncoded(sh.changed.State, cmp.Or(m, new(tiering.Manifest)).State)
 	}

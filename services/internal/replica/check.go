@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/participant"
 )
 
 // verdict is what the client table says of a batch, at the end of the log.
@@ -145,6 +146,9 @@ func (r *Replica) conditions(p *Propose) error {
 	}
 	if p.FenceToken == nil && t.strict && t.token != "" {
 		return meta.Errorf(meta.ErrFenced, "the stream accepts only appends with its fence token: set the token on the append")
+	}
+	if p.ExpectedOffset != nil && t.transactions.Stable(t.next) < t.next {
+		return fmt.Errorf("shard %s takes no expected offset now: %w", r.shard, participant.ErrPending)
 	}
 	if p.ExpectedOffset != nil && *p.ExpectedOffset != t.next {
 		return &meta.ConditionFailed{Expected: *p.ExpectedOffset, Actual: t.next}

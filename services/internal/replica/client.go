@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/participant"
 )
 
 // window is how many batches are remembered of each producer: as many as a
@@ -90,9 +91,9 @@ func (t *table) store(id int64, epoch int16, age uint64, b stored) {
 }
 
 // expire forgets producers that were silent for more than expiry of log age.
-func (t *table) expire(age, expiry uint64) {
+func (t *table) expire(age, expiry uint64, transactions *participant.State) {
 	t.clients = slices.DeleteFunc(t.clients, func(c *client) bool {
-		if age-c.age <= expiry {
+		if age-c.age <= expiry || transactions.Of(c.id) != nil {
 			return false
 		}
 		t.bytes -= c.size()

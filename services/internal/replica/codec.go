@@ -5,6 +5,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/participant"
 )
 
 const (
@@ -15,9 +16,12 @@ const (
 	// withGroupState is the version of a state in which a position has a field of format level 2.
 	withGroupState = 3
 	// withNotes is the version of a state that notes have changed. The version of its positions follows the producers.
-	withNotes    = 4
-	maxOverlay   = 1 << 24
-	smallestItem = 1 + 8 + 8
+	withNotes = 4
+	// withTransactions is the version of a state of a shard that has taken part in a transaction. The version
+	// that it would otherwise have follows at once.
+	withTransactions = 5
+	maxOverlay       = 1 << 24
+	smallestItem     = 1 + 8 + 8
 )
 
 // Encode is the state's bytes, as they stand in archive marks and manifests. See
@@ -30,6 +34,9 @@ func (s *State) Encode() []byte {
 func (s *State) append(b []byte) []byte {
 	le := binary.LittleEndian
 	b = append(b, stateMagic...)
+	if s.transactions != nil {
+		b = le.AppendUint16(b, withTransactions)
+	}
 	version := s.table.positionsVersion()
 	if s.hasNotes() {
 		b = le.AppendUint16(b, withNotes)
@@ -60,6 +67,9 @@ func (s *State) append(b []byte) []byte {
 	}
 	if version >= withPositions {
 		b = s.table.appendPositions(b, version)
+	}
+	if s.transactions != nil {
+		b = s.transactions.AppendTo(b)
 	}
 	return b
 }
@@ -95,8 +105,12 @@ func decodeState(d *entry.Decoder) *State {
 		d.Fail("begins with %q: want %q", m, stateMagic)
 	}
 	version := d.U16()
+	transactional := version == withTransactions
+	if transactional {
+		version = d.U16()
+	}
 	if d.Err() == nil && (version < formatVersion || version > withNotes) {
-		d.Fail("has version %d: this build reads up to %d", version, withNotes)
+		d.Fail("has version %d: this build reads up to %d", version, withTransactions)
 	}
 	s.lsn, s.epoch = meta.LSN(d.U64()), meta.Epoch(d.U64())
 	s.next, s.start = meta.Offset(d.U64()), meta.Offset(d.U64())
@@ -129,6 +143,9 @@ func decodeState(d *entry.Decoder) *State {
 	}
 	if version >= withPositions {
 		s.table.decodePositions(d, version)
+	}
+	if transactional {
+		s.transactions = participant.TakeState(d, s.next)
 	}
 	if d.Err() == nil {
 		s.check(d)
@@ -286,6 +303,8 @@ func (it *item) append(b []byte) []byte {
 		b = it.cmd.keep.AppendTo(b)
 	case entry.Note:
 		b = it.cmd.note.AppendTo(b)
+	case entry.Transaction:
+		b = it.cmd.transaction.AppendTo(b)
 	}
 	return b
 }
@@ -322,6 +341,8 @@ func decodeItem(d *entry.Decoder) item {
 		it.cmd = &command{keep: d.EvictPayload()}
 	case entry.Note:
 		it.cmd = &command{note: d.NotePayload()}
+	case entry.Transaction:
+		it.cmd = &command{transaction: participant.TakeEntry(d)}
 	default:
 		d.Fail("pending entry has unknown kind %d", it.kind)
 	}

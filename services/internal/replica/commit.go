@@ -62,7 +62,7 @@ func (e *WrongMode) Is(kind error) bool { return kind == ErrWrongMode }
 func (s *State) Unchanged(p *Propose) bool {
 	held := s.table.position(p.Group)
 	want, err := held.commit(p, s.start, s.next)
-	return err == nil && want == held
+	return err == nil && want == held && p.Begin == nil
 }
 
 // commit returns the position that a proposal asks for in a shard with the given ends. The result
@@ -87,6 +87,7 @@ func (held Position) commit(p *Propose, start, next meta.Offset) (Position, erro
 	}
 	at := min(held.Committed(), next)
 	want := Position{Group: p.Group, Offset: p.Start, Stamp: held.Stamp, sequence: held.sequence, Metadata: d.Metadata, LeaderEpoch: d.LeaderEpoch}
+	want.transacted = min(held.transacted, p.Start)
 	switch {
 	case d.Keep:
 		if held.ahead != 0 { // The new owner reads from here, so the position must not move on with the tail.
@@ -130,6 +131,7 @@ func (held Position) commitInSequence(p *Propose, next meta.Offset) Position {
 	case p.Start > next:
 		want.ahead = p.Start
 	}
+	want.transacted = min(held.transacted, p.Start)
 	want.Offset, want.Metadata, want.LeaderEpoch = min(p.Start, next), d.Metadata, d.LeaderEpoch
 	return want
 }
@@ -144,7 +146,7 @@ func (r *Replica) proposePosition(p *Propose) {
 		return
 	}
 	held := r.d.position(p.Group)
-	want, err := held.commit(p, r.d.tail.start, r.d.tail.next)
+	want, err := r.wantedPosition(p, held)
 	if err == nil {
 		err = r.admit(&held, &want)
 	}
@@ -160,6 +162,8 @@ func (r *Replica) proposePosition(p *Propose) {
 		r.refuse(p.ID, meta.Errorf(meta.ErrConflict, "group %s has read lineage %s of shard %s, which now has lineage %s", p.Group, meta.Hex(p.Lineage), r.shard, meta.Hex(r.d.lineage)))
 	case err != nil:
 		r.negative(p.ID, err, false)
+	case p.Begin != nil:
+		r.proposePending(p, &want)
 	case want == held:
 		r.unchanged(p.ID)
 	case want.extended():
@@ -196,11 +200,16 @@ func (r *Replica) admit(held, want *Position) error {
 	if growth <= 0 {
 		return nil
 	}
-	groups, bytes := r.d.groupsAtEnd()
-	switch bytes += growth; {
-	case held.absent() && groups >= maxGroups:
+	if groups, _ := r.d.groupsAtEnd(); held.absent() && groups >= maxGroups {
 		return meta.Errorf(meta.ErrExhausted, "shard %s has reached its limit of group positions: %s", r.shard, DeleteGroupsAdvice)
-	case bytes > r.cfg.Limits.Groups || bytes > groupReserve && bytes+r.d.producerBytes() > defaultTableHard+groupReserve:
+	}
+	return r.admitBytes(growth)
+}
+
+// admitBytes returns an error if the state of groups and transactions cannot grow by some bytes.
+func (r *Replica) admitBytes(growth int) error {
+	_, bytes := r.d.groupsAtEnd()
+	if bytes += growth; bytes > r.cfg.Limits.Groups || bytes > groupReserve && bytes+r.d.producerBytes() > defaultTableHard+groupReserve {
 		return meta.Errorf(meta.ErrExhausted, "shard %s has no space left for the state of its groups (%d bytes): %s", r.shard, bytes, DeleteGroupsAdvice)
 	}
 	return nil
@@ -217,10 +226,11 @@ func (d *Durable) GroupsCrowded() bool {
 }
 
 // groupsAtEnd returns the most groups, and the most bytes of them, that the table has while the
-// pending entries are being committed.
+// pending entries are being committed. The bytes include the state of transactions.
 func (d *Durable) groupsAtEnd() (groups, bytes int) {
 	t := &d.state.table
-	return len(t.positions) + len(d.over.byName().groups), t.groupBytes + d.over.byName().groupBytes
+	waiting, _ := d.tail.transactions.Waiting()
+	return len(t.positions) + waiting + len(d.over.byName().groups), t.groupBytes + d.over.byName().groupBytes + d.tail.transactions.Bytes()
 }
 
 // producerBytes returns the most bytes that the producers take once the pending entries are committed.

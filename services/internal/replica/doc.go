@@ -152,6 +152,13 @@
 // record at it is done or trimmed. Leases are not part of the state; see package queue. A group
 // that uses none of this is written as at level 1.
 //
+// # Transactions
+//
+// Package participant folds the entries of transactions. The leader takes a transactional batch only while
+// its transaction is open, and no other batch of that producer meanwhile. It does not forget such a producer,
+// and does not close its epoch. A group has at most one position that waits for a transaction. Until that
+// ends, only commits with a sequence, which orders them, can change the group.
+//
 // # Archive marks
 //
 // [Replica.Seal] gives the committed range from the archived end to the commit
@@ -185,6 +192,8 @@
 //	notes: u8 waiting | if so, entry.NotePayload | u16 length, stream sequence | u64 LSN of the final close
 //	  entry.Writer that closed | u32 count | count x (entry.Writer | u64 LSN), by id
 //
+// With transactions, u16 5 precedes the version, and participant.State follows at the end.
+//
 // Durable, a shard's section in a checkpoint:
 //
 //	"vDU1" | u16 version = 1 | u16 length, state record | u64 log start | State
@@ -196,7 +205,7 @@
 //	  mark     u64 start | u64 end | u64 parent | u64 start offset | u64 next offset
 //	  confirm  u64 mark
 //	  position u16 length, group | u8 forget | u64 offset
-//	  group, queue, evict, note: the entry's payload
+//	  group, queue, evict, note, transaction: the entry's payload
 //	  open, close: nothing
 //
 // State record:

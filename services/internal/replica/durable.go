@@ -221,7 +221,8 @@ func (d *Durable) View() View {
 		Start: d.start, Last: d.tail.lsn, LastEpoch: d.tail.epoch, Commit: d.state.lsn,
 		Next: d.tail.next, Committed: d.state.next, StartOffset: d.state.start, LastTime: d.tail.time,
 		ArchivedEnd: d.state.archived, Archived: d.state.archivedOff, Droppable: d.first(), Marks: len(d.state.marks),
-		Producers: len(d.state.table.clients), Placed: max(d.state.table.placed, d.tail.told, d.tail.noted().closedAt), Token: d.tail.token != "", Strict: d.tail.strict,
-		StateBytes: d.state.table.bytes + writerSize*len(d.state.table.writers()),
+		Producers: len(d.state.table.clients), Placed: max(d.state.table.placed, d.tail.told, d.tail.noted().closedAt, d.tail.transactions.Changed()),
+		Token: d.tail.token != "", Strict: d.tail.strict,
+		StateBytes: d.state.table.bytes + writerSize*len(d.state.table.writers()) + d.state.transactions.Bytes(),
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/participant"
 )
 
 // strictShare is the part of the producer table, as a divisor, that relaxed producers leave free.
@@ -58,8 +59,9 @@ func (r *Replica) eviction(v *verdict, most int, crowded bool) (entry.EvictPaylo
 	return keep, full
 }
 
-// evict forgets the producers whose last batch is the oldest, until the table has the given size.
-func (t *table) evict(keep entry.EvictPayload) {
+// evict forgets the producers whose last batch is the oldest, until the table has the given size. It keeps
+// those with an open transaction.
+func (t *table) evict(keep entry.EvictPayload, transactions *participant.State) {
 	count := len(t.clients)
 	fits := func() bool {
 		return int64(count) <= int64(keep.Producers) && int64(t.bytes-t.groupBytes) <= int64(keep.Bytes)
@@ -67,19 +69,25 @@ func (t *table) evict(keep entry.EvictPayload) {
 	if fits() {
 		return
 	}
+	free := func(c *client) bool { return transactions.Of(c.id) == nil }
 	// One is nearly always enough, and is found without sorting.
 	oldest := slices.MinFunc(t.clients, bySilence)
-	i, _ := t.search(oldest.id)
-	t.clients = slices.Delete(t.clients, i, i+1)
-	if count, t.bytes = count-1, t.bytes-oldest.size(); fits() {
-		return
+	if free(oldest) {
+		i, _ := t.search(oldest.id)
+		t.clients = slices.Delete(t.clients, i, i+1)
+		if count, t.bytes = count-1, t.bytes-oldest.size(); fits() {
+			return
+		}
 	}
 	for _, oldest = range slices.SortedFunc(slices.Values(t.clients), bySilence) {
+		if !free(oldest) {
+			continue
+		}
 		if count, t.bytes = count-1, t.bytes-oldest.size(); fits() {
 			break
 		}
 	}
-	t.clients = slices.DeleteFunc(t.clients, func(c *client) bool { return bySilence(c, oldest) <= 0 })
+	t.clients = slices.DeleteFunc(t.clients, func(c *client) bool { return bySilence(c, oldest) <= 0 && free(c) })
 }
 
 // bySilence orders producers by the offset of their last batch, which depends on no clock.

@@ -3,6 +3,7 @@ package replica
 import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/participant"
 )
 
 // Input is one thing that happened to a replica: [*Assignment], [*Message],
@@ -101,17 +102,18 @@ type ProposeKind uint8
 
 // The proposals. All are answered exactly once, in [Ready.Answers].
 const (
-	ProposeBatch    ProposeKind = iota + 1 // append Bytes
-	ProposeFence                           // set the fence token to Token (empty: take it away), Strict
-	ProposeTrim                            // move the start offset up to Start
-	ProposeMark                            // append the archive mark encoded in Bytes
-	ProposeConfirm                         // the manifest of the mark at LSN is in the bucket
-	ProposeClose                           // end appends in this epoch
-	CheckTail                              // where does the log end? linearizable
-	ProposeMembers                         // make Members the replica set: one added, removed or replaced
-	ProposePosition                        // set the position of Group to Start, or Forget it
-	ProposeProgress                        // append the entry.QueuePayload in Bytes, if Lineage, Epoch and the queue's generation, LSN, are current
-	ProposeNote                            // close the shard for good with Note, and without a batch
+	ProposeBatch       ProposeKind = iota + 1 // append Bytes
+	ProposeFence                              // set the fence token to Token (empty: take it away), Strict
+	ProposeTrim                               // move the start offset up to Start
+	ProposeMark                               // append the archive mark encoded in Bytes
+	ProposeConfirm                            // the manifest of the mark at LSN is in the bucket
+	ProposeClose                              // end appends in this epoch
+	CheckTail                                 // where does the log end? linearizable
+	ProposeMembers                            // make Members the replica set: one added, removed or replaced
+	ProposePosition                           // set the position of Group to Start, or Forget it
+	ProposeProgress                           // append the entry.QueuePayload in Bytes, if Lineage, Epoch and the queue's generation, LSN, are current
+	ProposeNote                               // close the shard for good with Note, and without a batch
+	ProposeTransaction                        // append the participant.Entry in Bytes, an end marker or a spill, if Lineage is current or 0
 )
 
 // Level is when an append is answered.
@@ -152,6 +154,11 @@ type Propose struct {
 	// Follows says that an earlier batch of a Relaxed producer may not have been stored. If the
 	// producer is unknown, this batch is refused instead of becoming its first.
 	Follows bool
+
+	// Transactional says that a Batch belongs to the open transaction of its producer.
+	Transactional bool
+	// Begin, unless nil, opens the transaction of such a Batch or of a Position, if it is not open yet.
+	Begin *participant.Marker
 
 	// Passive is for the driver. It does not count such a CheckTail as a use of the shard, and does
 	// not archive such a Trim ahead of time.

@@ -3,6 +3,7 @@ package replica
 import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/participant"
 )
 
 // item is what the fold needs of an entry: what lies above the commit mark is
@@ -34,6 +35,8 @@ type command struct {
 	progress *entry.QueuePayload // Queue
 	keep     entry.EvictPayload  // Evict
 	note     *entry.NotePayload  // Note
+
+	transaction *participant.Entry // Transaction
 
 	from, end, parent meta.LSN    // Mark
 	next              meta.Offset // Mark: end of the offsets of its segment or slice; 0 with neither
@@ -85,6 +88,10 @@ func itemOf(e *entry.Entry) (item, error) {
 	case entry.Note:
 		it.cmd = &command{}
 		it.cmd.note, err = entry.DecodeNote(e.Payload)
+	case entry.Transaction:
+		d := entry.NewDecoder(e.Payload)
+		it.cmd = &command{transaction: participant.TakeEntry(d)}
+		err = d.Finish("transaction entry")
 	case entry.Close:
 		if len(e.Payload) > 0 {
 			err = meta.Errorf(meta.ErrCorrupt, "close entry has a payload of %d bytes", len(e.Payload))

@@ -45,7 +45,7 @@ func (d *Durable) Closed() bool { return d.state.final() }
 
 // EncodesClosed is [State.Closed] for an encoded state. It is false for one that cannot be decoded.
 func EncodesClosed(state []byte) bool {
-	if !bytes.HasPrefix(state, binary.LittleEndian.AppendUint16([]byte(stateMagic), withNotes)) {
+	if !hasVersion(state, withNotes) && !hasVersion(state, withTransactions) {
 		return false
 	}
 	s, err := DecodeState(state)

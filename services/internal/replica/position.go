@@ -26,6 +26,8 @@ type Position struct {
 
 	sequence uint64      // Orders the commits that have the same stamp.
 	ahead    meta.Offset // The committed offset if it was beyond the tail, and otherwise 0.
+
+	transacted meta.Offset // Transactions have moved the position up to here.
 }
 
 // Committed returns the offset that was committed. Unlike Offset, it may be beyond the tail.
@@ -57,7 +59,7 @@ func (p *Position) size() int {
 	case p.Queue != nil:
 		return extendedSize + len(p.Group) + len(p.Metadata) + p.Queue.size
 	case p.extended():
-		return extendedSize + len(p.Group) + len(p.Metadata) + 8*int(bit(p.sequence != 0)+bit(p.ahead != 0))
+		return extendedSize + len(p.Group) + len(p.Metadata) + 8*int(bit(p.sequence != 0)+bit(p.ahead != 0)+bit(p.transacted != 0))
 	}
 	return positionSize + len(p.Group)
 }
@@ -65,7 +67,7 @@ func (p *Position) size() int {
 func (p *Position) payload() entry.GroupPayload {
 	g := entry.GroupPayload{
 		Group: p.Group, Unset: p.unset, Offset: p.Offset, Time: p.Time, Stamp: p.Stamp, LeaderEpoch: p.LeaderEpoch, Metadata: p.Metadata,
-		Sequence: p.sequence, Ahead: p.ahead,
+		Sequence: p.sequence, Ahead: p.ahead, Transacted: p.transacted,
 	}
 	if p.Queue != nil {
 		g.Queue = p.Queue.Settings
@@ -77,7 +79,7 @@ func (p *Position) payload() entry.GroupPayload {
 func positionOf(g *entry.GroupPayload, lsn meta.LSN) Position {
 	p := Position{
 		Group: g.Group, unset: g.Unset, Offset: g.Offset, Time: g.Time, Stamp: g.Stamp, LeaderEpoch: g.LeaderEpoch, Metadata: g.Metadata,
-		sequence: g.Sequence, ahead: g.Ahead,
+		sequence: g.Sequence, ahead: g.Ahead, transacted: g.Transacted,
 	}
 	if g.Queue.Valid() {
 		p.Queue = Queue{Settings: g.Queue, Generation: lsn}.measured()

@@ -3,6 +3,7 @@ package replica
 import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/participant"
 )
 
 // propose takes one proposal. Every one is answered exactly once.
@@ -28,6 +29,8 @@ func (r *Replica) propose(p *Propose) {
 		r.proposeBatch(p)
 	case ProposeNote:
 		r.proposeNote(p)
+	case ProposeTransaction:
+		r.proposeTransaction(p)
 	case ProposeFence:
 		r.proposeFence(p)
 	case ProposeTrim:
@@ -45,6 +48,10 @@ func (r *Replica) propose(p *Propose) {
 			r.unchanged(p.ID)
 			return
 		}
+		if len(r.d.tail.transactions.Open()) > 0 {
+			r.refuse(p.ID, participant.ErrPending)
+			return
+		}
 		r.command(p, entry.Close, nil)
 	case CheckTail:
 		r.checkTail(p)
@@ -59,8 +66,8 @@ func (r *Replica) propose(p *Propose) {
 // all at the end of the log, and appends.
 func (r *Replica) proposeBatch(p *Propose) {
 	h, err := parseBatch(p.Bytes)
-	if err == nil && len(p.Bytes) > entry.MaxPayload {
-		err = meta.Invalidf("record batch has %d bytes: at most %d", len(p.Bytes), entry.MaxPayload)
+	if err == nil && len(p.Bytes) > entry.MaxBatchPayload {
+		err = meta.Invalidf("record batch has %d bytes: at most %d", len(p.Bytes), entry.MaxBatchPayload)
 	}
 	hint := p.Level == None || p.Level == Leader
 	if err == nil && p.Level > Archive {
@@ -73,6 +80,9 @@ func (r *Replica) proposeBatch(p *Propose) {
 		r.refuse(p.ID, err)
 		return
 	}
+	if !r.admitBatchOf(&h, p) {
+		return
+	}
 	var v verdict
 	if h.producer >= 0 {
 		if r.cfg.Twins.ConditionFirst {
@@ -81,7 +91,11 @@ func (r *Replica) proposeBatch(p *Propose) {
 				return
 			}
 		}
-		if v = r.d.judge(&h, p); v.duplicate || v.err != nil && !r.closed() && !r.d.tail.final() {
+		v = r.d.judge(&h, p)
+		if p.Transactional {
+			v = r.judgeWithin(&h, v)
+		}
+		if v.duplicate || v.err != nil && !r.closed() && !r.d.tail.final() {
 			r.judged(p, &h, &v)
 			return
 		}
@@ -115,8 +129,7 @@ func (r *Replica) proposeBatch(p *Propose) {
 	}
 	if p.Relaxed {
 		if keep, full := r.eviction(&v, p.Producers, crowded); full {
-			if r.appendEntry(entry.Evict, keep.AppendTo(nil), p.Now, false); r.role != Leading {
-				r.refuse(p.ID, r.why)
+			if !r.appendFor(p, entry.Evict, keep.AppendTo(nil)) {
 				return
 			}
 		}

@@ -21,21 +21,31 @@ func (d *Durable) StateAt(lsn meta.LSN) *State {
 }
 
 // Rewind sets each group and queue back to where it was in an earlier state of the shard, and removes those
-// that did not exist then. It reports whether any has changed. Earlier may be nil.
-func (s *State) Rewind(earlier *State) (changed bool) {
+// that did not exist then. It aborts the open transactions, and reports whether anything has changed. Earlier may be nil.
+func (s *State) Rewind(earlier *State) (changed bool) { return s.rewind(earlier, false) }
+
+// RewindPlain is [State.Rewind] that sets no group back below what transactions have committed.
+func (s *State) RewindPlain(earlier *State) (changed bool) { return s.rewind(earlier, true) }
+
+func (s *State) rewind(earlier *State, plain bool) (changed bool) {
 	t, before := &s.table, s.Encode()
+	if len(s.transactions.Open()) > 0 {
+		s.transactions = s.transactions.Detached()
+	}
 	var kept []Position
 	for _, p := range t.positions {
 		t.countGroupBytes(-p.size())
-		if earlier == nil {
-			continue
+		was := Position{unset: true}
+		if earlier != nil {
+			was = earlier.table.position(p.Group)
 		}
-		was := earlier.table.position(p.Group)
-		if was.absent() {
+		switch {
+		case plain && p.transacted > was.Offset:
+			p.Offset, p.ahead = min(p.Offset, p.transacted), 0
+		case was.absent():
 			continue
-		}
 		// A reset may have moved the group back on purpose, and an abandon may have shortened the shard.
-		if p.Offset >= was.Offset && was.Queue.within(was.Offset, s.next) {
+		case p.Offset >= was.Offset && was.Queue.within(was.Offset, s.next):
 			p = was
 			p.Time = min(p.Time, s.time)
 		}
@@ -75,6 +85,7 @@ func SalvageState(from *State, lsn, mark meta.LSN, next meta.Offset, lastTime me
 		s = from.clone()
 	}
 	s.salvageNotes(lsn, next)
+	s.transactions = s.transactions.Salvaged(lsn, s.next, next)
 	if s.lsn > lsn || s.time < lastTime {
 		s.time = lastTime
 	}
@@ -106,5 +117,5 @@ func SalvageState(from *State, lsn, mark meta.LSN, next meta.Offset, lastTime me
 	return &s
 }
 
-// ForgetTrims sets the start offset to 0.
-func (s *State) ForgetTrims() { s.start = 0 }
+// ForgetTrims sets the start offset back as far as aborted records can be recognized.
+func (s *State) ForgetTrims() { s.start = s.transactions.Forgotten() }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/participant"
 )
 
 // maxStep is the most that one step between two append times adds to the log
@@ -32,6 +33,8 @@ type point struct {
 	strict bool
 	closed meta.Epoch // the epoch that was closed last
 	notes  *notes     // nil unless a note has set something
+
+	transactions *participant.State
 
 	archived    meta.LSN    // archived end
 	archivedOff meta.Offset // everything below is archived
@@ -71,6 +74,7 @@ func (p *point) apply(it *item) (effect bool) {
 		p.archivedOff = max(p.archivedOff, min(max(it.cmd.next, it.cmd.start), p.next)) // what is trimmed needs no segment
 		return true
 	}
+	p.applyTransactions(it)
 	return false
 }
 
@@ -132,7 +136,7 @@ func (s *State) apply(it *item) {
 	case entry.Position, entry.Group, entry.Queue:
 		s.table.place(it, s.start)
 	case entry.Evict:
-		s.table.evict(it.cmd.keep)
+		s.table.evict(it.cmd.keep, s.transactions)
 	case entry.Batch:
 		if b := &it.batch; b.producer >= 0 {
 			s.table.store(b.producer, b.epoch, s.age, stored{seq: b.seq, count: b.count, crc: b.crc, offset: it.offset, time: it.time})
@@ -142,7 +146,7 @@ func (s *State) apply(it *item) {
 		s.table.storeWriter(writer{it.note.Writer, it.lsn})
 	}
 	if step := max(s.expiry/sweeps, 1); before/step != s.age/step {
-		s.table.expire(s.age, s.expiry)
+		s.table.expire(s.age, s.expiry, s.transactions)
 	}
 }
 

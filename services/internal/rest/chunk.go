@@ -58,7 +58,7 @@ func (c *chunk) etag() string {
 // request returns the request that reads from a start.
 func (src source) request(start api.Start) api.ReadRequest {
 	ref := api.StreamRef{Name: src.id.Stream.String(), Incarnation: new(src.id.Incarnation)}
-	return api.ReadRequest{ShardRef: api.ShardRef{Stream: ref, Shard: src.id.Shard}, Start: start, AllowGaps: true}
+	return api.ReadRequest{ShardRef: api.ShardRef{Stream: ref, Shard: src.id.Shard}, Start: start, AllowGaps: true, StopAtTransaction: true}
 }
 
 // requestAt returns the request that reads from a position.
@@ -76,11 +76,14 @@ func (s *Server) readChunk(ctx context.Context, p access.Principal, src source, 
 		return nil, err
 	}
 	c := &chunk{from: page.Offset}
+	if r.Start.Origin == api.FromOffset { // The page may begin after a gap.
+		c.from = min(c.from, r.Start.Offset)
+	}
 	records := page.Records
 	c.add(page)
 	for pages := 1; r.MaxRecords == nil && !c.upToDate && pages < chunkPages && c.size+recordMemory*c.records < chunkBytes; pages++ {
 		page, err := s.api.Records.Read(ctx, p, src.requestAt(c.next))
-		if err != nil || page.Lineage != c.next.lineage {
+		if err != nil || page.Lineage != c.next.lineage || page.Next == c.next.offset && !page.CaughtUp() {
 			break // The next read meets the error, if it lasts.
 		}
 		records = append(records, page.Records...)
@@ -104,7 +107,7 @@ func (s *Server) readChunk(ctx context.Context, p access.Principal, src source, 
 func (c *chunk) add(page *api.Page) {
 	c.next, c.shards = position{page.Incarnation, page.Shard, page.Lineage, page.Next}, page.Shards
 	c.closed = page.Final()
-	c.upToDate = c.closed || page.TailKnown && page.Next >= page.Tail
+	c.upToDate = c.closed || page.CaughtUp()
 	c.records += len(page.Records)
 	c.size += page.ChargedBytes()
 }

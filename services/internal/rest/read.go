@@ -56,7 +56,7 @@ func (x *exchange) read(wait bool) error {
 func (x *exchange) firstChunk(r *reader, wait bool) (*chunk, error) {
 	offset := cmp.Or(x.query.offset, "-1")
 	if !wait {
-		return r.open(offset, false)
+		return r.open(offset, false, false)
 	}
 	timeout := time.NewTimer(longPollWait)
 	defer timeout.Stop()
@@ -67,7 +67,7 @@ func (x *exchange) firstChunk(r *reader, wait bool) (*chunk, error) {
 	defer func() { x.ctx = whole }()
 	defer r.close()
 
-	opened, err := r.open(offset, false)
+	opened, err := r.open(offset, true, false)
 	if err != nil || !opened.empty() {
 		return opened, err
 	}

@@ -17,13 +17,13 @@ type reader struct {
 	contentType string
 	at          position
 	paid        position // The end of the last chunk of the feed that the quota was charged for.
-	atTail      bool     // The last chunk reached the tail.
+	atTail      bool     // The last chunk reached the tail or an open transaction.
 	feed        *feed    // Nil until the reader has waited at the tail.
 }
 
-// open checks a GET request that starts at an offset, and reads its first chunk without waiting.
+// open checks a GET request that starts at an offset, and reads its first chunk without waiting at the tail.
 // The caller closes the reader.
-func (r *reader) open(offset string, sse bool) (c *chunk, err error) {
+func (r *reader) open(offset string, live, sse bool) (c *chunk, err error) {
 	x := r.x
 	var from position
 	if offset != "-1" && offset != "now" {
@@ -54,6 +54,7 @@ func (r *reader) open(offset string, sse bool) (c *chunk, err error) {
 			}
 			request = r.source.requestAt(from)
 		}
+		request.StopAtTransaction = live
 		c, err = r.readOwn(request, requestPatience)
 		return err
 	})
@@ -94,7 +95,7 @@ func (r *reader) readOwn(request api.ReadRequest, patience time.Duration) (c *ch
 func (r *reader) advance(c *chunk) error {
 	_, err := r.x.shard(c.shards)
 	if err == nil {
-		r.at, r.atTail = c.next, c.upToDate
+		r.at, r.atTail = c.next, c.upToDate || c.empty()
 	}
 	return err
 }
@@ -111,6 +112,7 @@ func (r *reader) next(timeout <-chan time.Time) (*chunk, error) {
 			o = r.feed.offer(r.at.offset)
 		}
 		var err error
+		idle := false
 		switch {
 		case o.chunk != nil:
 			if taken, err := r.take(o.chunk); taken || err != nil {
@@ -134,9 +136,10 @@ func (r *reader) next(timeout <-chan time.Time) (*chunk, error) {
 			if c != nil {
 				return c, err
 			}
+			idle = err == nil // An open transaction can keep the reader behind the feed.
 		}
 		switch {
-		case r.source.sse && errors.Is(err, errNoMemory): // The response stays open, and needs its heartbeats.
+		case idle, r.source.sse && errors.Is(err, errNoMemory): // The response stays open, and needs its heartbeats.
 			select {
 			case <-timeout:
 				return nil, nil

@@ -51,7 +51,7 @@ func (s *eventStream) begin() error {
 	if offset == "" {
 		return missingOffset()
 	}
-	c, err := s.open(offset, true)
+	c, err := s.open(offset, true, true)
 	if s.contentType != "" && s.source.format == formatBinary {
 		h.Set(headerSSEEncoding, "base64")
 	}

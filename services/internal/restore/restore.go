@@ -103,7 +103,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		group.Stop()
 		err = errors.Join(err, group.Wait(), r.target.Close())
 	}()
-	r.planning = recovery.Options{Snapshot: o.Snapshot, Include: o.includes, Elsewhere: o.Copy, AcceptLoss: o.AcceptLoss}
+	r.planning = recovery.Options{Snapshot: o.Snapshot, Include: o.includes, Elsewhere: o.Copy, AcceptLoss: o.AcceptLoss, Torn: true}
 	if o.Deep {
 		r.planning.Deep = func(meta.ShardID) bool { return true }
 	}

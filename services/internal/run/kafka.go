@@ -20,6 +20,8 @@ type Kafka struct {
 	Advertise      string
 	Namespace      string
 	GroupRetention time.Duration
+	// MaxTransactionTimeout also applies to the transactions of other clients.
+	MaxTransactionTimeout time.Duration
 }
 
 func (k *Kafka) bind(flags *pflag.FlagSet) {
@@ -27,10 +29,14 @@ func (k *Kafka) bind(flags *pflag.FlagSet) {
 	flags.StringVar(&k.Advertise, "kafka-advertise", "", "HOST:PORT at which Kafka clients reach this broker (default: --kafka-listen, with the host of --advertise if it listens on all addresses or on the host of --listen)")
 	flags.StringVar(&k.Namespace, "kafka-namespace", meta.DefaultNamespace, "namespace whose streams Kafka clients see as topics, unless their token has scopes only in another")
 	flags.DurationVar(&k.GroupRetention, "kafka-group-retention", 7*24*time.Hour, "how long a Kafka group must be unused before it may be deleted, if another group needs its space; 0 keeps all")
+	flags.DurationVar(&k.MaxTransactionTimeout, "transaction-max-timeout", 15*time.Minute, "the longest timeout that a transaction may ask for; an open transaction holds back readers")
 }
 
 func (c *Config) validateKafka() error {
 	k := c.Kafka
+	if k.MaxTransactionTimeout < 0 {
+		return errors.New("--transaction-max-timeout is negative")
+	}
 	if k.GroupRetention < 0 {
 		return errors.New("--kafka-group-retention is negative: use 0 to keep all groups")
 	}

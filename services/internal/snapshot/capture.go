@@ -59,10 +59,11 @@ func (s *Service) captureTogether(ctx context.Context, ids []meta.ShardID) []Cap
 	stalled := time.AfterFunc(flushTimeout, func() { cancel(context.DeadlineExceeded) })
 	defer stalled.Stop()
 	out := make([]Captured, len(ids))
+	taken := sync.OnceValue(func() meta.SnapshotID { return s.taken(ctx) })
 	var captures sync.WaitGroup
 	for i, id := range ids {
 		captures.Go(func() {
-			if out[i].Row, out[i].Err = s.captureShard(ctx, id); out[i].Err == nil {
+			if out[i].Row, out[i].Err = s.captureShard(ctx, id, taken); out[i].Err == nil {
 				stalled.Reset(flushTimeout)
 			} else if errors.Is(out[i].Err, bucket.ErrNotExist) { // It is a meta.ErrNotFound too, but the stream exists.
 				out[i].Err = meta.Errorf(meta.ErrUnavailable, "%v", out[i].Err)
@@ -73,7 +74,7 @@ func (s *Service) captureTogether(ctx context.Context, ids []meta.ShardID) []Cap
 	return out
 }
 
-func (s *Service) captureShard(ctx context.Context, id meta.ShardID) (catalog.ShardRow, error) {
+func (s *Service) captureShard(ctx context.Context, id meta.ShardID, taken func() meta.SnapshotID) (catalog.ShardRow, error) {
 	row := catalog.ShardRow{ID: id, State: catalog.ShardCreated}
 	shard, err := s.opts.Host.Lead(ctx, id)
 	if err != nil {
@@ -87,6 +88,10 @@ func (s *Service) captureShard(ctx context.Context, id meta.ShardID) (catalog.Sh
 	ctx, cancel := outlast(ctx, manifestTimeout)
 	defer cancel()
 	m, err := shard.ConfirmedManifest(ctx)
+	// If a cut is not archived yet, m precedes it.
+	if cut, of := shard.Cut(); cut != nil && cut.Lineage == shard.Lineage() && of == taken() {
+		return catalog.Asleep(id, cut.Lineage, cut.Epoch, baseOf(cut)), nil
+	}
 	if row.Lineage = shard.Lineage(); m != nil && (m.Derived || len(m.Packed) > 0) && (flushErr != nil || m.Lineage < row.Lineage) {
 		m, err = s.keptManifest(ctx, id)
 	}

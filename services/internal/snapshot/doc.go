@@ -15,6 +15,10 @@
 // From format level 3 on, every shard is captured twice. Positions and queues are those of the first pass,
 // and records those of the second, so no consumer is ahead of what it had written before it committed.
 //
+// Between the passes, each coordinator of transactions fixes a cut. A shard is captured before its first commit
+// after that, and a restore aborts what is open then. Positions that transactions have committed are those of the
+// second pass. If any captured state has a later commit, the snapshot is marked as not atomic.
+//
 // If the broker that takes a snapshot stops, the next [Service.Clean] on any broker moves the
 // snapshot from taking to leaving.
 //

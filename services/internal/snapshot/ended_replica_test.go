@@ -20,6 +20,8 @@ type endingShard struct {
 func (s *endingShard) Lead(context.Context, meta.ShardID) (Shard, error) { return s, nil }
 func (*endingShard) Lineage() meta.Lineage                               { return 1 }
 
+func (*endingShard) Cut() (m *tiering.Manifest, of meta.SnapshotID) { return nil, of }
+
 func (*endingShard) FindBroker(meta.BrokerID) (catalog.BrokerRow, bool) {
 	return catalog.BrokerRow{}, false
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/crc"
+	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -64,6 +65,9 @@ func (s *Service) loadManifests(ctx context.Context, rows catalog.StreamShards, 
 		if earlier, moved := progress[shard.ID]; err == nil && moved {
 			m.State, err = replica.RewindEncoded(m.State, earlier)
 		}
+		if err == nil {
+			m.State, err = replica.DetachEncoded(m.State)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -78,7 +82,7 @@ func (s *Service) loadManifests(ctx context.Context, rows catalog.StreamShards, 
 	return o, nil
 }
 
-// queues returns the groups that are queues in any shard.
+// queues returns the groups that are queues in any shard. Aborted ranges are copied like their dead letters.
 func (o *original) queues() (groups []string, _ error) {
 	for _, m := range o.manifests {
 		if m == nil {
@@ -87,6 +91,9 @@ func (o *original) queues() (groups []string, _ error) {
 		state, err := replica.DecodeState(m.State)
 		if err != nil {
 			return nil, err
+		}
+		if state.Transactions().HasChunks() {
+			groups = append(groups, participant.ChunkOwner)
 		}
 		for _, p := range state.Positions("") {
 			if p.Queue != nil {

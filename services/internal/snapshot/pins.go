@@ -77,15 +77,17 @@ func (s *Service) AllPins(ctx context.Context, snapshots []catalog.SnapshotRow) 
 // eachShard calls visit with the row of every shard in a snapshot.
 func (s *Service) eachShard(ctx context.Context, id meta.SnapshotID, visit func(*catalog.ShardRow)) error {
 	hasStreams := func(first string) bool { return first != "" && first != catalog.ProgressPlace }
-	return s.eachPart(ctx, id, hasStreams, func(e catalog.Export) {
-		for i := range e.Shards {
-			visit(&e.Shards[i])
+	return s.eachPart(ctx, id, hasStreams, func(part []byte) error {
+		shards, err := catalog.ShardsInExport(part)
+		for i := range shards {
+			visit(&shards[i])
 		}
+		return err
 	})
 }
 
-// eachPart decodes the parts of a snapshot whose first places are wanted.
-func (s *Service) eachPart(ctx context.Context, id meta.SnapshotID, wanted func(first string) bool, visit func(catalog.Export)) error {
+// eachPart reads the parts of a snapshot whose first places are wanted.
+func (s *Service) eachPart(ctx context.Context, id meta.SnapshotID, wanted func(first string) bool, visit func([]byte) error) error {
 	snap, err := s.descriptor(ctx, id)
 	if err != nil {
 		return err
@@ -98,11 +100,9 @@ func (s *Service) eachPart(ctx context.Context, id meta.SnapshotID, wanted func(
 		if err != nil {
 			return s.suspect(ctx, id, err)
 		}
-		export, err := catalog.DecodeExport(part)
-		if err != nil {
+		if err := visit(part); err != nil {
 			return fmt.Errorf("part %d: %w", i, err)
 		}
-		visit(export)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -40,8 +41,17 @@ func (s *Service) Marks(ctx context.Context) (map[meta.ShardID]catalog.Base, err
 	})
 }
 
-// findProgress returns the progress at the earlier marks, for the shards whose groups have moved since or may have.
-func (s *Service) findProgress(ctx context.Context, rows []catalog.ShardRow, earlier map[meta.ShardID]catalog.Base, missing []tiering.MissingShard) (all []catalog.Progress, _ error) {
+// progress is the positions and queues of a shard at its earlier mark.
+type progress struct {
+	catalog.Progress
+	// atomic, unless it is nil, replaces the state if the snapshot is atomic. It keeps the positions that
+	// transactions have committed since.
+	atomic []byte
+}
+
+// findProgress adds the progress of the shards whose groups have moved since the earlier marks or may have, and
+// of those with an open transaction, which a restore then aborts.
+func (s *Service) findProgress(ctx context.Context, w *partWriter, rows []catalog.ShardRow, missing []tiering.MissingShard, mayBeOpen map[meta.ShardID]bool) error {
 	unreached := map[meta.ShardID]bool{} // A restore gives these their newest mark.
 	for _, m := range missing {
 		unreached[m.Shard] = true
@@ -50,31 +60,54 @@ func (s *Service) findProgress(ctx context.Context, rows []catalog.ShardRow, ear
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(progressReads)
 	for _, row := range rows {
-		if manifestID(row.Base) == manifestID(earlier[row.ID]) && !unreached[row.ID] {
+		if manifestID(row.Base) == manifestID(w.earlier[row.ID]) && !unreached[row.ID] && (!mayBeOpen[row.ID] || row.Base.IsZero()) {
 			continue
 		}
 		reads.Go(func() error {
 			now, err := s.stateAt(ctx, row.ID, row.Base)
-			unknown := now == nil || unreached[row.ID]
-			if err != nil || !unknown && len(now.Positions("")) == 0 {
+			if err != nil {
 				return err
 			}
-			was, err := s.stateAt(ctx, row.ID, earlier[row.ID])
-			if err != nil || !unknown && !now.Rewind(was) {
-				return err
+			var transactions *participant.State
+			if unreached[row.ID] {
+				now = nil
+			} else if now != nil {
+				transactions = now.Transactions()
 			}
-			p := catalog.Progress{Shard: row.ID}
-			if was != nil {
-				p.State = was.WithoutProducers().Encode()
-			}
+			p, err := s.progressOf(ctx, row.ID, now, w.earlier[row.ID])
 			mu.Lock()
 			defer mu.Unlock()
-			all = append(all, p)
-			return nil
+			w.atomic.check(w.snap.ID, row.ID, transactions)
+			if p != nil {
+				w.progress = append(w.progress, *p)
+			}
+			return err
 		})
 	}
-	err := reads.Wait()
-	return all, err
+	return reads.Wait()
+}
+
+// progressOf returns nil if a captured state needs no change. It changes that state, which is nil if it is unknown.
+func (s *Service) progressOf(ctx context.Context, id meta.ShardID, now *replica.State, earlier catalog.Base) (*progress, error) {
+	if now != nil && len(now.Positions(""))+len(now.Transactions().Open()) == 0 {
+		return nil, nil
+	}
+	was, err := s.stateAt(ctx, id, earlier)
+	if err != nil {
+		return nil, err
+	}
+	p, changed := &progress{Progress: catalog.Progress{Shard: id}}, false
+	if now != nil && now.Transactions() != nil {
+		changed = now.RewindPlain(was)
+		p.atomic = now.WithoutProducers().Encode()
+	}
+	if now != nil && !now.Rewind(was) && !changed {
+		return nil, nil
+	}
+	if was != nil {
+		p.State = was.WithoutProducers().Encode()
+	}
+	return p, nil
 }
 
 // stateAt returns nil for a zero base, and for a mark that is damaged or purged.
@@ -96,7 +129,11 @@ func (w *partWriter) addProgress(ctx context.Context) error {
 	if err := w.flush(ctx); err != nil {
 		return err
 	}
-	for _, p := range w.progress {
+	for _, found := range w.progress {
+		p := found.Progress
+		if found.atomic != nil && !w.snap.NotAtomic {
+			p.State = found.atomic
+		}
 		if err := w.reserve(ctx, len(catalog.Export{Progress: []catalog.Progress{p}}.Encode())); err != nil {
 			return err
 		}
@@ -108,10 +145,12 @@ func (w *partWriter) addProgress(ctx context.Context) error {
 // readProgress returns the states in a snapshot's progress.
 func (s *Service) readProgress(ctx context.Context, id meta.SnapshotID) (map[meta.ShardID][]byte, error) {
 	states := map[meta.ShardID][]byte{}
-	return states, s.eachPart(ctx, id, func(first string) bool { return first == catalog.ProgressPlace }, func(e catalog.Export) {
+	return states, s.eachPart(ctx, id, func(first string) bool { return first == catalog.ProgressPlace }, func(part []byte) error {
+		e, err := catalog.DecodeExport(part)
 		for _, p := range e.Progress {
 			states[p.Shard] = p.State
 		}
+		return err
 	})
 }
 

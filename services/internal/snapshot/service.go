@@ -28,6 +28,9 @@ type Host interface {
 	RenewTTL(ctx context.Context, row catalog.StreamRow) error
 	// FindBroker returns a broker's registration.
 	FindBroker(id meta.BrokerID) (catalog.BrokerRow, bool)
+	// CutTransactions returns when the commits up to the cuts have reached all of their shards. The cuts are
+	// nil if the cluster has never had a transaction.
+	CutTransactions(context.Context, meta.SnapshotID) (Cuts, error)
 	// CleanSoon schedules a call of [Service.Clean] and a garbage collection.
 	CleanSoon()
 }
@@ -39,6 +42,8 @@ type Shard interface {
 	Flush(ctx context.Context) (committed meta.LSN, err error)
 	// ConfirmedManifest returns the newest manifest that is known to be in the bucket, or nil.
 	ConfirmedManifest(ctx context.Context) (*tiering.Manifest, error)
+	// Cut returns the manifest that ends just before the first commit after the cut of a snapshot, or nil.
+	Cut() (*tiering.Manifest, meta.SnapshotID)
 	// Lineage returns the lineage of the shard's row.
 	Lineage() meta.Lineage
 }

@@ -16,10 +16,12 @@ const streamsPerBatch = 2000
 // write stores a snapshot in the bucket, reads it back, and returns the row that marks it as kept.
 func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog.SnapshotRow, err error) {
 	var earlier map[meta.ShardID]catalog.Base
+	var atomic atomicity
 	if s.opts.Catalog.Enabled(catalog.FeatureRecovery) {
 		if earlier, err = s.Marks(ctx); err != nil {
 			return row, err
 		}
+		atomic = s.fixCuts(ctx, row.ID)
 	}
 	settings, err := s.opts.Catalog.Settings(ctx)
 	if err != nil {
@@ -29,12 +31,17 @@ func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog
 		ID: row.ID, Cluster: settings.Cluster.ID, Created: row.Created, Level: settings.Cluster.Level,
 		Revision: int64(settings.Revision), Scheduled: row.Scheduled, Features: settings.Features,
 	}
-	w := &partWriter{store: s.opts.Store, snap: snap, earlier: earlier, header: catalog.Export{Revision: settings.Revision, Cluster: settings.Cluster}}
+	w := &partWriter{store: s.opts.Store, snap: snap, earlier: earlier, atomic: atomic,
+		header: catalog.Export{Revision: settings.Revision, Cluster: settings.Cluster}}
 	if err := w.addSettings(ctx, settings); err != nil {
 		return row, err
 	}
 	if err := s.eachBatch(ctx, settings.Revision, func(batch []catalog.StreamShards) error { return s.writeStreams(ctx, w, batch) }); err != nil {
 		return row, err
+	}
+	snap.NotAtomic = w.atomic.err != nil || atomic.used && len(snap.Missing) > 0
+	if w.atomic.err != nil {
+		s.opts.Logger.Warn("a snapshot may hold only a part of some transactions; take another", "snapshot", row.ID.String(), "reason", w.atomic.err)
 	}
 	if err := w.addProgress(ctx); err != nil {
 		return row, err
@@ -53,7 +60,7 @@ func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog
 	}
 	row.State, row.Streams, row.Shards, row.Missing = catalog.SnapshotKept, snap.Streams, snap.Shards, uint64(len(snap.Missing))
 	if earlier != nil {
-		row.Parts = uint64(len(snap.Parts))
+		row.Parts, row.NotAtomic = uint64(len(snap.Parts)), snap.NotAtomic
 	}
 	return row, nil
 }
@@ -94,6 +101,12 @@ func (s *Service) checkPart(ctx context.Context, snap *tiering.Snapshot, i int) 
 // writeStreams captures a batch of streams and adds them to the snapshot. It leaves out streams
 // that have been deleted in the meantime or are still being undeleted.
 func (s *Service) writeStreams(ctx context.Context, w *partWriter, batch []catalog.StreamShards) error {
+	mayBeOpen := map[meta.ShardID]bool{} // A shard with an open transaction does not hibernate.
+	for i := 0; i < len(batch) && w.atomic.used; i++ {
+		for _, row := range batch[i].Shards {
+			mayBeOpen[row.ID] = row.State == catalog.ShardServed
+		}
+	}
 	deleted, missing, err := s.captureStreams(ctx, batch)
 	if err != nil {
 		return err
@@ -113,9 +126,7 @@ func (s *Service) writeStreams(ctx context.Context, w *partWriter, batch []catal
 	if w.earlier == nil {
 		return ctx.Err()
 	}
-	progress, err := s.findProgress(ctx, rows, w.earlier, missing)
-	w.progress = append(w.progress, progress...)
-	return cmp.Or(err, ctx.Err())
+	return cmp.Or(s.findProgress(ctx, w, rows, missing, mayBeOpen), ctx.Err())
 }
 
 // partWriter packs catalog rows into the parts of a snapshot.
@@ -125,7 +136,8 @@ type partWriter struct {
 	header catalog.Export // the fields that every part repeats
 
 	earlier  map[meta.ShardID]catalog.Base // the marks of the first pass; nil if there was none
-	progress []catalog.Progress
+	progress []progress
+	atomic   atomicity
 
 	part  catalog.Export
 	size  int

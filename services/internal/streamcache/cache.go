@@ -91,10 +91,10 @@ func (c *Cache) KnownConfig(id meta.ShardID) (catalog.StreamConfig, bool) {
 	return catalog.StreamConfig{}, false
 }
 
-// KnownUncompacted reports whether a shard's stream is in the cache and is not compacted, which never changes.
+// KnownUncompacted reports whether a shard's stream is in the cache and has never been compacted.
 func (c *Cache) KnownUncompacted(id meta.ShardID) bool {
 	s := c.cached(id.Stream, id.Incarnation)
-	return s != nil && !s.Config.Compact
+	return s != nil && !s.Config.EverCompacted()
 }
 
 // Load reads a stream from the catalog and replaces the cached row.

@@ -3,16 +3,20 @@ package table
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/participant"
 )
 
 const (
 	// scanBytes is the size of the pages in which the log is read.
 	scanBytes = 1 << 20
+	// transactionWait is how long a read waits for open transactions before it tells its caller to try again.
+	transactionWait = 5 * time.Second
 	// sampleKeys is the number of keys from which a build estimates how many will follow.
 	sampleKeys = 8192
 	// maxReserved bounds what all builds reserve on such estimates, if the broker has no memory limit.
@@ -110,12 +114,29 @@ func (l *leader) changed() {
 	l.scheduleExpiry()
 }
 
+// confirm is [Shard.Confirm] that also waits for the open transactions behind which committed records lie.
+func (l *leader) confirm(ctx context.Context) error {
+	if err := l.shard.Confirm(ctx); err != nil {
+		return err
+	}
+	ends := l.shard.Ends()
+	if ends.Stable() >= ends.Visible() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, transactionWait)
+	defer cancel()
+	if err := l.shard.Wait(ctx, ends.Visible()-1); err != nil || l.shard.Ends().Stable() >= ends.Visible() {
+		return err
+	}
+	return fmt.Errorf("shard %s: %w", l.config.Load().ID, participant.ErrPending)
+}
+
 // inspect calls f under l.mu, with an index that covers everything that this broker knew to be
 // committed when inspect was called.
 func (l *leader) inspect(ctx context.Context, f func()) error {
 	ends := l.shard.Ends()
 	l.mu.Lock()
-	if l.built && l.next >= ends.Tail && l.start >= ends.Start && !l.clockAccepted() && !l.answers.needPruning(l.service.now()) {
+	if l.built && l.next >= ends.Stable() && l.start >= ends.Start && !l.clockAccepted() && !l.answers.needPruning(l.service.now()) {
 		defer l.mu.Unlock()
 		f()
 		return nil
@@ -168,8 +189,8 @@ func (l *leader) catchUp(ctx context.Context) error {
 	if began < o.until && o.limit == c.IndexBytes && o.start == ends.Start {
 		return o.err
 	}
-	if l.next < ends.Tail {
-		if err := l.applyLog(ctx, ends.Tail); err != nil {
+	if l.next < ends.Stable() {
+		if err := l.applyLog(ctx, ends.Stable()); err != nil {
 			return err
 		}
 	}
@@ -209,13 +230,13 @@ func (l *leader) applyLog(ctx context.Context, tail meta.Offset) error {
 		l.mu.Lock()
 		gap := false
 		for _, e := range page.Entries {
-			gap = gap || e.Offset > l.next
+			gap = gap || e.Offset > page.SkipAborted(l.next)
 			if err = l.apply(e.Payload, e.Time); err != nil {
 				break
 			}
 		}
 		if err == nil {
-			gap, l.next = gap || l.next < page.Next, page.Next
+			gap, l.next = gap || page.SkipAborted(l.next) < page.Next, page.Next
 		}
 		if !reserved && len(l.index.items) >= sampleKeys && l.next < tail {
 			reserved, share = true, l.reserveFor(tail)

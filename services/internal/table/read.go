@@ -147,7 +147,7 @@ func (l *leader) load(ctx context.Context, entries []Entry) error {
 
 // get answers the gets that have no result yet.
 func (l *leader) get(ctx context.Context, ops []Op, results []Result) error {
-	if err := l.shard.Confirm(ctx); err != nil {
+	if err := l.confirm(ctx); err != nil {
 		return err
 	}
 	var found, deferred []int
@@ -194,7 +194,7 @@ type Range struct {
 func (s *Service) List(ctx context.Context, c *Config, r Range) (_ []Entry, more bool, err error) {
 	l, err := s.lead(ctx, c)
 	if err == nil {
-		err = l.shard.Confirm(ctx)
+		err = l.confirm(ctx)
 	}
 	if err != nil {
 		return nil, false, err

@@ -74,7 +74,11 @@ func (s *Service) Watch(ctx context.Context, c *Config, w Watch) ([]Entry, Posit
 	end := time.Now().Add(w.Wait)
 	for confirm := true; ; {
 		if confirm {
-			if err := l.shard.Confirm(ctx); err != nil {
+			check := l.shard.Confirm
+			if w.Phase == FromCurrent || w.Phase == FromNow {
+				check = l.confirm
+			}
+			if err := check(ctx); err != nil {
 				return nil, w.Position, err
 			}
 		}
@@ -95,7 +99,7 @@ func (s *Service) Watch(ctx context.Context, c *Config, w Watch) ([]Entry, Posit
 		if ctx.Err() != nil {
 			return nil, w.Position, context.Cause(ctx)
 		}
-		confirm = err != nil || l.shard.Ends().Tail <= w.Next
+		confirm = err != nil || l.shard.Ends().Stable() <= w.Next
 	}
 }
 
@@ -125,7 +129,7 @@ func (l *leader) watch(ctx context.Context, w *Watch) (events []Entry, err error
 		if events, err = l.currentValues(ctx, w); err != nil || w.More {
 			return events, err
 		}
-		w.Phase, w.After, w.Until = CatchingUp, nil, l.shard.Ends().Tail
+		w.Phase, w.After, w.Until = CatchingUp, nil, l.shard.Ends().Stable()
 		w.More = w.Next < w.Until
 	} else if events, err = l.changes(ctx, w, tail); err != nil {
 		return nil, err
@@ -166,7 +170,9 @@ func (l *leader) changes(ctx context.Context, w *Watch, tail meta.Offset) (event
 	c, size := l.config.Load(), 0
 	for scanned := 0; w.Next < tail && size < w.MaxBytes && scanned < maxWatchScan && w.Phase != Behind; {
 		page, err := cursor.Read(ctx, w.Next, min(w.MaxBytes, scanBytes))
-		if _, trimmed := errors.AsType[*meta.OffsetOutOfRange](err); trimmed || err == nil && len(page.Entries) == 0 {
+		from := w.Next
+		w.Next = page.SkipAborted(from)
+		if _, trimmed := errors.AsType[*meta.OffsetOutOfRange](err); trimmed || err == nil && len(page.Entries) == 0 && w.Next == from {
 			w.Phase, err = Behind, nil
 		}
 		for i := 0; i < len(page.Entries) && err == nil; i++ {
@@ -189,6 +195,7 @@ func (l *leader) changes(ctx context.Context, w *Watch, tail meta.Offset) (event
 				}
 				return true
 			})
+			w.Next = page.SkipAborted(w.Next)
 		}
 		cursor.Release()
 		if err != nil {

@@ -3,10 +3,12 @@ package table
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/participant"
 )
 
 const (
@@ -256,6 +258,9 @@ func (l *leader) decide(spans []span, drain bool) (*round, error) {
 		return nil, l.errEnded()
 	}
 	defer l.endTurn()
+	if l.shard.Ends().Unstable > 0 {
+		return nil, fmt.Errorf("shard %s: %w", l.config.Load().ID, participant.ErrPending)
+	}
 	if err := l.catchUp(ctx); err != nil {
 		return nil, err
 	}

@@ -34,6 +34,22 @@ suite("groups", async (scenario) => {
     await refused("not_found", "ConsumerService/DescribeGroup", { group });
   });
 
+  await scenario("a transaction shows the group that waits for it, and is aborted", async (ui) => {
+    const [stream, group, id] = ["groups/payments", "groups/billing", `groups/${hostile.markup}`];
+    await createStream(stream, { records: ["a", "b"] });
+    await joinGroup(group, stream, { member: "m", client: "test", offset: 1 });
+    const { generation } = (await api("ConsumerService/DescribeGroup", { group })).group.members[0].assigned[0];
+    const { producer } = await api("TransactionService/InitTransactions", { id, timeout: "600s" });
+    await api("ConsumerService/CommitShards", { group, member: "m", stream, commits: [{ generation, offset: 2 }], transaction: producer });
+    await ui.open("transactions");
+    await ui.rows("Transactions", ["Id", "State", "Shards"], [[id, "open", "1"]]);
+    await ui.click(id, "link");
+    await ui.rows("Shards", ["Stream", "Waiting groups"], [[stream, "billing"]]);
+    await ui.click("Abort transaction");
+    await ui.finish("Abort");
+    await ui.fact("State", "aborted");
+  });
+
   await scenario("a Kafka group shows its member", async (ui) => {
     await ui.open("groups", { namespace: "default" });
     await ui.rows("Groups", ["Group", "State", "Streams"], [["default/kafka-readers", "ActiveKafka", "default/topic"]]);

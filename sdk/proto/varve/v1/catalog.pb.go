@@ -361,7 +361,7 @@ type StreamSettings struct {
 	UnlimitedAge *bool `protobuf:"varint,12,opt,name=unlimited_age,json=unlimitedAge,proto3,oneof" json:"unlimited_age,omitempty"`
 	// The same for retention_bytes.
 	UnlimitedBytes *bool `protobuf:"varint,13,opt,name=unlimited_bytes,json=unlimitedBytes,proto3,oneof" json:"unlimited_bytes,omitempty"`
-	// The largest batch of a Kafka client, which calls it max.message.bytes: up to 4 MiB. Without it, the
+	// The largest batch of a Kafka client, which calls it max.message.bytes: up to 16 MiB. Without it, the
 	// limit is max_record_bytes, and at least Kafka's default. It cannot be set on a namespace.
 	MaxBatchBytes *uint64 `protobuf:"varint,14,opt,name=max_batch_bytes,json=maxBatchBytes,proto3,oneof" json:"max_batch_bytes,omitempty"`
 	// Marks a compacted stream as a table. It then refuses the records that a table would ignore, such

@@ -198,6 +198,8 @@ type Snapshot struct {
 	Missing uint64 `protobuf:"varint,7,opt,name=missing,proto3" json:"missing,omitempty"`
 	// Which they are, at most 1000; only when one snapshot was asked for.
 	MissingShards []*MissingShard `protobuf:"bytes,8,rep,name=missing_shards,json=missingShards,proto3" json:"missing_shards,omitempty"`
+	// The snapshot may hold only a part of some transactions.
+	NotAtomic     bool `protobuf:"varint,9,opt,name=not_atomic,json=notAtomic,proto3" json:"not_atomic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -286,6 +288,13 @@ func (x *Snapshot) GetMissingShards() []*MissingShard {
 		return x.MissingShards
 	}
 	return nil
+}
+
+func (x *Snapshot) GetNotAtomic() bool {
+	if x != nil {
+		return x.NotAtomic
+	}
+	return false
 }
 
 // A shard whose newest records a snapshot may lack.
@@ -1676,9 +1685,11 @@ type AbandonShardResponse struct {
 	// The shard had been committed at least to this LSN; 0 when not known.
 	CommittedLsn uint64 `protobuf:"varint,6,opt,name=committed_lsn,json=committedLsn,proto3" json:"committed_lsn,omitempty"`
 	// The copies that are given up.
-	GivenUp       []*ShardMember `protobuf:"bytes,7,rep,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	GivenUp []*ShardMember `protobuf:"bytes,7,rep,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`
+	// The cluster uses transactions, so the shard may lose its part of some that have committed.
+	MayTearTransactions bool `protobuf:"varint,8,opt,name=may_tear_transactions,json=mayTearTransactions,proto3" json:"may_tear_transactions,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *AbandonShardResponse) Reset() {
@@ -1758,6 +1769,13 @@ func (x *AbandonShardResponse) GetGivenUp() []*ShardMember {
 		return x.GivenUp
 	}
 	return nil
+}
+
+func (x *AbandonShardResponse) GetMayTearTransactions() bool {
+	if x != nil {
+		return x.MayTearTransactions
+	}
+	return false
 }
 
 // Asks about the cluster.
@@ -3200,7 +3218,7 @@ const file_varve_v1_cluster_proto_rawDesc = "" +
 	"\x0fInheritResponse\"\x17\n" +
 	"\x15CreateSnapshotRequest\"H\n" +
 	"\x16CreateSnapshotResponse\x12.\n" +
-	"\bsnapshot\x18\x01 \x01(\v2\x12.varve.v1.SnapshotR\bsnapshot\"\x96\x02\n" +
+	"\bsnapshot\x18\x01 \x01(\v2\x12.varve.v1.SnapshotR\bsnapshot\"\xb5\x02\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1c\n" +
@@ -3210,7 +3228,9 @@ const file_varve_v1_cluster_proto_rawDesc = "" +
 	"\astreams\x18\x05 \x01(\x04R\astreams\x12\x16\n" +
 	"\x06shards\x18\x06 \x01(\x04R\x06shards\x12\x18\n" +
 	"\amissing\x18\a \x01(\x04R\amissing\x12=\n" +
-	"\x0emissing_shards\x18\b \x03(\v2\x16.varve.v1.MissingShardR\rmissingShards\"T\n" +
+	"\x0emissing_shards\x18\b \x03(\v2\x16.varve.v1.MissingShardR\rmissingShards\x12\x1d\n" +
+	"\n" +
+	"not_atomic\x18\t \x01(\bR\tnotAtomic\"T\n" +
 	"\fMissingShard\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x16\n" +
@@ -3313,7 +3333,7 @@ const file_varve_v1_cluster_proto_rawDesc = "" +
 	"\x05shard\x18\x03 \x01(\rR\x05shard\x12\x17\n" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x12\x12\n" +
 	"\x04lost\x18\x05 \x03(\tR\x04lostB\x0e\n" +
-	"\f_incarnation\"\xfc\x01\n" +
+	"\f_incarnation\"\xb0\x02\n" +
 	"\x14AbandonShardResponse\x12\x1f\n" +
 	"\vold_lineage\x18\x01 \x01(\x04R\n" +
 	"oldLineage\x12\x18\n" +
@@ -3323,7 +3343,8 @@ const file_varve_v1_cluster_proto_rawDesc = "" +
 	"\vnext_offset\x18\x05 \x01(\x04R\n" +
 	"nextOffset\x12#\n" +
 	"\rcommitted_lsn\x18\x06 \x01(\x04R\fcommittedLsn\x120\n" +
-	"\bgiven_up\x18\a \x03(\v2\x15.varve.v1.ShardMemberR\agivenUp\"\x16\n" +
+	"\bgiven_up\x18\a \x03(\v2\x15.varve.v1.ShardMemberR\agivenUp\x122\n" +
+	"\x15may_tear_transactions\x18\b \x01(\bR\x13mayTearTransactions\"\x16\n" +
 	"\x14ClusterStatusRequest\"\x80\x02\n" +
 	"\x15ClusterStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x1e\n" +

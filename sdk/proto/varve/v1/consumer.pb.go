@@ -610,7 +610,9 @@ type CommitShardsRequest struct {
 	// At least one, and at most one for each shard.
 	Commits []*ShardCommit `protobuf:"bytes,5,rep,name=commits,proto3" json:"commits,omitempty"`
 	// Allow positions to move backwards. Otherwise such a commit changes nothing.
-	Rewind        bool `protobuf:"varint,6,opt,name=rewind,proto3" json:"rewind,omitempty"`
+	Rewind bool `protobuf:"varint,6,opt,name=rewind,proto3" json:"rewind,omitempty"`
+	// The positions take effect when this producer's transaction commits.
+	Transaction   *TransactionProducer `protobuf:"bytes,7,opt,name=transaction,proto3" json:"transaction,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -685,6 +687,13 @@ func (x *CommitShardsRequest) GetRewind() bool {
 		return x.Rewind
 	}
 	return false
+}
+
+func (x *CommitShardsRequest) GetTransaction() *TransactionProducer {
+	if x != nil {
+		return x.Transaction
+	}
+	return nil
 }
 
 // A member's progress in one shard.
@@ -1699,7 +1708,7 @@ var File_varve_v1_consumer_proto protoreflect.FileDescriptor
 
 const file_varve_v1_consumer_proto_rawDesc = "" +
 	"\n" +
-	"\x17varve/v1/consumer.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9e\x02\n" +
+	"\x17varve/v1/consumer.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15varve/v1/record.proto\"\x9e\x02\n" +
 	"\x10JoinGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\astreams\x18\x02 \x03(\tR\astreams\x12\x16\n" +
@@ -1744,14 +1753,15 @@ const file_varve_v1_consumer_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\astreams\x18\x02 \x03(\tR\astreams\x12\x16\n" +
 	"\x06member\x18\x03 \x01(\tR\x06member\"\x14\n" +
-	"\x12LeaveGroupResponse\"\xdb\x01\n" +
+	"\x12LeaveGroupResponse\"\x9c\x02\n" +
 	"\x13CommitShardsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06member\x18\x02 \x01(\tR\x06member\x12\x16\n" +
 	"\x06stream\x18\x03 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x04 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12/\n" +
 	"\acommits\x18\x05 \x03(\v2\x15.varve.v1.ShardCommitR\acommits\x12\x16\n" +
-	"\x06rewind\x18\x06 \x01(\bR\x06rewindB\x0e\n" +
+	"\x06rewind\x18\x06 \x01(\bR\x06rewind\x12?\n" +
+	"\vtransaction\x18\a \x01(\v2\x1d.varve.v1.TransactionProducerR\vtransactionB\x0e\n" +
 	"\f_incarnation\"\xc4\x01\n" +
 	"\vShardCommit\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x1e\n" +
@@ -1884,7 +1894,8 @@ var file_varve_v1_consumer_proto_goTypes = []any{
 	(*StampCommitsResponse)(nil),  // 22: varve.v1.StampCommitsResponse
 	(*CommitStamp)(nil),           // 23: varve.v1.CommitStamp
 	(*durationpb.Duration)(nil),   // 24: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 25: google.protobuf.Timestamp
+	(*TransactionProducer)(nil),   // 25: varve.v1.TransactionProducer
+	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
 }
 var file_varve_v1_consumer_proto_depIdxs = []int32{
 	24, // 0: varve.v1.JoinGroupRequest.session_timeout:type_name -> google.protobuf.Duration
@@ -1897,38 +1908,39 @@ var file_varve_v1_consumer_proto_depIdxs = []int32{
 	24, // 7: varve.v1.HeartbeatRequest.wait:type_name -> google.protobuf.Duration
 	2,  // 8: varve.v1.HeartbeatResponse.member:type_name -> varve.v1.GroupMember
 	9,  // 9: varve.v1.CommitShardsRequest.commits:type_name -> varve.v1.ShardCommit
-	11, // 10: varve.v1.CommitShardsResponse.shards:type_name -> varve.v1.ShardProgress
-	25, // 11: varve.v1.ShardProgress.commit_time:type_name -> google.protobuf.Timestamp
-	11, // 12: varve.v1.GetProgressResponse.shards:type_name -> varve.v1.ShardProgress
-	16, // 13: varve.v1.DescribeGroupResponse.group:type_name -> varve.v1.ConsumerGroup
-	2,  // 14: varve.v1.ConsumerGroup.members:type_name -> varve.v1.GroupMember
-	11, // 15: varve.v1.ConsumerGroup.shards:type_name -> varve.v1.ShardProgress
-	16, // 16: varve.v1.ListGroupsResponse.groups:type_name -> varve.v1.ConsumerGroup
-	3,  // 17: varve.v1.StampCommitsRequest.grants:type_name -> varve.v1.ShardGrant
-	23, // 18: varve.v1.StampCommitsResponse.stamps:type_name -> varve.v1.CommitStamp
-	0,  // 19: varve.v1.ConsumerService.JoinGroup:input_type -> varve.v1.JoinGroupRequest
-	4,  // 20: varve.v1.ConsumerService.Heartbeat:input_type -> varve.v1.HeartbeatRequest
-	6,  // 21: varve.v1.ConsumerService.LeaveGroup:input_type -> varve.v1.LeaveGroupRequest
-	8,  // 22: varve.v1.ConsumerService.CommitShards:input_type -> varve.v1.CommitShardsRequest
-	12, // 23: varve.v1.ConsumerService.GetProgress:input_type -> varve.v1.GetProgressRequest
-	14, // 24: varve.v1.ConsumerService.DescribeGroup:input_type -> varve.v1.DescribeGroupRequest
-	17, // 25: varve.v1.ConsumerService.ListGroups:input_type -> varve.v1.ListGroupsRequest
-	19, // 26: varve.v1.ConsumerService.DeleteGroup:input_type -> varve.v1.DeleteGroupRequest
-	21, // 27: varve.v1.ConsumerService.StampCommits:input_type -> varve.v1.StampCommitsRequest
-	1,  // 28: varve.v1.ConsumerService.JoinGroup:output_type -> varve.v1.JoinGroupResponse
-	5,  // 29: varve.v1.ConsumerService.Heartbeat:output_type -> varve.v1.HeartbeatResponse
-	7,  // 30: varve.v1.ConsumerService.LeaveGroup:output_type -> varve.v1.LeaveGroupResponse
-	10, // 31: varve.v1.ConsumerService.CommitShards:output_type -> varve.v1.CommitShardsResponse
-	13, // 32: varve.v1.ConsumerService.GetProgress:output_type -> varve.v1.GetProgressResponse
-	15, // 33: varve.v1.ConsumerService.DescribeGroup:output_type -> varve.v1.DescribeGroupResponse
-	18, // 34: varve.v1.ConsumerService.ListGroups:output_type -> varve.v1.ListGroupsResponse
-	20, // 35: varve.v1.ConsumerService.DeleteGroup:output_type -> varve.v1.DeleteGroupResponse
-	22, // 36: varve.v1.ConsumerService.StampCommits:output_type -> varve.v1.StampCommitsResponse
-	28, // [28:37] is the sub-list for method output_type
-	19, // [19:28] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	25, // 10: varve.v1.CommitShardsRequest.transaction:type_name -> varve.v1.TransactionProducer
+	11, // 11: varve.v1.CommitShardsResponse.shards:type_name -> varve.v1.ShardProgress
+	26, // 12: varve.v1.ShardProgress.commit_time:type_name -> google.protobuf.Timestamp
+	11, // 13: varve.v1.GetProgressResponse.shards:type_name -> varve.v1.ShardProgress
+	16, // 14: varve.v1.DescribeGroupResponse.group:type_name -> varve.v1.ConsumerGroup
+	2,  // 15: varve.v1.ConsumerGroup.members:type_name -> varve.v1.GroupMember
+	11, // 16: varve.v1.ConsumerGroup.shards:type_name -> varve.v1.ShardProgress
+	16, // 17: varve.v1.ListGroupsResponse.groups:type_name -> varve.v1.ConsumerGroup
+	3,  // 18: varve.v1.StampCommitsRequest.grants:type_name -> varve.v1.ShardGrant
+	23, // 19: varve.v1.StampCommitsResponse.stamps:type_name -> varve.v1.CommitStamp
+	0,  // 20: varve.v1.ConsumerService.JoinGroup:input_type -> varve.v1.JoinGroupRequest
+	4,  // 21: varve.v1.ConsumerService.Heartbeat:input_type -> varve.v1.HeartbeatRequest
+	6,  // 22: varve.v1.ConsumerService.LeaveGroup:input_type -> varve.v1.LeaveGroupRequest
+	8,  // 23: varve.v1.ConsumerService.CommitShards:input_type -> varve.v1.CommitShardsRequest
+	12, // 24: varve.v1.ConsumerService.GetProgress:input_type -> varve.v1.GetProgressRequest
+	14, // 25: varve.v1.ConsumerService.DescribeGroup:input_type -> varve.v1.DescribeGroupRequest
+	17, // 26: varve.v1.ConsumerService.ListGroups:input_type -> varve.v1.ListGroupsRequest
+	19, // 27: varve.v1.ConsumerService.DeleteGroup:input_type -> varve.v1.DeleteGroupRequest
+	21, // 28: varve.v1.ConsumerService.StampCommits:input_type -> varve.v1.StampCommitsRequest
+	1,  // 29: varve.v1.ConsumerService.JoinGroup:output_type -> varve.v1.JoinGroupResponse
+	5,  // 30: varve.v1.ConsumerService.Heartbeat:output_type -> varve.v1.HeartbeatResponse
+	7,  // 31: varve.v1.ConsumerService.LeaveGroup:output_type -> varve.v1.LeaveGroupResponse
+	10, // 32: varve.v1.ConsumerService.CommitShards:output_type -> varve.v1.CommitShardsResponse
+	13, // 33: varve.v1.ConsumerService.GetProgress:output_type -> varve.v1.GetProgressResponse
+	15, // 34: varve.v1.ConsumerService.DescribeGroup:output_type -> varve.v1.DescribeGroupResponse
+	18, // 35: varve.v1.ConsumerService.ListGroups:output_type -> varve.v1.ListGroupsResponse
+	20, // 36: varve.v1.ConsumerService.DeleteGroup:output_type -> varve.v1.DeleteGroupResponse
+	22, // 37: varve.v1.ConsumerService.StampCommits:output_type -> varve.v1.StampCommitsResponse
+	29, // [29:38] is the sub-list for method output_type
+	20, // [20:29] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_varve_v1_consumer_proto_init() }
@@ -1936,6 +1948,7 @@ func file_varve_v1_consumer_proto_init() {
 	if File_varve_v1_consumer_proto != nil {
 		return
 	}
+	file_varve_v1_record_proto_init()
 	file_varve_v1_consumer_proto_msgTypes[8].OneofWrappers = []any{}
 	file_varve_v1_consumer_proto_msgTypes[9].OneofWrappers = []any{}
 	file_varve_v1_consumer_proto_msgTypes[11].OneofWrappers = []any{}

@@ -39,7 +39,9 @@ type CallGroupShardRequest struct {
 	// An unchanged position is stored only if its stamp is from before this generation.
 	Since uint64 `protobuf:"varint,7,opt,name=since,proto3" json:"since,omitempty"`
 	// The position to store.
-	Position      *CommittedPosition `protobuf:"bytes,8,opt,name=position,proto3" json:"position,omitempty"`
+	Position *CommittedPosition `protobuf:"bytes,8,opt,name=position,proto3" json:"position,omitempty"`
+	// The begin marker of the transaction to which the change belongs, if there is one.
+	Marker        []byte `protobuf:"bytes,9,opt,name=marker,proto3" json:"marker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -130,6 +132,13 @@ func (x *CallGroupShardRequest) GetPosition() *CommittedPosition {
 	return nil
 }
 
+func (x *CallGroupShardRequest) GetMarker() []byte {
+	if x != nil {
+		return x.Marker
+	}
+	return nil
+}
+
 // The result of a call.
 type CallGroupShardResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -184,7 +193,9 @@ type CommittedPosition struct {
 	// The text that is stored with the position.
 	Metadata string `protobuf:"bytes,2,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// The number that is stored with the position.
-	LeaderEpoch   uint32 `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	LeaderEpoch uint32 `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	// An open transaction has another position for the group.
+	Pending       bool `protobuf:"varint,4,opt,name=pending,proto3" json:"pending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -240,11 +251,18 @@ func (x *CommittedPosition) GetLeaderEpoch() uint32 {
 	return 0
 }
 
+func (x *CommittedPosition) GetPending() bool {
+	if x != nil {
+		return x.Pending
+	}
+	return false
+}
+
 var File_varve_v1_group_peer_proto protoreflect.FileDescriptor
 
 const file_varve_v1_group_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x19varve/v1/group_peer.proto\x12\bvarve.v1\x1a\x17varve/v1/consumer.proto\"\x95\x02\n" +
+	"\x19varve/v1/group_peer.proto\x12\bvarve.v1\x1a\x17varve/v1/consumer.proto\"\xad\x02\n" +
 	"\x15CallGroupShardRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
@@ -253,13 +271,15 @@ const file_varve_v1_group_peer_proto_rawDesc = "" +
 	"\x05stamp\x18\x05 \x01(\v2\x15.varve.v1.CommitStampR\x05stamp\x12\x1a\n" +
 	"\bsequence\x18\x06 \x01(\x04R\bsequence\x12\x14\n" +
 	"\x05since\x18\a \x01(\x04R\x05since\x127\n" +
-	"\bposition\x18\b \x01(\v2\x1b.varve.v1.CommittedPositionR\bposition\"Q\n" +
+	"\bposition\x18\b \x01(\v2\x1b.varve.v1.CommittedPositionR\bposition\x12\x16\n" +
+	"\x06marker\x18\t \x01(\fR\x06marker\"Q\n" +
 	"\x16CallGroupShardResponse\x127\n" +
-	"\bposition\x18\x01 \x01(\v2\x1b.varve.v1.CommittedPositionR\bposition\"z\n" +
+	"\bposition\x18\x01 \x01(\v2\x1b.varve.v1.CommittedPositionR\bposition\"\x94\x01\n" +
 	"\x11CommittedPosition\x12\x1b\n" +
 	"\x06offset\x18\x01 \x01(\x04H\x00R\x06offset\x88\x01\x01\x12\x1a\n" +
 	"\bmetadata\x18\x02 \x01(\tR\bmetadata\x12!\n" +
-	"\fleader_epoch\x18\x03 \x01(\rR\vleaderEpochB\t\n" +
+	"\fleader_epoch\x18\x03 \x01(\rR\vleaderEpoch\x12\x18\n" +
+	"\apending\x18\x04 \x01(\bR\apendingB\t\n" +
 	"\a_offset2g\n" +
 	"\x10GroupPeerService\x12S\n" +
 	"\x0eCallGroupShard\x12\x1f.varve.v1.CallGroupShardRequest\x1a .varve.v1.CallGroupShardResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3"

@@ -363,6 +363,70 @@ func (x *StoredBatch) GetData() []byte {
 	return nil
 }
 
+// The producer that holds a transactional id.
+type TransactionProducer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "namespace/id".
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The producer id of its batches.
+	ProducerId int64 `protobuf:"varint,2,opt,name=producer_id,json=producerId,proto3" json:"producer_id,omitempty"`
+	// The producer epoch of its batches.
+	Epoch         int32 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactionProducer) Reset() {
+	*x = TransactionProducer{}
+	mi := &file_varve_v1_record_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactionProducer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactionProducer) ProtoMessage() {}
+
+func (x *TransactionProducer) ProtoReflect() protoreflect.Message {
+	mi := &file_varve_v1_record_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactionProducer.ProtoReflect.Descriptor instead.
+func (*TransactionProducer) Descriptor() ([]byte, []int) {
+	return file_varve_v1_record_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *TransactionProducer) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *TransactionProducer) GetProducerId() int64 {
+	if x != nil {
+		return x.ProducerId
+	}
+	return 0
+}
+
+func (x *TransactionProducer) GetEpoch() int32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 var File_varve_v1_record_proto protoreflect.FileDescriptor
 
 const file_varve_v1_record_proto_rawDesc = "" +
@@ -390,7 +454,12 @@ const file_varve_v1_record_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12;\n" +
 	"\vappend_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"appendTime\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\fR\x04data*Y\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"\\\n" +
+	"\x13TransactionProducer\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
+	"\vproducer_id\x18\x02 \x01(\x03R\n" +
+	"producerId\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\x05R\x05epoch*Y\n" +
 	"\x03Ack\x12\x13\n" +
 	"\x0fACK_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bACK_NONE\x10\x01\x12\x0e\n" +
@@ -417,20 +486,21 @@ func file_varve_v1_record_proto_rawDescGZIP() []byte {
 }
 
 var file_varve_v1_record_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_varve_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_varve_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_varve_v1_record_proto_goTypes = []any{
 	(Ack)(0),                      // 0: varve.v1.Ack
 	(Format)(0),                   // 1: varve.v1.Format
 	(*Record)(nil),                // 2: varve.v1.Record
 	(*Header)(nil),                // 3: varve.v1.Header
 	(*StoredBatch)(nil),           // 4: varve.v1.StoredBatch
-	(*timestamppb.Timestamp)(nil), // 5: google.protobuf.Timestamp
+	(*TransactionProducer)(nil),   // 5: varve.v1.TransactionProducer
+	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
 }
 var file_varve_v1_record_proto_depIdxs = []int32{
 	3, // 0: varve.v1.Record.headers:type_name -> varve.v1.Header
-	5, // 1: varve.v1.Record.create_time:type_name -> google.protobuf.Timestamp
-	5, // 2: varve.v1.Record.append_time:type_name -> google.protobuf.Timestamp
-	5, // 3: varve.v1.StoredBatch.append_time:type_name -> google.protobuf.Timestamp
+	6, // 1: varve.v1.Record.create_time:type_name -> google.protobuf.Timestamp
+	6, // 2: varve.v1.Record.append_time:type_name -> google.protobuf.Timestamp
+	6, // 3: varve.v1.StoredBatch.append_time:type_name -> google.protobuf.Timestamp
 	4, // [4:4] is the sub-list for method output_type
 	4, // [4:4] is the sub-list for method input_type
 	4, // [4:4] is the sub-list for extension type_name
@@ -451,7 +521,7 @@ func file_varve_v1_record_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_varve_v1_record_proto_rawDesc), len(file_varve_v1_record_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

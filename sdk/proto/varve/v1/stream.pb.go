@@ -57,7 +57,9 @@ type AppendRequest struct {
 	StreamSeq []byte `protobuf:"bytes,11,opt,name=stream_seq,json=streamSeq,proto3" json:"stream_seq,omitempty"`
 	// Apply Kafka's rules to the batch's producer: an unknown one may begin at any sequence, and replaces
 	// the longest silent one in a full shard. It needs the features "kafka" and "stream-options".
-	Relaxed       bool `protobuf:"varint,12,opt,name=relaxed,proto3" json:"relaxed,omitempty"`
+	Relaxed bool `protobuf:"varint,12,opt,name=relaxed,proto3" json:"relaxed,omitempty"`
+	// Add the batch to the transaction of this id, "namespace/id". The batch has the producer from TransactionService.
+	TransactionId string `protobuf:"bytes,13,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -174,6 +176,13 @@ func (x *AppendRequest) GetRelaxed() bool {
 		return x.Relaxed
 	}
 	return false
+}
+
+func (x *AppendRequest) GetTransactionId() string {
+	if x != nil {
+		return x.TransactionId
+	}
+	return ""
 }
 
 // Where the records are.
@@ -720,8 +729,13 @@ type ReadRequest struct {
 	AllowGaps bool `protobuf:"varint,17,opt,name=allow_gaps,json=allowGaps,proto3" json:"allow_gaps,omitempty"`
 	// Do not wait at the end of a closed shard. A session then ends after a page that says so.
 	StopWhenClosed bool `protobuf:"varint,18,opt,name=stop_when_closed,json=stopWhenClosed,proto3" json:"stop_when_closed,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The client reads batches above 4 MiB. Otherwise FORMAT_BATCHES fails at such a batch.
+	LargeBatches bool `protobuf:"varint,19,opt,name=large_batches,json=largeBatches,proto3" json:"large_batches,omitempty"`
+	// Return at the first record of an open transaction. Otherwise a read without a wait waits for its end if
+	// committed records follow.
+	StopAtTransaction bool `protobuf:"varint,20,opt,name=stop_at_transaction,json=stopAtTransaction,proto3" json:"stop_at_transaction,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
@@ -897,6 +911,20 @@ func (x *ReadRequest) GetStopWhenClosed() bool {
 	return false
 }
 
+func (x *ReadRequest) GetLargeBatches() bool {
+	if x != nil {
+		return x.LargeBatches
+	}
+	return false
+}
+
+func (x *ReadRequest) GetStopAtTransaction() bool {
+	if x != nil {
+		return x.StopAtTransaction
+	}
+	return false
+}
+
 type isReadRequest_Start interface {
 	isReadRequest_Start()
 }
@@ -966,9 +994,13 @@ type ReadResponse struct {
 	// set only for a request with allow_gaps.
 	Gaps bool `protobuf:"varint,11,opt,name=gaps,proto3" json:"gaps,omitempty"`
 	// The shard is closed, and tail is final. The reader is at the end when next_offset is tail.
-	Closed        bool `protobuf:"varint,12,opt,name=closed,proto3" json:"closed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Closed bool `protobuf:"varint,12,opt,name=closed,proto3" json:"closed,omitempty"`
+	// So many offsets before the tail hold only records of open or aborted transactions.
+	HiddenAtTail uint64 `protobuf:"varint,13,opt,name=hidden_at_tail,json=hiddenAtTail,proto3" json:"hidden_at_tail,omitempty"`
+	// So many offsets before the tail cannot be read until a transaction ends.
+	UnstableAtTail uint64 `protobuf:"varint,14,opt,name=unstable_at_tail,json=unstableAtTail,proto3" json:"unstable_at_tail,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReadResponse) Reset() {
@@ -1083,6 +1115,20 @@ func (x *ReadResponse) GetClosed() bool {
 		return x.Closed
 	}
 	return false
+}
+
+func (x *ReadResponse) GetHiddenAtTail() uint64 {
+	if x != nil {
+		return x.HiddenAtTail
+	}
+	return 0
+}
+
+func (x *ReadResponse) GetUnstableAtTail() uint64 {
+	if x != nil {
+		return x.UnstableAtTail
+	}
+	return 0
 }
 
 // Opens a reading session.
@@ -2108,7 +2154,7 @@ var File_varve_v1_stream_proto protoreflect.FileDescriptor
 
 const file_varve_v1_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x15varve/v1/stream.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/error.proto\x1a\x15varve/v1/record.proto\"\xe6\x03\n" +
+	"\x15varve/v1/stream.proto\x12\bvarve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14varve/v1/error.proto\x1a\x15varve/v1/record.proto\"\x8d\x04\n" +
 	"\rAppendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x19\n" +
@@ -2124,7 +2170,8 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	" \x01(\v2\x10.varve.v1.WriterR\x06writer\x12\x1d\n" +
 	"\n" +
 	"stream_seq\x18\v \x01(\fR\tstreamSeq\x12\x18\n" +
-	"\arelaxed\x18\f \x01(\bR\arelaxedB\x0e\n" +
+	"\arelaxed\x18\f \x01(\bR\arelaxed\x12%\n" +
+	"\x0etransaction_id\x18\r \x01(\tR\rtransactionIdB\x0e\n" +
 	"\f_incarnationB\b\n" +
 	"\x06_shardB\b\n" +
 	"\x06_batchB\x12\n" +
@@ -2173,7 +2220,7 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\x04R\alineage\x12\x16\n" +
 	"\x06shards\x18\x03 \x01(\rR\x06shards\x12\"\n" +
-	"\rmax_in_flight\x18\x04 \x01(\rR\vmaxInFlight\"\xbd\x05\n" +
+	"\rmax_in_flight\x18\x04 \x01(\rR\vmaxInFlight\"\x92\x06\n" +
 	"\vReadRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x01R\vincarnation\x88\x01\x01\x12\x1d\n" +
@@ -2197,14 +2244,16 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x06format\x18\x10 \x01(\x0e2\x10.varve.v1.FormatR\x06format\x12\x1d\n" +
 	"\n" +
 	"allow_gaps\x18\x11 \x01(\bR\tallowGaps\x12(\n" +
-	"\x10stop_when_closed\x18\x12 \x01(\bR\x0estopWhenClosedB\a\n" +
+	"\x10stop_when_closed\x18\x12 \x01(\bR\x0estopWhenClosed\x12#\n" +
+	"\rlarge_batches\x18\x13 \x01(\bR\flargeBatches\x12.\n" +
+	"\x13stop_at_transaction\x18\x14 \x01(\bR\x11stopAtTransactionB\a\n" +
 	"\x05startB\x0e\n" +
 	"\f_incarnationB\n" +
 	"\n" +
 	"\b_lineageB\x0e\n" +
 	"\f_max_recordsB\f\n" +
 	"\n" +
-	"_max_bytes\"\xff\x02\n" +
+	"_max_bytes\"\xcf\x03\n" +
 	"\fReadResponse\x12/\n" +
 	"\abatches\x18\x01 \x03(\v2\x15.varve.v1.StoredBatchR\abatches\x12*\n" +
 	"\arecords\x18\x02 \x03(\v2\x10.varve.v1.RecordR\arecords\x12\x1f\n" +
@@ -2219,7 +2268,9 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\x06offset\x18\n" +
 	" \x01(\x04R\x06offset\x12\x12\n" +
 	"\x04gaps\x18\v \x01(\bR\x04gaps\x12\x16\n" +
-	"\x06closed\x18\f \x01(\bR\x06closedB\a\n" +
+	"\x06closed\x18\f \x01(\bR\x06closed\x12$\n" +
+	"\x0ehidden_at_tail\x18\r \x01(\x04R\fhiddenAtTail\x12(\n" +
+	"\x10unstable_at_tail\x18\x0e \x01(\x04R\x0eunstableAtTailB\a\n" +
 	"\x05_tail\"\xbf\x01\n" +
 	"\x12ReadSessionRequest\x12)\n" +
 	"\x04read\x18\x01 \x01(\v2\x15.varve.v1.ReadRequestR\x04read\x127\n" +

@@ -24,9 +24,10 @@ _sym_db = _symbol_database.Default()
 
 from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb2
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
+from varve.v1 import record_pb2 as varve_dot_v1_dot_record__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17varve/v1/consumer.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd0\x01\n\x10JoinGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\x12\x0e\n\x06member\x18\x03 \x01(\t\x12\x0e\n\x06\x63lient\x18\x04 \x01(\t\x12\x32\n\x0fsession_timeout\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x32\n\x0frelease_timeout\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x14\n\x0cincarnations\x18\x07 \x03(\x04\":\n\x11JoinGroupResponse\x12%\n\x06member\x18\x01 \x01(\x0b\x32\x15.varve.v1.GroupMember\"\xff\x01\n\x0bGroupMember\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06\x63lient\x18\x02 \x01(\t\x12\x12\n\ngeneration\x18\x03 \x01(\x04\x12\x0f\n\x07streams\x18\x04 \x03(\t\x12\x14\n\x0cincarnations\x18\x05 \x03(\x04\x12&\n\x08\x61ssigned\x18\x06 \x03(\x0b\x32\x14.varve.v1.ShardGrant\x12%\n\x07revoked\x18\x07 \x03(\x0b\x32\x14.varve.v1.ShardGrant\x12\x32\n\x0fsession_timeout\x18\x08 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x16\n\x0einitial_shards\x18\t \x03(\r\"?\n\nShardGrant\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\r\n\x05shard\x18\x02 \x01(\r\x12\x12\n\ngeneration\x18\x03 \x01(\x04\"\xa7\x01\n\x10HeartbeatRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\x12\x0e\n\x06member\x18\x03 \x01(\t\x12&\n\x08released\x18\x04 \x03(\x0b\x32\x14.varve.v1.ShardGrant\x12\x12\n\ngeneration\x18\x05 \x01(\x04\x12\'\n\x04wait\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\":\n\x11HeartbeatResponse\x12%\n\x06member\x18\x01 \x01(\x0b\x32\x15.varve.v1.GroupMember\"C\n\x11LeaveGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\x12\x0e\n\x06member\x18\x03 \x01(\t\"\x14\n\x12LeaveGroupResponse\"\xa6\x01\n\x13\x43ommitShardsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06member\x18\x02 \x01(\t\x12\x0e\n\x06stream\x18\x03 \x01(\t\x12\x18\n\x0bincarnation\x18\x04 \x01(\x04H\x00\x88\x01\x01\x12&\n\x07\x63ommits\x18\x05 \x03(\x0b\x32\x15.varve.v1.ShardCommit\x12\x0e\n\x06rewind\x18\x06 \x01(\x08\x42\x0e\n\x0c_incarnation\"\x89\x01\n\x0bShardCommit\x12\r\n\x05shard\x18\x01 \x01(\r\x12\x12\n\ngeneration\x18\x02 \x01(\x04\x12\x13\n\x06offset\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\x0f\n\x07lineage\x18\x04 \x01(\x04\x12\x10\n\x08metadata\x18\x05 \x01(\t\x12\x14\n\x0cleader_epoch\x18\x06 \x01(\rB\t\n\x07_offset\"?\n\x14\x43ommitShardsResponse\x12\'\n\x06shards\x18\x01 \x03(\x0b\x32\x17.varve.v1.ShardProgress\"\x9c\x02\n\rShardProgress\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\r\n\x05shard\x18\x03 \x01(\r\x12\x0f\n\x07lineage\x18\x04 \x01(\x04\x12\x13\n\x06offset\x18\x05 \x01(\x04H\x00\x88\x01\x01\x12/\n\x0b\x63ommit_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x14\n\x0cstart_offset\x18\x07 \x01(\x04\x12\x0c\n\x04tail\x18\x08 \x01(\x04\x12\x0b\n\x03lag\x18\t \x01(\x04\x12\x10\n\x08metadata\x18\n \x01(\t\x12\x14\n\x0cleader_epoch\x18\x0b \x01(\r\x12\r\n\x05queue\x18\x0c \x01(\x08\x12\r\n\x05\x65rror\x18\r \x01(\tB\t\n\x07_offset\"m\n\x12GetProgressRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06stream\x18\x02 \x01(\t\x12\x18\n\x0bincarnation\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\x0e\n\x06shards\x18\x04 \x03(\rB\x0e\n\x0c_incarnation\">\n\x13GetProgressResponse\x12\'\n\x06shards\x18\x01 \x03(\x0b\x32\x17.varve.v1.ShardProgress\"6\n\x14\x44\x65scribeGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\"?\n\x15\x44\x65scribeGroupResponse\x12&\n\x05group\x18\x01 \x01(\x0b\x32\x17.varve.v1.ConsumerGroup\"\x93\x01\n\rConsumerGroup\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\ngeneration\x18\x02 \x01(\x04\x12\x0f\n\x07streams\x18\x03 \x03(\t\x12&\n\x07members\x18\x04 \x03(\x0b\x32\x15.varve.v1.GroupMember\x12\'\n\x06shards\x18\x05 \x03(\x0b\x32\x17.varve.v1.ShardProgress\"s\n\x11ListGroupsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\r\x12\x12\n\npage_token\x18\x03 \x01(\t\x12\x16\n\tpartition\x18\x04 \x01(\rH\x00\x88\x01\x01\x42\x0c\n\n_partition\"V\n\x12ListGroupsResponse\x12\'\n\x06groups\x18\x01 \x03(\x0b\x32\x17.varve.v1.ConsumerGroup\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"4\n\x12\x44\x65leteGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\"(\n\x13\x44\x65leteGroupResponse\x12\x11\n\tpositions\x18\x01 \x01(\r\"\x7f\n\x13StampCommitsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06member\x18\x02 \x01(\t\x12\x0e\n\x06stream\x18\x03 \x01(\t\x12\x13\n\x0bincarnation\x18\x04 \x01(\x04\x12$\n\x06grants\x18\x05 \x03(\x0b\x32\x14.varve.v1.ShardGrant\"=\n\x14StampCommitsResponse\x12%\n\x06stamps\x18\x01 \x03(\x0b\x32\x15.varve.v1.CommitStamp\"2\n\x0b\x43ommitStamp\x12\x0f\n\x07lineage\x18\x01 \x01(\x04\x12\x12\n\ngeneration\x18\x02 \x01(\x04\x32\xb7\x05\n\x0f\x43onsumerService\x12\x44\n\tJoinGroup\x12\x1a.varve.v1.JoinGroupRequest\x1a\x1b.varve.v1.JoinGroupResponse\x12\x44\n\tHeartbeat\x12\x1a.varve.v1.HeartbeatRequest\x1a\x1b.varve.v1.HeartbeatResponse\x12G\n\nLeaveGroup\x12\x1b.varve.v1.LeaveGroupRequest\x1a\x1c.varve.v1.LeaveGroupResponse\x12M\n\x0c\x43ommitShards\x12\x1d.varve.v1.CommitShardsRequest\x1a\x1e.varve.v1.CommitShardsResponse\x12J\n\x0bGetProgress\x12\x1c.varve.v1.GetProgressRequest\x1a\x1d.varve.v1.GetProgressResponse\x12P\n\rDescribeGroup\x12\x1e.varve.v1.DescribeGroupRequest\x1a\x1f.varve.v1.DescribeGroupResponse\x12G\n\nListGroups\x12\x1b.varve.v1.ListGroupsRequest\x1a\x1c.varve.v1.ListGroupsResponse\x12J\n\x0b\x44\x65leteGroup\x12\x1c.varve.v1.DeleteGroupRequest\x1a\x1d.varve.v1.DeleteGroupResponse\x12M\n\x0cStampCommits\x12\x1d.varve.v1.StampCommitsRequest\x1a\x1e.varve.v1.StampCommitsResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17varve/v1/consumer.proto\x12\x08varve.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15varve/v1/record.proto\"\xd0\x01\n\x10JoinGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\x12\x0e\n\x06member\x18\x03 \x01(\t\x12\x0e\n\x06\x63lient\x18\x04 \x01(\t\x12\x32\n\x0fsession_timeout\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x32\n\x0frelease_timeout\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x14\n\x0cincarnations\x18\x07 \x03(\x04\":\n\x11JoinGroupResponse\x12%\n\x06member\x18\x01 \x01(\x0b\x32\x15.varve.v1.GroupMember\"\xff\x01\n\x0bGroupMember\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06\x63lient\x18\x02 \x01(\t\x12\x12\n\ngeneration\x18\x03 \x01(\x04\x12\x0f\n\x07streams\x18\x04 \x03(\t\x12\x14\n\x0cincarnations\x18\x05 \x03(\x04\x12&\n\x08\x61ssigned\x18\x06 \x03(\x0b\x32\x14.varve.v1.ShardGrant\x12%\n\x07revoked\x18\x07 \x03(\x0b\x32\x14.varve.v1.ShardGrant\x12\x32\n\x0fsession_timeout\x18\x08 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x16\n\x0einitial_shards\x18\t \x03(\r\"?\n\nShardGrant\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\r\n\x05shard\x18\x02 \x01(\r\x12\x12\n\ngeneration\x18\x03 \x01(\x04\"\xa7\x01\n\x10HeartbeatRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\x12\x0e\n\x06member\x18\x03 \x01(\t\x12&\n\x08released\x18\x04 \x03(\x0b\x32\x14.varve.v1.ShardGrant\x12\x12\n\ngeneration\x18\x05 \x01(\x04\x12\'\n\x04wait\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\":\n\x11HeartbeatResponse\x12%\n\x06member\x18\x01 \x01(\x0b\x32\x15.varve.v1.GroupMember\"C\n\x11LeaveGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\x12\x0e\n\x06member\x18\x03 \x01(\t\"\x14\n\x12LeaveGroupResponse\"\xda\x01\n\x13\x43ommitShardsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06member\x18\x02 \x01(\t\x12\x0e\n\x06stream\x18\x03 \x01(\t\x12\x18\n\x0bincarnation\x18\x04 \x01(\x04H\x00\x88\x01\x01\x12&\n\x07\x63ommits\x18\x05 \x03(\x0b\x32\x15.varve.v1.ShardCommit\x12\x0e\n\x06rewind\x18\x06 \x01(\x08\x12\x32\n\x0btransaction\x18\x07 \x01(\x0b\x32\x1d.varve.v1.TransactionProducerB\x0e\n\x0c_incarnation\"\x89\x01\n\x0bShardCommit\x12\r\n\x05shard\x18\x01 \x01(\r\x12\x12\n\ngeneration\x18\x02 \x01(\x04\x12\x13\n\x06offset\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\x0f\n\x07lineage\x18\x04 \x01(\x04\x12\x10\n\x08metadata\x18\x05 \x01(\t\x12\x14\n\x0cleader_epoch\x18\x06 \x01(\rB\t\n\x07_offset\"?\n\x14\x43ommitShardsResponse\x12\'\n\x06shards\x18\x01 \x03(\x0b\x32\x17.varve.v1.ShardProgress\"\x9c\x02\n\rShardProgress\x12\x0e\n\x06stream\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\r\n\x05shard\x18\x03 \x01(\r\x12\x0f\n\x07lineage\x18\x04 \x01(\x04\x12\x13\n\x06offset\x18\x05 \x01(\x04H\x00\x88\x01\x01\x12/\n\x0b\x63ommit_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x14\n\x0cstart_offset\x18\x07 \x01(\x04\x12\x0c\n\x04tail\x18\x08 \x01(\x04\x12\x0b\n\x03lag\x18\t \x01(\x04\x12\x10\n\x08metadata\x18\n \x01(\t\x12\x14\n\x0cleader_epoch\x18\x0b \x01(\r\x12\r\n\x05queue\x18\x0c \x01(\x08\x12\r\n\x05\x65rror\x18\r \x01(\tB\t\n\x07_offset\"m\n\x12GetProgressRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06stream\x18\x02 \x01(\t\x12\x18\n\x0bincarnation\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\x0e\n\x06shards\x18\x04 \x03(\rB\x0e\n\x0c_incarnation\">\n\x13GetProgressResponse\x12\'\n\x06shards\x18\x01 \x03(\x0b\x32\x17.varve.v1.ShardProgress\"6\n\x14\x44\x65scribeGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\"?\n\x15\x44\x65scribeGroupResponse\x12&\n\x05group\x18\x01 \x01(\x0b\x32\x17.varve.v1.ConsumerGroup\"\x93\x01\n\rConsumerGroup\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\ngeneration\x18\x02 \x01(\x04\x12\x0f\n\x07streams\x18\x03 \x03(\t\x12&\n\x07members\x18\x04 \x03(\x0b\x32\x15.varve.v1.GroupMember\x12\'\n\x06shards\x18\x05 \x03(\x0b\x32\x17.varve.v1.ShardProgress\"s\n\x11ListGroupsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\r\x12\x12\n\npage_token\x18\x03 \x01(\t\x12\x16\n\tpartition\x18\x04 \x01(\rH\x00\x88\x01\x01\x42\x0c\n\n_partition\"V\n\x12ListGroupsResponse\x12\'\n\x06groups\x18\x01 \x03(\x0b\x32\x17.varve.v1.ConsumerGroup\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"4\n\x12\x44\x65leteGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07streams\x18\x02 \x03(\t\"(\n\x13\x44\x65leteGroupResponse\x12\x11\n\tpositions\x18\x01 \x01(\r\"\x7f\n\x13StampCommitsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06member\x18\x02 \x01(\t\x12\x0e\n\x06stream\x18\x03 \x01(\t\x12\x13\n\x0bincarnation\x18\x04 \x01(\x04\x12$\n\x06grants\x18\x05 \x03(\x0b\x32\x14.varve.v1.ShardGrant\"=\n\x14StampCommitsResponse\x12%\n\x06stamps\x18\x01 \x03(\x0b\x32\x15.varve.v1.CommitStamp\"2\n\x0b\x43ommitStamp\x12\x0f\n\x07lineage\x18\x01 \x01(\x04\x12\x12\n\ngeneration\x18\x02 \x01(\x04\x32\xb7\x05\n\x0f\x43onsumerService\x12\x44\n\tJoinGroup\x12\x1a.varve.v1.JoinGroupRequest\x1a\x1b.varve.v1.JoinGroupResponse\x12\x44\n\tHeartbeat\x12\x1a.varve.v1.HeartbeatRequest\x1a\x1b.varve.v1.HeartbeatResponse\x12G\n\nLeaveGroup\x12\x1b.varve.v1.LeaveGroupRequest\x1a\x1c.varve.v1.LeaveGroupResponse\x12M\n\x0c\x43ommitShards\x12\x1d.varve.v1.CommitShardsRequest\x1a\x1e.varve.v1.CommitShardsResponse\x12J\n\x0bGetProgress\x12\x1c.varve.v1.GetProgressRequest\x1a\x1d.varve.v1.GetProgressResponse\x12P\n\rDescribeGroup\x12\x1e.varve.v1.DescribeGroupRequest\x1a\x1f.varve.v1.DescribeGroupResponse\x12G\n\nListGroups\x12\x1b.varve.v1.ListGroupsRequest\x1a\x1c.varve.v1.ListGroupsResponse\x12J\n\x0b\x44\x65leteGroup\x12\x1c.varve.v1.DeleteGroupRequest\x1a\x1d.varve.v1.DeleteGroupResponse\x12M\n\x0cStampCommits\x12\x1d.varve.v1.StampCommitsRequest\x1a\x1e.varve.v1.StampCommitsResponseB6Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,54 +35,54 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'varve.v1.consumer_pb2', _gl
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1'
-  _globals['_JOINGROUPREQUEST']._serialized_start=103
-  _globals['_JOINGROUPREQUEST']._serialized_end=311
-  _globals['_JOINGROUPRESPONSE']._serialized_start=313
-  _globals['_JOINGROUPRESPONSE']._serialized_end=371
-  _globals['_GROUPMEMBER']._serialized_start=374
-  _globals['_GROUPMEMBER']._serialized_end=629
-  _globals['_SHARDGRANT']._serialized_start=631
-  _globals['_SHARDGRANT']._serialized_end=694
-  _globals['_HEARTBEATREQUEST']._serialized_start=697
-  _globals['_HEARTBEATREQUEST']._serialized_end=864
-  _globals['_HEARTBEATRESPONSE']._serialized_start=866
-  _globals['_HEARTBEATRESPONSE']._serialized_end=924
-  _globals['_LEAVEGROUPREQUEST']._serialized_start=926
-  _globals['_LEAVEGROUPREQUEST']._serialized_end=993
-  _globals['_LEAVEGROUPRESPONSE']._serialized_start=995
-  _globals['_LEAVEGROUPRESPONSE']._serialized_end=1015
-  _globals['_COMMITSHARDSREQUEST']._serialized_start=1018
-  _globals['_COMMITSHARDSREQUEST']._serialized_end=1184
-  _globals['_SHARDCOMMIT']._serialized_start=1187
-  _globals['_SHARDCOMMIT']._serialized_end=1324
-  _globals['_COMMITSHARDSRESPONSE']._serialized_start=1326
-  _globals['_COMMITSHARDSRESPONSE']._serialized_end=1389
-  _globals['_SHARDPROGRESS']._serialized_start=1392
-  _globals['_SHARDPROGRESS']._serialized_end=1676
-  _globals['_GETPROGRESSREQUEST']._serialized_start=1678
-  _globals['_GETPROGRESSREQUEST']._serialized_end=1787
-  _globals['_GETPROGRESSRESPONSE']._serialized_start=1789
-  _globals['_GETPROGRESSRESPONSE']._serialized_end=1851
-  _globals['_DESCRIBEGROUPREQUEST']._serialized_start=1853
-  _globals['_DESCRIBEGROUPREQUEST']._serialized_end=1907
-  _globals['_DESCRIBEGROUPRESPONSE']._serialized_start=1909
-  _globals['_DESCRIBEGROUPRESPONSE']._serialized_end=1972
-  _globals['_CONSUMERGROUP']._serialized_start=1975
-  _globals['_CONSUMERGROUP']._serialized_end=2122
-  _globals['_LISTGROUPSREQUEST']._serialized_start=2124
-  _globals['_LISTGROUPSREQUEST']._serialized_end=2239
-  _globals['_LISTGROUPSRESPONSE']._serialized_start=2241
-  _globals['_LISTGROUPSRESPONSE']._serialized_end=2327
-  _globals['_DELETEGROUPREQUEST']._serialized_start=2329
-  _globals['_DELETEGROUPREQUEST']._serialized_end=2381
-  _globals['_DELETEGROUPRESPONSE']._serialized_start=2383
-  _globals['_DELETEGROUPRESPONSE']._serialized_end=2423
-  _globals['_STAMPCOMMITSREQUEST']._serialized_start=2425
-  _globals['_STAMPCOMMITSREQUEST']._serialized_end=2552
-  _globals['_STAMPCOMMITSRESPONSE']._serialized_start=2554
-  _globals['_STAMPCOMMITSRESPONSE']._serialized_end=2615
-  _globals['_COMMITSTAMP']._serialized_start=2617
-  _globals['_COMMITSTAMP']._serialized_end=2667
-  _globals['_CONSUMERSERVICE']._serialized_start=2670
-  _globals['_CONSUMERSERVICE']._serialized_end=3365
+  _globals['_JOINGROUPREQUEST']._serialized_start=126
+  _globals['_JOINGROUPREQUEST']._serialized_end=334
+  _globals['_JOINGROUPRESPONSE']._serialized_start=336
+  _globals['_JOINGROUPRESPONSE']._serialized_end=394
+  _globals['_GROUPMEMBER']._serialized_start=397
+  _globals['_GROUPMEMBER']._serialized_end=652
+  _globals['_SHARDGRANT']._serialized_start=654
+  _globals['_SHARDGRANT']._serialized_end=717
+  _globals['_HEARTBEATREQUEST']._serialized_start=720
+  _globals['_HEARTBEATREQUEST']._serialized_end=887
+  _globals['_HEARTBEATRESPONSE']._serialized_start=889
+  _globals['_HEARTBEATRESPONSE']._serialized_end=947
+  _globals['_LEAVEGROUPREQUEST']._serialized_start=949
+  _globals['_LEAVEGROUPREQUEST']._serialized_end=1016
+  _globals['_LEAVEGROUPRESPONSE']._serialized_start=1018
+  _globals['_LEAVEGROUPRESPONSE']._serialized_end=1038
+  _globals['_COMMITSHARDSREQUEST']._serialized_start=1041
+  _globals['_COMMITSHARDSREQUEST']._serialized_end=1259
+  _globals['_SHARDCOMMIT']._serialized_start=1262
+  _globals['_SHARDCOMMIT']._serialized_end=1399
+  _globals['_COMMITSHARDSRESPONSE']._serialized_start=1401
+  _globals['_COMMITSHARDSRESPONSE']._serialized_end=1464
+  _globals['_SHARDPROGRESS']._serialized_start=1467
+  _globals['_SHARDPROGRESS']._serialized_end=1751
+  _globals['_GETPROGRESSREQUEST']._serialized_start=1753
+  _globals['_GETPROGRESSREQUEST']._serialized_end=1862
+  _globals['_GETPROGRESSRESPONSE']._serialized_start=1864
+  _globals['_GETPROGRESSRESPONSE']._serialized_end=1926
+  _globals['_DESCRIBEGROUPREQUEST']._serialized_start=1928
+  _globals['_DESCRIBEGROUPREQUEST']._serialized_end=1982
+  _globals['_DESCRIBEGROUPRESPONSE']._serialized_start=1984
+  _globals['_DESCRIBEGROUPRESPONSE']._serialized_end=2047
+  _globals['_CONSUMERGROUP']._serialized_start=2050
+  _globals['_CONSUMERGROUP']._serialized_end=2197
+  _globals['_LISTGROUPSREQUEST']._serialized_start=2199
+  _globals['_LISTGROUPSREQUEST']._serialized_end=2314
+  _globals['_LISTGROUPSRESPONSE']._serialized_start=2316
+  _globals['_LISTGROUPSRESPONSE']._serialized_end=2402
+  _globals['_DELETEGROUPREQUEST']._serialized_start=2404
+  _globals['_DELETEGROUPREQUEST']._serialized_end=2456
+  _globals['_DELETEGROUPRESPONSE']._serialized_start=2458
+  _globals['_DELETEGROUPRESPONSE']._serialized_end=2498
+  _globals['_STAMPCOMMITSREQUEST']._serialized_start=2500
+  _globals['_STAMPCOMMITSREQUEST']._serialized_end=2627
+  _globals['_STAMPCOMMITSRESPONSE']._serialized_start=2629
+  _globals['_STAMPCOMMITSRESPONSE']._serialized_end=2690
+  _globals['_COMMITSTAMP']._serialized_start=2692
+  _globals['_COMMITSTAMP']._serialized_end=2742
+  _globals['_CONSUMERSERVICE']._serialized_start=2745
+  _globals['_CONSUMERSERVICE']._serialized_end=3440
 # @@protoc_insertion_point(module_scope)

@@ -1,5 +1,6 @@
 from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
+from varve.v1 import record_pb2 as _record_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -100,20 +101,22 @@ class LeaveGroupResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class CommitShardsRequest(_message.Message):
-    __slots__ = ("group", "member", "stream", "incarnation", "commits", "rewind")
+    __slots__ = ("group", "member", "stream", "incarnation", "commits", "rewind", "transaction")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     COMMITS_FIELD_NUMBER: _ClassVar[int]
     REWIND_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_FIELD_NUMBER: _ClassVar[int]
     group: str
     member: str
     stream: str
     incarnation: int
     commits: _containers.RepeatedCompositeFieldContainer[ShardCommit]
     rewind: bool
-    def __init__(self, group: _Optional[str] = ..., member: _Optional[str] = ..., stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., commits: _Optional[_Iterable[_Union[ShardCommit, _Mapping]]] = ..., rewind: bool = ...) -> None: ...
+    transaction: _record_pb2.TransactionProducer
+    def __init__(self, group: _Optional[str] = ..., member: _Optional[str] = ..., stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., commits: _Optional[_Iterable[_Union[ShardCommit, _Mapping]]] = ..., rewind: bool = ..., transaction: _Optional[_Union[_record_pb2.TransactionProducer, _Mapping]] = ...) -> None: ...
 
 class ShardCommit(_message.Message):
     __slots__ = ("shard", "generation", "offset", "lineage", "metadata", "leader_epoch")

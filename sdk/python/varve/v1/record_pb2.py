@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15varve/v1/record.proto\x12\x08varve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe5\x01\n\x06Record\x12\x10\n\x03key\x18\x01 \x01(\x0cH\x00\x88\x01\x01\x12\x12\n\x05value\x18\x02 \x01(\x0cH\x01\x88\x01\x01\x12!\n\x07headers\x18\x03 \x03(\x0b\x32\x10.varve.v1.Header\x12/\n\x0b\x63reate_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x06offset\x18\x05 \x01(\x04H\x02\x88\x01\x01\x12/\n\x0b\x61ppend_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.TimestampB\x06\n\x04_keyB\x08\n\x06_valueB\t\n\x07_offset\"3\n\x06Header\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x12\n\x05value\x18\x02 \x01(\x0cH\x00\x88\x01\x01\x42\x08\n\x06_value\"p\n\x0bStoredBatch\x12\x13\n\x0b\x62\x61se_offset\x18\x01 \x01(\x04\x12\r\n\x05\x63ount\x18\x02 \x01(\r\x12/\n\x0b\x61ppend_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\x0c*Y\n\x03\x41\x63k\x12\x13\n\x0f\x41\x43K_UNSPECIFIED\x10\x00\x12\x0c\n\x08\x41\x43K_NONE\x10\x01\x12\x0e\n\nACK_LEADER\x10\x02\x12\x0e\n\nACK_QUORUM\x10\x03\x12\x0f\n\x0b\x41\x43K_ARCHIVE\x10\x04*H\n\x06\x46ormat\x12\x16\n\x12\x46ORMAT_UNSPECIFIED\x10\x00\x12\x12\n\x0e\x46ORMAT_RECORDS\x10\x01\x12\x12\n\x0e\x46ORMAT_BATCHES\x10\x02\x42\x36Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15varve/v1/record.proto\x12\x08varve.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe5\x01\n\x06Record\x12\x10\n\x03key\x18\x01 \x01(\x0cH\x00\x88\x01\x01\x12\x12\n\x05value\x18\x02 \x01(\x0cH\x01\x88\x01\x01\x12!\n\x07headers\x18\x03 \x03(\x0b\x32\x10.varve.v1.Header\x12/\n\x0b\x63reate_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x06offset\x18\x05 \x01(\x04H\x02\x88\x01\x01\x12/\n\x0b\x61ppend_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.TimestampB\x06\n\x04_keyB\x08\n\x06_valueB\t\n\x07_offset\"3\n\x06Header\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x12\n\x05value\x18\x02 \x01(\x0cH\x00\x88\x01\x01\x42\x08\n\x06_value\"p\n\x0bStoredBatch\x12\x13\n\x0b\x62\x61se_offset\x18\x01 \x01(\x04\x12\r\n\x05\x63ount\x18\x02 \x01(\r\x12/\n\x0b\x61ppend_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\x0c\"E\n\x13TransactionProducer\x12\n\n\x02id\x18\x01 \x01(\t\x12\x13\n\x0bproducer_id\x18\x02 \x01(\x03\x12\r\n\x05\x65poch\x18\x03 \x01(\x05*Y\n\x03\x41\x63k\x12\x13\n\x0f\x41\x43K_UNSPECIFIED\x10\x00\x12\x0c\n\x08\x41\x43K_NONE\x10\x01\x12\x0e\n\nACK_LEADER\x10\x02\x12\x0e\n\nACK_QUORUM\x10\x03\x12\x0f\n\x0b\x41\x43K_ARCHIVE\x10\x04*H\n\x06\x46ormat\x12\x16\n\x12\x46ORMAT_UNSPECIFIED\x10\x00\x12\x12\n\x0e\x46ORMAT_RECORDS\x10\x01\x12\x12\n\x0e\x46ORMAT_BATCHES\x10\x02\x42\x36Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,14 +33,16 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'varve.v1.record_pb2', _glob
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z4github.com/varve-io/varve/sdk/proto/varve/v1;varvev1'
-  _globals['_ACK']._serialized_start=467
-  _globals['_ACK']._serialized_end=556
-  _globals['_FORMAT']._serialized_start=558
-  _globals['_FORMAT']._serialized_end=630
+  _globals['_ACK']._serialized_start=538
+  _globals['_ACK']._serialized_end=627
+  _globals['_FORMAT']._serialized_start=629
+  _globals['_FORMAT']._serialized_end=701
   _globals['_RECORD']._serialized_start=69
   _globals['_RECORD']._serialized_end=298
   _globals['_HEADER']._serialized_start=300
   _globals['_HEADER']._serialized_end=351
   _globals['_STOREDBATCH']._serialized_start=353
   _globals['_STOREDBATCH']._serialized_end=465
+  _globals['_TRANSACTIONPRODUCER']._serialized_start=467
+  _globals['_TRANSACTIONPRODUCER']._serialized_end=536
 # @@protoc_insertion_point(module_scope)

@@ -64,3 +64,13 @@ class StoredBatch(_message.Message):
     append_time: _timestamp_pb2.Timestamp
     data: bytes
     def __init__(self, base_offset: _Optional[int] = ..., count: _Optional[int] = ..., append_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., data: _Optional[bytes] = ...) -> None: ...
+
+class TransactionProducer(_message.Message):
+    __slots__ = ("id", "producer_id", "epoch")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    producer_id: int
+    epoch: int
+    def __init__(self, id: _Optional[str] = ..., producer_id: _Optional[int] = ..., epoch: _Optional[int] = ...) -> None: ...

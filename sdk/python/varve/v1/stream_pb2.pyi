@@ -10,7 +10,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class AppendRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "shard", "batch", "records", "expected_offset", "fence_token", "ack", "close", "writer", "stream_seq", "relaxed")
+    __slots__ = ("stream", "incarnation", "shard", "batch", "records", "expected_offset", "fence_token", "ack", "close", "writer", "stream_seq", "relaxed", "transaction_id")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
@@ -23,6 +23,7 @@ class AppendRequest(_message.Message):
     WRITER_FIELD_NUMBER: _ClassVar[int]
     STREAM_SEQ_FIELD_NUMBER: _ClassVar[int]
     RELAXED_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_ID_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     shard: int
@@ -35,7 +36,8 @@ class AppendRequest(_message.Message):
     writer: Writer
     stream_seq: bytes
     relaxed: bool
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., shard: _Optional[int] = ..., batch: _Optional[bytes] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., expected_offset: _Optional[int] = ..., fence_token: _Optional[str] = ..., ack: _Optional[_Union[_record_pb2.Ack, str]] = ..., close: bool = ..., writer: _Optional[_Union[Writer, _Mapping]] = ..., stream_seq: _Optional[bytes] = ..., relaxed: bool = ...) -> None: ...
+    transaction_id: str
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., shard: _Optional[int] = ..., batch: _Optional[bytes] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., expected_offset: _Optional[int] = ..., fence_token: _Optional[str] = ..., ack: _Optional[_Union[_record_pb2.Ack, str]] = ..., close: bool = ..., writer: _Optional[_Union[Writer, _Mapping]] = ..., stream_seq: _Optional[bytes] = ..., relaxed: bool = ..., transaction_id: _Optional[str] = ...) -> None: ...
 
 class AppendResponse(_message.Message):
     __slots__ = ("first_offset", "next_offset", "append_time", "tail", "incarnation", "lineage", "shard", "duplicate", "offset_unknown", "closed", "writer_sequence", "shards")
@@ -118,7 +120,7 @@ class AppendSessionOpened(_message.Message):
     def __init__(self, incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shards: _Optional[int] = ..., max_in_flight: _Optional[int] = ...) -> None: ...
 
 class ReadRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "lineage", "shard", "offset", "time", "before_tail", "from_start", "from_tail", "max_records", "max_bytes", "until", "wait", "follow", "clamp", "format", "allow_gaps", "stop_when_closed")
+    __slots__ = ("stream", "incarnation", "lineage", "shard", "offset", "time", "before_tail", "from_start", "from_tail", "max_records", "max_bytes", "until", "wait", "follow", "clamp", "format", "allow_gaps", "stop_when_closed", "large_batches", "stop_at_transaction")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     LINEAGE_FIELD_NUMBER: _ClassVar[int]
@@ -137,6 +139,8 @@ class ReadRequest(_message.Message):
     FORMAT_FIELD_NUMBER: _ClassVar[int]
     ALLOW_GAPS_FIELD_NUMBER: _ClassVar[int]
     STOP_WHEN_CLOSED_FIELD_NUMBER: _ClassVar[int]
+    LARGE_BATCHES_FIELD_NUMBER: _ClassVar[int]
+    STOP_AT_TRANSACTION_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     lineage: int
@@ -155,10 +159,12 @@ class ReadRequest(_message.Message):
     format: _record_pb2.Format
     allow_gaps: bool
     stop_when_closed: bool
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shard: _Optional[int] = ..., offset: _Optional[int] = ..., time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., before_tail: _Optional[int] = ..., from_start: bool = ..., from_tail: bool = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., follow: bool = ..., clamp: bool = ..., format: _Optional[_Union[_record_pb2.Format, str]] = ..., allow_gaps: bool = ..., stop_when_closed: bool = ...) -> None: ...
+    large_batches: bool
+    stop_at_transaction: bool
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shard: _Optional[int] = ..., offset: _Optional[int] = ..., time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., before_tail: _Optional[int] = ..., from_start: bool = ..., from_tail: bool = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., follow: bool = ..., clamp: bool = ..., format: _Optional[_Union[_record_pb2.Format, str]] = ..., allow_gaps: bool = ..., stop_when_closed: bool = ..., large_batches: bool = ..., stop_at_transaction: bool = ...) -> None: ...
 
 class ReadResponse(_message.Message):
-    __slots__ = ("batches", "records", "next_offset", "start_offset", "tail", "incarnation", "lineage", "shard", "shards", "offset", "gaps", "closed")
+    __slots__ = ("batches", "records", "next_offset", "start_offset", "tail", "incarnation", "lineage", "shard", "shards", "offset", "gaps", "closed", "hidden_at_tail", "unstable_at_tail")
     BATCHES_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -171,6 +177,8 @@ class ReadResponse(_message.Message):
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     GAPS_FIELD_NUMBER: _ClassVar[int]
     CLOSED_FIELD_NUMBER: _ClassVar[int]
+    HIDDEN_AT_TAIL_FIELD_NUMBER: _ClassVar[int]
+    UNSTABLE_AT_TAIL_FIELD_NUMBER: _ClassVar[int]
     batches: _containers.RepeatedCompositeFieldContainer[_record_pb2.StoredBatch]
     records: _containers.RepeatedCompositeFieldContainer[_record_pb2.Record]
     next_offset: int
@@ -183,7 +191,9 @@ class ReadResponse(_message.Message):
     offset: int
     gaps: bool
     closed: bool
-    def __init__(self, batches: _Optional[_Iterable[_Union[_record_pb2.StoredBatch, _Mapping]]] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., next_offset: _Optional[int] = ..., start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shard: _Optional[int] = ..., shards: _Optional[int] = ..., offset: _Optional[int] = ..., gaps: bool = ..., closed: bool = ...) -> None: ...
+    hidden_at_tail: int
+    unstable_at_tail: int
+    def __init__(self, batches: _Optional[_Iterable[_Union[_record_pb2.StoredBatch, _Mapping]]] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., next_offset: _Optional[int] = ..., start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shard: _Optional[int] = ..., shards: _Optional[int] = ..., offset: _Optional[int] = ..., gaps: bool = ..., closed: bool = ..., hidden_at_tail: _Optional[int] = ..., unstable_at_tail: _Optional[int] = ...) -> None: ...
 
 class ReadSessionRequest(_message.Message):
     __slots__ = ("read", "heartbeat", "max_shards", "zone", "stay")

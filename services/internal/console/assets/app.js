@@ -17,6 +17,7 @@ const sections = [
   { name: "groups", label: "Groups", icon: "M3 10h5m0 0 4-6h5m-9 6h9m-9 0 4 6h5", module: () => import("./pages/groups.js") },
   { name: "queues", label: "Queues", icon: "M3 11l2-7h10l2 7v5H3zm0 0h4l1 2h4l1-2h4", module: () => import("./pages/queues.js") },
   { name: "tables", label: "Tables", icon: "M3 4h14v12H3zm0 4h14M8 4v12", module: () => import("./pages/tables.js") },
+  { name: "transactions", label: "Transactions", icon: "M3 7h14l-4-4m4 10H3l4 4", module: () => import("./pages/transactions.js") },
   { name: "brokers", label: "Brokers", icon: "M3 3h14v6H3zm0 8h14v6H3zm3-5h1m-1 8h1", module: () => import("./pages/brokers.js") },
   { name: "snapshots", label: "Snapshots", icon: "M10 3a7 7 0 1 0 .01 0zm0 3v4l3 2", module: () => import("./pages/snapshots.js") },
   { name: "tokens", label: "Tokens", icon: "M6.5 10a3.5 3.5 0 1 0 .01 0zM9 11l8-8m-3 3 2.5 2.5", module: () => import("./pages/tokens.js") },

@@ -34,7 +34,8 @@ export default function ({ root, signal }) {
     const { snapshots = [] } = await call("ClusterService/ListSnapshots", {}, signal);
     return table("Snapshots", [
       { title: "Id", cell: (/** @type {any} */ s) => h("code", { class: "id" }, s.id) },
-      { title: "State", cell: (s) => [badge(states[s.state]?.[0] ?? s.state, states[s.state]?.[1]), s.missing && badge(`${plural(s.missing, "shard")} behind`, "warn")] },
+      { title: "State", cell: (s) => [badge(states[s.state]?.[0] ?? s.state, states[s.state]?.[1]), s.missing && badge(`${plural(s.missing, "shard")} behind`, "warn"),
+        s.notAtomic && badge("Not atomic", "warn")] },
       { title: "Started", optional: true, cell: (s) => when(s.createTime) },
       { title: "Kind", optional: true, cell: (s) => (s.scheduled ? "Scheduled" : "Manual") },
       { title: "Streams", numeric: true, optional: true, cell: (s) => (s.state === "taking" ? absent : count(s.streams ?? 0)) },

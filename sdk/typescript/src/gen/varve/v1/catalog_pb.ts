@@ -310,7 +310,7 @@ export type StreamSettings = Message<"varve.v1.StreamSettings"> & {
   unlimitedBytes?: boolean;
 
   /**
-   * The largest batch of a Kafka client, which calls it max.message.bytes: up to 4 MiB. Without it, the
+   * The largest batch of a Kafka client, which calls it max.message.bytes: up to 16 MiB. Without it, the
    * limit is max_record_bytes, and at least Kafka's default. It cannot be set on a namespace.
    *
    * @generated from field: optional uint64 max_batch_bytes = 14;

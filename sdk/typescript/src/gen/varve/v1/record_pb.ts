@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file varve/v1/record.proto.
  */
 export const file_varve_v1_record: GenFile = /*@__PURE__*/
-  fileDesc("ChV2YXJ2ZS92MS9yZWNvcmQucHJvdG8SCHZhcnZlLnYxIuUBCgZSZWNvcmQSEAoDa2V5GAEgASgMSACIAQESEgoFdmFsdWUYAiABKAxIAYgBARIhCgdoZWFkZXJzGAMgAygLMhAudmFydmUudjEuSGVhZGVyEi8KC2NyZWF0ZV90aW1lGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBITCgZvZmZzZXQYBSABKARIAogBARIvCgthcHBlbmRfdGltZRgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXBCBgoEX2tleUIICgZfdmFsdWVCCQoHX29mZnNldCIzCgZIZWFkZXISCwoDa2V5GAEgASgJEhIKBXZhbHVlGAIgASgMSACIAQFCCAoGX3ZhbHVlInAKC1N0b3JlZEJhdGNoEhMKC2Jhc2Vfb2Zmc2V0GAEgASgEEg0KBWNvdW50GAIgASgNEi8KC2FwcGVuZF90aW1lGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIMCgRkYXRhGAQgASgMKlkKA0FjaxITCg9BQ0tfVU5TUEVDSUZJRUQQABIMCghBQ0tfTk9ORRABEg4KCkFDS19MRUFERVIQAhIOCgpBQ0tfUVVPUlVNEAMSDwoLQUNLX0FSQ0hJVkUQBCpICgZGb3JtYXQSFgoSRk9STUFUX1VOU1BFQ0lGSUVEEAASEgoORk9STUFUX1JFQ09SRFMQARISCg5GT1JNQVRfQkFUQ0hFUxACQjZaNGdpdGh1Yi5jb20vdmFydmUtaW8vdmFydmUvc2RrL3Byb3RvL3ZhcnZlL3YxO3ZhcnZldjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
+  fileDesc("ChV2YXJ2ZS92MS9yZWNvcmQucHJvdG8SCHZhcnZlLnYxIuUBCgZSZWNvcmQSEAoDa2V5GAEgASgMSACIAQESEgoFdmFsdWUYAiABKAxIAYgBARIhCgdoZWFkZXJzGAMgAygLMhAudmFydmUudjEuSGVhZGVyEi8KC2NyZWF0ZV90aW1lGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBITCgZvZmZzZXQYBSABKARIAogBARIvCgthcHBlbmRfdGltZRgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXBCBgoEX2tleUIICgZfdmFsdWVCCQoHX29mZnNldCIzCgZIZWFkZXISCwoDa2V5GAEgASgJEhIKBXZhbHVlGAIgASgMSACIAQFCCAoGX3ZhbHVlInAKC1N0b3JlZEJhdGNoEhMKC2Jhc2Vfb2Zmc2V0GAEgASgEEg0KBWNvdW50GAIgASgNEi8KC2FwcGVuZF90aW1lGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIMCgRkYXRhGAQgASgMIkUKE1RyYW5zYWN0aW9uUHJvZHVjZXISCgoCaWQYASABKAkSEwoLcHJvZHVjZXJfaWQYAiABKAMSDQoFZXBvY2gYAyABKAUqWQoDQWNrEhMKD0FDS19VTlNQRUNJRklFRBAAEgwKCEFDS19OT05FEAESDgoKQUNLX0xFQURFUhACEg4KCkFDS19RVU9SVU0QAxIPCgtBQ0tfQVJDSElWRRAEKkgKBkZvcm1hdBIWChJGT1JNQVRfVU5TUEVDSUZJRUQQABISCg5GT1JNQVRfUkVDT1JEUxABEhIKDkZPUk1BVF9CQVRDSEVTEAJCNlo0Z2l0aHViLmNvbS92YXJ2ZS1pby92YXJ2ZS9zZGsvcHJvdG8vdmFydmUvdjE7dmFydmV2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
 
 /**
  * A record, as JSON and unary calls speak it. Sessions carry whole batches.
@@ -146,6 +146,41 @@ export type StoredBatch = Message<"varve.v1.StoredBatch"> & {
  */
 export const StoredBatchSchema: GenMessage<StoredBatch> = /*@__PURE__*/
   messageDesc(file_varve_v1_record, 2);
+
+/**
+ * The producer that holds a transactional id.
+ *
+ * @generated from message varve.v1.TransactionProducer
+ */
+export type TransactionProducer = Message<"varve.v1.TransactionProducer"> & {
+  /**
+   * "namespace/id".
+   *
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * The producer id of its batches.
+   *
+   * @generated from field: int64 producer_id = 2;
+   */
+  producerId: bigint;
+
+  /**
+   * The producer epoch of its batches.
+   *
+   * @generated from field: int32 epoch = 3;
+   */
+  epoch: number;
+};
+
+/**
+ * Describes the message varve.v1.TransactionProducer.
+ * Use `create(TransactionProducerSchema)` to create a new message.
+ */
+export const TransactionProducerSchema: GenMessage<TransactionProducer> = /*@__PURE__*/
+  messageDesc(file_varve_v1_record, 3);
 
 /**
  * How an append is acknowledged.

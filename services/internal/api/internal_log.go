@@ -20,8 +20,10 @@ const (
 	compressGroupsFrom = 16 << 10
 )
 
-// groupLog implements [group.Log] and [group.Catalog] on a broker.
-type groupLog struct {
+// internalLog implements [group.Log] and [group.Catalog] for the coordinators of groups or of transactions.
+type internalLog struct {
+	name   string
+	shards uint32
 	broker *broker.Broker
 	codec  batch.Codec
 	// row is set once the stream is known. It is never deleted, so heartbeats need no catalog.
@@ -29,7 +31,7 @@ type groupLog struct {
 }
 
 func newCoordinator(c *core) *group.Coordinator {
-	c.groupLog = &groupLog{broker: c.broker}
+	c.groupLog = &internalLog{broker: c.broker, name: groupLogName, shards: group.Partitions}
 	return group.New(group.Options{
 		Log: c.groupLog, Catalog: c.groupLog, Logger: c.opts.Logger, Memory: c.opts.GroupMemory,
 		StoresInitial: func() bool { return c.catalog.Enabled(catalog.FeatureStreamOptions) },
@@ -38,11 +40,11 @@ func newCoordinator(c *core) *group.Coordinator {
 }
 
 // find sets row, and creates the stream first if it is missing and create is set.
-func (l *groupLog) find(ctx context.Context, create bool) error {
-	name := meta.InternalStream(groupLogName)
+func (l *internalLog) find(ctx context.Context, create bool) error {
+	name := meta.InternalStream(l.name)
 	st, err := l.broker.Streams().Load(ctx, name)
 	if create && errors.Is(err, meta.ErrNotFound) {
-		_, err = l.broker.Streams().Create(ctx, catalog.CreateStream{Name: name, Shards: group.Partitions})
+		_, err = l.broker.Streams().Create(ctx, catalog.CreateStream{Name: name, Shards: l.shards})
 		if err == nil || errors.Is(err, meta.ErrExists) {
 			st, err = l.broker.Streams().Load(ctx, name)
 		}
@@ -53,11 +55,23 @@ func (l *groupLog) find(ctx context.Context, create bool) error {
 	return err
 }
 
-func (l *groupLog) shard(n uint32) meta.ShardID { return l.row.Load().Shard(n) }
+// exists reports whether the stream has been created.
+func (l *internalLog) exists(ctx context.Context) (bool, error) {
+	if l.row.Load() != nil {
+		return true, nil
+	}
+	err := l.find(ctx, false)
+	if errors.Is(err, meta.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (l *internalLog) shard(n uint32) meta.ShardID { return l.row.Load().Shard(n) }
 
 // leader returns the broker that coordinates the groups of a shard, or would if it were used. It
 // wakes no shard. Without create, it fails with [meta.ErrNotFound] if the stream does not exist.
-func (l *groupLog) leader(ctx context.Context, shard uint32, create bool) (meta.BrokerID, error) {
+func (l *internalLog) leader(ctx context.Context, shard uint32, create bool) (meta.BrokerID, error) {
 	if l.row.Load() == nil {
 		if err := l.find(ctx, create); err != nil {
 			return "", err
@@ -67,7 +81,7 @@ func (l *groupLog) leader(ctx context.Context, shard uint32, create bool) (meta.
 }
 
 // Ends implements [group.Log].
-func (l *groupLog) Ends(ctx context.Context, shard uint32, use bool) (group.Ends, error) {
+func (l *internalLog) Ends(ctx context.Context, shard uint32, use bool) (group.Ends, error) {
 	if l.row.Load() == nil {
 		if err := l.find(ctx, use); !use && errors.Is(err, meta.ErrNotFound) {
 			return group.Ends{}, nil
@@ -84,7 +98,7 @@ func (l *groupLog) Ends(ctx context.Context, shard uint32, use bool) (group.Ends
 }
 
 // Read implements [group.Log].
-func (l *groupLog) Read(ctx context.Context, shard uint32, ends group.Ends, each func([]byte) error) error {
+func (l *internalLog) Read(ctx context.Context, shard uint32, ends group.Ends, each func([]byte) error) error {
 	if ends.Start == ends.Tail {
 		return nil
 	}
@@ -97,7 +111,7 @@ func (l *groupLog) Read(ctx context.Context, shard uint32, ends group.Ends, each
 		page, err := cursor.Read(ctx, next, scanBytes)
 		_, trimmed := errors.AsType[*meta.OffsetOutOfRange](err)
 		if trimmed || err == nil && len(page.Entries) == 0 {
-			return meta.Errorf(meta.ErrUnavailable, "the log of the groups changed while it was read: try again")
+			return meta.Errorf(meta.ErrUnavailable, "the log of the %s changed while it was read: try again", l.name)
 		}
 		for i := 0; err == nil && i < len(page.Entries); i++ {
 			var failed error
@@ -118,7 +132,13 @@ func (l *groupLog) Read(ctx context.Context, shard uint32, ends group.Ends, each
 }
 
 // Append implements [group.Log].
-func (l *groupLog) Append(ctx context.Context, shard uint32, at meta.Offset, values [][]byte) (meta.Lineage, error) {
+func (l *internalLog) Append(ctx context.Context, shard uint32, at meta.Offset, values [][]byte) (meta.Lineage, error) {
+	r, err := l.appendTo(ctx, l.shard(shard), broker.Append{ExpectedOffset: &at}, values)
+	return r.Lineage, err
+}
+
+// appendTo stores values as one batch in a shard of any internal stream.
+func (l *internalLog) appendTo(ctx context.Context, id meta.ShardID, a broker.Append, values [][]byte) (_ broker.Result, err error) {
 	records, now := make([]batch.Record, len(values)), time.Now().UnixMilli()
 	for i, value := range values {
 		records[i] = batch.Record{Value: value, Time: now}
@@ -127,35 +147,34 @@ func (l *groupLog) Append(ctx context.Context, shard uint32, at meta.Offset, val
 	if len(values[0]) > compressGroupsFrom {
 		compression = batch.Zstd
 	}
-	data, err := l.codec.Encode(records, compression, batch.NoProducer())
-	if err != nil {
-		return 0, err
+	if a.Batch, err = l.codec.Encode(records, compression, batch.NoProducer()); err != nil {
+		return broker.Result{}, err
 	}
-	var lineage meta.Lineage
+	var result broker.Result
 	done := make(chan error, 1)
-	err = l.broker.Append(ctx, l.shard(shard), broker.Append{Batch: data, ExpectedOffset: &at}, func(r broker.Result, err error) {
-		lineage = r.Lineage
+	err = l.broker.Append(ctx, id, a, func(r broker.Result, err error) {
+		result = r
 		done <- err
 	})
 	if err != nil {
-		return 0, err
+		return broker.Result{}, err
 	}
 	select {
 	case err := <-done:
-		return lineage, err
+		return result, err
 	case <-ctx.Done():
-		return 0, meta.Errorf(meta.ErrUnknown, "shard %s: timed out: %w", l.shard(shard), context.Cause(ctx))
+		return broker.Result{}, meta.Errorf(meta.ErrUnknown, "shard %s: timed out: %w", id, context.Cause(ctx))
 	}
 }
 
 // Trim implements [group.Log].
-func (l *groupLog) Trim(ctx context.Context, shard uint32, before meta.Offset) error {
+func (l *internalLog) Trim(ctx context.Context, shard uint32, before meta.Offset) error {
 	_, err := l.broker.Trim(ctx, l.shard(shard), before)
 	return err
 }
 
 // Shards implements [group.Catalog].
-func (l *groupLog) Shards(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation, fresh bool) (uint32, error) {
+func (l *internalLog) Shards(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation, fresh bool) (uint32, error) {
 	if fresh {
 		l.broker.Streams().Forget(name)
 	}

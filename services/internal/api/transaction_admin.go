@@ -1,0 +1,195 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/participant"
+	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/transaction"
+)
+
+// A list has at most maxTransactions, and a description names at most maxHeldGroups for each shard.
+const maxTransactions, maxHeldGroups = 1000, 20
+
+// Transaction describes the current or last transaction of an id.
+type Transaction struct {
+	Producer   TransactionProducer
+	Phase      TransactionPhase
+	Began      meta.Micros
+	Timeout    time.Duration
+	ShardCount int
+	Shards     []TransactionShard // A list leaves them out.
+}
+
+// HeldBack is what waits in a shard for a transaction to end.
+type HeldBack struct {
+	First   meta.Offset
+	Records uint64 // From First to the tail.
+	Groups  []string
+	Unknown string // Why the shard could not be asked.
+}
+
+func transactionOf(st *transaction.State) Transaction {
+	return Transaction{
+		Producer: TransactionProducer{st.Full(), st.Producer}, Phase: st.Last.Phase, Began: st.Last.Began, Timeout: st.Timeout,
+		ShardCount: len(st.Last.Participants),
+	}
+}
+
+// ListTransactionsRequest selects transactions.
+type ListTransactionsRequest struct {
+	Namespace string  // Empty selects all.
+	Partition *uint32 // Nil selects all.
+	// Finished lists every id of a namespace, without a limit. Such a request cannot be forwarded.
+	Finished bool
+}
+
+// List returns the unfinished transactions whose streams the caller may describe, oldest first.
+func (s Transactions) List(ctx context.Context, p access.Principal, r ListTransactionsRequest) (_ []Transaction, err error) {
+	defer s.complete(ctx, &err)
+	if r.Namespace != "" {
+		r.Partition, err = new(transaction.PartitionOf(r.Namespace)), s.authorizeNamespace(ctx, p, access.Describe, r.Namespace)
+	} else {
+		err = s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: access.Describe})
+	}
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+	if r.Partition != nil {
+		return s.listPartition(ctx, p, r)
+	}
+	if exists, err := s.transactionLog.exists(ctx); !exists {
+		return nil, err
+	}
+	lists, err := inParallel(transaction.Partitions, func(i int) ([]Transaction, error) {
+		return s.listPartition(ctx, p, ListTransactionsRequest{Partition: new(uint32(i))})
+	})
+	all := slices.SortedFunc(slices.Values(slices.Concat(lists...)), func(a, b Transaction) int { return cmp.Compare(a.Began, b.Began) })
+	return all[:min(len(all), maxTransactions)], err
+}
+
+func (s Transactions) listPartition(ctx context.Context, p access.Principal, r ListTransactionsRequest) (list []Transaction, _ error) {
+	if *r.Partition >= transaction.Partitions {
+		return nil, meta.Invalidf("partition %d does not exist: use 0 to %d", *r.Partition, transaction.Partitions-1)
+	}
+	may, err := s.opts.Authority.Rights(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	visible := guardOf(may, access.Describe, access.Describe)
+	states, err := s.transactions.List(ctx, *r.Partition, r.Finished)
+	for _, st := range states {
+		selected := (r.Namespace == "" || st.Namespace == r.Namespace) && (r.Finished || len(list) < maxTransactions)
+		if selected && may(access.Action{Verb: access.Describe, Namespace: st.Namespace}) && visible(st) == nil {
+			list = append(list, transactionOf(st))
+		}
+	}
+	return orForward(ctx, s.core, p, list, err, func(to Forwarder) ([]Transaction, error) { return to.ListTransactions(ctx, r) })
+}
+
+// Describe returns the current or last transaction of an id, and whom it holds back.
+func (s Transactions) Describe(ctx context.Context, p access.Principal, id string) (out Transaction, err error) {
+	defer s.complete(ctx, &err)
+	name, may, err := s.authorizeID(ctx, p, id)
+	if err != nil {
+		return out, err
+	}
+	local, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+	st, err := s.transactions.Get(local, name, guardOf(may, access.Describe, access.Describe))
+	if err != nil {
+		return orForward(ctx, s.core, p, out, err, func(to Forwarder) (Transaction, error) { return to.DescribeTransaction(ctx, id) })
+	}
+	out = transactionOf(st)
+	out.Shards, _ = inParallel(out.ShardCount, func(i int) (TransactionShard, error) { // No call returns an error.
+		part := st.Last.Participants[i]
+		shard := TransactionShard{ShardRef: refOf(part.In(name.Namespace)), Lineage: part.Lineage, Appends: part.Appends, Consumes: part.Consumes}
+		if !out.Phase.Unfinished() {
+			return shard, nil
+		}
+		reply, err := s.callPeer(local, part.In(name.Namespace), InspectCall{Marker{Op: participant.Begin, Producer: st.Last.By, Number: st.Last.Number}})
+		shard.HeldBack = cmp.Or(reply.HeldBack, &HeldBack{})
+		if err != nil {
+			shard.HeldBack.Unknown = Classify(err).Message
+		}
+		if !may(access.Action{Verb: access.Consume, Namespace: name.Namespace, Stream: part.Stream}) {
+			shard.HeldBack.Groups = nil
+		}
+		return shard, nil
+	})
+	return out, nil
+}
+
+// heldBack asks a shard that this broker leads.
+func (c *core) heldBack(ctx context.Context, id meta.ShardID, m Marker) (*HeldBack, error) {
+	stored, err := c.broker.Positions(ctx, id, "")
+	held, open := &HeldBack{}, stored.Transactions.Named(m)
+	if open == nil {
+		return held, err
+	}
+	for _, p := range open.Positions {
+		held.Groups = append(held.Groups, p.Group)
+	}
+	if open.First < open.Next {
+		held.First, held.Records = open.First, uint64(stored.Tail-open.First)
+		for _, g := range stored.Groups {
+			held.Groups = append(held.Groups, g.Group)
+		}
+	}
+	held.Groups = slices.Compact(slices.Sorted(slices.Values(held.Groups)))
+	held.Groups = held.Groups[:min(len(held.Groups), maxHeldGroups)]
+	return held, nil
+}
+
+// AbortRequest names a transactional id.
+type AbortRequest struct {
+	ID     string
+	Delete bool // Also delete the id.
+}
+
+// Abort aborts the open transaction of an id as its timeout would, and reports whether there was one. The
+// caller needs the verb manage on the namespace.
+func (s Transactions) Abort(ctx context.Context, p access.Principal, r AbortRequest) (aborted bool, err error) {
+	defer s.complete(ctx, &err)
+	name, err := transaction.ParseName(r.ID)
+	if err == nil {
+		err = s.authorizeNamespace(ctx, p, access.Manage, name.Namespace)
+	}
+	if err != nil {
+		return false, err
+	}
+	local, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+	if aborted, err = s.transactions.Abort(local, name); aborted {
+		access.Note(ctx, "transaction", name.ID)
+	}
+	if err == nil && r.Delete {
+		err = s.transactions.Delete(local, name)
+	}
+	return orForward(ctx, s.core, p, aborted, err, func(to Forwarder) (bool, error) { return to.AbortTransaction(ctx, r) })
+}
+
+// ShardProducer is what a shard remembers of a producer.
+type ShardProducer = replica.Producer
+
+// Producers returns the producers of a shard that this broker leads.
+func (s Transactions) Producers(ctx context.Context, p access.Principal, r ShardRef) (_ []ShardProducer, err error) {
+	defer s.complete(ctx, &err)
+	name, incarnation, err := s.authorizeStream(ctx, p, access.Read, r.Stream)
+	if err != nil {
+		return nil, err
+	}
+	shard, _, err := s.locate(ctx, shardName{name, r.Shard}, incarnation, nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer shard.Close()
+	return s.broker.Producers(ctx, shard.ID())
+}

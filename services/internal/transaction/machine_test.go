@@ -1,0 +1,86 @@
+package transaction
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/share"
+)
+
+// withOpen returns a machine with one open transaction, and its producer.
+func withOpen(t *testing.T, memory int64) (*machine, Caller) {
+	m, c := newMachine(newTable(1, &share.Pool{Limit: memory}), rand.Int64), Caller{Name: Name{"n", "id"}, Guard: anyone}
+	if err := m.initialize(Init{Caller: c}); err != nil {
+		t.Fatal(err)
+	}
+	c.Producer = m.states[c.Name].Producer
+	if _, err := m.join(Join{Caller: c}); err != nil {
+		t.Fatal(err)
+	}
+	return m, c
+}
+
+// Rows: X2
+func TestARetryIsRecognizedAfterTheEpochRunsOut(t *testing.T) {
+	for name, request := range map[string]func(*machine, Caller) error{
+		"commit":         func(m *machine, c Caller) error { return m.end(End{Caller: c, Commit: true, Renew: true}) },
+		"initialization": func(m *machine, c Caller) error { return m.initialize(Init{Caller: c, Renew: true}) },
+		"timeout": func(m *machine, c Caller) error {
+			m.abort(c.Name, byTimeout)
+			return m.end(End{Caller: c, Renew: true})
+		},
+	} {
+		m, c := withOpen(t, 0)
+		m.maxEpoch = c.Producer.Epoch
+		err := request(m, c)
+		next := m.states[c.Name].Producer
+		err = errors.Join(err, request(m, c))
+		if s := m.states[c.Name]; err != nil || next.ID == c.Producer.ID || s.Producer != next || s.Last.endMarker().Producer != c.Producer {
+			t.Errorf("%s: %+v, %v, want one new producer id, and a marker for the old one", name, s, err)
+		}
+	}
+}
+
+// Rows: X8
+func TestIDsAreBoundedAndExpire(t *testing.T) {
+	m, open := withOpen(t, 10<<10)
+	take := func(id int) error { return m.initialize(Init{Caller: Caller{Name: Name{"n", fmt.Sprint(id)}}}) }
+	var err error
+	for id := 0; id < 100 && err == nil; id++ {
+		err = take(id)
+	}
+	if !errors.Is(err, meta.ErrExhausted) {
+		t.Fatalf("100 ids in 10 KiB: %v, want a refusal", err)
+	}
+	m.time += meta.Micros(idleExpiry.Microseconds()) + 1
+	if err := take(100); err != nil || len(m.states) != 2 || m.states[open.Name] == nil {
+		t.Errorf("after 7 days: %v and %d ids, want the new one and the one with an open transaction", err, len(m.states))
+	}
+}
+
+func TestATransactionHasALimitOfShards(t *testing.T) {
+	m, c := withOpen(t, 0)
+	r := Join{Caller: c}
+	for shard := range uint32(10_000) {
+		r.Participants = append(r.Participants, Participant{Stream: "s", Shard: shard})
+	}
+	if _, err := m.join(r); !errors.Is(err, meta.ErrInvalid) || len(m.states[c.Name].Last.Participants) > 0 {
+		t.Errorf("joining 10,000 shards: %v, want a refusal without an effect", err)
+	}
+}
+
+func FuzzRecord(f *testing.F) {
+	f.Add([]byte(`{"clock":2,"state":{"namespace":"n","id":"a","last":{"phase":"open","participants":[{"stream":"s"}]}}}`))
+	f.Fuzz(func(t *testing.T, value []byte) {
+		first, second := newTable(1, new(share.Pool)), newTable(1, new(share.Pool))
+		_ = first.apply(value)
+		for _, again := range first.records() {
+			if err := second.apply(again); err != nil {
+				t.Fatalf("a rewritten record cannot be loaded: %v", err)
+			}
+		}
+	})
+}
