@@ -12,6 +12,7 @@ import (
 
 // Cluster is brokers and the object store behind them.
 type Cluster struct {
+	incremental bool // The Kafka clients include Java and librdkafka.
 	*cluster.Cluster
 	store   *minio.Server
 	front   *front.Front // between the brokers and the store

@@ -39,10 +39,12 @@
 //
 // Under kills, pauses, partitions, power cuts, clock jumps and restarts, five more clients use a
 // table. The history of each key must be linearizable, and a counter must equal its acknowledged adds.
+// Package bank moves money in transactions meanwhile.
 //
 // The same scenarios have Kafka clients, which run in the program loadtest/peers/kafkaload: two
 // idempotent producers, three members of a group, and a monitor of its positions. No acknowledged
-// record may be lost, duplicated or reordered, and no committed position may go back.
+// record may be lost, duplicated or reordered, and no committed position may go back. The Java client and
+// librdkafka rebalance in a second group with KIP-848, where no partition may have two owners.
 //
 // Beside them, 2,000 small streams get a record now and then, and some are deleted and created
 // again. They are archived in packs and last for all scenarios. After each scenario every one of

@@ -49,7 +49,8 @@ func (c *Cluster) startKafkaLoad(ctx context.Context, scenario string, seed uint
 		return nil, err
 	}
 	k.process = exec.CommandContext(ctx, program,
-		"-brokers", c.KafkaServers, "-topic", topic, "-partitions", fmt.Sprint(kafkaPartitions), "-seed", fmt.Sprint(seed))
+		"-brokers", c.KafkaServers, "-topic", topic, "-partitions", fmt.Sprint(kafkaPartitions), "-seed", fmt.Sprint(seed),
+		fmt.Sprint("-incremental=", c.incremental))
 	if err := k.start(); err != nil {
 		return nil, fmt.Errorf("starting the Kafka clients: %w", err)
 	}

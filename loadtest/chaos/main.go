@@ -109,6 +109,7 @@ func play(ctx context.Context, on cluster.Setting, part []Scenario, small int, s
 	if err != nil {
 		return nil, err
 	}
+	c.incremental = true
 	for _, s := range part {
 		began := time.Now()
 		fmt.Printf("%s ...\n", s.name)

@@ -22,10 +22,15 @@ type backupSummary struct {
 // fifth is restored from a backup copy, after the fourth cluster and its object store are lost.
 func (p *Play) fifth(ctx context.Context) error {
 	old := p.sides[len(p.sides)-1]
+	stopBank, err := p.startBank(ctx, "backup", false)
+	if err != nil {
+		return err
+	}
 	leg := p.load.run(true) // A copy also promises the records that only a quorum has acknowledged.
 	copied, began, err := p.copyTwice(ctx, old)
 	err = errors.Join(err, cluster.Blackout(old.Brokers, disk.Nothing, p.random.Uint64), abort(p.load.client))
 	p.load.past.Add(leg.end())
+	stopBank()
 	p.store.Kill()
 	if err = errors.Join(err, old.Close(), os.RemoveAll(p.store.Dir())); err != nil {
 		return err
@@ -54,6 +59,7 @@ func (p *Play) fifth(ctx context.Context) error {
 	p.judge(ctx, r)
 	p.names(ctx)
 	p.checkSmall(ctx)
+	p.auditBank(ctx)
 	return nil
 }
 
@@ -65,6 +71,7 @@ func (p *Play) copyTwice(ctx context.Context, c *Side) (copied backupSummary, be
 		options.Env = append(options.Env, "TO_"+variable)
 	}
 	run := func() (err error) {
+		p.bank.Promise()
 		began = time.Since(p.load.begin)
 		copied, err = p.backup(ctx, c, "copy", "--server", c.Servers, "--to", p.backups.URL(bucket, prefix))
 		p.check(err, "snapshot %s with %d records is copied to a second object store under load", copied.Snapshot, copied.Records)

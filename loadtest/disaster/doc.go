@@ -15,7 +15,8 @@
 //	          that cluster and its object store are lost
 //
 // Beside the busy streams there are thousands of small ones, whose records share packs, and a few
-// whose large records get segments. Some are trimmed, deleted and created again.
+// whose large records get segments. Some are trimmed, deleted and created again. Package bank moves
+// money in transactions during the power failure, the snapshot and the copy.
 //
 // Each cluster has processes, disks and ports of its own, and reaches the object store
 // through a front of its own, which keeps a log of what was asked of it.

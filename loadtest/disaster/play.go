@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/infra/front"
 	"github.com/varve-io/varve/infra/store"
 	"github.com/varve-io/varve/loadtest/cluster"
+	"github.com/varve-io/varve/loadtest/internal/bank"
 	"github.com/varve-io/varve/sdk"
 )
 
@@ -38,6 +39,7 @@ type Play struct {
 	small  smallStreams
 	sides  []*Side
 	moment *Moment
+	bank   *bank.Bank
 	wrong  int // checks that did not hold
 
 	backups    *store.Server // has the backup copy, and other credentials
@@ -135,6 +137,11 @@ func (p *Play) first(ctx context.Context) error {
 	if err := p.fillSmall(ctx, "first", 0); err != nil {
 		return err
 	}
+	stopBank, err := p.startBank(ctx, "archived", true)
+	if err != nil {
+		return err
+	}
+	defer stopBank()
 	leg := p.load.run(false)
 	err = errors.Join(p.rest(ctx), p.load.meet(ctx), p.small.write(ctx, p.load.client, "last"), p.rest(ctx), cluster.Blackout(c.Brokers, disk.Nothing, p.random.Uint64))
 	err = errors.Join(err, abort(p.load.client)) // The brokers are down, so no append can finish.
@@ -172,6 +179,7 @@ func (p *Play) second(ctx context.Context) error {
 	p.judge(ctx, r)
 	p.names(ctx)
 	p.checkSmall(ctx)
+	p.auditBank(ctx)
 	return nil
 }
 
@@ -184,7 +192,15 @@ func (p *Play) third(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if p.moment, err = p.snapshot(ctx); err != nil {
+	stopBank, err := p.startBank(ctx, "snapshot", false)
+	if err != nil {
+		return err
+	}
+	if err = p.rest(ctx); err == nil {
+		p.bank.Promise()
+		p.moment, err = p.snapshot(ctx)
+	}
+	if stopBank(); err != nil {
 		return err
 	}
 	leg, begin := p.load.run(false), time.Now()
@@ -253,6 +269,7 @@ func (p *Play) fourth(ctx context.Context) error {
 	p.judge(ctx, r)
 	p.names(ctx)
 	p.checkSmall(ctx)
+	p.auditBank(ctx)
 	return nil
 }
 

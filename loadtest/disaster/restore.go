@@ -46,7 +46,7 @@ func ends(out string) (map[check.Log]uint64, error) {
 		if err := json.Unmarshal(lines.Bytes(), &s); err != nil {
 			return nil, fmt.Errorf("%q: %w", lines.Text(), err)
 		}
-		if s.Stream != groupStream && s.Stream != queueStream && !strings.HasPrefix(s.Stream, smallNamespace+"/") { // These have checks of their own.
+		if strings.HasPrefix(s.Stream, namespace+"/") { // The others have checks of their own.
 			all[check.Log{Stream: s.Stream, Incarnation: s.Incarnation, Shard: s.Shard}] = s.Next
 		}
 	}
@@ -54,7 +54,8 @@ func ends(out string) (map[check.Log]uint64, error) {
 }
 
 // restoreWrites matches claims, the journal, roots, and the packs and index parts of a first root.
-var restoreWrites = regexp.MustCompile(`^(claims/|journal/|roots/|packs/[0-9a-f]+/(rewritten|index)/0*1-)`)
+// A shard also gets a new manifest if the restore aborts a transaction in it, or sets a group back.
+var restoreWrites = regexp.MustCompile(`^(claims/|journal/|roots/|packs/[0-9a-f]+/(rewritten|index)/0*1-|manifests/` + bankNamespace + `/)`)
 
 var waited = regexp.MustCompile(` wait=(\S+)`)
 

@@ -54,7 +54,7 @@ func choose(names string) ([]step, error) {
 	all := []step{
 		{"open", checkOpen}, {"restore", checkRestore}, {"settings", checkSettings}, {"rolling", checkRolling},
 		{"commands", checkCommands}, {"shards", checkShards}, {"flags", checkFlags}, {"go-api", checkGoAPI}, {"protobuf", checkProtobuf},
-		{"golden", checkGolden},
+		{"golden", checkGolden}, {"transactions", checkTransactions},
 	}
 	if names == "" {
 		return all, nil

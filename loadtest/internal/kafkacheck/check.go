@@ -16,6 +16,9 @@ func Check(h *History, stored [][]check.Record) error {
 		problems = append(problems, errors.New(text))
 	}
 	records := check.History{Appends: h.Appends, Reads: slices.Clone(h.Reads)}
+	for _, o := range h.Ownerships {
+		records.Reads = append(records.Reads, o.Read)
+	}
 	for i, all := range stored {
 		records.Reads = append(records.Reads, check.Read{Log: check.Log{Shard: uint32(i)}, Records: all, Final: true})
 	}
@@ -24,7 +27,7 @@ func Check(h *History, stored [][]check.Record) error {
 	}
 	for i, all := range stored {
 		p := partitionOf(h, uint32(i), len(all))
-		for _, err := range []error{p.delivered(), p.commitsAdvance(), p.positionsCommitted(), p.positionsAdvance(), p.progress()} {
+		for _, err := range []error{p.delivered(), p.commitsAdvance(), p.positionsCommitted(), p.positionsAdvance(), p.progress(), p.owners()} {
 			if err != nil {
 				problems = append(problems, fmt.Errorf("partition %d: %w", i, err))
 			}
@@ -45,6 +48,7 @@ func partitionOf(h *History, n uint32, end int) *partition {
 		FaultsEnded: h.FaultsEnded,
 		Appends:     filter(h.Appends, func(a check.Append) bool { return a.Outcome == check.Acked && a.Log.Shard == n }),
 		Reads:       filter(h.Reads, func(r check.Read) bool { return r.Log.Shard == n }),
+		Ownerships:  filter(h.Ownerships, func(o *Ownership) bool { return o.Log.Shard == n }),
 		Commits:     filter(h.Commits, func(c Commit) bool { return c.Partition == n }),
 		Positions:   filter(h.Positions, func(p Position) bool { return p.Partition == n }),
 	}}
@@ -67,6 +71,23 @@ func (p *partition) delivered() error {
 		}
 	}
 	return nil
+}
+
+// owners checks the group that uses KIP-848.
+func (p *partition) owners() error {
+	if len(p.Ownerships) == 0 {
+		return nil
+	}
+	group := partition{end: p.end}
+	for _, o := range p.Ownerships {
+		group.Reads = append(group.Reads, o.Read)
+		for _, later := range p.Ownerships {
+			if o.Assigned < later.Assigned && later.Assigned < o.Revoked {
+				return fmt.Errorf("%s got the partition at %v, and %s had it until %v", later.Client, later.Assigned, o.Client, o.Revoked)
+			}
+		}
+	}
+	return group.delivered()
 }
 
 // commitsAdvance finds a member that began at an old position, or that committed after it had lost

@@ -85,6 +85,8 @@ func TestCheckFindsEachViolation(t *testing.T) {
 		"went back from 3":                           func(r *run) { r.commit(3, 40, false); r.position(3, 50); r.position(2, 60) },
 		"before the faults":                          func(r *run) { r.Commits[0].Acked = false },
 		"sent after the faults":                      func(r *run) { r.Appends[3].Outcome = check.Unknown },
+		"had it until 9ns":                           func(r *run) { r.Ownerships = []*Ownership{{Assigned: 1, Revoked: 9}, {Assigned: 8}} },
+		"offset 3 was delivered to no member":        func(r *run) { r.Ownerships = []*Ownership{{Read: r.Reads[0]}} },
 		"did not reach the end":                      func(r *run) { r.Positions = r.Positions[:1] },
 		"a client's error":                           func(r *run) { r.Errors = []string{"a client's error"} },
 	} {

@@ -14,5 +14,7 @@
 // Kafka lets a client commit any offset, so the rules hold only for members that never cause a
 // step back themselves.
 //
+// In the group that uses KIP-848, every record is delivered too, and a partition never has two owners.
+//
 // A history must also show that each partition worked before and after the faults.
 package kafkacheck

@@ -20,6 +20,15 @@ type History struct {
 	Commits   []Commit
 	Positions []Position
 	Errors    []string // Errors that no fault may cause.
+
+	Ownerships []*Ownership // Of a second group, which uses KIP-848. There may be none.
+}
+
+// Ownership is the time for which a member had a partition, and what it read.
+type Ownership struct {
+	check.Read
+	Client            string
+	Assigned, Revoked time.Duration // Revoked is 0 unless the member gave the partition up itself.
 }
 
 // Commit is a member's attempt to commit an offset of one partition. One that was not acknowledged
@@ -49,6 +58,6 @@ func (h *History) Summary() string {
 			acked++
 		}
 	}
-	return fmt.Sprintf("%d records produced, %d delivered, %d of %d commits acknowledged, %d positions read",
-		len(h.Appends), delivered, acked, len(h.Commits), len(h.Positions))
+	return fmt.Sprintf("%d records produced, %d delivered, %d of %d commits acknowledged, %d positions read, %d assignments by KIP-848",
+		len(h.Appends), delivered, acked, len(h.Commits), len(h.Positions), len(h.Ownerships))
 }

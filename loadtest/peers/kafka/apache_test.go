@@ -6,6 +6,7 @@ import (
 	"context"
 	"net"
 	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -22,12 +23,19 @@ func TestAgainstApacheKafka(t *testing.T) {
 	t.Parallel()
 	reference := runScript(t, startApacheKafka(t))
 	answers := runScript(t, startCluster(t, 1, nil, autoCreate...).bootstrap)
-	check(t, equal("number of answers", len(answers), len(reference)))
-	for i, got := range answers {
-		kafka := reference[i].text
+	texts := map[string]string{}
+	for _, a := range reference {
+		texts[a.step] = a.text
+	}
+	var diverged string // After one difference, the later steps of a seed say nothing.
+	for _, got := range answers {
+		kafka := texts[got.step]
+		seed, _, _ := strings.Cut(got.step, ",")
 		want, differs := differences[got.step]
 		switch {
+		case seed == diverged:
 		case !differs && got.text != kafka:
+			diverged = seed
 			t.Errorf("%s:\nVarve: %s\nKafka: %s", got.step, got.text, kafka)
 		case differs && (got.text != want || want == kafka):
 			t.Errorf("%s:\nVarve: %s\nKafka: %s\nwant Varve to differ, with: %s", got.step, got.text, kafka, want)
@@ -42,7 +50,8 @@ func startApacheKafka(t *testing.T) string {
 	address, controller := freeAddress(t), freeAddress(t)
 	config := properties(t, "process.roles=broker,controller", "node.id=1", "log.dirs="+t.TempDir(),
 		"listeners=PLAINTEXT://"+address+",CONTROLLER://"+controller, "controller.listener.names=CONTROLLER", "controller.quorum.voters=1@"+controller,
-		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0", "log.cleaner.dedupe.buffer.size=4194304",
+		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0", "offsets.retention.check.interval.ms=86400000",
+		"log.cleaner.dedupe.buffer.size=4194304",
 		"broker.session.timeout.ms=180000", "initial.broker.registration.timeout.ms=180000")
 	// This may download Kafka first, which must not count against the limit of the command.
 	format := javaArgs(t, "kafka.tools.StorageTool", "format", "--cluster-id", "dmFydmUtdGVzdC1rYWZrYQ", "--config", config)

@@ -3,6 +3,7 @@
 package kafka
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -45,12 +46,16 @@ func TestDev(t *testing.T) {
 // in which all ports are free, and its processes end with it.
 func isolated(t *testing.T, script string) string {
 	t.Helper()
+	return string(output(t, isolatedCommand(bounded(t), t, script)))
+}
+
+func isolatedCommand(ctx context.Context, t *testing.T, script string) *exec.Cmd {
 	args := []string{"--net", "--pid", "--fork", "--kill-child", "sh", "-ec", find(t, "ip") + " link set lo up" + script}
 	if os.Getuid() != 0 {
 		args = append([]string{"--map-root-user"}, args...)
 	}
-	command := exec.CommandContext(bounded(t), find(t, "unshare"), args...)
+	command := exec.CommandContext(ctx, find(t, "unshare"), args...)
 	command.Dir = t.TempDir()
 	command.Env = []string{"HOME=" + command.Dir, "PATH=" + filepath.Dir(varve) + ":" + os.Getenv("PATH")}
-	return string(output(t, command))
+	return command
 }

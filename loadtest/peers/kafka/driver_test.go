@@ -38,7 +38,7 @@ import (
 // The drivers of the Java client, librdkafka and franz-go also have these:
 //
 //	read          return the next Count Records that Member reads from partition 0 of Topic, without a group and without a reset policy
-//	transaction   begin a transaction
+//	transaction   write the numbers below Count to partitions 0 and 1 of Topic, each in a transaction, and abort the even ones
 //	acls          list the ACLs
 //
 // Their join uses the group.protocol in Protocol, if that is set.

@@ -42,7 +42,7 @@ func franzDriver(t *testing.T, bootstrap string) driver {
 			}
 			return franzRead(ctx, readers[r.Member], int(r.Count))
 		case "transaction":
-			options = append(options, kgo.TransactionalID("payments"))
+			options = append(options, kgo.TransactionalID("payments"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		}
 		cl, err := franzClient(r.Login, options...)
 		if err != nil {
@@ -50,10 +50,20 @@ func franzDriver(t *testing.T, bootstrap string) driver {
 		}
 		defer cl.Close()
 		if r.Op == "transaction" {
-			return response{}, cl.BeginTransaction()
+			return response{}, franzTransact(ctx, cl, r)
 		}
 		return franzAdminister(ctx, kadm.NewClient(cl), r)
 	})
+}
+
+func franzTransact(ctx context.Context, cl *kgo.Client, r request) (err error) {
+	for i := int32(0); i < r.Count && err == nil; i++ {
+		value := fmt.Append(nil, i)
+		err = errors.Join(cl.BeginTransaction(),
+			cl.ProduceSync(ctx, &kgo.Record{Topic: r.Topic, Value: value}, &kgo.Record{Topic: r.Topic, Partition: 1, Value: value}).FirstErr(),
+			cl.EndTransaction(ctx, i%2 == 1))
+	}
+	return err
 }
 
 func franzClient(l *login, options ...kgo.Opt) (*kgo.Client, error) {

@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// startSecureCluster starts three brokers with TLS and tokens.
-func startSecureCluster(t *testing.T) *cluster {
+// startSecureCluster starts up to three brokers with TLS and tokens.
+func startSecureCluster(t *testing.T, size int) *cluster {
 	t.Helper()
 	dir := t.TempDir()
 	certs, tokenFile := filepath.Join(dir, "certs"), filepath.Join(dir, "root-token")
@@ -24,7 +24,7 @@ func startSecureCluster(t *testing.T) *cluster {
 	ca, err := os.ReadFile(root.CA)
 	check(t, err)
 	root.roots.AppendCertsFromPEM(ca)
-	return startCluster(t, 3, root, "--certs-dir", certs, "--root-token-file", tokenFile)
+	return startCluster(t, size, root, "--certs-dir", certs, "--root-token-file", tokenFile)
 }
 
 func generateToken(t *testing.T) string {
@@ -35,7 +35,7 @@ func generateToken(t *testing.T) string {
 // of a wrong or revoked token reaches the application with the broker's reason.
 func TestLogin(t *testing.T) {
 	t.Parallel()
-	c := startSecureCluster(t)
+	c := startSecureCluster(t, 3)
 	const sha256, sha512 = "SCRAM-SHA-256", "SCRAM-SHA-512"
 	scram := map[string][]string{"Java": {sha512}, "librdkafka": {sha256}, "franz-go": {sha256, sha512}}
 	withEach(t, allClients, c, func(t *testing.T, name string, d driver) {
@@ -64,4 +64,18 @@ func TestLogin(t *testing.T) {
 			eventually(t, func() error { return refused(issued.GetSecret()) })
 		}
 	})
+}
+
+func TestSCRAMAfterARestore(t *testing.T) {
+	t.Parallel()
+	c := startSecureCluster(t, 1)
+	issued, err := c.sdk.CreateToken(bounded(t), "app", []string{"read,manage:default"}, 0)
+	check(t, err)
+	l := *c.root
+	l.Mechanism, l.User, l.Token = "SCRAM-SHA-512", "app", issued.GetSecret()
+	create(t, c, franzDriver(t, c.bootstrap).as(l), "t", 1)
+	c.restore(t, c.snapshot(t))
+	_, err = c.sdk.EnableToken(bounded(t), "app", false)
+	check(t, err)
+	check(t, equal("topics", franzDriver(t, c.bootstrap).as(l).do(t, request{Op: "topics"}).Names, []string{"t"}))
 }

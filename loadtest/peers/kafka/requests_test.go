@@ -116,3 +116,18 @@ func (s *script) describeGroup(group string) string {
 func (s *script) deleteGroup(group string) string {
 	return codeName(send[*kmsg.DeleteGroupsResponse](s, &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{group}}).Groups[0].ErrorCode)
 }
+
+func (s *script) alter(topic, key, value string) string {
+	return codeName(send[*kmsg.IncrementalAlterConfigsResponse](s, &kmsg.IncrementalAlterConfigsRequest{Version: 1, Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
+	}}}).Resources[0].ErrorCode)
+}
+
+func (s *script) forget(group, topic string) string {
+	r := send[*kmsg.OffsetDeleteResponse](s, &kmsg.OffsetDeleteRequest{Group: group, Topics: []kmsg.OffsetDeleteRequestTopic{
+		{Topic: topic, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}})
+	if r.ErrorCode != 0 {
+		return codeName(r.ErrorCode)
+	}
+	return codeName(r.Topics[0].Partitions[0].ErrorCode)
+}

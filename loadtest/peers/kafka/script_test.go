@@ -26,7 +26,9 @@ type script struct {
 	t       *testing.T
 	conn    net.Conn
 	answers []answer
-	start   int64 // The time of the first record.
+	start   int64  // The time of the first record.
+	shift   int64  // It is added to the times of the next batch.
+	key     []byte // Of the records of the next batch.
 }
 
 func runScript(t *testing.T, address string) []answer {
@@ -40,6 +42,9 @@ func runScript(t *testing.T, address string) []answer {
 	s.commits()
 	s.members()
 	s.deletions()
+	for i := range *seeds {
+		s.random(*firstSeed + i)
+	}
 	return s.answers
 }
 
@@ -113,13 +118,17 @@ func (s *script) records() {
 	s.note("look up in a missing topic", s.list("missing", 0, -1))
 }
 
-func (s *script) producers() {
-	var id int64
+func (s *script) newProducer() (id int64) {
 	s.await("OK", func() string {
 		r := send[*kmsg.InitProducerIDResponse](s, &kmsg.InitProducerIDRequest{Version: 4, ProducerID: -1, ProducerEpoch: -1})
 		id = r.ProducerID
 		return codeName(r.ErrorCode)
 	})
+	return id
+}
+
+func (s *script) producers() {
+	id := s.newProducer()
 	produce := func(epoch int16, sequence int32) string {
 		return s.produce("small", 0, -1, s.batch(id, epoch, sequence, "a", "b"))
 	}
@@ -244,13 +253,14 @@ func codeName(code int16) string {
 	return "OK"
 }
 
-// batch encodes records without keys, whose times are 10 ms apart.
+// batch encodes records whose times are 10 ms apart.
 func (s *script) batch(producer int64, epoch int16, sequence int32, values ...string) []byte {
 	last := int32(len(values) - 1)
-	b := kmsg.RecordBatch{Magic: 2, PartitionLeaderEpoch: -1, LastOffsetDelta: last, NumRecords: last + 1, FirstTimestamp: s.start, MaxTimestamp: s.start + 10*int64(last),
+	b := kmsg.RecordBatch{Magic: 2, PartitionLeaderEpoch: -1, LastOffsetDelta: last, NumRecords: last + 1,
+		FirstTimestamp: s.start + s.shift, MaxTimestamp: s.start + s.shift + 10*int64(last),
 		ProducerID: producer, ProducerEpoch: epoch, FirstSequence: sequence}
 	for i, value := range values {
-		r := kmsg.Record{OffsetDelta: int32(i), TimestampDelta64: 10 * int64(i), Value: []byte(value)}
+		r := kmsg.Record{OffsetDelta: int32(i), TimestampDelta64: 10 * int64(i), Key: s.key, Value: []byte(value)}
 		r.Length = int32(len(r.AppendTo(nil)) - 1)
 		b.Records = r.AppendTo(b.Records)
 	}

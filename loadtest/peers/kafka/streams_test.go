@@ -19,6 +19,7 @@ func TestStreams(t *testing.T) {
 		admin := franzDriver(t, c.bootstrap)
 		create(t, c, admin, "text", 2)
 		create(t, c, admin, "counts", 2)
+		guarantee := map[int]string{1: "at_least_once", 3: "exactly_once_v2"}[len(c.Brokers)]
 		want := map[string]int{}
 		ends := make([]int64, 2)
 		run := func(lines ...string) *server.Process {
@@ -30,7 +31,7 @@ func TestStreams(t *testing.T) {
 					want[word]++
 				}
 			}
-			app := startJava(t, "streams", func(context.Context) bool { return true }, "WordCount", c.bootstrap, t.TempDir())
+			app := startJava(t, "streams", func(context.Context) bool { return true }, "WordCount", c.bootstrap, t.TempDir(), guarantee)
 			eventually(t, func() error {
 				select {
 				case <-app.Done():

@@ -16,11 +16,9 @@ import (
 // franzTests lists the tests of franz-go's package kgo that use the broker in KGO_SEEDS. Its
 // other tests need no broker, or one with SCRAM or with unsigned OAuth tokens. These are left out:
 //
-//   - TestTxnEtl needs transactions.
 //   - TestShareGroup, TestShareGroupAckOnClose, TestShareGroupETL, TestShareGroupOffsetsAdmin and
 //     TestConsumeRegexShareSkipsInternal need share groups.
 //   - TestConsumeRegex and Test848RegexBrokerResolves need the internal topic __consumer_offsets.
-//   - TestIssueFetchLargerThanBrokerMaxReadBytes needs a batch of 5 MiB.
 //   - TestIssueProduceBrokerTooOldFailsRecords skips itself if Produce is advertised from version 0.
 var franzTests = struct{ light, heavy []string }{
 	// Many of these have deadlines of a few seconds.
@@ -41,6 +39,7 @@ var franzTests = struct{ light, heavy []string }{
 		"TestIssue769",
 		"TestIssue810",
 		"TestIssue831",
+		"TestIssueFetchLargerThanBrokerMaxReadBytes",
 		"TestIssueProduceSyncManualPartitionNegativeDoesNotPanic",
 		"TestPauseIssue489",
 		"TestPauseIssueOct2023",
@@ -49,21 +48,27 @@ var franzTests = struct{ light, heavy []string }{
 		"TestUnknownGroupOffsetFetchPinned",
 	},
 	// These keep the machine busy, and have no short deadline.
-	heavy: []string{"TestClient_Produce", "TestClient_ProduceLargeMessages", "TestGroupETL", "TestIssue865"},
+	heavy: []string{"TestClient_Produce", "TestClient_ProduceLargeMessages", "TestGroupETL", "TestIssue865", "TestTxnEtl"},
 }
 
 // TestFranzGoSuiteLight runs beside no other test, so that no JVM or other load can make a test miss its deadline.
 func TestFranzGoSuiteLight(t *testing.T) {
+	runFranzSuite(t, franzTests.light)
+}
+
+// TestFranzGoSuiteHeavy also runs alone. It fails on any closed connection, and a broker closes all of
+// them if it gets too little processor time to renew its lease.
+func TestFranzGoSuiteHeavy(t *testing.T) {
+	runFranzSuite(t, franzTests.heavy)
+}
+
+func runFranzSuite(t *testing.T, names []string) {
 	for name, size := range clusterSizes {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			runFranzTests(t, startCluster(t, size, nil, autoCreate...), franzTests.light)
+			runFranzTests(t, startCluster(t, size, nil, autoCreate...), names)
 		})
 	}
-}
-
-func TestFranzGoSuiteHeavy(t *testing.T) {
-	onEachCluster(t, autoCreate, func(t *testing.T, c *cluster) { runFranzTests(t, c, franzTests.heavy) })
 }
 
 // buildFranzTests returns the path of the test binary of package kgo.

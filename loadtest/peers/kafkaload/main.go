@@ -38,13 +38,14 @@ func main() {
 	flag.StringVar(&l.topic, "topic", "", "the `name` of an empty topic")
 	flag.IntVar(&l.partitions, "partitions", 0, "the topic's `number` of partitions")
 	flag.Uint64Var(&l.seed, "seed", 0, "decides when members leave")
+	incremental := flag.Bool("incremental", false, "add a group of the Java client and librdkafka with group.protocol=consumer")
 	flag.Parse()
 	if *brokers == "" || l.topic == "" || l.partitions < 1 || flag.NArg() > 0 {
 		flag.Usage()
 		os.Exit(2)
 	}
 	l.brokers, l.recorder = strings.Split(*brokers, ","), newRecorder(l.partitions)
-	err := l.run()
+	err := l.run(*incremental)
 	if err == nil {
 		err = l.print()
 	}
@@ -54,7 +55,13 @@ func main() {
 	}
 }
 
-func (l *load) run() error {
+func (l *load) run(incremental bool) (err error) {
+	var programs map[string][]string
+	if incremental {
+		if programs, err = memberPrograms(context.Background()); err != nil {
+			return err
+		}
+	}
 	writing, stopWriting := context.WithCancel(context.Background())
 	reading, stopReading := context.WithCancel(context.Background())
 	var writers, readers sync.WaitGroup
@@ -71,11 +78,17 @@ func (l *load) run() error {
 		random := rand.New(rand.NewPCG(l.seed, uint64(id)))
 		readers.Go(func() { l.report(l.consume(reading, id, random)) })
 	}
+	for client, line := range programs {
+		readers.Go(func() { l.report(l.runMember(reading, client, line)) })
+	}
 	for i := range l.brokers {
 		readers.Go(func() { l.report(l.monitor(reading, i)) })
 	}
 
 	if err := l.await("a first commit", func(p progress) bool { return p.committed }); err != nil {
+		return err
+	}
+	if err := l.awaitMembers(programs, 0); err != nil {
 		return err
 	}
 	l.beginFaults()
@@ -84,11 +97,12 @@ func (l *load) run() error {
 		return err
 	}
 	ended := l.endFaults()
-	err := l.await("a record after the faults", func(p progress) bool { return p.lastSent >= ended })
+	l.report(l.awaitMembers(programs, ended))
+	err = l.await("a record after the faults", func(p progress) bool { return p.lastSent >= ended })
 	if err == nil {
 		stopWriting()
 		writers.Wait()
-		err = l.await("the commit of the last record", func(p progress) bool { return p.position >= p.end })
+		err = l.await("the commit of the last record", func(p progress) bool { return p.position >= p.end && (!incremental || p.read >= p.end) })
 	}
 	l.report(err) // The history is still worth checking.
 	return nil

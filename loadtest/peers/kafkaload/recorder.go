@@ -17,7 +17,8 @@ type recorder struct {
 
 	mu       sync.Mutex
 	history  kafkacheck.History
-	progress []progress // By partition.
+	progress []progress               // By partition.
+	readers  map[string]time.Duration // When each client got the partition that it read last; see incremental.go.
 }
 
 // progress is how far the clients have come in one partition.
@@ -26,10 +27,11 @@ type progress struct {
 	end       int64         // The offset after the highest acknowledged record.
 	committed bool          // A commit was acknowledged.
 	position  int64         // The highest position that the monitor saw.
+	read      int64         // The offset after the highest record that those clients read.
 }
 
 func newRecorder(partitions int) *recorder {
-	return &recorder{begin: time.Now(), progress: make([]progress, partitions)}
+	return &recorder{begin: time.Now(), progress: make([]progress, partitions), readers: map[string]time.Duration{}}
 }
 
 func (r *recorder) now() time.Duration { return time.Since(r.begin) }

@@ -90,6 +90,17 @@ public class Driver {
       case "transaction":
         try (var producer = producer(r, Map.of("transactional.id", "payments"))) {
           producer.initTransactions();
+          for (int i = 0; i < r.count; i++) {
+            producer.beginTransaction();
+            producer.send(new ProducerRecord<>(r.topic, 0, null, "" + i));
+            producer.send(new ProducerRecord<>(r.topic, 1, null, "" + i));
+            producer.flush();
+            if (i % 2 == 1) {
+              producer.commitTransaction();
+            } else {
+              producer.abortTransaction();
+            }
+          }
           return Map.of();
         }
       case "seek":

@@ -6,13 +6,15 @@ import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.kstream.Materialized;
 
-/** Counts the words of the topic "text" into the topic "counts". Arguments: bootstrap address, state directory. */
+/** Counts the words of the topic "text" into the topic "counts". Arguments: bootstrap address, state directory, guarantee. */
 public class WordCount {
   public static void main(String[] args) {
     var config = new Properties();
     config.put("application.id", "word-count");
     config.put("bootstrap.servers", args[0]);
     config.put("state.dir", args[1]);
+    config.put("processing.guarantee", args[2]);
+    config.put("transaction.timeout.ms", 120000); // The machine may be busy.
     config.put("default.key.serde", Serdes.StringSerde.class);
     config.put("default.value.serde", Serdes.StringSerde.class);
     config.put("commit.interval.ms", 500); // Results stay in a cache until the next commit.

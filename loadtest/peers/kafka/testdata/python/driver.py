@@ -98,6 +98,21 @@ class Member(threading.Thread):
         self.assigned = [p.partition for p in self.consumer.assignment()]
 
 
+def transact(r):
+    producer = Producer(config(r) | {"transactional.id": "payments"})
+    producer.init_transactions()
+    for i in range(r["count"]):
+        producer.begin_transaction()
+        for partition in (0, 1):
+            producer.produce(r["topic"], str(i), partition=partition)
+        producer.flush()
+        if i % 2 == 1:
+            producer.commit_transaction()
+        else:
+            producer.abort_transaction()
+    return {}
+
+
 def read(r):
     if r["member"] not in readers:
         settings = {"group.id": "unused", "enable.auto.commit": False, "auto.offset.reset": "error"}
@@ -188,8 +203,7 @@ def handle(r):
     if op == "read":
         return read(r)
     if op == "transaction":
-        Producer(config(r) | {"transactional.id": "payments"}).init_transactions()
-        return {}
+        return transact(r)
     if op == "join":
         members[name] = Member(r)
         members[name].start()
