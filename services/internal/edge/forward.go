@@ -3,6 +3,7 @@ package edge
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -76,9 +77,19 @@ func leaderErrorIn(err error) error {
 		return err
 	}
 	if e, ok := errors.AsType[*connect.Error](err); ok && len(e.Details()) == 0 {
+		if connectionBroke(e) {
+			err = connect.NewError(connect.CodeUnavailable, fmt.Errorf("the connection to the leader failed: %w", e.Unwrap()))
+		}
 		err = api.OutcomeUnknown(err) // The transport failed, perhaps after the leader ran the request.
 	}
 	return leaderError{err, failureIn(detail(err))}
+}
+
+// connectionBroke recognizes the failures of a connection to which Connect gives another code than "unavailable".
+// It reports a broken pipe or a reset as canceled, and most errors of an HTTP/2 stream as internal.
+func connectionBroke(e *connect.Error) bool {
+	canceled := e.Code() == connect.CodeCanceled && !errors.Is(e, context.Canceled)
+	return !connect.IsWireError(e) && (canceled || e.Code() == connect.CodeInternal)
 }
 
 func (f *forwarder) streams() varvev1connect.StreamServiceClient {
