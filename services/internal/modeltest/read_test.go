@@ -107,7 +107,8 @@ func (r *run) fetch(s *stream, number uint32) (all []record) {
 				header.Attributes, header.MaxTimestamp = header.Attributes&^logAppendTime, header.FirstTimestamp
 				copy(data, header.AppendTo(nil))
 			}
-			if header.NumRecords > 0 && header.Attributes&control == 0 {
+			// A batch that only crosses a gap has no record from the requested offset on.
+			if header.FirstOffset+int64(header.NumRecords) > next && header.Attributes&control == 0 {
 				for x, err := range new(batch.Codec).Records(data[:size]) {
 					must(err)
 					if x.Offset >= next {
