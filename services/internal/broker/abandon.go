@@ -112,17 +112,18 @@ func surveyReplicas(ctx context.Context, b *Broker, d Description) []repair.Copy
 // that one must be asked.
 func (b *Broker) Abandon(ctx context.Context, id meta.ShardID, lost []meta.StorageID, dryRun bool) (a Abandoned, err error) {
 	for range abandonAttempts {
-		if a, err = b.abandon(ctx, id, lost, dryRun); !errors.Is(err, errRootChanged) {
+		if a, err = b.abandon(ctx, id, lost, dryRun); !errors.Is(err, errOvertaken) {
 			break
 		}
 	}
 	return a, err
 }
 
-// abandonAttempts is how often an abandon starts again because the compactor was faster.
+// abandonAttempts is how often an abandon starts again because its shard or the packs have changed. A client that
+// waits for the shard causes attempts at an election, and each changes the shard's row.
 const abandonAttempts = 3
 
-var errRootChanged = meta.Errorf(meta.ErrConflict, "the compactor has committed a round meanwhile: try again")
+var errOvertaken = meta.Errorf(meta.ErrConflict, "the shard or the index of packs has changed meanwhile: try again")
 
 func (b *Broker) abandon(ctx context.Context, id meta.ShardID, lost []meta.StorageID, dryRun bool) (Abandoned, error) {
 	root, err := b.publishedRoot(ctx)
@@ -170,8 +171,8 @@ func (b *Broker) abandon(ctx context.Context, id meta.ShardID, lost []meta.Stora
 		s.discardCorrupt()
 	}
 	if row, err = b.opts.Catalog.Abandon(ctx, d.Row, next); err != nil {
-		if now, failed := b.opts.Catalog.PackRoot(ctx); errors.Is(err, meta.ErrConflict) && failed == nil && now != root {
-			err = errRootChanged
+		if errors.Is(err, meta.ErrConflict) {
+			err = fmt.Errorf("%w: %v", errOvertaken, err)
 		}
 		return Abandoned{}, err
 	}
