@@ -13,7 +13,7 @@ import (
 	"github.com/varve-io/varve/services/internal/transaction"
 )
 
-// TransactionCall is a call between brokers that concerns one shard. Each can be repeated.
+// TransactionCall is a call between brokers that concerns one shard. All but [CutCall] can be repeated.
 type TransactionCall interface {
 	// run fails with a [meta.NotLeader] if another broker must run the call.
 	run(context.Context, *core, meta.ShardID) (TransactionReply, error)
@@ -97,6 +97,9 @@ func (call CutCall) run(ctx context.Context, c *core, id meta.ShardID) (r Transa
 	if err == nil {
 		r.Cut, err = c.transactions.Cut(ctx, partition, call.Snapshot)
 	}
+	if failure, ok := errors.AsType[*broker.Failure](err); ok {
+		err = failure.Err // No cut is fixed after the log has failed, so the outcome is known.
+	}
 	return r, err
 }
 
@@ -119,7 +122,11 @@ func (s Transactions) CallPeer(ctx context.Context, p access.Principal, id meta.
 func (c *core) callPeer(ctx context.Context, id meta.ShardID, call TransactionCall) (r TransactionReply, _ error) {
 	ctx, cancel := context.WithTimeout(uncharged(ctx), coordinatorTimeout)
 	defer cancel()
-	err := c.retry(ctx, RetryPolicy{Effect: Idempotent, Patience: groupShardTimeout, Retries: c.retries.transaction}, func() (err error) {
+	policy := RetryPolicy{Effect: Idempotent, Patience: groupShardTimeout, Retries: c.retries.transaction}
+	if _, cuts := call.(CutCall); cuts {
+		policy.Effect = NotIdempotent // Another coordinator would fix a later cut, although shards may have used the first.
+	}
+	err := c.retry(ctx, policy, func() (err error) {
 		r, err = call.run(ctx, c, id)
 		r, err = orForward(ctx, c, c.brokerPrincipal(), r, err, func(to Forwarder) (TransactionReply, error) {
 			return to.CallTransactionPeer(ctx, id, call)

@@ -76,7 +76,11 @@ func (d *peerDrops) add(from meta.BrokerID, reason string, err error) {
 		return
 	}
 	d.logged[key] = time.Now()
-	d.logger.Warn("dropped a message from another broker that can't be understood; compare their versions with `varve cluster status`", "peer", from, "reason", reason, "error", err)
+	message := "dropped a message from another broker that can't be understood; compare their versions with `varve cluster status`"
+	if reason == dropTooLarge {
+		message = "a batch is too large for this broker's log, so its replica lags until the batch is archived"
+	}
+	d.logger.Warn(message, "peer", from, "reason", reason, "error", err)
 }
 
 // decodePeerMessage checks a message from another broker and returns the replica's message in it,

@@ -88,7 +88,8 @@ func describeRepair(stream string, r *sdk.Repaired) string {
 		say("%s the manifest from the objects that are left", rebuild)
 	}
 	if r.GetStateLost() {
-		say("%s the latest fence token, producer sequences, group positions, trims and aborts, so that aborted records may become visible", lose)
+		say("%s the latest fence token, producer sequences, group positions, trims and outcomes of transactions; "+
+			"aborted records may become visible, and committed ones may be aborted", lose)
 	}
 	changes := text != ""
 	for _, gap := range gaps {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
@@ -34,10 +35,13 @@ func (r *round) dropUnpacked(ctx context.Context, in *plan.Input) error {
 		}
 	})
 	r.reduced = map[place]pack.Entry{}
-	for _, entries := range changed {
+	for id, entries := range changed {
 		unpacked, err := r.unpacked(ctx, entries, in)
-		if err != nil {
-			return err
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err != nil { // Its slices stay, and the other shards must not wait for it.
+			r.report.failed(opRound, fmt.Errorf("shard %s keeps its slices: %w", id, err))
 		}
 		for _, e := range unpacked {
 			r.reduced[place{e.Pack, e.At}] = *e

@@ -14,6 +14,7 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/job"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/internal/restore"
@@ -105,6 +106,26 @@ func TestCompactionCanBeTurnedOnAndOff(t *testing.T) {
 			wantValues(restored, later[15:]...)
 		})
 	}
+}
+
+func TestACorruptShardRowDoesNotKeepAnotherTopicsReplacedValues(t *testing.T) {
+	flags := []string{"--segment-age=10s", "--hibernate-after=20s", "--sweep-interval=1s", "--sweep-grace=5s", "--snapshot-every=0"}
+	bubble(t, settings{flags: flags}, func(t *testing.T, w *world) {
+		ids := []meta.ShardID{w.createTopic("t", 1).Shard(0), w.createTopic("broken", 1).Shard(0)}
+		resume := w.PauseJob(job.Compactor)
+		for _, id := range ids {
+			for _, value := range []string{"-replaced", "-newest"} {
+				w.storeRecords(id, api.AckArchive, batch.Record{Key: []byte("k"), Value: []byte(id.Stream.Name + value)})
+			}
+			adminAlter(w.dial(w.Any()), id.Stream.Name, "cleanup.policy=compact", "min.compaction.lag.ms=1000")
+		}
+		w.Advance(time.Minute)
+		w.AwaitHibernation(ids...)
+		_, err := w.KV.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "shards/" + ids[1].Key(), Value: []byte("corrupt")}}})
+		w.Must(err)
+		resume()
+		w.Within(5*time.Minute, "the replaced value is gone", func() bool { return !w.bucketHas("t-replaced") })
+	})
 }
 
 func TestTablesKeepTheirCompaction(t *testing.T) {

@@ -39,7 +39,8 @@ type Options struct {
 	AcceptLoss bool
 	// Deep, unless it is nil, selects the shards of which every record is read.
 	Deep func(meta.ShardID) bool
-	// Torn names the shards that may hold a torn transaction. It reads the state of each that has changed since the snapshot.
+	// Torn names the shards that may hold a torn transaction. It reads the state of every shard, unless the
+	// plan returns to an atomic snapshot.
 	Torn bool
 	// Expected has marks that shards are known to have had.
 	Expected map[meta.ShardID]catalog.Base

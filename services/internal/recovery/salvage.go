@@ -123,7 +123,7 @@ func (sh *Shard) reportLostMark(o *tiering.Outline, why string) {
 	case o.HasStateOf(sh.chosen, base.Through):
 		return
 	case named && o.NextOffset >= base.Next, o.ID() == sh.chosen:
-		loss.Why = why + ", so its latest fence, producer sequences, group positions, trims and aborts may be lost"
+		loss.Why = why + ", so its latest fence, producer sequences, group positions, trims and outcomes of transactions may be lost"
 	default:
 		loss.Why = fmt.Sprintf("%s, so the shard can only continue at offset %d", why, o.NextOffset)
 	}

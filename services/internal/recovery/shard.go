@@ -8,6 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/pack"
@@ -155,13 +156,17 @@ func (p *Plan) readShard(ctx context.Context, sh *Shard) error {
 	if err != nil {
 		return err
 	}
+	var captured *participant.State
 	if m != nil && sh.progress != nil {
+		if captured, err = replica.DecodeTransactions(m.State); err != nil {
+			return err
+		}
 		if m.State, err = replica.RewindEncoded(m.State, sh.progress.State); err != nil {
 			return err
 		}
 		sh.changed = m
 	}
-	return p.addTail(sh, m)
+	return p.addTail(sh, m, captured)
 }
 
 // describe sums up the chosen mark, and reports whether nothing more has to be checked.

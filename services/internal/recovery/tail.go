@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
+	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/segment"
@@ -36,8 +37,9 @@ func (p *Plan) Supersedes(generation uint32) bool { return generation < p.served
 
 func (p *Plan) superseded(t *Tail) bool { return t != nil && p.Supersedes(t.Lineage.Generation()) }
 
-// addTail adds a shard's tail to its manifest, which may be nil, as far as that is safe.
-func (p *Plan) addTail(sh *Shard, m *tiering.Manifest) (err error) {
+// addTail adds a shard's tail to its manifest, which may be nil, as far as that is safe. Captured has the
+// manifest's transactions before the open ones were aborted.
+func (p *Plan) addTail(sh *Shard, m *tiering.Manifest, captured *participant.State) (err error) {
 	// What was archived after the snapshot of a backup copy is lost, such as dead letters and the output
 	// of consumers. So all progress stays that of the snapshot.
 	if p.superseded(sh.tail) || p.Exact && sh.id.Stream.Internal() {
@@ -45,7 +47,7 @@ func (p *Plan) addTail(sh *Shard, m *tiering.Manifest) (err error) {
 	}
 	// The same holds for the positions and the aborted ranges that belong to later transactions.
 	if p.Exact && sh.tail != nil && sh.tail.State.Transactions().Changed() >= max(1, cmp.Or(m, new(tiering.Manifest)).ArchivedEnd) {
-		sh.tail, sh.notice = nil, "its log has transactions that the snapshot lacks, so the log's records are only exported"
+		sh.tail, sh.notice = nil, "its log has transactions that the snapshot lacks, so the log's records are only exported"+unexported(captured)
 	}
 	if sh.extend(m); sh.tail != nil && p.Exact {
 		sh.changed.State, err = replica.RewindEncoded(sh.changed.State, cmp.Or(m, new(tiering.Manifest)).State)

@@ -1,14 +1,56 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/transaction"
 )
+
+// keepChunksOfUnreached gives the streams of aborted ranges their newest marks if their shards get theirs, because
+// the newest state of a shard may name chunks that were stored after the snapshot.
+func (p *Plan) keepChunksOfUnreached() {
+	if !p.Exact || p.opts.Captured || p.isCopy() || len(p.Snapshot.Missing) == 0 {
+		return
+	}
+	needed := map[meta.StreamName]bool{}
+	for _, m := range p.Snapshot.Missing {
+		needed[participant.ChunkStream(m.Shard)] = true
+	}
+	for _, s := range p.byID {
+		if !needed[s.name] {
+			continue
+		}
+		sh := s.shard(0)
+		sh.unreached = true
+		if s.captured == nil {
+			created := catalog.StreamRow{Name: s.name, Incarnation: s.incarnation, Shards: 1, Created: meta.Micros(s.incarnation)}
+			s.captured, sh.Captured = cmp.Or(s.recorded, &created), new(catalog.Base)
+			s.recorded = s.captured
+		}
+	}
+}
+
+// unexported describes the records of the transactions that are open in a shard's captured state, or returns "".
+// A restore aborts them, and exports only the records behind them.
+func unexported(captured *participant.State) string {
+	var first, next meta.Offset = meta.MaxOffset, 0
+	for _, o := range captured.Open() {
+		if o.First < o.Next {
+			first, next = min(first, o.First), max(next, o.Next)
+		}
+	}
+	if next == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; the export may hold only a part of the transactions that were open at offsets %d to %d, which are aborted", first, next-1)
+}
 
 // findTorn names the shards that may hold a part of a transaction whose other parts the plan lacks.
 func (p *Plan) findTorn(ctx context.Context) error {

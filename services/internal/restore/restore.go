@@ -233,7 +233,9 @@ func (r *restorer) claim(ctx context.Context, cluster catalog.Cluster) error {
 	if !r.Copy {
 		// Most manifests will be the same after the wait. An error here is ignored, because the
 		// plan that is made afterwards reports it.
-		if plan, err := recovery.Read(ctx, t.Store, r.planning); err == nil {
+		early := r.planning
+		early.Torn = false // The later plan could not use the result.
+		if plan, err := recovery.Read(ctx, t.Store, early); err == nil {
 			plan.Close()
 			r.planning.Known = plan
 		}

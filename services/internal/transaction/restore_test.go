@@ -6,15 +6,20 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/backup"
+	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/tiering/bucket/fault"
+	"github.com/varve-io/varve/tiering/bucket/mem"
 )
 
 // restored returns a cluster on a copy of the bucket, and what the restore has said.
@@ -143,6 +148,65 @@ func TestASnapshotSaysThatItIsNotAtomic(t *testing.T) {
 		list, err := w.client.Snapshots(w.Context(), "")
 		if w.Must(err); slices.IndexFunc(list, func(s *sdk.Snapshot) bool { return !s.GetNotAtomic() }) != 1 {
 			t.Errorf("snapshots = %v, want only the second to be atomic", list)
+		}
+	})
+}
+
+// lostCut loses the answer to the first cut that a broker asks of another.
+type lostCut struct {
+	api.Forwarder
+	lost *atomic.Bool
+}
+
+type lostCutPeers struct {
+	api.Peers
+	lost *atomic.Bool
+}
+
+func (p lostCutPeers) Forwarder(to api.Hop) api.Forwarder {
+	return lostCut{p.Peers.Forwarder(to), p.lost}
+}
+
+func (f lostCut) CallTransactionPeer(ctx context.Context, id meta.ShardID, call api.TransactionCall) (api.TransactionReply, error) {
+	r, err := f.Forwarder.CallTransactionPeer(ctx, id, call)
+	if _, cuts := call.(api.CutCall); cuts && err == nil && !f.lost.Swap(true) {
+		return r, api.OutcomeUnknown(meta.ErrUnavailable)
+	}
+	return r, err
+}
+
+// A second cut could come from another coordinator, and be later than the one that some shards have used. Rows: X13
+func TestASnapshotWhoseCutIsInDoubtIsNotAtomic(t *testing.T) {
+	var lost atomic.Bool
+	tune := func(_ *nodetest.Node, o *node.Options) {
+		o.TuneAPI = func(o *api.Options) { o.Peers = lostCutPeers{o.Peers, &lost} }
+	}
+	run(t, nodetest.Options{Brokers: 3, Flags: []string{"--snapshot-every=0"}, Tune: tune}, func(t *testing.T, w world) {
+		w.Create("n/a", 1)
+		w.commit("1", "n/a")
+		for _, doubtful := range []bool{true, false} {
+			list, err := w.client.Snapshots(w.Context(), w.Snapshot())
+			if w.Must(err); list[0].GetNotAtomic() != doubtful {
+				t.Errorf("snapshot = %v, want not atomic: %v", list[0], doubtful)
+			}
+		}
+	})
+}
+
+// Rows: X15
+func TestAnExportNamesTheRecordsThatItLacks(t *testing.T) {
+	run(t, nodetest.Options{}, func(t *testing.T, w world) {
+		a, second := w.Create("n/a", 1)[0], mem.New("second")
+		w.Append(a, "1")
+		end := w.begin(patient, "2", "n/a", "n/a")
+		_, err := backup.Copy(t.Context(), backup.CopyOptions{From: w.Bucket, To: second, Snapshot: w.Snapshot()})
+		w.Must(err)
+		w.Must(end(nil))
+		w.Kill()
+		c, result := w.Restored(second, restore.Options{Logs: []restore.LogDir{w.Nodes[0].LogDir()}, LogReplicas: 1})
+		in(c).want("n/a", "1")
+		if notices := strings.Join(result.Notices, "\n"); !strings.Contains(notices, "open at offsets 1 to 2") {
+			t.Errorf("the restore says %q, want the offsets of the transaction that it aborts", notices)
 		}
 	})
 }
