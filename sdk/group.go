@@ -19,6 +19,7 @@ type GroupPosition struct {
 	Queue       bool      // the group is a queue
 	Backlog     uint64    // the unfinished records of a queue
 	BeyondTail  bool      // a Kafka client committed beyond Tail, so Next moves with Tail until the next commit
+	Hidden      uint64    // so many offsets before Tail hold only records of open or aborted transactions
 }
 
 // Behind is how many records the group has yet to read.
@@ -26,7 +27,8 @@ func (p GroupPosition) Behind() uint64 {
 	if p.Queue {
 		return p.Backlog
 	}
-	return p.Tail - max(p.Next.Offset, p.Start)
+	offsets := p.Tail - max(p.Next.Offset, p.Start)
+	return offsets - min(offsets, p.Hidden)
 }
 
 // CommitOptions are what a commit depends on.
@@ -123,7 +125,7 @@ func groupPositions(list []*varvev1.GroupPosition) []GroupPosition {
 	for i, p := range list {
 		out[i] = GroupPosition{
 			Group: p.GetGroup(), Committed: p.GetCommitTime().AsTime(), Start: p.GetStartOffset(), Tail: p.GetTail(), Trimmed: p.GetTrimmed(),
-			Queue: p.QueueBacklog != nil, Backlog: p.GetQueueBacklog(), BeyondTail: p.GetBeyondTail(),
+			Queue: p.QueueBacklog != nil, Backlog: p.GetQueueBacklog(), BeyondTail: p.GetBeyondTail(), Hidden: p.GetHiddenAtTail(),
 			Next: Position{Shard: p.GetShard(), Offset: p.GetOffset(), Incarnation: p.GetIncarnation(), Lineage: p.GetLineage()},
 		}
 	}

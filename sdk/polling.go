@@ -69,9 +69,9 @@ type pageSource interface {
 // openPages begins a reader's session. Only a read that waits for records would suffer from a proxy's buffer.
 func (r *reader) openPages(ctx context.Context, e *endpoint, request *varvev1.ReadSessionRequest) (pageSource, error) {
 	switch {
-	case (r.o.follow || r.o.wait > 0) && e.behindProxy(ctx):
+	case (r.follows() || r.o.wait > 0) && e.behindProxy(ctx):
 		return &longPolls{ctx: ctx, reader: r, server: e}, nil
-	case r.o.follow:
+	case r.follows():
 		return e.follows.ReadSession(ctx, request)
 	}
 	return e.scans.ReadSession(ctx, request)
@@ -89,7 +89,7 @@ type longPolls struct {
 func (p *longPolls) Receive() bool {
 	r := p.reader
 	request, wait := r.request().GetRead(), min(r.heartbeat(), maxPoll)
-	if !r.o.follow {
+	if !r.follows() {
 		wait = min(wait, r.waitLeft())
 	}
 	switch {

@@ -50,7 +50,8 @@ func FromStart() ReadOption {
 }
 
 // FromTail reads what is appended from now on. This is the default. A shard that cannot be
-// opened at once begins, when it can, where its tail was at the start of the read.
+// opened at once begins, when it can, where its tail was at the start of the read. A shard with an
+// open transaction begins at that transaction's first record.
 func FromTail() ReadOption {
 	return func(r *reading) {
 		r.from(func(q *varvev1.ReadRequest) { q.Start = &varvev1.ReadRequest_FromTail{FromTail: true} })
@@ -117,7 +118,7 @@ func LimitBytes(n uint64) ReadOption { return func(r *reading) { r.bytes = max(1
 func Until(t time.Time) ReadOption { return func(r *reading) { r.until = t } }
 
 // UntilOffset stops before the record at an offset. Like [FromOffset], it needs a read of
-// one shard.
+// one shard. It waits for the transactions that are open below the offset, unless that is beyond the tail.
 func UntilOffset(offset uint64) ReadOption { return func(r *reading) { r.untilOffset = &offset } }
 
 // GiveUpAfter ends the read with the last error once so long has passed without an

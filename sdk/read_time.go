@@ -109,6 +109,8 @@ func (r *reader) rewind(ctx context.Context, e *endpoint) error {
 		at = min(at-*n, found.GetNextOffset()-min(found.GetNextOffset(), arrived))
 	} else if n != nil {
 		at -= min(at, *n)
+	} else if r.stable != nil {
+		at = min(at, *r.stable)
 	}
 	r.late = false
 	return r.bind(&varvev1.ReadResponse{Incarnation: t.GetIncarnation(), Lineage: t.GetLineage(), Shards: t.GetShards()}, max(at, t.GetStartOffset()))

@@ -40,11 +40,13 @@ type reader struct {
 	resumed     bool // the next page is the first of a session that named next and lineage
 	incarnation uint64
 	lineage     uint64
-	count       uint64 // records so far
-	bytes       uint64 // of batches so far
-	late        bool   // it opened late, and has yet to find where the tail was before
-	gaps        bool   // the shard that opened late may have gaps
-	record      Record // that each gets
+	count       uint64  // records so far
+	bytes       uint64  // of batches so far
+	late        bool    // it opened late, and has yet to find where the tail was before
+	gaps        bool    // the shard that opened late may have gaps
+	stable      *uint64 // where an open transaction began when it opened late, or nil
+	heldBack    bool    // its UntilOffset lies behind a record of an open transaction, so it has to wait
+	record      Record  // that each gets
 	direct      direct
 	heard       time.Time // when the server last answered
 	refused     bool      // the last session did not open, perhaps on the broker in the client's zone
@@ -113,7 +115,7 @@ func (r *reader) retry(ctx context.Context, route *route, e *Error) error {
 
 func (r *reader) request() *varvev1.ReadSessionRequest {
 	q := &varvev1.ReadRequest{
-		Stream: fullName(r.o.stream), Shard: r.shard, Follow: r.o.follow, Clamp: r.o.clamp,
+		Stream: fullName(r.o.stream), Shard: r.shard, Follow: r.follows(), Clamp: r.o.clamp,
 		Incarnation: optional(r.o.incarnation), Lineage: optional(r.o.lineage), Format: varvev1.Format_FORMAT_BATCHES, AllowGaps: true,
 		LargeBatches:   true,
 		StopWhenClosed: r.o.finite,
@@ -210,6 +212,8 @@ func (r *reader) session(ctx context.Context, route *route) (done bool, err erro
 		return false, &Error{Op: r.op(), Retryable: true, Err: errors.New("the server ended the session")}
 	case !r.resolved:
 		return false, &Error{Op: r.op(), Retryable: true, Err: errNoFirstPage}
+	case r.follows() && !request.GetRead().GetFollow():
+		return false, nil
 	}
 	r.heard = time.Now()
 	return !r.waitsOn(request.GetRead().GetWait().AsDuration(), time.Since(began)), nil
@@ -235,6 +239,9 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 	if !r.resolved {
 		if r.openedLate(p) {
 			r.late, r.gaps, r.incarnation = true, p.GetGaps(), p.GetIncarnation()
+			if p.GetUnstableAtTail() > 0 {
+				r.stable = new(p.GetTail() - p.GetUnstableAtTail())
+			}
 			return false, nil
 		}
 		if err := r.bind(p, r.firstOf(p)); err != nil {
@@ -264,8 +271,14 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 	}
 	// Batches that were asked for may have no record for us; commands take no offset.
 	r.next = max(r.next, p.GetNextOffset())
+	if until := r.o.untilOffset; until != nil && *until <= p.GetTail() && *until > p.GetTail()-p.GetUnstableAtTail() {
+		r.heldBack = true
+	}
 	return r.atEnd(r.next) || r.o.finite && p.GetClosed() && r.next >= p.GetTail(), nil
 }
+
+// follows reports whether the reader's sessions wait at the end without a limit.
+func (r *reader) follows() bool { return r.o.follow || r.heldBack }
 
 // atEnd reports whether an offset is at or after the read's [UntilOffset].
 func (r *reader) atEnd(offset uint64) bool {

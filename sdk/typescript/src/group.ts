@@ -141,9 +141,9 @@ class Member {
     while (state.revoked.length > 0 && this.state === state) await this.#heartbeat(0, state.revoked, options.signal);
     const grants = state.assigned.filter((g) => !this.#owned.has(g.shard));
     const found = await this.#send(grants.map(({ shard, generation }) => ({ shard, generation })), options);
-    for (const [i, { shard, lineage, offset, startOffset, tail }] of found.entries()) {
+    for (const [i, { shard, lineage, offset, startOffset, tail, unstableAtTail }] of found.entries()) {
       const added = state.initialShards.some((n) => n > 0 && shard >= n);
-      const first = this.options.start === "latest" && !added ? tail : startOffset;
+      const first = this.options.start === "latest" && !added ? tail - unstableAtTail : startOffset;
       this.#owned.set(shard, { grant: grants[i], done: { lineage, offset: offset ?? first }, committed: offset });
     }
     await this.#commit([...this.#owned.values()].filter((o) => o.committed === undefined), options);

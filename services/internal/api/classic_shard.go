@@ -77,6 +77,9 @@ func (s Classic) callLeader(ctx context.Context, c GroupShardCall) (StoredPositi
 	if c.Ticket.Sequence == 0 {
 		policy.Effect = ReadOnly
 	}
+	if c.Begin != nil {
+		policy.Patience = 0 // The shard may refuse the marker for its age, and only the client's retry gets a new one.
+	}
 	var out StoredPosition
 	err := s.retry(ctx, policy, func() (err error) {
 		out, err = s.callLocal(ctx, c)

@@ -34,6 +34,7 @@ type Progress struct {
 	Offset      *meta.Offset // Nil if the group has no position.
 	CommitTime  meta.Micros
 	Start, Tail meta.Offset
+	Unstable    meta.Offset // So many offsets before Tail cannot be read until a transaction ends.
 	Lag         uint64
 	Metadata    string
 	LeaderEpoch uint32
@@ -43,10 +44,11 @@ type Progress struct {
 }
 
 func progressOf(id meta.ShardID, stored broker.Positions) Progress {
-	visible := stored.With(stored.Transactions).Visible()
+	ends := stored.With(stored.Transactions)
+	visible := ends.Visible()
 	out := Progress{
 		Stream: id.Stream.String(), Incarnation: id.Incarnation, Shard: id.Shard, Lineage: stored.Lineage,
-		Start: stored.Start, Tail: stored.Tail, Lag: uint64(visible - stored.Start),
+		Start: stored.Start, Tail: stored.Tail, Unstable: ends.Unstable, Lag: uint64(visible - stored.Start),
 	}
 	if len(stored.Groups) > 0 {
 		g := &stored.Groups[0]

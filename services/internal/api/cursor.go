@@ -27,6 +27,7 @@ type cursor struct {
 
 	allowGaps   bool
 	ignoreClose bool // See [ReadRequest.IgnoreClose].
+	stopInGap   bool // See [ReadRequest.StopInGap].
 }
 
 // openCursor authorizes and validates a read and finds its start. The caller closes the reader.
@@ -48,7 +49,7 @@ func (s Records) openCursorOnce(ctx context.Context, p access.Principal, r *Read
 		return nil, err
 	}
 	c := &cursor{core: s.core, codec: s.codec, target: t, id: id, selection: newSelection(r), clamp: r.Clamp, gaps: r.AllowGaps && t.Config.EverCompacted()}
-	c.ignoreClose, c.allowGaps = r.IgnoreClose, r.AllowGaps
+	c.ignoreClose, c.allowGaps, c.stopInGap = r.IgnoreClose, r.AllowGaps, r.StopInGap
 	c.reader = s.openNear(ctx, id, r)
 	switch origin := r.Start.Origin; {
 	case c.reader != nil:
@@ -106,7 +107,7 @@ func (c *cursor) seek(ctx context.Context, r *ReadRequest) error {
 	case FromStart:
 		*from = ends.Start
 	case FromTail:
-		*from = ends.Tail
+		*from = ends.Stable() // Otherwise the reader would get only a part of an open transaction.
 	}
 	if *from > ends.Tail {
 		if ends, err = c.reader.Confirmed(ctx); err != nil {

@@ -39,9 +39,10 @@ type Position struct {
 	Offset      meta.Offset
 	CommitTime  meta.Micros
 	Start, Tail meta.Offset
-	Trimmed     uint64  // The number of records that were trimmed before the group read them.
-	Backlog     *uint64 // The unfinished records of a queue. It is nil for a consumer group.
-	BeyondTail  bool    // The committed offset is beyond the tail, so Offset moves with the tail.
+	Hidden      meta.Offset // So many offsets before Tail hold only open or aborted records.
+	Trimmed     uint64      // The number of records that were trimmed before the group read them.
+	Backlog     *uint64     // The unfinished records of a queue. It is nil for a consumer group.
+	BeyondTail  bool        // The committed offset is beyond the tail, so Offset moves with the tail.
 }
 
 // CommitPositions validates all commits and then applies them one by one, each on its shard's
@@ -190,15 +191,15 @@ func (s Groups) listPositions(ctx context.Context, p access.Principal, r Positio
 }
 
 func positionsOf(id meta.ShardID, stored broker.Positions) []Position {
-	out := make([]Position, len(stored.Groups))
+	out, ends := make([]Position, len(stored.Groups)), stored.With(stored.Transactions)
 	for i, g := range stored.Groups {
 		out[i] = Position{
 			Group: g.Group, Incarnation: id.Incarnation, Lineage: stored.Lineage, Shard: id.Shard, Offset: g.Offset, CommitTime: g.Time,
 			Start: stored.Start, Tail: stored.Tail, Trimmed: uint64(max(stored.Start, g.Offset) - g.Offset),
-			BeyondTail: g.Committed() > g.Offset,
+			BeyondTail: g.Committed() > g.Offset, Hidden: ends.Hidden,
 		}
 		if g.Queue != nil {
-			out[i].Backlog = new(g.Unfinished(stored.Start, stored.With(stored.Transactions).Visible()))
+			out[i].Backlog = new(g.Unfinished(stored.Start, ends.Visible()))
 		}
 	}
 	return out

@@ -34,8 +34,10 @@ func (p *Page) CaughtUp() bool { return p.TailKnown && p.Next+p.Hidden >= p.Tail
 
 func (p *Page) hasRecords() bool { return len(p.Batches)+len(p.Records) > 0 }
 
+func (p *Page) advanced() bool { return p.Next > p.Offset }
+
 // heldBack reports whether a read that is not at a limit has found nothing although committed records follow.
-func (p *Page) heldBack() bool { return p.TailKnown && p.Next == p.Offset && !p.CaughtUp() }
+func (p *Page) heldBack() bool { return p.TailKnown && !p.advanced() && !p.CaughtUp() }
 
 // Final reports whether the page reaches the end of a closed shard.
 func (p *Page) Final() bool { return p.Closed && p.Next >= p.Tail }

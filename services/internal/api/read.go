@@ -11,12 +11,15 @@ import (
 	"github.com/varve-io/varve/services/internal/participant"
 )
 
+// gapPatience is shorter than streamGrace, so that a read of a whole stream keeps its progress in a gap.
+const gapPatience = streamGrace / 4
+
 // Origin is the kind of position at which a read starts.
 type Origin uint8
 
 // The origins.
 const (
-	FromTail   Origin = iota // After the last record.
+	FromTail   Origin = iota // After the last record, or at the first one of an open transaction.
 	FromStart                // At the first record.
 	FromOffset               // At Start.Offset.
 	FromTime                 // At the first record that was appended at or after Start.Time.
@@ -59,6 +62,8 @@ type ReadRequest struct {
 	// StopAtTransaction ends the read at the first record of an open transaction. Otherwise a read that does
 	// not wait at the tail still waits there if committed records follow.
 	StopAtTransaction bool
+	// StopInGap lets a single read return without records after gapPatience, in a long run of aborted ones.
+	StopInGap bool
 	// Zone is the client's zone, in which a follower may serve it.
 	Zone string
 }
@@ -94,7 +99,7 @@ func (s Records) read(ctx context.Context, p access.Principal, r *ReadRequest) (
 	if err != nil {
 		return nil, c.target.explain(err)
 	}
-	if done || r.Wait == 0 || page.hasRecords() {
+	if done || r.Wait == 0 || page.advanced() {
 		return page, nil
 	}
 	began := time.Now()
@@ -119,8 +124,9 @@ func (s Records) read(ctx context.Context, p access.Principal, r *ReadRequest) (
 
 // nextRecords is nextCharged that reads on while it is in a gap.
 func (c *cursor) nextRecords(ctx context.Context) (page *Page, done bool, err error) {
+	began := time.Now()
 	page, done, err = c.nextCharged(ctx)
-	for err == nil && !done && page.Next > page.Offset && !page.hasRecords() {
+	for err == nil && !done && page.advanced() && !page.hasRecords() && (!c.stopInGap || time.Since(began) < gapPatience) {
 		c.reader.Release()
 		page, done, err = c.nextCharged(ctx)
 	}

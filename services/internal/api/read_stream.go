@@ -123,7 +123,7 @@ func (s Records) ReadStream(ctx context.Context, p access.Principal, r StreamRea
 	for _, n := range shards {
 		page := read.last[n]
 		whole := page != nil && (len(r.Shards) > 0 || page.Shards <= read.target.Shards)
-		out.CaughtUp = out.CaughtUp && whole && (len(page.Records) == 0 && !page.heldBack() || page.CaughtUp())
+		out.CaughtUp = out.CaughtUp && whole && (!page.advanced() && !page.heldBack() || page.CaughtUp())
 		out.Closed = out.Closed && whole && page.Final()
 	}
 	return out, err
@@ -193,7 +193,7 @@ func (r *streamRead) available(ctx context.Context, shards []uint32) error {
 // only finds the shard's position.
 func (r *streamRead) shard(ctx context.Context, n uint32, wait time.Duration) error {
 	request := ReadRequest{ShardRef: ShardRef{r.target.ref(), n}, Start: r.request.Start, AllowGaps: true, Clamp: r.request.Clamp, Wait: wait}
-	request.StopAtTransaction = true // One shard must not hold back the others.
+	request.StopAtTransaction, request.StopInGap = true, true // One shard must not hold back the others.
 	r.mu.Lock()
 	at, full := r.cursor.shards[n], r.size >= streamPageBytes
 	r.mu.Unlock()

@@ -66,13 +66,14 @@ func progressIn(m *varvev1.ShardProgress) api.Progress {
 		Stream: m.GetStream(), Incarnation: meta.Incarnation(m.GetIncarnation()), Shard: m.GetShard(), Lineage: meta.Lineage(m.GetLineage()),
 		Offset: (*meta.Offset)(m.Offset), CommitTime: timeIn(m.GetCommitTime()), Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()),
 		Lag: m.GetLag(), Metadata: m.GetMetadata(), LeaderEpoch: m.GetLeaderEpoch(), Queue: m.GetQueue(), Unknown: m.GetError(),
+		Unstable: meta.Offset(m.GetUnstableAtTail()),
 	}
 }
 
 func progressOut(p api.Progress) *varvev1.ShardProgress {
 	m := &varvev1.ShardProgress{
 		Stream: p.Stream, Incarnation: uint64(p.Incarnation), Shard: p.Shard, Lineage: uint64(p.Lineage),
-		Offset: (*uint64)(p.Offset), StartOffset: uint64(p.Start), Tail: uint64(p.Tail),
+		Offset: (*uint64)(p.Offset), StartOffset: uint64(p.Start), Tail: uint64(p.Tail), UnstableAtTail: uint64(p.Unstable),
 		Lag: p.Lag, Metadata: p.Metadata, LeaderEpoch: p.LeaderEpoch, Queue: p.Queue, Error: p.Unknown,
 	}
 	if p.Offset != nil {

@@ -134,6 +134,7 @@ func readRequestOut(r api.ReadRequest) *varvev1.ReadRequest {
 	m := &varvev1.ReadRequest{
 		Shard: r.Shard, Lineage: (*uint64)(r.Lineage), Clamp: r.Clamp, MaxRecords: r.MaxRecords, MaxBytes: r.MaxBytes, Wait: durationpb.New(r.Wait),
 		AllowGaps: r.AllowGaps, LargeBatches: r.LargeBatches, StopWhenClosed: !r.IgnoreClose, StopAtTransaction: r.StopAtTransaction,
+		StopInGap: r.StopInGap,
 	}
 	m.Stream, m.Incarnation = streamRefOut(r.Stream)
 	if r.Batches {

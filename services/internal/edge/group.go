@@ -45,7 +45,7 @@ func commitOut(c api.Commit) *varvev1.PositionCommit {
 func positionOut(p api.Position) *varvev1.GroupPosition {
 	return &varvev1.GroupPosition{
 		Group: p.Group, Shard: p.Shard, Offset: uint64(p.Offset), CommitTime: timeOut(p.CommitTime), QueueBacklog: p.Backlog,
-		BeyondTail:  p.BeyondTail,
+		BeyondTail: p.BeyondTail, HiddenAtTail: uint64(p.Hidden),
 		StartOffset: uint64(p.Start), Tail: uint64(p.Tail), Trimmed: p.Trimmed, Incarnation: uint64(p.Incarnation), Lineage: uint64(p.Lineage),
 	}
 }
@@ -54,7 +54,7 @@ func positionIn(m *varvev1.GroupPosition) api.Position {
 	return api.Position{
 		Group: m.GetGroup(), Shard: m.GetShard(), Offset: meta.Offset(m.GetOffset()), CommitTime: timeIn(m.GetCommitTime()),
 		Start: meta.Offset(m.GetStartOffset()), Tail: meta.Offset(m.GetTail()), Trimmed: m.GetTrimmed(), Backlog: m.QueueBacklog,
-		BeyondTail:  m.GetBeyondTail(),
+		BeyondTail: m.GetBeyondTail(), Hidden: meta.Offset(m.GetHiddenAtTail()),
 		Incarnation: meta.Incarnation(m.GetIncarnation()), Lineage: meta.Lineage(m.GetLineage()),
 	}
 }

@@ -62,7 +62,7 @@ func readRequestIn(r *varvev1.ReadRequest) (api.ReadRequest, error) {
 	out := api.ReadRequest{
 		ShardRef: shardRefIn(r, r.Incarnation), Lineage: (*meta.Lineage)(r.Lineage), Clamp: r.GetClamp(),
 		MaxRecords: r.MaxRecords, MaxBytes: r.MaxBytes, Follow: r.GetFollow(), AllowGaps: r.GetAllowGaps(), IgnoreClose: !r.GetStopWhenClosed(),
-		StopAtTransaction: r.GetStopAtTransaction(),
+		StopAtTransaction: r.GetStopAtTransaction(), StopInGap: r.GetStopInGap(),
 	}
 	switch r.GetFormat() {
 	case varvev1.Format_FORMAT_UNSPECIFIED, varvev1.Format_FORMAT_RECORDS:

@@ -262,6 +262,19 @@ func TestAPositionWaitsForItsTransaction(t *testing.T) {
 	})
 }
 
+// A shard refuses a begin marker that is too old. The client's retry gets a new one, so the broker must not insist.
+func TestARefusedPositionIsAnsweredWithoutRetries(t *testing.T) {
+	bubble(t, settings{}, func(t *testing.T, w *world) {
+		w.createTopic("t", 1)
+		m := w.groupClient("g", "")
+		anywhere(w, w.transactor("a", false).positionRequest(m, 4), 0, positionCode)
+		anywhere(w, w.transactor("b", false).positionRequest(m, 6), kafka.CodeCoordinatorLoadInProgress, positionCode)
+		if retries := w.Any().Scrape()["varve_shard_call_retries_total"]; retries != 0 {
+			t.Errorf("the broker has repeated %v calls, want none", retries)
+		}
+	})
+}
+
 // Rows: X6
 func TestAPositionThatIsStoredAfterARebalanceIsRefused(t *testing.T) {
 	withHeldCommits(t, func(t *testing.T, m *groupClient, holdNext func(func(func() error) error)) {

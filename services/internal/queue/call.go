@@ -142,7 +142,7 @@ func (s *Service) status(ctx context.Context, c *Call) (Reply, error) {
 	p := &st.Position
 	reply := Reply{Missing: p.Queue == nil, ConsumerGroup: p.Queue == nil && p.Group != ""}
 	out := &reply.Status
-	*out = ShardStatus{Shard: c.Shard.Shard, Position: max(p.Offset, st.Start), Start: st.Start, Tail: st.Tail, Unfinished: p.Unfinished(st.Start, st.Tail)}
+	*out = ShardStatus{Shard: c.Shard.Shard, Position: max(p.Offset, st.Start), Start: st.Start, Tail: st.Tail, Unfinished: p.Unfinished(st.Start, st.Tail-st.Hidden)}
 	if reply.Missing {
 		return reply, nil
 	}

@@ -191,6 +191,7 @@ type State struct {
 	Term
 	Position    replica.Position // The zero value if the group has no position.
 	Start, Tail meta.Offset
+	Hidden      meta.Offset // So many offsets before Tail hold only open or aborted records. Only [Host.Peek] sets it.
 	Crowded     bool        // The shard has little space left for the state of its groups.
 	Schedules   bool        // The cluster can store a schedule. Until then, delayed records count as unfinished.
 	Now         meta.Micros // The append time that a record would get.

@@ -1,10 +1,24 @@
 import assert from "node:assert/strict";
-import { brokers, eventually } from "../cluster.mjs";
+import { brokers, call, eventually } from "../cluster.mjs";
 import { api, append, base64, binary, createStream, hostile, shownBidi } from "./data.js";
 import { suite } from "./driver.js";
 
 /** Returns the rows for the offsets from first to last, which may count down. */
 const offsets = (first, last) => Array.from({ length: Math.abs(last - first) + 1 }, (_, i) => [String(first + i * Math.sign(last - first))]);
+
+/** Makes an encoded batch the first one of a producer. */
+function withProducer(data, { producerId, epoch = 0 }) {
+  const [checksumAt, attributesAt, producerAt] = [17, 21, 43];
+  const batch = Buffer.from(data, "base64");
+  batch.writeInt32BE(0, batch.writeInt16BE(epoch, batch.writeBigInt64BE(BigInt(producerId), producerAt)));
+  let crc = ~0;
+  for (const byte of batch.subarray(attributesAt)) {
+    crc ^= byte;
+    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0x82f63b78 : 0);
+  }
+  batch.writeInt32BE(~crc, checksumAt);
+  return base64(batch);
+}
 
 suite("records", async (scenario) => {
   await scenario("keys, values and headers are shown as text", async (ui) => {
@@ -102,6 +116,18 @@ suite("records", async (scenario) => {
     await ui.click("Stop following");
     await ui.text("Stopped following.");
   }, { broker: brokers[1] });
+
+  await scenario("the records before an open transaction are shown", async (ui) => {
+    const [stream, id] = ["records/held", "records/holder"];
+    await createStream(stream, { records: ["before"] });
+    const { producer } = await api("TransactionService/InitTransactions", { id, timeout: "600s" });
+    const { batches } = await api("StreamService/Read", { stream, fromStart: true, format: "FORMAT_BATCHES" });
+    await eventually(() => call("StreamService/Append", { stream, shard: 0, transactionId: id, batch: withProducer(batches[0].data, producer) }));
+    await append(stream, ["behind"]);
+    await ui.open("streams", { stream });
+    await ui.rows("Records", ["Value"], [["before"]]);
+    await api("TransactionService/AbortTransaction", { id });
+  });
 
   await scenario("a record is appended", async (ui) => {
     const stream = "records/appended";

@@ -863,9 +863,12 @@ type ShardProgress struct {
 	Queue bool `protobuf:"varint,12,opt,name=queue,proto3" json:"queue,omitempty"`
 	// Only in DescribeGroup: why the shard could not be read. If it is set, the figures are
 	// unknown.
-	Error         string `protobuf:"bytes,13,opt,name=error,proto3" json:"error,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Error string `protobuf:"bytes,13,opt,name=error,proto3" json:"error,omitempty"`
+	// So many offsets before the tail cannot be read until a transaction ends. A group that wants only new
+	// records starts before them.
+	UnstableAtTail uint64 `protobuf:"varint,14,opt,name=unstable_at_tail,json=unstableAtTail,proto3" json:"unstable_at_tail,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ShardProgress) Reset() {
@@ -987,6 +990,13 @@ func (x *ShardProgress) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *ShardProgress) GetUnstableAtTail() uint64 {
+	if x != nil {
+		return x.UnstableAtTail
+	}
+	return 0
 }
 
 // Whose progress, and where.
@@ -1774,7 +1784,7 @@ const file_varve_v1_consumer_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x06 \x01(\rR\vleaderEpochB\t\n" +
 	"\a_offset\"G\n" +
 	"\x14CommitShardsResponse\x12/\n" +
-	"\x06shards\x18\x01 \x03(\v2\x17.varve.v1.ShardProgressR\x06shards\"\x92\x03\n" +
+	"\x06shards\x18\x01 \x03(\v2\x17.varve.v1.ShardProgressR\x06shards\"\xbc\x03\n" +
 	"\rShardProgress\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
@@ -1790,7 +1800,8 @@ const file_varve_v1_consumer_proto_rawDesc = "" +
 	" \x01(\tR\bmetadata\x12!\n" +
 	"\fleader_epoch\x18\v \x01(\rR\vleaderEpoch\x12\x14\n" +
 	"\x05queue\x18\f \x01(\bR\x05queue\x12\x14\n" +
-	"\x05error\x18\r \x01(\tR\x05errorB\t\n" +
+	"\x05error\x18\r \x01(\tR\x05error\x12(\n" +
+	"\x10unstable_at_tail\x18\x0e \x01(\x04R\x0eunstableAtTailB\t\n" +
 	"\a_offset\"\x91\x01\n" +
 	"\x12GetProgressRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +

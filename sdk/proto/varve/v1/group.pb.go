@@ -415,7 +415,9 @@ type GroupPosition struct {
 	QueueBacklog *uint64 `protobuf:"varint,10,opt,name=queue_backlog,json=queueBacklog,proto3,oneof" json:"queue_backlog,omitempty"`
 	// A Kafka client has committed an offset beyond the tail. Until the next commit, the position moves with
 	// the tail up to that offset.
-	BeyondTail    bool `protobuf:"varint,11,opt,name=beyond_tail,json=beyondTail,proto3" json:"beyond_tail,omitempty"`
+	BeyondTail bool `protobuf:"varint,11,opt,name=beyond_tail,json=beyondTail,proto3" json:"beyond_tail,omitempty"`
+	// So many offsets before the tail hold only records of open or aborted transactions.
+	HiddenAtTail  uint64 `protobuf:"varint,12,opt,name=hidden_at_tail,json=hiddenAtTail,proto3" json:"hidden_at_tail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -527,6 +529,13 @@ func (x *GroupPosition) GetBeyondTail() bool {
 	return false
 }
 
+func (x *GroupPosition) GetHiddenAtTail() uint64 {
+	if x != nil {
+		return x.HiddenAtTail
+	}
+	return 0
+}
+
 var File_varve_v1_group_proto protoreflect.FileDescriptor
 
 const file_varve_v1_group_proto_rawDesc = "" +
@@ -560,7 +569,7 @@ const file_varve_v1_group_proto_rawDesc = "" +
 	"\f_incarnationB\b\n" +
 	"\x06_group\"N\n" +
 	"\x15ListPositionsResponse\x125\n" +
-	"\tpositions\x18\x01 \x03(\v2\x17.varve.v1.GroupPositionR\tpositions\"\xfa\x02\n" +
+	"\tpositions\x18\x01 \x03(\v2\x17.varve.v1.GroupPositionR\tpositions\"\xa0\x03\n" +
 	"\rGroupPosition\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x16\n" +
@@ -575,7 +584,8 @@ const file_varve_v1_group_proto_rawDesc = "" +
 	"\rqueue_backlog\x18\n" +
 	" \x01(\x04H\x00R\fqueueBacklog\x88\x01\x01\x12\x1f\n" +
 	"\vbeyond_tail\x18\v \x01(\bR\n" +
-	"beyondTailB\x10\n" +
+	"beyondTail\x12$\n" +
+	"\x0ehidden_at_tail\x18\f \x01(\x04R\fhiddenAtTailB\x10\n" +
 	"\x0e_queue_backlog2\xb8\x01\n" +
 	"\fGroupService\x12V\n" +
 	"\x0fCommitPositions\x12 .varve.v1.CommitPositionsRequest\x1a!.varve.v1.CommitPositionsResponse\x12P\n" +

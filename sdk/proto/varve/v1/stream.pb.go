@@ -734,8 +734,10 @@ type ReadRequest struct {
 	// Return at the first record of an open transaction. Otherwise a read without a wait waits for its end if
 	// committed records follow.
 	StopAtTransaction bool `protobuf:"varint,20,opt,name=stop_at_transaction,json=stopAtTransaction,proto3" json:"stop_at_transaction,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// A single read may return without records in a long run of aborted ones. Its next_offset is then above its offset.
+	StopInGap     bool `protobuf:"varint,21,opt,name=stop_in_gap,json=stopInGap,proto3" json:"stop_in_gap,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
@@ -921,6 +923,13 @@ func (x *ReadRequest) GetLargeBatches() bool {
 func (x *ReadRequest) GetStopAtTransaction() bool {
 	if x != nil {
 		return x.StopAtTransaction
+	}
+	return false
+}
+
+func (x *ReadRequest) GetStopInGap() bool {
+	if x != nil {
+		return x.StopInGap
 	}
 	return false
 }
@@ -2220,7 +2229,7 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\x04R\alineage\x12\x16\n" +
 	"\x06shards\x18\x03 \x01(\rR\x06shards\x12\"\n" +
-	"\rmax_in_flight\x18\x04 \x01(\rR\vmaxInFlight\"\x92\x06\n" +
+	"\rmax_in_flight\x18\x04 \x01(\rR\vmaxInFlight\"\xb2\x06\n" +
 	"\vReadRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12%\n" +
 	"\vincarnation\x18\x02 \x01(\x04H\x01R\vincarnation\x88\x01\x01\x12\x1d\n" +
@@ -2246,7 +2255,8 @@ const file_varve_v1_stream_proto_rawDesc = "" +
 	"allow_gaps\x18\x11 \x01(\bR\tallowGaps\x12(\n" +
 	"\x10stop_when_closed\x18\x12 \x01(\bR\x0estopWhenClosed\x12#\n" +
 	"\rlarge_batches\x18\x13 \x01(\bR\flargeBatches\x12.\n" +
-	"\x13stop_at_transaction\x18\x14 \x01(\bR\x11stopAtTransactionB\a\n" +
+	"\x13stop_at_transaction\x18\x14 \x01(\bR\x11stopAtTransaction\x12\x1e\n" +
+	"\vstop_in_gap\x18\x15 \x01(\bR\tstopInGapB\a\n" +
 	"\x05startB\x0e\n" +
 	"\f_incarnationB\n" +
 	"\n" +

@@ -201,7 +201,7 @@ class Group:
         found = await self._send(patient, [pb.ShardCommit(shard=g.shard, generation=g.generation) for g in grants])
         for grant, at in zip(grants, found, strict=True):
             added = any(grant.shard >= n > 0 for n in member.initial_shards)
-            first = at.tail if self._latest and not added else at.start_offset
+            first = at.tail - at.unstable_at_tail if self._latest and not added else at.start_offset
             committed = at.offset if at.HasField("offset") else None
             self._owned[grant.shard] = _Owned(grant, Place(at.lineage, first if committed is None else committed), committed)
         await self._commit(patient, [o for o in self._owned.values() if o.committed is None])

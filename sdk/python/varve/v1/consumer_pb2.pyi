@@ -141,7 +141,7 @@ class CommitShardsResponse(_message.Message):
     def __init__(self, shards: _Optional[_Iterable[_Union[ShardProgress, _Mapping]]] = ...) -> None: ...
 
 class ShardProgress(_message.Message):
-    __slots__ = ("stream", "incarnation", "shard", "lineage", "offset", "commit_time", "start_offset", "tail", "lag", "metadata", "leader_epoch", "queue", "error")
+    __slots__ = ("stream", "incarnation", "shard", "lineage", "offset", "commit_time", "start_offset", "tail", "lag", "metadata", "leader_epoch", "queue", "error", "unstable_at_tail")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
@@ -155,6 +155,7 @@ class ShardProgress(_message.Message):
     LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    UNSTABLE_AT_TAIL_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     shard: int
@@ -168,7 +169,8 @@ class ShardProgress(_message.Message):
     leader_epoch: int
     queue: bool
     error: str
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., shard: _Optional[int] = ..., lineage: _Optional[int] = ..., offset: _Optional[int] = ..., commit_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., lag: _Optional[int] = ..., metadata: _Optional[str] = ..., leader_epoch: _Optional[int] = ..., queue: bool = ..., error: _Optional[str] = ...) -> None: ...
+    unstable_at_tail: int
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., shard: _Optional[int] = ..., lineage: _Optional[int] = ..., offset: _Optional[int] = ..., commit_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., start_offset: _Optional[int] = ..., tail: _Optional[int] = ..., lag: _Optional[int] = ..., metadata: _Optional[str] = ..., leader_epoch: _Optional[int] = ..., queue: bool = ..., error: _Optional[str] = ..., unstable_at_tail: _Optional[int] = ...) -> None: ...
 
 class GetProgressRequest(_message.Message):
     __slots__ = ("group", "stream", "incarnation", "shards")

@@ -120,7 +120,7 @@ class AppendSessionOpened(_message.Message):
     def __init__(self, incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shards: _Optional[int] = ..., max_in_flight: _Optional[int] = ...) -> None: ...
 
 class ReadRequest(_message.Message):
-    __slots__ = ("stream", "incarnation", "lineage", "shard", "offset", "time", "before_tail", "from_start", "from_tail", "max_records", "max_bytes", "until", "wait", "follow", "clamp", "format", "allow_gaps", "stop_when_closed", "large_batches", "stop_at_transaction")
+    __slots__ = ("stream", "incarnation", "lineage", "shard", "offset", "time", "before_tail", "from_start", "from_tail", "max_records", "max_bytes", "until", "wait", "follow", "clamp", "format", "allow_gaps", "stop_when_closed", "large_batches", "stop_at_transaction", "stop_in_gap")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     LINEAGE_FIELD_NUMBER: _ClassVar[int]
@@ -141,6 +141,7 @@ class ReadRequest(_message.Message):
     STOP_WHEN_CLOSED_FIELD_NUMBER: _ClassVar[int]
     LARGE_BATCHES_FIELD_NUMBER: _ClassVar[int]
     STOP_AT_TRANSACTION_FIELD_NUMBER: _ClassVar[int]
+    STOP_IN_GAP_FIELD_NUMBER: _ClassVar[int]
     stream: str
     incarnation: int
     lineage: int
@@ -161,7 +162,8 @@ class ReadRequest(_message.Message):
     stop_when_closed: bool
     large_batches: bool
     stop_at_transaction: bool
-    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shard: _Optional[int] = ..., offset: _Optional[int] = ..., time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., before_tail: _Optional[int] = ..., from_start: bool = ..., from_tail: bool = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., follow: bool = ..., clamp: bool = ..., format: _Optional[_Union[_record_pb2.Format, str]] = ..., allow_gaps: bool = ..., stop_when_closed: bool = ..., large_batches: bool = ..., stop_at_transaction: bool = ...) -> None: ...
+    stop_in_gap: bool
+    def __init__(self, stream: _Optional[str] = ..., incarnation: _Optional[int] = ..., lineage: _Optional[int] = ..., shard: _Optional[int] = ..., offset: _Optional[int] = ..., time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., before_tail: _Optional[int] = ..., from_start: bool = ..., from_tail: bool = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., follow: bool = ..., clamp: bool = ..., format: _Optional[_Union[_record_pb2.Format, str]] = ..., allow_gaps: bool = ..., stop_when_closed: bool = ..., large_batches: bool = ..., stop_at_transaction: bool = ..., stop_in_gap: bool = ...) -> None: ...
 
 class ReadResponse(_message.Message):
     __slots__ = ("batches", "records", "next_offset", "start_offset", "tail", "incarnation", "lineage", "shard", "shards", "offset", "gaps", "closed", "hidden_at_tail", "unstable_at_tail")

@@ -121,7 +121,8 @@ async function* backward(source, { shard, first, next }, chunk) {
 /** @param {Source} source @param {object} request */
 function read({ stream, signal }, request) {
   // Naming the incarnation also keeps a read from creating a stream that was deleted.
-  return call("StreamService/Read", { stream: stream.name, incarnation: stream.incarnation, clamp: true, allowGaps: true, maxBytes: 1 << 20, ...request }, signal);
+  const defaults = { clamp: true, allowGaps: true, stopAtTransaction: true, maxBytes: 1 << 20 };
+  return call("StreamService/Read", { stream: stream.name, incarnation: stream.incarnation, ...defaults, ...request }, signal);
 }
 
 /** Orders records of different shards. @param {StoredRecord} a @param {StoredRecord} b */

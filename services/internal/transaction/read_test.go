@@ -1,0 +1,144 @@
+package transaction_test
+
+import (
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/sdk"
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/tiering/bucket/fault"
+)
+
+// reading starts a read, whose values arrive when it has ended.
+func (w world) reading(stream string, options ...sdk.ReadOption) <-chan []string {
+	result := make(chan []string, 1)
+	go func() {
+		var values []string
+		for r, err := range w.client.Read(w.T.Context(), stream, options...) {
+			if err != nil {
+				values = append(values, err.Error())
+				break
+			}
+			values = append(values, string(r.Value))
+		}
+		result <- values
+	}()
+	w.Advance(time.Minute)
+	return result
+}
+
+func (w world) wantRead(result <-chan []string, want ...string) {
+	w.T.Helper()
+	w.Eventually("the read ends", func() bool { return len(result) > 0 })
+	if got := <-result; !slices.Equal(got, want) {
+		w.T.Errorf("the read has %q, want %q", got, want)
+	}
+}
+
+// Rows: X9
+func TestOpenTransactionsDoNotSeeEachOther(t *testing.T) {
+	run(t, nodetest.Options{Brokers: 3}, func(_ *testing.T, w world) {
+		w.Create("n/a", 1)
+		w.Create("n/b", 1)
+		first, second := w.begin(patient, "1", "n/a"), w.begin(patient, "2", "n/b")
+		w.want("n/a")
+		w.want("n/b")
+		w.Must(first(nil))
+		w.want("n/a", "1")
+		w.want("n/b")
+		w.Must(second(nil))
+		w.want("n/b", "2")
+	})
+}
+
+// A conditional append at the tail is safe only if its caller has seen all records below it. Rows: X10
+func TestAReadUpToTheTailWaitsForOpenRecords(t *testing.T) {
+	run(t, nodetest.Options{}, func(_ *testing.T, w world) {
+		w.Create("n/a", 1)
+		for _, decision := range []error{nil, errRefused} {
+			end := w.begin(patient, "1", "n/a")
+			tail, err := w.client.CheckTail(w.Context(), sdk.Shard{Stream: "n/a"})
+			w.Must(err)
+			read := w.reading("n/a", sdk.FromStart(), sdk.UntilOffset(tail.Next))
+			w.wantError(end(decision), decision)
+			w.wantRead(read, "1")
+		}
+	})
+}
+
+// Rows: X9
+func TestAReaderAtTheTailGetsAnOpenTransactionWhole(t *testing.T) {
+	run(t, nodetest.Options{}, func(t *testing.T, w world) {
+		w.Append(w.Create("n/a", 1)[0], "earlier")
+		var read <-chan []string
+		var now string
+		w.Must(w.client.Transact(t.Context(), func(tx *sdk.Tx) error {
+			w.Must(tx.Append(w.Context(), "n/a", sdk.Record{Value: []byte("1")}))
+			read = w.reading("n/a", sdk.FromTail(), sdk.Follow(), sdk.Limit(2))
+			r, _, err := w.Any().Client.Do(w.Context(), http.MethodGet, "/v1/stream/n/a?offset=now", nil, nil)
+			w.Must(err)
+			now = r.Header.Get("Stream-Next-Offset")
+			progress, err := w.Any().Client.Consumers.GetProgress(w.Context(), &v1.GetProgressRequest{Group: "n/g", Stream: "n/a"})
+			if w.Must(err); progress.GetShards()[0].GetUnstableAtTail() != 1 {
+				t.Errorf("progress = %v, want one unstable offset", progress)
+			}
+			return tx.Append(w.Context(), "n/a", sdk.Record{Value: []byte("2")})
+		}, patient))
+		w.wantRead(read, "1", "2")
+		if _, body, err := w.Any().Client.Do(w.Context(), http.MethodGet, "/v1/stream/n/a?offset="+now, nil, nil); string(body) != "12" {
+			t.Errorf("HTTP continues with %q, %v, want 1 and 2", body, err)
+		}
+	})
+}
+
+// A call is canceled soon after another shard has records, so it must not need to cross the whole run. Rows: X9
+func TestAFetchCrossesALongAbortedRunInSteps(t *testing.T) {
+	flags := []string{"--shared-below=0", "--segment-size=1MiB", "--hibernate-after=1m"}
+	run(t, nodetest.Options{Flags: flags}, func(t *testing.T, w world) {
+		id := w.Create("n/a", 1)[0]
+		w.wantError(w.client.Transact(t.Context(), func(tx *sdk.Tx) error {
+			for range 12 {
+				w.Must(tx.Append(w.Context(), "n/a", sdk.Record{Value: make([]byte, 1<<20)}))
+				w.Must(w.Any().Broker.Archive(w.Context(), id))
+			}
+			return errRefused
+		}, patient), errRefused)
+		w.Append(id, "behind")
+		w.AwaitHibernation(id)
+		w.Any().Faults.Inject(fault.Fault{Op: fault.Get, Times: -1, Delay: 200 * time.Millisecond})
+		request := &v1.FetchRequest{Stream: "n/a"}
+		var pages []*v1.ReadResponse
+		calls := 0
+		for caughtUp := false; !caughtUp && calls < 100; calls++ {
+			r, err := w.Any().Client.Whole.Fetch(w.Context(), request)
+			w.Must(err)
+			pages, caughtUp = append(pages, r.GetPages()...), r.GetCaughtUp()
+			request.Start = &v1.FetchRequest_Cursor{Cursor: r.GetCursor()}
+		}
+		if calls == 1 || len(pages) != 1 || pages[0].GetRecords()[0].GetOffset() != 12 {
+			t.Errorf("%d calls return %v, want several calls, and the record at offset 12", calls, pages)
+		}
+	})
+}
+
+func TestAbortedRecordsAtTheEndAreNoLag(t *testing.T) {
+	run(t, nodetest.Options{}, func(t *testing.T, w world) {
+		id := w.Create("n/a", 1)[0]
+		w.commit("1", "n/a")
+		w.Commit(id, "g", 1)
+		_, err := w.Any().Client.Queues.Receive(w.Context(), &v1.ReceiveRequest{Stream: "n/a", Group: "q", MaxRecords: 1})
+		w.Must(err)
+		w.abort("x", "n/a")
+		positions, err := w.client.Positions(w.Context(), sdk.Shard{Stream: "n/a"}, "g")
+		if w.Must(err); positions[0].Behind() != 0 {
+			t.Errorf("the group is at %+v, want no lag", positions)
+		}
+		q, err := w.Any().Client.Queues.DescribeQueue(w.Context(), &v1.DescribeQueueRequest{Stream: "n/a", Group: "q"})
+		if w.Must(err); q.GetShards()[0].GetBacklog() != 1 {
+			t.Errorf("queue = %v, want only the leased job", q)
+		}
+	})
+}
