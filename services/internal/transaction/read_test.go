@@ -111,15 +111,17 @@ func TestAFetchCrossesALongAbortedRunInSteps(t *testing.T) {
 		w.Any().Faults.Inject(fault.Fault{Op: fault.Get, Times: -1, Delay: 200 * time.Millisecond})
 		request := &v1.FetchRequest{Stream: "n/a"}
 		var pages []*v1.ReadResponse
-		calls := 0
-		for caughtUp := false; !caughtUp && calls < 100; calls++ {
+		for calls, caughtUp := 0, false; !caughtUp && calls < 100; calls++ {
 			r, err := w.Any().Client.Whole.Fetch(w.Context(), request)
 			w.Must(err)
+			if calls == 0 && len(r.GetPages()) > 0 {
+				t.Error("the first call has crossed the whole run, want it to return in between")
+			}
 			pages, caughtUp = append(pages, r.GetPages()...), r.GetCaughtUp()
 			request.Start = &v1.FetchRequest_Cursor{Cursor: r.GetCursor()}
 		}
-		if calls == 1 || len(pages) != 1 || pages[0].GetRecords()[0].GetOffset() != 12 {
-			t.Errorf("%d calls return %v, want several calls, and the record at offset 12", calls, pages)
+		if len(pages) != 1 || pages[0].GetRecords()[0].GetOffset() != 12 {
+			t.Errorf("the pages are %v, want the record at offset 12", pages)
 		}
 	})
 }
