@@ -73,6 +73,7 @@ func (r *reader) run(ctx context.Context) error {
 		if done || errors.Is(err, errStop) {
 			return err
 		}
+		r.heldBack = false // The shard may have lost its open records. The next session says whether it has.
 		e := errorOf(r.op(), err)
 		e.Applied = AppliedNo // reading changes nothing
 		if ctx.Err() != nil {

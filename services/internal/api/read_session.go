@@ -115,11 +115,13 @@ func (s *readSession) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		// A client that reads up to an offset must learn of an open transaction, also if the first page had no tail.
+		announce := !first.TailKnown && s.owed == nil && page.Unstable > 0
 		if s.owed == nil && page.TailKnown {
 			s.owed = new(page.Tail - page.Hidden)
 		}
 		advanced := s.selection.from != before
-		if advanced || done && page.Final() {
+		if advanced || announce || done && page.Final() {
 			due = s.charge(page)
 			if err := s.send(page, false); err != nil {
 				return err

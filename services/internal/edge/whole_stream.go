@@ -48,6 +48,9 @@ func (s *wholeStreamService) Fetch(ctx context.Context, r *varvev1.FetchRequest)
 		start = api.Start{Origin: api.FromTime, Time: r.GetTime().AsTime()}
 	case *varvev1.FetchRequest_BeforeTail:
 		start = api.Start{Origin: api.BeforeTail, Count: r.GetBeforeTail()}
+		if start.Count == 0 {
+			start.Origin = api.FromTail
+		}
 	}
 	out, err := s.api.Records.ReadStream(ctx, principalOf(ctx), api.StreamReadRequest{
 		Stream: r.GetStream(), Cursor: r.GetCursor(), Start: start, Shards: r.GetShards(), Wait: r.GetWait().AsDuration(), Clamp: r.GetClamp(),

@@ -19,20 +19,26 @@ func (p *Plan) keepChunksOfUnreached() {
 	if !p.Exact || p.opts.Captured || p.isCopy() || len(p.Snapshot.Missing) == 0 {
 		return
 	}
-	needed := map[meta.StreamName]bool{}
+	chunks := map[meta.StreamName]*stream{}
 	for _, m := range p.Snapshot.Missing {
-		needed[participant.ChunkStream(m.Shard)] = true
+		chunks[participant.ChunkStream(m.Shard)] = nil
 	}
-	for _, s := range p.byID {
-		if !needed[s.name] {
-			continue
+	for _, s := range p.byID { // Of several incarnations, take the snapshot's, or else the newest.
+		held, needed := chunks[s.name]
+		newest := (s.leftOut == nil || !s.leftOut.Discarded) && (held == nil || held.captured == nil && held.incarnation < s.incarnation)
+		if needed && (s.captured != nil || newest) {
+			chunks[s.name] = s
 		}
-		sh := s.shard(0)
-		sh.unreached = true
-		if s.captured == nil {
+	}
+	for _, s := range chunks {
+		switch {
+		case s == nil:
+		case s.captured == nil:
 			created := catalog.StreamRow{Name: s.name, Incarnation: s.incarnation, Shards: 1, Created: meta.Micros(s.incarnation)}
-			s.captured, sh.Captured = cmp.Or(s.recorded, &created), new(catalog.Base)
-			s.recorded = s.captured
+			s.recorded = cmp.Or(s.recorded, &created)
+			s.captured, s.shard(0).Captured, s.shard(0).unreached = s.recorded, new(catalog.Base), true
+		case s.bases.Generation <= p.Snapshot.ID.Generation: // After a restore, the newest mark may lack the snapshot's chunks.
+			s.shard(0).unreached = true
 		}
 	}
 }

@@ -3,6 +3,7 @@ package transaction_test
 import (
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,7 +27,6 @@ func (w world) reading(stream string, options ...sdk.ReadOption) <-chan []string
 		}
 		result <- values
 	}()
-	w.Advance(time.Minute)
 	return result
 }
 
@@ -63,8 +63,28 @@ func TestAReadUpToTheTailWaitsForOpenRecords(t *testing.T) {
 			tail, err := w.client.CheckTail(w.Context(), sdk.Shard{Stream: "n/a"})
 			w.Must(err)
 			read := w.reading("n/a", sdk.FromStart(), sdk.UntilOffset(tail.Next))
+			w.Advance(time.Minute)
 			w.wantError(end(decision), decision)
 			w.wantRead(read, "1")
+		}
+	})
+}
+
+// Such a read begins in the archive, where the tail is not known. Rows: X10
+func TestAReadUpToTheTailWaitsAfterAFailover(t *testing.T) {
+	run(t, nodetest.Options{Brokers: 3}, func(_ *testing.T, w world) {
+		id := w.Create("n/a", 1)[0]
+		w.Archive(id, "1")
+		end := w.begin(patient, "2", "n/a")
+		w.Leader(id).Kill()
+		var reads []<-chan []string
+		for _, n := range w.Running() {
+			reads = append(reads, world{w.Cluster, n.SDK()}.reading("n/a", sdk.FromStart(), sdk.UntilOffset(2)))
+		}
+		w.Advance(time.Minute)
+		w.Must(end(nil))
+		for _, read := range reads {
+			w.wantRead(read, "1", "2")
 		}
 	})
 }
@@ -78,6 +98,11 @@ func TestAReaderAtTheTailGetsAnOpenTransactionWhole(t *testing.T) {
 		w.Must(w.client.Transact(t.Context(), func(tx *sdk.Tx) error {
 			w.Must(tx.Append(w.Context(), "n/a", sdk.Record{Value: []byte("1")}))
 			read = w.reading("n/a", sdk.FromTail(), sdk.Follow(), sdk.Limit(2))
+			w.Settle()
+			fetched, err := w.Any().Client.Whole.Fetch(w.Context(), &v1.FetchRequest{Stream: "n/a", Start: &v1.FetchRequest_BeforeTail{}})
+			if w.Must(err); !strings.HasSuffix(fetched.GetCursor(), ".1") {
+				t.Errorf("a fetch from the end has the cursor %q, want offset 1", fetched.GetCursor())
+			}
 			r, _, err := w.Any().Client.Do(w.Context(), http.MethodGet, "/v1/stream/n/a?offset=now", nil, nil)
 			w.Must(err)
 			now = r.Header.Get("Stream-Next-Offset")
