@@ -14,7 +14,7 @@ import (
 const transactionalBit, controlBit = 1 << 4, 1 << 5
 
 // ErrTransactional is the [ErrInvalid] of [Codec.Normalize] for a batch of a transaction.
-var ErrTransactional = invalidf(nil, "transactions are not supported")
+var ErrTransactional = invalidf(nil, "the batch is marked as transactional, but is not sent in a transaction")
 
 // Normalize is [Codec.ValidateAppend] for a batch from a Kafka client. It accepts the variations that
 // Kafka accepts, and returns a batch with the same records that passes Validate. It may have up to [MaxLargeBatch] bytes.
