@@ -86,7 +86,7 @@ var rooms = []room{
 
 	{path: "services/internal/group", may: []string{"services/internal/share", "meta", "meta/entry"}, tests: slices.Concat(served, []string{"sdk/batch", "services/internal/access", "services/internal/api", "services/internal/broker"})},
 	{path: "services/internal/table", may: []string{"services/internal/participant", "services/internal/share", "meta", "meta/catalog", "sdk/batch", "services/internal/reader"}, tests: slices.Concat(served, []string{"meta/entry", "services/internal/api"})},
-	{path: "services/internal/transaction", may: []string{"meta", "meta/entry", "services/internal/group", "services/internal/participant", "services/internal/share"}, tests: slices.Concat(restoring, []string{"sdk/batch", "services/internal/replica"})},
+	{path: "services/internal/transaction", may: []string{"meta", "meta/entry", "services/internal/group", "services/internal/participant", "services/internal/share"}, tests: slices.Concat(restoring, []string{"sdk/batch", "services/internal/api", "services/internal/replica"})},
 	{path: "services/internal/oidc", may: []string{"meta"}, tests: slices.Concat(served, []string{"services/internal/oidc/oidctest"})},
 	{path: "services/internal/oidc/oidctest"},
 	{path: "services/internal/access", may: []string{"services/internal/oidc", "meta", "meta/catalog"}, tests: fakes},
