@@ -141,7 +141,7 @@ func checkFields(t *testing.T, server string) {
 	for range 2 { // the second changes nothing
 		all.but()(streams.Trim(ctx, &varvev1.TrimRequest{Stream: name, Shard: shard, Before: 2}))
 		all.but()(streams.Fence(ctx, &varvev1.FenceRequest{Stream: name, Shard: shard, Token: "t"}))
-		all.but("positions.queue_backlog", "positions.beyond_tail")(groups.CommitPositions(ctx, &varvev1.CommitPositionsRequest{Stream: name, Group: "g", Commits: []*varvev1.PositionCommit{
+		all.but("positions.queue_backlog", "positions.beyond_tail", "positions.hidden_at_tail")(groups.CommitPositions(ctx, &varvev1.CommitPositionsRequest{Stream: name, Group: "g", Commits: []*varvev1.PositionCommit{
 			{Shard: shard, Position: &varvev1.PositionCommit_Offset{Offset: 1}},
 		}}))
 	}
@@ -172,7 +172,7 @@ func checkFields(t *testing.T, server string) {
 		if last := tail.GetLastAppendTime().AsTime(); last.Before(newest.GetAppendTime().AsTime()) {
 			t.Errorf("%s: last append time %v is before that of the last record", state, last)
 		}
-		all.but("positions.queue_backlog", "positions.beyond_tail")(groups.ListPositions(ctx, &varvev1.ListPositionsRequest{Stream: name, Shard: shard}))
+		all.but("positions.queue_backlog", "positions.beyond_tail", "positions.hidden_at_tail")(groups.ListPositions(ctx, &varvev1.ListPositionsRequest{Stream: name, Shard: shard}))
 		all.refusal()(streams.Read(ctx, at(1000)))
 		r.Lineage = n(1)
 		all.refusal("rewound.offset")(streams.Read(ctx, r))
