@@ -2,7 +2,6 @@ package kafka_test
 
 import (
 	"context"
-	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -218,9 +217,12 @@ func TestMarkersThatAreLostRepeatedOrLate(t *testing.T) {
 		w.Lead(coordinator.Others()[0], id)
 		late := make(chan func() error, 1)
 		hold.Store(new(func(send func() error) error {
+			if err := send(); err != nil { // The coordinator may first try the shard's former leader.
+				return err
+			}
 			hold.Store(nil)
 			late <- send
-			return fmt.Errorf("%v: %w", send(), meta.ErrUnknown)
+			return meta.ErrUnknown
 		}))
 		p.end(true, 0)
 		p.write("2")
