@@ -430,10 +430,10 @@ func TestAGroupCopiesEachRecordOnce(t *testing.T) {
 // awaitCopy waits until a stream has as many values as its source, and compares them.
 func (w world) awaitCopy(from, to string) {
 	w.T.Helper()
-	want := w.values(from)
-	w.Eventually("everything is copied", func() bool { return len(w.values(to)) >= len(want) })
+	first := w.values(from)
+	w.Eventually("everything is copied", func() bool { return len(w.values(to)) >= len(first) })
 	w.Advance(time.Minute)
-	got := w.values(to)
+	got, want := w.values(to), w.values(from) // A restored coordinator may have finished a commit meanwhile.
 	slices.Sort(got)
 	if slices.Sort(want); !slices.Equal(got, want) {
 		w.T.Fatalf("%s has %q, want %q", to, got, want)
