@@ -3,7 +3,6 @@ package expiry
 import (
 	"context"
 	"errors"
-	"hash/maphash"
 	"log/slog"
 	"math"
 	"time"
@@ -54,8 +53,7 @@ type Options struct {
 type Service struct {
 	opts  Options
 	known *ttlcache.Cache[incarnation, knowledge]
-	seed  maphash.Seed
-	turns [64]chan struct{} // Concurrent requests for one stream make one renewal.
+	turns turns
 
 	hold   hold
 	missed missedUses
@@ -78,11 +76,9 @@ type knowledge struct {
 
 // New returns a service. The caller runs [Service.Run].
 func New(opts Options) *Service {
-	s := &Service{opts: opts, known: ttlcache.New[incarnation, knowledge](cacheTTL, maxStreams), seed: maphash.MakeSeed()}
+	s := &Service{opts: opts, known: ttlcache.New[incarnation, knowledge](cacheTTL, maxStreams)}
 	s.missed.added, s.missed.rows = make(chan struct{}, 1), map[incarnation]*catalog.StreamRow{}
-	for i := range s.turns {
-		s.turns[i] = make(chan struct{}, 1)
-	}
+	s.turns.slots = make(chan struct{}, maxTurns)
 	return s
 }
 
@@ -172,7 +168,8 @@ func (s *Service) settle(ctx context.Context, row *catalog.StreamRow, use bool) 
 	var gone *catalog.Deleted
 	var err error
 	if row.Config.TTL != 0 {
-		gone, err = s.settleTTL(ctx, row, use)
+		needed := func() bool { return s.missed.has(keyOf(row)) || s.due(row, use) }
+		s.turns.do(ctx, keyOf(row), needed, func() { gone, err = s.settleTTL(ctx, row, use) })
 	} else if now, doubt := s.opts.Clock.VerifiedTime(); doubt == nil && now >= row.Config.ExpiresAt {
 		if gone, err = s.expire(ctx, row, now); err != nil {
 			return errExpired(row) // Nothing can postpone this deadline. Run repeats a failed delete.
@@ -185,18 +182,9 @@ func (s *Service) settle(ctx context.Context, row *catalog.StreamRow, use bool) 
 	return errExpired(row)
 }
 
-// settleTTL calls renewOrExpire in the stream's turn, and caches the outcome.
+// settleTTL calls renewOrExpire and caches the outcome. If ctx has ended, that fails at once, and the use is remembered.
 func (s *Service) settleTTL(ctx context.Context, row *catalog.StreamRow, use bool) (gone *catalog.Deleted, err error) {
 	key := keyOf(row)
-	turn := s.turns[maphash.Comparable(s.seed, key)%uint64(len(s.turns))]
-	select {
-	case turn <- struct{}{}:
-		defer func() { <-turn }()
-		if !s.missed.has(key) && !s.due(row, use) {
-			return nil, nil
-		}
-	case <-ctx.Done(): // The calls below fail at once, and the use is remembered.
-	}
 	k, _ := s.known.Get(key)
 	missed := s.missed.has(key)
 	deadline, gone, err := s.renewOrExpire(ctx, row, use, missed)

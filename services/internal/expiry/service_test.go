@@ -25,10 +25,13 @@ type world struct {
 	reads, writes, deleted, purging atomic.Int64
 	down, doubted                   atomic.Bool
 	stepped                         atomic.Int64 // How far all clocks have been set forward.
+	latency                         atomic.Int64 // Of each call to the catalog.
 }
 
 func (w *world) count(n *atomic.Int64) error {
-	if n.Add(1); w.down.Load() {
+	n.Add(1)
+	time.Sleep(time.Duration(w.latency.Load()))
+	if w.down.Load() {
 		return meta.ErrUnavailable
 	}
 	return nil
@@ -122,6 +125,34 @@ func (w *world) wantDeleted(after time.Duration, want int64) {
 
 func in(d time.Duration) catalog.StreamConfig {
 	return catalog.StreamConfig{ExpiresAt: meta.MicrosOf(time.Now().Add(d))}
+}
+
+func TestManyStreamsAreRenewedAtOnceUpToALimit(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		s, rows := w.broker(0), make([]*catalog.StreamRow, 2*maxTurns)
+		for i := range rows {
+			rows[i] = w.create(fmt.Sprint("s", i), catalog.StreamConfig{TTL: time.Minute})
+		}
+		w.latency.Store(int64(catalogTimeout / 10))
+		before, readsBefore := w.writes.Load(), w.reads.Load()
+		var refused atomic.Int64
+		var requests sync.WaitGroup
+		for i := range 3 * len(rows) {
+			requests.Go(func() {
+				if row := rows[i/3]; errors.Join(s.Use(t.Context(), row), s.CheckAppend(row)) != nil {
+					refused.Add(1)
+				}
+			})
+		}
+		synctest.Wait()
+		if reads := w.reads.Load() - readsBefore; reads != maxTurns {
+			t.Errorf("%d reads are in flight, want %d", reads, maxTurns)
+		}
+		requests.Wait()
+		if writes := w.writes.Load() - before; refused.Load() != 0 || writes != int64(len(rows)) {
+			t.Errorf("%d appends were refused after %d writes, want 0 after %d", refused.Load(), writes, len(rows))
+		}
+	})
 }
 
 func TestAUseOnAnyBrokerRenewsATTLAndACheckDoesNot(t *testing.T) {
