@@ -18,12 +18,18 @@ import (
 // GoAlone makes the member in dir, whose broker is stopped, the only one of its catalog:
 // for when half of the members or more are lost for good. What only those had is lost. The
 // broker is started as usual afterwards, and others are added anew. It is refused with
-// meta.ErrInvalid while another member answers, since there would be two catalogs then.
-func GoAlone(ctx context.Context, dir string) error {
+// meta.ErrInvalid while another member answers or accepts connections, since there would be two catalogs then.
+func GoAlone(ctx context.Context, dir string) error { return goAlone(ctx, dir, false) }
+
+// ForceAlone is [GoAlone], except that an address that accepts connections and does not answer counts as lost.
+// That is how a proxy in front of a lost member can behave.
+func ForceAlone(ctx context.Context, dir string) error { return goAlone(ctx, dir, true) }
+
+func goAlone(ctx context.Context, dir string, force bool) error {
 	opt := Options{Dir: dir}.withDefaults()
 	db, err := check(dir, opt.Prefix)
 	if err == nil {
-		err = mayGoAlone(ctx, dir, db.peers)
+		err = mayGoAlone(ctx, dir, db.peers, force)
 	}
 	if err == nil {
 		err = keepAll(dir)
@@ -40,7 +46,7 @@ func GoAlone(ctx context.Context, dir string) error {
 }
 
 // mayGoAlone looks for the members at the URLs that a member's files name.
-func mayGoAlone(ctx context.Context, dir string, peers []string) error {
+func mayGoAlone(ctx context.Context, dir string, peers []string, force bool) error {
 	if len(peers) == 0 {
 		return meta.Invalidf("%s holds no catalog to recover", dir)
 	}
@@ -50,6 +56,10 @@ func mayGoAlone(ctx context.Context, dir string, peers []string) error {
 	}
 	if err == nil && (len(runningOnly(answers)) > 0 || slices.ContainsFunc(answers, answer.speaksTLS)) {
 		err = meta.Invalidf("a member of the catalog in %s answers at one of %s: start this member too; or, if the remaining members cannot form a majority, stop them all first", dir, strings.Join(peers, ", "))
+	}
+	if i := slices.IndexFunc(answers, func(a answer) bool { return a.slow }); err == nil && i >= 0 && !force {
+		err = meta.Invalidf("%s accepts connections but does not answer, so a member of the catalog may still run there: "+
+			"stop it first, or add --force if you are sure that none does", answers[i].url)
 	}
 	return err
 }

@@ -9,10 +9,12 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.etcd.io/etcd/client/pkg/v3/types"
@@ -27,6 +29,7 @@ type answer struct {
 	members []*membership.Member // from a running member; the list may be stale
 	ballot  *ballot              // from a member that has no files yet
 	err     error
+	slow    bool // The port accepted the connection, and err is a timeout.
 }
 
 // maxAnswer bounds the size of a member list.
@@ -44,12 +47,15 @@ func survey(ctx context.Context, n *Network, urls []string) ([]answer, error) {
 	var asking sync.WaitGroup
 	for i, u := range urls {
 		asking.Go(func() {
-			a, err := askOne(ctx, client, u)
+			var connected atomic.Bool
+			trace := &httptrace.ClientTrace{ConnectDone: func(_, _ string, err error) { connected.CompareAndSwap(false, err == nil) }}
+			a, err := askOne(httptrace.WithClientTrace(ctx, trace), client, u)
 			if request := (*url.Error)(nil); errors.As(err, &request) {
 				err = request.Err // the URL is printed beside the error
 			}
 			if err != nil {
-				a = answer{err: err}
+				cause, _ := errors.AsType[net.Error](err)
+				a = answer{err: err, slow: connected.Load() && cause != nil && cause.Timeout()}
 			}
 			a.url = u
 			answers[i] = a

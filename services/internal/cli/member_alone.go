@@ -12,7 +12,7 @@ import (
 )
 
 func memberAlone() *cobra.Command {
-	var yes bool
+	var yes, force bool
 	cmd := &cobra.Command{
 		Use:   "alone DIRECTORY",
 		Short: "Recover the catalog from one member after the quorum is lost",
@@ -32,7 +32,11 @@ start it as usual, add new members, and run "varve cluster status" to find offli
 			if err != nil {
 				return err
 			}
-			if err := etcdkv.GoAlone(cmd.Context(), filepath.Join(dir, "catalog")); err != nil {
+			recoverFrom := etcdkv.GoAlone
+			if force {
+				recoverFrom = etcdkv.ForceAlone
+			}
+			if err := recoverFrom(cmd.Context(), filepath.Join(dir, "catalog")); err != nil {
 				return err
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "the member in %s is now the only catalog member: start its broker, then add members with \"varve cluster member add\"\n", escape(dir))
@@ -40,5 +44,6 @@ start it as usual, add new members, and run "varve cluster status" to find offli
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that the other catalog members are permanently lost")
+	cmd.Flags().BoolVar(&force, "force", false, "count a member as lost although its address accepts connections, if it does not answer")
 	return cmd
 }
