@@ -26,6 +26,7 @@ var commandLineOnly = map[string][]string{
 	"varve kv add":             {"ttl"},
 	"varve shard abandon":      {"dry-run"},
 	"varve cluster member add": {"broker"},
+	"varve transaction abort":  {"delete"},
 }
 
 var namespaceSettingFlags = []string{

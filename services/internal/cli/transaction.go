@@ -105,7 +105,11 @@ func transactionAbort(r *remote) *cobra.Command {
 		Example: "  varve transaction abort shop/billing-1",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := confirm(cmd, "Abort the transaction of %s", args[0]); err != nil {
+			question := "Abort the transaction of %s"
+			if remove {
+				question += " and delete the id"
+			}
+			if err := confirm(cmd, question, args[0]); err != nil {
 				return err
 			}
 			return r.call(cmd, func(c *sdk.Client) error {
