@@ -33,8 +33,9 @@ func main() {
 		if flag.NArg() > 0 && !slices.Contains(flag.Args(), r.name) {
 			continue
 		}
-		output, err := outputs[r.pkg+r.benchmark], error(nil)
-		if output == "" {
+		var err error
+		output, ran := outputs[r.pkg+r.benchmark]
+		if !ran {
 			output, err = run(ctx, r, said)
 			outputs[r.pkg+r.benchmark] = output
 		}
@@ -44,7 +45,11 @@ func main() {
 		}
 		if err != nil {
 			fmt.Fprintf(os.Stderr, "bench: %s: %v\n", r.name, err)
-			os.Exit(1)
+			if ctx.Err() != nil {
+				os.Exit(1)
+			}
+			short = true
+			continue
 		}
 		fmt.Println(r.line(got))
 		short = short || !r.ok(got)

@@ -26,6 +26,7 @@ var (
 	millionStreams = flag.Int("streams", 1_000_000, "number of streams in BenchmarkMillion")
 	millionBrokers = flag.Int("brokers", 3, "number of brokers, 1 or 3, on which BenchmarkMillion creates and expires the streams")
 	millionFlags   = flag.String("server-flags", "", "further flags for the brokers of BenchmarkMillion")
+	millionRestore = flag.Bool("restore", true, "whether BenchmarkMillion restores a copy of its bucket")
 	millionDir     = flag.String("dir", "", "absolute path where BenchmarkMillion keeps its cluster, so that a later run continues with the first unfinished phase")
 )
 
@@ -55,7 +56,9 @@ func BenchmarkMillion(b *testing.B) {
 		r.use()
 		r.phase("snapshot", func() { r.command("snapshot", "create", "--timeout=0") })
 		r.Kill()
-		r.once("restore", r.restoreCopy)
+		if *millionRestore {
+			r.once("restore", r.restoreCopy)
+		}
 		for _, broker := range r.Brokers {
 			r.must(broker.Jump(2 * r.ttl))
 		}
