@@ -12,6 +12,10 @@ import (
 // checkers is how many finished purges are checked at once.
 const checkers = 8
 
+// listChecksTimeout bounds the read of all finished purges. Their list gets shorter only after it was
+// read, so this must be enough after millions of deletes.
+const listChecksTimeout = 10 * time.Minute
+
 // checkSchedule says when the objects of a finished purge are listed again: after 1, 4, 16 and
 // so on rounds, and for the last time when the grace is over. These listings find objects that
 // an earlier listing omitted, and uploads that another broker finished late.
@@ -70,7 +74,7 @@ func (p *purger) runChecks(ctx context.Context) {
 }
 
 func (p *purger) ownChecks(ctx context.Context) (own []catalog.PurgeRow, err error) {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	ctx, cancel := context.WithTimeout(ctx, listChecksTimeout)
 	defer cancel()
 	rows, err := p.opts.Catalog.PurgeChecks(ctx)
 	if err != nil || len(rows) == 0 {

@@ -48,6 +48,20 @@ func (b slowBucket) Delete(ctx context.Context, keys []string) error {
 	}
 }
 
+// slowChecks is a catalog in which the list of finished purges takes long to read.
+type slowChecks struct{ catalog.KV }
+
+func (kv slowChecks) Range(ctx context.Context, r catalog.RangeRequest) (catalog.Page, error) {
+	if r.Prefix == "purge-checks/" {
+		select {
+		case <-time.After(2 * stepTimeout):
+		case <-ctx.Done():
+			return catalog.Page{}, ctx.Err()
+		}
+	}
+	return kv.KV.Range(ctx, r)
+}
+
 // rig is a collector with a catalog and a bucket in memory.
 type rig struct {
 	t       *testing.T
@@ -67,9 +81,12 @@ func must(t *testing.T, err error) {
 }
 
 func startRig(t *testing.T, perKey time.Duration) *rig {
+	return startRigOn(t, memkv.New(memkv.Options{}), perKey)
+}
+
+func startRigOn(t *testing.T, kv catalog.KV, perKey time.Duration) *rig {
 	r := &rig{t: t, objects: mem.New("test"), metrics: prometheus.NewRegistry()}
 	r.faults = fault.New(slowBucket{r.objects, perKey})
-	kv := memkv.New(memkv.Options{})
 	cluster, err := catalog.Initialize(t.Context(), kv, catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.Level, Generation: 1})
 	must(t, err)
 	r.catalog, err = catalog.Open(t.Context(), kv, catalog.Options{})
@@ -185,6 +202,18 @@ func TestPurgesRunInParallel(t *testing.T) {
 		r.faults.Clear()
 		if got := r.faults.Count(fault.List); got < purgeWorkers {
 			t.Errorf("%d purges have begun while none has ended, want %d", got, purgeWorkers)
+		}
+	})
+}
+
+func TestALongListOfFinishedPurgesIsChecked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startRigOn(t, slowChecks{memkv.New(memkv.Options{})}, 0)
+		r.deleteStreams("s", 1, 1)
+		time.Sleep(time.Hour)
+		r.wantObjects("streams/", 0)
+		if left, err := r.catalog.PurgeChecks(t.Context()); err != nil || len(left) != 0 {
+			t.Errorf("%d checks are left after an hour (error: %v), want none", len(left), err)
 		}
 	})
 }
