@@ -37,6 +37,13 @@ groups:
         annotations:
           summary: The catalog on {{ $labels.instance }} uses more than 80% of its quota.
           runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvecatalogalmostfull
+      - alert: VarveMemoryLow
+        expr: go_memstats_heap_alloc_bytes / go_gc_gomemlimit_bytes > 0.75 and varve_ready
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The heap of broker {{ $labels.instance }} stays near its limit.
+          runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvememorylow
       - alert: VarveCatalogTooSmall
         expr: max by (job, namespace) (varve_catalog_voters) < 3 and count by (job, namespace) (varve_ready) >= 3
         for: 10m

@@ -106,6 +106,32 @@ tests:
       - alertname: VarveCatalogAlmostFull
         eval_time: 11m
         exp_alerts: []
+  - name: VarveMemoryLow fires
+    interval: 1m
+    input_series:
+      - {series: 'varve_ready{job="varve",instance="b1"}', values: 1x120}
+      - {series: 'go_memstats_heap_alloc_bytes{job="varve",instance="b1"}', values: 80x120}
+      - {series: 'go_gc_gomemlimit_bytes{job="varve",instance="b1"}', values: 100x120}
+    alert_rule_test:
+      - alertname: VarveMemoryLow
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: varve, instance: b1}
+            exp_annotations:
+              summary: The heap of broker b1 stays near its limit.
+              runbook_url: https://github.com/varve-io/varve/blob/main/infra/docs/runbook.md#varvememorylow
+  - name: VarveMemoryLow does not fire
+    interval: 1m
+    input_series:
+      - {series: 'varve_ready{job="varve",instance="b1"}', values: 1x120}
+      - {series: 'go_memstats_heap_alloc_bytes{job="varve",instance="b1"}', values: 90x5 50 90x120}
+      - {series: 'go_gc_gomemlimit_bytes{job="varve",instance="b1"}', values: 100x120}
+      - {series: 'go_memstats_heap_alloc_bytes{job="other",instance="o1"}', values: 90x120}
+      - {series: 'go_gc_gomemlimit_bytes{job="other",instance="o1"}', values: 100x120}
+    alert_rule_test:
+      - alertname: VarveMemoryLow
+        eval_time: 11m
+        exp_alerts: []
   - name: VarveShardsOffline fires
     interval: 1m
     input_series:
