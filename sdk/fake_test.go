@@ -46,6 +46,7 @@ type fake struct {
 	links                          atomic.Int64
 	unlinked                       atomic.Bool // makes none: sessions are Connect calls
 	mostInFlight                   atomic.Int64
+	askedToStay                    atomic.Bool // By the last read session.
 	sentBytes                      atomic.Int64
 
 	mu      sync.Mutex
@@ -588,6 +589,7 @@ func (f *fake) ListStreams(_ context.Context, r *varvev1.ListStreamsRequest) (*v
 // ReadSession follows the contract over a shard's batches.
 func (f *fake) ReadSession(ctx context.Context, request *varvev1.ReadSessionRequest, out *connect.ServerStream[varvev1.ReadSessionResponse]) error {
 	f.reads.Add(1)
+	f.askedToStay.Store(request.GetStay())
 	r := request.Read
 	f.mu.Lock()
 	s, shard, d := f.find(r.Stream, r.Incarnation, r.Shard)

@@ -210,6 +210,21 @@ func TestReadGivesUpAtATailThatFails(t *testing.T) {
 	})
 }
 
+// Otherwise a broker in the client's zone and the leader could send the reader back and forth without a pause.
+func TestAReadAsksToStayAfterASessionWithOnlyAFirstPage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := fakeOn(t, &loopback.Network{})
+		f.make("ns/s", 1)
+		f.set(func() { f.headless = true })
+		options := quick()
+		options.Zone = "b"
+		_, err := read(within(t), dial(t, f, options), "ns/s", FromStart(), GiveUpAfter(time.Second))
+		if !errors.Is(err, ErrNoQuorum) || !f.askedToStay.Load() {
+			t.Fatalf("after %d sessions: stay = %t, error = %v, want true and no quorum", f.reads.Load(), f.askedToStay.Load(), err)
+		}
+	})
+}
+
 // A tail without appends stays open for many heartbeats (B162).
 func TestIdleTailStaysOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

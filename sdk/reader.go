@@ -49,7 +49,7 @@ type reader struct {
 	record      Record  // that each gets
 	direct      direct
 	heard       time.Time // when the server last answered
-	refused     bool      // the last session did not open, perhaps on the broker in the client's zone
+	refused     bool      // the last session got no further than its first page, perhaps on the broker in the client's zone
 }
 
 func (r *reader) op() string {
@@ -194,7 +194,9 @@ func (r *reader) session(ctx context.Context, route *route) (done bool, err erro
 			break
 		}
 		route.worked()
-		r.refused = false
+		if !first { // A broker can send the first page and then find that only the leader has the records.
+			r.refused = false
+		}
 		if done, err := r.page(stream.Msg().GetPage()); done || err != nil || r.late {
 			return done, err
 		}
