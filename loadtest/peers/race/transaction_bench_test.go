@@ -145,6 +145,7 @@ func commitRate(b *testing.B, brokers franz.Brokers, topic string, d time.Durati
 	for i := range 16 {
 		// Kafka refuses a batch while the last transaction is finishing. By default, the client then pauses for seconds.
 		clients = append(clients, newProducer(b, brokers, topic, kgo.TransactionalID(fmt.Sprint("small-", i)),
+			kgo.RequestRetries(1000), // Kafka takes seconds to create its transaction log.
 			kgo.MetadataMinAge(20*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond })))
 	}
 	var commits atomic.Int64
