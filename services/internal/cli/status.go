@@ -75,12 +75,14 @@ func getState(ctx context.Context, c *sdk.Client) (s state, err error) {
 	if s.brokers, err = c.Brokers(ctx); err != nil {
 		return s, err
 	}
-	if s.waiting, err = c.WaitingShards(ctx); err != nil {
+	if s.health, err = c.ClusterHealth(ctx); err != nil && connect.CodeOf(err) != connect.CodeUnimplemented {
 		return s, err
 	}
-	if s.health, err = c.ClusterHealth(ctx); connect.CodeOf(err) == connect.CodeUnimplemented {
-		err = nil
+	if h := s.health; h != nil && h.GetOfflineShards()+h.GetUnderReplicatedShards() == 0 {
+		s.waiting = new(sdk.WaitingShards) // No shard lacks a replica, and the list would read every shard's row again.
+		return s, nil
 	}
+	s.waiting, err = c.WaitingShards(ctx)
 	return s, err
 }
 
