@@ -210,6 +210,20 @@ func TestReadGivesUpAtATailThatFails(t *testing.T) {
 	})
 }
 
+func TestAReadBacksOffFromSessionsWithOnlyAFirstPage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := fakeOn(t, &loopback.Network{})
+		f.make("ns/s", 1)
+		f.set(func() { f.headless = true })
+		options := quick()
+		options.MaxBackoff = time.Second
+		_, err := read(within(t), dial(t, f, options), "ns/s", FromStart(), GiveUpAfter(time.Second))
+		if !errors.Is(err, ErrNoQuorum) || f.reads.Load() > 30 {
+			t.Fatalf("error = %v after %d sessions, want no quorum after at most 30", err, f.reads.Load())
+		}
+	})
+}
+
 // Otherwise a broker in the client's zone and the leader could send the reader back and forth without a pause.
 func TestAReadAsksToStayAfterASessionWithOnlyAFirstPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -193,7 +193,7 @@ func (r *reader) session(ctx context.Context, route *route) (done bool, err erro
 		if !ok {
 			break
 		}
-		route.worked()
+		route.answered()
 		if !first { // A broker can send the first page and then find that only the leader has the records.
 			r.refused = false
 		}
@@ -202,6 +202,7 @@ func (r *reader) session(ctx context.Context, route *route) (done bool, err erro
 		}
 		if !first || len(stream.Msg().GetPage().GetBatches()) > 0 { // each try may begin with a page that only says where the shard stands
 			r.heard = time.Now()
+			route.worked()
 		}
 		if r.far(stream.Msg().GetPage()) && r.locate(ctx, server) {
 			return false, nil

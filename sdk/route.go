@@ -95,8 +95,11 @@ func (r *route) patience(ctx context.Context) time.Duration {
 // worked makes the next pause a short one.
 func (r *route) worked() {
 	r.pause.Reset()
-	r.sent, r.silences, r.reason = false, 0, nil
+	r.answered()
 }
+
+// answered forgets the earlier failures, but lets the pauses continue to grow.
+func (r *route) answered() { r.sent, r.silences, r.reason = false, 0, nil }
 
 // leave turns to another server than the one that a try failed on. One that gave no
 // answer is not where other calls should begin either, as each would wait for it.
