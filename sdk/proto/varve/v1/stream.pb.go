@@ -724,7 +724,7 @@ type ReadRequest struct {
 	Clamp bool `protobuf:"varint,15,opt,name=clamp,proto3" json:"clamp,omitempty"`
 	// What comes back.
 	Format Format `protobuf:"varint,16,opt,name=format,proto3,enum=varve.v1.Format" json:"format,omitempty"`
-	// Let a page of a compacted stream span the gaps in its offsets. Otherwise a page
+	// Let a page span the gaps that compaction and aborts leave. Otherwise a page
 	// ends at each gap, and its next_offset lies after the gap.
 	AllowGaps bool `protobuf:"varint,17,opt,name=allow_gaps,json=allowGaps,proto3" json:"allow_gaps,omitempty"`
 	// Do not wait at the end of a closed shard. A session then ends after a page that says so.
@@ -999,7 +999,7 @@ type ReadResponse struct {
 	// Where this page begins. The first batch may begin below it: the reader drops
 	// those records.
 	Offset uint64 `protobuf:"varint,10,opt,name=offset,proto3" json:"offset,omitempty"`
-	// Compaction may have removed records before or between those of this page. It is
+	// Records may be compacted or aborted before or between those of this page. It is
 	// set only for a request with allow_gaps.
 	Gaps bool `protobuf:"varint,11,opt,name=gaps,proto3" json:"gaps,omitempty"`
 	// The shard is closed, and tail is final. The reader is at the end when next_offset is tail.

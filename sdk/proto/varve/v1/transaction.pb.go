@@ -551,7 +551,7 @@ type AbortTransactionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "namespace/id".
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Also delete the id, so that any token can use it again. Its producer has to start anew.
+	// Also delete the id, so that any token can use it again. Its producer has to initialize again.
 	Delete        bool `protobuf:"varint,2,opt,name=delete,proto3" json:"delete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

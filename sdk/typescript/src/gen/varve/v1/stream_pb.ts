@@ -561,7 +561,7 @@ export type ReadRequest = Message<"varve.v1.ReadRequest"> & {
   format: Format;
 
   /**
-   * Let a page of a compacted stream span the gaps in its offsets. Otherwise a page
+   * Let a page span the gaps that compaction and aborts leave. Otherwise a page
    * ends at each gap, and its next_offset lies after the gap.
    *
    * @generated from field: bool allow_gaps = 17;
@@ -685,7 +685,7 @@ export type ReadResponse = Message<"varve.v1.ReadResponse"> & {
   offset: bigint;
 
   /**
-   * Compaction may have removed records before or between those of this page. It is
+   * Records may be compacted or aborted before or between those of this page. It is
    * set only for a request with allow_gaps.
    *
    * @generated from field: bool gaps = 11;
