@@ -83,7 +83,9 @@ func printNotRestored(out io.Writer, p *restore.Plan, chosen bool) {
 	}
 	if chosen {
 		for _, m := range p.Snapshot.Missing {
-			printLine(out, "restored with all archived records: %s, because the snapshot could not capture it: %s", m.Shard, m.Why)
+			if p.HasNewest(m.Shard) {
+				printLine(out, "restored with all archived records: %s, because the snapshot could not capture it: %s", m.Shard, m.Why)
+			}
 		}
 	}
 }

@@ -27,6 +27,8 @@ type Options struct {
 	// Captured leaves a shard that the snapshot could not reach at the mark that it names, which counts as
 	// a loss. Otherwise such a shard has all of its archived records.
 	Captured bool
+	// OnlyDamage leaves out the losses that are due to another restore since the snapshot.
+	OnlyDamage bool
 	// Include, unless it is nil, selects the streams. The others are reserved, unless Elsewhere is set.
 	Include func(meta.StreamName) bool
 	// Elsewhere says that the cluster continues in another bucket.

@@ -104,7 +104,7 @@ func (p *Plan) addSnapshot(rows catalog.Export, newer bool) {
 			s.shard(m.Shard.Shard).unreached = true
 		}
 	}
-	p.keepChunksOfUnreached()
+	p.planUnreached()
 	for i := 0; i < len(rows.Progress) && p.Exact; i++ {
 		p.shard(rows.Progress[i].Shard).progress = &rows.Progress[i]
 	}

@@ -33,6 +33,7 @@ type Shard struct {
 	uploaded    bool                 // a leader has written a segment or a slice
 	expected    catalog.Base         // the newest mark that any row names
 	unreached   bool                 // the snapshot may lack its newest records
+	diverged    bool                 // it returns to the snapshot even if it is unreached
 	progress    *catalog.Progress
 	tail        *Tail
 
@@ -81,6 +82,7 @@ func (p *Plan) readShards(ctx context.Context) error {
 	}
 	for _, sh := range all {
 		p.Archive.Losses = append(p.Archive.Losses, sh.losses...)
+		p.reportUnreached(sh)
 		if sh.notice != "" {
 			p.Notices = append(p.Notices, fmt.Sprintf("shard %s: %s", sh.id, sh.notice))
 		}
@@ -127,7 +129,7 @@ func (p *Plan) choose(sh *Shard) (h tiering.History, open bool) {
 		sh.chosen = tiering.ManifestID(plan.Choose(p.slicesOf(sh.id)))
 	}
 	open = !sh.lastSegment.IsZero() && sh.lastSegment.Lineage >= max(first, sh.chosen.Lineage)
-	if p.Exact && (!sh.unreached || p.opts.Captured) {
+	if p.Exact && (!sh.takesNewest() || p.opts.Captured) {
 		sh.moved = sh.chosen != markOf(*sh.Captured)
 		sh.chosen, sh.expected, open = markOf(*sh.Captured), *sh.Captured, false
 	}

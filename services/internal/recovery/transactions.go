@@ -1,47 +1,15 @@
 package recovery
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/transaction"
 )
-
-// keepChunksOfUnreached gives the streams of aborted ranges their newest marks if their shards get theirs, because
-// the newest state of a shard may name chunks that were stored after the snapshot.
-func (p *Plan) keepChunksOfUnreached() {
-	if !p.Exact || p.opts.Captured || p.isCopy() || len(p.Snapshot.Missing) == 0 {
-		return
-	}
-	chunks := map[meta.StreamName]*stream{}
-	for _, m := range p.Snapshot.Missing {
-		chunks[participant.ChunkStream(m.Shard)] = nil
-	}
-	for _, s := range p.byID { // Of several incarnations, take the snapshot's, or else the newest.
-		held, needed := chunks[s.name]
-		newest := (s.leftOut == nil || !s.leftOut.Discarded) && (held == nil || held.captured == nil && held.incarnation < s.incarnation)
-		if needed && (s.captured != nil || newest) {
-			chunks[s.name] = s
-		}
-	}
-	for _, s := range chunks {
-		switch {
-		case s == nil:
-		case s.captured == nil:
-			created := catalog.StreamRow{Name: s.name, Incarnation: s.incarnation, Shards: 1, Created: meta.Micros(s.incarnation)}
-			s.recorded = cmp.Or(s.recorded, &created)
-			s.captured, s.shard(0).Captured, s.shard(0).unreached = s.recorded, new(catalog.Base), true
-		case s.bases.Generation <= p.Snapshot.ID.Generation: // After a restore, the newest mark may lack the snapshot's chunks.
-			s.shard(0).unreached = true
-		}
-	}
-}
 
 // unexported describes the records of the transactions that are open in a shard's captured state, or returns "".
 // A restore aborts them, and exports only the records behind them.

@@ -122,7 +122,7 @@ func (s *Scrubber) verify(ctx context.Context, row catalog.SnapshotRow, result c
 
 // plan returns the losses of a restore, and has the shards and packs that it doubts examined.
 func (s *Scrubber) plan(ctx context.Context, o recovery.Options) ([]tiering.Loss, error) {
-	o.AcceptLoss = true
+	o.AcceptLoss, o.OnlyDamage = true, true
 	p, err := recovery.Read(ctx, s.opts.Store, o)
 	if err != nil {
 		return nil, err

@@ -3,18 +3,20 @@
 package transaction_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/internal/participant"
+	"github.com/varve-io/varve/services/internal/restore"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
 // The tests of this file run over a thousand transactions, which takes minutes with the race detector.
 
-// spill aborts transactions until a shard has a chunk, and commits a value between them.
+// spill aborts transactions until a shard has another chunk, and commits a value between them.
 func (w world) spill(id meta.ShardID, value string) {
 	for i := range participant.ChunkRanges + 10 {
 		if w.abort("x", id.Stream.String()); i == 500 {
@@ -23,7 +25,7 @@ func (w world) spill(id meta.ShardID, value string) {
 	}
 	w.Eventually("the ranges are in a chunk", func() bool {
 		p, _ := w.Leader(id).Broker.Positions(w.Context(), id, "")
-		return p.Transactions.HasChunks()
+		return p.Transactions.HasChunks() && !p.Transactions.SpillDue()
 	})
 }
 
@@ -49,6 +51,69 @@ func TestARestoreDoesNotTakeChunksThatAnEarlierOneDiscarded(t *testing.T) {
 		w.spill(id, "1")
 		w.Snapshot()
 		w, _ = w.restored(w.snapshotWithout(id))
+		w.want("n/a", "1")
+	})
+}
+
+// Rows: X11
+func TestASecondRestoreHasTheChunksOfAnUnreachedShard(t *testing.T) {
+	run(t, nodetest.Options{Flags: []string{"--shared-below=0", "--snapshot-every=0"}}, func(t *testing.T, w world) {
+		id := w.Create("n/a", 1)[0]
+		empty := w.Snapshot()
+		w.spill(id, "1")
+		w.Snapshot()
+		unreached := w.snapshotWithout(id)
+		w.spill(id, "2")
+		w.Snapshot()
+		for range 2 {
+			w, _ = w.restored(unreached)
+			w.want("n/a", "1", "2")
+		}
+
+		// The shard's newest state now belongs to another history than the snapshot's chunks.
+		w, _ = w.restored(empty)
+		w.commit("other", "n/a")
+		w.spill(id, "3")
+		w.Snapshot()
+		w.restoredWithLossOf(id, unreached).want("n/a", "1")
+	})
+}
+
+func (w world) restoredWithLossOf(id meta.ShardID, snapshot string) world {
+	c, result := w.Restored(nodetest.CloneBucket(w.T, w.Bucket), restore.Options{Snapshot: snapshot, AcceptLoss: true})
+	if losses := result.Archive.Losses; len(losses) != 1 || losses[0].Shard != id {
+		w.T.Errorf("losses = %v, want one of shard %s", losses, id)
+	}
+	return in(c)
+}
+
+func TestAnUnreachedShardDoesNotKeepTheStateOfAnEarlierSnapshot(t *testing.T) {
+	run(t, nodetest.Options{Flags: []string{"--shared-below=0", "--snapshot-every=0"}}, func(_ *testing.T, w world) {
+		id := w.Create("n/a", 1)[0]
+		w.commit("1", "n/a")
+		earlier := w.Snapshot()
+		w.commit("2", "n/a")
+		w.Snapshot()
+		unreached := w.snapshotWithout(id)
+		w, _ = w.restored(earlier)
+		w = w.restoredWithLossOf(id, unreached)
+		w.want("n/a", "1", "2")
+		if _, said := w.restored(unreached); !strings.Contains(said, "another restore has discarded") {
+			w.T.Errorf("the notes do not mention the other restores: %s", said)
+		}
+	})
+}
+
+// Rows: X11
+func TestADiscardedStreamReturnsWithItsChunks(t *testing.T) {
+	run(t, nodetest.Options{Flags: []string{"--shared-below=0", "--snapshot-every=0"}}, func(_ *testing.T, w world) {
+		before := w.Snapshot()
+		id := w.Create("n/a", 1)[0]
+		unreached := w.snapshotWithout(id)
+		w.spill(id, "1")
+		w.Snapshot()
+		w, _ = w.restored(before)
+		w, _ = w.restored(unreached)
 		w.want("n/a", "1")
 	})
 }
