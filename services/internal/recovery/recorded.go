@@ -55,7 +55,7 @@ func (p *Plan) readRows(ctx context.Context) error {
 	for id, base := range p.opts.Expected {
 		p.shard(id).expect(base)
 	}
-	return nil
+	return p.planUnreached(ctx)
 }
 
 func (p *Plan) addLeftOut(streams []catalog.LeftOut) error {
@@ -104,7 +104,6 @@ func (p *Plan) addSnapshot(rows catalog.Export, newer bool) {
 			s.shard(m.Shard.Shard).unreached = true
 		}
 	}
-	p.planUnreached()
 	for i := 0; i < len(rows.Progress) && p.Exact; i++ {
 		p.shard(rows.Progress[i].Shard).progress = &rows.Progress[i]
 	}

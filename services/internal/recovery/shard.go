@@ -34,6 +34,7 @@ type Shard struct {
 	expected    catalog.Base         // the newest mark that any row names
 	unreached   bool                 // the snapshot may lack its newest records
 	diverged    bool                 // it returns to the snapshot even if it is unreached
+	trimmed     bool                 // it is unreached, and starts later than in the snapshot
 	progress    *catalog.Progress
 	tail        *Tail
 
@@ -73,7 +74,11 @@ func (p *Plan) readShards(ctx context.Context) error {
 		all = append(all, shards...)
 	}
 	if err := forEach(ctx, parallel, all, func(ctx context.Context, sh *Shard) error {
-		if err := p.readShard(ctx, sh); err != nil {
+		err := p.readShard(ctx, sh)
+		if err == nil {
+			err = p.findTrimmed(ctx, sh)
+		}
+		if err != nil {
 			return fmt.Errorf("stream %s: %w", sh.id.Stream, err)
 		}
 		return nil
@@ -181,7 +186,7 @@ func (p *Plan) describe(ctx context.Context, sh *Shard) (sound bool, _ error) {
 		entries, err := p.store.Slices(ctx, sh.id)
 		return len(gapsIn(entries, sh.Packed)) == 0 && (!sh.Derived || plan.State(entries, pack.MarkID(sh.chosen)) != nil), err
 	}
-	m, err := p.salvager.Describe(ctx, sh.id, sh.chosen, slices.Contains(sh.manifests, sh.chosen))
+	m, err := p.describeMark(ctx, sh, sh.chosen)
 	if err == nil {
 		sh.PastShard, sound, err = p.salvager.Measure(ctx, m)
 	}
@@ -194,6 +199,10 @@ func (p *Plan) describe(ctx context.Context, sh *Shard) (sound bool, _ error) {
 		return false, nil
 	}
 	return sound && !sh.read, err
+}
+
+func (p *Plan) describeMark(ctx context.Context, sh *Shard, mark tiering.ManifestID) (*tiering.Manifest, error) {
+	return p.salvager.Describe(ctx, sh.id, mark, slices.Contains(sh.manifests, mark))
 }
 
 // sound returns a shard that the plan continues from a mark as it is, or nil. The plan may be nil.

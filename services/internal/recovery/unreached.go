@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 
@@ -13,9 +14,9 @@ import (
 
 // planUnreached decides which of the shards that the snapshot could not reach cannot take their newest state,
 // because another restore has changed their history since.
-func (p *Plan) planUnreached() {
+func (p *Plan) planUnreached(ctx context.Context) error {
 	if !p.Exact || p.opts.Captured || p.isCopy() || len(p.Snapshot.Missing) == 0 {
-		return
+		return nil
 	}
 	owners := map[meta.StreamName]*stream{} // By the name of their stream of aborted ranges.
 	for _, s := range p.byID {
@@ -26,6 +27,9 @@ func (p *Plan) planUnreached() {
 		for _, sh := range s.shards[:s.captured.Shards] {
 			sh.diverged = s.bases.Generation > p.Snapshot.ID.Generation && s.bases.ByShard[sh.id.Shard].Next < sh.Captured.Next
 		}
+	}
+	if err := p.findDiverged(ctx); err != nil {
+		return err
 	}
 	chunks := map[*stream]*stream{}
 	for _, s := range p.byID { // Of several incarnations, take the snapshot's, or else the newest.
@@ -41,6 +45,7 @@ func (p *Plan) planUnreached() {
 	for owner, s := range chunks {
 		p.planChunks(owner, s)
 	}
+	return nil
 }
 
 // planChunks gives a stream of aborted ranges its newest mark if a shard of its owner gets that, because the newest
@@ -71,9 +76,14 @@ func (sh *Shard) takesNewest() bool { return sh.unreached && !sh.diverged }
 // HasNewest reports whether a shard that the snapshot could not reach is planned with all its archived records.
 func (p *Plan) HasNewest(id meta.ShardID) bool { return p.shard(id).takesNewest() }
 
-// reportUnreached says what another restore has cost a shard that the snapshot could not reach. This is no damage
-// of the shard, so no repair is asked for.
+// reportUnreached says what a trim or another restore has cost a shard that the snapshot could not reach. This is
+// no damage of the shard, so no repair is asked for.
 func (p *Plan) reportUnreached(sh *Shard) {
+	if sh.trimmed {
+		p.Notices = append(p.Notices, fmt.Sprintf("shard %s: the snapshot could not reach it, so the records below offset %d stay trimmed; "+
+			"a cluster that has the snapshot recovers those in it with `varve stream undelete %s --snapshot %s --as NAME`",
+			sh.id, sh.StartOffset, sh.id.Stream, p.Snapshot.ID))
+	}
 	switch {
 	case !p.Exact || !sh.unreached:
 	case sh.diverged && !p.opts.OnlyDamage:

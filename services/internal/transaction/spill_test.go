@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/restore"
@@ -101,6 +102,40 @@ func TestAnUnreachedShardDoesNotKeepTheStateOfAnEarlierSnapshot(t *testing.T) {
 		if _, said := w.restored(unreached); !strings.Contains(said, "another restore has discarded") {
 			w.T.Errorf("the notes do not mention the other restores: %s", said)
 		}
+
+		// Here the other history has grown longer than the snapshot's.
+		w, _ = w.restored(earlier)
+		w.commit("x", "n/a")
+		w.commit("y", "n/a")
+		w.Snapshot()
+		w, _ = w.restored("")
+		w.restoredWithLossOf(id, unreached).want("n/a", "1", "2")
+	})
+}
+
+func TestARestoreReportsALaterTrimOfAnUnreachedShard(t *testing.T) {
+	run(t, nodetest.Options{Flags: []string{"--shared-below=0", "--snapshot-every=0"}}, func(_ *testing.T, w world) {
+		id := w.Create("n/a", 1)[0]
+		trim := func(before uint64) {
+			_, err := w.client.Trim(w.Context(), sdk.Shard{Stream: "n/a"}, before)
+			w.Must(err)
+			w.Snapshot()
+		}
+		w.Append(id, "0", "1", "2")
+		trim(1)
+		unreached := w.snapshotWithout(id)
+		w.Archive(id, "3")
+		whole, before := w.restored(unreached)
+		whole.want("n/a", "1", "2", "3")
+
+		trim(2)
+		w, after := w.restored(unreached)
+		if strings.Contains(before, "trimmed") || !strings.Contains(after, "below offset 2 stay trimmed") {
+			w.T.Errorf("the notes are %q and then %q, want the trim only in the latter", before, after)
+		}
+		w.want("n/a", "2", "3")
+		w.undelete(unreached, "n/a", "n/copy")
+		w.want("n/copy", "1", "2")
 	})
 }
 
