@@ -83,13 +83,14 @@ type longPolls struct {
 	reader *reader
 	server *endpoint
 	page   *varvev1.ReadResponse
+	owed   *uint64 // Where the committed records ended in the first page that had a tail.
 	err    error
 }
 
 func (p *longPolls) Receive() bool {
 	r := p.reader
 	request, wait := r.request().GetRead(), min(r.heartbeat(), maxPoll)
-	if !r.follows() {
+	if !r.follows() && (r.waitLeft() > 0 || !p.heldBack(request)) {
 		wait = min(wait, r.waitLeft())
 	}
 	switch {
@@ -101,7 +102,17 @@ func (p *longPolls) Receive() bool {
 	}
 	request.Follow, request.Wait, request.StopAtTransaction = false, durationpb.New(wait), p.page == nil
 	p.page, p.err = p.server.streams.Read(p.ctx, request)
+	if p.err == nil && p.owed == nil && p.page.Tail != nil {
+		p.owed = new(p.page.GetTail() - p.page.GetHiddenAtTail())
+	}
 	return p.err == nil
+}
+
+// heldBack reports whether the request could take committed records that the last page has not reached. They may
+// lie behind an open transaction, for which a read waits also after its own wait.
+func (p *longPolls) heldBack(q *varvev1.ReadRequest) bool {
+	full := q.MaxRecords != nil && q.GetMaxRecords() == 0 || q.MaxBytes != nil && q.GetMaxBytes() == 0
+	return !full && p.owed != nil && p.page.GetNextOffset() < *p.owed
 }
 
 func (p *longPolls) Msg() *varvev1.ReadSessionResponse {

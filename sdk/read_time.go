@@ -99,7 +99,7 @@ func (r *reader) rewind(ctx context.Context, e *endpoint) error {
 		}
 		at = min(at, found.GetNextOffset())
 	}
-	if n := r.o.last; n != nil && r.gaps && *n < at {
+	if n := r.o.last; n != nil && 0 < *n && *n < at {
 		// Only the server can count records across gaps. Those that arrive meanwhile move its answer.
 		found, err := r.startOf(ctx, e, &varvev1.ReadRequest{Start: &varvev1.ReadRequest_BeforeTail{BeforeTail: *n + t.GetTail() - at}})
 		if err != nil {

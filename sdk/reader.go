@@ -43,7 +43,6 @@ type reader struct {
 	count       uint64  // records so far
 	bytes       uint64  // of batches so far
 	late        bool    // it opened late, and has yet to find where the tail was before
-	gaps        bool    // the shard that opened late may have gaps
 	stable      *uint64 // where an open transaction began when it opened late, or nil
 	heldBack    bool    // its UntilOffset lies behind a record of an open transaction, so it has to wait
 	record      Record  // that each gets
@@ -242,7 +241,7 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 	}
 	if !r.resolved {
 		if r.openedLate(p) {
-			r.late, r.gaps, r.incarnation = true, p.GetGaps(), p.GetIncarnation()
+			r.late, r.incarnation = true, p.GetIncarnation()
 			if p.GetUnstableAtTail() > 0 {
 				r.stable = new(p.GetTail() - p.GetUnstableAtTail())
 			}

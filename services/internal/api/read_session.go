@@ -115,8 +115,8 @@ func (s *readSession) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		// A client that reads up to an offset must learn of an open transaction, also if the first page had no tail.
-		announce := !first.TailKnown && s.owed == nil && page.Unstable > 0
+		// A client that reads up to an offset must learn of an open transaction, also if the first page came from the archive.
+		announce := first.Unstable == 0 && s.owed == nil && page.Unstable > 0
 		if s.owed == nil && page.TailKnown {
 			s.owed = new(page.Tail - page.Hidden)
 		}

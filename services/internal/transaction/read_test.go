@@ -1,7 +1,11 @@
 package transaction_test
 
 import (
+	"context"
+	"net"
 	"net/http"
+	"net/http/httputil"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -72,20 +76,73 @@ func TestAReadUpToTheTailWaitsForOpenRecords(t *testing.T) {
 
 // Such a read begins in the archive, where the tail is not known. Rows: X10
 func TestAReadUpToTheTailWaitsAfterAFailover(t *testing.T) {
-	run(t, nodetest.Options{Brokers: 3}, func(_ *testing.T, w world) {
-		id := w.Create("n/a", 1)[0]
-		w.Archive(id, "1")
-		end := w.begin(patient, "2", "n/a")
-		w.Leader(id).Kill()
-		var reads []<-chan []string
-		for _, n := range w.Running() {
-			reads = append(reads, world{w.Cluster, n.SDK()}.reading("n/a", sdk.FromStart(), sdk.UntilOffset(2)))
-		}
+	for from, closed := range []bool{false, true} {
+		run(t, nodetest.Options{Brokers: 3}, func(_ *testing.T, w world) {
+			id := w.Create("n/a", 1)[0]
+			w.Archive(id, "1")
+			end := w.begin(patient, "2", "n/a")
+			if closed { // The archive then knows the tail, but does not say that a transaction is open.
+				_, err := w.client.CloseStream(w.Context(), "n/a")
+				w.Must(err)
+				w.Must(w.Leader(id).Broker.Archive(w.Context(), id))
+			}
+			w.Leader(id).Kill()
+			var reads []<-chan []string
+			for _, n := range w.Running() {
+				reads = append(reads, world{w.Cluster, n.SDK()}.reading("n/a", sdk.FromOffset(uint64(from)), sdk.UntilOffset(2)))
+			}
+			w.Advance(time.Minute)
+			w.Must(end(nil))
+			for _, read := range reads {
+				w.wantRead(read, []string{"1", "2"}[from:]...)
+			}
+		})
+	}
+}
+
+func TestAReadThatOpensLateCountsOnlyCommittedRecords(t *testing.T) {
+	run(t, nodetest.Options{}, func(_ *testing.T, w world) {
+		w.Append(w.Create("n/a", 1)[0], "1", "2", "3")
+		w.abort("x", "n/a")
+		w.client = w.SDK(sdk.Options{DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+			slow, cancel := context.WithTimeout(ctx, 600*time.Millisecond)
+			defer cancel()
+			<-slow.Done()
+			return w.Dial(ctx, network, address)
+		}})
+		w.wantRead(w.reading("n/a", sdk.FromLast(2)), "2", "3")
+	})
+}
+
+// behindProxy returns a world whose client reaches a broker through a proxy that forwards in HTTP/1.1.
+func (w world) behindProxy() world {
+	const address = "127.0.3.1:80"
+	listener, err := w.Listen(address)
+	w.Must(err)
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: w.Any().Address})
+	proxy.Transport = &http.Transport{DialContext: w.Dial, DisableKeepAlives: true}
+	server := &http.Server{Handler: proxy, Protocols: new(http.Protocols)}
+	server.Protocols.SetUnencryptedHTTP2(true)
+	go func() { _ = server.Serve(listener) }()
+	w.T.Cleanup(func() { _ = server.Close() })
+	return world{w.Cluster, w.SDK(sdk.Options{DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return w.Dial(ctx, network, address)
+	}})}
+}
+
+// Rows: X10
+func TestAReadOutlastsItsWaitForRecordsBehindATransaction(t *testing.T) {
+	run(t, nodetest.Options{}, func(_ *testing.T, w world) {
+		id, proxied := w.Create("n/a", 1)[0], w.behindProxy()
+		options := []sdk.ReadOption{sdk.FromStart(), sdk.Wait(time.Second)}
+		end := w.begin(patient, "x", "n/a")
+		w.wantRead(proxied.reading("n/a", options...))
+		w.Append(id, "behind")
+		direct, polled := w.reading("n/a", options...), proxied.reading("n/a", options...)
 		w.Advance(time.Minute)
-		w.Must(end(nil))
-		for _, read := range reads {
-			w.wantRead(read, "1", "2")
-		}
+		w.wantError(end(errRefused), errRefused)
+		w.wantRead(direct, "behind")
+		w.wantRead(polled, "behind")
 	})
 }
 
