@@ -28,7 +28,7 @@ func TestSDKs(t *testing.T) {
 			s.play(t, c, c.urls(), c.caFile, true, map[string]func(*scene){
 				"keys and cursors": keysAndCursors, "conditions": conditions, "administration": administration, "tokens": tokens,
 				"group": group, "crashed member": crashedMember, "queue": queue, "job timeout": jobTimeout, "table": table,
-				"lost answers": lostAnswers, "deadline": deadline, "transactions": transactions,
+				"lost answers": lostAnswers, "deadline": deadline, "transactions": transactions, "overlapping transactions": overlappingTransactions,
 			})
 		})
 		s.play(t, c, c.urls(), c.caFile, false, map[string]func(*scene){"killed leader and growth": killedLeaderAndGrowth})
@@ -162,6 +162,45 @@ func transactions(s *scene) {
 		if decision == nil {
 			want = append(want, fmt.Sprint("0 ", i, " k v"))
 		}
+	}
+}
+
+// A read must end although a committed record always lies behind an open one.
+func overlappingTransactions(s *scene) {
+	d, record := s.created(3), sdk.Record{Key: []byte("k"), Value: []byte("v")}
+	begin := func() (commit func()) {
+		results, release := make(chan error, 2), make(chan error)
+		go func() {
+			results <- s.admin.Transact(s.Context(), func(tx *sdk.Tx) error {
+				results <- tx.Append(s.Context(), s.stream, record)
+				return <-release
+			}, sdk.TransactOptions{Timeout: 5 * time.Minute})
+		}()
+		check(s, <-results)
+		s.ok(s.admin.Append(s.Context(), s.stream, []sdk.Record{record}))
+		return func() {
+			close(release)
+			check(s, <-results)
+		}
+	}
+	commit := begin()
+	d.begin(step{Op: "read"})
+	var lines []string
+	for deadline := time.Now().Add(startLimit); !slices.Contains(lines, "= ok"); {
+		if time.Now().After(deadline) {
+			s.Fatalf("the read goes on after %d lines", len(lines))
+		}
+		select {
+		case line := <-d.lines:
+			lines = append(lines, line)
+		case <-time.After(100 * time.Millisecond):
+			next := begin()
+			commit()
+			commit = next
+		}
+	}
+	if commit(); len(lines) < 3 || !strings.HasSuffix(lines[0], " 0 k v") || !strings.HasSuffix(lines[1], " 1 k v") {
+		s.Errorf("read %q, want at least the offsets 0 and 1", lines)
 	}
 }
 

@@ -39,6 +39,9 @@ export class Reader implements AsyncIterableIterator<StoredRecord> {
   #incarnation = 0n;
   #pages: Page[] = [];
   #index = 0;
+  /** Where each shard's committed records ended when the read first learned that. */
+  #ends: (bigint | undefined)[] = [];
+  #unfinished?: number[];
   #ended = false;
   #ahead?: Promise<Fetched>;
   #filling?: Promise<void>;
@@ -84,7 +87,7 @@ export class Reader implements AsyncIterableIterator<StoredRecord> {
   }
 
   #fetch(waitMs: number): Promise<Fetched> {
-    const request = { stream: this.stream, start: this.#start, wait: toDuration(waitMs), shards: this.shards, clamp: Boolean(this.shards) };
+    const request = { stream: this.stream, start: this.#start, wait: toDuration(waitMs), shards: this.shards ?? this.#unfinished, clamp: Boolean(this.shards) };
     const details = { ...this.options, waitMs, decode: decodeFetched, ...(waitMs && { timeoutMs: Infinity }) };
     return this.transport.call(WholeStreamService.method.fetch, request, "reads", details) as Promise<Fetched>;
   }
@@ -100,18 +103,32 @@ export class Reader implements AsyncIterableIterator<StoredRecord> {
     this.#ahead = undefined;
     const { cursor, pages, caughtUp, closed } = await pending;
     this.#start = { case: "cursor", value: cursor };
-    this.#ended = follow ? closed : caughtUp;
-    if (!caughtUp) {
-      (this.#ahead = this.#fetch(0)).catch(() => {}); // The caller may stop reading.
-      await sleep(0); // Node.js sends the request only when its event loop runs.
-    }
     const [incarnation, entries] = cursor.split(":");
-    this.#incarnation = BigInt(incarnation);
-    this.places = entries.split(",").map((entry) => {
+    const places = entries.split(",").map((entry) => {
       const [lineage, offset] = entry.split(".").map(BigInt);
       return entry ? { lineage, offset } : undefined;
     });
-    for (const page of pages) this.places[page.shard]!.offset = page.offset;
+    const ended = follow ? closed : caughtUp || this.#finishShards(pages, places);
+    if (!caughtUp && !ended) {
+      (this.#ahead = this.#fetch(0)).catch(() => {}); // The caller may stop reading.
+      await sleep(0); // Node.js sends the request only when its event loop runs.
+    }
+    for (const page of pages) places[page.shard]!.offset = page.offset;
+    this.#incarnation = BigInt(incarnation);
+    this.places = places;
     this.#pages = pages;
+    this.#ended = ended;
+  }
+
+  /**
+   * Stops asking for the shards that are at their ends, and reports whether all are.
+   * While transactions overlap, the broker never calls a shard caught up.
+   */
+  #finishShards(pages: Page[], places: (Place | undefined)[]): boolean {
+    for (const { shard, tail, hiddenAtTail } of pages) if (tail !== undefined) this.#ends[shard] ??= tail - hiddenAtTail;
+    const count = Math.max(places.length, ...pages.map((page) => page.shards));
+    const left = [...Array(count).keys()].filter((shard) => (places[shard]?.offset ?? 0) < (this.#ends[shard] ?? Infinity));
+    if (left.length < count) this.#unfinished = left; // Until a page has told the number of shards, the broker must look for new ones.
+    return left.length === 0;
   }
 }

@@ -31,6 +31,7 @@ class Reader:
         self._records: Iterator[Record] = iter(())
         self._incarnation = 0
         self._places: dict[int, Place] = {}
+        self._ends: dict[int, int] = {}  # Where each shard's committed records ended when the read first learned that.
         self._ended = False
         self._ahead: asyncio.Task[FetchResponse] | None = None
 
@@ -73,17 +74,32 @@ class Reader:
                 raise
             return True
         self._request.cursor = response.cursor
-        self._ended = response.closed if self._follow else response.caught_up
-        if not response.caught_up:
-            self._ahead = asyncio.create_task(self._fetch(0))
-            self._ahead.add_done_callback(ignore_result)  # The caller may stop reading.
         incarnation, entries = response.cursor.split(":")
         self._incarnation = int(incarnation)
         self._places = {shard: Place(*map(int, entry.split("."))) for shard, entry in enumerate(entries.split(",")) if entry}
+        self._ended = response.closed if self._follow else response.caught_up or self._finish_shards(response)
+        if not (response.caught_up or self._ended):
+            self._ahead = asyncio.create_task(self._fetch(0))
+            self._ahead.add_done_callback(ignore_result)  # The caller may stop reading.
         for page in response.pages:
             self._places[page.shard].offset = page.offset
         self._records = self._walk(response)
         return True
+
+    def _finish_shards(self, response: FetchResponse) -> bool:
+        """Stops asking for the shards that are at their ends, and reports whether all are.
+
+        While transactions overlap, the broker never calls a shard caught up.
+        """
+        count = response.cursor.count(",") + 1
+        for page in response.pages:
+            count = max(count, page.shards)
+            if page.HasField("tail"):
+                self._ends.setdefault(page.shard, page.tail - page.hidden_at_tail)
+        left = [shard for shard in range(count) if shard not in self._ends or self._places[shard].offset < self._ends[shard]]
+        if len(left) < count:  # Until a page has told the number of shards, the broker must look for new ones.
+            self._request.shards[:] = left
+        return not left
 
     def _walk(self, response: FetchResponse) -> Iterator[Record]:
         for page in response.pages:
