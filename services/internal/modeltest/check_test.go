@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/varve-io/varve/sdk"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
 
@@ -158,6 +159,22 @@ func (r *run) checkRecords(s *stream, number uint32) {
 	}
 	if !slices.Equal(got, want) {
 		fail("shard %d of %s has the records %v (%s), want %v", number, s.name, got, via, want)
+	}
+	if len(want) > 0 && !r.timers.realTime && r.oneIn(8) {
+		r.checkParts(s, number, want)
+	}
+}
+
+// checkParts reads a shard's records up to one of them, and then the last ones from there.
+func (r *run) checkParts(s *stream, number uint32, all []record) {
+	i := r.between(0, uint64(len(all)-1))
+	if got := r.readInZone(s, number, "", sdk.FromStart(), sdk.UntilOffset(all[i].Offset+1)); !slices.Equal(got, all[:i+1]) {
+		fail("shard %d of %s begins with the records %v, want %v", number, s.name, got, all[:i+1])
+	}
+	// A read that opens late, or of a shard that was compacted, may return more.
+	want := all[i:]
+	if got := r.readInZone(s, number, "", sdk.FromLast(uint64(len(want)))); len(got) < len(want) || !slices.Equal(got, all[max(len(all)-len(got), 0):]) {
+		fail("the last records of shard %d of %s are %v, want %v", number, s.name, got, want)
 	}
 }
 

@@ -122,6 +122,10 @@ func (r *run) writeIn(t *transaction, s *stream) {
 		return
 	}
 	offset := sh.tail()
+	latest := &v1.ReadRequest{Stream: s.name, Incarnation: &s.incarnation, Shard: w.shard, Start: &v1.ReadRequest_FromTail{FromTail: true}}
+	if page := call[v1.ReadResponse](r, latest); page.GetNextOffset() != offset || len(page.GetRecords()) > 0 {
+		fail("a read of %s from the tail gets {%v}, want it to wait at the transaction's offset %d", s.name, page, offset)
+	}
 	s.append(w.shard, make([]string, len(w.values))...)
 	t.effects = append(t.effects, func() {
 		sh.records = sh.records[:offset]

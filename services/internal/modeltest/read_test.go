@@ -29,7 +29,7 @@ type record struct {
 // read returns all records of a shard.
 func (r *run) read(s *stream, number uint32, via protocol) []record {
 	if via == viaConnect && !r.timers.realTime && r.oneIn(4) {
-		return r.readInZone(s, number, oneOf(r, "a", "b", "c"))
+		return r.readInZone(s, number, oneOf(r, "a", "b", "c"), sdk.FromStart())
 	}
 	if via == viaConnect {
 		return r.readPages(s, number)
@@ -59,12 +59,12 @@ func (r *run) readPages(s *stream, number uint32) (all []record) {
 }
 
 // readInZone reads from the replica in a zone if that works, and otherwise from the leader.
-func (r *run) readInZone(s *stream, number uint32, zone string) (all []record) {
+func (r *run) readInZone(s *stream, number uint32, zone string, options ...sdk.ReadOption) (all []record) {
 	client := r.dialSDK(zone)
 	defer func() { _ = client.Close() }()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	for x, err := range client.Read(ctx, s.name, sdk.FromStart(), sdk.InShard(number), sdk.InIncarnation(s.incarnation)) {
+	for x, err := range client.Read(ctx, s.name, append(options, sdk.InShard(number), sdk.InIncarnation(s.incarnation))...) {
 		must(err)
 		all = append(all, record{x.Offset, string(x.Key), string(x.Value)})
 	}
