@@ -158,6 +158,7 @@ func (r *run) web(method, path string, h http.Header, body string, statuses ...i
 			return nil
 		case status == http.StatusGatewayTimeout:
 			r.uncertain = true
+		case status == http.StatusTooManyRequests && r.fault != nil: // The broker cannot measure a namespace for its quota.
 		case status != http.StatusServiceUnavailable:
 			fail(method+" %s has status %d, want one of %v: %s", path, status, statuses, bytes.TrimSpace(content))
 		}
