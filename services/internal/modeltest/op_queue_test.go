@@ -90,6 +90,11 @@ func (r *run) work() {
 		r.say("the outcome is not known, so the model gives up the queue")
 		r.dropQueue(s, name)
 	} else if len(q.dead) > dead {
+		within(patience, func() { // The backlog does not show this if it may also count aborted records.
+			if dying := r.countJobs(s, name, (*v1.QueueShard).GetDying); dying > 0 {
+				fail("%d jobs of queue %s of %s wait for their dead letters", dying, name, s.name)
+			}
+		})
 		r.checkQueue(s, name) // Until the job has left the backlog, a snapshot has it in both places.
 	}
 }
