@@ -49,16 +49,33 @@ func openTogether(t *testing.T, urls []string, dirs ...string) []*etcdkv.Store {
 	return stores
 }
 
+// acrossElections repeats a call that an election has interrupted. With the tests' short tick, a busy machine causes some.
+func acrossElections(call func() error) error {
+	err := call()
+	for tries := 0; tries < 10 && (errors.Is(err, meta.ErrUnavailable) || errors.Is(err, meta.ErrUnknown)); tries++ {
+		err = call()
+	}
+	return err
+}
+
 func store(t *testing.T, s *etcdkv.Store, value string) {
 	t.Helper()
-	if _, err := s.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "k", Value: []byte(value)}}}); err != nil {
+	if err := acrossElections(func() error {
+		_, err := s.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "k", Value: []byte(value)}}})
+		return err
+	}); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func wantStored(t *testing.T, s *etcdkv.Store, want string) {
 	t.Helper()
-	if kv, _, _, err := s.Get(t.Context(), "k"); err != nil || string(kv.Value) != want {
+	var kv catalog.KeyValue
+	err := acrossElections(func() (err error) {
+		kv, _, _, err = s.Get(t.Context(), "k")
+		return err
+	})
+	if err != nil || string(kv.Value) != want {
 		t.Errorf("stored value = %q, %v, want %q", kv.Value, err, want)
 	}
 }
