@@ -38,6 +38,9 @@ func (p *Plan) planUnreached(ctx context.Context) error {
 			continue
 		}
 		held, current := chunks[owner], s.leftOut == nil || !s.leftOut.Discarded || s.bases.Generation == owner.bases.Generation
+		if s.bases.Generation == 0 { // The journal did not have it yet, so only its objects tell its generation.
+			current = current || p.generationOf(s) >= owner.bases.Generation
+		}
 		if s.captured != nil || current && (held == nil || held.captured == nil && held.incarnation < s.incarnation) {
 			chunks[owner] = s
 		}

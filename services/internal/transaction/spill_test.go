@@ -5,6 +5,7 @@ package transaction_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
@@ -141,16 +142,23 @@ func TestARestoreReportsALaterTrimOfAnUnreachedShard(t *testing.T) {
 
 // Rows: X11
 func TestADiscardedStreamReturnsWithItsChunks(t *testing.T) {
-	run(t, nodetest.Options{Flags: []string{"--shared-below=0", "--snapshot-every=0"}}, func(_ *testing.T, w world) {
-		before := w.Snapshot()
-		id := w.Create("n/a", 1)[0]
-		unreached := w.snapshotWithout(id)
-		w.spill(id, "1")
-		w.Snapshot()
-		w, _ = w.restored(before)
-		w, _ = w.restored(unreached)
-		w.want("n/a", "1")
-	})
+	for _, journalLags := range []bool{false, true} {
+		run(t, nodetest.Options{Flags: []string{"--shared-below=0", "--snapshot-every=0"}}, func(_ *testing.T, w world) {
+			before := w.Snapshot()
+			id := w.Create("n/a", 1)[0]
+			unreached := w.snapshotWithout(id)
+			if w.Advance(time.Minute); journalLags {
+				w.Any().Faults.Inject(fault.Fault{Op: fault.Put, Key: "journal/", Times: -1, Before: bucket.ErrDenied})
+			}
+			w.spill(id, "1")
+			w.abort("x", "n/a") // A spill alone does not make the shard upload its state.
+			w.Must(w.Any().Broker.Archive(w.Context(), id))
+			w.Advance(time.Minute)
+			w, _ = w.restored(before)
+			w, _ = w.restored(unreached)
+			w.want("n/a", "1")
+		})
+	}
 }
 
 // Rows: X11
