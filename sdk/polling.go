@@ -90,8 +90,8 @@ type longPolls struct {
 func (p *longPolls) Receive() bool {
 	r := p.reader
 	request, wait := r.request().GetRead(), min(r.heartbeat(), maxPoll)
-	if !r.follows() && (r.waitLeft() > 0 || !p.heldBack(request)) {
-		wait = min(wait, r.waitLeft())
+	if left := r.waitLeft(); !r.follows() && (left > 0 || !p.heldBack(request)) {
+		wait = min(wait, left)
 	}
 	switch {
 	case p.page == nil: // Like a session, it says at once where it begins.
