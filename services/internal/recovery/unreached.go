@@ -39,7 +39,7 @@ func (p *Plan) planUnreached(ctx context.Context) error {
 		}
 		held, current := chunks[owner], s.leftOut == nil || !s.leftOut.Discarded || s.bases.Generation == owner.bases.Generation
 		if s.bases.Generation == 0 { // The journal did not have it yet, so only its objects tell its generation.
-			current = current || p.generationOf(s) >= owner.bases.Generation
+			current = p.generationOf(s) >= owner.bases.Generation
 		}
 		if s.captured != nil || current && (held == nil || held.captured == nil && held.incarnation < s.incarnation) {
 			chunks[owner] = s
@@ -95,7 +95,8 @@ func (p *Plan) reportUnreached(sh *Shard) {
 			p.Snapshot.ID, sh.Captured.Next)})
 	case sh.stream.bases.Generation > p.Snapshot.ID.Generation && !p.opts.Captured:
 		p.Notices = append(p.Notices, fmt.Sprintf(
-			"shard %s: the snapshot could not reach it, so it lacks any records that another restore has discarded since", sh.id))
+			"shard %s: the snapshot could not reach it, so it keeps the history that the latest restore chose, "+
+				"and lacks any records that another restore has discarded since", sh.id))
 	}
 }
 

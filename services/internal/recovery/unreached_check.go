@@ -2,8 +2,10 @@ package recovery
 
 import (
 	"context"
+	"errors"
 	"slices"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
@@ -23,36 +25,82 @@ func (p *Plan) findDiverged(ctx context.Context) error {
 			return nil
 		}
 		var err error
-		if sh.diverged, err = p.overwritten(ctx, sh); damaged(err) { // Damage is reported when the shard is read.
+		if sh.diverged, err = p.overwritten(ctx, sh); unreadable(err) { // Without evidence, the shard gets only a note.
 			return nil
 		}
 		return err
 	})
 }
 
-// overwritten reports whether an offset of the snapshot now has a record that was appended later. Append times never
-// fall within one history.
+// unreadable reports whether an object is damaged or in an archived storage class.
+func unreadable(err error) bool { return damaged(err) || errors.Is(err, tiering.ErrUnreadable) }
+
+// overwritten reports whether an offset of the snapshot now has a record with another append time.
 func (p *Plan) overwritten(ctx context.Context, sh *Shard) (bool, error) {
 	mark := p.lastWritten(sh)
-	if mark.Lineage.Generation() <= p.Snapshot.ID.Generation {
+	if mark == markOf(*sh.Captured) || max(mark.Lineage.Generation(), sh.stream.bases.Generation) <= p.Snapshot.ID.Generation {
 		return false, nil
 	}
-	captured, err := p.describeMark(ctx, sh, markOf(*sh.Captured))
+	captured, err := p.readMark(ctx, sh, markOf(*sh.Captured))
 	if err != nil {
 		return false, err
 	}
-	sum, complete, err := p.salvager.Measure(ctx, captured)
+	defer captured.Close()
+	newest, err := p.readMark(ctx, sh, mark)
+	if err != nil {
+		return false, err
+	}
+	defer newest.Close()
+	was, err := appendTime(ctx, captured, sh.Captured.Next-1)
+	if err != nil {
+		return false, err
+	}
+	is, err := appendTime(ctx, newest, sh.Captured.Next-1)
+	if err != nil {
+		return false, err
+	}
+	if was != 0 && is != 0 {
+		return was != is, nil
+	}
+
+	// The snapshot's last record cannot be compared. Append times never fall within one history, so a record
+	// that is newer than the snapshot's mark belongs to another.
+	sum, complete, err := p.salvager.Measure(ctx, captured.Manifest())
 	if err != nil || !complete || sum.Newest == 0 {
 		return false, err
 	}
-	newest, err := p.describeMark(ctx, sh, mark)
-	if err != nil {
+	at, found, err := newest.FindTime(ctx, sum.Newest+1)
+	if err != nil || !found || at >= sh.Captured.Next {
 		return false, err
 	}
-	reader := p.store.NewReader(newest, func(context.Context) (*tiering.Manifest, error) { return newest, nil })
-	defer reader.Close()
-	at, found, err := reader.FindTime(ctx, sum.Newest+1)
-	return found && at < sh.Captured.Next, err
+	page, err := newest.Read(ctx, at, 1) // The times of lost records are estimates, so the record must exist.
+	if errors.Is(err, tiering.ErrUnreadable) {
+		return true, nil
+	}
+	return len(page.Entries) > 0 && page.Entries[0].Offset < sh.Captured.Next, err
+}
+
+func (p *Plan) readMark(ctx context.Context, sh *Shard, mark tiering.ManifestID) (*tiering.Reader, error) {
+	m, err := p.describeMark(ctx, sh, mark)
+	if err != nil {
+		return nil, err
+	}
+	return p.store.NewReader(m, func(context.Context) (*tiering.Manifest, error) { return m, nil }), nil
+}
+
+// appendTime returns the append time of a record, or 0 if the record has been removed or is unreadable.
+func appendTime(ctx context.Context, r *tiering.Reader, at meta.Offset) (meta.Micros, error) {
+	if at < r.Manifest().StartOffset {
+		return 0, nil
+	}
+	page, err := r.ReadRun(ctx, at, 1)
+	if unreadable(err) {
+		return 0, nil
+	}
+	if err != nil || len(page.Entries) == 0 {
+		return 0, err
+	}
+	return page.Entries[0].Time, nil
 }
 
 // lastWritten returns a shard's newest mark, but none of an interrupted attempt, so that a resumed restore decides the same.

@@ -3,6 +3,8 @@
 package transaction_test
 
 import (
+	"maps"
+	"path"
 	"strings"
 	"testing"
 	"time"
@@ -34,10 +36,11 @@ func (w world) spill(id meta.ShardID, value string) {
 // snapshotWithout takes a snapshot that cannot capture a shard of n/a. A restore takes that shard's newest state.
 func (w world) snapshotWithout(id meta.ShardID) string {
 	w.abort("x", "n/a")
-	heal := w.Leader(id).Faults.Inject(fault.Fault{Op: fault.Put, Key: "/n/a", Times: -1, Before: bucket.ErrDenied})
-	defer heal()
+	for _, key := range []string{"/n/a", "packs/"} {
+		defer w.Leader(id).Faults.Inject(fault.Fault{Op: fault.Put, Key: key, Times: -1, Before: bucket.ErrDenied})()
+	}
 	snapshot := w.Snapshot()
-	if list, err := w.client.Snapshots(w.Context(), snapshot); err != nil || list[0].GetMissing() != 1 {
+	if list, err := w.client.Snapshots(w.Context(), snapshot); err != nil || list[0].GetMissing() == 0 || list[0].GetMissingShards()[0].GetStream() != "n/a" {
 		w.T.Fatalf("snapshots = %v, %v, want one that lacks the shard", list, err)
 	}
 	return snapshot
@@ -111,6 +114,59 @@ func TestAnUnreachedShardDoesNotKeepTheStateOfAnEarlierSnapshot(t *testing.T) {
 		w.Snapshot()
 		w, _ = w.restored("")
 		w.restoredWithLossOf(id, unreached).want("n/a", "1", "2")
+	})
+}
+
+func TestAnUnreachedShardDoesNotKeepAnOlderAndLongerHistory(t *testing.T) {
+	for name, flags := range map[string][]string{"packs": nil, "segments": {"--shared-below=0"}} {
+		t.Run(name, func(t *testing.T) {
+			run(t, nodetest.Options{Flags: append(flags, "--snapshot-every=0")}, func(_ *testing.T, w world) {
+				id := w.Create("n/a", 1)[0]
+				empty := w.Snapshot()
+				w.Append(id, "a", "b", "c")
+				longer := w.Snapshot()
+				w, _ = w.restored(empty)
+				w.Append(id, "1")
+				w.Snapshot()
+				unreached := w.snapshotWithout(id)
+				w.Archive(id, "2")
+				for range 2 { // These restores continue the snapshot's history.
+					w, _ = w.restored(unreached)
+					w.want("n/a", "1", "2")
+				}
+				w, _ = w.restored(longer)
+				w.restoredWithLossOf(id, unreached).want("n/a", "1")
+			})
+		})
+	}
+}
+
+// Rows: X11
+func TestARestoreIgnoresChunksThatAReplacedClusterUploadedLate(t *testing.T) {
+	run(t, nodetest.Options{Flags: []string{"--shared-below=0", "--snapshot-every=0"}}, func(t *testing.T, replaced world) {
+		id := replaced.Create("n/a", 1)[0]
+		w, _ := replaced.restored(replaced.Snapshot())
+		unreached := w.snapshotWithout(id)
+		w.spill(id, "1")
+		w.Snapshot()
+
+		replaced.commit("late", "n/a")
+		replaced.spill(id, "later")
+		replaced.Snapshot()
+		objects, err := nodetest.Objects(w.Context(), replaced.Bucket)
+		w.Must(err)
+		maps.DeleteFunc(objects, func(key string, _ []byte) bool {
+			return !strings.Contains(key, path.Base(participant.ChunkStream(id).Name))
+		})
+		if len(objects) == 0 {
+			t.Fatal("the replaced cluster has uploaded no chunk")
+		}
+		for key, data := range objects {
+			_, err := w.Bucket.Put(w.Context(), key, bucket.Bytes(data), bucket.PutOptions{})
+			w.Must(err)
+		}
+		w, _ = w.restored(unreached)
+		w.want("n/a", "1")
 	})
 }
 
