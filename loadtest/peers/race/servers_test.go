@@ -19,7 +19,7 @@ func TestShortRace(t *testing.T) {
 	// These rows end after a number of records. In a short timed run, a busy machine may acknowledge none.
 	only, duration := `^(fan-out-10/read|restart/time|idle/memory|catch-up/.*)/1-node/nats-default$`, "100ms"
 	if *whole {
-		only, duration = "", "2s"
+		only, duration = "", "5s" // NATS with fsync can take 2 seconds to acknowledge a batch of small records.
 	}
 	args := []string{"-all", "-only", only, "-rounds=1", "-duration", duration, "-jvm-warmup", duration, "-scale=0.002",
 		"-varve", cluster.Binary(t), "-dir", t.TempDir()}
