@@ -7,8 +7,8 @@
 // # Objects
 //
 //	claims/<generation>-<cluster id>.json
-//	copies/<number>, only in the target of a backup copy: see services/internal/backup
-//	journal/<generation>-<revision>-<after>-<part>.a and .b: see services/internal/journal
+//	copies/<number>, only in the target of a backup copy: see services/internal/recovery/backup
+//	journal/<generation>-<revision>-<after>-<part>.a and .b: see services/internal/recovery/journal
 //	manifests/<namespace>/<name>/<incarnation>/<shard>/<lineage>-<mark LSN>.json
 //	manifests/<namespace>/<name>/<incarnation>/<shard>/<lineage>-<mark LSN>-<depth>.index.json
 //	packs/<generation>/... and roots/<generation>-<number>: see package pack

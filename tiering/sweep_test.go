@@ -15,7 +15,7 @@ import (
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
-// Brokers use the collector in services/internal/gc, whose tests cover what is garbage.
+// Brokers use the collector in services/internal/storage/gc, whose tests cover what is garbage.
 // This test covers what Sweep adds for other callers.
 func TestSweepWaitsForReadersAndTheGrace(t *testing.T) {
 	w := newWorld(t, func(o *Options) { o.Grace = time.Minute })

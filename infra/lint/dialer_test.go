@@ -22,9 +22,9 @@ var dialing = regexp.MustCompile(`^(` +
 
 // mayDial lists the server's files that may use those names, each with its reason.
 var mayDial = map[string]string{
-	"services/internal/peer/dialer.go": "it is the dialer",
-	"services/internal/oidc/issuer.go": "it reaches identity providers, and no broker",
-	"services/internal/run/address.go": "it connects a UDP socket to learn a route, and sends nothing",
+	"services/internal/peer/dialer.go":          "it is the dialer",
+	"services/internal/security/oidc/issuer.go": "it reaches identity providers, and no broker",
+	"services/internal/run/address.go":          "it connects a UDP socket to learn a route, and sends nothing",
 }
 
 // Server code reaches other brokers only through peer.Dialer, so that address overrides, time-outs

@@ -10,7 +10,7 @@ import (
 func TestServiceLayerImportsNoProtocolLibrary(t *testing.T) {
 	checked := 0
 	for _, p := range packages(t) {
-		if from := p.relative(); !within(from, "services/internal/api") && !within(from, "services/internal/access") {
+		if from := p.relative(); !within(from, "services/internal/api") && !within(from, "services/internal/security/access") {
 			continue
 		}
 		checked++

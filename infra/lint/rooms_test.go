@@ -19,11 +19,11 @@ type room struct {
 var rooms = []room{
 	{path: "meta"},
 	{path: "meta/crc"},
-	{path: "services/internal/unit"},
-	{path: "services/internal/job"},
-	{path: "services/internal/memnet"},
-	{path: "services/internal/profile"},
-	{path: "services/internal/doctor", may: []string{"services/internal/certs", "meta", "sdk", "tiering", "tiering/bucket/...", "wal/vfs", "services/internal/run"}},
+	{path: "services/internal/base/unit"},
+	{path: "services/internal/base/job"},
+	{path: "services/internal/test/memnet"},
+	{path: "services/internal/cli/profile"},
+	{path: "services/internal/cli/doctor", may: []string{"services/internal/security/certs", "meta", "sdk", "tiering", "tiering/bucket/...", "wal/vfs", "services/internal/run"}},
 	{path: "meta/entry", may: []string{"meta"}},
 	{path: "wal/vfs", may: []string{"meta"}},
 	{path: "wal/frame", may: []string{"meta", "meta/entry"}},
@@ -44,65 +44,65 @@ var rooms = []room{
 	{path: "meta/memkv", may: []string{"meta", "meta/catalog/..."}},
 	{path: "tiering", may: []string{"meta", "meta/entry", "sdk/batch", "tiering/bucket", "tiering/pack/...", "tiering/segment"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
 	{path: "tiering/witness", may: []string{"tiering/bucket", "tiering/bucket/s3"}, tests: []string{"tiering/bucket/...", "infra/minio"}},
-	{path: "services/internal/certs", may: []string{"meta", "sdk/link"}},
-	{path: "services/internal/peer", may: []string{"services/internal/parse", "services/internal/certs", "meta", "meta/entry", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/run"}},
+	{path: "services/internal/security/certs", may: []string{"meta", "sdk/link"}},
+	{path: "services/internal/peer", may: []string{"services/internal/base/parse", "services/internal/security/certs", "meta", "meta/entry", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/run", may: []string{"meta"}},
 
-	{path: "services/internal/participant", may: []string{"meta", "meta/entry", "sdk/batch"}},
-	{path: "services/internal/replica", may: []string{"services/internal/participant", "meta", "meta/entry", "sdk/batch"}},
+	{path: "services/internal/transaction/participant", may: []string{"meta", "meta/entry", "sdk/batch"}},
+	{path: "services/internal/replica", may: []string{"services/internal/transaction/participant", "meta", "meta/entry", "sdk/batch"}},
 
-	{path: "services/internal/ttlcache"},
-	{path: "services/internal/shell"},
-	{path: "services/internal/share"},
-	{path: "services/internal/browser", may: []string{"sdk/link"}},
+	{path: "services/internal/base/ttlcache"},
+	{path: "services/internal/cli/shell"},
+	{path: "services/internal/limit/share"},
+	{path: "services/internal/security/browser", may: []string{"sdk/link"}},
 	{path: "services/internal/console"},
-	{path: "services/internal/quota", may: []string{"meta", "meta/catalog", "services/internal/unit"}, tests: slices.Concat(served, []string{"sdk/batch"})},
-	{path: "services/internal/budget", may: []string{"meta"}},
-	{path: "services/internal/parse", may: []string{"sdk/batch"}, tests: []string{"sdk/proto/..."}},
-	{path: "services/internal/streamcache", may: []string{"meta", "meta/catalog", "services/internal/ttlcache"}, tests: fakes},
-	{path: "services/internal/membership", may: []string{"meta", "meta/catalog", "services/internal/run"}, tests: inBroker},
-	{path: "services/internal/expiry", may: []string{"meta", "meta/catalog", "services/internal/ttlcache"}, tests: slices.Concat(served, []string{"sdk/batch", "services/internal/access", "services/internal/api"})},
-	{path: "services/internal/clock", may: []string{"meta", "meta/catalog", "services/internal/run", "services/internal/streamcache"}, tests: inBroker},
-	{path: "services/internal/snapshot", may: []string{"meta/entry", "services/internal/participant", "tiering/pack", "tiering/pack/plan", "services/internal/replica", "meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: slices.Concat(inBroker, []string{"sdk/proto/...", "services/internal/restore"})},
-	{path: "services/internal/reader", may: []string{"services/internal/participant", "meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/ttlcache"}, tests: inBroker},
+	{path: "services/internal/limit/quota", may: []string{"meta", "meta/catalog", "services/internal/base/unit"}, tests: slices.Concat(served, []string{"sdk/batch"})},
+	{path: "services/internal/limit/budget", may: []string{"meta"}},
+	{path: "services/internal/base/parse", may: []string{"sdk/batch"}, tests: []string{"sdk/proto/..."}},
+	{path: "services/internal/cluster/streamcache", may: []string{"meta", "meta/catalog", "services/internal/base/ttlcache"}, tests: fakes},
+	{path: "services/internal/cluster/membership", may: []string{"meta", "meta/catalog", "services/internal/run"}, tests: inBroker},
+	{path: "services/internal/storage/expiry", may: []string{"meta", "meta/catalog", "services/internal/base/ttlcache"}, tests: slices.Concat(served, []string{"sdk/batch", "services/internal/security/access", "services/internal/api"})},
+	{path: "services/internal/cluster/clock", may: []string{"meta", "meta/catalog", "services/internal/run", "services/internal/cluster/streamcache"}, tests: inBroker},
+	{path: "services/internal/recovery/snapshot", may: []string{"meta/entry", "services/internal/transaction/participant", "tiering/pack", "tiering/pack/plan", "services/internal/replica", "meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: slices.Concat(inBroker, []string{"sdk/proto/...", "services/internal/recovery/restore"})},
+	{path: "services/internal/storage/reader", may: []string{"services/internal/transaction/participant", "meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/base/ttlcache"}, tests: inBroker},
 
-	{path: "services/internal/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: inBroker},
-	{path: "services/internal/compactor", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "tiering/pack/..."}, tests: inBroker},
-	{path: "services/internal/journal", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: served},
-	{path: "services/internal/recovery", may: slices.Concat(lower, []string{"services/internal/journal", "services/internal/transaction"}), tests: restoring},
-	{path: "services/internal/scrub", may: slices.Concat(lower, recovering, []string{"services/internal/compactor"}), tests: slices.Concat(restoring, []string{"services/internal/archive"})},
-	{path: "services/internal/backup", may: slices.Concat(lower, recovering, []string{"sdk"}), tests: restoring},
-	{path: "services/internal/compaction", may: []string{"services/internal/participant", "meta", "meta/entry", "sdk/batch", "tiering"}, tests: slices.Concat(lower, served)},
-	{path: "services/internal/archive", may: slices.Concat(lower, []string{"services/internal/share", "services/internal/clock", "services/internal/compaction", "services/internal/gc"}), tests: inBroker},
-	{path: "services/internal/credit", may: []string{"meta", "meta/catalog", "sdk/batch"}},
-	{path: "services/internal/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}, tests: inBroker},
-	{path: "services/internal/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/archive", "services/internal/replica", "services/internal/run"}, tests: inBroker},
-	{path: "services/internal/queue", may: []string{"services/internal/share", "meta", "meta/entry", "sdk/batch", "services/internal/replica", "services/internal/ttlcache"}, tests: slices.Concat(served, []string{"services/internal/restore", "meta/catalog", "services/internal/access", "services/internal/api", "services/internal/broker"})},
-	{path: "services/internal/broker", may: slices.Concat(lower, recovering, []string{"services/internal/transaction", "services/internal/scrub", "services/internal/expiry", "services/internal/queue", "services/internal/archive", "services/internal/compactor", "services/internal/credit", "services/internal/gc", "services/internal/repair", "services/internal/ttlcache", "services/internal/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
+	{path: "services/internal/storage/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: inBroker},
+	{path: "services/internal/storage/repack", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "tiering/pack/..."}, tests: inBroker},
+	{path: "services/internal/recovery/journal", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: served},
+	{path: "services/internal/recovery/planner", may: slices.Concat(lower, []string{"services/internal/recovery/journal", "services/internal/transaction"}), tests: restoring},
+	{path: "services/internal/recovery/scrub", may: slices.Concat(lower, recovering, []string{"services/internal/storage/repack"}), tests: slices.Concat(restoring, []string{"services/internal/storage/archive"})},
+	{path: "services/internal/recovery/backup", may: slices.Concat(lower, recovering, []string{"sdk"}), tests: restoring},
+	{path: "services/internal/storage/compaction", may: []string{"services/internal/transaction/participant", "meta", "meta/entry", "sdk/batch", "tiering"}, tests: slices.Concat(lower, served)},
+	{path: "services/internal/storage/archive", may: slices.Concat(lower, []string{"services/internal/limit/share", "services/internal/cluster/clock", "services/internal/storage/compaction", "services/internal/storage/gc"}), tests: inBroker},
+	{path: "services/internal/limit/credit", may: []string{"meta", "meta/catalog", "sdk/batch"}},
+	{path: "services/internal/storage/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}, tests: inBroker},
+	{path: "services/internal/storage/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/storage/archive", "services/internal/replica", "services/internal/run"}, tests: inBroker},
+	{path: "services/internal/queue", may: []string{"services/internal/limit/share", "meta", "meta/entry", "sdk/batch", "services/internal/replica", "services/internal/base/ttlcache"}, tests: slices.Concat(served, []string{"services/internal/recovery/restore", "meta/catalog", "services/internal/security/access", "services/internal/api", "services/internal/broker"})},
+	{path: "services/internal/broker", may: slices.Concat(lower, recovering, []string{"services/internal/transaction", "services/internal/recovery/scrub", "services/internal/storage/expiry", "services/internal/queue", "services/internal/storage/archive", "services/internal/storage/repack", "services/internal/limit/credit", "services/internal/storage/gc", "services/internal/storage/repair", "services/internal/base/ttlcache", "services/internal/storage/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
 	{path: "services/internal/control", may: lower, tests: fakes},
-	{path: "services/internal/brokertest", may: slices.Concat(inBroker, recovering, []string{"services/internal/archive", "services/internal/control"})},
+	{path: "services/internal/test/brokertest", may: slices.Concat(inBroker, recovering, []string{"services/internal/storage/archive", "services/internal/control"})},
 
-	{path: "services/internal/health", may: []string{"services/internal/recovery", "meta", "meta/catalog", "services/internal/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, served)},
+	{path: "services/internal/cluster/health", may: []string{"services/internal/recovery/planner", "meta", "meta/catalog", "services/internal/storage/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, served)},
 
-	{path: "services/internal/group", may: []string{"services/internal/share", "meta", "meta/entry"}, tests: slices.Concat(served, []string{"sdk/batch", "services/internal/access", "services/internal/api", "services/internal/broker"})},
-	{path: "services/internal/table", may: []string{"services/internal/participant", "services/internal/share", "meta", "meta/catalog", "sdk/batch", "services/internal/reader"}, tests: slices.Concat(served, []string{"meta/entry", "services/internal/api"})},
-	{path: "services/internal/transaction", may: []string{"meta", "meta/entry", "services/internal/group", "services/internal/participant", "services/internal/share"}, tests: slices.Concat(restoring, []string{"sdk/batch", "services/internal/api", "services/internal/replica"})},
-	{path: "services/internal/oidc", may: []string{"meta"}, tests: slices.Concat(served, []string{"services/internal/oidc/oidctest"})},
-	{path: "services/internal/oidc/oidctest"},
-	{path: "services/internal/access", may: []string{"services/internal/oidc", "meta", "meta/catalog"}, tests: fakes},
-	{path: "services/internal/api", may: []string{"services/internal/participant", "services/internal/transaction", "services/internal/share", "services/internal/recovery", "services/internal/budget", "services/internal/ttlcache", "services/internal/queue", "services/internal/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/access", "services/internal/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/health", "services/internal/reader", "services/internal/replica", "services/internal/snapshot", "services/internal/table"}, tests: slices.Concat(lower, served, []string{"services/internal/restore"})},
-	{path: "services/internal/edge", may: []string{"services/internal/budget", "services/internal/parse", "services/internal/quota", "meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker"})},
-	{path: "services/internal/kafka", may: []string{"meta", "meta/catalog", "sdk/batch", "services/internal/access", "services/internal/api", "services/internal/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "sdk/proto/varve/v1", "services/internal/broker", "services/internal/certs", "services/internal/group", "services/internal/restore", "services/internal/quota"})},
-	{path: "services/internal/rest", may: []string{"meta", "sdk/batch", "services/internal/access", "services/internal/api", "services/internal/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/quota", "services/internal/restore"})},
+	{path: "services/internal/group", may: []string{"services/internal/limit/share", "meta", "meta/entry"}, tests: slices.Concat(served, []string{"sdk/batch", "services/internal/security/access", "services/internal/api", "services/internal/broker"})},
+	{path: "services/internal/table", may: []string{"services/internal/transaction/participant", "services/internal/limit/share", "meta", "meta/catalog", "sdk/batch", "services/internal/storage/reader"}, tests: slices.Concat(served, []string{"meta/entry", "services/internal/api"})},
+	{path: "services/internal/transaction", may: []string{"meta", "meta/entry", "services/internal/group", "services/internal/transaction/participant", "services/internal/limit/share"}, tests: slices.Concat(restoring, []string{"sdk/batch", "services/internal/api", "services/internal/replica"})},
+	{path: "services/internal/security/oidc", may: []string{"meta"}, tests: slices.Concat(served, []string{"services/internal/security/oidc/oidctest"})},
+	{path: "services/internal/security/oidc/oidctest"},
+	{path: "services/internal/security/access", may: []string{"services/internal/security/oidc", "meta", "meta/catalog"}, tests: fakes},
+	{path: "services/internal/api", may: []string{"services/internal/transaction/participant", "services/internal/transaction", "services/internal/limit/share", "services/internal/recovery/planner", "services/internal/limit/budget", "services/internal/base/ttlcache", "services/internal/queue", "services/internal/limit/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/security/access", "services/internal/storage/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/cluster/health", "services/internal/storage/reader", "services/internal/replica", "services/internal/recovery/snapshot", "services/internal/table"}, tests: slices.Concat(lower, served, []string{"services/internal/recovery/restore"})},
+	{path: "services/internal/edge", may: []string{"services/internal/limit/budget", "services/internal/base/parse", "services/internal/limit/quota", "meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/security/access", "services/internal/api", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker"})},
+	{path: "services/internal/kafka", may: []string{"meta", "meta/catalog", "sdk/batch", "services/internal/security/access", "services/internal/api", "services/internal/limit/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "sdk/proto/varve/v1", "services/internal/broker", "services/internal/security/certs", "services/internal/group", "services/internal/recovery/restore", "services/internal/limit/quota"})},
+	{path: "services/internal/rest", may: []string{"meta", "sdk/batch", "services/internal/security/access", "services/internal/api", "services/internal/limit/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/limit/quota", "services/internal/recovery/restore"})},
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/record", may: []string{"sdk", "sdk/batch", "sdk/proto/..."}},
 
-	{path: "services/internal/backend", may: []string{"services/internal/peer", "services/internal/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "tiering/pack", "wal/vfs", "services/internal/run"}, tests: fakes},
-	{path: "services/internal/restore", may: slices.Concat(lower, recovering, []string{"sdk", "services/internal/backend", "services/internal/broker", "services/internal/record"}), tests: slices.Concat(fakes, []string{"services/internal/archive"})},
-	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/oidc", "services/internal/browser", "services/internal/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/health", "services/internal/kafka", "services/internal/rest", "services/internal/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
+	{path: "services/internal/backend", may: []string{"services/internal/peer", "services/internal/security/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "tiering/pack", "wal/vfs", "services/internal/run"}, tests: fakes},
+	{path: "services/internal/recovery/restore", may: slices.Concat(lower, recovering, []string{"sdk", "services/internal/backend", "services/internal/broker", "services/internal/record"}), tests: slices.Concat(fakes, []string{"services/internal/storage/archive"})},
+	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/security/oidc", "services/internal/security/browser", "services/internal/security/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/security/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/cluster/health", "services/internal/kafka", "services/internal/rest", "services/internal/cluster/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},
-	{path: "services/internal/nodetest", may: []string{"..."}},
-	{path: "services/internal/modeltest", tests: []string{"..."}},
+	{path: "services/internal/test/nodetest", may: []string{"..."}},
+	{path: "services/internal/test/model", tests: []string{"..."}},
 	{path: "services/varve", may: []string{"..."}},
 	{path: "services/servicetest", may: []string{"..."}},
 	{path: "services/bench", tests: []string{"..."}},
@@ -152,29 +152,29 @@ var rooms = []room{
 const sums = "meta/crc"
 
 // serviceTools are the packages without dependencies that all of services may import.
-var serviceTools = []string{"services/internal/unit", "services/internal/job"}
+var serviceTools = []string{"services/internal/base/unit", "services/internal/base/job"}
 
 // tools are what the tests of every room may use.
 var tools = []string{"infra/loopback", "infra/leak", "infra/golden", "loadtest/cluster"}
 
 // fakes are the stand-ins and real servers that tests of the upper rooms use.
-var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/minio", "services/servicetest", "services/internal/node", "services/internal/nodetest", "services/internal/brokertest"}
+var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/minio", "services/servicetest", "services/internal/node", "services/internal/test/nodetest", "services/internal/test/brokertest"}
 
 // served is what tests need that use a package through a running server.
 var served = slices.Concat(fakes, []string{"sdk", "sdk/proto/..."})
 
 // recovering are the packages that say what a bucket would restore.
-var recovering = []string{"services/internal/journal", "services/internal/recovery"}
+var recovering = []string{"services/internal/recovery/journal", "services/internal/recovery/planner"}
 
 // restoring is what tests need that copy and restore a running server.
-var restoring = slices.Concat(served, []string{"services/internal/backup", "services/internal/restore"})
+var restoring = slices.Concat(served, []string{"services/internal/recovery/backup", "services/internal/recovery/restore"})
 
 // lower is what broker and control may import: every room under them but the
 // adapters, which main wires in.
 var lower = []string{
 	"meta", "meta/entry", "meta/catalog", "wal", "wal/vfs", "sdk/batch", "tiering", "tiering/bucket", "tiering/pack/...", "tiering/segment",
-	"services/internal/participant", "services/internal/replica", "services/internal/peer", "services/internal/run",
-	"services/internal/streamcache", "services/internal/membership", "services/internal/clock", "services/internal/snapshot", "services/internal/reader",
+	"services/internal/transaction/participant", "services/internal/replica", "services/internal/peer", "services/internal/run",
+	"services/internal/cluster/streamcache", "services/internal/cluster/membership", "services/internal/cluster/clock", "services/internal/recovery/snapshot", "services/internal/storage/reader",
 }
 
 // inBroker is what tests import that run a component inside a whole broker.
@@ -194,7 +194,7 @@ var only = []struct {
 	{"github.com/anishathalye/porcupine/", []string{"loadtest"}, "linearizability is judged from outside"},
 	{"github.com/twmb/franz-go/pkg/kgo/", []string{"loadtest/peers"}, "the server needs only the messages, and the client stays out of the main module"},
 	{"github.com/hanwen/go-fuse/", []string{"infra/disk"}, "no running service needs it"},
-	{"github.com/spf13/", []string{"services/internal/cli", "services/internal/node", "services/internal/nodetest", "services/internal/run", "services/varve", "loadtest", "infra"}, "flags belong to programs"},
+	{"github.com/spf13/", []string{"services/internal/cli", "services/internal/node", "services/internal/test/nodetest", "services/internal/run", "services/varve", "loadtest", "infra"}, "flags belong to programs"},
 }
 
 // tested are the libraries of only that the tests of every room may import.

@@ -95,13 +95,13 @@ var inFull = [][]string{
 	{"-run=^TestAllIsWell", "./services/internal/control", "-all-seeds"},
 	{"-run=^TestExplore", "./services/internal/replica/explore", "-reach=2"},
 	{"-run=^TestN5_NothingIsLeft", "./tiering", "-litter=2600"},
-	{"-run=^TestT7_AnyOrder", "./services/internal/gc", "-histories=200"},
+	{"-run=^TestT7_AnyOrder", "./services/internal/storage/gc", "-histories=200"},
 	{"-run=^TestExplore", "./tiering/pack/plan", "-long"},
 	{"-run=^TestIdleStreams", "./services/internal/cli", "-streams=1000000"},
 	{"-run=^TestPollingWakesNoTopic", "./services/internal/kafka", "-polled-topics=10000"},
 	{"-run=^TestB165_SessionsLeave", "./services/internal/edge", "-sessions=10000"},
 	{"-run=^TestSim", "./services/internal/replica/sim", "-seeds=100000"},
-	{"-run=^TestModel", "./services/internal/modeltest", "-seed=0", "-seeds=2000", "-process-seeds=60"},
+	{"-run=^TestModel", "./services/internal/test/model", "-seed=0", "-seeds=2000", "-process-seeds=60"},
 }
 
 // reduced has the replacements for flags of inFull in a short soak.

@@ -23,7 +23,7 @@ const commandLine = "services/internal/cli"
 // the end of a run. All other packages follow in alphabetical order.
 var longest = []string{
 	"services/internal/broker", "services/internal/cli", "tiering/bucket/s3", "wal", "tiering", "meta/etcdkv",
-	"services/internal/transaction", "infra/manual", "services/internal/archive", "services/internal/restore", "services/internal/edge",
+	"services/internal/transaction", "infra/manual", "services/internal/storage/archive", "services/internal/recovery/restore", "services/internal/edge",
 	"services/internal/kafka", "services/internal/queue", "services/internal/node", "services/internal/control",
 	"loadtest/tour", "loadtest/local", "loadtest/disaster", "loadtest/runner", "sdk/example",
 }
@@ -34,7 +34,7 @@ var waiting = []string{"infra", "loadtest", "meta/etcdkv", "services/internal/cl
 // slow lists the directories that `make test-short` leaves out, with their subdirectories.
 var slow = []string{
 	"infra", "loadtest", "meta/etcdkv", "services/bench", "services/internal/broker", "services/internal/cli",
-	"services/internal/edge", "services/internal/node", "services/internal/replica/explore", "services/internal/restore",
+	"services/internal/edge", "services/internal/node", "services/internal/replica/explore", "services/internal/recovery/restore",
 }
 
 // oneProcessor reports whether p must run with GOMAXPROCS=1 under the race detector. All timers of

@@ -3,7 +3,7 @@ package api
 import (
 	"context"
 
-	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // Admit checks the credential of a request or a connection. A protocol calls it before it reads

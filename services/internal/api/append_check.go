@@ -9,9 +9,9 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/table"
-	"github.com/varve-io/varve/services/internal/unit"
 )
 
 // Views is [batch.Codec.Views] within the bound.

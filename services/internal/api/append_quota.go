@@ -7,7 +7,7 @@ import (
 
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/quota"
+	"github.com/varve-io/varve/services/internal/limit/quota"
 )
 
 // A session over its rate is slowed by delaying its answers, not its batches. A delayed batch would

@@ -9,10 +9,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/quota"
+	"github.com/varve-io/varve/services/internal/limit/quota"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // AppendSessionRequest opens an append session. Its settings apply to every batch.

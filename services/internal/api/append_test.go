@@ -7,10 +7,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/node"
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/security/access"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // fakePeers answers forwarded appends with err and records them.

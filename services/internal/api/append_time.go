@@ -9,7 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/reader"
+	"github.com/varve-io/varve/services/internal/storage/reader"
 )
 
 // This file serves topics with message.timestamp.type=LogAppendTime. Every batch is stored with both

@@ -12,8 +12,8 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/job"
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // awaitNoRecords uses no shard, so that only the brokers' own work can remove the records.

@@ -10,10 +10,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/access"
-	"github.com/varve-io/varve/services/internal/archive"
-	"github.com/varve-io/varve/services/internal/health"
-	"github.com/varve-io/varve/services/internal/recovery"
+	"github.com/varve-io/varve/services/internal/cluster/health"
+	"github.com/varve-io/varve/services/internal/recovery/planner"
+	"github.com/varve-io/varve/services/internal/security/access"
+	"github.com/varve-io/varve/services/internal/storage/archive"
 )
 
 // Backup holds the operations on damage in the bucket, and on what a restore has left to the operator.
@@ -123,7 +123,7 @@ func (s Backup) Adopt(ctx context.Context, p access.Principal, names []string, a
 	}
 	defer s.save(ctx, &err, nil)
 	access.Note(ctx, "accept_loss", acceptLoss)
-	streams, lost, err := recovery.Adopt(ctx, s.catalog, s.broker.Store(), names, acceptLoss)
+	streams, lost, err := planner.Adopt(ctx, s.catalog, s.broker.Store(), names, acceptLoss)
 	for _, loss := range lost[:min(len(lost), maxBackupItems)] {
 		losses = append(losses, loss.String())
 	}
@@ -136,7 +136,7 @@ func (s Backup) Purge(ctx context.Context, p access.Principal, names []string) (
 		return 0, err
 	}
 	defer s.save(ctx, &err, nil)
-	streams, err := recovery.Purge(ctx, s.catalog, names)
+	streams, err := planner.Purge(ctx, s.catalog, names)
 	return len(withoutInternal(streams)), err
 }
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // ClassicGroup is a group in the terms of the classic protocol.

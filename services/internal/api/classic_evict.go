@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/group"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // This file makes space for a new group by deleting one that Kafka clients no longer use.

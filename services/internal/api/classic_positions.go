@@ -8,8 +8,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/group"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // ClassicPosition is a group's position in one shard of a request. An operation passes over one

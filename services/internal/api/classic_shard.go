@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // groupShardTimeout is how long the coordinator tries to read or store one position.

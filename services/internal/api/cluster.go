@@ -8,9 +8,9 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/control"
-	"github.com/varve-io/varve/services/internal/recovery"
+	"github.com/varve-io/varve/services/internal/recovery/planner"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // Cluster holds an operator's operations on brokers, features, catalog members and health.
@@ -258,7 +258,7 @@ func (s Cluster) Inherit(ctx context.Context, p access.Principal) error {
 	}
 	err := s.catalog.Inherit(ctx)
 	if err == nil { // The controller finishes this if the call ends first.
-		err = recovery.DeleteDiscarded(ctx, s.catalog, s.broker.Store().Generation())
+		err = planner.DeleteDiscarded(ctx, s.catalog, s.broker.Store().Generation())
 		_ = s.catalog.RequestPackRound(ctx) // Otherwise the next scheduled round frees the old packs.
 	}
 	s.save(ctx, &err, nil)

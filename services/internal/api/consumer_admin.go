@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/group"
 	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // ConsumerGroup is a group, as far as the caller may consume its streams.

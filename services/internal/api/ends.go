@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // ShardEnds is the range of offsets that a shard holds.

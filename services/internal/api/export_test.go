@@ -3,7 +3,7 @@ package api
 import (
 	"context"
 
-	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // KeepOnly takes from an unused service everything in which an operation could look something up,

@@ -10,8 +10,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/budget"
-	"github.com/varve-io/varve/services/internal/reader"
+	"github.com/varve-io/varve/services/internal/limit/budget"
+	"github.com/varve-io/varve/services/internal/storage/reader"
 )
 
 const (

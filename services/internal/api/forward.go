@@ -6,7 +6,7 @@ import (
 	"errors"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // Peers makes this broker's calls to the API of other brokers.

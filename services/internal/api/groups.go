@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/participant"
+	"github.com/varve-io/varve/services/internal/security/access"
+	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // Groups holds the operations on the positions of consumer groups.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
-	"github.com/varve-io/varve/services/internal/health"
+	"github.com/varve-io/varve/services/internal/cluster/health"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 type (

@@ -8,7 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // StreamLocation says where the shards of a stream are.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // Namespaces holds the operations on namespaces.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/access"
-	"github.com/varve-io/varve/services/internal/reader"
+	"github.com/varve-io/varve/services/internal/security/access"
+	"github.com/varve-io/varve/services/internal/storage/reader"
 )
 
 // The operations of this file and of [Fetcher] serve clients that poll and that find the leaders

@@ -12,8 +12,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/access"
-	"github.com/varve-io/varve/services/internal/quota"
+	"github.com/varve-io/varve/services/internal/limit/quota"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // ProduceRequest appends records to the shards of their keys. The operation may modify Records.

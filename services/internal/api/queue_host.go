@@ -10,10 +10,10 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/queue"
-	"github.com/varve-io/varve/services/internal/reader"
-	"github.com/varve-io/varve/services/internal/ttlcache"
+	"github.com/varve-io/varve/services/internal/storage/reader"
 )
 
 // QueueForwarder is a [Forwarder] that can reach the queues of another broker.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // Queues holds the operations on work queues and their dead letters.

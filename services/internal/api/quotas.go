@@ -9,10 +9,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/access"
-	"github.com/varve-io/varve/services/internal/quota"
-	"github.com/varve-io/varve/services/internal/share"
-	"github.com/varve-io/varve/services/internal/ttlcache"
+	"github.com/varve-io/varve/services/internal/base/ttlcache"
+	"github.com/varve-io/varve/services/internal/limit/quota"
+	"github.com/varve-io/varve/services/internal/limit/share"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // Quotas holds the operations that set and show quotas. None of them is throttled.

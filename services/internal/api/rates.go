@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/unit"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 const minRatePeriod, maxRatePeriod = 100 * time.Millisecond, time.Minute

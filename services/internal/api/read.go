@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
-	"github.com/varve-io/varve/services/internal/participant"
+	"github.com/varve-io/varve/services/internal/security/access"
+	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // gapPatience is shorter than streamGrace, so that a read of a whole stream keeps its progress in a gap.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // ReadSessionRequest reads a shard page by page.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // One call of [Records.ReadStream] takes no further page beyond this size, and waits at most this long.

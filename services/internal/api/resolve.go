@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // StreamRef names a stream in a request.

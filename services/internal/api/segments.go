@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/tiering"
 )
 

@@ -8,14 +8,14 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/cluster/health"
 	"github.com/varve-io/varve/services/internal/group"
-	"github.com/varve-io/varve/services/internal/health"
 	"github.com/varve-io/varve/services/internal/queue"
+	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/table"
 	"github.com/varve-io/varve/services/internal/transaction"
-	"github.com/varve-io/varve/services/internal/ttlcache"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 

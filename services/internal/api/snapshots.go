@@ -6,9 +6,9 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/snapshot"
+	"github.com/varve-io/varve/services/internal/recovery/snapshot"
+	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/tiering"
 )
 

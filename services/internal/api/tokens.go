@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // Tokens holds the operations that issue and revoke credentials. A caller sees only its own token

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
-	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/transaction"
+	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // A list has at most maxTransactions, and a description names at most maxHeldGroups for each shard.

@@ -5,12 +5,12 @@ import (
 	"errors"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/participant"
+	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/snapshot"
+	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/transaction"
+	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // TransactionCall is a call between brokers that concerns one shard. All but [CutCall] can be repeated.

@@ -11,8 +11,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/transaction"
+	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // watchEvery is how often the leader of a shard asks the coordinator about the transactions that stay open.

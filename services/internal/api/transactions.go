@@ -8,10 +8,10 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
-	"github.com/varve-io/varve/services/internal/participant"
+	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/transaction"
+	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // Transactions holds the operations on transactions, which run on the coordinator of their namespace. A

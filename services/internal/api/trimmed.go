@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/reader"
+	"github.com/varve-io/varve/services/internal/storage/reader"
 )
 
 // This file keeps a broker that reads a shard's archive from serving records that the leader has trimmed

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 

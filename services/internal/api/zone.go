@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/reader"
+	"github.com/varve-io/varve/services/internal/storage/reader"
 )
 
 // This file lets clients read in their own zone.

@@ -6,9 +6,9 @@ import (
 	"net"
 
 	"github.com/varve-io/varve/meta/etcdkv"
-	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/peer"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/security/certs"
 )
 
 // LoadCerts loads the certificates that a configuration names. It returns nil if it names none.

@@ -14,8 +14,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
-	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/security/certs"
 )
 
 // The catalog moves to TLS and back one member at a time. Meanwhile a broker without a member

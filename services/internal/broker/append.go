@@ -9,9 +9,9 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/archive"
-	"github.com/varve-io/varve/services/internal/participant"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/storage/archive"
+	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // Append is one batch for the end of a shard.

@@ -7,9 +7,9 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/upkeep"
+	"github.com/varve-io/varve/services/internal/storage/archive"
+	"github.com/varve-io/varve/services/internal/storage/upkeep"
 	"github.com/varve-io/varve/wal"
 )
 

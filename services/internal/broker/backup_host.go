@@ -8,10 +8,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/clock"
-	"github.com/varve-io/varve/services/internal/journal"
+	"github.com/varve-io/varve/services/internal/cluster/clock"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
+	"github.com/varve-io/varve/services/internal/recovery/scrub"
 	"github.com/varve-io/varve/services/internal/run"
-	"github.com/varve-io/varve/services/internal/scrub"
 	"github.com/varve-io/varve/tiering"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/repair"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/upkeep"
+	"github.com/varve-io/varve/services/internal/storage/repair"
+	"github.com/varve-io/varve/services/internal/storage/upkeep"
 	"github.com/varve-io/varve/wal"
 )
 

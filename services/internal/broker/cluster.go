@@ -7,7 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/membership"
+	"github.com/varve-io/varve/services/internal/cluster/membership"
 	"github.com/varve-io/varve/services/internal/peer"
 )
 

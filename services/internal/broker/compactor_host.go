@@ -6,24 +6,24 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/compactor"
-	"github.com/varve-io/varve/services/internal/snapshot"
+	"github.com/varve-io/varve/services/internal/recovery/snapshot"
+	"github.com/varve-io/varve/services/internal/storage/repack"
 	"github.com/varve-io/varve/tiering/pack/plan"
 )
 
 // collectionsPerCompaction is how many rounds of garbage collection pass between two of the compactor.
 const collectionsPerCompaction = 10
 
-func newCompactor(b *Broker) *compactor.Compactor {
+func newCompactor(b *Broker) *repack.Compactor {
 	o, host := &b.opts, compactorHost{b}
-	return compactor.New(compactor.Options{
+	return repack.New(repack.Options{
 		Catalog: o.Catalog, Store: o.Store, Elected: host.elected, Pins: host.pins, Interval: collectionsPerCompaction * o.Purge,
 		Now: o.Now, Logger: o.Logger, Defaults: o.Defaults, Metrics: o.Metrics,
 	})
 }
 
 // Compactor returns the part of the broker that indexes, rewrites and deletes packs.
-func (c *components) Compactor() *compactor.Compactor { return c.compactor }
+func (c *components) Compactor() *repack.Compactor { return c.compactor }
 
 // compactorHost is the broker as the compactor sees it.
 type compactorHost struct{ b *Broker }
@@ -39,7 +39,7 @@ func (h compactorHost) elected(ctx context.Context) (bool, error) {
 func (h compactorHost) pins(ctx context.Context, snapshots []catalog.SnapshotRow) (map[meta.ShardID][]plan.Pin, error) {
 	pins, err := h.b.snapshots.AllPins(ctx, snapshots)
 	if errors.Is(err, snapshot.ErrDeleting) {
-		return nil, compactor.ErrWait
+		return nil, repack.ErrWait
 	}
 	return pins, err
 }

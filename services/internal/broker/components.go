@@ -2,20 +2,20 @@ package broker
 
 import (
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/archive"
-	"github.com/varve-io/varve/services/internal/clock"
-	"github.com/varve-io/varve/services/internal/compactor"
-	"github.com/varve-io/varve/services/internal/credit"
-	"github.com/varve-io/varve/services/internal/expiry"
-	"github.com/varve-io/varve/services/internal/gc"
-	"github.com/varve-io/varve/services/internal/journal"
-	"github.com/varve-io/varve/services/internal/membership"
-	"github.com/varve-io/varve/services/internal/reader"
-	"github.com/varve-io/varve/services/internal/repair"
-	"github.com/varve-io/varve/services/internal/scrub"
-	"github.com/varve-io/varve/services/internal/snapshot"
-	"github.com/varve-io/varve/services/internal/streamcache"
-	"github.com/varve-io/varve/services/internal/upkeep"
+	"github.com/varve-io/varve/services/internal/cluster/clock"
+	"github.com/varve-io/varve/services/internal/cluster/membership"
+	"github.com/varve-io/varve/services/internal/cluster/streamcache"
+	"github.com/varve-io/varve/services/internal/limit/credit"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
+	"github.com/varve-io/varve/services/internal/recovery/scrub"
+	"github.com/varve-io/varve/services/internal/recovery/snapshot"
+	"github.com/varve-io/varve/services/internal/storage/archive"
+	"github.com/varve-io/varve/services/internal/storage/expiry"
+	"github.com/varve-io/varve/services/internal/storage/gc"
+	"github.com/varve-io/varve/services/internal/storage/reader"
+	"github.com/varve-io/varve/services/internal/storage/repack"
+	"github.com/varve-io/varve/services/internal/storage/repair"
+	"github.com/varve-io/varve/services/internal/storage/upkeep"
 )
 
 // components are the parts of a broker that live in packages of their own. Each owns its state
@@ -33,7 +33,7 @@ type components struct {
 	snapshots   *snapshot.Service
 	archiver    *archive.Archiver
 	gc          *gc.Collector
-	compactor   *compactor.Compactor
+	compactor   *repack.Compactor
 	credit      *credit.Ledger
 	repairs     *repair.Runner
 	upkeep      *upkeep.Checkpointer

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/expiry"
+	"github.com/varve-io/varve/services/internal/storage/expiry"
 )
 
 func newExpiry(b *Broker) *expiry.Service {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/ttlcache"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/ttlcache"
 )
 
 // hibernatedStates caches the states of hibernating shards. The key includes the revision of the

@@ -7,8 +7,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/archive"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/storage/archive"
 )
 
 // A copy that its shard goes on without is forgotten on the word of the shard's row: of an

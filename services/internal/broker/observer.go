@@ -5,7 +5,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/queue"
-	"github.com/varve-io/varve/services/internal/snapshot"
+	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 )
 
 // Observer does the work of tables, queues and transactions that must not wait for a client.

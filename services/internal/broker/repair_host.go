@@ -8,7 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/repair"
+	"github.com/varve-io/varve/services/internal/storage/repair"
 	"github.com/varve-io/varve/wal"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/brokertest"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/servicetest"
 )
 

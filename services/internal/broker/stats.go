@@ -6,7 +6,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/archive"
+	"github.com/varve-io/varve/services/internal/storage/archive"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/wal"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/streamcache"
+	"github.com/varve-io/varve/services/internal/cluster/streamcache"
 )
 
 // Stream is a stream's row together with the settings that apply to it.

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/reader"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/storage/reader"
 )
 
 // Term is an uninterrupted period in which this broker leads a shard. State that is derived from

@@ -13,9 +13,9 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/record"
 	"github.com/varve-io/varve/services/internal/run"
-	"github.com/varve-io/varve/services/internal/unit"
 )
 
 // maxSkipWarnings bounds the warnings about single lines that --skip-invalid prints.

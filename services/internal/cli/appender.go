@@ -11,7 +11,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/unit"
+	"github.com/varve-io/varve/services/internal/base/unit"
 )
 
 // acknowledgeGrace is how long an interrupted append waits for the records that it has read.

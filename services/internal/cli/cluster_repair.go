@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/backup"
+	"github.com/varve-io/varve/services/internal/recovery/backup"
 )
 
 func clusterRepair(r *remote) *cobra.Command {

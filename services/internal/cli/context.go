@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/profile"
+	"github.com/varve-io/varve/services/internal/cli/profile"
 	"github.com/varve-io/varve/services/internal/run"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 func countOf(broker string, started int64, period time.Duration, puts uint64) *sdk.BucketRequests {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/unit"
+	"github.com/varve-io/varve/services/internal/base/unit"
 )
 
 // This file has the forms of the group commands that cover all streams of a group.

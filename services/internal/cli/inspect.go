@@ -16,8 +16,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/backend"
+	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/run"
-	"github.com/varve-io/varve/services/internal/unit"
 	"github.com/varve-io/varve/tiering/segment"
 	"github.com/varve-io/varve/wal"
 	"github.com/varve-io/varve/wal/vfs"

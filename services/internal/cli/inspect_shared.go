@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/unit"
+	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/tiering/pack"
 )
 

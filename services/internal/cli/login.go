@@ -18,9 +18,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/varve-io/varve/services/internal/oidc"
-	"github.com/varve-io/varve/services/internal/profile"
+	"github.com/varve-io/varve/services/internal/cli/profile"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/security/oidc"
 )
 
 // loginPatience is how long a person may take to sign in.

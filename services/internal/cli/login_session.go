@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/oidc"
-	"github.com/varve-io/varve/services/internal/profile"
+	"github.com/varve-io/varve/services/internal/cli/profile"
+	"github.com/varve-io/varve/services/internal/security/oidc"
 )
 
 // signInClient calls the brokers' routes for signing in.

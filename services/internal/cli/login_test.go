@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/oidc/oidctest"
-	"github.com/varve-io/varve/services/internal/profile"
+	"github.com/varve-io/varve/services/internal/cli/profile"
+	"github.com/varve-io/varve/services/internal/security/oidc/oidctest"
 )
 
 // login runs "varve login", and follows its address as a browser would. It returns all output.

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/unit"
+	"github.com/varve-io/varve/services/internal/base/unit"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/shell"
-	"github.com/varve-io/varve/services/internal/unit"
+	"github.com/varve-io/varve/services/internal/base/unit"
+	"github.com/varve-io/varve/services/internal/cli/shell"
 )
 
 // maxConcurrency bounds the number of commands that one worker runs at once.

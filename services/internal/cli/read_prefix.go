@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/run"
-	"github.com/varve-io/varve/services/internal/unit"
 )
 
 // streamPollInterval is how often a read looks for new streams.

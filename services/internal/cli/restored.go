@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/restore"
-	"github.com/varve-io/varve/services/internal/unit"
+	"github.com/varve-io/varve/services/internal/base/unit"
+	"github.com/varve-io/varve/services/internal/recovery/restore"
 )
 
 // printRestoredJSON prints one line for each restored shard.

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/backup"
-	"github.com/varve-io/varve/services/internal/unit"
+	"github.com/varve-io/varve/services/internal/base/unit"
+	"github.com/varve-io/varve/services/internal/recovery/backup"
 )
 
 func snapshotCommand() *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/unit"
+	"github.com/varve-io/varve/services/internal/base/unit"
 )
 
 // healthCheck holds the flags with which "cluster status" judges the cluster. Each of them turns the check on.

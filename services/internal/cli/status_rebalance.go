@@ -4,7 +4,7 @@ import (
 	"io"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/unit"
+	"github.com/varve-io/varve/services/internal/base/unit"
 )
 
 // printRebalancing writes the line of `varve cluster status` about planned moves, if there are any.

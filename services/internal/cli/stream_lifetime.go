@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/unit"
+	"github.com/varve-io/varve/services/internal/base/unit"
 )
 
 // lifetime holds the flags of "stream create" that cannot be changed later.

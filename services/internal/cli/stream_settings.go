@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/services/internal/run"
-	"github.com/varve-io/varve/services/internal/unit"
 )
 
 // settings are the flags for a stream's settings, or for a namespace's defaults.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/budget"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 )
 
 // body reads a request and bounds it. In the protocols with envelopes each message

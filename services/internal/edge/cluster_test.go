@@ -16,7 +16,7 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/node"
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // Each broker in turn is stopped and started again, while clients of all kinds go on: none

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/parse"
+	"github.com/varve-io/varve/services/internal/base/parse"
 )
 
 // codec decodes the messages of clients. Connect would answer a codec's error itself, without a

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 

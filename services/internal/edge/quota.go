@@ -7,8 +7,8 @@ import (
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/limit/quota"
 	"github.com/varve-io/varve/services/internal/peer"
-	"github.com/varve-io/varve/services/internal/quota"
 )
 
 // quotaService serves QuotaService.

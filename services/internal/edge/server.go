@@ -18,8 +18,8 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/sdk/link"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // maxMessage bounds a request. It fits the largest batch in base64 and the fields around it.

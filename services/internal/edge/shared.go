@@ -5,7 +5,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/varve-io/varve/services/internal/budget"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 )
 
 // This file has what another protocol on the same port shares with this one.

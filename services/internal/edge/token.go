@@ -4,7 +4,7 @@ import (
 	"context"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // tokenService serves TokenService.

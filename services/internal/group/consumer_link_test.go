@@ -6,7 +6,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // cuttableLink is a client's network, which a test can cut.

@@ -9,10 +9,10 @@ import (
 	"testing/synctest"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/node"
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/security/access"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // stallingPeers runs a function when the coordinator has given the first stamps.

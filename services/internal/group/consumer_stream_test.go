@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 func TestAGroupCommitsTheEndOfAClosedStreamAndStays(t *testing.T) {

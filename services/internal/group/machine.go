@@ -8,7 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/share"
+	"github.com/varve-io/varve/services/internal/limit/share"
 )
 
 // mutation switches off one safety rule, so that the simulator can show that it notices.

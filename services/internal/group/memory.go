@@ -2,7 +2,7 @@ package group
 
 import (
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/share"
+	"github.com/varve-io/varve/services/internal/limit/share"
 )
 
 // This file keeps the groups of a namespace within their part of the coordinator's memory.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/budget"
+	"github.com/varve-io/varve/services/internal/limit/budget"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // call is one request. Its methods, except grow, are safe for concurrent use.

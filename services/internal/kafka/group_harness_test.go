@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/internal/nodetest"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/recovery/restore"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 func (c *client) epochEnd(topic string, epoch int32) kmsg.OffsetForLeaderEpochResponseTopicPartition {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 func TestLogin(t *testing.T) {

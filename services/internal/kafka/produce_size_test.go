@@ -11,8 +11,8 @@ import (
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/internal/nodetest"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/recovery/restore"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 func TestOnlyTheCompressedSizeOfABatchCountsAndItFailsAlone(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/budget"
+	"github.com/varve-io/varve/services/internal/limit/budget"
 )
 
 // shedAfter is how long a connection must have been idle before it may be closed for another.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/varve-io/varve/sdk/batch"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // sharedSetting is a field of StreamSettings with a value in JSON, and the same as a topic's config, if it is one.

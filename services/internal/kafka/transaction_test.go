@@ -13,8 +13,8 @@ import (
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
-	"github.com/varve-io/varve/services/internal/nodetest"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/recovery/restore"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // transactor is a transactional producer for partition 0 of topic t. A copy of it sends late requests.

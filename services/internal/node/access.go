@@ -10,9 +10,9 @@ import (
 	"os"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // newAuthority returns the node's authority, or nil if the configuration turns tokens off.

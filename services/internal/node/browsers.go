@@ -4,9 +4,9 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/varve-io/varve/services/internal/browser"
 	"github.com/varve-io/varve/services/internal/rest"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/security/browser"
 )
 
 // browserPolicy returns the checks of Origin and Host that the configuration asks for.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/health"
+	"github.com/varve-io/varve/services/internal/cluster/health"
 )
 
 // catchUpTimeout bounds one look at the other brokers.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/services/internal/node"
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/wal/vfs"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strconv"
 
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/security/certs"
 )
 
 // kafkaPort is the listener of --kafka-listen.

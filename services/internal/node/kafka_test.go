@@ -19,8 +19,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/varve-io/varve/infra/leak"
-	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/security/certs"
 )
 
 // askKafka sends a request in a version that is not flexible, and returns the response.

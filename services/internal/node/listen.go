@@ -13,12 +13,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/sys/unix"
 
-	"github.com/varve-io/varve/services/internal/access"
-	"github.com/varve-io/varve/services/internal/browser"
-	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/rest"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/security/access"
+	"github.com/varve-io/varve/services/internal/security/browser"
+	"github.com/varve-io/varve/services/internal/security/certs"
 )
 
 // ports are a server's listeners: the public one, and those of --admin-listen and --kafka-listen

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/varve-io/varve/services/internal/access"
-	"github.com/varve-io/varve/services/internal/oidc"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/security/access"
+	"github.com/varve-io/varve/services/internal/security/oidc"
 )
 
 // loadProviders returns the verifier for the flags --oidc-*, or nil without them. It contacts no provider.

@@ -7,8 +7,8 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/etcdkv"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/edge"
-	"github.com/varve-io/varve/services/internal/job"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/rest"
 )

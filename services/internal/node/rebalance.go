@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/varve-io/varve/services/internal/health"
+	"github.com/varve-io/varve/services/internal/cluster/health"
 )
 
 // rebalancing returns the work that this broker has left as the controller.

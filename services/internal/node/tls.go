@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/edge"
 	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/internal/security/certs"
 )
 
 type connKey struct{}

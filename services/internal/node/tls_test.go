@@ -18,8 +18,8 @@ import (
 	"github.com/varve-io/varve/infra/leak"
 	"github.com/varve-io/varve/infra/loopback"
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/security/certs"
 )
 
 func TestWaysInWhichClientsGetTLS(t *testing.T) {

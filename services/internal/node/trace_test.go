@@ -21,8 +21,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/varve-io/varve/services/internal/nodetest"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // traceCollector is an OTLP collector that keeps what it is sent.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/varve-io/varve/services/internal/certs"
+	"github.com/varve-io/varve/services/internal/security/certs"
 )
 
 // ownCallHeader marks a request that a broker makes for itself, as opposed to one that it

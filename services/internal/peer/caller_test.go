@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/certs"
 	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/security/certs"
 )
 
 func TestCertificateLimitsWhoABrokerMayBe(t *testing.T) {

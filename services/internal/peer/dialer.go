@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/certs"
+	"github.com/varve-io/varve/services/internal/security/certs"
 )
 
 // BaseURL is the base of the URLs given to a [Client], which replaces it with the broker's address.

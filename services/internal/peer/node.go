@@ -16,7 +16,7 @@ import (
 	"github.com/varve-io/varve/sdk/link"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/sdk/proto/varve/v1/varvev1connect"
-	"github.com/varve-io/varve/services/internal/parse"
+	"github.com/varve-io/varve/services/internal/base/parse"
 	"github.com/varve-io/varve/services/internal/run"
 )
 

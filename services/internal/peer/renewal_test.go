@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/certs"
+	"github.com/varve-io/varve/services/internal/security/certs"
 )
 
 // A connection of the old certificates is closed when their CA is retired, so no request may be on it.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 // Rows: Q4

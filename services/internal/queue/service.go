@@ -12,9 +12,9 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
+	"github.com/varve-io/varve/services/internal/base/ttlcache"
+	"github.com/varve-io/varve/services/internal/limit/share"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/share"
-	"github.com/varve-io/varve/services/internal/ttlcache"
 )
 
 // Service is the part of all queues that one broker runs. It is safe for concurrent use. It is

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/security/access"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 func TestAQueueFinishesTheJobsOfAClosedStream(t *testing.T) {

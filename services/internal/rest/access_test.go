@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/quota"
+	"github.com/varve-io/varve/services/internal/limit/quota"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 func (w *world) token(scopes ...string) (id, secret string) {

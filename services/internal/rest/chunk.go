@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // source is a shard, and the way in which its records are encoded.

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/budget"
+	"github.com/varve-io/varve/services/internal/limit/budget"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // operation is a kind of request.

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/varve-io/varve/services/internal/access"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 // output writes the body of a response. It disconnects a client that does not accept the data in

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/access"
 	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/security/access"
 )
 
 const (

@@ -3,7 +3,7 @@ package run
 import (
 	"github.com/spf13/pflag"
 
-	"github.com/varve-io/varve/services/internal/unit"
+	"github.com/varve-io/varve/services/internal/base/unit"
 )
 
 // Bytes is a size that flags and files give as "256MiB", "1 GB" or "4096". It is never negative.

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 func TestAClosedTableIsReadButNotWritten(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/node"
-	"github.com/varve-io/varve/services/internal/nodetest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 )
 
 const tableName = "a/t"

@@ -12,7 +12,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/reader"
+	"github.com/varve-io/varve/services/internal/storage/reader"
 	"github.com/varve-io/varve/services/internal/table"
 )
 

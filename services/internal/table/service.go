@@ -10,8 +10,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
-	"github.com/varve-io/varve/services/internal/reader"
-	"github.com/varve-io/varve/services/internal/share"
+	"github.com/varve-io/varve/services/internal/limit/share"
+	"github.com/varve-io/varve/services/internal/storage/reader"
 )
 
 // Host is the broker as a [Service] sees it.

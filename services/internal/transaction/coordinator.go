@@ -14,8 +14,8 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/group"
-	"github.com/varve-io/varve/services/internal/participant"
-	"github.com/varve-io/varve/services/internal/share"
+	"github.com/varve-io/varve/services/internal/limit/share"
+	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // Host reaches the leaders of shards. Its calls succeed for a shard that the catalog no longer has.

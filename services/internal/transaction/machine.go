@@ -8,7 +8,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/participant"
+	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // mutation switches one rule off, to show that the simulator notices.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/services/internal/share"
+	"github.com/varve-io/varve/services/internal/limit/share"
 )
 
 // withOpen returns a machine with one open transaction, and its producer.

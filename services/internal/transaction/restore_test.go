@@ -14,10 +14,10 @@ import (
 	"github.com/varve-io/varve/sdk"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/api"
-	"github.com/varve-io/varve/services/internal/backup"
 	"github.com/varve-io/varve/services/internal/node"
-	"github.com/varve-io/varve/services/internal/nodetest"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/recovery/backup"
+	"github.com/varve-io/varve/services/internal/recovery/restore"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 	"github.com/varve-io/varve/tiering/bucket/mem"
 )

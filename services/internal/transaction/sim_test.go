@@ -10,8 +10,8 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/participant"
-	"github.com/varve-io/varve/services/internal/share"
+	"github.com/varve-io/varve/services/internal/limit/share"
+	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // The simulator runs the coordinator's machine and the shards' states over a network that loses, delays and

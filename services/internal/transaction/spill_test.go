@@ -11,9 +11,9 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/sdk"
-	"github.com/varve-io/varve/services/internal/nodetest"
-	"github.com/varve-io/varve/services/internal/participant"
-	"github.com/varve-io/varve/services/internal/restore"
+	"github.com/varve-io/varve/services/internal/recovery/restore"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
+	"github.com/varve-io/varve/services/internal/transaction/participant"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )

@@ -11,7 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/participant"
+	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
-	"github.com/varve-io/varve/services/internal/share"
+	"github.com/varve-io/varve/services/internal/limit/share"
 )
 
 // table holds the states of a partition, and knows which of them its log lacks. It never changes a state in place.

@@ -1,0 +1,236 @@
+package streamcache
+
+import (
+	"context"
+	"errors"
+	"hash/crc32"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/ttlcache"
+)
+
+const (
+	rowTTL  = 5 * time.Second
+	maxRows = 100_000
+
+	// growthSlots is the number of counters of growth. Streams share them by the hash of their name.
+	growthSlots = 1024
+)
+
+// Stream is a stream's row together with the settings that apply to it.
+type Stream struct {
+	catalog.StreamRow
+	Effective catalog.StreamConfig
+	Namespace catalog.NamespaceConfig
+
+	slots   slots
+	growths uint32 // The sum of those counters before the row was read.
+}
+
+// Options configure a [Cache]. Catalog is required.
+type Options struct {
+	Catalog *catalog.Catalog
+	// Defaults are the settings that apply where neither a stream nor its namespace has any.
+	Defaults catalog.StreamConfig
+	// AutoCreate allows a namespace to be created together with its first stream.
+	AutoCreate bool
+	// Loaded, unless nil, is called with each stream that is read from the catalog. It may
+	// keep the stream, but must not change it.
+	Loaded func(*Stream)
+	// Held, unless nil, returns what the broker's shards of a stream know of it.
+	Held func(meta.StreamName) (Stream, bool)
+	// Place is for [catalog.Catalog.CreatePlaced].
+	Place func(catalog.ShardRow) (catalog.ShardRow, error)
+	// Admit, unless nil, may delay the creation of a stream that is about to be written.
+	Admit func(context.Context)
+}
+
+// Cache resolves stream names. It is safe for concurrent use.
+type Cache struct {
+	opts    Options
+	rows    *ttlcache.Cache[meta.StreamName, *Stream]
+	growths [growthSlots]atomic.Uint32 // The calls of Grown.
+	updates [growthSlots]atomic.Uint32 // The changes of namespaces.
+	signals [growthSlots]atomic.Pointer[signal]
+	outage  atomic.Pointer[time.Time] // Until when [Cache.GetHeld] does not ask the catalog.
+}
+
+// New returns an empty cache.
+func New(opts Options) *Cache {
+	return &Cache{opts: opts, rows: ttlcache.New[meta.StreamName, *Stream](rowTTL, maxRows)}
+}
+
+// Get returns the stream with the given name. If incarnation is not 0 and the name belongs to
+// another incarnation, the error is a [meta.ErrDeleted].
+func (c *Cache) Get(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation) (Stream, error) {
+	if cached := c.cached(name, incarnation); cached != nil {
+		return *cached, nil
+	}
+	s, err := c.Load(ctx, name)
+	if err == nil && incarnation != 0 && s.Incarnation != incarnation {
+		return Stream{}, meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted, and the name now belongs to incarnation %d", name, incarnation, s.Incarnation)
+	}
+	return s, err
+}
+
+func (c *Cache) cached(name meta.StreamName, incarnation meta.Incarnation) *Stream {
+	if s, ok := c.rows.Get(name); ok && !c.MayHaveGrown(s) && (incarnation == 0 || s.Incarnation == incarnation) {
+		return s
+	}
+	return nil
+}
+
+// KnownConfig returns the own settings of a shard's stream, if that is in the cache.
+func (c *Cache) KnownConfig(id meta.ShardID) (catalog.StreamConfig, bool) {
+	if s := c.cached(id.Stream, id.Incarnation); s != nil {
+		return s.Config, true
+	}
+	return catalog.StreamConfig{}, false
+}
+
+// KnownUncompacted reports whether a shard's stream is in the cache and has never been compacted.
+func (c *Cache) KnownUncompacted(id meta.ShardID) bool {
+	s := c.cached(id.Stream, id.Incarnation)
+	return s != nil && !s.Config.EverCompacted()
+}
+
+// Load reads a stream from the catalog and replaces the cached row.
+func (c *Cache) Load(ctx context.Context, name meta.StreamName) (Stream, error) {
+	growths := c.sum(slotsOf(name))
+	row, ns, err := c.opts.Catalog.StreamWithNamespace(ctx, name)
+	if err != nil {
+		c.rows.Delete(name)
+		return Stream{}, err
+	}
+	s := c.Effective(row, ns.Config)
+	s.growths = growths
+	c.outage.Store(nil)
+	c.rows.Put(name, &s)
+	if c.opts.Loaded != nil {
+		c.opts.Loaded(&s)
+	}
+	return s, nil
+}
+
+// Effective completes a stream's settings with those of its namespace and of the server.
+func (c *Cache) Effective(row catalog.StreamRow, ns catalog.NamespaceConfig) Stream {
+	return Stream{StreamRow: row, Namespace: ns, Effective: row.Config.Over(ns.Defaults).Over(c.opts.Defaults), slots: slotsOf(row.Name)}
+}
+
+// FindOrCreate is [Cache.Get] for an append or, if reading is set, for a read. It creates a
+// missing stream if the namespace allows that and the caller names no incarnation.
+func (c *Cache) FindOrCreate(ctx context.Context, name meta.StreamName, incarnation meta.Incarnation, reading bool) (Stream, error) {
+	s, err := c.Get(ctx, name, incarnation)
+	if incarnation != 0 || !errors.Is(err, meta.ErrNotFound) {
+		return s, err
+	}
+	return c.CreateOnUse(ctx, name, reading, err)
+}
+
+// CreateOnUse is [Cache.FindOrCreate] for a stream whose lookup has failed with the error missing.
+func (c *Cache) CreateOnUse(ctx context.Context, name meta.StreamName, reading bool, missing error) (s Stream, _ error) {
+	ns, nsErr := c.opts.Catalog.Namespace(catalog.Recent(ctx), name.Namespace) // The lookup was linearizable.
+	if errors.Is(nsErr, meta.ErrNotFound) && c.opts.AutoCreate && !reading {
+		ns, nsErr = c.createNamespace(ctx, name.Namespace)
+	}
+	if nsErr != nil {
+		return s, nsErr
+	}
+	if reading && !ns.Config.CreateOnRead || !reading && !ns.Config.CreateOnAppend {
+		return s, missing
+	}
+	if _, err := c.create(ctx, catalog.CreateStream{Name: name}, !reading); err != nil && !errors.Is(err, meta.ErrExists) {
+		return s, err
+	}
+	return c.Load(catalog.Recent(ctx), name)
+}
+
+// Create creates a stream. With [Options.AutoCreate] it also creates a missing namespace.
+func (c *Cache) Create(ctx context.Context, req catalog.CreateStream) (catalog.StreamRow, error) {
+	return c.CreateFor(ctx, req, false)
+}
+
+// CreateFor is [Cache.Create]. Written says that an append follows, so the stream gets its leader at once.
+func (c *Cache) CreateFor(ctx context.Context, req catalog.CreateStream, written bool) (catalog.StreamRow, error) {
+	row, err := c.create(ctx, req, written)
+	if !errors.Is(err, meta.ErrNotFound) || !c.opts.AutoCreate {
+		return row, err
+	}
+	if _, err := c.createNamespace(ctx, req.Name.Namespace); err != nil {
+		return row, err
+	}
+	return c.create(ctx, req, written)
+}
+
+func (c *Cache) create(ctx context.Context, req catalog.CreateStream, written bool) (catalog.StreamRow, error) {
+	place := c.opts.Place
+	if !written {
+		place = nil
+	} else if c.opts.Admit != nil {
+		c.opts.Admit(ctx)
+	}
+	row, _, err := c.opts.Catalog.CreatePlaced(ctx, req, place)
+	return row, err
+}
+
+// Namespace returns the settings of the namespace in which [Cache.Create] would create a stream.
+func (c *Cache) Namespace(ctx context.Context, name string) (catalog.NamespaceConfig, error) {
+	row, err := c.opts.Catalog.Namespace(ctx, name)
+	if errors.Is(err, meta.ErrNotFound) && c.opts.AutoCreate {
+		return catalog.NamespaceConfig{CreateOnAppend: true}, nil
+	}
+	return row.Config, err
+}
+
+// createNamespace creates a namespace in which an append creates its stream. If another caller
+// has created the namespace in the meantime, it returns that one.
+func (c *Cache) createNamespace(ctx context.Context, name string) (catalog.NamespaceRow, error) {
+	row, err := c.opts.Catalog.CreateNamespace(ctx, name, catalog.NamespaceConfig{CreateOnAppend: true}, "")
+	if errors.Is(err, meta.ErrExists) {
+		return c.opts.Catalog.Namespace(ctx, name)
+	}
+	return row, err
+}
+
+// Forget drops the cached row of a stream. Call it after the row has changed.
+func (c *Cache) Forget(name meta.StreamName) { c.rows.Delete(name) }
+
+// Grown tells the cache that a stream has gained shards or has new settings, or with the zero name that any may have.
+// No row of it whose reading began before the call is served from the cache afterwards.
+func (c *Cache) Grown(name meta.StreamName) {
+	if name != (meta.StreamName{}) {
+		c.outdate(slotOf(name))
+		return
+	}
+	for i := range c.growths {
+		c.outdate(uint32(i))
+	}
+}
+
+// MayHaveGrown reports whether [Cache.Grown] has been called, since a stream was read, for it or
+// for one that shares its counter.
+func (c *Cache) MayHaveGrown(s *Stream) bool { return s.growths != c.sum(s.slots) }
+
+// slots are the indexes of the counters of a stream and of its namespace.
+type slots struct{ stream, namespace uint16 }
+
+func slotsOf(name meta.StreamName) slots {
+	return slots{uint16(slotOf(name)), uint16(slotOf(meta.StreamName{Namespace: name.Namespace}))}
+}
+
+func (c *Cache) sum(s slots) uint32 {
+	return c.growths[s.stream].Load() + c.updates[s.namespace].Load()
+}
+
+func slotOf(name meta.StreamName) uint32 {
+	return crc32.ChecksumIEEE([]byte(name.String())) % growthSlots
+}
+
+// Prune frees the memory of expired rows. The owner of the cache calls it periodically.
+func (c *Cache) Prune() { c.rows.Prune() }
+
+// Clear drops all cached rows.
+func (c *Cache) Clear() { c.rows.Clear() }

@@ -1,0 +1,107 @@
+package backup
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/recovery/planner"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/pack"
+)
+
+const snapshotFolder = "snapshots/"
+
+// commit makes the plan's snapshot the target's, and deletes what that does not need. It returns how many objects.
+func (r *copyRun) commit(ctx context.Context, p *planner.Plan, copied *planner.Copied) (int, error) {
+	// The lists are made before the fence is checked, so they have nothing of a later run.
+	var listed []string
+	for _, folder := range []string{snapshotFolder, pack.RootFolder, pack.Folder} {
+		for info, err := range r.to.Bucket().List(ctx, folder, "") {
+			if err != nil {
+				return 0, err
+			}
+			listed = append(listed, info.Key)
+		}
+	}
+	under := func(prefix string) []string {
+		return slices.DeleteFunc(slices.Clone(listed), func(key string) bool {
+			return !strings.HasPrefix(key, prefix) || strings.HasPrefix(key, snapshotFolder+p.Snapshot.ID.Key())
+		})
+	}
+	snapshots, roots, shared := under(snapshotFolder), under(pack.RootFolder), under(pack.Folder)
+	root := &pack.Root{Generation: r.to.Generation()}
+	for _, key := range roots {
+		id, _ := pack.ParseRootID(key)
+		root.Number = max(root.Number, id.Number)
+	}
+	if len(roots)+len(shared) > 0 {
+		if err := r.publishRoot(ctx, root, copied.All); err != nil {
+			return 0, err
+		}
+	}
+	if err := r.publishSnapshot(ctx, p.Snapshot); err != nil {
+		return 0, err
+	}
+	if err := tiering.NewMender(r.to).Tombstones(ctx, p.Archive.Deleted, r.Deep); err != nil {
+		return 0, err
+	}
+	// A descriptor goes before its parts, and a root before its packs.
+	descriptors := slices.DeleteFunc(slices.Clone(snapshots), func(key string) bool { return !strings.HasSuffix(key, ".json") })
+	if err := r.remove(ctx, descriptors); err != nil {
+		return 0, err
+	}
+	if len(copied.Packs.Refs) < len(copied.All.Refs) {
+		roots = append(roots, root.Published().String())
+		for _, part := range root.Parts {
+			shared = append(shared, part.Key.String())
+		}
+		if err := r.publishRoot(ctx, root, copied.Packs); err != nil {
+			return 0, err
+		}
+	}
+	shared = slices.DeleteFunc(shared, func(name string) bool {
+		key, err := pack.ParseKey(name)
+		return err != nil || root.Knows(key)
+	})
+	slices.Sort(copied.Unneeded) // Manifests go before segments.
+	rest := slices.Concat(snapshots, shared, copied.Unneeded)
+	for _, keys := range append(slices.Collect(slices.Chunk(roots, 1)), rest) {
+		if err := r.remove(ctx, keys); err != nil {
+			return 0, err
+		}
+	}
+	return len(roots) + len(rest), nil
+}
+
+// publishRoot replaces a root by its successor, which has the given packs.
+func (r *copyRun) publishRoot(ctx context.Context, root *pack.Root, packs *tiering.Packs) (err error) {
+	root.Number++
+	root.ID, root.Time, root.Packs = uuid.New(), meta.MicrosOf(time.Now()), packs.Refs
+	if root.Parts, err = r.to.PutParts(ctx, root.Number, packs.Entries); err != nil {
+		return err
+	}
+	if err := r.guarded(ctx, func(ctx context.Context) error { return r.to.PutRoot(ctx, root) }); err != nil {
+		return err
+	}
+	return tiering.NewMender(r.to).Claims(ctx) // This writes the level marker.
+}
+
+func (r *copyRun) publishSnapshot(ctx context.Context, original *tiering.Snapshot) error {
+	snap := *original
+	snap.Parts, snap.Scheduled = nil, true // A cluster that continues from the copy lets it expire.
+	for i, part := range original.Parts {
+		data, err := r.from.Part(ctx, original, i)
+		if err == nil {
+			err = r.to.PutPart(ctx, &snap, data, part.First)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return r.guarded(ctx, func(ctx context.Context) error { return r.to.PutSnapshot(ctx, &snap) })
+}

@@ -1,0 +1,146 @@
+package planner
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
+)
+
+// CopyFolder exists only in the target of a backup copy.
+const CopyFolder = "copies/"
+
+// CopyID returns the id under which the backup copies of a cluster claim their buckets. No broker has it.
+func CopyID(cluster meta.ClusterID) (id meta.ClusterID) {
+	sum := sha256.Sum256([]byte("varve backup copy " + cluster.String()))
+	copy(id[:], sum[:])
+	return id
+}
+
+// Source is what a bucket says about its cluster as a whole.
+type Source struct {
+	Claims    []tiering.Claim
+	Snapshots []*tiering.Snapshot // those with a readable descriptor, oldest first
+	// Unreadable has the error of each other snapshot. Its descriptor is missing or corrupt.
+	Unreadable map[meta.SnapshotID]error
+	Journal    *journal.Contents
+
+	// Level and Features are what a program must know to continue from the bucket.
+	Level    uint16
+	Features []string
+}
+
+// ReadSource reads the claims, the descriptors of the snapshots, and the journal below a generation.
+func ReadSource(ctx context.Context, store *tiering.Store, below uint32) (s Source, err error) {
+	if s.Claims, err = store.Claims(ctx); err != nil {
+		return s, err
+	}
+	if s.Journal, err = journal.Read(ctx, journal.In(store.Bucket()), below); err != nil {
+		return s, err
+	}
+	s.Level, s.Features = max(1, s.Journal.Cluster.Level), s.Journal.Features
+	for _, c := range s.Claims {
+		s.Level = max(s.Level, c.Level)
+	}
+	err = s.readSnapshots(ctx, store)
+	if n := len(s.Snapshots); n > 0 {
+		s.Features = slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Features, s.Snapshots[n-1].Features))))
+	}
+	return s, err
+}
+
+// readSnapshots adds the snapshots that a listing shows to those that are known.
+func (s *Source) readSnapshots(ctx context.Context, store *tiering.Store) error {
+	ids, err := store.SnapshotIDs(ctx)
+	if err != nil {
+		return err
+	}
+	s.Unreadable = map[meta.SnapshotID]error{}
+	for _, id := range ids {
+		if slices.ContainsFunc(s.Snapshots, func(known *tiering.Snapshot) bool { return known.ID == id }) {
+			continue
+		}
+		switch snap, err := store.LoadSnapshot(ctx, id); {
+		case err == nil:
+			s.Snapshots, s.Level = append(s.Snapshots, snap), max(s.Level, snap.Level)
+		case damaged(err):
+			s.Unreadable[id] = err
+		default:
+			return err
+		}
+	}
+	return nil
+}
+
+// Supported fails if a program with the given features could not have been a broker of the cluster.
+func (s *Source) Supported(known map[string]uint16) error {
+	if most := catalog.Most(known); s.Level > most {
+		return meta.Errorf(meta.ErrFormatLevel, "the bucket has format level %d, but this program supports levels up to %d: restore with a later release", s.Level, most)
+	}
+	for _, name := range s.Features {
+		if _, ok := known[name]; !ok {
+			return meta.Errorf(meta.ErrFormatLevel, "the old cluster had finalized feature %s, which this program does not implement: restore with a release that does", name)
+		}
+	}
+	return nil
+}
+
+// Find returns the snapshot with a short or a full id.
+func (s *Source) Find(id string) (*tiering.Snapshot, error) {
+	var ids []string
+	for _, snap := range s.Snapshots {
+		if snap.ID.Is(id) {
+			return snap, nil
+		}
+		ids = append(ids, snap.ID.String())
+	}
+	for other, err := range s.Unreadable {
+		if other.Is(id) && errors.Is(err, meta.ErrCorrupt) {
+			return nil, errDamagedSnapshot(other, err)
+		}
+	}
+	if len(ids) == 0 {
+		return nil, meta.Errorf(meta.ErrNotFound, "there is no snapshot %s in the bucket, which has no snapshots: restore without --snapshot", id)
+	}
+	return nil, meta.Errorf(meta.ErrNotFound, "there is no snapshot %s in the bucket: choose one of %s", id, strings.Join(ids, ", "))
+}
+
+func errDamagedSnapshot(id meta.SnapshotID, cause error) error {
+	return meta.Errorf(meta.ErrCorrupt, "snapshot %s is damaged: choose another one, or leave out --snapshot: %v", id, cause)
+}
+
+// readSnapshot returns the rows of all parts.
+func readSnapshot(ctx context.Context, store *tiering.Store, snap *tiering.Snapshot) (all catalog.Export, _ error) {
+	for i := range snap.Parts {
+		data, err := store.Part(ctx, snap, i)
+		if err != nil {
+			return catalog.Export{}, err
+		}
+		e, err := catalog.DecodeExport(data)
+		if err != nil {
+			return catalog.Export{}, fmt.Errorf("part %d of snapshot %s: %w", i, snap.ID, err)
+		}
+		all.Revision, all.Cluster = e.Revision, e.Cluster
+		all.Tokens = append(all.Tokens, e.Tokens...)
+		all.Namespaces = append(all.Namespaces, e.Namespaces...)
+		all.Quotas = append(all.Quotas, e.Quotas...)
+		all.Tombstones = append(all.Tombstones, e.Tombstones...)
+		all.Streams = append(all.Streams, e.Streams...)
+		all.Shards = append(all.Shards, e.Shards...)
+		all.Progress = append(all.Progress, e.Progress...)
+	}
+	return all, nil
+}
+
+// damaged reports whether an error says that an object is missing or corrupt.
+func damaged(err error) bool {
+	return errors.Is(err, bucket.ErrNotExist) || errors.Is(err, meta.ErrCorrupt)
+}

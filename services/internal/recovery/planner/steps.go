@@ -1,0 +1,64 @@
+package planner
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/varve-io/varve/meta/catalog"
+)
+
+// NoteSteps records in the catalog what the plan leaves to the cluster and to its operator.
+func (p *Plan) NoteSteps(ctx context.Context, cat *catalog.Catalog) error {
+	if p.Expires {
+		if err := cat.SetUnconfirmed(ctx, p.Unconfirmed); err != nil {
+			return err
+		}
+	}
+	if err := cat.NoteGarbage(ctx, p.RemovedShards()); err != nil {
+		return err
+	}
+	return forEach(ctx, parallel, p.Damage(), cat.NoteDamage)
+}
+
+// Steps returns what an operator still has to do after the restore that created a cluster.
+func Steps(ctx context.Context, cat *catalog.Catalog) (steps []string, _ error) {
+	cluster, err := cat.Cluster(ctx)
+	if err != nil || cluster.Generation <= 1 {
+		return nil, err
+	}
+	unconfirmed, settingsErr := cat.Unconfirmed(ctx)
+	reserved, discarded, leftOutErr := cat.HasLeftOut(ctx)
+	inherited, inheritErr := cat.Inherited(ctx)
+	damage, damageErr := cat.DamagedShards(ctx)
+	tokens, tokensErr := cat.Tokens(ctx)
+	features, featuresErr := cat.Features(ctx)
+	if err := cmp.Or(settingsErr, leftOutErr, inheritErr, damageErr, tokensErr, featuresErr); err != nil {
+		return nil, err
+	}
+	if (unconfirmed != "" || reserved) && !slices.Contains(features, catalog.FeatureRecovery) {
+		steps = append(steps, "run `varve feature finalize --all`, or start no broker of an earlier release: "+
+			"it would neither wait for the settings to be confirmed nor keep names reserved")
+	}
+	if unconfirmed != "" {
+		steps = append(steps, "check the retention of streams and namespaces, and run `varve cluster confirm-settings --yes`; "+
+			"nothing expires until then, because "+unconfirmed)
+	}
+	if len(damage) > 0 && cluster.Restoring { // The status of a running cluster names each shard.
+		steps = append(steps, "put the damaged objects back, or give up their records with `varve cluster repair --yes`")
+	}
+	if slices.ContainsFunc(tokens, func(t catalog.TokenRow) bool { return t.Disabled }) {
+		steps = append(steps, "review the disabled tokens with `varve token list`, and enable or revoke them")
+	}
+	if reserved {
+		steps = append(steps, "adopt or purge the streams that `varve left-out list` shows; their names are reserved until then")
+	}
+	if inherited.Generation() < cluster.Generation {
+		step := "run `varve cluster inherit --yes` once the old cluster is gone for good; none of its objects is deleted until then"
+		if discarded {
+			step += ", and discarded streams can still be adopted"
+		}
+		steps = append(steps, step)
+	}
+	return steps, nil
+}

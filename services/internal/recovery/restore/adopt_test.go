@@ -1,0 +1,211 @@
+package restore
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/bucket/fault"
+	"github.com/varve-io/varve/tiering/pack"
+)
+
+// acceptAdoption starts a node on a bucket without a claim, and configures the code from the error.
+func acceptAdoption(t *testing.T, n *servicetest.Node) {
+	t.Helper()
+	err := n.Open()
+	if err == nil {
+		t.Fatal("the node started on a bucket without a claim")
+	}
+	code := regexp.MustCompile(`--adopt-bucket (\w+)`).FindStringSubmatch(err.Error())
+	if code == nil {
+		t.Fatalf("start = %v, want an error with a code", err)
+	}
+	n.AdoptBucket = code[1]
+}
+
+func repairTo(t *testing.T, n *servicetest.Node, id meta.ShardID, start meta.Offset) {
+	t.Helper()
+	if got, err := n.Broker.Archiver().Repair(n.Context(), id, true); err != nil || got.Start != start || len(got.Gaps) > 0 {
+		t.Fatalf("repair of %s = %+v, %v, want start offset %d and no gap", id.Stream, got, err, start)
+	}
+}
+
+func TestAnEmptiedBucketIsAdoptedRepairedAndRestored(t *testing.T) {
+	for _, state := range []string{"waiting packs", "indexed packs", "hibernating", "restored", "with a snapshot"} {
+		t.Run(state, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := startWith(t, servicetest.Options{Sleep: 10 * time.Minute})
+				ids := []meta.ShardID{n.Create("logs/one"), n.Create("logs/two"), n.Create("logs/deleted")}
+				for range 2 {
+					archiveTogether(t, n, ids, func(meta.ShardID) string { return "lost" })
+				}
+				if state != "waiting packs" {
+					compact(t, n)
+				}
+				switch state {
+				case "hibernating":
+					brokertest.AwaitHibernation(n, 30*time.Minute, ids...)
+				case "restored":
+					n.Kill()
+					n, _ = restored(t, options(t, n.Bucket))
+				case "with a snapshot":
+					takeSnapshot(t, n)
+				}
+				time.Sleep(time.Minute)
+				n.Kill()
+				remove(t, n.Bucket, n.Keys("")...)
+				acceptAdoption(t, n)
+				restart(n)
+
+				snapshots, err := n.Catalog.Snapshots(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, row := range snapshots {
+					if err := n.Broker.Snapshots().Drop(t.Context(), row); err != nil {
+						t.Fatal(err)
+					}
+				}
+				for _, id := range ids {
+					repairTo(t, n, id, 2)
+				}
+				archiveTogether(t, n, ids, func(id meta.ShardID) string { return "new in " + id.Stream.Name })
+				n.Delete(ids[2])
+				time.Sleep(time.Minute)
+				compact(t, n)
+				if waiting, err := n.Store.WaitingPacks(t.Context()); err != nil || waiting > 0 {
+					t.Errorf("packs that are not indexed = %d, %v, want none", waiting, err)
+				}
+				if problems := n.Broker.Compactor().Problems(); len(problems) > 0 {
+					t.Errorf("problems of the compactor = %q, want none", problems)
+				}
+				if keys := brokertest.ObjectsHolding(t, n.Bucket, "new in deleted"); len(keys) > 0 {
+					t.Errorf("%q still hold the deleted stream", keys)
+				}
+				n.Kill()
+				n, _ = restored(t, options(t, n.Bucket))
+				wantRecords(t, n, ids[0], 2, "new in one")
+				wantRecords(t, n, ids[1], 2, "new in two")
+				wantNoStream(t, n, ids[2].Stream)
+			})
+		})
+	}
+}
+
+// The records of packs that are still in the bucket, or are put back, survive an adoption.
+func TestAdoptionKeepsThePacksThatAreLeft(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		lost    []string // besides the claims
+		putBack bool
+	}{
+		{name: "only the claims are lost"},
+		{name: "only the uploads are left", lost: []string{pack.RootFolder, pack.Prefix(1, pack.Draft), pack.Prefix(1, pack.Part)}},
+		{name: "all is put back", lost: []string{pack.RootFolder, pack.Folder}, putBack: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := start(t, servicetest.World{})
+				id := n.Create("logs/app")
+				want := archiveEach(n, id, "indexed")
+				compact(t, n)
+				want = append(want, archiveEach(n, id, "waiting")...)
+				n.Kill()
+				lost := n.Keys("claims/")
+				for _, prefix := range c.lost {
+					lost = append(lost, n.Keys(prefix)...)
+				}
+				putBack := remove(t, n.Bucket, lost...)
+				acceptAdoption(t, n)
+				restart(n)
+				if c.putBack {
+					putBack()
+				}
+				repairTo(t, n, id, 0)
+				compact(t, n)
+				n.Kill()
+				n, _ = restored(t, options(t, n.Bucket))
+				wantRecords(t, n, id, 0, want...)
+			})
+		})
+	}
+}
+
+func TestAdoptionDoesNotReplaceTheRootOfAnIndexThatIsLeft(t *testing.T) {
+	for _, name := range []string{"the root is missing", "the bucket has a later root"} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := start(t, servicetest.World{})
+				id := n.Create("logs/app")
+				want := archiveEach(n, id, "first", "second")
+				compact(t, n)
+				named, err := n.Catalog.PackRoot(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				n.Kill()
+				remove(t, n.Bucket, slices.Concat(n.Keys(pack.RootFolder), n.Keys(pack.Prefix(1, pack.Draft)))...)
+				later := &pack.Root{Generation: 1, Number: named.Number + 5}
+				if name == "the bucket has a later root" {
+					data, err := later.Encode()
+					if err != nil {
+						t.Fatal(err)
+					}
+					put(t, n.Bucket, later.Published().String(), data)
+					remove(t, n.Bucket, n.Keys(pack.Prefix(1, pack.Part))...)
+				}
+				remove(t, n.Bucket, n.Keys("claims/")...)
+				shared := func() []string { return slices.Concat(n.Keys(pack.RootFolder), n.Keys(pack.Folder)) }
+				before := shared()
+				acceptAdoption(t, n)
+				restart(n)
+				if name == "the root is missing" { // The compactor rebuilds it from the packs.
+					compact(t, n)
+					time.Sleep(time.Hour)
+					wantRecords(t, n, id, 0, want...)
+					return
+				}
+				if err := n.Broker.Compactor().Round(t.Context()); err == nil || !strings.Contains(err.Error(), "missing or damaged") {
+					t.Errorf("round = %v, want the error for a missing root", err)
+				}
+				time.Sleep(time.Hour)
+				if after := shared(); !slices.Equal(after, before) {
+					t.Errorf("shared objects = %q, want %q", after, before)
+				}
+			})
+		})
+	}
+}
+
+func TestAnInterruptedAdoptionIsRepeated(t *testing.T) {
+	for name, key := range map[string]string{"draft": pack.Folder, "root": pack.RootFolder, "marker": "claims/"} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := start(t, servicetest.World{})
+				id := n.Create("logs/app")
+				n.Archive(id, "lost")
+				compact(t, n)
+				n.Kill()
+				remove(t, n.Bucket, n.Keys("")...)
+				acceptAdoption(t, n)
+				n.Faults.Inject(fault.Fault{Op: fault.Put, Key: key, Times: -1, Before: bucket.ErrDenied})
+				if err := n.Open(); err == nil {
+					t.Fatalf("the node started although it cannot write to %s", key)
+				}
+				n.Faults.Clear()
+				restart(n)
+				repairTo(t, n, id, 1)
+				n.Archive(id, "new")
+				compact(t, n)
+				wantRecords(t, n, id, 1, "new")
+			})
+		})
+	}
+}

@@ -1,0 +1,143 @@
+package restore
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
+	"github.com/varve-io/varve/tiering"
+)
+
+// openTarget opens the new cluster's catalog and bucket. It writes a cluster in the state
+// "restoring" into an empty catalog, or finds the one that an interrupted restore left.
+func (r *restorer) openTarget(ctx context.Context) (cluster catalog.Cluster, err error) {
+	t := r.target
+	if t.HasLog() {
+		return cluster, meta.Errorf(meta.ErrExists, "data directory %s already holds a broker's log, which a new cluster cannot use: restore into an empty data directory", r.Config.Data)
+	}
+	if err := t.OpenKV(ctx); err != nil {
+		return cluster, err
+	}
+	if err := t.OpenBucket(ctx); err != nil {
+		return cluster, err
+	}
+	if t.Catalog, err = t.OpenCatalog(ctx); errors.Is(err, meta.ErrNotFound) {
+		if err = r.createCluster(ctx); err == nil {
+			t.Catalog, err = t.OpenCatalog(ctx)
+		}
+	}
+	if err != nil {
+		return cluster, err
+	}
+	if cluster, err = t.Catalog.Cluster(ctx); err != nil {
+		return cluster, err
+	}
+	if !cluster.Restoring {
+		return cluster, meta.Errorf(meta.ErrExists, "the catalog already belongs to cluster %s: a restore makes a new cluster, so it needs an empty data directory", cluster.ID)
+	}
+	t.Store, err = t.NewStore(cluster.ID)
+	return cluster, err
+}
+
+// createCluster chooses the new cluster's id, generation and format level, and writes them into
+// the empty catalog.
+func (r *restorer) createCluster(ctx context.Context) error {
+	want := catalog.Cluster{ID: randomClusterID(), Level: r.level, Restoring: true}
+	store, err := r.target.NewStore(want.ID)
+	if err != nil {
+		return err
+	}
+	want.Generation, err = store.NextGeneration(ctx, !r.Copy)
+	want.Generation = max(want.Generation, r.used+1)
+	if r.Copy && err == nil {
+		var least uint32 // The copied lineages must be lower than the new cluster's.
+		least, err = r.source.NextGeneration(ctx, true)
+		want.Generation = max(want.Generation, least)
+	}
+	if err = errors.Join(err, store.Close()); err != nil {
+		return err
+	}
+	_, err = catalog.Initialize(ctx, r.target.KV, want)
+	return err
+}
+
+func randomClusterID() (id meta.ClusterID) {
+	_, _ = rand.Read(id[:]) // It never fails.
+	return id
+}
+
+// streamsPerImport bounds the rows that are held for one import.
+const streamsPerImport = 10_000
+
+// fillCatalog writes the rows of a plan, and then records in the bucket what it has decided.
+func (r *restorer) fillCatalog(ctx context.Context, plan *Plan, packs *tiering.Packs) error {
+	cat, store := r.target.Catalog, r.target.Store
+	for _, step := range []func() error{
+		func() error { return cat.RaiseFloor(ctx, plan.Archive.Floor) },
+		func() error { return r.importRows(ctx, plan) },
+		func() error { return r.importRemains(ctx, plan) },
+		func() error { return cat.ImportPurges(ctx, plan.Archive.Deleted, plan.Purged) },
+		func() error { return cat.RestoreFeatures(ctx, catalog.KnownFeatures()) },
+		func() error { return plan.NoteSteps(ctx, cat) },
+		func() error { return cat.NoteRestoreWrites(ctx) },
+		func() error { return plan.Rewrite(ctx, store, packs, cat) },
+		func() error { return r.publishCuts(ctx, plan, packs) },
+	} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	features, err := cat.Features(ctx)
+	if err != nil || !slices.Contains(features, catalog.FeatureRecovery) {
+		return err
+	}
+	return journal.Checkpoint(ctx, cat, store)
+}
+
+func (r *restorer) importRows(ctx context.Context, plan *Plan) error {
+	rows := plan.Settings()
+	for s := range plan.Rows() {
+		rows.Streams, rows.Shards = append(rows.Streams, s.Stream), append(rows.Shards, s.Shards...)
+		if len(rows.Streams) == streamsPerImport {
+			if err := r.target.Catalog.Import(ctx, rows); err != nil {
+				return err
+			}
+			rows = catalog.Export{}
+		}
+	}
+	return r.target.Catalog.Import(ctx, rows)
+}
+
+// importRemains tells the catalog what else its bucket holds. A new bucket holds nothing else, and no other
+// cluster has written to it.
+func (r *restorer) importRemains(ctx context.Context, plan *Plan) error {
+	cat := r.target.Catalog
+	if r.Copy {
+		return cat.Inherit(ctx)
+	}
+	snapshots, err := plan.SnapshotRows(ctx)
+	if err != nil {
+		return err
+	}
+	return errors.Join(cat.ImportSnapshots(ctx, snapshots), cat.ImportLeftOut(ctx, plan.LeftOut))
+}
+
+// publishCuts gives the new generation its first root, if the old cluster had shared objects.
+func (r *restorer) publishCuts(ctx context.Context, plan *Plan, packs *tiering.Packs) error {
+	if packs == nil {
+		return nil
+	}
+	t := r.target
+	// The snapshot may have been taken before the feature was finalized.
+	if err := t.Catalog.Import(ctx, catalog.Export{Features: []string{catalog.FeatureSharedObjects}}); err != nil {
+		return err
+	}
+	if err := t.Store.PublishCuts(ctx, packs, plan.Cuts()); err != nil {
+		return err
+	}
+	return t.Catalog.InitPackRoot(ctx, t.Store.Generation(), tiering.FirstRoot)
+}

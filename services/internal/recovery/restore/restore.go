@@ -1,0 +1,245 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/backend"
+	"github.com/varve-io/varve/services/internal/recovery/planner"
+	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/wal/vfs"
+)
+
+// Options say what to restore, and where. Config, Logger and From are required.
+type Options struct {
+	Config *run.Config // of the new cluster's first broker
+	Logger *slog.Logger
+
+	// From is the URL of the old cluster's bucket.
+	From string
+	// Copy says that Config names another bucket, into which the objects are copied.
+	Copy bool
+	// Snapshot is the id of the snapshot to return to. If it is empty, the settings are those of
+	// the newest snapshot, and each stream has all of its archived records.
+	Snapshot string
+	// Include lists the namespaces and streams to restore. If it is empty, all are restored.
+	Include []string
+	// DryRun only reads the bucket.
+	DryRun bool
+	// AcceptLoss restores what is left if archived records are missing from the bucket.
+	AcceptLoss bool
+	// Deep reads every record.
+	Deep bool
+	// Logs are the data directories of old brokers, from which unarchived records are taken.
+	Logs []LogDir
+	// LogReplicas is how many replicas the old cluster kept of a shard. If it is 0, the bucket says.
+	LogReplicas int
+
+	// KV, Bucket and SourceBucket, if set, replace the catalog and the bucket that Config names,
+	// and the bucket that From names. The caller closes them.
+	KV                   catalog.KV
+	Bucket, SourceBucket bucket.Bucket
+
+	// Copying, if set, is called before objects are copied. It returns a function that is told
+	// how many of the total bytes are done, and one that is called when the copy has ended.
+	Copying func(total int64) (progress func(done int64), end func())
+}
+
+// LogDir is a data directory. FS is nil for one on this machine.
+type LogDir struct {
+	FS  vfs.FS
+	Dir string
+}
+
+// Plan is what a restore takes into the new cluster.
+type Plan = planner.Plan
+
+// Result is what a restore has done, or would do.
+type Result struct {
+	*Plan
+	// Steps are left for the operator. A dry run has none.
+	Steps []string
+	// Exported counts the records in [ExportFile].
+	Exported uint64
+}
+
+// includes reports whether a stream is to be restored.
+func (o *Options) includes(name meta.StreamName) bool {
+	return len(o.Include) == 0 || slices.ContainsFunc(o.Include, func(i string) bool {
+		namespace, stream, _ := strings.Cut(i, "/")
+		return i == name.Namespace || i == name.String() || name.BelongsTo(meta.StreamName{Namespace: namespace, Name: stream})
+	})
+}
+
+// restorer is the state of one restore.
+type restorer struct {
+	Options
+	target   *backend.Backend
+	source   *tiering.Store // on From, for reading only
+	old      oldLogs
+	planning planner.Options
+	level    uint16 // the old cluster's format level, which the new one keeps
+	used     uint32 // the highest generation that the objects in From are known to have
+}
+
+// Run restores into the catalog that o.Config names.
+func Run(ctx context.Context, o Options) (_ *Result, err error) {
+	group := run.NewGroup(context.WithoutCancel(ctx))
+	now := o.Config.Clock(group)
+	r := &restorer{Options: o, target: backend.New(backend.Options{
+		Config: o.Config, Logger: o.Logger, Registry: prometheus.NewRegistry(), Group: group, Now: now, ShortLog: true, KV: o.KV, Bucket: o.Bucket,
+	})}
+	defer func() {
+		group.Stop()
+		err = errors.Join(err, group.Wait(), r.target.Close())
+	}()
+	r.planning = planner.Options{Snapshot: o.Snapshot, Include: o.includes, Elsewhere: o.Copy, AcceptLoss: o.AcceptLoss, Torn: true}
+	if o.Deep {
+		r.planning.Deep = func(meta.ShardID) bool { return true }
+	}
+	closeLogs, err := r.openLogs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer closeLogs()
+	closeSource, err := r.openSource(ctx, now)
+	if err != nil {
+		return nil, err
+	}
+	defer closeSource()
+	if !o.DryRun {
+		return r.restore(ctx)
+	}
+	plan, err := r.plan(ctx, r.source)
+	if err != nil {
+		return nil, err
+	}
+	plan.Close()
+	res := &Result{Plan: plan}
+	return res, r.export(res)
+}
+
+func (r *restorer) restore(ctx context.Context) (*Result, error) {
+	cluster, err := r.openTarget(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t := r.target
+	r.planning.Generation = cluster.Generation
+	if r.planning.Resumed, err = t.Catalog.RestoreWrote(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.claim(ctx, cluster); err != nil {
+		return nil, err
+	}
+	plan, packs, err := r.planAndCopy(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer plan.Close()
+	res := &Result{Plan: plan}
+	if err := r.export(res); err != nil {
+		return nil, err
+	}
+	if err := r.fillCatalog(ctx, plan, packs); err != nil {
+		return nil, err
+	}
+	if res.Steps, err = planner.Steps(ctx, t.Catalog); err != nil {
+		return nil, err
+	}
+	if plan.Snapshot == nil && plan.Journal.Generation == 0 {
+		r.Logger.Info("the bucket has no snapshot: namespaces have the default settings, and streams without archived records were not restored")
+	}
+	if err := t.Catalog.Restored(ctx); err != nil {
+		return nil, err
+	}
+	r.Logger.Info("restored", "streams", plan.Streams, "deleted names", len(plan.Archive.Tombstones), "cluster", cluster.ID.String())
+	return res, nil
+}
+
+// planAndCopy returns the plan and its packs, once the new cluster's bucket has all of its objects.
+func (r *restorer) planAndCopy(ctx context.Context) (*Plan, *tiering.Packs, error) {
+	if !r.Copy {
+		plan, err := r.plan(ctx, r.target.Store)
+		if err != nil {
+			return nil, nil, err
+		}
+		return plan, plan.Archive.Packs, nil
+	}
+	copying := planner.Copying{Begin: r.Copying}
+	plan, copied, err := planner.Copy(ctx, r.source, r.target.Store, r.planning, copying, r.accept)
+	if err != nil || plan.Archive.Packs == nil {
+		return plan, nil, err
+	}
+	return plan, copied.Packs, nil
+}
+
+func (r *restorer) plan(ctx context.Context, store *tiering.Store) (*Plan, error) {
+	plan, err := planner.Read(ctx, store, r.planning)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.accept(plan); err != nil {
+		plan.Close()
+		return nil, err
+	}
+	return plan, nil
+}
+
+// accept refuses a plan with losses that the operator has not accepted, or with objects that the new
+// cluster would take for its own.
+func (r *restorer) accept(p *Plan) error {
+	if generation := r.planning.Generation; generation != 0 && p.Newest >= generation {
+		return meta.Errorf(meta.ErrForeign, "objects of generation %d were written by a cluster whose claim the bucket did not list: start again with an empty data directory", p.Newest)
+	}
+	p.Notices = append(p.Notices, r.old.notices...)
+	logs, err := r.old.generation(&p.Source)
+	if logs != 0 && p.Supersedes(logs) {
+		p.Notices = append(p.Notices, "a later cluster has written to the bucket, so the records in the logs are only exported")
+	}
+	if err != nil || r.AcceptLoss {
+		return err
+	}
+	return p.LossError("archived data is missing from the bucket: put the objects back and run the command again, or add --accept-loss to restore what is left")
+}
+
+// claim makes the new cluster the owner of its bucket, and waits until no delete of the previous
+// owner can still arrive.
+func (r *restorer) claim(ctx context.Context, cluster catalog.Cluster) error {
+	t := r.target
+	claimed, err := t.Store.Claim(ctx, tiering.ClaimOptions{Level: cluster.Level, Takeover: !r.Copy, Least: cluster.Generation})
+	if err != nil {
+		return err
+	}
+	if claimed.Generation != cluster.Generation {
+		return meta.Errorf(meta.ErrForeign, "another cluster claimed %s while this restore was interrupted: start again with an empty data directory", t.Bucket.Location())
+	}
+	t.Bucket.Admit()
+	if err := t.Catalog.NoteClaimed(ctx, t.Bucket.Location()); err != nil || claimed.Wait <= 0 {
+		return err
+	}
+	r.Logger.Info("the bucket is claimed; waiting for deletes that the previous cluster may have started", "wait", claimed.Wait)
+	began := time.Now()
+	if !r.Copy {
+		// Most manifests will be the same after the wait. An error here is ignored, because the
+		// plan that is made afterwards reports it.
+		early := r.planning
+		early.Torn = false // The later plan could not use the result.
+		if plan, err := planner.Read(ctx, t.Store, early); err == nil {
+			plan.Close()
+			r.planning.Known = plan
+		}
+	}
+	run.Sleep(ctx, claimed.Wait-time.Since(began))
+	return context.Cause(ctx)
+}

@@ -1,0 +1,79 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/backend"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
+	"github.com/varve-io/varve/services/internal/recovery/planner"
+	"github.com/varve-io/varve/tiering"
+)
+
+// openSource opens the bucket to restore from, for reading only. It fails unless the bucket
+// holds a cluster and the snapshot that was asked for. A restore calls it before it creates or
+// claims anything.
+func (r *restorer) openSource(ctx context.Context, now func() time.Time) (done func(), err error) {
+	cfg := *r.Config
+	cfg.Objects = r.From
+	b := r.SourceBucket
+	if b == nil {
+		if b, err = backend.ReadBucket(ctx, &cfg); err != nil {
+			return nil, err
+		}
+	}
+	if r.source, err = tiering.New(tiering.Options{Bucket: b, Cluster: randomClusterID(), Now: now}); err != nil {
+		return nil, errors.Join(err, b.Close())
+	}
+	done = func() {
+		_ = r.source.Close() // Nothing was written there.
+		if r.SourceBucket == nil {
+			_ = b.Close()
+		}
+	}
+	if err := r.checkSource(ctx, r.source, b.Location()); err != nil {
+		done()
+		return nil, err
+	}
+	return done, nil
+}
+
+func (r *restorer) checkSource(ctx context.Context, store *tiering.Store, location string) error {
+	source, err := planner.ReadSource(ctx, store, journal.AllGenerations)
+	if err != nil {
+		return err
+	}
+	packed, err := store.PackGeneration(ctx)
+	if err != nil {
+		return err
+	}
+	// The new cluster's generation must be higher, even if a listing omits the claims.
+	r.level, r.used = source.Level, max(packed, source.Journal.Generation)
+	if packed > 0 {
+		r.level = max(r.level, tiering.MarkerLevel)
+	}
+	for _, s := range source.Snapshots {
+		r.used = max(r.used, s.ID.Generation)
+	}
+	if len(source.Claims) == 0 { // A lifecycle rule may have removed them.
+		plan, err := planner.Read(ctx, store, planner.Options{AcceptLoss: r.AcceptLoss})
+		if err != nil {
+			return err
+		}
+		plan.Close()
+		if r.used = max(r.used, plan.Newest); plan.Streams == 0 && len(source.Snapshots) == 0 {
+			return meta.Errorf(meta.ErrNotFound, "bucket %s holds no cluster, and nothing was created: set --from to the --objects of the old cluster, with its prefix, and check that its volume is mounted", location)
+		}
+	}
+	if r.Snapshot != "" {
+		if _, err := source.Find(r.Snapshot); err != nil {
+			return err
+		}
+	}
+	r.planning.Tails = r.old.tails(cmp.Or(r.LogReplicas, int(source.Journal.Replicas), assumedReplicas))
+	_, err = r.old.generation(&source)
+	return cmp.Or(source.Supported(backend.Features(r.Config)), err)
+}

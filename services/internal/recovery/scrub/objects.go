@@ -1,0 +1,92 @@
+package scrub
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
+	"github.com/varve-io/varve/services/internal/recovery/planner"
+	"github.com/varve-io/varve/services/internal/storage/repack"
+	"github.com/varve-io/varve/tiering"
+)
+
+// readTombstones is up to how many deleted names the content of all tombstones is checked. Their keys
+// say all that a restore needs.
+const readTombstones = 1000
+
+// mendObjects checks the objects that belong to the whole cluster, writes the damaged ones again, and
+// answers the given notes.
+func (s *Scrubber) mendObjects(ctx context.Context, kept []catalog.SnapshotRow, notes []catalog.Damage) error {
+	cat, mender := s.opts.Catalog, tiering.NewMender(s.opts.Store)
+	open := map[string]catalog.Damage{}
+	for _, d := range notes {
+		open[d.Object] = d
+	}
+	if err := mender.Claims(ctx); err != nil {
+		return err
+	}
+	settings, err := cat.Settings(ctx)
+	if err != nil {
+		return err
+	}
+	_, survey := open[repack.SurveyKey]
+	err = errors.Join(
+		mender.Tombstones(ctx, settings.Tombstones, survey || len(settings.Tombstones) <= readTombstones),
+		s.mendJournal(ctx),
+		s.mendSnapshots(ctx, kept, open),
+	)
+	if err == nil && survey {
+		var o planner.Options
+		if o.Expected, err = s.opts.Snapshots.Marks(ctx); err == nil {
+			_, err = s.plan(ctx, o)
+		}
+	}
+	for _, d := range open {
+		if err == nil {
+			err = cat.ClearDamage(ctx, d)
+		}
+	}
+	return err
+}
+
+// mendJournal writes a checkpoint unless the journal is sound and as new as the catalog says.
+func (s *Scrubber) mendJournal(ctx context.Context) error {
+	cat, store := s.opts.Catalog, s.opts.Store
+	head, _, err := cat.JournalHead(ctx)
+	if err != nil || head.Checkpoint == 0 {
+		return err
+	}
+	j, err := journal.Verify(ctx, journal.In(store.Bucket()), store.Generation()+1)
+	if err != nil || j.Doubt == "" && !j.Single && len(j.Damaged) == 0 && j.Generation == store.Generation() && j.Revision >= head.Revision {
+		return err
+	}
+	return journal.Checkpoint(ctx, cat, store)
+}
+
+// mendSnapshots keeps a note for each snapshot that has lost an object, and removes those notes from open.
+func (s *Scrubber) mendSnapshots(ctx context.Context, kept []catalog.SnapshotRow, open map[string]catalog.Damage) error {
+	fresh := tiering.NewSalvager(s.opts.Store)
+	defer fresh.Close()
+	for _, row := range kept {
+		err := s.opts.Snapshots.Check(ctx, fresh.Store(), row)
+		if damage, lost := errors.AsType[*tiering.DamagedError](err); lost {
+			switch note := open[damage.Key]; note.State {
+			case catalog.DamageGivenUp:
+				err = s.opts.Snapshots.Drop(ctx, row)
+			case catalog.DamageLost:
+				err = nil
+				delete(open, damage.Key)
+			default:
+				note.Object, note.State = damage.Key, catalog.DamageLost
+				note.Why = fmt.Sprintf("snapshot %s cannot be restored, and stops garbage collection: %v", row.ID, damage.Err)
+				err = s.opts.Catalog.NoteDamage(ctx, note)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,219 @@
+package scrub
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/services/internal/recovery/snapshot"
+	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/storage/repack"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/pack"
+)
+
+// Options configure a [Scrubber]. All fields are required.
+type Options struct {
+	Catalog   *catalog.Catalog
+	Store     *tiering.Store
+	Snapshots *snapshot.Service
+	// Elected reports whether this broker is the controller.
+	Elected func(context.Context) (bool, error)
+	// Leader says whether this broker, or another running one, leads a shard.
+	Leader func(catalog.ShardRow) (self, other bool)
+	// MendShard examines a noted shard, and updates the note.
+	MendShard func(context.Context, catalog.Damage) error
+	Interval  time.Duration
+	Memory    int64 // The broker's limit, or 0.
+	Logger    *slog.Logger
+	Metrics   prometheus.Registerer
+}
+
+const (
+	// settle is the least time between two passes, and firstRetry the first pause after a failure.
+	settle, firstRetry = 200 * time.Millisecond, 2 * time.Second
+	// stepTimeout bounds a few requests, and passTimeout all work on one shard or snapshot.
+	stepTimeout, passTimeout = 15 * time.Second, time.Hour
+	// reportAgain is for how long further reports of the same object are dropped.
+	reportAgain = 10 * time.Second
+	// parallelShards is how many shards are examined at once, and lostPerPass how many known losses in a pass.
+	parallelShards, lostPerPass = 4, 64
+	// logEvery is how often failures are logged. All of them are counted.
+	logEvery = 10 * time.Minute
+)
+
+// Scrubber is one broker's part in the checks and repairs.
+type Scrubber struct {
+	opts     Options
+	failures prometheus.Counter
+	verified prometheus.Gauge
+	failing  prometheus.Gauge
+
+	rechecked time.Time // when the known losses of shards were last examined; owned by mendShards
+	verifier            // owned by checkCluster
+}
+
+// New returns a scrubber. It does nothing until [Scrubber.Run] is called.
+func New(opts Options) *Scrubber {
+	s := &Scrubber{
+		opts: opts,
+		failures: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "varve_scrub_failures_total", Help: "Checks and automatic repairs of the bucket that failed and are tried again.",
+		}),
+		verified: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "varve_backup_verified_timestamp_seconds", Help: "When the newest snapshot that passed its verification was taken, or 0.",
+		}),
+		failing: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "varve_backup_verification_failing", Help: "1 if a restore of the newest snapshot would lose data, and otherwise 0.",
+		}),
+	}
+	opts.Metrics.MustRegister(s.failures, s.verified, s.failing)
+	return s
+}
+
+// Run works until ctx ends. Work that fails is tried again, so it returns nil.
+func (s *Scrubber) Run(ctx context.Context) error {
+	var loops sync.WaitGroup
+	loops.Go(func() { s.noteReports(ctx) })
+	loops.Go(func() { s.repeat(ctx, s.mendShards, catalog.AreaDamage) })
+	loops.Go(func() { s.repeat(ctx, s.checkCluster, catalog.AreaDamage, catalog.AreaSnapshots, catalog.AreaVerified) })
+	loops.Wait()
+	return nil
+}
+
+// repeat runs a pass at every interval, and whenever any of the areas changes.
+func (s *Scrubber) repeat(ctx context.Context, pass func(context.Context) error, areas ...catalog.Area) {
+	var logged time.Time
+	for pause := firstRetry; ctx.Err() == nil; run.Sleep(ctx, settle) {
+		at, err := s.opts.Catalog.Revision(ctx)
+		if err != nil { // The broker reports an unreachable catalog elsewhere.
+			run.Sleep(ctx, firstRetry)
+			continue
+		}
+		began, end := time.Now(), job.Begin(ctx, job.Scrub)
+		err = pass(ctx)
+		end()
+		wait := s.opts.Interval
+		if err == nil || ctx.Err() != nil {
+			pause = firstRetry
+		} else {
+			s.failures.Inc()
+			wait, pause = min(wait, pause), min(2*pause, wait)
+			if time.Since(logged) >= logEvery {
+				logged = time.Now()
+				s.opts.Logger.Warn("checking the bucket failed and is tried again; varve_scrub_failures_total counts further failures", "error", err)
+			}
+			rest := min(wait, time.Since(began)) // After a long pass, a busy catalog ends the wait at once.
+			run.Sleep(ctx, rest)
+			wait -= rest
+		}
+		s.await(ctx, wait, at, areas)
+	}
+}
+
+func (s *Scrubber) await(ctx context.Context, limit time.Duration, after catalog.Revision, areas []catalog.Area) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	var watches sync.WaitGroup
+	for _, area := range areas {
+		watches.Go(func() {
+			defer cancel()
+			_, _ = s.opts.Catalog.Changed(ctx, area, after)
+		})
+	}
+	watches.Wait()
+}
+
+// noteReports writes a note for the damage that this broker meets. After a failure, the next reader reports it again.
+func (s *Scrubber) noteReports(ctx context.Context) {
+	seen, since := map[string]bool{}, time.Now()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case report := <-tiering.NewMender(s.opts.Store).Reports():
+			if time.Since(since) > reportAgain {
+				seen, since = map[string]bool{}, time.Now()
+			}
+			if !seen[report.Key] {
+				seen[report.Key] = true
+				_ = s.note(ctx, report)
+			}
+		}
+	}
+}
+
+func (s *Scrubber) note(ctx context.Context, report *tiering.DamagedError) error {
+	defer job.Begin(ctx, job.Scrub)()
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	d := catalog.Damage{Offset: report.First, State: catalog.DamageSuspected, Why: fmt.Sprintf("object %s is missing or damaged", report.Key)}
+	var own bool
+	if d.Shard, own = tiering.ShardOfKey(report.Key); !own {
+		d.Shard, d.Object = meta.ShardID{}, report.Key
+	}
+	if !repack.Handles(d.Object) {
+		return s.opts.Catalog.NoteDamage(ctx, d)
+	}
+	// The compactor meets known damage in each round, which must not cause the next one.
+	known, err := s.opts.Catalog.DamagedObjects(ctx)
+	if err != nil || d.Object == pack.Folder || slices.ContainsFunc(known, func(k catalog.Damage) bool { return k.Object == d.Object }) {
+		return err
+	}
+	return errors.Join(s.opts.Catalog.NoteDamage(ctx, d), s.opts.Catalog.RequestPackRound(ctx))
+}
+
+// mendShards examines the suspected shards that this broker is responsible for, and some of the known losses.
+func (s *Scrubber) mendShards(ctx context.Context) error {
+	notes, err := s.opts.Catalog.DamagedShards(ctx)
+	if err != nil || len(notes) == 0 {
+		return err
+	}
+	elected, err := s.opts.Elected(ctx)
+	if err != nil {
+		return err
+	}
+	lost := 0
+	if time.Since(s.rechecked) >= s.opts.Interval {
+		lost, s.rechecked = lostPerPass, time.Now()
+	}
+	var work errgroup.Group
+	work.SetLimit(parallelShards)
+	for _, i := range rand.Perm(len(notes)) {
+		if notes[i].State == catalog.DamageLost {
+			if lost--; lost < 0 {
+				continue
+			}
+		}
+		work.Go(func() error { return s.mendShard(ctx, notes[i], elected) })
+	}
+	return work.Wait()
+}
+
+func (s *Scrubber) mendShard(ctx context.Context, note catalog.Damage, elected bool) error {
+	ctx, cancel := context.WithTimeout(ctx, passTimeout)
+	defer cancel()
+	row, err := s.opts.Catalog.Shard(ctx, note.Shard)
+	if errors.Is(err, meta.ErrNotFound) {
+		return s.opts.Catalog.ClearDamage(ctx, note)
+	}
+	if self, other := s.opts.Leader(row); err != nil || other || !self && !elected {
+		return err
+	}
+	err = s.opts.MendShard(ctx, note)
+	if _, moved := errors.AsType[*meta.NotLeader](err); moved && row.State != catalog.ShardServed {
+		return s.opts.Catalog.NoteDamage(ctx, note) // The shard has woken on another broker, which this tells.
+	}
+	return err
+}

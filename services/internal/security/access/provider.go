@@ -1,0 +1,61 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/security/oidc"
+)
+
+// CheckRuleScopes validates the scopes that a rule gives to the callers of an identity provider.
+func CheckRuleScopes(texts []string) error {
+	for _, text := range texts {
+		if verbs, _, _ := strings.Cut(text, ":"); slices.Contains(strings.Split(verbs, ","), string(Tokens)) {
+			return errors.New("a rule cannot give the verb tokens, because a token would outlive the sign-in of its issuer")
+		}
+	}
+	_, err := parseScopes(texts)
+	return err
+}
+
+// identifyAtProvider is identify for the token of an identity provider. It returns
+// [oidc.ErrOtherIssuer] for any other credential.
+func (a *Authority) identifyAtProvider(ctx context.Context, token string) (*identity, error) {
+	if a.opts.Providers == nil {
+		return nil, oidc.ErrOtherIssuer
+	}
+	caller, err := a.opts.Providers.Verify(ctx, token, a.opts.Now())
+	switch {
+	case errors.Is(err, oidc.ErrExpired):
+		return nil, fmt.Errorf("%w: %w", oidc.ErrExpired, a.refuse(&refusal{reason: reasonExpired, message: `ask the provider for a new one, or run "varve login"`}))
+	case errors.Is(err, meta.ErrUnauthenticated):
+		return nil, a.refuse(&refusal{reason: reasonInvalid, message: err.Error()})
+	case err != nil:
+		return nil, err
+	}
+	who := &identity{kind: kindProvider, digest: digestOf(token), expires: meta.MicrosOf(caller.Expires), caller: caller}
+	for _, s := range storedScopes(caller.Scopes) {
+		s.verbs &^= Tokens.bit()
+		if !slices.Contains(who.scopes, s) {
+			who.scopes = append(who.scopes, s)
+		}
+	}
+	if len(who.scopes) == 0 {
+		return nil, a.refuse(&refusal{reasonDenied, fmt.Sprintf("no rule gives %s a scope: ask an administrator to add one to --oidc-rules", who), who})
+	}
+	a.jwts.add(who)
+	return who, nil
+}
+
+// checkCaller is state.check for the token of an identity provider, which was valid earlier.
+func checkCaller(who *identity, now time.Time) *refusal {
+	if who.expired(now) || who.caller.Withdrawn() {
+		return &refusal{reasonRenew, "the token of " + who.String() + " is no longer valid: connect again with a new one", who}
+	}
+	return nil
+}

@@ -1,0 +1,246 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/cluster/clock"
+	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/tiering"
+)
+
+// Retention removes whole segments and slices, oldest first:
+//
+//	a new manifest, a new leader, or the timer of the oldest segment
+//	  -> find the segments beyond the stream's retention -> append a trim
+//	  -> the next manifest omits them -> they are deleted once no reader needs them
+//
+// A hibernating shard has its timer in the catalog, and is woken when that runs out.
+
+const (
+	// maxExpiryWait bounds a retention timer, and so the time for which the timers keep a shard
+	// in memory after it has ended.
+	maxExpiryWait = time.Hour
+	// maxWoken is how many hibernating shards one call of [Archiver.WakeExpired] wakes.
+	maxWoken = 100
+	// trimBytes is the space that a trim needs in the log.
+	trimBytes = 64
+	// AtOnce is the time of expiry of a hibernating shard whose retention has changed.
+	AtOnce meta.Micros = 1
+)
+
+func retentionOf(c catalog.StreamConfig) tiering.Retention {
+	return tiering.Retention{Age: c.RetentionAge, Bytes: uint64(c.RetentionBytes), Records: uint64(c.RetentionRecords)}
+}
+
+func retains(c catalog.StreamConfig) bool { return retentionOf(c) != tiering.Retention{} }
+
+// RemovesRecords reports whether a stream's shards have work that becomes due with time alone.
+func RemovesRecords(c catalog.StreamConfig) bool { return retains(c) || c.Compact }
+
+// ExpireAll makes every shard that has a retention timer due now.
+func (a *Archiver) ExpireAll() { a.expireUntil(a.clock.now() + moment(maxExpiryWait)) }
+
+func (a *Archiver) expireUntil(until moment) {
+	for e, ok := a.timers.takeExpiry(until); ok; e, ok = a.timers.takeExpiry(until) {
+		e.t.expiryFired(e.at)
+	}
+}
+
+// WakeExpired wakes hibernating shards whose oldest records have expired. Every broker does
+// this. The first one leads the shard, and the others find it led. It reports whether it should be
+// called again soon.
+func (a *Archiver) WakeExpired(ctx context.Context) (more bool, _ error) {
+	now, suspended := a.opts.Clock.VerifiedTime()
+	if suspended != nil {
+		return false, nil
+	}
+	due, err := a.opts.Catalog.Expired(ctx, now, maxWoken)
+	more = len(due) == maxWoken
+	for _, id := range due {
+		if err := a.lead(ctx, id); err != nil && !ledElsewhere(err) && !errors.Is(err, meta.ErrNotFound) && ctx.Err() == nil {
+			a.opts.Logger.Warn("waking a hibernating shard to apply its retention failed; trying again", "shard", id.String(), "error", err)
+			more = false
+		}
+	}
+	return more, err
+}
+
+// ApplySettings wakes the hibernating shards of a stream that has a retention or is compacted.
+// A shard that cannot be woken now is left to the housekeeper.
+func (a *Archiver) ApplySettings(ctx context.Context, stream catalog.StreamRow, effective catalog.StreamConfig) {
+	if !RemovesRecords(effective) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, settingsTimeout) // Waking a shard needs the bucket.
+	defer cancel()
+	if effective.RetentionAge > 0 {
+		a.opts.Clock.NoteAging(stream.Name)
+	}
+	rows, err := a.opts.Catalog.Shards(ctx, stream)
+	for _, row := range rows {
+		if row.State == catalog.ShardHibernating && (err == nil || ledElsewhere(err)) {
+			err = a.lead(ctx, row.ID)
+		}
+	}
+	if err != nil && !ledElsewhere(err) {
+		a.opts.Logger.Warn("waking a hibernating stream failed; its new retention applies later", "stream", stream.Name.String(), "error", err)
+	}
+}
+
+func (a *Archiver) lead(ctx context.Context, id meta.ShardID) error {
+	s, err := a.opts.Host.Open(ctx, id)
+	if err != nil {
+		return err
+	}
+	return s.Tracker().shard.Lead(ctx)
+}
+
+// Expire makes a shard that is led here and has a retention due for a round. It does not call the shard.
+func (t *Tracker) Expire() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.expireLocked()
+}
+
+func (t *Tracker) expiryFired(at moment) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.expires == at {
+		t.expireLocked()
+	}
+}
+
+func (t *Tracker) expireLocked() {
+	if t.expires = 0; t.has(flagServing) && t.has(flagRetains) {
+		t.set(flagExpire, true)
+		t.enlistLocked()
+		t.a.Wake()
+	}
+}
+
+// expireAfter sets the retention timer, unless it is set to an earlier time.
+func (t *Tracker) expireAfter(wait time.Duration) {
+	at := t.a.clock.now() + moment(min(wait, maxExpiryWait))
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.expires == 0 || at < t.expires {
+		t.expires = at
+		t.a.timers.addExpiry(t, at)
+	}
+}
+
+// applyRetention runs trimExpired. A failure is counted and retried later. It does not fail the
+// round, because new records can be archived whether or not old ones expire.
+func (r *round) applyRetention(ctx context.Context) {
+	err := r.trimExpired(ctx)
+	if s := r.t.snapshot(); err == nil || ctx.Err() != nil || !s.has(flagServing) {
+		return
+	}
+	if suggestsLoss(err) {
+		err = cmp.Or(r.t.confirmLoss(ctx, 0), err)
+	}
+	r.a.metrics.failures.Inc()
+	r.a.opts.Logger.Warn("retention was not applied; trying again", "shard", r.id.String(), "error", err, "again in", maxRetryDelay)
+	r.t.expireAfter(maxRetryDelay)
+}
+
+// trimExpired trims the records beyond the stream's retention and sets the next timer.
+func (r *round) trimExpired(ctx context.Context) error {
+	r.t.setFlags(flagExpire, false) // Settings that change after this set the flag again.
+	st := r.shard.Status()
+	if !retains(st.Config) {
+		return nil
+	}
+	keep, start := retentionOf(st.Config), st.Visible.Start
+	if keep.Age > 0 {
+		r.a.opts.Clock.NoteAging(r.id.Stream)
+	}
+	m, err := r.t.Manifest(ctx)
+	if err != nil || m == nil {
+		return err
+	}
+	now, suspended := r.a.opts.Clock.VerifiedTime()
+	if suspended != nil && keep.Age > 0 {
+		keep.Age = 0
+		r.t.expireAfter(maxExpiryWait) // ExpireAll ends the wait when the clock is verified.
+	}
+	to, err := r.a.opts.Store.Retained(ctx, m, keep, now)
+	if err != nil {
+		return err
+	}
+	if keep.Age > 0 {
+		last, err := r.lastAppend(ctx, m)
+		if err != nil {
+			return err
+		}
+		to = max(to, r.t.expiredByObservation(m.NextOffset, last, keep.Age, now))
+	}
+	if to > start {
+		if r.suspended(ctx) || !r.confirmSettings(ctx) || retentionOf(r.shard.Status().Config) != retentionOf(st.Config) {
+			return nil // Each has arranged another round.
+		}
+		// A trim of slices alone waits for the shard's next pack. Each would cost an upload otherwise.
+		trim := &replica.Propose{Kind: replica.ProposeTrim, Start: to, Passive: r.shared && !trimsSegment(m, to)}
+		if _, err := r.shard.Propose(ctx, trim, trimBytes); err != nil {
+			return err
+		}
+	}
+	next, err := r.nextExpiry(ctx, m, max(to, start))
+	if err == nil && next > 0 && keep.Age > 0 {
+		wait := min(next-now, meta.Micros(keep.Age.Microseconds())+1)
+		r.t.expireAfter(max(time.Duration(wait)*time.Microsecond, time.Second))
+	}
+	return err
+}
+
+// nextExpiry returns when the oldest segment or slice with records from an offset on expires, or 0 for never.
+func (r *round) nextExpiry(ctx context.Context, m *tiering.Manifest, from meta.Offset) (meta.Micros, error) {
+	age := r.shard.Status().Config.RetentionAge
+	if age == 0 {
+		return 0, nil
+	}
+	for ref, err := range r.a.opts.Store.Runs(ctx, m, from) {
+		return ref.LastTime + meta.Micros(age.Microseconds()) + 1, err
+	}
+	return 0, nil
+}
+
+// lastAppend returns the append time of the newest archived record, or 0 if all are trimmed.
+func (r *round) lastAppend(ctx context.Context, m *tiering.Manifest) (meta.Micros, error) {
+	if m.NextOffset == m.StartOffset {
+		return 0, nil
+	}
+	for ref, err := range r.a.opts.Store.Runs(ctx, m, m.NextOffset-1) {
+		return ref.LastTime, err
+	}
+	return 0, nil
+}
+
+// futureStamps notes that archived records carry append times that lie in the future, because
+// they or records before them were appended under a wrong clock. They expire by the time at
+// which that was noticed, since they cannot be younger.
+type futureStamps struct {
+	below  meta.Offset
+	seenAt moment // monotonic, because it may be this clock that is behind
+}
+
+// expiredByObservation returns the offset below which records are older than age whatever
+// their append times say, or 0. The archive ends at offset next, with a record appended at last.
+func (t *Tracker) expiredByObservation(next meta.Offset, last meta.Micros, age time.Duration, now meta.Micros) (below meta.Offset) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	known, ok := t.a.future.Load(t)
+	if f, _ := known.(futureStamps); ok && f.seenAt.age(t.a.clock.now()) > age {
+		below, ok = f.below, false
+		t.a.future.Delete(t)
+	}
+	if !ok && !t.has(flagEnded) && next > below && last > now+meta.Micros(clock.Tolerance.Microseconds()) {
+		t.a.future.Store(t, futureStamps{below: next, seenAt: t.a.clock.now()})
+	}
+	return below
+}

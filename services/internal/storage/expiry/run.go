@@ -1,0 +1,163 @@
+package expiry
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
+)
+
+const (
+	// pageSize is the number of deadlines that are read, and of streams that are deleted, at a time.
+	// After the first page of a round, it is backlogPage.
+	pageSize, backlogPage = 16, 128
+	// maxPurging is the number of open purges at which a round ends after a page of deletes. Every broker
+	// keeps their list in memory.
+	maxPurging = 5000
+	// stagger is how much later each broker acts than the one before, so that one broker usually
+	// does all the work.
+	stagger = 3 * time.Second
+	// minPause and maxPause bound the time between two rounds while any stream has a deadline.
+	minPause = time.Second
+	maxPause = time.Minute
+	// recoveryPause is the time between two attempts while the catalog is unavailable.
+	recoveryPause = 5 * time.Second
+	deleteTimeout = 30 * time.Second
+)
+
+// Run deletes expired streams until ctx ends.
+func (s *Service) Run(ctx context.Context) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { s.recordMissed(ctx) })
+	for ctx.Err() == nil {
+		wait, revision, err := s.round(ctx)
+		if err == nil {
+			err = s.await(ctx, revision, wait)
+		}
+		for err != nil && ctx.Err() == nil {
+			// The broker's registration reports a catalog that cannot be reached.
+			s.opts.Logger.Debug("looking for expired streams failed; trying again", "error", err)
+			sleep(ctx, recoveryPause)
+			_, _, err = s.page(ctx, catalog.Deadline{})
+		}
+		sleep(ctx, minPause)
+		s.known.Prune()
+	}
+	return nil
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+func (s *Service) page(ctx context.Context, after catalog.Deadline) ([]catalog.Deadline, catalog.Revision, error) {
+	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
+	defer cancel()
+	size := pageSize
+	if after != (catalog.Deadline{}) {
+		size = backlogPage
+	}
+	page, revision, err := s.opts.Catalog.Deadlines(ctx, after, size)
+	s.hold.noteCatalog(err == nil || errors.Is(err, meta.ErrCorrupt))
+	return page, revision, err
+}
+
+// await waits for a change of any deadline, but no longer than limit unless that is 0.
+func (s *Service) await(ctx context.Context, after catalog.Revision, limit time.Duration) error {
+	if limit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, limit)
+		defer cancel()
+	}
+	if err := s.opts.Catalog.AwaitDeadlines(ctx, after); ctx.Err() == nil {
+		return err
+	}
+	return nil
+}
+
+// round settles every deadline that is due. It returns how long to wait for the next one, which
+// is 0 if there is none, and the revision of its first read.
+func (s *Service) round(ctx context.Context) (wait time.Duration, first catalog.Revision, failed error) {
+	defer job.Begin(ctx, job.Expiry)()
+	for after := (catalog.Deadline{}); ; {
+		page, revision, err := s.page(ctx, after)
+		if first == 0 {
+			first = revision
+		}
+		if err != nil || len(page) == 0 {
+			return wait, first, errors.Join(err, failed)
+		}
+		s.opts.Clock.NoteAging(page[0].Name)
+		now, doubt := s.hold.verifiedTime(s.opts.Clock)
+		if doubt != nil {
+			return maxPause, first, failed
+		}
+		delay := time.Duration(s.opts.Rank()) * stagger
+		now -= micros(delay + s.opts.Clock.Lead())
+		due := 0
+		for due < len(page) && page[due].At <= now {
+			due++
+		}
+		if after == (catalog.Deadline{}) && s.front.stillFor(page[len(page)-1]) < delay && due == pageSize && page[0].At != 0 {
+			return minPause, first, failed // Another broker may be working through a backlog.
+		}
+		overtaken, err := s.settleAll(ctx, page[:due])
+		if err != nil {
+			failed = err
+		}
+		if due == len(page) && (overtaken && delay > 0 || err == nil && page[0].At != 0 && s.opts.Purging() >= maxPurging) {
+			return minPause, first, failed
+		}
+		if due < len(page) {
+			return time.Duration(min(page[due].At-now, micros(maxPause))) * time.Microsecond, first, failed
+		}
+		wait = maxPause // A deadline stays if the clock has come into doubt meanwhile.
+		after = page[due-1]
+	}
+}
+
+// front is the last deadline of the first page, and since when it has been that.
+type front struct {
+	deadline catalog.Deadline
+	since    time.Time
+}
+
+func (f *front) stillFor(d catalog.Deadline) time.Duration {
+	if d != f.deadline {
+		*f = front{d, time.Now()}
+	}
+	return time.Since(f.since)
+}
+
+// settleAll also reports whether some of the streams had been deleted by others.
+func (s *Service) settleAll(ctx context.Context, due []catalog.Deadline) (overtaken bool, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, deleteTimeout)
+	defer cancel()
+	errs := make([]error, len(due))
+	var gone atomic.Bool
+	var wg sync.WaitGroup
+	for i, d := range due {
+		wg.Go(func() {
+			row, err := s.opts.Catalog.Stream(ctx, d.Name)
+			if err == nil && row.Incarnation == d.Incarnation {
+				err = s.settle(ctx, &row, false)
+			} else if errors.Is(err, meta.ErrNotFound) {
+				gone.Store(true)
+			}
+			if !errors.Is(err, meta.ErrNotFound) {
+				errs[i] = err
+			}
+		})
+	}
+	wg.Wait()
+	return gone.Load(), errors.Join(errs...)
+}

@@ -1,0 +1,191 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
+)
+
+const (
+	// passLimit is the most objects of one pass. It bounds the time between the check of a
+	// shard's row and the delete.
+	passLimit = 8000
+	// chunk is the most keys that one worker deletes at a time.
+	chunk = 500
+	// deleters is how many workers delete at once while no purge is running.
+	deleters = 8
+)
+
+// deleteDue deletes the queued objects whose grace is over.
+func (c *Collector) deleteDue(ctx context.Context) error {
+	defer job.Begin(ctx, job.Collector)()
+	select {
+	case c.deleting <- struct{}{}:
+		defer func() { <-c.deleting }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	for {
+		batches, more := c.queue.due(time.Now(), passLimit)
+		if len(batches) == 0 {
+			return nil
+		}
+		deleted, err := c.deletePass(ctx, batches)
+		if !more || deleted == 0 {
+			return err
+		}
+		c.report.failed(ctx, opDelete, err)
+	}
+}
+
+// deletePass checks batches and deletes what passes the checks: first segments and index
+// objects, and then the manifests that named them. It returns the first failure.
+func (c *Collector) deletePass(ctx context.Context, batches []*batch) (deleted int, err error) {
+	keep, err := readHolds(ctx, c.opts.Catalog)
+	if err != nil {
+		return 0, err
+	}
+	var failure firstError
+	forEach(ctx, parallel, batches, func(b *batch) {
+		var err error
+		if b.items, err = c.check(ctx, b, keep); err != nil {
+			failure.set(fmt.Errorf("shard %s: %w", b.shard, err))
+		}
+	})
+	if ctx.Err() != nil { // Some batches may not have been checked.
+		return 0, context.Cause(ctx)
+	}
+	deleted = c.remove(ctx, batches, &failure, func(b *batch) []item {
+		return slices.DeleteFunc(slices.Clone(b.items), func(it item) bool { return it.Kind == tiering.GarbageManifest })
+	})
+	deleted += c.remove(ctx, batches, &failure, func(b *batch) []item { return c.queue.unneeded(b, time.Now()) })
+	return deleted, failure.err
+}
+
+// check returns the objects of a batch that may be deleted now. It removes those from the
+// queue that this broker is never going to delete.
+func (c *Collector) check(ctx context.Context, b *batch, keep holds) ([]item, error) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	// While the newest manifest is missing, the older ones and their segments are all that a
+	// restore would have. The row is read afterwards, because a later leader may have deleted it.
+	var absent error
+	if b.verify && !b.manifests.Newest.IsZero() && slices.ContainsFunc(b.items, item.NeedsGrace) {
+		absent = c.opts.Store.CheckManifest(ctx, b.shard, b.manifests.Newest)
+	}
+	row, err := c.shardRow(ctx, b.shard)
+	switch {
+	case errors.Is(err, meta.ErrNotFound), err == nil && termOf(row) != b.term:
+		c.queue.abandon(b.shard, b.term)
+		return nil, nil
+	case err != nil, absent != nil:
+		return nil, c.alarmIfDamaged(b.shard, cmp.Or(err, absent))
+	}
+	pins, err := c.opts.Host.Pins(ctx, keep.snapshots, b.shard.Stream, b.shard.Incarnation)
+	if err != nil {
+		return nil, c.alarmIfDamaged(b.shard, err)
+	}
+	protection := c.opts.Store.Protection(pins)
+	var ready []item
+	for _, it := range b.items {
+		blocked := b.manifests.Blocks(it.Garbage)
+		// A hibernating shard writes no manifest that would unblock an object.
+		never := !it.Deletable(b.term.Lineage, keep.inherited) || blocked && row.State == catalog.ShardHibernating
+		if !never {
+			if never, err = protection.Pinned(ctx, it.Key); err != nil {
+				return nil, c.alarmIfDamaged(b.shard, err)
+			}
+		}
+		if never {
+			c.queue.drop(b.shard, it)
+			continue
+		}
+		read, err := protection.Read(ctx, it.Key)
+		if err != nil {
+			return nil, err
+		}
+		if !read && !blocked {
+			ready = append(ready, it)
+		}
+	}
+	return ready, nil
+}
+
+// remove deletes the items that pick selects from each batch, and returns how many are gone.
+func (c *Collector) remove(ctx context.Context, batches []*batch, failure *firstError, pick func(*batch) []item) int {
+	type target struct {
+		shard meta.ShardID
+		item
+	}
+	var targets []target
+	for _, b := range batches {
+		for _, it := range pick(b) {
+			targets = append(targets, target{b.shard, it})
+		}
+	}
+	workers := deleters
+	if c.purger.busy() {
+		workers = 1 // Purges go first.
+	}
+	var deleted atomic.Int64
+	forEach(ctx, workers, slices.Collect(slices.Chunk(targets, chunk)), func(some []target) {
+		keys := make([]string, len(some))
+		for i, t := range some {
+			keys[i] = t.Key
+		}
+		failed, err := c.opts.Store.Remove(ctx, keys)
+		c.report.batchSize()
+		left := make(map[string]bool, len(failed))
+		for _, f := range failed {
+			left[f.Key] = true
+		}
+		for _, t := range some {
+			if !left[t.Key] {
+				c.queue.drop(t.shard, t.item)
+				deleted.Add(1)
+			}
+		}
+		if len(failed) > 0 {
+			failure.set(cmp.Or[error](err, &bucket.DeleteError{Failed: failed}))
+		}
+	})
+	return int(deleted.Load())
+}
+
+// alarmIfDamaged raises one alarm for a shard whose proof is missing or damaged. It returns err.
+func (c *Collector) alarmIfDamaged(id meta.ShardID, err error) error {
+	if damaged(err) && c.queue.firstAlarm(id) {
+		c.opts.Host.Alarm(id, fmt.Errorf("garbage collection of this shard is suspended, because an object that says which segments are in use "+
+			"is missing or damaged; put it back, for example from the bucket's old versions: %w", err))
+	}
+	return err
+}
+
+func damaged(err error) bool {
+	return errors.Is(err, bucket.ErrNotExist) || errors.Is(err, meta.ErrCorrupt)
+}
+
+// firstError keeps the first failure of several goroutines. [ErrWait] gives way to any other.
+type firstError struct {
+	mu  sync.Mutex
+	err error
+}
+
+func (f *firstError) set(err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.err == nil || errors.Is(f.err, ErrWait) {
+		f.err = err
+	}
+}

@@ -1,0 +1,218 @@
+package gc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
+	"github.com/varve-io/varve/tiering"
+)
+
+const (
+	tombstoneWorkers = 16
+	purgeWorkers     = 32
+	// pollEvery is how often the catalog is read while purges are open, so that the share of a
+	// broker that has died is taken over soon.
+	pollEvery = 5 * time.Second
+	// takeoverRounds is after how many intervals the other brokers help with an open purge.
+	takeoverRounds = 3
+)
+
+// purger writes the tombstones and deletes the objects of deleted streams.
+type purger struct {
+	opts   Options
+	report *reporter
+	plan   purgePlan
+	wake   chan struct{}
+}
+
+func newPurger(opts Options, report *reporter) *purger {
+	return &purger{opts: opts, report: report, plan: purgePlan{takeover: takeoverRounds * opts.Interval}, wake: make(chan struct{}, 1)}
+}
+
+func (p *purger) busy() bool { return p.plan.deleting() }
+
+// run starts the steps that the plan allows, and keeps the plan up to date, until ctx ends.
+func (p *purger) run(ctx context.Context) {
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	results := make(chan stepResult, tombstoneWorkers+purgeWorkers)
+	watchFrom := make(chan catalog.Revision, 1)
+	workers.Go(func() { p.watch(ctx, watchFrom) })
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	var next, earliest time.Time // of the next refresh
+	refreshIn := func(d time.Duration) {
+		if d = max(d, time.Until(earliest)); d < time.Until(next) {
+			next = time.Now().Add(d)
+			timer.Reset(d)
+		}
+	}
+	for {
+		select {
+		case <-timer.C:
+			began := time.Now()
+			pause := p.refresh(ctx, watchFrom)
+			// A long list must not be read again for each purge that is added to it.
+			earliest, next = time.Now().Add(min(4*time.Since(began), pollEvery)), time.Now().Add(pause)
+			timer.Reset(pause)
+		case <-p.wake:
+			refreshIn(0)
+		case r := <-results:
+			if pause := p.plan.done(r, time.Now()); pause > 0 {
+				refreshIn(pause)
+			}
+		case <-ctx.Done():
+			return
+		}
+		for state, limit := range [...]int{needsTombstone: tombstoneWorkers, needsDeletes: purgeWorkers} {
+			for s, ok := p.plan.next(purgeState(state), limit); ok; s, ok = p.plan.next(purgeState(state), limit) {
+				workers.Go(func() { results <- p.take(ctx, s) })
+			}
+		}
+	}
+}
+
+// refresh reads the open purges, and returns when to do so again at the latest.
+func (p *purger) refresh(ctx context.Context, watchFrom chan catalog.Revision) time.Duration {
+	reading, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	rows, at, err := p.opts.Catalog.OpenPurges(reading)
+	var brokers roster
+	var keeping []catalog.SnapshotRow
+	if err == nil && len(rows) > 0 {
+		if brokers, err = readRoster(reading, p.opts); err == nil {
+			keeping, err = snapshots(reading, p.opts.Catalog)
+		}
+	}
+	taking := errors.Is(err, ErrWait)
+	if err != nil && !taking {
+		p.report.failed(ctx, opPurge, err)
+		return min(p.opts.Interval, pollEvery)
+	}
+	p.plan.update(rows, brokers, keeping, taking, time.Now())
+	select {
+	case <-watchFrom:
+	default:
+	}
+	watchFrom <- at
+	if p.plan.summary(time.Now()).open > 0 {
+		return min(p.opts.Interval, pollEvery)
+	}
+	return p.opts.Interval
+}
+
+// watch wakes the purger when any broker opens a purge. A watch that breaks is resumed from the
+// revision of a new refresh.
+func (p *purger) watch(ctx context.Context, from chan catalog.Revision) {
+	for {
+		select {
+		case at := <-from:
+			p.opts.Catalog.WatchPurges(ctx, at, func() { poke(p.wake) })
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case <-time.After(time.Second):
+			poke(p.wake)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// take does one step of a purge.
+func (p *purger) take(ctx context.Context, s step) stepResult {
+	defer job.Begin(ctx, job.Collector)()
+	r, op := stepResult{step: s}, opPurge
+	if s.state == needsTombstone {
+		writing, cancel := context.WithTimeout(ctx, stepTimeout)
+		defer cancel()
+		op, r.err = opTombstone, p.opts.Store.SecureTombstone(writing, idOf(s.row).tombstone(), false)
+	} else {
+		r.keptBy, r.err = p.purge(ctx, s.row)
+	}
+	if r.err != nil {
+		p.report.failed(ctx, op, fmt.Errorf("stream %s, incarnation %d: %w", s.row.Stream, s.row.Incarnation, r.err))
+	}
+	return r
+}
+
+// purge deletes an incarnation's objects and closes the purge. If snapshots keep some objects,
+// the purge stays open, and it returns the snapshots that exist.
+func (p *purger) purge(ctx context.Context, row catalog.PurgeRow) (keptBy []catalog.SnapshotRow, err error) {
+	if p.opts.Host.MayUpload(row.Stream, row.Incarnation) {
+		return nil, ErrWait
+	}
+	if deleteDependents := p.opts.DeleteDependents; deleteDependents != nil {
+		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+		defer cancel()
+		if err := deleteDependents(ctx, row.Stream, row.Incarnation); err != nil {
+			return nil, err
+		}
+	}
+	if purgePacks := p.opts.PurgePacks; purgePacks != nil {
+		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+		defer cancel()
+		if err := purgePacks(ctx, row.Purge); err != nil {
+			return nil, err
+		}
+	}
+	total, keptBy, err := p.sweep(ctx, row)
+	if err != nil || total.Kept > 0 {
+		return keptBy, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	if err := p.opts.Catalog.FinishPurge(ctx, row); err != nil {
+		return nil, err
+	}
+	p.report.purges.Inc()
+	return nil, nil
+}
+
+// sweep lists and deletes all objects of an incarnation. It has no deadline, because a large
+// stream takes long, but each of its requests has one.
+func (p *purger) sweep(ctx context.Context, row catalog.PurgeRow) (total tiering.SweepResult, consulted []catalog.SnapshotRow, err error) {
+	defer p.report.batchSize()
+	req := tiering.IncarnationRequest{Stream: row.Stream, Incarnation: row.Incarnation}
+	if !row.Whole {
+		req.Pins = func(ctx context.Context) ([]tiering.Pin, error) {
+			ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+			defer cancel()
+			keeping, err := snapshots(ctx, p.opts.Catalog)
+			if err != nil {
+				return nil, err
+			}
+			pins, err := p.opts.Host.Pins(ctx, keeping, row.Stream, row.Incarnation)
+			if len(pins) > 0 && len(consulted) == 0 {
+				consulted = keeping // Later snapshots do not contain a deleted stream.
+			}
+			return pins, err
+		}
+	}
+	for {
+		r, err := p.opts.Store.SweepIncarnation(ctx, req)
+		if errors.Is(err, meta.ErrConflict) { // The tombstone has been removed from the bucket.
+			writing, cancel := context.WithTimeout(ctx, stepTimeout)
+			err = errors.Join(err, p.opts.Store.PutTombstone(writing, idOf(row).tombstone()))
+			cancel()
+		}
+		if err != nil {
+			return total, nil, err
+		}
+		total.Deleted, total.Kept, total.Failed = total.Deleted+r.Deleted, total.Kept+r.Kept, total.Failed+r.Failed
+		if req.After = r.After; r.After == "" {
+			break
+		}
+	}
+	if total.Failed > 0 {
+		err = meta.Errorf(meta.ErrUnavailable, "the bucket did not delete some of its objects; check that this broker may delete them")
+	}
+	return total, consulted, err
+}

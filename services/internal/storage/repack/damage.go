@@ -1,0 +1,219 @@
+package repack
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/pack"
+	"github.com/varve-io/varve/tiering/pack/plan"
+)
+
+// Handles reports whether the compactor is responsible for damage to an object.
+func Handles(key string) bool {
+	return strings.HasPrefix(key, pack.Folder) || strings.HasPrefix(key, pack.RootFolder)
+}
+
+// SurveyKey is the key of the note for a lost pack whose shards are unknown.
+const SurveyKey = "survey"
+
+// readSuspects reads the catalog's notes of damaged packs, parts and roots.
+func (r *round) readSuspects(ctx context.Context) (err error) {
+	r.suspects, err = r.opts.Catalog.DamagedObjects(ctx)
+	r.suspects = slices.DeleteFunc(r.suspects, func(d catalog.Damage) bool { return !Handles(d.Object) })
+	return err
+}
+
+// lacksObjects reports whether the listing omits an object of the root, or shows another size.
+func (r *round) lacksObjects() bool {
+	return slices.ContainsFunc(r.root.Packs, func(p pack.Ref) bool { return r.listed[p.Key].Size != p.Size }) ||
+		slices.ContainsFunc(r.root.Parts, func(p pack.PartRef) bool { return r.listed[p.Key].Size != p.Size })
+}
+
+// checkPacks reads the packs that are suspected or not listed as they should be, and notes their damaged slices.
+func (r *round) checkPacks(ctx context.Context, lists ...[]pack.Entry) error {
+	doubted := map[pack.Key][]*pack.Entry{}
+	for key, ref := range r.packs {
+		if r.listed[key].Size != ref.Size && r.root.Knows(key) {
+			doubted[key] = nil
+		}
+	}
+	for _, note := range r.suspects {
+		key, _ := pack.ParseKey(note.Object)
+		if ref, known := r.packs[key]; known {
+			doubted[key] = nil
+			if note.State == catalog.DamageGivenUp {
+				ref.Partial = false
+				r.packs[key], r.retired[key] = ref, true
+			}
+		}
+	}
+	for _, entries := range lists {
+		for i := 0; i < len(entries) && len(doubted) > 0; i++ {
+			if list, ok := doubted[entries[i].Pack]; ok {
+				doubted[entries[i].Pack] = append(list, &entries[i])
+			}
+		}
+	}
+	for key, entries := range doubted {
+		delete(r.damaged, key) // It may have been put back.
+		data, err := r.opts.Store.LoadPack(ctx, cmp.Or(r.listed[key], r.packs[key]))
+		if err != nil && !lost(err) {
+			r.unreadable[key] = err
+			continue
+		}
+		if err != nil || len(pack.Inspect(key, data).Faults) > 0 {
+			r.retired[key] = true
+		}
+		for _, e := range entries {
+			if _, damage := e.In(data); damage != nil && e.BodyLen() > 0 {
+				r.skip(e, cmp.Or(err, damage))
+			}
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// dropRepaired reduces to its header each damaged slice that a repair has made unnecessary, so that its pack
+// can go. It has the shards of the other damaged slices examined.
+func (r *round) dropRepaired(ctx context.Context, in *plan.Input) error {
+	var damaged []*pack.Entry
+	if len(r.damaged) > 0 {
+		in.Index = slices.Clone(in.Index) // The parts in the bucket keep the whole entries.
+		for _, entries := range [][]pack.Entry{in.Index, in.Found} {
+			for i := range entries {
+				if r.isDamaged(&entries[i]) && in.Fate(entries[i].Shard) == plan.Live {
+					damaged = append(damaged, &entries[i])
+				}
+			}
+		}
+	}
+	needs, failures := make([]need, len(damaged)), make([]error, len(damaged))
+	if err := forEach(ctx, parallel, len(damaged), func(i int) { needs[i], failures[i] = r.needOf(ctx, damaged[i], in) }); err != nil {
+		return err
+	}
+	for i, e := range damaged {
+		r.awaited[e.Pack] = r.awaited[e.Pack] || needs[i] == neededByShard
+		switch {
+		case failures[i] != nil:
+			return failures[i]
+		case needs[i] == neededByShard:
+			why := fmt.Sprintf("object %s is missing or damaged", e.Pack)
+			if err := r.opts.Catalog.NoteDamage(ctx, catalog.Damage{Shard: e.Shard, Offset: e.FirstOffset, State: catalog.DamageSuspected, Why: why}); err != nil {
+				return err
+			}
+		case needs[i] == notNeeded && r.opts.Catalog.Enabled(catalog.FeatureRecovery):
+			*e, r.retired[e.Pack] = e.HeaderOnly(), true
+		}
+	}
+	return nil
+}
+
+// need says who needs a damaged slice.
+type need uint8
+
+const (
+	neededByShard need = iota
+	neededBySnapshot
+	notNeeded
+)
+
+func (r *round) needOf(ctx context.Context, e *pack.Entry, in *plan.Input) (need, error) {
+	row, err := r.opts.Catalog.Shard(ctx, e.Shard)
+	if errors.Is(err, meta.ErrNotFound) {
+		return neededByShard, nil // A restore has left it out.
+	} else if err != nil {
+		return 0, err
+	}
+	if note, err := r.opts.Catalog.ShardDamage(ctx, e.Shard); err != nil || note.Revision != 0 {
+		return neededByShard, err // Its repair has not finished.
+	}
+	m, err := r.opts.Store.Newest(ctx, e.Shard, row.Lineage, tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark})
+	if err != nil || m == nil && e.Lineage >= row.Lineage || m != nil && (uses(m, e) || e.Lineage >= row.Lineage && pack.MarkID(m.ID()).Compare(e.ID()) < 0) {
+		return neededByShard, nil
+	}
+	// The log knows nothing of a manifest that a repair has stored for the mark of a slice.
+	isNewest := func(x pack.Entry) bool { return x.Shard == e.Shard && x.ID() == pack.MarkID(m.ID()) }
+	if m != nil && !m.Derived && m.Lineage == row.Lineage && (slices.ContainsFunc(pack.Of(in.Index, e.Shard), isNewest) || slices.ContainsFunc(in.Found, isNewest)) {
+		return neededByShard, nil
+	}
+	if in.Frozen {
+		return neededBySnapshot, nil
+	}
+	for _, pin := range in.Pins[e.Shard] {
+		if pinned, err := r.opts.Store.LoadManifest(ctx, e.Shard, tiering.ManifestID(pin.ID)); err != nil || uses(pinned, e) {
+			return neededBySnapshot, nil
+		}
+	}
+	return notNeeded, nil
+}
+
+// uses reports whether a manifest may need the records or the state of a slice.
+func uses(m *tiering.Manifest, e *pack.Entry) bool {
+	return slices.ContainsFunc(m.Packed, func(p tiering.PackedRange) bool {
+		return p.Lineage >= e.Lineage && max(p.First, e.FirstOffset) < min(p.Next, e.NextOffset)
+	}) || m.Derived && pack.MarkID(m.ID()) == e.ID()
+}
+
+// updateSuspects keeps a note for each pack of the root that is damaged, and removes the others.
+func (r *round) updateSuspects(ctx context.Context) error {
+	notes := map[string]catalog.Damage{}
+	for _, note := range r.suspects {
+		notes[note.Object] = note
+	}
+	var failed error
+	for _, ref := range r.root.Packs {
+		if !ref.Partial && !r.retired[ref.Key] && r.damaged[ref.Key] == nil && r.unreadable[ref.Key] == nil {
+			continue
+		}
+		note := notes[ref.Key.String()]
+		delete(notes, ref.Key.String())
+		if ref.Partial && note.State != catalog.DamageLost {
+			note.Object, note.State = ref.Key.String(), catalog.DamageLost
+			note.Why = fmt.Sprintf("pack %s is damaged, and may have held records of any stream", ref.Key)
+			r.survey, failed = true, cmp.Or(failed, r.opts.Catalog.NoteDamage(ctx, note))
+		}
+	}
+	for _, note := range notes {
+		failed = cmp.Or(failed, r.opts.Catalog.ClearDamage(ctx, note))
+	}
+	if r.survey {
+		failed = cmp.Or(failed, r.opts.Catalog.NoteDamage(ctx, catalog.Damage{Object: SurveyKey, State: catalog.DamageSuspected}))
+	}
+	return failed
+}
+
+// rebuildRoot goes on from an empty root in the place of a lost one, so that the round indexes all packs
+// again. It returns cause if the bucket shows that the catalog is out of date.
+func (r *round) rebuildRoot(ctx context.Context, cause error) error {
+	named := r.state.Root
+	id := pack.RootID{Generation: named.Generation, Number: named.Number}
+	roots, err := r.opts.Store.ListRoots(ctx)
+	if err != nil {
+		return err
+	}
+	again, err := r.opts.Store.ListPacks(ctx, pack.Folder) // A pack that both listings omit is lost.
+	if err != nil {
+		return err
+	}
+	for _, ref := range again {
+		r.listed[ref.Key] = ref
+	}
+	later := len(roots) > 0 && roots[len(roots)-1].Compare(id) > 0
+	for key := range r.listed {
+		later = later || key.Kind != pack.Uploaded && key.Generation == id.Generation && key.Number > id.Number+1
+	}
+	if later {
+		return cause
+	}
+	r.report.repaired(id.String(), cause)
+	r.named, r.root = named, &pack.Root{Generation: id.Generation, Number: id.Number}
+	r.rootless, r.survey = true, true
+	return nil
+}

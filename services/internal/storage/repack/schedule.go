@@ -1,0 +1,25 @@
+package repack
+
+import "time"
+
+// schedule decides when the next round begins. It reads no clock. With only its interval set, a
+// round is due at once.
+type schedule struct {
+	interval time.Duration
+	last     time.Time     // when the last round ended
+	pause    time.Duration // from then until the next one
+	retries  int           // rounds in a row that failed or left urgent work
+}
+
+func (s *schedule) due() time.Time { return s.last.Add(s.pause) }
+
+func (s *schedule) succeeded(now time.Time) { s.last, s.pause, s.retries = now, s.interval, 0 }
+
+// retry brings the next round forward, by less each time.
+func (s *schedule) retry(now time.Time) {
+	s.last, s.pause = now, min(firstPause<<min(s.retries, 16), s.interval)
+	s.retries++
+}
+
+// request brings the next round forward. Requests that arrive close together share a round.
+func (s *schedule) request() { s.pause = min(s.pause, firstPause) }

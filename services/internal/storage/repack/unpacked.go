@@ -1,0 +1,122 @@
+package repack
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/pack"
+	"github.com/varve-io/varve/tiering/pack/plan"
+)
+
+// compactionChanged is in the row of a stream whose records may have moved from packs into segments. Decoding
+// every slice's row would take too long.
+const compactionChanged = `"compaction_changed":true`
+
+// dropUnpacked reduces to its header each slice whose records compaction by key has moved into a segment.
+// Otherwise replaced and deleted values would stay in the bucket.
+func (r *round) dropUnpacked(ctx context.Context, in *plan.Input) error {
+	changed := map[meta.ShardID][]*pack.Entry{}
+	eachEntry(in, func(e *pack.Entry) {
+		if bytes.Contains(e.Row, []byte(compactionChanged)) && in.Fate(e.Shard) == plan.Live {
+			changed[e.Shard] = nil
+		}
+	})
+	if len(changed) == 0 || in.Frozen {
+		return nil
+	}
+	eachEntry(in, func(e *pack.Entry) {
+		if list, ok := changed[e.Shard]; ok && len(e.Blocks) > 0 && !r.foreign(e.Pack) {
+			changed[e.Shard] = append(list, e)
+		}
+	})
+	r.reduced = map[place]pack.Entry{}
+	for id, entries := range changed {
+		unpacked, err := r.unpacked(ctx, entries, in)
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err != nil { // Its slices stay, and the other shards must not wait for it.
+			r.report.failed(opRound, fmt.Errorf("shard %s keeps its slices: %w", id, err))
+		}
+		for _, e := range unpacked {
+			r.reduced[place{e.Pack, e.At}] = *e
+		}
+	}
+	if len(r.reduced) > 0 {
+		in.Index = slices.Clone(in.Index) // The round compares its result with the stored index.
+		eachEntry(in, func(e *pack.Entry) {
+			if _, ok := r.reduced[place{e.Pack, e.At}]; ok {
+				*e, r.retired[e.Pack] = e.HeaderOnly(), true
+			}
+		})
+	}
+	return nil
+}
+
+// place identifies a slice.
+type place struct {
+	pack pack.Key
+	at   int64
+}
+
+// keepUnrewritten puts the whole entries back for the packs that stay, so that a later round tries again.
+func (r *round) keepUnrewritten(entries []*pack.Entry) {
+	if len(r.reduced) == 0 {
+		return
+	}
+	for i, e := range entries {
+		if whole, ok := r.reduced[place{e.Pack, e.At}]; ok {
+			entries[i] = new(whole)
+		}
+	}
+}
+
+func eachEntry(in *plan.Input, visit func(*pack.Entry)) {
+	for _, entries := range [][]pack.Entry{in.Index, in.Found} {
+		for i := range entries {
+			visit(&entries[i])
+		}
+	}
+}
+
+// unpacked returns those slices of one shard that neither it nor a snapshot needs any more.
+func (r *round) unpacked(ctx context.Context, entries []*pack.Entry, in *plan.Input) (found []*pack.Entry, _ error) {
+	if len(entries) == 0 {
+		return nil, nil
+	}
+	row, err := r.opts.Catalog.Shard(ctx, entries[0].Shard)
+	if errors.Is(err, meta.ErrNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	m, err := r.opts.Store.Newest(ctx, row.ID, row.Lineage, tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark})
+	// The newest manifest may not be confirmed yet, so a snapshot may still name the one before it. A
+	// derived one proves that the manifest under it is confirmed.
+	if err == nil && m != nil && !m.Derived {
+		m, err = r.opts.Store.LoadStored(ctx, row.ID, m.Parent)
+	}
+	if err != nil || m == nil || m.Compaction == nil {
+		return nil, nil // The slices stay, and a later round looks again.
+	}
+	entries = slices.DeleteFunc(entries, func(e *pack.Entry) bool { return e.NextOffset > m.Compaction.Goal || uses(m, e) })
+	for pins := in.Pins[row.ID]; len(pins) > 0 && len(entries) > 0; pins = pins[1:] { // This saves the requests of needOf.
+		pinned, err := r.opts.Store.LoadManifest(ctx, row.ID, tiering.ManifestID(pins[0].ID))
+		entries = slices.DeleteFunc(entries, func(e *pack.Entry) bool { return err != nil || uses(pinned, e) })
+	}
+	for _, e := range entries {
+		need, err := r.needOf(ctx, e, in)
+		if err != nil {
+			return nil, err
+		}
+		if need == notNeeded {
+			found = append(found, e)
+		}
+	}
+	return found, nil
+}

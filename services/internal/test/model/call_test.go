@@ -1,0 +1,168 @@
+package model
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net/http"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/kafka"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
+)
+
+// attemptLimit is longer than any outage, so that an attempt is rarely given up while it may still be applied.
+const attemptLimit = 35 * time.Second
+
+// accepted stands for the absence of a refusal.
+const accepted = v1.Reason_REASON_UNSPECIFIED
+
+// retry offers an attempt to one broker after another until it returns nil. Like a load balancer,
+// it leaves out the broker that a fault has hit.
+func (r *run) retry(what string, attempt func(context.Context, broker) error) {
+	r.uncertain = false
+	brokers := r.target.brokers()
+	for began := time.Now(); ; r.entry++ {
+		i := r.entry % len(brokers)
+		if r.fault != nil && r.fault.broker == i {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), attemptLimit)
+		err := attempt(ctx, brokers[i])
+		cancel()
+		if err == nil {
+			r.called[what] = true
+			return
+		}
+		if time.Since(began) > patience {
+			fail(what+" still fails after %v: %v", patience, err)
+		}
+		time.Sleep(min(time.Second, 5*time.Millisecond+time.Since(began)/8))
+	}
+}
+
+// procedures maps the name of each request message to the path of its RPC.
+func procedures() map[string]string {
+	paths := map[string]string{}
+	protoregistry.GlobalFiles.RangeFilesByPackage("varve.v1", func(file protoreflect.FileDescriptor) bool {
+		for i := range file.Services().Len() {
+			service := file.Services().Get(i)
+			for j := range service.Methods().Len() {
+				method := service.Methods().Get(j)
+				paths[string(method.Input().Name())] = "/" + string(service.FullName()) + "/" + string(method.Name())
+			}
+		}
+		return true
+	})
+	return paths
+}
+
+// try makes the RPC that takes a request, until it succeeds or is refused for one of the given reasons.
+func try[R, Q any](r *run, request *Q, refusals ...v1.Reason) (response *R, reason v1.Reason) {
+	name := reflect.TypeFor[Q]().Name()
+	r.retry("v1."+name, func(ctx context.Context, b broker) error {
+		client := connect.NewClient[Q, R](b.HTTP2, b.URL+r.procedures[name], connect.WithAcceptCompression("gzip", nil, nil))
+		answer, err := client.CallUnary(ctx, connect.NewRequest(request))
+		detail := nodetest.Detail(err)
+		switch {
+		case err == nil:
+			response = answer.Msg
+		case detail != nil && slices.Contains(refusals, detail.GetReason()):
+			reason, err = detail.GetReason(), nil
+		case detail.GetApplied() != v1.Applied_APPLIED_NO:
+			r.uncertain = true
+		case !detail.GetRetryable() && detail.GetReason() != v1.Reason_REASON_CONFLICT:
+			fail(name+" {%v} is refused with %v: %v", request, detail.GetReason(), err)
+		}
+		return err
+	})
+	return response, reason
+}
+
+// call is try for a request that must succeed.
+func call[R, Q any](r *run, request *Q) *R {
+	response, _ := try[R](r, request)
+	return response
+}
+
+// expect is try for a request that must be accepted, or must be refused for one reason.
+func expect[R, Q any](r *run, request *Q, want v1.Reason) *R {
+	response, got := try[R](r, request, want)
+	if got != want {
+		fail("%T {%v} succeeds, want %v", request, request, want)
+	}
+	return response
+}
+
+// once is call for a request whose repetition is refused for one of the given reasons.
+func once[R, Q any](r *run, request *Q, repeated ...v1.Reason) {
+	if _, reason := try[R](r, request, repeated...); reason != accepted && !r.uncertain {
+		fail("%T {%v} is refused with %v", request, request, reason)
+	}
+}
+
+// ask sends a Kafka request until the error code that code finds in the response is 0 or one of the refusals.
+func ask[R kmsg.Response](r *run, request kmsg.Request, code func(R) int16, refusals ...int16) (R, int16) {
+	var response R
+	var got int16
+	name := strings.TrimPrefix(fmt.Sprintf("%T", request), "*")
+	r.retry(name, func(ctx context.Context, b broker) error {
+		conn, err := r.target.dial(ctx, "tcp", b.kafka)
+		if err != nil {
+			return err
+		}
+		context.AfterFunc(ctx, func() { _ = conn.Close() })
+		answer, err := (&nodetest.KafkaConn{Conn: conn}).Do(request)
+		if err != nil {
+			r.uncertain = true
+			return err
+		}
+		response = answer.(R)
+		got = code(response)
+		if got == 0 || slices.Contains(refusals, got) {
+			return nil
+		}
+		switch got {
+		case kafka.CodeRequestTimedOut:
+			r.uncertain = true
+		case kafka.CodeNotLeaderOrFollower, kafka.CodeLeaderNotAvailable, kafka.CodeNotEnoughReplicas,
+			kafka.CodeUnknownTopicOrPartition, kafka.CodeKafkaStorageError,
+			kafka.CodeNotCoordinator, kafka.CodeCoordinatorNotAvailable, kafka.CodeCoordinatorLoadInProgress:
+		default:
+			fail(name+" is refused: %+v", response)
+		}
+		return fmt.Errorf("%+v", response)
+	})
+	return response, got
+}
+
+// web sends a request to /v1/stream/ until it is answered with one of the statuses.
+func (r *run) web(method, path string, h http.Header, body string, statuses ...int) (response *http.Response, content []byte) {
+	r.retry(method, func(ctx context.Context, b broker) (err error) {
+		response, content, err = b.Do(ctx, method, "/v1/stream/"+path, h, []byte(body))
+		if err != nil {
+			r.uncertain = true
+			return err
+		}
+		switch status := response.StatusCode; {
+		case slices.Contains(statuses, status):
+			return nil
+		case status == http.StatusGatewayTimeout:
+			r.uncertain = true
+		case status == http.StatusTooManyRequests && r.fault != nil: // The broker cannot measure a namespace for its quota.
+		case status != http.StatusServiceUnavailable:
+			fail(method+" %s has status %d, want one of %v: %s", path, status, statuses, bytes.TrimSpace(content))
+		}
+		return fmt.Errorf("%s: %s: %s", path, response.Status, content)
+	})
+	return response, content
+}

@@ -1,0 +1,72 @@
+package model
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/recovery/backup"
+	"github.com/varve-io/varve/tiering"
+)
+
+// checkHealth waits until every broker is ready and the status shows no problem.
+func (r *run) checkHealth() {
+	within(r.timers.background, func() {
+		for _, b := range r.target.brokers() {
+			b.get("/readyz")
+		}
+		if status := call[v1.ClusterStatusResponse](r, &v1.ClusterStatusRequest{}); len(status.GetBrokers()) != 3 {
+			fail("the status is {%v}, want 3 brokers", status)
+		}
+		health := call[v1.GetClusterHealthResponse](r, &v1.GetClusterHealthRequest{})
+		problems := slices.DeleteFunc(health.GetProblems(), func(problem string) bool {
+			return r.restored && !r.inherited && strings.Contains(problem, "varve cluster inherit")
+		})
+		if len(health.GetShards())+len(problems) > 0 {
+			fail("the status shows %v and the problems %q, want none", health.GetShards(), problems)
+		}
+	})
+}
+
+func (b broker) get(path string) []byte {
+	ctx, cancel := context.WithTimeout(context.Background(), attemptLimit)
+	defer cancel()
+	response, body, err := b.Do(ctx, http.MethodGet, path, nil, nil)
+	if err != nil || response.StatusCode != http.StatusOK {
+		fail("%s of broker %s answers %q (error %v), want status 200", path, b.id, body, err)
+	}
+	return body
+}
+
+func (r *run) checkTombstonesWritten() {
+	for _, b := range r.target.brokers() {
+		if !bytes.Contains(b.get("/metrics"), []byte("\nvarve_unwritten_tombstones 0\n")) {
+			fail("broker %s has unwritten tombstones", b.id)
+		}
+	}
+}
+
+// checkBucket runs fsck beside the cluster.
+func (r *run) checkBucket() { checkFsck(r.target.bucket()) }
+
+func checkFsck(source tiering.Source) {
+	report, _, err := backup.Fsck(context.Background(), source, func() (tiering.FsckOptions, error) { return tiering.FsckOptions{}, nil })
+	if must(err); len(report.Findings) > 0 {
+		fail("fsck finds %+v", report.Findings)
+	}
+}
+
+func (r *run) checkNoRecords() {
+	ctx, source := context.Background(), r.target.bucket()
+	for object, err := range source.List(ctx, "") {
+		must(err)
+		var content bytes.Buffer
+		must(source.Read(ctx, object.Key, &content))
+		if i := bytes.Index(content.Bytes(), []byte(marker)); i >= 0 {
+			fail("object %s still holds the record %.8q", object.Key, content.Bytes()[i:])
+		}
+	}
+}

@@ -1,0 +1,92 @@
+package model
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/varve-io/varve/services/internal/test/nodetest"
+)
+
+// readOnly matches the requests that change nothing.
+var readOnly = regexp.MustCompile(`^\w+\.((Get|List|Describe|Measure)[A-Z]\w*|Read|ReadSession|LocateSegments|CheckTail|` +
+	`ClusterStatus|WatchKeys|ApiVersions|Fetch|ConsumerGroupDescribe|ElectLeaders|OffsetFetch|OffsetForLeaderEpoch|SASL\w+)Request$`)
+
+// notGenerated gives the reason for each changing request that no operation sends.
+func notGenerated() map[string]string {
+	const (
+		peers   = "only brokers send it, and every history makes them"
+		tokens  = "tokens change no stream; the tests of api and cli check every RPC against them"
+		members = "the catalog in memory has no members; the tests of cli and etcdkv replace real ones"
+	)
+	return map[string]string{
+		"v1.ExchangeRequest":            peers,
+		"v1.CallGroupShardRequest":      peers,
+		"v1.CallQueueShardRequest":      peers,
+		"v1.CaptureShardsRequest":       peers,
+		"v1.StampCommitsRequest":        peers,
+		"v1.JoinTransactionRequest":     peers,
+		"v1.CallTransactionPeerRequest": peers,
+		"v1.CreateTokenRequest":         tokens,
+		"v1.RevokeTokenRequest":         tokens,
+		"v1.EnableTokenRequest":         tokens,
+		"v1.CreateJwtRequest":           tokens,
+		"v1.ResetRootTokenRequest":      tokens,
+		"v1.AddCatalogMemberRequest":    members,
+		"v1.RemoveCatalogMemberRequest": members,
+		"v1.FinalizeFeatureRequest":     "a new cluster has every feature; make test-upgrade finalizes them",
+		"v1.AbandonShardRequest":        "it needs the loss of two disks, and of the catalog with them; the broker's walks have it",
+		"kmsg.MetadataRequest":          "it creates a topic in the same way as the first append does",
+	}
+}
+
+// checkCoverage fails for each changing request of Connect or Kafka that is neither generated nor has a reason.
+func checkCoverage(t *testing.T, generated func(request string) bool) {
+	var requests []string
+	for name := range procedures() {
+		requests = append(requests, "v1."+name)
+	}
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		response, err := c.Any().DialKafka().Do(&kmsg.ApiVersionsRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, key := range response.(*kmsg.ApiVersionsResponse).ApiKeys {
+			requests = append(requests, "kmsg."+kmsg.NameForKey(key.ApiKey)+"Request")
+		}
+	})
+	reasons := notGenerated()
+	for _, request := range requests {
+		if generated(request) || readOnly.MatchString(request) {
+			continue
+		}
+		if reasons[request] == "" {
+			t.Errorf("no history sends %s: add an operation, or give the reason in notGenerated", request)
+		}
+		delete(reasons, request)
+	}
+	for request := range reasons {
+		t.Errorf("remove %s from notGenerated: it is generated, or no longer exists", request)
+	}
+}
+
+// This reads the source. A long run of TestModel also checks that the requests were really sent.
+func TestEveryChangingRequestHasAnOperation(t *testing.T) {
+	files, err := filepath.Glob("op_*_test.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var source strings.Builder
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		source.Write(text)
+	}
+	checkCoverage(t, func(request string) bool { return strings.Contains(source.String(), request) })
+}

@@ -1,0 +1,207 @@
+package model
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// model is what a cluster should hold. A snapshot holds a copy of it.
+type model struct {
+	namespaces map[string]namespace
+	streams    map[string]*stream // By "namespace/name".
+	quotas     map[string]uint64  // The most streams of a namespace; 0 means no limit.
+}
+
+type namespace struct {
+	createOnAppend bool
+	defaults       settings
+}
+
+// settings are those that histories change. A zero field is not set.
+type settings struct {
+	retentionAge     time.Duration
+	retentionRecords uint64
+	maxRecordBytes   uint64
+	ackArchive       bool
+}
+
+type stream struct {
+	name        string
+	incarnation uint64
+	settings    settings
+	ttl         time.Duration
+	closed      bool
+	shards      []*shard
+	queues      map[string]*queue
+	forgotten   []string // Groups that may still exist without a position.
+
+	// A table has keys in place of records, because compaction and expiry change its log at any time.
+	table    bool
+	marked   bool // It was created as a table, and not as a compacted topic.
+	keys     map[string]string
+	expiring []string // Keys with a short TTL. They are not in keys.
+	hidden   []string // Those that were expiring at the close, after which no delete can be stored.
+
+	fate *fate
+}
+
+// fate is what happened to an incarnation. The copies in snapshots share it, since no restore undoes it.
+type fate struct {
+	deleted, purged bool
+}
+
+type shard struct {
+	records   []string // By offset, including the trimmed ones. Those of open and aborted transactions are empty.
+	start     uint64
+	fence     string
+	strict    bool
+	positions map[string]uint64 // By group.
+	last      *write            // The newest append, which a client may repeat.
+}
+
+type queue struct {
+	maxAttempts     uint32
+	ordered, paused bool
+	jobs            []job    // All that are not finished.
+	dead            []string // The values of the dead letters.
+}
+
+type job struct {
+	value    string
+	failures uint32
+	redriven bool
+	lapsed   bool // Its lease has expired, which counts as a failure unless the leader changed first.
+}
+
+func newModel() *model {
+	return &model{namespaces: map[string]namespace{}, streams: map[string]*stream{}, quotas: map[string]uint64{}}
+}
+
+func (m *model) clone() *model {
+	c := &model{namespaces: maps.Clone(m.namespaces), streams: map[string]*stream{}, quotas: maps.Clone(m.quotas)}
+	for name, s := range m.streams {
+		c.streams[name] = s.clone()
+	}
+	return c
+}
+
+// only returns a copy with the streams that keep accepts.
+func (m *model) only(keep func(*stream) bool) *model {
+	c := m.clone()
+	maps.DeleteFunc(c.streams, func(_ string, s *stream) bool { return !keep(s) })
+	return c
+}
+
+// list returns the streams whose names have a prefix, in order.
+func (m *model) list(prefix string) (streams []*stream) {
+	for _, name := range sortedKeys(m.streams) {
+		if strings.HasPrefix(name, prefix) {
+			streams = append(streams, m.streams[name])
+		}
+	}
+	return streams
+}
+
+// full reports whether a namespace has as many streams as its quota allows.
+func (m *model) full(namespace string) bool {
+	return m.quotas[namespace] > 0 && uint64(len(m.list(namespace+"/"))) >= m.quotas[namespace]
+}
+
+func newStream(name string, shards int) *stream {
+	s := &stream{name: name, queues: map[string]*queue{}, keys: map[string]string{}, fate: new(fate)}
+	s.grow(shards)
+	return s
+}
+
+func (s *stream) clone() *stream {
+	c := *s
+	c.keys, c.expiring = maps.Clone(s.keys), slices.Clone(s.expiring)
+	c.forgotten = slices.Clone(s.forgotten)
+	c.shards, c.queues = nil, map[string]*queue{}
+	for _, original := range s.shards {
+		sh := *original
+		sh.records, sh.positions = slices.Clone(sh.records), maps.Clone(sh.positions)
+		c.shards = append(c.shards, &sh)
+	}
+	for name, original := range s.queues {
+		q := *original
+		q.jobs, q.dead = slices.Clone(q.jobs), slices.Clone(q.dead)
+		c.queues[name] = &q
+	}
+	return &c
+}
+
+func namespaceOf(stream string) string { return stream[:strings.Index(stream, "/")] }
+
+func (s *stream) namespace() string { return namespaceOf(s.name) }
+func (s *stream) topic() string     { return strings.TrimPrefix(s.name, s.namespace()+"/") }
+
+func (s *stream) grow(shards int) {
+	for len(s.shards) < shards {
+		s.shards = append(s.shards, &shard{positions: map[string]uint64{}})
+	}
+}
+
+func (s *stream) append(number uint32, values ...string) {
+	s.shards[number].records = append(s.shards[number].records, values...)
+	for _, q := range s.queues {
+		q.add(values)
+	}
+}
+
+func (s *stream) trim(number uint32, before uint64) {
+	sh := s.shards[number]
+	sh.start = max(sh.start, before)
+	for _, q := range s.queues {
+		q.remove(sh.records[:sh.start])
+	}
+}
+
+// hasGroup reports whether a consumer group has a position in any shard.
+func (s *stream) hasGroup(name string) bool {
+	return slices.ContainsFunc(s.shards, func(sh *shard) bool {
+		_, ok := sh.positions[name]
+		return ok
+	})
+}
+
+func (sh *shard) tail() uint64   { return uint64(len(sh.records)) }
+func (sh *shard) live() []string { return sh.records[sh.start:] }
+
+// visible returns the offset after the last record that is neither open nor aborted.
+func (sh *shard) visible() uint64 {
+	end := sh.tail()
+	for end > sh.start && sh.records[end-1] == "" {
+		end--
+	}
+	return end
+}
+
+// aborted counts the open and aborted records.
+func (s *stream) aborted() (count uint64) {
+	for _, sh := range s.shards {
+		for _, value := range sh.live() {
+			if value == "" {
+				count++
+			}
+		}
+	}
+	return count
+}
+
+func (q *queue) add(values []string) {
+	for _, value := range values {
+		if value != "" {
+			q.jobs = append(q.jobs, job{value: value})
+		}
+	}
+}
+
+// remove drops the jobs of some records. Redriven jobs are copies, so they stay.
+func (q *queue) remove(values []string) {
+	q.jobs = slices.DeleteFunc(q.jobs, func(j job) bool { return !j.redriven && slices.Contains(values, j.value) })
+}
+
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

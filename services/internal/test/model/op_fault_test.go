@@ -1,0 +1,139 @@
+package model
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/varve-io/varve/sdk"
+)
+
+// fault is one in progress. There is one at a time, so the cluster must keep serving or recover.
+type fault struct {
+	broker int // The one that is hit, or everyBroker.
+	end    func()
+	// deposes says that it lasts until all leaders have stepped down.
+	deposes bool
+}
+
+const everyBroker = -1
+
+// heal ends the fault, and waits until the status is healthy.
+func (r *run) heal() {
+	if f := r.fault; f != nil {
+		r.say("end the fault")
+		r.fault = nil
+		f.end()
+		r.checkHealth()
+	}
+}
+
+func (r *run) endOutage() {
+	if r.fault != nil && r.fault.broker == everyBroker {
+		r.heal()
+	}
+}
+
+// hurtBroker takes a broker away for the next few steps.
+func (r *run) hurtBroker() {
+	r.heal()
+	f := &fault{broker: r.random.IntN(3), end: r.target.start}
+	how := oneOf(r, "kill", "stop", "cut the power of", "pause", "isolate")
+	r.say("%s broker %s", how, r.target.brokers()[f.broker].id)
+	switch how {
+	case "kill":
+		r.target.kill(f.broker)
+	case "stop":
+		r.target.stop(f.broker)
+	case "pause":
+		f.end = r.target.pause(f.broker)
+	case "isolate":
+		f.end = r.target.isolate(f.broker)
+	default:
+		r.target.cutPower(f.broker, r.random.Uint64())
+	}
+	r.fault = f
+}
+
+// outage ends on a timer, because the next steps may have to wait for its end.
+func (r *run) outage() {
+	r.heal()
+	what, begin, d := "bucket", r.target.bucketOutage, oneOf(r, 3*time.Second, 15*time.Second)
+	if r.oneIn(2) {
+		what, begin = "catalog", r.target.catalogOutage
+	}
+	if r.timers.realTime {
+		d /= 3
+	}
+	r.say("the %s becomes unreachable for %v", what, d)
+	end, ended := begin(), make(chan struct{})
+	time.AfterFunc(d, func() {
+		end()
+		close(ended)
+	})
+	r.fault = &fault{broker: everyBroker, end: func() { <-ended }, deposes: what == "catalog" && d > 3*time.Second}
+}
+
+func (r *run) restartAll() {
+	r.heal()
+	how := oneOf(r, "kill", "cut the power of")
+	r.say("%s all brokers, and start them", how)
+	for i := range r.target.brokers() {
+		if how == "kill" {
+			r.target.kill(i)
+		} else {
+			r.target.cutPower(i, r.random.Uint64())
+		}
+	}
+	r.target.start()
+	r.checkHealth()
+}
+
+// produceThroughFault begins a fault while a producer of the SDK has batches in flight.
+func (r *run) produceThroughFault() {
+	s := r.pick(isOpen)
+	if s == nil {
+		return
+	}
+	number, sh := r.pickShard(s)
+	if sh.strict {
+		return
+	}
+	r.heal()
+	client := r.dialSDK("")
+	defer func() { _ = client.Close() }()
+	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	defer cancel()
+	values := r.newWrite(number, viaConnect, 8).values
+	r.say("produce %v to shard %d of %s with the SDK, during the next step", values, number, s.name)
+	producer := client.Producer(s.name, sdk.ProducerOptions{Shard: &number})
+	var appends errgroup.Group
+	appends.Go(func() error {
+		for _, value := range values {
+			if _, err := producer.Append(ctx, sdk.Record{Value: []byte(value)}); err != nil {
+				return err
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		return producer.Close(ctx)
+	})
+	time.Sleep(30 * time.Millisecond) // In memory, the fault begins at the same instant as an append.
+	oneOf(r, r.hurtBroker, r.hurtBroker, r.restartAll)()
+	if err := appends.Wait(); err != nil {
+		fail("the producer fails: %v", err)
+	}
+	s.append(number, values...)
+	r.called["v1.AppendSessionRequest"] = true
+}
+
+func (r *run) dialSDK(zone string) *sdk.Client {
+	var addresses []string
+	for _, b := range r.target.brokers() {
+		addresses = append(addresses, b.address)
+	}
+	client, err := sdk.Dial(strings.Join(addresses, ","), sdk.Options{DialContext: r.target.dial, Zone: zone})
+	must(err)
+	return client
+}

@@ -1,0 +1,206 @@
+package model
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/kafka"
+)
+
+// groupNames are shared by a stream's consumer groups and queues, so that the two meet.
+func groupNames(s *stream) []string { return []string{"x-" + s.topic(), "y-" + s.topic()} }
+
+func (r *run) pickGroup() (*stream, string) {
+	s := r.pick(isLog)
+	if s == nil {
+		return nil, ""
+	}
+	return s, oneOf(r, groupNames(s)...)
+}
+
+// commitPosition commits from outside the group, as "varve read --group" and a reset do.
+func (r *run) commitPosition() {
+	s, group := r.pickGroup()
+	if s == nil || s.queues[group] != nil {
+		return
+	}
+	number, sh := r.pickShard(s)
+	offset, via := r.between(0, sh.tail()), r.via(s.name, viaKafka)
+	rewind := r.oneIn(2) || via == viaKafka
+	r.say("commit %d for group %s in shard %d of %s, rewind: %t (%s)", offset, group, number, s.name, rewind, via)
+	if via == viaKafka {
+		r.commitOffset(s, &kmsg.OffsetCommitRequest{Group: group, Generation: -1}, number, offset)
+		return
+	}
+	r.commit(s, group, number, offset, rewind)
+	if !rewind {
+		offset = max(offset, sh.positions[group])
+	}
+	sh.positions[group] = offset
+}
+
+func (r *run) commit(s *stream, group string, number uint32, offset uint64, rewind bool) {
+	call[v1.CommitPositionsResponse](r, &v1.CommitPositionsRequest{
+		Stream: s.name, Group: group, Rewind: rewind,
+		Commits: []*v1.PositionCommit{{Shard: number, Position: &v1.PositionCommit_Offset{Offset: offset}}},
+	})
+}
+
+// commitOffset completes and sends a Kafka commit. It must be refused if a queue has the group's name.
+func (r *run) commitOffset(s *stream, request *kmsg.OffsetCommitRequest, number uint32, offset uint64) {
+	request.Version = 7
+	request.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: s.topic(), Partitions: []kmsg.OffsetCommitRequestTopicPartition{
+		{Partition: int32(number), Offset: int64(offset), LeaderEpoch: -1},
+	}}}
+	r.findCoordinator(request.Group)
+	_, code := ask(r, request, func(a *kmsg.OffsetCommitResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode },
+		kafka.CodeInvalidGroupID)
+	if refused, want := code != 0, s.queues[request.Group] != nil; refused != want {
+		fail("the commit is refused: %t, want %t", refused, want)
+	}
+	if code == 0 {
+		s.shards[number].positions[request.Group] = offset
+	}
+}
+
+func (r *run) findCoordinator(group string) {
+	ask(r, &kmsg.FindCoordinatorRequest{Version: 2, CoordinatorKey: group},
+		func(a *kmsg.FindCoordinatorResponse) int16 { return a.ErrorCode })
+}
+
+func (r *run) forgetPosition() {
+	s, group := r.pickGroup()
+	if s == nil || !s.hasGroup(group) {
+		return
+	}
+	number, sh := r.pickShard(s)
+	via := r.via(s.name, viaKafka)
+	r.say("forget the position of group %s in shard %d of %s (%s)", group, number, s.name, via)
+	if via == viaKafka {
+		r.commitOffset(s, &kmsg.OffsetCommitRequest{Group: group, Generation: -1}, number, 0) // Kafka must know the group.
+		ask(r, &kmsg.OffsetDeleteRequest{Group: group, Topics: []kmsg.OffsetDeleteRequestTopic{{
+			Topic: s.topic(), Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: int32(number)}},
+		}}}, func(a *kmsg.OffsetDeleteResponse) int16 {
+			if a.ErrorCode != 0 {
+				return a.ErrorCode
+			}
+			return a.Topics[0].Partitions[0].ErrorCode
+		})
+	} else {
+		call[v1.CommitPositionsResponse](r, &v1.CommitPositionsRequest{
+			Stream: s.name, Group: group,
+			Commits: []*v1.PositionCommit{{Shard: number, Position: &v1.PositionCommit_Forget{Forget: true}}},
+		})
+	}
+	delete(sh.positions, group)
+	s.forgotten = append(s.forgotten, group)
+}
+
+// consume lets a member join a group, commit the end of a shard, and leave.
+func (r *run) consume() {
+	s, group := r.pickGroup()
+	if s == nil || s.queues[group] != nil {
+		return
+	}
+	number, sh := r.pickShard(s)
+	via := r.via(s.name, viaKafka)
+	r.say("consume shard %d of %s as a member of group %s (%s)", number, s.name, group, via)
+	if via == viaKafka {
+		oneOf(r, r.consumeTopic, r.consumeIncrementally)(s, group, number)
+		return
+	}
+	name, streams, id := s.namespace()+"/"+group, []string{s.name}, r.unique("member-")
+	call[v1.JoinGroupResponse](r, &v1.JoinGroupRequest{
+		Group: name, Streams: streams, Member: id, SessionTimeout: durationpb.New(2 * patience),
+	})
+	var grants []*v1.ShardGrant
+	within(patience, func() {
+		beat := call[v1.HeartbeatResponse](r, &v1.HeartbeatRequest{Group: name, Streams: streams, Member: id})
+		grants = beat.GetMember().GetAssigned()
+		if len(grants) != len(s.shards) {
+			fail("the only member has %v, want all %d shards", grants, len(s.shards))
+		}
+	})
+	for _, grant := range grants {
+		if grant.GetShard() == number {
+			call[v1.CommitShardsResponse](r, &v1.CommitShardsRequest{
+				Group: name, Member: id, Stream: s.name,
+				Commits: []*v1.ShardCommit{{Shard: number, Generation: grant.GetGeneration(), Offset: new(sh.tail())}},
+			})
+		}
+	}
+	sh.positions[group] = sh.tail()
+	call[v1.LeaveGroupResponse](r, &v1.LeaveGroupRequest{Group: name, Streams: streams, Member: id})
+}
+
+// consumeTopic uses a static member, so that a repeated join adds no second one.
+func (r *run) consumeTopic(s *stream, group string, number uint32) {
+	r.findCoordinator(group)
+	instance := new(r.unique("member-"))
+	subscription := kmsg.ConsumerMemberMetadata{Topics: []string{s.topic()}}
+	assignment := kmsg.ConsumerMemberAssignment{
+		Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: s.topic(), Partitions: []int32{int32(number)}}},
+	}
+	var id string
+	var generation int32
+	within(patience, func() { // A new coordinator does not know of a rebalance that had not finished.
+		joined, _ := ask(r, &kmsg.JoinGroupRequest{
+			Version: 5, Group: group, InstanceID: instance, SessionTimeoutMillis: 240000, RebalanceTimeoutMillis: 20000,
+			ProtocolType: "consumer",
+			Protocols:    []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription.AppendTo(nil)}},
+		}, func(a *kmsg.JoinGroupResponse) int16 { return a.ErrorCode })
+		id, generation = joined.MemberID, joined.Generation
+		ask(r, &kmsg.SyncGroupRequest{
+			Version: 3, Group: group, Generation: generation, MemberID: id, InstanceID: instance,
+			GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberID: id, MemberAssignment: assignment.AppendTo(nil)}},
+		}, func(a *kmsg.SyncGroupResponse) int16 { return a.ErrorCode })
+	})
+	ask(r, &kmsg.HeartbeatRequest{Version: 3, Group: group, Generation: generation, MemberID: id, InstanceID: instance},
+		func(a *kmsg.HeartbeatResponse) int16 { return a.ErrorCode })
+	commit := &kmsg.OffsetCommitRequest{Group: group, Generation: generation, MemberID: id, InstanceID: instance}
+	r.commitOffset(s, commit, number, s.shards[number].tail())
+	ask(r, &kmsg.LeaveGroupRequest{
+		Version: 3, Group: group, Members: []kmsg.LeaveGroupRequestMember{{MemberID: id, InstanceID: instance}},
+	}, func(a *kmsg.LeaveGroupResponse) int16 { return a.ErrorCode })
+}
+
+// consumeIncrementally uses group.protocol=consumer.
+func (r *run) consumeIncrementally(s *stream, group string, number uint32) {
+	r.findCoordinator(group)
+	code := func(a *kmsg.ConsumerGroupHeartbeatResponse) int16 { return a.ErrorCode }
+	beat := &kmsg.ConsumerGroupHeartbeatRequest{
+		Version: 1, Group: group, MemberID: r.unique("member-"), RebalanceTimeoutMillis: 20000, SubscribedTopicNames: []string{s.topic()},
+	}
+	within(patience, func() { // The session is 45 s, which a fault may outlast.
+		joined, _ := ask(r, beat, code)
+		if topics := joined.Assignment.Topics; len(topics) != 1 || len(topics[0].Partitions) != len(s.shards) {
+			fail("the only member has %v, want all %d partitions", topics, len(s.shards))
+		}
+		commit := &kmsg.OffsetCommitRequest{Group: group, Generation: joined.MemberEpoch, MemberID: beat.MemberID}
+		r.commitOffset(s, commit, number, s.shards[number].tail())
+	})
+	beat.MemberEpoch = -1
+	ask(r, beat, code, kafka.CodeUnknownMemberID)
+}
+
+func (r *run) deleteGroup() {
+	s, group := r.pickGroup()
+	if s == nil {
+		return
+	}
+	switch via := r.via(s.name, viaKafka); {
+	case via == viaKafka:
+		r.say("commit for group %s in %s, and delete the group (Kafka)", group, s.name)
+		r.commitOffset(s, &kmsg.OffsetCommitRequest{Group: group, Generation: -1}, 0, 0)
+		ask(r, &kmsg.DeleteGroupsRequest{Groups: []string{group}},
+			func(a *kmsg.DeleteGroupsResponse) int16 { return a.Groups[0].ErrorCode }, kafka.CodeGroupIDNotFound)
+	case s.hasGroup(group):
+		r.say("delete group %s in %s", group, s.name)
+		once[v1.DeleteGroupResponse](r, &v1.DeleteGroupRequest{Group: s.namespace() + "/" + group, Streams: []string{s.name}},
+			v1.Reason_REASON_NOT_FOUND)
+	}
+	for _, sh := range s.shards {
+		delete(sh.positions, group)
+	}
+}

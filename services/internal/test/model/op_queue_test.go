@@ -1,0 +1,239 @@
+package model
+
+import (
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+func (r *run) pickQueue() (*stream, string, *queue) {
+	s := r.pick(hasQueue)
+	if s == nil {
+		return nil, "", nil
+	}
+	name := r.choose(sortedKeys(s.queues))
+	return s, name, s.queues[name]
+}
+
+func (r *run) configureQueue() {
+	s, name := r.pickGroup()
+	if s == nil || slices.Contains(s.forgotten, name) {
+		return
+	}
+	attempts := oneOf[uint32](r, 1, 2, 3)
+	if q := s.queues[name]; q != nil {
+		attempts = q.maxAttempts + 1
+	}
+	r.say("configure queue %s of %s with %d attempts", name, s.name, attempts)
+	request := &v1.ConfigureQueueRequest{
+		Stream: s.name, Group: name, Settings: &v1.QueueSettings{MaxAttempts: attempts, Lease: durationpb.New(time.Hour)},
+	}
+	if s.queues[name] == nil {
+		request.Settings.Ordered = new(r.oneIn(3))
+	}
+	if s.hasGroup(name) {
+		expect[v1.ConfigureQueueResponse](r, request, v1.Reason_REASON_GROUP_IN_USE)
+		return
+	}
+	call[v1.ConfigureQueueResponse](r, request)
+	if s.queues[name] == nil {
+		s.queues[name] = &queue{ordered: request.Settings.GetOrdered()}
+		for _, sh := range s.shards {
+			s.queues[name].add(sh.live())
+		}
+	}
+	s.queues[name].maxAttempts = attempts
+}
+
+// work receives some jobs, and ends each lease in one of the possible ways.
+func (r *run) work() {
+	if r.pick(hasQueue) == nil {
+		r.configureQueue()
+	}
+	s, name, q := r.pickQueue()
+	if s == nil {
+		return
+	}
+	if number, _ := r.pickShard(s); !r.delivers(q) && !r.oneIn(4) {
+		r.write(s, number, r.via(s.name, viaKafka, viaHTTP), false)
+	}
+	r.say("work on queue %s of %s", name, s.name)
+	request := &v1.ReceiveRequest{Stream: s.name, Group: name, MaxRecords: oneOf[uint32](r, 1, 3, 10)}
+	var deliveries []*v1.Delivery
+	lost, began := false, time.Now()
+	within(patience, func() {
+		deliveries = call[v1.ReceiveResponse](r, request).GetDeliveries()
+		// A broker that stalls may lease jobs for a call that another broker has stopped waiting for.
+		lost = r.uncertain || r.timers.realTime && time.Since(began) > 10*time.Second &&
+			r.countJobs(s, name, (*v1.QueueShard).GetLeased) > len(deliveries)
+		if len(deliveries) == 0 && r.delivers(q) && !lost {
+			fail("the queue delivers nothing, want one of %+v", q.jobs)
+		}
+	})
+	var leased []job
+	for _, d := range deliveries {
+		j := q.lease(d)
+		r.checkDelivery(s, q, j, leased)
+		leased = append(leased, j)
+		if d.GetAlone() && len(deliveries) > 1 {
+			fail("%s may be crashing its workers, but comes with %d other jobs", j.value, len(deliveries)-1)
+		}
+	}
+	crash, dead := r.oneIn(6), len(q.dead)
+	for i, d := range deliveries {
+		lost = lost || !r.settle(s, name, leased[i], d.GetReceipt(), crash)
+	}
+	if lost {
+		r.say("the outcome is not known, so the model gives up the queue")
+		r.dropQueue(s, name)
+	} else if len(q.dead) > dead {
+		within(patience, func() { // The backlog does not show this if it may also count aborted records.
+			if dying := r.countJobs(s, name, (*v1.QueueShard).GetDying); dying > 0 {
+				fail("%d jobs of queue %s of %s wait for their dead letters", dying, name, s.name)
+			}
+		})
+		r.checkQueue(s, name) // Until the job has left the backlog, a snapshot has it in both places.
+	}
+}
+
+// countJobs adds up a figure of all shards of a queue.
+func (r *run) countJobs(s *stream, name string, figure func(*v1.QueueShard) uint64) (count int) {
+	described := call[v1.DescribeQueueResponse](r, &v1.DescribeQueueRequest{Stream: s.name, Group: name})
+	for _, sh := range append(described.GetShards(), described.GetRedriven()) {
+		count += int(figure(sh))
+	}
+	return count
+}
+
+// lease takes the job of a delivery out of the queue.
+func (q *queue) lease(d *v1.Delivery) job {
+	got := job{value: string(d.GetRecord().GetValue()), failures: d.GetAttempt() - 1, redriven: d.GetRedriven()}
+	i := slices.IndexFunc(q.jobs, func(j job) bool {
+		return j.value == got.value && j.redriven == got.redriven &&
+			(j.failures == got.failures || j.lapsed && j.failures+1 == got.failures)
+	})
+	if i < 0 {
+		fail("the queue delivers %+v, want one of %+v", got, q.jobs)
+	}
+	q.jobs = slices.Delete(q.jobs, i, i+1)
+	return got
+}
+
+// settle ends a lease, and reports whether the outcome is known. A worker that crashes lets all of its leases expire.
+func (r *run) settle(s *stream, name string, j job, receipt string, crash bool) bool {
+	const stale = v1.Reason_REASON_STALE_RECEIPT
+	q, receipts, after := s.queues[name], []string{receipt}, j
+	how := oneOf(r, "ack", "ack", "nack", "nack", "reject", "release", "abandon")
+	if crash {
+		how = "abandon"
+	}
+	if how == "abandon" && j.failures+1 == q.maxAttempts {
+		how = "nack"
+	}
+	r.log[len(r.log)-1] += ", " + how + " " + j.value
+	var reason v1.Reason
+	switch how {
+	case "ack":
+		_, reason = try[v1.AckResponse](r, &v1.AckRequest{Stream: s.name, Group: name, Receipts: receipts}, stale)
+	case "nack":
+		delay := durationpb.New(oneOf(r, 0, time.Second))
+		_, reason = try[v1.NackResponse](r, &v1.NackRequest{Stream: s.name, Group: name, Receipts: receipts, Delay: delay}, stale)
+		after.failures++
+	case "reject":
+		_, reason = try[v1.RejectResponse](r, &v1.RejectRequest{Stream: s.name, Group: name, Receipts: receipts}, stale)
+		after.failures = q.maxAttempts
+	case "release":
+		_, reason = try[v1.NackResponse](r, &v1.NackRequest{Stream: s.name, Group: name, Receipts: receipts, Release: true}, stale)
+	case "abandon":
+		lease := durationpb.New(100 * time.Millisecond)
+		_, reason = try[v1.ExtendResponse](r, &v1.ExtendRequest{Stream: s.name, Group: name, Receipts: receipts, Lease: lease}, stale)
+		after.lapsed = true
+	}
+	switch {
+	case reason == stale: // The leader has changed.
+		q.jobs = append(q.jobs, j)
+		return !r.uncertain
+	case after.failures == q.maxAttempts && r.fault != nil && r.fault.deposes:
+		// The letter may not reach the bucket before its leader steps down, and the next leader then repeats it.
+		within(patience, func() {
+			letters := call[v1.ListDeadLettersResponse](r, &v1.ListDeadLettersRequest{Stream: s.name, Group: name}).GetLetters()
+			if !slices.Contains(letterValues(letters), j.value) {
+				fail("queue %s of %s lacks the dead letter %s", name, s.name, j.value)
+			}
+		})
+		return false
+	case after.failures == q.maxAttempts:
+		q.dead = append(q.dead, j.value)
+		r.checkDeadLetters(s, name)
+	case how != "ack":
+		q.jobs = append(q.jobs, after)
+	}
+	return true
+}
+
+// handleDeadLetters redrives or discards the oldest dead letter, or all.
+func (r *run) handleDeadLetters() {
+	s, name, q := r.pickQueue()
+	if s == nil || len(q.dead) == 0 {
+		return
+	}
+	r.endOutage() // A redrive that fails may deliver its records twice.
+	letters, all, redrive := r.checkDeadLetters(s, name), r.oneIn(2), !r.oneIn(3)
+	var ids []uint64
+	if !all {
+		letters, ids = letters[:1], []uint64{letters[0].GetId()}
+	}
+	if redrive {
+		r.say("redrive %v in queue %s of %s", letterValues(letters), name, s.name)
+		once[v1.RedriveDeadLettersResponse](r, &v1.RedriveDeadLettersRequest{Stream: s.name, Group: name, Ids: ids, All: all},
+			v1.Reason_REASON_NOT_FOUND)
+	} else {
+		r.say("discard %v in queue %s of %s", letterValues(letters), name, s.name)
+		once[v1.DiscardDeadLettersResponse](r, &v1.DiscardDeadLettersRequest{Stream: s.name, Group: name, Ids: ids, All: all},
+			v1.Reason_REASON_NOT_FOUND)
+	}
+	for _, value := range letterValues(letters) {
+		i := slices.Index(q.dead, value)
+		q.dead = slices.Delete(q.dead, i, i+1)
+		if redrive {
+			q.jobs = append(q.jobs, job{value: value, redriven: true})
+		}
+	}
+	if redrive && r.uncertain {
+		r.say("the outcome is not known, so the model gives up the queue")
+		r.dropQueue(s, name)
+	}
+}
+
+func (r *run) resetQueue() {
+	s, name, q := r.pickQueue()
+	if s == nil {
+		return
+	}
+	to := oneOf(r, "earliest", "earliest", "latest")
+	r.say("reset queue %s of %s to the %s offsets", name, s.name, to)
+	for number, sh := range s.shards {
+		offset := sh.start
+		if to == "latest" {
+			offset = sh.tail()
+		}
+		r.commit(s, name, uint32(number), offset, true)
+		q.remove(sh.records)
+		q.add(sh.records[offset:])
+	}
+}
+
+func (r *run) deleteQueue() {
+	if s, name, _ := r.pickQueue(); s != nil {
+		r.dropQueue(s, name)
+	}
+}
+
+func (r *run) dropQueue(s *stream, name string) {
+	r.say("delete queue %s of %s", name, s.name)
+	once[v1.DeleteQueueResponse](r, &v1.DeleteQueueRequest{Stream: s.name, Group: name}, v1.Reason_REASON_NOT_FOUND)
+	delete(s.queues, name)
+}

@@ -1,0 +1,251 @@
+package model
+
+import (
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/varve-io/varve/sdk"
+	"github.com/varve-io/varve/sdk/batch"
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/kafka"
+)
+
+// write is an append by a producer of its own, so it is safe to repeat.
+type write struct {
+	via      protocol
+	producer int64
+	shard    uint32
+	key      []byte
+	values   []string
+	token    string
+	archive  bool
+	delay    time.Duration
+	sent     time.Time // Set with delay.
+
+	transaction *v1.TransactionProducer
+}
+
+func (w *write) String() string {
+	text := fmt.Sprintf("%v to shard %d (%s", w.values, w.shard, w.via)
+	if w.key != nil {
+		text += ", key " + string(w.key)
+	}
+	if w.token != "" {
+		text += ", fence token " + w.token
+	}
+	if w.delay > 0 {
+		text += fmt.Sprint(", delay ", w.delay)
+	}
+	if w.archive {
+		text += ", ack archive"
+	}
+	return text + ")"
+}
+
+func (r *run) newWrite(number uint32, via protocol, records int) *write {
+	w := &write{via: via, shard: number}
+	if via == viaHTTP {
+		records = 1
+	}
+	for range records {
+		w.values = append(w.values, r.unique(marker))
+	}
+	w.producer = int64(r.serial)
+	return w
+}
+
+func (w *write) batch() []byte {
+	var records []batch.Record
+	var headers []batch.Header
+	if w.delay > 0 {
+		headers = append(headers, sdk.Delay(w.delay))
+	}
+	for _, value := range w.values {
+		records = append(records, batch.Record{Key: w.key, Value: []byte(value), Headers: headers, Time: w.producer})
+	}
+	producer := batch.Producer{ID: w.producer}
+	if t := w.transaction; t != nil {
+		producer = batch.Producer{ID: t.GetProducerId(), Epoch: int16(t.GetEpoch())}
+	}
+	data, err := new(batch.Codec).Encode(records, batch.None, producer)
+	must(err)
+	return data
+}
+
+// send reports whether a write is acknowledged. Otherwise a fence, a close or a table has refused it.
+func (r *run) send(s *stream, w *write) bool {
+	switch w.via {
+	case viaKafka:
+		_, code := ask(r, &kmsg.ProduceRequest{Version: 9, Acks: -1, TimeoutMillis: 20000, Topics: []kmsg.ProduceRequestTopic{{
+			Topic: s.topic(), Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: int32(w.shard), Records: w.batch()}},
+		}}}, func(a *kmsg.ProduceResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode }, kafka.CodePolicyViolation, kafka.CodeInvalidRecord)
+		return code == 0
+	case viaHTTP:
+		header := http.Header{
+			"Content-Type": {"application/octet-stream"},
+			"Producer-Id":  {fmt.Sprint(w.producer)}, "Producer-Epoch": {"0"}, "Producer-Seq": {"0"},
+		}
+		if w.key != nil {
+			header.Set("Varve-Key", string(w.key))
+		}
+		if w.delay > 0 {
+			header.Set("Varve-Deliver-At", w.sent.Add(w.delay).Format(time.RFC3339Nano))
+		}
+		if w.token != "" {
+			header.Set("Varve-Fence-Token", w.token)
+		}
+		if w.archive {
+			header.Set("Varve-Ack", "archive")
+		}
+		response, _ := r.web(http.MethodPost, fmt.Sprint(s.name, "?shard=", w.shard), header, w.values[0],
+			http.StatusOK, http.StatusNoContent, http.StatusConflict, http.StatusPreconditionFailed)
+		return response.StatusCode < http.StatusBadRequest
+	}
+	request := &v1.AppendRequest{Stream: s.name, Shard: &w.shard, Batch: w.batch(), TransactionId: w.transaction.GetId()}
+	if w.token != "" {
+		request.FenceToken = &w.token
+	}
+	if w.archive {
+		request.Ack = v1.Ack_ACK_ARCHIVE
+	}
+	_, reason := try[v1.AppendResponse](r, request, v1.Reason_REASON_FENCE_TOKEN, v1.Reason_REASON_STREAM_CLOSED)
+	return reason == accepted
+}
+
+func (r *run) appendRecords() {
+	s := r.pick(isLog)
+	if s == nil {
+		return
+	}
+	number, _ := r.pickShard(s)
+	if r.oneIn(10) {
+		w := r.newWrite(number, r.via(s.name, viaHTTP), 1)
+		w.token = oneOf(r, "", "one", "two")
+		r.apply(s, w)
+		return
+	}
+	r.write(s, number, r.via(s.name, viaKafka, viaHTTP), r.oneIn(4))
+}
+
+// write appends a few records, with the shard's fence token if the protocol can carry it.
+func (r *run) write(s *stream, number uint32, via protocol, archive bool) {
+	w := r.newWrite(number, via, oneOf(r, 1, 2, 4))
+	if via != viaKafka {
+		w.token, w.archive = s.shards[number].fence, archive
+	}
+	r.apply(s, w)
+}
+
+func (r *run) apply(s *stream, w *write) {
+	r.say("append to %s: %v", s.name, w)
+	sh := s.shards[w.shard]
+	want := !s.closed && (w.token == sh.fence || w.token == "" && !sh.strict)
+	if got := r.send(s, w); got != want {
+		fail("the append is acknowledged: %t, want %t", got, want)
+	}
+	if want {
+		s.append(w.shard, w.values...)
+		sh.last = w
+		for _, value := range w.values {
+			r.writes[value] = w
+		}
+	}
+}
+
+// repeatAppend sends a shard's last append again, which must store nothing.
+func (r *run) repeatAppend() {
+	s := r.pick(isLog)
+	if s == nil {
+		return
+	}
+	number, sh := r.pickShard(s)
+	if sh.last == nil || sh.last.via == viaKafka && s.namespace() != "default" {
+		return
+	}
+	r.say("repeat the append to %s: %v", s.name, sh.last)
+	if !r.send(s, sh.last) && !s.closed && sh.fence == sh.last.token {
+		fail("the repeated append is refused")
+	}
+	r.checkEnds(s, number)
+}
+
+// appendConditionally sends an append with an expected offset twice. It must be stored once.
+func (r *run) appendConditionally() {
+	s := r.pick(isOpen)
+	if s == nil {
+		return
+	}
+	number, sh := r.pickShard(s)
+	if sh.strict {
+		return
+	}
+	value := r.unique(marker)
+	request := &v1.AppendRequest{
+		Stream: s.name, Shard: &number, Records: []*v1.Record{{Value: []byte(value)}}, ExpectedOffset: new(sh.tail()),
+	}
+	where := fmt.Sprint("shard ", number)
+	if r.oneIn(2) {
+		request.Shard, where = nil, "any shard"
+	}
+	r.say("append to %s twice: %s to %s, if its next offset is %d", s.name, value, where, sh.tail())
+	if request.Shard == nil && len(s.shards) > 1 {
+		r.spread(s)
+		expect[v1.AppendResponse](r, request, v1.Reason_REASON_INVALID_ARGUMENT)
+		request.Shard = &number
+	}
+	once[v1.AppendResponse](r, request, v1.Reason_REASON_CONDITION_FAILED)
+	s.append(number, value)
+	expect[v1.AppendResponse](r, request, v1.Reason_REASON_CONDITION_FAILED)
+}
+
+func (r *run) trimShard() {
+	s := r.pick(isLog)
+	if s == nil {
+		return
+	}
+	number, sh := r.pickShard(s)
+	before, via := r.between(0, sh.tail()), r.via(s.name, viaKafka)
+	r.say("trim shard %d of %s before %d (%s)", number, s.name, before, via)
+	if via == viaKafka {
+		ask(r, &kmsg.DeleteRecordsRequest{Topics: []kmsg.DeleteRecordsRequestTopic{{
+			Topic: s.topic(), Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: int32(number), Offset: int64(before)}},
+		}}}, func(a *kmsg.DeleteRecordsResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode })
+	} else {
+		call[v1.TrimResponse](r, &v1.TrimRequest{Stream: s.name, Shard: number, Before: before})
+	}
+	s.trim(number, before)
+}
+
+func (r *run) fenceShard() {
+	s := r.pick(isOpen)
+	if s == nil {
+		return
+	}
+	number, sh := r.pickShard(s)
+	sh.fence = oneOf(r, "", "one", "two")
+	sh.strict = r.oneIn(2) && sh.fence != ""
+	r.say("fence shard %d of %s with %q, strict: %t", number, s.name, sh.fence, sh.strict)
+	call[v1.FenceResponse](r, &v1.FenceRequest{Stream: s.name, Shard: number, Token: sh.fence, Strict: sh.strict})
+}
+
+// follow waits at the end of every shard, as a tailing reader does. That gives empty shards a leader.
+func (r *run) follow() {
+	s := r.pick(isLog)
+	if s == nil {
+		return
+	}
+	r.say("follow %s", s.name)
+	for number, sh := range s.shards {
+		page := call[v1.ReadResponse](r, &v1.ReadRequest{
+			Stream: s.name, Incarnation: &s.incarnation, Shard: uint32(number),
+			Start: &v1.ReadRequest_Offset{Offset: sh.tail()}, Wait: durationpb.New(50 * time.Millisecond),
+		})
+		if len(page.GetRecords()) > 0 {
+			fail("shard %d of %s has records after its end: %v", number, s.name, page.GetRecords())
+		}
+	}
+}

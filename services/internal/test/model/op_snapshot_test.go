@@ -1,0 +1,136 @@
+package model
+
+import (
+	"cmp"
+
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+func (r *run) takeSnapshot() { r.checkSnapshot(r.snapshot()) }
+
+// snapshot takes a snapshot that has every shard's newest records, and returns its id.
+func (r *run) snapshot() string {
+	id := r.uncheckedSnapshot()
+	r.log[len(r.log)-1] += ", and run fsck"
+	r.checkBucket()
+	return id
+}
+
+func (r *run) uncheckedSnapshot() string {
+	r.heal()
+	if ids := sortedKeys(r.snapshots); len(ids) >= 2 {
+		r.dropSnapshot(r.choose(ids))
+	}
+	r.say("take a snapshot")
+	id := call[v1.CreateSnapshotResponse](r, &v1.CreateSnapshotRequest{}).GetSnapshot().GetId()
+	r.log[len(r.log)-1] = "take snapshot " + id
+	var taken *v1.Snapshot
+	within(patience, func() {
+		taken = call[v1.ListSnapshotsResponse](r, &v1.ListSnapshotsRequest{Snapshot: id}).GetSnapshots()[0]
+		if taken.GetState() != "kept" {
+			fail("the snapshot is %s, want it kept", taken.GetState())
+		}
+	})
+	if taken.GetMissing() > 0 || taken.GetNotAtomic() {
+		fail("the snapshot of a healthy cluster is incomplete: %v", taken)
+	}
+	r.snapshots[id] = r.clone()
+	return id
+}
+
+// checkSnapshot restores a snapshot into another bucket, and compares that cluster with the model.
+func (r *run) checkSnapshot(id string) {
+	r.say("run fsck, restore snapshot %s into another bucket, and check that cluster", id)
+	r.checkBucket()
+	r.checkRestore(restoration{snapshot: id}, r.snapshots[id])
+}
+
+// checkRestore restores into another bucket, and compares that cluster with a model.
+func (r *run) checkRestore(o restoration, want *model) {
+	copied := *r
+	o.brokers, o.into = 1, true
+	copied.target = r.target.restore(o)
+	defer copied.target.destroy()
+	copied.deletedAt = nil
+	copied.returnTo(want)
+	copied.compare()
+}
+
+// returnTo sets the model to that of a snapshot. Streams that were deleted since stay deleted.
+func (r *run) returnTo(held *model) {
+	r.model = held.only(func(s *stream) bool { return !s.fate.deleted })
+}
+
+func (r *run) deleteSnapshot() {
+	if id := r.choose(sortedKeys(r.snapshots)); id != "" {
+		r.dropSnapshot(id)
+	}
+}
+
+func (r *run) dropSnapshot(id string) {
+	r.say("delete snapshot %s", id)
+	once[v1.DeleteSnapshotResponse](r, &v1.DeleteSnapshotRequest{Snapshot: id}, v1.Reason_REASON_NOT_FOUND)
+	delete(r.snapshots, id)
+}
+
+// dropAllSnapshots includes the scheduled ones.
+func (r *run) dropAllSnapshots() {
+	for _, s := range r.listSnapshots() {
+		if state := s.GetState(); state == "taking" || state == "kept" {
+			r.dropSnapshot(s.GetId())
+		}
+	}
+}
+
+func (r *run) listSnapshots() []*v1.Snapshot {
+	return call[v1.ListSnapshotsResponse](r, &v1.ListSnapshotsRequest{}).GetSnapshots()
+}
+
+func (r *run) undelete() {
+	id := r.choose(sortedKeys(r.snapshots))
+	if id == "" {
+		return
+	}
+	source := r.snapshots[id].streams[r.choose(sortedKeys(r.snapshots[id].streams))]
+	if source == nil {
+		return
+	}
+	name := cmp.Or(oneOf(r, "", r.freeName()), source.name)
+	if r.full(namespaceOf(name)) {
+		return
+	}
+	r.ensureNamespace(namespaceOf(name))
+	replaced := r.streams[name]
+	r.say("undelete %s from snapshot %s as %s, replace: %t", source.name, id, name, replaced != nil)
+	request := &v1.UndeleteStreamRequest{
+		Stream: source.name, Snapshot: id, As: name, Replace: replaced != nil, RequestId: r.unique("id-"),
+	}
+	if source.fate.purged {
+		expect[v1.UndeleteStreamResponse](r, request, v1.Reason_REASON_NOT_FOUND)
+		return
+	}
+	within(patience, func() {
+		if !call[v1.UndeleteStreamResponse](r, request).GetDone() {
+			fail("the undelete does not finish")
+		}
+	})
+	if replaced != nil {
+		r.remove(replaced)
+	}
+	s := source.clone()
+	s.name, s.fate = name, new(fate)
+	r.add(s)
+}
+
+// checkPurges tries to undelete every purged stream.
+func (r *run) checkPurges() {
+	for _, id := range sortedKeys(r.snapshots) {
+		for _, s := range r.snapshots[id].list("") {
+			if s.fate.purged && !r.full(s.namespace()) {
+				expect[v1.UndeleteStreamResponse](r, &v1.UndeleteStreamRequest{
+					Stream: s.name, Snapshot: id, As: s.namespace() + "/purged", RequestId: r.unique("id-"),
+				}, v1.Reason_REASON_NOT_FOUND)
+			}
+		}
+	}
+}

@@ -1,0 +1,193 @@
+package model
+
+import (
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/varve-io/varve/meta/crc"
+	"github.com/varve-io/varve/sdk/batch"
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+const transactionTimeout = 15 * time.Minute
+
+// transaction is an open one. The model has its records as aborted until it commits, and so has a snapshot.
+type transaction struct {
+	namespace, id string
+	via           protocol
+	announces     bool // It uses Kafka's protocol from before KIP-890.
+	producer      *v1.TransactionProducer
+	shards        []*shard
+	effects       []func() // They change the model at the commit.
+}
+
+// transact writes to some shards, lets something else happen, and ends the transaction in one of the possible ways.
+func (r *run) transact() {
+	first := r.pick(anyStream)
+	if first == nil {
+		return
+	}
+	t := &transaction{namespace: first.namespace(), id: oneOf(r, "t1", "t2"), via: r.via(first.name, viaKafka), announces: r.oneIn(2)}
+	r.say("begin a transaction as %s/%s (%s)", t.namespace, t.id, t.via)
+	r.initialize(t)
+	for range 3 {
+		r.writeIn(t, r.pick(func(s *stream) bool { return s.namespace() == t.namespace }))
+	}
+	if r.oneIn(2) {
+		oneOf(r, r.hurtBroker, r.restartAll, r.outage, r.moveShard, r.drainBroker, r.idle, r.takeSnapshot, r.takeSnapshot,
+			r.growStream, r.trimShard, r.fenceShard, r.deleteStream, r.configureQueue, r.compactForAWhile, r.readAll)()
+	}
+	if t.via == viaKafka {
+		r.commitIn(t)
+	}
+	how := oneOf(r, "commit", "commit", "commit", "commit", "commit", "abort", "abort", "take over", "make an operator abort", "lose")
+	if len(t.effects) == 0 {
+		how = "take over"
+	}
+	r.say("%s the transaction", how)
+	switch how {
+	case "take over":
+		r.initialize(t)
+	case "make an operator abort":
+		call[v1.AbortTransactionResponse](r, &v1.AbortTransactionRequest{Id: t.producer.GetId()})
+		expect[v1.EndTransactionResponse](r, &v1.EndTransactionRequest{Producer: t.producer, Commit: true}, v1.Reason_REASON_PRODUCER_FENCED)
+		call[v1.EndTransactionResponse](r, &v1.EndTransactionRequest{Producer: t.producer})
+	case "lose":
+		r.restore(restoration{snapshot: oneOf(r, "", r.snapshot())})
+		expect[v1.EndTransactionResponse](r, &v1.EndTransactionRequest{Producer: t.producer, Commit: true}, v1.Reason_REASON_NOT_FOUND)
+		r.initialize(t)
+	default:
+		r.end(t, how == "commit")
+	}
+}
+
+// readAll compares only records, because the other checks would wait for an open transaction.
+func (r *run) readAll() {
+	r.say("read all records")
+	for _, s := range slices.DeleteFunc(r.list(""), isTable) {
+		for number := range uint32(len(s.shards)) {
+			r.checkRecords(s, number)
+		}
+	}
+}
+
+func (r *run) initialize(t *transaction) {
+	name := t.namespace + "/" + t.id
+	if t.via == viaConnect {
+		t.producer = call[v1.InitTransactionsResponse](r, &v1.InitTransactionsRequest{
+			Id: name, Timeout: durationpb.New(transactionTimeout), Archive: r.oneIn(4),
+		}).GetProducer()
+		return
+	}
+	ask(r, &kmsg.FindCoordinatorRequest{Version: 2, CoordinatorType: 1, CoordinatorKey: t.id},
+		func(a *kmsg.FindCoordinatorResponse) int16 { return a.ErrorCode })
+	a, _ := ask(r, &kmsg.InitProducerIDRequest{Version: 2, TransactionalID: &t.id, TransactionTimeoutMillis: int32(transactionTimeout.Milliseconds())},
+		func(a *kmsg.InitProducerIDResponse) int16 { return a.ErrorCode })
+	t.producer = &v1.TransactionProducer{Id: name, ProducerId: a.ProducerID, Epoch: int32(a.ProducerEpoch)}
+}
+
+// version returns the first version of a request under KIP-890, or the one before.
+func (t *transaction) version(first int16) int16 {
+	if t.announces {
+		return first - 1
+	}
+	return first
+}
+
+func (r *run) writeIn(t *transaction, s *stream) {
+	number, _ := r.pickShard(s)
+	w := r.newWrite(number, t.via, oneOf(r, 1, 3))
+	if w.transaction = t.producer; s.table {
+		r.awaitKeyExpiry(s)
+		w.key = []byte(oneOf(r, "k1", "k2"))
+		w.shard = batch.ShardOf(w.key, len(s.shards))
+	}
+	sh := s.shards[w.shard]
+	if s.closed || sh.strict || slices.Contains(t.shards, sh) {
+		return
+	}
+	r.say("append to %s in the transaction: %v", s.name, w)
+	if t.via == viaKafka {
+		r.produceIn(t, s, w)
+	} else if !r.send(s, w) {
+		fail("the append is refused")
+	}
+	t.shards = append(t.shards, sh)
+	if s.table {
+		t.effects = append(t.effects, func() { s.keys[string(w.key)] = w.values[len(w.values)-1] })
+		return
+	}
+	offset := sh.tail()
+	latest := &v1.ReadRequest{Stream: s.name, Incarnation: &s.incarnation, Shard: w.shard, Start: &v1.ReadRequest_FromTail{FromTail: true}}
+	if page := call[v1.ReadResponse](r, latest); page.GetNextOffset() != offset || len(page.GetRecords()) > 0 {
+		fail("a read of %s from the tail gets {%v}, want it to wait at the transaction's offset %d", s.name, page, offset)
+	}
+	s.append(w.shard, make([]string, len(w.values))...)
+	t.effects = append(t.effects, func() {
+		sh.records = sh.records[:offset]
+		s.append(w.shard, w.values...)
+		s.trim(w.shard, sh.start)
+	})
+}
+
+func (r *run) produceIn(t *transaction, s *stream, w *write) {
+	if t.announces {
+		ask(r, &kmsg.AddPartitionsToTxnRequest{
+			Version: 3, TransactionalID: t.id, ProducerID: t.producer.GetProducerId(), ProducerEpoch: int16(t.producer.GetEpoch()),
+			Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: s.topic(), Partitions: []int32{int32(w.shard)}}},
+		}, func(a *kmsg.AddPartitionsToTxnResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode })
+	}
+	data := w.batch()
+	data[22] |= 1 << 4 // The transactional attribute.
+	binary.BigEndian.PutUint32(data[17:], crc.Sum(data[21:]))
+	ask(r, &kmsg.ProduceRequest{Version: t.version(12), TransactionID: &t.id, Acks: -1, TimeoutMillis: 20000, Topics: []kmsg.ProduceRequestTopic{{
+		Topic: s.topic(), Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: int32(w.shard), Records: data}},
+	}}}, func(a *kmsg.ProduceResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode })
+}
+
+// commitIn adds a group's position to a Kafka transaction.
+func (r *run) commitIn(t *transaction) {
+	s, group := r.pickGroup()
+	if s == nil || !isTopic(s) || s.queues[group] != nil {
+		return
+	}
+	number, sh := r.pickShard(s)
+	offset, id, epoch := r.between(0, sh.tail()), t.producer.GetProducerId(), int16(t.producer.GetEpoch())
+	r.say("commit %d for group %s in shard %d of %s in the transaction", offset, group, number, s.name)
+	if t.announces {
+		ask(r, &kmsg.AddOffsetsToTxnRequest{Version: 3, TransactionalID: t.id, ProducerID: id, ProducerEpoch: epoch, Group: group},
+			func(a *kmsg.AddOffsetsToTxnResponse) int16 { return a.ErrorCode })
+	}
+	r.findCoordinator(group)
+	ask(r, &kmsg.TxnOffsetCommitRequest{
+		Version: t.version(5), TransactionalID: t.id, ProducerID: id, ProducerEpoch: epoch, Group: group, Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: s.topic(), Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{
+			{Partition: int32(number), Offset: int64(offset), LeaderEpoch: -1},
+		}}},
+	}, func(a *kmsg.TxnOffsetCommitResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode })
+	s.forgotten = append(s.forgotten, group)
+	t.effects = append(t.effects, func() { sh.positions[group] = offset })
+	if r.oneIn(6) {
+		oneOf(r, r.hurtBroker, r.restartAll, r.takeSnapshot)()
+	}
+}
+
+// end sends the decision twice.
+func (r *run) end(t *transaction, commit bool) {
+	for range 2 {
+		if t.via == viaConnect {
+			call[v1.EndTransactionResponse](r, &v1.EndTransactionRequest{Producer: t.producer, Commit: commit})
+			continue
+		}
+		ask(r, &kmsg.EndTxnRequest{
+			Version: t.version(5), TransactionalID: t.id, ProducerID: t.producer.GetProducerId(), ProducerEpoch: int16(t.producer.GetEpoch()), Commit: commit,
+		}, func(a *kmsg.EndTxnResponse) int16 { return a.ErrorCode })
+	}
+	for i := 0; commit && i < len(t.effects); i++ {
+		t.effects[i]()
+	}
+}

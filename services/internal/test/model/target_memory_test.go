@@ -1,0 +1,106 @@
+package model
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/varve-io/varve/services/internal/recovery/restore"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/bucket/mem"
+	"github.com/varve-io/varve/wal/vfs"
+)
+
+func playInMemory(t *testing.T, h history) (result *outcome) {
+	synctest.Test(t, func(t *testing.T) {
+		timers := timersFor(h.seed, false)
+		result = play(h, timers, func() target {
+			return memory{nodetest.Start(throwing{t}, nodetest.Options{Brokers: 3, Zones: true, Flags: timers.flags}), mem.New("second")}
+		})
+	})
+	return result
+}
+
+// throwing turns the fatal errors of a test cluster into failures of the history.
+type throwing struct{ testing.TB }
+
+func (throwing) Fatal(args ...any)                 { fail("%s", fmt.Sprint(args...)) }
+func (throwing) Fatalf(format string, args ...any) { fail(format, args...) }
+
+type memory struct {
+	c      *nodetest.Cluster
+	second bucket.Bucket
+}
+
+func (m memory) buckets() (own, second bucket.Bucket) { return m.c.Bucket, m.second }
+
+func (m memory) brokers() (all []broker) {
+	for _, n := range m.c.Nodes {
+		all = append(all, broker{n.Client, string(n.ID), n.Address, n.KafkaAddress})
+	}
+	return all
+}
+
+func (m memory) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	return m.c.Dial(ctx, network, address)
+}
+
+func (m memory) bucket() tiering.Source { return brokertest.FsckSource{Bucket: m.c.Bucket} }
+func (m memory) stop(i int)             { must(m.c.Nodes[i].Stop()) }
+func (m memory) kill(i int)             { m.c.Nodes[i].Kill() }
+func (m memory) pause(i int) func()     { return m.c.Nodes[i].Pause() }
+func (m memory) bucketOutage() func()   { return m.c.BucketOutage() }
+func (m memory) catalogOutage() func()  { return m.c.CatalogOutage() }
+func (m memory) destroy()               { m.c.Kill() }
+
+func (m memory) cutPower(i int, seed uint64) {
+	keep := []vfs.Keep{vfs.KeepNone, vfs.KeepSectors, vfs.KeepBytes}[seed%3]
+	m.c.Nodes[i].PowerCut(vfs.CrashOptions{Data: keep, Seed: seed})
+}
+
+// isolate also cuts off the catalog, whose members are the other brokers in a real cluster.
+func (m memory) isolate(i int) func() {
+	brokers, catalog := m.c.Nodes[i].Isolate(), m.c.Nodes[i].CutCatalog()
+	return func() {
+		brokers()
+		catalog()
+	}
+}
+
+func (m memory) start() {
+	for _, n := range m.c.Nodes {
+		if !n.Running() {
+			n.Start()
+		}
+	}
+}
+
+func (m memory) restore(o restoration) target {
+	source := m.c.Bucket
+	if o.fromCopy {
+		source = m.second
+	}
+	options := nodetest.Options{Brokers: o.brokers, Flags: m.c.Nodes[0].Flags, Bucket: source}
+	if o.into {
+		options.Bucket = mem.New(strings.TrimPrefix(m.c.Bucket.Location(), "mem:") + "-copy")
+	}
+	next := memory{nodetest.New(m.c.T, options), mem.New("second")}
+	_, err := next.c.Restore(restore.Options{
+		SourceBucket: source, Snapshot: o.snapshot, Include: strings.Fields(o.include),
+		AcceptLoss: o.acceptLoss, DryRun: o.dryRun,
+	})
+	if err != nil {
+		fail("the restore fails: %v", err)
+	}
+	if o.dryRun {
+		return nil
+	}
+	next.start()
+	return next
+}

@@ -1,0 +1,84 @@
+package model
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"github.com/varve-io/varve/services/internal/test/nodetest"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
+)
+
+// A target is a cluster with its bucket. Its methods throw a failure if they cannot do their work.
+type target interface {
+	brokers() []broker
+	dial(ctx context.Context, network, address string) (net.Conn, error)
+	bucket() tiering.Source
+	buckets() (own, second bucket.Bucket) // The second is for backup copies.
+
+	stop(broker int)
+	kill(broker int)
+	cutPower(broker int, seed uint64)
+	start() // Starts all brokers that are down.
+
+	// The functions that end these faults may be called from any goroutine.
+	pause(broker int) (end func())
+	isolate(broker int) (end func())
+	bucketOutage() (end func())
+	catalogOutage() (end func())
+
+	// restore creates another cluster from this one's bucket. It returns nil for a dry run.
+	restore(restoration) target
+	destroy() // Only the bucket is left.
+}
+
+type broker struct {
+	*nodetest.Client
+	id, address, kafka string
+}
+
+// restoration has the flags of "varve restore", and the size of the new cluster.
+type restoration struct {
+	brokers                  int
+	snapshot, include        string
+	into, acceptLoss, dryRun bool
+	fromCopy                 bool // Restore from the second bucket.
+}
+
+// flags returns all but the URLs.
+func (o restoration) flags() (flags []string) {
+	if o.snapshot != "" {
+		flags = append(flags, "--snapshot="+o.snapshot)
+	}
+	if o.include != "" {
+		flags = append(flags, "--include="+o.include)
+	}
+	if o.acceptLoss {
+		flags = append(flags, "--accept-loss")
+	}
+	if o.dryRun {
+		flags = append(flags, "--dry-run")
+	}
+	return flags
+}
+
+// timers say how soon the brokers' background jobs run.
+type timers struct {
+	flags      []string
+	background time.Duration // Within this time, idle shards hibernate and garbage is collected.
+	realTime   bool          // Waits of a minute are too costly.
+}
+
+// timersFor returns short timers, so that background jobs run between the steps. One history in
+// twenty in memory has no flags at all, and one in five gives every shard its own segments.
+func timersFor(seed uint64, realTime bool) timers {
+	if seed%20 == 0 && !realTime {
+		return timers{background: 3 * time.Hour}
+	}
+	flags := []string{"--segment-age=3s", "--hibernate-after=6s", "--sweep-interval=1s", "--sweep-grace=5s"}
+	if seed%5 == 3 {
+		flags = append(flags, "--shared-below=0")
+	}
+	return timers{flags: flags, background: 5 * time.Minute, realTime: realTime}
+}
