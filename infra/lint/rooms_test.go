@@ -56,44 +56,44 @@ var rooms = []room{
 	{path: "services/internal/limit/share"},
 	{path: "services/internal/security/browser", may: []string{"sdk/link"}},
 	{path: "services/internal/console"},
-	{path: "services/internal/limit/quota", may: []string{"meta", "meta/catalog", "services/internal/base/unit"}, tests: slices.Concat(served, []string{"sdk/batch"})},
+	{path: "services/internal/limit/quota", may: []string{"meta", "meta/catalog", "services/internal/base/unit"}, tests: belowBroker},
 	{path: "services/internal/limit/budget", may: []string{"meta"}},
 	{path: "services/internal/base/parse", may: []string{"sdk/batch"}, tests: []string{"sdk/proto/..."}},
 	{path: "services/internal/cluster/streamcache", may: []string{"meta", "meta/catalog", "services/internal/base/ttlcache"}, tests: fakes},
-	{path: "services/internal/cluster/membership", may: []string{"meta", "meta/catalog", "services/internal/run"}, tests: inBroker},
-	{path: "services/internal/storage/expiry", may: []string{"meta", "meta/catalog", "services/internal/base/ttlcache"}, tests: slices.Concat(served, []string{"sdk/batch", "services/internal/security/access", "services/internal/api"})},
-	{path: "services/internal/cluster/clock", may: []string{"meta", "meta/catalog", "services/internal/run", "services/internal/cluster/streamcache"}, tests: inBroker},
-	{path: "services/internal/recovery/snapshot", may: []string{"meta/entry", "services/internal/transaction/participant", "tiering/pack", "tiering/pack/plan", "services/internal/replica", "meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: slices.Concat(inBroker, []string{"sdk/proto/...", "services/internal/recovery/restore"})},
-	{path: "services/internal/storage/reader", may: []string{"services/internal/transaction/participant", "meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/base/ttlcache"}, tests: inBroker},
+	{path: "services/internal/cluster/membership", may: []string{"meta", "meta/catalog", "services/internal/run"}, tests: belowBroker},
+	{path: "services/internal/storage/expiry", may: []string{"meta", "meta/catalog", "services/internal/base/ttlcache"}, tests: belowBroker},
+	{path: "services/internal/cluster/clock", may: []string{"meta", "meta/catalog", "services/internal/run", "services/internal/cluster/streamcache"}},
+	{path: "services/internal/recovery/snapshot", may: []string{"meta/entry", "services/internal/transaction/participant", "tiering/pack", "tiering/pack/plan", "services/internal/replica", "meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: belowBroker},
+	{path: "services/internal/storage/reader", may: []string{"services/internal/transaction/participant", "meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/base/ttlcache"}},
 
-	{path: "services/internal/storage/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: inBroker},
-	{path: "services/internal/storage/repack", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "tiering/pack/..."}, tests: inBroker},
-	{path: "services/internal/recovery/journal", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: served},
-	{path: "services/internal/recovery/planner", may: slices.Concat(lower, []string{"services/internal/recovery/journal", "services/internal/transaction"}), tests: restoring},
-	{path: "services/internal/recovery/scrub", may: slices.Concat(lower, recovering, []string{"services/internal/storage/repack"}), tests: slices.Concat(restoring, []string{"services/internal/storage/archive"})},
-	{path: "services/internal/recovery/backup", may: slices.Concat(lower, recovering, []string{"sdk"}), tests: restoring},
-	{path: "services/internal/storage/compaction", may: []string{"services/internal/transaction/participant", "meta", "meta/entry", "sdk/batch", "tiering"}, tests: slices.Concat(lower, served)},
-	{path: "services/internal/storage/archive", may: slices.Concat(lower, []string{"services/internal/limit/share", "services/internal/cluster/clock", "services/internal/storage/compaction", "services/internal/storage/gc"}), tests: inBroker},
+	{path: "services/internal/storage/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: belowBroker},
+	{path: "services/internal/storage/repack", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "tiering/pack/..."}, tests: belowBroker},
+	{path: "services/internal/recovery/journal", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: belowBroker},
+	{path: "services/internal/recovery/planner", may: slices.Concat(lower, []string{"services/internal/recovery/journal", "services/internal/transaction"})},
+	{path: "services/internal/recovery/scrub", may: slices.Concat(lower, recovering, []string{"services/internal/storage/repack"})},
+	{path: "services/internal/recovery/backup", may: slices.Concat(lower, recovering, []string{"sdk"})},
+	{path: "services/internal/storage/compaction", may: []string{"services/internal/transaction/participant", "meta", "meta/entry", "sdk/batch", "tiering"}, tests: belowBroker},
+	{path: "services/internal/storage/archive", may: slices.Concat(lower, []string{"services/internal/limit/share", "services/internal/cluster/clock", "services/internal/storage/compaction", "services/internal/storage/gc"}), tests: belowBroker},
 	{path: "services/internal/limit/credit", may: []string{"meta", "meta/catalog", "sdk/batch"}},
-	{path: "services/internal/storage/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}, tests: inBroker},
-	{path: "services/internal/storage/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/storage/archive", "services/internal/replica", "services/internal/run"}, tests: inBroker},
-	{path: "services/internal/queue", may: []string{"services/internal/limit/share", "meta", "meta/entry", "sdk/batch", "services/internal/replica", "services/internal/base/ttlcache"}, tests: slices.Concat(served, []string{"services/internal/recovery/restore", "meta/catalog", "services/internal/security/access", "services/internal/api", "services/internal/broker"})},
+	{path: "services/internal/storage/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}},
+	{path: "services/internal/storage/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/storage/archive", "services/internal/replica", "services/internal/run"}},
+	{path: "services/internal/queue", may: []string{"services/internal/limit/share", "meta", "meta/entry", "sdk/batch", "services/internal/replica", "services/internal/base/ttlcache"}, tests: belowBroker},
 	{path: "services/internal/broker", may: slices.Concat(lower, recovering, []string{"services/internal/transaction", "services/internal/recovery/scrub", "services/internal/storage/expiry", "services/internal/queue", "services/internal/storage/archive", "services/internal/storage/repack", "services/internal/limit/credit", "services/internal/storage/gc", "services/internal/storage/repair", "services/internal/base/ttlcache", "services/internal/storage/upkeep"}), tests: slices.Concat(fakes, []string{"services/internal/control"})},
 	{path: "services/internal/control", may: lower, tests: fakes},
 	{path: "services/internal/test/brokertest", may: slices.Concat(inBroker, recovering, []string{"services/internal/storage/archive", "services/internal/control"})},
 
-	{path: "services/internal/cluster/health", may: []string{"services/internal/recovery/planner", "meta", "meta/catalog", "services/internal/storage/archive", "services/internal/broker", "services/internal/replica"}, tests: slices.Concat(lower, served)},
+	{path: "services/internal/cluster/health", may: []string{"services/internal/recovery/planner", "meta", "meta/catalog", "services/internal/storage/archive", "services/internal/broker", "services/internal/replica"}, tests: belowBroker},
 
-	{path: "services/internal/group", may: []string{"services/internal/limit/share", "meta", "meta/entry"}, tests: slices.Concat(served, []string{"sdk/batch", "services/internal/security/access", "services/internal/api", "services/internal/broker"})},
-	{path: "services/internal/table", may: []string{"services/internal/transaction/participant", "services/internal/limit/share", "meta", "meta/catalog", "sdk/batch", "services/internal/storage/reader"}, tests: slices.Concat(served, []string{"meta/entry", "services/internal/api"})},
-	{path: "services/internal/transaction", may: []string{"meta", "meta/entry", "services/internal/group", "services/internal/transaction/participant", "services/internal/limit/share"}, tests: slices.Concat(restoring, []string{"sdk/batch", "services/internal/api", "services/internal/replica"})},
-	{path: "services/internal/security/oidc", may: []string{"meta"}, tests: slices.Concat(served, []string{"services/internal/security/oidc/oidctest"})},
+	{path: "services/internal/group", may: []string{"services/internal/limit/share", "meta", "meta/entry"}, tests: belowBroker},
+	{path: "services/internal/table", may: []string{"services/internal/transaction/participant", "services/internal/limit/share", "meta", "meta/catalog", "sdk/batch", "services/internal/storage/reader"}, tests: belowBroker},
+	{path: "services/internal/transaction", may: []string{"meta", "meta/entry", "services/internal/group", "services/internal/transaction/participant", "services/internal/limit/share"}, tests: belowBroker},
+	{path: "services/internal/security/oidc", may: []string{"meta"}, tests: []string{"services/internal/security/oidc/oidctest"}},
 	{path: "services/internal/security/oidc/oidctest"},
 	{path: "services/internal/security/access", may: []string{"services/internal/security/oidc", "meta", "meta/catalog"}, tests: fakes},
-	{path: "services/internal/api", may: []string{"services/internal/transaction/participant", "services/internal/transaction", "services/internal/limit/share", "services/internal/recovery/planner", "services/internal/limit/budget", "services/internal/base/ttlcache", "services/internal/queue", "services/internal/limit/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/security/access", "services/internal/storage/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/cluster/health", "services/internal/storage/reader", "services/internal/replica", "services/internal/recovery/snapshot", "services/internal/table"}, tests: slices.Concat(lower, served, []string{"services/internal/recovery/restore"})},
+	{path: "services/internal/api", may: []string{"services/internal/transaction/participant", "services/internal/transaction", "services/internal/limit/share", "services/internal/recovery/planner", "services/internal/limit/budget", "services/internal/base/ttlcache", "services/internal/queue", "services/internal/limit/quota", "meta", "meta/entry", "meta/catalog", "sdk/batch", "tiering", "tiering/bucket", "services/internal/security/access", "services/internal/storage/archive", "services/internal/broker", "services/internal/control", "services/internal/group", "services/internal/cluster/health", "services/internal/storage/reader", "services/internal/replica", "services/internal/recovery/snapshot", "services/internal/table"}, tests: belowBroker},
 	{path: "services/internal/edge", may: []string{"services/internal/limit/budget", "services/internal/base/parse", "services/internal/limit/quota", "meta", "sdk/batch", "sdk/link", "sdk/proto/...", "services/internal/security/access", "services/internal/api", "services/internal/peer"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/broker"})},
 	{path: "services/internal/kafka", may: []string{"meta", "meta/catalog", "sdk/batch", "services/internal/security/access", "services/internal/api", "services/internal/limit/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "sdk/proto/varve/v1", "services/internal/broker", "services/internal/security/certs", "services/internal/group", "services/internal/recovery/restore", "services/internal/limit/quota"})},
-	{path: "services/internal/rest", may: []string{"meta", "sdk/batch", "services/internal/security/access", "services/internal/api", "services/internal/limit/budget"}, tests: slices.Concat(lower, fakes, []string{"sdk", "services/internal/limit/quota", "services/internal/recovery/restore"})},
+	{path: "services/internal/rest", may: []string{"meta", "sdk/batch", "services/internal/security/access", "services/internal/api", "services/internal/limit/budget"}, tests: belowBroker},
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/record", may: []string{"sdk", "sdk/batch", "sdk/proto/..."}},
 
@@ -102,7 +102,7 @@ var rooms = []room{
 	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/security/oidc", "services/internal/security/browser", "services/internal/security/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/security/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/cluster/health", "services/internal/kafka", "services/internal/rest", "services/internal/cluster/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/internal/test/nodetest", may: []string{"..."}},
-	{path: "services/internal/test/model", tests: []string{"..."}},
+	{path: "services/internal/test", tests: []string{"..."}},
 	{path: "services/varve", may: []string{"..."}},
 	{path: "services/servicetest", may: []string{"..."}},
 	{path: "services/bench", tests: []string{"..."}},
@@ -160,14 +160,11 @@ var tools = []string{"infra/loopback", "infra/leak", "infra/golden", "loadtest/c
 // fakes are the stand-ins and real servers that tests of the upper rooms use.
 var fakes = []string{"wal/vfs/...", "meta/memkv", "meta/etcdkv", "tiering/bucket/...", "infra/minio", "services/servicetest", "services/internal/node", "services/internal/test/nodetest", "services/internal/test/brokertest"}
 
-// served is what tests need that use a package through a running server.
-var served = slices.Concat(fakes, []string{"sdk", "sdk/proto/..."})
+// belowBroker is what tests may import that run a component without a broker.
+var belowBroker = slices.Concat(lower, []string{"meta/memkv", "tiering/bucket/..."})
 
 // recovering are the packages that say what a bucket would restore.
 var recovering = []string{"services/internal/recovery/journal", "services/internal/recovery/planner"}
-
-// restoring is what tests need that copy and restore a running server.
-var restoring = slices.Concat(served, []string{"services/internal/recovery/backup", "services/internal/recovery/restore"})
 
 // lower is what broker and control may import: every room under them but the
 // adapters, which main wires in.

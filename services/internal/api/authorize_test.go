@@ -10,7 +10,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/security/access"
-	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -23,17 +22,6 @@ type denier struct {
 func (d *denier) Authorize(_ context.Context, p access.Principal, a access.Action) error {
 	d.principals, d.actions = append(d.principals, p), append(d.actions, a)
 	return meta.ErrDenied
-}
-
-// serviceWithOnly returns the service of a broker that has exited, with nothing but an authorizer.
-func serviceWithOnly(t *testing.T, a access.Authorizer) *api.Service {
-	n := nodetest.Start(t, nodetest.Options{}).Any()
-	s := n.API
-	if err := n.Stop(); err != nil {
-		t.Fatal(err)
-	}
-	s.KeepOnly(a)
-	return s
 }
 
 // The service has no broker and no catalog, so an operation that looks anything up before it is
@@ -86,7 +74,7 @@ func TestEveryOperationAsksTheAuthorizerFirst(t *testing.T) {
 	rules["Transactions.CallPeer"] = access.Action{Verb: access.Peer}
 	rules["Queues.CallShard"] = access.Action{Verb: access.Peer}
 	d, caller := new(denier), access.Bearer("token")
-	service := reflect.ValueOf(serviceWithOnly(t, d)).Elem()
+	service := reflect.ValueOf(api.WithOnly(d)).Elem()
 	for i := range service.NumField() {
 		field, group := service.Type().Field(i), service.Field(i)
 		if !field.IsExported() {

@@ -2,14 +2,20 @@ package api
 
 import (
 	"context"
+	"log/slog"
+	"time"
 
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
-// KeepOnly takes from an unused service everything in which an operation could look something up,
-// and gives it another authorizer.
-func (s *Service) KeepOnly(a access.Authorizer) {
-	o := s.core.opts
-	*s.core = core{opts: Options{Authorizer: a, Logger: o.Logger, Now: o.Now, Throttle: o.Throttle}, draining: context.Background()}
-	s.Tables.tables, s.Queues.service = nil, nil
+// WithOnly returns a service that has an authorizer, and nothing in which an operation could look something up.
+func WithOnly(a access.Authorizer) *Service {
+	o := Options{Authorizer: a, Logger: slog.New(slog.DiscardHandler), Now: time.Now, Throttle: defaultThrottle}
+	c := &core{opts: o, draining: context.Background()}
+	return &Service{
+		Consumers: Consumers{c}, Classic: Classic{c}, Transactions: Transactions{c}, Records: Records{core: c, codec: newBatchCodec()},
+		Groups: Groups{c}, Namespaces: Namespaces{c}, Streams: Streams{c}, Shards: Shards{c}, Snapshots: Snapshots{c},
+		Cluster: Cluster{c}, Stats: Stats{c}, Tables: Tables{c}, Tokens: Tokens{c}, Queues: Queues{core: c}, Quotas: Quotas{c},
+		Usage: Usage{c}, Backup: Backup{c}, core: c,
+	}
 }

@@ -1,0 +1,75 @@
+package server_test
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/meta/memkv"
+	"github.com/varve-io/varve/services/internal/peer"
+	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/wal/vfs"
+)
+
+func TestNameOfARunningBrokerIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first := servicetest.StartCluster(t, 1, servicetest.Options{}).Nodes[0]
+		before, err := first.Catalog.Brokers(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		o := first.Options
+		o.FS, o.Peers = vfs.NewMem(77), &peer.Memory{}
+		second := servicetest.New(t, o)
+		if err := second.Open(); !errors.Is(err, catalog.ErrNameInUse) {
+			t.Fatalf("start under a running broker's name: got %v, want ErrNameInUse", err)
+		}
+		if after, err := first.Catalog.Brokers(t.Context()); err != nil || len(after) != 1 || after[0].Revision != before[0].Revision {
+			t.Errorf("registrations = %+v, %v, want %+v", after, err, before)
+		}
+
+		// A broker that crashes leaves its registration behind, until the lease ends.
+		first.Kill()
+		if _, err := first.Catalog.Register(t.Context(), before[0], 4*time.Second); err != nil {
+			t.Fatal(err)
+		}
+		if err := second.Open(); err != nil {
+			t.Errorf("start on another disk after a crash: %v", err)
+		}
+	})
+}
+
+func TestBrokerDoesNotRegisterInAnotherClustersCatalog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := servicetest.StartCluster(t, 1, servicetest.Options{}).Nodes[0]
+		other := memkv.New(memkv.Options{})
+		if _, err := catalog.Initialize(t.Context(), other, catalog.Cluster{ID: meta.ClusterID{9}, Generation: 2, Level: n.Catalog.Level()}); err != nil {
+			t.Fatal(err)
+		}
+		// One transaction replaces the content, because the broker would write into an empty catalog.
+		ops := map[string]catalog.Op{}
+		for _, kv := range []catalog.KV{n.KV, other} {
+			page, err := kv.Range(t.Context(), catalog.RangeRequest{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, row := range page.Items {
+				ops[row.Key] = catalog.Op{Key: row.Key, Delete: true}
+				if kv == other {
+					ops[row.Key] = catalog.Op{Key: row.Key, Value: row.Value}
+				}
+			}
+		}
+		if _, err := n.KV.Commit(t.Context(), catalog.Transaction{Then: slices.Collect(maps.Values(ops))}); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.Wait(); !errors.Is(err, meta.ErrForeign) {
+			t.Errorf("the broker ended with %v, want ErrForeign", err)
+		}
+	})
+}

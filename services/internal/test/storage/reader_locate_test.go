@@ -1,0 +1,56 @@
+package storage_test
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/test/brokertest"
+	"github.com/varve-io/varve/services/servicetest"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket/mem"
+)
+
+func TestReadsFindTheManifestThatTheLogNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &brokertest.OmittingBucket{Bucket: mem.New("test")}
+		var o servicetest.Options
+		o.Bucket = b
+		n := servicetest.Start(t, o)
+		id := brokertest.ThreeSegments(n)
+		b.Hide("manifests/")
+		n.Restart(brokertest.Stops["clean stop"](n))
+		brokertest.StartOf(t, n, id)
+		if spans, _, err := n.Broker.Reads().Locate(n.Context(), id, 0, 1<<20); err != nil || len(spans) != 3 {
+			t.Errorf("Locate = %d segments, %v, want 3", len(spans), err)
+		}
+	})
+}
+
+func TestRangeDownloadsCountAsReadBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := servicetest.Start(t, servicetest.Options{})
+		spans, _, err := n.Broker.Reads().Locate(n.Context(), brokertest.ThreeSegments(n), 0, 1<<20)
+		if err != nil || len(spans) == 0 {
+			t.Fatalf("Locate = %d segments, %v, want some", len(spans), err)
+		}
+		key, err := tiering.ParseSegmentKey(spans[0].Segment.Key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		const metric = "varve_read_bytes_total"
+		want := brokertest.MetricSum(n.Broker, metric) + float64(spans[0].Length())
+		_, blocks, err := n.Broker.Reads().Blocks(n.Context(), key, spans[0].Blocks[0].At, spans[0].Length(), func() meta.Offset { return 0 })
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, err := range blocks {
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := brokertest.MetricSum(n.Broker, metric); got != want {
+			t.Errorf("%s after the download = %v, want %v", metric, got, want)
+		}
+	})
+}
