@@ -212,6 +212,12 @@ func (t *Tracker) CompleteManifest(ctx context.Context, row catalog.ShardRow) (*
 		row.ID, tiering.ManifestKey(row.ID, tiering.ManifestID{Lineage: row.Lineage, Mark: rep.WrittenMark}), row.ID.Stream)
 }
 
+// sealParent returns the manifest that the mark of a sealed range will continue. That mark follows all
+// committed entries. The range's end is no substitute for its LSN, because a cut can precede the parent's mark.
+func (t *Tracker) sealParent(ctx context.Context, seal replica.Seal) (*tiering.Manifest, error) {
+	return t.loadParent(ctx, replica.MarkRef{LSN: t.shard.Status().Commit + 1, Parent: seal.Parent}, t.cachedManifest())
+}
+
 // loadParent returns the manifest that a mark continues. It belongs to the shard's lineage or,
 // for the lineage's first marks, to the history on which that is based. Both may have a mark at
 // the same LSN, and the lineage's own manifest may be the one of this very mark, written before

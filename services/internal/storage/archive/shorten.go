@@ -53,7 +53,7 @@ func (p *pipeline) refold(ctx context.Context, seal replica.Seal, before []byte,
 	if before != nil {
 		return replica.NewRefold(before, expiry)
 	}
-	parent, err := p.t.loadParent(ctx, replica.MarkRef{LSN: seal.End, Parent: seal.Parent}, p.t.cachedManifest())
+	parent, err := p.t.sealParent(ctx, seal)
 	if err != nil {
 		return nil, err
 	}

@@ -80,7 +80,7 @@ func (r *round) archiveSlice(ctx context.Context) error {
 	if len(r.shard.Replica().Pending) > 0 {
 		return errDeferred
 	}
-	parent, err := r.t.loadParent(ctx, replica.MarkRef{LSN: seal.End, Parent: seal.Parent}, r.t.cachedManifest())
+	parent, err := r.t.sealParent(ctx, seal)
 	if err != nil {
 		return err
 	}
