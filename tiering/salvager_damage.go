@@ -83,6 +83,9 @@ func (v *Salvager) FindDamage(ctx context.Context, m *Manifest, a *Audit, start 
 		}
 		all = append(all, d)
 	}
+	if err := v.rescueCompacted(ctx, m, a, list, all); err != nil {
+		return nil, err
+	}
 	return all, v.checkUnmoved(ctx, list)
 }
 
