@@ -19,7 +19,7 @@ const (
 )
 
 // Garbage is an object that no current or future manifest of its shard needs. Before it
-// is deleted, the caller must check the [Protection] and wait for the grace.
+// is deleted, the caller must check the [Protection], wait for the grace and ask a [Verifier].
 type Garbage struct {
 	Key     string
 	Kind    GarbageKind
@@ -46,6 +46,8 @@ type Findings struct {
 	// Newest is the manifest against which the garbage was judged, and Previous is its
 	// parent. These two manifests are kept.
 	Newest, Previous ManifestID
+	// Base takes the place of Newest while the shard's manifest object is that of an earlier lineage.
+	Base ManifestID
 }
 
 // Blocks reports whether an index object has to stay because the previous manifest names it.

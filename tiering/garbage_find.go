@@ -84,6 +84,9 @@ func (f *finder) run(ctx context.Context) error {
 		f.found.Newest, f.found.Previous = m.ID(), m.Parent
 		old, err = f.readOlder(ctx)
 	} else {
+		if m != nil {
+			f.found.Base = m.ID()
+		}
 		old, err = f.inheritedManifests(ctx)
 	}
 	if err != nil {

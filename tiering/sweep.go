@@ -1,6 +1,7 @@
 package tiering
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -63,13 +64,20 @@ type SweepResult struct {
 // objects that a running reader of this store uses, and objects whose grace, counted
 // from the first sweep that found them, is not over. A superseded manifest is deleted
 // after the objects that it retired, so a sweep can be interrupted at any point.
-// A delete that failed is counted and found again by the next sweep.
+// A delete that failed is counted and found again by the next sweep. A replacement that
+// is missing or corrupt ends the sweep with a [*DamagedError].
 func (s *Store) Sweep(ctx context.Context, req SweepRequest) (SweepResult, error) {
 	found, out, err := s.FindGarbage(ctx, req)
 	if err != nil {
 		return out, err
 	}
-	sw := &sweep{s: s, readers: s.Protection(nil), out: out}
+	sw := &sweep{s: s, readers: s.Protection(nil), out: out, verifier: NewVerifier(s)}
+	defer sw.verifier.Close()
+	if len(found.Garbage) > 0 {
+		if sw.newest, err = sw.verifier.Manifest(ctx, req.Shard, cmp.Or(found.Newest, found.Base)); err != nil {
+			return out, err
+		}
+	}
 	err = sw.run(ctx, found)
 	return sw.out, err
 }
@@ -80,6 +88,9 @@ type sweep struct {
 	readers *Protection
 	waiting [][2]ManifestID // the first and last manifest that can name each retired object that stays
 	out     SweepResult
+
+	verifier *Verifier
+	newest   *Manifest
 }
 
 func (sw *sweep) run(ctx context.Context, found Findings) error {
@@ -129,6 +140,9 @@ func (sw *sweep) delete(ctx context.Context, list []Garbage) error {
 		case g.NeedsGrace() && sw.s.seenFor(g.Key) < sw.s.opt.Grace:
 			sw.out.Waiting++
 		default:
+			if err := sw.verifier.Replacement(ctx, sw.newest, g.Key); err != nil {
+				return err
+			}
 			keys, namedBy[g.Key] = append(keys, g.Key), g.Manifest
 			continue
 		}

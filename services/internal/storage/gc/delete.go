@@ -25,6 +25,10 @@ const (
 	chunk = 500
 	// deleters is how many workers delete at once while no purge is running.
 	deleters = 8
+	// verifyFor is for how long a pass begins to read replacements.
+	verifyFor = 15 * time.Second
+	// After a failed verification, a shard waits restFactor times as long as that took, and at most as many rounds.
+	restFactor = 7
 )
 
 // deleteDue deletes the queued objects whose grace is over.
@@ -42,6 +46,7 @@ func (c *Collector) deleteDue(ctx context.Context) error {
 			return nil
 		}
 		deleted, err := c.deletePass(ctx, batches)
+		more = more || slices.ContainsFunc(batches, func(b *batch) bool { return b.unfinished })
 		if !more || deleted == 0 {
 			return err
 		}
@@ -57,12 +62,31 @@ func (c *Collector) deletePass(ctx context.Context, batches []*batch) (deleted i
 		return 0, err
 	}
 	var failure firstError
-	forEach(ctx, parallel, batches, func(b *batch) {
-		var err error
-		if b.items, err = c.check(ctx, b, keep); err != nil {
-			failure.set(fmt.Errorf("shard %s: %w", b.shard, err))
-		}
+	step := func(f func(*batch) error) {
+		forEach(ctx, parallel, batches, func(b *batch) {
+			if len(b.items) == 0 {
+				return
+			}
+			if err := f(b); err != nil {
+				b.items = nil
+				failure.set(fmt.Errorf("shard %s: %w", b.shard, err))
+			}
+		})
+	}
+	step(func(b *batch) (err error) {
+		b.items, err = c.check(ctx, b, keep)
+		return err
 	})
+	until := time.Now().Add(verifyFor)
+	step(func(b *batch) error {
+		if began := time.Now(); began.After(until) {
+			b.items, b.unfinished = nil, true
+		} else if b.failure = c.verify(ctx, b, until); b.failure != nil {
+			c.queue.postpone(b.shard, time.Now().Add(restFactor*min(time.Since(began), c.opts.Interval)))
+		}
+		return nil
+	})
+	step(func(b *batch) error { return c.confirm(ctx, b) })
 	if ctx.Err() != nil { // Some batches may not have been checked.
 		return 0, context.Cause(ctx)
 	}
@@ -78,19 +102,9 @@ func (c *Collector) deletePass(ctx context.Context, batches []*batch) (deleted i
 func (c *Collector) check(ctx context.Context, b *batch, keep holds) ([]item, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	// While the newest manifest is missing, the older ones and their segments are all that a
-	// restore would have. The row is read afterwards, because a later leader may have deleted it.
-	var absent error
-	if b.verify && !b.manifests.Newest.IsZero() && slices.ContainsFunc(b.items, item.NeedsGrace) {
-		absent = c.opts.Store.CheckManifest(ctx, b.shard, b.manifests.Newest)
-	}
-	row, err := c.shardRow(ctx, b.shard)
-	switch {
-	case errors.Is(err, meta.ErrNotFound), err == nil && termOf(row) != b.term:
-		c.queue.abandon(b.shard, b.term)
-		return nil, nil
-	case err != nil, absent != nil:
-		return nil, c.alarmIfDamaged(b.shard, cmp.Or(err, absent))
+	row, err := c.rowOf(ctx, b)
+	if err != nil || len(b.items) == 0 {
+		return nil, err
 	}
 	pins, err := c.opts.Host.Pins(ctx, keep.snapshots, b.shard.Stream, b.shard.Incarnation)
 	if err != nil {
@@ -120,6 +134,28 @@ func (c *Collector) check(ctx context.Context, b *batch, keep holds) ([]item, er
 		}
 	}
 	return ready, nil
+}
+
+// rowOf reads the row of a batch's shard. If the batch's term has ended, it empties the batch.
+func (c *Collector) rowOf(ctx context.Context, b *batch) (catalog.ShardRow, error) {
+	row, err := c.shardRow(ctx, b.shard)
+	if errors.Is(err, meta.ErrNotFound) || err == nil && termOf(row) != b.term {
+		c.queue.abandon(b.shard, b.term)
+		b.items, err = nil, nil
+	}
+	return row, c.alarmIfDamaged(b.shard, err)
+}
+
+// confirm returns the result of a batch's verification if its term has lasted. A later leader may have deleted
+// the replacements, or may need the batch's objects again.
+func (c *Collector) confirm(ctx context.Context, b *batch) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	if _, err := c.rowOf(ctx, b); err != nil || len(b.items) == 0 {
+		return err
+	}
+	NoteDamage(ctx, c.opts.Catalog, b.shard, b.failure)
+	return c.alarmIfDamaged(b.shard, b.failure)
 }
 
 // remove deletes the items that pick selects from each batch, and returns how many are gone.
@@ -166,8 +202,8 @@ func (c *Collector) remove(ctx context.Context, batches []*batch, failure *first
 // alarmIfDamaged raises one alarm for a shard whose proof is missing or damaged. It returns err.
 func (c *Collector) alarmIfDamaged(id meta.ShardID, err error) error {
 	if damaged(err) && c.queue.firstAlarm(id) {
-		c.opts.Host.Alarm(id, fmt.Errorf("garbage collection of this shard is suspended, because an object that says which segments are in use "+
-			"is missing or damaged; put it back, for example from the bucket's old versions: %w", err))
+		c.opts.Host.Alarm(id, fmt.Errorf("garbage collection of this shard is suspended, because an object that is still in use "+
+			"is missing or damaged; unless the broker repairs it, put it back, for example from the bucket's old versions: %w", err))
 	}
 	return err
 }

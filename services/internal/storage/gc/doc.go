@@ -34,6 +34,8 @@
 //
 //   - A listing proposes candidates and never proves anything. The proof is a manifest that the
 //     log or a hibernating shard's row names, or a tombstone that was read from the bucket.
+//   - An object is deleted only after the same pass has read the newest manifest, and what that has in
+//     the object's place. Damage there keeps all garbage of the shard, and is noted for a repair.
 //   - Snapshots are read after an object is known to be garbage and before it is deleted.
 //   - A shard's objects are deleted only if its row still has the lineage and epoch in which they
 //     were proven to be garbage, or if this broker has led every epoch since.

@@ -38,7 +38,7 @@ type work struct {
 	term      Term
 	items     map[string]item
 	manifests tiering.Findings // the newest two; its Garbage is not used
-	present   time.Time        // when the newest manifest was last known to be in the bucket
+	retry     time.Time        // before which nothing is due, after a failed verification
 	scan      scanRequest      // zero if none is wanted
 	note      catalog.Revision // of the catalog's note that this work answers, or 0
 	noteDone  bool             // the note can be cleared although work is outstanding
@@ -70,8 +70,10 @@ type batch struct {
 	shard     meta.ShardID
 	term      Term
 	manifests tiering.Findings
-	verify    bool // the newest manifest has not been seen for a whole grace
 	items     []item
+
+	unfinished bool  // some objects were left to the next pass
+	failure    error // of its verification
 }
 
 func newQueue(grace time.Duration) *queue {
@@ -157,7 +159,7 @@ func (q *queue) insert(id meta.ShardID, t Term, found tiering.Findings, now time
 		return
 	}
 	if found.Newest.Mark >= w.manifests.Newest.Mark {
-		w.manifests, w.present = tiering.Findings{Newest: found.Newest, Previous: found.Previous}, now
+		w.manifests = tiering.Findings{Newest: found.Newest, Previous: found.Previous, Base: found.Base}
 	}
 	for _, g := range found.Garbage {
 		q.seq++
@@ -179,18 +181,25 @@ func (q *queue) due(now time.Time, limit int) (batches []*batch, more bool) {
 	for id, w := range q.shards {
 		var items []item
 		for _, it := range w.items {
-			if len(items) < limit && !it.due.After(now) {
+			if len(items) < limit && !it.due.After(now) && !w.retry.After(now) {
 				items = append(items, it)
 			}
 		}
 		if len(items) > 0 {
-			batches = append(batches, &batch{shard: id, term: w.term, manifests: w.manifests, verify: now.Sub(w.present) >= q.grace, items: items})
+			batches = append(batches, &batch{shard: id, term: w.term, manifests: w.manifests, items: items})
 		}
 		if limit -= len(items); limit == 0 {
 			return batches, true
 		}
 	}
 	return batches, false
+}
+
+// postpone keeps a shard's objects from being due before a time.
+func (q *queue) postpone(id meta.ShardID, until time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.of(id).retry = until
 }
 
 // unneeded filters a batch's manifests down to those that no queued object and no pending

@@ -1,0 +1,60 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/tiering"
+)
+
+// verify reads the newest manifest of a batch, and what that has in the place of the batch's objects. When the
+// time is up, it leaves the objects of further replacements to the next pass.
+func (c *Collector) verify(ctx context.Context, b *batch, until time.Time) error {
+	if !slices.ContainsFunc(b.items, item.NeedsGrace) && len(c.queue.unneeded(b, time.Now())) == 0 {
+		b.items = slices.DeleteFunc(b.items, func(it item) bool { return !it.GivenUp }) // Nothing has replaced those.
+		return nil
+	}
+	v := tiering.NewVerifier(c.opts.Store)
+	defer v.Close()
+	m, err := v.Manifest(ctx, b.shard, cmp.Or(b.manifests.Newest, b.manifests.Base))
+	if err != nil {
+		return err
+	}
+	// This brings the inputs of each replacement together, and puts manifests last.
+	slices.SortFunc(b.items, func(x, y item) int { return cmp.Or(cmp.Compare(x.Kind, y.Kind), cmp.Compare(x.Key, y.Key)) })
+	for i, it := range b.items {
+		if !it.NeedsGrace() {
+			continue
+		}
+		err := v.Replacement(ctx, m, it.Key)
+		if err != nil && errors.Is(context.Cause(ctx), errTimeUp) {
+			b.items, b.unfinished = b.items[:i], true
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if time.Now().After(until) && ctx.Err() == nil {
+			var stop context.CancelCauseFunc
+			ctx, stop = context.WithCancelCause(ctx)
+			stop(errTimeUp) // The other inputs of the same replacement need no request, and still pass.
+		}
+	}
+	return nil
+}
+
+var errTimeUp = errors.New("the pass has no time for further reads")
+
+// NoteDamage records the damage that a [tiering.Verifier] has found in a shard, so that the status shows it and
+// the shard is repaired. It ignores other errors. If the note is not written, the next attempt to delete writes it.
+func NoteDamage(ctx context.Context, cat *catalog.Catalog, id meta.ShardID, err error) {
+	if damage, ok := errors.AsType[*tiering.DamagedError](err); ok {
+		why := fmt.Sprintf("object %s is missing or damaged", damage.Key)
+		_ = cat.NoteDamage(ctx, catalog.Damage{Shard: id, Offset: damage.First, State: catalog.DamageSuspected, Why: why})
+	}
+}

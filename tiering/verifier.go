@@ -1,0 +1,119 @@
+package tiering
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/pack"
+)
+
+// verifyRequest bounds each request of a verifier, so that an object which does not answer delays little else.
+const verifyRequest = 10 * time.Second
+
+// Verifier reads replacements from the bucket, past all caches, before the objects that they replace are deleted.
+// It reads a sound segment only once, so each set of deletes needs a new one. It is not safe for concurrent use.
+//
+// An object that is missing or corrupt is a [*DamagedError]. Any other error says nothing about the object.
+type Verifier struct {
+	fresh *Salvager
+	sound map[string]bool
+}
+
+// NewVerifier returns a verifier of a store's bucket. The caller closes it.
+func NewVerifier(s *Store) *Verifier {
+	fresh := NewSalvager(s)
+	o := &fresh.s.opt
+	o.FetchFor, o.GetTimeout = min(o.FetchFor, verifyRequest), min(o.GetTimeout, verifyRequest)
+	return &Verifier{fresh: fresh, sound: map[string]bool{}}
+}
+
+// Close ends running downloads.
+func (v *Verifier) Close() { v.fresh.Close() }
+
+// Manifest verifies and returns a manifest object. For the zero id it returns an empty manifest.
+func (v *Verifier) Manifest(ctx context.Context, shard meta.ShardID, id ManifestID) (*Manifest, error) {
+	if id.IsZero() {
+		return &Manifest{Shard: shard}, nil
+	}
+	m, err := v.fresh.s.LoadStored(ctx, shard, id)
+	if errors.Is(err, meta.ErrCorrupt) { // The bytes may have changed in transit.
+		m, err = v.fresh.s.LoadStored(ctx, shard, id)
+	}
+	return m, asDamage(err, ManifestKey(shard, id), OffsetRange{})
+}
+
+// Replacement verifies what a manifest has in the place of a segment or an index object that it does not name.
+// Segments are only ever joined, so that is the one with the old segment's first LSN, after any number of
+// merges and compactions. A trimmed segment has none.
+func (v *Verifier) Replacement(ctx context.Context, m *Manifest, key string) error {
+	switch o, _ := parseObjectKey(key); o.kind {
+	case GarbageSegment:
+		return v.segments(ctx, m, aboveLSN(o.since.Mark), func(ref *meta.SegmentRef) bool { return ref.FirstLSN <= o.since.Mark })
+	case GarbageIndex:
+		err := v.fresh.s.from(ctx, m, aboveOffset(m.StartOffset), func(*meta.SegmentRef) bool { return true })
+		return asDamage(err, m.Key(), OffsetRange{})
+	}
+	return nil
+}
+
+// Slice verifies the segments in which a manifest has the records of a slice.
+func (v *Verifier) Slice(ctx context.Context, m *Manifest, e *pack.Entry) error {
+	if len(e.Blocks) == 0 {
+		return nil
+	}
+	return v.segments(ctx, m, aboveOffset(e.FirstOffset), func(ref *meta.SegmentRef) bool { return ref.FirstOffset < e.NextOffset })
+}
+
+// Pack verifies a whole pack.
+func (v *Verifier) Pack(ctx context.Context, ref pack.Ref) error {
+	// One request reads it, which may take longer than verifyRequest. No store caches whole packs.
+	_, err := v.fresh.from.download(ctx, ref.Key.String(), 0, min(ref.Size, pack.MaxBytes), func(data []byte) error {
+		if faults := pack.Inspect(ref.Key, data).Faults; len(faults) > 0 {
+			return meta.Errorf(meta.ErrCorrupt, "%v", faults[0])
+		}
+		return nil
+	})
+	return asDamage(err, ref.Key.String(), OffsetRange{})
+}
+
+// segments verifies the untrimmed segments from the first that passes, for as long as they are wanted.
+func (v *Verifier) segments(ctx context.Context, m *Manifest, pass func(ends) bool, wanted func(*meta.SegmentRef) bool) (failed error) {
+	live := aboveOffset(m.StartOffset)
+	err := v.fresh.s.from(ctx, m, func(e ends) bool { return live(e) && pass(e) }, func(ref *meta.SegmentRef) bool {
+		if !wanted(ref) {
+			return false
+		}
+		failed = v.segment(ctx, ref)
+		return failed == nil
+	})
+	return errors.Join(failed, asDamage(err, m.Key(), OffsetRange{}))
+}
+
+func (v *Verifier) segment(ctx context.Context, ref *meta.SegmentRef) error {
+	if v.sound[ref.Key] {
+		return nil
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	sum, err := v.fresh.s.checksum(ctx, ref.Key, ref.Size)
+	if err == nil && sum != ref.CRC { // The bytes may have changed in transit, so the check of a repair decides.
+		err = v.fresh.verify(ctx, &stretch{segment: ref})
+	}
+	v.sound[ref.Key] = err == nil
+	return asDamage(err, ref.Key, OffsetRange{ref.FirstOffset, ref.NextOffset})
+}
+
+// asDamage makes a [*DamagedError] of an error that says that an object is missing or corrupt. The key and the
+// offsets apply unless the error has its own.
+func asDamage(err error, key string, r OffsetRange) error {
+	if _, named := errors.AsType[*DamagedError](err); named || !missingOrCorrupt(err) {
+		return err
+	}
+	if index, ok := errors.AsType[*missingError](err); ok {
+		key, r = index.key, OffsetRange{index.first, index.next}
+	}
+	return &DamagedError{Key: key, First: r.First, Next: r.Next, Err: err}
+}
