@@ -67,7 +67,7 @@ var rooms = []room{
 	{path: "services/internal/storage/reader", may: []string{"services/internal/transaction/participant", "meta", "meta/entry", "meta/catalog", "wal", "sdk/batch", "tiering", "tiering/bucket", "services/internal/base/ttlcache"}},
 
 	{path: "services/internal/storage/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: belowBroker},
-	{path: "services/internal/storage/repack", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "tiering/pack/..."}, tests: belowBroker},
+	{path: "services/internal/storage/repack", may: []string{"meta", "meta/catalog", "services/internal/storage/gc", "tiering", "tiering/bucket", "tiering/pack/..."}, tests: belowBroker},
 	{path: "services/internal/recovery/journal", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: belowBroker},
 	{path: "services/internal/recovery/planner", may: slices.Concat(lower, []string{"services/internal/recovery/journal", "services/internal/transaction"})},
 	{path: "services/internal/recovery/scrub", may: slices.Concat(lower, recovering, []string{"services/internal/storage/repack"})},

@@ -110,6 +110,7 @@ func (r *round) dropRepaired(ctx context.Context, in *plan.Input) error {
 			}
 		case needs[i] == notNeeded && r.opts.Catalog.Enabled(catalog.FeatureRecovery):
 			*e, r.retired[e.Pack] = e.HeaderOnly(), true
+			r.deletes.noteMoved(e.Shard)
 		}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
@@ -26,6 +27,8 @@ type deletes struct {
 	done      uint64            // the newest root whose deletions have all succeeded
 	inherited uint32            // the roots of earlier generations go too
 	failures  int               // in a row
+
+	moved map[meta.ShardID]bool // see noteMoved
 }
 
 // pending is a root that waits for its grace.
@@ -102,6 +105,7 @@ func (c *Compactor) reclaim(ctx context.Context) time.Time {
 		}
 	}
 	if len(d.queue) == 0 {
+		d.moved = nil
 		return time.Time{}
 	}
 	return d.queue[0].due
@@ -112,6 +116,10 @@ func (c *Compactor) deleteUnder(ctx context.Context, root *pack.Root) error {
 	// The current root must list an object too. One that it has forgotten can be uploaded and indexed again.
 	left := *root
 	left.Delete = slices.DeleteFunc(slices.Clone(root.Delete), func(key pack.Key) bool { return c.deletes.gone[key] || !listsForDeletion(c.root, key) })
+	held, err := c.holdMoved(ctx, &left)
+	if err != nil {
+		return err
+	}
 	stages, err := plan.Deletions(&left, func(id pack.RootID) (bool, error) { return c.opts.Store.HasRoot(ctx, id) })
 	if err != nil {
 		return err
@@ -139,7 +147,7 @@ func (c *Compactor) deleteUnder(ctx context.Context, root *pack.Root) error {
 			return failed
 		}
 	}
-	return nil
+	return held
 }
 
 // strayRoots returns one stage for each earlier root that the given stages lack: those of inherited

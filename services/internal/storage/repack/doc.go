@@ -14,8 +14,8 @@
 //  3. Rewrite the packs that the plan proposes.
 //  4. Upload the changed parts and a draft of the next root, and commit the draft in the catalog.
 //  5. Publish the root.
-//  6. After the grace, read the root and the rewritten packs again. Delete the earlier drafts, the
-//     earlier roots, and then what the root lists.
+//  6. After the grace, read the root, its new parts and packs, and the segments that replace slices.
+//     Delete the earlier drafts, the earlier roots, and then what the root lists.
 //
 // A round can end after any request. The next one finds its packs and treats them as duplicates.
 // A round without work writes nothing, and until something changes it only lists the packs and

@@ -6,45 +6,56 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
-// verifyReplacements reads the packs that were rewritten since the last deletions, up to the given root.
-// If one is missing or damaged, it fails until a round has copied the records from the replaced packs again.
+// verifyReplacements reads the packs and index parts that replace what the given root deletes. If one is
+// missing or damaged, it fails until a round has written that again.
 func (c *Compactor) verifyReplacements(ctx context.Context, root pack.RootID, published []pack.RootID) error {
-	first := root.Number // The deletions of the roots that no longer exist were verified.
-	if i := slices.IndexFunc(published, func(id pack.RootID) bool { return id.Generation == root.Generation }); i >= 0 {
-		first = min(first, published[i].Number)
-	}
-	first = max(first, c.deletes.verified+1)
+	recent := func(key pack.Key) bool { return c.deletes.unverified(key, root, published) }
+	later := func(key pack.Key) bool { return key.Generation == root.Generation && key.Number > root.Number }
+	// The packs of later roots wait for their own grace, unless they may replace a replacement.
+	chained := slices.ContainsFunc(c.root.Delete, func(key pack.Key) bool { return key.Kind == pack.Rewritten && recent(key) && !later(key) })
+	v := tiering.NewVerifier(c.opts.Store)
+	defer v.Close()
 	for _, ref := range c.root.Packs {
-		key := ref.Key
-		recent := key.Generation == root.Generation && first <= key.Number && key.Number <= root.Number
-		if key.Kind != pack.Rewritten || !recent || c.deletes.rescued[key] {
-			continue
+		if key := ref.Key; key.Kind == pack.Rewritten && recent(key) && (chained || !later(key)) && !c.deletes.rescued[key] {
+			if err := v.Pack(ctx, ref); err != nil {
+				return c.verifyFailed(ctx, key, err)
+			}
 		}
-		err := c.verifyPack(ctx, ref)
-		if lost(err) {
-			note := catalog.Damage{Object: key.String(), State: catalog.DamageSuspected, Why: err.Error()}
-			err = cmp.Or(c.stillNamed(c.named)(ctx), c.opts.Catalog.NoteDamage(ctx, note), err)
-			poke(c.wanted)
-		}
-		if err != nil {
-			return fmt.Errorf("verify pack %s before deleting the packs that it replaces: %w", key, err)
+	}
+	for _, ref := range c.root.Parts {
+		if recent(ref.Key) {
+			if _, err := c.opts.Store.LoadPart(ctx, ref); err != nil {
+				return c.verifyFailed(ctx, ref.Key, err)
+			}
 		}
 	}
 	c.deletes.verified = root.Number
 	return nil
 }
 
-func (c *Compactor) verifyPack(ctx context.Context, ref pack.Ref) error {
-	data, err := c.opts.Store.LoadPack(ctx, ref)
-	if err == nil && len(pack.Inspect(ref.Key, data).Faults) > 0 {
-		return meta.Errorf(meta.ErrCorrupt, "pack %s is damaged", ref.Key)
+// unverified reports whether an object may replace others that have not been deleted. The deletions of the
+// roots that no longer exist were verified.
+func (d *deletes) unverified(key pack.Key, root pack.RootID, published []pack.RootID) bool {
+	open := slices.ContainsFunc(published, func(id pack.RootID) bool { return id.Generation == key.Generation && id.Number <= key.Number })
+	if key.Generation != root.Generation {
+		return open && key.Generation < d.inherited
 	}
-	return err
+	return (open || key.Number >= root.Number) && key.Number > d.verified
+}
+
+// verifyFailed requests a round if an object is missing or damaged, and returns the error to report.
+func (c *Compactor) verifyFailed(ctx context.Context, key pack.Key, err error) error {
+	if lost(err) {
+		note := catalog.Damage{Object: key.String(), State: catalog.DamageSuspected, Why: err.Error()}
+		err = cmp.Or(c.stillNamed(c.named)(ctx), c.opts.Catalog.NoteDamage(ctx, note), err)
+		poke(c.wanted)
+	}
+	return fmt.Errorf("verify %s before deleting the objects that it replaces: %w", key, err)
 }
 
 // rescue returns the slices of the packs that await deletion, if a rewritten pack has new damage.

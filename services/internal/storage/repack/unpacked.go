@@ -24,6 +24,7 @@ func (r *round) dropUnpacked(ctx context.Context, in *plan.Input) error {
 	eachEntry(in, func(e *pack.Entry) {
 		if bytes.Contains(e.Row, []byte(compactionChanged)) && in.Fate(e.Shard) == plan.Live {
 			changed[e.Shard] = nil
+			r.deletes.noteMoved(e.Shard)
 		}
 	})
 	if len(changed) == 0 || in.Frozen {
