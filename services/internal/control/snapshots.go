@@ -29,7 +29,8 @@ func (t *term) schedule(ctx context.Context) error {
 	for ctx.Err() == nil {
 		rows, err := t.cat.Snapshots(ctx)
 		cluster, e := t.cat.Cluster(ctx)
-		if err = errors.Join(err, e); final(err) {
+		verified, unread := t.cat.Verified(ctx)
+		if err = errors.Join(err, e, unread); final(err) {
 			return err
 		}
 		wait := scheduleLook
@@ -38,7 +39,7 @@ func (t *term) schedule(ctx context.Context) error {
 				err, wait = s.Take(ctx), scheduleLook
 			}
 		}
-		for _, row := range s.spare(rows) {
+		for _, row := range s.spare(rows, verified) {
 			if err == nil {
 				err = s.Drop(ctx, row)
 			}
@@ -70,10 +71,16 @@ func (s *Schedule) due(rows []catalog.SnapshotRow, generation uint32, began time
 	return max(s.Every-age, 0)
 }
 
-// spare are the scheduled snapshots beyond those to be kept.
-func (s *Schedule) spare(rows []catalog.SnapshotRow) []catalog.SnapshotRow {
+// spare are the scheduled snapshots beyond those to be kept. The last verified one stays while later ones
+// fail their verification. If they are not checked at all, it stays for one more period.
+func (s *Schedule) spare(rows []catalog.SnapshotRow, v catalog.Verified) []catalog.SnapshotRow {
 	rows = slices.DeleteFunc(slices.Clone(rows), func(r catalog.SnapshotRow) bool {
 		return !r.Scheduled || r.State != catalog.SnapshotKept
 	})
-	return rows[:max(len(rows)-s.Keep, 0)]
+	spare := rows[:max(len(rows)-s.Keep, 0)]
+	sound := slices.IndexFunc(rows, func(r catalog.SnapshotRow) bool { return r.ID.Compare(v.Snapshot) > 0 }) - 1
+	if sound >= 0 && sound < len(spare) && (v.Checked.Compare(v.Snapshot) > 0 || sound == len(spare)-1) {
+		return slices.Delete(spare, sound, sound+1)
+	}
+	return spare
 }
