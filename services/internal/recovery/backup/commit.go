@@ -2,6 +2,8 @@ package backup
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +13,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/recovery/planner"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
@@ -18,6 +21,9 @@ const snapshotFolder = "snapshots/"
 
 // commit makes the plan's snapshot the target's, and deletes what that does not need. It returns how many objects.
 func (r *copyRun) commit(ctx context.Context, p *planner.Plan, copied *planner.Copied) (int, error) {
+	if err := p.VerifyReplacements(ctx, r.to, copied); err != nil {
+		return 0, r.readBack(err)
+	}
 	// The lists are made before the fence is checked, so they have nothing of a later run.
 	var listed []string
 	for _, folder := range []string{snapshotFolder, pack.RootFolder, pack.Folder} {
@@ -88,6 +94,13 @@ func (r *copyRun) publishRoot(ctx context.Context, root *pack.Root, packs *tieri
 	if err := r.guarded(ctx, func(ctx context.Context) error { return r.to.PutRoot(ctx, root) }); err != nil {
 		return err
 	}
+	_, err = r.to.LoadRoot(ctx, root.Published())
+	for i := 0; err == nil && i < len(root.Parts); i++ {
+		_, err = r.to.LoadPart(ctx, root.Parts[i])
+	}
+	if err != nil {
+		return r.readBack(err)
+	}
 	return tiering.NewMender(r.to).Claims(ctx) // This writes the level marker.
 }
 
@@ -102,6 +115,22 @@ func (r *copyRun) publishSnapshot(ctx context.Context, original *tiering.Snapsho
 		if err != nil {
 			return err
 		}
+		if _, err := r.to.Part(ctx, &snap, i); err != nil {
+			return r.readBack(err)
+		}
 	}
-	return r.guarded(ctx, func(ctx context.Context) error { return r.to.PutSnapshot(ctx, &snap) })
+	if err := r.guarded(ctx, func(ctx context.Context) error { return r.to.PutSnapshot(ctx, &snap) }); err != nil {
+		return err
+	}
+	_, err := r.to.LoadSnapshot(ctx, snap.ID)
+	return r.readBack(err)
+}
+
+// readBack returns the error to report for a read of the target. After damage, the next run reads the whole target.
+func (r *copyRun) readBack(err error) error {
+	if !errors.Is(err, meta.ErrCorrupt) && !errors.Is(err, bucket.ErrNotExist) {
+		return err
+	}
+	r.note.Corrupt = true
+	return fmt.Errorf("a new object of the target is missing or damaged, so the objects that it replaces stay: run the copy again: %w", err)
 }

@@ -7,10 +7,11 @@
 // own bucket, and a restore from it returns to its newest snapshot. A run does this:
 //
 //  1. Store copies/<number>. An earlier run that sees it publishes and deletes nothing more.
-//  2. Copy the segments, manifests and slices that the target lacks.
+//  2. Copy the segments, manifests and slices that the target lacks. Read back those that replace others.
 //  3. Publish a root of the old and the new packs.
 //  4. Copy the snapshot's parts, and then its descriptor. This commits the run.
 //  5. Copy the tombstones, delete the earlier snapshots, publish a root of the needed packs, and delete all other objects.
 //
+// Roots, index parts and the snapshot are read back as they are written.
 // So the newest snapshot has all of its objects after every request, and the next run continues from there.
 package backup
