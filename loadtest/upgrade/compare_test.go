@@ -68,6 +68,10 @@ func TestChangedGoldenFilesAreFound(t *testing.T) {
 	} {
 		wantBreak(t, "golden files", sameGoldenFiles(release, later, 2), want)
 	}
+	const moved = "storage/" + path
+	wantBreak(t, "a move", sameGoldenFiles(release, fstest.MapFS{moved: release[path]}, 2), "")
+	wantBreak(t, "a move with an edit", sameGoldenFiles(release, fstest.MapFS{moved: {}}, 2), "moved and changed")
+	wantBreak(t, "a move out of the source", sameGoldenFiles(release, fstest.MapFS{".stack/" + path: release[path]}, 2), "is gone")
 	wantBreak(t, "a level without files", sameGoldenFiles(release, release, 3), "no golden file")
 }
 
