@@ -11,5 +11,9 @@ type Released struct {
 
 // Releases lists all releases, oldest first. `make test-upgrade` compares this tree with each of them.
 func Releases() []Released {
-	return []Released{{Release, 1}, {"b829839a91e43fad66d2f843679ddaa9396b11b9", 2}}
+	return []Released{
+		{Release, 1}, // 0.1.0
+		{"b829839a91e43fad66d2f843679ddaa9396b11b9", 2}, // 0.2.0
+		{"034ccfe50d9743feb9a0c90f2f9e76f6cea9f5da", 3}, // 0.3.0
+	}
 }

@@ -59,8 +59,8 @@ func checkScriptIsComplete(b builds) error {
 	texts, err := b.oldHelp()
 	for command, help := range texts {
 		calls := strings.Contains(help, "--server string") && !strings.Contains(help, " Commands:\n")
-		// Play runs the first two, and the others call no server.
-		offline := slices.Contains([]string{"fsck", "token root", "cluster member alone", "context add"}, command)
+		// Play runs the first three, login needs an identity provider, and the others call no server.
+		offline := slices.Contains([]string{"fsck", "token root", "backup copy", "login", "cluster member alone", "context add"}, command)
 		if calls && !offline && !slices.ContainsFunc(script(b.Level), func(line string) bool { return strings.Contains(line, command) }) {
 			missing = append(missing, command)
 		}
@@ -81,6 +81,16 @@ func play(ctx context.Context, b builds, client, server, dir string) (transcript
 	}
 	c := s.cli(client)
 	err = s.serve(ctx, server, stopped, func(cli) (err error) {
+		if b.Level >= 3 {
+			if err := c.all(ctx, "namespace create bank"); err != nil {
+				return err
+			}
+			held, err := b.openTransaction(ctx, s.address, "bank")
+			if err != nil {
+				return err
+			}
+			defer held.finish("") // The script aborts its transaction.
+		}
 		for _, line := range script(b.Level) {
 			if err := t.record(ctx, c, line); err != nil {
 				return err
@@ -98,6 +108,12 @@ func play(ctx context.Context, b builds, client, server, dir string) (transcript
 		}
 		if s.kafka != "" {
 			if err := errors.Join(t.recordKafka(ctx, s.kafka), t.record(ctx, c, "token root --data", s.data)); err != nil {
+				return err
+			}
+		}
+		if b.Level >= journalLevel { // These read the bucket too.
+			c, target := s.cli(server), s.objects()+"-copy"
+			if err := errors.Join(t.record(ctx, c, "backup copy --to", target), t.record(ctx, c, "backup verify --from", target)); err != nil {
 				return err
 			}
 		}

@@ -30,6 +30,7 @@ func lines(all ...string) action { return action{lines: all} }
 
 // A dataset is one namespace with the data of all samples.
 type dataset struct {
+	release   builds
 	namespace string
 	samples   []sample
 	restored  bool     // The cluster was restored after the data was written.
@@ -38,12 +39,14 @@ type dataset struct {
 	topic          topic
 	token, revoked string // secrets
 	httpOffset     string
+	monitor, jwt   string   // secrets
+	transaction    *running // The client that has a transaction open.
 }
 
 // newDataset returns a dataset that is not written yet. kafka is a single broker's address, or empty in a cluster.
 func newDataset(b builds, namespace, kafka string) *dataset {
 	all := slices.DeleteFunc(samples(b.Level), func(s sample) bool { return s.single && kafka == "" })
-	return &dataset{namespace: namespace, samples: all, topic: topic{address: kafka, name: namespace}}
+	return &dataset{release: b, namespace: namespace, samples: all, topic: topic{address: kafka, name: namespace}}
 }
 
 func (d *dataset) expand(line string) string { return strings.ReplaceAll(line, "@", d.namespace) }
@@ -123,7 +126,8 @@ func checkSamplesAreComplete(ctx context.Context, b builds) error {
 	errs := []error{err, equal("the release's format level", v.FormatLevel, b.Level)}
 	for _, name := range v.Features {
 		covered := slices.ContainsFunc(samples(b.Level), func(s sample) bool { return slices.Contains(s.features, name) })
-		if !covered && name != "versioned-peers" { // That one stores nothing, and the rolling upgrade uses it.
+		// The check "rolling" covers versioned-peers, and "journal" and "backup" cover recovery.
+		if !covered && name != "versioned-peers" && name != "recovery" {
 			errs = append(errs, fmt.Errorf("feature %s has no sample in samples.go", name))
 		}
 	}

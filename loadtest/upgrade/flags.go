@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -39,15 +41,30 @@ func helpOf(ctx context.Context, binary string) func() (map[string]string, error
 	})
 }
 
+// releasedHelp returns the release's help texts from the cache, because each text takes one process.
+func (b builds) releasedHelp(ctx context.Context) (texts map[string]string, err error) {
+	path, err := b.cached("help", "loadtest/upgrade/flags.go", func(path string) error {
+		texts, err := helpOf(ctx, b.old)()
+		data, jsonErr := json.Marshal(texts)
+		return errors.Join(err, jsonErr, os.WriteFile(path, data, 0o644))
+	})
+	if err != nil {
+		return nil, err
+	}
+	data, err := os.ReadFile(path)
+	err = errors.Join(err, json.Unmarshal(data, &texts))
+	return texts, err
+}
+
 // walkHelp visits a command and all its subcommands, each with its help text.
 func walkHelp(ctx context.Context, binary, command string, visit func(command, help string)) error {
-	help, err := output(ctx, binary, append(strings.Fields(command), "--help")...)
-	if err != nil {
+	r := cli{binary: binary}.run(ctx, command, "--help")
+	if err := r.failure(); err != nil {
 		return err
 	}
-	visit(command, help)
+	visit(command, r.out)
 	var list string // A heading is "Available Commands:", or names a task, as "Record Commands:" does.
-	for section := range strings.SplitSeq(help, "\n\n") {
+	for section := range strings.SplitSeq(r.out, "\n\n") {
 		if heading, lines, _ := strings.Cut(section, "\n"); strings.HasSuffix(heading, " Commands:") {
 			list += strings.TrimSuffix(lines, "\n") + "\n"
 		}

@@ -18,12 +18,12 @@ import (
 // kafkaNamespace holds the topics.
 const kafkaNamespace = "topics"
 
-// callKafka repeats a request until code finds no error in the response. The request's version must
-// be one without tagged fields. The broker must be the only one, because no leader is looked up.
+// callKafka repeats a request until code finds no error in the response. The broker must be the only
+// one, because no leader is looked up.
 func callKafka[R kmsg.Response](ctx context.Context, address string, request kmsg.Request, code func(R) int16) (response R, err error) {
 	err = eventually(ctx, func() error {
 		response = request.ResponseKind().(R)
-		if err := exchange(address, request, response); err != nil {
+		if err := withKafka(address, func(conn net.Conn) error { return exchange(conn, request, response) }); err != nil {
 			return err
 		}
 		if code := code(response); code != 0 {
@@ -37,7 +37,7 @@ func callKafka[R kmsg.Response](ctx context.Context, address string, request kms
 	return response, err
 }
 
-func exchange(address string, request kmsg.Request, response kmsg.Response) (err error) {
+func withKafka(address string, use func(net.Conn) error) (err error) {
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
 		return err
@@ -46,6 +46,10 @@ func exchange(address string, request kmsg.Request, response kmsg.Response) (err
 	if err := conn.SetDeadline(time.Now().Add(cluster.Patience)); err != nil {
 		return err
 	}
+	return use(conn)
+}
+
+func exchange(conn net.Conn, request kmsg.Request, response kmsg.Response) error {
 	if _, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, request, 1)); err != nil {
 		return err
 	}
@@ -54,6 +58,9 @@ func exchange(address string, request kmsg.Request, response kmsg.Response) (err
 		return err
 	}
 	body, err := io.ReadAll(io.LimitReader(conn, int64(header.Size)-4))
+	if response.IsFlexible() && len(body) > 0 {
+		body = body[1:] // The header ends with an empty list of tags.
+	}
 	return errors.Join(err, response.ReadFrom(body))
 }
 
@@ -111,7 +118,18 @@ func (t *topic) write(ctx context.Context) error {
 func (t *topic) produce(ctx context.Context, sequence int32) error {
 	producer := t.producer
 	producer.Sequence = sequence
-	data, err := new(batch.Codec).Encode([]batch.Record{{Value: fmt.Append(nil, "k", sequence), Time: 1e12}}, batch.None, producer)
+	return t.send(ctx, producer, batch.Record{Value: fmt.Append(nil, "k", sequence), Time: 1e12})
+}
+
+// send appends a batch to partition 0. Its offset must be its sequence number.
+func (t *topic) send(ctx context.Context, producer batch.Producer, records ...batch.Record) error {
+	var b batch.Builder
+	for i := range records {
+		if err := b.Add(&records[i]); err != nil {
+			return err
+		}
+	}
+	data, err := new(batch.Codec).SealLarge(&b, batch.None, producer)
 	if err != nil {
 		return err
 	}
@@ -121,7 +139,7 @@ func (t *topic) produce(ctx context.Context, sequence int32) error {
 	if err != nil {
 		return err
 	}
-	return equal("offset of a Kafka batch", r.Topics[0].Partitions[0].BaseOffset, int64(sequence))
+	return equal("offset of a Kafka batch", r.Topics[0].Partitions[0].BaseOffset, int64(producer.Sequence))
 }
 
 func (t *topic) join(ctx context.Context) error {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -19,8 +20,37 @@ import (
 
 // A step is one check. It keeps its files in dir.
 type step struct {
-	name string
-	run  func(ctx context.Context, b builds, dir string) error
+	name     string
+	run      func(ctx context.Context, b builds, dir string) error
+	stored   bool // It checks stored data, so -quick runs it for every release.
+	from, to int  // The format levels of the releases that it applies to. 0 is no limit.
+}
+
+func allSteps() []step {
+	return []step{
+		{name: "open", run: checkOpen, stored: true},
+		{name: "restore", run: checkRestore, stored: true},
+		{name: "settings", run: checkSettings, stored: true, to: journalLevel - 1},
+		{name: "journal", run: checkJournal, stored: true, from: journalLevel},
+		{name: "backup", run: checkBackup, stored: true, from: journalLevel},
+		{name: "golden", run: checkGolden, stored: true},
+		{name: "rolling", run: checkRolling},
+		{name: "commands", run: checkCommands},
+		{name: "transactions", run: checkTransactions},
+		{name: "shards", run: checkShards, to: 1},
+		{name: "python", run: checkPython, from: 3},
+		{name: "typescript", run: checkTypeScript, from: 3},
+		{name: "flags", run: checkFlags},
+		{name: "go-api", run: checkGoAPI},
+		{name: "protobuf", run: checkProtobuf},
+	}
+}
+
+// A plan is the checks to run for one release.
+type plan struct {
+	release    gotest.Released
+	steps      []step
+	storedOnly bool
 }
 
 // stepTimeout ends a check that hangs. It leaves time to build a tool on a slow machine.
@@ -30,18 +60,15 @@ func main() {
 	only := flag.String("only", "", "checks to run, separated by commas (default: all)")
 	commit := flag.String("release", "", "the beginning of the commit of the release to check (default: all)")
 	dir := flag.String("dir", ".stack/upgrade", "where data and logs are kept while it runs, and after a failure")
+	quick := flag.Bool("quick", false, "run all checks for the last release, and only those of stored data for the others")
 	flag.Parse()
-	steps, err := choose(*only)
-	releases := slices.DeleteFunc(gotest.Releases(), func(r gotest.Released) bool { return !strings.HasPrefix(r.Commit, *commit) })
-	if len(releases) == 0 {
-		err = fmt.Errorf("there is no release %q", *commit)
-	}
+	plans, err := choose(gotest.Releases(), *commit, *only, *quick)
 	if err != nil || flag.NArg() > 0 {
 		fmt.Fprintln(os.Stderr, "upgrade:", errors.Join(err, errors.New("see -help")))
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err = run(ctx, releases, steps, *dir)
+	err = run(ctx, plans, *dir)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "upgrade:", err)
@@ -49,28 +76,33 @@ func main() {
 	}
 }
 
-// choose returns the named checks, or all of them.
-func choose(names string) ([]step, error) {
-	all := []step{
-		{"open", checkOpen}, {"restore", checkRestore}, {"settings", checkSettings}, {"rolling", checkRolling},
-		{"commands", checkCommands}, {"shards", checkShards}, {"flags", checkFlags}, {"go-api", checkGoAPI}, {"protobuf", checkProtobuf},
-		{"golden", checkGolden}, {"transactions", checkTransactions},
-	}
-	if names == "" {
-		return all, nil
-	}
-	var chosen []step
-	for name := range strings.SplitSeq(names, ",") {
-		i := slices.IndexFunc(all, func(s step) bool { return s.name == name })
-		if i < 0 {
+// choose returns what the flags select, beginning with the newest release.
+func choose(releases []gotest.Released, commit, only string, quick bool) ([]plan, error) {
+	names := strings.FieldsFunc(only, func(r rune) bool { return r == ',' })
+	for _, name := range names {
+		if !slices.ContainsFunc(allSteps(), func(s step) bool { return s.name == name }) {
 			return nil, fmt.Errorf("there is no check %q", name)
 		}
-		chosen = append(chosen, all[i])
 	}
-	return chosen, nil
+	var plans []plan
+	for i, r := range slices.Backward(releases) {
+		storedOnly := quick && i < len(releases)-1
+		steps := slices.DeleteFunc(allSteps(), func(s step) bool {
+			applies := r.Level >= s.from && (s.to == 0 || r.Level <= s.to)
+			named := only == "" || slices.Contains(names, s.name)
+			return !applies || !named || storedOnly && !s.stored
+		})
+		if len(steps) > 0 && strings.HasPrefix(r.Commit, commit) {
+			plans = append(plans, plan{r, steps, storedOnly})
+		}
+	}
+	if len(plans) == 0 {
+		return nil, errors.New("the flags select no check of any release")
+	}
+	return plans, nil
 }
 
-func run(ctx context.Context, releases []gotest.Released, steps []step, dir string) error {
+func run(ctx context.Context, plans []plan, dir string) error {
 	dir, err := cluster.Emptied(dir)
 	if err != nil {
 		return err
@@ -79,16 +111,21 @@ func run(ctx context.Context, releases []gotest.Released, steps []step, dir stri
 	if err != nil {
 		return err
 	}
-	all := make([]builds, len(releases))
-	for i, release := range releases {
-		if all[i], err = buildRelease(ctx, release, t); err != nil {
-			return err
+	// Releases are built one at a time, so that the packages that they share are compiled once.
+	// The checks of a release run while the next is built.
+	errs := make([]error, len(plans))
+	var checks sync.WaitGroup
+	for i, p := range plans {
+		b, err := buildRelease(ctx, p.release, t)
+		if err != nil {
+			errs[i] = fmt.Errorf("%.8s/build: %w", p.release.Commit, err)
+			continue
 		}
+		b.noRollback = p.storedOnly
+		checks.Go(func() { errs[i] = together(p.steps, func(s step) error { return s.report(ctx, b, dir) }) })
 	}
-	err = together(all, func(b builds) error {
-		return together(steps, func(s step) error { return s.report(ctx, b, dir) })
-	})
-	if err != nil {
+	checks.Wait()
+	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("these checks failed, and their logs are in %s:\n%w", dir, err)
 	}
 	return os.RemoveAll(dir)
@@ -96,18 +133,12 @@ func run(ctx context.Context, releases []gotest.Released, steps []step, dir stri
 
 // report runs a check and prints its result. The error only names the check.
 func (s step) report(ctx context.Context, b builds, dir string) error {
-	if s.name == "shards" && b.Level > 1 {
-		return nil // It is about the clients that know neither growth nor large streams.
-	}
-	if s.name == "settings" && b.Level >= journalLevel {
-		return nil // It is about the buckets that have no journal.
-	}
 	name, began := fmt.Sprintf("%.8s/%s", b.Commit, s.name), time.Now()
 	if err := s.runIn(ctx, b, filepath.Join(dir, name)); err != nil {
-		fmt.Printf("FAIL  %-18s %5.1fs\n%v\n", name, time.Since(began).Seconds(), err)
+		fmt.Printf("FAIL  %-21s %5.1fs\n%v\n", name, time.Since(began).Seconds(), err)
 		return errors.New(name)
 	}
-	fmt.Printf("ok    %-18s %5.1fs\n", name, time.Since(began).Seconds())
+	fmt.Printf("ok    %-21s %5.1fs\n", name, time.Since(began).Seconds())
 	return nil
 }
 

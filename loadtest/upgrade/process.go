@@ -121,6 +121,16 @@ func (c cli) expect(ctx context.Context, line string) error {
 	return nil
 }
 
+// expectAll runs lines for [cli.expect] up to the first that fails.
+func (c cli) expectAll(ctx context.Context, lines ...string) error {
+	for _, line := range lines {
+		if err := c.expect(ctx, line); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // together calls do for all items at the same time, and joins the errors.
 func together[T any](items []T, do func(T) error) error {
 	errs := make([]error, len(items))
@@ -149,6 +159,7 @@ const noSchedule = "--snapshot-every=0"
 type single struct {
 	address, data, bucket, log string
 	kafka                      string // empty for a release without Kafka and tokens
+	largeBatches               bool   // Batches above 4 MiB need a larger log.
 }
 
 func newSingle(b builds, dir string) (s single, err error) {
@@ -175,6 +186,9 @@ func (s single) serve(ctx context.Context, binary string, end ending, use func(c
 	p := cluster.Single(binary, s.address, s.log, "--data", s.data, "--objects", s.objects(), "--wal-budget", "64MiB")
 	if s.kafka != "" {
 		p.AddFlags("--kafka-listen", s.kafka, "--kafka-namespace", kafkaNamespace, "--auth=optional", "--shared-below", sharedBelow)
+	}
+	if s.largeBatches {
+		p.AddFlags("--wal-budget", "512MiB")
 	}
 	p.AddFlags(noSchedule)
 	p.AddFlags(flags...)

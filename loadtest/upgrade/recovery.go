@@ -72,6 +72,14 @@ func settingsAreProven(ctx context.Context, b builds, objects string, want bool)
 	return errors.Join(r.failure(), equal("the bucket proves its settings", !strings.Contains(r.out, unproven), want))
 }
 
+// releaseCopies begins the backup copy that recoveryWorks continues, if the release can make one.
+func (r *rolling) releaseCopies(ctx context.Context, dir string) error {
+	if r.Level < journalLevel {
+		return nil
+	}
+	return cli{binary: r.old, servers: r.Servers}.run(ctx, "backup copy --to", "dir://"+filepath.Join(dir, "copy")).failure()
+}
+
 // recoveryWaits checks that there is neither a journal nor a backup copy while the release can still return.
 func (r *rolling) recoveryWaits(ctx context.Context, objects, dir string) error {
 	if r.Level >= journalLevel {

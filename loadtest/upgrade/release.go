@@ -16,6 +16,7 @@ import (
 
 // tree is what the checks need of this tree. The functions do their work once for all releases.
 type tree struct {
+	dir       string // for the files of this run
 	head      string // its varve
 	headLevel int
 	headHelp  func() (map[string]string, error)
@@ -28,11 +29,13 @@ type tree struct {
 type builds struct {
 	gotest.Released
 	*tree
-	cache   string   // the directory of all that is kept of the release
-	source  string   // the release's source tree
-	old     string   // the release's varve
-	clients []string // the programs in testdata, built with the release's SDK
+	cache   string                   // the directory of all that is kept of the release
+	source  string                   // the release's source tree
+	old     string                   // the release's varve
+	clients []func() (string, error) // Each builds a program in testdata with the release's SDK, once.
 	oldHelp func() (map[string]string, error)
+
+	noRollback bool // The release does not open its stored data again after this tree.
 }
 
 func buildTree(ctx context.Context, dir string) (*tree, error) {
@@ -41,7 +44,7 @@ func buildTree(ctx context.Context, dir string) (*tree, error) {
 		return nil, err
 	}
 	v, err := versionOf(ctx, head)
-	t := &tree{head: head, headLevel: v.FormatLevel, headHelp: helpOf(ctx, head)}
+	t := &tree{dir: dir, head: head, headLevel: v.FormatLevel, headHelp: helpOf(ctx, head)}
 	t.apidiff = sync.OnceValues(func() (string, error) { return buildAPIDiff(ctx) })
 	t.headAPI = sync.OnceValues(func() (string, error) {
 		path := filepath.Join(dir, "head.api")
@@ -64,7 +67,7 @@ func versionOf(ctx context.Context, binary string) (v version, err error) {
 	return v, err
 }
 
-// buildRelease builds the programs of a release that the cache does not have.
+// buildRelease builds the server of a release, unless the cache has it.
 func buildRelease(ctx context.Context, release gotest.Released, t *tree) (builds, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
@@ -77,14 +80,14 @@ func buildRelease(ctx context.Context, release gotest.Released, t *tree) (builds
 	compile := func(source string) func(string) error {
 		return func(path string) error {
 			fmt.Printf("building %s of release %.8s\n", filepath.Base(path), b.Commit)
-			_, err := output(ctx, "go", "-C", b.source, "build", "-trimpath", "-buildvcs=false", "-o", path, source)
+			_, err := output(ctx, "go", "-C", b.source, "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", path, source)
 			return err
 		}
 	}
 	if b.old, err = b.cached("varve", "", compile("./services/varve")); err != nil {
 		return b, err
 	}
-	b.oldHelp = helpOf(ctx, b.old)
+	b.oldHelp = sync.OnceValues(func() (map[string]string, error) { return b.releasedHelp(ctx) })
 	for level := 1; level <= b.Level; level++ {
 		name := fmt.Sprint("client", level)
 		// A file named on the command line takes its imports from the module of the working directory.
@@ -92,11 +95,7 @@ func buildRelease(ctx context.Context, release gotest.Released, t *tree) (builds
 		if err != nil {
 			return b, err
 		}
-		client, err := b.cached(name, source, compile(source))
-		if err != nil {
-			return b, err
-		}
-		b.clients = append(b.clients, client)
+		b.clients = append(b.clients, sync.OnceValues(func() (string, error) { return b.cached(name, source, compile(source)) }))
 	}
 	return b, nil
 }
@@ -143,8 +142,11 @@ func (b builds) extract(ctx context.Context, dir string) error {
 
 // runClients runs the release's applications, each in a new namespace that begins with prefix.
 func (b builds) runClients(ctx context.Context, servers, prefix string) error {
-	return together(b.clients, func(client string) error {
-		_, err := output(ctx, client, servers, prefix+"-"+filepath.Base(client))
+	return together(b.clients, func(build func() (string, error)) error {
+		client, err := build()
+		if err == nil {
+			_, err = output(ctx, client, servers, prefix+"-"+filepath.Base(client))
+		}
 		return err
 	})
 }

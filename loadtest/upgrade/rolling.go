@@ -62,6 +62,7 @@ func checkRolling(ctx context.Context, b builds, dir string) (err error) {
 		{"restart broker-2, so that it forgets the others' clocks", replace(1, b.old, stopped)},
 		{"broker-2 compares its clock with this tree's", guard(1)},
 		{"the features work in the mixed cluster", verify},
+		{"the release makes a backup copy", func(ctx context.Context) error { return r.releaseCopies(ctx, dir) }},
 		{"an early finalization is refused", r.finalizeTooEarly},
 		{"upgrade broker-2", replace(1, b.head, stopped)},
 		{"take a snapshot", func(ctx context.Context) error { return r.operator.all(ctx, "snapshot create") }},

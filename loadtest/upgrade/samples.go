@@ -13,10 +13,14 @@ func samples(level int) []sample {
 	if level < 2 {
 		return nil
 	}
-	return []sample{
+	all := []sample{
 		groupSample(), queueSample(), tableSample(), compactionSample(), packSample(), growthSample(),
 		nameSample(), lifetimeSample(), httpSample(), quotaSample(), tokenSample(), kafkaSample(),
 	}
+	if level >= 3 {
+		all = append(all, transactionSample(), scheduleSample(), optionSample(), topicOptionSample(), credentialSample())
+	}
+	return all
 }
 
 // groupSample has a group that its member has left, and one whose member has crashed.
@@ -191,5 +195,51 @@ func kafkaSample() sample {
 		views:    []string{"read " + kafkaNamespace + "/@ --shard 0"},
 		verify:   action{then: func(ctx context.Context, _ cli, d *dataset) error { return d.topic.verify(ctx, d.restored) }},
 		resume:   action{then: func(ctx context.Context, _ cli, d *dataset) error { return d.topic.produce(ctx, 2) }},
+	}
+}
+
+// scheduleSample has a paused, ordered queue with a job timeout, which has passed over a delayed job.
+func scheduleSample() sample {
+	const queue = " @/scheduled --group q"
+	return sample{
+		features: []string{"queue-options"},
+		write: lines("stream create @/scheduled", "queue configure"+queue+" --ordered --job-timeout 9m",
+			"late | append @/scheduled --delay 1000h", "j0 | append @/scheduled --key k",
+			"queue work"+queue+" --limit 1 --exec cat -> ^j0$", "queue pause"+queue, "j1 j2 | append @/scheduled --key k"),
+		views:  []string{"queue describe" + queue},
+		resume: lines("queue resume"+queue, "queue work"+queue+" --limit 2 --exec cat -> ^j1j2$"),
+	}
+}
+
+// optionSample has the settings and quotas of level 3. The view of lifetimeSample compares the settings.
+func optionSample() sample {
+	return sample{
+		features: []string{"stream-options"},
+		write: lines("stream create @/durable --ack-archive", "d0 | append @/durable",
+			"namespace create @-small", "quota set @-small --shards 2 --queues 3 --names 9", "stream create @-small/only --shards 2"),
+		views:  []string{"read @/durable"},
+		verify: lines("!stream create @-small/second -> quota", `quota describe @-small --json -> "queues":"?3"?,"names":"?9`),
+		resume: lines("d1 | append @/durable", `read @/durable -> ^d0\nd1\n$`),
+	}
+}
+
+// credentialSample has a token with the verb monitor and SCRAM keys, and a JWT that the cluster has signed.
+func credentialSample() sample {
+	return sample{
+		features: []string{"stream-options"},
+		single:   true,
+		write: action{then: func(ctx context.Context, c cli, d *dataset) error {
+			token := c.run(ctx, d.expand("token create @-monitor --scope monitor:*"))
+			jwt := c.run(ctx, d.expand("token jwt --scope read:@/secret --ttl 1h"))
+			d.monitor, d.jwt = strings.TrimSpace(token.out), strings.TrimSpace(jwt.out)
+			return errors.Join(token.failure(), jwt.failure())
+		}},
+		verify: action{then: func(ctx context.Context, c cli, d *dataset) error {
+			checks := []string{"cluster status --token " + d.monitor, "!read @/secret --token " + d.monitor + " -> token"}
+			if !d.restored { // A restored cluster has another root token.
+				checks = append(checks, "read @/secret --token "+d.jwt)
+			}
+			return errors.Join(d.run(ctx, c, lines(checks...)), loginWithSCRAM(d.topic.address, d.expand("@-monitor"), d.monitor))
+		}},
 	}
 }

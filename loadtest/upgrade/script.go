@@ -1,12 +1,11 @@
 package main
 
+import "slices"
+
 // script has every command of a release that calls a server, for a cluster of one broker. A line that
 // begins with "!" must fail. One with " -> " is not run with --json, but by [cli.expect].
 func script(level int) []string {
-	if level == 1 {
-		return scriptOfLevel1()
-	}
-	return append(scriptOfLevel1(), scriptOfLevel2()...)
+	return slices.Concat([][]string{scriptOfLevel1(), scriptOfLevel2(), scriptOfLevel3()}[:level]...)
 }
 
 func scriptOfLevel1() []string {
@@ -118,5 +117,29 @@ func scriptOfLevel2() []string {
 		"cluster cost",
 		"top -n 1 --interval 1s",
 		"feature finalize --all",
+	}
+}
+
+// scriptOfLevel3 needs the transaction of [builds.openTransaction] in the namespace bank.
+func scriptOfLevel3() []string {
+	return []string{
+		"transaction list",
+		"transaction describe bank/held",
+		"transaction abort bank/held --yes",
+		"!transaction describe bank/unknown",
+		"stream create app/durable --ack-archive --max-batch-bytes 8MiB",
+		"a | append app/durable --delay 1h",
+		"queue configure app/durable --group q --ordered --job-timeout 1m",
+		"queue pause app/durable --group q",
+		"queue list app/durable",
+		"queue resume app/durable --group q",
+		"quota set bank --shards 100 --queues 10 --names 100",
+		"token create watcher --scope monitor:*",
+		"left-out list",
+		"!left-out adopt app/unknown",
+		"!left-out purge app/unknown --yes",
+		"cluster confirm-settings --yes",
+		"cluster repair",
+		"!cluster member replace other",
 	}
 }

@@ -48,6 +48,7 @@ func writeFixture(ctx context.Context, b builds, dir string, unarchived ...strin
 	if err != nil {
 		return nil, err
 	}
+	s.largeBatches = b.Level >= 3
 	f := &fixture{single: s, shown: map[string]string{}, level: b.Level}
 	hibernate := func(c cli) error {
 		err := c.all(ctx,
@@ -63,7 +64,11 @@ func writeFixture(ctx context.Context, b builds, dir string, unarchived ...strin
 			return err
 		}
 		if b.Level >= 2 {
-			for _, name := range []string{"events", "jobs", "table", "prices", "packed", "closed", "chat"} {
+			names := []string{"events", "jobs", "table", "prices", "packed", "closed", "chat"}
+			if b.Level >= 3 {
+				names = append(names, "decided", "scheduled", "durable")
+			}
+			for _, name := range names {
 				if err := c.expect(ctx, "eventually shard describe hibernated/"+name+` --json -> "state":"hibernating"`); err != nil {
 					return err
 				}
@@ -195,7 +200,7 @@ func (f *fixture) takeOverDatasets(ctx context.Context, b builds, c cli) error {
 			return err
 		}
 	}
-	if err := together(f.datasets, func(d *dataset) error { return d.verify(ctx, c) }); err != nil || f.restored {
+	if err := together(f.datasets, func(d *dataset) error { return d.verify(ctx, c) }); err != nil || f.restored || b.noRollback {
 		return err
 	}
 	return f.addDataset(ctx, b, c, "upgraded")
@@ -224,6 +229,9 @@ func (f *fixture) roundTrip(ctx context.Context, b builds, ignored ...string) er
 		})
 		if err != nil {
 			return fmt.Errorf("after the upgrade: %w", err)
+		}
+		if b.noRollback {
+			break
 		}
 		err = f.serve(ctx, b.old, stopped, func(c cli) error {
 			datasets := f.datasets
