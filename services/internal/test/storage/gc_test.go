@@ -307,8 +307,8 @@ func TestSlowStreamsCostFewRequests(t *testing.T) {
 				}
 				lists, gets := per(fault.List), per(fault.Get, fault.Load, fault.Head)
 				t.Logf("per stream and round: %.2f PUT, %.2f LIST, %.2f GET and HEAD, %.2f DELETE", per(fault.Put), lists, gets, per(fault.Delete))
-				if lists > 0.2 || gets > 1 {
-					t.Errorf("%.2f LIST and %.2f GET per stream and round, want at most 0.2 and 1", lists, gets)
+				if lists > 0.2 || gets > 1.5 { // One GET verifies the newest manifest before an older one is deleted.
+					t.Errorf("%.2f LIST and %.2f GET per stream and round, want at most 0.2 and 1.5", lists, gets)
 				}
 				brokertest.WantCleanBucket(t, n)
 			})
