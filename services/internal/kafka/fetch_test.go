@@ -308,7 +308,7 @@ func TestFetchTakesTheEndsFromTheCurrentLeader(t *testing.T) {
 }
 
 func TestASlowBucketDelaysOnlyThePartitionsThatNeedIt(t *testing.T) {
-	bubble(t, hibernating(), func(t *testing.T, w *world) {
+	bubble(t, withInstantBucket(hibernating()), func(t *testing.T, w *world) {
 		const cold = 20 // More than a connection reads at once.
 		st := w.createTopic("orders", cold+1)
 		var ids []meta.ShardID

@@ -29,6 +29,7 @@ type settings struct {
 	tokens       bool // Connections must log in; see world.token.
 	logger       *slog.Logger
 	socketBuffer int
+	latency      *nodetest.Latency
 
 	// These run before each start of a broker.
 	kv     func(node.CatalogStore) node.CatalogStore
@@ -40,7 +41,7 @@ type settings struct {
 
 func (s settings) options() nodetest.Options {
 	return nodetest.Options{
-		Brokers: s.brokers, Flags: s.flags, Tokens: s.tokens, Logger: s.logger, SocketBuffer: s.socketBuffer,
+		Brokers: s.brokers, Flags: s.flags, Tokens: s.tokens, Logger: s.logger, SocketBuffer: s.socketBuffer, Latency: s.latency,
 		Tune: func(_ *nodetest.Node, o *node.Options) {
 			o.TuneStore, o.TuneAPI, o.TuneKafka = s.store, s.api, s.kafka
 			if s.kv != nil {
@@ -51,6 +52,12 @@ func (s settings) options() nodetest.Options {
 			}
 		},
 	}
+}
+
+// withInstantBucket is for tests that need every page in one fetch. A fetch does not wait long for further pages.
+func withInstantBucket(s settings) settings {
+	s.latency = new(nodetest.Latency)
+	return s
 }
 
 // world is a cluster in which the namespace "default" exists, and creates no stream on first use.

@@ -84,7 +84,7 @@ func TestAFetchDoesNotCutOffAConsumerThatKeepsReading(t *testing.T) {
 
 func TestReadAheadIsChargedAndGivesWay(t *testing.T) {
 	const partitions, limit = 8, 5 << 20
-	bubble(t, withMemory(hibernating(), limit), func(t *testing.T, w *world) {
+	bubble(t, withMemory(withInstantBucket(hibernating()), limit), func(t *testing.T, w *world) {
 		st := w.createTopic("orders", partitions)
 		var ids []meta.ShardID
 		for i := range uint32(partitions) {
@@ -150,7 +150,7 @@ func TestAWaitingJoinIsChargedForItsCopyAndGivesWay(t *testing.T) {
 
 // A client that processes records between two polls does not read its next response meanwhile.
 func TestFurtherReadAheadCutsOffNoClient(t *testing.T) {
-	bubble(t, withMemory(hibernating(), 9<<19), func(t *testing.T, w *world) {
+	bubble(t, withMemory(withInstantBucket(hibernating()), 9<<19), func(t *testing.T, w *world) {
 		st := w.createTopic("old", 2)
 		w.Append(st.Shard(0), "a")
 		w.Append(st.Shard(1), "b")

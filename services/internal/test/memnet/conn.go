@@ -18,6 +18,7 @@ type conn struct {
 	peer    *conn
 
 	received         bytes.Buffer
+	inTransit        int // The bytes at the end of received that have not arrived yet.
 	closed           bool
 	writing          bool // A Write has sent only a part of its bytes.
 	readers, writers waiters
@@ -61,10 +62,10 @@ func (c *conn) Read(p []byte) (int, error) {
 		case c.readers.expired():
 			return 0, opError("read", c.peer.address, os.ErrDeadlineExceeded)
 		case c.cutOff():
-		case c.received.Len() > 0 || len(p) == 0:
+		case c.received.Len() > c.inTransit || len(p) == 0:
 			c.peer.writers.Broadcast()
-			return c.received.Read(p)
-		case c.peer.closed:
+			return c.received.Read(p[:min(len(p), c.received.Len()-c.inTransit)])
+		case c.peer.closed && c.inTransit == 0:
 			return 0, io.EOF
 		}
 		c.wait(&c.readers)
@@ -92,19 +93,34 @@ func (c *conn) Write(p []byte) (sent int, err error) {
 			return sent, opError("write", c.peer.address, syscall.EPIPE)
 		}
 		part := p[sent:]
-		// A cut link takes any number of bytes. HTTP/2 writes under a mutex, and a goroutine that
+		// A cut or slow link takes any number of bytes. HTTP/2 writes under a mutex, and a goroutine that
 		// waits for a mutex stops the clock of a synctest bubble.
-		if !c.peer.cutOff() {
+		if !c.peer.cutOff() && c.network.delay == 0 && c.peer.inTransit == 0 {
 			part = part[:min(len(part), max(0, c.network.buffer-c.peer.received.Len()))]
 		}
 		c.peer.received.Write(part)
-		c.peer.readers.Broadcast()
+		c.peer.deliver(len(part))
 		sent += len(part)
 		if sent == len(p) {
 			return sent, nil
 		}
 		c.wait(&c.writers)
 	}
+}
+
+// deliver lets readers have n more bytes after the network's delay.
+func (c *conn) deliver(n int) {
+	if c.network.delay == 0 {
+		c.readers.Broadcast()
+		return
+	}
+	c.inTransit += n
+	time.AfterFunc(c.network.delay, func() {
+		c.network.mu.Lock()
+		defer c.network.mu.Unlock()
+		c.inTransit -= n
+		c.readers.Broadcast()
+	})
 }
 
 func (c *conn) Close() error {

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"sync"
 	"syscall"
+	"time"
 )
 
 // Network connects hosts, which are named by IP addresses. It is safe for concurrent use.
@@ -17,6 +18,7 @@ type Network struct {
 	listeners map[netip.AddrPort]*listener
 	conns     map[*conn]struct{}
 	cuts      map[link]int // How many cuts hold each link down.
+	delay     time.Duration
 	lastPort  uint16
 }
 
@@ -91,6 +93,13 @@ func (n *Network) Cut(from, to netip.Addr) (heal func()) {
 	}
 	change(1)
 	return sync.OnceFunc(func() { change(-1) })
+}
+
+// SetDelay sets how long the bytes that are written from now on take to arrive. They keep their order.
+func (n *Network) SetDelay(d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.delay = d
 }
 
 // Reset closes the listeners and connections of a host, as the end of its process does.

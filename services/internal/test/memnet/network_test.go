@@ -68,3 +68,21 @@ func TestCutDelaysAndResetCloses(t *testing.T) {
 		}
 	})
 }
+
+func TestDelayedBytesArriveInOrderBeforeTheClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, began := New(4096), time.Now()
+		client, server, err := connect(n)
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.SetDelay(time.Second)
+		_, _ = server.Write([]byte("slow "))
+		n.SetDelay(0)
+		_, _ = server.Write([]byte("fast"))
+		_ = server.Close()
+		if got, err := io.ReadAll(client); string(got) != "slow fast" || err != nil || time.Since(began) != time.Second {
+			t.Errorf("read = %q, %v after %v of simulated time; want both writes after 1s", got, err, time.Since(began))
+		}
+	})
+}

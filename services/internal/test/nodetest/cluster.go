@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -35,6 +36,9 @@ type Options struct {
 
 	// Bucket holds the objects. The default is an empty one in memory.
 	Bucket bucket.Bucket
+	// Latency is that of the bucket. By default, a read takes 40 ms and a write 80 ms of simulated
+	// time, as on S3. In real time the default is none.
+	Latency *Latency
 	// Logger gets the brokers' messages. By default they are dropped, unless the environment
 	// variable VARVE_TEST_LOG names a level, such as "info".
 	Logger *slog.Logger
@@ -49,14 +53,16 @@ type Cluster struct {
 	T         testing.TB
 	Nodes     []*Node
 	KV        *KV
-	Bucket    bucket.Bucket // Without faults; see [Node.Faults].
+	Bucket    bucket.Bucket // Without latency and faults; see [Node.Faults].
 	RootToken string        // Empty without [Options.Tokens].
 
 	opts      Options
 	dir       string
 	network   *memnet.Network
 	jobs      job.Gate
-	synthetic bool // The cluster runs in a synctest bubble.
+	requests  atomic.Int64 // Those to the bucket that are in flight.
+	syncDelay atomic.Int64 // In nanoseconds.
+	synthetic bool         // The cluster runs in a synctest bubble.
 }
 
 // Run calls test with a running cluster in a synctest bubble.
@@ -140,6 +146,9 @@ func (c *Cluster) Kill() {
 		n.disconnect()
 	}
 	for _, n := range running {
+		n.Disk = n.Disk.KillClone() // No sync that is in progress ends while the others are killed.
+	}
+	for _, n := range running {
 		n.Kill()
 	}
 }
@@ -154,7 +163,7 @@ func (c *Cluster) Restore(o restore.Options) (_ *restore.Result, err error) {
 		o.SourceBucket = c.Bucket
 	}
 	o.From, o.Copy = o.SourceBucket.Location(), o.SourceBucket != c.Bucket
-	o.Logger, o.KV, o.Bucket = c.opts.Logger, c.KV, c.Bucket
+	o.Logger, o.KV, o.Bucket, o.SourceBucket = c.opts.Logger, c.KV, c.slow(c.Bucket), c.slow(o.SourceBucket)
 	return restore.Run(c.Context(), o)
 }
 

@@ -3,7 +3,7 @@
 // Each broker is [node.Serve] with the defaults of the real flags, and every call between brokers
 // goes through its real encoding. Only the surroundings are replaced: the network, the log's disk,
 // the bucket and the catalog's store are in memory, and under [Run] time is that of a synctest
-// bubble. The disk cache is in a temporary directory.
+// bubble. The bucket has the [Latency] of S3. The disk cache is in a temporary directory.
 //
 //	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
 //		id := c.Create("logs/app", 1)[0]

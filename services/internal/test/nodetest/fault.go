@@ -3,12 +3,20 @@ package nodetest
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
 // Cut holds back what one broker sends to another until heal is called.
 func (c *Cluster) Cut(from, to *Node) (heal func()) { return c.network.Cut(from.host, to.host) }
+
+// Delay makes every message on the network, and every sync of a log, take some time. Without that, a
+// request is replicated in one instant, and few others overlap it.
+func (c *Cluster) Delay(network, sync time.Duration) {
+	c.network.SetDelay(network)
+	c.syncDelay.Store(int64(sync))
+}
 
 // Isolate cuts a broker off from the other brokers. Clients, catalog and bucket still reach it.
 func (n *Node) Isolate() (heal func()) {

@@ -66,7 +66,7 @@ func (c *Cluster) NewNode() *Node {
 	host := netip.AddrFrom4([4]byte{127, 0, 1, byte(i + 1)})
 	n := &Node{
 		ID: meta.BrokerID('a' + rune(i)), Address: host.String() + ":4400", KafkaAddress: host.String() + ":9092",
-		Faults: fault.New(c.Bucket), Flags: slices.Clone(c.opts.Flags), Disk: vfs.NewMem(uint64(i + 1)),
+		Faults: fault.New(c.slow(c.Bucket)), Flags: slices.Clone(c.opts.Flags), Disk: vfs.NewMem(uint64(i + 1)),
 		cluster: c, host: host,
 	}
 	if c.opts.Zones {
@@ -148,7 +148,7 @@ func (n *Node) options(cfg *run.Config, p *process) node.Options {
 	if c.opts.Tune != nil {
 		c.opts.Tune(n, &o)
 	}
-	o.FS = countingFS{o.FS, &p.diskWrites}
+	o.FS = countingFS{o.FS, &p.diskWrites, &c.syncDelay}
 	built := o.Built
 	o.Built = func(parts node.Parts) {
 		n.Parts, n.Broker, n.Registry = parts, parts.Node.Broker, parts.Node.Registry

@@ -76,7 +76,7 @@ func Faults(t testing.TB, b bucket.Bucket) []tiering.Finding {
 // Restored restores a cluster of one broker into a bucket, with this cluster's flags, and starts it.
 func (c *Cluster) Restored(into bucket.Bucket, o restore.Options) (*Cluster, *restore.Result) {
 	c.T.Helper()
-	next := New(c.T, Options{Flags: c.opts.Flags, Bucket: into})
+	next := New(c.T, Options{Flags: c.opts.Flags, Latency: c.opts.Latency, Bucket: into})
 	result, err := next.Restore(o)
 	if err != nil {
 		c.T.Fatalf("restore: %v", err)

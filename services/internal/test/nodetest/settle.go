@@ -25,6 +25,10 @@ func (c *Cluster) Settle() {
 	for deadline := time.Now().Add(Patience); ; {
 		before := c.progress()
 		c.sleep(quietTime)
+		// Periodic jobs read the bucket even if they have nothing to do, so wait for a pause between them.
+		for end := time.Now().Add(quietTime); c.requests.Load() > 0 && time.Now().Before(end); {
+			c.sleep(10 * time.Millisecond)
+		}
 		busy := c.busy()
 		if after := c.progress(); after != before {
 			busy = fmt.Sprintf("it went from %+v to %+v", before, after)
