@@ -16,6 +16,7 @@ import (
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/table"
 	"github.com/varve-io/varve/services/internal/transaction"
+	"github.com/varve-io/varve/services/internal/transaction/participant"
 	"github.com/varve-io/varve/tiering/bucket"
 )
 
@@ -40,6 +41,9 @@ type Options struct {
 	GroupRetention time.Duration
 	// MaxTransactionTimeout is the longest timeout that a producer may ask for. The default is 15 minutes.
 	MaxTransactionTimeout time.Duration
+	// ChunkRanges is how many aborted ranges leave a shard's state at a time. The default, which is also the
+	// maximum, is [participant.ChunkRanges].
+	ChunkRanges int
 	// Presigner lets clients fetch archived records from the bucket. If it is nil, they fetch
 	// them from this broker.
 	Presigner bucket.Presigner
@@ -125,6 +129,9 @@ func New(o Options) *Service {
 	}
 	if o.Throttle <= 0 {
 		o.Throttle = defaultThrottle
+	}
+	if o.ChunkRanges <= 0 || o.ChunkRanges > participant.ChunkRanges {
+		o.ChunkRanges = participant.ChunkRanges
 	}
 	draining, drain := context.WithCancel(context.Background())
 	c := &core{opts: o, broker: o.Broker, catalog: o.Catalog, draining: draining, retries: newRetryMetrics()}

@@ -43,7 +43,7 @@ func (o observer) WatchTransactions(t *broker.Term, id meta.ShardID) {
 			o.held.shards.Store(t, id.Stream)
 		}
 		_, err := inParallel(len(old), func(i int) (struct{}, error) { return struct{}{}, o.resolveOpen(ctx, t, id, old[i]) })
-		if held.SpillDue() {
+		if held.CanSpill(o.opts.ChunkRanges) {
 			err = errors.Join(err, o.spill(ctx, t, id, held))
 		}
 		if err != nil && ctx.Err() == nil {
@@ -76,7 +76,7 @@ func (c *core) spill(ctx context.Context, t *broker.Term, id meta.ShardID, held 
 	if err != nil {
 		return err
 	}
-	value, e := held.NextSpill()
+	value, e := held.NextSpill(c.opts.ChunkRanges)
 	r, err := c.callPeer(ctx, chunks, SpillCall{value})
 	if err != nil {
 		return err

@@ -129,16 +129,19 @@ func (s *State) Clean(first, next meta.Offset) bool {
 }
 
 // SpillDue reports whether the state has enough ranges for a chunk. No later abort can come between them.
-func (s *State) SpillDue() bool {
-	return s != nil && len(s.aborted) >= ChunkRanges && s.aborted[ChunkRanges-1].First < s.Stable(meta.MaxOffset)
+func (s *State) SpillDue() bool { return s.CanSpill(ChunkRanges) }
+
+// CanSpill is [State.SpillDue] for a chunk of n ranges.
+func (s *State) CanSpill(n int) bool {
+	return s != nil && len(s.aborted) >= n && s.aborted[n-1].First < s.Stable(meta.MaxOffset)
 }
 
-// NextSpill returns the value of the chunk that is due, and the entry that replaces its ranges. The caller
+// NextSpill returns the value of a chunk of the first n ranges, and the entry that replaces them. The caller
 // stores the value and sets [Chunk.Record].
-func (s *State) NextSpill() ([]byte, *Entry) {
-	ranges := s.aborted[:ChunkRanges]
+func (s *State) NextSpill(n int) ([]byte, *Entry) {
+	ranges := s.aborted[:n]
 	value := ranges.appendTo(nil)
-	e := &Entry{Marker: Marker{Op: Spill}, Below: ranges[ChunkRanges-1].First + 1, Chunk: Chunk{First: ranges[0].First, CRC: crc.Sum(value)}}
+	e := &Entry{Marker: Marker{Op: Spill}, Below: ranges[n-1].First + 1, Chunk: Chunk{First: ranges[0].First, CRC: crc.Sum(value)}}
 	for _, r := range ranges {
 		e.Chunk.Next = max(e.Chunk.Next, r.Next)
 	}

@@ -40,7 +40,7 @@ func TestALateBeginIsRefusedAfterItsEndIsForgotten(t *testing.T) {
 func TestRangesOutliveASpillAndEndWithTheirRecords(t *testing.T) {
 	s := aborts(ChunkRanges + 5)
 	want, _ := s.Aborted(1000, 2000, nil)
-	value, spill := s.NextSpill()
+	value, spill := s.NextSpill(ChunkRanges)
 	s = s.With(spill, 1, 0).With(spill, 1, 0).Trimmed(1000)
 	load := func(c Chunk) (Ranges, error) { return c.Decode(value) }
 	got, err := s.Aborted(1000, 2000, load)
