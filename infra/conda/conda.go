@@ -39,6 +39,17 @@ func Mypy() Program { return Program{"mypy", "mypy", "2.3.0", "MYPY"} }
 // ShellCheck lints shell scripts.
 func ShellCheck() Program { return Program{"shellcheck", "shellcheck", "0.11.0", "SHELLCHECK"} }
 
+// GolangCILint lints Go. infra/check/tools.mod pins the same version.
+func GolangCILint() Program {
+	return Program{"golangci-lint", "golangci-lint", "2.12.2", "GOLANGCI_LINT"}
+}
+
+// Buf lints and compiles the protobuf files.
+func Buf() Program { return Program{"buf", "buf", "1.66.0", "BUF"} }
+
+// MinIO is the S3 server of the tests.
+func MinIO() Program { return Program{"minio", "minio-server", "2025.01.20.14.49.07", "MINIO"} }
+
 // Find returns the path of the executable. If it is missing, the error says how to install it.
 func (p Program) Find() (string, error) {
 	if path := os.Getenv(p.Variable); path != "" {

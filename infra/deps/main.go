@@ -2,11 +2,15 @@
 // and leaves installed programs alone.
 //
 //	usage: go run ./infra/deps [PROGRAM]...
+//	       go run ./infra/deps -find-buf
 //
 // Without arguments it installs all of them except Redis and RabbitMQ, which only `make soak` and
 // `make race-all` need. It uses apt-get, with sudo unless it runs as root,
 // and micromamba for conda-forge. It names each program that it cannot install, and then exits 1.
-// MinIO, Versity and NATS are Go programs, which the tests build themselves.
+// golangci-lint, buf and MinIO are optional: if they are missing, they are built from source on first
+// use, as Versity and NATS always are.
+//
+// With -find-buf it prints the path of the installed buf, if there is one.
 package main
 
 import (
@@ -64,6 +68,19 @@ func dependencies() []dependency {
 		{"mypy", conda.Mypy().Install},
 		{"shellcheck", conda.ShellCheck().Install},
 		{"checkstyle", debian("checkstyle", "checkstyle")},
+		{"golangci-lint", optional(conda.GolangCILint())},
+		{"buf", optional(conda.Buf())},
+		{"minio", optional(conda.MinIO())},
+	}
+}
+
+// optional installs a Go program, and only warns of a failure.
+func optional(p conda.Program) func(context.Context) error {
+	return func(ctx context.Context) error {
+		if err := p.Install(ctx); err != nil {
+			fmt.Fprintf(os.Stderr, "%s will be built from source, which takes minutes: %v\n", p.Name, err)
+		}
+		return ctx.Err()
 	}
 }
 
@@ -86,6 +103,12 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	all, wanted := dependencies(), os.Args[1:]
+	if slices.Equal(wanted, []string{"-find-buf"}) {
+		if path, err := conda.Buf().Find(); err == nil {
+			fmt.Println(path)
+		}
+		return
+	}
 	var names []string
 	for _, d := range all {
 		names = append(names, d.name)

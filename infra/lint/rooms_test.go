@@ -132,7 +132,7 @@ var rooms = []room{
 	{path: "infra/store", may: []string{"infra/loopback"}, tests: []string{"infra/minio", "infra/versity"}},
 	{path: "infra/stack", may: []string{"infra/minio", "infra/server", "loadtest/cluster"}},
 	{path: "infra/front", may: []string{"infra/loopback"}},
-	{path: "infra/minio", may: []string{"infra/store"}},
+	{path: "infra/minio", may: []string{"infra/conda", "infra/store"}},
 	{path: "infra/seaweedfs", tests: []string{"infra/server", "infra/store", "tiering/bucket/..."}},
 	{path: "infra/versity", may: []string{"infra/store"}},
 	{path: "infra/disk", may: []string{"wal/vfs"}},

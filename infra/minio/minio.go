@@ -3,6 +3,7 @@ package minio
 import (
 	"context"
 
+	"github.com/varve-io/varve/infra/conda"
 	"github.com/varve-io/varve/infra/store"
 )
 
@@ -19,6 +20,7 @@ const Region = store.Region
 func Program() store.Program {
 	return store.Program{
 		Name: "minio", Package: "github.com/minio/minio", Version: "v0.0.0-20260212201848-7aac2a2c5b7c", Health: "/minio/health/ready",
+		Find: conda.MinIO().Find,
 		Command: func(address, dir, accessKey, secretKey string) (args, env []string) {
 			return []string{"server", "--quiet", "--address", address, "--console-address", "127.0.0.1:0", dir},
 				[]string{"MINIO_ROOT_USER=" + accessKey, "MINIO_ROOT_PASSWORD=" + secretKey, "MINIO_BROWSER=off", "MINIO_UPDATE=off", "MINIO_CI_CD=on"}

@@ -72,9 +72,14 @@ func up(ctx context.Context) error {
 
 func startMinIO(ctx context.Context) error {
 	fmt.Println("starting MinIO (installing it takes a few minutes the first time)")
+	// The stack keeps its data, so it must not fall back to the older MinIO that `make deps` installs.
+	binary, err := minio.Install(ctx)
+	if err != nil {
+		return err
+	}
 	store, err := minio.Start(ctx, minio.Options{
 		Dir: filepath.Join(folder, "minio"), Port: minioPort, AccessKey: accessKey, SecretKey: secretKey,
-		Log: filepath.Join(folder, "minio.log"), Detached: true,
+		Log: filepath.Join(folder, "minio.log"), Detached: true, Binary: binary,
 	})
 	if err != nil {
 		return err

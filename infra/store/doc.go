@@ -7,7 +7,7 @@
 //	url := srv.URL("varve", "prefix")     // s3://varve/prefix?endpoint=http://127.0.0.1:...
 //	defer srv.Stop(ctx)
 //
-// A server is a separate process and never linked. Its binary lies in
+// A server is a separate process and never linked. Unless `make deps` installed it, its binary lies in
 // $XDG_CACHE_HOME/varve/bin (or ~/.cache/varve/bin). Where it is missing, `go install`
 // builds it there once, minutes long; a file lock keeps two processes from doing it at
 // once. Where it can't be had, [Install] and [Start] fail with what to do: a test that

@@ -1,5 +1,7 @@
 package store
 
+import "context"
+
 // Program is an S3 server that `go install` builds. [Install] needs only the first three
 // fields, and takes any other program too.
 type Program struct {
@@ -10,6 +12,18 @@ type Program struct {
 	// Command tells how to serve a directory on an address, HOST:PORT: arguments, and
 	// variables added to a small environment.
 	Command func(address, dir, accessKey, secretKey string) (args, env []string)
+	// Find, unless it is nil, looks for an installed binary. [Start] then need not build one.
+	Find func() (string, error)
+}
+
+// Binary returns the path of the installed binary, or else of the one that [Install] builds.
+func (p Program) Binary(ctx context.Context) (string, error) {
+	if p.Find != nil {
+		if path, err := p.Find(); err == nil {
+			return path, nil
+		}
+	}
+	return Install(ctx, p)
 }
 
 // module is the program as `go install` takes it.

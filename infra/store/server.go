@@ -32,7 +32,7 @@ type Options struct {
 	// AccessKey and SecretKey are the root credentials, at least 3 and 8 bytes;
 	// random ones when empty.
 	AccessKey, SecretKey string
-	// Binary is the server to run; [Install]'s when empty.
+	// Binary is the server to run; [Program.Binary] when empty.
 	Binary string
 	// Log is a file that the server's output is appended to. When empty, the last
 	// few KiB are kept in memory for error messages.
@@ -58,7 +58,7 @@ func (o Options) withDefaults(ctx context.Context, p Program) (Options, error) {
 	}
 	o.Dir = dir
 	if o.Binary == "" {
-		if o.Binary, err = Install(ctx, p); err != nil {
+		if o.Binary, err = p.Binary(ctx); err != nil {
 			return o, err
 		}
 	}

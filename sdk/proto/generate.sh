@@ -1,13 +1,16 @@
 #!/bin/sh
 # Regenerates the Go code of the protobuf files next to this script and lints
-# them. Tools come from tools.mod, pinned. Needs no network once they are cached.
+# them. Tools come from tools.mod, pinned, unless "make deps" has installed buf.
+# Needs no network once they are cached.
 #
 #   generate.sh           lint, then generate
 #   generate.sh lint      lint only
 #   generate.sh breaking [REF]   compare with the files as of a git reference (default main)
 set -eu
 cd "$(dirname "$0")/../.."
-buf() { go tool -modfile=sdk/proto/tools.mod buf "$@"; }
+program=$(go run ./infra/deps -find-buf)
+[ -n "$program" ] || program=$(go tool -modfile=sdk/proto/tools.mod -n buf)
+buf() { command "$program" "$@"; }
 case "${1:-generate}" in
 lint) buf lint sdk/proto ;;
 breaking)
