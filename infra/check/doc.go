@@ -2,5 +2,5 @@
 // takes no test run. Each step prints one line; a step that fails prints what
 // is wrong and what to do. All steps run, whatever fails; it exits 1 if one did.
 //
-//	usage: go run ./infra/check
+//	usage: go run ./infra/check [-all]
 package main

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/varve-io/varve/infra/conda"
 	"github.com/varve-io/varve/infra/gotest"
 )
 
@@ -37,11 +38,14 @@ type lintRun struct {
 const lintBase = "1d48396d13f1d81d89b2bdeda469bcfdf6f0d5ca"
 
 // lint runs golangci-lint with the settings of .golangci.yml. Unlike a plain `golangci-lint run`, it also
-// covers moved files, testdata, nested modules and other platforms. The go command builds the version
-// pinned in tools.mod once, and caches it.
-func lint() (wrong string) {
+// covers moved files, testdata, nested modules and, if asked, other platforms. Unless the linter is
+// installed, the go command builds the version pinned in tools.mod once, and caches it.
+func lint(allPlatforms bool) (wrong string) {
 	if failure("git", "cat-file", "-e", lintBase+"^{commit}") != "" {
 		return fmt.Sprintf("release %.7s is not in the repository's history; in a shallow clone, run `git fetch --unshallow`", lintBase)
+	}
+	if linter, err := conda.GolangCILint().Find(); err == nil {
+		return lintSince(linter, lintBase, allPlatforms)
 	}
 	var buildLog strings.Builder
 	tool := exec.Command("go", "tool", "-modfile=infra/check/tools.mod", "-n", "golangci-lint")
@@ -50,16 +54,19 @@ func lint() (wrong string) {
 	if err != nil {
 		return fmt.Sprintf("%sbuilding golangci-lint: %v", buildLog.String(), err)
 	}
-	return lintSince(strings.TrimSpace(string(linter)), lintBase)
+	return lintSince(strings.TrimSpace(string(linter)), lintBase, allPlatforms)
 }
 
 // lintSince runs the linter on the code in the current directory that is newer than a commit.
-func lintSince(linter, commit string) (wrong string) {
+func lintSince(linter, commit string, allPlatforms bool) (wrong string) {
 	runs, err := planLint(commit)
 	if err != nil {
 		return err.Error()
 	}
 	for r, dirs := range runs {
+		if r.goos != runtime.GOOS && !allPlatforms {
+			continue // The linter would first compile every dependency for that platform.
+		}
 		run := exec.Command(linter, "run", "--build-tags="+r.tags)
 		run.Args = append(run.Args, slices.Sorted(maps.Keys(dirs))...)
 		if r.goos == "windows" {

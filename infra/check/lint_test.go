@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/varve-io/varve/infra/conda"
 	"github.com/varve-io/varve/infra/gotest"
 )
 
@@ -46,7 +47,7 @@ func TestLintCoversEveryNewFile(t *testing.T) {
 	writeFile(t, "nested/go.mod", "module nested\n")
 	writeFile(t, "nested/inner/a.go", "package inner\n")
 
-	got := lintSince(linter, "HEAD")
+	got := lintSince(linter, "HEAD", true)
 	for _, want := range []string{"A\tmoved/new.go", " ./moved ./tagged ./x/testdata\n", "--build-tags=system", "windows run", " ./other --tests=false", "in nested,", " ./inner\n"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the linter's runs lack %q:\n%s", want, got)
@@ -55,9 +56,12 @@ func TestLintCoversEveryNewFile(t *testing.T) {
 	if strings.Contains(got, "./released") {
 		t.Errorf("an unchanged package was linted:\n%s", got)
 	}
+	if got := lintSince(linter, "HEAD", false); strings.Contains(got, "windows run") || !strings.Contains(got, " ./moved") {
+		t.Errorf("want runs for this platform only, got:\n%s", got)
+	}
 
 	writeFile(t, "tagged/b.go", "//go:build unknown\n\npackage tagged\n")
-	if got := lintSince(linter, "HEAD"); !strings.Contains(got, "tagged/b.go cannot be linted") {
+	if got := lintSince(linter, "HEAD", false); !strings.Contains(got, "tagged/b.go cannot be linted") {
 		t.Errorf("result for a file with an unknown build tag = %q, want an error that names it", got)
 	}
 }
@@ -72,6 +76,13 @@ func TestLinterSettingsMatchTheCheck(t *testing.T) {
 		if !strings.Contains(string(settings), want) {
 			t.Errorf(".golangci.yml lacks the line %q", want)
 		}
+	}
+}
+
+func TestInstalledAndBuiltLinterHaveOneVersion(t *testing.T) {
+	want := "golangci-lint/v2 v" + conda.GolangCILint().Version + " "
+	if pins, err := os.ReadFile("tools.mod"); err != nil || !strings.Contains(string(pins), want) {
+		t.Errorf("tools.mod lacks %q (error: %v)", want, err)
 	}
 }
 

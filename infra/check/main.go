@@ -3,6 +3,7 @@ package main
 import (
 	"crypto/sha256"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,24 +15,34 @@ import (
 )
 
 // A step returns what is wrong, or "".
-var steps = []struct {
+type step struct {
 	name, remedy string
 	check        func() string
-}{
-	{"format", "run gofmt -w on these files", func() string { return output("gofmt", "-l", ".") }},
-	{"vet", "", func() string { return inModules("vet", "-tags="+gotest.Tags(), "./...") }},
-	{"lint", "", lint},
-	{"python", "", lintPython},
-	{"java", "", lintJava},
-	{"shell", "", lintShell},
-	{"modules", "run go mod tidy in these modules", func() string { return inModules("mod", "tidy", "-diff") }},
-	{"protobuf", "run sdk/proto/generate.sh and commit what it changes", generated},
-	{"conventions", "", func() string { return failure("go", "test", "-count=1", "./infra/lint") }},
+}
+
+func steps(all bool) []step {
+	list := []step{
+		{"format", "run gofmt -w on these files", func() string { return output("gofmt", "-l", ".") }},
+		{"lint", "", func() string { return lint(all) }},
+		{"python", "", lintPython},
+		{"java", "", lintJava},
+		{"shell", "", lintShell},
+		{"modules", "run go mod tidy in these modules", func() string { return inModules("mod", "tidy", "-diff") }},
+		{"protobuf", "run sdk/proto/generate.sh and commit what it changes", generated},
+		{"conventions", "", func() string { return failure("go", "test", "-vet=off", "-count=1", "./infra/lint") }},
+	}
+	if all {
+		// The linter includes vet, but reports only the lines that changed since the first release.
+		list = append(list, step{"vet", "", func() string { return inModules("vet", "-tags="+gotest.Tags(), "./...") }})
+	}
+	return list
 }
 
 func main() {
+	all := flag.Bool("all", false, "also lint the files of other platforms, and vet the unchanged lines of the first release")
+	flag.Parse()
 	failed := false
-	for _, s := range steps {
+	for _, s := range steps(*all) {
 		start := time.Now()
 		wrong := s.check()
 		if wrong == "" {
