@@ -1,8 +1,8 @@
-# `make check` runs the pinned golangci-lint with these settings, in every module and for every platform.
+# `make check` runs the pinned golangci-lint with these settings, in every module.
 version: "2"
 
 run:
-  build-tags: [system, seaweedfs, deploy, kafka, web, soak]
+  build-tags: [system, seaweedfs, deploy, kafka, web, soak, minio, versity]
   relative-path-mode: wd
   allow-serial-runners: true
 

@@ -1,3 +1,5 @@
+//go:build minio
+
 package tiering
 
 import (

@@ -80,7 +80,7 @@ func runTests(ctx context.Context, tests []test, report *gotest.Report) error {
 	slices.Sort(folders)
 	slices.Sort(names)
 	fmt.Fprintf(os.Stderr, "running %d tests that name a row\n", len(tests))
-	args := []string{"-count=1", "-timeout=20m", "-tags=" + gotest.SystemTag, "-run=^(" + strings.Join(slices.Compact(names), "|") + ")$"}
+	args := []string{"-count=1", "-timeout=20m", "-tags=" + gotest.SystemTag + ",minio,versity", "-run=^(" + strings.Join(slices.Compact(names), "|") + ")$"}
 	return gotest.Run(ctx, ".", report, func(p gotest.Package) {
 		fmt.Fprintf(os.Stderr, "%-4s %s\n", p.Outcome, strings.TrimPrefix(p.Path, module+"/"))
 		for _, failed := range p.Failed {

@@ -78,6 +78,8 @@ func steps(tests []fuzzTest, long time.Duration, count int, short bool) (all [][
 		[]string{"run", "./infra/testrun", "-shuffle", times, "-timeout=10h"},
 		[]string{"run", "./infra/testrun", "-race", "-full", "-shuffle", times, "-timeout=10h"},
 		[]string{"run", "./infra/testrun", "-system", "-jobs=2", "-shuffle", times, "-timeout=10h"},
+		[]string{"run", "./infra/testrun", "-tags=minio,versity", "-shuffle", times, "-timeout=10h"},
+		[]string{"run", "./infra/testrun", "-tags=minio,versity", "-race", "-full", "-shuffle", times, "-timeout=10h"},
 		// The tag soak selects the tests of other vendors' drivers.
 		[]string{"-C", "loadtest/peers", "test", "-tags=system,soak", "-count=1", "-timeout=2h", "-p=1", "./..."},
 		[]string{"-C", "loadtest/peers", "test", "-tags=system,soak", "-count=1", "-timeout=2h", "-v", "./race", "-whole"},
@@ -94,7 +96,7 @@ var inFull = [][]string{
 	{"-run=^TestT10_TwoClusters", "./services/internal/broker", "-takeovers=24"},
 	{"-run=^TestAllIsWell", "./services/internal/control", "-all-seeds"},
 	{"-run=^TestExplore", "./services/internal/replica/explore", "-reach=2"},
-	{"-run=^TestN5_NothingIsLeft", "./tiering", "-litter=2600"},
+	{"-run=^TestN5_NothingIsLeft", "-tags=minio", "./tiering", "-litter=2600"},
 	{"-run=^TestT7_AnyOrder", "./services/internal/storage/gc", "-histories=200"},
 	{"-run=^TestExplore", "./tiering/pack/plan", "-long"},
 	{"-run=^TestIdleStreams", "./services/internal/cli", "-streams=1000000"},

@@ -1,3 +1,5 @@
+//go:build minio
+
 package store_test
 
 import (
@@ -15,14 +17,13 @@ import (
 
 	"github.com/varve-io/varve/infra/minio"
 	"github.com/varve-io/varve/infra/store"
-	"github.com/varve-io/varve/infra/versity"
 )
 
-func TestServers(t *testing.T) {
-	for _, p := range []store.Program{minio.Program(), versity.Program()} {
-		t.Run(p.Name+"/life", func(t *testing.T) { life(t, p) })
-		t.Run(p.Name+"/failure", func(t *testing.T) { failure(t, p) })
-	}
+func TestMinIO(t *testing.T) { testServer(t, minio.Program()) }
+
+func testServer(t *testing.T, p store.Program) {
+	t.Run("life", func(t *testing.T) { life(t, p) })
+	t.Run("failure", func(t *testing.T) { failure(t, p) })
 }
 
 // A server starts, keeps what it was given over a kill and an orderly stop, on

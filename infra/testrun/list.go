@@ -36,20 +36,21 @@ func (p pkg) name() string { return relative(p.ImportPath) }
 
 func relative(importPath string) string { return strings.TrimPrefix(importPath, module+"/") }
 
-// list returns the packages that o.patterns match, or those of all modules.
+// list returns the packages that o.patterns match, or else those of the modules that the run covers.
 func list(ctx context.Context, o options) ([]pkg, error) {
 	modules, patterns := []string{"."}, o.patterns
 	if len(patterns) == 0 {
-		modules, patterns = gotest.Modules(), []string{"./..."}
+		patterns = []string{"./..."}
+		// The nested module compiles the client libraries of other systems, which the quicker runs avoid.
+		if o.hasTag(gotest.SystemTag) || o.race && !o.core {
+			modules = gotest.Modules()
+		}
 	}
 	var all []pkg
 	testDeps := map[string][]string{}
 	for _, dir := range modules {
-		args := []string{"-C", dir, "list", "-e", "-test",
+		args := []string{"-C", dir, "list", "-e", "-test", "-tags=" + o.tags,
 			"-json=ImportPath,Dir,ForTest,GoFiles,TestGoFiles,XTestGoFiles,Deps,TestImports,XTestImports,Error"}
-		if o.system {
-			args = append(args, "-tags="+gotest.SystemTag)
-		}
 		command := exec.CommandContext(ctx, "go", append(args, patterns...)...)
 		command.Stderr = os.Stderr
 		out, err := command.Output()
@@ -71,7 +72,9 @@ func list(ctx context.Context, o options) ([]pkg, error) {
 			if p.ForTest != "" {
 				continue
 			}
-			if o.system {
+			if dir != "." && o.hasTag(gotest.SystemTag) {
+				p.only, err = testsIn(p.Dir, slices.Concat(p.TestGoFiles, p.XTestGoFiles))
+			} else if o.tags != "" {
 				p.only, err = taggedTests(p)
 			} else if o.race && !o.full && p.name() == commandLine {
 				p.only, err = testsIn(p.Dir, p.TestGoFiles)

@@ -8,29 +8,38 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"slices"
+	"strings"
 	"time"
+
+	"github.com/varve-io/varve/infra/gotest"
 )
 
 const module = "github.com/varve-io/varve"
 
 // options are the command's flags and arguments.
 type options struct {
-	race, short, system   bool
+	race, core, short     bool
 	full                  bool
-	seed                  int64 // The seed of a shuffled order, or 0.
+	tags                  string // If it is set, only the tests that need these build tags run.
+	seed                  int64  // The seed of a shuffled order, or 0.
 	run                   string
 	count, jobs, parallel int
 	timeout               time.Duration
 	patterns              []string
 }
 
+func (o options) hasTag(tag string) bool { return slices.Contains(strings.Split(o.tags, ","), tag) }
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	var o options
 	flag.BoolVar(&o.race, "race", false, "run the packages with goroutines under the race detector, at reduced sizes")
+	flag.BoolVar(&o.core, "core", false, "run only the packages of the concurrent core")
 	flag.BoolVar(&o.short, "short", false, "run only the quick packages, at reduced sizes")
-	flag.BoolVar(&o.system, "system", false, "run only the tests that need FUSE, strace or other programs")
+	flag.StringVar(&o.tags, "tags", "", "run only the tests that need these comma-separated build tags")
+	system := flag.Bool("system", false, "the same as -tags=system: run only the tests that need FUSE, strace or other programs")
 	flag.BoolVar(&o.full, "full", false, "with -race or -short, do not reduce the sizes")
 	shuffle := flag.Bool("shuffle", false, "run the tests of each package in a random order")
 	flag.Int64Var(&o.seed, "seed", 0, "repeat the order of a shuffled run")
@@ -42,6 +51,9 @@ func main() {
 	flag.DurationVar(&o.timeout, "timeout", 20*time.Minute, "the time limit for one package")
 	flag.Parse()
 	o.patterns = flag.Args()
+	if *system {
+		o.tags = strings.TrimPrefix(o.tags+","+gotest.SystemTag, ",")
+	}
 	if *shuffle && o.seed == 0 {
 		o.seed = time.Now().UnixNano()
 	}
@@ -55,8 +67,8 @@ func main() {
 }
 
 func test(ctx context.Context, o options) (bool, error) {
-	if o.short && o.system {
-		return false, errors.New("-short and -system select different tests: use one of them")
+	if o.short && o.tags != "" {
+		return false, errors.New("-short selects other tests than -system and -tags: use one of them")
 	}
 	if o.jobs < 1 {
 		return false, fmt.Errorf("-jobs %d is too low: the minimum is 1", o.jobs)

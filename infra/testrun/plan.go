@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-	"sync"
 )
 
 // sequential lists the only packages that `make test-race` leaves out. A test proves that
@@ -15,6 +14,13 @@ var sequential = []string{
 	"services/internal/replica", "services/internal/replica/explore", "services/internal/replica/sim",
 }
 
+// core lists the directories whose goroutines share the state of appends and reads, with their
+// subdirectories. CI runs only these under the race detector.
+var core = []string{
+	"wal", "tiering", "sdk", "services/internal/broker", "services/internal/peer", "services/internal/base",
+	"services/internal/limit", "services/internal/cluster", "services/internal/storage",
+}
+
 // commandLine is the package whose external tests drive the binary. That runs without the race
 // detector, so `make test-race` runs only the tests inside the package.
 const commandLine = "services/internal/cli"
@@ -23,18 +29,25 @@ const commandLine = "services/internal/cli"
 // the end of a run. All other packages follow in alphabetical order.
 var longest = []string{
 	"services/internal/broker", "services/internal/cli", "tiering/bucket/s3", "wal", "tiering", "meta/etcdkv",
-	"services/internal/transaction", "infra/manual", "services/internal/storage/archive", "services/internal/recovery/restore", "services/internal/edge",
-	"services/internal/kafka", "services/internal/queue", "services/internal/node", "services/internal/control",
+	"services/internal/test/feature", "services/internal/test/storage", "services/internal/test/recovery",
+	"services/internal/test/server", "infra/manual", "services/internal/recovery/restore", "services/internal/edge",
+	"services/internal/kafka", "services/internal/node", "services/internal/control",
 	"loadtest/tour", "loadtest/local", "loadtest/disaster", "loadtest/runner", "sdk/example",
 }
 
-// waiting lists the directories whose tests mostly wait for timers and child processes, with their subdirectories.
-var waiting = []string{"infra", "loadtest", "meta/etcdkv", "services/internal/cli", "tiering/bucket/s3"}
+// realTime lists the packages whose tests wait for real timers, sockets or child processes. They run
+// after all others have ended, because busy processors would make them miss their deadlines.
+var realTime = []string{
+	"infra/front", "infra/manual", "infra/server", "infra/stack", "loadtest/cluster", "loadtest/tour", "loadtest/usage",
+	"meta/etcdkv", "sdk/example", "sdk/link", "services/internal/backend", "services/internal/cli",
+	"services/internal/cli/doctor", "services/internal/cli/shell", "services/internal/node", "services/internal/security/certs",
+}
 
 // slow lists the directories that `make test-short` leaves out, with their subdirectories.
 var slow = []string{
 	"infra", "loadtest", "meta/etcdkv", "services/bench", "services/internal/broker", "services/internal/cli",
 	"services/internal/edge", "services/internal/node", "services/internal/replica/explore", "services/internal/recovery/restore",
+	"services/internal/test",
 }
 
 // oneProcessor reports whether p must run with GOMAXPROCS=1 under the race detector. All timers of
@@ -51,7 +64,8 @@ func plan(packages []pkg, o options) []pkg {
 		return len(p.TestGoFiles)+len(p.XTestGoFiles) == 0 ||
 			o.race && slices.Contains(sequential, p.name()) ||
 			o.short && !quick(p) ||
-			o.system && len(p.only) == 0
+			o.core && !p.within(core) ||
+			o.tags != "" && len(p.only) == 0
 	})
 	rank := func(p pkg) int {
 		if i := slices.Index(longest, p.name()); i >= 0 {
@@ -80,22 +94,16 @@ func (p pkg) within(dirs []string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(p.name()+"/", dir+"/") })
 }
 
-// A queue holds the packages that have not started. Half of the workers prefer waiting packages and
-// the others busy ones, so that the two kinds overlap.
-type queue struct {
-	mu       sync.Mutex
-	packages []pkg
-}
-
-// take removes the first package of the preferred kind, or else the first of any kind.
-func (q *queue) take(preferWaiting bool) (pkg, bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if len(q.packages) == 0 {
-		return pkg{}, false
+// phases splits the packages into the busy ones and those that depend on real time, as all tests
+// with a build tag do.
+func phases(packages []pkg, o options) [][]pkg {
+	var busy, timed []pkg
+	for _, p := range packages {
+		if o.tags != "" || slices.Contains(realTime, p.name()) {
+			timed = append(timed, p)
+		} else {
+			busy = append(busy, p)
+		}
 	}
-	i := max(0, slices.IndexFunc(q.packages, func(p pkg) bool { return p.within(waiting) == preferWaiting }))
-	p := q.packages[i]
-	q.packages = slices.Concat(q.packages[:i], q.packages[i+1:])
-	return p, true
+	return [][]pkg{busy, timed}
 }

@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -28,8 +29,9 @@ func TestPlan(t *testing.T) {
 	}{
 		"default": {options{}, "services/internal/broker tiering meta/etcdkv meta meta/new infrared"},
 		"race":    {options{race: true}, "services/internal/broker tiering meta/etcdkv meta/new infrared"},
+		"core":    {options{race: true, core: true}, "services/internal/broker tiering"},
 		"short":   {options{short: true}, "meta meta/new infrared"},
-		"system":  {options{system: true}, "meta/etcdkv"},
+		"system":  {options{tags: "system"}, "meta/etcdkv"},
 	} {
 		var names []string
 		for _, p := range plan(packages, c.options) {
@@ -41,11 +43,17 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-func TestWorkersPreferTheirKindOfPackage(t *testing.T) {
-	q := queue{packages: []pkg{{ImportPath: "wal"}, {ImportPath: "sdk"}, {ImportPath: "loadtest/tour"}}}
-	for _, want := range []string{"loadtest/tour", "wal", "sdk", ""} {
-		if p, ok := q.take(true); p.ImportPath != want || ok != (want != "") {
-			t.Errorf("take = %q, %t, want %q", p.ImportPath, ok, want)
+func TestRealTimePackagesRunAfterBusyOnes(t *testing.T) {
+	got := phases([]pkg{{ImportPath: "loadtest/tour"}, {ImportPath: "wal"}, {ImportPath: "sdk"}}, options{})
+	if len(got[0]) != 2 || len(got[1]) != 1 || got[1][0].name() != "loadtest/tour" {
+		t.Errorf("phases = %+v, want wal and sdk, and then loadtest/tour", got)
+	}
+}
+
+func TestListedDirectoriesExist(t *testing.T) {
+	for _, dir := range slices.Concat(core, longest, realTime, slow, inMemory) {
+		if _, err := os.Stat(filepath.Join("../..", dir)); err != nil {
+			t.Errorf("a list of packages is out of date: %v", err)
 		}
 	}
 }
@@ -94,7 +102,7 @@ func TestMissingCompilerIsReported(t *testing.T) {
 
 func TestSystemRunSelectsOnlyTaggedTests(t *testing.T) {
 	t.Chdir("../..")
-	o := options{system: true, patterns: []string{"./loadtest/fsynctrace", "./meta"}}
+	o := options{tags: "system", patterns: []string{"./loadtest/fsynctrace", "./meta"}}
 	packages, err := list(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)

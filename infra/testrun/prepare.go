@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/varve-io/varve/infra/conda"
 	"github.com/varve-io/varve/infra/gotest"
 	"github.com/varve-io/varve/infra/minio"
 	"github.com/varve-io/varve/infra/server"
@@ -23,6 +24,10 @@ import (
 
 // binaries is the directory of the server and the test binaries.
 const binaries = "bin/test"
+
+// raceCompilerFlags leaves out the debug information. Other builds keep it, because they share
+// their compiled packages with `make build`.
+const raceCompilerFlags = "-gcflags=all=-dwarf=false"
 
 // shareBuildCache gives the go commands of this run, and those of the tests, the settings of the Makefile.
 func shareBuildCache(ctx context.Context) error {
@@ -55,7 +60,7 @@ func prepare(ctx context.Context, packages []pkg, o options) error {
 		}
 	}
 	if !o.short {
-		if err := errors.Join(installStores(ctx), buildServer(ctx)); err != nil {
+		if err := errors.Join(installStores(ctx, o), buildServer(ctx)); err != nil {
 			return err
 		}
 	}
@@ -64,7 +69,7 @@ func prepare(ctx context.Context, packages []pkg, o options) error {
 
 // checkRaceDetector returns an error if this machine cannot build with the race detector.
 func checkRaceDetector(ctx context.Context) error {
-	probe := exec.CommandContext(ctx, "go", "build", "-race", "runtime/cgo")
+	probe := exec.CommandContext(ctx, "go", "build", "-race", raceCompilerFlags, "runtime/cgo")
 	probe.Env = append(probe.Environ(), "CGO_ENABLED=1")
 	if out, err := probe.CombinedOutput(); err != nil {
 		return fmt.Errorf("the race detector needs a C compiler, which \"make deps\" installs: %w\n%s", err, out)
@@ -82,11 +87,22 @@ func buildServer(ctx context.Context) error {
 	return os.Setenv(server.BinaryVariable, binary)
 }
 
-// installStores builds the S3 servers that the tests use, unless they are cached.
-func installStores(ctx context.Context) error {
-	defer progress("still building MinIO and Versity; this takes a few minutes, once")()
-	for _, p := range []store.Program{minio.Program(), versity.Program()} {
-		if _, err := store.Install(ctx, p); err != nil {
+// installStores builds the S3 servers that the selected tests use, unless they are installed or cached.
+func installStores(ctx context.Context, o options) error {
+	if o.tags == "" {
+		// A test that starts MinIO without its tag fails with this path, instead of building the server.
+		return os.Setenv(conda.MinIO().Variable, "/this test needs the build tag minio")
+	}
+	var programs []store.Program
+	if o.hasTag("minio") || o.hasTag(gotest.SystemTag) {
+		programs = append(programs, minio.Program())
+	}
+	if o.hasTag("versity") {
+		programs = append(programs, versity.Program())
+	}
+	defer progress("still building an S3 server; this takes a few minutes, once")()
+	for _, p := range programs {
+		if _, err := p.Binary(ctx); err != nil {
 			return fmt.Errorf("the tests need a real S3 server: %w", err)
 		}
 	}
@@ -98,11 +114,11 @@ func link(ctx context.Context, packages []pkg, o options) error {
 	defer progress("still compiling the tests")()
 	// `make check` runs vet. Like go test, this leaves out the debug information, which is slow to link.
 	flags, mode := []string{"test", "-c", "-vet=off", "-ldflags=-s -w"}, "untagged"
-	if o.system {
-		flags, mode = append(flags, "-tags="+gotest.SystemTag), gotest.SystemTag
+	if o.tags != "" {
+		flags, mode = append(flags, "-tags="+o.tags), o.tags
 	}
 	if o.race {
-		flags, mode = append(flags, "-race"), mode+"-race"
+		flags, mode = append(flags, "-race", raceCompilerFlags), mode+"-race"
 	}
 	root, err := filepath.Abs(filepath.Join(binaries, mode))
 	if err != nil {

@@ -23,6 +23,7 @@ type result struct {
 }
 
 // runAll runs the test binaries, o.jobs at a time, and prints each result as it arrives.
+// The packages that depend on real time start when the busy ones have ended.
 func runAll(ctx context.Context, packages []pkg, o options) ([]result, error) {
 	converter, err := goOutput(ctx, "tool", "-n", "test2json")
 	if err != nil {
@@ -33,27 +34,26 @@ func runAll(ctx context.Context, packages []pkg, o options) ([]result, error) {
 		results []result
 		workers errgroup.Group
 	)
-	pending := queue{packages: packages}
-	for worker := range o.jobs {
-		workers.Go(func() error {
-			for {
-				p, ok := pending.take(worker%2 == 0)
-				if !ok {
-					return nil
-				}
+	workers.SetLimit(o.jobs)
+	for _, phase := range phases(packages, o) {
+		for _, p := range phase {
+			workers.Go(func() error {
 				r, err := run(ctx, p, o, converter)
 				if err != nil {
 					return fmt.Errorf("%s: %w", p.name(), err)
 				}
 				mu.Lock()
+				defer mu.Unlock()
 				results = append(results, r)
 				printPackage(r)
-				mu.Unlock()
-			}
-		})
+				return nil
+			})
+		}
+		if err := workers.Wait(); err != nil {
+			return results, err
+		}
 	}
-	err = workers.Wait()
-	return results, err
+	return results, nil
 }
 
 // run runs one test binary. It does not use go test, which would load and hash all of the package's

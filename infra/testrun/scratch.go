@@ -4,6 +4,8 @@ import (
 	"os"
 	"slices"
 	"syscall"
+
+	"github.com/varve-io/varve/infra/gotest"
 )
 
 // inMemory lists the packages whose temporary files may be in memory. Their tests make MinIO or etcd
@@ -15,7 +17,7 @@ var inMemory = []string{"meta/etcdkv", "sdk/example", "tiering", "tiering/bucket
 // disk, the user has set TMPDIR, or the machine has no such place with enough space.
 func memoryScratch(p pkg, o options) string {
 	const memory, spaceForOneRun = "/dev/shm", 3 << 30
-	if o.system || os.Getenv("TMPDIR") != "" || !slices.Contains(inMemory, p.name()) {
+	if o.hasTag(gotest.SystemTag) || os.Getenv("TMPDIR") != "" || !slices.Contains(inMemory, p.name()) {
 		return ""
 	}
 	var space syscall.Statfs_t

@@ -1,3 +1,5 @@
+//go:build minio
+
 package s3
 
 import (

@@ -1,3 +1,5 @@
+//go:build minio && versity
+
 package s3
 
 import (

@@ -1,0 +1,11 @@
+//go:build minio && versity
+
+package store_test
+
+import (
+	"testing"
+
+	"github.com/varve-io/varve/infra/versity"
+)
+
+func TestVersity(t *testing.T) { testServer(t, versity.Program()) }
