@@ -90,7 +90,8 @@ func (p project) node(t testing.TB, c *cluster, args ...string) *exec.Cmd {
 	// After SIGINT, Playwright closes its browsers and exits.
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGINT) }
 	command.WaitDelay = time.Minute
-	command.Env = append(os.Environ(), "NO_COLOR=1", "CHROMIUM="+find(t, "chromium"))
+	chromium, _ := apt.Find("chromium") // Few scripts need it, and browser.mjs reports that it is missing.
+	command.Env = append(os.Environ(), "NO_COLOR=1", "CHROMIUM="+chromium)
 	if c != nil {
 		brokers, err := json.Marshal(c.brokers)
 		check(t, err)

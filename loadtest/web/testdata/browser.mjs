@@ -5,6 +5,7 @@ import { brokers, waitLimit } from "./cluster.mjs";
 
 /** Starts a headless browser that reaches only this machine and accepts the brokers' certificates. */
 export function launch() {
+  if (!process.env.CHROMIUM) throw new Error("chromium is not installed: run make deps");
   const keys = brokers.flatMap((broker) => broker.keyHash ?? []);
   return chromium.launch({
     executablePath: process.env.CHROMIUM,
