@@ -73,3 +73,13 @@ func TestLoadPackAsksForNoMoreThanAPackCanHave(t *testing.T) {
 		t.Errorf("error = %v, want corruption from a request for at most %d bytes", err, pack.MaxBytes)
 	}
 }
+
+func TestALostSliceIsNotReportedAsAManifestObject(t *testing.T) {
+	w := newPackedShard(t)
+	w.remove(w.share(1).Key.String())
+	w.restart()
+	_, err := w.s.LoadManifest(t.Context(), w.shard, w.manifest.ID())
+	if !missing(err) || strings.Contains(err.Error(), w.manifest.Key()) || !strings.Contains(err.Error(), "pack") {
+		t.Errorf("error = %v, want a missing object that may be a pack, and no manifest's key", err)
+	}
+}

@@ -117,10 +117,14 @@ func (s *Store) LoadManifest(ctx context.Context, shard meta.ShardID, id Manifes
 		return m, absent
 	}
 	m, err := s.LoadDerived(ctx, shard, id)
-	if errors.Is(err, errNoSlice) {
-		return nil, absent
+	switch {
+	case !errors.Is(err, errNoSlice):
+		return m, err
+	case s.HasPacks(): // The mark may never have had a manifest object.
+		return nil, meta.Errorf(bucket.ErrNotExist, "the pack or the manifest of mark %d in lineage %s of %s is missing from %s",
+			id.Mark, meta.Hex(id.Lineage), shard, s.bucket.Location())
 	}
-	return m, err
+	return nil, absent
 }
 
 // MayBeAbsent reports whether a manifest does not exist, or could only be in an unindexed pack that
