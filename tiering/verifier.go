@@ -3,14 +3,10 @@ package tiering
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/pack"
 )
-
-// verifyRequest bounds each request of a verifier, so that an object which does not answer delays little else.
-const verifyRequest = 10 * time.Second
 
 // Verifier reads replacements from the bucket, past all caches, before the objects that they replace are deleted.
 // It reads a sound segment only once, so each set of deletes needs a new one. It is not safe for concurrent use.
@@ -25,7 +21,7 @@ type Verifier struct {
 func NewVerifier(s *Store) *Verifier {
 	fresh := NewSalvager(s)
 	o := &fresh.s.opt
-	o.FetchFor, o.GetTimeout = min(o.FetchFor, verifyRequest), min(o.GetTimeout, verifyRequest)
+	o.FetchFor = min(o.FetchFor, o.GetTimeout) // An object that does not answer delays other deletes.
 	return &Verifier{fresh: fresh, sound: map[string]bool{}}
 }
 
@@ -68,7 +64,7 @@ func (v *Verifier) Slice(ctx context.Context, m *Manifest, e *pack.Entry) error 
 
 // Pack verifies a whole pack.
 func (v *Verifier) Pack(ctx context.Context, ref pack.Ref) error {
-	// One request reads it, which may take longer than verifyRequest. No store caches whole packs.
+	// No store caches whole packs, so the original store can read it.
 	_, err := v.fresh.from.download(ctx, ref.Key.String(), 0, min(ref.Size, pack.MaxBytes), func(data []byte) error {
 		if faults := pack.Inspect(ref.Key, data).Faults; len(faults) > 0 {
 			return meta.Errorf(meta.ErrCorrupt, "%v", faults[0])

@@ -143,3 +143,13 @@ func TestASweepKeepsTheInheritedInputsOfALostSegment(t *testing.T) {
 		l.wantPresent(inputs...)
 	})
 }
+
+func TestABucketThatIsFastEnoughForReadersIsCollected(t *testing.T) {
+	withLeader(t, tiering.Options{}, func(t *testing.T, l *leader) {
+		l.archive(3, 2)
+		merged := l.mergeLast(3)
+		l.bucket.Inject(fault.Fault{Op: fault.Get, Delay: 20 * time.Second, Times: -1})
+		l.collect()
+		l.wantSegments(merged)
+	})
+}
