@@ -64,6 +64,13 @@ func (v *Salvager) rescueFrom(ctx context.Context, earlier *Manifest, later []st
 
 // inputBlocks returns the blocks that a manifest has for a damaged range, or none if it names a damaged segment.
 func (v *Salvager) inputBlocks(ctx context.Context, earlier *Manifest, d *Damage) (all []rescuedBlock, _ error) {
+	for _, r := range clipPacked(earlier.Packed, d.First, d.Next) {
+		entries, err := v.s.Slices(ctx, earlier.Shard)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, sliceBlocks(slices.Concat(entries, v.spare), r)...)
+	}
 	for ref, err := range v.s.Segments(ctx, earlier, d.First) {
 		if err != nil || ref.FirstOffset >= d.Next {
 			return all, err
