@@ -192,7 +192,13 @@ func (v *Salvager) rescue(ctx context.Context, m *Manifest, a *Audit, entries []
 		return err
 	}
 	all := slices.Concat(entries, v.spare)
-	candidates = append(candidates, sliceBlocks(all, PackedRange{m.Lineage, d.First, d.Next})...)
+	leftover := PackedRange{m.Lineage, d.First, d.Next}
+	if c := m.Compaction; c != nil && c.Records < uint64(c.Clean) { // Slices may have values whose null values are gone.
+		leftover.First = max(d.First, c.Clean)
+	}
+	if leftover.First < leftover.Next {
+		candidates = append(candidates, sliceBlocks(all, leftover)...)
+	}
 	for _, r := range clipPacked(a.Packed, d.First, d.Next) {
 		candidates = append(candidates, sliceBlocks(all, r)...)
 	}

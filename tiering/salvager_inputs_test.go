@@ -49,3 +49,15 @@ func TestASegmentIsRepairedFromSlicesAndAnInputTogether(t *testing.T) {
 	w.remove(ref.Key)
 	w.wantUnrepairable()
 }
+
+// Rows: K2
+func TestLeftoverSlicesBringNoDeletedKeyBack(t *testing.T) {
+	w := newPackedShard(t)
+	w.share(2)
+	nulls := w.segmentsOf(1)
+	values := w.moveToSegment()
+	compacted := w.compact([]meta.SegmentRef{values}, 3)
+	w.compact(nulls, 6, 7)
+	w.remove(values.Key, nulls[0].Key, compacted.Key)
+	w.wantUnrepairable(OffsetRange{0, 4})
+}
