@@ -40,7 +40,7 @@ func (v *Verifier) Manifest(ctx context.Context, shard meta.ShardID, id Manifest
 	return m, asDamage(err, ManifestKey(shard, id), OffsetRange{})
 }
 
-// Replacement verifies what a manifest has in the place of a segment or an index object that it does not name.
+// Replacement verifies what a manifest has in the place of an object that it does not name.
 // Segments are only ever joined, so that is the one with the old segment's first LSN, after any number of
 // merges and compactions. A trimmed segment has none.
 func (v *Verifier) Replacement(ctx context.Context, m *Manifest, key string) error {
@@ -50,8 +50,31 @@ func (v *Verifier) Replacement(ctx context.Context, m *Manifest, key string) err
 	case GarbageIndex:
 		err := v.fresh.s.from(ctx, m, aboveOffset(m.StartOffset), func(*meta.SegmentRef) bool { return true })
 		return asDamage(err, m.Key(), OffsetRange{})
+	case GarbageManifest:
+		return v.inherited(ctx, m, o.since)
 	}
 	return nil
+}
+
+// inherited verifies what compaction has made of the segments that a superseded manifest has from earlier lineages.
+// Those may never be deleted, but a repair cannot use them without that manifest.
+func (v *Verifier) inherited(ctx context.Context, m *Manifest, id ManifestID) error {
+	if m.Compaction == nil || m.Lineage == meta.NewLineage(1, 0) {
+		return nil
+	}
+	old, err := v.fresh.s.LoadStored(ctx, m.Shard, id)
+	if missingOrCorrupt(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	err = v.fresh.s.diff(ctx, old, m, func(k SegmentKey) error {
+		if k.Lineage == old.Lineage {
+			return nil
+		}
+		return v.Replacement(ctx, m, k.String())
+	})
+	return asDamage(err, m.Key(), OffsetRange{})
 }
 
 // Slice verifies the segments in which a manifest has the records of a slice.

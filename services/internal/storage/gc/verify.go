@@ -16,7 +16,11 @@ import (
 // verify reads the newest manifest of a batch, and what that has in the place of the batch's objects. When the
 // time is up, it leaves the objects of further replacements to the next pass.
 func (c *Collector) verify(ctx context.Context, b *batch, until time.Time) error {
-	if !slices.ContainsFunc(b.items, item.NeedsGrace) && len(c.queue.unneeded(b, time.Now())) == 0 {
+	unneeded := map[string]bool{}
+	for _, it := range c.queue.unneeded(b, time.Now()) {
+		unneeded[it.Key] = true
+	}
+	if !slices.ContainsFunc(b.items, item.NeedsGrace) && len(unneeded) == 0 {
 		b.items = slices.DeleteFunc(b.items, func(it item) bool { return !it.GivenUp }) // Nothing has replaced those.
 		return nil
 	}
@@ -29,7 +33,7 @@ func (c *Collector) verify(ctx context.Context, b *batch, until time.Time) error
 	// This brings the inputs of each replacement together, and puts manifests last.
 	slices.SortFunc(b.items, func(x, y item) int { return cmp.Or(cmp.Compare(x.Kind, y.Kind), cmp.Compare(x.Key, y.Key)) })
 	for i, it := range b.items {
-		if !it.NeedsGrace() {
+		if !it.NeedsGrace() && !unneeded[it.Key] {
 			continue
 		}
 		err := v.Replacement(ctx, m, it.Key)

@@ -185,3 +185,26 @@ func TestTheLastVerifiedSnapshotOutlastsThoseThatFail(t *testing.T) {
 		c.Within(5*time.Minute, "the old snapshot is deleted", func() bool { return c.existing(sound) == 0 })
 	}, "--snapshot-every=2m", "--snapshot-keep=1")
 }
+
+func TestTheFirstCompactionAfterARestoreIsRepairedFromItsInputs(t *testing.T) {
+	withReplacing(t, func(t *testing.T, c replacing) {
+		id := c.compacted("t/s", time.Minute)
+		c.put(id, "a1", "b1", "a2")
+		c.await(id, "the shard is compacted", cleanBelow(3))
+		c.put(id, "b2", "c1", "c2")
+		c.Kill()
+		time.Sleep(time.Minute)
+		c.Cluster, _ = c.Restored(c.Bucket, restore.Options{})
+		_, err := c.Any().Broker.Lead(c.Context(), id)
+		c.Must(err)
+		c.await(id, "the restored shard is compacted", cleanBelow(6))
+		c.Must(nodetest.Missing.Apply(c.Context(), c.Bucket, c.newest(id).Segments[0].Key))
+		c.Any().Restart(0) // This empties the cache.
+		c.Advance(10 * time.Minute)
+		c.Holds(id, "a2", "b2", "c2")
+	})
+}
+
+func cleanBelow(offset meta.Offset) func(*tiering.Manifest) bool {
+	return func(m *tiering.Manifest) bool { return m.Compaction != nil && m.Compaction.Clean == offset }
+}
