@@ -17,6 +17,7 @@ import (
 	"github.com/varve-io/varve/services/internal/cluster/clock"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/storage/compaction"
+	"github.com/varve-io/varve/services/internal/storage/reader"
 	"github.com/varve-io/varve/services/internal/transaction/participant"
 	"github.com/varve-io/varve/tiering"
 )
@@ -108,7 +109,8 @@ func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering
 			return transactions.Aborted(first, next, opts.Chunks(ctx, m.Shard))
 		},
 		Policy: compaction.Policy{
-			Lag: st.Config.CompactionLag, DeleteRetention: st.Config.DeleteRetention,
+			// Other brokers serve removed values for as long as they cache a manifest.
+			Lag: st.Config.CompactionLag, DeleteRetention: st.Config.DeleteRetention + reader.ViewTTL,
 			SegmentBytes: st.Config.SegmentBytes, Retention: retentionOf(st.Config),
 			KeepLast: st.Config.Properties != "" && !st.Config.Table,
 		},

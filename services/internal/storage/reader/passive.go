@@ -178,7 +178,7 @@ func (p *Passive) Head() (Head, Freshness) {
 			return headOf(&st), Current
 		}
 	case h == nil || h.changes != p.changes.Load():
-	case time.Since(h.read) >= viewTTL:
+	case time.Since(h.read) >= ViewTTL:
 		return h.head, Aged
 	default:
 		return h.head, Current

@@ -52,7 +52,7 @@ func New(opts Options) *Service {
 	}
 	return &Service{
 		opts:     opts,
-		views:    ttlcache.New[meta.ShardID, *view](viewTTL, maxViews),
+		views:    ttlcache.New[meta.ShardID, *view](ViewTTL, maxViews),
 		starts:   ttlcache.New[shardBase, meta.Offset](summaryTTL, maxStarts),
 		timeMaps: ttlcache.New[shardLineage, timeMap](summaryTTL, maxTimeMaps),
 		chunks:   ttlcache.New[chunkKey, participant.Ranges](summaryTTL, maxChunks),

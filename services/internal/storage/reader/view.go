@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// viewTTL is how long a view is used. It bounds how long a detached cursor can still read
+	// ViewTTL is how long a view is used. It bounds how long a detached cursor can still read
 	// a stream after it was deleted.
-	viewTTL = 5 * time.Second
+	ViewTTL = 5 * time.Second
 	// maxViews bounds the cache. A manifest takes up to 300 KiB.
 	maxViews = 256
 )
