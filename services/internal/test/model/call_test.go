@@ -29,14 +29,15 @@ const accepted = v1.Reason_REASON_UNSPECIFIED
 // retry offers an attempt to one broker after another until it returns nil. Like a load balancer,
 // it leaves out the broker that a fault has hit.
 func (r *run) retry(what string, attempt func(context.Context, broker) error) {
-	r.uncertain = false
+	r.uncertain, r.attempts = false, 0
 	brokers := r.target.brokers()
 	for began := time.Now(); ; r.entry++ {
 		i := r.entry % len(brokers)
 		if r.fault != nil && r.fault.broker == i {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), attemptLimit)
+		r.attempts++
+		ctx, cancel := context.WithTimeout(context.Background(), min(attemptLimit, r.timeout+time.Since(began)))
 		err := attempt(ctx, brokers[i])
 		cancel()
 		if err == nil {
@@ -66,16 +67,33 @@ func procedures() map[string]string {
 	return paths
 }
 
+// attempt makes the RPC that takes a request, once.
+func attempt[R, Q any](ctx context.Context, r *run, b broker, request *Q) (*R, error) {
+	name, transport := reflect.TypeFor[Q]().Name(), b.HTTP2
+	if r.token != "" {
+		transport = nodetest.NewClient(r.target.dial, b.address, r.token).HTTP1
+		defer transport.CloseIdleConnections()
+	}
+	client := connect.NewClient[Q, R](transport, b.URL+r.procedures[name], connect.WithAcceptCompression("gzip", nil, nil))
+	answer, err := client.CallUnary(ctx, connect.NewRequest(request))
+	if nodetest.Detail(err).GetReason() == v1.Reason_REASON_INTERNAL {
+		fail(name+" {%v} meets a defect: %v", request, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return answer.Msg, nil
+}
+
 // try makes the RPC that takes a request, until it succeeds or is refused for one of the given reasons.
 func try[R, Q any](r *run, request *Q, refusals ...v1.Reason) (response *R, reason v1.Reason) {
 	name := reflect.TypeFor[Q]().Name()
 	r.retry("v1."+name, func(ctx context.Context, b broker) error {
-		client := connect.NewClient[Q, R](b.HTTP2, b.URL+r.procedures[name], connect.WithAcceptCompression("gzip", nil, nil))
-		answer, err := client.CallUnary(ctx, connect.NewRequest(request))
+		answer, err := attempt[R](ctx, r, b, request)
 		detail := nodetest.Detail(err)
 		switch {
 		case err == nil:
-			response = answer.Msg
+			response = answer
 		case detail != nil && slices.Contains(refusals, detail.GetReason()):
 			reason, err = detail.GetReason(), nil
 		case detail.GetApplied() != v1.Applied_APPLIED_NO:
@@ -101,6 +119,15 @@ func expect[R, Q any](r *run, request *Q, want v1.Reason) *R {
 		fail("%T {%v} succeeds, want %v", request, request, want)
 	}
 	return response
+}
+
+// eventually repeats a request until it is refused for a reason.
+func eventually[R, Q any](r *run, limit time.Duration, request *Q, want v1.Reason) {
+	within(limit, func() {
+		if _, got := try[R](r, request, want); got != want {
+			notYet("%T {%v} still succeeds, want %v", request, request, want)
+		}
+	})
 }
 
 // once is call for a request whose repetition is refused for one of the given reasons.
@@ -136,7 +163,7 @@ func ask[R kmsg.Response](r *run, request kmsg.Request, code func(R) int16, refu
 			r.uncertain = true
 		case kafka.CodeNotLeaderOrFollower, kafka.CodeLeaderNotAvailable, kafka.CodeNotEnoughReplicas,
 			kafka.CodeUnknownTopicOrPartition, kafka.CodeKafkaStorageError,
-			kafka.CodeNotCoordinator, kafka.CodeCoordinatorNotAvailable, kafka.CodeCoordinatorLoadInProgress:
+			kafka.CodeOffsetNotAvailable, kafka.CodeNotCoordinator, kafka.CodeCoordinatorNotAvailable, kafka.CodeCoordinatorLoadInProgress:
 		default:
 			fail(name+" is refused: %+v", response)
 		}

@@ -9,24 +9,25 @@ import (
 
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/recovery/backup"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
 )
 
 // checkHealth waits until every broker is ready and the status shows no problem.
 func (r *run) checkHealth() {
-	within(r.timers.background, func() {
+	within(r.background, func() {
 		for _, b := range r.target.brokers() {
 			b.get("/readyz")
 		}
 		if status := call[v1.ClusterStatusResponse](r, &v1.ClusterStatusRequest{}); len(status.GetBrokers()) != 3 {
-			fail("the status is {%v}, want 3 brokers", status)
+			notYet("the status is {%v}, want 3 brokers", status)
 		}
 		health := call[v1.GetClusterHealthResponse](r, &v1.GetClusterHealthRequest{})
 		problems := slices.DeleteFunc(health.GetProblems(), func(problem string) bool {
 			return r.restored && !r.inherited && strings.Contains(problem, "varve cluster inherit")
 		})
 		if len(health.GetShards())+len(problems) > 0 {
-			fail("the status shows %v and the problems %q, want none", health.GetShards(), problems)
+			notYet("the status shows %v and the problems %q, want none", health.GetShards(), problems)
 		}
 	})
 }
@@ -36,7 +37,7 @@ func (b broker) get(path string) []byte {
 	defer cancel()
 	response, body, err := b.Do(ctx, http.MethodGet, path, nil, nil)
 	if err != nil || response.StatusCode != http.StatusOK {
-		fail("%s of broker %s answers %q (error %v), want status 200", path, b.id, body, err)
+		notYet("%s of broker %s answers %q (error %v), want status 200", path, b.id, body, err)
 	}
 	return body
 }
@@ -44,29 +45,36 @@ func (b broker) get(path string) []byte {
 func (r *run) checkTombstonesWritten() {
 	for _, b := range r.target.brokers() {
 		if !bytes.Contains(b.get("/metrics"), []byte("\nvarve_unwritten_tombstones 0\n")) {
-			fail("broker %s has unwritten tombstones", b.id)
+			notYet("broker %s has unwritten tombstones", b.id)
 		}
 	}
 }
 
-// checkBucket runs fsck beside the cluster.
+// checkBucket runs fsck beside the cluster. Only a step that has damaged an object may wait for it to pass.
 func (r *run) checkBucket() { checkFsck(r.target.bucket()) }
 
 func checkFsck(source tiering.Source) {
 	report, _, err := backup.Fsck(context.Background(), source, func() (tiering.FsckOptions, error) { return tiering.FsckOptions{}, nil })
 	if must(err); len(report.Findings) > 0 {
-		fail("fsck finds %+v", report.Findings)
+		notYet("fsck finds %+v", report.Findings)
 	}
 }
 
-func (r *run) checkNoRecords() {
-	ctx, source := context.Background(), r.target.bucket()
-	for object, err := range source.List(ctx, "") {
-		must(err)
-		var content bytes.Buffer
-		must(source.Read(ctx, object.Key, &content))
-		if i := bytes.Index(content.Bytes(), []byte(marker)); i >= 0 {
-			fail("object %s still holds the record %.8q", object.Key, content.Bytes()[i:])
+// objectWith returns the key of an object that contains a text, or "".
+func (r *run) objectWith(text string) string {
+	own, _ := r.target.buckets()
+	objects, err := nodetest.Objects(context.Background(), own)
+	must(err)
+	for key, content := range objects {
+		if bytes.Contains(content, []byte(text)) {
+			return key
 		}
+	}
+	return ""
+}
+
+func (r *run) checkNoRecords() {
+	if key := r.objectWith(marker); key != "" {
+		notYet("object %s still holds a record", key)
 	}
 }

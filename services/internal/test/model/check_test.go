@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/varve-io/varve/sdk"
@@ -62,7 +63,7 @@ func (r *run) checkQuota(namespace string) {
 			least += uint64(len(value))
 		}
 	}
-	most := uint64(len(streams)*r.serial) << 10
+	most := uint64(len(streams)) * uint64(r.serial.Load()) << 10
 	got := call[v1.GetQuotaResponse](r, &v1.GetQuotaRequest{Namespace: namespace})
 	if got.GetQuota().GetStreams() != r.quotas[namespace] || got.GetStreams() != uint64(len(streams)) {
 		fail("%s uses %d of %d streams, want %d of %d",
@@ -72,7 +73,7 @@ func (r *run) checkQuota(namespace string) {
 		fail("%s uses %d shards, want %d", namespace, got.GetShards(), r.shardsIn(namespace))
 	}
 	if bytes := got.GetStoredBytes(); bytes < least || bytes > most || got.GetUnmeasuredShards() > 0 {
-		fail("%s stores %d bytes with %d unmeasured shards, want %d to %d", namespace, bytes, got.GetUnmeasuredShards(), least, most)
+		notYet("%s stores %d bytes with %d unmeasured shards, want %d to %d", namespace, bytes, got.GetUnmeasuredShards(), least, most)
 	}
 }
 
@@ -153,15 +154,18 @@ func (r *run) checkRecords(s *stream, number uint32) {
 	}
 	began, got := time.Now(), r.read(s, number, via)
 	// A broker serves its archive without a leader that stalls, and may then not know of a trim.
-	for r.timers.realTime && len(got) > 0 && got[0].Offset < sh.start && time.Since(began) < patience {
+	for r.realTime && len(got) > 0 && got[0].Offset < sh.start && time.Since(began) < patience {
 		time.Sleep(time.Second)
 		got = r.read(s, number, via)
 	}
 	if !slices.Equal(got, want) {
 		fail("shard %d of %s has the records %v (%s), want %v", number, s.name, got, via, want)
 	}
-	if len(want) > 0 && !r.timers.realTime && r.oneIn(8) {
+	if len(want) > 0 && !r.realTime && r.oneIn(8) {
 		r.checkParts(s, number, want)
+	}
+	if len(want) > 0 && !r.realTime && r.oneIn(3) {
+		r.checkLookups(s, number, want)
 	}
 }
 
@@ -183,7 +187,7 @@ func (r *run) checkGroup(s *stream, group string) {
 	within(patience, func() { // A broker may not have heard of new shards yet.
 		shards = call[v1.GetProgressResponse](r, &v1.GetProgressRequest{Group: s.namespace() + "/" + group, Stream: s.name}).GetShards()
 		if len(shards) != len(s.shards) {
-			fail("group %s has %d shards of %s, want %d", group, len(shards), s.name, len(s.shards))
+			notYet("group %s has %d shards of %s, want %d", group, len(shards), s.name, len(s.shards))
 		}
 	})
 	for number, got := range shards {
@@ -194,46 +198,74 @@ func (r *run) checkGroup(s *stream, group string) {
 			fail("group %s is at {%v}, want committed %t, offset %d, lag %d", group, got, committed, offset, lag)
 		}
 	}
+	if s.hasGroup(group) && r.via(s.name, viaKafka) == viaKafka {
+		r.checkOffsets(s, group)
+	}
+}
+
+// checkOffsets asks for a group's positions as a Kafka consumer does.
+func (r *run) checkOffsets(s *stream, group string) {
+	time.Sleep(time.Until(r.deletedAt[s.name].Add(staleReads)))
+	number, sh := r.pickShard(s)
+	want := int64(-1)
+	if offset, ok := sh.positions[group]; ok {
+		want = int64(offset)
+	}
+	if got := r.fetchOffset(s, group, number, false); got.Offset != want {
+		fail("group %s has the offset %d in partition %d of %s, want %d", group, got.Offset, number, s.name, want)
+	}
 }
 
 func (r *run) checkQueue(s *stream, name string) {
 	q := s.queues[name]
-	within(patience, func() { // A job leaves the backlog a moment after its dead letter is stored.
-		got := call[v1.DescribeQueueResponse](r, &v1.DescribeQueueRequest{Stream: s.name, Group: name})
-		backlog := got.GetRedriven().GetBacklog()
-		for _, sh := range got.GetShards() {
-			backlog += sh.GetBacklog()
-		}
-		attempts := got.GetSettings().GetMaxAttempts()
-		// Aborted records count until the queue has passed them.
-		fits := func(count uint64) bool { return count-uint64(len(q.jobs)) <= s.aborted() }
-		if !fits(backlog) || got.GetDeadLetters() != uint64(len(q.dead)) || attempts != q.maxAttempts {
-			fail("queue %s of %s has %d jobs, %d dead letters and %d attempts, want %d, %d and %d",
-				name, s.name, backlog, got.GetDeadLetters(), attempts, len(q.jobs), len(q.dead), q.maxAttempts)
-		}
-		if settings := got.GetSettings(); settings.GetOrdered() != q.ordered || settings.GetPaused() != q.paused {
-			fail("queue %s of %s has the settings {%v}, want ordered: %t, paused: %t", name, s.name, settings, q.ordered, q.paused)
-		}
-		var lag uint64
-		for _, sh := range call[v1.GetProgressResponse](r, &v1.GetProgressRequest{Group: s.namespace() + "/" + name, Stream: s.name}).GetShards() {
-			lag += sh.GetLag()
-		}
-		if !fits(lag) {
-			fail("queue %s of %s has a lag of %d and a backlog of %d", name, s.name, lag, backlog)
-		}
-	})
+	if q.burying {
+		r.awaitLetters(s, name)
+	}
+	got := call[v1.DescribeQueueResponse](r, &v1.DescribeQueueRequest{Stream: s.name, Group: name})
+	backlog := got.GetRedriven().GetBacklog()
+	for _, sh := range got.GetShards() {
+		backlog += sh.GetBacklog()
+	}
+	attempts := got.GetSettings().GetMaxAttempts()
+	// Aborted records count until the queue has passed them.
+	fits := func(count uint64) bool {
+		return count >= uint64(len(q.certain())) && count <= uint64(len(q.jobs))+s.aborted()
+	}
+	if !fits(backlog) || got.GetDeadLetters() != uint64(len(q.dead)) || attempts != q.maxAttempts {
+		fail("queue %s of %s has %d jobs, %d dead letters and %d attempts, want %d, %d and %d: {%v}",
+			name, s.name, backlog, got.GetDeadLetters(), attempts, len(q.jobs), len(q.dead), q.maxAttempts, got)
+	}
+	if settings := got.GetSettings(); settings.GetOrdered() != q.ordered || settings.GetPaused() != q.paused {
+		fail("queue %s of %s has the settings {%v}, want ordered: %t, paused: %t", name, s.name, settings, q.ordered, q.paused)
+	}
+	var lag uint64
+	for _, sh := range call[v1.GetProgressResponse](r, &v1.GetProgressRequest{Group: s.namespace() + "/" + name, Stream: s.name}).GetShards() {
+		lag += sh.GetLag()
+	}
+	if !fits(lag) {
+		fail("queue %s of %s has a lag of %d and a backlog of %d", name, s.name, lag, backlog)
+	}
 	r.checkDeadLetters(s, name)
 }
 
-func (r *run) checkDeadLetters(s *stream, name string) (letters []*v1.DeadLetter) {
-	want := slices.Sorted(slices.Values(s.queues[name].dead))
-	within(patience, func() { // A letter appears late if the bucket is slow.
-		letters = call[v1.ListDeadLettersResponse](r, &v1.ListDeadLettersRequest{Stream: s.name, Group: name}).GetLetters()
-		if got := letterValues(letters); !slices.Equal(got, want) {
-			fail("queue %s of %s has the dead letters %v, want %v", name, s.name, got, want)
-		}
-	})
+func (r *run) checkDeadLetters(s *stream, name string) []*v1.DeadLetter {
+	letters, want := r.deadLetters(s, name), slices.Sorted(slices.Values(s.queues[name].dead))
+	if got := letterValues(letters); !slices.Equal(got, want) {
+		fail("queue %s of %s has the dead letters %v, want %v", name, s.name, got, want)
+	}
 	return letters
+}
+
+func (r *run) deadLetters(s *stream, name string) (all []*v1.DeadLetter) {
+	request := &v1.ListDeadLettersRequest{Stream: s.name, Group: name, MaxLetters: oneOf[uint32](r, 0, 0, 2)}
+	for {
+		page := call[v1.ListDeadLettersResponse](r, request)
+		all = append(all, page.GetLetters()...)
+		if page.NextId == nil {
+			return all
+		}
+		request.FromId = page.GetNextId()
+	}
 }
 
 func letterValues(letters []*v1.DeadLetter) (values []string) {
@@ -244,13 +276,35 @@ func letterValues(letters []*v1.DeadLetter) (values []string) {
 	return values
 }
 
+func (r *run) listKeys(s *stream, prefix string) map[string]string {
+	keys, last := map[string]string{}, ""
+	request := &v1.ListKeysRequest{Table: s.name, Prefix: []byte(prefix), PageSize: oneOf[uint32](r, 0, 1, 2)}
+	for {
+		page := call[v1.ListKeysResponse](r, request)
+		for _, entry := range page.GetEntries() {
+			key := string(entry.GetKey())
+			if key <= last {
+				fail("table %s lists %s after %s", s.name, key, last)
+			}
+			keys[key], last = string(entry.GetValue()), key
+		}
+		request.PageToken = page.GetNextPageToken()
+		if request.PageToken == "" {
+			return keys
+		}
+	}
+}
+
 // checkKeys compares the table's list, and then the state that a reader of its stream arrives at.
 func (r *run) checkKeys(s *stream) {
 	r.awaitKeyExpiry(s)
-	got := map[string]string{}
-	for _, entry := range call[v1.ListKeysResponse](r, &v1.ListKeysRequest{Table: s.name}).GetEntries() {
-		got[string(entry.GetKey())] = string(entry.GetValue())
+	prefix := oneOf(r, "k", "k2", "n")
+	want := maps.Clone(s.keys)
+	maps.DeleteFunc(want, func(key, _ string) bool { return !strings.HasPrefix(key, prefix) })
+	if got := r.listKeys(s, prefix); !maps.Equal(got, want) {
+		fail("table %s has the keys %v with the prefix %s, want %v", s.name, got, prefix, want)
 	}
+	got := r.listKeys(s, "")
 	if !maps.Equal(got, s.keys) {
 		fail("table %s has the keys %v, want %v", s.name, got, s.keys)
 	}

@@ -9,7 +9,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/varve-io/varve/meta"
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
+	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
 // readOnly matches the requests that change nothing.
@@ -20,7 +23,7 @@ var readOnly = regexp.MustCompile(`^\w+\.((Get|List|Describe|Measure)[A-Z]\w*|Re
 func notGenerated() map[string]string {
 	const (
 		peers   = "only brokers send it, and every history makes them"
-		tokens  = "tokens change no stream; the tests of api and cli check every RPC against them"
+		tokens  = "it recovers access and changes no stream; the tests of access and cli have it"
 		members = "the catalog in memory has no members; the tests of cli and etcdkv replace real ones"
 	)
 	return map[string]string{
@@ -31,10 +34,7 @@ func notGenerated() map[string]string {
 		"v1.StampCommitsRequest":        peers,
 		"v1.JoinTransactionRequest":     peers,
 		"v1.CallTransactionPeerRequest": peers,
-		"v1.CreateTokenRequest":         tokens,
-		"v1.RevokeTokenRequest":         tokens,
 		"v1.EnableTokenRequest":         tokens,
-		"v1.CreateJwtRequest":           tokens,
 		"v1.ResetRootTokenRequest":      tokens,
 		"v1.AddCatalogMemberRequest":    members,
 		"v1.RemoveCatalogMemberRequest": members,
@@ -71,6 +71,42 @@ func checkCoverage(t *testing.T, generated func(request string) bool) {
 	}
 	for request := range reasons {
 		t.Errorf("remove %s from notGenerated: it is generated, or no longer exists", request)
+	}
+}
+
+// The situations that the seeds' conditions are meant to cause.
+const (
+	hibernatedEarly      = "a shard hibernated early"
+	spilledRanges        = "aborted ranges were spilled"
+	compactedRecords     = "compaction removed a record"
+	restoredBusySnapshot = "an atomic snapshot that overlapped a commit was restored"
+	unknownOutcome       = "an append had an unknown outcome"
+)
+
+// noteSituations records the situations that only metrics and the bucket show.
+func (r *run) noteSituations() {
+	if r.realTime {
+		return
+	}
+	if earlyHibernations.Match(r.target.brokers()[0].get("/metrics")) {
+		r.called[hibernatedEarly] = true
+	}
+	for _, s := range r.list("") {
+		name := meta.StreamName{Namespace: s.namespace(), Name: s.topic()}
+		chunks := participant.ChunkStream(meta.ShardID{Stream: name, Incarnation: meta.Incarnation(s.incarnation)})
+		if _, reason := try[v1.DescribeShardResponse](r, &v1.DescribeShardRequest{Stream: chunks.String()}, streamGone...); reason == accepted {
+			r.called[spilledRanges] = true
+		}
+	}
+}
+
+var earlyHibernations = regexp.MustCompile(`\nvarve_early_hibernations_total [1-9]`)
+
+func checkSituations(t *testing.T, reached map[string]bool) {
+	for _, situation := range []string{hibernatedEarly, spilledRanges, compactedRecords, restoredBusySnapshot, unknownOutcome} {
+		if !reached[situation] {
+			t.Errorf("no history reached this situation: %s", situation)
+		}
 	}
 }
 

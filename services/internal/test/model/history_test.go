@@ -19,21 +19,24 @@ func features() [][]operation {
 		{
 			{10, (*run).createStream}, {22, (*run).appendRecords}, {3, (*run).repeatAppend},
 			{2, (*run).appendConditionally}, {2, (*run).produceAndFetch}, {2, (*run).follow}, {2, (*run).checkAll},
+			{2, (*run).produceInSequence}, {2, (*run).exceedBounds}, {1, (*run).useFormerIncarnation}, {1, (*run).pollOverHTTP},
 		},
 		{
 			{4, (*run).updateStream}, {3, (*run).growStream}, {4, (*run).trimShard}, {2, (*run).fenceShard},
 			{2, (*run).closeStream}, {4, (*run).deleteStream}, {1, (*run).purgeName},
 			{3, (*run).compactForAWhile}, {1, (*run).switchTimestamps},
 		},
-		{{2, (*run).configureNamespace}, {1, (*run).deleteNamespace}, {1, (*run).setQuota}, {1, (*run).exhaustTenant}},
+		{{2, (*run).configureNamespace}, {1, (*run).deleteNamespace}, {1, (*run).setQuota}, {1, (*run).exhaustTenant}, {1, (*run).exceedQuotas}},
+		{{3, (*run).useTokens}},
+		{{2, (*run).rebalance}, {2, (*run).rebalanceTopic}},
 		{{5, (*run).commitPosition}, {2, (*run).forgetPosition}, {4, (*run).consume}, {3, (*run).deleteGroup}},
 		{
 			{4, (*run).configureQueue}, {14, (*run).work}, {4, (*run).handleDeadLetters},
-			{3, (*run).resetQueue}, {1, (*run).deleteQueue}, {9, (*run).appendJobs}, {3, (*run).switchQueue},
+			{3, (*run).resetQueue}, {1, (*run).deleteQueue}, {9, (*run).appendJobs}, {3, (*run).switchQueue}, {2, (*run).expireLeases},
 		},
-		{{12, (*run).transact}},
-		{{12, (*run).writeKey}, {6, (*run).appendToTable}},
-		{{4, (*run).idle}, {2, (*run).hibernate}, {2, (*run).applyRetention}, {1, (*run).expireStream}},
+		{{12, (*run).transact}, {1, (*run).timeOutTransaction}},
+		{{12, (*run).writeKey}, {6, (*run).appendToTable}, {2, (*run).compactByKey}},
+		{{4, (*run).idle}, {2, (*run).hibernate}, {2, (*run).applyRetention}, {2, (*run).expireStream}, {1, (*run).retainBytes}},
 		{{4, (*run).hurtBroker}, {2, (*run).outage}, {1, (*run).restartAll}, {1, (*run).produceThroughFault}},
 		{{2, (*run).moveShard}, {1, (*run).drainBroker}, {1, (*run).repairSoundShard}, {1, (*run).confirm}},
 		{{3, (*run).takeSnapshot}, {1, (*run).deleteSnapshot}, {4, (*run).undelete}},
@@ -55,6 +58,9 @@ type history struct {
 	steps []step
 }
 
+// burstEvery is the number of steps from one burst to the next.
+const burstEvery = 30
+
 func generate(seed uint64, length int) history {
 	random := rand.New(rand.NewPCG(seed, 0))
 	var deck []operation
@@ -72,6 +78,8 @@ func generate(seed uint64, length int) history {
 		do := deck[random.IntN(len(deck))].do
 		if i < 3 {
 			do = (*run).createStream
+		} else if i%burstEvery == burstEvery/2 {
+			do = (*run).burst
 		}
 		h.steps = append(h.steps, step{do, random.Uint64()})
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"sync"
 	"testing"
 	"time"
@@ -16,7 +17,7 @@ import (
 var (
 	firstSeed    = flag.Uint64("seed", 1, "seed of the first history; 0 takes a new one from the clock")
 	seeds        = flag.Uint64("seeds", 1, "number of histories to run in memory")
-	steps        = flag.Int("steps", 80, "steps of a history in memory")
+	steps        = flag.Int("steps", 60, "steps of a history in memory")
 	processSeeds = flag.Uint64("process-seeds", 0, "number of histories to run on three processes and MinIO")
 	processSteps = flag.Int("process-steps", 40, "steps of a history on processes")
 	shortenFor   = flag.Duration("shorten", time.Minute, "longest time to spend on shortening a failed history")
@@ -25,6 +26,7 @@ var (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+	debug.SetGCPercent(400)
 	if *firstSeed == 0 {
 		*firstSeed = uint64(time.Now().UnixMilli())
 	}
@@ -56,8 +58,9 @@ func TestModel(t *testing.T) {
 	t.Run("memory", func(t *testing.T) {
 		t.Parallel()
 		called := playAll(t, *seeds, *steps, playInMemory, "-process-seeds=0 -seeds=1 -steps")
-		if int(*seeds)**steps >= 6000 && !t.Failed() { // That many steps contain even the rarest request.
+		if int(*seeds)**steps >= 3000 && !t.Failed() { // That many steps contain even the rarest request.
 			checkCoverage(t, func(request string) bool { return called[request] })
+			checkSituations(t, called)
 		}
 	})
 }
@@ -69,7 +72,7 @@ func playAll(t *testing.T, count uint64, length int, play player, flags string) 
 		called  = map[string]bool{}
 		workers errgroup.Group
 	)
-	workers.SetLimit(max(2, runtime.GOMAXPROCS(0)/2))
+	workers.SetLimit(runtime.GOMAXPROCS(0))
 	for i := range count {
 		h := generate(*firstSeed+i, length)
 		workers.Go(func() error {

@@ -33,6 +33,7 @@ type stream struct {
 	settings    settings
 	ttl         time.Duration
 	closed      bool
+	restamped   bool // Kafka clients may see append times in place of create times.
 	shards      []*shard
 	queues      map[string]*queue
 	forgotten   []string // Groups that may still exist without a position.
@@ -65,6 +66,7 @@ type queue struct {
 	maxAttempts     uint32
 	ordered, paused bool
 	jobs            []job    // All that are not finished.
+	burying         bool     // A snapshot has caught jobs on their way to the dead letters, where a restored cluster takes them.
 	dead            []string // The values of the dead letters.
 }
 
@@ -72,7 +74,9 @@ type job struct {
 	value    string
 	failures uint32
 	redriven bool
-	lapsed   bool // Its lease has expired, which counts as a failure unless the leader changed first.
+	lapsed   bool      // It may have one more failure: a lease has expired, or a nack got no answer.
+	doubtful bool      // It may not exist: its ack, or its redrive, got no answer.
+	due      time.Time // The earliest end of a nack's delay.
 }
 
 func newModel() *model {
@@ -197,6 +201,11 @@ func (q *queue) add(values []string) {
 			q.jobs = append(q.jobs, job{value: value})
 		}
 	}
+}
+
+// certain returns the jobs that the queue must have.
+func (q *queue) certain() []job {
+	return slices.DeleteFunc(slices.Clone(q.jobs), func(j job) bool { return j.doubtful })
 }
 
 // remove drops the jobs of some records. Redriven jobs are copies, so they stay.

@@ -60,9 +60,9 @@ func (r *run) damageDerivable() {
 		r.confirm()
 	}
 	id := r.uncheckedSnapshot()
-	within(r.timers.background, func() {
+	within(r.background, func() {
 		if health := call[v1.GetClusterHealthResponse](r, &v1.GetClusterHealthRequest{}); health.GetBackup().GetVerifiedSnapshot() != id && !r.hasLaterSnapshot(id) {
-			fail("the status is {%v}, want snapshot %s verified", health, id)
+			notYet("the status is {%v}, want snapshot %s verified", health, id)
 		}
 		r.checkBucket()
 	})
@@ -96,12 +96,10 @@ func (r *run) damageRecord() {
 	must(err)
 	r.flipped = true
 	shard := &v1.ShardName{Stream: s.name, Incarnation: s.incarnation, Shard: number}
-	within(r.timers.background, func() {
-		done := call[v1.RepairDamageResponse](r, &v1.RepairDamageRequest{Damage: &v1.Damage{Subject: &v1.Damage_Shard{Shard: shard}}, Apply: true})
-		s.trim(number, done.GetShard().GetStartOffset())
-	})
+	done := call[v1.RepairDamageResponse](r, &v1.RepairDamageRequest{Damage: &v1.Damage{Subject: &v1.Damage_Shard{Shard: shard}}, Apply: true})
+	s.trim(number, done.GetShard().GetStartOffset())
 	r.dropAllSnapshots() // They may need other records of the damaged block.
-	within(r.timers.background, r.checkBucket)
+	within(r.background, r.checkBucket)
 	r.checkHealth()
 	r.checkStream(s)
 }

@@ -10,12 +10,10 @@ import (
 	"github.com/varve-io/varve/sdk"
 )
 
-// fault is one in progress. There is one at a time, so the cluster must keep serving or recover.
+// fault is one in progress. Outside a burst there is one at a time, so the cluster must keep serving or recover.
 type fault struct {
 	broker int // The one that is hit, or everyBroker.
 	end    func()
-	// deposes says that it lasts until all leaders have stepped down.
-	deposes bool
 }
 
 const everyBroker = -1
@@ -39,22 +37,39 @@ func (r *run) endOutage() {
 // hurtBroker takes a broker away for the next few steps.
 func (r *run) hurtBroker() {
 	r.heal()
-	f := &fault{broker: r.random.IntN(3), end: r.target.start}
-	how := oneOf(r, "kill", "stop", "cut the power of", "pause", "isolate")
-	r.say("%s broker %s", how, r.target.brokers()[f.broker].id)
+	i := r.random.IntN(3)
+	r.fault = &fault{broker: i, end: r.hurt(i, oneOf(r, "kill", "stop", "cut the power of", "pause", "isolate"))}
+}
+
+func (r *run) hurt(broker int, how string) (end func()) {
+	r.say("%s broker %s", how, r.target.brokers()[broker].id)
 	switch how {
 	case "kill":
-		r.target.kill(f.broker)
+		r.target.kill(broker)
 	case "stop":
-		r.target.stop(f.broker)
+		r.target.stop(broker)
 	case "pause":
-		f.end = r.target.pause(f.broker)
+		return r.target.pause(broker)
 	case "isolate":
-		f.end = r.target.isolate(f.broker)
+		return r.target.isolate(broker)
+	case "replace the disk of":
+		r.target.replaceDisk(broker)
 	default:
-		r.target.cutPower(f.broker, r.random.Uint64())
+		r.target.cutPower(broker, r.random.Uint64())
 	}
-	r.fault = f
+	return r.target.start
+}
+
+// disturb may make a stream's leaders rebuild their state from a log or the bucket. No client should notice.
+func (r *run) disturb(s *stream) {
+	switch choice := r.random.IntN(6); {
+	case choice == 0:
+		r.restartAll()
+	case choice == 1:
+		r.drainBroker()
+	case choice == 2 && r.quickJobs:
+		r.awaitHibernation(s)
+	}
 }
 
 // outage ends on a timer, because the next steps may have to wait for its end.
@@ -64,7 +79,7 @@ func (r *run) outage() {
 	if r.oneIn(2) {
 		what, begin = "catalog", r.target.catalogOutage
 	}
-	if r.timers.realTime {
+	if r.realTime {
 		d /= 3
 	}
 	r.say("the %s becomes unreachable for %v", what, d)
@@ -73,7 +88,7 @@ func (r *run) outage() {
 		end()
 		close(ended)
 	})
-	r.fault = &fault{broker: everyBroker, end: func() { <-ended }, deposes: what == "catalog" && d > 3*time.Second}
+	r.fault = &fault{broker: everyBroker, end: func() { <-ended }}
 }
 
 func (r *run) restartAll() {

@@ -1,8 +1,9 @@
 package model
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/kafka"
@@ -33,6 +34,11 @@ func (r *run) commitPosition() {
 		r.commitOffset(s, &kmsg.OffsetCommitRequest{Group: group, Generation: -1}, number, offset)
 		return
 	}
+	if current := sh.positions[group]; offset != current {
+		expect[v1.CommitPositionsResponse](r, &v1.CommitPositionsRequest{Stream: s.name, Group: group, Rewind: true, Commits: []*v1.PositionCommit{
+			{Shard: number, Position: &v1.PositionCommit_Offset{Offset: offset}, Expected: new(oneOf(r, current+1, current^1))},
+		}}, v1.Reason_REASON_CONDITION_FAILED)
+	}
 	r.commit(s, group, number, offset, rewind)
 	if !rewind {
 		offset = max(offset, sh.positions[group])
@@ -47,15 +53,24 @@ func (r *run) commit(s *stream, group string, number uint32, offset uint64, rewi
 	})
 }
 
-// commitOffset completes and sends a Kafka commit. It must be refused if a queue has the group's name.
-func (r *run) commitOffset(s *stream, request *kmsg.OffsetCommitRequest, number uint32, offset uint64) {
+// sendCommit completes and sends a Kafka commit, and returns its error code.
+func (r *run) sendCommit(s *stream, request *kmsg.OffsetCommitRequest, number uint32, offset uint64) int16 {
 	request.Version = 7
 	request.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: s.topic(), Partitions: []kmsg.OffsetCommitRequestTopicPartition{
 		{Partition: int32(number), Offset: int64(offset), LeaderEpoch: -1},
 	}}}
 	r.findCoordinator(request.Group)
 	_, code := ask(r, request, func(a *kmsg.OffsetCommitResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode },
-		kafka.CodeInvalidGroupID)
+		slices.Concat(mustRejoin, []int16{kafka.CodeInvalidGroupID})...)
+	return code
+}
+
+// commitOffset sends a Kafka commit, which must be refused only if a queue has the group's name.
+func (r *run) commitOffset(s *stream, request *kmsg.OffsetCommitRequest, number uint32, offset uint64) {
+	code := r.sendCommit(s, request, number, offset)
+	if slices.Contains(mustRejoin, code) {
+		notYet("the member must join again: error code %d", code)
+	}
 	if refused, want := code != 0, s.queues[request.Group] != nil; refused != want {
 		fail("the commit is refused: %t, want %t", refused, want)
 	}
@@ -99,69 +114,75 @@ func (r *run) forgetPosition() {
 
 // consume lets a member join a group, commit the end of a shard, and leave.
 func (r *run) consume() {
-	s, group := r.pickGroup()
-	if s == nil || s.queues[group] != nil {
+	s, name := r.pickGroup()
+	if s == nil || s.queues[name] != nil {
 		return
 	}
 	number, sh := r.pickShard(s)
 	via := r.via(s.name, viaKafka)
-	r.say("consume shard %d of %s as a member of group %s (%s)", number, s.name, group, via)
+	r.say("consume shard %d of %s as a member of group %s (%s)", number, s.name, name, via)
 	if via == viaKafka {
-		oneOf(r, r.consumeTopic, r.consumeIncrementally)(s, group, number)
+		oneOf(r, r.consumeTopic, r.consumeIncrementally)(s, name, number)
 		return
 	}
-	name, streams, id := s.namespace()+"/"+group, []string{s.name}, r.unique("member-")
-	call[v1.JoinGroupResponse](r, &v1.JoinGroupRequest{
-		Group: name, Streams: streams, Member: id, SessionTimeout: durationpb.New(2 * patience),
-	})
-	var grants []*v1.ShardGrant
-	within(patience, func() {
-		beat := call[v1.HeartbeatResponse](r, &v1.HeartbeatRequest{Group: name, Streams: streams, Member: id})
-		grants = beat.GetMember().GetAssigned()
-		if len(grants) != len(s.shards) {
-			fail("the only member has %v, want all %d shards", grants, len(s.shards))
-		}
-	})
-	for _, grant := range grants {
+	g := group{r, s, name}
+	id := g.join(2 * patience)
+	for _, grant := range g.awaitAll(id) {
 		if grant.GetShard() == number {
-			call[v1.CommitShardsResponse](r, &v1.CommitShardsRequest{
-				Group: name, Member: id, Stream: s.name,
-				Commits: []*v1.ShardCommit{{Shard: number, Generation: grant.GetGeneration(), Offset: new(sh.tail())}},
-			})
+			request := g.commit(id, grant)
+			request.Commits[0].Offset = new(sh.tail())
+			call[v1.CommitShardsResponse](r, request)
 		}
 	}
-	sh.positions[group] = sh.tail()
-	call[v1.LeaveGroupResponse](r, &v1.LeaveGroupRequest{Group: name, Streams: streams, Member: id})
+	sh.positions[name] = sh.tail()
+	g.leave(id)
+}
+
+// mustRejoin are the error codes with which a coordinator tells a member to join again.
+var mustRejoin = []int16{
+	kafka.CodeUnknownMemberID, kafka.CodeIllegalGeneration, kafka.CodeRebalanceInProgress, kafka.CodeFencedInstanceID,
+	kafka.CodeStaleMemberEpoch, kafka.CodeFencedMemberEpoch,
 }
 
 // consumeTopic uses a static member, so that a repeated join adds no second one.
 func (r *run) consumeTopic(s *stream, group string, number uint32) {
 	r.findCoordinator(group)
-	instance := new(r.unique("member-"))
+	member := r.joinClassic(s, group, new(r.unique("member-")), "")
+	r.commitOffset(s, member, number, s.shards[number].tail())
+	r.leaveClassic(member)
+}
+
+// joinClassic makes a static member the only one of its group, and returns a commit in its name.
+func (r *run) joinClassic(s *stream, group string, instance *string, known string) *kmsg.OffsetCommitRequest {
 	subscription := kmsg.ConsumerMemberMetadata{Topics: []string{s.topic()}}
 	assignment := kmsg.ConsumerMemberAssignment{
-		Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: s.topic(), Partitions: []int32{int32(number)}}},
+		Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: s.topic(), Partitions: []int32{0}}},
 	}
 	var id string
 	var generation int32
 	within(patience, func() { // A new coordinator does not know of a rebalance that had not finished.
 		joined, _ := ask(r, &kmsg.JoinGroupRequest{
-			Version: 5, Group: group, InstanceID: instance, SessionTimeoutMillis: 240000, RebalanceTimeoutMillis: 20000,
+			Version: 5, Group: group, MemberID: known, InstanceID: instance, SessionTimeoutMillis: 240000, RebalanceTimeoutMillis: 20000,
 			ProtocolType: "consumer",
 			Protocols:    []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription.AppendTo(nil)}},
 		}, func(a *kmsg.JoinGroupResponse) int16 { return a.ErrorCode })
 		id, generation = joined.MemberID, joined.Generation
-		ask(r, &kmsg.SyncGroupRequest{
+		_, code := ask(r, &kmsg.SyncGroupRequest{
 			Version: 3, Group: group, Generation: generation, MemberID: id, InstanceID: instance,
 			GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberID: id, MemberAssignment: assignment.AppendTo(nil)}},
-		}, func(a *kmsg.SyncGroupResponse) int16 { return a.ErrorCode })
+		}, func(a *kmsg.SyncGroupResponse) int16 { return a.ErrorCode }, mustRejoin...)
+		if code != 0 {
+			notYet("the member must join again: error code %d", code)
+		}
 	})
 	ask(r, &kmsg.HeartbeatRequest{Version: 3, Group: group, Generation: generation, MemberID: id, InstanceID: instance},
 		func(a *kmsg.HeartbeatResponse) int16 { return a.ErrorCode })
-	commit := &kmsg.OffsetCommitRequest{Group: group, Generation: generation, MemberID: id, InstanceID: instance}
-	r.commitOffset(s, commit, number, s.shards[number].tail())
+	return &kmsg.OffsetCommitRequest{Group: group, Generation: generation, MemberID: id, InstanceID: instance}
+}
+
+func (r *run) leaveClassic(m *kmsg.OffsetCommitRequest) {
 	ask(r, &kmsg.LeaveGroupRequest{
-		Version: 3, Group: group, Members: []kmsg.LeaveGroupRequestMember{{MemberID: id, InstanceID: instance}},
+		Version: 3, Group: m.Group, Members: []kmsg.LeaveGroupRequestMember{{MemberID: m.MemberID, InstanceID: m.InstanceID}},
 	}, func(a *kmsg.LeaveGroupResponse) int16 { return a.ErrorCode })
 }
 
@@ -175,7 +196,7 @@ func (r *run) consumeIncrementally(s *stream, group string, number uint32) {
 	within(patience, func() { // The session is 45 s, which a fault may outlast.
 		joined, _ := ask(r, beat, code)
 		if topics := joined.Assignment.Topics; len(topics) != 1 || len(topics[0].Partitions) != len(s.shards) {
-			fail("the only member has %v, want all %d partitions", topics, len(s.shards))
+			notYet("the only member has %v, want all %d partitions", topics, len(s.shards))
 		}
 		commit := &kmsg.OffsetCommitRequest{Group: group, Generation: joined.MemberEpoch, MemberID: beat.MemberID}
 		r.commitOffset(s, commit, number, s.shards[number].tail())

@@ -38,6 +38,13 @@ func (r *run) switchQueue() {
 	})
 }
 
+// endLeases takes all jobs from their workers, at the cost of no attempt.
+func (r *run) endLeases(s *stream, name string, ordered bool) {
+	for _, to := range []bool{!ordered, ordered} {
+		call[v1.ConfigureQueueResponse](r, &v1.ConfigureQueueRequest{Stream: s.name, Group: name, Settings: &v1.QueueSettings{Ordered: &to}})
+	}
+}
+
 // writeOf returns the append of a job's record. It is the zero value if that had no key and no delay.
 func (r *run) writeOf(value string) *write {
 	if w := r.writes[value]; w != nil {
@@ -48,13 +55,13 @@ func (r *run) writeOf(value string) *write {
 
 // delivers reports whether a queue will soon have a job for a worker.
 func (r *run) delivers(q *queue) bool {
-	return !q.paused && slices.ContainsFunc(q.jobs, func(j job) bool { return r.writeOf(j.value).delay < longDelay })
+	return !q.paused && slices.ContainsFunc(q.certain(), func(j job) bool { return r.writeOf(j.value).delay < longDelay })
 }
 
 // checkDelivery checks a job that has left the queue, while the worker holds some others.
 func (r *run) checkDelivery(s *stream, q *queue, j job, held []job) {
 	w := r.writeOf(j.value)
-	if early := time.Until(w.sent.Add(w.delay)); early > 0 || q.paused {
+	if early := time.Until(w.sent.Add(w.delay)); early >= time.Microsecond || q.paused {
 		fail("the queue delivers %s, which is due in %v; paused: %t", j.value, early, q.paused)
 	}
 	if !q.ordered || w.key == nil || j.redriven {
@@ -67,7 +74,7 @@ func (r *run) checkDelivery(s *stream, q *queue, j job, held []job) {
 	overtaken := func(o job) bool {
 		return sameKey(o) && r.writeOf(o.value).delay == 0 && slices.Index(records, o.value) < slices.Index(records, j.value)
 	}
-	if slices.ContainsFunc(held, sameKey) || slices.ContainsFunc(q.jobs, overtaken) {
+	if slices.ContainsFunc(held, sameKey) || slices.ContainsFunc(q.certain(), overtaken) {
 		fail("the ordered queue delivers %s while it has %+v, and the worker holds %+v", j.value, q.jobs, held)
 	}
 }

@@ -23,7 +23,10 @@ func (r *run) moveShard() {
 	r.say("move shard %d of %s off broker %s, and back", number, s.name, all[i])
 	for _, brokers := range [][]string{slices.Concat(all[:i], all[i+1:]), all} {
 		within(patience, func() { // The controller may be changing the replicas too.
-			call[v1.MoveShardResponse](r, &v1.MoveShardRequest{Stream: s.name, Shard: number, Brokers: brokers})
+			request := &v1.MoveShardRequest{Stream: s.name, Shard: number, Brokers: brokers}
+			if _, reason := try[v1.MoveShardResponse](r, request, v1.Reason_REASON_INVALID_ARGUMENT); reason != accepted {
+				notYet("the move {%v} is refused", request)
+			}
 		})
 	}
 }
@@ -36,7 +39,7 @@ func (r *run) drainBroker() {
 	within(patience, func() {
 		list := call[v1.ListBrokersResponse](r, &v1.ListBrokersRequest{Brokers: []string{id}, CountShards: true})
 		if leads := list.GetBrokers()[0].GetLeads(); leads > 0 {
-			fail("the drained broker still leads %d shards", leads)
+			notYet("the drained broker still leads %d shards", leads)
 		}
 	})
 	call[v1.DrainBrokerResponse](r, &v1.DrainBrokerRequest{Broker: id, Undo: true})
@@ -68,6 +71,7 @@ func (r *run) confirm() {
 func (r *run) finish() {
 	r.heal()
 	r.checkAll()
+	r.noteSituations()
 	for _, id := range sortedKeys(r.snapshots) {
 		r.checkSnapshot(id)
 	}
@@ -103,5 +107,5 @@ func (r *run) finish() {
 	}
 	r.checkAll()
 	r.say("wait until the bucket holds no record")
-	within(r.timers.background, r.checkNoRecords)
+	within(r.background, r.checkNoRecords)
 }

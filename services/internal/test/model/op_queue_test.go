@@ -67,10 +67,10 @@ func (r *run) work() {
 	within(patience, func() {
 		deliveries = call[v1.ReceiveResponse](r, request).GetDeliveries()
 		// A broker that stalls may lease jobs for a call that another broker has stopped waiting for.
-		lost = r.uncertain || r.timers.realTime && time.Since(began) > 10*time.Second &&
+		lost = r.uncertain || r.realTime && time.Since(began) > 10*time.Second &&
 			r.countJobs(s, name, (*v1.QueueShard).GetLeased) > len(deliveries)
 		if len(deliveries) == 0 && r.delivers(q) && !lost {
-			fail("the queue delivers nothing, want one of %+v", q.jobs)
+			notYet("the queue delivers nothing, want one of %+v", q.jobs)
 		}
 	})
 	var leased []job
@@ -82,21 +82,24 @@ func (r *run) work() {
 			fail("%s may be crashing its workers, but comes with %d other jobs", j.value, len(deliveries)-1)
 		}
 	}
-	crash, dead := r.oneIn(6), len(q.dead)
+	crash := r.oneIn(6)
 	for i, d := range deliveries {
-		lost = lost || !r.settle(s, name, leased[i], d.GetReceipt(), crash)
+		r.settle(s, name, leased[i], d.GetReceipt(), crash)
 	}
 	if lost {
-		r.say("the outcome is not known, so the model gives up the queue")
-		r.dropQueue(s, name)
-	} else if len(q.dead) > dead {
-		within(patience, func() { // The backlog does not show this if it may also count aborted records.
-			if dying := r.countJobs(s, name, (*v1.QueueShard).GetDying); dying > 0 {
-				fail("%d jobs of queue %s of %s wait for their dead letters", dying, name, s.name)
-			}
-		})
-		r.checkQueue(s, name) // Until the job has left the backlog, a snapshot has it in both places.
+		r.say("end the leases that a call without an answer may have got")
+		r.endLeases(s, name, q.ordered)
 	}
+}
+
+// awaitLetters waits until no job is on its way to the dead letters, and returns their values.
+func (r *run) awaitLetters(s *stream, name string) []string {
+	within(patience, func() {
+		if dying := r.countJobs(s, name, (*v1.QueueShard).GetDying); dying > 0 {
+			notYet("%d jobs of queue %s of %s wait for their dead letters", dying, name, s.name)
+		}
+	})
+	return letterValues(r.deadLetters(s, name))
 }
 
 // countJobs adds up a figure of all shards of a queue.
@@ -112,7 +115,7 @@ func (r *run) countJobs(s *stream, name string, figure func(*v1.QueueShard) uint
 func (q *queue) lease(d *v1.Delivery) job {
 	got := job{value: string(d.GetRecord().GetValue()), failures: d.GetAttempt() - 1, redriven: d.GetRedriven()}
 	i := slices.IndexFunc(q.jobs, func(j job) bool {
-		return j.value == got.value && j.redriven == got.redriven &&
+		return j.value == got.value && j.redriven == got.redriven && !j.due.After(time.Now()) &&
 			(j.failures == got.failures || j.lapsed && j.failures+1 == got.failures)
 	})
 	if i < 0 {
@@ -122,10 +125,30 @@ func (q *queue) lease(d *v1.Delivery) job {
 	return got
 }
 
-// settle ends a lease, and reports whether the outcome is known. A worker that crashes lets all of its leases expire.
-func (r *run) settle(s *stream, name string, j job, receipt string, crash bool) bool {
-	const stale = v1.Reason_REASON_STALE_RECEIPT
-	q, receipts, after := s.queues[name], []string{receipt}, j
+const stale = v1.Reason_REASON_STALE_RECEIPT
+
+// endLease makes the call that ends a lease in some way. The delay is that of a nack.
+func (r *run) endLease(s *stream, name, how, receipt string, delay time.Duration) (reason v1.Reason) {
+	receipts := []string{receipt}
+	switch how {
+	case "ack":
+		_, reason = try[v1.AckResponse](r, &v1.AckRequest{Stream: s.name, Group: name, Receipts: receipts}, stale)
+	case "nack":
+		_, reason = try[v1.NackResponse](r, &v1.NackRequest{Stream: s.name, Group: name, Receipts: receipts, Delay: durationpb.New(delay)}, stale)
+	case "reject":
+		_, reason = try[v1.RejectResponse](r, &v1.RejectRequest{Stream: s.name, Group: name, Receipts: receipts}, stale)
+	case "release":
+		_, reason = try[v1.NackResponse](r, &v1.NackRequest{Stream: s.name, Group: name, Receipts: receipts, Release: true}, stale)
+	case "abandon":
+		lease := durationpb.New(100 * time.Millisecond)
+		_, reason = try[v1.ExtendResponse](r, &v1.ExtendRequest{Stream: s.name, Group: name, Receipts: receipts, Lease: lease}, stale)
+	}
+	return reason
+}
+
+// settle ends a lease. A worker that crashes lets all of its leases expire.
+func (r *run) settle(s *stream, name string, j job, receipt string, crash bool) {
+	q, after := s.queues[name], j
 	how := oneOf(r, "ack", "ack", "nack", "nack", "reject", "release", "abandon")
 	if crash {
 		how = "abandon"
@@ -134,44 +157,43 @@ func (r *run) settle(s *stream, name string, j job, receipt string, crash bool) 
 		how = "nack"
 	}
 	r.log[len(r.log)-1] += ", " + how + " " + j.value
-	var reason v1.Reason
+	delay := oneOf(r, 0, time.Second, 5*time.Second)
 	switch how {
-	case "ack":
-		_, reason = try[v1.AckResponse](r, &v1.AckRequest{Stream: s.name, Group: name, Receipts: receipts}, stale)
 	case "nack":
-		delay := durationpb.New(oneOf(r, 0, time.Second))
-		_, reason = try[v1.NackResponse](r, &v1.NackRequest{Stream: s.name, Group: name, Receipts: receipts, Delay: delay}, stale)
-		after.failures++
+		after.failures, after.due = j.failures+1, time.Now().Add(delay)
 	case "reject":
-		_, reason = try[v1.RejectResponse](r, &v1.RejectRequest{Stream: s.name, Group: name, Receipts: receipts}, stale)
 		after.failures = q.maxAttempts
-	case "release":
-		_, reason = try[v1.NackResponse](r, &v1.NackRequest{Stream: s.name, Group: name, Receipts: receipts, Release: true}, stale)
 	case "abandon":
-		lease := durationpb.New(100 * time.Millisecond)
-		_, reason = try[v1.ExtendResponse](r, &v1.ExtendRequest{Stream: s.name, Group: name, Receipts: receipts, Lease: lease}, stale)
 		after.lapsed = true
 	}
+	reason := r.endLease(s, name, how, receipt, delay)
 	switch {
-	case reason == stale: // The leader has changed.
+	case reason == stale && !r.uncertain: // The leader has changed.
 		q.jobs = append(q.jobs, j)
-		return !r.uncertain
-	case after.failures == q.maxAttempts && r.fault != nil && r.fault.deposes:
-		// The letter may not reach the bucket before its leader steps down, and the next leader then repeats it.
-		within(patience, func() {
-			letters := call[v1.ListDeadLettersResponse](r, &v1.ListDeadLettersRequest{Stream: s.name, Group: name}).GetLetters()
-			if !slices.Contains(letterValues(letters), j.value) {
-				fail("queue %s of %s lacks the dead letter %s", name, s.name, j.value)
-			}
-		})
-		return false
 	case after.failures == q.maxAttempts:
-		q.dead = append(q.dead, j.value)
-		r.checkDeadLetters(s, name)
+		r.bury(s, name, j, reason == stale)
+	case reason == stale: // The former leader may have stored the result.
+		j.doubtful, j.lapsed = how == "ack", how == "nack" || how == "abandon"
+		q.jobs = append(q.jobs, j)
 	case how != "ack":
 		q.jobs = append(q.jobs, after)
 	}
-	return true
+}
+
+// bury waits for the dead letter of a job. If its last failure may not be stored, the job may still be in the queue.
+func (r *run) bury(s *stream, name string, j job, unknown bool) {
+	q, mayRepeat := s.queues[name], r.uncertain || r.fault != nil || r.realTime // A new leader stores the letter again.
+	r.endOutage()
+	added := len(r.awaitLetters(s, name)) - len(q.dead)
+	switch {
+	case added == 0 && unknown:
+		q.jobs = append(q.jobs, j)
+	case added > 1 && mayRepeat:
+		q.dead = append(q.dead, slices.Repeat([]string{j.value}, added)...)
+	default:
+		q.dead = append(q.dead, j.value)
+	}
+	r.checkDeadLetters(s, name)
 }
 
 // handleDeadLetters redrives or discards the oldest dead letter, or all.
@@ -199,12 +221,10 @@ func (r *run) handleDeadLetters() {
 		i := slices.Index(q.dead, value)
 		q.dead = slices.Delete(q.dead, i, i+1)
 		if redrive {
-			q.jobs = append(q.jobs, job{value: value, redriven: true})
+			for attempt := range r.attempts { // Each one that failed may have stored a copy too.
+				q.jobs = append(q.jobs, job{value: value, redriven: true, doubtful: attempt > 0})
+			}
 		}
-	}
-	if redrive && r.uncertain {
-		r.say("the outcome is not known, so the model gives up the queue")
-		r.dropQueue(s, name)
 	}
 }
 

@@ -8,29 +8,39 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/varve-io/varve/loadtest/check"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 	"github.com/varve-io/varve/services/internal/kafka"
 )
 
-// write is an append by a producer of its own, so it is safe to repeat.
+// write is an append by an idempotent producer, so it is safe to repeat.
 type write struct {
-	via      protocol
-	producer int64
-	shard    uint32
-	key      []byte
-	values   []string
-	token    string
-	archive  bool
-	delay    time.Duration
-	sent     time.Time // Set with delay.
+	via       protocol
+	producer  int64
+	epoch     int16
+	sequence  int32
+	streamSeq string
+	shard     uint32
+	key       []byte
+	values    []string
+	token     string
+	archive   bool
+	delay     time.Duration
+	sent      time.Time // Set with delay.
 
 	transaction *v1.TransactionProducer
+
+	illegal bool   // Its sequence or its epoch must get it refused.
+	offset  uint64 // From the last acknowledgement, or check.Anywhere.
 }
 
 func (w *write) String() string {
 	text := fmt.Sprintf("%v to shard %d (%s", w.values, w.shard, w.via)
+	if w.epoch > 0 || w.sequence > 0 {
+		text += fmt.Sprintf(", epoch %d, sequence %d", w.epoch, w.sequence)
+	}
 	if w.key != nil {
 		text += ", key " + string(w.key)
 	}
@@ -54,7 +64,7 @@ func (r *run) newWrite(number uint32, via protocol, records int) *write {
 	for range records {
 		w.values = append(w.values, r.unique(marker))
 	}
-	w.producer = int64(r.serial)
+	w.producer = r.serial.Add(1)
 	return w
 }
 
@@ -65,11 +75,15 @@ func (w *write) batch() []byte {
 		headers = append(headers, sdk.Delay(w.delay))
 	}
 	for _, value := range w.values {
-		records = append(records, batch.Record{Key: w.key, Value: []byte(value), Headers: headers, Time: w.producer})
+		x := batch.Record{Key: w.key, Headers: headers, Time: w.producer}
+		if value != "" { // Otherwise it is null, and deletes its key.
+			x.Value = []byte(value)
+		}
+		records = append(records, x)
 	}
-	producer := batch.Producer{ID: w.producer}
+	producer := batch.Producer{ID: w.producer, Epoch: w.epoch, Sequence: w.sequence}
 	if t := w.transaction; t != nil {
-		producer = batch.Producer{ID: t.GetProducerId(), Epoch: int16(t.GetEpoch())}
+		producer.ID, producer.Epoch = t.GetProducerId(), int16(t.GetEpoch())
 	}
 	data, err := new(batch.Codec).Encode(records, batch.None, producer)
 	must(err)
@@ -78,16 +92,29 @@ func (w *write) batch() []byte {
 
 // send reports whether a write is acknowledged. Otherwise a fence, a close or a table has refused it.
 func (r *run) send(s *stream, w *write) bool {
+	codes := []int16{kafka.CodePolicyViolation, kafka.CodeInvalidRecord}
+	reasons := []v1.Reason{v1.Reason_REASON_FENCE_TOKEN, v1.Reason_REASON_STREAM_CLOSED}
+	statuses := []int{http.StatusOK, http.StatusNoContent, http.StatusConflict, http.StatusPreconditionFailed}
+	if w.illegal {
+		codes = append(codes, kafka.CodeOutOfOrderSequenceNumber, kafka.CodeInvalidProducerEpoch)
+		reasons = append(reasons, v1.Reason_REASON_SEQUENCE_GAP, v1.Reason_REASON_PRODUCER_FENCED)
+		statuses = append(statuses, http.StatusForbidden, http.StatusBadRequest)
+	}
+	w.offset = check.Anywhere
 	switch w.via {
 	case viaKafka:
-		_, code := ask(r, &kmsg.ProduceRequest{Version: 9, Acks: -1, TimeoutMillis: 20000, Topics: []kmsg.ProduceRequestTopic{{
+		answer, code := ask(r, &kmsg.ProduceRequest{Version: 9, Acks: -1, TimeoutMillis: 20000, Topics: []kmsg.ProduceRequestTopic{{
 			Topic: s.topic(), Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: int32(w.shard), Records: w.batch()}},
-		}}}, func(a *kmsg.ProduceResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode }, kafka.CodePolicyViolation, kafka.CodeInvalidRecord)
+		}}}, func(a *kmsg.ProduceResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode }, codes...)
+		w.offset = uint64(answer.Topics[0].Partitions[0].BaseOffset)
 		return code == 0
 	case viaHTTP:
 		header := http.Header{
 			"Content-Type": {"application/octet-stream"},
-			"Producer-Id":  {fmt.Sprint(w.producer)}, "Producer-Epoch": {"0"}, "Producer-Seq": {"0"},
+			"Producer-Id":  {fmt.Sprint(w.producer)}, "Producer-Epoch": {fmt.Sprint(w.epoch)}, "Producer-Seq": {fmt.Sprint(w.sequence)},
+		}
+		if w.streamSeq != "" {
+			header.Set("Stream-Seq", w.streamSeq)
 		}
 		if w.key != nil {
 			header.Set("Varve-Key", string(w.key))
@@ -101,8 +128,7 @@ func (r *run) send(s *stream, w *write) bool {
 		if w.archive {
 			header.Set("Varve-Ack", "archive")
 		}
-		response, _ := r.web(http.MethodPost, fmt.Sprint(s.name, "?shard=", w.shard), header, w.values[0],
-			http.StatusOK, http.StatusNoContent, http.StatusConflict, http.StatusPreconditionFailed)
+		response, _ := r.web(http.MethodPost, fmt.Sprint(s.name, "?shard=", w.shard), header, w.values[0], statuses...)
 		return response.StatusCode < http.StatusBadRequest
 	}
 	request := &v1.AppendRequest{Stream: s.name, Shard: &w.shard, Batch: w.batch(), TransactionId: w.transaction.GetId()}
@@ -112,7 +138,10 @@ func (r *run) send(s *stream, w *write) bool {
 	if w.archive {
 		request.Ack = v1.Ack_ACK_ARCHIVE
 	}
-	_, reason := try[v1.AppendResponse](r, request, v1.Reason_REASON_FENCE_TOKEN, v1.Reason_REASON_STREAM_CLOSED)
+	answer, reason := try[v1.AppendResponse](r, request, reasons...)
+	if !answer.GetOffsetUnknown() {
+		w.offset = answer.GetFirstOffset()
+	}
 	return reason == accepted
 }
 
@@ -143,11 +172,17 @@ func (r *run) write(s *stream, number uint32, via protocol, archive bool) {
 func (r *run) apply(s *stream, w *write) {
 	r.say("append to %s: %v", s.name, w)
 	sh := s.shards[w.shard]
-	want := !s.closed && (w.token == sh.fence || w.token == "" && !sh.strict)
+	want := !s.closed && !w.illegal && (w.token == sh.fence || w.token == "" && !sh.strict)
 	if got := r.send(s, w); got != want {
 		fail("the append is acknowledged: %t, want %t", got, want)
 	}
 	if want {
+		if w.offset != check.Anywhere && w.offset != sh.tail() {
+			fail("the append is acknowledged at offset %d, want %d", w.offset, sh.tail())
+		}
+		if w.archive && !r.realTime && r.objectWith(w.values[0]) == "" {
+			fail("%s is acknowledged as archived, but is not in the bucket", w.values[0])
+		}
 		s.append(w.shard, w.values...)
 		sh.last = w
 		for _, value := range w.values {

@@ -41,10 +41,10 @@ func (r *run) restore(o restoration) {
 
 // awaitDeletes waits until the deletes of streams and snapshots have reached the bucket.
 func (r *run) awaitDeletes() {
-	within(r.timers.background, func() {
+	within(r.background, func() {
 		for _, s := range r.listSnapshots() {
 			if s.GetState() == "leaving" {
-				fail("snapshot %s is still being deleted", s.GetId())
+				notYet("snapshot %s is still being deleted", s.GetId())
 			}
 		}
 		r.checkTombstonesWritten()
@@ -67,6 +67,7 @@ func (r *run) restoreLatest() {
 	}
 	s := r.pick(isOpen)
 	var unarchived *write
+	var end *v1.CheckTailResponse
 	if s != nil {
 		number, sh := r.pickShard(s)
 		r.write(s, number, r.via(s.name, viaHTTP), true)
@@ -74,11 +75,14 @@ func (r *run) restoreLatest() {
 		unarchived.token = sh.fence
 		r.say("append to %s: %v, which the restore may lose", s.name, unarchived)
 		r.send(s, unarchived)
+		end = r.ends(s, number)
 	}
 	o := restoration{into: r.oneIn(3)}
 	r.restore(o)
 	if s != nil && r.ends(s, unarchived.shard).GetTail() > s.shards[unarchived.shard].tail() {
 		s.append(unarchived.shard, unarchived.values...)
+	} else if s != nil {
+		r.checkRewound(s, end)
 	}
 	if r.oneIn(3) && !o.into {
 		r.restore(o)
@@ -88,11 +92,24 @@ func (r *run) restoreLatest() {
 	}
 }
 
-func (r *run) restoreSnapshot() {
-	id := r.choose(sortedKeys(r.snapshots))
-	if id == "" {
-		return
+// checkRewound checks that a reader cannot continue from a position that a restore has cut off.
+func (r *run) checkRewound(s *stream, end *v1.CheckTailResponse) {
+	for sh := s.shards[end.GetShard()]; sh.tail() < end.GetTail(); {
+		r.write(s, end.GetShard(), viaConnect, false)
 	}
+	expect[v1.ReadResponse](r, &v1.ReadRequest{
+		Stream: s.name, Shard: end.GetShard(), Lineage: &end.Lineage, Start: &v1.ReadRequest_Offset{Offset: end.GetTail()},
+	}, v1.Reason_REASON_REWOUND)
+	r.write(s, end.GetShard(), viaConnect, true)
+}
+
+func (r *run) restoreSnapshot() {
+	if id := r.choose(sortedKeys(r.snapshots)); id != "" {
+		r.restoreTo(id)
+	}
+}
+
+func (r *run) restoreTo(id string) {
 	o := restoration{snapshot: id, into: r.oneIn(4)}
 	held := r.snapshots[id]
 	lacks := func(s *stream) bool { return held.streams[s.name] == nil || held.streams[s.name].fate != s.fate }

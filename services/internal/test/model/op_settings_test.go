@@ -98,5 +98,6 @@ func (r *run) switchTimestamps() {
 		kind := oneOf(r, "LogAppendTime", "CreateTime")
 		r.say("set the timestamps of %s to %s", s.name, kind)
 		r.setTopicConfig(s, "message.timestamp.type", kind)
+		s.restamped = true
 	}
 }

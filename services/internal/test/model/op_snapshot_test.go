@@ -28,7 +28,7 @@ func (r *run) uncheckedSnapshot() string {
 	within(patience, func() {
 		taken = call[v1.ListSnapshotsResponse](r, &v1.ListSnapshotsRequest{Snapshot: id}).GetSnapshots()[0]
 		if taken.GetState() != "kept" {
-			fail("the snapshot is %s, want it kept", taken.GetState())
+			notYet("the snapshot is %s, want it kept", taken.GetState())
 		}
 	})
 	if taken.GetMissing() > 0 || taken.GetNotAtomic() {
@@ -47,13 +47,19 @@ func (r *run) checkSnapshot(id string) {
 
 // checkRestore restores into another bucket, and compares that cluster with a model.
 func (r *run) checkRestore(o restoration, want *model) {
+	r.inCopy(o, func(copied *run) {
+		copied.returnTo(want)
+		copied.compare()
+	})
+}
+
+// inCopy restores into another bucket, and lets do examine that cluster.
+func (r *run) inCopy(o restoration, do func(*run)) {
 	copied := *r
 	o.brokers, o.into = 1, true
-	copied.target = r.target.restore(o)
+	copied.target, copied.deletedAt = r.target.restore(o), nil
 	defer copied.target.destroy()
-	copied.deletedAt = nil
-	copied.returnTo(want)
-	copied.compare()
+	do(&copied)
 }
 
 // returnTo sets the model to that of a snapshot. Streams that were deleted since stay deleted.
@@ -111,7 +117,7 @@ func (r *run) undelete() {
 	}
 	within(patience, func() {
 		if !call[v1.UndeleteStreamResponse](r, request).GetDone() {
-			fail("the undelete does not finish")
+			notYet("the undelete does not finish")
 		}
 	})
 	if replaced != nil {

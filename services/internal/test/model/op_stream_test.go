@@ -144,7 +144,7 @@ func (r *run) grow(s *stream, shards int, via protocol) {
 		call[v1.GrowStreamResponse](r, &v1.GrowStreamRequest{Stream: s.name, Shards: uint32(shards)})
 	}
 	s.grow(shards)
-	if r.timers.realTime { // A broker may take five seconds to learn of the growth.
+	if r.realTime { // A broker may take five seconds to learn of the growth.
 		r.spread(s)
 	} else {
 		time.Sleep(time.Millisecond) // Simulated time passes only when the watches have nothing left to do.

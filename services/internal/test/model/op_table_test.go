@@ -24,9 +24,7 @@ func (r *run) pickKey() (*stream, string) {
 
 func (r *run) awaitKeyExpiry(s *stream) {
 	for _, key := range s.expiring {
-		within(patience, func() {
-			expect[v1.GetKeyResponse](r, &v1.GetKeyRequest{Table: s.name, Key: []byte(key)}, v1.Reason_REASON_KEY_NOT_FOUND)
-		})
+		eventually[v1.GetKeyResponse](r, patience, &v1.GetKeyRequest{Table: s.name, Key: []byte(key)}, v1.Reason_REASON_KEY_NOT_FOUND)
 	}
 	s.expiring = nil
 }
@@ -39,7 +37,7 @@ func (r *run) writeKey() {
 		r.say("put %s into the closed table %s", key, s.name)
 		expect[v1.PutKeyResponse](r, &v1.PutKeyRequest{Table: s.name, Key: []byte(key)}, v1.Reason_REASON_STREAM_CLOSED)
 	default:
-		oneOf(r, r.putKey, r.putKey, r.putKey, r.swapKey, r.addToKey, r.deleteKey)(s, key)
+		oneOf(r, r.putKey, r.putKey, r.putKey, r.swapKey, r.addToKey, r.addToKey, r.deleteKey, r.expireKey)(s, key)
 	}
 }
 
@@ -59,11 +57,59 @@ func (r *run) putKey(s *stream, key string) {
 	s.keys[key] = value
 	if ttl > 0 && ttl < forever {
 		_, reason := try[v1.GetKeyResponse](r, &v1.GetKeyRequest{Table: s.name, Key: []byte(key)}, v1.Reason_REASON_KEY_NOT_FOUND)
-		if age := time.Since(began); reason != accepted && age < ttl/2 {
+		if age := time.Since(began); reason != accepted && age < ttl-time.Millisecond {
 			fail("key %s has expired after %v", key, age)
 		}
 		delete(s.keys, key)
 		s.expiring = append(s.expiring, key)
+	}
+}
+
+// expireKey gives a counter a TTL. An add keeps that, and a put replaces it.
+func (r *run) expireKey(s *stream, key string) {
+	const ttl = 4 * time.Second
+	if r.realTime {
+		return
+	}
+	r.heal()
+	var earliest, latest time.Time
+	put := func(ttl time.Duration) {
+		earliest = time.Now().Add(ttl)
+		call[v1.PutKeyResponse](r, &v1.PutKeyRequest{Table: s.name, Key: []byte(key), Value: []byte("1"), Ttl: durationpb.New(ttl), RequestId: r.unique("id-")})
+		latest = time.Now().Add(ttl + time.Millisecond)
+	}
+	then := oneOf(r, "add to it", "renew it", "make it permanent")
+	r.say("put %s into %s with a TTL of %v, and %s", key, s.name, ttl, then)
+	put(ttl)
+	time.Sleep(ttl / 4)
+	switch then {
+	case "add to it":
+		sum := call[v1.AddToKeyResponse](r, &v1.AddToKeyRequest{Table: s.name, Key: []byte(key), Delta: 1, RequestId: r.unique("id-")}).GetSum()
+		if sum == 1 && time.Now().After(earliest) { // The add came too late, and began a new counter.
+			s.keys[key] = "1"
+			return
+		}
+	case "renew it":
+		put(ttl)
+	default:
+		put(0)
+		s.keys[key] = "1"
+		time.Sleep(ttl)
+		return
+	}
+	r.disturb(s)
+	lasts("the key's life", earliest, latest, func() bool {
+		if r.oneIn(2) {
+			return len(r.listKeys(s, key)) > 0
+		}
+		_, reason := try[v1.GetKeyResponse](r, &v1.GetKeyRequest{Table: s.name, Key: []byte(key)}, v1.Reason_REASON_KEY_NOT_FOUND)
+		return reason == accepted
+	})
+	delete(s.keys, key)
+	s.expiring = append(s.expiring, key)
+	if r.oneIn(2) {
+		r.awaitKeyExpiry(s)
+		oneOf(r, r.putKey, r.addToKey)(s, key)
 	}
 }
 
@@ -83,7 +129,9 @@ func (r *run) swapKey(s *stream, key string) {
 		IfVersion: &entry.Version, RequestId: r.unique("id-"),
 	}}}
 	within(patience, func() {
-		if refusal := call[v1.BatchKeysResponse](r, request).GetResults()[0].GetError(); refusal != nil {
+		if refusal := call[v1.BatchKeysResponse](r, request).GetResults()[0].GetError(); refusal.GetRetryable() {
+			notYet("the put fails: %v", refusal)
+		} else if refusal != nil {
 			fail("the put is refused: %v", refusal)
 		}
 	})
@@ -101,7 +149,10 @@ func (r *run) addToKey(s *stream, key string) {
 		return
 	}
 	sum += request.Delta
-	for range 2 {
+	for i := range 2 {
+		if i > 0 {
+			r.disturb(s)
+		}
 		if got := call[v1.AddToKeyResponse](r, request).GetSum(); got != sum {
 			fail("the sum is %d, want %d", got, sum)
 		}
@@ -111,8 +162,12 @@ func (r *run) addToKey(s *stream, key string) {
 
 func (r *run) deleteKey(s *stream, key string) {
 	r.say("delete %s from %s", key, s.name)
+	before, _ := try[v1.GetKeyResponse](r, &v1.GetKeyRequest{Table: s.name, Key: []byte(key)}, v1.Reason_REASON_KEY_NOT_FOUND)
 	call[v1.DeleteKeyResponse](r, &v1.DeleteKeyRequest{Table: s.name, Key: []byte(key), RequestId: r.unique("id-")})
 	delete(s.keys, key)
+	if version := before.GetEntry().GetVersion(); version != "" {
+		expect[v1.PutKeyResponse](r, &v1.PutKeyRequest{Table: s.name, Key: []byte(key), IfVersion: &version}, v1.Reason_REASON_VERSION_MISMATCH)
+	}
 }
 
 // appendToTable writes a key as a producer does. Kafka clients differ in how they choose its shard.

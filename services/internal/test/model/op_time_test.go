@@ -1,6 +1,7 @@
 package model
 
 import (
+	"net/http"
 	"slices"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 
 func (r *run) idle() {
 	d := oneOf(r, time.Second, 4*time.Second, 12*time.Second)
-	if r.timers.realTime {
+	if r.realTime {
 		d /= 3
 	}
 	r.say("wait %v", d.Round(time.Millisecond))
@@ -19,16 +20,18 @@ func (r *run) idle() {
 }
 
 func (r *run) hibernate() {
-	s := r.pick(anyStream)
-	if s == nil {
-		return
+	if s := r.pick(anyStream); s != nil {
+		r.awaitHibernation(s)
 	}
+}
+
+func (r *run) awaitHibernation(s *stream) {
 	r.heal()
 	r.say("wait until %s hibernates", s.name)
 	for number := range s.shards {
-		within(r.timers.background, func() {
+		within(r.background, func() {
 			if r.describeShard(s, uint32(number)).GetState() == "served" {
-				fail("shard %d of %s does not hibernate", number, s.name)
+				notYet("shard %d of %s does not hibernate", number, s.name)
 			}
 		})
 	}
@@ -45,8 +48,8 @@ func (r *run) applyRetention() {
 		return
 	}
 	r.heal()
-	byAge, inherited := r.oneIn(2) && !r.timers.realTime, r.oneIn(3)
-	limit := settings{retentionRecords: 2}
+	byAge, inherited := r.oneIn(2) && !r.realTime, r.oneIn(3)
+	limit := settings{retentionRecords: r.between(1, 5)}
 	if byAge {
 		limit = settings{retentionAge: time.Minute}
 	}
@@ -60,7 +63,10 @@ func (r *run) applyRetention() {
 		r.setStream(s, limit)
 	}
 	r.say("wait for the retention")
-	time.Sleep(limit.retentionAge + 4*time.Second)
+	if isOpen(s) {
+		r.watchYoungRecords(s, limit.retentionAge)
+	}
+	time.Sleep(4 * time.Second)
 	// A limit on records need not remove any, because it removes only whole objects.
 	if byAge {
 		for _, s := range affected {
@@ -79,7 +85,7 @@ func (r *run) applyRetention() {
 			if start > sh.start && start+limit.retentionRecords > sh.tail() {
 				fail("retention has moved the start of shard %d of %s to %d of %d", number, s.name, start, sh.tail())
 			}
-			if r.timers.realTime && sh.tail() > limit.retentionRecords { // A broker that stalls may still trim this far.
+			if r.realTime && sh.tail() > limit.retentionRecords { // A broker that stalls may still trim this far.
 				start = sh.tail() - limit.retentionRecords
 				call[v1.TrimResponse](r, &v1.TrimRequest{Stream: s.name, Shard: uint32(number), Before: start})
 			}
@@ -88,12 +94,31 @@ func (r *run) applyRetention() {
 	}
 }
 
+// watchYoungRecords appends over some seconds, so that objects hold records of different ages. Each record
+// must still be there just before it reaches an age.
+func (r *run) watchYoungRecords(s *stream, age time.Duration) {
+	number, sh := r.pickShard(s)
+	var offsets []uint64
+	var ends []time.Time
+	for range 4 {
+		offsets, ends = append(offsets, sh.tail()), append(ends, time.Now().Add(age))
+		r.write(s, number, viaConnect, age == 0 || r.oneIn(4))
+		time.Sleep(age / 24)
+	}
+	for i := r.random.IntN(len(ends)); i < len(ends); i++ { // The shard may hibernate until the first look.
+		time.Sleep(time.Until(ends[i]) - 400*time.Millisecond)
+		if start := r.ends(s, number).GetStartOffset(); start > offsets[i] && time.Until(ends[i]) > 0 {
+			fail("retention has removed offset %d of shard %d of %s %v early", offsets[i], number, s.name, time.Until(ends[i]))
+		}
+	}
+}
+
 // awaitEmpty wakes no shard, since retention must work without a client's help.
 func (r *run) awaitEmpty(s *stream) {
-	within(r.timers.background, func() {
+	within(r.background, func() {
 		contents := call[v1.GetStreamStatsResponse](r, &v1.GetStreamStatsRequest{Stream: s.name}).GetStats().GetContents()
 		if contents.Records == nil || contents.GetRecords() > 0 {
-			fail("%s still has expired records: %v", s.name, contents)
+			notYet("%s still has expired records: %v", s.name, contents)
 		}
 	})
 }
@@ -108,34 +133,57 @@ func (r *run) expireStream() {
 	r.heal()
 	r.ensureNamespace(namespaceOf(name))
 	s, deadline := newStream(name, oneOf(r, 1, 2)), time.Now().Add(life)
-	if r.oneIn(2) || r.timers.realTime { // On a busy machine, a fixed time could pass before the stream exists.
+	if r.oneIn(2) || r.realTime { // On a busy machine, a fixed time could pass before the stream exists.
 		s.ttl = life
 	}
 	request := r.creation(s)
 	if s.ttl == 0 {
 		request.ExpireTime = timestamppb.New(deadline)
 	}
-	r.say("create %v, append to it, and wait until it expires", s)
+	r.say("create %v, use it, and wait until it expires", s)
 	s.incarnation = call[v1.CreateStreamResponse](r, request).GetStream().GetIncarnation()
-	for range 3 {
+	use := oneOf(r, "append", "append", "read", "download")
+	r.log[len(r.log)-1] += " (" + use + ")"
+	for range 4 {
 		began := time.Now()
-		_, reason := try[v1.AppendResponse](r, &v1.AppendRequest{
-			Stream: name, Incarnation: &s.incarnation, Records: []*v1.Record{{Value: []byte(r.unique(marker))}},
-		}, v1.Reason_REASON_NOT_FOUND, v1.Reason_REASON_STREAM_DELETED)
-		if reason != accepted {
+		if !r.use(s, use) {
 			break
 		}
 		if s.ttl > 0 {
 			deadline = began.Add(life)
 		}
-		time.Sleep(life / 2)
+		r.entry++
+		time.Sleep(life * 2 / 3)
 	}
-	within(r.timers.background, func() {
-		expect[v1.GetStreamResponse](r, &v1.GetStreamRequest{Stream: name}, v1.Reason_REASON_STREAM_DELETED)
+	lasts("the stream's life", deadline, time.Now().Add(patience), func() bool { // Checks of the tail are no use of it.
+		_, reason := try[v1.CheckTailResponse](r, &v1.CheckTailRequest{Stream: name, Incarnation: &s.incarnation}, streamGone...)
+		return reason == accepted
 	})
-	if early := time.Until(deadline); early > 0 {
-		fail("%s has expired %v early", name, early)
-	}
-	within(r.timers.background, func() { r.checkStreamList(s.namespace()) })
+	eventually[v1.GetStreamResponse](r, patience, &v1.GetStreamRequest{Stream: name}, v1.Reason_REASON_STREAM_DELETED)
+	within(r.background, func() {
+		for _, listed := range call[v1.ListStreamsResponse](r, &v1.ListStreamsRequest{Namespace: s.namespace()}).GetStreams() {
+			if listed.GetName() == name {
+				notYet("the expired stream %s is still listed", name)
+			}
+		}
+	})
 	r.remove(s)
+}
+
+var streamGone = []v1.Reason{v1.Reason_REASON_NOT_FOUND, v1.Reason_REASON_STREAM_DELETED}
+
+// use does something that renews a TTL, and reports whether the stream still existed.
+func (r *run) use(s *stream, how string) bool {
+	var reason v1.Reason
+	switch {
+	case how == "append" || r.realTime: // Only an append waits until the catalog has the renewal.
+		records := []*v1.Record{{Value: []byte(r.unique(marker))}}
+		_, reason = try[v1.AppendResponse](r, &v1.AppendRequest{Stream: s.name, Incarnation: &s.incarnation, Records: records}, streamGone...)
+	case how == "download" && r.deletedAt[s.name].IsZero():
+		response, _ := r.web(http.MethodGet, s.name+"?shard=0", nil, "", http.StatusOK, http.StatusNotFound)
+		return response.StatusCode == http.StatusOK
+	default:
+		_, reason = try[v1.ReadResponse](r, &v1.ReadRequest{Stream: s.name, Incarnation: &s.incarnation}, streamGone...)
+	}
+	return reason == accepted
 }

@@ -8,9 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/varve-io/varve/loadtest/check"
 	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/sdk/batch"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/kafka"
 )
 
 const transactionTimeout = 15 * time.Minute
@@ -51,7 +53,9 @@ func (r *run) transact() {
 	r.say("%s the transaction", how)
 	switch how {
 	case "take over":
+		former := t.producer
 		r.initialize(t)
+		r.checkFenced(former, first)
 	case "make an operator abort":
 		call[v1.AbortTransactionResponse](r, &v1.AbortTransactionRequest{Id: t.producer.GetId()})
 		expect[v1.EndTransactionResponse](r, &v1.EndTransactionRequest{Producer: t.producer, Commit: true}, v1.Reason_REASON_PRODUCER_FENCED)
@@ -63,6 +67,42 @@ func (r *run) transact() {
 	default:
 		r.end(t, how == "commit")
 	}
+}
+
+// checkFenced checks that a producer whose transaction was taken from it can neither append nor commit.
+func (r *run) checkFenced(p *v1.TransactionProducer, s *stream) {
+	if isOpen(s) && !s.fate.deleted {
+		number, _ := r.pickShard(s)
+		w := r.newWrite(number, viaConnect, 1)
+		w.transaction, w.illegal, w.sequence = p, true, oneOf[int32](r, 0, 1, 3)
+		tail := r.ends(s, number).GetTail()
+		if r.send(s, w) && w.offset != check.Anywhere && w.offset >= tail {
+			fail("a fenced producer appends %v to %s", w, s.name)
+		}
+	}
+	expect[v1.EndTransactionResponse](r, &v1.EndTransactionRequest{Producer: p, Commit: true}, v1.Reason_REASON_PRODUCER_FENCED)
+}
+
+// timeOutTransaction leaves a transaction open. It must be aborted after its timeout, and not before.
+func (r *run) timeOutTransaction() {
+	const timeout = 6 * time.Second
+	s := r.pick(isUnfenced)
+	if s == nil || r.realTime {
+		return
+	}
+	r.heal()
+	id := s.namespace() + "/" + r.unique("slow-")
+	r.say("let a transaction of %s time out", id)
+	t := &transaction{via: viaConnect}
+	t.producer = call[v1.InitTransactionsResponse](r, &v1.InitTransactionsRequest{Id: id, Timeout: durationpb.New(timeout)}).GetProducer()
+	time.Sleep(timeout / 3) // The time before the first append does not count.
+	began := time.Now()
+	r.writeIn(t, s)
+	oneOf(r, r.restartAll, r.drainBroker, func() {})()
+	lasts("the transaction", began.Add(timeout), time.Now().Add(2*timeout), func() bool {
+		return call[v1.DescribeTransactionResponse](r, &v1.DescribeTransactionRequest{Id: id}).GetTransaction().GetState() != "aborted"
+	})
+	r.checkFenced(t.producer, s)
 }
 
 // readAll compares only records, because the other checks would wait for an open transaction.
@@ -126,6 +166,9 @@ func (r *run) writeIn(t *transaction, s *stream) {
 	if page := call[v1.ReadResponse](r, latest); page.GetNextOffset() != offset || len(page.GetRecords()) > 0 {
 		fail("a read of %s from the tail gets {%v}, want it to wait at the transaction's offset %d", s.name, page, offset)
 	}
+	if t.via == viaKafka && r.deletedAt[s.name].IsZero() && r.listOffset(s, w.shard, -1) > int64(offset) {
+		fail("the last stable offset of %s is beyond the transaction's offset %d", s.name, offset)
+	}
 	s.append(w.shard, make([]string, len(w.values))...)
 	t.effects = append(t.effects, func() {
 		sh.records = sh.records[:offset]
@@ -144,9 +187,10 @@ func (r *run) produceIn(t *transaction, s *stream, w *write) {
 	data := w.batch()
 	data[22] |= 1 << 4 // The transactional attribute.
 	binary.BigEndian.PutUint32(data[17:], crc.Sum(data[21:]))
-	ask(r, &kmsg.ProduceRequest{Version: t.version(12), TransactionID: &t.id, Acks: -1, TimeoutMillis: 20000, Topics: []kmsg.ProduceRequestTopic{{
+	answer, _ := ask(r, &kmsg.ProduceRequest{Version: t.version(12), TransactionID: &t.id, Acks: -1, TimeoutMillis: 20000, Topics: []kmsg.ProduceRequestTopic{{
 		Topic: s.topic(), Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: int32(w.shard), Records: data}},
 	}}}, func(a *kmsg.ProduceResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode })
+	w.offset = uint64(answer.Topics[0].Partitions[0].BaseOffset)
 }
 
 // commitIn adds a group's position to a Kafka transaction.
@@ -169,6 +213,10 @@ func (r *run) commitIn(t *transaction) {
 			{Partition: int32(number), Offset: int64(offset), LeaderEpoch: -1},
 		}}},
 	}, func(a *kmsg.TxnOffsetCommitResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode })
+	r.checkOffsets(s, group)
+	if got := r.fetchOffset(s, group, number, true); got.ErrorCode != kafka.CodeUnstableOffsetCommit {
+		fail("a consumer that needs a stable offset gets %+v during the transaction", got)
+	}
 	s.forgotten = append(s.forgotten, group)
 	t.effects = append(t.effects, func() { sh.positions[group] = offset })
 	if r.oneIn(6) {
@@ -176,17 +224,21 @@ func (r *run) commitIn(t *transaction) {
 	}
 }
 
+// decide commits or aborts, and returns the producer of the next transaction.
+func (r *run) decide(t *transaction, commit bool) *v1.TransactionProducer {
+	if t.via == viaConnect {
+		return call[v1.EndTransactionResponse](r, &v1.EndTransactionRequest{Producer: t.producer, Commit: commit}).GetProducer()
+	}
+	a, _ := ask(r, &kmsg.EndTxnRequest{
+		Version: t.version(5), TransactionalID: t.id, ProducerID: t.producer.GetProducerId(), ProducerEpoch: int16(t.producer.GetEpoch()), Commit: commit,
+	}, func(a *kmsg.EndTxnResponse) int16 { return a.ErrorCode })
+	return &v1.TransactionProducer{Id: t.producer.GetId(), ProducerId: a.ProducerID, Epoch: int32(a.ProducerEpoch)}
+}
+
 // end sends the decision twice.
 func (r *run) end(t *transaction, commit bool) {
-	for range 2 {
-		if t.via == viaConnect {
-			call[v1.EndTransactionResponse](r, &v1.EndTransactionRequest{Producer: t.producer, Commit: commit})
-			continue
-		}
-		ask(r, &kmsg.EndTxnRequest{
-			Version: t.version(5), TransactionalID: t.id, ProducerID: t.producer.GetProducerId(), ProducerEpoch: int16(t.producer.GetEpoch()), Commit: commit,
-		}, func(a *kmsg.EndTxnResponse) int16 { return a.ErrorCode })
-	}
+	r.decide(t, commit)
+	r.decide(t, commit)
 	for i := 0; commit && i < len(t.effects); i++ {
 		t.effects[i]()
 	}

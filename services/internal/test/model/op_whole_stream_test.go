@@ -9,14 +9,9 @@ import (
 
 // produceAndFetch sends records with keys twice, and reads exactly those from a cursor at the former end.
 func (r *run) produceAndFetch() {
-	s := r.pick(isOpen)
+	s := r.pick(isUnfenced)
 	if s == nil {
 		return
-	}
-	for _, sh := range s.shards {
-		if sh.strict {
-			return
-		}
 	}
 	values := []string{r.unique(marker), r.unique(marker), r.unique(marker)}
 	r.say("produce to %s twice, and fetch: %v", s.name, values)

@@ -13,6 +13,7 @@ import (
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/sdk/batch"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/kafka"
 )
 
 // staleReads is how long a broker may serve a deleted stream to a reader that names no incarnation.
@@ -26,9 +27,20 @@ type record struct {
 	Key, Value string
 }
 
+func recordOf(x *v1.Record) record {
+	return record{x.GetOffset(), string(x.GetKey()), string(x.GetValue())}
+}
+
+func recordsOf(page *v1.ReadResponse) (all []record) {
+	for _, x := range page.GetRecords() {
+		all = append(all, recordOf(x))
+	}
+	return all
+}
+
 // read returns all records of a shard.
 func (r *run) read(s *stream, number uint32, via protocol) []record {
-	if via == viaConnect && !r.timers.realTime && r.oneIn(4) {
+	if via == viaConnect && !r.realTime && r.oneIn(4) {
 		return r.readInZone(s, number, oneOf(r, "a", "b", "c"), sdk.FromStart())
 	}
 	if via == viaConnect {
@@ -48,9 +60,7 @@ func (r *run) readPages(s *stream, number uint32) (all []record) {
 	}
 	for {
 		page := call[v1.ReadResponse](r, request)
-		for _, x := range page.GetRecords() {
-			all = append(all, record{x.GetOffset(), string(x.GetKey()), string(x.GetValue())})
-		}
+		all = append(all, recordsOf(page)...)
 		if page.GetNextOffset() == request.GetOffset() || page.Tail != nil && page.GetNextOffset() == page.GetTail() {
 			return all
 		}
@@ -79,7 +89,10 @@ func (r *run) download(s *stream, number uint32) (all []record) {
 		must(json.Unmarshal(body, &page))
 		all = append(all, page...)
 		next := response.Header.Get("Stream-Next-Offset")
-		if response.Header.Get("Stream-Up-To-Date") == "true" || next == offset {
+		if response.Header.Get("Stream-Up-To-Date") == "true" || response.Header.Get("Stream-Closed") == "true" || next == offset {
+			if closed := response.Header.Get("Stream-Closed") == "true"; closed != s.closed && !r.realTime {
+				fail("the last page of %s says closed: %t, want %t", s.name, closed, s.closed)
+			}
 			return all
 		}
 		offset = next
@@ -87,16 +100,20 @@ func (r *run) download(s *stream, number uint32) (all []record) {
 }
 
 // fetch reads from the earliest to the latest offset that Kafka's protocol lists.
-func (r *run) fetch(s *stream, number uint32) (all []record) {
-	next, end := r.listOffset(s, number, -2), r.listOffset(s, number, -1)
+func (r *run) fetch(s *stream, number uint32) []record {
+	return r.fetchRange(s, number, r.listOffset(s, number, -2), r.listOffset(s, number, -1))
+}
+
+func (r *run) fetchRange(s *stream, number uint32, next, end int64) (all []record) {
+	limit := oneOf[int32](r, 1<<20, 1<<20, 500)
 	for began := time.Now(); next < end; {
 		if time.Since(began) > patience {
 			fail("a fetch from shard %d of %s stays at offset %d of %d", number, s.name, next, end)
 		}
 		partition := kmsg.NewFetchRequestTopicPartition()
-		partition.Partition, partition.FetchOffset, partition.PartitionMaxBytes = int32(number), next, 1<<20
+		partition.Partition, partition.FetchOffset, partition.PartitionMaxBytes = int32(number), next, limit
 		response, _ := ask(r, &kmsg.FetchRequest{
-			Version: 11, IsolationLevel: 1, ReplicaID: -1, SessionEpoch: -1, MinBytes: 1, MaxBytes: 1 << 20, MaxWaitMillis: 2000,
+			Version: 11, IsolationLevel: 1, ReplicaID: -1, SessionEpoch: -1, MinBytes: 1, MaxBytes: 1 << 20, MaxWaitMillis: 20000,
 			Topics: []kmsg.FetchRequestTopic{{Topic: s.topic(), Partitions: []kmsg.FetchRequestTopicPartition{partition}}},
 		}, func(a *kmsg.FetchResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode })
 		for data := response.Topics[0].Partitions[0].RecordBatches; len(data) > 0; {
@@ -120,6 +137,19 @@ func (r *run) fetch(s *stream, number uint32) (all []record) {
 		}
 	}
 	return all
+}
+
+func (r *run) fetchOffset(s *stream, group string, number uint32, stable bool) kmsg.OffsetFetchResponseTopicPartition {
+	r.findCoordinator(group)
+	response, _ := ask(r, &kmsg.OffsetFetchRequest{
+		Version: 7, Group: group, RequireStable: stable, Topics: []kmsg.OffsetFetchRequestTopic{{Topic: s.topic(), Partitions: []int32{int32(number)}}},
+	}, func(a *kmsg.OffsetFetchResponse) int16 {
+		if a.ErrorCode != 0 {
+			return a.ErrorCode
+		}
+		return a.Topics[0].Partitions[0].ErrorCode
+	}, kafka.CodeUnstableOffsetCommit)
+	return response.Topics[0].Partitions[0]
 }
 
 func (r *run) listOffset(s *stream, number uint32, timestamp int64) int64 {

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,9 +20,14 @@ const marker = "rec-"
 type failure struct {
 	kind    string // The message's format. A shortened history must fail with the same kind.
 	message string
+	passing bool // It may pass with time.
 }
 
-func fail(format string, args ...any) { panic(&failure{format, fmt.Sprintf(format, args...)}) }
+// fail reports a wrong answer.
+func fail(format string, args ...any) { panic(&failure{format, fmt.Sprintf(format, args...), false}) }
+
+// notYet reports that something is unavailable, or that work in the background has not finished.
+func notYet(format string, args ...any) { panic(&failure{format, fmt.Sprintf(format, args...), true}) }
 
 func must(err error) {
 	if err != nil {
@@ -44,16 +50,30 @@ func catch(do func()) (f *failure) {
 	return nil
 }
 
-// within repeats a check until it passes, and throws its last failure after limit.
+// within repeats a check while it ends in notYet, for at most limit. Any other failure ends it at once.
 func within(limit time.Duration, check func()) {
 	for began := time.Now(); ; time.Sleep(20*time.Millisecond + time.Since(began)/5) {
 		f := catch(check)
 		if f == nil {
 			return
 		}
-		if time.Since(began) > limit {
+		if !f.passing || time.Since(began) > limit {
+			f.passing = false
 			panic(f)
 		}
+	}
+}
+
+// lasts watches something until it ends, which must happen between two times.
+func lasts(what string, earliest, latest time.Time, holds func() bool) {
+	for asked := time.Now(); holds(); asked = time.Now() {
+		if asked.After(latest) {
+			fail(what+" has not ended %v after its time", asked.Sub(earliest))
+		}
+		time.Sleep(50*time.Millisecond + time.Until(earliest).Abs()/2)
+	}
+	if early := time.Until(earliest); early > time.Millisecond { // Some times are stored in milliseconds.
+		fail(what+" has ended %v early", early)
 	}
 }
 
@@ -62,7 +82,7 @@ type outcome struct {
 	failure *failure
 	log     []string        // What was done, for people.
 	steps   []step          // Those that did something.
-	called  map[string]bool // The types of the requests that were answered.
+	called  map[string]bool // The types of the requests that were answered, and the situations that were reached.
 }
 
 func (o *outcome) String() string {
@@ -80,8 +100,8 @@ func (o *outcome) String() string {
 type run struct {
 	*model
 	*outcome
+	conditions
 	target target
-	timers timers
 	random *rand.Rand // Of the current step.
 
 	writes    map[string]*write // By the values of their records.
@@ -94,21 +114,25 @@ type run struct {
 	flipped   bool                 // A pack has been damaged, and may still be in the bucket.
 	fault     *fault               // The one in progress, or nil.
 	touched   *stream              // The one that the current step has picked.
-	serial    int
+	serial    *atomic.Int64        // The clients of a burst share it.
 
 	procedures map[string]string
-	entry      int  // The broker that gets the next call.
-	uncertain  bool // An attempt of the last call ended with an unknown outcome.
+	entry      int           // The broker that gets the next call.
+	token      string        // If it is set, Connect calls present it.
+	timeout    time.Duration // Of a call's first attempt.
+	attempts   int           // Of the last call.
+	uncertain  bool          // An attempt of the last call ended with an unknown outcome.
 }
 
 // play runs a history on a cluster that start creates.
-func play(h history, timers timers, start func() target) *outcome {
+func play(h history, c conditions, start func() target) *outcome {
 	r := &run{
-		model: newModel(), outcome: &outcome{called: map[string]bool{}}, timers: timers, writes: map[string]*write{},
+		model: newModel(), outcome: &outcome{called: map[string]bool{}}, conditions: c, writes: map[string]*write{},
 		snapshots: map[string]*model{}, deleted: map[string][]*stream{}, deletedAt: map[string]time.Time{},
-		procedures: procedures(),
+		procedures: procedures(), serial: new(atomic.Int64), timeout: attemptLimit,
 	}
 	r.failure = catch(func() {
+		r.say("start with %s", c.describeConditions())
 		r.target = start()
 		for _, s := range h.steps {
 			r.steps = append(r.steps, s)
@@ -183,6 +207,11 @@ func isLog(s *stream) bool    { return !s.table }
 func isOpen(s *stream) bool   { return !s.table && !s.closed }
 func hasQueue(s *stream) bool { return len(s.queues) > 0 }
 
+// isUnfenced reports whether every shard takes appends without a fence token.
+func isUnfenced(s *stream) bool {
+	return isOpen(s) && !slices.ContainsFunc(s.shards, func(sh *shard) bool { return sh.strict })
+}
+
 // pickShard prefers the first shards, so that the others are often empty or idle.
 func (r *run) pickShard(s *stream) (uint32, *shard) {
 	last := uint64(len(s.shards) - 1)
@@ -192,8 +221,7 @@ func (r *run) pickShard(s *stream) (uint32, *shard) {
 
 // unique returns a text that the history has not used.
 func (r *run) unique(prefix string) string {
-	r.serial++
-	return fmt.Sprint(prefix, r.serial)
+	return fmt.Sprint(prefix, r.serial.Add(1))
 }
 
 type protocol string

@@ -7,7 +7,10 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/varve-io/varve/services/internal/api"
+	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
 	"github.com/varve-io/varve/services/internal/test/brokertest"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -19,10 +22,14 @@ import (
 
 func playInMemory(t *testing.T, h history) (result *outcome) {
 	synctest.Test(t, func(t *testing.T) {
-		timers := timersFor(h.seed, false)
-		result = play(h, timers, func() target {
-			return memory{nodetest.Start(throwing{t}, nodetest.Options{Brokers: 3, Zones: true, Flags: timers.flags}), mem.New("second")}
-		})
+		c := conditionsFor(h.seed, false)
+		o := nodetest.Options{
+			Brokers: 3, Zones: true, Flags: c.flags, Latency: c.latency, Tokens: c.tokens,
+			Tune: func(_ *nodetest.Node, o *node.Options) {
+				o.TuneAPI = func(o *api.Options) { o.ChunkRanges = c.chunkRanges }
+			},
+		}
+		result = play(h, c, func() target { return memory{nodetest.Start(throwing{t}, o), o, mem.New("second")} })
 	})
 	return result
 }
@@ -34,8 +41,9 @@ func (throwing) Fatal(args ...any)                 { fail("%s", fmt.Sprint(args.
 func (throwing) Fatalf(format string, args ...any) { fail(format, args...) }
 
 type memory struct {
-	c      *nodetest.Cluster
-	second bucket.Bucket
+	c       *nodetest.Cluster
+	options nodetest.Options
+	second  bucket.Bucket
 }
 
 func (m memory) buckets() (own, second bucket.Bucket) { return m.c.Bucket, m.second }
@@ -58,6 +66,22 @@ func (m memory) pause(i int) func()     { return m.c.Nodes[i].Pause() }
 func (m memory) bucketOutage() func()   { return m.c.BucketOutage() }
 func (m memory) catalogOutage() func()  { return m.c.CatalogOutage() }
 func (m memory) destroy()               { m.c.Kill() }
+
+func (m memory) rootToken() string { return m.c.RootToken }
+
+func (m memory) delay(network, sync time.Duration) { m.c.Delay(network, sync) }
+
+func (m memory) blackout(seed uint64) {
+	m.c.Kill()
+	for i := range m.c.Nodes {
+		m.cutPower(i, seed)
+	}
+}
+
+func (m memory) replaceDisk(i int) {
+	m.kill(i)
+	m.c.Nodes[i].Disk = vfs.NewMem(0)
+}
 
 func (m memory) cutPower(i int, seed uint64) {
 	keep := []vfs.Keep{vfs.KeepNone, vfs.KeepSectors, vfs.KeepBytes}[seed%3]
@@ -86,11 +110,12 @@ func (m memory) restore(o restoration) target {
 	if o.fromCopy {
 		source = m.second
 	}
-	options := nodetest.Options{Brokers: o.brokers, Flags: m.c.Nodes[0].Flags, Bucket: source}
+	options := m.options
+	options.Brokers, options.Bucket = o.brokers, source
 	if o.into {
 		options.Bucket = mem.New(strings.TrimPrefix(m.c.Bucket.Location(), "mem:") + "-copy")
 	}
-	next := memory{nodetest.New(m.c.T, options), mem.New("second")}
+	next := memory{nodetest.New(m.c.T, options), options, mem.New("second")}
 	_, err := next.c.Restore(restore.Options{
 		SourceBucket: source, Snapshot: o.snapshot, Include: strings.Fields(o.include),
 		AcceptLoss: o.acceptLoss, DryRun: o.dryRun,

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/varve-io/varve/infra/disk"
 	"github.com/varve-io/varve/infra/minio"
@@ -27,14 +28,14 @@ func playOnProcesses(t *testing.T, h history) *outcome {
 		t.Fatal(err)
 	}
 	defer store.Kill()
-	timers := timersFor(h.seed, true)
-	s := &site{t: t, store: store, flags: append(timers.flags, cluster.SmallLogFiles)}
+	c := conditionsFor(h.seed, true)
+	s := &site{t: t, store: store, flags: append(c.flags, cluster.SmallLogFiles)}
 	defer func() {
 		for _, c := range s.clusters {
 			c.Kill()
 		}
 	}()
-	return play(h, timers, func() target {
+	return play(h, c, func() target {
 		must(store.MakeBucket(t.Context(), "model"))
 		p := s.newCluster(3, s.newURL())
 		p.start()
@@ -77,6 +78,10 @@ type processes struct {
 func (p *processes) brokers() []broker { return p.clients }
 func (p *processes) destroy()          { must(p.c.Wipe()) }
 
+func (p *processes) replaceDisk(i int)      { p.kill(i) }
+func (*processes) delay(_, _ time.Duration) {}
+func (*processes) rootToken() string        { return "" }
+
 func (*processes) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, network, address)
 }
@@ -111,6 +116,12 @@ func (p *processes) kill(i int) {
 func (p *processes) cutPower(i int, seed uint64) {
 	p.kill(i)
 	must(p.c.Brokers[i].Cut(disk.All, seed))
+}
+
+func (p *processes) blackout(seed uint64) {
+	for i := range p.c.Brokers {
+		p.cutPower(i, seed)
+	}
 }
 
 func (p *processes) start() {

@@ -20,7 +20,11 @@ type target interface {
 	stop(broker int)
 	kill(broker int)
 	cutPower(broker int, seed uint64)
-	start() // Starts all brokers that are down.
+	blackout(seed uint64)              // It cuts the power of all brokers at once.
+	replaceDisk(broker int)            // It kills the broker. A disk with a member of the catalog stays.
+	delay(network, sync time.Duration) // Real processes have their own delays.
+	rootToken() string                 // It is empty unless the cluster has tokens.
+	start()                            // Starts all brokers that are down.
 
 	// The functions that end these faults may be called from any goroutine.
 	pause(broker int) (end func())
@@ -61,24 +65,4 @@ func (o restoration) flags() (flags []string) {
 		flags = append(flags, "--dry-run")
 	}
 	return flags
-}
-
-// timers say how soon the brokers' background jobs run.
-type timers struct {
-	flags      []string
-	background time.Duration // Within this time, idle shards hibernate and garbage is collected.
-	realTime   bool          // Waits of a minute are too costly.
-}
-
-// timersFor returns short timers, so that background jobs run between the steps. One history in
-// twenty in memory has no flags at all, and one in five gives every shard its own segments.
-func timersFor(seed uint64, realTime bool) timers {
-	if seed%20 == 0 && !realTime {
-		return timers{background: 3 * time.Hour}
-	}
-	flags := []string{"--segment-age=3s", "--hibernate-after=6s", "--sweep-interval=1s", "--sweep-grace=5s"}
-	if seed%5 == 3 {
-		flags = append(flags, "--shared-below=0")
-	}
-	return timers{flags: flags, background: 5 * time.Minute, realTime: realTime}
 }

@@ -1,0 +1,133 @@
+package model
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/varve-io/varve/sdk/batch"
+	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+)
+
+// counter is the key to which all clients add.
+const counter = "n"
+
+func (c *client) newKeyWrite(via protocol) *write {
+	key := []byte(oneOf(c.run, "k1", "k2"))
+	w := c.newWrite(batch.ShardOf(key, len(c.b.table.shards)), via, 1)
+	w.key = key
+	return w
+}
+
+// useTable reads a key, and then writes in one of the possible ways.
+func (c *client) useTable() {
+	s := c.b.table
+	if s == nil {
+		return
+	}
+	w := c.newKeyWrite(c.via(s.name, viaKafka, viaHTTP))
+	key, value, id := string(w.key), w.values[0], c.unique("id-")
+	var got *v1.GetKeyResponse
+	during := c.b.timed(func() {
+		got, _ = try[v1.GetKeyResponse](c.run, &v1.GetKeyRequest{Table: s.name, Key: w.key}, v1.Reason_REASON_KEY_NOT_FOUND)
+	})
+	c.saw(key, during, string(got.GetEntry().GetValue()))
+	c.pauseUpTo(100 * time.Millisecond)
+	put := &v1.PutKeyRequest{Table: s.name, Key: w.key, Value: []byte(value), RequestId: id}
+	switch oneOf(c.run, "put", "append", "delete", "add", "add", "swap", "swap", "swap") {
+	case "put":
+		c.set(key, c.b.timed(func() { call[v1.PutKeyResponse](c.run, put) }), value)
+	case "append":
+		c.set(key, c.b.timed(func() { c.mustSend(s, w) }), value)
+	case "delete":
+		c.set(key, c.b.timed(func() {
+			call[v1.DeleteKeyResponse](c.run, &v1.DeleteKeyRequest{Table: s.name, Key: w.key, RequestId: id})
+		}), "")
+	case "add":
+		var sum int64
+		request := &v1.AddToKeyRequest{Table: s.name, Key: []byte(counter), Delta: 1, RequestId: id}
+		during := c.b.timed(func() { sum = call[v1.AddToKeyResponse](c.run, request).GetSum() })
+		c.note(counter, during, "an add returns", sum, func(old any) (bool, any) { return cmp.Or(old.(string), "0") == fmt.Sprint(sum-1), fmt.Sprint(sum) })
+	default:
+		c.swap(put, got.GetEntry())
+	}
+}
+
+// swap puts a value if the key is still as it was read. Values are unique, so they stand for versions.
+func (c *client) swap(put *v1.PutKeyRequest, read *v1.TableEntry) {
+	key, old, value := string(put.GetKey()), string(read.GetValue()), string(put.GetValue())
+	if read == nil {
+		put.IfAbsent = true
+	} else {
+		put.IfVersion = &read.Version
+	}
+	var reason v1.Reason
+	during := c.b.timed(func() {
+		_, reason = try[v1.PutKeyResponse](c.run, put, v1.Reason_REASON_KEY_EXISTS, v1.Reason_REASON_VERSION_MISMATCH)
+	})
+	if reason == accepted {
+		c.note(key, during, "swap "+old+" for", value, func(now any) (bool, any) { return now == old, value })
+		return
+	}
+	c.note(key, during, "a swap does not find", old, func(now any) (bool, any) { return now != old, now })
+	if c.uncertain && read == nil { // An earlier attempt may arrive when the key is absent again.
+		c.note(key, span{during.called, never}, "perhaps create", value, func(now any) (bool, any) { return true, cmp.Or(now.(string), value) })
+	}
+}
+
+// watch is a client's view of the table.
+type watch struct {
+	cursor   string
+	keys     map[string]string
+	versions map[string]bool
+}
+
+func (c *client) watchTable() {
+	c.watch = watch{keys: map[string]string{}, versions: map[string]bool{}}
+	for c.b.table != nil && !c.b.over.Load() {
+		c.nextEvents()
+		c.entry++
+		c.pauseUpTo(time.Second)
+	}
+}
+
+func (c *client) nextEvents() {
+	w := &c.watch
+	page := call[v1.WatchKeysResponse](c.run, &v1.WatchKeysRequest{Table: c.b.table.name, Current: true, Cursor: w.cursor, Wait: durationpb.New(200 * time.Millisecond)})
+	for _, event := range page.GetEvents() {
+		key, value := string(event.GetEntry().GetKey()), string(event.GetEntry().GetValue())
+		switch event.GetKind() {
+		case v1.TableEventKind_TABLE_EVENT_KIND_PUT:
+			version := key + " " + event.GetEntry().GetVersion()
+			if w.versions[version] {
+				fail("a watch delivers %s=%s twice", key, value)
+			}
+			w.keys[key], w.versions[version] = value, true
+			if key == "k1" || key == "k2" {
+				c.watched = append(c.watched, value)
+			}
+		case v1.TableEventKind_TABLE_EVENT_KIND_DELETE:
+			delete(w.keys, key)
+		case v1.TableEventKind_TABLE_EVENT_KIND_RESET:
+			clear(w.keys)
+			clear(w.versions)
+		}
+	}
+	w.cursor = page.GetCursor()
+}
+
+// checkWatch lets the watch catch up with the model after the burst.
+func (c *client) checkWatch(r *run) {
+	if c.b.table == nil {
+		return
+	}
+	within(patience, func() {
+		c.nextEvents()
+		if want := r.streams[c.b.table.name].keys; !maps.Equal(c.watch.keys, want) {
+			notYet("a watch has arrived at %v, want %v", c.watch.keys, want)
+		}
+	})
+}
