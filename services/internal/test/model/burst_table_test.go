@@ -37,7 +37,7 @@ func (c *client) useTable() {
 	c.saw(key, during, string(got.GetEntry().GetValue()))
 	c.pauseUpTo(100 * time.Millisecond)
 	put := &v1.PutKeyRequest{Table: s.name, Key: w.key, Value: []byte(value), RequestId: id}
-	switch oneOf(c.run, "put", "append", "delete", "add", "add", "swap", "swap", "swap") {
+	switch oneOf(c.run, "put", "append", "delete", "add", "add", "swap", "swap", "batch", "batch") {
 	case "put":
 		c.set(key, c.b.timed(func() { call[v1.PutKeyResponse](c.run, put) }), value)
 	case "append":
@@ -50,30 +50,79 @@ func (c *client) useTable() {
 		var sum int64
 		request := &v1.AddToKeyRequest{Table: s.name, Key: []byte(counter), Delta: 1, RequestId: id}
 		during := c.b.timed(func() { sum = call[v1.AddToKeyResponse](c.run, request).GetSum() })
-		c.note(counter, during, "an add returns", sum, func(old any) (bool, any) { return cmp.Or(old.(string), "0") == fmt.Sprint(sum-1), fmt.Sprint(sum) })
+		c.added(during, sum)
+	case "swap":
+		c.writeBatch(oneOf(c.run, 1, 1, 2), key, got.GetEntry(), "swap")
 	default:
-		c.swap(put, got.GetEntry())
+		if c.oneIn(2) {
+			c.writeBatch(3, counter, nil, "add", "add", "delete")
+		} else {
+			c.writeBatch(3, key, got.GetEntry(), "swap", "create", "delete")
+		}
 	}
 }
 
-// swap puts a value if the key is still as it was read. Values are unique, so they stand for versions.
-func (c *client) swap(put *v1.PutKeyRequest, read *v1.TableEntry) {
-	key, old, value := string(put.GetKey()), string(read.GetValue()), string(put.GetValue())
-	if read == nil {
-		put.IfAbsent = true
-	} else {
-		put.IfVersion = &read.Version
+func (c *client) added(during span, sum int64) {
+	c.note(counter, during, "an add returns", sum, func(old any) (bool, any) { return cmp.Or(old.(string), "0") == fmt.Sprint(sum-1), fmt.Sprint(sum) })
+}
+
+// writeBatch sends several writes to one key at once. A swap requires that the key is still as it was read.
+func (c *client) writeBatch(size int, key string, read *v1.TableEntry, kinds ...string) {
+	const put, add = v1.KeyOperationKind_KEY_OPERATION_KIND_PUT, v1.KeyOperationKind_KEY_OPERATION_KIND_ADD
+	request := &v1.BatchKeysRequest{Table: c.b.table.name}
+	for range size {
+		op := &v1.KeyOperation{Kind: put, Key: []byte(key), RequestId: c.unique("id-")}
+		switch kind := oneOf(c.run, kinds...); {
+		case kind == "add":
+			op.Kind, op.Delta = add, 1
+		case kind == "delete":
+			op.Kind = v1.KeyOperationKind_KEY_OPERATION_KIND_DELETE
+		case kind == "create" || read == nil:
+			op.Value, op.IfAbsent = []byte(c.unique(marker)), true
+		default:
+			op.Value, op.IfVersion = []byte(c.unique(marker)), &read.Version
+		}
+		request.Operations = append(request.Operations, op)
 	}
-	var reason v1.Reason
+	var results []*v1.KeyResult
+	attempts := 0
 	during := c.b.timed(func() {
-		_, reason = try[v1.PutKeyResponse](c.run, put, v1.Reason_REASON_KEY_EXISTS, v1.Reason_REASON_VERSION_MISMATCH)
+		within(patience, func() {
+			results = call[v1.BatchKeysResponse](c.run, request).GetResults()
+			attempts += c.attempts
+			for _, result := range results {
+				if e := result.GetError(); e.GetRetryable() || e.GetApplied() == v1.Applied_APPLIED_UNKNOWN {
+					c.entry++
+					notYet("a write to %s fails: %v", key, e)
+				}
+			}
+		})
 	})
+	for i, op := range request.Operations {
+		switch reason := results[i].GetError().GetReason(); {
+		case op.IfAbsent && (reason == accepted || reason == v1.Reason_REASON_KEY_EXISTS):
+			c.swapped(op, "", during, reason, attempts > 1)
+		case op.IfVersion != nil && (reason == accepted || reason == v1.Reason_REASON_VERSION_MISMATCH):
+			c.swapped(op, string(read.GetValue()), during, reason, false)
+		case reason != accepted:
+			fail("the write {%v} is refused: %v", op, results[i])
+		case op.Kind == add:
+			c.added(during, results[i].GetSum())
+		default:
+			c.set(key, during, "")
+		}
+	}
+}
+
+// swapped notes a conditional put. Values are unique, so they stand for versions.
+func (c *client) swapped(op *v1.KeyOperation, old string, during span, reason v1.Reason, mayComeLate bool) {
+	key, value := string(op.GetKey()), string(op.GetValue())
 	if reason == accepted {
 		c.note(key, during, "swap "+old+" for", value, func(now any) (bool, any) { return now == old, value })
 		return
 	}
 	c.note(key, during, "a swap does not find", old, func(now any) (bool, any) { return now != old, now })
-	if c.uncertain && read == nil { // An earlier attempt may arrive when the key is absent again.
+	if mayComeLate { // An earlier attempt may arrive when the key is absent again.
 		c.note(key, span{during.called, never}, "perhaps create", value, func(now any) (bool, any) { return true, cmp.Or(now.(string), value) })
 	}
 }

@@ -114,12 +114,13 @@ func (r *run) checkSettings(s *stream) {
 	if got.String() != s.String() {
 		fail("the stream is described as %v, want %v", got, s)
 	}
-	want := s.settings.retentionAge
+	want, defaults := s.settings, r.namespaces[s.namespace()].defaults
+	want.maxRecordBytes = cmp.Or(want.maxRecordBytes, defaults.maxRecordBytes, 1<<20)
 	if !s.table {
-		want = cmp.Or(want, r.namespaces[s.namespace()].defaults.retentionAge)
+		want.retentionAge, want.retentionRecords = cmp.Or(want.retentionAge, defaults.retentionAge), cmp.Or(want.retentionRecords, defaults.retentionRecords)
 	}
-	if got := described.GetEffective().GetRetentionAge().AsDuration(); got != want {
-		fail("%s has an effective retention of %v, want %v", s.name, got, want)
+	if got := settingsOf(described.GetEffective()); got != want {
+		fail("%s has the effective settings %v, want %v", s.name, got, want)
 	}
 }
 
@@ -135,12 +136,20 @@ func (r *run) checkEnds(s *stream, number uint32) {
 	}
 }
 
-// checkFence sends an append with the right token, which only its expected offset must stop.
+// checkFence sends appends that their expected offset must stop, unless the fence does.
 func (r *run) checkFence(s *stream, number uint32) {
-	if sh := s.shards[number]; sh.fence != "" && !s.closed {
+	sh := s.shards[number]
+	if sh.fence == "" || s.closed {
+		return
+	}
+	for token, fenced := range map[*string]bool{&sh.fence: false, new("another"): true, nil: sh.strict} {
+		want := v1.Reason_REASON_CONDITION_FAILED
+		if fenced {
+			want = v1.Reason_REASON_FENCE_TOKEN
+		}
 		expect[v1.AppendResponse](r, &v1.AppendRequest{
-			Stream: s.name, Shard: &number, Records: []*v1.Record{{}}, FenceToken: &sh.fence, ExpectedOffset: new(sh.tail() + 1),
-		}, v1.Reason_REASON_CONDITION_FAILED)
+			Stream: s.name, Shard: &number, Records: []*v1.Record{{}}, FenceToken: token, ExpectedOffset: new(sh.tail() + 1),
+		}, want)
 	}
 }
 

@@ -36,7 +36,10 @@ func features() [][]operation {
 		},
 		{{12, (*run).transact}, {1, (*run).timeOutTransaction}},
 		{{12, (*run).writeKey}, {6, (*run).appendToTable}, {2, (*run).compactByKey}},
-		{{4, (*run).idle}, {2, (*run).hibernate}, {2, (*run).applyRetention}, {2, (*run).expireStream}, {1, (*run).retainBytes}},
+		{
+			{4, (*run).idle}, {2, (*run).hibernate}, {2, (*run).applyRetention}, {2, (*run).expireStream}, {1, (*run).retainBytes},
+			{1, (*run).evictProducers},
+		},
 		{{4, (*run).hurtBroker}, {2, (*run).outage}, {1, (*run).restartAll}, {1, (*run).produceThroughFault}},
 		{{2, (*run).moveShard}, {1, (*run).drainBroker}, {1, (*run).repairSoundShard}, {1, (*run).confirm}},
 		{{3, (*run).takeSnapshot}, {1, (*run).deleteSnapshot}, {4, (*run).undelete}},

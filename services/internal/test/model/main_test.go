@@ -50,13 +50,11 @@ var failures sync.Map
 type player func(*testing.T, history) *outcome
 
 func TestModel(t *testing.T) {
-	// Processes mostly wait, so the two kinds of history overlap.
+	// Processes depend on real time, so they do not run beside the histories in memory.
 	t.Run("processes", func(t *testing.T) {
-		t.Parallel()
 		playAll(t, *processSeeds, *processSteps, playOnProcesses, "-seeds=0 -process-seeds=1 -process-steps")
 	})
 	t.Run("memory", func(t *testing.T) {
-		t.Parallel()
 		called := playAll(t, *seeds, *steps, playInMemory, "-process-seeds=0 -seeds=1 -steps")
 		if int(*seeds)**steps >= 3000 && !t.Failed() { // That many steps contain even the rarest request.
 			checkCoverage(t, func(request string) bool { return called[request] })

@@ -63,6 +63,7 @@ func (r *run) hurt(broker int, how string) (end func()) {
 // disturb may make a stream's leaders rebuild their state from a log or the bucket. No client should notice.
 func (r *run) disturb(s *stream) {
 	switch choice := r.random.IntN(6); {
+	case r.realTime: // Each of these takes many seconds.
 	case choice == 0:
 		r.restartAll()
 	case choice == 1:

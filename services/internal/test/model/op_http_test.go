@@ -1,8 +1,13 @@
 package model
 
 import (
+	"bufio"
+	"context"
 	"fmt"
+	"io"
 	"net/http"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 )
@@ -36,6 +41,33 @@ func (r *run) pollOverHTTP() {
 		}
 		tag = cached.Header.Get("ETag")
 	}
+	r.checkEvents(path+"&live=sse&format=records&offset="+end, sh.records[tail:])
 	header := http.Header{"Content-Type": {"application/octet-stream"}, "Varve-Expected-Offset": {end}}
 	r.web(http.MethodPost, path, header, "late", http.StatusPreconditionFailed)
+}
+
+var valuePattern = regexp.MustCompile(marker + `\d+`)
+
+// checkEvents follows a shard with server-sent events until it is told that it is up to date.
+func (r *run) checkEvents(path string, want []string) {
+	r.retry("SSE", func(ctx context.Context, b broker) error {
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, b.URL+"/v1/stream/"+path, nil)
+		must(err)
+		response, err := b.HTTP1.Do(request)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = response.Body.Close() }()
+		var got []string
+		for lines := bufio.NewScanner(response.Body); lines.Scan(); {
+			got = append(got, valuePattern.FindAllString(lines.Text(), -1)...)
+			if strings.Contains(lines.Text(), `"upToDate":true`) {
+				if !slices.Equal(got, want) {
+					fail("the events of %s have %v, want %v", path, got, want)
+				}
+				return nil
+			}
+		}
+		return fmt.Errorf("%s: %w", response.Status, io.ErrUnexpectedEOF)
+	})
 }

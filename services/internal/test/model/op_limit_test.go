@@ -53,6 +53,35 @@ func (r *run) retainBytes() {
 	})
 }
 
+// evictProducers fills a shard's table of producers. One that keeps writing, and one with an open transaction, must stay.
+func (r *run) evictProducers() {
+	const limit = 16
+	r.onScratch("replace its producers", &v1.StreamSettings{ProducersMax: new(uint64(limit))}, func(s *stream) {
+		t := &transaction{namespace: s.namespace(), id: "evicting", via: viaConnect}
+		r.initialize(t)
+		open := r.newWrite(0, viaConnect, 1)
+		open.transaction = t.producer
+		r.apply(s, open)
+		active := r.serial.Add(1)
+		for sequence := range int32(4) {
+			w := r.newWrite(0, viaConnect, 1)
+			w.producer, w.sequence = active, sequence
+			r.apply(s, w)
+			for range limit / 2 {
+				other := r.newWrite(0, viaConnect, 1)
+				call[v1.AppendResponse](r, &v1.AppendRequest{Stream: s.name, Batch: other.batch(), Relaxed: true})
+				s.append(0, other.values...)
+				time.Sleep(time.Millisecond)
+			}
+			r.repeat(s, w)
+		}
+		oneOf(r, r.restartAll, r.drainBroker)()
+		r.repeat(s, open)
+		r.decide(t, true)
+		r.checkRecords(s, 0)
+	})
+}
+
 // keyed is a record of a compacted stream.
 type keyed struct {
 	record

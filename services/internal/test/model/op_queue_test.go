@@ -57,6 +57,14 @@ func (r *run) work() {
 	if s == nil {
 		return
 	}
+	r.workOn(s, name, q)
+	if r.fault == nil && r.oneIn(3) {
+		r.disturb(s)
+		r.workOn(s, name, q)
+	}
+}
+
+func (r *run) workOn(s *stream, name string, q *queue) {
 	if number, _ := r.pickShard(s); !r.delivers(q) && !r.oneIn(4) {
 		r.write(s, number, r.via(s.name, viaKafka, viaHTTP), false)
 	}

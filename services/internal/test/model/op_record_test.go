@@ -180,7 +180,7 @@ func (r *run) apply(s *stream, w *write) {
 		if w.offset != check.Anywhere && w.offset != sh.tail() {
 			fail("the append is acknowledged at offset %d, want %d", w.offset, sh.tail())
 		}
-		if w.archive && !r.realTime && r.objectWith(w.values[0]) == "" {
+		if (w.archive || s.settings.ackArchive && r.fault == nil) && !r.realTime && r.objectWith(w.values[0]) == "" {
 			fail("%s is acknowledged as archived, but is not in the bucket", w.values[0])
 		}
 		s.append(w.shard, w.values...)

@@ -65,6 +65,9 @@ func (r *run) setStream(s *stream, to settings) {
 	r.say("set %s to %v", s.name, to)
 	call[v1.UpdateStreamResponse](r, &v1.UpdateStreamRequest{Stream: s.name, Settings: to.proto()})
 	s.settings = to
+	if to.ackArchive {
+		time.Sleep(settingsDelay)
+	}
 }
 
 func (r *run) setTopicConfig(s *stream, name, value string) {

@@ -101,6 +101,11 @@ func (r *run) createTopic(s *stream) {
 // add puts a stream that the cluster has just created into the model.
 func (r *run) add(s *stream) {
 	s.incarnation = r.describe(s).GetIncarnation()
+	for _, former := range r.deleted[s.name] {
+		if former.incarnation >= s.incarnation {
+			fail("%s has the incarnation %d after %d", s.name, s.incarnation, former.incarnation)
+		}
+	}
 	r.streams[s.name], r.touched = s, s
 }
 
@@ -165,6 +170,10 @@ func (r *run) closeStream() {
 		call[v1.CloseStreamResponse](r, &v1.CloseStreamRequest{Stream: s.name})
 	}
 	s.closed = true
+	request := &v1.GrowStreamRequest{Stream: s.name, Shards: uint32(len(s.shards) + 1)}
+	if _, reason := try[v1.GrowStreamResponse](r, request, v1.Reason_REASON_STREAM_CLOSED, v1.Reason_REASON_INVALID_ARGUMENT); reason == accepted {
+		fail("the closed stream %s gains a shard", s.name)
+	}
 }
 
 func (r *run) deleteStream() {

@@ -22,6 +22,9 @@ func (r *run) idle() {
 func (r *run) hibernate() {
 	if s := r.pick(anyStream); s != nil {
 		r.awaitHibernation(s)
+		if r.oneIn(2) {
+			r.readAll()
+		}
 	}
 }
 

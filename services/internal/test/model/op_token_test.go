@@ -54,7 +54,11 @@ func (r *run) useTokens() {
 	user.entry++
 	user.checkScope(s, verb, target)
 	if !expires {
-		oneOf(r, r.restartAll, func() {}, func() {})()
+		oneOf(r, r.restartAll, func() {}, func() {
+			r.inCopy(restoration{snapshot: r.snapshot()}, func(copied *run) { // The snapshot does not know of the revocation.
+				expect[v1.GetStreamResponse](copied.as(parent.GetSecret()), &v1.GetStreamRequest{Stream: s.name}, unauthenticated)
+			})
+		})()
 		call[v1.GetStreamResponse](user, &v1.GetStreamRequest{Stream: s.name})
 		call[v1.RevokeTokenResponse](root, &v1.RevokeTokenRequest{Id: parent.GetToken().GetId()})
 		earliest, latest = time.Now(), time.Now().Add(revocation)

@@ -22,6 +22,7 @@ type transaction struct {
 	namespace, id string
 	via           protocol
 	announces     bool // It uses Kafka's protocol from before KIP-890.
+	archives      bool // Its commit waits for the bucket.
 	producer      *v1.TransactionProducer
 	shards        []*shard
 	effects       []func() // They change the model at the commit.
@@ -49,6 +50,8 @@ func (r *run) transact() {
 	how := oneOf(r, "commit", "commit", "commit", "commit", "commit", "abort", "abort", "take over", "make an operator abort", "lose")
 	if len(t.effects) == 0 {
 		how = "take over"
+	} else if t.archives && r.oneIn(2) {
+		how = "commit and restore"
 	}
 	r.say("%s the transaction", how)
 	switch how {
@@ -60,6 +63,11 @@ func (r *run) transact() {
 		call[v1.AbortTransactionResponse](r, &v1.AbortTransactionRequest{Id: t.producer.GetId()})
 		expect[v1.EndTransactionResponse](r, &v1.EndTransactionRequest{Producer: t.producer, Commit: true}, v1.Reason_REASON_PRODUCER_FENCED)
 		call[v1.EndTransactionResponse](r, &v1.EndTransactionRequest{Producer: t.producer})
+	case "commit and restore":
+		r.snapshot()
+		r.end(t, true)
+		r.restore(restoration{})
+		r.readAll()
 	case "lose":
 		r.restore(restoration{snapshot: oneOf(r, "", r.snapshot())})
 		expect[v1.EndTransactionResponse](r, &v1.EndTransactionRequest{Producer: t.producer, Commit: true}, v1.Reason_REASON_NOT_FOUND)
@@ -118,8 +126,9 @@ func (r *run) readAll() {
 func (r *run) initialize(t *transaction) {
 	name := t.namespace + "/" + t.id
 	if t.via == viaConnect {
+		t.archives = r.oneIn(4)
 		t.producer = call[v1.InitTransactionsResponse](r, &v1.InitTransactionsRequest{
-			Id: name, Timeout: durationpb.New(transactionTimeout), Archive: r.oneIn(4),
+			Id: name, Timeout: durationpb.New(transactionTimeout), Archive: t.archives,
 		}).GetProducer()
 		return
 	}
@@ -239,6 +248,12 @@ func (r *run) decide(t *transaction, commit bool) *v1.TransactionProducer {
 func (r *run) end(t *transaction, commit bool) {
 	r.decide(t, commit)
 	r.decide(t, commit)
+	if t.via == viaConnect && !commit {
+		request := &v1.EndTransactionRequest{Producer: t.producer, Commit: true}
+		if _, reason := try[v1.EndTransactionResponse](r, request, v1.Reason_REASON_PRODUCER_FENCED, v1.Reason_REASON_INVALID_ARGUMENT); reason == accepted {
+			fail("the commit of an aborted transaction succeeds")
+		}
+	}
 	for i := 0; commit && i < len(t.effects); i++ {
 		t.effects[i]()
 	}

@@ -160,6 +160,9 @@ func (r *run) take(s step) bool {
 	}
 	// A check wakes shards and fills caches, so most steps go without one.
 	if s := r.touched; check && s != nil && r.streams[s.name] == s {
+		if r.fault == nil && r.oneIn(4) {
+			r.disturb(s)
+		}
 		r.log[len(r.log)-1] += "; check it"
 		r.checkStream(s)
 	}
