@@ -17,7 +17,9 @@ type taken struct {
 
 // startOperators starts a client for each operation that a text names.
 func (b *burst) startOperators(r *run, task string) *sync.WaitGroup {
-	operations := map[string]func(*client){"snapshot": (*client).takeSnapshots, "trim": (*client).trimLogs, "growth": (*client).addShard}
+	operations := map[string]func(*client){
+		"snapshot": (*client).takeSnapshots, "trim": (*client).trimLogs, "growth": (*client).addShard, "drain": (*client).moveLeaders,
+	}
 	operators := new(sync.WaitGroup)
 	for _, name := range sortedKeys(operations) {
 		if strings.Contains(task, name) {
@@ -72,6 +74,20 @@ func (c *client) trimLogs() {
 		c.trims = append(c.trims, trim{p, during, before})
 		c.raised(p.start(), during, before)
 		c.pauseUpTo(time.Second)
+	}
+}
+
+// moveLeaders drains a broker for a moment. That is refused while the broker is down.
+func (c *client) moveLeaders() {
+	id := oneOf(c.run, c.target.brokers()...).id
+	c.say("meanwhile, drain broker %s, and undo that", id)
+	for _, undo := range []bool{false, true} {
+		within(patience, func() {
+			if _, reason := try[v1.DrainBrokerResponse](c.run, &v1.DrainBrokerRequest{Broker: id, Undo: undo}, v1.Reason_REASON_NOT_FOUND); reason != accepted {
+				notYet("broker %s is not registered", id)
+			}
+		})
+		c.pauseUpTo(3 * time.Second)
 	}
 }
 

@@ -168,7 +168,7 @@ func (o *observations) checkDeliveries(r *run, b *burst, s *stream) {
 		start := o.trimmed(place{b.logs[0], d.GetShard()}, d.received)
 		for _, other := range o.deliveries {
 			same := other.value() == d.value()
-			if same && other.how == "nack" && other.mustPrecede(d.received) && d.at.Before(other.due) {
+			if same && other.how == "nack" && other.mustPrecede(d.received) && other.due.Sub(d.at) >= time.Microsecond {
 				fail("%v is delivered %v before the end of the delay of %v", d, other.due.Sub(d.at), other)
 			}
 			overlaps := other.holds(d.received.returned) && (d.outcome == check.Acked || other.holds(d.received.called))

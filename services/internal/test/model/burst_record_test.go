@@ -67,7 +67,13 @@ func (c *client) produceTo(p place, archive bool) *appended {
 	if last != nil {
 		w.producer, w.sequence = last.producer, last.sequence+int32(len(last.values))
 	}
-	a := c.record(p, w, func() { c.mustSend(p.s, w) })
+	a := c.record(p, w, func() {
+		w.offset = hedged(c, func(r *run) uint64 {
+			own := *w
+			r.mustSend(p.s, &own)
+			return own.offset
+		})
+	})
 	if last != nil && c.oneIn(4) {
 		c.repeat(p.s, last)
 	}
@@ -75,8 +81,8 @@ func (c *client) produceTo(p place, archive bool) *appended {
 	return a
 }
 
-func (c *client) mustSend(s *stream, w *write) {
-	if !c.send(s, w) {
+func (r *run) mustSend(s *stream, w *write) {
+	if !r.send(s, w) {
 		fail("the append of %v to %s is refused", w, s.name)
 	}
 }

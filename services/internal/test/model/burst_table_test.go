@@ -49,7 +49,9 @@ func (c *client) useTable() {
 	case "add":
 		var sum int64
 		request := &v1.AddToKeyRequest{Table: s.name, Key: []byte(counter), Delta: 1, RequestId: id}
-		during := c.b.timed(func() { sum = call[v1.AddToKeyResponse](c.run, request).GetSum() })
+		during := c.b.timed(func() {
+			sum = hedged(c, func(r *run) int64 { return call[v1.AddToKeyResponse](r, request).GetSum() })
+		})
 		c.added(during, sum)
 	case "swap":
 		c.writeBatch(oneOf(c.run, 1, 1, 2), key, got.GetEntry(), "swap")

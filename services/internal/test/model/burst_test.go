@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -59,11 +58,19 @@ func (b *burst) timed(call func()) span {
 	return span{called, b.now()}
 }
 
-// burst runs a burst. If that has taken a snapshot, it often restores it and goes on with another.
+// burst runs a burst. If that has taken a snapshot, it undeletes a stream from it, or restores it and goes on with another.
 func (r *run) burst() {
 	for range 2 {
-		id := r.runBurst()
-		if id == "" || r.oneIn(3) {
+		b := r.prepareBurst()
+		if b == nil {
+			return
+		}
+		s, id := b.logs[0], r.runBurst(b)
+		if id == "" {
+			return
+		}
+		if r.oneIn(3) {
+			r.undeleteFrom(id, r.snapshots[id].streams[s.name])
 			return
 		}
 		r.restoreTo(id)
@@ -71,14 +78,13 @@ func (r *run) burst() {
 }
 
 // runBurst returns the id of a snapshot that was taken beside the clients, or "".
-func (r *run) runBurst() string {
-	b := r.prepareBurst()
-	if b == nil {
-		return ""
-	}
-	faults, rolling := oneOf(r, 0, 0, 1, 2), r.oneIn(5)
+func (r *run) runBurst(b *burst) string {
+	faults, rolling := oneOf(r, 0, 0, 1, 2, 2), r.oneIn(5)
 	b.calm = faults == 0 && !rolling
 	task, workers, actions := oneOf(r, "snapshot", "snapshot", "trim", "growth", "snapshot, trim and growth"), r.between(4, 8), r.mixActions()
+	if faults != 1 && !b.calm && r.oneIn(2) { // A drain may leave two replicas, too few for the loss of a disk.
+		task += ", and a drain"
+	}
 	b.trims = strings.Contains(task, "trim")
 	network, disk := oneOf[time.Duration](r, 0, 1, 5, 15)*time.Millisecond, oneOf[time.Duration](r, 0, 2, 20)*time.Millisecond
 	r.say("run %d clients on %v and %v beside a %s; the network takes %v and a sync %v", workers, b.logs, b.table, task, network, disk)
@@ -173,103 +179,3 @@ func (r *run) createIn(namespace string, table bool) *stream {
 	r.add(s)
 	return s
 }
-
-// causeFaults lets some faults overlap, and may then restart each broker in turn.
-func (r *run) causeFaults(count int, rolling bool) {
-	var ends []func()
-	first := r.random.IntN(3)
-	kinds := []string{"kill", "cut the power of", "pause", "isolate", "isolate", "bucket", "catalog"}
-	if count == 1 { // With a second fault, these may rightly fail or leave a shard offline.
-		kinds = append(kinds, "stop", "replace the disk of", "blackout", "blackout")
-	}
-	for i := range count {
-		r.pauseUpTo(2 * time.Second)
-		switch kind := oneOf(r, kinds...); kind {
-		case "bucket":
-			r.say("the bucket becomes unreachable")
-			ends = append(ends, r.target.bucketOutage())
-		case "catalog":
-			r.say("the catalog becomes unreachable")
-			ends = append(ends, r.target.catalogOutage())
-		case "blackout":
-			r.say("cut the power of all brokers")
-			r.target.blackout(r.random.Uint64())
-		case "pause", "isolate":
-			ends = append(ends, r.hurt((first+i)%3, kind))
-		default:
-			r.hurt((first+i)%3, kind)
-		}
-	}
-	if count > 0 {
-		r.pauseUpTo(10 * time.Second)
-		r.say("end the faults")
-	}
-	for _, end := range ends {
-		end()
-	}
-	r.target.start()
-	for i := 0; rolling && i < 3; i++ {
-		r.checkHealth()
-		r.pauseUpTo(time.Second)
-		r.hurt(i, "stop")()
-	}
-	time.Sleep(2 * time.Second)
-}
-
-func (r *run) pauseUpTo(limit time.Duration) {
-	time.Sleep(time.Duration(r.random.Int64N(int64(limit))).Round(time.Millisecond))
-}
-
-// client is one goroutine of a burst. It may read the model, but not change it.
-type client struct {
-	*run
-	observations
-	b  *burst
-	id int
-
-	producers map[place]*write // The last append to each shard.
-	session   *transaction
-	member    membership
-	watch     watch
-}
-
-func (b *burst) newClient(r *run) *client {
-	own := *r
-	own.outcome, own.random = &outcome{called: map[string]bool{}}, rand.New(rand.NewPCG(r.random.Uint64(), 0))
-	own.entry = len(b.clients)
-	c := &client{run: &own, b: b, id: len(b.clients), producers: map[place]*write{}}
-	b.clients = append(b.clients, c)
-	return c
-}
-
-func (c *client) start(group *sync.WaitGroup, work func()) {
-	group.Go(func() { c.failure = catch(work) })
-}
-
-// mixActions returns what the clients of a burst do. Frequent actions appear several times.
-func (r *run) mixActions() (actions []func(*client)) {
-	for _, set := range [][]func(*client){
-		{(*client).produce, (*client).produce, (*client).appendOnce, (*client).readPage},
-		{(*client).runTransaction, (*client).runTransaction, (*client).produceToArchive},
-		{(*client).useTable, (*client).useTable},
-		{(*client).takePart, (*client).takePart, (*client).movePosition},
-		{(*client).runJobs, (*client).runJobs},
-	} {
-		actions = append(actions, slices.Repeat(set, oneOf(r, 1, 1, 5))...)
-	}
-	return actions
-}
-
-// act works until the burst is over. The pauses grow, so that a long burst does not cost much more.
-func (c *client) act(actions []func(*client)) {
-	c.timeout = oneOf(c.run, time.Second, 3*time.Second, attemptLimit)
-	for done := time.Duration(0); !c.b.over.Load(); done++ {
-		if c.oneIn(4) {
-			c.entry++
-		}
-		oneOf(c.run, actions...)(c)
-		c.pauseUpTo(100*time.Millisecond + done*done*time.Millisecond)
-	}
-}
-
-func (c *client) pickPlace() place { return oneOf(c.run, *c.b.places.Load()...) }

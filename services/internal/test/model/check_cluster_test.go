@@ -32,6 +32,15 @@ func (r *run) checkHealth() {
 	})
 }
 
+// sayStatus adds the status to a failed history, because it often names the cause.
+func (r *run) sayStatus() {
+	ctx, cancel := context.WithTimeout(context.Background(), attemptLimit)
+	defer cancel()
+	health, err := attempt[v1.GetClusterHealthResponse](ctx, r, r.target.brokers()[0], &v1.GetClusterHealthRequest{})
+	must(err)
+	r.say("the status shows the shards %v and the problems %q", health.GetShards(), health.GetProblems())
+}
+
 func (b broker) get(path string) []byte {
 	ctx, cancel := context.WithTimeout(context.Background(), attemptLimit)
 	defer cancel()

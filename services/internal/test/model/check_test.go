@@ -227,9 +227,6 @@ func (r *run) checkOffsets(s *stream, group string) {
 
 func (r *run) checkQueue(s *stream, name string) {
 	q := s.queues[name]
-	if q.burying {
-		r.awaitLetters(s, name)
-	}
 	got := call[v1.DescribeQueueResponse](r, &v1.DescribeQueueRequest{Stream: s.name, Group: name})
 	backlog := got.GetRedriven().GetBacklog()
 	for _, sh := range got.GetShards() {

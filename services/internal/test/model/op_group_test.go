@@ -112,7 +112,7 @@ func (r *run) forgetPosition() {
 	s.forgotten = append(s.forgotten, group)
 }
 
-// consume lets a member join a group, commit the end of a shard, and leave.
+// consume lets a member join a group, commit the end of a shard and then an earlier offset, and leave.
 func (r *run) consume() {
 	s, name := r.pickGroup()
 	if s == nil || s.queues[name] != nil {
@@ -130,11 +130,15 @@ func (r *run) consume() {
 	for _, grant := range g.awaitAll(id) {
 		if grant.GetShard() == number {
 			request := g.commit(id, grant)
-			request.Commits[0].Offset = new(sh.tail())
-			call[v1.CommitShardsResponse](r, request)
+			for _, offset := range []uint64{sh.tail(), r.between(0, sh.tail())} {
+				request.Commits[0].Offset, request.Rewind = new(offset), r.oneIn(2)
+				call[v1.CommitShardsResponse](r, request)
+				if request.Rewind || offset >= sh.positions[name] {
+					sh.positions[name] = offset
+				}
+			}
 		}
 	}
-	sh.positions[name] = sh.tail()
 	g.leave(id)
 }
 
@@ -148,8 +152,13 @@ var mustRejoin = []int16{
 func (r *run) consumeTopic(s *stream, group string, number uint32) {
 	r.findCoordinator(group)
 	member := r.joinClassic(s, group, new(r.unique("member-")), "")
-	r.commitOffset(s, member, number, s.shards[number].tail())
+	r.commitAndSeek(s, member, number)
 	r.leaveClassic(member)
+}
+
+func (r *run) commitAndSeek(s *stream, member *kmsg.OffsetCommitRequest, number uint32) {
+	r.commitOffset(s, member, number, s.shards[number].tail())
+	r.commitOffset(s, member, number, r.between(0, s.shards[number].tail()))
 }
 
 // joinClassic makes a static member the only one of its group, and returns a commit in its name.
@@ -199,7 +208,7 @@ func (r *run) consumeIncrementally(s *stream, group string, number uint32) {
 			notYet("the only member has %v, want all %d partitions", topics, len(s.shards))
 		}
 		commit := &kmsg.OffsetCommitRequest{Group: group, Generation: joined.MemberEpoch, MemberID: beat.MemberID}
-		r.commitOffset(s, commit, number, s.shards[number].tail())
+		r.commitAndSeek(s, commit, number)
 	})
 	beat.MemberEpoch = -1
 	ask(r, beat, code, kafka.CodeUnknownMemberID)

@@ -121,7 +121,7 @@ func (r *run) rebalanceClassic(s *stream, name string) {
 		r.checkStaleCommit(s, first)
 	}
 	r.checkStaleCommit(s, &kmsg.OffsetCommitRequest{Group: name, Generation: -1})
-	r.commitOffset(s, next, 0, s.shards[0].tail())
+	r.commitAndSeek(s, next, 0)
 	r.leaveClassic(next)
 	r.checkStaleCommit(s, next)
 }

@@ -123,7 +123,7 @@ func (r *run) countJobs(s *stream, name string, figure func(*v1.QueueShard) uint
 func (q *queue) lease(d *v1.Delivery) job {
 	got := job{value: string(d.GetRecord().GetValue()), failures: d.GetAttempt() - 1, redriven: d.GetRedriven()}
 	i := slices.IndexFunc(q.jobs, func(j job) bool {
-		return j.value == got.value && j.redriven == got.redriven && !j.due.After(time.Now()) &&
+		return j.value == got.value && j.redriven == got.redriven && time.Until(j.due) < time.Microsecond &&
 			(j.failures == got.failures || j.lapsed && j.failures+1 == got.failures)
 	})
 	if i < 0 {

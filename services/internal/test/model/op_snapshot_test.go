@@ -65,6 +65,19 @@ func (r *run) inCopy(o restoration, do func(*run)) {
 // returnTo sets the model to that of a snapshot. Streams that were deleted since stay deleted.
 func (r *run) returnTo(held *model) {
 	r.model = held.only(func(s *stream) bool { return !s.fate.deleted })
+	for _, s := range r.list("") {
+		r.awaitBurials(s)
+	}
+}
+
+// awaitBurials lets a stream from a snapshot store the dead letters that the model expects.
+func (r *run) awaitBurials(s *stream) {
+	for name, q := range s.queues {
+		if q.burying {
+			r.awaitLetters(s, name)
+			q.burying = false
+		}
+	}
 }
 
 func (r *run) deleteSnapshot() {
@@ -98,9 +111,12 @@ func (r *run) undelete() {
 		return
 	}
 	source := r.snapshots[id].streams[r.choose(sortedKeys(r.snapshots[id].streams))]
-	if source == nil {
-		return
+	if source != nil {
+		r.undeleteFrom(id, source)
 	}
+}
+
+func (r *run) undeleteFrom(id string, source *stream) {
 	name := cmp.Or(oneOf(r, "", r.freeName()), source.name)
 	if r.full(namespaceOf(name)) {
 		return
@@ -126,6 +142,7 @@ func (r *run) undelete() {
 	s := source.clone()
 	s.name, s.fate = name, new(fate)
 	r.add(s)
+	r.awaitBurials(s)
 }
 
 // checkPurges tries to undelete every purged stream.

@@ -22,10 +22,24 @@ func (r *run) idle() {
 func (r *run) hibernate() {
 	if s := r.pick(anyStream); s != nil {
 		r.awaitHibernation(s)
-		if r.oneIn(2) {
-			r.readAll()
+		if isLog(s) && !r.oneIn(3) {
+			r.wake(s)
 		}
 	}
+}
+
+// wake reads a shard through every broker, changes it, and reads it again past their caches.
+func (r *run) wake(s *stream) {
+	number, _ := r.pickShard(s)
+	readEverywhere := func() {
+		for range r.target.brokers() {
+			r.entry++
+			r.checkRecords(s, number)
+		}
+	}
+	readEverywhere()
+	r.write(s, number, r.via(s.name, viaKafka, viaHTTP), false)
+	readEverywhere()
 }
 
 func (r *run) awaitHibernation(s *stream) {

@@ -145,6 +145,9 @@ func play(h history, c conditions, start func() target) *outcome {
 	if r.fault != nil {
 		catch(r.fault.end) // The first failure is the one to report.
 	}
+	if r.failure != nil && r.target != nil {
+		catch(r.sayStatus)
+	}
 	return r.outcome
 }
 

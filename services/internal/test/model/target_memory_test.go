@@ -88,6 +88,8 @@ func (m memory) cutPower(i int, seed uint64) {
 	m.c.Nodes[i].PowerCut(vfs.CrashOptions{Data: keep, Seed: seed})
 }
 
+func (m memory) cut(from, to int) func() { return m.c.Cut(m.c.Nodes[from], m.c.Nodes[to]) }
+
 // isolate also cuts off the catalog, whose members are the other brokers in a real cluster.
 func (m memory) isolate(i int) func() {
 	brokers, catalog := m.c.Nodes[i].Isolate(), m.c.Nodes[i].CutCatalog()

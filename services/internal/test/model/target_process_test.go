@@ -139,6 +139,11 @@ func (p *processes) pause(i int) func() {
 	return p.c.Brokers[i].Resume
 }
 
+func (p *processes) cut(from, to int) func() {
+	p.c.Network.Cut(from, to)
+	return p.c.Network.Heal
+}
+
 func (p *processes) isolate(i int) func() {
 	for other := range p.c.Brokers {
 		if other != i {

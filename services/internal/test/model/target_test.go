@@ -29,6 +29,7 @@ type target interface {
 	// The functions that end these faults may be called from any goroutine.
 	pause(broker int) (end func())
 	isolate(broker int) (end func())
+	cut(from, to int) (end func())
 	bucketOutage() (end func())
 	catalogOutage() (end func())
 

@@ -1,0 +1,58 @@
+package model
+
+import "time"
+
+// causeFaults lets some faults overlap, and may then restart each broker in turn.
+func (r *run) causeFaults(count int, rolling bool) {
+	var ends []func()
+	first := r.random.IntN(3)
+	kinds := []string{"kill", "cut the power of", "pause", "isolate", "link", "peers", "bucket", "catalog"}
+	if count == 1 { // With a second fault, these may rightly fail or leave a shard offline.
+		kinds = append(kinds, "stop", "replace the disk of", "blackout", "blackout")
+	}
+	for i := range count {
+		r.pauseUpTo(2 * time.Second)
+		switch kind := oneOf(r, kinds...); kind {
+		case "bucket":
+			r.say("the bucket becomes unreachable")
+			ends = append(ends, r.target.bucketOutage())
+		case "catalog":
+			r.say("the catalog becomes unreachable")
+			ends = append(ends, r.target.catalogOutage())
+		case "link":
+			from, to := (first+1)%3, (first+2*r.random.IntN(2))%3 // A second fault then hits a leader whose follower lags.
+			r.say("cut the link from broker %c to %c", 'a'+from, 'a'+to)
+			ends = append(ends, r.target.cut(from, to))
+		case "peers":
+			r.say("cut broker %c off from the other brokers, but not from the catalog", 'a'+first)
+			for _, other := range []int{(first + 1) % 3, (first + 2) % 3} {
+				ends = append(ends, r.target.cut(first, other), r.target.cut(other, first))
+			}
+		case "blackout":
+			r.say("cut the power of all brokers")
+			r.target.blackout(r.random.Uint64())
+		case "pause", "isolate":
+			ends = append(ends, r.hurt((first+i)%3, kind))
+		default:
+			r.hurt((first+i)%3, kind)
+		}
+	}
+	if count > 0 {
+		r.pauseUpTo(10 * time.Second)
+		r.say("end the faults")
+	}
+	for _, end := range ends {
+		end()
+	}
+	r.target.start()
+	for i := 0; rolling && i < 3; i++ {
+		r.checkHealth()
+		r.pauseUpTo(time.Second)
+		r.hurt(i, "stop")()
+	}
+	time.Sleep(2 * time.Second)
+}
+
+func (r *run) pauseUpTo(limit time.Duration) {
+	time.Sleep(time.Duration(r.random.Int64N(int64(limit))).Round(time.Millisecond))
+}
