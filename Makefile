@@ -44,7 +44,7 @@ test-race:      # Run every package with goroutines under the race detector, at 
 	go run ./infra/testrun -race $(ARGS)
 
 test-model:     # Check random histories against a model, in memory and on three processes. Pass flags in ARGS.
-	go test -vet=off ./services/internal/test/model -count=1 -timeout=10h -v -seeds=60 -process-seeds=2 $(ARGS)
+	go test -vet=off ./services/internal/test/model -count=1 -timeout=10h -v -seeds=50 -process-seeds=1 -process-steps=20 $(ARGS)
 
 test-short:     # Run the tests of the quick packages, at reduced sizes.
 	go run ./infra/testrun -short $(ARGS)

@@ -1,4 +1,4 @@
-// Package restore makes a new cluster from the bucket of an old one. Package recovery decides
+// Package restore makes a new cluster from the bucket of an old one. Package planner decides
 // what the new cluster holds; this package claims the bucket, reads surviving logs and fills the catalog.
 //
 // A restore goes through these states, and can be repeated after a stop in any of them:

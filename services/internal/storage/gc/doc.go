@@ -21,7 +21,7 @@
 //
 // In a bucket with packs, most shards have no objects of their own. One listing of all streams
 // then precedes the scans that are due together, and the shards that it does not show are skipped.
-// Slices are removed by package compactor.
+// Slices are removed by package repack.
 //
 // # Deleted streams
 //

@@ -17,7 +17,7 @@ type bucketLink struct {
 
 func (l *bucketLink) Put(ctx context.Context, key string, body bucket.Body, o bucket.PutOptions) (bucket.Info, error) {
 	if KindOf(key) == "" && key != tiering.ProbeKey {
-		l.node.cluster.T.Errorf("object %s is of a new kind: add it to objectKinds, and to the table of damage in package scrub", key)
+		l.node.cluster.T.Errorf("object %s is of a new kind: add it to objectKinds, and to the table of damage in scrub_damage_test.go", key)
 	}
 	var info bucket.Info
 	err := l.write(ctx, func() (err error) {

@@ -14,7 +14,7 @@ import (
 )
 
 // objectKinds has a pattern for the keys of every kind of object. A broker of a test cluster cannot write
-// any other, and the tests of package scrub damage one of each kind.
+// any other, and the tests in scrub_damage_test.go damage one of each kind.
 var objectKinds = map[string]*regexp.Regexp{
 	"claim":               regexp.MustCompile(`^claims/\w{16}-[0-9a-f-]+\.json$`),
 	"level marker":        regexp.MustCompile(`^claims/\w{16}-shared-objects\.json$`),
