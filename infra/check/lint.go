@@ -38,14 +38,21 @@ type lintRun struct {
 const lintBase = "1d48396d13f1d81d89b2bdeda469bcfdf6f0d5ca"
 
 // lint runs golangci-lint with the settings of .golangci.yml. Unlike a plain `golangci-lint run`, it also
-// covers moved files, testdata, nested modules and, if asked, other platforms. Unless the linter is
+// covers moved files, testdata, nested modules and other platforms. Unless the linter is
 // installed, the go command builds the version pinned in tools.mod once, and caches it.
 func lint(allPlatforms bool) (wrong string) {
 	if failure("git", "cat-file", "-e", lintBase+"^{commit}") != "" {
 		return fmt.Sprintf("release %.7s is not in the repository's history; in a shallow clone, run `git fetch --unshallow`", lintBase)
 	}
+	// The linter first compiles every dependency for another platform, so by default it leaves out
+	// those files of other platforms that the last release already had.
+	releases := gotest.Releases()
+	platformsSince := releases[len(releases)-1].Commit
+	if allPlatforms {
+		platformsSince = lintBase
+	}
 	if linter, err := conda.GolangCILint().Find(); err == nil {
-		return lintSince(linter, lintBase, allPlatforms)
+		return lintSince(linter, lintBase, platformsSince)
 	}
 	var buildLog strings.Builder
 	tool := exec.Command("go", "tool", "-modfile=infra/check/tools.mod", "-n", "golangci-lint")
@@ -54,19 +61,17 @@ func lint(allPlatforms bool) (wrong string) {
 	if err != nil {
 		return fmt.Sprintf("%sbuilding golangci-lint: %v", buildLog.String(), err)
 	}
-	return lintSince(strings.TrimSpace(string(linter)), lintBase, allPlatforms)
+	return lintSince(strings.TrimSpace(string(linter)), lintBase, platformsSince)
 }
 
 // lintSince runs the linter on the code in the current directory that is newer than a commit.
-func lintSince(linter, commit string, allPlatforms bool) (wrong string) {
-	runs, err := planLint(commit)
+// Files of other platforms must also be newer than platformsSince.
+func lintSince(linter, commit, platformsSince string) (wrong string) {
+	runs, err := planLint(commit, platformsSince)
 	if err != nil {
 		return err.Error()
 	}
 	for r, dirs := range runs {
-		if r.goos != runtime.GOOS && !allPlatforms {
-			continue // The linter would first compile every dependency for that platform.
-		}
 		run := exec.Command(linter, "run", "--build-tags="+r.tags)
 		run.Args = append(run.Args, slices.Sorted(maps.Keys(dirs))...)
 		if r.goos == "windows" {
@@ -91,16 +96,23 @@ func withoutRenames() []string {
 
 // planLint returns the runs that cover every Go file added or changed since a commit, each with
 // its package directories. It names the directories because the pattern ./... leaves out testdata.
-func planLint(commit string) (map[lintRun]map[string]bool, error) {
+func planLint(commit, platformsSince string) (map[lintRun]map[string]bool, error) {
 	files, err := changedFiles(commit, "*.go")
 	if err != nil {
 		return nil, err
+	}
+	released, err := exec.Command("git", "ls-tree", "-r", platformsSince).Output()
+	if err != nil {
+		return nil, fmt.Errorf("git ls-tree %s: %w", platformsSince, err)
 	}
 	runs := map[lintRun]map[string]bool{}
 	for _, file := range files {
 		t, err := targetOf(file)
 		if err != nil {
 			return nil, err
+		}
+		if t.goos != runtime.GOOS && strings.Contains(string(released), " blob "+strings.TrimSpace(output("git", "hash-object", file))+"\t") {
+			continue
 		}
 		r := lintRun{moduleOf(file), t}
 		dir, err := filepath.Rel(r.module, filepath.Dir(file))

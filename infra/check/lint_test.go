@@ -47,7 +47,7 @@ func TestLintCoversEveryNewFile(t *testing.T) {
 	writeFile(t, "nested/go.mod", "module nested\n")
 	writeFile(t, "nested/inner/a.go", "package inner\n")
 
-	got := lintSince(linter, "HEAD", true)
+	got := lintSince(linter, "HEAD", "HEAD")
 	for _, want := range []string{"A\tmoved/new.go", " ./moved ./tagged ./x/testdata\n", "--build-tags=system", "windows run", " ./other --tests=false", "in nested,", " ./inner\n"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the linter's runs lack %q:\n%s", want, got)
@@ -56,12 +56,15 @@ func TestLintCoversEveryNewFile(t *testing.T) {
 	if strings.Contains(got, "./released") {
 		t.Errorf("an unchanged package was linted:\n%s", got)
 	}
-	if got := lintSince(linter, "HEAD", false); strings.Contains(got, "windows run") || !strings.Contains(got, " ./moved") {
-		t.Errorf("want runs for this platform only, got:\n%s", got)
+	git(t, "add", ".")
+	git(t, "commit", "-m", "Second release")
+	git(t, "mv", "other", "elsewhere")
+	if got := lintSince(linter, "HEAD~", "HEAD"); strings.Contains(got, "windows run") || !strings.Contains(got, " ./moved") {
+		t.Errorf("want no run for the released file of another platform, got:\n%s", got)
 	}
 
 	writeFile(t, "tagged/b.go", "//go:build unknown\n\npackage tagged\n")
-	if got := lintSince(linter, "HEAD", false); !strings.Contains(got, "tagged/b.go cannot be linted") {
+	if got := lintSince(linter, "HEAD", "HEAD"); !strings.Contains(got, "tagged/b.go cannot be linted") {
 		t.Errorf("result for a file with an unknown build tag = %q, want an error that names it", got)
 	}
 }

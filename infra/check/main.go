@@ -39,7 +39,7 @@ func steps(all bool) []step {
 }
 
 func main() {
-	all := flag.Bool("all", false, "also lint the files of other platforms, and vet the unchanged lines of the first release")
+	all := flag.Bool("all", false, "also lint the released files of other platforms, and vet the unchanged lines of the first release")
 	flag.Parse()
 	failed := false
 	for _, s := range steps(*all) {
