@@ -59,7 +59,12 @@ func (s *Service) captureTogether(ctx context.Context, ids []meta.ShardID) []Cap
 	stalled := time.AfterFunc(flushTimeout, func() { cancel(context.DeadlineExceeded) })
 	defer stalled.Stop()
 	out := make([]Captured, len(ids))
-	taken := sync.OnceValue(func() meta.SnapshotID { return s.taken(ctx) })
+	read, turn := sync.OnceValue(func() meta.SnapshotID { return s.taken(ctx) }), make(chan struct{}, 1)
+	taken := func() meta.SnapshotID {
+		turn <- struct{}{} // A wait for the mutex of read would stop the simulated clock of a test.
+		defer func() { <-turn }()
+		return read()
+	}
 	var captures sync.WaitGroup
 	for i, id := range ids {
 		captures.Go(func() {
