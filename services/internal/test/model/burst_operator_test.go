@@ -35,7 +35,11 @@ func (b *burst) startOperators(r *run, task string) *sync.WaitGroup {
 
 // takeSnapshots takes a few snapshots. Only a fault may make one fail, or lack a shard.
 func (c *client) takeSnapshots() {
-	for range c.between(1, 3) {
+	count := c.between(1, 2)
+	if c.b.crowded {
+		count = 4
+	}
+	for range count {
 		var got *v1.Snapshot
 		during := c.b.timed(func() {
 			id := call[v1.CreateSnapshotResponse](c.run, &v1.CreateSnapshotRequest{}).GetSnapshot().GetId()

@@ -56,11 +56,21 @@ func (c *client) newJobs(p place, via protocol) *write {
 func (c *client) produce()          { c.produceTo(c.pickPlace(), false) }
 func (c *client) produceToArchive() { c.produceTo(c.pickPlace(), true) }
 
+// keepUploading begins a shard's next upload as soon as the last one has ended.
+func (c *client) keepUploading(p place) {
+	for !c.b.over.Load() {
+		c.produceTo(p, true)
+		c.pauseUpTo(50 * time.Millisecond)
+	}
+}
+
 // produceTo appends the next batch of the client's producer, and sometimes repeats the one before.
 func (c *client) produceTo(p place, archive bool) *appended {
 	via, last := c.via(p.s.name, viaKafka, viaHTTP), c.producers[p]
 	if last != nil {
 		via = last.via
+	} else if archive {
+		via = viaConnect
 	}
 	w := c.newJobs(p, via)
 	w.archive = archive

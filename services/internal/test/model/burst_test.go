@@ -40,6 +40,7 @@ type burst struct {
 	places atomic.Pointer[[]place]
 
 	queue, members, readers string // The names of a queue, a group with members, and one without.
+	crowded                 bool   // Many snapshots, commits and uploads overlap.
 	trims                   bool
 	calm                    bool // No broker fails or restarts.
 
@@ -60,11 +61,12 @@ func (b *burst) timed(call func()) span {
 
 // burst runs a burst. If that has taken a snapshot, it undeletes a stream from it, or restores it and goes on with another.
 func (r *run) burst() {
-	for range 2 {
+	for round := range 2 {
 		b := r.prepareBurst()
 		if b == nil {
 			return
 		}
+		b.crowded = round > 0 && !r.oneIn(4)
 		s, id := b.logs[0], r.runBurst(b)
 		if id == "" {
 			return
@@ -79,14 +81,17 @@ func (r *run) burst() {
 
 // runBurst returns the id of a snapshot that was taken beside the clients, or "".
 func (r *run) runBurst(b *burst) string {
-	faults, rolling := oneOf(r, 0, 0, 1, 2, 2), r.oneIn(5)
-	b.calm = faults == 0 && !rolling
-	task, workers, actions := oneOf(r, "snapshot", "snapshot", "trim", "growth", "snapshot, trim and growth"), r.between(4, 8), r.mixActions()
+	faults, rolling, workers := oneOf(r, 0, 1, 1, 2, 2), r.oneIn(5), r.between(4, 8)
+	task, actions := oneOf(r, "snapshot", "snapshot", "trim", "growth", "snapshot, trim and growth"), r.mixActions()
+	network, disk := oneOf[time.Duration](r, 0, 1, 5, 15)*time.Millisecond, oneOf[time.Duration](r, 0, 2, 20)*time.Millisecond
+	if b.crowded {
+		faults, rolling, task, network, disk = 0, false, "series of snapshots", time.Millisecond, 60*time.Millisecond
+		actions = append(actions, slices.Repeat([]func(*client){(*client).runTransaction}, len(actions))...)
+	}
+	b.calm, b.trims = faults == 0 && !rolling, strings.Contains(task, "trim")
 	if faults != 1 && !b.calm && r.oneIn(2) { // A drain may leave two replicas, too few for the loss of a disk.
 		task += ", and a drain"
 	}
-	b.trims = strings.Contains(task, "trim")
-	network, disk := oneOf[time.Duration](r, 0, 1, 5, 15)*time.Millisecond, oneOf[time.Duration](r, 0, 2, 20)*time.Millisecond
 	r.say("run %d clients on %v and %v beside a %s; the network takes %v and a sync %v", workers, b.logs, b.table, task, network, disk)
 	for range workers {
 		b.newClient(r).initializeTransactions()
@@ -94,6 +99,12 @@ func (r *run) runBurst(b *burst) string {
 	r.target.delay(network, disk)
 	for _, c := range b.clients {
 		c.start(&b.running, func() { c.act(actions) })
+	}
+	for _, p := range *b.places.Load() {
+		if b.crowded {
+			c := b.newClient(r)
+			c.start(&b.running, func() { c.keepUploading(p) })
+		}
 	}
 	follower, watcher := b.newClient(r), b.newClient(r)
 	follower.start(&b.running, follower.followLog)

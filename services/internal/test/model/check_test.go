@@ -178,11 +178,15 @@ func (r *run) checkRecords(s *stream, number uint32) {
 	}
 }
 
-// checkParts reads a shard's records up to one of them, and then the last ones from there.
+// checkParts reads a shard's records up to one of them, and then some and all from there.
 func (r *run) checkParts(s *stream, number uint32, all []record) {
 	i := r.between(0, uint64(len(all)-1))
 	if got := r.readInZone(s, number, "", sdk.FromStart(), sdk.UntilOffset(all[i].Offset+1)); !slices.Equal(got, all[:i+1]) {
 		fail("shard %d of %s begins with the records %v, want %v", number, s.name, got, all[:i+1])
+	}
+	limit := r.between(1, uint64(len(all))-i)
+	if got := r.readInZone(s, number, "", sdk.FromOffset(all[i].Offset), sdk.Limit(limit)); !slices.Equal(got, all[i:i+limit]) {
+		fail("a read of %d records from shard %d of %s gets %v, want %v", limit, number, s.name, got, all[i:i+limit])
 	}
 	// A read that opens late, or of a shard that was compacted, may return more.
 	want := all[i:]

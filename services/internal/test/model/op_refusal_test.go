@@ -61,6 +61,58 @@ func (r *run) repeat(s *stream, w *write) {
 	}
 }
 
+// stopWriters fences or closes a shard while several clients append to it. No append may be stored behind that.
+func (r *run) stopWriters() {
+	s := r.pick(isUnfenced)
+	if s == nil {
+		return
+	}
+	r.heal()
+	number, sh := r.pickShard(s)
+	closes := r.oneIn(4)
+	r.say("stop the writers of shard %d of %s, by a close: %t", number, s.name, closes)
+	call[v1.FenceResponse](r, &v1.FenceRequest{Stream: s.name, Shard: number, Token: "one"})
+	r.target.delay(2*time.Millisecond, 5*time.Millisecond)
+	defer r.target.delay(0, 0)
+	b := new(burst)
+	defer b.running.Wait()
+	for range 3 {
+		c := b.newClient(r)
+		c.start(&b.running, func() {
+			for range 6 {
+				w := c.newWrite(number, viaConnect, 1)
+				w.token = "one"
+				if c.send(s, w) {
+					c.appends = append(c.appends, &appended{write: w})
+				}
+			}
+		})
+	}
+	r.pauseUpTo(40 * time.Millisecond)
+	var end uint64
+	if closes {
+		call[v1.CloseStreamResponse](r, &v1.CloseStreamRequest{Stream: s.name})
+		sh.fence, s.closed, end = "one", true, r.ends(s, number).GetTail()
+	} else {
+		sh.fence, end = "two", call[v1.FenceResponse](r, &v1.FenceRequest{Stream: s.name, Shard: number, Token: "two"}).GetTail()
+	}
+	b.running.Wait()
+	values := make([]string, end)
+	for _, c := range b.clients {
+		if c.failure != nil {
+			panic(c.failure)
+		}
+		for _, a := range c.appends {
+			if a.offset >= end {
+				fail("%v is stored at offset %d, but the writers were stopped at %d", a.write, a.offset, end)
+			}
+			values[a.offset] = a.values[0]
+		}
+	}
+	s.append(number, values[sh.tail():]...)
+	r.checkRecords(s, number)
+}
+
 // exceedBounds names offsets just outside a shard, and sends a record that is just too large.
 func (r *run) exceedBounds() {
 	const outside, invalid = v1.Reason_REASON_OFFSET_OUT_OF_RANGE, v1.Reason_REASON_INVALID_ARGUMENT
