@@ -43,6 +43,10 @@ var realTime = []string{
 	"services/internal/cli/doctor", "services/internal/cli/shell", "services/internal/node", "services/internal/security/certs",
 }
 
+// inProcess lists the directories whose tests spend much of their time in Go's garbage collector, and start no
+// program that would inherit its setting.
+var inProcess = []string{"services/internal/broker", "services/internal/test", "services/internal/replica", "wal"}
+
 // slow lists the directories that `make test-short` leaves out, with their subdirectories.
 var slow = []string{
 	"infra", "loadtest", "meta/etcdkv", "services/bench", "services/internal/broker", "services/internal/cli",

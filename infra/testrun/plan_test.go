@@ -51,7 +51,7 @@ func TestRealTimePackagesRunAfterBusyOnes(t *testing.T) {
 }
 
 func TestListedDirectoriesExist(t *testing.T) {
-	for _, dir := range slices.Concat(core, longest, realTime, slow, inMemory) {
+	for _, dir := range slices.Concat(core, longest, realTime, slow, inMemory, inProcess) {
 		if _, err := os.Stat(filepath.Join("../..", dir)); err != nil {
 			t.Errorf("a list of packages is out of date: %v", err)
 		}

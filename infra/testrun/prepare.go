@@ -25,6 +25,9 @@ import (
 // binaries is the directory of the server and the test binaries.
 const binaries = "bin/test"
 
+// fewCollections trades memory for processor time. A GOGC in the environment overrides it.
+const fewCollections = "GOGC=400"
+
 // raceCompilerFlags leaves out the debug information. Other builds keep it, because they share
 // their compiled packages with `make build`.
 const raceCompilerFlags = "-gcflags=all=-dwarf=false"
@@ -69,7 +72,7 @@ func prepare(ctx context.Context, packages []pkg, o options) error {
 
 // checkRaceDetector returns an error if this machine cannot build with the race detector.
 func checkRaceDetector(ctx context.Context) error {
-	probe := exec.CommandContext(ctx, "go", "build", "-race", raceCompilerFlags, "runtime/cgo")
+	probe := exec.CommandContext(ctx, "go", "build", "runtime/cgo")
 	probe.Env = append(probe.Environ(), "CGO_ENABLED=1")
 	if out, err := probe.CombinedOutput(); err != nil {
 		return fmt.Errorf("the race detector needs a C compiler, which \"make deps\" installs: %w\n%s", err, out)
@@ -137,7 +140,7 @@ func link(ctx context.Context, packages []pkg, o options) error {
 	}
 	for b, paths := range batches {
 		command := exec.CommandContext(ctx, "go", slices.Concat(flags, []string{"-o", b.dir + "/"}, paths)...)
-		command.Dir = b.module
+		command.Dir, command.Env = b.module, append([]string{fewCollections}, os.Environ()...)
 		if o.race {
 			command.Env = append(command.Environ(), "CGO_ENABLED=1")
 		}

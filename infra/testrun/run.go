@@ -66,6 +66,9 @@ func run(ctx context.Context, p pkg, o options, converter string) (result, error
 	binary := exec.CommandContext(limited, p.binary, o.testFlags(p)...)
 	binary.Dir, binary.Stdout, binary.Stderr = p.Dir, &output, &output
 	binary.WaitDelay = 10 * time.Second // A child process that was left running may hold the output open.
+	if !o.race && p.within(inProcess) {
+		binary.Env = append([]string{fewCollections}, binary.Environ()...)
+	}
 	if dir := memoryScratch(p, o); dir != "" {
 		defer func() { _ = os.RemoveAll(dir) }()
 		binary.Env = append(binary.Environ(), "TMPDIR="+dir)
