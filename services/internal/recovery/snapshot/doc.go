@@ -17,7 +17,8 @@
 //
 // Between the passes, each coordinator of transactions fixes a cut. A shard is captured before its first commit
 // after that, and a restore aborts what is open then. Positions that transactions have committed are those of the
-// second pass. If any captured state has a later commit, the snapshot is marked as not atomic.
+// second pass. If any captured state has a later commit, the snapshot is marked as not atomic. So it is if a state
+// cannot be read. Without the state of the first pass, a shard keeps the positions of the second.
 //
 // If the broker that takes a snapshot stops, the next [Service.Clean] on any broker moves the
 // snapshot from taking to leaving.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -68,6 +69,7 @@ func (s *Service) findProgress(ctx context.Context, w *partWriter, rows []catalo
 			if err != nil {
 				return err
 			}
+			unread := now == nil && !row.Base.IsZero()
 			var transactions *participant.State
 			if unreached[row.ID] {
 				now = nil
@@ -78,6 +80,9 @@ func (s *Service) findProgress(ctx context.Context, w *partWriter, rows []catalo
 			mu.Lock()
 			defer mu.Unlock()
 			w.atomic.check(w.snap.ID, row.ID, transactions)
+			if errors.Is(err, errUnreadState) || err == nil && unread && w.atomic.used {
+				w.atomic.err, err = fmt.Errorf("shard %s: %w", row.ID, errUnreadState), nil
+			}
 			if p != nil {
 				w.progress = append(w.progress, *p)
 			}
@@ -87,6 +92,8 @@ func (s *Service) findProgress(ctx context.Context, w *partWriter, rows []catalo
 	return reads.Wait()
 }
 
+var errUnreadState = errors.New("its state is in a missing or damaged object, so its positions and transactions may not match those of other shards")
+
 // progressOf returns nil if a captured state needs no change. It changes that state, which is nil if it is unknown.
 func (s *Service) progressOf(ctx context.Context, id meta.ShardID, now *replica.State, earlier catalog.Base) (*progress, error) {
 	if now != nil && len(now.Positions(""))+len(now.Transactions().Open()) == 0 {
@@ -95,6 +102,9 @@ func (s *Service) progressOf(ctx context.Context, id meta.ShardID, now *replica.
 	was, err := s.stateAt(ctx, id, earlier)
 	if err != nil {
 		return nil, err
+	}
+	if was == nil && !earlier.IsZero() { // An empty progress would make a restore remove all groups and queues.
+		return nil, errUnreadState
 	}
 	p, changed := &progress{Progress: catalog.Progress{Shard: id}}, false
 	if now != nil && now.Transactions() != nil {

@@ -59,7 +59,7 @@ func (r *run) damageDerivable() {
 	if kind == "root" && r.flipped { // The new root names every pack, and those of an earlier cluster stay as they are.
 		r.confirm()
 	}
-	id := r.uncheckedSnapshot()
+	id := r.uncheckedSnapshot(true)
 	within(r.background, func() {
 		if health := call[v1.GetClusterHealthResponse](r, &v1.GetClusterHealthRequest{}); health.GetBackup().GetVerifiedSnapshot() != id && !r.hasLaterSnapshot(id) {
 			notYet("the status is {%v}, want snapshot %s verified", health, id)

@@ -10,13 +10,14 @@ func (r *run) takeSnapshot() { r.checkSnapshot(r.snapshot()) }
 
 // snapshot takes a snapshot that has every shard's newest records, and returns its id.
 func (r *run) snapshot() string {
-	id := r.uncheckedSnapshot()
+	id := r.uncheckedSnapshot(false)
 	r.log[len(r.log)-1] += ", and run fsck"
 	r.checkBucket()
 	return id
 }
 
-func (r *run) uncheckedSnapshot() string {
+// uncheckedSnapshot runs no fsck. If the bucket is damaged, the snapshot may be unable to show that it is atomic.
+func (r *run) uncheckedSnapshot(damaged bool) string {
 	r.heal()
 	if ids := sortedKeys(r.snapshots); len(ids) >= 2 {
 		r.dropSnapshot(r.choose(ids))
@@ -31,7 +32,7 @@ func (r *run) uncheckedSnapshot() string {
 			notYet("the snapshot is %s, want it kept", taken.GetState())
 		}
 	})
-	if taken.GetMissing() > 0 || taken.GetNotAtomic() {
+	if taken.GetMissing() > 0 || taken.GetNotAtomic() && !damaged {
 		fail("the snapshot of a healthy cluster is incomplete: %v", taken)
 	}
 	r.snapshots[id] = r.clone()
