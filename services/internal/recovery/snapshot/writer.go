@@ -52,6 +52,10 @@ func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog
 			return row, fmt.Errorf("reading back part %d: %w", i, err)
 		}
 	}
+	// Another broker may have given the snapshot up while this one was cut off. Nothing keeps its objects then.
+	if s.taken(ctx) != row.ID {
+		return row, meta.Errorf(meta.ErrUnavailable, "the catalog does not confirm that the snapshot is still being taken: take another")
+	}
 	if err := s.opts.Store.PutSnapshot(ctx, snap); err != nil {
 		return row, err
 	}
