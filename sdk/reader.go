@@ -263,7 +263,7 @@ func (r *reader) page(p *varvev1.ReadResponse) (done bool, err error) {
 			return true, err
 		}
 	}
-	if r.next < p.GetOffset() && p.GetOffset() <= p.GetStartOffset() { // A trim has overtaken the session.
+	if len(p.GetBatches()) > 0 && r.next < p.GetOffset() && p.GetOffset() <= p.GetStartOffset() { // A trim has overtaken the session.
 		if r.bytes > 0 { // The next session does not clamp, so the server reports which records are gone.
 			return false, &Error{Op: r.op(), Retryable: true, Err: ErrOffsetOutOfRange}
 		}

@@ -207,6 +207,7 @@ func (c *cursor) next(ctx context.Context) (page *Page, done bool, err error) {
 	if outside, ok := errors.AsType[*meta.OffsetOutOfRange](err); ok && sel.from < outside.Start && (c.clamp || c.relative) {
 		sel.from = outside.Start // The shard was trimmed after the position was found.
 		stored, err = read(ctx, sel.from, int(size))
+		stored.Start = max(stored.Start, outside.Start) // The replica may not have heard of that yet.
 	}
 	if err == nil {
 		err = c.sameLineage(stored.Ends)

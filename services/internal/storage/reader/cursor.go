@@ -183,8 +183,15 @@ func (c *Cursor) fetch(ctx context.Context, st *State, page *Page, maxBytes int,
 		return nil
 	}
 	err = c.shard.ExplainArchiveError(ctx, from, err)
-	if _, trimmed := errors.AsType[*meta.OffsetOutOfRange](err); trimmed {
-		return nil // The next attempt sees the shard's new start.
+	if outside, ok := errors.AsType[*meta.OffsetOutOfRange](err); ok {
+		if from >= outside.Start {
+			return nil
+		}
+		// A replica that lags may not have heard of the trim yet.
+		if outside.Start > st.Tail {
+			return meta.Errorf(meta.ErrUnavailable, "shard %s: this broker's replica is behind the archive: try again", c.id)
+		}
+		return &meta.OffsetOutOfRange{Asked: from, Start: outside.Start, End: st.Tail}
 	}
 	return err
 }
