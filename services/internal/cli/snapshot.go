@@ -65,7 +65,7 @@ func describeSnapshot(w io.Writer, s *sdk.Snapshot) {
 	printLine(w, "%s\t%s\t%s\t%s\t%s\t%s", s.GetId(), s.GetState(), s.GetCreateTime().AsTime().Format(time.RFC3339), how,
 		unit.Count(s.GetStreams(), "stream"), unit.Count(s.GetShards(), "shard"))
 	if s.GetNotAtomic() {
-		printLine(w, "snapshot %s is not atomic: it may hold only a part of some transactions", s.GetId())
+		printLine(w, "snapshot %s is not atomic: it may hold only a part of some transactions, or positions that are ahead of their output", s.GetId())
 	}
 	if s.GetMissing() > 0 {
 		printLine(w, "the newest records of %s may be missing: see \"varve snapshot describe %s\"", unit.Count(s.GetMissing(), "shard"), s.GetId())

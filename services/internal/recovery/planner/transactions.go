@@ -28,6 +28,9 @@ func unexported(captured *participant.State) string {
 
 // findTorn names the shards that may hold a part of a transaction whose other parts the plan lacks.
 func (p *Plan) findTorn(ctx context.Context) error {
+	if p.opts.Torn && p.Exact && p.Snapshot != nil && p.Snapshot.NotAtomic {
+		p.Notices = append(p.Notices, fmt.Sprintf("snapshot %s is not atomic, so some groups and queues may be ahead of their output", p.Snapshot.ID))
+	}
 	used := false
 	for id := range p.byID {
 		used = used || id.name == meta.InternalStream(transaction.LogName)

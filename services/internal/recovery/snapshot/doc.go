@@ -14,6 +14,7 @@
 //
 // From format level 3 on, every shard is captured twice. Positions and queues are those of the first pass,
 // and records those of the second, so no consumer is ahead of what it had written before it committed.
+// The snapshot fails if only the second pass reaches a shard whose positions have moved.
 //
 // Between the passes, each coordinator of transactions fixes a cut. A shard is captured before its first commit
 // after that, and a restore aborts what is open then. Positions that transactions have committed are those of the

@@ -38,7 +38,7 @@ func Folder(id meta.SnapshotID) string { return "snapshots/" + id.Key() + "/" }
 // describeParts returns cause unless the parts have all that the row counts. Nothing else records which
 // shards a snapshot could not reach, so it must have none.
 func describeParts(ctx context.Context, store *tiering.Store, row catalog.SnapshotRow, cause error) (*tiering.Snapshot, error) {
-	snap := &tiering.Snapshot{ID: row.ID, Created: row.Created, Scheduled: row.Scheduled}
+	snap := &tiering.Snapshot{ID: row.ID, Created: row.Created, Scheduled: row.Scheduled, NotAtomic: row.NotAtomic}
 	for data, err := range store.LooseParts(ctx, row.ID) {
 		var e catalog.Export
 		if err == nil {

@@ -24,13 +24,21 @@ const progressReads = 16
 // Marks archives the committed entries of all shards, and returns the marks that have them. A shard whose
 // leader does not answer has its newest mark in the bucket. Nothing keeps the marks, unless a snapshot is being taken.
 func (s *Service) Marks(ctx context.Context) (map[meta.ShardID]catalog.Base, error) {
+	return s.marks(ctx, map[meta.ShardID]bool{})
+}
+
+// marks is [Service.Marks], and adds the shards whose marks may lack committed entries to stale.
+func (s *Service) marks(ctx context.Context, stale map[meta.ShardID]bool) (map[meta.ShardID]catalog.Base, error) {
 	at, err := s.opts.Catalog.Revision(ctx)
 	if err != nil {
 		return nil, err
 	}
 	marks := map[meta.ShardID]catalog.Base{}
 	return marks, s.eachBatch(ctx, at, func(batch []catalog.StreamShards) error {
-		deleted, _, err := s.captureStreams(ctx, batch)
+		deleted, missing, err := s.captureStreams(ctx, batch)
+		for _, m := range missing {
+			stale[m.Shard] = true
+		}
 		for _, stream := range batch {
 			for _, row := range stream.Shards {
 				if !row.Base.IsZero() && !deleted[row.ID.Stream] {
@@ -77,6 +85,9 @@ func (s *Service) findProgress(ctx context.Context, w *partWriter, rows []catalo
 				transactions = now.Transactions()
 			}
 			p, err := s.progressOf(ctx, row.ID, now, w.earlier[row.ID])
+			if p != nil && w.stale[row.ID] && !unreached[row.ID] { // Nothing would tell a restore that positions are missing.
+				return meta.Errorf(meta.ErrUnavailable, "shard %s did not answer when the positions were captured: take another snapshot", row.ID)
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			w.atomic.check(w.snap.ID, row.ID, transactions)

@@ -17,8 +17,9 @@ const streamsPerBatch = 2000
 func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog.SnapshotRow, err error) {
 	var earlier map[meta.ShardID]catalog.Base
 	var atomic atomicity
+	stale := map[meta.ShardID]bool{}
 	if s.opts.Catalog.Enabled(catalog.FeatureRecovery) {
-		if earlier, err = s.Marks(ctx); err != nil {
+		if earlier, err = s.marks(ctx, stale); err != nil {
 			return row, err
 		}
 		atomic = s.fixCuts(ctx, row.ID)
@@ -31,7 +32,7 @@ func (s *Service) write(ctx context.Context, row catalog.SnapshotRow) (_ catalog
 		ID: row.ID, Cluster: settings.Cluster.ID, Created: row.Created, Level: settings.Cluster.Level,
 		Revision: int64(settings.Revision), Scheduled: row.Scheduled, Features: settings.Features,
 	}
-	w := &partWriter{store: s.opts.Store, snap: snap, earlier: earlier, atomic: atomic,
+	w := &partWriter{store: s.opts.Store, snap: snap, earlier: earlier, stale: stale, atomic: atomic,
 		header: catalog.Export{Revision: settings.Revision, Cluster: settings.Cluster}}
 	if err := w.addSettings(ctx, settings); err != nil {
 		return row, err
@@ -140,6 +141,7 @@ type partWriter struct {
 	header catalog.Export // the fields that every part repeats
 
 	earlier  map[meta.ShardID]catalog.Base // the marks of the first pass; nil if there was none
+	stale    map[meta.ShardID]bool         // The first pass did not reach these shards.
 	progress []progress
 	atomic   atomicity
 

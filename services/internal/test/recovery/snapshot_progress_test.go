@@ -2,9 +2,11 @@ package recovery_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
@@ -50,10 +52,33 @@ func TestASnapshotKeepsPositionsThatItCannotRead(t *testing.T) {
 		if list, err := client.Snapshots(c.Context(), snapshot); err != nil || !list[0].GetNotAtomic() || list[0].GetMissing() > 0 {
 			t.Errorf("the snapshot is %v (error %v), want it complete and marked as not atomic", list, err)
 		}
+		rows, err := c.Any().Catalog.Snapshots(c.Context())
+		c.Must(err)
+		store, row := c.Any().Store, rows[len(rows)-1]
+		c.Must(store.HideSnapshot(c.Context(), row.ID))
+		c.Must(c.Any().Broker.Snapshots().Check(c.Context(), store, row)) // It writes the descriptor again.
 		c.Kill()
-		c, _ = c.Restored(c.Bucket, restore.Options{Snapshot: snapshot})
+		c, result := c.Restored(c.Bucket, restore.Options{Snapshot: snapshot})
+		if notices := strings.Join(result.Notices, "; "); !strings.Contains(notices, "ahead of their output") {
+			t.Errorf("the restore's notices are %q, want a warning about positions", notices)
+		}
 		if got := c.Position(id, "pipeline"); got != 1 {
 			t.Errorf("the restored position is %d, want 1", got)
 		}
+	})
+}
+
+func TestASnapshotFailsIfOnlyItsSecondPassReachesAPosition(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Flags: []string{"--shared-below=0"}}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("t/input", 1)[0]
+		c.Archive(id, "in")
+		c.Commit(id, "pipeline", 1)
+		// The first pass gives up after two minutes.
+		time.AfterFunc(130*time.Second, c.Any().Faults.Inject(fault.Fault{Op: fault.Put, Key: "/t/input/", Times: -1}))
+		row, err := c.Any().Broker.Snapshots().TakeAndWait(t.Context())
+		if err != nil || row.State != catalog.SnapshotLeaving {
+			t.Errorf("the snapshot is %+v (error %v), want it to fail rather than lack the position", row, err)
+		}
+		c.Snapshot()
 	})
 }
