@@ -180,6 +180,12 @@ func (r *round) settleMark(ctx context.Context, ref replica.MarkRef, vector meta
 		return err
 	}
 	parent, err := r.t.loadParent(ctx, ref, r.t.cachedManifest())
+	if tiering.MayBeAbsent(err) && p.Slice != nil {
+		// If a former leader has stored the slice, the compactor may have dropped the parent's mark.
+		if m, absent := r.a.opts.Store.LoadDerived(ctx, r.id, tiering.ManifestID{Lineage: row.Lineage, Mark: ref.LSN}); absent == nil {
+			return r.storeAgain(ctx, m, head, &p, vector)
+		}
+	}
 	if err != nil {
 		return err
 	}

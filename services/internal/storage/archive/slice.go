@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -174,6 +175,18 @@ func (r *round) settleSlice(ctx context.Context, parent *tiering.Manifest, head 
 		return err
 	}
 	return r.storeSlice(ctx, step.Manifest, mark, slice)
+}
+
+// storeAgain is settleSlice for a mark of which the bucket has a slice, with the manifest m. The records
+// of that slice may be damaged, so they are taken from the log.
+func (r *round) storeAgain(ctx context.Context, m *tiering.Manifest, head entry.Header, mark *entry.MarkPayload, vector meta.Vector) error {
+	head.Lineage, mark.Slice.ParentLineage = m.Lineage, cmp.Or(m.Parent.Lineage, m.Lineage)
+	mark.Slice.ManifestLineage, mark.Slice.ManifestMark = m.Stored.Lineage, m.Stored.Mark
+	slice, err := r.readSlice(ctx, head, mark, vector)
+	if err != nil {
+		return err
+	}
+	return r.storeSlice(ctx, m, mark, slice)
 }
 
 // storeSlice has a slice uploaded, and confirms its mark. It returns errParked if it leaves that to
