@@ -67,7 +67,7 @@ func scriptOfLevel1() []string {
 func scriptOfLevel2() []string {
 	return []string{
 		"version",
-		"doctor",
+		"doctor --data .stack/unused", // The default directory may hold the server of `make run`.
 		"ls app",
 		"stream create app/Wide:1 --shards 2 --ttl 1h --content-type text/plain",
 		"stream update app/Wide:1 --shards 3",
