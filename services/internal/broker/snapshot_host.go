@@ -99,7 +99,14 @@ func (h snapshotHost) CleanSoon() { h.b.purgeSoon() }
 // snapshotShard implements [snapshot.Shard].
 type snapshotShard struct{ s *shard }
 
-func (r snapshotShard) Flush(ctx context.Context) (meta.LSN, error) { return r.s.archive.Flush(ctx) }
+func (r snapshotShard) Flush(ctx context.Context) (meta.LSN, error) {
+	committed, err := r.s.archive.Flush(ctx)
+	// A follower can learn that entries are archived before it learns which manifest has them.
+	if err == nil && !r.s.serving.Load() {
+		err = meta.Errorf(meta.ErrUnavailable, "shard %s: its leader changed while it was captured", r.s.id)
+	}
+	return committed, err
+}
 
 func (r snapshotShard) ConfirmedManifest(ctx context.Context) (*tiering.Manifest, error) {
 	return r.s.archive.ConfirmedManifest(ctx)

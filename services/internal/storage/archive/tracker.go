@@ -192,7 +192,9 @@ func (t *Tracker) Flush(ctx context.Context) (committed meta.LSN, err error) {
 	for {
 		moved, s := t.shard.Changes(), t.snapshot()
 		st := t.shard.Status()
-		if st.Gone != nil || st.Droppable > committed || s.dirty == 0 && !s.busy() && !unarchived(&st.View) {
+		// A replica that has discarded its log has nothing to archive, but that proves nothing about its former entries.
+		idle := st.Commit >= committed && s.dirty == 0 && !s.busy() && !unarchived(&st.View)
+		if st.Gone != nil || st.Droppable > committed || idle {
 			return committed, st.Gone
 		}
 		t.mu.Lock()

@@ -1,14 +1,17 @@
 package recovery_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
+	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -80,5 +83,25 @@ func TestASnapshotFailsIfOnlyItsSecondPassReachesAPosition(t *testing.T) {
 			t.Errorf("the snapshot is %+v (error %v), want it to fail rather than lack the position", row, err)
 		}
 		c.Snapshot()
+	})
+}
+
+// The first pass waits on a leader that is cut off. It returns as a follower, and gets a base from its successor.
+func TestASnapshotDoesNotTrustAFormerLeader(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		former := c.Nodes[1]
+		id := c.LedBy(former, "t/input")
+		c.Archive(id, "in")
+		c.Commit(id, "pipeline", 1)
+		c.Delay(15*time.Millisecond, 20*time.Millisecond)
+		heal := former.Isolate()
+		captured := make(chan snapshot.Captured)
+		go func() { captured <- former.Broker.Snapshots().Capture(t.Context(), []meta.ShardID{id})[0] }()
+		time.Sleep(20 * time.Second)
+		c.Archive(id, "more")
+		heal()
+		if got := <-captured; !strings.Contains(fmt.Sprint(got.Err), "its leader changed") {
+			t.Errorf("a broker that has lost the shard captures it at %+v (error %v), want a refusal", got.Row.Base, got.Err)
+		}
 	})
 }
