@@ -29,7 +29,7 @@ func LeaderEpochOf(l Lineage, e Epoch) LeaderEpoch {
 	if generation > lastGeneration {
 		return math.MaxInt32
 	}
-	return LeaderEpoch((generation-1)<<(epochBits+counterBits) | min(l.Counter(), lastCounter)<<epochBits | uint32(min(e, lastEpoch)))
+	return LeaderEpoch((generation-1)<<(epochBits+counterBits) | min(l.rank(), lastCounter)<<epochBits | uint32(min(e, lastEpoch)))
 }
 
 // Lineage returns the first lineage that has this leader epoch, which must not be negative.

@@ -1,9 +1,7 @@
 package catalog
 
 import (
-	"cmp"
 	"context"
-	"slices"
 
 	"github.com/varve-io/varve/meta"
 )
@@ -29,28 +27,21 @@ type Cut struct {
 type cutsWire struct {
 	Level   uint16       `json:"level"`
 	Lineage meta.Lineage `json:"lineage"` // the cuts hold only while the row is of this lineage
-	Cuts    []Cut        `json:"cuts"`
+	Cuts    []meta.Fork  `json:"cuts"`
 }
 
 // Cuts lists what the row's lineage shares with earlier ones, oldest first. Nothing is known
 // of a lineage that is not listed.
+//
+// Deprecated: Use [Catalog.Timeline].
 func (c *Catalog) Cuts(ctx context.Context, row ShardRow) ([]Cut, error) {
-	kv, found, _, err := c.kv.Get(ctx, cutsKey(row.ID))
+	t, err := c.Timeline(ctx, row)
 	if err != nil {
 		return nil, err
 	}
 	var cuts []Cut
-	if found {
-		w, err := decode(kv, 1, func(w *cutsWire) uint16 { return w.Level })
-		if err != nil {
-			return nil, err
-		}
-		if w.Lineage == row.Lineage {
-			cuts = w.Cuts
-		}
-	}
-	if row.inherits() {
-		cuts = withCut(cuts, Cut{Lineage: row.Base.Lineage, Next: row.Base.Next})
+	for _, f := range t.Forks {
+		cuts = append(cuts, Cut{f.Lineage, f.Next})
 	}
 	return cuts, nil
 }
@@ -58,27 +49,3 @@ func (c *Catalog) Cuts(ctx context.Context, row ShardRow) ([]Cut, error) {
 // inherits reports whether the row's base is a manifest of an earlier lineage, as it is after
 // a restore. The two lineages then share the records of that manifest.
 func (s ShardRow) inherits() bool { return !s.Base.IsZero() && s.Base.Lineage < s.Lineage }
-
-// withCut adds a cut. Of two for one lineage, the higher one counts, since both are proven.
-func withCut(cuts []Cut, cut Cut) []Cut {
-	i, found := slices.BinarySearchFunc(cuts, cut, func(a, b Cut) int { return cmp.Compare(a.Lineage, b.Lineage) })
-	if !found {
-		return slices.Insert(cuts, i, cut)
-	}
-	cuts[i].Next = max(cuts[i].Next, cut.Next)
-	return cuts
-}
-
-// cutAt returns the cuts of the lineage that follows the row's and shares its records below next.
-func (c *Catalog) cutAt(ctx context.Context, row ShardRow, next meta.Offset) ([]Cut, error) {
-	cuts, err := c.Cuts(ctx, row)
-	for i := range cuts {
-		cuts[i].Next = min(cuts[i].Next, next)
-	}
-	return withCut(cuts, Cut{Lineage: row.Lineage, Next: next}), err
-}
-
-// putCuts is the operation that stores the cuts of a row.
-func putCuts(row ShardRow, cuts []Cut) Op {
-	return Op{Key: cutsKey(row.ID), Value: encode(cutsWire{Level: 1, Lineage: row.Lineage, Cuts: cuts[max(0, len(cuts)-maxCuts):]})}
-}

@@ -25,10 +25,11 @@ type Export struct {
 	Tombstones []meta.Tombstone
 	Shards     []ShardRow
 	Progress   []Progress
+	Timelines  []ShardTimeline
 }
 
 // exportDirs are what an export holds, in the order an import writes it.
-var exportDirs = [...]string{dirFeatures, dirTokens, dirNamespaces, dirQuotas, dirTombstones, dirStreams, dirShards, dirProgress}
+var exportDirs = [...]string{dirFeatures, dirTokens, dirNamespaces, dirQuotas, dirTombstones, dirStreams, dirShards, dirProgress, dirCuts}
 
 // Settings reads the catalog at one revision, without streams and shards: those follow by
 // [Catalog.EachStream]. A compaction while it reads makes it start over.
@@ -91,6 +92,8 @@ func (e *Export) add(dir string, kv KeyValue) (err error) {
 		err = push(&e.Shards, kv, decodeExportedShard)
 	case dirProgress:
 		err = push(&e.Progress, kv, decodeProgress)
+	case dirCuts:
+		err = push(&e.Timelines, kv, decodeTimeline)
 	}
 	return err
 }
@@ -150,6 +153,10 @@ func (e Export) Encode() []byte {
 	}
 	for _, p := range e.Progress {
 		line(dirProgress+p.Shard.Key(), base64.StdEncoding.AppendEncode(nil, p.State))
+	}
+	for _, t := range e.Timelines {
+		op := t.put(historyLevel)
+		line(op.Key, op.Value)
 	}
 	return binary.LittleEndian.AppendUint32(b, crc.Sum(b))
 }

@@ -176,11 +176,11 @@ func (c *Catalog) Hibernate(ctx context.Context, row ShardRow, by meta.Member, b
 	if !row.inherits() {
 		return c.writeShard(ctx, row, next, false)
 	}
-	cuts, err := c.Cuts(ctx, row) // the base that proves one of them is replaced now
+	timeline, err := c.Timeline(ctx, row) // the base that proves one of its forks is replaced now
 	if err != nil {
 		return ShardRow{}, err
 	}
-	return c.writeShard(ctx, row, next, false, putCuts(next, cuts))
+	return c.writeShard(ctx, row, next, false, ShardTimeline{row.ID, timeline}.put(c.Level()))
 }
 
 // Abandonment is an operator's word that a shard goes on from what one copy, or
@@ -197,7 +197,7 @@ type Abandonment struct {
 	CanServe bool
 	Why      string // what CanServe rests on, for the error
 	// Shared is the offset below which the next lineage is proven to have the same records as
-	// the row's. See [Catalog.Cuts].
+	// the row's. See [Catalog.Timeline].
 	Shared meta.Offset
 	// Root is set if packs may hold slices of the shard. It is [Catalog.PackRoot] as it was read
 	// before the bucket was. The abandon then adds a [PackCut], and is a meta.ErrConflict if
@@ -236,7 +236,7 @@ func (c *Catalog) Abandon(ctx context.Context, row ShardRow, a Abandonment) (Sha
 	if err != nil {
 		return ShardRow{}, err
 	}
-	cuts, err := c.cutAt(ctx, row, a.Shared)
+	timeline, err := c.Timeline(ctx, row)
 	if err != nil {
 		return ShardRow{}, err
 	}
@@ -244,7 +244,8 @@ func (c *Catalog) Abandon(ctx context.Context, row ShardRow, a Abandonment) (Sha
 	if err != nil {
 		return ShardRow{}, err
 	}
-	return guarded.writeShard(ctx, row, next, false, append(ops, putCuts(next, cuts))...)
+	timeline = next.timeline(timeline.Branch(next.Lineage, 0, a.Shared))
+	return guarded.writeShard(ctx, row, next, false, append(ops, ShardTimeline{row.ID, timeline}.record(c.Level())...)...)
 }
 
 // Filled ends [ShardFilling]: the shard sleeps, and goes on from a base. Errors as in Grant.

@@ -116,7 +116,7 @@ func (c *Catalog) growOnce(ctx context.Context, row StreamRow, shards uint32) (S
 	}
 	ops := []Op{{Key: streamKey(row.Name), Value: EncodeStream(next)}, {Key: keyGrown, Value: EncodeStream(next)}}
 	for n := row.Shards; n < shards; n++ {
-		s := ShardRow{ID: row.Shard(n), State: ShardCreated, Lineage: meta.NewLineage(max(cluster.Generation, 1), 0)}
+		s := ShardRow{ID: row.Shard(n), State: ShardCreated, Lineage: cluster.FirstLineage()}
 		ops = append(ops, rewrite(nil, &s, false)...)
 	}
 	absent := unchanged(shardKey(row.Shard(row.Shards)), 0, nil) // It shows a full store that keys are created.

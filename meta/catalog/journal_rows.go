@@ -34,7 +34,12 @@ func journalRows(s StreamShards) []KeyValue {
 	if slices.ContainsFunc(s.Shards, func(row ShardRow) bool { return row.State == ShardFilling }) {
 		return nil
 	}
-	return append([]KeyValue{{Key: streamKey(s.Stream.Name), Value: EncodeStream(s.Stream)}}, basesOf(s)...)
+	rows := append([]KeyValue{{Key: streamKey(s.Stream.Name), Value: EncodeStream(s.Stream)}}, basesOf(s)...)
+	for _, t := range s.Timelines {
+		op := t.put(historyLevel)
+		rows = append(rows, KeyValue{Key: op.Key, Value: op.Value})
+	}
+	return rows
 }
 
 // basesOf returns the journal's row for the bases of a stream, or nothing if it has none.
@@ -60,6 +65,14 @@ type Journal struct {
 	Unconfirmed string
 	// Replicas is the largest argument of [Catalog.RaiseReplicas].
 	Replicas uint64
+	// RestoredExactly is the argument of [Catalog.NoteRestoredExactly], or nil if none was recorded.
+	RestoredExactly *bool
+}
+
+// OfOneStream reports whether a row of the journal belongs to a single stream. The others are few.
+func OfOneStream(kv KeyValue) bool {
+	dirs := []string{dirStreams, dirBases, dirCuts, dirTombstones, dirPurged, dirLeftOut}
+	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(kv.Key, dir) })
 }
 
 // Apply adds the newest version of a row. Errors are meta.ErrCorrupt or meta.ErrFormatLevel.
@@ -70,6 +83,8 @@ func (j *Journal) Apply(kv KeyValue) (err error) {
 		j.Unconfirmed, err = decodeRow[string](kv)
 	case kv.Key == keyReplicas:
 		j.Replicas, err = decodeRow[uint64](kv)
+	case kv.Key == keyRestoredExactly:
+		j.RestoredExactly, err = decodeRow[*bool](kv)
 	case strings.HasPrefix(kv.Key, dirPurged):
 		err = push(&j.Purged, kv, decodePurged)
 	case strings.HasPrefix(kv.Key, dirLeftOut):

@@ -26,6 +26,8 @@ type LeftOut struct {
 	// Unproven says that its settings may not be the newest.
 	Unproven bool  `json:"unproven,omitempty"`
 	Bases    Bases `json:"bases"`
+	// Timelines are those of its shards, from format level 4 on.
+	Timelines map[uint32]meta.Timeline `json:"timelines,omitempty"`
 }
 
 func (l *LeftOut) key() string {
@@ -80,8 +82,16 @@ func (c *Catalog) ImportLeftOut(ctx context.Context, streams []LeftOut) error {
 	if err != nil {
 		return err
 	}
+	return c.AddLeftOut(ctx, streams)
+}
+
+// AddLeftOut adds to the streams of [Catalog.ImportLeftOut].
+func (c *Catalog) AddLeftOut(ctx context.Context, streams []LeftOut) error {
 	groups := make([]importGroup, len(streams))
 	for i, l := range streams {
+		if c.Level() < historyLevel || len(encode(l)) > MaxRow/2 { // The bases still say where each shard continues.
+			l.Timelines = nil
+		}
 		groups[i].ops = []Op{putRow(l.key(), l)}
 	}
 	return c.importAll(ctx, groups)

@@ -132,8 +132,10 @@ func (c *Catalog) RestoreWrote(ctx context.Context) (bool, error) {
 }
 
 // ImportCut records what a restored shard shares with an earlier lineage, where its base does not tell.
+//
+// Deprecated: Use [Catalog.ImportTimelines].
 func (c *Catalog) ImportCut(ctx context.Context, row ShardRow, cut Cut) error {
-	return c.write(ctx, putCuts(row, []Cut{cut}))
+	return c.write(ctx, ShardTimeline{row.ID, meta.Timeline{Lineage: row.Lineage, Forks: []meta.Fork{{Lineage: cut.Lineage, Next: cut.Next}}}}.put(1))
 }
 
 // storedText bounds a message, and makes it valid UTF-8 so that its encoding is canonical.

@@ -141,6 +141,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 	if err != nil {
 		return StreamRow{}, err
 	}
+	cluster.Level = c.Level()
 	reserved, err := c.claimName(ctx, cluster, want.Name, replaced)
 	if err != nil {
 		return StreamRow{}, err
@@ -164,7 +165,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 		state = ShardFilling
 	}
 	for n := range shards {
-		s := ShardRow{ID: row.Shard(n), State: state, Lineage: meta.NewLineage(max(cluster.Generation, 1), 0)}
+		s := ShardRow{ID: row.Shard(n), State: state, Lineage: cluster.FirstLineage()}
 		if place != nil && shards == 1 {
 			if s, err = place(s); err != nil {
 				return StreamRow{}, err

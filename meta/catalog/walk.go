@@ -12,6 +12,8 @@ import (
 type StreamShards struct {
 	Stream StreamRow
 	Shards []ShardRow
+	// Timelines are those of the shards that continue earlier lineages. [Catalog.EachStream] sets them from format level 4 on.
+	Timelines []ShardTimeline
 }
 
 // Size is about how many bytes of an encoded export the rows take.
@@ -19,6 +21,10 @@ func (s *StreamShards) Size() int {
 	n := len(streamKey(s.Stream.Name)) + len(EncodeStream(s.Stream)) + 2
 	for _, row := range s.Shards {
 		n += len(shardKey(row.ID)) + len(encodeShard(row)) + 2
+	}
+	for _, t := range s.Timelines {
+		op := t.put(historyLevel)
+		n += len(op.Key) + len(op.Value) + 2
 	}
 	return n
 }
@@ -37,6 +43,12 @@ func (c *Catalog) EachStream(ctx context.Context, at Revision) iter.Seq2[StreamS
 				}
 				now = StreamShards{}
 				now.Stream, err = w.stream(ctx, row.ID)
+			}
+			if err == nil && c.Level() >= historyLevel {
+				var t ShardTimeline
+				if t, err = w.timeline(ctx, row); len(t.Forks) > 0 {
+					now.Timelines = append(now.Timelines, t)
+				}
 			}
 			if err != nil {
 				yield(StreamShards{}, err)
@@ -60,6 +72,10 @@ type streamWalk struct {
 	at    Revision
 	after string                        // last key of streams/ that was read
 	known map[meta.StreamName]StreamRow // read, and their shards not reached: names that begin others'
+
+	cuts      []KeyValue // the rest of a page of cuts/
+	cutsAfter string     // the last key of cuts/ that was passed
+	cutsRead  bool       // that page is the last
 }
 
 func (w *streamWalk) shards(ctx context.Context) iter.Seq2[ShardRow, error] {

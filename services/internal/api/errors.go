@@ -86,11 +86,9 @@ func (c *core) withCut(ctx context.Context, id meta.ShardID, err error) error {
 	if readErr != nil || row.Lineage != rewound.Current {
 		return err
 	}
-	cuts, _ := c.catalog.Cuts(ctx, row) // After a failure the cut stays unknown.
-	for _, cut := range cuts {
-		if cut.Lineage == rewound.Asked {
-			rewound.Cut = new(cut.Next)
-		}
+	timeline, _ := c.catalog.Timeline(ctx, row) // After a failure the cut stays unknown.
+	if fork, known := timeline.Find(rewound.Asked); known && fork.Lineage != row.Lineage {
+		rewound.Cut = &fork.Next
 	}
 	return err
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/storage/reader"
 )
@@ -127,14 +126,14 @@ func (c *core) epochEnd(ctx context.Context, shard *reader.Passive, head reader.
 	if row.Lineage != head.Lineage {
 		return 0, meta.Errorf(meta.ErrUnavailable, "shard %s is changing its lineage: try again", row.ID)
 	}
-	cuts, err := c.catalog.Cuts(ctx, row)
+	timeline, err := c.catalog.Timeline(ctx, row)
 	if err != nil {
 		return 0, err
 	}
-	if i := slices.IndexFunc(cuts, func(cut catalog.Cut) bool { return cut.Lineage == lineage }); i >= 0 {
-		return cuts[i].Next, nil
+	if i := slices.IndexFunc(timeline.Forks, func(f meta.Fork) bool { return meta.LeaderEpochOf(f.Lineage, 0).Lineage() == lineage }); i >= 0 {
+		return timeline.Forks[i].Next, nil
 	}
-	// A restore keeps only the cut that it makes itself. The records still show the earlier ones.
+	// Before format level 4, a restore kept only the cut that it made itself. The records still show the earlier ones.
 	return shard.FindLineageEnd(ctx, lineage, head.Tail)
 }
 

@@ -147,6 +147,9 @@ func (s *shard) tryEpoch(ctx context.Context, a *attempt) (served bool, err erro
 	if stream.Incarnation != s.id.Incarnation {
 		return false, meta.Errorf(meta.ErrDeleted, "stream %s: incarnation %d was deleted and replaced by incarnation %d", s.id.Stream, s.id.Incarnation, stream.Incarnation)
 	}
+	if err := s.b.journalTimeline(ctx, row); err != nil {
+		return false, err
+	}
 	assignment, err := s.assignment(ctx, row)
 	if err != nil {
 		return false, err

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -26,8 +25,18 @@ func (b *Broker) Continues(ctx context.Context, id meta.ShardID, earlier, curren
 	if row.Lineage != current {
 		return false, meta.Errorf(meta.ErrUnavailable, "shard %s is changing its lineage: try again", id)
 	}
-	cuts, err := b.opts.Catalog.Cuts(ctx, row)
-	return slices.ContainsFunc(cuts, func(c catalog.Cut) bool { return c.Lineage == earlier && at <= c.Next }), err
+	timeline, err := b.opts.Catalog.Timeline(ctx, row)
+	fork, known := timeline.Find(earlier)
+	return known && at <= fork.Next, err
+}
+
+// journalTimeline returns once the journal has the abandon, if any, with which the row's lineage began.
+func (b *Broker) journalTimeline(ctx context.Context, row catalog.ShardRow) error {
+	pending, err := b.opts.Catalog.TimelinePending(ctx, row)
+	if pending && !b.journal.Save(ctx) {
+		return meta.Errorf(meta.ErrUnavailable, "shard %s: its abandon has not reached the journal in the bucket yet: try again", row.ID)
+	}
+	return err
 }
 
 // publishWait is how long a broker waits for the compactor to publish the catalog's root.

@@ -20,6 +20,8 @@ import (
 type Options struct {
 	// Generation is that of the cluster that continues. A plan without one can only be inspected.
 	Generation uint32
+	// Lineage is the first one of that cluster.
+	Lineage meta.Lineage
 	// Resumed says that the objects of that generation are from an interrupted attempt.
 	Resumed bool
 	// Snapshot is the id of the snapshot to return to.
@@ -130,7 +132,9 @@ func (p *Plan) readSource(ctx context.Context) (err error) {
 // own reports whether an interrupted attempt has written the objects of a generation.
 func (p *Plan) own(generation uint32) bool { return p.opts.Resumed && generation == p.opts.Generation }
 
-func (p *Plan) lineage() meta.Lineage { return meta.NewLineage(max(p.opts.Generation, 1), 0) }
+func (p *Plan) lineage() meta.Lineage {
+	return max(p.opts.Lineage, meta.NewLineage(max(p.opts.Generation, 1), 0))
+}
 
 func (p *Plan) lose(format string, args ...any) {
 	p.Archive.Losses = append(p.Archive.Losses, tiering.Loss{Why: fmt.Sprintf(format, args...)})

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -135,7 +134,7 @@ func (r *restorer) restore(ctx context.Context) (*Result, error) {
 		return nil, err
 	}
 	t := r.target
-	r.planning.Generation = cluster.Generation
+	r.planning.Generation, r.planning.Lineage = cluster.Generation, cluster.FirstLineage()
 	if r.planning.Resumed, err = t.Catalog.RestoreWrote(ctx); err != nil {
 		return nil, err
 	}
@@ -213,33 +212,14 @@ func (r *restorer) accept(p *Plan) error {
 	return p.LossError("archived data is missing from the bucket: put the objects back and run the command again, or add --accept-loss to restore what is left")
 }
 
-// claim makes the new cluster the owner of its bucket, and waits until no delete of the previous
-// owner can still arrive.
-func (r *restorer) claim(ctx context.Context, cluster catalog.Cluster) error {
-	t := r.target
-	claimed, err := t.Store.Claim(ctx, tiering.ClaimOptions{Level: cluster.Level, Takeover: !r.Copy, Least: cluster.Generation})
-	if err != nil {
-		return err
+// planEarly uses the wait after a claim, since most manifests will be the same afterwards. It ignores an error,
+// which the later plan reports.
+func (r *restorer) planEarly(ctx context.Context) {
+	if r.Copy {
+		return
 	}
-	if claimed.Generation != cluster.Generation {
-		return meta.Errorf(meta.ErrForeign, "another cluster claimed %s while this restore was interrupted: start again with an empty data directory", t.Bucket.Location())
+	if plan, err := planner.Read(ctx, r.target.Store, r.planning); err == nil {
+		plan.Close()
+		r.planning.Known = plan
 	}
-	t.Bucket.Admit()
-	if err := t.Catalog.NoteClaimed(ctx, t.Bucket.Location()); err != nil || claimed.Wait <= 0 {
-		return err
-	}
-	r.Logger.Info("the bucket is claimed; waiting for deletes that the previous cluster may have started", "wait", claimed.Wait)
-	began := time.Now()
-	if !r.Copy {
-		// Most manifests will be the same after the wait. An error here is ignored, because the
-		// plan that is made afterwards reports it.
-		early := r.planning
-		early.Torn = false // The later plan could not use the result.
-		if plan, err := planner.Read(ctx, t.Store, early); err == nil {
-			plan.Close()
-			r.planning.Known = plan
-		}
-	}
-	run.Sleep(ctx, claimed.Wait-time.Since(began))
-	return context.Cause(ctx)
 }

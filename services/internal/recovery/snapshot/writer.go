@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -217,6 +218,9 @@ func (w *partWriter) addStream(ctx context.Context, s *catalog.StreamShards) err
 		w.first = catalog.Place(s.Stream.Name)
 	}
 	w.part.Streams, w.part.Shards = append(w.part.Streams, s.Stream), append(w.part.Shards, s.Shards...)
+	if slices.Contains(w.snap.Features, catalog.FeatureHistory) {
+		w.part.Timelines = append(w.part.Timelines, s.Timelines...)
+	}
 	if !s.Stream.Name.Internal() {
 		w.snap.Streams++
 		w.snap.Shards += uint64(len(s.Shards))

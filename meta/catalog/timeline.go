@@ -1,0 +1,159 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// historyLevel is the format level of [FeatureHistory]. From it on, timelines have their marks and their discarded
+// branches, and go into the journal and into snapshots.
+const historyLevel uint16 = 4
+
+// keyRestoredExactly holds the argument of [Catalog.NoteRestoredExactly].
+const keyRestoredExactly = dirRecovery + "exact"
+
+// ShardTimeline is the timeline of one shard.
+type ShardTimeline struct {
+	Shard meta.ShardID
+	meta.Timeline
+}
+
+// FirstLineage returns the lineage with which the cluster's new and restored shards begin.
+func (c Cluster) FirstLineage() meta.Lineage {
+	if c.Generation > 1 && c.Level >= historyLevel {
+		return meta.BranchLineage(c.Generation, c.ID)
+	}
+	return meta.NewLineage(max(c.Generation, 1), 0)
+}
+
+// Timeline returns the history of the row's lineage.
+func (c *Catalog) Timeline(ctx context.Context, row ShardRow) (meta.Timeline, error) {
+	var stored ShardTimeline
+	kv, found, _, err := c.kv.Get(ctx, cutsKey(row.ID))
+	if err == nil && found {
+		stored, err = decodeTimeline(kv)
+	}
+	return row.timeline(stored.Timeline), err
+}
+
+// timeline completes a stored timeline, which may be zero or out of date, by what the row's base proves.
+func (s ShardRow) timeline(t meta.Timeline) meta.Timeline {
+	if t.Lineage != s.Lineage {
+		t = meta.Timeline{Lineage: s.Lineage}
+	}
+	if !s.inherits() {
+		return t
+	}
+	i, found := slices.BinarySearchFunc(t.Forks, s.Base.Lineage, func(f meta.Fork, l meta.Lineage) int { return cmp.Compare(f.Lineage, l) })
+	if t.Forks = slices.Clone(t.Forks); !found {
+		t.Forks = slices.Insert(t.Forks, i, meta.Fork{})
+	}
+	t.Forks[i] = meta.Fork{Lineage: s.Base.Lineage, Next: max(t.Forks[i].Next, s.Base.Next), Mark: s.Base.Mark}
+	return t
+}
+
+// put returns the operation that stores as much of a timeline as a format level allows.
+func (t ShardTimeline) put(level uint16) Op {
+	w := cutsWire{Level: 1, Lineage: t.Lineage}
+	for _, f := range t.Forks {
+		if level >= historyLevel {
+			w.Level, w.Cuts = historyLevel, append(w.Cuts, f)
+		} else if !f.Discarded {
+			w.Cuts = append(w.Cuts, meta.Fork{Lineage: f.Lineage, Next: f.Next})
+		}
+	}
+	for len(w.Cuts) > maxCuts { // The oldest discarded branch goes first, and then the oldest ancestor.
+		i := max(0, slices.IndexFunc(w.Cuts, func(f meta.Fork) bool { return f.Discarded }))
+		w.Cuts = slices.Delete(w.Cuts, i, i+1)
+	}
+	return Op{Key: cutsKey(t.Shard), Value: encode(w)}
+}
+
+// record is put for a new timeline, which must reach the journal.
+func (t ShardTimeline) record(level uint16) []Op {
+	if op := t.put(level); level >= historyLevel {
+		return []Op{op, pending(op)}
+	}
+	return []Op{t.put(level)}
+}
+
+func decodeTimeline(kv KeyValue) (ShardTimeline, error) {
+	w, err := decode(kv, historyLevel, func(w *cutsWire) uint16 { return w.Level })
+	if err != nil {
+		return ShardTimeline{}, err
+	}
+	id, err := parseShardKey(kv.Key[len(dirCuts):])
+	if err != nil {
+		return ShardTimeline{}, corrupt(kv, err)
+	}
+	return ShardTimeline{id, meta.Timeline{Lineage: w.Lineage, Forks: w.Cuts}}, nil
+}
+
+// ImportTimelines stores the timelines of streams that are about to be restored or adopted. Those of an adoption
+// become pending for the journal. It can be repeated.
+func (c *Catalog) ImportTimelines(ctx context.Context, streams []StreamShards, adopted bool) error {
+	var ops []Op
+	for _, s := range streams {
+		for _, t := range s.Timelines {
+			if adopted {
+				ops = append(ops, t.record(c.Level())...)
+			} else if implied := s.Shards[t.Shard.Shard].timeline(meta.Timeline{}); !slices.Equal(implied.Forks, t.Forks) {
+				ops = append(ops, t.put(c.Level()))
+			}
+		}
+	}
+	for len(ops) > 0 {
+		n := 0
+		for size := 0; n < min(len(ops), importOps) && size < importBytes; n++ {
+			size += len(ops[n].Key) + len(ops[n].Value)
+		}
+		if err := c.apply(ctx, "record timelines", func() (Transaction, error) { return Transaction{Then: ops[:n]}, nil }); err != nil {
+			return err
+		}
+		ops = ops[n:]
+	}
+	return nil
+}
+
+// TimelinePending reports whether the journal may lack the abandon that began the row's lineage.
+func (c *Catalog) TimelinePending(ctx context.Context, row ShardRow) (bool, error) {
+	// The lineage has its one member, and no entry that counts as committed, until it has been served.
+	if c.Level() < historyLevel || len(row.Members) != 1 || row.Committed != 0 || row.Epoch == 1 {
+		return false, nil
+	}
+	_, found, _, err := c.kv.Get(ctx, dirPending+cutsKey(row.ID))
+	return found, err
+}
+
+// NoteRestoredExactly records whether the restore that created the cluster has discarded records on purpose, by
+// returning to a snapshot. It does nothing before format level 4.
+func (c *Catalog) NoteRestoredExactly(ctx context.Context, exact bool) error {
+	if c.Level() < historyLevel {
+		return nil
+	}
+	return c.write(ctx, putRow(keyRestoredExactly, exact))
+}
+
+// timeline returns the timeline of the walk's next shard. It reads cuts/ beside shards/, which has the same order.
+func (w *streamWalk) timeline(ctx context.Context, row ShardRow) (_ ShardTimeline, err error) {
+	key := cutsKey(row.ID)
+	for len(w.cuts) > 0 && w.cuts[0].Key < key || len(w.cuts) == 0 && !w.cutsRead {
+		if len(w.cuts) > 0 {
+			w.cutsAfter, w.cuts = w.cuts[0].Key, w.cuts[1:]
+			continue
+		}
+		page, err := w.c.kv.Range(ctx, RangeRequest{Prefix: dirCuts, After: w.cutsAfter, Limit: 1000, Revision: w.at})
+		if err != nil {
+			return ShardTimeline{}, err
+		}
+		w.cuts, w.cutsRead = page.Items, !page.More
+	}
+	var stored ShardTimeline
+	if len(w.cuts) > 0 && w.cuts[0].Key == key {
+		stored, err = decodeTimeline(w.cuts[0])
+	}
+	return ShardTimeline{row.ID, row.timeline(stored.Timeline)}, err
+}
