@@ -174,18 +174,22 @@ func (q *queue) insert(id meta.ShardID, t Term, found tiering.Findings, now time
 }
 
 // due returns up to limit objects whose grace is over. Which ones it returns, if there are
-// more, is random, so that objects which cannot be deleted do not hold up the others.
+// more, is random, so that objects which cannot be deleted do not hold up the others. It divides the objects
+// of a shard only if they alone exceed the limit: see [inLogOrder].
 func (q *queue) due(now time.Time, limit int) (batches []*batch, more bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for id, w := range q.shards {
 		var items []item
 		for _, it := range w.items {
-			if len(items) < limit && !it.due.After(now) && !w.retry.After(now) {
+			if len(items) <= limit && !it.due.After(now) && !w.retry.After(now) {
 				items = append(items, it)
 			}
 		}
-		if len(items) > 0 {
+		if len(items) > limit && len(batches) > 0 {
+			return batches, true
+		}
+		if items = items[:min(len(items), limit)]; len(items) > 0 {
 			batches = append(batches, &batch{shard: id, term: w.term, manifests: w.manifests, items: items})
 		}
 		if limit -= len(items); limit == 0 {

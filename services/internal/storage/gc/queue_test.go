@@ -173,3 +173,20 @@ func TestCheckSchedule(t *testing.T) {
 		t.Errorf("checks in rounds %v, want %v", rounds, want)
 	}
 }
+
+func TestAShardsObjectsAreCheckedTogetherInLogOrder(t *testing.T) {
+	q, id, now := newQueue(0), testShard(), time.Unix(1000, 0)
+	key := func(id meta.ShardID, epoch meta.Epoch, base meta.LSN) string {
+		return tiering.SegmentKey{Shard: id, Lineage: 1, Epoch: epoch, Base: base}.String()
+	}
+	for id.Shard = range 2 {
+		q.add(id, Term{1, 2}, tiering.Findings{Garbage: []tiering.Garbage{{Key: key(id, 1, 9)}, {Key: key(id, 2, 1)}}}, now)
+	}
+	batches, more := q.due(now, 3)
+	if len(batches) != 1 || len(batches[0].items) != 2 || !more {
+		t.Fatalf("%d shards are due (more: %t), want one with both of its objects, and more", len(batches), more)
+	}
+	if inLogOrder(batches[0].items); batches[0].items[0].Key != key(batches[0].shard, 2, 1) {
+		t.Errorf("the order is %v, want the lower LSN first", batches[0].items)
+	}
+}

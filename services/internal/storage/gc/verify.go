@@ -30,8 +30,7 @@ func (c *Collector) verify(ctx context.Context, b *batch, until time.Time) error
 	if err != nil {
 		return err
 	}
-	// This brings the inputs of each replacement together, and puts manifests last.
-	slices.SortFunc(b.items, func(x, y item) int { return cmp.Or(cmp.Compare(x.Kind, y.Kind), cmp.Compare(x.Key, y.Key)) })
+	inLogOrder(b.items)
 	for i, it := range b.items {
 		if !it.NeedsGrace() && !unneeded[it.Key] {
 			continue
@@ -50,6 +49,19 @@ func (c *Collector) verify(ctx context.Context, b *batch, until time.Time) error
 		}
 	}
 	return nil
+}
+
+// inLogOrder brings the inputs of each replacement together, and puts manifests last. The repair of a compacted
+// segment may need the null values in later inputs, so those must not go first.
+func inLogOrder(items []item) {
+	first := make(map[string]meta.LSN, len(items))
+	for _, it := range items {
+		k, _ := tiering.ParseSegmentKey(it.Key) // Other objects are ordered by their keys.
+		first[it.Key] = k.Base
+	}
+	slices.SortFunc(items, func(x, y item) int {
+		return cmp.Or(cmp.Compare(x.Kind, y.Kind), cmp.Compare(first[x.Key], first[y.Key]), cmp.Compare(x.Key, y.Key))
+	})
 }
 
 var errTimeUp = errors.New("the pass has no time for further reads")
