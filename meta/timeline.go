@@ -61,6 +61,15 @@ func (t Timeline) Parent(of Lineage) (Fork, bool) {
 	return Fork{}, false
 }
 
+// Continued returns the newest ancestor before a lineage of which a mark was taken over, or the zero value.
+func (t Timeline) Continued(by Lineage) Fork {
+	f, found := t.Parent(by)
+	if found && f.Mark == 0 {
+		return t.Continued(f.Lineage)
+	}
+	return f
+}
+
 // Bound returns the offset from which a restore is known to have discarded the objects of a lineage. An abandon
 // sets no bound, because its replica may have kept more records than it could prove to be committed.
 func (t Timeline) Bound(l Lineage) Offset {

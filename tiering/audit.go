@@ -128,7 +128,8 @@ type auditor struct {
 	base   Inheritance
 	listed map[string]int64 // the sizes of the shard's segments, by key
 	// entries are the shard's slices. They stand in for segments that a listing does not find.
-	entries []pack.Entry
+	entries  []pack.Entry
+	timeline meta.Timeline
 }
 
 func (s *Store) newAuditor(ctx context.Context, m *Manifest, base Inheritance) (*auditor, error) {
@@ -142,6 +143,10 @@ func (s *Store) newAuditor(ctx context.Context, m *Manifest, base Inheritance) (
 	a.auditor = a
 	var err error
 	a.entries, err = s.Slices(ctx, m.Shard)
+	a.timeline = s.timelineOf(m.Shard, m.Lineage, a.entries)
+	if f := s.timelines[m.Shard].Continued(m.Lineage); base == (Inheritance{}) {
+		a.base = Inheritance{f.Lineage, f.Next}
+	}
 	return a, err
 }
 

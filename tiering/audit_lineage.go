@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/tiering/pack"
 )
 
 // An earlier lineage may have gone on with other records at the same offsets. Its segments stay in the
@@ -14,46 +13,31 @@ import (
 
 // RestoredFrom limits the segments of earlier generations to those that the restore of a shard took over.
 // A bucket without packs does not show that. No other call may be running.
+//
+// Deprecated: Use [Salvager.Follow].
 func (v *Salvager) RestoredFrom(origin Inheritance) { v.s.origin = origin }
 
 // restoredOf returns the offset from which a restore is known to have discarded a lineage's records.
 func (a *auditor) restoredOf(lineage meta.Lineage) meta.Offset {
-	limit := meta.MaxOffset
+	limit := a.timeline.Bound(lineage)
 	if origin := a.s.origin; origin.Lineage != 0 && lineage.Generation() < a.s.Generation() {
 		if lineage > origin.Lineage {
 			return 0
 		}
-		limit = origin.Next
+		limit = min(limit, origin.Next)
 	}
-	for at := a.m.Lineage; at.Generation() > lineage.Generation(); {
-		for i := range a.entries {
-			if e := &a.entries[i]; e.Lineage.Generation() == at.Generation() {
-				limit = min(limit, e.FirstOffset)
-			}
+	for i := range a.entries {
+		if own := a.m.Lineage.Generation(); own > lineage.Generation() && own == a.entries[i].Lineage.Generation() {
+			limit = min(limit, a.entries[i].FirstOffset)
 		}
-		parent, _, found := pack.Origin(a.entries, meta.NewLineage(at.Generation(), 0))
-		if !found || parent.Lineage.Generation() >= at.Generation() {
-			break
-		}
-		if parent.Lineage.Generation() < lineage.Generation() {
-			return 0
-		}
-		at = parent.Lineage
 	}
 	return limit
 }
 
 // continues reports whether the shard's history is proven to have a lineage's records up to an offset.
 func (a *auditor) continues(lineage meta.Lineage, next meta.Offset) bool {
-	for at := a.m.Lineage; at >= lineage; {
-		if at == lineage {
-			return true
-		}
-		parent, origin, found := pack.Origin(a.entries, at)
-		if !found || parent.Lineage >= at || origin < next {
-			break
-		}
-		at = parent.Lineage
+	if f, known := a.timeline.Find(lineage); lineage == a.m.Lineage || known && !f.Discarded && next <= f.Next {
+		return true
 	}
 	return a.base.Lineage == lineage && next <= a.base.Next || slices.ContainsFunc(a.Segments, func(ref meta.SegmentRef) bool {
 		k, _ := ParseSegmentKey(ref.Key)

@@ -113,6 +113,8 @@ func (a *auditor) unlisted(first, next meta.Offset) (gaps []plan.Range, found []
 
 // SliceState returns the newest readable state that a slice has of a mark or of an earlier mark of
 // its lineage. The header is nil if there is none. It fails where [Store.CompleteNewest] does.
+//
+// Deprecated: Use [Salvager.Outline].
 func (s *Store) SliceState(ctx context.Context, shard meta.ShardID, id ManifestID) (*pack.Header, []byte, error) {
 	entries, err := s.findSlices(ctx, shard, allSlices)
 	if err != nil {

@@ -10,6 +10,8 @@ import (
 )
 
 // Copying says what [Store.Copy] copies.
+//
+// Deprecated: See [Store.Copy].
 type Copying struct {
 	Past     *Past
 	Snapshot *Snapshot         // with its parts; nil: none
@@ -21,6 +23,8 @@ type Copying struct {
 // copy goes on. Slices are left to [Store.CopySlices].
 //
 // Nothing keeps the objects of a living cluster from being swept meanwhile, but a snapshot.
+//
+// Deprecated: Use `varve backup copy`, or `varve restore --into`.
 func (s *Store) Copy(ctx context.Context, to *Store, c Copying) error {
 	copying, each := errgroup.WithContext(ctx)
 	copying.SetLimit(s.opt.Downloads)

@@ -37,6 +37,8 @@ func sliceIDOf(e *pack.Entry) sliceID {
 // slices that were damaged or missing. An interrupted copy goes on.
 //
 // The error is [ErrPacksMoved] if the caller must read the source again.
+//
+// Deprecated: See [Store.Copy].
 func (s *Store) CopySlices(ctx context.Context, to *Store, c Copying) (*Packs, []Loss, error) {
 	wanted := map[sliceID]*pack.Entry{}
 	for i := range c.Past.Shards {

@@ -30,6 +30,8 @@ func (s *Store) NextGeneration(ctx context.Context, takeover bool) (uint32, erro
 // Needs says what a program must know to go on from the prefix: the highest format level
 // that a claim, a level marker or a snapshot names, 0 when there is none, and the features that the cluster
 // of the newest snapshot had finalized.
+//
+// Deprecated: It does not read the journal, which may name a higher level.
 func (s *Store) Needs(ctx context.Context) (level uint16, features []string, err error) {
 	claims, err := s.Claims(ctx)
 	if err != nil {

@@ -16,6 +16,8 @@ import (
 
 // Past is what a prefix tells of a cluster that is gone: all that another one needs to
 // go on where the bucket ends.
+//
+// Deprecated: See [Store.Past].
 type Past struct {
 	// Shards are the newest manifests of all shards that live, in the order of their
 	// keys. States and segment lists are left out, to keep a million of them small.
@@ -53,6 +55,8 @@ type PastShard struct {
 }
 
 // PastOptions narrow a [Store.Past].
+//
+// Deprecated: See [Store.Past].
 type PastOptions struct {
 	Include func(meta.StreamName) bool // nil: everything
 	Read    func(manifests int)        // unless nil, called as manifests are read, by several goroutines
@@ -88,6 +92,8 @@ type PastOptions struct {
 //
 // Slices count like manifests, and their headers say all that is needed. Whatever is missing in a
 // bucket with shared objects is reported in [Past.Losses], and the caller must not ignore those.
+//
+// Deprecated: It holds all shards in memory, and knows neither the journal nor timelines. Use `varve backup verify`.
 func (s *Store) Past(ctx context.Context, o PastOptions) (_ *Past, err error) {
 	p := &Past{}
 	if o.Known == nil {

@@ -17,6 +17,8 @@ const FirstRoot = 1
 //
 // If an interrupted restore has published that root, it must have the same cuts, or the error is a
 // [meta.ErrConflict].
+//
+// Deprecated: It holds the whole index in memory. Use `varve restore`.
 func (s *Store) PublishCuts(ctx context.Context, packs *Packs, cuts []pack.Header) error {
 	id := pack.RootID{Generation: s.Generation(), Number: FirstRoot}
 	published, err := s.HasRoot(ctx, id)

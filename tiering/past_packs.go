@@ -20,6 +20,7 @@ type Packs struct {
 	Refs    []pack.Ref   // in the order of their keys
 	Entries []pack.Entry // the whole directories of those packs, sorted
 
+	scan    *PackScan // if it is set, it gets the entries
 	losses  []Loss
 	corrupt bool // some object did not verify
 	// missing has the sizes of the indexed packs that are truncated, and 0 for those that the bucket lacks.
@@ -67,6 +68,9 @@ func (s *Store) readPacks(ctx context.Context, known *Packs, acceptLoss bool) (p
 		known = new(Packs)
 	}
 	for range refreshAttempts {
+		if known.scan != nil {
+			known.scan.Begin()
+		}
 		root, lost, err := s.rootToRestore(ctx, known.root)
 		if err != nil {
 			return nil, err
@@ -149,7 +153,7 @@ func rootless(listed []pack.Ref, root *pack.Root) bool {
 
 // packsOf reads a root's index, and the directories of the listed packs that may have further slices.
 func (s *Store) packsOf(ctx context.Context, root *pack.Root, listed []pack.Ref, known *Packs) (_ *Packs, err error) {
-	p := &Packs{Root: root.Published(), root: root}
+	p := &Packs{Root: root.Published(), root: root, scan: known.scan}
 	if p.missing, err = s.missingIndexed(ctx, root, listed); err != nil {
 		return nil, err
 	}
@@ -159,13 +163,19 @@ func (s *Store) packsOf(ctx context.Context, root *pack.Root, listed []pack.Ref,
 		case own && r.Key.Kind == pack.Uploaded:
 			waiting = append(waiting, r)
 		// A copy of a live bucket can have an older root than its packs, or a newer one.
-		case own && r.Key.Number > root.Number, len(p.missing) > 0 && r.Key.Generation <= root.Generation:
+		case own && r.Key.Number > root.Number, len(p.missing) > 0 && r.Key.Generation <= root.Generation, p.scan.wants(r.Key, root):
 			spare = append(spare, r)
 		}
 	}
-	if known.root == root && known.index != nil {
+	switch {
+	case p.scan != nil:
+		p.index, err = p.scan.index(ctx, s, root)
+	case known.root == root && known.index != nil:
 		p.index = known.index
-	} else if p.index, err = s.loadIndex(ctx, root); err != nil && !missingOrCorrupt(err) {
+	default:
+		p.index, err = s.loadIndex(ctx, root)
+	}
+	if err != nil && !missingOrCorrupt(err) {
 		return nil, err
 	}
 	if err != nil { // The directories have everything that the index had.
@@ -272,6 +282,9 @@ func (s *Store) loadIndex(ctx context.Context, root *pack.Root) ([]pack.Entry, e
 
 // addDirectories adds packs and their slices to p. A needed pack of which slices are unknown is a loss.
 func (s *Store) addDirectories(ctx context.Context, p *Packs, needed, spare []pack.Ref, known *Packs) error {
+	if known.scan != nil {
+		return known.scan.directories(ctx, s, p, needed, spare)
+	}
 	refs := slices.Concat(needed, spare)
 	found, damage := make([][]pack.Entry, len(refs)), make([]error, len(refs))
 	loads, ctx := errgroup.WithContext(ctx)

@@ -243,6 +243,8 @@ func (s *Store) PutTombstone(ctx context.Context, t meta.Tombstone) error {
 
 // EnsureTombstone is [Store.PutTombstone] for one that is probably there: it looks first,
 // which is much cheaper.
+//
+// Deprecated: Use [Mender.Tombstones].
 func (s *Store) EnsureTombstone(ctx context.Context, t meta.Tombstone) error {
 	_, err := s.bucket.Head(ctx, tombstoneKey(t.Stream, t.Through))
 	if err == nil {

@@ -28,9 +28,11 @@ type Salvager struct {
 const salvageCache = 64 << 20
 
 // NewSalvager returns a salvager that looks for slices as a store does. The caller closes it.
-func NewSalvager(from *Store) *Salvager {
+func NewSalvager(from *Store) *Salvager { return newSalvager(from, salvageCache) }
+
+func newSalvager(from *Store, cacheBytes int64) *Salvager {
 	o := from.opt
-	o.CacheBytes, o.DiskBytes, o.DiskDir, o.Events = salvageCache, 0, "", Events{}
+	o.CacheBytes, o.DiskBytes, o.DiskDir, o.Events = cacheBytes, 0, "", Events{}
 	s := newStore(o)
 	s.claim.sought = from.Generation()
 	s.marked.Store(from.marked.Load())

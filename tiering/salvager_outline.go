@@ -15,6 +15,8 @@ type History struct {
 	// Through is the last mark. The objects of its lineage count as far as it.
 	Through ManifestID
 	// Origin is the mark that this lineage continues, if that is known.
+	//
+	// Deprecated: Use [Salvager.Follow].
 	Origin ManifestID
 	// Fresh says that it continues nothing from the lineages before this one.
 	Fresh meta.Lineage
@@ -74,7 +76,8 @@ func (v *Salvager) Outline(ctx context.Context, shard meta.ShardID, h History) (
 	var out *Outline
 	var end remnant
 	var later meta.Lineage
-	for through := h.Through; !through.IsZero(); through = h.before(through.Lineage, objects, entries) {
+	timeline := v.s.timelineOf(shard, h.Through.Lineage, entries)
+	for through := h.Through; !through.IsZero(); through = h.before(timeline, through.Lineage, objects, entries) {
 		limit := through.Mark
 		if out != nil && limit == math.MaxInt64 { // Only the later lineage's segments show what it has discarded.
 			if limit, err = v.firstAppended(ctx, later, objects); err != nil {
@@ -132,7 +135,7 @@ func (o *Outline) add(r remnant) bool {
 }
 
 // before returns the last mark that counts in the lineages before the given one, or zero.
-func (h History) before(lineage meta.Lineage, objects []objectKey, entries []pack.Entry) ManifestID {
+func (h History) before(t meta.Timeline, lineage meta.Lineage, objects []objectKey, entries []pack.Entry) ManifestID {
 	if parent, _, found := pack.Origin(entries, lineage); found && parent.Lineage < lineage {
 		return ManifestID(parent)
 	}
@@ -144,8 +147,12 @@ func (h History) before(lineage meta.Lineage, objects []objectKey, entries []pac
 		fresh = 0
 	}
 	var earlier ManifestID
-	if i := slices.IndexFunc(objects, func(o objectKey) bool { return o.since.Lineage < lineage }); i >= 0 && objects[i].since.Lineage >= fresh {
+	kept := func(o objectKey) bool { return o.since.Lineage < lineage && t.Bound(o.since.Lineage) > 0 }
+	if i := slices.IndexFunc(objects, kept); i >= 0 && objects[i].since.Lineage >= fresh {
 		earlier = ManifestID{objects[i].since.Lineage, math.MaxInt64}
+	}
+	if f := t.Continued(lineage); f.Mark != 0 && f.Lineage >= earlier.Lineage {
+		return ManifestID{f.Lineage, f.Mark}
 	}
 	if !h.Origin.IsZero() && h.Origin.Lineage < lineage && h.Origin.Lineage >= earlier.Lineage {
 		return h.Origin

@@ -136,8 +136,10 @@ type Store struct {
 	packs   packViews
 	fixed   *Packs      // unless nil, it replaces the views; see [Salvager.Use]
 	origin  Inheritance // see [Salvager.RestoredFrom]
-	reports chan *DamagedError
-	marked  atomic.Uint32 // the newest generation whose level marker was seen
+
+	timelines map[meta.ShardID]meta.Timeline // see [Salvager.Follow]
+	reports   chan *DamagedError
+	marked    atomic.Uint32 // the newest generation whose level marker was seen
 
 	mu      sync.Mutex // guards what follows; never held over a request
 	claim   claimState

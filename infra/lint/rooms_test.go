@@ -56,6 +56,8 @@ var rooms = []room{
 	{path: "services/internal/limit/share"},
 	{path: "services/internal/security/browser", may: []string{"sdk/link"}},
 	{path: "services/internal/console"},
+	{path: "services/internal/base/spool"},
+	{path: "services/internal/storage/rebuild", may: []string{"meta", "meta/catalog", "meta/entry", "tiering", "services/internal/replica"}},
 	{path: "services/internal/limit/quota", may: []string{"meta", "meta/catalog", "services/internal/base/unit"}, tests: belowBroker},
 	{path: "services/internal/limit/budget", may: []string{"meta"}},
 	{path: "services/internal/base/parse", may: []string{"sdk/batch"}, tests: []string{"sdk/proto/..."}},
@@ -69,11 +71,11 @@ var rooms = []room{
 	{path: "services/internal/storage/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: belowBroker},
 	{path: "services/internal/storage/repack", may: []string{"meta", "meta/catalog", "services/internal/storage/gc", "tiering", "tiering/bucket", "tiering/pack/..."}, tests: belowBroker},
 	{path: "services/internal/recovery/journal", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: belowBroker},
-	{path: "services/internal/recovery/planner", may: slices.Concat(lower, []string{"services/internal/recovery/journal", "services/internal/transaction"})},
+	{path: "services/internal/recovery/planner", may: slices.Concat(lower, []string{"services/internal/recovery/journal", "services/internal/storage/rebuild", "services/internal/transaction"})},
 	{path: "services/internal/recovery/scrub", may: slices.Concat(lower, recovering, []string{"services/internal/storage/repack"})},
 	{path: "services/internal/recovery/backup", may: slices.Concat(lower, recovering, []string{"sdk"})},
 	{path: "services/internal/storage/compaction", may: []string{"services/internal/transaction/participant", "meta", "meta/entry", "sdk/batch", "tiering"}, tests: belowBroker},
-	{path: "services/internal/storage/archive", may: slices.Concat(lower, []string{"services/internal/limit/share", "services/internal/cluster/clock", "services/internal/storage/compaction", "services/internal/storage/gc"}), tests: belowBroker},
+	{path: "services/internal/storage/archive", may: slices.Concat(lower, []string{"services/internal/limit/share", "services/internal/cluster/clock", "services/internal/storage/compaction", "services/internal/storage/gc", "services/internal/storage/rebuild"}), tests: belowBroker},
 	{path: "services/internal/limit/credit", may: []string{"meta", "meta/catalog", "sdk/batch"}},
 	{path: "services/internal/storage/upkeep", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/run"}},
 	{path: "services/internal/storage/repair", may: []string{"meta", "meta/catalog", "wal", "tiering", "services/internal/storage/archive", "services/internal/replica", "services/internal/run"}},
@@ -152,7 +154,7 @@ var rooms = []room{
 const sums = "meta/crc"
 
 // serviceTools are the packages without dependencies that all of services may import.
-var serviceTools = []string{"services/internal/base/unit", "services/internal/base/job"}
+var serviceTools = []string{"services/internal/base/unit", "services/internal/base/job", "services/internal/base/spool"}
 
 // tools are what the tests of every room may use.
 var tools = []string{"infra/loopback", "infra/leak", "infra/golden", "loadtest/cluster"}

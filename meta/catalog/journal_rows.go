@@ -65,13 +65,13 @@ type Journal struct {
 	Unconfirmed string
 	// Replicas is the largest argument of [Catalog.RaiseReplicas].
 	Replicas uint64
-	// RestoredExactly is the argument of [Catalog.NoteRestoredExactly], or nil if none was recorded.
-	RestoredExactly *bool
+	// RewoundBy is the argument of [Catalog.NoteRewoundBy], or 0.
+	RewoundBy uint32
 }
 
-// OfOneStream reports whether a row of the journal belongs to a single stream. The others are few.
+// OfOneStream reports whether a row of the journal describes a stream that is not deleted.
 func OfOneStream(kv KeyValue) bool {
-	dirs := []string{dirStreams, dirBases, dirCuts, dirTombstones, dirPurged, dirLeftOut}
+	dirs := []string{dirStreams, dirBases, dirCuts, dirLeftOut}
 	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(kv.Key, dir) })
 }
 
@@ -83,8 +83,8 @@ func (j *Journal) Apply(kv KeyValue) (err error) {
 		j.Unconfirmed, err = decodeRow[string](kv)
 	case kv.Key == keyReplicas:
 		j.Replicas, err = decodeRow[uint64](kv)
-	case kv.Key == keyRestoredExactly:
-		j.RestoredExactly, err = decodeRow[*bool](kv)
+	case kv.Key == keyRewoundBy:
+		j.RewoundBy, err = decodeRow[uint32](kv)
 	case strings.HasPrefix(kv.Key, dirPurged):
 		err = push(&j.Purged, kv, decodePurged)
 	case strings.HasPrefix(kv.Key, dirLeftOut):

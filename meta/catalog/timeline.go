@@ -12,8 +12,8 @@ import (
 // branches, and go into the journal and into snapshots.
 const historyLevel uint16 = 4
 
-// keyRestoredExactly holds the argument of [Catalog.NoteRestoredExactly].
-const keyRestoredExactly = dirRecovery + "exact"
+// keyRewoundBy holds the argument of [Catalog.NoteRewoundBy].
+const keyRewoundBy = dirRecovery + "rewound-by"
 
 // ShardTimeline is the timeline of one shard.
 type ShardTimeline struct {
@@ -52,6 +52,9 @@ func (s ShardRow) timeline(t meta.Timeline) meta.Timeline {
 		t.Forks = slices.Insert(t.Forks, i, meta.Fork{})
 	}
 	t.Forks[i] = meta.Fork{Lineage: s.Base.Lineage, Next: max(t.Forks[i].Next, s.Base.Next), Mark: s.Base.Mark}
+	for i++; i < len(t.Forks); i++ { // An interrupted adoption may have left a fork that the base contradicts.
+		t.Forks[i].Discarded = t.Forks[i].Discarded || t.Forks[i].Next < s.Base.Next
+	}
 	return t
 }
 
@@ -128,13 +131,13 @@ func (c *Catalog) TimelinePending(ctx context.Context, row ShardRow) (bool, erro
 	return found, err
 }
 
-// NoteRestoredExactly records whether the restore that created the cluster has discarded records on purpose, by
-// returning to a snapshot. It does nothing before format level 4.
-func (c *Catalog) NoteRestoredExactly(ctx context.Context, exact bool) error {
+// NoteRewoundBy records the latest generation whose restore may have discarded records on purpose, by returning to
+// a snapshot. It does nothing before format level 4.
+func (c *Catalog) NoteRewoundBy(ctx context.Context, generation uint32) error {
 	if c.Level() < historyLevel {
 		return nil
 	}
-	return c.write(ctx, putRow(keyRestoredExactly, exact))
+	return c.write(ctx, putRow(keyRewoundBy, generation))
 }
 
 // timeline returns the timeline of the walk's next shard. It reads cuts/ beside shards/, which has the same order.

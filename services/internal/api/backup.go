@@ -123,7 +123,7 @@ func (s Backup) Adopt(ctx context.Context, p access.Principal, names []string, a
 	}
 	defer s.save(ctx, &err, nil)
 	access.Note(ctx, "accept_loss", acceptLoss)
-	streams, lost, err := planner.Adopt(ctx, s.catalog, s.broker.Store(), names, acceptLoss)
+	streams, lost, err := planner.Adopt(ctx, s.catalog, s.broker.Store(), s.broker.Journal(), names, acceptLoss)
 	for _, loss := range lost[:min(len(lost), maxBackupItems)] {
 		losses = append(losses, loss.String())
 	}

@@ -26,7 +26,7 @@ func backupCommand() *cobra.Command {
 		Example: "  varve backup copy --to s3://my-backups/varve\n  varve backup verify --from s3://my-backups/varve",
 		RunE:    needVerb,
 	}
-	cmd.AddCommand(backupCopy(), backupVerify())
+	cmd.AddCommand(backupCopy(), backupVerify(), backupExport())
 	return reportInterruption(cmd)
 }
 
@@ -53,9 +53,10 @@ func backupVerify() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "verify --from URL",
-		Short: "Check that a restore from a bucket would lose nothing",
+		Short: "Check that a restore from a bucket would have all archived data",
 		Long: `Do all that a restore from a bucket would do, and write nothing. The exit code is 0 only if
-nothing would be lost. The bucket may be that of a running cluster, or a copy.
+no archived data would be lost. The bucket may be that of a running cluster, or a copy. It lacks the
+records that are only in the brokers' logs, so the output says how recent it is.
 
 This finds every object that is missing or truncated, and damage in the objects that describe
 the others. It reads no records, so only --deep finds a flipped bit in those.`,
@@ -74,11 +75,14 @@ the others. It reads no records, so only --deep finds a flipped bit in those.`,
 			if err != nil {
 				return err
 			}
+			defer res.Close()
 			sum := summarize(res.Plan)
 			if asJSON {
 				err = printJSON(cmd.OutOrStdout(), sum)
 			} else {
-				printVerified(cmd.OutOrStdout(), sum, o.Deep)
+				sum.print(cmd.OutOrStdout())
+				printReach(cmd.OutOrStdout(), res.Plan, o.From, false)
+				printVerdict(cmd.OutOrStdout(), sum, o.Deep)
 			}
 			if err == nil && len(sum.Losses) > 0 {
 				err = fmt.Errorf("a restore from %s would lose data", o.SourceBucket.Location())
@@ -104,6 +108,10 @@ type planSummary struct {
 	Bytes    uint64    `json:"bytes"`
 	Losses   []string  `json:"losses"`
 	Notices  []string  `json:"notices"`
+
+	Newest   time.Time `json:"newest_record_time,omitzero"`
+	Beyond   uint64    `json:"left_behind_records,omitempty"`
+	Changing bool      `json:"incomplete,omitempty"`
 }
 
 func summarize(p *restore.Plan) planSummary {
@@ -115,10 +123,11 @@ func summarize(p *restore.Plan) planSummary {
 			s.Notices = append(s.Notices, fmt.Sprintf("shard %s may lack its newest records, because the snapshot could not reach it: %s", m.Shard, m.Why))
 		}
 	}
-	for _, shard := range p.UserShards() {
-		s.Records, s.Bytes = s.Records+shard.Records(), s.Bytes+shard.Bytes
+	s.Records, s.Bytes, s.Beyond, s.Changing = p.Records, p.Bytes, p.Beyond, p.Changing
+	if p.LastAppend != 0 {
+		s.Newest = p.LastAppend.Time()
 	}
-	for _, loss := range p.Archive.Losses {
+	for _, loss := range p.Losses {
 		s.Losses = append(s.Losses, loss.String())
 	}
 	return s
@@ -137,12 +146,15 @@ func (s planSummary) print(w io.Writer) {
 	printLine(w, "%s, %s, %s", unit.Count(s.Streams, "stream"), unit.Count(s.Records, "record"), unit.RoundSize(s.Bytes))
 }
 
-func printVerified(w io.Writer, s planSummary, deep bool) {
-	s.print(w)
+func printVerdict(w io.Writer, s planSummary, deep bool) {
 	switch {
 	case len(s.Losses) > 0:
+	case s.Changing:
+		printLine(w, "no loss was found, but not everything could be checked; --snapshot verifies objects that stay")
+	case deep && s.Beyond > 0:
+		printLine(w, "a restore would have all archived data that was not left behind; every record was read")
 	case deep:
-		printLine(w, "a restore would lose nothing; every record was read")
+		printLine(w, "a restore would lose nothing that is archived; every record was read")
 	default:
 		printLine(w, "a restore would find all of its objects; --deep also reads every record")
 	}

@@ -5,7 +5,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"os"
 	"sync"
@@ -116,11 +115,6 @@ func (c *copyCommand) copy(cmd *cobra.Command) (err error) {
 	sum := summarize(done.Plan)
 	if done.Snapshot.NotAtomic {
 		sum.Notices = append(sum.Notices, "the snapshot is not atomic, so the copy may hold torn transactions: copy a new snapshot")
-	}
-	for _, l := range done.LeftOut {
-		if !l.Discarded && !l.Name.Internal() {
-			sum.Notices = append(sum.Notices, fmt.Sprintf("stream %s is not copied, because a restore left it out", l.Name))
-		}
 	}
 	if c.json {
 		return printJSON(cmd.OutOrStdout(), struct {

@@ -94,10 +94,11 @@ with the steps that are left.`,
 			if err != nil {
 				return err
 			}
+			defer plan.Close()
 			if len(o.Include) > 0 && plan.Streams == 0 {
 				warnf(cmd.ErrOrStderr(), "--include matches no stream in the bucket")
 			}
-			for _, loss := range plan.Archive.Losses {
+			for _, loss := range plan.Losses {
 				warnf(cmd.ErrOrStderr(), "lost: %s", loss)
 			}
 			if asJSON {

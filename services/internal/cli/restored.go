@@ -3,19 +3,21 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
-	"path/filepath"
 	"strings"
 	"time"
 
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/base/unit"
+	"github.com/varve-io/varve/services/internal/recovery/planner"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
 )
 
 // printRestoredJSON prints one line for each restored shard.
 func printRestoredJSON(out io.Writer, p *restore.Plan) error {
-	for _, s := range p.UserShards() {
+	return p.EachShard(func(s *planner.Shard) error {
 		line := map[string]any{
 			"stream": s.Shard.Stream.String(), "shard": s.Shard.Shard, "incarnation": s.Shard.Incarnation,
 			"start_offset": s.StartOffset, "next_offset": s.NextOffset, "segments": s.SegmentCount, "bytes": s.Bytes,
@@ -24,52 +26,77 @@ func printRestoredJSON(out io.Writer, p *restore.Plan) error {
 		if s.Captured != nil {
 			line["snapshot_offset"] = s.Captured.Next
 		}
-		if err := printJSON(out, line); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// printRestored prints the offsets of each restored shard. Chosen says that the user named the snapshot.
-func printRestored(out io.Writer, p *restore.Plan, chosen bool) error {
-	return printText(out, func(w io.Writer) {
-		printLine(w, "STREAM\tSHARD\tRECORDS\tFIRST OFFSET\tNEXT OFFSET\tSNAPSHOT OFFSET\tSEGMENTS\tSIZE")
-		bytes := uint64(0)
-		for _, s := range p.UserShards() {
-			bytes += s.Bytes
-			known := "-"
-			if s.Captured != nil {
-				known = fmt.Sprint(s.Captured.Next)
-			}
-			printLine(w, "%s\t%d\t%d\t%d\t%d\t%s\t%d\t%s", s.Shard.Stream, s.Shard.Shard,
-				s.Records(), s.StartOffset, s.NextOffset, known, s.SegmentCount, unit.RoundSize(s.Bytes))
-		}
-		printLine(w, "%s, %s with records, %s; %s not restored", unit.Count(p.Streams, "stream"),
-			unit.Count(len(p.UserShards()), "shard"), unit.RoundSize(bytes), unit.Count(p.DeletedStreams(), "deleted stream"))
-		for _, s := range p.Snapshots {
-			use := ""
-			if s == p.Snapshot {
-				use = " (used for this restore)"
-			}
-			printLine(w, "snapshot %s, created %s%s", s.ID, s.Created.Time().Format(time.RFC3339), use)
-		}
-		printNotRestored(w, p, chosen)
+		return printJSON(out, line)
 	})
 }
 
+// alignedRows is how many rows of the table of shards are held, so that their columns can be aligned.
+const alignedRows = 10_000
+
+// printRestored prints the offsets of each restored shard. Chosen says that the user named the snapshot.
+func printRestored(out io.Writer, p *restore.Plan, chosen bool) error {
+	rows := []string{"STREAM\tSHARD\tRECORDS\tFIRST OFFSET\tNEXT OFFSET\tSNAPSHOT OFFSET\tSEGMENTS\tSIZE\n"}
+	flush := func(w io.Writer) {
+		_, _ = io.WriteString(w, strings.Join(rows, "")) // printText reports the error.
+		rows = nil
+	}
+	err := p.EachShard(func(s *planner.Shard) error {
+		known := "-"
+		if s.Captured != nil {
+			known = fmt.Sprint(s.Captured.Next)
+		}
+		rows = append(rows, fmt.Sprintf("%s\t%d\t%d\t%d\t%d\t%s\t%d\t%s\n", s.Shard.Stream, s.Shard.Shard,
+			s.Records(), s.StartOffset, s.NextOffset, known, s.SegmentCount, unit.RoundSize(s.Bytes)))
+		if len(rows) < alignedRows {
+			return nil
+		}
+		return printText(out, flush)
+	})
+	if err = cmp.Or(err, printText(out, flush)); err != nil {
+		return err
+	}
+	printLine(out, "%s, %s with records, %s; %s not restored", unit.Count(p.Streams, "stream"),
+		unit.Count(p.Shards, "shard"), unit.RoundSize(p.Bytes), unit.Count(p.DeletedStreams, "deleted stream"))
+	for _, s := range p.Snapshots {
+		use := ""
+		if s == p.Snapshot {
+			use = " (used for this restore)"
+		}
+		printLine(out, "snapshot %s, created %s%s", s.ID, s.Created.Time().Format(time.RFC3339), use)
+	}
+	return printNotRestored(out, p, chosen)
+}
+
+// printReach prints how recent a plan is, and how to get the records that it lacks.
+func printReach(out io.Writer, p *restore.Plan, from string, hasLogs bool) {
+	if p.Beyond > 0 {
+		printLine(out, "note: earlier restores or abandons left up to %s behind; save them with `varve backup export --from %s --to unrestored`",
+			unit.Count(p.Beyond, "archived record"), shellWord(from))
+	}
+	if hasLogs {
+		return
+	}
+	if p.LastAppend != 0 {
+		at := p.LastAppend.Time()
+		printLine(out, "the newest archived record was appended at %s, %s ago", at.Format(time.RFC3339), max(0, time.Since(at)).Round(time.Second))
+	}
+	if !p.Exact {
+		printLine(out, "note: the bucket lacks the records that were not archived yet, even after a clean stop; "+
+			"`varve snapshot create` archives them, and `varve restore --logs` takes them from stopped brokers")
+	}
+}
+
 // printNotRestored prints the streams and records that the restore left out.
-func printNotRestored(out io.Writer, p *restore.Plan, chosen bool) {
+func printNotRestored(out io.Writer, p *restore.Plan, chosen bool) error {
 	if p.Dropped > 0 {
 		printLine(out, "not restored: %s deleted after the snapshot; see \"varve stream undelete --help\"", unit.Count(p.Dropped, "stream"))
 	}
-	if n := p.Moved(); n > 0 {
-		printLine(out, "not restored: records appended to %s after the snapshot", unit.Count(n, "shard"))
+	if p.Moved > 0 {
+		printLine(out, "not restored: records appended to %s after the snapshot; see \"varve backup export --help\"", unit.Count(p.Moved, "shard"))
 	}
 	reserved := 0
-	for _, l := range p.LeftOut {
+	err := p.EachLeftOut(func(l *catalog.LeftOut) {
 		switch {
-		case l.Name.Internal():
 		case !l.Discarded:
 			reserved++
 		case p.Exact:
@@ -77,17 +104,18 @@ func printNotRestored(out io.Writer, p *restore.Plan, chosen bool) {
 		default:
 			printLine(out, "not restored: %s, incarnation %d, which was discarded, replaced or only partly undeleted", l.Name, l.Incarnation)
 		}
-	}
+	})
 	if reserved > 0 {
 		printLine(out, "not restored: %s, left out and kept in the bucket", unit.Count(reserved, "stream"))
 	}
 	if chosen {
 		for _, m := range p.Snapshot.Missing {
-			if p.HasNewest(m.Shard) {
+			if p.Whole[m.Shard] {
 				printLine(out, "restored with all archived records: %s, because the snapshot could not capture it: %s", m.Shard, m.Why)
 			}
 		}
 	}
+	return err
 }
 
 // printRemainder prints what the restore has assumed, and the steps that are left.
@@ -106,12 +134,9 @@ func printRemainder(out io.Writer, r *restore.Result, o *restore.Options) {
 		printLine(out, "note: records were counted, not read; --deep also finds flipped bits")
 	}
 	if len(o.Logs) > 0 {
-		var taken uint64
-		for _, s := range r.UserShards() {
-			taken += s.FromLogs
-		}
-		printLine(out, "from the logs: %s restored, %d exported", unit.Count(taken, "record"), r.Exported)
+		printLine(out, "from the logs: %s restored, %d exported", unit.Count(r.FromLogs, "record"), r.Exported)
 	}
+	printReach(out, r.Plan, o.From, len(o.Logs) > 0)
 	if o.DryRun {
 		return
 	}
@@ -120,8 +145,7 @@ func printRemainder(out io.Writer, r *restore.Result, o *restore.Options) {
 		steps = append(steps, "run `varve clock confirm` if the status asks for it, because a directory cannot verify the clock")
 	}
 	if r.Exported > 0 {
-		steps = append(steps, fmt.Sprintf("review the records in %s, and append those that you want with `varve append --format ndjson`",
-			filepath.Join(o.Config.Data, restore.ExportFile)))
+		steps = append(steps, appendAdvice(o.Config.Data))
 	}
 	printLine(out, "remaining steps:")
 	for i, step := range append(steps, r.Steps...) {

@@ -21,7 +21,7 @@ const snapshotFolder = "snapshots/"
 
 // commit makes the plan's snapshot the target's, and deletes what that does not need. It returns how many objects.
 func (r *copyRun) commit(ctx context.Context, p *planner.Plan, copied *planner.Copied) (int, error) {
-	if err := p.VerifyReplacements(ctx, r.to, copied); err != nil {
+	if err := copied.VerifyReplacements(ctx); err != nil {
 		return 0, r.readBack(err)
 	}
 	// The lists are made before the fence is checked, so they have nothing of a later run.
@@ -46,14 +46,14 @@ func (r *copyRun) commit(ctx context.Context, p *planner.Plan, copied *planner.C
 		root.Number = max(root.Number, id.Number)
 	}
 	if len(roots)+len(shared) > 0 {
-		if err := r.publishRoot(ctx, root, copied.All); err != nil {
+		if err := r.publishRoot(ctx, root, copied, true); err != nil {
 			return 0, err
 		}
 	}
 	if err := r.publishSnapshot(ctx, p.Snapshot); err != nil {
 		return 0, err
 	}
-	if err := tiering.NewMender(r.to).Tombstones(ctx, p.Archive.Deleted, r.Deep); err != nil {
+	if err := tiering.NewMender(r.to).Tombstones(ctx, p.Deleted, r.Deep); err != nil {
 		return 0, err
 	}
 	// A descriptor goes before its parts, and a root before its packs.
@@ -61,12 +61,12 @@ func (r *copyRun) commit(ctx context.Context, p *planner.Plan, copied *planner.C
 	if err := r.remove(ctx, descriptors); err != nil {
 		return 0, err
 	}
-	if len(copied.Packs.Refs) < len(copied.All.Refs) {
+	if copied.DropsPacks() {
 		roots = append(roots, root.Published().String())
 		for _, part := range root.Parts {
 			shared = append(shared, part.Key.String())
 		}
-		if err := r.publishRoot(ctx, root, copied.Packs); err != nil {
+		if err := r.publishRoot(ctx, root, copied, false); err != nil {
 			return 0, err
 		}
 	}
@@ -74,21 +74,25 @@ func (r *copyRun) commit(ctx context.Context, p *planner.Plan, copied *planner.C
 		key, err := pack.ParseKey(name)
 		return err != nil || root.Knows(key)
 	})
-	slices.Sort(copied.Unneeded) // Manifests go before segments.
-	rest := slices.Concat(snapshots, shared, copied.Unneeded)
+	rest := slices.Concat(snapshots, shared)
 	for _, keys := range append(slices.Collect(slices.Chunk(roots, 1)), rest) {
 		if err := r.remove(ctx, keys); err != nil {
 			return 0, err
 		}
 	}
-	return len(roots) + len(rest), nil
+	deleted := len(roots) + len(rest)
+	err := copied.EachUnneeded(func(keys []string) error {
+		deleted += len(keys)
+		return r.remove(ctx, keys)
+	})
+	return deleted, err
 }
 
-// publishRoot replaces a root by its successor, which has the given packs.
-func (r *copyRun) publishRoot(ctx context.Context, root *pack.Root, packs *tiering.Packs) (err error) {
+// publishRoot replaces a root by its successor, which has all packs or only the needed ones.
+func (r *copyRun) publishRoot(ctx context.Context, root *pack.Root, copied *planner.Copied, all bool) (err error) {
 	root.Number++
-	root.ID, root.Time, root.Packs = uuid.New(), meta.MicrosOf(time.Now()), packs.Refs
-	if root.Parts, err = r.to.PutParts(ctx, root.Number, packs.Entries); err != nil {
+	root.ID, root.Time = uuid.New(), meta.MicrosOf(time.Now())
+	if err := copied.Index(ctx, root, all); err != nil {
 		return err
 	}
 	if err := r.guarded(ctx, func(ctx context.Context) error { return r.to.PutRoot(ctx, root) }); err != nil {

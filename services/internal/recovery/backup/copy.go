@@ -156,22 +156,30 @@ func (r *copyRun) copySnapshot(ctx context.Context, id string) (*Copied, error) 
 		if n := len(target.Snapshots); n > 0 && target.Snapshots[n-1].ID.Compare(p.Snapshot.ID) > 0 {
 			return meta.Errorf(meta.ErrConflict, "the target has snapshot %s, which is newer than %s: copy to an empty prefix", target.Snapshots[n-1].ID, id)
 		}
-		if len(p.Archive.Losses) > 0 && !r.AcceptLoss {
+		if len(p.Losses) > 0 && !r.AcceptLoss {
 			return p.LossError("the source is damaged or incomplete, so the target keeps its snapshot: see `varve cluster status`, or add --accept-loss to copy what is left")
 		}
-		if len(p.Damage()) == 0 {
+		if len(p.Damage) == 0 {
 			return nil
 		}
 		r.note.Corrupt = true
 		return r.guarded(ctx, r.advance)
 	}
-	planning := planner.Options{Snapshot: id, Captured: true, Elsewhere: true, AcceptLoss: r.AcceptLoss}
-	copying := planner.Copying{Marks: true, Deep: r.Deep || r.note.Corrupt, Begin: r.Begin}
+	planning := planner.Options{Goal: planner.ToBackUp, Snapshot: id, AcceptLoss: r.AcceptLoss}
+	copying := planner.Copying{Deep: r.Deep || r.note.Corrupt, Begin: r.Begin}
 	p, copied, err := planner.Copy(ctx, r.from, r.to, planning, copying, accept)
 	if err != nil {
 		return nil, err
 	}
 	defer p.Close()
+	defer copied.Close()
+	if err := p.EachLeftOut(func(l *catalog.LeftOut) {
+		if !l.Discarded {
+			p.Notices = append(p.Notices, "stream "+l.Name.String()+" is not copied, because a restore left it out")
+		}
+	}); err != nil {
+		return nil, err
+	}
 	deleted, err := r.commit(ctx, p, copied)
 	r.note.Corrupt = r.note.Corrupt && (err != nil || len(copied.Damaged) > 0)
 	return &Copied{Plan: p, Deleted: int64(deleted)}, err

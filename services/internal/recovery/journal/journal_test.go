@@ -92,8 +92,8 @@ func TestReadDoubtsAnIncompleteJournal(t *testing.T) {
 				t.Errorf("read the row of revision %d with the doubt %q, want %d and %q", got.Replicas, got.Doubt, test.want, test.doubt)
 			}
 			bare, err := Verify(t.Context(), In(b), AllGenerations)
-			if err != nil || bare.Replicas != 0 || bare.Doubt != got.Doubt || bare.Revision != got.Revision || len(bare.Damaged) != len(got.Damaged) {
-				t.Errorf("Verify = %+v, %v, want %+v without its rows", bare, err, got)
+			if err != nil || bare.Replicas != got.Replicas || bare.Doubt != got.Doubt || bare.Revision != got.Revision || len(bare.Damaged) != len(got.Damaged) {
+				t.Errorf("Verify = %+v, %v, want %+v", bare, err, got)
 			}
 		})
 	}

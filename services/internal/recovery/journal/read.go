@@ -7,14 +7,15 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/spool"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -42,27 +43,75 @@ const (
 
 // Read reads the journal of the newest generation below the given one. Damage is not an error.
 func Read(ctx context.Context, source tiering.Source, below uint32) (*Contents, error) {
-	return read(ctx, source, below, true)
+	return read(ctx, source, below, "", func(c *Contents, kv catalog.KeyValue) error { return c.Apply(kv) })
 }
 
-// Verify is [Read] without the rows, which need memory for every stream.
+// Scan is [Read] that does not keep the rows of single streams, and passes each to visit as a journal of its own.
+// It sorts them in dir.
+func Scan(ctx context.Context, source tiering.Source, below uint32, dir string, visit func(*catalog.Journal)) (*Contents, error) {
+	return read(ctx, source, below, dir, func(_ *Contents, kv catalog.KeyValue) error {
+		var row catalog.Journal
+		err := row.Apply(kv)
+		if err == nil {
+			visit(&row)
+		}
+		return err
+	})
+}
+
+// Verify is [Read] without the rows of single streams.
 func Verify(ctx context.Context, source tiering.Source, below uint32) (*Contents, error) {
-	return read(ctx, source, below, false)
+	return read(ctx, source, below, "", nil)
 }
 
-func read(ctx context.Context, source tiering.Source, below uint32, keepRows bool) (c *Contents, err error) {
+// version is a row of one entry.
+type version struct {
+	catalog.KeyValue
+	Entry int // its index in the listing
+}
+
+// reader is one attempt to read a journal.
+type reader struct {
+	source   tiering.Source
+	streams  bool // The rows of single streams are wanted.
+	versions *spool.Sorter[version]
+	entries  []stored
+}
+
+func read(ctx context.Context, source tiering.Source, below uint32, dir string, ofStream func(*Contents, catalog.KeyValue) error) (c *Contents, _ error) {
 	var before []entryID
+	var r *reader
 	for range readAttempts { // A running cluster may delete what the listing has shown.
 		ids, err := listEntries(ctx, source, below)
-		if err != nil || c != nil && slices.Equal(ids, before) {
-			return c, err
+		if err != nil {
+			return nil, err
 		}
-		if c, err = readEntries(ctx, source, ids, keepRows); err != nil || c.Doubt == "" {
-			return c, err
+		if c != nil && slices.Equal(ids, before) {
+			break
 		}
-		before = ids
+		r = &reader{source: source, streams: ofStream != nil, versions: spool.New(dir, func(a, b *version) int { return strings.Compare(a.Key, b.Key) })}
+		defer r.versions.Close()
+		if c, err = r.readEntries(ctx, ids); err != nil {
+			return nil, err
+		}
+		if before = ids; c.Doubt == "" {
+			break
+		}
 	}
-	return c, nil
+	return c, r.versions.Batches(1, func(versions []*version) (err error) {
+		if versions = slices.DeleteFunc(versions, func(v *version) bool { return !r.entries[v.Entry].counts }); len(versions) == 0 {
+			return nil
+		}
+		if newest := slices.MaxFunc(versions, func(a, b *version) int { return a.Entry - b.Entry }).KeyValue; catalog.OfOneStream(newest) {
+			err = ofStream(c, newest)
+		} else {
+			err = c.Apply(newest)
+		}
+		if err != nil {
+			return meta.Errorf(meta.ErrFormatLevel, "the journal of settings needs a later release: %v", err)
+		}
+		return nil
+	})
 }
 
 func listEntries(ctx context.Context, source tiering.Source, below uint32) (ids []entryID, _ error) {
@@ -81,15 +130,16 @@ func listEntries(ctx context.Context, source tiering.Source, below uint32) (ids 
 // stored is what could be read of an entry.
 type stored struct {
 	entryID
-	rows     []catalog.KeyValue
+	counts   bool // Its rows are part of the contents.
 	complete bool
 	single   bool
 	damaged  []tiering.Finding
 }
 
 // readEntries reads the newest complete checkpoint and all that follows it.
-func readEntries(ctx context.Context, source tiering.Source, ids []entryID, keepRows bool) (*Contents, error) {
+func (r *reader) readEntries(ctx context.Context, ids []entryID) (*Contents, error) {
 	entries := make([]stored, len(ids))
+	r.entries = entries
 	for end := len(ids); end > 0; {
 		first := end - 1
 		for first > 0 && ids[first].after != 0 {
@@ -99,13 +149,19 @@ func readEntries(ctx context.Context, source tiering.Source, ids []entryID, keep
 		loads.SetLimit(parallelReads)
 		for i := first; i < end; i++ {
 			entries[i].entryID = ids[i]
-			loads.Go(func() error { return entries[i].load(each, source, keepRows) })
+			loads.Go(func() error {
+				return entries[i].load(each, r.source, func(kv catalog.KeyValue) {
+					if r.streams || !catalog.OfOneStream(kv) {
+						r.versions.Add(&version{catalog.KeyValue{Key: kv.Key, Value: slices.Clone(kv.Value)}, i}, len(kv.Value))
+					}
+				})
+			})
 		}
 		if err := loads.Wait(); err != nil {
 			return nil, err
 		}
 		if entries[first].after == 0 && entries[first].complete {
-			return fold(entries[first:])
+			return fold(entries[first:]), nil
 		}
 		end = first
 	}
@@ -117,11 +173,10 @@ func readEntries(ctx context.Context, source tiering.Source, ids []entryID, keep
 	return c, nil
 }
 
-// fold applies entries, of which the first is a checkpoint.
-func fold(entries []stored) (*Contents, error) {
+// fold decides which entries count. The first is a checkpoint.
+func fold(entries []stored) *Contents {
 	c := &Contents{Generation: entries[0].generation}
-	rows := map[string][]byte{}
-	for _, e := range entries {
+	for i, e := range entries {
 		c.Damaged, c.Single = append(c.Damaged, e.damaged...), c.Single || e.single
 		if e.generation != c.Generation || e.after > c.Revision {
 			c.Doubt = fmt.Sprintf("the journal of settings lacks the entry before %s", e.partName(0))
@@ -132,24 +187,16 @@ func fold(entries []stored) (*Contents, error) {
 		if e.generation != c.Generation || !e.complete { // The rows of an interrupted write are in the next entry too.
 			continue
 		}
-		c.Revision = e.revision
-		for _, kv := range e.rows {
-			rows[kv.Key] = kv.Value
-		}
+		c.Revision, entries[i].counts = e.revision, true
 	}
 	if last := entries[len(entries)-1]; !last.complete && last.after != 0 && c.Doubt == "" {
 		c.Doubt = fmt.Sprintf("the journal of settings lacks the end of %s", last.partName(0))
 	}
-	for _, key := range slices.Sorted(maps.Keys(rows)) {
-		if err := c.Apply(catalog.KeyValue{Key: key, Value: rows[key]}); err != nil {
-			return nil, meta.Errorf(meta.ErrFormatLevel, "the journal of settings needs a later release: %v", err)
-		}
-	}
-	return c, nil
+	return c
 }
 
 // load reads the parts by name, until the last one or one of which no copy is readable.
-func (e *stored) load(ctx context.Context, source tiering.Source, keepRows bool) error {
+func (e *stored) load(ctx context.Context, source tiering.Source, visit func(catalog.KeyValue)) error {
 	for n := 0; !e.complete; n++ {
 		var sound *part
 		for _, suffix := range copies() {
@@ -167,10 +214,10 @@ func (e *stored) load(ctx context.Context, source tiering.Source, keepRows bool)
 		if sound == nil {
 			return nil
 		}
-		if !keepRows { // Those that cannot be decoded stay, so that fold reports them.
-			sound.rows = slices.DeleteFunc(sound.rows, func(kv catalog.KeyValue) bool { return new(catalog.Journal).Apply(kv) == nil })
+		for _, kv := range sound.rows {
+			visit(kv)
 		}
-		e.rows, e.complete = append(e.rows, sound.rows...), sound.last
+		e.complete = sound.last
 	}
 	return nil
 }

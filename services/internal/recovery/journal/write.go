@@ -70,7 +70,7 @@ func trim(ctx context.Context, store *tiering.Store, checkpoint catalog.Revision
 	if len(keys) == 0 {
 		return true, nil
 	}
-	if err := kept.load(ctx, In(store.Bucket()), false); err != nil || !kept.complete {
+	if err := kept.load(ctx, In(store.Bucket()), func(catalog.KeyValue) {}); err != nil || !kept.complete {
 		return false, err
 	}
 	failed, err := store.Remove(ctx, keys)

@@ -3,12 +3,8 @@ package planner
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -16,8 +12,10 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
+	"github.com/varve-io/varve/services/internal/base/spool"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/pack"
 )
 
 const (
@@ -27,11 +25,8 @@ const (
 	largestLoad, pieceSize = 128 << 20, 8 << 20
 )
 
-// Copying says how [Plan.Copy] copies.
+// Copying says how [Copy] copies.
 type Copying struct {
-	// Marks copies the manifest or the slice of every chosen mark, also where the plan changes it, and
-	// only those tombstones that the snapshot lacks.
-	Marks bool
 	// Deep reads the segments and packs that the target has, and replaces the damaged ones. Otherwise only
 	// their sizes are compared. Manifests are always read.
 	Deep bool
@@ -40,98 +35,119 @@ type Copying struct {
 	Begin func(total int64) (progress func(done int64), end func())
 }
 
-// Copied is the result of [Plan.Copy].
-type Copied struct {
-	// Packs are those of the target that the plan needs, and All are these and the others.
-	Packs, All *tiering.Packs
-	// Unneeded are the target's other segments, manifests and index objects. Nothing of a damaged shard is unneeded.
-	Unneeded []string
-	// Damaged has the shards of which an object was missing or corrupt.
-	Damaged map[meta.ShardID]error
-}
-
-// copier is one call of [Plan.Copy].
+// copier is one attempt of [Copy].
 type copier struct {
 	Copying
+	*Copied
 	p        *Plan
-	to       *tiering.Store
 	memory   *semaphore.Weighted
 	progress func(n int64)
 
-	mu      sync.Mutex
-	present map[string]int64 // the target's objects of shards that are not known to be needed
-	objects []object
-	damaged map[meta.ShardID]error
+	objects  *spool.Sorter[object]
+	wanted   *spool.Sorter[wanted]
+	total    atomic.Int64          // how many bytes both have
+	reported map[meta.ShardID]bool // The plan has read these shards, and knows of their damage.
 }
 
 // object is a segment, a manifest or an index object that the target lacks or has to prove.
 type object struct {
 	bucket.Info
-	shard   meta.ShardID
-	present bool
+	Shard   meta.ShardID
+	Present bool
 }
 
-// Copy copies the plan's tombstones and the objects of its shards to a store that holds its claim, except
-// what is there already. Slices go into new packs, so no byte of another stream is copied. It publishes no
-// root and deletes nothing. If a running cluster rewrites its packs, their shards seem damaged: plan again.
-func (p *Plan) Copy(ctx context.Context, to *tiering.Store, o Copying) (*Copied, error) {
-	c := &copier{
-		Copying: o, p: p, to: to, memory: semaphore.NewWeighted(copyMemory), progress: func(int64) {},
-		present: map[string]int64{}, damaged: map[meta.ShardID]error{},
+func newCopier(p *Plan, to *tiering.Store, o Copying) *copier {
+	dir := p.opts.Scratch
+	return &copier{
+		Copying: o, p: p, memory: semaphore.NewWeighted(copyMemory), progress: func(int64) {}, reported: map[meta.ShardID]bool{},
+		objects: spool.New(dir, func(a, b *object) int { return strings.Compare(a.Key, b.Key) }),
+		wanted:  spool.New(dir, func(a, b *wanted) int { return cmp.Or(a.Pack.Compare(b.Pack), cmp.Compare(a.At, b.At)) }),
+		Copied: &Copied{
+			Damaged: map[meta.ShardID]error{}, to: to, scratch: dir, number: tiering.FirstRoot,
+			items:   spool.New(dir, func(a, b *item) int { return a.Of.Compare(b.Of) }),
+			indexed: map[pack.Key]bool{}, dropped: map[pack.Key]bool{},
+		},
 	}
-	// The target's current snapshot must not lose a stream before it gains the one that has replaced it.
-	tombstones := slices.DeleteFunc(slices.Clone(p.Archive.Deleted), func(t meta.Tombstone) bool {
-		s := p.byID[streamID{t.Stream, t.Through}]
-		return o.Marks && (s == nil || s.captured == nil)
+}
+
+// marks reports whether the manifest or the slice of every chosen mark is copied, also where the plan changes it.
+func (c *copier) marks() bool { return c.p.opts.Goal == ToBackUp }
+
+func (c *copier) run(ctx context.Context) error {
+	defer c.objects.Close()
+	defer c.wanted.Close()
+	tombstones := c.p.Deleted
+	if c.marks() { // The target's current snapshot must not lose a stream before it gains the one that has replaced it.
+		tombstones = c.p.dropped
+	}
+	if err := tiering.NewMender(c.to).Tombstones(ctx, tombstones, false); err != nil {
+		return err
+	}
+	for _, step := range []func(context.Context) error{c.addPlanned, c.read, c.dropPacks, c.findLacking, c.copyLacking} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	if len(c.Damaged) == 0 {
+		return nil
+	}
+	return c.each(func(h *holding) { // The source could not replace the slices of a damaged shard.
+		for i := 0; i < len(h.entries) && c.Damaged[h.id] != nil; i++ {
+			delete(c.dropped, h.entries[i].Pack)
+		}
 	})
-	if err := tiering.NewMender(to).Tombstones(ctx, tombstones, false); err != nil {
-		return nil, err
-	}
-	for _, folder := range []string{segmentFolder, manifestFolder} {
-		for info, err := range to.Bucket().List(ctx, folder, "") {
-			if err != nil {
-				return nil, err
-			}
-			c.present[info.Key] = info.Size
-		}
-	}
-	shards := p.Shards()
-	if err := forEach(ctx, parallel, shards, c.findObjects); err != nil {
-		return nil, err
-	}
-	packs, err := c.findSlices(ctx, shards)
-	if err != nil {
-		return nil, err
-	}
-	defer c.begin(packs.bytes())()
-	// Slices do not wait for the segments, because even a snapshot does not keep them in their place.
-	both, each := errgroup.WithContext(ctx)
-	both.Go(func() error { return packs.copy(each) })
-	both.Go(func() error { return forEach(each, copyRequests, c.objects, c.copyObject) })
-	if err := both.Wait(); err != nil {
-		return nil, err
-	}
-	done := &Copied{Damaged: c.damaged}
-	done.Packs, done.All = packs.result()
-	for key := range c.present {
-		if shard, ok := tiering.ShardOfKey(key); ok && c.damaged[shard] == nil {
-			done.Unneeded = append(done.Unneeded, key)
-		}
-	}
-	return done, nil
 }
 
-func (c *copier) begin(total int64) (end func()) {
-	if c.Begin == nil {
-		return func() {}
+func (c *copier) addPlanned(context.Context) error {
+	return c.p.streams.Each(func(s *Stream) error {
+		for _, sh := range s.restoredShards() {
+			if sh.Read && (sh.Damage != nil || len(sh.Losses) > 0 || sh.Notice != "") {
+				c.reported[sh.Of] = true
+			}
+			if sh.Mark != 0 || len(sh.Losses) > 0 {
+				c.items.Add(&item{Of: sh.Of, Planned: sh}, sh.size())
+			}
+		}
+		return nil
+	})
+}
+
+func (c *copier) findLacking(ctx context.Context) error {
+	return c.batches(func(all []*holding) error {
+		var entries []pack.Entry
+		for _, h := range all {
+			if h.planned != nil {
+				entries = append(entries, h.planned.Entries...)
+			}
+		}
+		source := salvager(c.p.source, c.p.Packs, entries)
+		defer source.Close()
+		return forEach(ctx, parallel, all, func(ctx context.Context, h *holding) (err error) {
+			if h.planned != nil {
+				err = cmp.Or(c.findObjects(ctx, source, h.planned, h.objects), c.findSlices(ctx, source.Store(), h))
+			}
+			for key := range h.objects {
+				c.items.Add(&item{Of: h.id, Unneeded: key}, 0)
+			}
+			return err
+		})
+	})
+}
+
+func (c *copier) copyLacking(ctx context.Context) error {
+	if c.Begin != nil {
+		progress, end := c.Begin(c.total.Load())
+		defer end()
+		var done atomic.Int64
+		c.progress = func(n int64) { progress(done.Add(n)) }
 	}
-	for _, o := range c.objects {
-		total += o.Size
-	}
-	progress, end := c.Begin(total)
-	var done atomic.Int64
-	c.progress = func(n int64) { progress(done.Add(n)) }
-	return end
+	// Slices do not wait for the segments, because even a snapshot does not keep them in their place.
+	both, ctx := errgroup.WithContext(ctx)
+	both.Go(func() error { return c.copySlices(ctx) })
+	both.Go(func() error {
+		return c.objects.Batches(batchStreams, func(some []*object) error { return forEach(ctx, copyRequests, some, c.copyObject) })
+	})
+	return both.Wait()
 }
 
 // note records damage and returns nil. It returns any other error.
@@ -141,7 +157,7 @@ func (c *copier) note(shard meta.ShardID, err error) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.damaged[shard] = cmp.Or(c.damaged[shard], err)
+	c.Damaged[shard] = cmp.Or(c.Damaged[shard], err)
 	return nil
 }
 
@@ -149,17 +165,17 @@ func (c *copier) note(shard meta.ShardID, err error) error {
 // They wait for a plan that reports them.
 func (c *copier) takesCorrupt(id meta.ShardID) bool { return c.p.opts.Deep != nil && c.p.opts.Deep(id) }
 
-// findObjects adds the objects of a shard that the target lacks.
-func (c *copier) findObjects(ctx context.Context, sh *Shard) error {
-	if len(sh.losses) > 0 {
-		_ = c.note(sh.id, meta.Errorf(meta.ErrCorrupt, "%s", sh.losses[0].Why))
+// findObjects adds the objects of a shard that the target lacks, and removes the needed ones from those that it has.
+func (c *copier) findObjects(ctx context.Context, source *tiering.Salvager, sh *Shard, has map[string]int64) error {
+	if len(sh.Losses) > 0 {
+		_ = c.note(sh.Of, meta.Errorf(meta.ErrCorrupt, "%s", sh.Losses[0].Why))
 	}
 	var needed []bucket.Info
-	m := sh.changed
-	if sh.Mark != 0 && !sh.StoredID().IsZero() && (m == nil || c.Marks) {
-		stored, err := c.p.store.LoadStored(ctx, sh.id, sh.StoredID())
+	m := sh.Changed
+	if sh.Mark != 0 && !sh.StoredID().IsZero() && (m == nil || c.marks()) {
+		stored, err := source.Store().LoadStored(ctx, sh.Of, sh.StoredID())
 		if err != nil && (m == nil || !damaged(err)) {
-			return c.note(sh.id, err)
+			return c.note(sh.Of, err)
 		}
 		if err == nil {
 			data, err := stored.Encode()
@@ -172,104 +188,30 @@ func (c *copier) findObjects(ctx context.Context, sh *Shard) error {
 		}
 	}
 	if m != nil {
-		named, err := c.p.salvager.Objects(ctx, m)
+		named, err := source.Objects(ctx, m)
 		if err != nil {
-			return c.note(sh.id, err)
+			return c.note(sh.Of, err)
 		}
 		needed = append(needed, named...)
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	for _, info := range needed {
-		if present := c.present[info.Key] == info.Size; !present || c.Deep || strings.HasPrefix(info.Key, manifestFolder) {
-			c.objects = append(c.objects, object{info, sh.id, present})
+		if present := has[info.Key] == info.Size; !present || c.Deep || strings.HasPrefix(info.Key, manifestFolder) {
+			c.objects.Add(&object{info, sh.Of, present}, 0)
+			c.total.Add(info.Size)
 		}
-		delete(c.present, info.Key)
+		delete(has, info.Key)
 	}
 	return nil
-}
-
-func (c *copier) copyObject(ctx context.Context, o object) error {
-	defer c.progress(o.Size)
-	held := min(o.Size, largestLoad)
-	if err := c.memory.Acquire(ctx, held); err != nil {
-		return err
-	}
-	defer c.memory.Release(held)
-	if o.present {
-		sum := crc.New()
-		_, err := io.Copy(sum, io.NewSectionReader(&pieces{ctx: ctx, from: c.to.Bucket(), Info: o.Info}, 0, o.Size))
-		if err == nil && sum.Sum32() == o.CRC32C || err != nil && !damaged(err) {
-			return err
-		}
-	}
-	err := c.transfer(ctx, o.Info, &o.CRC32C)
-	if errors.Is(err, meta.ErrCorrupt) && c.takesCorrupt(o.shard) && !o.present {
-		_ = c.note(o.shard, err)
-		err = c.transfer(ctx, o.Info, nil)
-	}
-	return c.note(o.shard, err)
-}
-
-// transfer copies an object, provided that it has the checksum, which may be nil.
-func (c *copier) transfer(ctx context.Context, info bucket.Info, sum *uint32) error {
-	source := &pieces{ctx: ctx, from: c.p.store.Bucket(), Info: info}
-	body := bucket.At(source, info.Size)
-	if info.Size <= largestLoad {
-		data, err := source.from.Get(ctx, info.Key, 0, info.Size)
-		if err != nil {
-			return err
-		}
-		if sum != nil && crc.Sum(data) != *sum {
-			return meta.Errorf(meta.ErrCorrupt, "object %s: checksum mismatch: got %08x, want %08x", info.Key, crc.Sum(data), *sum)
-		}
-		body = bucket.Bytes(data)
-	}
-	_, err := c.to.Bucket().Put(ctx, info.Key, body, bucket.PutOptions{CRC32C: sum})
-	return err
-}
-
-// pieces reads an object, with one request for each piece.
-type pieces struct {
-	bucket.Info
-	ctx  context.Context
-	from bucket.Bucket
-
-	mu     sync.Mutex
-	recent []piece
-}
-
-type piece struct {
-	at   int64
-	data []byte
-}
-
-func (p *pieces) ReadAt(b []byte, at int64) (n int, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for n < len(b) {
-		if at >= p.Size {
-			return n, io.EOF
-		}
-		start := at / pieceSize * pieceSize
-		i := slices.IndexFunc(p.recent, func(x piece) bool { return x.at == start })
-		if i < 0 {
-			data, err := p.from.Get(p.ctx, p.Key, start, min(pieceSize, p.Size-start))
-			if err != nil {
-				return n, err
-			}
-			p.recent, i = slices.Insert(p.recent[:min(len(p.recent), largestLoad/pieceSize-1)], 0, piece{start, data}), 0
-		}
-		copied := copy(b[n:], p.recent[i].data[at-start:])
-		n, at = n+copied, at+int64(copied)
-	}
-	return n, nil
 }
 
 // copyAttempts bounds how often a copy begins again because objects have moved.
 const copyAttempts = 5
 
-// Copy plans a bucket and copies the plan. If that meets damage which the plan does not know, it plans again
+// Copy plans a bucket, and copies the plan's tombstones and the objects of its shards to a store that holds its
+// claim, except what is there already. Slices go into new packs, so no byte of another stream is copied. It publishes
+// no root and deletes nothing.
+//
+// If it meets damage which the plan does not know, it plans again
 // and reads all records of those shards, so the plan's losses are true. Accept may refuse each plan.
 func Copy(ctx context.Context, from, to *tiering.Store, o Options, c Copying, accept func(*Plan) error) (*Plan, *Copied, error) {
 	suspects, deep := map[meta.ShardID]bool{}, o.Deep
@@ -279,23 +221,20 @@ func Copy(ctx context.Context, from, to *tiering.Store, o Options, c Copying, ac
 		if err != nil {
 			return nil, nil, err
 		}
-		var done *Copied
+		copying, again := newCopier(p, to, c), false
 		if err = accept(p); err == nil {
-			done, err = p.Copy(ctx, to, c)
+			err = copying.run(ctx)
 		}
-		if err != nil {
-			p.Close()
-			return nil, nil, err
-		}
-		for id, damage := range done.Damaged {
-			if sh := p.shard(id); !sh.read || sh.damage == nil && len(sh.losses) == 0 && sh.notice == "" {
-				suspects[id], err = true, fmt.Errorf("copying shard %s: %w", id, damage)
+		for id, damage := range copying.Damaged {
+			if (err == nil || again) && !copying.reported[id] {
+				suspects[id], again, err = true, true, fmt.Errorf("copying shard %s: %w", id, damage)
 			}
 		}
 		if err == nil {
-			return p, done, nil
+			return p, copying.Copied, nil
 		}
-		if p.Close(); attempt == copyAttempts {
+		copying.Close()
+		if p.Close(); !again || attempt == copyAttempts {
 			return nil, nil, err
 		}
 	}

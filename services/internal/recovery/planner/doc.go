@@ -1,23 +1,25 @@
 // Package planner reads a bucket and decides what a cluster that continues from it would hold. A restore,
-// a verification, a backup copy and the adoption of a left-out stream all begin with the same [Plan].
+// a verification, a backup copy, an export and the adoption of a left-out stream all begin with the same [Plan].
 //
-// # Steps of [Read]
+// # Steps
 //
-//  1. Read the journal and the snapshots, and list the manifests, segments, packs and tombstones.
-//  2. Give each incarnation a fate: restored, deleted, reserved for later, or discarded.
-//  3. Choose the archive mark of each restored shard, and check that its objects exist. If they do not,
-//     or if later segments exist, put the shard together from what is left.
-//  4. Choose each stream's settings, and judge whether they are proven to be the newest.
+//  1. The inventory reads the journal and a snapshot, and lists manifests, segments, slices and tombstones.
+//     It sorts these facts by stream, on disk. All later steps take a batch of streams at a time.
+//  2. The decision has no I/O. It gives each incarnation a fate, and each shard the archive mark from which it
+//     continues. It goes by the shards' timelines. history.go infers those for buckets that record none.
+//  3. The check asks whether the objects of each mark exist. If they do not, or if later segments exist, it
+//     puts the shard together from what is left. Then it chooses the stream's settings.
+//  4. The application imports the rows, writes the changed manifests and the cuts, or copies the objects.
 //
-// Read writes nothing. [Plan.Rewrite] stores a manifest, in the new cluster's lineage, for each shard that
-// differs from every mark in the bucket. [Plan.Copy] copies a plan's objects to another bucket.
+// [Read] does the first three and writes nothing to the bucket.
 //
 // # Invariants
 //
 //   - No object of an earlier cluster is changed or deleted.
 //   - Damage to one shard's objects is a loss of that shard, and never an error of the plan.
-//   - What an earlier restore discarded does not count: its cuts and its journal say where each shard continued.
-//   - An object counts as missing only if a request for its key says so.
+//   - What an earlier restore discarded does not return by itself. It is reported, and can be exported.
+//   - An object counts as lost only if a request for its key fails, and a later inventory still needs it.
+//   - Memory grows with the damage, the packs and the deleted names, but not with the streams.
 //
 // The package prints nothing. Its goroutines end with the call that starts them.
 package planner

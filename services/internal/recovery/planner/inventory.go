@@ -1,11 +1,13 @@
 package planner
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/spool"
+	"github.com/varve-io/varve/services/internal/transaction"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/pack"
 )
@@ -16,137 +18,206 @@ const (
 	manifestFolder = "manifests/"
 )
 
-type streamID struct {
-	name        meta.StreamName
-	incarnation meta.Incarnation
-}
-
-func streamOf(id meta.ShardID) streamID { return streamID{id.Stream, id.Incarnation} }
-
-// stream is all that the bucket says about one incarnation.
-type stream struct {
-	streamID
-	shards []*Shard
-
-	// recorded is its newest row in the journal or the snapshot, and bases say where it continued after earlier restores.
-	recorded *catalog.StreamRow
-	bases    catalog.Bases
-	captured *catalog.StreamRow // its row in the plan's snapshot
-	leftOut  *catalog.LeftOut   // by an earlier restore
-
-	fate fate
-	row  catalog.StreamRow // with which it is restored
-}
-
-// stream returns an incarnation, which it adds if necessary.
-func (p *Plan) stream(id streamID) *stream {
-	s := p.byID[id]
-	if s == nil {
-		s = &stream{streamID: id}
-		p.byID[id], p.Archive.Floor = s, max(p.Archive.Floor, id.incarnation+1)
-	}
-	return s
-}
-
-// shard returns a shard, and adds it and those before it if necessary.
-func (s *stream) shard(n uint32) *Shard {
-	for i := uint32(len(s.shards)); i <= n; i++ {
-		s.shards = append(s.shards, &Shard{id: meta.ShardID{Stream: s.name, Incarnation: s.incarnation, Shard: i}, stream: s})
-	}
-	return s.shards[n]
-}
-
-func (p *Plan) shard(id meta.ShardID) *Shard { return p.stream(streamOf(id)).shard(id.Shard) }
-
-// counts reports whether an object of a lineage is to be considered, and notes its generation.
-func (p *Plan) counts(lineage meta.Lineage) bool {
-	if p.own(lineage.Generation()) {
-		return false
-	}
-	p.Newest = max(p.Newest, lineage.Generation())
-	return true
-}
-
-// listShards lists the manifests first, so that a running cluster has stored all that they name.
-func (p *Plan) listShards(ctx context.Context) error {
-	for m, err := range p.store.Manifests(ctx) {
-		if err != nil {
-			return err
-		}
-		if p.counts(m.ID.Lineage) {
-			sh := p.shard(m.Shard)
-			sh.manifests = append(sh.manifests, m.ID)
-		}
-	}
-	for info, err := range p.store.Bucket().List(ctx, segmentFolder, "") {
-		if err != nil {
-			return err
-		}
-		if k, err := tiering.ParseSegmentKey(info.Key); err == nil && p.counts(k.Lineage) {
-			sh := p.shard(k.Shard)
-			sh.lastSegment = later(sh.lastSegment, tiering.ManifestID{Lineage: k.Lineage, Mark: k.Base})
-			if k.ID.Version() != derivedID {
-				sh.uploaded, p.served = true, max(p.served, k.Lineage.Generation())
-			}
-			p.sizes[info.Key] = info.Size
-		}
-	}
-	for i := range p.opts.Tails {
-		p.shard(p.opts.Tails[i].Shard).tail = &p.opts.Tails[i]
-	}
-	return p.listSlices(ctx)
-}
-
 // derivedID is the version of the UUIDs of the segments that an undelete or a restore writes.
 const derivedID = 5
 
-func (p *Plan) listSlices(ctx context.Context) (err error) {
-	var known *tiering.Packs
-	if p.opts.Known != nil {
-		known = p.opts.Known.Archive.Packs
+// inventory collects the facts of a bucket, and fills in the plan's basis.
+type inventory struct {
+	*Plan
+	facts *spool.Sorter[fact]
+	// The name of an internal stream has only a hash of its owner's. Its facts wait until all names are known.
+	owned  *spool.Sorter[fact]
+	owners map[string]meta.StreamName
+	only   map[meta.StreamName]bool // If it is not empty, other streams are skipped.
+	void   []bool                   // by [fact.Reading]
+}
+
+func newInventory(p *Plan) *inventory {
+	byFamily := func(a, b *fact) int { return a.Family.Compare(b.Family) }
+	return &inventory{
+		Plan: p, facts: spool.New(p.opts.Scratch, byFamily), owned: spool.New(p.opts.Scratch, byFamily),
+		owners: map[string]meta.StreamName{}, only: map[meta.StreamName]bool{}, void: []bool{false},
 	}
-	packs, losses, err := p.salvager.ReadPacks(ctx, known, p.opts.AcceptLoss)
-	if err != nil || packs == nil {
-		return err
-	}
-	p.Archive.Packs, p.Archive.Losses = packs, slices.Clone(losses)
-	p.counts(meta.NewLineage(packs.Root.Generation, 0))
-	for i := range packs.Entries {
-		if e := &packs.Entries[i]; p.counts(e.Lineage) && !e.IsCut() {
-			p.shard(e.Shard).uploaded, p.served = true, max(p.served, e.Lineage.Generation())
+}
+
+func (in *inventory) close() {
+	in.facts.Close()
+	in.owned.Close()
+}
+
+func (in *inventory) take(ctx context.Context) error {
+	// A running cluster stores all that a row names before the row, and all that a manifest names before the manifest.
+	for _, step := range []func(context.Context) error{
+		in.readJournal, in.listObjects, in.scanPacks, in.readRows, in.readTombstones, in.findArchived, in.addGiven, in.findOwners,
+	} {
+		if err := step(ctx); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
+func (in *inventory) batches(visit func([]*fact) error) error {
+	return in.facts.Batches(batchFacts, func(facts []*fact) error {
+		return visit(slices.DeleteFunc(facts, func(f *fact) bool { return in.void[f.Reading] }))
+	})
+}
+
+// beginReading returns a number for facts that count only once it is set to false in void.
+func (in *inventory) beginReading() int {
+	in.void = append(in.void, true)
+	return len(in.void) - 1
+}
+
+func (in *inventory) found(f fact) {
+	f.Family = f.Of.Stream
+	in.transactions = in.transactions || f.Family == meta.InternalStream(transaction.LogName)
+	size := 0
+	if f.Progress != nil {
+		size = len(f.Progress.State)
+	} else if f.Captured != nil {
+		size = 256 * (1 + len(f.Captured.Shards))
+	}
+	switch prefix := ownerPrefix(f.Family); {
+	case len(in.only) > 0 && !in.only[f.Family]:
+	case prefix != "":
+		in.owners[prefix] = meta.InternalStream(prefix)
+		in.owned.Add(&f, size)
+	default:
+		in.facts.Add(&f, size)
+	}
+}
+
+// ownerPrefix returns the part of an internal stream's name that stands for its owner, or "".
+func ownerPrefix(name meta.StreamName) string {
+	if !name.Internal() {
+		return ""
+	}
+	return name.Name[:min(len(name.Name), len(meta.InternalPrefixOf(name)))]
+}
+
+func (in *inventory) findOwners(context.Context) error {
+	if len(in.owners) == 0 {
+		return nil
+	}
+	err := in.facts.Batches(1, func(family []*fact) error {
+		if prefix := meta.InternalPrefixOf(family[0].Family); in.owners[prefix].Internal() {
+			in.owners[prefix] = family[0].Family
+		}
+		return nil
+	})
+	return cmp.Or(err, in.owned.Each(func(f *fact) error {
+		f.Family = in.owners[ownerPrefix(f.Family)]
+		in.facts.Add(f, 0)
+		return nil
+	}))
+}
+
+// counts reports whether an object of a lineage is to be considered, and notes its generation.
+func (in *inventory) counts(lineage meta.Lineage, uploaded bool) bool {
+	if in.own(lineage) {
+		return false
+	}
+	if in.Newest = max(in.Newest, lineage.Generation()); uploaded {
+		in.uploaded = max(in.uploaded, lineage.Generation())
+	}
+	return true
+}
+
+func (in *inventory) listObjects(ctx context.Context) error {
+	for m, err := range in.source.Manifests(ctx) {
+		if err != nil {
+			return err
+		}
+		if in.counts(m.ID.Lineage, false) {
+			in.found(fact{Of: m.Shard, Manifest: &m.ID})
+		}
+	}
+	for info, err := range in.source.Bucket().List(ctx, segmentFolder, "") {
+		if err != nil {
+			return err
+		}
+		k, err := tiering.ParseSegmentKey(info.Key)
+		if uploaded := k.ID.Version() != derivedID; err == nil && in.counts(k.Lineage, uploaded) {
+			in.found(fact{Of: k.Shard, Segment: &listedSegment{info.Key, info.Size, tiering.ManifestID{Lineage: k.Lineage, Mark: k.Base}, uploaded}})
+		}
+	}
+	return nil
+}
+
+func (in *inventory) scanPacks(ctx context.Context) (err error) {
+	var reading int
+	in.Packs, in.Losses, err = tiering.PackScan{
+		AcceptLoss: in.opts.AcceptLoss, Replaced: in.findsBeyond(),
+		Begin: func() { reading = in.beginReading() },
+		Visit: func(entries []pack.Entry) {
+			for _, e := range entries {
+				in.counts(e.Lineage, !e.IsCut())
+				in.found(fact{Of: e.Shard, Reading: reading, Entry: &e})
+			}
+		},
+	}.Run(ctx, in.source)
+	if in.Packs != nil {
+		in.void[reading] = false
+		in.counts(meta.NewLineage(in.Packs.Root.Generation, 0), false)
+	}
+	return err
+}
+
+// addGiven adds the facts in the options.
+func (in *inventory) addGiven(context.Context) error {
+	for id, base := range in.opts.Expected {
+		in.found(fact{Of: id, Expected: &base})
+	}
+	in.tails = map[meta.ShardID]*Tail{}
+	for i, t := range in.opts.Tails {
+		in.tails[t.Shard], in.logs = &t, max(in.logs, t.Lineage.Generation())
+		in.found(fact{Of: t.Shard, Tail: i + 1})
+	}
+	if in.opts.Known == nil {
+		return nil
+	}
+	return in.opts.Known.streams.Each(func(s *Stream) error {
+		for _, sh := range s.Shards {
+			// A mark without a manifest takes no request, unless its records are read.
+			if (sh.Listed || sh.Read) && sh.Mark != 0 && sh.Damage == nil && len(sh.Losses) == 0 && sh.Changed == nil {
+				in.found(fact{Of: sh.Of, Known: &soundShard{sh.PastShard, sh.Read}})
+			}
+		}
+		return nil
+	})
+}
+
 // readTombstones lists the tombstones twice if packs may hold the slices of deleted streams.
-func (p *Plan) readTombstones(ctx context.Context) error {
-	all, listings := slices.Concat(p.settings.Tombstones, p.Journal.Tombstones), 1
-	if p.Archive.Packs != nil {
+func (in *inventory) readTombstones(ctx context.Context) error {
+	all, listings := slices.Concat(in.settings.Tombstones, in.Journal.Tombstones), 1
+	if in.Packs != nil {
 		listings = 2
 	}
-	if p.opts.Known != nil {
-		all = append(all, p.opts.Known.Archive.Deleted...)
+	if in.opts.Known != nil {
+		all = append(all, in.opts.Known.Deleted...)
 	}
 	for range listings {
-		for t, err := range p.store.Tombstones(ctx) {
+		for t, err := range in.source.Tombstones(ctx) {
 			if err != nil {
 				return err
 			}
 			all = append(all, t)
 		}
 	}
-	p.Archive.Deleted = sortTombstones(all)
-	p.Archive.Tombstones = lastOfEach(p.Archive.Deleted)
-	for _, t := range p.Archive.Tombstones {
-		p.Archive.Floor = max(p.Archive.Floor, t.Through+1)
+	in.Deleted, in.Purged = sortTombstones(all), slices.Clone(in.Journal.Purged)
+	in.settings.Tombstones, in.dead, in.purged = lastOfEach(in.Deleted), throughOf(in.Deleted), throughOf(in.Purged)
+	for _, t := range in.settings.Tombstones {
+		if in.settings.Cluster.Floor = max(in.settings.Cluster.Floor, t.Through+1); !t.Stream.Internal() {
+			in.DeletedStreams++
+		}
 	}
 	return nil
 }
 
 func sortTombstones(all []meta.Tombstone) []meta.Tombstone {
 	slices.SortFunc(all, func(a, b meta.Tombstone) int {
-		return streamID{a.Stream, a.Through}.compare(streamID{b.Stream, b.Through})
+		return cmp.Or(a.Stream.Compare(b.Stream), cmp.Compare(a.Through, b.Through))
 	})
 	return slices.Compact(all)
 }
@@ -161,17 +232,10 @@ func lastOfEach(sorted []meta.Tombstone) (last []meta.Tombstone) {
 	return last
 }
 
-func (id streamID) compare(o streamID) int {
-	return meta.ShardID{Stream: id.name, Incarnation: id.incarnation}.Compare(meta.ShardID{Stream: o.name, Incarnation: o.incarnation})
-}
-
-func later(a, b tiering.ManifestID) tiering.ManifestID {
-	if pack.MarkID(a).Compare(pack.MarkID(b)) < 0 {
-		return b
+func throughOf(tombstones []meta.Tombstone) map[meta.StreamName]meta.Incarnation {
+	through := make(map[meta.StreamName]meta.Incarnation, len(tombstones))
+	for _, t := range tombstones {
+		through[t.Stream] = max(through[t.Stream], t.Through)
 	}
-	return a
-}
-
-func markOf(b catalog.Base) tiering.ManifestID {
-	return tiering.ManifestID{Lineage: b.Lineage, Mark: b.Mark}
+	return through
 }

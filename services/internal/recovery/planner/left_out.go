@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -49,8 +50,11 @@ func (s Selection) find(ctx context.Context, cat *catalog.Catalog, newestOnly bo
 	return found, nil
 }
 
-// Adopt takes left-out streams into a running cluster, with all of their archived records.
-func Adopt(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, s Selection, acceptLoss bool) ([]catalog.LeftOut, []tiering.Loss, error) {
+// Adopt takes left-out streams into a running cluster, with all of their archived records. The journal has their
+// timelines before they can be used.
+func Adopt(
+	ctx context.Context, cat *catalog.Catalog, store *tiering.Store, j *journal.Writer, s Selection, acceptLoss bool,
+) ([]catalog.LeftOut, []tiering.Loss, error) {
 	streams, err := s.find(ctx, cat, true)
 	if err != nil {
 		return nil, nil, err
@@ -65,7 +69,7 @@ func Adopt(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, s Se
 		return nil, nil, err
 	}
 	p, err := Read(ctx, store, Options{
-		Generation: store.Generation(), Resumed: true, Adopt: streams, Namespaces: settings.Namespaces, AcceptLoss: acceptLoss,
+		Goal: ToAdopt, Lineage: settings.Cluster.FirstLineage(), Resumed: true, adopt: streams, namespaces: settings.Namespaces, AcceptLoss: acceptLoss,
 	})
 	if err != nil {
 		return nil, nil, err
@@ -74,12 +78,21 @@ func Adopt(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, s Se
 	if err := p.LossError("archived data is missing from the bucket: put the objects back, or add --accept-loss"); err != nil && !acceptLoss {
 		return nil, nil, meta.Invalidf("%v", err)
 	}
-	if err := errors.Join(p.NoteSteps(ctx, cat), p.Rewrite(ctx, store, p.Archive.Packs, cat)); err != nil {
+	if err := errors.Join(p.NoteSteps(ctx, cat), p.Rewrite(ctx, store, nil)); err != nil {
 		return nil, nil, err
 	}
 	rows := map[meta.StreamName]catalog.StreamShards{}
-	for stream := range p.Rows() {
-		rows[stream.Stream.Name] = stream
+	if err := p.batches(func(streams []*Stream) error {
+		all := p.rowsOf(streams)
+		for _, s := range all {
+			rows[s.Stream.Name] = s
+		}
+		return errors.Join(cat.ImportTimelines(ctx, all, true), cat.NoteGarbage(ctx, removedShards(streams)))
+	}); err != nil {
+		return nil, nil, err
+	}
+	if !j.Save(ctx) {
+		return nil, nil, meta.Errorf(meta.ErrUnavailable, "the adoption could not be written to the journal in the bucket: try again")
 	}
 	for _, l := range streams {
 		stream, planned := rows[l.Name]
@@ -93,7 +106,7 @@ func Adopt(ctx context.Context, cat *catalog.Catalog, store *tiering.Store, s Se
 		}
 	}
 	// A note from before its shard existed may have been cleared.
-	return streams, p.Archive.Losses, forEach(ctx, parallel, p.Damage(), cat.NoteDamage)
+	return streams, p.Losses, forEach(ctx, parallel, p.Damage, cat.NoteDamage)
 }
 
 // Purge deletes left-out streams, also from the snapshots, and frees their names.

@@ -3,199 +3,207 @@ package planner
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
-	"github.com/varve-io/varve/services/internal/recovery/journal"
+	"github.com/varve-io/varve/services/internal/base/spool"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/pack"
 )
 
-// Options say what a plan is to hold. The zero value plans everything that the bucket has.
+// Goal is what a plan is made for.
+type Goal uint8
+
+// The goals.
+const (
+	ToVerify  Goal = iota // It reports what a restore would hold.
+	ToScrub               // It finds the damage in a cluster's own bucket.
+	ToExport              // It finds the records that a restore has left behind.
+	ToRestore             // A new cluster takes the bucket over.
+	ToMove                // A new cluster continues in another bucket.
+	ToBackUp              // A snapshot is copied as it was captured.
+	ToAdopt               // A running cluster takes in left-out streams.
+)
+
+// restores reports whether the plan is that of a new cluster.
+func (g Goal) restores() bool { return g == ToVerify || g == ToRestore || g == ToMove }
+
+// inspects reports whether nothing will depend on the objects that the plan names.
+func (g Goal) inspects() bool { return g <= ToExport }
+
+// Options say what a plan is to hold. The zero value verifies everything that the bucket has.
 type Options struct {
-	// Generation is that of the cluster that continues. A plan without one can only be inspected.
-	Generation uint32
-	// Lineage is the first one of that cluster.
+	Goal Goal
+	// Lineage is the first of the cluster that continues. A plan without one cannot be applied.
 	Lineage meta.Lineage
-	// Resumed says that the objects of that generation are from an interrupted attempt.
+	// Resumed says that the objects of that lineage's generation are from an interrupted attempt.
 	Resumed bool
 	// Snapshot is the id of the snapshot to return to.
 	Snapshot string
-	// Captured leaves a shard that the snapshot could not reach at the mark that it names, which counts as
-	// a loss. Otherwise such a shard has all of its archived records.
-	Captured bool
-	// OnlyDamage leaves out the losses that are due to another restore since the snapshot.
-	OnlyDamage bool
-	// Include, unless it is nil, selects the streams. The others are reserved, unless Elsewhere is set.
+	// Include, unless it is nil, selects the streams.
 	Include func(meta.StreamName) bool
-	// Elsewhere says that the cluster continues in another bucket.
-	Elsewhere bool
-	// Adopt, unless it is nil, plans only these streams, for the cluster that has left them out.
-	// Namespaces are those of that cluster.
-	Adopt      []catalog.LeftOut
-	Namespaces []catalog.NamespaceRow
 	// AcceptLoss reads the directories of all packs if the newest root is lost.
 	AcceptLoss bool
 	// Deep, unless it is nil, selects the shards of which every record is read.
 	Deep func(meta.ShardID) bool
-	// Torn names the shards that may hold a torn transaction. It reads the state of every shard, unless the
-	// plan returns to an atomic snapshot.
-	Torn bool
 	// Expected has marks that shards are known to have had.
 	Expected map[meta.ShardID]catalog.Base
-	// Tails are the ends of surviving logs.
+	// Tails are the ends of one cluster's surviving logs.
 	Tails []Tail
 	// Known, unless it is nil, is an earlier plan of the same bucket, which saves requests.
 	Known *Plan
+	// Scratch is the directory for temporary files. The default is the system's.
+	Scratch string
+
+	adopt      []catalog.LeftOut
+	namespaces []catalog.NamespaceRow // of the cluster that adopts
 }
 
 // Plan is what a cluster that continues from a bucket holds. The caller closes it.
 type Plan struct {
-	Source
-	// Snapshot is the one that the plan uses, or nil. Exact says that everything returns to its state.
-	Snapshot *tiering.Snapshot
-	Exact    bool
-	// Archive has the packs, the tombstones and the losses. Its other lists are not set.
-	Archive tiering.Past
-	// Notices describe damage that costs nothing, and assumptions.
-	Notices []string
-	// Unconfirmed says why the settings may not be the newest, and Expires whether they limit any stream.
-	Unconfirmed string
-	Expires     bool
-	LeftOut     []catalog.LeftOut
-	Purged      []meta.Tombstone
-	// Newest is the highest generation that has written to the bucket, apart from an interrupted attempt.
-	Newest uint32
+	basis
+	Report
+	// Packs has no entries. It is nil if the bucket has no shared objects.
+	Packs *tiering.Packs
+	// Deleted has a tombstone for each deleted incarnation, and Purged those that snapshots do not keep.
+	Deleted, Purged []meta.Tombstone
 
-	Streams int // how many are restored, except internal ones
-	Dropped int // how many of the snapshot's were deleted since
-
-	// served is the highest generation of which more than an interrupted restore is known.
-	served   uint32
-	opts     Options
-	salvager *tiering.Salvager
-	store    *tiering.Store // the salvager's
+	source   *tiering.Store
+	streams  *spool.Sorter[Stream]
 	settings catalog.Export // without streams
 	// defaults are those of the restored namespaces, and newestDefaults those in the journal.
 	defaults, newestDefaults map[string]catalog.StreamConfig
-
-	byID     map[streamID]*stream
-	restored []*stream        // in order
-	sizes    map[string]int64 // of the listed segments
+	// gap says that the journal lacks a change, as in a plain copy of a live bucket. It may then lack others too.
+	gap          string
+	limited      bool // Some stream has a retention.
+	transactions bool // The cluster has had transactions.
+	tails        map[meta.ShardID]*Tail
 }
 
-// Read makes a plan.
+const (
+	// readRounds bounds how often a bucket is read while its losses keep changing.
+	readRounds = 3
+	// batchFacts and batchStreams are the sizes of the batches.
+	batchFacts, batchStreams = 8192, 2048
+)
+
+// Read makes a plan. A running cluster deletes what it has superseded, however recently that was listed. So a loss
+// counts only if the next round finds it again.
 func Read(ctx context.Context, store *tiering.Store, o Options) (*Plan, error) {
-	p, err := readOnce(ctx, store, o)
-	if err == nil && len(p.Archive.Losses) > 0 {
-		// A cluster that still runs may have superseded and deleted what was just listed.
+	for round := 1; ; round++ {
+		p := &Plan{basis: basis{opts: o}, source: store, streams: spool.New(o.Scratch, (*Stream).compare)}
+		err := p.read(ctx)
+		if round > 1 {
+			o.Known.Close()
+		}
+		confirmed, others := confirm(p.Losses, o.Known)
+		switch {
+		case err != nil:
+		case len(others) > 0 && round < readRounds:
+			o.Known = p
+			continue
+		case len(others) > 0 && !o.Goal.inspects():
+			err = meta.Errorf(meta.ErrUnavailable, "the bucket changes faster than it can be read: try again, or choose a snapshot (%s)", others[0])
+		default:
+			p.Losses, p.opts.Known = confirmed, nil
+			p.reportChanging(others)
+			return p, nil
+		}
 		p.Close()
-		o.Known = p
-		return readOnce(ctx, store, o)
+		return nil, err
 	}
-	return p, err
 }
 
-func readOnce(ctx context.Context, store *tiering.Store, o Options) (*Plan, error) {
-	v := tiering.NewSalvager(store)
-	p := &Plan{opts: o, salvager: v, store: v.Store(), byID: map[streamID]*stream{}, sizes: map[string]int64{}}
-	// A running cluster stores all that a row names before the row, so the objects are listed after the source is read.
-	for _, step := range []func(context.Context) error{
-		p.readSource, p.listShards, p.readRows, p.readTombstones, p.decideFates, p.readShards, p.chooseSettings, p.findTorn,
-	} {
-		if err := step(ctx); err != nil {
-			p.Close()
-			return nil, err
+// confirm returns the losses that an earlier plan, which may be nil, had too, and the others.
+func confirm(losses []tiering.Loss, earlier *Plan) (confirmed, others []tiering.Loss) {
+	seen := map[tiering.Loss][]tiering.OffsetRange{}
+	for _, l := range cmp.Or(earlier, new(Plan)).Losses {
+		cause := tiering.Loss{Shard: l.Shard, Why: l.Why}
+		seen[cause] = append(seen[cause], l.Offsets)
+	}
+	for _, l := range losses {
+		if slices.ContainsFunc(seen[tiering.Loss{Shard: l.Shard, Why: l.Why}], func(r tiering.OffsetRange) bool {
+			return r == l.Offsets || max(r.First, l.Offsets.First) < min(r.Next, l.Offsets.Next)
+		}) {
+			confirmed = append(confirmed, l)
+		} else {
+			others = append(others, l)
 		}
 	}
-	p.opts.Known, p.sizes = nil, nil
-	return p, nil
+	return confirmed, others
 }
 
-// Close ends the plan's use of the bucket. Its fields and its shards stay valid.
-func (p *Plan) Close() { p.salvager.Close() }
-
-func (p *Plan) readSource(ctx context.Context) (err error) {
-	below := uint32(journal.AllGenerations)
-	if p.opts.Resumed && p.opts.Adopt == nil {
-		below = p.opts.Generation
+func (p *Plan) read(ctx context.Context) error {
+	in := newInventory(p)
+	defer in.close()
+	if err := in.take(ctx); err != nil {
+		return err
 	}
-	p.Source, err = ReadSource(ctx, p.store, below)
-	return err
+	p.beginReport()
+	if err := in.batches(func(facts []*fact) error {
+		streams, err := p.decide(facts)
+		if err == nil {
+			err = p.check(ctx, streams)
+		}
+		for i := 0; i < len(streams) && err == nil; i++ {
+			p.add(streams[i])
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+	p.endReport()
+	return nil
 }
 
-// own reports whether an interrupted attempt has written the objects of a generation.
-func (p *Plan) own(generation uint32) bool { return p.opts.Resumed && generation == p.opts.Generation }
+// Close frees the plan's temporary file. Its fields stay valid.
+func (p *Plan) Close() { p.streams.Close() }
 
-func (p *Plan) lineage() meta.Lineage {
-	return max(p.opts.Lineage, meta.NewLineage(max(p.opts.Generation, 1), 0))
-}
-
-func (p *Plan) lose(format string, args ...any) {
-	p.Archive.Losses = append(p.Archive.Losses, tiering.Loss{Why: fmt.Sprintf(format, args...)})
-}
-
-// Shards returns the restored shards that have an archive or a loss, in order.
-func (p *Plan) Shards() (shards []*Shard) {
-	for _, s := range p.restored {
-		for _, sh := range s.shards[:s.row.Shards] {
-			if sh.Mark != 0 || len(sh.losses) > 0 {
-				shards = append(shards, sh)
+// batches passes on all incarnations, in order.
+func (p *Plan) batches(visit func([]*Stream) error) error {
+	return p.streams.Batches(batchStreams, func(streams []*Stream) error {
+		for _, s := range streams {
+			for _, sh := range s.Shards {
+				sh.stream = s
 			}
 		}
-	}
-	return shards
+		return visit(streams)
+	})
 }
 
-// UserShards returns the archived shards, except those of internal streams.
-func (p *Plan) UserShards() []*Shard {
-	return slices.DeleteFunc(p.Shards(), func(sh *Shard) bool { return sh.Mark == 0 || sh.id.Stream.Internal() })
-}
-
-// Moved returns how many shards of restored streams went on after the snapshot to which the plan returns.
-func (p *Plan) Moved() (n int) {
-	for _, s := range p.restored {
-		for _, sh := range s.shards {
-			if !s.name.Internal() && (sh.moved || p.Exact && sh.id.Shard >= s.row.Shards && sh.uploaded) {
-				n++
+// EachShard passes on the restored shards that have an archive, in order, except those of internal streams.
+func (p *Plan) EachShard(visit func(*Shard) error) error {
+	return p.streams.Each(func(s *Stream) (err error) {
+		for _, sh := range s.restoredShards() {
+			if err == nil && sh.Mark != 0 && !s.Name.Internal() {
+				err = visit(sh)
 			}
 		}
-	}
-	return n
+		return err
+	})
 }
 
-// DeletedStreams returns the number of deleted names, except those of internal streams.
-func (p *Plan) DeletedStreams() (n int) {
-	for _, t := range p.Archive.Tombstones {
-		if !t.Stream.Internal() {
-			n++
+// EachLeftOut passes on the streams that stay in the bucket without being restored, except internal ones.
+func (p *Plan) EachLeftOut(visit func(*catalog.LeftOut)) error {
+	return p.streams.Each(func(s *Stream) error {
+		if s.LeftOut != nil && !s.Name.Internal() {
+			visit(s.LeftOut)
 		}
-	}
-	return n
-}
-
-// lossesShown is how many losses an error lists.
-const lossesShown = 20
-
-// LossError lists the first losses after a sentence, or returns nil if there is none.
-func (p *Plan) LossError(sentence string) error {
-	losses := p.Archive.Losses
-	if len(losses) == 0 {
 		return nil
-	}
-	var list strings.Builder
-	for _, loss := range losses[:min(len(losses), lossesShown)] {
-		fmt.Fprintf(&list, "\n  %s", loss)
-	}
-	if more := len(losses) - lossesShown; more > 0 {
-		fmt.Fprintf(&list, "\n  and %d more, which `varve backup verify` lists", more)
-	}
-	return meta.Errorf(meta.ErrCorrupt, "%s%s", sentence, list.String())
+	})
+}
+
+// salvager returns one that sees the given entries of some packs, which may be nil. The caller closes it.
+func salvager(store *tiering.Store, packs *tiering.Packs, entries []pack.Entry) *tiering.Salvager {
+	v, some := tiering.NewSalvager(store), *cmp.Or(packs, new(tiering.Packs))
+	pack.Sort(entries)
+	some.Entries = entries
+	v.Use(&some)
+	return v
 }
 
 // parallel is how many shards are worked on at once.

@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -9,147 +8,149 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/tiering"
 )
 
-// readRows adds what the journal and the snapshot record of the catalog.
-func (p *Plan) readRows(ctx context.Context) error {
-	j := p.Journal
-	if p.opts.Adopt != nil {
-		p.settings.Namespaces = slices.Clip(p.opts.Namespaces)
-		return p.addLeftOut(p.opts.Adopt)
-	}
-	p.served = max(p.served, j.Generation)
-	for _, s := range p.Snapshots {
-		p.served = max(p.served, s.ID.Generation)
-	}
-	p.Newest = max(p.Newest, p.served)
-	rows, err := p.chooseSnapshot(ctx)
-	if err != nil {
-		return err
-	}
-	p.settings = catalog.Export{Cluster: rows.Cluster, Tokens: rows.Tokens, Namespaces: rows.Namespaces, Quotas: rows.Quotas, Tombstones: rows.Tombstones}
-	p.Archive.Floor = max(p.Archive.Floor, rows.Cluster.Floor, j.Cluster.Floor)
-	for i := range j.Streams {
-		row := &j.Streams[i]
-		s := p.stream(streamID{row.Name, row.Incarnation})
-		s.recorded, s.bases = row, catalog.Bases{Generation: j.Generation}
-		if bases := j.Bases[row.Name]; bases.Incarnation == row.Incarnation {
-			s.bases = bases
+// This file is the part of the inventory that reads the catalog's rows, from the journal and from snapshots.
+
+func (in *inventory) readJournal(ctx context.Context) (err error) {
+	below := uint32(journal.AllGenerations)
+	if in.opts.Goal == ToAdopt { // The running cluster has given the rows.
+		for _, l := range in.opts.adopt {
+			in.only[l.Name] = true
 		}
-	}
-	if err := p.addLeftOut(j.LeftOut); err != nil {
+		in.addJournaled(&catalog.Journal{LeftOut: in.opts.adopt})
+		in.Source, err = ReadSource(ctx, in.source, below)
 		return err
 	}
-	var generation uint32
-	if p.Snapshot != nil {
-		generation = p.Snapshot.ID.Generation
+	if in.opts.Resumed {
+		below = in.opts.Lineage.Generation()
 	}
-	newer := cmp.Or(cmp.Compare(generation, j.Generation), cmp.Compare(rows.Revision, j.Revision)) > 0
-	if !p.Exact && !newer {
-		p.settings.Namespaces, p.settings.Quotas = j.Namespaces, j.Quotas
+	j, err := journal.Scan(ctx, journal.In(in.source.Bucket()), below, in.opts.Scratch, in.addJournaled)
+	if err == nil {
+		in.Source, err = sourceWith(ctx, in.source, j)
 	}
-	if p.Snapshot != nil && (p.Exact || generation >= j.Generation) { // A later generation's journal has all that it kept.
-		p.addSnapshot(rows, newer)
-	}
-	for id, base := range p.opts.Expected {
-		p.shard(id).expect(base)
-	}
-	return p.planUnreached(ctx)
+	return err
 }
 
-func (p *Plan) addLeftOut(streams []catalog.LeftOut) error {
-	for i := range streams {
-		l := &streams[i]
-		s := p.stream(streamID{l.Name, l.Incarnation})
-		if s.recorded != nil { // It was adopted.
-			continue
+func (in *inventory) addJournaled(j *catalog.Journal) {
+	for _, row := range j.Streams {
+		in.found(fact{Of: row.Shard(0), Journaled: &row})
+	}
+	for name, b := range j.Bases {
+		in.found(fact{Of: meta.ShardID{Stream: name, Incarnation: b.Incarnation}, Bases: &b})
+	}
+	for _, l := range j.LeftOut {
+		in.found(fact{Of: meta.ShardID{Stream: l.Name, Incarnation: l.Incarnation}, LeftOut: &l})
+	}
+	for _, t := range j.Timelines {
+		in.found(fact{Of: t.Shard, Timeline: &t.Timeline})
+	}
+}
+
+// readRows reads a snapshot, and chooses the settings that belong to no stream.
+func (in *inventory) readRows(ctx context.Context) error {
+	j := in.Journal
+	if in.opts.Goal == ToAdopt {
+		in.settings.Namespaces = slices.Clip(in.opts.namespaces)
+		return nil
+	}
+	in.served = max(in.uploaded, j.Generation)
+	for _, s := range in.Snapshots {
+		in.served = max(in.served, s.ID.Generation)
+	}
+	in.Newest = max(in.Newest, in.served)
+	if err := in.chooseSnapshot(ctx); err != nil {
+		return err
+	}
+	in.snapshotFloor = in.settings.Cluster.Floor
+	in.settings.Cluster.Floor = max(in.snapshotFloor, j.Cluster.Floor)
+	if !in.Exact && !in.snapshotIsNewer() {
+		in.settings.Namespaces, in.settings.Quotas = j.Namespaces, j.Quotas
+	}
+	return nil
+}
+
+// chooseSnapshot reads the snapshot that was asked for, or else the newest readable one.
+func (in *inventory) chooseSnapshot(ctx context.Context) error {
+	if in.Exact = in.opts.Snapshot != ""; in.Exact {
+		snap, err := in.Find(in.opts.Snapshot)
+		if err != nil {
+			return err
 		}
-		s.leftOut, s.bases = l, l.Bases
-		if p.opts.Adopt == nil && p.generationOf(s) >= p.Journal.Generation { // The journal lacks its adoption.
-			l.Discarded = false
+		if err = in.readSnapshot(ctx, snap); damaged(err) {
+			err = errDamagedSnapshot(snap.ID, err)
 		}
-		if l.Row != nil {
-			row, err := catalog.DecodeStream(l.Row)
-			if err != nil {
-				return err
-			}
-			s.recorded = &row
+		return err
+	}
+	skipped := maps.Clone(in.Unreadable)
+	maps.DeleteFunc(skipped, func(_ meta.SnapshotID, err error) bool { return !errors.Is(err, meta.ErrCorrupt) })
+	for i := len(in.Snapshots) - 1; i >= 0 && in.Snapshot == nil; i-- {
+		if err := in.readSnapshot(ctx, in.Snapshots[i]); damaged(err) {
+			skipped[in.Snapshots[i].ID] = err
+		} else if err != nil {
+			return err
+		}
+	}
+	for _, id := range slices.SortedFunc(maps.Keys(skipped), meta.SnapshotID.Compare) {
+		if in.Snapshot == nil || id.Compare(in.Snapshot.ID) > 0 {
+			in.lose("snapshot %s cannot be read, so the tokens and the empty streams that only it has are lost: %v", id, skipped[id])
+		}
+	}
+	in.Exact = in.IsCopy() // Whatever is newer than its snapshot belongs to a copy that has not finished.
+	if in.Snapshot == nil && in.Journal.Generation == 0 {
+		for _, err := range in.source.Bucket().List(ctx, CopyFolder, "") {
+			in.lose("the bucket is a backup copy without a readable snapshot, so it may lack any record: run `varve backup copy` again")
+			return err
 		}
 	}
 	return nil
 }
 
-// addSnapshot adds the streams of the plan's snapshot. Newer says that it is newer than the journal.
-func (p *Plan) addSnapshot(rows catalog.Export, newer bool) {
-	generation, shards := p.Snapshot.ID.Generation, rows.Shards
-	for i := range rows.Streams {
-		row := &rows.Streams[i]
-		own := shards[:row.Shards]
-		shards = shards[row.Shards:]
-		s := p.stream(streamID{row.Name, row.Incarnation})
-		s.captured = row
-		if newer || s.recorded == nil {
-			s.recorded, s.leftOut = row, nil
+// readSnapshot makes a snapshot the plan's, if all of its parts can be read.
+func (in *inventory) readSnapshot(ctx context.Context, snap *tiering.Snapshot) error {
+	var all catalog.Export
+	reading := in.beginReading()
+	if err := eachPart(ctx, in.source, snap, func(e catalog.Export) {
+		all.Cluster, all.Tokens, all.Tombstones = e.Cluster, append(all.Tokens, e.Tokens...), append(all.Tombstones, e.Tombstones...)
+		all.Namespaces, all.Quotas = append(all.Namespaces, e.Namespaces...), append(all.Quotas, e.Quotas...)
+		for _, row := range e.Streams {
+			in.found(fact{Of: row.Shard(0), Reading: reading, Captured: &catalog.StreamShards{Stream: row, Shards: slices.Clone(e.Shards[:row.Shards])}})
+			e.Shards = e.Shards[row.Shards:]
 		}
-		if generation > max(s.bases.Generation, 1) {
-			s.bases = catalog.BasesOf(catalog.StreamShards{Stream: *row, Shards: own}, generation)
+		for _, t := range e.Timelines {
+			in.found(fact{Of: t.Shard, Reading: reading, Timeline: &t.Timeline})
 		}
-		for _, shard := range own {
-			s.shard(shard.ID.Shard).Captured = &shard.Base
+		for _, p := range e.Progress {
+			in.found(fact{Of: p.Shard, Reading: reading, Progress: &p})
 		}
+	}); err != nil {
+		return err
 	}
-	for _, m := range p.Snapshot.Missing {
-		if s := p.byID[streamOf(m.Shard)]; s != nil {
-			s.shard(m.Shard.Shard).unreached = true
-		}
+	for _, m := range snap.Missing {
+		in.found(fact{Of: m.Shard, Reading: reading, Unreached: true})
 	}
-	for i := 0; i < len(rows.Progress) && p.Exact; i++ {
-		p.shard(rows.Progress[i].Shard).progress = &rows.Progress[i]
-	}
+	in.Snapshot, in.settings = snap, all
+	in.void[reading] = !in.Exact && snap.ID.Generation < in.Journal.Generation // A later generation's journal has all that it kept.
+	return nil
 }
 
-// chooseSnapshot returns the rows of the snapshot that was asked for, or else of the newest readable one.
-func (p *Plan) chooseSnapshot(ctx context.Context) (rows catalog.Export, err error) {
-	if p.Exact = p.opts.Snapshot != ""; p.Exact {
-		if p.Snapshot, err = p.Find(p.opts.Snapshot); err != nil {
-			return rows, err
-		}
-		if rows, err = readSnapshot(ctx, p.store, p.Snapshot); damaged(err) {
-			err = errDamagedSnapshot(p.Snapshot.ID, err)
-		}
-		return rows, err
+// findArchived reads all snapshots for [findPurged], if the journal may lack a purge.
+func (in *inventory) findArchived(ctx context.Context) error {
+	if in.Journal.Doubt == "" || len(in.dead) == 0 || in.Packs == nil {
+		return nil
 	}
-	skipped := maps.Clone(p.Unreadable)
-	maps.DeleteFunc(skipped, func(_ meta.SnapshotID, err error) bool { return !errors.Is(err, meta.ErrCorrupt) })
-	for _, snap := range slices.Backward(p.Snapshots) {
-		if rows, err = readSnapshot(ctx, p.store, snap); err == nil {
-			p.Snapshot = snap
-			break
-		} else if !damaged(err) {
-			return rows, err
-		}
-		skipped[snap.ID] = err
-	}
-	for _, id := range slices.SortedFunc(maps.Keys(skipped), meta.SnapshotID.Compare) {
-		if p.Snapshot == nil || id.Compare(p.Snapshot.ID) > 0 {
-			p.lose("snapshot %s cannot be read, so the tokens and the empty streams that only it has are lost: %v", id, skipped[id])
+	for _, snap := range in.Snapshots {
+		if err := eachPart(ctx, in.source, snap, func(e catalog.Export) {
+			for _, row := range e.Shards {
+				if !row.Base.IsZero() && row.ID.Incarnation <= in.dead[row.ID.Stream] {
+					in.found(fact{Of: row.ID, Archived: true})
+				}
+			}
+		}); err != nil && !damaged(err) {
+			return err
 		}
 	}
-	if p.isCopy() { // Whatever is newer than its snapshot belongs to a copy that has not finished.
-		p.Exact = true
-	}
-	if p.Snapshot == nil && p.Journal.Generation == 0 {
-		for _, err := range p.store.Bucket().List(ctx, CopyFolder, "") {
-			p.lose("the bucket is a backup copy without a readable snapshot, so it may lack any record: run `varve backup copy` again")
-			return rows, err
-		}
-	}
-	return rows, nil
-}
-
-// isCopy reports whether a backup copy has written the plan's snapshot, and no cluster has continued from it.
-func (p *Plan) isCopy() bool {
-	return p.Snapshot != nil && p.served == p.Snapshot.ID.Generation &&
-		slices.ContainsFunc(p.Claims, func(c tiering.Claim) bool { return c.Cluster == CopyID(p.Snapshot.Cluster) })
+	return nil
 }

@@ -12,43 +12,54 @@ import (
 	"github.com/varve-io/varve/tiering"
 )
 
-// chooseSettings gives each restored stream its row, and decides whether expiry must wait for an operator.
-func (p *Plan) chooseSettings(ctx context.Context) error {
-	p.restored = slices.DeleteFunc(p.restored, func(s *stream) bool {
-		empty := !slices.ContainsFunc(s.shards, func(sh *Shard) bool { return sh.Mark != 0 })
-		// The records of a revived stream are written again, so all of them must be readable.
-		broken := s.fate == revived && slices.ContainsFunc(s.shards, func(sh *Shard) bool { return sh.damage != nil })
-		if broken {
-			p.lose("the dead letters in %s are not restored, because their objects are damaged", s.name)
-		}
-		return broken || empty && s.recorded == nil && s.leftOut == nil
-	})
-	defaults := p.defaults
-	gap := p.journalGap()
-	for i := range p.LeftOut {
-		p.LeftOut[i].Unproven = p.LeftOut[i].Unproven || gap != ""
+// chooseSettings gives a restored stream its row, and decides whether expiry must wait for an operator.
+func (p *Plan) chooseSettings(s *Stream) {
+	empty := !slices.ContainsFunc(s.Shards, func(sh *Shard) bool { return sh.Mark != 0 })
+	// The records of a revived stream are written again, so all of them must be readable.
+	broken := s.Fate == revived && slices.ContainsFunc(s.Shards, func(sh *Shard) bool { return sh.Damage != nil })
+	if broken {
+		p.lose("the dead letters in %s are not restored, because their objects are damaged", s.Name)
 	}
-	p.Unconfirmed = cmp.Or(p.doubtAbout(new(stream)), gap)
-	for _, s := range p.restored {
-		doubt := cmp.Or(p.chooseRow(s), p.doubtAbout(s), gap)
-		if s.name.Internal() {
-			continue
-		}
-		p.Streams++
-		ns := s.name.Namespace
-		if _, known := defaults[ns]; !known {
-			defaults[ns] = catalog.StreamConfig{}
-			p.settings.Namespaces = append(p.settings.Namespaces, catalog.NamespaceRow{Name: ns, Created: s.row.Created})
-		}
-		config := s.row.Config.Over(defaults[ns])
-		if p.Exact && doubt == "" && keepsLess(config, s.recorded.Config.Over(p.newestDefaults[ns])) {
-			doubt = fmt.Sprintf("stream %s had a shorter retention in snapshot %s than afterwards", s.name, p.Snapshot.ID)
-		}
-		p.Unconfirmed = cmp.Or(p.Unconfirmed, doubt)
-		// The defaults of compaction remove only what newer records have replaced.
-		p.Expires = p.Expires || doubt != "" && keepsLess(config, catalog.StreamConfig{Compact: config.Compact && !config.CompactionChanged}.Over(catalog.StreamConfig{}))
+	if broken || empty && s.recorded == nil && s.wasLeftOut == nil {
+		s.Fate = ignored
+		return
 	}
-	return forEach(ctx, parallel, p.restored, p.checkClosed)
+	doubt := cmp.Or(p.chooseRow(s), p.doubtAbout(s))
+	if p.Unconfirmed = cmp.Or(p.Unconfirmed, p.gap); s.Name.Internal() {
+		return
+	}
+	ns := s.Name.Namespace
+	if _, known := p.defaults[ns]; !known {
+		p.defaults[ns] = catalog.StreamConfig{}
+		p.settings.Namespaces = append(p.settings.Namespaces, catalog.NamespaceRow{Name: ns, Created: s.Row.Created})
+	}
+	config := s.Row.Config.Over(p.defaults[ns])
+	if p.Exact && doubt == "" && keepsLess(config, s.recorded.Config.Over(p.newestDefaults[ns])) {
+		doubt = fmt.Sprintf("stream %s had a shorter retention in snapshot %s than afterwards", s.Name, p.Snapshot.ID)
+	}
+	p.Unconfirmed = cmp.Or(p.Unconfirmed, doubt)
+	// The defaults of compaction remove only what newer records have replaced.
+	if keepsLess(config, catalog.StreamConfig{Compact: config.Compact && !config.CompactionChanged}.Over(catalog.StreamConfig{})) {
+		p.limited, p.Expires = true, p.Expires || doubt != ""
+	}
+}
+
+// leaveOut records what an adoption needs to know of a stream that is not restored.
+func (p *Plan) leaveOut(s *Stream) {
+	l := catalog.LeftOut{Name: s.Name, Incarnation: s.Incarnation, Discarded: s.Fate == discarded, Bases: s.bases, Unproven: p.doubtAbout(s) != ""}
+	var config catalog.StreamConfig
+	if s.recorded != nil {
+		l.Row, config = catalog.EncodeStream(*s.recorded), s.recorded.Config
+	}
+	ns := s.Name.Namespace
+	l.Unproven = l.Unproven || p.Exact && keepsLess(config.Over(p.defaults[ns]), config.Over(p.newestDefaults[ns]))
+	l.Timelines = map[uint32]meta.Timeline{}
+	for _, sh := range s.Shards {
+		if t := recordable(sh.current); len(t.Forks) > 0 {
+			l.Timelines[sh.Of.Shard] = t
+		}
+	}
+	s.LeftOut = &l
 }
 
 func defaultsOf(namespaces []catalog.NamespaceRow) map[string]catalog.StreamConfig {
@@ -68,30 +79,19 @@ func keepsLess(a, b catalog.StreamConfig) bool {
 }
 
 // doubtAbout says why the recorded settings of a stream may not be its newest, or returns "".
-func (p *Plan) doubtAbout(s *stream) string {
+func (p *Plan) doubtAbout(s *Stream) string {
 	switch j := p.Journal; {
-	case s.leftOut != nil && s.leftOut.Unproven:
-		return fmt.Sprintf("the settings of stream %s were not proven to be the newest when a restore left it out", s.name)
-	case p.opts.Adopt != nil:
+	case s.wasLeftOut != nil && s.wasLeftOut.Unproven:
+		return fmt.Sprintf("the settings of stream %s were not proven to be the newest when a restore left it out", s.Name)
+	case p.opts.Goal == ToAdopt:
 		return ""
-	case p.isCopy():
+	case p.IsCopy():
 		return "a backup copy has the settings of its snapshot, which may have been changed afterwards"
 	case j.Doubt == "" && j.Generation < p.Newest:
 		return fmt.Sprintf("the bucket has no journal of the settings of generation %d", p.Newest)
 	default:
 		return cmp.Or(j.Doubt, j.Unconfirmed)
 	}
-}
-
-// journalGap says that the journal lacks a change, as in a plain copy of a live bucket, or returns "". It may
-// then lack the changes of any other stream too.
-func (p *Plan) journalGap() string {
-	for _, s := range p.restored {
-		if archived, _, _ := s.archivedRow(); updated(archived) > updated(s.recorded) {
-			return fmt.Sprintf("records of stream %s were archived with newer settings than the journal has", s.name)
-		}
-	}
-	return ""
 }
 
 func updated(row *catalog.StreamRow) meta.Micros {
@@ -102,57 +102,64 @@ func updated(row *catalog.StreamRow) meta.Micros {
 }
 
 // chooseRow sets a stream's row. It says why that is a guess, or returns "".
-func (p *Plan) chooseRow(s *stream) (doubt string) {
-	incarnation := s.row.Incarnation
+func (p *Plan) chooseRow(s *Stream) (doubt string) {
+	incarnation := s.Row.Incarnation
 	archived, shards, agree := s.archivedRow()
-	current := p.Journal.Doubt == "" && p.Journal.Generation >= p.Newest && (s.leftOut == nil || !s.leftOut.Unproven)
+	if p.gap == "" && updated(archived) > updated(s.recorded) {
+		p.gap = fmt.Sprintf("records of stream %s were archived with newer settings than the journal has", s.Name)
+	}
+	current := p.Journal.Doubt == "" && p.Journal.Generation >= p.Newest && (s.wasLeftOut == nil || !s.wasLeftOut.Unproven)
 	switch {
 	case p.Exact:
-		s.row, shards = *s.captured, 0
+		s.Row, shards = *s.captured, 0
 	case updated(archived) > updated(s.recorded):
-		s.row = *archived
+		s.Row = *archived
 	case s.recorded != nil && (current || archived == nil || archived.Updated < s.recorded.Updated):
-		s.row = *s.recorded
+		s.Row = *s.recorded
 	case archived != nil:
-		s.row = *archived
+		s.Row = *archived
 		if current && !agree {
-			doubt = fmt.Sprintf("the shards of stream %s disagree about its retention, and the journal lacks it", s.name)
+			doubt = fmt.Sprintf("the shards of stream %s disagree about its retention, and the journal lacks it", s.Name)
 		}
 	default:
-		s.row = catalog.StreamRow{Name: s.name, Shards: 1, Created: meta.Micros(s.incarnation), Request: "restore"}
-		doubt = fmt.Sprintf("nothing records the settings of stream %s, so it has the defaults", s.name)
-		if !s.name.Internal() && (!current || shards > 1) {
+		s.Row = catalog.StreamRow{Name: s.Name, Shards: 1, Created: meta.Micros(s.Incarnation), Request: "restore"}
+		doubt = fmt.Sprintf("nothing records the settings of stream %s, so it has the defaults", s.Name)
+		if !s.Name.Internal() && (!current || shards > 1) {
 			p.Notices = append(p.Notices, doubt)
 		}
 	}
 	// The chosen settings replace all others, also if they are those of a snapshot.
-	s.row.Updated = max(updated(s.recorded), updated(archived))
+	s.Row.Updated = max(updated(s.recorded), updated(archived))
 	if !slices.Contains(p.Features, catalog.FeatureRecovery) {
-		s.row.Updated = 0
+		s.Row.Updated = 0
 	}
 	if s.recorded != nil && !p.Exact {
 		shards = max(shards, s.recorded.Shards)
 	}
-	s.row.Incarnation, s.row.Shards = incarnation, max(s.row.Shards, shards)
-	s.shard(s.row.Shards - 1)
+	s.Row.Incarnation, s.Row.Shards = incarnation, max(s.Row.Shards, shards)
+	for n := uint32(len(s.Shards)); n < s.Row.Shards; n++ {
+		sh := s.shard(n)
+		sh.current = p.currentOf(sh)
+		p.branch(sh)
+	}
 	return doubt
 }
 
 // archivedRow returns the row that was updated last, or else that of the shard that was appended to last, among the shards
 // whose marks or rows are later than the recorded ones. Shards is the highest number that those give.
-func (s *stream) archivedRow() (newest *catalog.StreamRow, shards uint32, agree bool) {
+func (s *Stream) archivedRow() (newest *catalog.StreamRow, shards uint32, agree bool) {
 	var at meta.Micros
 	agree = true
-	for _, sh := range s.shards {
+	for _, sh := range s.Shards {
 		if sh.Mark == 0 {
 			continue
 		}
-		shards = max(shards, sh.id.Shard+1)
+		shards = max(shards, sh.Of.Shard+1)
 		row, err := catalog.DecodeStream(sh.Row)
-		if err != nil || (streamID{row.Name, row.Incarnation}) != s.streamID {
+		if err != nil || row.Name != s.Name || row.Incarnation != s.Incarnation {
 			continue
 		}
-		if s.recorded != nil && sh.chosen == markOf(sh.expected) && row.Updated <= s.recorded.Updated {
+		if s.recorded != nil && sh.Chosen == markOf(sh.expected) && row.Updated <= s.recorded.Updated {
 			continue
 		}
 		shards = max(shards, row.Shards)
@@ -167,25 +174,25 @@ func (s *stream) archivedRow() (newest *catalog.StreamRow, shards uint32, agree 
 }
 
 // checkClosed opens the row of a stream if the close of any shard has not reached the bucket.
-func (p *Plan) checkClosed(ctx context.Context, s *stream) error {
-	for _, sh := range s.shards[:s.row.Shards] {
-		captured := s.captured != nil && s.captured.Config.Closed && !sh.unreached && sh.changed == nil && len(sh.losses) == 0
-		if !s.row.Config.Closed || captured {
+func (c *checker) checkClosed(ctx context.Context, s *Stream) error {
+	for _, sh := range s.restoredShards() {
+		captured := s.captured != nil && s.captured.Config.Closed && !sh.unreached && sh.Changed == nil && len(sh.Losses) == 0
+		if !s.Row.Config.Closed || captured {
 			continue
 		}
-		m, err := p.manifest(ctx, sh)
+		m, err := sh.manifest(ctx, c.store)
 		if err != nil && !damaged(err) {
 			return err
 		}
-		s.row.Config.Closed = m != nil && replica.EncodesClosed(m.State)
+		s.Row.Config.Closed = m != nil && replica.EncodesClosed(m.State)
 	}
 	return nil
 }
 
 // manifest returns the manifest with which a shard continues, or nil.
-func (p *Plan) manifest(ctx context.Context, sh *Shard) (*tiering.Manifest, error) {
-	if sh.changed != nil || sh.Mark == 0 {
-		return sh.changed, nil
+func (sh *Shard) manifest(ctx context.Context, store *tiering.Store) (*tiering.Manifest, error) {
+	if sh.Changed != nil || sh.Mark == 0 {
+		return sh.Changed, nil
 	}
-	return p.store.LoadManifest(ctx, sh.id, sh.chosen)
+	return store.LoadManifest(ctx, sh.Of, sh.Chosen)
 }

@@ -31,7 +31,7 @@ type Source struct {
 	Snapshots []*tiering.Snapshot // those with a readable descriptor, oldest first
 	// Unreadable has the error of each other snapshot. Its descriptor is missing or corrupt.
 	Unreadable map[meta.SnapshotID]error
-	Journal    *journal.Contents
+	Journal    *journal.Contents // without the rows of single streams
 
 	// Level and Features are what a program must know to continue from the bucket.
 	Level    uint16
@@ -39,11 +39,17 @@ type Source struct {
 }
 
 // ReadSource reads the claims, the descriptors of the snapshots, and the journal below a generation.
-func ReadSource(ctx context.Context, store *tiering.Store, below uint32) (s Source, err error) {
-	if s.Claims, err = store.Claims(ctx); err != nil {
-		return s, err
+func ReadSource(ctx context.Context, store *tiering.Store, below uint32) (Source, error) {
+	j, err := journal.Verify(ctx, journal.In(store.Bucket()), below)
+	if err != nil {
+		return Source{}, err
 	}
-	if s.Journal, err = journal.Read(ctx, journal.In(store.Bucket()), below); err != nil {
+	return sourceWith(ctx, store, j)
+}
+
+func sourceWith(ctx context.Context, store *tiering.Store, j *journal.Contents) (s Source, err error) {
+	s.Journal = j
+	if s.Claims, err = store.Claims(ctx); err != nil {
 		return s, err
 	}
 	s.Level, s.Features = max(1, s.Journal.Cluster.Level), s.Journal.Features
@@ -117,27 +123,20 @@ func errDamagedSnapshot(id meta.SnapshotID, cause error) error {
 	return meta.Errorf(meta.ErrCorrupt, "snapshot %s is damaged: choose another one, or leave out --snapshot: %v", id, cause)
 }
 
-// readSnapshot returns the rows of all parts.
-func readSnapshot(ctx context.Context, store *tiering.Store, snap *tiering.Snapshot) (all catalog.Export, _ error) {
+// eachPart passes on the rows of each part of a snapshot.
+func eachPart(ctx context.Context, store *tiering.Store, snap *tiering.Snapshot, visit func(catalog.Export)) error {
 	for i := range snap.Parts {
 		data, err := store.Part(ctx, snap, i)
 		if err != nil {
-			return catalog.Export{}, err
+			return err
 		}
 		e, err := catalog.DecodeExport(data)
 		if err != nil {
-			return catalog.Export{}, fmt.Errorf("part %d of snapshot %s: %w", i, snap.ID, err)
+			return fmt.Errorf("part %d of snapshot %s: %w", i, snap.ID, err)
 		}
-		all.Revision, all.Cluster = e.Revision, e.Cluster
-		all.Tokens = append(all.Tokens, e.Tokens...)
-		all.Namespaces = append(all.Namespaces, e.Namespaces...)
-		all.Quotas = append(all.Quotas, e.Quotas...)
-		all.Tombstones = append(all.Tombstones, e.Tombstones...)
-		all.Streams = append(all.Streams, e.Streams...)
-		all.Shards = append(all.Shards, e.Shards...)
-		all.Progress = append(all.Progress, e.Progress...)
+		visit(e)
 	}
-	return all, nil
+	return nil
 }
 
 // damaged reports whether an error says that an object is missing or corrupt.

@@ -15,10 +15,7 @@ func (p *Plan) NoteSteps(ctx context.Context, cat *catalog.Catalog) error {
 			return err
 		}
 	}
-	if err := cat.NoteGarbage(ctx, p.RemovedShards()); err != nil {
-		return err
-	}
-	return forEach(ctx, parallel, p.Damage(), cat.NoteDamage)
+	return forEach(ctx, parallel, p.Damage, cat.NoteDamage)
 }
 
 // Steps returns what an operator still has to do after the restore that created a cluster.
@@ -54,7 +51,8 @@ func Steps(ctx context.Context, cat *catalog.Catalog) (steps []string, _ error) 
 		steps = append(steps, "adopt or purge the streams that `varve left-out list` shows; their names are reserved until then")
 	}
 	if inherited.Generation() < cluster.Generation {
-		step := "run `varve cluster inherit --yes` once the old cluster is gone for good; none of its objects is deleted until then"
+		step := "run `varve cluster inherit --yes` once the old cluster is gone for good; none of its objects is deleted until then, " +
+			"so `varve backup export` can still save the archived records that were not restored"
 		if discarded {
 			step += ", and discarded streams can still be adopted"
 		}

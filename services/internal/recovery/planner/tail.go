@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/storage/rebuild"
 	"github.com/varve-io/varve/services/internal/transaction/participant"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/segment"
@@ -31,26 +32,20 @@ type Tail struct {
 	Batches func(tiering.OffsetRange) iter.Seq2[entry.Entry, error]
 }
 
-// Supersedes reports whether a later cluster has written to the bucket, and may have other records in the
-// place of those in a generation's logs.
-func (p *Plan) Supersedes(generation uint32) bool { return generation < p.served }
-
-func (p *Plan) superseded(t *Tail) bool { return t != nil && p.Supersedes(t.Lineage.Generation()) }
-
 // addTail adds a shard's tail to its manifest, which may be nil, as far as that is safe. Captured has the
 // manifest's transactions before the open ones were aborted.
 func (p *Plan) addTail(sh *Shard, m *tiering.Manifest, captured *participant.State) (err error) {
 	// What was archived after the snapshot of a backup copy is lost, such as dead letters and the output
 	// of consumers. So all progress stays that of the snapshot.
-	if p.superseded(sh.tail) || p.Exact && sh.id.Stream.Internal() {
+	if p.SupersedesLogs() || p.opts.Goal == ToExport || p.Exact && sh.Of.Stream.Internal() {
 		return nil
 	}
 	// The same holds for the positions and the aborted ranges that belong to later transactions.
 	if p.Exact && sh.tail != nil && sh.tail.State.Transactions().Changed() >= max(1, cmp.Or(m, new(tiering.Manifest)).ArchivedEnd) {
-		sh.tail, sh.notice = nil, "its log has transactions that the snapshot lacks, so the log's records are only exported"+unexported(captured)
+		sh.tail, sh.Notice = nil, "its log has transactions that the snapshot lacks, so the log's records are only exported"+unexported(captured)
 	}
 	if sh.extend(m); sh.tail != nil && p.Exact {
-		sh.changed.State, err = replica.RewindEncoded(sh.changed.State, cmp.Or(m, new(tiering.Manifest)).State)
+		sh.Changed.State, err = replica.RewindEncoded(sh.Changed.State, cmp.Or(m, new(tiering.Manifest)).State)
 	}
 	return err
 }
@@ -59,36 +54,39 @@ func (p *Plan) addTail(sh *Shard, m *tiering.Manifest, captured *participant.Sta
 func (sh *Shard) extend(m *tiering.Manifest) {
 	t := sh.tail
 	if m == nil {
-		m = &tiering.Manifest{Shard: sh.id, Level: entry.Level, ArchivedEnd: 1}
+		m = &tiering.Manifest{Shard: sh.Of, Level: entry.Level, ArchivedEnd: 1}
 	}
 	// The log also has the state that was lost with a mark.
-	if t == nil || t.Lineage < m.Lineage || t.State.LSN() < m.ArchivedEnd || t.Changed < m.ArchivedEnd && len(sh.losses) == 0 {
+	if t == nil || t.Lineage < m.Lineage || t.State.LSN() < m.ArchivedEnd || t.Changed < m.ArchivedEnd && len(sh.Losses) == 0 {
 		sh.tail = nil
 		return
 	}
 	from := max(m.NextOffset, t.State.StartOffset())
 	if t.First > from || t.State.NextOffset() < from {
-		sh.tail, sh.notice = nil, "its log does not continue its archive, so the log's records are only exported"
+		sh.tail, sh.Notice = nil, "its log does not continue its archive, so the log's records are only exported"
 		return
+	}
+	if _, known := sh.timelineOf(t.Lineage).Parent(t.Lineage); !known && m.Mark != 0 && m.Lineage < t.Lineage {
+		sh.timelines = slices.Insert(sh.timelines, 0, sh.timelineOf(m.Lineage).Branch(t.Lineage, m.Mark, m.NextOffset, sh.timelineOf(t.Lineage)))
 	}
 	next := *m
 	next.Lineage, next.ArchivedEnd, next.Mark = t.Lineage, t.State.LSN()+1, t.State.LSN()+1
-	setState(&next, replica.SalvageState(t.State, t.State.LSN(), next.Mark, t.State.NextOffset(), 0))
-	sh.changed, sh.FromLogs = &next, uint64(next.NextOffset-from)
+	rebuild.SetState(&next, replica.SalvageState(t.State, t.State.LSN(), next.Mark, t.State.NextOffset(), 0))
+	sh.Changed, sh.FromLogs = &next, uint64(next.NextOffset-from)
 	sh.Manifest = next
 	if sh.FromLogs > 0 {
 		sh.SegmentCount++
 		sh.Bytes += uint64(t.Bytes(m.ArchivedEnd))
 		sh.Oldest = cmp.Or(sh.Oldest, t.State.LastTime())
 	}
-	if next.Mark > sh.chosen.Mark {
-		sh.losses = slices.DeleteFunc(sh.losses, func(l tiering.Loss) bool { return l.Offsets == tiering.OffsetRange{} })
+	if next.Mark > sh.Chosen.Mark {
+		sh.Losses = slices.DeleteFunc(sh.Losses, func(l tiering.Loss) bool { return l.Offsets == tiering.OffsetRange{} })
 	}
 }
 
 // uploadTail stores the records from a shard's log as the last segment of its new manifest.
-func (sh *Shard) uploadTail(ctx context.Context, to *tiering.Store, m *tiering.Manifest) error {
-	batches := sh.tail.Batches(tiering.OffsetRange{First: m.NextOffset - meta.Offset(sh.FromLogs), Next: m.NextOffset})
+func (sh *Shard) uploadTail(ctx context.Context, t *Tail, to *tiering.Store, m *tiering.Manifest) error {
+	batches := t.Batches(tiering.OffsetRange{First: m.NextOffset - meta.Offset(sh.FromLogs), Next: m.NextOffset})
 	id := segment.Identity{Shard: m.Shard, Level: m.Level, Lineage: m.Lineage, Epoch: m.Epoch, NextLSN: m.ArchivedEnd}
 	for e, err := range batches {
 		if err != nil {
@@ -98,19 +96,9 @@ func (sh *Shard) uploadTail(ctx context.Context, to *tiering.Store, m *tiering.M
 		break
 	}
 	ref, err := to.UploadSegment(ctx, tiering.Sealed{
-		ID: uuid.NewSHA1(uuid.Nil, []byte(m.Key())), Identity: id, Vector: sh.tail.State.Vector(), State: m.State,
+		ID: uuid.NewSHA1(uuid.Nil, []byte(m.Key())), Identity: id, Vector: t.State.Vector(), State: m.State,
 		Entries: func(context.Context) iter.Seq2[entry.Entry, error] { return batches },
 	})
 	m.Segments = append(slices.Clip(m.Segments), ref)
 	return err
-}
-
-// Continues returns the offset from which the plan may lack the records of a shard's log. Keep is false if
-// they must not be kept, because its stream is deleted.
-func (p *Plan) Continues(id meta.ShardID) (next meta.Offset, keep bool) {
-	sh := p.shard(id)
-	if !p.superseded(sh.tail) {
-		next = sh.NextOffset
-	}
-	return next, sh.stream.fate != deleted && sh.stream.fate != revived
 }

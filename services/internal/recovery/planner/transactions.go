@@ -7,7 +7,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/replica"
-	"github.com/varve-io/varve/services/internal/transaction"
 	"github.com/varve-io/varve/services/internal/transaction/participant"
 )
 
@@ -26,47 +25,35 @@ func unexported(captured *participant.State) string {
 	return fmt.Sprintf("; the export may hold only a part of the transactions that were open at offsets %d to %d, which are aborted", first, next-1)
 }
 
-// findTorn names the shards that may hold a part of a transaction whose other parts the plan lacks.
-func (p *Plan) findTorn(ctx context.Context) error {
-	if p.opts.Torn && p.Exact && p.Snapshot != nil && p.Snapshot.NotAtomic {
-		p.Notices = append(p.Notices, fmt.Sprintf("snapshot %s is not atomic, so some groups and queues may be ahead of their output", p.Snapshot.ID))
-	}
-	used := false
-	for id := range p.byID {
-		used = used || id.name == meta.InternalStream(transaction.LogName)
-	}
-	if !used || !p.opts.Torn {
+// findTorn notes whether a shard may hold a part of a transaction whose other parts the plan lacks.
+func (c *checker) findTorn(ctx context.Context, sh *Shard) error {
+	// After a loss, which the round before has found, no snapshot is atomic.
+	atomic := c.Snapshot != nil && !c.Snapshot.NotAtomic && (c.opts.Known == nil || len(c.opts.Known.Losses) == 0)
+	captured := atomic && sh.Captured != nil && sh.Chosen == markOf(*sh.Captured) && sh.tail == nil
+	if !c.transactions || !c.opts.Goal.restores() || sh.Mark == 0 || sh.Of.Stream.Internal() || captured && c.Exact {
 		return nil
 	}
-	shards := p.UserShards()
-	atomic := p.Snapshot != nil && !p.Snapshot.NotAtomic && len(p.Archive.Losses) == 0
-	if err := forEach(ctx, parallel, shards, func(ctx context.Context, sh *Shard) error {
-		captured := atomic && sh.Captured != nil && sh.chosen == markOf(*sh.Captured) && sh.tail == nil
-		if captured && p.Exact {
-			return nil
-		}
-		m, err := p.manifest(ctx, sh)
-		if err == nil {
-			t, failed := replica.DecodeTransactions(m.State)
-			sh.torn, err = t != nil && (!captured || len(t.Open()) > 0), failed // A later decision may commit what was open.
-		}
-		if damaged(err) {
-			sh.torn, err = true, nil
-		}
-		return err
-	}); err != nil {
-		return err
+	m, err := sh.manifest(ctx, c.store)
+	if err == nil {
+		t, failed := replica.DecodeTransactions(m.State)
+		sh.torn, err = t != nil && (!captured || len(t.Open()) > 0), failed // A later decision may commit what was open.
 	}
-	before := len(p.Notices)
-	for _, sh := range shards {
-		if sh.torn {
-			p.Notices = append(p.Notices, fmt.Sprintf("shard %s may hold a part of a torn transaction", sh.id))
-		}
+	if damaged(err) {
+		sh.torn, err = true, nil
 	}
-	if len(p.Notices) > before {
-		p.Notices = append(p.Notices, "transactions that were committed with the acknowledgement archive are whole; "+p.newestAtomic())
+	return err
+}
+
+func (p *Plan) reportTorn() {
+	if p.opts.Goal.restores() && p.Exact && p.Snapshot.NotAtomic {
+		p.note("snapshot %s is not atomic, so some groups and queues may be ahead of their output", p.Snapshot.ID)
 	}
-	return nil
+	if p.torn > noticesShown {
+		p.note("%d more shards may hold a part of a torn transaction", p.torn-noticesShown)
+	}
+	if p.torn > 0 {
+		p.note("transactions that were committed with the acknowledgement archive are whole; %s", p.newestAtomic())
+	}
 }
 
 func (p *Plan) newestAtomic() string {

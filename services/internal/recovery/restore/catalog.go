@@ -9,6 +9,7 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
+	"github.com/varve-io/varve/services/internal/recovery/planner"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -70,22 +71,17 @@ func randomClusterID() (id meta.ClusterID) {
 	return id
 }
 
-// streamsPerImport bounds the rows that are held for one import.
-const streamsPerImport = 10_000
-
 // fillCatalog writes the rows of a plan, and then records in the bucket what it has decided.
-func (r *restorer) fillCatalog(ctx context.Context, plan *Plan, packs *tiering.Packs) error {
+func (r *restorer) fillCatalog(ctx context.Context, plan *Plan, copied *planner.Copied) error {
 	cat, store := r.target.Catalog, r.target.Store
 	for _, step := range []func() error{
-		func() error { return cat.RaiseFloor(ctx, plan.Archive.Floor) },
-		func() error { return r.importRows(ctx, plan) },
+		func() error { return plan.Import(ctx, cat) },
 		func() error { return r.importRemains(ctx, plan) },
-		func() error { return cat.ImportPurges(ctx, plan.Archive.Deleted, plan.Purged) },
 		func() error { return cat.RestoreFeatures(ctx, catalog.KnownFeatures()) },
 		func() error { return plan.NoteSteps(ctx, cat) },
 		func() error { return cat.NoteRestoreWrites(ctx) },
-		func() error { return plan.Rewrite(ctx, store, packs, cat) },
-		func() error { return r.publishCuts(ctx, plan, packs) },
+		func() error { return plan.Rewrite(ctx, store, copied) },
+		func() error { return r.publishCuts(ctx, plan, copied) },
 	} {
 		if err := step(); err != nil {
 			return err
@@ -96,20 +92,6 @@ func (r *restorer) fillCatalog(ctx context.Context, plan *Plan, packs *tiering.P
 		return err
 	}
 	return journal.Checkpoint(ctx, cat, store)
-}
-
-func (r *restorer) importRows(ctx context.Context, plan *Plan) error {
-	rows := plan.Settings()
-	for s := range plan.Rows() {
-		rows.Streams, rows.Shards = append(rows.Streams, s.Stream), append(rows.Shards, s.Shards...)
-		if len(rows.Streams) == streamsPerImport {
-			if err := r.target.Catalog.Import(ctx, rows); err != nil {
-				return err
-			}
-			rows = catalog.Export{}
-		}
-	}
-	return r.target.Catalog.Import(ctx, rows)
 }
 
 // importRemains tells the catalog what else its bucket holds. A new bucket holds nothing else, and no other
@@ -123,12 +105,12 @@ func (r *restorer) importRemains(ctx context.Context, plan *Plan) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(cat.ImportSnapshots(ctx, snapshots), cat.ImportLeftOut(ctx, plan.LeftOut))
+	return cat.ImportSnapshots(ctx, snapshots)
 }
 
 // publishCuts gives the new generation its first root, if the old cluster had shared objects.
-func (r *restorer) publishCuts(ctx context.Context, plan *Plan, packs *tiering.Packs) error {
-	if packs == nil {
+func (r *restorer) publishCuts(ctx context.Context, plan *Plan, copied *planner.Copied) error {
+	if plan.Packs == nil {
 		return nil
 	}
 	t := r.target
@@ -136,7 +118,7 @@ func (r *restorer) publishCuts(ctx context.Context, plan *Plan, packs *tiering.P
 	if err := t.Catalog.Import(ctx, catalog.Export{Features: []string{catalog.FeatureSharedObjects}}); err != nil {
 		return err
 	}
-	if err := t.Store.PublishCuts(ctx, packs, plan.Cuts()); err != nil {
+	if err := plan.PublishCuts(ctx, t.Store, copied); err != nil {
 		return err
 	}
 	return t.Catalog.InitPackRoot(ctx, t.Store.Generation(), tiering.FirstRoot)

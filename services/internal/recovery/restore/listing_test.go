@@ -61,7 +61,7 @@ func TestRestoreFindsTheManifestThatTheSnapshotNames(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := p.Shards()[0].Key(); got != newest {
+		if got := firstShard(t, p).Key(); got != newest {
 			t.Errorf("the shard goes on from %s, want %s", got, newest)
 		}
 	})
@@ -99,7 +99,7 @@ func TestRestoreWithoutClaimsUsesANewGeneration(t *testing.T) {
 			t.Errorf("used generation by the manifests = %d, %v, want 1", r.used, err)
 		}
 		for generation, accepted := range map[uint32]bool{1: false, 2: true} {
-			r.planning.Generation = generation
+			r.planning.Lineage = meta.NewLineage(generation, 0)
 			if _, err := r.plan(t.Context(), s); (err == nil) != accepted {
 				t.Errorf("plan for generation %d: %v, want only generation 1 to fail", generation, err)
 			}

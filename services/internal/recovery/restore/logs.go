@@ -41,6 +41,7 @@ type oldLogs struct {
 	logs     []*oldLog
 	replicas map[meta.ShardID][]oldReplica // the most recent first
 	notices  []string
+	claimed  uint32 // the generation of their cluster
 }
 
 // openLogs opens copies of the logs, because opening a log changes it.

@@ -99,8 +99,8 @@ func TestRestoreOfPacks(t *testing.T) {
 					o.Copy, o.Bucket = true, mem.New("copy")
 				}
 				n, plan := restored(t, o)
-				if plan.Streams != 4 || plan.DeletedStreams() != 2 {
-					t.Errorf("restored %d streams and %d deleted names, want 4 and 2", plan.Streams, plan.DeletedStreams())
+				if plan.Streams != 4 || plan.DeletedStreams != 2 {
+					t.Errorf("restored %d streams and %d deleted names, want 4 and 2", plan.Streams, plan.DeletedStreams)
 				}
 				v.check(t, n)
 				v.mixedValues = append(v.mixedValues, archiveEach(n, v.mixed, "m6", large("m7"), "m8")...)
@@ -435,7 +435,7 @@ func TestRestoreReadsEachPackOnceAndNoSlice(t *testing.T) {
 		if want := 2 + len(brokertest.ObjectsHolding(t, old.Bucket, "waiting")); len(gets) != want || want > 10 {
 			t.Errorf("GETs = %d, want %d and at most 10", len(gets), want)
 		}
-		if s := plan.Shards()[0]; s.NextOffset != 2 || s.Bytes == 0 || s.Oldest == 0 {
+		if s := firstShard(t, plan); s.NextOffset != 2 || s.Bytes == 0 || s.Oldest == 0 {
 			t.Errorf("shard = %+v, want 2 records with their size and age", s)
 		}
 	})
@@ -512,7 +512,7 @@ func TestS10_MissingDataStopsARestore(t *testing.T) {
 					o.AcceptLoss = true
 				}
 				plan, err := Run(t.Context(), o)
-				if err != nil || len(plan.Archive.Losses) > 0 != o.AcceptLoss {
+				if err != nil || len(plan.Losses) > 0 != o.AcceptLoss {
 					t.Fatalf("restore: %+v, %v, want losses only if they had to be accepted", plan, err)
 				}
 				n := startWith(t, servicetest.Options{World: servicetest.World{KV: o.KV, Bucket: old.Bucket}, Twins: broker.Twins{NoScrub: true}})
@@ -564,7 +564,7 @@ func TestRestoreFindsRootsThatTheListingOmits(t *testing.T) {
 		old.Kill()
 		newest := pack.RootID{Generation: 1, Number: 2}
 		o := options(t, &omittingBucket{old.Bucket, newest.String()})
-		if plan, err := Run(t.Context(), o); err != nil || plan.Archive.Packs.Root != newest {
+		if plan, err := Run(t.Context(), o); err != nil || plan.Packs.Root != newest {
 			t.Fatalf("restore: %+v, %v, want one from root %s", plan, err, newest)
 		}
 		o = options(t, &omittingBucket{old.Bucket, pack.RootID{Generation: 2, Number: tiering.FirstRoot}.String()})

@@ -59,8 +59,8 @@ func wantTopic(t *testing.T, n *servicetest.Node, generation uint32, records ...
 	}
 	wantRecords(t, n, rows[0].ID, 0, records...)
 	for _, row := range rows[1:] {
-		if want := meta.NewLineage(generation, 0); row.Lineage != want {
-			t.Errorf("lineage of %s = %x, want %x", row.ID, row.Lineage, want)
+		if row.Lineage.Generation() != generation {
+			t.Errorf("lineage of %s = %x, want generation %d", row.ID, row.Lineage, generation)
 		}
 		wantRecords(t, n, row.ID, 0, archiveEach(n, row.ID, "new")...)
 	}

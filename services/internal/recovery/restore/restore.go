@@ -35,6 +35,9 @@ type Options struct {
 	Include []string
 	// DryRun only reads the bucket.
 	DryRun bool
+	// Export, together with DryRun, writes the records that earlier restores have left behind in the bucket and in
+	// the logs to the data directory.
+	Export bool
 	// AcceptLoss restores what is left if archived records are missing from the bucket.
 	AcceptLoss bool
 	// Deep reads every record.
@@ -63,7 +66,7 @@ type LogDir struct {
 // Plan is what a restore takes into the new cluster.
 type Plan = planner.Plan
 
-// Result is what a restore has done, or would do.
+// Result is what a restore has done, or would do. The caller closes it.
 type Result struct {
 	*Plan
 	// Steps are left for the operator. A dry run has none.
@@ -78,6 +81,18 @@ func (o *Options) includes(name meta.StreamName) bool {
 		namespace, stream, _ := strings.Cut(i, "/")
 		return i == name.Namespace || i == name.String() || name.BelongsTo(meta.StreamName{Namespace: namespace, Name: stream})
 	})
+}
+
+func (o *Options) goal() planner.Goal {
+	switch {
+	case o.Export:
+		return planner.ToExport
+	case o.DryRun:
+		return planner.ToVerify
+	case o.Copy:
+		return planner.ToMove
+	}
+	return planner.ToRestore
 }
 
 // restorer is the state of one restore.
@@ -102,7 +117,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		group.Stop()
 		err = errors.Join(err, group.Wait(), r.target.Close())
 	}()
-	r.planning = planner.Options{Snapshot: o.Snapshot, Include: o.includes, Elsewhere: o.Copy, AcceptLoss: o.AcceptLoss, Torn: true}
+	r.planning = planner.Options{Goal: o.goal(), Snapshot: o.Snapshot, Include: o.includes, AcceptLoss: o.AcceptLoss, Scratch: o.Config.Data}
 	if o.Deep {
 		r.planning.Deep = func(meta.ShardID) bool { return true }
 	}
@@ -123,34 +138,40 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if err != nil {
 		return nil, err
 	}
-	plan.Close()
 	res := &Result{Plan: plan}
-	return res, r.export(res)
+	return res, r.export(ctx, res)
 }
 
-func (r *restorer) restore(ctx context.Context) (*Result, error) {
+func (r *restorer) restore(ctx context.Context) (_ *Result, err error) {
 	cluster, err := r.openTarget(ctx)
 	if err != nil {
 		return nil, err
 	}
 	t := r.target
-	r.planning.Generation, r.planning.Lineage = cluster.Generation, cluster.FirstLineage()
+	r.planning.Lineage = cluster.FirstLineage()
 	if r.planning.Resumed, err = t.Catalog.RestoreWrote(ctx); err != nil {
 		return nil, err
 	}
 	if err := r.claim(ctx, cluster); err != nil {
 		return nil, err
 	}
-	plan, packs, err := r.planAndCopy(ctx)
+	plan, copied, err := r.planAndCopy(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer plan.Close()
+	defer func() {
+		if copied != nil {
+			copied.Close()
+		}
+		if err != nil {
+			plan.Close()
+		}
+	}()
 	res := &Result{Plan: plan}
-	if err := r.export(res); err != nil {
+	if err := r.export(ctx, res); err != nil {
 		return nil, err
 	}
-	if err := r.fillCatalog(ctx, plan, packs); err != nil {
+	if err := r.fillCatalog(ctx, plan, copied); err != nil {
 		return nil, err
 	}
 	if res.Steps, err = planner.Steps(ctx, t.Catalog); err != nil {
@@ -162,29 +183,24 @@ func (r *restorer) restore(ctx context.Context) (*Result, error) {
 	if err := t.Catalog.Restored(ctx); err != nil {
 		return nil, err
 	}
-	r.Logger.Info("restored", "streams", plan.Streams, "deleted names", len(plan.Archive.Tombstones), "cluster", cluster.ID.String())
+	r.Logger.Info("restored", "streams", plan.Streams, "deleted names", plan.DeletedStreams, "cluster", cluster.ID.String())
 	return res, nil
 }
 
-// planAndCopy returns the plan and its packs, once the new cluster's bucket has all of its objects.
-func (r *restorer) planAndCopy(ctx context.Context) (*Plan, *tiering.Packs, error) {
-	if !r.Copy {
-		plan, err := r.plan(ctx, r.target.Store)
-		if err != nil {
-			return nil, nil, err
-		}
-		return plan, plan.Archive.Packs, nil
+// planAndCopy returns the plan once the new cluster's bucket has all of its objects, and the copy if there is one.
+func (r *restorer) planAndCopy(ctx context.Context) (*Plan, *planner.Copied, error) {
+	if r.Copy {
+		return planner.Copy(ctx, r.source, r.target.Store, r.planning, planner.Copying{Begin: r.Copying}, r.accept)
 	}
-	copying := planner.Copying{Begin: r.Copying}
-	plan, copied, err := planner.Copy(ctx, r.source, r.target.Store, r.planning, copying, r.accept)
-	if err != nil || plan.Archive.Packs == nil {
-		return plan, nil, err
-	}
-	return plan, copied.Packs, nil
+	plan, err := r.plan(ctx, r.target.Store)
+	return plan, nil, err
 }
 
 func (r *restorer) plan(ctx context.Context, store *tiering.Store) (*Plan, error) {
 	plan, err := planner.Read(ctx, store, r.planning)
+	if known := r.planning.Known; known != nil {
+		known.Close()
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -198,16 +214,15 @@ func (r *restorer) plan(ctx context.Context, store *tiering.Store) (*Plan, error
 // accept refuses a plan with losses that the operator has not accepted, or with objects that the new
 // cluster would take for its own.
 func (r *restorer) accept(p *Plan) error {
-	if generation := r.planning.Generation; generation != 0 && p.Newest >= generation {
+	if generation := r.planning.Lineage.Generation(); generation != 0 && p.Newest >= generation {
 		return meta.Errorf(meta.ErrForeign, "objects of generation %d were written by a cluster whose claim the bucket did not list: start again with an empty data directory", p.Newest)
 	}
 	p.Notices = append(p.Notices, r.old.notices...)
-	logs, err := r.old.generation(&p.Source)
-	if logs != 0 && p.Supersedes(logs) {
+	if p.SupersedesLogs() && !r.Export {
 		p.Notices = append(p.Notices, "a later cluster has written to the bucket, so the records in the logs are only exported")
 	}
-	if err != nil || r.AcceptLoss {
-		return err
+	if r.AcceptLoss {
+		return nil
 	}
 	return p.LossError("archived data is missing from the bucket: put the objects back and run the command again, or add --accept-loss to restore what is left")
 }
@@ -218,8 +233,7 @@ func (r *restorer) planEarly(ctx context.Context) {
 	if r.Copy {
 		return
 	}
-	if plan, err := planner.Read(ctx, r.target.Store, r.planning); err == nil {
-		plan.Close()
-		r.planning.Known = plan
-	}
+	early := r.planning
+	early.Goal = planner.ToScrub // It reads only what the later plan can use.
+	r.planning.Known, _ = planner.Read(ctx, r.target.Store, early)
 }

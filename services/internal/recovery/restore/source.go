@@ -73,7 +73,19 @@ func (r *restorer) checkSource(ctx context.Context, store *tiering.Store, locati
 			return err
 		}
 	}
-	r.planning.Tails = r.old.tails(cmp.Or(r.LogReplicas, int(source.Journal.Replicas), assumedReplicas))
-	_, err = r.old.generation(&source)
-	return cmp.Or(source.Supported(backend.Features(r.Config)), err)
+	if err := source.Supported(backend.Features(r.Config)); err != nil {
+		return err
+	}
+	// After a restore into another bucket, only timelines relate the logs to it. That is enough for an export.
+	if r.old.claimed, err = r.old.generation(&source); err != nil && !r.Export {
+		return err
+	}
+	j := source.Journal
+	if r.old.claimed != 0 && r.old.claimed < j.Generation { // A later cluster may have had another number of replicas.
+		if j, err = journal.Verify(ctx, journal.In(store.Bucket()), r.old.claimed+1); err != nil {
+			return err
+		}
+	}
+	r.planning.Tails = r.old.tails(cmp.Or(r.LogReplicas, int(j.Replicas), assumedReplicas))
+	return nil
 }

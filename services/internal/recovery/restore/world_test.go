@@ -2,6 +2,7 @@ package restore
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/varve-io/varve/meta/memkv"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/recovery/planner"
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/services/internal/storage/archive"
@@ -238,4 +240,17 @@ func flip(t *testing.T, b bucket.Bucket, key string, at int) {
 	data := load(t, b, key)
 	data[(at+len(data))%len(data)] ^= 1
 	put(t, b, key, data)
+}
+
+func firstShard(t *testing.T, p interface {
+	EachShard(func(*planner.Shard) error) error
+}) (first *planner.Shard) {
+	t.Helper()
+	if err := p.EachShard(func(sh *planner.Shard) error {
+		first = cmp.Or(first, sh)
+		return nil
+	}); err != nil || first == nil {
+		t.Fatalf("the plan has no shard (error %v)", err)
+	}
+	return first
 }

@@ -122,20 +122,20 @@ func (s *Scrubber) verify(ctx context.Context, row catalog.SnapshotRow, result c
 
 // plan returns the losses of a restore, and has the shards and packs that it doubts examined.
 func (s *Scrubber) plan(ctx context.Context, o planner.Options) ([]tiering.Loss, error) {
-	o.AcceptLoss, o.OnlyDamage = true, true
+	o.Goal, o.AcceptLoss = planner.ToScrub, true
 	p, err := planner.Read(ctx, s.opts.Store, o)
 	if err != nil {
 		return nil, err
 	}
 	defer p.Close()
-	for _, note := range p.Suspects() {
+	for _, note := range p.Suspects {
 		if err := s.opts.Catalog.NoteDamage(ctx, note); err != nil {
 			return nil, err
 		}
 	}
-	if packs := p.Archive.Packs; packs != nil && packs.Damaged() && o.Snapshot != "" {
+	if packs := p.Packs; packs != nil && packs.Damaged() && o.Snapshot != "" {
 		note := catalog.Damage{Object: pack.RootFolder, State: catalog.DamageSuspected}
 		err = errors.Join(s.opts.Catalog.NoteDamage(ctx, note), s.opts.Catalog.RequestPackRound(ctx))
 	}
-	return p.Archive.Losses, err
+	return p.Losses, err
 }

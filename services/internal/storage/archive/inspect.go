@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/storage/rebuild"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -92,17 +93,11 @@ func (p *repair) toRead(ctx context.Context, in *inspection, start meta.Offset) 
 
 // search tells the salvager which slices and segments may belong to the shard.
 func (p *repair) search(ctx context.Context, row catalog.ShardRow) error {
-	cuts, err := p.a.opts.Catalog.Cuts(ctx, row)
+	timeline, err := p.a.opts.Catalog.Timeline(ctx, row)
 	if err != nil {
 		return err
 	}
-	var origin tiering.Inheritance
-	for _, cut := range cuts { // An interrupted adoption may have left a cut that shares nothing.
-		if cut.Lineage.Generation() < row.Lineage.Generation() && cut.Next >= origin.Next {
-			origin = tiering.Inheritance(cut)
-		}
-	}
-	p.salvager.RestoredFrom(origin)
+	p.salvager.Follow(map[meta.ShardID]meta.Timeline{row.ID: timeline})
 	return p.salvager.SearchAllPacks(ctx, p.id)
 }
 
@@ -132,7 +127,7 @@ func (p *repair) inspect(ctx context.Context, row catalog.ShardRow, mark, end me
 		m = cached
 	}
 	if m != nil {
-		audit, err := store.AuditManifest(ctx, m, inheritance(row))
+		audit, err := store.AuditManifest(ctx, m, tiering.Inheritance{})
 		return &inspection{manifest: m, audit: audit, cause: cause, interrupted: interrupted}, err
 	}
 	if v.Start <= mark && mark <= v.Commit {
@@ -159,8 +154,8 @@ func (p *repair) inspectMark(ctx context.Context, row catalog.ShardRow, head ent
 	if head.LSN == row.Base.Mark && head.Lineage <= row.Base.Lineage {
 		m.Lineage = row.Base.Lineage
 	}
-	setState(m, state)
-	audit, err := p.salvager.Store().AuditSegments(ctx, m, inheritance(row))
+	rebuild.SetState(m, state)
+	audit, err := p.salvager.Store().AuditSegments(ctx, m, tiering.Inheritance{})
 	return &inspection{manifest: m, audit: audit, cause: cause}, err
 }
 
@@ -173,7 +168,7 @@ func (p *repair) inspectBase(ctx context.Context, row catalog.ShardRow, current 
 	store, base := p.salvager.Store(), row.Base
 	m, cause := store.LoadManifest(ctx, row.ID, ManifestID(base))
 	if cause == nil {
-		audit, err := store.AuditManifest(ctx, m, inheritance(row))
+		audit, err := store.AuditManifest(ctx, m, tiering.Inheritance{})
 		return &inspection{manifest: m, audit: audit}, err
 	} else if !lostObject(cause) {
 		return nil, cause
@@ -182,49 +177,10 @@ func (p *repair) inspectBase(ctx context.Context, row catalog.ShardRow, current 
 	if err != nil {
 		return nil, err
 	}
-	left, err := p.salvager.Outline(ctx, row.ID, tiering.History{Through: ManifestID(base)})
+	o, audit, err := rebuild.Manifest(ctx, p.salvager, rebuild.Request{Shard: row.ID, History: tiering.History{Through: ManifestID(base)}, End: base, State: current})
 	if err != nil {
 		return nil, err
 	}
-	left = cmp.Or(left, new(tiering.Outline))
-	m = &tiering.Manifest{
-		Shard: row.ID, Lineage: base.Lineage, Mark: base.Mark, Epoch: max(left.Epoch, 1), Level: entry.Level,
-		ArchivedEnd: min(base.Through+1, base.Mark), NextOffset: base.Next, Row: catalog.EncodeStream(stream),
-	}
-	in := &inspection{manifest: m, cause: cause, stateLost: current == nil && !left.HasStateOf(ManifestID(base), base.Through)}
-	// An earlier lineage may have gone on with other entries after the base.
-	if left.ArchivedEnd > m.ArchivedEnd || left.NextOffset > m.NextOffset {
-		left = new(tiering.Outline)
-	}
-	if current == nil && left.State != nil {
-		if current, err = replica.DecodeState(left.State); err != nil {
-			return nil, err
-		}
-		if left.TrimUnproven {
-			current.ForgetTrims()
-		}
-	}
-	m.StartOffset = left.StartOffset
-	if in.audit, err = store.AuditSegments(ctx, m, inheritance(row)); err != nil {
-		return nil, err
-	}
-	if last := in.audit.LastIntact(); last != nil {
-		left.LastTime = max(left.LastTime, last.LastTime)
-	}
-	state := replica.SalvageState(current, m.ArchivedEnd-1, base.Mark, base.Next, left.LastTime)
-	state.TrimTo(left.StartOffset)
-	setState(m, state)
-	m.Epoch = max(m.Epoch, m.Vector[0].Epoch)
-	return in, nil
-}
-
-// setState fills in the fields of a manifest that follow from the state at its end.
-func setState(m *tiering.Manifest, state *replica.State) {
-	vector := state.Vector()
-	m.State, m.Vector = state.Encode(), vector[max(len(vector)-1, 0):]
-	m.StartOffset, m.NextOffset = state.StartOffset(), state.NextOffset()
-}
-
-func inheritance(row catalog.ShardRow) tiering.Inheritance {
-	return tiering.Inheritance{Lineage: row.Base.Lineage, Next: row.Base.Next}
+	o.Row = catalog.EncodeStream(stream)
+	return &inspection{manifest: &o.Manifest, audit: audit, cause: cause, stateLost: current == nil && !o.HasStateOf(ManifestID(base), base.Through)}, nil
 }

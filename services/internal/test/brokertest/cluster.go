@@ -136,29 +136,19 @@ func Restored(t *testing.T, b bucket.Bucket, id byte, sameLineage bool) servicet
 	if sameLineage {
 		generation = 1
 	}
-	found, err := planner.Read(ctx, s, planner.Options{Generation: generation})
+	found, err := planner.Read(ctx, s, planner.Options{Goal: planner.ToRestore, Lineage: meta.NewLineage(generation, 0)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer found.Close()
-	past, rows := found.Archive, found.Settings()
-	rows.Features = nil
-	for stream := range found.Rows() {
-		rows.Streams, rows.Shards = append(rows.Streams, stream.Stream), append(rows.Shards, stream.Shards...)
-	}
+	found.Features = nil
 	kv := memkv.New(memkv.Options{})
 	if _, err := catalog.Initialize(ctx, kv, cluster); err != nil {
 		t.Fatal(err)
 	}
 	c, err := catalog.Open(ctx, kv, catalog.Options{})
 	if err == nil {
-		err = c.RaiseFloor(ctx, past.Floor)
-	}
-	if err == nil {
-		err = c.Import(ctx, rows)
-	}
-	if err == nil {
-		err = errors.Join(c.PurgeAgain(ctx, past.Deleted), found.Rewrite(ctx, s, past.Packs, c))
+		err = errors.Join(found.Import(ctx, c), found.Rewrite(ctx, s, nil))
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -86,7 +86,7 @@ func TestASecondRestoreHasTheChunksOfAnUnreachedShard(t *testing.T) {
 
 func (w world) restoredWithLossOf(id meta.ShardID, snapshot string) world {
 	c, result := w.Restored(nodetest.CloneBucket(w.T, w.Bucket), restore.Options{Snapshot: snapshot, AcceptLoss: true})
-	if losses := result.Archive.Losses; len(losses) != 1 || losses[0].Shard != id {
+	if losses := result.Losses; len(losses) != 1 || losses[0].Shard != id {
 		w.T.Errorf("losses = %v, want one of shard %s", losses, id)
 	}
 	return in(c)

@@ -188,8 +188,8 @@ func TestADamagedOrIncompleteSourceLeavesTheTargetWhole(t *testing.T) {
 					t.Fatalf("copy = %v, want a refusal with advice", err)
 				}
 				c.restored().Holds(c.big, large("first big"))
-				if done := c.mustCopy(backup.CopyOptions{AcceptLoss: true}); len(done.Archive.Losses) != 1 {
-					t.Errorf("the losses are %v, want one", done.Archive.Losses)
+				if done := c.mustCopy(backup.CopyOptions{AcceptLoss: true}); len(done.Losses) != 1 {
+					t.Errorf("the losses are %v, want one", done.Losses)
 				}
 				next, _ := c.Restored(c.target, restore.Options{AcceptLoss: true})
 				next.Holds(c.small, "first small", "second small")

@@ -200,15 +200,12 @@ func (f *fixture) checkRestores() {
 			into = nodetest.CloneBucket(f.t, f.c.Bucket)
 		}
 		c, result := f.c.Restored(into, restore.Options{SourceBucket: source, AcceptLoss: true, Deep: source == nil})
-		if f.checkNames(fmt.Sprint(result.Archive.Losses)); f.lost && len(result.Archive.Losses) == 0 {
+		if f.checkNames(fmt.Sprint(result.Losses)); f.lost && len(result.Losses) == 0 {
 			f.t.Errorf("the restore into %s reports no loss", into.Location())
 		}
 		c.Advance(10 * time.Second)
 		f.repair(c)
-		counted := 0
-		for _, shard := range result.UserShards() {
-			counted += int(shard.Records())
-		}
+		counted := int(result.Records)
 		if read := f.checkContent(c); read != counted {
 			f.t.Errorf("the restore into %s counts %d records, and %d can be read", into.Location(), counted, read)
 		}

@@ -1,0 +1,79 @@
+package planner
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/pack"
+)
+
+// Beyond is a range of archived offsets of another lineage that a shard's history does not have. A restore to a
+// snapshot has discarded them, or a cluster has archived them after it was replaced.
+type Beyond struct {
+	Mark tiering.ManifestID
+	tiering.OffsetRange
+}
+
+func (b *basis) findsBeyond() bool {
+	return b.opts.Snapshot == "" && (b.opts.Goal.restores() || b.opts.Goal == ToExport)
+}
+
+// leftBehind returns the newest mark of each lineage that may have gone on after the shard left it, newest first.
+func (b *basis) leftBehind(sh *Shard) []tiering.ManifestID {
+	marks := slices.SortedFunc(b.marks(sh), func(x, y tiering.ManifestID) int { return pack.MarkID(y).Compare(pack.MarkID(x)) })
+	marks = slices.CompactFunc(marks, func(x, y tiering.ManifestID) bool { return x.Lineage == y.Lineage })
+	return slices.DeleteFunc(marks, func(id tiering.ManifestID) bool {
+		f, _ := sh.Timeline.Find(id.Lineage)
+		return id.Mark <= f.Mark || id.Lineage == sh.current.Lineage && !b.resumesLogs()
+	})
+}
+
+// addBeyond adds the offsets of a mark that neither the shard nor its ranges so far have.
+func (sh *Shard) addBeyond(id tiering.ManifestID, r tiering.OffsetRange) {
+	t := sh.timelineOf(id.Lineage)
+	r.First = max(r.First, sh.Timeline.Shared(t))
+	if f, known := sh.Timeline.Find(id.Lineage); !known || f.Discarded { // It may be an ancestor that nothing records.
+		r.First = max(r.First, sh.Timeline.Bound(id.Lineage))
+	}
+	for _, other := range sh.Beyond {
+		if other.First <= r.First {
+			r.First = max(r.First, min(other.Next, t.Shared(sh.timelineOf(other.Mark.Lineage))))
+		}
+	}
+	if r.First < r.Next {
+		sh.Beyond = append(sh.Beyond, Beyond{id, r})
+	}
+}
+
+func (c *checker) findBeyond(ctx context.Context, sh *Shard) error {
+	if !c.findsBeyond() || c.Exact || sh.Of.Stream.Internal() {
+		return nil
+	}
+	for _, id := range c.leftBehind(sh) {
+		if m, err := c.describeMark(ctx, sh, id); err == nil {
+			sh.addBeyond(id, tiering.OffsetRange{First: m.StartOffset, Next: m.NextOffset})
+		} else if !damaged(err) && !errors.Is(err, tiering.ErrUnreadable) { // Nothing keeps such a mark.
+			return err
+		}
+	}
+	return nil
+}
+
+// EachBeyond passes on each range that lies beyond a cut, oldest first, with a store that can read its mark.
+func (p *Plan) EachBeyond(visit func(meta.ShardID, Beyond, *tiering.Store) error) error {
+	return p.streams.Each(func(s *Stream) error {
+		for _, sh := range s.Shards {
+			for _, b := range slices.Backward(sh.Beyond) {
+				v := salvager(p.source, p.Packs, sh.Entries)
+				err := visit(sh.Of, b, v.Store())
+				if v.Close(); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,184 @@
+package recovery_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
+	"github.com/varve-io/varve/services/internal/recovery/restore"
+	"github.com/varve-io/varve/services/internal/run"
+	"github.com/varve-io/varve/services/internal/test/nodetest"
+	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/bucket/fault"
+)
+
+// inBothLayouts runs a test with packs, and with segments.
+func inBothLayouts(t *testing.T, o nodetest.Options, test func(*testing.T, *nodetest.Cluster)) {
+	t.Run("packs", func(t *testing.T) { nodetest.Run(t, o, test) })
+	o.Flags = append(o.Flags, "--shared-below=0")
+	t.Run("segments", func(t *testing.T) { nodetest.Run(t, o, test) })
+}
+
+// inspect is "varve backup verify", or "varve backup export" into the returned directory.
+func inspect(t *testing.T, b bucket.Bucket, o restore.Options) (*restore.Result, string) {
+	t.Helper()
+	o.DryRun, o.AcceptLoss, o.SourceBucket, o.Config, o.Logger = true, true, b, &run.Config{Data: t.TempDir()}, slog.New(slog.DiscardHandler)
+	result, err := restore.Run(t.Context(), o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(result.Close)
+	return result, o.Config.Data
+}
+
+func checkExport(t *testing.T, b bucket.Bucket, logs []restore.LogDir, want ...string) {
+	t.Helper()
+	_, dir := inspect(t, b, restore.Options{Export: true, Logs: logs})
+	data, _ := os.ReadFile(filepath.Join(dir, restore.ExportFile))
+	var got []string
+	for line := range bytes.Lines(data) {
+		var r struct{ Value string }
+		if err := json.Unmarshal(line, &r); err != nil {
+			t.Fatal(err)
+		}
+		got = append(got, r.Value)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the export has %q, want %q", got, want)
+	}
+}
+
+// replaceUnnoticed restores a cluster that then archives "late" and appends "logged". The new one is not started.
+func replaceUnnoticed(t *testing.T, c *nodetest.Cluster) (*nodetest.Cluster, meta.ShardID, []restore.LogDir) {
+	id := c.Create("t/orders", 1)[0]
+	c.Archive(id, "early")
+	next := nodetest.New(t, nodetest.Options{Bucket: nodetest.CloneBucket(t, c.Bucket)})
+	_, err := next.Restore(restore.Options{})
+	c.Must(err)
+	c.Archive(id, "late")
+	c.Append(id, "logged")
+	c.Kill()
+	objects, err := nodetest.Objects(t.Context(), c.Bucket)
+	c.Must(err)
+	for key, data := range objects {
+		_, err := next.Bucket.Put(t.Context(), key, bucket.Bytes(data), bucket.PutOptions{})
+		c.Must(err)
+	}
+	return next, id, []restore.LogDir{c.Nodes[0].LogDir()}
+}
+
+func TestRecordsBeyondACutAreReportedAndExported(t *testing.T) {
+	inBothLayouts(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		next, id, logs := replaceUnnoticed(t, c)
+		next.Start()
+		next.Archive(id, "new")
+		if result, _ := inspect(t, next.Bucket, restore.Options{}); result.Beyond != 1 || result.Records != 2 || len(result.Losses) > 0 {
+			t.Errorf("verify reports %+v, want 2 records and 1 beyond a cut", result.Report)
+		}
+		checkExport(t, next.Bucket, nil, "late")
+		checkExport(t, next.Bucket, logs, "late", "logged")
+		next.Kill()
+		last, result := c.Restored(next.Bucket, restore.Options{Logs: logs})
+		if last.Holds(id, "early", "new"); result.Exported != 2 {
+			t.Errorf("the restore exports %d records, want 2", result.Exported)
+		}
+		last.Delete(id)
+		checkExport(t, last.Bucket, logs)
+	})
+}
+
+func TestForgottenLogsAreRestoredByTheNextRestore(t *testing.T) {
+	inBothLayouts(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		next, id, logs := replaceUnnoticed(t, c)
+		last, _ := c.Restored(next.Bucket, restore.Options{Logs: logs})
+		last.Holds(id, "early", "late", "logged")
+		checkExport(t, last.Bucket, logs)
+	})
+}
+
+func TestWhatASnapshotRestoreDiscardedIsOnlyExported(t *testing.T) {
+	inBothLayouts(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("t/orders", 1)[0]
+		c.Append(id, "kept")
+		snapshot := c.Snapshot()
+		c.Archive(id, "discarded")
+		c.Kill()
+		next, _ := c.Restored(c.Bucket, restore.Options{Snapshot: snapshot})
+		next.Advance(2 * time.Hour)
+		checkExport(t, c.Bucket, nil, "discarded")
+		next.Kill()
+		last, _ := c.Restored(c.Bucket, restore.Options{Logs: []restore.LogDir{c.Nodes[0].LogDir()}})
+		last.Holds(id, "kept")
+	})
+}
+
+func TestAnAbandonIsJournaledBeforeItsShardServes(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{Brokers: 3}, func(t *testing.T, c *nodetest.Cluster) {
+		survivor := c.Nodes[0]
+		id := c.LedBy(survivor, "t/orders")
+		c.Archive(id, "kept")
+		row, err := survivor.Catalog.Shard(t.Context(), id)
+		c.Must(err)
+		for _, n := range survivor.Others() {
+			n.Kill()
+		}
+		c.Advance(time.Minute)
+		mend := survivor.Faults.Inject(fault.Fault{Op: fault.Put, Key: journal.Folder, Times: -1})
+		_, err = survivor.Broker.Abandon(c.Context(), id, []meta.StorageID{row.Members[1].Storage, row.Members[2].Storage}, false)
+		if _, refused := survivor.Broker.CheckTail(c.Context(), id); refused == nil || !strings.Contains(fmt.Sprint(err), "journal") {
+			t.Fatalf("the abandon returns %v and the shard %v, want both to wait for the journal", err, refused)
+		}
+		mend()
+		c.Append(id, "new")
+		j, err := journal.Read(t.Context(), journal.In(c.Bucket), journal.AllGenerations)
+		c.Must(err)
+		if len(j.Timelines) != 1 || j.Timelines[0].Shared(meta.Timeline{Lineage: row.Lineage}) != 2 {
+			t.Errorf("the journal has the timelines %+v, want one that shares 2 records with the abandoned lineage", j.Timelines)
+		}
+	})
+}
+
+// crawling takes longer than the grace for each read of a shard's objects.
+type crawling struct{ bucket.Bucket }
+
+func (b crawling) Get(ctx context.Context, key string, offset, length int64) ([]byte, error) {
+	if strings.Contains(key, "/t/busy/") {
+		time.Sleep(12 * time.Second)
+	}
+	return b.Bucket.Get(ctx, key, offset, length)
+}
+
+func TestASlowVerificationReportsOnlyRealLosses(t *testing.T) {
+	flags := []string{"--shared-below=0", "--sweep-interval=1s", "--sweep-grace=5s"}
+	nodetest.Run(t, nodetest.Options{Flags: flags}, func(t *testing.T, c *nodetest.Cluster) {
+		busy, damaged := c.Create("t/busy", 1)[0], c.Create("t/damaged", 1)[0]
+		c.Archive(busy, "first")
+		c.Archive(damaged, "lost")
+		c.Must(c.Bucket.Delete(t.Context(), c.Keys("streams/t/damaged/")))
+		done := make(chan *restore.Result, 1)
+		go func() {
+			var result *restore.Result
+			defer func() { done <- result }()
+			result, _ = inspect(t, crawling{c.Bucket}, restore.Options{Deep: true})
+		}()
+		for start := meta.Offset(1); len(done) == 0; start++ {
+			c.Archive(busy, "more")
+			_, err := c.Any().Broker.Trim(c.Context(), busy, start)
+			c.Must(err)
+			time.Sleep(2 * time.Second)
+		}
+		if result := <-done; len(result.Losses) != 1 || result.Losses[0].Shard != damaged || !result.Changing {
+			t.Errorf("verify reports %+v, want the loss of %s alone, and that %s could not be checked", result.Report, damaged, busy)
+		}
+	})
+}

@@ -1,0 +1,73 @@
+package tiering
+
+import (
+	"context"
+
+	"github.com/varve-io/varve/tiering/pack"
+)
+
+// PackScan receives the entries of a bucket's packs, in no order. Its functions are not called concurrently.
+type PackScan struct {
+	// Begin is called before the first entry, and again whenever the entries so far are to be forgotten.
+	Begin func()
+	Visit func([]pack.Entry)
+	// AcceptLoss reads the directories of all packs if the newest root is lost, which otherwise is an error.
+	AcceptLoss bool
+	// Replaced adds the packs of earlier generations that the newest root does not index.
+	Replaced bool
+}
+
+const (
+	// scanBytes bounds the size of the packs whose directories a scan holds at a time.
+	scanBytes = 2 * pack.MaxBytes
+	scanCache = 4 << 20
+)
+
+// Run reads the index and the packs that it lacks, a piece at a time. The result has no entries, and is nil if
+// the bucket has no shared objects. A copy of it with the entries of some shards is fit for [Salvager.Use].
+func (scan PackScan) Run(ctx context.Context, from *Store) (*Packs, []Loss, error) {
+	v := newSalvager(from, scanCache)
+	defer v.Close()
+	return v.ReadPacks(ctx, &Packs{scan: &scan}, scan.AcceptLoss)
+}
+
+// index passes on the entries of a root's index, or none if that fails.
+func (scan *PackScan) index(ctx context.Context, s *Store, root *pack.Root) ([]pack.Entry, error) {
+	for _, ref := range root.Parts {
+		entries, err := s.LoadPart(ctx, ref)
+		if err != nil {
+			scan.Begin()
+			return nil, err
+		}
+		scan.Visit(entries)
+	}
+	return []pack.Entry{}, nil
+}
+
+// directories is [Store.addDirectories] for a scan.
+func (scan *PackScan) directories(ctx context.Context, s *Store, p *Packs, needed, spare []pack.Ref) error {
+	for len(needed)+len(spare) > 0 {
+		var size int64
+		take := func(refs *[]pack.Ref) (some []pack.Ref) {
+			for len(*refs) > 0 && (size == 0 || size+(*refs)[0].Size <= scanBytes) {
+				size += (*refs)[0].Size
+				some, *refs = append(some, (*refs)[0]), (*refs)[1:]
+			}
+			return some
+		}
+		var some Packs
+		if err := s.addDirectories(ctx, &some, take(&needed), take(&spare), new(Packs)); err != nil {
+			return err
+		}
+		scan.Visit(some.Entries)
+		p.Refs, p.losses = append(p.Refs, some.Refs...), append(p.losses, some.losses...)
+	}
+	p.sort()
+	return nil
+}
+
+// wants reports whether a scan, which may be nil, adds a pack that a root does not index. The packs of a first
+// root may have the cuts of a restore that never finished.
+func (scan *PackScan) wants(key pack.Key, root *pack.Root) bool {
+	return scan != nil && scan.Replaced && key.Generation < root.Generation && key.Number != FirstRoot
+}
