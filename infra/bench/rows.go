@@ -77,6 +77,9 @@ var rows = []row{
 	{name: "http-append", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPAppend", reach: 0.5},
 	{name: "http-sse-memory", pkg: "loadtest/web", tags: "web,system", benchmark: "HTTPIdleReader", reach: 32, most: true},
 	{name: "backup-increment", pkg: "services/bench", benchmark: "BackupIncrement", reach: 5, most: true},
+	{name: "verify-memory", pkg: "services/bench", benchmark: "RecoveryMemory", metric: "verify", reach: 1.5, most: true},
+	{name: "copy-memory", pkg: "services/bench", benchmark: "RecoveryMemory", metric: "copy", reach: 1.5, most: true},
+	{name: "restore-memory", pkg: "services/bench", benchmark: "RecoveryMemory", metric: "restore", reach: 1.5, most: true},
 	// These rows come last because they need rclone, Java or Node.js.
 	{name: "transaction-rate", pkg: "loadtest/peers/race", benchmark: "TransactionRate", reach: 0.85},
 	{name: "transaction-small", pkg: "loadtest/peers/race", benchmark: "SmallTransactions", reach: 1.5},
