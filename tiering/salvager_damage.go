@@ -25,6 +25,8 @@ type Damage struct {
 	before, after *stretch // the sound neighbours, if any
 	own           []stretch
 	blocks        []rescuedBlock // the sound blocks, in order
+	deletes       []rescuedBlock // later blocks with null values that the shard may have dropped
+	inputs        Inputs
 }
 
 // stretch is a segment, a slice, or a range of packed offsets that no slice holds.
@@ -54,6 +56,11 @@ type rescuedBlock struct {
 // FindDamage returns the damaged ranges of an audited manifest from an offset on. Besides what the audit
 // found missing, it reads the segments and slices that overlap a range, and those next to any damage.
 func (v *Salvager) FindDamage(ctx context.Context, m *Manifest, a *Audit, start meta.Offset, read OffsetRange) (all []Damage, err error) {
+	return v.FindDamageWith(ctx, m, a, start, read, Inputs{})
+}
+
+// FindDamageWith is [Salvager.FindDamage], and finds more records in the inputs of compactions.
+func (v *Salvager) FindDamageWith(ctx context.Context, m *Manifest, a *Audit, start meta.Offset, read OffsetRange, in Inputs) (all []Damage, err error) {
 	entries, err := v.s.Slices(ctx, m.Shard)
 	if err != nil {
 		return nil, err
@@ -83,7 +90,8 @@ func (v *Salvager) FindDamage(ctx context.Context, m *Manifest, a *Audit, start 
 		}
 		all = append(all, d)
 	}
-	if err := v.rescueCompacted(ctx, m, a, list, all); err != nil {
+	search := inputSearch{Inputs: in, v: v, m: m, a: a, entries: slices.Concat(entries, v.spare), list: list, damage: all}
+	if err := search.run(ctx); err != nil {
 		return nil, err
 	}
 	return all, v.checkUnmoved(ctx, list)
@@ -192,13 +200,11 @@ func (v *Salvager) rescue(ctx context.Context, m *Manifest, a *Audit, entries []
 		return err
 	}
 	all := slices.Concat(entries, v.spare)
-	leftover := PackedRange{m.Lineage, d.First, d.Next}
-	if c := m.Compaction; c != nil && c.Records < uint64(c.Clean) { // Slices may have values whose null values are gone.
-		leftover.First = max(d.First, c.Clean)
+	leftover, err := v.leftoverBlocks(ctx, m, a, all, d.OffsetRange)
+	if err != nil {
+		return err
 	}
-	if leftover.First < leftover.Next {
-		candidates = append(candidates, sliceBlocks(all, leftover)...)
-	}
+	candidates = append(candidates, leftover...)
 	for _, r := range clipPacked(a.Packed, d.First, d.Next) {
 		candidates = append(candidates, sliceBlocks(all, r)...)
 	}

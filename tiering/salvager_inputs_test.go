@@ -60,4 +60,15 @@ func TestLeftoverSlicesBringNoDeletedKeyBack(t *testing.T) {
 	w.compact(nulls, 6, 7)
 	w.remove(values.Key, nulls[0].Key, compacted.Key)
 	w.wantUnrepairable(OffsetRange{0, 4})
+	w.manifest.Compaction = &entry.Compaction{Goal: w.next} // A repair leaves this state.
+	w.wantUnrepairable(OffsetRange{0, 4})
+}
+
+func TestSlicesRepairASegmentAfterItsFirstCompaction(t *testing.T) {
+	w := newPackedShard(t)
+	w.share(2)
+	values := w.moveToSegment()
+	compacted := w.compact([]meta.SegmentRef{values}, 3)
+	w.remove(values.Key, compacted.Key)
+	w.wantUnrepairable()
 }

@@ -19,7 +19,15 @@ func (v *Salvager) Replace(ctx context.Context, m *Manifest, a *Audit, d *Damage
 	if err := v.bound(ctx, m, d, &id, c); err != nil {
 		return err
 	}
-	batches := func(ctx context.Context) iter.Seq2[entry.Entry, error] { return v.rescuedBatches(ctx, d) }
+	batches := func(ctx context.Context) iter.Seq2[entry.Entry, error] { return v.rescuedBatches(ctx, d.blocks) }
+	if n := len(d.deletes); n > 0 {
+		c.Horizon = d.deletes[n-1].Next
+		left, err := d.inputs.ApplyDeletes(ctx, batches(ctx), v.rescuedBatches(ctx, d.deletes), OffsetRange{d.deletes[0].First, c.Horizon})
+		if err != nil {
+			return err
+		}
+		batches = func(context.Context) iter.Seq2[entry.Entry, error] { return left }
+	}
 	for e, err := range batches(ctx) {
 		if err != nil {
 			return err
@@ -83,10 +91,10 @@ func (v *Salvager) edge(ctx context.Context, s *stretch, offset meta.Offset) (fo
 	return found, nil
 }
 
-// rescuedBatches yields the batches of a damaged range's sound blocks. A pair with an error is the last.
-func (v *Salvager) rescuedBatches(ctx context.Context, d *Damage) iter.Seq2[entry.Entry, error] {
+// rescuedBatches yields the batches of sound blocks. A pair with an error is the last.
+func (v *Salvager) rescuedBatches(ctx context.Context, blocks []rescuedBlock) iter.Seq2[entry.Entry, error] {
 	return func(yield func(entry.Entry, error) bool) {
-		for _, b := range d.blocks {
+		for _, b := range blocks {
 			data, err := b.read(ctx, v.s, v.from)
 			if err != nil {
 				yield(entry.Entry{}, err)
