@@ -140,7 +140,7 @@ func TestT7_ALostSegmentIsRepairedFromWhatItReplaced(t *testing.T) {
 
 // Rows: K2
 func TestARepairFromInputsBringsNoDeletedKeyBack(t *testing.T) {
-	for survivors, repairable := range map[uint64]bool{3: true, 2: false} {
+	for _, survivors := range []uint64{3, 2} { // A second pass drops the null value.
 		withReplacing(t, func(t *testing.T, c replacing) {
 			id, filler := c.compacted("t/s", time.Minute), strings.Repeat(".", 600<<10) // The two segments are not joined.
 			resume := c.PauseJob(job.Compaction)
@@ -155,10 +155,10 @@ func TestARepairFromInputsBringsNoDeletedKeyBack(t *testing.T) {
 			c.Any().Restart(0)
 			c.Advance(10 * time.Minute)
 			note, err := c.Any().Catalog.ShardDamage(c.Context(), id)
-			if c.Must(err); (note.Revision == 0) != repairable {
-				t.Fatalf("note of damage = %+v, want a repair only if the null value still exists, which is %t", note, repairable)
+			if c.Must(err); note.Revision != 0 {
+				t.Fatalf("note of damage = %+v, want a repair of the shard with %d records", note, survivors)
 			}
-			if repairable && slices.Contains(c.Read(id, 0), "a1") {
+			if slices.Contains(c.Read(id, 0), "a1") {
 				t.Error("the deleted value is back")
 			}
 		})
