@@ -15,6 +15,8 @@ type Fork struct {
 	// Discarded says that the earlier lineage is another branch, and no ancestor. Its cursors are valid up to
 	// Next, but none of its objects was taken over.
 	Discarded bool `json:"discarded,omitempty"`
+	// Kept is the end of the records that an abandon took over, if that is above Next.
+	Kept Offset `json:"kept,omitempty"`
 }
 
 // Timeline is the history of one lineage of a shard. Every restore, adoption and abandon begins a lineage, and

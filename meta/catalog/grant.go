@@ -199,6 +199,8 @@ type Abandonment struct {
 	// Shared is the offset below which the next lineage is proven to have the same records as
 	// the row's. See [Catalog.Timeline].
 	Shared meta.Offset
+	// Kept is the end of the records that the next lineage takes over from a replica, proven or not.
+	Kept meta.Offset
 	// Root is set if packs may hold slices of the shard. It is [Catalog.PackRoot] as it was read
 	// before the bucket was. The abandon then adds a [PackCut], and is a meta.ErrConflict if
 	// another root has been committed since, because that one may lack the mark.
@@ -245,6 +247,9 @@ func (c *Catalog) Abandon(ctx context.Context, row ShardRow, a Abandonment) (Sha
 		return ShardRow{}, err
 	}
 	timeline = next.timeline(timeline.Branch(next.Lineage, 0, a.Shared))
+	if a.Kept > a.Shared {
+		timeline.Forks[len(timeline.Forks)-1].Kept = a.Kept
+	}
 	return guarded.writeShard(ctx, row, next, false, append(ops, ShardTimeline{row.ID, timeline}.record(c.Level())...)...)
 }
 

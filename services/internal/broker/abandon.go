@@ -232,8 +232,11 @@ func (s *shard) succeed(ctx context.Context, row catalog.ShardRow) (catalog.Shar
 // If the cluster has packs, it includes a cut. The root must have been read before the manifest, so
 // that the abandon fails if a round may have dropped the manifest's slice in between.
 func (b *Broker) abandonment(row catalog.ShardRow, root catalog.PackRoot, held replica.Status, manifest *tiering.Manifest) catalog.Abandonment {
-	_, base := repair.ChooseSource(held, manifest)
+	source, base := repair.ChooseSource(held, manifest)
 	a := catalog.Abandonment{Survivor: b.self, Boot: b.boot, Base: base, Shared: repair.SharedEnd(row, b.self, held, base)}
+	if source == repair.FromCopy {
+		a.Kept = held.Next
+	}
 	if !root.IsZero() || b.opts.Store.HasPacks() || manifest != nil && (manifest.Derived || len(manifest.Packed) > 0) {
 		a.Root, a.Continues = &root, cmp.Or(base, row.Base)
 	}
