@@ -167,7 +167,7 @@ func (s *submission) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.next = broker.Append{Batch: data, Memory: r.Memory, Level: replica.Quorum, Relaxed: true, Follows: r.Follows, Guard: r.Guard}
+	s.next = broker.Append{Batch: data, Memory: r.Memory, Level: replica.Quorum, Relaxed: true, Resume: true, Follows: r.Follows, Guard: r.Guard}
 	if r.Ack == AckLeader && !info.Producer.Idempotent() {
 		s.next.Level = replica.Leader
 	}

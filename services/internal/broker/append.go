@@ -36,6 +36,8 @@ type Append struct {
 	Via *Shortcut
 	// Relaxed and Follows are those of [replica.Propose]. Relaxed needs catalog.FeatureKafka.
 	Relaxed, Follows bool
+	// Resume lets a producer continue although a restore or an abandon has lost its last batches.
+	Resume bool
 	// Transactional and Begin are those of [replica.Propose]. They need catalog.FeatureTransactions.
 	Transactional bool
 	Begin         *participant.Marker
@@ -187,6 +189,9 @@ func (b *Broker) checkBatchSize(size int64) error {
 func (s *shard) proposeBatch(a *Append, p *replica.Propose, done func(replica.Answer)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if a.Resume {
+		p.Inherited = s.inherited
+	}
 	if a.Guard != nil {
 		if err := a.Guard(); err != nil {
 			done(replica.Answer{Err: err})

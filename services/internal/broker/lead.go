@@ -396,6 +396,9 @@ func (s *shard) noQuorum(row catalog.ShardRow) error {
 
 // assignment is the row as the core wants it.
 func (s *shard) assignment(ctx context.Context, row catalog.ShardRow) (*replica.Assignment, error) {
+	if err := s.loadInherited(ctx, row); err != nil {
+		return nil, err
+	}
 	a := &replica.Assignment{
 		Revision: uint64(row.Revision), Shard: s.id, Lineage: row.Lineage, Epoch: row.Epoch,
 		Leader: row.Leader, Boot: row.Boot, Members: row.Members, Level: min(s.b.opts.Catalog.Level(), entry.Level), // no feature changes the entry format

@@ -39,6 +39,24 @@ func (b *Broker) journalTimeline(ctx context.Context, row catalog.ShardRow) erro
 	return err
 }
 
+// loadInherited reads the offset at which the row's lineage began, if this broker is to lead it.
+func (s *shard) loadInherited(ctx context.Context, row catalog.ShardRow) error {
+	if row.Leader != s.b.self || row.Lineage == meta.NewLineage(1, 0) || row.Epoch == 1 && row.Base.IsZero() {
+		return nil
+	}
+	timeline, err := s.b.opts.Catalog.Timeline(ctx, row)
+	if err != nil {
+		return err
+	}
+	parent, _ := timeline.Parent(row.Lineage)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if row.Lineage >= s.row.Lineage {
+		s.inherited = max(parent.Next, parent.Kept)
+	}
+	return nil
+}
+
 // publishWait is how long a broker waits for the compactor to publish the catalog's root.
 const publishWait = 10 * time.Second
 

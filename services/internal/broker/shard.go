@@ -46,6 +46,7 @@ type shard struct {
 	alarm    error             // the last alarm
 
 	corruption *corruption // nil unless entries in the log are unreadable
+	inherited  meta.Offset // see [replica.Propose.Inherited]; set before this replica leads
 
 	attempt *attempt // an acquisition of leadership under way
 	others  *others  // what is kept for copies elsewhere; nil: there are none

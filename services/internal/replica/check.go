@@ -31,13 +31,13 @@ func (d *Durable) judge(b *batchHeader, p *Propose) verdict {
 	case at != 0:
 		newest := &d.over.at(at).batch
 		next = seqAfter(newest.seq, newest.count)
-		if v := b.against(newest.epoch, next); v.known {
+		if v := b.against(newest.epoch, next, p.maySkip(d.over.at(at).offset)); v.known {
 			v.grows = true
 			return v
 		}
 	case c != nil:
 		next = c.next()
-		if v := b.against(c.epoch, next); v.known {
+		if v := b.against(c.epoch, next, p.maySkip(c.batches[len(c.batches)-1].offset)); v.known {
 			v.grows = len(c.batches) < window
 			return v
 		}
@@ -51,6 +51,10 @@ func (d *Durable) judge(b *batchHeader, p *Propose) verdict {
 	}
 	return d.behind(b, c, at, next, p.Relaxed)
 }
+
+// maySkip reports whether a batch may skip sequences, given the offset of its producer's last one. The batches
+// in between may have been acknowledged in an earlier lineage, so the producer cannot send them again.
+func (p *Propose) maySkip(last meta.Offset) bool { return last < p.Inherited && !p.Follows }
 
 // unknownProducer is the verdict on a batch that may have been stored and forgotten.
 func (b *batchHeader) unknownProducer() verdict {
@@ -101,7 +105,7 @@ func (b *batchHeader) gap(next int32) verdict {
 
 // against compares with a producer's newest epoch and next sequence. The verdict
 // is final when it is known; else the batch lies behind and is looked for.
-func (b *batchHeader) against(epoch int16, next int32) verdict {
+func (b *batchHeader) against(epoch int16, next int32, maySkip bool) verdict {
 	switch {
 	case b.epoch < epoch:
 		return verdict{known: true, err: &meta.ProducerFenced{Producer: b.producer, Epoch: b.epoch, Current: epoch}}
@@ -113,6 +117,9 @@ func (b *batchHeader) against(epoch int16, next int32) verdict {
 	}
 	if back := seqBack(b.seq, next); b.epoch == epoch && back <= 1<<30 {
 		return verdict{}
+	}
+	if maySkip {
+		return verdict{known: true}
 	}
 	return b.gap(next)
 }

@@ -154,6 +154,9 @@ type Propose struct {
 	// Follows says that an earlier batch of a Relaxed producer may not have been stored. If the
 	// producer is unknown, this batch is refused instead of becoming its first.
 	Follows bool
+	// Inherited is the offset below which the records come from earlier lineages. A producer whose last batch
+	// is among them may skip sequences, unless Follows is set.
+	Inherited meta.Offset
 
 	// Transactional says that a Batch belongs to the open transaction of its producer.
 	Transactional bool
