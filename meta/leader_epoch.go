@@ -32,7 +32,8 @@ func LeaderEpochOf(l Lineage, e Epoch) LeaderEpoch {
 	return LeaderEpoch((generation-1)<<(epochBits+counterBits) | min(l.rank(), lastCounter)<<epochBits | uint32(min(e, lastEpoch)))
 }
 
-// Lineage returns the first lineage that has this leader epoch, which must not be negative.
+// Lineage returns the first lineage that has this leader epoch, which must not be negative. That is not
+// the real lineage after a [BranchLineage], so compare it only with the result for another leader epoch.
 func (e LeaderEpoch) Lineage() Lineage {
 	return NewLineage(uint32(e)>>(epochBits+counterBits)+1, uint32(e)>>epochBits&lastCounter)
 }

@@ -61,6 +61,13 @@ func (d *directory) address(h http.Header) {
 	}
 }
 
+// name returns the name of the cluster that the client uses.
+func (d *directory) name() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.cluster
+}
+
 // learn takes in the headers of a response from a base URL.
 func (d *directory) learn(base string, h http.Header) {
 	cluster := h.Get(link.ClusterHeader)

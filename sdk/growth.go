@@ -31,6 +31,7 @@ type layout struct {
 	shards      uint32
 	incarnation uint64 // The newest that is known to have this number.
 	generation  uint32 // Of the cluster. A restore raises it.
+	cluster     string // Its name. A second restore from the same source changes only this.
 }
 
 func generationOf(lineage uint64) uint32 { return uint32(lineage >> 32) }
@@ -41,14 +42,16 @@ func (p *Producer) checkLayout(l *lane, opened *varvev1.AppendSessionOpened) err
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	was, shards, generation := l.layout, max(1, opened.GetShards()), generationOf(opened.GetLineage())
+	cluster := p.client.directory.name()
 	switch {
 	case shards != was.shards && opened.GetIncarnation() != was.incarnation:
 		return fmt.Errorf("%w: it had %d shards and has %d now", ErrStreamDeleted, was.shards, shards)
-	case shards < was.shards && generation > was.generation:
+	case shards < was.shards && (generation > was.generation || cluster != was.cluster):
 		return fmt.Errorf("%w: the stream had %d shards, and was restored with %d", ErrRewound, was.shards, shards)
 	}
 	// A lower number comes from a broker that has not heard of a growth yet.
 	was.incarnation, was.generation = max(was.incarnation, opened.GetIncarnation()), max(was.generation, generation)
+	was.cluster = cluster
 	p.addLanes(was, shards)
 	return nil
 }

@@ -2,11 +2,13 @@ package sdk
 
 import (
 	"errors"
+	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/varve-io/varve/infra/loopback"
+	"github.com/varve-io/varve/sdk/link"
 )
 
 // The same incarnation has fewer shards at a broker that has not heard of a growth, and after a
@@ -26,6 +28,11 @@ func TestAProducerGivesUpShardsOnlyAfterARestore(t *testing.T) {
 			{"an outdated count", func() { s.shards = s.shards[:2] }, nil, 4},
 			{"a restore", func() { s.shards[0].lineage = 1 << 32 }, ErrRewound, 2},
 			{"the failure", func() {}, nil, 2},
+			{"another restore of the same generation", func() {
+				s.shards = s.shards[:1]
+				d := &p.client.directory
+				d.learn(d.seeds[0], http.Header{link.ClusterHeader: {"sibling.1"}})
+			}, ErrRewound, 1},
 		} {
 			time.Sleep(10 * time.Second) // The session ends.
 			f.set(step.change)

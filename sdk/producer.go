@@ -286,7 +286,7 @@ func (p *Producer) open(ctx context.Context, since *time.Time) ([]*lane, error) 
 }
 
 func (p *Producer) makeLanes(opened *varvev1.AppendSessionOpened) {
-	p.layout = &layout{incarnation: opened.GetIncarnation(), generation: generationOf(opened.GetLineage())}
+	p.layout = &layout{incarnation: opened.GetIncarnation(), generation: generationOf(opened.GetLineage()), cluster: p.client.directory.name()}
 	p.addLanes(p.layout, max(1, opened.GetShards()))
 	p.sticky = rand.Uint32N(p.layout.shards)
 }

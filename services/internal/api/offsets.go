@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/storage/reader"
 )
@@ -22,10 +23,15 @@ var (
 	ErrLineageEnded = meta.Errorf(meta.ErrUnavailable, "the leader epoch belongs to an earlier lineage of the shard: check the position and try again")
 	// ErrEpochAhead says that the shard has not reached that epoch.
 	ErrEpochAhead = meta.Errorf(meta.ErrUnavailable, "the leader epoch is higher than the shard's: refresh it and try again")
+	// ErrOtherHistory says that the epoch is of a higher lineage in another cluster, such as an earlier restore of the
+	// same backup. Most clients never accept a lower epoch, so they would retry for ever after the errors above.
+	ErrOtherHistory = meta.Errorf(meta.ErrInvalid, "the leader epoch belongs to another history of the shard: restart the client")
 )
 
 func checkLeaderEpoch(believed, current meta.LeaderEpoch) error {
 	switch {
+	case believed > current && believed.Lineage() > current.Lineage()+1: // An abandon may just be opening the next one.
+		return ErrOtherHistory
 	case believed > current:
 		return ErrEpochAhead
 	case believed >= 0 && believed.Lineage() != current.Lineage():
@@ -62,7 +68,7 @@ type OffsetRequest struct {
 
 // FoundOffset is the result of a look-up.
 type FoundOffset struct {
-	Found  bool // False if no record matches, or if the shard never had the leader epoch.
+	Found  bool // False if no record matches, or if the shard's lineage has not reached the leader epoch.
 	Offset meta.Offset
 	Time   int64            // The record's create time, for the kinds that find a record.
 	Epoch  meta.LeaderEpoch // The shard's current leader epoch.
@@ -88,7 +94,8 @@ func (s Records) FindOffset(ctx context.Context, p access.Principal, r OffsetReq
 		tail = head.Stable()
 	}
 	out.Epoch = head.LeaderEpoch()
-	if err := checkLeaderEpoch(r.Believed, out.Epoch); err != nil {
+	// Clients repeat a failed check of their position without telling the application. Their next fetch tells it.
+	if err := checkLeaderEpoch(r.Believed, out.Epoch); err != nil && (r.Kind != OffsetEpochEnd || !errors.Is(err, ErrOtherHistory)) {
 		return out, err
 	}
 	var record *reader.Created
@@ -101,7 +108,7 @@ func (s Records) FindOffset(ctx context.Context, p access.Principal, r OffsetReq
 	case OffsetCreated, OffsetLargestCreated:
 		record, err = s.findByTime(ctx, shard, head, &r)
 	case OffsetEpochEnd:
-		if out.Found = r.Of >= 0 && r.Of <= out.Epoch; out.Found {
+		if out.Found = r.Of >= 0 && (r.Of <= out.Epoch || r.Of.Lineage() != out.Epoch.Lineage()); out.Found {
 			out.Offset, err = s.epochEnd(ctx, shard, head, r.Of)
 		}
 	default:
@@ -133,8 +140,14 @@ func (c *core) epochEnd(ctx context.Context, shard *reader.Passive, head reader.
 	if i := slices.IndexFunc(timeline.Forks, func(f meta.Fork) bool { return meta.LeaderEpochOf(f.Lineage, 0).Lineage() == lineage }); i >= 0 {
 		return timeline.Forks[i].Next, nil
 	}
+	// A restore that the timeline omits, although it reaches back that far, began another history at an unknown offset.
+	generation := lineage.Generation()
+	_, covered := timeline.Parent(meta.NewLineage(generation+1, 0))
+	if of > head.LeaderEpoch() || covered && generation > 1 && c.catalog.Enabled(catalog.FeatureHistory) {
+		return shard.Start(ctx)
+	}
 	// Before format level 4, a restore kept only the cut that it made itself. The records still show the earlier ones.
-	return shard.FindLineageEnd(ctx, lineage, head.Tail)
+	return shard.FindLineageEnd(ctx, of, head.Tail)
 }
 
 // shardName names a shard of the stream that has a name now.

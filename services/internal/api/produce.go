@@ -8,9 +8,11 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/limit/quota"
 	"github.com/varve-io/varve/services/internal/security/access"
@@ -42,6 +44,8 @@ type Produced struct {
 type producerState struct {
 	producerHead
 	sequences []uint32 // The next one of each shard.
+	// branch tells restored clusters of the same generation apart. It is 0 in other clusters, and before format level 4.
+	branch meta.Lineage
 }
 
 type producerHead struct {
@@ -54,11 +58,19 @@ type producerHead struct {
 func (p producerState) String() string {
 	b, _ := binary.Append(nil, binary.BigEndian, p.producerHead) // Both values have a fixed size.
 	b, _ = binary.Append(b, binary.BigEndian, p.sequences)
-	return base64.RawURLEncoding.EncodeToString(b)
+	text := base64.RawURLEncoding.EncodeToString(b)
+	if p.branch != 0 {
+		text += "." + meta.Hex(p.branch)
+	}
+	return text
 }
 
 func parseProducer(text string) (p producerState, _ error) {
+	text, branch, branched := strings.Cut(text, ".")
 	b, textErr := base64.RawURLEncoding.DecodeString(text)
+	if branched && textErr == nil {
+		p.branch, textErr = meta.ParseHex[meta.Lineage](branch)
+	}
 	n, err := binary.Decode(b, binary.BigEndian, &p.producerHead)
 	if b = b[n:]; textErr != nil || err != nil || len(b) == 0 || len(b)%4 != 0 || len(b) > 4*meta.ShardLimit || p.ID < 0 {
 		return p, meta.Invalidf("the producer is missing or malformed: make a call without records, and send the producer of its response")
@@ -125,6 +137,9 @@ func (s Records) Produce(ctx context.Context, p access.Principal, r ProduceReque
 	if err != nil {
 		return out, err
 	}
+	if producer.Generation > 1 && s.catalog.Enabled(catalog.FeatureHistory) {
+		producer.branch = s.broker.Branch()
+	}
 	producer.Turn++
 	producer.grow(t.Shards)
 	for i := range results {
@@ -151,8 +166,11 @@ func (s Records) findProducer(ctx context.Context, p access.Principal, r *Produc
 	if producer.Incarnation == 0 || want != 0 && want != producer.Incarnation {
 		return t, producer, meta.Invalidf("the producer belongs to incarnation %d: ask for a new one", producer.Incarnation)
 	}
-	if producer.Generation != generation {
+	if producer.Generation != generation || producer.branch != 0 && producer.branch != s.broker.Branch() {
 		rewound := &Rewound{Asked: meta.Lineage(producer.Generation) << 32, Current: meta.Lineage(generation) << 32}
+		if producer.branch != 0 {
+			rewound.Asked, rewound.Current = producer.branch, s.broker.Branch()
+		}
 		return t, producer, fmt.Errorf("the cluster was restored, and may lack this producer's last records: %w", rewound)
 	}
 	if t, err = s.resolve(ctx, access.Append, name, producer.Incarnation); err != nil {

@@ -12,6 +12,11 @@ func (b *Broker) ClusterName() string {
 	return fmt.Sprintf("%s.%d", b.opts.Log.Cluster, b.opts.Store.Generation())
 }
 
+// Branch returns the cluster's [meta.BranchLineage].
+func (b *Broker) Branch() meta.Lineage {
+	return meta.BranchLineage(b.opts.Store.Generation(), b.opts.Log.Cluster)
+}
+
 // KnownEnds returns a shard's ends as this broker's replica has them, without asking any
 // other. They are zero if the shard is not open here.
 func (b *Broker) KnownEnds(id meta.ShardID) Ends {

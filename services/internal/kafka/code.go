@@ -78,6 +78,7 @@ const (
 	CodeThrottlingQuotaExceeded            int16 = 89
 	CodeProducerFenced                     int16 = 90
 	CodeUnknownTopicID                     int16 = 100
+	CodeInconsistentClusterID              int16 = 104
 	CodeTransactionalIDNotFound            int16 = 105
 	CodeFencedMemberEpoch                  int16 = 110
 	CodeUnreleasedInstanceID               int16 = 111

@@ -35,6 +35,8 @@ func (c *call) readCode(err error) int16 {
 		return CodeFencedLeaderEpoch
 	case errors.Is(err, api.ErrEpochAhead):
 		return CodeUnknownLeaderEpoch
+	case errors.Is(err, api.ErrOtherHistory):
+		return CodeInconsistentClusterID
 	case code == CodeInvalidTopic:
 		return CodeUnknownTopicOrPartition
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
@@ -150,7 +151,7 @@ func TestAConsumerBeyondTheCutOfARestoreIsTold(t *testing.T) {
 	})
 }
 
-// The catalog of a restored cluster knows only the last cut.
+// Before format level 4, the catalog of a restored cluster knew only the last cut.
 func TestTheCutsOfEarlierRestoresAreFoundInTheRecords(t *testing.T) {
 	bubble(t, settings{}, func(t *testing.T, w *world) {
 		id := w.createTopic("orders", 1).Shard(0)
@@ -165,6 +166,8 @@ func TestTheCutsOfEarlierRestoresAreFoundInTheRecords(t *testing.T) {
 			w.Append(id, "lost")
 			epochs = append(epochs, w.dial(w.Nodes[0]).epochAfterReading(kept))
 			w = w.restoredFromBucket("")
+			_, err := w.KV.Commit(t.Context(), catalog.Transaction{Then: []catalog.Op{{Key: "cuts/" + id.Key(), Value: []byte(`{"level":1,"lineage":1,"cuts":[]}`)}}})
+			w.Must(err)
 			c := w.dial(w.Nodes[0])
 			c.epochAbove(epochs[len(epochs)-1])
 			for i, epoch := range epochs {

@@ -129,7 +129,7 @@ func (s *Server) offsetForLeaderEpoch(ctx context.Context, c *call, r *kmsg.Offs
 			lookups = lookups[1:]
 			partition := kmsg.OffsetForLeaderEpochResponseTopicPartition{Partition: p.Partition, ErrorCode: c.readCode(l.err), LeaderEpoch: -1, EndOffset: -1}
 			if l.err == nil && l.Found {
-				partition.LeaderEpoch, partition.EndOffset = p.LeaderEpoch, int64(l.Offset)
+				partition.LeaderEpoch, partition.EndOffset = min(p.LeaderEpoch, int32(l.Epoch)), int64(l.Offset)
 			}
 			topic.Partitions = append(topic.Partitions, partition)
 		}

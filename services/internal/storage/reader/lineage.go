@@ -7,10 +7,10 @@ import (
 )
 
 // FindLineageEnd returns the offset from which all records of a located shard, up to tail, were
-// appended in a later lineage than the given one. The offset is never below the shard's start.
+// appended in a later lineage than that of a leader epoch. The offset is never below the shard's start.
 //
 // Lineages do not decrease along a log, so this is a binary search that reads one batch in each step.
-func (p *Passive) FindLineageEnd(ctx context.Context, lineage meta.Lineage, tail meta.Offset) (meta.Offset, error) {
+func (p *Passive) FindLineageEnd(ctx context.Context, of meta.LeaderEpoch, tail meta.Offset) (meta.Offset, error) {
 	low, err := p.Start(ctx)
 	if err != nil {
 		return 0, err
@@ -26,7 +26,7 @@ func (p *Passive) FindLineageEnd(ctx context.Context, lineage meta.Lineage, tail
 			return 0, err
 		case len(page.Entries) == 0: // Compaction has removed everything from middle to high.
 			high = middle
-		case page.Entries[0].Lineage > lineage:
+		case meta.LeaderEpochOf(page.Entries[0].Lineage, 0) > of:
 			high, end = middle, min(end, max(page.Entries[0].Offset, middle))
 		default:
 			low = NextOffset(page.Entries[0])
