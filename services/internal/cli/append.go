@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -19,7 +20,7 @@ type appendFlags struct {
 	compression, ack, token     string
 	headers                     []string
 	shard                       int
-	keepShards                  bool
+	keepShards, asExported      bool
 	skipInvalid, quiet          bool
 	expected                    int64
 	timeout, delay              time.Duration
@@ -47,13 +48,24 @@ func appendCommand() *cobra.Command {
 Records with the same key go to the same shard and stay in order. The command retries
 while the server restarts, and exits 0 when every record is acknowledged. After an
 invalid line or a failed append it exits 1, and after SIGINT or SIGTERM it exits 130
-or 143. It then says how many records were stored.`,
+or 143. It then says how many records were stored.
+
+With --as-exported, give no stream. Each record then goes to the stream and the shard
+that its line names, as in the files that a restore exports. If the stream now has fewer
+shards, the key selects one in place of a missing shard. A line is invalid if its stream
+does not exist or has another incarnation. Lines of internal streams are skipped.`,
 		Example: `  tail -F app.log | varve append logs/app
   varve append shop/orders --key-field customer.id < orders.jsonl
   echo 'alice=paid' | varve append payments --key-separator =
-  varve read shop/orders --format ndjson | varve append shop/copy --format ndjson`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, withNamespace(args[0])) },
+  varve read shop/orders --format ndjson | varve append shop/copy --format ndjson
+  varve append --format ndjson --as-exported < unrestored.ndjson`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if f.asExported && len(args) == 0 {
+				return nil
+			}
+			return cobra.ExactArgs(1)(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, withNamespace(cmd.Flags().Arg(0))) },
 	}
 	f.bind(cmd)
 	flags := cmd.Flags()
@@ -67,6 +79,7 @@ or 143. It then says how many records were stored.`,
 	flags.StringVar(&f.deliverAt, "deliver-at", "", `queues deliver the records only from this time on, such as "2030-01-31 09:00"`)
 	flags.IntVar(&f.shard, "shard", -1, "append every record to this shard, instead of the shard that its key selects")
 	flags.BoolVar(&f.keepShards, "keep-shards", false, `append each record of --format ndjson to the shard in its field "shard"`)
+	flags.BoolVar(&f.asExported, "as-exported", false, "append each record of --format ndjson to the stream and the shard that its line names")
 	flags.BoolVar(&f.skipInvalid, "skip-invalid", false, "warn about a line that is invalid or too long, and continue with the next line")
 	run.ChoiceVar(flags, &f.compression, "compression", "none", []string{"none", "zstd"}, "compression of the batches: none or zstd")
 	run.ChoiceVar(flags, &f.ack, "ack", "quorum", []string{"none", "leader", "quorum", "archive"},
@@ -80,8 +93,12 @@ or 143. It then says how many records were stored.`,
 
 func (f *appendFlags) run(cmd *cobra.Command, stream string) error {
 	if err := loadExclusive(cmd, [2]string{"key-separator", "key-field"}, [2]string{"keep-shards", "shard"}, [2]string{"keep-shards", "expected-offset"},
-		[2]string{"delay", "deliver-at"}); err != nil {
+		[2]string{"delay", "deliver-at"}, [2]string{"as-exported", "shard"}, [2]string{"as-exported", "keep-shards"},
+		[2]string{"as-exported", "expected-offset"}); err != nil {
 		return err
+	}
+	if f.asExported && stream != "" {
+		return usage("--as-exported takes the streams from the input: leave out the argument %s", stream)
 	}
 	producing, err := f.producerOptions(cmd)
 	if err != nil {
@@ -99,6 +116,9 @@ func (f *appendFlags) run(cmd *cobra.Command, stream string) error {
 		cmd.PrintErrln(colors(m.w).dim("Reading records from the terminal. Press Ctrl-D to finish."))
 	}
 	err = f.calls(cmd, func(c *sdk.Client) error {
+		if f.asExported {
+			return a.appendExported(cmd.Context(), c)
+		}
 		if f.expected >= 0 {
 			return a.appendBatch(cmd.Context(), c, uint64(f.expected))
 		}
@@ -114,7 +134,7 @@ func (f *appendFlags) run(cmd *cobra.Command, stream string) error {
 	if f.json {
 		return printJSON(cmd.OutOrStdout(), a.report())
 	}
-	m.summarize(a.progress(), "to "+stream)
+	m.summarize(a.progress(), "to "+cmp.Or(stream, "their streams"))
 	return nil
 }
 
@@ -126,7 +146,7 @@ func (f *appendFlags) producerOptions(cmd *cobra.Command) (sdk.ProducerOptions, 
 		return o, usage("--timeout is %s: it must not be negative", unit.Duration(f.timeout))
 	case f.expected < -1:
 		return o, usage("--expected-offset is %d: it must not be negative", f.expected)
-	case f.keepShards:
+	case f.keepShards, f.asExported:
 		o.Partitioner = sdk.ByRecordShard
 	case cmd.Flags().Changed("shard"):
 		if err := checkShardFlag(true, f.shard); err != nil {
@@ -146,7 +166,7 @@ func (f *appendFlags) producerOptions(cmd *cobra.Command) (sdk.ProducerOptions, 
 func (f *appendFlags) decodeOptions(cmd *cobra.Command) (record.DecodeOptions, error) {
 	o := record.DecodeOptions{
 		Format: record.Format(f.format), Delimiter: record.Unescape(f.delimiter),
-		KeySeparator: record.Unescape(f.keySeparator), KeyField: f.keyField, NeedShard: f.keepShards,
+		KeySeparator: record.Unescape(f.keySeparator), KeyField: f.keyField, NeedShard: f.keepShards, Exported: f.asExported,
 	}
 	switch {
 	case f.delimiter == "" && cmd.Flags().Changed("delimiter"):
@@ -155,6 +175,8 @@ func (f *appendFlags) decodeOptions(cmd *cobra.Command) (record.DecodeOptions, e
 		return o, usage("--delimiter cannot be used with --format raw, which stores the whole input as one record")
 	case f.keySeparator != "" && o.Format != record.Lines:
 		return o, usage("--key-separator needs --format lines, not %s", f.format)
+	case f.asExported && o.Format != record.NDJSON:
+		return o, usage("--as-exported needs --format ndjson, not %s", f.format)
 	case f.keepShards && o.Format != record.NDJSON:
 		return o, usage("--keep-shards needs --format ndjson, not %s", f.format)
 	}

@@ -178,6 +178,7 @@ const (
 
 // valueLimit checks values against a stream's max-record-bytes before they are sent, because the
 // server would refuse the whole batch. The limit is requested only when a value may exceed it.
+// The zero value knows no limit.
 type valueLimit struct {
 	client *sdk.Client
 	stream string
@@ -216,7 +217,7 @@ func (l *valueLimit) exceeded(ctx context.Context) error {
 }
 
 func (l *valueLimit) renew(ctx context.Context) {
-	if time.Since(l.asked) < time.Second {
+	if l.client == nil || time.Since(l.asked) < time.Second {
 		return
 	}
 	defer func() { l.asked = time.Now() }()

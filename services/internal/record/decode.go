@@ -35,6 +35,8 @@ type DecodeOptions struct {
 	Headers []sdk.Header
 	// NeedShard makes an [NDJSON] line without a shard invalid.
 	NeedShard bool
+	// Exported makes an [NDJSON] line without a stream or a shard invalid, and reads its incarnation if it has one.
+	Exported bool
 	// Warn, if not nil, is told about input that is probably misread, once for each cause.
 	Warn func(message string)
 }
@@ -61,6 +63,7 @@ type Decoder struct {
 	lines  splitter
 	isJSON bool // each line holds JSON
 	line   int
+	stream string
 	warned bool // about a line; warnings about the whole input are given once by the splitter
 	ended  bool // the one record of raw input has been read
 }
@@ -89,6 +92,9 @@ func NewDecoder(in io.Reader, o DecodeOptions) *Decoder {
 
 // Line returns the number of the line that was read last, or 0 for [Raw] input.
 func (d *Decoder) Line() int { return d.line }
+
+// Stream returns the stream that an [NDJSON] line has named last.
+func (d *Decoder) Stream() string { return d.stream }
 
 // Next reads the next record into r, whose bytes are valid until the next call. It returns
 // io.EOF at the end of the input. After a [*LineError] it can be called again.
@@ -155,7 +161,7 @@ func (d *Decoder) parse(line []byte, r *sdk.Record) (err error) {
 	*r = sdk.Record{Headers: d.o.Headers}
 	switch {
 	case d.o.Format == NDJSON:
-		err = parseNDJSON(line, r, d.o.NeedShard)
+		err = d.parseNDJSON(line, r)
 	case d.o.Format == JSON:
 		if err = parseJSON(line, r); err == nil && !d.warned {
 			d.warnOnce(textAsBase64(line, r))

@@ -18,6 +18,8 @@ type Encoder struct {
 	KeySeparator []byte
 	// WithStream adds the field "stream" to the JSON formats.
 	WithStream bool
+	// WithIncarnation adds the field "incarnation" to [NDJSON], for [DecodeOptions.Exported].
+	WithIncarnation bool
 	// Terminal escapes the control characters in keys, values and headers, so that a record
 	// cannot change the screen. It does not apply to the format [Raw].
 	Terminal bool
@@ -38,6 +40,9 @@ func (e *Encoder) Append(b []byte, stream string, r *sdk.Record) ([]byte, error)
 		return append(b, r.Value...), nil
 	case e.Format == NDJSON:
 		out = appendNDJSON(b, name, r)
+		if e.WithIncarnation {
+			out = fmt.Appendf(out[:len(out)-1], `,"incarnation":"%d"}`, r.Incarnation)
+		}
 	case e.Format == JSON:
 		out, err = appendJSON(b, name, r)
 	case len(e.KeySeparator) > 0:

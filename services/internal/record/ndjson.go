@@ -89,8 +89,8 @@ func canInline(value []byte) bool {
 	return end == len(value) && depth <= maxInlineDepth
 }
 
-// parseNDJSON fills r from a line. Fields that the server assigns are ignored.
-func parseNDJSON(line []byte, r *sdk.Record, needShard bool) error {
+// parseNDJSON fills r from a line. Fields that the server assigns are ignored, unless an option asks for them.
+func (d *Decoder) parseNDJSON(line []byte, r *sdk.Record) error {
 	line = bytes.TrimSpace(line)
 	if err := checkObject(line); err != nil {
 		return err
@@ -108,10 +108,16 @@ func parseNDJSON(line []byte, r *sdk.Record, needShard bool) error {
 		case "createTime":
 			r.Time, err = parseCreateTime(value)
 		case "shard":
-			if needShard {
+			if d.o.NeedShard || d.o.Exported {
 				r.Shard, err = parseShard(value)
 			}
-		case "stream", "offset", "appendTime":
+		case "stream":
+			err = d.parseStream(value)
+		case "incarnation":
+			if d.o.Exported {
+				r.Incarnation, err = parseIncarnation(value)
+			}
+		case "offset", "appendTime":
 		default:
 			return fmt.Errorf("unknown field %.60q: --format ndjson takes records with the fields key, value, headers and createTime; "+
 				"to store each JSON line as a record's value, use --format lines, with --key-field if it has a key", name)
@@ -123,7 +129,12 @@ func parseNDJSON(line []byte, r *sdk.Record, needShard bool) error {
 			return err
 		}
 	}
-	if needShard && !slices.Contains(seen, "shard") {
+	for _, name := range [...]string{"stream", "shard"} {
+		if d.o.Exported && !slices.Contains(seen, name) {
+			return fmt.Errorf("the field %q is missing, and --as-exported needs it", name)
+		}
+	}
+	if d.o.NeedShard && !slices.Contains(seen, "shard") {
 		return errors.New(`the field "shard" is missing, and --keep-shards needs it`)
 	}
 	return nil
@@ -136,6 +147,32 @@ func once(seen []string, name string) ([]string, error) {
 		return nil, fmt.Errorf("the %s is given more than once", name)
 	}
 	return append(seen, name), nil
+}
+
+// parseStream notes the stream that a line names.
+func (d *Decoder) parseStream(value []byte) error {
+	if value[0] != '"' {
+		if d.o.Exported {
+			return fmt.Errorf("%.40s is not the name of a stream", value)
+		}
+		return nil
+	}
+	if name := unquote(value); string(name) != d.stream {
+		if d.stream != "" && !d.o.Exported && !d.warned {
+			d.warnOnce(fmt.Sprintf("the lines name several streams, such as %.200q and %.200q, and all records go to one: "+
+				"to append each to its own stream, use --as-exported in place of the stream's name", d.stream, name))
+		}
+		d.stream = string(name)
+	}
+	return nil
+}
+
+func parseIncarnation(value []byte) (uint64, error) {
+	n, err := strconv.ParseUint(strings.Trim(string(value), `"`), 10, 64)
+	if err != nil || n == 0 {
+		return 0, fmt.Errorf("%.40s is not an incarnation", value)
+	}
+	return n, nil
 }
 
 func parseShard(value []byte) (uint32, error) {
