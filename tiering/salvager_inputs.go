@@ -20,8 +20,6 @@ import (
 
 // Inputs is what a salvager needs to know in order to use the inputs of compactions.
 type Inputs struct {
-	// Timeline says which manifests of earlier lineages are in the shard's history.
-	Timeline meta.Timeline
 	// ApplyDeletes returns the batches of values without the records that a committed null value of deletes has
 	// deleted. The batches of deletes lie within a range, after those of values. Each sequence can be repeated.
 	// If it is nil, inputs are used only while the shard is certain to have those null values.
@@ -57,7 +55,7 @@ func (s *inputSearch) run(ctx context.Context) error {
 	}
 	// After these marks, a lineage may have compacted with trims and commits that the shard does not have.
 	through := map[meta.Lineage]meta.LSN{m.Parent.Lineage: m.Parent.Mark}
-	for _, f := range s.Timeline.Forks {
+	for _, f := range s.a.auditor.timeline.Forks {
 		if !f.Discarded {
 			through[f.Lineage] = max(through[f.Lineage], f.Mark)
 		}

@@ -51,7 +51,7 @@ func (s ShardRow) timeline(t meta.Timeline) meta.Timeline {
 	if t.Forks = slices.Clone(t.Forks); !found {
 		t.Forks = slices.Insert(t.Forks, i, meta.Fork{})
 	}
-	t.Forks[i] = meta.Fork{Lineage: s.Base.Lineage, Next: max(t.Forks[i].Next, s.Base.Next), Mark: s.Base.Mark}
+	t.Forks[i] = meta.Fork{Lineage: s.Base.Lineage, Next: max(t.Forks[i].Next, s.Base.Next), Mark: s.Base.Mark, Kept: t.Forks[i].Kept}
 	for i++; i < len(t.Forks); i++ { // An interrupted adoption may have left a fork that the base contradicts.
 		t.Forks[i].Discarded = t.Forks[i].Discarded || t.Forks[i].Next < s.Base.Next
 	}

@@ -143,7 +143,7 @@ func (x *exporter) write(id meta.ShardID, e *entry.Entry, from meta.Offset, t *p
 	var codec batch.Codec
 	var line []byte
 	info, _ := batch.Parse(e.Payload) // The loop reports the error.
-	encoder := record.Encoder{Format: record.NDJSON, WithStream: true}
+	encoder := record.Encoder{Format: record.NDJSON, WithStream: true, WithIncarnation: true}
 	for r, err := range codec.Records(e.Payload) {
 		offset := e.Offset + meta.Offset(r.Offset-info.BaseOffset)
 		if err == nil && offset < from {

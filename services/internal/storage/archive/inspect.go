@@ -50,7 +50,7 @@ func (p *repair) judge(ctx context.Context, in *inspection, start, next meta.Off
 			r.why = lost.what()
 		}
 	}
-	all, err := p.salvager.FindDamage(ctx, in.manifest, in.audit, start, p.toRead(ctx, in, start))
+	all, err := p.findDamage(ctx, in, start)
 	mayReplace := p.a.opts.Catalog.Enabled(catalog.FeatureRecovery)
 	for i := range all {
 		d, gaps := &all[i], all[i].Lost

@@ -15,14 +15,7 @@ import (
 // findDamage returns the damaged ranges of an inspected shard, and lets the salvager use the inputs of compactions.
 func (p *repair) findDamage(ctx context.Context, in *inspection, start meta.Offset) ([]tiering.Damage, error) {
 	opts, m := &p.a.opts, in.manifest
-	row, err := opts.Catalog.Shard(ctx, p.id)
-	if err != nil {
-		return nil, err
-	}
 	var inputs tiering.Inputs
-	if inputs.Timeline, err = opts.Catalog.Timeline(ctx, row); err != nil {
-		return nil, err
-	}
 	type batches = iter.Seq2[entry.Entry, error]
 	if !in.stateLost { // Only the state says which null values are aborted.
 		inputs.ApplyDeletes = func(ctx context.Context, values, deletes batches, within tiering.OffsetRange) (batches, error) {
