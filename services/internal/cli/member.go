@@ -78,6 +78,7 @@ For a member that lost its data directory, use "varve cluster member replace".`,
 				if err != nil {
 					return err
 				}
+				peer = addedPeer(peer, all)
 				return r.print(cmd, &varvev1.AddCatalogMemberResponse{Members: all}, func(w io.Writer) {
 					printLine(w, "the catalog expects %s at %s; start that broker with", name, peer)
 					printLine(w, "  %s", joinFlags(name, peer, all))
@@ -90,6 +91,16 @@ For a member that lost its data directory, use "varve cluster member replace".`,
 	}
 	cmd.Flags().StringVar(&broker, "broker", "", "name of the member's broker, if the argument is only a URL")
 	return cmd
+}
+
+// addedPeer returns the URL that the catalog has stored for a new member. Its scheme is that of the cluster.
+func addedPeer(peer string, members []*sdk.CatalogMember) string {
+	for _, m := range members {
+		if strings.EqualFold(parseURL(m.GetPeer()).Host, parseURL(peer).Host) {
+			return m.GetPeer()
+		}
+	}
+	return peer
 }
 
 // joinFlags returns the flags with which the broker of a new member joins the catalog.

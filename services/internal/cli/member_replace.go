@@ -40,6 +40,7 @@ Until the new member has joined, the catalog tolerates one failure less.`,
 				if err != nil {
 					return fmt.Errorf("%s was removed, but no member was added: %w; run `varve cluster member add %s=%s`", args[0], err, name, peer)
 				}
+				peer = addedPeer(peer, all)
 				return r.print(cmd, &varvev1.AddCatalogMemberResponse{Members: all}, func(w io.Writer) {
 					printLine(w, "removed %s; the catalog expects a new member at %s", args[0], peer)
 					printLine(w, "start %s without a catalog directory, and with %s=%s among its catalog-peers", name, name, peer)

@@ -49,3 +49,11 @@ func TestReplaceRefusesBeforeItRemovesAMember(t *testing.T) {
 		t.Errorf("a repeated replace: %v, want advice to start the broker", err)
 	}
 }
+
+func TestAnAddedMemberHasTheSchemeOfTheCluster(t *testing.T) {
+	members := []*sdk.CatalogMember{{Name: "b1", Peer: "https://b1:4500"}, {Peer: "https://b2:4500"}}
+	got := joinFlags("b2", addedPeer("http://b2:4500", members), members)
+	if want := "--catalog-peers b2=https://b2:4500,b1=https://b1:4500"; !strings.HasSuffix(got, want) {
+		t.Errorf("the flags are %q, want them to end with %q", got, want)
+	}
+}
