@@ -75,9 +75,26 @@ func selectedShard(cmd *cobra.Command, c *sdk.Client, stream string, number uint
 	if cmd.Flags().Changed("shard") || number != 0 {
 		return shard, nil
 	}
-	s, err := c.GetStream(cmd.Context(), shard.Stream)
+	s, err := operatedStream(cmd.Context(), c, shard.Stream)
 	if err == nil && s.GetShards() > 1 {
 		warnf(cmd.ErrOrStderr(), "%s has %d shards, and this command acts only on shard 0; choose a shard with --shard", shard.Stream, s.GetShards())
 	}
 	return shard, err
+}
+
+// operatedStream is GetStream for the commands that also work on internal streams. The server describes only the
+// shards of those, so the result has nothing but their number.
+func operatedStream(ctx context.Context, c *sdk.Client, name string) (*sdk.Stream, error) {
+	if !strings.HasPrefix(name, meta.InternalNamespace+"/") {
+		return c.GetStream(ctx, name)
+	}
+	for n := uint32(0); ; n++ {
+		_, err := c.DescribeShard(ctx, sdk.Shard{Stream: name, Number: n})
+		if n > 0 && (errors.Is(err, sdk.ErrInvalid) || errors.Is(err, sdk.ErrNotFound)) {
+			return &sdk.Stream{Shards: n}, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
 }

@@ -43,7 +43,7 @@ Without --yes, the command only shows what it would do. --timeout applies to eac
 // repairStream repairs each shard in turn. A shard that fails does not stop the others.
 func repairStream(cmd *cobra.Command, r *remote, c *sdk.Client, name string, o sdk.RepairOptions) error {
 	ctx, cancel := r.bounded(cmd.Context())
-	stream, err := c.GetStream(ctx, name)
+	stream, err := operatedStream(ctx, c, name)
 	cancel()
 	if err != nil {
 		return err
