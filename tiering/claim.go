@@ -241,7 +241,9 @@ func (s *Store) CheckClaim(ctx context.Context) error {
 	if len(top) != 1 || top[0].Generation != held.Generation || top[0].Cluster != held.Cluster || top[0].Released {
 		err = meta.Errorf(meta.ErrForeign, "bucket %s is no longer claimed by cluster %s: its claim of generation %d is gone", s.bucket.Location(), s.opt.Cluster, held.Generation)
 		for _, c := range top {
-			if c.Cluster != s.opt.Cluster {
+			if c.Cluster != s.opt.Cluster && c.Generation > held.Generation {
+				err = s.replacedBy(c)
+			} else if c.Cluster != s.opt.Cluster {
 				err = s.foreign(c)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -33,8 +34,7 @@ func (s *Store) FindClaim(ctx context.Context, generation uint32) (Claimed, erro
 			continue
 		}
 		if slices.ContainsFunc(claims, func(c Claim) bool { return c.Cluster == s.opt.Cluster }) {
-			return Claimed{}, meta.Errorf(meta.ErrForeign, "bucket %s is claimed by cluster %s (generation %d), which has replaced this cluster %s, as a restore does: "+
-				"to use this broker in the new cluster, move its data directory aside and start it with an empty one", s.bucket.Location(), c.Cluster, c.Generation, s.opt.Cluster)
+			return Claimed{}, s.replacedBy(c)
 		}
 		return Claimed{}, meta.Errorf(meta.ErrForeign, "bucket %s is claimed by cluster %s (generation %d), this is cluster %s: set --objects to this cluster's bucket",
 			s.bucket.Location(), c.Cluster, c.Generation, s.opt.Cluster)
@@ -46,14 +46,30 @@ func (s *Store) FindClaim(ctx context.Context, generation uint32) (Claimed, erro
 	return s.hold(top[0], claims, false), nil
 }
 
-// ProbeClaim asks with one request whether the object of the held claim still exists, and
-// calls [Store.CheckClaim] if it does not. It does not notice a takeover.
+// replacedBy returns the error for a claim that has replaced this cluster's.
+func (s *Store) replacedBy(c Claim) error {
+	return meta.Errorf(meta.ErrForeign, "bucket %s is claimed by cluster %s (generation %d), which has replaced this cluster %s, as a restore does. "+
+		"If that was a mistake, do not start the restored cluster, and run `varve cluster take-back %[4]s --objects '%[5]s'`. "+
+		"To use this broker in the new cluster, move its data directory aside and start it with an empty one",
+		s.bucket.Location(), c.Cluster, c.Generation, s.opt.Cluster, strings.ReplaceAll(s.bucket.Location(), "'", "%27"))
+}
+
+// ProbeClaim asks with one request whether the held claim still exists and is the newest, and
+// calls [Store.CheckClaim] if it is not.
 func (s *Store) ProbeClaim(ctx context.Context) error {
-	_, err := s.bucket.Head(ctx, claimKey(s.Generation(), s.opt.Cluster))
-	if errors.Is(err, bucket.ErrNotExist) {
-		return s.CheckClaim(ctx)
+	last := ""
+	for info, err := range s.bucket.List(ctx, claimFolder, "") {
+		if err != nil {
+			return err
+		}
+		if _, _, err := parseClaimKey(info.Key); err == nil {
+			last = max(last, info.Key)
+		}
 	}
-	return err
+	if last == claimKey(s.Generation(), s.opt.Cluster) {
+		return nil
+	}
+	return s.CheckClaim(ctx)
 }
 
 // claimsWith is [Store.Claims], but asks by key for two claims if the listing omits them: this

@@ -78,9 +78,10 @@ func (s *Store) HasPacks() bool {
 	return generation != 0 && s.marked.Load() == generation
 }
 
-// sawMarker records a marker that a listing of the claims has shown.
+// sawMarker records a marker that a listing of the claims has shown. It ignores that of a later
+// generation, whose claim may be taken back.
 func (s *Store) sawMarker(generation uint32) {
-	if generation > s.marked.Load() {
+	if own := s.Generation(); generation > s.marked.Load() && (own == 0 || generation <= own) {
 		s.marked.Store(generation)
 	}
 }

@@ -11,6 +11,7 @@
 //	journal/<generation>-<revision>-<after>-<part>.a and .b: see services/internal/recovery/journal
 //	manifests/<namespace>/<name>/<incarnation>/<shard>/<lineage>-<mark LSN>.json
 //	manifests/<namespace>/<name>/<incarnation>/<shard>/<lineage>-<mark LSN>-<depth>.index.json
+//	owners/...: see services/internal/recovery/owner
 //	packs/<generation>/... and roots/<generation>-<number>: see package pack
 //	snapshots/<generation>-<number>-<token>/<n>.part, and snapshot.json behind them
 //	streams/<namespace>/<name>/<incarnation>/<shard>/<lineage>-<epoch>-<base LSN>-<uuid>.seg

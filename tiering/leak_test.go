@@ -29,7 +29,8 @@ func (r *real) left(c *miniogo.Client) (keys, uploads []string) {
 		if o.Err != nil {
 			r.t.Fatal(o.Err)
 		}
-		if !strings.HasPrefix(o.Key, "p/claims/") && !strings.HasPrefix(o.Key, "p/tombstones/") && !strings.HasPrefix(o.Key, "p/journal/") {
+		if !strings.HasPrefix(o.Key, "p/claims/") && !strings.HasPrefix(o.Key, "p/tombstones/") && !strings.HasPrefix(o.Key, "p/journal/") &&
+			!strings.HasPrefix(o.Key, "p/owners/") {
 			keys = append(keys, o.Key)
 		}
 	}

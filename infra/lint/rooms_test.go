@@ -70,6 +70,7 @@ var rooms = []room{
 
 	{path: "services/internal/storage/gc", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket"}, tests: belowBroker},
 	{path: "services/internal/storage/repack", may: []string{"meta", "meta/catalog", "services/internal/storage/gc", "tiering", "tiering/bucket", "tiering/pack/..."}, tests: belowBroker},
+	{path: "services/internal/recovery/owner", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "tiering/pack"}, tests: fakes},
 	{path: "services/internal/recovery/journal", may: []string{"meta", "meta/catalog", "tiering", "tiering/bucket", "services/internal/run"}, tests: belowBroker},
 	{path: "services/internal/recovery/planner", may: slices.Concat(lower, []string{"services/internal/recovery/journal", "services/internal/storage/rebuild", "services/internal/transaction"})},
 	{path: "services/internal/recovery/scrub", may: slices.Concat(lower, recovering, []string{"services/internal/storage/repack"})},
@@ -99,8 +100,8 @@ var rooms = []room{
 	{path: "services/internal/console", may: []string{"meta", "sdk/proto/...", "services/internal/run"}},
 	{path: "services/internal/record", may: []string{"sdk", "sdk/batch", "sdk/proto/..."}},
 
-	{path: "services/internal/backend", may: []string{"services/internal/peer", "services/internal/security/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "tiering/pack", "wal/vfs", "services/internal/run"}, tests: fakes},
-	{path: "services/internal/recovery/restore", may: slices.Concat(lower, recovering, []string{"sdk", "services/internal/backend", "services/internal/broker", "services/internal/record"}), tests: slices.Concat(fakes, []string{"services/internal/storage/archive"})},
+	{path: "services/internal/backend", may: []string{"services/internal/recovery/owner", "services/internal/peer", "services/internal/security/certs", "meta", "meta/catalog", "meta/etcdkv", "tiering", "tiering/bucket/...", "tiering/pack", "wal/vfs", "services/internal/run"}, tests: fakes},
+	{path: "services/internal/recovery/restore", may: slices.Concat(lower, recovering, []string{"sdk", "services/internal/recovery/owner", "services/internal/backend", "services/internal/broker", "services/internal/record"}), tests: slices.Concat(fakes, []string{"services/internal/storage/archive"})},
 	{path: "services/internal/node", may: slices.Concat(lower, []string{"services/internal/security/oidc", "services/internal/security/browser", "services/internal/security/certs", "services/internal/console", "meta/etcdkv", "sdk/proto/...", "services/internal/security/access", "services/internal/api", "services/internal/backend", "services/internal/broker", "services/internal/control", "services/internal/edge", "services/internal/cluster/health", "services/internal/kafka", "services/internal/rest", "services/internal/cluster/membership"}), tests: slices.Concat(fakes, []string{"sdk"})},
 	{path: "services/internal/cli", may: []string{"..."}},
 	{path: "services/internal/test/nodetest", may: []string{"..."}},

@@ -9,6 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/recovery/owner"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
 )
@@ -50,6 +52,17 @@ func (b *Bucket) Location() string { return b.gate.Location() }
 func (b *Bucket) Admit() {
 	b.gate.unverified.Store(false)
 	b.gate.open.Store(true)
+}
+
+// Guard lets the previous owner take the bucket back from a restore, which calls it before its first write.
+// After a take-back every write fails, and one that was under way is deleted again.
+func (b *Bucket) Guard(ctx context.Context, cluster catalog.Cluster) error {
+	notes := owner.Notes{Bucket: b.meter, Generation: cluster.Generation, Cluster: cluster.ID}
+	if err := notes.Check(ctx); err != nil {
+		return err
+	}
+	b.gate.guard = notes.Check
+	return notes.Begin(ctx)
 }
 
 // Err returns an error while the server must not write to the bucket.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/recovery/owner"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -105,6 +106,12 @@ func (c *claim) attach(ctx context.Context, cat *catalog.Catalog, state catalog.
 		c.opts.Logger.Warn("the bucket is unreachable: starting from the log alone; nothing is archived or deleted until the bucket is reachable", "objects", c.bucket.Location(), "error", err)
 	}
 	c.opts.Group.Go("claim", func(ctx context.Context) error { return c.watch(ctx) })
+	if c.opts.Bucket == nil { // No other process can restore from a bucket that the caller supplied.
+		c.opts.Group.Go("heartbeat", func(ctx context.Context) error {
+			owner.Heartbeat(ctx, c.bucket.gate, c.opts.Config.Broker, func() bool { return c.bucket.gate.open.Load() && cat.Enabled(catalog.FeatureHistory) })
+			return nil
+		})
+	}
 	return nil
 }
 
@@ -139,7 +146,7 @@ func (c *claim) watch(ctx context.Context) error {
 		}
 		switch err := c.verify(ctx); {
 		case err == nil:
-			c.opts.Logger.Info("the bucket is reachable again", "objects", c.bucket.Location())
+			c.opts.Logger.Info("the bucket is reachable again, and holds this cluster's claim", "objects", c.bucket.Location())
 		case ctx.Err() != nil || !c.bucket.gate.unverified.Load():
 		case errors.Is(err, tiering.ErrNoClaim):
 			return fmt.Errorf("%w, and nothing was written to it: correct --objects and start again", err)
@@ -149,15 +156,22 @@ func (c *claim) watch(ctx context.Context) error {
 	}
 }
 
-// probe looks for the claim if objects were written since the last probe. The log drops
-// records once they are archived, so a write into an emptied prefix must raise the alarm
-// even if no other write follows it.
+// probe closes the gate if the claim is gone or was replaced. An idle broker has no other way to notice.
 func (c *claim) probe(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, claimProbe)
 	defer cancel()
-	if c.bucket.gate.written.Swap(false) && c.store.ProbeClaim(ctx) != nil {
-		c.bucket.gate.written.Store(true)
+	_ = c.store.ProbeClaim(ctx) // The store reports a lost claim as an event, and the next probe is the retry.
+}
+
+// finalize ends the time in which the claim of a restored cluster can be taken back. Every broker calls it before it
+// registers, so nothing is left to do once one has registered.
+func (c *claim) finalize(ctx context.Context, state catalog.BucketState) error {
+	if state.Registrations > 0 || c.cluster.Generation <= 1 || !owner.Recorded(c.cluster.Level) {
+		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	return owner.Notes{Bucket: c.bucket.meter, Generation: c.cluster.Generation, Cluster: c.cluster.ID}.Serve(ctx)
 }
 
 // permanent reports whether a retry cannot succeed.

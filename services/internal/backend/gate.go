@@ -1,7 +1,9 @@
 package backend
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"iter"
 	"strings"
 	"sync/atomic"
@@ -19,8 +21,8 @@ type gate struct {
 	// unverified refuses reads too. It is set until this process has seen the claim once:
 	// an object that is missing from the wrong bucket must not be taken for a lost one.
 	unverified atomic.Bool
-	// written says that an object was stored after the claim was last probed.
-	written atomic.Bool
+	// guard may be nil; see [Bucket.Guard].
+	guard func(context.Context) error
 }
 
 var errNotClaimed = meta.Errorf(bucket.ErrUnavailable, "the bucket is not used until this cluster's claim has been found in it")
@@ -33,11 +35,21 @@ func (g *gate) Put(ctx context.Context, key string, body bucket.Body, o bucket.P
 	if !g.open.Load() && !isClaim(key) {
 		return bucket.Info{}, errNotClaimed
 	}
-	info, err := g.Bucket.Put(ctx, key, body, o)
-	if err == nil && !isClaim(key) {
-		g.written.Store(true)
+	if g.guard == nil {
+		return g.Bucket.Put(ctx, key, body, o)
 	}
-	return info, err
+	if err := g.guard(ctx); err != nil {
+		return bucket.Info{}, err
+	}
+	info, err := g.Bucket.Put(ctx, key, body, o)
+	// Another write that the guard has refused may have canceled the context.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), claimWait)
+	defer cancel()
+	after := g.guard(ctx)
+	if errors.Is(after, meta.ErrForeign) {
+		return bucket.Info{}, errors.Join(after, g.Bucket.Delete(ctx, []string{key}))
+	}
+	return info, cmp.Or(err, after)
 }
 
 func (g *gate) Delete(ctx context.Context, keys []string) error {

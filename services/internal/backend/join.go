@@ -90,6 +90,11 @@ func (b *Backend) joinOnce(ctx context.Context) (waitingFor string, err error) {
 			return "", err
 		}
 	}
+	if err := c.finalize(ctx, state); permanent(err) {
+		return "", err
+	} else if err != nil {
+		return "waiting for the bucket, which the first start of a restored cluster needs", err
+	}
 	return "", c.attach(ctx, cat, state)
 }
 

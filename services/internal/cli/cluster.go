@@ -24,6 +24,7 @@ func clusterCommand() *cobra.Command {
 	}
 	r.bindCall(cmd)
 	cmd.AddCommand(clusterStatus(r), clusterBrokers(r), clusterCost(r), clusterDrain(r), clusterInherit(r), clusterConfirmSettings(r), clusterRepair(r), memberCommand(r))
+	cmd.AddCommand(clusterTakeBack())
 	return reportInterruption(cmd)
 }
 

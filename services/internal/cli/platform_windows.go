@@ -14,6 +14,8 @@ func serverCommands() []*cobra.Command {
 
 func offlineMemberCommands() []*cobra.Command { return unixOnly("alone") }
 
+func clusterTakeBack() *cobra.Command { return unixOnly("take-back")[0] }
+
 // unixOnly returns commands that explain why they are missing on Windows.
 func unixOnly(names ...string) (commands []*cobra.Command) {
 	for _, name := range names {

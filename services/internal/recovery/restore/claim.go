@@ -2,24 +2,86 @@ package restore
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/unit"
+	"github.com/varve-io/varve/services/internal/recovery/owner"
+	"github.com/varve-io/varve/services/internal/recovery/planner"
 	"github.com/varve-io/varve/services/internal/run"
 	"github.com/varve-io/varve/tiering"
 )
+
+// checkOwner runs before a restore in place creates anything. It skips the generations that were taken back, and
+// asks for confirmation if the bucket may be in use.
+func (r *restorer) checkOwner(ctx context.Context) error {
+	if r.Copy || r.DryRun && r.Confirm == nil {
+		return nil
+	}
+	withdrawn, err := owner.LastWithdrawn(ctx, r.source.Bucket())
+	r.used = max(r.used, withdrawn)
+	if err != nil || r.Confirm == nil {
+		return err
+	}
+	warning, err := r.ownerWarning(ctx)
+	if err != nil || warning == "" {
+		return err
+	}
+	return r.Confirm(warning)
+}
+
+// ownerWarning says whom a takeover of the bucket may harm, or returns "".
+func (r *restorer) ownerWarning(ctx context.Context) (string, error) {
+	const effect = "A restore takes the bucket over, after which that cluster cannot archive or start"
+	b := r.source.Bucket()
+	switch last, err := owner.LastAlive(ctx, b); {
+	case err != nil:
+		return "", err
+	case !last.IsZero():
+		return fmt.Sprintf("the cluster that owns %s seems to be alive: a broker was running %s ago, and has not shut down. %s",
+			b.Location(), unit.Duration(max(time.Second, time.Since(last).Round(time.Second))), effect), nil
+	}
+	claims, err := r.source.Claims(ctx)
+	if err != nil {
+		return "", err
+	}
+	if len(claims) == 1 {
+		for _, err := range b.List(ctx, planner.CopyFolder, "") {
+			return fmt.Sprintf("%s is a backup copy. A restore takes it over, after which no backup can be copied there", b.Location()), err
+		}
+	}
+	if !owner.Recorded(r.level) {
+		return fmt.Sprintf("at format level %d, %s cannot show whether its cluster is still running. %s", r.level, b.Location(), effect), nil
+	}
+	return "", nil
+}
 
 // claim makes the new cluster the owner of its bucket, and waits until no delete of the previous
 // owner can still arrive.
 func (r *restorer) claim(ctx context.Context, cluster catalog.Cluster) error {
 	t := r.target
+	if !r.Copy && owner.Recorded(cluster.Level) {
+		if err := t.Bucket.Guard(ctx, cluster); err != nil {
+			return err
+		}
+	}
+	overtaken := meta.Errorf(meta.ErrForeign, "another cluster claimed %s while this restore was interrupted: start again with an empty data directory", t.Bucket.Location())
+	claims, err := t.Store.Claims(ctx)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(claims, func(c tiering.Claim) bool { return c.Cluster != cluster.ID && c.Generation >= cluster.Generation }) {
+		return overtaken // A new claim would take the bucket from that cluster.
+	}
 	claimed, err := t.Store.Claim(ctx, tiering.ClaimOptions{Level: cluster.Level, Takeover: !r.Copy, Least: cluster.Generation})
 	if err != nil {
 		return err
 	}
 	if claimed.Generation != cluster.Generation {
-		return meta.Errorf(meta.ErrForeign, "another cluster claimed %s while this restore was interrupted: start again with an empty data directory", t.Bucket.Location())
+		return overtaken
 	}
 	t.Bucket.Admit()
 	if err := t.Catalog.NoteClaimed(ctx, t.Bucket.Location()); err != nil || claimed.Wait <= 0 {

@@ -292,6 +292,7 @@ func TestSlowStreamsCostFewRequests(t *testing.T) {
 					ids = append(ids, n.CreateWith(fmt.Sprint("logs/", i), c.config))
 				}
 				n.Faults.ResetCounts()
+				began := time.Now()
 				for range c.rounds {
 					for _, id := range ids {
 						n.Append(id, "record")
@@ -305,7 +306,8 @@ func TestSlowStreamsCostFewRequests(t *testing.T) {
 					}
 					return sum
 				}
-				lists, gets := per(fault.List), per(fault.Get, fault.Load, fault.Head)
+				probes := float64(time.Since(began) / (30 * time.Second)) // of the claim, however many streams there are
+				lists, gets := per(fault.List)-probes/float64(streams*c.rounds), per(fault.Get, fault.Load, fault.Head)
 				t.Logf("per stream and round: %.2f PUT, %.2f LIST, %.2f GET and HEAD, %.2f DELETE", per(fault.Put), lists, gets, per(fault.Delete))
 				if lists > 0.2 || gets > 1.5 { // One GET verifies the newest manifest before an older one is deleted.
 					t.Errorf("%.2f LIST and %.2f GET per stream and round, want at most 0.2 and 1.5", lists, gets)
