@@ -52,6 +52,8 @@ type Options struct {
 	KV                   catalog.KV
 	Bucket, SourceBucket bucket.Bucket
 
+	// Confirm, if set, is told why the bucket may be in use, before it is taken over. An error ends the restore.
+	Confirm func(warning string) error
 	// Copying, if set, is called before objects are copied. It returns a function that is told
 	// how many of the total bytes are done, and one that is called when the copy has ended.
 	Copying func(total int64) (progress func(done int64), end func())
@@ -131,6 +133,9 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	defer closeSource()
+	if err := r.checkOwner(ctx); err != nil {
+		return nil, err
+	}
 	if !o.DryRun {
 		return r.restore(ctx)
 	}
