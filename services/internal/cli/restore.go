@@ -36,8 +36,9 @@ snapshot. With --snapshot, everything returns to the state of that snapshot, exc
 deleted since then stay deleted. "varve stream undelete" can bring them back afterwards.
 
 The new cluster takes over the bucket. If the old cluster still runs, it stops archiving and
-deleting objects. With --into, the objects are copied to another bucket instead, and the old
-cluster is not affected.
+deleting objects, and cannot start again. The restore warns if it seems to run, and asks on a
+terminal. Until the new cluster starts, "varve cluster take-back" undoes the restore. For a drill,
+use --into: the objects are copied to another bucket, and the old cluster is not affected.
 
 Acknowledged records that had not been archived are lost, unless data directories of the old
 brokers have survived. Give each with --logs. Their records are restored as far as they are known
@@ -64,7 +65,8 @@ with the steps that are left.`,
 			if o.Include, err = includedNames(o.Include); err != nil {
 				return err
 			}
-			cfg.Objects = cmp.Or(from, cfg.Objects)
+			objects := cfg.Objects
+			cfg.Objects = cmp.Or(from, objects)
 			if err := cfg.Validate(); err != nil {
 				return err
 			}
@@ -75,6 +77,18 @@ with the steps that are left.`,
 			unix.Umask(0o077)
 			if o.From, err = cfg.ObjectsOrDefault(); err != nil {
 				return err
+			}
+			if err := checkRestoreBuckets(cmd.ErrOrStderr(), o.From, objects, into); err != nil {
+				return err
+			}
+			if into == "" {
+				o.Confirm = func(warning string) error {
+					warnf(cmd.ErrOrStderr(), "%s. For a drill, use --into", warning)
+					if o.DryRun {
+						return nil
+					}
+					return confirm(cmd, "Replace the owner of %s with a new cluster", o.From)
+				}
 			}
 			if o.Copy = into != "" && !o.DryRun; o.Copy {
 				cfg.Objects = into
@@ -123,7 +137,7 @@ with the steps that are left.`,
 	cmd.Flags().IntVar(&o.LogReplicas, "logs-replicas", 0, "number of replicas that a shard had in the old cluster (default: what the bucket records, or else 3)")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print one line of JSON for each restored shard")
 	run.MarkBuckets(cmd.Flags(), "from", "into")
-	return reportInterruption(cmd)
+	return reportInterruption(asksFirst(cmd))
 }
 
 // includedNames returns the namespaces and full stream names that the values of --include select.

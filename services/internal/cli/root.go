@@ -57,7 +57,10 @@ object storage.`,
 			return usage("there is no command %q%s; see varve --help", args[0], like)
 		},
 	}
-	root.PersistentPreRun = warnOfIgnoredVariables
+	root.PersistentPreRun = func(cmd *cobra.Command, args []string) {
+		warnOfIgnoredVariables(cmd, args)
+		warnOfUnusedFlags(cmd, args)
+	}
 	root.SetIn(in)
 	root.SetOut(out)
 	root.SetErr(errs)
