@@ -45,6 +45,7 @@ func newMachines(t *testing.T) *machines {
 	m.store = must(t, func() (*minio.Server, error) { return minio.Start(t.Context(), minio.Options{Dir: t.TempDir()}) })
 	t.Cleanup(m.store.Kill)
 	check(t, m.store.MakeBucket(t.Context(), "my-backups"))
+	check(t, m.store.MakeBucket(t.Context(), "my-drills"))
 	m.useBucket("first")
 
 	mux := http.NewServeMux()
@@ -54,6 +55,9 @@ func newMachines(t *testing.T) *machines {
 	systemd := httptest.NewServer(mux)
 	t.Cleanup(func() {
 		systemd.Close()
+		if pid, err := os.ReadFile(m.path("work", "drill", "pid")); err == nil { // A drill has failed.
+			_ = exec.Command("sh", "-c", "kill -9 "+string(pid)).Run()
+		}
 		for name, b := range m.running {
 			b.Kill()
 			if log := b.Output(); t.Failed() {
@@ -77,6 +81,7 @@ func (m *machines) address(name string) string { return m.subnet + name[1:] + ":
 func (m *machines) useBucket(name string) {
 	check(m, m.store.MakeBucket(m.Context(), name))
 	script := fmt.Sprintf(`s|b\([0-9]\)\.example\.com|%s\1|g; s|my-bucket|%s|; s|region=eu-west-1|endpoint=%s|`, m.subnet, name, m.store.Endpoint())
+	script += "; s|127.0.0.1:4410$|" + m.subnet + "9:4410|" // the broker of a drill
 	check(m, os.WriteFile(m.path("addresses.sed"), []byte(script+"\n"), 0o600))
 }
 
@@ -101,6 +106,9 @@ func (m *machines) systemctl(action, name string) {
 			Env: m.env, Address: m.address(name), Log: m.path(name + ".log"), Ready: 2 * cluster.Patience,
 			TLS: &tls.Config{InsecureSkipVerify: true}, // for the health check only
 		}}
+		if binary, _ := os.Readlink(m.path(name, "varve")); binary == cluster.Binary(m) {
+			m.running[name].AddFlags("--kafka-listen", m.kafkaAddress(name))
+		}
 		m.running[name].Start()
 	}
 }

@@ -29,6 +29,7 @@ var (
 func TestRecipesForBrokers(t *testing.T) {
 	t.Parallel()
 	o := deploy(t, cluster.Binary(t))
+	o.useFeatures()
 	o.follow("Add a broker")
 	o.follow("Remove a broker")
 	o.destroy("b4", "b2")
@@ -71,10 +72,34 @@ func TestRecipesForSecretsAndBackups(t *testing.T) {
 	o.expect("varve read shop/orders --from start --token-file checkout.token", "hello")
 }
 
+func TestRecipesForDrillsAndMoves(t *testing.T) {
+	t.Parallel()
+	o := deploy(t, cluster.Binary(t))
+	o.useFeatures()
+	o.follow("Rehearse a restore")
+
+	o.stopLoad()
+	o.run(o.recipe("Move to new machines"))
+	o.destroy("b1", "b2", "b3")
+	o.follow("Restore from the bucket")
+	o.stopLoad()
+}
+
+func TestRecipeForALostMajority(t *testing.T) {
+	t.Parallel()
+	o := deploy(t, cluster.Binary(t))
+	o.useFeatures()
+	o.stopLoad()
+	o.shell("varve snapshot create") // Otherwise b1 may lack acknowledged records.
+	o.destroy("b2", "b3")
+	o.follow("Replace two lost machines")
+	o.stopLoad()
+}
+
 func TestRecipesAreAllFollowed(t *testing.T) {
 	source := readFile(t, "recipes_test.go")
 	for title := range recipes(t) {
-		if !strings.Contains(source, fmt.Sprintf("o.follow(%q)", title)) {
+		if !strings.Contains(source, fmt.Sprintf("o.follow(%q)", title)) && !strings.Contains(source, fmt.Sprintf("o.run(o.recipe(%q))", title)) {
 			t.Errorf("no test follows the recipe %q", title)
 		}
 	}
@@ -100,6 +125,7 @@ type operator struct {
 	roots   atomic.Pointer[x509.CertPool] // The CAs that the application trusts.
 	load    *load                         // nil while the application is stopped
 	earlier []*load
+	uses    int // Counts the calls of useFeatures.
 }
 
 // deploy follows the deployment guide.
@@ -142,6 +168,9 @@ func (o *operator) follow(title string) {
 	o.Helper()
 	o.Log(title)
 	o.run(o.recipe(title))
+	if o.uses > 0 {
+		o.checkFeatures()
+	}
 	if o.load == nil {
 		o.startLoad()
 	}
@@ -155,6 +184,7 @@ func (o *operator) follow(title string) {
 			o.Fatalf("steps are left:\n%s", status)
 		}
 	}
+	o.useFeatures()
 }
 
 func (o *operator) expect(command, want string) {
