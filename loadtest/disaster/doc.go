@@ -5,6 +5,8 @@
 //
 //	first     three brokers under load; streams are trimmed, deleted and made again; the
 //	          power of all fails at once, and every data directory is lost
+//	drill     before that, it is restored into another prefix, and then in place by mistake,
+//	          after which it takes its bucket back
 //	damage    one byte of an object is flipped: fsck must name it, and a restore must lose
 //	          nothing if it can be derived from other objects
 //	second    restored from the bucket; what clients had sent is held against what it has

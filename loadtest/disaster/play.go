@@ -143,7 +143,8 @@ func (p *Play) first(ctx context.Context) error {
 	}
 	defer stopBank()
 	leg := p.load.run(false)
-	err = errors.Join(p.rest(ctx), p.load.meet(ctx), p.small.write(ctx, p.load.client, "last"), p.rest(ctx), cluster.Blackout(c.Brokers, disk.Nothing, p.random.Uint64))
+	err = errors.Join(p.rest(ctx), p.drill(ctx, c))
+	err = errors.Join(err, p.load.meet(ctx), p.small.write(ctx, p.load.client, "last"), p.rest(ctx), cluster.Blackout(c.Brokers, disk.Nothing, p.random.Uint64))
 	err = errors.Join(err, abort(p.load.client)) // The brokers are down, so no append can finish.
 	p.load.past.Add(leg.end())
 	return errors.Join(err, c.Close())
