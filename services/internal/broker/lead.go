@@ -11,6 +11,7 @@ import (
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/storage/repair"
 )
 
 // attempt is one acquisition of leadership, shared by all who wait for it.
@@ -412,7 +413,7 @@ func (s *shard) assignment(ctx context.Context, row catalog.ShardRow) (*replica.
 	s.mu.Unlock()
 	begins := st.Lineage != 0 && st.Lineage < row.Lineage // the row's lineage, after an abandon
 	switch {
-	case begins && len(row.Members) == 1 && row.Members[0] == s.b.self && st.Last > 0 && st.Last >= row.Base.Through:
+	case begins && len(row.Members) == 1 && row.Members[0] == s.b.self && repair.KeepsLog(st, row.Base):
 		// The survivor goes on from all that it has. Other copies begin anew: they may
 		// have what was given up.
 		base, err := s.contradictingBase(ctx, row, &st)

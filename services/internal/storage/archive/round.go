@@ -185,6 +185,11 @@ func (r *round) settleMark(ctx context.Context, ref replica.MarkRef, vector meta
 		if m, absent := r.a.opts.Store.LoadDerived(ctx, r.id, tiering.ManifestID{Lineage: row.Lineage, Mark: ref.LSN}); absent == nil {
 			return r.storeAgain(ctx, m, head, &p, vector)
 		}
+		if row.Base.Mark == ref.LSN && row.Base.Through+1 == p.End { // That leader's lineage has been abandoned.
+			if m, absent := r.a.opts.Store.LoadDerived(ctx, r.id, ManifestID(row.Base)); absent == nil {
+				return r.storeAgain(ctx, m, head, &p, vector)
+			}
+		}
 	}
 	if err != nil {
 		return err

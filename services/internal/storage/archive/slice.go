@@ -178,11 +178,14 @@ func (r *round) settleSlice(ctx context.Context, parent *tiering.Manifest, head 
 }
 
 // storeAgain is settleSlice for a mark of which the bucket has a slice, with the manifest m. The records
-// of that slice may be damaged, so they are taken from the log.
+// of that slice may be damaged, so they are taken from the log. The new slice belongs to the shard's present lineage.
 func (r *round) storeAgain(ctx context.Context, m *tiering.Manifest, head entry.Header, mark *entry.MarkPayload, vector meta.Vector) error {
-	head.Lineage, mark.Slice.ParentLineage = m.Lineage, cmp.Or(m.Parent.Lineage, m.Lineage)
+	head.Lineage, mark.Slice.ParentLineage = r.shard.Status().Row.Lineage, cmp.Or(m.Parent.Lineage, m.Lineage)
 	mark.Slice.ManifestLineage, mark.Slice.ManifestMark = m.Stored.Lineage, m.Stored.Mark
 	slice, err := r.readSlice(ctx, head, mark, vector)
+	if err == nil && m.Lineage != head.Lineage {
+		m, err = tiering.Derive(m, &slice.Header, m.State)
+	}
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ import (
 // Source names the data from which an abandoned shard continues.
 type Source string
 
-// The source that reaches furthest is chosen. In a tie it is the first of this list.
+// The source that reaches furthest is chosen. [KeepsLog] decides a tie.
 const (
 	FromCopy    Source = "copy"
 	FromBucket  Source = "bucket"
@@ -42,13 +42,22 @@ func ChooseSource(held replica.Status, manifest *tiering.Manifest) (Source, cata
 		base = archive.BaseOf(manifest)
 	}
 	switch {
-	case held.Last > 0 && held.Last >= base.Through:
+	case KeepsLog(held, base):
 		return FromCopy, base
 	case !base.IsZero():
 		return FromBucket, base
 	default:
 		return FromNothing, base
 	}
+}
+
+// KeepsLog reports whether the next lineage continues from a replica's log, and not from the base alone.
+//
+// A log that ends with the base's last entry, but lacks its mark, has nothing to add. It would have to archive
+// those entries again, although it may not have them, and the bucket may have dropped the mark before them.
+func KeepsLog(held replica.Status, base catalog.Base) bool {
+	missedMark := held.Last == base.Through && held.Last < base.Mark && held.ArchivedEnd <= base.Through
+	return held.Last > 0 && held.Last >= base.Through && !missedMark
 }
 
 // CheckAbandon refuses to abandon a shard that can still be served, or one with a missing member
@@ -98,7 +107,7 @@ func CheckAbandon(row catalog.ShardRow, self meta.Member, local *replica.Status,
 // only the part that the replica knows to be committed is proven.
 func SharedEnd(row catalog.ShardRow, self meta.Member, held replica.Status, base catalog.Base) meta.Offset {
 	switch {
-	case held.Lineage != row.Lineage || held.Last == 0 || held.Last < base.Through:
+	case held.Lineage != row.Lineage || !KeepsLog(held, base):
 		return base.Next // the replica is not kept, or is not of this lineage
 	case held.LastEpoch == row.Epoch,
 		held.LastEpoch+1 == row.Epoch && row.Leader == self, // granted to this replica, and never opened
