@@ -41,18 +41,7 @@ func (c *client) takeSnapshots() {
 	}
 	for range count {
 		var got *v1.Snapshot
-		during := c.b.timed(func() {
-			id := call[v1.CreateSnapshotResponse](c.run, &v1.CreateSnapshotRequest{}).GetSnapshot().GetId()
-			within(c.background, func() {
-				got = nil
-				if list, reason := try[v1.ListSnapshotsResponse](c.run, &v1.ListSnapshotsRequest{Snapshot: id}, v1.Reason_REASON_NOT_FOUND); reason == accepted {
-					got = list.GetSnapshots()[0]
-				}
-				if got.GetState() == "taking" {
-					notYet("snapshot %s does not finish", id)
-				}
-			})
-		})
+		during := c.b.timed(func() { got = c.trySnapshot() })
 		c.say("meanwhile, take the snapshot {%v}", got)
 		if got.GetState() == "kept" && got.GetMissing() == 0 {
 			c.taken = append(c.taken, taken{got, during})

@@ -134,6 +134,7 @@ func (r *run) checkEnds(s *stream, number uint32) {
 		fail("shard %d of %s has start %d, tail %d, closed %t, want %d, %d, %t",
 			number, s.name, got.GetStartOffset(), got.GetTail(), got.GetClosed(), sh.start, sh.tail(), s.closed)
 	}
+	r.checkLineage(s, number, got.GetLineage())
 }
 
 // checkFence sends appends that their expected offset must stop, unless the fence does.

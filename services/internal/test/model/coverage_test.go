@@ -39,7 +39,6 @@ func notGenerated() map[string]string {
 		"v1.AddCatalogMemberRequest":    members,
 		"v1.RemoveCatalogMemberRequest": members,
 		"v1.FinalizeFeatureRequest":     "a new cluster has every feature; make test-upgrade finalizes them",
-		"v1.AbandonShardRequest":        "it needs the loss of two disks, and of the catalog with them; the broker's walks have it",
 		"kmsg.MetadataRequest":          "it creates a topic in the same way as the first append does",
 	}
 }
@@ -81,6 +80,9 @@ const (
 	compactedRecords     = "compaction removed a record"
 	restoredBusySnapshot = "an atomic snapshot that overlapped a commit was restored"
 	unknownOutcome       = "an append had an unknown outcome"
+	refusedCursor        = "a cursor of another lineage was refused"
+	abandonedRecords     = "an abandon gave up records"
+	restoredUnreached    = "a shard that a snapshot could not reach was restored"
 )
 
 // noteSituations records the situations that only metrics and the bucket show.
@@ -103,7 +105,9 @@ func (r *run) noteSituations() {
 var earlyHibernations = regexp.MustCompile(`\nvarve_early_hibernations_total [1-9]`)
 
 func checkSituations(t *testing.T, reached map[string]bool) {
-	for _, situation := range []string{hibernatedEarly, spilledRanges, compactedRecords, restoredBusySnapshot, unknownOutcome} {
+	for _, situation := range []string{
+		hibernatedEarly, spilledRanges, compactedRecords, restoredBusySnapshot, unknownOutcome, refusedCursor, abandonedRecords, restoredUnreached,
+	} {
 		if !reached[situation] {
 			t.Errorf("no history reached this situation: %s", situation)
 		}

@@ -163,6 +163,30 @@ func (s *stream) trim(number uint32, before uint64) {
 	}
 }
 
+// truncate removes a shard's records from an offset on. No group or queue may have passed them.
+func (s *stream) truncate(number int, tail uint64) {
+	sh := s.shards[number]
+	if tail == sh.tail() {
+		return
+	}
+	for _, q := range s.queues {
+		q.remove(sh.records[tail:])
+	}
+	sh.records, sh.last = sh.records[:tail], nil
+}
+
+func (s *stream) tails() (tails []uint64) {
+	for _, sh := range s.shards {
+		tails = append(tails, sh.tail())
+	}
+	return tails
+}
+
+// everAborted reports whether a stream may have had aborted records, including trimmed ones.
+func (s *stream) everAborted() bool {
+	return slices.ContainsFunc(s.shards, func(sh *shard) bool { return slices.Contains(sh.records, "") })
+}
+
 // hasGroup reports whether a consumer group has a position in any shard.
 func (s *stream) hasGroup(name string) bool {
 	return slices.ContainsFunc(s.shards, func(sh *shard) bool {

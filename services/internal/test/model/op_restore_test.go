@@ -12,8 +12,16 @@ func (r *run) restore(o restoration) {
 	r.heal()
 	r.awaitDeletes()
 	r.target.destroy()
-	o.brokers, o.acceptLoss = 3, r.oneIn(4)
+	r.replaceCluster(o)
+}
+
+// replaceCluster restores a cluster that has been destroyed.
+func (r *run) replaceCluster(o restoration) {
+	o.brokers, o.acceptLoss = 3, r.oneIn(4) || o.acceptLoss
 	flags := o.flags()
+	for _, i := range o.logs {
+		flags = append(flags, "--logs="+r.target.brokers()[i].id)
+	}
 	if o.into {
 		flags = append(flags, "--into=ANOTHER")
 	}
@@ -24,7 +32,7 @@ func (r *run) restore(o restoration) {
 		clear(r.snapshots)
 	}
 	r.say("lose the cluster, and run %s", strings.Join(append([]string{"varve restore"}, flags...), " "))
-	if r.oneIn(3) {
+	if r.oneIn(3) && o.logs == nil { // Each run copies the logs, which is costly.
 		dry := o
 		dry.dryRun = true
 		r.target.restore(dry)
@@ -111,6 +119,9 @@ func (r *run) restoreSnapshot() {
 
 func (r *run) restoreTo(id string) {
 	o := restoration{snapshot: id, into: r.oneIn(4)}
+	if s := r.pick(isLog); s != nil {
+		r.keepCursors(s)
+	}
 	held := r.snapshots[id]
 	lacks := func(s *stream) bool { return held.streams[s.name] == nil || held.streams[s.name].fate != s.fate }
 	r.rewound = r.rewound || slices.ContainsFunc(r.list(""), lacks)

@@ -2,6 +2,7 @@ package model
 
 import (
 	"cmp"
+	"time"
 
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
 )
@@ -37,6 +38,21 @@ func (r *run) uncheckedSnapshot(damaged bool) string {
 	}
 	r.snapshots[id] = r.clone()
 	return id
+}
+
+// trySnapshot takes a snapshot that may fail or lack shards. It returns nil if that has failed and is gone.
+func (r *run) trySnapshot() (got *v1.Snapshot) {
+	id := call[v1.CreateSnapshotResponse](r, &v1.CreateSnapshotRequest{}).GetSnapshot().GetId()
+	within(max(r.background, 15*time.Minute), func() { // Each pass may wait minutes for a shard.
+		got = nil
+		if list, reason := try[v1.ListSnapshotsResponse](r, &v1.ListSnapshotsRequest{Snapshot: id}, v1.Reason_REASON_NOT_FOUND); reason == accepted {
+			got = list.GetSnapshots()[0]
+		}
+		if got.GetState() == "taking" {
+			notYet("snapshot %s does not finish", id)
+		}
+	})
+	return got
 }
 
 // checkSnapshot restores a snapshot into another bucket, and compares that cluster with the model.
@@ -132,11 +148,7 @@ func (r *run) undeleteFrom(id string, source *stream) {
 		expect[v1.UndeleteStreamResponse](r, request, v1.Reason_REASON_NOT_FOUND)
 		return
 	}
-	within(patience, func() {
-		if !call[v1.UndeleteStreamResponse](r, request).GetDone() {
-			notYet("the undelete does not finish")
-		}
-	})
+	r.awaitUndelete(request)
 	if replaced != nil {
 		r.remove(replaced)
 	}
@@ -144,6 +156,14 @@ func (r *run) undeleteFrom(id string, source *stream) {
 	s.name, s.fate = name, new(fate)
 	r.add(s)
 	r.awaitBurials(s)
+}
+
+func (r *run) awaitUndelete(request *v1.UndeleteStreamRequest) {
+	within(patience, func() {
+		if !call[v1.UndeleteStreamResponse](r, request).GetDone() {
+			notYet("the undelete does not finish")
+		}
+	})
 }
 
 // checkPurges tries to undelete every purged stream.

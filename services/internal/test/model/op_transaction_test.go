@@ -77,6 +77,24 @@ func (r *run) transact() {
 	}
 }
 
+// beginIn opens a transaction that writes to one stream, unless a fence or a close prevents that.
+func (r *run) beginIn(s *stream) *transaction {
+	t := &transaction{namespace: s.namespace(), id: oneOf(r, "t1", "t2"), via: viaConnect}
+	r.say("begin a transaction as %s/%s", t.namespace, t.id)
+	r.initialize(t)
+	r.writeIn(t, s)
+	r.writeIn(t, s)
+	return t
+}
+
+// transactIn commits or aborts a transaction in one stream.
+func (r *run) transactIn(s *stream) {
+	if t, how := r.beginIn(s), oneOf(r, "commit", "abort"); len(t.effects) > 0 {
+		r.say("%s the transaction", how)
+		r.end(t, how == "commit")
+	}
+}
+
 // checkFenced checks that a producer whose transaction was taken from it can neither append nor commit.
 func (r *run) checkFenced(p *v1.TransactionProducer, s *stream) {
 	if isOpen(s) && !s.fate.deleted {

@@ -116,6 +116,8 @@ type run struct {
 	touched   *stream              // The one that the current step has picked.
 	serial    *atomic.Int64        // The clients of a burst share it.
 
+	branches map[shardKey]map[uint64]*branch // By lineage.
+
 	procedures map[string]string
 	entry      int           // The broker that gets the next call.
 	token      string        // If it is set, Connect calls present it.
@@ -129,7 +131,7 @@ func play(h history, c conditions, start func() target) *outcome {
 	r := &run{
 		model: newModel(), outcome: &outcome{called: map[string]bool{}}, conditions: c, writes: map[string]*write{},
 		snapshots: map[string]*model{}, deleted: map[string][]*stream{}, deletedAt: map[string]time.Time{},
-		procedures: procedures(), serial: new(atomic.Int64), timeout: attemptLimit,
+		procedures: procedures(), serial: new(atomic.Int64), timeout: attemptLimit, branches: map[shardKey]map[uint64]*branch{},
 	}
 	r.failure = catch(func() {
 		r.say("start with %s", c.describeConditions())

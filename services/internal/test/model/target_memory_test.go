@@ -4,11 +4,14 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
@@ -107,7 +110,50 @@ func (m memory) start() {
 	}
 }
 
-func (m memory) restore(o restoration) target {
+// replicasAgree reports whether all running brokers have the same log of every shard that is awake.
+func (m memory) replicasAgree() bool {
+	ctx := m.c.Context()
+	var ids []meta.ShardID
+	for row, err := range m.c.Any().Catalog.EachServed(ctx) {
+		must(err)
+		ids = append(ids, row.ID)
+	}
+	var mu sync.Mutex
+	var asking sync.WaitGroup // Each call also reads the bucket, and the shards would be archived meanwhile.
+	ends, trusted := map[string]bool{}, true
+	for _, id := range ids {
+		for _, n := range m.c.Running() {
+			asking.Go(func() {
+				d, err := n.Broker.Describe(ctx, id)
+				mu.Lock()
+				defer mu.Unlock()
+				trusted = trusted && err == nil && d.Held && !d.Copy.Stranger && slices.Contains(d.Row.Members, d.Self)
+				ends[fmt.Sprintln(id, d.Copy.Lineage, d.Copy.LastEpoch, d.Copy.Last)] = true
+			})
+		}
+	}
+	asking.Wait()
+	time.Sleep(10 * time.Millisecond) // The logs are written.
+	return trusted && len(ends) == len(ids)
+}
+
+// losses returns what a dry run reports. If there are any, it must fail without --accept-loss.
+func (m memory) losses(o restoration) []tiering.Loss {
+	o.dryRun, o.acceptLoss = true, true
+	_, result, err := m.tryRestore(o)
+	must(err)
+	losses := result.Archive.Losses
+	if len(losses) > 0 {
+		o.acceptLoss = false
+		if _, _, err := m.tryRestore(o); err == nil {
+			fail("a dry run without --accept-loss succeeds despite the losses %v", losses)
+		}
+	}
+	return losses
+}
+
+// tryRestore returns a cluster that has not started.
+func (m memory) tryRestore(o restoration) (memory, *restore.Result, error) {
 	source := m.c.Bucket
 	if o.fromCopy {
 		source = m.second
@@ -118,10 +164,19 @@ func (m memory) restore(o restoration) target {
 		options.Bucket = mem.New(strings.TrimPrefix(m.c.Bucket.Location(), "mem:") + "-copy")
 	}
 	next := memory{nodetest.New(m.c.T, options), options, mem.New("second")}
-	_, err := next.c.Restore(restore.Options{
+	var logs []restore.LogDir
+	for _, i := range o.logs {
+		logs = append(logs, m.c.Nodes[i].LogDir())
+	}
+	result, err := next.c.Restore(restore.Options{
 		SourceBucket: source, Snapshot: o.snapshot, Include: strings.Fields(o.include),
-		AcceptLoss: o.acceptLoss, DryRun: o.dryRun,
+		AcceptLoss: o.acceptLoss, DryRun: o.dryRun, Logs: logs,
 	})
+	return next, result, err
+}
+
+func (m memory) restore(o restoration) target {
+	next, _, err := m.tryRestore(o)
 	if err != nil {
 		fail("the restore fails: %v", err)
 	}

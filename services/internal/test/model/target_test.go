@@ -48,10 +48,11 @@ type restoration struct {
 	brokers                  int
 	snapshot, include        string
 	into, acceptLoss, dryRun bool
-	fromCopy                 bool // Restore from the second bucket.
+	fromCopy                 bool  // Restore from the second bucket.
+	logs                     []int // The brokers whose logs are added. Only the target in memory keeps them.
 }
 
-// flags returns all but the URLs.
+// flags returns all but the URLs and directories.
 func (o restoration) flags() (flags []string) {
 	if o.snapshot != "" {
 		flags = append(flags, "--snapshot="+o.snapshot)
