@@ -16,6 +16,7 @@ type shardKey struct {
 // A branch is what readers have seen of one lineage of a shard. They may keep a cursor at any of its offsets.
 type branch struct {
 	records []string
+	valid   int // Cursors up to this offset must be accepted, because nothing has discarded their records since.
 }
 
 // agreement returns the first offset at which two histories of a shard are known to differ, or the end of the shorter
@@ -54,9 +55,37 @@ func (r *run) checkLineage(s *stream, number uint32, lineage uint64) {
 		r.checkCursors(s, number, other, branches[other])
 	}
 	branches[lineage] = &branch{records: slices.Clone(sh.records)}
+	if !r.aside {
+		branches[lineage].valid = len(sh.records)
+	}
 }
 
-// checkCursors checks that a reader cannot continue behind a record that the shard no longer has.
+// validIn returns the last valid cursor that follows a committed record of a history. Values are unique, so the
+// records before that one are the same too.
+func (b *branch) validIn(records []string) int {
+	next := min(b.valid, len(records))
+	for next > 0 && (records[next-1] == "" || records[next-1] != b.records[next-1]) {
+		next--
+	}
+	return next
+}
+
+// limitCursors notes which cursors a restore has cut off. They need not become valid again if their records return.
+func (r *run) limitCursors() {
+	records := map[shardKey][]string{}
+	for _, s := range r.streams {
+		for number, sh := range s.shards {
+			records[shardKey{s.fate, uint32(number)}] = sh.records
+		}
+	}
+	for key, branches := range r.branches {
+		for _, b := range branches {
+			b.valid = b.validIn(records[key])
+		}
+	}
+}
+
+// checkCursors checks that a reader cannot continue behind a record that the shard no longer has, and can behind the others.
 func (r *run) checkCursors(s *stream, number uint32, lineage uint64, seen *branch) {
 	read := func(offset int, want v1.Reason) {
 		expect[v1.ReadResponse](r, &v1.ReadRequest{
@@ -65,6 +94,9 @@ func (r *run) checkCursors(s *stream, number uint32, lineage uint64, seen *branc
 		}, want)
 	}
 	sh := s.shards[number]
+	if next := seen.validIn(sh.records); uint64(next) > sh.start {
+		read(next, accepted)
+	}
 	if next := agreement(seen.records, sh.records); next < len(seen.records) {
 		read(next+1, v1.Reason_REASON_REWOUND)
 		r.called[refusedCursor] = true

@@ -78,6 +78,14 @@ func (r *run) abandon(survivor int, s *stream, safe []uint64) {
 	brokers := r.target.brokers()
 	request := &v1.ListWaitingShardsRequest{Brokers: []string{brokers[(survivor+1)%3].id, brokers[(survivor+2)%3].id}}
 	r.say("abandon the replicas on %v", request.Brokers)
+	for _, each := range r.list("") { // The cut may be as low as the end of the archive.
+		for number := range uint32(len(each.shards)) {
+			archived := r.describeShard(each, number).GetArchive().GetNextOffset()
+			for _, b := range r.branches[shardKey{each.fate, number}] {
+				b.valid = min(b.valid, int(archived))
+			}
+		}
+	}
 	reported := map[uint32]uint64{}
 	within(patience, func() {
 		waiting := call[v1.ListWaitingShardsResponse](r, request).GetShards()

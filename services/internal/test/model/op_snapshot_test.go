@@ -74,7 +74,7 @@ func (r *run) checkRestore(o restoration, want *model) {
 func (r *run) inCopy(o restoration, do func(*run)) {
 	copied := *r
 	o.brokers, o.into = 1, true
-	copied.target, copied.deletedAt = r.target.restore(o), nil
+	copied.target, copied.deletedAt, copied.aside = r.target.restore(o), nil, true
 	defer copied.target.destroy()
 	do(&copied)
 }
@@ -82,6 +82,9 @@ func (r *run) inCopy(o restoration, do func(*run)) {
 // returnTo sets the model to that of a snapshot. Streams that were deleted since stay deleted.
 func (r *run) returnTo(held *model) {
 	r.model = held.only(func(s *stream) bool { return !s.fate.deleted })
+	if !r.aside {
+		r.limitCursors()
+	}
 	for _, s := range r.list("") {
 		r.awaitBurials(s)
 	}

@@ -117,6 +117,7 @@ type run struct {
 	serial    *atomic.Int64        // The clients of a burst share it.
 
 	branches map[shardKey]map[uint64]*branch // By lineage.
+	aside    bool                            // The history does not continue with this cluster, so no other learns of its lineages.
 
 	procedures map[string]string
 	entry      int           // The broker that gets the next call.
