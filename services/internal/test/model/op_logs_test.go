@@ -28,6 +28,11 @@ func (r *run) restoreWithLogs() {
 	}
 	r.fault = nil
 	r.target.destroy()
+	if r.oneIn(3) {
+		r.say("run varve restore without --logs, and do not start that cluster")
+		_, _, err := m.tryRestore(restoration{})
+		must(err)
+	}
 	r.replaceCluster(o)
 	r.checkAll()
 }
