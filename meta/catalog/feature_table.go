@@ -6,8 +6,8 @@ const (
 	// FeatureCompaction allows compacted streams and tables. Format level 1 cannot read their
 	// settings, or an archive whose offsets have gaps.
 	FeatureCompaction = "compaction"
-	// FeatureHistory records the timeline of each shard in the journal and in snapshots, and gives a restored
-	// cluster lineages that no other has. Format level 3 cannot read such a journal or snapshot.
+	// FeatureHistory records tokens in the journal, and the timeline of each shard there and in snapshots. It gives a
+	// restored cluster lineages that no other has. Format level 3 cannot read such a journal or snapshot.
 	FeatureHistory = "history"
 	// FeatureHTTP allows content types, closing, expiry, and producers that name themselves. Format
 	// level 1 cannot read the row, the log or the manifests of a stream that uses them.

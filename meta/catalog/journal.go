@@ -20,7 +20,7 @@ const (
 	recoveryLevel uint16 = 3
 )
 
-// journalDirs have the rows of a checkpoint, apart from those of streams and shards.
+// journalDirs have the rows of a checkpoint, apart from those of tokens, streams and shards.
 var journalDirs = [...]string{keyCluster, keyLevel, dirFeatures, dirNamespaces, dirQuotas, dirTombstones, dirRecovery}
 
 // commitJournaled is commit for a transaction whose changes must reach the journal.
@@ -44,6 +44,26 @@ func (c *Catalog) withPending(t Transaction) Transaction {
 	}
 	return Transaction{If: t.If, Then: ops}
 }
+
+// commitTokens is commit for a change of tokens, which the journal has from format level 4 on.
+func (c *Catalog) commitTokens(ctx context.Context, t Transaction) (Result, error) {
+	return c.commitAt(ctx, func(level uint16) Transaction {
+		var rows []Op
+		for _, op := range t.Then {
+			if level >= historyLevel && strings.HasPrefix(op.Key, dirTokens) {
+				rows = append(rows, pending(op))
+			}
+		}
+		if len(rows) > MaxOps/8 { // The transaction may be too large with all of its rows twice.
+			rows = []Op{pending(Op{Key: keyLevel, Value: encodeNumber(uint64(level))})} // See needsCheckpoint.
+		}
+		return Transaction{If: t.If, Then: slices.Concat(t.Then, rows)}
+	})
+}
+
+// needsCheckpoint reports whether a pending row is the format level. Only a checkpoint records that, so a journal
+// has all rows that its level calls for.
+func needsCheckpoint(kv KeyValue) bool { return kv.Key == dirPending+keyLevel }
 
 func pending(op Op) Op { return Op{Key: dirPending + op.Key, Value: op.Value} }
 
@@ -104,7 +124,7 @@ func (c *Catalog) WriteJournal(ctx context.Context, checkpoint bool, store func(
 	unsaved := slices.DeleteFunc(slices.Clone(changes), func(kv KeyValue) bool { return kv.Mod <= head.Revision })
 	var rows uint64
 	switch {
-	case checkpoint || head.Checkpoint == 0:
+	case checkpoint || head.Checkpoint == 0 || slices.ContainsFunc(unsaved, needsCheckpoint):
 		err = store(JournalEntry{Revision: at, Rows: c.checkpointRows(ctx, at, &rows)})
 	case len(unsaved) > 0:
 		err = store(JournalEntry{After: head.Revision, Revision: at, Rows: pendingRows(unsaved)})
@@ -141,12 +161,24 @@ func (c *Catalog) checkpointRows(ctx context.Context, at Revision, count *uint64
 			*count += uint64(len(rows))
 			return !slices.ContainsFunc(rows, func(kv KeyValue) bool { return !yield(kv, nil) })
 		}
-		for _, dir := range journalDirs {
+		// The rows depend on the revision alone, and not on the level that this broker has seen.
+		feature, _, err := readOnce(ctx, c.kv, featureKey(FeatureHistory), at)
+		history, dirs := len(feature) > 0, journalDirs[:]
+		if history {
+			dirs, err = append(dirs, dirTokens), c.ReloadLevel(ctx)
+		}
+		if !emit(nil, err) {
+			return
+		}
+		for _, dir := range dirs {
 			if rows, _, err := readOnce(ctx, c.kv, dir, at); !emit(rows, err) {
 				return
 			}
 		}
 		for s, err := range c.EachStream(ctx, at) {
+			if !history {
+				s.Timelines = nil
+			}
 			if !emit(journalRows(s), err) {
 				return
 			}

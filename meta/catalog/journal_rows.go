@@ -53,9 +53,9 @@ func basesOf(s StreamShards) []KeyValue {
 	return []KeyValue{{Key: op.Key, Value: op.Value}}
 }
 
-// Journal is the part of a catalog that its journal records. Its Export has neither tokens nor shards.
-// It may have streams that its tombstones cover, and lacks streams that were created after its checkpoint
-// with one shard and no settings.
+// Journal is the part of a catalog that its journal records. Its Export has no shards. It may have streams
+// that its tombstones cover, and may lack streams that were created after its checkpoint with one shard
+// and no settings; see [CreateStream.Journaled].
 type Journal struct {
 	Export
 	Bases   map[meta.StreamName]Bases
@@ -68,6 +68,9 @@ type Journal struct {
 	// RewoundBy is the argument of [Catalog.NoteRewoundBy], or 0.
 	RewoundBy uint32
 }
+
+// HasTokens reports whether Tokens are all that the cluster had. Before [FeatureHistory], only snapshots have them.
+func (j *Journal) HasTokens() bool { return slices.Contains(j.Features, FeatureHistory) }
 
 // OfOneStream reports whether a row of the journal describes a stream that is not deleted.
 func OfOneStream(kv KeyValue) bool {

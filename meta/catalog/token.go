@@ -45,7 +45,7 @@ func (c *Catalog) PutToken(ctx context.Context, t TokenRow) error {
 		return meta.Invalidf("token id: %w", err)
 	}
 	_, err := change(ctx, c, "write token "+t.ID, func() (struct{}, error) {
-		_, err := c.commit(ctx, Transaction{Then: []Op{{Key: tokenKey(t.ID), Value: encodeToken(t)}}})
+		_, err := c.commitTokens(ctx, Transaction{Then: []Op{{Key: tokenKey(t.ID), Value: encodeToken(t)}}})
 		return struct{}{}, err
 	})
 	return err

@@ -107,7 +107,7 @@ func (c *Catalog) ChangeTokens(ctx context.Context, version string, change Token
 	if change.Supplied != "" {
 		t.Then = append(t.Then, Op{Key: dirSupplied + change.Supplied, Value: encodeNumber(uint64(Level))})
 	}
-	r, err := c.commit(ctx, t)
+	r, err := c.commitTokens(ctx, t)
 	if err == nil && !r.Applied {
 		err = meta.Errorf(meta.ErrConflict, "the tokens were changed at the same time: try again")
 	}

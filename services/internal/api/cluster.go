@@ -218,7 +218,7 @@ type FinalizeRequest struct {
 // finalizeSnapshotWait bounds the wait for the snapshot of a finalization.
 const finalizeSnapshotWait = 15 * time.Second
 
-// FinalizeFeature turns a feature on permanently. Only a snapshot records that in the bucket, so
+// FinalizeFeature turns a feature on permanently. Without a journal, only a snapshot records that, so
 // it takes one unless the feature was finalized before. The snapshot is nil if none was started.
 // Its failure is not an error, because the feature is on by then.
 func (s Cluster) FinalizeFeature(ctx context.Context, p access.Principal, r FinalizeRequest) (*Snapshot, error) {
@@ -232,8 +232,12 @@ func (s Cluster) FinalizeFeature(ctx context.Context, p access.Principal, r Fina
 	if err != nil {
 		return nil, err
 	}
-	if err := s.catalog.FinalizeFeature(ctx, r.Feature); err != nil || r.SkipSnapshot || slices.Contains(before, r.Feature) {
+	if err := s.catalog.FinalizeFeature(ctx, r.Feature); err != nil || r.SkipSnapshot {
 		return nil, err
+	}
+	s.broker.Journal().Save(ctx)
+	if slices.Contains(before, r.Feature) {
+		return nil, nil
 	}
 	// The wait lets the caller take a snapshot of its own next, and leaves it time to get the answer.
 	wait := finalizeSnapshotWait

@@ -24,10 +24,11 @@ func (s Tokens) authorize(ctx context.Context, p access.Principal, verb access.V
 }
 
 // Create issues a token under the caller's and returns it with its secret.
-func (s Tokens) Create(ctx context.Context, p access.Principal, r access.CreateRequest) (_ access.Token, secret string, _ error) {
+func (s Tokens) Create(ctx context.Context, p access.Principal, r access.CreateRequest) (_ access.Token, secret string, err error) {
 	if err := s.authorize(ctx, p, access.Tokens); err != nil {
 		return access.Token{}, "", err
 	}
+	defer s.save(ctx, &err, nil)
 	return s.opts.Authority.Create(ctx, p, r)
 }
 
@@ -54,18 +55,20 @@ func (s Tokens) Get(ctx context.Context, p access.Principal, id string) (access.
 }
 
 // Revoke revokes a token and those issued under it. Any token may revoke itself.
-func (s Tokens) Revoke(ctx context.Context, p access.Principal, id string) (fullID string, revoked int, _ error) {
+func (s Tokens) Revoke(ctx context.Context, p access.Principal, id string) (fullID string, revoked int, err error) {
 	if err := s.authorize(ctx, p, access.Self); err != nil {
 		return "", 0, err
 	}
+	defer s.save(ctx, &err, nil)
 	return s.opts.Authority.Revoke(ctx, p, id)
 }
 
 // Enable enables restored tokens and returns their number.
-func (s Tokens) Enable(ctx context.Context, p access.Principal, id string, recursive bool) (int, error) {
+func (s Tokens) Enable(ctx context.Context, p access.Principal, id string, recursive bool) (_ int, err error) {
 	if err := s.authorize(ctx, p, access.Tokens); err != nil {
 		return 0, err
 	}
+	defer s.save(ctx, &err, nil)
 	return s.opts.Authority.Enable(ctx, p, id, recursive)
 }
 
@@ -78,9 +81,10 @@ func (s Tokens) IssueJWT(ctx context.Context, p access.Principal, scopes []strin
 }
 
 // ResetRoot gives the root token a new secret. The caller presents a broker's recovery key.
-func (s Tokens) ResetRoot(ctx context.Context, p access.Principal) (string, error) {
+func (s Tokens) ResetRoot(ctx context.Context, p access.Principal) (_ string, err error) {
 	if err := s.authorize(ctx, p, access.Recover); err != nil {
 		return "", err
 	}
+	defer s.save(ctx, &err, nil)
 	return s.opts.Authority.ResetRoot(ctx)
 }

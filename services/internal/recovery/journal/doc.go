@@ -1,5 +1,5 @@
 // Package journal keeps a copy of the catalog's settings in the bucket, so that a restore has the newest
-// ones. It covers namespaces, quotas, streams, deletes, purges and what earlier restores have decided.
+// ones. It covers tokens, namespaces, quotas, streams, deletes, purges and what earlier restores have decided.
 // Package catalog says which rows are pending and decodes them; this package does the I/O.
 //
 // # Format
