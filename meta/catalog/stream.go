@@ -24,6 +24,8 @@ type CreateStream struct {
 	Owner   string // For the internal stream of a queue, the namespace whose quota it counts toward.
 	// Deadline, unless it is 0, starts a TTL. See [Catalog.Postpone].
 	Deadline meta.Micros
+	// Journaled has the journal record the stream even if it has one shard and no settings.
+	Journaled bool
 }
 
 // Create makes a stream and its shards' rows in one transaction, under the next
@@ -174,7 +176,7 @@ func (c *Catalog) createOnce(ctx context.Context, want CreateStream, request str
 		ops = append(ops, rewrite(nil, &s, false)...)
 	}
 	commit := c.commitJournaled
-	if want.Filling || shards == 1 && row.Config == (StreamConfig{}) {
+	if want.Filling || !want.Journaled && shards == 1 && row.Config == (StreamConfig{}) {
 		commit = c.commit // The manifests of a copy have its row, and a plain stream has no settings to lose.
 	}
 	r, err := commit(ctx, Transaction{

@@ -158,10 +158,3 @@ func (s Backup) authorizeSelection(ctx context.Context, p access.Principal, name
 func withoutInternal(streams []LeftOut) []LeftOut {
 	return slices.DeleteFunc(streams, func(l LeftOut) bool { return l.Name.Internal() })
 }
-
-// save writes the change of a successful operation to the bucket. If that fails, it sets unsaved, which may be nil.
-func (c *core) save(ctx context.Context, err *error, unsaved *bool) {
-	if *err == nil && !c.broker.Journal().Save(ctx) && unsaved != nil {
-		*unsaved = true
-	}
-}

@@ -190,6 +190,9 @@ func (c *core) createStream(ctx context.Context, r catalog.CreateStream, written
 	if err == nil {
 		access.Note(ctx, "shards", row.Shards)
 		access.NoteSettings(ctx, StreamConfig{}, row.Config)
+		if r.Journaled {
+			c.saveCreation(ctx)
+		}
 	}
 	return row, err
 }

@@ -172,6 +172,9 @@ func (s Classic) commit(ctx context.Context, p access.Principal, caller ClassicC
 	}
 	s.callAll(ctx, caller.Group, t, positions)
 	s.evictFor(ctx, caller.Group, t, positions)
+	if t.Reset && s.classicResets.add(1) {
+		s.savePositions(ctx, positions)
+	}
 	if join != nil { // Under another coordinator, the next owner may have read the old position before this one was stored.
 		_, err = s.coordinator.CommitClassic(ctx, r)
 	}
@@ -310,5 +313,6 @@ func (s Classic) DeletePositions(ctx context.Context, p access.Principal, name G
 		}
 	}
 	s.callAll(ctx, name, t, positions)
+	s.savePositions(ctx, positions)
 	return nil
 }

@@ -44,6 +44,8 @@ func (s Records) CloseStream(ctx context.Context, p access.Principal, r CloseStr
 		}
 		if row.Config.Closed { // Otherwise the stream has gained shards meanwhile.
 			st, err := s.broker.Streams().Load(ctx, n)
+			s.saveShards(ctx, s.servedShards(ctx, row)...)
+			s.save(ctx, &err, nil)
 			return st, t.explain(err)
 		}
 	}

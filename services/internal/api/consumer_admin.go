@@ -9,7 +9,6 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/group"
-	"github.com/varve-io/varve/services/internal/queue"
 	"github.com/varve-io/varve/services/internal/security/access"
 )
 
@@ -202,20 +201,20 @@ func (s Consumers) Delete(ctx context.Context, p access.Principal, r GroupRef) (
 			positions++
 		}
 	}
+	defer s.saveGroup(ctx, sel.name, sel.targets)
 	for _, t := range sel.targets { // Dead letters go first, so that a repeated call still finds their queue.
 		if slices.ContainsFunc(shards, func(p Progress) bool { return p.Queue && p.Stream == t.Name.String() }) {
 			if err := s.deleteDeadLetters(ctx, t.Name, t.Incarnation, sel.name.Group); err != nil {
 				return 0, OutcomeUnknown(err)
 			}
-			defer s.queues.ArchiveDelete(ctx, queue.Ref{Stream: t.Name, Incarnation: t.Incarnation, Shards: t.Shards, Group: sel.name.Group})
 		}
 	}
 	// A shard without a position may still hold a stamp. One that holds neither stays asleep.
 	_, err = inParallel(len(shards), func(i int) ([]Position, error) {
-		return Groups(s).CommitPositions(withForwarding(ctx), p, CommitRequest{
+		return Groups(s).commitPositions(withForwarding(ctx), p, CommitRequest{
 			Stream: StreamRef{Name: shards[i].Stream, Incarnation: &shards[i].Incarnation}, Group: sel.name.Group,
 			Commits: []Commit{{Shard: shards[i].Shard, Forget: true}},
-		})
+		}, false)
 	})
 	if err == nil {
 		err = s.coordinator.Forget(ctx, sel.name, sel.streams)
@@ -228,6 +227,18 @@ func (s Consumers) Delete(ctx context.Context, p access.Principal, r GroupRef) (
 		return 0, OutcomeUnknown(err)
 	}
 	return positions, nil
+}
+
+// saveGroup archives a group's streams, and its shard of the coordinators' log.
+func (s Consumers) saveGroup(ctx context.Context, name group.Name, streams []target) {
+	var ids []meta.ShardID
+	if log := s.groupLog.row.Load(); log != nil {
+		ids = append(ids, log.Shard(name.Partition()))
+	}
+	for i := range streams {
+		ids = append(ids, s.servedShards(ctx, streams[i].StreamRow)...)
+	}
+	s.saveShards(ctx, ids...)
 }
 
 // ListGroupsRequest selects one page of the groups that have or had members.

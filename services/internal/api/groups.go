@@ -46,8 +46,13 @@ type Position struct {
 }
 
 // CommitPositions validates all commits and then applies them one by one, each on its shard's
-// leader. If one fails, the earlier ones stay applied.
-func (s Groups) CommitPositions(ctx context.Context, p access.Principal, r CommitRequest) (out []Position, err error) {
+// leader. If one fails, the earlier ones stay applied. A reset or a removal waits for the bucket.
+func (s Groups) CommitPositions(ctx context.Context, p access.Principal, r CommitRequest) ([]Position, error) {
+	// The broker that forwards the commits of a request saves all of them at once.
+	return s.commitPositions(ctx, p, r, ctx.Value(noForwardingKey{}) == nil)
+}
+
+func (s Groups) commitPositions(ctx context.Context, p access.Principal, r CommitRequest, save bool) (out []Position, err error) {
 	defer s.complete(ctx, &err)
 	t, err := s.findStream(ctx, p, access.Consume, r.Stream)
 	if err != nil {
@@ -64,6 +69,7 @@ func (s Groups) CommitPositions(ctx context.Context, p access.Principal, r Commi
 		return nil, err
 	}
 	r.noteReset(ctx, t.Name)
+	var reset []meta.ShardID
 	for i, c := range r.Commits {
 		positions, err := s.commit(ctx, p, &t, &r, c)
 		positions, err = orForward(ctx, s.core, p, positions, err, func(leader Forwarder) ([]Position, error) {
@@ -78,6 +84,12 @@ func (s Groups) CommitPositions(ctx context.Context, p access.Principal, r Commi
 			return nil, err
 		}
 		out = append(out, positions...)
+		if save && (r.Rewind || c.Forget) {
+			reset = append(reset, t.Shard(c.Shard))
+		}
+	}
+	if len(reset) > 0 {
+		s.saveShards(ctx, reset...)
 	}
 	return out, nil
 }

@@ -231,6 +231,7 @@ func (s Queues) Configure(ctx context.Context, p access.Principal, r ConfigureQu
 		if before != out { // Every worker repeats its settings when it starts.
 			noteQueue(ctx, q)
 			access.NoteSettings(ctx, before, out)
+			s.saveQueue(ctx, q, true)
 		}
 		return err
 	})
@@ -311,6 +312,9 @@ func (s Queues) ResolveDeadLetters(ctx context.Context, p access.Principal, r Re
 		count, err = s.service.Resolve(ctx, q, op, r.IDs)
 		noteQueue(ctx, q)
 		access.Note(ctx, "dead_letters", count)
+		if count > 0 {
+			s.saveQueue(ctx, q, false)
+		}
 		return err
 	})
 	return count, err

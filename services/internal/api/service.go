@@ -112,6 +112,8 @@ type core struct {
 	draining   context.Context
 	quotas     quotas
 	retries    retryMetrics
+
+	creations, classicResets series
 }
 
 // New returns a service. It starts no goroutine.

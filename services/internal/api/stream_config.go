@@ -29,7 +29,7 @@ func (s Streams) CreateConfigured(ctx context.Context, p access.Principal, r Cre
 	if err != nil {
 		return Stream{}, err
 	}
-	want := catalog.CreateStream{Name: n, Shards: r.Shards, Config: r.Config}
+	want := catalog.CreateStream{Name: n, Shards: r.Shards, Config: r.Config, Journaled: true}
 	if r.DryRun {
 		access.Note(ctx, "dry_run", true)
 		return s.previewStream(ctx, p, want)

@@ -52,7 +52,7 @@ func (s Streams) Create(ctx context.Context, p access.Principal, r CreateStreamR
 		return Stream{}, err
 	}
 	config.ContentType, config.TTL, config.ExpiresAt = r.ContentType, r.TTL, r.ExpiresAt
-	row, err := s.createStream(ctx, catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID}, r.Written)
+	row, err := s.createStream(ctx, catalog.CreateStream{Name: n, Shards: r.Shards, Config: config, Request: r.RequestID, Journaled: !r.Written}, r.Written)
 	if err != nil {
 		return Stream{}, err
 	}

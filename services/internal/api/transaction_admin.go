@@ -173,6 +173,9 @@ func (s Transactions) Abort(ctx context.Context, p access.Principal, r AbortRequ
 	if err == nil && r.Delete {
 		err = s.transactions.Delete(local, name)
 	}
+	if log := s.transactionLog.row.Load(); log != nil && err == nil && r.Delete { // A restore aborts open transactions anyway.
+		s.saveShards(ctx, log.Shard(transaction.PartitionOf(name.Namespace)))
+	}
 	return orForward(ctx, s.core, p, aborted, err, func(to Forwarder) (bool, error) { return to.AbortTransaction(ctx, r) })
 }
 

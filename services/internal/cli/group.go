@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/sdk"
 	"github.com/varve-io/varve/services/internal/base/unit"
@@ -284,11 +285,18 @@ refused while the group has members. Given a stream, a group that does not exist
 				}
 				var moved []place
 				for i, stream := range streams {
-					for _, at := range targets[i] {
-						p, err := c.CommitPosition(cmd.Context(), stream, group, at, sdk.CommitOptions{Rewind: true})
-						if err != nil {
+					stored := make([]sdk.GroupPosition, len(targets[i]))
+					var resets errgroup.Group // Each waits for the bucket.
+					for j, at := range targets[i] {
+						resets.Go(func() (err error) {
+							stored[j], err = c.CommitPosition(cmd.Context(), stream, group, at, sdk.CommitOptions{Rewind: true})
 							return err
-						}
+						})
+					}
+					if err := resets.Wait(); err != nil {
+						return err
+					}
+					for _, p := range stored {
 						if moved = append(moved, each([]sdk.GroupPosition{p})...); len(args) == 1 {
 							moved[len(moved)-1].Stream = stream
 						}

@@ -348,6 +348,7 @@ type Ticket struct {
 	Stamp    entry.Stamp
 	Sequence uint64
 	Since    uint64 // The group's version. A shard with an earlier stamp stores even an unchanged position.
+	Reset    bool   // The commit comes from outside a group that has had members, so probably from an operator.
 }
 
 // ClassicCommit asks to change a group's positions in some streams.
@@ -380,6 +381,7 @@ func (m *machine) commitClassic(now time.Time, r ClassicCommit) (*Group, Ticket,
 		return known == nil || known.Incarnation != s.Incarnation
 	}) {
 		t, err := m.ticket(g)
+		t.Reset = r.Generation < 0 && !r.Transactional && (g.Classic == nil || g.Classic.Type != "")
 		return nil, t, err
 	}
 	next := m.edit(r.Group)

@@ -258,5 +258,10 @@ const archiveWait = 5 * time.Second
 func (s *Service) ArchiveDelete(ctx context.Context, q Ref) {
 	ctx, cancel := context.WithTimeout(ctx, archiveWait)
 	defer cancel()
-	s.callAll(ctx, Call{Op: OpArchive, Queue: q}, q.sourceShards())
+	s.Archive(ctx, q, q.sourceShards()...)
+}
+
+// Archive waits until shards of a queue's stream, or of its internal stream, are archived. It ignores failures.
+func (s *Service) Archive(ctx context.Context, q Ref, shards ...meta.ShardID) {
+	s.callAll(ctx, Call{Op: OpArchive, Queue: q}, shards)
 }

@@ -75,17 +75,22 @@ func New(opts Options) *Writer {
 	return w
 }
 
+// WithSaveTimeout bounds the time for which a client's call waits until its change is in the bucket.
+func WithSaveTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	limit := saveTimeout
+	if deadline, ok := ctx.Deadline(); ok { // The change is made, and the client must still learn that.
+		limit = min(limit, time.Until(deadline)/2)
+	}
+	return context.WithTimeout(ctx, limit)
+}
+
 // Save writes the changes that preceded the call, if the cluster has a journal. It reports false if
 // they have not reached the bucket in time. They are then written in the background.
 func (w *Writer) Save(ctx context.Context) bool {
 	if !w.opts.Catalog.Enabled(catalog.FeatureRecovery) {
 		return true
 	}
-	limit := saveTimeout
-	if deadline, ok := ctx.Deadline(); ok { // The change is made, and the client must still learn that.
-		limit = min(limit, time.Until(deadline)/2)
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := WithSaveTimeout(ctx)
 	defer cancel()
 	select {
 	case w.saving <- struct{}{}:
