@@ -44,7 +44,7 @@
 //	journal/head, journal/pending/KEY  how far the journal in the bucket has got, and the rows that it lacks
 //	recovery/...                     purged names, streams that a restore left out, its hold on expiry
 //	damage/shards/, damage/objects/  damage that brokers have met in the bucket, see Damage
-//	backup/...                       the last verified snapshot, and whether the restore has written objects
+//	backup/...                       the schedule, checks and failures of snapshots, and whether the restore has written objects
 //
 // NAME is escaped ('/' becomes '~') and numbers are 16 hex digits, so that no
 // stream's prefix reaches another's keys. Segment lists, batches and positions

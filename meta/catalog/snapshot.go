@@ -123,13 +123,17 @@ func (c *Catalog) BeginSnapshot(ctx context.Context, by meta.BrokerID, boot meta
 // WriteSnapshot replaces a snapshot's row as it was read by its next one; nil removes it.
 // meta.ErrConflict: somebody else changed it since.
 func (c *Catalog) WriteSnapshot(ctx context.Context, row SnapshotRow, next *SnapshotRow) error {
+	return c.writeSnapshot(ctx, row, next, outdatedResults(row, next)...)
+}
+
+func (c *Catalog) writeSnapshot(ctx context.Context, row SnapshotRow, next *SnapshotRow, also ...Op) error {
 	key := snapshotKey(row.ID)
 	op := Op{Key: key, Delete: next == nil}
 	if next != nil {
 		op.Value = encodeSnapshot(*next)
 	}
 	_, err := change(ctx, c, "change snapshot "+row.ID.String(), func() (struct{}, error) {
-		r, err := c.commit(ctx, Transaction{If: unchanged(key, row.Revision, encodeSnapshot(row)), Then: []Op{op}})
+		r, err := c.commit(ctx, Transaction{If: unchanged(key, row.Revision, encodeSnapshot(row)), Then: append([]Op{op}, also...)})
 		if err != nil || r.Applied {
 			return struct{}{}, err
 		}

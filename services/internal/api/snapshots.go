@@ -3,10 +3,12 @@ package api
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
+	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/services/internal/recovery/snapshot"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/tiering"
@@ -20,7 +22,12 @@ type Snapshot struct {
 	catalog.SnapshotRow
 	// MissingShards names shards that the snapshot lacks. Only [Snapshots.Get] sets it.
 	MissingShards []tiering.MissingShard
+	// Failure says why it was never completed or, if it is kept, why it failed its verification.
+	Failure string
 }
+
+// snapshotFailed is the state of a failed snapshot whose row is gone. It is never stored.
+const snapshotFailed catalog.SnapshotState = "failed"
 
 // Create takes a snapshot.
 func (s Snapshots) Create(ctx context.Context, p access.Principal) (_ Snapshot, err error) {
@@ -40,10 +47,24 @@ func (s Snapshots) List(ctx context.Context, p access.Principal) ([]Snapshot, er
 	if err := s.authorizeMonitor(ctx, p); err != nil {
 		return nil, err
 	}
-	rows, err := s.catalog.Snapshots(ctx)
-	out := make([]Snapshot, len(rows))
-	for i, row := range rows {
-		out[i].SnapshotRow = row
+	return s.list(ctx)
+}
+
+func (s Snapshots) list(ctx context.Context) (out []Snapshot, _ error) {
+	rows, _, err := s.catalog.CheckedSnapshots(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, row := range rows {
+		out = append(out, Snapshot{SnapshotRow: row.SnapshotRow, Failure: row.Loss})
+	}
+	failed, err := s.catalog.FailedSnapshots(ctx)
+	for _, f := range failed {
+		i, found := slices.BinarySearchFunc(out, f.ID, func(s Snapshot, id meta.SnapshotID) int { return s.ID.Compare(id) })
+		if !found {
+			out = slices.Insert(out, i, Snapshot{SnapshotRow: catalog.SnapshotRow{ID: f.ID, State: snapshotFailed, Scheduled: f.Scheduled, Created: f.Created}})
+		}
+		out[i].Failure = f.Why
 	}
 	return out, err
 }
@@ -52,10 +73,11 @@ func (s Snapshots) List(ctx context.Context, p access.Principal) ([]Snapshot, er
 func (s Snapshots) Get(ctx context.Context, p access.Principal, id string) (Snapshot, error) {
 	row, err := s.find(ctx, p, access.Monitor, id)
 	if err != nil || row.Missing == 0 {
-		return Snapshot{SnapshotRow: row}, err
+		return row, err
 	}
 	missing, err := s.broker.Snapshots().Missing(ctx, row.ID)
-	return Snapshot{row, missing[:min(len(missing), maxMissingShards)]}, err
+	row.MissingShards = missing[:min(len(missing), maxMissingShards)]
+	return row, err
 }
 
 // Delete deletes a snapshot.
@@ -64,15 +86,21 @@ func (s Snapshots) Delete(ctx context.Context, p access.Principal, id string) er
 	if err != nil {
 		return err
 	}
-	return s.broker.Snapshots().Drop(ctx, row)
+	if err := s.broker.Snapshots().Drop(ctx, row.SnapshotRow); err != nil || row.State != catalog.SnapshotKept {
+		return err
+	}
+	ctx, cancel := journal.WithSaveTimeout(ctx)
+	defer cancel()
+	_ = s.broker.Store().HideSnapshot(ctx, row.ID) // A restore must not find it. The removal in the background repeats this.
+	return nil
 }
 
 // find authorizes the caller and resolves a snapshot's short or full id.
-func (s Snapshots) find(ctx context.Context, p access.Principal, verb access.Verb, id string) (found catalog.SnapshotRow, err error) {
+func (s Snapshots) find(ctx context.Context, p access.Principal, verb access.Verb, id string) (found Snapshot, err error) {
 	if err := s.opts.Authorizer.Authorize(ctx, p, access.Action{Verb: verb}); err != nil {
 		return found, err
 	}
-	rows, err := s.catalog.Snapshots(ctx)
+	rows, err := s.list(ctx)
 	if err != nil {
 		return found, err
 	}
@@ -88,6 +116,9 @@ func (s Snapshots) find(ctx context.Context, p access.Principal, verb access.Ver
 	}
 	if found.State == "" {
 		return found, meta.Errorf(meta.ErrNotFound, "there is no snapshot %.80q: `varve snapshot list` shows the snapshots", id)
+	}
+	if found.State == snapshotFailed {
+		return found, meta.Errorf(meta.ErrNotFound, "snapshot %s failed: %s", found.ID, found.Failure)
 	}
 	return found, nil
 }

@@ -64,6 +64,11 @@ func describeSnapshot(w io.Writer, s *sdk.Snapshot) {
 	}
 	printLine(w, "%s\t%s\t%s\t%s\t%s\t%s", s.GetId(), s.GetState(), s.GetCreateTime().AsTime().Format(time.RFC3339), how,
 		unit.Count(s.GetStreams(), "stream"), unit.Count(s.GetShards(), "shard"))
+	if why := s.GetFailure(); why != "" && s.GetState() == "kept" {
+		printLine(w, "snapshot %s failed its verification: %s", s.GetId(), why)
+	} else if why != "" {
+		printLine(w, "snapshot %s failed: %s", s.GetId(), why)
+	}
 	if s.GetNotAtomic() {
 		printLine(w, "snapshot %s is not atomic: it may hold only a part of some transactions, or positions that are ahead of their output", s.GetId())
 	}

@@ -25,21 +25,22 @@ const scheduleLook = time.Minute
 // schedule takes snapshots when they are due, and drops the oldest that were taken so.
 // Others count as well for when the next is due.
 func (t *term) schedule(ctx context.Context) error {
-	s, began := t.Schedule, time.Now()
+	s := t.Schedule
 	for ctx.Err() == nil {
-		rows, err := t.cat.Snapshots(ctx)
+		rows, _, err := t.cat.CheckedSnapshots(ctx)
 		cluster, e := t.cat.Cluster(ctx)
-		verified, unread := t.cat.Verified(ctx)
+		now := meta.MicrosOf(t.Now())
+		start, unread := t.cat.ScheduleStart(ctx, now)
 		if err = errors.Join(err, e, unread); final(err) {
 			return err
 		}
 		wait := scheduleLook
 		if err == nil {
-			if wait = s.due(rows, cluster.Generation, began, meta.MicrosOf(t.Now())); wait == 0 {
+			if wait = s.due(rows, cluster.Generation, start, now); wait == 0 {
 				err, wait = s.Take(ctx), scheduleLook
 			}
 		}
-		for _, row := range s.spare(rows, verified) {
+		for _, row := range s.spare(rows) {
 			if err == nil {
 				err = s.Drop(ctx, row)
 			}
@@ -53,10 +54,10 @@ func (t *term) schedule(ctx context.Context) error {
 }
 
 // due is how long it is to the next snapshot. Without any, the first one is due once the
-// controller has been elected for as long; so it is where the clock was set back. A restored
+// schedule has existed for as long; so it is where the clock was set far back. A restored
 // cluster takes its first one soon: only that tells a later restore what this one left behind.
-func (s *Schedule) due(rows []catalog.SnapshotRow, generation uint32, began time.Time, now meta.Micros) time.Duration {
-	age := time.Since(began)
+func (s *Schedule) due(rows []catalog.CheckedSnapshot, generation uint32, start, now meta.Micros) time.Duration {
+	age := time.Duration(now-start) * time.Microsecond
 	if n := len(rows); n > 0 {
 		if rows[n-1].State == catalog.SnapshotTaking {
 			return scheduleLook
@@ -64,23 +65,27 @@ func (s *Schedule) due(rows []catalog.SnapshotRow, generation uint32, began time
 		if rows[n-1].ID.Generation < generation {
 			return max(scheduleLook-age, 0)
 		}
-		if last := time.Duration(now-rows[n-1].Created) * time.Microsecond; last >= 0 {
+		if last := time.Duration(now-rows[n-1].Created) * time.Microsecond; last >= -s.Every {
 			age = last
 		}
 	}
 	return max(s.Every-age, 0)
 }
 
-// spare are the scheduled snapshots beyond those to be kept. The last verified one stays while later ones
-// fail their verification. If they are not checked at all, it stays for one more period.
-func (s *Schedule) spare(rows []catalog.SnapshotRow, v catalog.Verified) []catalog.SnapshotRow {
-	rows = slices.DeleteFunc(slices.Clone(rows), func(r catalog.SnapshotRow) bool {
-		return !r.Scheduled || r.State != catalog.SnapshotKept
-	})
-	spare := rows[:max(len(rows)-s.Keep, 0)]
-	sound := slices.IndexFunc(rows, func(r catalog.SnapshotRow) bool { return r.ID.Compare(v.Snapshot) > 0 }) - 1
-	if sound >= 0 && sound < len(spare) && (v.Checked.Compare(v.Snapshot) > 0 || sound == len(spare)-1) {
-		return slices.Delete(spare, sound, sound+1)
+// spare returns the scheduled snapshots beyond those to be kept. The last one that has passed its verification
+// stays too, and so does the last such one that is atomic.
+func (s *Schedule) spare(rows []catalog.CheckedSnapshot) (spare []catalog.SnapshotRow) {
+	newer, passed, atomic := 0, false, false
+	for _, r := range slices.Backward(rows) {
+		if !r.Scheduled || r.State != catalog.SnapshotKept {
+			continue
+		}
+		if r.Passed() && (!passed || !atomic && !r.NotAtomic) {
+			passed, atomic = true, !r.NotAtomic
+		} else if newer >= s.Keep {
+			spare = append(spare, r.SnapshotRow)
+		}
+		newer++
 	}
 	return spare
 }

@@ -37,7 +37,7 @@ func (s *clusterService) UndeleteStream(ctx context.Context, r *varvev1.Undelete
 func snapshotOut(s api.Snapshot) *varvev1.Snapshot {
 	out := &varvev1.Snapshot{
 		Id: s.ID.String(), State: string(s.State), Scheduled: s.Scheduled, CreateTime: timeOut(s.Created),
-		Streams: s.Streams, Shards: s.Shards, Missing: s.Missing, NotAtomic: s.NotAtomic,
+		Streams: s.Streams, Shards: s.Shards, Missing: s.Missing, NotAtomic: s.NotAtomic, Failure: s.Failure,
 	}
 	for _, m := range s.MissingShards {
 		out.MissingShards = append(out.MissingShards, &varvev1.MissingShard{Stream: m.Shard.Stream.String(), Shard: m.Shard.Shard, Reason: m.Why})

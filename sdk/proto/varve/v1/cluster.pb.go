@@ -184,7 +184,8 @@ type Snapshot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// GENERATION-NUMBER: of the cluster's claim on the bucket, and counted from 1.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// taking, kept, leaving or gone.
+	// taking, kept, leaving or gone. Until a snapshot is completed, a list also has the last manual
+	// and the last scheduled one that were not, with the state failed.
 	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	// Whether it was taken on schedule, and will be deleted by it.
 	Scheduled bool `protobuf:"varint,3,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
@@ -199,7 +200,9 @@ type Snapshot struct {
 	// Which they are, at most 1000; only when one snapshot was asked for.
 	MissingShards []*MissingShard `protobuf:"bytes,8,rep,name=missing_shards,json=missingShards,proto3" json:"missing_shards,omitempty"`
 	// The snapshot may hold only a part of some transactions.
-	NotAtomic     bool `protobuf:"varint,9,opt,name=not_atomic,json=notAtomic,proto3" json:"not_atomic,omitempty"`
+	NotAtomic bool `protobuf:"varint,9,opt,name=not_atomic,json=notAtomic,proto3" json:"not_atomic,omitempty"`
+	// Why it was never completed or, if it is kept, what a restore would have lost when it was verified.
+	Failure       string `protobuf:"bytes,10,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -295,6 +298,13 @@ func (x *Snapshot) GetNotAtomic() bool {
 		return x.NotAtomic
 	}
 	return false
+}
+
+func (x *Snapshot) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
 }
 
 // A shard whose newest records a snapshot may lack.
@@ -3218,7 +3228,7 @@ const file_varve_v1_cluster_proto_rawDesc = "" +
 	"\x0fInheritResponse\"\x17\n" +
 	"\x15CreateSnapshotRequest\"H\n" +
 	"\x16CreateSnapshotResponse\x12.\n" +
-	"\bsnapshot\x18\x01 \x01(\v2\x12.varve.v1.SnapshotR\bsnapshot\"\xb5\x02\n" +
+	"\bsnapshot\x18\x01 \x01(\v2\x12.varve.v1.SnapshotR\bsnapshot\"\xcf\x02\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1c\n" +
@@ -3230,7 +3240,9 @@ const file_varve_v1_cluster_proto_rawDesc = "" +
 	"\amissing\x18\a \x01(\x04R\amissing\x12=\n" +
 	"\x0emissing_shards\x18\b \x03(\v2\x16.varve.v1.MissingShardR\rmissingShards\x12\x1d\n" +
 	"\n" +
-	"not_atomic\x18\t \x01(\bR\tnotAtomic\"T\n" +
+	"not_atomic\x18\t \x01(\bR\tnotAtomic\x12\x18\n" +
+	"\afailure\x18\n" +
+	" \x01(\tR\afailure\"T\n" +
 	"\fMissingShard\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x16\n" +

@@ -35,7 +35,16 @@ func (m *Monitor) surveyBucket(ctx context.Context, c *Cluster, e *evidence) err
 			c.Problems = append(c.Problems, d.Why+"; put the object back, or give it up with `varve cluster repair`")
 		}
 	}
-	if c.Verified, err = cat.Verified(ctx); c.Verified.Failure != "" {
+	failed, err := cat.FailedSnapshots(ctx)
+	if err != nil {
+		return err
+	}
+	for _, f := range failed {
+		if f.Scheduled {
+			c.Problems = append(c.Problems, fmt.Sprintf("scheduled snapshot %s failed: %s; remove the cause, and run `varve snapshot create`", f.ID, f.Why))
+		}
+	}
+	if _, c.Verified, err = cat.CheckedSnapshots(ctx); c.Verified.Failure != "" {
 		c.Problems = append(c.Problems, fmt.Sprintf("a restore of snapshot %s would lose data: %s; run `varve cluster repair`, or `varve snapshot create` if that is done",
 			c.Verified.Checked, c.Verified.Failure))
 	}

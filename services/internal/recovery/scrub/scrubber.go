@@ -35,7 +35,6 @@ type Options struct {
 	// MendShard examines a noted shard, and updates the note.
 	MendShard func(context.Context, catalog.Damage) error
 	Interval  time.Duration
-	Memory    int64 // The broker's limit, or 0.
 	Logger    *slog.Logger
 	Metrics   prometheus.Registerer
 }
@@ -88,6 +87,7 @@ func (s *Scrubber) Run(ctx context.Context) error {
 	loops.Go(func() { s.noteReports(ctx) })
 	loops.Go(func() { s.repeat(ctx, s.mendShards, catalog.AreaDamage) })
 	loops.Go(func() { s.repeat(ctx, s.checkCluster, catalog.AreaDamage, catalog.AreaSnapshots, catalog.AreaVerified) })
+	loops.Go(func() { s.repeat(ctx, s.updateMetrics, catalog.AreaSnapshots, catalog.AreaVerified) })
 	loops.Wait()
 	return nil
 }

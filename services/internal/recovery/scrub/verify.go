@@ -20,104 +20,107 @@ import (
 // retryIntervals is after how many intervals a snapshot that failed, or an object that is lost, is checked again.
 const retryIntervals = 10
 
-// planBytes is about the memory that the plan of a restore takes for each shard.
-const planBytes = 6 << 10
-
 // verifier is what the controller remembers between passes.
 type verifier struct {
 	checked time.Time
-	damage  int             // how many shards had a note then
-	skipped meta.SnapshotID // the last snapshot that was too large
+	damage  int // how many shards had a note then
 }
 
-// checkCluster is the controller's pass. Other brokers only update their metrics.
+func (s *Scrubber) updateMetrics(ctx context.Context) error {
+	_, result, err := s.opts.Catalog.CheckedSnapshots(ctx)
+	if err == nil {
+		s.verified.Set(float64(result.Created / 1e6))
+		s.failing.Set(float64(min(len(result.Failure), 1)))
+	}
+	return err
+}
+
+// checkCluster is the controller's pass. It verifies one snapshot, whose result causes the next pass.
 func (s *Scrubber) checkCluster(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, passTimeout)
 	defer cancel()
-	cat := s.opts.Catalog
-	result, err := cat.Verified(ctx)
-	if err != nil {
-		return err
-	}
-	s.verified.Set(float64(result.Created / 1e6))
-	s.failing.Set(float64(min(len(result.Failure), 1)))
 	if elected, err := s.opts.Elected(ctx); err != nil || !elected {
 		return err
 	}
-	kept, snapshotsErr := cat.Snapshots(ctx)
+	cat := s.opts.Catalog
+	all, _, snapshotsErr := cat.CheckedSnapshots(ctx)
+	last, lastErr := cat.Verified(ctx)
+	failed, failedErr := cat.FailedSnapshots(ctx)
 	notes, notesErr := cat.DamagedObjects(ctx)
 	shards, shardsErr := cat.DamagedShards(ctx)
-	if err := cmp.Or(snapshotsErr, notesErr, shardsErr, planner.DeleteDiscarded(ctx, cat, s.opts.Store.Generation())); err != nil {
+	err := cmp.Or(snapshotsErr, lastErr, failedErr, notesErr, shardsErr, planner.DeleteDiscarded(ctx, cat, s.opts.Store.Generation()))
+	if err != nil {
 		return err
 	}
-	kept = slices.DeleteFunc(kept, func(row catalog.SnapshotRow) bool { return row.State != catalog.SnapshotKept })
-	notes = slices.DeleteFunc(notes, func(d catalog.Damage) bool { return repack.Handles(d.Object) })
-	var newest catalog.SnapshotRow
-	if len(kept) > 0 {
-		newest = kept[len(kept)-1]
+	all = slices.DeleteFunc(all, func(row catalog.CheckedSnapshot) bool { return row.State != catalog.SnapshotKept })
+	var kept []catalog.SnapshotRow
+	for _, row := range all {
+		kept = append(kept, row.SnapshotRow)
 	}
+	notes = slices.DeleteFunc(notes, func(d catalog.Damage) bool { return repack.Handles(d.Object) })
 	retry := time.Since(s.checked) >= retryIntervals*s.opts.Interval || len(shards) == 0 && s.damage > 0
 	s.damage = len(shards)
-	// An earlier snapshot becomes the newest when a later one is deleted, as after each backup copy.
-	verify := newest.ID.Compare(result.Checked) > 0 || result.Failure != "" && (retry || newest.ID != result.Checked)
-	verify = verify && s.fits(newest)
-	if !verify && !slices.ContainsFunc(notes, func(d catalog.Damage) bool { return retry || d.State != catalog.DamageLost || !keeps(kept, d) }) {
-		return nil
+	next := nextToVerify(all, last, retry)
+	newest := next >= 0 && next == len(all)-1
+	if newest || slices.ContainsFunc(notes, func(d catalog.Damage) bool { return retry || d.State != catalog.DamageLost || !keeps(kept, d) }) {
+		if err := s.mendObjects(ctx, kept, notes); err != nil {
+			return err
+		}
+		s.checked = time.Now()
 	}
-	if err := s.mendObjects(ctx, kept, notes); err != nil {
-		return err
+	if next >= 0 {
+		err = s.verify(ctx, kept[next])
 	}
-	s.checked = time.Now()
-	if !verify {
-		return nil
+	if newest || len(failed) > 0 { // Only a failed snapshot leaves an orphan, but it may do so much later.
+		err = errors.Join(err, s.opts.Snapshots.RemoveOrphans(ctx))
 	}
-	return s.verify(ctx, newest, result)
+	return err
 }
 
-// fits reports whether a snapshot can be verified within the memory limit, and warns once if not.
-func (s *Scrubber) fits(row catalog.SnapshotRow) bool {
-	need := 2 * int64(row.Shards) * planBytes
-	if s.opts.Memory == 0 || need <= s.opts.Memory {
-		return true
+// nextToVerify returns the index of the newest snapshot without a result, or -1. The newest of all is verified again
+// if it has failed and a retry is due, or if a later one has failed and was deleted, since the two may share the damage.
+func nextToVerify(kept []catalog.CheckedSnapshot, last catalog.Verified, retry bool) int {
+	for i, row := range slices.Backward(kept) {
+		again := row.Loss != "" && retry || last.Failure != "" && last.Checked.Compare(row.ID) > 0
+		if !row.Checked || again && i == len(kept)-1 {
+			return i
+		}
 	}
-	if s.skipped != row.ID {
-		s.skipped = row.ID
-		s.opts.Logger.Warn("the snapshot has too many shards to be verified: raise the memory limit, or run `varve backup verify` on another machine",
-			"snapshot", row.ID.String(), "shards", row.Shards, "limit needed", fmt.Sprintf("%dMiB", need>>20+1))
-	}
-	return false
+	return -1
 }
 
 func keeps(kept []catalog.SnapshotRow, d catalog.Damage) bool {
 	return slices.ContainsFunc(kept, func(row catalog.SnapshotRow) bool { return snapshot.Folder(row.ID) == d.Object })
 }
 
-// verify plans a restore of a snapshot, which may be zero, and records the result.
-func (s *Scrubber) verify(ctx context.Context, row catalog.SnapshotRow, result catalog.Verified) error {
-	result.Checked, result.Failure = row.ID, ""
-	if row.State == "" {
-		return s.opts.Catalog.SetVerified(ctx, result)
-	}
+// verify plans a restore of a snapshot, and records the result.
+func (s *Scrubber) verify(ctx context.Context, row catalog.SnapshotRow) error {
+	cat, loss := s.opts.Catalog, ""
 	losses, err := s.plan(ctx, planner.Options{Snapshot: row.ID.Key()})
-	now, listErr := s.opts.Catalog.Snapshots(ctx)
-	if !slices.ContainsFunc(now, func(r catalog.SnapshotRow) bool { return r.ID == row.ID && r.State == catalog.SnapshotKept }) {
+	if now, listErr := cat.Snapshots(ctx); !slices.Contains(now, row) {
 		return listErr
 	}
 	switch {
 	case errors.Is(err, meta.ErrCorrupt), errors.Is(err, meta.ErrNotFound):
-		result.Failure = err.Error()
+		loss = err.Error()
 	case err != nil:
 		return err
 	case len(losses) > 0:
-		result.Failure = fmt.Sprintf("%s (1 of %d losses)", losses[0], len(losses))
-	case row.Missing > 0: // It may lack records, so an earlier one stays the last verified.
-	case row.Created > result.Created || row.ID.Compare(result.Snapshot) > 0:
-		result.Snapshot, result.Created = row.ID, row.Created
+		loss = fmt.Sprintf("%s (1 of %d losses)", losses[0], len(losses))
 	}
-	if result.Failure != "" {
-		s.opts.Logger.Error("alarm: a restore of the newest snapshot would lose data", "snapshot", row.ID.String(), "loss", result.Failure)
+	if noted, err := cat.NoteSnapshotChecked(ctx, row, loss); err != nil || !noted {
+		return err
 	}
-	return s.opts.Catalog.SetVerified(ctx, result)
+	_, result, err := cat.CheckedSnapshots(ctx)
+	if err != nil {
+		return err
+	}
+	if loss != "" && result.Checked == row.ID {
+		s.opts.Logger.Error("alarm: a restore of the newest snapshot would lose data", "snapshot", row.ID.String(), "loss", loss)
+	} else if loss != "" {
+		s.opts.Logger.Warn("a restore of an earlier snapshot would lose data", "snapshot", row.ID.String(), "loss", loss)
+	}
+	return cat.SetVerified(ctx, result)
 }
 
 // plan returns the losses of a restore, and has the shards and packs that it doubts examined.

@@ -3,6 +3,8 @@ package snapshot
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -36,7 +38,8 @@ func (s *Service) Clean(ctx context.Context) error {
 	for _, row := range rows {
 		if row.State == catalog.SnapshotTaking && !s.inProgress(row) {
 			// It passes through "leaving" because its descriptor may have been written.
-			if err := s.setState(ctx, row, catalog.SnapshotLeaving); err != nil {
+			why := fmt.Sprintf("broker %s stopped or could not reach the catalog while it took the snapshot", row.By)
+			if err := s.opts.Catalog.FailSnapshot(ctx, row, why); err != nil {
 				return err
 			}
 			s.opts.Host.CleanSoon()
@@ -52,6 +55,31 @@ func (s *Service) Clean(ctx context.Context) error {
 	}
 	s.descriptors.retain(live)
 	return failed
+}
+
+// RemoveOrphans removes the snapshots that the bucket has and the catalog does not. A broker that was cut off may
+// store a descriptor after its snapshot was removed. Nothing keeps that snapshot's records, but a restore would use it.
+func (s *Service) RemoveOrphans(ctx context.Context) error {
+	store := s.opts.Store
+	ids, listErr := store.SnapshotIDs(ctx) // This comes first, because a row is written before its objects.
+	rows, rowsErr := s.opts.Catalog.Snapshots(ctx)
+	inherited, inheritedErr := s.opts.Catalog.Inherited(ctx)
+	if err := errors.Join(listErr, rowsErr, inheritedErr); err != nil {
+		return err
+	}
+	for _, id := range ids {
+		own := id.Generation == store.Generation() || id.Generation < inherited.Generation()
+		if !own || slices.ContainsFunc(rows, func(row catalog.SnapshotRow) bool { return row.ID == id }) {
+			continue
+		}
+		if err := store.HideSnapshot(ctx, id); err != nil {
+			return err
+		}
+		if err := store.RemoveSnapshot(ctx, id); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // inProgress reports whether a running broker is still taking a snapshot.

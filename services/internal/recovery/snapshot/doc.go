@@ -22,7 +22,7 @@
 // cannot be read. Without the state of the first pass, a shard keeps the positions of the second.
 //
 // If the broker that takes a snapshot stops, the next [Service.Clean] on any broker moves the
-// snapshot from taking to leaving.
+// snapshot from taking to leaving. The catalog keeps the reason of a failure until a later snapshot is kept.
 //
 // # Locks
 //

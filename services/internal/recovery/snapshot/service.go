@@ -127,10 +127,10 @@ func (s *Service) complete(ctx context.Context, row catalog.SnapshotRow) catalog
 		return row
 	}
 	s.opts.Logger.Error("a snapshot failed", "snapshot", row.ID.String(), "error", err)
-	if errors.Is(err, meta.ErrUnknown) {
+	if next.State == catalog.SnapshotKept && errors.Is(err, meta.ErrUnknown) {
 		return row // The row may say "kept" after all. The next Clean finds out.
 	}
-	if errors.Is(s.setState(ctx, row, catalog.SnapshotLeaving), meta.ErrConflict) {
+	if errors.Is(s.opts.Catalog.FailSnapshot(ctx, row, err.Error()), meta.ErrConflict) {
 		// Another broker considered this one lost, and may have cleaned up before the last write.
 		_ = s.opts.Store.HideSnapshot(ctx, row.ID)
 		_ = s.opts.Store.RemoveSnapshot(ctx, row.ID)

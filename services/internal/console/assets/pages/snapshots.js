@@ -9,7 +9,8 @@ import { table } from "../lib/table.js";
 import { badge, button, command, empty, facts, header, load, toast, when } from "../lib/ui.js";
 
 /** @type {Record<string, [label: string, tone: import("../lib/ui.js").Tone] | undefined>} */
-const states = { taking: ["In progress", "info"], kept: ["Complete", "good"], leaving: ["Being deleted", "warn"], gone: ["Deleted", "plain"] };
+const states = { taking: ["In progress", "info"], kept: ["Complete", "good"], leaving: ["Being deleted", "warn"], gone: ["Deleted", "plain"],
+  failed: ["Failed", "warn"] };
 
 /** @param {import("../lib/router.js").Page} page */
 export default function ({ root, signal }) {
@@ -35,7 +36,7 @@ export default function ({ root, signal }) {
     return table("Snapshots", [
       { title: "Id", cell: (/** @type {any} */ s) => h("code", { class: "id" }, s.id) },
       { title: "State", cell: (s) => [badge(states[s.state]?.[0] ?? s.state, states[s.state]?.[1]), s.missing && badge(`${plural(s.missing, "shard")} behind`, "warn"),
-        s.notAtomic && badge("Not atomic", "warn")] },
+        s.notAtomic && badge("Not atomic", "warn"), s.failure && h("p", {}, s.failure)] },
       { title: "Started", optional: true, cell: (s) => when(s.createTime) },
       { title: "Kind", optional: true, cell: (s) => (s.scheduled ? "Scheduled" : "Manual") },
       { title: "Streams", numeric: true, optional: true, cell: (s) => (s.state === "taking" ? absent : count(s.streams ?? 0)) },

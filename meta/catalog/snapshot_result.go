@@ -1,0 +1,101 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/varve-io/varve/meta"
+)
+
+// Earlier releases never read these keys, so they need no feature.
+const (
+	dirChecks          = keyVerified + "/" // A row for each snapshot that has been verified.
+	dirFailed          = "backup/failed/"
+	keyFailedManual    = dirFailed + "manual"
+	keyFailedScheduled = dirFailed + "scheduled"
+)
+
+// outdatedResults deletes what no longer holds when a snapshot's row is replaced by next.
+func outdatedResults(row SnapshotRow, next *SnapshotRow) []Op {
+	switch {
+	case next == nil:
+		return []Op{{Key: dirChecks + row.ID.Key(), Delete: true}}
+	case row.State == SnapshotTaking && next.State == SnapshotKept:
+		return []Op{{Key: keyFailedManual, Delete: true}, {Key: keyFailedScheduled, Delete: true}}
+	}
+	return nil
+}
+
+// FailedSnapshot is a snapshot that was never completed.
+type FailedSnapshot struct {
+	ID        meta.SnapshotID `json:"id"`
+	Scheduled bool            `json:"scheduled"`
+	Created   meta.Micros     `json:"created"`
+	Why       string          `json:"why"`
+}
+
+// FailSnapshot moves a snapshot from "taking" to "leaving", and records why. Errors are those of [Catalog.WriteSnapshot].
+func (c *Catalog) FailSnapshot(ctx context.Context, row SnapshotRow, why string) error {
+	next, key := row, keyFailedManual
+	next.State = SnapshotLeaving
+	if row.Scheduled {
+		key = keyFailedScheduled
+	}
+	return c.writeSnapshot(ctx, row, &next, putRow(key, FailedSnapshot{row.ID, row.Scheduled, row.Created, storedText(why)}))
+}
+
+// FailedSnapshots returns the last manual and the last scheduled snapshot that have failed since one was completed.
+func (c *Catalog) FailedSnapshots(ctx context.Context) ([]FailedSnapshot, error) {
+	return listRows(ctx, c, dirFailed, decodeRow[FailedSnapshot])
+}
+
+// CheckedSnapshot is a snapshot with the result of its verification. Only a kept snapshot has a result.
+type CheckedSnapshot struct {
+	SnapshotRow
+	Checked bool
+	Loss    string // what a restore would lose
+}
+
+// Passed reports whether the snapshot is complete and has passed its verification.
+func (s CheckedSnapshot) Passed() bool { return s.Checked && s.Loss == "" && s.Missing == 0 }
+
+type snapshotCheck struct {
+	ID   meta.SnapshotID `json:"id"`
+	Loss string          `json:"loss,omitempty"`
+}
+
+// CheckedSnapshots lists all snapshots, oldest first, and summarizes the results of those that are kept.
+func (c *Catalog) CheckedSnapshots(ctx context.Context) (all []CheckedSnapshot, summary Verified, _ error) {
+	rows, err := c.Snapshots(ctx)
+	if err != nil || len(rows) == 0 {
+		return nil, summary, err
+	}
+	checks, checksErr := listRows(ctx, c, dirChecks, decodeRow[snapshotCheck])
+	last, lastErr := c.Verified(ctx) // A controller of an earlier release records only this.
+	if err := cmp.Or(checksErr, lastErr); err != nil {
+		return nil, summary, err
+	}
+	checks = append(checks, snapshotCheck{last.Checked, last.Failure}, snapshotCheck{ID: last.Snapshot})
+	for _, row := range rows {
+		s := CheckedSnapshot{SnapshotRow: row}
+		if i := slices.IndexFunc(checks, func(k snapshotCheck) bool { return k.ID == row.ID }); i >= 0 && row.State == SnapshotKept {
+			s.Checked, s.Loss = true, checks[i].Loss
+			summary.Checked, summary.Failure = s.ID, s.Loss
+		}
+		if s.Passed() {
+			summary.Snapshot, summary.Created = s.ID, s.Created
+		}
+		all = append(all, s)
+	}
+	return all, summary, nil
+}
+
+// NoteSnapshotChecked records the result of a verification. It reports false if the row has changed since it was read.
+func (c *Catalog) NoteSnapshotChecked(ctx context.Context, row SnapshotRow, loss string) (bool, error) {
+	r, err := c.commit(ctx, Transaction{
+		If:   unchanged(snapshotKey(row.ID), row.Revision, encodeSnapshot(row)),
+		Then: []Op{putRow(dirChecks+row.ID.Key(), snapshotCheck{row.ID, storedText(loss)})},
+	})
+	return r.Applied, err
+}
