@@ -43,6 +43,9 @@ purged. After the first run, "varve restore --from URL" works at every moment, a
 the last snapshot that was copied completely. If a run is interrupted, the next one continues it.
 The target must be empty, or hold a copy of the same cluster.
 
+If the snapshot fails, misses a shard or is not atomic, the command takes another, up to five in all.
+It replaces an atomic copy by one that is not atomic only with --accept-loss.
+
 The source uses the usual AWS credentials. So does the target, unless you give --to-profile or
 set TO_AWS_ACCESS_KEY_ID and TO_AWS_SECRET_ACCESS_KEY, and if needed TO_AWS_SESSION_TOKEN.`,
 		Example: `  varve backup copy --to s3://my-backups/varve --to-profile backups
@@ -78,7 +81,7 @@ set TO_AWS_ACCESS_KEY_ID and TO_AWS_SECRET_ACCESS_KEY, and if needed TO_AWS_SESS
 	flags.StringVar(&c.target.Profile, "to-profile", "", "AWS profile with the credentials and the region of the target")
 	flags.StringVar(&c.from, "from", "", "URL at which this machine reaches the cluster's bucket (default: the server's --objects)")
 	flags.StringVar(&c.Snapshot, "snapshot", "", "id of an existing snapshot to copy; with --from, no server is needed (default: take one)")
-	flags.BoolVar(&c.AcceptLoss, "accept-loss", false, "complete the copy even if objects of the cluster's bucket are damaged")
+	flags.BoolVar(&c.AcceptLoss, "accept-loss", false, "complete the copy even if objects of the cluster's bucket are damaged, or the snapshot is not atomic")
 	flags.BoolVar(&c.Deep, "deep", false, "read every object that the target has already, and send the damaged ones again")
 	run.MarkBuckets(flags, "from", "to")
 	return cmd
@@ -108,6 +111,7 @@ func (c *copyCommand) copy(cmd *cobra.Command) (err error) {
 	}
 	defer func() { _ = c.To.Close() }()
 	c.Begin = showCopying(cmd.ErrOrStderr())
+	c.Retrying = func(why string) { warnf(cmd.ErrOrStderr(), "%s; trying again", why) }
 	done, err := backup.Copy(ctx, c.CopyOptions)
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -23,12 +24,14 @@ type CopyOptions struct {
 	ID      meta.ClusterID
 	// Snapshot is the id of an existing snapshot to copy instead.
 	Snapshot string
-	// AcceptLoss completes the copy even if objects of the source are damaged.
+	// AcceptLoss completes the copy even if objects of the source are damaged, or the target would no longer be atomic.
 	AcceptLoss bool
 	// Deep reads all that the target has already, and sends the damaged objects again.
 	Deep bool
 	// Begin is [planner.Copying.Begin].
 	Begin func(total int64) (progress func(done int64), end func())
+	// Retrying, unless it is nil, is told why another snapshot will be taken.
+	Retrying func(why string)
 }
 
 // Copied describes a finished copy.
@@ -158,6 +161,9 @@ func (r *copyRun) copySnapshot(ctx context.Context, id string) (*Copied, error) 
 		}
 		if len(p.Losses) > 0 && !r.AcceptLoss {
 			return p.LossError("the source is damaged or incomplete, so the target keeps its snapshot: see `varve cluster status`, or add --accept-loss to copy what is left")
+		}
+		if n := len(target.Snapshots); n > 0 && !target.Snapshots[n-1].NotAtomic && p.Snapshot.NotAtomic && !r.AcceptLoss {
+			return fmt.Errorf("snapshot %s is not atomic, so the target keeps snapshot %s, which is: copy a new snapshot, or add --accept-loss", id, target.Snapshots[n-1].ID)
 		}
 		if len(p.Damage) == 0 {
 			return nil

@@ -1,9 +1,11 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta/catalog"
@@ -15,7 +17,16 @@ const (
 	snapshotPoll = 50 * time.Millisecond
 	// snapshotTurn is how long a copy waits for a snapshot that someone else is taking.
 	snapshotTurn = 30 * time.Minute
+	// A copy takes up to snapshotAttempts snapshots. The pause between them doubles, to outlast a broker's restart.
+	snapshotAttempts, firstPause = 5, 2 * time.Second
 )
+
+// failedSnapshot is the error of a snapshot that began and was not completed.
+type failedSnapshot struct{ id, why string }
+
+func (e *failedSnapshot) Error() string {
+	return fmt.Sprintf("snapshot %s failed: %s", e.id, cmp.Or(e.why, "see the server's log for the cause"))
+}
 
 // AwaitSnapshot waits until a snapshot that has begun is kept, and returns it.
 func AwaitSnapshot(ctx context.Context, c *sdk.Client, s *sdk.Snapshot) (*sdk.Snapshot, error) {
@@ -25,6 +36,10 @@ func AwaitSnapshot(ctx context.Context, c *sdk.Client, s *sdk.Snapshot) (*sdk.Sn
 		}
 		now, err := c.Snapshots(ctx, s.GetId())
 		if errors.Is(err, sdk.ErrNotFound) {
+			all, _ := c.Snapshots(ctx, "") // Only the list still has the reason.
+			if i := slices.IndexFunc(all, func(other *sdk.Snapshot) bool { return other.GetId() == s.GetId() }); i >= 0 {
+				s = all[i]
+			}
 			break
 		} else if err != nil {
 			return nil, err
@@ -32,7 +47,7 @@ func AwaitSnapshot(ctx context.Context, c *sdk.Client, s *sdk.Snapshot) (*sdk.Sn
 		s = now[0]
 	}
 	if s.GetState() != string(catalog.SnapshotKept) {
-		return nil, fmt.Errorf("snapshot %s failed: see the server's log for the cause", s.GetId())
+		return nil, &failedSnapshot{s.GetId(), s.GetFailure()}
 	}
 	return s, nil
 }
@@ -59,22 +74,50 @@ func (r *copyRun) deleteSnapshot(ctx context.Context) error {
 	return nil
 }
 
-// takeSnapshot replaces the snapshot of the run's note by a new one.
+// takeSnapshot takes snapshots until one is complete and atomic. The last attempt may leave one that is not.
 func (r *copyRun) takeSnapshot(ctx context.Context) error {
-	if err := r.deleteSnapshot(ctx); err != nil {
-		return err
+	for attempt, pause := 1, firstPause; ; attempt, pause = attempt+1, 2*pause {
+		s, err := r.replaceSnapshot(ctx)
+		why := retryReason(s, err)
+		if why == "" || attempt == snapshotAttempts || ctx.Err() != nil {
+			return err
+		}
+		if r.Retrying != nil {
+			r.Retrying(why)
+		}
+		run.Sleep(ctx, pause)
 	}
-	var s *sdk.Snapshot
+}
+
+// retryReason says why another snapshot may be better, or is empty.
+func retryReason(s *sdk.Snapshot, err error) string {
+	_, failed := errors.AsType[*failedSnapshot](err)
+	call, _ := errors.AsType[*sdk.Error](err)
+	switch {
+	case failed, call != nil && (call.Retryable || call.Applied == sdk.AppliedUnknown):
+		return err.Error()
+	case s.GetMissing() > 0:
+		return fmt.Sprintf("snapshot %s could not reach every shard", s.GetId())
+	case s.GetNotAtomic():
+		return fmt.Sprintf("snapshot %s is not atomic", s.GetId())
+	}
+	return ""
+}
+
+// replaceSnapshot replaces the snapshot of the run's note by a new one.
+func (r *copyRun) replaceSnapshot(ctx context.Context) (s *sdk.Snapshot, _ error) {
+	if err := r.deleteSnapshot(ctx); err != nil {
+		return nil, err
+	}
 	if err := inTurn(ctx, func() (err error) {
 		s, err = r.Cluster.CreateSnapshot(ctx)
 		return err
 	}); err != nil {
-		return err
+		return nil, err
 	}
 	r.note.Snapshot = s.GetId()
 	if err := r.advance(ctx); err != nil {
-		return err
+		return nil, err
 	}
-	_, err := AwaitSnapshot(ctx, r.Cluster, s)
-	return err
+	return AwaitSnapshot(ctx, r.Cluster, s)
 }
