@@ -31,20 +31,17 @@ func TestEveryScheduledSnapshotIsVerified(t *testing.T) {
 	})
 }
 
-func TestASnapshotThatDoesNotFitTheMemoryStaysUnverified(t *testing.T) {
+func TestASnapshotIsVerifiedWhateverTheMemoryLimit(t *testing.T) {
 	o := options()
 	o.Flags = append(o.Flags, "--memory-limit=128MiB")
 	nodetest.Run(t, o, func(t *testing.T, c *nodetest.Cluster) {
-		c.Create("t/a", 1)
-		small := c.Snapshot()
-		c.Advance(5 * time.Second)
 		for i := range 44 {
 			c.Create(fmt.Sprint("t/wide", i), 256)
 		}
-		c.Snapshot()
+		id := c.Snapshot()
 		c.Advance(5 * time.Second)
-		if got := c.Health().GetBackup().GetVerifiedSnapshot(); got != small {
-			t.Errorf("the last verified snapshot is %q, want the small one, %s", got, small)
+		if got := c.Health().GetBackup().GetVerifiedSnapshot(); got != id {
+			t.Errorf("the last verified snapshot is %q, want %s", got, id)
 		}
 	})
 }
