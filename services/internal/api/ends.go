@@ -66,7 +66,7 @@ func (s Records) Trim(ctx context.Context, p access.Principal, r TrimRequest) (o
 	access.Note(ctx, "shard", id.Shard)
 	access.Note(ctx, "before", r.Before)
 	ends, err := s.broker.Trim(ctx, id, r.Before)
-	if err == nil {
+	if err == nil && r.Before > 0 {
 		s.saveShards(ctx, id)
 	}
 	return orForward(ctx, s.core, p, shardEnds(&t, id, ends), s.explainCommand(&t, err),
