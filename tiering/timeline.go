@@ -23,6 +23,11 @@ func CompleteTimeline(t meta.Timeline, entries []pack.Entry) meta.Timeline {
 	if !found && !empty || parent.Lineage >= oldest.Lineage || oldest.Next == 0 && oldest.Mark == 0 {
 		return t
 	}
+	for i := range entries { // A restore's cut also counts the records that it took from the logs of a lineage in between.
+		if e := &entries[i]; e.IsCut() && e.Parent == parent && e.Lineage < oldest.Lineage {
+			next = min(next, e.FirstOffset)
+		}
+	}
 	t.Forks = slices.DeleteFunc(slices.Clone(t.Forks), func(f meta.Fork) bool { return f.Lineage == parent.Lineage })
 	t.Forks = append(t.Forks, meta.Fork{Lineage: parent.Lineage, Next: min(next, oldest.Next), Mark: parent.Mark})
 	slices.SortFunc(t.Forks, func(a, b meta.Fork) int { return cmp.Compare(a.Lineage, b.Lineage) })

@@ -131,8 +131,8 @@ func (c *Catalog) TimelinePending(ctx context.Context, row ShardRow) (bool, erro
 	return found, err
 }
 
-// NoteRewoundBy records the latest generation whose restore may have discarded records on purpose, by returning to
-// a snapshot. It does nothing before format level 4.
+// NoteRewoundBy records the latest generation whose restore may not have continued the cluster before it, as after a
+// return to a snapshot. It does nothing before format level 4.
 func (c *Catalog) NoteRewoundBy(ctx context.Context, generation uint32) error {
 	if c.Level() < historyLevel {
 		return nil

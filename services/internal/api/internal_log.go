@@ -15,7 +15,7 @@ import (
 
 const (
 	// groupLogName is the name of the internal stream that holds the consumer groups.
-	groupLogName = "groups"
+	groupLogName = group.LogName
 	// compressGroupsFrom is the size from which the record of a group is worth compressing.
 	compressGroupsFrom = 16 << 10
 )

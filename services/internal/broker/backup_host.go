@@ -33,7 +33,7 @@ func newScrubber(b *Broker) *scrub.Scrubber {
 	o := &b.opts
 	return scrub.New(scrub.Options{
 		Catalog: o.Catalog, Store: o.Store, Snapshots: b.snapshots, Elected: compactorHost{b}.elected, MendShard: b.archiver.Mend,
-		Interval: o.Purge, Logger: o.Logger, Metrics: b.events.metrics,
+		Interval: o.Purge, Scratch: o.Scratch, Logger: o.Logger, Metrics: b.events.metrics,
 		Leader: func(row catalog.ShardRow) (self, other bool) {
 			_, running := b.registry.Find(row.Leader.Broker)
 			self = row.Leader.Broker == b.self.Broker

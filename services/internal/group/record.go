@@ -45,3 +45,6 @@ func decodeRecord(value []byte) (r record, err error) {
 	}
 	return r, nil
 }
+
+// LogName is the name of the internal stream that holds the records.
+const LogName = "groups"

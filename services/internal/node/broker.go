@@ -33,8 +33,8 @@ func (n *Node) brokerOptions(cluster meta.ClusterID, address string) broker.Opti
 		AutoCreate: cfg.AutoCreate,
 		Purge:      cfg.SweepInterval,
 		Hibernate:  cfg.HibernateAfter,
-		OpenShards: cfg.ShardLimit,
-		Logger:     n.opts.Logger, Metrics: n.Registry, Now: n.opts.Now,
+		OpenShards: cfg.ShardLimit, Scratch: cfg.Data,
+		Logger: n.opts.Logger, Metrics: n.Registry, Now: n.opts.Now,
 
 		UploadConcurrency: cfg.UploadConcurrency, SharedBelow: int64(cfg.SharedBelow), StoreTime: n.Backend.Bucket.Time,
 	}

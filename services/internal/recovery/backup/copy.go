@@ -44,6 +44,9 @@ type Copied struct {
 // cleanupTimeout bounds the end of a run, which also follows a failure or an interruption.
 const cleanupTimeout = 10 * time.Second
 
+// noCache suits a copy, which reads each object once.
+const noCache = -1
+
 // copyRun is one call of [Copy].
 type copyRun struct {
 	CopyOptions
@@ -53,7 +56,7 @@ type copyRun struct {
 
 // Copy brings the target up to a snapshot of the source.
 func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
-	from, err := tiering.New(tiering.Options{Bucket: o.From, Cluster: planner.CopyID(meta.ClusterID{})})
+	from, err := tiering.New(tiering.Options{Bucket: o.From, Cluster: planner.CopyID(meta.ClusterID{}), CacheBytes: noCache})
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +67,7 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 		return nil, err
 	}
 	target := &counting{Bucket: o.To}
-	if r.to, err = tiering.New(tiering.Options{Bucket: target, Cluster: planner.CopyID(owner.Cluster)}); err != nil {
+	if r.to, err = tiering.New(tiering.Options{Bucket: target, Cluster: planner.CopyID(owner.Cluster), CacheBytes: noCache}); err != nil {
 		return nil, err
 	}
 	defer func() { _ = r.to.Close() }()

@@ -25,7 +25,7 @@ func (p *Plan) Import(ctx context.Context, cat *catalog.Catalog) error {
 		return err
 	}
 	rewound := p.Journal.RewoundBy
-	if p.Exact {
+	if p.Exact || p.resumesLogs() {
 		rewound = p.lineage().Generation()
 	} else if rewound == 0 || p.Journal.Generation < p.served { // Nothing says how the last cluster began.
 		rewound = p.served

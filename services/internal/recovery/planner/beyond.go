@@ -27,7 +27,7 @@ func (b *basis) leftBehind(sh *Shard) []tiering.ManifestID {
 	marks = slices.CompactFunc(marks, func(x, y tiering.ManifestID) bool { return x.Lineage == y.Lineage })
 	return slices.DeleteFunc(marks, func(id tiering.ManifestID) bool {
 		f, _ := sh.Timeline.Find(id.Lineage)
-		return id.Mark <= f.Mark || id.Lineage == sh.current.Lineage && !b.resumesLogs()
+		return id.Mark <= f.Mark || id.Lineage == sh.current.Lineage && !sh.resumed
 	})
 }
 
@@ -36,7 +36,8 @@ func (sh *Shard) addBeyond(id tiering.ManifestID, r tiering.OffsetRange) {
 	t := sh.timelineOf(id.Lineage)
 	r.First = max(r.First, sh.Timeline.Shared(t))
 	if f, known := sh.Timeline.Find(id.Lineage); !known || f.Discarded { // It may be an ancestor that nothing records.
-		r.First = max(r.First, sh.Timeline.Bound(id.Lineage))
+		bound := sh.Timeline.Bound(id.Lineage)
+		sh.unproven, r.First = sh.unproven || r.First < min(bound, r.Next), max(r.First, bound)
 	}
 	for _, other := range sh.Beyond {
 		if other.First <= r.First {

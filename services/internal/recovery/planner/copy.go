@@ -145,7 +145,7 @@ func (c *copier) copyLacking(ctx context.Context) error {
 	both, ctx := errgroup.WithContext(ctx)
 	both.Go(func() error { return c.copySlices(ctx) })
 	both.Go(func() error {
-		return c.objects.Batches(batchStreams, func(some []*object) error { return forEach(ctx, copyRequests, some, c.copyObject) })
+		return c.objects.Batches(batchItems, func(some []*object) error { return forEach(ctx, copyRequests, some, c.copyObject) })
 	})
 	return both.Wait()
 }

@@ -52,7 +52,7 @@ func (c *Copied) Close() { c.items.Close() }
 
 // batches passes on all shards that the plan or the target has.
 func (c *Copied) batches(visit func([]*holding) error) error {
-	return c.items.Batches(batchStreams, func(items []*item) error {
+	return c.items.Batches(batchItems, func(items []*item) error {
 		var all []*holding
 		for i, it := range items {
 			if i == 0 || it.Of != items[i-1].Of {

@@ -58,7 +58,7 @@ func (b *basis) candidates(streams []*Stream) (shards []*Shard) {
 // choose sets the mark from which a shard continues.
 func (b *basis) choose(sh *Shard) {
 	lineage := sh.current.Lineage
-	if b.resumesLogs() {
+	if sh.resumed = b.resumesLogs() && b.untouched(sh); sh.resumed {
 		for lineage.Generation() > b.logs {
 			lineage = b.lineageBefore(sh, lineage)
 		}
@@ -78,11 +78,21 @@ func (b *basis) choose(sh *Shard) {
 		sh.Chosen = tiering.ManifestID(sh.Entries[i].Parent)
 	}
 	last := sh.lastSegment.Lineage
-	sh.open = last != 0 && last >= max(lineage, sh.Chosen.Lineage) && (!b.resumesLogs() || last.Generation() <= b.logs)
+	sh.open = last != 0 && last >= max(lineage, sh.Chosen.Lineage) && (!sh.resumed || last.Generation() <= b.logs)
 	if sh.pinned = b.Exact && (!sh.takesNewest() || b.opts.Goal == ToBackUp); sh.pinned {
 		sh.moved = sh.Chosen != markOf(*sh.Captured)
 		sh.Chosen, sh.expected, sh.open = markOf(*sh.Captured), *sh.Captured, false
 	}
+}
+
+// untouched reports whether the clusters after that of the logs have added nothing to a shard that its log lacks. A trim
+// or an undelete writes a manifest without an upload. So does a restore, whose base then ends with its mark.
+func (b *basis) untouched(sh *Shard) bool {
+	base := sh.expected
+	covered := base.Through == base.Mark && sh.tail != nil && sh.tail.State.LSN()+1 >= base.Mark
+	return !slices.ContainsFunc(append(slices.Clip(sh.manifests), markOf(base)), func(id tiering.ManifestID) bool {
+		return id.Lineage.Generation() > b.logs && (!covered || id != markOf(base))
+	})
 }
 
 // lineageBefore returns the highest lineage of a shard below the given one, or 0.
@@ -137,7 +147,7 @@ func (b *basis) own(l meta.Lineage) bool {
 func (b *basis) lineage() meta.Lineage { return cmp.Or(b.opts.Lineage, math.MaxUint64) }
 
 // resumesLogs reports whether the plan passes over the restores since the cluster of the surviving logs, which have
-// forgotten them. None may have archived anything, or have returned to a snapshot.
+// forgotten them. None may have uploaded records, returned to a snapshot, or passed over another.
 func (b *basis) resumesLogs() bool {
 	j := b.Journal
 	return b.opts.Goal != ToExport && !b.Exact && b.logs < b.served && j.Generation == b.served && j.RewoundBy != 0 &&

@@ -58,6 +58,11 @@ func (b *basis) assemble(facts []*fact) ([]*Stream, error) {
 	}
 	streams := slices.SortedFunc(maps.Values(byID), (*Stream).compare)
 	for _, s := range streams {
+		j := b.Journal
+		s.late = j.Doubt == "" && s.recorded == nil && s.wasLeftOut == nil && b.generationOf(s) < j.Generation
+		if s.late && b.opts.Goal == ToExport { // The next restore would take it, but the last cluster has nothing of it.
+			s.bases.Generation = j.Generation
+		}
 		for n, base := range s.bases.ByShard {
 			s.shard(n).expect(base)
 		}

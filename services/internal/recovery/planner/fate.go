@@ -80,14 +80,14 @@ func (s *Stream) complete() bool {
 func (b *basis) settleNames(sorted []*Stream, internal bool) {
 	var holder *Stream
 	for _, s := range sorted {
-		if s.Name.Internal() != internal || !s.Fate.restores() && s.Fate != reserved {
+		if s.Name.Internal() != internal || s.late && b.opts.Goal == ToExport || !s.Fate.restores() && s.Fate != reserved {
 			continue
 		}
 		switch {
 		case holder == nil || holder.Name != s.Name:
 			holder = s
 		// A cluster that a restore has replaced may have gone on to create the later one.
-		case b.Exact && holder.captured != nil, s.recorded == nil && b.generationOf(s) < holder.bases.Generation:
+		case b.Exact && holder.captured != nil, s.recorded == nil && b.generationOf(s) < max(holder.bases.Generation, b.generationOf(holder)):
 			s.Fate = discarded
 		default:
 			holder.Fate, holder = discarded, s

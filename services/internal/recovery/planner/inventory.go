@@ -148,7 +148,8 @@ func (in *inventory) listObjects(ctx context.Context) error {
 func (in *inventory) scanPacks(ctx context.Context) (err error) {
 	var reading int
 	in.Packs, in.Losses, err = tiering.PackScan{
-		AcceptLoss: in.opts.AcceptLoss, Replaced: in.findsBeyond(),
+		// Without a journal, old packs would hide a purge from the new cluster.
+		AcceptLoss: in.opts.AcceptLoss, Replaced: in.findsBeyond() && (in.Journal.Doubt == "" || in.opts.Goal.inspects()),
 		Begin: func() { reading = in.beginReading() },
 		Visit: func(entries []pack.Entry) {
 			for _, e := range entries {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -72,7 +73,7 @@ type Plan struct {
 	// Deleted has a tombstone for each deleted incarnation, and Purged those that snapshots do not keep.
 	Deleted, Purged []meta.Tombstone
 
-	source   *tiering.Store
+	source   *tiering.Store // It shares no cache and no alarms with a broker.
 	streams  *spool.Sorter[Stream]
 	settings catalog.Export // without streams
 	// defaults are those of the restored namespaces, and newestDefaults those in the journal.
@@ -87,15 +88,15 @@ type Plan struct {
 const (
 	// readRounds bounds how often a bucket is read while its losses keep changing.
 	readRounds = 3
-	// batchFacts and batchStreams are the sizes of the batches.
-	batchFacts, batchStreams = 8192, 2048
+	// A batch has about so many facts, items of a copy, or bytes of planned streams.
+	batchFacts, batchItems, batchBytes = 8192, 2048, 4 << 20
 )
 
 // Read makes a plan. A running cluster deletes what it has superseded, however recently that was listed. So a loss
 // counts only if the next round finds it again.
 func Read(ctx context.Context, store *tiering.Store, o Options) (*Plan, error) {
 	for round := 1; ; round++ {
-		p := &Plan{basis: basis{opts: o}, source: store, streams: spool.New(o.Scratch, (*Stream).compare)}
+		p := &Plan{basis: basis{opts: o}, source: tiering.NewSalvager(store).Store(), streams: spool.New(o.Scratch, (*Stream).compare)}
 		err := p.read(ctx)
 		if round > 1 {
 			o.Known.Close()
@@ -122,11 +123,10 @@ func Read(ctx context.Context, store *tiering.Store, o Options) (*Plan, error) {
 func confirm(losses []tiering.Loss, earlier *Plan) (confirmed, others []tiering.Loss) {
 	seen := map[tiering.Loss][]tiering.OffsetRange{}
 	for _, l := range cmp.Or(earlier, new(Plan)).Losses {
-		cause := tiering.Loss{Shard: l.Shard, Why: l.Why}
-		seen[cause] = append(seen[cause], l.Offsets)
+		seen[causeOf(l)] = append(seen[causeOf(l)], l.Offsets)
 	}
 	for _, l := range losses {
-		if slices.ContainsFunc(seen[tiering.Loss{Shard: l.Shard, Why: l.Why}], func(r tiering.OffsetRange) bool {
+		if slices.ContainsFunc(seen[causeOf(l)], func(r tiering.OffsetRange) bool {
 			return r == l.Offsets || max(r.First, l.Offsets.First) < min(r.Next, l.Offsets.Next)
 		}) {
 			confirmed = append(confirmed, l)
@@ -135,6 +135,13 @@ func confirm(losses []tiering.Loss, earlier *Plan) (confirmed, others []tiering.
 		}
 	}
 	return confirmed, others
+}
+
+// causeOf returns a loss without what differs between two rounds: its offsets, and the store's error, which has the
+// id of a request. That follows a colon, and the lost object is named before it.
+func causeOf(l tiering.Loss) tiering.Loss {
+	why, _, _ := strings.Cut(l.Why, ": ")
+	return tiering.Loss{Shard: l.Shard, Why: why}
 }
 
 func (p *Plan) read(ctx context.Context) error {
@@ -161,18 +168,27 @@ func (p *Plan) read(ctx context.Context) error {
 }
 
 // Close frees the plan's temporary file. Its fields stay valid.
-func (p *Plan) Close() { p.streams.Close() }
+func (p *Plan) Close() {
+	p.streams.Close()
+	_ = p.source.Close() // Nothing was written.
+}
 
 // batches passes on all incarnations, in order.
 func (p *Plan) batches(visit func([]*Stream) error) error {
-	return p.streams.Batches(batchStreams, func(streams []*Stream) error {
-		for _, s := range streams {
-			for _, sh := range s.Shards {
-				sh.stream = s
-			}
+	var batch []*Stream
+	size := 0
+	if err := p.streams.Each(func(s *Stream) (err error) {
+		for _, sh := range s.Shards {
+			sh.stream, size = s, size+sh.size()
 		}
-		return visit(streams)
-	})
+		if batch = append(batch, s); size >= batchBytes {
+			err, batch, size = visit(batch), nil, 0
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+	return visit(batch)
 }
 
 // EachShard passes on the restored shards that have an archive, in order, except those of internal streams.

@@ -68,6 +68,9 @@ func (in *inventory) readRows(ctx context.Context) error {
 	in.settings.Cluster.Floor = max(in.snapshotFloor, j.Cluster.Floor)
 	if !in.Exact && !in.snapshotIsNewer() {
 		in.settings.Namespaces, in.settings.Quotas = j.Namespaces, j.Quotas
+		if j.HasTokens() {
+			in.settings.Tokens = j.Tokens
+		}
 	}
 	return nil
 }

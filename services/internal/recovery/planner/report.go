@@ -7,6 +7,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/unit"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -39,8 +40,8 @@ type Report struct {
 	// deleted streams, whose records must not be kept.
 	Continues map[meta.ShardID]meta.Offset
 
-	dropped      []meta.Tombstone // of the snapshot's deleted streams
-	torn, beyond int              // how many shards have such a notice
+	dropped                []meta.Tombstone // of the snapshot's deleted streams
+	torn, beyond, unproven int              // how many shards have such a notice
 }
 
 // noticesShown is how many shards are named in the notices of a kind that every shard may have.
@@ -80,7 +81,9 @@ func (p *Plan) add(s *Stream) {
 	case s.Fate == reserved, s.Fate == discarded:
 		p.leaveOut(s)
 	case s.Fate == restored && user:
-		p.Streams++
+		if p.Streams++; s.late {
+			p.note("stream %s was created by a cluster that a restore had replaced, so the cluster of that restore lacks it; `varve backup export` saves its records", s.Name)
+		}
 	}
 	size := 0
 	for _, sh := range s.Shards {
@@ -98,6 +101,9 @@ func (p *Plan) reportShard(sh *Shard) {
 	}
 	if t := p.tails[sh.Of]; t != nil && s.Incarnation > p.dead[s.Name] {
 		p.Continues[sh.Of] = sh.Timeline.Shared(sh.timelineOf(t.Lineage))
+	}
+	if sh.unproven {
+		p.unproven++
 	}
 	for _, b := range sh.Beyond {
 		p.Beyond += uint64(b.Next - b.First)
@@ -146,6 +152,13 @@ func (p *Plan) endReport() {
 	p.Expires = p.Expires || p.gap != "" && p.limited
 	if p.beyond > noticesShown {
 		p.note("%d more ranges of offsets were left behind in the same way", p.beyond-noticesShown)
+	}
+	if p.unproven > 0 {
+		p.note("the bucket does not record where an earlier restore or abandon cut %s, as it does from format level 4 on; "+
+			"records that were left behind there may be neither reported nor exported", unit.Count(p.unproven, "shard"))
+	}
+	if p.opts.Goal.restores() && !p.Exact && !p.Journal.HasTokens() {
+		p.note("only tokens that are in the newest snapshot return, because the bucket has no journal of format level 4")
 	}
 	p.reportTorn()
 }

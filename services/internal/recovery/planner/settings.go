@@ -8,7 +8,9 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/group"
 	"github.com/varve-io/varve/services/internal/replica"
+	"github.com/varve-io/varve/services/internal/transaction"
 	"github.com/varve-io/varve/tiering"
 )
 
@@ -135,6 +137,13 @@ func (p *Plan) chooseRow(s *Stream) (doubt string) {
 	}
 	if s.recorded != nil && !p.Exact {
 		shards = max(shards, s.recorded.Shards)
+	}
+	// Old logs show only the shards that were in use, but the coordinators need all of theirs.
+	switch s.Name {
+	case meta.InternalStream(transaction.LogName):
+		shards = transaction.Partitions
+	case meta.InternalStream(group.LogName):
+		shards = group.Partitions
 	}
 	s.Row.Incarnation, s.Row.Shards = incarnation, max(s.Row.Shards, shards)
 	for n := uint32(len(s.Shards)); n < s.Row.Shards; n++ {

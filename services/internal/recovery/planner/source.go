@@ -126,7 +126,9 @@ func errDamagedSnapshot(id meta.SnapshotID, cause error) error {
 // eachPart passes on the rows of each part of a snapshot.
 func eachPart(ctx context.Context, store *tiering.Store, snap *tiering.Snapshot, visit func(catalog.Export)) error {
 	for i := range snap.Parts {
-		data, err := store.Part(ctx, snap, i)
+		fresh := tiering.NewSalvager(store) // A cache would keep every part.
+		data, err := fresh.Store().Part(ctx, snap, i)
+		fresh.Close()
 		if err != nil {
 			return err
 		}

@@ -25,6 +25,7 @@ type Stream struct {
 	captured   *catalog.StreamRow // its row in the plan's snapshot
 	wasLeftOut *catalog.LeftOut   // by an earlier restore
 	exists     bool               // It has a row, an object or a log.
+	late       bool               // A cluster has created it after that cluster was replaced.
 	archived   bool               // Some snapshot names an archive of it.
 	purged     bool               // Its objects show a purge that the journal does not record.
 }
@@ -67,6 +68,8 @@ type Shard struct {
 	current  meta.Timeline // that of the last cluster
 	diverged bool          // That timeline is not proven to have the snapshot's records.
 	pinned   bool          // It returns to the snapshot.
+	resumed  bool          // It continues from the cluster of the surviving logs, and not from the last one.
+	unproven bool          // Nothing says where it has left some earlier lineage.
 	moved    bool          // It does, and has later marks.
 	open     bool          // Its newest segment may continue the chosen mark.
 	trimmed  bool          // It is unreached, and starts later than in the snapshot.

@@ -79,7 +79,7 @@ func (sh *Shard) extend(m *tiering.Manifest) {
 		sh.Bytes += uint64(t.Bytes(m.ArchivedEnd))
 		sh.Oldest = cmp.Or(sh.Oldest, t.State.LastTime())
 	}
-	if next.Mark > sh.Chosen.Mark {
+	if next.Mark >= sh.Chosen.Mark {
 		sh.Losses = slices.DeleteFunc(sh.Losses, func(l tiering.Loss) bool { return l.Offsets == tiering.OffsetRange{} })
 	}
 }

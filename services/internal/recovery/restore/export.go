@@ -63,8 +63,12 @@ func (r *restorer) export(ctx context.Context, res *Result) (err error) {
 		if !r.Export && b.Mark.Lineage.Generation() != r.old.claimed {
 			return nil
 		}
-		whole, err := x.fromBucket(ctx, store, id, b)
-		if logs := r.old.replicas[id]; whole && len(logs) > 0 && logs[0].State.Lineage() == b.Mark.Lineage {
+		var log *replica.Durable
+		if logs := r.old.replicas[id]; len(logs) > 0 && logs[0].State.Lineage() == b.Mark.Lineage {
+			log = logs[0].State
+		}
+		whole, err := x.fromBucket(ctx, store, id, b, log)
+		if whole && log != nil {
 			x.Continues[id] = max(x.Continues[id], b.Next)
 		}
 		return err
@@ -79,7 +83,8 @@ func (r *restorer) export(ctx context.Context, res *Result) (err error) {
 }
 
 // fromBucket reports whether it could read the whole range. A cluster that has inherited the bucket deletes such records.
-func (x *exporter) fromBucket(ctx context.Context, store *tiering.Store, id meta.ShardID, b planner.Beyond) (whole bool, err error) {
+// Log, which may be nil, is a replica of the same lineage.
+func (x *exporter) fromBucket(ctx context.Context, store *tiering.Store, id meta.ShardID, b planner.Beyond, log *replica.Durable) (whole bool, err error) {
 	at := b.First
 	defer func() {
 		if errors.Is(err, bucket.ErrNotExist) || errors.Is(err, meta.ErrCorrupt) {
@@ -91,6 +96,9 @@ func (x *exporter) fromBucket(ctx context.Context, store *tiering.Store, id meta
 		return false, err
 	}
 	transactions, err := replica.DecodeTransactions(m.State)
+	if log != nil && log.Commit() >= m.ArchivedEnd { // It knows later outcomes, and later trims.
+		transactions, at = log.TransactionsAtEnd(), max(at, log.View().StartOffset)
+	}
 	reader := store.NewReader(m, func(context.Context) (*tiering.Manifest, error) { return m, nil })
 	defer reader.Close()
 	for page := (tiering.Page{}); err == nil && !page.End; at = max(at, page.Next) {
@@ -109,7 +117,7 @@ func fileOf(e *entry.Entry, t *participant.State) string {
 	switch open := t.Of(info.Producer.ID); {
 	case aborted.Hide(e):
 		return ""
-	case err != nil, open != nil && open.First <= e.Offset && e.Offset < open.Next:
+	case err != nil && info.Producer.ID >= 0, open != nil && open.First <= e.Offset && e.Offset < open.Next:
 		return UndecidedFile
 	}
 	return ExportFile

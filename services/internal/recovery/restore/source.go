@@ -79,6 +79,8 @@ func (r *restorer) checkSource(ctx context.Context, store *tiering.Store, locati
 	// After a restore into another bucket, only timelines relate the logs to it. That is enough for an export.
 	if r.old.claimed, err = r.old.generation(&source); err != nil && !r.Export {
 		return err
+	} else if err != nil {
+		r.old.notices = append(r.old.notices, err.Error()+"; unless this bucket was restored from that cluster with --into, these are the wrong logs")
 	}
 	j := source.Journal
 	if r.old.claimed != 0 && r.old.claimed < j.Generation { // A later cluster may have had another number of replicas.

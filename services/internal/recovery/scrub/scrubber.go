@@ -35,6 +35,7 @@ type Options struct {
 	// MendShard examines a noted shard, and updates the note.
 	MendShard func(context.Context, catalog.Damage) error
 	Interval  time.Duration
+	Scratch   string // See [planner.Options.Scratch].
 	Logger    *slog.Logger
 	Metrics   prometheus.Registerer
 }

@@ -125,7 +125,7 @@ func (s *Scrubber) verify(ctx context.Context, row catalog.SnapshotRow) error {
 
 // plan returns the losses of a restore, and has the shards and packs that it doubts examined.
 func (s *Scrubber) plan(ctx context.Context, o planner.Options) ([]tiering.Loss, error) {
-	o.Goal, o.AcceptLoss = planner.ToScrub, true
+	o.Goal, o.AcceptLoss, o.Scratch = planner.ToScrub, true, s.opts.Scratch
 	p, err := planner.Read(ctx, s.opts.Store, o)
 	if err != nil {
 		return nil, err
@@ -139,6 +139,9 @@ func (s *Scrubber) plan(ctx context.Context, o planner.Options) ([]tiering.Loss,
 	if packs := p.Packs; packs != nil && packs.Damaged() && o.Snapshot != "" {
 		note := catalog.Damage{Object: pack.RootFolder, State: catalog.DamageSuspected}
 		err = errors.Join(s.opts.Catalog.NoteDamage(ctx, note), s.opts.Catalog.RequestPackRound(ctx))
+	}
+	if err == nil && p.Changing && len(p.Losses) == 0 {
+		err = meta.Errorf(meta.ErrUnavailable, "objects were replaced faster than they could be verified")
 	}
 	return p.Losses, err
 }

@@ -142,7 +142,7 @@ func (m memory) losses(o restoration) []tiering.Loss {
 	o.dryRun, o.acceptLoss = true, true
 	_, result, err := m.tryRestore(o)
 	must(err)
-	losses := result.Archive.Losses
+	losses := result.Losses
 	if len(losses) > 0 {
 		o.acceptLoss = false
 		if _, _, err := m.tryRestore(o); err == nil {

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/services/internal/recovery/journal"
 	"github.com/varve-io/varve/services/internal/recovery/restore"
@@ -22,8 +24,12 @@ import (
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
+// smallLog makes the copy of a log cheap.
+const smallLog = "--wal-file-size=2MiB"
+
 // inBothLayouts runs a test with packs, and with segments.
-func inBothLayouts(t *testing.T, o nodetest.Options, test func(*testing.T, *nodetest.Cluster)) {
+func inBothLayouts(t *testing.T, test func(*testing.T, *nodetest.Cluster)) {
+	o := nodetest.Options{Flags: []string{smallLog}}
 	t.Run("packs", func(t *testing.T) { nodetest.Run(t, o, test) })
 	o.Flags = append(o.Flags, "--shared-below=0")
 	t.Run("segments", func(t *testing.T) { nodetest.Run(t, o, test) })
@@ -58,14 +64,16 @@ func checkExport(t *testing.T, b bucket.Bucket, logs []restore.LogDir, want ...s
 	}
 }
 
-// replaceUnnoticed restores a cluster that then archives "late" and appends "logged". The new one is not started.
+// replaceUnnoticed restores a cluster that then archives "late" and appends "logged". It also archives "created"
+// in a new stream. The new cluster is not started.
 func replaceUnnoticed(t *testing.T, c *nodetest.Cluster) (*nodetest.Cluster, meta.ShardID, []restore.LogDir) {
 	id := c.Create("t/orders", 1)[0]
 	c.Archive(id, "early")
-	next := nodetest.New(t, nodetest.Options{Bucket: nodetest.CloneBucket(t, c.Bucket)})
+	next := nodetest.New(t, nodetest.Options{Flags: []string{"--shared-below=0", smallLog}, Bucket: nodetest.CloneBucket(t, c.Bucket)})
 	_, err := next.Restore(restore.Options{})
 	c.Must(err)
 	c.Archive(id, "late")
+	c.Archive(c.Create("t/young", 1)[0], "created")
 	c.Append(id, "logged")
 	c.Kill()
 	objects, err := nodetest.Objects(t.Context(), c.Bucket)
@@ -78,15 +86,15 @@ func replaceUnnoticed(t *testing.T, c *nodetest.Cluster) (*nodetest.Cluster, met
 }
 
 func TestRecordsBeyondACutAreReportedAndExported(t *testing.T) {
-	inBothLayouts(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+	inBothLayouts(t, func(t *testing.T, c *nodetest.Cluster) {
 		next, id, logs := replaceUnnoticed(t, c)
 		next.Start()
 		next.Archive(id, "new")
-		if result, _ := inspect(t, next.Bucket, restore.Options{}); result.Beyond != 1 || result.Records != 2 || len(result.Losses) > 0 {
-			t.Errorf("verify reports %+v, want 2 records and 1 beyond a cut", result.Report)
+		if result, _ := inspect(t, next.Bucket, restore.Options{}); result.Beyond != 1 || result.Records != 3 || len(result.Losses) > 0 {
+			t.Errorf("verify reports %+v, want 3 records and 1 beyond a cut", result.Report)
 		}
-		checkExport(t, next.Bucket, nil, "late")
-		checkExport(t, next.Bucket, logs, "late", "logged")
+		checkExport(t, next.Bucket, nil, "late", "created")
+		checkExport(t, next.Bucket, logs, "late", "logged", "created")
 		next.Kill()
 		last, result := c.Restored(next.Bucket, restore.Options{Logs: logs})
 		if last.Holds(id, "early", "new"); result.Exported != 2 {
@@ -98,7 +106,7 @@ func TestRecordsBeyondACutAreReportedAndExported(t *testing.T) {
 }
 
 func TestForgottenLogsAreRestoredByTheNextRestore(t *testing.T) {
-	inBothLayouts(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+	inBothLayouts(t, func(t *testing.T, c *nodetest.Cluster) {
 		next, id, logs := replaceUnnoticed(t, c)
 		last, _ := c.Restored(next.Bucket, restore.Options{Logs: logs})
 		last.Holds(id, "early", "late", "logged")
@@ -107,7 +115,7 @@ func TestForgottenLogsAreRestoredByTheNextRestore(t *testing.T) {
 }
 
 func TestWhatASnapshotRestoreDiscardedIsOnlyExported(t *testing.T) {
-	inBothLayouts(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+	inBothLayouts(t, func(t *testing.T, c *nodetest.Cluster) {
 		id := c.Create("t/orders", 1)[0]
 		c.Append(id, "kept")
 		snapshot := c.Snapshot()
@@ -179,6 +187,60 @@ func TestASlowVerificationReportsOnlyRealLosses(t *testing.T) {
 		}
 		if result := <-done; len(result.Losses) != 1 || result.Losses[0].Shard != damaged || !result.Changing {
 			t.Errorf("verify reports %+v, want the loss of %s alone, and that %s could not be checked", result.Report, damaged, busy)
+		}
+	})
+}
+
+func TestForgottenLogsDoNotUndoALaterTrim(t *testing.T) {
+	inBothLayouts(t, func(t *testing.T, c *nodetest.Cluster) {
+		next, id, logs := replaceUnnoticed(t, c)
+		next.Start()
+		_, err := next.Any().Broker.Trim(next.Context(), id, 1)
+		c.Must(err)
+		next.Snapshot()
+		next.Kill()
+		last, result := c.Restored(next.Bucket, restore.Options{Logs: logs})
+		if last.Holds(id); result.Exported != 2 {
+			t.Errorf("the restore exports %d records, want 2", result.Exported)
+		}
+	})
+}
+
+func TestTheLogsOfAClusterThatWasPassedOverAreOnlyExported(t *testing.T) {
+	inBothLayouts(t, func(t *testing.T, c *nodetest.Cluster) {
+		second, id, logs := replaceUnnoticed(t, c)
+		second.Start()
+		for range 20 {
+			second.Append(id, "other")
+		}
+		second.Kill()
+		third, _ := c.Restored(second.Bucket, restore.Options{Logs: logs})
+		third.Kill()
+		last, result := c.Restored(second.Bucket, restore.Options{Logs: []restore.LogDir{second.Nodes[0].LogDir()}})
+		if last.Holds(id, "early", "late", "logged"); result.Exported != 20 {
+			t.Errorf("the restore exports %d records, want 20", result.Exported)
+		}
+	})
+}
+
+// numbering adds the id of the request to each error, as S3 does.
+type numbering struct{ bucket.Bucket }
+
+func (b numbering) Load(ctx context.Context, key string, limit int64) ([]byte, bucket.Info, error) {
+	data, info, err := b.Bucket.Load(ctx, key, limit)
+	if err != nil {
+		err = fmt.Errorf("request %s: %w", uuid.New(), err)
+	}
+	return data, info, err
+}
+
+func TestALossIsConfirmedAlthoughItsErrorsDiffer(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		c.Snapshot()
+		c.Kill()
+		c.Must(c.Bucket.Delete(t.Context(), c.Keys("snapshots/")[:1]))
+		if result, _ := inspect(t, numbering{c.Bucket}, restore.Options{}); len(result.Losses) != 1 || !strings.Contains(result.Losses[0].Why, "request") {
+			t.Errorf("verify reports %+v, want the loss of the snapshot", result.Report)
 		}
 	})
 }
