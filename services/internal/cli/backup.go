@@ -54,8 +54,8 @@ func backupVerify() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify --from URL",
 		Short: "Check that a restore from a bucket would have all archived data",
-		Long: `Do all that a restore from a bucket would do, and write nothing. The exit code is 0 only if
-no archived data would be lost. The bucket may be that of a running cluster, or a copy. It lacks the
+		Long: `Do all that a restore from a bucket would do, and write nothing. The command fails if
+archived data would be lost. The bucket may be that of a running cluster, or a copy. It lacks the
 records that are only in the brokers' logs, so the output says how recent it is.
 
 This finds every object that is missing or truncated, and damage in the objects that describe

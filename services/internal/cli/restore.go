@@ -31,8 +31,8 @@ Give the same flags or --config file as for "varve server", and start the server
 has finished. If the catalog has several members, start the other members' brokers first, with
 --await-restore. Without that flag, they would create a new cluster in the empty bucket of --into.
 
-Each stream gets its newest settings and all its archived records, and tokens come from the newest
-snapshot. With --snapshot, everything returns to the state of that snapshot, except that streams
+Each stream gets its newest settings and all its archived records. Tokens return, but are
+disabled. With --snapshot, everything returns to the state of that snapshot, except that streams
 deleted since then stay deleted. "varve stream undelete" can bring them back afterwards.
 
 The new cluster takes over the bucket. If the old cluster still runs, it stops archiving and
