@@ -54,12 +54,11 @@ func recoveryPeaks(b *testing.B, streams int) map[string]float64 {
 			b.Fatal(err)
 		}
 	}
-	member := exec.CommandContext(b.Context(), launcher.Binary(b), "server", "--await-restore", "--broker=member", "--objects", url, "--listen", ports[0],
+	member := launcher.Single(launcher.Binary(b), ports[0], filepath.Join(work, "output"), "--await-restore", "--broker=member", "--objects", url,
 		"--data", filepath.Join(work, "member"), "--catalog-peers=member=http://"+ports[1], "--catalog-listen=http://"+ports[2])
-	if err := member.Start(); err != nil {
-		b.Fatal(err)
-	}
-	defer func() { _, _ = member.Process.Kill(), member.Wait() }()
+	member.Options.Ready = time.Hour // It waits for the restore.
+	member.Start()
+	defer member.Kill()
 	return map[string]float64{
 		"verify": peakOf(b, streams, "backup", "verify", "--from", url),
 		"copy":   peakOf(b, streams, "backup", "copy", "--from", url, "--snapshot=1-1", "--to", url+"-copy"),

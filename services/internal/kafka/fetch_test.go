@@ -19,6 +19,7 @@ import (
 	"github.com/varve-io/varve/services/internal/api"
 	"github.com/varve-io/varve/services/internal/kafka"
 	"github.com/varve-io/varve/services/internal/limit/quota"
+	"github.com/varve-io/varve/services/internal/record"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket/fault"
 )
@@ -169,8 +170,10 @@ func TestFetchReturnsWholeBatchesAndNeverNullRecords(t *testing.T) {
 			w.Append(st.Shard(i), "a", "b", "c")
 			w.Append(st.Shard(i), "d")
 		}
-		w.trimShard(st.Shard(0), 1)
-		w.trimShard(st.Shard(3), 3)
+		for shard, before := range map[uint32]meta.Offset{0: 1, 3: 3} { // A client's trim would archive the records.
+			_, err := w.Nodes[0].Broker.Trim(t.Context(), st.Shard(shard), before)
+			w.Must(err)
+		}
 		c := w.dial(w.Nodes[0])
 		for version := int16(4); version <= 12; version++ {
 			r := fetchOf("orders", 2, 4, 5, 2, -1, 0, 0)

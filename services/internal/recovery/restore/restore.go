@@ -105,6 +105,7 @@ type restorer struct {
 	old      oldLogs
 	planning planner.Options
 	level    uint16 // the old cluster's format level, which the new one keeps
+	packed   bool   // From has shared objects.
 	used     uint32 // the highest generation that the objects in From are known to have
 }
 
@@ -233,9 +234,9 @@ func (r *restorer) accept(p *Plan) error {
 }
 
 // planEarly uses the wait after a claim, since most manifests will be the same afterwards. It ignores an error,
-// which the later plan reports.
+// which the later plan reports. That plan would read all packs again, so a bucket with packs gains nothing.
 func (r *restorer) planEarly(ctx context.Context) {
-	if r.Copy {
+	if r.Copy || r.packed {
 		return
 	}
 	early := r.planning

@@ -247,11 +247,12 @@ func TestOldLogsGiveOnlyCommittedRecords(t *testing.T) {
 		whole, _ := w.Restored(nodetest.CloneBucket(t, w.Bucket), logs)
 		in(whole).want("n/a", "1", "2", "3")
 
-		replaced, _ := w.restored("") // From now on, the logs can only be exported.
+		replaced, _ := w.restored("")
+		replaced.Archive(a, "4") // From now on, the logs can only be exported.
 		replaced.Kill()
 		_, result := replaced.Restored(replaced.Bucket, logs)
-		if notices := strings.Join(result.Notices, "\n"); result.Exported != 3 || !strings.Contains(notices, "undecided.ndjson gets 1 ") {
-			t.Errorf("the restore exports %d records and says %q, want three records and an undecided one", result.Exported, notices)
+		if notices := strings.Join(result.Notices, "\n"); result.Exported != 2 || !strings.Contains(notices, "undecided.ndjson gets 1 ") {
+			t.Errorf("the restore exports %d records and says %q, want two records and an undecided one", result.Exported, notices)
 		}
 	})
 }

@@ -94,7 +94,7 @@ func TestRecordsBeyondACutAreReportedAndExported(t *testing.T) {
 			t.Errorf("verify reports %+v, want 3 records and 1 beyond a cut", result.Report)
 		}
 		checkExport(t, next.Bucket, nil, "late", "created")
-		checkExport(t, next.Bucket, logs, "late", "logged", "created")
+		checkExport(t, next.Bucket, logs, "late", "created", "logged")
 		next.Kill()
 		last, result := c.Restored(next.Bucket, restore.Options{Logs: logs})
 		if last.Holds(id, "early", "new"); result.Exported != 2 {
@@ -226,12 +226,12 @@ func TestTheLogsOfAClusterThatWasPassedOverAreOnlyExported(t *testing.T) {
 // numbering adds the id of the request to each error, as S3 does.
 type numbering struct{ bucket.Bucket }
 
-func (b numbering) Load(ctx context.Context, key string, limit int64) ([]byte, bucket.Info, error) {
-	data, info, err := b.Bucket.Load(ctx, key, limit)
+func (b numbering) Get(ctx context.Context, key string, offset, length int64) ([]byte, error) {
+	data, err := b.Bucket.Get(ctx, key, offset, length)
 	if err != nil {
 		err = fmt.Errorf("request %s: %w", uuid.New(), err)
 	}
-	return data, info, err
+	return data, err
 }
 
 func TestALossIsConfirmedAlthoughItsErrorsDiffer(t *testing.T) {
