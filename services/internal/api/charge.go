@@ -191,7 +191,7 @@ func (c *core) createStream(ctx context.Context, r catalog.CreateStream, written
 		access.Note(ctx, "shards", row.Shards)
 		access.NoteSettings(ctx, StreamConfig{}, row.Config)
 		if r.Journaled {
-			c.saveCreation(ctx)
+			c.saveCreation(ctx, r.Name.Namespace)
 		}
 	}
 	return row, err

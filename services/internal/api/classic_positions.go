@@ -172,7 +172,7 @@ func (s Classic) commit(ctx context.Context, p access.Principal, caller ClassicC
 	}
 	s.callAll(ctx, caller.Group, t, positions)
 	s.evictFor(ctx, caller.Group, t, positions)
-	if t.Reset && s.classicResets.add(1) {
+	if t.Reset && s.series.add(caller.Group, 1) {
 		s.savePositions(ctx, positions)
 	}
 	if join != nil { // Under another coordinator, the next owner may have read the old position before this one was stored.

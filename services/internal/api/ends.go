@@ -67,7 +67,7 @@ func (s Records) Trim(ctx context.Context, p access.Principal, r TrimRequest) (o
 	access.Note(ctx, "before", r.Before)
 	ends, err := s.broker.Trim(ctx, id, r.Before)
 	if err == nil && r.Before > 0 {
-		s.saveShards(ctx, id)
+		s.saveOccasional(ctx, id)
 	}
 	return orForward(ctx, s.core, p, shardEnds(&t, id, ends), s.explainCommand(&t, err),
 		func(leader Forwarder) (ShardEnds, error) { return leader.Trim(ctx, r) })
@@ -98,7 +98,7 @@ func (s Records) Fence(ctx context.Context, p access.Principal, r FenceRequest) 
 	access.Note(ctx, "strict", r.Strict)
 	ends, err := s.broker.Fence(ctx, id, r.Token, r.Strict)
 	if err == nil {
-		s.saveShards(ctx, id)
+		s.saveOccasional(ctx, id)
 	}
 	out = FenceResult{Incarnation: id.Incarnation, Lineage: ends.Lineage, Tail: ends.Tail}
 	return orForward(ctx, s.core, p, out, s.explainCommand(&t, err),

@@ -89,7 +89,7 @@ func (s Groups) commitPositions(ctx context.Context, p access.Principal, r Commi
 		}
 	}
 	if len(reset) > 0 {
-		s.saveShards(ctx, reset...)
+		s.saveOccasional(ctx, reset...)
 	}
 	return out, nil
 }

@@ -1,7 +1,9 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -33,6 +35,11 @@ func (c *core) saveShards(ctx context.Context, ids ...meta.ShardID) {
 		}
 		return struct{}{}, nil
 	})
+}
+
+// saveOccasional is saveShards for a change that an application may also make all the time.
+func (c *core) saveOccasional(ctx context.Context, ids ...meta.ShardID) {
+	c.saveShards(ctx, slices.DeleteFunc(ids, func(id meta.ShardID) bool { return !c.series.add(id, 1) })...)
 }
 
 // saveQueue archives a queue's internal stream and, with source, the shards that it reads.
@@ -72,9 +79,9 @@ func (c *core) savePositions(ctx context.Context, positions []ClassicPosition) {
 }
 
 // saveCreation writes a new stream to the journal, unless streams are being created in bulk.
-func (c *core) saveCreation(ctx context.Context) {
-	if c.creations.add(1) && !c.broker.Journal().Save(ctx) {
-		c.creations.add(shortSeries) // An outage delays only one of a series.
+func (c *core) saveCreation(ctx context.Context, namespace string) {
+	if c.series.add(namespace, 1) && !c.broker.Journal().Save(ctx) {
+		c.series.add(namespace, shortSeries) // An outage delays only one of a series.
 	}
 }
 
@@ -83,18 +90,27 @@ const seriesPause, shortSeries = 10 * time.Second, 10
 
 // series tells an operator's occasional calls from the same calls of a busy application.
 type series struct {
-	mu    sync.Mutex
+	mu            sync.Mutex
+	turned        time.Time
+	recent, older map[any]seriesOf // A key is forgotten after two turns without a call.
+}
+
+type seriesOf struct {
 	last  time.Time
 	calls int
 }
 
-// add counts calls, and reports whether the series is still short.
-func (s *series) add(calls int) bool {
+// add counts calls on a namespace, a shard or a group, and reports whether their series is still short.
+func (s *series) add(key any, calls int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Since(s.last) >= seriesPause {
-		s.calls = 0
+	now := time.Now()
+	if now.Sub(s.turned) >= seriesPause {
+		s.turned, s.recent, s.older = now, map[any]seriesOf{}, s.recent
 	}
-	s.last, s.calls = time.Now(), s.calls+calls
-	return s.calls <= shortSeries
+	if before := cmp.Or(s.recent[key], s.older[key]); now.Sub(before.last) < seriesPause {
+		calls += before.calls
+	}
+	s.recent[key] = seriesOf{now, calls}
+	return calls <= shortSeries
 }

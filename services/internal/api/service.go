@@ -112,8 +112,7 @@ type core struct {
 	draining   context.Context
 	quotas     quotas
 	retries    retryMetrics
-
-	creations, classicResets series
+	series     series
 }
 
 // New returns a service. It starts no goroutine.

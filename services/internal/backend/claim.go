@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -171,7 +172,12 @@ func (c *claim) finalize(ctx context.Context, state catalog.BucketState) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()
-	return owner.Notes{Bucket: c.bucket.meter, Generation: c.cluster.Generation, Cluster: c.cluster.ID}.Serve(ctx)
+	notes := owner.Notes{Bucket: c.bucket.meter, Generation: c.cluster.Generation, Cluster: c.cluster.ID}
+	// A start that is refused must leave the take-back possible.
+	if _, err := c.store.FindClaim(ctx, c.cluster.Generation); err != nil && !errors.Is(err, tiering.ErrNoClaim) {
+		return cmp.Or(notes.Check(ctx), err)
+	}
+	return notes.Serve(ctx)
 }
 
 // permanent reports whether a retry cannot succeed.

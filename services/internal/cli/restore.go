@@ -4,6 +4,7 @@ package cli
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -62,7 +63,8 @@ with the steps that are left.`,
 				return usage("--logs-replicas %d: want 1 to %d", o.LogReplicas, catalog.MaxMembers)
 			}
 			var err error
-			if o.Include, err = includedNames(o.Include); err != nil {
+			given := o.Include
+			if o.Include, err = includedNames(given); err != nil {
 				return err
 			}
 			objects := cfg.Objects
@@ -111,6 +113,12 @@ with the steps that are left.`,
 			defer plan.Close()
 			if len(o.Include) > 0 && plan.Streams == 0 {
 				warnf(cmd.ErrOrStderr(), "--include matches no stream in the bucket")
+			}
+			for _, value := range given {
+				names, _ := includedNames([]string{value}) // It was checked above.
+				if plan.Streams > 0 && !slices.ContainsFunc(names, func(name string) bool { return plan.Matched[name] }) {
+					warnf(cmd.ErrOrStderr(), "--include %s matches no stream in the bucket", value)
+				}
 			}
 			for _, loss := range plan.Losses {
 				warnf(cmd.ErrOrStderr(), "lost: %s", loss)

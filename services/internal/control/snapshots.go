@@ -40,7 +40,7 @@ func (t *term) schedule(ctx context.Context) error {
 				err, wait = s.Take(ctx), scheduleLook
 			}
 		}
-		for _, row := range s.spare(rows) {
+		for _, row := range s.spare(rows, cluster.Generation) {
 			if err == nil {
 				err = s.Drop(ctx, row)
 			}
@@ -73,8 +73,8 @@ func (s *Schedule) due(rows []catalog.CheckedSnapshot, generation uint32, start,
 }
 
 // spare returns the scheduled snapshots beyond those to be kept. The last one that has passed its verification
-// stays too, and so does the last such one that is atomic.
-func (s *Schedule) spare(rows []catalog.CheckedSnapshot) (spare []catalog.SnapshotRow) {
+// stays too, and so does the last such one that is atomic. Those from before a restore stay until they are verified.
+func (s *Schedule) spare(rows []catalog.CheckedSnapshot, generation uint32) (spare []catalog.SnapshotRow) {
 	newer, passed, atomic := 0, false, false
 	for _, r := range slices.Backward(rows) {
 		if !r.Scheduled || r.State != catalog.SnapshotKept {
@@ -82,7 +82,7 @@ func (s *Schedule) spare(rows []catalog.CheckedSnapshot) (spare []catalog.Snapsh
 		}
 		if r.Passed() && (!passed || !atomic && !r.NotAtomic) {
 			passed, atomic = true, !r.NotAtomic
-		} else if newer >= s.Keep {
+		} else if newer >= s.Keep && (r.Checked || atomic || r.ID.Generation == generation) {
 			spare = append(spare, r.SnapshotRow)
 		}
 		newer++

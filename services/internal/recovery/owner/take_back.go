@@ -77,11 +77,24 @@ func laterClaims(ctx context.Context, b bucket.Bucket, cluster meta.ClusterID) (
 	return nil, meta.Errorf(meta.ErrNotFound, "bucket %s holds no valid claim of cluster %s: use the command that its brokers print", b.Location(), cluster)
 }
 
+// restoredID is the version of the UUIDs of the segments that a restore writes.
+const restoredID = 5
+
 // checkUnused fails if the generation has objects that only a running cluster writes.
 func (n Notes) checkUnused(ctx context.Context) error {
 	for _, prefix := range []string{pack.Prefix(n.Generation, pack.Uploaded), fmt.Sprintf("snapshots/%016x-", n.Generation)} {
 		for _, err := range n.Bucket.List(ctx, prefix, "") {
 			return cmp.Or(err, n.errServed())
+		}
+	}
+	for _, folder := range []string{pack.RootFolder, "streams/"} {
+		for info, err := range n.Bucket.List(ctx, folder, "") {
+			root, _ := pack.ParseRootID(info.Key)
+			segment, other := tiering.ParseSegmentKey(info.Key)
+			uploaded := other == nil && segment.ID.Version() != restoredID
+			if err != nil || generationOf(info.Key) == n.Generation && (uploaded || root.Number > tiering.FirstRoot) {
+				return cmp.Or(err, n.errServed())
+			}
 		}
 	}
 	return nil

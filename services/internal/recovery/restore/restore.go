@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -73,16 +72,22 @@ type Result struct {
 	*Plan
 	// Steps are left for the operator. A dry run has none.
 	Steps []string
+	// Matched has the elements of Include that select a stream of the bucket.
+	Matched map[string]bool
 	// Exported counts the records in [ExportFile].
 	Exported uint64
 }
 
 // includes reports whether a stream is to be restored.
-func (o *Options) includes(name meta.StreamName) bool {
-	return len(o.Include) == 0 || slices.ContainsFunc(o.Include, func(i string) bool {
+func (r *restorer) includes(name meta.StreamName) bool {
+	included := len(r.Include) == 0
+	for _, i := range r.Include {
 		namespace, stream, _ := strings.Cut(i, "/")
-		return i == name.Namespace || i == name.String() || name.BelongsTo(meta.StreamName{Namespace: namespace, Name: stream})
-	})
+		if i == name.Namespace || i == name.String() || name.BelongsTo(meta.StreamName{Namespace: namespace, Name: stream}) {
+			included, r.matched[i] = true, true
+		}
+	}
+	return included
 }
 
 func (o *Options) goal() planner.Goal {
@@ -103,6 +108,7 @@ type restorer struct {
 	target   *backend.Backend
 	source   *tiering.Store // on From, for reading only
 	old      oldLogs
+	matched  map[string]bool
 	planning planner.Options
 	level    uint16 // the old cluster's format level, which the new one keeps
 	packed   bool   // From has shared objects.
@@ -113,14 +119,14 @@ type restorer struct {
 func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	group := run.NewGroup(context.WithoutCancel(ctx))
 	now := o.Config.Clock(group)
-	r := &restorer{Options: o, target: backend.New(backend.Options{
+	r := &restorer{Options: o, matched: map[string]bool{}, target: backend.New(backend.Options{
 		Config: o.Config, Logger: o.Logger, Registry: prometheus.NewRegistry(), Group: group, Now: now, ShortLog: true, KV: o.KV, Bucket: o.Bucket,
 	})}
 	defer func() {
 		group.Stop()
 		err = errors.Join(err, group.Wait(), r.target.Close())
 	}()
-	r.planning = planner.Options{Goal: o.goal(), Snapshot: o.Snapshot, Include: o.includes, AcceptLoss: o.AcceptLoss, Scratch: o.Config.Data}
+	r.planning = planner.Options{Goal: o.goal(), Snapshot: o.Snapshot, Include: r.includes, AcceptLoss: o.AcceptLoss, Scratch: o.Config.Data}
 	if o.Deep {
 		r.planning.Deep = func(meta.ShardID) bool { return true }
 	}
@@ -144,7 +150,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if err != nil {
 		return nil, err
 	}
-	res := &Result{Plan: plan}
+	res := &Result{Plan: plan, Matched: r.matched}
 	return res, r.export(ctx, res)
 }
 
@@ -173,7 +179,7 @@ func (r *restorer) restore(ctx context.Context) (_ *Result, err error) {
 			plan.Close()
 		}
 	}()
-	res := &Result{Plan: plan}
+	res := &Result{Plan: plan, Matched: r.matched}
 	if err := r.export(ctx, res); err != nil {
 		return nil, err
 	}

@@ -10,7 +10,7 @@
 //	a part of a snapshot                   it cannot be derived, so the snapshot is marked as lost
 //
 // The controller also plans a restore of every snapshot. That reads no record, but meets every object that
-// is missing or truncated. It also deletes the streams that a restore has discarded, and snapshots without a row.
+// is missing or truncated. It also deletes the streams that a restore has discarded, and what failed snapshots leave.
 //
 // The package gives nothing up unless an operator has marked it so. It has no locks.
 package scrub

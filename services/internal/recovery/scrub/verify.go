@@ -71,7 +71,7 @@ func (s *Scrubber) checkCluster(ctx context.Context) error {
 	if next >= 0 {
 		err = s.verify(ctx, kept[next])
 	}
-	if newest || len(failed) > 0 { // Only a failed snapshot leaves an orphan, but it may do so much later.
+	if len(failed) > 0 { // Only a failed snapshot leaves an orphan, but it may do so much later.
 		err = errors.Join(err, s.opts.Snapshots.RemoveOrphans(ctx))
 	}
 	return err

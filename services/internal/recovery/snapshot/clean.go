@@ -57,19 +57,20 @@ func (s *Service) Clean(ctx context.Context) error {
 	return failed
 }
 
-// RemoveOrphans removes the snapshots that the bucket has and the catalog does not. A broker that was cut off may
+// RemoveOrphans removes the failed snapshots that the bucket still has. A broker that was cut off may
 // store a descriptor after its snapshot was removed. Nothing keeps that snapshot's records, but a restore would use it.
+// Other snapshots without a row stay, because the catalog may have been put back to an earlier state.
 func (s *Service) RemoveOrphans(ctx context.Context) error {
 	store := s.opts.Store
 	ids, listErr := store.SnapshotIDs(ctx) // This comes first, because a row is written before its objects.
 	rows, rowsErr := s.opts.Catalog.Snapshots(ctx)
-	inherited, inheritedErr := s.opts.Catalog.Inherited(ctx)
-	if err := errors.Join(listErr, rowsErr, inheritedErr); err != nil {
+	failed, failedErr := s.opts.Catalog.FailedSnapshots(ctx)
+	if err := errors.Join(listErr, rowsErr, failedErr); err != nil {
 		return err
 	}
 	for _, id := range ids {
-		own := id.Generation == store.Generation() || id.Generation < inherited.Generation()
-		if !own || slices.ContainsFunc(rows, func(row catalog.SnapshotRow) bool { return row.ID == id }) {
+		gaveUp := slices.ContainsFunc(failed, func(f catalog.FailedSnapshot) bool { return f.ID == id })
+		if !gaveUp || slices.ContainsFunc(rows, func(row catalog.SnapshotRow) bool { return row.ID == id }) {
 			continue
 		}
 		if err := store.HideSnapshot(ctx, id); err != nil {

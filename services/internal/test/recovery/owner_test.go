@@ -89,6 +89,9 @@ func TestAnIdleOwnerNoticesATakeoverAndTakesItBack(t *testing.T) {
 		c.Within(40*time.Second, "every broker shows the command", func() bool {
 			return strings.Count(fmt.Sprint(c.Health().GetProblems()), "varve cluster take-back "+c.id.String()) == 3
 		})
+		if err := first.Nodes[0].TryStart(); !errors.Is(err, meta.ErrForeign) {
+			t.Errorf("start of a replaced cluster: got %v, want a refusal", err)
+		}
 		c.Append(c.shard, "b")
 		c.Must(c.takeBack(c.Bucket))
 		c.AwaitHealthy()
@@ -183,6 +186,12 @@ func TestATakeBackBelowLevel4NeedsForce(t *testing.T) {
 		unchanged()
 		if keys := c.Keys(owner.Folder); len(keys) > 0 {
 			t.Errorf("the bucket has %q, want no object of level 4", keys)
+		}
+		next := c.takeOver(o)
+		next.Start()
+		next.Archive(c.shard, "c")
+		if _, err := owner.TakeBack(c.Context(), c.Bucket, c.id, true); !errors.Is(err, meta.ErrConflict) {
+			t.Errorf("a forced take-back from a cluster that has archived: got %v, want a refusal", err)
 		}
 	})
 }

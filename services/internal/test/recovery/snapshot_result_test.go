@@ -132,3 +132,17 @@ func TestALateDescriptorIsRemoved(t *testing.T) {
 		c.Eventually("only the kept snapshot is left", func() bool { return len(c.Keys("snapshots/")) == kept })
 	})
 }
+
+// A catalog that was put back to an earlier state lacks the rows of later snapshots.
+func TestACompleteSnapshotWithoutARowStays(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		c.Snapshot()
+		rows, err := c.Any().Catalog.Snapshots(c.Context())
+		c.Must(err)
+		c.Must(c.Any().Catalog.WriteSnapshot(c.Context(), rows[0], nil))
+		c.Snapshot()
+		c.Advance(time.Minute)
+		_, err = c.Any().Store.LoadSnapshot(c.Context(), rows[0].ID)
+		c.Must(err)
+	})
+}
