@@ -27,10 +27,11 @@ func warnOfUnusedFlags(cmd *cobra.Command, args []string) {
 		return is
 	}
 	unused := func(applies bool, why string, names ...string) {
-		for _, name := range names {
-			if applies && cmd.Flags().Changed(name) {
-				warnf(cmd.ErrOrStderr(), "--%s has no effect %s", name, why)
-			}
+		given := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !applies || !cmd.Flags().Changed(name) })
+		if len(given) == 1 {
+			warnf(cmd.ErrOrStderr(), "--%s has no effect %s", given[0], why)
+		} else if len(given) > 1 {
+			warnf(cmd.ErrOrStderr(), "each of --%s has no effect %s", strings.Join(given, ", --"), why)
 		}
 	}
 	connection := []string{"server", "context", "timeout", "token", "token-file", "ca"}

@@ -3,7 +3,6 @@ package planner
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"strings"
 	"sync/atomic"
 
@@ -43,10 +42,9 @@ type copier struct {
 	memory   *semaphore.Weighted
 	progress func(n int64)
 
-	objects  *spool.Sorter[object]
-	wanted   *spool.Sorter[wanted]
-	total    atomic.Int64          // how many bytes both have
-	reported map[meta.ShardID]bool // The plan has read these shards, and knows of their damage.
+	objects *spool.Sorter[object]
+	wanted  *spool.Sorter[wanted]
+	total   atomic.Int64 // how many bytes both have
 }
 
 // object is a segment, a manifest or an index object that the target lacks or has to prove.
@@ -59,7 +57,7 @@ type object struct {
 func newCopier(p *Plan, to *tiering.Store, o Copying) *copier {
 	dir := p.opts.Scratch
 	return &copier{
-		Copying: o, p: p, memory: semaphore.NewWeighted(copyMemory), progress: func(int64) {}, reported: map[meta.ShardID]bool{},
+		Copying: o, p: p, memory: semaphore.NewWeighted(copyMemory), progress: func(int64) {},
 		objects: spool.New(dir, func(a, b *object) int { return strings.Compare(a.Key, b.Key) }),
 		wanted:  spool.New(dir, func(a, b *wanted) int { return cmp.Or(a.Pack.Compare(b.Pack), cmp.Compare(a.At, b.At)) }),
 		Copied: &Copied{
@@ -101,9 +99,6 @@ func (c *copier) run(ctx context.Context) error {
 func (c *copier) addPlanned(context.Context) error {
 	return c.p.streams.Each(func(s *Stream) error {
 		for _, sh := range s.restoredShards() {
-			if sh.Read && (sh.Damage != nil || len(sh.Losses) > 0 || sh.Notice != "") {
-				c.reported[sh.Of] = true
-			}
 			if sh.Mark != 0 || len(sh.Losses) > 0 {
 				c.items.Add(&item{Of: sh.Of, Planned: sh}, sh.size())
 			}
@@ -202,40 +197,4 @@ func (c *copier) findObjects(ctx context.Context, source *tiering.Salvager, sh *
 		delete(has, info.Key)
 	}
 	return nil
-}
-
-// copyAttempts bounds how often a copy begins again because objects have moved.
-const copyAttempts = 5
-
-// Copy plans a bucket, and copies the plan's tombstones and the objects of its shards to a store that holds its
-// claim, except what is there already. Slices go into new packs, so no byte of another stream is copied. It publishes
-// no root and deletes nothing.
-//
-// If it meets damage which the plan does not know, it plans again
-// and reads all records of those shards, so the plan's losses are true. Accept may refuse each plan.
-func Copy(ctx context.Context, from, to *tiering.Store, o Options, c Copying, accept func(*Plan) error) (*Plan, *Copied, error) {
-	suspects, deep := map[meta.ShardID]bool{}, o.Deep
-	o.Deep = func(id meta.ShardID) bool { return suspects[id] || deep != nil && deep(id) }
-	for attempt := 1; ; attempt++ {
-		p, err := Read(ctx, from, o)
-		if err != nil {
-			return nil, nil, err
-		}
-		copying, again := newCopier(p, to, c), false
-		if err = accept(p); err == nil {
-			err = copying.run(ctx)
-		}
-		for id, damage := range copying.Damaged {
-			if (err == nil || again) && !copying.reported[id] {
-				suspects[id], again, err = true, true, fmt.Errorf("copying shard %s: %w", id, damage)
-			}
-		}
-		if err == nil {
-			return p, copying.Copied, nil
-		}
-		copying.Close()
-		if p.Close(); !again || attempt == copyAttempts {
-			return nil, nil, err
-		}
-	}
 }

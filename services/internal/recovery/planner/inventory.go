@@ -180,9 +180,9 @@ func (in *inventory) addGiven(context.Context) error {
 	}
 	return in.opts.Known.streams.Each(func(s *Stream) error {
 		for _, sh := range s.Shards {
-			// A mark without a manifest takes no request, unless its records are read.
-			if (sh.Listed || sh.Read) && sh.Mark != 0 && sh.Damage == nil && len(sh.Losses) == 0 && sh.Changed == nil {
-				in.found(fact{Of: sh.Of, Known: &soundShard{sh.PastShard, sh.Read}})
+			// A mark without a manifest takes no request, unless its records or its state are read.
+			if (sh.Listed || sh.Read || sh.Plain) && sh.Mark != 0 && sh.Damage == nil && len(sh.Losses) == 0 && sh.Changed == nil {
+				in.found(fact{Of: sh.Of, Known: &soundShard{sh.PastShard, sh.Read, sh.Plain}})
 			}
 		}
 		return nil

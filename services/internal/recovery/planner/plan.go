@@ -3,6 +3,7 @@ package planner
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -92,6 +93,8 @@ const (
 	batchFacts, batchItems, batchBytes = 8192, 2048, 4 << 20
 )
 
+var errChanging = meta.Errorf(meta.ErrUnavailable, "the bucket changes faster than it can be read: try again, or choose a snapshot")
+
 // Read makes a plan. A running cluster deletes what it has superseded, however recently that was listed. So a loss
 // counts only if the next round finds it again.
 func Read(ctx context.Context, store *tiering.Store, o Options) (*Plan, error) {
@@ -108,7 +111,7 @@ func Read(ctx context.Context, store *tiering.Store, o Options) (*Plan, error) {
 			o.Known = p
 			continue
 		case len(others) > 0 && !o.Goal.inspects():
-			err = meta.Errorf(meta.ErrUnavailable, "the bucket changes faster than it can be read: try again, or choose a snapshot (%s)", others[0])
+			err = fmt.Errorf("%w (%s)", errChanging, others[0])
 		default:
 			p.Losses, p.opts.Known = confirmed, nil
 			p.reportChanging(others)

@@ -47,6 +47,7 @@ type Shard struct {
 	Beyond   []Beyond
 
 	Read       bool   // Every record has been read.
+	Plain      bool   // Its state is known to have no transactions.
 	Unreadable uint64 // how many offsets have missing or damaged objects
 	Losses     []tiering.Loss
 	Notice     string
@@ -79,7 +80,7 @@ type Shard struct {
 // soundShard is a mark whose objects an earlier plan has found.
 type soundShard struct {
 	tiering.PastShard
-	Read bool
+	Read, Plain bool
 }
 
 func (s *Stream) compare(o *Stream) int {

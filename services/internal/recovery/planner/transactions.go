@@ -33,9 +33,13 @@ func (c *checker) findTorn(ctx context.Context, sh *Shard) error {
 	if !c.transactions || !c.opts.Goal.restores() || sh.Mark == 0 || sh.Of.Stream.Internal() || captured && c.Exact {
 		return nil
 	}
+	if sh.Plain = sh.known != nil && sh.known.Plain && sh.known.ID() == sh.Chosen && sh.Changed == nil; sh.Plain {
+		return nil
+	}
 	m, err := sh.manifest(ctx, c.store)
 	if err == nil {
 		t, failed := replica.DecodeTransactions(m.State)
+		sh.Plain = t == nil && failed == nil
 		sh.torn, err = t != nil && (!captured || len(t.Open()) > 0), failed // A later decision may commit what was open.
 	}
 	if damaged(err) {
