@@ -17,7 +17,17 @@ import (
 // Move changes the members of a shard that this broker leads: one more, one less, or one
 // in another's place. It returns once the catalog has it.
 func (b *Broker) Move(ctx context.Context, id meta.ShardID, members []meta.Member) error {
-	_, _, err := b.command(ctx, id, &replica.Propose{Kind: replica.ProposeMembers, Members: members}, 0)
+	s, err := b.shard(ctx, id)
+	if err != nil {
+		return err
+	}
+	if err := s.lead(ctx); err != nil {
+		return err
+	}
+	if err := s.archive.CheckFollowable(); err != nil {
+		return err
+	}
+	_, _, err = s.command(ctx, &replica.Propose{Kind: replica.ProposeMembers, Members: members}, 0)
 	return err
 }
 

@@ -164,8 +164,8 @@ func (t *Tracker) cacheNewer(m *tiering.Manifest) (*tiering.Manifest, error) {
 }
 
 // ConfirmedManifest returns the newest manifest that the committed log knows to be in the bucket,
-// or a later one that this broker has written; nil if the log knows of none. It never lists: a
-// manifest that the bucket lacks is a [bucket.ErrNotExist].
+// or a later one that this broker has written or is to adopt; nil if the log knows of none.
+// It never lists: a manifest that the bucket lacks is a [bucket.ErrNotExist].
 func (t *Tracker) ConfirmedManifest(ctx context.Context) (*tiering.Manifest, error) {
 	return t.confirmedManifest(ctx, t.shard.Status().Row)
 }
@@ -175,6 +175,11 @@ func (t *Tracker) confirmedManifest(ctx context.Context, row Placement) (*tierin
 	id, mark, next := t.shard.ID(), st.ConfirmedMark, st.ConfirmedNext
 	if known := t.cachedManifest(); known != nil && known.Lineage == row.Lineage && known.Mark >= mark && known.NextOffset >= next {
 		return known, nil
+	}
+	if t.missedBase(ctx, &st) {
+		if m, err := t.a.opts.Store.LoadManifest(ctx, id, ManifestID(st.Row.Base)); !lostObject(err) {
+			return m, err
+		}
 	}
 	if mark == 0 && next == 0 {
 		return nil, nil

@@ -202,7 +202,13 @@ func (p *repair) run(ctx context.Context) (Repaired, error) {
 	if mark == 0 {
 		return Repaired{Start: st.StartOffset, Next: st.Committed}, nil
 	}
-	in, err := p.inspect(ctx, row, mark, end)
+	var in *inspection
+	base, err := p.t.baseToAdopt(ctx)
+	if base != nil || lostObject(err) { // The objects of the log's mark may have been collected.
+		in, err = p.inspectBase(ctx, row, p.replica.StateAfter(row))
+	} else if err == nil {
+		in, err = p.inspect(ctx, row, mark, end)
+	}
 	if err != nil {
 		return Repaired{}, err
 	}

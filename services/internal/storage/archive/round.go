@@ -91,6 +91,9 @@ func (r *round) work(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
+	if err := r.adoptBase(ctx); err != nil {
+		return err
+	}
 	if !r.skipTail {
 		r.mayPark = r.shared
 		err := r.archive(ctx)
@@ -185,7 +188,7 @@ func (r *round) settleMark(ctx context.Context, ref replica.MarkRef, vector meta
 		if m, absent := r.a.opts.Store.LoadDerived(ctx, r.id, tiering.ManifestID{Lineage: row.Lineage, Mark: ref.LSN}); absent == nil {
 			return r.storeAgain(ctx, m, head, &p, vector)
 		}
-		if row.Base.Mark == ref.LSN && row.Base.Through+1 == p.End { // That leader's lineage has been abandoned.
+		if row.Base.Mark == ref.LSN && row.Base.Through+1 == p.End { // The base of an abandon could not be adopted.
 			if m, absent := r.a.opts.Store.LoadDerived(ctx, r.id, ManifestID(row.Base)); absent == nil {
 				return r.storeAgain(ctx, m, head, &p, vector)
 			}

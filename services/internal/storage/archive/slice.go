@@ -145,6 +145,11 @@ func (r *round) appendSliceMark(ctx context.Context, mark *entry.MarkPayload, ep
 			return 0, err
 		}
 	}
+	return r.commitMark(ctx, payload, epoch)
+}
+
+// commitMark commits an encoded mark that names no new object, and returns its LSN.
+func (r *round) commitMark(ctx context.Context, payload []byte, epoch meta.Epoch) (meta.LSN, error) {
 	answer, err := r.shard.Propose(ctx, &replica.Propose{Kind: replica.ProposeMark, Bytes: payload, Epoch: epoch}, int64(len(payload)))
 	if err == nil && answer.NoEffect {
 		err = meta.Errorf(meta.ErrConflict, "shard %s: the archive mark at LSN %d had no effect", r.id, answer.LSN)
