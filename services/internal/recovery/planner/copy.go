@@ -44,7 +44,11 @@ type copier struct {
 
 	objects *spool.Sorter[object]
 	wanted  *spool.Sorter[wanted]
-	total   atomic.Int64 // how many bytes both have
+	total   atomic.Int64              // how many bytes both have
+	failed  map[meta.ShardID][]string // the keys of the damaged objects
+	// reported has the shards that the plan has read and found damaged. Their corrupt objects are copied, since parts
+	// of those may be readable.
+	reported map[meta.ShardID]bool
 }
 
 // object is a segment, a manifest or an index object that the target lacks or has to prove.
@@ -58,6 +62,7 @@ func newCopier(p *Plan, to *tiering.Store, o Copying) *copier {
 	dir := p.opts.Scratch
 	return &copier{
 		Copying: o, p: p, memory: semaphore.NewWeighted(copyMemory), progress: func(int64) {},
+		failed: map[meta.ShardID][]string{}, reported: map[meta.ShardID]bool{},
 		objects: spool.New(dir, func(a, b *object) int { return strings.Compare(a.Key, b.Key) }),
 		wanted:  spool.New(dir, func(a, b *wanted) int { return cmp.Or(a.Pack.Compare(b.Pack), cmp.Compare(a.At, b.At)) }),
 		Copied: &Copied{
@@ -99,6 +104,9 @@ func (c *copier) run(ctx context.Context) error {
 func (c *copier) addPlanned(context.Context) error {
 	return c.p.streams.Each(func(s *Stream) error {
 		for _, sh := range s.restoredShards() {
+			if sh.Read && (sh.Damage != nil || len(sh.Losses) > 0 || sh.Notice != "") {
+				c.reported[sh.Of] = true
+			}
 			if sh.Mark != 0 || len(sh.Losses) > 0 {
 				c.items.Add(&item{Of: sh.Of, Planned: sh}, sh.size())
 			}
@@ -145,32 +153,28 @@ func (c *copier) copyLacking(ctx context.Context) error {
 	return both.Wait()
 }
 
-// note records damage and returns nil. It returns any other error.
-func (c *copier) note(shard meta.ShardID, err error) error {
+// note records the damage of an object and returns nil. It returns any other error.
+func (c *copier) note(shard meta.ShardID, key string, err error) error {
 	if !damaged(err) {
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.Damaged[shard] = cmp.Or(c.Damaged[shard], err)
+	c.Damaged[shard], c.failed[shard] = cmp.Or(c.Damaged[shard], err), append(c.failed[shard], key)
 	return nil
 }
-
-// takesCorrupt reports whether a shard's corrupt objects are copied, since parts of them may be readable.
-// They wait for a plan that reports them.
-func (c *copier) takesCorrupt(id meta.ShardID) bool { return c.p.opts.Deep != nil && c.p.opts.Deep(id) }
 
 // findObjects adds the objects of a shard that the target lacks, and removes the needed ones from those that it has.
 func (c *copier) findObjects(ctx context.Context, source *tiering.Salvager, sh *Shard, has map[string]int64) error {
 	if len(sh.Losses) > 0 {
-		_ = c.note(sh.Of, meta.Errorf(meta.ErrCorrupt, "%s", sh.Losses[0].Why))
+		_ = c.note(sh.Of, "", meta.Errorf(meta.ErrCorrupt, "%s", sh.Losses[0].Why))
 	}
 	var needed []bucket.Info
 	m := sh.Changed
 	if sh.Mark != 0 && !sh.StoredID().IsZero() && (m == nil || c.marks()) {
 		stored, err := source.Store().LoadStored(ctx, sh.Of, sh.StoredID())
 		if err != nil && (m == nil || !damaged(err)) {
-			return c.note(sh.Of, err)
+			return c.note(sh.Of, tiering.ManifestKey(sh.Of, sh.StoredID()), err)
 		}
 		if err == nil {
 			data, err := stored.Encode()
@@ -185,7 +189,7 @@ func (c *copier) findObjects(ctx context.Context, source *tiering.Salvager, sh *
 	if m != nil {
 		named, err := source.Objects(ctx, m)
 		if err != nil {
-			return c.note(sh.Of, err)
+			return c.note(sh.Of, m.Key(), err)
 		}
 		needed = append(needed, named...)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering"
@@ -45,7 +46,7 @@ func Copy(ctx context.Context, from, to *tiering.Store, o Options, c Copying, ac
 		}
 		copying.Close()
 		closeKnown()
-		if o.Known = p; final {
+		if o.Known, p.doubted = p, copying.Damaged; final {
 			break
 		}
 	}
@@ -56,22 +57,24 @@ func Copy(ctx context.Context, from, to *tiering.Store, o Options, c Copying, ac
 type suspects map[meta.ShardID]suspect
 
 type suspect struct {
-	mark tiering.ManifestID
-	read bool // The next plan reads all of its records, so that its losses are true.
+	failed []string // the keys of the objects, sorted
+	read   bool     // The next plan reads all of its records, so that its losses are true.
 }
 
 // add notes the damage that a copier's plan does not know, and returns one case of it. An object that is missing only
 // once has probably been replaced by a running cluster. Reading its shard would give that time to replace more.
 func (s suspects) add(c *copier) (found error) {
-	if len(c.Damaged) == 0 {
-		return nil
-	}
-	err := c.each(func(h *holding) {
-		sh, damage := h.planned, c.Damaged[h.id]
-		if damage != nil && (!sh.Read || sh.Damage == nil && len(sh.Losses) == 0 && sh.Notice == "") {
-			s[h.id] = suspect{sh.Chosen, s[h.id].read || s[h.id].mark == sh.Chosen || errors.Is(damage, meta.ErrCorrupt)}
-			found = fmt.Errorf("copying shard %s: %w", h.id, damage)
+	for id, damage := range c.Damaged {
+		before, failed, repeated := s[id], slices.Compact(slices.Sorted(slices.Values(c.failed[id]))), 0
+		for _, key := range failed {
+			if _, again := slices.BinarySearch(before.failed, key); again {
+				repeated++
+			}
 		}
-	})
-	return cmp.Or(err, found)
+		s[id] = suspect{failed, before.read || repeated > 0 || errors.Is(damage, meta.ErrCorrupt)}
+		if !c.reported[id] || repeated < len(failed) {
+			found = fmt.Errorf("copying shard %s: %w", id, damage)
+		}
+	}
+	return found
 }

@@ -27,11 +27,11 @@ func (c *copier) copyObject(ctx context.Context, o *object) error {
 		}
 	}
 	err := c.transfer(ctx, o.Info, &o.CRC32C)
-	if errors.Is(err, meta.ErrCorrupt) && c.takesCorrupt(o.Shard) && !o.Present {
-		_ = c.note(o.Shard, err)
+	if errors.Is(err, meta.ErrCorrupt) && c.reported[o.Shard] && !o.Present {
+		_ = c.note(o.Shard, o.Key, err)
 		err = c.transfer(ctx, o.Info, nil)
 	}
-	return c.note(o.Shard, err)
+	return c.note(o.Shard, o.Key, err)
 }
 
 // transfer copies an object, provided that it has the checksum, which may be nil.

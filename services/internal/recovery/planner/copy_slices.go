@@ -183,7 +183,7 @@ func (c *copier) load(ctx context.Context, some []wanted) (content []*pack.Slice
 				slice, err = c.part(w, data[w.At-first:][:w.BodyLen()])
 			}
 		}
-		if err := c.note(w.Shard, err); err != nil {
+		if err := c.note(w.Shard, w.Pack.String(), err); err != nil {
 			return nil, err
 		}
 		if slice != nil {
@@ -199,7 +199,7 @@ func (c *copier) part(w wanted, body []byte) (*pack.Slice, error) {
 	if err == nil {
 		return pack.Join([]*pack.Slice{slice}, w.From, w.WithState)
 	}
-	if c.takesCorrupt(w.Shard) {
+	if c.reported[w.Shard] {
 		slice = &pack.Slice{Entry: *w.Entry, Records: body[:w.RecordBytes()], State: body[w.RecordBytes():]}
 	}
 	return slice, fmt.Errorf("pack %s: %w", w.Pack, err)

@@ -88,8 +88,9 @@ func (b *basis) choose(sh *Shard) {
 // untouched reports whether the clusters after that of the logs have added nothing to a shard that its log lacks. A trim
 // or an undelete writes a manifest without an upload. So does a restore, whose base then ends with its mark.
 func (b *basis) untouched(sh *Shard) bool {
-	base := sh.expected
-	covered := base.Through == base.Mark && sh.tail != nil && sh.tail.State.LSN()+1 >= base.Mark
+	base, t := sh.expected, sh.tail
+	parent, _ := sh.current.Parent(base.Lineage)
+	covered := base.Through == base.Mark && t != nil && t.Lineage >= parent.Lineage && t.State.LSN()+1 >= base.Mark && t.State.NextOffset() >= base.Next
 	return !slices.ContainsFunc(append(slices.Clip(sh.manifests), markOf(base)), func(id tiering.ManifestID) bool {
 		return id.Lineage.Generation() > b.logs && (!covered || id != markOf(base))
 	})

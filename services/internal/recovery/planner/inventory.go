@@ -182,7 +182,7 @@ func (in *inventory) addGiven(context.Context) error {
 		for _, sh := range s.Shards {
 			// A mark without a manifest takes no request, unless its records or its state are read.
 			if (sh.Listed || sh.Read || sh.Plain) && sh.Mark != 0 && sh.Damage == nil && len(sh.Losses) == 0 && sh.Changed == nil {
-				in.found(fact{Of: sh.Of, Known: &soundShard{sh.PastShard, sh.Read, sh.Plain}})
+				in.found(fact{Of: sh.Of, Known: &soundShard{sh.PastShard, sh.Read && in.opts.Known.doubted[sh.Of] == nil, sh.Plain}})
 			}
 		}
 		return nil

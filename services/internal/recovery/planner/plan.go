@@ -84,6 +84,7 @@ type Plan struct {
 	limited      bool // Some stream has a retention.
 	transactions bool // The cluster has had transactions.
 	tails        map[meta.ShardID]*Tail
+	doubted      map[meta.ShardID]error // A copy has met damage in these shards since their check.
 }
 
 const (
