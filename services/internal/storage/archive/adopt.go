@@ -38,6 +38,8 @@ func (t *Tracker) missedBase(ctx context.Context, st *Status) bool {
 		return true
 	case st.ConfirmedMark >= base.Mark:
 		return false
+	case st.ConfirmedMark < st.Start: // The log begins at a leader's base, whose state names the mark before.
+		return true
 	}
 	// The two end together, as after a merge. The LSN does not tell whether the log's mark is of the new lineage.
 	if lineage, _, ok := t.log().confirmation(ctx, st.ConfirmedMark, st.Commit); ok {
@@ -72,10 +74,10 @@ func (t *Tracker) baseToAdopt(ctx context.Context) (*tiering.Manifest, error) {
 		return nil, err
 	}
 	base, err := t.a.opts.Store.LoadManifest(ctx, t.shard.ID(), ManifestID(st.Row.Base))
-	if head.LSN != 0 {
+	if head.LSN != 0 || st.Start > st.ArchivedEnd { // The log cannot archive entries that precede its start.
 		return base, err
 	}
-	if err == nil && st.Start <= st.Droppable {
+	if err == nil {
 		err = t.a.checkReadable(ctx, base, st.ConfirmedNext)
 	}
 	if lostObject(err) {
@@ -132,11 +134,18 @@ func (r *round) adoptBase(ctx context.Context) error {
 
 // CheckFollowable returns an error, and asks for an upload, while a new replica could not follow this leader's marks.
 // That replica would begin at the row's base, and ignore every mark that does not descend from the base's.
-// After an upload it begins at the leader's mark instead.
+// If the shard has hibernated since that mark, the leader also lacks the entries that follow the base.
+// After an upload the replica begins at the leader's mark instead.
 func (t *Tracker) CheckFollowable() error {
 	st := t.shard.Status()
-	if base := st.Row.Base; st.Row.Members > 1 || !atBase(&st) || st.ConfirmedMark == base.Mark && st.Droppable > base.Through {
+	base := st.Row.Base
+	missed := atBase(&st) && (st.ConfirmedMark != base.Mark || st.Droppable <= base.Through)
+	gap := st.Start > base.Through+1 && st.ConfirmedMark < st.Start
+	if st.Row.Members > 1 || !missed && !gap {
 		return nil
+	}
+	if !t.a.opts.Catalog.Enabled(catalog.FeatureHistory) && t.snapshot().round.err != nil {
+		return nil // Without adoption the upload may never succeed, and only replicas protect the new records.
 	}
 	t.Request(st.Commit)
 	return meta.Errorf(meta.ErrUnavailable, "shard %s: it gets more replicas after its first upload in the new lineage: try again", t.shard.ID())

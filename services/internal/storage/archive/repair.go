@@ -199,13 +199,12 @@ func (p *repair) run(ctx context.Context) (Repaired, error) {
 	}
 	epoch, st := p.t.shard.Replica().Epoch, p.t.shard.Status()
 	mark, end := st.ConfirmedMark, st.Droppable
-	if mark == 0 {
-		return Repaired{Start: st.StartOffset, Next: st.Committed}, nil
-	}
 	var in *inspection
 	base, err := p.t.baseToAdopt(ctx)
 	if base != nil || lostObject(err) { // The objects of the log's mark may have been collected.
 		in, err = p.inspectBase(ctx, row, p.replica.StateAfter(row))
+	} else if err == nil && mark == 0 {
+		return Repaired{Start: st.StartOffset, Next: st.Committed}, nil
 	} else if err == nil {
 		in, err = p.inspect(ctx, row, mark, end)
 	}

@@ -91,7 +91,9 @@ func (r *round) work(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	if err := r.adoptBase(ctx); err != nil {
+	if err := r.adoptBase(ctx); lostObject(err) {
+		return cmp.Or(r.t.confirmLoss(ctx, 0), err)
+	} else if err != nil {
 		return err
 	}
 	if !r.skipTail {

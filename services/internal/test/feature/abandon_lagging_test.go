@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	v1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/storage/archive"
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering"
@@ -29,10 +31,19 @@ type lagging struct {
 // laggingSegment is the size of a record that gets its own segment.
 const laggingSegment = 16 << 10
 
-func runLagging(t *testing.T, name string, test func(*lagging)) {
+func runLagging(t *testing.T, name string, test func(*lagging), without ...string) {
+	features := catalog.KnownFeatures()
+	for _, feature := range without {
+		delete(features, feature)
+	}
 	t.Run(name, func(t *testing.T) {
 		flags := []string{"--hibernate-after=1m", "--snapshot-every=0", "--shared-below=8KiB", "--sweep-grace=1s", "--sweep-interval=1s"}
-		run(t, nodetest.Options{Brokers: 3, Flags: flags}, func(_ *testing.T, w world) {
+		tune := func(_ *nodetest.Node, o *node.Options) {
+			if _, err := catalog.InitializeWithFeatures(context.Background(), o.KV, catalog.Cluster{ID: meta.ClusterID{1}, Level: catalog.Level, Generation: 1}, features); err != nil {
+				t.Error(err)
+			}
+		}
+		run(t, nodetest.Options{Brokers: 3, Flags: flags, Tune: tune}, func(_ *testing.T, w world) {
 			l := &lagging{world: w, id: w.Create("n/a", 1)[0]}
 			l.Commit(l.id, "g", 0) // The slice of this mark has no record that would keep it.
 			l.wake()
@@ -115,6 +126,34 @@ func (l *lagging) missMerge() {
 	l.Append(l.id, l.record(1))
 	time.Sleep(time.Second)
 	l.survivor.Kill()
+}
+
+// missMarkOfBase stops the survivor while it catches up from the leader's base, before it has that base's mark.
+func (l *lagging) missMarkOfBase() {
+	l.survivor.Kill()
+	l.Append(l.id, l.record(laggingSegment))
+	sealed := meta.Offset(len(l.records))
+	l.leader.Faults.Inject(fault.Fault{Op: fault.Put, Key: "streams/", Delay: 3 * time.Second})
+	l.upload()
+	time.Sleep(time.Second)
+	for range 4 { // These precede the mark, and do not fit into one message.
+		l.Append(l.id, l.record(512<<10))
+	}
+	time.Sleep(5 * time.Second)
+	l.Delay(100*time.Millisecond, 0)
+	l.survivor.Start()
+	view, _ := l.survivor.Broker.ReplicaView(l.id)
+	for i := 0; i < 2000 && view.Next <= sealed; i++ {
+		time.Sleep(10 * time.Millisecond)
+		view, _ = l.survivor.Broker.ReplicaView(l.id)
+	}
+	time.Sleep(20 * time.Millisecond)
+	l.survivor.Kill()
+	l.Delay(0, 0)
+	if view.Start <= view.ArchivedEnd || view.Last >= l.newest().Mark {
+		l.T.Fatalf("the survivor is %+v, want it to have the leader's base without the mark", view)
+	}
+	l.records = l.records[:view.Next]
 }
 
 // loseOthers leaves only the survivor running, and returns the request that abandons the others.
@@ -204,6 +243,11 @@ func TestAnAbandonedShardArchivesAlthoughItsSurvivorMissedAnUpload(t *testing.T)
 			l.missConfirmation("streams/")
 		},
 		"a merge": (*lagging).missMerge,
+		"the mark of the leader's base": func(l *lagging) {
+			l.survivor.Kill()
+			l.Archive(l.id, l.record(1)) // This slice supersedes the one that the survivor knows.
+			l.missMarkOfBase()
+		},
 	} {
 		runLagging(t, "it has missed "+name, func(l *lagging) {
 			miss(l)
@@ -233,7 +277,12 @@ func TestAnAbandonedShardArchivesAlthoughItsSurvivorMissedAnUpload(t *testing.T)
 }
 
 func TestAReplicaThatJoinsAnAbandonedShardFollowsItsMarks(t *testing.T) {
-	for name, miss := range map[string]func(*lagging){"a mark": (*lagging).missMark, "a merge": (*lagging).missMerge} {
+	for name, miss := range map[string]func(*lagging){
+		"a mark":                        (*lagging).missMark,
+		"a merge":                       (*lagging).missMerge,
+		"the mark of the leader's base": (*lagging).missMarkOfBase,
+		"nothing since a hibernation":   func(l *lagging) { l.known = &tiering.Manifest{} },
+	} {
 		runLagging(t, "the survivor has missed "+name, func(l *lagging) {
 			miss(l)
 			request := l.loseOthers()
@@ -244,6 +293,9 @@ func TestAReplicaThatJoinsAnAbandonedShardFollowsItsMarks(t *testing.T) {
 			l.survivor.Faults.Inject(fault.Fault{Op: fault.Put, Key: "packs/", Times: -1, Delay: 5 * time.Second})
 			l.abandon(request)
 			time.Sleep(30 * time.Second)
+			if view, _ := joiner.Broker.ReplicaView(l.id); int(view.Next) != len(l.records) {
+				l.T.Fatalf("the new replica is %+v, want %d records", view, len(l.records))
+			}
 			l.archive(2, 1)
 			time.Sleep(5 * time.Second)
 			if view, _ := joiner.Broker.ReplicaView(l.id); view.ArchivedEnd != l.known.ArchivedEnd {
@@ -253,6 +305,40 @@ func TestAReplicaThatJoinsAnAbandonedShardFollowsItsMarks(t *testing.T) {
 			l.wantArchived()
 		})
 	}
+}
+
+func TestAnAbandonedShardThatCannotAdoptItsBaseGetsReplicas(t *testing.T) {
+	runLagging(t, "at format level 3", func(l *lagging) {
+		l.missMark()
+		request := l.loseOthers()
+		l.collect()
+		joiner := l.NewNode()
+		joiner.Start()
+		l.abandon(request)
+		time.Sleep(time.Minute)
+		if view, _ := joiner.Broker.ReplicaView(l.id); int(view.Next) != len(l.records) {
+			l.T.Errorf("the new replica is %+v, want %d records", view, len(l.records))
+		}
+	}, catalog.FeatureHistory)
+}
+
+func TestAnAbandonedShardRepairsItselfIfItsLogCannotReplaceItsBase(t *testing.T) {
+	runLagging(t, "the first manifest is lost", func(l *lagging) {
+		l.Delete(l.id)
+		l.id, l.records, l.known = l.LedBy(l.leader, "n/a"), []string{"first"}, &tiering.Manifest{}
+		l.Append(l.id, l.record(1))
+		l.missMarkOfBase()
+		request := l.loseOthers()
+		key := tiering.ManifestKey(l.id, l.newest().ID())
+		l.survivor.Faults.Inject(fault.Fault{Op: fault.Put, Key: "manifests/", Times: -1, Before: bucket.ErrDenied})
+		l.abandon(request)
+		l.wantNoRepair()
+		l.survivor.Kill()
+		l.survivor.Faults.Clear()
+		l.Must(l.Bucket.Delete(l.Context(), []string{key}))
+		l.survivor.Start()
+		l.wantArchived()
+	})
 }
 
 func TestAnAbandonedShardArchivesAgainWhatItsBaseHasLost(t *testing.T) {
