@@ -66,6 +66,7 @@ func scriptOfLevel1() []string {
 
 func scriptOfLevel2() []string {
 	return []string{
+		"snapshot create", // The status below names a verified snapshot only while that exists.
 		"version",
 		"doctor --data .stack/unused", // The default directory may hold the server of `make run`.
 		"ls app",
