@@ -157,13 +157,17 @@ func (s *Store) packsOf(ctx context.Context, root *pack.Root, listed []pack.Ref,
 	if p.missing, err = s.missingIndexed(ctx, root, listed); err != nil {
 		return nil, err
 	}
+	replaced, err := p.scan.replaced(ctx, s, root, listed)
+	if err != nil {
+		return nil, err
+	}
 	var waiting, spare []pack.Ref
 	for _, r := range withoutPacks(listed, root.Packs) {
 		switch own := r.Key.Generation == root.Generation && !root.Knows(r.Key); {
 		case own && r.Key.Kind == pack.Uploaded:
 			waiting = append(waiting, r)
 		// A copy of a live bucket can have an older root than its packs, or a newer one.
-		case own && r.Key.Number > root.Number, len(p.missing) > 0 && r.Key.Generation <= root.Generation, p.scan.wants(r.Key, root):
+		case own && r.Key.Number > root.Number, len(p.missing) > 0 && r.Key.Generation <= root.Generation, findRef(replaced, r.Key) != nil:
 			spare = append(spare, r)
 		}
 	}

@@ -2,6 +2,7 @@ package tiering
 
 import (
 	"context"
+	"slices"
 
 	"github.com/varve-io/varve/tiering/pack"
 )
@@ -66,8 +67,26 @@ func (scan *PackScan) directories(ctx context.Context, s *Store, p *Packs, neede
 	return nil
 }
 
-// wants reports whether a scan, which may be nil, adds a pack that a root does not index. The packs of a first
-// root may have the cuts of a restore that never finished.
-func (scan *PackScan) wants(key pack.Key, root *pack.Root) bool {
-	return scan != nil && scan.Replaced && key.Generation < root.Generation && key.Number != FirstRoot
+// replaced returns the listed packs of earlier generations that a scan, which may be nil, adds to those of a root. It
+// leaves out what a generation's last root was about to delete, which may be damaged or purged, and the packs of a
+// first root, which may have the cuts of a restore that never finished.
+func (scan *PackScan) replaced(ctx context.Context, s *Store, root *pack.Root, listed []pack.Ref) ([]pack.Ref, error) {
+	refs := slices.DeleteFunc(slices.Clone(listed), func(r pack.Ref) bool {
+		return scan == nil || !scan.Replaced || r.Key.Generation >= root.Generation || r.Key.Number == FirstRoot || root.Knows(r.Key)
+	})
+	if len(refs) == 0 {
+		return nil, nil
+	}
+	ids, err := s.ListRoots(ctx)
+	for i, id := range ids {
+		if id.Generation >= root.Generation || i+1 < len(ids) && ids[i+1].Generation == id.Generation {
+			continue
+		}
+		if last, err := s.LoadRoot(ctx, id); err == nil {
+			refs = slices.DeleteFunc(refs, func(r pack.Ref) bool { return last.Knows(r.Key) && findRef(last.Packs, r.Key) == nil })
+		} else if !missingOrCorrupt(err) {
+			return nil, err
+		}
+	}
+	return refs, err
 }

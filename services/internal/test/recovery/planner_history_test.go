@@ -22,7 +22,9 @@ import (
 	"github.com/varve-io/varve/services/internal/test/nodetest"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/bucket/fault"
+	"github.com/varve-io/varve/tiering/pack"
 )
+
 
 // smallLog makes the copy of a log cheap.
 const smallLog = "--wal-file-size=2MiB"
@@ -241,6 +243,23 @@ func TestALossIsConfirmedAlthoughItsErrorsDiffer(t *testing.T) {
 		c.Must(c.Bucket.Delete(t.Context(), c.Keys("snapshots/")[:1]))
 		if result, _ := inspect(t, numbering{c.Bucket}, restore.Options{}); len(result.Losses) != 1 || !strings.Contains(result.Losses[0].Why, "request") {
 			t.Errorf("verify reports %+v, want the loss of the snapshot", result.Report)
+		}
+	})
+}
+
+func TestARestoreDoesNotIndexAPackThatWasAboutToBeDeleted(t *testing.T) {
+	nodetest.Run(t, nodetest.Options{}, func(t *testing.T, c *nodetest.Cluster) {
+		id := c.Create("t/orders", 1)[0]
+		c.Archive(id, "deleted")
+		c.Delete(id)
+		c.Advance(10 * time.Second)
+		c.Must(c.Any().Broker.Compactor().Round(c.Context()))
+		c.Kill()
+		garbage := c.Keys(pack.Prefix(1, pack.Uploaded))
+		_, err := nodetest.New(t, nodetest.Options{Bucket: c.Bucket}).Restore(restore.Options{})
+		c.Must(err)
+		if result, _ := inspect(t, c.Bucket, restore.Options{}); len(garbage) == 0 || len(result.Packs.Refs) > 0 {
+			t.Errorf("the bucket has %q and the next restore takes %v, want a pack that it does not take", garbage, result.Packs.Refs)
 		}
 	})
 }
