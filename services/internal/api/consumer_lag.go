@@ -18,8 +18,9 @@ import (
 const (
 	// maxLagSeries is the number of groups whose lag one broker exports by name.
 	maxLagSeries = 1000
-	// internalWait is how long a figure waits for the internal stream of a queue.
-	internalWait = 500 * time.Millisecond
+	// internalWait is how long a figure waits for the internal stream of a queue. Without an earlier result to
+	// fall back on it waits for firstInternalWait, because that stream may have to be read from the bucket.
+	internalWait, firstInternalWait = 500 * time.Millisecond, 3 * time.Second
 )
 
 // queueCounts are the records in the internal stream of a queue.
@@ -31,9 +32,13 @@ func (c *core) internalCounts(ctx context.Context, id meta.ShardID, name string)
 	if id.Shard != 0 {
 		return counts
 	}
-	ctx, cancel := context.WithTimeout(ctx, internalWait)
+	key, wait := shardGroup{id, name}, firstInternalWait
+	if _, known := c.counts.Keep(key); known {
+		wait = internalWait
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	key, err := shardGroup{id, name}, ctx.Err()
+	err := ctx.Err()
 	if err == nil {
 		counts.dead, counts.redriven, err = c.queues.Internal(ctx, queue.Ref{Stream: id.Stream, Incarnation: id.Incarnation, Group: name})
 	}

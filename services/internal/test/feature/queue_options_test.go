@@ -9,6 +9,8 @@ import (
 
 	"github.com/varve-io/varve/sdk"
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
+	"github.com/varve-io/varve/services/internal/recovery/restore"
+	"github.com/varve-io/varve/tiering/bucket/fault"
 )
 
 func keyed(value string) sdk.Record { return sdk.Record{Key: []byte(value[:1]), Value: []byte(value)} }
@@ -104,6 +106,23 @@ func TestEveryFigureOfLagCountsAllWaitingWork(t *testing.T) {
 		}
 		if got != [...]uint64{2, 2, 2, 2} {
 			t.Errorf("three figures of lag and the gauge of dead letters = %v, want 2 each", got)
+		}
+	})
+}
+
+func TestTheFirstFigureOfLagWaitsForASlowBucket(t *testing.T) {
+	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
+		w.rejectInTurn(1)
+		w.Settle()
+		_, err := w.Redrive(w.ctx, 0)
+		w.ok(err)
+		w.Snapshot()
+		w.Kill()
+		c, _ := w.Restored(w.Bucket, restore.Options{})
+		c.Any().Faults.Inject(fault.Fault{Op: fault.Get, Delay: 600 * time.Millisecond, Times: -1})
+		progress, err := c.Any().Client.Consumers.GetProgress(c.Context(), &varvev1.GetProgressRequest{Group: "n/workers", Stream: jobsStream})
+		if err != nil || progress.GetShards()[0].GetLag() != 1 {
+			t.Errorf("the progress is {%v} (error %v), want a lag of 1", progress, err)
 		}
 	})
 }
