@@ -82,7 +82,7 @@ func printReach(out io.Writer, p *restore.Plan, from string, hasLogs bool) {
 	}
 	if !p.Exact {
 		printLine(out, "note: the bucket lacks the records that were not archived yet, even after a clean stop; "+
-			"`varve snapshot create` archives them, and `varve restore --logs` takes them from stopped brokers")
+			"a snapshot archives them, and a restore with --logs takes them from stopped brokers")
 	}
 }
 

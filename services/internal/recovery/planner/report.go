@@ -82,7 +82,7 @@ func (p *Plan) add(s *Stream) {
 		p.leaveOut(s)
 	case s.Fate == restored && user:
 		if p.Streams++; s.late {
-			p.note("stream %s was created by a cluster that a restore had replaced, so the cluster of that restore lacks it; `varve backup export` saves its records", s.Name)
+			p.note("stream %s was created by a cluster that a restore had replaced, so the cluster of that restore lacks it; a backup export saves its records", s.Name)
 		}
 	}
 	size := 0

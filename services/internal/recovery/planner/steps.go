@@ -52,7 +52,7 @@ func Steps(ctx context.Context, cat *catalog.Catalog) (steps []string, _ error) 
 	}
 	if inherited.Generation() < cluster.Generation {
 		step := "run `varve cluster inherit --yes` once the old cluster is gone for good; none of its objects is deleted until then, " +
-			"so `varve backup export` can still save the archived records that were not restored"
+			"so a backup export can still save the archived records that were not restored"
 		if discarded {
 			step += ", and discarded streams can still be adopted"
 		}
