@@ -183,7 +183,7 @@ func (l *lagging) collect() {
 	}
 	store, err := tiering.New(tiering.Options{Bucket: l.Bucket, Cluster: meta.ClusterID{1}})
 	l.Must(err)
-	defer store.Close()
+	defer func() { _ = store.Close() }()
 	m, err := store.LoadManifest(l.Context(), l.id, l.known.ID())
 	if err == nil && len(m.Segments) > 0 { // The manifest before a merge outlasts its segments.
 		_, err = l.Bucket.Head(l.Context(), m.Segments[0].Key)

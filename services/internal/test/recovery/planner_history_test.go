@@ -25,7 +25,6 @@ import (
 	"github.com/varve-io/varve/tiering/pack"
 )
 
-
 // smallLog makes the copy of a log cheap.
 const smallLog = "--wal-file-size=2MiB"
 
