@@ -25,6 +25,7 @@ func TestQueueLeasesEndAndFailuresCount(t *testing.T) {
 	withQueue(t, 1, func(t *testing.T, w *queueWorld) {
 		w.configure(sdk.QueueSettings{Lease: 10 * time.Second})
 		w.add(0, "a", "b", "c", "d", "e")
+		w.Settle() // The upload of the settings may go on with these records, and its marks are entries too.
 		id := w.shard(0)
 		last := func() meta.LSN {
 			d, err := w.Leader(id).Broker.Describe(w.ctx, id)

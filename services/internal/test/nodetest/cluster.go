@@ -59,7 +59,7 @@ type Cluster struct {
 	opts      Options
 	dir       string
 	network   *memnet.Network
-	jobs      job.Gate
+	paused    map[job.Name]bool
 	requests  atomic.Int64 // Those to the bucket that are in flight.
 	syncDelay atomic.Int64 // In nanoseconds.
 	synthetic bool         // The cluster runs in a synctest bubble.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/services/internal/base/job"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/node"
 	"github.com/varve-io/varve/services/internal/run"
@@ -47,6 +48,7 @@ type Node struct {
 	boots     int
 	paused    barrier // Holds back calls to the catalog and the bucket.
 	noCatalog barrier
+	jobs      job.Gate
 	process   *process
 }
 
@@ -68,6 +70,9 @@ func (c *Cluster) NewNode() *Node {
 		ID: meta.BrokerID('a' + rune(i)), Address: host.String() + ":4400", KafkaAddress: host.String() + ":9092",
 		Faults: fault.New(c.slow(c.Bucket)), Flags: slices.Clone(c.opts.Flags), Disk: vfs.NewMem(uint64(i + 1)),
 		cluster: c, host: host,
+	}
+	for name := range c.paused {
+		n.jobs.Pause(name)
 	}
 	if c.opts.Zones {
 		n.Flags = append(n.Flags, "--zone="+string(n.ID))
@@ -132,7 +137,7 @@ func (n *Node) options(cfg *run.Config, p *process) node.Options {
 	o := node.Options{
 		Config: cfg, Logger: c.opts.Logger.With("broker", cfg.Broker), Version: "test",
 		KV: &catalogLink{n, p}, Bucket: &bucketLink{n.Faults, n, p}, FS: n.Disk,
-		Hooks:  node.Hooks{Jobs: &c.jobs},
+		Hooks:  node.Hooks{Jobs: &n.jobs},
 		Listen: c.network.Listen,
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			ctx, cancel := context.WithCancel(ctx)

@@ -69,9 +69,30 @@ func (c *Cluster) Within(limit time.Duration, what string, holds func() bool) {
 // It waits for the work that the job has begun.
 func (c *Cluster) PauseJob(name job.Name) (resume func()) {
 	c.T.Helper()
-	c.jobs.Pause(name)
-	c.Eventually(fmt.Sprintf("the job %q is idle", name), func() bool { return !slices.Contains(c.jobs.Running(), name) })
-	return func() { c.jobs.Resume(name) }
+	if c.paused == nil {
+		c.paused = map[job.Name]bool{}
+	}
+	c.paused[name] = true
+	for _, n := range c.Nodes {
+		n.jobs.Pause(name)
+	}
+	c.Eventually(fmt.Sprintf("the job %q is idle", name), func() bool { return !slices.Contains(c.runningJobs(), name) })
+	return func() {
+		delete(c.paused, name)
+		for _, n := range c.Nodes {
+			n.jobs.Resume(name)
+		}
+	}
+}
+
+// runningJobs leaves out the jobs of paused brokers, which cannot end until the broker resumes.
+func (c *Cluster) runningJobs() (jobs []job.Name) {
+	for _, n := range c.Nodes {
+		if !n.paused.isClosed() {
+			jobs = append(jobs, n.jobs.Running()...)
+		}
+	}
+	return jobs
 }
 
 // sleep lets d pass. In a bubble it also lets everything run that is due at the last moment.
@@ -99,7 +120,7 @@ func (c *Cluster) progress() progress {
 
 // busy names work that is in progress, or returns "".
 func (c *Cluster) busy() string {
-	if jobs := c.jobs.Running(); len(jobs) > 0 {
+	if jobs := c.runningJobs(); len(jobs) > 0 {
 		return fmt.Sprintf("the jobs %v are running", jobs)
 	}
 	first := slices.IndexFunc(c.Nodes, (*Node).reachesCatalog)
