@@ -64,8 +64,10 @@ type share struct {
 }
 
 // take gives a scan a share, if there is enough. mu is held.
-func (c *cache) take(by *scan, bytes int64) (share, bool) {
-	if by.over || by.ahead+bytes > c.limit/2-c.ahead {
+func (c *cache) take(by *scan, bytes int64) (share, bool) { return c.takeOf(c.limit/2, by, bytes) }
+
+func (c *cache) takeOf(budget int64, by *scan, bytes int64) (share, bool) {
+	if by.over || by.ahead+bytes > budget-c.ahead {
 		return share{}, false
 	}
 	by.ahead += bytes

@@ -79,6 +79,8 @@ type cache struct {
 	order   list.List // of *item, most recent at the front
 	flights map[cacheKey]*flight
 	scanned passedBlocks
+
+	reserved int64 // The part of ahead that is held outside the cache; see [Scan].
 }
 
 type item struct {
@@ -203,7 +205,12 @@ func (c *cache) land(key cacheKey, f *flight, p piece, err error) {
 	}
 	c.items[key] = c.order.PushFront(&item{key: key, piece: p, size: size, share: f.share, gets: int64(f.waiters)})
 	c.used += size
-	for c.used > c.limit {
+	c.evict()
+}
+
+// evict drops the least recently used pieces until the cache is within its limit. mu is held.
+func (c *cache) evict() {
+	for c.used > 0 && c.used+c.reserved > c.limit {
 		c.drop(c.order.Back())
 		c.count.evictions.Add(1)
 	}

@@ -21,7 +21,7 @@ type Options struct {
 	Cluster meta.ClusterID // whose claims are ours
 
 	CacheBytes int64 // memory for blocks and indexes; default 256 MiB, negative for none
-	Downloads  int   // requests for cold reads at once; default 32
+	Downloads  int   // requests for cold reads at once; default 128
 	ReadAhead  int   // most blocks fetched ahead of a scan; default 32, negative for none
 
 	// What is asked for again and again is kept on a disk too: see package diskcache.
@@ -82,7 +82,7 @@ func (o Options) withDefaults() Options {
 	if o.CacheBytes == 0 {
 		o.CacheBytes = 256 << 20
 	}
-	num(&o.Downloads, 32)
+	num(&o.Downloads, 128)
 	num(&o.ReadAhead, 32)
 	num(&o.BlockSize, segment.DefaultBlockSize)
 	def(&o.GetTimeout, 30*time.Second)

@@ -63,7 +63,7 @@ func New(target, bucket, prefix string) (*Front, error) {
 			r.SetURL(to)
 			r.Out.Host = r.In.Host // it is signed
 		},
-		Transport:      &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true},
+		Transport:      &http.Transport{MaxIdleConnsPerHost: 256, DisableCompression: true},
 		ModifyResponse: f.omit,
 		ErrorHandler:   func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 	}

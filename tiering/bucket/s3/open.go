@@ -85,7 +85,7 @@ func (b *Bucket) connect(ctx context.Context) error {
 	buildable := awshttp.NewBuildableClient().
 		WithDialerOptions(func(d *net.Dialer) { d.Timeout = 5 * time.Second }).
 		WithTransportOptions(func(t *http.Transport) {
-			t.MaxIdleConnsPerHost = 64
+			t.MaxIdleConns, t.MaxIdleConnsPerHost = 256, 256
 			t.DisableCompression = true
 		})
 	load := func(ctx context.Context) (aws.Config, error) {

@@ -60,6 +60,7 @@ type Cluster struct {
 	dir       string
 	network   *memnet.Network
 	paused    map[job.Name]bool
+	traffic   trafficMeter
 	requests  atomic.Int64 // Those to the bucket that are in flight.
 	syncDelay atomic.Int64 // In nanoseconds.
 	synthetic bool         // The cluster runs in a synctest bubble.

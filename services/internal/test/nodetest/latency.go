@@ -25,15 +25,16 @@ type slowBucket struct {
 	bucket.Bucket
 	Latency
 	inFlight *atomic.Int64
+	traffic  *trafficMeter
 }
 
 // slow returns a bucket as the cluster reaches it.
 func (c *Cluster) slow(b bucket.Bucket) bucket.Bucket {
 	switch {
 	case c.opts.Latency != nil:
-		return &slowBucket{b, *c.opts.Latency, &c.requests}
+		return &slowBucket{b, *c.opts.Latency, &c.requests, &c.traffic}
 	case c.synthetic:
-		return &slowBucket{b, Latency{Read: 40 * time.Millisecond, Write: 80 * time.Millisecond}, &c.requests}
+		return &slowBucket{b, Latency{Read: 40 * time.Millisecond, Write: 80 * time.Millisecond}, &c.requests, &c.traffic}
 	}
 	return b
 }
@@ -43,6 +44,7 @@ func (b *slowBucket) roundTrip(ctx context.Context, d time.Duration, cut error, 
 	if d == 0 {
 		return send()
 	}
+	defer b.traffic.begin()()
 	travel := func() bool {
 		b.inFlight.Add(1)
 		defer b.inFlight.Add(-1)

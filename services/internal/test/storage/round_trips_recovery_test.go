@@ -1,0 +1,3 @@
+package storage_test
+
+func recoveryOperations() []bucketOperation { return nil }
