@@ -27,6 +27,7 @@ const (
 	serverRange = 16 << 20               // and, about, from a server
 	largest     = 32 << 20               // block that is taken
 	ahead       = 64 << 20               // bytes of the ranges that are there or on their way: 8 of the store, 4 of a server
+	rangeUnit   = 2 << 20                // in which ranges count against that, so that there are up to 32 small ones
 	mostDirect  = 4                      // reads of a client that do this at once: each holds up to 96 MiB
 	grace       = 120 * time.Millisecond // that a range waits for the reader: enough for one that takes 400 MB a second
 	storeRest   = time.Minute
@@ -91,21 +92,21 @@ func (r *reader) fetch(ctx context.Context, e *endpoint) (done bool, err error) 
 	defer func() { <-r.client.directs }()
 	defer running.Wait()
 	defer cancel()
-	found, lanes := r.direct.found, ahead/storeRange
-	if served(found.GetSpans()[0]) {
-		lanes = ahead / serverRange
-	}
-	hauls := make(chan *haul, lanes-1)
+	found := r.direct.found
+	hauls, units := make(chan *haul, ahead/rangeUnit), make(chan struct{}, ahead/rangeUnit)
 	r.direct.found, r.direct.begun = nil, nil
 	running.Go(func() {
 		defer close(hauls)
 		for ; found != nil; found = r.ask(ctx, e, found.GetNextOffset()) {
 			for _, h := range r.client.hauls(e, found) {
-				select {
-				case hauls <- h:
-				case <-ctx.Done():
-					return
+				for range h.units() {
+					select {
+					case units <- struct{}{}:
+					case <-ctx.Done():
+						return
+					}
 				}
+				hauls <- h
 				running.Go(func() { h.run(ctx) })
 			}
 		}
@@ -121,6 +122,9 @@ func (r *reader) fetch(ctx context.Context, e *endpoint) (done bool, err error) 
 			}
 			r.rest()
 			return false, nil
+		}
+		for range h.units() {
+			<-units
 		}
 	}
 	r.direct.after = r.bytes + directAfter

@@ -56,6 +56,11 @@ func length(parts []part) (bytes uint64) {
 	return bytes
 }
 
+// units is how much of the read-ahead the range takes.
+func (h *haul) units() uint64 {
+	return max(1, (min(length(h.parts), serverRange)+rangeUnit/2)/rangeUnit)
+}
+
 // served reports whether a span comes from the server that named it.
 func served(span *varvev1.SegmentSpan) bool { return strings.HasPrefix(span.GetUrl(), "/") }
 

@@ -14,14 +14,27 @@ import (
 // requests at once bring more.
 const requestBlocks = 8
 
+// distantRequest is the size of a request to a distant bucket, where one connection is slow.
+const distantRequest = 2 << 20
+
+// perRequest returns how many of some parts to download with one request.
+func (u usualTimes) perRequest(parts []part) int {
+	if !u.distant() || len(parts) == 0 {
+		return requestBlocks
+	}
+	size := parts[0].size
+	return int(min(max(1, (distantRequest+size/2)/size), requestBlocks))
+}
+
 // scan is one reader's way through block after block. It has a window of blocks fetched
 // ahead, which begins with one, doubles each time that the reader has to wait for a
 // block, and ends when the reader goes elsewhere. After one was evicted before the reader
 // came to it, the scan does without for some blocks and begins anew.
 type scan struct {
-	window int         // blocks; below 0, so many to do without
-	block  cacheKey    // from which it was last looked ahead
-	lost   atomic.Bool // a block was evicted unread
+	window  int         // blocks; below 0, so many to do without
+	block   cacheKey    // from which it was last looked ahead
+	indexed meta.Offset // the indexes of the segments below it have been requested
+	lost    atomic.Bool // a block was evicted unread
 
 	// Of the cache, under its mutex:
 	ahead     int64 // bytes of its shares
@@ -129,24 +142,27 @@ type part struct {
 // prefetch starts the downloads of what is missing of parts, once it is worth a request.
 // The scan asks for the first of them now, if asked says so, and for the others soon.
 // Several loads the parts [from, to) and gives each as soon as it has it; what it doesn't
-// give is loaded alone.
-func (c *cache) prefetch(by *scan, parts []part, asked bool, several func(ctx context.Context, from, to int, give func(i int, p piece)), alone func(ctx context.Context, i int) (piece, error)) {
+// give is loaded alone. It returns false if the scan lacks the memory for some parts.
+func (c *cache) prefetch(by *scan, parts []part, perRequest int, asked bool, several func(ctx context.Context, from, to int, give func(i int, p piece)), alone func(ctx context.Context, i int) (piece, error)) (fits bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	from := 0
-	for from < len(parts) && !c.missing(parts[from].key) {
-		from++
+	nextMissing := func(i int) int {
+		for i < len(parts) && !c.missing(parts[i].key) {
+			i++
+		}
+		return i
 	}
-	if from > 0 && len(parts)-from < min(requestBlocks, len(parts)/2) {
-		return
+	from := nextMissing(0)
+	if from > 0 && len(parts)-from < min(perRequest, len(parts)/2) {
+		return true
 	}
 	for from < len(parts) && !c.closed {
-		if from > 0 && by.ahead > 0 && !c.fits(by, parts[from:min(from+requestBlocks, len(parts))]) {
-			return // until the scan has made room for a whole request
+		if from > 0 && by.ahead > 0 && !c.fits(by, parts[from:min(from+perRequest, len(parts))]) {
+			return false // until the scan has made room for a whole request
 		}
 		var flights []*flight
 		to := from
-		for ; to < len(parts) && to-from < requestBlocks && c.missing(parts[to].key); to++ {
+		for ; to < len(parts) && to-from < perRequest && c.missing(parts[to].key); to++ {
 			f := &flight{done: make(chan struct{})}
 			if to > 0 || !asked {
 				var ok bool
@@ -156,8 +172,12 @@ func (c *cache) prefetch(by *scan, parts []part, asked bool, several func(ctx co
 			}
 			flights = append(flights, f)
 		}
-		if len(flights) == 0 || to == 1 && asked {
-			return // what is asked for alone is loaded by who asks
+		if len(flights) == 0 {
+			return false
+		}
+		if to == 1 && asked { // A single part is loaded by the reader that asks for it.
+			from = nextMissing(1)
+			continue
 		}
 		d := c.newDownload(len(flights)+1, by)
 		for i, f := range flights {
@@ -166,10 +186,9 @@ func (c *cache) prefetch(by *scan, parts []part, asked bool, several func(ctx co
 		}
 		first := from
 		c.wg.Go(func() { c.bring(parts, first, flights, several, alone) })
-		for from = to; from < len(parts) && !c.missing(parts[from].key); {
-			from++
-		}
+		from = nextMissing(to)
 	}
+	return true
 }
 
 // bring sees to it that the flights of parts, from one on, land.
@@ -198,6 +217,16 @@ func (c *cache) has(key cacheKey) bool {
 	return !c.missing(key)
 }
 
+// peek returns what a cached index decodes to, or nil. That does not count as a use.
+func (c *cache) peek(key cacheKey) any {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e, ok := c.items[key]; ok {
+		return e.Value.(*item).piece.index
+	}
+	return nil
+}
+
 // missing reports whether something is neither there nor on its way. mu is held.
 func (c *cache) missing(key cacheKey) bool {
 	_, have := c.items[key]
@@ -207,13 +236,13 @@ func (c *cache) missing(key cacheKey) bool {
 
 // ahead starts the downloads of blocks that a scan asks for next; of the first of them it
 // does so now, if asked says so.
-func (s *Store) ahead(by *scan, ref *meta.SegmentRef, blocks []segment.Block, asked bool) {
+func (s *Store) ahead(by *scan, ref *meta.SegmentRef, blocks []segment.Block, asked bool) (fits bool) {
 	parts := make([]part, len(blocks))
 	for i := range blocks {
 		parts[i] = part{s.cacheKey(ref.Key, blocks[i].At), blockCost(int(blocks[i].Len))}
 	}
 	r := *ref
-	s.cache.prefetch(by, parts, asked, func(ctx context.Context, from, to int, give func(int, piece)) {
+	return s.cache.prefetch(by, parts, s.times.get().perRequest(parts), asked, func(ctx context.Context, from, to int, give func(int, piece)) {
 		s.blocks(ctx, r.Key, blocks[from:to], func(i int, b []byte) { give(from+i, newBlock(b)) })
 	}, func(ctx context.Context, i int) (piece, error) { return s.loadBlock(ctx, &r, &blocks[i]) })
 }
@@ -251,20 +280,6 @@ func (s *Store) run(ctx context.Context, key string, blocks []segment.Block, giv
 		}
 		if ctx.Err() == nil {
 			rest(len(b))
-		}
-	})
-}
-
-// onward has the beginning of the next segment fetched, for a scan that comes to the
-// end of one.
-func (s *Store) onward(by *scan, window int, m *Manifest, end meta.Offset) {
-	s.cache.aside(by, func(ctx context.Context) {
-		ref, err := s.find(ctx, m, aboveOffset(end))
-		if err != nil || ref == nil {
-			return // who reads there will hear why
-		}
-		if x, err := s.index(ctx, ref); err == nil {
-			s.ahead(by, ref, x.Blocks[:min(window, len(x.Blocks))], false)
 		}
 	})
 }

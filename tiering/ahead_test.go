@@ -203,6 +203,8 @@ func TestReadAheadOfManyScans(t *testing.T) {
 		for _, r := range readers {
 			r.Close()
 		}
+		time.Sleep(linger) // Their positions expire.
+		synctest.Wait()
 
 		if _, took := one(w.s); took > short*3/2 {
 			t.Errorf("a scan after many took %v, one in a fresh cache %v", took, short)

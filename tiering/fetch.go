@@ -88,13 +88,8 @@ func (s *Store) fetch(ctx context.Context, key string, at, n int64, check func([
 func (s *Store) download(ctx context.Context, key string, at, n int64, check func([]byte) error) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.opt.FetchFor)
 	defer cancel()
-	op := func() (b []byte, err error) {
-		err = s.permitted(ctx, key, func(ctx context.Context, _ *slot) (err error) {
-			b, err = s.bucket.Get(ctx, key, at, n)
-			s.count.getBytes.Add(uint64(len(b)))
-			return err
-		})
-		return b, err
+	op := func() ([]byte, error) {
+		return s.get(ctx, key, n, func(ctx context.Context) ([]byte, error) { return s.bucket.Get(ctx, key, at, n) })
 	}
 	notify := func(error, time.Duration) { s.count.getRetries.Add(1) }
 	var err error

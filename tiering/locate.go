@@ -25,7 +25,7 @@ func (s *Span) Length() (n int64) {
 }
 
 // mostSpans bounds what one look-up costs: the index of each segment may be a request.
-const mostSpans = 8
+const mostSpans = 32
 
 // Locate returns where the records from an offset on lie, for those who fetch them
 // themselves: whole segments until there are most bytes, but no more than three times that.
@@ -49,19 +49,30 @@ type Located struct {
 
 // LocateAll is [Store.Locate] for those who can read across gaps.
 func (s *Store) LocateAll(ctx context.Context, m *Manifest, from meta.Offset, most int64) (spans []Located, err error) {
-	var failed error
+	var refs []*meta.SegmentRef
+	var size int64
+	end := from
+	err = s.from(ctx, m, aboveOffset(from), func(ref *meta.SegmentRef) bool {
+		if m.packedWithin(end, ref.FirstOffset) {
+			return false
+		}
+		if refs, end = append(refs, ref), ref.NextOffset; len(refs) > 1 { // Little of the first may be left.
+			size += ref.Size
+		}
+		return size < most && len(refs) < mostSpans
+	})
 	gaps := false    // The previous segment ended in a gap.
 	over := 2 * most // so that a segment of the usual size is not cut: its rest would be a request of its own
-	err = s.from(ctx, m, aboveOffset(from), func(ref *meta.SegmentRef) bool {
-		if m.packedWithin(from, ref.FirstOffset) {
-			return false
-		}
-		var x *segment.Index
-		if x, failed = s.index(ctx, ref); failed != nil {
-			return false
+	i := 0
+	for x, failed := range Scan(ctx, s, slices.Values(refs), nil, s.index) {
+		ref := refs[i]
+		i++
+		if failed != nil {
+			err = errors.Join(err, failed)
+			break
 		}
 		if x.Compaction != nil && ref.FirstOffset > from {
-			return false // Records are missing for another reason than compaction.
+			break // Records are missing for another reason than compaction.
 		}
 		first := x.ByOffset(from)
 		last := first
@@ -75,12 +86,14 @@ func (s *Store) LocateAll(ctx context.Context, m *Manifest, from meta.Offset, mo
 		if gaps = x.Compaction != nil && (last == first || from < ref.NextOffset); last == len(x.Blocks) {
 			from = max(from, ref.NextOffset)
 		}
-		return most > 0 && len(spans) < mostSpans
-	})
+		if most <= 0 {
+			break
+		}
+	}
 	if len(spans) > 0 {
 		return spans, nil
 	}
-	return nil, errors.Join(err, failed)
+	return nil, err
 }
 
 // Stretch returns the blocks that make up a range of bytes of a segment. Errors are
@@ -132,7 +145,7 @@ func (s *Store) Blocks(ctx context.Context, span Span) iter.Seq2[[]byte, error] 
 		sent, more := s.through(ctx, span, yield)
 		for i := sent.blocks; more && i < len(span.Blocks); i++ {
 			if s.opt.ReadAhead > 0 {
-				s.ahead(by, span.Segment, span.Blocks[i:min(i+1+s.opt.ReadAhead, len(span.Blocks))], true)
+				s.ahead(by, span.Segment, span.Blocks[i:min(i+1+s.times.get().limit(s.opt.ReadAhead), len(span.Blocks))], true)
 			}
 			p, _, err := s.block(ctx, span.Segment, &span.Blocks[i])
 			var rest []byte
@@ -143,6 +156,9 @@ func (s *Store) Blocks(ctx context.Context, span Span) iter.Seq2[[]byte, error] 
 				return
 			}
 			s.cache.release(p)
+			if s.times.get().distant() {
+				s.cache.passed(s.cacheKey(span.Segment.Key, span.Blocks[i].At))
+			}
 		}
 	}
 }

@@ -74,14 +74,7 @@ func (s *Store) LoadDraft(ctx context.Context, key pack.Key) (*pack.Root, error)
 }
 
 func (s *Store) loadRoot(ctx context.Context, key string, expected func(*pack.Root) bool) (root *pack.Root, err error) {
-	b, err := retry(ctx, s, s.opt.FetchFor, func() (b []byte, err error) {
-		err = s.permitted(ctx, key, func(ctx context.Context, _ *slot) (err error) {
-			b, _, err = s.bucket.Load(ctx, key, pack.MaxRoot)
-			s.count.getBytes.Add(uint64(len(b)))
-			return err
-		})
-		return b, err
-	}, untilRefused(), s.countGetRetry)
+	b, err := s.loadWhole(ctx, key, pack.MaxRoot)
 	if err == nil {
 		root, err = pack.DecodeRoot(b)
 	}

@@ -23,12 +23,7 @@ type Reader struct {
 	refetch func(context.Context) (*Manifest, error)
 	m       atomic.Pointer[Manifest] // written by the user, read by sweeps
 
-	held struct { // the block that was read last, and the index of its segment
-		key   cacheKey
-		block piece
-		ref   string
-		index *segment.Index
-	}
+	position
 	resume struct { // the entries before byte at of this block end at or below the offset
 		key    cacheKey
 		at     int
@@ -38,17 +33,14 @@ type Reader struct {
 		manifest *Manifest
 		extents  []pack.Extent
 	}
-	lent   []piece     // the blocks of the last page
-	next   meta.Offset // where the last page ended: a read from there is a scan; 0 before the first
-	scan   *scan
-	onward string // the segment behind which the next one is on its way
+	lent []piece // the blocks of the last page
 }
 
 // NewReader makes a reader over a manifest. Refetch is called when an object that
 // the manifest names is gone; it returns the shard's newest written manifest
 // ([Store.Newest] does), and nil means that the shard has none.
 func (s *Store) NewReader(m *Manifest, refetch func(context.Context) (*Manifest, error)) *Reader {
-	r := &Reader{s: s, refetch: refetch, scan: new(scan)}
+	r := &Reader{s: s, refetch: refetch, position: position{scan: new(scan)}}
 	r.m.Store(m)
 	s.mu.Lock()
 	s.readers[r] = struct{}{}
@@ -56,10 +48,10 @@ func (s *Store) NewReader(m *Manifest, refetch func(context.Context) (*Manifest,
 	return r
 }
 
-// Close gives up the reader's pin. Pages handed out stay valid.
+// Close gives up the reader's pin. Pages handed out stay valid. A new reader that continues after the
+// last page within five seconds takes over the read-ahead.
 func (r *Reader) Close() {
-	r.keep(cacheKey{}, piece{})
-	r.s.cache.end(r.scan)
+	r.leave()
 	r.s.mu.Lock()
 	delete(r.s.readers, r)
 	r.s.mu.Unlock()
@@ -141,6 +133,7 @@ func (l *pageLimit) skip(p *Page, to meta.Offset) (full bool) {
 func (r *Reader) read(ctx context.Context, from meta.Offset, limit *pageLimit) (Page, error) {
 	p := Page{From: from, Next: from}
 	r.lent = nil
+	r.takeOver(from)
 	gone := "" // the object last found missing
 	for limit.size < limit.maxBytes || len(p.Entries) == 0 {
 		m := r.m.Load()
@@ -180,8 +173,13 @@ func (r *Reader) finish(p Page, err error) (Page, error) {
 		err = nil
 	}
 	if err == nil {
-		r.next = p.Next
+		low := p.From
+		if !r.continuesAt(low) { // The same point read again is no scan.
+			low++
+		}
+		r.low, r.next = low, p.Next
 	}
+	r.goesOn = err == nil && p.Next < r.m.Load().NextOffset
 	return p, err
 }
 
@@ -203,7 +201,7 @@ func (r *Reader) take(ctx context.Context, ref *meta.SegmentRef, p *Page, limit 
 	}
 	k := &x.Blocks[i]
 	if r.scanning(p) {
-		r.ahead(ref, x, i)
+		r.ahead(ctx, ref, x, i)
 	}
 	data, err := r.block(ctx, ref, k)
 	if err != nil {
@@ -214,7 +212,7 @@ func (r *Reader) take(ctx context.Context, ref *meta.SegmentRef, p *Page, limit 
 
 // scanning reports whether a page continues a scan, and ends the scan if it does not.
 func (r *Reader) scanning(p *Page) bool {
-	if len(p.Entries) > 0 || r.next > 0 && p.From == r.next {
+	if len(p.Entries) > 0 || r.continuesAt(p.From) {
 		return true
 	}
 	if r.scan.window != 0 {
@@ -261,20 +259,6 @@ func (r *Reader) takeBlock(ref *meta.SegmentRef, k *segment.Block, key cacheKey,
 		return false, r.s.name(err, ref, k.At, int64(k.Len), before, k.NextOffset)
 	}
 	return false, nil
-}
-
-// ahead looks ahead of a scan that is in a block. It does so once a block, so that what
-// others push out of the cache meanwhile is not fetched again with every page.
-func (r *Reader) ahead(ref *meta.SegmentRef, x *segment.Index, i int) {
-	window := r.scan.enter(r.s.cacheKey(ref.Key, x.Blocks[i].At))
-	if window <= 0 {
-		return
-	}
-	r.s.ahead(r.scan, ref, x.Blocks[i:min(i+1+window, len(x.Blocks))], true)
-	if i+window >= len(x.Blocks) && r.onward != ref.Key {
-		r.onward = ref.Key
-		r.s.onward(r.scan, window, r.m.Load(), ref.NextOffset)
-	}
 }
 
 func (r *Reader) index(ctx context.Context, ref *meta.SegmentRef) (*segment.Index, error) {

@@ -12,7 +12,7 @@ import (
 // Size returns how much memory the result for an item takes; if it is nil, results are small. The
 // results that wait for the caller are charged to the store's cache, within the budget that all
 // read-ahead shares. The next result is always loaded, so a scan advances under any budget and may
-// be nested in another. A scan uses at most half of [Options.Downloads].
+// be nested in another. A scan uses at most half of [Options.Downloads], and fewer if the bucket is overloaded.
 //
 // An error of load is yielded in the item's place, and the caller decides whether to go on. The
 // items are iterated on the caller's goroutine. No call of load outlives the iteration.
@@ -20,6 +20,7 @@ func Scan[T, R any](ctx context.Context, s *Store, items iter.Seq[T], size func(
 	type result struct {
 		value R
 		err   error
+		bytes int64
 		share share
 		done  chan struct{}
 	}
@@ -35,24 +36,34 @@ func Scan[T, R any](ctx context.Context, s *Store, items iter.Seq[T], size func(
 				s.cache.unreserve(&r.share)
 			}
 		}()
+		// The window grows with each result, so that a narrow link is noticed before requests time out.
+		window, pending := int64(firstWindow), int64(0)
+		full := func() bool {
+			usual := s.times.get()
+			if usual.overloaded() {
+				window = firstWindow
+			}
+			return len(queue) >= usual.limit(s.opt.Downloads/2) || pending >= window
+		}
 		next := func() bool {
 			r := queue[0]
 			<-r.done
 			queue[0], queue = nil, queue[1:]
+			window, pending = window+2*r.bytes, pending-r.bytes
 			s.cache.unreserve(&r.share)
 			return yield(r.value, r.err)
 		}
 		for item := range items {
-			r, bytes := &result{done: make(chan struct{})}, int64(smallResult)
+			r := &result{bytes: smallResult, done: make(chan struct{})}
 			if size != nil {
-				bytes += size(item)
+				r.bytes += size(item)
 			}
-			for len(queue) > 0 && (2*len(queue) >= s.opt.Downloads || !s.cache.reserve(by, bytes, &r.share)) {
+			for len(queue) > 0 && (full() || !s.cache.reserve(by, r.bytes, &r.share)) {
 				if !next() {
 					return
 				}
 			}
-			queue = append(queue, r)
+			queue, pending = append(queue, r), pending+r.bytes
 			loads.Go(func() {
 				defer close(r.done)
 				r.value, r.err = load(ctx, item)
@@ -68,6 +79,7 @@ func Scan[T, R any](ctx context.Context, s *Store, items iter.Seq[T], size func(
 
 const (
 	smallResult = 16 << 10 // A goroutine, a request and a small document.
+	firstWindow = 16 << 20
 	// uncachedAhead is the budget for the scans of a store that has no cache, as that of a command.
 	uncachedAhead = 128 << 20
 )

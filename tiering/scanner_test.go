@@ -17,9 +17,9 @@ func TestScanIsOrderedAndBounded(t *testing.T) {
 	}
 	for name, c := range map[string]struct{ cache, size, ahead int64 }{
 		"small results":          {256 << 20, 0, 64},
-		"large results":          {256 << 20, 15 << 20, 5},
+		"large results":          {256 << 20, 15 << 20, 4},
 		"larger than the budget": {1 << 20, 2 << 20, 1},
-		"no cache":               {-1, 15 << 20, 5},
+		"no cache":               {-1, 15 << 20, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -41,6 +41,7 @@ func TestScanIsOrderedAndBounded(t *testing.T) {
 					if i != next || (err != nil) != (i == 3) {
 						t.Fatalf("result %d = %d, %v; want its own, and an error only for 3", next, i, err)
 					}
+					synctest.Wait()
 					most = max(most, started.Load()-int64(next))
 					if next++; next == 500 {
 						break

@@ -2,7 +2,6 @@ package tiering
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -14,29 +13,35 @@ import (
 // Download slots bound the read requests in flight, and keep objects that hang from
 // starving the others.
 //
-// A request takes one of Options.Downloads regular slots. If it receives nothing for
-// stallAfter, it moves to one of as many slow slots. If those are taken too and another
-// request is waiting, it is cancelled. Until its object responds again, requests for that
-// object take a regular slot only while at least half of them are free.
+// A request takes one of Options.Downloads regular slots. It stalls if it receives nothing for at
+// least stallAfter while the bucket answers other reads promptly. It then moves to one of as many slow
+// slots. If those are taken too and another request is waiting, it is cancelled. Until its object
+// responds again, requests for that object take a regular slot only while at least half of them are free.
+//
+// No request stalls while the whole bucket is slow, so that bucket gets no additional or repeated work.
 const (
 	stallAfter = time.Second
 	stallFor   = time.Minute // how long a stalled object is remembered
 )
 
 // errStalled wraps context.Canceled so that the bucket does not count it as an outage.
-var errStalled = meta.Errorf(context.Canceled, "no response for %v while other downloads were waiting", stallAfter)
+var errStalled = meta.Errorf(context.Canceled, "no response for this object while the bucket answered for others")
 
 // slowSlots holds the slots of stalled requests, and remembers their objects.
 type slowSlots struct {
 	slots   chan struct{}
 	waiting atomic.Int32 // requests that wait for a regular slot
 
+	probing chan struct{} // A lock for the next two fields, which is held during the probe.
+	probed  time.Time
+	prompt  bool
+
 	mu      sync.Mutex
 	stalled map[string]time.Time // when each object last stalled
 }
 
 func newSlowSlots(n int) *slowSlots {
-	return &slowSlots{slots: make(chan struct{}, n), stalled: map[string]time.Time{}}
+	return &slowSlots{slots: make(chan struct{}, n), probing: make(chan struct{}, 1), stalled: map[string]time.Time{}}
 }
 
 func (l *slowSlots) mark(key string) {
@@ -94,97 +99,50 @@ func (s *Store) acquire(ctx context.Context, key string) (chan struct{}, error) 
 
 // slot is held by one request.
 type slot struct {
-	s      *Store
-	key    string
-	cancel context.CancelCauseFunc
-
-	mu    sync.Mutex
-	pool  chan struct{} // nil once the slot is released
-	timer *time.Timer   // calls stall
+	s    *Store
+	key  string
+	pool chan struct{}
 }
 
-// permitted makes one read request for an object, in a slot.
-func (s *Store) permitted(ctx context.Context, key string, request func(context.Context, *slot) error) error {
-	pool, err := s.acquire(ctx, key)
-	if err != nil {
-		return err
-	}
-	ctx, stop := context.WithTimeout(ctx, s.opt.GetTimeout)
-	defer stop()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	t := &slot{s: s, key: key, cancel: cancel, pool: pool}
-	t.mu.Lock()
-	t.timer = time.AfterFunc(stallAfter, t.stall)
-	t.mu.Unlock()
-
-	err = request(ctx, t)
-	t.release()
-	s.count.gets.Add(1)
-	switch {
-	case err == nil:
-		s.slow.unmark(key)
-	case errors.Is(context.Cause(ctx), errStalled):
-		return meta.Errorf(meta.ErrUnavailable, "download of %s from %s: %v", key, s.bucket.Location(), errStalled)
-	}
-	return err
-}
-
-// stall gives up the regular slot of a request that has received nothing for stallAfter.
-func (t *slot) stall() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.pool == nil {
-		return
-	}
+// stall frees the regular slot of a request that has received nothing for long, if slots are scarce and
+// the delay is its object's alone. It returns false if the request must be cancelled for that.
+func (t *slot) stall(ctx context.Context) (goOn bool) {
 	slow := t.s.slow
-	if slow.mark(t.key); t.pool == slow.slots {
-		return
+	if t.pool == slow.slots {
+		slow.mark(t.key)
+		return true
 	}
+	if 2*len(t.pool) < cap(t.pool) || !t.bucketResponds(ctx) {
+		return true
+	}
+	slow.mark(t.key)
 	select {
 	case slow.slots <- struct{}{}:
 		<-t.pool
 		t.pool = slow.slots
+		return true
 	default:
-		if slow.waiting.Load() > 0 {
-			t.cancel(errStalled)
-		} else {
-			t.timer.Reset(stallAfter)
-		}
+		return slow.waiting.Load() == 0
 	}
 }
 
-func (t *slot) release() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.timer.Stop()
-	<-t.pool
-	t.pool = nil
-}
-
-// parts is bucket.Bucket's Parts in a slot. Each part counts as progress, and the time
-// that the caller spends on a part does not count as a stall.
-func (s *Store) parts(ctx context.Context, key string, offset int64, lengths []int64, buffer func(int) []byte, each func(int, []byte)) error {
-	return s.permitted(ctx, key, func(ctx context.Context, t *slot) error {
-		return s.bucket.Parts(ctx, key, offset, lengths, buffer, func(i int, b []byte) {
-			t.timer.Stop()
-			defer t.timer.Reset(stallAfter)
-			s.count.getBytes.Add(uint64(len(b)))
-			each(i, b)
-		})
-	})
-}
-
-// load reads a whole small object. Errors name it.
-func (s *Store) load(ctx context.Context, key string) ([]byte, error) {
-	op := func() (b []byte, err error) {
-		err = s.permitted(ctx, key, func(ctx context.Context, _ *slot) (err error) {
-			b, _, err = s.bucket.Load(ctx, key, maxDocument)
-			s.count.getBytes.Add(uint64(len(b)))
-			return err
-		})
-		return b, err
+// bucketResponds reports whether the bucket answers a read of another key promptly. The stalled
+// requests of one second share a probe.
+func (t *slot) bucketResponds(ctx context.Context) bool {
+	slow := t.s.slow
+	select {
+	case slow.probing <- struct{}{}:
+		defer func() { <-slow.probing }()
+	case <-ctx.Done():
+		return false
 	}
-	b, err := retry(ctx, s, s.opt.FetchFor, op, untilRefused(), s.countGetRetry)
-	return b, s.name(err, &meta.SegmentRef{Key: key}, 0, 0, 0, 0)
+	if t.s.times.get().overloaded() {
+		return false
+	}
+	if time.Since(slow.probed) >= stallAfter {
+		began := time.Now()
+		_, err := t.s.bucket.Get(ctx, ProbeKey, 0, 1)
+		slow.probed, slow.prompt = time.Now(), (err == nil || missing(err)) && time.Since(began) < stallAfter/2
+	}
+	return slow.prompt
 }

@@ -22,7 +22,7 @@ type Options struct {
 
 	CacheBytes int64 // memory for blocks and indexes; default 256 MiB, negative for none
 	Downloads  int   // requests for cold reads at once; default 128
-	ReadAhead  int   // most blocks fetched ahead of a scan; default 32, negative for none
+	ReadAhead  int   // most blocks fetched ahead of a scan; default 64, negative for none
 
 	// What is asked for again and again is kept on a disk too: see package diskcache.
 	DiskDir   string                 // the cache's alone; need not exist
@@ -83,7 +83,7 @@ func (o Options) withDefaults() Options {
 		o.CacheBytes = 256 << 20
 	}
 	num(&o.Downloads, 128)
-	num(&o.ReadAhead, 32)
+	num(&o.ReadAhead, 64)
 	num(&o.BlockSize, segment.DefaultBlockSize)
 	def(&o.GetTimeout, 30*time.Second)
 	def(&o.FetchFor, 2*time.Minute)
@@ -126,6 +126,8 @@ type Store struct {
 	cancel  context.CancelFunc
 	permits chan struct{}
 	slow    *slowSlots
+	times   responseTimes
+	idle    idlePositions
 	cache   *cache
 	count   counters
 	held    atomic.Int64 // bytes of the blocks that readers keep

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"iter"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
 )
@@ -38,6 +40,22 @@ func (m *machine) peek(now meta.Micros, tail meta.Offset) (meta.Offset, bool) {
 		}
 	}
 	return m.ready[0], true
+}
+
+// upcoming yields the records that are ready, and then the retries of earlier terms that are due.
+func (m *machine) upcoming(now meta.Micros) iter.Seq[meta.Offset] {
+	return func(yield func(meta.Offset) bool) {
+		for _, offset := range m.ready {
+			if !yield(offset) {
+				return
+			}
+		}
+		for _, r := range m.ahead {
+			if r.Failures != entry.Done && r.RetryAt <= now && r.First >= m.cursor && !yield(r.First) {
+				return
+			}
+		}
+	}
 }
 
 // awaitsScan reports whether a record that is not in memory may be due.

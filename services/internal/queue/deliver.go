@@ -4,6 +4,7 @@ import (
 	"context"
 	"hash/maphash"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -19,6 +20,8 @@ const (
 	seriesGap = time.Minute
 	// gatherTime is how long a take that has a record goes on reading others.
 	gatherTime = 100 * time.Millisecond
+	// slowRead is the time from which a read is taken to have waited for the bucket.
+	slowRead = 10 * time.Millisecond
 )
 
 func (l *lane) takeTurn(ctx context.Context) error {
@@ -45,8 +48,12 @@ func (l *lane) take(ctx context.Context, limit int) ([]Delivery, error) {
 			break
 		}
 		var p page
+		asked := time.Now()
 		if p, err = l.service.read(ctx, l.queue, l.id, need.from, need.bytes); err == nil {
 			l.pages.add(p, need.bytes == pageBytes)
+			if need.bytes < pageBytes && time.Since(asked) >= slowRead {
+				l.fetchReady(ctx, &p)
+			}
 		} else if isTrimmed(err) {
 			err = l.noteTrim(need.from, err)
 		}
@@ -69,6 +76,27 @@ func (l *lane) take(ctx context.Context, limit int) ([]Delivery, error) {
 	}
 	l.service.metrics.delivered.Add(float64(len(out)))
 	return out, nil
+}
+
+// fetchReady reads the next retried and delayed records concurrently, so that their blocks are cached
+// when their turn comes. It leaves out those that are about as close together as the records of a page.
+func (l *lane) fetchReady(ctx context.Context, last *page) {
+	ctx, cancel := context.WithTimeout(ctx, gatherTime) // The downloads go on after that.
+	defer cancel()
+	var reads sync.WaitGroup
+	defer reads.Wait()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	previous, n := last.first, 0
+	for offset := range l.machine.upcoming(l.now()) {
+		if n == olderPages || l.machine.tight {
+			break
+		}
+		if offset >= previous+last.next-last.first {
+			previous, n = offset, n+1
+			reads.Go(func() { _, _ = l.service.host.Read(ctx, l.id, offset, 1) }) // Its own read reports an error.
+		}
+	}
 }
 
 // noteTrim handles a read of an offset that is out of range. It returns nil if the offset was

@@ -1,0 +1,115 @@
+package tiering
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/segment"
+)
+
+// position is where a reader is in a shard, with its read-ahead. A client that reads one page in
+// each call has a new reader each time, so a position outlives its reader for [linger].
+type position struct {
+	held struct { // The block that was read last, and the index of its segment.
+		key   cacheKey
+		block piece
+		ref   string
+		index *segment.Index
+	}
+	// A read at an offset from low to next continues the scan. Next is the end of the last page, or 0.
+	// Low is within that page, because a caller may have used only a part of it.
+	low, next meta.Offset
+	scan      *scan
+	goesOn    bool // The last read succeeded, and the archive has more.
+}
+
+func (p *position) continuesAt(from meta.Offset) bool {
+	return p.next > 0 && p.low <= from && from <= p.next
+}
+
+// free returns the position's memory.
+func (p *position) free(s *Store) {
+	s.held.Add(-int64(len(p.held.block.bytes)))
+	s.cache.release(p.held.block)
+	s.cache.end(p.scan)
+}
+
+// The limits on the positions without a reader.
+const idlePerShard, idleShards = 64, 4096
+
+// idlePositions holds the positions of closed readers. Its mutex is a leaf.
+type idlePositions struct {
+	mu      sync.Mutex
+	byShard map[meta.ShardID][]*idlePosition
+}
+
+type idlePosition struct {
+	position
+	expiry *time.Timer
+}
+
+// put keeps a position for the reader that continues it. It reports false if there are too many.
+func (l *idlePositions) put(s *Store, shard meta.ShardID, p position) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	limit := idlePerShard
+	if p.scan.block == (cacheKey{}) { // Point reads must not displace the scans.
+		limit /= 2
+	}
+	if len(l.byShard) >= idleShards || len(l.byShard[shard]) >= limit {
+		return false
+	}
+	if l.byShard == nil {
+		l.byShard = map[meta.ShardID][]*idlePosition{}
+	}
+	idle := &idlePosition{position: p}
+	idle.expiry = time.AfterFunc(linger, func() {
+		if l.take(shard, func(other *idlePosition) bool { return other == idle }) != nil {
+			idle.free(s)
+		}
+	})
+	l.byShard[shard] = append(l.byShard[shard], idle)
+	return true
+}
+
+// take removes the first position of a shard that matches, and returns it or nil.
+func (l *idlePositions) take(shard meta.ShardID, matches func(*idlePosition) bool) *idlePosition {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	all := l.byShard[shard]
+	i := slices.IndexFunc(all, matches)
+	if i < 0 {
+		return nil
+	}
+	idle := all[i]
+	idle.expiry.Stop()
+	if l.byShard[shard] = slices.Delete(all, i, i+1); len(all) == 1 {
+		delete(l.byShard, shard)
+	}
+	return idle
+}
+
+// leave gives up the reader's position.
+func (r *Reader) leave() {
+	if r.scan.block == (cacheKey{}) { // Most point reads have no sequel, so they keep only their offsets.
+		r.keep(cacheKey{}, piece{})
+	}
+	r.held.index = nil
+	if !r.goesOn || !r.s.idle.put(r.s, r.m.Load().Shard, r.position) {
+		r.free(r.s)
+	}
+	r.position = position{scan: &scan{over: true}}
+}
+
+// takeOver gives a new reader the position that an earlier one has left at an offset, if there is one.
+func (r *Reader) takeOver(from meta.Offset) {
+	if r.next > 0 || r.scan.over {
+		return
+	}
+	if idle := r.s.idle.take(r.m.Load().Shard, func(p *idlePosition) bool { return p.continuesAt(from) }); idle != nil {
+		r.free(r.s)
+		r.position = idle.position
+	}
+}

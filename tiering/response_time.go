@@ -1,0 +1,91 @@
+package tiering
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// distantFrom is the response time from which a scan needs many requests at once.
+	distantFrom = 10 * time.Millisecond
+	// localBelow is the response time of a directory, where a second request would wait for the same disk.
+	localBelow = time.Millisecond
+	// earliestRepeat keeps a pause of this process from being taken for a slow request.
+	earliestRepeat = 75 * time.Millisecond
+
+	// A repeat that does not help costs as much credit as this many timely responses earn.
+	repeatCost = 20
+	mostCredit = 4 * repeatCost
+
+	// overloadedWindow is the most that a scan requests ahead from an overloaded bucket.
+	overloadedWindow = 8
+)
+
+// responseTimes tracks how long successful reads have waited for their first MiB.
+type responseTimes struct {
+	mu     sync.Mutex
+	recent []time.Duration // The last 64, oldest first.
+	usual  usualTimes
+	credit int
+}
+
+// usualTimes summarizes the recent response times. It is zero before the first.
+type usualTimes struct {
+	least       time.Duration // Of the last 16, so that it follows a change soon.
+	median, p90 time.Duration
+}
+
+func (u usualTimes) distant() bool    { return u.least >= distantFrom }
+func (u usualTimes) overloaded() bool { return u.median >= stallAfter }
+
+// limit returns how many of n blocks or items a scan may request ahead.
+func (u usualTimes) limit(n int) int {
+	if u.overloaded() {
+		return min(n, overloadedWindow)
+	}
+	return n
+}
+
+// late is how long a read waits before it counts as much slower than usual.
+func (u usualTimes) late() time.Duration { return max(earliestRepeat, 2*u.median, 3*u.p90/2) }
+
+// hung is how long a read waits before its object may be suspected of hanging.
+func (u usualTimes) hung() time.Duration { return max(stallAfter, 3*u.p90) }
+
+func (r *responseTimes) get() usualTimes {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.usual
+}
+
+func (r *responseTimes) add(took time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if took < r.usual.late() {
+		r.credit = min(r.credit+1, mostCredit)
+	}
+	var buffer [64]time.Duration
+	r.recent = append(r.recent[max(0, len(r.recent)+1-len(buffer)):], took)
+	sorted, n := append(buffer[:0], r.recent...), len(r.recent)
+	slices.Sort(sorted)
+	r.usual = usualTimes{slices.Min(r.recent[max(0, n-16):]), sorted[n/2], sorted[n*9/10]}
+}
+
+// mayRepeat takes the credit for a repeat, if one is likely to help.
+func (r *responseTimes) mayRepeat() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.credit < repeatCost || r.usual.median < localBelow || r.usual.overloaded() {
+		return false
+	}
+	r.credit -= repeatCost
+	return true
+}
+
+// repeatHelped returns the credit of a repeat that was faster than the first request.
+func (r *responseTimes) repeatHelped() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.credit = min(r.credit+repeatCost, mostCredit)
+}
