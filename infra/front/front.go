@@ -24,6 +24,7 @@ type Front struct {
 	mu      sync.Mutex
 	log     []Request
 	trouble Trouble
+	gets    int // The GETs that have counted toward Trouble.SlowEvery.
 }
 
 // Trouble is what a front does to requests. The zero value is none.
@@ -33,6 +34,11 @@ type Trouble struct {
 	Failing float64       // the share, 0 to 1, that is answered with 503 instead
 	Refuse  string        // uploads of segments whose key contains it are answered with 400
 	Omit    string        // listings leave out the keys that contain it
+
+	// SlowEvery, if positive, delays one in that many GETs of objects by SlowDelay instead of Delay.
+	// With 100 these are the 50th, the 150th and so on. Disturb does not reset the count.
+	SlowEvery int
+	SlowDelay time.Duration
 }
 
 // Request is one that was asked. Its verb is the HTTP method, or what that stands for: COPY;
@@ -41,6 +47,7 @@ type Request struct {
 	At   time.Time
 	Verb string
 	Key  string // below the prefix; of LIST the prefix asked for
+	Slow bool   // It was delayed by Trouble.SlowDelay.
 }
 
 // New listens before an object store. Keys are told below a prefix of a bucket.
@@ -64,12 +71,12 @@ func New(target, bucket, prefix string) (*Front, error) {
 			r.Out.Host = r.In.Host // it is signed
 		},
 		Transport:      &http.Transport{MaxIdleConnsPerHost: 256, DisableCompression: true},
+		BufferPool:     &bufferPool{},
 		ModifyResponse: f.omit,
 		ErrorHandler:   func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 	}
 	f.server = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		f.note(r)
-		if f.passes(w, r) {
+		if slow := f.note(r); f.passes(w, r, slow) {
 			forward.ServeHTTP(f.limit(w, r), r)
 		}
 	})}
@@ -95,10 +102,13 @@ func (f *Front) Disturb(t Trouble) {
 }
 
 // passes lets a request suffer, and reports whether it goes on to the store.
-func (f *Front) passes(w http.ResponseWriter, r *http.Request) bool {
+func (f *Front) passes(w http.ResponseWriter, r *http.Request, slow bool) bool {
 	f.mu.Lock()
 	t := f.trouble
 	f.mu.Unlock()
+	if slow {
+		t.Delay = t.SlowDelay
+	}
 	select {
 	case <-time.After(t.Delay):
 	case <-r.Context().Done():
@@ -115,7 +125,8 @@ func (f *Front) passes(w http.ResponseWriter, r *http.Request) bool {
 	return false
 }
 
-func (f *Front) note(r *http.Request) {
+// note logs a request, and reports whether it is one of the slow GETs.
+func (f *Front) note(r *http.Request) (slow bool) {
 	q, verb, key := r.URL.Query(), r.Method, strings.TrimPrefix(r.URL.Path, "/"+f.bucket+"/")
 	switch {
 	case verb == http.MethodPost && q.Has("delete"):
@@ -129,7 +140,12 @@ func (f *Front) note(r *http.Request) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.log = append(f.log, Request{time.Now(), verb, strings.TrimPrefix(key, f.prefix+"/")})
+	if every := f.trouble.SlowEvery; every > 0 && verb == http.MethodGet {
+		f.gets++
+		slow = f.gets%every == every/2
+	}
+	f.log = append(f.log, Request{time.Now(), verb, strings.TrimPrefix(key, f.prefix+"/"), slow})
+	return slow
 }
 
 // Between lists what was asked from one moment on until another.

@@ -122,7 +122,7 @@ var rooms = []room{
 	{path: "loadtest/upgrade", may: []string{"sdk/...", "infra/gotest", "infra/loopback", "infra/server", "loadtest/check", "loadtest/cluster"}},
 	{path: "loadtest/secure", tests: []string{"sdk/...", "infra/gotest", "infra/minio", "infra/server", "loadtest/cluster", "loadtest/driver", "loadtest/verify"}},
 	{path: "loadtest/tour", may: []string{"infra/server", "loadtest/cluster"}},
-	{path: "loadtest/web", tests: []string{"sdk/...", "infra/deploy", "infra/apt", "infra/loopback", "infra/server"}},
+	{path: "loadtest/web", tests: []string{"sdk/...", "infra/deploy", "infra/apt", "infra/front", "infra/loopback", "infra/minio", "infra/server"}},
 	{path: "loadtest/fsynctrace", may: []string{"sdk", "infra/apt", "infra/loopback", "loadtest/cluster"}},
 	{path: "loadtest/peers", may: []string{"infra/apt", "infra/loopback", "infra/server", "infra/store", "loadtest/driver"}, tests: []string{"loadtest/..."}},
 	{path: "loadtest/peers/internal/apache", may: []string{"infra/apt", "infra/server", "loadtest/driver", "loadtest/peers", "loadtest/peers/internal/cache", "loadtest/peers/internal/franz"}},
