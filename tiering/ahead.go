@@ -34,6 +34,8 @@ type scan struct {
 	window  int         // blocks; below 0, so many to do without
 	block   cacheKey    // from which it was last looked ahead
 	indexed meta.Offset // the indexes of the segments below it have been requested
+	near    meta.Offset // a reader that skips to an offset below it skips no block
+	listAt  meta.Offset // the end of the segment in which the scan last lacked a list of segments
 	lost    atomic.Bool // a block was evicted unread
 
 	// Of the cache, under its mutex:
@@ -215,6 +217,13 @@ func (c *cache) has(key cacheKey) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.missing(key)
+}
+
+// spare returns how much of the budget for read-ahead is free.
+func (c *cache) spare() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.limit/2 - c.ahead
 }
 
 // peek returns what a cached index decodes to, or nil. That does not count as a use.

@@ -74,7 +74,7 @@ func TestDownloadsEndSoonAfterTheirReaders(t *testing.T) {
 				if err := c.read(ctx, w); !errors.Is(err, meta.ErrUnavailable) {
 					t.Fatalf("read of an object that hangs = %v, want ErrUnavailable", err)
 				}
-				time.Sleep(linger)
+				time.Sleep(2 * linger) // The position of a scan expires first, and then its downloads.
 				w.wantNoDownloads()
 				hold.Release()
 				w.checkAll()

@@ -173,13 +173,13 @@ func (r *Reader) finish(p Page, err error) (Page, error) {
 		err = nil
 	}
 	if err == nil {
-		low := p.From
-		if !r.continuesAt(low) { // The same point read again is no scan.
-			low++
+		if r.continuesAt(p.From) {
+			r.low, r.next = p.From, max(r.next, p.Next)
+		} else {
+			r.low, r.next = p.From+1, p.Next // The same point read again is no scan.
 		}
-		r.low, r.next = low, p.Next
+		r.goesOn = r.next < r.m.Load().NextOffset
 	}
-	r.goesOn = err == nil && p.Next < r.m.Load().NextOffset
 	return p, err
 }
 
@@ -215,6 +215,7 @@ func (r *Reader) scanning(p *Page) bool {
 	if len(p.Entries) > 0 || r.continuesAt(p.From) {
 		return true
 	}
+	r.scan.near = 0
 	if r.scan.window != 0 {
 		r.s.cache.end(r.scan)
 		r.scan = new(scan)

@@ -17,18 +17,19 @@ func (r *Reader) ahead(ctx context.Context, ref *meta.SegmentRef, x *segment.Ind
 	if window <= 0 || s.opt.CacheBytes < 0 {
 		return
 	}
+	by.near = x.Blocks[min(i+1, len(x.Blocks)-1)].NextOffset
 	fits := s.ahead(by, ref, x.Blocks[i:min(i+1+window, len(x.Blocks))], true)
 	left := window - (len(x.Blocks) - 1 - i)
 	// An index is requested a little before its blocks fit. Any earlier, it might be evicted unused.
 	bytes, reach := ref.Size-x.Blocks[i].At, s.opt.CacheBytes*3/8
-	if left < 0 || bytes > reach {
+	if left < 0 || bytes > reach || by.listAt == ref.NextOffset {
 		return
 	}
 	// The window reaches into later segments. With a context that has ended, the walk starts the
 	// download of a list that it lacks, and does not wait for it. A reader that gets there meets any error.
 	noWait, cancel := context.WithCancel(ctx)
 	cancel()
-	_ = s.from(noWait, r.m.Load(), aboveOffset(ref.NextOffset), func(next *meta.SegmentRef) bool {
+	err := s.from(noWait, r.m.Load(), aboveOffset(ref.NextOffset), func(next *meta.SegmentRef) bool {
 		n := left
 		if !fits {
 			n = 0
@@ -48,4 +49,7 @@ func (r *Reader) ahead(ctx context.Context, ref *meta.SegmentRef, x *segment.Ind
 		bytes += next.Size
 		return fits && left > 0 && bytes <= reach
 	})
+	if err != nil {
+		by.listAt = ref.NextOffset
+	}
 }

@@ -22,11 +22,11 @@ type position struct {
 	// Low is within that page, because a caller may have used only a part of it.
 	low, next meta.Offset
 	scan      *scan
-	goesOn    bool // The last read succeeded, and the archive has more.
+	goesOn    bool // The archive has more after the last page.
 }
 
 func (p *position) continuesAt(from meta.Offset) bool {
-	return p.next > 0 && p.low <= from && from <= p.next
+	return p.next > 0 && p.low <= from && (from <= p.next || from < p.scan.near)
 }
 
 // free returns the position's memory.
@@ -50,16 +50,19 @@ type idlePosition struct {
 	expiry *time.Timer
 }
 
-// put keeps a position for the reader that continues it. It reports false if there are too many.
-func (l *idlePositions) put(s *Store, shard meta.ShardID, p position) bool {
+// put keeps a position for the reader that continues it. If there are too many, it returns one for the
+// caller to free: the shard's oldest with the smallest window, so that point reads displace no scan.
+func (l *idlePositions) put(s *Store, shard meta.ShardID, p position) (displaced *position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	limit := idlePerShard
-	if p.scan.block == (cacheKey{}) { // Point reads must not displace the scans.
-		limit /= 2
+	all := l.byShard[shard]
+	if len(l.byShard) >= idleShards && p.scan.window < 2 || len(l.byShard) >= 2*idleShards {
+		return &p
 	}
-	if len(l.byShard) >= idleShards || len(l.byShard[shard]) >= limit {
-		return false
+	if len(all) >= idlePerShard {
+		least := slices.MinFunc(all, func(a, b *idlePosition) int { return a.scan.window - b.scan.window })
+		least.expiry.Stop()
+		displaced, all = &least.position, slices.DeleteFunc(all, func(other *idlePosition) bool { return other == least })
 	}
 	if l.byShard == nil {
 		l.byShard = map[meta.ShardID][]*idlePosition{}
@@ -70,8 +73,8 @@ func (l *idlePositions) put(s *Store, shard meta.ShardID, p position) bool {
 			idle.free(s)
 		}
 	})
-	l.byShard[shard] = append(l.byShard[shard], idle)
-	return true
+	l.byShard[shard] = append(all, idle)
+	return displaced
 }
 
 // take removes the first position of a shard that matches, and returns it or nil.
@@ -97,8 +100,10 @@ func (r *Reader) leave() {
 		r.keep(cacheKey{}, piece{})
 	}
 	r.held.index = nil
-	if !r.goesOn || !r.s.idle.put(r.s, r.m.Load().Shard, r.position) {
+	if !r.goesOn {
 		r.free(r.s)
+	} else if displaced := r.s.idle.put(r.s, r.m.Load().Shard, r.position); displaced != nil {
+		displaced.free(r.s)
 	}
 	r.position = position{scan: &scan{over: true}}
 }
@@ -108,7 +113,12 @@ func (r *Reader) takeOver(from meta.Offset) {
 	if r.next > 0 || r.scan.over {
 		return
 	}
-	if idle := r.s.idle.take(r.m.Load().Shard, func(p *idlePosition) bool { return p.continuesAt(from) }); idle != nil {
+	shard := r.m.Load().Shard
+	idle := r.s.idle.take(shard, func(p *idlePosition) bool { return p.next == from })
+	if idle == nil {
+		idle = r.s.idle.take(shard, func(p *idlePosition) bool { return p.continuesAt(from) })
+	}
+	if idle != nil {
 		r.free(r.s)
 		r.position = idle.position
 	}

@@ -58,7 +58,7 @@ func (r *readRequest) do(ctx context.Context, s *Store) (repeated bool, _ error)
 	s.count.gets.Add(1)
 	switch {
 	case err == nil || repeated:
-		s.slow.unmark(r.key)
+		s.slow.responded(r.key, r.bytes)
 		return err != nil, nil
 	case errors.Is(context.Cause(ctx), errStalled):
 		return false, meta.Errorf(meta.ErrUnavailable, "download of %s from %s: %v", r.key, s.bucket.Location(), errStalled)

@@ -71,7 +71,10 @@ func TestBucketThatIsSlowForEveryoneGetsNoMoreWork(t *testing.T) {
 	const slots, reads = 4, 40
 	downloading(t, func(o *Options) { o.Downloads = slots }, func(t *testing.T, w *world) {
 		key := w.manifest.Segments[0].Key
-		w.b.Inject(fault.Fault{Op: fault.Get, Times: -1, Delay: 5 * stallAfter})
+		if _, err := w.s.index(t.Context(), &w.manifest.Segments[1]); err != nil {
+			t.Fatal(err)
+		}
+		w.b.Inject(fault.Fault{Op: fault.Get, Key: ".seg", Times: -1, Delay: 5 * stallAfter})
 		var sent atomic.Int64
 		w.b.Watch(func(c fault.Call) {
 			if c.Key == key {
@@ -113,6 +116,13 @@ func TestReadAheadOutlivesItsReader(t *testing.T) {
 	b := new(distant)
 	onDistantBucket(t, b, func(t *testing.T, w *world) {
 		var got []entry.Entry
+		for range idlePerShard { // Their positions give way.
+			r := w.s.NewReader(w.manifest, w.refetch)
+			_, err := r.Read(t.Context(), w.next-20, 1)
+			if r.Close(); err != nil {
+				t.Fatal(err)
+			}
+		}
 		for from := meta.Offset(0); len(got) < 1000; {
 			r := w.s.NewReader(w.manifest, w.refetch)
 			p, err := r.Read(t.Context(), from, 1000)

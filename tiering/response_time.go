@@ -32,7 +32,7 @@ type responseTimes struct {
 
 // usualTimes summarizes the recent response times. It is zero before the first.
 type usualTimes struct {
-	least       time.Duration // Of the last 16, so that it follows a change soon.
+	least       time.Duration // Of the last 8, so that it follows a change soon.
 	median, p90 time.Duration
 }
 
@@ -69,7 +69,7 @@ func (r *responseTimes) add(took time.Duration) {
 	r.recent = append(r.recent[max(0, len(r.recent)+1-len(buffer)):], took)
 	sorted, n := append(buffer[:0], r.recent...), len(r.recent)
 	slices.Sort(sorted)
-	r.usual = usualTimes{slices.Min(r.recent[max(0, n-16):]), sorted[n/2], sorted[n*9/10]}
+	r.usual = usualTimes{slices.Min(r.recent[max(0, n-8):]), sorted[n/2], sorted[n*9/10]}
 }
 
 // mayRepeat takes the credit for a repeat, if one is likely to help.

@@ -3,6 +3,7 @@ package tiering
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,6 +39,13 @@ type slowSlots struct {
 
 	mu      sync.Mutex
 	stalled map[string]time.Time // when each object last stalled
+	recent  []probeRange         // The last few objects of which a range was read.
+}
+
+// probeRange is the beginning of an object.
+type probeRange struct {
+	key   string
+	bytes int64
 }
 
 func newSlowSlots(n int) *slowSlots {
@@ -51,10 +59,26 @@ func (l *slowSlots) mark(key string) {
 	l.stalled[key] = time.Now()
 }
 
-func (l *slowSlots) unmark(key string) {
+// responded records the read of some bytes of an object.
+func (l *slowSlots) responded(key string, bytes int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.stalled, key)
+	if bytes > 0 && !slices.ContainsFunc(l.recent, func(o probeRange) bool { return o.key == key }) {
+		l.recent = append(l.recent[max(0, len(l.recent)-7):], probeRange{key, min(bytes, streamStep)})
+	}
+}
+
+// nextProbe takes the recent objects in turn, because any of them may have begun to hang.
+func (l *slowSlots) nextProbe() probeRange {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.recent) == 0 {
+		return probeRange{ProbeKey, 1}
+	}
+	o := l.recent[0]
+	l.recent = append(l.recent[1:], o)
+	return o
 }
 
 func (l *slowSlots) marked(key string) bool {
@@ -126,7 +150,7 @@ func (t *slot) stall(ctx context.Context) (goOn bool) {
 	}
 }
 
-// bucketResponds reports whether the bucket answers a read of another key promptly. The stalled
+// bucketResponds reports whether the bucket answers a read of a recent object promptly. The stalled
 // requests of one second share a probe.
 func (t *slot) bucketResponds(ctx context.Context) bool {
 	slow := t.s.slow
@@ -136,13 +160,14 @@ func (t *slot) bucketResponds(ctx context.Context) bool {
 	case <-ctx.Done():
 		return false
 	}
-	if t.s.times.get().overloaded() {
-		return false
-	}
 	if time.Since(slow.probed) >= stallAfter {
-		began := time.Now()
-		_, err := t.s.bucket.Get(ctx, ProbeKey, 0, 1)
-		slow.probed, slow.prompt = time.Now(), (err == nil || missing(err)) && time.Since(began) < stallAfter/2
+		ctx, cancel := context.WithCancel(ctx) // The bucket would count a deadline as an outage.
+		defer cancel()
+		defer time.AfterFunc(stallAfter/2, cancel).Stop()
+		o := slow.nextProbe()
+		slow.probed = time.Now()
+		_, err := t.s.bucket.Get(ctx, o.key, 0, o.bytes)
+		slow.prompt = err == nil || missing(err)
 	}
 	return slow.prompt
 }

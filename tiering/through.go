@@ -61,8 +61,8 @@ func (p *passage) leave() {
 // time out, the bucket would count as failing, and everybody's reads would be held back.
 func (s *Store) through(ctx context.Context, span Span, yield func([]byte, error) bool) (sent progress, more bool) {
 	key, blocks := span.Segment.Key, span.Blocks
-	if s.times.get().distant() && span.Length() > distantRequest { // One connection would be too slow.
-		return sent, true
+	if s.times.get().distant() && span.Length() > distantRequest && s.cache.spare() >= 4*distantRequest {
+		return sent, true // Several requests through the cache are faster than one connection.
 	}
 	if len(blocks) <= requestBlocks || s.cache.has(s.cacheKey(key, blocks[len(blocks)/2].At)) || !s.passage.enter(span, s.opt.Downloads/4, s.opt.CacheBytes) {
 		return sent, true

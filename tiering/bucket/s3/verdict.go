@@ -67,7 +67,7 @@ func classify(err error) *verdict {
 	if advice := tlsAdvice(err); advice != "" {
 		return &verdict{kind: bucket.ErrRefused, err: err, advice: advice, sick: true}
 	}
-	if resp, ok := errors.AsType[*smithyhttp.ResponseError](err); ok {
+	if resp, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && !errors.Is(err, context.Canceled) {
 		// An answer came, and could not be read to its end.
 		if resp.HTTPStatusCode() >= 300 {
 			return answered(err, "")
