@@ -35,30 +35,12 @@ func (s *Store) SegmentLists(ctx context.Context, m *Manifest) (lists [][]meta.S
 	return lists, err
 }
 
-// Entries returns the batches of a segment, one block at a time and without filling the cache.
+// Entries returns the batches of a segment without filling the cache.
 // It fails if a record is missing that compaction has not removed. The entries stay valid.
 func (s *Store) Entries(ctx context.Context, ref *meta.SegmentRef) iter.Seq2[entry.Entry, error] {
 	return func(yield func(entry.Entry, error) bool) {
-		x, err := s.index(ctx, ref)
-		if err != nil {
-			yield(entry.Entry{}, err)
-			return
-		}
-		next, records := ref.FirstOffset, uint64(0)
-		for e, err := range s.stored(ctx, ref, x) {
-			if err == nil && e.Offset < next {
-				err = meta.Errorf(meta.ErrCorrupt, "segment %s: a batch at offset %d follows offset %d", ref.Key, e.Offset, next)
-			}
-			if err == nil {
-				next, err = segment.NextOffset(&e)
-			}
-			if !yield(e, err) || err != nil {
-				return
-			}
-			records += uint64(next - e.Offset)
-		}
-		if want := recordsOf(x); records != want {
-			yield(entry.Entry{}, s.name(meta.Errorf(meta.ErrCorrupt, "it holds %d records, want %d", records, want), ref, 0, ref.Size, ref.FirstOffset, ref.NextOffset))
+		for _, entries := range ReadSegments(ctx, s, []meta.SegmentRef{*ref}) {
+			entries(yield)
 		}
 	}
 }
@@ -94,7 +76,7 @@ func (s *Store) UploadCompacted(ctx context.Context, m *Manifest, c Compacted) (
 	}
 	return s.UploadSegment(ctx, Sealed{
 		Identity: segment.Identity{Shard: m.Shard, Level: m.Level, Lineage: m.Lineage, Epoch: c.Epoch, FirstLSN: first.FirstLSN, NextLSN: last.NextLSN},
-		Vector:   x.Vector, State: state, Entries: c.Entries,
+		Vector:   x.Vector, State: state, Entries: c.Entries, Parallel: true,
 		compaction: &segment.Compaction{
 			FirstOffset: first.FirstOffset, NextOffset: last.NextOffset, FirstTime: first.FirstTime, LastTime: last.LastTime,
 			FirstEpoch: first.FirstEpoch, LastEpoch: last.LastEpoch, Mark: m.Mark, Horizon: c.Horizon,
@@ -202,16 +184,18 @@ func (s *Store) FindLast(ctx context.Context, m *Manifest, tail meta.Offset, n u
 	if err != nil {
 		return 0, err
 	}
+	compacted := slices.DeleteFunc(slices.Concat(lists...), func(ref meta.SegmentRef) bool { return ref.FirstOffset >= m.compactionGoal() })
+	nextIndex, stop := iter.Pull2(scanBackward(ctx, s, compacted, nil, func(ctx context.Context, ref meta.SegmentRef) (*segment.Index, error) {
+		return s.index(ctx, &ref)
+	}))
+	defer stop()
 	at := tail // There are n records left to find below it.
-	for _, ref := range slices.Backward(slices.Concat(lists...)) {
-		if ref.FirstOffset >= m.compactionGoal() {
-			continue
-		}
+	for _, ref := range slices.Backward(compacted) {
 		if n <= uint64(at-ref.NextOffset) {
 			break
 		}
 		n -= uint64(at - ref.NextOffset)
-		x, err := s.index(ctx, &ref)
+		x, err, _ := nextIndex()
 		if err != nil {
 			return 0, err
 		}
@@ -226,21 +210,26 @@ func (s *Store) FindLast(ctx context.Context, m *Manifest, tail meta.Offset, n u
 
 // findLastIn returns the offset of the n-th record from the end of a segment.
 func (s *Store) findLastIn(ctx context.Context, ref *meta.SegmentRef, x *segment.Index, n uint64) (meta.Offset, error) {
-	for _, k := range slices.Backward(x.Blocks) {
+	load := func(ctx context.Context, k segment.Block) (runs []OffsetRange, _ error) {
 		p, err := s.loadBlock(ctx, ref, &k)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
-		var runs []OffsetRange
 		for e, err := range segment.Entries(p.bytes) {
 			run := OffsetRange{First: e.Offset}
 			if err == nil {
 				run.Next, err = segment.NextOffset(&e)
 			}
 			if err != nil {
-				return 0, s.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
+				return nil, s.name(err, ref, k.At, int64(k.Len), k.FirstOffset, k.NextOffset)
 			}
 			runs = append(runs, run)
+		}
+		return runs, nil
+	}
+	for runs, err := range scanBackward(ctx, s, x.Blocks, func(k segment.Block) int64 { return int64(k.Len) }, load) {
+		if err != nil {
+			return 0, err
 		}
 		for _, run := range slices.Backward(runs) {
 			if n <= uint64(run.Next-run.First) {

@@ -59,15 +59,16 @@ func apart(a, b *meta.SegmentRef) bool {
 }
 
 // Merge writes neighbouring segments of a manifest as one, under a new key of the leader's
-// epoch, and returns its reference. It holds the small ones whole, and one block of the others. Only a
+// epoch, and returns its reference. It holds the small ones whole, and reads ahead in the others. Only a
 // mark puts it in their place; see [Store.UploadSegment] for all else.
 func (s *Store) Merge(ctx context.Context, m *Manifest, epoch meta.Epoch, inputs []meta.SegmentRef) (meta.SegmentRef, error) {
-	opened := make([]mergeInput, len(inputs))
+	opened, err := openSegments(ctx, s, inputs, func(ctx context.Context, ref *meta.SegmentRef) (openSegment, error) {
+		return s.openInput(ctx, m.Shard, ref)
+	})
+	if err != nil {
+		return meta.SegmentRef{}, err
+	}
 	for i := range inputs {
-		var err error
-		if opened[i], err = s.openInput(ctx, m.Shard, &inputs[i]); err != nil {
-			return meta.SegmentRef{}, err
-		}
 		if opened[i].index.Compaction != nil {
 			return meta.SegmentRef{}, meta.Invalidf("segment %s is compacted and cannot be merged", inputs[i].Key)
 		}
@@ -79,7 +80,9 @@ func (s *Store) Merge(ctx context.Context, m *Manifest, epoch meta.Epoch, inputs
 	}
 	return s.UploadSegment(ctx, Sealed{
 		Identity: segment.Identity{Shard: m.Shard, Level: m.Level, Lineage: m.Lineage, Epoch: epoch, FirstLSN: inputs[0].FirstLSN, NextLSN: last.NextLSN},
-		Vector:   x.Vector, State: state,
-		Entries: func(ctx context.Context) iter.Seq2[entry.Entry, error] { return s.inputEntries(ctx, opened) },
+		Vector:   x.Vector, State: state, Parallel: true,
+		Entries: func(ctx context.Context) iter.Seq2[entry.Entry, error] {
+			return blockEntries(ctx, scanBlocks(ctx, s, opened))
+		},
 	})
 }

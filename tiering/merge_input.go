@@ -4,12 +4,10 @@ import (
 	"container/list"
 	"context"
 	"io"
-	"iter"
 	"sync"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
-	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/tiering/segment"
 )
 
@@ -108,15 +106,8 @@ func (t *smallTee) Write(b []byte) (int, error) {
 	return t.out.Write(b)
 }
 
-// mergeInput is a segment that is being merged.
-type mergeInput struct {
-	ref   *meta.SegmentRef
-	index *segment.Index
-	data  []byte // the whole verified object; nil for a large one, which is read block by block
-}
-
 // openInput prepares an input of a merge. A small one costs at most one request.
-func (s *Store) openInput(ctx context.Context, shard meta.ShardID, ref *meta.SegmentRef) (in mergeInput, err error) {
+func (s *Store) openInput(ctx context.Context, shard meta.ShardID, ref *meta.SegmentRef) (in openSegment, err error) {
 	in.ref = ref
 	if ref.Size > smallSegment {
 		in.index, err = s.index(ctx, ref)
@@ -136,37 +127,9 @@ func (s *Store) openInput(ctx context.Context, shard meta.ShardID, ref *meta.Seg
 }
 
 // inputState returns the shard state that is stored in an input.
-func (s *Store) inputState(ctx context.Context, in *mergeInput) ([]byte, error) {
+func (s *Store) inputState(ctx context.Context, in *openSegment) ([]byte, error) {
 	if in.data == nil {
 		return s.state(ctx, in.ref, in.index)
 	}
 	return in.data[in.index.StateAt:][:in.index.StateLen], nil
-}
-
-// inputEntries walks the entries of the inputs, in order.
-func (s *Store) inputEntries(ctx context.Context, inputs []mergeInput) iter.Seq2[entry.Entry, error] {
-	return func(yield func(entry.Entry, error) bool) {
-		for _, in := range inputs {
-			entries := in.entries
-			if in.data == nil {
-				entries = s.stored(ctx, in.ref, in.index)
-			}
-			for e, err := range entries {
-				if !yield(e, err) || err != nil {
-					return
-				}
-			}
-		}
-	}
-}
-
-// entries walks the entries of an input that is held in memory.
-func (in mergeInput) entries(yield func(entry.Entry, error) bool) {
-	for _, block := range in.index.Blocks {
-		for e, err := range segment.Entries(in.data[block.At:][:block.Len]) {
-			if !yield(e, err) || err != nil {
-				return
-			}
-		}
-	}
 }

@@ -94,23 +94,7 @@ func (s *Store) state(ctx context.Context, ref *meta.SegmentRef, x *segment.Inde
 	return b, s.name(err, ref, x.StateAt, int64(x.StateLen), 0, 0)
 }
 
-// stored walks the entries of a segment, a block at a time, past the cache.
+// stored walks the entries of a segment without filling the cache.
 func (s *Store) stored(ctx context.Context, ref *meta.SegmentRef, x *segment.Index) iter.Seq2[entry.Entry, error] {
-	return func(yield func(entry.Entry, error) bool) {
-		for i := range x.Blocks {
-			p, err := s.loadBlock(ctx, ref, &x.Blocks[i])
-			if err == nil {
-				err = ctx.Err()
-			}
-			if err != nil {
-				yield(entry.Entry{}, err)
-				return
-			}
-			for e, err := range segment.Entries(p.bytes) {
-				if !yield(e, err) || err != nil {
-					return
-				}
-			}
-		}
-	}
+	return blockEntries(ctx, scanBlocks(ctx, s, []openSegment{{ref: ref, index: x}}))
 }

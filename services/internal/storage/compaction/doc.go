@@ -22,5 +22,6 @@
 //   - Surviving records keep offset, append time, create time and headers. They are stored as
 //     batches without gaps.
 //
-// The package has no lock and starts no goroutine.
+// Every step reads ahead across segments. Several outputs are rewritten at once, and committed in order.
+// The package has no lock, and its goroutines end before [Job.Run] returns.
 package compaction

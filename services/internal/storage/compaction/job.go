@@ -5,7 +5,10 @@ import (
 	"context"
 	"errors"
 	"hash/maphash"
+	"iter"
 	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
@@ -17,6 +20,8 @@ import (
 const (
 	// defaultKeyBytes is the memory in which a pass collects keys.
 	defaultKeyBytes = 64 << 20
+	// minKeyBytes is that memory for the smallest shards.
+	minKeyBytes = 2 << 20
 	// maxChanges is how many changes are committed together.
 	maxChanges = 16
 )
@@ -45,12 +50,24 @@ type Job struct {
 	LargeBatches bool
 
 	// Aborted, unless it is nil, returns the aborted ranges between two offsets below the plan's end.
+	// It is called concurrently.
 	Aborted func(ctx context.Context, first, next meta.Offset) (participant.Ranges, error)
 	// Now returns the time, or an error if the clock cannot be trusted.
 	Now func() (meta.Micros, error)
 	// Commit applies changes in order, and returns the manifest after the last. It gives up the
 	// outputs that it does not apply.
 	Commit func(context.Context, []Change) (*tiering.Manifest, error)
+}
+
+// KeyBytesFor estimates the [Job.KeyBytes] with which one pass is enough for a manifest's segments. It is
+// at most 64 MiB.
+func KeyBytesFor(m *tiering.Manifest, segments []meta.SegmentRef) int {
+	const compression = 8
+	bytes := int64(m.NextOffset-max(stateOf(m).Clean, m.StartOffset)) * 2 * keyOverhead
+	for i := range segments {
+		bytes += compression * segments[i].Size
+	}
+	return int(min(max(bytes, minKeyBytes), defaultKeyBytes))
 }
 
 // Run makes as many passes as the plan needs, beginning with the manifest that it was made for.
@@ -74,7 +91,6 @@ type pass struct {
 	state    entry.Compaction // The marks carry this until the pass is complete.
 	filter   filter
 	seed     maphash.Seed
-	changes  []Change // They are uploaded but not committed.
 
 	// These describe the survivors below the filter's end.
 	records    uint64
@@ -83,11 +99,6 @@ type pass struct {
 }
 
 func (p *pass) run(ctx context.Context) (*tiering.Manifest, error) {
-	defer func() {
-		for _, c := range p.changes {
-			p.Store.GiveUp(c.Output.Key)
-		}
-	}()
 	lists, err := p.Store.SegmentLists(ctx, p.manifest)
 	if err != nil {
 		return nil, err
@@ -100,9 +111,6 @@ func (p *pass) run(ctx context.Context) (*tiering.Manifest, error) {
 		if err := p.compact(ctx, list); err != nil {
 			return nil, err
 		}
-	}
-	if err := p.commit(ctx); err != nil {
-		return nil, err
 	}
 	now, err := p.Now() // The older values of the new deletes are gone by now.
 	if err != nil {
@@ -134,19 +142,22 @@ func (p *pass) collect(ctx context.Context, segments []meta.SegmentRef) error {
 	if p.Policy.KeepLast && p.manifest.NextOffset > 0 {
 		p.filter.expired = min(p.filter.expired, p.manifest.NextOffset-1)
 	}
+	var fresh []meta.SegmentRef
 	for i := range segments {
 		s := &segments[i]
 		if i > 0 && s.FirstOffset != next {
 			return meta.Errorf(meta.ErrCorrupt, "segment %s begins at offset %d, but the previous one ends at %d: run `varve fsck`", s.Key, s.FirstOffset, next)
 		}
-		if next = s.NextOffset; next <= clean || next > p.Plan.End {
-			continue
+		if next = s.NextOffset; next > clean && next <= p.Plan.End {
+			fresh = append(fresh, *s)
 		}
+	}
+	for s, entries := range tiering.ReadSegments(ctx, p.Store, fresh) {
 		aborted, err := p.abortedIn(ctx, s)
 		if err != nil {
 			return err
 		}
-		for e, err := range p.Store.Entries(ctx, s) {
+		for e, err := range entries {
 			if err != nil {
 				return err
 			}
@@ -176,32 +187,35 @@ func (p *pass) collect(ctx context.Context, segments []meta.SegmentRef) error {
 
 // compact rewrites the segments of one list that lie below the filter's end.
 func (p *pass) compact(ctx context.Context, list []meta.SegmentRef) error {
-	var open *group
-	for i := 0; i < len(list) && list[i].FirstOffset < p.filter.end; i++ {
-		next, err := p.survey(ctx, &list[i])
+	list = slices.DeleteFunc(slices.Clone(list), func(s meta.SegmentRef) bool { return s.FirstOffset >= p.filter.end })
+	var groups []*group
+	for s, entries := range tiering.ReadSegments(ctx, p.Store, list) {
+		next, err := p.survey(ctx, s, entries)
 		if err != nil {
 			return err
 		}
-		if open != nil && open.accepts(next, p.Policy) {
-			open.add(next)
-			continue
+		if n := len(groups); n > 0 && groups[n-1].accepts(next, p.Policy) {
+			groups[n-1].add(next)
+		} else {
+			groups = append(groups, next)
 		}
-		if err := p.replace(ctx, open); err != nil {
+	}
+	for some := range slices.Chunk(slices.DeleteFunc(groups, func(g *group) bool { return !g.changes() }), maxChanges) {
+		if err := p.replace(ctx, some); err != nil {
 			return err
 		}
-		open = next
 	}
-	return p.replace(ctx, open)
+	return nil
 }
 
 // survey reads a segment and returns it as a group.
-func (p *pass) survey(ctx context.Context, s *meta.SegmentRef) (*group, error) {
+func (p *pass) survey(ctx context.Context, s *meta.SegmentRef, entries iter.Seq2[entry.Entry, error]) (*group, error) {
 	g := &group{inputs: []meta.SegmentRef{*s}}
 	aborted, err := p.abortedIn(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	for e, err := range p.Store.Entries(ctx, s) {
+	for e, err := range entries {
 		if err != nil {
 			return nil, err
 		}
@@ -257,29 +271,35 @@ func (p *pass) isNew(offset meta.Offset) bool {
 	return offset >= clean || p.Policy.KeepLast && offset+1 == clean && p.filter.end > clean
 }
 
-// replace rewrites a group, unless it is nil or would stay the same.
-func (p *pass) replace(ctx context.Context, g *group) error {
-	if g == nil || !g.changes() {
-		return nil
+// replace rewrites groups concurrently, and commits them in order if all have been verified.
+func (p *pass) replace(ctx context.Context, groups []*group) error {
+	largest := slices.MaxFunc(groups, func(a, b *group) int { return cmp.Compare(a.bytes, b.bytes) })
+	rewrites, rewriting := errgroup.WithContext(ctx)
+	rewrites.SetLimit(int(rewriteBytes / min(largest.bytes+minRewrite, maxHeld)))
+	changes := make([]Change, len(groups))
+	for i, g := range groups {
+		rewrites.Go(func() error {
+			if rewriting.Err() != nil {
+				return context.Cause(rewriting)
+			}
+			out, err := p.rewrite(rewriting, g)
+			if err != nil {
+				return err
+			}
+			changes[i] = Change{State: p.state, Output: &out, Removed: g.removed}
+			for _, in := range g.inputs {
+				changes[i].Inputs = append(changes[i].Inputs, in.Key)
+			}
+			return nil
+		})
 	}
-	out, err := p.rewrite(ctx, g)
-	if err != nil {
+	if err := rewrites.Wait(); err != nil {
+		for _, c := range changes {
+			if c.Output != nil {
+				p.Store.GiveUp(c.Output.Key)
+			}
+		}
 		return err
-	}
-	c := Change{State: p.state, Output: &out, Removed: g.removed}
-	for i := range g.inputs {
-		c.Inputs = append(c.Inputs, g.inputs[i].Key)
-	}
-	if p.changes = append(p.changes, c); len(p.changes) < maxChanges {
-		return nil
-	}
-	return p.commit(ctx)
-}
-
-func (p *pass) commit(ctx context.Context) error {
-	changes := p.changes
-	if p.changes = nil; len(changes) == 0 {
-		return nil
 	}
 	_, err := p.Commit(ctx, changes)
 	return err

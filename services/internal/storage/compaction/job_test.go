@@ -378,7 +378,7 @@ func TestAnOutputThatDoesNotVerifyReplacesNothing(t *testing.T) {
 	s.want(0, 1)
 
 	p := &pass{Job: &Job{Store: s.store, Codec: s.codec}, seed: maphash.MakeSeed()}
-	g, err := p.survey(t.Context(), &input)
+	g, err := p.survey(t.Context(), &input, s.store.Entries(t.Context(), &input))
 	s.must(err)
 	s.must(p.verify(t.Context(), &input, g.survivors))
 	if g.survivors.sum++; !errors.Is(p.verify(t.Context(), &input, g.survivors), meta.ErrCorrupt) {

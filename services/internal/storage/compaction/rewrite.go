@@ -21,6 +21,8 @@ const (
 	// maxHeld is the size up to which the output is kept in memory. An upload walks it two or
 	// three times, and a larger one is made again each time.
 	maxHeld = 16 << 20
+	// rewriteBytes bounds the memory of a job's concurrent rewrites. Each needs minRewrite besides its output.
+	rewriteBytes, minRewrite = 3 * maxHeld, 4 << 20
 	// share is the part of a stream's retention that one output may hold, because retention
 	// removes whole segments.
 	share = 8
@@ -141,13 +143,13 @@ func (p *pass) survivors(inputs []meta.SegmentRef) func(context.Context) iter.Se
 // filtered reads segments and returns their surviving batches.
 func (p *pass) filtered(ctx context.Context, inputs []meta.SegmentRef) iter.Seq2[entry.Entry, error] {
 	return func(yield func(entry.Entry, error) bool) {
-		for i := range inputs {
-			aborted, err := p.abortedIn(ctx, &inputs[i])
+		for s, entries := range tiering.ReadSegments(ctx, p.Store, inputs) {
+			aborted, err := p.abortedIn(ctx, s)
 			if err != nil {
 				yield(entry.Entry{}, err)
 				return
 			}
-			for e, err := range p.Store.Entries(ctx, &inputs[i]) {
+			for e, err := range entries {
 				more := false
 				if err == nil {
 					more, err = split(p.Codec, p.LargeBatches, e, p.rule(aborted, &e), func(part entry.Entry) bool { return yield(part, nil) })
