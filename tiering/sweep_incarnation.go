@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/varve-io/varve/meta"
@@ -88,6 +89,7 @@ func (p *purge) folder(ctx context.Context, folder string) (after string, err er
 		}
 	}
 	p.keep = p.s.Protection(pins)
+	p.loadPins(ctx, keys)
 	var garbage []string
 	newest := map[meta.ShardID]ManifestID{}
 	for _, key := range keys {
@@ -113,12 +115,34 @@ func (p *purge) folder(ctx context.Context, folder string) (after string, err er
 	return after, p.remove(ctx, garbage)
 }
 
+// loadPins reads concurrently the pinned manifests of the shards to which keys belong. If one that
+// cannot be read is needed, [Protection.Pinned] reports that.
+func (p *purge) loadPins(ctx context.Context, keys []string) {
+	shards := map[meta.ShardID]bool{}
+	for _, key := range keys {
+		o, _ := parseObjectKey(key)
+		shards[o.shard] = true
+	}
+	pins := slices.DeleteFunc(slices.Clone(p.keep.pins), func(pin Pin) bool { return !shards[pin.Shard] })
+	load := func(ctx context.Context, pin Pin) (*Manifest, error) { return p.s.LoadManifest(ctx, pin.Shard, pin.ID) }
+	i := 0
+	for m, err := range Scan(ctx, p.s, slices.Values(pins), nil, load) {
+		if err != nil {
+			return
+		}
+		p.keep.loaded[pins[i]] = m
+		i++
+	}
+}
+
 // named deletes the segments that the given manifests name. A manifest that cannot be
 // read does not stop the purge: the listing of segments follows.
 func (p *purge) named(ctx context.Context, manifests map[meta.ShardID]ManifestID) error {
 	var keys []string
-	for shard, id := range manifests {
-		m, err := p.s.LoadStored(ctx, shard, id)
+	load := func(ctx context.Context, shard meta.ShardID) (*Manifest, error) {
+		return p.s.LoadStored(ctx, shard, manifests[shard])
+	}
+	for m, err := range Scan(ctx, p.s, maps.Keys(manifests), nil, load) {
 		if missingOrCorrupt(err) {
 			continue
 		}

@@ -66,7 +66,11 @@ type Options struct {
 
 const (
 	// parallel is how many shards are scanned, or checked before a delete, at once.
-	parallel = 16
+	parallel = 64
+	// verifiers is how many shards have their replacements read at once.
+	verifiers = 16
+	// bucketTimeout bounds a step that makes a few requests to the bucket, each of which may take seconds.
+	bucketTimeout = time.Minute
 	// stepTimeout bounds a step that makes only a few requests.
 	stepTimeout = 15 * time.Second
 )

@@ -62,8 +62,8 @@ func (c *Collector) deletePass(ctx context.Context, batches []*batch) (deleted i
 		return 0, err
 	}
 	var failure firstError
-	step := func(f func(*batch) error) {
-		forEach(ctx, parallel, batches, func(b *batch) {
+	step := func(limit int, f func(*batch) error) {
+		forEach(ctx, limit, batches, func(b *batch) {
 			if len(b.items) == 0 {
 				return
 			}
@@ -73,12 +73,12 @@ func (c *Collector) deletePass(ctx context.Context, batches []*batch) (deleted i
 			}
 		})
 	}
-	step(func(b *batch) (err error) {
+	step(parallel, func(b *batch) (err error) {
 		b.items, err = c.check(ctx, b, keep)
 		return err
 	})
 	until := time.Now().Add(verifyFor)
-	step(func(b *batch) error {
+	step(verifiers, func(b *batch) error {
 		if began := time.Now(); began.After(until) {
 			b.items, b.unfinished = nil, true
 		} else if b.failure = c.verify(ctx, b, until); b.failure != nil {
@@ -86,7 +86,7 @@ func (c *Collector) deletePass(ctx context.Context, batches []*batch) (deleted i
 		}
 		return nil
 	})
-	step(func(b *batch) error { return c.confirm(ctx, b) })
+	step(parallel, func(b *batch) error { return c.confirm(ctx, b) })
 	if ctx.Err() != nil { // Some batches may not have been checked.
 		return 0, context.Cause(ctx)
 	}
@@ -100,7 +100,7 @@ func (c *Collector) deletePass(ctx context.Context, batches []*batch) (deleted i
 // check returns the objects of a batch that may be deleted now. It removes those from the
 // queue that this broker is never going to delete.
 func (c *Collector) check(ctx context.Context, b *batch, keep holds) ([]item, error) {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
 	defer cancel()
 	row, err := c.rowOf(ctx, b)
 	if err != nil || len(b.items) == 0 {

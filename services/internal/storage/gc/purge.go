@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	tombstoneWorkers = 16
-	purgeWorkers     = 32
+	tombstoneWorkers = 64
+	purgeWorkers     = 64
 	// pollEvery is how often the catalog is read while purges are open, so that the share of a
 	// broker that has died is taken over soon.
 	pollEvery = 5 * time.Second
@@ -131,7 +131,7 @@ func (p *purger) take(ctx context.Context, s step) stepResult {
 	defer job.Begin(ctx, job.Collector)()
 	r, op := stepResult{step: s}, opPurge
 	if s.state == needsTombstone {
-		writing, cancel := context.WithTimeout(ctx, stepTimeout)
+		writing, cancel := context.WithTimeout(ctx, bucketTimeout)
 		defer cancel()
 		op, r.err = opTombstone, p.opts.Store.SecureTombstone(writing, idOf(s.row).tombstone(), false)
 	} else {
@@ -183,7 +183,7 @@ func (p *purger) sweep(ctx context.Context, row catalog.PurgeRow) (total tiering
 	req := tiering.IncarnationRequest{Stream: row.Stream, Incarnation: row.Incarnation}
 	if !row.Whole {
 		req.Pins = func(ctx context.Context) ([]tiering.Pin, error) {
-			ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+			ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
 			defer cancel()
 			keeping, err := snapshots(ctx, p.opts.Catalog)
 			if err != nil {
@@ -199,7 +199,7 @@ func (p *purger) sweep(ctx context.Context, row catalog.PurgeRow) (total tiering
 	for {
 		r, err := p.opts.Store.SweepIncarnation(ctx, req)
 		if errors.Is(err, meta.ErrConflict) { // The tombstone has been removed from the bucket.
-			writing, cancel := context.WithTimeout(ctx, stepTimeout)
+			writing, cancel := context.WithTimeout(ctx, bucketTimeout)
 			err = errors.Join(err, p.opts.Store.PutTombstone(writing, idOf(row).tombstone()))
 			cancel()
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 // checkers is how many finished purges are checked at once.
-const checkers = 8
+const checkers = 32
 
 // listChecksTimeout bounds the read of all finished purges. Their list gets shorter only after it was
 // read, so this must be enough after millions of deletes.

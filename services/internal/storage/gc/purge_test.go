@@ -157,6 +157,20 @@ func (r *rig) wantGauge(name string, least, most float64) {
 	r.t.Errorf("there is no metric %s", name)
 }
 
+func TestASlowTombstoneIsWrittenOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startRig(t, 0)
+		r.faults.Inject(fault.Fault{Times: -1, Delay: 10 * time.Second})
+		r.faults.ResetCounts()
+		r.deleteStreams("slow", 1, 0)
+		time.Sleep(time.Minute)
+		r.wantObjects("tombstones/", 1)
+		if got := r.faults.Count(fault.Put); got != 1 {
+			t.Errorf("the tombstone was sent %d times, want 1", got)
+		}
+	})
+}
+
 func TestTombstonesAreWrittenWhilePurgesAreStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := startRig(t, 0)

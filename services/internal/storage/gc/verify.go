@@ -31,6 +31,15 @@ func (c *Collector) verify(ctx context.Context, b *batch, until time.Time) error
 		return err
 	}
 	inLogOrder(b.items)
+	var replaced []string
+	for _, it := range b.items {
+		if it.NeedsGrace() {
+			replaced = append(replaced, it.Key)
+		}
+	}
+	if err := v.ReadAhead(ctx, m, replaced, until); err != nil {
+		return err
+	}
 	for i, it := range b.items {
 		if !it.NeedsGrace() && !unneeded[it.Key] {
 			continue
