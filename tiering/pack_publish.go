@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
@@ -93,8 +95,28 @@ func (s *Store) WaitingPacks(ctx context.Context) (int, error) {
 	return len(v.uploads), nil
 }
 
+// packRequest is the most bytes that [Store.LoadPackRange] reads over one connection.
+const packRequest = 4 << 20
+
 // LoadPackRange returns n bytes of a pack from an offset on, unverified. [pack.Entry.Open] verifies
 // each slice by itself, so that a damaged one spoils no other.
 func (s *Store) LoadPackRange(ctx context.Context, key pack.Key, at, n int64) ([]byte, error) {
-	return s.readPacked(ctx, key, at, n, func([]byte) error { return nil })
+	unchecked := func([]byte) error { return nil }
+	if n <= packRequest {
+		return s.readPacked(ctx, key, at, n, unchecked)
+	}
+	data := make([]byte, n)
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(pack.MaxBytes / packRequest)
+	for from := int64(0); from < n; from += packRequest {
+		reads.Go(func() error {
+			part, err := s.readPacked(ctx, key, at+from, min(packRequest, n-from), unchecked)
+			copy(data[from:], part)
+			return err
+		})
+	}
+	if err := reads.Wait(); err != nil {
+		return nil, err
+	}
+	return data, nil
 }

@@ -101,6 +101,9 @@ func fixedKey(key pack.Key) func() (pack.Key, error) {
 	return func() (pack.Key, error) { return key, nil }
 }
 
+// largePack is the size above which the compactor sends a pack over several connections.
+const largePack = 16 << 20
+
 // putShared uploads an object under a key that no other writer uses. It calls newKey for each attempt.
 func (s *Store) putShared(ctx context.Context, data []byte, newKey func() (pack.Key, error)) (pack.Key, error) {
 	sum := crc.Sum(data)
@@ -111,7 +114,8 @@ func (s *Store) putShared(ctx context.Context, data []byte, newKey func() (pack.
 		}
 		ctx, cancel := context.WithTimeout(ctx, s.opt.UploadTimeout)
 		defer cancel()
-		info, err := s.bucket.Put(ctx, key.String(), bucket.Bytes(data), bucket.PutOptions{CRC32C: &sum})
+		parallel := key.Kind == pack.Rewritten && len(data) > largePack
+		info, err := s.bucket.Put(ctx, key.String(), bucket.Bytes(data), bucket.PutOptions{CRC32C: &sum, Parallel: parallel})
 		if err == nil && (info.Size != int64(len(data)) || info.CRC32C != sum) {
 			err = meta.Errorf(meta.ErrCorrupt, "upload of %s: the store holds %d bytes with checksum %08x, but %d bytes with checksum %08x were sent", key, info.Size, info.CRC32C, len(data), sum)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -48,7 +49,11 @@ const (
 	// pollsPerRound is how often in an interval a broker asks whether it is elected.
 	pollsPerRound = 10
 	// parallel is how many small requests run at once.
-	parallel = 16
+	parallel = 64
+	// downloadBytes bounds the packs, or ranges of packs, that are being read.
+	downloadBytes = 128 << 20
+	// tombstoneTimeout bounds the few requests for a tombstone, each of which may take seconds.
+	tombstoneTimeout = time.Minute
 )
 
 // Compactor is one broker's part in the compaction of packs. It is safe for concurrent use.
@@ -278,4 +283,15 @@ func forEach(ctx context.Context, limit, n int, f func(i int)) error {
 	}
 	_ = group.Wait() // No task returns an error.
 	return context.Cause(ctx)
+}
+
+// forEachDownload is forEach for calls that each hold size(i) bytes.
+func forEachDownload(ctx context.Context, n int, size func(i int) int64, f func(i int)) error {
+	memory := semaphore.NewWeighted(downloadBytes)
+	return forEach(ctx, parallel, n, func(i int) {
+		if bytes := min(max(size(i), 0), pack.MaxBytes); memory.Acquire(ctx, bytes) == nil {
+			defer memory.Release(bytes)
+			f(i)
+		}
+	})
 }

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
@@ -61,12 +63,18 @@ func (r *round) checkPacks(ctx context.Context, lists ...[]pack.Entry) error {
 			}
 		}
 	}
-	for key, entries := range doubted {
+	var mu sync.Mutex // It guards the round's findings.
+	keys := slices.Collect(maps.Keys(doubted))
+	refOf := func(i int) pack.Ref { return cmp.Or(r.listed[keys[i]], r.packs[keys[i]]) }
+	return forEachDownload(ctx, len(keys), func(i int) int64 { return refOf(i).Size }, func(i int) {
+		key, entries := keys[i], doubted[keys[i]]
+		data, err := r.opts.Store.LoadPack(ctx, refOf(i))
+		mu.Lock()
+		defer mu.Unlock()
 		delete(r.damaged, key) // It may have been put back.
-		data, err := r.opts.Store.LoadPack(ctx, cmp.Or(r.listed[key], r.packs[key]))
 		if err != nil && !lost(err) {
 			r.unreadable[key] = err
-			continue
+			return
 		}
 		if err != nil || len(pack.Inspect(key, data).Faults) > 0 {
 			r.retired[key] = true
@@ -76,8 +84,7 @@ func (r *round) checkPacks(ctx context.Context, lists ...[]pack.Entry) error {
 				r.skip(e, cmp.Or(err, damage))
 			}
 		}
-	}
-	return context.Cause(ctx)
+	})
 }
 
 // dropRepaired reduces to its header each damaged slice that a repair has made unnecessary, so that its pack
@@ -95,7 +102,12 @@ func (r *round) dropRepaired(ctx context.Context, in *plan.Input) error {
 		}
 	}
 	needs, failures := make([]need, len(damaged)), make([]error, len(damaged))
-	if err := forEach(ctx, parallel, len(damaged), func(i int) { needs[i], failures[i] = r.needOf(ctx, damaged[i], in) }); err != nil {
+	if err := forEach(ctx, parallel, len(damaged), func(i int) {
+		var needOf func(*pack.Entry) need
+		if needOf, failures[i] = r.needsOf(ctx, damaged[i].Shard, in); failures[i] == nil {
+			needs[i] = needOf(damaged[i])
+		}
+	}); err != nil {
 		return err
 	}
 	for i, e := range damaged {
@@ -125,34 +137,44 @@ const (
 	notNeeded
 )
 
-func (r *round) needOf(ctx context.Context, e *pack.Entry, in *plan.Input) (need, error) {
-	row, err := r.opts.Catalog.Shard(ctx, e.Shard)
+// needsOf returns a function that says who needs a slice of a shard. All its calls share their requests.
+func (r *round) needsOf(ctx context.Context, id meta.ShardID, in *plan.Input) (func(*pack.Entry) need, error) {
+	always := func(*pack.Entry) need { return neededByShard }
+	row, err := r.opts.Catalog.Shard(ctx, id)
 	if errors.Is(err, meta.ErrNotFound) {
-		return neededByShard, nil // A restore has left it out.
+		return always, nil // A restore has left it out.
 	} else if err != nil {
-		return 0, err
+		return nil, err
 	}
-	if note, err := r.opts.Catalog.ShardDamage(ctx, e.Shard); err != nil || note.Revision != 0 {
-		return neededByShard, err // Its repair has not finished.
+	if note, err := r.opts.Catalog.ShardDamage(ctx, id); err != nil || note.Revision != 0 {
+		return always, err // Its repair has not finished.
 	}
-	m, err := r.opts.Store.Newest(ctx, e.Shard, row.Lineage, tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark})
-	if err != nil || m == nil && e.Lineage >= row.Lineage || m != nil && (uses(m, e) || e.Lineage >= row.Lineage && pack.MarkID(m.ID()).Compare(e.ID()) < 0) {
-		return neededByShard, nil
+	m, err := r.opts.Store.Newest(ctx, id, row.Lineage, tiering.ManifestID{Lineage: row.Base.Lineage, Mark: row.Base.Mark})
+	var pins []func() (*tiering.Manifest, error)
+	for _, pin := range in.Pins[id] {
+		pins = append(pins, sync.OnceValues(func() (*tiering.Manifest, error) {
+			return r.opts.Store.LoadManifest(ctx, id, tiering.ManifestID(pin.ID))
+		}))
 	}
-	// The log knows nothing of a manifest that a repair has stored for the mark of a slice.
-	isNewest := func(x pack.Entry) bool { return x.Shard == e.Shard && x.ID() == pack.MarkID(m.ID()) }
-	if m != nil && !m.Derived && m.Lineage == row.Lineage && (slices.ContainsFunc(pack.Of(in.Index, e.Shard), isNewest) || slices.ContainsFunc(in.Found, isNewest)) {
-		return neededByShard, nil
-	}
-	if in.Frozen {
-		return neededBySnapshot, nil
-	}
-	for _, pin := range in.Pins[e.Shard] {
-		if pinned, err := r.opts.Store.LoadManifest(ctx, e.Shard, tiering.ManifestID(pin.ID)); err != nil || uses(pinned, e) {
-			return neededBySnapshot, nil
+	return func(e *pack.Entry) need {
+		if err != nil || m == nil && e.Lineage >= row.Lineage || m != nil && (uses(m, e) || e.Lineage >= row.Lineage && pack.MarkID(m.ID()).Compare(e.ID()) < 0) {
+			return neededByShard
 		}
-	}
-	return notNeeded, nil
+		// The log knows nothing of a manifest that a repair has stored for the mark of a slice.
+		isNewest := func(x pack.Entry) bool { return x.Shard == e.Shard && x.ID() == pack.MarkID(m.ID()) }
+		if m != nil && !m.Derived && m.Lineage == row.Lineage && (slices.ContainsFunc(pack.Of(in.Index, e.Shard), isNewest) || slices.ContainsFunc(in.Found, isNewest)) {
+			return neededByShard
+		}
+		if in.Frozen {
+			return neededBySnapshot
+		}
+		for _, load := range pins {
+			if pinned, err := load(); err != nil || uses(pinned, e) {
+				return neededBySnapshot
+			}
+		}
+		return notNeeded
+	}, nil
 }
 
 // uses reports whether a manifest may need the records or the state of a slice.

@@ -19,7 +19,8 @@
 //
 // A round can end after any request. The next one finds its packs and treats them as duplicates.
 // A round without work writes nothing, and until something changes it only lists the packs and
-// asks for the root. The index is in memory only during a round.
+// asks for the root. The index is in memory only during a round. The packs and shards of one step
+// are read and written concurrently, and the next step begins when all are done.
 //
 // # Damage
 //

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
@@ -73,7 +75,7 @@ func (r *round) findPacks(ctx context.Context, x *index) (found []pack.Entry, er
 }
 
 // storeCuts writes the catalog's cuts that the index lacks into packs, and returns their entries.
-func (r *round) storeCuts(ctx context.Context, index []pack.Entry) (entries []pack.Entry, _ error) {
+func (r *round) storeCuts(ctx context.Context, index []pack.Entry) ([]pack.Entry, error) {
 	if len(r.state.Cuts) == 0 {
 		return nil, nil
 	}
@@ -98,27 +100,32 @@ func (r *round) storeCuts(ctx context.Context, index []pack.Entry) (entries []pa
 		}
 		content = append(content, s)
 	}
-	for some := range slices.Chunk(content, cutsPerPack) {
-		directory, err := r.putPack(ctx, some)
-		if err != nil {
-			return nil, err
-		}
-		entries = append(entries, directory...)
-	}
-	return entries, nil
+	return r.putPacks(ctx, slices.Collect(slices.Chunk(content, cutsPerPack)))
 }
 
-// putPack stores a pack for the next root, and returns its directory.
-func (r *round) putPack(ctx context.Context, content []*pack.Slice) ([]pack.Entry, error) {
-	key, err := r.opts.Store.NewPackKey(pack.Rewritten, r.root.Number+1)
-	if err != nil {
+// putPacks stores packs for the next root concurrently, and returns their directories in order.
+func (r *round) putPacks(ctx context.Context, contents [][]*pack.Slice) ([]pack.Entry, error) {
+	refs, directories := make([]pack.Ref, len(contents)), make([][]pack.Entry, len(contents))
+	for i := range refs {
+		var err error
+		if refs[i].Key, err = r.opts.Store.NewPackKey(pack.Rewritten, r.root.Number+1); err != nil {
+			return nil, err
+		}
+	}
+	puts, ctx := errgroup.WithContext(ctx)
+	puts.SetLimit(uploads)
+	for i, content := range contents {
+		puts.Go(func() (err error) {
+			refs[i], directories[i], err = r.opts.Store.PutPack(ctx, refs[i].Key, content)
+			r.report.written.Add(float64(refs[i].Size))
+			return err
+		})
+	}
+	if err := puts.Wait(); err != nil {
 		return nil, err
 	}
-	ref, directory, err := r.opts.Store.PutPack(ctx, key, content)
-	if err != nil {
-		return nil, err
+	for _, ref := range refs {
+		r.packs[ref.Key] = ref
 	}
-	r.packs[key] = ref
-	r.report.written.Add(float64(ref.Size))
-	return directory, nil
+	return slices.Concat(directories...), nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
@@ -57,10 +58,21 @@ func (c *Compactor) holdMoved(ctx context.Context, root *pack.Root) (held, err e
 			byShard[e.Shard] = append(byShard[e.Shard], e)
 		}
 	}
-	for id, entries := range byShard {
-		if err := c.verifyMoved(ctx, id, entries); err != nil {
+	shards := slices.SortedFunc(maps.Keys(byShard), meta.ShardID.Compare)
+	failures = make([]error, len(shards))
+	size := func(i int) (bytes int64) {
+		for _, e := range byShard[shards[i]] {
+			bytes += e.RecordBytes()
+		}
+		return min(bytes, 8<<20) // Large segments are read in ranges.
+	}
+	if err := forEachDownload(ctx, len(shards), size, func(i int) { failures[i] = c.verifyMoved(ctx, shards[i], byShard[shards[i]]) }); err != nil {
+		return nil, err
+	}
+	for i, id := range shards {
+		if err := failures[i]; err != nil {
 			gc.NoteDamage(ctx, c.opts.Catalog, id, err)
-			for _, e := range entries {
+			for _, e := range byShard[id] {
 				hold(e.Pack, err)
 			}
 		}

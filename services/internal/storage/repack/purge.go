@@ -98,7 +98,7 @@ func (r *round) verifyTombstones(ctx context.Context, covered map[incarnation]bo
 	}
 	failures := make([]error, len(unknown))
 	if err := forEach(ctx, parallel, len(unknown), func(i int) {
-		ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
+		ctx, cancel := context.WithTimeout(ctx, tombstoneTimeout)
 		defer cancel()
 		failures[i] = r.opts.Store.SecureTombstone(ctx, meta.Tombstone{Stream: unknown[i].stream, Through: unknown[i].number}, false)
 	}); err != nil {

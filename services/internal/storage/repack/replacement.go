@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/tiering"
@@ -18,21 +19,30 @@ func (c *Compactor) verifyReplacements(ctx context.Context, root pack.RootID, pu
 	later := func(key pack.Key) bool { return key.Generation == root.Generation && key.Number > root.Number }
 	// The packs of later roots wait for their own grace, unless they may replace a replacement.
 	chained := slices.ContainsFunc(c.root.Delete, func(key pack.Key) bool { return key.Kind == pack.Rewritten && recent(key) && !later(key) })
-	v := tiering.NewVerifier(c.opts.Store)
-	defer v.Close()
-	for _, ref := range c.root.Packs {
-		if key := ref.Key; key.Kind == pack.Rewritten && recent(key) && (chained || !later(key)) && !c.deletes.rescued[key] {
-			if err := v.Pack(ctx, ref); err != nil {
-				return c.verifyFailed(ctx, key, err)
-			}
+	packs := slices.DeleteFunc(slices.Clone(c.root.Packs), func(ref pack.Ref) bool {
+		return ref.Key.Kind != pack.Rewritten || !recent(ref.Key) || !chained && later(ref.Key) || c.deletes.rescued[ref.Key]
+	})
+	parts := slices.DeleteFunc(slices.Clone(c.root.Parts), func(ref pack.PartRef) bool { return !recent(ref.Key) })
+	reading, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	var first sync.Once
+	check := func(key pack.Key, err error) {
+		if err != nil {
+			first.Do(func() { stop(c.verifyFailed(ctx, key, err)) })
 		}
 	}
-	for _, ref := range c.root.Parts {
-		if recent(ref.Key) {
-			if _, err := c.opts.Store.LoadPart(ctx, ref); err != nil {
-				return c.verifyFailed(ctx, ref.Key, err)
-			}
-		}
+	if err := forEachDownload(reading, len(packs), func(i int) int64 { return packs[i].Size }, func(i int) {
+		v := tiering.NewVerifier(c.opts.Store)
+		defer v.Close()
+		check(packs[i].Key, v.Pack(reading, packs[i]))
+	}); err != nil {
+		return err
+	}
+	if err := forEach(reading, partsAtOnce, len(parts), func(i int) {
+		_, err := c.opts.Store.LoadPart(reading, parts[i])
+		check(parts[i].Key, err)
+	}); err != nil {
+		return err
 	}
 	c.deletes.verified = root.Number
 	return nil

@@ -15,10 +15,10 @@ import (
 
 const (
 	// batchBytes is about how many bytes of slices are held in memory. The outputs that fit into it
-	// share one request to each input.
+	// share one read of each input.
 	batchBytes = 128 << 20
-	// downloads is how many inputs are read at once.
-	downloads = 8
+	// uploads is how many outputs of a batch are stored at once.
+	uploads = 16
 	// rewriteFor is after how long a round begins no more batches, so that it commits what it has.
 	rewriteFor = 10 * time.Minute
 )
@@ -46,13 +46,15 @@ func (r *round) rewrite(ctx context.Context, rewrites []plan.Rewrite) (written [
 			if err != nil {
 				return nil, err
 			}
+			var contents [][]*pack.Slice
 			for _, output := range batch {
-				directory, err := r.putOutput(ctx, output, loaded)
-				if err != nil {
-					return nil, err
-				}
-				written = append(written, directory...)
+				contents = append(contents, r.joinOutput(output, loaded)...)
 			}
+			directories, err := r.putPacks(ctx, contents)
+			if err != nil {
+				return nil, err
+			}
+			written = append(written, directories...)
 		}
 	}
 	return written, nil
@@ -87,7 +89,11 @@ func (r *round) loadSlices(ctx context.Context, batch []plan.Output) (map[*pack.
 	var mu sync.Mutex // guards loaded and failed
 	loaded, failed := map[*pack.Entry]*pack.Slice{}, map[*pack.Entry]error{}
 	keys := slices.Collect(maps.Keys(wanted))
-	if err := forEach(ctx, downloads, len(keys), func(i int) {
+	size := func(i int) int64 {
+		first, end := r.rangeOf(keys[i], wanted[keys[i]])
+		return end - first
+	}
+	if err := forEachDownload(ctx, len(keys), size, func(i int) {
 		r.loadFromPack(ctx, keys[i], wanted[keys[i]], func(e *pack.Entry, s *pack.Slice, err error) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -106,16 +112,22 @@ func (r *round) loadSlices(ctx context.Context, batch []plan.Output) (map[*pack.
 	return loaded, nil
 }
 
-// loadFromPack reads slices of one pack with one request, and calls each for every one of them.
-func (r *round) loadFromPack(ctx context.Context, key pack.Key, entries []*pack.Entry, each func(*pack.Entry, *pack.Slice, error)) {
+// rangeOf returns the range of a pack that holds the given slices.
+func (r *round) rangeOf(key pack.Key, entries []*pack.Entry) (first, end int64) {
 	size := r.packs[key].Size
 	if listed, ok := r.listed[key]; ok {
 		size = listed.Size // The object may have been truncated.
 	}
-	first, end := size, int64(0)
+	first = size
 	for _, e := range entries {
 		first, end = min(first, e.At), max(end, min(e.At+e.BodyLen(), size))
 	}
+	return first, end
+}
+
+// loadFromPack reads slices of one pack as one range, and calls each for every one of them.
+func (r *round) loadFromPack(ctx context.Context, key pack.Key, entries []*pack.Entry, each func(*pack.Entry, *pack.Slice, error)) {
+	first, end := r.rangeOf(key, entries)
 	var data []byte
 	var failed error
 	if first < end {
@@ -165,8 +177,8 @@ func (r *round) skip(e *pack.Entry, err error) {
 	r.damaged[e.Pack][e.At] = err
 }
 
-// putOutput joins and stores the slices of one new pack, and returns its directory.
-func (r *round) putOutput(ctx context.Context, output plan.Output, loaded map[*pack.Entry]*pack.Slice) (directory []pack.Entry, _ error) {
+// joinOutput joins the slices of an output, and returns the content of each new pack.
+func (r *round) joinOutput(output plan.Output, loaded map[*pack.Entry]*pack.Slice) (packs [][]*pack.Slice) {
 	var content []*pack.Slice
 	for _, run := range output {
 		content = append(content, r.join(run, loaded)...)
@@ -177,13 +189,9 @@ func (r *round) putOutput(ctx context.Context, output plan.Output, loaded map[*p
 		for ; n < len(content) && size+content[n].Size() <= int64(pack.MaxSize); n++ {
 			size += content[n].Size()
 		}
-		entries, err := r.putPack(ctx, content[:n])
-		if err != nil {
-			return nil, err
-		}
-		directory, content = append(directory, entries...), content[n:]
+		packs, content = append(packs, content[:n]), content[n:]
 	}
-	return directory, nil
+	return packs
 }
 
 // join returns the one slice of a run. If an input is missing or the inputs do not join, it returns

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/varve-io/varve/meta"
@@ -36,15 +37,16 @@ func (r *round) dropUnpacked(ctx context.Context, in *plan.Input) error {
 		}
 	})
 	r.reduced = map[place]pack.Entry{}
-	for id, entries := range changed {
-		unpacked, err := r.unpacked(ctx, entries, in)
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if err != nil { // Its slices stay, and the other shards must not wait for it.
+	shards := slices.SortedFunc(maps.Keys(changed), meta.ShardID.Compare)
+	unpacked, failures := make([][]*pack.Entry, len(shards)), make([]error, len(shards))
+	if err := forEach(ctx, parallel, len(shards), func(i int) { unpacked[i], failures[i] = r.unpacked(ctx, changed[shards[i]], in) }); err != nil {
+		return err
+	}
+	for i, id := range shards {
+		if err := failures[i]; err != nil { // Its slices stay, and the other shards must not wait for it.
 			r.report.failed(opRound, fmt.Errorf("shard %s keeps its slices: %w", id, err))
 		}
-		for _, e := range unpacked {
+		for _, e := range unpacked[i] {
 			r.reduced[place{e.Pack, e.At}] = *e
 		}
 	}
@@ -86,7 +88,7 @@ func eachEntry(in *plan.Input, visit func(*pack.Entry)) {
 }
 
 // unpacked returns those slices of one shard that neither it nor a snapshot needs any more.
-func (r *round) unpacked(ctx context.Context, entries []*pack.Entry, in *plan.Input) (found []*pack.Entry, _ error) {
+func (r *round) unpacked(ctx context.Context, entries []*pack.Entry, in *plan.Input) ([]*pack.Entry, error) {
 	if len(entries) == 0 {
 		return nil, nil
 	}
@@ -106,18 +108,12 @@ func (r *round) unpacked(ctx context.Context, entries []*pack.Entry, in *plan.In
 		return nil, nil // The slices stay, and a later round looks again.
 	}
 	entries = slices.DeleteFunc(entries, func(e *pack.Entry) bool { return e.NextOffset > m.Compaction.Goal || uses(m, e) })
-	for pins := in.Pins[row.ID]; len(pins) > 0 && len(entries) > 0; pins = pins[1:] { // This saves the requests of needOf.
-		pinned, err := r.opts.Store.LoadManifest(ctx, row.ID, tiering.ManifestID(pins[0].ID))
-		entries = slices.DeleteFunc(entries, func(e *pack.Entry) bool { return err != nil || uses(pinned, e) })
+	if len(entries) == 0 {
+		return nil, nil
 	}
-	for _, e := range entries {
-		need, err := r.needOf(ctx, e, in)
-		if err != nil {
-			return nil, err
-		}
-		if need == notNeeded {
-			found = append(found, e)
-		}
+	needOf, err := r.needsOf(ctx, row.ID, in)
+	if err != nil {
+		return nil, err
 	}
-	return found, nil
+	return slices.DeleteFunc(entries, func(e *pack.Entry) bool { return needOf(e) != notNeeded }), nil
 }
