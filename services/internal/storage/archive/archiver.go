@@ -10,6 +10,7 @@ import (
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
+	"github.com/varve-io/varve/tiering"
 )
 
 // Archiver archives the shards of one broker. It is safe for concurrent use.
@@ -31,9 +32,9 @@ type Archiver struct {
 	losses    Losses
 	future    sync.Map // *Tracker to futureStamps; few shards have any, so they are not in the tracker
 
-	wake      chan struct{} // wakes the scheduler
-	merges    chan *Tracker // shards that wait for the merger
-	claimedAt atomic.Int64  // wall time of the last successful check of the claim, in ns; 0 if none
+	wake      chan struct{}                 // wakes the scheduler
+	claimedAt atomic.Int64                  // wall time of the last successful check of the claim, in ns; 0 if none
+	claiming  atomic.Pointer[chan struct{}] // closed when the running check of the claim ends; nil if none runs
 
 	compactions compactQueue
 }
@@ -42,7 +43,7 @@ type Archiver struct {
 func New(opts Options) *Archiver {
 	a := &Archiver{
 		opts: opts, clock: monotonic{time.Now()}, metrics: newMetrics(opts.Metrics),
-		wake: make(chan struct{}, 1), merges: make(chan *Tracker, maxQueuedMerges),
+		wake:     make(chan struct{}, 1),
 		warnings: rate.NewLimiter(rate.Every(5*time.Second), 10),
 	}
 	a.pool.init(opts.Group, opts.Concurrency)
@@ -60,15 +61,13 @@ func (a *Archiver) Start() {
 	a.gate.measure()
 	group := a.opts.Group
 	group.Go("upload watchdog", a.pool.watch)
+	group.Go("upload probe", a.probeStalls)
 	group.Go("bucket probe", a.gate.probe)
 	group.Go("archive", scheduler{a}.run)
 	group.Go("stream settings", a.refreshSettings)
 	group.Go("packer", a.packer.run)
 	group.Go("lost objects", a.losses.recheck)
-	group.Go("merger", a.runMerges)
-	for range compactors {
-		group.Go("compactor", a.runCompactions)
-	}
+	group.Go("compaction queue", a.runCompactions)
 }
 
 // Gate returns the gate that appends must pass.
@@ -97,17 +96,63 @@ func (a *Archiver) Uploading(name meta.StreamName, incarnation meta.Incarnation)
 // has lost the prefix must not go on acknowledging records that a restore would ignore.
 const claimAge = time.Minute
 
+// claimWait is how long a round waits for another's check of the claim before it makes its own.
+const claimWait = 20 * time.Second
+
 // checkClaim returns an error unless the prefix was this cluster's within the last claimAge.
+// Concurrent callers share a check that succeeds.
 func (a *Archiver) checkClaim(ctx context.Context) error {
-	now := a.opts.Now().UnixNano()
-	if last := a.claimedAt.Load(); last != 0 && now-last >= 0 && now-last < int64(claimAge) {
+	if a.claimed() {
 		return nil
 	}
+	if done := make(chan struct{}); a.claiming.CompareAndSwap(nil, &done) {
+		defer close(done)
+		defer a.claiming.Store(nil)
+	} else if other := a.claiming.Load(); other != nil {
+		select {
+		case <-*other:
+		case <-time.After(claimWait):
+		case <-ctx.Done():
+		}
+	}
+	if a.claimed() {
+		return nil
+	}
+	now := a.opts.Now().UnixNano()
 	if err := a.opts.Store.CheckClaim(ctx); err != nil {
 		return err
 	}
 	a.claimedAt.Store(now)
 	return nil
+}
+
+// claimed reports whether the last check of the claim is still valid.
+func (a *Archiver) claimed() bool {
+	last := a.claimedAt.Load()
+	age := a.opts.Now().UnixNano() - last
+	return last != 0 && age >= 0 && age < int64(claimAge)
+}
+
+// probeStalls tells the upload pool on request whether the bucket answers a write promptly. A refusal
+// is an answer too.
+func (a *Archiver) probeStalls(ctx context.Context) error {
+	for {
+		select {
+		case <-a.pool.probeUp:
+		case <-ctx.Done():
+			return nil
+		}
+		began := time.Now()
+		probing, cancel := context.WithTimeout(tiering.Supervised(ctx, new(atomic.Uint64)), hungAfter)
+		if a.checkClaim(probing) == nil {
+			_ = a.opts.Store.ProbeWrites(probing)
+		}
+		cancel()
+		if time.Since(began) < 2*stallAfter { // The probe makes two requests.
+			a.pool.bucketPrompt()
+		}
+		sleep(ctx, promptFor/2)
+	}
 }
 
 // settingsTimeout bounds one read of a stream's settings.

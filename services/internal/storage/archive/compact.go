@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/sdk/batch"
@@ -33,8 +35,8 @@ import (
 // later round plans again.
 
 const (
-	// compactors is how many shards are compacted at once. It bounds the memory for keys.
-	compactors = 2
+	// keyMemory bounds the memory for the keys of all jobs. It admits two large shards, or 64 small ones.
+	keyMemory = 128 << 20
 	// The delay after a failed job doubles from minCompactDelay to maxExpiryWait.
 	minCompactDelay = time.Second
 )
@@ -45,6 +47,7 @@ type compactState struct {
 	cancel  func()         // It ends the running job, and is nil if none runs.
 	request *commitRequest // These changes wait for a round.
 
+	keyBytes int // The last plan asked for this much memory.
 	failures int
 	retryAt  moment
 	window   bool // The shard has records that have to stay for [meta.RequestLifetime].
@@ -104,6 +107,7 @@ func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering
 	segments := slices.DeleteFunc(slices.Concat(lists...), func(s meta.SegmentRef) bool { return s.NextOffset > stable })
 	job := &compaction.Job{
 		Store: opts.Store, Codec: &t.a.compactions.codec, Epoch: st.Row.Epoch, Now: opts.Clock.VerifiedTime,
+		KeyBytes:     compaction.KeyBytesFor(m, segments),
 		LargeBatches: opts.Catalog.Enabled(catalog.FeatureStreamOptions),
 		Aborted: func(ctx context.Context, first, next meta.Offset) (participant.Ranges, error) {
 			return transactions.Aborted(first, next, opts.Chunks(ctx, m.Shard))
@@ -117,6 +121,7 @@ func (t *Tracker) planCompaction(ctx context.Context, now meta.Micros) (*tiering
 	}
 	t.mu.Lock()
 	c := t.compactStateLocked()
+	c.keyBytes = job.KeyBytes
 	if c.window {
 		job.Policy.Lag = max(job.Policy.Lag, meta.RequestLifetime)
 	}
@@ -211,8 +216,9 @@ func (t *Tracker) queueCompaction() bool {
 	return true
 }
 
-// runCompactions is the goroutine of a compactor.
+// runCompactions starts the jobs of the queued shards in order, as far as there is memory for their keys.
 func (a *Archiver) runCompactions(ctx context.Context) error {
+	memory := semaphore.NewWeighted(keyMemory)
 	for {
 		select {
 		case <-a.compactions.ready:
@@ -223,21 +229,30 @@ func (a *Archiver) runCompactions(ctx context.Context) error {
 		if t == nil {
 			continue
 		}
-		end := job.Begin(ctx, job.Compaction)
-		id := t.shard.ID()
-		a.uploaders.add(id, 1) // This comes first, so a purge sees every job that may begin.
-		err := t.runCompaction(ctx)
-		a.uploaders.add(id, -1)
-		if s := t.snapshot(); s.has(flagEnded) {
-			a.opts.Host.PurgeSoon() // The purge waits until the shard's uploads have ended.
+		t.mu.Lock()
+		keyBytes := t.compact.keyBytes
+		t.mu.Unlock()
+		if memory.Acquire(ctx, int64(keyBytes)) != nil {
+			return nil
 		}
-		t.compactionEnded(err)
-		end()
+		a.opts.Group.Go("compactor", func(ctx context.Context) error {
+			defer memory.Release(int64(keyBytes))
+			defer job.Begin(ctx, job.Compaction)()
+			id := t.shard.ID()
+			a.uploaders.add(id, 1) // This comes first, so a purge sees every job that may begin.
+			err := t.runCompaction(ctx, keyBytes)
+			a.uploaders.add(id, -1)
+			if s := t.snapshot(); s.has(flagEnded) {
+				a.opts.Host.PurgeSoon() // The purge waits until the shard's uploads have ended.
+			}
+			t.compactionEnded(err)
+			return nil
+		})
 	}
 }
 
 // runCompaction plans again, because the shard may have waited for long, and runs the job.
-func (t *Tracker) runCompaction(ctx context.Context) error {
+func (t *Tracker) runCompaction(ctx context.Context, keyBytes int) error {
 	// An upload is tried only once, so that a shard that fails does not keep its compactor.
 	ctx, cancel := context.WithCancel(tiering.Supervised(ctx, new(atomic.Uint64)))
 	defer cancel()
@@ -256,6 +271,10 @@ func (t *Tracker) runCompaction(ctx context.Context) error {
 	if job == nil || job.Plan.Due == 0 || job.Plan.Due > now {
 		return err
 	}
+	if job.KeyBytes > 2*keyBytes {
+		return nil // The shard has grown, so the next round queues it for more memory.
+	}
+	job.KeyBytes = keyBytes
 	job.Commit = func(ctx context.Context, changes []compaction.Change) (*tiering.Manifest, error) {
 		return t.commitChanges(ctx, job.Epoch, changes)
 	}

@@ -36,6 +36,7 @@
 //     record in a pack.
 //   - After [Tracker.End] no round, merge or compaction starts, and those that run are cancelled.
 //     [Archiver.Uploading] reports them until they have returned.
+//   - A bucket that is slow for every request gets no more uploads at once than a prompt one.
 //   - Periodic work is proportional to the number of active shards.
 //
 // # Locks

@@ -22,10 +22,7 @@ import (
 // one, and is not appended if the manifest no longer lists its inputs. A stop at any point
 // leaves an object that no mark names, which the scan of the next epoch finds.
 
-const (
-	maxQueuedMerges = 64               // Shards beyond that are queued after their next round.
-	mergeTimeout    = 10 * time.Minute // It includes outages of the bucket.
-)
+const mergeTimeout = 10 * time.Minute // It includes outages of the bucket.
 
 // merge is a merge under way. The tracker's lock guards output.
 type merge struct {
@@ -85,34 +82,25 @@ func (t *Tracker) takeMerge() *merge {
 	return m
 }
 
-// queueMerge hands the shard to the merger if it has segments to merge and the queue is not full.
+// queueMerge submits a merge to the upload pool if the shard has segments to merge.
 func (r *round) queueMerge() {
-	if r.t.planMerge(nil) == nil {
+	a, t := r.a, r.t
+	planned := t.planMerge(nil)
+	if s := t.snapshot(); planned == nil || s.has(flagMergeQueued) {
 		return
 	}
-	select {
-	case r.a.merges <- r.t:
-	default:
+	lane, bytes := laneSmallMerge, int64(0)
+	for _, in := range planned.inputs {
+		bytes += in.Size
 	}
-}
-
-// runMerges starts one merge at a time. The next one starts when the previous one has ended or
-// stalled, so a merge that hangs does not hold up those of other shards.
-func (a *Archiver) runMerges(ctx context.Context) error {
-	for {
-		var t *Tracker
-		select {
-		case t = <-a.merges:
-		case <-ctx.Done():
-			return nil
-		}
-		yielded := make(chan struct{}, 1)
-		a.pool.submit(&uploadTask{lane: laneMerge, yielded: func() { signal(yielded) }, run: func(ctx context.Context) { a.uploadMerge(ctx, t) }})
-		select {
-		case <-yielded:
-		case <-ctx.Done():
-		}
+	if bytes >= largeTail {
+		lane = laneLargeMerge
 	}
+	t.setFlags(flagMergeQueued, true)
+	a.pool.submit(&uploadTask{lane: lane, rank: a.clock.now(), run: func(ctx context.Context) {
+		t.setFlags(flagMergeQueued, false)
+		a.uploadMerge(ctx, t)
+	}})
 }
 
 // uploadMerge uploads the merged segment and leaves its mark to a round.

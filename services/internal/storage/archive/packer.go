@@ -216,6 +216,9 @@ func (p *packer) flushIfDue() time.Duration {
 	if len(p.open.members) == 0 {
 		return 0
 	}
+	if p.a.pool.waiting(lanePack) { // A slow bucket gets fewer and larger packs.
+		return packInterval
+	}
 	wait := now.age(p.open.dueAt(p.flushedAt, p.expected > 0))
 	if wait <= 0 {
 		p.flushLocked(now)

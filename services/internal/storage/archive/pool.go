@@ -25,7 +25,8 @@ const (
 	laneSmall
 	laneLargeRetry
 	laneSmallRetry
-	laneMerge
+	laneLargeMerge
+	laneSmallMerge
 	lanePack    // uploads of packs
 	laneSlice   // shared rounds until their slice is with the packer
 	laneConfirm // shared rounds after the upload of their pack
@@ -38,6 +39,10 @@ func (id laneID) uploads() bool { return id < laneSlice }
 const (
 	// stallAfter is how long a task may go without progress before it loses its slots.
 	stallAfter = 500 * time.Millisecond
+	// hungAfter is that time for an upload while the bucket is not known to answer others promptly.
+	hungAfter = 45 * time.Second
+	// promptFor is how long a prompt answer to a probe is valid.
+	promptFor = 2 * time.Second
 	// overdueEvery is how long a stall lasts before it counts as a failure, and again.
 	overdueEvery = 10 * time.Second
 	// maxStalled bounds the uploads of stalled tasks, and with them memory and connections.
@@ -75,17 +80,22 @@ type uploadTask struct {
 }
 
 // uploadPool runs tasks in a bounded number of slots. A task that makes no progress goes
-// on without its slots, so uploads that hang delay others by no more than [stallAfter].
+// on without its slots, so uploads that hang delay others by little more than [stallAfter].
+// That needs a probe to show that the bucket is prompt. A bucket that is slow for every request
+// gets no additional uploads, and none is cancelled.
+//
 // Its lock may be taken under a tracker's lock, and callbacks run without it.
 type uploadPool struct {
 	group   *run.Group
 	crowded atomic.Bool // whether a healthy shard waits for a slot
 	started chan struct{}
+	probeUp chan struct{} // asks for a probe
 
-	mu      sync.Mutex
-	lanes   [laneCount]lane
-	running map[*uploadTask]struct{}
-	stalled []*uploadTask // oldest first
+	mu       sync.Mutex
+	lanes    [laneCount]lane
+	running  map[*uploadTask]struct{}
+	stalled  []*uploadTask // oldest first
+	promptAt time.Time     // when the bucket last answered a probe promptly
 }
 
 type lane struct {
@@ -94,12 +104,13 @@ type lane struct {
 }
 
 func (p *uploadPool) init(group *run.Group, concurrency int) {
-	p.group = group
+	p.group, p.probeUp = group, make(chan struct{}, 1)
 	p.started, p.running = make(chan struct{}, 1), map[*uploadTask]struct{}{}
 	for id, capacity := range [laneCount]int{
 		laneLarge: concurrency, laneSmall: 4 * concurrency,
 		laneLargeRetry: (concurrency + 1) / 2, laneSmallRetry: 2 * concurrency,
-		laneMerge: 1, lanePack: concurrency, laneSlice: sliceSlots, laneConfirm: sliceSlots,
+		laneLargeMerge: (concurrency + 1) / 2, laneSmallMerge: 4 * concurrency,
+		lanePack: concurrency, laneSlice: sliceSlots, laneConfirm: sliceSlots,
 	} {
 		p.lanes[id].capacity = capacity
 	}
@@ -123,10 +134,48 @@ func (p *uploadPool) promote(t *uploadTask, rank moment) {
 	}
 }
 
+// bucketPrompt records a prompt answer to a probe.
+func (p *uploadPool) bucketPrompt() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.promptAt = time.Now()
+	p.dispatch()
+}
+
+// merelySlow reports whether a stalled upload may be waiting for a bucket that is slow for all. p.mu is held.
+func (p *uploadPool) merelySlow(t *uploadTask) bool {
+	return time.Since(p.promptAt) >= promptFor && time.Since(t.advanced) < hungAfter
+}
+
+// hasSlot reports whether a lane has a free slot. If only stalled uploads are in the way, it asks for a probe.
+// p.mu is held.
+func (p *uploadPool) hasSlot(id laneID) bool {
+	free := p.lanes[id].capacity - p.lanes[id].used
+	if free <= 0 {
+		return false
+	}
+	for _, t := range p.stalled {
+		if t.lane == id && p.merelySlow(t) {
+			free -= t.slots
+		}
+	}
+	if free <= 0 {
+		signal(p.probeUp)
+	}
+	return free > 0
+}
+
+// waiting reports whether a task waits for a slot of a lane.
+func (p *uploadPool) waiting(id laneID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.lanes[id].queue) > 0
+}
+
 // dispatch starts queued tasks in the free slots. p.mu is held.
 func (p *uploadPool) dispatch() {
 	for i := range p.lanes {
-		for l := &p.lanes[i]; l.used < l.capacity && len(l.queue) > 0 && p.group.Context().Err() == nil; {
+		for l := &p.lanes[i]; len(l.queue) > 0 && p.hasSlot(laneID(i)) && p.group.Context().Err() == nil; {
 			t := heap.Pop(&l.queue).(*uploadTask)
 			ctx, cancel := context.WithCancelCause(p.group.Context())
 			t.slots, t.advanced, t.cancel = 1, time.Now(), cancel
@@ -162,7 +211,7 @@ func (p *uploadPool) borrow(t *uploadTask) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := &p.lanes[laneLarge]
-	if t.lane != laneLarge || t.stalled.Load() || l.used >= l.capacity {
+	if t.lane != laneLarge || t.stalled.Load() || !p.hasSlot(laneLarge) {
 		return false
 	}
 	l.used++
@@ -246,7 +295,7 @@ func (p *uploadPool) evict() {
 	if uploads <= maxStalled || len(p.stalled) <= protectedStalled {
 		return
 	}
-	victims := slices.Clone(p.stalled[protectedStalled:])
+	victims := slices.DeleteFunc(slices.Clone(p.stalled[protectedStalled:]), p.merelySlow)
 	slices.SortStableFunc(victims, func(x, y *uploadTask) int { return cmp.Compare(y.failures, x.failures) })
 	for _, t := range victims {
 		t.cancel(errEvicted)

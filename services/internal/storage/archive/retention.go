@@ -6,6 +6,8 @@ import (
 	"errors"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/cluster/clock"
@@ -27,6 +29,8 @@ const (
 	maxExpiryWait = time.Hour
 	// maxWoken is how many hibernating shards one call of [Archiver.WakeExpired] wakes.
 	maxWoken = 100
+	// wakers is how many shards are woken at once.
+	wakers = 32
 	// trimBytes is the space that a trim needs in the log.
 	trimBytes = 64
 	// AtOnce is the time of expiry of a hibernating shard whose retention has changed.
@@ -60,14 +64,19 @@ func (a *Archiver) WakeExpired(ctx context.Context) (more bool, _ error) {
 		return false, nil
 	}
 	due, err := a.opts.Catalog.Expired(ctx, now, maxWoken)
-	more = len(due) == maxWoken
+	var waking errgroup.Group
+	waking.SetLimit(wakers)
 	for _, id := range due {
-		if err := a.lead(ctx, id); err != nil && !ledElsewhere(err) && !errors.Is(err, meta.ErrNotFound) && ctx.Err() == nil {
+		waking.Go(func() error {
+			err := a.lead(ctx, id)
+			if err == nil || ledElsewhere(err) || errors.Is(err, meta.ErrNotFound) || ctx.Err() != nil {
+				return nil
+			}
 			a.opts.Logger.Warn("waking a hibernating shard to apply its retention failed; trying again", "shard", id.String(), "error", err)
-			more = false
-		}
+			return err
+		})
 	}
-	return more, err
+	return waking.Wait() == nil && len(due) == maxWoken, err
 }
 
 // ApplySettings wakes the hibernating shards of a stream that has a retention or is compacted.
@@ -82,12 +91,19 @@ func (a *Archiver) ApplySettings(ctx context.Context, stream catalog.StreamRow, 
 		a.opts.Clock.NoteAging(stream.Name)
 	}
 	rows, err := a.opts.Catalog.Shards(ctx, stream)
+	waking, unfailed := errgroup.WithContext(ctx)
+	waking.SetLimit(wakers)
 	for _, row := range rows {
-		if row.State == catalog.ShardHibernating && (err == nil || ledElsewhere(err)) {
-			err = a.lead(ctx, row.ID)
+		if row.State == catalog.ShardHibernating && unfailed.Err() == nil {
+			waking.Go(func() error {
+				if err := a.lead(ctx, row.ID); !ledElsewhere(err) {
+					return err
+				}
+				return nil
+			})
 		}
 	}
-	if err != nil && !ledElsewhere(err) {
+	if err = cmp.Or(err, waking.Wait()); err != nil {
 		a.opts.Logger.Warn("waking a hibernating stream failed; its new retention applies later", "stream", stream.Name.String(), "error", err)
 	}
 }

@@ -55,6 +55,7 @@ const (
 	flagStale                          // the tracker is queued to have its stream's settings read
 	flagListed                         // the tracker is among the work list's active ones
 	flagChanged                        // the tracker is among the work list's changed ones
+	flagMergeQueued                    // a merge waits for a slot
 )
 
 // has reports whether any of the flags is set.
