@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/bucket"
@@ -71,7 +72,7 @@ type FsckReport struct {
 // FsckOptions say how closely to look. The zero value is useful.
 type FsckOptions struct {
 	Quick  bool // believe sizes; read no segment, and no pack that is indexed
-	Shards int  // looked at at once; default 8
+	Shards int  // how many large objects are read at once, or eight times as many small ones; default 8
 	Dir    string
 	// Known, unless nil, says which creation of a name the catalog has, 0 for none.
 	Known func(meta.StreamName) meta.Incarnation
@@ -96,6 +97,8 @@ func Fsck(ctx context.Context, src Source, o FsckOptions) (*FsckReport, error) {
 	}
 	f := &fsck{src: src, o: o, dead: map[meta.StreamName]meta.Incarnation{}, pins: map[meta.ShardID][]ManifestID{}, listed: map[meta.SnapshotID]bool{}}
 	f.packChecks = map[pack.Key]*packCheck{}
+	f.parallel = o.Shards * smallPerLarge
+	f.downloads = semaphore.NewWeighted(int64(f.parallel))
 	for _, check := range []func(context.Context) error{f.claims, f.tombstones, f.snapshots, f.surveyPacks, f.shards, f.recheck, f.confirmGarbage} {
 		if err := check(ctx); err != nil {
 			return nil, err
@@ -112,7 +115,7 @@ func Fsck(ctx context.Context, src Source, o FsckOptions) (*FsckReport, error) {
 // shards looks at every shard that has objects of its own or slices.
 func (f *fsck) shards(ctx context.Context) error {
 	looking, each := errgroup.WithContext(ctx)
-	looking.SetLimit(f.o.Shards)
+	looking.SetLimit(f.parallel)
 	start := func(h home) {
 		looking.Go(func() error {
 			if f.o.Seen != nil {
@@ -156,9 +159,21 @@ type fsck struct {
 	shared     *packSurvey             // the latest
 	packChecks map[pack.Key]*packCheck // by any survey
 
+	parallel  int                 // how many shards or small objects are checked at once
+	downloads *semaphore.Weighted // of segments and packs, by all shards together
+
 	mu       sync.Mutex // guards what follows
 	report   FsckReport
 	doubtful []*look // see [fsck.recheck]
+}
+
+// smallPerLarge is how many small objects count as one of the largest packs.
+const smallPerLarge = 8
+
+// admit waits until an object of a size may be downloaded and held.
+func (f *fsck) admit(ctx context.Context, size int64) (done func(), _ error) {
+	weight := min(1+max(size, 0)/(pack.MaxBytes/smallPerLarge), smallPerLarge)
+	return func() { f.downloads.Release(weight) }, f.downloads.Acquire(ctx, weight)
 }
 
 func (f *fsck) find(list ...Finding) {
@@ -217,26 +232,33 @@ func (f *fsck) claims(ctx context.Context) error {
 }
 
 func (f *fsck) tombstones(ctx context.Context) error {
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(f.parallel)
 	for info, err := range f.objects(ctx, tombstoneFolder) {
 		if err != nil {
-			return err
+			return cmp.Or(reads.Wait(), err)
 		}
 		t, err := parseTombstoneKey(info.Key)
 		if err != nil {
 			f.find(Finding{Fault: FaultUnknown, Key: info.Key, Detail: "the key is not a valid tombstone key", Bytes: info.Size})
 			continue
 		}
-		b, err := f.load(ctx, info.Key)
-		if err != nil {
-			return err
-		}
-		if got, err := decodeTombstone(b); err != nil || got != t {
-			f.find(Finding{Fault: FaultCorrupt, Key: info.Key, Detail: fmt.Sprintf("it covers %s up to %s: %v", got.Stream, meta.Hex(got.Through), err)})
-			continue
-		}
-		f.dead[t.Stream] = max(f.dead[t.Stream], t.Through)
+		reads.Go(func() error {
+			b, err := f.load(ctx, info.Key)
+			if err != nil {
+				return err
+			}
+			if got, err := decodeTombstone(b); err != nil || got != t {
+				f.find(Finding{Fault: FaultCorrupt, Key: info.Key, Detail: fmt.Sprintf("it covers %s up to %s: %v", got.Stream, meta.Hex(got.Through), err)})
+				return nil
+			}
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.dead[t.Stream] = max(f.dead[t.Stream], t.Through)
+			return nil
+		})
 	}
-	return nil
+	return reads.Wait()
 }
 
 // home is all that lies in the bucket of one shard.

@@ -165,17 +165,22 @@ func (f *fsck) checkPacks(ctx context.Context, v *packSurvey) error {
 	}
 	var mu sync.Mutex
 	checks, each := errgroup.WithContext(ctx)
-	checks.SetLimit(f.o.Shards)
+	checks.SetLimit(f.parallel)
 	for key, entries := range indexed {
 		size, inRoot := sizes[key]
 		needDirectory := !whole || !inRoot && entries == nil
 		c := f.packChecks[key]
-		checks.Go(func() (err error) {
+		checks.Go(func() error {
 			switch {
 			case c != nil && !c.lost && (c.directory != nil || !needDirectory):
 			case f.o.Quick && !needDirectory && inRoot && v.listed[key.String()] == size:
 				c = &packCheck{}
 			default:
+				done, err := f.admit(each, max(size, v.listed[key.String()]))
+				if err != nil {
+					return err
+				}
+				defer done()
 				if c, err = f.checkPack(each, key, entries, needDirectory); err != nil {
 					return err
 				}

@@ -183,6 +183,7 @@ func (l *look) manifest(ctx context.Context, m *Manifest, refs []meta.SegmentRef
 	l.loaded[m.ID()], l.hasPacked = m, l.hasPacked || len(m.Packed) > 0
 	refs = runsOf(m, refs)
 	at := m.StartOffset
+	var unseen []*meta.SegmentRef
 	for i := range refs {
 		r := &refs[i]
 		if r.NextOffset <= m.StartOffset {
@@ -200,15 +201,23 @@ func (l *look) manifest(ctx context.Context, m *Manifest, refs []meta.SegmentRef
 		if seen {
 			continue // by another manifest
 		}
-		l.segments++
-		if err := l.segment(ctx, r); err != nil {
-			return err
-		}
+		unseen = append(unseen, r)
 	}
 	if at != m.NextOffset {
 		l.fault(FaultGap, m.Key(), "its segments end at offset %d, want %d", at, m.NextOffset)
 	}
-	return nil
+	l.segments += len(unseen)
+	found := make([][]Finding, len(unseen))
+	err := l.inParallel(ctx, len(unseen), func(ctx context.Context, i int) error {
+		own := look{fsck: l.fsck, home: l.home, sizes: l.sizes}
+		err := own.segment(ctx, unseen[i])
+		found[i] = own.found
+		return err
+	})
+	for _, x := range slices.Concat(found...) {
+		l.fault(x.Fault, x.Key, "%s", x.Detail)
+	}
+	return err
 }
 
 // lists returns the segments below index objects, checking those on the way.
@@ -278,6 +287,11 @@ func (l *look) segment(ctx context.Context, r *meta.SegmentRef) error {
 	case l.o.Quick:
 		return nil
 	}
+	done, err := l.admit(ctx, size)
+	if err != nil {
+		return err
+	}
+	defer done()
 	f, err := os.CreateTemp(l.o.Dir, "varve-fsck-")
 	if err != nil {
 		return err

@@ -154,7 +154,7 @@ func (f *fsck) laterTombstones(ctx context.Context) error {
 
 func (f *fsck) inParallel(ctx context.Context, n int, do func(ctx context.Context, i int) error) error {
 	calls, ctx := errgroup.WithContext(ctx)
-	calls.SetLimit(f.o.Shards)
+	calls.SetLimit(f.parallel)
 	for i := range n {
 		calls.Go(func() error { return do(ctx, i) })
 	}

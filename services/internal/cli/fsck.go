@@ -83,7 +83,7 @@ brokers remove a deleted stream from those.`,
 	flags.StringVar(&from, "from", "", "URL of the bucket to check: s3://BUCKET[/PREFIX][?endpoint=URL] or dir:///PATH")
 	flags.StringVarP(&server, "server", "s", "", "address of a server whose catalog is compared with the bucket (default: no comparison)")
 	flags.BoolVar(&o.Quick, "quick", false, "check only the sizes of segments and indexed packs, without downloading them")
-	flags.IntVar(&o.Shards, "parallel", 8, "number of shards or packs to check at the same time")
+	flags.IntVar(&o.Shards, "parallel", 8, "number of large segments or packs to check at the same time; up to eight small ones count as one")
 	flags.StringVar(&o.Dir, "temp", "", "directory for downloaded segments, one for each parallel check (default: the system's temporary directory)")
 	flags.BoolVar(&json, "json", false, "print the report as JSON")
 	flags.BoolVar(&repair, "repair", false, "delete the objects of deleted streams from the bucket")
