@@ -21,6 +21,7 @@ import (
 type original struct {
 	catalog.StreamShards
 	manifests []*tiering.Manifest  // nil for a shard without one
+	sizes     []int64              // of each shard's records
 	letters   map[string]*original // the dead letters of its queues, by group
 	bytes     uint64               // of all records, including the letters
 }
@@ -56,10 +57,12 @@ func (s *Service) loadOriginal(ctx context.Context, id meta.SnapshotID, rows cat
 }
 
 func (s *Service) loadManifests(ctx context.Context, rows catalog.StreamShards, progress map[meta.ShardID][]byte) (*original, error) {
-	o := &original{StreamShards: rows, manifests: make([]*tiering.Manifest, len(rows.Shards)), letters: map[string]*original{}}
-	for i, shard := range rows.Shards {
+	n := len(rows.Shards)
+	o := &original{StreamShards: rows, manifests: make([]*tiering.Manifest, n), sizes: make([]int64, n), letters: map[string]*original{}}
+	if err := s.forShards(ctx, n, nil, func(i int) error {
+		shard := rows.Shards[i]
 		if shard.Base.IsZero() {
-			continue
+			return nil
 		}
 		m, err := s.opts.Store.LoadManifest(ctx, shard.ID, manifestID(shard.Base))
 		if earlier, moved := progress[shard.ID]; err == nil && moved {
@@ -69,18 +72,43 @@ func (s *Service) loadManifests(ctx context.Context, rows catalog.StreamShards, 
 			m.State, err = replica.DetachEncoded(m.State)
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 		o.manifests[i] = m
 		for run, err := range s.opts.Store.Runs(ctx, m, m.StartOffset) {
 			if err != nil {
-				return nil, err
+				return err
 			}
-			o.bytes += uint64(run.Size)
+			o.sizes[i] += run.Size
 		}
+		return nil
+	}); err != nil {
+		return nil, err
+	}
+	for _, size := range o.sizes {
+		o.bytes += uint64(size)
 	}
 	return o, nil
 }
+
+// forShards calls do for the shards 0 to n-1, as many at once as the store has memory for, until a call fails.
+// It lets running calls finish, because a cancelled upload could still arrive after a purge. Memory may be nil.
+func (s *Service) forShards(ctx context.Context, n int, memory func(i int) int64, do func(i int) error) error {
+	numbers := func(yield func(int) bool) {
+		for i := 0; i < n && yield(i); i++ {
+		}
+	}
+	for _, err := range tiering.Scan(ctx, s.opts.Store, numbers, memory, func(_ context.Context, i int) (int, error) { return i, do(i) }) {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyMemory is about how much the copy of a shard holds, apart from its read-ahead: buffers, and two segments of
+// formerly packed records.
+func (o *original) copyMemory(shard int) int64 { return 512<<10 + min(o.sizes[shard], 16<<20) }
 
 // queues returns the groups that are queues in any shard. Aborted ranges are copied like their dead letters.
 func (o *original) queues() (groups []string, _ error) {
@@ -127,20 +155,19 @@ func (s *Service) refuseIncomplete(ctx context.Context, id meta.SnapshotID, name
 
 // rehearse copies an original into a bucket that keeps nothing, and checks that the real one takes writes.
 func (s *Service) rehearse(ctx context.Context, o *original, as meta.StreamName) error {
-	store, err := tiering.New(tiering.Options{Bucket: discarding{s.opts.Store.Bucket()}, Cluster: meta.ClusterID{1}, CacheBytes: 32 << 20})
+	store, err := tiering.New(tiering.Options{Bucket: discarding{s.opts.Store.Bucket()}, Cluster: meta.ClusterID{1}, CacheBytes: 64 << 20})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = store.Close() }()
 	for _, stream := range append(slices.Collect(maps.Values(o.letters)), o) {
-		for _, m := range stream.manifests {
-			if m == nil {
-				continue
+		if err := s.forShards(ctx, len(stream.manifests), stream.copyMemory, func(i int) (err error) {
+			if m := stream.manifests[i]; m != nil {
+				_, err = store.Transplant(ctx, m, tiering.Transplant{To: meta.ShardID{Stream: as, Incarnation: math.MaxInt64}, Lineage: m.Lineage})
 			}
-			to := meta.ShardID{Stream: as, Incarnation: math.MaxInt64}
-			if _, err := store.Transplant(ctx, m, tiering.Transplant{To: to, Lineage: m.Lineage}); err != nil {
-				return err
-			}
+			return err
+		}); err != nil {
+			return err
 		}
 	}
 	return s.opts.Store.ProbeWrites(ctx)

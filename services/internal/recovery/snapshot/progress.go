@@ -19,7 +19,7 @@ import (
 )
 
 // progressReads is how many shards' states are read at once.
-const progressReads = 16
+const progressReads = 64
 
 // Marks archives the committed entries of all shards, and returns the marks that have them. A shard whose
 // leader does not answer has its newest mark in the bucket. Nothing keeps the marks, unless a snapshot is being taken.

@@ -209,28 +209,29 @@ func (s *Service) copyStream(ctx context.Context, job *copyJob, target catalog.S
 	}
 	shards = shards[:min(len(shards), len(manifests))] // Another broker may have finished the copy, and the stream grown since.
 	steps := make([]*tiering.Step, len(shards))
-	for i, to := range shards {
-		if m := manifests[i]; m != nil && to.State == catalog.ShardFilling {
+	if err := s.forShards(ctx, len(shards), o.copyMemory, func(i int) (err error) {
+		if m, to := manifests[i], shards[i]; m != nil && to.State == catalog.ShardFilling {
 			steps[i], err = s.opts.Store.Transplant(ctx, m, tiering.Transplant{
 				To: to.ID, Lineage: max(to.Lineage, m.Lineage), Row: catalog.EncodeStream(target), Copied: func(n int64) { job.copied.Add(uint64(n)) },
 				Keep: tiering.Retention{Age: target.Config.RetentionAge, Bytes: uint64(target.Config.RetentionBytes), Records: uint64(target.Config.RetentionRecords)},
 			})
-			if err != nil {
-				return err
-			}
 		}
+		return err
+	}); err != nil {
+		return err
 	}
 	return s.publish(ctx, source, target, shards, steps)
 }
 
 // publish writes the manifests of all copied shards, and then points the shards' rows at them.
 func (s *Service) publish(ctx context.Context, source catalog.StreamShards, target catalog.StreamRow, shards []catalog.ShardRow, steps []*tiering.Step) error {
-	for _, step := range steps {
-		if step != nil {
-			if err := s.opts.Store.PutManifest(ctx, step); err != nil {
-				return err
-			}
+	if err := s.forShards(ctx, len(steps), nil, func(i int) error {
+		if steps[i] == nil {
+			return nil
 		}
+		return s.opts.Store.PutManifest(ctx, steps[i])
+	}); err != nil {
+		return err
 	}
 	// A TTL cannot end while a shard is being filled, so the time of the copy does not count.
 	if err := s.opts.Host.RenewTTL(ctx, target); err != nil {
