@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
-	"github.com/varve-io/varve/meta/crc"
 	"github.com/varve-io/varve/meta/entry"
 	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/segment"
@@ -160,24 +159,12 @@ func (s *Store) describe(ctx context.Context, key string) (meta.SegmentRef, *seg
 		return meta.SegmentRef{}, nil, fmt.Errorf("object %s: %w", key, err)
 	}
 	if !info.Checked {
-		if ref.CRC, err = s.checksum(ctx, key, info.Size); err != nil {
+		v := &Salvager{s: s, bulk: s}
+		if ref.CRC, err = v.checksum(ctx, key, info.Size); err != nil {
 			return meta.SegmentRef{}, nil, err
 		}
 	}
 	return ref, x.Compaction, nil
-}
-
-// checksum reads an object and returns its CRC32C.
-func (s *Store) checksum(ctx context.Context, key string, size int64) (sum uint32, _ error) {
-	object, block := &objectReader{ctx, s, key, size}, make([]byte, min(size, 4<<20))
-	for at := int64(0); at < size; at += int64(len(block)) {
-		block = block[:min(int64(len(block)), size-at)]
-		if _, err := object.ReadAt(block, at); err != nil {
-			return 0, err
-		}
-		sum = crc.Update(sum, block)
-	}
-	return sum, nil
 }
 
 // bestCover chooses segments that do not overlap and hold the most records from start on, in

@@ -18,6 +18,9 @@ import (
 type Salvager struct {
 	s    *Store
 	from *Store
+	bulk *Store // See [Salvager.ChargeTo].
+	// sound says which segment references [Salvager.SegmentsIntact] has verified.
+	sound sync.Map
 	// spare are slices in packs that readers do not use, and that may be deleted soon.
 	spare []pack.Entry
 	// searched is the newest root at the time of [Salvager.SearchAllPacks], or zero.
@@ -39,7 +42,7 @@ func newSalvager(from *Store, cacheBytes int64) *Salvager {
 	for _, key := range from.GivenUp() { // They may be deleted at any moment.
 		s.givenUp[key] = struct{}{}
 	}
-	return &Salvager{s: s, from: from}
+	return &Salvager{s: s, from: from, bulk: from}
 }
 
 // Store returns a store that sees the same slices as the salvager. It holds no claim.

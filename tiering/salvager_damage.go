@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"iter"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -11,7 +12,6 @@ import (
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
-	"github.com/varve-io/varve/tiering/segment"
 )
 
 // Damage is a range of a shard's offsets whose segments or slices are missing or do not verify.
@@ -50,6 +50,7 @@ func (s *stretch) key() string {
 // rescuedBlock is a block of any object, with the offsets for which it can stand.
 type rescuedBlock struct {
 	OffsetRange
+	size int64
 	load func(context.Context, *Store) ([]byte, error)
 }
 
@@ -119,8 +120,13 @@ func stretchesOf(a *Audit, entries []pack.Entry) (list []stretch) {
 
 func (r OffsetRange) overlaps(o OffsetRange) bool { return max(r.First, o.First) < min(r.Next, o.Next) }
 
-// checkRequests is how many objects of one shard are read at once.
-const checkRequests = 4
+// memory is about how much the check of a stretch holds at a time.
+func (s *stretch) memory() int64 {
+	if s.slice != nil {
+		return s.slice.BodyLen()
+	}
+	return 2 * min(s.segment.Size, bulkRange)
+}
 
 func (v *Salvager) checkStretches(ctx context.Context, list []stretch, read OffsetRange) error {
 	for {
@@ -132,22 +138,18 @@ func (v *Salvager) checkStretches(ctx context.Context, list []stretch, read Offs
 				due = append(due, s)
 			}
 		}
-		checks, each := errgroup.WithContext(ctx)
-		checks.SetLimit(checkRequests)
-		for _, s := range due {
-			checks.Go(func() error {
-				err := v.verify(each, s)
-				if s.checked, s.damaged = true, missingOrCorrupt(err); s.damaged {
-					if s.slice != nil { // The compactor has to replace the pack.
-						v.from.report(&DamagedError{Key: s.key(), Err: err})
-					}
-					return nil
-				}
-				return err
-			})
+		if len(due) == 0 {
+			return nil
 		}
-		if err := checks.Wait(); err != nil || len(due) == 0 {
-			return err
+		check := func(ctx context.Context, s *stretch) (*stretch, error) { return s, v.verify(ctx, s) }
+		for s, err := range Scan(ctx, v.bulk, slices.Values(due), (*stretch).memory, check) {
+			s.checked, s.damaged = true, missingOrCorrupt(err)
+			if err != nil && !s.damaged {
+				return err
+			}
+			if s.damaged && s.slice != nil { // The compactor has to replace the pack.
+				v.from.report(&DamagedError{Key: s.key(), Err: err})
+			}
 		}
 	}
 }
@@ -159,15 +161,18 @@ func (v *Salvager) verify(ctx context.Context, s *stretch) error {
 		return err
 	}
 	ref := s.segment
-	report, err := segment.Inspect(&objectReader{ctx, v.s, ref.Key, ref.Size}, ref.Size)
+	if sound, _ := v.sound.Load(*ref); sound == true {
+		return nil
+	}
+	report, err := v.inspect(ctx, ref.Key, ref.Size)
 	if err == nil {
 		err = errors.Join(errors.Join(report.Faults...), isThat(report.Index, ref))
 	}
-	if err == nil || missingOrCorrupt(err) {
+	if err == nil || missingOrCorrupt(err) || passing(err) {
 		return err
 	}
 	// A flipped bit can look like a later format.
-	if sum, failed := v.s.checksum(ctx, ref.Key, ref.Size); failed == nil && sum != ref.CRC {
+	if sum, failed := v.checksum(ctx, ref.Key, ref.Size); failed == nil && sum != ref.CRC {
 		return meta.Errorf(meta.ErrCorrupt, "checksum mismatch: got %08x, want %08x", sum, ref.CRC)
 	}
 	return err
@@ -196,7 +201,7 @@ func (v *Salvager) rescue(ctx context.Context, m *Manifest, a *Audit, entries []
 		candidates = append(candidates, sliceBlocks(entries, r)...)
 	}
 	var err error
-	if d.blocks, d.Unreadable, err = cover(ctx, candidates, d.OffsetRange, v.s); err != nil || len(d.Unreadable) == 0 {
+	if d.blocks, d.Unreadable, err = v.cover(ctx, candidates, d.OffsetRange, v.s); err != nil || len(d.Unreadable) == 0 {
 		return err
 	}
 	all := slices.Concat(entries, v.spare)
@@ -212,6 +217,7 @@ func (v *Salvager) rescue(ctx context.Context, m *Manifest, a *Audit, entries []
 	if err != nil {
 		return err
 	}
+	v.prefetchIndexes(ctx, a, others, OffsetRange{max(d.First, m.compactionGoal()), d.Next})
 	for i := range others {
 		// An input of a compaction has values that were deleted since.
 		if ref := &others[i]; d.overlaps(OffsetRange{ref.FirstOffset, ref.NextOffset}) && ref.FirstOffset >= m.compactionGoal() {
@@ -222,18 +228,17 @@ func (v *Salvager) rescue(ctx context.Context, m *Manifest, a *Audit, entries []
 			candidates = append(candidates, blocks...)
 		}
 	}
-	d.blocks, d.Lost, err = cover(ctx, candidates, d.OffsetRange, v.s, v.from)
+	d.blocks, d.Lost, err = v.cover(ctx, candidates, d.OffsetRange, v.s, v.from)
 	return err
 }
 
 // cover chooses blocks for a range that any of the stores can read, and returns the offsets that are left.
-func cover(ctx context.Context, candidates []rescuedBlock, r OffsetRange, stores ...*Store) (chosen []rescuedBlock, gaps []OffsetRange, _ error) {
+func (v *Salvager) cover(ctx context.Context, candidates []rescuedBlock, r OffsetRange, stores ...*Store) (chosen []rescuedBlock, gaps []OffsetRange, _ error) {
 	slices.SortStableFunc(candidates, func(a, b rescuedBlock) int { return cmp.Compare(a.First, b.First) })
-	for _, b := range candidates {
-		if !b.overlaps(r) {
-			continue
-		}
-		if _, err := b.read(ctx, stores...); missingOrCorrupt(err) {
+	candidates = slices.DeleteFunc(slices.Clone(candidates), func(b rescuedBlock) bool { return !b.overlaps(r) })
+	for read, err := range v.readBlocks(ctx, candidates, stores...) {
+		b := read.rescuedBlock
+		if !b.overlaps(r) || missingOrCorrupt(err) {
 			continue
 		} else if err != nil {
 			return nil, nil, err
@@ -250,13 +255,23 @@ func cover(ctx context.Context, candidates []rescuedBlock, r OffsetRange, stores
 	return chosen, gaps, nil
 }
 
-func (b *rescuedBlock) read(ctx context.Context, stores ...*Store) (data []byte, err error) {
-	for _, s := range stores {
-		if data, err = b.load(ctx, s); !missingOrCorrupt(err) {
-			break
+type loadedBlock struct {
+	rescuedBlock
+	data []byte
+}
+
+// readBlocks yields each block from the first store that has it intact.
+func (v *Salvager) readBlocks(ctx context.Context, blocks []rescuedBlock, stores ...*Store) iter.Seq2[loadedBlock, error] {
+	size := func(b rescuedBlock) int64 { return b.size }
+	return Scan(ctx, v.bulk, slices.Values(blocks), size, func(ctx context.Context, b rescuedBlock) (_ loadedBlock, err error) {
+		var data []byte
+		for _, s := range stores {
+			if data, err = b.load(ctx, s); !missingOrCorrupt(err) {
+				break
+			}
 		}
-	}
-	return data, err
+		return loadedBlock{b, data}, err
+	})
 }
 
 // segmentBlocks returns nothing if the segment's index is lost. The offsets that a compaction has removed
@@ -275,13 +290,17 @@ func (v *Salvager) segmentBlocks(ctx context.Context, ref *meta.SegmentRef) (blo
 	at := x.FirstOffset
 	for _, k := range x.Blocks {
 		load := func(ctx context.Context, s *Store) ([]byte, error) {
+			if s == v.s { // Many repairs run at once, and the memory limit does not count their caches.
+				p, err := s.loadBlock(ctx, ref, &k)
+				return p.bytes, err
+			}
 			p, _, err := s.block(ctx, ref, &k)
 			return p.bytes, err
 		}
-		blocks = append(blocks, rescuedBlock{OffsetRange{at, k.FirstOffset}, nothing}, rescuedBlock{OffsetRange{k.FirstOffset, k.NextOffset}, load})
+		blocks = append(blocks, rescuedBlock{OffsetRange{at, k.FirstOffset}, 0, nothing}, rescuedBlock{OffsetRange{k.FirstOffset, k.NextOffset}, int64(k.Len), load})
 		at = k.NextOffset
 	}
-	return append(blocks, rescuedBlock{OffsetRange{at, x.NextOffset}, nothing}), nil
+	return append(blocks, rescuedBlock{OffsetRange{at, x.NextOffset}, 0, nothing}), nil
 }
 
 // sliceBlocks returns the blocks of all slices that hold offsets of a range, including duplicates.
@@ -300,7 +319,7 @@ func sliceBlocks(entries []pack.Entry, r PackedRange) (blocks []rescuedBlock) {
 					p, _, err := s.cache.get(ctx, b.key(), func(ctx context.Context) (piece, error) { return s.loadSliceBlock(ctx, b) })
 					return p.bytes, err
 				}
-				blocks = append(blocks, rescuedBlock{OffsetRange{max(e.BlockOffset(i), r.First), min(k.NextOffset, x.Next)}, load})
+				blocks = append(blocks, rescuedBlock{OffsetRange{max(e.BlockOffset(i), r.First), min(k.NextOffset, x.Next)}, int64(k.Len), load})
 			}
 		}
 	}

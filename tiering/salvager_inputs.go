@@ -119,6 +119,7 @@ func (s *inputSearch) mayLackDeletes(ctx context.Context, earlier *Manifest) (ra
 	if earlier.Compaction != nil {
 		from = max(from, earlier.Compaction.Clean)
 	}
+	s.v.prefetchIndexes(ctx, s.a, s.a.Segments, OffsetRange{from, s.m.compactionGoal()})
 	for _, later := range s.list {
 		if later.damaged || later.segment == nil || later.Next <= from || later.First >= s.m.compactionGoal() {
 			continue
@@ -143,6 +144,7 @@ func (s *inputSearch) blocks(ctx context.Context, earlier *Manifest, r OffsetRan
 	for _, packed := range clipPacked(earlier.Packed, r.First, r.Next) {
 		all = append(all, sliceBlocks(s.entries, packed)...)
 	}
+	var refs []meta.SegmentRef
 	for ref, err := range s.v.s.Segments(ctx, earlier, r.First) {
 		if err != nil {
 			return nil, err
@@ -153,6 +155,10 @@ func (s *inputSearch) blocks(ctx context.Context, earlier *Manifest, r OffsetRan
 		if slices.ContainsFunc(s.list, func(own stretch) bool { return own.damaged && own.key() == ref.Key }) {
 			return nil, nil
 		}
+		refs = append(refs, ref)
+	}
+	s.v.prefetchIndexes(ctx, s.a, refs, r)
+	for _, ref := range refs {
 		blocks, err := s.v.segmentBlocks(ctx, &ref)
 		if blocks == nil {
 			return nil, err
@@ -166,7 +172,7 @@ func (s *inputSearch) blocks(ctx context.Context, earlier *Manifest, r OffsetRan
 		}
 		all = append(all, blocks...)
 	}
-	chosen, gaps, err := cover(ctx, all, r, s.v.s)
+	chosen, gaps, err := s.v.cover(ctx, all, r, s.v.s)
 	if len(gaps) > 0 {
 		return nil, nil
 	}
@@ -180,7 +186,9 @@ func (s *inputSearch) appended(ctx context.Context, r OffsetRange) ([]rescuedBlo
 		return nil, err
 	}
 	all := sliceBlocks(s.entries, PackedRange{s.m.Lineage, r.First, r.Next})
-	for _, ref := range slices.Concat(others, s.a.Segments) {
+	refs := slices.Concat(others, s.a.Segments)
+	s.v.prefetchIndexes(ctx, s.a, refs, r)
+	for _, ref := range refs {
 		x, err := s.v.indexWithin(ctx, s.a, &ref, r)
 		if err != nil {
 			return nil, err
@@ -207,8 +215,12 @@ func (v *Salvager) leftoverBlocks(ctx context.Context, m *Manifest, a *Audit, en
 	if c := m.Compaction; c != nil && c.Records < uint64(c.Clean) {
 		first = max(first, c.Clean)
 	}
+	if first >= r.Next || len(entries) == 0 {
+		return nil, nil
+	}
 	// A repair resets the clean offset, so the segments are checked too.
-	for i := 0; i < len(a.Segments) && first < r.Next && len(entries) > 0; i++ {
+	v.prefetchIndexes(ctx, a, a.Segments, OffsetRange{first, m.compactionGoal()})
+	for i := 0; i < len(a.Segments) && first < r.Next; i++ {
 		x, err := v.indexWithin(ctx, a, &a.Segments[i], OffsetRange{first, m.compactionGoal()})
 		if err != nil {
 			return nil, err

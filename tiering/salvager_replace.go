@@ -37,7 +37,7 @@ func (v *Salvager) Replace(ctx context.Context, m *Manifest, a *Audit, d *Damage
 		c.FirstTime, c.LastTime = min(cmp.Or(c.FirstTime, e.Time), e.Time), max(c.LastTime, e.Time)
 	}
 	c.LastEpoch = id.Epoch
-	ref, err := v.from.UploadSegment(ctx, Sealed{Identity: id, Vector: m.Vector, Entries: batches, compaction: c})
+	ref, err := v.from.UploadSegment(ctx, Sealed{Identity: id, Vector: m.Vector, Entries: batches, Parallel: true, compaction: c})
 	if err != nil {
 		return err
 	}
@@ -94,13 +94,12 @@ func (v *Salvager) edge(ctx context.Context, s *stretch, offset meta.Offset) (fo
 // rescuedBatches yields the batches of sound blocks. A pair with an error is the last.
 func (v *Salvager) rescuedBatches(ctx context.Context, blocks []rescuedBlock) iter.Seq2[entry.Entry, error] {
 	return func(yield func(entry.Entry, error) bool) {
-		for _, b := range blocks {
-			data, err := b.read(ctx, v.s, v.from)
+		for b, err := range v.readBlocks(ctx, blocks, v.s, v.from) {
 			if err != nil {
 				yield(entry.Entry{}, err)
 				return
 			}
-			for e, err := range segment.Entries(data) {
+			for e, err := range segment.Entries(b.data) {
 				var next meta.Offset
 				if err == nil {
 					next, err = segment.NextOffset(&e)

@@ -47,18 +47,24 @@ func (v *Salvager) Measure(ctx context.Context, m *Manifest) (sum PastShard, com
 	if m.compactionGoal() == 0 {
 		return sum, complete, nil
 	}
+	var compacted []meta.SegmentRef
 	for ref, err := range v.s.Segments(ctx, m, m.StartOffset) {
-		if err != nil || ref.FirstOffset >= m.compactionGoal() {
+		if err != nil {
 			return sum, complete, err
 		}
-		x, err := v.s.index(ctx, &ref)
+		if ref.FirstOffset >= m.compactionGoal() {
+			break
+		}
+		compacted = append(compacted, ref)
+	}
+	for x, err := range v.scanIndexes(ctx, compacted) {
 		if missingOrCorrupt(err) {
 			complete = false
 			continue
 		} else if err != nil {
 			return sum, false, err
 		}
-		offsets := uint64(ref.NextOffset - max(ref.FirstOffset, m.StartOffset))
+		offsets := uint64(x.NextOffset - max(x.FirstOffset, m.StartOffset))
 		sum.Removed += offsets - min(offsets, recordsOf(x))
 	}
 	return sum, complete, nil

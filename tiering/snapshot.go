@@ -156,8 +156,7 @@ func (s *Store) Snapshots(ctx context.Context) ([]*Snapshot, error) {
 		return nil, err
 	}
 	var all []*Snapshot
-	for _, id := range ids {
-		snap, err := s.LoadSnapshot(ctx, id)
+	for snap, err := range Scan(ctx, s, slices.Values(ids), nil, s.LoadSnapshot) {
 		if missing(err) {
 			continue // being taken or deleted
 		}

@@ -3,18 +3,22 @@ package tiering
 import (
 	"context"
 	"errors"
+	"sync"
+
+	"golang.org/x/sync/singleflight"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/tiering/pack"
 )
 
 // Verifier reads replacements from the bucket, past all caches, before the objects that they replace are deleted.
-// It reads a sound segment only once, so each set of deletes needs a new one. It is not safe for concurrent use.
+// It reads a sound segment only once, so each set of deletes needs a new one. It is safe for concurrent use.
 //
 // An object that is missing or corrupt is a [*DamagedError]. Any other error says nothing about the object.
 type Verifier struct {
-	fresh *Salvager
-	sound map[string]bool
+	fresh   *Salvager
+	sound   sync.Map // the keys of the verified segments
+	reading singleflight.Group
 }
 
 // NewVerifier returns a verifier of a store's bucket. The caller closes it.
@@ -22,7 +26,7 @@ func NewVerifier(s *Store) *Verifier {
 	fresh := NewSalvager(s)
 	o := &fresh.s.opt
 	o.FetchFor = min(o.FetchFor, o.GetTimeout) // An object that does not answer delays other deletes.
-	return &Verifier{fresh: fresh, sound: map[string]bool{}}
+	return &Verifier{fresh: fresh}
 }
 
 // Close ends running downloads.
@@ -87,14 +91,26 @@ func (v *Verifier) Slice(ctx context.Context, m *Manifest, e *pack.Entry) error 
 
 // Pack verifies a whole pack.
 func (v *Verifier) Pack(ctx context.Context, ref pack.Ref) error {
-	// No store caches whole packs, so the original store can read it.
-	_, err := v.fresh.from.download(ctx, ref.Key.String(), 0, min(ref.Size, pack.MaxBytes), func(data []byte) error {
-		if faults := pack.Inspect(ref.Key, data).Faults; len(faults) > 0 {
-			return meta.Errorf(meta.ErrCorrupt, "%v", faults[0])
-		}
-		return nil
-	})
+	err := v.pack(ctx, ref)
+	if errors.Is(err, meta.ErrCorrupt) { // The bytes may have changed in transit.
+		err = v.pack(ctx, ref)
+	}
 	return asDamage(err, ref.Key.String(), OffsetRange{})
+}
+
+func (v *Verifier) pack(ctx context.Context, ref pack.Ref) error {
+	size := min(ref.Size, pack.MaxBytes)
+	data := make([]byte, 0, size)
+	for part, err := range v.fresh.ranges(ctx, ref.Key.String(), size) {
+		if err != nil {
+			return err
+		}
+		data = append(data, part...)
+	}
+	if faults := pack.Inspect(ref.Key, data).Faults; len(faults) > 0 {
+		return meta.Errorf(meta.ErrCorrupt, "%v", faults[0])
+	}
+	return nil
 }
 
 // segments verifies the untrimmed segments from the first that passes, for as long as they are wanted.
@@ -104,24 +120,26 @@ func (v *Verifier) segments(ctx context.Context, m *Manifest, pass func(ends) bo
 		if !wanted(ref) {
 			return false
 		}
-		failed = v.segment(ctx, ref)
+		_, failed, _ = v.reading.Do(ref.Key, func() (any, error) { return nil, v.segment(ctx, ref) })
 		return failed == nil
 	})
 	return errors.Join(failed, asDamage(err, m.Key(), OffsetRange{}))
 }
 
 func (v *Verifier) segment(ctx context.Context, ref *meta.SegmentRef) error {
-	if v.sound[ref.Key] {
+	if _, sound := v.sound.Load(ref.Key); sound {
 		return nil
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	sum, err := v.fresh.s.checksum(ctx, ref.Key, ref.Size)
+	sum, err := v.fresh.checksum(ctx, ref.Key, ref.Size)
 	if err == nil && sum != ref.CRC { // The bytes may have changed in transit, so the check of a repair decides.
 		err = v.fresh.verify(ctx, &stretch{segment: ref})
 	}
-	v.sound[ref.Key] = err == nil
+	if err == nil {
+		v.sound.Store(ref.Key, true)
+	}
 	return asDamage(err, ref.Key, OffsetRange{ref.FirstOffset, ref.NextOffset})
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -40,7 +41,10 @@ Without --yes, the command only shows what it would do. --timeout applies to eac
 	return reportInterruption(cmd)
 }
 
-// repairStream repairs each shard in turn. A shard that fails does not stop the others.
+// parallelRepairs is how many shards of a stream are repaired at once.
+const parallelRepairs = 16
+
+// repairStream repairs all shards, and reports them in order. A shard that fails does not stop the others.
 func repairStream(cmd *cobra.Command, r *remote, c *sdk.Client, name string, o sdk.RepairOptions) error {
 	ctx, cancel := r.bounded(cmd.Context())
 	stream, err := operatedStream(ctx, c, name)
@@ -49,14 +53,25 @@ func repairStream(cmd *cobra.Command, r *remote, c *sdk.Client, name string, o s
 		return err
 	}
 	var failed []error
-	for n := range max(stream.GetShards(), 1) {
-		ctx, cancel := r.bounded(cmd.Context())
-		done, err := c.RepairShardWith(ctx, sdk.Shard{Stream: name, Incarnation: stream.GetIncarnation(), Number: n}, o)
-		cancel()
-		if err == nil {
-			err = r.print(cmd, done, func(w io.Writer) { _, _ = io.WriteString(w, describeRepair(name, done)) })
+	shards := max(stream.GetShards(), 1)
+	for first := uint32(0); first < shards; first += parallelRepairs {
+		count := min(parallelRepairs, shards-first)
+		done, errs := make([]*sdk.Repaired, count), make([]error, count)
+		var repairs sync.WaitGroup
+		for i := range count {
+			repairs.Go(func() {
+				ctx, cancel := r.bounded(cmd.Context())
+				defer cancel()
+				done[i], errs[i] = c.RepairShardWith(ctx, sdk.Shard{Stream: name, Incarnation: stream.GetIncarnation(), Number: first + i}, o)
+			})
 		}
-		if failed = append(failed, err); cmd.Context().Err() != nil {
+		repairs.Wait()
+		for i := range count {
+			if errs[i] == nil {
+				errs[i] = r.print(cmd, done[i], func(w io.Writer) { _, _ = io.WriteString(w, describeRepair(name, done[i])) })
+			}
+		}
+		if failed = append(failed, errs...); cmd.Context().Err() != nil {
 			return context.Cause(cmd.Context())
 		}
 	}

@@ -48,7 +48,7 @@ const (
 	// reportAgain is for how long further reports of the same object are dropped.
 	reportAgain = 10 * time.Second
 	// parallelShards is how many shards are examined at once, and lostPerPass how many known losses in a pass.
-	parallelShards, lostPerPass = 4, 64
+	parallelShards, lostPerPass = 16, 64
 	// logEvery is how often failures are logged. All of them are counted.
 	logEvery = 10 * time.Minute
 )
