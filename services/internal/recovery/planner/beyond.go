@@ -63,18 +63,32 @@ func (c *checker) findBeyond(ctx context.Context, sh *Shard) error {
 	return nil
 }
 
-// EachBeyond passes on each range that lies beyond a cut, oldest first, with a store that can read its mark.
-func (p *Plan) EachBeyond(visit func(meta.ShardID, Beyond, *tiering.Store) error) error {
-	return p.streams.Each(func(s *Stream) error {
-		for _, sh := range s.Shards {
-			for _, b := range slices.Backward(sh.Beyond) {
-				v := salvager(p.source, p.Packs, sh.Entries)
-				err := visit(sh.Of, b, v.Store())
-				if v.Close(); err != nil {
-					return err
+// BeyondRange is a [Beyond] with its shard.
+type BeyondRange struct {
+	Beyond
+	Shard    meta.ShardID
+	MaxBytes int64 // the size of all of the shard's segments and slices
+}
+
+// EachBeyond passes on the ranges that lie beyond a cut, a batch at a time, with a store that can read their marks.
+// A shard's oldest range comes first.
+func (p *Plan) EachBeyond(visit func([]BeyondRange, *tiering.Store) error) error {
+	return p.batches(func(streams []*Stream) error {
+		var ranges []BeyondRange
+		var entries []pack.Entry
+		for _, s := range streams {
+			for _, sh := range s.Shards {
+				size := sh.ListedBytes
+				for i := 0; i < len(sh.Entries) && len(sh.Beyond) > 0; i++ {
+					entries, size = append(entries, sh.Entries[i]), size+sh.Entries[i].BodyLen()
+				}
+				for _, b := range slices.Backward(sh.Beyond) {
+					ranges = append(ranges, BeyondRange{b, sh.Of, size})
 				}
 			}
 		}
-		return nil
+		v := salvager(p.source, p.Packs, entries)
+		defer v.Close()
+		return visit(ranges, v.Store())
 	})
 }

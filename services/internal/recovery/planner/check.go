@@ -1,7 +1,9 @@
 package planner
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -10,6 +12,7 @@ import (
 	"github.com/varve-io/varve/services/internal/replica"
 	"github.com/varve-io/varve/services/internal/transaction/participant"
 	"github.com/varve-io/varve/tiering"
+	"github.com/varve-io/varve/tiering/bucket"
 	"github.com/varve-io/varve/tiering/pack"
 	"github.com/varve-io/varve/tiering/pack/plan"
 )
@@ -19,6 +22,8 @@ type checker struct {
 	*Plan
 	salvager *tiering.Salvager
 	store    *tiering.Store // the salvager's
+	// soundSlices has the shards of which every slice was read and verified.
+	soundSlices map[meta.ShardID]bool
 }
 
 // catchUps is how often a shard's check begins again with a newer manifest.
@@ -35,7 +40,11 @@ func (p *Plan) check(ctx context.Context, streams []*Stream) error {
 	v := salvager(p.source, p.Packs, entriesOf(shards))
 	defer v.Close()
 	v.Follow(timelines)
-	c := &checker{p, v, v.Store()}
+	v.ChargeTo(p.bulk)
+	c := &checker{p, v, v.Store(), map[meta.ShardID]bool{}}
+	if err := c.readSlices(ctx, shards); err != nil {
+		return err
+	}
 	if err := forEach(ctx, parallel, shards, func(ctx context.Context, sh *Shard) error {
 		for _, step := range []func(context.Context, *Shard) error{c.readNewest, c.findTrimmed, c.findTorn, c.findBeyond} {
 			if err := step(ctx, sh); err != nil {
@@ -52,6 +61,36 @@ func (p *Plan) check(ctx context.Context, streams []*Stream) error {
 		}
 	}
 	return forEach(ctx, parallel, streams, c.checkClosed)
+}
+
+// readSlices verifies the slices of the shards whose records are to be read. A pack is sorted by shard, so it
+// has those of a batch side by side.
+func (c *checker) readSlices(ctx context.Context, shards []*Shard) error {
+	var entries []*pack.Entry
+	for _, sh := range shards {
+		if c.opts.Deep == nil || !c.opts.Deep(sh.Of) || sh.known != nil && sh.known.Read {
+			continue
+		}
+		c.soundSlices[sh.Of] = true
+		for i := range sh.Entries {
+			entries = append(entries, &sh.Entries[i])
+		}
+	}
+	slices.SortFunc(entries, compareAddresses)
+	return c.salvager.SliceBodies(ctx, entries, func(i int, body []byte, err error) error {
+		if err == nil && len(body) > 0 {
+			_, err = entries[i].Open(body)
+		}
+		if damaged(err) || errors.Is(err, bucket.ErrRefused) || errors.Is(err, tiering.ErrUnreadable) {
+			delete(c.soundSlices, entries[i].Shard) // The shard's examination finds out whether it needs the slice.
+			return nil
+		}
+		return err
+	})
+}
+
+func compareAddresses(a, b *pack.Entry) int {
+	return cmp.Or(a.Pack.Compare(b.Pack), cmp.Compare(a.At, b.At))
 }
 
 // readNewest is readShard that follows a running cluster, which may have superseded the mark since the inventory.
@@ -129,10 +168,15 @@ func (c *checker) describe(ctx context.Context, sh *Shard) (sound bool, _ error)
 			sound, err = sound && sh.sizes[ref.Key] == ref.Size, failed
 		}
 	}
+	if err == nil && sound && sh.Read {
+		if sound = c.soundSlices[sh.Of]; sound {
+			sound, err = c.salvager.SegmentsIntact(ctx, m)
+		}
+	}
 	if damaged(err) {
 		return false, nil
 	}
-	return sound && !sh.Read, err
+	return sound, err
 }
 
 func (c *checker) describeMark(ctx context.Context, sh *Shard, mark tiering.ManifestID) (*tiering.Manifest, error) {

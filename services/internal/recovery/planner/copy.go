@@ -5,6 +5,7 @@ import (
 	"context"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
@@ -19,9 +20,12 @@ import (
 
 const (
 	// copyRequests is how many objects are copied at once, and copyMemory how many of their bytes are held.
-	copyRequests, copyMemory = 16, 512 << 20
-	// A larger object is passed on in pieces of pieceSize.
-	largestLoad, pieceSize = 128 << 20, 8 << 20
+	copyRequests, copyMemory = 64, 512 << 20
+	// A copy begins with firstMemory of that, and each transfer that takes less than quickTransfer adds its size. On
+	// a narrow link, more requests at once would only time out.
+	firstMemory, quickTransfer = 160 << 20, 5 * time.Second
+	// A larger object is passed on in pieces of pieceSize. One request reads at most rangeSize.
+	largestLoad, pieceSize, rangeSize = 128 << 20, 32 << 20, 8 << 20
 )
 
 // Copying says how [Copy] copies.
@@ -40,6 +44,7 @@ type copier struct {
 	*Copied
 	p        *Plan
 	memory   *semaphore.Weighted
+	withheld int64 // the part of the memory that is not in use yet; guarded by mu
 	progress func(n int64)
 
 	objects *spool.Sorter[object]
@@ -59,12 +64,13 @@ type object struct {
 }
 
 func newCopier(p *Plan, to *tiering.Store, o Copying) *copier {
-	dir := p.opts.Scratch
+	dir, memory := p.opts.Scratch, semaphore.NewWeighted(copyMemory)
+	memory.TryAcquire(copyMemory - firstMemory)
 	return &copier{
-		Copying: o, p: p, memory: semaphore.NewWeighted(copyMemory), progress: func(int64) {},
+		Copying: o, p: p, memory: memory, withheld: copyMemory - firstMemory, progress: func(int64) {},
 		failed: map[meta.ShardID][]string{}, reported: map[meta.ShardID]bool{},
 		objects: spool.New(dir, func(a, b *object) int { return strings.Compare(a.Key, b.Key) }),
-		wanted:  spool.New(dir, func(a, b *wanted) int { return cmp.Or(a.Pack.Compare(b.Pack), cmp.Compare(a.At, b.At)) }),
+		wanted:  spool.New(dir, func(a, b *wanted) int { return compareAddresses(a.Entry, b.Entry) }),
 		Copied: &Copied{
 			Damaged: map[meta.ShardID]error{}, to: to, scratch: dir, number: tiering.FirstRoot,
 			items:   spool.New(dir, func(a, b *item) int { return a.Of.Compare(b.Of) }),

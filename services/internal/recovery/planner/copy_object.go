@@ -6,6 +6,9 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/crc"
@@ -36,10 +39,11 @@ func (c *copier) copyObject(ctx context.Context, o *object) error {
 
 // transfer copies an object, provided that it has the checksum, which may be nil.
 func (c *copier) transfer(ctx context.Context, info bucket.Info, sum *uint32) error {
+	began := time.Now()
 	source := &pieces{ctx: ctx, from: c.p.source.Bucket(), Info: info}
 	body := bucket.At(source, info.Size)
 	if info.Size <= largestLoad {
-		data, err := source.from.Get(ctx, info.Key, 0, info.Size)
+		data, err := source.get(0, info.Size)
 		if err != nil {
 			return err
 		}
@@ -48,11 +52,18 @@ func (c *copier) transfer(ctx context.Context, info bucket.Info, sum *uint32) er
 		}
 		body = bucket.Bytes(data)
 	}
-	_, err := c.to.Bucket().Put(ctx, info.Key, body, bucket.PutOptions{CRC32C: sum})
+	_, err := c.to.Bucket().Put(ctx, info.Key, body, bucket.PutOptions{CRC32C: sum, Parallel: true})
+	if err == nil && time.Since(began) < quickTransfer {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		more := min(info.Size, c.withheld)
+		c.withheld -= more
+		c.memory.Release(more)
+	}
 	return err
 }
 
-// pieces reads an object, with one request for each piece.
+// pieces reads an object, a piece at a time.
 type pieces struct {
 	bucket.Info
 	ctx  context.Context
@@ -67,6 +78,19 @@ type piece struct {
 	data []byte
 }
 
+// get reads a range over several connections.
+func (p *pieces) get(at, n int64) ([]byte, error) {
+	data := make([]byte, n)
+	reads, ctx := errgroup.WithContext(p.ctx)
+	for start := int64(0); start < n; start += rangeSize {
+		part := data[start:min(start+rangeSize, n)]
+		reads.Go(func() error {
+			return p.from.Parts(ctx, p.Key, at+start, []int64{int64(len(part))}, func(int) []byte { return part }, func(int, []byte) {})
+		})
+	}
+	return data, reads.Wait()
+}
+
 func (p *pieces) ReadAt(b []byte, at int64) (n int, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -77,7 +101,7 @@ func (p *pieces) ReadAt(b []byte, at int64) (n int, err error) {
 		start := at / pieceSize * pieceSize
 		i := slices.IndexFunc(p.recent, func(x piece) bool { return x.at == start })
 		if i < 0 {
-			data, err := p.from.Get(p.ctx, p.Key, start, min(pieceSize, p.Size-start))
+			data, err := p.get(start, min(pieceSize, p.Size-start))
 			if err != nil {
 				return n, err
 			}

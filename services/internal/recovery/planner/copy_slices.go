@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -42,14 +41,13 @@ func (c *copier) findSlices(ctx context.Context, from *tiering.Store, h *holding
 }
 
 func (c *copier) dropIfDamaged(ctx context.Context, ref pack.Ref) error {
-	data, err := c.to.LoadPack(ctx, ref)
+	err := c.verifyPack(ctx, ref)
 	if err != nil && !damaged(err) {
 		return err
 	}
-	drop := err != nil || len(pack.Inspect(ref.Key, data).Faults) > 0
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.dropped[ref.Key] = drop
+	c.dropped[ref.Key] = err != nil
 	return nil
 }
 
@@ -59,7 +57,7 @@ func (c *copier) dropPacks(ctx context.Context) error {
 		return nil
 	}
 	if c.Deep {
-		if err := forEach(ctx, packCopies, c.refs, c.dropIfDamaged); err != nil {
+		if err := scanEach(ctx, c.to, c.refs, packSize, c.dropIfDamaged); err != nil {
 			return err
 		}
 	}
@@ -136,22 +134,7 @@ func (c *copier) copySlices(ctx context.Context) error {
 }
 
 func (c *copier) writePack(ctx context.Context, all []wanted) error {
-	var byPack [][]wanted
-	for i, w := range all {
-		if i == 0 || w.Pack != all[i-1].Pack {
-			byPack = append(byPack, nil)
-		}
-		byPack[len(byPack)-1] = append(byPack[len(byPack)-1], w)
-	}
-	var mu sync.Mutex
-	var content []*pack.Slice
-	err := forEach(ctx, packCopies, byPack, func(ctx context.Context, some []wanted) error {
-		loaded, err := c.load(ctx, some)
-		mu.Lock()
-		defer mu.Unlock()
-		content = append(content, loaded...)
-		return err
-	})
+	content, err := c.load(ctx, all)
 	if err != nil || len(content) == 0 {
 		return err
 	}
@@ -166,31 +149,29 @@ func (c *copier) writePack(ctx context.Context, all []wanted) error {
 	return err
 }
 
-// load reads slices of one pack with one request.
-func (c *copier) load(ctx context.Context, some []wanted) (content []*pack.Slice, _ error) {
-	first, end := some[0].At, some[0].At
-	for _, w := range some {
-		if w.BodyLen() > 0 {
-			end = w.At + w.BodyLen()
-		}
+// load reads slices that are sorted by their addresses.
+func (c *copier) load(ctx context.Context, all []wanted) (content []*pack.Slice, _ error) {
+	entries := make([]*pack.Entry, len(all))
+	for i, w := range all {
+		entries[i] = w.Entry
 	}
-	data, failed := c.p.source.LoadPackRange(ctx, some[0].Pack, first, end-first)
-	for _, w := range some {
+	source := tiering.NewSalvager(c.p.bulk)
+	defer source.Close()
+	err := source.SliceBodies(ctx, entries, func(i int, body []byte, err error) error {
+		w := all[i]
 		c.progress(w.BodyLen())
-		slice, err := &pack.Slice{Entry: *w.Entry}, error(nil)
-		if w.BodyLen() > 0 {
-			if slice, err = nil, failed; err == nil {
-				slice, err = c.part(w, data[w.At-first:][:w.BodyLen()])
-			}
-		}
-		if err := c.note(w.Shard, w.Pack.String(), err); err != nil {
-			return nil, err
+		var slice *pack.Slice
+		if w.BodyLen() == 0 {
+			slice = &pack.Slice{Entry: *w.Entry}
+		} else if err == nil {
+			slice, err = c.part(w, body)
 		}
 		if slice != nil {
 			content = append(content, slice)
 		}
-	}
-	return content, nil
+		return c.note(w.Shard, w.Pack.String(), err)
+	})
+	return content, err
 }
 
 // part returns the wanted part of a slice's body. If corrupt slices are to be copied, it returns one with its error.

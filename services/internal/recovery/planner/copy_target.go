@@ -97,6 +97,9 @@ func (c *Copied) split(h *holding) (kept, dropped []pack.Entry) {
 	return kept, dropped
 }
 
+// directoryReads is how many directories of packs are held at once.
+const directoryReads = 16
+
 // read lists the target's objects, and finds the slices of its packs, in its index as far as that is sound.
 func (c *Copied) read(ctx context.Context) error {
 	for _, folder := range []string{segmentFolder, manifestFolder} {
@@ -123,7 +126,7 @@ func (c *Copied) read(ctx context.Context) error {
 		}
 		return c.indexed[ref.Key]
 	})
-	return forEach(ctx, copyRequests, listed, func(ctx context.Context, ref pack.Ref) error {
+	return forEach(ctx, directoryReads, listed, func(ctx context.Context, ref pack.Ref) error {
 		directory, err := c.to.LoadDirectory(ctx, ref)
 		if err == nil {
 			c.addPack(ref, directory)

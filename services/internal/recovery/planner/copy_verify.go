@@ -32,11 +32,29 @@ func (c *Copied) VerifyReplacements(ctx context.Context) error {
 		return err
 	}
 	refs := slices.DeleteFunc(slices.Clone(c.refs), func(ref pack.Ref) bool { return !replaces[ref.Key] || corrupt[ref.Key] })
-	return forEach(ctx, packCopies, refs, func(ctx context.Context, ref pack.Ref) error {
-		v := tiering.NewVerifier(c.to)
-		defer v.Close()
-		return v.Pack(ctx, ref)
-	})
+	return scanEach(ctx, c.to, refs, packSize, c.verifyPack)
+}
+
+func (c *Copied) verifyPack(ctx context.Context, ref pack.Ref) error {
+	v := tiering.NewVerifier(c.to)
+	defer v.Close()
+	return v.Pack(ctx, ref)
+}
+
+func packSize(ref pack.Ref) int64 { return ref.Size }
+
+// segmentRead is about how much memory the verification of a segment takes, apart from its read-ahead.
+func segmentRead[T any](T) int64 { return 2 << 20 }
+
+// scanEach is [forEach] that is limited by a store's memory for read-ahead.
+func scanEach[T any](ctx context.Context, store *tiering.Store, list []T, size func(T) int64, do func(context.Context, T) error) error {
+	load := func(ctx context.Context, item T) (struct{}, error) { return struct{}{}, do(ctx, item) }
+	for _, err := range tiering.Scan(ctx, store, slices.Values(list), size, load) {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (sh *Shard) verifyReplacements(ctx context.Context, to *tiering.Store, keys []string, dropped []pack.Entry) (err error) {
@@ -52,11 +70,8 @@ func (sh *Shard) verifyReplacements(ctx context.Context, to *tiering.Store, keys
 		}
 		m.StartOffset = sh.StartOffset
 	}
-	for i := 0; err == nil && i < len(keys); i++ {
-		err = v.Replacement(ctx, m, keys[i])
+	if err := scanEach(ctx, to, keys, segmentRead, func(ctx context.Context, key string) error { return v.Replacement(ctx, m, key) }); err != nil {
+		return err
 	}
-	for i := 0; err == nil && i < len(dropped); i++ {
-		err = v.Slice(ctx, m, &dropped[i])
-	}
-	return err
+	return scanEach(ctx, to, dropped, segmentRead, func(ctx context.Context, e pack.Entry) error { return v.Slice(ctx, m, &e) })
 }

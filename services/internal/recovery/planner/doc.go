@@ -8,7 +8,8 @@
 //  2. The decision has no I/O. It gives each incarnation a fate, and each shard the archive mark from which it
 //     continues. It goes by the shards' timelines. history.go infers those for buckets that record none.
 //  3. The check asks whether the objects of each mark exist. If they do not, or if later segments exist, it
-//     puts the shard together from what is left. Then it chooses the stream's settings.
+//     puts the shard together from what is left. Then it chooses the stream's settings. A deep check first reads
+//     the slices of the whole batch in the order of the packs, and examines only the shards that fail.
 //  4. The application imports the rows, writes the changed manifests and the cuts, or copies the objects.
 //
 // [Read] does the first three and writes nothing to the bucket.

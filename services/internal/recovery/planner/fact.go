@@ -88,6 +88,7 @@ func (b *basis) learn(s *Stream, f *fact) error {
 			sh.sizes = map[string]int64{}
 		}
 		sh.Listed, sh.sizes[f.Segment.Key] = true, f.Segment.Size
+		sh.ListedBytes += f.Segment.Size
 		sh.lastSegment, sh.uploaded = later(sh.lastSegment, f.Segment.First), sh.uploaded || f.Segment.Uploaded
 	case f.Entry != nil:
 		sh.Entries, sh.uploaded = append(sh.Entries, *f.Entry), sh.uploaded || !f.Entry.IsCut() && !b.own(f.Entry.Lineage)

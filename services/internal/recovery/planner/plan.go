@@ -75,6 +75,7 @@ type Plan struct {
 	Deleted, Purged []meta.Tombstone
 
 	source   *tiering.Store // It shares no cache and no alarms with a broker.
+	bulk     *tiering.Store // The caller's store bounds the memory and the requests of bulk reads.
 	streams  *spool.Sorter[Stream]
 	settings catalog.Export // without streams
 	// defaults are those of the restored namespaces, and newestDefaults those in the journal.
@@ -100,7 +101,7 @@ var errChanging = meta.Errorf(meta.ErrUnavailable, "the bucket changes faster th
 // counts only if the next round finds it again.
 func Read(ctx context.Context, store *tiering.Store, o Options) (*Plan, error) {
 	for round := 1; ; round++ {
-		p := &Plan{basis: basis{opts: o}, source: tiering.NewSalvager(store).Store(), streams: spool.New(o.Scratch, (*Stream).compare)}
+		p := &Plan{basis: basis{opts: o}, source: tiering.NewSalvager(store).Store(), bulk: store, streams: spool.New(o.Scratch, (*Stream).compare)}
 		err := p.read(ctx)
 		if round > 1 {
 			o.Known.Close()
@@ -227,7 +228,7 @@ func salvager(store *tiering.Store, packs *tiering.Packs, entries []pack.Entry) 
 }
 
 // parallel is how many shards are worked on at once.
-const parallel = 32
+const parallel = 64
 
 // forEach calls do for the elements of a list until one call fails. It uses few goroutines for all of
 // them, because growing the stack that a request needs costs as much as the request.

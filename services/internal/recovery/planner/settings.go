@@ -184,16 +184,21 @@ func (s *Stream) archivedRow() (newest *catalog.StreamRow, shards uint32, agree 
 
 // checkClosed opens the row of a stream if the close of any shard has not reached the bucket.
 func (c *checker) checkClosed(ctx context.Context, s *Stream) error {
-	for _, sh := range s.restoredShards() {
-		captured := s.captured != nil && s.captured.Config.Closed && !sh.unreached && sh.Changed == nil && len(sh.Losses) == 0
-		if !s.Row.Config.Closed || captured {
-			continue
+	if !s.Row.Config.Closed {
+		return nil
+	}
+	closed := func(ctx context.Context, sh *Shard) (bool, error) {
+		if s.captured != nil && s.captured.Config.Closed && !sh.unreached && sh.Changed == nil && len(sh.Losses) == 0 {
+			return true, nil
 		}
 		m, err := sh.manifest(ctx, c.store)
+		return m != nil && replica.EncodesClosed(m.State), err
+	}
+	for is, err := range tiering.Scan(ctx, c.bulk, slices.Values(s.restoredShards()), nil, closed) {
 		if err != nil && !damaged(err) {
 			return err
 		}
-		s.Row.Config.Closed = m != nil && replica.EncodesClosed(m.State)
+		s.Row.Config.Closed = s.Row.Config.Closed && is
 	}
 	return nil
 }

@@ -70,18 +70,20 @@ func (s *Source) readSnapshots(ctx context.Context, store *tiering.Store) error 
 		return err
 	}
 	s.Unreadable = map[meta.SnapshotID]error{}
-	for _, id := range ids {
-		if slices.ContainsFunc(s.Snapshots, func(known *tiering.Snapshot) bool { return known.ID == id }) {
-			continue
-		}
-		switch snap, err := store.LoadSnapshot(ctx, id); {
+	ids = slices.DeleteFunc(ids, func(id meta.SnapshotID) bool {
+		return slices.ContainsFunc(s.Snapshots, func(known *tiering.Snapshot) bool { return known.ID == id })
+	})
+	i := 0
+	for snap, err := range tiering.Scan(ctx, store, slices.Values(ids), nil, store.LoadSnapshot) {
+		switch {
 		case err == nil:
 			s.Snapshots, s.Level = append(s.Snapshots, snap), max(s.Level, snap.Level)
 		case damaged(err):
-			s.Unreadable[id] = err
+			s.Unreadable[ids[i]] = err
 		default:
 			return err
 		}
+		i++
 	}
 	return nil
 }

@@ -34,10 +34,11 @@ type Stream struct {
 // an archive.
 type Shard struct {
 	tiering.PastShard
-	Of       meta.ShardID
-	Captured *catalog.Base // its base in the plan's snapshot, or nil
-	Entries  []pack.Entry  // including those in missing packs
-	Listed   bool          // It has manifests or segments.
+	Of          meta.ShardID
+	Captured    *catalog.Base // its base in the plan's snapshot, or nil
+	Entries     []pack.Entry  // including those in missing packs
+	Listed      bool          // It has manifests or segments.
+	ListedBytes int64         // the size of those segments
 
 	Chosen   tiering.ManifestID
 	Timeline meta.Timeline // with which it continues

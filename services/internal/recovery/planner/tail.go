@@ -96,7 +96,7 @@ func (sh *Shard) uploadTail(ctx context.Context, t *Tail, to *tiering.Store, m *
 		break
 	}
 	ref, err := to.UploadSegment(ctx, tiering.Sealed{
-		ID: uuid.NewSHA1(uuid.Nil, []byte(m.Key())), Identity: id, Vector: t.State.Vector(), State: m.State,
+		ID: uuid.NewSHA1(uuid.Nil, []byte(m.Key())), Identity: id, Vector: t.State.Vector(), State: m.State, Parallel: true,
 		Entries: func(context.Context) iter.Seq2[entry.Entry, error] { return batches },
 	})
 	m.Segments = append(slices.Clip(m.Segments), ref)

@@ -22,6 +22,7 @@ import (
 	"github.com/varve-io/varve/services/internal/transaction/participant"
 	"github.com/varve-io/varve/tiering"
 	"github.com/varve-io/varve/tiering/bucket"
+	"github.com/varve-io/varve/tiering/segment"
 )
 
 // ExportFile is the file of the data directory with the records that were not restored.
@@ -59,19 +60,26 @@ func (r *restorer) export(ctx context.Context, res *Result) (err error) {
 			}
 		}()
 	}
-	if err := res.EachBeyond(func(id meta.ShardID, b planner.Beyond, store *tiering.Store) error {
-		if !r.Export && b.Mark.Lineage.Generation() != r.old.claimed {
-			return nil
+	if err := res.EachBeyond(func(ranges []planner.BeyondRange, store *tiering.Store) error {
+		ranges = slices.DeleteFunc(ranges, func(b planner.BeyondRange) bool { return !r.Export && b.Mark.Lineage.Generation() != r.old.claimed })
+		size := func(b planner.BeyondRange) int64 { return min(b.MaxBytes, exportAhead) }
+		open := func(ctx context.Context, b planner.BeyondRange) (*leftRange, error) {
+			return r.old.openRange(ctx, store, b)
 		}
-		var log *replica.Durable
-		if logs := r.old.replicas[id]; len(logs) > 0 && logs[0].State.Lineage() == b.Mark.Lineage {
-			log = logs[0].State
+		for l, err := range tiering.Scan(ctx, r.source, slices.Values(ranges), size, open) {
+			if err == nil {
+				err = x.fromBucket(ctx, store, l)
+			}
+			switch {
+			case errors.Is(err, bucket.ErrNotExist), errors.Is(err, meta.ErrCorrupt): // A cluster that has inherited the bucket deletes such records.
+				x.Notices = append(x.Notices, fmt.Sprintf("shard %s: offsets %d to %d cannot be exported: %v", l.Shard, l.First, l.Next-1, err))
+			case err != nil:
+				return err
+			case l.hasLog:
+				x.Continues[l.Shard] = max(x.Continues[l.Shard], l.Next)
+			}
 		}
-		whole, err := x.fromBucket(ctx, store, id, b, log)
-		if whole && log != nil {
-			x.Continues[id] = max(x.Continues[id], b.Next)
-		}
-		return err
+		return nil
 	}); err != nil {
 		return err
 	}
@@ -82,32 +90,63 @@ func (r *restorer) export(ctx context.Context, res *Result) (err error) {
 	return err
 }
 
-// fromBucket reports whether it could read the whole range. A cluster that has inherited the bucket deletes such records.
-// Log, which may be nil, is a replica of the same lineage.
-func (x *exporter) fromBucket(ctx context.Context, store *tiering.Store, id meta.ShardID, b planner.Beyond, log *replica.Durable) (whole bool, err error) {
-	at := b.First
-	defer func() {
-		if errors.Is(err, bucket.ErrNotExist) || errors.Is(err, meta.ErrCorrupt) {
-			x.Notices, err = append(x.Notices, fmt.Sprintf("shard %s: offsets %d to %d cannot be exported: %v", id, at, b.Next-1, err)), nil
+// exportAhead is about how many bytes of a range are read while earlier ranges are written.
+const exportAhead = 8 << 20
+
+// leftRange is an archived range that is being exported. Its first offset advances as records are written.
+type leftRange struct {
+	planner.BeyondRange
+	manifest     *tiering.Manifest
+	transactions *participant.State
+	hasLog       bool          // A surviving log has the same lineage.
+	head         []entry.Entry // the first batches
+}
+
+// openRange reads the manifest and the first batches of a range. It returns the range even with an error.
+func (o *oldLogs) openRange(ctx context.Context, store *tiering.Store, b planner.BeyondRange) (l *leftRange, err error) {
+	logs := o.replicas[b.Shard]
+	l = &leftRange{BeyondRange: b, hasLog: len(logs) > 0 && logs[0].State.Lineage() == b.Mark.Lineage}
+	if l.manifest, err = store.LoadManifest(ctx, b.Shard, b.Mark); err != nil {
+		return l, err
+	}
+	if l.transactions, err = replica.DecodeTransactions(l.manifest.State); err != nil {
+		return l, err
+	}
+	if l.hasLog && logs[0].State.Commit() >= l.manifest.ArchivedEnd { // It knows later outcomes, and later trims.
+		l.transactions, l.First = logs[0].State.TransactionsAtEnd(), max(l.First, logs[0].State.View().StartOffset)
+	}
+	size := 0
+	for e, err := range store.Batches(ctx, l.manifest, l.OffsetRange) {
+		if err != nil || size >= exportAhead {
+			break // The read of the rest meets the error again.
 		}
-	}()
-	m, err := store.LoadManifest(ctx, id, b.Mark)
-	if err != nil {
-		return false, err
+		l.head, size = append(l.head, e), size+e.Size()
 	}
-	transactions, err := replica.DecodeTransactions(m.State)
-	if log != nil && log.Commit() >= m.ArchivedEnd { // It knows later outcomes, and later trims.
-		transactions, at = log.TransactionsAtEnd(), max(at, log.View().StartOffset)
+	return l, nil
+}
+
+// fromBucket exports an open range.
+func (x *exporter) fromBucket(ctx context.Context, store *tiering.Store, l *leftRange) error {
+	write := func(e *entry.Entry) (err error) {
+		if l.First, err = x.write(l.Shard, e, l.First, l.transactions); err == nil {
+			l.First, err = segment.NextOffset(e) // The batch may be aborted or compacted.
+		}
+		return err
 	}
-	reader := store.NewReader(m, func(context.Context) (*tiering.Manifest, error) { return m, nil })
-	defer reader.Close()
-	for page := (tiering.Page{}); err == nil && !page.End; at = max(at, page.Next) {
-		page, err = reader.Read(ctx, at, readAhead)
-		for i := 0; i < len(page.Entries) && err == nil; i++ {
-			at, err = x.write(id, &page.Entries[i], at, transactions)
+	for i := range l.head {
+		if err := write(&l.head[i]); err != nil {
+			return err
 		}
 	}
-	return err == nil, err
+	for e, err := range store.Batches(ctx, l.manifest, l.OffsetRange) {
+		if err == nil {
+			err = write(&e)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // fileOf returns the file for a batch, or "" if it is aborted.
