@@ -15,6 +15,9 @@
 // between, the writes are decided again while the shard holds back other appends. A round that
 // writes nothing confirms the term instead.
 //
+// A request reads the values that are neither cached nor in the log from their blocks in the bucket.
+// It reads those blocks concurrently, and keeps only the values.
+//
 // # Records
 //
 // A put is a record with the key and the value, and a delete has a null value. A counter's record

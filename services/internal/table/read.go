@@ -109,12 +109,29 @@ func (l *leader) load(ctx context.Context, entries []Entry) error {
 	}
 	ctx, cancel := l.bounded(ctx)
 	defer cancel()
+	if len(missing) == 1 {
+		return l.readValues(ctx, missing)
+	}
 	cursor, err := l.shard.Open(ctx)
 	if err != nil {
 		return err
 	}
 	defer cursor.Close()
 	slices.SortFunc(missing, func(a, b *Entry) int { return cmp.Compare(a.offset, b.offset) })
+	offsets := make([]meta.Offset, len(missing))
+	for i, e := range missing {
+		offsets[i] = e.offset
+	}
+	return cursor.Spread(ctx, offsets, func(ctx context.Context, from, to int) error { return l.readValues(ctx, missing[from:to]) })
+}
+
+// readValues sets the values of entries, which are sorted by offset, from their records.
+func (l *leader) readValues(ctx context.Context, missing []*Entry) error {
+	cursor, err := l.shard.Open(ctx)
+	if err != nil {
+		return l.readFailed(err)
+	}
+	defer cursor.Close()
 	for len(missing) > 0 {
 		page, err := cursor.Read(ctx, missing[0].offset, 1)
 		if _, trimmed := errors.AsType[*meta.OffsetOutOfRange](err); trimmed {

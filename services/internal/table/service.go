@@ -55,6 +55,7 @@ type Shard interface {
 // Cursor is the part of a [reader.Cursor] that a table uses.
 type Cursor interface {
 	Read(ctx context.Context, from meta.Offset, maxBytes int) (reader.Page, error)
+	Spread(ctx context.Context, offsets []meta.Offset, read func(ctx context.Context, from, to int) error) error
 	Release()
 	Close()
 }

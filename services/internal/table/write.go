@@ -266,6 +266,7 @@ func (l *leader) decide(spans []span, drain bool) (*round, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
+	l.cacheCounters(ctx, spans)
 	r := newRound(l)
 	for _, s := range spans {
 		for i := s.from; i < s.to; i++ {
@@ -278,6 +279,25 @@ func (l *leader) decide(spans []span, drain bool) (*round, error) {
 		}
 	}
 	return r, nil
+}
+
+// cacheCounters reads the counters to which writes add all at once, so that deciding the writes does
+// not wait for the bucket once for each. The caller has the turn.
+func (l *leader) cacheCounters(ctx context.Context, spans []span) {
+	var counters []Entry
+	for _, s := range spans {
+		for i := s.from; i < s.to; i++ {
+			if s.ops[i].Kind != Add {
+				continue
+			}
+			if at, ok := l.index.get(s.ops[i].Key); ok && at.size <= maxCounterLen {
+				counters = append(counters, Entry{offset: at.offset})
+			}
+		}
+	}
+	if len(counters) > 1 {
+		_ = l.load(ctx, counters) // A write that needs a missing value reads it again, and reports the failure.
+	}
 }
 
 func (l *leader) drain() error {

@@ -56,6 +56,10 @@ func (s *fakeShard) Wait(context.Context, meta.Offset) error                 { r
 func (s *fakeShard) Release()                                                {}
 func (s *fakeShard) Close()                                                  {}
 
+func (s *fakeShard) Spread(ctx context.Context, offsets []meta.Offset, read func(context.Context, int, int) error) error {
+	return read(ctx, 0, len(offsets))
+}
+
 func (s *fakeShard) Hold() func() {
 	s.held = true
 	return func() { s.held = false }
