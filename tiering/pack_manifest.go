@@ -201,13 +201,17 @@ func (s *Store) LoadDerived(ctx context.Context, shard meta.ShardID, id Manifest
 	if err != nil {
 		return nil, fmt.Errorf("mark %d in lineage %s of %s: %w", id.Mark, meta.Hex(id.Lineage), shard, err)
 	}
+	return deriveStored(ctx, s, found.Header, state)
+}
+
+// deriveStored is [Derive] from the manifest object that a header names.
+func deriveStored(ctx context.Context, s *Store, h pack.Header, state []byte) (_ *Manifest, err error) {
 	var stored *Manifest
-	if !found.Stored.IsZero() {
-		if stored, err = s.LoadStored(ctx, shard, ManifestID(found.Stored)); err != nil {
+	if !h.Stored.IsZero() {
+		if stored, err = s.LoadStored(ctx, h.Shard, ManifestID(h.Stored)); err != nil {
 			return nil, err
 		}
 	}
-	h := found.Header
 	h.Row = slices.Clone(h.Row)
 	return Derive(stored, &h, state)
 }

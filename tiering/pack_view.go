@@ -43,7 +43,19 @@ type packViews struct {
 // freshView returns a view that was read from the bucket after the call began. Concurrent callers
 // share one refresh.
 func (s *Store) freshView(ctx context.Context) (*packView, error) {
-	begun := s.packs.refreshes.Load()
+	return viewAfter(ctx, s, s.packs.refreshes.Load())
+}
+
+// anyView returns the current view, however old it is. It reads the bucket only if there is none.
+func anyView(ctx context.Context, s *Store) (*packView, error) {
+	if v := s.packs.current.Load(); v != nil {
+		return v, nil
+	}
+	return viewAfter(ctx, s, 0)
+}
+
+// viewAfter returns the view of a refresh whose number is above begun.
+func viewAfter(ctx context.Context, s *Store, begun uint64) (*packView, error) {
 	select {
 	case s.packs.refreshing <- struct{}{}:
 		defer func() { <-s.packs.refreshing }()

@@ -3,8 +3,10 @@ package tiering
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/tiering/pack"
 )
 
 // Summary is what a manifest says about the size of a shard's archive.
@@ -56,6 +58,9 @@ func (s *Store) Summarize(ctx context.Context, shard meta.ShardID, id ManifestID
 	sum, ok := s.summaries.get(key)
 	if !ok {
 		if known == nil || known.ID() != id {
+			known = fromSliceHeader(ctx, s, shard, id)
+		}
+		if known == nil {
 			if known, err = s.LoadManifest(ctx, shard, id); err != nil {
 				return Summary{}, err
 			}
@@ -77,6 +82,41 @@ func (s *Store) Summarize(ctx context.Context, shard meta.ShardID, id ManifestID
 	}
 	s.summaries.put(key, sum)
 	return sum, nil
+}
+
+// headerWait bounds the search for a slice's header, so that a pack which does not respond cannot
+// hide a shard that has a manifest object.
+const headerWait = time.Second
+
+// fromSliceHeader returns the manifest of a slice mark without its state, or nil. Many shards share
+// the requests for the headers. An old view can only lack a header, because a mark never changes.
+//
+// The result is only for summaries. Like their cache, it does not notice a manifest that
+// [Store.RebuildManifest] has stored for the same mark, and relies on the mark that follows a repair.
+func fromSliceHeader(ctx context.Context, s *Store, shard meta.ShardID, id ManifestID) *Manifest {
+	if !s.HasPacks() || s.fixed != nil {
+		return nil
+	}
+	search, cancel := context.WithTimeout(ctx, headerWait)
+	defer cancel()
+	v, err := anyView(search, s)
+	if err != nil {
+		return nil
+	}
+	var header pack.Header
+	_, _, err = s.searchView(search, v, shard, func(entries []pack.Entry) error {
+		for i := range entries {
+			if header = entries[i].Header; header.ID() == pack.MarkID(id) && !header.Stateless {
+				return nil
+			}
+		}
+		return errNoSlice
+	})
+	if err != nil {
+		return nil
+	}
+	m, _ := deriveStored(ctx, s, header, nil) // The caller loads the manifest, which reports the failure.
+	return m
 }
 
 func (s *Store) summarize(ctx context.Context, m *Manifest) (sum Summary, err error) {

@@ -14,7 +14,7 @@ import (
 
 const (
 	maxStatsShards = 2000 // In one page, and in one call between brokers.
-	statsWorkers   = 32   // Concurrent reads of the catalog or the bucket, for one page.
+	statsWorkers   = 64   // Concurrent reads of the catalog or the bucket, for one page.
 	// statsWait bounds the reads of manifests for one page, and statsPeerWait the call to a broker
 	// that makes such reads. Figures that are missing by then are unknown.
 	statsWait, statsPeerWait = 3 * time.Second, 5 * time.Second
