@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 
 	"github.com/varve-io/varve/meta"
 	"github.com/varve-io/varve/meta/entry"
@@ -12,8 +13,12 @@ import (
 	"github.com/varve-io/varve/tiering"
 )
 
-// maxChunks bounds the cached chunks of aborted ranges. Each takes 24 KiB.
-const maxChunks = 256
+const (
+	// maxChunks bounds the cached chunks of aborted ranges. Each takes 24 KiB.
+	maxChunks = 1024
+	// chunksAtOnce is how many neighbouring chunks of a shard are loaded together.
+	chunksAtOnce = 16
+)
 
 // With returns the ends with what a state of transactions at the tail says of them.
 func (e Ends) With(t *participant.State) Ends {
@@ -107,7 +112,38 @@ func (s *Service) cachedChunks(id meta.ShardID) loadChunk {
 
 // Chunks returns a function that loads the aborted ranges which have left a shard's state.
 func (s *Service) Chunks(ctx context.Context, id meta.ShardID) func(participant.Chunk) (participant.Ranges, error) {
-	return func(c participant.Chunk) (participant.Ranges, error) { return s.loadChunk(ctx, chunkKey{id, c}) }
+	return func(c participant.Chunk) (participant.Ranges, error) {
+		key := chunkKey{id, c}
+		if _, ok := s.chunks.Get(key); !ok {
+			s.cacheChunkGroup(ctx, key)
+		}
+		return s.loadChunk(ctx, key)
+	}
+}
+
+// cacheChunkGroup loads a chunk together with its neighbours, which a replay or a search needs next.
+// It ignores failures and gives up early, so that a read depends only on the chunks that it needs.
+func (s *Service) cacheChunkGroup(ctx context.Context, key chunkKey) {
+	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
+	defer cancel()
+	var state *participant.State
+	if replica := s.opts.Host.Replica(key.id); replica != nil {
+		state = replica.State().Transactions
+	}
+	if state == nil {
+		if v, err := s.view(ctx, key.id); err == nil {
+			state = v.transactions
+		}
+	}
+	group := state.ChunkGroup(key.Chunk, chunksAtOnce)
+	if len(group) < 2 {
+		return
+	}
+	var loads sync.WaitGroup
+	for _, c := range group {
+		loads.Go(func() { _, _ = s.loadChunk(ctx, chunkKey{key.id, c}) })
+	}
+	loads.Wait()
 }
 
 func (s *Service) loadChunk(ctx context.Context, key chunkKey) (participant.Ranges, error) {

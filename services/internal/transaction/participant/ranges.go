@@ -104,6 +104,17 @@ func (c Chunk) Decode(value []byte) (Ranges, error) {
 // HasChunks reports whether the state needs [ChunkStream].
 func (s *State) HasChunks() bool { return len(s.value().chunks) > 0 }
 
+// ChunkGroup divides the state's chunks into groups of n neighbours, and returns the group that has a
+// chunk, if any. It is read-only.
+func (s *State) ChunkGroup(c Chunk, n int) []Chunk {
+	for group := range slices.Chunk(s.value().chunks, n) {
+		if slices.Contains(group, c) {
+			return group
+		}
+	}
+	return nil
+}
+
 // Aborted returns the aborted ranges between two offsets. It calls load for the chunks that it needs.
 func (s *State) Aborted(first, next meta.Offset, load func(Chunk) (Ranges, error)) (Ranges, error) {
 	if s == nil {
