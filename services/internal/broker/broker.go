@@ -69,7 +69,7 @@ func Open(ctx context.Context, opts Options) (*Broker, error) {
 		opts: opts, began: time.Now(), broken: make(chan error, 1), grants: make(chan struct{}, maxGrants),
 		shards: shardTable{ignoreIncarnation: opts.Twins.StateByName, names: map[meta.StreamName]*heldName{}, pins: map[meta.StreamName]int{}},
 	}
-	b.watch = catalogWatch{b}
+	b.watch = catalogWatch{b, make(chan struct{}, maxWakingFollowers)}
 	b.inbox = inbox{b: b, entered: make(chan struct{}), learning: map[meta.ShardID]*replica.Message{}}
 	b.outbox = outbox{b: b, reads: make(chan job, 256)}
 	b.placer = placer{b: b, wake: make(chan struct{}, 1)}

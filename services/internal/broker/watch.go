@@ -13,7 +13,12 @@ import (
 
 // catalogWatch applies changes of the catalog to the shard table: tombstones, assignments, and
 // rows that have disappeared. All of its state is in the table.
-type catalogWatch struct{ b *Broker }
+type catalogWatch struct {
+	b      *Broker
+	waking chan struct{} // Holds a token for each follower that reads its base from the bucket.
+}
+
+const maxWakingFollowers = 64
 
 // applyTombstones reads what concerns this broker, at one revision, and drops the
 // local data of every deleted incarnation before any shard opens. A shard that is
@@ -118,9 +123,45 @@ func (w *catalogWatch) assigned(ctx context.Context, row catalog.ShardRow) {
 		}
 		return
 	}
-	if _, err := b.inbox.follow(ctx, row, nil); err != nil && ctx.Err() == nil {
-		b.opts.Logger.Warn("starting a follower replica failed", "shard", row.ID.String(), "error", err)
+	w.follow(ctx, row)
+}
+
+// follow starts a follower. An empty one reads its base from the bucket in the background, so that
+// waking many shards does not wait once for each. It is in the table before the watch continues, so
+// later tombstones and removals find it, and a replica ignores a row that a newer one has overtaken.
+func (w *catalogWatch) follow(ctx context.Context, row catalog.ShardRow) {
+	b := w.b
+	if _, member := row.Member(b.self.Broker); !member {
+		return
 	}
+	report := func(err error) {
+		if err != nil && ctx.Err() == nil {
+			b.opts.Logger.Warn("starting a follower replica failed", "shard", row.ID.String(), "error", err)
+		}
+	}
+	switch s, _, err := b.shards.hold(b, row.ID); {
+	case s == nil:
+		report(err)
+	case row.Base.IsZero() || !s.isEmpty():
+		report(s.tellRow(ctx, row))
+	default:
+		select {
+		case w.waking <- struct{}{}:
+			b.opts.Group.Go("assignment", func(context.Context) error {
+				defer func() { <-w.waking }()
+				report(s.tellRow(ctx, row))
+				return nil
+			})
+		case <-ctx.Done():
+		}
+	}
+}
+
+// isEmpty reports whether the replica has not joined a lineage yet.
+func (s *shard) isEmpty() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.durable.Lineage() == 0
 }
 
 // reportUnexplained looks at a shard that left the catalog with no tombstone that
