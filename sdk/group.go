@@ -1,8 +1,11 @@
 package sdk
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"sync"
 	"time"
 
 	varvev1 "github.com/varve-io/varve/sdk/proto/varve/v1"
@@ -108,12 +111,21 @@ func (c *Client) CommittedPositions(ctx context.Context, stream, group string) (
 		return nil, err
 	}
 	var all []Position
-	for shard := range max(1, s.GetShards()) {
-		found, err := c.Positions(ctx, Shard{Stream: fullName(stream), Number: shard, Incarnation: s.GetIncarnation()}, group)
-		if err != nil {
+	const atOnce = 64 // The call for a hibernating shard waits for the bucket.
+	for first, shards := uint32(0), max(1, s.GetShards()); first < shards; first += atOnce {
+		var found [atOnce][]GroupPosition
+		var errs [atOnce]error
+		var calls sync.WaitGroup
+		for i := range min(atOnce, shards-first) {
+			calls.Go(func() {
+				found[i], errs[i] = c.Positions(ctx, Shard{Stream: fullName(stream), Number: first + i, Incarnation: s.GetIncarnation()}, group)
+			})
+		}
+		calls.Wait()
+		if err := cmp.Or(errs[:]...); err != nil {
 			return nil, err
 		}
-		for _, p := range found {
+		for _, p := range slices.Concat(found[:]...) {
 			all = append(all, p.Next)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/varve-io/varve/meta"
+	"github.com/varve-io/varve/meta/catalog"
 	"github.com/varve-io/varve/services/internal/broker"
 	"github.com/varve-io/varve/services/internal/security/access"
 	"github.com/varve-io/varve/services/internal/transaction/participant"
@@ -69,6 +70,9 @@ func (s Groups) commitPositions(ctx context.Context, p access.Principal, r Commi
 		return nil, err
 	}
 	r.noteReset(ctx, t.Name)
+	if r.Rewind && len(r.Commits) > 1 {
+		defer s.wakeForReset(ctx, t.StreamRow, r)()
+	}
 	var reset []meta.ShardID
 	for i, c := range r.Commits {
 		positions, err := s.commit(ctx, p, &t, &r, c)
@@ -92,6 +96,28 @@ func (s Groups) commitPositions(ctx context.Context, p access.Principal, r Commi
 		s.saveOccasional(ctx, reset...)
 	}
 	return out, nil
+}
+
+// wakeForReset wakes the shards in which a reset moves a group, concurrently and until stop is called.
+// The commits, which are applied in order, then do not wait for the bucket once for each shard.
+func (s Groups) wakeForReset(ctx context.Context, stream catalog.StreamRow, r CommitRequest) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var waking workers
+	waking.Go(func() error {
+		_, err := inParallel(len(r.Commits), func(i int) (meta.Lineage, error) {
+			id, to := stream.Shard(r.Commits[i].Shard), r.Commits[i].Offset
+			stored, err := s.broker.Positions(ctx, id, r.Group)
+			if err != nil || to == nil || len(stored.Groups) > 0 && stored.Groups[0].Offset == *to {
+				return 0, err
+			}
+			return s.broker.Lead(ctx, id)
+		})
+		return err
+	})
+	return func() {
+		cancel()
+		_ = waking.Wait() // The commits report the failures.
+	}
 }
 
 // noteReset puts a valid request into the audit log if it may set positions back or remove them.

@@ -79,16 +79,37 @@ func shardsOf(ctx context.Context, c *sdk.Client, stream string) ([]sdk.Shard, e
 	return all, nil
 }
 
+// shardsAtOnce bounds the concurrent calls of mapShards.
+const shardsAtOnce = 64
+
+// mapShards makes a call for each item concurrently, because one about a hibernating shard waits for
+// the bucket. It returns the results in order, or the first error.
+func mapShards[T, R any](ctx context.Context, items []T, call func(context.Context, T) (R, error)) ([]R, error) {
+	results := make([]R, len(items))
+	calls, ctx := errgroup.WithContext(ctx)
+	calls.SetLimit(shardsAtOnce)
+	for i, item := range items {
+		calls.Go(func() (err error) {
+			results[i], err = call(ctx, item)
+			return err
+		})
+	}
+	if err := calls.Wait(); err != nil {
+		return nil, err
+	}
+	return results, nil
+}
+
 // positions are those of a group, or for "" of each, in all shards.
 func positions(ctx context.Context, c *sdk.Client, stream, group string) (all []sdk.GroupPosition, err error) {
 	shards, err := shardsOf(ctx, c, stream)
-	for _, s := range shards {
-		of, err := c.Positions(ctx, s, group)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, of...)
+	if err != nil {
+		return nil, err
 	}
+	found, err := mapShards(ctx, shards, func(ctx context.Context, s sdk.Shard) ([]sdk.GroupPosition, error) {
+		return c.Positions(ctx, s, group)
+	})
+	all = slices.Concat(found...)
 	if err == nil && group != "" && len(all) == 0 {
 		return nil, fmt.Errorf("group %s has no position in %s: \"varve group list %[2]s\" lists the groups", group, stream)
 	}
@@ -323,13 +344,7 @@ func resetTargets(cmd *cobra.Command, c *sdk.Client, stream string, shard int, t
 		}
 		shards = shards[shard : shard+1]
 	}
-	targets := make([]sdk.Position, len(shards))
-	for i, s := range shards {
-		if targets[i], err = begins(cmd.Context(), c, s, to); err != nil {
-			return nil, err
-		}
-	}
-	return targets, nil
+	return mapShards(cmd.Context(), shards, func(ctx context.Context, s sdk.Shard) (sdk.Position, error) { return begins(ctx, c, s, to) })
 }
 
 // begins is where a read of a shard would begin.
@@ -388,10 +403,8 @@ func deleteGroupIn(ctx context.Context, c *sdk.Client, stream, group string) (sh
 	if err != nil {
 		return 0, err
 	}
-	for _, p := range all {
-		if err := c.ForgetPosition(ctx, sdk.Shard{Stream: stream, Number: p.Next.Shard, Incarnation: p.Next.Incarnation}, group); err != nil {
-			return 0, err
-		}
-	}
-	return len(all), nil
+	forgotten, err := mapShards(ctx, all, func(ctx context.Context, p sdk.GroupPosition) (struct{}, error) {
+		return struct{}{}, c.ForgetPosition(ctx, sdk.Shard{Stream: stream, Number: p.Next.Shard, Incarnation: p.Next.Incarnation}, group)
+	})
+	return len(forgotten), err
 }
